@@ -10,49 +10,49 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// Acquire implements quorumlock.Session.Acquire.
+// Acquire waits in the queue of a lock until the lock is granted or ctx ends.
 func (s *Session) Acquire(ctx context.Context, name string, opts ...AcquireOption) (*Hold, error) {
-	return s.ask(ctx, []string{name}, true, opts)
+	return s.routeAcquire(ctx, []string{name}, true, opts)
 }
 
-// TryAcquire implements quorumlock.Session.TryAcquire.
+// TryAcquire acquires a lock if it is free, and does not join its queue.
 func (s *Session) TryAcquire(ctx context.Context, name string, opts ...AcquireOption) (*Hold, error) {
-	return s.ask(ctx, []string{name}, false, opts)
+	return s.routeAcquire(ctx, []string{name}, false, opts)
 }
 
-// AcquireAll implements quorumlock.Session.AcquireAll.
+// AcquireAll is like Acquire, but acquires several locks as one hold.
 func (s *Session) AcquireAll(ctx context.Context, names []string, opts ...AcquireOption) (*Hold, error) {
-	return s.ask(ctx, names, true, opts)
+	return s.routeAcquire(ctx, names, true, opts)
 }
 
-// TryAcquireAll implements quorumlock.Session.TryAcquireAll.
+// TryAcquireAll is like TryAcquire, but acquires several locks as one hold.
 func (s *Session) TryAcquireAll(ctx context.Context, names []string, opts ...AcquireOption) (*Hold, error) {
-	return s.ask(ctx, names, false, opts)
+	return s.routeAcquire(ctx, names, false, opts)
 }
 
-func (s *Session) ask(ctx context.Context, names []string, wait bool, opts []AcquireOption) (*Hold, error) {
-	r, err := s.holder.CheckAcquire(ctx, names, opts)
+func (s *Session) routeAcquire(ctx context.Context, names []string, wait bool, opts []AcquireOption) (*Hold, error) {
+	r, err := s.manager.CheckAcquire(ctx, names, opts)
 	if err != nil {
 		return nil, err
 	}
-	return s.holder.router.Route(ctx, s, r, wait)
+	return s.manager.router.Route(ctx, s, r, wait)
 }
 
-// Acquire takes what is asked for, for a session or, if that is nil, the node's own. It
-// also tells whether a claim waited in the queue.
-func (hr *Manager) Acquire(ctx context.Context, s *Session, r AcquireArgs, wait bool) (h *Hold, queued bool, err error) {
+// Acquire acquires the locks in r for s, or for the node's default session if s is nil. queued reports whether the
+// request waited in a lock's queue.
+func (m *Manager) Acquire(ctx context.Context, s *Session, r AcquireArgs, wait bool) (h *Hold, queued bool, err error) {
 	if r.Options.Linger > 0 {
-		if h := hr.fromMemory(ctx.Done(), s, &r); h != nil {
+		if h := m.acquireCached(ctx.Done(), s, &r); h != nil {
 			return h, false, nil
 		}
 	}
 	if s == nil {
-		if s, err = hr.ownSession(ctx); err != nil {
+		if s, err = m.ensureDefaultSession(ctx); err != nil {
 			return nil, false, fmt.Errorf("acquire %s: %w", r.Quoted(), err)
 		}
 	}
-	if len(r.Names) > 0 && len(hr.groups) > 1 {
-		if byGroup := hr.split(r); len(byGroup) > 1 {
+	if len(r.Names) > 0 && len(m.groups) > 1 {
+		if byGroup := m.splitByGroup(r); len(byGroup) > 1 {
 			byGroup[0].Ticket = r.Ticket
 			return s.acquireSet(ctx, r, byGroup, wait)
 		}
@@ -60,114 +60,116 @@ func (hr *Manager) Acquire(ctx context.Context, s *Session, r AcquireArgs, wait 
 	return s.AcquireIn(ctx, r, wait)
 }
 
-// AcquireIn claims what is asked for of one group and waits for the answer.
+// AcquireInGroup acquires locks that all belong to one Raft group. It enqueues a lock request for the log and blocks
+// until the request is granted or rejected, or ctx ends.
 func (s *Session) AcquireIn(ctx context.Context, r AcquireArgs, wait bool) (h *Hold, queued bool, err error) {
-	hr := s.holder
+	m := s.manager
 	if err := r.Ticket.AwaitEarlier(ctx); err != nil {
-		return nil, false, hr.notAdmitted(&r, err)
+		return nil, false, m.admissionError(&r, err)
 	}
-	h, answer, next, err := hr.beginClaim(s, r, wait)
+	h, wake, next, err := m.enqueueRequest(s, r, wait)
 	r.Ticket.MarkEnqueued()
 	if err != nil {
-		hr.answers.Put(answer) // nobody knows of it
+		m.wakePool.Put(wake) // no request refers to it
 		return nil, false, fmt.Errorf("acquire %s: %w", r.Quoted(), err)
 	}
 	h.session.g.sendInline(&next)
 	if ctxDone := ctx.Done(); ctxDone == nil {
-		<-answer
-	} else if !took(answer) {
+		<-wake
+	} else if !tryReceive(wake) {
 		select {
-		case <-answer:
+		case <-wake:
 		case <-ctxDone:
 			if h.abandon() {
-				queued, err = hr.gaveUp(h, ctx.Err())
+				queued, err = m.abandonError(h, ctx.Err())
 				return nil, queued, err
 			}
-			<-answer
+			<-wake
 		}
 	}
-	hr.answers.Put(answer)
-	queued, refusal := h.answer()
-	if refusal == nil && r.Options.MaxHold == 0 { // a MaxHold runs already, and the wait could use it up
-		hr.paceGrant(h, ctx.Done())
+	m.wakePool.Put(wake)
+	queued, rejection := h.result()
+	if rejection == nil && r.Options.MaxHold == 0 { // MaxHold is already running, and the delay could use it up
+		m.paceGrant(h, ctx.Done())
 	}
-	// A session may have run out at the very moment of the grant: it is not handed
-	// out then, and the session's end gives it back.
+	// The session may have expired at the moment of the grant. The hold is not returned then, and the end of the
+	// session releases it.
 	if err := s.Err(); err != nil {
 		return nil, queued, fmt.Errorf("acquire %s: %w", r.Quoted(), err)
 	}
-	if refusal != nil {
-		return nil, queued, r.Refused(refusal)
+	if rejection != nil {
+		return nil, queued, r.Refused(rejection)
 	}
 	return h, queued, nil
 }
 
-// beginClaim queues a claim to be sent, and returns what will have a token when it was
-// answered. What its caller is to send for it is in next: see dispatchInlineLocked.
-func (hr *Manager) beginClaim(s *Session, r AcquireArgs, wait bool) (h *Hold, told chan struct{}, next wire.Entry, err error) {
-	g := hr.GroupOf(r.Name)
-	if r.Options.Linger > 0 && (g.Level() < LingerLevel || hr.resumable) {
-		r.Options.Linger = 0 // a replica of an older version would stop at it, and whoever resumes a client is to find what it held
+// enqueueRequest creates a lock request and queues it for the next batch. wake is signaled when the request has a
+// result. The caller must pass next to sendInline.
+func (m *Manager) enqueueRequest(s *Session, r AcquireArgs, wait bool) (h *Hold, wake chan struct{}, next wire.Entry, err error) {
+	g := m.GroupOf(r.Name)
+	if r.Options.Linger > 0 && (g.Level() < LingerLevel || m.resumable) {
+		r.Options.Linger = 0 // an older replica would halt on it, and a resumed client must find exactly the locks it held
 	}
-	if r.Options.Linger > 0 && !hr.pacer.mayLinger() {
+	if r.Options.Linger > 0 && !m.pacer.mayLinger() {
 		r.Options.Linger = 0
 	}
-	// All that takes memory is made before the lock is taken: the garbage collector may
-	// have who takes some do part of its work first.
-	told = hr.newAnswer()
-	h = &Hold{claim{name: r.Name, wait: wait, limit: r.Options.MaxQueue, at: hr.asked(), told: told,
-		rule: hr.quotas.RuleOf(r.Name, r.Names)}}
-	if !r.Options.plain() || len(r.Names) > 0 || s.maxWaits != anyNumber {
-		h.more.Store(newHoldMore(r))
+	// Allocate before taking the mutex: an allocation may have to assist the garbage collector first.
+	wake = m.newWakeChan()
+	h = &Hold{lockRequest{name: r.Name, wait: wait, maxQueue: r.Options.MaxQueue, statsTime: m.requestTime(), wake: wake,
+		quotaRule: m.quotas.RuleOf(r.Name, r.Names)}}
+	if !r.Options.plain() || len(r.Names) > 0 || s.maxWaits != unlimited {
+		h.details.Store(newHoldDetails(r))
 	}
-	hr.Mu.Lock()
-	defer hr.Mu.Unlock()
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
 	switch {
-	case hr.ErrLocked() != nil:
-		return nil, told, next, hr.ErrLocked()
-	case s.state == sessionOver:
-		return nil, told, next, s.cause
-	case g.proposer.acquiring() >= maxPending:
-		hr.stats.refused(locktype.RefusalBusy)
-		return nil, told, next, errs.ErrBusy
+	case m.ErrLocked() != nil:
+		return nil, wake, next, m.ErrLocked()
+	case s.state == sessionEnded:
+		return nil, wake, next, s.cause
+	case g.proposer.queuedAcquires() >= maxPending:
+		m.stats.recordRefusal(locktype.RefusalBusy)
+		return nil, wake, next, errs.ErrBusy
 	}
-	hr.kept.vacateLocked(&r)
-	if err := hr.quotas.Admit(quota.Request{Account: s.quota, Rule: h.rule, Names: r.Names}, wait); err != nil {
-		hr.stats.refused(locktype.RefusalQuota)
-		return nil, told, next, err
+	m.cache.writeBackIdleLocked(&r)
+	if err := m.quotas.Admit(quota.Request{Account: s.quota, Rule: h.quotaRule, Names: r.Names}, wait); err != nil {
+		m.stats.recordRefusal(locktype.RefusalQuota)
+		return nil, wake, next, err
 	}
-	h.session = s.inLocked(g)
-	hr.stats.asked(&r)
+	h.session = s.ensureGroupSessionLocked(g)
+	m.stats.recordAcquire(&r)
 	h.addLocked()
-	return h, told, g.dispatchInlineLocked(), nil
+	return h, wake, g.dispatchInlineLocked(), nil
 }
 
-// gaveUp tells a caller whose ctx ended what it had waited for, and whether in the queue.
-func (hr *Manager) gaveUp(h *Hold, ctxErr error) (queued bool, err error) {
-	if !h.waited || !h.wait { // neither changes any more; a try may have waited for word of a lock that lies idle
+// abandonError returns the error for a caller whose ctx ended, which says what the request was waiting for. queued
+// reports whether it waited in the lock's queue.
+func (m *Manager) abandonError(h *Hold, ctxErr error) (queued bool, err error) {
+	if !h.waited || !h.wait { // both are final by now; a TryAcquire may have waited for the recall of a cached lock
 		return false, fmt.Errorf("acquire %q: %w", h.name, h.session.g.NoAnswer(ctxErr))
 	}
-	held := h.whenQueued()
+	held := h.blockerWhenQueued()
 	if held == nil {
-		held = hr.backend.Blocker(h.ref())
+		held = m.backend.Blocker(h.ref())
 	}
 	return true, errs.HeldWithContext(held, ctxErr)
 }
 
-// whenQueued returns who had the lock when a claim was queued, if a notice said so.
-func (c *claim) whenQueued() *locktype.HeldError {
-	c.session.holder.Mu.Lock()
-	defer c.session.holder.Mu.Unlock()
-	if c.asides == nil {
+// blockerWhenQueued returns the holders of the lock at the time the request was queued, or nil if no replica reported
+// them.
+func (lr *lockRequest) blockerWhenQueued() *locktype.HeldError {
+	lr.session.manager.Mu.Lock()
+	defer lr.session.manager.Mu.Unlock()
+	if lr.extras == nil {
 		return nil
 	}
-	return c.asides.queued
+	return lr.extras.blocker
 }
 
-// newAnswer returns a channel on which one token is sent to one call, which then puts
-// it back: by then nobody else may send or receive on it.
-func (hr *Manager) newAnswer() chan struct{} {
-	if c := hr.answers.Get(); c != nil {
+// newWakeChan returns a pooled channel that carries one signal to one caller. That caller returns it to the pool, and
+// no other goroutine may send or receive on it afterwards.
+func (m *Manager) newWakeChan() chan struct{} {
+	if c := m.wakePool.Get(); c != nil {
 		return c.(chan struct{})
 	}
 	return make(chan struct{}, 1)

@@ -19,8 +19,8 @@ import (
 
 // What a call reads of its claim without the lock, once it was told, changes no more: not
 // even when the claim comes to wait in the queue although its session is over. The race detector
-// checks that here, and TestClaimOfAnEndedSessionDoesNotQueue checks the claim itself.
-func TestAnsweredClaimDoesNotChange(t *testing.T) {
+// checks that here, and TestRequestOfAnEndedSessionDoesNotQueue checks the claim itself.
+func TestCompletedRequestDoesNotChange(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		_, err := nodes[2].Acquire(simtest.Soon(t), "job")
 		require.NoError(t, err)
@@ -34,14 +34,14 @@ func TestAnsweredClaimDoesNotChange(t *testing.T) {
 			require.ErrorIs(t, err, quorumlock.ErrSessionClosed)
 		})
 		synctest.Wait()
-		require.Equal(t, 1, session.ProbeClaims(probe.Parts(n).Manager))
+		require.Equal(t, 1, session.ProbeRequests(probe.Parts(n).Manager))
 		stats := n.Stats()
 		require.Equal(t, []int{0, 1}, []int{stats.Unsent, stats.UnderWay}, "it is under way")
 		wg.Go(func() { require.NoError(t, own.Close(simtest.Soon(t))) })
 		synctest.Wait()
 		s.Pause(1, false)
 		wg.Wait()
-		require.Zero(t, session.ProbeClaims(probe.Parts(n).Manager))
+		require.Zero(t, session.ProbeRequests(probe.Parts(n).Manager))
 		require.Zero(t, n.Stats().Waiting)
 	})
 }
@@ -117,7 +117,7 @@ func TestAcquireAllOverGroups(t *testing.T) {
 			require.ErrorIs(t, err, quorumlock.ErrHeld)
 			require.NoError(t, h.Release(ctx))
 		}
-		require.Zero(t, session.ProbeClaims(probe.Parts(nodes[3]).Manager))
+		require.Zero(t, session.ProbeRequests(probe.Parts(nodes[3]).Manager))
 
 		require.NoError(t, all.Release(ctx))
 		require.NoError(t, all.Release(ctx))

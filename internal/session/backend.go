@@ -9,45 +9,48 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A Backend is the replicated log as a holder uses it: the replica in this process, or the link to one. Results do not
-// come back through it. They arrive as effects, by ApplyLocked and ApplyNotices, or with a state, by ReconcileLocked and Adopt.
+// A Backend gives a Manager access to the replicated log: either the replica in this process, or a link (a client's
+// connection to a replica). It does not return the results of proposals. They arrive as effects, through ApplyLocked
+// and ApplyNotices, or in a snapshot, through ReconcileLocked and ApplySnapshot.
 type Backend interface {
 	// Propose makes one attempt to append an entry to the log of a group.
 	Propose(ctx context.Context, group int, entry []byte)
 	// Barrier waits until the replica has applied all that was committed in a group before the call.
 	Barrier(ctx context.Context, group int) error
-	// Accepts reports whether this process may propose a command. Env.Mu is held.
+	// Accepts reports whether this process may propose a command. The caller must hold Env.Mu.
 	Accepts(self sessions.ID, c wire.Command) bool
-	// InContact reports whether a group has a leader that hears a quorum, as far as this process can tell.
+	// InContact reports whether a group has a leader that is in contact with a quorum, as far as this process knows.
 	InContact(group int) bool
 	// RoundTrip returns the measured round trip to the leader of a group, or from the leader to a quorum. It is 0 if unknown.
 	RoundTrip(group int) time.Duration
-	// NoQuorum returns ErrNoQuorum with who is missing. Env.Mu is not held.
+	// NoQuorum returns an ErrNoQuorum that lists the unreachable replicas. The caller must not hold Env.Mu.
 	NoQuorum() error
-	// Reconnected reports whether the way to the log has changed after a moment of the trust clock. Env.Mu is held.
+	// Reconnected reports whether the route to the log has changed since the given time on the lease clock. The caller
+	// must hold Env.Mu.
 	Reconnected(since time.Duration) bool
 
 	// Describe is a linearizable read of a lock.
 	Describe(ctx context.Context, name string) (locktype.LockInfo, error)
-	// Holds is a linearizable read of whether a claim holds its lock.
+	// Holds reports whether a request holds its lock. It is a linearizable read.
 	Holds(ctx context.Context, c RequestRef) (bool, error)
-	// Blocker tells who is in the way of a claim that waits, without asking anybody.
+	// Blocker describes the holders that block a waiting request. It uses only local state.
 	Blocker(c RequestRef) *locktype.HeldError
-	// LastTick returns what the replica has applied of a job, or the zero JobInfo.
+	// LastTick returns a job's last claimed tick, as far as the replica has applied the log, or the zero JobInfo.
 	LastTick(ctx context.Context, job string) locktype.JobInfo
 
-	// Release frees the resources, once all goroutines of the node have ended.
+	// Release frees the backend's resources. It is called after all goroutines of the node have exited.
 	Release() error
 }
 
-// A RequestRef identifies a claim in the log.
+// A RequestRef identifies a lock request in the replicated state.
 type RequestRef struct {
 	Session sessions.ID
-	Name    string // of several, the first
+	Name    string // the lock's name, or the first of several
 	Seq     uint64
 }
 
-// A Router takes an acquire to the tier of its name. A nil session stands for the node's own.
+// A Router passes an acquire to the manager that is responsible for its names. A nil session means the node's default
+// session.
 type Router interface {
 	Route(ctx context.Context, s *Session, r AcquireArgs, wait bool) (*Hold, error)
 }

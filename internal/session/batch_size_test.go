@@ -20,9 +20,9 @@ func TestBatchIsNotTooLongForAReplica(t *testing.T) {
 		{Op: wire.RequestYield, Name: long, Extras: &wire.Extras{Call: 1 << 62, By: long[:wire.MaxOwner], Reason: long[:wire.MaxReason]}},
 	} {
 		p := new(proposer)
-		p.prepare(func() {}, func(*wire.Command) bool { return false })
+		p.init(func() {}, func(*wire.Command) bool { return false })
 		for range limits.MaxBatchCommands {
-			p.ask(c)
+			p.enqueueCall(c)
 		}
 		b := p.next()
 		entry := wire.AppendEntry(nil, &wire.Entry{Replica: sessions.LastClient, Epoch: 1, Renewal: 1 << 62, Batch: 1 << 62, Commands: b.commands})

@@ -12,239 +12,242 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
-// calls are what was asked of the cluster beside locks and sessions, and has had no
-// answer yet. Env.Mu guards them.
-type calls struct {
-	last  uint64
-	under map[uint64]*pendingCall // by number
+// A callTable tracks the pending calls of a group. A call is a command that expects a reply and is neither a lock
+// request nor a session's open or close: Revoke, Resize or ClaimTick, for example. Env.Mu guards the table.
+type callTable struct {
+	last    uint64
+	pending map[uint64]*pendingCall // by call number
 }
 
-func (c *calls) begin(command wire.Command) *pendingCall {
-	if c.under == nil {
-		c.under = make(map[uint64]*pendingCall)
+func (t *callTable) add(command wire.Command) *pendingCall {
+	if t.pending == nil {
+		t.pending = make(map[uint64]*pendingCall)
 	}
-	c.last++
-	command.Extras.Call = c.last
-	x := &pendingCall{command: command, answer: make(chan Reply, 1)}
-	c.under[c.last] = x
-	return x
+	t.last++
+	command.Extras.Call = t.last
+	pc := &pendingCall{command: command, reply: make(chan Reply, 1)}
+	t.pending[t.last] = pc
+	return pc
 }
 
-// sent notes which batch carries a call.
-func (c *calls) sent(number, batch uint64) {
-	if x := c.under[number]; x != nil {
-		x.batch = batch
+// markSent records which batch carries a call.
+func (t *callTable) markSent(number, batch uint64) {
+	if pc := t.pending[number]; pc != nil {
+		pc.batch = batch
 	}
 }
 
-func (c *calls) answer(number uint64, r Reply) {
-	if x := c.under[number]; x != nil {
-		delete(c.under, number)
-		if x.answer != nil {
-			x.answer <- r
+func (t *callTable) complete(number uint64, r Reply) {
+	if pc := t.pending[number]; pc != nil {
+		delete(t.pending, number)
+		if pc.reply != nil {
+			pc.reply <- r
 		}
 	}
 }
 
-// settle answers what was applied without its answer being seen: a snapshot took the
-// place of the entry. Nothing is asked a second time, since what others did in
-// between would be undone.
-func (c *calls) settle(applied uint64, outcome func(wire.Command) lockfsm.Cause) {
-	for number, x := range c.under {
-		if x.batch != 0 && x.batch <= applied {
-			c.answer(number, Reply{Cause: outcome(x.command)})
+// completeApplied completes the calls in batches up to applied, whose replies were missed because a snapshot replaced
+// their entries. The calls are not repeated, since that could undo later changes by other processes.
+func (t *callTable) completeApplied(applied uint64, outcome func(wire.Command) lockfsm.Cause) {
+	for number, pc := range t.pending {
+		if pc.batch != 0 && pc.batch <= applied {
+			t.complete(number, Reply{Cause: outcome(pc.command)})
 		}
 	}
 }
 
-// restart ends the calls of an incarnation that the cluster has forgotten, and of which it applies nothing any more. Exchange
-// repeats those that cannot undo what others did in between: see docs/design/elections-and-jobs.md.
-func (c *calls) restart() {
-	for number, x := range c.under {
-		switch op := x.command.Op; {
+// restart completes all calls after the cluster has forgotten this incarnation and stopped applying its commands.
+// Exchange repeats the calls that cannot undo later changes by other processes: see docs/design/elections-and-jobs.md.
+func (t *callTable) restart() {
+	for number, pc := range t.pending {
+		switch op := pc.command.Op; {
 		case op == wire.Downgrade, op == wire.Publish, op == wire.HandOver: // their hold has ended
-			c.answer(number, Reply{Cause: lockfsm.CauseExpired})
-		case x.batch != 0 && (op == wire.Resize || op == wire.ForgetJob):
-			c.refuse(x, errDoubt)
+			t.complete(number, Reply{Cause: lockfsm.CauseExpired})
+		case pc.batch != 0 && (op == wire.Resize || op == wire.ForgetJob):
+			t.fail(pc, errOutcomeUnknown)
 		default:
-			c.refuse(x, errRepeat)
+			t.fail(pc, errRepeat)
 		}
 	}
 }
 
-// abandon fails all calls, since the client has left its cluster. The next one may not know what was done in the former.
-func (c *calls) abandon() {
-	for _, x := range c.under {
-		c.refuse(x, errDoubt)
+// failAll fails all calls because the client has left its cluster. The next cluster may not know what the previous one
+// applied.
+func (t *callTable) failAll() {
+	for _, pc := range t.pending {
+		t.fail(pc, errOutcomeUnknown)
 	}
 }
 
-func (c *calls) refuse(x *pendingCall, why error) {
-	x.refused = why
-	c.answer(x.command.Extras.Call, Reply{})
+func (t *callTable) fail(pc *pendingCall, cause error) {
+	pc.err = cause
+	t.complete(pc.command.Extras.Call, Reply{})
 }
 
 // errRepeat makes Exchange repeat a call. No caller sees it.
 var errRepeat = errors.New("quorumlock: the call must be repeated")
 
-// A pendingCall was asked, and has had no answer yet.
+// A pendingCall is a call that awaits its reply.
 type pendingCall struct {
 	command wire.Command
 	batch   uint64     // the batch that carries it; 0 until it is sent
-	answer  chan Reply // has room for the one answer; nil for a hosted session's call whose caller has gone
-	refused error      // why the log gives no answer
+	reply   chan Reply // buffered for the one reply; nil once the caller of a lock-service call has given up
+	err     error      // set if the call failed without a reply from the log
 }
 
-func (x *pendingCall) answered(r Reply, name string) (Reply, error) {
-	if x.refused != nil {
-		return Reply{}, fmt.Errorf("%s %q: %w", x.command.Op, name, x.refused)
+func (pc *pendingCall) result(r Reply, name string) (Reply, error) {
+	if pc.err != nil {
+		return Reply{}, fmt.Errorf("%s %q: %w", pc.command.Op, name, pc.err)
 	}
 	return r, nil
 }
 
-// A Reply is the answer to a call.
+// A Reply is the state machine's result for a call.
 type Reply struct {
 	Cause lockfsm.Cause
-	Hold  uint64 // on behalf of a hosted session: the claim that it was about; of reserved tokens: the last one
+	Hold  uint64 // the claim number for a lock-service call, or the last token for a token reservation
 }
 
-// Call asks the cluster for something about a name and waits for the answer. When ctx ends
-// first, it may be done or not; what was not sent by then is not.
+// Call proposes a command that concerns name and waits for its result. If ctx ends first, a command that was already
+// sent may still take effect; an unsent one is dropped.
 func (g *Group) Call(ctx context.Context, name string, c wire.Command) error {
-	why, err := g.ask(ctx, name, c)
+	cause, err := g.callForCause(ctx, name, c)
 	if err != nil {
 		return err
 	}
-	return g.outcome(name, c, why)
+	return g.callError(name, c, cause)
 }
 
-// ask is Call for an answer that may be no error.
-func (g *Group) ask(ctx context.Context, name string, c wire.Command) (lockfsm.Cause, error) {
+// callForCause is like Call, but returns the result's cause instead of converting it to an error.
+func (g *Group) callForCause(ctx context.Context, name string, c wire.Command) (lockfsm.Cause, error) {
 	r, err := g.Exchange(ctx, name, c)
 	return r.Cause, err
 }
 
-// Exchange is ask for the whole answer.
+// Exchange is like Call, but returns the whole reply.
 func (g *Group) Exchange(ctx context.Context, name string, c wire.Command) (Reply, error) {
 	for {
-		g.holder.Mu.Lock()
-		x, err := g.sayCallLocked(name, c)
-		g.holder.Mu.Unlock()
+		g.manager.Mu.Lock()
+		pc, err := g.enqueueCallLocked(name, c)
+		g.manager.Mu.Unlock()
 		if err != nil {
 			return Reply{}, err
 		}
-		if r, err := g.hearAnswer(ctx, name, x); !errors.Is(err, errRepeat) {
+		if r, err := g.awaitReply(ctx, name, pc); !errors.Is(err, errRepeat) {
 			return r, err
 		}
 		if ctx.Err() != nil {
 			return Reply{}, fmt.Errorf("%s %q: %w", c.Op, name, g.NoAnswer(ctx.Err()))
 		}
-		c.Extras = new(*c.Extras) // the call gets another number, and a sender may still encode the former one
+		c.Extras = new(*c.Extras) // the retry gets a new number, and a sender may still be encoding the old one
 	}
 }
 
-// sayCallLocked queues a call. Env.Mu is held.
-func (g *Group) sayCallLocked(name string, c wire.Command) (*pendingCall, error) {
-	lasting := c.Op == wire.HandOver // a release: it goes on though its caller has gone
+// enqueueCallLocked registers a call and queues its command. The caller must hold Env.Mu.
+func (g *Group) enqueueCallLocked(name string, c wire.Command) (*pendingCall, error) {
+	outlivesCaller := c.Op == wire.HandOver // it releases a lock, so it proceeds even if the caller gives up
 	switch {
-	case g.holder.ErrLocked() != nil:
-		return nil, g.holder.ErrLocked()
-	case !g.holder.backend.Accepts(g.holder.self, c):
+	case g.manager.ErrLocked() != nil:
+		return nil, g.manager.ErrLocked()
+	case !g.manager.backend.Accepts(g.manager.self, c):
 		return nil, fmt.Errorf("%s %q: %w", c.Op, name, errs.ErrNotReplica)
-	case g.proposer.asking() >= maxPending && !lasting:
+	case g.proposer.queuedCalls() >= maxPending && !outlivesCaller:
 		return nil, fmt.Errorf("%s %q: %w", c.Op, name, errs.ErrBusy)
 	}
-	x := g.calls.begin(c)
-	if lasting {
-		g.proposer.say(c)
+	pc := g.calls.add(c)
+	if outlivesCaller {
+		g.proposer.enqueueUrgent(c)
 	} else {
-		g.proposer.ask(c)
+		g.proposer.enqueueCall(c)
 	}
-	return x, nil
+	return pc, nil
 }
 
-// hearAnswer waits for the answer to a call.
-func (g *Group) hearAnswer(ctx context.Context, name string, x *pendingCall) (r Reply, err error) {
-	answer := x.answer
+// awaitReply waits for the reply to a call.
+func (g *Group) awaitReply(ctx context.Context, name string, pc *pendingCall) (r Reply, err error) {
+	reply := pc.reply
 	select {
-	case r := <-answer:
-		return x.answered(r, name)
-	case <-g.holder.Ctx.Done():
-		return r, g.holder.Err()
+	case r := <-reply:
+		return pc.result(r, name)
+	case <-g.manager.Ctx.Done():
+		return r, g.manager.Err()
 	case <-ctx.Done():
-		if !g.withdraw(x) {
-			return x.answered(<-answer, name)
+		if !g.withdrawCall(pc) {
+			return pc.result(<-reply, name)
 		}
-		return r, fmt.Errorf("%s %q: %w", x.command.Op, name, g.NoAnswer(ctx.Err()))
+		return r, fmt.Errorf("%s %q: %w", pc.command.Op, name, g.NoAnswer(ctx.Err()))
 	}
 }
 
-// withdraw forgets a call whose caller has gone, unless it was answered at this moment. What was not sent never is.
-func (g *Group) withdraw(x *pendingCall) bool {
-	g.holder.Mu.Lock()
-	defer g.holder.Mu.Unlock()
-	if g.calls.under[x.command.Extras.Call] != x { // a new incarnation may use the number again
+// withdrawCall cancels a call whose caller has given up. An unsent command is never sent, except for HandOver. It
+// returns false if the reply has just arrived.
+func (g *Group) withdrawCall(pc *pendingCall) bool {
+	g.manager.Mu.Lock()
+	defer g.manager.Mu.Unlock()
+	if g.calls.pending[pc.command.Extras.Call] != pc { // compare pointers: a new incarnation may reuse the number
 		return false
 	}
-	if x.batch != 0 && (x.command.Op == wire.OnBehalf || x.command.Op == wire.OpenService || x.command.Op == wire.OpenNumbered) {
-		x.answer = nil // it will be applied, and what comes of it is taken back then
+	if pc.batch != 0 && (pc.command.Op == wire.OnBehalf || pc.command.Op == wire.OpenService || pc.command.Op == wire.OpenNumbered) {
+		pc.reply = nil // the command will be applied, and onAbandoned then undoes it
 		return true
 	}
-	delete(g.calls.under, x.command.Extras.Call)
-	if x.batch == 0 && x.command.Op != wire.HandOver {
-		g.proposer.withdrawAsk()
+	delete(g.calls.pending, pc.command.Extras.Call)
+	if pc.batch == 0 && pc.command.Op != wire.HandOver {
+		g.proposer.withdrawCall()
 	}
 	return true
 }
 
-// outcome returns the error that stands for the answer to a call.
-func (g *Group) outcome(name string, c wire.Command, why lockfsm.Cause) error {
-	if why == 0 {
+// callError converts the cause in a reply to an error, or to nil on success.
+func (g *Group) callError(name string, c wire.Command, cause lockfsm.Cause) error {
+	if cause == 0 {
 		return nil
 	}
 	switch c.Op {
 	case wire.Evict:
-		return fmt.Errorf("session %s: %w", c.Extras.Target, machine.ErrorOf(why))
+		return fmt.Errorf("session %s: %w", c.Extras.Target, machine.ErrorOf(cause))
 	case wire.Revoke:
-		return fmt.Errorf("%s %q, token %s: %w", c.Op, name, c.Extras.Token, machine.ErrorOf(why))
+		return fmt.Errorf("%s %q, token %s: %w", c.Op, name, c.Extras.Token, machine.ErrorOf(cause))
 	}
-	return fmt.Errorf("%s %q: %w", c.Op, name, machine.ErrorOf(why))
+	return fmt.Errorf("%s %q: %w", c.Op, name, machine.ErrorOf(cause))
 }
 
-// Revert has the cluster cancel what a call has asked for whose caller has gone. Nobody waits for that.
+// Revert queues c, a command that undoes a call whose caller has given up. It does not wait for the result.
 func (g *Group) Revert(c wire.Command) {
-	g.holder.Mu.Lock()
-	defer g.holder.Mu.Unlock()
-	if g.holder.ErrLocked() == nil {
+	g.manager.Mu.Lock()
+	defer g.manager.Mu.Unlock()
+	if g.manager.ErrLocked() == nil {
 		g.RevertLocked(c)
 	}
 }
 
-// RevertLocked is Revert for those who hold Env.Mu.
-func (g *Group) RevertLocked(c wire.Command) { g.proposer.say(c) }
+// RevertLocked is like Revert. The caller must hold Env.Mu.
+func (g *Group) RevertLocked(c wire.Command) { g.proposer.enqueueUrgent(c) }
 
-// OnAbandoned has undo called, with Env.Mu held, when a command for a hosted session is applied after its caller has gone.
-// hold is the claim that it made, if any.
-func (hr *Manager) OnAbandoned(undo func(group int, c *wire.Command, hold uint64)) { hr.undo = undo }
+// OnAbandoned registers undo, which is called with Env.Mu held when a command for a lock-service session is applied
+// after its caller has given up. hold is the number of the claim that the command created, if any.
+func (m *Manager) OnAbandoned(undo func(group int, c *wire.Command, hold uint64)) {
+	m.onAbandoned = undo
+}
 
-// Evict ends a session in every group where it is.
-func (hr *Manager) Evict(ctx context.Context, c wire.Command) error {
-	faults := make([]error, len(hr.groups))
+// Evict ends a session in every group that has it. It returns ErrNotHeld if no group does.
+func (m *Manager) Evict(ctx context.Context, c wire.Command) error {
+	results := make([]error, len(m.groups))
 	var all sync.WaitGroup
-	for i, g := range hr.groups {
-		own, more := c, *c.Extras
-		own.Extras = &more
-		all.Go(func() { faults[i] = g.Call(ctx, "", own) })
+	for i, g := range m.groups {
+		cmd, extras := c, *c.Extras
+		cmd.Extras = &extras
+		all.Go(func() { results[i] = g.Call(ctx, "", cmd) })
 	}
 	all.Wait()
 	var known bool
-	var gone error
-	for _, err := range faults {
+	var notFound error
+	for _, err := range results {
 		switch {
 		case err == nil:
 			known = true
 		case errors.Is(err, errs.ErrNotHeld):
-			gone = err
+			notFound = err
 		default:
 			return err
 		}
@@ -252,5 +255,5 @@ func (hr *Manager) Evict(ctx context.Context, c wire.Command) error {
 	if known {
 		return nil
 	}
-	return gone
+	return notFound
 }

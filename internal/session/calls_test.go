@@ -12,26 +12,26 @@ import (
 // A call whose batch was applied without its answer being seen is settled, once, and
 // none that was not applied.
 func TestCalls(t *testing.T) {
-	var c calls
-	command := func() (x *pendingCall) { return c.begin(wire.Command{Op: wire.RequestYield, Extras: &wire.Extras{}}) }
+	var c callTable
+	command := func() (x *pendingCall) { return c.add(wire.Command{Op: wire.RequestYield, Extras: &wire.Extras{}}) }
 	a, b, unsent := command(), command(), command()
 	require.Equal(t, []uint64{1, 2, 3}, []uint64{a.command.Extras.Call, b.command.Extras.Call, unsent.command.Extras.Call})
-	c.sent(1, 7)
-	c.sent(2, 8)
-	c.sent(99, 8) // of another life, or a start
+	c.markSent(1, 7)
+	c.markSent(2, 8)
+	c.markSent(99, 8) // of another life, or a start
 	var asked []uint64
 	outcome := func(x wire.Command) lockfsm.Cause { asked = append(asked, x.Extras.Call); return lockfsm.CauseNotFound }
-	c.settle(6, outcome)
+	c.completeApplied(6, outcome)
 	require.Empty(t, asked)
-	c.settle(7, outcome)
-	c.settle(7, outcome)
+	c.completeApplied(7, outcome)
+	c.completeApplied(7, outcome)
 	require.Equal(t, []uint64{1}, asked)
-	require.Equal(t, Reply{Cause: lockfsm.CauseNotFound}, <-a.answer)
-	c.answer(2, Reply{})
-	c.answer(2, Reply{Cause: lockfsm.CauseNotFound})
-	c.answer(42, Reply{})
-	require.Equal(t, Reply{}, <-b.answer)
-	c.settle(100, outcome)
+	require.Equal(t, Reply{Cause: lockfsm.CauseNotFound}, <-a.reply)
+	c.complete(2, Reply{})
+	c.complete(2, Reply{Cause: lockfsm.CauseNotFound})
+	c.complete(42, Reply{})
+	require.Equal(t, Reply{}, <-b.reply)
+	c.completeApplied(100, outcome)
 	require.Equal(t, []uint64{1}, asked, "what has its answer is not settled, nor what was never sent")
-	require.Len(t, c.under, 1)
+	require.Len(t, c.pending, 1)
 }

@@ -66,12 +66,12 @@ func TestClientKnowsWhatItWouldBeShown(t *testing.T) {
 		require.NoError(t, err)
 		defer c.Close()
 		self := probe.Self(c)
-		shownBy := func(id uint64, group int) (sum lockfsm.Digest, excerpt []byte) {
+		shownBy := func(id uint64, group int) (sum lockfsm.Digest, snapshot []byte) {
 			probe.View(l.Nodes[id], group, func(state lockfsm.View) {
 				sum, _ = state.Digest(state.Registry().Process(self.Replica, self.Epoch), wire.Version)
-				excerpt, _ = state.ClientSnapshot(self, wire.Version)
+				snapshot, _ = state.ClientSnapshot(self, wire.Version)
 			})
-			return sum, excerpt
+			return sum, snapshot
 		}
 		var holds []*quorumlock.Hold
 		for i := range 150 {
@@ -103,17 +103,17 @@ func TestClientKnowsWhatItWouldBeShown(t *testing.T) {
 			simtest.Elapse(200 * time.Millisecond)
 			synctest.Wait()
 			for group := range 2 {
-				sum, excerpt := shownBy(1+uint64(i%5), group)
+				sum, snapshot := shownBy(1+uint64(i%5), group)
 				known, before := session.ProbeOwnState(probe.Parts(c).Manager, group)
 				require.Equal(t, sum, known)
-				heard <- protocol.GroupFrame(protocol.FrameSnapshot, group, excerpt)
+				heard <- protocol.GroupFrame(protocol.FrameSnapshot, group, snapshot)
 				synctest.Wait()
 				require.NotZero(t, c.Stats().Links, "it has accepted the excerpt")
 				_, after := session.ProbeOwnState(probe.Parts(c).Manager, group)
 				require.Equal(t, before, after)
 			}
 		}
-		require.NotZero(t, session.ProbeClaims(probe.Parts(c).Manager))
+		require.NotZero(t, session.ProbeRequests(probe.Parts(c).Manager))
 		require.EqualValues(t, 1, dials.Load())
 	})
 }

@@ -1,7 +1,29 @@
-// Package session owns the sessions, claims and holds of this process.
+// Package session manages the sessions, lock requests and holds of one process. It batches commands for the Raft log,
+// matches their effects (the state machine's results) with the waiting callers, renews the sessions, and expires a
+// session locally before the cluster can give its locks to another process.
 //
-// It batches requests for the log, renews sessions, matches effects with the calls that wait for them, and
-// ends a session when its own clock says that it can no longer be trusted (trust.go). It reaches the log
-// through a Backend: package local on a replica, and package client in a process without one. Claims,
-// sessions and batches change together under one mutex, so they stay in one package.
+// There are three managers, and each embeds the previous one:
+//
+//	Manager        for a process with a replica, which applies the log itself (manager.go)
+//	RemoteManager  for a client, which learns its effects from a replica (remote_manager.go)
+//	SlotManager    for a client of one slot of the fast tier (slot_manager.go)
+//
+// A manager reaches the log through a Backend, which package local implements on a replica and package client
+// elsewhere. It has one Group for each Raft group.
+//
+// An acquire in the strict tier takes this path:
+//
+//	acquire.go       Session.Acquire validates the arguments and passes them through the node's Router to
+//	                 Manager.Acquire, which creates a lockRequest and blocks.
+//	proposer.go      The group's proposer packs the request into a numbered batch.
+//	send.go          A sender proposes the batch until it is applied.
+//	effects.go       Group.ApplyLocked receives the Granted effect. On a client it arrives through notices.go.
+//	lock_request.go  grantLocked records the fencing token and wakes the caller.
+//	hold.go          The caller uses the Hold. Its release follows the same path.
+//
+// Meanwhile renewal.go keeps the session alive, and local_lease.go expires it if the renewals fail. When a snapshot
+// replaces log entries, reconcile.go derives the missed effects from the state.
+//
+// Requests, sessions and batches change together under one mutex, Env.Mu, so they share one package. Methods whose
+// names end in Locked require that mutex.
 package session

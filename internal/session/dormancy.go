@@ -8,28 +8,31 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
-// A client of a slot renews only while something relies on its sessions. With nothing but requests in flight it coasts: its
-// batches renew it, and further renewals would only add to an overload. With nothing at all it is dormant, and runs no timer.
-// Its sessions then outlive their trust. The argument is in docs/design/fast-tier.md, "Dormant clients".
+// This file lets a SlotManager, the client of one slot (partition) of the fast tier, stop renewing while no lock
+// depends on its sessions. If it has only requests in flight, their batches renew it, and separate renewals would only
+// add to an overload. If it has nothing at all, it becomes dormant and runs no timer. Its sessions then outlive their
+// local leases. The safety argument is in docs/design/fast-tier.md, "Dormant clients".
 
-// busyGap is the time between two wake-ups below which a client stays awake: it would stop and start its timers for each call.
-const busyGap = 20 * time.Millisecond
+// minDormantGap is the shortest time between two wake-ups for which a client goes dormant again right after a call. A
+// busier client stays awake, or it would stop and start its timers for each call.
+const minDormantGap = 20 * time.Millisecond
 
-// dormancy is that state of a client of a slot. Env.Mu guards it.
+// dormancy tracks whether a SlotManager is dormant and which of its loops are stopped. Env.Mu guards it.
 type dormancy struct {
-	dormant   bool
-	sporadic  bool          // the last wake-up came long after the one before
-	unrenewed bool          // no renewal was acknowledged since then, or since the link began
-	woke      time.Duration // when, by the trust clock
+	dormant      bool
+	sporadic     bool          // the last two wake-ups were at least minDormantGap apart
+	needsRenewal bool          // no renewal was acknowledged since the last wake-up or the start of the link
+	wokeAt       time.Duration // time of the last wake-up, on the lease clock
 
-	// The loops that renew and that watch the link end while they are not needed, since a process may have thousands of such
-	// clients. Unless the client is dormant, the alarm runs meanwhile and starts them again.
-	alarm    *clock.Timer
-	unlooped bool   // renewLoop has ended
-	watch    func() // the loop that has ended, or nil
+	// The renewal loop and the loop that watches the link (the connection to the slot's owner) exit while they are not
+	// needed, since a process may have thousands of slot clients. Unless the client is dormant, restartTimer runs
+	// meanwhile and restarts them.
+	restartTimer     *clock.Timer
+	renewLoopStopped bool   // renewLoop has exited
+	parkedWatch      func() // the watch loop if it has exited, or nil
 }
 
-// Dormant reports whether this is a dormant client of a slot.
+// Dormant reports whether the client is dormant.
 func (m *SlotManager) Dormant() bool {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
@@ -40,68 +43,70 @@ func (m *SlotManager) Dormant() bool {
 func (m *SlotManager) WokeAt() time.Duration {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
-	return m.dormancy.woke
+	return m.dormancy.wokeAt
 }
 
-// ParkWatch reports whether the loop that watches the link may end, since the client is dormant. If so, watch is run in a new
-// goroutine when it is needed again, unless over is closed.
-func (m *SlotManager) ParkWatch(watch func(), over <-chan struct{}) bool {
+// ParkWatch reports whether the loop that watches the link may exit because the client is dormant. If so, watch runs in
+// a new goroutine when it is needed again, unless linkDone is already closed.
+func (m *SlotManager) ParkWatch(watch func(), linkDone <-chan struct{}) bool {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
-	if m.dormancy.dormant && !proc.IsClosed(over) { // else it could displace that of the next link
-		m.dormancy.watch = watch
+	if m.dormancy.dormant && !proc.IsClosed(linkDone) { // a closed link must not displace the next link's watch
+		m.dormancy.parkedWatch = watch
 	}
 	return m.dormancy.dormant
 }
 
-// pauseRenewalsLocked reports whether renewLoop is to end.
+// pauseRenewalsLocked reports whether renewLoop should exit.
 func (m *SlotManager) pauseRenewalsLocked() bool {
-	if !m.restLocked() && !m.coastingLocked() {
+	if !m.maybeGoDormantLocked() && !m.batchesSufficeLocked() {
 		return false
 	}
-	if m.dormancy.unlooped = true; !m.dormancy.dormant {
-		m.setAlarmLocked()
+	if m.dormancy.renewLoopStopped = true; !m.dormancy.dormant {
+		m.armRestartTimerLocked()
 	}
 	return true
 }
 
-// restLocked makes a client of a slot dormant if it is idle, and reports whether it is dormant. It first needs a renewal since
-// it woke, or calls that give up early would never find that the link is silent.
-func (m *SlotManager) restLocked() bool {
+// maybeGoDormantLocked makes an idle client dormant, and reports whether the client is dormant. It requires a renewal
+// since the last wake-up; otherwise calls that give up early would never detect a dead link.
+func (m *SlotManager) maybeGoDormantLocked() bool {
 	d := &m.dormancy
-	if d.dormant || d.unrenewed || !m.idleLocked() || !m.link.AllowsDormancy() {
+	if d.dormant || d.needsRenewal || !m.idleLocked() || !m.link.AllowsDormancy() {
 		return d.dormant
 	}
 	d.dormant = true
-	if d.alarm != nil {
-		d.alarm.Stop()
+	if d.restartTimer != nil {
+		d.restartTimer.Stop()
 	}
-	for _, p := range m.group.sessions {
-		p.dormant = true
-		p.timer.Stop()
+	for _, gs := range m.group.sessions {
+		gs.dormant = true
+		gs.timer.Stop()
 	}
 	return true
 }
 
-// idleLocked reports whether the group has no claim, and nothing in flight.
+// idleLocked reports whether the group has no lock request and nothing in flight.
 func (m *SlotManager) idleLocked() bool {
-	if len(m.group.proposer.sent) > 0 || !m.group.proposer.empty() || len(m.group.calls.under) > 0 || m.group.renewing != nil || !m.group.IsReady() {
+	if len(m.group.proposer.sent) > 0 || !m.group.proposer.empty() || len(m.group.calls.pending) > 0 || m.group.renewing != nil || !m.group.IsReady() {
 		return false
 	}
-	for _, p := range m.group.sessions {
-		if p.state != sessionOpen || p.claims.len() > 0 {
+	for _, gs := range m.group.sessions {
+		if gs.state != sessionOpen || gs.requests.len() > 0 {
 			return false
 		}
 	}
 	return true
 }
 
-// coastingLocked reports whether a client of a slot has a batch in flight, and neither a hold nor a place in a queue.
-func (m *SlotManager) coastingLocked() bool {
+// batchesSufficeLocked reports whether the client needs no separate renewals: it has a batch in flight, and neither
+// holds a lock nor waits in a queue.
+func (m *SlotManager) batchesSufficeLocked() bool {
 	return len(m.group.proposer.sent) > 0 && !m.hasStakeLocked() && m.link.AllowsDormancy()
 }
 
-// HasStake reports whether a client of a slot knows of a hold or a place in a queue, which it would lose with its trust.
+// HoldsOrWaits reports whether the client has a hold or a place in a queue, which it would lose if its local lease
+// expired.
 func (m *SlotManager) HasStake() bool {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
@@ -109,9 +114,9 @@ func (m *SlotManager) HasStake() bool {
 }
 
 func (m *SlotManager) hasStakeLocked() bool {
-	for _, p := range m.group.sessions {
-		for c := range p.claims.all() {
-			if s := c.state(); s == claimGranted || s == claimReturned || s == claimQueued {
+	for _, gs := range m.group.sessions {
+		for req := range gs.requests.all() {
+			if s := req.state(); s == requestGranted || s == requestCachedIdle || s == requestQueued {
 				return true
 			}
 		}
@@ -119,7 +124,7 @@ func (m *SlotManager) hasStakeLocked() bool {
 	return false
 }
 
-// Wake ends the dormancy of a client that is about to ask a question: only renewals show that the link still works.
+// Wake ends dormancy before the client sends a query, since only renewals show that the link still works.
 func (m *SlotManager) Wake() {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
@@ -132,77 +137,78 @@ func (m *SlotManager) wakeLocked() {
 		return
 	}
 	now := m.LeaseClock()
-	d.dormant, d.unrenewed, d.sporadic, d.woke = false, true, now-d.woke >= busyGap, now
-	m.setAlarmLocked()
+	d.dormant, d.needsRenewal, d.sporadic, d.wokeAt = false, true, now-d.wokeAt >= minDormantGap, now
+	m.armRestartTimerLocked()
 }
 
-func (m *SlotManager) setAlarmLocked() {
+func (m *SlotManager) armRestartTimerLocked() {
 	switch d, soon := &m.dormancy, m.ElectionTimeout/4; {
 	case m.ErrLocked() != nil:
-	case d.alarm == nil:
-		d.alarm = m.Clock.AfterFunc(soon, m.ringAlarm)
+	case d.restartTimer == nil:
+		d.restartTimer = m.Clock.AfterFunc(soon, m.onRestartTimer)
 	default:
-		d.alarm.Reset(soon)
+		d.restartTimer.Reset(soon)
 	}
 }
 
-// ringAlarm starts the loops that are needed now.
-func (m *SlotManager) ringAlarm() {
+// onRestartTimer restarts the loops that are needed now.
+func (m *SlotManager) onRestartTimer() {
 	d := &m.dormancy
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	switch {
-	case m.restLocked():
-	case !m.coastingLocked():
+	case m.maybeGoDormantLocked():
+	case !m.batchesSufficeLocked():
 		m.startLoopsLocked()
 	default:
-		if m.LeaseClock()-max(d.woke, m.group.heartbeat.since) >= m.ElectionTimeout {
+		if m.LeaseClock()-max(d.wokeAt, m.group.heartbeat.ackedSentAt) >= m.ElectionTimeout {
 			m.startWatchLocked()
 		}
-		m.setAlarmLocked()
+		m.armRestartTimerLocked()
 	}
 }
 
 func (m *SlotManager) startLoopsLocked() {
 	m.startWatchLocked()
-	if d := &m.dormancy; d.unlooped && m.ErrLocked() == nil {
-		d.unlooped = false
+	if d := &m.dormancy; d.renewLoopStopped && m.ErrLocked() == nil {
+		d.renewLoopStopped = false
 		m.Goroutines.Go(m.renewLoop)
 	}
 }
 
 func (m *SlotManager) startWatchLocked() {
-	if d := &m.dormancy; d.watch != nil && m.ErrLocked() == nil {
-		m.Goroutines.Go(d.watch)
-		d.watch = nil
+	if d := &m.dormancy; d.parkedWatch != nil && m.ErrLocked() == nil {
+		m.Goroutines.Go(d.parkedWatch)
+		d.parkedWatch = nil
 	}
 }
 
-// renewedAwakeLocked is called when a renewal has extended the trust in the sessions.
-func (m *SlotManager) renewedAwakeLocked() {
+// resumeSessionsLocked makes the sessions subject to expiry again, once the first renewal after a wake-up has extended
+// their local leases.
+func (m *SlotManager) resumeSessionsLocked() {
 	d := &m.dormancy
-	if !d.unrenewed || d.dormant {
+	if !d.needsRenewal || d.dormant {
 		return
 	}
-	d.unrenewed = false
-	for _, p := range m.group.sessions {
-		p.rouseLocked()
+	d.needsRenewal = false
+	for _, gs := range m.group.sessions {
+		gs.resumeExpiryLocked()
 	}
 }
 
-// rouseLocked has a session lost at the end of its trust again, at once if that has passed. Every grant does, so that no
-// hold depends on a dormant session.
-func (s *Session) rouseLocked() {
+// resumeExpiryLocked makes a dormant session expire at the end of its local lease again, immediately if that has
+// passed. Every grant calls it, so that no hold depends on a dormant session.
+func (s *Session) resumeExpiryLocked() {
 	if s.dormant && s.state == sessionOpen {
 		s.dormant = false
-		s.timer.Reset(max(s.holder.doubtIn(s), time.Millisecond))
+		s.timer.Reset(max(s.manager.nextLeaseCheck(s), time.Millisecond))
 	}
 }
 
-// grantedLocked implements leasePolicy. If the local lease is short, the next renewal cannot wait for the alarm.
+// grantedLocked implements leasePolicy. If the local lease is short, the next renewal cannot wait for restartTimer.
 func (m *SlotManager) grantedLocked(s *Session) {
-	s.rouseLocked()
-	if m.dormancy.unlooped && m.lease.limit < m.ElectionTimeout {
+	s.resumeExpiryLocked()
+	if m.dormancy.renewLoopStopped && m.lease.limit < m.ElectionTimeout {
 		m.startLoopsLocked()
 	}
 }

@@ -9,18 +9,18 @@ import (
 // client finds them in the notice.
 type effectSource interface {
 	// heldError returns the error of a request that was rejected because name is held.
-	heldError(c *claim, name string) error
+	heldError(req *lockRequest, name string) error
 	// lockMode returns the mode in which name is in use, and the limit of a counted lock.
 	lockMode(name string) (mode queue.Mode, limit int, ok bool)
 	// permits returns the permits of a granted request for a counted lock.
-	permits(c *claim) []int
+	permits(req *lockRequest) []int
 }
 
 // A stateSource is the effectSource of a group's state machine. The caller must hold the state machine's lock.
 type stateSource struct{ machine *machine.Machine }
 
-func (s stateSource) heldError(c *claim, name string) error {
-	return s.machine.RejectionLocked(c.inLog(s.machine.ViewLocked()), name)
+func (s stateSource) heldError(req *lockRequest, name string) error {
+	return s.machine.RejectionLocked(req.lookupIn(s.machine.ViewLocked()), name)
 }
 
 func (s stateSource) lockMode(name string) (mode queue.Mode, limit int, ok bool) {
@@ -31,7 +31,7 @@ func (s stateSource) lockMode(name string) (mode queue.Mode, limit int, ok bool)
 	return machine.ModeOf(l), int(l.Limit()), true
 }
 
-func (s stateSource) permits(c *claim) []int {
-	permits, _ := machine.PermitsAndValue(s.machine.ViewLocked(), c.session.id, c.name, c.seq)
+func (s stateSource) permits(req *lockRequest) []int {
+	permits, _ := machine.PermitsAndValue(s.machine.ViewLocked(), req.session.id, req.name, req.seq)
 	return permits
 }

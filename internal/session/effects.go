@@ -15,85 +15,88 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// BeginEntryLocked is called before the effects of an entry, or a new state, are applied.
-func (g *Group) BeginEntryLocked() { g.holder.stats.entered() }
+// BeginEntryLocked must be called before the effects of a log entry, or a snapshot, are applied. It records the time
+// for the statistics.
+func (g *Group) BeginEntryLocked() { g.manager.stats.recordEntry() }
 
-// ApplyLocked acts on an effect that the replica in this process has applied. The state machine's lock and Env.Mu are held.
+// ApplyLocked handles an effect, which is one result of a log entry that the local replica has applied. The caller must
+// hold the state machine's lock and Env.Mu.
 func (g *Group) ApplyLocked(e *lockfsm.Effect) {
 	switch e.Kind {
 	case lockfsm.Restored:
-		g.restoredPartLocked(e)
+		g.handleRestoredLocked(e)
 	case lockfsm.Ended:
-		g.holder.stats.ended(e.Cause)
+		g.manager.stats.recordSessionEnd(e.Cause)
 	}
-	if e.Session.Replica == g.holder.self.Replica && e.Session.Epoch == g.holder.self.Epoch {
+	if e.Session.Replica == g.manager.self.Replica && e.Session.Epoch == g.manager.self.Epoch {
 		g.applyOwnLocked(e, stateSource{g.Machine})
 	}
 }
 
-// applyOwnLocked acts on an effect of this process's own.
+// applyOwnLocked handles an effect that concerns this process: it updates the session, lock request, batch or call that
+// the effect refers to, and wakes the waiting caller.
 func (g *Group) applyOwnLocked(e *lockfsm.Effect, src effectSource) {
 	switch e.Kind {
 	case lockfsm.Booted:
 		if e.Cause != 0 {
-			g.holder.FailLocked(errReplaced(g.holder.self))
+			g.manager.FailLocked(errReplaced(g.manager.self))
 			return
 		}
-		g.begunLocked()
+		g.markBootedLocked()
 	case lockfsm.Renewed:
 		if g.heartbeat.ack(e.N) {
-			g.holder.policy.renewedLocked(g, time.Duration(e.Hold)*time.Millisecond)
+			g.manager.policy.renewedLocked(g, time.Duration(e.Hold)*time.Millisecond)
 		}
 	case lockfsm.Batch:
 		g.batchAppliedLocked(e)
 	case lockfsm.Opened:
 		g.confirmLocked(g.sessions[e.Session.Seq])
 	case lockfsm.Ended:
-		if p := g.sessions[e.Session.Seq]; p != nil {
-			g.holder.forgetPartLocked(p, machine.EffectError(e))
+		if gs := g.sessions[e.Session.Seq]; gs != nil {
+			g.manager.removeGroupSessionLocked(gs, machine.EffectError(e))
 		}
 	case lockfsm.Granted:
-		if c := g.claimLocked(e); c != nil {
-			c.grantLocked(e.Name, e.Token, e.N > 0, src)
+		if req := g.requestLocked(e); req != nil {
+			req.grantLocked(e.Name, e.Token, e.N > 0, src)
 		}
 	case lockfsm.Queued:
-		if c := g.claimLocked(e); c != nil {
-			c.standLocked()
+		if req := g.requestLocked(e); req != nil {
+			req.markQueuedLocked()
 		}
 	case lockfsm.Refused:
-		g.refuseLocked(g.claimLocked(e), e.Name, e.Cause, src)
+		g.rejectLocked(g.requestLocked(e), e.Name, e.Cause, src)
 	case lockfsm.Lost, lockfsm.Left:
-		if c := g.claimLocked(e); c != nil {
-			c = c.presentLocked()
-			if e.Cause != 0 { // 0 for a wait that its caller gave up
-				c.endLocked(machine.EffectError(e))
+		if req := g.requestLocked(e); req != nil {
+			req = req.uncacheLocked()
+			if e.Cause != 0 { // 0 means that the caller canceled the wait
+				req.terminateLocked(machine.EffectError(e))
 			}
-			c.goneLocked()
+			req.finishLocked()
 		}
 	case lockfsm.Released, lockfsm.NotFound, lockfsm.Kept:
-		if c := g.claimLocked(e); c != nil {
-			c.presentLocked().goneLocked()
+		if req := g.requestLocked(e); req != nil {
+			req.uncacheLocked().finishLocked()
 		}
 	case lockfsm.Recalled:
-		if c := g.claimLocked(e); c != nil {
-			c.settleLocked()
+		if req := g.requestLocked(e); req != nil {
+			req.writeBackLocked()
 		}
 	case lockfsm.Downgraded:
-		if c := g.claimLocked(e); c != nil {
-			c.moreLocked().Mode = queue.Shared
+		if req := g.requestLocked(e); req != nil {
+			req.ensureDetailsLocked().Mode = queue.Shared
 		}
 	case lockfsm.YieldRequested:
-		if c := g.claimLocked(e); c != nil {
-			if c = c.settleLocked(); c.granted() {
+		if req := g.requestLocked(e); req != nil {
+			if req = req.writeBackLocked(); req.wasGranted() {
 				audit, _ := machine.AuditOf(e.Note)
-				c.passOnLocked(locktype.YieldRequest{Audit: audit})
+				req.notifyYieldLocked(locktype.YieldRequest{Audit: audit})
 			}
 		}
 	case lockfsm.CallCompleted:
-		if x := g.calls.under[e.Hold]; x != nil && x.answer == nil {
-			g.holder.undo(g.Index, &x.command, e.N)
+		if pc := g.calls.pending[e.Hold]; pc != nil && pc.reply == nil {
+			g.manager.onAbandoned(g.Index, &pc.command, e.N)
 		}
-		g.calls.answer(e.Hold, Reply{Cause: e.Cause, Hold: e.N})
+		g.calls.complete(e.Hold, Reply{Cause: e.Cause, Hold: e.N})
 	}
 }
 
@@ -101,27 +104,27 @@ func (g *Group) applyOwnLocked(e *lockfsm.Effect, src effectSource) {
 // renewal to be confirmed.
 func (g *Group) extendAllLocked() (complete bool) {
 	complete = true
-	for _, p := range g.sessions {
-		if p.former && !p.opened {
-			g.confirmLocked(p)
+	for _, gs := range g.sessions {
+		if gs.awaitingTakeover && !gs.opened {
+			g.confirmLocked(gs)
 			complete = false
 		}
-		g.holder.extendLocked(p)
+		g.manager.extendLeaseLocked(gs)
 	}
 	return complete
 }
 
-// batchAppliedLocked ends the sending of a batch that was applied, now or before. One that came
-// too early is sent again by its loop. One of an incarnation that is over means that the
-// directory is open elsewhere too.
+// batchAppliedLocked handles the state machine's result for a batch. A batch that was applied, now or earlier, is
+// acknowledged. A batch that arrived out of order is left for its sender to retransmit. If the state machine does not
+// know this incarnation, another process has opened the same directory, and the manager fails.
 func (g *Group) batchAppliedLocked(e *lockfsm.Effect) {
 	switch e.Cause {
 	case lockfsm.CauseUnknownProcess:
-		g.holder.FailLocked(errReplaced(g.holder.self))
+		g.manager.FailLocked(errReplaced(g.manager.self))
 	case lockfsm.CauseGap:
 	default:
-		g.holder.stats.settled(g.proposer.sent[e.N])
-		g.proposer.settle(e.N)
+		g.manager.stats.recordBatchApplied(g.proposer.sent[e.N])
+		g.proposer.ack(e.N)
 	}
 }
 
@@ -130,62 +133,63 @@ func errReplaced(self sessions.ID) error {
 		errs.ErrDirectory, self.Replica, self.Epoch)
 }
 
-// confirmLocked notes that the group has opened a session.
-func (g *Group) confirmLocked(p *groupSession) {
-	if p == nil || p.opened || p.state == sessionOver {
+// confirmLocked records that the group has opened a session, and starts its local lease.
+func (g *Group) confirmLocked(gs *groupSession) {
+	if gs == nil || gs.opened || gs.state == sessionEnded {
 		return
 	}
-	// This incarnation has renewed nothing yet, or has not seen in which other groups there is something of the session.
-	if p.former && (g.heartbeat.since == 0 || slices.ContainsFunc(g.holder.groups, func(x *Group) bool { return !x.inherited })) {
+	// An inherited session must wait until this incarnation has been renewed, and has learned which other groups have
+	// the session.
+	if gs.awaitingTakeover && (g.heartbeat.ackedSentAt == 0 || slices.ContainsFunc(g.manager.groups, func(x *Group) bool { return !x.inherited })) {
 		return
 	}
-	p.opened, p.state = true, sessionOpen
-	g.holder.extendLocked(p)
-	// What was inherited is held in groups already: nobody is to rely on it until each of them has renewed it.
-	if !proc.IsClosed(p.settled) &&
-		(!p.former || !slices.ContainsFunc(p.inGroups, func(x *groupSession) bool { return x != nil && !x.opened })) {
-		close(p.settled)
+	gs.opened, gs.state = true, sessionOpen
+	g.manager.extendLeaseLocked(gs)
+	// An inherited session already holds locks, so it must not be used until each of its groups has renewed it.
+	if !proc.IsClosed(gs.confirmed) &&
+		(!gs.awaitingTakeover || !slices.ContainsFunc(gs.inGroups, func(x *groupSession) bool { return x != nil && !x.opened })) {
+		close(gs.confirmed)
 	}
-	proc.Signal(g.holder.wanted)
+	proc.Signal(g.manager.renewWake)
 }
 
-// claimLocked returns the claim that an effect is about, or nil.
-func (g *Group) claimLocked(e *lockfsm.Effect) *claim {
-	if p := g.sessions[e.Session.Seq]; p != nil {
-		return p.claims.get(e.Hold)
+// requestLocked returns the lock request that an effect refers to, or nil.
+func (g *Group) requestLocked(e *lockfsm.Effect) *lockRequest {
+	if gs := g.sessions[e.Session.Seq]; gs != nil {
+		return gs.requests.get(e.Hold)
 	}
 	return nil
 }
 
-// refuseLocked tells a call why it cannot have the lock: of several, the one named.
-func (g *Group) refuseLocked(c *claim, name string, why lockfsm.Cause, src effectSource) {
-	if c == nil {
+// rejectLocked fails a lock request with the error for cause. name is the lock that caused the rejection.
+func (g *Group) rejectLocked(req *lockRequest, name string, cause lockfsm.Cause, src effectSource) {
+	if req == nil {
 		return
 	}
-	if !c.unanswered() {
-		c.goneLocked()
+	if !req.awaitingResult() {
+		req.finishLocked()
 		return
 	}
-	g.holder.stats.refused(refusalOf(why))
-	switch why {
+	g.manager.stats.recordRefusal(refusalOf(cause))
+	switch cause {
 	case lockfsm.CauseHeld:
-		c.refuseLocked(src.heldError(c, name))
+		req.rejectLocked(src.heldError(req, name))
 	case lockfsm.CauseMode, lockfsm.CauseLimit:
 		if mode, limit, ok := src.lockMode(name); ok {
-			c.refuseLocked(modeError(c, name, mode, limit))
+			req.rejectLocked(modeError(req, name, mode, limit))
 		} else {
-			c.refuseLocked(errs.ErrMode)
+			req.rejectLocked(errs.ErrMode)
 		}
 	default:
-		c.refuseLocked(machine.ErrorOf(why))
+		req.rejectLocked(machine.ErrorOf(cause))
 	}
 }
 
-// modeError tells in which mode a name is in use.
-func modeError(c *claim, name string, mode queue.Mode, limit int) error {
+// modeError returns the error for a request whose mode or limit conflicts with the lock's current use.
+func modeError(req *lockRequest, name string, mode queue.Mode, limit int) error {
 	e := &locktype.ModeError{Name: strings.Clone(name), Mode: mode, Limit: limit, AskedMode: queue.Exclusive}
-	if m := c.more.Load(); m != nil {
-		e.AskedMode, e.AskedLimit = m.Mode, m.Limit
+	if d := req.details.Load(); d != nil {
+		e.AskedMode, e.AskedLimit = d.Mode, d.Limit
 	}
 	return e
 }

@@ -28,7 +28,7 @@ func TestBatchesSeldomExtendManySessions(t *testing.T) {
 		}
 		all.Wait()
 		simtest.Acquired(t, n, "job")
-		trusted := func() time.Duration { return session.ProbeTrustedUntil((*session.Session)(idle[0])) }
+		trusted := func() time.Duration { return session.ProbeLeaseExpiry((*session.Session)(idle[0])) }
 		first, start, extended := trusted(), time.Now(), 0
 		for range batches {
 			before := trusted()

@@ -13,165 +13,167 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
-// A Group is this process's side of one Raft group: its sessions there, and what is under way to the log. Each name
-// belongs to one group, for good, and so its tokens grow.
+// A Group is this process's view of one Raft group: its sessions in the group, and the commands on their way to the
+// log. A lock name always belongs to the same group, so its fencing tokens only grow.
 type Group struct {
 	Index   int
-	Machine *machine.Machine // a client's has only the feature level, and an excerpt while that is adopted
+	Machine *machine.Machine // on a client, holds only the feature level, and a client snapshot while one is applied
 
-	holder *Manager
-	booted chan struct{} // closed once this incarnation has begun in the log
-	ready  chan struct{} // closed once it may ask for anything
+	manager *Manager
+	booted  chan struct{} // closed once the Boot entry of this incarnation (run of the process) is applied
+	ready   chan struct{} // closed once this process may send requests
 
-	// Env.Mu guards all below, and is taken after the state machine's lock.
+	// Env.Mu guards the fields below. It is acquired after the state machine's lock.
 	leader, term uint64
-	termCtx      context.Context // ends when another leader is known
-	termStop     context.CancelFunc
-	calls        calls
+	termCtx      context.Context // canceled when the leader changes
+	termCancel   context.CancelFunc
+	calls        callTable
 	proposer     proposer
-	sessions     map[uint64]*groupSession // of this process's sessions, by number
-	senders      int                      // that are at work
+	sessions     map[uint64]*groupSession // this process's sessions, by sequence number
+	senders      int                      // number of sender goroutines assigned to the group
 	inline       inlineBatch
 	heartbeat    heartbeat
-	renewing     <-chan struct{} // closed by what acknowledges the renewal under way; nil if none is
-	inherited    bool            // it has seen what a former incarnation has left
+	renewing     <-chan struct{} // closed when the renewal in flight is acknowledged; nil if there is none
+	inherited    bool            // the sessions of the previous incarnation have been loaded
 }
 
-func newGroup(hr *Manager, index int) *Group {
+func newGroup(m *Manager, index int) *Group {
 	g := &Group{
-		holder:   hr,
+		manager:  m,
 		Index:    index,
-		Machine:  machine.New(hr.MaxLevel),
+		Machine:  machine.New(m.MaxLevel),
 		booted:   make(chan struct{}),
 		ready:    make(chan struct{}),
 		sessions: make(map[uint64]*groupSession),
 	}
-	g.proposer.prepare(g.dispatchLocked, g.unwantedLocked)
-	g.proposer.onSettle = g.settledLocked
-	g.heartbeat.news = make(chan struct{})
-	g.termCtx, g.termStop = context.WithCancel(hr.Ctx)
+	g.proposer.init(g.dispatchLocked, g.isAbandonedLocked)
+	g.proposer.onAck = g.batchAckedLocked
+	g.heartbeat.nextAck = make(chan struct{})
+	g.termCtx, g.termCancel = context.WithCancel(m.Ctx)
 	return g
 }
 
-// LeaderLocked returns who leads, as SetLeaderLocked was told last.
+// LeaderLocked returns the leader and term last passed to SetLeaderLocked.
 func (g *Group) LeaderLocked() (replica, term uint64) { return g.leader, g.term }
 
-// SetLeaderLocked notes who leads, and reports whether that is news. Calls that wait for an answer of the former leader
-// try again at once.
+// SetLeaderLocked records the leader and term, and reports whether they changed. Proposals that await the previous
+// leader are retried immediately.
 func (g *Group) SetLeaderLocked(replica, term uint64) bool {
 	if replica == g.leader && term == g.term {
 		return false
 	}
-	g.holder.stats.led(g.leader, replica)
+	g.manager.stats.recordLeader(g.leader, replica)
 	if g.leader, g.term = replica, term; replica != 0 {
 		g.resendLocked()
 	}
 	return true
 }
 
-// IsReady reports whether this process may ask for something in the group.
+// IsReady reports whether this process may send requests to the group.
 func (g *Group) IsReady() bool { return proc.IsClosed(g.ready) }
 
-// Boot proposes the entry that begins this incarnation, until it is applied or the node ends.
+// Boot proposes the entry that starts this incarnation, until it is applied or the node closes.
 func (g *Group) Boot(commands []wire.Command) {
-	_ = g.deliver(g.booted, g.holder.sending.retry, func() []byte { return g.holder.encode(wire.Entry{Commands: commands}) })
+	_ = g.deliver(g.booted, g.manager.sending.retry, func() []byte { return g.manager.encode(wire.Entry{Commands: commands}) })
 }
 
-// BootAbove is Boot for an incarnation that asks for nothing until it has raised the token counter to floor.
+// BootAbove is like Boot, but also raises the token counter to floor before the group becomes ready.
 func (g *Group) BootAbove(floor fencing.Token) {
-	g.holder.Mu.Lock()
-	b := g.proposer.alone(wire.Command{Op: wire.Advance, Extras: &wire.Extras{Token: floor}})
-	g.noteLocked(b)
-	g.holder.Mu.Unlock()
+	g.manager.Mu.Lock()
+	b := g.proposer.singleBatch(wire.Command{Op: wire.Advance, Extras: &wire.Extras{Token: floor}})
+	g.recordBatchLocked(b)
+	g.manager.Mu.Unlock()
 	g.Boot([]wire.Command{{Op: wire.Boot}})
 	_ = g.deliverBatch(b)
 }
 
-// ProposeOnce makes one attempt to append an entry of this process, of at least a version of the format. It ends when
-// another leader is known.
+// ProposeOnce makes one attempt to append an entry of this process, encoded in at least the given format version. The
+// attempt ends when the leader changes.
 func (g *Group) ProposeOnce(version byte, e wire.Entry) {
-	g.ProposeEncoded(g.holder.encodeOf(version, e))
+	g.ProposeEncoded(g.manager.encodeVersion(version, e))
 }
 
-// ProposeCommands is ProposeOnce for commands outside of a batch.
+// ProposeCommands is like ProposeOnce, for commands that are not part of a batch.
 func (g *Group) ProposeCommands(commands ...wire.Command) {
 	g.ProposeOnce(1, wire.Entry{Commands: commands})
 }
 
-// ProposeEncoded is ProposeOnce for the entries of others.
-func (g *Group) ProposeEncoded(entry []byte) { g.holder.backend.Propose(g.termNow(), g.Index, entry) }
+// ProposeEncoded is like ProposeOnce, for an entry that is already encoded, such as one from another process.
+func (g *Group) ProposeEncoded(entry []byte) {
+	g.manager.backend.Propose(g.termContext(), g.Index, entry)
+}
 
-// Level returns the feature level in force, as this replica has applied it.
+// Level returns the group's feature level, as far as this replica has applied the log.
 func (g *Group) Level() (level byte) {
 	g.Machine.View(func(state lockfsm.View) { level = state.Level() })
 	return level
 }
 
-// AwaitLevel returns an error if the group lacks the level that a feature needs. It waits in a new cluster, which
-// reaches the level soon.
+// AwaitLevel returns an error if the group is below the feature level that a feature needs. Shortly after startup it
+// waits first, since a new cluster reaches its level soon.
 func (g *Group) AwaitLevel(ctx context.Context, need byte, feature string) error {
-	hr := g.holder
-	if err := hr.awaitStart(ctx); err != nil {
+	m := g.manager
+	if err := m.awaitStart(ctx); err != nil {
 		return err
 	}
 	for {
 		switch level := g.Level(); {
 		case level >= need:
 			return nil
-		case hr.Err() != nil:
-			return hr.Err()
+		case m.Err() != nil:
+			return m.Err()
 		case ctx.Err() != nil:
-			return hr.NoAnswer(ctx.Err())
-		case hr.IsReady() && hr.Age() > 2*limits.MinTTLElections*hr.ElectionTimeout:
+			return m.NoAnswer(ctx.Err())
+		case m.IsReady() && m.Age() > 2*limits.MinTTLElections*m.ElectionTimeout:
 			return fmt.Errorf("%w: the cluster has feature level %d, and %s need %d: upgrade all replicas, and start those that are down",
 				errs.ErrFormat, level, feature, need)
 		}
-		hr.Sleep(hr.ElectionTimeout/10, ctx.Done())
+		m.Sleep(m.ElectionTimeout/10, ctx.Done())
 	}
 }
 
-// Barrier waits until this replica, or that behind the link of a client, has applied everything that was committed in the
-// group when Barrier was called.
-func (g *Group) Barrier(ctx context.Context) error { return g.holder.backend.Barrier(ctx, g.Index) }
+// Barrier waits until the local replica, or the replica that a client is connected to, has applied everything that was
+// committed in the group before the call.
+func (g *Group) Barrier(ctx context.Context) error { return g.manager.backend.Barrier(ctx, g.Index) }
 
-// termNow returns the context that ends when another leader is known.
-func (g *Group) termNow() context.Context {
-	g.holder.Mu.Lock()
-	defer g.holder.Mu.Unlock()
+// termContext returns a context that is canceled when the leader changes.
+func (g *Group) termContext() context.Context {
+	g.manager.Mu.Lock()
+	defer g.manager.Mu.Unlock()
 	return g.termCtx
 }
 
-func (g *Group) begunLocked() {
+func (g *Group) markBootedLocked() {
 	if !proc.IsClosed(g.booted) {
 		close(g.booted)
 	}
-	g.settleReadyLocked()
+	g.maybeReadyLocked()
 }
 
-// settleReadyLocked lets this process ask for something, once its incarnation has begun, the batch of BootAbove is applied,
-// and what was to be restored is there.
-func (g *Group) settleReadyLocked() {
+// maybeReadyLocked marks the group ready once this incarnation has booted, the batch of BootAbove is applied, and any
+// backup is fully restored.
+func (g *Group) maybeReadyLocked() {
 	if proc.IsClosed(g.booted) && !proc.IsClosed(g.ready) && len(g.proposer.sent) == 0 && !g.RestoringLocked() {
 		close(g.ready)
 		g.dispatchLocked()
-		if f := g.holder.cfg.OnReady; f != nil && g.holder.IsReady() {
-			f(g.holder.self)
+		if f := g.manager.cfg.OnReady; f != nil && g.manager.IsReady() {
+			f(g.manager.self)
 		}
 	}
 }
 
-// RestoringLocked reports whether something is still to be restored before this node may ask
-// the group for anything. The state machine's lock is held.
+// RestoringLocked reports whether the group still waits for parts of the backup that the cluster is bootstrapped from.
+// The caller must hold the state machine's lock.
 func (g *Group) RestoringLocked() bool {
 	o := g.Machine.ViewLocked().Origin()
-	return g.holder.restored != "" && (o.Sum != g.holder.restored || o.Done < o.Total)
+	return g.manager.backupSum != "" && (o.Sum != g.manager.backupSum || o.Done < o.Total)
 }
 
-// restoredPartLocked hears that a part was restored, or was not needed.
-func (g *Group) restoredPartLocked(e *lockfsm.Effect) {
-	if e.Cause != 0 && g.holder.restored != "" && g.Machine.ViewLocked().Origin().Sum != g.holder.restored {
-		g.holder.FailLocked(fmt.Errorf("%w: this cluster was bootstrapped without backup %.8s", errs.ErrBackup, g.holder.restored))
+// handleRestoredLocked handles the effect of a backup part that was restored or skipped.
+func (g *Group) handleRestoredLocked(e *lockfsm.Effect) {
+	if e.Cause != 0 && g.manager.backupSum != "" && g.Machine.ViewLocked().Origin().Sum != g.manager.backupSum {
+		g.manager.FailLocked(fmt.Errorf("%w: this cluster was bootstrapped without backup %.8s", errs.ErrBackup, g.manager.backupSum))
 		return
 	}
-	g.settleReadyLocked()
+	g.maybeReadyLocked()
 }

@@ -17,61 +17,63 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A Hold is a claim that was granted. See quorumlock.Hold, which would show an exported field or an exported method of claim.
-type Hold struct{ claim }
+// A Hold is a granted lock request. quorumlock.Hold is defined as this type and documents its methods in full. An
+// exported field here, or an exported method of lockRequest, would become part of the public API.
+type Hold struct{ lockRequest }
 
-// Name implements quorumlock.Hold.Name.
+// Name returns the name of the lock, or the first of several.
 func (h *Hold) Name() string { return h.name }
 
-// Token implements quorumlock.Hold.Token.
+// Token returns the fencing token of the grant.
 func (h *Hold) Token() fencing.Token { return h.token }
 
-// Session implements quorumlock.Hold.Session.
+// Session returns the session that owns the hold.
 func (h *Hold) Session() *Session { return h.session.Session }
 
-// Done implements quorumlock.Hold.Done.
+// Done returns a channel that is closed when the hold is released or lost.
 func (h *Hold) Done() <-chan struct{} {
-	hr := h.session.holder
-	hr.Mu.Lock()
-	defer hr.Mu.Unlock()
-	a := h.aside()
-	if a.done == nil {
-		a.done = make(chan struct{})
-		if h.over() != nil {
-			close(a.done)
+	m := h.session.manager
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	e := h.ensureExtras()
+	if e.done == nil {
+		e.done = make(chan struct{})
+		if h.endErr() != nil {
+			close(e.done)
 		}
 	}
-	return a.done
+	return e.done
 }
 
-// Err implements quorumlock.Hold.Err.
+// Err returns nil while the lock is held, and otherwise the reason why it is not. It checks the clock itself, since
+// timers may fire late.
 func (h *Hold) Err() error {
-	if h.state() == claimGranted && h.session.alive() && !h.overdue() {
+	if h.state() == requestGranted && h.session.leaseValid() && !h.maxHoldExpired() {
 		return nil
 	}
-	hr := h.session.holder
-	hr.Mu.Lock()
-	defer hr.Mu.Unlock()
-	hr.distrustLocked(h.session.Session)
-	if h.overdue() {
+	m := h.session.manager
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	m.maybeExpireLocked(h.session.Session)
+	if h.maxHoldExpired() {
 		h.loseLocked(errs.ErrMaxHold)
 	}
-	return h.over()
+	return h.endErr()
 }
 
-// Remaining implements quorumlock.Hold.Remaining.
+// Remaining returns how long the hold stays valid without another renewal.
 func (h *Hold) Remaining() time.Duration {
 	if h.Err() != nil {
 		return 0
 	}
-	left := h.session.remaining()
-	if m := h.more.Load(); m != nil && m.until != 0 {
-		left = min(left, m.until-h.session.holder.LeaseClock())
+	left := h.session.leaseRemaining()
+	if d := h.details.Load(); d != nil && d.maxHoldDeadline != 0 {
+		left = min(left, d.maxHoldDeadline-h.session.manager.LeaseClock())
 	}
 	return max(left, 0)
 }
 
-// Context implements quorumlock.Hold.Context.
+// Context returns a child of parent that is canceled when the hold ends.
 func (h *Hold) Context(parent context.Context) (ctx context.Context, cancel context.CancelFunc) {
 	if parent == nil {
 		ended, end := context.WithCancelCause(context.Background())
@@ -80,36 +82,37 @@ func (h *Hold) Context(parent context.Context) (ctx context.Context, cancel cont
 	}
 	ctx, end := holdctx.With(parent, h)
 	hc := &holdContext{end}
-	if err := h.follows(hc); err != nil {
+	if err := h.registerContext(hc); err != nil {
 		end(err)
 		return ctx, func() {}
 	}
 	return ctx, func() {
-		hr := h.session.holder
-		hr.Mu.Lock()
-		delete(h.asides.contexts, hc)
-		hr.Mu.Unlock()
+		m := h.session.manager
+		m.Mu.Lock()
+		delete(h.extras.contexts, hc)
+		m.Mu.Unlock()
 		end(context.Canceled)
 	}
 }
 
-// follows has a context end with the hold, or returns why that is over.
-func (h *Hold) follows(hc *holdContext) error {
-	hr := h.session.holder
-	hr.Mu.Lock()
-	defer hr.Mu.Unlock()
-	a := h.aside()
-	if err := h.over(); err != nil {
+// registerContext arranges for hc to be canceled when the hold ends. If it has already ended, registerContext returns
+// the reason.
+func (h *Hold) registerContext(hc *holdContext) error {
+	m := h.session.manager
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	e := h.ensureExtras()
+	if err := h.endErr(); err != nil {
 		return err
 	}
-	if a.contexts == nil {
-		a.contexts = make(map[*holdContext]struct{})
+	if e.contexts == nil {
+		e.contexts = make(map[*holdContext]struct{})
 	}
-	a.contexts[hc] = struct{}{}
+	e.contexts[hc] = struct{}{}
 	return nil
 }
 
-// Validate implements quorumlock.Hold.Validate.
+// Validate checks with a linearizable read that the lock is still held.
 func (h *Hold) Validate(ctx context.Context) error {
 	if err := check.Context(ctx); err != nil {
 		return err
@@ -120,7 +123,7 @@ func (h *Hold) Validate(ctx context.Context) error {
 	if h.parts() != nil {
 		return h.validateParts(ctx)
 	}
-	held, err := h.session.holder.backend.Holds(ctx, h.ref())
+	held, err := h.session.manager.backend.Holds(ctx, h.ref())
 	if err != nil {
 		return err
 	}
@@ -130,70 +133,72 @@ func (h *Hold) Validate(ctx context.Context) error {
 	return errs.ErrNotHeld
 }
 
-// Release implements quorumlock.Hold.Release.
+// Release releases the lock and waits until the cluster has freed it. If ctx has already ended, it waits for at most an
+// election timeout.
 func (h *Hold) Release(ctx context.Context) error {
 	if ctx == nil {
 		return check.Nil("ctx")
 	}
-	if h.handBack() {
+	if h.releaseToCache() {
 		return nil
 	}
-	hr, g := h.session.holder, h.session.g
-	hr.Mu.Lock()
+	m, g := h.session.manager, h.session.g
+	m.Mu.Lock()
 	lost := h.addReleaseLocked()
 	next := g.dispatchInlineLocked()
 	if lost != nil {
-		hr.Mu.Unlock()
-		g.sendInline(&next) // after MaxHold there is a release all the same
+		m.Mu.Unlock()
+		g.sendInline(&next) // a hold lost to MaxHold still sends a release
 		return lost
 	}
-	freed := h.freedLocked()
-	hr.Mu.Unlock()
+	freed := h.freedChanLocked()
+	m.Mu.Unlock()
 	g.sendInline(&next)
 	if ctx.Err() == nil {
-		return hr.awaitFreed(ctx, h, freed)
+		return m.awaitFreed(ctx, h, freed)
 	}
-	bounded, cancel := hr.Clock.WithTimeout(context.WithoutCancel(ctx), hr.ElectionTimeout)
+	bounded, cancel := m.Clock.WithTimeout(context.WithoutCancel(ctx), m.ElectionTimeout)
 	defer cancel()
-	return errs.ReplaceContext(hr.awaitFreed(bounded, h, freed), ctx.Err())
+	return errs.ReplaceContext(m.awaitFreed(bounded, h, freed), ctx.Err())
 }
 
-// ReleaseNoWait is Release without a wait for the cluster.
+// ReleaseNoWait is like Release, but does not wait for the cluster.
 func (h *Hold) ReleaseNoWait() (lost error) {
-	h.session.holder.Mu.Lock()
-	defer h.session.holder.Mu.Unlock()
+	h.session.manager.Mu.Lock()
+	defer h.session.manager.Mu.Unlock()
 	return h.releaseLocked()
 }
 
-// awaitFreed waits until a hold is free. It does not wait for the node's end beside
-// it: all callers would queue for that one channel. wakeLocked is called then.
-func (hr *Manager) awaitFreed(ctx context.Context, h *Hold, freed chan struct{}) error {
-	var alone bool
+// awaitFreed waits until the cluster has freed the lock. It does not select on the node's context, since all callers
+// would contend for that one channel. FailLocked calls wakeLocked instead.
+func (m *Manager) awaitFreed(ctx context.Context, h *Hold, freed chan struct{}) error {
+	var pooled bool
 	if ctxDone := ctx.Done(); ctxDone == nil {
-		_, alone = <-freed
-	} else if alone = took(freed); !alone {
+		_, pooled = <-freed
+	} else if pooled = tryReceive(freed); !pooled {
 		select {
-		case _, alone = <-freed:
+		case _, pooled = <-freed:
 		case <-ctxDone:
-			return h.owe(ctx.Err())
+			return h.detachRelease(ctx.Err())
 		}
 	}
-	if alone {
-		hr.answers.Put(freed)
+	if pooled {
+		m.wakePool.Put(freed)
 	}
-	if hr.Ctx.Err() == nil {
+	if m.Ctx.Err() == nil {
 		return nil
 	}
-	hr.Mu.Lock()
-	defer hr.Mu.Unlock()
-	if h.state() == claimGone {
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	if h.state() == requestDone {
 		return nil
 	}
-	return hr.ErrLocked()
+	return m.ErrLocked()
 }
 
-// took takes a token if there is one, as after an answer from this process. A select with more channels takes longer.
-func took(c chan struct{}) (token bool) {
+// tryReceive receives a signal from c if one is ready, as it often is after a result from within this process. That is
+// faster than a select on several channels.
+func tryReceive(c chan struct{}) (token bool) {
 	select {
 	case _, token = <-c:
 	default:
@@ -201,30 +206,31 @@ func took(c chan struct{}) (token bool) {
 	return token
 }
 
-// owe notes that a release goes on although its call returns, and returns with what error.
-func (h *Hold) owe(ctxErr error) error {
+// detachRelease lets a release continue after its caller's ctx has ended, so that Flush waits for it. It returns the
+// error for the caller.
+func (h *Hold) detachRelease(ctxErr error) error {
 	parts := h.parts()
 	if parts == nil {
 		parts = []*Hold{h}
 	}
 	var groups []*Group
-	h.session.holder.Mu.Lock()
+	h.session.manager.Mu.Lock()
 	for _, p := range parts {
-		p.session.g.proposer.owe()
+		p.session.g.proposer.requireFlush()
 		groups = append(groups, p.session.g)
 	}
-	h.session.holder.Mu.Unlock()
-	return noAnswer(ctxErr, groups)
+	h.session.manager.Mu.Unlock()
+	return noResponseError(ctxErr, groups)
 }
 
-// Names implements quorumlock.Hold.Names.
+// Names returns the sorted names of all locks of the hold.
 func (h *Hold) Names() []string { return slices.Clone(h.names()) }
 
-// TokenFor implements quorumlock.Hold.TokenFor.
+// TokenFor returns the fencing token for one of the hold's names, or 0 for any other name.
 func (h *Hold) TokenFor(name string) fencing.Token {
-	if m := h.more.Load(); m != nil {
-		if i, ok := slices.BinarySearch(m.names, name); ok {
-			return m.tokens[i]
+	if d := h.details.Load(); d != nil {
+		if i, ok := slices.BinarySearch(d.names, name); ok {
+			return d.tokens[i]
 		}
 		return 0
 	}
@@ -234,56 +240,56 @@ func (h *Hold) TokenFor(name string) fencing.Token {
 	return 0
 }
 
-// Mode implements quorumlock.Hold.Mode.
+// Mode returns the mode in which the lock is held.
 func (h *Hold) Mode() queue.Mode {
-	hr := h.session.holder
-	hr.Mu.Lock()
-	defer hr.Mu.Unlock()
-	if m := h.more.Load(); m != nil {
-		return m.Mode
+	m := h.session.manager
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	if d := h.details.Load(); d != nil {
+		return d.Mode
 	}
 	return queue.Exclusive
 }
 
-// Slots implements quorumlock.Hold.Slots.
+// Slots returns the numbers of the permits held in a counted lock.
 func (h *Hold) Slots() []int {
-	if m := h.more.Load(); m != nil {
-		return slices.Clone(m.slots)
+	if d := h.details.Load(); d != nil {
+		return slices.Clone(d.permitSlots)
 	}
 	return nil
 }
 
-// YieldRequests implements quorumlock.Hold.YieldRequests.
+// YieldRequests returns a channel that delivers the latest request to give up the lock.
 func (h *Hold) YieldRequests() <-chan locktype.YieldRequest {
-	hr := h.session.holder
-	hr.Mu.Lock()
-	defer hr.Mu.Unlock()
-	return h.moreLocked().requests()
+	m := h.session.manager
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	return h.ensureDetailsLocked().yieldChan()
 }
 
-// Downgrade implements quorumlock.Hold.Downgrade.
+// Downgrade turns an exclusive hold into a shared one.
 func (h *Hold) Downgrade(ctx context.Context) error {
-	return h.change(ctx, wire.Command{Op: wire.Downgrade, Extras: &wire.Extras{}})
+	return h.update(ctx, wire.Command{Op: wire.Downgrade, Extras: &wire.Extras{}})
 }
 
-// SetValue implements quorumlock.Hold.SetValue.
+// SetValue publishes a value with the hold.
 func (h *Hold) SetValue(ctx context.Context, value string) error {
 	if !wire.ValidText(value, wire.MaxValue) {
 		return check.InvalidValue(value)
 	}
-	return h.change(ctx, wire.Command{Op: wire.Publish, Extras: &wire.Extras{Value: value}})
+	return h.update(ctx, wire.Command{Op: wire.Publish, Extras: &wire.Extras{Value: value}})
 }
 
-// HandOver implements quorumlock.Hold.HandOver.
+// HandOver releases the lock to a session that waits for it.
 func (h *Hold) HandOver(ctx context.Context, to sessions.ID) error {
 	if err := check.Context(ctx); err != nil {
 		return err
 	}
 	if err := h.Err(); err != nil {
-		return err // also where the cluster cannot be asked
+		return err // checked first, since the cluster may be unreachable
 	}
-	hr := h.session.holder
-	info, err := hr.backend.Describe(ctx, h.name)
+	m := h.session.manager
+	info, err := m.backend.Describe(ctx, h.name)
 	if lost := h.Err(); lost != nil {
 		return lost
 	}
@@ -299,32 +305,32 @@ func (h *Hold) HandOver(ctx context.Context, to sessions.ID) error {
 	return holdctx.Outlast(ctx, errs.ErrNotHeld, func(ctx context.Context) error { return h.HandOverTo(ctx, to) })
 }
 
-// HandOverTo is HandOver to a session that waits.
+// HandOverTo is like HandOver, but does not check that the target session is waiting.
 func (h *Hold) HandOverTo(ctx context.Context, to sessions.ID) error {
-	hr, g := h.session.holder, h.session.g
-	hr.Mu.Lock()
-	hr.distrustLocked(h.session.Session)
-	err := h.firmLocked()
-	var x *pendingCall
+	m, g := h.session.manager, h.session.g
+	m.Mu.Lock()
+	m.maybeExpireLocked(h.session.Session)
+	err := h.promoteLocked()
+	var pc *pendingCall
 	if err == nil {
-		x, err = g.sayCallLocked(h.name, h.about(wire.Command{Op: wire.HandOver, Extras: &wire.Extras{Target: to}}))
+		pc, err = g.enqueueCallLocked(h.name, h.fillCommand(wire.Command{Op: wire.HandOver, Extras: &wire.Extras{Target: to}}))
 	}
-	if err == nil { // in the same moment, since whoever hears of it may close the session, which must not come first
+	if err == nil { // under the same lock: a goroutine that sees the hold end may close the session, which must come second
 		h.handOverLocked()
 	}
-	hr.Mu.Unlock()
+	m.Mu.Unlock()
 	if err != nil {
 		return err
 	}
-	r, err := g.hearAnswer(ctx, h.name, x)
+	r, err := g.awaitReply(ctx, h.name, pc)
 	if err != nil {
 		return err
 	}
-	return g.outcome(h.name, x.command, r.Cause)
+	return g.callError(h.name, pc.command, r.Cause)
 }
 
-// change asks for a change of the hold.
-func (h *Hold) change(ctx context.Context, c wire.Command) error {
+// update proposes a command that modifies the hold, and waits for the result.
+func (h *Hold) update(ctx context.Context, c wire.Command) error {
 	if err := check.Context(ctx); err != nil {
 		return err
 	}
@@ -332,27 +338,27 @@ func (h *Hold) change(ctx context.Context, c wire.Command) error {
 		return err
 	}
 	if h.parts() != nil {
-		return h.changeParts(ctx, c)
+		return h.updateParts(ctx, c)
 	}
-	h.session.holder.Mu.Lock()
-	err := h.firmLocked()
-	h.session.holder.Mu.Unlock()
+	h.session.manager.Mu.Lock()
+	err := h.promoteLocked()
+	h.session.manager.Mu.Unlock()
 	if err != nil {
 		return err
 	}
-	err = h.session.g.Call(ctx, h.name, h.about(c))
+	err = h.session.g.Call(ctx, h.name, h.fillCommand(c))
 	if lost := h.Err(); lost != nil {
 		return lost
 	}
 	return err
 }
 
-// validateParts is Validate for a set.
+// validateParts implements Validate for a lock set, a hold that spans several groups.
 func (h *Hold) validateParts(ctx context.Context) error {
 	for _, p := range h.parts() {
 		if err := p.Validate(ctx); err != nil {
-			if over := h.Err(); over != nil {
-				return over
+			if endErr := h.Err(); endErr != nil {
+				return endErr
 			}
 			return err
 		}
@@ -360,17 +366,17 @@ func (h *Hold) validateParts(ctx context.Context) error {
 	return h.Err()
 }
 
-// changeParts is change for a set.
-func (h *Hold) changeParts(ctx context.Context, c wire.Command) error {
+// updateParts implements update for a lock set. Only Publish is supported.
+func (h *Hold) updateParts(ctx context.Context, c wire.Command) error {
 	if c.Op != wire.Publish {
 		return fmt.Errorf("%s %q: %w", c.Op, h.Names(), errs.ErrMode)
 	}
 	for _, p := range h.parts() {
 		each := c
 		each.Extras = &wire.Extras{Value: strings.Clone(c.Extras.Value)}
-		if err := p.change(ctx, each); err != nil {
-			if over := h.Err(); over != nil {
-				return over
+		if err := p.update(ctx, each); err != nil {
+			if endErr := h.Err(); endErr != nil {
+				return endErr
 			}
 			return err
 		}
@@ -378,5 +384,5 @@ func (h *Hold) changeParts(ctx context.Context, c wire.Command) error {
 	return h.Err()
 }
 
-// A holdContext stands for a context that is to end with the hold.
-type holdContext struct{ end context.CancelCauseFunc }
+// A holdContext is a context that is canceled when its hold ends.
+type holdContext struct{ cancel context.CancelCauseFunc }

@@ -15,204 +15,207 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// errAnew ends the sessions of an incarnation that the cluster has forgotten.
-var errAnew = fmt.Errorf("%w: the cluster has forgotten this client", errs.ErrSessionExpired)
+// errClientForgotten ends the sessions of an incarnation that the cluster has forgotten. An incarnation is one
+// registration of a client with the cluster.
+var errClientForgotten = fmt.Errorf("%w: the cluster has forgotten this client", errs.ErrSessionExpired)
 
-// BeginIncarnation begins a new incarnation under the number that the cluster gave, since it has forgotten the former
-// one: nothing of that is left there, and nothing that it said will be applied. first is as for CountFromLocked.
-func (hr *RemoteManager) BeginIncarnation(client sessions.ID, first uint64) {
-	hr.Mu.Lock()
-	defer hr.Mu.Unlock()
-	for _, s := range hr.sessions {
-		hr.endSessionLocked(s, errAnew)
-		s.eachLocked(func(p *groupSession) { hr.forgetPartLocked(p, errAnew) })
+// BeginIncarnation starts a new incarnation with the ID that the cluster assigned. The cluster has forgotten the
+// previous incarnation: it has none of its state and applies none of its commands. first is passed to
+// InitSequencesLocked.
+func (m *RemoteManager) BeginIncarnation(client sessions.ID, first uint64) {
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	for _, s := range m.sessions {
+		m.endSessionLocked(s, errClientForgotten)
+		s.forEachGroupLocked(func(gs *groupSession) { m.removeGroupSessionLocked(gs, errClientForgotten) })
 	}
-	for _, g := range hr.groups {
+	for _, g := range m.groups {
 		g.calls.restart()
 		s := &g.proposer
 		for number := range s.sent {
-			s.settle(number)
+			s.ack(number)
 		}
-		s.spare = nil // nobody knows whether it was sent
-		s.urgent, s.asks, s.acquires, s.idleAsks, s.idleAcquires, s.last = nil, nil, nil, 0, 0, 0
-		s.applied, s.packed = s.said, s.said
+		s.spare = nil // a sender may still be using it
+		s.urgent, s.calls, s.acquires, s.withdrawnCalls, s.withdrawnAcquires, s.last = nil, nil, nil, 0, 0, 0
+		s.urgentApplied, s.urgentBatched = s.urgentEnqueued, s.urgentEnqueued
 		if s.progress != nil {
 			close(s.progress)
 			s.progress = nil
 		}
 	}
-	hr.self = client
-	hr.CountFromLocked(first)
+	m.self = client
+	m.CountFromLocked(first)
 }
 
-// LoseAll ends every open session and every call, since the client has left its cluster.
-func (hr *RemoteManager) LoseAll() {
-	hr.Mu.Lock()
-	defer hr.Mu.Unlock()
-	for _, s := range hr.sessions {
+// ExpireAll ends every open session and fails every call, because the client has left its cluster.
+func (m *RemoteManager) LoseAll() {
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	for _, s := range m.sessions {
 		if s.state == sessionOpen {
-			hr.endSessionLocked(s, errAnew)
+			m.endSessionLocked(s, errClientForgotten)
 		}
 	}
-	for _, g := range hr.groups {
-		g.calls.abandon()
+	for _, g := range m.groups {
+		g.calls.failAll()
 	}
 }
 
-// CountFromLocked begins the numbers of an incarnation that can be resumed: see sessions.Numbers. For any other client, first
-// is 0. Env.Mu is held.
-func (hr *RemoteManager) CountFromLocked(first uint64) {
+// InitSequencesLocked sets the starting session, request, batch, call and renewal numbers of a resumable incarnation:
+// see sessions.Numbers. first is 0 for a client that is not resumable. The caller must hold Env.Mu.
+func (m *RemoteManager) CountFromLocked(first uint64) {
 	if first == 0 {
 		return
 	}
 	start := first - first%sessions.Numbers
-	hr.lastSession, hr.lastHold = start, start
-	for _, g := range hr.groups {
+	m.lastSession, m.lastHold = start, start
+	for _, g := range m.groups {
 		g.proposer.last, g.calls.last = first, start
-		g.heartbeat.last, g.heartbeat.acked = start+1, 0 // which the state may have already
+		g.heartbeat.last, g.heartbeat.acked = start+1, 0 // the replicated state may already have this renewal
 	}
 }
 
-// inheritLocked makes what a former incarnation has left this client's own, as if it had asked for it and not heard of the grants
-// yet. Env.Mu is held.
+// inheritLocked adopts the sessions and holds of the previous incarnation, as if this client had sent the requests and
+// not yet seen the grants. The caller must hold Env.Mu.
 func (g *remoteGroup) inheritLocked(state lockfsm.View, p *sessions.Process) {
-	hr := g.manager
-	if !hr.resumable || g.inherited {
+	m := g.remote
+	if !m.resumable || g.inherited {
 		return
 	}
 	g.inherited = true
-	for own := range p.Sessions() {
-		s := hr.sessions[own.ID.Seq]
+	for stored := range p.Sessions() {
+		s := m.sessions[stored.ID.Seq]
 		if s == nil {
-			// Whether it was a RemoteClient session is not in the log. That is the case in which more care is needed.
-			s = hr.newSessionLocked(own.ID.Seq, SessionOptions{TTL: own.TTL, Owner: own.Owner, MaxWaits: -1, Remote: true})
-			s.former = true
+			// The log does not record whether this was a RemoteClient session. Assume so, since that is the safer case.
+			s = m.newSessionLocked(stored.ID.Seq, SessionOptions{TTL: stored.TTL, Owner: stored.Owner, MaxWaits: -1, Remote: true})
+			s.awaitingTakeover = true
 		}
-		part := s.partLocked(g.Group)
+		part := s.addGroupSessionLocked(g.Group)
 		part.batch = p.Batch
-		state.Claims(own.ID, func(x *queue.Claim, name string) {
+		state.Claims(stored.ID, func(claim *queue.Claim, name string) {
 			name = strings.Clone(name)
-			if c := part.claims.get(x.Seq); c != nil { // on several names, which come in order
-				m := c.more.Load()
-				r := AcquireArgs{Name: c.name, Names: append(m.names, name), Options: m.AcquireOptions}
-				c.more.Store(newHoldMore(r))
+			if req := part.requests.get(claim.Seq); req != nil { // another name of the same request; names arrive sorted
+				d := req.details.Load()
+				r := AcquireArgs{Name: req.name, Names: append(d.names, name), Options: d.AcquireOptions}
+				req.details.Store(newHoldDetails(r))
 				return
 			}
-			h := &Hold{claim{session: part, name: name, seq: x.Seq, batch: p.Batch, told: hr.newAnswer(), rule: hr.quotas.RuleOf(name, nil)}}
-			if !x.Plain() {
-				h.more.Store(newHoldMore(AcquireArgs{Name: name, Options: inheritedOptions(x)}))
+			h := &Hold{lockRequest{session: part, name: name, seq: claim.Seq, batch: p.Batch, wake: m.newWakeChan(), quotaRule: m.quotas.RuleOf(name, nil)}}
+			if !claim.Plain() {
+				h.details.Store(newHoldDetails(AcquireArgs{Name: name, Options: inheritedOptions(claim)}))
 			}
-			h.to(claimSent)
-			part.claims.add(&h.claim)
-			if x.Terms != nil && x.Terms.MaxHold > 0 {
-				hr.unsure = append(hr.unsure, h)
+			h.setState(requestSent)
+			part.requests.add(&h.lockRequest)
+			if claim.Terms != nil && claim.Terms.MaxHold > 0 {
+				m.inheritedMaxHold = append(m.inheritedMaxHold, h)
 				return
 			}
-			hr.inherited = append(hr.inherited, h)
+			m.inherited = append(m.inherited, h)
 		})
-		for c := range part.claims.all() {
-			hr.quotas.Charge(c.ticket(), false)
+		for req := range part.requests.all() {
+			m.quotas.Charge(req.quotaRequest(), false)
 		}
 	}
 }
 
-// inheritedOptions are those that still matter to a holder.
-func inheritedOptions(x *queue.Claim) AcquireOptions {
+// inheritedOptions returns the options of an inherited claim (lock request) that still matter after the grant.
+func inheritedOptions(claim *queue.Claim) AcquireOptions {
 	o := OptionsOf(nil)
-	o.Mode, o.Permits = x.Mode, int(x.Permits)
-	if x.Queue() != nil {
-		o.Limit = int(x.Queue().Limit())
+	o.Mode, o.Permits = claim.Mode, int(claim.Permits)
+	if claim.Queue() != nil {
+		o.Limit = int(claim.Queue().Limit())
 	}
-	if x.Terms != nil {
-		o.MinHold, o.Delay = x.Terms.MinHold, x.Terms.Delay
+	if claim.Terms != nil {
+		o.MinHold, o.Delay = claim.Terms.MinHold, claim.Terms.Delay
 	}
 	return o
 }
 
-// TakeOver returns once nobody else can rely on what this client has inherited. A former incarnation that has not given it up
-// relies on a session until S + trust at most, where S is the moment before it sent a renewal that was applied before
-// this incarnation began. So a lease from now is enough, as it is for the leader. Until then, nothing that this
-// client does may free a lock. See docs/design/clients.md.
-func (hr *RemoteManager) TakeOver(ctx context.Context, relied bool) error {
-	if err := hr.Ready(ctx); err != nil {
+// TakeOver waits until the previous incarnation can no longer use the locks that this client has inherited. Unless that
+// incarnation has given them up (mayBeInUse is false), its local lease lasts until at most S + sessions.Trust, where S
+// is the time just before it sent a renewal that was applied before this incarnation started. So it is enough to wait
+// one lease from now, as the leader does. Until then this client must not free any lock. See docs/design/clients.md.
+func (m *RemoteManager) TakeOver(ctx context.Context, mayBeInUse bool) error {
+	if err := m.Ready(ctx); err != nil {
 		return err
 	}
-	hr.Mu.Lock()
-	var former []*Session
+	m.Mu.Lock()
+	var resumed []*Session
 	wait := time.Duration(0)
-	for _, s := range hr.sessions {
-		former = append(former, s)
-		if relied && s.claimsLocked() > 0 {
+	for _, s := range m.sessions {
+		resumed = append(resumed, s)
+		if mayBeInUse && s.countRequestsLocked() > 0 {
 			wait = max(wait, sessions.Lease(s.ttl))
 		}
 	}
-	hr.Mu.Unlock()
+	m.Mu.Unlock()
 	if wait > 0 {
-		hr.Log.Info("waiting until the former process with this identity cannot rely on its locks", "at_most", wait)
+		m.Log.Info("waiting until the former process with this identity cannot rely on its locks", "at_most", wait)
 	}
-	for until := hr.LeaseClock() + wait; hr.LeaseClock() < until && ctx.Err() == nil; {
-		if !hr.Sleep(until-hr.LeaseClock(), ctx.Done()) {
-			return hr.Err()
+	for until := m.LeaseClock() + wait; m.LeaseClock() < until && ctx.Err() == nil; {
+		if !m.Sleep(until-m.LeaseClock(), ctx.Done()) {
+			return m.Err()
 		}
 	}
-	for _, s := range former {
+	for _, s := range resumed {
 		select {
-		case <-s.settled:
+		case <-s.confirmed:
 		case <-s.done:
-		case <-hr.Ctx.Done():
-			return hr.Err()
+		case <-m.Ctx.Done():
+			return m.Err()
 		case <-ctx.Done():
 		}
 	}
 	if ctx.Err() != nil {
-		why := errors.New("quorumlock: a former process with this identity may still rely on its locks")
+		cause := errors.New("quorumlock: a former process with this identity may still rely on its locks")
 		if wait > 0 {
-			why = fmt.Errorf("%w for %v: give ctx more time, as each attempt waits anew", why, wait)
+			cause = fmt.Errorf("%w for %v: give ctx more time, as each attempt waits anew", cause, wait)
 		}
-		return errs.WithContext(why, ctx.Err())
+		return errs.WithContext(cause, ctx.Err())
 	}
-	hr.Mu.Lock()
-	defer hr.Mu.Unlock()
-	for _, s := range former {
-		s.former = false
-		hr.distrustLocked(s)
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	for _, s := range resumed {
+		s.awaitingTakeover = false
+		m.maybeExpireLocked(s)
 		switch {
-		case s.state == sessionOver:
-			hr.tellEndLocked(s)
-		case s.claimsLocked() == 0:
-			hr.endSessionLocked(s, errs.ErrSessionClosed)
+		case s.state == sessionEnded:
+			m.proposeEndLocked(s)
+		case s.countRequestsLocked() == 0:
+			m.endSessionLocked(s, errs.ErrSessionClosed)
 		}
 	}
-	for _, h := range hr.unsure {
+	for _, h := range m.inheritedMaxHold {
 		_ = h.releaseLocked()
 	}
-	hr.inherited = slices.DeleteFunc(hr.inherited, func(h *Hold) bool { return h.over() != nil })
+	m.inherited = slices.DeleteFunc(m.inherited, func(h *Hold) bool { return h.endErr() != nil })
 	return nil
 }
 
 // Resumed returns the holds that TakeOver has taken over.
-func (hr *RemoteManager) Resumed() []*Hold { return slices.Clone(hr.inherited) }
+func (m *RemoteManager) Resumed() []*Hold { return slices.Clone(m.inherited) }
 
-// Detach ends all sessions for this process without telling the cluster, so that the next incarnation finds them. Waits end.
-func (hr *RemoteManager) Detach(ctx context.Context) error {
-	hr.Mu.Lock()
-	for _, s := range hr.sessions {
-		if s.state == sessionOver {
+// Detach ends all sessions locally without closing them in the cluster, so that the next incarnation can resume them.
+// Waiting requests are canceled.
+func (m *RemoteManager) Detach(ctx context.Context) error {
+	m.Mu.Lock()
+	for _, s := range m.sessions {
+		if s.state == sessionEnded {
 			continue
 		}
-		s.eachLocked(func(p *groupSession) {
-			for c := range p.claims.all() {
-				if c.unanswered() {
-					c.sayLocked(wire.Cancel)
+		s.forEachGroupLocked(func(gs *groupSession) {
+			for req := range gs.requests.all() {
+				if req.awaitingResult() {
+					req.enqueueOpLocked(wire.Cancel)
 				}
 			}
 		})
-		s.former = true // so its end is not told
+		s.awaitingTakeover = true // keeps endSessionLocked from closing it in the cluster
 	}
-	hr.drainLocked(errs.ErrClosed, func(*Session) bool { return true })
-	for _, g := range hr.groups {
-		g.proposer.owe()
+	m.drainLocked(errs.ErrClosed, func(*Session) bool { return true })
+	for _, g := range m.groups {
+		g.proposer.requireFlush()
 	}
-	hr.Mu.Unlock()
-	return hr.Flush(ctx) // what was released before is to be free
+	m.Mu.Unlock()
+	return m.Flush(ctx) // earlier releases must still take effect
 }

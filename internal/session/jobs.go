@@ -11,43 +11,46 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// ClaimTick claims a tick, and tells of a lost claim what was claimed last.
-func (hr *Manager) ClaimTick(ctx context.Context, job string, tick int64) (won bool, last locktype.JobInfo, err error) {
-	self := hr.ID()
-	if won, err = hr.claim(ctx, job, tick); err != nil || won {
+// ClaimTick tries to claim a tick (one scheduled run) of a job for this process. If the claim fails, last describes the
+// job's last claimed tick.
+func (m *Manager) ClaimTick(ctx context.Context, job string, tick int64) (won bool, last locktype.JobInfo, err error) {
+	self := m.ID()
+	if won, err = m.proposeTick(ctx, job, tick); err != nil || won {
 		return won, last, err
 	}
-	last = hr.backend.LastTick(ctx, job)
-	if last.Tick == tick && last.Replica == self.Replica && hr.ID() != self {
-		// The incarnation that the cluster has forgotten won, by this call or by another. A yes could be the second one.
-		return false, last, fmt.Errorf("%s %q: %w", wire.ClaimTick, job, errDoubt)
+	last = m.backend.LastTick(ctx, job)
+	if last.Tick == tick && last.Replica == self.Replica && m.ID() != self {
+		// A previous incarnation of this client won the tick, through this call or another. Reporting a win could run
+		// the tick twice.
+		return false, last, fmt.Errorf("%s %q: %w", wire.ClaimTick, job, errOutcomeUnknown)
 	}
-	hr.warnOfTick(last)
+	m.warnIfTickAhead(last)
 	return false, last, nil
 }
 
-func (hr *Manager) claim(ctx context.Context, job string, tick int64) (bool, error) {
+func (m *Manager) proposeTick(ctx context.Context, job string, tick int64) (bool, error) {
 	if err := check.ContextAndName(ctx, job); err != nil {
 		return false, err
 	}
-	g := hr.GroupOf(job)
-	why, err := g.ask(ctx, job, wire.Command{Op: wire.ClaimTick, Name: job, Extras: &wire.Extras{Tick: tick}})
-	if err != nil || why == lockfsm.CauseClaimed {
+	g := m.GroupOf(job)
+	cause, err := g.callForCause(ctx, job, wire.Command{Op: wire.ClaimTick, Name: job, Extras: &wire.Extras{Tick: tick}})
+	if err != nil || cause == lockfsm.CauseClaimed {
 		return false, err
 	}
-	return why == 0, g.outcome(job, wire.Command{Op: wire.ClaimTick}, why)
+	return cause == 0, g.callError(job, wire.Command{Op: wire.ClaimTick}, cause)
 }
 
-// warnOfTick says once that a job's claims fail since a clock was ahead.
-func (hr *Manager) warnOfTick(last locktype.JobInfo) {
-	job, now := last.Name, hr.Clock.Now()
+// warnIfTickAhead logs a warning, once for each tick, if a job's last tick is so far in the future that a clock must
+// have been ahead.
+func (m *Manager) warnIfTickAhead(last locktype.JobInfo) {
+	job, now := last.Name, m.Clock.Now()
 	ahead := last.Ahead(now)
 	if ahead <= limits.MaxTickAhead {
 		return
 	}
-	if warned, again := hr.starved.Swap(job, last.Tick); again && warned == last.Tick {
+	if warned, again := m.warnedTicks.Swap(job, last.Tick); again && warned == last.Tick {
 		return
 	}
-	hr.Log.Warn("no run of this job can be claimed: if its ticks are times, a clock was ahead. Correct it, then forget the job",
+	m.Log.Warn("no run of this job can be claimed: if its ticks are times, a clock was ahead. Correct it, then forget the job",
 		"job", job, "tick", last.Tick, "ahead", ahead, "replica", last.Replica, "clock", now)
 }

@@ -38,7 +38,7 @@ type leasePolicy interface {
 }
 
 // ttlLease derives the local lease from the session's TTL alone. Every batch is a renewal.
-type ttlLease struct{ hr *Manager }
+type ttlLease struct{ manager *Manager }
 
 func (ttlLease) durationLocked(ttl time.Duration) time.Duration        { return sessions.Trust(ttl) }
 func (ttlLease) renewalTTLLocked(shortest time.Duration) time.Duration { return shortest }
@@ -46,10 +46,10 @@ func (ttlLease) pauseRenewalsLocked() bool                             { return 
 func (ttlLease) restoredLocked(g *Group, renewal uint64)               { g.heartbeat.ack(renewal) }
 func (ttlLease) openingLocked(*Group)                                  {}
 func (ttlLease) grantedLocked(*Session)                                {}
-func (l ttlLease) expiryCauseLocked() error                            { return l.hr.LastOutage() }
+func (l ttlLease) expiryCauseLocked() error                            { return l.manager.LastOutage() }
 
 func (l ttlLease) stampLocked(g *Group, _ *batch) (renewal uint64, at int64) {
-	return g.nextRenewalLocked(), l.hr.Clock.Now().UnixMilli()
+	return g.nextRenewalLocked(), l.manager.Clock.Now().UnixMilli()
 }
 
 // extendGap is the least gain in lease time, per session, that is worth a pass over all sessions.
@@ -59,14 +59,14 @@ const extendGap = 2 * time.Microsecond
 // them for each batch. That only shortens the local lease, by at most a twentieth of an election timeout.
 func (l ttlLease) renewedLocked(g *Group, _ time.Duration) {
 	h := &g.heartbeat
-	if h.since < h.extendFrom {
+	if h.ackedSentAt < h.extendFrom {
 		return
 	}
-	if h.extendFrom = h.since; g.extendAllLocked() {
-		h.extendFrom += min(time.Duration(len(g.sessions))*extendGap, l.hr.ElectionTimeout/20)
+	if h.extendFrom = h.ackedSentAt; g.extendAllLocked() {
+		h.extendFrom += min(time.Duration(len(g.sessions))*extendGap, l.manager.ElectionTimeout/20)
 	}
 }
 
 func (l ttlLease) jeopardyLocked(s *Session, until time.Time) {
-	l.hr.Log.Warn("session in jeopardy: no renewal succeeds", "session", s.id.String(), "until", until)
+	l.manager.Log.Warn("session in jeopardy: no renewal succeeds", "session", s.id.String(), "until", until)
 }

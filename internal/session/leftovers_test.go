@@ -194,7 +194,7 @@ func TestASessionTakesWithItWhatWasNotSent(t *testing.T) {
 func leftovers(n *quorumlock.Node, most int) error {
 	for group := range n.Status().Groups {
 		r := session.ProbeRetained(probe.Parts(n).Manager, group)
-		if max(r.Calls, r.Urgent, r.Asks, r.Acquires, r.GroupSessions, r.Claims, r.Sessions) > most {
+		if max(r.Calls, r.Urgent, r.QueuedCalls, r.Acquires, r.GroupSessions, r.Requests, r.Sessions) > most {
 			return fmt.Errorf("group %d keeps %+v", group, r)
 		}
 	}
@@ -250,7 +250,7 @@ func TestThoseWhoStayAreServedInOrder(t *testing.T) {
 		}
 		simtest.Elapse(10 * time.Millisecond) // who goes has gone
 		require.NoError(t, leftovers(n, 2*400))
-		require.LessOrEqual(t, session.ProbeRetained(probe.Parts(n).Manager, 0).Asks, 2*len(stayed))
+		require.LessOrEqual(t, session.ProbeRetained(probe.Parts(n).Manager, 0).QueuedCalls, 2*len(stayed))
 		require.LessOrEqual(t, session.ProbeRetained(probe.Parts(n).Manager, 0).Acquires, 2*len(stayed))
 		s.Heal()
 		require.NoError(t, first.Release(simtest.Soon(t)))

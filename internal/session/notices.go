@@ -15,49 +15,53 @@ import (
 	"github.com/quorumlock/quorumlock/queue"
 )
 
-// Adopt settles what is under way from what a replica shows of its state, as after a snapshot, and sends the rest
-// again. The replica shows nothing if it has just what the client said that it knows. The replica may be behind the one before. That does no harm: what it shows or tells a second time is
-// about claims, calls and sessions whose numbers are never used again.
-func (m *RemoteManager) Adopt(group int, excerpt []byte) error {
+// ApplySnapshot is called at the start of each link (connection to a replica). It reconciles the pending requests with
+// the client snapshot, the part of the replica's state that concerns this client, and retransmits the rest. The
+// snapshot is empty if the replica's state matches the client's Checksum.
+//
+// The replica may lag behind the previous one. That is harmless: whatever it reports a second time concerns requests,
+// calls and sessions whose numbers are never reused.
+func (m *RemoteManager) Adopt(group int, snapshot []byte) error {
 	g := m.remoteGroups[group]
-	g.holder.Mu.Lock()
-	former := g.verdicts // of another link, over which no decision comes any more
-	g.verdicts = nil
-	for o := range former {
-		if batch := g.batchOf(o); batch != 0 && g.proposer.sent[batch] == nil {
-			g.missedLocked(o)
+	g.manager.Mu.Lock()
+	previous := g.rejections // from the previous link, which will deliver no more decisions
+	g.rejections = nil
+	for id := range previous {
+		if batch := g.batchOf(id); batch != 0 && g.proposer.sent[batch] == nil {
+			g.handleDroppedLocked(id)
 		}
 	}
-	g.holder.Mu.Unlock()
-	if len(excerpt) > 0 {
-		if err := g.Machine.InstallClientSnapshot(excerpt); err != nil {
+	g.manager.Mu.Unlock()
+	if len(snapshot) > 0 {
+		if err := g.Machine.InstallClientSnapshot(snapshot); err != nil {
 			return err
 		}
 	}
-	g.holder.Mu.Lock()
-	defer g.holder.Mu.Unlock()
+	g.manager.Mu.Lock()
+	defer g.manager.Mu.Unlock()
 	g.resendLocked()
 	g.dispatchLocked()
-	proc.Signal(g.holder.wanted)
+	proc.Signal(g.manager.renewWake)
 	return nil
 }
 
-// resendSoonLocked is resendLocked after a pause, since what is missing may be under way. Env.Mu is held.
+// resendSoonLocked calls resendLocked after a delay, since the missing batch may still be in flight. The caller must
+// hold Env.Mu.
 func (g *remoteGroup) resendSoonLocked() {
 	if g.resending {
 		return
 	}
 	g.resending = true
-	g.holder.Clock.AfterFunc(backoff.DefaultMax/4, func() {
-		g.holder.Mu.Lock()
-		defer g.holder.Mu.Unlock()
+	g.manager.Clock.AfterFunc(backoff.DefaultMax/4, func() {
+		g.manager.Mu.Lock()
+		defer g.manager.Mu.Unlock()
 		g.resending = false
 		g.resendLocked()
 	})
 }
 
-// ApplyNotices applies the effects that a replica reports, in log order, and may then send the next batch. notices must
-// have all effects of an entry or none.
+// ApplyNotices applies notices, the effects that a replica reports to this client, in log order. It may then send the
+// next batch. notices must contain either all effects of an entry or none.
 func (m *RemoteManager) ApplyNotices(group int, notices []wire.Notice) {
 	m.remoteGroups[group].applyNotices(notices, func() {})
 }
@@ -66,14 +70,14 @@ func (m *RemoteManager) ApplyNotices(group int, notices []wire.Notice) {
 func (g *remoteGroup) applyNotices(notices []wire.Notice, afterLocked func()) {
 	var next wire.Entry
 	g.Machine.Update(func() {
-		hr := g.holder
-		hr.Mu.Lock()
-		defer hr.Mu.Unlock()
-		hr.stats.entered()
+		m := g.manager
+		m.Mu.Lock()
+		defer m.Mu.Unlock()
+		m.stats.recordEntry()
 		applied := make([]*batch, 0, limits.MaxInflightBatches)
 		for i := range notices {
 			e := protocol.EffectOf(&notices[i])
-			if e.Session.Replica != hr.self.Replica || e.Session.Epoch != hr.self.Epoch {
+			if e.Session.Replica != m.self.Replica || e.Session.Epoch != m.self.Epoch {
 				continue
 			}
 			if b := g.proposer.sent[e.N]; b != nil && e.Kind == lockfsm.Batch && e.Cause == 0 {
@@ -81,8 +85,8 @@ func (g *remoteGroup) applyNotices(notices []wire.Notice, afterLocked func()) {
 			}
 			g.applyNoticeLocked(&e, (*noticeSource)(&notices[i]))
 		}
-		for _, b := range applied { // all effects of its entry were among the notices
-			g.missLocked(b)
+		for _, b := range applied { // notices contained all effects of its entry
+			g.findDroppedLocked(b)
 		}
 		next = g.dispatchInlineLocked()
 		afterLocked()
@@ -99,87 +103,91 @@ func (g *remoteGroup) applyNoticeLocked(e *lockfsm.Effect, n *noticeSource) {
 		g.applyOwnLocked(e, n)
 	}
 	if e.Kind == lockfsm.Queued {
-		if c := g.claimLocked(e); c != nil {
-			c.aside().queued = n.held()
+		if req := g.requestLocked(e); req != nil {
+			req.ensureExtras().blocker = n.held()
 		}
 	}
 }
 
-// missLocked finds what a replica took out of a batch before it was applied: it had no effect, and never will
-// have one under its number. Env.Mu is held.
-func (g *remoteGroup) missLocked(b *batch) {
+// findDroppedLocked handles the commands that a replica removed from an applied batch. They had no effect, and never
+// will under their current numbers. The caller must hold Env.Mu.
+func (g *remoteGroup) findDroppedLocked(b *batch) {
 	for i := range b.commands {
 		switch c := &b.commands[i]; {
 		case c.Op == wire.Acquire, c.Op == wire.Take, c.Op == wire.Linger:
-			if o := (protocol.RequestID{Group: g.Index, Session: c.Session, Hold: c.Hold}); len(g.verdicts) > 0 || g.claimOf(o) != nil {
-				g.missedLocked(o)
+			if id := (protocol.RequestID{Group: g.Index, Session: c.Session, Hold: c.Hold}); len(g.rejections) > 0 || g.sentRequest(id) != nil {
+				g.handleDroppedLocked(id)
 			}
 		case c.Extras != nil && c.Extras.Call != 0:
-			g.missedLocked(protocol.RequestID{Group: g.Index, Call: c.Extras.Call})
+			g.handleDroppedLocked(protocol.RequestID{Group: g.Index, Call: c.Extras.Call})
 		}
 	}
 }
 
-// missedLocked tells a call why it was refused, or asks again under another number. Env.Mu is held.
-func (g *remoteGroup) missedLocked(o protocol.RequestID) {
-	v, why := g.verdicts[o], error(nil)
-	if v != nil {
-		why = v.Err()
+// handleDroppedLocked fails a dropped request or call with the replica's rejection. If there is no rejection, it
+// enqueues the command again. The caller must hold Env.Mu.
+func (g *remoteGroup) handleDroppedLocked(id protocol.RequestID) {
+	rej, cause := g.rejections[id], error(nil)
+	if rej != nil {
+		cause = rej.Err()
 	}
-	switch c, x := g.claimOf(o), g.calls.under[o.Call]; {
-	case c == nil && x == nil:
-	case v != nil && v.Pending:
+	switch req, pc := g.sentRequest(id), g.calls.pending[id.Call]; {
+	case req == nil && pc == nil:
+	case rej != nil && rej.Pending:
 		return
-	case c != nil && why != nil:
-		g.holder.stats.refused(v.Kind())
-		c.refuseLocked(why)
-	case c != nil:
-		c.askLocked()
-	case why != nil:
-		x.refused = why
-		g.calls.answer(o.Call, Reply{})
+	case req != nil && cause != nil:
+		g.manager.stats.recordRefusal(rej.Kind())
+		req.rejectLocked(cause)
+	case req != nil:
+		req.enqueueLocked()
+	case cause != nil:
+		pc.err = cause
+		g.calls.complete(id.Call, Reply{})
 	default:
-		x.batch = 0
-		g.proposer.ask(x.command)
+		pc.batch = 0
+		g.proposer.enqueueCall(pc.command)
 	}
-	delete(g.verdicts, o)
+	delete(g.rejections, id)
 }
 
-// claimOf returns an acquire that was sent and has had no answer, or nil. Env.Mu is held.
-func (g *remoteGroup) claimOf(o protocol.RequestID) *claim {
-	if p := g.sessions[o.Session]; p != nil {
-		if c := p.claims.get(o.Hold); c != nil && c.state() == claimSent {
-			return c
+// sentRequest returns the lock request with the given ID if it was sent and has no result yet, or nil. The caller must
+// hold Env.Mu.
+func (g *remoteGroup) sentRequest(id protocol.RequestID) *lockRequest {
+	if gs := g.sessions[id.Session]; gs != nil {
+		if req := gs.requests.get(id.Hold); req != nil && req.state() == requestSent {
+			return req
 		}
 	}
 	return nil
 }
 
-// batchOf returns which batch carries a request that has had no answer, or 0. Env.Mu is held.
-func (g *remoteGroup) batchOf(o protocol.RequestID) uint64 {
-	if c := g.claimOf(o); c != nil {
-		return c.batch
-	} else if x := g.calls.under[o.Call]; x != nil {
-		return x.batch
+// batchOf returns the number of the batch that carries a request or call that has no result yet, or 0. The caller must
+// hold Env.Mu.
+func (g *remoteGroup) batchOf(id protocol.RequestID) uint64 {
+	if req := g.sentRequest(id); req != nil {
+		return req.batch
+	} else if pc := g.calls.pending[id.Call]; pc != nil {
+		return pc.batch
 	}
 	return 0
 }
 
-// ApplyVerdict notes a verdict. It takes effect once the batch was applied: another replica may have let the request pass.
-func (m *RemoteManager) ApplyVerdict(v *protocol.RequestRejection) {
-	g := m.remoteGroups[v.Group]
-	g.holder.Mu.Lock()
-	defer g.holder.Mu.Unlock()
-	batch := g.batchOf(v.RequestID)
+// ApplyRejection records that a replica has rejected a request. The rejection takes effect only once the request's
+// batch is applied, since another replica may have accepted the request.
+func (m *RemoteManager) ApplyVerdict(rej *protocol.RequestRejection) {
+	g := m.remoteGroups[rej.Group]
+	g.manager.Mu.Lock()
+	defer g.manager.Mu.Unlock()
+	batch := g.batchOf(rej.RequestID)
 	if batch == 0 {
 		return
 	}
-	if g.verdicts == nil {
-		g.verdicts = make(map[protocol.RequestID]*protocol.RequestRejection)
+	if g.rejections == nil {
+		g.rejections = make(map[protocol.RequestID]*protocol.RequestRejection)
 	}
-	g.verdicts[v.RequestID] = v
+	g.rejections[rej.RequestID] = rej
 	if g.proposer.sent[batch] == nil {
-		g.missedLocked(v.RequestID)
+		g.handleDroppedLocked(rej.RequestID)
 	}
 }
 
@@ -195,11 +203,11 @@ func (n *noticeSource) held() *locktype.HeldError {
 	return e
 }
 
-func (n *noticeSource) heldError(*claim, string) error { return n.held() }
+func (n *noticeSource) heldError(*lockRequest, string) error { return n.held() }
 
 func (n *noticeSource) lockMode(string) (mode queue.Mode, limit int, ok bool) {
 	held := n.held()
 	return held.Mode, held.Limit, true
 }
 
-func (n *noticeSource) permits(*claim) []int { return machine.Permits(n.Slots) }
+func (n *noticeSource) permits(*lockRequest) []int { return machine.Permits(n.Slots) }

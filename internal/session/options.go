@@ -12,15 +12,15 @@ import (
 	"github.com/quorumlock/quorumlock/queue"
 )
 
-// An AcquireOption sets one option of an acquire. A nil one is ignored.
+// An AcquireOption sets one option of an acquire. A nil option is ignored.
 type AcquireOption func(*AcquireOptions)
 
-// AcquireOptions are what an acquire asks for beside its names.
+// AcquireOptions holds the options of an acquire. Package quorumlock documents them.
 type AcquireOptions struct {
 	MaxQueue uint32
 	Mode     queue.Mode
 	Permits  int
-	Limit    int // of permits
+	Limit    int // total number of permits of a counted lock
 	MaxHold  time.Duration
 	MinHold  time.Duration
 	Delay    time.Duration
@@ -32,17 +32,17 @@ type AcquireOptions struct {
 func OptionsOf(opts []AcquireOption) AcquireOptions {
 	o := AcquireOptions{MaxQueue: math.MaxUint32, Mode: queue.Exclusive}
 	if len(opts) > 0 {
-		return o.with(opts) // apart, since it takes memory for them
+		return o.with(opts) // a separate function, since applying options moves them to the heap
 	}
 	return o
 }
 
-// changing are options that are being set. No AcquireOption keeps them.
-var changing = sync.Pool{New: func() any { return new(AcquireOptions) }}
+// optionsPool holds scratch values that options are applied to. An AcquireOption must not retain its argument.
+var optionsPool = sync.Pool{New: func() any { return new(AcquireOptions) }}
 
 func (o AcquireOptions) with(opts []AcquireOption) AcquireOptions {
-	changed := changing.Get().(*AcquireOptions)
-	defer changing.Put(changed)
+	changed := optionsPool.Get().(*AcquireOptions)
+	defer optionsPool.Put(changed)
 	*changed = o
 	for _, opt := range opts {
 		if opt != nil {
@@ -52,13 +52,13 @@ func (o AcquireOptions) with(opts []AcquireOption) AcquireOptions {
 	return *changed
 }
 
-// plain reports whether nothing is asked for that a plain acquire cannot say.
+// plain reports whether a plain Acquire command can express the options.
 func (o *AcquireOptions) plain() bool {
 	return o.Mode == queue.Exclusive && o.Permits == 0 && o.Limit == 0 &&
 		o.MaxHold == 0 && o.MinHold == 0 && o.Delay == 0 && o.Value == "" && o.Linger == 0
 }
 
-// SetMode sets the mode. Two different ones make none, which check refuses.
+// SetMode sets the lock mode. Setting two different modes yields an invalid mode, which check rejects.
 func (o *AcquireOptions) SetMode(m queue.Mode) {
 	if o.Mode != queue.Exclusive && o.Mode != m {
 		m = 0
@@ -66,7 +66,7 @@ func (o *AcquireOptions) SetMode(m queue.Mode) {
 	o.Mode = m
 }
 
-// check returns what is wrong with the options.
+// check validates the options.
 func (o *AcquireOptions) check(electionTimeout time.Duration) error {
 	if o.plain() {
 		return nil
@@ -106,7 +106,8 @@ func (o *AcquireOptions) check(electionTimeout time.Duration) error {
 	return nil
 }
 
-// checkLinger refuses what a hold that goes from one holder to the next in memory cannot promise.
+// checkLinger validates Linger. It rejects the options that cannot be guaranteed for a lock that passes between holders
+// in this process's cache.
 func (o *AcquireOptions) checkLinger() error {
 	switch {
 	case o.Linger == 0:
@@ -121,32 +122,32 @@ func (o *AcquireOptions) checkLinger() error {
 	return nil
 }
 
-// A SessionOption sets one option of a new session. A nil one is ignored.
+// A SessionOption sets one option of a new session. A nil option is ignored.
 type SessionOption func(*SessionOptions)
 
-// SessionOptions are what a new session is asked for with.
+// SessionOptions holds the options of a new session.
 type SessionOptions struct {
 	TTL        time.Duration
 	Owner      string
-	MaxWaits   int // negative for any number
+	MaxWaits   int // most queues that the session may wait in; negative for no limit
 	Remote     bool
-	ClosesLast bool   // at a shutdown, since it owns a slot of the fast tier that is to be handed over
-	FirstGroup *Group // where it is opened before anything is asked in it; nil for any
+	ClosesLast bool   // close it last at shutdown, since it owns a slot of the fast tier that must be handed over
+	FirstGroup *Group // the group in which it is opened first; nil for any
 }
 
-// anyNumber is a limit that is none.
-const anyNumber = math.MaxUint64
+// unlimited is the value of Session.maxWaits that sets no limit.
+const unlimited = math.MaxUint64
 
-// SessionDefaults are the options of a session for which nothing was asked.
-func (hr *Manager) SessionDefaults() SessionOptions {
-	return SessionOptions{TTL: hr.SessionTTL, Owner: hr.Owner, MaxWaits: -1}
+// SessionDefaults returns the default options of a session.
+func (m *Manager) SessionDefaults() SessionOptions {
+	return SessionOptions{TTL: m.SessionTTL, Owner: m.Owner, MaxWaits: -1}
 }
 
-// DiscountDrift is how long the holder of a lock relies on a MaxHold. It leaves room for
-// a clock of the leader that runs by an eighth faster than its own.
+// DiscountDrift returns the part of a MaxHold for which the holder may use the lock. It allows for a leader whose clock
+// runs an eighth faster than the holder's.
 func DiscountDrift(maxHold time.Duration) time.Duration { return maxHold / 8 * 7 }
 
-// Milliseconds rounds up: no time is cut short.
+// Milliseconds converts d to milliseconds. It rounds up, so that no duration is shortened.
 func Milliseconds(d time.Duration) uint64 {
 	return uint64((d + time.Millisecond - 1) / time.Millisecond)
 }

@@ -10,78 +10,79 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// errNoAnswer is why a call failed whose ctx ended before its answer came, where nothing
-// speaks against the cluster: it was not given the time.
-var errNoAnswer = errors.New("quorumlock: no answer yet")
+// errNoResponse is the cause of a call whose ctx ended before the response arrived, although the cluster appears
+// healthy.
+var errNoResponse = errors.New("quorumlock: no answer yet")
 
-// noAnswer is the error of a call whose ctx ended before all of some groups had answered it.
-// It matches ErrNoQuorum only if one of them is silent. Env.Mu is not held.
-func noAnswer(ctxErr error, groups []*Group) error {
+// noResponseError returns the error for a call whose ctx ended before all the given groups responded. It matches
+// ErrNoQuorum only if one of them is unresponsive. The caller must not hold Env.Mu.
+func noResponseError(ctxErr error, groups []*Group) error {
 	for _, g := range groups {
-		if g.silent() {
-			return errs.WithContext(g.holder.backend.NoQuorum(), ctxErr)
+		if g.unresponsive() {
+			return errs.WithContext(g.manager.backend.NoQuorum(), ctxErr)
 		}
 	}
-	return errs.WithContext(errNoAnswer, ctxErr)
+	return errs.WithContext(errNoResponse, ctxErr)
 }
 
-// NoAnswer is the error of a call to all groups whose ctx ended first.
-func (hr *Manager) NoAnswer(ctxErr error) error { return noAnswer(ctxErr, hr.groups) }
+// NoResponseError returns the error for a call to all groups whose ctx ended before the response.
+func (m *Manager) NoAnswer(ctxErr error) error { return noResponseError(ctxErr, m.groups) }
 
-// NoAnswer is the error of a call to this group whose ctx ended first.
-func (g *Group) NoAnswer(ctxErr error) error { return noAnswer(ctxErr, []*Group{g}) }
+// NoResponseError returns the error for a call to this group whose ctx ended before the response.
+func (g *Group) NoAnswer(ctxErr error) error { return noResponseError(ctxErr, []*Group{g}) }
 
-// silent reports whether the group does not answer, as far as this replica can tell: it
-// hears no majority, or what it sent has had no effect for an election timeout. In that
-// time a majority that is there elects a leader and answers.
-func (g *Group) silent() bool {
-	if !g.holder.backend.InContact(g.Index) {
+// unresponsive reports whether the group appears to be down: there is no contact with a quorum, or a proposal has not
+// been applied for an election timeout. A live quorum would have elected a leader and responded in that time.
+func (g *Group) unresponsive() bool {
+	if !g.manager.backend.InContact(g.Index) {
 		return true
 	}
-	hr := g.holder
-	hr.Mu.Lock()
-	defer hr.Mu.Unlock()
+	m := g.manager
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
 	if !proc.IsClosed(g.booted) {
-		return hr.Age() >= hr.ElectionTimeout
+		return m.Age() >= m.ElectionTimeout
 	}
 	for _, b := range g.proposer.sent {
-		if hr.Age()-b.made >= hr.ElectionTimeout {
+		if m.Age()-b.createdAt >= m.ElectionTimeout {
 			return true
 		}
 	}
 	return false
 }
 
-// HearsLeaders reports whether each group has a leader that hears a majority, as far as this process can tell.
-func (hr *Manager) HearsLeaders() bool {
-	return !slices.ContainsFunc(hr.groups, func(g *Group) bool { return !hr.backend.InContact(g.Index) })
+// AllGroupsInContact reports whether every group has a leader that is in contact with a quorum, as far as this process
+// knows.
+func (m *Manager) HearsLeaders() bool {
+	return !slices.ContainsFunc(m.groups, func(g *Group) bool { return !m.backend.InContact(g.Index) })
 }
 
-// Silence is for how long a group has had no leader, or none that hears a majority, as far as anyone has looked.
-func (hr *Manager) Silence() time.Duration {
-	now := hr.Age()
-	if hr.HearsLeaders() {
-		hr.heard.Store(int64(now))
+// SinceContact returns the time since a call of this method last found all groups in contact.
+func (m *Manager) Silence() time.Duration {
+	now := m.Age()
+	if m.HearsLeaders() {
+		m.lastContact.Store(int64(now))
 	}
-	return now - time.Duration(hr.heard.Load())
+	return now - time.Duration(m.lastContact.Load())
 }
 
-// LastOutage is ErrNoQuorum with who is missing, as far as it is known already.
-func (hr *Manager) LastOutage() error {
-	if outage := hr.outage.Load(); outage != nil {
+// LastOutage returns the ErrNoQuorum recorded by SetOutage, which lists the unreachable replicas, or else the plain
+// ErrNoQuorum.
+func (m *Manager) LastOutage() error {
+	if outage := m.outage.Load(); outage != nil {
 		return outage
 	}
 	return errs.ErrNoQuorum
 }
 
-// SetOutage notes who is missing, or nil for nobody, and returns what was noted before.
-func (hr *Manager) SetOutage(outage *locktype.NoQuorumError) (before *locktype.NoQuorumError) {
-	return hr.outage.Swap(outage)
+// SetOutage records the current outage, or nil if there is none, and returns the previous value.
+func (m *Manager) SetOutage(outage *locktype.NoQuorumError) (before *locktype.NoQuorumError) {
+	return m.outage.Swap(outage)
 }
 
-// Outage returns the summary of what SetOutage has noted, or "".
-func (hr *Manager) Outage() string {
-	if outage := hr.outage.Load(); outage != nil {
+// Outage returns the summary of the recorded outage, or "".
+func (m *Manager) Outage() string {
+	if outage := m.outage.Load(); outage != nil {
 		return outage.Health.Summary
 	}
 	return ""

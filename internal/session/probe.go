@@ -2,28 +2,28 @@ package session
 
 import "github.com/quorumlock/quorumlock/internal/session/quota"
 
-// The harnesses of internal/testing/simtest call this at the end of a test. Nothing else does.
+// This file is used only by the harnesses of internal/testing/simtest, at the end of a test.
 
-// ProbeMiscounted tells in which quota more or less is counted than there is: the claims of all sessions, those that the
-// cluster has still to end too.
-func ProbeMiscounted(hr *Manager) string {
-	hr.Mu.Lock()
-	defer hr.Mu.Unlock()
+// ProbeMiscounted recounts quota usage from the lock requests of all sessions, including sessions that the cluster has
+// yet to end. It describes the quota whose counter differs, if any.
+func ProbeMiscounted(m *Manager) string {
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
 	var all []quota.LiveSession
-	for _, s := range hr.sessions {
-		own := quota.LiveSession{ID: s.id, Account: s.quota}
-		s.eachLocked(func(p *groupSession) {
-			for c := range p.claims.all() {
-				// A lock that lay idle counts until it is given back, and not until it is free.
-				if c.state() != claimReleasing || c.rule != 0 || len(c.names()) > 1 {
-					own.Names = append(own.Names, c.names()...)
-					if c.wait && !c.granted() {
-						own.Waiting = append(own.Waiting, c.names()...)
+	for _, s := range m.sessions {
+		live := quota.LiveSession{ID: s.id, Account: s.quota}
+		s.forEachGroupLocked(func(gs *groupSession) {
+			for req := range gs.requests.all() {
+				// An idle cached lock stops counting at its write-back, before the cluster frees it.
+				if req.state() != requestReleasing || req.quotaRule != 0 || len(req.names()) > 1 {
+					live.Names = append(live.Names, req.names()...)
+					if req.wait && !req.wasGranted() {
+						live.Waiting = append(live.Waiting, req.names()...)
 					}
 				}
 			}
 		})
-		all = append(all, own)
+		all = append(all, live)
 	}
-	return quota.ProbeRecount(hr.quotas, all)
+	return quota.ProbeRecount(m.quotas, all)
 }

@@ -10,192 +10,190 @@ import (
 )
 
 const (
-	// maxSpareCommands is for how many commands a batch to a slot has room that the next one uses.
+	// maxSpareCommands is the largest command capacity of an inline batch that is kept for reuse.
 	maxSpareCommands = 256
-	// maxPending is how many acquires, and how many calls and openings of sessions, wait
-	// here to be sent before more are refused with ErrBusy. Releases are never refused:
-	// there are no more of them than the cluster has granted.
+	// maxPending is the most acquires, and the most calls and session opens, that may wait for a batch. Further ones
+	// fail with ErrBusy. Releases are never rejected, since the number of grants bounds them.
 	maxPending = 1 << 17
 )
 
-// A proposer is what this process says to the cluster, in numbered batches. Calls
-// that are under way at one moment share a batch, which is one log entry. A batch
-// is sent until it is known to have been applied, and the state machine applies
-// each number once and in order, so a command is never lost, repeated or
-// overtaken.
+// A proposer packs this process's commands for one Raft group into numbered batches. Concurrent commands share a batch,
+// which becomes one log entry. A batch is retransmitted until it is known to be applied, and the state machine applies
+// each batch number once and in order, so a command is never lost, duplicated or reordered. Env.Mu guards the proposer.
 type proposer struct {
-	urgent   []wire.Command // what gives something back: it goes first, and is never withdrawn
-	asks     []wire.Command // calls, and openings of sessions
-	acquires []*claim
-	last     uint64            // number of the last batch made
-	sent     map[uint64]*batch // batches under way
-	spare    *batch            // that a caller sent, and that was applied: the next one uses its room
-	wake     func()            // is called when there is something to send
-	onSettle func(*batch)      // is told of each batch that settle has ended; may be nil
+	urgent   []wire.Command // releases, cancels and the like; they are sent first and never withdrawn
+	calls    []wire.Command // calls (see callTable) and session opens
+	acquires []*lockRequest
+	last     uint64            // number of the last batch created
+	sent     map[uint64]*batch // batches in flight, by number
+	spare    *batch            // an applied inline batch, whose memory the next batch reuses
+	wake     func()            // called when a command is queued
+	onAck    func(*batch)      // called for each acknowledged batch; may be nil
 
-	// What was withdrawn before it was sent stays in its queue until it is half of it,
-	// so that to withdraw takes no search.
-	unwanted                     func(*wire.Command) bool // whether nobody waits for it any more
-	idleAsks, idleAcquires       int                      // how many of each queue were withdrawn
-	said, packed, applied, owing uint64                   // urgent commands, ever: see owe
-	progress                     chan struct{}            // if a caller waits: closed when a batch was applied
+	// Withdrawn commands stay in their queue until they make up half of it, so that a withdrawal needs no search.
+	isAbandoned                                               func(*wire.Command) bool // reports whether a command's caller has stopped waiting
+	withdrawnCalls, withdrawnAcquires                         int                      // number of withdrawn entries in each queue
+	urgentEnqueued, urgentBatched, urgentApplied, flushTarget uint64                   // running counts of urgent commands: see requireFlush
+	progress                                                  chan struct{}            // closed when a batch is acknowledged; nil unless Flush waits
 }
 
-func (s *proposer) prepare(wake func(), unwanted func(*wire.Command) bool) {
-	s.sent = make(map[uint64]*batch)
-	s.wake, s.unwanted = wake, unwanted
+func (p *proposer) init(wake func(), unwanted func(*wire.Command) bool) {
+	p.sent = make(map[uint64]*batch)
+	p.wake, p.isAbandoned = wake, unwanted
 }
 
-// say queues a command that gives something back. But for a release, for which its
-// caller waits, and a start, it does so for a call that returns before it is applied.
-func (s *proposer) say(c wire.Command) {
-	s.addUrgent(c)
-	s.wake()
+// enqueueUrgent queues a command ahead of calls and acquires. Except for Release, whose caller waits, and Start, the
+// command is applied after its caller has returned, so Flush must wait for it.
+func (p *proposer) enqueueUrgent(c wire.Command) {
+	p.addUrgent(c)
+	p.wake()
 }
 
-// addUrgent is like say, but leaves it to the caller to dispatch.
-func (s *proposer) addUrgent(c wire.Command) {
-	s.urgent = append(s.urgent, c)
-	s.said++
+// addUrgent is like enqueueUrgent, but leaves it to the caller to dispatch.
+func (p *proposer) addUrgent(c wire.Command) {
+	p.urgent = append(p.urgent, c)
+	p.urgentEnqueued++
 	if c.Op != wire.Release && c.Op != wire.Start {
-		s.owe()
+		p.requireFlush()
 	}
 }
 
-// owe notes that calls have returned although not all was applied that was said for them.
-// Whoever looks next in this process waits for it: see Flush.
-func (s *proposer) owe() { s.owing = s.said }
+// requireFlush makes Flush wait for all urgent commands queued so far. It is called when a caller returns before its
+// commands are applied, so that later reads in this process see them.
+func (p *proposer) requireFlush() { p.flushTarget = p.urgentEnqueued }
 
-// ask queues a command that its caller may withdraw until it is sent.
-func (s *proposer) ask(c wire.Command) {
-	s.asks = append(s.asks, c)
-	s.wake()
+// enqueueCall queues a command that its caller may withdraw until it is sent.
+func (p *proposer) enqueueCall(c wire.Command) {
+	p.calls = append(p.calls, c)
+	p.wake()
 }
 
-// withdrawAsk is called when a command that was not sent has become unwanted.
-func (s *proposer) withdrawAsk() {
-	s.idleAsks++
-	if 2*s.idleAsks > len(s.asks) {
-		s.asks = sweep(s.asks, func(c wire.Command) bool { return s.unwanted(&c) })
-		s.idleAsks = 0
+// withdrawCall records that an unsent call or session open was abandoned.
+func (p *proposer) withdrawCall() {
+	p.withdrawnCalls++
+	if 2*p.withdrawnCalls > len(p.calls) {
+		p.calls = compactQueue(p.calls, func(c wire.Command) bool { return p.isAbandoned(&c) })
+		p.withdrawnCalls = 0
 	}
 }
 
-// withdrawAcquire is called when a claim that was not sent is gone.
-func (s *proposer) withdrawAcquire() {
-	s.idleAcquires++
-	if 2*s.idleAcquires > len(s.acquires) {
-		s.acquires = sweep(s.acquires, func(c *claim) bool { return c.state() != claimAsked })
-		s.idleAcquires = 0
+// withdrawAcquire records that an unsent lock request was removed.
+func (p *proposer) withdrawAcquire() {
+	p.withdrawnAcquires++
+	if 2*p.withdrawnAcquires > len(p.acquires) {
+		p.acquires = compactQueue(p.acquires, func(req *lockRequest) bool { return req.state() != requestUnsent })
+		p.withdrawnAcquires = 0
 	}
 }
 
-// asking is how many calls and openings wait to be sent, and acquiring how many acquires.
-func (s *proposer) asking() int { return len(s.asks) - s.idleAsks }
+// queuedCalls returns the number of calls and session opens that wait for a batch.
+func (p *proposer) queuedCalls() int { return len(p.calls) - p.withdrawnCalls }
 
-func (s *proposer) acquiring() int { return len(s.acquires) - s.idleAcquires }
+func (p *proposer) queuedAcquires() int { return len(p.acquires) - p.withdrawnAcquires }
 
-func (s *proposer) empty() bool { return len(s.urgent) == 0 && s.asking() == 0 && s.acquiring() == 0 }
+func (p *proposer) empty() bool {
+	return len(p.urgent) == 0 && p.queuedCalls() == 0 && p.queuedAcquires() == 0
+}
 
-// next makes the next batch, or nil if there is nothing to say. Nothing overtakes what it
-// needs: an opening goes before the acquires of its session.
-func (s *proposer) next() *batch {
-	b := s.spare
-	if s.spare = nil; b == nil {
+// next builds the next batch, or returns nil if nothing is queued. Urgent commands come first, then calls, then
+// acquires, so a session's open precedes its acquires.
+func (p *proposer) next() *batch {
+	b := p.spare
+	if p.spare = nil; b == nil {
 		b = new(batch)
 	}
-	*b = batch{number: s.last + 1, commands: b.commands[:0]}
-	if most := min(len(s.urgent)+len(s.asks)+len(s.acquires), limits.MaxBatchCommands); cap(b.commands) < most {
+	*b = batch{number: p.last + 1, commands: b.commands[:0]}
+	if most := min(len(p.urgent)+len(p.calls)+len(p.acquires), limits.MaxBatchCommands); cap(b.commands) < most {
 		b.commands = make([]wire.Command, 0, most)
 	}
 	bytes := 0
 	full := func() bool { return len(b.commands) >= limits.MaxBatchCommands || bytes >= limits.MaxBatchBytes }
 	add := func(c wire.Command) {
 		bytes += len(c.Name) + len(c.Owner)
-		if m := c.Extras; m != nil {
-			bytes += len(m.Value) + len(m.By) + len(m.Reason)
+		if x := c.Extras; x != nil {
+			bytes += len(x.Value) + len(x.By) + len(x.Reason)
 		}
 		b.commands = append(b.commands, c)
 	}
 	taken := 0
-	for ; taken < len(s.urgent) && !full(); taken++ {
-		add(s.urgent[taken])
+	for ; taken < len(p.urgent) && !full(); taken++ {
+		add(p.urgent[taken])
 	}
-	s.urgent = behind(s.urgent, taken)
-	s.packed += uint64(taken)
+	p.urgent = dropFront(p.urgent, taken)
+	p.urgentBatched += uint64(taken)
 
-	for taken = 0; taken < len(s.asks) && !full(); taken++ {
-		if s.unwanted(&s.asks[taken]) {
-			s.idleAsks = max(s.idleAsks-1, 0)
+	for taken = 0; taken < len(p.calls) && !full(); taken++ {
+		if p.isAbandoned(&p.calls[taken]) {
+			p.withdrawnCalls = max(p.withdrawnCalls-1, 0)
 			continue
 		}
-		add(s.asks[taken])
+		add(p.calls[taken])
 	}
-	s.asks = behind(s.asks, taken)
-	b.urgent = len(b.commands)
+	p.calls = dropFront(p.calls, taken)
+	b.numNonAcquires = len(b.commands)
 
-	for taken = 0; taken < len(s.acquires) && !full(); taken++ {
-		c := s.acquires[taken]
-		if !c.sendLocked(b.number) {
-			s.idleAcquires = max(s.idleAcquires-1, 0)
+	for taken = 0; taken < len(p.acquires) && !full(); taken++ {
+		c := p.acquires[taken]
+		if !c.markSentLocked(b.number) {
+			p.withdrawnAcquires = max(p.withdrawnAcquires-1, 0)
 			continue
 		}
 		b.commands = append(b.commands, c.command())
 		bytes += c.size()
 	}
-	s.acquires = behind(s.acquires, taken)
+	p.acquires = dropFront(p.acquires, taken)
 	if len(b.commands) == 0 {
-		s.spare = b
+		p.spare = b
 		return nil
 	}
-	b.through = s.packed
-	s.last = b.number
-	s.sent[b.number] = b
+	b.urgentThrough = p.urgentBatched
+	p.last = b.number
+	p.sent[b.number] = b
 	return b
 }
 
-// alone makes a batch of one command, ahead of all that are queued.
-func (s *proposer) alone(c wire.Command) *batch {
-	s.last++
-	b := &batch{number: s.last, commands: []wire.Command{c}, urgent: 1, through: s.packed, settled: make(chan struct{})}
-	s.sent[b.number] = b
+// singleBatch builds a batch of one command, ahead of all queued commands.
+func (p *proposer) singleBatch(c wire.Command) *batch {
+	p.last++
+	b := &batch{number: p.last, commands: []wire.Command{c}, numNonAcquires: 1, urgentThrough: p.urgentBatched, acked: make(chan struct{})}
+	p.sent[b.number] = b
 	return b
 }
 
-// settle ends a batch's sending.
-func (s *proposer) settle(number uint64) {
-	if b := s.sent[number]; b != nil {
-		delete(s.sent, number)
-		if b.settled != nil {
-			close(b.settled)
-		} else if cap(b.commands) <= maxSpareCommands { // who has sent it needs it no more
-			s.spare = b
+// ack records that a batch was applied, which stops its retransmission.
+func (p *proposer) ack(number uint64) {
+	if b := p.sent[number]; b != nil {
+		delete(p.sent, number)
+		if b.acked != nil {
+			close(b.acked)
+		} else if cap(b.commands) <= maxSpareCommands { // an inline batch, which its caller no longer uses
+			p.spare = b
 		}
-		s.applied = max(s.applied, b.through)
-		if s.progress != nil {
-			close(s.progress)
-			s.progress = nil
+		p.urgentApplied = max(p.urgentApplied, b.urgentThrough)
+		if p.progress != nil {
+			close(p.progress)
+			p.progress = nil
 		}
-		if s.onSettle != nil {
-			s.onSettle(b)
+		if p.onAck != nil {
+			p.onAck(b)
 		}
 	}
 }
 
-// A batch is a batch under way.
+// A batch is a numbered group of commands that is proposed as one log entry.
 type batch struct {
-	speaker        sessions.ID // the incarnation that made it
-	number         uint64
-	commands       []wire.Command
-	urgent         int           // how many of them are no acquires: the first ones
-	through        uint64        // how many urgent commands are in it and in those before it
-	made           time.Duration // when: see Env.Age
-	tried, counted bool          // sent before; counted by stats
-	settled        chan struct{} // closed once it is known to have been applied; nil for one that a caller sends
+	incarnation        sessions.ID // the incarnation of this process that created the batch
+	number             uint64
+	commands           []wire.Command
+	numNonAcquires     int           // number of leading commands that are not acquires
+	urgentThrough      uint64        // number of urgent commands in this batch and all earlier ones
+	createdAt          time.Duration // creation time, by Env.Age
+	attempted, counted bool          // attempted: sent at least once; counted: included in the statistics
+	acked              chan struct{} // closed once the batch is known to be applied; nil for an inline batch (see send.go)
 }
 
-// sweep takes out of a queue what nobody wants, and gives back the room if little is left.
-func sweep[E any](queue []E, unwanted func(E) bool) []E {
+// compactQueue removes the unwanted entries from a queue, and shrinks its capacity if few remain.
+func compactQueue[E any](queue []E, unwanted func(E) bool) []E {
 	queue = slices.DeleteFunc(queue, unwanted)
 	if cap(queue) > limits.MaxBatchCommands && cap(queue) > 4*len(queue) {
 		return slices.Clone(queue)
@@ -203,10 +201,10 @@ func sweep[E any](queue []E, unwanted func(E) bool) []E {
 	return queue
 }
 
-// behind returns what of a queue comes behind its first n. It keeps nothing of these,
-// and of an emptied queue the room, if that is no more than a batch needs: so the last of
-// a long one go into a room of their own first.
-func behind[E any](queue []E, n int) []E {
+// dropFront removes the first n entries of a queue and clears them for the garbage collector. An emptied queue keeps
+// its capacity only if that is at most one batch. For that reason the tail of a long queue is copied to a new, small
+// slice.
+func dropFront[E any](queue []E, n int) []E {
 	clear(queue[:n])
 	switch left := queue[n:]; {
 	case len(left) > limits.MaxBatchCommands:

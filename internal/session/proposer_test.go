@@ -16,9 +16,9 @@ import (
 // it lie at the end of that room.
 func TestQueueKeepsLittleRoom(t *testing.T) {
 	for _, long := range []int{1, limits.MaxBatchCommands, limits.MaxBatchCommands + 1, 9*limits.MaxBatchCommands + 7} {
-		queue, want := make([]*claim, long), make([]*claim, long)
+		queue, want := make([]*lockRequest, long), make([]*lockRequest, long)
 		for i := range queue {
-			queue[i] = new(claim)
+			queue[i] = new(lockRequest)
 		}
 		copy(want, queue)
 		gone := make(chan struct{})
@@ -26,7 +26,7 @@ func TestQueueKeepsLittleRoom(t *testing.T) {
 		for len(queue) > 0 {
 			n := min(len(queue), limits.MaxBatchCommands)
 			require.True(t, slices.Equal(want[:n], queue[:n]))
-			queue, want = behind(queue, n), want[n:]
+			queue, want = dropFront(queue, n), want[n:]
 		}
 		require.LessOrEqual(t, cap(queue), limits.MaxBatchCommands)
 		if long > limits.MaxBatchCommands {

@@ -14,30 +14,32 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// ReconcileLocked settles what is under way from the state itself, after a snapshot took the place of entries whose
-// effects were not seen here. The state machine's lock and Env.Mu are held.
+// ReconcileLocked brings this process's sessions, lock requests and calls up to date from the state machine, after a
+// snapshot has replaced log entries whose effects the process never saw. The caller must hold the state machine's lock
+// and Env.Mu.
 func (g *Group) ReconcileLocked() {
 	state := g.Machine.ViewLocked()
-	if p := state.Registry().Process(g.holder.self.Replica, g.holder.self.Epoch); p != nil {
+	if p := state.Registry().Process(g.manager.self.Replica, g.manager.self.Epoch); p != nil {
 		g.reconcileProcessLocked(p)
-		g.reconcileClaimsLocked(state, p)
+		g.reconcileRequestsLocked(state, p)
 		g.reconcileCallsLocked(state, p)
-	} else if proc.IsClosed(g.booted) { // else this incarnation has not begun yet
-		g.holder.FailLocked(errReplaced(g.holder.self))
+	} else if proc.IsClosed(g.booted) { // before the boot, the process is expected to be missing
+		g.manager.FailLocked(errReplaced(g.manager.self))
 	}
 }
 
-// reconcileExcerpt is ReconcileLocked for what a replica shows over a link. It runs with the state machine's lock held.
-func (g *remoteGroup) reconcileExcerpt() {
-	g.holder.Mu.Lock()
-	defer g.holder.Mu.Unlock()
+// reconcileClientSnapshot is the client's version of ReconcileLocked, for a snapshot received from a replica. The
+// caller must hold the state machine's lock.
+func (g *remoteGroup) reconcileClientSnapshot() {
+	g.manager.Mu.Lock()
+	defer g.manager.Mu.Unlock()
 	g.BeginEntryLocked()
 	state := g.Machine.ViewLocked()
-	if p := state.Registry().Process(g.holder.self.Replica, g.holder.self.Epoch); p != nil {
+	if p := state.Registry().Process(g.manager.self.Replica, g.manager.self.Epoch); p != nil {
 		g.reconcileProcessLocked(p)
 		g.inheritLocked(state, p)
-		g.reconcileClaimsLocked(state, p)
-		g.doubtLocked(state, p.Batch)
+		g.reconcileRequestsLocked(state, p)
+		g.resolveUncertainCallsLocked(state, p.Batch)
 		g.reconcileCallsLocked(state, p)
 	}
 }
@@ -45,158 +47,159 @@ func (g *remoteGroup) reconcileExcerpt() {
 // reconcileProcessLocked records that this incarnation has booted, and its last renewal. It comes first, since the local
 // lease of a session that is confirmed counts from that renewal.
 func (g *Group) reconcileProcessLocked(p *sessions.Process) {
-	g.begunLocked()
-	g.holder.policy.restoredLocked(g, p.Renewal)
+	g.markBootedLocked()
+	g.manager.policy.restoredLocked(g, p.Renewal)
 }
 
-// reconcileClaimsLocked settles the sessions and their claims.
-func (g *Group) reconcileClaimsLocked(state lockfsm.View, p *sessions.Process) {
+// reconcileRequestsLocked reconciles the sessions and their lock requests.
+func (g *Group) reconcileRequestsLocked(state lockfsm.View, p *sessions.Process) {
 	g.reconcileSessionsLocked(state, p)
-	for _, own := range g.sessions {
-		for _, c := range slices.SortedFunc(own.claims.all(), byNumber) {
-			if c.batch != 0 && c.batch <= p.Batch {
-				g.reconcileClaimLocked(state, c)
+	for _, gs := range g.sessions {
+		for _, req := range slices.SortedFunc(gs.requests.all(), compareSeq) {
+			if req.batch != 0 && req.batch <= p.Batch {
+				g.reconcileRequestLocked(state, req)
 			}
 		}
-		g.holder.extendLocked(own) // last: a hold that is gone is not to be trusted for longer for a moment
+		g.manager.extendLeaseLocked(gs) // last, so that the lease of a lost hold is never extended, even briefly
 	}
 }
 
-// reconcileCallsLocked settles the calls and batches that were applied.
+// reconcileCallsLocked completes the calls and acknowledges the batches that were applied.
 func (g *Group) reconcileCallsLocked(state lockfsm.View, p *sessions.Process) {
-	g.calls.settle(p.Batch, func(c wire.Command) lockfsm.Cause { return state.Outcome(g.holder.self, c) })
+	g.calls.completeApplied(p.Batch, func(c wire.Command) lockfsm.Cause { return state.Outcome(g.manager.self, c) })
 	for number := range g.proposer.sent {
 		if number <= p.Batch {
-			g.proposer.settle(number)
+			g.proposer.ack(number)
 		}
 	}
 }
 
-// reconcileSessionsLocked confirms the sessions that are in the registry. One that is not,
-// although its opening was applied, is over.
+// reconcileSessionsLocked confirms the sessions that are in the registry. A session that is missing although its Open
+// command was applied has expired.
 func (g *Group) reconcileSessionsLocked(state lockfsm.View, p *sessions.Process) {
-	for _, own := range g.sessions {
-		switch applied := own.batch != 0 && own.batch <= p.Batch; {
-		case state.Registry().Session(own.id) != nil:
-			g.confirmLocked(own)
+	for _, gs := range g.sessions {
+		switch applied := gs.batch != 0 && gs.batch <= p.Batch; {
+		case state.Registry().Session(gs.id) != nil:
+			g.confirmLocked(gs)
 		case applied:
-			g.holder.forgetPartLocked(own, errs.ErrSessionExpired)
+			g.manager.removeGroupSessionLocked(gs, errs.ErrSessionExpired)
 		}
 	}
 }
 
-func byNumber(a, b *claim) int { return cmp.Compare(a.seq, b.seq) }
+func compareSeq(a, b *lockRequest) int { return cmp.Compare(a.seq, b.seq) }
 
-// reconcileClaimLocked settles a claim whose batch was applied. What waits in no queue is
-// over. A hold was revoked, and who did that is lost, or held for too long. Of
-// anything else nothing is left, and why is lost: it is asked for once more.
-func (g *Group) reconcileClaimLocked(state lockfsm.View, c *claim) {
-	own := state.Claim(c.session.id, c.name, c.seq)
-	if own == nil {
-		c = c.presentLocked()
+// reconcileRequestLocked reconciles a lock request whose batch was applied. If the state has the request, it is granted
+// or queued. Otherwise a hold has exceeded MaxHold or was revoked by an unknown party, an abandoned request is done,
+// and any other request is retried, since the reason for its rejection is lost.
+func (g *Group) reconcileRequestLocked(state lockfsm.View, req *lockRequest) {
+	stored := state.Claim(req.session.id, req.name, req.seq)
+	if stored == nil {
+		req = req.uncacheLocked()
 	}
 	switch {
-	case own == nil && c.granted():
-		if c.overdue() {
-			c.loseLocked(errs.ErrMaxHold)
+	case stored == nil && req.wasGranted():
+		if req.maxHoldExpired() {
+			req.loseLocked(errs.ErrMaxHold)
 		}
-		c.endLocked(&locktype.RevokedError{Audit: locktype.Audit{By: "unknown", Reason: "this replica fell behind and did not see it"}})
-		c.goneLocked()
-	case own == nil && c.state() == claimAbandoned:
-		c.goneLocked()
-	case own == nil:
-		c.askLocked()
-	case own.Holds():
-		for _, p := range own.Parts() {
-			name := c.name // a record's claim is in no line
+		req.terminateLocked(&locktype.RevokedError{Audit: locktype.Audit{By: "unknown", Reason: "this replica fell behind and did not see it"}})
+		req.finishLocked()
+	case stored == nil && req.state() == requestAbandoned:
+		req.finishLocked()
+	case stored == nil:
+		req.enqueueLocked()
+	case stored.Holds():
+		for _, p := range stored.Parts() {
+			name := req.name // a claim stored as a compact record has no queue
 			if p.Queue() != nil {
 				name = p.Queue().Name
 			}
-			c.grantLocked(name, p.Token, own.Is(queue.Lingers), stateSource{g.Machine})
+			req.grantLocked(name, p.Token, stored.Is(queue.Lingers), stateSource{g.Machine})
 		}
-		if own.Mode != queue.Exclusive {
-			c.moreLocked().Mode = own.Mode // it may have been downgraded
+		if stored.Mode != queue.Exclusive {
+			req.ensureDetailsLocked().Mode = stored.Mode // it may have been downgraded
 		}
-		if own.Is(queue.Lingers) && own.Queue().Waiting() > 0 {
-			c.settleLocked() // the recall may have been missed
+		if stored.Is(queue.Lingers) && stored.Queue().Waiting() > 0 {
+			req.writeBackLocked() // the recall may have been missed
 		}
 	default:
-		c.standLocked()
+		req.markQueuedLocked()
 	}
 }
 
-// Checksum sums up what a client knows to have in the group. If the replica behind its next link has just that,
-// reconcileExcerpt would find nothing to do. The zero Sum says that there is more to settle, and no replica has that.
+// Checksum returns a digest of the client's view of its own state in the group. If the next replica that it connects to
+// computes the same digest, reconcileClientSnapshot would have nothing to do. The zero Digest, which matches no
+// replica's, means that some results are still unknown.
 func (g *Group) Checksum() (sum lockfsm.Digest) {
 	level := g.Level()
-	g.holder.Mu.Lock()
-	defer g.holder.Mu.Unlock()
+	g.manager.Mu.Lock()
+	defer g.manager.Mu.Unlock()
 	applied := g.proposer.last
 	for number := range g.proposer.sent {
 		applied = min(applied, number-1)
 	}
-	for _, x := range g.calls.under {
-		if x.batch != 0 && x.batch <= applied {
+	for _, pc := range g.calls.pending {
+		if pc.batch != 0 && pc.batch <= applied {
 			return sum
 		}
 	}
 	if !proc.IsClosed(g.booted) {
 		return sum
 	}
-	sum = lockfsm.NewDigest(level, g.holder.self, applied)
-	for _, p := range g.sessions {
+	sum = lockfsm.NewDigest(level, g.manager.self, applied)
+	for _, gs := range g.sessions {
 		switch {
-		case p.opened:
-			sum.Session(p.id.Seq)
-		case p.batch != 0 && p.batch <= applied:
+		case gs.opened:
+			sum.Session(gs.id.Seq)
+		case gs.batch != 0 && gs.batch <= applied:
 			return lockfsm.Digest{}
 		}
-		for c := range p.claims.all() {
+		for req := range gs.requests.all() {
 			switch {
-			case c.batch == 0 || c.batch > applied:
-			case c.state() == claimSent:
+			case req.batch == 0 || req.batch > applied:
+			case req.state() == requestSent:
 				return lockfsm.Digest{}
 			default:
-				c.sumLocked(&sum)
+				req.addToDigestLocked(&sum)
 			}
 		}
 	}
 	return sum
 }
 
-func (c *claim) sumLocked(sum *lockfsm.Digest) {
-	m := c.more.Load()
-	if m == nil {
-		sum.Claim(c.session.id.Seq, c.seq, queue.Exclusive, c.token)
+func (lr *lockRequest) addToDigestLocked(sum *lockfsm.Digest) {
+	d := lr.details.Load()
+	if d == nil {
+		sum.Claim(lr.session.id.Seq, lr.seq, queue.Exclusive, lr.token)
 		return
 	}
-	for _, token := range m.tokens {
-		if len(m.tokens) == 1 { // it may have grown since, if the lock lingers
-			token = c.token
+	for _, token := range d.tokens {
+		if len(d.tokens) == 1 { // a cached lock's token may have grown since the grant
+			token = lr.token
 		}
-		sum.Claim(c.session.id.Seq, c.seq, m.Mode, token)
+		sum.Claim(lr.session.id.Seq, lr.seq, d.Mode, token)
 	}
 }
 
-// doubtLocked settles calls of a client that a replica may have left out of their batch, and said so over a link that has ended. The
-// state shows which ticks it has claimed. To claim one once more, or to ask a holder once more, does no harm. What else was
-// asked for is not asked again, since it could undo what others did in between.
-func (g *remoteGroup) doubtLocked(state lockfsm.View, applied uint64) {
-	for number, x := range g.calls.under {
-		if x.batch == 0 || x.batch > applied {
+// resolveUncertainCallsLocked handles calls that a replica may have dropped from their batch, with a rejection that was
+// lost with the previous link. The state shows which ticks this client has claimed, and repeating a ClaimTick or a
+// RequestYield is harmless. Other calls are not repeated, since that could undo later changes by other processes.
+func (g *remoteGroup) resolveUncertainCallsLocked(state lockfsm.View, applied uint64) {
+	for number, pc := range g.calls.pending {
+		if pc.batch == 0 || pc.batch > applied {
 			continue
 		}
-		switch x.command.Op {
+		switch pc.command.Op {
 		case wire.ClaimTick, wire.RequestYield:
-			if x.command.Op == wire.RequestYield || state.Outcome(g.holder.self, x.command) != 0 {
-				x.batch = 0
-				g.proposer.ask(x.command)
+			if pc.command.Op == wire.RequestYield || state.Outcome(g.manager.self, pc.command) != 0 {
+				pc.batch = 0
+				g.proposer.enqueueCall(pc.command)
 			}
 		case wire.Resize, wire.ForgetJob:
-			x.refused = errDoubt
-			g.calls.answer(number, Reply{})
+			pc.err = errOutcomeUnknown
+			g.calls.complete(number, Reply{})
 		}
 	}
 }
 
-var errDoubt = fmt.Errorf("%w: the link to the replica ended before its answer came, and the call may have taken effect or not", errs.ErrNoQuorum)
+var errOutcomeUnknown = fmt.Errorf("%w: the link to the replica ended before its answer came, and the call may have taken effect or not", errs.ErrNoQuorum)

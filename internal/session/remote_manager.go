@@ -17,27 +17,28 @@ type RemoteManager struct {
 	*Manager
 	remoteGroups []*remoteGroup
 
-	// The holds of the previous incarnation of a resumable client. Those in unsure have a MaxHold, of which nobody knows
-	// how much is left. Env.Mu guards both.
-	inherited, unsure []*Hold
+	// The holds inherited from the previous incarnation of a resumable client. Those in inheritedMaxHold have a MaxHold
+	// whose remaining time is unknown, so TakeOver releases them. Env.Mu guards both fields.
+	inherited, inheritedMaxHold []*Hold
 }
 
 // A Link is the Backend of a RemoteManager.
 type Link interface {
 	Backend
-	// Push is Propose without blocking. It is called only when all earlier batches of the group are applied.
+	// Push is like Propose, but does not block. It is called only when all earlier batches of the group are applied.
 	Push(group int, e wire.Entry)
 }
 
-// A remoteGroup adds the state that concerns notices to a Group. Env.Mu guards it.
+// A remoteGroup extends a Group with the state that a client needs to handle a replica's notices and snapshots. Env.Mu
+// guards it.
 type remoteGroup struct {
 	*Group
-	manager   *RemoteManager
-	resending bool                                              // a retransmission is scheduled
-	verdicts  map[protocol.RequestID]*protocol.RequestRejection // why a replica has removed requests from their batches
+	remote     *RemoteManager
+	resending  bool                                              // a retransmission is scheduled
+	rejections map[protocol.RequestID]*protocol.RequestRejection // why a replica has removed requests from their batches
 }
 
-// maxInline is the size of the largest batch that a caller sends to a replica itself.
+// maxInline is the most commands in a batch that a caller sends itself, without a sender goroutine.
 const maxInline = 2
 
 // NewRemote returns the session manager of a client. The cluster forgets the client if it is not renewed for processTTL. A
@@ -50,14 +51,14 @@ func NewRemote(e *proc.Env, cfg Config, processTTL time.Duration, resumable bool
 	return m
 }
 
-func newRemote(hr *Manager, processTTL time.Duration, l Link) *RemoteManager {
-	m := &RemoteManager{Manager: hr}
+func newRemote(base *Manager, processTTL time.Duration, l Link) *RemoteManager {
+	m := &RemoteManager{Manager: base}
 	m.processTTL, m.maxSessions = processTTL, limits.MaxClientSessions
 	// Propose returns as soon as an entry is sent, so a retry must leave time for its effects.
 	m.sending.push, m.sending.retry = l.Push, backoff.Exponential{Min: m.ElectionTimeout, Max: m.ElectionTimeout}
 	for _, g := range m.groups {
-		rg := &remoteGroup{Group: g, manager: m}
-		g.Machine.OnRestore(rg.reconcileExcerpt)
+		rg := &remoteGroup{Group: g, remote: m}
+		g.Machine.OnRestore(rg.reconcileClientSnapshot)
 		m.remoteGroups = append(m.remoteGroups, rg)
 	}
 	return m

@@ -8,86 +8,86 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A heartbeat is how this process shows that it lives: numbered renewals, each with
-// the moment before it was sent. All sessions of the process live by it.
+// A heartbeat tracks the numbered renewals that keep all sessions of this process alive in one group. It records the
+// time just before each renewal is sent, since the local leases count from then.
 type heartbeat struct {
-	last  uint64        // number of the last renewal made
-	sent  [256]renewal  // the last ones made; one that is older than these is not counted when it comes
-	acked uint64        // number of the last renewal acknowledged
-	since time.Duration // when that one was sent
-	news  chan struct{} // closed, and made anew, at each acknowledgement
+	last        uint64        // number of the last renewal created
+	sent        [256]renewal  // ring of recent renewals; the acknowledgement of an older one is ignored
+	acked       uint64        // number of the last renewal acknowledged
+	ackedSentAt time.Duration // send time of the last acknowledged renewal
+	nextAck     chan struct{} // closed and replaced at each acknowledgement
 
 	extendFrom time.Duration // a renewal that was sent earlier extends no session: see ttlLease.renewedLocked
 }
 
 type renewal struct {
 	number uint64
-	at     time.Duration // by the trust clock, before it was sent
+	at     time.Duration // time just before sending, on the lease clock
 }
 
-// ack notes that renewal k was applied and reports whether that is news.
-func (p *heartbeat) ack(k uint64) bool {
-	r := p.sent[k%uint64(len(p.sent))]
-	if r.number != k || k <= p.acked {
+// ack records that renewal k was applied. It returns false if k is stale or unknown.
+func (h *heartbeat) ack(k uint64) bool {
+	r := h.sent[k%uint64(len(h.sent))]
+	if r.number != k || k <= h.acked {
 		return false
 	}
-	p.acked, p.since = k, r.at
-	close(p.news)
-	p.news = make(chan struct{})
+	h.acked, h.ackedSentAt = k, r.at
+	close(h.nextAck)
+	h.nextAck = make(chan struct{})
 	return true
 }
 
-// renewLoop renews in each group when nothing else that was sent to it has done so for
-// a while. Renewals stand outside the stream of batches: nothing delays them.
-func (hr *Manager) renewLoop() {
+// renewLoop sends a renewal to each group that no batch has renewed recently. These renewals bypass the batches, so a
+// backlog does not delay them.
+func (m *Manager) renewLoop() {
 	for {
-		wait, due, parked := hr.nextRenewals()
+		wait, due, parked := m.nextRenewals()
 		if parked {
 			return
 		}
-		if len(due) == 1 && len(hr.groups) == 1 { // nothing else can become due, and another goroutine may wait for a processor
+		if len(due) == 1 && len(m.groups) == 1 { // renew inline: no other group can become due, and a new goroutine may wait for a CPU
 			due[0].renew()
 			due = nil
 		}
 		for _, g := range due {
-			hr.Goroutines.Go(g.renew)
+			m.Goroutines.Go(g.renew)
 		}
 		if wait < 0 { // no session: nothing to renew
 			select {
-			case <-hr.wanted:
-			case <-hr.Ctx.Done():
+			case <-m.renewWake:
+			case <-m.Ctx.Done():
 				return
 			}
-		} else if !hr.Sleep(wait, hr.wanted) {
+		} else if !m.Sleep(wait, m.renewWake) {
 			return
 		}
 	}
 }
 
-// nextRenewals returns the groups in which a renewal is due, and how long it is until
-// the next one is: negative for never. The lease policy may need no loop for now.
-func (hr *Manager) nextRenewals() (wait time.Duration, due []*Group, parked bool) {
-	hr.Mu.Lock()
-	defer hr.Mu.Unlock()
-	if hr.policy.pauseRenewalsLocked() {
+// nextRenewals returns the groups in which a renewal is due, and the time until the next one, which is negative if
+// there is none. parked reports that the lease policy does not need the loop for now.
+func (m *Manager) nextRenewals() (wait time.Duration, due []*Group, parked bool) {
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	if m.policy.pauseRenewalsLocked() {
 		return 0, nil, true
 	}
 	wait = -1
-	for _, g := range hr.groups {
+	for _, g := range m.groups {
 		if g.renewing != nil {
-			continue // it says when it is done
+			continue // renew signals renewWake when it finishes
 		}
 		shortest := g.shortestTTLLocked()
 		if shortest == 0 {
 			continue
 		}
-		left := g.heartbeat.since + hr.renewEvery(shortest) - hr.LeaseClock()
-		if hr.backend.Reconnected(g.heartbeat.since) {
+		left := g.heartbeat.ackedSentAt + m.renewInterval(shortest) - m.LeaseClock()
+		if m.backend.Reconnected(g.heartbeat.ackedSentAt) {
 			left = 0
 		}
 		switch {
 		case left <= 0:
-			g.renewing = g.heartbeat.news
+			g.renewing = g.heartbeat.nextAck
 			due = append(due, g)
 		case wait < 0 || left < wait:
 			wait = left
@@ -96,57 +96,57 @@ func (hr *Manager) nextRenewals() (wait time.Duration, due []*Group, parked bool
 	return wait, due, false
 }
 
-// shortestTTLLocked is that of the sessions that this process has in the group, and of the process itself if it is
-// a client, which is to stay known. Env.Mu is held.
+// shortestTTLLocked returns the shortest TTL among this process's open sessions in the group, or 0. A client's own TTL
+// counts too, so that the cluster does not forget the client. The caller must hold Env.Mu.
 func (g *Group) shortestTTLLocked() (shortest time.Duration) {
-	shortest = g.holder.processTTL
-	for _, p := range g.sessions {
-		if p.opened && p.state == sessionOpen && (shortest == 0 || p.ttl < shortest) {
-			shortest = p.ttl
+	shortest = g.manager.processTTL
+	for _, gs := range g.sessions {
+		if gs.opened && gs.state == sessionOpen && (shortest == 0 || gs.ttl < shortest) {
+			shortest = gs.ttl
 		}
 	}
-	return g.holder.policy.renewalTTLLocked(shortest)
+	return g.manager.policy.renewalTTLLocked(shortest)
 }
 
-// renew renews until the next acknowledgement.
+// renew proposes renewals until one is acknowledged.
 func (g *Group) renew() {
-	_ = g.deliver(g.renewing, g.holder.sending.retry, func() []byte {
-		speaker, k := g.nextRenewal()
-		return g.holder.encode(wire.Entry{Replica: speaker.Replica, Epoch: speaker.Epoch, Renewal: k})
+	_ = g.deliver(g.renewing, g.manager.sending.retry, func() []byte {
+		incarnation, k := g.nextRenewal()
+		return g.manager.encode(wire.Entry{Replica: incarnation.Replica, Epoch: incarnation.Epoch, Renewal: k})
 	})
-	g.holder.Mu.Lock()
-	defer g.holder.Mu.Unlock()
+	g.manager.Mu.Lock()
+	defer g.manager.Mu.Unlock()
 	g.renewing = nil
-	proc.Signal(g.holder.wanted)
+	proc.Signal(g.manager.renewWake)
 }
 
-// nextRenewal makes a renewal that is about to be sent. The moment counts from before it
-// is sent: however long it takes to be applied, the leader counts from later.
-func (g *Group) nextRenewal() (speaker sessions.ID, k uint64) {
-	g.holder.Mu.Lock()
-	defer g.holder.Mu.Unlock()
-	return g.holder.self, g.nextRenewalLocked()
+// nextRenewal numbers a renewal that is about to be sent, and records the current time. The leader counts from when it
+// applies the renewal, which is always later.
+func (g *Group) nextRenewal() (incarnation sessions.ID, k uint64) {
+	g.manager.Mu.Lock()
+	defer g.manager.Mu.Unlock()
+	return g.manager.self, g.nextRenewalLocked()
 }
 
 func (g *Group) nextRenewalLocked() (k uint64) {
 	g.heartbeat.last++
 	k = g.heartbeat.last
-	g.heartbeat.sent[k%uint64(len(g.heartbeat.sent))] = renewal{k, g.holder.LeaseClock()}
+	g.heartbeat.sent[k%uint64(len(g.heartbeat.sent))] = renewal{k, g.manager.LeaseClock()}
 	return k
 }
 
-// A Lease is how a process stands in a group, by the trust clock.
+// A Lease describes the local lease of a process in a group. Its times are on the lease clock.
 type Lease struct {
 	Renewed     time.Duration // when the last acknowledged renewal was sent; 0 if there is none
 	Acked       bool          // this incarnation has seen a renewal applied
-	ShortestTTL time.Duration // of the process and its sessions
-	TrustEnd    time.Duration // when that one ends unless it is renewed
+	ShortestTTL time.Duration // shortest TTL of the process and its sessions
+	TrustEnd    time.Duration // when the local lease for ShortestTTL ends without another renewal
 }
 
-// Lease returns the present lease.
+// Lease returns the current local lease.
 func (g *Group) Lease() Lease {
-	g.holder.Mu.Lock()
-	defer g.holder.Mu.Unlock()
+	g.manager.Mu.Lock()
+	defer g.manager.Mu.Unlock()
 	h, ttl := &g.heartbeat, g.shortestTTLLocked()
-	return Lease{Renewed: h.since, Acked: h.acked != 0, ShortestTTL: ttl, TrustEnd: h.since + g.holder.policy.durationLocked(ttl)}
+	return Lease{Renewed: h.ackedSentAt, Acked: h.acked != 0, ShortestTTL: ttl, TrustEnd: h.ackedSentAt + g.manager.policy.durationLocked(ttl)}
 }

@@ -22,38 +22,40 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A Session owns claims in this process, in any of the groups. See quorumlock.Session.
+// A Session owns lock requests and holds in any of the Raft groups. It lasts until it is closed or its renewals fail,
+// and its locks end with it. quorumlock.Session documents the exported methods in full.
 type Session struct {
-	holder *Manager
-	id     sessions.ID
-	ttl    time.Duration
-	owner  string
+	manager *Manager
+	id      sessions.ID
+	ttl     time.Duration
+	owner   string
 
-	maxWaits   uint64   // places in queues that it may have
-	remote     bool     // its holder is not in this process
+	maxWaits   uint64   // most queues that the session may wait in
+	remote     bool     // the code that uses its locks runs in another process
 	closesLast bool     // see SessionOptions
-	parent     *Session // the session that this one stands for, or nil: see SlotManager
+	parent     *Session // the session in the parent manager that this one represents, or nil
 
-	done    chan struct{}
-	settled chan struct{} // closed once the cluster has opened or refused it
-	ended   chan struct{} // closed once the cluster has ended it too
+	done      chan struct{}
+	confirmed chan struct{} // closed once the cluster has opened the session
+	ended     chan struct{} // closed once the cluster has ended the session too
 
-	// trusted is until when the session can be relied on, by the trust clock.
-	trusted atomic.Int64
+	// leaseExpiry is the end of the local lease on the lease clock: see local_lease.go. It is 0 until the session is
+	// open.
+	leaseExpiry atomic.Int64
 
-	// guarded by Env.Mu
-	state    sessionState
-	inGroups []*groupSession       // by group; nil where it was never needed
-	left     int                   // parts that the cluster has not ended
-	former   bool                  // a former incarnation may still rely on it
-	dormant  bool                  // the lease policy lets it outlive its local lease, since it holds nothing
-	cause    error                 // why it is over
-	timer    *clock.Timer          // wakes at the next moment at which trust may be in doubt
-	troubled bool                  // trust was in doubt since the last renewal
-	warned   bool                  // a goroutine calls OnJeopardy
-	warnFor  time.Time             // what it is to tell next; zero for nothing
-	quota    quota.Account         // of the quotas that are per session
-	children map[*Manager]*Session // the sessions that stand for this one in other managers
+	// Env.Mu guards the fields below.
+	state            sessionState
+	inGroups         []*groupSession       // by group index; nil for a group that the session has not used
+	liveGroups       int                   // number of groups that have not ended the session
+	awaitingTakeover bool                  // a previous incarnation may still use it: see TakeOver
+	dormant          bool                  // the lease policy has suspended expiry, since the session holds nothing
+	cause            error                 // why the session ended
+	timer            *clock.Timer          // runs checkLease
+	inJeopardy       bool                  // half of the local lease has passed since the last renewal
+	notifying        bool                  // a goroutine is calling OnJeopardy
+	pendingJeopardy  time.Time             // the deadline for that goroutine's next call; zero for none
+	quota            quota.Account         // usage of the per-session quotas
+	children         map[*Manager]*Session // the sessions that represent this one in other managers
 }
 
 type sessionState uint8
@@ -61,52 +63,52 @@ type sessionState uint8
 const (
 	sessionOpening sessionState = iota
 	sessionOpen
-	sessionOver
+	sessionEnded
 )
 
-// OpenSession checks the options, and opens a session.
-func (hr *Manager) OpenSession(ctx context.Context, opts ...SessionOption) (*Session, error) {
+// OpenSession validates the options and opens a session.
+func (m *Manager) OpenSession(ctx context.Context, opts ...SessionOption) (*Session, error) {
 	if err := check.Context(ctx); err != nil {
 		return nil, err
 	}
-	o := hr.SessionDefaults()
+	o := m.SessionDefaults()
 	for _, opt := range opts {
 		if opt != nil {
 			opt(&o)
 		}
 	}
-	if err := check.TTL(o.TTL, hr.ElectionTimeout); err != nil {
+	if err := check.TTL(o.TTL, m.ElectionTimeout); err != nil {
 		return nil, fmt.Errorf("%w: TTL is %w", errs.ErrOptions, err)
 	}
 	if !wire.ValidText(o.Owner, wire.MaxOwner) {
 		return nil, fmt.Errorf("%w: owner %s: must be UTF-8 of at most %d bytes", errs.ErrOptions, check.Quote(o.Owner), wire.MaxOwner)
 	}
-	return hr.OpenSessionWith(ctx, o)
+	return m.OpenSessionWith(ctx, o)
 }
 
-// OpenSessionWith opens a session with options that were checked.
-func (hr *Manager) OpenSessionWith(ctx context.Context, o SessionOptions) (s *Session, err error) {
-	if err := hr.awaitStart(ctx); err != nil {
+// OpenSessionWith opens a session with options that are already validated.
+func (m *Manager) OpenSessionWith(ctx context.Context, o SessionOptions) (s *Session, err error) {
+	if err := m.awaitStart(ctx); err != nil {
 		return nil, err
 	}
 	for again := true; again; {
-		s, err = hr.tryOpen(ctx, o)
-		again = err == errAnew // before it was opened, so nobody has lost anything
+		s, err = m.tryOpen(ctx, o)
+		again = err == errClientForgotten // the session was never open, so a retry loses nothing
 	}
 	return s, err
 }
 
-func (hr *Manager) tryOpen(ctx context.Context, o SessionOptions) (*Session, error) {
-	s, err := hr.beginSession(o)
+func (m *Manager) tryOpen(ctx context.Context, o SessionOptions) (*Session, error) {
+	s, err := m.startSession(o)
 	if err != nil {
 		return nil, err
 	}
 	select {
-	case <-s.settled:
+	case <-s.confirmed:
 	case <-s.done:
 	case <-ctx.Done():
-		if hr.abandonSession(s) {
-			return nil, noAnswer(ctx.Err(), s.groups())
+		if m.abandonSession(s) {
+			return nil, noResponseError(ctx.Err(), s.groups())
 		}
 	}
 	if err := s.Err(); err != nil {
@@ -115,123 +117,122 @@ func (hr *Manager) tryOpen(ctx context.Context, o SessionOptions) (*Session, err
 	return s, nil
 }
 
-// abandonSession ends a session that is still being opened, and reports whether it
-// was.
-func (hr *Manager) abandonSession(s *Session) bool {
-	hr.Mu.Lock()
-	defer hr.Mu.Unlock()
+// abandonSession ends a session if it is still being opened, and reports whether it did.
+func (m *Manager) abandonSession(s *Session) bool {
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
 	if s.state != sessionOpening {
 		return false
 	}
-	hr.endSessionLocked(s, errs.ErrSessionClosed)
+	m.endSessionLocked(s, errs.ErrSessionClosed)
 	return true
 }
 
-func (hr *Manager) beginSession(o SessionOptions) (*Session, error) {
-	hr.Mu.Lock()
-	defer hr.Mu.Unlock()
+func (m *Manager) startSession(o SessionOptions) (*Session, error) {
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
 	switch {
-	case hr.ErrLocked() != nil:
-		return nil, hr.ErrLocked()
-	case hr.draining:
+	case m.ErrLocked() != nil:
+		return nil, m.ErrLocked()
+	case m.draining:
 		return nil, errs.ErrClosed
-	case hr.maxSessions > 0 && len(hr.sessions) >= hr.maxSessions:
-		return nil, fmt.Errorf("%w: a client may have %d sessions", errs.ErrBusy, hr.maxSessions)
+	case m.maxSessions > 0 && len(m.sessions) >= m.maxSessions:
+		return nil, fmt.Errorf("%w: a client may have %d sessions", errs.ErrBusy, m.maxSessions)
 	}
-	// In one group now, to be sure of a majority, and not in the same one as all others.
+	// Open the session in one group now, which proves that there is a quorum. Rotate the group to spread the load.
 	first := o.FirstGroup
 	if first == nil {
-		first = hr.groups[(hr.self.Replica+hr.lastSession+1)%uint64(len(hr.groups))]
+		first = m.groups[(m.self.Replica+m.lastSession+1)%uint64(len(m.groups))]
 	}
-	if first.proposer.asking() >= maxPending {
+	if first.proposer.queuedCalls() >= maxPending {
 		return nil, errs.ErrBusy
 	}
-	hr.lastSession++
-	s := hr.newSessionLocked(hr.lastSession, o)
-	s.inLocked(first)
-	if hr.processTTL > 0 && s.ttl > hr.processTTL {
-		for _, g := range hr.groups { // a group in which it has no session forgets the client sooner, and then it is a stranger to all
-			s.inLocked(g)
+	m.lastSession++
+	s := m.newSessionLocked(m.lastSession, o)
+	s.ensureGroupSessionLocked(first)
+	if m.processTTL > 0 && s.ttl > m.processTTL {
+		for _, g := range m.groups { // a group without the session would forget the client sooner, and then all groups reject it
+			s.ensureGroupSessionLocked(g)
 		}
 	}
 	return s, nil
 }
 
-func (hr *Manager) newSessionLocked(number uint64, o SessionOptions) *Session {
+func (m *Manager) newSessionLocked(number uint64, o SessionOptions) *Session {
 	s := &Session{
-		holder: hr, ttl: o.TTL.Truncate(time.Millisecond), owner: o.Owner,
-		id:       sessions.ID{Replica: hr.self.Replica, Epoch: hr.self.Epoch, Seq: number},
-		done:     make(chan struct{}),
-		settled:  make(chan struct{}),
-		ended:    make(chan struct{}),
-		inGroups: make([]*groupSession, len(hr.groups)),
+		manager: m, ttl: o.TTL.Truncate(time.Millisecond), owner: o.Owner,
+		id:        sessions.ID{Replica: m.self.Replica, Epoch: m.self.Epoch, Seq: number},
+		done:      make(chan struct{}),
+		confirmed: make(chan struct{}),
+		ended:     make(chan struct{}),
+		inGroups:  make([]*groupSession, len(m.groups)),
 
-		maxWaits: anyNumber, remote: o.Remote, closesLast: o.ClosesLast,
-		quota: hr.quotas.NewAccount(),
+		maxWaits: unlimited, remote: o.Remote, closesLast: o.ClosesLast,
+		quota: m.quotas.NewAccount(),
 	}
 	if o.MaxWaits >= 0 {
 		s.maxWaits = uint64(o.MaxWaits)
 	}
-	hr.sessions[s.id.Seq] = s
+	m.sessions[s.id.Seq] = s
 	return s
 }
 
-// inLocked returns the session's part in a group. Where there is none yet it is opened, in
-// the batch that carries what it is needed for. Env.Mu is held.
-func (s *Session) inLocked(g *Group) *groupSession {
-	if p := s.inGroups[g.Index]; p != nil {
-		return p
+// ensureGroupSessionLocked returns the session's state in a group. On first use it queues an Open command, which shares
+// a batch with the request that needs it. The caller must hold Env.Mu.
+func (s *Session) ensureGroupSessionLocked(g *Group) *groupSession {
+	if gs := s.inGroups[g.Index]; gs != nil {
+		return gs
 	}
-	s.holder.policy.openingLocked(g)
-	g.proposer.ask(wire.Command{Op: wire.Open, Session: s.id.Seq, TTL: uint64(s.ttl / time.Millisecond), Owner: s.owner})
-	return s.partLocked(g)
+	s.manager.policy.openingLocked(g)
+	g.proposer.enqueueCall(wire.Command{Op: wire.Open, Session: s.id.Seq, TTL: uint64(s.ttl / time.Millisecond), Owner: s.owner})
+	return s.addGroupSessionLocked(g)
 }
 
-// partLocked makes the session's part in a group. Env.Mu is held.
-func (s *Session) partLocked(g *Group) *groupSession {
-	p := &groupSession{Session: s, g: g}
-	s.inGroups[g.Index] = p
-	s.left++
-	g.sessions[s.id.Seq] = p
-	return p
+// addGroupSessionLocked creates the session's state in a group. The caller must hold Env.Mu.
+func (s *Session) addGroupSessionLocked(g *Group) *groupSession {
+	gs := &groupSession{Session: s, g: g}
+	s.inGroups[g.Index] = gs
+	s.liveGroups++
+	g.sessions[s.id.Seq] = gs
+	return gs
 }
 
-// claimsLocked returns how many claims the session has. Env.Mu is held.
-func (s *Session) claimsLocked() (claims int) {
-	s.eachLocked(func(p *groupSession) { claims += p.claims.len() })
-	return claims
+// countRequestsLocked returns the number of the session's lock requests. The caller must hold Env.Mu.
+func (s *Session) countRequestsLocked() (n int) {
+	s.forEachGroupLocked(func(gs *groupSession) { n += gs.requests.len() })
+	return n
 }
 
-// eachLocked calls f with every part that the cluster has not ended. Env.Mu is held.
-func (s *Session) eachLocked(f func(p *groupSession)) {
-	for _, p := range s.inGroups {
-		if p != nil && !p.gone {
-			f(p)
+// forEachGroupLocked calls f for each group that has the session and has not ended it. The caller must hold Env.Mu.
+func (s *Session) forEachGroupLocked(f func(gs *groupSession)) {
+	for _, gs := range s.inGroups {
+		if gs != nil && !gs.removed {
+			f(gs)
 		}
 	}
 }
 
-// ID implements quorumlock.Session.ID.
+// ID returns the session's ID, which is unique in the cluster.
 func (s *Session) ID() sessions.ID { return s.id }
 
-// Owner implements quorumlock.Session.Owner.
+// Owner returns the owner label that the session was opened with.
 func (s *Session) Owner() string { return s.owner }
 
-// Done implements quorumlock.Session.Done.
+// Done returns a channel that is closed when the session ends.
 func (s *Session) Done() <-chan struct{} { return s.done }
 
-// Err implements quorumlock.Session.Err.
+// Err returns nil while the session is valid, and otherwise the reason why it ended.
 func (s *Session) Err() error {
-	if !proc.IsClosed(s.done) && s.alive() {
+	if !proc.IsClosed(s.done) && s.leaseValid() {
 		return nil
 	}
-	s.holder.Mu.Lock()
-	defer s.holder.Mu.Unlock()
-	s.holder.distrustLocked(s)
+	s.manager.Mu.Lock()
+	defer s.manager.Mu.Unlock()
+	s.manager.maybeExpireLocked(s)
 	return s.cause
 }
 
-// Close implements quorumlock.Session.Close.
+// Close ends the session, which releases its locks, and waits until the cluster has ended it too.
 func (s *Session) Close(ctx context.Context) error {
 	if ctx == nil {
 		return check.Nil("ctx")
@@ -240,195 +241,195 @@ func (s *Session) Close(ctx context.Context) error {
 }
 
 func (s *Session) close(ctx context.Context) error {
-	s.holder.Mu.Lock()
-	s.holder.endSessionLocked(s, errs.ErrSessionClosed)
+	s.manager.Mu.Lock()
+	s.manager.endSessionLocked(s, errs.ErrSessionClosed)
 	children, retired := slices.Collect(maps.Values(s.children)), s.cause == errs.ErrRetired
-	s.holder.Mu.Unlock()
-	if retired { // it held nothing, and its holder may be closed
+	s.manager.Mu.Unlock()
+	if retired { // it held nothing, and its manager may be closed
 		return nil
 	}
-	err := s.holder.await(ctx, s)
-	for _, own := range children {
-		err = errors.Join(err, own.Close(ctx))
+	err := s.manager.awaitEnded(ctx, s)
+	for _, child := range children {
+		err = errors.Join(err, child.Close(ctx))
 	}
 	return err
 }
 
-// End ends the session for this process, and tells the cluster without waiting for it.
+// End ends the session locally and notifies the cluster without waiting.
 func (s *Session) End(cause error) {
-	s.holder.Mu.Lock()
-	defer s.holder.Mu.Unlock()
-	s.holder.endSessionLocked(s, cause)
+	s.manager.Mu.Lock()
+	defer s.manager.Mu.Unlock()
+	s.manager.endSessionLocked(s, cause)
 }
 
-// groups returns those in which there is something of the session.
+// groups returns the groups that the session has used.
 func (s *Session) groups() (groups []*Group) {
-	s.holder.Mu.Lock()
-	defer s.holder.Mu.Unlock()
-	for _, p := range s.inGroups {
-		if p != nil {
-			groups = append(groups, p.g)
+	s.manager.Mu.Lock()
+	defer s.manager.Mu.Unlock()
+	for _, gs := range s.inGroups {
+		if gs != nil {
+			groups = append(groups, gs.g)
 		}
 	}
 	return groups
 }
 
-// endSessionLocked ends a session for this process, in all groups: whatever arrives later, it
-// is over. The cluster is told, so that nobody waits for its locks. Env.Mu is held.
-func (hr *Manager) endSessionLocked(s *Session, cause error) {
-	if s.state == sessionOver {
+// endSessionLocked ends a session locally in all groups. No later effect can revive it. The cluster is notified, so
+// that waiters get the locks without delay. The caller must hold Env.Mu.
+func (m *Manager) endSessionLocked(s *Session, cause error) {
+	if s.state == sessionEnded {
 		return
 	}
-	s.state = sessionOver
+	s.state = sessionEnded
 	s.cause = cause
 	if s.timer != nil {
 		s.timer.Stop()
 	}
-	for _, p := range s.inGroups {
-		if p != nil {
-			for c := range p.claims.all() {
-				c.settleLocked().endLocked(cause)
+	for _, gs := range s.inGroups {
+		if gs != nil {
+			for req := range gs.requests.all() {
+				req.writeBackLocked().terminateLocked(cause)
 			}
 		}
 	}
 	close(s.done)
-	if !s.former { // else others are not to have its locks yet: see TakeOver
-		hr.tellEndLocked(s)
+	if !s.awaitingTakeover { // otherwise its locks must not be freed yet: see TakeOver
+		m.proposeEndLocked(s)
 	}
 }
 
-// tellEndLocked tells the cluster that a session is over. Env.Mu is held.
-func (hr *Manager) tellEndLocked(s *Session) {
-	s.eachLocked(func(p *groupSession) {
-		if p.batch == 0 { // its opening was never sent, nor was anything that needs it
-			p.g.proposer.withdrawAsk()
-			hr.forgetPartLocked(p, s.cause)
+// proposeEndLocked queues the command that ends the session in each of its groups. The caller must hold Env.Mu.
+func (m *Manager) proposeEndLocked(s *Session) {
+	s.forEachGroupLocked(func(gs *groupSession) {
+		if gs.batch == 0 { // neither the Open command nor anything that depends on it was sent
+			gs.g.proposer.withdrawCall()
+			m.removeGroupSessionLocked(gs, s.cause)
 			return
 		}
-		p.g.proposer.say(p.endCommand(s.cause))
+		gs.g.proposer.enqueueUrgent(gs.endCommand(s.cause))
 	})
 }
 
-// forgetPartLocked is called once the cluster has ended a session in one group: it is then
-// over in all. Env.Mu is held.
-func (hr *Manager) forgetPartLocked(p *groupSession, cause error) {
-	p.gone = true
-	hr.endSessionLocked(p.Session, cause)
-	delete(p.g.sessions, p.id.Seq)
-	for c := range p.claims.all() {
-		c.goneLocked()
+// removeGroupSessionLocked is called once one group has ended a session. That ends the session in all groups. The
+// caller must hold Env.Mu.
+func (m *Manager) removeGroupSessionLocked(gs *groupSession, cause error) {
+	gs.removed = true
+	m.endSessionLocked(gs.Session, cause)
+	delete(gs.g.sessions, gs.id.Seq)
+	for req := range gs.requests.all() {
+		req.finishLocked()
 	}
-	if p.left--; p.left == 0 {
-		delete(hr.sessions, p.id.Seq)
-		close(p.ended)
+	if gs.liveGroups--; gs.liveGroups == 0 {
+		delete(m.sessions, gs.id.Seq)
+		close(gs.ended)
 	}
 }
 
-// await waits until the cluster has ended a session.
-func (hr *Manager) await(ctx context.Context, s *Session) error {
+// awaitEnded waits until the cluster has ended a session.
+func (m *Manager) awaitEnded(ctx context.Context, s *Session) error {
 	if proc.IsClosed(s.ended) {
 		return nil
 	}
 	select {
 	case <-s.ended:
 		return nil
-	case <-hr.Ctx.Done():
+	case <-m.Ctx.Done():
 		if proc.IsClosed(s.ended) {
 			return nil
 		}
-		return hr.Err()
+		return m.Err()
 	case <-ctx.Done():
-		return noAnswer(ctx.Err(), s.groups())
+		return noResponseError(ctx.Err(), s.groups())
 	}
 }
 
-// An opening is the node's own session on its way, for all who wait for it.
-type opening struct {
+// A pendingOpen is an attempt to open the default session, shared by all callers that wait for it.
+type pendingOpen struct {
 	done chan struct{}
 	s    *Session
 	err  error
 }
 
-// ownSession returns the node's own session, opened at its first use and again
-// after it was lost.
-func (hr *Manager) ownSession(ctx context.Context) (*Session, error) {
-	if s := hr.own.Load(); s != nil && s.Err() == nil {
+// ensureDefaultSession returns the node's default session. It opens the session on first use, and again after it was
+// lost.
+func (m *Manager) ensureDefaultSession(ctx context.Context) (*Session, error) {
+	if s := m.defaultSession.Load(); s != nil && s.Err() == nil {
 		return s, nil
 	}
-	// Opened for all who ask at once, and on no one caller's ctx.
-	o := hr.openOwn()
+	// Concurrent callers share the attempt, so it must not depend on any caller's ctx.
+	o := m.openDefaultSession()
 	select {
 	case <-o.done:
 		if o.err != nil {
-			return nil, cmp.Or(hr.Err(), o.err)
+			return nil, cmp.Or(m.Err(), o.err)
 		}
 		return o.s, nil
 	case <-ctx.Done():
-		return nil, hr.NoAnswer(ctx.Err())
+		return nil, m.NoAnswer(ctx.Err())
 	}
 }
 
-// openOwn opens the node's own session, unless that is under way, or was done since its
-// caller looked: one that nobody knows of would be renewed without an end.
-func (hr *Manager) openOwn() *opening {
-	hr.Mu.Lock()
-	defer hr.Mu.Unlock()
-	if s := hr.own.Load(); s != nil {
-		if hr.distrustLocked(s); s.state == sessionOpen {
-			return &opening{done: proc.Closed, s: s}
+// openDefaultSession starts to open the default session, unless an attempt is in progress or has succeeded since the
+// caller checked. A second session would be unreferenced and renewed forever.
+func (m *Manager) openDefaultSession() *pendingOpen {
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	if s := m.defaultSession.Load(); s != nil {
+		if m.maybeExpireLocked(s); s.state == sessionOpen {
+			return &pendingOpen{done: proc.Closed, s: s}
 		}
 	}
 	switch {
-	case hr.ErrLocked() != nil:
-		return &opening{done: proc.Closed, err: hr.ErrLocked()}
-	case hr.opening != nil:
-		return hr.opening
+	case m.ErrLocked() != nil:
+		return &pendingOpen{done: proc.Closed, err: m.ErrLocked()}
+	case m.defaultOpening != nil:
+		return m.defaultOpening
 	}
-	o := &opening{done: make(chan struct{})}
-	hr.opening = o
-	hr.Goroutines.Go(func() {
+	o := &pendingOpen{done: make(chan struct{})}
+	m.defaultOpening = o
+	m.Goroutines.Go(func() {
 		defer close(o.done)
-		o.s, o.err = hr.OpenSessionWith(hr.Ctx, hr.SessionDefaults())
-		hr.Mu.Lock()
-		defer hr.Mu.Unlock()
-		hr.opening = nil
+		o.s, o.err = m.OpenSessionWith(m.Ctx, m.SessionDefaults())
+		m.Mu.Lock()
+		defer m.Mu.Unlock()
+		m.defaultOpening = nil
 		if o.err == nil {
-			hr.own.Store(o.s)
+			m.defaultSession.Store(o.s)
 		}
 	})
 	return o
 }
 
-// A groupSession is what there is of a session in one group. All of it is guarded by Env.Mu.
+// A groupSession is the state of a session in one group. Env.Mu guards its fields.
 type groupSession struct {
 	*Session
-	g      *Group
-	opened bool          // the group has opened it
-	gone   bool          // the group has ended it
-	batch  uint64        // the batch that carries its opening; 0 until it is sent
-	until  time.Duration // until when it can be relied on, by the trust clock
-	claims claimTable    // every acquisition of which something may be left
+	g           *Group
+	opened      bool          // the group has opened the session
+	removed     bool          // the group has ended the session
+	batch       uint64        // number of the batch that carries the Open command; 0 until it is sent
+	groupExpiry time.Duration // end of the local lease in this group, on the lease clock
+	requests    requestTable  // every lock request that is not done
 }
 
-// endCommand is how a group is told that a session is over. One that was lost, here or in
-// another group, is not closed: its holders had no chance to be done, and LockDelay is
-// for that. Nor had those of a remote one.
+// endCommand returns the command that ends the session in the group. A session that was lost, in this group or another,
+// is evicted rather than closed: its holders had no chance to finish, so their lock delays must apply. The same holds
+// for a remote session.
 //
-// A part whose opening was not seen may not be in the log, as a batch that is sent again
-// leaves the opening out: an eviction would have no answer then. Nothing was handed out in it.
-func (p *groupSession) endCommand(cause error) wire.Command {
-	if !p.opened {
-		return wire.Command{Op: wire.Close, Session: p.id.Seq}
+// A session that the group has not confirmed is always closed. It may be missing from the log, since a retransmission
+// omits an abandoned Open, and an eviction would then produce no effect. No lock of that group was handed to a caller.
+func (gs *groupSession) endCommand(cause error) wire.Command {
+	if !gs.opened {
+		return wire.Command{Op: wire.Close, Session: gs.id.Seq}
 	}
 	if r := (*locktype.RevokedError)(nil); errors.As(cause, &r) {
-		return wire.Command{Op: wire.Evict, Extras: &wire.Extras{Target: p.id, By: r.By, Reason: r.Reason}}
+		return wire.Command{Op: wire.Evict, Extras: &wire.Extras{Target: gs.id, By: r.By, Reason: r.Reason}}
 	}
-	if p.remote || errors.Is(cause, errs.ErrSessionExpired) {
-		for c := range p.claims.all() {
-			if m := c.more.Load(); m != nil && m.Delay+m.MinHold > 0 {
-				return wire.Command{Op: wire.Evict, Extras: &wire.Extras{Target: p.id}}
+	if gs.remote || errors.Is(cause, errs.ErrSessionExpired) {
+		for req := range gs.requests.all() {
+			if d := req.details.Load(); d != nil && d.Delay+d.MinHold > 0 {
+				return wire.Command{Op: wire.Evict, Extras: &wire.Extras{Target: gs.id}}
 			}
 		}
 	}
-	return wire.Command{Op: wire.Close, Session: p.id.Seq}
+	return wire.Command{Op: wire.Close, Session: gs.id.Seq}
 }

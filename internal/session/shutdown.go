@@ -12,23 +12,23 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
 
-// CloseSessions closes every session, and waits until the cluster has ended them or no quorum is left that could.
+// CloseSessions closes every session, and waits until the cluster has ended them or has lost its quorum.
 //
-// awaitQuorumLoss returns true once that is so, and false when its ctx ends first. lapsed tells it whether the sessions have
-// expired meanwhile. leaveTier, if not nil, runs once the program's sessions are closed and before those that own slots are, so
-// a slow slot delays no strict lock.
-func (hr *Manager) CloseSessions(
-	ctx context.Context, awaitQuorumLoss func(ctx context.Context, lapsed func() bool) bool, leaveTier func(context.Context) error,
+// awaitQuorumLoss returns true once the quorum is lost, and false if its ctx ends first. Its argument expired reports
+// whether the sessions have expired in the meantime. leaveTier, if not nil, leaves the fast tier. It runs after the
+// application's sessions are closed and before those that own slots are, so a slow slot delays no strict lock.
+func (m *Manager) CloseSessions(
+	ctx context.Context, awaitQuorumLoss func(ctx context.Context, expired func() bool) bool, leaveTier func(context.Context) error,
 ) (quorumLost bool, err error) {
-	open := hr.drain(func(s *Session) bool { return !s.closesLast })
+	open := m.drain(func(s *Session) bool { return !s.closesLast })
 	waiting, stop := context.WithCancelCause(ctx)
 	var watch sync.WaitGroup
 	defer watch.Wait()
 	defer stop(nil)
-	var tierLeft atomic.Bool // sessions in slots may have a longer TTL than these, and leaveTier waits for their lapse itself
+	var tierLeft atomic.Bool // sessions in slots may have a longer TTL, and leaveTier waits for their expiry itself
 	watch.Go(func() {
-		begun := hr.LeaseClock()
-		if awaitQuorumLoss(waiting, func() bool { return (leaveTier == nil || tierLeft.Load()) && hr.lapsed(open, begun) }) {
+		start := m.LeaseClock()
+		if awaitQuorumLoss(waiting, func() bool { return (leaveTier == nil || tierLeft.Load()) && m.expiredInCluster(open, start) }) {
 			stop(errQuorumLost)
 		}
 	})
@@ -37,8 +37,8 @@ func (hr *Manager) CloseSessions(
 		tierErr = leaveTier(waiting)
 		tierLeft.Store(true)
 	}
-	for _, s := range hr.drain(func(*Session) bool { return true }) {
-		if err = hr.await(waiting, s); err != nil {
+	for _, s := range m.drain(func(*Session) bool { return true }) {
+		if err = m.awaitEnded(waiting, s); err != nil {
 			break
 		}
 	}
@@ -48,52 +48,52 @@ func (hr *Manager) CloseSessions(
 	return true, nil
 }
 
-// drain refuses new sessions, and ends those that match. It returns all that the cluster has not ended.
-func (hr *Manager) drain(match func(*Session) bool) []*Session {
-	hr.Mu.Lock()
-	defer hr.Mu.Unlock()
-	hr.drainLocked(errs.ErrClosed, match)
-	return slices.Collect(maps.Values(hr.sessions))
+// drain rejects new sessions and ends those that match. It returns all sessions that the cluster has not ended.
+func (m *Manager) drain(match func(*Session) bool) []*Session {
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	m.drainLocked(errs.ErrClosed, match)
+	return slices.Collect(maps.Values(m.sessions))
 }
 
-func (hr *Manager) drainLocked(cause error, match func(*Session) bool) {
-	hr.draining = true
-	for _, s := range hr.sessions {
+func (m *Manager) drainLocked(cause error, match func(*Session) bool) {
+	m.draining = true
+	for _, s := range m.sessions {
 		if match(s) {
-			hr.endSessionLocked(s, cause)
+			m.endSessionLocked(s, cause)
 		}
 	}
 }
 
 // WarnQuorumLost logs that CloseSessions has given up on the strict tier.
-func (hr *Manager) WarnQuorumLost() {
-	hr.Log.Warn("shutdown: no majority is left to free the locks of this node: " +
+func (m *Manager) WarnQuorumLost() {
+	m.Log.Warn("shutdown: no majority is left to free the locks of this node: " +
 		"they are free once replicas run again, at the latest after the TTL")
 }
 
 var errQuorumLost = errors.New("quorumlock: no majority is left")
 
-// lapsed reports whether the cluster has ended some sessions without this node's doing, if
-// it is there: it has heard of no renewal of theirs for longer than they last.
-func (hr *Manager) lapsed(open []*Session, begun time.Duration) bool {
-	hr.Mu.Lock()
-	defer hr.Mu.Unlock()
-	lapsed, pending := true, false
+// expiredInCluster reports whether a running cluster would have expired all the given sessions by now, because no
+// renewal was acknowledged for longer than their TTL. It returns false if the cluster has already ended them all.
+func (m *Manager) expiredInCluster(open []*Session, start time.Duration) bool {
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	expired, pending := true, false
 	for _, s := range open {
-		s.eachLocked(func(p *groupSession) {
+		s.forEachGroupLocked(func(gs *groupSession) {
 			pending = true
-			since := p.g.heartbeat.since
+			since := gs.g.heartbeat.ackedSentAt
 			if since == 0 {
-				since = begun
+				since = start
 			}
-			lapsed = lapsed && hr.LeaseClock() >= since+p.ttl+hr.ElectionTimeout
+			expired = expired && m.LeaseClock() >= since+gs.ttl+m.ElectionTimeout
 		})
 	}
-	return lapsed && pending
+	return expired && pending
 }
 
 // Close stops the node, and waits for the goroutines of all its roles.
-func (hr *Manager) Close() error {
-	hr.Fail(errs.ErrClosed)
-	return hr.Env.Finish(hr.backend.Release)
+func (m *Manager) Close() error {
+	m.Fail(errs.ErrClosed)
+	return m.Env.Finish(m.backend.Release)
 }

@@ -14,7 +14,7 @@ import (
 // own, and each acknowledgement says how much of that is left. The client's local lease is chained to it: it ends first,
 // so the client has stopped before the next owner can grant anything. The argument is in docs/design/fast-tier.md.
 
-// A chainedLease is what a SlotManager knows of the owner's lease, and of its own last renewal.
+// A chainedLease holds what a SlotManager knows about the owner's lease and about its own last renewal.
 type chainedLease struct {
 	limit time.Duration // how long the owner's lease certainly lasts, from the last acknowledged renewal
 
@@ -44,16 +44,16 @@ func (m *SlotManager) stampLocked(g *Group, b *batch) (renewal uint64, at int64)
 		}
 	}
 	l := &m.lease
-	if b.made-l.stampedAge >= l.limit/8 || l.stampedWall == 0 || m.dormancy.unrenewed {
-		l.stampedAge, l.stampedWall, renewal = b.made, m.Clock.Now().UnixMilli(), g.nextRenewalLocked()
+	if b.createdAt-l.stampedAge >= l.limit/8 || l.stampedWall == 0 || m.dormancy.needsRenewal {
+		l.stampedAge, l.stampedWall, renewal = b.createdAt, m.Clock.Now().UnixMilli(), g.nextRenewalLocked()
 	}
-	return renewal, l.stampedWall + int64((b.made-l.stampedAge)/time.Millisecond)
+	return renewal, l.stampedWall + int64((b.createdAt-l.stampedAge)/time.Millisecond)
 }
 
 func (m *SlotManager) renewedLocked(g *Group, limit time.Duration) {
 	m.lease.limit = DiscountDrift(limit)
 	g.extendAllLocked()
-	m.renewedAwakeLocked()
+	m.resumeSessionsLocked()
 }
 
 // restoredLocked ignores the renewal, since a snapshot has no limit for it. The owner acknowledges it in a notice.
@@ -69,7 +69,7 @@ func (m *SlotManager) expiryCauseLocked() error {
 	return m.LastOutage()
 }
 
-// ownerLost is ErrNoQuorum for a lock of the fast tier, whose quorum is the one replica that has it.
+// ownerLost is the ErrNoQuorum of a fast-tier lock, which depends on a single replica: the owner of its slot.
 type ownerLost struct{}
 
 func (ownerLost) Error() string {

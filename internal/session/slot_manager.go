@@ -42,21 +42,21 @@ type SlotLink interface {
 type SlotConfig struct {
 	Slot       int
 	ProcessTTL time.Duration // see NewRemote
-	// Host returns the incarnation of the replica in this process, or false if the slot's owner is not to know of one. The
-	// owner ends the client's sessions when that incarnation ends.
+	// Host returns the incarnation of the replica in this process, or false if none should be reported to the slot's
+	// owner. The owner ends the client's sessions when that incarnation ends.
 	Host func() (sessions.ID, bool)
 }
 
 // NewSlot returns the session manager of parent's process in a slot.
 func NewSlot(e *proc.Env, parent *Manager, cfg SlotConfig, l SlotLink) *SlotManager {
-	hr := newManager(e, Config{Groups: 1, Quotas: parent.quotas, OnJeopardy: parent.cfg.OnJeopardy}, l, sendConfig{
+	base := newManager(e, Config{Groups: 1, Quotas: parent.quotas, OnJeopardy: parent.cfg.OnJeopardy}, l, sendConfig{
 		// A process may have thousands of these managers, so no sender stays idle. A link loses nothing until it breaks, and
 		// retransmissions would only add to an overload.
 		window: 1, maxInline: math.MaxInt, batchRetry: backoff.Exponential{Min: noTimeout, Max: noTimeout},
 	})
-	m := &SlotManager{RemoteManager: newRemote(hr, cfg.ProcessTTL, l), parent: parent, group: hr.groups[0], link: l, host: cfg.Host}
-	hr.gate, hr.observeLatency, hr.lane = parent.gate, parent.observeLatency, cfg.Slot
-	hr.policy, hr.router = m, m
+	m := &SlotManager{RemoteManager: newRemote(base, cfg.ProcessTTL, l), parent: parent, group: base.groups[0], link: l, host: cfg.Host}
+	base.gate, base.observeLatency, base.lane = parent.gate, parent.observeLatency, cfg.Slot
+	base.policy, base.router = m, m
 	return m
 }
 
@@ -69,24 +69,26 @@ func (m *SlotManager) Route(ctx context.Context, s *Session, r AcquireArgs, wait
 	return m.parent.router.Route(ctx, s.parent, r, wait)
 }
 
-// ApplyNotices is RemoteManager.ApplyNotices. A manager that is rarely used then becomes dormant at once.
+// ApplyNotices extends RemoteManager.ApplyNotices: a manager that is rarely used becomes dormant right afterwards.
 func (m *SlotManager) ApplyNotices(group int, notices []wire.Notice) {
 	m.remoteGroups[group].applyNotices(notices, func() {
 		if m.dormancy.sporadic {
-			m.restLocked()
+			m.maybeGoDormantLocked()
 		}
 	})
 }
 
-// Adopt is RemoteManager.Adopt. The next batch is a renewal, since the new link may lead to another owner.
-func (m *SlotManager) Adopt(group int, excerpt []byte) error {
+// ApplySnapshot extends RemoteManager.ApplySnapshot: the next batch carries a renewal, since the new link may lead to
+// another owner.
+func (m *SlotManager) Adopt(group int, snapshot []byte) error {
 	m.Mu.Lock()
-	m.dormancy.unrenewed = true
+	m.dormancy.needsRenewal = true
 	m.Mu.Unlock()
-	return m.RemoteManager.Adopt(group, excerpt)
+	return m.RemoteManager.Adopt(group, snapshot)
 }
 
-// LastOutage is Holder.LastOutage. It prefers the parent's, since a slot has no owner while the cluster has no quorum.
+// LastOutage overrides Manager.LastOutage. It prefers the parent's outage, since a slot has no owner while the cluster
+// has no quorum.
 func (m *SlotManager) LastOutage() error {
 	if outage := m.parent.outage.Load(); outage != nil {
 		return outage
@@ -97,9 +99,9 @@ func (m *SlotManager) LastOutage() error {
 // ParentSession returns the session on whose behalf a fast name is acquired, given the caller's, which is nil for the
 // node's default session. It returns nil if each slot uses a default session of its own. With per-session quotas they
 // cannot, since one session must count both tiers.
-func (hr *Manager) ParentSession(ctx context.Context, s *Session) (*Session, error) {
-	if s == nil && hr.quotas.PerSession() {
-		return hr.ownSession(ctx)
+func (m *Manager) ParentSession(ctx context.Context, s *Session) (*Session, error) {
+	if s == nil && m.quotas.PerSession() {
+		return m.ensureDefaultSession(ctx)
 	}
 	return s, nil
 }
@@ -110,7 +112,7 @@ func (m *SlotManager) HasChildOf(s *Session) bool {
 	if s == nil && !m.quotas.PerSession() { // see ParentSession
 		return m.HasSession(nil)
 	}
-	if s = cmp.Or(s, m.parent.own.Load()); s == nil {
+	if s = cmp.Or(s, m.parent.defaultSession.Load()); s == nil {
 		return false
 	}
 	child := s.child(m.Manager)
@@ -118,18 +120,18 @@ func (m *SlotManager) HasChildOf(s *Session) bool {
 }
 
 func (s *Session) child(in *Manager) *Session {
-	s.holder.Mu.Lock()
-	defer s.holder.Mu.Unlock()
+	s.manager.Mu.Lock()
+	defer s.manager.Mu.Unlock()
 	return s.children[in]
 }
 
-// ChildOf returns the session that stands for s in the slot, and opens it if necessary.
+// ChildOf returns the session that represents s in the slot, and opens it if necessary.
 func (m *SlotManager) ChildOf(ctx context.Context, s *Session) (*Session, error) {
 	if child := s.child(m.Manager); child != nil && child.Err() == nil {
 		return child, nil
 	}
 	o := SessionOptions{TTL: s.ttl, Owner: s.owner, MaxWaits: -1, Remote: s.remote}
-	if s.maxWaits != anyNumber {
+	if s.maxWaits != unlimited {
 		o.MaxWaits = int(s.maxWaits)
 	}
 	child, err := m.OpenSessionWith(ctx, o)
@@ -138,10 +140,10 @@ func (m *SlotManager) ChildOf(ctx context.Context, s *Session) (*Session, error)
 	}
 	child.quota, child.parent = s.quota, s
 	discard := func() { m.Go(func() { _ = child.Close(m.Ctx) }) }
-	s.holder.Mu.Lock()
-	defer s.holder.Mu.Unlock()
+	s.manager.Mu.Lock()
+	defer s.manager.Mu.Unlock()
 	switch other := s.children[m.Manager]; {
-	case s.state == sessionOver:
+	case s.state == sessionEnded:
 		err = s.cause
 	case other != nil && !proc.IsClosed(other.done): // a concurrent call was first
 		discard()
@@ -163,16 +165,16 @@ func (s *Session) followParent() {
 	parent := s.parent
 	select {
 	case <-parent.done:
-		if err := parent.holder.Err(); err != nil { // a node that stops releases nothing: its holders may still be working
-			s.holder.Fail(err)
+		if err := parent.manager.Err(); err != nil { // a node that stops releases nothing: its holders may still be working
+			s.manager.Fail(err)
 			return
 		}
 		s.End(parent.Err())
 	case <-s.done:
-		parent.holder.Mu.Lock()
-		defer parent.holder.Mu.Unlock()
-		if parent.children[s.holder] == s {
-			delete(parent.children, s.holder)
+		parent.manager.Mu.Lock()
+		defer parent.manager.Mu.Unlock()
+		if parent.children[s.manager] == s {
+			delete(parent.children, s.manager)
 		}
 	}
 }
@@ -181,7 +183,7 @@ func (s *Session) followParent() {
 // session, since the slot may have a new table, or the client a new number.
 func (m *SlotManager) openingLocked(g *Group) {
 	if host, ok := m.host(); ok {
-		g.proposer.say(wire.Command{Op: wire.Bind, Extras: &wire.Extras{Target: host}})
+		g.proposer.enqueueUrgent(wire.Command{Op: wire.Bind, Extras: &wire.Extras{Target: host}})
 	}
 }
 
@@ -197,7 +199,7 @@ func (m *SlotManager) Bind() {
 func (m *SlotManager) Retire(busy func() bool) bool {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
-	if holds, waits := m.claimsLocked(); busy() || holds+waits > 0 {
+	if holds, waits := m.countRequestsLocked(); busy() || holds+waits > 0 {
 		return false
 	}
 	m.drainLocked(errs.ErrRetired, func(*Session) bool { return true })
@@ -211,7 +213,7 @@ func (m *SlotManager) Retired() bool {
 	return m.draining
 }
 
-// LastClaim returns the number of the last lock request.
+// LastRequestSeq returns the sequence number of the last lock request.
 func (m *SlotManager) LastClaim() uint64 {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()

@@ -13,25 +13,25 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// stats count. A nil one counts nothing, so that who is to be counted need not ask.
-// All is guarded by Env.Mu, which is held wherever there is something to count: it
-// takes no lock of its own, and no memory for each call.
+// stats collects the counters and histograms of a Manager. Its methods do nothing on a nil receiver, so callers need
+// not check whether statistics are enabled. Env.Mu guards it and is already held wherever an event occurs, so recording
+// takes no extra lock and does not allocate per call.
 type stats struct {
 	locktype.Stats
-	node    *Manager
-	entry   time.Duration // when the entry came whose effects are performed
-	busiest topk.Counter
+	manager   *Manager
+	entryTime time.Duration // arrival time of the log entry whose effects are being applied
+	busiest   topk.Counter
 }
 
-// entered notes the time of an entry, once for all its effects.
-func (s *stats) entered() {
+// recordEntry reads the clock once for all effects of a log entry.
+func (s *stats) recordEntry() {
 	if s != nil {
-		s.entry = s.node.Age()
+		s.entryTime = s.manager.Age()
 	}
 }
 
-// asked notes an acquire.
-func (s *stats) asked(r *AcquireArgs) {
+// recordAcquire counts an acquire toward the busiest lock names.
+func (s *stats) recordAcquire(r *AcquireArgs) {
 	switch {
 	case s == nil:
 	case len(r.Names) == 0:
@@ -43,179 +43,180 @@ func (s *stats) asked(r *AcquireArgs) {
 	}
 }
 
-func (s *stats) queued(c *claim) {
-	if s != nil && !c.inQueue() {
+func (s *stats) recordQueued(req *lockRequest) {
+	if s != nil && !req.inQueue() {
 		s.Waiting++
 	}
 }
 
-// leavesQueue is called before a claim is in the queue no more.
-func (s *stats) leavesQueue(c *claim) {
-	if s != nil && c.inQueue() {
+// recordDequeued must be called before a request leaves the lock's queue.
+func (s *stats) recordDequeued(req *lockRequest) {
+	if s != nil && req.inQueue() {
 		s.Waiting--
 	}
 }
 
-// granted is called before the grant is told.
-func (s *stats) granted(c *claim) {
+// recordGrant must be called before the acquiring caller is woken.
+func (s *stats) recordGrant(req *lockRequest) {
 	if s == nil {
 		return
 	}
 	s.Grants++
-	if c.at != 0 {
-		histogram.ObserveTime(&s.Waits, s.entry-c.at)
+	if req.statsTime != 0 {
+		histogram.ObserveTime(&s.Waits, s.entryTime-req.statsTime)
 	}
-	c.at = s.entry
+	req.statsTime = s.entryTime
 }
 
-// forgotten is called before a claim is forgotten.
-func (s *stats) forgotten(c *claim) {
+// recordDone must be called before a request is removed.
+func (s *stats) recordDone(req *lockRequest) {
 	if s == nil {
 		return
 	}
-	s.leavesQueue(c)
-	if c.granted() && c.at != 0 {
-		histogram.ObserveTime(&s.Holds, s.entry-c.at)
+	s.recordDequeued(req)
+	if req.wasGranted() && req.statsTime != 0 {
+		histogram.ObserveTime(&s.Holds, s.entryTime-req.statsTime)
 	}
 }
 
-func (s *stats) refused(why locktype.Refusal) {
+func (s *stats) recordRefusal(cause locktype.Refusal) {
 	if s != nil {
-		s.Refusals[why]++
+		s.Refusals[cause]++
 	}
 }
 
-func (s *stats) lost(why error) {
+func (s *stats) recordLoss(cause error) {
 	if s == nil {
 		return
 	}
 	label := locktype.LossNode
 	switch {
-	case errors.Is(why, errs.ErrMaxHold):
+	case errors.Is(cause, errs.ErrMaxHold):
 		label = locktype.LossMaxHold
-	case errors.Is(why, errs.ErrRevoked):
+	case errors.Is(cause, errs.ErrRevoked):
 		label = locktype.LossRevoked
-	case errors.Is(why, errs.ErrSessionExpired):
+	case errors.Is(cause, errs.ErrSessionExpired):
 		label = locktype.LossExpired
-	case errors.Is(why, errs.ErrSessionClosed):
+	case errors.Is(cause, errs.ErrSessionClosed):
 		label = locktype.LossClosed
 	}
 	s.Lost[label]++
 }
 
-// settled notes that a batch was applied.
-func (s *stats) settled(b *batch) {
+// recordBatchApplied records the latency of an applied batch.
+func (s *stats) recordBatchApplied(b *batch) {
 	if s != nil && b != nil && b.counted {
-		histogram.ObserveTime(&s.Proposals, s.entry-b.made)
+		histogram.ObserveTime(&s.Proposals, s.entryTime-b.createdAt)
 	}
 }
 
-func (s *stats) lateRenewal() {
+func (s *stats) recordLateRenewal() {
 	if s != nil {
 		s.LateRenewals++
 	}
 }
 
-func (s *stats) ended(why lockfsm.Cause) {
-	if s != nil && why == lockfsm.CauseExpired {
+func (s *stats) recordSessionEnd(cause lockfsm.Cause) {
+	if s != nil && cause == lockfsm.CauseExpired {
 		s.Expiries++
 	}
 }
 
-func (s *stats) led(former, now uint64) {
-	if s != nil && now != 0 && now != former {
+func (s *stats) recordLeader(previous, now uint64) {
+	if s != nil && now != 0 && now != previous {
 		s.LeaderChanges++
 	}
 }
 
-// made notes a batch.
-func (s *stats) made(b *batch) {
+// recordBatch records the size of a new batch.
+func (s *stats) recordBatch(b *batch) {
 	if s != nil {
 		b.counted = true
 		histogram.Observe(&s.Batches, uint64(len(b.commands)))
 	}
 }
 
-// Stats returns the counters without those of links and of the fast tier. The first call starts the counting.
-func (hr *Manager) Stats() locktype.Stats {
+// Stats returns the manager's statistics, without those of client connections and of the fast tier. The first call
+// enables collection.
+func (m *Manager) Stats() locktype.Stats {
 	var applies locktype.Histogram
-	for _, g := range hr.groups {
-		histogram.Add(&applies, g.Machine.ApplyTimes(hr.Clock.Now))
+	for _, g := range m.groups {
+		histogram.Add(&applies, g.Machine.ApplyTimes(m.Clock.Now))
 	}
-	hr.Mu.Lock()
-	defer hr.Mu.Unlock()
-	if hr.stats == nil {
-		hr.beginStatsLocked()
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	if m.stats == nil {
+		m.enableStatsLocked()
 	}
-	s := hr.stats.Stats
+	s := m.stats.Stats
 	s.Refusals, s.Lost = maps.Clone(s.Refusals), maps.Clone(s.Lost)
 	s.Applies = applies
-	s.Lingering, s.Regrants = hr.kept.n, hr.kept.regrantsLocked()-hr.kept.before
+	s.Lingering, s.Regrants = m.cache.n, m.cache.regrantsLocked()-m.cache.regrantsBeforeStats
 	s.Grants += s.Regrants
-	for _, g := range hr.groups {
-		s.Unsent += g.proposer.acquiring()
+	for _, g := range m.groups {
+		s.Unsent += g.proposer.queuedAcquires()
 		s.UnderWay += len(g.proposer.sent)
 	}
-	s.Quotas = hr.quotas.Usage(hr.accountsLocked)
-	for _, c := range hr.stats.busiest.List() {
+	s.Quotas = m.quotas.Usage(m.accountsLocked)
+	for _, c := range m.stats.busiest.List() {
 		s.Busiest = append(s.Busiest, locktype.NameCount(c))
 	}
 	return s
 }
 
-// accountsLocked yields what each session has used of the quotas.
-func (hr *Manager) accountsLocked(yield func(quota.Account) bool) {
-	for _, s := range hr.sessions {
+// accountsLocked yields the quota usage of each session.
+func (m *Manager) accountsLocked(yield func(quota.Account) bool) {
+	for _, s := range m.sessions {
 		if !yield(s.quota) {
 			return
 		}
 	}
 }
 
-// IsCounting reports whether anybody has asked for stats.
-func (hr *Manager) IsCounting() bool { return hr.counting.Load() }
+// IsCounting reports whether statistics are enabled.
+func (m *Manager) IsCounting() bool { return m.statsEnabled.Load() }
 
-// beginStatsLocked begins to count. Env.Mu is held.
-func (hr *Manager) beginStatsLocked() {
-	now := hr.Clock.Now()
-	hr.stats = &stats{Stats: locktype.Stats{Since: now.Round(0)}, node: hr}
-	hr.kept.before = hr.kept.regrantsLocked()
-	hr.counting.Store(true)
-	hr.stats.Refusals = map[locktype.Refusal]uint64{
+// enableStatsLocked starts collecting statistics. The caller must hold Env.Mu.
+func (m *Manager) enableStatsLocked() {
+	now := m.Clock.Now()
+	m.stats = &stats{Stats: locktype.Stats{Since: now.Round(0)}, manager: m}
+	m.cache.regrantsBeforeStats = m.cache.regrantsLocked()
+	m.statsEnabled.Store(true)
+	m.stats.Refusals = map[locktype.Refusal]uint64{
 		locktype.RefusalHeld: 0, locktype.RefusalQueueFull: 0, locktype.RefusalMode: 0, locktype.RefusalPermits: 0,
 		locktype.RefusalBusy: 0, locktype.RefusalQuota: 0, locktype.RefusalDenied: 0, locktype.RefusalGaveUp: 0, locktype.RefusalSession: 0,
 	}
-	hr.stats.Lost = map[locktype.Loss]uint64{
+	m.stats.Lost = map[locktype.Loss]uint64{
 		locktype.LossExpired: 0, locktype.LossClosed: 0, locktype.LossMaxHold: 0, locktype.LossRevoked: 0, locktype.LossNode: 0,
 	}
-	for _, g := range hr.groups {
-		for _, p := range g.sessions {
-			for h := range p.claims.all() {
-				if h.inQueue() {
-					hr.stats.Waiting++
+	for _, g := range m.groups {
+		for _, gs := range g.sessions {
+			for req := range gs.requests.all() {
+				if req.inQueue() {
+					m.stats.Waiting++
 				}
 			}
 		}
 	}
 }
 
-// asked returns when an acquire is asked for, if that is counted. It is called before
-// Env.Mu is taken: to read the clock takes as long as all else that is counted of it.
-func (hr *Manager) asked() (at time.Duration) {
-	if hr.counting.Load() {
-		at = hr.Age()
+// requestTime returns the timestamp for a new lock request, or 0 if statistics are disabled. It is called before Env.Mu
+// is taken, since reading the clock costs as much as all other accounting for the request.
+func (m *Manager) requestTime() (at time.Duration) {
+	if m.statsEnabled.Load() {
+		at = m.Age()
 	}
 	return at
 }
 
-// CountRenewalsLocked counts renewals of clients that this replica puts into the log.
-func (hr *Manager) CountRenewalsLocked(renewals int) {
-	if hr.stats != nil {
-		hr.stats.PassedOn += uint64(renewals)
+// CountRenewalsLocked counts client renewals that this replica forwards to the log.
+func (m *Manager) CountRenewalsLocked(renewals int) {
+	if m.stats != nil {
+		m.stats.PassedOn += uint64(renewals)
 	}
 }
 
-// refusalOf names a refusal.
+// refusalOf maps the cause of a rejection to its label in the statistics.
 func refusalOf(c lockfsm.Cause) locktype.Refusal {
 	switch c {
 	case lockfsm.CauseHeld:
@@ -231,20 +232,20 @@ func refusalOf(c lockfsm.Cause) locktype.Refusal {
 	}
 }
 
-// CountBrokenLink notes that a link broke.
-func (hr *Manager) CountBrokenLink() {
-	hr.Mu.Lock()
-	defer hr.Mu.Unlock()
-	if hr.stats != nil {
-		hr.stats.LinksBroken++
+// CountBrokenLink counts a broken connection between a client and a replica.
+func (m *Manager) CountBrokenLink() {
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	if m.stats != nil {
+		m.stats.LinksBroken++
 	}
 }
 
-// CountSync is called by the log, which waits for it.
-func (hr *Manager) CountSync(d time.Duration) {
-	if hr.counting.Load() {
-		hr.Mu.Lock()
-		defer hr.Mu.Unlock()
-		histogram.ObserveTime(&hr.stats.Syncs, d)
+// CountSync records the duration of a log sync. The log's writer blocks on this call.
+func (m *Manager) CountSync(d time.Duration) {
+	if m.statsEnabled.Load() {
+		m.Mu.Lock()
+		defer m.Mu.Unlock()
+		histogram.ObserveTime(&m.stats.Syncs, d)
 	}
 }

@@ -12,10 +12,10 @@ import (
 
 // An acquire that is counted takes no more memory than one that is not.
 func TestCountingTakesNoMemory(t *testing.T) {
-	hr := newTestHolder(clock.New())
-	hr.beginStatsLocked()
-	h := new(claim)
-	h.to(claimQueued)
+	m := newTestManager(clock.New())
+	m.enableStatsLocked()
+	h := new(lockRequest)
+	h.setState(requestQueued)
 	names := make([]string, 1000)
 	for i := range names {
 		names[i] = fmt.Sprint("name ", i)
@@ -23,14 +23,14 @@ func TestCountingTakesNoMemory(t *testing.T) {
 	i := 0
 	took := testing.AllocsPerRun(1000, func() {
 		r := AcquireArgs{Name: names[i%len(names)]}
-		h.at, i = hr.asked(), i+1
-		hr.Mu.Lock()
-		defer hr.Mu.Unlock()
-		hr.stats.asked(&r)
-		hr.stats.entered()
-		hr.stats.granted(h)
-		hr.stats.forgotten(h)
-		hr.stats.refused(locktype.RefusalHeld)
+		h.statsTime, i = m.requestTime(), i+1
+		m.Mu.Lock()
+		defer m.Mu.Unlock()
+		m.stats.recordAcquire(&r)
+		m.stats.recordEntry()
+		m.stats.recordGrant(h)
+		m.stats.recordDone(h)
+		m.stats.recordRefusal(locktype.RefusalHeld)
 	})
 	require.Zero(t, took)
 }
@@ -45,20 +45,20 @@ func BenchmarkCounting(b *testing.B) {
 	}
 	for _, counted := range []bool{false, true} {
 		b.Run(fmt.Sprintf("counted=%t", counted), func(b *testing.B) {
-			hr := newTestHolder(clock.New())
+			m := newTestManager(clock.New())
 			if counted {
-				hr.beginStatsLocked()
+				m.enableStatsLocked()
 			}
-			hr.Mu.Lock()
-			defer hr.Mu.Unlock()
-			h := new(claim)
+			m.Mu.Lock()
+			defer m.Mu.Unlock()
+			h := new(lockRequest)
 			b.ReportAllocs()
 			for i := 0; b.Loop(); i++ {
 				r := AcquireArgs{Name: names[i%len(names)]}
-				h.at = hr.asked()
-				hr.stats.asked(&r)
-				hr.stats.granted(h)
-				hr.stats.forgotten(h)
+				h.statsTime = m.requestTime()
+				m.stats.recordAcquire(&r)
+				m.stats.recordGrant(h)
+				m.stats.recordDone(h)
 			}
 		})
 	}

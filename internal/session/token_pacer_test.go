@@ -20,7 +20,7 @@ func TestTokenPacer(t *testing.T) {
 		-time.Hour: 0, TokenSlack: 0, TokenSlack + time.Microsecond: time.Microsecond,
 		TokenHorizon: TokenHorizon - TokenSlack, TokenHorizon + time.Microsecond: 0,
 	} {
-		require.Equal(t, want, (&tokenPacer{clk: mock}).early(at(ahead)), "%v ahead", ahead)
+		require.Equal(t, want, (&tokenPacer{clk: mock}).delayFor(at(ahead)), "%v ahead", ahead)
 	}
 
 	p := &tokenPacer{clk: mock}
@@ -33,7 +33,7 @@ func TestTokenPacer(t *testing.T) {
 
 	p = &tokenPacer{clk: mock}
 	mock.Set(end)
-	require.Zero(t, p.early(at(0)))
+	require.Zero(t, p.delayFor(at(0)))
 	mock.Set(begin)
-	require.Positive(t, p.early(at(TokenHorizon/2)), "a clock that was ahead for a moment does not end the pacing")
+	require.Positive(t, p.delayFor(at(TokenHorizon/2)), "a clock that was ahead for a moment does not end the pacing")
 }

@@ -10,12 +10,12 @@ import (
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
-// A claimTable has what a map would have: with most claims soon gone, some that stay, all that stay for a
+// A requestTable has what a map would have: with most claims soon gone, some that stay, all that stay for a
 // while, and numbers that are left out, since other sessions and groups have them.
-func TestClaimTableAgainstMap(t *testing.T) {
+func TestRequestTableAgainstMap(t *testing.T) {
 	rnd := testenv.Rand(t, 7)
-	var table claimTable
-	naive := make(map[uint64]*claim)
+	var table requestTable
+	naive := make(map[uint64]*lockRequest)
 	remove := func(seq uint64) {
 		table.remove(seq)
 		delete(naive, seq)
@@ -25,7 +25,7 @@ func TestClaimTableAgainstMap(t *testing.T) {
 		gap, staying, want := 1+rnd.Uint64N(5), rnd.IntN(10), rnd.IntN(1<<rnd.IntN(12))
 		for range 1_000 {
 			seq += 1 + rnd.Uint64N(gap)
-			c := &claim{seq: seq}
+			c := &lockRequest{seq: seq}
 			table.add(c)
 			naive[seq] = c
 			for other := range table.all() { // the oldest in the ring, most often
@@ -35,13 +35,13 @@ func TestClaimTableAgainstMap(t *testing.T) {
 				remove(other.seq)
 			}
 			remove(seq - rnd.Uint64N(2_000))
-			some := seq - rnd.Uint64N(2_000)
-			if naive[some] != table.get(some) || len(naive) != table.len() {
-				t.Fatalf("%d: %p, not %p; %d claims, not %d", some, table.get(some), naive[some], table.len(), len(naive))
+			subset := seq - rnd.Uint64N(2_000)
+			if naive[subset] != table.get(subset) || len(naive) != table.len() {
+				t.Fatalf("%d: %p, not %p; %d claims, not %d", subset, table.get(subset), naive[subset], table.len(), len(naive))
 			}
 			longest = max(longest, table.len())
 		}
-		met := make(map[uint64]*claim)
+		met := make(map[uint64]*lockRequest)
 		for c := range table.all() {
 			if met[c.seq] != nil { // require looks at the whole map each time
 				t.Fatalf("%d is met twice", c.seq)
@@ -56,29 +56,29 @@ func TestClaimTableAgainstMap(t *testing.T) {
 	}
 	require.Zero(t, table.len())
 	require.Empty(t, slices.Collect(table.all()))
-	require.Nil(t, table.old)
+	require.Nil(t, table.overflow)
 }
 
 // One hold that stays does not make room for all that come and go beside it.
-func TestClaimTableForgetsWhatIsGone(t *testing.T) {
-	var table claimTable
-	old := &claim{seq: 1}
+func TestRequestTableForgetsWhatIsGone(t *testing.T) {
+	var table requestTable
+	old := &lockRequest{seq: 1}
 	table.add(old)
 	for seq := range uint64(testenv.Sized(1_000_000, 100_000)) {
-		table.add(&claim{seq: 2 + seq})
+		table.add(&lockRequest{seq: 2 + seq})
 		table.remove(2 + seq)
 	}
 	require.Same(t, old, table.get(1))
 	require.Len(t, table.ring, minRing)
 
 	for seq := range uint64(100_000) {
-		table.add(&claim{seq: 2_000_000 + seq})
+		table.add(&lockRequest{seq: 2_000_000 + seq})
 	}
 	for seq := range uint64(100_000) {
 		table.remove(2_000_000 + seq)
 	}
 	for seq := range uint64(100) {
-		table.add(&claim{seq: 3_000_000 + seq})
+		table.add(&lockRequest{seq: 3_000_000 + seq})
 		table.remove(3_000_000 + seq)
 	}
 	require.Same(t, old, table.get(1))

@@ -15,15 +15,15 @@ import (
 	"github.com/quorumlock/quorumlock/queue"
 )
 
-// A AcquireArgs is what an acquire asks for, once it was checked.
+// AcquireArgs holds the validated arguments of an acquire.
 type AcquireArgs struct {
 	Name    string   // the only name, or the first
-	Names   []string // all, if there are several
+	Names   []string // all names in sorted order, if there are several
 	Options AcquireOptions
-	Ticket  *admission.Ticket // nil if the call has nothing to wait for
+	Ticket  *admission.Ticket // keeps the arrival order during admission control; nil if the call need not wait
 }
 
-// Quoted names the locks, for errors.
+// Quoted returns the quoted lock names, for error messages.
 func (r *AcquireArgs) Quoted() string {
 	if len(r.Names) == 0 {
 		return strconv.Quote(r.Name)
@@ -31,38 +31,38 @@ func (r *AcquireArgs) Quoted() string {
 	return fmt.Sprintf("%q", r.Names)
 }
 
-// Refused is the error of a request that the cluster refused. It names a single lock once.
-func (r *AcquireArgs) Refused(why error) error {
-	switch why.(type) {
+// RejectionError adds the lock names to the cause of a rejection, unless the cause already names the only lock.
+func (r *AcquireArgs) Refused(cause error) error {
+	switch cause.(type) {
 	case *locktype.HeldError, *locktype.ModeError:
 		if len(r.Names) == 0 {
-			return why
+			return cause
 		}
 	}
-	return fmt.Errorf("acquire %s: %w", r.Quoted(), why)
+	return fmt.Errorf("acquire %s: %w", r.Quoted(), cause)
 }
 
-// IsFast reports whether a name of the request is of the fast tier.
+// IsFast reports whether any of the names belongs to the fast tier.
 func (r *AcquireArgs) IsFast() bool {
 	return shard.IsFast(r.Name) || slices.ContainsFunc(r.Names, shard.IsFast)
 }
 
-// CheckAcquire returns the request for the arguments of an acquire, or what is wrong with them.
-func (hr *Manager) CheckAcquire(ctx context.Context, names []string, opts []AcquireOption) (AcquireArgs, error) {
+// CheckAcquire validates the arguments of an acquire and returns them as AcquireArgs.
+func (m *Manager) CheckAcquire(ctx context.Context, names []string, opts []AcquireOption) (AcquireArgs, error) {
 	if len(names) == 1 {
 		r := AcquireArgs{Name: names[0], Options: OptionsOf(opts)}
-		return r, errors.Join(check.Context(ctx), check.Lockable(r.Name), r.Options.check(hr.ElectionTimeout))
+		return r, errors.Join(check.Context(ctx), check.Lockable(r.Name), r.Options.check(m.ElectionTimeout))
 	}
-	t := OptionsOf(opts)
+	o := OptionsOf(opts)
 	sorted, err := check.Names(names)
-	if err := errors.Join(check.Context(ctx), err, t.check(hr.ElectionTimeout)); err != nil {
+	if err := errors.Join(check.Context(ctx), err, o.check(m.ElectionTimeout)); err != nil {
 		return AcquireArgs{}, err
 	}
-	if t.Linger > 0 {
+	if o.Linger > 0 {
 		return AcquireArgs{}, check.Invalid("Linger", fmt.Sprintf("%d names", len(names)), "must be for one name")
 	}
-	if t.Mode != queue.Exclusive {
+	if o.Mode != queue.Exclusive {
 		return AcquireArgs{}, fmt.Errorf("%w: %d names at once can only be held exclusively: acquire them one by one", errs.ErrMode, len(names))
 	}
-	return AcquireArgs{Name: sorted[0], Names: sorted, Options: t}, nil
+	return AcquireArgs{Name: sorted[0], Names: sorted, Options: o}, nil
 }

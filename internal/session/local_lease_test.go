@@ -55,7 +55,7 @@ func TestMinorityHolderLosesFirst(t *testing.T) {
 			require.Error(t, hold.Err())
 			require.NoError(t, err)
 			<-hold.Done()
-			lost := session.ProbeTrustedUntil((*session.Session)(hold.Session())) // a timer may tell it late, and who asks knows
+			lost := session.ProbeLeaseExpiry((*session.Session)(hold.Session())) // a timer may tell it late, and who asks knows
 			t.Logf("lost after %v, granted to the next after %v", lost-cut, granted-cut)
 			require.Less(t, lost, granted)
 			require.Greater(t, next.Token(), hold.Token())

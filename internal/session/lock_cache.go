@@ -1,0 +1,371 @@
+package session
+
+import (
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/benbjohnson/clock"
+
+	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/state/wire"
+)
+
+const (
+	// MaxCachedLocks is the most locks that a process caches. Beyond that, the locks that have been idle longest are
+	// evicted.
+	MaxKept = 1 << 14
+	// maxEvictionScan is the most locks in use that an eviction skips in search of an idle one.
+	maxEvictionScan = 64
+	// cacheBuckets is the number of hash buckets in a lockCache.
+	cacheBuckets = 1 << 13
+	// LingerLevel is the lowest feature level that supports the Linger option.
+	LingerLevel = 5
+	// minLinger is the smallest valid Linger option.
+	minLinger = 50 * time.Millisecond
+	// MinTokenInterval and tokenBurst limit the rate at which one cached lock consumes fencing tokens, so that tokens
+	// do not outrun the microseconds since 1970: see docs/design/linger.md.
+	TokenTime  = 2 * time.Microsecond
+	tokenBurst = 16
+)
+
+// A cachedLock is a lock acquired with the Linger option. The cluster grants it to this process once, with a block of
+// fencing tokens, and the process grants it to its callers repeatedly without the log. A write-back ends the caching
+// and reports the last token used to the cluster.
+//
+// The pointer last, to the most recently granted request, is the only record of the holder. The lock is idle while that
+// request is in state requestCachedIdle, and the next request replaces it with a compare-and-swap. So neither a grant
+// nor a release takes a mutex.
+type cachedLock struct {
+	name       string
+	hash       uint32
+	options    AcquireOptions
+	session    *groupSession
+	seq        uint64        // sequence number of the hold in the log
+	quotaRule  uint16        // index of the matching quota rule
+	firstToken fencing.Token // the token that the cluster granted
+	grantedAt  time.Duration // time of the cluster's grant, on the lease clock
+
+	last atomic.Pointer[lockRequest] // nil once the lock has left the cache
+	next atomic.Pointer[cachedLock]
+
+	// Env.Mu guards the fields below.
+	lastAtSweep *lockRequest  // last at the previous sweep, if the lock was idle then
+	idleSince   time.Duration // earliest time at which the lock can have become idle, on the lease clock
+}
+
+// uncacheLocked removes the lock from the cache and returns the request that now represents the hold in the log: the
+// current holder's, or a placeholder in state requestReleasing if the lock was idle.
+func (cl *cachedLock) uncacheLocked() *lockRequest {
+	m := cl.session.manager
+	req := cl.last.Swap(nil)
+	m.cache.removeLocked(cl)
+	m.cache.pastRegrants += uint64(req.token - cl.firstToken)
+	if !req.promote() {
+		req = &lockRequest{session: cl.session, name: cl.name, seq: cl.seq, batch: req.batch, quotaRule: cl.quotaRule, token: req.token, released: true}
+		req.setState(requestReleasing)
+		req.releaseQuota() // early, since the caller may be about to request the same name
+		req.quotaRule = 0
+	} else if cl.options.Delay > 0 {
+		req.ensureDetailsLocked().AcquireOptions = cl.options // endCommand looks for the lock delay
+	}
+	cl.session.requests.replace(req)
+	return req
+}
+
+// writeBackLocked removes the lock from the cache, and reports its last token and whether it is idle to the cluster.
+func (cl *cachedLock) writeBackLocked() *lockRequest {
+	req := cl.uncacheLocked()
+	req.session.g.proposer.enqueueUrgent(req.fillCommand(wire.Command{Op: wire.WriteBack, Extras: &wire.Extras{Token: req.token, Idle: req.state() == requestReleasing}}))
+	return req
+}
+
+// A lockCache is a hash table of a process's cached locks. Lookups take no mutex; Env.Mu guards every change.
+type lockCache struct {
+	buckets atomic.Pointer[[cacheBuckets]atomic.Pointer[cachedLock]] // allocated on first use
+
+	n                   int
+	lru                 []*cachedLock // longest idle first, as of the last sweep; may include removed locks
+	lastSweep           time.Duration
+	sweepInterval       time.Duration // time between two calls of sweepCache
+	timer               *clock.Timer
+	pastRegrants        uint64 // grants from the cache by locks that have since left it
+	regrantsBeforeStats uint64 // grants from the cache before statistics were enabled
+}
+
+func (lc *lockCache) bucket(hash uint32) *atomic.Pointer[cachedLock] {
+	b := lc.buckets.Load()
+	if b == nil {
+		return nil
+	}
+	return &b[hash%cacheBuckets]
+}
+
+// find returns the cached lock with the given name, or nil.
+func (lc *lockCache) find(name string) *cachedLock {
+	if lc.buckets.Load() == nil {
+		return nil
+	}
+	for cl := lc.bucket(lockfsm.Hash(name)).Load(); cl != nil; cl = cl.next.Load() {
+		if cl.name == name {
+			return cl
+		}
+	}
+	return nil
+}
+
+// evictLocked writes back the lock that has been idle longest or, if it finds none, the lock just added. It may run for
+// every grant, so it takes the entries that it has scanned off the front, and the next call continues after them.
+func (lc *lockCache) evictLocked(added *cachedLock) {
+	for inUse := 0; inUse < maxEvictionScan; {
+		cl := lc.lru[0]
+		lc.lru[0], lc.lru = nil, lc.lru[1:]
+		switch last := cl.last.Load(); {
+		case last == nil:
+		case last.state() == requestCachedIdle:
+			cl.writeBackLocked()
+			return
+		default:
+			lc.lru = append(lc.lru, cl)
+			inUse++
+		}
+	}
+	added.writeBackLocked()
+}
+
+// writeBackIdleLocked writes back the idle cached locks among the names in r, which is about to be sent to the log.
+func (lc *lockCache) writeBackIdleLocked(r *AcquireArgs) {
+	if lc.n == 0 {
+		return
+	}
+	vacate := func(name string) {
+		if cl := lc.find(name); cl != nil {
+			if last := cl.last.Load(); last != nil && last.state() == requestCachedIdle {
+				cl.writeBackLocked()
+			}
+		}
+	}
+	if len(r.Names) == 0 {
+		vacate(r.Name)
+	}
+	for _, name := range r.Names {
+		vacate(name)
+	}
+}
+
+func (lc *lockCache) removeLocked(cl *cachedLock) {
+	lc.n--
+	at := lc.bucket(cl.hash)
+	for at.Load() != cl {
+		at = &at.Load().next
+	}
+	at.Store(cl.next.Load()) // cl.next stays intact for concurrent lookups
+}
+
+func (lc *lockCache) scheduleSweep(m *Manager, d time.Duration) {
+	if lc.timer == nil {
+		lc.lastSweep = m.LeaseClock()
+		lc.timer = m.Clock.AfterFunc(d, m.sweepCache)
+		return
+	}
+	lc.timer.Reset(d)
+}
+
+// regrantsLocked returns the total number of grants from the cache.
+func (lc *lockCache) regrantsLocked() uint64 {
+	sum := lc.pastRegrants
+	for _, cl := range lc.lru {
+		if last := cl.last.Load(); last != nil {
+			sum += uint64(last.token - cl.firstToken)
+		}
+	}
+	return sum
+}
+
+// tryAcquireCached grants a lock from the cache if it is idle and was acquired by this session with the same options.
+// Otherwise it returns nil. If the lock consumes tokens too fast, early is the delay before the next attempt.
+func (s *Session) tryAcquireCached(r *AcquireArgs) (h *Hold, early time.Duration) {
+	cl := s.manager.cache.find(r.Name)
+	if cl == nil || cl.session.Session != s || cl.options != r.Options {
+		return nil, 0
+	}
+	last := cl.last.Load()
+	if last == nil || last.state() != requestCachedIdle || last.token-cl.firstToken >= wire.LingerBlock-1 {
+		return nil, 0
+	}
+	h = &Hold{lockRequest{session: cl.session, name: cl.name, seq: cl.seq, batch: last.batch, quotaRule: cl.quotaRule, token: last.token + 1}}
+	h.rawState.Store(uint32(requestCached))
+	if !cl.last.CompareAndSwap(last, &h.lockRequest) {
+		return nil, 0
+	}
+	// Read the clock once, after the grant: if the lease is valid now, it was valid at the grant.
+	now := s.manager.LeaseClock()
+	early = time.Duration(h.token-cl.firstToken)*TokenTime - (now - cl.grantedAt) - tokenBurst*TokenTime
+	if now < time.Duration(s.leaseExpiry.Load()) && early <= 0 {
+		return h, 0
+	}
+	if !h.releaseToCache() {
+		s.manager.Mu.Lock()
+		defer s.manager.Mu.Unlock()
+		_ = h.releaseLocked()
+	}
+	return nil, max(early, 0)
+}
+
+// acquireCached calls tryAcquireCached for s, or for the default session if s is nil, and waits out the token rate
+// limit.
+func (m *Manager) acquireCached(done <-chan struct{}, s *Session, r *AcquireArgs) *Hold {
+	if s == nil {
+		if s = m.defaultSession.Load(); s == nil {
+			return nil
+		}
+	}
+	for {
+		h, early := s.tryAcquireCached(r)
+		if h != nil || early == 0 || proc.IsClosed(done) {
+			return h
+		}
+		if !m.Sleep(early+500*TokenTime, done) { // sleep for many tokens, since a timer costs more than a grant
+			return nil
+		}
+	}
+}
+
+// releaseToCache returns a cached lock to the cache for the next caller in this process. It reports whether that
+// completes the release.
+func (lr *lockRequest) releaseToCache() bool {
+	switch requestState(lr.rawState.Load()) {
+	case requestCached:
+		return lr.session.leaseValid() && lr.rawState.CompareAndSwap(uint32(requestCached), uint32(requestCachedIdle))
+	case requestCachedIdle:
+		return true
+	}
+	return false
+}
+
+// cacheLocked adds the lock to the cache after the cluster has granted it with Linger.
+func (lr *lockRequest) cacheLocked() {
+	m := lr.session.manager
+	lc := &m.cache
+	if lc.buckets.Load() == nil {
+		lc.buckets.Store(new([cacheBuckets]atomic.Pointer[cachedLock]))
+	}
+	now := m.LeaseClock()
+	cl := &cachedLock{name: lr.name, hash: lockfsm.Hash(lr.name), options: lr.details.Load().AcquireOptions, session: lr.session,
+		seq: lr.seq, quotaRule: lr.quotaRule, firstToken: lr.token, grantedAt: now, idleSince: now}
+	cl.last.Store(lr)
+	lr.setState(requestCached)
+	b := lc.bucket(cl.hash)
+	cl.next.Store(b.Load())
+	b.Store(cl)
+	if len(lc.lru) > 2*lc.n+64 { // mostly removed entries: they retain memory, and the next sweep may be hours away
+		lc.lru = slices.DeleteFunc(lc.lru, func(cl *cachedLock) bool { return cl.last.Load() == nil })
+	}
+	lc.lru = append(lc.lru, cl)
+	lc.n++
+	if lc.n > MaxKept {
+		lc.evictLocked(cl)
+	}
+	if every := cl.options.Linger / 8; lc.timer == nil || every < lc.sweepInterval {
+		lc.sweepInterval = every
+		lc.scheduleSweep(m, every)
+	}
+}
+
+// cacheEntryLocked returns the cache entry that was created for this request's grant, or nil.
+func (lr *lockRequest) cacheEntryLocked() *cachedLock {
+	if d := lr.details.Load(); d == nil || d.Linger == 0 {
+		return nil
+	}
+	b := lr.session.manager.cache.bucket(lockfsm.Hash(lr.name))
+	if b == nil {
+		return nil
+	}
+	// Match by sequence number, not by name: after a snapshot, another session may already have cached the same name.
+	cl := b.Load()
+	for cl != nil && cl.seq != lr.seq {
+		cl = cl.next.Load()
+	}
+	return cl
+}
+
+// uncacheLocked returns the request that represents a hold that has ended in the log, or is about to. If the lock is
+// cached, it leaves the cache and the result is the request of its current holder.
+func (lr *lockRequest) uncacheLocked() *lockRequest {
+	if cl := lr.cacheEntryLocked(); cl != nil {
+		return cl.uncacheLocked()
+	}
+	return lr
+}
+
+// writeBackLocked is like uncacheLocked for a hold that continues in the log, so it also sends a write-back.
+func (lr *lockRequest) writeBackLocked() *lockRequest {
+	if cl := lr.cacheEntryLocked(); cl != nil {
+		return cl.writeBackLocked()
+	}
+	return lr
+}
+
+// promote turns a grant from the cache into an ordinary hold, which must be released through the log. It returns false
+// if the lock was already returned to the cache.
+func (lr *lockRequest) promote() bool {
+	for {
+		switch now := requestState(lr.rawState.Load()); now {
+		case requestCachedIdle:
+			return false
+		case requestCached, requestCachedWatched:
+			if lr.rawState.CompareAndSwap(uint32(now), uint32(requestGranted)) {
+				return true
+			}
+		default:
+			return true
+		}
+	}
+}
+
+// promoteLocked writes a cached hold back before a command modifies it in the log. If the hold has ended, it returns
+// the reason, and the command must not be sent: the next holder may have the same sequence number.
+func (h *Hold) promoteLocked() error {
+	if s := requestState(h.rawState.Load()); s == requestCached || s == requestCachedWatched {
+		if cl := h.session.manager.cache.find(h.name); cl != nil && cl.last.Load() == &h.lockRequest {
+			cl.writeBackLocked()
+		}
+	}
+	return h.endErr()
+}
+
+// sweepCache writes back the locks that have been idle for their Linger time. Idle times are estimated from the
+// previous sweeps, so that a release need not record the time. The estimate errs toward an early write-back.
+func (m *Manager) sweepCache() {
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	lc, now := &m.cache, m.LeaseClock()
+	var used []*cachedLock
+	lc.lru = slices.DeleteFunc(lc.lru, func(cl *cachedLock) bool {
+		last := cl.last.Load()
+		switch {
+		case last == nil:
+			return true
+		case last != cl.lastAtSweep || last.state() != requestCachedIdle:
+			if cl.lastAtSweep = last; last.state() != requestCachedIdle {
+				cl.lastAtSweep = nil
+			}
+			cl.idleSince = max(cl.grantedAt, lc.lastSweep)
+			used = append(used, cl)
+			return true
+		case now+lc.sweepInterval-cl.idleSince >= cl.options.Linger:
+			cl.writeBackLocked()
+			return true
+		}
+		return false
+	})
+	lc.lru = append(lc.lru, used...)
+	lc.lastSweep = now
+	if lc.n == 0 || m.ErrLocked() != nil {
+		lc.timer = nil
+		return
+	}
+	lc.timer.Reset(lc.sweepInterval)
+}

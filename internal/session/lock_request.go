@@ -1,0 +1,666 @@
+package session
+
+import (
+	"errors"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/benbjohnson/clock"
+
+	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/session/quota"
+	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/state/machine"
+	"github.com/quorumlock/quorumlock/internal/state/wire"
+	"github.com/quorumlock/quorumlock/locktype"
+	"github.com/quorumlock/quorumlock/queue"
+)
+
+// A lockRequest tracks one acquire by this process, from the call until the cluster has no trace of it. The replicated
+// state calls it a claim (queue.Claim). This file contains its state machine.
+type lockRequest struct {
+	session  *groupSession
+	name     string        // the lock's name, or the first of several
+	seq      uint64        // sequence number, unique within the process
+	rawState atomic.Uint32 // a requestState
+
+	// Env.Mu guards these fields until the acquiring caller has its result.
+	wait      bool   // the request may wait in the lock's queue
+	waited    bool   // the request has waited in the lock's queue
+	quotaRule uint16 // index of the matching quota rule; 0 for none
+	maxQueue  uint32
+	released  bool          // the holder has released the lock
+	batch     uint64        // number of the batch that carries the request; 0 until it is sent
+	wake      chan struct{} // signals the one waiting caller: first the result of the acquire, later the release
+	token     fencing.Token // set by the grant; the largest token if there are several names
+	statsTime time.Duration // time of the request, and later of the grant, for the statistics
+
+	extras  *holdExtras                 // nil until needed; guarded by Env.Mu
+	details atomic.Pointer[holdDetails] // nil for a plain exclusive lock until needed
+}
+
+// A requestState is a state of a lockRequest. Only the methods of lockRequest change it. Each line lists a state and
+// its transitions, as method ► next state:
+//
+//	new        enqueue ► unsent
+//	unsent     markSent ► sent       abandon, terminate ► done
+//	sent       markQueued ► queued   and all transitions of queued
+//	queued     grant ► granted       reject ► done   abandon, terminate ► abandoned   enqueue ► unsent
+//	granted    release, handOver ► releasing         lose, terminate ► lost
+//	lost       release ► releasing (only after MaxHold, which ends later in the cluster)
+//	           finish ► done
+//	releasing  finish ► done
+//	abandoned  finish ► done
+//
+// A lock with the Linger option becomes cached instead of granted. The state method reports cached and cachedWatched as
+// granted. A release returns such a lock to this process's cache, not to the cluster: see lock_cache.go.
+//
+//	cached         releaseToCache ► cachedIdle   ensureExtras ► cachedWatched   promote ► granted
+//	cachedWatched  release ► cachedIdle          promote ► granted
+//
+// A method does nothing in a state for which it is not listed, except that finish leads from every state to done,
+// through terminate. The acquiring caller gets exactly one result: on grant, reject or terminate. The cluster may still
+// grant an abandoned request; the Cancel command or the close of its session then undoes the grant.
+//
+// Methods whose names end in Locked require Env.Mu.
+type requestState uint32
+
+const (
+	requestNew           requestState = iota
+	requestUnsent                     // waiting for a batch
+	requestSent                       // in a batch, with no result yet
+	requestQueued                     // waiting in the lock's queue
+	requestGranted                    // held
+	requestLost                       // ended without a release by the holder
+	requestReleasing                  // released locally; the cluster has not confirmed it yet
+	requestAbandoned                  // no caller waits for the result, but the cluster may still have the request
+	requestDone                       // the cluster has no trace of the request
+	requestCachedIdle                 // released, and the lock stays in this process's cache
+	requestCached                     // held, and the release returns the lock to the cache
+	requestCachedWatched              // like requestCached, but the release must also notify observers in extras
+)
+
+func (lr *lockRequest) state() requestState {
+	if s := requestState(lr.rawState.Load()); s < requestCached {
+		return s
+	}
+	return requestGranted
+}
+
+func (lr *lockRequest) setState(s requestState) { lr.rawState.Store(uint32(s)) }
+
+// awaitingResult reports whether the request was sent and its caller is still waiting.
+func (lr *lockRequest) awaitingResult() bool {
+	s := lr.state()
+	return s == requestSent || s == requestQueued
+}
+
+// wasGranted reports whether the request was granted and may still exist in the cluster.
+func (lr *lockRequest) wasGranted() bool {
+	s := lr.state()
+	return s == requestGranted || s == requestLost || s == requestReleasing || s == requestCachedIdle
+}
+
+// inQueue reports whether the request counts as a waiter in the lock's queue.
+func (lr *lockRequest) inQueue() bool {
+	s := lr.state()
+	return s == requestQueued || s == requestAbandoned && lr.waited
+}
+
+// result returns whether the request waited in the queue, and its error if it was not granted. The acquiring caller
+// uses it without the mutex after it was woken: these fields do not change before the acquire returns.
+func (lr *lockRequest) result() (queued bool, rejection error) {
+	if lr.token.IsZero() {
+		rejection = lr.endErr()
+	}
+	if r, ok := rejection.(*machine.Rejection); ok {
+		rejection = r.HeldError() // built here, to keep listing the holders out of the apply loop
+	}
+	return lr.waited, rejection
+}
+
+// enqueueLocked assigns the request a new sequence number and queues it for the next batch. It also retries a request
+// that was sent, but left neither a result nor any trace in the cluster.
+func (lr *lockRequest) enqueueLocked() {
+	lr.addLocked()
+	lr.session.g.proposer.wake()
+}
+
+// addLocked is like enqueueLocked, but leaves it to the caller to dispatch.
+func (lr *lockRequest) addLocked() {
+	g := lr.session.g
+	switch lr.state() {
+	case requestNew:
+	case requestSent, requestQueued:
+		lr.session.requests.remove(lr.seq)
+		g.manager.stats.recordDequeued(lr)
+	default:
+		return
+	}
+	g.manager.lastHold++
+	lr.seq, lr.batch, lr.waited = g.manager.lastHold, 0, false
+	lr.setState(requestUnsent)
+	lr.session.requests.add(lr)
+	g.proposer.acquires = append(g.proposer.acquires, lr)
+}
+
+// markSentLocked records the batch that carries the request. It returns false if the request was withdrawn.
+func (lr *lockRequest) markSentLocked(batch uint64) bool {
+	if lr.state() != requestUnsent {
+		return false
+	}
+	lr.batch = batch
+	lr.setState(requestSent)
+	return true
+}
+
+// markQueuedLocked records that the request waits in the lock's queue.
+func (lr *lockRequest) markQueuedLocked() {
+	if !lr.awaitingResult() {
+		return
+	}
+	lr.session.manager.stats.recordQueued(lr)
+	lr.waited = true
+	lr.setState(requestQueued)
+}
+
+// grantLocked records the grant of one name. Once all names are granted, it wakes the acquiring caller. The caller must
+// also hold the state machine's lock.
+func (lr *lockRequest) grantLocked(name string, token fencing.Token, lingers bool, src effectSource) {
+	early := lingers && !lr.session.manager.pacer.admitLinger(token)
+	if !lr.awaitingResult() {
+		return
+	}
+	if d := lr.details.Load(); d == nil {
+		lr.token = token
+	} else if !lr.recordGrantLocked(d, name, token, src) {
+		return
+	}
+	m := lr.session.manager
+	m.policy.grantedLocked(lr.session.Session)
+	m.stats.recordDequeued(lr)
+	m.stats.recordGrant(lr)
+	if m.quotas != nil && lr.wait {
+		m.quotas.Granted(lr.quotaRequest())
+	}
+	lr.setState(requestGranted)
+	if lingers {
+		lr.cacheLocked()
+	}
+	if early {
+		lr.writeBackLocked()
+	}
+	lr.signalLocked()
+}
+
+// rejectLocked fails the acquire with err and removes the request.
+func (lr *lockRequest) rejectLocked(err error) {
+	if lr.awaitingResult() {
+		lr.setEndErr(err)
+		lr.signalLocked()
+		lr.removeLocked()
+	}
+}
+
+// abandon cancels the request because its caller's ctx has ended. It returns false if the result has just arrived; the
+// caller must then receive the wake signal.
+func (lr *lockRequest) abandon() bool {
+	m := lr.session.manager
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	switch lr.state() {
+	case requestUnsent:
+		lr.wake = nil
+		lr.withdrawLocked()
+	case requestSent, requestQueued:
+		lr.wake = nil
+		lr.setState(requestAbandoned)
+		lr.enqueueOpLocked(wire.Cancel)
+	default:
+		return false
+	}
+	m.stats.recordRefusal(locktype.RefusalGaveUp)
+	return true
+}
+
+// withdrawLocked removes a request that was never sent, so the cluster has nothing to undo.
+func (lr *lockRequest) withdrawLocked() {
+	lr.removeLocked()
+	lr.session.g.proposer.withdrawAcquire()
+}
+
+// terminateLocked ends the request locally, because its session has ended or the cluster has ended the request.
+func (lr *lockRequest) terminateLocked(cause error) {
+	switch s := lr.state(); s {
+	case requestGranted:
+		lr.loseLocked(cause)
+	case requestUnsent, requestSent, requestQueued:
+		lr.session.manager.stats.recordRefusal(locktype.RefusalSession)
+		lr.setEndErr(cause)
+		lr.signalLocked()
+		if s == requestUnsent {
+			lr.withdrawLocked()
+		} else {
+			lr.setState(requestAbandoned)
+		}
+	}
+}
+
+// loseLocked ends a hold that its holder has not released.
+func (lr *lockRequest) loseLocked(cause error) {
+	if lr.state() != requestGranted {
+		return
+	}
+	m := lr.session.manager
+	m.stats.recordLoss(cause)
+	lr.endHoldLocked(requestLost, &locktype.LostError{Name: lr.name, Token: lr.token, Cause: cause, At: m.Clock.Now()})
+	if set := lr.parentSetLocked(); set != nil {
+		set.partLostLocked(lr.endErr())
+	}
+}
+
+// releaseLocked releases the lock unless it is already released. If the hold was lost, it returns the reason.
+func (lr *lockRequest) releaseLocked() (lost error) {
+	lost = lr.addReleaseLocked()
+	lr.session.g.proposer.wake()
+	return lost
+}
+
+// addReleaseLocked is like releaseLocked, but leaves it to the caller to dispatch.
+func (lr *lockRequest) addReleaseLocked() (lost error) {
+	lr.session.manager.maybeExpireLocked(lr.session.Session)
+	if lr.maxHoldExpired() {
+		lr.loseLocked(errs.ErrMaxHold)
+	}
+	switch s := requestState(lr.rawState.Load()); { // load once: a concurrent releaseToCache may change the state
+	case s >= requestCached:
+		lr.endHoldLocked(requestCachedIdle, errs.ErrNotHeld)
+	case s == requestGranted:
+		lr.endHoldLocked(requestReleasing, errs.ErrNotHeld)
+		if lr.parts() != nil {
+			lr.releasePartsLocked()
+		} else {
+			lr.session.g.proposer.addUrgent(lr.fillCommand(wire.Command{Op: wire.Release}))
+		}
+	case s == requestLost && lr.maxHoldExpired() && errors.Is(lr.endErr(), errs.ErrMaxHold): // the cluster's MaxHold ends later, so free the lock now
+		lr.setState(requestReleasing)
+		if lr.parts() == nil {
+			lr.enqueueOpLocked(wire.Release)
+		}
+		for _, p := range lr.parts() {
+			_ = p.releaseLocked()
+		}
+	}
+	if cause := lr.endErr(); cause != errs.ErrNotHeld {
+		return cause
+	}
+	return nil
+}
+
+// handOverLocked ends a hold whose lock a HandOver command transfers to another session.
+func (lr *lockRequest) handOverLocked() {
+	if lr.state() == requestGranted {
+		lr.endHoldLocked(requestReleasing, errs.ErrNotHeld)
+	}
+}
+
+// endErr returns why the request was rejected or the hold has ended, or nil. The caller must hold Env.Mu, or be the
+// acquiring caller after it was woken.
+func (lr *lockRequest) endErr() error {
+	switch {
+	case lr.extras != nil && lr.extras.err != nil:
+		return lr.extras.err
+	case lr.released || lr.state() == requestCachedIdle:
+		return errs.ErrNotHeld
+	}
+	return nil
+}
+
+// setEndErr records the error for endErr. It does not allocate for an ordinary release.
+func (lr *lockRequest) setEndErr(err error) {
+	if err == errs.ErrNotHeld {
+		lr.released = true
+		return
+	}
+	lr.ensureExtras().err = err
+}
+
+// endHoldLocked ends a hold locally, closes its Done channel and cancels its contexts.
+func (lr *lockRequest) endHoldLocked(s requestState, err error) {
+	lr.setEndErr(err)
+	lr.setState(s)
+	if d := lr.details.Load(); d != nil && d.timer != nil {
+		d.timer.Stop()
+	}
+	e := lr.extras
+	if e == nil {
+		return
+	}
+	if e.done != nil {
+		close(e.done)
+	}
+	e.cancelContextsLocked(err)
+}
+
+// finishLocked records that the cluster no longer has the request. Its holder or waiting caller has almost always been
+// notified already; if not, it gets ErrSessionExpired now.
+func (lr *lockRequest) finishLocked() {
+	lr.terminateLocked(errs.ErrSessionExpired)
+	lr.removeLocked()
+}
+
+// removeLocked drops a request that the cluster does not have. It is the only way out of the session's request table.
+func (lr *lockRequest) removeLocked() {
+	if lr.state() == requestDone {
+		return
+	}
+	m := lr.session.manager
+	m.stats.recordDone(lr)
+	lr.releaseQuota()
+	lr.session.requests.remove(lr.seq)
+	lr.setState(requestDone)
+	lr.wakeLocked()
+}
+
+// partLostLocked ends a lock set (a hold that spans several groups) after one of its parts was lost.
+func (lr *lockRequest) partLostLocked(cause error) {
+	if lr.state() == requestGranted {
+		lr.endHoldLocked(requestLost, cause)
+		lr.releasePartsLocked()
+	}
+}
+
+// releasePartsLocked releases the remaining parts of a lock set. Parts in a session that has ended are released with
+// the session.
+func (lr *lockRequest) releasePartsLocked() {
+	for _, p := range lr.parts() {
+		switch {
+		case p.state() != requestGranted:
+		case p.session.state == sessionEnded:
+			p.endHoldLocked(requestLost, errs.ErrNotHeld)
+		case lr.state() == requestLost && p.ensureDetailsLocked().Delay > 0: // a release would skip the lock delay; a HandOver without a target does not
+			p.endHoldLocked(requestReleasing, errs.ErrNotHeld)
+			p.session.g.proposer.enqueueUrgent(p.fillCommand(wire.Command{Op: wire.HandOver, Extras: new(wire.Extras)}))
+		default:
+			p.endHoldLocked(requestReleasing, errs.ErrNotHeld)
+			p.enqueueOpLocked(wire.Release)
+		}
+	}
+}
+
+// partFreedLocked is called on a lock set when one of its parts is done or the manager has failed. It wakes Release
+// once there is nothing more to wait for.
+func (lr *lockRequest) partFreedLocked() {
+	all := !slices.ContainsFunc(lr.parts(), func(p *Hold) bool { return p.state() != requestDone })
+	if all {
+		lr.setState(requestDone)
+	}
+	if all || lr.session.manager.ErrLocked() != nil {
+		lr.wakeLocked()
+	}
+}
+
+// enqueueOpLocked queues a Cancel or Release command for the request.
+func (lr *lockRequest) enqueueOpLocked(op wire.Op) {
+	lr.session.g.proposer.enqueueUrgent(lr.fillCommand(wire.Command{Op: op}))
+}
+
+// fillCommand returns x with the fields that identify the request filled in.
+func (lr *lockRequest) fillCommand(x wire.Command) wire.Command {
+	x.Session, x.Hold, x.Lock = lr.session.id.Seq, lr.seq, lockfsm.Hash(lr.name)
+	return x
+}
+
+// signalLocked wakes the one waiting caller.
+func (lr *lockRequest) signalLocked() {
+	lr.wake <- struct{}{} // never blocks: the buffer holds one signal, and this is the only one
+	lr.wake = nil
+}
+
+// wakeLocked wakes all callers that wait in Release. The acquiring caller has already been woken.
+func (lr *lockRequest) wakeLocked() {
+	if lr.wake != nil {
+		lr.signalLocked()
+	}
+	if e := lr.extras; e != nil && e.freed != nil && !proc.IsClosed(e.freed) {
+		close(e.freed)
+	}
+	if set := lr.parentSetLocked(); set != nil {
+		set.partFreedLocked()
+	}
+}
+
+// freedChanLocked returns a channel that is signaled or closed when the cluster has freed the lock, or the manager has
+// failed.
+func (lr *lockRequest) freedChanLocked() chan struct{} {
+	m := lr.session.manager
+	switch {
+	case lr.state() == requestDone || lr.state() == requestCachedIdle || m.ErrLocked() != nil:
+		return proc.Closed
+	case lr.wake == nil:
+		lr.wake = m.newWakeChan() // there is almost always only one waiter
+		return lr.wake
+	}
+	e := lr.ensureExtras()
+	if e.freed == nil {
+		e.freed = make(chan struct{})
+	}
+	return e.freed
+}
+
+// maxHoldExpired reports whether the holder's local MaxHold deadline has passed.
+func (lr *lockRequest) maxHoldExpired() bool {
+	d := lr.details.Load()
+	return d != nil && d.maxHoldDeadline != 0 && lr.session.manager.LeaseClock() >= d.maxHoldDeadline
+}
+
+// recordGrantLocked stores the token for one name, and reports whether all names are now granted. One log entry grants
+// all of them. The caller must hold the state machine's lock and Env.Mu.
+func (lr *lockRequest) recordGrantLocked(d *holdDetails, name string, token fencing.Token, src effectSource) (all bool) {
+	m := lr.session.manager
+	if name == "" { // an effect may omit the name
+		name = lr.name
+	}
+	if i, ok := slices.BinarySearch(d.names, name); ok && d.tokens[i].IsZero() {
+		d.tokens[i] = token
+		d.missing--
+	}
+	lr.token = max(lr.token, token)
+	if d.missing > 0 {
+		return false
+	}
+	if d.Mode == queue.Counted {
+		d.permitSlots = src.permits(lr)
+	}
+	if d.MaxHold > 0 {
+		// The leader counts MaxHold from when it applies Start, so its deadline is later than this one.
+		d.maxHoldDeadline = m.LeaseClock() + DiscountDrift(d.MaxHold)
+		lr.session.g.proposer.enqueueUrgent(lr.fillCommand(wire.Command{Op: wire.Start, Extras: &wire.Extras{}}))
+		d.timer = m.Clock.AfterFunc(DiscountDrift(d.MaxHold), func() { lr.checkMaxHold(d) })
+	}
+	return true
+}
+
+// checkMaxHold runs on the MaxHold timer, and ends the hold if the deadline has passed.
+func (lr *lockRequest) checkMaxHold(d *holdDetails) {
+	m := lr.session.manager
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	switch {
+	case lr.endErr() != nil:
+	case lr.maxHoldExpired():
+		lr.loseLocked(errs.ErrMaxHold)
+	default:
+		d.timer.Reset(max(d.maxHoldDeadline-m.LeaseClock(), time.Millisecond))
+	}
+}
+
+// parts returns the per-group holds of a lock set, or nil for a hold within one group.
+func (lr *lockRequest) parts() []*Hold {
+	if d := lr.details.Load(); d != nil {
+		return d.parts
+	}
+	return nil
+}
+
+// parentSetLocked returns the lock set that this hold is a part of, or nil. The caller must hold Env.Mu.
+func (lr *lockRequest) parentSetLocked() *lockRequest {
+	if d := lr.details.Load(); d != nil {
+		return d.parentSet
+	}
+	return nil
+}
+
+// lookupIn returns the request's record in the replicated state, or nil.
+func (lr *lockRequest) lookupIn(state lockfsm.View) *queue.Claim {
+	return state.Claim(lr.session.id, lr.name, lr.seq)
+}
+
+func (lr *lockRequest) ref() RequestRef {
+	return RequestRef{Session: lr.session.id, Name: lr.name, Seq: lr.seq}
+}
+
+// quotaRequest describes the request's quota usage.
+func (lr *lockRequest) quotaRequest() quota.Request {
+	t := quota.Request{Account: lr.session.quota, Rule: lr.quotaRule}
+	if d := lr.details.Load(); d != nil {
+		t.Names = d.names
+	}
+	return t
+}
+
+// releaseQuota returns the request's quota usage. It is called before the request is removed.
+func (lr *lockRequest) releaseQuota() {
+	if q := lr.session.manager.quotas; q != nil {
+		q.Release(lr.quotaRequest(), lr.wait && !lr.wasGranted())
+	}
+}
+
+// ensureExtras returns the request's extras, and allocates them if necessary. A cached hold becomes watched, so that
+// its release takes the mutex and notifies the observers. The caller must hold Env.Mu.
+func (lr *lockRequest) ensureExtras() *holdExtras {
+	lr.rawState.CompareAndSwap(uint32(requestCached), uint32(requestCachedWatched))
+	if lr.extras == nil {
+		lr.extras = new(holdExtras)
+	}
+	return lr.extras
+}
+
+// ensureDetailsLocked returns the request's details, and allocates them if necessary. The caller must hold Env.Mu.
+func (lr *lockRequest) ensureDetailsLocked() *holdDetails {
+	d := lr.details.Load()
+	if d == nil {
+		d = &holdDetails{names: []string{lr.name}, tokens: []fencing.Token{lr.token}, AcquireOptions: OptionsOf(nil)}
+		lr.details.Store(d)
+	}
+	return d
+}
+
+func (lr *lockRequest) names() []string {
+	if d := lr.details.Load(); d != nil {
+		return d.names
+	}
+	return []string{lr.name}
+}
+
+// notifyYieldLocked delivers a yield request to the holder, replacing an unread one. The caller must hold Env.Mu.
+func (lr *lockRequest) notifyYieldLocked(r locktype.YieldRequest) {
+	d := lr.ensureDetailsLocked()
+	if d.parentSet != nil {
+		d = d.parentSet.ensureDetailsLocked()
+	}
+	latest := d.yieldChan()
+	select {
+	case <-latest:
+	default:
+	}
+	latest <- r
+}
+
+// command returns the log command for the request: Acquire for a plain exclusive lock, and otherwise Take or Linger.
+func (lr *lockRequest) command() wire.Command {
+	c := wire.Command{Op: wire.Acquire, Session: lr.session.id.Seq, Hold: lr.seq,
+		Name: lr.name, Mode: uint8(queue.Exclusive), Wait: lr.wait, Limit: uint64(lr.maxQueue)}
+	d := lr.details.Load()
+	if d == nil || !d.extended {
+		return c
+	}
+	c.Op, c.Name, c.Mode = wire.Take, "", uint8(d.Mode)
+	if d.Linger > 0 {
+		c.Op = wire.Linger
+	}
+	c.Extras = &wire.Extras{
+		Names: d.names, Permits: uint64(d.Permits), Total: uint64(d.Limit), MaxWaits: lr.session.maxWaits,
+		MaxHold: Milliseconds(d.MaxHold), MinHold: Milliseconds(d.MinHold), Delay: Milliseconds(d.Delay), Value: d.Value,
+	}
+	return c
+}
+
+// size estimates the encoded size of the request's command in bytes.
+func (lr *lockRequest) size() int {
+	size := len(lr.name) + 32
+	if d := lr.details.Load(); d != nil {
+		size += 64 + len(d.Value)
+		for _, name := range d.names {
+			size += len(name) + 4
+		}
+	}
+	return size
+}
+
+// holdExtras holds the rarely used notification state of a lock request. It and its fields are allocated on demand, to
+// keep Hold small.
+type holdExtras struct {
+	done     chan struct{} // closed when the hold ends
+	freed    chan struct{} // closed when the cluster has freed the lock; for Release callers after the first
+	contexts map[*holdContext]struct{}
+	err      error               // why the request was rejected or the hold was lost
+	blocker  *locktype.HeldError // on a client, the lock's holders when the request was queued
+}
+
+// cancelContextsLocked cancels the contexts derived from the hold, each in its own goroutine. Canceling a context calls
+// into its parent, which may be a user-defined type that blocks, and Env.Mu is held.
+func (e *holdExtras) cancelContextsLocked(err error) {
+	for hc := range e.contexts {
+		go hc.cancel(err)
+	}
+	e.contexts = nil
+}
+
+// holdDetails holds the state that a plain exclusive lock on one name does not need. The first group of fields does not
+// change once the hold is returned to its caller, except for Mode on a downgrade. Env.Mu guards Mode and the other
+// fields.
+type holdDetails struct {
+	extended    bool     // the request needs more than a plain Acquire command can express
+	names       []string // all names, sorted
+	tokens      []fencing.Token
+	permitSlots []int
+	AcquireOptions
+	maxHoldDeadline time.Duration // local end of MaxHold on the lease clock; 0 for none
+
+	missing int // number of names not granted yet
+	timer   *clock.Timer
+	yield   chan locktype.YieldRequest
+
+	parts     []*Hold      // the per-group holds, if this is a lock set: see lock_set.go
+	parentSet *lockRequest // the lock set that this hold is a part of, or nil
+}
+
+func newHoldDetails(r AcquireArgs) *holdDetails {
+	d := &holdDetails{extended: true, names: r.Names, AcquireOptions: r.Options}
+	if len(d.names) == 0 {
+		d.names = []string{r.Name}
+	}
+	d.tokens, d.missing = make([]fencing.Token, len(d.names)), len(d.names)
+	return d
+}
+
+func (d *holdDetails) yieldChan() chan locktype.YieldRequest {
+	if d.yield == nil {
+		d.yield = make(chan locktype.YieldRequest, 1)
+	}
+	return d.yield
+}

@@ -1,0 +1,261 @@
+package session
+
+import (
+	"context"
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
+	"github.com/quorumlock/quorumlock/internal/pkg/check"
+	"github.com/quorumlock/quorumlock/internal/pkg/limits"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
+	"github.com/quorumlock/quorumlock/internal/session/admission"
+	"github.com/quorumlock/quorumlock/internal/session/quota"
+	"github.com/quorumlock/quorumlock/internal/state/wire"
+	"github.com/quorumlock/quorumlock/locktype"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+// A Manager tracks the sessions, lock requests and holds of one process in one cluster. It proposes their commands to
+// the Raft log and renews the sessions. A replica uses it directly, and RemoteManager extends it for a client.
+//
+// An incarnation is one run of the process, identified by its replica ID and an epoch.
+type Manager struct {
+	*proc.Env
+	cfg     Config
+	backend Backend
+	router  Router
+	policy  leasePolicy
+	sending sendConfig
+	groups  []*Group
+	quotas  *quota.Set // nil if there are none
+	pacer   tokenPacer
+
+	gate           *admission.Gate                       // admission control for the whole node
+	lane           int                                   // this manager's lane in the gate
+	observeLatency func(lane int, latency time.Duration) // receives the latency of each batch; may be nil
+
+	processTTL  time.Duration // the cluster forgets the process if it is not renewed for so long; 0 for never
+	maxSessions int           // 0 for any number
+	resumable   bool          // the next incarnation takes over the sessions
+
+	// These fields are read without Env.Mu, most of them on every call.
+	defaultSession atomic.Pointer[Session]                // used by calls that name no session
+	statsEnabled   atomic.Bool                            // stats is not nil
+	cache          lockCache                              // locks acquired with Linger; Env.Mu guards changes
+	wakePool       sync.Pool                              // see newWakeChan; per manager, since channels cannot cross synctest bubbles
+	warnedTicks    sync.Map                               // by job name, the tick that warnIfTickAhead last logged
+	lastContact    atomic.Int64                           // see SinceContact
+	outage         atomic.Pointer[locktype.NoQuorumError] // see SetOutage
+	work           chan *Group                            // assigns groups to idle senders
+	started        chan struct{}                          // closed by Start
+	renewWake      chan struct{}                          // makes renewLoop recompute which renewals are due
+
+	// Env.Mu guards the fields below.
+	self                  sessions.ID  // replica ID and epoch of this incarnation; Seq is 0
+	backupSum             string       // checksum of the backup that the cluster was bootstrapped from, if any
+	draining              bool         // shutdown has started, so new sessions are rejected
+	defaultOpening        *pendingOpen // set while the default session is being opened
+	idleSenders           int          // number of sender goroutines that wait for work
+	sessions              map[uint64]*Session
+	lastSession, lastHold uint64 // last sequence numbers assigned to a session and to a lock request
+	stats                 *stats // nil until the first call of Stats
+	onAbandoned           func(group int, c *wire.Command, hold uint64)
+}
+
+// A Config holds the options of a Manager.
+type Config struct {
+	Groups     int
+	Quotas     *quota.Set
+	OnJeopardy func(s *Session, until time.Time) // called when a session's renewals are overdue; may be nil
+	OnReady    func(self sessions.ID)            // called with Env.Mu held once all groups are ready; may be nil
+}
+
+// New returns the session manager of a process that has a copy of the log. It sends nothing before Start is called.
+func New(e *proc.Env, cfg Config, b Backend) *Manager {
+	m := newManager(e, cfg, b, sendConfig{
+		window: limits.MaxInflightBatches, idleSenders: limits.MaxInflightBatches, batchRetry: backoff.Default(), retry: backoff.Default(),
+	})
+	m.policy, m.gate = ttlLease{m}, admission.New(e, shard.Slots)
+	return m
+}
+
+func newManager(e *proc.Env, cfg Config, b Backend, sending sendConfig) *Manager {
+	m := &Manager{
+		Env: e, cfg: cfg, backend: b, sending: sending, quotas: cfg.Quotas, pacer: tokenPacer{clk: e.Clock},
+		sessions:    make(map[uint64]*Session),
+		work:        make(chan *Group, sending.idleSenders),
+		renewWake:   make(chan struct{}, 1),
+		started:     make(chan struct{}),
+		idleSenders: sending.idleSenders,
+	}
+	for i := range cfg.Groups {
+		m.groups = append(m.groups, newGroup(m, i))
+	}
+	return m
+}
+
+// SetRouter sets the Router for the acquires of sessions. It must be called before the first session is opened.
+func (m *Manager) SetRouter(r Router) { m.router = r }
+
+// IdentifyLocked sets the ID of this incarnation, and the checksum of the backup that its cluster is bootstrapped from,
+// if any. Entries applied earlier belong to previous incarnations, and none of their effects matches the zero ID.
+func (m *Manager) IdentifyLocked(self sessions.ID, backup string) {
+	m.self, m.backupSum = self, backup
+}
+
+// Start starts the sender goroutines and the renewal loop.
+func (m *Manager) Start() {
+	close(m.started)
+	m.Goroutines.Go(m.renewLoop)
+	for range m.sending.idleSenders {
+		m.Goroutines.Go(func() { m.sendLoop(nil) })
+	}
+}
+
+// awaitStart waits until this incarnation has an ID. A replica with an empty directory gets its ID only after Open has
+// returned.
+func (m *Manager) awaitStart(ctx context.Context) error {
+	if m.Started() {
+		return nil
+	}
+	select {
+	case <-m.started:
+		return nil
+	case <-m.Ctx.Done():
+		return m.Err()
+	case <-ctx.Done():
+		return m.NoAnswer(ctx.Err())
+	}
+}
+
+// Started reports whether Start was called.
+func (m *Manager) Started() bool { return proc.IsClosed(m.started) }
+
+// ID returns the replica and epoch of this incarnation.
+func (m *Manager) ID() sessions.ID {
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	return m.self
+}
+
+// Groups returns the groups in order. The caller must not change the slice.
+func (m *Manager) Groups() []*Group { return m.groups }
+
+// Ready waits until this process may send requests to every group.
+func (m *Manager) Ready(ctx context.Context) error {
+	if err := check.Context(ctx); err != nil {
+		return err
+	}
+	for _, g := range m.groups {
+		select {
+		case <-g.ready:
+		case <-m.Ctx.Done():
+			return m.Err()
+		case <-ctx.Done():
+			return g.NoAnswer(ctx.Err())
+		}
+	}
+	return m.Err()
+}
+
+// IsReady reports whether this process may send requests to every group.
+func (m *Manager) IsReady() bool {
+	return !slices.ContainsFunc(m.groups, func(g *Group) bool { return !proc.IsClosed(g.ready) })
+}
+
+// GroupOf returns the group that a lock name belongs to.
+func (m *Manager) GroupOf(name string) *Group {
+	if len(m.groups) == 1 {
+		return m.groups[0]
+	}
+	return m.groups[shard.GroupOf(name, len(m.groups))]
+}
+
+// encode timestamps and encodes a log entry. Its proposer defaults to this incarnation.
+func (m *Manager) encode(e wire.Entry) []byte { return m.encodeVersion(1, e) }
+
+// encodeVersion is like encode, but uses at least the given format version.
+func (m *Manager) encodeVersion(version byte, e wire.Entry) []byte {
+	if e.Replica == 0 {
+		e.Replica, e.Epoch = m.self.Replica, m.self.Epoch
+	}
+	e.At = m.Clock.Now().UnixMilli()
+	return wire.AppendEntryVersion(version, nil, &e)
+}
+
+// Fail stops the manager: all holds are lost, and every later call returns err. Only the first error is kept. Fail must
+// not block, since the Raft engine calls it.
+func (m *Manager) Fail(err error) {
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	m.FailLocked(err)
+}
+
+// FailLocked is like Fail. The caller must hold Env.Mu.
+func (m *Manager) FailLocked(err error) {
+	if !m.StopLocked(err) {
+		return
+	}
+	if m.cache.timer != nil {
+		m.cache.timer.Stop()
+	}
+	for _, s := range m.sessions {
+		m.endSessionLocked(s, err)
+		for _, gs := range s.inGroups {
+			if gs == nil {
+				continue
+			}
+			for req := range gs.requests.all() {
+				req.wakeLocked() // no more effects will arrive
+			}
+		}
+	}
+}
+
+// InUse returns the number of holds and of waiting requests in this process.
+func (m *Manager) InUse() (holds, waits int) {
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	return m.countRequestsLocked()
+}
+
+// countRequestsLocked counts the granted and the other lock requests, including those being released or canceled.
+func (m *Manager) countRequestsLocked() (holds, waits int) {
+	for _, g := range m.groups {
+		for _, gs := range g.sessions {
+			for req := range gs.requests.all() {
+				if req.wasGranted() {
+					holds++
+				} else {
+					waits++
+				}
+			}
+		}
+	}
+	return holds, waits
+}
+
+// AddStatus fills in the feature level and the fields of s that describe this process.
+func (m *Manager) AddStatus(s *locktype.Status) {
+	s.MaxLevel, s.Level = int(m.MaxLevel), math.MaxInt
+	for _, g := range m.groups {
+		s.Level = min(s.Level, int(g.Level()))
+	}
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	s.Holds, s.Waits = m.countRequestsLocked()
+	s.ReplicaID, s.Epoch, s.Sessions, s.Err = m.self.Replica, m.self.Epoch, len(m.sessions), m.ErrLocked()
+}
+
+// Idle reports whether the process has no lock request, no queued command and no batch in flight.
+func (m *Manager) Idle() bool {
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	holds, waits := m.countRequestsLocked()
+	return holds+waits == 0 && !slices.ContainsFunc(m.groups, func(g *Group) bool { return !g.proposer.empty() || len(g.proposer.sent) > 0 })
+}

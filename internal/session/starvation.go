@@ -1,0 +1,47 @@
+package session
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+const (
+	// renewalWaits is how often a process typically waits for a CPU between sending a renewal and seeing it applied.
+	renewalWaits = 4
+	// A scheduling delay of at least 1/starvationDivisor of the local lease counts as the cause of a session's loss.
+	starvationDivisor = 20
+)
+
+// renewInterval returns the time between two renewals. A process that is starved of CPU sees its renewals applied
+// later, so it sends them earlier.
+func (m *Manager) renewInterval(ttl time.Duration) time.Duration {
+	every := sessions.RenewEvery(ttl)
+	return max(every-m.Scheduling.Slack(renewalWaits), every/4)
+}
+
+// explainStarvation adds CPU starvation, if there was any, to the reason why a local lease of the given length expired.
+// A badly starved process receives no message in time, so its view of the quorum is left out of the text.
+func (m *Manager) explainStarvation(why error, lease time.Duration) error {
+	if worst := m.Scheduling.MaxDelay(); worst >= max(lease/starvationDivisor, proc.StarvationThreshold) {
+		return starvedError{worst, why}
+	}
+	if delay := m.Scheduling.Starved(); delay > 0 {
+		return fmt.Errorf("%w; this process was also starved of CPU: its goroutines waited %v to run", why, proc.RoundDelay(delay))
+	}
+	return why
+}
+
+// A starvedError blames CPU starvation. It wraps the error that would otherwise have been reported.
+type starvedError struct {
+	delay time.Duration
+	cause error
+}
+
+func (e starvedError) Error() string {
+	return fmt.Sprintf("this process was starved of CPU, or stopped: its goroutines waited up to %v to run", proc.RoundDelay(e.delay))
+}
+
+func (e starvedError) Unwrap() error { return e.cause }

@@ -1,0 +1,82 @@
+package session
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/benbjohnson/clock"
+
+	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/pkg/limits"
+	"github.com/quorumlock/quorumlock/internal/state/wire"
+)
+
+// Fencing tokens are tied to the wall clock, at one token per microsecond. The token counter of a group stays below the
+// clock plus TokenLead, and a new cluster waits for TokenLead before it takes its first token from the clock. The
+// argument is in docs/design/tokens-and-backup.md, "The counter and the clock".
+const (
+	// TokenLead covers TokenSlack, the tokens that a slot's owner reserves beyond its last grant, and a margin for
+	// grants in flight.
+	TokenLead = 100 * time.Millisecond
+	// TokenSlack is how far a token may be ahead of the clock before its process slows down.
+	TokenSlack = 50 * time.Millisecond
+	// MaxTokenWait is the longest that a grant is delayed, whatever the clock shows.
+	MaxTokenWait = TokenLead - TokenSlack
+	// TokenHorizon is how far ahead a token must be to prove that some clock is or was wrong. Such a grant is not
+	// delayed.
+	TokenHorizon = time.Second
+)
+
+// TokenAt returns the token for a time: the microseconds since 1970, which a float64 represents exactly until the year
+// 2255.
+func TokenAt(now time.Time) fencing.Token { return fencing.Token(max(now.UnixMicro(), 0)) }
+
+// TokensIn returns by how much TokenAt grows in d.
+func TokensIn(d time.Duration) fencing.Token { return fencing.Token(d / time.Microsecond) }
+
+// A tokenPacer slows a process down while the tokens that it is granted are ahead of its wall clock.
+type tokenPacer struct {
+	clk            clock.Clock
+	checkedThrough atomic.Uint64 // tokens up to this one need no clock check
+	earlyBlockEnd  atomic.Uint64 // last token of the latest cached lock's block that was too far ahead
+}
+
+// delayFor returns the time until a token is within TokenSlack of the clock, or 0 if it is beyond TokenHorizon.
+func (p *tokenPacer) delayFor(token fencing.Token) time.Duration {
+	if uint64(token) <= p.checkedThrough.Load() {
+		return 0
+	}
+	now := TokenAt(p.clk.Now())
+	switch limit := now + TokensIn(TokenSlack); {
+	case token <= limit:
+		p.checkedThrough.Store(uint64(min(limit, token+limits.TokenBlock))) // no further, in case the clock is ahead for a moment
+	case token > now+TokensIn(TokenHorizon):
+		p.checkedThrough.Store(uint64(token + limits.TokenBlock))
+	default:
+		return time.Duration(token-limit) * time.Microsecond
+	}
+	return 0
+}
+
+// admitLinger reports whether the token block granted for a cached (lingering) lock may be used now. If not, mayLinger
+// returns false until the clock has caught up.
+func (p *tokenPacer) admitLinger(first fencing.Token) bool {
+	last := first + wire.LingerBlock - 1
+	if p.delayFor(last) == 0 {
+		return true
+	}
+	p.earlyBlockEnd.Store(uint64(last))
+	return false
+}
+
+// mayLinger reports whether a request may use the Linger option. A lingering hold that is lost advances the counter by
+// a whole block, even if its caller never saw the grant.
+func (p *tokenPacer) mayLinger() bool { return p.delayFor(fencing.Token(p.earlyBlockEnd.Load())) == 0 }
+
+// paceGrant delays the caller of a hold whose token is too far ahead of the clock. The hold is renewed meanwhile, like
+// any other.
+func (m *Manager) paceGrant(h *Hold, done <-chan struct{}) {
+	if d := m.pacer.delayFor(h.token); d > 0 {
+		m.Sleep(min(d, MaxTokenWait), done)
+	}
+}
