@@ -6,8 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/benbjohnson/clock"
-
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
@@ -403,17 +401,6 @@ func (lr *lockRequest) partFreedLocked() {
 	}
 }
 
-// enqueueOpLocked queues a Cancel or Release command for the request.
-func (lr *lockRequest) enqueueOpLocked(op wire.Op) {
-	lr.session.g.proposer.enqueueUrgent(lr.fillCommand(wire.Command{Op: op}))
-}
-
-// fillCommand returns x with the fields that identify the request filled in.
-func (lr *lockRequest) fillCommand(x wire.Command) wire.Command {
-	x.Session, x.Hold, x.Lock = lr.session.id.Seq, lr.seq, lockfsm.Hash(lr.name)
-	return x
-}
-
 // signalLocked wakes the one waiting caller.
 func (lr *lockRequest) signalLocked() {
 	lr.wake <- struct{}{} // never blocks: the buffer holds one signal, and this is the only one
@@ -498,22 +485,6 @@ func (lr *lockRequest) checkMaxHold(d *holdDetails) {
 	}
 }
 
-// parts returns the per-group holds of a lock set, or nil for a hold within one group.
-func (lr *lockRequest) parts() []*Hold {
-	if d := lr.details.Load(); d != nil {
-		return d.parts
-	}
-	return nil
-}
-
-// parentSetLocked returns the lock set that this hold is a part of, or nil. The caller must hold Env.Mu.
-func (lr *lockRequest) parentSetLocked() *lockRequest {
-	if d := lr.details.Load(); d != nil {
-		return d.parentSet
-	}
-	return nil
-}
-
 // lookupIn returns the request's record in the replicated state, or nil.
 func (lr *lockRequest) lookupIn(state lockfsm.View) *queue.Claim {
 	return state.Claim(lr.session.id, lr.name, lr.seq)
@@ -537,130 +508,4 @@ func (lr *lockRequest) releaseQuota() {
 	if q := lr.session.manager.quotas; q != nil {
 		q.Release(lr.quotaRequest(), lr.wait && !lr.wasGranted())
 	}
-}
-
-// ensureExtras returns the request's extras, and allocates them if necessary. A cached hold becomes watched, so that
-// its release takes the mutex and notifies the observers. The caller must hold Env.Mu.
-func (lr *lockRequest) ensureExtras() *holdExtras {
-	lr.rawState.CompareAndSwap(uint32(requestCached), uint32(requestCachedWatched))
-	if lr.extras == nil {
-		lr.extras = new(holdExtras)
-	}
-	return lr.extras
-}
-
-// ensureDetailsLocked returns the request's details, and allocates them if necessary. The caller must hold Env.Mu.
-func (lr *lockRequest) ensureDetailsLocked() *holdDetails {
-	d := lr.details.Load()
-	if d == nil {
-		d = &holdDetails{names: []string{lr.name}, tokens: []fencing.Token{lr.token}, AcquireOptions: OptionsOf(nil)}
-		lr.details.Store(d)
-	}
-	return d
-}
-
-func (lr *lockRequest) names() []string {
-	if d := lr.details.Load(); d != nil {
-		return d.names
-	}
-	return []string{lr.name}
-}
-
-// notifyYieldLocked delivers a yield request to the holder, replacing an unread one. The caller must hold Env.Mu.
-func (lr *lockRequest) notifyYieldLocked(r locktype.YieldRequest) {
-	d := lr.ensureDetailsLocked()
-	if d.parentSet != nil {
-		d = d.parentSet.ensureDetailsLocked()
-	}
-	latest := d.yieldChan()
-	select {
-	case <-latest:
-	default:
-	}
-	latest <- r
-}
-
-// command returns the log command for the request: Acquire for a plain exclusive lock, and otherwise Take or Linger.
-func (lr *lockRequest) command() wire.Command {
-	c := wire.Command{Op: wire.Acquire, Session: lr.session.id.Seq, Hold: lr.seq,
-		Name: lr.name, Mode: uint8(queue.Exclusive), Wait: lr.wait, Limit: uint64(lr.maxQueue)}
-	d := lr.details.Load()
-	if d == nil || !d.extended {
-		return c
-	}
-	c.Op, c.Name, c.Mode = wire.Take, "", uint8(d.Mode)
-	if d.Linger > 0 {
-		c.Op = wire.Linger
-	}
-	c.Extras = &wire.Extras{
-		Names: d.names, Permits: uint64(d.Permits), Total: uint64(d.Limit), MaxWaits: lr.session.maxWaits,
-		MaxHold: Milliseconds(d.MaxHold), MinHold: Milliseconds(d.MinHold), Delay: Milliseconds(d.Delay), Value: d.Value,
-	}
-	return c
-}
-
-// size estimates the encoded size of the request's command in bytes.
-func (lr *lockRequest) size() int {
-	size := len(lr.name) + 32
-	if d := lr.details.Load(); d != nil {
-		size += 64 + len(d.Value)
-		for _, name := range d.names {
-			size += len(name) + 4
-		}
-	}
-	return size
-}
-
-// holdExtras holds the rarely used notification state of a lock request. It and its fields are allocated on demand, to
-// keep Hold small.
-type holdExtras struct {
-	done     chan struct{} // closed when the hold ends
-	freed    chan struct{} // closed when the cluster has freed the lock; for Release callers after the first
-	contexts map[*holdContext]struct{}
-	err      error               // why the request was rejected or the hold was lost
-	blocker  *locktype.HeldError // on a client, the lock's holders when the request was queued
-}
-
-// cancelContextsLocked cancels the contexts derived from the hold, each in its own goroutine. Canceling a context calls
-// into its parent, which may be a user-defined type that blocks, and Env.Mu is held.
-func (e *holdExtras) cancelContextsLocked(err error) {
-	for hc := range e.contexts {
-		go hc.cancel(err)
-	}
-	e.contexts = nil
-}
-
-// holdDetails holds the state that a plain exclusive lock on one name does not need. The first group of fields does not
-// change once the hold is returned to its caller, except for Mode on a downgrade. Env.Mu guards Mode and the other
-// fields.
-type holdDetails struct {
-	extended    bool     // the request needs more than a plain Acquire command can express
-	names       []string // all names, sorted
-	tokens      []fencing.Token
-	permitSlots []int
-	AcquireOptions
-	maxHoldDeadline time.Duration // local end of MaxHold on the lease clock; 0 for none
-
-	missing int // number of names not granted yet
-	timer   *clock.Timer
-	yield   chan locktype.YieldRequest
-
-	parts     []*Hold      // the per-group holds, if this is a lock set: see lock_set.go
-	parentSet *lockRequest // the lock set that this hold is a part of, or nil
-}
-
-func newHoldDetails(r AcquireArgs) *holdDetails {
-	d := &holdDetails{extended: true, names: r.Names, AcquireOptions: r.Options}
-	if len(d.names) == 0 {
-		d.names = []string{r.Name}
-	}
-	d.tokens, d.missing = make([]fencing.Token, len(d.names)), len(d.names)
-	return d
-}
-
-func (d *holdDetails) yieldChan() chan locktype.YieldRequest {
-	if d.yield == nil {
-		d.yield = make(chan locktype.YieldRequest, 1)
-	}
-	return d.yield
 }

@@ -1,0 +1,49 @@
+package session
+
+import (
+	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/state/wire"
+	"github.com/quorumlock/quorumlock/queue"
+)
+
+// command returns the log command for the request: Acquire for a plain exclusive lock, and otherwise Take or Linger.
+func (lr *lockRequest) command() wire.Command {
+	c := wire.Command{Op: wire.Acquire, Session: lr.session.id.Seq, Hold: lr.seq,
+		Name: lr.name, Mode: uint8(queue.Exclusive), Wait: lr.wait, Limit: uint64(lr.maxQueue)}
+	d := lr.details.Load()
+	if d == nil || !d.extended {
+		return c
+	}
+	c.Op, c.Name, c.Mode = wire.Take, "", uint8(d.Mode)
+	if d.Linger > 0 {
+		c.Op = wire.Linger
+	}
+	c.Extras = &wire.Extras{
+		Names: d.names, Permits: uint64(d.Permits), Total: uint64(d.Limit), MaxWaits: lr.session.maxWaits,
+		MaxHold: Milliseconds(d.MaxHold), MinHold: Milliseconds(d.MinHold), Delay: Milliseconds(d.Delay), Value: d.Value,
+	}
+	return c
+}
+
+// size estimates the encoded size of the request's command in bytes.
+func (lr *lockRequest) size() int {
+	size := len(lr.name) + 32
+	if d := lr.details.Load(); d != nil {
+		size += 64 + len(d.Value)
+		for _, name := range d.names {
+			size += len(name) + 4
+		}
+	}
+	return size
+}
+
+// enqueueOpLocked queues a Cancel or Release command for the request.
+func (lr *lockRequest) enqueueOpLocked(op wire.Op) {
+	lr.session.g.proposer.enqueueUrgent(lr.fillCommand(wire.Command{Op: op}))
+}
+
+// fillCommand returns x with the fields that identify the request filled in.
+func (lr *lockRequest) fillCommand(x wire.Command) wire.Command {
+	x.Session, x.Hold, x.Lock = lr.session.id.Seq, lr.seq, lockfsm.Hash(lr.name)
+	return x
+}
