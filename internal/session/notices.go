@@ -6,7 +6,6 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
-	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/machine"
@@ -14,36 +13,6 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 	"github.com/quorumlock/quorumlock/queue"
 )
-
-// ApplySnapshot is called at the start of each link (connection to a replica). It reconciles the pending requests with
-// the client snapshot, the part of the replica's state that concerns this client, and retransmits the rest. The
-// snapshot is empty if the replica's state matches the client's Checksum.
-//
-// The replica may lag behind the previous one. That is harmless: whatever it reports a second time concerns requests,
-// calls and sessions whose numbers are never reused.
-func (m *RemoteManager) Adopt(group int, snapshot []byte) error {
-	g := m.remoteGroups[group]
-	g.manager.Mu.Lock()
-	previous := g.rejections // from the previous link, which will deliver no more decisions
-	g.rejections = nil
-	for id := range previous {
-		if batch := g.batchOf(id); batch != 0 && g.proposer.sent[batch] == nil {
-			g.handleDroppedLocked(id)
-		}
-	}
-	g.manager.Mu.Unlock()
-	if len(snapshot) > 0 {
-		if err := g.Machine.InstallClientSnapshot(snapshot); err != nil {
-			return err
-		}
-	}
-	g.manager.Mu.Lock()
-	defer g.manager.Mu.Unlock()
-	g.resendLocked()
-	g.dispatchLocked()
-	proc.Signal(g.manager.renewWake)
-	return nil
-}
 
 // resendSoonLocked calls resendLocked after a delay, since the missing batch may still be in flight. The caller must
 // hold Env.Mu.

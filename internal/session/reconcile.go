@@ -2,7 +2,6 @@ package session
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
@@ -25,22 +24,6 @@ func (g *Group) ReconcileLocked() {
 		g.reconcileCallsLocked(state, p)
 	} else if proc.IsClosed(g.booted) { // before the boot, the process is expected to be missing
 		g.manager.FailLocked(errReplaced(g.manager.self))
-	}
-}
-
-// reconcileClientSnapshot is the client's version of ReconcileLocked, for a snapshot received from a replica. The
-// caller must hold the state machine's lock.
-func (g *remoteGroup) reconcileClientSnapshot() {
-	g.manager.Mu.Lock()
-	defer g.manager.Mu.Unlock()
-	g.BeginEntryLocked()
-	state := g.Machine.ViewLocked()
-	if p := state.Registry().Process(g.manager.self.Replica, g.manager.self.Epoch); p != nil {
-		g.reconcileProcessLocked(p)
-		g.inheritLocked(state, p)
-		g.reconcileRequestsLocked(state, p)
-		g.resolveUncertainCallsLocked(state, p.Batch)
-		g.reconcileCallsLocked(state, p)
 	}
 }
 
@@ -126,80 +109,3 @@ func (g *Group) reconcileRequestLocked(state lockfsm.View, req *lockRequest) {
 		req.markQueuedLocked()
 	}
 }
-
-// Checksum returns a digest of the client's view of its own state in the group. If the next replica that it connects to
-// computes the same digest, reconcileClientSnapshot would have nothing to do. The zero Digest, which matches no
-// replica's, means that some results are still unknown.
-func (g *Group) Checksum() (sum lockfsm.Digest) {
-	level := g.Level()
-	g.manager.Mu.Lock()
-	defer g.manager.Mu.Unlock()
-	applied := g.proposer.last
-	for number := range g.proposer.sent {
-		applied = min(applied, number-1)
-	}
-	for _, pc := range g.calls.pending {
-		if pc.batch != 0 && pc.batch <= applied {
-			return sum
-		}
-	}
-	if !proc.IsClosed(g.booted) {
-		return sum
-	}
-	sum = lockfsm.NewDigest(level, g.manager.self, applied)
-	for _, gs := range g.sessions {
-		switch {
-		case gs.opened:
-			sum.Session(gs.id.Seq)
-		case gs.batch != 0 && gs.batch <= applied:
-			return lockfsm.Digest{}
-		}
-		for req := range gs.requests.all() {
-			switch {
-			case req.batch == 0 || req.batch > applied:
-			case req.state() == requestSent:
-				return lockfsm.Digest{}
-			default:
-				req.addToDigestLocked(&sum)
-			}
-		}
-	}
-	return sum
-}
-
-func (lr *lockRequest) addToDigestLocked(sum *lockfsm.Digest) {
-	d := lr.details.Load()
-	if d == nil {
-		sum.Claim(lr.session.id.Seq, lr.seq, queue.Exclusive, lr.token)
-		return
-	}
-	for _, token := range d.tokens {
-		if len(d.tokens) == 1 { // a cached lock's token may have grown since the grant
-			token = lr.token
-		}
-		sum.Claim(lr.session.id.Seq, lr.seq, d.Mode, token)
-	}
-}
-
-// resolveUncertainCallsLocked handles calls that a replica may have dropped from their batch, with a rejection that was
-// lost with the previous link. The state shows which ticks this client has claimed, and repeating a ClaimTick or a
-// RequestYield is harmless. Other calls are not repeated, since that could undo later changes by other processes.
-func (g *remoteGroup) resolveUncertainCallsLocked(state lockfsm.View, applied uint64) {
-	for number, pc := range g.calls.pending {
-		if pc.batch == 0 || pc.batch > applied {
-			continue
-		}
-		switch pc.command.Op {
-		case wire.ClaimTick, wire.RequestYield:
-			if pc.command.Op == wire.RequestYield || state.Outcome(g.manager.self, pc.command) != 0 {
-				pc.batch = 0
-				g.proposer.enqueueCall(pc.command)
-			}
-		case wire.Resize, wire.ForgetJob:
-			pc.err = errOutcomeUnknown
-			g.calls.complete(number, Reply{})
-		}
-	}
-}
-
-var errOutcomeUnknown = fmt.Errorf("%w: the link to the replica ended before its answer came, and the call may have taken effect or not", errs.ErrNoQuorum)

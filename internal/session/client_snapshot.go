@@ -1,0 +1,129 @@
+package session
+
+import (
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/state/wire"
+	"github.com/quorumlock/quorumlock/queue"
+)
+
+// ApplySnapshot is called at the start of each link (connection to a replica). It reconciles the pending requests with
+// the client snapshot, the part of the replica's state that concerns this client, and retransmits the rest. The
+// snapshot is empty if the replica's state matches the client's Checksum.
+//
+// The replica may lag behind the previous one. That is harmless: whatever it reports a second time concerns requests,
+// calls and sessions whose numbers are never reused.
+func (m *RemoteManager) Adopt(group int, snapshot []byte) error {
+	g := m.remoteGroups[group]
+	g.manager.Mu.Lock()
+	previous := g.rejections // from the previous link, which will deliver no more decisions
+	g.rejections = nil
+	for id := range previous {
+		if batch := g.batchOf(id); batch != 0 && g.proposer.sent[batch] == nil {
+			g.handleDroppedLocked(id)
+		}
+	}
+	g.manager.Mu.Unlock()
+	if len(snapshot) > 0 {
+		if err := g.Machine.InstallClientSnapshot(snapshot); err != nil {
+			return err
+		}
+	}
+	g.manager.Mu.Lock()
+	defer g.manager.Mu.Unlock()
+	g.resendLocked()
+	g.dispatchLocked()
+	proc.Signal(g.manager.renewWake)
+	return nil
+}
+
+// reconcileClientSnapshot is the client's version of ReconcileLocked, for a snapshot received from a replica. The
+// caller must hold the state machine's lock.
+func (g *remoteGroup) reconcileClientSnapshot() {
+	g.manager.Mu.Lock()
+	defer g.manager.Mu.Unlock()
+	g.BeginEntryLocked()
+	state := g.Machine.ViewLocked()
+	if p := state.Registry().Process(g.manager.self.Replica, g.manager.self.Epoch); p != nil {
+		g.reconcileProcessLocked(p)
+		g.inheritLocked(state, p)
+		g.reconcileRequestsLocked(state, p)
+		g.resolveUncertainCallsLocked(state, p.Batch)
+		g.reconcileCallsLocked(state, p)
+	}
+}
+
+// resolveUncertainCallsLocked handles calls that a replica may have dropped from their batch, with a rejection that was
+// lost with the previous link. The state shows which ticks this client has claimed, and repeating a ClaimTick or a
+// RequestYield is harmless. Other calls are not repeated, since that could undo later changes by other processes.
+func (g *remoteGroup) resolveUncertainCallsLocked(state lockfsm.View, applied uint64) {
+	for number, pc := range g.calls.pending {
+		if pc.batch == 0 || pc.batch > applied {
+			continue
+		}
+		switch pc.command.Op {
+		case wire.ClaimTick, wire.RequestYield:
+			if pc.command.Op == wire.RequestYield || state.Outcome(g.manager.self, pc.command) != 0 {
+				pc.batch = 0
+				g.proposer.enqueueCall(pc.command)
+			}
+		case wire.Resize, wire.ForgetJob:
+			pc.err = errOutcomeUnknown
+			g.calls.complete(number, Reply{})
+		}
+	}
+}
+
+// Checksum returns a digest of the client's view of its own state in the group. If the next replica that it connects to
+// computes the same digest, reconcileClientSnapshot would have nothing to do. The zero Digest, which matches no
+// replica's, means that some results are still unknown.
+func (g *Group) Checksum() (sum lockfsm.Digest) {
+	level := g.Level()
+	g.manager.Mu.Lock()
+	defer g.manager.Mu.Unlock()
+	applied := g.proposer.last
+	for number := range g.proposer.sent {
+		applied = min(applied, number-1)
+	}
+	for _, pc := range g.calls.pending {
+		if pc.batch != 0 && pc.batch <= applied {
+			return sum
+		}
+	}
+	if !proc.IsClosed(g.booted) {
+		return sum
+	}
+	sum = lockfsm.NewDigest(level, g.manager.self, applied)
+	for _, gs := range g.sessions {
+		switch {
+		case gs.opened:
+			sum.Session(gs.id.Seq)
+		case gs.batch != 0 && gs.batch <= applied:
+			return lockfsm.Digest{}
+		}
+		for req := range gs.requests.all() {
+			switch {
+			case req.batch == 0 || req.batch > applied:
+			case req.state() == requestSent:
+				return lockfsm.Digest{}
+			default:
+				req.addToDigestLocked(&sum)
+			}
+		}
+	}
+	return sum
+}
+
+func (lr *lockRequest) addToDigestLocked(sum *lockfsm.Digest) {
+	d := lr.details.Load()
+	if d == nil {
+		sum.Claim(lr.session.id.Seq, lr.seq, queue.Exclusive, lr.token)
+		return
+	}
+	for _, token := range d.tokens {
+		if len(d.tokens) == 1 { // a cached lock's token may have grown since the grant
+			token = lr.token
+		}
+		sum.Claim(lr.session.id.Seq, lr.seq, d.Mode, token)
+	}
+}
