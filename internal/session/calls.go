@@ -258,4 +258,5 @@ func (m *Manager) Evict(ctx context.Context, c wire.Command) error {
 	return notFound
 }
 
+// errOutcomeUnknown fails a call that may have been applied and is not safe to repeat.
 var errOutcomeUnknown = fmt.Errorf("%w: the link to the replica ended before its answer came, and the call may have taken effect or not", errs.ErrNoQuorum)

@@ -15,6 +15,9 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
+// This file matches effects, the results that the state machine produces for a log entry, with the sessions, lock
+// requests and calls of this process.
+
 // BeginEntryLocked must be called before the effects of a log entry, or a snapshot, are applied. It records the time
 // for the statistics.
 func (g *Group) BeginEntryLocked() { g.manager.stats.recordEntry() }

@@ -89,6 +89,7 @@ func (p *proposer) withdrawAcquire() {
 // queuedCalls returns the number of calls and session opens that wait for a batch.
 func (p *proposer) queuedCalls() int { return len(p.calls) - p.withdrawnCalls }
 
+// queuedAcquires returns the number of lock requests that wait for a batch.
 func (p *proposer) queuedAcquires() int { return len(p.acquires) - p.withdrawnAcquires }
 
 func (p *proposer) empty() bool {

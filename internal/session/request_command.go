@@ -6,6 +6,8 @@ import (
 	"github.com/quorumlock/quorumlock/queue"
 )
 
+// This file builds the log commands that acquire, cancel and release the lock of a lockRequest.
+
 // command returns the log command for the request: Acquire for a plain exclusive lock, and otherwise Take or Linger.
 func (lr *lockRequest) command() wire.Command {
 	c := wire.Command{Op: wire.Acquire, Session: lr.session.id.Seq, Hold: lr.seq,

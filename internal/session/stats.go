@@ -43,6 +43,7 @@ func (s *stats) recordAcquire(r *AcquireArgs) {
 	}
 }
 
+// recordQueued must be called before a request enters the lock's queue.
 func (s *stats) recordQueued(req *lockRequest) {
 	if s != nil && !req.inQueue() {
 		s.Waiting++
