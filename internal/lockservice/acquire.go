@@ -22,257 +22,264 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A hostedClaim is a hold or a wait of a hosted session. The zero one is nothing.
-type hostedClaim struct {
+// A claimState describes a claim (lock request) of a lock-service session, granted or waiting. The zero value means
+// that there is no claim.
+type claimState struct {
 	seq   uint64
-	token fencing.Token // 0 while it waits
+	token fencing.Token // 0 while the claim is waiting
 	slots []int
 
-	shared, tries bool
-	abandoned     bool // it ends soon, unless a call rejoins it
+	shared, isTry bool // isTry marks a non-blocking request
+	abandoned     bool // the claim expires soon, unless a call rejoins it
 }
 
-func (g *serviceGroup) hosted(s hostedSession, which link.Claim) (own hostedClaim) {
+// findClaim looks up a session's claim in the local state machine.
+func (g *serviceGroup) findClaim(s serviceSession, id link.Claim) (own claimState) {
 	g.Machine.View(func(state lockfsm.View) {
 		var c *queue.Claim
 		if s.numbered {
-			c = state.NumberedClaim(s.id, which.Name, which.Number)
+			c = state.NumberedClaim(s.id, id.Name, id.Number)
 		} else {
-			c = state.ServiceClaim(s.id, which.Name)
+			c = state.ServiceClaim(s.id, id.Name)
 		}
 		if c != nil {
-			own = hostedClaim{c.Seq, c.Token, machine.Permits(c.Slots), c.Mode == queue.Shared, c.Is(queue.Tries), state.Abandoned(s.id, c.Seq)}
+			own = claimState{c.Seq, c.Token, machine.Permits(c.Slots), c.Mode == queue.Shared, c.Is(queue.Tries), state.Abandoned(s.id, c.Seq)}
 		}
 	})
 	return own
 }
 
-// newAcquire checks the arguments of an acquire, and finds its session.
-func (h hosting) newAcquire(
+// newAcquire validates the arguments of an acquire, and looks up its session.
+func (h handler) newAcquire(
 	ctx context.Context, secret string, c link.Claim, wait time.Duration, options []session.AcquireOption,
-) (x *hostedCall, err error) {
-	x = &hostedCall{srv: h.srv, relay: h.relay, number: c.Number, begun: h.srv.LeaseClock()}
-	x.until = x.begun + wait
-	if x.request, err = h.srv.local.Manager.CheckAcquire(ctx, []string{c.Name}, options); err != nil {
+) (ac *acquireCall, err error) {
+	ac = &acquireCall{srv: h.srv, relay: h.relay, number: c.Number, start: h.srv.LeaseClock()}
+	ac.deadline = ac.start + wait
+	if ac.request, err = h.srv.local.Manager.CheckAcquire(ctx, []string{c.Name}, options); err != nil {
 		return nil, err
 	}
-	if x.session, err = h.find(ctx, secret); err != nil {
+	if ac.session, err = h.findSession(ctx, secret); err != nil {
 		return nil, err
 	}
-	return x, x.session.check(c.Number)
+	return ac, ac.session.checkNumber(c.Number)
 }
 
 // acquire serves an acquire from this service's state. op is wire.Take or wire.Rejoin.
-func (h hosting) acquire(ctx context.Context, op wire.Op, x *hostedCall) (link.Grant, error) {
-	if x.use = h.use(x.session, false); x.use == nil {
-		return link.Grant{}, errNotHosted
+func (h handler) acquire(ctx context.Context, op wire.Op, ac *acquireCall) (link.Grant, error) {
+	if ac.usage = h.trackSession(ac.session, false); ac.usage == nil {
+		return link.Grant{}, errUnknownSession
 	}
-	x.group = h.srv.groupOf(x.request.Name)
-	x.listen()
-	defer x.leave()
-	return x.acquire(ctx, op)
+	ac.group = h.srv.groupOf(ac.request.Name)
+	ac.register()
+	defer ac.unregister()
+	return ac.acquire(ctx, op)
 }
 
-// A hostedCall is an acquire of a hosted session that is under way here.
-type hostedCall struct {
-	srv     *service
-	group   *serviceGroup
-	session hostedSession
-	use     *hostedUse
-	request session.AcquireArgs
-	number  uint64              // the caller's; 0 for none
-	news    chan struct{}       // has a token when something was done to the session's claim
-	counted *tenant.Reservation // what its guest's quotas have of it until the session has a claim; Env.Mu guards it
+// An acquireCall is an in-flight acquire of a lock-service session.
+type acquireCall struct {
+	srv         *service
+	group       *serviceGroup
+	session     serviceSession
+	usage       *sessionUsage
+	request     session.AcquireArgs
+	number      uint64              // the claim number that the caller chose; 0 if the session is not numbered
+	wake        chan struct{}       // signaled when the claim may have changed
+	reservation *tenant.Reservation // quota reserved until the claim exists; guarded by Env.Mu
 
-	relay      *proc.Broadcast // see hosting
-	relayAlive <-chan struct{} // closed at the relay's first entry after a renewal fell due; nil while none is due
+	relay      *proc.Broadcast // see handler.relay
+	relayAlive <-chan struct{} // closed at the relay's first entry after a renewal became due; nil if none is due
 
-	asked    spoken // by which it made or found the claim
-	timedOut bool   // it has asked to end the wait
+	proposed commandResult // the command that created or found the claim
+	timedOut bool          // the call has proposed to cancel its wait
 
-	// All are by the trust clock.
-	begun time.Duration // when the call came
-	until time.Duration // it does not wait for longer
-	sent  time.Duration // when the session was renewed last, in all groups
+	// These times are read from the lease clock.
+	start     time.Duration // when the call arrived
+	deadline  time.Duration // when the call stops waiting
+	renewedAt time.Duration // when the last renewal in all groups was sent
 }
 
-func (x *hostedCall) listen() {
-	x.news = make(chan struct{}, 1)
-	x.srv.Mu.Lock()
-	defer x.srv.Mu.Unlock()
-	x.use.calls[x.claim()] = append(x.use.calls[x.claim()], x)
+// register subscribes the call to the effects on its claim.
+func (ac *acquireCall) register() {
+	ac.wake = make(chan struct{}, 1)
+	ac.srv.Mu.Lock()
+	defer ac.srv.Mu.Unlock()
+	ac.usage.calls[ac.claimID()] = append(ac.usage.calls[ac.claimID()], ac)
 }
 
-func (x *hostedCall) leave() {
-	x.srv.Mu.Lock()
-	defer x.srv.Mu.Unlock()
-	x.uncountLocked()
-	rest := slices.DeleteFunc(x.use.calls[x.claim()], func(other *hostedCall) bool { return other == x })
-	if x.use.calls[x.claim()] = rest; len(rest) == 0 {
-		delete(x.use.calls, x.claim())
+func (ac *acquireCall) unregister() {
+	ac.srv.Mu.Lock()
+	defer ac.srv.Mu.Unlock()
+	ac.cancelReservationLocked()
+	rest := slices.DeleteFunc(ac.usage.calls[ac.claimID()], func(other *acquireCall) bool { return other == ac })
+	if ac.usage.calls[ac.claimID()] = rest; len(rest) == 0 {
+		delete(ac.usage.calls, ac.claimID())
 	}
-	x.srv.forgetHostedLocked(x.session.id.Replica)
+	ac.srv.maybeDropUsageLocked(ac.session.id.Replica)
 }
 
-func (x *hostedCall) claim() link.Claim { return link.Claim{Name: x.request.Name, Number: x.number} }
+func (ac *acquireCall) claimID() link.Claim {
+	return link.Claim{Name: ac.request.Name, Number: ac.number}
+}
 
-func (x *hostedCall) look() hostedClaim { return x.group.hosted(x.session, x.claim()) }
+func (ac *acquireCall) currentClaim() claimState { return ac.group.findClaim(ac.session, ac.claimID()) }
 
-// acquire asks for the lock once, and looks in the state machine for what comes of it. If the claim ends, so does the call:
-// the caller may have had its answer from another replica, and have released the lock.
-func (x *hostedCall) acquire(ctx context.Context, op wire.Op) (link.Grant, error) {
-	if err := x.count(); err != nil {
-		return link.Grant{}, x.request.Refused(err)
+// acquire requests the lock once, and watches the state machine for the outcome. If the claim ends, the call ends too,
+// because the caller may have received the grant through another replica and already released the lock.
+func (ac *acquireCall) acquire(ctx context.Context, op wire.Op) (link.Grant, error) {
+	if err := ac.reserveQuota(); err != nil {
+		return link.Grant{}, ac.request.Refused(err)
 	}
-	err := x.ask(ctx, op)
+	err := ac.proposeClaim(ctx, op)
 	if errors.Is(err, errs.ErrSessionExpired) {
-		err = errNotHosted
+		err = errUnknownSession
 	} else if err == errHeld && op == wire.Rejoin {
 		err = ErrDelayed
 	}
 	for err == nil {
-		own := x.look()
+		own := ac.currentClaim()
 		switch {
-		case ctx.Err() != nil: // there is nobody to be told
-			err = fmt.Errorf("acquire %q: %w", x.request.Name, x.group.NoAnswer(ctx.Err()))
-		case own.seq != x.asked.hold && x.group.Level() < lockfsm.NumberedLevel && x.srv.LeaseClock() < x.until:
-			if err = x.count(); err != nil { // under the former rules, the late cancel of another call ends the wait
-				return link.Grant{}, x.request.Refused(err)
+		case ctx.Err() != nil: // the caller has hung up
+			err = fmt.Errorf("acquire %q: %w", ac.request.Name, ac.group.NoAnswer(ctx.Err()))
+		case own.seq != ac.proposed.hold && ac.group.Level() < lockfsm.NumberedLevel && ac.srv.LeaseClock() < ac.deadline:
+			if err = ac.reserveQuota(); err != nil { // below NumberedLevel, another call's late cancel can end the wait
+				return link.Grant{}, ac.request.Refused(err)
 			}
-			err = x.ask(ctx, wire.Take)
-		case own.seq != x.asked.hold: // any other claim may be taken back by the call that made it
-			return link.Grant{}, x.ended()
-		case x.timedOut && (own.token == 0 || own.abandoned): // a later call waits in this one's place, or did
-			return link.Grant{Waiting: x.session.numbered}, x.refused(errHeld)
+			err = ac.proposeClaim(ctx, wire.Take)
+		case own.seq != ac.proposed.hold: // any other claim may be withdrawn by the call that created it
+			return link.Grant{}, ac.claimEndedError()
+		case ac.timedOut && (own.token == 0 || own.abandoned): // a later call has taken over the wait
+			return link.Grant{Waiting: ac.session.numbered}, ac.acquireError(errHeld)
 		case own.abandoned:
-			err = x.ask(ctx, wire.Rejoin)
+			err = ac.proposeClaim(ctx, wire.Rejoin)
 		case own.token != 0:
 			var lease time.Duration
-			if lease, err = x.srv.tier.grantLease(ctx, x); err == nil {
+			if lease, err = ac.srv.tier.grantLease(ctx, ac); err == nil {
 				return link.Grant{Token: own.token, Slots: own.slots, Lease: lease}, nil
 			}
-		case x.session.numbered && x.srv.LeaseClock() >= x.due() && (own.tries || x.srv.LeaseClock() < x.until):
-			return link.Grant{Waiting: true}, x.refused(errHeld)
+		case ac.session.numbered && ac.srv.LeaseClock() >= ac.renewalDue() && (own.isTry || ac.srv.LeaseClock() < ac.deadline):
+			return link.Grant{Waiting: true}, ac.acquireError(errHeld)
 		default:
-			err = x.wait(ctx, own)
+			err = ac.wait(ctx, own)
 		}
 	}
-	if x.asked.hold != 0 && !x.session.numbered {
-		x.group.Revert(x.session.cancel(x.request.Name, x.asked))
+	if ac.proposed.hold != 0 && !ac.session.numbered {
+		ac.group.Revert(ac.session.cancelCommand(ac.request.Name, ac.proposed))
 	}
-	return link.Grant{}, x.refused(err)
+	return link.Grant{}, ac.acquireError(err)
 }
 
-var errHeld = &hostedRefusal{lockfsm.CauseHeld}
+var errHeld = &rejectionError{lockfsm.CauseHeld}
 
-// ask makes or finds the claim, and renews the session.
-func (x *hostedCall) ask(ctx context.Context, op wire.Op) error {
-	o := &x.request.Options
-	c := x.session.about(op, x.request.Name, x.number)
-	c.Mode, c.Wait, c.Limit = uint8(o.Mode), x.until > x.begun, uint64(o.MaxQueue)
+// proposeClaim creates or finds the claim, and renews the session.
+func (ac *acquireCall) proposeClaim(ctx context.Context, op wire.Op) error {
+	o := &ac.request.Options
+	c := ac.session.command(op, ac.request.Name, ac.number)
+	c.Mode, c.Wait, c.Limit = uint8(o.Mode), ac.deadline > ac.start, uint64(o.MaxQueue)
 	c.Extras.Permits, c.Extras.Total, c.Extras.Delay, c.Extras.Value = uint64(o.Permits), uint64(o.Limit), session.Milliseconds(o.Delay), o.Value
-	x.sent, x.relayAlive = x.srv.LeaseClock(), nil
-	said, err := x.srv.speakInAll(ctx, x.session, x.group, c)
-	if said.hold != 0 { // also if the session is over in another group, or there is no answer from there
-		x.asked = said
+	ac.renewedAt, ac.relayAlive = ac.srv.LeaseClock(), nil
+	result, err := ac.srv.proposeAndRenew(ctx, ac.session, ac.group, c)
+	if result.hold != 0 { // even if the session has ended in another group, or that group did not respond
+		ac.proposed = result
 	}
-	if no, ok := err.(*hostedRefusal); ok && no.why == lockfsm.CauseNotFound { // there was nothing to rejoin
+	if rejection, ok := err.(*rejectionError); ok && rejection.cause == lockfsm.CauseNotFound { // there was nothing to rejoin
 		return errHeld
 	}
 	return err
 }
 
-// ended is the error of a call whose claim has ended without a grant.
-func (x *hostedCall) ended() error {
-	if _, live := x.srv.lostHolds(x.session); !live {
-		return x.request.Refused(errs.ErrSessionExpired)
+// claimEndedError returns the error for a call whose claim has ended without a grant.
+func (ac *acquireCall) claimEndedError() error {
+	if _, live := ac.srv.lostHolds(ac.session); !live {
+		return ac.request.Refused(errs.ErrSessionExpired)
 	}
-	return x.refused(errHeld)
+	return ac.acquireError(errHeld)
 }
 
-// due is when the session is to be renewed. The call of a numbered session returns then: only its caller may do that.
-func (x *hostedCall) due() time.Duration {
-	every := sessions.RenewEvery(x.session.ttl)
-	if x.relay != nil && !x.session.numbered { // it then waits for the relay's own renewal, which must not come just too early
+// renewalDue returns when the session must next be renewed. A call of a numbered session returns at that time, because
+// only the caller may renew such a session.
+func (ac *acquireCall) renewalDue() time.Duration {
+	every := sessions.RenewEvery(ac.session.ttl)
+	if ac.relay != nil && !ac.session.numbered { // mayRenew waits for the relay's own renewal, so be due well before that arrives
 		every /= 2
 	}
-	return x.sent + every
+	return ac.renewedAt + every
 }
 
-// mayRenew reports whether a renewal that is due may be sent. The link of a relay that has crashed stays open until a
-// timeout, so a relayed wait is renewed only when the relay is heard from.
-func (x *hostedCall) mayRenew() bool {
-	if x.relay == nil {
+// mayRenew reports whether a due renewal may be sent. The connection of a crashed relay (the forwarding replica) stays
+// open until a timeout, so a forwarded wait is renewed only after the relay has sent another entry.
+func (ac *acquireCall) mayRenew() bool {
+	if ac.relay == nil {
 		return true
 	}
-	if x.relayAlive == nil {
-		x.relayAlive = x.relay.Wait()
+	if ac.relayAlive == nil {
+		ac.relayAlive = ac.relay.Wait()
 	}
-	return proc.IsClosed(x.relayAlive)
+	return proc.IsClosed(ac.relayAlive)
 }
 
-// wait waits for news, and does what is due: it ends the wait when its time is over, and renews a session without numbers
-// with its wait. One that only tries waits for the word of a process that may have the lock idle.
-func (x *hostedCall) wait(ctx context.Context, own hostedClaim) error {
-	now := x.srv.LeaseClock()
+// wait performs one step of waiting for a grant. It cancels the wait at the deadline, renews an unnumbered session and
+// its wait when due, or sleeps until the next event. A non-blocking request ignores the deadline: it waits for the
+// reply of a process that may have the lock cached but unused.
+func (ac *acquireCall) wait(ctx context.Context, own claimState) error {
+	now := ac.srv.LeaseClock()
 	switch {
-	case now >= x.until && !own.tries:
-		c := x.session.cancel(x.request.Name, x.asked)
-		c.Wait = true // if it was granted at this moment, there is somebody to be told
-		x.timedOut = true
-		_, err := x.group.speak(ctx, c)
+	case now >= ac.deadline && !own.isTry:
+		c := ac.session.cancelCommand(ac.request.Name, ac.proposed)
+		c.Wait = true // keep a grant that races with the cancel, since this call can still report it
+		ac.timedOut = true
+		_, err := ac.group.propose(ctx, c)
 		return err
-	case now >= x.due() && !x.session.numbered && x.mayRenew():
-		_, err := x.srv.speakInAll(ctx, x.session, x.group, x.session.about(wire.Renew, x.request.Name, own.seq))
+	case now >= ac.renewalDue() && !ac.session.numbered && ac.mayRenew():
+		_, err := ac.srv.proposeAndRenew(ctx, ac.session, ac.group, ac.session.command(wire.Renew, ac.request.Name, own.seq))
 		if err == nil {
-			x.sent, x.relayAlive = now, nil
+			ac.renewedAt, ac.relayAlive = now, nil
 		}
 		return err
 	}
-	pause := x.due() - now
+	delay := ac.renewalDue() - now
 	switch {
-	case x.relayAlive != nil:
-		pause = x.session.ttl
-	case !x.session.numbered:
-		pause = x.srv.untilRound(x.session.ttl, pause)
+	case ac.relayAlive != nil:
+		delay = ac.session.ttl
+	case !ac.session.numbered:
+		delay = ac.srv.untilRenewalBatch(ac.session.ttl, delay)
 	}
-	if !own.tries {
-		pause = min(pause, x.until-now)
+	if !own.isTry {
+		delay = min(delay, ac.deadline-now)
 	}
-	if !x.srv.Sleep(pause, x.news, ctx.Done(), x.relayAlive) {
-		return x.srv.Err()
+	if !ac.srv.Sleep(delay, ac.wake, ctx.Done(), ac.relayAlive) {
+		return ac.srv.Err()
 	}
 	return nil
 }
 
-// undoLocked takes back what came of a command for a hosted session whose caller has gone. Env.Mu is held.
+// undoLocked reverts a command that was applied after its caller hung up. The caller must hold Env.Mu.
 func (g *serviceGroup) undoLocked(c *wire.Command, hold uint64) {
 	if c.Op != wire.OnBehalf {
 		g.srv.tier.undoOpenLocked(g, c)
-	} else if hold != 0 && c.Hold == 0 { // a numbered claim is its caller's to end
-		g.RevertLocked(hostedSession{id: c.Extras.Target}.cancel(c.Name, spoken{hold, c.Extras.Call}))
+	} else if hold != 0 && c.Hold == 0 { // only the caller may end a numbered claim
+		g.RevertLocked(serviceSession{id: c.Extras.Target}.cancelCommand(c.Name, commandResult{hold, c.Extras.Call}))
 	}
 }
 
-// refused is the error of a call that did not get the lock.
-func (x *hostedCall) refused(err error) error {
-	no, ok := err.(*hostedRefusal)
+// acquireError converts a rejection by the state machine into the error for the caller. It returns other errors as is.
+func (ac *acquireCall) acquireError(err error) error {
+	rejection, ok := err.(*rejectionError)
 	if !ok {
 		return err
 	}
-	name := x.request.Name
-	err = x.request.Refused(no.Unwrap())
-	x.group.Machine.View(func(state lockfsm.View) {
-		switch no.why {
+	name := ac.request.Name
+	err = ac.request.Refused(rejection.Unwrap())
+	ac.group.Machine.View(func(state lockfsm.View) {
+		switch rejection.cause {
 		case lockfsm.CauseEnded:
-			err = errClaimEnded(name, x.number)
+			err = errClaimEnded(name, ac.number)
 		case lockfsm.CauseHeld:
 			err = machine.HeldError(state, name, protocol.MaxHoldersReported)
 		case lockfsm.CauseMode, lockfsm.CauseLimit:
 			if l := state.Queue(name); l != nil {
 				err = &locktype.ModeError{
 					Name: name, Mode: machine.ModeOf(l), Limit: int(l.Limit()),
-					AskedMode: x.request.Options.Mode, AskedLimit: x.request.Options.Limit,
+					AskedMode: ac.request.Options.Mode, AskedLimit: ac.request.Options.Limit,
 				}
 			}
 		}

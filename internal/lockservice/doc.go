@@ -1,6 +1,6 @@
-// Package lockservice keeps sessions and locks for processes that do not run this library, such as the clients in Python
-// and JavaScript. Package remote serves it over HTTP and gRPC.
+// Package lockservice manages sessions and locks for processes that do not run this library, such as the Python and
+// JavaScript clients. Package remote serves it over HTTP and gRPC.
 //
-// A replica counts what these sessions use, and keeps nothing else about them. Each call finds in the state machine what
-// earlier calls have left, whichever replica served them. The argument is in docs/design/clients.md.
+// A replica tracks the quota usage of these sessions, and keeps no other state about them. Each call reads the results
+// of earlier calls from the state machine, whichever replica served them. See docs/design/clients.md for the reasoning.
 package lockservice

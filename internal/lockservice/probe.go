@@ -7,9 +7,9 @@ import (
 	"github.com/quorumlock/quorumlock/internal/protocol"
 )
 
-// A test of internal/fast calls this, since only that package has the server of a slot. Nothing else does.
+// This file is used only by a test in internal/fast, the only package that can set up a slot's server.
 
-// ProbeOpenHosted does what a call does that has found its hosted session unknown in a slot.
+// ProbeOpenInSlot opens a session in a slot, as a forwarded call does when the slot does not know its session.
 func ProbeOpenHosted(ctx context.Context, sl *Slot, q *protocol.ServiceQuery) error {
-	return hosting{srv: sl.service, caller: &link.Caller{MaxClients: 1000}}.openInSlot(ctx, q)
+	return handler{srv: sl.service, caller: &link.Caller{MaxClients: 1000}}.openInSlot(ctx, q)
 }

@@ -14,31 +14,32 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
-// hangUpTime is how long an ambiguous release waits for the server to notice that its caller has hung up. A process that
-// was stopped finds the request in its socket, and the end of the connection behind it.
-const hangUpTime = 5 * time.Millisecond
+// hangUpDelay is how long an ambiguous release waits for the server to notice that the caller has hung up. A server
+// that resumes after a pause reads the request from its socket first, and only then sees that the connection was
+// closed.
+const hangUpDelay = 5 * time.Millisecond
 
-// newRelease checks the arguments of a release, and finds its session. arrived is when the request reached the cluster, by
-// the lease clock.
-func (h hosting) newRelease(
+// newRelease validates the arguments of a release, and looks up its session. arrived is when the request reached the
+// cluster, by the lease clock.
+func (h handler) newRelease(
 	ctx context.Context, secret string, c link.Claim, token fencing.Token, arrived time.Duration,
-) (r hostedRelease, err error) {
+) (r releaseCall, err error) {
 	if err := check.ContextAndName(ctx, c.Name); err != nil {
 		return r, err
 	}
-	s, err := h.find(ctx, secret)
+	s, err := h.findSession(ctx, secret)
 	if err != nil {
 		return r, err
 	}
-	return hostedRelease{h.srv.groupOf(c.Name), s, c, token, arrived}, s.check(c.Number)
+	return releaseCall{h.srv.groupOf(c.Name), s, c, token, arrived}, s.checkNumber(c.Number)
 }
 
 // run serves the release from this service's state.
-func (r *hostedRelease) run(ctx context.Context) (err error) {
+func (r *releaseCall) run(ctx context.Context) (err error) {
 	if r.session.numbered {
-		err = r.byNumber(ctx)
+		err = r.releaseByNumber(ctx)
 	} else {
-		err = r.byName(ctx)
+		err = r.releaseByName(ctx)
 	}
 	switch {
 	case !errors.Is(err, errs.ErrNotHeld):
@@ -49,46 +50,48 @@ func (r *hostedRelease) run(ctx context.Context) (err error) {
 	return fmt.Errorf("release %q, token %s: %w", r.claim.Name, r.token, err)
 }
 
-var errOtherToken = fmt.Errorf("%w: the claim with this number has another token, and goes on", errs.ErrNotHeld)
+var errTokenMismatch = fmt.Errorf("%w: the claim with this number has another token, and goes on", errs.ErrNotHeld)
 
-// A hostedRelease is a release of a hosted session that is under way here.
-type hostedRelease struct {
+// A releaseCall is an in-flight request of a lock-service session to end a claim (a hold on a lock, or a wait for it).
+type releaseCall struct {
 	group   *serviceGroup
-	session hostedSession
+	session serviceSession
 	claim   link.Claim
-	token   fencing.Token // 0 for any
+	token   fencing.Token // 0 matches any token
 	arrived time.Duration
 }
 
-func (r *hostedRelease) end(ctx context.Context, hold uint64) error {
-	_, err := r.group.speak(ctx, r.session.about(wire.Release, r.claim.Name, hold))
+func (r *releaseCall) propose(ctx context.Context, hold uint64) error {
+	_, err := r.group.propose(ctx, r.session.command(wire.Release, r.claim.Name, hold))
 	return err
 }
 
-// byNumber leaves the decision to the state machine, but for a token that is not that of the claim.
-func (r *hostedRelease) byNumber(ctx context.Context) error {
-	if r.token != 0 && r.group.hostedOrLost(r.session, r.claim).token != r.token {
+// releaseByNumber releases a claim that the caller has numbered. It only checks that the token, if given, matches the
+// claim, and leaves the rest to the state machine.
+func (r *releaseCall) releaseByNumber(ctx context.Context) error {
+	if r.token != 0 && r.group.findClaimOrLostHold(r.session, r.claim).token != r.token {
 		if err := r.group.ReadBarrier(ctx); err != nil {
 			return err
 		}
-		if own := r.group.hostedOrLost(r.session, r.claim); own.seq != 0 && own.token != r.token {
-			return errOtherToken
+		if own := r.group.findClaimOrLostHold(r.session, r.claim); own.seq != 0 && own.token != r.token {
+			return errTokenMismatch
 		}
 	}
-	return r.end(ctx, r.claim.Number)
+	return r.propose(ctx, r.claim.Number)
 }
 
-// byName ends the claim that the session had when the request arrived. This replica may have to see first what came to
-// another one a moment ago. Without a token, or with one that readers share, what it sees much later may be the caller's next hold.
-func (r *hostedRelease) byName(ctx context.Context) error {
+// releaseByName ends the claim that the session had when the request arrived. This replica may first have to catch up
+// with a call that another replica has just served. Without a token, or with a token that readers share, the request is
+// ambiguous: a claim that is found much later may be the caller's next hold.
+func (r *releaseCall) releaseByName(ctx context.Context) error {
 	g, srv := r.group, r.group.srv
-	for late := range 2 {
-		if late == 1 {
+	for attempt := range 2 {
+		if attempt == 1 {
 			if err := g.ReadBarrier(ctx); err != nil {
 				return err
 			}
 		}
-		own := g.hostedOrLost(r.session, r.claim)
+		own := g.findClaimOrLostHold(r.session, r.claim)
 		if own.seq == 0 || r.token != 0 && r.token != own.token {
 			continue
 		}
@@ -96,28 +99,29 @@ func (r *hostedRelease) byName(ctx context.Context) error {
 			if srv.LeaseClock()-r.arrived > srv.ElectionTimeout/2 {
 				return ErrDelayed
 			}
-			srv.Sleep(hangUpTime, ctx.Done())
+			srv.Sleep(hangUpDelay, ctx.Done())
 		}
 		if ctx.Err() != nil {
 			return fmt.Errorf("release %q: %w", r.claim.Name, g.NoAnswer(ctx.Err()))
 		}
-		if err := r.end(ctx, own.seq); !errors.Is(err, errs.ErrNotHeld) {
+		if err := r.propose(ctx, own.seq); !errors.Is(err, errs.ErrNotHeld) {
 			return err
 		}
 	}
 	return errs.ErrNotHeld
 }
 
-// hostedOrLost is hosted, or else the hold that was forced out and not released yet.
-func (g *serviceGroup) hostedOrLost(s hostedSession, c link.Claim) hostedClaim {
-	own := g.hosted(s, c)
+// findClaimOrLostHold is like findClaim, but falls back to a hold that was released by force and that the caller has
+// not released yet.
+func (g *serviceGroup) findClaimOrLostHold(s serviceSession, c link.Claim) claimState {
+	own := g.findClaim(s, c)
 	if own.seq != 0 {
 		return own
 	}
 	g.Machine.View(func(state lockfsm.View) {
 		for _, l := range state.Lost(s.id) {
 			if l.Name == c.Name && (!s.numbered || l.Hold == c.Number) {
-				own = hostedClaim{seq: l.Hold, token: l.Token}
+				own = claimState{seq: l.Hold, token: l.Token}
 			}
 		}
 	})

@@ -21,8 +21,8 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A Replica is the lock service of a replica. It serves strict names itself, and forwards calls about fast names to
-// the owners of their slots.
+// A Replica is the lock service of a replica. It serves names of the strict (Raft) tier itself, and forwards calls for
+// names of the fast tier to the owners of their slots.
 type Replica struct {
 	*service
 	reader protocol.Reader // reads both tiers
@@ -36,9 +36,9 @@ func NewReplica(ls *local.State, tenants *tenant.Registry, reader protocol.Reade
 	return r
 }
 
-// Hosting returns the lock service as one caller sees it.
+// Hosting returns the lock service's API for one caller.
 func (r *Replica) Hosting(caller *link.Caller) link.NumberedHosting {
-	return router{hosting{srv: r.service, caller: caller}, r}
+	return router{handler{srv: r.service, caller: caller}, r}
 }
 
 // AddStats adds the number of sessions that were opened here.
@@ -46,7 +46,7 @@ func (r *Replica) AddStats(s *locktype.Stats) {
 	r.Mu.Lock()
 	defer r.Mu.Unlock()
 	for _, t := range r.tenants.AllLocked() {
-		s.Hosted += t.Opened
+		s.Hosted += t.OpenedSessions
 	}
 }
 
@@ -59,89 +59,91 @@ func (r *Replica) awaitLevel(ctx context.Context, g *serviceGroup, numbered bool
 
 func (r *Replica) limitLease(lease, _ time.Duration) time.Duration { return lease }
 
-// grantLease may renew the session once more. A lease counts from before the request, less an eighth of the wait for clock
-// drift, so little or nothing may be left after a long wait. The renewal then adds a grace period for what the TTL does not
-// cover. That is at most the lease of twice the TTL, since a dead caller keeps all its locks for so long.
-func (r *Replica) grantLease(ctx context.Context, x *hostedCall) (time.Duration, error) {
-	s := x.session
-	lease, waited, least := r.leaseOf(s, x.begun, x.sent), r.LeaseClock()-x.begun, sessions.Trust(s.ttl)/2
-	if lease-waited >= least || s.numbered ||
+// grantLease returns the lease for a granted acquire, and renews the session once more if necessary. A lease counts
+// from before the request, less an eighth of the wait for clock drift, so little or nothing may remain after a long
+// wait. The renewal then adds a grace period for the part that the TTL does not cover. The grace period is at most the
+// lease for twice the TTL, since a dead caller keeps all its locks for that long.
+func (r *Replica) grantLease(ctx context.Context, ac *acquireCall) (time.Duration, error) {
+	s := ac.session
+	lease, waited, minLease := r.leaseOf(s, ac.start, ac.renewedAt), r.LeaseClock()-ac.start, sessions.Trust(s.ttl)/2
+	if lease-waited >= minLease || s.numbered ||
 		slices.ContainsFunc(r.groups, func(g *serviceGroup) bool { return g.Level() < lockfsm.NumberedLevel }) {
 		return lease, nil
 	}
-	c, covered := s.about(wire.Renew, "", 0), sessions.Trust(s.ttl)
+	c, covered := s.command(wire.Renew, "", 0), sessions.Trust(s.ttl)
 	margin := waited - session.DiscountDrift(waited)
-	grace := min((least+margin)*8/7+time.Millisecond, sessions.Lease(2*s.ttl)).Truncate(time.Millisecond)
+	grace := min((minLease+margin)*8/7+time.Millisecond, sessions.Lease(2*s.ttl)).Truncate(time.Millisecond)
 	if session.DiscountDrift(grace) > max(covered, margin) {
 		c.Extras.Delay, covered = session.Milliseconds(grace), session.DiscountDrift(grace)
 	}
-	_, err := r.speakInAll(ctx, s, nil, c)
+	_, err := r.proposeAndRenew(ctx, s, nil, c)
 	return session.DiscountDrift(waited) + covered, err
 }
 
 func (r *Replica) undoOpenLocked(g *serviceGroup, open *wire.Command) {
-	s := hostedSession{id: g.Machine.ViewLocked().Client(open.Extras.Key)}
+	s := serviceSession{id: g.Machine.ViewLocked().Client(open.Extras.Key)}
 	s.id.Seq = 1
-	g.RevertLocked(s.about(wire.Close, "", 0))
+	g.RevertLocked(s.command(wire.Close, "", 0))
 }
 
-// A router implements link.NumberedHosting. It takes each call to the tier of its name.
+// A router implements link.NumberedHosting. It routes each call to the tier of its lock name.
 type router struct {
-	hosting
+	handler
 	replica *Replica
 }
 
-func (h router) Acquire(ctx context.Context, secret, name string, wait time.Duration, options any) (link.Grant, error) {
-	return h.AcquireClaim(ctx, secret, link.Claim{Name: name}, wait, options)
+func (rt router) Acquire(ctx context.Context, secret, name string, wait time.Duration, options any) (link.Grant, error) {
+	return rt.AcquireClaim(ctx, secret, link.Claim{Name: name}, wait, options)
 }
 
-func (h router) AcquireClaim(ctx context.Context, secret string, c link.Claim, wait time.Duration, options any) (link.Grant, error) {
-	x, err := h.newAcquire(ctx, secret, c, wait, options.([]session.AcquireOption))
+func (rt router) AcquireClaim(ctx context.Context, secret string, c link.Claim, wait time.Duration, options any) (link.Grant, error) {
+	x, err := rt.newAcquire(ctx, secret, c, wait, options.([]session.AcquireOption))
 	if err != nil {
 		return link.Grant{}, err
 	}
 	if !shard.IsFast(c.Name) {
-		return h.acquire(ctx, wire.Take, x)
+		return rt.acquire(ctx, wire.Take, x)
 	}
 	o := &x.request.Options
-	return h.askSlot(ctx, shard.SlotOf(c.Name), x.session, secret, x.begun, protocol.ServiceQuery{
+	return rt.forwardToSlot(ctx, shard.SlotOf(c.Name), x.session, secret, x.start, protocol.ServiceQuery{
 		Op: wire.Take, Lock: c.Name, Number: c.Number, Wait: wait,
 		Mode: o.Mode, Permits: o.Permits, Limit: o.Limit, MaxQueue: o.MaxQueue, Delay: o.Delay, Value: o.Value,
 	})
 }
 
-func (h router) Release(ctx context.Context, secret, name string, token fencing.Token) error {
-	return h.ReleaseClaim(ctx, secret, link.Claim{Name: name}, token)
+func (rt router) Release(ctx context.Context, secret, name string, token fencing.Token) error {
+	return rt.ReleaseClaim(ctx, secret, link.Claim{Name: name}, token)
 }
 
-func (h router) ReleaseClaim(ctx context.Context, secret string, c link.Claim, token fencing.Token) error {
-	r, err := h.newRelease(ctx, secret, c, token, h.srv.LeaseClock())
+func (rt router) ReleaseClaim(ctx context.Context, secret string, c link.Claim, token fencing.Token) error {
+	r, err := rt.newRelease(ctx, secret, c, token, rt.srv.LeaseClock())
 	if err != nil {
 		return err
 	}
 	if !shard.IsFast(c.Name) {
 		return r.run(ctx)
 	}
-	_, err = h.askSlot(ctx, shard.SlotOf(c.Name), r.session, secret, r.arrived,
+	_, err = rt.forwardToSlot(ctx, shard.SlotOf(c.Name), r.session, secret, r.arrived,
 		protocol.ServiceQuery{Op: wire.Release, Lock: c.Name, Number: c.Number, Token: token})
 	return err
 }
 
-// Close asks the slots even if the session has ended: this may be the retry of a call that did not reach them all.
-func (h router) Close(ctx context.Context, secret string) error {
-	err := h.close(ctx, secret)
+// Close closes the session in both tiers. It contacts the slots even if the session has ended, since this may be the
+// retry of a call that did not reach them all.
+func (rt router) Close(ctx context.Context, secret string) error {
+	err := rt.closeSession(ctx, secret)
 	if err == nil || errors.Is(err, errs.ErrSessionExpired) {
-		return cmp.Or(h.closeInSlots(ctx, secret), err)
+		return cmp.Or(rt.closeInSlots(ctx, secret), err)
 	}
 	return err
 }
 
-// pageSize is how many locks Page returns at most.
+// pageSize is the maximum number of locks that Page returns.
 const pageSize = 1000
 
-func (h router) Page(ctx context.Context, prefix, after string) (any, error) {
+func (rt router) Page(ctx context.Context, prefix, after string) (any, error) {
 	page := make([]locktype.LockInfo, 0, pageSize)
-	for l, err := range h.replica.reader.ListAfter(ctx, prefix, after) {
+	for l, err := range rt.replica.reader.ListAfter(ctx, prefix, after) {
 		if err != nil {
 			return nil, err
 		}

@@ -13,39 +13,39 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
-// A service keeps sessions in one state for processes that do not run this library. Replica and Slot are
-// built on it.
+// A service manages sessions in one local.State on behalf of processes that do not run this library. It holds what
+// Replica and Slot have in common.
 type service struct {
 	*proc.Env
-	tier       tier
-	local      *local.State
-	tenants    *tenant.Registry
-	groups     []*serviceGroup
-	complaints rate.Sometimes // limits the warnings about callers
+	tier        tier
+	local       *local.State
+	tenants     *tenant.Registry
+	groups      []*serviceGroup
+	warnLimiter rate.Sometimes // rate-limits warnings about callers
 
-	hosted map[uint64]*hostedUse // the sessions that were served here, by client number; guarded by Env.Mu
+	usage map[uint64]*sessionUsage // the sessions served here, by client number; guarded by Env.Mu
 }
 
-// A tier is the part of a service that differs between a replica and a slot of the fast tier.
+// A tier is the part of a service that differs between a replica and a slot (one shard of the in-memory fast tier).
 type tier interface {
-	// awaitLevel returns nil once all replicas support lock-service sessions, or numbered ones.
+	// awaitLevel returns nil once all replicas support lock-service sessions, or numbered sessions if numbered is set.
 	awaitLevel(ctx context.Context, g *serviceGroup, numbered bool) error
-	// limitLease shortens a lease to what the tier can guarantee. The lease counts from begun, by the lease clock.
-	limitLease(lease, begun time.Duration) time.Duration
+	// limitLease shortens a lease to what the tier can guarantee. The lease starts at begun, by the lease clock.
+	limitLease(lease, start time.Duration) time.Duration
 	// grantLease returns the lease for the response to a granted acquire.
-	grantLease(ctx context.Context, x *hostedCall) (time.Duration, error)
-	// undoOpenLocked is called when a session was opened for a caller that has hung up. The caller holds Env.Mu.
+	grantLease(ctx context.Context, ac *acquireCall) (time.Duration, error)
+	// undoOpenLocked is called when a session was opened for a caller that has hung up. The caller must hold Env.Mu.
 	undoOpenLocked(g *serviceGroup, open *wire.Command)
 }
 
-// A serviceGroup is one group of a service's state.
+// A serviceGroup is one group (a log and its state machine) of a service.
 type serviceGroup struct {
 	*local.Group
 	srv *service
 }
 
 func newService(ls *local.State, tenants *tenant.Registry, t tier) *service {
-	srv := &service{Env: ls.Env, tier: t, local: ls, tenants: tenants, complaints: rate.Sometimes{First: 10, Interval: time.Second}}
+	srv := &service{Env: ls.Env, tier: t, local: ls, tenants: tenants, warnLimiter: rate.Sometimes{First: 10, Interval: time.Second}}
 	for _, g := range ls.Groups {
 		srv.groups = append(srv.groups, &serviceGroup{Group: g, srv: srv})
 	}
@@ -54,26 +54,26 @@ func newService(ls *local.State, tenants *tenant.Registry, t tier) *service {
 	return srv
 }
 
-func (srv *service) groupOf(name string) *serviceGroup {
-	return srv.groups[srv.local.GroupOf(name).Index]
+func (sv *service) groupOf(name string) *serviceGroup {
+	return sv.groups[sv.local.GroupOf(name).Index]
 }
 
-// EffectApplied implements local.Observer.
-func (srv *service) EffectApplied(group int, e *lockfsm.Effect) {
-	if len(srv.hosted) > 0 {
-		srv.groups[group].tellHostedLocked(e)
+// EffectApplied implements local.Observer. It wakes the calls that the effect concerns, and updates quota usage.
+func (sv *service) EffectApplied(group int, e *lockfsm.Effect) {
+	if len(sv.usage) > 0 {
+		sv.groups[group].handleEffectLocked(e)
 	}
 }
 
-// StateReplaced implements local.Observer.
-func (srv *service) StateReplaced(group int) {
-	for client := range srv.hosted {
-		srv.groups[group].recountHostedLocked(client)
+// StateReplaced implements local.Observer. It recounts the usage of all sessions after a snapshot was installed.
+func (sv *service) StateReplaced(group int) {
+	for client := range sv.usage {
+		sv.groups[group].recountUsageLocked(client)
 	}
 }
 
 // EntryApplied implements local.Observer.
-func (srv *service) EntryApplied(int) {}
+func (sv *service) EntryApplied(int) {}
 
 // LeaderChanged implements local.Observer.
-func (srv *service) LeaderChanged(int) {}
+func (sv *service) LeaderChanged(int) {}

@@ -22,25 +22,27 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// hosting serves sessions of processes that do not run this library. This replica counts what they use, and keeps nothing
-// else of them: each call finds in the state machine what earlier ones have left, whichever replica they came to. The
-// argument is in docs/design/clients.md.
-type hosting struct {
+// A handler serves the lock-service calls of one caller, a process that does not run this library. The replica tracks
+// only the quota usage of a session. Each call reads the results of earlier calls from the state machine, whichever
+// replica served them. See docs/design/clients.md for the reasoning.
+type handler struct {
 	srv    *service
 	caller *link.Caller
-	relay  *proc.Broadcast // in a slot, signals each entry of the replica that relays the calls; nil if none does
+	relay  *proc.Broadcast // in a slot, notified of each entry from the replica that forwards the calls; otherwise nil
 }
 
-// Open implements link.NumberedHosting for router, as do the other exported methods.
-func (h hosting) Open(ctx context.Context, owner string, ttl time.Duration) (string, time.Duration, error) {
-	return h.openAs(ctx, wire.OpenService, owner, ttl)
+// Open opens a session, and returns its secret ID and its lease. Like the other exported methods, it implements
+// link.NumberedHosting for router.
+func (h handler) Open(ctx context.Context, owner string, ttl time.Duration) (string, time.Duration, error) {
+	return h.openSession(ctx, wire.OpenService, owner, ttl)
 }
 
-func (h hosting) OpenNumbered(ctx context.Context, owner string, ttl time.Duration) (string, time.Duration, error) {
-	return h.openAs(ctx, wire.OpenNumbered, owner, ttl)
+// OpenNumbered is like Open, but the caller numbers each claim (lock request), so that late duplicates are harmless.
+func (h handler) OpenNumbered(ctx context.Context, owner string, ttl time.Duration) (string, time.Duration, error) {
+	return h.openSession(ctx, wire.OpenNumbered, owner, ttl)
 }
 
-func (h hosting) openAs(ctx context.Context, op wire.Op, owner string, ttl time.Duration) (string, time.Duration, error) {
+func (h handler) openSession(ctx context.Context, op wire.Op, owner string, ttl time.Duration) (string, time.Duration, error) {
 	srv := h.srv
 	ttl = cmp.Or(ttl, srv.SessionTTL).Truncate(time.Millisecond)
 	if err := check.TTL(ttl, srv.ElectionTimeout); err != nil {
@@ -50,70 +52,70 @@ func (h hosting) openAs(ctx context.Context, op wire.Op, owner string, ttl time.
 	if !wire.ValidText(owner, wire.MaxOwner) {
 		return "", 0, check.Invalid("Owner", check.Quote(owner), fmt.Sprintf("must be UTF-8 of at most %d bytes", wire.MaxOwner))
 	}
-	if err := h.enter(ctx); err != nil {
+	if err := h.admitSession(ctx); err != nil {
 		return "", 0, err
 	}
 	secret := rand.Text()
-	s, err := h.open(ctx, wire.Command{Op: op, TTL: session.Milliseconds(ttl), Owner: owner, Extras: &wire.Extras{Key: h.key(secret)}})
-	if h.use(s, true); err != nil {
+	s, err := h.openInGroups(ctx, wire.Command{Op: op, TTL: session.Milliseconds(ttl), Owner: owner, Extras: &wire.Extras{Key: h.sessionKey(secret)}})
+	if h.trackSession(s, true); err != nil {
 		return "", 0, err
 	}
 	return secret, sessions.Trust(ttl), nil
 }
 
-// open opens a session in every group: in the first, which gives the client its number, and then in the others at once. If one
-// of them fails, nothing is left in the others.
-func (h hosting) open(ctx context.Context, c wire.Command) (s hostedSession, err error) {
+// openInGroups opens a session in the first group, which assigns the client number, and then in the other groups in
+// parallel. If a group fails, the session is closed in the others.
+func (h handler) openInGroups(ctx context.Context, c wire.Command) (s serviceSession, err error) {
 	defer func() {
 		if errors.Is(err, errs.ErrSessionExpired) {
 			err = errOpenDelayed
 		}
 	}()
 	groups := h.srv.groups
-	if err := groups[0].openHosted(ctx, c); err != nil {
+	if err := groups[0].openSession(ctx, c); err != nil {
 		return s, err
 	}
 	if s.id = groups[0].Client(c.Extras.Key); s.id.IsZero() {
-		return s, errNotHosted
+		return s, errUnknownSession
 	}
 	s.id.Seq, c.Replica = 1, s.id.Replica
-	faults := make([]error, len(groups))
+	groupErrs := make([]error, len(groups))
 	err = proc.Parallel(groups[1:], func(g *serviceGroup) error {
-		faults[g.Index] = g.openHosted(ctx, c)
-		return faults[g.Index]
+		groupErrs[g.Index] = g.openSession(ctx, c)
+		return groupErrs[g.Index]
 	})
 	if err == nil {
 		return s, nil
 	}
 	for i, g := range groups {
-		if faults[i] == nil {
-			g.Revert(s.about(wire.Close, "", 0))
+		if groupErrs[i] == nil {
+			g.Revert(s.command(wire.Close, "", 0))
 		}
 	}
-	return hostedSession{}, err
+	return serviceSession{}, err
 }
 
-// errOpenDelayed is the error of a session that expired before this replica saw it in a group, or whose number a group refuses
-// because it has forgotten a higher one. The caller has no session yet, so it is told to retry.
+// errOpenDelayed is returned if a new session expired before this replica saw it in a group, or if a group rejects its
+// number because the group has already expired a higher one. The caller has no session yet, so it should retry.
 var errOpenDelayed = fmt.Errorf("%w: opening the session took too long: retry", errs.ErrNoQuorum)
 
-// openHosted opens a session in one group, under a new client number if c has none.
-func (g *serviceGroup) openHosted(ctx context.Context, c wire.Command) error {
+// openSession opens a session in one group, under a new client number if c has none.
+func (g *serviceGroup) openSession(ctx context.Context, c wire.Command) error {
 	if err := g.srv.tier.awaitLevel(ctx, g, c.Op == wire.OpenNumbered); err != nil {
 		return err
 	}
 	if c.Replica != 0 {
-		_, err := g.speak(ctx, c)
+		_, err := g.propose(ctx, c)
 		return err
 	}
 	for {
 		var expected uint64
 		expected, c.Replica = g.nextClient()
-		_, err := g.speak(ctx, c)
-		if refusal, ok := errors.AsType[*hostedRefusal](err); !ok || refusal.why != lockfsm.CauseUnknownProcess {
+		_, err := g.propose(ctx, c)
+		if rejection, ok := errors.AsType[*rejectionError](err); !ok || rejection.cause != lockfsm.CauseUnknownProcess {
 			return err
 		}
-		if next, _ := g.nextClient(); next == expected { // else another client took the number first
+		if next, _ := g.nextClient(); next == expected { // otherwise another client took the number first, so retry
 			return err
 		}
 	}
@@ -124,40 +126,41 @@ func (g *serviceGroup) nextClient() (next, request uint64) {
 	return next, request
 }
 
-// use returns what is counted of a session here, or nil if it has ended. If it is new, its guest has a place for it already.
-func (h hosting) use(s hostedSession, isNew bool) (u *hostedUse) {
-	srv, first := h.srv, false
+// trackSession returns the usage record of a session, creating it if necessary, or nil if the session has ended. isNew
+// means that admitSession has reserved capacity for the session. The capacity is returned if no record is created.
+func (h handler) trackSession(s serviceSession, isNew bool) (u *sessionUsage) {
+	srv, created := h.srv, false
 	srv.groups[0].Machine.View(func(state lockfsm.View) {
 		srv.Mu.Lock()
 		defer srv.Mu.Unlock()
 		g := srv.tenants.GetLocked(h.caller)
-		u = srv.hosted[s.id.Replica]
-		if first = u == nil && state.Registry().Session(s.id) != nil; first {
-			u = &hostedUse{Usage: g.NewUsage(), opened: isNew, calls: make(map[link.Claim][]*hostedCall)}
-			if srv.hosted == nil {
-				srv.hosted = make(map[uint64]*hostedUse)
+		u = srv.usage[s.id.Replica]
+		if created = u == nil && state.Registry().Session(s.id) != nil; created {
+			u = &sessionUsage{Usage: g.NewUsage(), openedHere: isNew, calls: make(map[link.Claim][]*acquireCall)}
+			if srv.usage == nil {
+				srv.usage = make(map[uint64]*sessionUsage)
 			}
-			srv.hosted[s.id.Replica] = u
-			g.Served++
+			srv.usage[s.id.Replica] = u
+			g.ServiceSessions++
 			g.AddClientLocked(sessions.ID{Replica: s.id.Replica, Epoch: wire.ServiceEpoch})
 		} else if isNew {
-			g.Opened--
+			g.OpenedSessions--
 			srv.tenants.RemoveIfIdleLocked(g)
 		}
 	})
-	if first && !isNew && u.HasQuotas() {
+	if created && !isNew && u.HasQuotas() {
 		for _, g := range srv.groups {
 			g.Machine.Update(func() {
 				srv.Mu.Lock()
 				defer srv.Mu.Unlock()
-				g.recountHostedLocked(s.id.Replica)
+				g.recountUsageLocked(s.id.Replica)
 			})
 		}
 	}
 	return u
 }
 
-// awaitLevel returns nil if the group has a feature level. This replica may have to catch up first.
+// awaitLevel returns nil if the group has reached a feature level. This replica may have to catch up first.
 func (g *serviceGroup) awaitLevel(ctx context.Context, level byte, feature string) error {
 	if g.Level() >= level {
 		return nil
@@ -168,50 +171,52 @@ func (g *serviceGroup) awaitLevel(ctx context.Context, level byte, feature strin
 	return g.AwaitLevel(ctx, level, feature)
 }
 
-// key is what the state machine knows a hosted session by. It is never that of a client, which has a secret too, and
-// another one for each caller.
-func (h hosting) key(secret string) [16]byte {
+// sessionKey returns the key that identifies a session in the state machine. The key differs from that of a Go client
+// with the same secret, and differs between callers. The hashed text is part of the stored format.
+func (h handler) sessionKey(secret string) [16]byte {
 	sum := sha256.Sum256(fmt.Appendf(nil, "hosted session %q of %q", secret, h.caller.Name))
 	return [16]byte(sum[:16])
 }
 
-// A spoken is a command for a hosted session that was applied.
-type spoken struct {
-	hold uint64 // which claim it was about
-	call uint64 // its number among the calls of this replica
+// A commandResult describes an applied command of a lock-service session.
+type commandResult struct {
+	hold uint64 // the claim that the command concerned
+	call uint64 // the command's number among the calls of this replica
 }
 
-// speak has the cluster do something for a hosted session.
-func (g *serviceGroup) speak(ctx context.Context, c wire.Command) (spoken, error) {
+// propose proposes a command on behalf of a session, and waits until it is applied.
+func (g *serviceGroup) propose(ctx context.Context, c wire.Command) (commandResult, error) {
 	for {
-		more := *c.Extras
-		c.Extras = &more
-		a, err := g.Exchange(ctx, c.Name, c)
+		extras := *c.Extras
+		c.Extras = &extras
+		outcome, err := g.Exchange(ctx, c.Name, c)
 		switch {
 		case err != nil:
-			return spoken{}, err
-		case a.Cause == 0:
-			return spoken{a.Hold, more.Call}, nil
-		case a.Cause != lockfsm.CauseGap:
-			return spoken{}, &hostedRefusal{a.Cause}
+			return commandResult{}, err
+		case outcome.Cause == 0:
+			return commandResult{outcome.Hold, extras.Call}, nil
+		case outcome.Cause != lockfsm.CauseGap:
+			return commandResult{}, &rejectionError{outcome.Cause}
 		}
-		// It was applied, and a snapshot hid the answer. Without a number, a second Take could follow the caller's release.
-		if wire.Op(more.Kind) == wire.Take && c.Hold == 0 && g.Level() >= lockfsm.NumberedLevel {
-			c.Extras = new(more)
+		// The command was applied, but a snapshot hid the result, so repeat it. An unnumbered Take is repeated as a
+		// Rejoin, since a second Take could be applied after the caller's release.
+		if wire.Op(extras.Kind) == wire.Take && c.Hold == 0 && g.Level() >= lockfsm.NumberedLevel {
+			c.Extras = new(extras)
 			c.Extras.Kind = uint8(wire.Rejoin)
 		}
 	}
 }
 
-// A hostedRefusal is the state machine's answer to a hosted session.
-type hostedRefusal struct{ why lockfsm.Cause }
+// A rejectionError reports that the state machine rejected a command.
+type rejectionError struct{ cause lockfsm.Cause }
 
-func (r *hostedRefusal) Error() string { return machine.ErrorOf(r.why).Error() }
+func (r *rejectionError) Error() string { return machine.ErrorOf(r.cause).Error() }
 
-func (r *hostedRefusal) Unwrap() error { return machine.ErrorOf(r.why) }
+func (r *rejectionError) Unwrap() error { return machine.ErrorOf(r.cause) }
 
-// find returns a session. What this replica does not know may have been opened through another one a moment ago.
-func (h hosting) find(ctx context.Context, secret string) (s hostedSession, err error) {
+// findSession looks up a session by its secret. If the session is unknown, it catches up and looks again, since another
+// replica may have just opened the session.
+func (h handler) findSession(ctx context.Context, secret string) (s serviceSession, err error) {
 	if secret == "" {
 		return s, check.Invalid("session_id", `""`, "must be that of an open session")
 	}
@@ -219,32 +224,33 @@ func (h hosting) find(ctx context.Context, secret string) (s hostedSession, err 
 	if err := g.srv.tier.awaitLevel(ctx, g, false); err != nil {
 		return s, err
 	}
-	for late := range 2 {
-		if late == 1 {
+	for attempt := range 2 {
+		if attempt == 1 {
 			if err := g.ReadBarrier(ctx); err != nil {
 				return s, err
 			}
 		}
 		g.Machine.View(func(state lockfsm.View) {
-			id := state.Client(h.key(secret))
+			id := state.Client(h.sessionKey(secret))
 			id.Seq = 1
 			if known := state.Registry().Session(id); known != nil {
-				s = hostedSession{id, known.TTL, known.Owner, state.Numbered(id)}
+				s = serviceSession{id, known.TTL, known.Owner, state.Numbered(id)}
 			}
 		})
 		if s.ttl != 0 {
 			return s, nil
 		}
 	}
-	return s, errNotHosted
+	return s, errUnknownSession
 }
 
-var errNotHosted = fmt.Errorf("%w, was closed or never opened: open a new one", errs.ErrSessionExpired)
+var errUnknownSession = fmt.Errorf("%w, was closed or never opened: open a new one", errs.ErrSessionExpired)
 
-// ErrDelayed refuses a request without a number that may be a late copy.
+// ErrDelayed rejects an unnumbered request that may be a late duplicate.
 var ErrDelayed = fmt.Errorf("%w: the request was delayed, and could undo what its caller has done since: repeat it", errs.ErrNoQuorum)
 
-func (h hosting) KeepAlive(ctx context.Context, secret string) (time.Duration, error) {
+// KeepAlive is like Renew, but reports holds that were released by force as an error.
+func (h handler) KeepAlive(ctx context.Context, secret string) (time.Duration, error) {
 	lease, lost, err := h.Renew(ctx, secret)
 	if len(lost) > 0 {
 		return 0, errForcedOut(lost)
@@ -252,31 +258,33 @@ func (h hosting) KeepAlive(ctx context.Context, secret string) (time.Duration, e
 	return lease, err
 }
 
-func (h hosting) Renew(ctx context.Context, secret string) (time.Duration, []link.Claim, error) {
-	begun := h.srv.LeaseClock()
-	s, err := h.find(ctx, secret)
+// Renew renews a session. It returns the new lease, and the holds of a numbered session that were released by force.
+func (h handler) Renew(ctx context.Context, secret string) (time.Duration, []link.Claim, error) {
+	start := h.srv.LeaseClock()
+	s, err := h.findSession(ctx, secret)
 	if err != nil {
 		return 0, nil, err
 	}
-	h.srv.Sleep(h.srv.untilRound(s.ttl, 0), ctx.Done())
-	sent := h.srv.LeaseClock()
-	if _, err := h.srv.speakInAll(ctx, s, nil, s.about(wire.Renew, "", 0)); err != nil {
+	h.srv.Sleep(h.srv.untilRenewalBatch(s.ttl, 0), ctx.Done())
+	renewedAt := h.srv.LeaseClock()
+	if _, err := h.srv.proposeAndRenew(ctx, s, nil, s.command(wire.Renew, "", 0)); err != nil {
 		return 0, nil, err
 	}
 	lost, live := h.srv.lostHolds(s)
 	switch {
-	case !live: // it has ended since the renewal, and the list of its losses with it
-		return 0, nil, errNotHosted
+	case !live: // the session has ended since the renewal, and its list of lost holds is gone
+		return 0, nil, errUnknownSession
 	case len(lost) > 0 && !s.numbered:
 		return 0, nil, errForcedOut(lost)
 	}
-	return h.srv.leaseOf(s, begun, sent), lost, nil
+	return h.srv.leaseOf(s, start, renewedAt), lost, nil
 }
 
-// lostHolds returns the holds of a session that were forced out and not released yet, and whether it lives in all groups.
-func (srv *service) lostHolds(s hostedSession) (lost []link.Claim, live bool) {
+// lostHolds returns the holds that were released by force and that the caller has not released yet. It also reports
+// whether the session is live in all groups.
+func (sv *service) lostHolds(s serviceSession) (lost []link.Claim, live bool) {
 	live = true
-	for _, g := range srv.groups {
+	for _, g := range sv.groups {
 		g.Machine.View(func(state lockfsm.View) {
 			live = live && state.Registry().Session(s.id) != nil
 			for _, l := range state.Lost(s.id) {
@@ -287,7 +295,7 @@ func (srv *service) lostHolds(s hostedSession) (lost []link.Claim, live bool) {
 	return lost, live
 }
 
-// errForcedOut tells a caller of a loss that no answer of its session can name.
+// errForcedOut reports a forced release when the response has no field for lost holds.
 func errForcedOut(lost []link.Claim) error {
 	what := "a lock"
 	if len(lost) > 0 {
@@ -297,64 +305,64 @@ func errForcedOut(lost []link.Claim) error {
 		errs.ErrNotHeld, what)
 }
 
-// untilRound returns how long it is from a moment to come to the next round. Renewals of many sessions share an
-// entry that way.
-func (srv *service) untilRound(ttl, from time.Duration) time.Duration {
-	round := min(ttl/32, srv.ElectionTimeout/8)
-	return from + round - (srv.Age()+from)%round
+// untilRenewalBatch returns the time from now until the first batch boundary after the delay from. Aligning renewals in
+// this way lets many sessions share a log entry.
+func (sv *service) untilRenewalBatch(ttl, from time.Duration) time.Duration {
+	interval := min(ttl/32, sv.ElectionTimeout/8)
+	return from + interval - (sv.Age()+from)%interval
 }
 
-// speakInAll does something for the session in one group, and renews it in all others: its caller has one lease for
-// whatever it holds. With no group, it says the same in all.
-func (srv *service) speakInAll(ctx context.Context, s hostedSession, in *serviceGroup, c wire.Command) (said spoken, err error) {
-	err = proc.Parallel(srv.groups, func(g *serviceGroup) (err error) {
-		switch in {
+// proposeAndRenew proposes c in the target group and renews the session in all other groups, because the caller has one
+// lease for all its locks. If target is nil, it proposes c in every group.
+func (sv *service) proposeAndRenew(ctx context.Context, s serviceSession, target *serviceGroup, c wire.Command) (result commandResult, err error) {
+	err = proc.Parallel(sv.groups, func(g *serviceGroup) (err error) {
+		switch target {
 		case g:
-			said, err = g.speak(ctx, c)
+			result, err = g.propose(ctx, c)
 		case nil:
-			_, err = g.speak(ctx, c)
+			_, err = g.propose(ctx, c)
 		default:
-			_, err = g.speak(ctx, s.about(wire.Renew, "", 0))
+			_, err = g.propose(ctx, s.command(wire.Renew, "", 0))
 		}
 		return err
 	})
 	if errors.Is(err, errs.ErrRevoked) {
-		lost, _ := srv.lostHolds(s)
+		lost, _ := sv.lostHolds(s)
 		err = errForcedOut(lost)
 	}
-	return said, err
+	return result, err
 }
 
-// leaseOf returns for how long the caller may rely on the session, counted from before it sent a request that came when the call
-// began. This replica sent the last renewal later.
-func (srv *service) leaseOf(s hostedSession, begun, sent time.Duration) time.Duration {
-	return srv.tier.limitLease(sessions.Trust(s.ttl)+session.DiscountDrift(sent-begun), begun)
+// leaseOf returns how long the caller may depend on the session, counted from before it sent its request. The request
+// arrived at start, and this replica sent the last renewal at renewedAt.
+func (sv *service) leaseOf(s serviceSession, start, renewedAt time.Duration) time.Duration {
+	return sv.tier.limitLease(sessions.Trust(s.ttl)+session.DiscountDrift(renewedAt-start), start)
 }
 
-// close closes a session in all groups.
-func (h hosting) close(ctx context.Context, secret string) error {
-	s, err := h.find(ctx, secret)
+// closeSession closes a session in all groups.
+func (h handler) closeSession(ctx context.Context, secret string) error {
+	s, err := h.findSession(ctx, secret)
 	if err == nil {
-		_, err = h.srv.speakInAll(ctx, s, nil, s.about(wire.Close, "", 0))
+		_, err = h.srv.proposeAndRenew(ctx, s, nil, s.command(wire.Close, "", 0))
 	}
 	return err
 }
 
-// A hostedSession is one of them, as the state machine has it.
-type hostedSession struct {
+// A serviceSession is a lock-service session as the state machine records it.
+type serviceSession struct {
 	id       sessions.ID
 	ttl      time.Duration
 	owner    string
 	numbered bool
 }
 
-// about is a command for the session.
-func (s hostedSession) about(op wire.Op, name string, hold uint64) wire.Command {
+// command returns a command that performs op on behalf of the session.
+func (s serviceSession) command(op wire.Op, name string, hold uint64) wire.Command {
 	return wire.Command{Op: wire.OnBehalf, Name: name, Hold: hold, Extras: &wire.Extras{Target: s.id, Kind: uint8(op)}}
 }
 
-// check returns an error unless a call has a number exactly if its session is numbered.
-func (s hostedSession) check(number uint64) error {
+// checkNumber checks that a call has a claim number if and only if its session is numbered.
+func (s serviceSession) checkNumber(number uint64) error {
 	switch {
 	case s.numbered && number == 0:
 		return check.Invalid("number", "0",
@@ -365,9 +373,9 @@ func (s hostedSession) check(number uint64) error {
 	return nil
 }
 
-// cancel is the command by which a call takes back what it has asked for.
-func (s hostedSession) cancel(name string, asked spoken) wire.Command {
-	c := s.about(wire.Cancel, name, asked.hold)
-	c.Limit = asked.call
+// cancelCommand returns the command that withdraws the claim that a call has proposed.
+func (s serviceSession) cancelCommand(name string, proposed commandResult) wire.Command {
+	c := s.command(wire.Cancel, name, proposed.hold)
+	c.Limit = proposed.call
 	return c
 }

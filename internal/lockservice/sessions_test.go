@@ -10,8 +10,8 @@ import (
 )
 
 // A refusal of a hosted session has the text of its cause, and nothing that others have said.
-func TestHostedRefusalIsItsCause(t *testing.T) {
-	err := &hostedRefusal{lockfsm.CauseHeld}
+func TestRejectionErrorIsItsCause(t *testing.T) {
+	err := &rejectionError{lockfsm.CauseHeld}
 	require.ErrorIs(t, err, errs.ErrHeld)
 	require.EqualError(t, err, errs.ErrHeld.Error())
 }

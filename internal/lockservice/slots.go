@@ -25,53 +25,54 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// A Forwarder takes calls from a replica to the owners of the slots of the fast tier.
+// A Forwarder sends calls from a replica to the owners of the slots (shards) of the fast tier.
 type Forwarder interface {
-	// OwnerOf returns the replica that owns a slot as far as this one knows, or 0.
+	// OwnerOf returns the replica that owns a slot according to the local state, or 0.
 	OwnerOf(slot int) uint64
-	// Forward sends a call to the owner of a slot, and again to each new owner until it is answered.
+	// Forward sends a call to the owner of a slot, and resends it to each new owner until it gets a response.
 	Forward(ctx context.Context, slot int, call *SlotCall) error
 }
 
-// A SlotCall is a request of a hosted session on its way to the owner of a slot.
+// A SlotCall is a lock-service request that is being forwarded to the owner of a slot.
 type SlotCall struct {
-	srv      *service
-	session  hostedSession
-	question protocol.ServiceQuery
-	arrived  time.Duration // by the trust clock
-	wait     time.Duration // for how long from then on it may wait
+	srv     *service
+	session serviceSession
+	query   protocol.ServiceQuery
+	arrived time.Duration // when the request arrived, by the lease clock
+	wait    time.Duration // how long after its arrival the call may wait for the lock
 
-	asked  bool                      // it was sent over some link
-	closed bool                      // its session has ended
-	told   *protocol.ServiceResponse // nil until the owner has answered
+	sent         bool                      // the query was sent at least once
+	sessionEnded bool                      // the session ended before a response arrived
+	response     *protocol.ServiceResponse // nil until the owner has responded
 }
 
-// Next returns the query to send, or nil to stop. It is called again whenever the link to the owner ends. linked says whether
-// there is a link now.
+// Next returns the query to send, or nil to stop. It is called again whenever the link (connection) to the owner
+// closes. linked reports whether there is a link now.
 func (c *SlotCall) Next(linked bool) *protocol.Query {
-	if c.told != nil {
+	if c.response != nil {
 		return nil
 	}
-	srv, s, q := c.srv, c.session, &c.question
-	// The session may have ended while the slot had no owner. One without numbers need not be renewed beside its wait.
-	if c.closed = q.Op == wire.Take && s.numbered && !srv.groups[0].HasSessions(s.id.Replica, s.id.Epoch); c.closed {
+	srv, s, q := c.srv, c.session, &c.query
+	// The session may have ended while the slot had no owner. Only numbered sessions are checked, since the caller of
+	// an unnumbered session need not renew it while waiting.
+	if c.sessionEnded = q.Op == wire.Take && s.numbered && !srv.groups[0].HasSessions(s.id.Replica, s.id.Epoch); c.sessionEnded {
 		return nil
 	}
 	q.Age = srv.LeaseClock() - c.arrived
 	q.Wait = max(c.wait-q.Age, 0)
-	// A call that only meets a slot on the move goes on: its caller has had no time to repeat it.
-	q.Rejoin = c.asked && q.Number == 0 && q.Age > srv.ElectionTimeout/2
-	c.asked = c.asked || linked
+	// A call that merely runs into a handover of the slot is resent as is: its caller has had no time to retry it.
+	q.Rejoin = c.sent && q.Number == 0 && q.Age > srv.ElectionTimeout/2
+	c.sent = c.sent || linked
 	return &protocol.Query{Kind: protocol.QueryService, Service: q}
 }
 
-// Answer records the response, and reports that no more are wanted.
-func (c *SlotCall) Answer(a protocol.ServiceResponse) bool {
-	c.told = &a
+// HandleResponse records the owner's response. It returns false, since no more responses are expected.
+func (c *SlotCall) Answer(resp protocol.ServiceResponse) bool {
+	c.response = &resp
 	return false
 }
 
-// AskDirectly asks an owner in this process, in the calling goroutine. It reports whether the owner has answered.
+// CallLocal calls an owner in this process, in the calling goroutine. It reports whether the call is complete.
 func (c *SlotCall) AskDirectly(ctx context.Context, owner *Slot) bool {
 	if !owner.TrackGoroutine() {
 		return false
@@ -81,62 +82,63 @@ func (c *SlotCall) AskDirectly(ctx context.Context, owner *Slot) bool {
 	if q == nil {
 		return true
 	}
-	a, ok := owner.Answer(ctx, q.Service, nil)
+	resp, ok := owner.Answer(ctx, q.Service, nil)
 	if ok {
-		c.told = &a
+		c.response = &resp
 	}
 	return ok
 }
 
-// askSlot has the owner of a slot do something for a hosted session, whose request arrived at a moment of the trust clock.
-func (h router) askSlot(
-	ctx context.Context, slot int, s hostedSession, secret string, arrived time.Duration, q protocol.ServiceQuery,
+// forwardToSlot forwards a call to the owner of a slot, and converts the response. arrived is when the request arrived,
+// by the lease clock.
+func (rt router) forwardToSlot(
+	ctx context.Context, slot int, s serviceSession, secret string, arrived time.Duration, q protocol.ServiceQuery,
 ) (link.Grant, error) {
-	key := h.key(secret)
-	q.Session, q.Owner, q.TTL, q.Tenant = hex.EncodeToString(key[:]), s.owner, s.ttl, h.caller.Guest()
-	q.Quotas, _ = h.caller.Quotas.([]locktype.Quota)
-	c := &SlotCall{srv: h.srv, session: s, question: q, arrived: arrived, wait: q.Wait}
-	err := h.replica.slots.Forward(ctx, slot, c)
-	told := c.told
+	key := rt.sessionKey(secret)
+	q.Session, q.Owner, q.TTL, q.Tenant = hex.EncodeToString(key[:]), s.owner, s.ttl, rt.caller.Guest()
+	q.Quotas, _ = rt.caller.Quotas.([]locktype.Quota)
+	c := &SlotCall{srv: rt.srv, session: s, query: q, arrived: arrived, wait: q.Wait}
+	err := rt.replica.slots.Forward(ctx, slot, c)
+	resp := c.response
 	switch {
 	case err != nil:
 		return link.Grant{}, err
-	case c.closed:
-		return link.Grant{}, errNotHosted
-	case told.Held != nil:
-		err = told.Held
-	case told.Mode != nil:
-		err = told.Mode
-	case told.Quota != nil:
-		err = told.Quota
-	case told.Late:
+	case c.sessionEnded:
+		return link.Grant{}, errUnknownSession
+	case resp.Held != nil:
+		err = resp.Held
+	case resp.Mode != nil:
+		err = resp.Mode
+	case resp.Quota != nil:
+		err = resp.Quota
+	case resp.Late:
 		err = ErrDelayed
-	case told.Cause == lockfsm.CauseEnded:
+	case resp.Cause == lockfsm.CauseEnded:
 		err = errClaimEnded(q.Lock, q.Number)
-	case told.Cause != 0:
-		err = fmt.Errorf("%s %q: %w", q.Op, q.Lock, machine.ErrorOf(told.Cause))
-	case q.Op == wire.Take: // the owner counts from when it was asked, and the caller from before the request arrived here
-		told.Grant.Lease += session.DiscountDrift(c.question.Age)
+	case resp.Cause != 0:
+		err = fmt.Errorf("%s %q: %w", q.Op, q.Lock, machine.ErrorOf(resp.Cause))
+	case q.Op == wire.Take: // the owner counts from the query, and the caller from before its request arrived here
+		resp.Grant.Lease += session.DiscountDrift(c.query.Age)
 	}
-	return told.Grant, err
+	return resp.Grant, err
 }
 
-// closeInSlots frees what a hosted session has in the fast tier. It waits for each owner until that has answered, or has
-// lost the slot and so its table.
-func (h router) closeInSlots(ctx context.Context, secret string) error {
-	srv := h.srv
+// closeInSlots releases a session's locks in the fast tier. It waits until each owner has responded, or has lost its
+// slot and with it the lock table.
+func (rt router) closeInSlots(ctx context.Context, secret string) error {
+	srv := rt.srv
 	var all errgroup.Group
 	for slot := range shard.Slots {
 		all.Go(func() error {
-			for h.replica.slots.OwnerOf(slot) != 0 {
-				try, cancel := srv.Clock.WithTimeout(ctx, srv.ElectionTimeout/2)
-				_, err := h.askSlot(try, slot, hostedSession{}, secret, srv.LeaseClock(), protocol.ServiceQuery{Op: wire.Close})
-				again := try.Err() != nil && ctx.Err() == nil
+			for rt.replica.slots.OwnerOf(slot) != 0 {
+				attemptCtx, cancel := srv.Clock.WithTimeout(ctx, srv.ElectionTimeout/2)
+				_, err := rt.forwardToSlot(attemptCtx, slot, serviceSession{}, secret, srv.LeaseClock(), protocol.ServiceQuery{Op: wire.Close})
+				timedOut := attemptCtx.Err() != nil && ctx.Err() == nil
 				cancel()
 				switch {
 				case err == nil, errors.Is(err, errs.ErrSessionExpired):
 					return nil
-				case !again:
+				case !timedOut:
 					return fmt.Errorf("the session is closed, but slot %d of the fast tier may still have locks of it: repeat the call: %w", slot, err)
 				}
 			}
@@ -147,10 +149,10 @@ func (h router) closeInSlots(ctx context.Context, secret string) error {
 }
 
 // A Slot is the lock service of one slot of the fast tier, on the replica that owns the slot. It serves the calls that
-// replicas forward to it. Each session here stands for a session of the strict tier.
+// replicas forward to it. Each session in the slot is a proxy for a session of the strict (Raft) tier.
 type Slot struct {
 	*service
-	remaining func() time.Duration // how long this replica certainly still owns the slot
+	remaining func() time.Duration // how much longer this replica is guaranteed to own the slot
 }
 
 // NewSlot returns the lock service of a slot, and makes it an observer of the slot's state.
@@ -160,8 +162,8 @@ func NewSlot(ls *local.State, tenants *tenant.Registry, remaining func() time.Du
 	return sl
 }
 
-// awaitLevel does not wait for numbered sessions. The session in the strict tier shows that the cluster has their level, and the
-// entry raises that of the slot.
+// awaitLevel does not wait for numbered sessions. The session in the strict tier proves that the cluster has the
+// required feature level, and the entry raises the level of the slot.
 func (sl *Slot) awaitLevel(ctx context.Context, g *serviceGroup, numbered bool) error {
 	if numbered {
 		return nil
@@ -169,43 +171,43 @@ func (sl *Slot) awaitLevel(ctx context.Context, g *serviceGroup, numbered bool) 
 	return g.awaitLevel(ctx, protocol.ClientLevel, "sessions over the wire")
 }
 
-// limitLease ends a lease before this replica can lose the slot.
-func (sl *Slot) limitLease(lease, begun time.Duration) time.Duration {
+// limitLease shortens a lease so that it expires before this replica can lose the slot.
+func (sl *Slot) limitLease(lease, start time.Duration) time.Duration {
 	now := sl.LeaseClock()
-	return max(min(lease, session.DiscountDrift(now-begun+sl.remaining())), 0)
+	return max(min(lease, session.DiscountDrift(now-start+sl.remaining())), 0)
 }
 
-func (sl *Slot) grantLease(_ context.Context, x *hostedCall) (time.Duration, error) {
-	return sl.leaseOf(x.session, x.begun, x.sent), nil
+func (sl *Slot) grantLease(_ context.Context, ac *acquireCall) (time.Duration, error) {
+	return sl.leaseOf(ac.session, ac.start, ac.renewedAt), nil
 }
 
 // undoOpenLocked leaves the session to expire, since another call may have opened the same one.
 func (sl *Slot) undoOpenLocked(*serviceGroup, *wire.Command) {}
 
-// Answer serves a forwarded call. It returns false for a failure that is not about the lock, after which the next owner is to be
-// asked. relay is as in hosting.
-func (sl *Slot) Answer(ctx context.Context, q *protocol.ServiceQuery, relay *proc.Broadcast) (a protocol.ServiceResponse, ok bool) {
+// ServeForwarded serves a forwarded call. It returns false for a failure that is unrelated to the lock, after which the
+// call should be retried at the next owner. See handler.relay for relay.
+func (sl *Slot) Answer(ctx context.Context, q *protocol.ServiceQuery, relay *proc.Broadcast) (resp protocol.ServiceResponse, ok bool) {
 	var err error
-	h := hosting{sl.service, &link.Caller{Host: "hosted, " + q.Tenant, Quotas: q.Quotas, MaxClients: math.MaxInt}, relay}
-	a.Grant, err = h.inSlot(ctx, q)
+	h := handler{sl.service, &link.Caller{Host: "hosted, " + q.Tenant, Quotas: q.Quotas, MaxClients: math.MaxInt}, relay}
+	resp.Grant, err = h.serveInSlot(ctx, q)
 	switch {
-	case err == nil, errors.As(err, &a.Held), errors.As(err, &a.Mode), errors.As(err, &a.Quota):
+	case err == nil, errors.As(err, &resp.Held), errors.As(err, &resp.Mode), errors.As(err, &resp.Quota):
 	case err == ErrDelayed:
-		a.Late, a.Cause = true, lockfsm.CauseNotFound // which is what a replica of an older version reads
+		resp.Late, resp.Cause = true, lockfsm.CauseNotFound // older replicas read only Cause
 	case errors.Is(err, link.ErrClaimEnded):
-		a.Cause = lockfsm.CauseEnded
+		resp.Cause = lockfsm.CauseEnded
 	default:
-		for a.Cause = lockfsm.CauseHeld; !errors.Is(err, machine.ErrorOf(a.Cause)); a.Cause++ {
-			if a.Cause == lockfsm.CauseNoWaiter {
-				return a, false
+		for resp.Cause = lockfsm.CauseHeld; !errors.Is(err, machine.ErrorOf(resp.Cause)); resp.Cause++ {
+			if resp.Cause == lockfsm.CauseNoWaiter {
+				return resp, false
 			}
 		}
 	}
-	return a, true
+	return resp, true
 }
 
-// inSlot serves a question with the code for strict names.
-func (h hosting) inSlot(ctx context.Context, q *protocol.ServiceQuery) (g link.Grant, err error) {
+// serveInSlot serves a forwarded query with the same code as the strict tier, and opens the proxy session if necessary.
+func (h handler) serveInSlot(ctx context.Context, q *protocol.ServiceQuery) (g link.Grant, err error) {
 	arrived, c := h.srv.LeaseClock()-q.Age, link.Claim{Name: q.Lock, Number: q.Number}
 	serve := func() {
 		switch q.Op {
@@ -214,24 +216,24 @@ func (h hosting) inSlot(ctx context.Context, q *protocol.ServiceQuery) (g link.G
 			if q.Rejoin && h.srv.groups[0].Level() >= lockfsm.NumberedLevel {
 				op = wire.Rejoin
 			}
-			var x *hostedCall
-			x, err = h.newAcquire(ctx, q.Session, c, q.Wait, []session.AcquireOption{func(o *session.AcquireOptions) {
+			var ac *acquireCall
+			ac, err = h.newAcquire(ctx, q.Session, c, q.Wait, []session.AcquireOption{func(o *session.AcquireOptions) {
 				*o = session.AcquireOptions{Mode: q.Mode, Permits: q.Permits, Limit: q.Limit, MaxQueue: q.MaxQueue, Delay: q.Delay, Value: q.Value}
 			}})
 			if err == nil {
-				g, err = h.acquire(ctx, op, x)
+				g, err = h.acquire(ctx, op, ac)
 			}
 		case wire.Release:
-			var r hostedRelease
+			var r releaseCall
 			if r, err = h.newRelease(ctx, q.Session, c, q.Token, arrived); err == nil {
 				err = r.run(ctx)
 			}
 		default:
-			err = h.close(ctx, q.Session)
+			err = h.closeSession(ctx, q.Session)
 		}
 	}
-	// A numbered release opens the session too, so that its Acquire has no effect if it is still on its way.
-	if serve(); err == errNotHosted && (q.Op == wire.Take || q.Number != 0) {
+	// A numbered release opens the session too, so that a delayed Acquire with the same number has no effect.
+	if serve(); err == errUnknownSession && (q.Op == wire.Take || q.Number != 0) {
 		if err = h.openInSlot(ctx, q); err == nil {
 			serve()
 		}
@@ -245,14 +247,14 @@ func (h hosting) inSlot(ctx context.Context, q *protocol.ServiceQuery) (g link.G
 	return g, nil
 }
 
-// openInSlot opens the session that stands for a hosted one in the slot. Its TTL bounds the lease of each lock, and no
-// owner can promise more than that of its own session.
-func (h hosting) openInSlot(ctx context.Context, q *protocol.ServiceQuery) error {
+// openInSlot opens the slot's proxy for a lock-service session. Its TTL bounds the lease of each lock, and is capped
+// because an owner cannot guarantee more than the TTL of its own session.
+func (h handler) openInSlot(ctx context.Context, q *protocol.ServiceQuery) error {
 	c := wire.Command{Op: wire.OpenService, TTL: session.Milliseconds(min(q.TTL, limits.MinTTLElections*h.srv.ElectionTimeout)), Owner: q.Owner,
-		Extras: &wire.Extras{Key: h.key(q.Session)}}
+		Extras: &wire.Extras{Key: h.sessionKey(q.Session)}}
 	if q.Number != 0 {
 		c.Op = wire.OpenNumbered
 	}
-	_, err := h.open(ctx, c)
+	_, err := h.openInGroups(ctx, c)
 	return err
 }

@@ -13,96 +13,100 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A hostedUse is what a replica counts of a hosted session that it has served, until the session ends. Env.Mu guards all of it.
-type hostedUse struct {
+// A sessionUsage tracks the quota usage and in-flight acquires of a lock-service session, from when this replica first
+// serves the session until the session ends. Env.Mu guards all fields.
+type sessionUsage struct {
 	tenant.Usage
-	opened bool                         // here
-	over   bool                         // it has ended
-	calls  map[link.Claim][]*hostedCall // that are under way here, by the name that they want and their number, if any
+	openedHere bool                          // this replica opened the session
+	ended      bool                          // the session has ended
+	calls      map[link.Claim][]*acquireCall // in-flight acquires, by lock name and claim number (0 if none)
 }
 
-// wakeLocked has all calls of the session look again. Env.Mu is held.
-func (u *hostedUse) wakeLocked() {
+// wakeLocked wakes all of the session's calls to recheck the state. The caller must hold Env.Mu.
+func (u *sessionUsage) wakeLocked() {
 	for _, calls := range u.calls {
-		for _, x := range calls {
-			proc.Signal(x.news)
+		for _, ac := range calls {
+			proc.Signal(ac.wake)
 		}
 	}
 }
 
-// enter finds a place for a new session. A guest may have as many as it leaves to the others, so these always find one.
-func (h hosting) enter(ctx context.Context) error {
+// admitSession reserves capacity for a new session and applies the tenant's rate limit. A tenant (a set of callers that
+// share limits) may open a session only while it has fewer than remain free, which leaves capacity for other tenants.
+func (h handler) admitSession(ctx context.Context) error {
 	srv := h.srv
 	srv.Mu.Lock()
-	guest, left := srv.tenants.GetLocked(h.caller), h.caller.MaxClients
-	for _, g := range srv.tenants.AllLocked() {
-		left -= g.Opened
+	own, free := srv.tenants.GetLocked(h.caller), h.caller.MaxClients
+	for _, t := range srv.tenants.AllLocked() {
+		free -= t.OpenedSessions
 	}
-	full := guest.Opened >= left
+	full := own.OpenedSessions >= free
 	if !full {
-		guest.Opened++
+		own.OpenedSessions++
 	}
 	srv.Mu.Unlock()
 	if full {
-		srv.complaints.Do(func() { srv.Log.Warn("too many sessions over the wire", "name", h.caller.Name, "host", h.caller.Host) })
+		srv.warnLimiter.Do(func() { srv.Log.Warn("too many sessions over the wire", "name", h.caller.Name, "host", h.caller.Host) })
 		return fmt.Errorf("%w: too many sessions of this caller are open: close those that it needs no more", errs.ErrBusy)
 	}
-	patience, cancel := context.WithTimeout(ctx, srv.ElectionTimeout)
+	waitCtx, cancel := context.WithTimeout(ctx, srv.ElectionTimeout)
 	defer cancel()
-	if guest.Enrollments.Wait(patience) == nil {
+	if own.Enrollments.Wait(waitCtx) == nil {
 		return nil
 	}
-	h.use(hostedSession{}, true)
+	h.trackSession(serviceSession{}, true)
 	if err := ctx.Err(); err != nil {
 		return err
 	}
 	return fmt.Errorf("%w: this caller opens more than %d sessions a second", errs.ErrBusy, tenant.MaxEnrollments)
 }
 
-// count admits the call to the bounds of its guest, unless it asks again for what the session has.
-func (x *hostedCall) count() (err error) {
-	if x.look().seq != 0 {
+// reserveQuota counts the call against its tenant's limit and quotas, unless the session already has this claim (lock
+// request).
+func (ac *acquireCall) reserveQuota() (err error) {
+	if ac.currentClaim().seq != 0 {
 		return nil
 	}
-	if err := x.srv.tenants.Spend(x.use.Tenant, 1); err != nil {
+	if err := ac.srv.tenants.Spend(ac.usage.Tenant, 1); err != nil {
 		return err
 	}
-	x.srv.Mu.Lock()
-	defer x.srv.Mu.Unlock()
-	if x.use.HasQuotas() && x.counted == nil {
-		x.counted, err = x.use.Reserve(x.request.Name, x.until > x.begun)
+	ac.srv.Mu.Lock()
+	defer ac.srv.Mu.Unlock()
+	if ac.usage.HasQuotas() && ac.reservation == nil {
+		ac.reservation, err = ac.usage.Reserve(ac.request.Name, ac.deadline > ac.start)
 	}
 	return err
 }
 
-// tellHostedLocked has calls look again that an effect concerns, and keeps count of what it changes. Env.Mu is held.
-func (g *serviceGroup) tellHostedLocked(e *lockfsm.Effect) {
-	u := g.srv.hosted[e.Session.Replica]
+// handleEffectLocked wakes the calls that an effect concerns, and updates the session's usage. The caller must hold
+// Env.Mu.
+func (g *serviceGroup) handleEffectLocked(e *lockfsm.Effect) {
+	u := g.srv.usage[e.Session.Replica]
 	if u == nil {
 		return
 	}
 	name := e.Name
-	if e.Kind == lockfsm.TimerStarted && e.Timer == lockfsm.Grace { // a call that still waits is to rejoin the claim
+	if e.Kind == lockfsm.TimerStarted && e.Timer == lockfsm.Grace { // a call that is still waiting must rejoin the claim
 		name = g.Machine.ViewLocked().TimeoutName(e.Session.Replica, e.Hold)
 	}
 	for _, number := range [...]uint64{0, e.Hold} {
-		for _, x := range u.calls[link.Claim{Name: name, Number: number}] {
-			proc.Signal(x.news)
-			if e.Kind == lockfsm.Granted || e.Kind == lockfsm.Queued { // and so counts from now on as what it is
-				x.uncountLocked()
+		for _, ac := range u.calls[link.Claim{Name: name, Number: number}] {
+			proc.Signal(ac.wake)
+			if e.Kind == lockfsm.Granted || e.Kind == lockfsm.Queued { // ApplyEffect counts the claim from now on
+				ac.cancelReservationLocked()
 			}
 		}
 	}
-	u.Follow(g.Index, e)
+	u.ApplyEffect(g.Index, e)
 	if e.Kind == lockfsm.Ended {
-		g.recountHostedLocked(e.Session.Replica)
+		g.recountUsageLocked(e.Session.Replica)
 	}
 }
 
-// recountHostedLocked counts what a session has by what the state shows, and has its calls look again. The state machine's
-// lock and Env.Mu are held.
-func (g *serviceGroup) recountHostedLocked(client uint64) {
-	u := g.srv.hosted[client]
+// recountUsageLocked rebuilds a session's usage from the state machine, and wakes its calls. The caller must hold the
+// state machine's lock and Env.Mu.
+func (g *serviceGroup) recountUsageLocked(client uint64) {
+	u := g.srv.usage[client]
 	if u == nil {
 		return
 	}
@@ -112,29 +116,29 @@ func (g *serviceGroup) recountHostedLocked(client uint64) {
 		p = new(sessions.Process)
 	}
 	u.Recount(g.Index, g.Machine.ViewLocked(), p)
-	u.over = u.over || g.Index == 0 && p.Len() == 0
-	g.srv.forgetHostedLocked(client)
+	u.ended = u.ended || g.Index == 0 && p.Len() == 0
+	g.srv.maybeDropUsageLocked(client)
 }
 
-// forgetHostedLocked forgets a session that has ended, once no call looks for it. Env.Mu is held.
-func (srv *service) forgetHostedLocked(client uint64) {
-	u := srv.hosted[client]
-	if u == nil || !u.over || len(u.calls) > 0 {
+// maybeDropUsageLocked stops tracking a session that has ended and has no calls in flight. The caller must hold Env.Mu.
+func (sv *service) maybeDropUsageLocked(client uint64) {
+	u := sv.usage[client]
+	if u == nil || !u.ended || len(u.calls) > 0 {
 		return
 	}
-	delete(srv.hosted, client)
+	delete(sv.usage, client)
 	u.Clear()
 	u.Tenant.RemoveClientLocked(sessions.ID{Replica: client, Epoch: wire.ServiceEpoch})
-	u.Tenant.Served--
-	if u.opened {
-		u.Tenant.Opened--
+	u.Tenant.ServiceSessions--
+	if u.openedHere {
+		u.Tenant.OpenedSessions--
 	}
-	srv.tenants.RemoveIfIdleLocked(u.Tenant)
+	sv.tenants.RemoveIfIdleLocked(u.Tenant)
 }
 
-func (x *hostedCall) uncountLocked() {
-	if x.counted != nil {
-		x.use.Cancel(x.counted)
-		x.counted = nil
+func (ac *acquireCall) cancelReservationLocked() {
+	if ac.reservation != nil {
+		ac.usage.Cancel(ac.reservation)
+		ac.reservation = nil
 	}
 }

@@ -19,20 +19,20 @@ func TestEffectWakesOnlyTheCallsOfItsClaim(t *testing.T) {
 	m := machine.New(wire.Version)
 	g := &serviceGroup{srv: &service{Env: new(proc.Env)}, Group: &local.Group{Group: &session.Group{Machine: m}}}
 	id := sessions.ID{Replica: sessions.FirstClient, Epoch: wire.ServiceEpoch, Seq: 1}
-	u := &hostedUse{calls: make(map[link.Claim][]*hostedCall)}
-	g.srv.hosted = map[uint64]*hostedUse{id.Replica: u}
-	var calls []*hostedCall
+	u := &sessionUsage{calls: make(map[link.Claim][]*acquireCall)}
+	g.srv.usage = map[uint64]*sessionUsage{id.Replica: u}
+	var calls []*acquireCall
 	for number := range uint64(100) {
-		x := &hostedCall{srv: g.srv, use: u, request: session.AcquireArgs{Name: "a"}, number: number + 1}
-		x.listen()
-		calls = append(calls, x)
+		ac := &acquireCall{srv: g.srv, usage: u, request: session.AcquireArgs{Name: "a"}, number: number + 1}
+		ac.register()
+		calls = append(calls, ac)
 	}
-	g.tellHostedLocked(&lockfsm.Effect{Kind: lockfsm.Granted, Session: id, Hold: 7, Name: "a"})
-	g.tellHostedLocked(&lockfsm.Effect{Kind: lockfsm.TimerStarted, Timer: lockfsm.Grace, Session: id, Hold: 200})
+	g.handleEffectLocked(&lockfsm.Effect{Kind: lockfsm.Granted, Session: id, Hold: 7, Name: "a"})
+	g.handleEffectLocked(&lockfsm.Effect{Kind: lockfsm.TimerStarted, Timer: lockfsm.Grace, Session: id, Hold: 200})
 	var woken []uint64
-	for _, x := range calls {
-		if len(x.news) > 0 {
-			woken = append(woken, x.number)
+	for _, ac := range calls {
+		if len(ac.wake) > 0 {
+			woken = append(woken, ac.number)
 		}
 	}
 	require.Equal(t, []uint64{7}, woken)

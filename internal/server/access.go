@@ -10,56 +10,56 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
-// may asks the application whether the client may do something, and waits for its answer.
-func (s *served) may(ctx context.Context, verb, name string) error {
-	if s.gate == nil {
+// authorize asks the application whether the client may apply verb to name, and waits for the decision.
+func (cc *clientConn) authorize(ctx context.Context, verb, name string) error {
+	if cc.gate == nil {
 		return nil
 	}
-	return link.Wait(ctx, []*link.Decision{s.gate.Ask(verb, name)})
+	return link.Wait(ctx, []*link.Decision{cc.gate.Ask(verb, name)})
 }
 
-// admit takes out of a batch what the client may not do, and what is not decided yet, and tells the client. See
-// docs/design/clients.md for why a batch may go on without a part of it.
-func (s *served) admit(g *serverGroup, entry []byte, e *wire.Entry) []byte {
-	asked, all := make([][]*link.Decision, len(e.Commands)), []*link.Decision(nil)
+// filterEntry returns entry without the commands that are denied, exceed a quota, or still await authorization, and
+// sends the client a rejection for each of them. docs/design/clients.md explains why a partial batch is safe.
+func (cc *clientConn) filterEntry(g *serverGroup, entry []byte, e *wire.Entry) []byte {
+	decisions, all := make([][]*link.Decision, len(e.Commands)), []*link.Decision(nil)
 	for i := range e.Commands {
-		if verb, names := Accesses(&e.Commands[i]); s.gate != nil {
+		if verb, names := Accesses(&e.Commands[i]); cc.gate != nil {
 			for _, name := range names {
-				asked[i] = append(asked[i], s.gate.Ask(verb, name))
+				decisions[i] = append(decisions[i], cc.gate.Ask(verb, name))
 			}
-			all = append(all, asked[i]...)
+			all = append(all, decisions[i]...)
 		}
 	}
-	link.Pause(s.ctx, all)
-	kept := make([]wire.Command, 0, len(e.Commands))
+	link.Pause(cc.ctx, all)
+	admitted := make([]wire.Command, 0, len(e.Commands))
 	counted := make(map[protocol.RequestID]bool)
 	for i, c := range e.Commands {
-		decided, err := link.Now(asked[i])
+		decided, err := link.Now(decisions[i])
 		if decided && err == nil {
-			err = s.count(g, e.Batch, &c, counted)
+			err = cc.reserveQuota(g, e.Batch, &c, counted)
 		}
 		if decided && err == nil {
-			kept = append(kept, c)
+			admitted = append(admitted, c)
 			continue
 		}
-		v := protocol.RequestRejection{RequestID: protocol.RequestID{Group: g.Index, Session: c.Session, Hold: c.Hold}, Rejection: protocol.RejectionFor(err)}
+		rejection := protocol.RequestRejection{RequestID: protocol.RequestID{Group: g.Index, Session: c.Session, Hold: c.Hold}, Rejection: protocol.RejectionFor(err)}
 		if c.Extras != nil && c.Extras.Call != 0 {
-			v.RequestID = protocol.RequestID{Group: g.Index, Call: c.Extras.Call}
+			rejection.RequestID = protocol.RequestID{Group: g.Index, Call: c.Extras.Call}
 		}
 		if !decided {
-			s.await(v, asked[i])
+			cc.rejectWhenDecided(rejection, decisions[i])
 			continue
 		}
-		s.put(protocol.JSONFrame(protocol.FrameRejection, v))
+		cc.enqueueFrame(protocol.JSONFrame(protocol.FrameRejection, rejection))
 	}
-	if len(kept) == len(e.Commands) {
+	if len(admitted) == len(e.Commands) {
 		return entry
 	}
-	e.Commands = kept
+	e.Commands = admitted
 	return wire.AppendEntryVersion(wire.VersionOf(entry), nil, e)
 }
 
-// Accesses returns for what the client needs permission.
+// RequiredAccess returns the verb and the names that must be authorized for a command.
 func Accesses(c *wire.Command) (verb string, names []string) {
 	switch c.Op {
 	case wire.Acquire:
@@ -74,43 +74,45 @@ func Accesses(c *wire.Command) (verb string, names []string) {
 	return "", nil
 }
 
-// await tells the client that something is not decided yet, and later what was decided.
-func (s *served) await(v protocol.RequestRejection, asked []*link.Decision) {
+// rejectWhenDecided reports a request as pending, and sends the final decision once the application has made it. If the
+// request is allowed, the final frame carries no error and the client resends the request.
+func (cc *clientConn) rejectWhenDecided(rejection protocol.RequestRejection, decisions []*link.Decision) {
 	select {
-	case s.late <- struct{}{}:
-	default: // too much waits already
-		v.Rejection = protocol.RejectionFor(link.ErrCrowded)
-		s.put(protocol.JSONFrame(protocol.FrameRejection, v))
+	case cc.pendingAuthSem <- struct{}{}:
+	default: // too many requests are pending
+		rejection.Rejection = protocol.RejectionFor(link.ErrCrowded)
+		cc.enqueueFrame(protocol.JSONFrame(protocol.FrameRejection, rejection))
 		return
 	}
-	v.Pending = true
-	s.put(protocol.JSONFrame(protocol.FrameRejection, v))
-	s.work.Go(func() {
-		defer func() { <-s.late }()
-		v.Pending, v.Rejection = false, protocol.RejectionFor(link.Wait(s.ctx, asked))
-		s.put(protocol.JSONFrame(protocol.FrameRejection, v))
+	rejection.Pending = true
+	cc.enqueueFrame(protocol.JSONFrame(protocol.FrameRejection, rejection))
+	cc.wg.Go(func() {
+		defer func() { <-cc.pendingAuthSem }()
+		rejection.Pending, rejection.Rejection = false, protocol.RejectionFor(link.Wait(cc.ctx, decisions))
+		cc.enqueueFrame(protocol.JSONFrame(protocol.FrameRejection, rejection))
 	})
 }
 
-// count admits an acquire of the client to the quotas. counted has the acquires before it in its entry.
-func (s *served) count(g *serverGroup, batch uint64, x *wire.Command, counted map[protocol.RequestID]bool) error {
-	verb, names := Accesses(x)
+// reserveQuota counts an acquire against the quotas of the client's tenant, or returns the limit that it exceeds.
+// counted holds the earlier acquires of the same entry.
+func (cc *clientConn) reserveQuota(g *serverGroup, batch uint64, cmd *wire.Command, counted map[protocol.RequestID]bool) error {
+	verb, names := Accesses(cmd)
 	switch {
 	case verb != link.VerbAcquire:
 		return nil
-	case s.full != nil || !s.usage.HasQuotas():
-		return s.full
+	case cc.limitErr != nil || !cc.usage.HasQuotas():
+		return cc.limitErr
 	}
-	id := protocol.RequestID{Group: g.Index, Session: x.Session, Hold: x.Hold}
+	id := protocol.RequestID{Group: g.Index, Session: cmd.Session, Hold: cmd.Hold}
 	if counted[id] {
 		return tenant.ErrNumberReused
 	}
 	counted[id] = true
-	kept := make([]string, len(names))
+	cloned := make([]string, len(names))
 	for i, name := range names {
-		kept[i] = strings.Clone(name) // they may be part of a long frame
+		cloned[i] = strings.Clone(name) // a name may otherwise pin a large frame
 	}
-	s.srv.Mu.Lock()
-	defer s.srv.Mu.Unlock()
-	return s.usage.Admit(id, batch, kept, x.Wait)
+	cc.srv.Mu.Lock()
+	defer cc.srv.Mu.Unlock()
+	return cc.usage.Admit(id, batch, cloned, cmd.Wait)
 }

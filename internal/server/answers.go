@@ -13,92 +13,96 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// hearQuestion has a question answered beside. What else the client says, its renewals above all, never waits for that.
-func (s *served) hearQuestion(q protocol.Query) error {
+// handleQuery answers a client's query in another goroutine, so that later frames, above all renewals, never wait for
+// it.
+func (cc *clientConn) handleQuery(q protocol.Query) error {
 	switch q.Kind {
 	case protocol.QueryWatch, protocol.QueryLocks, protocol.QueryService, protocol.QueryAck, protocol.QueryCancel:
-		return s.hearOfStream(q)
+		return cc.handleStreamQuery(q)
 	}
 	select {
-	case s.questions <- struct{}{}:
-		s.work.Go(func() {
-			defer func() { <-s.questions }()
-			ctx, cancel := s.srv.Clock.WithTimeout(s.ctx, 4*s.srv.ElectionTimeout)
+	case cc.querySem <- struct{}{}:
+		cc.wg.Go(func() {
+			defer func() { <-cc.querySem }()
+			ctx, cancel := cc.srv.Clock.WithTimeout(cc.ctx, 4*cc.srv.ElectionTimeout)
 			defer cancel()
-			s.reply(s.answerTo(ctx, q))
+			cc.reply(cc.runQuery(ctx, q))
 		})
 	default:
-		s.reply(protocol.Response{Number: q.Number, Failed: true})
+		cc.reply(protocol.Response{Number: q.Number, Failed: true})
 	}
 	return nil
 }
 
-func (s *served) reply(a protocol.Response) { s.put(protocol.JSONFrame(protocol.FrameResponse, a)) }
+func (cc *clientConn) reply(resp protocol.Response) {
+	cc.enqueueFrame(protocol.JSONFrame(protocol.FrameResponse, resp))
+}
 
-// replyLast sends the last answer of a stream and forgets the stream, so that the client need not end it. It writes in the
-// calling goroutine unless another one is writing.
-func (s *served) replyLast(a protocol.Response) {
-	a.Last = true
-	frame := protocol.JSONFrame(protocol.FrameResponse, a)
-	s.srv.Mu.Lock()
-	delete(s.streams, a.Number)
-	writes := !s.writing
-	s.writing = true
-	s.putLocked(outgoing{frame: frame})
-	s.srv.Mu.Unlock()
-	if writes {
-		s.write()
+// replyLast sends the last response of a stream and removes the stream, so that the client need not cancel it. It
+// writes in the calling goroutine unless another goroutine is writing.
+func (cc *clientConn) replyLast(resp protocol.Response) {
+	resp.Last = true
+	frame := protocol.JSONFrame(protocol.FrameResponse, resp)
+	cc.srv.Mu.Lock()
+	delete(cc.responseStreams, resp.Number)
+	isWriter := !cc.writing
+	cc.writing = true
+	cc.enqueueLocked(outboxItem{frame: frame})
+	cc.srv.Mu.Unlock()
+	if isWriter {
+		cc.drainOutbox()
 	}
 }
 
-// answerTo answers a question, if the client may ask it.
-func (s *served) answerTo(ctx context.Context, q protocol.Query) protocol.Response {
-	a := protocol.Response{Number: q.Number}
+// runQuery authorizes and executes a query that has a single response.
+func (cc *clientConn) runQuery(ctx context.Context, q protocol.Query) protocol.Response {
+	resp := protocol.Response{Number: q.Number}
 	var v any
-	err := s.mayAsk(ctx, q, "")
+	err := cc.authorizeQuery(ctx, q, "")
 	switch {
-	case ctx.Err() != nil: // an empty answer would say that nobody has the lock
+	case ctx.Err() != nil: // an empty response would mean that the lock is free
 		err = ctx.Err()
 	case err != nil:
-		a.Rejection = protocol.RejectionFor(err)
-		return a
+		resp.Rejection = protocol.RejectionFor(err)
+		return resp
 	case q.Kind == protocol.QueryDetach:
-		err = s.detach(ctx)
+		err = cc.detach(ctx)
 	default:
-		v, err = s.read(ctx, q)
+		v, err = cc.read(ctx, q)
 	}
-	if a.Unknown = errors.Is(err, protocol.ErrMalformed); err != nil {
-		a.Failed = !a.Unknown
-		return a
+	if resp.Unknown = errors.Is(err, protocol.ErrMalformed); err != nil {
+		resp.Failed = !resp.Unknown
+		return resp
 	}
-	a.Body, err = json.Marshal(v)
-	a.Failed = err != nil
-	return a
+	resp.Body, err = json.Marshal(v)
+	resp.Failed = err != nil
+	return resp
 }
 
-// mayAsk asks the application whether the client may ask something. whole is the prefix of all that is behind the link.
-func (s *served) mayAsk(ctx context.Context, q protocol.Query, whole string) error {
+// authorizeQuery asks the application whether the client may run q. rootPrefix is the prefix of all names that the
+// client can reach over this connection.
+func (cc *clientConn) authorizeQuery(ctx context.Context, q protocol.Query, rootPrefix string) error {
 	switch q.Kind {
 	case protocol.QueryLock:
-		return s.may(ctx, link.VerbDescribe, q.Name)
+		return cc.authorize(ctx, link.VerbDescribe, q.Name)
 	case protocol.QueryTick:
-		return s.may(ctx, link.VerbClaim, q.Name)
+		return cc.authorize(ctx, link.VerbClaim, q.Name)
 	case protocol.QueryQuorum, protocol.QueryDetach:
 		return nil
 	case protocol.QueryLocks:
-		if q.Prefix == shard.SlotPrefix { // who owns the slots is no secret: a client has to know it for any list of the fast tier
+		if q.Prefix == shard.SlotPrefix { // slot ownership is public: a client needs it to list the fast tier
 			return nil
 		}
 	case protocol.QueryWatch, protocol.QueryJobs:
-	default: // no prefix narrows the answer
-		q.Prefix = whole
+	default: // the response is not restricted to a prefix
+		q.Prefix = rootPrefix
 	}
-	return s.may(ctx, link.VerbList, q.Prefix)
+	return cc.authorize(ctx, link.VerbList, q.Prefix)
 }
 
-// read answers a query as this replica would answer its own process.
-func (s *served) read(ctx context.Context, q protocol.Query) (any, error) {
-	srv := s.srv
+// read executes a query in the same way as a read by this replica's own process.
+func (cc *clientConn) read(ctx context.Context, q protocol.Query) (any, error) {
+	srv := cc.srv
 	switch q.Kind {
 	case protocol.QueryLock:
 		return srv.reader.Describe(ctx, q.Name)
@@ -113,44 +117,45 @@ func (s *served) read(ctx context.Context, q protocol.Query) (any, error) {
 			return nil, srv.groups[q.Group].Barrier(ctx)
 		}
 	}
-	return srv.role.query(ctx, s, q)
+	return srv.role.handleRoleQuery(ctx, cc, q)
 }
 
-// hearOfStream begins a stream of answers, ends it, or goes on with it. What has ended already is of no interest.
-func (s *served) hearOfStream(q protocol.Query) error {
-	s.srv.Mu.Lock()
-	defer s.srv.Mu.Unlock()
-	w := s.streams[q.Number]
+// handleStreamQuery starts, cancels or acknowledges a response stream. It ignores a cancellation or acknowledgment for
+// a stream that has already ended.
+func (cc *clientConn) handleStreamQuery(q protocol.Query) error {
+	cc.srv.Mu.Lock()
+	defer cc.srv.Mu.Unlock()
+	rs := cc.responseStreams[q.Number]
 	switch q.Kind {
 	case protocol.QueryWatch, protocol.QueryLocks, protocol.QueryService:
 		switch {
-		case w != nil:
+		case rs != nil:
 			return fmt.Errorf("%w: a question twice", protocol.ErrMalformed)
-		case q.Kind == protocol.QueryService && q.Service == nil, q.Service != nil && !s.caller.Replica:
+		case q.Kind == protocol.QueryService && q.Service == nil, q.Service != nil && !cc.caller.Replica:
 			return fmt.Errorf("%w: no replica asks", protocol.ErrMalformed)
-		case len(s.streams) >= maxStreams && !s.caller.Replica:
+		case len(cc.responseStreams) >= maxResponseStreams && !cc.caller.Replica:
 			busy := protocol.Response{Number: q.Number, Rejection: protocol.Rejection{Busy: "too many watches and lists at once"}}
-			s.putLocked(outgoing{frame: protocol.JSONFrame(protocol.FrameResponse, busy)})
+			cc.enqueueLocked(outboxItem{frame: protocol.JSONFrame(protocol.FrameResponse, busy)})
 			return nil
 		}
-		w = &answering{s: s, question: q, room: make(chan struct{}, protocol.StreamWindow)}
+		rs = &responseStream{conn: cc, query: q, window: make(chan struct{}, protocol.StreamWindow)}
 		for range protocol.StreamWindow {
-			w.room <- struct{}{}
+			rs.window <- struct{}{}
 		}
-		w.ctx, w.end = context.WithCancel(s.ctx)
-		s.streams[q.Number] = w
-		s.work.Go(w.run)
+		rs.ctx, rs.cancel = context.WithCancel(cc.ctx)
+		cc.responseStreams[q.Number] = rs
+		cc.wg.Go(rs.run)
 	case protocol.QueryCancel:
-		if w != nil {
-			w.end()
-			delete(s.streams, q.Number)
+		if rs != nil {
+			rs.cancel()
+			delete(cc.responseStreams, q.Number)
 		}
 	case protocol.QueryAck:
-		if w == nil {
+		if rs == nil {
 			return nil
 		}
 		select {
-		case w.room <- struct{}{}:
+		case rs.window <- struct{}{}:
 		default:
 			return fmt.Errorf("%w: more answers read than sent", protocol.ErrMalformed)
 		}
@@ -158,110 +163,113 @@ func (s *served) hearOfStream(q protocol.Query) error {
 	return nil
 }
 
-// An answering is a question of a client that has many answers.
-type answering struct {
-	s        *served
-	question protocol.Query
-	ctx      context.Context
-	end      context.CancelFunc
-	room     chan struct{} // has a token for each answer that may be sent
+// A responseStream sends the flow-controlled responses to a watch or a list, or the response to a forwarded
+// lock-service call.
+type responseStream struct {
+	conn   *clientConn
+	query  protocol.Query
+	ctx    context.Context
+	cancel context.CancelFunc
+	window chan struct{} // holds one credit for each response that may be sent
 }
 
-func (w *answering) run() {
-	defer w.end()
-	err := w.s.mayAsk(w.ctx, w.question, "")
+func (rs *responseStream) run() {
+	defer rs.cancel()
+	err := rs.conn.authorizeQuery(rs.ctx, rs.query, "")
 	switch {
-	case w.ctx.Err() != nil:
+	case rs.ctx.Err() != nil:
 	case err != nil:
-		w.s.reply(protocol.Response{Number: w.question.Number, Rejection: protocol.RejectionFor(err)})
-	case w.question.Kind == protocol.QueryWatch:
-		w.tellEvents()
-	case w.question.Kind == protocol.QueryService:
-		w.s.replyLast(w.s.answerTo(w.ctx, w.question))
+		rs.conn.reply(protocol.Response{Number: rs.query.Number, Rejection: protocol.RejectionFor(err)})
+	case rs.query.Kind == protocol.QueryWatch:
+		rs.streamEvents()
+	case rs.query.Kind == protocol.QueryService:
+		rs.conn.replyLast(rs.conn.runQuery(rs.ctx, rs.query))
 	default:
-		w.tellLocks()
+		rs.streamLocks()
 	}
 }
 
-// tellSome sends an answer once the client has read enough of those before.
-func (w *answering) tellSome(v any) bool {
+// send sends v as a response, once the flow-control window allows it. It reports whether it succeeded.
+func (rs *responseStream) send(v any) bool {
 	select {
-	case <-w.room:
-	case <-w.ctx.Done():
+	case <-rs.window:
+	case <-rs.ctx.Done():
 		return false
 	}
 	body, err := json.Marshal(v)
-	w.s.reply(protocol.Response{Number: w.question.Number, Failed: err != nil, Body: body})
+	rs.conn.reply(protocol.Response{Number: rs.query.Number, Failed: err != nil, Body: body})
 	return err == nil
 }
 
-func (w *answering) tellLocks() {
-	// A client's lists are read in turn, since each costs much, but none waits for the client to read another.
+// streamLocks sends the locks that match a list query in batches, followed by an empty batch that marks the end.
+func (rs *responseStream) streamLocks() {
+	// Lists are expensive, so only one list per client is read at a time. The semaphore is released while sending, so
+	// that a list that the client does not consume blocks no other list.
 	held := false
-	take := func() bool {
-		held = w.s.listing.Acquire(w.ctx, 1) == nil
+	acquire := func() bool {
+		held = rs.conn.listSem.Acquire(rs.ctx, 1) == nil
 		return held
 	}
-	give := func() {
+	release := func() {
 		if held {
 			held = false
-			w.s.listing.Release(1)
+			rs.conn.listSem.Release(1)
 		}
 	}
-	tell := func(some []locktype.LockInfo) bool {
-		give()
-		return w.tellSome(some) && take()
+	sendUnlocked := func(locks []locktype.LockInfo) bool {
+		release()
+		return rs.send(locks) && acquire()
 	}
-	if !take() {
+	if !acquire() {
 		return
 	}
-	defer give()
-	tellParts := func(some []locktype.LockInfo) bool {
-		for part := range protocol.Chunks(some) {
-			if !tell(part) {
+	defer release()
+	sendChunks := func(locks []locktype.LockInfo) bool {
+		for part := range protocol.Chunks(locks) {
+			if !sendUnlocked(part) {
 				return false
 			}
 		}
 		return true
 	}
-	// The answers start small and grow with the list: what is sent ahead is wasted on a client that wants one page.
-	var some []locktype.LockInfo
+	// Batches start small and grow with the list, since reading ahead is wasted on a client that wants only one page.
+	var locks []locktype.LockInfo
 	sent := 0
-	for l, err := range w.s.srv.local.ListAfter(w.ctx, w.question.Prefix, w.question.After) {
+	for l, err := range rs.conn.srv.local.ListAfter(rs.ctx, rs.query.Prefix, rs.query.After) {
 		if err != nil {
-			return // the link ends, or the client has gone
+			return // the connection is closing, or the client has canceled the list
 		}
-		if some = append(some, l); len(some) == min(max(sent/8, protocol.FirstStreamBatch), protocol.StreamBatch) {
-			if !tellParts(some) {
+		if locks = append(locks, l); len(locks) == min(max(sent/8, protocol.FirstStreamBatch), protocol.StreamBatch) {
+			if !sendChunks(locks) {
 				return
 			}
-			some, sent = some[:0], sent+len(some)
+			locks, sent = locks[:0], sent+len(locks)
 		}
 	}
-	if tellParts(some) {
-		tell([]locktype.LockInfo{})
+	if sendChunks(locks) {
+		sendUnlocked([]locktype.LockInfo{})
 	}
 }
 
-// tellEvents sends what a watch tells. While the client reads nothing, the watch falls behind like any other.
-func (w *answering) tellEvents() {
-	var some []protocol.SentEvent
-	size, length := 0, 0
+// streamEvents sends the events of a watch. If the client stops reading, the watch falls behind like any slow watcher.
+func (rs *responseStream) streamEvents() {
+	var events []protocol.SentEvent
+	count, bytes := 0, 0
 	flush := func() bool {
-		if size == 0 {
+		if count == 0 {
 			return true
 		}
-		defer func() { some, size, length = some[:0], 0, 0 }()
-		return w.tellSome(some)
+		defer func() { events, count, bytes = events[:0], 0, 0 }()
+		return rs.send(events)
 	}
-	w.s.srv.local.WatchBuffered(w.ctx, w.question.Prefix, func(e locktype.Event, err error) bool {
+	rs.conn.srv.local.WatchBuffered(rs.ctx, rs.query.Prefix, func(e locktype.Event, err error) bool {
 		if err != nil {
 			return false
 		}
 		x := protocol.SentEvent{Event: e}
 		x.Cause, x.Note = machine.CauseOf(e.Cause)
-		some = append(some, x)
-		size, length = size+1+len(e.Locks), length+protocol.EventSize(&e)
-		return size < protocol.StreamBatch && length < protocol.ChunkSize || flush()
+		events = append(events, x)
+		count, bytes = count+1+len(e.Locks), bytes+protocol.EventSize(&e)
+		return count < protocol.StreamBatch && bytes < protocol.ChunkSize || flush()
 	}, flush)
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // A relay sends no AskEnd after the last answer, so an owner that kept the question would leak it. It would also refuse the number.
-func TestOwnerForgetsAnAnsweredQuestion(t *testing.T) {
+func TestOwnerForgetsAnAnsweredQuery(t *testing.T) {
 	simtest.RunService(t, 1, func(s *simtest.Service) {
 		const name = quorumlock.FastPrefix + "a"
 		require.NoError(s.T, s.Hold(name).Release(s.Ctx))

@@ -43,7 +43,7 @@ func TestWaitsOfAClientStayCounted(t *testing.T) {
 }
 
 // A client may have a thousand watches. A replica does not keep a whole frame for each.
-func TestWatchKeepsLittleOfItsQuestion(t *testing.T) {
+func TestWatchKeepsLittleOfItsQuery(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		l.Cut(1)
 		long := strings.Repeat("x", 1<<16)
@@ -53,7 +53,7 @@ func TestWatchKeepsLittleOfItsQuestion(t *testing.T) {
 		}
 		simtest.Elapse(time.Second)
 		synctest.Wait()
-		kept := server.ProbeOpenQuestions(probe.Parts(l.Nodes[1]).Server)
+		kept := server.ProbeOpenQueries(probe.Parts(l.Nodes[1]).Server)
 		require.Len(t, kept, 2)
 		for _, q := range kept {
 			require.Less(t, len(protocol.JSONFrame(protocol.FrameQuery, q)), 4*quorumlock.MaxNameLen)

@@ -11,19 +11,19 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// A linkedTo is the replica through which a client speaks.
-type linkedTo struct {
-	to    uint64
-	since time.Time // zero if it did so before this replica heard of it
+// A clientRoute records the replica to which a client is connected.
+type clientRoute struct {
+	replica uint64
+	since   time.Time // when the client connected; zero if that was before this replica learned of the client
 }
 
-// Clients returns the clients that the cluster knows, in the order of their numbers.
-func (srv *Replica) Clients(ctx context.Context) ([]locktype.ClientInfo, error) {
-	live, err := srv.reader.Sessions(ctx)
+// Clients returns the clients that the cluster knows, ordered by client number.
+func (r *Replica) Clients(ctx context.Context) ([]locktype.ClientInfo, error) {
+	live, err := r.reader.Sessions(ctx)
 	if err != nil {
 		return nil, err
 	}
-	all := srv.describeClients()
+	all := r.describeClients()
 	for _, s := range live {
 		i, found := slices.BinarySearchFunc(all, s.Replica, func(c locktype.ClientInfo, id uint64) int { return cmp.Compare(c.ID, id) })
 		if !found {
@@ -36,49 +36,49 @@ func (srv *Replica) Clients(ctx context.Context) ([]locktype.ClientInfo, error) 
 	return all, nil
 }
 
-// noteRouteLocked follows what an effect says of the links of clients. Env.Mu is held.
-func (srv *Replica) noteRouteLocked(e *lockfsm.Effect) {
+// updateRoutesLocked updates the routes from an applied effect. The caller must hold Env.Mu.
+func (r *Replica) updateRoutesLocked(e *lockfsm.Effect) {
 	switch {
 	case e.Kind == lockfsm.Enrolled && e.Cause == 0:
-		srv.linkedLocked(e.Session.Replica, 0)
+		r.setRouteLocked(e.Session.Replica, 0)
 	case e.Kind == lockfsm.Linked:
-		srv.linkedLocked(e.Session.Replica, e.N)
+		r.setRouteLocked(e.Session.Replica, e.N)
 	case e.Kind == lockfsm.ClientForgotten:
-		delete(srv.routes, e.Session.Replica)
+		delete(r.routes, e.Session.Replica)
 	}
 }
 
-// linkedLocked notes through which replica a client speaks. Env.Mu is held.
-func (srv *Replica) linkedLocked(client, to uint64) {
-	if srv.routes == nil {
-		srv.routes = make(map[uint64]linkedTo)
+// setRouteLocked records that a client is connected to the replica to. The caller must hold Env.Mu.
+func (r *Replica) setRouteLocked(client, to uint64) {
+	if r.routes == nil {
+		r.routes = make(map[uint64]clientRoute)
 	}
-	now, known := srv.routes[client]
+	route, known := r.routes[client]
 	if !known {
-		srv.rememberLocked(client)
+		r.recordKnownClientLocked(client)
 	}
-	if known && now.to != to {
-		now.since = srv.Clock.Now().Round(0)
+	if known && route.replica != to {
+		route.since = r.Clock.Now().Round(0)
 	}
-	now.to = to
-	srv.routes[client] = now
+	route.replica = to
+	r.routes[client] = route
 }
 
-// describeClients tells which clients the group knows, without their sessions.
-func (srv *Replica) describeClients() (all []locktype.ClientInfo) {
-	srv.groups[0].Machine.View(func(state lockfsm.View) {
-		srv.Mu.Lock()
-		defer srv.Mu.Unlock()
+// describeClients returns the clients that the first group knows, without the details of their sessions.
+func (r *Replica) describeClients() (all []locktype.ClientInfo) {
+	r.groups[0].Machine.View(func(state lockfsm.View) {
+		r.Mu.Lock()
+		defer r.Mu.Unlock()
 		for p := range state.Registry().Processes() {
 			if !wire.IsClient(p) {
 				continue
 			}
-			l := srv.routes[p.Replica]
-			if self := srv.ReplicaID(); srv.served[p.Replica] != nil && l.to != self {
-				l = linkedTo{to: self} // the others are told in a moment
+			route := r.routes[p.Replica]
+			if self := r.ReplicaID(); r.conns[p.Replica] != nil && route.replica != self {
+				route = clientRoute{replica: self} // the log does not show the new connection yet
 			}
-			c := locktype.ClientInfo{ID: p.Replica, TTL: p.TTL, Replica: l.to, LinkedAt: l.since}
-			if renewed, ok := srv.groups[0].RenewedAtLocked(p.Replica, p.Epoch); ok {
+			c := locktype.ClientInfo{ID: p.Replica, TTL: p.TTL, Replica: route.replica, LinkedAt: route.since}
+			if renewed, ok := r.groups[0].RenewedAtLocked(p.Replica, p.Epoch); ok {
 				c.RenewedAt = renewed.Round(0)
 			}
 			all = append(all, c)

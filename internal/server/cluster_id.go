@@ -8,54 +8,55 @@ import (
 	"github.com/quorumlock/quorumlock/internal/protocol"
 )
 
-// IdentityLevel is the lowest feature level at which a cluster has an id.
+// IdentityLevel is the lowest feature level at which a cluster has an ID.
 const IdentityLevel = 10
 
-// clusterRef returns the cluster of this replica.
-func (srv *Replica) clusterRef() protocol.ClusterRef {
-	return protocol.ClusterRef{Name: srv.Cluster, ID: protocol.FormatID(srv.local.Identity().ID)}
+// clusterRef returns the name and ID of this replica's cluster.
+func (r *Replica) clusterRef() protocol.ClusterRef {
+	return protocol.ClusterRef{Name: r.Cluster, ID: protocol.FormatID(r.local.Identity().ID)}
 }
 
-// lacksID reports whether the cluster could have an id and has none.
-func (srv *Replica) lacksID() bool {
-	return srv.groups[0].Level() >= IdentityLevel && srv.clusterRef().ID == ""
+// lacksID reports whether the cluster supports an ID but has none yet.
+func (r *Replica) lacksID() bool {
+	return r.groups[0].Level() >= IdentityLevel && r.clusterRef().ID == ""
 }
 
-// identify gives the cluster an id if it lacks one, and tries for an election timeout. The node must be ready: a restore
-// proposes the id itself, with its parent.
-func (srv *Replica) identify(ctx context.Context) error {
-	for g, begun := srv.groups[0], srv.Age(); srv.lacksID(); {
+// ensureClusterID proposes an ID if the cluster lacks one, and retries for up to an election timeout. The node must be
+// ready, because a restore from backup proposes the ID itself, together with the ID of the parent cluster.
+func (r *Replica) ensureClusterID(ctx context.Context) error {
+	for g, start := r.groups[0], r.Age(); r.lacksID(); {
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
-		case srv.Age()-begun > srv.ElectionTimeout:
-			return srv.local.NoQuorum()
+		case r.Age()-start > r.ElectionTimeout:
+			return r.local.NoQuorum()
 		}
 		g.ProposeCommands(local.IdentifyCommand([16]byte{}))
-		if srv.lacksID() { // it was dropped
-			srv.Sleep(backoff.DefaultMin, ctx.Done())
+		if r.lacksID() { // the proposal was dropped
+			r.Sleep(backoff.DefaultMin, ctx.Done())
 		}
 	}
 	return nil
 }
 
-// IdentityLoop waits until the cluster has an id, and tells it to the clients that were linked before. The leader proposes it.
-func (srv *Replica) IdentityLoop() {
-	if srv.local.Manager.Ready(srv.Ctx) != nil {
+// IdentityLoop waits until the cluster has an ID, and sends the ID to the clients that connected earlier. The leader
+// proposes the ID.
+func (r *Replica) IdentityLoop() {
+	if r.local.Manager.Ready(r.Ctx) != nil {
 		return
 	}
-	for srv.clusterRef().ID == "" {
-		if leader, _ := srv.groups[0].RaftLog().Leader(); leader == srv.ReplicaID() && srv.lacksID() && srv.identify(srv.Ctx) == nil {
+	for r.clusterRef().ID == "" {
+		if leader, _ := r.groups[0].RaftLog().Leader(); leader == r.ReplicaID() && r.lacksID() && r.ensureClusterID(r.Ctx) == nil {
 			break
 		}
-		if !srv.Sleep(srv.ElectionTimeout / 4) {
+		if !r.Sleep(r.ElectionTimeout / 4) {
 			return
 		}
 	}
-	frame := protocol.JSONFrame(protocol.FrameCluster, srv.clusterRef())
-	srv.Mu.Lock()
-	defer srv.Mu.Unlock()
-	for _, s := range srv.served {
-		s.putLocked(outgoing{frame: frame})
+	frame := protocol.JSONFrame(protocol.FrameCluster, r.clusterRef())
+	r.Mu.Lock()
+	defer r.Mu.Unlock()
+	for _, cc := range r.conns {
+		cc.enqueueLocked(outboxItem{frame: frame})
 	}
 }

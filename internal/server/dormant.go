@@ -9,41 +9,43 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// maxDormancy is for how many election timeouts a linked client may send no renewal. It closes a link that it has not used
-// for two limits.FastIdleElections, so by then it is frozen or cut off.
+// maxDormancy is the number of election timeouts for which a connected client may send no renewal. A client closes its
+// connection after 2*limits.FastIdleElections without use, so a client that stays longer is frozen or partitioned.
 const maxDormancy = 3 * limits.FastIdleElections
 
-// A reprieve is the time for which a dormant client has been spared.
-type reprieve struct {
-	renewal uint64        // its last one
-	since   time.Duration // as Env.Age counts; 0 if it was never spared
+// A dormancy records since when a client's expiry has been postponed. A client is dormant if it is connected to a slot
+// of the fast tier, but holds no lock, waits for none, and sends no renewals.
+type dormancy struct {
+	renewal uint64        // the number of the client's last renewal
+	since   time.Duration // Env.Age at the first postponement after that renewal; 0 if there was none
 }
 
-// SpareDormant postpones the expiry of dormant clients of a slot, and returns the rest of those whose lease ends soon. Those are linked, and hold and
-// wait for nothing, so nobody waits for them either. A later expiry is always safe.
-func (srv *Slot) SpareDormant(ending []sessions.Expiry) []sessions.Expiry {
+// PostponeDormantExpiry takes the clients whose lease expires soon, postpones the expiry of the dormant ones, and
+// returns the rest. A dormant client blocks no other client, and a later expiry is always safe.
+func (srv *Slot) SpareDormant(expiring []sessions.Expiry) []sessions.Expiry {
 	g := srv.groups[0]
-	return slices.DeleteFunc(ending, func(e sessions.Expiry) (spared bool) {
+	return slices.DeleteFunc(expiring, func(e sessions.Expiry) (postponed bool) {
 		if g.HasClaims(e.Replica, e.Epoch) {
 			return false
 		}
 		g.Machine.View(func(state lockfsm.View) {
 			srv.Mu.Lock()
 			defer srv.Mu.Unlock()
-			s, p := srv.served[e.Replica], state.Registry().Process(e.Replica, e.Epoch)
-			if spared = s != nil && p != nil && s.spareLocked(p.Renewal); spared {
+			cc, p := srv.conns[e.Replica], state.Registry().Process(e.Replica, e.Epoch)
+			if postponed = cc != nil && p != nil && cc.mayStayDormantLocked(p.Renewal); postponed {
 				g.PostponeExpiryLocked(p)
 			}
 		})
-		return spared
+		return postponed
 	})
 }
 
-// spareLocked reports whether the client may go on without a renewal after this one.
-func (s *served) spareLocked(renewal uint64) bool {
-	now := s.srv.Age()
-	if s.reprieve.since == 0 || s.reprieve.renewal != renewal {
-		s.reprieve = reprieve{renewal: renewal, since: now}
+// mayStayDormantLocked reports whether the client's expiry may be postponed, given the number of its last renewal. The
+// caller must hold Env.Mu.
+func (cc *clientConn) mayStayDormantLocked(renewal uint64) bool {
+	now := cc.srv.Age()
+	if cc.dormancy.since == 0 || cc.dormancy.renewal != renewal {
+		cc.dormancy = dormancy{renewal: renewal, since: now}
 	}
-	return s.hello.Dormancy && now-s.reprieve.since <= maxDormancy*s.srv.ElectionTimeout
+	return cc.hello.Dormancy && now-cc.dormancy.since <= maxDormancy*cc.srv.ElectionTimeout
 }

@@ -7,26 +7,26 @@ import (
 	"github.com/quorumlock/quorumlock/internal/session/quota"
 )
 
-// A GuestUse is what a replica counts for the clients and hosted sessions of one name.
-type GuestUse struct {
-	Links      int
-	Quotas     []struct{ Claims, Waiters int } // the use of each quota that they share
-	Enrolments *rate.Limiter
+// A TenantUsage is what a replica counts for the clients and lock-service sessions of one tenant.
+type TenantUsage struct {
+	Links       int
+	Quotas      []struct{ Claims, Waiters int } // the use of each quota that they share
+	Enrollments *rate.Limiter
 }
 
-// ProbeGuests are the guests of a replica, by name.
-func ProbeGuests(srv *Replica) map[string]GuestUse {
+// ProbeTenants returns the tenants of a replica, by name.
+func ProbeTenants(srv *Replica) map[string]TenantUsage {
 	srv.Mu.Lock()
 	defer srv.Mu.Unlock()
-	all := make(map[string]GuestUse)
+	all := make(map[string]TenantUsage)
 	for name, g := range srv.tenants.AllLocked() {
-		all[name] = GuestUse{Links: g.Links, Quotas: quota.ProbeShared(g.Quotas), Enrolments: g.Enrollments}
+		all[name] = TenantUsage{Links: g.Links, Quotas: quota.ProbeShared(g.Quotas), Enrollments: g.Enrollments}
 	}
 	return all
 }
 
-// ProbeBoundGuests sets how many locks, waits and sessions each present guest of a replica may have.
-func ProbeBoundGuests(srv *Replica, most int) {
+// ProbeLimitTenants sets how many locks, waits and sessions each current tenant of a replica may have.
+func ProbeLimitTenants(srv *Replica, most int) {
 	srv.Mu.Lock()
 	defer srv.Mu.Unlock()
 	for _, g := range srv.tenants.AllLocked() {
@@ -34,13 +34,13 @@ func ProbeBoundGuests(srv *Replica, most int) {
 	}
 }
 
-// ProbeOpenQuestions are the questions with many answers that a replica keeps for its clients.
-func ProbeOpenQuestions(srv *Replica) (kept []protocol.Query) {
+// ProbeOpenQueries returns the queries of a replica's open response streams.
+func ProbeOpenQueries(srv *Replica) (kept []protocol.Query) {
 	srv.Mu.Lock()
 	defer srv.Mu.Unlock()
-	for _, s := range srv.served {
-		for _, a := range s.streams {
-			kept = append(kept, a.question)
+	for _, cc := range srv.conns {
+		for _, a := range cc.responseStreams {
+			kept = append(kept, a.query)
 		}
 	}
 	return kept

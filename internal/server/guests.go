@@ -9,92 +9,95 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
-// FewSessions is how many sessions a client may open although its tenant has reached its limit.
-const FewSessions = 16
+// GuaranteedSessions is the number of sessions that a client may open even if its tenant (the set of clients that share
+// limits) has reached its limit.
+const GuaranteedSessions = 16
 
-// enter finds room for a client. If there is none, whoever has most clients here loses one, which goes on through
-// another replica.
-func (s *served) enter() error {
-	srv := s.srv
+// register counts a new connection against the server's capacity. If the server is full, it evicts a client of the
+// tenant with the most connections, and that client reconnects to another replica. It returns ErrFull if an eviction
+// would not make the shares fairer.
+func (cc *clientConn) register() error {
+	srv := cc.srv
 	srv.Mu.Lock()
 	defer srv.Mu.Unlock()
-	g := srv.tenants.GetLocked(s.caller)
-	if srv.linked >= s.caller.MaxClients {
-		most := g
+	own := srv.tenants.GetLocked(cc.caller)
+	if srv.numLinks >= cc.caller.MaxClients {
+		largest := own
 		for _, other := range srv.tenants.AllLocked() {
-			if other.Links > most.Links {
-				most = other
+			if other.Links > largest.Links {
+				largest = other
 			}
 		}
-		if most.Links <= g.Links+1 {
+		if largest.Links <= own.Links+1 {
 			return ErrFull
 		}
-		for _, other := range srv.served {
-			if other.usage.Tenant == most && other.ctx.Err() == nil {
-				other.end(ErrFull)
+		for _, other := range srv.conns {
+			if other.usage.Tenant == largest && other.ctx.Err() == nil {
+				other.cancel(ErrFull)
 				break
 			}
 		}
 	}
-	srv.linked++
-	g.Links++
-	s.usage = g.NewUsage()
+	srv.numLinks++
+	own.Links++
+	cc.usage = own.NewUsage()
 	return nil
 }
 
-// leave gives back what the client had of this replica.
-func (s *served) leave() {
-	srv := s.srv
+// unregister removes a closed connection from the server and releases its quota usage.
+func (cc *clientConn) unregister() {
+	srv := cc.srv
 	for _, g := range srv.groups {
-		if g.HasSessions(s.id.Replica, s.id.Epoch) { // a client that shuts down closes them first
+		if g.HasSessions(cc.id.Replica, cc.id.Epoch) { // a client that shuts down cleanly closes its sessions first
 			srv.local.Manager.CountBrokenLink()
 			break
 		}
 	}
 	srv.Mu.Lock()
 	defer srv.Mu.Unlock()
-	if srv.served[s.id.Replica] == s {
-		delete(srv.served, s.id.Replica)
-		s.usage.Tenant.RemoveClientLocked(s.id)
+	if srv.conns[cc.id.Replica] == cc {
+		delete(srv.conns, cc.id.Replica)
+		cc.usage.Tenant.RemoveClientLocked(cc.id)
 	}
-	if s.usage.Tenant == nil {
+	if cc.usage.Tenant == nil {
 		return
 	}
-	s.usage.Clear()
-	srv.linked--
-	s.usage.Tenant.Links--
-	srv.tenants.RemoveIfIdleLocked(s.usage.Tenant)
+	cc.usage.Clear()
+	srv.numLinks--
+	cc.usage.Tenant.Links--
+	srv.tenants.RemoveIfIdleLocked(cc.usage.Tenant)
 }
 
-// weigh notes whether there is room for what an entry of the client asks for.
-func (s *served) weigh(g *serverGroup, e *wire.Entry) error {
-	opens, more := 0, 0
+// checkLimits checks an entry against the limits of the client and its tenant. It sets cc.limitErr if the entry's lock
+// requests must be rejected, and returns an error if the connection must be closed.
+func (cc *clientConn) checkLimits(g *serverGroup, e *wire.Entry) error {
+	opens, requests := 0, 0
 	for i := range e.Commands {
 		switch c := &e.Commands[i]; c.Op {
 		case wire.Open:
 			opens++
 		case wire.Acquire:
-			more++
+			requests++
 		case wire.Take, wire.Linger:
-			more += len(c.Extras.Names)
+			requests += len(c.Extras.Names)
 		}
 	}
-	if s.full = nil; opens+more > 0 {
-		s.full = s.srv.tenants.Spend(s.usage.Tenant, opens+more)
+	if cc.limitErr = nil; opens+requests > 0 {
+		cc.limitErr = cc.srv.tenants.Spend(cc.usage.Tenant, opens+requests)
 	}
 	if opens == 0 {
 		return nil
 	}
 	g.Machine.View(func(state lockfsm.View) {
-		if p := state.Registry().Process(s.id.Replica, s.id.Epoch); p != nil {
+		if p := state.Registry().Process(cc.id.Replica, cc.id.Epoch); p != nil {
 			opens += p.Len()
 		}
 	})
 	switch {
-	case opens > 2*limits.MaxClientSessions: // this replica may have to see yet that the client has closed as many as it opens
+	case opens > 2*limits.MaxClientSessions: // doubled, since this replica may not have applied the client's latest closes
 		return fmt.Errorf("%w: %d sessions", protocol.ErrMalformed, opens)
-	case s.full != nil && opens > FewSessions:
-		return ErrFull // another replica may have room
+	case cc.limitErr != nil && opens > GuaranteedSessions:
+		return ErrFull // another replica may have capacity
 	}
 	return nil
 }

@@ -50,7 +50,7 @@ func TestFloodOfUselessBatchesIsCutOff(t *testing.T) {
 			end := l.Last
 			l.Mu.Unlock()
 			sent := 0
-			for ; sent < 10*server.MaxIdle; sent++ {
+			for ; sent < 10*server.MaxNoopBatches; sent++ {
 				e := wire.Entry{Replica: probe.Self(liar).Replica, Epoch: 1, Batch: number(sent), Commands: []wire.Command{{Op: wire.Close, Session: 99}}}
 				if end.Send(protocol.GroupFrame(protocol.FrameEntry, 0, wire.AppendEntry(nil, &e))) != nil {
 					break
@@ -59,7 +59,7 @@ func TestFloodOfUselessBatchesIsCutOff(t *testing.T) {
 			testenv.Eventually(t, what+" ends the link", func() bool {
 				l.Mu.Lock()
 				defer l.Mu.Unlock()
-				return errors.Is(errors.Join(l.Ends...), server.ErrIdle)
+				return errors.Is(errors.Join(l.Ends...), server.ErrNoopBatches)
 			})
 			require.NoError(t, liar.Close())
 		}
@@ -200,7 +200,7 @@ func TestFullReplicaIsShared(t *testing.T) {
 			require.NoError(t, h.Validate(ctx))
 		}
 		require.Equal(t, 4, l.Nodes[1].Stats().Links)
-		require.Equal(t, 3, server.ProbeGuests(probe.Parts(l.Nodes[1]).Server)["greedy"].Links)
+		require.Equal(t, 3, server.ProbeTenants(probe.Parts(l.Nodes[1]).Server)["greedy"].Links)
 	})
 }
 
@@ -259,7 +259,7 @@ func TestClientsWithoutQuotasAreBounded(t *testing.T) {
 		first, err := a.Acquire(ctx, "first")
 		require.NoError(t, err)
 		n := l.Nodes[1]
-		server.ProbeBoundGuests(probe.Parts(n).Server, 8)
+		server.ProbeLimitTenants(probe.Parts(n).Server, 8)
 		var holds []*quorumlock.Hold
 		for i := 0; err == nil; i++ { // beside the session of each
 			var h *quorumlock.Hold
@@ -281,11 +281,11 @@ func TestClientsWithoutQuotasAreBounded(t *testing.T) {
 		require.NoError(t, err)
 
 		// Who is at its bound may still open a few sessions, and loses its link with more.
-		server.ProbeBoundGuests(probe.Parts(n).Server, 1)
+		server.ProbeLimitTenants(probe.Parts(n).Server, 1)
 		liar := simtest.Forge(l, t)
 		liar.Open(1, 1)
 		require.NoError(t, l.WhyEnded(), "it needs one to begin with")
-		liar.Open(2, server.FewSessions+1)
+		liar.Open(2, server.GuaranteedSessions+1)
 		require.ErrorIs(t, l.WhyEnded(), server.ErrFull)
 
 		require.NoError(t, first.Validate(ctx))
@@ -343,7 +343,7 @@ func TestSessionsOfAClientAreBounded(t *testing.T) {
 // nothingCounted requires that no quota is in use.
 func nothingCounted(l *simtest.Links, t *testing.T) {
 	for id, n := range l.Nodes {
-		for name, g := range server.ProbeGuests(probe.Parts(n).Server) {
+		for name, g := range server.ProbeTenants(probe.Parts(n).Server) {
 			for _, u := range g.Quotas {
 				require.Zero(t, u, "%d %s", id, name)
 			}

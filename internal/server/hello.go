@@ -17,108 +17,113 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// welcome runs the handshake that starts with frame. From then on the client gets the notices that concern it.
-func (s *served) welcome(frame []byte) (w protocol.Welcome, err error) {
-	full := s.enter()
+// handshake handles the client's hello frame and replies with a welcome. After a successful handshake the client
+// receives the notices that concern it.
+func (cc *clientConn) handshake(frame []byte) (w protocol.Welcome, err error) {
+	fullErr := cc.register()
 	if len(frame) == 0 || frame[0] != protocol.FrameHello {
 		return w, fmt.Errorf("%w: no hello", protocol.ErrMalformed)
 	}
-	if err := protocol.ReadJSON(frame, &s.hello); err != nil {
+	if err := protocol.ReadJSON(frame, &cc.hello); err != nil {
 		return w, err
 	}
-	srv := s.srv
+	srv := cc.srv
 	w = protocol.Welcome{Cluster: srv.Cluster, Replica: srv.ReplicaID(), Groups: len(srv.groups), ElectionTimeout: srv.ElectionTimeout}
-	if s.hello.ResumeNonce != 0 {
-		s.readAhead()
+	if cc.hello.ResumeNonce != 0 {
+		cc.readAhead()
 	}
-	if err = srv.role.screen(s, &w, full); err == nil {
-		s.id, err = s.enrol()
+	if err = srv.role.checkHello(cc, &w, fullErr); err == nil {
+		cc.id, err = cc.enroll()
 	}
-	if err == nil && s.hello.ResumeNonce != 0 {
-		err = s.resume(&w)
+	if err == nil && cc.hello.ResumeNonce != 0 {
+		err = cc.resume(&w)
 	}
-	if s.ctx.Err() != nil { // an error that the end of the link has caused is no rejection
-		return w, context.Cause(s.ctx)
+	if cc.ctx.Err() != nil { // an error caused by the closed connection is not a rejection
+		return w, context.Cause(cc.ctx)
 	}
 	if err != nil {
 		w.RejectReason, w.TakenOver = err.Error(), err == errs.ErrTakenOver
-		return w, errors.Join(err, s.stream.Send(protocol.JSONFrame(protocol.FrameWelcome, w)))
+		return w, errors.Join(err, cc.stream.Send(protocol.JSONFrame(protocol.FrameWelcome, w)))
 	}
-	w.Client = s.id
-	srv.role.describe(s, &w)
-	if err := s.stream.Send(protocol.JSONFrame(protocol.FrameWelcome, w)); err != nil {
+	w.Client = cc.id
+	srv.role.fillWelcome(cc, &w)
+	if err := cc.stream.Send(protocol.JSONFrame(protocol.FrameWelcome, w)); err != nil {
 		return w, err
 	}
-	return w, s.subscribe()
+	return w, cc.subscribe()
 }
 
-// authorize checks that there is capacity for the client, and that the application lets it connect. full is ErrFull or nil.
-func (s *served) authorize(w *protocol.Welcome, full error) (allowed bool, err error) {
+// checkAdmission checks that the server has capacity for the client, that the application lets it connect, and that the
+// node is ready. full is ErrFull or nil. allowed reports whether the first two checks passed.
+func (cc *clientConn) checkAdmission(w *protocol.Welcome, full error) (allowed bool, err error) {
 	if full != nil {
 		return false, full
 	}
-	if err := s.may(s.ctx, link.VerbConnect, ""); err != nil {
+	if err := cc.authorize(cc.ctx, link.VerbConnect, ""); err != nil {
 		w.Rejection = protocol.RejectionFor(err)
 		return false, err
 	}
-	if !s.srv.local.Manager.IsReady() { // a backup may have to be restored before anything is granted
-		return true, errEarly
+	if !cc.srv.local.Manager.IsReady() { // a backup may have to be restored before anything is granted
+		return true, errNotReady
 	}
 	return true, nil
 }
 
-// subscribe replaces the client's previous link, and sends it the leaders and its snapshots.
-func (s *served) subscribe() error {
-	srv := s.srv
+// subscribe replaces the client's previous connection, and sends each group's leader and client snapshot (the part of
+// the state that concerns this client).
+func (cc *clientConn) subscribe() error {
+	srv := cc.srv
 	srv.Mu.Lock()
-	if before := srv.served[s.id.Replica]; before != nil {
-		if before.follows(s) {
+	if prev := srv.conns[cc.id.Replica]; prev != nil {
+		if prev.isNewerThan(cc) {
 			srv.Mu.Unlock()
 			return errAbandoned
 		}
-		before.end(errOtherLink)
-		before.usage.Clear()
-		before.usage.Tenant.RemoveClientLocked(before.id)
+		prev.cancel(errLinkReplaced)
+		prev.usage.Clear()
+		prev.usage.Tenant.RemoveClientLocked(prev.id)
 	}
-	if srv.served == nil {
-		srv.served = make(map[uint64]*served)
+	if srv.conns == nil {
+		srv.conns = make(map[uint64]*clientConn)
 	}
-	srv.served[s.id.Replica] = s
-	s.usage.Tenant.AddClientLocked(s.id)
+	srv.conns[cc.id.Replica] = cc
+	cc.usage.Tenant.AddClientLocked(cc.id)
 	for _, g := range srv.groups {
-		s.putLocked(outgoing{frame: g.leaderFrameLocked()})
+		cc.enqueueLocked(outboxItem{frame: g.leaderFrameLocked()})
 	}
 	srv.Mu.Unlock()
 	for _, g := range srv.groups {
-		g.show(s)
+		g.sendSnapshot(cc)
 	}
 	return nil
 }
 
-// enrol returns who a client is, and makes it known if it is not. It tries for an election timeout.
-func (s *served) enrol() (id sessions.ID, err error) {
-	srv, h := s.srv, &s.hello
+// enroll returns the client's ID, and first registers the client in each group that does not know it. It retries for up
+// to an election timeout.
+func (cc *clientConn) enroll() (id sessions.ID, err error) {
+	srv, h := cc.srv, &cc.hello
 	if len(h.Secret) != sha256.Size || h.TTL < time.Millisecond || h.Level < protocol.ClientLevel {
 		return id, fmt.Errorf("%w: secret of %d bytes, TTL %v, level %d", protocol.ErrMalformed, len(h.Secret), h.TTL, h.Level)
 	}
 	deadline := srv.Age() + srv.ElectionTimeout
-	if id, err = s.enrolIn(srv.groups[0], sessions.ID{}, deadline); err != nil {
+	if id, err = cc.enrollInGroup(srv.groups[0], sessions.ID{}, deadline); err != nil {
 		return id, err
 	}
-	// One after the other, many groups would take more round trips than a handshake has time for.
+	// Enroll in parallel: with many groups, sequential round trips would exceed the handshake timeout.
 	return id, proc.Parallel(srv.groups[1:], func(g *serverGroup) error {
-		own, err := s.enrolIn(g, id, deadline)
-		if err == nil && own != id { // another group has forgotten it, and this one is about to
+		own, err := cc.enrollInGroup(g, id, deadline)
+		if err == nil && own != id { // one group has expired the client, and the other is about to
 			return errForgotten
 		}
 		return err
 	})
 }
 
-// enrolIn returns the client's id in one group. If the group does not know it, it gets the id first, or a new one if that is zero.
-func (s *served) enrolIn(g *serverGroup, first sessions.ID, deadline time.Duration) (id sessions.ID, err error) {
-	srv, ctx, h := s.srv, s.ctx, &s.hello
-	key := keyOf(s.caller.Name, h.Secret)
+// enrollInGroup returns the client's ID in one group. If the group does not know the client, it is registered under
+// first, the ID from the first group, or under a new ID if first is zero.
+func (cc *clientConn) enrollInGroup(g *serverGroup, first sessions.ID, deadline time.Duration) (id sessions.ID, err error) {
+	srv, ctx, h := cc.srv, cc.ctx, &cc.hello
+	key := clientKey(cc.caller.Name, h.Secret)
 	for id = g.Client(key); id.IsZero(); id = g.Client(key) {
 		switch {
 		case ctx.Err() != nil:
@@ -129,27 +134,28 @@ func (s *served) enrolIn(g *serverGroup, first sessions.ID, deadline time.Durati
 		case srv.Age() > deadline:
 			return id, srv.local.NoQuorum()
 		}
-		if err := s.usage.Tenant.Enrollments.Wait(ctx); err != nil {
+		if err := cc.usage.Tenant.Enrollments.Wait(ctx); err != nil {
 			return id, err
 		}
 		number := first.Replica
 		if first.IsZero() {
-			if number, err = srv.role.clientNumber(g, max(h.Client, h.MaxPreviousNumber)); err != nil {
+			if number, err = srv.role.chooseClientNumber(g, max(h.Client, h.MaxPreviousNumber)); err != nil {
 				return id, err
 			}
 		}
 		g.ProposeCommands(wire.Command{
 			Op: wire.Enroll, Replica: number, TTL: uint64(min(h.TTL, limits.MaxClientTTL) / time.Millisecond), Extras: &wire.Extras{Key: key}})
-		if g.Client(key).IsZero() { // it was dropped
+		if g.Client(key).IsZero() { // the proposal was dropped
 			srv.Sleep(backoff.DefaultMin, ctx.Done())
 		}
 	}
 	return id, nil
 }
 
-// keyOf returns by what the cluster knows a client again. If the client has a certificate, its secret counts only with
-// the name in that. The two kinds of keys never meet, since all secrets have the length of a sum.
-func keyOf(name string, secret []byte) [16]byte {
+// clientKey returns the key by which the cluster recognizes a client. If the client has a certificate, the key binds
+// the secret to the certificate's name. The two kinds of key cannot collide, since every secret is as long as a SHA-256
+// sum.
+func clientKey(name string, secret []byte) [16]byte {
 	sum := sha256.Sum256(secret)
 	if name != "" {
 		sum = sha256.Sum256(append([]byte(name+"\x00"), sum[:]...))

@@ -19,7 +19,7 @@ import (
 )
 
 // Whoever opens sessions in a loop gets no more of them at some point, and others still do.
-func TestHostedSessionsAreBounded(t *testing.T) {
+func TestServiceSessionsAreBounded(t *testing.T) {
 	simtest.RunHosting(t, 3, func(t *testing.T, _ *simtest.Sim, at func(uint64) link.Hosting) {
 		ctx, n := simtest.Soon(t), at(1).(simtest.HostingAt).Node
 		greedy, modest := simtest.AsCaller(at(1), link.Caller{Name: "greedy", MaxClients: 8}), simtest.AsCaller(at(1), link.Caller{Name: "modest", MaxClients: 8})
@@ -49,7 +49,7 @@ func TestHostedSessionsAreBounded(t *testing.T) {
 		simtest.Elapse(20 * time.Second)
 		_, _, err = greedy.Open(ctx, "", 10*time.Second)
 		require.NoError(t, err)
-		enrolments := server.ProbeGuests(probe.Parts(n).Server)["greedy"].Enrolments
+		enrolments := server.ProbeTenants(probe.Parts(n).Server)["greedy"].Enrollments
 		enrolments.ReserveN(time.Now(), tenant.EnrollmentBurst)
 		enrolments.ReserveN(time.Now(), 2*tenant.MaxEnrollments)
 		_, _, err = greedy.Open(ctx, "", 10*time.Second)
@@ -59,7 +59,7 @@ func TestHostedSessionsAreBounded(t *testing.T) {
 }
 
 // The quotas of a caller count what all its sessions have, through whichever replica they got it.
-func TestQuotasOfHostedSessions(t *testing.T) {
+func TestQuotasOfServiceSessions(t *testing.T) {
 	simtest.RunHosting(t, 2, func(t *testing.T, _ *simtest.Sim, at func(uint64) link.Hosting) {
 		ctx := simtest.Soon(t)
 		caller := link.Caller{Name: "payouts", MaxClients: 1000, Quotas: []quorumlock.Quota{{Prefix: "few/", Holds: 20}, {Prefix: "two/", Waiters: 2}, {Prefix: "own/", Holds: 1, PerSession: true}}}

@@ -11,60 +11,63 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A hello may be acted on long after its client has given the attempt up: the network or Authorize can hold it back. This file keeps
-// such a hello from ending what came after it.
+// A hello (the first frame of a handshake) can be handled long after the client has abandoned that connection attempt,
+// because the network or the Authorize callback delayed it. The code in this file keeps such a stale hello from
+// replacing a newer connection or incarnation of the client.
 
 var errAbandoned = errors.New("quorumlock: client has given this link up")
 
-// helloPause is how long a replica waits for the end of a link that arrives right behind its hello.
-const helloPause = 10 * time.Millisecond
+// hangUpDelay is how long a replica waits to notice a connection close that directly follows the hello.
+const hangUpDelay = 10 * time.Millisecond
 
-// readAhead reads the frame after the hello, so that the link ends as soon as the client hangs up.
-func (s *served) readAhead() {
-	ahead := make(chan []byte, 1)
-	s.ahead = ahead
-	s.work.Go(func() {
-		if frame, err := s.stream.Receive(); err != nil {
-			s.end(err)
+// readAhead reads the frame after the hello in the background, so that cc.ctx is canceled as soon as the client hangs
+// up.
+func (cc *clientConn) readAhead() {
+	next := make(chan []byte, 1)
+	cc.nextFrame = next
+	cc.wg.Go(func() {
+		if frame, err := cc.stream.Receive(); err != nil {
+			cc.cancel(err)
 		} else {
-			ahead <- frame
+			next <- frame
 		}
 	})
 }
 
-// receive returns the next frame of the client.
-func (s *served) receive() ([]byte, error) {
-	ahead := s.ahead
-	if ahead == nil {
-		return s.stream.Receive()
+// receive returns the next frame from the client, including a frame that readAhead has read.
+func (cc *clientConn) receive() ([]byte, error) {
+	next := cc.nextFrame
+	if next == nil {
+		return cc.stream.Receive()
 	}
-	s.ahead = nil
+	cc.nextFrame = nil
 	select {
-	case frame := <-ahead:
+	case frame := <-next:
 		return frame, nil
-	case <-s.ctx.Done():
-		return nil, context.Cause(s.ctx)
+	case <-cc.ctx.Done():
+		return nil, context.Cause(cc.ctx)
 	}
 }
 
-// confirm returns nil if the client still waits for its welcome. The caller has chosen the number of the incarnation before. An attempt
-// that begins after this one was given up gets that number at least, so this one cannot follow it.
-func (s *served) confirm() error {
-	if s.hello.Attempt == 0 { // an older version cannot be asked
-		s.srv.Sleep(helloPause, s.ctx.Done())
-		return s.ctx.Err()
+// confirmHello returns nil if the client is still waiting for its welcome. The caller must already have chosen the
+// incarnation number. Any attempt that starts after the client abandons this one gets at least that number, so this
+// attempt cannot supersede it.
+func (cc *clientConn) confirmHello() error {
+	if cc.hello.Attempt == 0 { // older clients do not support confirmation
+		cc.srv.Sleep(hangUpDelay, cc.ctx.Done())
+		return cc.ctx.Err()
 	}
-	if err := s.stream.Send([]byte{protocol.FrameConfirm}); err != nil {
+	if err := cc.stream.Send([]byte{protocol.FrameConfirm}); err != nil {
 		return err
 	}
-	frame, err := s.receive()
+	frame, err := cc.receive()
 	if err == nil && (len(frame) == 0 || frame[0] != protocol.FrameConfirm) {
 		return fmt.Errorf("%w: no confirmation", protocol.ErrMalformed)
 	}
 	return err
 }
 
-// follows reports whether s is a later link of its client than other.
-func (s *served) follows(other *served) bool {
-	return cmp.Or(cmp.Compare(s.first/sessions.Numbers, other.first/sessions.Numbers), cmp.Compare(s.hello.Attempt, other.hello.Attempt)) > 0
+// isNewerThan reports whether cc is a later connection of the same client than other.
+func (cc *clientConn) isNewerThan(other *clientConn) bool {
+	return cmp.Or(cmp.Compare(cc.firstBatch/sessions.Numbers, other.firstBatch/sessions.Numbers), cmp.Compare(cc.hello.Attempt, other.hello.Attempt)) > 0
 }

@@ -12,119 +12,123 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// EffectApplied implements local.Observer.
-func (srv *Server) EffectApplied(group int, e *lockfsm.Effect) {
-	if len(srv.served) > 0 {
-		srv.groups[group].tellLocked(e)
+// EffectApplied implements local.Observer. It forwards an effect of the state machine to the client that it concerns.
+func (s *Server) EffectApplied(group int, e *lockfsm.Effect) {
+	if len(s.conns) > 0 {
+		s.groups[group].notifyLocked(e)
 	}
 }
 
-// EntryApplied implements local.Observer.
-func (srv *Server) EntryApplied(group int) { srv.groups[group].blockers = nil }
+// EntryApplied implements local.Observer. It drops the lock holders that were cached for the entry.
+func (s *Server) EntryApplied(group int) { s.groups[group].blockers = nil }
 
-// StateReplaced implements local.Observer.
-func (srv *Server) StateReplaced(group int) {
-	g := srv.groups[group]
-	for _, s := range srv.served {
-		if s.shown[group] {
-			g.showLocked(s)
+// StateReplaced implements local.Observer. It sends the clients new snapshots.
+func (s *Server) StateReplaced(group int) {
+	g := s.groups[group]
+	for _, cc := range s.conns {
+		if cc.snapshotSent[group] {
+			g.sendSnapshotLocked(cc)
 		}
 	}
 }
 
-// LeaderChanged implements local.Observer.
-func (srv *Server) LeaderChanged(group int) { srv.groups[group].tellLeaderLocked() }
+// LeaderChanged implements local.Observer. It announces the new leader to all clients.
+func (s *Server) LeaderChanged(group int) { s.groups[group].broadcastLeaderLocked() }
 
-// BroadcastOutage tells all clients who is missing now.
-func (srv *Server) BroadcastOutage() {
-	srv.Mu.Lock()
-	defer srv.Mu.Unlock()
-	srv.groups[0].tellLeaderLocked()
+// BroadcastOutage notifies all clients of the replicas that are currently missing.
+func (s *Server) BroadcastOutage() {
+	s.Mu.Lock()
+	defer s.Mu.Unlock()
+	s.groups[0].broadcastLeaderLocked()
 }
 
-// SetSlow tells clients whether this replica is much slower than another. Those that can then go elsewhere.
-func (srv *Server) SetSlow(slow bool) {
-	srv.Mu.Lock()
-	defer srv.Mu.Unlock()
-	srv.slow = slow
-	srv.groups[0].tellLeaderLocked()
+// SetSlow notifies all clients whether this replica is much slower than another. If so, clients move away if they can.
+func (s *Server) SetSlow(slow bool) {
+	s.Mu.Lock()
+	defer s.Mu.Unlock()
+	s.slow = slow
+	s.groups[0].broadcastLeaderLocked()
 }
 
-// show is showLocked for a new link. Clients of a dead replica come at once, and the state machine's lock goes to whoever has waited
-// longest. So one at a time asks for it, and an entry that renews others waits for one excerpt at most.
-func (g *serverGroup) show(s *served) {
-	g.srv.showing.Lock()
-	defer g.srv.showing.Unlock()
+// sendSnapshot calls sendSnapshotLocked for a new connection. All clients of a dead replica reconnect at once, and the
+// state machine's lock goes to the longest waiter. snapshotMu lets only one of them wait for that lock, so that an
+// entry with renewals is delayed by at most one snapshot.
+func (g *serverGroup) sendSnapshot(cc *clientConn) {
+	g.srv.snapshotMu.Lock()
+	defer g.srv.snapshotMu.Unlock()
 	g.Machine.Update(func() {
 		g.srv.Mu.Lock()
 		defer g.srv.Mu.Unlock()
-		g.showLocked(s)
+		g.sendSnapshotLocked(cc)
 	})
 }
 
-// showLocked shows a client what the state of the group has of it, or says that the client knows it all. From then on it is told
-// what follows. The state machine's lock and Env.Mu are held.
-func (g *serverGroup) showLocked(s *served) {
+// sendSnapshotLocked queues the client snapshot (the part of the group's state that concerns the client), or an empty
+// one if the client is up to date. All later effects are forwarded to the client. The caller must hold the state
+// machine's lock and Env.Mu.
+func (g *serverGroup) sendSnapshotLocked(cc *clientConn) {
 	state := g.Machine.ViewLocked()
-	p := state.Registry().Process(s.id.Replica, s.id.Epoch)
+	p := state.Registry().Process(cc.id.Replica, cc.id.Epoch)
 	if p == nil {
-		s.end(errForgotten)
+		cc.cancel(errForgotten)
 		return
 	}
-	if p.Batch/sessions.Numbers != s.first/sessions.Numbers {
-		s.end(errs.ErrTakenOver)
+	if p.Batch/sessions.Numbers != cc.firstBatch/sessions.Numbers {
+		cc.cancel(errs.ErrTakenOver)
 		return
 	}
-	s.batch[g.Index] = p.Batch
-	s.usage.Recount(g.Index, state, p)
-	var excerpt []byte // none if the client knows it all
-	sum, recalls := state.Digest(p, s.hello.Level)
-	known := !s.shown[g.Index] && g.Index < len(s.hello.Digests) && s.hello.Digests[g.Index] == sum
-	if !known {
-		excerpt, recalls = state.ClientSnapshot(s.id, s.hello.Level)
+	cc.appliedBatch[g.Index] = p.Batch
+	cc.usage.Recount(g.Index, state, p)
+	var snapshot []byte // empty if the client is up to date
+	digest, recalls := state.Digest(p, cc.hello.Level)
+	upToDate := !cc.snapshotSent[g.Index] && g.Index < len(cc.hello.Digests) && cc.hello.Digests[g.Index] == digest
+	if !upToDate {
+		snapshot, recalls = state.ClientSnapshot(cc.id, cc.hello.Level)
 	}
-	s.shown[g.Index] = true
-	if _, limited := s.srv.role.leaseLimit(); known || limited { // a snapshot shows the renewal, but no limit
-		g.tellLocked(&lockfsm.Effect{Kind: lockfsm.Renewed, Session: s.id, N: p.Renewal})
+	cc.snapshotSent[g.Index] = true
+	if _, limited := cc.srv.role.leaseLimit(); upToDate || limited { // a snapshot has the renewal, but not the lease limit
+		g.notifyLocked(&lockfsm.Effect{Kind: lockfsm.Renewed, Session: cc.id, N: p.Renewal})
 	}
-	s.putLocked(outgoing{frame: protocol.GroupFrame(protocol.FrameSnapshot, g.Index, excerpt)})
+	cc.enqueueLocked(outboxItem{frame: protocol.GroupFrame(protocol.FrameSnapshot, g.Index, snapshot)})
 	for i := range recalls {
 		notice := protocol.NoticeOf(g.Index, &recalls[i])
-		s.tellLocked(&notice)
+		cc.enqueueNoticeLocked(&notice)
 	}
 }
 
-// tellLocked tells a client of an effect, if it has its link here. The state machine's lock and Env.Mu are held.
-func (g *serverGroup) tellLocked(e *lockfsm.Effect) {
-	s := g.srv.served[e.Session.Replica]
-	if s == nil || !s.shown[g.Index] || s.id.Epoch != e.Session.Epoch {
+// notifyLocked queues a notice of an effect for its client, if that client is connected to this server. The caller must
+// hold the state machine's lock and Env.Mu.
+func (g *serverGroup) notifyLocked(e *lockfsm.Effect) {
+	cc := g.srv.conns[e.Session.Replica]
+	if cc == nil || !cc.snapshotSent[g.Index] || cc.id.Epoch != e.Session.Epoch {
 		return
 	}
 	switch e.Kind {
 	case lockfsm.TimerStarted, lockfsm.TimerStopped, lockfsm.Enrolled, lockfsm.Linked:
 		return
 	case lockfsm.ClientForgotten:
-		s.end(errForgotten)
+		cc.cancel(errForgotten)
 		return
 	case lockfsm.Resumed:
-		if e.N%sessions.Numbers != 0 { // else this incarnation gives up what it holds, and is told so
-			s.end(errs.ErrTakenOver)
+		if e.N%sessions.Numbers != 0 { // otherwise this incarnation is detaching, and gets a response for that
+			cc.cancel(errs.ErrTakenOver)
 		}
 		return
 	case lockfsm.Renewed:
-		s.renewals[g.Index].applied = e.N
+		cc.renewals[g.Index].applied = e.N
 	case lockfsm.Batch:
 		if e.Cause != 0 {
-			s.idleLocked()
+			cc.countNoopBatchLocked()
 		} else {
-			s.batch[g.Index], s.idle = e.N, 0
+			cc.appliedBatch[g.Index], cc.noopBatches = e.N, 0
 		}
 	}
-	s.usage.Follow(g.Index, e)
+	cc.usage.ApplyEffect(g.Index, e)
 	notice, held := protocol.NoticeOf(g.Index, e), (*locktype.HeldError)(nil)
-	if e.Kind == lockfsm.Released || e.Kind == lockfsm.Lost || e.Kind == lockfsm.Left || e.Plain && s.caller.Replica {
-		// The client knows it by the number, and the name may be good no longer than the effect. A replica that passes
-		// a link on counts grants by their names.
+	if e.Kind == lockfsm.Released || e.Kind == lockfsm.Lost || e.Kind == lockfsm.Left || e.Plain && cc.caller.Replica {
+		// Omit the name: the client identifies the request by its number, and the name may not outlive the effect. A
+		// plain grant omits it only for a replica's own link, since a replica that relays a client's link counts grants
+		// by name.
 		notice.Name = ""
 	}
 	if e.Kind == lockfsm.Renewed {
@@ -142,20 +146,21 @@ func (g *serverGroup) tellLocked(e *lockfsm.Effect) {
 		held = g.blockerLocked(state, e.Name)
 		if e.Kind == lockfsm.Queued {
 			own := *held
-			own.Ahead-- // it is among those who wait
+			own.Ahead-- // do not count the request itself
 			held = &own
 		}
 	}
 	if held == nil {
-		s.tellLocked(&notice)
+		cc.enqueueNoticeLocked(&notice)
 		return
 	}
-	kept := notice
-	kept.Name, kept.Note = strings.Clone(notice.Name), strings.Clone(notice.Note)
-	s.putLocked(outgoing{notice: &kept, held: held})
+	cloned := notice
+	cloned.Name, cloned.Note = strings.Clone(notice.Name), strings.Clone(notice.Note)
+	cc.enqueueLocked(outboxItem{notice: &cloned, held: held})
 }
 
-// blockerLocked returns who has a lock after an entry. It looks once for all whom the entry did not give it. Env.Mu is held.
+// blockerLocked describes the holders of a lock after the current entry. The result is cached for all requests that the
+// entry did not grant. The caller must hold Env.Mu.
 func (g *serverGroup) blockerLocked(state lockfsm.View, name string) *locktype.HeldError {
 	held := g.blockers[name]
 	if held == nil {
@@ -171,10 +176,10 @@ func (g *serverGroup) blockerLocked(state lockfsm.View, name string) *locktype.H
 	return held
 }
 
-// tellLeaderLocked tells all clients. Env.Mu is held.
-func (g *serverGroup) tellLeaderLocked() {
-	for _, s := range g.srv.served {
-		s.putLocked(outgoing{frame: g.leaderFrameLocked()})
+// broadcastLeaderLocked sends the group's leader and this replica's health to all clients. The caller must hold Env.Mu.
+func (g *serverGroup) broadcastLeaderLocked() {
+	for _, cc := range g.srv.conns {
+		cc.enqueueLocked(outboxItem{frame: g.leaderFrameLocked()})
 	}
 }
 

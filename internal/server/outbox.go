@@ -12,155 +12,157 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// An outgoing is a frame, or notices that share one with others.
-type outgoing struct {
-	frame   []byte
-	notices []byte // so many, encoded
-	count   int
-	told    []wire.Notice // the same for a client in this process, not encoded
-	notice  *wire.Notice
-	held    *locktype.HeldError // in the notice's detail
-	last    error               // why the link ends after the frame, or nil
+// An outboxItem is queued for sending to a client. It is either a complete frame, or notices (reports of effects) that
+// are merged with adjacent notices into one frame.
+type outboxItem struct {
+	frame      []byte
+	notices    []byte              // encoded notices
+	count      int                 // the number of notices in notices or rawNotices
+	rawNotices []wire.Notice       // unencoded notices, for a client in this process
+	notice     *wire.Notice        // a single notice whose Detail is still to be filled in from held
+	held       *locktype.HeldError // the lock's holders, encoded when the notice is sent
+	closeErr   error               // if not nil, closes the connection after the frame is sent
 }
 
-// maxSpare is the longest room that a link keeps for what it says next.
-const maxSpare = 1 << 14
+// maxSpareCap is the capacity of the largest buffer that a connection keeps for reuse.
+const maxSpareCap = 1 << 14
 
-// put queues a frame for the client.
-func (s *served) put(frame []byte) {
-	s.srv.Mu.Lock()
-	defer s.srv.Mu.Unlock()
-	s.putLocked(outgoing{frame: frame})
+// enqueueFrame queues a frame for the client.
+func (cc *clientConn) enqueueFrame(frame []byte) {
+	cc.srv.Mu.Lock()
+	defer cc.srv.Mu.Unlock()
+	cc.enqueueLocked(outboxItem{frame: frame})
 }
 
-// tellLocked queues a notice for the client, which keeps nothing of it. Env.Mu is held.
-func (s *served) tellLocked(x *wire.Notice) {
-	last := len(s.out) - 1
-	if last < 0 || s.out[last].count == 0 || s.ctx.Err() != nil || s.size > maxWaiting {
-		o := outgoing{count: 1}
-		if s.near {
-			o.told = append(s.spare.told[:0], *x)
+// enqueueNoticeLocked queues a copy of a notice for the client. The caller must hold Env.Mu.
+func (cc *clientConn) enqueueNoticeLocked(notice *wire.Notice) {
+	last := len(cc.outbox) - 1
+	if last < 0 || cc.outbox[last].count == 0 || cc.ctx.Err() != nil || cc.outboxBytes > maxOutboxBytes {
+		o := outboxItem{count: 1}
+		if cc.inProcess {
+			o.rawNotices = append(cc.spareNotices.rawNotices[:0], *notice)
 		} else {
-			o.notices = wire.AppendNotice(s.spare.notices[:0], x)
+			o.notices = wire.AppendNotice(cc.spareNotices.notices[:0], notice)
 		}
-		s.spare = outgoing{}
-		s.putLocked(o)
+		cc.spareNotices = outboxItem{}
+		cc.enqueueLocked(o)
 		return
 	}
-	o := &s.out[last]
-	if o.count++; s.near { // it hears this at once
-		o.told = append(o.told, *x)
+	o := &cc.outbox[last]
+	if o.count++; cc.inProcess { // an in-process client consumes notices at once, so their size is not counted
+		o.rawNotices = append(o.rawNotices, *notice)
 		return
 	}
 	before := len(o.notices)
-	o.notices = wire.AppendNotice(o.notices, x)
-	s.size += len(o.notices) - before
+	o.notices = wire.AppendNotice(o.notices, notice)
+	cc.outboxBytes += len(o.notices) - before
 }
 
-// putLocked queues something for the client. Env.Mu is held.
-func (s *served) putLocked(o outgoing) {
-	if s.size > maxWaiting {
-		s.end(errSlow)
+// enqueueLocked adds an item to the outbox, and starts a writer if none is running. The caller must hold Env.Mu.
+func (cc *clientConn) enqueueLocked(o outboxItem) {
+	if cc.outboxBytes > maxOutboxBytes {
+		cc.cancel(errSlowClient)
 	}
-	if s.ctx.Err() != nil { // what was not decided because of that is not denied
-		s.out = nil // an entry is told whole or not at all: what the client misses of it, it takes for left out
+	if cc.ctx.Err() != nil { // an authorization that the close interrupted must not be sent as a denial
+		cc.outbox = nil // send all effects of an entry or none: the client takes a missing effect for an omitted request
 		return
 	}
 	if len(o.frame) == 0 || o.frame[0] != protocol.FrameSnapshot {
-		s.size += int(unsafe.Sizeof(o)) + len(o.frame) + len(o.notices)
+		cc.outboxBytes += int(unsafe.Sizeof(o)) + len(o.frame) + len(o.notices)
 	}
 	if o.held != nil {
-		s.size += len(o.held.Holders) * int(unsafe.Sizeof(locktype.Holder{}))
+		cc.outboxBytes += len(o.held.Holders) * int(unsafe.Sizeof(locktype.Holder{}))
 	}
-	if s.out = append(s.out, o); !s.writing {
-		s.writing = true
-		s.work.Go(s.write)
+	if cc.outbox = append(cc.outbox, o); !cc.writing {
+		cc.writing = true
+		cc.wg.Go(cc.drainOutbox)
 	}
 }
 
-// write sends what is queued, until there is no more. A link that says nothing has no goroutine for it.
-func (s *served) write() { s.writeFor(math.MaxInt) }
+// drainOutbox sends queued items until the outbox is empty. An idle connection has no writer goroutine.
+func (cc *clientConn) drainOutbox() { cc.drainOutboxRounds(math.MaxInt) }
 
-// writeFor is write for a goroutine that has other things to do.
-func (s *served) writeFor(rounds int) {
-	var out []outgoing
+// drainOutboxRounds empties the outbox at most rounds times, and then leaves the rest to a new goroutine.
+func (cc *clientConn) drainOutboxRounds(rounds int) {
+	var out []outboxItem
 	for range rounds {
-		s.srv.Mu.Lock()
-		s.reuseLocked(out)
-		out = s.out
-		s.out, s.size, s.writing = s.sent[:0], 0, len(out) > 0
-		s.sent = nil
-		s.srv.Mu.Unlock()
+		cc.srv.Mu.Lock()
+		cc.recycleLocked(out)
+		out = cc.outbox
+		cc.outbox, cc.outboxBytes, cc.writing = cc.spareOutbox[:0], 0, len(out) > 0
+		cc.spareOutbox = nil
+		cc.srv.Mu.Unlock()
 		if len(out) == 0 {
 			return
 		}
-		if err := s.send(out); err != nil {
-			s.end(err)
+		if err := cc.sendItems(out); err != nil {
+			cc.cancel(err)
 			return
 		}
 	}
-	s.srv.Mu.Lock()
-	defer s.srv.Mu.Unlock()
-	s.reuseLocked(out)
-	if s.ctx.Err() == nil {
-		s.work.Go(s.write)
+	cc.srv.Mu.Lock()
+	defer cc.srv.Mu.Unlock()
+	cc.recycleLocked(out)
+	if cc.ctx.Err() == nil {
+		cc.wg.Go(cc.drainOutbox)
 	}
 }
 
-// reuseLocked keeps the room of what was sent for what is said next. Env.Mu is held.
-func (s *served) reuseLocked(sent []outgoing) {
-	if len(sent) == 1 && cap(sent[0].notices) <= maxSpare && cap(sent[0].told) <= maxSpare/64 { // as nearly always
-		s.spare = outgoing{notices: sent[0].notices, told: sent[0].told}
-		clear(s.spare.told)
+// recycleLocked keeps the buffers of sent items for reuse. The caller must hold Env.Mu.
+func (cc *clientConn) recycleLocked(sent []outboxItem) {
+	if len(sent) == 1 && cap(sent[0].notices) <= maxSpareCap && cap(sent[0].rawNotices) <= maxSpareCap/64 { // the common case
+		cc.spareNotices = outboxItem{notices: sent[0].notices, rawNotices: sent[0].rawNotices}
+		clear(cc.spareNotices.rawNotices)
 	}
-	if clear(sent); cap(sent) <= maxSpare {
-		s.sent = sent
+	if clear(sent); cap(sent) <= maxSpareCap {
+		cc.spareOutbox = sent
 	}
 }
 
-// send sends notices that follow each other in one frame: a client needs all of an entry at once.
-func (s *served) send(out []outgoing) error {
-	var near protocol.InProcessClient
-	if s.near { // and hears directly, unless its link has just begun
-		near, _ = link.Near(s.stream).(protocol.InProcessClient)
+// sendItems sends items in order. Adjacent notices share a frame, because a client needs all effects of an entry at
+// once.
+func (cc *clientConn) sendItems(out []outboxItem) error {
+	var direct protocol.InProcessClient
+	if cc.inProcess { // deliver notices by a direct call, unless the connection is still being set up
+		direct, _ = link.Near(cc.stream).(protocol.InProcessClient)
 	}
-	body, count, told := s.body[:0], 0, []wire.Notice(nil)
-	defer func() { s.body = body[:0] }()
+	body, count, notices := cc.noticeBuf[:0], 0, []wire.Notice(nil)
+	defer func() { cc.noticeBuf = body[:0] }()
 	flush := func() error {
 		if count == 0 {
 			return nil
 		}
-		if near != nil {
-			near.ApplyNotices(told)
+		if direct != nil {
+			direct.ApplyNotices(notices)
 			count = 0
 			return nil
 		}
 		frame := append(wire.AppendNoticeCount(append(make([]byte, 0, len(body)+8), protocol.FrameNotices), count), body...)
 		body, count = body[:0], 0
-		return s.transmit(frame)
+		return cc.sendFrame(frame)
 	}
 	for i := range out {
 		o := &out[i]
 		if o.notice != nil {
-			detail, _ := json.Marshal(o.held) // it has nothing that could fail
+			detail, _ := json.Marshal(o.held) // marshaling a HeldError cannot fail
 			o.notice.Detail = string(detail)
-			o.told, o.count = []wire.Notice{*o.notice}, 1
+			o.rawNotices, o.count = []wire.Notice{*o.notice}, 1
 		}
 		switch {
 		case o.count == 0:
 			if err := flush(); err != nil {
 				return err
 			}
-			if err := cmp.Or(s.transmit(o.frame), o.last); err != nil {
+			if err := cmp.Or(cc.sendFrame(o.frame), o.closeErr); err != nil {
 				return err
 			}
-		case near != nil && count == 0:
-			told, count = o.told, o.count
-		case near != nil:
-			told, count = append(told, o.told...), count+o.count
+		case direct != nil && count == 0:
+			notices, count = o.rawNotices, o.count
+		case direct != nil:
+			notices, count = append(notices, o.rawNotices...), count+o.count
 		default:
-			for i := range o.told {
-				body = wire.AppendNotice(body, &o.told[i])
+			for i := range o.rawNotices {
+				body = wire.AppendNotice(body, &o.rawNotices[i])
 			}
 			body, count = append(body, o.notices...), count+o.count
 		}

@@ -7,49 +7,50 @@ import (
 )
 
 const (
-	// pacingEpoch is the interval over which the load of clients is counted.
-	pacingEpoch = 250 * time.Millisecond
-	// maxPause is the pause between two bundles from fullLoad entries in an epoch on. It is shorter below that.
-	maxPause, fullLoad = time.Millisecond, 200
-	// minPacedClients is from how many active clients bundles are paced.
+	// pacingInterval is the interval over which client load is measured.
+	pacingInterval = 250 * time.Millisecond
+	// maxBundleDelay is the delay between two bundles at fullLoad or more entries per interval. At a lower load the
+	// delay is proportionally shorter.
+	maxBundleDelay, fullLoad = time.Millisecond, 200
+	// minPacedClients is the number of active clients at which pacing starts.
 	minPacedClients = 16
 )
 
-// A pacer lets the bundles of a replica grow with the load. A round of the log costs far more than its entries, and clients that
-// call independently of each other keep rounds running back to back, however few calls each has. So one bundle is in flight
-// at a time, and a pause follows it. Callers in a closed loop would only wait longer, so nothing is held back once half of
-// the active clients wait. Env.Mu guards it.
+// A pacer makes bundles (log entries that combine the entries of several clients) grow with the load. A Raft round
+// costs far more than the entries in it, and independent clients keep rounds running back to back, however few calls
+// each one makes. The pacer therefore allows one bundle in flight at a time, followed by a delay. A delay would only
+// slow down closed-loop callers, so there is none once half of the active clients are waiting. Env.Mu guards the pacer.
 type pacer struct {
-	epoch   int64 // the present one, from 1
-	counted load  // in it so far
-	last    load  // in the one before
+	interval int64 // the number of the current interval, starting at 1
+	current  load  // the load so far in the current interval
+	previous load  // the load in the previous interval
 
-	timer   *clock.Timer // ends the pause
-	pausing bool
+	timer    *clock.Timer // ends the delay
+	delaying bool
 }
 
 type load struct{ entries, clients int }
 
-// count notes an entry of a client. seen is the epoch of that client's last one.
-func (p *pacer) count(now time.Duration, seen *int64) {
-	if epoch := int64(now/pacingEpoch) + 1; epoch != p.epoch {
-		if p.last = p.counted; epoch != p.epoch+1 {
-			p.last = load{}
+// record counts an entry from a client. lastActive is the interval of that client's previous entry, and is updated.
+func (p *pacer) record(now time.Duration, lastActive *int64) {
+	if interval := int64(now/pacingInterval) + 1; interval != p.interval {
+		if p.previous = p.current; interval != p.interval+1 {
+			p.previous = load{}
 		}
-		p.epoch, p.counted = epoch, load{}
+		p.interval, p.current = interval, load{}
 	}
-	if p.counted.entries++; *seen != p.epoch {
-		*seen = p.epoch
-		p.counted.clients++
+	if p.current.entries++; *lastActive != p.interval {
+		*lastActive = p.interval
+		p.current.clients++
 	}
 }
 
-// holdsBack reports whether so many waiting entries are to wait for more.
-func (p *pacer) holdsBack(waiting int) bool {
-	return p.last.clients >= minPacedClients && 2*waiting < p.last.clients
+// shouldDelay reports whether to wait for more entries, given the number that are already waiting.
+func (p *pacer) shouldDelay(waiting int) bool {
+	return p.previous.clients >= minPacedClients && 2*waiting < p.previous.clients
 }
 
-// pause is how long the next bundle waits after the last was applied.
-func (p *pacer) pause() time.Duration {
-	return maxPause * time.Duration(min(p.last.entries, fullLoad)) / fullLoad
+// delay returns how long the next bundle waits after the previous bundle was applied.
+func (p *pacer) delay() time.Duration {
+	return maxBundleDelay * time.Duration(min(p.previous.entries, fullLoad)) / fullLoad
 }

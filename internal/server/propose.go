@@ -16,36 +16,40 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
-// handleEntry implements role. A replica handles no frame inline, so it may always block.
-func (r *Replica) handleEntry(s *served, g *serverGroup, entry []byte, _ bool) error {
+// handleEntry implements role. It validates a client's entry, removes the requests that are not allowed, and queues the
+// rest for proposal. Of an empty or duplicate batch, only the renewal is proposed. A replica handles no frame inline,
+// so handleEntry may always block.
+func (r *Replica) handleEntry(cc *clientConn, g *serverGroup, entry []byte, _ bool) error {
 	var e wire.Entry
-	if err := s.decode(g, entry, &e, checkStrictCommand); err != nil {
+	if err := cc.decodeEntry(g, entry, &e, checkStrictCommand); err != nil {
 		return err
 	}
-	known := e.Batch == 0 || s.knows(g, e.Batch)
-	// Of a client that always has something to say, there would be no renewal to tell others where its link is.
-	if now := s.srv.Age(); known || g.Index == 0 && e.Renewal > 0 && now-s.passed > s.hello.TTL {
-		s.passed = now
-		r.relays[g.Index].passOn(s, e.Renewal)
+	renewalOnly := e.Batch == 0 || cc.checkDuplicate(g, e.Batch)
+	// A busy client renews only through its batches. Propose a separate renewal once per TTL anyway, since that is how
+	// the other replicas learn where the client is connected.
+	if now := cc.srv.Age(); renewalOnly || g.Index == 0 && e.Renewal > 0 && now-cc.renewalQueuedAt > cc.hello.TTL {
+		cc.renewalQueuedAt = now
+		r.proposers[g.Index].enqueueRenewal(cc, e.Renewal)
 	}
-	if known {
+	if renewalOnly {
 		return nil
 	}
-	if err := s.weigh(g, &e); err != nil {
+	if err := cc.checkLimits(g, &e); err != nil {
 		return err
 	}
-	if s.gate != nil || s.usage.HasQuotas() || s.full != nil {
-		entry = s.admit(g, entry, &e)
+	if cc.gate != nil || cc.usage.HasQuotas() || cc.limitErr != nil {
+		entry = cc.filterEntry(g, entry, &e)
 	}
 	select {
-	case s.under <- struct{}{}:
-		r.relays[g.Index].add(relayed{s, entry})
-	case <-s.ctx.Done():
+	case cc.proposalSem <- struct{}{}:
+		r.proposers[g.Index].enqueue(proposal{cc, entry})
+	case <-cc.ctx.Done():
 	}
 	return nil
 }
 
-// checkStrictCommand rejects a command about a name of another group or of the fast tier, which would get two holders.
+// checkStrictCommand rejects a command for a name that belongs to another group or to the fast tier. Such a lock could
+// otherwise get two holders.
 func checkStrictCommand(g *serverGroup, c *wire.Command) error {
 	verb, names := Accesses(c)
 	if slices.ContainsFunc(names, func(name string) bool {
@@ -56,184 +60,191 @@ func checkStrictCommand(g *serverGroup, c *wire.Command) error {
 	return nil
 }
 
-// knows reports whether a batch was applied, and the client told so.
-func (s *served) knows(g *serverGroup, batch uint64) bool {
-	s.srv.Mu.Lock()
-	defer s.srv.Mu.Unlock()
-	if batch > s.batch[g.Index] {
+// checkDuplicate reports whether a batch was already reported to the client as applied. If so, it counts a no-op batch.
+func (cc *clientConn) checkDuplicate(g *serverGroup, batch uint64) bool {
+	cc.srv.Mu.Lock()
+	defer cc.srv.Mu.Unlock()
+	if batch > cc.appliedBatch[g.Index] {
 		return false
 	}
-	s.idleLocked()
+	cc.countNoopBatchLocked()
 	return true
 }
 
-func (s *served) idleLocked() {
-	if s.idle++; s.idle > MaxIdle {
-		s.end(ErrIdle)
+// countNoopBatchLocked counts a batch without effect, and closes the connection after too many in a row. The caller
+// must hold Env.Mu.
+func (cc *clientConn) countNoopBatchLocked() {
+	if cc.noopBatches++; cc.noopBatches > MaxNoopBatches {
+		cc.cancel(ErrNoopBatches)
 	}
 }
 
-// A relay is what a replica has to say for clients in one group. Env.Mu guards it.
-type relay struct {
+// A proposer proposes the entries and renewals of clients to the Raft log of one group. Env.Mu guards its fields.
+type proposer struct {
 	*serverGroup
-	renewals map[uint64]wire.Command // for the next entry; nil if none is due
-	round    *clock.Timer            // ends the gathering for that entry
-	roundEnd time.Duration           // when, as Env.Age counts
-	waiting  []relayed               // entries that are not proposed yet
-	senders  int                     // that propose them
-	pacer    pacer
+	renewals        map[uint64]wire.Command // the next renewal batch, by client number; nil if no flush is scheduled
+	renewalTimer    *clock.Timer            // flushes the renewal batch
+	renewalDeadline time.Duration           // Env.Age at which renewalTimer fires
+	pending         []proposal              // entries that have not been proposed yet
+	senders         int                     // the number of sendLoop goroutines
+	pacer           pacer
 }
 
-// A relayed entry is one of a client.
-type relayed struct {
-	of    *served
+// A proposal is an encoded entry from a client.
+type proposal struct {
+	conn  *clientConn
 	entry []byte
 }
 
-// add has an entry of a client proposed. Only limits.MaxInflightBatches entries are under way: what comes meanwhile is gathered, and shares
-// the next one. So the log has as many entries for a thousand clients as for one.
-func (g *relay) add(r relayed) {
-	g.srv.Mu.Lock()
-	defer g.srv.Mu.Unlock()
-	g.waiting = append(g.waiting, r)
-	p := &g.pacer
-	p.count(g.srv.Age(), &r.of.active[g.Index])
-	held := p.holdsBack(len(g.waiting)) && (g.senders > 0 || p.pausing)
-	if g.senders < limits.MaxInflightBatches && !held {
-		g.addSenderLocked()
+// enqueue queues a client's entry for proposal. At most limits.MaxInflightBatches log entries are in flight, and the
+// client entries that arrive meanwhile share the next one, called a bundle. So a thousand clients cause no more log
+// entries than one client.
+func (p *proposer) enqueue(prop proposal) {
+	p.srv.Mu.Lock()
+	defer p.srv.Mu.Unlock()
+	p.pending = append(p.pending, prop)
+	pacer := &p.pacer
+	pacer.record(p.srv.Age(), &prop.conn.activeInterval[p.Index])
+	delayed := pacer.shouldDelay(len(p.pending)) && (p.senders > 0 || pacer.delaying)
+	if p.senders < limits.MaxInflightBatches && !delayed {
+		p.startSenderLocked()
 	}
 }
 
-func (g *relay) addSenderLocked() {
-	g.senders++
-	g.srv.Goroutines.Go(g.relayAll)
+func (p *proposer) startSenderLocked() {
+	p.senders++
+	p.srv.Goroutines.Go(p.sendLoop)
 }
 
-// pauses ends the work of a sender whose bundle was applied, if the next one is to wait for more entries.
-func (g *relay) pauses() bool {
-	g.srv.Mu.Lock()
-	defer g.srv.Mu.Unlock()
-	p := &g.pacer
-	if !p.holdsBack(len(g.waiting)) {
+// maybeDelay is called by a sender after it has proposed a bundle. If the next bundle should wait for more entries, it
+// returns true, and the sender must exit. The last sender to exit starts the delay timer.
+func (p *proposer) maybeDelay() bool {
+	p.srv.Mu.Lock()
+	defer p.srv.Mu.Unlock()
+	pacer := &p.pacer
+	if !pacer.shouldDelay(len(p.pending)) {
 		return false
 	}
-	if g.senders--; g.senders > 0 || p.pausing {
+	if p.senders--; p.senders > 0 || pacer.delaying {
 		return true
 	}
-	if p.pausing = true; p.timer == nil {
-		p.timer = g.srv.Clock.AfterFunc(p.pause(), g.endPause)
+	if pacer.delaying = true; pacer.timer == nil {
+		pacer.timer = p.srv.Clock.AfterFunc(pacer.delay(), p.endDelay)
 	} else {
-		p.timer.Reset(p.pause())
+		pacer.timer.Reset(pacer.delay())
 	}
 	return true
 }
 
-func (g *relay) endPause() {
-	g.srv.Mu.Lock()
-	defer g.srv.Mu.Unlock()
-	g.pacer.pausing = false
-	if len(g.waiting) > 0 && g.senders == 0 && g.srv.ErrLocked() == nil {
-		g.addSenderLocked()
+func (p *proposer) endDelay() {
+	p.srv.Mu.Lock()
+	defer p.srv.Mu.Unlock()
+	p.pacer.delaying = false
+	if len(p.pending) > 0 && p.senders == 0 && p.srv.ErrLocked() == nil {
+		p.startSenderLocked()
 	}
 }
 
-// relayAll proposes what clients want in the log, until nothing waits.
-func (g *relay) relayAll() {
+// sendLoop proposes bundles until no entry is pending or the pacer delays the next bundle.
+func (p *proposer) sendLoop() {
 	for {
-		some := g.nextRelayed()
-		if len(some) == 0 {
+		bundle := p.nextBundle()
+		if len(bundle) == 0 {
 			return
 		}
-		entry := some[0].entry
-		if len(some) > 1 {
-			entries := make([][]byte, len(some))
-			for i, r := range some {
-				entries[i] = r.entry
+		entry := bundle[0].entry
+		if len(bundle) > 1 {
+			entries := make([][]byte, len(bundle))
+			for i, prop := range bundle {
+				entries[i] = prop.entry
 			}
 			entry = wire.AppendBundle(nil, entries)
 		}
-		g.ProposeEncoded(entry)
-		for _, r := range some {
-			<-r.of.under
+		p.ProposeEncoded(entry)
+		for _, prop := range bundle {
+			<-prop.conn.proposalSem
 		}
-		if g.pauses() {
+		if p.maybeDelay() {
 			return
 		}
 	}
 }
 
-// nextRelayed takes what is to be proposed next, in the order in which it came. The first one may be of any length, and
-// the others have to fit in beside it: so what is short does not wait behind all that is long.
-func (g *relay) nextRelayed() (some []relayed) {
-	g.srv.Mu.Lock()
-	defer g.srv.Mu.Unlock()
-	left, bytes := g.waiting[:0], 0
-	var passedOver map[*served]bool // whose order would change
-	for _, r := range g.waiting {
+// nextBundle removes and returns the next entries to propose, in arrival order. The first entry may have any size, and
+// the others must fit within the bundle's limits, so small entries do not wait behind all the large ones. If nothing is
+// pending, the calling sender must exit.
+func (p *proposer) nextBundle() (bundle []proposal) {
+	p.srv.Mu.Lock()
+	defer p.srv.Mu.Unlock()
+	remaining, bytes := p.pending[:0], 0
+	var skipped map[*clientConn]bool // clients with a skipped entry, which their later entries must not overtake
+	for _, prop := range p.pending {
 		switch {
-		case len(some) == 0:
-		case len(some) == wire.MaxBundle, bytes+len(r.entry) > limits.MaxBatchBytes, passedOver[r.of]:
-			if passedOver == nil {
-				passedOver = make(map[*served]bool)
+		case len(bundle) == 0:
+		case len(bundle) == wire.MaxBundle, bytes+len(prop.entry) > limits.MaxBatchBytes, skipped[prop.conn]:
+			if skipped == nil {
+				skipped = make(map[*clientConn]bool)
 			}
-			passedOver[r.of] = true
-			left = append(left, r)
+			skipped[prop.conn] = true
+			remaining = append(remaining, prop)
 			continue
 		default:
-			bytes += len(r.entry)
+			bytes += len(prop.entry)
 		}
-		some = append(some, r)
+		bundle = append(bundle, prop)
 	}
-	clear(g.waiting[len(left):])
-	if g.waiting = left; len(some) == 0 {
-		g.senders--
+	clear(p.pending[len(remaining):])
+	if p.pending = remaining; len(bundle) == 0 {
+		p.senders--
 	}
-	return some
+	return bundle
 }
 
-// A passedRenewal is the last renewal of a client that a replica passed on, and the last that it saw applied.
-type passedRenewal struct{ passed, applied uint64 }
+// A renewalProgress holds the numbers of the last queued and the last applied renewal of a client.
+type renewalProgress struct{ queued, applied uint64 }
 
-// renewalWaits is how often a replica waits for a processor between the arrival of a renewal and its acknowledgement.
-const renewalWaits = 8
+// schedulerWaitsPerRenewal is how often a replica waits for a processor between receiving and acknowledging a renewal.
+const schedulerWaitsPerRenewal = 8
 
-// passOn puts the renewals of clients into one entry a round. The first renewal of a link, and one that follows a lost one,
-// shorten the round: their client may have little trust left. So does starvation, since a full round leaves no time for it.
-func (g *relay) passOn(s *served, renewal uint64) {
-	srv := g.srv
+// enqueueRenewal adds a client's lease renewal to the next batch, which is proposed after a delay. The first renewal on
+// a connection, and a renewal that follows a lost one, shorten the delay, because the client's local lease may be about
+// to expire. CPU starvation shortens it too, because the full delay leaves no slack for scheduling.
+func (p *proposer) enqueueRenewal(cc *clientConn, renewal uint64) {
+	srv := p.srv
 	srv.Mu.Lock()
 	defer srv.Mu.Unlock()
-	shortest := srv.ElectionTimeout / 20
-	round := max(protocol.RenewalBatchDelay(s.hello.TTL, srv.ElectionTimeout)-srv.Scheduling.Slack(renewalWaits), shortest)
-	if last := &s.renewals[g.Index]; renewal > 0 {
-		if last.passed == 0 || last.applied < last.passed {
-			round = shortest
+	minDelay := srv.ElectionTimeout / 20
+	delay := max(protocol.RenewalBatchDelay(cc.hello.TTL, srv.ElectionTimeout)-srv.Scheduling.Slack(schedulerWaitsPerRenewal), minDelay)
+	if last := &cc.renewals[p.Index]; renewal > 0 {
+		if last.queued == 0 || last.applied < last.queued {
+			delay = minDelay
 		}
-		last.passed = renewal
+		last.queued = renewal
 	}
-	end := srv.Age() + round
-	if g.renewals == nil {
-		g.renewals = make(map[uint64]wire.Command)
-		g.round, g.roundEnd = srv.Clock.AfterFunc(round, g.passAll), end
-	} else if end < g.roundEnd && g.round.Stop() {
-		g.round, g.roundEnd = srv.Clock.AfterFunc(round, g.passAll), end
+	deadline := srv.Age() + delay
+	if p.renewals == nil {
+		p.renewals = make(map[uint64]wire.Command)
+		p.renewalTimer, p.renewalDeadline = srv.Clock.AfterFunc(delay, p.flushRenewals), deadline
+	} else if deadline < p.renewalDeadline && p.renewalTimer.Stop() {
+		p.renewalTimer, p.renewalDeadline = srv.Clock.AfterFunc(delay, p.flushRenewals), deadline
 	}
-	renewal = max(renewal, g.renewals[s.id.Replica].Renewal)
-	g.renewals[s.id.Replica] = wire.Command{Op: wire.Renew, Replica: s.id.Replica, Epoch: s.id.Epoch, Renewal: renewal}
+	renewal = max(renewal, p.renewals[cc.id.Replica].Renewal)
+	p.renewals[cc.id.Replica] = wire.Command{Op: wire.Renew, Replica: cc.id.Replica, Epoch: cc.id.Epoch, Renewal: renewal}
 }
 
-func (g *relay) passAll() {
-	srv := g.srv
+// flushRenewals proposes the queued renewals.
+func (p *proposer) flushRenewals() {
+	srv := p.srv
 	srv.Mu.Lock()
-	renewals := slices.Collect(maps.Values(g.renewals))
-	g.renewals = nil
+	renewals := slices.Collect(maps.Values(p.renewals))
+	p.renewals = nil
 	srv.local.Manager.CountRenewalsLocked(len(renewals))
 	srv.Mu.Unlock()
 	if !srv.TrackGoroutine() {
 		return
 	}
 	defer srv.Goroutines.Done()
-	for some := range slices.Chunk(renewals, limits.MaxBatchCommands) {
-		g.ProposeCommands(some...)
+	for chunk := range slices.Chunk(renewals, limits.MaxBatchCommands) {
+		p.ProposeCommands(chunk...)
 	}
 }

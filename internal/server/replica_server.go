@@ -19,16 +19,16 @@ import (
 // other clusters, and connects clients to the slots of the fast tier.
 type Replica struct {
 	*Server
-	cfg    ReplicaConfig
-	relays []*relay // by group
+	cfg       ReplicaConfig
+	proposers []*proposer // by group
 
-	// Env.Mu guards these.
-	relayed       int                 // the number of links to slots that pass through this replica
-	routes        map[uint64]linkedTo // the replica that each client is linked to
-	acquaintances acquaintances       // clients that are no longer in the state
+	// Env.Mu guards the fields below.
+	numSlotLinks int                    // the number of links to slots that pass through this replica
+	routes       map[uint64]clientRoute // the replica that each client is linked to
+	history      clientHistory          // clients that are no longer in the state
 }
 
-// A ReplicaConfig has what a Replica needs from the rest of the node.
+// A ReplicaConfig holds what a Replica needs from the rest of the node.
 type ReplicaConfig struct {
 	Reader  protocol.Reader // reads both tiers
 	Members func(ctx context.Context) ([]locktype.Member, error)
@@ -36,15 +36,16 @@ type ReplicaConfig struct {
 	Slots   Slots
 }
 
-// Slots is the route from a replica to the owners of the slots of the fast tier.
+// Slots connects a replica to the owners of the slots (shards) of the fast tier.
 type Slots interface {
 	// Dial returns a dialer for the owner of a slot.
 	Dial(h protocol.SlotHello) link.Dial
 	// Serve serves a client of a slot that this replica owns, until the stream ends.
 	Serve(h protocol.SlotHello, s link.Stream)
-	// OwnerOf returns the replica that owns a slot as far as this one knows, or 0.
+	// OwnerOf returns the replica that owns a slot according to the local state, or 0.
 	OwnerOf(slot int) uint64
-	// LikelyOwners returns a recent list of who owns each slot, or would be asked to. The caller must not change it.
+	// LikelyOwners returns a recent list of each slot's owner, or of the replica that would be asked to own the slot.
+	// The caller must not modify the list.
 	LikelyOwners() []uint64
 }
 
@@ -53,42 +54,42 @@ func NewReplica(ls *local.State, tenants *tenant.Registry, cfg ReplicaConfig) *R
 	r := &Replica{cfg: cfg}
 	r.Server = newServer(ls, tenants, cfg.Reader, r)
 	for _, g := range r.groups {
-		r.relays = append(r.relays, &relay{serverGroup: g})
+		r.proposers = append(r.proposers, &proposer{serverGroup: g})
 	}
 	ls.Observe(r)
 	return r
 }
 
-// Serve serves a client until its link or this node ends.
+// Serve serves a client until its link (connection) closes or this node stops.
 func (r *Replica) Serve(ctx context.Context, caller *link.Caller, stream link.Stream) error {
-	return r.serve(ctx, caller, stream, func(s *served, first []byte, handshakeTimer *clock.Timer) error {
-		if s.carried || len(first) > 0 && (first[0] == protocol.FrameSlot || first[0] == protocol.FrameMux) {
+	return r.serve(ctx, caller, stream, func(cc *clientConn, first []byte, handshakeTimer *clock.Timer) error {
+		if cc.multiplexed || len(first) > 0 && (first[0] == protocol.FrameSlot || first[0] == protocol.FrameMux) {
 			handshakeTimer.Stop()
-			return r.serveFastTier(s, first)
+			return r.serveFastTier(cc, first)
 		}
-		w, err := s.welcome(first)
+		w, err := cc.handshake(first)
 		if handshakeTimer.Stop(); err != nil {
 			return err
 		}
 		if now := r.clusterRef(); now.ID != w.ID { // IdentityLoop may have missed this link
-			s.put(protocol.JSONFrame(protocol.FrameCluster, now))
+			cc.enqueueFrame(protocol.JSONFrame(protocol.FrameCluster, now))
 		}
-		r.relays[0].passOn(s, 0) // this tells all replicas where the client is linked
-		defer r.endWithQuorum(s)()
-		return s.receiveLoop(r.handleStreams)
+		r.proposers[0].enqueueRenewal(cc, 0) // announces to all replicas where the client is connected
+		defer r.closeOnQuorumLoss(cc)()
+		return cc.receiveLoop(r.handleMuxFrame)
 	})
 }
 
-// describe implements role.
-func (r *Replica) describe(_ *served, w *protocol.Welcome) {
+// fillWelcome implements role. It advertises multiplexed streams and the likely slot owners.
+func (r *Replica) fillWelcome(_ *clientConn, w *protocol.Welcome) {
 	w.Streams, w.Owners = true, r.cfg.Slots.LikelyOwners()
 }
 
 // leaseLimit implements role. A session of the strict tier is limited by its TTL alone.
 func (r *Replica) leaseLimit() (time.Duration, bool) { return 0, false }
 
-// query implements role.
-func (r *Replica) query(ctx context.Context, _ *served, q protocol.Query) (any, error) {
+// handleRoleQuery implements role. It lists the cluster's clients or members.
+func (r *Replica) handleRoleQuery(ctx context.Context, _ *clientConn, q protocol.Query) (any, error) {
 	switch q.Kind {
 	case protocol.QueryClients:
 		return r.Clients(ctx)
@@ -98,10 +99,11 @@ func (r *Replica) query(ctx context.Context, _ *served, q protocol.Query) (any, 
 	return nil, protocol.ErrMalformed
 }
 
-// EffectApplied implements local.Observer.
+// EffectApplied implements local.Observer. It tracks where clients are connected, and forwards the effect to its
+// client.
 func (r *Replica) EffectApplied(group int, e *lockfsm.Effect) {
 	if group == 0 { // the first group knows all clients
-		r.noteRouteLocked(e)
+		r.updateRoutesLocked(e)
 	}
 	r.Server.EffectApplied(group, e)
 }
@@ -115,24 +117,25 @@ func (r *Replica) checkQuorum() error {
 	return nil
 }
 
-// endWithQuorum closes a link when this replica loses its quorum, after a notice that names the missing replicas.
-func (r *Replica) endWithQuorum(s *served) (stop func() bool) {
+// closeOnQuorumLoss arranges for the connection to close when this replica loses its quorum, after a notice that names
+// the missing replicas.
+func (r *Replica) closeOnQuorumLoss(cc *clientConn) (stop func() bool) {
 	quorum := r.cfg.Quorum()
 	return context.AfterFunc(quorum, func() {
-		why := context.Cause(quorum)
-		outage, _ := errors.AsType[*locktype.NoQuorumError](why)
+		cause := context.Cause(quorum)
+		outage, _ := errors.AsType[*locktype.NoQuorumError](cause)
 		r.Mu.Lock()
 		defer r.Mu.Unlock()
 		_, term := r.groups[0].LeaderLocked()
 		notice := protocol.LeaderNotice{Term: term, Missing: outage.Health.Summary}
-		s.putLocked(outgoing{frame: protocol.JSONFrame(protocol.FrameLeader, notice), last: why})
+		cc.enqueueLocked(outboxItem{frame: protocol.JSONFrame(protocol.FrameLeader, notice), closeErr: cause})
 	})
 }
 
-// AddStats fills in the counters of links. The first call starts the counting of bytes.
+// AddStats fills in the link counters. Bytes are counted only from the first call on.
 func (r *Replica) AddStats(s *locktype.Stats) {
-	r.metered.On.Store(true)
+	r.meter.On.Store(true)
 	r.Mu.Lock()
 	defer r.Mu.Unlock()
-	s.Links, s.LinkReceived, s.LinkSent = len(r.served), r.metered.Received.Load(), r.metered.Sent.Load()
+	s.Links, s.LinkReceived, s.LinkSent = len(r.conns), r.meter.Received.Load(), r.meter.Sent.Load()
 }

@@ -13,16 +13,17 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// resume has the incarnation of a client that can be resumed begin in each group, or finds that it has. The first group
-// decides which incarnation is the next and sets s.first. The others then only follow it, so they do that at once.
-func (s *served) resume(w *protocol.Welcome) error {
-	groups := s.srv.groups
-	if s.hello.Client == s.id.Replica {
-		s.first = s.hello.FirstBatch
+// resume starts a new incarnation of a resumable client in each group, unless it has already started. An incarnation is
+// one process's use of the client's identity, and takes over the sessions of the previous one. The first group chooses
+// the incarnation and sets cc.firstBatch. The other groups only follow that choice, so they run in parallel.
+func (cc *clientConn) resume(w *protocol.Welcome) error {
+	groups := cc.srv.groups
+	if cc.hello.Client == cc.id.Replica {
+		cc.firstBatch = cc.hello.FirstBatch
 	}
 	processes := make([]sessions.Process, len(groups))
 	resumeIn := func(g *serverGroup) (err error) {
-		processes[g.Index], err = s.resumeIn(g)
+		processes[g.Index], err = cc.resumeInGroup(g)
 		return err
 	}
 	if err := resumeIn(groups[0]); err != nil {
@@ -37,82 +38,82 @@ func (s *served) resume(w *protocol.Welcome) error {
 			w.TTL = p.TTL
 		}
 	}
-	w.FirstBatch = s.first
+	w.FirstBatch = cc.firstBatch
 	return nil
 }
 
-// resumeIn returns a group's record of the client, once the incarnation has begun there.
-func (s *served) resumeIn(g *serverGroup) (sessions.Process, error) {
-	srv, h := s.srv, &s.hello
-	for begun, next, confirmed := srv.Age(), uint64(0), false; ; {
-		p, err := g.processOf(s.id)
-		turn := p.Batch / sessions.Numbers
-		if s.first == 0 && turn > 0 && p.Batch%sessions.Numbers == h.ResumeNonce { // this attempt has begun it, or one whose welcome got lost
-			s.first = p.Batch
+// resumeInGroup starts the incarnation in one group if necessary, and returns the group's record of the client.
+func (cc *clientConn) resumeInGroup(g *serverGroup) (sessions.Process, error) {
+	srv, h := cc.srv, &cc.hello
+	for start, next, confirmed := srv.Age(), uint64(0), false; ; {
+		p, err := g.processOf(cc.id)
+		incarnation := p.Batch / sessions.Numbers
+		if cc.firstBatch == 0 && incarnation > 0 && p.Batch%sessions.Numbers == h.ResumeNonce { // started by this attempt, or by one whose welcome was lost
+			cc.firstBatch = p.Batch
 		}
-		if s.first != 0 {
-			next = s.first
+		if cc.firstBatch != 0 {
+			next = cc.firstBatch
 		} else if next == 0 {
-			next = (turn+1)*sessions.Numbers + h.ResumeNonce
+			next = (incarnation+1)*sessions.Numbers + h.ResumeNonce
 		}
 		switch {
 		case err != nil:
 			return p, err
-		case s.first == 0 && h.Client > s.id.Replica && turn > 0: // this replica has not heard yet that it was forgotten
+		case cc.firstBatch == 0 && h.Client > cc.id.Replica && incarnation > 0: // this replica has not yet applied the client's expiry
 			return p, errForgotten
-		case s.first != 0 && turn > next/sessions.Numbers, s.first == 0 && h.FirstBatch != 0 && turn > 0:
+		case cc.firstBatch != 0 && incarnation > next/sessions.Numbers, cc.firstBatch == 0 && h.FirstBatch != 0 && incarnation > 0:
 			return p, errs.ErrTakenOver
-		case s.first == 0 && p.Batch > next-h.ResumeNonce:
-			return p, errRace
-		case turn == next/sessions.Numbers && p.Batch >= next:
+		case cc.firstBatch == 0 && p.Batch > next-h.ResumeNonce:
+			return p, errConcurrentResume
+		case incarnation == next/sessions.Numbers && p.Batch >= next:
 			return p, nil
-		case s.ctx.Err() != nil:
-			return p, s.ctx.Err()
-		case srv.Age()-begun > srv.ElectionTimeout:
+		case cc.ctx.Err() != nil:
+			return p, cc.ctx.Err()
+		case srv.Age()-start > srv.ElectionTimeout:
 			return p, srv.local.NoQuorum()
-		case s.first == 0 && !confirmed:
-			if err := s.confirm(); err != nil {
+		case cc.firstBatch == 0 && !confirmed:
+			if err := cc.confirmHello(); err != nil {
 				return p, err
 			}
-			begun, confirmed = srv.Age(), true
+			start, confirmed = srv.Age(), true
 		default:
-			g.beginFrom(s, next)
+			g.proposeResume(cc, next)
 		}
 	}
 }
 
-// errRace has a client try again, which begins after the other one then. Its replica does not do that for it: the process may be dead,
-// and the other one its successor.
-var errRace = errors.New("quorumlock: another process has resumed this client at the same time")
+// errConcurrentResume makes the client retry, so that its incarnation starts after the competing one. The replica must
+// not retry on the client's behalf: the process may be dead, and the competitor may be its successor.
+var errConcurrentResume = errors.New("quorumlock: another process has resumed this client at the same time")
 
-// detach notes in the log that the client relies on nothing any more.
-func (s *served) detach(ctx context.Context) error {
-	if s.first == 0 {
+// detach records in the log that the client no longer depends on any lock, by starting an empty incarnation.
+func (cc *clientConn) detach(ctx context.Context) error {
+	if cc.firstBatch == 0 {
 		return protocol.ErrMalformed
 	}
 	detachIn := func(g *serverGroup) error {
-		for turn := s.first / sessions.Numbers; ; g.beginFrom(s, (turn+1)*sessions.Numbers) {
-			if p, err := g.processOf(s.id); err != nil || ctx.Err() != nil || p.Batch/sessions.Numbers > turn {
+		for incarnation := cc.firstBatch / sessions.Numbers; ; g.proposeResume(cc, (incarnation+1)*sessions.Numbers) {
+			if p, err := g.processOf(cc.id); err != nil || ctx.Err() != nil || p.Batch/sessions.Numbers > incarnation {
 				return errors.Join(err, ctx.Err())
 			}
 		}
 	}
-	if err := detachIn(s.srv.groups[0]); err != nil { // no group may be ahead of the first, which numbers the incarnations
+	if err := detachIn(cc.srv.groups[0]); err != nil { // no group may be ahead of the first, which numbers the incarnations
 		return err
 	}
-	return proc.Parallel(s.srv.groups[1:], detachIn)
+	return proc.Parallel(cc.srv.groups[1:], detachIn)
 }
 
-// beginFrom proposes that another incarnation of a client begins, once.
-func (g *serverGroup) beginFrom(s *served, first uint64) {
+// proposeResume makes one attempt to start the client's incarnation whose batches are numbered from firstBatch.
+func (g *serverGroup) proposeResume(cc *clientConn, firstBatch uint64) {
 	g.ProposeCommands(wire.Command{
-		Op: wire.Resume, Replica: s.id.Replica, Epoch: s.id.Epoch, Renewal: first, Extras: new(wire.Extras)})
-	if p, err := g.processOf(s.id); err == nil && p.Batch < first { // it was dropped
-		g.srv.Sleep(backoff.DefaultMin, s.ctx.Done())
+		Op: wire.Resume, Replica: cc.id.Replica, Epoch: cc.id.Epoch, Renewal: firstBatch, Extras: new(wire.Extras)})
+	if p, err := g.processOf(cc.id); err == nil && p.Batch < firstBatch { // the proposal was dropped
+		g.srv.Sleep(backoff.DefaultMin, cc.ctx.Done())
 	}
 }
 
-// processOf returns what the state has of a client.
+// processOf returns a copy of the state machine's record of a client.
 func (g *serverGroup) processOf(id sessions.ID) (p sessions.Process, err error) {
 	g.Machine.View(func(state lockfsm.View) {
 		if own := state.Registry().Process(id.Replica, id.Epoch); own != nil {

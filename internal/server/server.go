@@ -15,52 +15,54 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// A Server serves Go clients from a local.State. It has what Replica and Slot share: the links of clients, their
-// handshakes, their queries and their notices.
+// A Server serves Go clients from a local.State. It holds what Replica and Slot have in common: client connections
+// (links), handshakes, queries, and the notices that report a client's effects to it.
 type Server struct {
 	*proc.Env
-	role       role
-	local      *local.State
-	reader     protocol.Reader
-	tenants    *tenant.Registry
-	groups     []*serverGroup
-	complaints rate.Sometimes // limits the warnings about clients
-	metered    link.Meter     // counts the bytes of links
-	showing    sync.Mutex     // held while a new link gets its snapshot; taken before all other locks
+	role        role
+	local       *local.State
+	reader      protocol.Reader
+	tenants     *tenant.Registry
+	groups      []*serverGroup
+	warnLimiter rate.Sometimes // rate-limits warnings about clients
+	meter       link.Meter     // counts the bytes sent and received on links
+	snapshotMu  sync.Mutex     // held while a new link gets its snapshot; taken before all other locks
 
-	// Env.Mu guards all below.
-	served map[uint64]*served // the links, by client number
-	linked int                // the number of links, including those in their handshake
-	slow   bool               // see SetSlow
+	// Env.Mu guards the fields below.
+	conns    map[uint64]*clientConn // established links, by client number
+	numLinks int                    // the number of links, including those in their handshake
+	slow     bool                   // see SetSlow
 }
 
-// A role is the part of a server that differs between a replica and a slot of the fast tier.
+// A role is the part of a server that differs between a replica and a slot (one shard of the in-memory fast tier).
 type role interface {
-	// screen returns why a client is rejected, and fills in what the client needs to know then. full is ErrFull or nil.
-	screen(s *served, w *protocol.Welcome, full error) error
-	// clientNumber returns the number to request for a new client, given the highest one that it has had before.
-	clientNumber(g *serverGroup, former uint64) (uint64, error)
-	// describe adds the server's capabilities to the welcome of an accepted client.
-	describe(s *served, w *protocol.Welcome)
-	// handleEntry makes one attempt to get an entry of a client into the log. The client repeats it until it sees the effects.
-	handleEntry(s *served, g *serverGroup, entry []byte, mayBlock bool) error
-	// leaseLimit returns the longest lease that an acknowledgement may give now, or false if there is no limit.
+	// checkHello returns an error if the client must be rejected, and adds the details of the rejection to w. full is
+	// ErrFull if the server has no capacity for the client, and nil otherwise.
+	checkHello(cc *clientConn, w *protocol.Welcome, full error) error
+	// chooseClientNumber returns the number to request for a new client, given the highest number that it had before.
+	chooseClientNumber(g *serverGroup, previous uint64) (uint64, error)
+	// fillWelcome adds the server's capabilities to the welcome of an accepted client.
+	fillWelcome(cc *clientConn, w *protocol.Welcome)
+	// handleEntry makes one attempt to append a client's entry to the log. The client retries until it sees the
+	// effects.
+	handleEntry(cc *clientConn, g *serverGroup, entry []byte, mayBlock bool) error
+	// leaseLimit returns the longest lease that an acknowledgment may grant now, or false if there is no limit.
 	leaseLimit() (time.Duration, bool)
-	// query answers the queries that only this role knows. For any other it returns protocol.ErrMalformed.
-	query(ctx context.Context, s *served, q protocol.Query) (any, error)
+	// handleRoleQuery answers the queries that are specific to this role. It returns protocol.ErrMalformed for others.
+	handleRoleQuery(ctx context.Context, cc *clientConn, q protocol.Query) (any, error)
 }
 
-// A serverGroup is one group of a server's state.
+// A serverGroup is one group (a log and its state machine) of a server.
 type serverGroup struct {
 	*local.Group
 	srv *Server
 
-	blockers map[string]*locktype.HeldError // caches the holders of the locks that the current entry did not grant; guarded by Env.Mu
+	blockers map[string]*locktype.HeldError // holders of the locks that the current entry did not grant; guarded by Env.Mu
 }
 
 func newServer(ls *local.State, tenants *tenant.Registry, reader protocol.Reader, r role) *Server {
 	srv := &Server{
-		Env: ls.Env, role: r, local: ls, reader: reader, tenants: tenants, complaints: rate.Sometimes{First: 10, Interval: time.Second},
+		Env: ls.Env, role: r, local: ls, reader: reader, tenants: tenants, warnLimiter: rate.Sometimes{First: 10, Interval: time.Second},
 	}
 	for _, g := range ls.Groups {
 		srv.groups = append(srv.groups, &serverGroup{Group: g, srv: srv})
@@ -68,13 +70,13 @@ func newServer(ls *local.State, tenants *tenant.Registry, reader protocol.Reader
 	return srv
 }
 
-func (srv *Server) groupOf(name string) *serverGroup {
-	return srv.groups[srv.local.GroupOf(name).Index]
+func (s *Server) groupOf(name string) *serverGroup {
+	return s.groups[s.local.GroupOf(name).Index]
 }
 
-// Links returns how many clients are linked, or about to be.
-func (srv *Server) Links() int {
-	srv.Mu.Lock()
-	defer srv.Mu.Unlock()
-	return srv.linked
+// Links returns the number of client connections, including those in their handshake.
+func (s *Server) Links() int {
+	s.Mu.Lock()
+	defer s.Mu.Unlock()
+	return s.numLinks
 }

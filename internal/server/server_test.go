@@ -30,22 +30,22 @@ func TestEndOfALinkIsNoDenial(t *testing.T) {
 		return ctx.Err()
 	}}
 	srv := newTestServer()
-	s := srv.newServed(t.Context(), caller, nil)
-	s.writing = true // nobody reads
-	s.await(protocol.RequestRejection{}, []*link.Decision{s.gate.Ask(link.VerbAcquire, "a")})
-	require.Len(t, s.out, 1, "it is late")
-	s.end(errOtherLink)
-	s.work.Wait()
-	require.Empty(t, s.out)
+	cc := srv.newClientConn(t.Context(), caller, nil)
+	cc.writing = true // nobody reads
+	cc.rejectWhenDecided(protocol.RequestRejection{}, []*link.Decision{cc.gate.Ask(link.VerbAcquire, "a")})
+	require.Len(t, cc.outbox, 1, "it is late")
+	cc.cancel(errLinkReplaced)
+	cc.wg.Wait()
+	require.Empty(t, cc.outbox)
 }
 
 // A replica that cannot answer since the link ended says so: an answer without holders would be that of a free lock.
-func TestQuestionOverALinkThatEnds(t *testing.T) {
-	s := &served{srv: newTestServer(), caller: new(link.Caller), writing: true}
-	s.ctx, s.end = context.WithCancelCause(t.Context())
-	s.end(errOtherLink)
+func TestQueryOverALinkThatEnds(t *testing.T) {
+	cc := &clientConn{srv: newTestServer(), caller: new(link.Caller), writing: true}
+	cc.ctx, cc.cancel = context.WithCancelCause(t.Context())
+	cc.cancel(errLinkReplaced)
 	for _, q := range []protocol.Query{{Kind: protocol.QueryLock, Name: "a"}, {Kind: protocol.QuerySessions}} {
-		require.True(t, s.answerTo(s.ctx, q).Failed)
+		require.True(t, cc.runQuery(cc.ctx, q).Failed)
 	}
 }
 
@@ -60,13 +60,13 @@ func TestRenewalOfAClientMayBeLost(t *testing.T) {
 	require.Equal(t, election/4, protocol.RenewalBatchDelay(time.Millisecond, election), "or each renewal is an entry of its own")
 }
 
-// saidTo is the replica's end of a link that notes what is sent over it.
-type saidTo struct {
+// recordingStream is the replica's end of a link that notes what is sent over it.
+type recordingStream struct {
 	link.Stream
 	frames [][]byte
 }
 
-func (s *saidTo) Send(frame []byte) error {
+func (s *recordingStream) Send(frame []byte) error {
 	s.frames = append(s.frames, frame)
 	return nil
 }
@@ -75,31 +75,31 @@ func (s *saidTo) Send(frame []byte) error {
 // of its batch, and ask for them again.
 func TestLinkThatEndsTellsNoPartOfAnEntry(t *testing.T) {
 	for _, ends := range []bool{false, true} {
-		srv, to := newTestServer(), new(saidTo)
-		s := srv.newServed(t.Context(), new(link.Caller), to)
+		srv, to := newTestServer(), new(recordingStream)
+		cc := srv.newClientConn(t.Context(), new(link.Caller), to)
 		srv.Mu.Lock()
-		s.tellLocked(&wire.Notice{Kind: uint8(lockfsm.Batch), N: 1})
+		cc.enqueueNoticeLocked(&wire.Notice{Kind: uint8(lockfsm.Batch), N: 1})
 		if ends {
-			s.end(errs.ErrClosed)
+			cc.cancel(errs.ErrClosed)
 		}
-		s.tellLocked(&wire.Notice{Kind: uint8(lockfsm.Granted), Hold: 1})
+		cc.enqueueNoticeLocked(&wire.Notice{Kind: uint8(lockfsm.Granted), Hold: 1})
 		srv.Mu.Unlock()
-		s.work.Wait()
+		cc.wg.Wait()
 		require.Equal(t, ends, len(to.frames) == 0)
 	}
 }
 
 func TestLongBatchesLetShortOnesPass(t *testing.T) {
-	g := &relay{serverGroup: &serverGroup{srv: newTestServer()}}
-	a, b, c := &served{}, &served{}, &served{}
-	add := func(of *served, size int) relayed {
-		r := relayed{of, make([]byte, size)}
-		g.waiting = append(g.waiting, r)
+	g := &proposer{serverGroup: &serverGroup{srv: newTestServer()}}
+	a, b, c := &clientConn{}, &clientConn{}, &clientConn{}
+	add := func(of *clientConn, size int) proposal {
+		r := proposal{of, make([]byte, size)}
+		g.pending = append(g.pending, r)
 		return r
 	}
 	a1, a2, b1, a3, c1, c2 := add(a, limits.MaxClientEntry), add(a, limits.MaxClientEntry), add(b, 10), add(a, 10), add(c, limits.MaxBatchBytes-100), add(c, 100)
-	require.Equal(t, []relayed{a1, b1, c1}, g.nextRelayed())
-	require.Equal(t, []relayed{a2, a3, c2}, g.nextRelayed(), "in the order in which each client said them")
-	require.Empty(t, g.nextRelayed())
+	require.Equal(t, []proposal{a1, b1, c1}, g.nextBundle())
+	require.Equal(t, []proposal{a2, a3, c2}, g.nextBundle(), "in the order in which each client said them")
+	require.Empty(t, g.nextBundle())
 	require.Equal(t, -1, g.senders)
 }

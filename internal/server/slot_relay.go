@@ -20,43 +20,44 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// serveFastTier serves a link to a slot, or a carrier of such links, for as long as this replica has a quorum. Without one
-// it may not reach the owner either. hello is the first frame.
-func (srv *Replica) serveFastTier(s *served, hello []byte) error {
-	if len(hello) == 0 || hello[0] != protocol.FrameSlot && s.carried {
+// serveFastTier serves a link (client connection) to a slot of the fast tier, or a multiplexed connection that carries
+// such links. It stops when this replica loses its quorum, since the slot's owner may then be unreachable too. hello is
+// the first frame.
+func (r *Replica) serveFastTier(cc *clientConn, hello []byte) error {
+	if len(hello) == 0 || hello[0] != protocol.FrameSlot && cc.multiplexed {
 		return fmt.Errorf("%w: a stream that leads to no slot", protocol.ErrMalformed)
 	}
 	h, err := protocol.ReadSlotHello(hello)
 	if err != nil {
 		return err
 	}
-	refuse := func(err error, r protocol.Rejection) error {
-		return errors.Join(err, s.stream.Send(protocol.JSONFrame(protocol.FrameWelcome, protocol.Welcome{RejectReason: err.Error(), Rejection: r})))
+	reject := func(err error, r protocol.Rejection) error {
+		return errors.Join(err, cc.stream.Send(protocol.JSONFrame(protocol.FrameWelcome, protocol.Welcome{RejectReason: err.Error(), Rejection: r})))
 	}
-	if err := srv.checkQuorum(); err != nil {
-		return refuse(err, protocol.Rejection{})
+	if err := r.checkQuorum(); err != nil {
+		return reject(err, protocol.Rejection{})
 	}
-	quorum := srv.cfg.Quorum()
-	defer context.AfterFunc(quorum, func() { s.end(context.Cause(quorum)) })()
-	defer srv.leaveSlot(s)
-	vouch := func() error {
-		if err := srv.vouch(s, &h); err != nil {
-			return refuse(err, protocol.Rejection{})
+	quorum := r.cfg.Quorum()
+	defer context.AfterFunc(quorum, func() { cc.cancel(context.Cause(quorum)) })()
+	defer r.unregisterSlotLink(cc)
+	confirm := func() error {
+		if err := r.confirmCluster(cc, &h); err != nil {
+			return reject(err, protocol.Rejection{})
 		}
 		return nil
 	}
 	admit := func() (err error) {
-		if err = srv.enterSlot(s); err == nil {
-			err = s.may(s.ctx, link.VerbConnect, "")
+		if err = r.registerSlotLink(cc); err == nil {
+			err = cc.authorize(cc.ctx, link.VerbConnect, "")
 		}
 		if err != nil {
-			return refuse(err, protocol.RejectionFor(err))
+			return reject(err, protocol.RejectionFor(err))
 		}
 		return nil
 	}
-	first, second := vouch, admit      // the client of a link believes a refusal only from its own cluster
-	if hello[0] == protocol.FrameMux { // that of a carrier takes the vouch for its acceptance
-		first, second = admit, vouch
+	first, second := confirm, admit    // on a link, the client accepts a rejection only from its own cluster
+	if hello[0] == protocol.FrameMux { // on a mux conn, the client takes the confirmation as acceptance
+		first, second = admit, confirm
 	}
 	if err := first(); err != nil {
 		return err
@@ -64,64 +65,64 @@ func (srv *Replica) serveFastTier(s *served, hello []byte) error {
 	if err := second(); err != nil {
 		return err
 	}
-	h.Name, h.Host = s.caller.Name, cmp.Or(s.caller.Host, "client")
-	switch slots := srv.cfg.Slots; {
+	h.Name, h.Host = cc.caller.Name, cmp.Or(cc.caller.Host, "client")
+	switch slots := r.cfg.Slots; {
 	case hello[0] == protocol.FrameMux:
-		return srv.carry(s)
-	case s.gate == nil && !s.usage.HasQuotas() && slots.OwnerOf(h.Slot) == srv.ReplicaID(): // there is nothing to decide
-		slots.Serve(h, s.stream)
+		return r.serveMux(cc)
+	case cc.gate == nil && !cc.usage.HasQuotas() && slots.OwnerOf(h.Slot) == r.ReplicaID(): // nothing to filter or relay
+		slots.Serve(h, cc.stream)
 		return errSlotEnded
 	}
-	return srv.relay(s, h)
+	return r.relayToOwner(cc, h)
 }
 
 var errSlotEnded = errors.New("quorumlock: the link to the slot has ended")
 
-// relay links a client of this replica to the owner of a slot. This replica decides what the client may do, and the owner
-// bounds what it can use up.
-func (srv *Replica) relay(s *served, h protocol.SlotHello) error {
-	to, err := srv.cfg.Slots.Dial(h)(s.ctx)
+// relayToOwner relays frames between a client and the owner of a slot. This replica enforces authorization and quotas,
+// and the owner enforces its resource limits.
+func (r *Replica) relayToOwner(cc *clientConn, h protocol.SlotHello) error {
+	owner, err := r.cfg.Slots.Dial(h)(cc.ctx)
 	if err != nil {
 		return err
 	}
-	defer to.Close()
-	defer context.AfterFunc(s.ctx, to.Close)()
-	counts := s.usage.HasQuotas()
-	shown := make(chan struct{}) // closed once what the client has in the slot is counted
-	s.work.Go(func() {
+	defer owner.Close()
+	defer context.AfterFunc(cc.ctx, owner.Close)()
+	hasQuotas := cc.usage.HasQuotas()
+	snapshotCounted := make(chan struct{}) // closed once the client's usage in the slot has been counted
+	cc.wg.Go(func() {
 		var client sessions.ID
 		for {
-			frame, err := to.Receive()
-			if err == nil && counts {
-				err = s.countTold(&client, frame)
+			frame, err := owner.Receive()
+			if err == nil && hasQuotas {
+				err = cc.trackSlotUsage(&client, frame)
 			}
 			if err != nil {
-				s.end(err)
+				cc.cancel(err)
 				return
 			}
-			if counts && frame[0] == protocol.FrameSnapshot && !proc.IsClosed(shown) {
-				close(shown)
+			if hasQuotas && frame[0] == protocol.FrameSnapshot && !proc.IsClosed(snapshotCounted) {
+				close(snapshotCounted)
 			}
-			s.put(frame)
+			cc.enqueueFrame(frame)
 		}
 	})
-	for pace := rate.NewLimiter(maxFrames, maxFrames); ; err = pace.Wait(s.ctx) {
+	for limiter := rate.NewLimiter(maxFramesPerSecond, maxFramesPerSecond); ; err = limiter.Wait(cc.ctx) {
 		if err != nil {
 			return err
 		}
-		frame, err := s.stream.Receive()
-		if err == nil && counts && len(frame) > 0 && frame[0] == protocol.FrameEntry { // or each new link would bring a new quota
+		frame, err := cc.stream.Receive()
+		if err == nil && hasQuotas && len(frame) > 0 && frame[0] == protocol.FrameEntry { // otherwise each new link would get a fresh quota
 			select {
-			case <-shown:
-			case <-s.ctx.Done():
-				err = context.Cause(s.ctx)
+			case <-snapshotCounted:
+			case <-cc.ctx.Done():
+				err = context.Cause(cc.ctx)
 			}
 		}
 		if err == nil {
-			frame, err = s.allowed(frame)
+			frame, err = cc.filterFrame(frame)
 		}
 		if err == nil && frame != nil {
-			err = to.Send(frame)
+			err = owner.Send(frame)
 		}
 		if err != nil {
 			return err
@@ -129,23 +130,23 @@ func (srv *Replica) relay(s *served, h protocol.SlotHello) error {
 	}
 }
 
-// allowed returns what of a frame of the client is passed on, or nil for nothing.
-func (s *served) allowed(frame []byte) ([]byte, error) {
+// filterFrame returns the part of a client's frame that may be relayed to the owner, or nil to drop the frame.
+func (cc *clientConn) filterFrame(frame []byte) ([]byte, error) {
 	switch {
 	case len(frame) < 2:
 		return nil, protocol.ErrMalformed
-	case frame[0] == protocol.FrameEntry && (s.gate != nil || s.usage.HasQuotas()):
+	case frame[0] == protocol.FrameEntry && (cc.gate != nil || cc.usage.HasQuotas()):
 		var e wire.Entry
 		if err := wire.DecodeEntry(frame[2:], &e); err != nil {
 			return nil, fmt.Errorf("%w: %w", protocol.ErrMalformed, err)
 		}
-		return protocol.GroupFrame(protocol.FrameEntry, 0, s.admit(s.srv.groups[0], frame[2:], &e)), nil
-	case frame[0] == protocol.FrameHello && s.usage.HasQuotas(): // what it has is counted from what it is shown
+		return protocol.GroupFrame(protocol.FrameEntry, 0, cc.filterEntry(cc.srv.groups[0], frame[2:], &e)), nil
+	case frame[0] == protocol.FrameHello && cc.usage.HasQuotas(): // drop the digests: usage is counted from a full snapshot
 		var h map[string]json.RawMessage
 		err := protocol.ReadJSON(frame, &h)
 		delete(h, "Known")
 		return protocol.JSONFrame(protocol.FrameHello, h), err
-	case frame[0] == protocol.FrameQuery && s.gate != nil:
+	case frame[0] == protocol.FrameQuery && cc.gate != nil:
 		var q protocol.Query
 		if err := protocol.ReadJSON(frame, &q); err != nil {
 			return nil, err
@@ -153,44 +154,44 @@ func (s *served) allowed(frame []byte) ([]byte, error) {
 		if q.Kind == protocol.QueryAck || q.Kind == protocol.QueryCancel {
 			break
 		}
-		if err := s.mayAsk(s.ctx, q.Clipped(), shard.FastPrefix); err != nil {
-			s.reply(protocol.Response{Number: q.Number, Rejection: protocol.RejectionFor(err)})
+		if err := cc.authorizeQuery(cc.ctx, q.Clipped(), shard.FastPrefix); err != nil {
+			cc.reply(protocol.Response{Number: q.Number, Rejection: protocol.RejectionFor(err)})
 			return nil, nil
 		}
 	}
 	return frame, nil
 }
 
-// enterSlot finds room for a link to a slot. There is room for one to each slot beside the link of each client, and half of it for one
-// guest at most, unless it has more clients here.
-func (srv *Replica) enterSlot(s *served) error {
-	all := shard.Slots * s.caller.MaxClients
-	srv.Mu.Lock()
-	defer srv.Mu.Unlock()
-	g := srv.tenants.GetLocked(s.caller)
-	if srv.relayed >= all || g.Relayed >= max(all/2, shard.Slots*g.Links) {
+// registerSlotLink counts a link to a slot against this replica's capacity, which is one link per slot for each of
+// MaxClients clients. A tenant may use half of that, or one link per slot for each of its clients here if that is more.
+func (r *Replica) registerSlotLink(cc *clientConn) error {
+	capacity := shard.Slots * cc.caller.MaxClients
+	r.Mu.Lock()
+	defer r.Mu.Unlock()
+	t := r.tenants.GetLocked(cc.caller)
+	if r.numSlotLinks >= capacity || t.SlotLinks >= max(capacity/2, shard.Slots*t.Links) {
 		return ErrFull
 	}
-	srv.relayed++
-	g.Relayed++
-	s.usage = g.NewUsage()
+	r.numSlotLinks++
+	t.SlotLinks++
+	cc.usage = t.NewUsage()
 	return nil
 }
 
-func (srv *Replica) leaveSlot(s *served) {
-	srv.Mu.Lock()
-	defer srv.Mu.Unlock()
-	if g := s.usage.Tenant; g != nil {
-		s.usage.Clear()
-		s.usage = tenant.Usage{}
-		srv.relayed--
-		g.Relayed--
-		srv.tenants.RemoveIfIdleLocked(g)
+func (r *Replica) unregisterSlotLink(cc *clientConn) {
+	r.Mu.Lock()
+	defer r.Mu.Unlock()
+	if t := cc.usage.Tenant; t != nil {
+		cc.usage.Clear()
+		cc.usage = tenant.Usage{}
+		r.numSlotLinks--
+		t.SlotLinks--
+		r.tenants.RemoveIfIdleLocked(t)
 	}
 }
 
-// countTold keeps count of what a client has in a slot, from what the owner tells it.
-func (s *served) countTold(client *sessions.ID, frame []byte) error {
+// trackSlotUsage updates the client's quota usage from a frame that the slot's owner sends to the client.
+func (cc *clientConn) trackSlotUsage(client *sessions.ID, frame []byte) error {
 	if len(frame) < 2 {
 		return protocol.ErrMalformed
 	}
@@ -205,21 +206,21 @@ func (s *served) countTold(client *sessions.ID, frame []byte) error {
 		if err != nil {
 			return err
 		}
-		s.srv.Mu.Lock()
-		defer s.srv.Mu.Unlock()
+		cc.srv.Mu.Lock()
+		defer cc.srv.Mu.Unlock()
 		if p := state.View().Registry().Process(client.Replica, client.Epoch); p != nil {
-			s.usage.Recount(0, state.View(), p)
+			cc.usage.Recount(0, state.View(), p)
 		}
 	case protocol.FrameNotices:
 		notices, err := wire.DecodeNotices(frame[1:])
 		if err != nil {
 			return err
 		}
-		s.srv.Mu.Lock()
-		defer s.srv.Mu.Unlock()
+		cc.srv.Mu.Lock()
+		defer cc.srv.Mu.Unlock()
 		for i := range notices {
 			e := protocol.EffectOf(&notices[i])
-			s.usage.Follow(0, &e)
+			cc.usage.ApplyEffect(0, &e)
 		}
 	}
 	return nil

@@ -21,21 +21,21 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// A Slot serves the clients of one slot of the fast tier, on the replica that owns the slot. The slot's log is in
-// memory, so an entry is applied in the goroutine that receives it.
+// A Slot serves the clients of one slot (shard) of the fast tier, on the replica that owns the slot. The slot's log is
+// in memory, so an entry is applied in the goroutine that receives it.
 type Slot struct {
 	*Server
 	cfg SlotConfig
 }
 
-// A SlotConfig has what a Slot needs from the slot's owner.
+// A SlotConfig holds what a Slot needs from the slot's owner.
 type SlotConfig struct {
 	Slot int
 	Log  *memlog.Log
-	// Remaining returns how long this replica certainly still owns the slot.
+	// Remaining returns how much longer this replica is guaranteed to own the slot.
 	Remaining func() time.Duration
-	// Forwarded answers a call of the lock service that another replica has forwarded, or returns false if that replica should
-	// ask the next owner. alive is notified of each entry from that replica.
+	// Forwarded serves a lock-service call that another replica has forwarded, or returns false if that replica should
+	// retry at the next owner. alive is notified of each entry from that replica.
 	Forwarded func(ctx context.Context, q *protocol.ServiceQuery, alive *proc.Broadcast) (protocol.ServiceResponse, bool)
 }
 
@@ -47,93 +47,95 @@ func NewSlot(ls *local.State, tenants *tenant.Registry, cfg SlotConfig) *Slot {
 	return sl
 }
 
-// Serve serves a client until its link ends or the slot is closed.
+// Serve serves a client until its link (connection) or the slot is closed.
 func (sl *Slot) Serve(ctx context.Context, caller *link.Caller, stream link.Stream) error {
-	return sl.serve(ctx, caller, stream, func(s *served, first []byte, handshakeTimer *clock.Timer) error {
-		_, err := s.welcome(first)
+	return sl.serve(ctx, caller, stream, func(cc *clientConn, first []byte, handshakeTimer *clock.Timer) error {
+		_, err := cc.handshake(first)
 		if handshakeTimer.Stop(); err != nil {
 			return err
 		}
 		if caller.Replica {
-			link.Direct(stream, s.handleInline, inProcessClient{sl, s})
+			link.Direct(stream, cc.handleInline, inProcessClient{sl, cc})
 		}
 		if inner, ok := stream.(*mux.Stream); ok {
-			inner.SetInlineHandler(s.handleInline)
+			inner.SetInlineHandler(cc.handleInline)
 		}
-		return s.receiveLoop(nil)
+		return cc.receiveLoop(nil)
 	})
 }
 
-// handleInline is handleFrame in the goroutine that delivers a frame, which saves a goroutine switch but must not block. It
-// returns false to leave the frame to receiveLoop: an entry that the slot cannot apply now, because it is paused or short of
-// tokens, and most queries. Those of clients are rate-limited, and those from this process could outlive the link.
-func (s *served) handleInline(frame []byte) (handled bool) {
-	if len(frame) == 0 || frame[0] != protocol.FrameEntry && (frame[0] != protocol.FrameQuery || !s.carried || !s.caller.Replica) {
+// handleInline runs handleFrame in the goroutine that delivers the frame, which saves a goroutine switch but must not
+// block. It returns false to leave the frame to receiveLoop. That applies to an entry that the slot cannot apply now,
+// because it is paused or short of fencing tokens, and to most queries: queries from clients are rate-limited, and
+// queries from this process could outlive the link.
+func (cc *clientConn) handleInline(frame []byte) (handled bool) {
+	if len(frame) == 0 || frame[0] != protocol.FrameEntry && (frame[0] != protocol.FrameQuery || !cc.multiplexed || !cc.caller.Replica) {
 		return false
 	}
-	err := s.handleFrame(frame, false)
+	err := cc.handleFrame(frame, false)
 	if errors.Is(err, memlog.ErrWouldBlock) {
 		return false
 	}
 	if err != nil {
-		s.end(err)
+		cc.cancel(err)
 	}
 	return true
 }
 
-// handleEntry implements role.
-func (sl *Slot) handleEntry(s *served, g *serverGroup, entry []byte, mayBlock bool) error {
-	if !s.caller.Replica { // a replica is trusted
+// handleEntry implements role. It validates the entry, applies it to the slot, and sends the resulting notices.
+func (sl *Slot) handleEntry(cc *clientConn, g *serverGroup, entry []byte, mayBlock bool) error {
+	if !cc.caller.Replica { // a replica is trusted
 		var e wire.Entry
-		if err := s.decode(g, entry, &e, sl.checkCommand); err != nil {
+		if err := cc.decodeEntry(g, entry, &e, sl.checkCommand); err != nil {
 			return err
 		}
-		if err := s.weigh(g, &e); err != nil {
+		if err := cc.checkLimits(g, &e); err != nil {
 			return err
 		}
-		if s.full != nil {
-			entry = s.admit(g, entry, &e)
+		if cc.limitErr != nil {
+			entry = cc.filterEntry(g, entry, &e)
 		}
 	}
-	return s.applyAndNotify(func() error {
+	return cc.applyAndNotify(func() error {
 		if mayBlock {
-			return sl.cfg.Log.Propose(s.ctx, entry)
+			return sl.cfg.Log.Propose(cc.ctx, entry)
 		}
 		return sl.cfg.Log.TryPropose(entry)
 	})
 }
 
-// An inProcessClient is the link of a client that runs in the owner's process. Its entries need no encoding.
+// An inProcessClient is the connection of a client that runs in the owner's process. Its entries need no encoding.
 type inProcessClient struct {
 	server *Slot
-	link   *served
+	conn   *clientConn
 }
 
-// ApplyEntry implements protocol.InProcessServer.
+// ApplyEntry implements protocol.InProcessServer. It applies a decoded entry and sends the resulting notices.
 func (c inProcessClient) ApplyEntry(group int, e wire.Entry) {
-	sl, s := c.server, c.link
-	if err := s.applyAndNotify(func() error {
-		return sl.cfg.Log.Apply(s.ctx, func(index uint64) { sl.groups[group].Machine.ApplyDecoded(index, &e) })
+	sl, cc := c.server, c.conn
+	if err := cc.applyAndNotify(func() error {
+		return sl.cfg.Log.Apply(cc.ctx, func(index uint64) { sl.groups[group].Machine.ApplyDecoded(index, &e) })
 	}); err != nil {
-		s.end(err)
+		cc.cancel(err)
 	}
 }
 
-// applyAndNotify calls apply, and then sends the client its notices in the same goroutine, unless another one is sending.
-func (s *served) applyAndNotify(apply func() error) error {
-	s.srv.Mu.Lock()
-	writes := !s.writing
-	s.writing = true
-	s.srv.Mu.Unlock()
+// applyAndNotify calls apply, and then sends the client's notices in the same goroutine, unless another goroutine is
+// already writing.
+func (cc *clientConn) applyAndNotify(apply func() error) error {
+	cc.srv.Mu.Lock()
+	isWriter := !cc.writing
+	cc.writing = true
+	cc.srv.Mu.Unlock()
 	err := apply()
-	s.entries.Notify()
-	if writes {
-		s.writeFor(4)
+	cc.entryReceived.Notify()
+	if isWriter {
+		cc.drainOutboxRounds(4)
 	}
 	return err
 }
 
-// checkCommand rejects a command that belongs elsewhere. It would only take up memory, and appear in lists.
+// checkCommand rejects a command that does not belong in this slot. It would only take up memory and appear in lists.
 func (sl *Slot) checkCommand(_ *serverGroup, c *wire.Command) error {
 	name, ok := c.Name, true
 	switch c.Op {
@@ -151,39 +153,40 @@ func (sl *Slot) checkCommand(_ *serverGroup, c *wire.Command) error {
 	return nil
 }
 
-// screen implements role. The replica that relays the link has checked the client's cluster.
-func (sl *Slot) screen(s *served, w *protocol.Welcome, full error) error {
-	_, err := s.authorize(w, full)
+// checkHello implements role. The replica that relays the link has checked the client's cluster.
+func (sl *Slot) checkHello(cc *clientConn, w *protocol.Welcome, full error) error {
+	_, err := cc.checkAdmission(w, full)
 	return err
 }
 
-// clientNumber implements role. Each table of a slot has numbers of its own, which use up tokens.
-func (sl *Slot) clientNumber(g *serverGroup, _ uint64) (request uint64, err error) {
+// chooseClientNumber implements role. Each lock table of a slot has its own client numbers, which consume fencing
+// tokens.
+func (sl *Slot) chooseClientNumber(g *serverGroup, _ uint64) (request uint64, err error) {
 	g.Machine.View(func(state lockfsm.View) { _, request = state.NextClient() })
 	return request, nil
 }
 
-// describe implements role.
-func (sl *Slot) describe(s *served, w *protocol.Welcome) { w.Dormancy = s.hello.Dormancy }
+// fillWelcome implements role. It grants a client's request to stay connected without renewals while idle (dormancy).
+func (sl *Slot) fillWelcome(cc *clientConn, w *protocol.Welcome) { w.Dormancy = cc.hello.Dormancy }
 
 // leaseLimit implements role. No client may use a lock for longer than this replica owns the slot.
 func (sl *Slot) leaseLimit() (time.Duration, bool) { return max(sl.cfg.Remaining(), 0), true }
 
-// query implements role.
-func (sl *Slot) query(ctx context.Context, s *served, q protocol.Query) (any, error) {
+// handleRoleQuery implements role. It returns the slot's statistics, or serves a forwarded lock-service call.
+func (sl *Slot) handleRoleQuery(ctx context.Context, cc *clientConn, q protocol.Query) (any, error) {
 	switch q.Kind {
 	case protocol.QuerySlot:
 		return sl.info(), nil
 	case protocol.QueryService:
-		if a, ok := sl.cfg.Forwarded(ctx, q.Service, &s.entries); ok {
+		if a, ok := sl.cfg.Forwarded(ctx, q.Service, &cc.entryReceived); ok {
 			return a, nil
 		}
-		return nil, errAskNextOwner
+		return nil, errRetryNextOwner
 	}
 	return nil, protocol.ErrMalformed
 }
 
-var errAskNextOwner = errors.New("quorumlock: the slot cannot answer")
+var errRetryNextOwner = errors.New("quorumlock: the slot cannot answer")
 
 // info counts the names, holds and waits in the slot.
 func (sl *Slot) info() (s locktype.SlotInfo) {

@@ -14,151 +14,156 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A stranger is a client of another cluster. This file has how a replica tells it from its own, and internal/client/home.go
-// how a client tells replicas apart. The argument is in docs/design/clients.md.
+// A foreign client is a client of another cluster. This file contains the replica's checks for foreign clients. Package
+// client has the matching checks for foreign replicas. See docs/design/clients.md for the reasoning.
 
-var errStranger = errors.New("quorumlock: this replica is of another cluster than the client")
+var errForeignClient = errors.New("quorumlock: this replica is of another cluster than the client")
 
 const (
-	// maxRemembered is how many of the latest clients a replica remembers at least, and maxProbations for how many
-	// strangers it keeps the time.
-	maxRemembered, maxProbations = 1 << 14, 1 << 16
-	// A probation takes ProbationHellos hellos at least, and begins anew after ProbationGap without one.
+	// A replica remembers at least the latest maxKnownClients clients, and tracks at most maxGracePeriods grace
+	// periods.
+	maxKnownClients, maxGracePeriods = 1 << 14, 1 << 16
+	// A grace period lasts for at least GracePeriodHellos hellos, and restarts after GracePeriodGap without a hello.
 	ProbationHellos, ProbationGap = 4, 15 * time.Second
 )
 
-// acquaintances are what a replica knows of clients that are not in the state. Env.Mu guards it.
-type acquaintances struct {
-	recent, older map[[16]byte]bool // keys that the log has enrolled
-	probations    map[[16]byte]probation
-	swept         time.Duration
+// A clientHistory holds what a replica knows about clients beyond the state machine. Env.Mu guards it.
+type clientHistory struct {
+	recent, older map[[16]byte]bool // two generations of the keys that the log has enrolled
+	gracePeriods  map[[16]byte]gracePeriod
+	sweptAt       time.Duration // Env.Age when stale grace periods were last removed
 }
 
-// remember notes the key of a client of this cluster.
-func (a *acquaintances) remember(key [16]byte) {
-	if a.recent == nil || len(a.recent) >= maxRemembered {
-		a.older, a.recent = a.recent, make(map[[16]byte]bool)
+// addKnown records the key of a client of this cluster.
+func (h *clientHistory) addKnown(key [16]byte) {
+	if h.recent == nil || len(h.recent) >= maxKnownClients {
+		h.older, h.recent = h.recent, make(map[[16]byte]bool)
 	}
-	a.recent[key] = true
+	h.recent[key] = true
 }
 
-// knock notes a hello of a stranger, and reports whether it has found no replica of its own for a TTL. One that has
-// found one stays there, and its probation lapses.
-func (a *acquaintances) knock(key [16]byte, ttl, now time.Duration) bool {
-	if now-a.swept > ProbationGap {
-		a.swept = now
-		maps.DeleteFunc(a.probations, func(_ [16]byte, p probation) bool { return now-p.last > ProbationGap })
+// recordForeignHello records a hello from a foreign client, and reports whether its grace period is over: the client
+// has found no replica of its own cluster for ttl. A client that finds one stays there, and its grace period is
+// discarded.
+func (h *clientHistory) recordForeignHello(key [16]byte, ttl, now time.Duration) bool {
+	if now-h.sweptAt > ProbationGap {
+		h.sweptAt = now
+		maps.DeleteFunc(h.gracePeriods, func(_ [16]byte, p gracePeriod) bool { return now-p.last > ProbationGap })
 	}
-	p, ok := a.probations[key]
-	if !ok && len(a.probations) >= maxProbations {
+	p, ok := h.gracePeriods[key]
+	if !ok && len(h.gracePeriods) >= maxGracePeriods {
 		return false
 	}
 	if !ok || now-p.last > ProbationGap {
-		p = probation{first: now}
+		p = gracePeriod{first: now}
 	}
 	p.last, p.hellos = now, p.hellos+1
-	if a.probations == nil {
-		a.probations = make(map[[16]byte]probation)
+	if h.gracePeriods == nil {
+		h.gracePeriods = make(map[[16]byte]gracePeriod)
 	}
-	a.probations[key] = p
+	h.gracePeriods[key] = p
 	return p.hellos >= ProbationHellos && now-p.first >= ttl
 }
 
-// A probation is the time for which a stranger of an older version has kept coming back.
-type probation struct {
+// A gracePeriod tracks how long a foreign client of an older release has kept reconnecting. The replica rejects the
+// client until the period is over.
+type gracePeriod struct {
 	first, last time.Duration
 	hellos      int
 }
 
-// rememberLocked remembers a client beyond its time in the state. The state machine's lock and Env.Mu are held.
-func (srv *Replica) rememberLocked(client uint64) {
-	registry := srv.groups[0].Machine.ViewLocked().Registry()
+// recordKnownClientLocked records a client's key, so that the client is recognized after the state machine has dropped
+// it. The caller must hold the state machine's lock and Env.Mu.
+func (r *Replica) recordKnownClientLocked(client uint64) {
+	registry := r.groups[0].Machine.ViewLocked().Registry()
 	if id := registry.Present(client); !id.IsZero() && id.Epoch != wire.ServiceEpoch {
-		srv.acquaintances.remember(registry.Process(id.Replica, id.Epoch).Key)
+		r.history.addKnown(registry.Process(id.Replica, id.Epoch).Key)
 	}
 }
 
-// isStranger reports whether a client may be of another cluster. home is the cluster that it asks for, if it names one. A
-// client that returns and knows no id is judged by whether this log has seen its secret.
-func (srv *Replica) isStranger(s *served, home *protocol.ClusterRef, secret []byte, returns bool) bool {
+// isForeign reports whether a client may belong to another cluster. cluster is the cluster that the client expects, or
+// nil. A returning client that knows no cluster ID is foreign unless this log has enrolled its secret.
+func (r *Replica) isForeign(cc *clientConn, cluster *protocol.ClusterRef, secret []byte, returning bool) bool {
 	switch {
-	case home != nil && home.ID != "":
-		return *home != srv.clusterRef()
-	case home != nil && home.Name != srv.Cluster:
+	case cluster != nil && cluster.ID != "":
+		return *cluster != r.clusterRef()
+	case cluster != nil && cluster.Name != r.Cluster:
 		return true
-	case !returns:
+	case !returning:
 		return false
 	}
-	key := keyOf(s.caller.Name, secret)
-	if !srv.groups[0].Client(key).IsZero() {
+	key := clientKey(cc.caller.Name, secret)
+	if !r.groups[0].Client(key).IsZero() {
 		return false
 	}
-	srv.Mu.Lock()
-	defer srv.Mu.Unlock()
-	return !srv.acquaintances.recent[key] && !srv.acquaintances.older[key]
+	r.Mu.Lock()
+	defer r.Mu.Unlock()
+	return !r.history.recent[key] && !r.history.older[key]
 }
 
-// screen implements role. It also fills in what the client needs to choose its cluster.
-func (srv *Replica) screen(s *served, w *protocol.Welcome, full error) error {
-	h := &s.hello
-	allowed, err := s.authorize(w, full)
+// checkHello implements role. It rejects foreign clients, and fills in what a client needs to choose its cluster.
+func (r *Replica) checkHello(cc *clientConn, w *protocol.Welcome, full error) error {
+	h := &cc.hello
+	allowed, err := cc.checkAdmission(w, full)
 	if err == nil {
-		err = srv.checkQuorum()
+		err = r.checkQuorum()
 	}
 	if err == nil {
-		err = srv.identify(s.ctx)
+		err = r.ensureClusterID(cc.ctx)
 	}
-	id := srv.local.Identity()
+	id := r.local.Identity()
 	w.ID, w.Parent = protocol.FormatID(id.ID), protocol.FormatID(id.Parent)
-	if w.Foreign = srv.isStranger(s, h.Cluster, h.Secret, h.Client != 0); !w.Foreign {
+	if w.Foreign = r.isForeign(cc, h.Cluster, h.Secret, h.Client != 0); !w.Foreign {
 		return err
 	}
-	if h.Attempt != 0 { // it decides for itself, and comes back as a new client
+	if h.Attempt != 0 { // a current client decides whether to switch clusters, and then returns as a new client
 		w.Healthy = err == nil
-		return cmp.Or(err, errStranger)
+		return cmp.Or(err, errForeignClient)
 	}
-	srv.Mu.Lock()
-	over := allowed && srv.acquaintances.knock(keyOf(s.caller.Name, h.Secret), min(h.TTL, limits.MaxClientTTL), srv.Age())
-	srv.Mu.Unlock()
-	if over && err == nil {
+	r.Mu.Lock()
+	graceExpired := allowed && r.history.recordForeignHello(clientKey(cc.caller.Name, h.Secret), min(h.TTL, limits.MaxClientTTL), r.Age())
+	r.Mu.Unlock()
+	if graceExpired && err == nil {
 		return nil
 	}
-	// A client of an older version goes over to any cluster that it sees in a welcome, unless that has a refusal.
-	if err = cmp.Or(err, errStranger); w.Rejection.Err() == nil {
+	// An older client switches to any cluster that it sees in a welcome, unless the welcome carries a rejection.
+	if err = cmp.Or(err, errForeignClient); w.Rejection.Err() == nil {
 		w.Rejection = protocol.Rejection{Busy: err.Error()}
 	}
 	return err
 }
 
-// clientNumber implements role. It returns what an Enrol must request for the client to get a higher number than it had, here or in another
-// cluster. With the same number it would take this cluster's renewals for those of its sessions.
-func (srv *Replica) clientNumber(g *serverGroup, former uint64) (request uint64, err error) {
+// chooseClientNumber implements role. It returns the number that an Enroll command must request so that the client gets
+// a higher number than it had before, here or in another cluster. With the same number, the client would mistake this
+// cluster's renewals for renewals of its old sessions.
+func (r *Replica) chooseClientNumber(g *serverGroup, previous uint64) (request uint64, err error) {
 	g.Machine.View(func(state lockfsm.View) {
 		var next uint64
-		if next, request = state.NextClient(); next > former {
+		if next, request = state.NextClient(); next > previous {
 			return
 		}
-		// Whatever a client claims, half of the numbers are left.
-		if most := sessions.FirstClient + (wire.LastClient(state.Level())-sessions.FirstClient)/2; former > most {
-			err = fmt.Errorf("%w: former client number %d: must be at most %d", protocol.ErrMalformed, former, most)
+		// Keep half of the numbers available, whatever previous number a client reports.
+		if limit := sessions.FirstClient + (wire.LastClient(state.Level())-sessions.FirstClient)/2; previous > limit {
+			err = fmt.Errorf("%w: former client number %d: must be at most %d", protocol.ErrMalformed, previous, limit)
 			return
 		}
-		for request = former + 1; !state.Registry().Present(request).IsZero(); request++ {
+		for request = previous + 1; !state.Registry().Present(request).IsZero(); request++ {
 		}
 	})
 	return request, err
 }
 
-// vouch tells a client that wants a slot that this replica is of its cluster. It returns errStranger if it is not.
-func (srv *Replica) vouch(s *served, h *protocol.SlotHello) error {
-	home, secret := h.Cluster, h.Secret
-	h.Cluster, h.Secret = nil, nil // they do not concern the owner
+// confirmCluster confirms to a client that connects to a slot that this replica belongs to the client's cluster.
+// Otherwise it returns errForeignClient.
+func (r *Replica) confirmCluster(cc *clientConn, h *protocol.SlotHello) error {
+	cluster, secret := h.Cluster, h.Secret
+	h.Cluster, h.Secret = nil, nil // the slot's owner does not need these
 	switch {
-	case home == nil: // of an older version
+	case cluster == nil: // an older client names no cluster
 		return nil
-	case srv.isStranger(s, home, secret, true):
-		return errStranger
+	case r.isForeign(cc, cluster, secret, true):
+		return errForeignClient
 	}
-	v := protocol.ClusterConfirmation{ClusterRef: srv.clusterRef(), Replica: srv.ReplicaID(), Owners: srv.cfg.Slots.LikelyOwners()}
-	return s.stream.Send(protocol.JSONFrame(protocol.FrameCluster, v))
+	v := protocol.ClusterConfirmation{ClusterRef: r.clusterRef(), Replica: r.ReplicaID(), Owners: r.cfg.Slots.LikelyOwners()}
+	return cc.stream.Send(protocol.JSONFrame(protocol.FrameCluster, v))
 }

@@ -10,75 +10,75 @@ import (
 	"github.com/quorumlock/quorumlock/internal/protocol/mux"
 )
 
-// A client's links to slots are streams of the connections that it has: its own link, and carriers to other replicas. Each
-// stream is checked and bounded like a connection.
+// A client reaches the slots of the fast tier over multiplexed streams. The streams share its existing connections: its
+// main link, and stream-only connections to other replicas. Each stream is checked and limited like a connection.
 
 const (
-	// maxCarried is how many streams one connection of a client may have. Those that it has replaced may not have ended yet.
-	maxCarried = 4 * shard.Slots
-	// maxUnread is how many bytes of one stream may wait to be acted on. A correct client has one batch in flight.
-	maxUnread = 2 * limits.MaxClientEntry
-	// maxRecords is how many records of its streams are read of a client's connection in a second, and streamCost how many of
-	// them a new stream counts for.
-	maxRecords, streamCost = shard.Slots * maxFrames, 256
+	// maxMuxStreams limits the streams of one connection. It allows for replaced streams that have not closed yet.
+	maxMuxStreams = 4 * shard.Slots
+	// maxUnreadBytes limits the unprocessed bytes of one stream. A correct client has one batch in flight.
+	maxUnreadBytes = 2 * limits.MaxClientEntry
+	// maxRecordsPerSecond limits the rate at which stream records are read from one connection. A new stream counts as
+	// streamCost records.
+	maxRecordsPerSecond, streamCost = shard.Slots * maxFramesPerSecond, 256
 )
 
-// streams are those of one connection of a client.
-type streams struct {
+// A muxConn is the stream multiplexer of one client connection, with its rate limiter.
+type muxConn struct {
 	*mux.Conn
-	pace *rate.Limiter
+	limiter *rate.Limiter
 }
 
-// handleStreams acts on a frame of the streams of this connection.
-func (r *Replica) handleStreams(s *served, frame []byte) error {
-	if s.streamsOf.Conn == nil {
-		pace, idle := rate.NewLimiter(maxRecords, maxRecords), 2*limits.FastIdleElections*s.srv.ElectionTimeout
-		if s.id.Replica != 0 { // the client's own link ends with its lease
+// handleMuxFrame delivers a frame to the connection's streams. The first call creates the multiplexer.
+func (r *Replica) handleMuxFrame(cc *clientConn, frame []byte) error {
+	if cc.mux.Conn == nil {
+		limiter, idle := rate.NewLimiter(maxRecordsPerSecond, maxRecordsPerSecond), 2*limits.FastIdleElections*cc.srv.ElectionTimeout
+		if cc.id.Replica != 0 { // the client's main link needs no idle timeout: it closes when the lease expires
 			idle = 0
 		}
-		s.streamsOf = streams{pace: pace, Conn: mux.New(mux.Config{
-			Send: s.transmit, Close: func() { s.end(mux.ErrClosed) }, Go: s.srv.Go, MaxStreams: maxCarried, MaxUnread: maxUnread, IdleTimeout: idle,
-			Contended: func() bool { return proc.IsLocked(&s.sending) },
+		cc.mux = muxConn{limiter: limiter, Conn: mux.New(mux.Config{
+			Send: cc.sendFrame, Close: func() { cc.cancel(mux.ErrClosed) }, Go: cc.srv.Go, MaxStreams: maxMuxStreams, MaxUnread: maxUnreadBytes, IdleTimeout: idle,
+			Contended: func() bool { return proc.IsLocked(&cc.sendMu) },
 			Accept: func(stream *mux.Stream) {
-				if pace.WaitN(s.ctx, streamCost) == nil {
-					_ = r.Serve(s.ctx, s.caller, stream) // which logs what is worth it
+				if limiter.WaitN(cc.ctx, streamCost) == nil {
+					_ = r.Serve(cc.ctx, cc.caller, stream) // Serve logs the errors that matter
 				}
 			},
 		})}
 	}
-	records, err := s.streamsOf.Deliver(frame)
+	records, err := cc.mux.Deliver(frame)
 	if err != nil {
 		return err
 	}
-	return s.streamsOf.pace.WaitN(s.ctx, min(records, maxRecords))
+	return cc.mux.limiter.WaitN(cc.ctx, min(records, maxRecordsPerSecond))
 }
 
-// closeStreams is called once the connection is read no more.
-func (s *served) closeStreams() {
-	if s.streamsOf.Conn != nil {
-		s.streamsOf.Close()
+// closeMux closes the connection's streams. It is called after the last read from the connection.
+func (cc *clientConn) closeMux() {
+	if cc.mux.Conn != nil {
+		cc.mux.Close()
 	}
 }
 
-// transmit sends a frame over a connection that the outbox and the streams share.
-func (s *served) transmit(frame []byte) error {
-	s.sending.Lock()
-	defer s.sending.Unlock()
-	return s.stream.Send(frame)
+// sendFrame sends a frame on the connection, which the outbox and the streams share.
+func (cc *clientConn) sendFrame(frame []byte) error {
+	cc.sendMu.Lock()
+	defer cc.sendMu.Unlock()
+	return cc.stream.Send(frame)
 }
 
-// carry serves a connection that has only streams.
-func (r *Replica) carry(s *served) error {
-	if err := r.handleStreams(s, []byte{protocol.FrameStreams}); err != nil { // which starts the idle timeout
+// serveMux serves a connection that carries only multiplexed streams.
+func (r *Replica) serveMux(cc *clientConn) error {
+	if err := r.handleMuxFrame(cc, []byte{protocol.FrameStreams}); err != nil { // starts the idle timeout
 		return err
 	}
 	for {
-		frame, err := s.stream.Receive()
+		frame, err := cc.stream.Receive()
 		if err == nil && !protocol.IsStreams(frame) {
 			err = protocol.ErrMalformed
 		}
 		if err == nil {
-			err = r.handleStreams(s, frame)
+			err = r.handleMuxFrame(cc, frame)
 		}
 		if err != nil {
 			return err

@@ -27,22 +27,23 @@ const (
 
 // A Tenant is a set of clients and lock-service sessions that share their limits: see link.Caller. Env.Mu guards all fields.
 type Tenant struct {
-	Links   int // links of its clients
-	Relayed int // links of its clients to slots
-	Served  int // lock-service sessions that were served here
-	Opened  int // those of them that were opened here
+	Links           int // connections of the tenant's clients
+	SlotLinks       int // connections of the tenant's clients to slots of the fast tier
+	ServiceSessions int // live lock-service sessions that this replica has served
+	OpenedSessions  int // the subset of ServiceSessions that was opened here
 
 	Enrollments *rate.Limiter // limits new clients and lock-service sessions
 	Quotas      *quota.Set    // nil if there are none
 
 	name      string
-	clients   map[sessions.ID]struct{} // whose holds, waits and sessions count towards limit
-	limit     int
-	budget    int           // how many more they may request before they are counted again
-	nextCount time.Duration // the earliest time of that count, by the lease clock
+	clients   map[sessions.ID]struct{} // the clients that count toward limit
+	limit     int                      // the maximum total of holds, waits and sessions
+	budget    int                      // how much the clients may request before the next recount
+	nextCount time.Duration            // the earliest time of the next recount, by the lease clock
 }
 
-// AddClientLocked counts a client towards the tenant's limit from now on.
+// AddClientLocked starts to count a client toward the tenant's limit. The caller must hold Env.Mu, as for all methods
+// whose name ends in Locked.
 func (t *Tenant) AddClientLocked(id sessions.ID) { t.clients[id] = struct{}{} }
 
 // RemoveClientLocked undoes AddClientLocked.
@@ -51,9 +52,9 @@ func (t *Tenant) RemoveClientLocked(id sessions.ID) { delete(t.clients, id) }
 // SetLimitLocked sets how many holds, waits and sessions the tenant's clients may have in total.
 func (t *Tenant) SetLimitLocked(limit int) { t.limit, t.budget, t.nextCount = limit, 0, 0 }
 
-func (t *Tenant) idle() bool { return t.Links+t.Relayed+t.Served+t.Opened == 0 }
+func (t *Tenant) idle() bool { return t.Links+t.SlotLinks+t.ServiceSessions+t.OpenedSessions == 0 }
 
-// A Registry has the tenants of one replica, or of one slot of the fast tier.
+// A Registry holds the tenants of one replica, or of one slot (shard) of the fast tier.
 type Registry struct {
 	*proc.Env
 	local        *local.State
@@ -91,8 +92,8 @@ func (r *Registry) GetLocked(c *link.Caller) *Tenant {
 // AllLocked yields the tenants by name.
 func (r *Registry) AllLocked() iter.Seq2[string, *Tenant] { return maps.All(r.tenants) }
 
-// RemoveIfIdleLocked removes a tenant that has nothing left here. It waits until the tenant's rate limiter would be full
-// again, so that reconnecting gains nothing.
+// RemoveIfIdleLocked removes a tenant that has no connections or sessions here. It defers the removal until the
+// tenant's rate limiter has refilled, so that a client cannot reset the limiter by reconnecting.
 func (r *Registry) RemoveIfIdleLocked(t *Tenant) {
 	if !t.idle() {
 		return
@@ -106,8 +107,8 @@ func (r *Registry) RemoveIfIdleLocked(t *Tenant) {
 	})
 }
 
-// Spend returns an error if n more holds, waits or sessions would exceed the tenant's limit. The state is counted only when
-// the budget from the last count is used up, so an acquire costs almost nothing.
+// Spend takes n holds, waits or sessions from the tenant's budget, or returns an error if they would exceed its limit.
+// The state is recounted only when the budget is used up, at most once a second, so an acquire costs almost nothing.
 func (r *Registry) Spend(t *Tenant, n int) error {
 	r.Mu.Lock()
 	defer r.Mu.Unlock()
@@ -125,7 +126,7 @@ func (r *Registry) Spend(t *Tenant, n int) error {
 	return nil
 }
 
-// count returns the total of the holds, waits and sessions of some clients.
+// count returns the total number of holds, waits and sessions of the given clients.
 func (r *Registry) count(clients []sessions.ID) (used int) {
 	for _, g := range r.local.Groups {
 		g.Machine.View(func(state lockfsm.View) {

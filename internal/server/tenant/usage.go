@@ -12,15 +12,16 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A Usage is what one client has that counts towards the quotas of its tenant. The caller of each method must hold Env.Mu.
+// A Usage tracks the lock requests of one client that count toward its tenant's quotas. The caller of each method must
+// hold Env.Mu.
 type Usage struct {
 	Tenant *Tenant // nil in the zero Usage
 
-	quotas  *quota.Set                               // nil if there are none
-	account quota.Account                            // has the use of those that are for each client
-	claims  map[tallySession]map[uint64]*Reservation // by session first, whose end must not look at the claims of others
-	fresh   []protocol.RequestID                     // of which nothing was heard
-	applied map[int]uint64                           // by group: the last batch whose effects were followed
+	quotas       *quota.Set                             // nil if there are none
+	account      quota.Account                          // the usage of per-client quotas
+	reservations map[sessionKey]map[uint64]*Reservation // by session, then request number, so ending a session is cheap
+	unconfirmed  []protocol.RequestID                   // admitted requests with no effect seen yet
+	applied      map[int]uint64                         // by group: the last batch passed to ApplyEffect
 }
 
 // NewUsage returns the empty usage of a new client of the tenant.
@@ -29,140 +30,143 @@ func (t *Tenant) NewUsage() Usage {
 }
 
 // HasQuotas reports whether there is anything to count. It needs no lock.
-func (t *Usage) HasQuotas() bool { return t.quotas != nil }
+func (u *Usage) HasQuotas() bool { return u.quotas != nil }
 
-// Reserve counts a request that has no number yet, until Cancel is called. There must be quotas.
-func (t *Usage) Reserve(name string, wait bool) (*Reservation, error) {
-	c := t.newCharge([]string{name}, wait)
-	if err := t.quotas.Admit(c.ticket, wait); err != nil {
+// Reserve counts a request that has no number yet, until Cancel is called. HasQuotas must be true.
+func (u *Usage) Reserve(name string, wait bool) (*Reservation, error) {
+	r := u.newReservation([]string{name}, wait)
+	if err := u.quotas.Admit(r.request, wait); err != nil {
 		return nil, err
 	}
-	return c, nil
+	return r, nil
 }
 
 // Cancel undoes Reserve.
-func (t *Usage) Cancel(c *Reservation) { t.quotas.Release(c.ticket, c.waiting()) }
+func (u *Usage) Cancel(r *Reservation) { u.quotas.Release(r.request, r.waiting()) }
 
 // ErrNumberReused is returned by Admit for a second request under the same number.
 var ErrNumberReused = fmt.Errorf("%w: two requests under one number", protocol.ErrMalformed)
 
-// A tallySession is a client's session in one group.
-type tallySession struct {
+// A sessionKey identifies a client's session in one group.
+type sessionKey struct {
 	group int
 	seq   uint64
 }
 
-func sessionOf(id protocol.RequestID) tallySession { return tallySession{id.Group, id.Session} }
+func sessionOf(id protocol.RequestID) sessionKey { return sessionKey{id.Group, id.Session} }
 
-func (t *Usage) find(id protocol.RequestID) *Reservation { return t.claims[sessionOf(id)][id.Hold] }
-
-// newCharge returns the charge of a request for some names, which is not counted yet.
-func (t *Usage) newCharge(names []string, wait bool) *Reservation {
-	return &Reservation{ticket: quota.Request{Account: t.account, Rule: t.quotas.RuleOf(names[0], names), Names: names}, wait: wait}
+func (u *Usage) find(id protocol.RequestID) *Reservation {
+	return u.reservations[sessionOf(id)][id.Hold]
 }
 
-// Admit counts a request, once however often its batch comes. In another batch the number would be another request, which the rules
-// accept once the first has ended.
-func (t *Usage) Admit(id protocol.RequestID, batch uint64, names []string, wait bool) error {
-	if batch <= t.applied[id.Group] { // it has no effect
+// newReservation returns a reservation for the given names. It does not count toward the quotas yet.
+func (u *Usage) newReservation(names []string, wait bool) *Reservation {
+	return &Reservation{request: quota.Request{Account: u.account, Rule: u.quotas.RuleOf(names[0], names), Names: names}, wait: wait}
+}
+
+// Admit reserves quota for a request. A resent batch is counted only once. The same request number in another batch is
+// an error, because the state machine would accept it as a new request once the first has ended.
+func (u *Usage) Admit(id protocol.RequestID, batch uint64, names []string, wait bool) error {
+	if batch <= u.applied[id.Group] { // a duplicate batch has no effect
 		return nil
 	}
-	if c := t.find(id); c != nil {
-		if had := c.ticket.Names; c.batch != batch || had[0] != names[0] || c.wait != wait || len(names) > 1 && !slices.Equal(had, names) {
+	if r := u.find(id); r != nil {
+		if reserved := r.request.Names; r.batch != batch || reserved[0] != names[0] || r.wait != wait || len(names) > 1 && !slices.Equal(reserved, names) {
 			return ErrNumberReused
 		}
 		return nil
 	}
-	c := t.newCharge(names, wait)
-	if err := t.quotas.Admit(c.ticket, wait); err != nil {
+	r := u.newReservation(names, wait)
+	if err := u.quotas.Admit(r.request, wait); err != nil {
 		return err
 	}
-	c.batch = batch
-	t.note(id, c)
-	t.fresh = append(t.fresh, id)
+	r.batch = batch
+	u.add(id, r)
+	u.unconfirmed = append(u.unconfirmed, id)
 	return nil
 }
 
-func (t *Usage) note(id protocol.RequestID, c *Reservation) {
-	if t.claims == nil {
-		t.claims = make(map[tallySession]map[uint64]*Reservation)
+func (u *Usage) add(id protocol.RequestID, r *Reservation) {
+	if u.reservations == nil {
+		u.reservations = make(map[sessionKey]map[uint64]*Reservation)
 	}
 	s := sessionOf(id)
-	if t.claims[s] == nil {
-		t.claims[s] = make(map[uint64]*Reservation)
+	if u.reservations[s] == nil {
+		u.reservations[s] = make(map[uint64]*Reservation)
 	}
-	t.claims[s][id.Hold] = c
+	u.reservations[s][id.Hold] = r
 }
 
-// drop gives back what a claim counted for.
-func (t *Usage) drop(id protocol.RequestID) {
-	if c := t.find(id); c != nil {
-		t.quotas.Release(c.ticket, c.waiting())
+// release returns the quota that a request has reserved.
+func (u *Usage) release(id protocol.RequestID) {
+	if r := u.find(id); r != nil {
+		u.quotas.Release(r.request, r.waiting())
 		s := sessionOf(id)
-		if delete(t.claims[s], id.Hold); len(t.claims[s]) == 0 {
-			delete(t.claims, s)
+		if delete(u.reservations[s], id.Hold); len(u.reservations[s]) == 0 {
+			delete(u.reservations, s)
 		}
 	}
 }
 
-func (t *Usage) dropSession(s tallySession) {
-	for _, c := range t.claims[s] {
-		t.quotas.Release(c.ticket, c.waiting())
+func (u *Usage) releaseSession(s sessionKey) {
+	for _, r := range u.reservations[s] {
+		u.quotas.Release(r.request, r.waiting())
 	}
-	delete(t.claims, s)
+	delete(u.reservations, s)
 }
 
-func (t *Usage) Clear() {
-	for s := range t.claims {
-		t.dropSession(s)
+// Clear releases the reservations of all admitted requests.
+func (u *Usage) Clear() {
+	for s := range u.reservations {
+		u.releaseSession(s)
 	}
 }
 
-// Follow keeps count of what an effect changes.
-func (t *Usage) Follow(group int, e *lockfsm.Effect) {
-	if t.quotas == nil {
+// ApplyEffect updates the usage from an effect of the state machine.
+func (u *Usage) ApplyEffect(group int, e *lockfsm.Effect) {
+	if u.quotas == nil {
 		return
 	}
 	id := protocol.RequestID{Group: group, Session: e.Session.Seq, Hold: e.Hold}
-	switch c := t.find(id); e.Kind {
+	switch r := u.find(id); e.Kind {
 	case lockfsm.Granted, lockfsm.Queued:
-		if c == nil { // another replica let it pass
-			c = t.newCharge([]string{strings.Clone(e.Name)}, true)
-			t.note(id, c)
-			t.quotas.Charge(c.ticket, true)
-		} else if e.Name != "" && !slices.Contains(c.ticket.Names, e.Name) { // a further name of such a one
-			t.quotas.Release(c.ticket, c.waiting())
-			c.wait, c.state, c.ticket.Names = true, chargeQueued, append(c.ticket.Names, strings.Clone(e.Name))
-			t.quotas.Charge(c.ticket, true)
+		if r == nil { // another replica admitted the request
+			r = u.newReservation([]string{strings.Clone(e.Name)}, true)
+			u.add(id, r)
+			u.quotas.Charge(r.request, true)
+		} else if e.Name != "" && !slices.Contains(r.request.Names, e.Name) { // another name of a request admitted elsewhere
+			u.quotas.Release(r.request, r.waiting())
+			r.wait, r.state, r.request.Names = true, stateQueued, append(r.request.Names, strings.Clone(e.Name))
+			u.quotas.Charge(r.request, true)
 		}
 		if e.Kind == lockfsm.Granted {
-			if c.waiting() {
-				t.quotas.Granted(c.ticket)
+			if r.waiting() {
+				u.quotas.Granted(r.request)
 			}
-			c.state = chargeGranted
-		} else if c.state == chargeSent {
-			c.state = chargeQueued
+			r.state = stateGranted
+		} else if r.state == stateProposed {
+			r.state = stateQueued
 		}
 	case lockfsm.Refused:
-		if c != nil && (c.state == chargeSent || e.N == 1) { // else its number was used a second time
-			t.drop(id)
+		if r != nil && (r.state == stateProposed || e.N == 1) { // otherwise the rejection is for a second use of the number
+			u.release(id)
 		}
-	case lockfsm.Released, lockfsm.Lost, lockfsm.Left, lockfsm.Kept: // not Gone, which ends nothing
-		t.drop(id)
+	case lockfsm.Released, lockfsm.Lost, lockfsm.Left, lockfsm.Kept: // not Gone, which ends no request
+		u.release(id)
 	case lockfsm.Ended:
-		t.dropSession(sessionOf(id))
-	case lockfsm.Batch: // all is known of those before
-		if e.Cause != 0 { // it was not applied
+		u.releaseSession(sessionOf(id))
+	case lockfsm.Batch: // the effects of all earlier batches have been seen
+		if e.Cause != 0 { // the batch was not applied
 			return
 		}
-		t.applied[group] = e.N
-		t.fresh = slices.DeleteFunc(t.fresh, func(other protocol.RequestID) bool {
-			c := t.find(other)
+		u.applied[group] = e.N
+		u.unconfirmed = slices.DeleteFunc(u.unconfirmed, func(other protocol.RequestID) bool {
+			r := u.find(other)
 			switch {
-			case c == nil || c.state != chargeSent:
+			case r == nil || r.state != stateProposed:
 				return true
-			case other.Group == group && c.batch < e.N: // it was left out
-				t.drop(other)
+			case other.Group == group && r.batch < e.N: // the request was omitted from its batch
+				u.release(other)
 				return true
 			}
 			return false
@@ -170,57 +174,57 @@ func (t *Usage) Follow(group int, e *lockfsm.Effect) {
 	}
 }
 
-// Recount counts what the state of a group has of the client.
-func (t *Usage) Recount(group int, state lockfsm.View, p *sessions.Process) {
-	if t.quotas == nil {
+// Recount rebuilds the client's usage in one group from the state machine.
+func (u *Usage) Recount(group int, state lockfsm.View, p *sessions.Process) {
+	if u.quotas == nil {
 		return
 	}
-	t.applied[group] = p.Batch
-	for s := range t.claims {
+	u.applied[group] = p.Batch
+	for s := range u.reservations {
 		if s.group == group {
-			t.dropSession(s)
+			u.releaseSession(s)
 		}
 	}
 	for own := range p.Sessions() {
 		state.Claims(own.ID, func(x *queue.Claim, name string) {
 			id := protocol.RequestID{Group: group, Session: own.ID.Seq, Hold: x.Seq}
-			if c := t.find(id); c != nil {
-				c.ticket.Names = append(c.ticket.Names, strings.Clone(name))
+			if r := u.find(id); r != nil {
+				r.request.Names = append(r.request.Names, strings.Clone(name))
 				return
 			}
-			c := t.newCharge([]string{strings.Clone(name)}, !x.Holds())
-			if c.state = chargeQueued; x.Holds() {
-				c.state = chargeGranted
+			r := u.newReservation([]string{strings.Clone(name)}, !x.Holds())
+			if r.state = stateQueued; x.Holds() {
+				r.state = stateGranted
 			}
-			t.note(id, c)
+			u.add(id, r)
 		})
 	}
-	for s, own := range t.claims {
+	for s, own := range u.reservations {
 		if s.group != group {
 			continue
 		}
-		for _, c := range own {
-			t.quotas.Charge(c.ticket, c.waiting())
+		for _, r := range own {
+			u.quotas.Charge(r.request, r.waiting())
 		}
 	}
 }
 
-// A Reservation is a request of a client that counts for the quotas.
+// A Reservation is the quota that one lock request uses.
 type Reservation struct {
-	ticket quota.Request // has all its names, also if that is one
-	batch  uint64
-	wait   bool
-	state  chargeState
+	request quota.Request // Names is always set, even for a single name
+	batch   uint64
+	wait    bool
+	state   reservationState
 }
 
-// waiting reports whether it counts as a waiter.
-func (c *Reservation) waiting() bool { return c.wait && c.state != chargeGranted }
+// waiting reports whether the request counts as a waiter.
+func (r *Reservation) waiting() bool { return r.wait && r.state != stateGranted }
 
-// A chargeState says what the log has made of a request.
-type chargeState uint8
+// A reservationState is the progress of a lock request in the state machine.
+type reservationState uint8
 
 const (
-	chargeSent chargeState = iota
-	chargeQueued
-	chargeGranted
+	stateProposed reservationState = iota
+	stateQueued
+	stateGranted
 )
