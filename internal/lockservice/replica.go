@@ -54,7 +54,7 @@ func (r *Replica) awaitLevel(ctx context.Context, g *serviceGroup, numbered bool
 	if numbered {
 		return g.awaitLevel(ctx, lockfsm.NumberedLevel, "numbered sessions")
 	}
-	return g.awaitLevel(ctx, protocol.ClientLevel, "sessions over the wire")
+	return g.awaitLevel(ctx, protocol.ClientLevel, "lock-service sessions")
 }
 
 func (r *Replica) limitLease(lease, _ time.Duration) time.Duration { return lease }

@@ -168,7 +168,7 @@ func (sl *Slot) awaitLevel(ctx context.Context, g *serviceGroup, numbered bool) 
 	if numbered {
 		return nil
 	}
-	return g.awaitLevel(ctx, protocol.ClientLevel, "sessions over the wire")
+	return g.awaitLevel(ctx, protocol.ClientLevel, "lock-service sessions")
 }
 
 // limitLease shortens a lease so that it expires before this replica can lose the slot.

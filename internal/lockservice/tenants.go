@@ -46,7 +46,7 @@ func (h handler) admitSession(ctx context.Context) error {
 	}
 	srv.Mu.Unlock()
 	if full {
-		srv.warnLimiter.Do(func() { srv.Log.Warn("too many sessions over the wire", "name", h.caller.Name, "host", h.caller.Host) })
+		srv.warnLimiter.Do(func() { srv.Log.Warn("too many lock-service sessions", "name", h.caller.Name, "host", h.caller.Host) })
 		return fmt.Errorf("%w: too many sessions of this caller are open: close those that it needs no more", errs.ErrBusy)
 	}
 	waitCtx, cancel := context.WithTimeout(ctx, srv.ElectionTimeout)

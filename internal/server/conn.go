@@ -170,7 +170,7 @@ func (cc *clientConn) decodeEntry(g *serverGroup, entry []byte, e *wire.Entry, c
 	case err != nil:
 		return fmt.Errorf("%w: %w", protocol.ErrMalformed, err)
 	case e.Replica != cc.id.Replica || e.Epoch != cc.id.Epoch:
-		return fmt.Errorf("%w: it speaks as %d.%d", protocol.ErrMalformed, e.Replica, e.Epoch)
+		return fmt.Errorf("%w: entry under another client ID, %d.%d", protocol.ErrMalformed, e.Replica, e.Epoch)
 	case wire.VersionOf(entry) > g.Level():
 		return fmt.Errorf("%w: entry of version %d", protocol.ErrMalformed, wire.VersionOf(entry))
 	case e.At < -1<<45 || e.At >= 1<<47: // years 855 to 6429: readers get the time as JSON, which ends at year 9999

@@ -50,7 +50,7 @@ func checkStrictCommand(g *serverGroup, c *wire.Command) error {
 	if slices.ContainsFunc(names, func(name string) bool {
 		return g.srv.groupOf(name) != g || verb == link.VerbAcquire && (shard.IsFast(name) || strings.HasPrefix(name, shard.SlotPrefix))
 	}) {
-		return fmt.Errorf("%w: %s of something else in group %d", protocol.ErrMalformed, c.Op, g.Index)
+		return fmt.Errorf("%w: %s of a name that does not belong in group %d", protocol.ErrMalformed, c.Op, g.Index)
 	}
 	return nil
 }

@@ -130,9 +130,9 @@ func (cc *clientConn) handleStreamQuery(q protocol.Query) error {
 	case protocol.QueryWatch, protocol.QueryLocks, protocol.QueryService:
 		switch {
 		case rs != nil:
-			return fmt.Errorf("%w: a question twice", protocol.ErrMalformed)
+			return fmt.Errorf("%w: duplicate query number", protocol.ErrMalformed)
 		case q.Kind == protocol.QueryService && q.Service == nil, q.Service != nil && !cc.caller.Replica:
-			return fmt.Errorf("%w: no replica asks", protocol.ErrMalformed)
+			return fmt.Errorf("%w: lock-service query without a body or not from a replica", protocol.ErrMalformed)
 		case len(cc.responseStreams) >= maxResponseStreams && !cc.caller.Replica:
 			busy := protocol.Response{Number: q.Number, Rejection: protocol.Rejection{Busy: "too many watches and lists at once"}}
 			cc.enqueueLocked(outboxItem{frame: protocol.JSONFrame(protocol.FrameResponse, busy)})
@@ -157,7 +157,7 @@ func (cc *clientConn) handleStreamQuery(q protocol.Query) error {
 		select {
 		case rs.window <- struct{}{}:
 		default:
-			return fmt.Errorf("%w: more answers read than sent", protocol.ErrMalformed)
+			return fmt.Errorf("%w: more responses acknowledged than sent", protocol.ErrMalformed)
 		}
 	}
 	return nil

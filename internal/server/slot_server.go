@@ -148,7 +148,7 @@ func (sl *Slot) checkCommand(_ *serverGroup, c *wire.Command) error {
 		return nil
 	}
 	if !ok || !shard.IsFast(name) || shard.SlotOf(name) != sl.cfg.Slot {
-		return fmt.Errorf("%w: %s of something else in slot %d", protocol.ErrMalformed, c.Op, sl.cfg.Slot)
+		return fmt.Errorf("%w: %s of a name that does not belong in slot %d", protocol.ErrMalformed, c.Op, sl.cfg.Slot)
 	}
 	return nil
 }

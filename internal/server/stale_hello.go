@@ -15,7 +15,7 @@ import (
 // because the network or the Authorize callback delayed it. The code in this file keeps such a stale hello from
 // replacing a newer connection or incarnation of the client.
 
-var errAbandoned = errors.New("quorumlock: client has given this link up")
+var errAbandoned = errors.New("quorumlock: client has abandoned this link")
 
 // hangUpDelay is how long a replica waits to notice a connection close that directly follows the hello.
 const hangUpDelay = 10 * time.Millisecond
