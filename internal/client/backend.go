@@ -13,91 +13,98 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// This file has the parts of session.Link that are the same for a Client and a SlotClient.
+// This file implements the methods of session.Link that Client and SlotClient share. The session manager calls them to
+// reach the log over the link, the connection to a replica.
 
-// frameBuffers has the buffers in which Push encodes frames. A link keeps no frame.
+// frameBuffers pools the buffers in which Push encodes frames. Reuse is safe because Send does not retain a frame.
 var frameBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// Push implements session.Link. It sends the entry if there is a link. The session manager retransmits what is lost.
-func (u *Conn) Push(group int, e wire.Entry) {
-	stream := u.Current()
+// Push implements session.Link. It sends the entry over the current link, or drops it if there is none. The session
+// manager retransmits lost entries.
+func (c *Conn) Push(group int, e wire.Entry) {
+	stream := c.Current()
 	if stream == nil {
 		return
 	}
 	if out := outboxOf(stream); out != nil {
-		u.ackPushed(out, group, e.Batch)
+		c.ackPushed(out, group, e.Batch)
 	}
-	room := frameBuffers.Get().(*[]byte)
-	*room = wire.AppendEntry(append((*room)[:0], protocol.FrameEntry, byte(group)), &e)
-	sendOver(stream, *room)
-	frameBuffers.Put(room)
+	buf := frameBuffers.Get().(*[]byte)
+	*buf = wire.AppendEntry(append((*buf)[:0], protocol.FrameEntry, byte(group)), &e)
+	sendOrClose(stream, *buf)
+	frameBuffers.Put(buf)
 }
 
-// A pushedBatch is the last batch that push has sent in a group.
+// A pushedBatch records the last batch that Push sent to a group.
 type pushedBatch struct {
-	out    *outbox
-	number uint64
-	offset uint64 // of out, before the batch
+	out    *outbox // the outbox that the batch was sent through
+	number uint64  // the batch number
+	offset uint64  // the outbox's offset before the batch was sent
 }
 
-// ackPushed tells an outbox how far its peer has read. A batch is pushed only once all earlier ones of its group were applied.
-func (u *Conn) ackPushed(out *outbox, group int, number uint64) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	last := &u.pushed[group]
+// ackPushed records a pushed batch and acknowledges the outbox up to the start of the previous one. A batch is pushed
+// only after all earlier batches of its group were applied, so the peer must have read that far.
+func (c *Conn) ackPushed(out *outbox, group int, number uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	last := &c.pushed[group]
 	if last.out == out && last.number < number {
 		out.ack(last.offset)
 	}
 	*last = pushedBatch{out: out, number: number, offset: out.offset()}
 }
 
-// Barrier implements session.Backend.
-func (u *Conn) Barrier(ctx context.Context, group int) error {
-	return u.ask(ctx, protocol.Query{Kind: protocol.QueryQuorum, Group: group}, new(any))
+// Barrier implements session.Backend. It returns once a replica has confirmed that the group has a quorum.
+func (c *Conn) Barrier(ctx context.Context, group int) error {
+	return c.query(ctx, protocol.Query{Kind: protocol.QueryQuorum, Group: group}, new(any))
 }
 
-// InContact implements session.Backend.
-func (u *Conn) InContact(group int) bool {
-	leader, _ := u.Leader(group)
-	return leader != 0 && u.Linked()
+// InContact implements session.Backend. It reports whether the link is up and the group has a known leader.
+func (c *Conn) InContact(group int) bool {
+	leader, _ := c.Leader(group)
+	return leader != 0 && c.Linked()
 }
 
-// RoundTrip implements session.Backend. A client does not measure it, and retries after an election timeout.
-func (u *Conn) RoundTrip(int) time.Duration { return 0 }
+// RoundTrip implements session.Backend. It returns 0: a client does not measure round trips, and retries after an
+// election timeout.
+func (c *Conn) RoundTrip(int) time.Duration { return 0 }
 
-// Leader returns who leads a group, as the other end has said.
-func (u *Conn) Leader(group int) (replica, term uint64) {
-	u.manager.Mu.Lock()
-	defer u.manager.Mu.Unlock()
-	return u.manager.Groups()[group].LeaderLocked()
+// Leader returns the leader and term of a group, as last reported by the server.
+func (c *Conn) Leader(group int) (replica, term uint64) {
+	c.manager.Mu.Lock()
+	defer c.manager.Mu.Unlock()
+	return c.manager.Groups()[group].LeaderLocked()
 }
 
-// NoQuorum implements session.Backend.
-func (u *Conn) NoQuorum() error { return u.inbox.LastOutage() }
+// NoQuorum implements session.Backend. It returns the error that describes the current outage, or ErrNoQuorum.
+func (c *Conn) NoQuorum() error { return c.inbox.LastOutage() }
 
-// Reconnected implements session.Backend. A client renews with each link, since the next one may end soon too: while all
-// replicas are restarted in turn, or there is no leader.
-func (u *Conn) Reconnected(since time.Duration) bool {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	return u.since > since
+// Reconnected implements session.Backend. It reports whether the link has changed since the given lease clock time. A
+// client renews on every new link because that link may be short-lived too, as during a rolling restart or while there
+// is no leader.
+func (c *Conn) Reconnected(since time.Duration) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.linkChangedAt > since
 }
 
-// Holds implements session.Backend.
-func (u *Conn) Holds(ctx context.Context, c session.RequestRef) (bool, error) {
-	info, err := u.Describe(ctx, c.Name)
-	return slices.ContainsFunc(info.Holders, func(x locktype.Holder) bool { return x.Session == c.Session && x.Hold == c.Seq }), err
+// Holds implements session.Backend. It asks the server whether the lock request currently holds its lock.
+func (c *Conn) Holds(ctx context.Context, req session.RequestRef) (bool, error) {
+	info, err := c.Describe(ctx, req.Name)
+	return slices.ContainsFunc(info.Holders, func(x locktype.Holder) bool { return x.Session == req.Session && x.Hold == req.Seq }), err
 }
 
-// Blocker implements session.Backend. A client knows only what the notices of a claim have said.
-func (u *Conn) Blocker(c session.RequestRef) *locktype.HeldError {
-	return &locktype.HeldError{Name: c.Name}
+// Blocker implements session.Backend. The error names only the lock, because a client learns of other holders only from
+// the notices for its own lock requests.
+func (c *Conn) Blocker(req session.RequestRef) *locktype.HeldError {
+	return &locktype.HeldError{Name: req.Name}
 }
 
-// LastTick implements session.Backend. It asks once: the claim has its answer already.
-func (u *Conn) LastTick(ctx context.Context, job string) (info locktype.JobInfo) {
-	if a, ok := u.try(ctx, protocol.Query{Kind: protocol.QueryTick, Name: job}); ok && !a.Failed && a.Err() == nil {
-		_ = json.Unmarshal(a.Body, &info)
+// LastTick implements session.Backend. It fetches the job's last tick on a best-effort basis, in one attempt, because
+// the outcome of the tick claim is already known.
+func (c *Conn) LastTick(ctx context.Context, job string) (info locktype.JobInfo) {
+	if resp, ok := c.queryOnce(ctx, protocol.Query{Kind: protocol.QueryTick, Name: job}); ok && !resp.Failed && resp.Err() == nil {
+		_ = json.Unmarshal(resp.Body, &info)
 	}
 	return info
 }

@@ -17,65 +17,68 @@ import (
 	"github.com/quorumlock/quorumlock/internal/protocol/mux"
 )
 
-// retryElections is after how many election timeouts a client looks for an owner again, or moves a link again.
+// retryElections is the minimum interval, in election timeouts, between two discovery rounds or two reroutes of a link.
 const retryElections = 10
 
-// maxMisses is how often it does so by itself. The owner may be at none of its addresses.
-const maxMisses = 3
+// maxDiscoveryRetries limits the automatic retries of discovery, because the owner may be at none of the client's
+// addresses.
+const maxDiscoveryRetries = 3
 
-// A carrier is a connection to a replica that carries links to slots: the client's own link, or one made for that purpose.
-type carrier struct {
+// A muxConn is a multiplexed connection to a replica that carries links to slots as streams. It is either the client's
+// main link or a connection dialed for that purpose.
+type muxConn struct {
 	*mux.Conn
 	out     *outbox
 	replica uint64
 }
 
-// carriers choose the way of a client's links to slots. The best one goes straight to the owner, and any other replica relays.
-// The choice affects only speed: each link is checked by itself, however it is carried.
-type carriers struct {
-	u *Client // of the strict tier
+// A slotRouter chooses the connection for each of a client's links to the slots (partitions) of the fast tier. The best
+// route goes directly to the replica that owns the slot; any other replica relays the link. The choice affects only
+// speed, because each link is verified on its own, whatever its route.
+type slotRouter struct {
+	client *Client // the client of the strict tier
 
-	mu        sync.Mutex // taken before Env.Mu
-	all       []*carrier // the newest first
-	routes    [shard.Slots]slotRoute
-	exploring int            // dials under way
-	misses    int            // explorations in a row after which a link was relayed
-	changed   proc.Broadcast // rings when one of them ends
-	explored  time.Duration  // when that ended last, as Env.Age counts; 0 for never
+	mu               sync.Mutex // guards the fields below; acquired before Env.Mu
+	conns            []*muxConn // newest first
+	routes           [shard.Slots]slotRoute
+	pendingDials     int            // number of discovery dials in flight
+	discoveryRetries int            // consecutive discovery rounds that left a link relayed
+	dialDone         proc.Broadcast // notified when a discovery dial finishes
+	lastDiscovery    time.Duration  // Env.Age when the last discovery dial finished; 0 if none has
 }
 
-// A slotRoute is what a client knows of the way to one slot.
+// A slotRoute is the routing state of one slot.
 type slotRoute struct {
-	owner    uint64        // as last heard; 0 if unknown
-	link     *slotLink     // the last one that was welcomed; nil once it is closed
-	used     bool          // an attempt was made
-	attempts int           // since then
-	silent   *carrier      // over which that link timed out
-	moved    time.Duration // when a link was last closed for a better way; 0 for never
+	owner        uint64        // last known owner; 0 if unknown
+	link         *slotLink     // latest link to complete a handshake; nil once it is closed
+	attempted    bool          // whether a link was ever attempted
+	attempts     int           // attempts since the last successful handshake
+	timedOutConn *muxConn      // connection on which the last link timed out, or nil
+	lastReroute  time.Duration // Env.Age of the latest scheduled reroute; 0 if none
 }
 
-// add has a connection carry links from now on. The caller reads it, and closes the carrier when it ends. idleTimeout is as in
-// mux.Config.
-func (cs *carriers) add(replica uint64, out *outbox, idleTimeout time.Duration) *carrier {
-	c := &carrier{replica: replica, out: out, Conn: mux.New(mux.Config{
+// add makes a connection available for links to slots. The caller must read from it, and close the returned muxConn
+// when it ends. See mux.Config for idleTimeout.
+func (sr *slotRouter) add(replica uint64, out *outbox, idleTimeout time.Duration) *muxConn {
+	c := &muxConn{replica: replica, out: out, Conn: mux.New(mux.Config{
 		Send: out.Send, Close: out.Close, IdleTimeout: idleTimeout,
-		Go:        func(f func()) bool { return cs.u.Manager.Go(f) },
-		MaxUnread: math.MaxInt, // an excerpt may have any size
+		Go:        func(f func()) bool { return sr.client.Manager.Go(f) },
+		MaxUnread: math.MaxInt, // a client snapshot can be of any size
 	})}
-	cs.mu.Lock()
-	defer cs.mu.Unlock()
-	cs.all = slices.Insert(slices.DeleteFunc(cs.all, (*carrier).Closed), 0, c)
-	for slot := range cs.routes {
-		cs.improveLocked(slot)
+	sr.mu.Lock()
+	defer sr.mu.Unlock()
+	sr.conns = slices.Insert(slices.DeleteFunc(sr.conns, (*muxConn).Closed), 0, c)
+	for slot := range sr.routes {
+		sr.maybeRerouteLocked(slot)
 	}
 	return c
 }
 
-// usableLocked returns the carriers that answer, those to the owner of a slot first.
-func (cs *carriers) usableLocked(owner uint64) (usable []*carrier) {
-	for _, c := range cs.all {
+// usableLocked returns the open, responsive connections, with those to owner first. The caller must hold sr.mu.
+func (sr *slotRouter) usableLocked(owner uint64) (usable []*muxConn) {
+	for _, c := range sr.conns {
 		switch {
-		case c.Closed() || c.AckWait() > cs.u.Manager.ElectionTimeout/2:
+		case c.Closed() || c.AckWait() > sr.client.Manager.ElectionTimeout/2:
 		case c.replica == owner:
 			usable = slices.Insert(usable, 0, c)
 		default:
@@ -85,198 +88,207 @@ func (cs *carriers) usableLocked(owner uint64) (usable []*carrier) {
 	return usable
 }
 
-// choose returns the carrier for the next attempt to link to a slot, or nil for a connection of its own. Attempts take the
-// carriers in turn, and then the next address, since a relay may be unable to reach the owner.
-func (cs *carriers) choose(slot int) *carrier {
-	cs.mu.Lock()
-	defer cs.mu.Unlock()
-	r := &cs.routes[slot]
-	ways := slices.DeleteFunc(cs.usableLocked(r.owner), func(c *carrier) bool { return c == r.silent })
-	if r.silent != nil { // all connections may have fallen silent together, as after a change of the network
-		ways = slices.Insert(ways, min(1, len(ways)), nil)
-	} else if len(ways) < max(cs.addresses(), 2) {
-		ways = append(ways, nil)
+// choose returns the connection for the next attempt to link to a slot, or nil if the link should dial its own.
+// Successive attempts rotate through the connections and then dial the next address, because a relay may be unable to
+// reach the owner.
+func (sr *slotRouter) choose(slot int) *muxConn {
+	sr.mu.Lock()
+	defer sr.mu.Unlock()
+	r := &sr.routes[slot]
+	candidates := slices.DeleteFunc(sr.usableLocked(r.owner), func(c *muxConn) bool { return c == r.timedOutConn })
+	if r.timedOutConn != nil { // all connections may be dead, for example after a network change
+		candidates = slices.Insert(candidates, min(1, len(candidates)), nil)
+	} else if len(candidates) < max(sr.addressCount(), 2) {
+		candidates = append(candidates, nil)
 	}
-	turn := r.attempts
-	r.used = true
-	if r.attempts++; r.attempts > 2*IllAttempts { // that is too long ago to matter
-		r.silent = nil
+	attempt := r.attempts
+	r.attempted = true
+	if r.attempts++; r.attempts > 2*IllAttempts { // the timeout is too old to matter
+		r.timedOutConn = nil
 	}
-	return ways[turn%len(ways)]
+	return candidates[attempt%len(candidates)]
 }
 
-func (cs *carriers) addresses() int {
-	if count := cs.u.home.route.Addresses; count != nil {
+// addressCount returns the number of addresses that the client can dial, or 1 if its route does not report it.
+func (sr *slotRouter) addressCount() int {
+	if count := sr.client.tracker.route.Addresses; count != nil {
 		return count()
 	}
 	return 1
 }
 
-// noteOwners notes who owns the slots, as a replica has said. What the welcome of a link that still works said is newer.
-func (cs *carriers) noteOwners(owners []uint64) {
-	cs.mu.Lock()
-	defer cs.mu.Unlock()
+// recordOwners records the slot owners that a replica reported. It skips slots with a live link, whose welcome is more
+// recent.
+func (sr *slotRouter) recordOwners(owners []uint64) {
+	sr.mu.Lock()
+	defer sr.mu.Unlock()
 	for slot, owner := range owners[:min(len(owners), shard.Slots)] {
-		if r := &cs.routes[slot]; r.link == nil && owner != 0 {
+		if r := &sr.routes[slot]; r.link == nil && owner != 0 {
 			r.owner = owner
 		}
 	}
 }
 
-// welcomed notes that the owner of a slot has answered over a link.
-func (cs *carriers) welcomed(l *slotLink, owner uint64) {
-	cs.mu.Lock()
-	defer cs.mu.Unlock()
-	r := &cs.routes[l.slot]
-	r.owner, r.link, r.attempts, r.silent = owner, l, 0, nil
-	cs.improveLocked(l.slot)
-	cs.exploreLocked(owner)
+// onWelcome records that the owner of a slot has completed the handshake on l.
+func (sr *slotRouter) onWelcome(l *slotLink, owner uint64) {
+	sr.mu.Lock()
+	defer sr.mu.Unlock()
+	r := &sr.routes[l.slot]
+	r.owner, r.link, r.attempts, r.timedOutConn = owner, l, 0, nil
+	sr.maybeRerouteLocked(l.slot)
+	sr.maybeDiscoverLocked(owner)
 }
 
-// timedOut keeps the next attempts off the carrier of a link that has fallen silent.
-func (cs *carriers) timedOut(l *slotLink) {
-	cs.mu.Lock()
-	defer cs.mu.Unlock()
-	cs.routes[l.slot].silent = l.over
+// onTimeout makes the next attempts avoid the connection on which l timed out.
+func (sr *slotRouter) onTimeout(l *slotLink) {
+	sr.mu.Lock()
+	defer sr.mu.Unlock()
+	sr.routes[l.slot].timedOutConn = l.conn
 }
 
-func (cs *carriers) closed(l *slotLink) {
-	cs.mu.Lock()
-	defer cs.mu.Unlock()
-	if l.move != nil {
-		l.move.Stop()
+// onClose removes l from its route and cancels its pending reroute.
+func (sr *slotRouter) onClose(l *slotLink) {
+	sr.mu.Lock()
+	defer sr.mu.Unlock()
+	if l.rerouteTimer != nil {
+		l.rerouteTimer.Stop()
 	}
-	if r := &cs.routes[l.slot]; r.link == l {
+	if r := &sr.routes[l.slot]; r.link == l {
 		r.link = nil
 	}
 }
 
-// improveLocked has the link to a slot closed soon if the next one would take a better way. It keeps its holds, as over any new link.
-func (cs *carriers) improveLocked(slot int) {
-	r := &cs.routes[slot]
+// maybeRerouteLocked schedules the link to a slot to be closed if a new link would take a better route. The client
+// keeps its holds, as on any reconnect. The caller must hold sr.mu.
+func (sr *slotRouter) maybeRerouteLocked(slot int) {
+	r := &sr.routes[slot]
 	l := r.link
-	if l == nil || l.move != nil || l.over != nil && l.over.replica == r.owner {
+	if l == nil || l.rerouteTimer != nil || l.conn != nil && l.conn.replica == r.owner {
 		return
 	}
-	if ways := cs.usableLocked(r.owner); len(ways) == 0 || l.over != nil && ways[0].replica != r.owner {
+	if usable := sr.usableLocked(r.owner); len(usable) == 0 || l.conn != nil && usable[0].replica != r.owner {
 		return
 	}
-	hr := cs.u.Manager
-	wait := max(hr.ElectionTimeout/4, 2*backoff.DefaultMax) // a link that ends sooner is followed by a pause
-	if r.moved != 0 {
-		wait = max(wait, r.moved+retryElections*hr.ElectionTimeout-hr.Age())
+	m := sr.client.Manager
+	wait := max(m.ElectionTimeout/4, 2*backoff.DefaultMax) // closing a link sooner would trigger the reconnect backoff
+	if r.lastReroute != 0 {
+		wait = max(wait, r.lastReroute+retryElections*m.ElectionTimeout-m.Age())
 	}
-	r.moved = hr.Age() + wait
-	l.move = hr.Clock.AfterFunc(wait, func() {
-		l.moving.Store(true)
+	r.lastReroute = m.Age() + wait
+	l.rerouteTimer = m.Clock.AfterFunc(wait, func() {
+		l.rerouting.Store(true)
 		l.Close()
 	})
 }
 
-func (cs *carriers) reachesLocked(replica uint64) bool {
-	return slices.ContainsFunc(cs.usableLocked(replica), func(c *carrier) bool { return c.replica == replica })
+// hasConnLocked reports whether there is a usable connection to replica. The caller must hold sr.mu.
+func (sr *slotRouter) hasConnLocked(replica uint64) bool {
+	return slices.ContainsFunc(sr.usableLocked(replica), func(c *muxConn) bool { return c.replica == replica })
 }
 
-// exploreLocked tries all addresses if no carrier leads to a replica, since only its answer tells which one is at an address.
-// It keeps a carrier to each. Those that no link uses end by themselves.
-func (cs *carriers) exploreLocked(replica uint64) {
-	hr := cs.u.Manager
-	if cs.exploring > 0 || cs.explored != 0 && hr.Age()-cs.explored < retryElections*hr.ElectionTimeout ||
-		replica == 0 || !cs.u.multiplexes.Load() || cs.addresses() < 2 || cs.reachesLocked(replica) {
+// maybeDiscoverLocked starts a discovery round if there is no connection to replica. It dials all addresses, because
+// only a handshake reveals which replica is at an address, and keeps one connection to each replica found. Connections
+// that no link uses close when they have been idle for long enough. The caller must hold sr.mu.
+func (sr *slotRouter) maybeDiscoverLocked(replica uint64) {
+	m := sr.client.Manager
+	if sr.pendingDials > 0 || sr.lastDiscovery != 0 && m.Age()-sr.lastDiscovery < retryElections*m.ElectionTimeout ||
+		replica == 0 || !sr.client.canMultiplex.Load() || sr.addressCount() < 2 || sr.hasConnLocked(replica) {
 		return
 	}
-	try := func() {
-		if err := cs.dial(); err != nil {
-			hr.Log.Debug("no direct connection for the fast tier", "err", err)
+	dialOne := func() {
+		if err := sr.dial(); err != nil {
+			m.Log.Debug("no direct connection for the fast tier", "err", err)
 		}
-		cs.mu.Lock()
-		defer cs.mu.Unlock()
-		cs.exploring, cs.explored = cs.exploring-1, hr.Age()
-		cs.changed.Notify()
-		if cs.exploring == 0 && cs.misses < maxMisses {
-			cs.misses++
-			hr.Clock.AfterFunc(retryElections*hr.ElectionTimeout, cs.exploreAgain)
+		sr.mu.Lock()
+		defer sr.mu.Unlock()
+		sr.pendingDials, sr.lastDiscovery = sr.pendingDials-1, m.Age()
+		sr.dialDone.Notify()
+		if sr.pendingDials == 0 && sr.discoveryRetries < maxDiscoveryRetries {
+			sr.discoveryRetries++
+			m.Clock.AfterFunc(retryElections*m.ElectionTimeout, sr.retryDiscovery)
 		}
 	}
-	for range min(cs.addresses(), assumedAddresses) {
-		if hr.Go(try) {
-			cs.exploring++
+	for range min(sr.addressCount(), assumedAddresses) {
+		if m.Go(dialOne) {
+			sr.pendingDials++
 		}
 	}
 }
 
-// exploreAgain follows an exploration while links are still relayed: an overloaded replica may have answered too late.
-func (cs *carriers) exploreAgain() {
-	cs.mu.Lock()
-	defer cs.mu.Unlock()
-	for slot := range cs.routes {
-		if r := &cs.routes[slot]; r.link != nil {
-			cs.exploreLocked(r.owner)
+// retryDiscovery repeats discovery if links are still relayed, because an overloaded replica may have responded too
+// late.
+func (sr *slotRouter) retryDiscovery() {
+	sr.mu.Lock()
+	defer sr.mu.Unlock()
+	for slot := range sr.routes {
+		if r := &sr.routes[slot]; r.link != nil {
+			sr.maybeDiscoverLocked(r.owner)
 		}
 	}
-	if cs.exploring == 0 {
-		cs.misses = 0
+	if sr.pendingDials == 0 {
+		sr.discoveryRetries = 0
 	}
 }
 
-// awaitOwner gives the first link to a slot a moment to find its owner: a relayed one would have to be made again. Later links
-// do not wait, since they may have holds.
-func (cs *carriers) awaitOwner(ctx context.Context, slot int) {
-	hr, r := cs.u.Manager, &cs.routes[slot]
-	for until := hr.Age() + hr.ElectionTimeout/2; hr.Age() < until && ctx.Err() == nil; {
-		changed := cs.changed.Wait()
-		cs.mu.Lock()
-		first := !r.used
+// awaitOwnerConn delays the first link to a slot briefly while discovery looks for the owner, because a relayed link
+// would have to be replaced. Later links do not wait, since the client may hold locks in the slot.
+func (sr *slotRouter) awaitOwnerConn(ctx context.Context, slot int) {
+	m, r := sr.client.Manager, &sr.routes[slot]
+	for until := m.Age() + m.ElectionTimeout/2; m.Age() < until && ctx.Err() == nil; {
+		dialDone := sr.dialDone.Wait()
+		sr.mu.Lock()
+		first := !r.attempted
 		if first {
-			cs.exploreLocked(r.owner)
+			sr.maybeDiscoverLocked(r.owner)
 		}
-		waits := first && cs.exploring > 0 && !cs.reachesLocked(r.owner)
-		cs.mu.Unlock()
-		if !waits || !hr.Sleep(until-hr.Age(), changed, ctx.Done()) {
+		shouldWait := first && sr.pendingDials > 0 && !sr.hasConnLocked(r.owner)
+		sr.mu.Unlock()
+		if !shouldWait || !m.Sleep(until-m.Age(), dialDone, ctx.Done()) {
 			return
 		}
 	}
 }
 
-// dial makes a carrier to the next address, unless there is one to its replica.
-func (cs *carriers) dial() error {
-	u, hr, r := cs.u, cs.u.Manager, cs.u.home.now.Load()
-	ctx, cancel := context.WithTimeout(hr.Ctx, retryElections*hr.ElectionTimeout) // nobody waits for it
+// dial opens a multiplexed connection to the next address, and keeps it unless that replica is already connected.
+func (sr *slotRouter) dial() error {
+	c, m, binding := sr.client, sr.client.Manager, sr.client.tracker.binding.Load()
+	ctx, cancel := context.WithTimeout(m.Ctx, retryElections*m.ElectionTimeout) // generous, since no caller blocks on it
 	defer cancel()
-	s, err := u.home.dialSlots(ctx)
+	s, err := c.tracker.dialSlots(ctx)
 	if err != nil {
 		return err
 	}
 	stop := context.AfterFunc(ctx, s.Close)
-	v, err := greetCarrier(s, r)
-	cs.mu.Lock()
-	known := cs.reachesLocked(v.Replica)
-	cs.mu.Unlock()
-	if !stop() || err != nil || known {
+	confirmation, err := muxHandshake(s, binding)
+	sr.mu.Lock()
+	duplicate := sr.hasConnLocked(confirmation.Replica)
+	sr.mu.Unlock()
+	if !stop() || err != nil || duplicate {
 		s.Close()
 		return err
 	}
-	c := cs.add(v.Replica, newOutbox(u.metered.Stream(s)), limits.FastIdleElections*hr.ElectionTimeout)
-	if !hr.Go(func() {
-		defer context.AfterFunc(r.left, c.Close)()
-		c.Serve(hr.Ctx, c.out.Receive)
+	conn := sr.add(confirmation.Replica, newOutbox(c.meter.Stream(s)), limits.FastIdleElections*m.ElectionTimeout)
+	if !m.Go(func() {
+		defer context.AfterFunc(binding.ctx, conn.Close)()
+		conn.Serve(m.Ctx, conn.out.Receive)
 	}) {
-		c.Close()
+		conn.Close()
 	}
 	return nil
 }
 
-// greetCarrier asks a replica to carry links. One of an older version or another cluster does not vouch.
-func greetCarrier(s link.Stream, r *residence) (v protocol.ClusterConfirmation, err error) {
-	if err := s.Send(protocol.JSONFrame(protocol.FrameMux, protocol.SlotHello{Cluster: &r.cluster, Secret: r.secret})); err != nil {
-		return v, err
+// muxHandshake asks a replica to carry links to slots over s. It fails for a replica of an older version or of another
+// cluster, which sends no ClusterConfirmation.
+func muxHandshake(s link.Stream, binding *clusterBinding) (confirmation protocol.ClusterConfirmation, err error) {
+	if err := s.Send(protocol.JSONFrame(protocol.FrameMux, protocol.SlotHello{Cluster: &binding.cluster, Secret: binding.secret})); err != nil {
+		return confirmation, err
 	}
 	frame, err := s.Receive()
 	if err != nil {
-		return v, err
+		return confirmation, err
 	}
 	if len(frame) == 0 || frame[0] != protocol.FrameCluster {
-		return v, fmt.Errorf("the replica carries no links of a client of %s", r.cluster)
+		return confirmation, fmt.Errorf("the replica carries no links of a client of %s", binding.cluster)
 	}
-	return v, protocol.ReadJSON(frame, &v)
+	return confirmation, protocol.ReadJSON(frame, &confirmation)
 }

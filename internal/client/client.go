@@ -21,53 +21,53 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A Client is a process without a replica. It uses the strict tier through a link to one replica, and fails over to
-// another. It also provides the routes to the slots of the fast tier.
+// A Client connects a process without a replica to the cluster. It uses the strict tier through a link (connection) to
+// one replica at a time, and fails over to another. It also routes the links to the slots of the fast tier.
 type Client struct {
 	*Conn
 	Manager *session.RemoteManager
 
-	first     established // the first link, for Start
-	home      *home       // the cluster that the client belongs to
-	onMove    func()      // see Start
-	release   func()      // unlocks the identity of a resumable client; may be nil
-	metered   link.Meter
-	departure departure
-	detaching atomic.Bool // Detach has sent its request
+	first           establishedLink   // the first link, for Start
+	tracker         *clusterTracker   // tracks the cluster that the client belongs to
+	onClusterChange func()            // see Start
+	release         func()            // unlocks the identity of a resumable client; may be nil
+	meter           link.Meter        // counts the bytes sent and received
+	slowSwitch      slowReplicaSwitch // moves the client off a slow replica
+	detaching       atomic.Bool       // set once Detach sends its request
 
-	carriers    carriers    // the connections that carry links to slots
-	carrier     *carrier    // the current link as one of them; nil if its replica cannot multiplex
-	multiplexes atomic.Bool // the replica of the last link can
+	router       slotRouter  // chooses the connections for links to slots
+	mainConn     *muxConn    // the current link, multiplexed; nil if its replica cannot multiplex
+	canMultiplex atomic.Bool // whether the replica of the latest link can multiplex
 }
 
-// A Config has the options of a Client. The cluster supplies its number and the election timeout.
+// Config holds the options of a Client. The cluster supplies the client number and the election timeout.
 type Config struct {
 	Process    proc.Config
 	Quotas     []locktype.Quota
 	OnJeopardy func(s *session.Session, until time.Time)
 }
 
-// Connect returns a client once a replica has welcomed it. The caller then calls Start.
+// Connect returns a client once a replica has accepted its handshake. The caller must then call Start.
 func Connect(ctx context.Context, cfg Config, route link.Route) (*Client, error) {
 	c := new(Client)
 	c.Conn = newConn(cfg.Process, c)
 	if id := route.Identity; id != nil {
 		c.hello.Secret, c.hello.ResumeNonce, c.release = id.Secret, 1+mathrand.Uint64N(sessions.Numbers/2), id.Release
 	}
-	c.home, c.carriers.u = newHome(route, c.hello.Secret), c
+	c.tracker, c.router.client = newClusterTracker(route, c.hello.Secret), c
 	l, e, err := c.open(ctx, cfg.Process, cfg.Quotas, handshake{
 		dial: func(ctx context.Context) (link.Stream, error) {
-			c.hello.Cluster = c.home.attempt(0)
+			c.hello.Cluster = c.tracker.startProbe(0)
 			return route.Dial(ctx)
 		},
 		verify: c.verifyFirst,
 		// The cluster's election timeout may be much longer than the assumed one, and so may its round trips.
-		schedule: firstConnect{cfg.Process.ElectionTimeout, 3, c.scheduling},
+		policy: firstConnectPolicy{cfg.Process.ElectionTimeout, 3, c.scheduling},
 	})
 	if err != nil {
 		return nil, err
 	}
-	c.first, c.home.since = c.multiplex(l), e.LeaseClock()
+	c.first, c.tracker.lastRenewal = c.multiplex(l), e.LeaseClock()
 	c.Manager = session.NewRemote(e, session.Config{
 		Groups: l.welcome.Groups, Quotas: quota.New(e.Now, cfg.Quotas), OnJeopardy: cfg.OnJeopardy,
 		OnReady: func(self sessions.ID) { e.Log.Info("ready", "client", self.Replica, "epoch", self.Epoch) },
@@ -76,10 +76,11 @@ func Connect(ctx context.Context, cfg Config, route link.Route) (*Client, error)
 	return c, nil
 }
 
-// Start keeps the client linked from now on. A resumable client waits until its previous incarnation can no longer be using
-// its locks. onMove is called when the client follows another cluster. After an error the client is closed.
-func (c *Client) Start(ctx context.Context, onMove func()) error {
-	c.onMove = onMove
+// Start runs the client, which reconnects whenever its link breaks. For a resumable client, Start blocks until the
+// previous incarnation can no longer be using its locks. onClusterChange is called when the client switches to another
+// cluster. If Start fails, the client is closed.
+func (c *Client) Start(ctx context.Context, onClusterChange func()) error {
+	c.onClusterChange = onClusterChange
 	c.start(c.first)
 	c.Manager.Goroutines.Go(func() { health.LogAndSample(c.Manager.Env, c) })
 	if !c.Resumable() {
@@ -94,13 +95,14 @@ func (c *Client) Start(ctx context.Context, onMove func()) error {
 // Resumable reports whether the client keeps its identity for its next incarnation.
 func (c *Client) Resumable() bool { return c.hello.ResumeNonce != 0 }
 
-func (c *Client) reconnect() (established, error) {
+// reconnect implements role.
+func (c *Client) reconnect() (establishedLink, error) {
 	l, err := c.connect(c.Manager.Ctx, handshake{
 		dial: func(ctx context.Context) (link.Stream, error) {
-			c.hello.Cluster = c.home.attempt(c.renewed())
-			return c.redial(ctx, c.nextStream)
+			c.hello.Cluster = c.tracker.startProbe(c.lastRenewal())
+			return c.redial(ctx, c.dialNext)
 		},
-		verify: c.verifyNext, schedule: failover{c.Conn, c.starvationSlack}, outage: c.Manager.Outage(),
+		verify: c.verifyNext, policy: failoverPolicy{c.Conn, c.starvationSlack}, outage: c.Manager.Outage(),
 	})
 	if err != nil {
 		return l, err
@@ -108,14 +110,14 @@ func (c *Client) reconnect() (established, error) {
 	return c.multiplex(l), nil
 }
 
-// verifyFirst checks the first welcome.
+// verifyFirst checks the welcome on the first link.
 func (c *Client) verifyFirst(_ link.Stream, w *protocol.Welcome) error {
-	if !c.home.observe(w, c.home.matches(w)) {
-		if !c.home.succeededBy(w) {
+	if !c.tracker.recordProbe(w, c.tracker.matches(w)) {
+		if !c.tracker.replacedBy(w) {
 			return c.skipForeign(w)
 		}
-		c.follow(w)
-		return errMoved
+		c.rebind(w)
+		return errClusterChanged
 	}
 	if err := c.checkWelcome(w); err != nil {
 		return err
@@ -126,11 +128,11 @@ func (c *Client) verifyFirst(_ link.Stream, w *protocol.Welcome) error {
 
 // verifyNext checks the welcome of a reconnect, when the client may have sessions.
 func (c *Client) verifyNext(_ link.Stream, w *protocol.Welcome) error {
-	if !c.home.observe(w, c.isHome(w)) {
-		if c.trusts() || !c.home.succeededBy(w) {
+	if !c.tracker.recordProbe(w, c.isOwnCluster(w)) {
+		if c.hasLease() || !c.tracker.replacedBy(w) {
 			return c.skipForeign(w)
 		}
-		return c.move(w)
+		return c.switchCluster(w)
 	}
 	err := c.checkWelcome(w)
 	if err == errs.ErrTakenOver {
@@ -148,64 +150,66 @@ func (c *Client) verifyNext(_ link.Stream, w *protocol.Welcome) error {
 	return err
 }
 
-// multiplex gives a new link its outbox, and lets it carry links to slots if its replica supports that.
-func (c *Client) multiplex(l established) established {
-	out, w := newOutbox(c.metered.Stream(l.stream)), &l.welcome
-	c.multiplexes.Store(w.Streams)
-	c.carriers.noteOwners(w.Owners)
-	if c.carrier = nil; w.Streams {
-		c.carrier = c.carriers.add(w.Replica, out, 0)
+// multiplex wraps a new link in an outbox and, if its replica supports multiplexing, makes it available for links to
+// slots.
+func (c *Client) multiplex(l establishedLink) establishedLink {
+	out, w := newOutbox(c.meter.Stream(l.stream)), &l.welcome
+	c.canMultiplex.Store(w.Streams)
+	c.router.recordOwners(w.Owners)
+	if c.mainConn = nil; w.Streams {
+		c.mainConn = c.router.add(w.Replica, out, 0)
 	}
 	l.stream = out
 	return l
 }
 
+// serve implements role.
 func (c *Client) serve(stream link.Stream, done <-chan struct{}) error {
-	if c.carrier != nil {
-		defer c.carrier.Close()
+	if c.mainConn != nil {
+		defer c.mainConn.Close()
 	}
-	defer c.departure.wanted.Store(false)
-	c.Manager.Goroutines.Go(func() { c.watch(stream, done) })
+	defer c.slowSwitch.slow.Store(false)
+	c.Manager.Goroutines.Go(func() { c.monitorLink(stream, done) })
 	return receiveLoop(stream, c.handleFrame)
 }
 
-// handleFrame adds the frames that only a replica sends to Conn.handleFrame.
+// handleFrame handles the frames that only a replica sends, and passes the rest to Conn.handleFrame.
 func (c *Client) handleFrame(frame []byte) error {
 	if len(frame) == 0 {
 		return protocol.ErrMalformed
 	}
 	switch frame[0] {
 	case protocol.FrameStreams:
-		if c.carrier == nil {
+		if c.mainConn == nil {
 			return protocol.ErrMalformed
 		}
-		_, err := c.carrier.Deliver(frame)
+		_, err := c.mainConn.Deliver(frame)
 		return err
 	case protocol.FrameLeader:
 		l, err := c.handleLeader(frame)
-		c.departure.wanted.Store(l.Slow)
+		c.slowSwitch.slow.Store(l.Slow)
 		return err
 	case protocol.FrameCluster:
 		var cluster protocol.ClusterRef
 		if err := protocol.ReadJSON(frame, &cluster); err != nil {
 			return err
 		}
-		c.settle(cluster)
+		c.recordCluster(cluster)
 		return nil
 	}
 	return c.Conn.handleFrame(frame)
 }
 
-// watch closes a link over which no renewal is acknowledged in time, while enough of the lease is left to try others. The
-// replica may be partitioned, or the link may be dropping data.
-func (c *Client) watch(stream link.Stream, done <-chan struct{}) {
+// monitorLink closes the link if no renewal is acknowledged in time, while enough of the lease remains to try other
+// replicas. The replica may be partitioned, or the link may be dropping data.
+func (c *Client) monitorLink(stream link.Stream, done <-chan struct{}) {
 	m := c.Manager
-	for wait := time.Duration(0); m.Sleep(wait, done) && !proc.IsClosed(done) && !c.leaveSlow(stream); {
-		wait = m.ElectionTimeout // a session that is opened meanwhile lives for at least five of these
+	for wait := time.Duration(0); m.Sleep(wait, done) && !proc.IsClosed(done) && !c.maybeLeaveSlowReplica(stream); {
+		wait = m.ElectionTimeout // a session opened meanwhile has a TTL of at least five election timeouts
 		for _, g := range m.Groups() {
-			// A replica of an older version holds even the first renewal back for a full round.
+			// A replica of an older version delays even the first renewal by the full batching delay.
 			l, batching := g.Lease(), protocol.RenewalBatchDelay(c.hello.TTL, m.ElectionTimeout)
-			wait = min(wait, c.ackTimeLeft(l, l.Renewed, batching)+c.starvationSlack(acknowledgeWaits))
+			wait = min(wait, c.ackTimeLeft(l, l.Renewed, batching)+c.starvationSlack(ackWaits))
 		}
 		if wait <= 0 {
 			m.Log.Log(m.Ctx, c.logLevel(slog.LevelWarn), "no renewal succeeds over this link: trying another replica")
@@ -215,11 +219,12 @@ func (c *Client) watch(stream link.Stream, done <-chan struct{}) {
 	}
 }
 
-func (c *Client) linkEnded(link.Stream) (reconnect bool) { return true }
+func (c *Client) onLinkClosed(link.Stream) (reconnect bool) { return true }
 
 func (c *Client) beforeQuery() {}
 
-// logLevel lowers the level during an outage, when no link lasts and health.Log says why.
+// logLevel lowers the level to debug during an outage, when links keep breaking and the health log already reports the
+// cause.
 func (c *Client) logLevel(usual slog.Level) slog.Level {
 	if c.Manager.Silence() >= c.Manager.LossTimeout() {
 		return slog.LevelDebug
@@ -227,19 +232,20 @@ func (c *Client) logLevel(usual slog.Level) slog.Level {
 	return usual
 }
 
-// Propose implements session.Backend. It waits while the link's outbox is full.
+// Propose implements session.Backend. It sends the entry over the current link, and blocks while the link's outbox is
+// full.
 func (c *Client) Propose(ctx context.Context, group int, entry []byte) {
-	if stream := c.Current(); stream != nil && outboxOf(stream).awaitRoom(ctx) {
-		sendOver(stream, protocol.GroupFrame(protocol.FrameEntry, group, entry))
+	if stream := c.Current(); stream != nil && outboxOf(stream).awaitCapacity(ctx) {
+		sendOrClose(stream, protocol.GroupFrame(protocol.FrameEntry, group, entry))
 	}
 }
 
-// Accepts implements session.Backend.
+// Accepts implements session.Backend. It reports whether a replica accepts cmd from a client.
 func (c *Client) Accepts(self sessions.ID, cmd wire.Command) bool {
 	return protocol.ClientMayPropose(self.Replica, &cmd)
 }
 
-// Release implements session.Backend.
+// Release implements session.Backend. It unlocks the identity of a resumable client.
 func (c *Client) Release() error {
 	if c.release != nil {
 		c.release()
@@ -256,8 +262,8 @@ func (c *Client) Shutdown(ctx context.Context, leaveTier func(context.Context) e
 	return errors.Join(err, c.Manager.Close())
 }
 
-// errDetached closes a client that is rejected as taken over after it has asked to detach. Detaching starts an empty
-// incarnation, so a replica cannot tell the two apart.
+// errDetached replaces ErrTakenOver after the client has asked to detach. Detaching starts an empty incarnation, so a
+// replica cannot distinguish it from a takeover.
 var errDetached = fmt.Errorf("%w", errs.ErrClosed)
 
 // Detach closes a resumable client, and leaves its sessions in the cluster for the next incarnation.
@@ -265,7 +271,7 @@ func (c *Client) Detach(ctx context.Context) error {
 	err := c.Manager.Detach(ctx)
 	if err == nil {
 		c.detaching.Store(true)
-		err = c.ask(ctx, protocol.Query{Kind: protocol.QueryDetach}, new(any))
+		err = c.query(ctx, protocol.Query{Kind: protocol.QueryDetach}, new(any))
 	}
 	if errors.Is(err, errDetached) || errors.Is(err, errs.ErrTakenOver) { // the response was lost, or the next incarnation has started
 		err = nil

@@ -1,7 +1,9 @@
-// Package client owns the link of a process without a replica, or of a process to the owner of a slot of the
-// fast tier.
+// Package client implements the client side of a link, the connection over which a process uses a replicated log that
+// runs elsewhere. A Client links a process without a replica to the cluster. A SlotClient links any process to the
+// owner of one slot (partition) of the fast tier.
 //
-// An Uplink connects, and reconnects after a failure (reconnect.go), gets past ill replicas in time
-// (failover.go), stays with its own cluster (home.go), and sends reads to the replica. It is the Backend of
-// the process's holder. The argument is in docs/design/clients.md.
+// Both are built on Conn, which is the Backend of a session manager. It connects and reconnects (conn.go,
+// handshake.go), fails over from faulty replicas before the local lease expires (failover.go), and sends reads to the
+// server (queries.go). A Client also skips replicas of other clusters (cluster_binding.go). See docs/design/clients.md
+// for the safety argument.
 package client

@@ -14,74 +14,76 @@ import (
 	"github.com/quorumlock/quorumlock/internal/protocol"
 )
 
-// A handshake says how to make a link: the client dials, sends a hello, and verifies the server's welcome.
+// A handshake describes how to establish a link to a server: the client dials, sends a hello, and verifies the server's
+// welcome.
 type handshake struct {
-	dial     link.Dial                                  // also updates Conn.hello
-	verify   func(link.Stream, *protocol.Welcome) error // must call Conn.checkWelcome
-	schedule schedule
-	outage   string // why the previous link ended, if its replica had no quorum
+	dial   link.Dial                                  // also updates Conn.hello
+	verify func(link.Stream, *protocol.Welcome) error // must call Conn.checkWelcome
+	policy retryPolicy
+	outage string // why the previous link ended, if its replica had no quorum
 }
 
-// An established link has completed its handshake.
-type established struct {
+// An establishedLink is a link that has completed its handshake.
+type establishedLink struct {
 	stream  link.Stream
 	welcome protocol.Welcome
 }
 
-// connect tries one replica after the other until a handshake succeeds.
-func (u *Conn) connect(ctx context.Context, h handshake) (established, error) {
-	// A missing quorum explains more than the failures of the next attempts, which go to the missing replicas.
+// connect tries the replicas in turn until a handshake succeeds, an error is fatal or ctx is done.
+func (c *Conn) connect(ctx context.Context, h handshake) (establishedLink, error) {
+	// Keep a no-quorum rejection as the cause for the next few attempts. They go to the unreachable replicas, and their
+	// errors are less informative.
 	var cause error
 	keepCauseUntil := 0
 	if h.outage != "" {
-		cause, keepCauseUntil = outageRefusal(h.outage), assumedAddresses
+		cause, keepCauseUntil = noQuorumRejection(h.outage), assumedAddresses
 	}
 	timeouts, warned := 0, false
 	retry := backoff.Exponential{Min: backoff.DefaultMin, Max: 4 * backoff.DefaultMax}
 	for attempts := 0; ; attempts++ {
-		l, err := u.attempt(ctx, h, h.schedule.timeout(attempts, timeouts))
-		if err == nil || h.schedule.isFatal(err) {
+		l, err := c.attempt(ctx, h, h.policy.timeout(attempts, timeouts))
+		if err == nil || h.policy.isFatal(err) {
 			return l, err
 		}
 		if errors.Is(err, context.DeadlineExceeded) {
 			timeouts++
-			u.scheduling.Probe()
+			c.scheduling.Probe()
 		}
-		missing, noQuorum := errors.AsType[outageRefusal](err)
+		missing, noQuorum := errors.AsType[noQuorumRejection](err)
 		if noQuorum {
 			cause, keepCauseUntil = err, attempts+assumedAddresses
-			timeouts = 0 // this replica has answered in time, so the silent ones are faulty and not far away
-			h.schedule.reportOutage(string(missing))
+			timeouts = 0 // this replica responded in time, so those that timed out are faulty, not distant
+			h.policy.reportOutage(string(missing))
 		} else if attempts >= keepCauseUntil {
-			if cause == nil || ctx.Err() == nil { // an attempt that ctx has ended explains nothing
+			if cause == nil || ctx.Err() == nil { // an attempt that ctx cut short reveals no cause
 				cause = err
 			}
 			if attempts > 0 {
-				h.schedule.reportOutage(fmt.Sprintf("no replica answers this client: %v", cause))
+				h.policy.reportOutage(fmt.Sprintf("no replica answers this client: %v", cause))
 			}
 		}
 		delay := retry.Next()
-		if !warned && 2*delay >= retry.Max { // the first attempts may meet a restart
+		if !warned && 2*delay >= retry.Max { // stay quiet at first, since the replica may only be restarting
 			warned = true
-			u.log.Warn("no replica accepts this client yet: trying again", "err", cause)
+			c.log.Warn("no replica accepts this client yet: trying again", "err", cause)
 		}
 		// All clients of a replica that stops reconnect at once, hence the jitter.
-		timer := time.NewTimer(u.jitter.Around(h.schedule.delay(delay, attempts, noQuorum)))
+		timer := time.NewTimer(c.jitter.Around(h.policy.delay(delay, attempts, noQuorum)))
 		select {
 		case <-timer.C:
 		case <-ctx.Done():
 			timer.Stop()
-			return established{}, errs.WithContext(fmt.Errorf("%w: %w", errs.ErrNoQuorum, cause), ctx.Err())
+			return establishedLink{}, errs.WithContext(fmt.Errorf("%w: %w", errs.ErrNoQuorum, cause), ctx.Err())
 		}
 	}
 }
 
 // attempt dials once and runs the handshake.
-func (u *Conn) attempt(ctx context.Context, h handshake, timeout time.Duration) (l established, err error) {
-	begun := time.Now()
+func (c *Conn) attempt(ctx context.Context, h handshake, timeout time.Duration) (l establishedLink, err error) {
+	start := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	u.hello.Attempt++
+	c.hello.Attempt++
 	if l.stream, err = h.dial(ctx); err != nil {
 		if ctx.Err() != nil && !errors.Is(err, ctx.Err()) {
 			err = errors.Join(err, ctx.Err())
@@ -89,11 +91,11 @@ func (u *Conn) attempt(ctx context.Context, h handshake, timeout time.Duration) 
 		return l, err
 	}
 	stop := context.AfterFunc(ctx, l.stream.Close)
-	if l.welcome, err = u.exchange(l.stream); err == nil {
+	if l.welcome, err = c.exchangeHello(l.stream); err == nil {
 		err = h.verify(l.stream, &l.welcome)
 	}
 	if err == nil {
-		u.hello.Client, u.hello.FirstBatch = l.welcome.Client.Replica, l.welcome.FirstBatch
+		c.hello.Client, c.hello.FirstBatch = l.welcome.Client.Replica, l.welcome.FirstBatch
 	}
 	if !stop() {
 		err = errors.Join(err, ctx.Err())
@@ -102,15 +104,16 @@ func (u *Conn) attempt(ctx context.Context, h handshake, timeout time.Duration) 
 		l.stream.Close()
 		return l, err
 	}
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	u.replica, u.greeted = l.welcome.Replica, time.Since(begun)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.replica, c.handshakeTime = l.welcome.Replica, time.Since(start)
 	return l, nil
 }
 
-// exchange sends the hello and returns the welcome. In between, the server may ask whether the client is still waiting.
-func (u *Conn) exchange(stream link.Stream) (w protocol.Welcome, err error) {
-	if err := stream.Send(protocol.JSONFrame(protocol.FrameHello, u.hello)); err != nil {
+// exchangeHello sends the hello and returns the welcome. In between, the server may ask the client to confirm that it
+// is still waiting.
+func (c *Conn) exchangeHello(stream link.Stream) (w protocol.Welcome, err error) {
+	if err := stream.Send(protocol.JSONFrame(protocol.FrameHello, c.hello)); err != nil {
 		return w, err
 	}
 	frame, err := stream.Receive()
@@ -130,18 +133,18 @@ func (u *Conn) exchange(stream link.Stream) (w protocol.Welcome, err error) {
 
 // redial is the dial step of a reconnect. It adds checksums of the sessions to the hello, so that a server with the same
 // state can omit the snapshot.
-func (u *Conn) redial(ctx context.Context, dial link.Dial) (link.Stream, error) {
+func (c *Conn) redial(ctx context.Context, dial link.Dial) (link.Stream, error) {
 	stream, err := dial(ctx)
-	if u.hello.Digests = nil; err == nil && !u.moved {
-		for _, g := range u.manager.Groups() {
-			u.hello.Digests = append(u.hello.Digests, g.Checksum())
+	if c.hello.Digests = nil; err == nil && !c.stateLost {
+		for _, g := range c.manager.Groups() {
+			c.hello.Digests = append(c.hello.Digests, g.Checksum())
 		}
 	}
 	return stream, err
 }
 
 // checkWelcome returns an error if the server has rejected the client, or if its welcome is unusable.
-func (u *Conn) checkWelcome(w *protocol.Welcome) error {
+func (c *Conn) checkWelcome(w *protocol.Welcome) error {
 	switch err := w.Rejection.Err(); {
 	case err != nil:
 		return err
@@ -149,12 +152,12 @@ func (u *Conn) checkWelcome(w *protocol.Welcome) error {
 		return errs.ErrTakenOver
 	case w.RejectReason != "":
 		if missing, ok := strings.CutPrefix(w.RejectReason, errs.ErrNoQuorum.Error()+": "); ok {
-			return outageRefusal(missing)
+			return noQuorumRejection(missing)
 		}
 		return errors.New(w.RejectReason)
 	case w.Groups < 1 || w.Groups > limits.MaxGroups:
 		return fmt.Errorf("%w: a welcome with %d groups, must be 1 to %d", protocol.ErrMalformed, w.Groups, limits.MaxGroups)
-	case u.hello.ResumeNonce != 0 && w.FirstBatch == 0:
+	case c.hello.ResumeNonce != 0 && w.FirstBatch == 0:
 		return errNoIdentity
 	}
 	return nil
@@ -163,21 +166,22 @@ func (u *Conn) checkWelcome(w *protocol.Welcome) error {
 // checkNotBehind rejects a replica that has not yet applied the start of the client's current incarnation. If the client
 // went back to its previous number and then forward again, it would number its batches from 1 a second time, and the
 // cluster would discard them as duplicates.
-func (u *Conn) checkNotBehind(w *protocol.Welcome) error {
-	if !u.moved && w.Client.Replica < u.manager.ID().Replica {
+func (c *Conn) checkNotBehind(w *protocol.Welcome) error {
+	if !c.stateLost && w.Client.Replica < c.manager.ID().Replica {
 		return errBehind
 	}
 	return nil
 }
 
-// An outageRefusal is the rejection by a replica that has no quorum. It says which replicas are missing.
-type outageRefusal string
+// A noQuorumRejection is the error for a replica that rejects the client because it has no quorum. Its text names the
+// missing replicas.
+type noQuorumRejection string
 
-func (r outageRefusal) Error() string { return string(r) }
+func (r noQuorumRejection) Error() string { return string(r) }
 
 var (
-	errMoved  = errors.New("quorumlock: replica is of another cluster than before")
-	errBehind = errors.New("quorumlock: replica knows only a former incarnation of this client")
+	errClusterChanged = errors.New("quorumlock: replica is of another cluster than before")
+	errBehind         = errors.New("quorumlock: replica knows only a former incarnation of this client")
 
 	// errNoIdentity makes a resumable client skip a replica of an older version. That replica would not start a new
 	// incarnation, but would show the locks of the previous one, which may still be using them.

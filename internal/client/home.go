@@ -16,225 +16,232 @@ import (
 )
 
 const (
-	// assumedAddresses is how many addresses a client is taken to have if its route does not say.
+	// assumedAddresses is the number of addresses to assume if the client's route does not report it.
 	assumedAddresses = 8
-	// minSurvey is the least number of attempts in a survey: one address may lead to any of several replicas.
-	minSurvey = 8
+	// minProbeWindow is the minimum size of the probe window, because one address may lead to any of several replicas.
+	minProbeWindow = 8
 )
 
 var errForeign = errors.New("replica is of another cluster")
 
-// A home is the cluster that a client belongs to, and what the client has seen of others. Only the goroutine that
-// makes and reads its links changes it.
-type home struct {
-	route    link.Route
-	remember func([]byte) error  // stores the cluster beside an identity; may be nil
-	stored   protocol.ClusterRef // what it was given last
-	now      atomic.Pointer[residence]
+// A clusterTracker keeps a client bound to its own cluster, and detects from the results of recent connection attempts
+// (probes) that another cluster has replaced it. Only the goroutine that connects and reads the client's links modifies
+// it.
+type clusterTracker struct {
+	route     link.Route
+	persist   func([]byte) error  // persists the cluster with a resumable client's identity; may be nil
+	persisted protocol.ClusterRef // the cluster that was last persisted
+	binding   atomic.Pointer[clusterBinding]
 
-	since  time.Duration // by the trust clock: the last renewal there, as of the last attempt
-	survey []sighting    // the latest attempts since then
-	warned bool          // of another cluster, since the last link
+	lastRenewal time.Duration // lease clock time of the last renewal, as of the latest attempt
+	probes      []probeResult // results of the most recent attempts since lastRenewal
+	warned      bool          // whether a foreign cluster was logged since the last link
 }
 
-// A residence is a client's stay in one cluster. It is not changed once it is shared.
-type residence struct {
-	cluster protocol.ClusterRef // zero before the first welcome, unless it is pinned or stored
-	secret  []byte
-	moves   int             // how many stays came before
-	left    context.Context // ends when the client follows another cluster
-	leave   context.CancelFunc
+// A clusterBinding is a client's membership in one cluster. It is immutable once published.
+type clusterBinding struct {
+	cluster    protocol.ClusterRef // zero before the first welcome, unless it is pinned or stored
+	secret     []byte
+	generation int             // number of earlier bindings
+	ctx        context.Context // canceled when the client switches to another cluster
+	cancel     context.CancelFunc
 }
 
-// A sighting is the outcome of one attempt to link.
-type sighting struct {
-	own   bool
-	other string // the name of another cluster that answered, or ""
+// A probeResult is the outcome of one connection attempt.
+type probeResult struct {
+	own     bool   // the client's own cluster responded
+	foreign string // name of the foreign cluster that responded, or ""
 }
 
-func newHome(route link.Route, secret []byte) *home {
-	h := &home{route: route}
+func newClusterTracker(route link.Route, secret []byte) *clusterTracker {
+	t := &clusterTracker{route: route}
 	cluster := protocol.ClusterRef{Name: route.Cluster}
 	if id := route.Identity; id != nil {
-		h.remember = id.Remember
+		t.persist = id.Remember
 		var stored protocol.ClusterRef
 		if json.Unmarshal(id.Cluster, &stored) == nil && (route.Cluster == "" || stored.Name == route.Cluster) {
-			cluster, h.stored = stored, stored
+			cluster, t.persisted = stored, stored
 		}
 	}
-	h.moveIn(cluster, secret)
-	return h
+	t.bind(cluster, secret)
+	return t
 }
 
-func (h *home) moveIn(cluster protocol.ClusterRef, secret []byte) {
-	r := &residence{cluster: cluster, secret: secret}
-	r.left, r.leave = context.WithCancel(context.Background())
-	if former := h.now.Load(); former != nil {
-		r.moves = former.moves + 1
-		former.leave()
+// bind replaces the current binding with one to cluster, and clears the probe results.
+func (t *clusterTracker) bind(cluster protocol.ClusterRef, secret []byte) {
+	b := &clusterBinding{cluster: cluster, secret: secret}
+	b.ctx, b.cancel = context.WithCancel(context.Background())
+	if prev := t.binding.Load(); prev != nil {
+		b.generation = prev.generation + 1
+		prev.cancel()
 	}
-	h.now.Store(r)
-	h.survey = nil
+	t.binding.Store(b)
+	t.probes = nil
 }
 
-// surveyLength is the number of attempts in which each address is tried twice.
-func (h *home) surveyLength() int {
+// probeWindow returns the number of probe results to keep, which is enough to try each address twice.
+func (t *clusterTracker) probeWindow() int {
 	addresses := assumedAddresses
-	if h.route.Addresses != nil {
-		addresses = h.route.Addresses()
+	if t.route.Addresses != nil {
+		addresses = t.route.Addresses()
 	}
-	return max(2*addresses, minSurvey)
+	return max(2*addresses, minProbeWindow)
 }
 
-// attempt records the start of a handshake, and returns the cluster that its hello asks for, or nil for any. renewed is when
-// the cluster last renewed the client.
-func (h *home) attempt(renewed time.Duration) *protocol.ClusterRef {
-	if renewed > h.since {
-		h.since, h.survey = renewed, nil
+// startProbe records the start of a handshake, and returns the cluster to name in its hello, or nil for any. renewed is
+// when the cluster last renewed the client.
+func (t *clusterTracker) startProbe(renewed time.Duration) *protocol.ClusterRef {
+	if renewed > t.lastRenewal {
+		t.lastRenewal, t.probes = renewed, nil
 	}
-	h.survey = append(h.survey, sighting{})
-	h.survey = h.survey[max(len(h.survey)-h.surveyLength(), 0):]
-	if r := h.now.Load(); r.cluster.Name != "" {
-		return &r.cluster
+	t.probes = append(t.probes, probeResult{})
+	t.probes = t.probes[max(len(t.probes)-t.probeWindow(), 0):]
+	if b := t.binding.Load(); b.cluster.Name != "" {
+		return &b.cluster
 	}
 	return nil
 }
 
 // matches reports whether a welcome fits what is known of the client's cluster: its name, and its ID if it has one.
-func (h *home) matches(w *protocol.Welcome) bool {
-	own := h.now.Load().cluster
+func (t *clusterTracker) matches(w *protocol.Welcome) bool {
+	own := t.binding.Load().cluster
 	return !w.Foreign && (own.Name == "" || w.Cluster == own.Name) && (own.ID == "" || w.ID == own.ID)
 }
 
-// observe records the result of the current handshake, and returns own, which says whether w is of the client's cluster.
-func (h *home) observe(w *protocol.Welcome, own bool) bool {
-	seen := &h.survey[len(h.survey)-1]
-	if seen.own = own; !own {
-		seen.other = w.Cluster
+// recordProbe records the result of the current handshake. own tells whether w came from the client's cluster, and is
+// returned unchanged.
+func (t *clusterTracker) recordProbe(w *protocol.Welcome, own bool) bool {
+	probe := &t.probes[len(t.probes)-1]
+	if probe.own = own; !own {
+		probe.foreign = w.Cluster
 	}
 	return own
 }
 
-// succeededBy reports whether the survey shows that the cluster of w has taken the place of the client's.
-func (h *home) succeededBy(w *protocol.Welcome) bool {
-	if !w.Healthy && w.RejectReason != "" || len(h.survey) < h.surveyLength() || h.route.Cluster != "" && w.Cluster != h.route.Cluster {
+// replacedBy reports whether the probe results show that the cluster that sent w has replaced the client's cluster.
+func (t *clusterTracker) replacedBy(w *protocol.Welcome) bool {
+	if !w.Healthy && w.RejectReason != "" || len(t.probes) < t.probeWindow() || t.route.Cluster != "" && w.Cluster != t.route.Cluster {
 		return false
 	}
-	// Every address was tried between two answers of it. So it was not just the first to answer when this host's network came back.
-	if !slices.Contains(h.survey[:len(h.survey)/2], sighting{other: w.Cluster}) {
+	// Require that every address was tried between two responses from that cluster. Otherwise it may merely have been
+	// the first to respond when this host's network recovered.
+	if !slices.Contains(t.probes[:len(t.probes)/2], probeResult{foreign: w.Cluster}) {
 		return false
 	}
-	if w.Parent != "" && w.Parent == h.now.Load().cluster.ID { // a minority of the lost cluster may still answer
+	if w.Parent != "" && w.Parent == t.binding.Load().cluster.ID { // a restore; a minority of the lost cluster may still respond
 		return true
 	}
-	shown := 0
-	for _, s := range h.survey {
-		if s.own {
+	responses := 0
+	for _, probe := range t.probes {
+		if probe.own {
 			return false
 		}
-		if s.other == w.Cluster {
-			shown++
+		if probe.foreign == w.Cluster {
+			responses++
 		}
 	}
-	return 2*shown > len(h.survey) // an equal name says little, since most clusters have the default
+	return 2*responses > len(t.probes) // a matching name proves little, since most clusters use the default
 }
 
-// renewed returns when the last renewal was sent that the cluster acknowledged.
-func (u *Client) renewed() (last time.Duration) {
-	for _, g := range u.Manager.Groups() {
+// lastRenewal returns the send time of the last renewal that the cluster acknowledged.
+func (c *Client) lastRenewal() (last time.Duration) {
+	for _, g := range c.Manager.Groups() {
 		last = max(last, g.Lease().Renewed)
 	}
 	return last
 }
 
-// trusts reports whether the client may still rely on its cluster, for itself or for a session.
-func (u *Client) trusts() bool {
-	return u.Manager.TrustsSessions() || u.Manager.LeaseClock() < u.home.since+sessions.Trust(u.hello.TTL)
+// hasLease reports whether the local lease of the client or of any of its sessions is still valid.
+func (c *Client) hasLease() bool {
+	return c.Manager.TrustsSessions() || c.Manager.LeaseClock() < c.tracker.lastRenewal+sessions.Trust(c.hello.TTL)
 }
 
-// isHome is home.matches for a client that has been linked before, and so knows more.
-func (u *Client) isHome(w *protocol.Welcome) bool {
-	hr := u.Manager
+// isOwnCluster is like clusterTracker.matches, with the further checks that are possible once the client has been
+// connected.
+func (c *Client) isOwnCluster(w *protocol.Welcome) bool {
+	m := c.Manager
 	switch {
-	case !u.home.matches(w), w.Groups != len(hr.Groups()):
+	case !c.tracker.matches(w), w.Groups != len(m.Groups()):
 		return false
-	case u.home.now.Load().cluster.ID != "", u.moved, w.RejectReason != "":
+	case c.tracker.binding.Load().cluster.ID != "", c.stateLost, w.RejectReason != "":
 		return true
 	}
-	// A replica of an older version enrols anybody. The client's own cluster never lowers its number, and does not forget it
-	// within its trust.
-	l, self := hr.Groups()[0].Lease(), hr.ID()
-	known := l.Acked && hr.LeaseClock() < l.Renewed+sessions.Trust(u.hello.TTL)
+	// A replica of an older version enrolls any client, so check the client number. The client's own cluster never
+	// lowers that number, and does not forget the client while its local lease is valid.
+	l, self := m.Groups()[0].Lease(), m.ID()
+	known := l.Acked && m.LeaseClock() < l.Renewed+sessions.Trust(c.hello.TTL)
 	return w.Client == self || w.Client.Replica > self.Replica && !known
 }
 
-// skipForeign returns the error for a welcome from another cluster, and logs it once between two links.
-func (u *Client) skipForeign(w *protocol.Welcome) error {
-	own, other := u.home.now.Load().cluster, protocol.ClusterRef{Name: w.Cluster, ID: w.ID}
+// skipForeign returns the error for a welcome from another cluster. It logs at most one warning per reconnect.
+func (c *Client) skipForeign(w *protocol.Welcome) error {
+	own, other := c.tracker.binding.Load().cluster, protocol.ClusterRef{Name: w.Cluster, ID: w.ID}
 	err := fmt.Errorf("%w, %s, and this client belongs to %s", errForeign, other, own)
 	if other == own {
 		err = fmt.Errorf("%w of the name %s, or does not know this client", errForeign, own)
 	}
-	if !u.home.warned {
-		u.home.warned = true
-		u.log.Warn("an address leads to another cluster: it is skipped", "replica", w.Replica, "err", err)
+	if !c.tracker.warned {
+		c.tracker.warned = true
+		c.log.Warn("an address leads to another cluster: it is skipped", "replica", w.Replica, "err", err)
 	}
 	return err
 }
 
-// follow binds the client to the cluster of w, which has replaced its own. The next hello asks for that cluster.
-func (u *Client) follow(w *protocol.Welcome) {
+// rebind binds the client to the cluster that sent w, which has replaced its own. The next hello asks for that cluster.
+func (c *Client) rebind(w *protocol.Welcome) {
 	other := protocol.ClusterRef{Name: w.Cluster, ID: w.ID}
-	u.log.Warn("the cluster of this client is gone: it follows the one in its place", "err", fmt.Errorf("%w: %s", errForeign, other))
-	u.hello.MaxPreviousNumber, u.hello.Client = max(u.hello.MaxPreviousNumber, u.hello.Client), 0
-	if !u.Resumable() {
-		u.hello.Secret = newSecret()
+	c.log.Warn("the cluster of this client is gone: it follows the one in its place", "err", fmt.Errorf("%w: %s", errForeign, other))
+	c.hello.MaxPreviousNumber, c.hello.Client = max(c.hello.MaxPreviousNumber, c.hello.Client), 0
+	if !c.Resumable() {
+		c.hello.Secret = newSecret()
 	}
-	u.home.moveIn(other, u.hello.Secret)
+	c.tracker.bind(other, c.hello.Secret)
 }
 
-// move is follow for a running client, which loses all its sessions. It returns the error of the current handshake.
-func (u *Client) move(w *protocol.Welcome) error {
-	hr := u.Manager
-	if w.Groups != len(hr.Groups()) { // names would be looked for in the wrong groups
-		hr.Fail(fmt.Errorf("%w: the cluster has %d now, and had %d: open the client anew", errs.ErrGroups, w.Groups, len(hr.Groups())))
+// switchCluster rebinds a running client, which loses all its sessions. It returns the error with which the current
+// handshake fails.
+func (c *Client) switchCluster(w *protocol.Welcome) error {
+	m := c.Manager
+	if w.Groups != len(m.Groups()) { // lock names would map to the wrong groups
+		m.Fail(fmt.Errorf("%w: the cluster has %d now, and had %d: open the client anew", errs.ErrGroups, w.Groups, len(m.Groups())))
 		return errs.ErrGroups
 	}
-	u.follow(w)
-	u.moved, u.home.since = true, hr.LeaseClock()
-	u.onMove()
-	hr.LoseAll()
-	return errMoved
+	c.rebind(w)
+	c.stateLost, c.tracker.lastRenewal = true, m.LeaseClock()
+	c.onClusterChange()
+	m.LoseAll()
+	return errClusterChanged
 }
 
-// accept records that the client's cluster has welcomed it.
-func (u *Client) accept(w *protocol.Welcome) {
-	u.home.warned = false
-	u.settle(protocol.ClusterRef{Name: w.Cluster, ID: w.ID})
+// accept records that the client's own cluster has accepted the handshake.
+func (c *Client) accept(w *protocol.Welcome) {
+	c.tracker.warned = false
+	c.recordCluster(protocol.ClusterRef{Name: w.Cluster, ID: w.ID})
 }
 
-// settle notes the cluster that has welcomed the client, or has got an id since.
-func (u *Client) settle(cluster protocol.ClusterRef) {
-	h := u.home
-	r := *h.now.Load()
-	if r.cluster.ID == "" {
-		r.cluster = cluster
-		h.now.Store(&r)
+// recordCluster records the cluster that has accepted the client, or that has been assigned an ID since, and persists
+// it for a resumable client.
+func (c *Client) recordCluster(cluster protocol.ClusterRef) {
+	t := c.tracker
+	b := *t.binding.Load()
+	if b.cluster.ID == "" {
+		b.cluster = cluster
+		t.binding.Store(&b)
 	}
-	if h.remember == nil || r.cluster == h.stored {
+	if t.persist == nil || b.cluster == t.persisted {
 		return
 	}
-	h.stored = r.cluster
-	text, _ := json.Marshal(r.cluster) // it has nothing that could fail
-	if err := h.remember(text); err != nil {
-		u.log.Warn("the cluster is not stored beside the identity: the next process accepts any", "err", err)
+	t.persisted = b.cluster
+	text, _ := json.Marshal(b.cluster) // cannot fail for this type
+	if err := t.persist(text); err != nil {
+		c.log.Warn("the cluster is not stored beside the identity: the next process accepts any", "err", err)
 	}
 }
 
-// dialSlots connects to the next address for the fast tier.
-func (h *home) dialSlots(ctx context.Context) (link.Stream, error) {
-	if h.route.DialSlot != nil {
-		return h.route.DialSlot(ctx)
+// dialSlots dials the next address for use by the fast tier.
+func (t *clusterTracker) dialSlots(ctx context.Context) (link.Stream, error) {
+	if t.route.DialSlot != nil {
+		return t.route.DialSlot(ctx)
 	}
-	return h.route.Dial(ctx)
+	return t.route.Dial(ctx)
 }

@@ -10,40 +10,41 @@ import (
 )
 
 const (
-	// maxUnacked is how many bytes the peer may not have read yet for a caller to write its frame itself. So much fits into a
-	// socket's buffer.
+	// maxUnacked is the number of unacknowledged bytes up to which Send writes a frame directly. This amount fits in a
+	// socket buffer.
 	maxUnacked = 16 << 10
-	// maxBacklog is how many bytes may be queued before awaitRoom waits.
+	// maxBacklog is the number of queued bytes at which awaitCapacity blocks.
 	maxBacklog = 256 << 10
 )
 
 var errLinkClosed = errors.New("quorumlock: link closed")
 
-// An outbox is a connection whose Send never blocks, and may be called concurrently. The caller writes a frame itself if the
-// socket's buffer is known to have room, which saves a goroutine switch. Otherwise the frame is queued for a writer.
+// An outbox wraps a connection so that Send never blocks and may be called concurrently. Send writes a frame directly
+// if the socket buffer is known to have space, which saves a goroutine switch. Otherwise it queues the frame for a
+// writer goroutine.
 //
-// All methods but those of link.Stream accept a nil outbox, which stands for a link that does its own queueing.
+// offset, ack and awaitCapacity accept a nil outbox, which stands for a link that does its own queueing.
 type outbox struct {
 	link.Stream
 	writer sync.WaitGroup
 
-	mu      sync.Mutex // never held over a write
+	mu      sync.Mutex // guards the fields below; never held during a write
 	queue   [][]byte
 	backlog int           // bytes in queue
-	room    chan struct{} // closed when queue is taken; nil while nobody waits
-	sent    uint64        // bytes given to Send
-	acked   uint64        // how many of them the peer is known to have read
-	writing bool
+	drained chan struct{} // closed when queue is emptied; nil if there are no waiters
+	sent    uint64        // total bytes passed to Send
+	acked   uint64        // bytes that the peer is known to have read
+	writing bool          // a goroutine is writing to the connection
 	closed  bool
 }
 
 func newOutbox(s link.Stream) *outbox { return &outbox{Stream: s} }
 
-// outboxOf returns the outbox that the frames of a link pass, or nil for a pipe or a stream between replicas.
+// outboxOf returns the outbox through which a link sends, or nil for a pipe or a stream between replicas.
 func outboxOf(stream link.Stream) *outbox {
 	if l, ok := stream.(*slotLink); ok {
-		if l.over != nil {
-			return l.over.out
+		if l.conn != nil {
+			return l.conn.out
 		}
 		stream = l.Stream
 	}
@@ -73,16 +74,17 @@ func (o *outbox) Send(frame []byte) (err error) {
 	return err
 }
 
+// drain writes queued frames until the queue is empty. It runs in the writer goroutine.
 func (o *outbox) drain() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for len(o.queue) > 0 {
-		_ = o.writeLocked(o.takeLocked()...) // the reader learns of a failure
+		_ = o.writeLocked(o.takeLocked()...) // a failure closes the connection, which the reader notices
 	}
 	o.writing = false
 }
 
-// writeLocked releases the mutex while it writes.
+// writeLocked writes frames to the connection. The caller must hold o.mu, which is released during the write.
 func (o *outbox) writeLocked(frames ...[]byte) (err error) {
 	o.mu.Unlock()
 	for i := 0; i < len(frames) && err == nil; i++ {
@@ -95,17 +97,19 @@ func (o *outbox) writeLocked(frames ...[]byte) (err error) {
 	return err
 }
 
+// takeLocked empties the queue, wakes the waiters and returns the frames. The caller must hold o.mu.
 func (o *outbox) takeLocked() (frames [][]byte) {
 	frames, o.queue, o.backlog = o.queue, nil, 0
-	if o.room != nil {
-		close(o.room)
-		o.room = nil
+	if o.drained != nil {
+		close(o.drained)
+		o.drained = nil
 	}
 	return frames
 }
 
-// awaitRoom keeps retries and abandoned reads from piling up behind a frozen peer. It reports false if ctx ends first.
-func (o *outbox) awaitRoom(ctx context.Context) bool {
+// awaitCapacity blocks while the queue is full, so that retries and abandoned reads do not pile up behind a frozen
+// peer. It returns false if ctx is done first.
+func (o *outbox) awaitCapacity(ctx context.Context) bool {
 	if o == nil {
 		return true
 	}
@@ -114,20 +118,20 @@ func (o *outbox) awaitRoom(ctx context.Context) bool {
 		o.mu.Unlock()
 		return true
 	}
-	if o.room == nil {
-		o.room = make(chan struct{})
+	if o.drained == nil {
+		o.drained = make(chan struct{})
 	}
-	room := o.room
+	drained := o.drained
 	o.mu.Unlock()
 	select {
-	case <-room: // no second check, so a busy link starves nobody
+	case <-drained: // do not check again, so that a busy link cannot starve a waiter
 		return true
 	case <-ctx.Done():
 		return false
 	}
 }
 
-// offset returns how many bytes were sent so far. An answer to any later frame proves that the peer has read them.
+// offset returns the number of bytes sent so far. A response to any later frame proves that the peer has read them.
 func (o *outbox) offset() uint64 {
 	if o == nil {
 		return 0
@@ -147,7 +151,7 @@ func (o *outbox) ack(offset uint64) {
 	o.acked = max(o.acked, offset)
 }
 
-// Close implements link.Stream. It drops what is queued, and waits for the writer.
+// Close implements link.Stream. It drops the queued frames and waits for the writer goroutine.
 func (o *outbox) Close() {
 	o.abort()
 	o.writer.Wait()

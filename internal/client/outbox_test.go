@@ -51,11 +51,11 @@ func TestOutboxNeverBlocksAndKeepsTheOrder(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		require.False(t, o.awaitRoom(ctx))
+		require.False(t, o.awaitCapacity(ctx))
 		for i := range uint32(frames) {
 			require.Equal(t, i, binary.BigEndian.Uint32(<-s.frames))
 		}
-		require.True(t, o.awaitRoom(ctx))
+		require.True(t, o.awaitCapacity(ctx))
 
 		for range frames {
 			require.NoError(t, o.Send(frame))
@@ -70,10 +70,10 @@ func TestPushAcknowledgesEarlierBatches(t *testing.T) {
 	s := newSocket(t)
 	out := newOutbox(s)
 	defer out.Close()
-	u, stream := &Conn{pushed: make([]pushedBatch, 1)}, link.Stream(out)
-	u.stream.Store(&stream)
+	c, stream := &Conn{pushed: make([]pushedBatch, 1)}, link.Stream(out)
+	c.stream.Store(&stream)
 	push := func(batch uint64) {
-		u.Push(0, wire.Entry{Batch: batch, Commands: []wire.Command{{Op: wire.Acquire, Name: string(make([]byte, testFrame))}}})
+		c.Push(0, wire.Entry{Batch: batch, Commands: []wire.Command{{Op: wire.Acquire, Name: string(make([]byte, testFrame))}}})
 		<-s.frames
 	}
 	for batch := range uint64(100) {

@@ -19,173 +19,177 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// Describe implements protocol.Reader and session.Backend.
-func (u *Conn) Describe(ctx context.Context, name string) (locktype.LockInfo, error) {
-	return fetch[locktype.LockInfo](ctx, u, protocol.Query{Kind: protocol.QueryLock, Name: name}, u.manager.GroupOf(name))
+// Describe implements protocol.Reader and session.Backend. It returns the holders and waiters of a lock.
+func (c *Conn) Describe(ctx context.Context, name string) (locktype.LockInfo, error) {
+	return fetch[locktype.LockInfo](ctx, c, protocol.Query{Kind: protocol.QueryLock, Name: name}, c.manager.GroupOf(name))
 }
 
-// Sessions implements protocol.Reader.
-func (u *Conn) Sessions(ctx context.Context) ([]locktype.SessionInfo, error) {
-	return Ask[[]locktype.SessionInfo](ctx, u, protocol.Query{Kind: protocol.QuerySessions})
+// Sessions implements protocol.Reader. It returns the open sessions.
+func (c *Conn) Sessions(ctx context.Context) ([]locktype.SessionInfo, error) {
+	return Ask[[]locktype.SessionInfo](ctx, c, protocol.Query{Kind: protocol.QuerySessions})
 }
 
-// Jobs implements protocol.Reader.
-func (u *Conn) Jobs(ctx context.Context, prefix string) ([]locktype.JobInfo, error) {
-	return Ask[[]locktype.JobInfo](ctx, u, protocol.Query{Kind: protocol.QueryJobs, Prefix: prefix})
+// Jobs implements protocol.Reader. It returns the jobs whose names start with prefix.
+func (c *Conn) Jobs(ctx context.Context, prefix string) ([]locktype.JobInfo, error) {
+	return Ask[[]locktype.JobInfo](ctx, c, protocol.Query{Kind: protocol.QueryJobs, Prefix: prefix})
 }
 
 // Clients returns the clients that the cluster knows.
-func (u *Conn) Clients(ctx context.Context) ([]locktype.ClientInfo, error) {
-	return Ask[[]locktype.ClientInfo](ctx, u, protocol.Query{Kind: protocol.QueryClients})
+func (c *Conn) Clients(ctx context.Context) ([]locktype.ClientInfo, error) {
+	return Ask[[]locktype.ClientInfo](ctx, c, protocol.Query{Kind: protocol.QueryClients})
 }
 
 // Members returns the replicas of the cluster.
-func (u *Conn) Members(ctx context.Context) ([]locktype.Member, error) {
-	return fetch[[]locktype.Member](ctx, u, protocol.Query{Kind: protocol.QueryMembers})
+func (c *Conn) Members(ctx context.Context) ([]locktype.Member, error) {
+	return fetch[[]locktype.Member](ctx, c, protocol.Query{Kind: protocol.QueryMembers})
 }
 
-// Ask is fetch for a question about all groups.
-func Ask[T any](ctx context.Context, u *Conn, q protocol.Query) (T, error) {
-	return fetch[T](ctx, u, q, u.manager.Groups()...)
+// Query flushes all groups, sends q to the server and returns the decoded response.
+func Ask[T any](ctx context.Context, c *Conn, q protocol.Query) (T, error) {
+	return fetch[T](ctx, c, q, c.manager.Groups()...)
 }
 
-// fetch has the replica behind the link of a client answer, once what calls of this process left to be done in some
-// groups is done.
-func fetch[T any](ctx context.Context, u *Conn, q protocol.Query, groups ...*session.Group) (v T, err error) {
+// fetch sends q to the server and returns the decoded response. It first flushes the given groups, so that the read
+// reflects the commands that earlier calls in this process left pending.
+func fetch[T any](ctx context.Context, c *Conn, q protocol.Query, groups ...*session.Group) (v T, err error) {
 	if err = check.Context(ctx); err != nil {
 		return v, err
 	}
 	if err = proc.Parallel(groups, func(g *session.Group) error { return g.Flush(ctx) }); err == nil {
-		err = u.ask(ctx, q, &v)
+		err = c.query(ctx, q, &v)
 	}
 	return v, err
 }
 
-// ask has a replica answer a question, and another one if need be, and reads the answer into v.
-func (u *Conn) ask(ctx context.Context, q protocol.Query, v any) error {
-	hr, begun := u.manager, u.manager.Age()
+// query sends q and decodes the response into v. It retries, on a new link if necessary, until a server responds or ctx
+// is done.
+func (c *Conn) query(ctx context.Context, q protocol.Query, v any) error {
+	m, start := c.manager, c.manager.Age()
 	for {
-		linked := hr.Changed.Wait()
-		a, ok := u.try(ctx, q)
+		linked := m.Changed.Wait()
+		resp, ok := c.queryOnce(ctx, q)
 		switch {
-		case ok && a.Err() != nil:
-			return a.Err()
-		case ok && !a.Failed:
-			return json.Unmarshal(a.Body, v)
+		case ok && resp.Err() != nil:
+			return resp.Err()
+		case ok && !resp.Failed:
+			return json.Unmarshal(resp.Body, v)
 		}
-		hr.Sleep(backoff.DefaultMax, ctx.Done(), linked)
+		m.Sleep(backoff.DefaultMax, ctx.Done(), linked)
 		switch {
-		case hr.Err() != nil:
-			return hr.Err()
-		case ctx.Err() != nil && hr.Age()-begun >= hr.ElectionTimeout:
-			return errs.WithContext(u.NoQuorum(), ctx.Err())
+		case m.Err() != nil:
+			return m.Err()
+		case ctx.Err() != nil && m.Age()-start >= m.ElectionTimeout:
+			return errs.WithContext(c.NoQuorum(), ctx.Err())
 		case ctx.Err() != nil:
-			return hr.NoAnswer(ctx.Err())
+			return m.NoAnswer(ctx.Err())
 		}
 	}
 }
 
-// try asks once.
-func (u *Conn) try(ctx context.Context, q protocol.Query) (a protocol.Response, ok bool) {
-	i := u.pose(ctx, q, 1)
-	if i == nil {
-		return a, false
+// queryOnce sends q and waits for the response, without retrying. ok is false if no response arrived.
+func (c *Conn) queryOnce(ctx context.Context, q protocol.Query) (resp protocol.Response, ok bool) {
+	pq := c.startQuery(ctx, q, 1)
+	if pq == nil {
+		return resp, false
 	}
-	defer i.drop()
-	return i.nextAnswer(ctx)
+	defer pq.unregister()
+	return pq.receive(ctx)
 }
 
-// An inquiry is a question that was sent over one link.
-type inquiry struct {
-	u       *Conn
-	stream  link.Stream
-	number  uint64
-	offset  uint64                 // of the link's outbox, before the question
-	answers chan protocol.Response // closed when the link ends
+// A pendingQuery is a query that was sent over one link (connection to a server) and awaits its responses.
+type pendingQuery struct {
+	conn      *Conn
+	stream    link.Stream
+	number    uint64
+	offset    uint64                 // offset of the link's outbox before the query was sent
+	responses chan protocol.Response // closed when the link ends
 
-	ended bool // the replica has sent its last answer
+	finished bool // the server has sent its last response
 }
 
-// pose sends a question that has so many answers at once, at most. It returns nil if there is no link, or if ctx ends while the
-// link is full.
-func (u *Conn) pose(ctx context.Context, q protocol.Query, answers int) *inquiry {
-	if !outboxOf(u.Current()).awaitRoom(ctx) {
+// startQuery sends q and buffers up to window responses to it. It returns nil if there is no link, or if ctx is done
+// while the link's outbox is full.
+func (c *Conn) startQuery(ctx context.Context, q protocol.Query, window int) *pendingQuery {
+	if !outboxOf(c.Current()).awaitCapacity(ctx) {
 		return nil
 	}
-	u.mu.Lock()
-	i := &inquiry{u: u, stream: u.Current(), answers: make(chan protocol.Response, answers)}
-	if i.stream == nil {
-		u.mu.Unlock()
+	c.mu.Lock()
+	pq := &pendingQuery{conn: c, stream: c.Current(), responses: make(chan protocol.Response, window)}
+	if pq.stream == nil {
+		c.mu.Unlock()
 		return nil
 	}
-	u.asked++
-	i.number, q.Number = u.asked, u.asked
-	u.questions[i.number] = i.answers
-	u.mu.Unlock()
-	u.role.beforeQuery()
-	i.offset = outboxOf(i.stream).offset()
-	i.followUp(q)
-	return i
+	c.lastQuery++
+	pq.number, q.Number = c.lastQuery, c.lastQuery
+	c.pending[pq.number] = pq.responses
+	c.mu.Unlock()
+	c.role.beforeQuery()
+	pq.offset = outboxOf(pq.stream).offset()
+	pq.send(q)
+	return pq
 }
 
-func (i *inquiry) followUp(q protocol.Query) {
-	q.Number = i.number
-	sendOver(i.stream, protocol.JSONFrame(protocol.FrameQuery, q))
+// send sends q under the number of this query: first the query itself, then any QueryAck or QueryCancel.
+func (pq *pendingQuery) send(q protocol.Query) {
+	q.Number = pq.number
+	sendOrClose(pq.stream, protocol.JSONFrame(protocol.FrameQuery, q))
 }
 
-// nextAnswer returns the next answer, unless the link, ctx or the node ends.
-func (i *inquiry) nextAnswer(ctx context.Context) (a protocol.Response, ok bool) {
+// receive returns the next response. ok is false if the link ends, ctx is done or the node closes first.
+func (pq *pendingQuery) receive(ctx context.Context) (resp protocol.Response, ok bool) {
 	select {
-	case a, ok = <-i.answers:
+	case resp, ok = <-pq.responses:
 		if ok {
-			outboxOf(i.stream).ack(i.offset)
+			outboxOf(pq.stream).ack(pq.offset)
 		}
 	case <-ctx.Done():
-	case <-i.u.manager.Ctx.Done():
+	case <-pq.conn.manager.Ctx.Done():
 	}
-	return a, ok
+	return resp, ok
 }
 
-func (i *inquiry) drop() {
-	i.u.mu.Lock()
-	defer i.u.mu.Unlock()
-	delete(i.u.questions, i.number)
+// unregister stops the delivery of responses to this query.
+func (pq *pendingQuery) unregister() {
+	pq.conn.mu.Lock()
+	defer pq.conn.mu.Unlock()
+	delete(pq.conn.pending, pq.number)
 }
 
-// answered passes an answer on to whoever still waits for it.
-func (u *Conn) answered(a protocol.Response) error {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	c := u.questions[a.Number]
-	if c == nil {
+// deliverResponse passes a response to its pending query, or drops it if the query was abandoned.
+func (c *Conn) deliverResponse(resp protocol.Response) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	responses := c.pending[resp.Number]
+	if responses == nil {
 		return nil
 	}
 	select {
-	case c <- a:
+	case responses <- resp:
 		return nil
 	default:
 		return fmt.Errorf("%w: answer that was not asked for", protocol.ErrMalformed)
 	}
 }
 
-// ListAfter implements protocol.Reader. When the link ends, another replica goes on after the last name.
-func (u *Conn) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[locktype.LockInfo, error] {
+// ListAfter implements protocol.Reader. It lists the locks with a prefix, starting after the given name. If the link
+// breaks, the listing resumes on the next link after the last name received.
+func (c *Conn) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[locktype.LockInfo, error] {
 	return func(yield func(locktype.LockInfo, error) bool) {
-		q, over := protocol.Query{Kind: protocol.QueryLocks, Prefix: prefix, After: after}, false
-		err := Stream(ctx, u, func() *protocol.Query {
-			if over {
+		q, done := protocol.Query{Kind: protocol.QueryLocks, Prefix: prefix, After: after}, false
+		err := Stream(ctx, c, func() *protocol.Query {
+			if done {
 				return nil
 			}
 			return &q
 		}, func(locks []locktype.LockInfo) bool {
-			over = len(locks) == 0 // so the last answer says that there are no more
+			done = len(locks) == 0 // an empty page marks the end of the list
 			for _, l := range locks {
-				if over = !yield(l, nil); over {
+				if done = !yield(l, nil); done {
 					break
 				}
 				q.After = l.Name
 			}
-			return !over
+			return !done
 		})
 		if err != nil {
 			yield(locktype.LockInfo{}, err)
@@ -193,86 +197,87 @@ func (u *Conn) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[lo
 	}
 }
 
-// Watch implements protocol.Reader. When the link ends, another replica begins anew, after EventMissed: it has applied
-// all that the former one has told.
-func (u *Conn) Watch(ctx context.Context, prefix string, yield func(locktype.Event, error) bool) {
-	begun, over := false, false
-	err := Stream(ctx, u, func() *protocol.Query {
-		if over || begun && !yield(locktype.Event{Kind: locktype.EventMissed}, nil) {
-			over = true
+// Watch implements protocol.Reader. It yields the events of the locks with a prefix. If the link breaks, Watch yields
+// EventMissed and restarts on the next replica, which has by then applied everything that the previous one reported.
+func (c *Conn) Watch(ctx context.Context, prefix string, yield func(locktype.Event, error) bool) {
+	started, stopped := false, false
+	err := Stream(ctx, c, func() *protocol.Query {
+		if stopped || started && !yield(locktype.Event{Kind: locktype.EventMissed}, nil) {
+			stopped = true
 			return nil
 		}
-		begun = false
+		started = false
 		return &protocol.Query{Kind: protocol.QueryWatch, Prefix: prefix}
 	}, func(events []protocol.SentEvent) bool {
 		for _, e := range events {
 			if e.Cause != 0 {
 				e.Event.Cause = machine.EffectError(&lockfsm.Effect{Cause: e.Cause, Note: e.Note})
 			}
-			if begun, over = true, !yield(e.Event, nil); over {
+			if started, stopped = true, !yield(e.Event, nil); stopped {
 				break
 			}
 		}
-		return !over
+		return !stopped
 	})
-	if begun && errors.Is(err, ctx.Err()) {
+	if started && errors.Is(err, ctx.Err()) {
 		err = ctx.Err()
 	}
-	if !over {
+	if !stopped {
 		yield(locktype.Event{}, err)
 	}
 }
 
-// Stream asks a question that has many answers, over one link after the other, until there is none to ask.
-func Stream[T any](ctx context.Context, u *Conn, next func() *protocol.Query, each func(T) bool) error {
-	hr, err := u.manager, check.Context(ctx)
+// StreamQuery runs a query that has a stream of responses, and calls each for every response until each returns false.
+// It calls next for the query to send, at the start and after every interruption, and stops if next returns nil.
+func Stream[T any](ctx context.Context, c *Conn, next func() *protocol.Query, each func(T) bool) error {
+	m, err := c.manager, check.Context(ctx)
 	for err == nil {
-		if err = hr.Flush(ctx); err != nil {
+		if err = m.Flush(ctx); err != nil {
 			break
 		}
-		q, linked := next(), hr.Changed.Wait()
+		q, linked := next(), m.Changed.Wait()
 		if q == nil {
 			return nil
 		}
-		if i := u.pose(ctx, *q, protocol.StreamWindow); i != nil {
-			err = followAnswers(ctx, i, each)
-			if !i.ended {
-				i.followUp(protocol.Query{Kind: protocol.QueryCancel})
+		if pq := c.startQuery(ctx, *q, protocol.StreamWindow); pq != nil {
+			err = readResponses(ctx, pq, each)
+			if !pq.finished {
+				pq.send(protocol.Query{Kind: protocol.QueryCancel})
 			}
-			i.drop()
+			pq.unregister()
 		}
 		switch {
-		case err == errOver:
+		case err == errStopped:
 			return nil
-		case hr.Err() != nil:
-			err = hr.Err()
+		case m.Err() != nil:
+			err = m.Err()
 		case ctx.Err() != nil:
-			err = hr.NoAnswer(ctx.Err())
+			err = m.NoAnswer(ctx.Err())
 		default:
-			hr.Sleep(backoff.DefaultMax, ctx.Done(), linked)
+			m.Sleep(backoff.DefaultMax, ctx.Done(), linked)
 		}
 	}
 	return err
 }
 
-// errOver says that nobody wants further answers.
-var errOver = errors.New("over")
+// errStopped signals that the consumer wants no more responses.
+var errStopped = errors.New("over")
 
-// followAnswers reads answers for as long as they come.
-func followAnswers[T any](ctx context.Context, i *inquiry, each func(T) bool) error {
+// readResponses passes each response to each and acknowledges it, until the stream ends or each returns false.
+func readResponses[T any](ctx context.Context, pq *pendingQuery, each func(T) bool) error {
 	for {
-		a, ok := i.nextAnswer(ctx)
-		i.ended = a.Last
-		if err := a.Err(); !ok || a.Failed || err != nil {
+		resp, ok := pq.receive(ctx)
+		pq.finished = resp.Last
+		if err := resp.Err(); !ok || resp.Failed || err != nil {
 			return err
 		}
 		var v T
-		if err := json.Unmarshal(a.Body, &v); err != nil {
+		if err := json.Unmarshal(resp.Body, &v); err != nil {
 			return err
 		}
 		if !each(v) {
-			return errOver
+			return errStopped
 		}
-		i.followUp(protocol.Query{Kind: protocol.QueryAck})
+		pq.send(protocol.Query{Kind: protocol.QueryAck})
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// receiveLoop passes each frame of a link to handle, until either fails.
+// receiveLoop passes each frame of a link (the connection to a server) to handle, until Receive or handle fails.
 func receiveLoop(stream link.Stream, handle func(frame []byte) error) error {
 	for {
 		frame, err := stream.Receive()
@@ -23,67 +23,68 @@ func receiveLoop(stream link.Stream, handle func(frame []byte) error) error {
 	}
 }
 
-// handleFrame handles the frames that every server may send.
-func (u *Conn) handleFrame(frame []byte) error {
+// handleFrame handles the frames that both replicas and slot owners send.
+func (c *Conn) handleFrame(frame []byte) error {
 	if len(frame) == 0 {
 		return protocol.ErrMalformed
 	}
-	groups := len(u.manager.Groups())
+	groups := len(c.manager.Groups())
 	switch frame[0] {
 	case protocol.FrameSnapshot:
-		group, excerpt, err := protocol.SplitGroup(frame, groups)
+		group, snapshot, err := protocol.SplitGroup(frame, groups)
 		if err != nil {
 			return err
 		}
-		return u.inbox.Adopt(group, excerpt)
+		return c.inbox.Adopt(group, snapshot)
 	case protocol.FrameNotices:
-		return u.handleNotices(frame)
+		return c.handleNotices(frame)
 	case protocol.FrameLeader:
-		_, err := u.handleLeader(frame)
+		_, err := c.handleLeader(frame)
 		return err
 	case protocol.FrameRejection:
-		var v protocol.RequestRejection
-		if err := protocol.ReadJSON(frame, &v); err != nil || v.Group < 0 || v.Group >= groups {
+		var rejection protocol.RequestRejection
+		if err := protocol.ReadJSON(frame, &rejection); err != nil || rejection.Group < 0 || rejection.Group >= groups {
 			return errors.Join(err, protocol.ErrMalformed)
 		}
-		u.manager.ApplyVerdict(&v)
+		c.manager.ApplyVerdict(&rejection)
 	case protocol.FrameResponse:
-		var a protocol.Response
-		if err := protocol.ReadJSON(frame, &a); err != nil {
+		var resp protocol.Response
+		if err := protocol.ReadJSON(frame, &resp); err != nil {
 			return err
 		}
-		return u.answered(a)
+		return c.deliverResponse(resp)
 	}
 	return nil // a newer server may send frames that this version does not know
 }
 
-// handleLeader records the leader of a group, and which replicas the server misses.
-func (u *Conn) handleLeader(frame []byte) (l protocol.LeaderNotice, err error) {
-	m := u.manager
+// handleLeader records the leader of a group, and which replicas the server cannot reach.
+func (c *Conn) handleLeader(frame []byte) (l protocol.LeaderNotice, err error) {
+	m := c.manager
 	if err := protocol.ReadJSON(frame, &l); err != nil || l.Group < 0 || l.Group >= len(m.Groups()) {
 		return l, errors.Join(err, protocol.ErrMalformed)
 	}
-	u.setOutage(l.Missing)
+	c.setOutage(l.Missing)
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	m.Groups()[l.Group].SetLeaderLocked(l.Replica, l.Term)
 	return l, nil
 }
 
-// setOutage records why the cluster cannot grant locks, or "" if it can.
-func (u *Conn) setOutage(summary string) {
+// setOutage records why the cluster cannot grant locks. An empty summary clears the outage.
+func (c *Conn) setOutage(summary string) {
 	var outage *locktype.NoQuorumError
 	if summary != "" {
 		outage = &locktype.NoQuorumError{Health: locktype.Health{Level: locktype.HealthNoMajority, Summary: summary}}
 	}
-	u.manager.SetOutage(outage)
+	c.manager.SetOutage(outage)
 }
 
-// noticeBuffers has the buffers into which notices are decoded. The session manager keeps no notice.
+// noticeBuffers pools the buffers into which notices are decoded. The session manager does not retain notices.
 var noticeBuffers = sync.Pool{New: func() any { return new([]wire.Notice) }}
 
-// handleNotices passes the effects in a frame to the session manager, a run of the same group at a time.
-func (u *Conn) handleNotices(frame []byte) error {
+// handleNotices decodes a frame of notices (effects of applied entries) and passes them to the session manager, one run
+// of consecutive notices of the same group at a time.
+func (c *Conn) handleNotices(frame []byte) error {
 	buf := noticeBuffers.Get().(*[]wire.Notice)
 	defer noticeBuffers.Put(buf)
 	notices, err := wire.DecodeNoticesInto(*buf, frame[1:])
@@ -96,10 +97,10 @@ func (u *Conn) handleNotices(frame []byte) error {
 		for n < len(notices) && notices[n].Group == group {
 			n++
 		}
-		if group >= uint64(len(u.manager.Groups())) {
+		if group >= uint64(len(c.manager.Groups())) {
 			return protocol.ErrMalformed
 		}
-		u.inbox.ApplyNotices(int(group), notices[:n])
+		c.inbox.ApplyNotices(int(group), notices[:n])
 		notices = notices[n:]
 	}
 	return nil

@@ -22,13 +22,13 @@ type SlotClient struct {
 	*Conn
 	Manager *session.SlotManager
 
-	dial     link.Dial
-	table    string      // the name of the slot's table, which changes when the table is lost
-	dormancy atomic.Bool // the current owner tolerates a pause in renewals
+	dial            link.Dial
+	table           string      // name of the slot's lock table; changes when the table is lost
+	dormancyAllowed atomic.Bool // whether the current owner lets an idle client stop renewing
 }
 
-// OpenSlot returns a running client of a slot, for the process whose session manager in the strict tier is parent. host is
-// session.SlotConfig.Host.
+// OpenSlot connects to a slot and returns a running client. parent is the process's session manager in the strict tier.
+// See session.SlotConfig.Host for host.
 func OpenSlot(parent *session.Manager, slot int, dial link.Dial, host func() (sessions.ID, bool)) (*SlotClient, error) {
 	cfg := parent.Config
 	cfg.Log = parent.Log.With("slot", slot)
@@ -36,7 +36,7 @@ func OpenSlot(parent *session.Manager, slot int, dial link.Dial, host func() (se
 	c.Conn = newConn(cfg, c)
 	c.hello.Dormancy, c.log = true, slog.New(slog.DiscardHandler) // see logLevel
 	l, e, err := c.open(parent.Ctx, cfg, nil, handshake{
-		dial: dial, verify: c.verifyFirst, schedule: firstConnect{cfg.ElectionTimeout, 0, c.scheduling},
+		dial: dial, verify: c.verifyFirst, policy: firstConnectPolicy{cfg.ElectionTimeout, 0, c.scheduling},
 	})
 	if err != nil {
 		return nil, err
@@ -47,10 +47,11 @@ func OpenSlot(parent *session.Manager, slot int, dial link.Dial, host func() (se
 	return c, nil
 }
 
-func (c *SlotClient) reconnect() (established, error) {
+// reconnect implements role.
+func (c *SlotClient) reconnect() (establishedLink, error) {
 	l, err := c.connect(c.Manager.Ctx, handshake{
 		dial:   func(ctx context.Context) (link.Stream, error) { return c.redial(ctx, c.dial) },
-		verify: c.verifyNext, schedule: failover{c.Conn, c.slack}, outage: c.Manager.Outage(),
+		verify: c.verifyNext, policy: failoverPolicy{c.Conn, c.slack}, outage: c.Manager.Outage(),
 	})
 	if err != nil {
 		return l, err
@@ -62,8 +63,8 @@ func (c *SlotClient) reconnect() (established, error) {
 func (c *SlotClient) checkOwner(stream link.Stream, w *protocol.Welcome) (table string, err error) {
 	table = w.Cluster
 	if l, ok := stream.(*slotLink); ok {
-		if table = l.table(table); w.RejectReason == "" {
-			l.ways.welcomed(l, w.Replica)
+		if table = l.tableName(table); w.RejectReason == "" {
+			l.router.onWelcome(l, w.Replica)
 		}
 	}
 	if err = c.checkWelcome(w); err == nil && w.Groups != 1 {
@@ -77,53 +78,56 @@ func (c *SlotClient) verifyFirst(stream link.Stream, w *protocol.Welcome) (err e
 	return err
 }
 
-// verifyNext starts over with a new secret if the slot has lost its table. A client number in the new table says nothing
-// about the one that the client had.
+// verifyNext checks the welcome of a reconnect. If the slot has lost its table, the client starts over with a new
+// secret, because client numbers in the new table are unrelated to those in the old one.
 func (c *SlotClient) verifyNext(stream link.Stream, w *protocol.Welcome) error {
 	table, err := c.checkOwner(stream, w)
 	if err != nil {
 		return err
 	}
 	if table != c.table {
-		c.table, c.moved, c.hello.Client, c.hello.Secret = table, true, 0, newSecret()
-		return errMoved
+		c.table, c.stateLost, c.hello.Client, c.hello.Secret = table, true, 0, newSecret()
+		return errClusterChanged
 	}
 	return c.checkNotBehind(w)
 }
 
-// prepare makes sure that sending over a new link never blocks.
-func (c *SlotClient) prepare(l established) established {
-	c.dormancy.Store(l.welcome.Dormancy)
-	if outboxOf(l.stream) == nil && carried(l.stream) == nil && !link.IsDirect(l.stream) { // to an owner of an older version
+// prepare records whether the owner allows dormancy, and wraps the new link in an outbox if its Send could block.
+func (c *SlotClient) prepare(l establishedLink) establishedLink {
+	c.dormancyAllowed.Store(l.welcome.Dormancy)
+	if outboxOf(l.stream) == nil && muxStreamOf(l.stream) == nil && !link.IsDirect(l.stream) { // an owner of an older version
 		l.stream = newOutbox(l.stream)
 	}
 	return l
 }
 
-// serve handles frames in the goroutine that delivers them where it can, which saves a goroutine switch.
+// serve implements role. Where possible it handles frames in the goroutine that delivers them, which saves a goroutine
+// switch.
 func (c *SlotClient) serve(stream link.Stream, done <-chan struct{}) error {
 	l, _ := stream.(*slotLink)
-	inline := func(frame []byte) bool { return (l == nil || l.of.left.Err() == nil) && c.handleFrame(frame) == nil }
-	if s := carried(stream); s != nil {
+	inline := func(frame []byte) bool {
+		return (l == nil || l.binding.ctx.Err() == nil) && c.handleFrame(frame) == nil
+	}
+	if s := muxStreamOf(stream); s != nil {
 		s.SetInlineHandler(inline)
 	}
 	link.Direct(stream, inline, c)
-	c.Manager.Goroutines.Go(func() { c.watch(stream, done) })
+	c.Manager.Goroutines.Go(func() { c.monitorLink(stream, done) })
 	return receiveLoop(stream, c.handleFrame)
 }
 
-// watch is like Client.watch, but exits while the client is dormant: idle, and not renewing.
-func (c *SlotClient) watch(stream link.Stream, done <-chan struct{}) {
+// monitorLink is like Client.monitorLink, but exits while the client is dormant (idle and not renewing).
+func (c *SlotClient) monitorLink(stream link.Stream, done <-chan struct{}) {
 	m := c.Manager
 	for wait := time.Duration(0); m.Sleep(wait, done) && !proc.IsClosed(done); {
-		if m.ParkWatch(func() { c.watch(stream, done) }, done) {
+		if m.ParkWatch(func() { c.monitorLink(stream, done) }, done) {
 			return
 		}
 		l := m.Groups()[0].Lease()
-		if wait = min(m.ElectionTimeout, c.ackTimeLeft(l, max(l.Renewed, m.WokeAt()), 0)+c.slack(acknowledgeWaits)); wait <= 0 {
+		if wait = min(m.ElectionTimeout, c.ackTimeLeft(l, max(l.Renewed, m.WokeAt()), 0)+c.slack(ackWaits)); wait <= 0 {
 			m.Log.Debug("no renewal succeeds over this link: trying another replica")
 			if l, ok := stream.(*slotLink); ok {
-				l.ways.timedOut(l)
+				l.router.onTimeout(l)
 			}
 			stream.Close()
 			return
@@ -131,25 +135,28 @@ func (c *SlotClient) watch(stream link.Stream, done <-chan struct{}) {
 	}
 }
 
-// slack is Conn.starvationSlack, or more while the cluster is overloaded and the client knows of no hold and no place in a
-// queue. No other link would be faster then, and thousands of handshakes would keep the overload going.
+// slack returns the extra time to add to a timeout. It is normally Conn.starvationSlack, but is longer while the
+// cluster is overloaded and the client knows of no hold or queued request of its own. No other link would be faster
+// then, and thousands of handshakes would prolong the overload.
 //
-// The client then waits four round trips in all. Its usual two election timeouts cover short ones, and waiting longer would
-// only cost it the grants that it has not seen yet. Long round trips are capped, since they may have spanned an outage.
+// The client then waits four round trips in total. The usual two election timeouts already cover short round trips, and
+// waiting longer would only cost the client grants that it has not seen yet. The extra time is capped, because a long
+// round trip may have spanned an outage.
 func (c *SlotClient) slack(waits int) time.Duration {
 	const trips, usualElections, maxElections = 4, 2, 4
 	m := c.Manager
-	if more := trips*m.CongestedRoundTrip() - usualElections*m.ElectionTimeout; more > 0 && !m.HasStake() {
-		return c.scheduling.Slack(waits) + min(more, maxElections*m.ElectionTimeout)
+	if extra := trips*m.CongestedRoundTrip() - usualElections*m.ElectionTimeout; extra > 0 && !m.HasStake() {
+		return c.scheduling.Slack(waits) + min(extra, maxElections*m.ElectionTimeout)
 	}
 	return c.starvationSlack(waits)
 }
 
-// linkEnded retires a dormant client, unless the link was closed for a better route. Thousands of them would reconnect for
-// nothing until the slot has an owner again. The next call opens another client.
-func (c *SlotClient) linkEnded(stream link.Stream) (reconnect bool) {
+// onLinkClosed retires a dormant client instead of reconnecting, unless the link was closed for a better route.
+// Otherwise thousands of idle clients would keep reconnecting until the slot has an owner again. The next use of the
+// slot opens a new client.
+func (c *SlotClient) onLinkClosed(stream link.Stream) (reconnect bool) {
 	l, _ := stream.(*slotLink)
-	if (l == nil || !l.moving.Load()) && c.Manager.Dormant() && c.Retire() {
+	if (l == nil || !l.rerouting.Load()) && c.Manager.Dormant() && c.Retire() {
 		return false
 	}
 	c.Manager.Wake()
@@ -159,13 +166,14 @@ func (c *SlotClient) linkEnded(stream link.Stream) (reconnect bool) {
 // beforeQuery ends dormancy, since only renewals show that the link still works.
 func (c *SlotClient) beforeQuery() { c.Manager.Wake() }
 
-// logLevel is always debug: links to slots are many, and the end of one matters only if a session is lost.
+// logLevel always returns debug: there are many links to slots, and a broken one matters only if a session is lost.
 func (c *SlotClient) logLevel(slog.Level) slog.Level { return slog.LevelDebug }
 
-// Propose implements session.Backend. It need not wait for the outbox, since one batch is in flight at most.
+// Propose implements session.Backend. It sends the entry without waiting for the outbox, since at most one batch is in
+// flight.
 func (c *SlotClient) Propose(_ context.Context, group int, entry []byte) {
 	if stream := c.Current(); stream != nil {
-		sendOver(stream, protocol.GroupFrame(protocol.FrameEntry, group, entry))
+		sendOrClose(stream, protocol.GroupFrame(protocol.FrameEntry, group, entry))
 	}
 }
 
@@ -178,30 +186,32 @@ func (c *SlotClient) Push(group int, e wire.Entry) {
 	c.Conn.Push(group, e)
 }
 
-// ApplyNotices implements protocol.InProcessClient.
+// ApplyNotices implements protocol.InProcessClient. It passes the notices to the session manager.
 func (c *SlotClient) ApplyNotices(notices []wire.Notice) { c.Manager.ApplyNotices(0, notices) }
 
-// Accepts implements session.Backend. A replica also uses its SlotClient to release locks by force.
+// Accepts implements session.Backend. Besides a client's commands it allows Revoke and Evict, because a replica also
+// uses its SlotClient to release locks by force.
 func (c *SlotClient) Accepts(self sessions.ID, cmd wire.Command) bool {
 	return protocol.ClientMayPropose(self.Replica, &cmd) || cmd.Op == wire.Revoke || cmd.Op == wire.Evict
 }
 
-// AllowsDormancy implements session.SlotLink.
+// AllowsDormancy implements session.SlotLink. It reports whether the owner allows dormancy, the link is up and no query
+// is pending.
 func (c *SlotClient) AllowsDormancy() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.dormancy.Load() && c.Current() != nil && len(c.questions) == 0
+	return c.dormancyAllowed.Load() && c.Current() != nil && len(c.pending) == 0
 }
 
-// Release implements session.Backend.
+// Release implements session.Backend. A SlotClient has nothing to release.
 func (c *SlotClient) Release() error { return nil }
 
-// LastAsked returns a number that grows with each lock request and each query.
+// ActivityCount returns a counter that grows with each lock request and each query.
 func (c *SlotClient) LastAsked() uint64 {
 	requests := c.Manager.LastClaim()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return requests + c.asked
+	return requests + c.lastQuery
 }
 
 // Retire makes the client refuse further use, unless it has a lock request or a query. It reports whether it did.
@@ -209,7 +219,7 @@ func (c *SlotClient) Retire() bool {
 	return c.Manager.Retire(func() bool {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		return len(c.questions) > 0
+		return len(c.pending) > 0
 	})
 }
 

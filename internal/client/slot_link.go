@@ -14,63 +14,66 @@ import (
 	"github.com/quorumlock/quorumlock/internal/protocol/mux"
 )
 
-// SlotDialer returns the way to the owner of a slot: any replica knows it.
-func (u *Client) SlotDialer(h protocol.SlotHello) link.Dial {
-	return func(ctx context.Context) (link.Stream, error) { return u.dialSlot(ctx, h) }
+// SlotDialer returns a function that dials the owner of a slot of the fast tier. Any replica can relay to the owner.
+func (c *Client) SlotDialer(h protocol.SlotHello) link.Dial {
+	return func(ctx context.Context) (link.Stream, error) { return c.dialSlot(ctx, h) }
 }
 
-// dialSlot asks any replica for a link to a slot.
-func (u *Client) dialSlot(ctx context.Context, hello protocol.SlotHello) (_ link.Stream, err error) {
-	u.carriers.awaitOwner(ctx, hello.Slot)
-	l := &slotLink{ways: &u.carriers, slot: hello.Slot, over: u.carriers.choose(hello.Slot)}
-	if l.over != nil {
-		l.Stream, err = l.over.Open(false)
-	} else if l.Stream, err = u.home.dialSlots(ctx); err == nil {
+// dialSlot opens a link to a slot over the route that the router chooses, and sends the SlotHello.
+func (c *Client) dialSlot(ctx context.Context, hello protocol.SlotHello) (_ link.Stream, err error) {
+	c.router.awaitOwnerConn(ctx, hello.Slot)
+	l := &slotLink{router: &c.router, slot: hello.Slot, conn: c.router.choose(hello.Slot)}
+	if l.conn != nil {
+		l.Stream, err = l.conn.Open(false)
+	} else if l.Stream, err = c.tracker.dialSlots(ctx); err == nil {
 		l.Stream = newOutbox(l.Stream)
 	}
 	if err != nil {
 		return nil, err
 	}
-	l.of = u.home.now.Load()
-	hello.Cluster, hello.Secret = &l.of.cluster, l.of.secret
+	l.binding = c.tracker.binding.Load()
+	hello.Cluster, hello.Secret = &l.binding.cluster, l.binding.secret
 	if err := l.Send(protocol.JSONFrame(protocol.FrameSlot, hello)); err != nil {
 		l.Stream.Close()
 		return nil, err
 	}
-	l.stop = context.AfterFunc(l.of.left, l.Stream.Close)
+	l.stop = context.AfterFunc(l.binding.ctx, l.Stream.Close)
 	return l, nil
 }
 
-// A slotLink is a client's link to a slot. It passes frames only from the client's cluster, and only while that is its cluster.
+// A slotLink is a client's link (connection) to a slot of the fast tier. It delivers frames only from the cluster that
+// the client is bound to, and only while that binding lasts.
 type slotLink struct {
 	link.Stream
-	of      *residence
-	stop    func() bool
-	checked bool
+	binding *clusterBinding // the cluster binding under which the link was opened
+	stop    func() bool     // unregisters the callback that closes the link when the binding ends
+	checked bool            // whether the first frame has been checked for the cluster's identity
 
-	ways   *carriers
-	slot   int
-	over   *carrier     // nil if it has a connection of its own
-	move   *clock.Timer // closes it for a better way; guarded by the mutex of ways
-	moving atomic.Bool  // that has happened
+	router       *slotRouter
+	slot         int
+	conn         *muxConn     // the shared connection; nil if the link has its own
+	rerouteTimer *clock.Timer // closes the link in favor of a better route; guarded by router.mu
+	rerouting    atomic.Bool  // set when rerouteTimer fires
 }
 
+// Receive implements link.Stream. It verifies from the first frame that the replica belongs to the client's cluster.
 func (l *slotLink) Receive() ([]byte, error) {
 	frame, err := l.Stream.Receive()
-	if err = cmp.Or(err, l.of.left.Err()); err != nil || l.checked {
+	if err = cmp.Or(err, l.binding.ctx.Err()); err != nil || l.checked {
 		return frame, err
 	}
 	l.checked = true
-	if len(frame) > 0 && frame[0] == protocol.FrameCluster { // the replica has compared
-		var v protocol.ClusterConfirmation
-		if protocol.ReadJSON(frame, &v) == nil {
-			l.ways.noteOwners(v.Owners)
+	if len(frame) > 0 && frame[0] == protocol.FrameCluster { // the replica has verified the cluster
+		var confirmation protocol.ClusterConfirmation
+		if protocol.ReadJSON(frame, &confirmation) == nil {
+			l.router.recordOwners(confirmation.Owners)
 		}
 		return l.Receive()
 	}
-	// A replica of an older version compares nothing. It is of no cluster that has an id, and a slot's name begins with its cluster's.
+	// A replica of an older version does not verify the cluster, so the client must. Such a replica cannot belong to a
+	// cluster that has an ID, and the name of a slot starts with the name of its cluster.
 	var w protocol.Welcome
-	own := l.of.cluster
+	own := l.binding.cluster
 	if len(frame) == 0 || protocol.ReadJSON(frame, &w) != nil ||
 		w.RejectReason == "" && (own.ID != "" || !strings.HasPrefix(w.Cluster, own.Name+", ")) {
 		return nil, fmt.Errorf("%w than %s", errForeign, own)
@@ -78,17 +81,18 @@ func (l *slotLink) Receive() ([]byte, error) {
 	return frame, nil
 }
 
-// table returns a name for the slot's table that no table of an earlier cluster had, even with the same name and tokens.
-func (l *slotLink) table(name string) string { return fmt.Sprint(name, ", ", l.of.moves) }
+// tableName qualifies the name of the slot's lock table with the binding's generation. The result differs from that of
+// every table in an earlier cluster, even one with the same name and tokens.
+func (l *slotLink) tableName(name string) string { return fmt.Sprint(name, ", ", l.binding.generation) }
 
 func (l *slotLink) Close() {
 	l.stop()
-	l.ways.closed(l)
+	l.router.onClose(l)
 	l.Stream.Close()
 }
 
-// carried returns the multiplexed stream that a link is, or nil.
-func carried(stream link.Stream) *mux.Stream {
+// muxStreamOf returns the multiplexed stream underlying a link, or nil if there is none.
+func muxStreamOf(stream link.Stream) *mux.Stream {
 	if l, ok := stream.(*slotLink); ok {
 		stream = l.Stream
 	}

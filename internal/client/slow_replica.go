@@ -10,63 +10,65 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 )
 
-// maxLeaveElections bounds the pause between two attempts to leave a slow replica, in election timeouts.
+// maxLeaveElections bounds the backoff between attempts to leave a slow replica, in election timeouts.
 const maxLeaveElections = 64
 
-// A departure is how a client leaves a replica that says that it is much slower than another.
-type departure struct {
-	wanted atomic.Bool                 // the replica behind the link has said so
-	next   atomic.Pointer[link.Stream] // a connection for the next hello, or nil
+// A slowReplicaSwitch holds the state for moving a client off a replica that reports being much slower than another
+// replica.
+type slowReplicaSwitch struct {
+	slow atomic.Bool                 // the current replica has reported that it is slow
+	next atomic.Pointer[link.Stream] // connection dialed in advance for the next handshake, or nil
 
-	mu    sync.Mutex
-	retry backoff.Exponential // the delays between attempts
-	at    time.Duration       // when the next attempt is due, by Env.Age
+	mu          sync.Mutex          // guards the fields below
+	retry       backoff.Exponential // the delays between attempts
+	nextAttempt time.Duration       // Env.Age at which the next attempt is due
 }
 
-// due reports whether to make an attempt now. The pause doubles, since the next address may be slow too, or the same replica.
-func (d *departure) due(now, election time.Duration) bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if !d.wanted.Load() || now < d.at {
+// due reports whether to attempt a switch now and, if so, schedules the next attempt. The delay doubles each time,
+// because the next address may be slow too or lead to the same replica.
+func (s *slowReplicaSwitch) due(now, election time.Duration) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.slow.Load() || now < s.nextAttempt {
 		return false
 	}
-	if d.at == 0 || now > d.at+maxLeaveElections*election {
-		d.retry = backoff.Exponential{Min: election, Max: maxLeaveElections * election}
+	if s.nextAttempt == 0 || now > s.nextAttempt+maxLeaveElections*election {
+		s.retry = backoff.Exponential{Min: election, Max: maxLeaveElections * election}
 	}
-	d.at = now + d.retry.Next()
+	s.nextAttempt = now + s.retry.Next()
 	return true
 }
 
-// leaveSlow ends the link to a slow replica, and reports whether it did. It does so only once it has a connection that was made
-// quickly: a slow replica is better than none, and may be too slow for another handshake.
-func (u *Client) leaveSlow(stream link.Stream) bool {
-	hr, d := u.Manager, &u.departure
-	if !d.due(hr.Age(), hr.ElectionTimeout) || u.carriers.addresses() < 2 {
+// maybeLeaveSlowReplica closes the link to a slow replica, and reports whether it did. It does so only after quickly
+// dialing another connection: a slow replica is better than none, and may be too slow to complete another handshake.
+func (c *Client) maybeLeaveSlowReplica(stream link.Stream) bool {
+	m, s := c.Manager, &c.slowSwitch
+	if !s.due(m.Age(), m.ElectionTimeout) || c.router.addressCount() < 2 {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(hr.Ctx, hr.ElectionTimeout/4)
-	next, err := u.home.route.Dial(ctx)
+	ctx, cancel := context.WithTimeout(m.Ctx, m.ElectionTimeout/4)
+	next, err := c.tracker.route.Dial(ctx)
 	cancel()
 	if err != nil {
 		return false
 	}
-	if !d.next.CompareAndSwap(nil, &next) {
+	if !s.next.CompareAndSwap(nil, &next) {
 		next.Close()
 		return false
 	}
-	hr.Log.Info("the replica is much slower than another: trying the next", "replica", u.behind())
+	m.Log.Info("the replica is much slower than another: trying the next", "replica", c.linkedReplica())
 	stream.Close()
-	hr.Sleep(hr.ElectionTimeout)
-	if d.next.CompareAndSwap(&next, nil) { // the link had ended already, or the node has
+	m.Sleep(m.ElectionTimeout)
+	if s.next.CompareAndSwap(&next, nil) { // unused: the link had already ended, or the node has closed
 		next.Close()
 	}
 	return true
 }
 
-// nextStream returns the connection that leaveSlow has made, or makes one.
-func (u *Client) nextStream(ctx context.Context) (link.Stream, error) {
-	if next := u.departure.next.Swap(nil); next != nil {
+// dialNext returns the connection that maybeLeaveSlowReplica dialed in advance, or dials a new one.
+func (c *Client) dialNext(ctx context.Context) (link.Stream, error) {
+	if next := c.slowSwitch.next.Swap(nil); next != nil {
 		return *next, nil
 	}
-	return u.home.route.Dial(ctx)
+	return c.tracker.route.Dial(ctx)
 }

@@ -8,44 +8,45 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// AddStatus fills in the health, the leaders and the link.
-func (u *Client) AddStatus(s *locktype.Status) {
-	s.Health, s.Groups = u.Poll(), make([]locktype.GroupStatus, len(u.Manager.Groups()))
+// AddStatus fills in the client's health, the leader of each group and the replica that the client is connected to.
+func (c *Client) AddStatus(s *locktype.Status) {
+	s.Health, s.Groups = c.Poll(), make([]locktype.GroupStatus, len(c.Manager.Groups()))
 	for i := range s.Groups {
-		s.Groups[i].Leader, s.Groups[i].Term = u.Leader(i)
+		s.Groups[i].Leader, s.Groups[i].Term = c.Leader(i)
 	}
-	s.Client, s.Link = true, u.behind()
+	s.Client, s.Link = true, c.linkedReplica()
 }
 
-// AddStats fills in the counters of the link. The first call starts the counting.
-func (u *Client) AddStats(s *locktype.Stats) {
-	u.metered.On.Store(true)
-	s.LinkReceived, s.LinkSent = u.metered.Received.Load(), u.metered.Sent.Load()
-	if u.Linked() {
+// AddStats fills in the byte counters of the link (the connection to a replica). Counting starts with the first call.
+func (c *Client) AddStats(s *locktype.Stats) {
+	c.meter.On.Store(true)
+	s.LinkReceived, s.LinkSent = c.meter.Received.Load(), c.meter.Sent.Load()
+	if c.Linked() {
 		s.Links = 1
 	}
 }
 
-// Poll implements health.Source. A client does not know the voters.
-func (u *Client) Poll() locktype.Health {
-	hr := u.Manager
-	silence, now := hr.Silence(), hr.Clock.Now().Round(0)
-	h := health.Assess(nil, hr.IsReady(), silence >= hr.LossTimeout(), now.Add(-silence), now)
-	switch err := hr.Err(); {
+// Poll implements health.Source. A client does not know the voters, so it derives its health from how long the cluster
+// has been silent.
+func (c *Client) Poll() locktype.Health {
+	m := c.Manager
+	silence, now := m.Silence(), m.Clock.Now().Round(0)
+	h := health.Assess(nil, m.IsReady(), silence >= m.LossTimeout(), now.Add(-silence), now)
+	switch err := m.Err(); {
 	case err != nil:
 		h.Level, h.Summary = locktype.HealthFailed, err.Error()
 	case h.Level == locktype.HealthOK:
-		h.Summary = fmt.Sprintf("connected to replica %d", u.behind())
+		h.Summary = fmt.Sprintf("connected to replica %d", c.linkedReplica())
 	default:
-		h.Summary = cmp.Or(hr.Outage(), "no replica answers this client")
+		h.Summary = cmp.Or(m.Outage(), "no replica answers this client")
 	}
 	return h
 }
 
-// WarnNoQuorum implements health.Source.
-func (u *Client) WarnNoQuorum(h *locktype.Health) {
-	u.Manager.Log.Warn("nothing can be locked", "health", h.String())
+// WarnNoQuorum implements health.Source. It logs that no lock can be acquired.
+func (c *Client) WarnNoQuorum(h *locktype.Health) {
+	c.Manager.Log.Warn("nothing can be locked", "health", h.String())
 }
 
-// Available implements health.Source. A client has nothing to add.
-func (u *Client) Available() {}
+// Available implements health.Source. It does nothing on a client.
+func (c *Client) Available() {}
