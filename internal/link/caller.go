@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// What a caller may want to do. Package remote documents these verbs.
+// The operations that Caller.Authorize decides on. Package remote documents these verbs.
 const (
 	VerbConnect  = "connect"
 	VerbAcquire  = "acquire"
@@ -18,24 +18,25 @@ const (
 	VerbManage   = "manage"
 )
 
-// A Caller is a client as the server at the other end knows it.
+// A Caller describes a client to the server that it is connected to: its identity, limits and permissions.
 type Caller struct {
-	Name string // in its certificate; "" without one
-	Host string // from which it came
-	// Replica says that it is no guest, but a replica that uses a slot of the fast tier.
+	Name string // name in the client's certificate; "" without one
+	Host string // host that the client connected from
+	// Replica is true if the caller is not a tenant but a replica that uses a slot of the fast tier.
 	Replica bool
-	// MaxClients is how many clients may have their links to the replica.
+	// MaxClients is the maximum number of clients that may be connected to the replica.
 	MaxClients int
-	Quotas     any // []quorumlock.Quota for all clients of the guest together
-	// Authorize decides whether it may do something. It is the application's code: it may be slow, and is to
+	Quotas     any // a []quorumlock.Quota, shared by all clients of the tenant
+	// Authorize decides whether the caller may perform an operation. It is application code and may be slow, so it must
 	// be called with no lock held. nil allows everything.
 	Authorize func(ctx context.Context, verb, name string) error
 }
 
-// Guest is to whom the clients belong that share their bounds: those of one name, or else of one host.
+// Tenant returns the name of the caller's tenant, the set of clients that share limits. Clients are grouped by
+// certificate name, or by host if they have none.
 func (c *Caller) Guest() string { return cmp.Or(c.Name, "at "+c.Host) }
 
-// May is Authorize, or nil if there is none.
+// May calls Authorize. It returns nil if Authorize is not set.
 func (c *Caller) May(ctx context.Context, verb, name string) error {
 	if c.Authorize == nil {
 		return nil
@@ -43,21 +44,22 @@ func (c *Caller) May(ctx context.Context, verb, name string) error {
 	return c.Authorize(ctx, verb, name)
 }
 
-// NameOf returns which client of a cluster is at the other end of a connection: NAME, if its certificate was verified
-// and has the URI quorumlock://CLUSTER/client/NAME. It returns "" for any other, and an error if there are two names.
+// NameOf returns the name of the client at the other end of a TLS connection: NAME, if its certificate was verified and
+// has the URI quorumlock://CLUSTER/client/NAME. It returns "" if there is no such URI, and an error if the certificate
+// has two different names.
 func NameOf(cluster string, conn *tls.ConnectionState) (name string, err error) {
 	if conn == nil || len(conn.VerifiedChains) == 0 {
 		return "", nil
 	}
 	for _, u := range conn.VerifiedChains[0][0].URIs {
-		own, ok := strings.CutPrefix(u.Path, "/client/")
-		if !ok || own == "" || u.Scheme != "quorumlock" || u.Host != cluster {
+		candidate, ok := strings.CutPrefix(u.Path, "/client/")
+		if !ok || candidate == "" || u.Scheme != "quorumlock" || u.Host != cluster {
 			continue
 		}
-		if name != "" && name != own {
-			return "", fmt.Errorf("the certificate is for two clients, %q and %q", name, own)
+		if name != "" && name != candidate {
+			return "", fmt.Errorf("the certificate is for two clients, %q and %q", name, candidate)
 		}
-		name = own
+		name = candidate
 	}
 	return name, nil
 }

@@ -11,110 +11,112 @@ import (
 )
 
 const (
-	// patience is for how long the requests of a batch wait for the application's decisions. It is short, since the
-	// releases behind them wait too.
-	patience = 5 * time.Millisecond
-	// keepLate is for how long a decision counts that came later, so that whoever asks again has it.
-	keepLate = 10 * time.Second
-	// maxKnown is how many decisions of one client may be under way or kept, and deciding how many are made at once.
-	maxKnown = 1 << 13
-	deciding = 16
+	// maxDecisionWait bounds how long the requests of a batch wait for the application's decisions. It is short because
+	// the releases queued behind them wait too.
+	maxDecisionWait = 5 * time.Millisecond
+	// lateDecisionTTL is how long a late decision is cached, so that the client's retry finds it.
+	lateDecisionTTL = 10 * time.Second
+	// maxDecisions limits the pending and cached decisions of one client.
+	maxDecisions = 1 << 13
+	// maxConcurrentDecisions limits the concurrent Authorize calls for one client.
+	maxConcurrentDecisions = 16
 )
 
-// A Gate has the application decide what one client may do. A request does not wait long for that: if the decision is
-// late, the client is told to ask again once it is there.
+// A Gate runs the application's Authorize callback asynchronously for one client. A request waits only briefly for its
+// decision. If the decision is late, the server tells the client to retry once it is available.
 type Gate struct {
 	ctx    context.Context
 	caller *Caller
-	room   chan struct{}
+	sem    chan struct{} // semaphore that limits concurrent Authorize calls
 
-	mu    sync.Mutex
-	known map[access]*Decision
+	mu        sync.Mutex           // guards decisions and the fields of each Decision
+	decisions map[access]*Decision // pending and cached decisions
 }
 
 type access struct{ verb, name string }
 
-// A Decision is made once its channel is closed.
+// A Decision is the future result of one Authorize call.
 type Decision struct {
-	gate  *Gate
-	done  chan struct{}
-	err   error
-	late  bool // somebody did not wait for it
-	until time.Time
+	gate   *Gate
+	done   chan struct{} // closed when err is final
+	err    error         // nil if the access is allowed
+	late   bool          // a request stopped waiting for the result, so it will be cached
+	expiry time.Time     // when the cached result expires; zero unless it is cached
 }
 
-// ErrCrowded is why something is not even decided.
+// ErrTooManyPending rejects a request without a decision, because too many of the client's decisions are outstanding.
 var ErrCrowded = errors.New("too many requests of this client wait for the application's decision")
 
-// NewGate returns a gate that works until ctx ends.
+// NewGate returns a Gate for the caller that works until ctx is done.
 func NewGate(ctx context.Context, c *Caller) *Gate {
-	return &Gate{ctx: ctx, caller: c, room: make(chan struct{}, deciding), known: make(map[access]*Decision)}
+	return &Gate{ctx: ctx, caller: c, sem: make(chan struct{}, maxConcurrentDecisions), decisions: make(map[access]*Decision)}
 }
 
-// Ask has it decided whether the client may do something.
+// Submit starts authorizing an operation, or returns the pending or cached decision for it. It does not block.
 func (g *Gate) Ask(verb, name string) *Decision {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	over := func(_ access, d *Decision) bool { return !d.until.IsZero() && time.Now().After(d.until) }
+	expired := func(_ access, d *Decision) bool { return !d.expiry.IsZero() && time.Now().After(d.expiry) }
 	a := access{verb, name}
-	if d := g.known[a]; d != nil && !over(a, d) {
+	if d := g.decisions[a]; d != nil && !expired(a, d) {
 		return d
 	}
-	if len(g.known) >= maxKnown {
-		maps.DeleteFunc(g.known, over)
+	if len(g.decisions) >= maxDecisions {
+		maps.DeleteFunc(g.decisions, expired)
 	}
 	d := &Decision{gate: g, done: make(chan struct{})}
-	if len(g.known) >= maxKnown {
+	if len(g.decisions) >= maxDecisions {
 		d.err = ErrCrowded
 		close(d.done)
 		return d
 	}
-	a.name = strings.Clone(name) // it may be part of a long frame, and the application may keep it
-	g.known[a] = d
+	a.name = strings.Clone(name) // name may alias a large frame, and the application may retain it
+	g.decisions[a] = d
 	go g.decide(a, d)
 	return d
 }
 
-// decide calls the application, with no lock held.
+// decide calls Authorize with no lock held, and completes d.
 func (g *Gate) decide(a access, d *Decision) {
 	var err error
 	select {
-	case g.room <- struct{}{}:
+	case g.sem <- struct{}{}:
 		err = g.caller.May(g.ctx, a.verb, a.name)
-		<-g.room
+		<-g.sem
 	case <-g.ctx.Done():
 		err = context.Cause(g.ctx)
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if d.err = err; d.late {
-		d.until = time.Now().Add(keepLate)
+		d.expiry = time.Now().Add(lateDecisionTTL)
 	} else {
-		delete(g.known, a)
+		delete(g.decisions, a)
 	}
 	close(d.done)
 }
 
-// Pause waits a moment for decisions.
-func Pause(ctx context.Context, all []*Decision) {
-	if len(all) == 0 {
+// WaitBriefly waits for the decisions for at most maxDecisionWait.
+func Pause(ctx context.Context, decisions []*Decision) {
+	if len(decisions) == 0 {
 		return
 	}
-	soon, cancel := context.WithTimeout(ctx, patience)
+	waitCtx, cancel := context.WithTimeout(ctx, maxDecisionWait)
 	defer cancel()
-	for _, d := range all {
+	for _, d := range decisions {
 		select {
 		case <-d.done:
-		case <-soon.Done():
+		case <-waitCtx.Done():
 			return
 		}
 	}
 }
 
-// Now returns why one of some decisions is no, and false if one is late and none is no.
-func Now(some []*Decision) (decided bool, err error) {
+// Poll returns the combined result of the decisions without blocking. err is the first denial. decided is false if a
+// decision is still pending and none is a denial. Pending decisions are marked late, so that their results are cached.
+func Now(decisions []*Decision) (decided bool, err error) {
 	decided = true
-	for _, d := range some {
+	for _, d := range decisions {
 		d.gate.mu.Lock()
 		select {
 		case <-d.done:
@@ -127,9 +129,9 @@ func Now(some []*Decision) (decided bool, err error) {
 	return decided || err != nil, err
 }
 
-// Wait waits for decisions, and returns why one is no, or ctx's error.
-func Wait(ctx context.Context, all []*Decision) error {
-	for _, d := range all {
+// Wait waits for the decisions, and returns the first denial or ctx's error.
+func Wait(ctx context.Context, decisions []*Decision) error {
+	for _, d := range decisions {
 		select {
 		case <-d.done:
 			if d.err != nil {

@@ -1,54 +1,57 @@
-// Package link is the road by which package remote, which is a module of its own, brings clients and
-// replicas together. It is no part of the public API.
+// Package link defines the link, the connection between a client and a replica, and the hooks through which package
+// remote, a separate module, opens and serves links. The hooks are function variables that the root package sets. The
+// package is not part of the public API.
 package link
 
 import "context"
 
-// A Stream carries frames between a client and a replica, whole and in order. One call of Send and one
-// of Receive may be under way at once. What Receive returns belongs to the caller.
+// A Stream carries frames between a client and a replica, whole and in order. At most one Send and one Receive may be
+// in progress at a time. The caller owns the slice that Receive returns.
 type Stream interface {
 	Send(frame []byte) error
 	Receive() ([]byte, error)
-	Close() // ends the calls that are under way
+	Close() // unblocks the calls in progress
 }
 
-// Dial connects to a replica, each time to another one if it can.
+// Dial connects to a replica. Successive calls go to different replicas where possible.
 type Dial func(ctx context.Context) (Stream, error)
 
-// An Identity is what a client has that can be resumed.
+// An Identity is the persistent state of a resumable client, which lets a later process take over its sessions.
 type Identity struct {
-	Secret  []byte // of the length of a SHA-256 sum
-	Release func() // called once the client has ended; may be nil
+	Secret  []byte // as long as a SHA-256 sum
+	Release func() // called after the client has closed; may be nil
 
-	// Cluster is what Remember was given last, by this process or a former one. Both may be nil.
-	Cluster  []byte
+	// Cluster is the value last passed to Remember, by this process or an earlier one. It may be nil.
+	Cluster []byte
+	// Remember persists the client's cluster with the identity. It may be nil.
 	Remember func(cluster []byte) error
 }
 
-// A Route says how a client finds its cluster. Only Dial is required.
+// A Route describes how a client reaches its cluster. Only Dial is required.
 type Route struct {
 	Dial Dial
-	// DialSlot is Dial for links to slots of the fast tier. It keeps its own turn, so that Dial skips no address.
+	// DialSlot is like Dial, for links to slots of the fast tier. It rotates through the addresses separately, so that
+	// Dial skips none.
 	DialSlot Dial
-	// Addresses returns in how many calls Dial tries every address.
+	// Addresses returns the number of Dial calls that it takes to try every address.
 	Addresses func() int
 	Cluster   string // the name that the cluster must have; "" for any
 	Identity  *Identity
 }
 
-// Connect is Open with a Route.
+// Connect is like Open, but takes a Route.
 var Connect func(ctx context.Context, options any, r Route) (node any, err error)
 
-// Open opens a client: a *quorumlock.Node without a replica. Of options, a *quorumlock.Options, only what
-// concerns this process counts. Without an identity, nobody can resume it. It returns once a replica has answered. The root package sets the function.
+// Open opens a client, a *quorumlock.Node without a replica, and returns once a replica has responded. options is a
+// *quorumlock.Options, of which only the per-process settings are used. If id is nil, the client cannot be resumed.
 var Open func(ctx context.Context, options any, id *Identity, dial Dial) (node any, err error)
 
-// Serve serves a client over a stream through the replica of node, a *quorumlock.Node, and returns why it
-// ended. As Open.
+// Serve serves a client over s through the replica of node, a *quorumlock.Node, and returns the reason why the link
+// ended.
 var Serve func(ctx context.Context, node any, c *Caller, s Stream) error
 
-// CheckQuotas returns what is wrong with a []quorumlock.Quota. As Serve.
+// CheckQuotas validates a []quorumlock.Quota.
 var CheckQuotas func(quotas any) error
 
-// Cluster returns the name of node's cluster. As Serve.
+// Cluster returns the name of node's cluster.
 var Cluster func(node any) string

@@ -2,28 +2,28 @@ package link
 
 import "sync/atomic"
 
-// A Meter counts the bytes that go over streams, while On is set.
+// A Meter counts the bytes sent and received over streams while On is set.
 type Meter struct {
 	On             atomic.Bool
 	Received, Sent atomic.Uint64
 }
 
-type metered struct {
+type meteredStream struct {
 	Stream
 	meter *Meter
 }
 
-// Stream returns s with its bytes counted.
-func (m *Meter) Stream(s Stream) Stream { return metered{s, m} }
+// Stream wraps s so that m counts its bytes.
+func (m *Meter) Stream(s Stream) Stream { return meteredStream{s, m} }
 
-func (m metered) Send(frame []byte) error {
+func (m meteredStream) Send(frame []byte) error {
 	if m.meter.On.Load() {
 		m.meter.Sent.Add(uint64(len(frame)))
 	}
 	return m.Stream.Send(frame)
 }
 
-func (m metered) Receive() ([]byte, error) {
+func (m meteredStream) Receive() ([]byte, error) {
 	frame, err := m.Stream.Receive()
 	if m.meter.On.Load() {
 		m.meter.Received.Add(uint64(len(frame)))
@@ -31,11 +31,11 @@ func (m metered) Receive() ([]byte, error) {
 	return frame, err
 }
 
-// endOf returns the end of a pipe that s is, metered or not.
-func endOf(s Stream) (e *end, ok bool) {
-	if m, counted := s.(metered); counted {
+// asPipeEnd returns s as the end of a pipe, unwrapping a metered stream. ok is false if s is not a pipe.
+func asPipeEnd(s Stream) (e *pipeEnd, ok bool) {
+	if m, isMetered := s.(meteredStream); isMetered {
 		s = m.Stream
 	}
-	e, ok = s.(*end)
+	e, ok = s.(*pipeEnd)
 	return e, ok
 }

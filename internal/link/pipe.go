@@ -8,54 +8,57 @@ import (
 	"sync/atomic"
 )
 
-// maxUnread is how many bytes of a client may wait for a server that does not read, such as a slot during a lock delay.
+// maxUnread limits the bytes that a client may queue for a server that is not reading, such as a slot of the fast tier
+// during a lock delay.
 const maxUnread = 32 << 20
 
 var (
-	errClosed = errors.New("link: closed")
-	errUnread = errors.New("link: too much was sent that is not read yet")
+	errClosed     = errors.New("link: closed")
+	errBufferFull = errors.New("link: too much was sent that is not read yet")
 )
 
-// Pipe returns the two ends of a stream within this process.
+// Pipe returns the two ends of an in-memory Stream.
 func Pipe() (client, server Stream) {
-	up, down := newQueue(maxUnread), newQueue(math.MaxInt) // an excerpt of the state may have any size
-	return &end{in: down, out: up}, &end{in: up, out: down}
+	up, down := newQueue(maxUnread), newQueue(math.MaxInt) // a client snapshot can be of any size
+	return &pipeEnd{in: down, out: up}, &pipeEnd{in: up, out: down}
 }
 
-type end struct{ in, out *queue }
+// A pipeEnd is one end of a Pipe.
+type pipeEnd struct{ in, out *queue }
 
-// Direct has hear told of what comes over a stream that Pipe has made, in the goroutine of whoever sends it. That begins
-// once all that came before was received. What hear does not take is received as before. From then on, Near returns self
-// at the other end. Direct does nothing to other streams.
-func Direct(s Stream, hear func(frame []byte) (taken bool), self any) {
-	if e, ok := endOf(s); ok {
+// SetInlineHandler makes a pipe pass the frames that arrive at s to handler, in the sender's goroutine. It takes effect
+// once all earlier frames have been received. A frame that handler declines is queued for Receive as usual. From then
+// on, InProcessPeer returns receiver at the other end. SetInlineHandler does nothing if s is not a pipe.
+func Direct(s Stream, handler func(frame []byte) (handled bool), receiver any) {
+	if e, ok := asPipeEnd(s); ok {
 		e.in.mu.Lock()
 		defer e.in.mu.Unlock()
-		e.in.hear, e.in.self = hear, self
-		e.in.nudge()
+		e.in.handler, e.in.receiver = handler, receiver
+		e.in.signal()
 	}
 }
 
-// Near returns who hears what is sent over a stream within this process, so that it need not be made a frame. It returns nil for
-// other streams, before Direct has its effect and after the stream has ended.
+// InProcessPeer returns the receiver that the other end of a pipe registered with SetInlineHandler, so that the sender
+// can call it directly instead of encoding frames. It returns nil if s is not a pipe, before the handler takes effect,
+// and after the pipe is closed.
 func Near(s Stream) any {
-	if e, ok := endOf(s); ok {
-		if near := e.out.near.Load(); near != nil {
-			return *near
+	if e, ok := asPipeEnd(s); ok {
+		if peer := e.out.activeReceiver.Load(); peer != nil {
+			return *peer
 		}
 	}
 	return nil
 }
 
-// IsDirect reports whether Direct does something to a stream.
+// IsPipe reports whether s is an end of a Pipe, and so supports SetInlineHandler.
 func IsDirect(s Stream) bool {
-	_, ok := endOf(s)
+	_, ok := asPipeEnd(s)
 	return ok
 }
 
-func (e *end) Send(frame []byte) error { return e.out.put(frame) }
+func (e *pipeEnd) Send(frame []byte) error { return e.out.put(frame) }
 
-func (e *end) Receive() ([]byte, error) {
+func (e *pipeEnd) Receive() ([]byte, error) {
 	frame, ok := e.in.take()
 	if !ok {
 		return nil, errClosed
@@ -63,31 +66,31 @@ func (e *end) Receive() ([]byte, error) {
 	return frame, nil
 }
 
-func (e *end) Close() {
+func (e *pipeEnd) Close() {
 	e.in.close()
 	e.out.close()
 }
 
-// A queue has the frames of one direction.
+// A queue buffers the frames of one direction of a pipe.
 type queue struct {
-	mu     sync.Mutex
-	more   chan struct{} // has a token when there may be more
-	frames [][]byte
-	room   int // in bytes
-	closed bool
-	hear   func(frame []byte) bool
-	direct bool                // all that came before was received
-	self   any                 // who hears
-	near   atomic.Pointer[any] // self, while direct
+	mu             sync.Mutex
+	wake           chan struct{} // signals take that the state may have changed
+	frames         [][]byte
+	free           int // remaining capacity in bytes
+	closed         bool
+	handler        func(frame []byte) bool // inline handler, or nil
+	inline         bool                    // handler is in effect: all earlier frames were received
+	receiver       any                     // the object behind handler
+	activeReceiver atomic.Pointer[any]     // receiver, while inline is set; read without mu
 }
 
-func newQueue(room int) *queue { return &queue{more: make(chan struct{}, 1), room: room} }
+func newQueue(capacity int) *queue { return &queue{wake: make(chan struct{}, 1), free: capacity} }
 
 func (q *queue) put(frame []byte) error {
 	q.mu.Lock()
-	if q.direct && !q.closed {
+	if q.inline && !q.closed {
 		q.mu.Unlock()
-		if q.hear(frame) {
+		if q.handler(frame) {
 			return nil
 		}
 		q.mu.Lock()
@@ -96,11 +99,11 @@ func (q *queue) put(frame []byte) error {
 	if q.closed {
 		return errClosed
 	}
-	if len(frame) > q.room {
-		return errUnread
+	if len(frame) > q.free {
+		return errBufferFull
 	}
-	q.frames, q.room = append(q.frames, slices.Clone(frame)), q.room-len(frame)
-	q.nudge()
+	q.frames, q.free = append(q.frames, slices.Clone(frame)), q.free-len(frame)
+	q.signal()
 	return nil
 }
 
@@ -113,16 +116,16 @@ func (q *queue) take() ([]byte, bool) {
 		}
 		if len(q.frames) > 0 {
 			frame := q.frames[0]
-			q.frames, q.room = q.frames[1:], q.room+len(frame)
+			q.frames, q.free = q.frames[1:], q.free+len(frame)
 			q.mu.Unlock()
 			return frame, true
 		}
-		if q.hear != nil && !q.direct {
-			q.direct = true
-			q.near.Store(&q.self)
+		if q.handler != nil && !q.inline {
+			q.inline = true
+			q.activeReceiver.Store(&q.receiver)
 		}
 		q.mu.Unlock()
-		<-q.more
+		<-q.wake
 	}
 }
 
@@ -130,19 +133,19 @@ func (q *queue) close() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.closed = true
-	q.near.Store(nil)
-	q.nudge()
+	q.activeReceiver.Store(nil)
+	q.signal()
 }
 
-// nudge wakes whoever takes. There is one at most.
-func (q *queue) nudge() {
+// signal wakes the goroutine that is blocked in take. There is at most one.
+func (q *queue) signal() {
 	select {
-	case q.more <- struct{}{}:
+	case q.wake <- struct{}{}:
 	default:
 	}
 }
 
-// A Writer sends what is written to it as frames, none of which is empty.
+// A Writer adapts a Stream to io.Writer. It sends each non-empty write as one frame.
 type Writer struct{ Stream }
 
 func (w Writer) Write(b []byte) (int, error) {

@@ -18,7 +18,7 @@ func TestPipeIsBounded(t *testing.T) {
 	for range 8 {
 		require.NoError(t, client.Send(frame))
 	}
-	require.ErrorIs(t, client.Send(frame), errUnread)
+	require.ErrorIs(t, client.Send(frame), errBufferFull)
 	for range 9 {
 		require.NoError(t, server.Send(frame))
 	}

@@ -10,55 +10,55 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
-// The first byte of a frame says what follows.
+// Frame types. The first byte of a frame is its type. Each comment gives the sender and the payload.
 const (
-	FrameHello     = 'h' // client: a hello
-	FrameEntry     = 'e' // client: the number of a group, and an entry for its log
-	FrameQuery     = 'q' // client: a question
-	FrameWelcome   = 'w' // replica: a welcome
-	FrameSnapshot  = 's' // replica: the number of a group, and an excerpt of its state
-	FrameNotices   = 'n' // replica: effects that came after it
+	FrameHello     = 'h' // client: a Hello
+	FrameEntry     = 'e' // client: a group index and an entry for that group's log
+	FrameQuery     = 'q' // client: a Query
+	FrameWelcome   = 'w' // replica: a Welcome
+	FrameSnapshot  = 's' // replica: a group index and a snapshot of the client's state in that group
+	FrameNotices   = 'n' // replica: the effects applied after that snapshot
 	FrameLeader    = 'l' // replica: a LeaderNotice
-	FrameResponse  = 'a' // replica: an answer
-	FrameRejection = 'v' // replica: a verdict
-	FrameOffer     = 'o' // replica to replica, first of all: which slot it hands over
-	FrameSlot      = 'f' // to a replica, first of all: a SlotHello
-	FrameCluster   = 'c' // replica: a ClusterRef, once the cluster has an id, and first of all over a link to a slot
-	FrameConfirm   = 'y' // replica, before it begins an incarnation: is the client still there? Client: it is
-	FrameMux       = 't' // to a replica, first of all: a SlotHello without a slot, for a connection that has only streams
-	FrameStreams   = 'x' // either end: records of the streams that the connection carries; see package mux
+	FrameResponse  = 'a' // replica: a Response
+	FrameRejection = 'v' // replica: a RequestRejection
+	FrameOffer     = 'o' // replica, as the first frame to another replica: the slot that it hands over
+	FrameSlot      = 'f' // client or relay, as the first frame of a link to a slot: a SlotHello
+	FrameCluster   = 'c' // replica: a ClusterRef once the cluster has an ID, or a ClusterConfirmation of a SlotHello
+	FrameConfirm   = 'y' // replica, before it starts an incarnation: no payload; a client that is still waiting echoes it
+	FrameMux       = 't' // client or relay, as the first frame of a connection that has only streams: a SlotHello without a slot
+	FrameStreams   = 'x' // either end: records of the multiplexed streams; see package mux
 )
 
-// IsStreams reports whether a frame is of the kind FrameStreams.
+// IsStreams reports whether a frame is of type FrameStreams.
 func IsStreams(frame []byte) bool { return len(frame) > 0 && frame[0] == FrameStreams }
 
-// ErrMalformed ends a link over which something came that neither end says.
+// ErrMalformed is returned for a frame that violates the protocol. The receiver closes the link.
 var ErrMalformed = errors.New("quorumlock: malformed frame of a client")
 
-// JSONFrame returns a frame of a kind with v as JSON.
+// JSONFrame returns a frame of the given type whose payload is v encoded as JSON.
 func JSONFrame(kind byte, v any) []byte {
 	b, err := json.Marshal(v)
 	if err != nil {
-		panic(err) // no type here can fail
+		panic(err) // every frame type can be marshaled
 	}
 	return append([]byte{kind}, b...)
 }
 
-// ReadJSON decodes what JSONFrame has encoded.
+// ReadJSON decodes the payload of a frame built by JSONFrame into v.
 func ReadJSON(frame []byte, v any) error {
 	if err := json.Unmarshal(frame[1:], v); err != nil {
-		return fmt.Errorf("%w: %.256v", ErrMalformed, err) // json quotes a number of any length, and this is logged
+		return fmt.Errorf("%w: %.256v", ErrMalformed, err) // truncated for logs: json's error may quote a number of any length
 	}
 	return nil
 }
 
-// GroupFrame is a frame that is about one group.
+// GroupFrame returns a frame of the given type whose payload is a group index followed by b.
 func GroupFrame(kind byte, group int, b []byte) []byte {
 	frame := make([]byte, 0, 2+len(b))
 	return append(append(frame, kind, byte(group)), b...)
 }
 
-// SplitGroup returns which of so many groups a frame is about, and what it says.
+// SplitGroup returns the group index and the body of a frame built by GroupFrame. The index must be less than groups.
 func SplitGroup(frame []byte, groups int) (group int, body []byte, err error) {
 	if len(frame) < 2 || int(frame[1]) >= groups {
 		return 0, nil, fmt.Errorf("%w: no such group", ErrMalformed)
@@ -66,7 +66,8 @@ func SplitGroup(frame []byte, groups int) (group int, body []byte, err error) {
 	return int(frame[1]), frame[2:], nil
 }
 
-// NoticeOf is what a client is told of an effect. Its texts are those of the effect.
+// NoticeOf converts a state machine effect to the notice that is sent to a client. The notice shares the effect's
+// strings.
 func NoticeOf(group int, e *lockfsm.Effect) wire.Notice {
 	return wire.Notice{Group: uint64(group), Kind: uint8(e.Kind), Cause: uint8(e.Cause), Session: e.Session, Hold: e.Hold,
 		N: e.N, Token: e.Token, Name: e.Name, Note: e.Note}
@@ -78,8 +79,8 @@ func EffectOf(x *wire.Notice) lockfsm.Effect {
 		N: x.N, Token: x.Token, Name: x.Name, Note: x.Note}
 }
 
-// ClientMayPropose reports whether a client may give a command. The others end what belongs to somebody else, or are for
-// replicas alone.
+// ClientMayPropose reports whether a client may propose a command. The other commands either end the holds or sessions
+// of other processes or are reserved for replicas.
 func ClientMayPropose(client uint64, c *wire.Command) bool {
 	switch c.Op {
 	case wire.Open, wire.Close, wire.Acquire, wire.Release, wire.Cancel, wire.Take, wire.Linger, wire.WriteBack, wire.Start,
@@ -91,18 +92,19 @@ func ClientMayPropose(client uint64, c *wire.Command) bool {
 	return false
 }
 
-// A LeaderNotice says who leads, and while nobody does, who is missing.
+// A LeaderNotice reports the leader of a group or, while there is none, which replicas are unreachable.
 type LeaderNotice struct {
 	Group   int    `json:"Group"`
-	Replica uint64 `json:"Replica"`
+	Replica uint64 `json:"Replica"` // the leader; 0 if there is none
 	Term    uint64 `json:"Term"`
-	Missing string `json:"Missing,omitempty"`
-	Slow    bool   `json:"Slow,omitempty"` // the replica that speaks is much slower than another
+	Missing string `json:"Missing,omitempty"` // describes the unreachable replicas
+	Slow    bool   `json:"Slow,omitempty"`    // the sending replica is much slower than another
 }
 
-// RenewalBatchDelay is how long a replica gathers renewals of clients with a TTL. A client renews after a quarter of it, and once more
-// if it hears nothing for an election timeout. Even the second renewal is to be in time: the client gives the link up after
-// half its TTL. No honest client has a TTL that asks for more than four rounds in an election timeout.
+// RenewalBatchDelay returns how long a replica may batch the renewals of clients with the given TTL. A client renews
+// after a quarter of its TTL, retries after an election timeout without a response, and abandons the link after half
+// its TTL. The delay is short enough for even the retry to succeed in time. The lower bound, four batches per election
+// timeout, suffices for the TTL of any well-behaved client.
 func RenewalBatchDelay(ttl, election time.Duration) time.Duration {
 	return max(min(ttl/4-election, election*4/5), election/4)
 }

@@ -9,68 +9,71 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// HandshakeTimeout is how long one replica has to welcome a client. That takes several round trips between replicas, each of
-// which may last a fifth of the election timeout.
+// HandshakeTimeout returns how long a client waits for one replica's Welcome. A handshake takes several round trips
+// between replicas, each of which may last a fifth of the election timeout.
 func HandshakeTimeout(election time.Duration) time.Duration { return 2 * max(election, time.Second) }
 
-// A Hello is the first frame of a client.
+// A Hello is the first frame that a client sends on a link (its connection to a replica).
 type Hello struct {
-	Secret []byte        `json:"Secret"` // by which the client is known again
-	TTL    time.Duration `json:"TTL"`
-	Level  byte          `json:"Level"` // the highest feature level that it speaks
+	Secret []byte        `json:"Secret"` // identifies the client across links
+	TTL    time.Duration `json:"TTL"`    // the client's TTL
+	Level  byte          `json:"Level"`  // highest feature level that the client supports
 
-	ResumeNonce uint64 `json:"Mark"`   // of a client that can be resumed: tells its incarnation from those that begin at the same time
-	Client      uint64 `json:"Client"` // which it was, and from where it counted, over a link before
-	FirstBatch  uint64 `json:"First"`
+	// ResumeNonce is set by a resumable client. It distinguishes this incarnation from others that start at the same
+	// time.
+	ResumeNonce uint64 `json:"Mark"`
+	Client      uint64 `json:"Client"` // client number from the previous link, or 0
+	FirstBatch  uint64 `json:"First"`  // Welcome.FirstBatch from the previous link
 
-	Digests []lockfsm.Digest `json:"Known"` // by group: what it knows to have there
+	Digests []lockfsm.Digest `json:"Known"` // digest of the state that the client has, by group
 
-	// Older versions send none of these.
-	Attempt           uint64      `json:"Link"`             // counts the attempts of the process, from 1
-	Cluster           *ClusterRef `json:"Home,omitempty"`   // the cluster that it wants; nil for any
-	MaxPreviousNumber uint64      `json:"Former,omitempty"` // its highest number in other clusters
+	// Older versions omit these fields.
+	Attempt           uint64      `json:"Link"`             // number of the connection attempt, from 1
+	Cluster           *ClusterRef `json:"Home,omitempty"`   // cluster that the client expects; nil for any
+	MaxPreviousNumber uint64      `json:"Former,omitempty"` // highest client number in previous clusters
 
-	Dormancy bool `json:"Dormancy,omitempty"` // to a slot: the client would send no renewal while it is idle
+	Dormancy bool `json:"Dormancy,omitempty"` // to a slot: the client wants to stop renewing while idle
 }
 
-// A Welcome is the answer to a hello.
+// A Welcome is the response to a Hello. It either accepts or rejects the client.
 type Welcome struct {
-	Client          sessions.ID   `json:"Client"`
-	Cluster         string        `json:"Cluster"` // its name
-	Replica         uint64        `json:"Replica"` // that speaks
-	Groups          int           `json:"Groups"`
-	ElectionTimeout time.Duration `json:"ElectionTimeout"`
-	RejectReason    string        `json:"Refused"` // why not, or ""
+	Client          sessions.ID   `json:"Client"`          // ID assigned to the client
+	Cluster         string        `json:"Cluster"`         // name of the cluster
+	Replica         uint64        `json:"Replica"`         // the responding replica
+	Groups          int           `json:"Groups"`          // number of Raft groups
+	ElectionTimeout time.Duration `json:"ElectionTimeout"` // the cluster's election timeout
+	RejectReason    string        `json:"Refused"`         // why the client is rejected; "" if it is accepted
 	Rejection
 
-	ID      string `json:"ID,omitempty"` // of the cluster, and of the one whose backup it restored, if they have one
-	Parent  string `json:"Parent,omitempty"`
-	Foreign bool   `json:"Stranger,omitempty"` // the client is of another cluster
-	Healthy bool   `json:"Serves,omitempty"`   // and that is the only reason to refuse it
+	ID      string `json:"ID,omitempty"`       // ID of the cluster, if it has one
+	Parent  string `json:"Parent,omitempty"`   // ID of the cluster whose backup this one was restored from, if any
+	Foreign bool   `json:"Stranger,omitempty"` // the client belongs to another cluster
+	Healthy bool   `json:"Serves,omitempty"`   // Foreign is the only reason for the rejection
 
-	Streams  bool     `json:"Streams,omitempty"`  // the link may carry links to slots
-	Owners   []uint64 `json:"Owners,omitempty"`   // as in Vouch
-	Dormancy bool     `json:"Dormancy,omitempty"` // of a slot: the client does not expire while it is linked and idle
+	Streams  bool     `json:"Streams,omitempty"`  // the link can multiplex links to slots of the fast tier
+	Owners   []uint64 `json:"Owners,omitempty"`   // see ClusterConfirmation.Owners
+	Dormancy bool     `json:"Dormancy,omitempty"` // from a slot: the client does not expire while connected and idle
 
-	// To a client that can be resumed:
-	FirstBatch     uint64        `json:"First"`     // from where this incarnation counts its batches
-	TTL            time.Duration `json:"TTL"`       // by which the cluster knows it
-	PreviousActive bool          `json:"Relied"`    // a former incarnation has not given up what it holds
-	TakenOver      bool          `json:"TakenOver"` // another one has begun after this one
+	// These fields are set only for a resumable client.
+	FirstBatch     uint64        `json:"First"`     // first batch number of this incarnation
+	TTL            time.Duration `json:"TTL"`       // TTL with which the cluster registered the client
+	PreviousActive bool          `json:"Relied"`    // a previous incarnation may still be using its holds
+	TakenOver      bool          `json:"TakenOver"` // a later incarnation has started
 }
 
-// A SlotHello says to which slot of the fast tier a client is to be linked. A replica that passes the link on says whose it is.
+// A SlotHello requests a link to a slot (partition) of the fast tier. A replica that relays the link fills in Name and
+// Host.
 type SlotHello struct {
 	Slot int    `json:"Slot"`
-	Name string `json:"Name"`
-	Host string `json:"Host"`
+	Name string `json:"Name"` // name in the client's certificate
+	Host string `json:"Host"` // host that the client connected from
 
-	// From a client, unless it is of an older version: its cluster, and its secret there.
-	Cluster *ClusterRef `json:"Home,omitempty"`
-	Secret  []byte      `json:"Secret,omitempty"`
+	// A client sets these fields, unless it is of an older version.
+	Cluster *ClusterRef `json:"Home,omitempty"`   // the client's cluster
+	Secret  []byte      `json:"Secret,omitempty"` // the client's secret in that cluster
 }
 
-// ReadSlotHello decodes a frame with a SlotHello.
+// ReadSlotHello decodes a SlotHello frame and validates its slot number.
 func ReadSlotHello(frame []byte) (h SlotHello, err error) {
 	if err = ReadJSON(frame, &h); err == nil && (h.Slot < 0 || h.Slot >= shard.Slots) {
 		err = ErrMalformed
@@ -78,21 +81,21 @@ func ReadSlotHello(frame []byte) (h SlotHello, err error) {
 	return h, err
 }
 
-// A ClusterConfirmation answers a SlotHello of a client of the replica's own cluster.
+// A ClusterConfirmation is the response to a SlotHello from a client of the replica's own cluster.
 type ClusterConfirmation struct {
 	ClusterRef
-	// Older versions send neither.
-	Replica uint64   `json:"Replica"` // that speaks
-	Owners  []uint64 `json:"Owners"`  // by slot: who owns it or would be asked to; a hint
+	// Older versions omit these fields.
+	Replica uint64   `json:"Replica"` // the responding replica
+	Owners  []uint64 `json:"Owners"`  // current or likely next owner of each slot; only a hint
 }
 
-// A ClusterRef names a cluster. The name alone does not tell it from one that was created again.
+// A ClusterRef identifies a cluster. The name alone does not distinguish it from a re-created cluster.
 type ClusterRef struct {
 	Name string `json:"Name"`
-	ID   string `json:"ID,omitempty"` // in hex; empty if the cluster has none, or it is not known
+	ID   string `json:"ID,omitempty"` // in hex; empty if the cluster has none or it is unknown
 }
 
-// String returns the name, with the id if there is one.
+// String returns the name, with the ID if there is one.
 func (c ClusterRef) String() string {
 	if c.ID == "" {
 		return c.Name
@@ -100,7 +103,7 @@ func (c ClusterRef) String() string {
 	return c.Name + " with id " + c.ID
 }
 
-// FormatID returns an id as frames carry it.
+// FormatID returns a cluster ID in hex, as frames carry it, or "" for the zero ID.
 func FormatID(id [16]byte) string {
 	if id == ([16]byte{}) {
 		return ""
@@ -108,6 +111,6 @@ func FormatID(id [16]byte) string {
 	return hex.EncodeToString(id[:])
 }
 
-// ClientLevel is the lowest feature level of a release that serves clients and the lock service. It also has resumable
-// clients and bundles.
+// ClientLevel is the lowest feature level of a release that serves clients and the lock service. This level also
+// supports resumable clients and bundles (several clients' batches in one log entry).
 const ClientLevel = 8

@@ -2,13 +2,15 @@ package protocol
 
 import "github.com/quorumlock/quorumlock/internal/state/wire"
 
-// An InProcessServer is the end of a link in the same process as its client. It takes entries without their encoding.
+// An InProcessServer is the server end of a link whose client runs in the same process. It receives log entries
+// directly, without encoding them as frames.
 type InProcessServer interface {
 	// ApplyEntry applies an entry. It takes a value, since a pointer would escape to the heap.
 	ApplyEntry(group int, e wire.Entry)
 }
 
-// An InProcessClient is the client of an InProcessServer. It takes notices without their encoding.
+// An InProcessClient is the client of an InProcessServer. It receives notices (effects of applied entries) directly,
+// without encoding them as frames.
 type InProcessClient interface {
 	ApplyNotices(notices []wire.Notice)
 }

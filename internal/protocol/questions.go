@@ -16,25 +16,28 @@ import (
 )
 
 const (
-	// StreamWindow is how many answers to one question may be on their way to a client, and StreamBatch how many locks
-	// and events are in one. The first answers of a list have FirstStreamBatch.
-	StreamWindow     = 4
-	StreamBatch      = 256
+	// StreamWindow is the maximum number of unacknowledged responses to one streaming query.
+	StreamWindow = 4
+	// StreamBatch is the number of locks or events that fill one response.
+	StreamBatch = 256
+	// FirstStreamBatch replaces StreamBatch for the first responses of a list.
 	FirstStreamBatch = 16
 )
 
-// A Query is a read. What it asks says which of the other fields count.
+// A Query is a request that a client sends outside the log, usually a read. Kind determines which of the other fields
+// are used.
 type Query struct {
-	Number  uint64        `json:"Number"`
-	Kind    string        `json:"What"`
-	Group   int           `json:"Group,omitzero"`
-	Name    string        `json:"Name,omitzero"`
-	Prefix  string        `json:"Prefix,omitzero"`
-	After   string        `json:"After,omitzero"` // the last name that was read
+	Number  uint64        `json:"Number"`          // matches responses to the query
+	Kind    string        `json:"What"`            // one of the Query constants
+	Group   int           `json:"Group,omitzero"`  // index of a Raft group
+	Name    string        `json:"Name,omitzero"`   // name of a lock or a job
+	Prefix  string        `json:"Prefix,omitzero"` // selects the names that start with it
+	After   string        `json:"After,omitzero"`  // last lock name already received
 	Service *ServiceQuery `json:"Hosted,omitempty"`
 }
 
-// Clipped cuts off what is too long to change the answer, since a question may be kept for long.
+// Truncated returns a copy of q with overlong strings cut to a length that yields the same response. This bounds
+// memory, since a query may be retained for a long time.
 func (q Query) Clipped() Query {
 	for _, text := range []*string{&q.Name, &q.Prefix, &q.After} {
 		*text = strings.Clone((*text)[:min(len(*text), wire.MaxName+1)])
@@ -42,74 +45,75 @@ func (q Query) Clipped() Query {
 	return q
 }
 
-// What a question can ask.
+// Query kinds. Each comment lists the fields of Query that the kind uses, and its result.
 const (
-	QueryLock     = "lock"  // Name
-	QueryLocks    = "locks" // Prefix, After: page after page, and then an empty one
+	QueryLock     = "lock"  // Name: the state of one lock
+	QueryLocks    = "locks" // Prefix, After: pages of locks, ending with an empty page
 	QuerySessions = "sessions"
 	QueryClients  = "clients"
 	QueryMembers  = "members"
-	QueryJobs     = "jobs"   // Prefix
-	QueryTick     = "tick"   // Name: the last one of a job, as the replica has it
-	QueryQuorum   = "quorum" // Group: whether a majority answers
-	QueryWatch    = "watch"  // Prefix: events in answer after answer
-	QueryAck      = "more"   // Number, of a question with many answers: one was read
-	QueryCancel   = "end"    // Number, of such a question
-	QueryService  = "hosted" // Hosted: of a replica, what a hosted session wants in a slot
-	QuerySlot     = "slot"   // of the owner of one: how much is in it
-	QueryDetach   = "detach" // nothing: the client gives up what it holds, for its next incarnation
+	QueryJobs     = "jobs"   // Prefix: the matching jobs
+	QueryTick     = "tick"   // Name: a job's last tick, from the replica's local state
+	QueryQuorum   = "quorum" // Group: succeeds if a quorum responds
+	QueryWatch    = "watch"  // Prefix: a stream of events
+	QueryAck      = "more"   // Number: acknowledges one response of a streaming query
+	QueryCancel   = "end"    // Number: cancels a streaming query
+	QueryService  = "hosted" // Service: a lock-service request that a replica forwards to a slot owner
+	QuerySlot     = "slot"   // no fields: the usage of a slot, from its owner
+	QueryDetach   = "detach" // no fields: the client leaves its holds to its next incarnation
 )
 
-// An Response to a question. A watch has many.
+// A Response is the reply to a Query. A streaming query, such as a watch, has many.
 type Response struct {
-	Number  uint64 `json:"Number"`
-	Failed  bool   `json:"Failed,omitzero"`  // the replica could not tell in time: another one may
-	Unknown bool   `json:"Unknown,omitzero"` // it does not know the question
-	Last    bool   `json:"Last,omitzero"`    // the replica has forgotten the question, and needs no QueryCancel
+	Number  uint64 `json:"Number"`           // number of the query
+	Failed  bool   `json:"Failed,omitzero"`  // the replica could not respond in time; another replica may
+	Unknown bool   `json:"Unknown,omitzero"` // the replica does not support this kind of query
+	Last    bool   `json:"Last,omitzero"`    // the replica has dropped the query, so no QueryCancel is needed
 	Rejection
 	Body json.RawMessage `json:"Body"`
 }
 
-// Err returns the error of a question that another replica would not answer either, or nil.
-func (a *Response) Err() error {
-	if a.Unknown {
+// Err returns the response's error if a retry on another replica would not help, and nil otherwise.
+func (r *Response) Err() error {
+	if r.Unknown {
 		return fmt.Errorf("%w: the replica behind the link is of an older version, which cannot answer this: upgrade it", errs.ErrFormat)
 	}
-	return a.Rejection.Err()
+	return r.Rejection.Err()
 }
 
-// A SentEvent is an event on its way to a client. JSON takes its Cause for that of the Event.
+// A SentEvent is the wire form of a watch event. Its Cause field shadows Event.Cause, an error, in the JSON encoding.
 type SentEvent struct {
 	locktype.Event
-	Cause lockfsm.Cause `json:"Cause,omitempty"`
-	Note  string        `json:"Note,omitempty"`
+	Cause lockfsm.Cause `json:"Cause,omitempty"` // code of the error in Event.Cause
+	Note  string        `json:"Note,omitempty"`  // detail text of that error
 }
 
-// A ServiceQuery is what a hosted session wants in a slot of the fast tier. Its replica asks the owner, which has a session of its own
-// for it, and keeps nothing of it: the next call may come to another replica.
+// A ServiceQuery is a request of a lock-service session for a slot (partition) of the fast tier. The replica that
+// received the call forwards it to the slot's owner, which keeps its own session for the caller. The forwarding replica
+// keeps no state, because the next call may arrive at another replica.
 type ServiceQuery struct {
-	Op       wire.Op          `json:"Op"`      // Take, Release or Close
-	Session  string           `json:"Session"` // by which the owner knows it
-	Owner    string           `json:"Owner,omitzero"`
-	Tenant   string           `json:"Guest,omitzero"`
-	Lock     string           `json:"Lock,omitzero"`
-	Value    string           `json:"Value,omitzero"`
-	Token    fencing.Token    `json:"Token,omitzero"` // to be released
-	TTL      time.Duration    `json:"TTL,omitzero"`
-	Wait     time.Duration    `json:"Wait,omitzero"`
-	Delay    time.Duration    `json:"Delay,omitzero"`
-	Mode     queue.Mode       `json:"Mode,omitzero"`
-	Permits  int              `json:"Permits,omitzero"`
-	Limit    int              `json:"Limit,omitzero"`
-	MaxQueue uint32           `json:"MaxQueue,omitzero"`
-	Quotas   []locktype.Quota `json:"Quotas,omitzero"` // which the owner counts for each slot by itself
+	Op       wire.Op          `json:"Op"`                // Take, Release or Close
+	Session  string           `json:"Session"`           // key by which the slot owner identifies the session
+	Owner    string           `json:"Owner,omitzero"`    // owner label of the session
+	Tenant   string           `json:"Guest,omitzero"`    // tenant whose limits apply
+	Lock     string           `json:"Lock,omitzero"`     // name of the lock
+	Value    string           `json:"Value,omitzero"`    // value to attach to the hold
+	Token    fencing.Token    `json:"Token,omitzero"`    // token of the hold to release
+	TTL      time.Duration    `json:"TTL,omitzero"`      // TTL of the session
+	Wait     time.Duration    `json:"Wait,omitzero"`     // how long the request may wait for the lock
+	Delay    time.Duration    `json:"Delay,omitzero"`    // lock delay
+	Mode     queue.Mode       `json:"Mode,omitzero"`     // requested lock mode
+	Permits  int              `json:"Permits,omitzero"`  // number of permits requested
+	Limit    int              `json:"Limit,omitzero"`    // total number of permits of the semaphore
+	MaxQueue uint32           `json:"MaxQueue,omitzero"` // limit on the length of the wait queue
+	Quotas   []locktype.Quota `json:"Quotas,omitzero"`   // enforced by the owner for each slot separately
 
-	Number uint64        `json:"Number"`          // of the claim, in a numbered session
-	Age    time.Duration `json:"Age"`             // for how long the asking replica has had the request
-	Rejoin bool          `json:"Rejoin,omitzero"` // it has asked before, and the caller may have released the lock since
+	Number uint64        `json:"Number"`          // number of the claim (lock request), in a numbered session
+	Age    time.Duration `json:"Age"`             // time since the request reached the forwarding replica
+	Rejoin bool          `json:"Rejoin,omitzero"` // this is a retry, and the caller may have released the lock since
 }
 
-// A ServiceResponse is the answer to a ServiceQuery.
+// A ServiceResponse is the reply to a ServiceQuery. It carries a grant or the reason for a failure.
 type ServiceResponse struct {
 	Grant link.Grant           `json:"Grant,omitzero"`
 	Cause lockfsm.Cause        `json:"Why,omitzero"`

@@ -7,8 +7,8 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// A Reader answers the reads of the API, with the semantics that quorumlock.Node documents. A replica reads its own
-// state, a client asks over its link, and the fast tier wraps either.
+// A Reader serves the read operations of the API, with the semantics that quorumlock.Node documents. A replica reads
+// its own state, a client queries a replica, and the fast tier wraps either.
 type Reader interface {
 	Describe(ctx context.Context, name string) (locktype.LockInfo, error)
 	ListAfter(ctx context.Context, prefix, after string) iter.Seq2[locktype.LockInfo, error]
@@ -19,7 +19,7 @@ type Reader interface {
 
 type staleKey struct{}
 
-// AllowStale returns a context with which a reader on a replica asks no quorum.
+// AllowStale returns a context that lets a Reader on a replica use its local state without confirming it with a quorum.
 func AllowStale(ctx context.Context) context.Context { return context.WithValue(ctx, staleKey{}, true) }
 
 // IsStale reports whether ctx comes from AllowStale.

@@ -10,14 +10,15 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// A Rejection is why a replica does not do what a client asks. The zero Refusal is none.
+// A Rejection is the wire form of the reason why a replica rejects a client's request. The zero value means no
+// rejection.
 type Rejection struct {
-	Denied string               `json:"Denied,omitempty"` // by the application, and why
-	Busy   string               `json:"Busy,omitempty"`
-	Quota  *locktype.QuotaError `json:"Quota,omitempty"`
+	Denied string               `json:"Denied,omitempty"` // why the application denied the request
+	Busy   string               `json:"Busy,omitempty"`   // why the replica is too busy for the request
+	Quota  *locktype.QuotaError `json:"Quota,omitempty"`  // the quota that the request exceeds
 }
 
-// RejectionFor returns the refusal that carries err over a link.
+// RejectionFor converts err to a Rejection.
 func RejectionFor(err error) (r Rejection) {
 	switch {
 	case err == nil, errors.As(err, &r.Quota):
@@ -28,7 +29,7 @@ func RejectionFor(err error) (r Rejection) {
 	return Rejection{Denied: cmp.Or(err.Error(), "no reason given")}
 }
 
-// Err returns the error that the refusal carries, or nil.
+// Err converts r back to an error. It returns nil for the zero Rejection.
 func (r *Rejection) Err() error {
 	switch {
 	case r.Denied != "":
@@ -41,7 +42,7 @@ func (r *Rejection) Err() error {
 	return nil
 }
 
-// Kind is what the refusal counts as.
+// Kind returns the category under which the rejection is counted.
 func (r *Rejection) Kind() locktype.Refusal {
 	switch {
 	case r.Denied != "":
@@ -52,14 +53,14 @@ func (r *Rejection) Kind() locktype.Refusal {
 	return locktype.RefusalBusy
 }
 
-// A RequestRejection says why a replica took a request out of a batch.
+// A RequestRejection tells a client why a replica removed a request from its batch.
 type RequestRejection struct {
 	RequestID
-	Pending bool `json:"Late"` // it is not decided yet, and another verdict follows
+	Pending bool `json:"Late"` // authorization is still in progress, and another RequestRejection follows
 	Rejection
 }
 
-// A RequestID identifies an acquire or a call of a client by its number.
+// A RequestID identifies a client's request within a group: an acquire by Session and Hold, or another call by Call.
 type RequestID struct {
 	Group   int    `json:"Group"`
 	Session uint64 `json:"Session"`

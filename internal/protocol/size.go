@@ -6,19 +6,19 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// ChunkSize bounds the approximate size of the locks in one answer to a client, and in one EventSnapshot. A
-// lock that is larger goes alone. JSON may take six bytes for one, and StreamWindow such answers still stay
-// well below the maxWaiting of package server.
+// ChunkSize bounds the approximate size in bytes of the locks in one response to a client, and in one EventSnapshot. A
+// larger lock is sent on its own. JSON escaping can expand a byte to six, and StreamWindow such responses still stay
+// well below the limit on a client's send queue in package server.
 const ChunkSize = 512 << 10
 
-// claimSize is about what the fixed fields of a Holder, a Waiter or an Event take in JSON.
-const claimSize = 400
+// fixedFieldsSize is the approximate JSON size of the fixed fields of a Holder, a Waiter or an Event.
+const fixedFieldsSize = 400
 
-// lockSize returns about how many bytes a lock takes in a message.
+// lockSize returns the approximate encoded size of a lock in bytes.
 func lockSize(l *locktype.LockInfo) int {
-	size := claimSize/2 + len(l.Name)
+	size := fixedFieldsSize/2 + len(l.Name)
 	add := func(owner, value string, names []string) {
-		size += claimSize + len(owner) + len(value)
+		size += fixedFieldsSize + len(owner) + len(value)
 		for _, name := range names {
 			size += len(name)
 		}
@@ -35,9 +35,9 @@ func lockSize(l *locktype.LockInfo) int {
 	return size
 }
 
-// EventSize is lockSize for an event.
+// EventSize returns the approximate encoded size of an event in bytes.
 func EventSize(e *locktype.Event) int {
-	size := claimSize + len(e.Name) + len(e.Owner) + len(e.Value) + len(e.Slots)
+	size := fixedFieldsSize + len(e.Name) + len(e.Owner) + len(e.Value) + len(e.Slots)
 	for i := range e.Locks {
 		size += lockSize(&e.Locks[i])
 	}
@@ -49,12 +49,12 @@ func Chunks(locks []locktype.LockInfo) iter.Seq[[]locktype.LockInfo] {
 	return func(yield func([]locktype.LockInfo) bool) {
 		first, size := 0, 0
 		for i := range locks {
-			own := lockSize(&locks[i])
-			if size += own; size > ChunkSize && i > first {
+			n := lockSize(&locks[i])
+			if size += n; size > ChunkSize && i > first {
 				if !yield(locks[first:i:i]) {
 					return
 				}
-				first, size = i, own
+				first, size = i, n
 			}
 		}
 		if first < len(locks) {
@@ -63,5 +63,5 @@ func Chunks(locks []locktype.LockInfo) iter.Seq[[]locktype.LockInfo] {
 	}
 }
 
-// MaxHoldersReported is how many holders of a lock are reported to a client that does not get it.
+// MaxHoldersReported is the maximum number of holders reported to a client that fails to acquire a lock.
 const MaxHoldersReported = 16
