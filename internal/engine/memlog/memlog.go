@@ -1,5 +1,5 @@
-// Package memlog is the log of a group that has one replica and no disk. An entry is applied as soon as it is proposed,
-// and the state is lost with the process. Each slot of the fast tier has such a log.
+// Package memlog implements an in-memory log for a group with a single replica. An entry is applied as soon as it is
+// proposed, and the state is lost when the process exits. Each slot (partition) of the fast tier has such a log.
 package memlog
 
 import (
@@ -20,21 +20,22 @@ type Log struct {
 	machine raft.StateMachine
 	admit   func() (retry <-chan struct{}, err error)
 
-	mu      sync.Mutex
-	index   uint64        // of the last entry
+	mu      sync.Mutex    // guards the fields below; held while an entry is applied
+	index   uint64        // index of the last entry
 	resumed chan struct{} // closed by Resume; nil unless the log is stopped
 }
 
-// New returns the log of a replica. Start must be called before its first use.
+// New returns a log for the given replica. Start must be called before its first use.
 func New(replica uint64) *Log { return &Log{replica: replica} }
 
-// Start connects the state machine. The log calls admit before each entry and each barrier, never concurrently. An error
-// drops the entry. If admit returns a channel, the entry waits until that is closed, and admit is called again.
+// Start attaches the state machine. The log calls admit before each entry and each barrier, never concurrently. If
+// admit returns an error, the entry is dropped. If it returns a channel, the entry waits until the channel is closed,
+// and admit is called again.
 func (l *Log) Start(m raft.StateMachine, admit func() (retry <-chan struct{}, err error)) {
 	l.machine, l.admit = m, admit
 }
 
-// Stop makes further entries wait. When it returns, no entry is being applied.
+// Stop blocks further entries until Resume is called. When Stop returns, no entry is being applied.
 func (l *Log) Stop() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -53,7 +54,7 @@ func (l *Log) Resume() {
 	}
 }
 
-// Propose implements raft.Log.
+// Propose implements raft.Log. It applies the entry in the calling goroutine, once the log admits it.
 func (l *Log) Propose(ctx context.Context, entry []byte) error {
 	return l.run(ctx, func() { l.applyLocked(entry) })
 }
@@ -67,7 +68,7 @@ func (l *Log) TryPropose(entry []byte) error {
 	return err
 }
 
-// Apply is like Propose for a caller that changes the state machine itself. apply gets the index of the entry.
+// Apply is like Propose, for a caller that updates the state machine itself. apply receives the index of the entry.
 func (l *Log) Apply(ctx context.Context, apply func(index uint64)) error {
 	return l.run(ctx, func() {
 		l.index++
@@ -75,13 +76,13 @@ func (l *Log) Apply(ctx context.Context, apply func(index uint64)) error {
 	})
 }
 
-// Barrier implements raft.Log. Every entry is applied already, so it only needs to be admitted.
+// Barrier implements raft.Log. Every entry is already applied, so the barrier only waits to be admitted.
 func (l *Log) Barrier(ctx context.Context) error { return l.run(ctx, func() {}) }
 
-// Leader implements raft.Log.
+// Leader implements raft.Log. The only replica is always the leader, in term 1.
 func (l *Log) Leader() (replica, term uint64) { return l.replica, 1 }
 
-// InContact implements raft.Log.
+// InContact implements raft.Log. It always returns true.
 func (l *Log) InContact() bool { return true }
 
 // Log returns l, the log of the only group.
@@ -101,7 +102,7 @@ func (l *Log) applyLocked(entry []byte) {
 	l.machine.Apply([]raft.Entry{{Index: l.index, Cmd: entry}})
 }
 
-// run calls f with l.mu held, once the log runs and admits it.
+// run calls f with l.mu held, after waiting until the log is running and admit succeeds.
 func (l *Log) run(ctx context.Context, f func()) error {
 	for {
 		retry, err := l.tryRun(f)
@@ -116,6 +117,7 @@ func (l *Log) run(ctx context.Context, f func()) error {
 	}
 }
 
+// tryRun is like run, but instead of waiting it returns a channel that is closed when the caller should retry.
 func (l *Log) tryRun(f func()) (retry <-chan struct{}, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

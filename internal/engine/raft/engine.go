@@ -1,6 +1,6 @@
-// Package raft says what the rest of the library needs of a replicated log. Package replica
-// provides it over a Raft library, and tests over a simulated log; neither this package nor
-// what is built on it knows either of them.
+// Package raft defines the interfaces through which the rest of the library uses a replicated log. Package replica
+// implements them with a Raft library, and tests implement them with a simulated log. Neither this package nor the code
+// built on it depends on either implementation.
 package raft
 
 import (
@@ -8,29 +8,27 @@ import (
 	"time"
 )
 
-// A Log is what a state machine needs of the log of its group.
+// A Log is the replicated log of one Raft group, as its state machine uses it.
 //
-// What an engine says of a proposal only decides whether to propose again: whether it took
-// effect is learned from StateMachine.Apply, which every replica sees.
+// The result of a proposal only decides whether to propose again. Whether the entry took effect is learned from
+// StateMachine.Apply, which runs on every replica.
 type Log interface {
-	// Propose asks for entry to be appended to the log. It returns nil once the
-	// entry was applied on this replica, ErrDropped when it is certain that it
-	// never will be, ErrClosed after Close, and any other error (ErrUnknown, or
-	// ctx's) when nothing can be said: the entry may still be applied, much
-	// later. entry must not be changed afterwards, not even after an error.
+	// Propose submits entry to be appended to the log. It returns nil once the entry has been applied on this replica,
+	// ErrDropped if it will certainly never be applied, and ErrClosed after Close. Any other error (ErrUnknown or ctx's
+	// error) leaves the outcome unknown: the entry may still be applied, much later. The caller must not modify entry
+	// afterwards, even after an error.
 	Propose(ctx context.Context, entry []byte) error
 
-	// Barrier returns nil once this replica has applied everything that was
-	// committed anywhere when Barrier was called, so that a look at the local
-	// state is linearizable. It tries once, for a short time: the caller tries again.
+	// Barrier returns nil once this replica has applied every entry that was committed when Barrier was called, so that
+	// a read of the local state is linearizable. It makes one short attempt; the caller retries.
 	Barrier(ctx context.Context) error
 
-	// Leader returns who leads, as this replica believes, and in which term.
-	// Replica 0 stands for nobody. It is a hint: never a ground to grant anything.
+	// Leader returns the leader and term known to this replica. Replica 0 means no leader. The result is a hint, and
+	// must never be the basis for a grant.
 	Leader() (replica, term uint64)
 
-	// InContact reports whether this replica has heard the leader, or leads and has heard a
-	// majority, within the last election timeout. It is a hint, as Leader is.
+	// InContact reports whether, within the last election timeout, this replica has heard from the leader or, as the
+	// leader, from a quorum. Like Leader, it is a hint.
 	InContact() bool
 }
 
@@ -38,161 +36,164 @@ type Log interface {
 type Engine interface {
 	Log
 
-	// Transfer asks that leadership move to another replica and returns when it
-	// has moved or ctx ended.
+	// Transfer requests a leadership transfer to another replica, and returns when it has completed or ctx is done.
 	Transfer(ctx context.Context, to uint64) error
 
-	// TransferTargets returns which other voters were heard a moment ago, first those who have most of the log, as
-	// far as this replica knows as the leader. It is a hint.
+	// TransferTargets returns the other voters that were recently in contact, those with the most complete log first,
+	// as far as this replica knows as the leader. It is a hint.
 	TransferTargets() []uint64
 
-	// SnapshotIndex returns the index of the newest snapshot on disk; 0 for none.
+	// SnapshotIndex returns the index of the newest snapshot on disk, or 0 if there is none.
 	SnapshotIndex() uint64
 
-	// Members returns the voting replicas and the addresses at which they are dialled.
+	// Members returns the voting replicas and the addresses at which they are dialed.
 	Members() map[uint64]string
 
-	// Membership returns who is in the group, as of when it was called or later. It tries
-	// once, as Barrier does, and the caller chooses the timeout. It returns ErrLeft once this replica
-	// has learned of its own removal from the group: it hears of the group no more.
+	// Membership returns the group's membership as of the time of the call or later. Like Barrier it makes one attempt,
+	// but the caller chooses the timeout. It returns ErrLeft once this replica has learned of its own removal, after
+	// which it receives no updates from the group.
 	Membership(ctx context.Context) (Membership, error)
 
-	// Change makes one change of the membership, unless another was made after the
-	// one that at names: see Membership.ConfigChangeID. It tries once. Whatever it returns, what
-	// became of the change is seen in Membership: it may also be made later.
+	// Change applies one membership change, provided that at still identifies the latest change (see
+	// Membership.ConfigChangeID). It makes one attempt. Whatever it returns, only Membership shows the outcome, and the
+	// change may still be applied later.
 	Change(ctx context.Context, at uint64, c Change) error
 }
 
-// A Host has the engines of all groups: they share a directory and a port.
+// A Host runs the engines of all Raft groups on one replica. They share a directory and a port.
 type Host interface {
 	// Group returns the engine of one group.
 	Group(i int) Engine
 
-	// AnnounceAddress notes where a replica is that is added, and tells the others.
+	// AnnounceAddress records the address of a replica that is being added, and sends it to the other replicas.
 	AnnounceAddress(ctx context.Context, replica uint64, address string) error
 
-	// Alive returns which of some replicas answer now, or were heard a moment ago by
-	// this one or by one that answers. It asks all of them.
+	// Alive probes all the given replicas. It reports those that respond, or that were recently in contact with this
+	// replica or with one that responds.
 	Alive(ctx context.Context, replicas []uint64) map[uint64]bool
 
-	// PeerLists asks the addresses in Options.Peers, and returns the list of each other replica that answers. It is empty
-	// for one without a list, or of an earlier release.
+	// PeerLists queries the addresses in Options.Peers, and returns the peer list of each other replica that responds.
+	// The list is empty for a replica that has none or runs an earlier release.
 	PeerLists(ctx context.Context) map[uint64][]string
 
-	// PeerReady asks the addresses in Options.Peers, and reports whether Events.Ready is true on another member that hears a leader.
-	// Meanwhile it calls onRival, possibly concurrently, for each replica of another cluster that lists this one's address.
-	PeerReady(ctx context.Context, onRival func()) bool
+	// PeerReady queries the addresses in Options.Peers, and reports whether Events.Ready is true on another member that
+	// is in contact with a leader. Meanwhile it calls onConflict, possibly concurrently, for each replica of another
+	// cluster that lists this replica's address.
+	PeerReady(ctx context.Context, onConflict func()) bool
 
-	// Zone returns the zone that a replica said that it is in, or "".
+	// Zone returns the zone that a replica advertised, or "".
 	Zone(replica uint64) string
 
-	// ElectionTimeouts returns the election timeout that each other replica said that it has when
-	// it was last met, and Places where each is dialled, as far as is known here.
+	// ElectionTimeouts returns the election timeout that each other replica reported in its last handshake.
 	ElectionTimeouts() map[uint64]time.Duration
+	// Addresses returns the address at which each replica is dialed, as far as this replica knows.
 	Addresses() map[uint64]string
 
-	// DiskIDs returns the storages with which this replica has met others itself, its
-	// own included, and those that the log names.
-	DiskIDs() (seen, paired map[uint64][16]byte)
+	// DiskIDs returns disk IDs by replica. seen holds this replica's own and those from its handshakes with peers.
+	// bound holds those recorded in the log.
+	DiskIDs() (seen, bound map[uint64][16]byte)
 
-	// Connect makes a stream to another replica, whose Events.OnStream is given the other end.
+	// Connect opens a stream to another replica, which receives the other end in Events.OnStream.
 	Connect(ctx context.Context, replica uint64) (Stream, error)
 
-	// Unreachable returns to which replicas a connection failed of late, and why.
+	// Unreachable returns the replicas to which a connection recently failed, with the errors.
 	Unreachable() map[uint64]error
 
-	// Warnings names the processes of other clusters that were refused of late, and the long snapshot transfers.
+	// Warnings describes recently rejected processes of other clusters, and long-running snapshot transfers.
 	Warnings() []string
 
-	// LastContacts returns when some replicas were last heard. While there is a leader, that is the leader's word.
+	// LastContacts returns the last contact with each of the given replicas. While there is a leader, the values are
+	// the ones that the leader reports.
 	LastContacts(replicas []uint64) map[uint64]Contact
 
 	// RoundTrip returns the measured round trip to a group's leader, or from the leader to a quorum. It is a hint, and 0 if unknown.
 	RoundTrip(group int) time.Duration
 
-	// Levels returns which feature level each other replica that is connected to this
-	// one speaks; 0 for one of a version that does not say.
+	// Levels returns the feature level that each connected peer supports, or 0 for a version that does not report one.
 	Levels() map[uint64]byte
 
-	// ReportDelays tells the others how slow this replica is. It does not block, and is to be called again and again: a
-	// report may be lost.
+	// ReportDelays sends this replica's measured delays to its peers. It does not block. A report may be lost, so the
+	// caller must repeat it periodically.
 	ReportDelays(d Delays)
 
-	// Delays returns the latest report of each replica. Those of an older version make none.
+	// Delays returns the latest report of each replica. Replicas of an older version send none.
 	Delays() map[uint64]DelayReport
 
-	// PendingWrite returns for how long a write that is under way has waited for the disk, or 0. It never blocks, and also works
-	// during Close. Writes other than the log's count from the first call that finds them.
+	// PendingWrite returns how long a write in progress has been waiting for the disk, or 0. It never blocks, and also
+	// works during Close. Writes other than the log's are timed from the first call that observes them.
 	PendingWrite() time.Duration
-	// CatchingUp reports whether this replica has been waiting for a snapshot for some election timeouts. It never blocks.
+	// CatchingUp reports whether this replica has been waiting for a snapshot for several election timeouts. It never
+	// blocks.
 	CatchingUp() bool
 
-	// DeclineLeadership makes this replica refuse leadership transfers from now on. It returns once those that it has already
-	// accepted have succeeded or failed, or ctx has ended.
+	// DeclineLeadership makes this replica reject leadership transfers from now on. It returns once the transfers that
+	// it has already accepted have succeeded or failed, or ctx is done.
 	DeclineLeadership(ctx context.Context)
 
-	// AnnounceLeave tells the others that this replica ends now, as far as they can be told in
-	// a moment.
+	// AnnounceLeave notifies the peers that this replica is shutting down. It is best effort, and waits only briefly.
 	AnnounceLeave()
 
-	// LeftGracefully returns which other replicas have said goodbye and were not started
-	// again since, as far as known here.
+	// LeftGracefully returns the peers that have sent a leave notice and, as far as this replica knows, have not
+	// restarted.
 	LeftGracefully() map[uint64]bool
 
-	// Close stops at once and waits until nothing calls a StateMachine any more.
-	// It is idempotent, and safe with calls under way, which fail.
+	// Close stops the host immediately, and waits until no StateMachine call is in progress. It is idempotent, and safe
+	// to call concurrently with other methods, which then fail.
 	Close() error
 }
 
-// A Contact says when a replica was last heard.
+// A Contact describes the last contact with a replica.
 type Contact struct {
-	Ago time.Duration // negative for never, or if nobody has said
-	Err error         // why connections to it fail; nil if none did
-	// CatchingUp describes a long snapshot transfer to it, during which it confirms no entry; "" without one.
+	Ago time.Duration // time since the contact; negative if there was none or it is unknown
+	Err error         // why connections to the replica fail; nil if none has failed
+	// CatchingUp describes a long snapshot transfer to the replica, during which it acknowledges no entries. It is ""
+	// if there is none.
 	CatchingUp string
-	// RoundTrip is the round trip between it and the leader, or this replica if nobody leads. It is 0 unless it is too long.
+	// RoundTrip is the round-trip time between the replica and the leader, or this replica if there is no leader. It is
+	// 0 unless the time is excessive.
 	RoundTrip time.Duration
 }
 
-// An Identity tells this incarnation of a replica from all others.
+// An Identity distinguishes this incarnation of a replica from all others.
 type Identity struct {
-	Epoch  uint64   // how often the directory was opened, this time included
-	DiskID [16]byte // of the directory; another one after it was wiped
-	Backup string   // sum of the backup from which the cluster was bootstrapped, or ""
+	Epoch  uint64   // number of times the directory has been opened, including this time
+	DiskID [16]byte // identifies the directory; changes when it is wiped
+	Backup string   // checksum of the backup from which the cluster was bootstrapped, or ""
 
-	Initial  bool     // it is an initial member, which votes from the start
-	Replaces []uint64 // the members that had its address when it was admitted
-	MinLevel byte     // a feature level that every member speaks, connected or not; 0 if none is known
+	Initial  bool     // the replica is an initial member, which votes from the start
+	Replaces []uint64 // the members that had this replica's address when it joined
+	MinLevel byte     // a feature level that every member supports, connected or not; 0 if unknown
 }
 
-// Events are how a Host reports what nobody asked it for. They are called from its
-// goroutines and must not block or call it.
+// Events holds the callbacks of a Host. They run on the Host's goroutines and, unless noted otherwise, must not block
+// or call the Host.
 type Events struct {
-	// OnLeaderChange is called when this replica learns of a new leader of a group, or
-	// (replica 0) that there is none.
+	// OnLeaderChange is called when this replica learns of a group's new leader. replica is 0 if there is no leader.
 	OnLeaderChange func(group int, replica, term uint64)
-	// OnFailure is called when this replica has failed any more, with the reason: peers
-	// will not talk to it, it was removed (ErrRemoved), or it cannot note that it takes part.
+	// OnFailure is called with the reason when this replica can no longer take part: its peers reject it, it was
+	// removed (ErrRemoved), or it cannot persist the record of its participation.
 	OnFailure func(err error)
 	// OnMembershipChange is called when the membership may have changed.
 	OnMembershipChange func()
-	// OnPeerLeft is called when another replica has said goodbye.
+	// OnPeerLeft is called when another replica has sent a leave notice.
 	OnPeerLeft func()
-	// OnLogSync is called after each write to the log on disk, with how long it took until it was durable.
+	// OnLogSync is called after each write to the log on disk, with the time that the write took to become durable.
 	OnLogSync func(took time.Duration)
-	// OnStream is given the other end of a stream that another replica has made. It may block: the
-	// stream ends when it returns.
+	// OnStream is called with a stream that another replica has opened. It may block. The stream is closed when it
+	// returns.
 	OnStream func(from uint64, s Stream)
-	// Admit is asked to make an empty directory a member. It may block for up to a second, and call the Host.
+	// Admit handles a join request from a replica with an empty directory. It may block for up to a second, and may
+	// call the Host.
 	Admit func(JoinRequest) JoinResponse
-	// Ready is asked whether this replica may grant locks.
+	// Ready reports whether this replica may grant locks.
 	Ready func() bool
-	// OnNoQuorum is called with advice when too few voters answer at the listed addresses, and with "" when that has ended.
+	// OnNoQuorum is called with advice for the operator when too few voters respond at the listed addresses, and with
+	// "" when that condition clears.
 	OnNoQuorum func(advice string)
 }
 
-// A Stream carries frames between two replicas, whole and in order, until one end closes it. One call of
-// Receive may be under way at once. What it returns belongs to the caller. Send does not keep the frame.
+// A Stream carries frames between two replicas, whole and in order, until one end closes it. At most one Receive may be
+// in progress at a time, and the caller owns the slice that it returns. Send does not retain the frame.
 type Stream interface {
 	Send(frame []byte) error
 	Receive() ([]byte, error)
