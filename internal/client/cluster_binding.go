@@ -190,7 +190,7 @@ func (c *Client) skipForeign(w *protocol.Welcome) error {
 // rebind binds the client to the cluster that sent w, which has replaced its own. The next hello asks for that cluster.
 func (c *Client) rebind(w *protocol.Welcome) {
 	other := protocol.ClusterRef{Name: w.Cluster, ID: w.ID}
-	c.log.Warn("the cluster of this client is gone: it follows the one in its place", "err", fmt.Errorf("%w: %s", errForeign, other))
+	c.log.Warn("this client's cluster was replaced: switching to the new cluster", "err", fmt.Errorf("%w: %s", errForeign, other))
 	c.hello.MaxPreviousNumber, c.hello.Client = max(c.hello.MaxPreviousNumber, c.hello.Client), 0
 	if !c.Resumable() {
 		c.hello.Secret = newSecret()
@@ -203,7 +203,7 @@ func (c *Client) rebind(w *protocol.Welcome) {
 func (c *Client) switchCluster(w *protocol.Welcome) error {
 	m := c.Manager
 	if w.Groups != len(m.Groups()) { // lock names would map to the wrong groups
-		m.Fail(fmt.Errorf("%w: the cluster has %d now, and had %d: open the client anew", errs.ErrGroups, w.Groups, len(m.Groups())))
+		m.Fail(fmt.Errorf("%w: the cluster has %d now, and had %d: reopen the client", errs.ErrGroups, w.Groups, len(m.Groups())))
 		return errs.ErrGroups
 	}
 	c.rebind(w)
@@ -234,7 +234,7 @@ func (c *Client) recordCluster(cluster protocol.ClusterRef) {
 	t.persisted = b.cluster
 	text, _ := json.Marshal(b.cluster) // cannot fail for this type
 	if err := t.persist(text); err != nil {
-		c.log.Warn("the cluster is not stored beside the identity: the next process accepts any", "err", err)
+		c.log.Warn("cannot store the cluster with the identity: the next process will accept any cluster", "err", err)
 	}
 }
 

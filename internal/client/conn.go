@@ -158,7 +158,7 @@ func (c *Conn) serveLink(l establishedLink) error {
 	defer context.AfterFunc(m.Ctx, l.stream.Close)()
 	if client := l.welcome.Client; client != m.ID() || c.stateLost {
 		c.stateLost = false
-		c.log.Warn("the cluster has forgotten this client: it begins anew", "client", client.Replica)
+		c.log.Warn("the cluster has forgotten this client: starting a new incarnation", "client", client.Replica)
 		m.BeginIncarnation(client, c.hello.FirstBatch)
 	}
 	c.setLink(l.stream)

@@ -185,5 +185,5 @@ var (
 
 	// errNoIdentity makes a resumable client skip a replica of an older version. That replica would not start a new
 	// incarnation, but would show the locks of the previous one, which may still be using them.
-	errNoIdentity = fmt.Errorf("%w: replica is of an older version, which knows no identities: upgrade it", errs.ErrFormat)
+	errNoIdentity = fmt.Errorf("%w: replica is of an older version, which does not support identities: upgrade it", errs.ErrFormat)
 )

@@ -167,7 +167,7 @@ func (c *Conn) deliverResponse(resp protocol.Response) error {
 	case responses <- resp:
 		return nil
 	default:
-		return fmt.Errorf("%w: answer that was not asked for", protocol.ErrMalformed)
+		return fmt.Errorf("%w: unexpected response", protocol.ErrMalformed)
 	}
 }
 
@@ -261,7 +261,7 @@ func Stream[T any](ctx context.Context, c *Conn, next func() *protocol.Query, ea
 }
 
 // errStopped signals that the consumer wants no more responses.
-var errStopped = errors.New("over")
+var errStopped = errors.New("stopped")
 
 // readResponses passes each response to each and acknowledges it, until the stream ends or each returns false.
 func readResponses[T any](ctx context.Context, pq *pendingQuery, each func(T) bool) error {

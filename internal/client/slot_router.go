@@ -288,7 +288,7 @@ func muxHandshake(s link.Stream, binding *clusterBinding) (confirmation protocol
 		return confirmation, err
 	}
 	if len(frame) == 0 || frame[0] != protocol.FrameCluster {
-		return confirmation, fmt.Errorf("the replica carries no links of a client of %s", binding.cluster)
+		return confirmation, fmt.Errorf("the replica does not multiplex links for a client of %s", binding.cluster)
 	}
 	return confirmation, protocol.ReadJSON(frame, &confirmation)
 }

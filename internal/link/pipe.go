@@ -14,7 +14,7 @@ const maxUnread = 32 << 20
 
 var (
 	errClosed     = errors.New("link: closed")
-	errBufferFull = errors.New("link: too much was sent that is not read yet")
+	errBufferFull = errors.New("link: too much unread data")
 )
 
 // Pipe returns the two ends of an in-memory Stream.

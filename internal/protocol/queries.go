@@ -76,7 +76,7 @@ type Response struct {
 // Err returns the response's error if a retry on another replica would not help, and nil otherwise.
 func (r *Response) Err() error {
 	if r.Unknown {
-		return fmt.Errorf("%w: the replica behind the link is of an older version, which cannot answer this: upgrade it", errs.ErrFormat)
+		return fmt.Errorf("%w: the connected replica is of an older version, which does not support this query: upgrade it", errs.ErrFormat)
 	}
 	return r.Rejection.Err()
 }
