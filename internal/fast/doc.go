@@ -1,7 +1,9 @@
-// Package fast is the fast tier, which grants names from the memory of one replica.
+// Package fast implements the fast tier, which grants locks from the memory of one replica instead of through Raft.
 //
-// Its names are partitioned into slots. The owner of a slot holds the slot's strict lock, and runs a state
-// and a server over a log in memory (slot.go). Whoever uses the slot is a client of that server. A Tier has a
-// process's clients of slots. An Owner is the Tier of a replica: it also owns slots, and moves them to other
-// replicas (handover.go). The argument is in docs/design/fast-tier.md.
+// Fast lock names are hashed into slots. The owner of a slot is the replica that holds the slot's lock in the strict
+// (Raft-replicated) tier. It runs a lock table and a server on top of an in-memory log (owned_slot.go), and every
+// process that uses the slot is a client of that server.
+//
+// A Tier manages a process's slot clients. An Owner is the Tier of a replica: it also owns slots and hands them over to
+// other replicas (handover.go). The safety argument is in docs/design/fast-tier.md.
 package fast

@@ -54,11 +54,11 @@ func TestFastHostedLockEndsWithCloseSession(t *testing.T) {
 		s.Grant(id, "fast/job", 1)
 		via, owner := s.Bystander("fast/job")
 		slot := fast.ProbeSlotAt(probe.Parts(s.Nodes[owner]).Owner, shard.SlotOf("fast/job"))
-		require.True(s.T, slot.Stop(s.Ctx))
+		require.True(s.T, slot.Pause(s.Ctx))
 		short, cancel := context.WithTimeout(s.Ctx, 2*time.Second)
 		defer cancel()
 		require.ErrorIs(s.T, s.At(via).Close(short, id), context.DeadlineExceeded)
-		slot.GoOn()
+		slot.Resume()
 		require.ErrorIs(s.T, s.At(via).Close(s.Ctx, id), quorumlock.ErrSessionExpired)
 		require.Empty(s.T, s.Claims("fast/job"))
 	})
@@ -69,11 +69,11 @@ func TestFastLocksAreFreeAfterARestart(t *testing.T) {
 		simtest.RunService(t, 1, func(s *simtest.Service) {
 			holder, owner := s.HoldFast("fast/job")
 			if moved { // the table knows whose the session is
-				heir := uint64(4)
-				if owner == heir {
-					heir = 5
+				target := uint64(4)
+				if owner == target {
+					target = 5
 				}
-				require.NoError(s.T, fast.ProbeSlotAt(probe.Parts(s.Nodes[owner]).Owner, shard.SlotOf("fast/job")).HandOver(s.Ctx, heir))
+				require.NoError(s.T, fast.ProbeSlotAt(probe.Parts(s.Nodes[owner]).Owner, shard.SlotOf("fast/job")).HandOver(s.Ctx, target))
 			}
 			require.NoError(s.T, s.Nodes[holder].Close())
 			simtest.Elapse(time.Second)

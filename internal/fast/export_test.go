@@ -13,17 +13,17 @@ import (
 )
 
 // ProbeOpenSlotClient does what a call does that has found no client of a slot.
-func ProbeOpenSlotClient(t *Tier, slot int) { <-t.open(slot).done }
+func ProbeOpenSlotClient(t *Tier, slot int) { <-t.startOpen(slot).done }
 
 // ProbeBreakSlotLink closes the present link of a node to a slot.
-func ProbeBreakSlotLink(t *Tier, slot int) { t.using[slot].Load().Current().Close() }
+func ProbeBreakSlotLink(t *Tier, slot int) { t.slotClients[slot].Load().Current().Close() }
 
 // A SlotProbe is a slot that a replica owns, or tries to.
 type SlotProbe struct{ o *ownedSlot }
 
 // Settled waits until it is known whether the replica owns the slot, and returns why it does not.
 func (s SlotProbe) Settled() error {
-	<-s.o.settled
+	<-s.o.acquireDone
 	return s.o.err
 }
 
@@ -36,11 +36,11 @@ func (s SlotProbe) Log() *memlog.Log { return s.o.log }
 // View calls f with the slot's table.
 func (s SlotProbe) View(f func(lockfsm.View)) { s.o.table.Groups[0].Machine.View(f) }
 
-// Stop stops the slot until GoOn. A hand-over waits for that before it sends the table.
-func (s SlotProbe) Stop(ctx context.Context) bool { return s.o.stop(ctx) }
+// Pause pauses the slot until Resume. A handover waits for that before it sends the table.
+func (s SlotProbe) Pause(ctx context.Context) bool { return s.o.pause(ctx) }
 
-// GoOn undoes Stop.
-func (s SlotProbe) GoOn() { s.o.goOn() }
+// Resume undoes Pause.
+func (s SlotProbe) Resume() { s.o.resume() }
 
 // HandOver gives the slot with its table to another replica.
 func (s SlotProbe) HandOver(ctx context.Context, to uint64) error { return s.o.handOver(ctx, to) }
@@ -53,19 +53,19 @@ func (s SlotProbe) SendTable(to link.Stream) error {
 	return s.o.table.Groups[0].Machine.Snapshot()(link.Writer{Stream: to}, nil)
 }
 
-// GiveTo is a step of HandOver: it hands the strict lock over without reading first whether the heir waits.
-func (s SlotProbe) GiveTo(ctx context.Context, heir sessions.ID) error {
-	return s.o.hold.HandOverTo(ctx, heir)
+// TransferLock is a step of HandOver: it hands the strict lock over without checking that the target is queued.
+func (s SlotProbe) TransferLock(ctx context.Context, target sessions.ID) error {
+	return s.o.hold.HandOverTo(ctx, target)
 }
 
 // DropSpareTokens lowers the ceiling of the slot's tokens to what the next entry needs.
 func (s SlotProbe) DropSpareTokens() {
 	fsm := s.o.table.Groups[0].Machine
-	fsm.Update(func() { s.o.supply.ceiling = s.o.supply.needed(fsm.ViewLocked()) })
+	fsm.Update(func() { s.o.tokens.ceiling = s.o.tokens.requiredCeiling(fsm.ViewLocked()) })
 }
 
-// OpenHosted does what a call does that has found its hosted session unknown in the slot.
-func (s SlotProbe) OpenHosted(ctx context.Context, q *protocol.ServiceQuery) error {
+// OpenServiceSession does what a call does when the slot does not know its lock-service session.
+func (s SlotProbe) OpenServiceSession(ctx context.Context, q *protocol.ServiceQuery) error {
 	return lockservice.ProbeOpenHosted(ctx, s.o.service, q)
 }
 

@@ -21,8 +21,9 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// declined answers an offer to a replica that shuts down. Earlier releases take it for a malformed session id, and also move on.
-var declined = []byte("shutting down")
+// declineFrame is how a replica that is shutting down rejects a handover offer. Earlier releases parse it as a
+// malformed session ID, and so also move on to the next target.
+var declineFrame = []byte("shutting down")
 
 var (
 	errDeclined    = errors.New("the replica is shutting down too")
@@ -30,169 +31,178 @@ var (
 	errUnreachable = errors.New("the replica cannot be reached")
 )
 
-// rebalance hands the slot to a replica that comes before this one in the order of the slot, if that ran at the last look already. One
-// that was just started may be about to be stopped again. Slots are moved one at a time.
-func (o *ownedSlot) rebalance() {
-	t, ls, before := o.t, o.t.local, o.better
+// maybeRebalance hands the slot over to a more preferred replica, but only if the previous call found the same
+// incarnation: a replica that has just started may be about to stop again. A replica rebalances one slot at a time.
+func (o *ownedSlot) maybeRebalance() {
+	ow, ls, previous := o.owner, o.owner.local, o.rebalanceTarget
 	ctx, cancel := ls.Clock.WithTimeout(ls.Ctx, ls.ElectionTimeout)
 	defer cancel()
-	if o.better = o.first(ctx); o.better.IsZero() || o.better != before || !t.moving.CompareAndSwap(false, true) {
+	if o.rebalanceTarget = o.preferredTarget(ctx); o.rebalanceTarget.IsZero() || o.rebalanceTarget != previous ||
+		!ow.rebalancing.CompareAndSwap(false, true) {
 		return
 	}
-	defer t.moving.Store(false)
-	if err := o.handOver(ctx, o.better.Replica); err != nil {
-		ls.Log.Info("slot of the fast tier not handed back", "slot", o.slot, "to", o.better.Replica, "err", err)
+	defer ow.rebalancing.Store(false)
+	if err := o.handOver(ctx, o.rebalanceTarget.Replica); err != nil {
+		ls.Log.Info("slot of the fast tier not handed back", "slot", o.slot, "to", o.rebalanceTarget.Replica, "err", err)
 	}
 }
 
-// first returns the present incarnation of the first replica in the order of the slot that is alive and not slow, if that comes before
-// this one.
-func (o *ownedSlot) first(ctx context.Context) (p sessions.ID) {
-	ls := o.t.local
-	before := slices.DeleteFunc(o.t.order(o.slot), func(id uint64) bool {
-		return CompareOwners(o.slot, id, ls.ReplicaID()) >= 0 || o.t.monitor.Delays.ShouldAvoid(id)
+// preferredTarget returns the current incarnation of the slot's most preferred replica that is alive and not slow. It
+// returns the zero ID if no such replica ranks before this one.
+func (o *ownedSlot) preferredTarget(ctx context.Context) (target sessions.ID) {
+	ls := o.owner.local
+	preferred := slices.DeleteFunc(o.owner.candidates(o.slot), func(id uint64) bool {
+		return CompareOwners(o.slot, id, ls.ReplicaID()) >= 0 || o.owner.monitor.Delays.ShouldAvoid(id)
 	})
-	if len(before) == 0 { // as a rule
-		return p
+	if len(preferred) == 0 { // the common case
+		return target
 	}
-	alive := ls.Host().Alive(ctx, before)
-	if i := slices.IndexFunc(before, func(id uint64) bool { return alive[id] }); i >= 0 {
-		ls.Groups[0].Machine.View(func(state lockfsm.View) { p = state.Registry().Present(before[i]) })
+	alive := ls.Host().Alive(ctx, preferred)
+	if i := slices.IndexFunc(preferred, func(id uint64) bool { return alive[id] }); i >= 0 {
+		ls.Groups[0].Machine.View(func(state lockfsm.View) { target = state.Registry().Present(preferred[i]) })
 	}
-	return p
+	return target
 }
 
-// handOver gives the slot with its table to another replica. If that does not get so far that it could have the slot, this one goes on.
+// handOver transfers the slot (a partition of the fast tier) and its lock table to another replica, the target:
+//
+//   - The owner sends an offer, and the target queues for the slot's strict lock.
+//   - The owner pauses the slot and sends the table.
+//   - The owner hands the strict lock over to the target, and then sends a confirmation.
+//
+// If the handover fails before the target could have the lock, this replica resumes serving the slot.
 func (o *ownedSlot) handOver(ctx context.Context, to uint64) error {
-	ls := o.t.local
-	// If it does not answer, there is time for another one.
-	some, done := ls.Clock.WithTimeout(ctx, ls.ElectionTimeout/2+ls.Scheduling.Slack(connectWaits))
-	s, err := ls.Host().Connect(some, to)
-	done()
+	ls := o.owner.local
+	// A short timeout leaves time to try another target.
+	connectCtx, cancelConnect := ls.Clock.WithTimeout(ctx, ls.ElectionTimeout/2+ls.Scheduling.Slack(connectWaits))
+	s, err := ls.Host().Connect(connectCtx, to)
+	cancelConnect()
 	if err != nil {
 		return fmt.Errorf("%w: %w", errUnreachable, err)
 	}
 	defer s.Close()
-	heir, err := o.offer(ctx, s)
+	target, err := o.offer(ctx, s)
 	if err != nil {
 		return err
 	}
-	if !o.stop(ctx) {
+	if !o.pause(ctx) {
 		return cmp.Or(o.hold.Err(), ctx.Err())
 	}
-	defer o.goOn()
+	defer o.resume()
 	if err := o.sendTable(ctx, s); err != nil {
 		return err
 	}
-	if !o.awaits(heir) {
+	if !o.isWaiter(target) {
 		return errs.ErrNoWaiter
 	}
-	// From here on there is no way back. If the next owner is not told, all is lost: so there is time for as long as anybody relies on
-	// the slot.
+	// This is the point of no return. If the target gets no confirmation, all locks in the slot are lost, so the
+	// timeout lasts as long as any client can depend on the slot.
 	ctx, cancel := ls.Clock.WithTimeout(ls.Ctx, o.hold.Remaining()+ls.Scheduling.Slack(proposalWaits))
 	defer cancel()
 	defer context.AfterFunc(ctx, s.Close)()
-	if err = o.hold.HandOverTo(ctx, heir); err == nil {
+	if err = o.hold.HandOverTo(ctx, target); err == nil {
 		err = s.Send([]byte{protocol.FrameOffer})
 	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", errUnconfirmed, err)
 	}
-	_, _ = s.Receive() // until the heir has heard it
+	_, _ = s.Receive() // keep the stream open until the target has read the confirmation
 	return nil
 }
 
-// offer returns the session with which the other replica waits for the slot. That takes up to ten round trips, during which the
-// slot is served.
-func (o *ownedSlot) offer(ctx context.Context, s link.Stream) (heir sessions.ID, err error) {
-	ls := o.t.local
-	ctx, cancel := ls.Clock.WithTimeout(ctx, 2*ls.ElectionTimeout+ls.Scheduling.Slack(handOverWaits))
+// offer offers the slot to the target, and returns the target's session once that is queued for the slot's lock. This
+// takes up to ten round trips, during which the slot is still served.
+func (o *ownedSlot) offer(ctx context.Context, s link.Stream) (target sessions.ID, err error) {
+	ls := o.owner.local
+	ctx, cancel := ls.Clock.WithTimeout(ctx, 2*ls.ElectionTimeout+ls.Scheduling.Slack(handoverWaits))
 	defer cancel()
 	defer context.AfterFunc(ctx, s.Close)()
-	if err := s.Send(binary.AppendUvarint([]byte{protocol.FrameOffer, byte(o.slot)}, uint64(o.delay))); err != nil {
-		return heir, err
+	if err := s.Send(binary.AppendUvarint([]byte{protocol.FrameOffer, byte(o.slot)}, uint64(o.lockDelay))); err != nil {
+		return target, err
 	}
 	frame, err := s.Receive()
 	switch {
 	case err != nil:
-		return heir, err
-	case bytes.Equal(frame, declined):
-		return heir, errDeclined
+		return target, err
+	case bytes.Equal(frame, declineFrame):
+		return target, errDeclined
 	}
-	for err = json.Unmarshal(frame, &heir); err == nil && !o.awaits(heir); err = cmp.Or(ctx.Err(), ls.Ctx.Err()) {
+	for err = json.Unmarshal(frame, &target); err == nil && !o.isWaiter(target); err = cmp.Or(ctx.Err(), ls.Ctx.Err()) {
 		ls.Sleep(time.Millisecond, ctx.Done())
 	}
-	return heir, err
+	return target, err
 }
 
-// sendTable sends the table of the paused slot, and checks that the log answers. It gives up after an election timeout without
-// progress, which the trust of the holders outlasts. The stream is still open if it returns nil.
+// sendTable sends the table of the paused slot, and checks that the strict tier has a quorum. It gives up after an
+// election timeout without progress, which the holders' local leases outlast. If it returns nil, the stream is still
+// open.
 func (o *ownedSlot) sendTable(ctx context.Context, s link.Stream) error {
-	ls := o.t.local
+	ls := o.owner.local
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	timeout := ls.ElectionTimeout + ls.Scheduling.Slack(handOverWaits)
-	watched := watchedStream{Stream: s, timeout: timeout, stalled: ls.Clock.AfterFunc(timeout, cancel)}
-	defer watched.stalled.Stop()
-	inTime := context.AfterFunc(ctx, s.Close)
-	if err := watched.Send([]byte(o.table.Cluster)); err != nil {
+	timeout := ls.ElectionTimeout + ls.Scheduling.Slack(handoverWaits)
+	stream := watchdogStream{Stream: s, timeout: timeout, stallTimer: ls.Clock.AfterFunc(timeout, cancel)}
+	defer stream.stallTimer.Stop()
+	cancelClose := context.AfterFunc(ctx, s.Close)
+	if err := stream.Send([]byte(o.table.Cluster)); err != nil {
 		return err
 	}
-	if err := o.table.Groups[0].Machine.Snapshot()(link.Writer{Stream: watched}, ctx.Done()); err != nil {
+	if err := o.table.Groups[0].Machine.Snapshot()(link.Writer{Stream: stream}, ctx.Done()); err != nil {
 		return err
 	}
-	if err := watched.Send(nil); err != nil {
+	if err := stream.Send(nil); err != nil {
 		return err
 	}
-	if err := o.checkQuorum(ctx); err != nil { // nobody could hand the lock over
+	if err := o.checkQuorum(ctx); err != nil { // without a quorum, the lock cannot be handed over
 		return err
 	}
-	if !inTime() {
+	if !cancelClose() {
 		return ctx.Err()
 	}
 	return nil
 }
 
-// A watchedStream postpones a timer whenever it has sent a frame.
-type watchedStream struct {
+// A watchdogStream resets a stall timer after each frame that it sends.
+type watchdogStream struct {
 	link.Stream
-	stalled *clock.Timer
-	timeout time.Duration
+	stallTimer *clock.Timer
+	timeout    time.Duration
 }
 
-func (s watchedStream) Send(frame []byte) error {
-	defer s.stalled.Reset(s.timeout)
+func (s watchdogStream) Send(frame []byte) error {
+	defer s.stallTimer.Reset(s.timeout)
 	return s.Stream.Send(frame)
 }
 
-// awaits reports whether a session waits for the slot.
-func (o *ownedSlot) awaits(heir sessions.ID) (yes bool) {
-	o.group().Machine.View(func(state lockfsm.View) {
+// isWaiter reports whether a session is queued for the slot's lock.
+func (o *ownedSlot) isWaiter(target sessions.ID) (found bool) {
+	o.strictGroup().Machine.View(func(state lockfsm.View) {
 		if l := state.Queue(o.hold.Name()); l != nil {
 			for c := range l.Waiters() {
-				yes = yes || c.Session == heir
+				found = found || c.Session == target
 			}
 		}
 	})
-	return yes
+	return found
 }
 
-// inherit becomes the owner in the place of the present one, with its table. The lock delay is at least that of the present one.
-func (o *ownedSlot) inherit(s link.Stream, delay time.Duration) error {
-	ls := o.t.local
+// acceptHandover is the target's side of handOver: it takes over the slot and its table. delay is the current owner's
+// lock delay, a lower bound for the new one.
+func (o *ownedSlot) acceptHandover(s link.Stream, delay time.Duration) error {
+	ls := o.owner.local
 	ctx, cancel := ls.Clock.WithTimeout(ls.Ctx, limits.MinTTLElections*ls.ElectionTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, s.Close)()
-	if err := o.t.legacy.prepareHandOver(ctx, o.slot); err != nil {
+	if err := o.owner.legacy.prepareHandover(ctx, o.slot); err != nil {
 		return err
 	}
-	o.delay = delay
-	r, err := o.enter(ctx)
+	o.lockDelay = delay
+	r, err := o.openSession(ctx)
 	if err != nil {
 		return err
 	}
-	// The wait ends with the session, and not by itself. Were it given up at the moment at which the slot is handed over, the
-	// slot would be free at once, and others would begin an empty table.
+	// Abort the wait only by ending the session, never by canceling the acquire. A cancellation that raced with the
+	// handover would free the slot with no lock delay, and another replica would start an empty table.
 	defer context.AfterFunc(ctx, func() { o.session.End(errs.ErrSessionClosed) })()
 	granted := make(chan error, 1)
 	go func() {
@@ -200,9 +210,9 @@ func (o *ownedSlot) inherit(s link.Stream, delay time.Duration) error {
 		o.hold, _, err = o.session.AcquireIn(context.Background(), r, true)
 		granted <- err
 	}()
-	heir, _ := json.Marshal(o.session.ID())
-	cluster, table, err := receiveTable(s, heir)
-	if err != nil { // at once: granted the slot later, like anybody who waits, it would have to lose it, with another lock delay
+	target, _ := json.Marshal(o.session.ID())
+	cluster, table, err := receiveTable(s, target)
+	if err != nil { // leave the queue now: a later grant would have to be lost, costing another lock delay
 		cancel()
 		<-granted
 		return err
@@ -213,9 +223,10 @@ func (o *ownedSlot) inherit(s link.Stream, delay time.Duration) error {
 	return o.open(ctx, cluster, table)
 }
 
-// receiveTable returns the table once the former owner has handed the slot over. Only that one knows that nobody came between.
-func receiveTable(s link.Stream, heir []byte) (cluster string, table *bytes.Buffer, err error) {
-	if err := s.Send(heir); err != nil {
+// receiveTable sends the target's session ID and receives the table. It succeeds only after the previous owner has
+// confirmed the handover, because only that replica knows that there was no other owner in between.
+func receiveTable(s link.Stream, target []byte) (cluster string, table *bytes.Buffer, err error) {
+	if err := s.Send(target); err != nil {
 		return "", nil, err
 	}
 	name, err := s.Receive()

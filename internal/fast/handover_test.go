@@ -78,14 +78,14 @@ func TestFastSlotsReturn(t *testing.T) {
 func TestFastOwnerGoesOn(t *testing.T) {
 	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
 		o := x.slotAt(1)
-		require.True(t, o.Stop(x.ctx))
+		require.True(t, o.Pause(x.ctx))
 		ctx, cancel := context.WithTimeout(x.ctx, 500*time.Millisecond)
 		defer cancel()
 		handed := make(chan error)
 		go func() { handed <- o.HandOver(ctx, 2) }()
 		simtest.Elapse(100 * time.Millisecond) // the next owner waits for the table
 		x.Cut(1)
-		o.GoOn()
+		o.Resume()
 		require.Error(t, <-handed)
 		x.Heal()
 		require.NoError(t, x.hold.Validate(x.ctx))

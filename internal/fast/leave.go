@@ -13,20 +13,20 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 )
 
-// Leave releases what this process has in the tier. It returns nil once all of that is released, or lost with its slot.
+// Leave releases this process's fast locks at shutdown. It returns nil once each is released or lost with its slot.
 func (t *Tier) Leave(ctx context.Context) error {
-	t.refuseClients()
-	return inEachSlot(func(slot int) error { return t.release(ctx, slot) })
+	t.startLeaving()
+	return forEachSlot(func(slot int) error { return t.closeClient(ctx, slot) })
 }
 
-// Leave is Tier.Leave, and also hands this replica's slots over.
-func (t *Owner) Leave(ctx context.Context) error {
-	t.refuseClients() // from here on, own takes no further slot
-	t.mu.Lock()
-	owned := t.owned
-	t.mu.Unlock()
-	return inEachSlot(func(slot int) error {
-		err := t.release(ctx, slot)
+// Leave releases this process's fast locks like Tier.Leave, and also hands its slots over to other replicas.
+func (ow *Owner) Leave(ctx context.Context) error {
+	ow.startLeaving() // from here on, ensureOwned acquires no more slots
+	ow.mu.Lock()
+	owned := ow.owned
+	ow.mu.Unlock()
+	return forEachSlot(func(slot int) error {
+		err := ow.closeClient(ctx, slot)
 		if o := owned[slot]; o != nil {
 			err = errors.Join(err, o.leave(ctx))
 		}
@@ -34,30 +34,30 @@ func (t *Owner) Leave(ctx context.Context) error {
 	})
 }
 
-// inEachSlot runs for all slots at once, so that a dead owner delays no other slot.
-func inEachSlot(do func(slot int) error) error {
-	var failed [shard.Slots]error
-	var all sync.WaitGroup
-	for slot := range failed {
-		all.Go(func() {
-			if err := do(slot); err != nil {
-				failed[slot] = fmt.Errorf("slot %d of the fast tier: %w", slot, err)
+// forEachSlot calls fn for all slots concurrently, so that a dead owner delays no other slot.
+func forEachSlot(fn func(slot int) error) error {
+	var slotErrs [shard.Slots]error
+	var wg sync.WaitGroup
+	for slot := range slotErrs {
+		wg.Go(func() {
+			if err := fn(slot); err != nil {
+				slotErrs[slot] = fmt.Errorf("slot %d of the fast tier: %w", slot, err)
 			}
 		})
 	}
-	all.Wait()
-	return errors.Join(failed[:]...)
+	wg.Wait()
+	return errors.Join(slotErrs[:]...)
 }
 
-func (t *Tier) refuseClients() {
+func (t *Tier) startLeaving() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.beginLeave()
+	t.cancelLeaveCtx()
 }
 
-// release closes this process's client of a slot.
-func (t *Tier) release(ctx context.Context, slot int) error {
-	c := t.using[slot].Load()
+// closeClient releases this process's locks in a slot and closes the slot's client.
+func (t *Tier) closeClient(ctx context.Context, slot int) error {
+	c := t.slotClients[slot].Load()
 	if c == nil {
 		return nil
 	}
@@ -67,8 +67,8 @@ func (t *Tier) release(ctx context.Context, slot int) error {
 		return holds+waits == 0
 	}
 	_, err := c.Manager.CloseSessions(ctx, func(ctx context.Context, lapsed func() bool) bool {
-		for t.holder.Sleep(t.holder.ElectionTimeout, ctx.Done()) && ctx.Err() == nil {
-			if released() || lapsed() || t.vacant(ctx, slot) {
+		for t.manager.Sleep(t.manager.ElectionTimeout, ctx.Done()) && ctx.Err() == nil {
+			if released() || lapsed() || t.isVacant(ctx, slot) {
 				return true
 			}
 		}
@@ -80,29 +80,31 @@ func (t *Tier) release(ctx context.Context, slot int) error {
 	return err
 }
 
-// vacant reports whether the log shows no owner of a slot. A hand-over leaves no such gap, so the table is lost.
-func (t *Tier) vacant(ctx context.Context, slot int) bool {
-	ctx, cancel := t.holder.Clock.WithTimeout(ctx, t.holder.ElectionTimeout)
+// isVacant reports whether the strict tier shows no owner for a slot. A handover leaves no such gap, so a vacant slot
+// has lost its lock table.
+func (t *Tier) isVacant(ctx context.Context, slot int) bool {
+	ctx, cancel := t.manager.Clock.WithTimeout(ctx, t.manager.ElectionTimeout)
 	defer cancel()
 	slots, err := t.slotOwners(ctx)
 	return err == nil && slots[slot].Owner == 0
 }
 
-// leave hands the slot over. It returns an error if it gives up, and others lose their locks by that alone.
+// leave hands the slot over at shutdown. It returns an error if it gives up and that alone costs other processes their
+// locks.
 func (o *ownedSlot) leave(ctx context.Context) error {
 	select {
-	case <-o.settled: // the slot may be on its way here
+	case <-o.acquireDone: // this replica may still be acquiring the slot
 	case <-ctx.Done():
 	}
-	if !proc.IsClosed(o.settled) {
+	if !proc.IsClosed(o.acquireDone) {
 		return fmt.Errorf("not handed over: %w", ctx.Err())
 	}
 	if o.err != nil {
 		return nil
 	}
-	err := o.findHeir(ctx)
+	err := o.handOverToAny(ctx)
 	if o.hold.Err() != nil {
-		o.stop(ctx) // fails, but only once a concurrent hand-over has sent its confirmation
+		o.pause(ctx) // fails, but first waits for a concurrent handover to send its confirmation
 	}
 	locks := 0
 	o.table.Groups[0].Machine.View(func(state lockfsm.View) { locks = state.Locks() })
@@ -112,13 +114,14 @@ func (o *ownedSlot) leave(ctx context.Context) error {
 	return fmt.Errorf("not handed over, so its locks are lost (%d in use): %w", locks, err)
 }
 
-// findHeir offers the slot to the other replicas in turn, round after round: one may be starting, or the log without a leader. It
-// returns nil without an heir if a fault has lost the slot, or if it would be, since no majority remains.
-func (o *ownedSlot) findHeir(ctx context.Context) (err error) {
-	ls := o.t.local
-	for begun := ls.Age(); ; ls.Sleep(ls.ElectionTimeout/8, ctx.Done(), o.hold.Done()) {
+// handOverToAny offers the slot to each other replica in turn. It repeats the round, since a replica may be starting or
+// Raft may have no leader. It also returns nil without a handover if the slot was lost to a fault, or will be lost
+// anyway because no quorum remains.
+func (o *ownedSlot) handOverToAny(ctx context.Context) (err error) {
+	ls := o.owner.local
+	for start := ls.Age(); ; ls.Sleep(ls.ElectionTimeout/8, ctx.Done(), o.hold.Done()) {
 		remaining, reached := 0, false
-		for _, id := range o.t.order(o.slot) {
+		for _, id := range o.owner.candidates(o.slot) {
 			if id == ls.ReplicaID() {
 				continue
 			}
@@ -136,12 +139,12 @@ func (o *ownedSlot) findHeir(ctx context.Context) (err error) {
 				return errs.WithContext(err, ctx.Err())
 			}
 		}
-		majority := 2*remaining > len(ls.Engine(0).Members())
-		overdue := ls.Age()-begun >= 2*limits.MinTTLElections*ls.ElectionTimeout
+		hasQuorum := 2*remaining > len(ls.Engine(0).Members())
+		timedOut := ls.Age()-start >= 2*limits.MinTTLElections*ls.ElectionTimeout
 		switch {
-		case !majority && (overdue || !reached):
+		case !hasQuorum && (timedOut || !reached):
 			return nil
-		case overdue:
+		case timedOut:
 			return err
 		}
 	}

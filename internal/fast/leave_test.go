@@ -67,15 +67,15 @@ func TestShutdownBesideADeadOwner(t *testing.T) {
 }
 
 // A replica begins to shut down while a slot is on its way to it.
-func TestShutdownOfAnHeir(t *testing.T) {
+func TestShutdownOfATransferTarget(t *testing.T) {
 	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
 		o, handed := x.slotAt(1), make(chan error, 1)
-		require.True(t, o.Stop(x.ctx))
+		require.True(t, o.Pause(x.ctx))
 		go func() { handed <- o.HandOver(x.ctx, 2) }()
-		simtest.Elapse(electionTimeout / 10) // the heir waits for the table
+		simtest.Elapse(electionTimeout / 10) // the target waits for the table
 		result := x.shutDown(2)
 		synctest.Wait()
-		o.GoOn()
+		o.Resume()
 		require.NoError(t, <-handed)
 		require.NoError(t, <-result)
 		x.stillHeld()
@@ -93,8 +93,8 @@ func TestShutdownRetriesAHandOver(t *testing.T) {
 	})
 }
 
-// The first heir accepts the offer, and then hears nothing of the log.
-func TestShutdownPassesOverAStuckHeir(t *testing.T) {
+// The first target accepts the offer, and then hears nothing of the log.
+func TestShutdownSkipsAStuckTarget(t *testing.T) {
 	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
 		stuck := simtest.SlotOrder(x.nodes[1], x.slot)[1]
 		x.Alter(func() { x.Replicas[stuck].Paused = true })
@@ -112,7 +112,7 @@ func TestShutdownReportsLocksThatItCosts(t *testing.T) {
 	})
 }
 
-// Each replica holds a lock in a slot of another, and none has an heir.
+// Each replica holds a lock in a slot of another, and none has a transfer target.
 func TestShutdownOfAllOwners(t *testing.T) {
 	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
 		for i := range 40 {
@@ -210,16 +210,16 @@ func TestCallsOutlastTheContextOfTheirOwnHold(t *testing.T) {
 
 			h, err = c.Acquire(ctx, name)
 			require.NoError(t, err)
-			heir, err := other.OpenSession(ctx)
+			target, err := other.OpenSession(ctx)
 			require.NoError(t, err)
-			go func() { _, _ = heir.Acquire(ctx, name) }()
+			go func() { _, _ = target.Acquire(ctx, name) }()
 			simtest.Elapse(electionTimeout)
 			info, err := c.Describe(ctx, name)
 			require.NoError(t, err)
 			held, cancel = h.Context(ctx)
 			defer cancel()
 			require.NoError(t, h.HandOver(held, info.Waiters[0].Session))
-			require.NoError(t, heir.Close(ctx))
+			require.NoError(t, target.Close(ctx))
 
 			err = c.Do(ctx, name, func(held context.Context, _ fencing.Token) error {
 				require.NoError(t, c.Shutdown(held))

@@ -15,15 +15,17 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
-// legacyLocks carries over what the strict tier has of names under shard.FastPrefix, which were ordinary names before
-// FastLevel. The argument is in docs/design/fast-tier.md, "Names from before the tier".
+// legacyLocks protects strict locks on names under shard.FastPrefix, which were ordinary names before FastLevel. A slot
+// (a partition of the fast tier) must not grant such a name until its strict lock has ended, and must then use higher
+// fencing tokens. See docs/design/fast-tier.md, "Names from before the tier".
 type legacyLocks struct {
 	local   *local.Replica
 	sealed  atomic.Bool // this replica has applied every strict grant of a fast name that a holder can have seen
-	drained atomic.Bool // and none of them is left
+	drained atomic.Bool // none of those strict locks remains
 }
 
-// seal applies an entry of FastLevel in every group. An older replica halts there, so it sees no later grant.
+// seal commits and applies a FastLevel entry in every group. An older replica halts at that entry, so it sees no later
+// grant.
 func (l *legacyLocks) seal(ctx context.Context) error {
 	if l.sealed.Load() {
 		return nil
@@ -38,13 +40,14 @@ func (l *legacyLocks) seal(ctx context.Context) error {
 	return err
 }
 
-// firstTable returns the table with which a slot begins if it inherits none: a lock delay on each of its names that the
-// strict tier still has, or nil. Tokens that the slot reserves afterwards are above those of every group.
-func (l *legacyLocks) firstTable(ctx context.Context, slot int) (io.Reader, error) {
+// initialTable returns the snapshot from which a slot starts without a handover. It has a lock delay on each of the
+// slot's names that is still in use in the strict tier, and is nil if there are none. Tokens that the slot reserves
+// afterwards exceed those of every group.
+func (l *legacyLocks) initialTable(ctx context.Context, slot int) (io.Reader, error) {
 	if err := l.seal(ctx); err != nil {
 		return nil, err
 	}
-	names, err := l.names(ctx, slot)
+	names, err := l.namesInUse(ctx, slot)
 	if err != nil {
 		return nil, err
 	}
@@ -52,24 +55,25 @@ func (l *legacyLocks) firstTable(ctx context.Context, slot int) (io.Reader, erro
 		return nil, l.advanceTokens(ctx, slot, 0)
 	}
 	l.local.Log.Info("fast names are delayed until their strict locks from before the upgrade end", "slot", slot, "locks", len(names))
-	// A lingering hold uses tokens that the counter does not show yet, and each delay takes a number.
+	// Leave a margin: a lingering hold uses tokens that the counter does not show yet, and each delay consumes one.
 	if err := l.advanceTokens(ctx, slot, fencing.Token(wire.LingerBlock+len(names))); err != nil {
 		return nil, err
 	}
 	return bytes.NewReader(lockfsm.DelayedSnapshot(names, l.local.ElectionTimeout)), nil
 }
 
-// prepareHandOver is firstTable for a slot that inherits its table, and the lock delays with it.
-func (l *legacyLocks) prepareHandOver(ctx context.Context, slot int) error {
+// prepareHandover is the counterpart of initialTable for a slot that is received in a handover. The received table
+// already has the lock delays.
+func (l *legacyLocks) prepareHandover(ctx context.Context, slot int) error {
 	if err := l.seal(ctx); err != nil {
 		return err
 	}
 	return l.advanceTokens(ctx, slot, 0)
 }
 
-// names returns the names of a slot that are in use in the strict tier.
-func (l *legacyLocks) names(ctx context.Context, slot int) ([]string, error) {
-	if l.drained.Load() { // the scan reads the name of every strict lock
+// namesInUse returns the names of a slot that are in use in the strict tier.
+func (l *legacyLocks) namesInUse(ctx context.Context, slot int) ([]string, error) {
+	if l.drained.Load() { // skip the scan, which reads the name of every strict lock
 		return nil, nil
 	}
 	names, err := l.local.Names(ctx, shard.FastPrefix)
@@ -79,17 +83,17 @@ func (l *legacyLocks) names(ctx context.Context, slot int) ([]string, error) {
 	return slices.DeleteFunc(names, func(name string) bool { return shard.SlotOf(name) != slot }), err
 }
 
-// advanceTokens raises the counter from which a slot reserves to margin above the counter of every group.
+// advanceTokens raises the token counter from which a slot reserves to at least margin above every group's counter.
 func (l *legacyLocks) advanceTokens(ctx context.Context, slot int, margin fencing.Token) error {
 	if l.local.Groups[0].Level() < wire.AdvanceLevel { // a member would halt at the entry
 		return nil
 	}
 	var floor, current fencing.Token
-	own := l.local.GroupOf(shard.SlotName(slot))
+	slotGroup := l.local.GroupOf(shard.SlotName(slot))
 	for _, g := range l.local.Groups {
 		g.Machine.View(func(state lockfsm.View) {
 			floor = max(floor, state.Token()+margin)
-			if g == own {
+			if g == slotGroup {
 				current = state.Token()
 			}
 		})
@@ -97,7 +101,7 @@ func (l *legacyLocks) advanceTokens(ctx context.Context, slot int, margin fencin
 	if current >= floor {
 		return nil
 	}
-	return own.Call(ctx, shard.SlotName(slot), wire.Command{Op: wire.Advance, Extras: &wire.Extras{Token: floor}})
+	return slotGroup.Call(ctx, shard.SlotName(slot), wire.Command{Op: wire.Advance, Extras: &wire.Extras{Token: floor}})
 }
 
 // inUse reports whether the strict tier has a hold, a waiter or a lock delay on a name.
@@ -106,7 +110,8 @@ func (l *legacyLocks) inUse(name string) (used bool) {
 	return used
 }
 
-// extendDelays postpones the lock delays of a slot on names that the strict tier still has, and returns the rest of due.
+// extendDelays postpones those due lock delays of a slot whose names are still in use in the strict tier. It returns
+// the remaining due timers.
 func (l *legacyLocks) extendDelays(slot *local.Group, due []lockfsm.TimerID) []lockfsm.TimerID {
 	return slices.DeleteFunc(due, func(id lockfsm.TimerID) bool {
 		var name string

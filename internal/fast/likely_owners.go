@@ -6,27 +6,28 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 )
 
-// likelyOwners tell clients where to send their links. They are kept for a moment, since thousands may connect at once.
+// likelyOwners caches the result of LikelyOwners briefly, since thousands of clients may connect at once.
 type likelyOwners struct {
-	bySlot []uint64
-	at     time.Duration // as Env.Age counts
+	bySlot     []uint64
+	computedAt time.Duration // Env.Age when bySlot was computed
 }
 
-// LikelyOwners implements server.Slots.
-func (t *Owner) LikelyOwners() []uint64 {
-	now := t.local.Age()
-	if last := t.likely.Load(); last != nil && now-last.at < t.local.ElectionTimeout/10 {
+// LikelyOwners returns, for each slot (a partition of the fast tier), the replica that clients should connect to: the
+// slot's owner or, if it has none, the preferred candidate.
+func (ow *Owner) LikelyOwners() []uint64 {
+	now := ow.local.Age()
+	if last := ow.likelyCache.Load(); last != nil && now-last.computedAt < ow.local.ElectionTimeout/10 {
 		return last.bySlot
 	}
 	owners := make([]uint64, shard.Slots)
 	for slot := range owners {
-		if owners[slot] = t.OwnerOf(slot); owners[slot] != 0 {
+		if owners[slot] = ow.OwnerOf(slot); owners[slot] != 0 {
 			continue
 		}
-		if order := t.order(slot); len(order) > 0 {
-			owners[slot] = order[0]
+		if candidates := ow.candidates(slot); len(candidates) > 0 {
+			owners[slot] = candidates[0]
 		}
 	}
-	t.likely.Store(&likelyOwners{owners, now})
+	ow.likelyCache.Store(&likelyOwners{owners, now})
 	return owners
 }

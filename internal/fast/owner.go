@@ -28,83 +28,86 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// An Owner is the fast tier of a replica. Beside using slots, it finds their owners for others, and owns some.
+// An Owner is the fast tier of a replica. Fast lock names are hashed into slots, each served by one replica. Besides
+// using slots like any Tier, an Owner routes links (client connections) to the replica that owns a slot, and owns slots
+// itself.
 type Owner struct {
 	*Tier
-	local   *local.Replica // of the strict tier
-	monitor *members.Monitor
-	self    sessions.ID                // this incarnation; set by Identify
-	tries   [shard.Slots]atomic.Uint32 // how often replicas were asked to own a slot without an owner
-	owns    atomic.Int32               // how many slots this replica owns
-	moving  atomic.Bool                // one of them is handed to a replica that has returned
-	binds   atomic.Bool                // the cluster has bindLevel
-	legacy  legacyLocks
-	trunks  trunks
-	likely  atomic.Pointer[likelyOwners]
+	local        *local.Replica // state of the strict tier
+	monitor      *members.Monitor
+	self         sessions.ID                // this incarnation; set by Identify
+	dialAttempts [shard.Slots]atomic.Uint32 // by slot; rotates Dial through the candidates while there is no owner
+	numOwned     atomic.Int32               // number of slots that this replica owns
+	rebalancing  atomic.Bool                // a rebalancing handover is in progress
+	canBind      atomic.Bool                // the cluster has reached bindLevel
+	legacy       legacyLocks
+	muxPool      muxPool
+	likelyCache  atomic.Pointer[likelyOwners]
 
-	mu    sync.Mutex // taken before Env.Mu
+	mu    sync.Mutex // guards owned; acquired before Env.Mu
 	owned [shard.Slots]*ownedSlot
 }
 
-// NewOwner returns the tier of a replica.
+// NewOwner returns the fast tier of a replica.
 func NewOwner(ls *local.Replica, mon *members.Monitor) *Owner {
-	t := &Owner{local: ls, monitor: mon, legacy: legacyLocks{local: ls}, trunks: trunks{local: ls}}
-	t.Tier = NewTier(ls.Manager, ls, t.Dial)
-	t.binding = func() (sessions.ID, bool) { return t.self, t.binds.Load() }
-	return t
+	ow := &Owner{local: ls, monitor: mon, legacy: legacyLocks{local: ls}, muxPool: muxPool{local: ls}}
+	ow.Tier = NewTier(ls.Manager, ls, ow.Dial)
+	ow.binding = func() (sessions.ID, bool) { return ow.self, ow.canBind.Load() }
+	return ow
 }
 
-// Identify says which incarnation this is. It is called before a slot is used.
-func (t *Owner) Identify(self sessions.ID) { t.self = self }
+// Identify sets the replica's incarnation. It must be called before any slot is used.
+func (ow *Owner) Identify(self sessions.ID) { ow.self = self }
 
-// HandOverAll tries to hand each slot that this replica owns to another one.
-func (t *Owner) HandOverAll(ctx context.Context, to uint64) {
+// HandOverAll tries to hand every slot that this replica owns over to the given replica.
+func (ow *Owner) HandOverAll(ctx context.Context, to uint64) {
 	for slot := range shard.Slots {
-		if o := t.owning(slot); o != nil {
+		if o := ow.lookupOwned(slot); o != nil {
 			_ = o.handOver(ctx, to)
 		}
 	}
 }
 
-// owning returns a slot that this replica owns, or nil.
-func (t *Owner) owning(slot int) *ownedSlot {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if o := t.owned[slot]; o != nil && proc.IsClosed(o.settled) && o.err == nil {
+// lookupOwned returns the slot if this replica owns it, and nil otherwise.
+func (ow *Owner) lookupOwned(slot int) *ownedSlot {
+	ow.mu.Lock()
+	defer ow.mu.Unlock()
+	if o := ow.owned[slot]; o != nil && proc.IsClosed(o.acquireDone) && o.err == nil {
 		return o
 	}
 	return nil
 }
 
-// AddStats adds the counters of the tier.
-func (t *Owner) AddStats(s *locktype.Stats) {
-	t.Tier.AddStats(s)
-	s.SlotsOwned = int(t.owns.Load())
+// AddStats adds the fast tier's counters to s.
+func (ow *Owner) AddStats(s *locktype.Stats) {
+	ow.Tier.AddStats(s)
+	s.SlotsOwned = int(ow.numOwned.Load())
 }
 
-// Describe implements protocol.Reader.
-func (t *Owner) Describe(ctx context.Context, name string) (locktype.LockInfo, error) {
+// Describe returns the state of a lock. It rejects a stale read of a fast lock, since replicas keep no copy of those.
+func (ow *Owner) Describe(ctx context.Context, name string) (locktype.LockInfo, error) {
 	if protocol.IsStale(ctx) && shard.IsFast(name) && check.ContextAndName(ctx, name) == nil {
-		return locktype.LockInfo{}, fmt.Errorf("%q: a replica keeps no copy of the fast tier: %w", name, t.local.Manager.LastOutage())
+		return locktype.LockInfo{}, fmt.Errorf("%q: a replica keeps no copy of the fast tier: %w", name, ow.local.Manager.LastOutage())
 	}
-	return t.Tier.Describe(ctx, name)
+	return ow.Tier.Describe(ctx, name)
 }
 
-// Sessions implements protocol.Reader.
-func (t *Owner) Sessions(ctx context.Context) ([]locktype.SessionInfo, error) {
-	strict, err := t.local.Sessions(ctx)
+// Sessions lists the sessions of the strict tier and, unless the read is stale, those that are active in a slot.
+func (ow *Owner) Sessions(ctx context.Context) ([]locktype.SessionInfo, error) {
+	strict, err := ow.local.Sessions(ctx)
 	if err != nil || protocol.IsStale(ctx) {
 		return strict, err
 	}
-	all := append(t.sessions(ctx), strict...)
+	all := append(ow.activeSessions(ctx), strict...)
 	slices.SortStableFunc(all, func(a, b locktype.SessionInfo) int { return a.ID.Compare(b.ID) })
 	return slices.CompactFunc(all, func(a, b locktype.SessionInfo) bool { return a.ID == b.ID }), nil
 }
 
-// Forward implements lockservice.Forwarder. Even a call that needs no link opens one, which keeps the slot from being released as idle.
-func (t *Owner) Forward(ctx context.Context, slot int, call *lockservice.SlotCall) error {
-	return t.ask(ctx, slot, func(c *client.SlotClient) error {
-		if o := t.owning(slot); o != nil {
+// Forward passes a lock-service call to the owner of a slot. It opens the slot's client even if this replica is the
+// owner, because the client's link keeps the slot from being released as idle.
+func (ow *Owner) Forward(ctx context.Context, slot int, call *lockservice.SlotCall) error {
+	return ow.withClient(ctx, slot, func(c *client.SlotClient) error {
+		if o := ow.lookupOwned(slot); o != nil {
 			if call.AskDirectly(ctx, o.service) {
 				return nil
 			}
@@ -116,62 +119,62 @@ func (t *Owner) Forward(ctx context.Context, slot int, call *lockservice.SlotCal
 	})
 }
 
-// Dial returns the way to the owner of a slot: to whom this replica's copy of the log shows as that, or else to one replica after the
-// other, in the order of the slot.
-func (t *Owner) Dial(h protocol.SlotHello) link.Dial {
+// Dial returns a function that connects to the owner of a slot, according to this replica's copy of the log. While the
+// slot has no owner, successive calls try the candidates in order of preference.
+func (ow *Owner) Dial(h protocol.SlotHello) link.Dial {
 	return func(ctx context.Context) (link.Stream, error) {
-		ls, tries := t.local, &t.tries[h.Slot]
-		to := t.OwnerOf(h.Slot)
+		ls, attempts := ow.local, &ow.dialAttempts[h.Slot]
+		to := ow.OwnerOf(h.Slot)
 		if to == 0 {
-			order := t.order(h.Slot)
-			if len(order) == 0 {
+			candidates := ow.candidates(h.Slot)
+			if len(candidates) == 0 {
 				return nil, errs.ErrNoQuorum
 			}
-			to = order[int(tries.Add(1)-1)/3%len(order)] // the first may have to wait for the end of a lock delay
+			to = candidates[int(attempts.Add(1)-1)/3%len(candidates)] // three attempts each, since a candidate may be waiting out a lock delay
 		} else {
-			tries.Store(0)
+			attempts.Store(0)
 		}
 		if to == ls.ReplicaID() {
-			mine, theirs := link.Pipe()
-			if !ls.Go(func() { t.serve(ls.ReplicaID(), h, theirs) }) {
+			clientEnd, serverEnd := link.Pipe()
+			if !ls.Go(func() { ow.serve(ls.ReplicaID(), h, serverEnd) }) {
 				return nil, ls.Err()
 			}
-			return mine, nil
+			return clientEnd, nil
 		}
-		s, err := t.connect(ctx, h, to)
+		s, err := ow.connect(ctx, h, to)
 		if err != nil {
-			tries.Add(2) // the next one is asked at once: there is nothing to wait for here
+			attempts.Add(2) // unreachable, so skip to the next candidate
 			return nil, err
 		}
 		return s, s.Send(protocol.JSONFrame(protocol.FrameSlot, h))
 	}
 }
 
-// connect connects to a replica for a slot. One that does not answer is given up as soon as it is known not to be the one to ask:
-// another replica owns the slot, or none does and this one is lost.
-func (t *Owner) connect(ctx context.Context, h protocol.SlotHello, to uint64) (link.Stream, error) {
-	ls, slot, guest, trunk := t.local, h.Slot, h.Name+h.Host != "", t.trunks.get(to)
-	if proc.IsClosed(trunk.done) && trunk.err == nil {
-		return t.trunks.open(ctx, trunk, to, guest)
+// connect opens a stream to a replica for a slot. It abandons an unresponsive replica as soon as that is known to be
+// the wrong one: another replica owns the slot, or the slot has no owner and the replica is reported unreachable.
+func (ow *Owner) connect(ctx context.Context, h protocol.SlotHello, to uint64) (link.Stream, error) {
+	ls, slot, isTenant, conn := ow.local, h.Slot, h.Name+h.Host != "", ow.muxPool.get(to)
+	if proc.IsClosed(conn.done) && conn.err == nil {
+		return ow.muxPool.openStream(ctx, conn, to, isTenant)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	lost := func(r locktype.ReplicaHealth) bool { return r.ID == to && !r.Reachable }
+	unreachable := func(r locktype.ReplicaHealth) bool { return r.ID == to && !r.Reachable }
 	ls.Go(func() {
 		defer cancel()
 		for ls.Sleep(ls.ElectionTimeout/8, ctx.Done()) && ctx.Err() == nil {
-			if owner := t.OwnerOf(slot); owner != to && (owner != 0 || slices.ContainsFunc(t.monitor.Voters(), lost)) {
+			if owner := ow.OwnerOf(slot); owner != to && (owner != 0 || slices.ContainsFunc(ow.monitor.Voters(), unreachable)) {
 				return
 			}
 		}
 	})
-	return t.trunks.open(ctx, trunk, to, guest)
+	return ow.muxPool.openStream(ctx, conn, to, isTenant)
 }
 
-// OwnerOf returns the replica that owns a slot as far as this one knows, or 0.
-func (t *Owner) OwnerOf(slot int) (owner uint64) {
+// OwnerOf returns the replica that owns a slot according to this replica's copy of the log, or 0.
+func (ow *Owner) OwnerOf(slot int) (owner uint64) {
 	name := shard.SlotName(slot)
-	t.local.GroupOf(name).Machine.View(func(state lockfsm.View) {
+	ow.local.GroupOf(name).Machine.View(func(state lockfsm.View) {
 		if l := state.Queue(name); l != nil {
 			for c := range l.Holders() {
 				owner = c.Session.Replica
@@ -181,29 +184,31 @@ func (t *Owner) OwnerOf(slot int) (owner uint64) {
 	return owner
 }
 
-// order returns in which order replicas are asked to own a slot. Slow ones come last.
-func (t *Owner) order(slot int) []uint64 {
-	departed := t.local.Host().LeftGracefully()
+// candidates returns the replicas that could own a slot, most preferred first. Slow replicas come last.
+func (ow *Owner) candidates(slot int) []uint64 {
+	left := ow.local.Host().LeftGracefully()
 	var ids []uint64
-	for id := range t.local.Engine(0).Members() {
-		if !departed[id] {
+	for id := range ow.local.Engine(0).Members() {
+		if !left[id] {
 			ids = append(ids, id)
 		}
 	}
 	slices.SortFunc(ids, func(a, b uint64) int { return CompareOwners(slot, a, b) })
-	t.monitor.Delays.SortAvoidedLast(ids)
+	ow.monitor.Delays.SortAvoidedLast(ids)
 	return ids
 }
 
-// CompareOwners compares two replicas in the order of a slot, which is the same wherever one looks, whoever else is there.
+// CompareOwners orders two replicas by their preference as the owner of a slot. This is rendezvous hashing: the order
+// is the same on every replica and does not depend on the other members.
 func CompareOwners(slot int, a, b uint64) int {
 	weight := func(id uint64) uint32 { return lockfsm.Hash(fmt.Sprint(slot, "/", id)) }
 	return cmp.Or(cmp.Compare(weight(a), weight(b)), cmp.Compare(a, b))
 }
 
-// Accept serves a stream that another replica has made.
-func (t *Owner) Accept(from uint64, s raft.Stream) {
-	ls := t.local
+// Accept serves a stream that another replica has opened. The first frame says whether it is a link to a slot, a
+// multiplexed connection or a handover offer.
+func (ow *Owner) Accept(from uint64, s raft.Stream) {
+	ls := ow.local
 	defer s.Close()
 	if !ls.TrackGoroutine() {
 		return
@@ -217,82 +222,83 @@ func (t *Owner) Accept(from uint64, s raft.Stream) {
 	switch frame[0] {
 	case protocol.FrameSlot:
 		if h, err := protocol.ReadSlotHello(frame); err == nil {
-			t.serve(from, h, s)
+			ow.serve(from, h, s)
 		}
 	case protocol.FrameMux:
-		t.acceptTrunk(from, s)
+		ow.acceptMux(from, s)
 	case protocol.FrameOffer:
 		if frame[1] < shard.Slots {
 			delay, _ := binary.Uvarint(frame[2:])
-			_, err := t.own(int(frame[1]), func(o *ownedSlot) error { return o.inherit(s, time.Duration(delay)) })
-			if errors.Is(err, errs.ErrClosed) && s.Send(declined) == nil {
-				_, _ = s.Receive() // until the owner has read it
+			_, err := ow.ensureOwned(int(frame[1]), func(o *ownedSlot) error { return o.acceptHandover(s, time.Duration(delay)) })
+			if errors.Is(err, errs.ErrClosed) && s.Send(declineFrame) == nil {
+				_, _ = s.Receive() // keep the stream open until the owner has read the reply
 			}
 		}
 	}
 }
 
-// Serve implements server.Slots.
-func (t *Owner) Serve(h protocol.SlotHello, s link.Stream) { t.serve(t.local.ReplicaID(), h, s) }
+// Serve serves a link to a slot from a client that is connected to this replica.
+func (ow *Owner) Serve(h protocol.SlotHello, s link.Stream) { ow.serve(ow.local.ReplicaID(), h, s) }
 
-// serve serves a client of a slot, if this replica owns it or can.
-func (t *Owner) serve(from uint64, h protocol.SlotHello, s link.Stream) {
+// serve serves a client of a slot, if this replica owns the slot or can acquire it.
+func (ow *Owner) serve(from uint64, h protocol.SlotHello, s link.Stream) {
 	defer s.Close()
 	c := &link.Caller{Name: h.Name, Host: h.Host, MaxClients: math.MaxInt}
 	if c.Replica = c.Name+c.Host == ""; c.Replica {
 		c.Host = fmt.Sprint("replica ", from)
 	}
-	o, err := t.own(h.Slot, (*ownedSlot).take)
+	o, err := ow.ensureOwned(h.Slot, (*ownedSlot).acquireVacant)
 	if err == nil {
 		err = o.server.Serve(context.Background(), c, s)
 	}
-	t.local.Log.Debug("link to a slot ended", "slot", h.Slot, "replica", from, "err", err)
+	ow.local.Log.Debug("link to a slot ended", "slot", h.Slot, "replica", from, "err", err)
 }
 
-// own makes this replica the owner of a slot, unless another one is. take is how, if it is not the owner yet.
-func (t *Owner) own(slot int, take func(*ownedSlot) error) (*ownedSlot, error) {
-	t.mu.Lock()
-	o := t.owned[slot]
-	if o == nil && t.staying.Err() == nil {
-		o = &ownedSlot{t: t, slot: slot, settled: make(chan struct{}), stopping: make(chan struct{}, 1)}
-		t.owned[slot] = o
-		if !t.local.Go(func() { o.run(take) }) {
+// ensureOwned returns the slot once this replica owns it, or an error if it cannot. If the replica neither owns the
+// slot nor is already acquiring it, ensureOwned starts an attempt that calls acquire.
+func (ow *Owner) ensureOwned(slot int, acquire func(*ownedSlot) error) (*ownedSlot, error) {
+	ow.mu.Lock()
+	o := ow.owned[slot]
+	if o == nil && ow.leaveCtx.Err() == nil {
+		o = &ownedSlot{owner: ow, slot: slot, acquireDone: make(chan struct{}), pauseSem: make(chan struct{}, 1)}
+		ow.owned[slot] = o
+		if !ow.local.Go(func() { o.run(acquire) }) {
 			o.err = errs.ErrClosed
-			close(o.settled)
+			close(o.acquireDone)
 		}
 	}
-	t.mu.Unlock()
+	ow.mu.Unlock()
 	if o == nil {
 		return nil, errs.ErrClosed
 	}
-	<-o.settled
+	<-o.acquireDone
 	return o, o.err
 }
 
-// sessions returns the sessions that hold or wait for something in the fast tier.
-func (t *Owner) sessions(ctx context.Context) (busy []locktype.SessionInfo) {
-	var asked sync.WaitGroup
+// activeSessions returns the sessions that hold or wait for a fast lock.
+func (ow *Owner) activeSessions(ctx context.Context) (active []locktype.SessionInfo) {
+	var wg sync.WaitGroup
 	var mu sync.Mutex
 	for slot := range shard.Slots {
-		if t.OwnerOf(slot) == 0 {
+		if ow.OwnerOf(slot) == 0 {
 			continue
 		}
-		asked.Go(func() {
-			own, err := askOwner[[]locktype.SessionInfo](ctx, t.Tier, slot, protocol.Query{Kind: protocol.QuerySessions, Prefix: shard.FastPrefix})
+		wg.Go(func() {
+			infos, err := queryOwner[[]locktype.SessionInfo](ctx, ow.Tier, slot, protocol.Query{Kind: protocol.QuerySessions, Prefix: shard.FastPrefix})
 			if err != nil {
-				t.local.Log.Debug("sessions of a slot not shown", "slot", slot, "err", err)
+				ow.local.Log.Debug("sessions of a slot not shown", "slot", slot, "err", err)
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			for _, s := range own {
+			for _, s := range infos {
 				if s.Holds+s.Waits > 0 {
-					busy = append(busy, s)
+					active = append(active, s)
 				}
 			}
 		})
 	}
-	asked.Wait()
-	return busy
+	wg.Wait()
+	return active
 }
 
 var errNotOwner = errors.New("quorumlock: this replica does not own the slot")

@@ -9,23 +9,25 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// bindLevel is the lowest feature level that knows wire.Bind.
+// bindLevel is the lowest feature level that supports wire.Bind. That command binds the client of a slot (a partition
+// of the fast tier) to the incarnation of the replica that it runs in, so that the slot's owner can expire the client
+// as soon as the replica restarts.
 const bindLevel = 10
 
-// NoteLevelLocked has the clients of slots bind themselves to this incarnation, once the cluster has the feature level. They may
-// not take the state machine's lock to see that. That lock and Env.Mu are held.
-func (t *Owner) NoteLevelLocked(level byte) {
-	if level < bindLevel || t.binds.Swap(true) || t.local.ErrLocked() != nil {
+// OnLevelLocked binds the slot clients to this incarnation once the cluster reaches bindLevel. The clients cannot check
+// the level themselves, since they must not take the state machine's lock. The caller must hold that lock and Env.Mu.
+func (ow *Owner) OnLevelLocked(level byte) {
+	if level < bindLevel || ow.canBind.Swap(true) || ow.local.ErrLocked() != nil {
 		return
 	}
-	for c := range t.clients { // their sessions were opened before an upgrade
-		t.local.Goroutines.Go(c.Manager.Bind)
+	for c := range ow.activeClients { // their sessions were opened before an upgrade
+		ow.local.Goroutines.Go(c.Manager.Bind)
 	}
 }
 
-// orphans returns the expiries of those clients of a slot whose replica has started again. The directory is locked, so the
-// former process is gone, and relies on nothing.
-func orphans(g, strict *local.Group) (over []sessions.Expiry) {
+// restartedClients returns an expiry for each client in the slot's group g whose replica has restarted since it was
+// bound. This is safe because the data directory is locked: the earlier process has exited and depends on no lock.
+func restartedClients(g, strict *local.Group) (expiries []sessions.Expiry) {
 	var bound []wire.ClientBinding
 	g.Machine.View(func(state lockfsm.View) { bound = state.Bindings() })
 	strict.Machine.View(func(state lockfsm.View) {
@@ -36,9 +38,9 @@ func orphans(g, strict *local.Group) (over []sessions.Expiry) {
 	g.Machine.View(func(state lockfsm.View) {
 		for _, b := range bound {
 			if p := state.Registry().Process(b.Client, state.Registry().Present(b.Client).Epoch); p != nil {
-				over = append(over, sessions.Expiry{Replica: p.Replica, Epoch: p.Epoch, Renewal: p.Renewal, TTL: wire.MaxTTL})
+				expiries = append(expiries, sessions.Expiry{Replica: p.Replica, Epoch: p.Epoch, Renewal: p.Renewal, TTL: wire.MaxTTL})
 			}
 		}
 	})
-	return over
+	return expiries
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// Describe implements protocol.Reader.
+// Describe returns the state of a lock. For a fast lock it queries the owner of the name's slot (partition).
 func (t *Tier) Describe(ctx context.Context, name string) (info locktype.LockInfo, err error) {
 	if err := check.ContextAndName(ctx, name); err != nil {
 		return info, err
@@ -24,33 +24,35 @@ func (t *Tier) Describe(ctx context.Context, name string) (info locktype.LockInf
 	if !shard.IsFast(name) {
 		return t.Reader.Describe(ctx, name)
 	}
-	err = t.ask(ctx, shard.SlotOf(name), func(c *client.SlotClient) error {
+	err = t.withClient(ctx, shard.SlotOf(name), func(c *client.SlotClient) error {
 		info, err = c.Describe(ctx, name)
 		return err
 	})
 	return info, err
 }
 
-// ListAfter implements protocol.Reader.
+// ListAfter lists the locks with a prefix whose names sort after the given one. A stale read omits the fast tier.
 func (t *Tier) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[locktype.LockInfo, error] {
 	if !protocol.IsStale(ctx) && (shard.IsFast(prefix) || strings.HasPrefix(shard.FastPrefix, prefix)) {
-		return t.list(ctx, prefix, after)
+		return t.listMerged(ctx, prefix, after)
 	}
 	return t.Reader.ListAfter(ctx, prefix, after)
 }
 
-// Watch implements protocol.Reader.
+// Watch streams the events of the locks with a prefix. It covers fast locks only if the prefix starts with
+// shard.FastPrefix.
 func (t *Tier) Watch(ctx context.Context, prefix string, yield func(locktype.Event, error) bool) {
 	if !shard.IsFast(prefix) {
 		t.Reader.Watch(ctx, prefix, yield)
 		return
 	}
-	for t.watch(ctx, prefix, yield) {
+	for t.watchAllSlots(ctx, prefix, yield) {
 	}
 }
 
-// list is ListAfter where names of the tier may be among the locks.
-func (t *Tier) list(ctx context.Context, prefix, after string) iter.Seq2[locktype.LockInfo, error] {
+// listMerged implements ListAfter for a prefix that may match fast names. It merges the lists of all slots with that of
+// the strict tier.
+func (t *Tier) listMerged(ctx context.Context, prefix, after string) iter.Seq2[locktype.LockInfo, error] {
 	return func(yield func(locktype.LockInfo, error) bool) {
 		var sources []iter.Seq2[locktype.LockInfo, error]
 		if !shard.IsFast(prefix) {
@@ -58,7 +60,7 @@ func (t *Tier) list(ctx context.Context, prefix, after string) iter.Seq2[locktyp
 		}
 		slots, err := t.slotOwners(ctx)
 		for _, s := range slots {
-			if s.Owner == 0 { // then nothing is held in it
+			if s.Owner == 0 { // a slot without an owner has no locks
 				continue
 			}
 			sources = append(sources, t.listSlot(ctx, s.Slot, prefix, after))
@@ -71,11 +73,12 @@ func (t *Tier) list(ctx context.Context, prefix, after string) iter.Seq2[locktyp
 	}
 }
 
-// listSlot is ListAfter for one slot. If the slot's client is retired for idleness just then, the next one goes on.
+// listSlot implements ListAfter for one slot. If the slot's client is closed as idle meanwhile, a new client continues
+// the list.
 func (t *Tier) listSlot(ctx context.Context, slot int, prefix, after string) iter.Seq2[locktype.LockInfo, error] {
 	return func(yield func(locktype.LockInfo, error) bool) {
 		last := after
-		err := t.ask(ctx, slot, func(c *client.SlotClient) error {
+		err := t.withClient(ctx, slot, func(c *client.SlotClient) error {
 			for l, err := range c.ListAfter(ctx, prefix, last) {
 				if err != nil || !yield(l, nil) {
 					return err
@@ -90,7 +93,7 @@ func (t *Tier) listSlot(ctx context.Context, slot int, prefix, after string) ite
 	}
 }
 
-// merge yields the locks of several lists in the order of their names.
+// merge merges several sorted lists of locks, and yields the locks in name order.
 func merge(sources []iter.Seq2[locktype.LockInfo, error], yield func(locktype.LockInfo, error) bool) {
 	type source struct {
 		first locktype.LockInfo
@@ -129,31 +132,32 @@ func merge(sources []iter.Seq2[locktype.LockInfo, error], yield func(locktype.Lo
 	}
 }
 
-// watch is Watch for names of the tier. It returns true if all is to be shown anew.
-func (t *Tier) watch(ctx context.Context, prefix string, yield func(locktype.Event, error) bool) (anew bool) {
-	type told struct {
+// watchAllSlots merges the watches of all slots. It returns true if events were missed and the watch must restart with
+// a new snapshot.
+func (t *Tier) watchAllSlots(ctx context.Context, prefix string, yield func(locktype.Event, error) bool) (restart bool) {
+	type result struct {
 		locktype.Event
 		err error
 	}
-	events := make(chan told)
+	events := make(chan result)
 	inner, cancel := context.WithCancel(ctx)
-	var all sync.WaitGroup
-	defer all.Wait()
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	defer cancel()
 	for slot := range shard.Slots {
-		all.Go(func() {
-			tell := func(e told) bool {
+		wg.Go(func() {
+			send := func(e result) bool {
 				select {
 				case events <- e:
 				case <-inner.Done():
 				}
 				return inner.Err() == nil
 			}
-			t.watchSlot(inner, slot, prefix, func(e locktype.Event, err error) bool { return tell(told{e, err}) })
+			t.watchSlot(inner, slot, prefix, func(e locktype.Event, err error) bool { return send(result{e, err}) })
 		})
 	}
 	for synced := 0; ; {
-		var e told
+		var e result
 		select {
 		case e = <-events:
 		case <-ctx.Done():
@@ -178,56 +182,57 @@ func (t *Tier) watch(ctx context.Context, prefix string, yield func(locktype.Eve
 	}
 }
 
-// watchSlot is Watch for one slot. A client of the slot is retired during a long outage, and then the next one goes on.
+// watchSlot implements Watch for one slot. A long outage closes the slot's client; the watch then reports EventMissed
+// and continues on a new client.
 func (t *Tier) watchSlot(ctx context.Context, slot int, prefix string, yield func(locktype.Event, error) bool) {
-	begun := false
-	err := t.ask(ctx, slot, func(c *client.SlotClient) (ended error) {
-		if begun && !yield(locktype.Event{Kind: locktype.EventMissed}, nil) {
+	started := false
+	err := t.withClient(ctx, slot, func(c *client.SlotClient) (watchErr error) {
+		if started && !yield(locktype.Event{Kind: locktype.EventMissed}, nil) {
 			return nil
 		}
 		c.Watch(ctx, prefix, func(e locktype.Event, err error) bool {
-			ended, begun = err, begun || err == nil
+			watchErr, started = err, started || err == nil
 			return err == nil && yield(e, nil)
 		})
-		return ended
+		return watchErr
 	})
 	if err != nil {
 		yield(locktype.Event{}, err)
 	}
 }
 
-// askOwner asks the owner of a slot something. It has an election timeout to answer.
-func askOwner[T any](ctx context.Context, t *Tier, slot int, q protocol.Query) (v T, err error) {
-	ctx, cancel := t.holder.Clock.WithTimeout(ctx, t.holder.ElectionTimeout)
+// queryOwner sends a query to the owner of a slot, and waits up to an election timeout for the response.
+func queryOwner[T any](ctx context.Context, t *Tier, slot int, q protocol.Query) (v T, err error) {
+	ctx, cancel := t.manager.Clock.WithTimeout(ctx, t.manager.ElectionTimeout)
 	defer cancel()
-	err = t.ask(ctx, slot, func(c *client.SlotClient) (err error) {
+	err = t.withClient(ctx, slot, func(c *client.SlotClient) (err error) {
 		v, err = client.Ask[T](ctx, c.Conn, q)
 		return err
 	})
 	return v, err
 }
 
-// Slots returns who owns the slots, and what the owners say of them.
+// Slots returns the owner of each slot, with the usage counts that the owner reports.
 func (t *Tier) Slots(ctx context.Context) ([]locktype.SlotInfo, error) {
 	all, err := t.slotOwners(ctx)
 	if err != nil {
 		return nil, err
 	}
-	var asked sync.WaitGroup
+	var wg sync.WaitGroup
 	for i := range all {
 		if s := &all[i]; s.Owner != 0 {
-			asked.Go(func() {
-				var own locktype.SlotInfo
-				own, s.Err = askOwner[locktype.SlotInfo](ctx, t, s.Slot, protocol.Query{Kind: protocol.QuerySlot, Prefix: shard.FastPrefix})
-				s.Names, s.Holds, s.Waits = own.Names, own.Holds, own.Waits
+			wg.Go(func() {
+				var reported locktype.SlotInfo
+				reported, s.Err = queryOwner[locktype.SlotInfo](ctx, t, s.Slot, protocol.Query{Kind: protocol.QuerySlot, Prefix: shard.FastPrefix})
+				s.Names, s.Holds, s.Waits = reported.Names, reported.Holds, reported.Waits
 			})
 		}
 	}
-	asked.Wait()
+	wg.Wait()
 	return all, nil
 }
 
-// slotOwners returns who owns the slots.
+// slotOwners reads the owner of each slot from the strict tier.
 func (t *Tier) slotOwners(ctx context.Context) ([]locktype.SlotInfo, error) {
 	all := make([]locktype.SlotInfo, shard.Slots)
 	for slot := range all {

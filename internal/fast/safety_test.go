@@ -109,7 +109,7 @@ func TestFastOwnerIsCutOffWithItsHolder(t *testing.T) {
 }
 
 // The next owner has the table, and is lost with it before it has served anybody. The holder still relies on the first one.
-func TestFastHeirRestarts(t *testing.T) {
+func TestFastTargetRestarts(t *testing.T) {
 	for name, set := range map[string]func(*quorumlock.Options){
 		"alike": simtest.Unchanged,
 		"with a shorter election timeout": func(o *quorumlock.Options) {
@@ -131,7 +131,7 @@ func TestFastHeirRestarts(t *testing.T) {
 }
 
 // offer offers the slot in the place of its owner, up to where the next owner waits for the lock and has the table, but for its end.
-func (x *fastSim) offer(to uint64) (s link.Stream, heir sessions.ID) {
+func (x *fastSim) offer(to uint64) (s link.Stream, target sessions.ID) {
 	o := x.slotAt(1)
 	delay := sessions.Lease(limits.MinTTLElections * probe.Options(x.nodes[1]).ElectionTimeout)
 	s, err := probe.Host(x.nodes[1]).Connect(x.ctx, to)
@@ -139,28 +139,28 @@ func (x *fastSim) offer(to uint64) (s link.Stream, heir sessions.ID) {
 	require.NoError(x.t, s.Send(binary.AppendUvarint([]byte{protocol.FrameOffer, byte(x.slot)}, uint64(delay))))
 	frame, err := s.Receive()
 	require.NoError(x.t, err)
-	require.NoError(x.t, json.Unmarshal(frame, &heir))
+	require.NoError(x.t, json.Unmarshal(frame, &target))
 	testenv.Eventually(x.t, "it waits", func() (waits bool) {
 		probe.View(x.nodes[1], shard.GroupOf(shard.SlotName(x.slot), probe.Options(x.nodes[1]).Groups), func(state lockfsm.View) {
 			for c := range state.Queue(shard.SlotName(x.slot)).Waiters() {
-				waits = waits || c.Session == heir
+				waits = waits || c.Session == target
 			}
 		})
 		return waits
 	})
 	o.Log().Stop()
 	require.NoError(x.t, o.SendTable(s))
-	return s, heir
+	return s, target
 }
 
 // The next owner gives up at the moment at which the slot is handed to it, since it did not get all of the table. It has not heard of
 // the slot then.
-func TestFastHeirGivesUp(t *testing.T) {
+func TestFastTargetGivesUp(t *testing.T) {
 	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
-		s, heir := x.offer(2)
+		s, target := x.offer(2)
 		x.Cut(4)
 		x.Pause(2, true)
-		require.NoError(t, x.slotAt(1).Hold().HandOver(x.ctx, heir))
+		require.NoError(t, x.slotAt(1).Hold().HandOver(x.ctx, target))
 		s.Close()
 		simtest.Elapse(10 * time.Millisecond)
 		x.Pause(2, false)
@@ -169,15 +169,15 @@ func TestFastHeirGivesUp(t *testing.T) {
 }
 
 // The next owner waits no more when the slot is handed to it.
-func TestFastHeirIsGone(t *testing.T) {
+func TestFastTargetIsGone(t *testing.T) {
 	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
-		s, heir := x.offer(2)
+		s, target := x.offer(2)
 		defer s.Close()
 		x.Cut(4)
 		x.Pause(1, true) // what it does not see yet is that the other one gives up
-		require.NoError(t, x.nodes[3].Admin().ForceClose(x.ctx, heir, quorumlock.Audit{By: "somebody", Reason: "test"}))
+		require.NoError(t, x.nodes[3].Admin().ForceClose(x.ctx, target, quorumlock.Audit{By: "somebody", Reason: "test"}))
 		handed := make(chan error, 1)
-		go func() { handed <- x.slotAt(1).GiveTo(x.ctx, heir) }()
+		go func() { handed <- x.slotAt(1).TransferLock(x.ctx, target) }()
 		simtest.Elapse(10 * time.Millisecond)
 		x.Pause(1, false)
 		require.ErrorIs(t, <-handed, quorumlock.ErrNoWaiter)
@@ -190,26 +190,26 @@ func TestFastHeirIsGone(t *testing.T) {
 func TestFastOwnerDiesHandingOver(t *testing.T) {
 	delay := sessions.Lease(limits.MinTTLElections * quorumlock.DefaultElectionTimeout)
 	for name, test := range map[string]struct {
-		die    func(x *fastSim, heir sessions.ID)
+		die    func(x *fastSim, target sessions.ID)
 		within time.Duration
 	}{
 		"and starts again": {func(x *fastSim, _ sessions.ID) { x.restart(1) }, delay},
 		"without a word":   {func(x *fastSim, _ sessions.ID) { x.Cut(1) }, 2 * delay},
-		"before it says that the slot is handed over": {func(x *fastSim, heir sessions.ID) {
-			require.NoError(x.t, x.slotAt(1).Hold().HandOver(x.ctx, heir))
+		"before it says that the slot is handed over": {func(x *fastSim, target sessions.ID) {
+			require.NoError(x.t, x.slotAt(1).Hold().HandOver(x.ctx, target))
 			synctest.Wait()
 			x.restart(1)
 		}, delay},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inFastSim(t, simtest.Unchanged, func(x *fastSim) {
-				s, heir := x.offer(2)
+				s, target := x.offer(2)
 				defer s.Close()
 				require.NoError(t, s.Send(nil))
 				synctest.Wait() // the next owner has all of the table
 				x.Cut(4)
 				died := time.Now()
-				test.die(x, heir)
+				test.die(x, target)
 				x.taken()
 				require.Less(t, time.Since(died), test.within+delay*3/4) // a client may ask somebody in vain meanwhile
 			})
@@ -219,7 +219,7 @@ func TestFastOwnerDiesHandingOver(t *testing.T) {
 
 // The log has granted the next owner the slot, but that one does not know, and gives up. It ends its session in a way that keeps the lock
 // delay all the same, in whatever group the slot's name is.
-func TestFastHeirKnowsLessThanTheLog(t *testing.T) {
+func TestFastTargetKnowsLessThanTheLog(t *testing.T) {
 	inFastSim(t, func(o *quorumlock.Options) { o.Groups = 3 }, func(x *fastSim) {
 		n := x.nodes[2]
 		group := shard.GroupOf(shard.SlotName(x.slot), 3)
@@ -232,10 +232,10 @@ func TestFastHeirKnowsLessThanTheLog(t *testing.T) {
 		pause := func(paused bool) { behind.Alter(func() { behind.Replicas[2].Paused = paused }) }
 		pause(true)
 		time.AfterFunc(time.Second, func() { pause(false) })
-		s, heir := x.offer(2)
+		s, target := x.offer(2)
 		require.NoError(t, s.Send(nil))
 		x.Cut(4)
-		require.NoError(t, x.slotAt(1).Hold().HandOver(x.ctx, heir))
+		require.NoError(t, x.slotAt(1).Hold().HandOver(x.ctx, target))
 		s.Close()
 		x.taken()
 	})
@@ -260,14 +260,14 @@ func TestFastTableIsOutdated(t *testing.T) {
 		s, _ := x.offer(2)
 		require.NoError(t, s.Send(nil))
 		x.Cut(4)
-		heir := x.slotAt(2)
+		target := x.slotAt(2)
 		require.NoError(t, x.nodes[3].Admin().ForceClose(x.ctx, simtest.SlotSession(x.nodes[1], x.slot), quorumlock.Audit{By: "somebody", Reason: "test"}))
-		testenv.Eventually(t, "the heir is granted the slot after the lock delay, like anybody who waits for it",
+		testenv.Eventually(t, "the target is granted the slot after the lock delay, like anybody who waits for it",
 			func() bool { return simtest.SlotOwner(x.nodes[2], x.slot) == 2 })
 		synctest.Wait() // and knows it
 		s.Close()
-		require.Error(t, heir.Settled())
-		require.NotNil(t, heir.Hold())
+		require.Error(t, target.Settled())
+		require.NotNil(t, target.Hold())
 		x.taken()
 	})
 }
@@ -276,7 +276,7 @@ func TestFastTableIsOutdated(t *testing.T) {
 // the table after the lock delay, when nobody relies on it any more.
 func TestFastOwnerGetsASnapshot(t *testing.T) {
 	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
-		s, heir := x.offer(2)
+		s, target := x.offer(2)
 		defer s.Close()
 		require.NoError(t, s.Send(nil))
 		x.Cut(4)
@@ -284,7 +284,7 @@ func TestFastOwnerGetsASnapshot(t *testing.T) {
 		owner, next := x.slotAt(1), x.slotAt(2)
 		require.NoError(t, x.nodes[3].Admin().ForceClose(x.ctx, simtest.SlotSession(x.nodes[1], x.slot), quorumlock.Audit{By: "somebody", Reason: "test"}))
 		handed := make(chan error, 1)
-		go func() { handed <- owner.GiveTo(x.ctx, heir) }()
+		go func() { handed <- owner.TransferLock(x.ctx, target) }()
 		simtest.Elapse(10 * time.Millisecond)
 		x.CatchUp(1)
 		require.NoError(t, <-handed)
@@ -387,7 +387,7 @@ func TestFastHostedSessionIsOpenedTwice(t *testing.T) {
 		o.Log().Stop()
 		gone, cancel := context.WithTimeout(x.ctx, time.Millisecond)
 		defer cancel()
-		require.ErrorIs(t, o.OpenHosted(gone, q), context.DeadlineExceeded)
+		require.ErrorIs(t, o.OpenServiceSession(gone, q), context.DeadlineExceeded)
 		o.Log().Resume()
 		synctest.Wait()
 		_, err := x.nodes[4].TryAcquire(x.ctx, q.Lock)

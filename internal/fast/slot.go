@@ -25,82 +25,85 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// An ownedSlot is a slot that this replica owns, or tries to.
+// An ownedSlot is a slot (a partition of the fast tier's lock names) that this replica owns or is trying to acquire.
+// Ownership is a lock in the strict tier. While it holds that lock, the replica serves the slot's lock table from
+// memory.
 type ownedSlot struct {
-	t       *Owner
-	slot    int
-	settled chan struct{} // closed once it is known whether this replica owns it
-	err     error
+	owner       *Owner
+	slot        int
+	acquireDone chan struct{} // closed when the attempt to acquire the slot has finished
+	err         error         // why the attempt failed; valid once acquireDone is closed
 
-	delay   time.Duration // of the slot's lock: what this owner or one before it promised is over then
-	session *session.Session
-	hold    *session.Hold
-	log     *memlog.Log
-	table   *local.State // nil until it is open
-	server  *server.Slot
-	service *lockservice.Slot
+	lockDelay time.Duration    // lock delay of the slot's lock; outlasts all leases from this and earlier owners
+	session   *session.Session // strict session that holds the slot's lock
+	hold      *session.Hold    // hold on the slot's lock
+	log       *memlog.Log
+	table     *local.State // the slot's lock table; nil until open has built it
+	server    *server.Slot
+	service   *lockservice.Slot
 
-	stopping chan struct{} // has a token while it is stopped
-	better   sessions.ID   // who was to have the slot at the last look
-	failures int           // of leaveToFaster,
-	retryAt  time.Duration // and when it may try again, as Env.Age counts
+	pauseSem         chan struct{} // semaphore, held while the slot is paused
+	rebalanceTarget  sessions.ID   // transfer target that the last call of maybeRebalance found
+	handoverFailures int           // failed attempts of maybeHandOverToFaster
+	handoverRetryAt  time.Duration // Env.Age before which maybeHandOverToFaster does not retry
 
-	supply tokenSupply
+	tokens tokenReservation
 }
 
-// group returns the strict group of the slot's lock.
-func (o *ownedSlot) group() *local.Group { return o.t.local.GroupOf(shard.SlotName(o.slot)) }
+// strictGroup returns the Raft group that stores the slot's lock.
+func (o *ownedSlot) strictGroup() *local.Group { return o.owner.local.GroupOf(shard.SlotName(o.slot)) }
 
-// run owns the slot for as long as it can.
-func (o *ownedSlot) run(take func(*ownedSlot) error) {
-	t, ls := o.t, o.t.local
-	o.err = take(o)
-	close(o.settled)
+// run becomes the owner by calling acquire, keeps the slot for as long as it can, and then cleans up.
+func (o *ownedSlot) run(acquire func(*ownedSlot) error) {
+	ow, ls := o.owner, o.owner.local
+	o.err = acquire(o)
+	close(o.acquireDone)
 	if o.err == nil {
 		ls.Log.Info("owns a slot of the fast tier", "slot", o.slot)
-		t.owns.Add(1)
-		o.keep()
-		t.owns.Add(-1)
-		if why := cmp.Or(o.hold.Err(), o.table.Err()); errors.Is(why, errs.ErrNotHeld) { // it was handed over or released
+		ow.numOwned.Add(1)
+		o.maintain()
+		ow.numOwned.Add(-1)
+		if cause := cmp.Or(o.hold.Err(), o.table.Err()); errors.Is(cause, errs.ErrNotHeld) { // it was handed over or released
 			ls.Log.Info("owns the slot no more", "slot", o.slot)
 		} else {
-			ls.Log.Info("owns the slot no more", "slot", o.slot, "err", why)
+			ls.Log.Info("owns the slot no more", "slot", o.slot, "err", cause)
 		}
 	}
 	if o.table != nil {
 		_ = o.table.Manager.Close()
 	}
-	t.mu.Lock()
-	t.owned[o.slot] = nil
-	t.mu.Unlock()
-	if o.session != nil { // if it still has the slot, that counts as a loss: see quorumlock.RemoteClient
+	ow.mu.Lock()
+	ow.owned[o.slot] = nil
+	ow.mu.Unlock()
+	if o.session != nil { // a slot that is still held counts as lost, not released: see quorumlock.RemoteClient
 		ctx, cancel := ls.Clock.WithTimeout(ls.Ctx, ls.ElectionTimeout)
 		defer cancel()
 		_ = o.session.Close(ctx)
 	}
 }
 
-// keep returns once this replica owns the slot no more, or nobody needs it.
-func (o *ownedSlot) keep() {
-	ls := o.t.local
-	idle := ls.Clock.Ticker(limits.FastIdleElections * ls.ElectionTimeout)
-	defer idle.Stop()
+// maintain blocks until this replica stops owning the slot. Meanwhile it releases the slot if it is idle, and hands it
+// over if another replica is a better owner.
+func (o *ownedSlot) maintain() {
+	ls := o.owner.local
+	idleTicker := ls.Clock.Ticker(limits.FastIdleElections * ls.ElectionTimeout)
+	defer idleTicker.Stop()
 	for {
 		select {
 		case <-o.hold.Done():
 		case <-o.table.Ctx.Done():
 		case <-ls.Ctx.Done():
-		case <-o.t.monitor.Delays.SlowSignal.Wait():
-			o.leaveToFaster()
+		case <-o.owner.monitor.Delays.SlowSignal.Wait():
+			o.maybeHandOverToFaster()
 			continue
-		case <-idle.C:
-			if !o.idle() {
-				o.rebalance()
-			} else if o.stop(ls.Ctx) {
-				if o.idle() { // else somebody came at this moment
-					_ = o.hold.Release(ls.Ctx) // nobody relies on anything in it
+		case <-idleTicker.C:
+			if !o.isIdle() {
+				o.maybeRebalance()
+			} else if o.pause(ls.Ctx) {
+				if o.isIdle() { // a client may have arrived just before the pause
+					_ = o.hold.Release(ls.Ctx) // safe, since no client depends on the table
 				}
-				o.goOn()
+				o.resume()
 			}
 			continue
 		}
@@ -108,123 +111,126 @@ func (o *ownedSlot) keep() {
 	}
 }
 
-// stop has nobody be promised anything from here on, until goOn. One at a time may do that: a table that is on its way to another owner
-// would be outdated if somebody else let the slot go on. It reports false if the slot is lost, or ctx ends first.
-func (o *ownedSlot) stop(ctx context.Context) bool {
+// pause stops the slot from applying entries and acknowledging renewals until resume is called. Only one caller at a
+// time may pause the slot: a table in transit to another owner would become stale if a second caller resumed it. pause
+// returns false if the slot is lost or ctx is done first.
+func (o *ownedSlot) pause(ctx context.Context) bool {
 	select {
-	case o.stopping <- struct{}{}:
+	case o.pauseSem <- struct{}{}:
 	case <-ctx.Done():
 		return false
 	}
 	if o.hold.Err() != nil {
-		<-o.stopping
+		<-o.pauseSem
 		return false
 	}
 	o.log.Stop()
 	return true
 }
 
-// goOn has the slot go on, if this replica still has it.
-func (o *ownedSlot) goOn() {
+// resume undoes pause. If this replica no longer owns the slot, it shuts the table down instead.
+func (o *ownedSlot) resume() {
 	if o.hold.Err() == nil {
 		o.log.Resume()
 	} else {
 		o.table.Manager.Fail(errs.ErrClosed)
 	}
-	<-o.stopping
+	<-o.pauseSem
 }
 
-// idle reports whether nobody is linked to the slot, or holds or waits for a name in it.
-func (o *ownedSlot) idle() (idle bool) {
+// isIdle reports whether the slot has no connected clients and no locks in use.
+func (o *ownedSlot) isIdle() (idle bool) {
 	o.table.Groups[0].Machine.View(func(state lockfsm.View) { idle = state.Locks() == 0 })
 	return idle && o.server.Links() == 0
 }
 
-// enter opens the session under which the slot is to be owned, and returns what is to be asked for in it.
-func (o *ownedSlot) enter(ctx context.Context) (r session.AcquireArgs, err error) {
-	so := o.t.local.Manager.SessionDefaults()
-	so.TTL, so.Remote, so.ClosesLast = limits.MinTTLElections*o.t.local.ElectionTimeout, true, true
-	so.FirstGroup = o.group().Group // else its end might be a close there, with no lock delay, after it has been granted the slot
-	o.session, err = o.t.local.Manager.OpenSessionWith(ctx, so)
-	o.delay = max(o.delay, sessions.Lease(so.TTL))
+// openSession opens the strict session that will own the slot, and returns the request for the slot's lock.
+func (o *ownedSlot) openSession(ctx context.Context) (r session.AcquireArgs, err error) {
+	opts := o.owner.local.Manager.SessionDefaults()
+	opts.TTL, opts.Remote, opts.ClosesLast = limits.MinTTLElections*o.owner.local.ElectionTimeout, true, true
+	opts.FirstGroup = o.strictGroup().Group // otherwise its end might be a plain close there, which frees a granted slot with no lock delay
+	o.session, err = o.owner.local.Manager.OpenSessionWith(ctx, opts)
+	o.lockDelay = max(o.lockDelay, sessions.Lease(opts.TTL))
 	r = session.AcquireArgs{Name: shard.SlotName(o.slot), Options: session.OptionsOf(nil)}
-	r.Options.Delay = o.delay
+	r.Options.Delay = o.lockDelay
 	return r, err
 }
 
-// take becomes the owner, with a table in which nothing is held.
-func (o *ownedSlot) take() (err error) {
-	if o.t.OwnerOf(o.slot) != 0 {
+// acquireVacant acquires a slot that has no owner, and starts it with a table in which no lock is held.
+func (o *ownedSlot) acquireVacant() (err error) {
+	if o.owner.OwnerOf(o.slot) != 0 {
 		return errNotOwner
 	}
-	ctx, cancel := o.t.local.Clock.WithTimeout(o.t.local.Ctx, 2*limits.MinTTLElections*o.t.local.ElectionTimeout)
+	ctx, cancel := o.owner.local.Clock.WithTimeout(o.owner.local.Ctx, 2*limits.MinTTLElections*o.owner.local.ElectionTimeout)
 	defer cancel()
-	waiting, stop := context.WithCancel(ctx) // a shutdown does not wait for a lock delay
-	defer stop()
-	defer context.AfterFunc(o.t.staying, stop)()
-	table, err := o.t.legacy.firstTable(waiting, o.slot)
+	waitCtx, cancelWait := context.WithCancel(ctx) // a shutdown does not wait for a lock delay
+	defer cancelWait()
+	defer context.AfterFunc(o.owner.leaveCtx, cancelWait)()
+	table, err := o.owner.legacy.initialTable(waitCtx, o.slot)
 	if err != nil {
 		return err
 	}
-	r, err := o.enter(waiting)
+	r, err := o.openSession(waitCtx)
 	if err != nil {
 		return err
 	}
-	o.hold, _, err = o.session.AcquireIn(waiting, r, false)
+	o.hold, _, err = o.session.AcquireIn(waitCtx, r, false)
 	if held := (*locktype.HeldError)(nil); errors.As(err, &held) && len(held.Holders) == 0 {
-		o.hold, _, err = o.session.AcquireIn(waiting, r, true) // the former owner was lost, and its clients may not know
+		o.hold, _, err = o.session.AcquireIn(waitCtx, r, true) // wait out the lock delay: the lost owner's clients may still have leases
 	}
 	if err != nil {
 		return err
 	}
-	return o.open(ctx, fmt.Sprintf("%s, %s, %s", o.t.local.Cluster, r.Name, o.hold.Token()), table)
+	return o.open(ctx, fmt.Sprintf("%s, %s, %s", o.owner.local.Cluster, r.Name, o.hold.Token()), table)
 }
 
-// open assembles the slot, with the table of the former owner or with an empty one: a state over a log in memory, and its server.
+// open starts to serve the slot: it builds the state, its in-memory log and its servers. table is the snapshot to start
+// from, or nil for an empty table.
 func (o *ownedSlot) open(ctx context.Context, cluster string, table io.Reader) error {
-	if err := o.reserveFirst(ctx); err != nil {
+	if err := o.reserveInitial(ctx); err != nil {
 		return err
 	}
-	c := o.t.local.Config
-	c.ReplicaID, c.Cluster, c.Log = o.t.local.ReplicaID(), cluster, c.Log.With("slot", o.slot)
+	c := o.owner.local.Config
+	c.ReplicaID, c.Cluster, c.Log = o.owner.local.ReplicaID(), cluster, c.Log.With("slot", o.slot)
 	o.log = memlog.New(c.ReplicaID)
-	ls := local.New(proc.New(c), session.Config{Groups: 1}, o.log, local.Hooks{
-		NoQuorum: func() error { return errs.ErrNoQuorum }, Guard: o.supply.guard, Amend: o.amendOverdue,
-		Spare: func(ending []sessions.Expiry) []sessions.Expiry { return o.server.SpareDormant(ending) },
+	state := local.New(proc.New(c), session.Config{Groups: 1}, o.log, local.Hooks{
+		NoQuorum: func() error { return errs.ErrNoQuorum }, CheckState: o.tokens.checkCeiling, AdjustExpired: o.adjustExpired,
+		PostponeExpiring: func(expiring []sessions.Expiry) []sessions.Expiry { return o.server.SpareDormant(expiring) },
 	})
-	tenants := tenant.NewRegistry(ls, shard.Slots)
-	service := lockservice.NewSlot(ls, tenants, o.hold.Remaining)
-	srv := server.NewSlot(ls, tenants, server.SlotConfig{Slot: o.slot, Log: o.log, Remaining: o.hold.Remaining, Forwarded: service.Answer})
+	tenants := tenant.NewRegistry(state, shard.Slots)
+	service := lockservice.NewSlot(state, tenants, o.hold.Remaining)
+	srv := server.NewSlot(state, tenants, server.SlotConfig{Slot: o.slot, Log: o.log, Remaining: o.hold.Remaining, Forwarded: service.Answer})
 	id := raft.Identity{Epoch: uint64(o.hold.Token())}
-	if err := o.openLog(ctx, ls.Groups[0], table, id.Epoch); err != nil {
-		ls.Abort()
+	if err := o.openLog(ctx, state.Groups[0], table, id.Epoch); err != nil {
+		state.Abort()
 		return err
 	}
-	ls.Identify(id)
-	o.table, o.server, o.service = ls, srv, service
-	ls.Start()
-	return ls.Manager.Ready(ctx)
+	state.Identify(id)
+	o.table, o.server, o.service = state, srv, service
+	state.Start()
+	return state.Manager.Ready(ctx)
 }
 
-// openLog loads the table, and begins the log of this owner at the feature level of the cluster.
+// openLog restores the table and starts this owner's log at the cluster's feature level.
 func (o *ownedSlot) openLog(ctx context.Context, g *local.Group, table io.Reader, epoch uint64) error {
-	self, fsm, level := o.t.local.ReplicaID(), g.Machine, o.group().Level()
+	self, fsm, level := o.owner.local.ReplicaID(), g.Machine, o.strictGroup().Level()
 	if table != nil {
-		if err := fsm.Restore(0, table, o.t.local.Ctx.Done()); err != nil {
+		if err := fsm.Restore(0, table, o.owner.local.Ctx.Done()); err != nil {
 			return err
 		}
 	}
-	o.provide(fsm)
+	o.initTokens(fsm)
 	g.OnLeader(self, 1)
-	o.log.Start(fsm, func() (<-chan struct{}, error) { return o.admit(fsm) })
+	o.log.Start(fsm, func() (<-chan struct{}, error) { return o.admitEntry(fsm) })
 	return o.log.Propose(ctx, wire.AppendEntryVersion(level, nil, &wire.Entry{Replica: self, Epoch: epoch}))
 }
 
-// amendOverdue adds what the strict tier knows to what is over in the slot.
-func (o *ownedSlot) amendOverdue(g *local.Group, due local.Overdue) local.Overdue {
-	strict := o.group()
-	due.Times = o.t.legacy.extendDelays(g, due.Times)
-	due.Sessions, due.IdleExpected = append(due.Sessions, orphans(g, strict)...), true
+// adjustExpired adjusts what has expired in the slot with information from the strict tier: legacy locks that prolong a
+// lock delay, clients whose replica has restarted, and a higher feature level.
+func (o *ownedSlot) adjustExpired(g *local.Group, due local.Expired) local.Expired {
+	strict := o.strictGroup()
+	due.Timers = o.owner.legacy.extendDelays(g, due.Timers)
+	due.Sessions, due.IdleExpected = append(due.Sessions, restartedClients(g, strict)...), true
 	if level := strict.Level(); level > g.Level() {
 		due.Level = level
 	}

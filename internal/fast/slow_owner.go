@@ -7,40 +7,41 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
-// How often the owner of a slot waits for a processor, at most: until it has a stream to the heir, until it has heard the answer
-// to one proposal, and in a whole hand-over.
-const connectWaits, proposalWaits, handOverWaits = 4, 8, 24
+// These bound how many times the owner of a slot waits for a CPU: while it connects to the transfer target, during one
+// proposal, and during a whole handover. They scale the slack that a CPU-starved process adds to its timeouts.
+const connectWaits, proposalWaits, handoverWaits = 4, 8, 24
 
-// leaveToFaster hands the slot to a replica with a much shorter scheduling delay, if there is one. All slots of a starved owner
-// do so at once, since each hand-over mostly waits.
-func (o *ownedSlot) leaveToFaster() {
-	ls, delays := o.t.local, o.t.monitor.Delays
-	if ls.Age() < o.retryAt {
+// maybeHandOverToFaster hands the slot (a partition of the fast tier) over to a replica with a much shorter scheduling
+// delay, if there is one. A starved owner hands all its slots over concurrently, since a handover mostly waits.
+func (o *ownedSlot) maybeHandOverToFaster() {
+	ls, delays := o.owner.local, o.owner.monitor.Delays
+	if ls.Age() < o.handoverRetryAt {
 		return
 	}
-	heirs := delays.TransferTargets(raft.DutySlots, o.t.order(o.slot))
-	if len(heirs) == 0 {
+	targets := delays.TransferTargets(raft.DutySlots, o.owner.candidates(o.slot))
+	if len(targets) == 0 {
 		return
 	}
-	to := heirs[o.failures%len(heirs)]
+	to := targets[o.handoverFailures%len(targets)]
 	ls.Log.Warn("this replica is much slower than another: handing over a slot of the fast tier", "slot", o.slot, "to", to,
 		"delay", proc.RoundDelay(delays.Local().Scheduling))
-	ctx, cancel := ls.Clock.WithTimeout(ls.Ctx, ls.ElectionTimeout+ls.Scheduling.Slack(handOverWaits))
+	ctx, cancel := ls.Clock.WithTimeout(ls.Ctx, ls.ElectionTimeout+ls.Scheduling.Slack(handoverWaits))
 	defer cancel()
 	if err := o.handOver(ctx, to); err != nil {
 		ls.Log.Info("slot not handed over", "slot", o.slot, "to", to, "err", err)
-		o.retryAt = ls.Age() + ls.ElectionTimeout/2<<min(o.failures, 6) // the slot may stand still during an attempt
-		o.failures++
+		o.handoverRetryAt = ls.Age() + ls.ElectionTimeout/2<<min(o.handoverFailures, 6) // back off, since an attempt may pause the slot
+		o.handoverFailures++
 		return
 	}
 	delays.RecordHandover(raft.DutySlots)
 }
 
-// checkQuorum returns an error if the log does not answer. A badly starved owner does without, since the slot stands still meanwhile. It
-// has just seen its heir's request applied, which is as recent as an answer would be.
+// checkQuorum returns an error if a read barrier in the strict tier fails. A badly starved owner skips the check,
+// because the slot is paused meanwhile. It has just applied the target's lock request, which is evidence as recent as
+// the barrier would be.
 func (o *ownedSlot) checkQuorum(ctx context.Context) error {
-	if ls := o.t.local; ls.Scheduling.Slack(raft.ReadWaits) > ls.ElectionTimeout {
+	if ls := o.owner.local; ls.Scheduling.Slack(raft.ReadWaits) > ls.ElectionTimeout {
 		return nil
 	}
-	return o.group().ReadBarrier(ctx)
+	return o.strictGroup().ReadBarrier(ctx)
 }

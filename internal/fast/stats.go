@@ -11,61 +11,63 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// A fastCount has the clients of slots, and what those that have ended had counted.
-type fastCount struct {
-	mu      sync.Mutex // taken before all locks of the clients, and with none held
-	clients map[*client.SlotClient]struct{}
-	past    locktype.Stats
+// clientStats sums the counters of a process's slot clients (one for each fast-tier partition in use), both open and
+// closed.
+type clientStats struct {
+	mu           sync.Mutex // acquired with no other lock held, and before any lock of a client
+	clients      map[*client.SlotClient]struct{}
+	closedTotals locktype.Stats // totals of the closed clients
 }
 
-// begins has a client of a slot counted.
-func (f *fastCount) begins(c *client.SlotClient, parent *session.Manager) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.clients == nil {
-		f.clients = make(map[*client.SlotClient]struct{})
+// register adds a client. The client starts counting at once if parent, the strict tier's manager, is counting.
+func (cs *clientStats) register(c *client.SlotClient, parent *session.Manager) {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	if cs.clients == nil {
+		cs.clients = make(map[*client.SlotClient]struct{})
 	}
-	f.clients[c] = struct{}{}
+	cs.clients[c] = struct{}{}
 	if parent.IsCounting() {
 		c.Manager.Stats()
 	}
 }
 
-func (f *fastCount) ended(c *client.SlotClient) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	delete(f.clients, c)
-	addFast(&f.past, c.Manager.Stats())
+// unregister removes a closed client and keeps its totals.
+func (cs *clientStats) unregister(c *client.SlotClient) {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	delete(cs.clients, c)
+	addSlotStats(&cs.closedTotals, c.Manager.Stats())
 }
 
-// addTo adds what was counted in slots.
-func (f *fastCount) addTo(s *locktype.Stats) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	addFast(s, f.past)
-	for c := range f.clients {
-		own := c.Manager.Stats()
-		addFast(s, own)
-		s.Busiest = append(s.Busiest, own.Busiest...)
+// addTo adds the counters of all clients to s.
+func (cs *clientStats) addTo(s *locktype.Stats) {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	addSlotStats(s, cs.closedTotals)
+	for c := range cs.clients {
+		stats := c.Manager.Stats()
+		addSlotStats(s, stats)
+		s.Busiest = append(s.Busiest, stats.Busiest...)
 	}
 	slices.SortStableFunc(s.Busiest, func(a, b locktype.NameCount) int { return cmp.Compare(b.Calls, a.Calls) })
 	s.Busiest = s.Busiest[:min(len(s.Busiest), topk.Keys)]
 }
 
-// addFast adds to s what was counted in a slot.
-func addFast(s *locktype.Stats, slot locktype.Stats) {
+// addSlotStats adds the counters of one slot to s.
+func addSlotStats(s *locktype.Stats, slot locktype.Stats) {
 	s.Grants, s.FastGrants = s.Grants+slot.Grants, s.FastGrants+slot.Grants
 	if s.Refusals == nil {
 		s.Refusals, s.Lost = make(map[locktype.Refusal]uint64), make(map[locktype.Loss]uint64)
 	}
-	for why, n := range slot.Refusals {
-		s.Refusals[why] += n
+	for reason, n := range slot.Refusals {
+		s.Refusals[reason] += n
 	}
-	for why, n := range slot.Lost {
-		s.Lost[why] += n
+	for reason, n := range slot.Lost {
+		s.Lost[reason] += n
 		s.FastLost += n
 	}
 }
 
-// AddStats adds the counters of the clients of slots.
-func (t *Tier) AddStats(s *locktype.Stats) { t.counts.addTo(s) }
+// AddStats adds the counters of the slot clients to s.
+func (t *Tier) AddStats(s *locktype.Stats) { t.stats.addTo(s) }

@@ -23,66 +23,68 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// FastLevel is the lowest feature level that knows the tier.
+// FastLevel is the lowest feature level that supports the fast tier.
 const FastLevel = 8
 
-// A Tier is a process's way into the fast tier: it has a client for each slot that is in use. It wraps the reader of the strict tier.
+// A Tier is a process's client side of the fast tier. Fast lock names are hashed into slots, each served by one
+// replica, its owner. The Tier opens a client for a slot on first use and closes the client when it is idle.
 type Tier struct {
-	protocol.Reader // of the strict tier; Tier overrides the reads that may concern fast names
+	protocol.Reader // reads the strict tier; Tier overrides the reads that may cover fast names
 
-	holder  *session.Manager // in the strict tier
-	dialer  func(protocol.SlotHello) link.Dial
-	binding func() (sessions.ID, bool)                     // see session.SlotConfig.Host
-	using   [shard.Slots]atomic.Pointer[client.SlotClient] // its clients of slots; nil while it uses none
-	counts  fastCount
+	manager     *session.Manager // session manager of the strict tier
+	dialer      func(protocol.SlotHello) link.Dial
+	binding     func() (sessions.ID, bool)                     // see session.SlotConfig.Host
+	slotClients [shard.Slots]atomic.Pointer[client.SlotClient] // by slot; nil for a slot that is not in use
+	stats       clientStats
 
-	mu      sync.Mutex // taken before Env.Mu
-	opening [shard.Slots]*slotOpening
+	mu           sync.Mutex // guards pendingOpens; acquired before Env.Mu
+	pendingOpens [shard.Slots]*pendingOpen
 
-	staying    context.Context // ends, under mu, when the node starts to shut down
-	beginLeave context.CancelFunc
+	leaveCtx       context.Context    // canceled, with mu held, when the node starts to shut down
+	cancelLeaveCtx context.CancelFunc // cancels leaveCtx
 }
 
-// NewTier returns the tier of a client. dialer returns the way to the owner of a slot.
-func NewTier(hr *session.Manager, strict protocol.Reader, dialer func(protocol.SlotHello) link.Dial) *Tier {
-	t := &Tier{Reader: strict, holder: hr, dialer: dialer, binding: func() (sessions.ID, bool) { return sessions.ID{}, false }}
-	t.staying, t.beginLeave = context.WithCancel(hr.Ctx)
+// NewTier returns a Tier without any slot clients. dialer returns the function that connects to a slot's owner.
+func NewTier(m *session.Manager, strict protocol.Reader, dialer func(protocol.SlotHello) link.Dial) *Tier {
+	t := &Tier{Reader: strict, manager: m, dialer: dialer, binding: func() (sessions.ID, bool) { return sessions.ID{}, false }}
+	t.leaveCtx, t.cancelLeaveCtx = context.WithCancel(m.Ctx)
 	return t
 }
 
-// clients yields the clients of the slots that are in use.
-func (t *Tier) clients(yield func(*client.SlotClient) bool) {
-	for slot := range t.using {
-		if c := t.using[slot].Load(); c != nil && !yield(c) {
+// activeClients yields the clients of the slots that are in use.
+func (t *Tier) activeClients(yield func(*client.SlotClient) bool) {
+	for slot := range t.slotClients {
+		if c := t.slotClients[slot].Load(); c != nil && !yield(c) {
 			return
 		}
 	}
 }
 
-// HasSession reports whether an acquire in a slot need not open a link or a session first. A nil s stands for the node's own.
+// HasSession reports whether session s is already open in a slot, so that an acquire can be sent at once. A nil s means
+// the node's default session.
 func (t *Tier) HasSession(slot int, s *session.Session) bool {
-	c := t.using[slot].Load()
+	c := t.slotClients[slot].Load()
 	return c != nil && c.Manager.HasChildOf(s)
 }
 
-// Acquire takes a lock of the tier, for a session or, if that is nil, this process's own.
+// Acquire acquires a fast lock for session s, or for the node's default session if s is nil.
 func (t *Tier) Acquire(ctx context.Context, s *session.Session, r session.AcquireArgs, wait bool) (h *session.Hold, queued bool, err error) {
 	if len(r.Names) > 0 {
 		return nil, false, check.Invalid("names", fmt.Sprintf("%d names", len(r.Names)),
 			fmt.Sprintf("names that begin with %q must be acquired one by one", shard.FastPrefix))
 	}
 	slot := shard.SlotOf(r.Name)
-	if s, err = t.holder.ParentSession(ctx, s); err != nil {
+	if s, err = t.manager.ParentSession(ctx, s); err != nil {
 		return nil, false, fmt.Errorf("acquire %s: %w", r.Quoted(), err)
 	}
-	// A call that knows of no place in a queue loses nothing with its session in the slot, which may have been dormant. It waits for
-	// the next owner, like one that begins a moment later.
+	// A call that was never reported as queued loses nothing if its session in the slot, which may have been dormant,
+	// expires. It retries and waits for the next owner, as a call that started a moment later would.
 	for retry := backoff.Default(); ; {
 		h, queued, err = t.acquireOnce(ctx, slot, s, r, wait)
 		if err == nil || queued || !errors.Is(err, errs.ErrSessionExpired) || s != nil && s.Err() != nil {
 			return h, queued, err
 		}
-		if t.holder.Sleep(retry.Next(), ctx.Done()); ctx.Err() != nil {
+		if t.manager.Sleep(retry.Next(), ctx.Done()); ctx.Err() != nil {
 			return nil, false, errs.WithContext(err, ctx.Err())
 		}
 	}
@@ -91,156 +93,158 @@ func (t *Tier) Acquire(ctx context.Context, s *session.Session, r session.Acquir
 func (t *Tier) acquireOnce(
 	ctx context.Context, slot int, s *session.Session, r session.AcquireArgs, wait bool,
 ) (h *session.Hold, queued bool, err error) {
-	if c := t.using[slot].Load(); c != nil && s == nil { // as nearly always
-		if h, queued, err = c.Manager.Acquire(ctx, nil, r, wait); !clientEnded(err) {
+	if c := t.slotClients[slot].Load(); c != nil && s == nil { // the common case
+		if h, queued, err = c.Manager.Acquire(ctx, nil, r, wait); !isClientClosed(err) {
 			return h, queued, err
 		}
 	}
-	return t.acquireIn(ctx, slot, s, r, wait)
+	return t.acquireWithClient(ctx, slot, s, r, wait)
 }
 
-func (t *Tier) acquireIn(
+func (t *Tier) acquireWithClient(
 	ctx context.Context, slot int, s *session.Session, r session.AcquireArgs, wait bool,
 ) (h *session.Hold, queued bool, err error) {
-	err = t.ask(ctx, slot, func(c *client.SlotClient) (err error) {
-		var own *session.Session
+	err = t.withClient(ctx, slot, func(c *client.SlotClient) (err error) {
+		var child *session.Session
 		if s != nil {
-			if own, err = c.Manager.ChildOf(ctx, s); err != nil {
+			if child, err = c.Manager.ChildOf(ctx, s); err != nil {
 				return fmt.Errorf("acquire %s: %w", r.Quoted(), err)
 			}
 		}
-		h, queued, err = c.Manager.Acquire(ctx, own, r, wait)
+		h, queued, err = c.Manager.Acquire(ctx, child, r, wait)
 		return err
 	})
 	return h, queued, err
 }
 
-// ask asks a slot for something, by this process's client of it.
-func (t *Tier) ask(ctx context.Context, slot int, question func(c *client.SlotClient) error) error {
+// withClient calls fn with this process's client of a slot. It retries with a new client if that one was closed for
+// idleness in the meantime.
+func (t *Tier) withClient(ctx context.Context, slot int, fn func(c *client.SlotClient) error) error {
 	for {
-		c, err := t.client(ctx, slot)
+		c, err := t.getClient(ctx, slot)
 		if err != nil {
 			return fmt.Errorf("slot %d of the fast tier: %w", slot, err)
 		}
-		if err = question(c); !clientEnded(err) {
+		if err = fn(c); !isClientClosed(err) {
 			return err
 		}
-		switch failed := t.holder.Err(); {
-		case failed != nil && !errors.Is(err, failed): // why the node has ended says more
-			return fmt.Errorf("slot %d of the fast tier: %w", slot, failed)
-		case failed != nil, c.Manager.Err() == nil && !c.Manager.Retired():
+		switch nodeErr := t.manager.Err(); {
+		case nodeErr != nil && !errors.Is(err, nodeErr): // the node's own failure is more informative
+			return fmt.Errorf("slot %d of the fast tier: %w", slot, nodeErr)
+		case nodeErr != nil, c.Manager.Err() == nil && !c.Manager.Retired():
 			return err
 		}
-		t.using[slot].CompareAndSwap(c, nil) // it ended since nobody used it, while this call began
+		t.slotClients[slot].CompareAndSwap(c, nil) // the client was closed as idle just as this call started
 	}
 }
 
-// clientEnded reports whether err can be the end of a slot's client, which need not be the end of the node.
-func clientEnded(err error) bool {
+// isClientClosed reports whether err may mean that a slot's client was closed. The node may still be running.
+func isClientClosed(err error) bool {
 	return err != nil && (errors.Is(err, errs.ErrClosed) || errors.Is(err, errs.ErrRetired))
 }
 
-// client returns this process's client of a slot.
-func (t *Tier) client(ctx context.Context, slot int) (*client.SlotClient, error) {
+// getClient returns this process's client of a slot, and opens one if necessary.
+func (t *Tier) getClient(ctx context.Context, slot int) (*client.SlotClient, error) {
 	for {
-		if c := t.using[slot].Load(); c != nil {
+		if c := t.slotClients[slot].Load(); c != nil {
 			return c, nil
 		}
-		if err := t.holder.Groups()[0].AwaitLevel(ctx, FastLevel, `names that begin with "`+shard.FastPrefix+`"`); err != nil {
+		if err := t.manager.Groups()[0].AwaitLevel(ctx, FastLevel, `names that begin with "`+shard.FastPrefix+`"`); err != nil {
 			return nil, err
 		}
-		o := t.open(slot)
+		pending := t.startOpen(slot)
 		select {
-		case <-o.done:
-			if o.err != nil {
-				return nil, cmp.Or(t.holder.Err(), o.err)
+		case <-pending.done:
+			if pending.err != nil {
+				return nil, cmp.Or(t.manager.Err(), pending.err)
 			}
 		case <-ctx.Done():
-			return nil, t.holder.NoAnswer(ctx.Err())
+			return nil, t.manager.NoAnswer(ctx.Err())
 		}
 	}
 }
 
-// A slotOpening is the client of a slot on its way, for all who wait for it.
-type slotOpening struct {
-	done chan struct{}
+// A pendingOpen is an attempt to open a slot's client. Concurrent callers share it.
+type pendingOpen struct {
+	done chan struct{} // closed when the attempt has finished
 	err  error
 }
 
-// open opens the client of a slot, for all who ask at once.
-func (t *Tier) open(slot int) *slotOpening {
+// startOpen starts to open the client of a slot, or returns the attempt that is already in progress.
+func (t *Tier) startOpen(slot int) *pendingOpen {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if o := t.opening[slot]; o != nil {
-		return o
+	if pending := t.pendingOpens[slot]; pending != nil {
+		return pending
 	}
-	o := &slotOpening{done: make(chan struct{})}
-	if t.using[slot].Load() != nil { // another call has opened it since this one looked
-		close(o.done)
-		return o
+	pending := &pendingOpen{done: make(chan struct{})}
+	if t.slotClients[slot].Load() != nil { // another call has opened it since the caller checked
+		close(pending.done)
+		return pending
 	}
-	if t.staying.Err() != nil { // nobody would free what a new client holds
-		return &slotOpening{done: proc.Closed, err: errs.ErrClosed}
+	if t.leaveCtx.Err() != nil { // shutting down: a new client's locks would never be released
+		return &pendingOpen{done: proc.Closed, err: errs.ErrClosed}
 	}
-	t.opening[slot] = o
-	if !t.holder.Go(func() { t.use(slot, o) }) {
-		o.err = t.holder.Err()
-		close(o.done)
+	t.pendingOpens[slot] = pending
+	if !t.manager.Go(func() { t.runClient(slot, pending) }) {
+		pending.err = t.manager.Err()
+		close(pending.done)
 	}
-	return o
+	return pending
 }
 
-// use runs the client of a slot until this node ends.
-func (t *Tier) use(slot int, opening *slotOpening) {
-	hr := t.holder
-	c, err := client.OpenSlot(hr, slot, t.dialer(protocol.SlotHello{Slot: slot}), t.binding)
-	if opening.err = err; err == nil {
-		t.counts.begins(c, hr)
+// runClient opens the client of a slot and keeps it until it is idle, it fails, or the node stops.
+func (t *Tier) runClient(slot int, pending *pendingOpen) {
+	m := t.manager
+	c, err := client.OpenSlot(m, slot, t.dialer(protocol.SlotHello{Slot: slot}), t.binding)
+	if pending.err = err; err == nil {
+		t.stats.register(c, m)
 	}
 	t.mu.Lock()
-	if err == nil && t.staying.Err() == nil { // else Leave has missed it, and nobody is to use it
-		t.using[slot].Store(c)
+	if err == nil && t.leaveCtx.Err() == nil { // otherwise Leave has missed the client, so it must not be used
+		t.slotClients[slot].Store(c)
 	}
-	t.opening[slot] = nil
+	t.pendingOpens[slot] = nil
 	t.mu.Unlock()
-	close(opening.done)
+	close(pending.done)
 	if err != nil {
 		return
 	}
-	defer t.counts.ended(c)
-	for last, now := uint64(0), uint64(1); hr.Sleep(limits.FastIdleElections*hr.ElectionTimeout, c.Manager.Ctx.Done()); last = now {
+	defer t.stats.unregister(c)
+	for last, now := uint64(0), uint64(1); m.Sleep(limits.FastIdleElections*m.ElectionTimeout, c.Manager.Ctx.Done()); last = now {
 		if now = c.LastAsked(); c.Manager.Err() != nil || now == last && c.Retire() {
-			t.using[slot].CompareAndSwap(c, nil)
+			t.slotClients[slot].CompareAndSwap(c, nil)
 			break
 		}
 	}
-	if err := hr.Err(); err != nil {
+	if err := m.Err(); err != nil {
 		c.Manager.Fail(err)
 	}
-	_ = c.Shutdown(hr.Ctx)
+	_ = c.Shutdown(m.Ctx)
 }
 
-// LoseAll ends every session in the tier, since this client has left its cluster.
-func (t *Tier) LoseAll() {
-	for c := range t.clients {
+// ExpireSessions expires every session in the fast tier. A remote client calls it when it has left its cluster.
+func (t *Tier) ExpireSessions() {
+	for c := range t.activeClients {
 		c.Manager.LoseAll()
 	}
 }
 
-// AddStatus adds the holds and waits in the tier.
+// AddStatus adds the numbers of held and awaited fast locks to s.
 func (t *Tier) AddStatus(s *locktype.Status) {
-	for c := range t.clients {
+	for c := range t.activeClients {
 		holds, waits := c.Manager.InUse()
 		s.Holds, s.Waits = s.Holds+holds, s.Waits+waits
 	}
 }
 
-// Manage asks the owner of a fast name's slot for an operator's command about it.
+// CallAdmin sends an operator's command about a fast lock to the owner of the lock's slot.
 func (t *Tier) Manage(ctx context.Context, name string, c wire.Command) error {
-	return t.ask(ctx, shard.SlotOf(name), func(own *client.SlotClient) error { return own.Manager.GroupOf(name).Call(ctx, name, c) })
+	return t.withClient(ctx, shard.SlotOf(name), func(sc *client.SlotClient) error { return sc.Manager.GroupOf(name).Call(ctx, name, c) })
 }
 
-// Evict ends a session of a slot. No two slots have a client with the same number, and neither has the strict tier.
+// Evict force-closes a session, trying each slot that has an owner. At most one slot matches, because client IDs are
+// unique across all slots and the strict tier.
 func (t *Tier) Evict(ctx context.Context, c wire.Command) error {
 	slots, err := t.slotOwners(ctx)
 	if err != nil {
@@ -250,7 +254,7 @@ func (t *Tier) Evict(ctx context.Context, c wire.Command) error {
 		if s.Owner == 0 {
 			continue
 		}
-		if err := t.ask(ctx, s.Slot, func(own *client.SlotClient) error { return own.Manager.Evict(ctx, c) }); !errors.Is(err, errs.ErrNotHeld) {
+		if err := t.withClient(ctx, s.Slot, func(sc *client.SlotClient) error { return sc.Manager.Evict(ctx, c) }); !errors.Is(err, errs.ErrNotHeld) {
 			return err
 		}
 	}

@@ -15,55 +15,57 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
-// The tokens of a slot continue from that of its owner's hold, without gaps. Before the owner uses a token, it raises the
-// counter of the group to a ceiling above it. The argument is in docs/design/fast-tier.md, "Tokens".
+// The fencing tokens of a slot (a partition of the fast tier) continue without gaps from the token of its owner's
+// strict hold. Before the owner uses a token, it reserves it by raising the strict group's counter to a ceiling above
+// it, so a later owner's tokens are higher. See docs/design/fast-tier.md, "Tokens".
 const (
-	// EntryTokens is what one entry may need beside two tokens for each claim in a queue: two for each command, three blocks
-	// of lingering holds that end, and the block of one that begins.
+	// EntryTokens bounds the tokens that one entry needs, besides two for each queued claim (lock request). It allows
+	// two for each command, three blocks for lingering holds that end, and one block for a hold that starts to linger.
 	EntryTokens = 2*limits.MaxBatchCommands + 4*wire.LingerBlock
-	// MinTokenBlock is how many tokens an owner reserves at first, and if the clock has not passed them.
+	// MinTokenBlock is how many tokens an owner reserves initially, and while its tokens are ahead of the clock.
 	MinTokenBlock = 1 << 13
 )
 
-// A tokenSupply is what the owner of a slot knows of its tokens.
-type tokenSupply struct {
-	first   fencing.Token // the sequence begins after it
-	clients uint64        // the last number of a client at that time
+// A tokenReservation tracks the tokens that the owner of a slot has reserved.
+type tokenReservation struct {
+	base         fencing.Token // the slot's tokens start after this one
+	baseClientID uint64        // the highest client ID when this owner started
 
-	ceiling  fencing.Token // the last one that it reserved; guarded by the state machine's lock
-	low      fencing.Token // the ceiling is raised when fewer are to spare; guarded by the state machine's lock
-	refilled chan struct{} // closed once it was raised; guarded by the slot's log
+	ceiling  fencing.Token // highest reserved token; guarded by the state machine's lock
+	lowWater fencing.Token // refill when fewer unused tokens remain; guarded by the state machine's lock
+	refilled chan struct{} // closed when the latest refill has finished; guarded by the slot's log
 }
 
-// needed returns the ceiling that the next entry needs. It can grant whatever waits, and each hold that is lost may begin a
-// lock delay, which has a number too. The numbers of clients count as well: those of the next table begin at the ceiling.
-func (s *tokenSupply) needed(state lockfsm.View) fencing.Token {
-	used := max(state.Token(), s.first+fencing.Token(state.Clients().Last-s.clients))
+// requiredCeiling returns the ceiling that the next entry needs. The entry may grant every queued request, and each
+// lost hold may start a lock delay, which consumes a token too. Client IDs count as well, because those of the next
+// table start at the ceiling.
+func (r *tokenReservation) requiredCeiling(state lockfsm.View) fencing.Token {
+	used := max(state.Token(), r.base+fencing.Token(state.Clients().Last-r.baseClientID))
 	return used + EntryTokens + 2*fencing.Token(state.Queued())
 }
 
-var errTokens = errors.New("quorumlock: one entry of a slot needed more tokens than were reserved")
+var errTokensExhausted = errors.New("quorumlock: one entry of a slot needed more tokens than were reserved")
 
-// guard returns an error if a grant in the slot could use a token that was not reserved.
-func (s *tokenSupply) guard(state lockfsm.View) error {
-	if state.Token()+wire.LingerBlock > s.ceiling {
-		return errTokens
+// checkCeiling returns an error if a grant in the slot could use a token that was not reserved.
+func (r *tokenReservation) checkCeiling(state lockfsm.View) error {
+	if state.Token()+wire.LingerBlock > r.ceiling {
+		return errTokensExhausted
 	}
 	return nil
 }
 
-// blockAfter returns how many tokens to reserve beyond those that are needed, when the clock shows now.
-func blockAfter(needed, now fencing.Token) fencing.Token {
+// blockSize returns how many tokens to reserve beyond needed. now is the token that corresponds to the current time.
+func blockSize(needed, now fencing.Token) fencing.Token {
 	if needed > now+session.TokensIn(session.TokenHorizon) {
 		return limits.TokenBlock
 	}
 	return min(max(now, needed+MinTokenBlock)-needed, limits.TokenBlock)
 }
 
-// reserve raises the counter of the slot's group to at least ceiling.
+// reserve raises the token counter of the slot's strict group to at least ceiling.
 func (o *ownedSlot) reserve(ctx context.Context, ceiling fencing.Token) error {
 	name := shard.SlotName(o.slot)
-	g := o.t.local.GroupOf(name)
+	g := o.owner.local.GroupOf(name)
 	for {
 		var counter fencing.Token
 		if g.Machine.View(func(state lockfsm.View) { counter = state.Token() }); counter >= ceiling {
@@ -79,33 +81,36 @@ func (o *ownedSlot) reserve(ctx context.Context, ceiling fencing.Token) error {
 	}
 }
 
-// reserveFirst reserves the tokens with which a new owner begins.
-func (o *ownedSlot) reserveFirst(ctx context.Context) error {
-	o.supply.first, o.supply.low = o.hold.Token(), MinTokenBlock/2
-	o.supply.ceiling = o.supply.first + EntryTokens + MinTokenBlock
-	return o.reserve(ctx, o.supply.ceiling)
+// reserveInitial reserves a new owner's first tokens.
+func (o *ownedSlot) reserveInitial(ctx context.Context) error {
+	o.tokens.base, o.tokens.lowWater = o.hold.Token(), MinTokenBlock/2
+	o.tokens.ceiling = o.tokens.base + EntryTokens + MinTokenBlock
+	return o.reserve(ctx, o.tokens.ceiling)
 }
 
-// provide has the table of a new owner go on with these tokens.
-func (o *ownedSlot) provide(fsm *machine.Machine) {
+// initTokens makes a new owner's table continue from the first reserved token.
+func (o *ownedSlot) initTokens(fsm *machine.Machine) {
 	fsm.Update(func() {
-		fsm.InitSlotLocked(o.slot, o.supply.first)
-		o.supply.clients = fsm.ViewLocked().Clients().Last
+		fsm.InitSlotLocked(o.slot, o.tokens.base)
+		o.tokens.baseClientID = fsm.ViewLocked().Clients().Last
 	})
 }
 
-// admit is called before an entry is applied, one at a time. It returns why none may be, or what to wait for first. That is
-// an entry of the strict tier, and never the clock: renewals would wait too.
-func (o *ownedSlot) admit(fsm *machine.Machine) (later <-chan struct{}, err error) {
+// admitEntry is called before each entry is applied, never concurrently. It returns an error if no entry may be
+// applied, or a channel to wait on if the entry needs more tokens. That wait is for a strict-tier entry and never for
+// the clock, which would stall renewals too.
+func (o *ownedSlot) admitEntry(fsm *machine.Machine) (wait <-chan struct{}, err error) {
 	if o.hold.Err() != nil {
 		return nil, errNotOwner
 	}
-	s := &o.supply
+	s := &o.tokens
 	var needed, ceiling, low fencing.Token
-	fsm.View(func(state lockfsm.View) { needed, ceiling, low = s.needed(state), o.supply.ceiling, s.low })
+	fsm.View(func(state lockfsm.View) {
+		needed, ceiling, low = s.requiredCeiling(state), o.tokens.ceiling, s.lowWater
+	})
 	if needed+low > ceiling && (s.refilled == nil || proc.IsClosed(s.refilled)) {
 		refilled := make(chan struct{})
-		if s.refilled = refilled; !o.t.local.Go(func() {
+		if s.refilled = refilled; !o.owner.local.Go(func() {
 			defer close(refilled)
 			o.refill(fsm)
 		}) {
@@ -113,19 +118,19 @@ func (o *ownedSlot) admit(fsm *machine.Machine) (later <-chan struct{}, err erro
 		}
 	}
 	if needed > ceiling {
-		later = s.refilled
+		wait = s.refilled
 	}
-	return later, nil
+	return wait, nil
 }
 
-// refill raises the ceiling to a block beyond what is needed.
+// refill raises the ceiling to one block beyond what the next entry needs.
 func (o *ownedSlot) refill(fsm *machine.Machine) {
-	ctx, cancel := o.hold.Context(o.t.local.Ctx)
+	ctx, cancel := o.hold.Context(o.owner.local.Ctx)
 	defer cancel()
 	var needed fencing.Token
-	fsm.View(func(state lockfsm.View) { needed = o.supply.needed(state) })
-	block := blockAfter(needed, session.TokenAt(o.t.local.Clock.Now()))
+	fsm.View(func(state lockfsm.View) { needed = o.tokens.requiredCeiling(state) })
+	block := blockSize(needed, session.TokenAt(o.owner.local.Clock.Now()))
 	if o.reserve(ctx, needed+block) == nil {
-		fsm.Update(func() { o.supply.ceiling, o.supply.low = max(o.supply.ceiling, needed+block), block/2 })
+		fsm.Update(func() { o.tokens.ceiling, o.tokens.lowWater = max(o.tokens.ceiling, needed+block), block/2 })
 	}
 }

@@ -15,93 +15,95 @@ import (
 	"github.com/quorumlock/quorumlock/internal/protocol/mux"
 )
 
-// trunks are a replica's connections to the owners of slots: one to each, which carries its own links and those that it relays.
-type trunks struct {
+// A muxPool holds a replica's multiplexed connections to the owners of fast-tier slots, one for each owner. A
+// connection carries the replica's own links (client connections) and those that it relays.
+type muxPool struct {
 	local *local.Replica
 
-	mu sync.Mutex // taken before Env.Mu
-	to map[uint64]*trunk
+	mu    sync.Mutex          // guards conns; acquired before Env.Mu
+	conns map[uint64]*muxConn // by replica ID
 }
 
-// A trunk is one of them, or the attempt to make it.
-type trunk struct {
+// A muxConn is a multiplexed connection, or a dial that is in progress or has failed.
+type muxConn struct {
 	done chan struct{} // closed once conn or err is set
 	conn *mux.Conn
 	err  error
 }
 
-// errNoTrunks is how an older version answers: it hangs up.
-var errNoTrunks = errors.New("quorumlock: replica takes no multiplexed links")
+// errMuxUnsupported means that the peer hung up during the handshake, as an older release does.
+var errMuxUnsupported = errors.New("quorumlock: replica takes no multiplexed links")
 
-// get returns the trunk to a replica. It replaces one that has ended, or has owed an answer for a quarter of an election
-// timeout: a link that has timed out over it has little trust left.
-func (ts *trunks) get(to uint64) *trunk {
-	ts.mu.Lock()
-	defer ts.mu.Unlock()
-	t := ts.to[to]
+// get returns the connection to a replica, and dials if necessary. It replaces a connection that is closed, or whose
+// acknowledgment is a quarter of an election timeout late: a link that has timed out on it has little of its local
+// lease left.
+func (p *muxPool) get(to uint64) *muxConn {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	c := p.conns[to]
 	switch {
-	case t == nil:
-	case !proc.IsClosed(t.done):
-		return t
-	case t.err != nil:
-	case !t.conn.Closed() && t.conn.AckWait() < ts.local.ElectionTimeout/4+ts.local.Scheduling.Slack(4):
-		return t
+	case c == nil:
+	case !proc.IsClosed(c.done):
+		return c
+	case c.err != nil:
+	case !c.conn.Closed() && c.conn.AckWait() < p.local.ElectionTimeout/4+p.local.Scheduling.Slack(4):
+		return c
 	default:
-		t.conn.Close()
+		c.conn.Close()
 	}
-	t = &trunk{done: make(chan struct{})}
-	if ts.to == nil {
-		ts.to = make(map[uint64]*trunk)
+	c = &muxConn{done: make(chan struct{})}
+	if p.conns == nil {
+		p.conns = make(map[uint64]*muxConn)
 	}
-	ts.to[to] = t
-	if !ts.local.Go(func() { ts.run(t, to) }) {
-		t.err = ts.local.Err()
-		close(t.done)
+	p.conns[to] = c
+	if !p.local.Go(func() { p.run(c, to) }) {
+		c.err = p.local.Err()
+		close(c.done)
 	}
-	return t
+	return c
 }
 
-// open makes a stream to a replica over its trunk, or a connection of its own to an older version. One for a guest has
-// backpressure, since nothing bounds what that sends.
-func (ts *trunks) open(ctx context.Context, t *trunk, to uint64, guest bool) (link.Stream, error) {
+// openStream opens a stream on c, or a dedicated connection if the peer is an older release. A tenant's (remote
+// client's) stream has backpressure, since nothing else bounds what a tenant sends.
+func (p *muxPool) openStream(ctx context.Context, c *muxConn, to uint64, isTenant bool) (link.Stream, error) {
 	select {
-	case <-t.done:
+	case <-c.done:
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 	switch {
-	case t.err == errNoTrunks:
-		return ts.local.Host().Connect(ctx, to)
-	case t.err != nil:
-		return nil, t.err
+	case c.err == errMuxUnsupported:
+		return p.local.Host().Connect(ctx, to)
+	case c.err != nil:
+		return nil, c.err
 	}
-	return t.conn.Open(guest)
+	return c.conn.Open(isTenant)
 }
 
-func (ts *trunks) run(t *trunk, to uint64) {
-	ls := ts.local
-	s, err := ts.dial(to)
-	if t.err = err; err == nil {
-		t.conn = mux.New(mux.Config{
+func (p *muxPool) run(c *muxConn, to uint64) {
+	ls := p.local
+	s, err := p.dial(to)
+	if c.err = err; err == nil {
+		c.conn = mux.New(mux.Config{
 			Send: s.Send, Close: s.Close, Go: ls.Go, MaxUnread: math.MaxInt, IdleTimeout: limits.FastIdleElections * ls.ElectionTimeout,
 			MayYield: func() bool { return ls.Scheduling.Slack(1) == 0 },
 		})
 	}
-	close(t.done)
+	close(c.done)
 	if err == nil {
-		t.conn.Serve(ls.Ctx, s.Receive)
+		c.conn.Serve(ls.Ctx, s.Receive)
 	}
 }
 
-func (ts *trunks) dial(to uint64) (raft.Stream, error) {
-	ctx, cancel := ts.local.Clock.WithTimeout(ts.local.Ctx, protocol.HandshakeTimeout(ts.local.ElectionTimeout))
+func (p *muxPool) dial(to uint64) (raft.Stream, error) {
+	ctx, cancel := p.local.Clock.WithTimeout(p.local.Ctx, protocol.HandshakeTimeout(p.local.ElectionTimeout))
 	defer cancel()
-	s, err := ts.local.Host().Connect(ctx, to)
+	s, err := p.local.Host().Connect(ctx, to)
 	if err != nil {
 		return nil, err
 	}
 	stop := context.AfterFunc(ctx, s.Close)
-	if err = s.Send(trunkHello); err == nil {
+	if err = s.Send(muxHello); err == nil {
 		_, err = s.Receive()
 	}
 	switch {
@@ -109,24 +111,26 @@ func (ts *trunks) dial(to uint64) (raft.Stream, error) {
 		return nil, ctx.Err()
 	case err != nil:
 		s.Close()
-		return nil, errNoTrunks
+		return nil, errMuxUnsupported
 	}
 	return s, nil
 }
 
-// trunkHello is the first frame of a trunk, in both directions.
-var trunkHello = protocol.JSONFrame(protocol.FrameMux, struct{}{})
+// muxHello is the first frame of a multiplexed connection, in both directions.
+var muxHello = protocol.JSONFrame(protocol.FrameMux, struct{}{})
 
-// maxTrunkUnread is how many bytes of one stream may wait at an owner. A replica's own link has the calls of all its hosted sessions.
-const maxTrunkUnread = 32 << 20
+// maxStreamUnread bounds the unread bytes of one stream at an owner. It is large because a replica's own link carries
+// the calls of all its lock-service sessions.
+const maxStreamUnread = 32 << 20
 
-// acceptTrunk serves the other end of a trunk. The replica that relays bounds the links of its clients.
-func (t *Owner) acceptTrunk(from uint64, s raft.Stream) {
-	if s.Send(trunkHello) != nil {
+// acceptMux serves the owner's end of a multiplexed connection. It sets no stream limit, since the relaying replica
+// bounds the links of its clients.
+func (ow *Owner) acceptMux(from uint64, s raft.Stream) {
+	if s.Send(muxHello) != nil {
 		return
 	}
 	mux.New(mux.Config{
-		Send: s.Send, Close: s.Close, Go: t.local.Go, MaxStreams: math.MaxInt, MaxUnread: maxTrunkUnread,
-		Accept: func(s *mux.Stream) { t.Accept(from, s) },
-	}).Serve(t.local.Ctx, s.Receive)
+		Send: s.Send, Close: s.Close, Go: ow.local.Go, MaxStreams: math.MaxInt, MaxUnread: maxStreamUnread,
+		Accept: func(s *mux.Stream) { ow.Accept(from, s) },
+	}).Serve(ow.local.Ctx, s.Receive)
 }
