@@ -6,26 +6,26 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 )
 
-// applyEffects acts on the effects of one entry. It runs in the engine's goroutine with
-// the state machine's lock held, in log order, for every entry on every replica:
-// this is how a call learns its outcome. It must not block.
+// applyEffects dispatches the effects (state machine outputs) of one entry to watchers, observers and the session
+// manager, which is how a call learns its outcome. It runs for every entry on every replica, in log order, in the
+// engine's goroutine and with the state machine's lock held. It must not block.
 func (g *Group) applyEffects(effects []lockfsm.Effect) {
 	ls := g.local
 	if g.Machine.WatchedLocked() {
-		g.noticeLocked(effects)
+		g.recordChangesLocked(effects)
 	}
 	ls.Mu.Lock()
 	defer ls.Mu.Unlock()
-	if guard := ls.hooks.Guard; guard != nil {
-		if err := guard(g.Machine.ViewLocked()); err != nil {
-			ls.Manager.FailLocked(err) // and nobody is told of it
+	if check := ls.hooks.CheckState; check != nil {
+		if err := check(g.Machine.ViewLocked()); err != nil {
+			ls.Manager.FailLocked(err) // no caller or observer sees the entry's effects
 			return
 		}
 	}
 	g.BeginEntryLocked()
 	for i := range effects {
 		e := &effects[i]
-		g.trackLocked(e)
+		g.trackEffectLocked(e)
 		for _, o := range ls.observers {
 			o.EffectApplied(g.Index, e)
 		}
@@ -36,8 +36,9 @@ func (g *Group) applyEffects(effects []lockfsm.Effect) {
 	}
 }
 
-// trackLocked keeps what a replica knows beside the state: when leases and times began, and the counters.
-func (g *Group) trackLocked(e *lockfsm.Effect) {
+// trackEffectLocked updates what a replica tracks outside the replicated state: the start times of leases and timers,
+// and its counters.
+func (g *Group) trackEffectLocked(e *lockfsm.Effect) {
 	switch e.Kind {
 	case lockfsm.Granted:
 		g.grants++
@@ -46,52 +47,51 @@ func (g *Group) trackLocked(e *lockfsm.Effect) {
 	case lockfsm.Renewed:
 		g.monitor.Renewed(e.Session.Replica, e.Session.Epoch, e.N, g.local.Clock.Now())
 	case lockfsm.Opened:
-		g.leaseBeginsLocked(e.Session)
+		g.trackNewLeaseLocked(e.Session)
 	case lockfsm.TimerStarted:
-		g.timers.begin(lockfsm.TimerID{Session: e.Session, Hold: e.Hold, Kind: e.Timer}, g.local.Clock.Now().Add(time.Duration(e.N)*time.Millisecond))
+		g.timers.start(lockfsm.TimerID{Session: e.Session, Hold: e.Hold, Kind: e.Timer}, g.local.Clock.Now().Add(time.Duration(e.N)*time.Millisecond))
 	case lockfsm.TimerStopped:
-		g.timers.end(lockfsm.TimerID{Session: e.Session, Hold: e.Hold, Kind: e.Timer})
+		g.timers.stop(lockfsm.TimerID{Session: e.Session, Hold: e.Hold, Kind: e.Timer})
 	case lockfsm.Halted:
 		g.local.Manager.FailLocked(g.Machine.HaltedLocked())
 	case lockfsm.LevelRaised:
-		g.noteLevelLocked()
-		if g.IsReady() { // else it may have been long ago
+		g.notifyLevelLocked()
+		if g.IsReady() { // during replay, the change may be old
 			g.local.Log.Info("feature level raised", "level", e.N)
 		}
 	case lockfsm.Enrolled:
 		if e.Cause == 0 {
 			g.monitor.Renewed(e.Session.Replica, e.Session.Epoch, 0, g.local.Clock.Now())
-			g.leaseBeginsLocked(e.Session)
+			g.trackNewLeaseLocked(e.Session)
 		}
 	case lockfsm.ClientForgotten:
 		g.monitor.Forgotten(e.Session.Replica)
 	}
 }
 
-// reconcile settles what is under way from the state itself, after a snapshot took
-// the place of entries whose effects were not seen here. It runs with the state
-// machine's lock held.
+// reconcile resynchronizes watchers, leases, timers, observers and pending calls with the state after a snapshot has
+// replaced entries whose effects this replica never saw. The caller must hold the state machine's lock.
 func (g *Group) reconcile() {
 	g.local.Mu.Lock()
 	defer g.local.Mu.Unlock()
 	g.BeginEntryLocked()
-	g.noteLevelLocked()
+	g.notifyLevelLocked()
 	state := g.Machine.ViewLocked()
 	if g.Machine.WatchedLocked() {
-		g.changes.skip()
+		g.changes.invalidate()
 	}
 	for p := range state.Registry().Processes() {
 		g.monitor.Renewed(p.Replica, p.Epoch, p.Renewal, g.local.Clock.Now())
 	}
-	g.ahead = lookAhead{}
-	g.timers.keep(state.Timers(), g.local.Clock.Now())
+	g.lookahead = lookahead{}
+	g.timers.reconcile(state.Timers(), g.local.Clock.Now())
 	for _, o := range g.local.observers {
 		o.StateReplaced(g.Index)
 	}
 	g.ReconcileLocked()
 }
 
-func (g *Group) noteLevelLocked() {
+func (g *Group) notifyLevelLocked() {
 	if f := g.local.hooks.OnLevel; f != nil {
 		f(g.Machine.ViewLocked().Level())
 	}

@@ -13,7 +13,8 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// Propose implements session.Backend. A forwarded proposal that its leader dropped is never heard of again, so an attempt is short.
+// Propose makes one attempt to append an entry to a group's log; the session manager retries. The timeout is short,
+// because a leader drops a forwarded proposal without any response.
 func (ls *State) Propose(ctx context.Context, group int, entry []byte) {
 	ctx, cancel := ls.Clock.WithTimeout(ctx, ls.ElectionTimeout/2)
 	defer cancel()
@@ -22,58 +23,59 @@ func (ls *State) Propose(ctx context.Context, group int, entry []byte) {
 	}
 }
 
-// Barrier implements session.Backend.
+// Barrier waits until this replica has applied every entry that the group committed before the call.
 func (ls *State) Barrier(ctx context.Context, group int) error {
 	g := ls.Groups[group]
 	return g.RetryRead(ctx, func(ctx context.Context) error { return g.RaftLog().Barrier(ctx) })
 }
 
-// Accepts implements session.Backend. A replica may propose anything.
+// Accepts always returns true, since a replica may propose any command.
 func (ls *State) Accepts(sessions.ID, wire.Command) bool { return true }
 
-// InContact implements session.Backend.
+// InContact reports whether a group has a leader that is in contact with a quorum, as far as this replica knows.
 func (ls *State) InContact(group int) bool { return ls.Groups[group].RaftLog().InContact() }
 
-// RoundTrip implements session.Backend.
+// RoundTrip returns the estimated round-trip time of a group's log.
 func (ls *State) RoundTrip(group int) time.Duration { return ls.logs.RoundTrip(group) }
 
-// NoQuorum implements session.Backend.
+// NoQuorum returns ErrNoQuorum, annotated with the unreachable replicas.
 func (ls *State) NoQuorum() error { return ls.hooks.NoQuorum() }
 
-// Reconnected implements session.Backend. The log is in this process.
+// Reconnected always returns false, since the log is in this process.
 func (ls *State) Reconnected(time.Duration) bool { return false }
 
-// Holds implements session.Backend. There is never another claim with the same number.
+// Holds reports, with a linearizable read, whether a claim (lock request) holds its lock. The sequence number
+// identifies the request, since it is never reused.
 func (ls *State) Holds(ctx context.Context, c session.RequestRef) (held bool, err error) {
 	g := ls.GroupOf(c.Name)
 	if err := g.Barrier(ctx); err != nil {
 		return false, err
 	}
 	g.Machine.View(func(state lockfsm.View) {
-		own := state.Claim(c.Session, c.Name, c.Seq)
-		held = own != nil && own.Holds()
+		claim := state.Claim(c.Session, c.Name, c.Seq)
+		held = claim != nil && claim.Holds()
 	})
 	return held, nil
 }
 
-// Blocker implements session.Backend.
+// Blocker returns an error that describes what blocks a waiting request. It reads only the local state.
 func (ls *State) Blocker(c session.RequestRef) *locktype.HeldError {
-	var refusal *machine.Rejection
+	var rejection *machine.Rejection
 	m := ls.GroupOf(c.Name).Machine
 	m.Update(func() {
-		own := m.ViewLocked().Claim(c.Session, c.Name, c.Seq)
-		refusal = m.RejectionLocked(own, firstBusy(own, c.Name))
+		claim := m.ViewLocked().Claim(c.Session, c.Name, c.Seq)
+		rejection = m.RejectionLocked(claim, blockingName(claim, c.Name))
 	})
-	return refusal.HeldError()
+	return rejection.HeldError()
 }
 
-// firstBusy returns which of a wait's names is in its way: the first one that
-// another session holds, or that others wait for before it.
-func firstBusy(own *queue.Claim, first string) string {
-	if own == nil || !own.Joint() || own.Holds() {
+// blockingName returns the name that blocks a request for several locks: the first that has a holder, a lock delay or
+// an earlier waiter. It defaults to first.
+func blockingName(claim *queue.Claim, first string) string {
+	if claim == nil || !claim.Joint() || claim.Holds() {
 		return first
 	}
-	for _, p := range own.Parts() {
+	for _, p := range claim.Parts() {
 		if l := p.Queue(); l.Holding() > 0 || l.Delayed() || p.Ahead() > 0 {
 			return l.Name
 		}
@@ -81,7 +83,7 @@ func firstBusy(own *queue.Claim, first string) string {
 	return first
 }
 
-// LastTick implements session.Backend.
+// LastTick returns a job's last tick as this replica has applied it, or the zero JobInfo.
 func (ls *State) LastTick(_ context.Context, job string) (info locktype.JobInfo) {
 	ls.GroupOf(job).Machine.View(func(state lockfsm.View) {
 		if j := state.Job(job); j != nil {
@@ -91,5 +93,5 @@ func (ls *State) LastTick(_ context.Context, job string) (info locktype.JobInfo)
 	return info
 }
 
-// Release implements session.Backend.
+// Release closes the logs.
 func (ls *State) Release() error { return ls.logs.Close() }

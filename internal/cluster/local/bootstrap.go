@@ -13,43 +13,44 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
-// A cluster that is bootstrapped anew may have the stores of an earlier one, which have admitted its
-// tokens. So its own begin above all that any cluster can have granted before: it is bootstrapped from
-// a backup in which there is nothing but a token. That part stands in the log before the first
-// grant, since each process begins its incarnation before it asks for anything, and the first to begin
-// one says it in the same entry.
+// A new cluster may protect the same external stores as an earlier one, and those stores remember the earlier fencing
+// tokens. The new tokens must therefore start above any that an earlier cluster can have granted, so the cluster is
+// bootstrapped by restoring a backup that contains only a clock-derived token. That restore precedes the first grant in
+// the log: every process boots its incarnation before it requests anything, and the first to boot proposes the restore
+// in the same entry.
 
-// bootstrappedEmpty is the origin of a cluster that was bootstrapped without a backup.
-var bootstrappedEmpty = wire.Origin{Sum: strings.Repeat("0", 64), Total: 1}
+// emptyOrigin is the origin of a cluster that was bootstrapped without a backup.
+var emptyOrigin = wire.Origin{Sum: strings.Repeat("0", 64), Total: 1}
 
-// A Startup says how an incarnation guards against another cluster that may have run in the place of its own. The argument is in
+// Startup configures how an incarnation guards against another cluster that may have run at the same addresses. See
 // docs/design/tokens-and-backup.md, "Another cluster at the same addresses".
 type Startup struct {
-	// FirstToken has it give a new cluster its first token.
+	// FirstToken makes the incarnation set the initial token if the cluster is new.
 	FirstToken bool
-	// Grace is the longest lease that another cluster is assumed to have given.
+	// Grace is the longest lease that another cluster is assumed to have granted.
 	Grace time.Duration
-	// Since is the age of this process from which no former cluster has renewed a lease, if its own is new.
+	// Since is the Env.Age after which no earlier cluster has renewed a lease. It applies only if the cluster is new.
 	Since time.Duration
-	// Survey is that of a replica that restarts with a list of addresses. Without one, the token counter is left alone.
-	Survey *Survey
+	// Probe is set for a replica that restarts with a list of peer addresses. If it is nil, the restart does not raise
+	// the token counter.
+	Probe *PeerProbe
 }
 
-// A Survey is what the listed addresses have answered so far.
-type Survey struct {
-	ready chan struct{} // closed if a member is ready, so that the cluster cannot have been replaced since this replica stopped
-	rival atomic.Bool   // another cluster runs at them
+// A PeerProbe holds the results so far of probing the listed peer addresses.
+type PeerProbe struct {
+	memberReady chan struct{} // closed if a member is ready, so the cluster was not replaced while this replica was down
+	conflict    atomic.Bool   // a replica of another cluster responded
 }
 
-// SurveyPeers asks the listed addresses in the background, so that a dead one delays no start.
-func (ls *Replica) SurveyPeers() *Survey {
-	s := &Survey{ready: make(chan struct{})}
-	ls.Goroutines.Go(func() {
-		if ls.Host().PeerReady(ls.Ctx, func() { s.rival.Store(true) }) {
-			close(s.ready)
+// ProbePeers probes the listed addresses in the background, so that a dead address does not delay startup.
+func (r *Replica) ProbePeers() *PeerProbe {
+	p := &PeerProbe{memberReady: make(chan struct{})}
+	r.Goroutines.Go(func() {
+		if r.Host().PeerReady(r.Ctx, func() { p.conflict.Store(true) }) {
+			close(p.memberReady)
 		}
 	})
-	return s
+	return p
 }
 
 // A bootstrap boots this incarnation in one group.
@@ -58,30 +59,30 @@ type bootstrap struct {
 	local *Replica
 }
 
-// begin begins this incarnation in the log, and the cluster with it if nobody has begun one before.
-func (g bootstrap) begin(s Startup) {
+// run records this incarnation in the log. If it is the first, it also initializes the cluster.
+func (b bootstrap) run(s Startup) {
 	boot := wire.Command{Op: wire.Boot}
 	switch {
-	case s.FirstToken && g.bootstraps():
-		if g.awaitGrace(s.Since + s.Grace) {
-			part := &wire.RestorePart{Origin: bootstrappedEmpty, Token: g.firstToken(g.local.Clock.Now())}
-			g.Boot([]wire.Command{boot, {Op: wire.Restore, Extras: &wire.Extras{Part: part}}})
+	case s.FirstToken && b.isNewCluster():
+		if b.awaitGrace(s.Since + s.Grace) {
+			part := &wire.RestorePart{Origin: emptyOrigin, Token: b.firstToken(b.local.Clock.Now())}
+			b.Boot([]wire.Command{boot, {Op: wire.Restore, Extras: &wire.Extras{Part: part}}})
 		}
-	case s.Survey != nil && g.outwait(s.Survey, s.Grace) && g.canAdvance():
-		g.BootAbove(session.TokenAt(g.local.Clock.Now()))
-	case g.local.Err() == nil: // a question above may have had no answer, and then a bare Boot is not safe
-		g.Boot([]wire.Command{boot})
+	case s.Probe != nil && b.awaitConflictingCluster(s.Probe, s.Grace) && b.canAdvance():
+		b.BootAbove(session.TokenAt(b.local.Clock.Now()))
+	case b.local.Err() == nil: // if the node has stopped, a check above may be incomplete, and a plain Boot is unsafe
+		b.Boot([]wire.Command{boot})
 	}
 }
 
-// awaitGrace waits until a former cluster's leases have expired, and the clock has passed its tokens. The first incarnation in
-// the log proves both, since it has waited itself. It reports false if the node ends first.
-func (g bootstrap) awaitGrace(end time.Duration) bool {
-	ls := g.local
+// awaitGrace waits until an earlier cluster's leases have expired and the clock has passed its tokens. Any incarnation
+// in the log proves both, since its process has already waited. awaitGrace returns false if the node stops first.
+func (b bootstrap) awaitGrace(end time.Duration) bool {
+	ls := b.local
 	if left := end - ls.Age(); left > 0 && ls.AnnounceGrace(left) {
 		ls.Log.Info("new cluster: locks are granted after a grace period", "ttl", left.Round(time.Millisecond))
 	}
-	for end = max(end, session.TokenLead); ls.Age() < end && !g.bootstrapped(); {
+	for end = max(end, session.TokenLead); ls.Age() < end && !b.isBootstrapped(); {
 		if !ls.Sleep(min(end-ls.Age().Truncate(time.Millisecond), ls.ElectionTimeout)) {
 			return false
 		}
@@ -89,27 +90,28 @@ func (g bootstrap) awaitGrace(end time.Duration) bool {
 	return ls.Err() == nil
 }
 
-// AnnounceGrace has Status count a grace period down, and reports whether it is the first.
-func (ls *Replica) AnnounceGrace(left time.Duration) bool {
-	return ls.graceEnd.Swap(int64(ls.Age()+left)) == 0
+// AnnounceGrace records the remaining grace period for Status to show. It reports whether this is the first such call.
+func (r *Replica) AnnounceGrace(left time.Duration) bool {
+	return r.graceEnd.Swap(int64(r.Age()+left)) == 0
 }
 
-// GraceLeft returns for how long the cluster still waits for the leases of a former one, or 0.
-func (ls *Replica) GraceLeft() time.Duration {
-	if ls.Manager.IsReady() {
+// GraceLeft returns how much longer the cluster waits for an earlier cluster's leases to expire, or 0.
+func (r *Replica) GraceLeft() time.Duration {
+	if r.Manager.IsReady() {
 		return 0
 	}
-	return max(time.Duration(ls.graceEnd.Load())-ls.Age(), 0)
+	return max(time.Duration(r.graceEnd.Load())-r.Age(), 0)
 }
 
-// outwait reports whether another cluster may have granted tokens since this replica stopped. If so, that cluster has lost
-// its quorum, and the clock has passed its tokens. If the survey has found it, its leases have expired too.
-func (g bootstrap) outwait(s *Survey, grace time.Duration) bool {
-	ls := g.local
-	if proc.IsClosed(s.ready) || g.Barrier(ls.Ctx) != nil || !ls.Sleep(session.TokenLead, s.ready) || proc.IsClosed(s.ready) {
+// awaitConflictingCluster reports whether another cluster may have granted tokens since this replica stopped. Before it
+// returns true, it waits until that cluster has lost its quorum and the clock has passed its tokens. If the probe found
+// such a cluster, it also waits for that cluster's leases to expire.
+func (b bootstrap) awaitConflictingCluster(p *PeerProbe, grace time.Duration) bool {
+	ls := b.local
+	if proc.IsClosed(p.memberReady) || b.Barrier(ls.Ctx) != nil || !ls.Sleep(session.TokenLead, p.memberReady) || proc.IsClosed(p.memberReady) {
 		return false
 	}
-	if !s.rival.Load() {
+	if !p.conflict.Load() {
 		return true
 	}
 	if ls.AnnounceGrace(grace) {
@@ -119,37 +121,37 @@ func (g bootstrap) outwait(s *Survey, grace time.Duration) bool {
 }
 
 // canAdvance reports whether the token counter can be raised to the clock.
-func (g bootstrap) canAdvance() (possible bool) {
-	g.Machine.View(func(state lockfsm.View) { // without a token, a backup has yet to be restored, which any batch would prevent
+func (b bootstrap) canAdvance() (possible bool) {
+	b.Machine.View(func(state lockfsm.View) { // a zero token means that a restore is pending, which any batch would prevent
 		possible = state.Level() >= wire.AdvanceLevel && !state.Token().IsZero()
 	})
-	return possible && g.local.Clock.Now().Before(saneClock[1])
+	return possible && b.local.Clock.Now().Before(plausibleClockRange[1])
 }
 
-// bootstraps reports whether no incarnation of any process has booted in the group. The barrier rules out an entry that is
-// committed but not applied here yet.
-func (g bootstrap) bootstraps() bool {
-	return !g.bootstrapped() && g.Barrier(g.local.Ctx) == nil && !g.bootstrapped()
+// isNewCluster reports whether no incarnation of any process has booted in the group. The barrier rules out an entry
+// that is committed but not yet applied here.
+func (b bootstrap) isNewCluster() bool {
+	return !b.isBootstrapped() && b.Barrier(b.local.Ctx) == nil && !b.isBootstrapped()
 }
 
-func (g bootstrap) bootstrapped() (begun bool) {
-	g.Machine.View(func(state lockfsm.View) {
+func (b bootstrap) isBootstrapped() (booted bool) {
+	b.Machine.View(func(state lockfsm.View) {
 		for range state.Registry().Processes() {
-			begun = true
+			booted = true
 		}
 	})
-	return begun
+	return booted
 }
 
-// saneClock bounds what a wall clock can show: before, it was never set; after, a float64 does
-// not hold each microsecond, and stores that keep tokens as one would confuse them.
-var saneClock = [2]time.Time{time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC), time.Date(2255, 1, 1, 0, 0, 0, 0, time.UTC)}
+// plausibleClockRange bounds a credible wall clock. An earlier time means that the clock was never set. At a later time
+// a float64 cannot represent every microsecond, so stores that keep tokens as floats would confuse them.
+var plausibleClockRange = [2]time.Time{time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC), time.Date(2255, 1, 1, 0, 0, 0, 0, time.UTC)}
 
-// firstToken returns the token above which those of a new cluster begin.
-func (g bootstrap) firstToken(now time.Time) fencing.Token {
+// firstToken returns the token above which a new cluster's tokens start.
+func (b bootstrap) firstToken(now time.Time) fencing.Token {
 	token := min(session.TokenAt(now), limits.MaxRestoredToken)
-	if now.Before(saneClock[0]) || now.After(saneClock[1]) {
-		g.local.Log.Warn("the wall clock is wrong, and the tokens of this new cluster begin at its time: stores refuse them "+
+	if now.Before(plausibleClockRange[0]) || now.After(plausibleClockRange[1]) {
+		b.local.Log.Warn("the wall clock is wrong, and the tokens of this new cluster begin at its time: stores refuse them "+
 			"if they have admitted larger ones. Set the clock and bootstrap the cluster again", "clock", now, "token", token)
 	}
 	return token

@@ -1,7 +1,7 @@
-// Package local owns this process's copy of the replicated state, on a replica or on the owner of a slot of
-// the fast tier.
+// Package local maintains this process's copy of the replicated state, on a replica or on the owner of a fast-tier
+// slot.
 //
-// It applies effects in log order, bootstraps a new cluster, expires leases and time bounds while it leads
-// (expiry.go), and answers reads and watches. It is the Backend of the process's holder. An Observer, which
-// is package server, follows it for other processes.
+// It dispatches the effects of applied entries in log order, bootstraps a new cluster, expires leases and timers while
+// it is the leader (expiry.go), and serves reads and watches. State is the Backend of the process's session manager.
+// Package server registers an Observer to relay changes to other processes.
 package local

@@ -11,29 +11,29 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// leaderLoop looks after the groups that this replica leads: it lets their monitors look, and
-// proposes what is found. It is one loop, since an idle leader wakes for each look.
+// leaderLoop periodically checks the groups that this replica leads for expired leases and timers, and proposes their
+// expiry. One loop serves all groups, because every check wakes an otherwise idle leader.
 func (ls *State) leaderLoop() {
 	next := CheckEvery(ls.ElectionTimeout, 0)
-	for ls.whileLeading(next) {
+	for ls.awaitNextCheck(next) {
 		next = CheckEvery(ls.ElectionTimeout, 0)
 		for _, g := range ls.Leading() {
-			g.lookAhead()
-			due, again := g.findOverdue()
-			next = min(next, again)
-			if len(due.Sessions)+len(due.Times) > 0 || due.Level > 0 {
-				ls.aside(&g.expiring, func() { g.expire(due) })
+			g.maybeScanAhead()
+			due, interval := g.findExpired()
+			next = min(next, interval)
+			if len(due.Sessions)+len(due.Timers) > 0 || due.Level > 0 {
+				ls.goUnlessRunning(&g.expireDone, func() { g.proposeExpiry(due) })
 			}
-			if f := ls.hooks.OnLead; f != nil {
-				ls.aside(&g.hooking, func() { f(g.Index) })
+			if f := ls.hooks.OnLeaderTick; f != nil {
+				ls.goUnlessRunning(&g.tickDone, func() { f(g.Index) })
 			}
 		}
 	}
 }
 
-// aside calls f, unless the call before it still runs. Not in this goroutine: a monitor that does
-// not look counts as stalled.
-func (ls *State) aside(running *chan struct{}, f func()) {
+// goUnlessRunning calls f in a new goroutine, unless the previous call, tracked by *running, has not returned. The
+// leader loop must not block, since a lease monitor treats a late check as a stall.
+func (ls *State) goUnlessRunning(running *chan struct{}, f func()) {
 	if *running != nil && !proc.IsClosed(*running) {
 		return
 	}
@@ -45,68 +45,68 @@ func (ls *State) aside(running *chan struct{}, f func()) {
 	})
 }
 
-// whileLeading waits for d if this replica leads, and otherwise until it does; it
-// reports whether the node goes on.
-func (ls *State) whileLeading(d time.Duration) bool {
+// awaitNextCheck sleeps for d if this replica leads a group, and otherwise until it does. It returns false if the node
+// has stopped.
+func (ls *State) awaitNextCheck(d time.Duration) bool {
 	if len(ls.Leading()) > 0 {
 		return ls.Sleep(d)
 	}
 	select {
-	case <-ls.led:
+	case <-ls.becameLeader:
 	case <-ls.Ctx.Done():
 	}
 	return ls.Ctx.Err() == nil
 }
 
-// An Overdue is what the leader finds to be over.
-type Overdue struct {
+// Expired lists the leases and timers that the leader has found to be expired in one check.
+type Expired struct {
 	Sessions []sessions.Expiry
-	Times    []lockfsm.TimerID
-	Level    byte // of a slot: the feature level to which the cluster has risen, or 0
-	// IdleExpected says that sessions without claims expire in the normal course of things, and are not logged.
+	Timers   []lockfsm.TimerID
+	Level    byte // in a fast-tier slot, the cluster's feature level if that is higher than the slot's; otherwise 0
+	// IdleExpected means that sessions without claims (lock requests) expire routinely, so their expiry is not logged.
 	IdleExpected bool
 }
 
-var nobody sessions.Registry
+var emptyRegistry sessions.Registry
 
-// findOverdue asks the monitor, and tells how soon it is to look again.
-func (g *Group) findOverdue() (due Overdue, next time.Duration) {
+// findExpired returns the group's expired leases and timers, and the delay until the next check.
+func (g *Group) findExpired() (due Expired, next time.Duration) {
 	g.Machine.View(func(state lockfsm.View) {
 		g.local.Mu.Lock()
 		defer g.local.Mu.Unlock()
 		now := g.local.Clock.Now()
 		registry := state.Registry()
-		if now.Add(CheckEvery(g.local.ElectionTimeout, 0)).Before(g.ahead.calm) {
-			registry = &nobody // the monitor must still see that this process runs
+		if now.Add(CheckEvery(g.local.ElectionTimeout, 0)).Before(g.lookahead.noExpiryBefore) {
+			registry = &emptyRegistry // skip the scan, but show the monitor that this process is not stalled
 		}
 		due.Sessions = g.monitor.Look(now, registry)
 		due.Sessions = slices.DeleteFunc(due.Sessions, func(e sessions.Expiry) bool { return state.Extended(e.Replica) })
-		due.Times = g.timers.due(now, limits.MaxBatchCommands)
+		due.Timers = g.timers.expired(now, limits.MaxBatchCommands)
 		next = CheckEvery(g.local.ElectionTimeout, registry.ShortestTTL())
 	})
-	if f := g.local.hooks.Amend; f != nil {
+	if f := g.local.hooks.AdjustExpired; f != nil {
 		due = f(g, due)
 	}
 	return due, next
 }
 
-// Postpone has a time that still runs end after d.
+// Postpone resets a running timer to expire after d.
 func (g *Group) Postpone(id lockfsm.TimerID, d time.Duration) {
 	g.local.Mu.Lock()
 	defer g.local.Mu.Unlock()
 	g.timers.postpone(id, g.local.Clock.Now().Add(d))
 }
 
-// PostponeExpiryLocked gives a process that was found overdue another lease, from now.
-// The state machine's lock and Env.Mu are held, so that the monitor's note names the last renewal.
+// PostponeExpiryLocked restarts the lease of a process that was found to be expiring. The caller must hold the state
+// machine's lock and Env.Mu, so that the monitor records the latest renewal.
 func (g *Group) PostponeExpiryLocked(p *sessions.Process) {
 	g.monitor.Renewed(p.Replica, p.Epoch, p.Renewal, g.local.Clock.Now())
 }
 
-// CheckEvery is how often the monitor looks if this is the shortest ttl of all sessions,
-// 0 for none: each fortieth of its lease, since by so much a lease may be overrun. An
-// idle leader wakes for it, so it looks no more often than the shortest ttl that is
-// allowed asks for. Nor does it look so seldom that a late look is taken for a stall.
+// CheckInterval returns the interval between expiry checks, given the shortest TTL of all sessions, or 0 if there are
+// none. The interval is a fortieth of that lease, which is how far a lease may be overrun. Since each check wakes an
+// idle leader, the interval is no shorter than the minimum TTL requires. It is also short enough that a late check is
+// not mistaken for a stall.
 func CheckEvery(election, ttl time.Duration) time.Duration {
 	if ttl == 0 {
 		return election / 5
@@ -114,26 +114,25 @@ func CheckEvery(election, ttl time.Duration) time.Duration {
 	return min(max(sessions.Lease(ttl)/40, election/10), election/5)
 }
 
-// expire proposes, once, to end what was found. Each command holds only if the
-// renewal it was judged by is still the last, or the time still runs, when it is
-// applied, so it does no harm when it comes late, or from a leader that is one no
-// more.
-func (g *Group) expire(due Overdue) {
+// proposeExpiry proposes the expiry of the given leases and timers, without retrying. A command takes effect only if
+// its renewal is still the latest, or its timer is still running, when it is applied. So a late proposal, or one from a
+// deposed leader, is harmless.
+func (g *Group) proposeExpiry(due Expired) {
 	var e wire.Entry
-	repeated := g.proposedExpiries // an expiry is proposed at each check until it is committed, and logged once
+	alreadyProposed := g.proposedExpiries // an expiry is proposed at each check until it is committed, and logged once
 	g.proposedExpiries = make(map[sessions.Expiry]bool)
-	for _, j := range due.Sessions[:min(len(due.Sessions), limits.MaxBatchCommands)] {
-		g.proposedExpiries[j] = true
-		// A client that has shut down is only forgotten.
-		if !repeated[j] && g.HasSessions(j.Replica, j.Epoch) && (!due.IdleExpected || g.HasClaims(j.Replica, j.Epoch)) {
-			g.local.Log.Info("session lease expired", "replica", j.Replica, "epoch", j.Epoch, "ttl", j.TTL)
+	for _, expiry := range due.Sessions[:min(len(due.Sessions), limits.MaxBatchCommands)] {
+		g.proposedExpiries[expiry] = true
+		// A client that has shut down has no sessions, so its removal is not logged.
+		if !alreadyProposed[expiry] && g.HasSessions(expiry.Replica, expiry.Epoch) && (!due.IdleExpected || g.HasClaims(expiry.Replica, expiry.Epoch)) {
+			g.local.Log.Info("session lease expired", "replica", expiry.Replica, "epoch", expiry.Epoch, "ttl", expiry.TTL)
 		}
 		e.Commands = append(e.Commands, wire.Command{
-			Op: wire.Expire, Replica: j.Replica, Epoch: j.Epoch, Renewal: j.Renewal,
-			TTL: uint64(j.TTL / time.Millisecond),
+			Op: wire.Expire, Replica: expiry.Replica, Epoch: expiry.Epoch, Renewal: expiry.Renewal,
+			TTL: uint64(expiry.TTL / time.Millisecond),
 		})
 	}
-	for _, id := range due.Times {
+	for _, id := range due.Timers {
 		e.Commands = append(e.Commands, wire.Command{
 			Op: wire.FireTimer, Hold: id.Hold, Extras: &wire.Extras{Target: id.Session, Kind: uint8(id.Kind)},
 		})

@@ -19,11 +19,11 @@ type IndexState struct {
 func ProbeTimers(ls *State, group int) (noted, queued int) {
 	ls.Mu.Lock()
 	defer ls.Mu.Unlock()
-	return len(ls.Groups[group].timers.at), len(ls.Groups[group].timers.next)
+	return len(ls.Groups[group].timers.byID), len(ls.Groups[group].timers.heap)
 }
 
 // ProbeKeptChanges is how many changes a group keeps for watchers that lag.
-func ProbeKeptChanges(ls *State, group int) uint64 { return ls.Groups[group].changes.kept }
+func ProbeKeptChanges(ls *State, group int) uint64 { return ls.Groups[group].changes.retained }
 
 // ProbeWatching is the WatchState of a group.
 func ProbeWatching(ls *State, group int) (w WatchState) {

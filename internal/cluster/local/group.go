@@ -13,28 +13,30 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A Group is one Raft group with its state. It extends the holder's side of the group.
+// A Group is one Raft group and its state. It extends the session manager's Group with what only a process that runs
+// the log needs: lease monitoring, timers and watches.
 type Group struct {
 	*session.Group
 
 	local          *State
-	changes        changes // for those who watch
-	grants, queued uint64  // effects since this replica started; guarded by the state machine's lock
+	changes        changeLog // recent changes, for watchers
+	grants, queued uint64    // grants and enqueued requests since startup; guarded by the state machine's lock
 
-	// Env.Mu guards these, and is taken after the state machine's lock.
-	monitor sessions.Monitor
-	timers  timers
-	ahead   lookAhead
+	// Env.Mu guards these fields. It is acquired after the state machine's lock.
+	monitor   sessions.Monitor
+	timers    timerQueue
+	lookahead lookahead
 
-	// Of leaderLoop alone: closed when the last call of each kind has returned.
-	expiring, hooking chan struct{}
+	// These are closed when the latest call of proposeExpiry or Hooks.OnLeaderTick has returned. Only leaderLoop uses
+	// them.
+	expireDone, tickDone chan struct{}
 
-	proposedExpiries map[sessions.Expiry]bool // of the last call of expire, which does not run concurrently
+	proposedExpiries map[sessions.Expiry]bool // from the last call of proposeExpiry, which never runs concurrently
 }
 
-func newLocalGroup(ls *State, own *session.Group) *Group {
-	g := &Group{Group: own, local: ls, monitor: sessions.Monitor{Stall: ls.ElectionTimeout / 2}}
-	g.changes.bell, g.changes.kept = &ls.Changed, keeps(len(ls.Manager.Groups()))
+func newLocalGroup(ls *State, sg *session.Group) *Group {
+	g := &Group{Group: sg, local: ls, monitor: sessions.Monitor{Stall: ls.ElectionTimeout / 2}}
+	g.changes.appended, g.changes.retained = &ls.Changed, retainedPerGroup(len(ls.Manager.Groups()))
 	g.Machine.OnApply(g.applyEffects)
 	g.Machine.OnRestore(g.reconcile)
 	return g
@@ -43,22 +45,22 @@ func newLocalGroup(ls *State, own *session.Group) *Group {
 // RaftLog returns the log of the group.
 func (g *Group) RaftLog() raft.Log { return g.local.logs.Log(g.Index) }
 
-// readRoundTrips is how many round trips a follower's read takes at most: two of its own, after two of the read before it.
+// readRoundTrips bounds the round trips of a follower's read: two for the preceding read, then two of its own.
 const readRoundTrips = 4
 
-// RetryRead asks the group for something that changes nothing. A try whose answer was
-// lost is repeated: reads can get lost without a word.
-func (g *Group) RetryRead(ctx context.Context, question func(context.Context) error) error {
-	ls, begun := g.local, g.local.Age()
-	timeout := raft.Timeout{MaxFactor: 32} // it grows, since the round trip may be unknown
+// RetryRead calls read, which must have no side effects, until it succeeds, ctx is done or the node stops. Each attempt
+// has a timeout, since a read can be dropped silently.
+func (g *Group) RetryRead(ctx context.Context, read func(context.Context) error) error {
+	ls, start := g.local, g.local.Age()
+	timeout := raft.Timeout{MaxFactor: 32} // grows with each expiry, since the round-trip time may be unknown
 	for retry := backoff.Default(); ; {
 		if err := ls.Err(); err != nil {
 			return err
 		}
 		attempt := timeout.Begin(ls.ElectionTimeout/4 + readRoundTrips*ls.RoundTrip(g.Index))
-		try, cancel := ls.Clock.WithTimeout(ctx, attempt.Limit+ls.Scheduling.Slack(raft.ReadWaits))
-		err := question(try)
-		if try.Err() != nil {
+		attemptCtx, cancel := ls.Clock.WithTimeout(ctx, attempt.Limit+ls.Scheduling.Slack(raft.ReadWaits))
+		err := read(attemptCtx)
+		if attemptCtx.Err() != nil {
 			attempt.Expire()
 		}
 		cancel()
@@ -68,7 +70,7 @@ func (g *Group) RetryRead(ctx context.Context, question func(context.Context) er
 		ls.Sleep(retry.Next(), ctx.Done())
 		switch {
 		case ctx.Err() == nil:
-		case ls.Age()-begun >= ls.ElectionTimeout:
+		case ls.Age()-start >= ls.ElectionTimeout:
 			return errs.WithContext(ls.NoQuorum(), ctx.Err())
 		default:
 			return g.NoAnswer(ctx.Err())
@@ -76,7 +78,7 @@ func (g *Group) RetryRead(ctx context.Context, question func(context.Context) er
 	}
 }
 
-// OnLeader notes who leads, and reports whether that is news.
+// OnLeader records the group's leader and term, and reports whether they have changed.
 func (g *Group) OnLeader(replica, term uint64) bool {
 	ls := g.local
 	ls.Mu.Lock()
@@ -90,23 +92,23 @@ func (g *Group) OnLeader(replica, term uint64) bool {
 	for _, o := range ls.observers {
 		o.LeaderChanged(g.Index)
 	}
-	if g.leadsLocked() {
+	if g.isLeaderLocked() {
 		g.monitor.Lead(ls.Clock.Now())
-		g.ahead = lookAhead{}
-		proc.Signal(ls.led)
+		g.lookahead = lookahead{}
+		proc.Signal(ls.becameLeader)
 	} else {
 		g.monitor.Follow()
 	}
 	return true
 }
 
-// leadsLocked reports whether this replica leads the group. Env.Mu is held.
-func (g *Group) leadsLocked() bool {
+// isLeaderLocked reports whether this replica leads the group. The caller must hold Env.Mu.
+func (g *Group) isLeaderLocked() bool {
 	leader, _ := g.LeaderLocked()
 	return leader != 0 && leader == g.local.ReplicaID()
 }
 
-// RenewedAtLocked returns when this replica applied the last renewal of a process. Env.Mu is held.
+// RenewedAtLocked returns when this replica applied the last renewal of a process. The caller must hold Env.Mu.
 func (g *Group) RenewedAtLocked(replica, epoch uint64) (time.Time, bool) {
 	return g.monitor.RenewedAt(replica, epoch)
 }
@@ -133,7 +135,7 @@ func (g *Group) HasClaims(replica, epoch uint64) (has bool) {
 	return has
 }
 
-// Client returns the client that the group knows by a key, or the zero ID.
+// Client returns the ID of the client that is registered under key, or the zero ID.
 func (g *Group) Client(key [16]byte) (id sessions.ID) {
 	g.Machine.View(func(state lockfsm.View) { id = state.Client(key) })
 	return id

@@ -5,31 +5,32 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// Hooks are what the composition adds to a State. All but NoQuorum may be nil.
+// Hooks are callbacks through which the creator of a State customizes it. All but NoQuorum may be nil.
 type Hooks struct {
-	// NoQuorum returns ErrNoQuorum with who is missing.
+	// NoQuorum returns ErrNoQuorum, annotated with the unreachable replicas.
 	NoQuorum func() error
-	// OnLevel is told the feature level of a group when it may have changed. The state machine's lock and Env.Mu are held.
+	// OnLevel is called with a group's feature level whenever that may have changed. The state machine's lock and
+	// Env.Mu are held.
 	OnLevel func(level byte)
-	// OnLead is called for each group that this replica leads, at each look for expired leases. It may block.
-	OnLead func(group int)
-	// Guard is shown the state after each entry, before anybody learns of its effects. An error stops the node.
-	Guard func(state lockfsm.View) error
-	// Spare may postpone leases that end soon, and returns the others.
-	Spare func(ending []sessions.Expiry) []sessions.Expiry
-	// Amend may change what the leader of a group has found to be over.
-	Amend func(g *Group, due Overdue) Overdue
+	// OnLeaderTick is called at every expiry check, for each group that this replica leads. It may block.
+	OnLeaderTick func(group int)
+	// CheckState is called after each entry, before any caller or observer sees its effects. An error stops the node.
+	CheckState func(state lockfsm.View) error
+	// PostponeExpiring is called with the leases that will expire soon. It may postpone some, and returns the rest.
+	PostponeExpiring func(ending []sessions.Expiry) []sessions.Expiry
+	// AdjustExpired may change the leases and timers that a group's leader has found to be expired.
+	AdjustExpired func(g *Group, due Expired) Expired
 }
 
-// An Observer follows a State for other processes. Its methods are called with Env.Mu held, all but LeaderChanged with
-// the state machine's lock too, and must not block.
+// An Observer is notified of changes to a State, in order to relay them to other processes. Its methods must not block.
+// They are called with Env.Mu held and, except for LeaderChanged, with the state machine's lock held too.
 type Observer interface {
 	// EffectApplied is called for each effect of an entry, in log order.
 	EffectApplied(group int, e *lockfsm.Effect)
-	// EntryApplied is called after the last of them.
+	// EntryApplied is called after the last effect of an entry.
 	EntryApplied(group int)
 	// StateReplaced is called after a snapshot was installed.
 	StateReplaced(group int)
-	// LeaderChanged is called when a group has another leader or term.
+	// LeaderChanged is called when a group's leader or term changes.
 	LeaderChanged(group int)
 }

@@ -11,20 +11,20 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// ListChunk is how many locks of a list are described at a time.
+// ListChunk is how many locks a list reads at a time.
 const ListChunk = 100
 
-// ListAfter implements protocol.Reader.
+// ListAfter yields, in name order, the locks in use that have the prefix and sort after the given name.
 func (ls *State) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[locktype.LockInfo, error] {
 	return func(yield func(locktype.LockInfo, error) bool) {
-		if err := ls.consultFor(ctx); err != nil {
+		if err := ls.barrierUnlessStale(ctx); err != nil {
 			yield(locktype.LockInfo{}, err)
 			return
 		}
-		if len(prefix) > wire.MaxName { // no name has it, and an index would keep it
+		if len(prefix) > wire.MaxName { // no name can match, and an index would retain the oversized prefix
 			return
 		}
-		// The trackers of an index identify it without keeping its names in memory.
+		// Remember the last refreshed index by its tracker, so as not to keep the index's names in memory.
 		var refreshed *lockfsm.Tracker
 		for start := max(prefix, successor(after)); start != ""; {
 			if ls.Ctx.Err() != nil {
@@ -35,7 +35,7 @@ func (ls *State) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[
 				yield(locktype.LockInfo{}, ctx.Err())
 				return
 			}
-			// One refresh for each index is enough. With more, a list might chase new names for ever.
+			// Refresh each index only once. Otherwise a list might chase new names forever.
 			x := ls.indexes.acquire(ls, prefix)
 			infos, next, err := x.read(ctx, prefix, start, x.trackers[0] != refreshed)
 			ls.indexes.release(x, prefix, err == errIndexOutdated)
@@ -56,18 +56,18 @@ func (ls *State) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[
 	}
 }
 
-// describeChunk describes those of some names that are in use, in order.
+// describeChunk describes the given names that are in use, in name order.
 func (ls *State) describeChunk(names []string) []locktype.LockInfo {
 	infos := make([]locktype.LockInfo, 0, len(names))
 	for _, g := range ls.Groups {
-		infos = g.describeAll(infos, names)
+		infos = g.appendLockInfos(infos, names)
 	}
 	slices.SortFunc(infos, func(a, b locktype.LockInfo) int { return strings.Compare(a.Name, b.Name) })
 	return infos
 }
 
-// describeAll appends those of some names that are the group's and in use.
-func (g *Group) describeAll(infos []locktype.LockInfo, names []string) []locktype.LockInfo {
+// appendLockInfos appends to infos a description of each given name that belongs to this group and is in use.
+func (g *Group) appendLockInfos(infos []locktype.LockInfo, names []string) []locktype.LockInfo {
 	g.Machine.View(func(state lockfsm.View) {
 		for _, name := range names {
 			if g.local.GroupOf(name) != g {
@@ -86,20 +86,21 @@ func (ls *State) Names(ctx context.Context, prefix string) ([]string, error) {
 	return new(nameScan).finish(ctx, ls, prefix)
 }
 
-// A nameScan is a scan of the tables of all groups, which can be interrupted and resumed.
+// A nameScan is a resumable scan of the lock tables of all groups.
 type nameScan struct {
-	pages int // that were read
-	names []string
+	pagesRead int // number of table pages read so far
+	names     []string
 }
 
-// finish reads the remaining pages, taking the lock once for each, and returns the names with the prefix in order.
+// finish reads the remaining pages and returns the names with the prefix, sorted. It holds the state machine's lock for
+// one page at a time.
 func (s *nameScan) finish(ctx context.Context, ls *State, prefix string) ([]string, error) {
-	for ; s.pages < len(ls.Groups)*lockfsm.Pages; s.pages++ {
+	for ; s.pagesRead < len(ls.Groups)*lockfsm.Pages; s.pagesRead++ {
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
-		ls.Groups[s.pages/lockfsm.Pages].Machine.View(func(state lockfsm.View) {
-			for _, name := range state.Names(s.pages % lockfsm.Pages) {
+		ls.Groups[s.pagesRead/lockfsm.Pages].Machine.View(func(state lockfsm.View) {
+			for _, name := range state.Names(s.pagesRead % lockfsm.Pages) {
 				if strings.HasPrefix(name, prefix) {
 					s.names = append(s.names, strings.Clone(name))
 				}

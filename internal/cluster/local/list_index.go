@@ -12,50 +12,49 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// The table of locks is ordered by hash. This file has the sorted indexes that lists share, so
-// that a page costs no scan of the table. The argument is in docs/design/queues.md.
+// The lock table is ordered by hash. This file implements sorted name indexes that concurrent lists share, so that a
+// page of results does not cost a scan of the table. See docs/design/queues.md.
 
 const (
-	// IndexLife is how long an index is kept after the last list of its prefix.
-	IndexLife = 30 * time.Second
-	// MaxIndexes is how many prefixes have an index of their own. Beyond that, one of all names replaces them.
+	// IndexTTL is how long an index is kept after the last list of its prefix.
+	IndexTTL = 30 * time.Second
+	// MaxIndexes limits the number of indexes. Beyond the limit, a single index of all names replaces them.
 	MaxIndexes = 32
 	// IndexSlack is by how many names an index may exceed twice its proper size before it is rebuilt.
 	IndexSlack = 4096
 )
 
-// errIndexOutdated says that an index cannot be brought up to date, and a new one is needed.
+// errIndexOutdated means that an index cannot be refreshed and must be rebuilt.
 var errIndexOutdated = errors.New("quorumlock: index of names is outdated")
 
-// A listIndex has the names with a prefix, of all groups, in order. Every such name that is in
-// use is in names or in a tracker. Names that are free again stay until a list passes them.
+// A listIndex is a sorted index of the lock names with one prefix, across all groups. Every such name that is in use is
+// either in names or in a tracker, which records newly used names. Freed names stay until a list comes across them.
 type listIndex struct {
 	local    *State
 	prefix   string
 	trackers []*lockfsm.Tracker // by group
 
 	// guarded by listIndexes.mu
-	readers int
-	used    time.Duration // when its own prefix was last listed, as Env.Age counts
+	readers  int
+	lastUsed time.Duration // Env.Age when exactly this prefix was last listed
 
-	turn  chan struct{} // a mutex whose wait ctx can end; guards all below
-	scan  *nameScan     // nil once it is built
-	base  int           // how many names it was built with
-	names nameSet
+	sem        chan struct{} // cancelable mutex; guards the fields below
+	scan       *nameScan     // initial scan; nil once the index is built
+	initialLen int           // number of names that the initial scan found
+	names      nameSet
 }
 
-// read describes those of the next ListChunk names from start on that are in use. It returns
-// the start of the next chunk, or "" at the end. With refresh, the index first catches up with
-// the state.
+// read takes up to ListChunk names, beginning at start, and describes those that are in use. It returns the start of
+// the next chunk, or "" at the end. If refresh is set, the index first catches up with the state.
 func (x *listIndex) read(ctx context.Context, prefix, start string, refresh bool) (infos []locktype.LockInfo, next string, err error) {
 	select {
-	case x.turn <- struct{}{}:
-		defer func() { <-x.turn }()
+	case x.sem <- struct{}{}:
+		defer func() { <-x.sem }()
 	case <-ctx.Done():
 		return nil, "", ctx.Err()
 	}
 	if x.scan != nil {
-		refresh = x.scan.pages > 0 // a scan that is all this list's own is recent enough
+		refresh = x.scan.pagesRead > 0 // a scan that this call runs from its start is recent enough
 		err = x.build(ctx)
 	}
 	if err == nil && refresh {
@@ -64,7 +63,7 @@ func (x *listIndex) read(ctx context.Context, prefix, start string, refresh bool
 	if err != nil {
 		return nil, "", err
 	}
-	names := x.names.from(start, ListChunk)
+	names := x.names.rangeFrom(start, ListChunk)
 	names = slices.DeleteFunc(names, func(name string) bool { return !strings.HasPrefix(name, prefix) })
 	if len(names) == ListChunk {
 		next = successor(names[ListChunk-1])
@@ -75,7 +74,7 @@ func (x *listIndex) read(ctx context.Context, prefix, start string, refresh bool
 		if len(rest) > 0 && rest[0].Name == name {
 			rest = rest[1:]
 		} else {
-			x.names.remove(name) // a tracker has it if it is taken again
+			x.names.remove(name) // a tracker records the name if it is used again
 		}
 	}
 	return infos, next, nil
@@ -84,17 +83,17 @@ func (x *listIndex) read(ctx context.Context, prefix, start string, refresh bool
 // successor returns the least string that is greater than name.
 func successor(name string) string { return name + "\x00" }
 
-// build scans the table. The trackers run already, so no name slips between the two. If ctx ends, the
-// next list resumes the scan: callers with a short deadline would otherwise never get a page.
+// build scans the table. The trackers are already running, so no name is missed. If ctx is done, the next list resumes
+// the scan; otherwise callers with a short deadline would never get a page.
 func (x *listIndex) build(ctx context.Context) error {
 	names, err := x.scan.finish(ctx, x.local, x.prefix)
 	if err == nil {
-		x.scan, x.base, x.names = nil, len(names), newNameSet(names)
+		x.scan, x.initialLen, x.names = nil, len(names), newNameSet(names)
 	}
 	return err
 }
 
-// refresh adds the names that came into use since the last time, and still are.
+// refresh adds the names that have come into use since the last refresh and are still in use.
 func (x *listIndex) refresh() error {
 	locks := 0
 	for i, g := range x.local.Groups {
@@ -112,18 +111,18 @@ func (x *listIndex) refresh() error {
 			}
 		}
 	}
-	if x.names.len > 2*min(x.base, locks)+IndexSlack { // free names that no list passes must not pile up
+	if x.names.len > 2*min(x.initialLen, locks)+IndexSlack { // freed names that no list visits must not accumulate
 		return errIndexOutdated
 	}
 	return nil
 }
 
-// listIndexes are the indexes of a node. No prefix begins with another, so no name is in two
-// of them. The zero value has none.
+// listIndexes is a node's set of indexes. No index's prefix starts with another's, so no name is in two indexes. The
+// zero value is an empty set.
 type listIndexes struct {
-	mu       sync.Mutex // taken before the state machine's lock
+	mu       sync.Mutex // acquired before the state machine's lock
 	all      []*listIndex
-	expiring bool // expireLoop runs
+	expiring bool // whether expireLoop is running
 }
 
 // acquire returns an index that covers a prefix. It does not expire before release is called.
@@ -139,7 +138,7 @@ func (s *listIndexes) acquire(ls *State, prefix string) *listIndex {
 		prefix = ""
 	}
 	s.dropLocked(func(x *listIndex) bool { return strings.HasPrefix(x.prefix, prefix) })
-	x := &listIndex{local: ls, prefix: strings.Clone(prefix), readers: 1, used: ls.Age(), turn: make(chan struct{}, 1), scan: new(nameScan)}
+	x := &listIndex{local: ls, prefix: strings.Clone(prefix), readers: 1, lastUsed: ls.Age(), sem: make(chan struct{}, 1), scan: new(nameScan)}
 	for _, g := range ls.Groups {
 		x.trackers = append(x.trackers, g.Machine.Track(x.prefix))
 	}
@@ -150,24 +149,24 @@ func (s *listIndexes) acquire(ls *State, prefix string) *listIndex {
 	return x
 }
 
-// release ends a read of a prefix. A longer prefix than the index's own does not keep it: a
-// program that polls a few locks would hold on to the names of all.
+// release ends a read of prefix. Only a read of the index's own prefix extends its lifetime; otherwise a program that
+// polls a few locks would keep all names in memory.
 func (s *listIndexes) release(x *listIndex, prefix string, outdated bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	x.readers--
 	if prefix == x.prefix {
-		x.used = x.local.Age()
+		x.lastUsed = x.local.Age()
 	}
 	if outdated {
 		s.dropLocked(func(other *listIndex) bool { return other == x })
 	}
 }
 
-// dropLocked forgets some indexes. Reads that are under way in them finish undisturbed.
-func (s *listIndexes) dropLocked(which func(*listIndex) bool) {
+// dropLocked removes the matching indexes. Reads in progress are not affected. The caller must hold s.mu.
+func (s *listIndexes) dropLocked(match func(*listIndex) bool) {
 	s.all = slices.DeleteFunc(s.all, func(x *listIndex) bool {
-		if !which(x) {
+		if !match(x) {
 			return false
 		}
 		for i, g := range x.local.Groups {
@@ -177,12 +176,12 @@ func (s *listIndexes) dropLocked(which func(*listIndex) bool) {
 	})
 }
 
-// expireLoop drops the indexes that nobody uses, until there is none.
+// expireLoop drops unused indexes, and returns when no index is left.
 func (s *listIndexes) expireLoop(ls *State) {
 	for more := true; more; {
-		closed := !ls.Sleep(IndexLife / 3)
+		closed := !ls.Sleep(IndexTTL / 3)
 		s.mu.Lock()
-		s.dropLocked(func(x *listIndex) bool { return closed || x.readers == 0 && ls.Age()-x.used >= IndexLife })
+		s.dropLocked(func(x *listIndex) bool { return closed || x.readers == 0 && ls.Age()-x.lastUsed >= IndexTTL })
 		more = len(s.all) > 0
 		s.expiring = more
 		s.mu.Unlock()

@@ -71,7 +71,7 @@ func TestPagesAgainstModel(t *testing.T) {
 					require.NoError(t, err)
 				}
 				if step%50 == 49 {
-					simtest.Elapse(2 * local.IndexLife)
+					simtest.Elapse(2 * local.IndexTTL)
 				}
 				prefix, after := prefixes[rng.IntN(len(prefixes))], []string{"", draw()}[rng.IntN(2)]
 				want := slices.DeleteFunc(slices.Sorted(maps.Keys(model)), func(name string) bool {
@@ -152,7 +152,7 @@ func TestIndexExpires(t *testing.T) {
 		poll := func(prefix string) {
 			for range 4 {
 				namesAfter(t, n, prefix, "", 1)
-				simtest.Elapse(local.IndexLife / 2)
+				simtest.Elapse(local.IndexTTL / 2)
 			}
 		}
 		namesAfter(t, n, "a", "", 1)
@@ -161,7 +161,7 @@ func TestIndexExpires(t *testing.T) {
 		require.True(t, tracked(), "it stays while it is used")
 		poll("a/000001")
 		require.Equal(t, map[string]int{"a/000001": 1}, indexed(n), "a narrow list keeps no wide index")
-		simtest.Elapse(local.IndexLife)
+		simtest.Elapse(local.IndexTTL)
 		require.Empty(t, indexed(n))
 		require.False(t, tracked())
 	})

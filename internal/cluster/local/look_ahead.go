@@ -8,47 +8,49 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// horizonElections is how many election timeouts ahead the leader looks for leases that end. No renewal of a healthy process
-// is that close to the end of the shortest lease.
+// horizonElections is how far ahead, in election timeouts, the leader scans for expiring leases. A healthy process
+// renews even the shortest lease earlier than that before its expiry.
 const horizonElections = 2
 
-// A lookAhead spares the leader most scans of the registry, which take a millisecond for a thousand clients and stall the
-// log meanwhile. Renewals only postpone an expiry, so if none is due at the horizon, none is due before. Env.Mu guards it.
-type lookAhead struct {
-	calm time.Time // no lease ends before
-	next time.Time // when to look ahead again
+// A lookahead lets the leader skip most scans of the session registry, which stall the log for a millisecond per
+// thousand clients. Renewals only postpone an expiry, so if no lease has expired at the horizon, none expires before
+// it. Env.Mu guards the fields.
+type lookahead struct {
+	noExpiryBefore time.Time // no lease expires before this time
+	nextScan       time.Time // when the next lookahead scan is due
 }
 
-// lookAhead finds out whether any lease ends before the horizon, if that is due.
-func (g *Group) lookAhead() {
+// maybeScanAhead checks whether any lease expires before the horizon, if such a scan is due.
+func (g *Group) maybeScanAhead() {
 	ls := g.local
-	var ending []sessions.Expiry
+	var expiring []sessions.Expiry
 	var horizon time.Time
 	g.Machine.View(func(state lockfsm.View) {
 		ls.Mu.Lock()
 		defer ls.Mu.Unlock()
 		now := ls.Clock.Now()
-		if now.Before(g.ahead.next) {
+		if now.Before(g.lookahead.nextScan) {
 			return
 		}
 		horizon = now.Add(horizonElections * ls.ElectionTimeout)
-		future := g.monitor // whose notes it only reads
+		future := g.monitor // a shallow copy, which only reads the shared renewal times
 		future.Stall = math.MaxInt64
-		ending = future.Look(horizon, state.Registry())
-		g.ahead = lookAhead{calm: horizon, next: horizon.Add(-ls.ElectionTimeout / 2)}
+		expiring = future.Look(horizon, state.Registry())
+		g.lookahead = lookahead{noExpiryBefore: horizon, nextScan: horizon.Add(-ls.ElectionTimeout / 2)}
 	})
-	if f := ls.hooks.Spare; f != nil && len(ending) > 0 {
-		ending = f(ending)
+	if f := ls.hooks.PostponeExpiring; f != nil && len(expiring) > 0 {
+		expiring = f(expiring)
 	}
-	if len(ending) > 0 {
+	if len(expiring) > 0 {
 		ls.Mu.Lock()
 		defer ls.Mu.Unlock()
-		g.ahead.calm = time.Time{}
+		g.lookahead.noExpiryBefore = time.Time{}
 	}
 }
 
-// leaseBeginsLocked notes a lease that the last look ahead has not seen. It counts from the last renewal of its process.
-func (g *Group) leaseBeginsLocked(id sessions.ID) {
+// trackNewLeaseLocked accounts for a lease that the last lookahead scan did not see. The lease counts from the last
+// renewal of its process. The caller must hold the state machine's lock and Env.Mu.
+func (g *Group) trackNewLeaseLocked(id sessions.ID) {
 	registry := g.Machine.ViewLocked().Registry()
 	ttl := time.Duration(0)
 	if s := registry.Session(id); s != nil {
@@ -57,7 +59,7 @@ func (g *Group) leaseBeginsLocked(id sessions.ID) {
 		ttl = p.TTL
 	}
 	renewed, _ := g.monitor.RenewedAt(id.Replica, id.Epoch)
-	if end := renewed.Add(sessions.Lease(ttl)); end.Before(g.ahead.calm) {
-		g.ahead.calm = end
+	if end := renewed.Add(sessions.Lease(ttl)); end.Before(g.lookahead.noExpiryBefore) {
+		g.lookahead.noExpiryBefore = end
 	}
 }

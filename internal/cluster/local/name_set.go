@@ -5,21 +5,21 @@ import (
 	"sort"
 )
 
-// nameBlock is the length of a new block of a nameSet. One that grows to twice as much is split.
-const nameBlock = 256
+// nameBlockSize is the length of a new block of a nameSet. A block is split when it reaches twice that length.
+const nameBlockSize = 256
 
-// A nameSet is an ordered set of names: a B-tree of two levels. The zero set is empty.
+// A nameSet is an ordered set of names, stored as a two-level B-tree. The zero value is an empty set.
 type nameSet struct {
 	blocks [][]string // in order, each sorted and not empty
 	len    int
 }
 
-// newNameSet returns the set of names, which are sorted and distinct. It keeps the slice.
+// newNameSet returns a set of the given names, which must be sorted and distinct. It retains the slice.
 func newNameSet(names []string) nameSet {
-	return nameSet{slices.Collect(slices.Chunk(names, nameBlock)), len(names)}
+	return nameSet{slices.Collect(slices.Chunk(names, nameBlockSize)), len(names)}
 }
 
-// find returns where a name is or belongs. The set is not empty.
+// find returns the position of name, or where it would be inserted. The set must not be empty.
 func (s *nameSet) find(name string) (block, i int, found bool) {
 	block = sort.Search(len(s.blocks)-1, func(b int) bool { return s.blocks[b+1][0] > name })
 	i, found = slices.BinarySearch(s.blocks[block], name)
@@ -38,12 +38,12 @@ func (s *nameSet) add(name string) {
 	s.len++
 	block := slices.Insert(s.blocks[b], i, name)
 	s.blocks[b] = block
-	if len(block) == 2*nameBlock {
-		s.blocks = slices.Replace(s.blocks, b, b+1, slices.Clone(block[:nameBlock]), slices.Clone(block[nameBlock:]))
+	if len(block) == 2*nameBlockSize {
+		s.blocks = slices.Replace(s.blocks, b, b+1, slices.Clone(block[:nameBlockSize]), slices.Clone(block[nameBlockSize:]))
 	}
 }
 
-// remove removes a name that is in the set.
+// remove removes a name, which must be in the set.
 func (s *nameSet) remove(name string) {
 	b, i, _ := s.find(name)
 	s.len--
@@ -52,8 +52,8 @@ func (s *nameSet) remove(name string) {
 	}
 }
 
-// from returns up to n names, beginning with the first one that is not less than start.
-func (s *nameSet) from(start string, n int) []string {
+// rangeFrom returns up to n names, starting with the first that is not less than start.
+func (s *nameSet) rangeFrom(start string, n int) []string {
 	if s.len == 0 {
 		return nil
 	}

@@ -29,8 +29,8 @@ func TestNameSetAgainstModel(t *testing.T) {
 				model = slices.Delete(model, i, i+1)
 			}
 			i, _ = slices.BinarySearch(model, name)
-			n := 1 + rng.IntN(2*nameBlock)
-			if want := model[i:min(i+n, len(model))]; set.len != len(model) || !slices.Equal(want, set.from(name, n)) {
+			n := 1 + rng.IntN(2*nameBlockSize)
+			if want := model[i:min(i+n, len(model))]; set.len != len(model) || !slices.Equal(want, set.rangeFrom(name, n)) {
 				t.Fatalf("step %d: %d names from %q differ from the model", step, n, name)
 			}
 		}

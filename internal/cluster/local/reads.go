@@ -21,8 +21,8 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// ReadBarrier waits until this replica has applied what was committed anywhere, and what calls
-// of this process left to be done.
+// ReadBarrier makes a following read linearizable. It waits until this replica has applied all committed entries of
+// every group, and the commands that canceled calls of this process have left pending.
 func (ls *State) ReadBarrier(ctx context.Context) error {
 	if err := check.Context(ctx); err != nil {
 		return err
@@ -33,15 +33,15 @@ func (ls *State) ReadBarrier(ctx context.Context) error {
 	return proc.Parallel(ls.Groups, func(g *Group) error { return g.ReadBarrier(ctx) })
 }
 
-// consultFor is ReadBarrier for a call that only shows something.
-func (ls *State) consultFor(ctx context.Context) error {
+// barrierUnlessStale calls ReadBarrier, unless ctx allows a stale read.
+func (ls *State) barrierUnlessStale(ctx context.Context) error {
 	if err := check.Context(ctx); err != nil || protocol.IsStale(ctx) {
 		return cmp.Or(err, ls.Err())
 	}
 	return ls.ReadBarrier(ctx)
 }
 
-// ReadBarrier is that of the state for one group.
+// ReadBarrier is State.ReadBarrier for a single group.
 func (g *Group) ReadBarrier(ctx context.Context) error {
 	if err := g.Flush(ctx); err != nil {
 		return err
@@ -49,7 +49,7 @@ func (g *Group) ReadBarrier(ctx context.Context) error {
 	return g.Barrier(ctx)
 }
 
-// Describe implements protocol.Reader and session.Backend.
+// Describe returns the state of a lock. The read is linearizable unless ctx allows a stale one.
 func (ls *State) Describe(ctx context.Context, name string) (locktype.LockInfo, error) {
 	if err := check.ContextAndName(ctx, name); err != nil {
 		return locktype.LockInfo{}, err
@@ -69,9 +69,9 @@ func (ls *State) Describe(ctx context.Context, name string) (locktype.LockInfo, 
 	return info, nil
 }
 
-// Sessions implements protocol.Reader.
+// Sessions lists the open sessions of all groups, sorted by ID.
 func (ls *State) Sessions(ctx context.Context) ([]locktype.SessionInfo, error) {
-	if err := ls.consultFor(ctx); err != nil {
+	if err := ls.barrierUnlessStale(ctx); err != nil {
 		return nil, err
 	}
 	byID := make(map[sessions.ID]locktype.SessionInfo)
@@ -83,9 +83,9 @@ func (ls *State) Sessions(ctx context.Context) ([]locktype.SessionInfo, error) {
 	return slices.SortedFunc(maps.Values(byID), func(a, b locktype.SessionInfo) int { return a.ID.Compare(b.ID) }), nil
 }
 
-// Jobs implements protocol.Reader.
+// Jobs lists the jobs whose names have the prefix, sorted by name.
 func (ls *State) Jobs(ctx context.Context, prefix string) ([]locktype.JobInfo, error) {
-	if err := ls.consultFor(ctx); err != nil {
+	if err := ls.barrierUnlessStale(ctx); err != nil {
 		return nil, err
 	}
 	var infos []locktype.JobInfo
@@ -102,20 +102,20 @@ func (ls *State) Jobs(ctx context.Context, prefix string) ([]locktype.JobInfo, e
 	return infos, nil
 }
 
-// describeLocked shows a lock as the state has it, with the times as this replica counts
-// them. The state machine's lock is held.
+// describeLocked describes a lock, with deadlines according to this replica's clock. The caller must hold the state
+// machine's lock.
 func (g *Group) describeLocked(state lockfsm.View, l *queue.Queue) locktype.LockInfo {
 	info := machine.Describe(state, l)
 	g.local.Mu.Lock()
 	defer g.local.Mu.Unlock()
-	at := func(id lockfsm.TimerID) (until time.Time) {
-		if until, ok := g.timers.when(id); ok {
+	deadline := func(id lockfsm.TimerID) (until time.Time) {
+		if until, ok := g.timers.deadline(id); ok {
 			return until.Round(0)
 		}
 		return time.Time{}
 	}
 	for _, b := range l.Delays() {
-		if until := at(lockfsm.TimerID{Hold: b.ID, Kind: lockfsm.LockDelay}); until.After(info.DelayedUntil) {
+		if until := deadline(lockfsm.TimerID{Hold: b.ID, Kind: lockfsm.LockDelay}); until.After(info.DelayedUntil) {
 			info.DelayedUntil = until
 		}
 	}
@@ -123,8 +123,8 @@ func (g *Group) describeLocked(state lockfsm.View, l *queue.Queue) locktype.Lock
 	for c := range l.Holders() {
 		h := &info.Holders[i]
 		i++
-		h.HeldUntil = at(lockfsm.TimerID{Session: c.Session, Hold: c.Seq, Kind: lockfsm.MaxHold})
-		h.KeptUntil = at(lockfsm.TimerID{Session: c.Session, Hold: c.Seq, Kind: lockfsm.MinHold})
+		h.HeldUntil = deadline(lockfsm.TimerID{Session: c.Session, Hold: c.Seq, Kind: lockfsm.MaxHold})
+		h.KeptUntil = deadline(lockfsm.TimerID{Session: c.Session, Hold: c.Seq, Kind: lockfsm.MinHold})
 		if s := state.Registry().Session(c.Session); s != nil {
 			if renewed, ok := g.monitor.RenewedAt(c.Session.Replica, c.Session.Epoch); ok {
 				h.LeaseUntil = renewed.Add(sessions.Lease(s.TTL)).Round(0)
@@ -134,8 +134,8 @@ func (g *Group) describeLocked(state lockfsm.View, l *queue.Queue) locktype.Lock
 	return info
 }
 
-// mergeSession adds what another group says of the session, if it knows it: the session lasts
-// as long as it does where it ends first.
+// mergeSession merges two groups' views of a session; other may be zero. The merged lease is the one that expires
+// first.
 func mergeSession(i, other locktype.SessionInfo) locktype.SessionInfo {
 	if other.ID.IsZero() {
 		return i
@@ -150,7 +150,7 @@ func mergeSession(i, other locktype.SessionInfo) locktype.SessionInfo {
 	return i
 }
 
-// describeSessions tells which sessions are alive in the group.
+// describeSessions lists the group's open sessions.
 func (g *Group) describeSessions() (infos []locktype.SessionInfo) {
 	g.Machine.View(func(state lockfsm.View) {
 		g.local.Mu.Lock()
@@ -170,9 +170,9 @@ func (g *Group) describeSessions() (infos []locktype.SessionInfo) {
 	return infos
 }
 
-// JobWarnings says of which jobs the last tick lies in the future, for Status.
+// JobWarnings returns warnings, for Status, about jobs whose last tick is too far in the future.
 func (ls *State) JobWarnings() (warnings []string) {
-	now, some, more := ls.Clock.Now(), 3, 0
+	now, maxWarnings, omitted := ls.Clock.Now(), 3, 0
 	for _, g := range ls.Groups {
 		g.Machine.View(func(state lockfsm.View) {
 			for j := range state.Jobs() {
@@ -180,8 +180,8 @@ func (ls *State) JobWarnings() (warnings []string) {
 				if ahead <= limits.MaxTickAhead {
 					continue
 				}
-				if len(warnings) == some {
-					more++
+				if len(warnings) == maxWarnings {
+					omitted++
 					continue
 				}
 				warnings = append(warnings, fmt.Sprintf("job %q: tick %d, claimed by %s, reads as %s, which is %v ahead of the clock: "+
@@ -191,8 +191,8 @@ func (ls *State) JobWarnings() (warnings []string) {
 		})
 	}
 	slices.Sort(warnings)
-	if more > 0 {
-		warnings = append(warnings, fmt.Sprintf("%d more jobs have such a tick", more))
+	if omitted > 0 {
+		warnings = append(warnings, fmt.Sprintf("%d more jobs have such a tick", omitted))
 	}
 	return warnings
 }

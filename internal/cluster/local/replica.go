@@ -22,7 +22,7 @@ type Replica struct {
 // Start.
 func NewReplica(e *proc.Env, cfg session.Config, hooks Hooks) *Replica {
 	r := new(Replica)
-	r.engines.set(noHost{}, cfg.Groups)
+	r.engines.set(nopHost{}, cfg.Groups)
 	r.State = New(e, cfg, &r.engines, hooks)
 	return r
 }
@@ -34,9 +34,9 @@ func (r *Replica) Attach(host raft.Host, id raft.Identity) {
 }
 
 // Start boots this incarnation in each group, and expires leases in the groups that this replica leads.
-func (r *Replica) Start(s Startup) { r.start(func(g *Group) { bootstrap{g, r}.begin(s) }) }
+func (r *Replica) Start(s Startup) { r.start(func(g *Group) { bootstrap{g, r}.run(s) }) }
 
-// Host returns the host of the engines. The result changes at Attach, so callers must not keep it.
+// Host returns the host of the Raft engines. The result changes at Attach, so callers must not keep it.
 func (r *Replica) Host() raft.Host { return r.engines.current.Load().host }
 
 // Engine returns the engine of a group. As with Host, callers must not keep it.
@@ -57,7 +57,7 @@ func (r *Replica) GroupStatus() []locktype.GroupStatus {
 	return all
 }
 
-// engines implements Logs with the host that is attached at the moment.
+// engines implements Logs on top of the currently attached host.
 type engines struct{ current atomic.Pointer[attachedHost] }
 
 type attachedHost struct {

@@ -19,18 +19,18 @@ type State struct {
 	Manager *session.Manager
 	Groups  []*Group
 
-	logs      Logs
-	hooks     Hooks
-	observers []Observer
-	led       chan struct{} // has a token when this replica came to lead
-	indexes   listIndexes   // of names, while somebody lists
+	logs         Logs
+	hooks        Hooks
+	observers    []Observer
+	becameLeader chan struct{} // signaled when this replica becomes the leader of a group
+	indexes      listIndexes   // sorted name indexes, kept while lists use them
 }
 
 // Logs are the logs that drive the state machines of a State.
 type Logs interface {
 	// Log returns the log of a group.
 	Log(group int) raft.Log
-	// RoundTrip is as in raft.Host.
+	// RoundTrip returns the estimated round-trip time of a group, as raft.Host does.
 	RoundTrip(group int) time.Duration
 	// Close stops all logs.
 	Close() error
@@ -38,7 +38,7 @@ type Logs interface {
 
 // New returns an empty state and its session manager. The caller then calls Observe, Identify and Start.
 func New(e *proc.Env, cfg session.Config, logs Logs, hooks Hooks) *State {
-	ls := &State{Env: e, logs: logs, hooks: hooks, led: make(chan struct{}, 1)}
+	ls := &State{Env: e, logs: logs, hooks: hooks, becameLeader: make(chan struct{}, 1)}
 	ls.Manager = session.New(e, cfg, ls)
 	for _, g := range ls.Manager.Groups() {
 		ls.Groups = append(ls.Groups, newLocalGroup(ls, g))
@@ -76,7 +76,7 @@ func (ls *State) start(boot func(*Group)) {
 	ls.Goroutines.Go(ls.leaderLoop)
 }
 
-// GroupOf returns the group of a name.
+// GroupOf returns the group that a lock name belongs to.
 func (ls *State) GroupOf(name string) *Group { return ls.Groups[ls.Manager.GroupOf(name).Index] }
 
 // Leading returns the groups that this replica leads.
@@ -84,7 +84,7 @@ func (ls *State) Leading() (groups []*Group) {
 	ls.Mu.Lock()
 	defer ls.Mu.Unlock()
 	for _, g := range ls.Groups {
-		if g.leadsLocked() {
+		if g.isLeaderLocked() {
 			groups = append(groups, g)
 		}
 	}
@@ -97,7 +97,8 @@ func (ls *State) Identity() (id wire.Identity) {
 	return id
 }
 
-// IdentifyCommand draws an id for a cluster that descends from parent, which is zero for none.
+// IdentifyCommand returns a command that gives the cluster a random ID. parent is the ID of the cluster that it
+// descends from, or zero.
 func IdentifyCommand(parent [16]byte) wire.Command {
 	id := &wire.Identity{Parent: parent}
 	_, _ = rand.Read(id.ID[:]) // it never fails

@@ -7,106 +7,106 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 )
 
-// timers are when the times that run are over, as this replica counts: from when
-// it applied what began them. Every replica keeps one; the leader's is acted on.
-type timers struct {
-	at   map[lockfsm.TimerID]*timer
-	next timerHeap
+// A timerQueue tracks the deadlines of the state machine's running timers, such as lock delays and hold limits. A
+// deadline counts from when this replica applied the entry that started the timer. Every replica keeps a queue, but
+// only the leader acts on it.
+type timerQueue struct {
+	byID map[lockfsm.TimerID]*timer
+	heap timerHeap
 }
 
 type timer struct {
-	id    lockfsm.TimerID
-	at    time.Time
-	place int // in the heap
+	id       lockfsm.TimerID
+	deadline time.Time
+	index    int // position in the heap
 }
 
-// when tells when a time is over.
-func (a *timers) when(id lockfsm.TimerID) (at time.Time, ok bool) {
-	if x := a.at[id]; x != nil {
-		return x.at, true
+// deadline returns when a timer expires, and whether it is running.
+func (q *timerQueue) deadline(id lockfsm.TimerID) (at time.Time, ok bool) {
+	if x := q.byID[id]; x != nil {
+		return x.deadline, true
 	}
 	return time.Time{}, false
 }
 
-// begin notes that a time is over at a moment. Once noted it stays as it is.
-func (a *timers) begin(id lockfsm.TimerID, at time.Time) {
-	if a.at == nil {
-		a.at = make(map[lockfsm.TimerID]*timer)
+// start adds a timer. A timer that is already running keeps its deadline.
+func (q *timerQueue) start(id lockfsm.TimerID, at time.Time) {
+	if q.byID == nil {
+		q.byID = make(map[lockfsm.TimerID]*timer)
 	}
-	if a.at[id] == nil {
-		x := &timer{id: id, at: at}
-		a.at[id] = x
-		heap.Push(&a.next, x)
-	}
-}
-
-// postpone moves the end of a time that still runs.
-func (a *timers) postpone(id lockfsm.TimerID, at time.Time) {
-	if x := a.at[id]; x != nil {
-		x.at = at
-		heap.Fix(&a.next, x.place)
+	if q.byID[id] == nil {
+		x := &timer{id: id, deadline: at}
+		q.byID[id] = x
+		heap.Push(&q.heap, x)
 	}
 }
 
-// end forgets a time.
-func (a *timers) end(id lockfsm.TimerID) {
-	if x := a.at[id]; x != nil {
-		heap.Remove(&a.next, x.place)
-		delete(a.at, id)
+// postpone changes the deadline of a running timer.
+func (q *timerQueue) postpone(id lockfsm.TimerID, at time.Time) {
+	if x := q.byID[id]; x != nil {
+		x.deadline = at
+		heap.Fix(&q.heap, x.index)
 	}
 }
 
-// keep makes the timers those of a state whose making was not seen: what runs there
-// and was not noted begins now, which is late and never early.
-func (a *timers) keep(running map[lockfsm.TimerID]time.Duration, now time.Time) {
-	for id := range a.at {
+// stop removes a timer.
+func (q *timerQueue) stop(id lockfsm.TimerID) {
+	if x := q.byID[id]; x != nil {
+		heap.Remove(&q.heap, x.index)
+		delete(q.byID, id)
+	}
+}
+
+// reconcile makes the queue match the running timers of a restored snapshot. A timer that was not tracked yet starts
+// now, so it may expire late but never early.
+func (q *timerQueue) reconcile(running map[lockfsm.TimerID]time.Duration, now time.Time) {
+	for id := range q.byID {
 		if _, ok := running[id]; !ok {
-			a.end(id)
+			q.stop(id)
 		}
 	}
 	for id, d := range running {
-		a.begin(id, now.Add(d))
+		q.start(id, now.Add(d))
 	}
 }
 
-// due returns what is over, at most so many. It stays noted until the log says that
-// it ended.
-func (a *timers) due(now time.Time, most int) (over []lockfsm.TimerID) {
+// expired returns up to limit timers that have expired. They stay in the queue until an applied entry stops them.
+func (q *timerQueue) expired(now time.Time, limit int) (ids []lockfsm.TimerID) {
 	// A heap's children are no earlier than their parent.
-	look := []int{0}
-	for len(look) > 0 && len(over) < most {
-		i := look[0]
-		look = look[1:]
-		if i < len(a.next) && !now.Before(a.next[i].at) {
-			over = append(over, a.next[i].id)
-			look = append(look, 2*i+1, 2*i+2)
+	pending := []int{0}
+	for len(pending) > 0 && len(ids) < limit {
+		i := pending[0]
+		pending = pending[1:]
+		if i < len(q.heap) && !now.Before(q.heap[i].deadline) {
+			ids = append(ids, q.heap[i].id)
+			pending = append(pending, 2*i+1, 2*i+2)
 		}
 	}
-	return over
+	return ids
 }
 
-// timerHeap is a heap of them, the earliest first.
+// timerHeap is a min-heap of timers, ordered by deadline.
 type timerHeap []*timer
 
-func (a timerHeap) Len() int { return len(a) }
+func (h timerHeap) Len() int { return len(h) }
 
-func (a timerHeap) Less(i, j int) bool { return a[i].at.Before(a[j].at) }
+func (h timerHeap) Less(i, j int) bool { return h[i].deadline.Before(h[j].deadline) }
 
-func (a timerHeap) Swap(i, j int) {
-	a[i], a[j] = a[j], a[i]
-	a[i].place, a[j].place = i, j
+func (h timerHeap) Swap(i, j int) {
+	h[i], h[j] = h[j], h[i]
+	h[i].index, h[j].index = i, j
 }
 
-func (a *timerHeap) Push(x any) {
+func (h *timerHeap) Push(x any) {
 	p := x.(*timer)
-	p.place = len(*a)
-	*a = append(*a, p)
+	p.index = len(*h)
+	*h = append(*h, p)
 }
 
-func (a *timerHeap) Pop() any {
-	old := *a
+func (h *timerHeap) Pop() any {
+	old := *h
 	x := old[len(old)-1]
 	old[len(old)-1] = nil
-	*a = old[:len(old)-1]
+	*h = old[:len(old)-1]
 	return x
 }

@@ -17,7 +17,7 @@ type naiveTimers []timer
 
 func (a *naiveTimers) begin(id lockfsm.TimerID, at time.Time) {
 	if !slices.ContainsFunc(*a, func(x timer) bool { return x.id == id }) {
-		*a = append(*a, timer{id: id, at: at})
+		*a = append(*a, timer{id: id, deadline: at})
 	}
 }
 
@@ -27,7 +27,7 @@ func (a *naiveTimers) end(id lockfsm.TimerID) {
 
 func (a *naiveTimers) due(now time.Time) (over []lockfsm.TimerID) {
 	for _, x := range *a {
-		if !now.Before(x.at) {
+		if !now.Before(x.deadline) {
 			over = append(over, x.id)
 		}
 	}
@@ -39,7 +39,7 @@ func byID(a, b lockfsm.TimerID) int { return cmp.Compare(a.Hold, b.Hold) }
 // Random times that begin, end, begin once more and are kept, against the list.
 func TestTimersAgainstNaive(t *testing.T) {
 	rng := testenv.Rand(t, 7)
-	var a timers
+	var a timerQueue
 	var naive naiveTimers
 	now := time.Now()
 	for range testenv.Sized(5_000, 1_000) {
@@ -47,10 +47,10 @@ func TestTimersAgainstNaive(t *testing.T) {
 		switch rng.IntN(40) {
 		default:
 			at := now.Add(time.Duration(rng.IntN(100)) * time.Second)
-			a.begin(id, at)
+			a.start(id, at)
 			naive.begin(id, at)
 		case 0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19:
-			a.end(id)
+			a.stop(id)
 			naive.end(id)
 		case 20, 21, 22, 23, 24:
 			now = now.Add(time.Duration(rng.IntN(10)) * time.Second)
@@ -59,28 +59,28 @@ func TestTimersAgainstNaive(t *testing.T) {
 			for range 20 {
 				running[lockfsm.TimerID{Hold: rng.Uint64N(60), Kind: lockfsm.MaxHold}] = time.Duration(rng.IntN(100)) * time.Second
 			}
-			a.keep(running, now)
+			a.reconcile(running, now)
 			naive = slices.DeleteFunc(naive, func(x timer) bool { _, ok := running[x.id]; return !ok })
 			for id, d := range running {
 				naive.begin(id, now.Add(d))
 			}
 		}
 		want := naive.due(now)
-		got := a.due(now, 1000)
-		few := a.due(now, 3)
+		got := a.expired(now, 1000)
+		few := a.expired(now, 3)
 		require.Len(t, few, min(3, len(want)))
 		require.Subset(t, want, few)
 		slices.SortFunc(want, byID)
 		slices.SortFunc(got, byID)
 		require.Equal(t, want, got)
-		require.Len(t, a.at, len(naive))
-		require.Len(t, a.next, len(naive))
+		require.Len(t, a.byID, len(naive))
+		require.Len(t, a.heap, len(naive))
 		for _, x := range naive {
-			at, ok := a.when(x.id)
+			at, ok := a.deadline(x.id)
 			require.True(t, ok)
-			require.Equal(t, x.at, at)
+			require.Equal(t, x.deadline, at)
 		}
-		_, ok := a.when(lockfsm.TimerID{Hold: 99})
+		_, ok := a.deadline(lockfsm.TimerID{Hold: 99})
 		require.False(t, ok)
 	}
 }
@@ -88,18 +88,18 @@ func TestTimersAgainstNaive(t *testing.T) {
 // What is noted once stays as it is: who says it again does not put it off, and a
 // snapshot neither.
 func TestTimersIsNotPutOff(t *testing.T) {
-	var a timers
+	var a timerQueue
 	now := time.Now()
 	id, other := lockfsm.TimerID{Hold: 1, Kind: lockfsm.MinHold}, lockfsm.TimerID{Hold: 1, Kind: lockfsm.MaxHold}
-	a.begin(id, now.Add(time.Second))
-	a.begin(other, now.Add(2*time.Second))
-	a.begin(id, now.Add(time.Hour))
-	a.keep(map[lockfsm.TimerID]time.Duration{id: time.Hour}, now)
-	require.Equal(t, []lockfsm.TimerID{id}, a.due(now.Add(time.Second), 9), "at the very moment, and it stays noted")
-	require.Equal(t, []lockfsm.TimerID{id}, a.due(now.Add(time.Hour), 9), "the other does not run")
-	require.Empty(t, a.due(now.Add(time.Second-1), 9))
-	a.end(id)
-	a.end(id)
-	require.Empty(t, a.due(now.Add(time.Hour), 9))
-	require.Empty(t, a.due(now.Add(time.Hour), 0))
+	a.start(id, now.Add(time.Second))
+	a.start(other, now.Add(2*time.Second))
+	a.start(id, now.Add(time.Hour))
+	a.reconcile(map[lockfsm.TimerID]time.Duration{id: time.Hour}, now)
+	require.Equal(t, []lockfsm.TimerID{id}, a.expired(now.Add(time.Second), 9), "at the very moment, and it stays noted")
+	require.Equal(t, []lockfsm.TimerID{id}, a.expired(now.Add(time.Hour), 9), "the other does not run")
+	require.Empty(t, a.expired(now.Add(time.Second-1), 9))
+	a.stop(id)
+	a.stop(id)
+	require.Empty(t, a.expired(now.Add(time.Hour), 9))
+	require.Empty(t, a.expired(now.Add(time.Hour), 0))
 }

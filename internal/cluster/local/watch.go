@@ -13,154 +13,154 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// Watch implements protocol.Reader.
+// Watch yields a snapshot of the locks with a prefix, and then an event for each change.
 func (ls *State) Watch(ctx context.Context, prefix string, yield func(locktype.Event, error) bool) {
 	ls.WatchBuffered(ctx, prefix, yield, func() bool { return true })
 }
 
-// WatchBuffered is Watch for a reader that buffers. It calls told after each look at the changes that come once the snapshot
-// is complete, and ends if that returns false.
-func (ls *State) WatchBuffered(ctx context.Context, prefix string, yield func(locktype.Event, error) bool, told func() bool) {
-	if err := ls.consultFor(ctx); err != nil {
+// WatchBuffered is Watch for a consumer that buffers events. Once the snapshot is complete, it calls flush after each
+// round of events, and stops if flush returns false.
+func (ls *State) WatchBuffered(ctx context.Context, prefix string, yield func(locktype.Event, error) bool, flush func() bool) {
+	if err := ls.barrierUnlessStale(ctx); err != nil {
 		yield(locktype.Event{}, err)
 		return
 	}
 	w := watcher{local: ls, prefix: prefix, yield: yield}
 	for _, g := range ls.Groups {
-		g.watched(+1)
-		defer g.watched(-1)
-		w.readers = append(w.readers, logReader{g: g})
+		g.addWatchers(+1)
+		defer g.addWatchers(-1)
+		w.cursors = append(w.cursors, groupCursor{g: g})
 	}
 	w.restart()
-	for w.step(ctx) && (w.shown < len(w.readers) || told()) {
+	for w.step(ctx) && (w.synced < len(w.cursors) || flush()) {
 	}
 }
 
-// watched counts those who watch.
-func (g *Group) watched(by int) {
-	g.changes.telling.Lock()
-	defer g.changes.telling.Unlock()
-	g.Machine.SetWatched(func() bool { return g.changes.count(by) > 0 })
+// addWatchers adjusts the group's number of watchers by delta.
+func (g *Group) addWatchers(delta int) {
+	g.changes.decodeMu.Lock()
+	defer g.changes.decodeMu.Unlock()
+	g.Machine.SetWatched(func() bool { return g.changes.addWatchers(delta) > 0 })
 }
 
 const (
-	// ReadPace is how long a reader waits for company of a change when changes come
-	// in a stream: it then reads many at a time, and the log is not slowed by its
-	// waking up for each. promptReads is after how many reads that follow each other
-	// faster it takes them for a stream.
-	ReadPace    = 10 * time.Millisecond
-	promptReads = 64
+	// WatchBatchInterval is the batching delay of a watcher while changes arrive continuously. The watcher then reads
+	// many at a time, and the log is not slowed by waking it for each. Batching starts after batchingThreshold reads in
+	// quick succession.
+	WatchBatchInterval = 10 * time.Millisecond
+	batchingThreshold  = 64
 )
 
-// A watcher is one who watches. It reads the changes in its caller's goroutine.
+// A watcher is the state of one Watch call. It reads the changes in the caller's goroutine.
 type watcher struct {
-	local   *State
-	prefix  string
-	yield   func(locktype.Event, error) bool
-	readers []logReader // of all groups
-	shown   int         // how many groups were shown whole
-	read    time.Time   // when it read last
-	hasty   int         // how many reads were less than two paces after the one before
+	local      *State
+	prefix     string
+	yield      func(locktype.Event, error) bool
+	cursors    []groupCursor // one for each group
+	synced     int           // number of groups whose snapshot is complete
+	lastRead   time.Time     // time of the last read
+	rapidReads int           // recent reads that came within two batch intervals of the previous one
 }
 
-// A logReader reads the changes of one group.
-type logReader struct {
+// A groupCursor is a watcher's position in one group's snapshot and change log.
+type groupCursor struct {
 	g    *Group
-	next uint64 // the change to be read next
-	page int    // the page of the table to be shown next; lockfsm.Pages once all were
+	next uint64 // sequence number of the next change to read
+	page int    // next page of the lock table to send; lockfsm.Pages once the snapshot is complete
 }
 
 func (w *watcher) restart() {
-	w.shown = 0
-	for i := range w.readers {
-		r := &w.readers[i]
+	w.synced = 0
+	for i := range w.cursors {
+		r := &w.cursors[i]
 		r.page, r.next = 0, r.g.changes.end()
 	}
 }
 
-// step shows a page, or the changes of those that were shown, and reports whether
-// it goes on.
+// step sends the next snapshot page or, once the snapshot is complete, waits for changes and sends them. It reports
+// whether the watch continues.
 func (w *watcher) step(ctx context.Context) bool {
-	var more <-chan struct{} = proc.Closed
-	showing := w.shown < len(w.readers)
-	if !showing {
-		w.gather(ctx)
-		more = w.news()
+	var ready <-chan struct{} = proc.Closed
+	inSnapshot := w.synced < len(w.cursors)
+	if !inSnapshot {
+		w.maybeAwaitBatch(ctx)
+		ready = w.changed()
 	}
 	select {
-	case <-more:
+	case <-ready:
 	case <-w.local.Ctx.Done():
 	case <-ctx.Done():
 	}
-	switch { // a reader with always more to read ends too
+	switch { // checked first, so that a watcher that never catches up stops too
 	case w.local.Ctx.Err() != nil:
-		return w.last(w.local.Err())
+		return w.fail(w.local.Err())
 	case ctx.Err() != nil:
-		return w.last(ctx.Err())
-	case showing:
-		return w.show(&w.readers[w.shown])
+		return w.fail(ctx.Err())
+	case inSnapshot:
+		return w.sendSnapshotPage(&w.cursors[w.synced])
 	}
-	w.reads()
-	goesOn, _ := w.follow()
-	return goesOn
+	w.recordRead()
+	ok, _ := w.sendChanges()
+	return ok
 }
 
-// gather lets changes gather when they come in a stream. It does not wait to be woken by them: the
-// log would have to wake each reader again and again. All readers read at the same moments, so the
-// first one turns all new changes into events, and the others find them made.
-func (w *watcher) gather(ctx context.Context) {
-	if w.hasty == promptReads {
-		w.local.Sleep(ReadPace-w.local.Age()%ReadPace, ctx.Done())
+// maybeAwaitBatch sleeps until the next batch interval if changes are arriving continuously. It uses a timer, so that
+// the log need not wake every watcher for each change. All watchers wake at the same instants, so the first converts
+// the new changes to events and the others reuse them.
+func (w *watcher) maybeAwaitBatch(ctx context.Context) {
+	if w.rapidReads == batchingThreshold {
+		w.local.Sleep(WatchBatchInterval-w.local.Age()%WatchBatchInterval, ctx.Done())
 	}
 }
 
-// reads notes that the watcher reads now.
-func (w *watcher) reads() {
+// recordRead updates the read rate that decides whether to batch.
+func (w *watcher) recordRead() {
 	now := w.local.Clock.Now()
-	if paces := now.Sub(w.read) / ReadPace; paces < 2 {
-		w.hasty = min(w.hasty+1, promptReads)
+	if intervals := now.Sub(w.lastRead) / WatchBatchInterval; intervals < 2 {
+		w.rapidReads = min(w.rapidReads+1, batchingThreshold)
 	} else {
-		w.hasty = max(0, w.hasty-int(min(paces, promptReads)))
+		w.rapidReads = max(0, w.rapidReads-int(min(intervals, batchingThreshold)))
 	}
-	w.read = now
+	w.lastRead = now
 }
 
-// news returns a channel that is closed once there is a change to be read.
-func (w *watcher) news() <-chan struct{} {
+// changed returns a channel that is closed once there is a change to read.
+func (w *watcher) changed() <-chan struct{} {
 	behind := func() bool {
-		return slices.ContainsFunc(w.readers, func(r logReader) bool { return r.next < r.g.changes.end() })
+		return slices.ContainsFunc(w.cursors, func(r groupCursor) bool { return r.next < r.g.changes.end() })
 	}
 	if behind() {
 		return proc.Closed
 	}
-	rung := w.local.Changed.Wait()
+	notified := w.local.Changed.Wait()
 	if behind() {
 		return proc.Closed
 	}
-	return rung
+	return notified
 }
 
-// follow tells what changed in the groups that were shown whole.
-func (w *watcher) follow() (goesOn, whole bool) {
-	for i := range w.readers[:w.shown] {
-		r := &w.readers[i]
-		if goesOn, whole := w.catchUp(r, r.g.changes.end()); !goesOn || !whole {
-			return goesOn, whole
+// sendChanges sends the new changes of the groups whose snapshot is complete. Its results are those of catchUp.
+func (w *watcher) sendChanges() (ok, intact bool) {
+	for i := range w.cursors[:w.synced] {
+		r := &w.cursors[i]
+		if ok, intact := w.catchUp(r, r.g.changes.end()); !ok || !intact {
+			return ok, intact
 		}
 	}
 	return true, true
 }
 
-func (w *watcher) last(err error) bool {
+// fail yields err as the final result and returns false.
+func (w *watcher) fail(err error) bool {
 	w.yield(locktype.Event{}, err)
 	return false
 }
 
-// show reads a page of the table. What changed on it before is in it, and what
-// changed on earlier pages is told first.
-func (w *watcher) show(r *logReader) bool {
-	if goesOn, whole := w.follow(); !goesOn || !whole {
-		return goesOn
+// sendSnapshotPage sends the next page of a group's lock table. The page reflects all earlier changes to its locks.
+// Pending changes to pages that were already sent go out first.
+func (w *watcher) sendSnapshotPage(r *groupCursor) bool {
+	if ok, intact := w.sendChanges(); !ok || !intact {
+		return ok
 	}
 	var locks []locktype.LockInfo
 	var end uint64
@@ -172,11 +172,11 @@ func (w *watcher) show(r *logReader) bool {
 			}
 		}
 	})
-	if goesOn, whole := w.catchUp(r, end); !goesOn || !whole {
-		return goesOn
+	if ok, intact := w.catchUp(r, end); !ok || !intact {
+		return ok
 	}
 	if r.page++; r.page == lockfsm.Pages {
-		w.shown++
+		w.synced++
 	}
 	slices.SortFunc(locks, func(a, b locktype.LockInfo) int { return strings.Compare(a.Name, b.Name) })
 	for part := range protocol.Chunks(locks) {
@@ -184,21 +184,22 @@ func (w *watcher) show(r *logReader) bool {
 			return false
 		}
 	}
-	return w.shown < len(w.readers) || w.yield(locktype.Event{Kind: locktype.EventSynced}, nil)
+	return w.synced < len(w.cursors) || w.yield(locktype.Event{Kind: locktype.EventSynced}, nil)
 }
 
-// catchUp tells a group's changes before end on the pages that were shown. If some of
-// them are kept no more, the snapshot is not whole, and begins anew.
-func (w *watcher) catchUp(r *logReader, end uint64) (goesOn, whole bool) {
+// catchUp sends a group's changes before end that concern pages already sent. ok is false if the consumer has stopped.
+// If some changes are no longer retained, catchUp sends EventMissed, restarts the snapshot, and returns intact as
+// false.
+func (w *watcher) catchUp(r *groupCursor, end uint64) (ok, intact bool) {
 	for r.next < end {
-		events, onPages, missed := r.g.changes.read(r.next, end, r.g.nameOwners)
+		events, pages, missed := r.g.changes.read(r.next, end, r.g.fillOwners)
 		if missed {
 			w.restart()
 			return w.yield(locktype.Event{Kind: locktype.EventMissed}, nil), false
 		}
 		r.next += uint64(len(events))
 		for i := range events {
-			if int(onPages[i]) < r.page && strings.HasPrefix(events[i].Name, w.prefix) && !w.yield(events[i], nil) {
+			if int(pages[i]) < r.page && strings.HasPrefix(events[i].Name, w.prefix) && !w.yield(events[i], nil) {
 				return false, true
 			}
 		}
@@ -206,9 +207,9 @@ func (w *watcher) catchUp(r *logReader, end uint64) (goesOn, whole bool) {
 	return true, true
 }
 
-// nameOwners fills in whose sessions some events are about.
-func (g *Group) nameOwners(events []locktype.Event) {
-	owners := ownersOf(events)
+// fillOwners sets the Owner of each event from its session.
+func (g *Group) fillOwners(events []locktype.Event) {
+	owners := sessionsOf(events)
 	g.Machine.View(func(state lockfsm.View) {
 		for id := range owners {
 			owners[id] = strings.Clone(state.Owner(id))
@@ -219,14 +220,14 @@ func (g *Group) nameOwners(events []locktype.Event) {
 	}
 }
 
-// noticeLocked notes what an entry did that watchers are told. The state machine's lock
-// is held.
-func (g *Group) noticeLocked(effects []lockfsm.Effect) {
-	g.changes.begin()
-	defer g.changes.done()
+// recordChangesLocked appends to the change log those effects of an entry that watchers see. The caller must hold the
+// state machine's lock.
+func (g *Group) recordChangesLocked(effects []lockfsm.Effect) {
+	g.changes.beginAppend()
+	defer g.changes.endAppend()
 	for i := range effects {
 		e := &effects[i]
-		kind := eventOf(e)
+		kind := eventKindOf(e)
 		if kind == 0 {
 			continue
 		}
@@ -239,8 +240,8 @@ func (g *Group) noticeLocked(effects []lockfsm.Effect) {
 	}
 }
 
-// eventOf returns the kind of event that tells an effect, or 0 if none does.
-func eventOf(e *lockfsm.Effect) locktype.EventKind {
+// eventKindOf returns the kind of event that reports an effect, or 0 if watchers do not see the effect.
+func eventKindOf(e *lockfsm.Effect) locktype.EventKind {
 	switch e.Kind {
 	case lockfsm.Refused:
 		if e.N > 0 {

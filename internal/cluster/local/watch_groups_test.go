@@ -62,7 +62,7 @@ func TestWatchOverGroups(t *testing.T) {
 				require.NoError(t, h.Release(ctx))
 			}
 		}
-		time.Sleep(local.ReadPace) // of a stream of changes, the last ones are told after a while
+		time.Sleep(local.WatchBatchInterval) // of a stream of changes, the last ones are told after a while
 		synctest.Wait()
 		stop()
 		wg.Wait()
@@ -84,7 +84,7 @@ func TestWatchOverGroupsMissed(t *testing.T) {
 		ctx := simtest.Soon(t)
 		n := nodes[1]
 		room := local.ProbeKeptChanges(probe.Parts(n).Local.State, 1)
-		require.EqualValues(t, 10*local.ToldAtOnce, room)
+		require.EqualValues(t, 10*local.SegmentSize, room)
 		name := simtest.NameIn(n, 0, "held")
 		_, err := n.Acquire(ctx, name)
 		require.NoError(t, err)
@@ -106,7 +106,7 @@ func TestWatchOverGroupsMissed(t *testing.T) {
 		})
 		<-missing
 		other := simtest.NameIn(n, 1, "churn")
-		for range room/2 + 2*local.ToldAtOnce {
+		for range room/2 + 2*local.SegmentSize {
 			require.NoError(t, n.Do(ctx, other, func(context.Context, fencing.Token) error { return nil }))
 		}
 		missing <- struct{}{}

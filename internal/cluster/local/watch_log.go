@@ -14,223 +14,225 @@ import (
 )
 
 const (
-	// KeptChanges is how many changes are kept for those who watch: at the rate of a
-	// busy cluster, about a tenth of a second's.
+	// RetainedChanges is how many changes are retained for watchers: about a tenth of a second's worth on a busy
+	// cluster.
 	KeptChanges = 1 << 14
-	// ToldAtOnce is how many of them are made events at once.
-	ToldAtOnce = 1 << 9
-	// usualName is for how long a name room is made at first, in bytes.
-	usualName = 64
+	// SegmentSize is the number of changes in a segment, and so the most that are converted to events at once.
+	SegmentSize = 1 << 9
+	// typicalNameLen is the initial buffer capacity for each name, in bytes.
+	typicalNameLen = 64
 )
 
-// changes are the latest changes of locks, numbered, for those who watch. The log
-// notes each of them once, in few bytes, which costs it the same however many
-// watch. The first reader who comes to one makes an event of it, which all others
-// share, so that a reader costs little more than its own looks.
-type changes struct {
-	kept     uint64          // how many changes, a multiple of ToldAtOnce
-	bell     *proc.Broadcast // is rung when there is another one
+// A changeLog is a ring buffer of one group's latest lock changes, numbered in sequence, for watchers. The goroutine
+// that applies entries records each change once, compactly, at a cost that is independent of the number of watchers.
+// The first watcher to read a change converts it to an event that all others share, so an extra watcher costs little.
+type changeLog struct {
+	retained uint64          // number of changes retained, a multiple of SegmentSize
+	appended *proc.Broadcast // notified when changes are appended
 	watchers atomic.Int32
-	next     atomic.Uint64 // number of the next one; it grows with mu held
+	next     atomic.Uint64 // sequence number of the next change; written with mu held
 
-	mu   sync.Mutex // taken after the state machine's lock
-	ring []stretch  // by number divided by ToldAtOnce; nil while nobody watches
-	now  *stretch   // the one that grows
+	mu   sync.Mutex // guards ring and tail; acquired after the state machine's lock
+	ring []segment  // indexed by ringIndex; nil while there are no watchers
+	tail *segment   // the segment being appended to
 
-	telling sync.Mutex // taken before the state machine's lock, and before mu
-	told    []told     // as ring
-	raw     stretch    // a copy of a part of one
+	decodeMu sync.Mutex       // guards decoded and scratch; acquired before the state machine's lock and mu
+	decoded  []decodedSegment // indexed like ring
+	scratch  segment          // copy of the records being decoded
 }
 
-// keeps returns how many changes each of so many groups keeps: together as many as one,
-// but for what they work with.
-func keeps(groups int) uint64 {
-	return max(KeptChanges/ToldAtOnce/uint64(groups), 4) * ToldAtOnce
+// retainedPerGroup divides RetainedChanges among the groups, but gives each at least four segments.
+func retainedPerGroup(groups int) uint64 {
+	return max(KeptChanges/SegmentSize/uint64(groups), 4) * SegmentSize
 }
 
-// at is the place of a stretch in the ring, by the number of its first change: it has
-// room for what is kept and for the one that grows.
-func (c *changes) at(first uint64) uint64 { return first / ToldAtOnce % (c.kept/ToldAtOnce + 1) }
+// ringIndex returns the position in the ring of the segment that starts at sequence number first. The ring holds the
+// retained segments plus the tail.
+func (c *changeLog) ringIndex(first uint64) uint64 {
+	return first / SegmentSize % (c.retained/SegmentSize + 1)
+}
 
-// count counts those who watch. The ring is there while there are any. c.telling is
-// held, and the state machine's lock.
-func (c *changes) count(by int) (watchers int32) {
+// addWatchers adjusts the number of watchers by delta and returns the result. The ring is allocated only while there
+// are watchers. The caller must hold c.decodeMu and the state machine's lock.
+func (c *changeLog) addWatchers(delta int) (watchers int32) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	watchers = c.watchers.Add(int32(by))
+	watchers = c.watchers.Add(int32(delta))
 	if watchers == 0 {
-		c.ring, c.now, c.told, c.raw = nil, nil, nil, stretch{}
+		c.ring, c.tail, c.decoded, c.scratch = nil, nil, nil, segment{}
 	} else if c.ring == nil {
-		c.ring, c.told = make([]stretch, c.kept/ToldAtOnce+1), make([]told, c.kept/ToldAtOnce+1)
-		c.turn(c.next.Load())
+		c.ring, c.decoded = make([]segment, c.retained/SegmentSize+1), make([]decodedSegment, c.retained/SegmentSize+1)
+		c.startSegment(c.next.Load())
 	}
 	return watchers
 }
 
-// turn begins a stretch with a change that has at least this number.
-func (c *changes) turn(number uint64) {
-	k := (number + ToldAtOnce - 1) / ToldAtOnce
-	c.now = &c.ring[c.at(k*ToldAtOnce)]
-	clear(c.now.more)
-	if c.now.notes == nil {
-		c.now.notes, c.now.names = make([]changeNote, 0, ToldAtOnce), make([]byte, 0, ToldAtOnce*usualName)
+// startSegment starts a new tail at the first segment boundary that is not below seq. The caller must hold c.mu.
+func (c *changeLog) startSegment(seq uint64) {
+	k := (seq + SegmentSize - 1) / SegmentSize
+	c.tail = &c.ring[c.ringIndex(k*SegmentSize)]
+	clear(c.tail.extras)
+	if c.tail.records == nil {
+		c.tail.records, c.tail.names = make([]changeRecord, 0, SegmentSize), make([]byte, 0, SegmentSize*typicalNameLen)
 	}
-	*c.now = stretch{k * ToldAtOnce, c.now.notes[:0], c.now.names[:0], c.now.whose[:0], c.now.more[:0]}
-	c.next.Store(c.now.first)
+	*c.tail = segment{k * SegmentSize, c.tail.records[:0], c.tail.names[:0], c.tail.sessions[:0], c.tail.extras[:0]}
+	c.next.Store(c.tail.first)
 }
 
-// begin and done stand around the adding of one entry's changes.
-func (c *changes) begin() { c.mu.Lock() }
+// beginAppend locks the log for adding one entry's changes.
+func (c *changeLog) beginAppend() { c.mu.Lock() }
 
-func (c *changes) done() {
-	c.next.Store(c.now.first + uint64(len(c.now.notes)))
+// endAppend publishes the added changes, unlocks the log and wakes the watchers.
+func (c *changeLog) endAppend() {
+	c.next.Store(c.tail.first + uint64(len(c.tail.records)))
 	c.mu.Unlock()
-	c.bell.Notify()
+	c.appended.Notify()
 }
 
-// add notes what an effect did, as a change of this kind.
-func (c *changes) add(kind locktype.EventKind, e *lockfsm.Effect, slots []int, value string) {
-	if len(c.now.notes) == ToldAtOnce {
-		c.turn(c.now.first + ToldAtOnce)
+// add records an effect as a change of the given kind. It must be called between beginAppend and endAppend.
+func (c *changeLog) add(kind locktype.EventKind, e *lockfsm.Effect, slots []int, value string) {
+	if len(c.tail.records) == SegmentSize {
+		c.startSegment(c.tail.first + SegmentSize)
 	}
-	s := c.now
-	if k := len(s.whose); k == 0 || s.whose[k-1] != e.Session {
-		s.whose = append(s.whose, e.Session)
+	s := c.tail
+	if k := len(s.sessions); k == 0 || s.sessions[k-1] != e.Session {
+		s.sessions = append(s.sessions, e.Session)
 	}
 	if len(slots) > 0 || value != "" || e.Note != "" || kind == locktype.EventResized || kind == locktype.EventGranted && e.N > 0 {
-		s.more = append(s.more, noteMore{len(s.notes), e.N, e.Note, slots, value})
+		s.extras = append(s.extras, changeExtras{len(s.records), e.N, e.Note, slots, value})
 	}
 	s.names = append(s.names, e.Name...)
-	s.notes = append(s.notes, changeNote{e.Token, e.Hold, uint32(len(s.names)), uint16(len(s.whose) - 1), kind, e.Mode, e.Cause})
+	s.records = append(s.records, changeRecord{e.Token, e.Hold, uint32(len(s.names)), uint16(len(s.sessions) - 1), kind, e.Mode, e.Cause})
 }
 
-// skip makes every reader miss something: the state was replaced.
-func (c *changes) skip() {
+// invalidate skips past the retained range, so that every watcher misses changes and restarts. It is called when a
+// snapshot has replaced the state.
+func (c *changeLog) invalidate() {
 	c.mu.Lock()
-	c.turn(c.next.Load() + c.kept + 1)
-	c.done()
+	c.startSegment(c.next.Load() + c.retained + 1)
+	c.endAppend()
 }
 
-// end returns the number of the next change.
-func (c *changes) end() uint64 { return c.next.Load() }
+// end returns the sequence number of the next change.
+func (c *changeLog) end() uint64 { return c.next.Load() }
 
-// read returns events from number next on, one at least, and none from end on, with
-// the pages of their locks. Nobody may change them. It reports instead that some are
-// kept no more. The owners of what nobody read before are filled in by own, which
-// takes the state machine's lock.
-func (c *changes) read(next, end uint64, own func([]locktype.Event)) (events []locktype.Event, pages []int32, missed bool) {
-	c.telling.Lock()
-	defer c.telling.Unlock()
-	first := next - next%ToldAtOnce
-	from, to := next-first, min(end-first, ToldAtOnce)
-	t := &c.told[c.at(first)]
-	if t.first != first || uint64(len(t.events)) < to {
-		c.tell(t, first, own)
+// read returns one or more events, starting at sequence number next and stopping before end, and the lock table page of
+// each. The slices are shared and must not be modified. missed is true if the changes are no longer retained. read
+// calls fillOwners, which takes the state machine's lock, on newly decoded events.
+func (c *changeLog) read(next, end uint64, fillOwners func([]locktype.Event)) (events []locktype.Event, pages []int32, missed bool) {
+	c.decodeMu.Lock()
+	defer c.decodeMu.Unlock()
+	first := next - next%SegmentSize
+	from, to := next-first, min(end-first, SegmentSize)
+	d := &c.decoded[c.ringIndex(first)]
+	if d.first != first || uint64(len(d.events)) < to {
+		c.decode(d, first, fillOwners)
 	}
-	if c.next.Load()-next > c.kept || t.first != first || uint64(len(t.events)) < to {
+	if c.next.Load()-next > c.retained || d.first != first || uint64(len(d.events)) < to {
 		return nil, nil, true
 	}
-	return t.events[from:to], t.pages[from:to], false
+	return d.events[from:to], d.pages[from:to], false
 }
 
-// tell makes events of what has come of a stretch.
-func (c *changes) tell(t *told, first uint64, own func([]locktype.Event)) {
-	if t.first != first || t.events == nil {
-		*t = told{first, make([]locktype.Event, 0, ToldAtOnce), make([]int32, 0, ToldAtOnce)}
+// decode converts the records of the segment that starts at first to events, and appends those that d lacks. The caller
+// must hold c.decodeMu.
+func (c *changeLog) decode(d *decodedSegment, first uint64, fillOwners func([]locktype.Event)) {
+	if d.first != first || d.events == nil {
+		*d = decodedSegment{first, make([]locktype.Event, 0, SegmentSize), make([]int32, 0, SegmentSize)}
 	}
-	at := len(t.events)
-	nameEnd := c.copy(first, at)
-	raw := &c.raw
-	names := raw.names
-	for i := range raw.notes {
-		m := &raw.notes[i]
-		name := names[:m.nameEnd-nameEnd]
-		names, nameEnd = names[len(name):], m.nameEnd
-		e := locktype.Event{Kind: m.kind, Name: string(name), Session: raw.whose[m.whose], Hold: m.hold, Token: m.token}
-		var more noteMore
-		if len(raw.more) > 0 && raw.more[0].at == at+i {
-			more, raw.more = raw.more[0], raw.more[1:]
+	from := len(d.events)
+	nameEnd := c.copyToScratch(first, from)
+	scratch := &c.scratch
+	names := scratch.names
+	for i := range scratch.records {
+		rec := &scratch.records[i]
+		name := names[:rec.nameEnd-nameEnd]
+		names, nameEnd = names[len(name):], rec.nameEnd
+		e := locktype.Event{Kind: rec.kind, Name: string(name), Session: scratch.sessions[rec.session], Hold: rec.hold, Token: rec.token}
+		var extras changeExtras
+		if len(scratch.extras) > 0 && scratch.extras[0].record == from+i {
+			extras, scratch.extras = scratch.extras[0], scratch.extras[1:]
 		}
-		e.Slots, e.Value = more.slots, more.value
+		e.Slots, e.Value = extras.slots, extras.value
 		switch {
 		case e.Kind == locktype.EventGranted, e.Kind == locktype.EventValue:
-			e.Mode, e.Lingers = m.mode, e.Kind == locktype.EventGranted && more.n > 0
-		case e.Kind == locktype.EventLost, e.Kind == locktype.EventLeft && m.cause != 0:
-			e.Cause = machine.EffectError(&lockfsm.Effect{Cause: m.cause, Note: more.note})
+			e.Mode, e.Lingers = rec.mode, e.Kind == locktype.EventGranted && extras.n > 0
+		case e.Kind == locktype.EventLost, e.Kind == locktype.EventLeft && rec.cause != 0:
+			e.Cause = machine.EffectError(&lockfsm.Effect{Cause: rec.cause, Note: extras.note})
 		case e.Kind == locktype.EventResized:
-			e.Limit = int(more.n)
+			e.Limit = int(extras.n)
 		}
-		t.events = append(t.events, e)
-		t.pages = append(t.pages, int32(lockfsm.PageOf(lockfsm.Hash(e.Name))))
+		d.events = append(d.events, e)
+		d.pages = append(d.pages, int32(lockfsm.PageOf(lockfsm.Hash(e.Name))))
 	}
-	own(t.events[at:])
+	fillOwners(d.events[from:])
 }
 
-// copy copies what a stretch has from a note on, since the log waits meanwhile, and
-// returns where the name before ends. Of one that is kept no more it has nothing.
-func (c *changes) copy(first uint64, at int) (nameEnd uint32) {
+// copyToScratch copies a segment's records from index from onward to c.scratch, so that decoding does not block the
+// log. It returns the offset at which the preceding name ends. It copies nothing if the segment was overwritten.
+func (c *changeLog) copyToScratch(first uint64, from int) (nameEnd uint32) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	raw := &c.raw
-	raw.notes, raw.names = raw.notes[:0], raw.names[:0]
-	raw.whose, raw.more = raw.whose[:0], nil
-	s := &c.ring[c.at(first)]
+	scratch := &c.scratch
+	scratch.records, scratch.names = scratch.records[:0], scratch.names[:0]
+	scratch.sessions, scratch.extras = scratch.sessions[:0], nil
+	s := &c.ring[c.ringIndex(first)]
 	if s.first != first {
 		return 0
 	}
-	if at > 0 {
-		nameEnd = s.notes[at-1].nameEnd
+	if from > 0 {
+		nameEnd = s.records[from-1].nameEnd
 	}
-	raw.notes = append(raw.notes, s.notes[at:]...)
-	raw.names = append(raw.names, s.names[nameEnd:]...)
-	raw.whose = append(raw.whose, s.whose...)
-	for _, m := range s.more {
-		if m.at >= at {
-			raw.more = append(raw.more, m)
+	scratch.records = append(scratch.records, s.records[from:]...)
+	scratch.names = append(scratch.names, s.names[nameEnd:]...)
+	scratch.sessions = append(scratch.sessions, s.sessions...)
+	for _, m := range s.extras {
+		if m.record >= from {
+			scratch.extras = append(scratch.extras, m)
 		}
 	}
 	return nameEnd
 }
 
-// A stretch is ToldAtOnce changes as the log notes them.
-type stretch struct {
-	first uint64 // number of the first one, a multiple of ToldAtOnce
-	notes []changeNote
-	names []byte        // one behind the other
-	whose []sessions.ID // of the changes, without repetitions in a row
-	more  []noteMore
+// A segment holds up to SegmentSize consecutive changes in compact form.
+type segment struct {
+	first    uint64 // sequence number of the first change, a multiple of SegmentSize
+	records  []changeRecord
+	names    []byte        // the lock names, concatenated
+	sessions []sessions.ID // the changes' sessions, without consecutive duplicates
+	extras   []changeExtras
 }
 
-// A changeNote is a change before anybody looked at it.
-type changeNote struct {
+// A changeRecord is the compact form of one change.
+type changeRecord struct {
 	token   fencing.Token
 	hold    uint64
-	nameEnd uint32 // in the stretch's names
-	whose   uint16 // in the stretch's sessions
+	nameEnd uint32 // end offset in segment.names
+	session uint16 // index in segment.sessions
 	kind    locktype.EventKind
 	mode    queue.Mode
 	cause   lockfsm.Cause
 }
 
-// noteMore is what few changes have.
-type noteMore struct {
-	at    int // which note
-	n     uint64
-	note  string
-	slots []int
-	value string
+// changeExtras holds the optional fields that few changes have.
+type changeExtras struct {
+	record int // index in segment.records
+	n      uint64
+	note   string
+	slots  []int
+	value  string
 }
 
-// told are the changes of a stretch that were made events. It only grows, so what
-// was handed out stays as it is.
-type told struct {
+// A decodedSegment holds the events decoded from a segment. It is append-only, so slices returned to watchers stay
+// valid.
+type decodedSegment struct {
 	first  uint64
 	events []locktype.Event
-	pages  []int32 // of their locks
+	pages  []int32 // lock table page of each event
 }
 
-// ownersOf returns the sessions that some events are about, each once.
-func ownersOf(events []locktype.Event) map[sessions.ID]string {
+// sessionsOf returns a map with a key for each session in events, for the caller to fill with owner names.
+func sessionsOf(events []locktype.Event) map[sessions.ID]string {
 	owners := make(map[sessions.ID]string)
 	for i := range events {
 		if i == 0 || events[i].Session != events[i-1].Session {

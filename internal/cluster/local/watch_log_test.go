@@ -13,16 +13,16 @@ import (
 
 // A reader who is behind by more than is kept is told so; one who is not, is not.
 func TestWhatIsKept(t *testing.T) {
-	c := changes{bell: new(proc.Broadcast), kept: KeptChanges}
-	c.count(+1)
+	c := changeLog{appended: new(proc.Broadcast), retained: KeptChanges}
+	c.addWatchers(+1)
 	own := func([]locktype.Event) {}
 	first := c.end()
 	add := func(n int) {
-		c.begin()
+		c.beginAppend()
 		for range n {
-			c.add(locktype.EventReleased, &lockfsm.Effect{Name: fmt.Sprint(c.now.first + uint64(len(c.now.notes)))}, nil, "")
+			c.add(locktype.EventReleased, &lockfsm.Effect{Name: fmt.Sprint(c.tail.first + uint64(len(c.tail.records)))}, nil, "")
 		}
-		c.done()
+		c.endAppend()
 	}
 	add(100)
 	early, _, missed := c.read(first+10, c.end(), own)
@@ -46,13 +46,13 @@ func TestWhatIsKept(t *testing.T) {
 	require.False(t, missed)
 	require.Equal(t, fmt.Sprint(first+1), events[0].Name)
 	before := c.end()
-	c.skip()
+	c.invalidate()
 	_, _, missed = c.read(before, c.end(), own)
 	require.True(t, missed)
 	add(1)
 	events, _, missed = c.read(c.end()-1, c.end(), own)
 	require.False(t, missed)
 	require.Len(t, events, 1)
-	c.count(-1)
+	c.addWatchers(-1)
 	require.Nil(t, c.ring)
 }

@@ -19,7 +19,7 @@ import (
 // Readers share what was read once. Each is told everything, in order, however far
 // apart they are.
 func TestManyReadersAreToldTheSame(t *testing.T) {
-	const readers, rounds = 8, 3 * local.ToldAtOnce
+	const readers, rounds = 8, 3 * local.SegmentSize
 	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
@@ -53,7 +53,7 @@ func TestManyReadersAreToldTheSame(t *testing.T) {
 			mu.Lock()
 			defer mu.Unlock()
 			return !slices.ContainsFunc(told, func(x []string) bool { return len(x) < len(want) })
-		}, 1000*local.ReadPace, local.ReadPace)
+		}, 1000*local.WatchBatchInterval, local.WatchBatchInterval)
 		cancel()
 		all.Wait()
 		for i := range readers {
