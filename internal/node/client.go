@@ -13,30 +13,32 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// A Client is a node without a replica: a link to the cluster, and clients of the slots of the fast tier.
+// A Client is a node without a replica. It consists of a link (connection) to the cluster and of clients for the slots
+// of the fast tier.
 type Client struct {
 	*client.Client
 	fast *fast.Tier
 }
 
-// OpenClient returns a client once a replica has answered, and nobody else relies on what it resumes.
+// OpenClient connects to the cluster. It returns once a replica has responded and, if the client resumes earlier
+// sessions, no other process still depends on them.
 func OpenClient(ctx context.Context, c Config, route link.Route) (*Node, error) {
-	up, err := client.Connect(ctx, client.Config{Process: c.Process, Quotas: c.Quotas, OnJeopardy: c.OnJeopardy}, route)
+	cl, err := client.Connect(ctx, client.Config{Process: c.Process, Quotas: c.Quotas, OnJeopardy: c.OnJeopardy}, route)
 	if err != nil {
 		return nil, err
 	}
-	tier := fast.NewTier(up.Manager.Manager, up, up.SlotDialer)
-	n := newNode(up.Manager.Manager, tier, tier, c.Tracer, &Client{up, tier})
-	if err := up.Start(ctx, tier.LoseAll); err != nil {
+	tier := fast.NewTier(cl.Manager.Manager, cl, cl.SlotDialer)
+	n := newNode(cl.Manager.Manager, tier, tier, c.Tracer, &Client{cl, tier})
+	if err := cl.Start(ctx, tier.ExpireSessions); err != nil {
 		return nil, err
 	}
 	return n, nil
 }
 
-// Ready implements Role.
+// Ready waits until the client can acquire locks.
 func (c *Client) Ready(ctx context.Context) error { return c.Manager.Ready(ctx) }
 
-// Shutdown implements Role.
+// Shutdown releases the client's locks in both tiers and closes it.
 func (c *Client) Shutdown(ctx context.Context) error { return c.Client.Shutdown(ctx, c.fast.Leave) }
 
 // Detach releases the fast locks of a resumable client, and leaves the strict ones for its next incarnation.
@@ -44,7 +46,7 @@ func (c *Client) Detach(ctx context.Context) error {
 	return errors.Join(c.fast.Leave(ctx), c.Client.Detach(ctx))
 }
 
-// Leader implements Role.
+// Leader returns the leader of the first group, as last reported to this client.
 func (c *Client) Leader() uint64 {
 	leader, _ := c.Client.Leader(0)
 	return leader
@@ -57,41 +59,44 @@ func (c *Client) addStats(s *locktype.Stats) {
 	c.fast.AddStats(s)
 }
 
-// noHosting refuses every call of a hosted session: only a replica can serve them.
-type noHosting struct{}
+// noLockService is the lock service of a client. It rejects every call, since only a replica can serve lock-service
+// sessions.
+type noLockService struct{}
 
-func (noHosting) Open(context.Context, string, time.Duration) (string, time.Duration, error) {
+func (noLockService) Open(context.Context, string, time.Duration) (string, time.Duration, error) {
 	return "", 0, errs.ErrNotReplica
 }
 
-func (noHosting) OpenNumbered(context.Context, string, time.Duration) (string, time.Duration, error) {
+func (noLockService) OpenNumbered(context.Context, string, time.Duration) (string, time.Duration, error) {
 	return "", 0, errs.ErrNotReplica
 }
 
-func (noHosting) KeepAlive(context.Context, string) (time.Duration, error) {
+func (noLockService) KeepAlive(context.Context, string) (time.Duration, error) {
 	return 0, errs.ErrNotReplica
 }
 
-func (noHosting) Renew(context.Context, string) (time.Duration, []link.Claim, error) {
+func (noLockService) Renew(context.Context, string) (time.Duration, []link.Claim, error) {
 	return 0, nil, errs.ErrNotReplica
 }
 
-func (noHosting) Acquire(context.Context, string, string, time.Duration, any) (link.Grant, error) {
+func (noLockService) Acquire(context.Context, string, string, time.Duration, any) (link.Grant, error) {
 	return link.Grant{}, errs.ErrNotReplica
 }
 
-func (noHosting) AcquireClaim(context.Context, string, link.Claim, time.Duration, any) (link.Grant, error) {
+func (noLockService) AcquireClaim(context.Context, string, link.Claim, time.Duration, any) (link.Grant, error) {
 	return link.Grant{}, errs.ErrNotReplica
 }
 
-func (noHosting) Release(context.Context, string, string, fencing.Token) error {
+func (noLockService) Release(context.Context, string, string, fencing.Token) error {
 	return errs.ErrNotReplica
 }
 
-func (noHosting) ReleaseClaim(context.Context, string, link.Claim, fencing.Token) error {
+func (noLockService) ReleaseClaim(context.Context, string, link.Claim, fencing.Token) error {
 	return errs.ErrNotReplica
 }
 
-func (noHosting) Close(context.Context, string) error { return errs.ErrNotReplica }
+func (noLockService) Close(context.Context, string) error { return errs.ErrNotReplica }
 
-func (noHosting) Page(context.Context, string, string) (any, error) { return nil, errs.ErrNotReplica }
+func (noLockService) Page(context.Context, string, string) (any, error) {
+	return nil, errs.ErrNotReplica
+}

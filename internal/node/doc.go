@@ -1,4 +1,17 @@
-// Package node composes the roles into a replica (replica.go) or a client (client.go). It takes each call to
-// the tier of its name, and orders the shutdown. Package quorumlock documents its methods, and forwards to
-// them.
+// Package node assembles a node, which is either a replica or a client, routes each acquire to the strict or the fast
+// tier, and orders the steps of a shutdown. Package quorumlock wraps it and documents its methods.
+//
+// A replica (replica.go) is assembled from:
+//
+//   - the Raft engine (raft.Host), which replicates the log;
+//   - local.Replica, the replicated state, with the session.Manager for this process's own locks;
+//   - server.Replica, which serves remote clients, and lockservice.Replica, which backs the lock service;
+//   - tenant.Registry, which tracks the quota usage of the callers of both;
+//   - members.Roster and members.Monitor, which manage membership and report health;
+//   - fast.Owner, which uses and owns slots of the fast tier.
+//
+// A client (client.go) is assembled from:
+//
+//   - client.Client, the connection to a replica, with the session.Manager for this process's locks;
+//   - fast.Tier, which has a further client for each slot in use.
 package node

@@ -17,17 +17,17 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// A Node is the parts that quorumlock.Node is made of. That type has the same fields, so they are unexported, and its methods
-// reach them through the accessors below.
+// A Node is a replica or a client, reduced to the parts that both have. quorumlock.Node has the same underlying struct,
+// so the fields are unexported and its methods use the accessors below.
 type Node struct {
-	holder *session.Manager
-	tier   *fast.Tier
-	reader protocol.Reader
-	tracer Tracer // may be nil
-	role   Role
+	manager *session.Manager
+	tier    *fast.Tier
+	reader  protocol.Reader
+	tracer  Tracer // may be nil
+	role    Role
 }
 
-// A Role is what both a Replica and a Client can do, each in its own way.
+// A Role is the behavior that a Replica and a Client implement differently.
 type Role interface {
 	// Ready waits until the node can grant locks.
 	Ready(ctx context.Context) error
@@ -43,14 +43,14 @@ type Role interface {
 	addStats(s *locktype.Stats)
 }
 
-func newNode(hr *session.Manager, tier *fast.Tier, rd protocol.Reader, tracer Tracer, r Role) *Node {
-	n := &Node{holder: hr, tier: tier, reader: rd, tracer: tracer, role: r}
-	hr.SetRouter(n)
+func newNode(m *session.Manager, tier *fast.Tier, rd protocol.Reader, tracer Tracer, r Role) *Node {
+	n := &Node{manager: m, tier: tier, reader: rd, tracer: tracer, role: r}
+	m.SetRouter(n)
 	return n
 }
 
 // Manager returns the session manager of the strict tier.
-func (n *Node) Manager() *session.Manager { return n.holder }
+func (n *Node) Manager() *session.Manager { return n.manager }
 
 // Tier returns the node's access to the fast tier.
 func (n *Node) Tier() *fast.Tier { return n.tier }
@@ -66,7 +66,7 @@ func (n *Node) Replica() (*Replica, error) {
 	if r, ok := n.role.(*Replica); ok {
 		return r, nil
 	}
-	return nil, cmp.Or(n.holder.Err(), errs.ErrNotReplica)
+	return nil, cmp.Or(n.manager.Err(), errs.ErrNotReplica)
 }
 
 // Client returns the node's Client, or false for a replica.
@@ -80,15 +80,15 @@ func (n *Node) Status() locktype.Status {
 	var s locktype.Status
 	n.role.addStatus(&s)
 	cannotLock := []locktype.HealthLevel{locktype.HealthStarting, locktype.HealthNoMajority, locktype.HealthFailed}
-	s.Ready = n.holder.IsReady() && !slices.Contains(cannotLock, s.Health.Level)
+	s.Ready = n.manager.IsReady() && !slices.Contains(cannotLock, s.Health.Level)
 	if slices.Contains([]locktype.HealthLevel{locktype.HealthDegraded, locktype.HealthCritical, locktype.HealthNoMajority}, s.Health.Level) {
 		s.Warnings = slices.Insert(s.Warnings, 0, s.Health.String())
 	}
-	s.SchedulingDelay = n.holder.Scheduling.Delays().Median()
-	if delay := n.holder.Scheduling.Starved(); delay > 0 {
+	s.SchedulingDelay = n.manager.Scheduling.Delays().Median()
+	if delay := n.manager.Scheduling.Starved(); delay > 0 {
 		s.Warnings = append(s.Warnings, fmt.Sprintf("this process is starved of CPU: its goroutines wait %v to run", proc.RoundDelay(delay)))
 	}
-	n.holder.AddStatus(&s)
+	n.manager.AddStatus(&s)
 	n.tier.AddStatus(&s)
 	fillDeprecated(&s)
 	return s
@@ -109,17 +109,17 @@ func fillDeprecated(s *locktype.Status) {
 
 // Stats collects the counters of all parts.
 func (n *Node) Stats() locktype.Stats {
-	s := n.holder.Stats()
+	s := n.manager.Stats()
 	n.role.addStats(&s)
 	return s
 }
 
-// Hosting returns the lock service for one caller.
+// Hosting returns the lock service for one caller. On a client, all its calls fail with ErrNotReplica.
 func (n *Node) Hosting(caller *link.Caller) link.NumberedHosting {
 	if r, err := n.Replica(); err == nil {
 		return r.Service.Hosting(caller)
 	}
-	return noHosting{}
+	return noLockService{}
 }
 
 // A Config has the options that replicas and clients share, with their defaults filled in.
@@ -128,5 +128,5 @@ type Config struct {
 	Quotas     []locktype.Quota
 	OnJeopardy func(s *session.Session, until time.Time) // may be nil
 	Tracer     Tracer                                    // may be nil
-	Grace      time.Duration                             // the longest lease that a cluster founded from Peers waits for
+	Grace      time.Duration                             // how long a cluster bootstrapped from Peers waits for earlier leases
 }

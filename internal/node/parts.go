@@ -9,12 +9,12 @@ import (
 	"github.com/quorumlock/quorumlock/internal/session"
 )
 
-// Parts are the roles of a node, for tests.
+// Parts exposes the components of a node to tests.
 type Parts struct {
 	Manager *session.Manager
 	Tier    *fast.Tier
 
-	// Of a replica alone.
+	// The remaining fields are set only for a replica.
 	Local        *local.Replica
 	Server       *server.Replica
 	Owner        *fast.Owner
@@ -23,9 +23,9 @@ type Parts struct {
 	Certificates *peer.Certificates
 }
 
-// Parts returns the roles that the node is composed of.
+// Parts returns the node's components.
 func (n *Node) Parts() Parts {
-	p := Parts{Manager: n.holder, Tier: n.tier}
+	p := Parts{Manager: n.manager, Tier: n.tier}
 	if r, ok := n.role.(*Replica); ok {
 		p.Local, p.Server, p.Owner, p.Roster, p.Dir, p.Certificates = r.local, r.Server, r.fast, r.Roster, r.dir, r.certificates
 	}

@@ -24,7 +24,8 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A Replica is the composition of a replica: the state and its holder, the server for clients, the members, and the fast tier.
+// A Replica is a node that takes part in Raft. It combines the replicated state and its session manager, the server for
+// remote clients, the lock service, membership management and the fast tier.
 type Replica struct {
 	local   *local.Replica
 	Server  *server.Replica
@@ -33,13 +34,13 @@ type Replica struct {
 	Monitor *members.Monitor
 	fast    *fast.Owner
 
-	dir          string
-	certificates *peer.Certificates // nil without TLS
-	heals        bool               // it has a list of addresses
-	grace        time.Duration      // see Config
-	open         Opener
-	listener     listenerSlot
-	restore      *backup.Restoration // nil without a backup
+	dir            string
+	certificates   *peer.Certificates // nil without TLS
+	healingEnabled bool               // Options.Peers is set, so the replica can heal (rejoin after losing its disk)
+	grace          time.Duration      // see Config
+	open           Opener
+	listener       listenerGuard
+	restore        *backup.Restoration // nil without a backup
 }
 
 // An Opener starts the engine for the state machines of the groups: replica.Open, or a simulated one in tests.
@@ -56,45 +57,47 @@ func OpenReplica(c Config, engine replica.Config, open Opener) (*Node, error) {
 	r := newReplica(c, &engine)
 	r.open, r.restore, engine.OnListen = open, restore, r.listener.set
 	n := newNode(r.local.Manager, r.fast.Tier, r.fast, c.Tracer, r)
-	begin := r.openNow
+	start := r.openWithID
 	if engine.ReplicaID == 0 {
-		begin = r.openOnceNamed
+		start = r.joinInBackground
 	}
-	if err := begin(engine); err != nil {
+	if err := start(engine); err != nil {
 		r.local.Abort()
 		return nil, err
 	}
 	return n, nil
 }
 
-func (r *Replica) openNow(engine replica.Config) error {
+// openWithID starts a replica whose ID is already known.
+func (r *Replica) openWithID(engine replica.Config) error {
 	host, id, err := r.openEngine(engine)
 	if err != nil {
 		return err
 	}
 	r.local.Attach(host, id)
 	var startup local.Startup
-	if r.heals {
-		startup = local.Startup{Grace: r.grace, Since: r.local.Age(), Survey: r.local.SurveyPeers()}
+	if r.healingEnabled {
+		startup = local.Startup{Grace: r.grace, Since: r.local.Age(), Probe: r.local.ProbePeers()}
 	}
 	r.start(&engine, id, startup)
 	return nil
 }
 
-// openOnceNamed starts the engine of an empty directory in the background, once the other addresses have given it an id.
-func (r *Replica) openOnceNamed(engine replica.Config) error {
-	newcomer, err := replica.NewJoiner(engine)
+// joinInBackground starts a replica with an empty data directory. A goroutine obtains a replica ID from the peers and
+// then starts the engine.
+func (r *Replica) joinInBackground(engine replica.Config) error {
+	joiner, err := replica.NewJoiner(engine)
 	if err != nil {
 		return err
 	}
 	ls := r.local
 	join := func() error {
-		engine, err := newcomer.Run(ls.Ctx, r.Monitor.SetWait)
-		if err = errors.Join(err, newcomer.Close()); err != nil {
+		engine, err := joiner.Run(ls.Ctx, r.Monitor.SetWait)
+		if err = errors.Join(err, joiner.Close()); err != nil {
 			return err
 		}
-		empty := newcomer.AllEmptyFor()
-		startup := local.Startup{Grace: r.grace, Since: ls.Age() - empty}
+		emptyFor := joiner.AllEmptyFor()
+		startup := local.Startup{Grace: r.grace, Since: ls.Age() - emptyFor}
 		ls.SetReplicaID(engine.ReplicaID)
 		host, id, err := r.openEngine(engine)
 		if err != nil {
@@ -121,11 +124,11 @@ func (r *Replica) openEngine(engine replica.Config) (raft.Host, raft.Identity, e
 	})
 }
 
-// start starts the roles on an engine that runs.
+// start starts the replica's components. The engine must be running.
 func (r *Replica) start(engine *replica.Config, id raft.Identity, startup local.Startup) {
 	ls := r.local
 	r.fast.Identify(ls.Manager.ID())
-	startup.FirstToken = id.Backup == "" // what is restored from a backup brings its own tokens
+	startup.FirstToken = id.Backup == "" // a backup brings its own tokens
 	ls.Start(startup)
 	r.Roster.Start(id, engine)
 	r.Monitor.Start(r.Server.BroadcastOutage, r.Server.SetSlow)
@@ -134,13 +137,14 @@ func (r *Replica) start(engine *replica.Config, id raft.Identity, startup local.
 	if id.Backup != "" && r.restore != nil {
 		ls.Goroutines.Go(func() { r.restore.Run(ls, id.Backup, startup.Grace) })
 	}
-	if r.cannotHeal() {
-		ls.Log.Warn("certificate", "risk", certificateRisk)
+	if r.certificateBlocksHealing() {
+		ls.Log.Warn("certificate", "risk", certificateWarning)
 	}
 }
 
-// warnIfAlone warns of a cluster of one, since several of them look healthy and exclude nobody. It waits until the replica is
-// ready: only the log says whether the cluster has grown or shrunk since its bootstrap.
+// warnIfAlone logs a warning if this replica is the only voter: several accidental one-node clusters all look healthy,
+// but do not exclude each other. It waits until the replica is ready, since only the log shows whether the membership
+// has changed since the bootstrap.
 func (r *Replica) warnIfAlone() {
 	ls := r.local
 	if ls.Manager.Ready(ls.Ctx) != nil {
@@ -153,23 +157,25 @@ func (r *Replica) warnIfAlone() {
 	}
 }
 
-const certificateRisk = "the TLS certificate names a replica id, which a lost disk would end: to heal, it must name the host of Address instead"
+const certificateWarning = "the TLS certificate names a replica id, which a lost disk would end: to heal, it must name the host of Address instead"
 
-func (r *Replica) cannotHeal() bool {
-	return r.heals && r.certificates != nil && r.certificates.NamesReplica()
+// certificateBlocksHealing reports whether the TLS certificate names a replica ID, which changes when the replica
+// heals.
+func (r *Replica) certificateBlocksHealing() bool {
+	return r.healingEnabled && r.certificates != nil && r.certificates.NamesReplica()
 }
 
-// newReplica wires the roles together. Nothing runs yet.
+// newReplica wires the components together without starting them.
 func newReplica(c Config, engine *replica.Config) *Replica {
 	e := proc.New(c.Process)
-	r := &Replica{dir: engine.Dir, certificates: engine.Certificates, heals: len(engine.Peers) > 0, grace: c.Grace}
+	r := &Replica{dir: engine.Dir, certificates: engine.Certificates, healingEnabled: len(engine.Peers) > 0, grace: c.Grace}
 	r.local = local.NewReplica(e, session.Config{
 		Groups: engine.Groups, Quotas: quota.New(e.Now, c.Quotas), OnJeopardy: c.OnJeopardy,
 		OnReady: func(self sessions.ID) { e.Log.Info("ready", "replica", self.Replica, "epoch", self.Epoch) },
 	}, local.Hooks{
-		NoQuorum: func() error { return r.Monitor.NoQuorum() },
-		OnLevel:  func(level byte) { r.fast.NoteLevelLocked(level) },
-		OnLead:   func(group int) { r.Roster.BindDiskIDs(group) },
+		NoQuorum:     func() error { return r.Monitor.NoQuorum() },
+		OnLevel:      func(level byte) { r.fast.OnLevelLocked(level) },
+		OnLeaderTick: func(group int) { r.Roster.BindDiskIDs(group) },
 	})
 	r.Monitor = members.NewMonitor(r.local, engine)
 	r.Roster = members.NewRoster(r.local, r.Monitor)
@@ -197,7 +203,7 @@ func (r *Replica) onSynced(took time.Duration) {
 	r.Monitor.Delays.RecordSync(took)
 }
 
-// Ready implements Role. A replica with a list of peers also waits for its vote.
+// Ready waits until the replica can grant locks. A replica with a list of peers also waits until it is a voter.
 func (r *Replica) Ready(ctx context.Context) error {
 	if err := r.local.Manager.Ready(ctx); err != nil {
 		return err
@@ -210,15 +216,15 @@ func (r *Replica) Backup(ctx context.Context, w io.Writer) error {
 	return backup.Write(ctx, r.local, r.dir, w)
 }
 
-// Clients implements Role.
+// Clients lists the cluster's remote clients.
 func (r *Replica) Clients(ctx context.Context) ([]locktype.ClientInfo, error) {
 	return r.Server.Clients(ctx)
 }
 
-// Members implements Role.
+// Members lists the cluster's replicas.
 func (r *Replica) Members(ctx context.Context) ([]locktype.Member, error) { return r.Roster.List(ctx) }
 
-// Leader implements Role.
+// Leader returns the leader of the first group, as far as this replica knows.
 func (r *Replica) Leader() uint64 {
 	leader, _ := r.local.Engine(0).Leader()
 	return leader
@@ -232,8 +238,8 @@ func (r *Replica) addStatus(s *locktype.Status) {
 	if r.certificates != nil {
 		s.Certificate = r.certificates.NotAfter()
 	}
-	if r.cannotHeal() {
-		s.Warnings = append(s.Warnings, certificateRisk)
+	if r.certificateBlocksHealing() {
+		s.Warnings = append(s.Warnings, certificateWarning)
 	}
 }
 

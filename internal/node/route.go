@@ -14,7 +14,7 @@ type Tracer interface {
 	AcquireEnd(ctx context.Context, h *session.Hold, queued bool, err error)
 }
 
-// Route implements session.Router. It tells the tracer, if there is one.
+// Route sends an acquire to the strict or the fast tier, depending on its name, and reports it to the tracer, if any.
 func (n *Node) Route(ctx context.Context, s *session.Session, r session.AcquireArgs, wait bool) (*session.Hold, error) {
 	if n.tracer == nil {
 		h, _, err := n.acquire(ctx, s, r, wait)
@@ -24,8 +24,8 @@ func (n *Node) Route(ctx context.Context, s *session.Session, r session.AcquireA
 	if names == nil {
 		names = []string{r.Name}
 	}
-	if own := n.tracer.AcquireStart(ctx, names, r.Options.Mode, !wait); own != nil {
-		ctx = own
+	if traced := n.tracer.AcquireStart(ctx, names, r.Options.Mode, !wait); traced != nil {
+		ctx = traced
 	}
 	h, queued, err := n.acquire(ctx, s, r, wait)
 	n.tracer.AcquireEnd(ctx, h, queued, err)
@@ -33,7 +33,7 @@ func (n *Node) Route(ctx context.Context, s *session.Session, r session.AcquireA
 }
 
 func (n *Node) acquire(ctx context.Context, s *session.Session, r session.AcquireArgs, wait bool) (h *session.Hold, queued bool, err error) {
-	if r.Options.Linger == 0 { // a lingering lock may be granted from memory
+	if r.Options.Linger == 0 { // a lingering lock may be granted from the local cache, so it skips admission here
 		err := n.admit(ctx, s, &r)
 		defer r.Ticket.Release()
 		if err != nil {
@@ -43,13 +43,14 @@ func (n *Node) acquire(ctx context.Context, s *session.Session, r session.Acquir
 	if r.IsFast() {
 		return n.tier.Acquire(ctx, s, r, wait)
 	}
-	return n.holder.Acquire(ctx, s, r, wait)
+	return n.manager.Acquire(ctx, s, r, wait)
 }
 
+// admit applies admission control: it waits until the strict tier, or the name's fast-tier slot, can take the request.
 func (n *Node) admit(ctx context.Context, s *session.Session, r *session.AcquireArgs) error {
 	if !r.IsFast() {
-		return n.holder.Admit(ctx, r, session.StrictLane, n.holder.HasSession(s))
+		return n.manager.Admit(ctx, r, session.StrictLane, n.manager.HasSession(s))
 	}
 	slot := shard.SlotOf(r.Name)
-	return n.holder.Admit(ctx, r, slot, n.tier.HasSession(slot, s))
+	return n.manager.Admit(ctx, r, slot, n.tier.HasSession(slot, s))
 }

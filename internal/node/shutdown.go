@@ -11,16 +11,17 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
 
-// These bound how far Shutdown runs past the end of its ctx. A healthy replica needs some milliseconds to stop, and callers rely on
-// its directory being free afterwards, even if ctx has ended.
+// These bound how long Shutdown continues after its ctx is done. A healthy replica needs a few milliseconds to stop,
+// and callers expect its data directory to be unlocked afterwards, even if ctx has expired.
 const (
-	goodbyeGrace = 100 * time.Millisecond // for the goodbye, which spares the others a wait
-	stalledWrite = 250 * time.Millisecond // a write that has lasted so long is not waited for
-	stopGrace    = time.Second            // for anything else, such as a snapshot's sync or a slow Logger
-	stopPoll     = 10 * time.Millisecond
+	leaveNoticeGrace      = 100 * time.Millisecond // for sending the leave notice, which saves the peers a timeout
+	stalledWriteThreshold = 250 * time.Millisecond // a disk write that has been pending this long is not waited for
+	stopGrace             = time.Second            // for anything else, such as a snapshot's sync or a slow Logger
+	stopPollInterval      = 10 * time.Millisecond
 )
 
-// Shutdown runs in the background, since any of its steps may wait for the disk.
+// Shutdown releases the replica's locks, hands over its slots and leadership, and stops it. The steps run in a separate
+// goroutine, since any of them may block on the disk.
 func (r *Replica) Shutdown(ctx context.Context) error {
 	ls := r.local
 	left, stopped := make(chan error, 1), make(chan error, 1)
@@ -34,26 +35,26 @@ func (r *Replica) Shutdown(ctx context.Context) error {
 		left = nil
 	case <-ctx.Done():
 	}
-	begun := ls.Age()
+	start := ls.Age()
 	select {
 	case closeErr := <-stopped:
-		return errors.Join(err, receive(left), closeErr)
+		return errors.Join(err, tryReceive(left), closeErr)
 	case <-ctx.Done():
 	}
-	poll := ls.Clock.Ticker(stopPoll)
+	poll := ls.Clock.Ticker(stopPollInterval)
 	defer poll.Stop()
-	for ls.Host().PendingWrite() < stalledWrite && ls.Age()-begun < stopGrace {
+	for ls.Host().PendingWrite() < stalledWriteThreshold && ls.Age()-start < stopGrace {
 		select {
 		case closeErr := <-stopped:
-			return errors.Join(err, receive(left), closeErr)
+			return errors.Join(err, tryReceive(left), closeErr)
 		case <-poll.C:
 		}
 	}
-	return errors.Join(err, receive(left), r.abandon(ctx))
+	return errors.Join(err, tryReceive(left), r.abandon(ctx))
 }
 
-// receive returns the error in c, if there is one.
-func receive(c <-chan error) error {
+// tryReceive returns the error in c, or nil if none is ready.
+func tryReceive(c <-chan error) error {
 	select {
 	case err := <-c:
 		return err
@@ -62,7 +63,8 @@ func receive(c <-chan error) error {
 	}
 }
 
-// leave gives up, in this order, the locks, the slots and the leadership: each step needs what the later ones give up.
+// leave gives up the replica's locks, its fast-tier slots and its leadership, in that order: each step needs what the
+// later ones give up.
 func (r *Replica) leave(ctx context.Context) error {
 	ls := r.local
 	quorumLost, err := ls.Manager.CloseSessions(ctx, r.Roster.AwaitQuorumLoss, r.fast.Leave)
@@ -70,36 +72,37 @@ func (r *Replica) leave(ctx context.Context) error {
 		ls.Manager.WarnQuorumLost()
 	}
 	r.Roster.DeclineLeadership(ctx)
-	said := make(chan struct{})
-	go func() { // now, so that a leader that has chosen this replica turns to the next
-		defer close(said)
+	announced := make(chan struct{})
+	go func() { // send it now, so that a leader that is transferring to this replica picks another
+		defer close(announced)
 		ls.Host().AnnounceLeave()
 	}()
 	if ctx.Err() == nil && ls.Err() == nil && !quorumLost {
 		r.Roster.TransferAll(ctx)
 	}
 	select {
-	case <-said:
+	case <-announced:
 	case <-ctx.Done():
-		grace := ls.Clock.Timer(goodbyeGrace)
+		grace := ls.Clock.Timer(leaveNoticeGrace)
 		defer grace.Stop()
 		select {
-		case <-said:
-		case <-grace.C: // closing the host ends the rest, and waits for it
+		case <-announced:
+		case <-grace.C: // closing the host cancels the remaining sends and waits for them
 		}
 	}
 	return err
 }
 
-// abandon ends at once what callers and peers can see of a replica that is still stopping. The engine keeps the directory locked
-// until it has stopped, and Close waits for that.
+// abandon makes a replica that is still stopping appear closed to callers and peers at once. The engine keeps the data
+// directory locked until it has stopped, and Close waits for that.
 func (r *Replica) abandon(ctx context.Context) error {
 	ls := r.local
 	pending := ls.Host().PendingWrite()
 	ls.Manager.Fail(errs.ErrClosed)
 	r.listener.close()
-	// A role that waits for the disk would keep Close from reaching the engine, which might lead without expiring sessions.
-	ls.Clock.AfterFunc(goodbyeGrace, func() { _ = ls.Host().Close() })
+	// A component that is blocked on the disk would keep Close from reaching the engine, which might then remain the
+	// leader without expiring sessions.
+	ls.Clock.AfterFunc(leaveNoticeGrace, func() { _ = ls.Host().Close() })
 	cause := "its disk may be stalled"
 	if pending > 0 {
 		cause = fmt.Sprintf("a write to its disk has not completed for %v", pending.Round(time.Millisecond))
@@ -109,26 +112,27 @@ func (r *Replica) abandon(ctx context.Context) error {
 	return errs.WithContext(err, ctx.Err())
 }
 
-// A listenerSlot holds the replica's current listener, which may belong to a newcomer or to an engine that is still starting.
-type listenerSlot struct {
+// A listenerGuard tracks the replica's current listener, so that abandon can close it. The listener may belong to the
+// join procedure or to an engine that is still starting.
+type listenerGuard struct {
 	mu       sync.Mutex
 	listener io.Closer
 	closed   bool
 }
 
-func (s *listenerSlot) set(l io.Closer) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.listener = l; s.closed {
+func (g *listenerGuard) set(l io.Closer) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.listener = l; g.closed {
 		_ = l.Close()
 	}
 }
 
-// close closes the listener, and any later one.
-func (s *listenerSlot) close() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.closed = true; s.listener != nil {
-		_ = s.listener.Close() // its owner may have closed it
+// close closes the current listener and any that is set later.
+func (g *listenerGuard) close() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.closed = true; g.listener != nil {
+		_ = g.listener.Close() // its owner may have closed it
 	}
 }
