@@ -64,9 +64,9 @@ func (o *ownedSlot) run(acquire func(*ownedSlot) error) {
 		o.maintain()
 		ow.numOwned.Add(-1)
 		if cause := cmp.Or(o.hold.Err(), o.table.Err()); errors.Is(cause, errs.ErrNotHeld) { // it was handed over or released
-			ls.Log.Info("owns the slot no more", "slot", o.slot)
+			ls.Log.Info("no longer owns the slot", "slot", o.slot)
 		} else {
-			ls.Log.Info("owns the slot no more", "slot", o.slot, "err", cause)
+			ls.Log.Info("no longer owns the slot", "slot", o.slot, "err", cause)
 		}
 	}
 	if o.table != nil {

@@ -286,7 +286,7 @@ func (ow *Owner) activeSessions(ctx context.Context) (active []locktype.SessionI
 		wg.Go(func() {
 			infos, err := queryOwner[[]locktype.SessionInfo](ctx, ow.Tier, slot, protocol.Query{Kind: protocol.QuerySessions, Prefix: shard.FastPrefix})
 			if err != nil {
-				ow.local.Log.Debug("sessions of a slot not shown", "slot", slot, "err", err)
+				ow.local.Log.Debug("failed to list the sessions of a slot", "slot", slot, "err", err)
 			}
 			mu.Lock()
 			defer mu.Unlock()

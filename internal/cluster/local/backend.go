@@ -19,7 +19,7 @@ func (ls *State) Propose(ctx context.Context, group int, entry []byte) {
 	ctx, cancel := ls.Clock.WithTimeout(ctx, ls.ElectionTimeout/2)
 	defer cancel()
 	if err := ls.Groups[group].RaftLog().Propose(ctx, entry); err != nil {
-		ls.Log.Debug("proposal to be repeated", "err", err)
+		ls.Log.Debug("proposal failed, will retry", "err", err)
 	}
 }
 
