@@ -73,114 +73,8 @@ const FastPrefix = shard.FastPrefix
 // hand, set ReplicaID and Members or Join in place of Peers. The zero value of every other
 // field is its default.
 type Options struct {
-	// ReplicaID identifies this replica: not 0, unique in the cluster, and never used again
-	// once the replica's directory is lost. The id of a new replica must be below 2^32.
-	ReplicaID uint64
-	// Address is the host:port at which the other replicas dial this one: a name or an
-	// address of this machine. It may change at a restart: see docs/OPERATIONS.md, "move".
-	Address string
-	// Listen is the host:port to bind, such as "0.0.0.0:7000" or ":7000" for all
-	// addresses of this machine. Default: Address.
-	Listen string
-	// Members are the initial members of the cluster, replica id to Address: the same map
-	// on each of them, including this replica. Use five: any two may then fail. A majority
-	// of them starting with empty directories bootstraps the cluster, unless a member of an
-	// existing one answers at these addresses. So once Ready has returned on all, set Join
-	// in place of Members, or keep the map up to date. It may be empty with Join, and at a
-	// restart. See docs/OPERATIONS.md, "the initial members".
-	Members map[uint64]string
-	// Join marks the first start of a replica that was added to a running cluster, in place
-	// of Members. It may stay set, also for an initial member that restarts: a replica with
-	// Join never bootstraps a cluster. With Peers it means only that: set it once the cluster
-	// exists, so that a wrong Dir or a missing volume cannot start a second one.
-	Join bool
-	// Contacts are current addresses of other replicas, replica id to Address, for a start
-	// at which the recorded ones may be out of date, such as when all addresses change at
-	// once. One that answers is enough, as it knows the rest. Contacts are dialled beside
-	// the known addresses, and do nothing else: they do not make a replica a member. So all
-	// replicas may have the same map, at any start, with or without Members or Join. See
-	// docs/OPERATIONS.md, "all addresses change at once". Default: none.
-	Contacts map[uint64]string
-	// Zone names what fails together with this replica, such as a data centre.
-	// Admin.Members shows it, and Status warns when the loss of one zone would take the
-	// majority. At most 64 bytes of UTF-8. Default: none.
-	Zone string
-	// NonVoting keeps a replica that joins from being given a vote: it locks like any
-	// other, and no majority waits for it. Without it, a replica that has caught up is
-	// given a vote if fewer than MaxVoters replicas have one. Initial members cannot set
-	// it.
-	NonVoting bool
-	// Restore is the path of a backup (see Admin.Backup) from which to bootstrap a new
-	// cluster: the same file on each initial member, at its first start. The file may be
-	// deleted once Ready has returned.
-	//
-	// Restored are fencing tokens, which continue far beyond all that were ever granted,
-	// and claimed ticks. A name whose holder had a LockDelay, or a MinHold that was not
-	// over, is not granted for that time. Sessions, holds and waits are not restored: their
-	// processes are gone. Nothing is granted, and Ready waits, until the longest TTL of the
-	// backup's sessions, at least SessionTTL, has passed. End the old cluster first, and
-	// give the new one another Cluster name: see docs/OPERATIONS.md.
-	Restore string
-	// Dir is the directory for the log and the snapshots. One process at a time may use it,
-	// always under the same ReplicaID, Cluster and Host. If it is deleted while the process
-	// runs, the process is stopped when the next snapshot is due.
-	Dir string
-	// Host names the machine of Dir, in place of the hostname: for containers whose
-	// hostname changes at each start. A directory is bound to one name, so that a copy of
-	// it or a shared disk is not used by two machines. So Host must differ between
-	// replicas, and move with the directory. See docs/OPERATIONS.md, "hostnames that
-	// change", for a directory that was used without it. At most 255 bytes of UTF-8.
-	// Default: the hostname.
-	Host string
-	// Cluster is the name of the cluster: replicas of differently named clusters refuse
-	// each other. Default: "quorumlock".
-	Cluster string
-	// Groups is the number of Raft groups over which names are spread, by a hash. Each
-	// group has a log and a leader of its own, in the same processes, on the same port and
-	// in the same directory. It must be the same on all replicas, and can never change
-	// after the bootstrap. From 1 to MaxGroups. Default: 1. See docs/design/engine.md for
-	// what more groups change.
-	Groups int
-	// Owner is the holder's name that others see. It is for display only. At most
-	// MaxOwnerLen bytes of UTF-8. Default: hostname/pid.
-	Owner string
-	// SessionTTL is the time within which a session's locks are free after a crash. At
-	// least five times ElectionTimeout, at most 24 h. Default: 10 s.
-	SessionTTL time.Duration
-	// ElectionTimeout is how long a leader may be silent before the others elect a new one.
-	// It must be equal on all replicas, and at least three times the slowest fsync of their
-	// disks. At least 100 ms. Default: 1 s.
-	ElectionTimeout time.Duration
-	// TLS encrypts every connection between replicas, and both sides prove their identity
-	// by certificates. Set it on all replicas or on none: one with TLS and one without
-	// refuse each other. Default: none. The port then belongs in a network that only the
-	// replicas can reach.
-	TLS *TLSFiles
-	// Logger receives the log lines of the library and its Raft engine. Its handler runs in
-	// a goroutine of its own, one line at a time, and nothing waits for it. If it blocks,
-	// some thousand lines are queued and later ones dropped; the next line says how many.
-	// Close and Shutdown wait at most a second for queued lines. The handler may call the
-	// node. Default: none.
-	Logger *slog.Logger
-	// OnFatal is called before the process is stopped because its disk can no longer be
-	// trusted or an invariant of the log is broken, for example after a failed write or
-	// fsync of the log. The error names the file. OnFatal runs in a goroutine of its own
-	// and has two seconds. The panic that follows cannot be recovered. Too few file
-	// descriptors are not fatal: the operation waits for one.
-	OnFatal func(error)
-	// OnJeopardy is called when a session could not be renewed for half of the time for
-	// which it can be trusted: its locks are lost at until unless a renewal succeeds
-	// before. For each session there is one call at a time, in a goroutine of its own. A
-	// further call is left out if the session has recovered or ended meanwhile. Close does
-	// not wait for it. It may call the node.
-	OnJeopardy func(s *Session, until time.Time)
-	// Quotas limit the acquires of this process; Acquire returns ErrQuota beyond them. At
-	// most one per Prefix and PerSession. They apply to this process only: other replicas
-	// may have others. Default: none.
-	Quotas []Quota
-	// Tracer is called for every acquire of this process, in the goroutine of the call.
-	// Package tracing has one for OpenTelemetry. Default: none.
-	Tracer Tracer
+	// Required fields.
+
 	// Peers are the addresses of all replicas, this one included: the same list on each, in
 	// any order. Use five: any two may then fail. It takes the place of ReplicaID and
 	// Members, also in an existing cluster, by a rolling restart.
@@ -193,6 +87,146 @@ type Options struct {
 	// replaces the replica that had its address. Without a majority it waits, and Status says
 	// for what. With TLS, certificates must name hosts. See docs/OPERATIONS.md, "a lost disk".
 	Peers []string
+
+	// Address is the host:port at which the other replicas dial this one: a name or an
+	// address of this machine. It may change at a restart: see docs/OPERATIONS.md, "move".
+	Address string
+
+	// Dir is the directory for the log and the snapshots. One process at a time may use it,
+	// always under the same ReplicaID, Cluster and Host. If it is deleted while the process
+	// runs, the process is stopped when the next snapshot is due.
+	Dir string
+
+	// Deployment.
+
+	// Listen is the host:port to bind, such as "0.0.0.0:7000" or ":7000" for all
+	// addresses of this machine. Default: Address.
+	Listen string
+
+	// Join marks the first start of a replica that was added to a running cluster, in place
+	// of Members. It may stay set, also for an initial member that restarts: a replica with
+	// Join never bootstraps a cluster. With Peers it means only that: set it once the cluster
+	// exists, so that a wrong Dir or a missing volume cannot start a second one.
+	Join bool
+
+	// TLS encrypts every connection between replicas, and both sides prove their identity
+	// by certificates. Set it on all replicas or on none: one with TLS and one without
+	// refuse each other. Default: none. The port then belongs in a network that only the
+	// replicas can reach.
+	TLS *TLSFiles
+
+	// Cluster is the name of the cluster: replicas of differently named clusters refuse
+	// each other. Default: "quorumlock".
+	Cluster string
+
+	// Host names the machine of Dir, in place of the hostname: for containers whose
+	// hostname changes at each start. A directory is bound to one name, so that a copy of
+	// it or a shared disk is not used by two machines. So Host must differ between
+	// replicas, and move with the directory. See docs/OPERATIONS.md, "hostnames that
+	// change", for a directory that was used without it. At most 255 bytes of UTF-8.
+	// Default: the hostname.
+	Host string
+
+	// Zone names what fails together with this replica, such as a data centre.
+	// Admin.Members shows it, and Status warns when the loss of one zone would take the
+	// majority. At most 64 bytes of UTF-8. Default: none.
+	Zone string
+
+	// Logging and callbacks.
+
+	// Logger receives the log lines of the library and its Raft engine. Its handler runs in
+	// a goroutine of its own, one line at a time, and nothing waits for it. If it blocks,
+	// some thousand lines are queued and later ones dropped; the next line says how many.
+	// Close and Shutdown wait at most a second for queued lines. The handler may call the
+	// node. Default: none.
+	Logger *slog.Logger
+
+	// OnFatal is called before the process is stopped because its disk can no longer be
+	// trusted or an invariant of the log is broken, for example after a failed write or
+	// fsync of the log. The error names the file. OnFatal runs in a goroutine of its own
+	// and has two seconds. The panic that follows cannot be recovered. Too few file
+	// descriptors are not fatal: the operation waits for one.
+	OnFatal func(error)
+
+	// OnJeopardy is called when a session could not be renewed for half of the time for
+	// which it can be trusted: its locks are lost at until unless a renewal succeeds
+	// before. For each session there is one call at a time, in a goroutine of its own. A
+	// further call is left out if the session has recovered or ended meanwhile. Close does
+	// not wait for it. It may call the node.
+	OnJeopardy func(s *Session, until time.Time)
+
+	// Tracer is called for every acquire of this process, in the goroutine of the call.
+	// Package tracing has one for OpenTelemetry. Default: none.
+	Tracer Tracer
+
+	// Sessions, timeouts and capacity.
+
+	// Owner is the holder's name that others see. It is for display only. At most
+	// MaxOwnerLen bytes of UTF-8. Default: hostname/pid.
+	Owner string
+
+	// SessionTTL is the time within which a session's locks are free after a crash. At
+	// least five times ElectionTimeout, at most 24 h. Default: 10 s.
+	SessionTTL time.Duration
+
+	// ElectionTimeout is how long a leader may be silent before the others elect a new one.
+	// It must be equal on all replicas, and at least three times the slowest fsync of their
+	// disks. At least 100 ms. Default: 1 s.
+	ElectionTimeout time.Duration
+
+	// Quotas limit the acquires of this process; Acquire returns ErrQuota beyond them. At
+	// most one per Prefix and PerSession. They apply to this process only: other replicas
+	// may have others. Default: none.
+	Quotas []Quota
+
+	// Groups is the number of Raft groups over which names are spread, by a hash. Each
+	// group has a log and a leader of its own, in the same processes, on the same port and
+	// in the same directory. It must be the same on all replicas, and can never change
+	// after the bootstrap. From 1 to MaxGroups. Default: 1. See docs/design/engine.md for
+	// what more groups change.
+	Groups int
+
+	// Disaster recovery.
+
+	// Restore is the path of a backup (see Admin.Backup) from which to bootstrap a new
+	// cluster: the same file on each initial member, at its first start. The file may be
+	// deleted once Ready has returned.
+	//
+	// Restored are fencing tokens, which continue far beyond all that were ever granted,
+	// and claimed ticks. A name whose holder had a LockDelay, or a MinHold that was not
+	// over, is not granted for that time. Sessions, holds and waits are not restored: their
+	// processes are gone. Nothing is granted, and Ready waits, until the longest TTL of the
+	// backup's sessions, at least SessionTTL, has passed. End the old cluster first, and
+	// give the new one another Cluster name: see docs/OPERATIONS.md.
+	Restore string
+
+	// Manual membership, as an alternative to Peers. None of these fields can be combined with Peers.
+
+	// ReplicaID identifies this replica: not 0, unique in the cluster, and never used again
+	// once the replica's directory is lost. The id of a new replica must be below 2^32.
+	ReplicaID uint64
+
+	// Members are the initial members of the cluster, replica id to Address: the same map
+	// on each of them, including this replica. Use five: any two may then fail. A majority
+	// of them starting with empty directories bootstraps the cluster, unless a member of an
+	// existing one answers at these addresses. So once Ready has returned on all, set Join
+	// in place of Members, or keep the map up to date. It may be empty with Join, and at a
+	// restart. See docs/OPERATIONS.md, "the initial members".
+	Members map[uint64]string
+
+	// Contacts are current addresses of other replicas, replica id to Address, for a start
+	// at which the recorded ones may be out of date, such as when all addresses change at
+	// once. One that answers is enough, as it knows the rest. Contacts are dialled beside
+	// the known addresses, and do nothing else: they do not make a replica a member. So all
+	// replicas may have the same map, at any start, with or without Members or Join. See
+	// docs/OPERATIONS.md, "all addresses change at once". Default: none.
+	Contacts map[uint64]string
+
+	// NonVoting keeps a replica that joins from being given a vote: it locks like any
+	// other, and no majority waits for it. Without it, a replica that has caught up is
+	// given a vote if fewer than MaxVoters replicas have one. Initial members cannot set
+	// it.
+	NonVoting bool
 
 	certificates *peer.Certificates // what TLS holds, once complete; nil without TLS
 
