@@ -2,7 +2,6 @@ package quorumlock
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -238,10 +237,15 @@ type Options struct {
 // every fault. It has no side effect.
 func (o Options) complete() (Options, error) {
 	o.fillDefaults()
-	var faults []error
-	fault := func(format string, args ...any) {
-		faults = append(faults, fmt.Errorf(format, args...))
+	if err := check.Collect(o.validate); err != nil {
+		return Options{}, fmt.Errorf("%w: %w", ErrOptions, err)
 	}
+	return o, nil
+}
+
+// validate calls fault for each invalid option. It also sets the fields that come from files: the stored replica ID if
+// Peers is set, and the TLS certificates.
+func (o *Options) validate(fault func(string, ...any)) {
 	if len(o.Peers) > 0 {
 		o.checkPeers(fault)
 		o.ReplicaID = cmp.Or(o.overrides.StoredID, replica.StoredID(o.Dir))
@@ -281,10 +285,6 @@ func (o Options) complete() (Options, error) {
 	if err := o.loadTLS(); err != nil {
 		fault("%w", err)
 	}
-	if len(faults) > 0 {
-		return Options{}, fmt.Errorf("%w: %w", ErrOptions, errors.Join(faults...))
-	}
-	return o, nil
 }
 
 func (o *Options) fillDefaults() {
