@@ -95,11 +95,11 @@ func (a *Admin) ReplaceReplica(ctx context.Context, r Replacement) error {
 	if r.ID == r.Dead {
 		return fmt.Errorf("%w: %d is the one to be replaced: the new one needs an id that was never used", ErrUsedReplica, r.ID)
 	}
-	own, err := a.node.impl().Replica()
+	local, err := a.node.impl().Replica()
 	if err != nil {
 		return err
 	}
-	return own.Roster.ReplaceReplica(ctx, r)
+	return local.Roster.ReplaceReplica(ctx, r)
 }
 
 // TransferLeadership makes replica to the leader of the given groups, or of all groups if
@@ -120,8 +120,8 @@ func (a *Admin) TransferLeadership(ctx context.Context, to uint64, groups ...int
 		return err
 	}
 	for _, i := range groups {
-		if all := len(a.node.impl().Manager().Groups()); i < 0 || i >= all {
-			return fmt.Errorf("%w: no group %d of %d", ErrGroups, i, all)
+		if count := len(a.node.impl().Manager().Groups()); i < 0 || i >= count {
+			return fmt.Errorf("%w: no group %d of %d", ErrGroups, i, count)
 		}
 	}
 	r, err := a.node.impl().Replica()
@@ -144,21 +144,21 @@ func (a *Admin) TransferLeadership(ctx context.Context, to uint64, groups ...int
 // ErrClosed; or an error matching ctx's error if ctx ended first. It is then unknown
 // whether the hold ends: see ErrNoQuorum.
 func (a *Admin) ForceRelease(ctx context.Context, name string, token fencing.Token, audit Audit) error {
-	return a.force(ctx, name, audit, wire.Command{Op: wire.Revoke, Name: name, Extras: &wire.Extras{Token: token}})
+	return a.override(ctx, name, audit, wire.Command{Op: wire.Revoke, Name: name, Extras: &wire.Extras{Token: token}})
 }
 
 // ForceClose ends a session without its owner's consent, and with it all its holds and
 // waits. It returns ErrNotHeld if there is no such session; other errors are those of
 // ForceRelease.
 func (a *Admin) ForceClose(ctx context.Context, id sessions.ID, audit Audit) error {
-	return a.force(ctx, "", audit, wire.Command{Op: wire.Evict, Extras: &wire.Extras{Target: id}})
+	return a.override(ctx, "", audit, wire.Command{Op: wire.Evict, Extras: &wire.Extras{Target: id}})
 }
 
 // RequestYield asks the holders of a name to give it up: they receive the request on
 // Hold.YieldRequests, and decide. It returns ErrNotHeld if nobody holds the name; other
 // errors are those of ForceRelease.
 func (a *Admin) RequestYield(ctx context.Context, name string, audit Audit) error {
-	return a.force(ctx, name, audit, wire.Command{Op: wire.RequestYield, Name: name, Extras: &wire.Extras{}})
+	return a.override(ctx, name, audit, wire.Command{Op: wire.RequestYield, Name: name, Extras: &wire.Extras{}})
 }
 
 // Resize changes the number of permits of a counted lock that is in use. Added permits are
@@ -177,7 +177,7 @@ func (a *Admin) Resize(ctx context.Context, name string, limit int) error {
 	if limit < 1 || limit > wire.MaxPermits {
 		return check.InvalidLimit(limit)
 	}
-	return a.manage(ctx, name, wire.Command{Op: wire.Resize, Name: name, Extras: &wire.Extras{Total: uint64(limit)}})
+	return a.callByName(ctx, name, wire.Command{Op: wire.Resize, Name: name, Extras: &wire.Extras{Total: uint64(limit)}})
 }
 
 // Members returns the replicas of the cluster in the order of their ids. It is
@@ -194,14 +194,14 @@ func (a *Admin) Members(ctx context.Context) ([]Member, error) {
 // matching ctx's error if ctx ended first, see ErrNoQuorum.
 func (a *Admin) CheckQuorum(ctx context.Context) []error {
 	groups := a.node.impl().Manager().Groups()
-	answers := make([]error, len(groups))
+	results := make([]error, len(groups))
 	_ = proc.Parallel(groups, func(g *session.Group) error { // each has an error of its own
-		if answers[g.Index] = check.Context(ctx); answers[g.Index] == nil {
-			answers[g.Index] = g.Barrier(ctx)
+		if results[g.Index] = check.Context(ctx); results[g.Index] == nil {
+			results[g.Index] = g.Barrier(ctx)
 		}
 		return nil
 	})
-	return answers
+	return results
 }
 
 // ForgetJob makes the cluster forget a job and its last tick. Any tick of it can then be
@@ -243,8 +243,8 @@ func (a *Admin) Backup(ctx context.Context, w io.Writer) error {
 	return r.Backup(ctx, w)
 }
 
-// force checks and sends a command that overrides a holder.
-func (a *Admin) force(ctx context.Context, name string, audit Audit, c wire.Command) error {
+// override checks and sends a command that overrides a holder.
+func (a *Admin) override(ctx context.Context, name string, audit Audit, c wire.Command) error {
 	if err := check.Context(ctx); err != nil {
 		return err
 	}
@@ -261,19 +261,19 @@ func (a *Admin) force(ctx context.Context, name string, audit Audit, c wire.Comm
 	}
 	c.Extras.By, c.Extras.Reason = audit.By, audit.Reason
 	if c.Op != wire.Evict {
-		return a.manage(ctx, name, c)
+		return a.callByName(ctx, name, c)
 	}
 	err := a.node.impl().Manager().Evict(ctx, c)
 	if errors.Is(err, ErrNotHeld) {
-		if inSlot := a.node.impl().Tier().Evict(ctx, c); !errors.Is(inSlot, ErrNotHeld) {
-			return inSlot
+		if fastErr := a.node.impl().Tier().Evict(ctx, c); !errors.Is(fastErr, ErrNotHeld) {
+			return fastErr
 		}
 	}
 	return err
 }
 
-// manage asks for something about a name, in the tier of that.
-func (a *Admin) manage(ctx context.Context, name string, c wire.Command) error {
+// callByName asks for something about a name, in the tier of that.
+func (a *Admin) callByName(ctx context.Context, name string, c wire.Command) error {
 	if shard.IsFast(name) {
 		return a.node.impl().Tier().Manage(ctx, name, c)
 	}

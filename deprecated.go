@@ -145,15 +145,15 @@ func (n *Node) TransferLeadership(ctx context.Context, to uint64, groups ...int)
 func (n *Node) Resize(ctx context.Context, name string, limit int) error {
 	err := n.Admin().Resize(ctx, name, limit)
 	if errors.Is(err, check.InvalidLimit(limit)) {
-		return alsoErrPermits{err}
+		return legacyLimitError{err}
 	}
 	return err
 }
 
-// alsoErrPermits matches ErrPermits without adding its text, which is about something else today.
-type alsoErrPermits struct{ error }
+// legacyLimitError matches ErrPermits without adding its text, which is about something else today.
+type legacyLimitError struct{ error }
 
-func (e alsoErrPermits) Unwrap() []error { return []error{e.error, ErrPermits} }
+func (e legacyLimitError) Unwrap() []error { return []error{e.error, ErrPermits} }
 
 // Members calls Admin.Members, and sets Member.Leader and Member.NoVote.
 //
@@ -256,5 +256,5 @@ func (h *Hold) Upgrade(ctx context.Context) error {
 // Deprecated: Use [Node.Do] or [Node.Acquire]. Code under a Locker has no fencing token, and
 // keeps running after the lock is lost.
 func (n *Node) Locker(name string, lost func(err error)) sync.Locker {
-	return &syncLocker{n: n, name: name, lost: lost, turn: make(chan struct{}, 1)}
+	return &syncLocker{node: n, name: name, onLost: lost, sem: make(chan struct{}, 1)}
 }

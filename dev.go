@@ -34,15 +34,15 @@ func Dev() Options {
 			if err != nil {
 				return nil, id, errors.Join(err, os.RemoveAll(dir))
 			}
-			return temporary{host, dir}, id, nil
+			return tempDirHost{host, dir}, id, nil
 		}},
 	}
 }
 
-// A temporary host removes its directory when it ends.
-type temporary struct {
+// A tempDirHost host removes its directory when it ends.
+type tempDirHost struct {
 	raft.Host
 	dir string
 }
 
-func (t temporary) Close() error { return errors.Join(t.Host.Close(), os.RemoveAll(t.dir)) }
+func (h tempDirHost) Close() error { return errors.Join(h.Host.Close(), os.RemoveAll(h.dir)) }

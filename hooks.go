@@ -21,23 +21,23 @@ func init() {
 		return (*Node)(n), err
 	}
 	link.Serve = func(ctx context.Context, n any, c *link.Caller, s link.Stream) error {
-		r, err := unwrap(n).Replica()
+		r, err := nodeImpl(n).Replica()
 		if err != nil {
 			return err
 		}
 		return r.Server.Serve(ctx, c, s)
 	}
-	link.Cluster = func(n any) string { return unwrap(n).Manager().Cluster }
-	link.HostSessions = func(n any, caller *link.Caller) link.Hosting { return unwrap(n).Hosting(caller) }
-	link.HostNumbered = func(n any, caller *link.Caller) link.NumberedHosting { return unwrap(n).Hosting(caller) }
+	link.Cluster = func(n any) string { return nodeImpl(n).Manager().Cluster }
+	link.HostSessions = func(n any, caller *link.Caller) link.Hosting { return nodeImpl(n).Hosting(caller) }
+	link.HostNumbered = func(n any, caller *link.Caller) link.NumberedHosting { return nodeImpl(n).Hosting(caller) }
 	link.WithQuorum = func(ctx context.Context, n any) (context.Context, context.CancelFunc) {
-		if r, err := unwrap(n).Replica(); err == nil {
+		if r, err := nodeImpl(n).Replica(); err == nil {
 			return r.Monitor.WithQuorum(ctx)
 		}
 		return context.WithCancel(ctx)
 	}
 	link.CheckQuotas = func(quotas any) error {
-		return check.Collect(func(fault func(string, ...any)) { quota.Check(fault, quotas.([]Quota)) })
+		return check.Collect(func(errorf func(string, ...any)) { quota.Check(errorf, quotas.([]Quota)) })
 	}
 }
 
@@ -45,4 +45,4 @@ func init() {
 	node.OverridesOf = func(options any) *node.Overrides { return &options.(*Options).overrides }
 }
 
-func unwrap(n any) *node.Node { return n.(*Node).impl() }
+func nodeImpl(n any) *node.Node { return n.(*Node).impl() }

@@ -12,29 +12,29 @@ import (
 
 // A syncLocker is the result of Node.Locker.
 type syncLocker struct {
-	n    *Node
-	name string
-	lost func(error)
-	turn chan struct{} // admits one goroutine at a time, since Unlock cannot say whose hold it means
-	hold atomic.Pointer[Hold]
+	node   *Node
+	name   string
+	onLost func(error)
+	sem    chan struct{} // admits one goroutine at a time, since Unlock cannot say whose hold it means
+	hold   atomic.Pointer[Hold]
 }
 
 // Lock implements sync.Locker.
 func (l *syncLocker) Lock() {
-	l.turn <- struct{}{}
+	l.sem <- struct{}{}
 	for retry := backoff.Default(); ; {
-		hold, err := l.n.Acquire(context.Background(), l.name)
+		hold, err := l.node.Acquire(context.Background(), l.name)
 		if err == nil {
 			l.hold.Store(hold)
 			return
 		}
 		// A running node returns ErrFormat for a fast name until all replicas are upgraded.
-		upgrading := errors.Is(err, errs.ErrFormat) && l.n.impl().Manager().Err() == nil
+		upgrading := errors.Is(err, errs.ErrFormat) && l.node.impl().Manager().Err() == nil
 		if !errs.Retryable(err) && !upgrading {
-			<-l.turn
+			<-l.sem
 			panic(err)
 		}
-		l.n.impl().Manager().Sleep(retry.Next())
+		l.node.impl().Manager().Sleep(retry.Next())
 	}
 }
 
@@ -44,13 +44,13 @@ func (l *syncLocker) Unlock() {
 	if hold == nil {
 		panic(fmt.Errorf("quorumlock: Unlock of %q, which is not locked", l.name))
 	}
-	defer func() { <-l.turn }()
+	defer func() { <-l.sem }()
 	err := hold.impl().ReleaseNoWait()
 	if err == nil {
 		return
 	}
-	if l.lost == nil {
+	if l.onLost == nil {
 		panic(err)
 	}
-	l.lost(err)
+	l.onLost(err)
 }

@@ -31,7 +31,7 @@ func Open(opts Options) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	n, err := node.OpenReplica(opts.nodeConfig(), opts.config(), opts.overrides.OpenEngine)
+	n, err := node.OpenReplica(opts.nodeConfig(), opts.replicaConfig(), opts.overrides.OpenEngine)
 	return (*Node)(n), err
 }
 
@@ -86,16 +86,16 @@ func (n *Node) Do(ctx context.Context, name string, fn func(ctx context.Context,
 	if err != nil {
 		return err
 	}
-	held, cancel := h.Context(ctx)
+	holdCtx, cancel := h.Context(ctx)
 	defer func() {
-		lost := h.Err()
+		lossErr := h.Err()
 		cancel()
 		_ = h.Release(ctx)
-		if lost != nil {
-			err = holdctx.JoinLoss(ctx, err, lost)
+		if lossErr != nil {
+			err = holdctx.JoinLoss(ctx, err, lossErr)
 		}
 	}()
-	return fn(held, h.Token())
+	return fn(holdCtx, h.Token())
 }
 
 // AcquireAll takes the locks of several names at once, at most MaxNames, in any order. It

@@ -54,7 +54,7 @@ const (
 	// DefaultElectionTimeout is the default of Options.ElectionTimeout.
 	DefaultElectionTimeout = time.Second
 
-	maxHostName = 255
+	maxHostLen = 255
 )
 
 // MaxVoters is how many replicas are given a vote automatically: 5. Replicas beyond that have
@@ -245,45 +245,45 @@ func (o Options) complete() (Options, error) {
 
 // validate calls fault for each invalid option. It also sets the fields that come from files: the stored replica ID if
 // Peers is set, and the TLS certificates.
-func (o *Options) validate(fault func(string, ...any)) {
+func (o *Options) validate(errorf func(string, ...any)) {
 	if len(o.Peers) > 0 {
-		o.checkPeers(fault)
+		o.checkPeers(errorf)
 		o.ReplicaID = cmp.Or(o.overrides.StoredID, replica.StoredID(o.Dir))
 	} else if o.ReplicaID == 0 {
-		fault("ReplicaID is 0: it must be a positive number, unique in the cluster, unless Peers is set. To try a single replica, Open(Dev()) needs no options")
+		errorf("ReplicaID is 0: it must be a positive number, unique in the cluster, unless Peers is set. To try a single replica, Open(Dev()) needs no options")
 	}
 	if o.ReplicaID >= sessions.FirstClient && !replica.Exists(o.Dir) {
-		fault("ReplicaID is %d: must be below 2^32, since the numbers from there on are for clients. "+
+		errorf("ReplicaID is %d: must be below 2^32, since the numbers from there on are for clients. "+
 			"Only an existing replica keeps a larger id, and Dir %q holds none", o.ReplicaID, o.Dir)
 	}
-	hostport.Check(fault, "Address", o.Address)
+	hostport.Check(errorf, "Address", o.Address)
 	if o.Listen != o.Address {
-		hostport.CheckListen(fault, "Listen", o.Listen)
+		hostport.CheckListen(errorf, "Listen", o.Listen)
 	}
-	o.checkMembers(fault)
-	o.checkContacts(fault)
+	o.checkMembers(errorf)
+	o.checkContacts(errorf)
 	if o.Restore != "" && o.Join {
-		fault("Restore and Join are both set: only initial members restore a backup")
+		errorf("Restore and Join are both set: only initial members restore a backup")
 	}
 	if o.Dir == "" {
-		fault("Dir is empty: a replica needs a directory for its log")
+		errorf("Dir is empty: a replica needs a directory for its log")
 	}
-	if n := len(o.Host); n > maxHostName || !utf8.ValidString(o.Host) {
-		fault("Host %q: must be UTF-8 of at most %d bytes", o.Host, maxHostName)
+	if n := len(o.Host); n > maxHostLen || !utf8.ValidString(o.Host) {
+		errorf("Host %q: must be UTF-8 of at most %d bytes", o.Host, maxHostLen)
 	}
 	if n := len(o.Zone); n > peer.MaxZone || !utf8.ValidString(o.Zone) {
-		fault("Zone %q: must be UTF-8 of at most %d bytes", o.Zone, peer.MaxZone)
+		errorf("Zone %q: must be UTF-8 of at most %d bytes", o.Zone, peer.MaxZone)
 	}
 	if n := len(o.Cluster); n > 128 || !utf8.ValidString(o.Cluster) {
-		fault("Cluster %q: must be UTF-8 of at most 128 bytes", o.Cluster)
+		errorf("Cluster %q: must be UTF-8 of at most 128 bytes", o.Cluster)
 	}
 	if o.Groups < 1 || o.Groups > MaxGroups {
-		fault("Groups is %d: must be 1 to %d", o.Groups, MaxGroups)
+		errorf("Groups is %d: must be 1 to %d", o.Groups, MaxGroups)
 	}
-	check.CommonOptions(fault, o.Owner, o.SessionTTL, o.ElectionTimeout)
-	quota.Check(fault, o.Quotas)
+	check.CommonOptions(errorf, o.Owner, o.SessionTTL, o.ElectionTimeout)
+	quota.Check(errorf, o.Quotas)
 	if err := o.loadTLS(); err != nil {
-		fault("%w", err)
+		errorf("%w", err)
 	}
 }
 
@@ -322,32 +322,32 @@ func (o *Options) fillDefaults() {
 	delete(o.Contacts, o.ReplicaID) // who it is itself need not be asked
 }
 
-func (o *Options) checkMembers(fault func(string, ...any)) {
+func (o *Options) checkMembers(errorf func(string, ...any)) {
 	if o.Join && len(o.Members) > 0 {
-		fault("Join is set and Members has %d entries: a replica either bootstraps the cluster or joins it", len(o.Members))
+		errorf("Join is set and Members has %d entries: a replica either bootstraps the cluster or joins it", len(o.Members))
 	}
 	if o.NonVoting && len(o.Members) > 0 {
-		fault("NonVoting is set and Members has %d entries: initial members have a vote", len(o.Members))
+		errorf("NonVoting is set and Members has %d entries: initial members have a vote", len(o.Members))
 	}
 	if len(o.Members) == 0 {
 		return // whether that will do depends on what Dir holds
 	}
-	replica.CheckAddresses(fault, "Members", o.Members)
-	switch own, ok := o.Members[o.ReplicaID]; {
+	replica.CheckAddresses(errorf, "Members", o.Members)
+	switch address, ok := o.Members[o.ReplicaID]; {
 	case !ok && o.ReplicaID != 0:
-		fault("ReplicaID %d is not among Members %v", o.ReplicaID, slices.Sorted(maps.Keys(o.Members)))
-	case ok && !hostport.Same(own, o.Address):
-		fault("Members[%d] is %q but Address is %q: they must be equal", o.ReplicaID, own, o.Address)
+		errorf("ReplicaID %d is not among Members %v", o.ReplicaID, slices.Sorted(maps.Keys(o.Members)))
+	case ok && !hostport.Same(address, o.Address):
+		errorf("Members[%d] is %q but Address is %q: they must be equal", o.ReplicaID, address, o.Address)
 	}
 }
 
 // checkContacts compares them with this replica's own address only: Members may be out of
 // date, which is what Contacts are for.
-func (o *Options) checkContacts(fault func(string, ...any)) {
-	replica.CheckAddresses(fault, "Contacts", o.Contacts)
+func (o *Options) checkContacts(errorf func(string, ...any)) {
+	replica.CheckAddresses(errorf, "Contacts", o.Contacts)
 	for _, id := range slices.Sorted(maps.Keys(o.Contacts)) {
 		if hostport.Same(o.Contacts[id], o.Address) {
-			fault("Contacts[%d] is %q, the Address of this replica, %d: it must be where replica %d is", id, o.Contacts[id], o.ReplicaID, id)
+			errorf("Contacts[%d] is %q, the Address of this replica, %d: it must be where replica %d is", id, o.Contacts[id], o.ReplicaID, id)
 		}
 	}
 }
@@ -360,32 +360,32 @@ func (o *Options) loadTLS() (err error) {
 	}
 	files := *o.TLS
 	o.TLS = &files // the caller may change its own
-	who := peer.Identity{Cluster: o.Cluster, Replica: o.ReplicaID, Address: o.Address}
+	identity := peer.Identity{Cluster: o.Cluster, Replica: o.ReplicaID, Address: o.Address}
 	if o.Join && len(o.Peers) == 0 {
-		who.Address = "" // which is in nobody's Members
+		identity.Address = "" // which is in nobody's Members
 	}
-	o.certificates, err = peer.LoadCertificates(peer.TLSFiles(files), who)
+	o.certificates, err = peer.LoadCertificates(peer.TLSFiles(files), identity)
 	return err
 }
 
 // fillDependencies supplies the production value of each dependency that is not overridden.
 func (o *Options) fillDependencies() {
-	d := &o.overrides
-	if d.Clock == nil {
-		d.Clock = clock.New()
+	overrides := &o.overrides
+	if overrides.Clock == nil {
+		overrides.Clock = clock.New()
 	}
-	if d.LeaseClock == nil {
-		d.LeaseClock = boottime.Now
+	if overrides.LeaseClock == nil {
+		overrides.LeaseClock = boottime.Now
 	}
-	if d.OpenEngine == nil {
-		d.OpenEngine = replica.Open
+	if overrides.OpenEngine == nil {
+		overrides.OpenEngine = replica.Open
 	}
-	d.MaxLevel = cmp.Or(d.MaxLevel, wire.Version)
-	d.Grace = cmp.Or(d.Grace, max(o.SessionTTL, DefaultSessionTTL)) // clients have the default TTL, whatever the replicas have
+	overrides.MaxLevel = cmp.Or(overrides.MaxLevel, wire.Version)
+	overrides.Grace = cmp.Or(overrides.Grace, max(o.SessionTTL, DefaultSessionTTL)) // clients have the default TTL, whatever the replicas have
 }
 
-// config is what the engine needs of the options.
-func (o *Options) config() replica.Config {
+// replicaConfig is what the engine needs of the options.
+func (o *Options) replicaConfig() replica.Config {
 	return replica.Config{
 		Cluster:         o.Cluster,
 		ReplicaID:       o.ReplicaID,

@@ -22,7 +22,7 @@ func TestConfigIsComplete(t *testing.T) {
 		Logger: slog.New(slog.DiscardHandler), OnFatal: func(error) {}, certificates: new(peer.Certificates),
 		Peers: []string{"a"}, overrides: node.Overrides{MaxLevel: 6, SnapshotEntries: 7, Platform: replica.Platform{SegmentSize: 8}},
 	}
-	cfg, options := reflect.ValueOf(o.config()), reflect.ValueOf(o)
+	cfg, options := reflect.ValueOf(o.replicaConfig()), reflect.ValueOf(o)
 	for i := range cfg.NumField() {
 		name := cfg.Type().Field(i).Name
 		if name == "Backup" || name == "RestoreErr" || name == "OnListen" { // internal/node sets them

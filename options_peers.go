@@ -8,26 +8,26 @@ import (
 )
 
 // checkPeers reports what is wrong with Peers, and the options that it replaces.
-func (o *Options) checkPeers(fault func(string, ...any)) {
+func (o *Options) checkPeers(errorf func(string, ...any)) {
 	for _, other := range []struct {
 		name string
 		set  bool
 	}{{"ReplicaID", o.ReplicaID != 0}, {"Members", len(o.Members) > 0}, {"NonVoting", o.NonVoting}, {"Contacts", len(o.Contacts) > 0}} {
 		if other.set {
-			fault("Peers and %s are both set: with Peers, replicas find each other and get their ids by themselves. Remove %[1]s", other.name)
+			errorf("Peers and %s are both set: with Peers, replicas find each other and get their ids by themselves. Remove %[1]s", other.name)
 		}
 	}
 	if len(o.Peers) > MaxVoters {
-		fault("Peers has %d addresses: must be at most %d, one for each voter. Further processes lock as clients: see package remote", len(o.Peers), MaxVoters)
+		errorf("Peers has %d addresses: must be at most %d, one for each voter. Further processes lock as clients: see package remote", len(o.Peers), MaxVoters)
 	}
 	for i, address := range o.Peers {
-		hostport.Check(fault, fmt.Sprintf("Peers[%d]", i), address)
+		hostport.Check(errorf, fmt.Sprintf("Peers[%d]", i), address)
 		if first := slices.IndexFunc(o.Peers, sameAddressAs(address)); first < i {
-			fault("Peers[%d] and Peers[%d] are the same address, %q and %q: each replica needs its own", first, i, o.Peers[first], address)
+			errorf("Peers[%d] and Peers[%d] are the same address, %q and %q: each replica needs its own", first, i, o.Peers[first], address)
 		}
 	}
 	if !slices.ContainsFunc(o.Peers, sameAddressAs(o.Address)) {
-		fault("Address %q is not among Peers %q: the list has all replicas, this one included", o.Address, o.Peers)
+		errorf("Address %q is not among Peers %q: the list has all replicas, this one included", o.Address, o.Peers)
 	}
 }
 
