@@ -1,55 +1,137 @@
-// Package quorumlock embeds distributed locks in an application, with no server to run.
-// Five replicas of the application link it, and a Raft group inside their processes decides
-// who holds each lock.
+// Package quorumlock provides distributed locks with no server to run. Five replicas of an application link the
+// library, and a Raft group inside their processes decides who holds each lock. Any two of the five may fail.
 //
-//	node, err := quorumlock.Open(quorumlock.Options{ ... })
-//	err = node.Do(ctx, "invoice/4711", func(ctx context.Context, token fencing.Token) error {
-//		return pay(ctx, token)
+// # Opening a node
+//
+// Each of the five processes calls [Open] with its own address, a persistent directory and the same list of peers:
+//
+//	node, err := quorumlock.Open(quorumlock.Options{
+//		Peers:   []string{"app-1:7000", "app-2:7000", "app-3:7000", "app-4:7000", "app-5:7000"},
+//		Address: "app-3:7000",
+//		Dir:     "/var/lib/app/quorumlock",
 //	})
-//	err = node.Shutdown(ctx)
+//	if err != nil {
+//		return err
+//	}
+//	defer node.Shutdown(context.Background()) // releases all locks
 //
-// # Promises
+// The first start needs all five replicas, and later starts need a quorum (a majority). [Node.Ready] waits until the
+// node can take locks. To try the library with a single replica, pass the result of [Dev] to Open.
 //
-// There is at most one exclusive holder at a time: a minority refuses. Every grant carries
-// a fencing token, which only grows for its name. A holder learns that it lost a lock by
-// its own clock, before anyone else can be granted it, unless an operator forced it out.
-// Nothing leaks: a cancelled wait leaves no waiter, a dead session leaves no hold, and an
-// idle name costs nothing.
+// # Taking a lock
 //
-// # Kinds of lock
+// [Node.Do] waits for a lock, runs a function and releases the lock:
 //
-// A lock is exclusive, shared (Shared), or counted with numbered slots (Limit, Permits).
-// AcquireAll takes several names at once without deadlock. MaxHold, MinHold and LockDelay
-// bound a hold in time. Describe, List, Sessions and Watch report holders and waiters.
-// Operators intervene with RequestYield, ForceRelease and ForceClose of Node.Admin.
+//	err := node.Do(ctx, "invoice/4711", func(ctx context.Context, token fencing.Token) error {
+//		return pay(ctx, token) // ctx ends if the lock is lost
+//	})
 //
-// # What a lock cannot do
+// [Node.Acquire] returns a [Hold], which the caller must release. [Node.TryAcquire] does not wait for a held lock.
 //
-// A lock alone does not protect a store. A process can be paused between its last check of
-// the lock and its write, for longer than its lease, and write when it wakes. The token
-// protects the store, if the store checks it and refuses one older than the newest it has
-// seen. Package fencing has guards for SQL databases and HTTP services.
+//	hold, err := node.Acquire(ctx, "invoice/4711")
+//	if err != nil {
+//		return err
+//	}
+//	defer hold.Release(ctx)
+//	held, cancel := hold.Context(ctx) // ends if the lock is lost
+//	defer cancel()
+//	return pay(held, hold.Token())
 //
-// # Sessions
+// A lock is exclusive by default. It can also be shared ([Shared]) or counted like a semaphore ([Limit], [Permits]).
+// [Node.AcquireAll] takes several locks at once without deadlock. [MaxHold], [MinHold] and [LockDelay] bound a hold in
+// time. [Node.Describe], [Node.List], [Node.Sessions] and [Node.Watch] report holders and waiters.
 //
-// A lock belongs to a session, and a session to a process. The node renews all sessions of
-// its process together, at a cost that does not grow with the number of locks. When a
-// session ends, its locks are released at once. Node.Acquire and Node.Do use the node's own
-// session; OpenSession opens others.
+// Every lock belongs to a [Session], a lease that the node renews in the background. When a session ends, its locks are
+// released at once. Acquire and Do use the node's default session, and [Node.OpenSession] opens others.
+//
+// # Guarantees
+//
+//   - A lock has at most one exclusive holder at a time. Replicas without a quorum grant nothing.
+//   - Every grant carries a fencing token, which only grows for its name.
+//   - A holder learns of a loss from its own clock before anyone else can be granted the lock, unless an operator
+//     forced the release.
+//   - Nothing leaks. A canceled wait leaves no waiter, a dead session leaves no hold, and an idle name costs nothing.
+//
+// Names that begin with "fast/" have weaker guarantees: see "The fast tier" below. docs/REFERENCE.md lists all
+// exceptions.
+//
+// # Fencing
+//
+// A lock alone does not protect a store. A process can be paused for longer than its lease between its last check of
+// the lock and its write, and then write when it resumes. Pass the [fencing.Token] with each write, and make the store
+// reject a token older than the newest that it has seen. [github.com/quorumlock/quorumlock/fencing/sqlfence] does this
+// for SQL databases, and [github.com/quorumlock/quorumlock/fencing/httpfence] for HTTP services.
+//
+//	// First in the transaction that writes:
+//	if err := fence.Admit(ctx, tx, "invoice/4711", token); err != nil {
+//		return err // matches fencing.ErrStale if a newer holder has written
+//	}
+//
+// # Leader election
+//
+// Package [github.com/quorumlock/quorumlock/election] runs a function in one process at a time. Every candidate calls:
+//
+//	err := election.Run(ctx, node, "exporter", func(ctx context.Context, term *election.Term) error {
+//		return export(ctx, term.Token()) // ctx ends before another process leads
+//	})
+//
+// # Jobs that run once
+//
+// A lock does not make a scheduled job run once: a short job releases the lock before a slower clock reaches the
+// planned time. [Node.ClaimTime] returns true to one caller in the cluster for each job and planned time:
+//
+//	planned := time.Now().Truncate(24 * time.Hour) // today's run: midnight, UTC
+//	claimed, err := node.ClaimTime(ctx, "nightly report", planned)
+//	if err == nil && claimed {
+//		err = report(ctx)
+//	}
+//
+// # Clients
+//
+// Any number of other processes can take locks through the replicas, without an address or a disk. The replicas serve
+// the HTTP handler of package [github.com/quorumlock/quorumlock/remote]. Its Connect function returns a [Node] with the
+// same locking API and guarantees:
+//
+//	node, err := remote.Connect(ctx, remote.Options{Replicas: []string{"http://app-1:7100", "http://app-2:7100"}})
+//
+// # The fast tier
+//
+// The name of a lock selects its tier. A name that begins with "fast/" ([FastPrefix]) is granted from the memory of one
+// replica, without a log entry or an fsync. All other names are strict: a quorum stores each grant. Fast locks still
+// exclude each other and their tokens only grow, but their guarantees are weaker:
+//
+//   - If the replica that granted a fast lock dies, the lock is lost, along with its LockDelay and MinHold. The name is
+//     unavailable for about eight election timeouts. A strict lock survives the death of another replica.
+//   - Without a quorum, a fast lock lasts for 3.5 election timeouts, and a strict lock for 0.7 of the session's TTL. A
+//     fast lock is also lost sooner on a slow network or a starved CPU.
+//   - A fast name cannot be acquired together with other names, and a restarted client cannot resume a fast lock.
+//
+// Use the fast tier only where a lock merely saves work, such as rebuilding a cache entry. A program that builds names
+// from input must not let the input select the tier: begin each name with a fixed prefix, as in "invoice/" + id.
+//
+// # Contexts and errors
+//
+// A call whose ctx ends returns at once with an error that matches ctx's error, and leaves no hold or waiter behind.
+// The error also matches [ErrHeld] if the call was waiting in the queue, or [ErrNoQuorum] if a quorum had time to
+// respond and did not. A context error is returned only if the caller's ctx has ended. Match errors with [errors.Is].
+// [Retryable] reports whether a retry may succeed.
+//
+// # Testing
+//
+// Package [github.com/quorumlock/quorumlock/locktest] runs a cluster inside a test, with network, disk and clock
+// faults:
+//
+//	c := locktest.New(t, locktest.Config{}) // five replicas, closed when the test ends
+//	hold, err := c.Node(1).Acquire(t.Context(), "invoice/4711")
+//	if err != nil {
+//		t.Fatal(err)
+//	}
+//	c.Isolate(1)
+//	<-hold.Done() // the isolated holder loses the lock
 //
 // # Operations
 //
-// With Options.Peers, a replica that has lost its disk replaces itself when it restarts.
-// Node.Admin returns the handle for operators. AddReplica, RemoveReplica and ReplaceReplica
-// change the members, and Members lists them. Backup writes a file from which
-// Options.Restore bootstraps a new cluster. Options.Zone, Groups, Quotas and TLS shape the
-// cluster. Status and Stats observe one replica, also for package metrics.
-// docs/OPERATIONS.md has the procedures.
-//
-// # Contexts
-//
-// A call whose ctx ends returns at once, with an error that matches ctx's error. The error
-// also matches ErrHeld if the call waited in the queue, or ErrNoQuorum if a majority did
-// not answer although there was time. The call leaves nothing behind. A ctx error is
-// returned only if the caller's ctx has ended.
+// With Options.Peers, a replica that has lost its disk replaces itself when it restarts. [Admin] changes the
+// membership, writes backups and forces locks free. [Node.Status] and [Node.Stats] report on one node, and package
+// [github.com/quorumlock/quorumlock/metrics] exports them. docs/OPERATIONS.md has the procedures.
 package quorumlock
