@@ -16,28 +16,27 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// An Admin administers the cluster through one of its replicas: members, leaders, backups,
-// and the locks of others. Node.Admin returns it. It is safe for concurrent use. Once its
-// node is closed, its calls return ErrClosed.
+// An Admin administers the cluster: its membership, leadership and backups, and the locks of other processes.
+// [Node.Admin] returns it. An Admin is safe for concurrent use. Its methods return ErrClosed once the node is closed.
 //
-// Each call takes effect for the whole cluster, and can be made on any replica. When ctx
-// ends first, a call returns at once with an error that matches ctx's error. Its change may
-// still take effect a moment later, and repeating the call is harmless.
+// Each call takes effect for the whole cluster, and can be made on any replica. Methods marked "replicas only" return
+// [ErrNotReplica] on a client. If ctx ends first, a call returns at once with an error that matches ctx's error. The
+// change may still take effect shortly afterwards, and it is safe to repeat the call.
 type Admin struct{ node *Node }
 
-// AddReplica adds a new replica to the cluster, and returns once it is a member. Start the
-// replica with Options.Join and an empty Dir, before or after the call. id must never have
-// been used; address is where the other replicas dial it. The replica has no vote at first.
-// It is given one when it has caught up, if fewer than MaxVoters replicas have one and its
-// Options.NonVoting is not set.
+// AddReplica adds a new replica to the cluster, and returns once it is a member. Replicas only.
 //
-// The call waits until this node is ready (Ready), so no replica joins before a backup is
-// restored. It is idempotent: it succeeds if id is a member already. The address of a
-// member that was never heard can be corrected this way.
+// id must never have been used, and address is where the other replicas dial the new one. Start the new replica with
+// Options.Join and an empty Dir, before or after the call. It begins as a non-voter. When it has caught up, it becomes
+// a voter if there are fewer than MaxVoters voters and its Options.NonVoting is not set.
 //
-// Errors match ErrMember if the replica cannot be added, and ErrUsedReplica too if id was
-// removed; nothing was changed then. If ctx ends first they match ctx's error, and
-// ErrUnfinished or ErrNoQuorum: the change may still be made a moment later.
+// The call waits until this node is ready (see [Node.Ready]), so no replica joins before a backup is restored. It is
+// idempotent: it succeeds if id is already a member. Repeating it can correct the address of a member that has never
+// been reached.
+//
+// If the replica cannot be added, nothing changes and the error matches [ErrMember], and also ErrUsedReplica if id was
+// removed. If ctx ends first, the error matches ctx's error and either ErrUnfinished or ErrNoQuorum, and the change may
+// still take effect.
 func (a *Admin) AddReplica(ctx context.Context, id uint64, address string) error {
 	if err := check.Context(ctx); err != nil {
 		return err
@@ -52,19 +51,18 @@ func (a *Admin) AddReplica(ctx context.Context, id uint64, address string) error
 	return r.Roster.AddReplica(ctx, id, address)
 }
 
-// RemoveReplica removes a replica from the cluster permanently, dead or alive, and returns
-// once it is out. Its id can never be used again. If the replica runs, or comes back, the
-// others refuse it: its calls return ErrRemoved, and its locks are lost. If it leads,
-// leadership is transferred first.
+// RemoveReplica permanently removes a replica, dead or alive, and returns once it is no longer a member. Replicas only.
 //
-// It changes nothing, and returns an error matching ErrLastVoter, if no other replica has a
-// vote; ErrMajority, if too few of the other voters can be reached, since no further change
-// would be possible; or ErrNotMember. It succeeds if the replica was removed already.
+// The ID can never be used again. If the replica is the leader, leadership is transferred first. If it is running or
+// restarts, the other replicas reject it: its calls return ErrRemoved, and its locks are lost.
 //
-// With several groups, all are checked before the first is changed. If another replica is
-// lost in between, the replica may be out of some groups only: repeat the call to finish.
-// If ctx ends first the error matches ctx's error, and ErrUnfinished or ErrNoQuorum: the
-// change may still be made a moment later.
+// RemoveReplica succeeds if the replica was already removed. It changes nothing and returns an error matching
+// [ErrLastVoter] if the replica is the only voter; [ErrMajority] if too few of the other voters are reachable, because
+// no further change would be possible; or [ErrNotMember].
+//
+// With several groups, all groups are checked before the first is changed. If another replica fails in between, the
+// replica may be removed from only some groups: repeat the call to finish. If ctx ends first, the error matches ctx's
+// error and either ErrUnfinished or ErrNoQuorum, and the change may still take effect.
 func (a *Admin) RemoveReplica(ctx context.Context, id uint64) error {
 	if err := check.Context(ctx); err != nil {
 		return err
@@ -76,15 +74,15 @@ func (a *Admin) RemoveReplica(ctx context.Context, id uint64) error {
 	return r.Roster.RemoveReplica(ctx, id)
 }
 
-// ReplaceReplica replaces a dead replica by a new one. It removes the dead one, adds the
-// new one, waits until that has caught up, and returns once it has the vote of the dead
-// one. Start the new replica with Options.Join and an empty Dir. Replacement.OnStep reports
-// progress. After an error or a crash, the same call continues where it was.
+// ReplaceReplica replaces a dead replica with a new one. Replicas only.
 //
-// It changes nothing, and returns an error matching ErrReplicaAlive, if a reachable replica
-// heard the dead one within the last two election timeouts. To move a replica that works,
-// add the new one first and then remove the old one. Other errors are those of
-// RemoveReplica and AddReplica.
+// It removes the dead replica, adds the new one, and returns once the new one has caught up and votes in its place.
+// Start the new replica with Options.Join and an empty Dir. Replacement.OnStep reports progress. After an error or a
+// crash, repeating the call resumes the replacement.
+//
+// It changes nothing and returns an error matching [ErrReplicaAlive] if a reachable replica has heard from the dead one
+// within the last two election timeouts. To move a working replica, add the new one first and then remove the old one.
+// ReplaceReplica also returns the errors of [Admin.RemoveReplica] and [Admin.AddReplica].
 func (a *Admin) ReplaceReplica(ctx context.Context, r Replacement) error {
 	if err := check.Context(ctx); err != nil {
 		return err
@@ -102,19 +100,19 @@ func (a *Admin) ReplaceReplica(ctx context.Context, r Replacement) error {
 	return local.Roster.ReplaceReplica(ctx, r)
 }
 
-// TransferLeadership makes replica to the leader of the given groups, or of all groups if
-// none is given, and returns when this replica has heard that it leads. Groups are numbered
-// from 0, as in Status.Groups. It can be called on any node, and does nothing if to leads
-// already. No session and no hold ends by it.
+// TransferLeadership makes the replica with ID to the leader of the given groups, or of all groups if none is given.
+// Replicas only.
 //
-// Once a majority has answered, the call takes at most an election timeout, whatever ctx
-// allows. The leader accepts no entries for up to half of that time, too short to cost a
-// session.
+// It returns when this replica has learned of the new leader, and does nothing if the target already leads. Groups are
+// numbered from 0, as in Status.Groups. The transfer ends no session or hold.
 //
-// Errors match ErrNotMember if to has no vote; ErrGroups for a group that does not exist;
-// ErrTransfer if to did not become leader in time, because it is down or behind, and ctx's
-// error too if ctx ended first (leadership may still move a moment later); ctx's error if
-// no majority answered before, see ErrNoQuorum; or ErrClosed.
+// Once a quorum has responded, the call takes at most one election timeout, regardless of ctx. The leader accepts no
+// entries for up to half of that time, which is too short for a session to expire.
+//
+// The error matches ErrNotMember if the target is not a voter, ErrGroups if a group does not exist, or ErrClosed. It
+// matches [ErrTransfer] if the target did not become leader in time because it is down or behind, and also ctx's error
+// if ctx ended first. Leadership may then still move shortly afterwards. If ctx ends before a quorum responds, the
+// error matches ctx's error (see [ErrNoQuorum]).
 func (a *Admin) TransferLeadership(ctx context.Context, to uint64, groups ...int) error {
 	if err := check.Context(ctx); err != nil {
 		return err
@@ -131,45 +129,44 @@ func (a *Admin) TransferLeadership(ctx context.Context, to uint64, groups ...int
 	return r.Roster.TransferLeadership(ctx, to, groups)
 }
 
-// ForceRelease ends the hold of a name that has this token, without its holder's consent.
-// The holder loses the hold with a *RevokedError that has audit, possibly after the next
-// grant. The next hold has a larger token, so a store that checks tokens refuses late
-// writes of the former holder; one that does not is unprotected. See LockDelay.
+// ForceRelease ends the hold with the given name and token, without the holder's consent. Replicas only.
 //
-// A hold on several names ends as a whole. Readers that share a token end together: no
-// store could tell them apart. A lingering lock ends with any token of its block, and its process
-// may acquire it again from memory until it learns of the loss, with tokens below the next hold's.
+// The holder loses the hold with a [*RevokedError] that carries audit, possibly after the lock has been granted again.
+// The next hold has a larger token, so a store that checks tokens rejects late writes of the former holder. A store
+// that does not check tokens is unprotected: see [LockDelay].
 //
-// It returns ErrNotHeld if nobody holds the name with this token; ErrInvalid; ErrBusy;
-// ErrClosed; or an error matching ctx's error if ctx ended first. It is then unknown
-// whether the hold ends: see ErrNoQuorum.
+// A hold on several names ends as a whole. Shared holds with the same token end together, because no store could
+// distinguish them. A lingering lock matches any token of its reserved block. Its process may keep granting it from
+// memory until it learns of the loss, with tokens below the next hold's.
+//
+// ForceRelease returns [ErrNotHeld] if there is no such hold, or ErrInvalid, ErrBusy or ErrClosed. If ctx ends first,
+// the error matches ctx's error, and the hold may or may not end (see [ErrNoQuorum]).
 func (a *Admin) ForceRelease(ctx context.Context, name string, token fencing.Token, audit Audit) error {
 	return a.override(ctx, name, audit, wire.Command{Op: wire.Revoke, Name: name, Extras: &wire.Extras{Token: token}})
 }
 
-// ForceClose ends a session without its owner's consent, and with it all its holds and
-// waits. It returns ErrNotHeld if there is no such session; other errors are those of
-// ForceRelease.
+// ForceClose ends a session, with all its holds and waits, without its owner's consent. Replicas only.
+//
+// It returns [ErrNotHeld] if there is no such session. Its other errors are those of [Admin.ForceRelease].
 func (a *Admin) ForceClose(ctx context.Context, id sessions.ID, audit Audit) error {
 	return a.override(ctx, "", audit, wire.Command{Op: wire.Evict, Extras: &wire.Extras{Target: id}})
 }
 
-// RequestYield asks the holders of a name to give it up: they receive the request on
-// Hold.YieldRequests, and decide. It returns ErrNotHeld if nobody holds the name; other
-// errors are those of ForceRelease.
+// RequestYield asks the holders of the named lock to release it. They receive the request on [Hold.YieldRequests], and
+// may ignore it. RequestYield returns [ErrNotHeld] if the lock has no holder. Its other errors are those of
+// [Admin.ForceRelease].
 func (a *Admin) RequestYield(ctx context.Context, name string, audit Audit) error {
 	return a.override(ctx, name, audit, wire.Command{Op: wire.RequestYield, Name: name, Extras: &wire.Extras{}})
 }
 
-// Resize changes the number of permits of a counted lock that is in use. Added permits are
-// granted to waiters at once. If there are fewer, holders keep theirs, and nothing is
-// granted until enough are released. Waiters for more permits than the new limit are
-// refused with ErrPermits.
+// Resize changes the number of permits of a counted lock that is in use. Added permits are granted to waiters at once.
+// If the limit shrinks, holders keep their permits, and nothing is granted until enough are released. Waiters that need
+// more permits than the new limit are rejected with ErrPermits.
 //
-// It returns ErrInvalid for a limit that is not 1 to MaxPermits; ErrNotHeld if nobody holds
-// or waits for the name; ErrMode if the name is in use in another mode; ErrBusy; ErrClosed;
-// an error matching ctx's error if ctx ended first; or on a client ErrNoQuorum if its link ended
-// first. In the last two cases it is unknown whether the limit changes.
+// Resize returns ErrInvalid if limit is not between 1 and MaxPermits, ErrNotHeld if the lock has no holder or waiter,
+// ErrMode if it is in use in another mode, ErrBusy or ErrClosed. If ctx ends first, the error matches ctx's error. A
+// client returns ErrNoQuorum if its link (its connection to a replica) breaks first. In these last two cases, the limit
+// may or may not change.
 func (a *Admin) Resize(ctx context.Context, name string, limit int) error {
 	if err := check.ContextAndName(ctx, name); err != nil {
 		return err
@@ -180,22 +177,21 @@ func (a *Admin) Resize(ctx context.Context, name string, limit int) error {
 	return a.callByName(ctx, name, wire.Command{Op: wire.Resize, Name: name, Extras: &wire.Extras{Total: uint64(limit)}})
 }
 
-// Members returns the replicas of the cluster in the order of their ids. It is
-// linearizable: it shows every change that was complete before the call. Addresses, and
-// what the replicas report about themselves, are as this replica knows them. Status.Groups
-// has the leaders. With AllowStale it shows those with a vote. Errors match ErrClosed, or ctx's error when ctx ended first: see
-// ErrNoQuorum.
+// Members returns the replicas of the cluster, sorted by ID. It is linearizable: it reflects every membership change
+// that completed before the call. Addresses, and the data that replicas report about themselves, are this replica's
+// local view. For the leaders, see Status.Groups. With [AllowStale], Members returns only the voters.
+//
+// The error matches ErrClosed, or ctx's error if ctx ends first (see [ErrNoQuorum]).
 func (a *Admin) Members(ctx context.Context) ([]Member, error) {
 	return a.node.impl().Role().Members(ctx)
 }
 
-// CheckQuorum asks all Raft groups at once whether a majority answers. It returns one
-// result for each group, in the order of Status.Groups: nil, ErrClosed, or an error
-// matching ctx's error if ctx ended first, see ErrNoQuorum.
+// CheckQuorum checks in parallel that each Raft group has a responsive quorum. It returns one result per group, in the
+// order of Status.Groups: nil, ErrClosed, or an error matching ctx's error if ctx ended first (see [ErrNoQuorum]).
 func (a *Admin) CheckQuorum(ctx context.Context) []error {
 	groups := a.node.impl().Manager().Groups()
 	results := make([]error, len(groups))
-	_ = proc.Parallel(groups, func(g *session.Group) error { // each has an error of its own
+	_ = proc.Parallel(groups, func(g *session.Group) error { // errors are returned per group
 		if results[g.Index] = check.Context(ctx); results[g.Index] == nil {
 			results[g.Index] = g.Barrier(ctx)
 		}
@@ -204,14 +200,13 @@ func (a *Admin) CheckQuorum(ctx context.Context) []error {
 	return results
 }
 
-// ForgetJob makes the cluster forget a job and its last tick. Any tick of it can then be
-// claimed again, old ones too. Use it for a job that nobody runs any more, and after a
-// wrong clock claimed a tick in the future. In that case, correct the clock first, then
-// forget the job, then claim the present time by ClaimTime, so that no earlier run is
-// claimed twice. The log does not record who called it.
+// ForgetJob deletes a job and its last claimed tick, so that any tick can be claimed again, including old ones. Use it
+// for a job that is no longer scheduled, or after a wrong clock has claimed a tick in the future. In the second case,
+// correct the clock, call ForgetJob, and then claim the current time with [Node.ClaimTime], so that no earlier run is
+// claimed twice. The log does not record the caller.
 //
-// It returns ErrNotHeld for an unknown job, and on a client ErrNoQuorum if its link ended before
-// the answer: the job may be forgotten or not. Other errors are those of ClaimTick.
+// ForgetJob returns [ErrNotHeld] for an unknown job. A client returns ErrNoQuorum if its link breaks before the
+// response, and the job may or may not be deleted. The other errors are those of [Node.ClaimTick].
 func (a *Admin) ForgetJob(ctx context.Context, job string) error {
 	if err := check.ContextAndName(ctx, job); err != nil {
 		return err
@@ -219,16 +214,15 @@ func (a *Admin) ForgetJob(ctx context.Context, job string) error {
 	return a.node.impl().Manager().GroupOf(job).Call(ctx, job, wire.Command{Op: wire.ForgetJob, Name: job, Extras: &wire.Extras{}})
 }
 
-// Backup writes the state of the cluster to w while the cluster goes on: everything that
-// was committed before the call, and for each Raft group a consistent snapshot. See
-// Options.Restore for its use, and InspectBackup for its contents. It can be called on any
-// node.
+// Backup writes the state of the running cluster to w. Replicas only.
 //
-// The state is first written to an unnamed file in Options.Dir, and from there to w, so a
-// slow w delays neither the log nor the locks. The disk needs room for one more snapshot
-// until Backup returns. When ctx ends, Backup returns after the next write to w with
-// ErrBackup and ctx's error; what w has then is recognised as an incomplete backup. Other
-// errors are those of w, of that file and of Describe.
+// The backup contains a consistent snapshot of each Raft group, with everything that was committed before the call.
+// Options.Restore restores it, and [InspectBackup] describes it.
+//
+// Backup first writes the state to an unnamed file in Options.Dir and then copies it to w, so a slow w delays neither
+// the log nor the locks. The disk needs space for one more snapshot until Backup returns. If ctx ends, Backup returns
+// after the next write to w with an error that matches ErrBackup and ctx's error, and the partial output is
+// recognizable as incomplete. Backup also returns the errors of w, of the temporary file and of [Node.Describe].
 func (a *Admin) Backup(ctx context.Context, w io.Writer) error {
 	if err := check.Context(ctx); err != nil {
 		return err
@@ -238,12 +232,13 @@ func (a *Admin) Backup(ctx context.Context, w io.Writer) error {
 	}
 	r, err := a.node.impl().Replica()
 	if err != nil {
-		return ErrNotReplica // also on a client that is closed
+		return ErrNotReplica // even if the client is closed
 	}
 	return r.Backup(ctx, w)
 }
 
-// override checks and sends a command that overrides a holder.
+// override validates and sends an operator's command against a holder: a forced release, a forced close or a yield
+// request.
 func (a *Admin) override(ctx context.Context, name string, audit Audit, c wire.Command) error {
 	if err := check.Context(ctx); err != nil {
 		return err
@@ -256,7 +251,7 @@ func (a *Admin) override(ctx context.Context, name string, audit Audit, c wire.C
 	if err := check.Audit(audit); err != nil {
 		return err
 	}
-	if _, isClient := a.node.impl().Client(); isClient && c.Op != wire.RequestYield { // the owner of a slot would end the link
+	if _, isClient := a.node.impl().Client(); isClient && c.Op != wire.RequestYield { // a slot owner would close the link on this command
 		return fmt.Errorf("%s %q: %w", c.Op, name, ErrNotReplica)
 	}
 	c.Extras.By, c.Extras.Reason = audit.By, audit.Reason
@@ -272,7 +267,7 @@ func (a *Admin) override(ctx context.Context, name string, audit Audit, c wire.C
 	return err
 }
 
-// callByName asks for something about a name, in the tier of that.
+// callByName sends a command about a lock to the fast tier or to the Raft group that serves the name.
 func (a *Admin) callByName(ctx context.Context, name string, c wire.Command) error {
 	if shard.IsFast(name) {
 		return a.node.impl().Tier().Manage(ctx, name, c)

@@ -9,9 +9,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
 )
 
-// InspectBackup reads a backup to its end and describes it. It returns an error matching
-// ErrBackup if r has no backup, or a truncated or damaged one; ErrFormat for one of a newer
-// version; or the error of r.
+// InspectBackup reads a whole backup from r and describes it. It returns an error matching ErrBackup if the data is not
+// a backup or is truncated or corrupt, ErrFormat if a newer version wrote it, or the error of r.
 func InspectBackup(r io.Reader) (BackupInfo, error) {
 	if r == nil {
 		return BackupInfo{}, fmt.Errorf("%w: nil reader", ErrBackup)
@@ -25,24 +24,22 @@ type DirectoryInfo = replica.DirectoryInfo
 // A GroupInfo describes the log of one Raft group in a directory.
 type GroupInfo = replica.GroupInfo
 
-// InspectDirectory describes the directory of a stopped replica. It verifies the files as a
-// start would, and changes nothing but the lock file. The directory may be read-only.
+// InspectDirectory describes the directory of a stopped replica. It verifies the files as [Open] would, and modifies
+// only the lock file. The directory may be read-only.
 //
-// It returns an error matching ErrDirectory if dir is not a replica's, is in use, or is
-// damaged.
+// It returns an error matching ErrDirectory if dir is not a replica's directory, is in use or is corrupt.
 func InspectDirectory(dir string) (DirectoryInfo, error) { return replica.InspectDirectory(dir) }
 
-// BackupDirectory writes a backup from the directory of a stopped replica, for a cluster
-// that has lost its majority. It changes nothing there but the lock file.
+// BackupDirectory writes a backup from the directory of a stopped replica. Use it when the cluster has lost its quorum.
+// In the directory, it modifies only the lock file.
 //
-// The backup has everything on the replica's disk, which may be less than the cluster had
-// committed: what only the lost replicas had is missing. It also includes entries that the
-// replica received and never learned to be committed. So a tick may count as claimed that
-// never ran, but none runs twice. Of two replicas, take the backup with the higher term,
-// then the higher index: see BackupGroup.
+// The backup contains everything on the replica's disk. It lacks committed entries that only the lost replicas had, and
+// includes entries that this replica received but did not know to be committed. A tick that never ran may therefore
+// count as claimed, but no tick runs twice. Given backups of two replicas, choose the one with the higher term, then
+// the higher index (see [BackupGroup]).
 //
-// It returns an error matching ErrDirectory if dir is not a replica's, is in use or is
-// damaged; ErrFormat if a newer version wrote it; or the error of w.
+// It returns an error matching ErrDirectory if dir is not a replica's directory, is in use or is corrupt; ErrFormat if
+// a newer version wrote it; or the error of w.
 func BackupDirectory(dir string, w io.Writer) error {
 	s, err := replica.OpenStopped(dir)
 	if err != nil {

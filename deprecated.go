@@ -13,7 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// This file keeps programs written for earlier releases working. Nothing else builds on it.
+// This file keeps programs written for earlier releases working. No other code depends on it.
 
 // Exclusive is the former name of ModeExclusive.
 //
@@ -150,7 +150,8 @@ func (n *Node) Resize(ctx context.Context, name string, limit int) error {
 	return err
 }
 
-// legacyLimitError matches ErrPermits without adding its text, which is about something else today.
+// A legacyLimitError makes an error also match ErrPermits. It omits the text of ErrPermits, which describes a different
+// condition.
 type legacyLimitError struct{ error }
 
 func (e legacyLimitError) Unwrap() []error { return []error{e.error, ErrPermits} }
@@ -232,8 +233,8 @@ func (n *Node) ReplaceReplica(ctx context.Context, dead, id uint64, address stri
 	}})
 }
 
-// Upgrade always fails: with Err if the hold is over, and otherwise with ErrUpgrade, since two
-// readers that both wait to write would deadlock.
+// Upgrade always fails, because two readers that both waited to write would deadlock. It returns the error of
+// [Hold.Err] if the hold has ended, and otherwise ErrUpgrade.
 //
 // Deprecated: Release the hold, and acquire the lock exclusively.
 func (h *Hold) Upgrade(ctx context.Context) error {
@@ -246,15 +247,14 @@ func (h *Hold) Upgrade(ctx context.Context) error {
 	return ErrUpgrade
 }
 
-// Locker returns the lock of a name as a sync.Locker, which goroutines may share.
+// Locker returns the named lock as a sync.Locker, which goroutines may share.
 //
-// Lock waits indefinitely, also without a quorum and across lost sessions. It panics if the lock
-// can never be granted, as with ErrInvalid, ErrMode or ErrClosed. Unlock does not wait for the
-// cluster. If the lock was lost, Unlock calls lost with the *LostError, or panics with it if
-// lost is nil. Unlock of an unlocked Locker panics.
+// Lock waits indefinitely, even without a quorum and across lost sessions. It panics if the lock can never be granted,
+// as with ErrInvalid, ErrMode or ErrClosed. Unlock does not wait for the cluster. If the lock was lost, Unlock calls
+// lost with the *LostError, or panics with it if lost is nil. Unlock of an unlocked Locker panics.
 //
-// Deprecated: Use [Node.Do] or [Node.Acquire]. Code under a Locker has no fencing token, and
-// keeps running after the lock is lost.
+// Deprecated: Use [Node.Do] or [Node.Acquire]. Code under a Locker has no fencing token, and keeps running after the
+// lock is lost.
 func (n *Node) Locker(name string, lost func(err error)) sync.Locker {
 	return &syncLocker{node: n, name: name, onLost: lost, sem: make(chan struct{}, 1)}
 }

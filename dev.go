@@ -13,22 +13,22 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 )
 
-// Dev returns the options of a cluster of one replica on a developer's machine: Open(Dev()) needs nothing else. The replica
-// listens on a free port of loopback, and its Dir is a temporary directory, which Close and Shutdown remove. Set other
-// options, or another Dir that is kept, before you call Open. ElectionTimeout is 100 ms, so a session may have a shorter TTL
-// than the default allows.
+// Dev returns the options for a single-replica cluster on a developer's machine. Open(Dev()) needs no other setup. The
+// replica listens on a free loopback port, and its Dir is a temporary directory that Close and Shutdown remove. You may
+// change the options before calling Open. A Dir that you set is not removed. ElectionTimeout is 100 ms, which allows
+// shorter session TTLs than the default.
 //
-// It is not for production, where each process would have a cluster, and so locks, of its own. With a Logger, the
-// replica warns of that. docs/FIRST-HOUR.md leads from one replica to five.
+// Do not use Dev in production: each process would form its own cluster, with its own locks. The replica logs a warning
+// about this if Logger is set. docs/FIRST-HOUR.md shows how to go from one replica to five.
 func Dev() Options {
 	address, dir := "127.0.0.1:0", filepath.Join(os.TempDir(), "quorumlock-"+rand.Text())
-	if l, err := net.Listen("tcp", address); err == nil { // else Open refuses port 0
+	if l, err := net.Listen("tcp", address); err == nil { // on failure, Open rejects port 0
 		address = l.Addr().String()
 		_ = l.Close()
 	}
 	return Options{
 		ReplicaID: 1, Address: address, Members: map[uint64]string{1: address}, Dir: dir,
-		ElectionTimeout: limits.MinElectionTimeout, // it elects itself, so nothing can be late
+		ElectionTimeout: limits.MinElectionTimeout, // a single replica never waits for a peer
 		overrides: node.Overrides{OpenEngine: func(c replica.Config, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {
 			host, id, err := replica.Open(c, m, ev)
 			if err != nil {
@@ -39,7 +39,7 @@ func Dev() Options {
 	}
 }
 
-// A tempDirHost host removes its directory when it ends.
+// A tempDirHost is a raft.Host that removes its directory on Close.
 type tempDirHost struct {
 	raft.Host
 	dir string

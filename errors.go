@@ -5,212 +5,210 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// Refusals: the cluster answered no.
+// Errors for requests that the cluster rejected.
 var (
-	// ErrHeld is returned when the lock is held, also by the same session: at once by
-	// TryAcquire, and by Acquire when ctx ends while it waits in the queue. The error is a *HeldError,
-	// which names the holders.
+	// ErrHeld is returned when the lock is already held, even by the same session. TryAcquire returns it at once, and
+	// Acquire returns it if ctx ends while the call waits in the queue. The error is a *HeldError, which names the
+	// holders.
 	ErrHeld = errs.ErrHeld
-	// ErrQueueFull is returned when the wait queue has reached its limit (MaxQueue), or the
-	// session its limit of waits (MaxWaits).
+	// ErrQueueFull is returned when the lock's wait queue has reached MaxQueue, or the session has reached MaxWaits.
 	ErrQueueFull = errs.ErrQueueFull
-	// ErrNotHeld is returned by Hold.Err after Release, and by calls about a hold, session
-	// or job that does not exist.
+	// ErrNotHeld is returned when the target of a call does not exist: by Hold.Err after Release, and by Admin methods
+	// for an unknown hold, session or job. Unlike ErrLost, it does not report that a lock was taken from its holder.
+	// Nor is it the result of a failed TryAcquire: that is ErrHeld.
 	ErrNotHeld = errs.ErrNotHeld
-	// ErrMode is returned when the name is in use in another mode, or as a counted lock
-	// with another limit. The error is a *ModeError, which names both.
+	// ErrMode is returned when the name is in use in another mode, or as a counted lock with another limit. The error
+	// is then a *ModeError, which has both modes. ErrMode is also returned for an operation that the mode does not
+	// support.
 	ErrMode = errs.ErrMode
-	// ErrPermits is returned to a waiter that asked for more permits than the lock has
-	// after Admin.Resize.
+	// ErrPermits is returned to a waiter that requested more permits than the lock has after Admin.Resize.
 	ErrPermits = errs.ErrPermits
-	// ErrNoWaiter is returned by Hold.HandOver when the session does not wait for the lock.
+	// ErrNoWaiter is returned by Hold.HandOver when the target session is not waiting for the lock.
 	ErrNoWaiter = errs.ErrNoWaiter
-	// ErrTooManyJobs is returned by ClaimTick for a new job when the cluster already
-	// remembers MaxJobs: see Admin.ForgetJob.
+	// ErrTooManyJobs is returned by ClaimTick for a new job when the cluster already stores MaxJobs jobs. See
+	// Admin.ForgetJob.
 	ErrTooManyJobs = errs.ErrTooManyJobs
-	// ErrTickAhead is returned by ClaimTime when the planned time, or the last claimed one,
-	// is more than MaxTickAhead in the future. The error is a *TickError, which says which.
+	// ErrTickAhead is returned by ClaimTime when the planned time or the last claimed time is more than MaxTickAhead in
+	// the future. The error is a *TickError, which has both times.
 	ErrTickAhead = errs.ErrTickAhead
 )
 
-// Losses: a hold or a session ended.
+// Errors for a hold or a session that has ended.
 var (
-	// ErrLost is returned when a hold ended although its holder did not release it. The
-	// error is a *LostError, which has the cause.
+	// ErrLost is returned when a hold ended without being released by its holder. The error is a *LostError, which has
+	// the cause.
 	ErrLost = errs.ErrLost
-	// ErrSessionExpired is returned when the session was not renewed in time: the cluster
-	// ended it, or this process can no longer trust it.
+	// ErrSessionExpired is returned when the session was not renewed in time: either the cluster expired it, or its
+	// local lease ran out on this process's clock.
 	ErrSessionExpired = errs.ErrSessionExpired
 	// ErrSessionClosed is returned after Session.Close.
 	ErrSessionClosed = errs.ErrSessionClosed
-	// ErrRevoked is returned when an operator forced the hold or the session to end. The
-	// error is a *RevokedError, which says who did and why.
+	// ErrRevoked is returned when an operator forced the hold or the session to end. The error is a *RevokedError,
+	// which has the operator and the reason.
 	ErrRevoked = errs.ErrRevoked
 	// ErrMaxHold is returned when the hold has reached its MaxHold.
 	ErrMaxHold = errs.ErrMaxHold
 )
 
-// Conditions of the cluster or of this process: a retry may succeed.
+// Errors caused by the state of the cluster or of this process. A retry may succeed, except after ErrClosed and
+// ErrRemoved.
 var (
-	// ErrNoQuorum is returned when a majority of the replicas does not answer. A call whose
-	// ctx ends before its answer returns an error that matches ctx's error. The error
-	// matches ErrNoQuorum as well only if the call had enough time: this replica hears no
-	// leader or no majority, or got no answer within an election timeout. In both cases it
-	// is unknown whether the call took effect, but it leaves nothing behind: a lock that it
-	// took is released, and a request that was not sent yet never is. errors.As finds a
-	// *NoQuorumError, which says who cannot be reached, and why. A client finds it once its replica has told it.
+	// ErrNoQuorum is returned when a quorum (a majority of the voters) does not respond. It reports an outage, whereas
+	// ErrMajority rejects a membership change that would cause one.
 	//
-	// On a client, ClaimTick, ClaimTime and the calls of Admin may return ErrNoQuorum before ctx ends, if
-	// the answer was lost and cannot be recovered. It is then unknown whether the call took effect.
+	// A call whose ctx ends before the response returns an error that matches ctx's error. The error also matches
+	// ErrNoQuorum only if the call had enough time: this replica has no contact with a leader or a quorum, or got no
+	// response within an election timeout. Either way, it is unknown whether the call took effect, but it leaves
+	// nothing behind: a lock that it took is released, and an unsent request is dropped. errors.As finds a
+	// *NoQuorumError, which lists the unreachable replicas and the reasons. On a client, it does so once the client's
+	// replica has reported them.
+	//
+	// On a client, ClaimTick, ClaimTime and the Admin methods may return ErrNoQuorum before ctx ends, if the response
+	// was lost and cannot be recovered. It is then unknown whether the call took effect.
 	ErrNoQuorum = errs.ErrNoQuorum
-	// ErrBusy is returned at once when the node's send queue is full: one for acquires, one
-	// for other calls. Calls whose ctx has ended do not count. An acquire of a client also gets it if
-	// the cluster is so overloaded that no answer could come before the deadline of its ctx.
+	// ErrBusy is returned at once when the node's send queue is full. Acquires and other calls have separate queues,
+	// and calls whose ctx has ended do not count. A client's acquire also returns ErrBusy if the cluster is too
+	// overloaded to respond before ctx's deadline.
 	ErrBusy = errs.ErrBusy
-	// ErrQuota is returned at once when an acquire would exceed one of Options.Quotas. The
-	// error is a *QuotaError, which says which quota, and when to retry.
+	// ErrQuota is returned at once when an acquire would exceed one of Options.Quotas. The error is a *QuotaError,
+	// which has the quota and the time to wait before a retry.
 	ErrQuota = errs.ErrQuota
-	// ErrTransfer is returned when the chosen replica did not become leader in time.
+	// ErrTransfer is returned by Admin.TransferLeadership when the target did not become leader in time.
 	ErrTransfer = errs.ErrTransfer
-	// ErrReplicaAlive is returned by ReplaceReplica when the replica to be replaced was
-	// heard a moment ago.
+	// ErrReplicaAlive is returned by Admin.ReplaceReplica when the replica to be replaced has responded recently.
 	ErrReplicaAlive = errs.ErrReplicaAlive
-	// ErrMajority is returned for a change of the members that would leave no reachable
-	// majority. Nothing was changed.
+	// ErrMajority is returned when a membership change is rejected because it would leave the cluster without a
+	// reachable quorum. Nothing was changed. In contrast, ErrNoQuorum means that a quorum did not respond, and that the
+	// outcome is unknown.
 	ErrMajority = errs.ErrMajority
-	// ErrUnfinished is returned when ctx ended before a change of the members was complete.
-	// The same call continues it.
+	// ErrUnfinished is returned when ctx ended before a membership change was complete. Repeat the call to resume the
+	// change.
 	ErrUnfinished = errs.ErrUnfinished
 	// ErrClosed is returned after Node.Close or Node.Shutdown.
 	ErrClosed = errs.ErrClosed
-	// ErrRemoved is returned when this replica was removed from the cluster. Its process
-	// has lost its locks, and its replica id can never be used again.
+	// ErrRemoved is returned when this replica was removed from the cluster. Its process has lost its locks, and its
+	// replica ID can never be used again.
 	ErrRemoved = errs.ErrRemoved
 )
 
-// Mistakes: a retry cannot succeed.
+// Errors of usage, configuration or stored data. A retry cannot succeed.
 var (
-	// ErrInvalid is returned for an invalid argument or option of a call. The error is an
-	// *InvalidError, which has the argument, its value and the rule.
+	// ErrInvalid is returned for an invalid argument or option of a call. The error is an *InvalidError, which has the
+	// argument, its value and the violated rule.
 	ErrInvalid = errs.ErrInvalid
-	// ErrNotReplica is returned by a client, a node of package remote, for what only a replica can do: the calls of
-	// Admin that change members or leaders, write a backup, or end what belongs to others.
+	// ErrNotReplica is returned by a client (see package remote) for an operation that requires a replica: the Admin
+	// methods that change the membership or the leader, write a backup, or force a hold or session to end.
 	ErrNotReplica = errs.ErrNotReplica
-	// ErrDenied is returned to a client, a node of package remote, for what the application at the other end does not
-	// allow it. The error has the reason that the application gave.
+	// ErrDenied is returned by a client (see package remote) when the application that serves it does not authorize the
+	// call. The error includes the application's reason.
 	ErrDenied = errs.ErrDenied
-	// ErrTakenOver is returned by a client, a node of package remote, once another process has begun with its identity.
+	// ErrTakenOver is returned by a client (see package remote) after another process has connected with its identity.
 	ErrTakenOver = errs.ErrTakenOver
-	// ErrNotMember is returned for a replica id that is not in the cluster, or that has no
-	// vote where one is needed.
+	// ErrNotMember is returned by an Admin method that needs an existing member, when the replica ID is not in the
+	// cluster, or is not a voter where a voter is required. For a replica that cannot be added, see ErrMember.
 	ErrNotMember = errs.ErrNotMember
-	// ErrMember is returned for a replica that cannot be added: its id is 0 or belongs to a
-	// member with another address; its address is invalid or belongs to another member; or
-	// it has a vote already and so cannot replace a dead replica.
+	// ErrMember is returned when a replica cannot be added to the cluster: its ID is invalid or belongs to a member
+	// with another address; its address is invalid or belongs to another member; or it is already a voter and so cannot
+	// replace a dead replica. It concerns one new replica, whereas ErrNotMember concerns a missing one, and ErrMembers
+	// concerns Options.Members.
 	ErrMember = errs.ErrMember
-	// ErrUsedReplica is returned for a replica id that was removed. It matches ErrMember.
+	// ErrUsedReplica is returned for an attempt to reuse the ID of a removed replica. It matches ErrMember.
 	ErrUsedReplica = errs.ErrUsedReplica
-	// ErrLastVoter is returned for the removal of the last replica with a vote.
+	// ErrLastVoter is returned for an attempt to remove the only voter.
 	ErrLastVoter = errs.ErrLastVoter
-	// ErrOptions is returned by Open for invalid options. The error lists every fault, not
+	// ErrOptions is returned for invalid options of a node or a session. The error from Open lists every problem, not
 	// just the first.
 	ErrOptions = errs.ErrOptions
-	// ErrDirectory is returned by Open when Dir belongs to another replica,
-	// cluster or host, is in use, or holds damaged data.
+	// ErrDirectory is returned by Open when Dir belongs to another replica, cluster or host, is in use, or contains
+	// corrupt data.
 	ErrDirectory = errs.ErrDirectory
-	// ErrWiped is returned when this replica's directory is new although its peers have
-	// seen the replica before. Votes and acknowledged entries are lost with a wiped
-	// directory. A replica that forgot them could help to grant one lock twice, so its
-	// peers refuse it.
+	// ErrWiped is returned when this replica's directory is new although its peers have seen the replica before. A
+	// wiped replica has forgotten its votes and acknowledged entries, and could help to grant a lock twice, so its
+	// peers reject it.
 	ErrWiped = errs.ErrWiped
-	// ErrMembers is returned when the initial members disagree on the ids in
-	// Options.Members, or when these differ from the ones the directory was bootstrapped with. It is also returned
-	// when a new initial member finds a running cluster at one of their addresses: the
-	// cluster was bootstrapped already.
+	// ErrMembers is returned at startup for a conflict over Options.Members: the initial members disagree on the IDs;
+	// the IDs differ from those that the directory was bootstrapped with; or a new initial member finds an already
+	// bootstrapped cluster at one of the addresses. Unlike ErrMember and ErrNotMember, it concerns this replica's
+	// configuration, not the argument of a membership change.
 	ErrMembers = errs.ErrMembers
-	// ErrBackup is returned for a file that is no backup, or a truncated or damaged one,
-	// and for a backup that cannot be restored into this cluster.
+	// ErrBackup is returned for a file that is not a backup, is truncated or corrupt, or cannot be restored into this
+	// cluster.
 	ErrBackup = errs.ErrBackup
 	// ErrGroups is returned when Options.Groups differs from the number of Raft groups that
 	// the cluster was bootstrapped with, and for a group that does not exist.
 	ErrGroups = errs.ErrGroups
-	// ErrFormat is returned when the log, a snapshot or a backup has a format that this
-	// version does not know: a newer version wrote it, or it is damaged.
+	// ErrFormat is returned when the log, a snapshot or a backup has an unknown format: either a newer version wrote
+	// it, or it is corrupt. It is also returned for a fast name until all replicas are upgraded to support the fast
+	// tier.
 	ErrFormat = errs.ErrFormat
 )
 
-// Retryable reports whether the call that returned err may succeed if it is repeated with
-// the same arguments, on the same node. It is for loops that retry an acquire, a claim of a
-// tick or a change of the members.
+// Retryable reports whether the call that returned err may succeed if it is repeated with the same arguments on the
+// same node. Use it in loops that retry an acquire, the claim of a tick or a membership change.
 //
-// It returns true for
+// It returns true for:
 //
-//   - passing conditions: ErrNoQuorum, ErrBusy, ErrQuota, ErrHeld, ErrQueueFull,
-//     ErrTransfer, ErrReplicaAlive, ErrMajority, ErrUnfinished and ErrTickAhead. A
-//     *QuotaError says how long to wait;
-//   - a lost hold or session: ErrLost, ErrMaxHold, ErrRevoked, ErrSessionExpired and
-//     ErrSessionClosed. Node's own methods continue on a new session, but a *Session that
-//     has ended stays ended. This includes a Do whose function returned context.Canceled
-//     because of the loss, unless the caller's ctx was canceled too;
-//   - a passed deadline: retry with a ctx that has a later one.
+//   - Transient conditions: ErrNoQuorum, ErrBusy, ErrQuota, ErrHeld, ErrQueueFull, ErrTransfer, ErrReplicaAlive,
+//     ErrMajority, ErrUnfinished and ErrTickAhead. A [*QuotaError] says how long to wait.
+//   - A lost hold or session: ErrLost, ErrMaxHold, ErrRevoked, ErrSessionExpired and ErrSessionClosed. The methods of
+//     Node continue on a new default session, but a *Session that has ended cannot be used again. This case includes a
+//     Do whose function returned context.Canceled because of the loss, unless the caller's ctx was canceled too.
+//   - An exceeded deadline. Retry with a ctx that has a later deadline.
 //
-// It returns false for everything else: nil, a closed or removed node, although that ends
-// sessions too, a canceled ctx, an error of the caller's own function, and mistakes such as
-// a name that the program uses in two modes (ErrMode), too many jobs (ErrTooManyJobs) or an
-// unusable directory.
+// It returns false for everything else: nil, a closed or removed node (although its sessions end too), a canceled ctx,
+// an error from the caller's own function, and usage errors such as one name in two modes (ErrMode), too many jobs
+// (ErrTooManyJobs) or an unusable directory.
 //
-// After an error that matches ErrNoQuorum or a ctx error it is unknown whether the call
-// took effect: see ErrNoQuorum. Wait between retries, with jitter.
+// After an error that matches [ErrNoQuorum] or a context error, it is unknown whether the call took effect. Back off
+// between retries, with jitter.
 func Retryable(err error) bool { return errs.Retryable(err) }
 
-// An InvalidError says which argument or option is invalid, and why. It matches ErrInvalid
-// with errors.Is, and any *InvalidError with the same What.
+// An InvalidError describes an invalid argument or option. With errors.Is, it matches ErrInvalid and any *InvalidError
+// with the same What.
 //
 // See [locktype.InvalidError] for its fields.
 type InvalidError = locktype.InvalidError
 
-// A NoQuorumError says who was missing when a majority did not answer. It matches ErrNoQuorum.
+// A NoQuorumError lists the replicas that were unreachable when a quorum did not respond. It matches ErrNoQuorum.
 //
 // See [locktype.NoQuorumError] for its fields.
 type NoQuorumError = locktype.NoQuorumError
 
-// A LostError says which hold was lost, when and why. It matches ErrLost with errors.Is,
-// and its cause:
+// A LostError reports which hold was lost, when and why. With errors.Is, it matches ErrLost and its cause, which is one
+// of:
 //
-//   - ErrSessionExpired, and ErrNoQuorum too if the session could not be renewed for so
-//     long that this process no longer trusts it. For a lock of the fast tier, the one
-//     replica that granted it is the quorum, and the error says if that cannot be reached;
-//   - ErrSessionClosed, ErrMaxHold or ErrRevoked;
-//   - ErrClosed after the node was closed, or the error that stopped it, such as
-//     ErrRemoved.
+//   - ErrSessionExpired. The error also matches ErrNoQuorum if the session's local lease ran out because renewals
+//     failed. For a fast lock, the replica that granted the lock stands in for the quorum, and the error reports
+//     whether that replica is unreachable.
+//   - ErrSessionClosed, ErrMaxHold or ErrRevoked.
+//   - ErrClosed if the node was closed, or else the error that stopped the node, such as ErrRemoved.
 //
 // See [locktype.LostError] for its fields.
 type LostError = locktype.LostError
 
-// A RevokedError says who forced a hold or a session to end, and why. It matches
-// ErrRevoked.
+// A RevokedError reports which operator forced a hold or a session to end, and why. It matches ErrRevoked.
 //
 // See [locktype.RevokedError] for its fields.
 type RevokedError = locktype.RevokedError
 
-// A HeldError says who holds a lock that was not granted. It matches ErrHeld with
-// errors.Is, and ctx's error too if ctx ended the wait.
+// A HeldError lists the holders of a lock that was not granted. With errors.Is, it matches ErrHeld, and also ctx's
+// error if ctx ended the wait.
 //
 // See [locktype.HeldError] for its fields.
 type HeldError = locktype.HeldError
 
-// A ModeError says in which mode a name is in use. It matches ErrMode.
+// A ModeError reports the mode in which a name is in use. It matches ErrMode.
 //
 // See [locktype.ModeError] for its fields.
 type ModeError = locktype.ModeError
 
-// A QuotaError says which of Options.Quotas an acquire would exceed. It matches ErrQuota.
+// A QuotaError reports which of Options.Quotas an acquire would exceed. It matches ErrQuota.
 //
 // See [locktype.QuotaError] for its fields.
 type QuotaError = locktype.QuotaError
 
-// A TickError says which time could not be claimed because a clock is wrong: this
-// process's, or that of the process that claimed the last tick. It matches ErrTickAhead.
+// A TickError reports a time that could not be claimed because a clock is wrong, either in this process or in the
+// process that claimed the last tick. It matches ErrTickAhead.
 //
 // See [locktype.TickError] for its fields.
 type TickError = locktype.TickError

@@ -9,11 +9,10 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A Hold is a granted lock, until it is released or lost. It is safe for concurrent use.
+// A Hold represents a granted lock. It ends when the lock is released or lost. A Hold is safe for concurrent use.
 //
-// A hold by itself does not protect a store: a process can be stopped between its last
-// check of Err and its write, for longer than its lease. Pass Token to the store with each
-// write, and let the store refuse an older one; see package fencing.
+// A hold alone does not protect a store: a process can be paused for longer than its lease between its last check of
+// Err and its write. Pass [Hold.Token] with each write, and make the store reject older tokens. See package [fencing].
 type Hold session.Hold
 
 func (h *Hold) impl() *session.Hold { return (*session.Hold)(h) }
@@ -21,105 +20,105 @@ func (h *Hold) impl() *session.Hold { return (*session.Hold)(h) }
 // Name returns the name of the lock.
 func (h *Hold) Name() string { return h.impl().Name() }
 
-// Token returns the fencing token, which is larger than that of every earlier hold of this
-// name. Readers that overlap have the same one. For a hold on several names it is the
-// largest of their tokens, which is valid for each of them; see TokenFor. If those names
-// are in different groups (Options.Groups) no token is valid for all, and Token returns
-// zero, which every guard of package fencing refuses.
+// Token returns the fencing token, which is larger than the token of every earlier hold of this name. Shared holds that
+// overlap have the same token.
+//
+// For a hold on several names, Token returns the largest of their tokens, which is valid for each name (see
+// [Hold.TokenFor]). If the names are in different groups (Options.Groups), no token is valid for all of them, and Token
+// returns zero, which every guard of package fencing rejects.
 func (h *Hold) Token() fencing.Token { return h.impl().Token() }
 
-// Session returns the session that the hold belongs to. For a lock of the fast tier it is one
-// in the lock's slot, with an id of its own. What is acquired through that one belongs to the
-// session, or the node, that was asked for the lock. Once the process has not used the slot for
-// a while, that one ends with ErrSessionClosed, and its acquires still work.
+// Session returns the session that owns the hold.
+//
+// A fast lock belongs to a separate session, with its own ID, in the lock's slot (its partition of the fast tier).
+// Locks acquired through that slot session belong to the Session or Node that requested the fast lock. When the process
+// has not used the slot for a while, the slot session ends with ErrSessionClosed, but its acquire methods keep working.
 func (h *Hold) Session() *Session { return (*Session)(h.impl().Session()) }
 
-// Done returns a channel that is closed when the hold is released or lost. If the process
-// was stopped, the channel is closed soon after it resumes; Err reports the loss
-// immediately.
+// Done returns a channel that is closed when the hold is released or lost. If the process was paused, the channel is
+// closed shortly after it resumes, whereas [Hold.Err] reports the loss immediately.
 func (h *Hold) Done() <-chan struct{} { return h.impl().Done() }
 
-// Err returns nil while the lock is held. After a loss it returns a *LostError, which
-// matches ErrLost and its cause; after Release it returns ErrNotHeld. It checks the clock
-// itself, so it is right in a process that has just woken from a long stop, before any
-// timer has run. It needs no network.
+// Err returns nil while the lock is held. After a loss it returns a [*LostError], which matches ErrLost and the cause
+// of the loss. After Release it returns [ErrNotHeld].
+//
+// Err does not use the network. It reads the clock, so it is accurate even in a process that has just resumed from a
+// long pause and has not run any timer yet.
 func (h *Hold) Err() error { return h.impl().Err() }
 
-// Remaining returns for how long the lock is certainly held even if the cluster is not
-// heard again: 0 once it is not held. While renewals succeed it stays well above 0.
+// Remaining returns how long the lock is guaranteed to stay held if the cluster stops responding now, or 0 if the hold
+// has ended. The result stays well above 0 while renewals succeed.
 func (h *Hold) Remaining() time.Duration { return h.impl().Remaining() }
 
-// Context returns a copy of parent that ends when the hold does. context.Cause then returns
-// a *LostError, or ErrNotHeld after Release. Its Err checks the clock as Hold.Err does, so
-// it is right before Done is closed. If parent derives from the context of another hold, Err
-// checks that hold too. Call cancel when the context is no longer needed. With a nil parent the
-// copy has ended, with a cause matching ErrInvalid.
+// Context returns a copy of parent that is canceled when the hold ends. [context.Cause] then returns a [*LostError], or
+// ErrNotHeld after Release. Call cancel when the context is no longer needed.
+//
+// The context's Err method reads the clock as [Hold.Err] does, so it is accurate even before Done is closed. If parent
+// derives from the context of another hold, Err checks that hold too. If parent is nil, the returned context is already
+// canceled, with a cause matching ErrInvalid.
 func (h *Hold) Context(parent context.Context) (ctx context.Context, cancel context.CancelFunc) {
 	return h.impl().Context(parent)
 }
 
-// Validate asks the cluster whether the lock is held by this hold, and returns nil if it
-// was at some moment during the call. Otherwise it returns the error of Err, or an error
-// matching ctx's error if ctx ended first: see ErrNoQuorum.
+// Validate checks with the cluster that this hold still has the lock, and returns nil if it did at some moment during
+// the call. Otherwise it returns the same error as [Hold.Err]. If ctx ends first, the error matches ctx's error (see
+// [ErrNoQuorum]).
 func (h *Hold) Validate(ctx context.Context) error { return h.impl().Validate(ctx) }
 
-// Release releases the lock. The hold is over for this process at once, and Release returns
-// when the cluster has freed the lock for the next waiter. It ends only this hold, never a
-// newer one of the same name. It is idempotent: every call returns nil once the lock is
-// free.
+// Release releases the lock. In this process the hold ends immediately, and Release returns when the cluster has freed
+// the lock for the next waiter. It affects only this hold, never a newer hold of the same name. It is idempotent: every
+// call returns nil once the lock is free. If the hold was already lost, Release returns the [*LostError].
 //
-// If the lock lingers (Linger), Release returns at once, and this process keeps the lock.
+// With [Linger], Release returns at once and this process keeps the lock cached.
 //
-// When ctx ends first, the release continues in the background, and the error matches ctx's
-// error: see ErrNoQuorum. If ctx had ended before the call, Release still waits for up to
-// an election timeout, so that a deferred Release after a cancellation works. If the hold
-// was lost before, Release returns the *LostError.
+// If ctx ends first, the release continues in the background, and the error matches ctx's error (see [ErrNoQuorum]). If
+// ctx has already ended, Release still waits up to one election timeout, so that a deferred Release works after a
+// cancellation.
 func (h *Hold) Release(ctx context.Context) error { return h.impl().Release(ctx) }
 
-// Names returns the names of the locks, in order.
+// Names returns the names of the hold's locks, sorted.
 func (h *Hold) Names() []string { return h.impl().Names() }
 
-// TokenFor returns the fencing token for one of the hold's names, and zero for any other
-// name.
+// TokenFor returns the fencing token for one of the hold's names, or zero for any other name.
 func (h *Hold) TokenFor(name string) fencing.Token { return h.impl().TokenFor(name) }
 
 // Mode returns the mode in which the lock is held.
 func (h *Hold) Mode() Mode { return h.impl().Mode() }
 
-// Slots returns the permits of a counted lock that this hold has, in ascending order. No
-// other holder has any of them, so each of N workers can own the shard with its slot's
-// number. The tokens of a slot only grow, as those of a name do.
+// Slots returns the numbers of the permits that this hold has of a counted lock (see [Limit]), in ascending order. A
+// slot here means a permit, and is unrelated to the fast tier's partitions that [Node.Slots] returns.
+//
+// No other holder has the same permits, so each of N workers can own the shard with its permit's number. The tokens of
+// a permit only grow, like those of a name.
 func (h *Hold) Slots() []int { return h.impl().Slots() }
 
-// YieldRequests returns a channel on which the holder receives requests to give the lock
-// up; see Admin.RequestYield. It holds the latest request, and the holder decides. A
-// request can be lost if this replica falls so far behind that it receives a snapshot.
+// YieldRequests returns a channel that delivers requests to release the lock (see [Admin.RequestYield]). The channel
+// buffers the latest request, and the holder decides whether to comply. A request can be lost if this replica falls so
+// far behind that it receives a snapshot.
 func (h *Hold) YieldRequests() <-chan YieldRequest { return h.impl().YieldRequests() }
 
-// Downgrade turns an exclusive hold into a shared one, without releasing the lock in
-// between. The hold keeps its token, and shared waiters are granted. There is no upgrade:
-// two readers that both wait to write would wait for each other. Downgrade of a shared hold
-// does nothing.
+// Downgrade converts an exclusive hold to a shared one without releasing the lock. The hold keeps its token, and shared
+// waiters are granted the lock. Downgrading a shared hold does nothing. There is no upgrade, because two readers that
+// both waited to write would deadlock.
 //
-// It returns the *LostError if the hold was lost; ErrNotHeld after Release; an error
-// matching ErrMode for counted locks and for several names; ErrBusy; or an error matching
-// ctx's error if ctx ended first. It is then unknown whether the mode changes: see
-// ErrNoQuorum.
+// Downgrade returns the [*LostError] if the hold was lost, ErrNotHeld after Release, an error matching ErrMode for a
+// counted lock or several names, or ErrBusy. If ctx ends first, the error matches ctx's error, and the mode may or may
+// not change (see [ErrNoQuorum]).
 func (h *Hold) Downgrade(ctx context.Context) error { return h.impl().Downgrade(ctx) }
 
-// SetValue changes the value that the hold publishes: see Value. Errors are those of
-// Downgrade, and ErrInvalid.
+// SetValue changes the value that the hold publishes (see [Value]). It returns the errors of [Hold.Downgrade], and
+// ErrInvalid.
 func (h *Hold) SetValue(ctx context.Context, value string) error {
 	return h.impl().SetValue(ctx, value)
 }
 
-// HandOver gives an exclusive lock to a session that waits for it, ahead of earlier
-// waiters. If the session does not wait for the lock, HandOver returns ErrNoWaiter, and the
-// hold goes on. Otherwise the hold is over for this process at once, as after Release. If
-// the session stops waiting at that very moment, the next waiter gets the lock, and
-// HandOver returns ErrNoWaiter with the hold over, and its LockDelay applies as after a loss.
-// Other errors are those of Release, and ErrMode for a hold that is not exclusive or has
-// several names.
+// HandOver passes an exclusive lock to a waiting session, ahead of earlier waiters. If that session is not waiting for
+// the lock, HandOver returns [ErrNoWaiter] and the hold continues. Otherwise the hold ends immediately in this process,
+// as after Release.
+//
+// If the session stops waiting during the call, the next waiter gets the lock. HandOver then returns ErrNoWaiter
+// although the hold has ended, and the hold's LockDelay applies as after a loss. HandOver also returns the errors of
+// Release, and ErrMode for a hold that is not exclusive or has several names.
 func (h *Hold) HandOver(ctx context.Context, to sessions.ID) error {
 	return h.impl().HandOver(ctx, to)
 }

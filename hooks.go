@@ -9,7 +9,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/session/quota"
 )
 
-// Package remote is a module of its own, and reaches these through package link.
+// Package remote is a separate module that needs unexported parts of this package. It calls them through these hooks in
+// package link.
 func init() {
 	link.Open = func(ctx context.Context, options any, id *link.Identity, dial link.Dial) (any, error) {
 		return link.Connect(ctx, options, link.Route{Dial: dial, Identity: id})
@@ -45,4 +46,6 @@ func init() {
 	node.OverridesOf = func(options any) *node.Overrides { return &options.(*Options).overrides }
 }
 
+// nodeImpl returns the implementation of n, which must be a *Node. Package link passes nodes as any, because importing
+// this package would be an import cycle.
 func nodeImpl(n any) *node.Node { return n.(*Node).impl() }

@@ -10,16 +10,16 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
 
-// A syncLocker is the result of Node.Locker.
+// A syncLocker adapts a named lock to sync.Locker, for the deprecated Node.Locker.
 type syncLocker struct {
 	node   *Node
 	name   string
 	onLost func(error)
-	sem    chan struct{} // admits one goroutine at a time, since Unlock cannot say whose hold it means
+	sem    chan struct{} // admits one goroutine at a time, because Unlock does not identify a hold
 	hold   atomic.Pointer[Hold]
 }
 
-// Lock implements sync.Locker.
+// Lock blocks until it holds the lock. It retries transient errors with backoff, and panics on any other error.
 func (l *syncLocker) Lock() {
 	l.sem <- struct{}{}
 	for retry := backoff.Default(); ; {
@@ -38,7 +38,8 @@ func (l *syncLocker) Lock() {
 	}
 }
 
-// Unlock implements sync.Locker.
+// Unlock releases the lock without waiting for the cluster. If the lock was lost, Unlock calls onLost, or panics if
+// onLost is nil.
 func (l *syncLocker) Unlock() {
 	hold := l.hold.Swap(nil)
 	if hold == nil {

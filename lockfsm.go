@@ -8,68 +8,62 @@ import (
 	"github.com/quorumlock/quorumlock/internal/protocol"
 )
 
-// This file has the reads of the replicated state machine. Its rules are in internal/state/lockfsm.
+// This file contains the read-only methods of Node. The state machine that they read is in internal/state/lockfsm.
 
-// Describe returns the holders and waiters of a lock. It is linearizable: it shows the
-// effect of every call that returned before, on any replica. What a call left behind when
-// its ctx ended, such as a place in the queue, is already gone from reads on the replica
-// where it was called, and from reads on others once they have applied that. For a free
-// name, Holders and Waiters are empty. Errors match ErrInvalid, ErrClosed, or ctx's error
-// if ctx ended first: see ErrNoQuorum.
+// Describe returns the holders and waiters of the named lock. Both lists are empty for a free lock.
+//
+// Describe is linearizable: it reflects every call that returned earlier, on any replica. A call whose ctx ended is
+// cleaned up in the background, for example by removing its queue entry. Reads on the replica where that call was made
+// reflect the cleanup at once, and reads on other replicas do once they have applied it.
+//
+// The error matches ErrInvalid, ErrClosed, or ctx's error if ctx ends first (see [ErrNoQuorum]).
 func (n *Node) Describe(ctx context.Context, name string) (LockInfo, error) {
 	return n.impl().Reader().Describe(ctx, name)
 }
 
-// List yields the locks in use whose names begin with prefix, in the order of their names.
-// A lock is in use while it is held, waited for or kept back by a LockDelay. An empty
-// prefix matches all names.
+// List returns an iterator over the locks in use whose names begin with prefix, sorted by name. A lock is in use while
+// it is held, has waiters or is blocked by a LockDelay. An empty prefix matches all names.
 //
-// Each lock is shown as it was at some moment after List began, if it was still in use
-// then. Different locks may be shown at different moments, since List never holds up the
-// log. A lock that is in use all the while is always shown; one that is taken or freed
-// meanwhile may be missing. The sequence can be used again, which begins a new list, and by
-// several goroutines at once.
+// List never blocks the log, so the result is not a consistent snapshot. Each lock is shown as it was at some moment
+// after the iteration began, if it was still in use then. A lock that is in use throughout is always included, and a
+// lock that is acquired or freed during the iteration may be missing. The iterator may be reused, also concurrently,
+// and each use starts a new listing.
 //
-// The first list of a prefix reads the names of all locks, and sorts those that match. The
-// replica keeps them for about 30 seconds after their last use, and later lists cost only
-// as much as they yield.
+// The first listing of a prefix scans the names of all locks and sorts the matches. The replica caches them for about
+// 30 seconds after their last use, so the cost of later listings is proportional to what they yield.
 //
-// A list that may contain fast names waits for the owners of their slots: after the death of
-// one, for up to eight election timeouts.
+// A listing that may include fast names waits for the replicas that own the fast tier's slots. If an owner has died,
+// that takes up to eight election timeouts.
 //
-// An error ends the sequence, as its last pair, with a zero LockInfo. Errors are those of
-// Describe.
+// On an error, the iterator yields a zero LockInfo with the error, and stops. The errors are those of [Node.Describe].
 func (n *Node) List(ctx context.Context, prefix string) iter.Seq2[LockInfo, error] {
 	return n.ListAfter(ctx, prefix, "")
 }
 
-// ListAfter is List for the names that sort after a name, which need not be in use. To read
-// a list in pages, stop after each page and pass its last name to the next call. Each call
-// is a list of its own, and skips the earlier names at no cost.
+// ListAfter is like [Node.List], but yields only names that sort after the given name, which need not be in use. To
+// paginate, stop after each page and pass its last name to the next call. Each call is a separate listing, and skips
+// the earlier names at no cost.
 func (n *Node) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[LockInfo, error] {
 	return n.impl().Reader().ListAfter(ctx, prefix, after)
 }
 
-// Watch yields every change of the locks whose names begin with prefix, in the order of the
-// log, as this node's replica applies it. An empty prefix matches all names. With several
-// groups (Options.Groups) the order holds within each group, and so for each name, but not
-// between groups.
+// Watch returns an iterator over every change to the locks whose names begin with prefix, in log order, as this node's
+// replica applies it. An empty prefix matches all strict names. With several groups (Options.Groups), events are
+// ordered within each group, and therefore for each name, but not across groups.
 //
-// Watch starts with a snapshot. Events of kind EventSnapshot show the locks in use, a few
-// at a time, each followed by its changes; EventSynced says that the snapshot is complete.
-// The node keeps some ten thousand changes for all readers together. A reader that falls
-// further behind gets EventMissed and a new snapshot, and so does one whose replica
-// received a snapshot: no change is skipped silently. Without readers, Watch costs nothing.
+// Watch starts with a snapshot. EventSnapshot events show the locks in use, a few at a time, each followed by its
+// changes. EventSynced marks the end of the snapshot. The node buffers roughly ten thousand changes, shared by all
+// watchers. If a watcher falls further behind, or its replica receives a Raft snapshot, the watcher gets EventMissed
+// and a new snapshot, so no change is skipped silently. The buffer costs nothing while there are no watchers.
 //
-// A client (package remote) watches through the replica behind its link. If the link breaks, Watch goes on through
-// another one, with EventMissed and a new snapshot.
+// A client watches through the replica that it is connected to. If the connection breaks, Watch continues on another
+// replica, with EventMissed and a new snapshot.
 //
-// Names of the fast tier are watched with a prefix that begins with FastPrefix. Others show none of them: there may be a hundred
-// times as many changes there, and to watch them keeps all slots of the tier in use.
+// Fast locks are reported only if prefix begins with [FastPrefix], because the fast tier may have a hundred times as
+// many changes, and watching it keeps all its slots active.
 //
-// The sequence ends when ctx ends or the node is closed, with an error and a zero Event as
-// its last pair: ctx's error, which also matches ErrNoQuorum if the snapshot could not
-// begin, or ErrClosed.
+// When ctx ends or the node is closed, the iterator yields a zero Event with an error, and stops. The error is
+// ErrClosed or ctx's error, which also matches ErrNoQuorum if the snapshot could not start.
 func (n *Node) Watch(ctx context.Context, prefix string) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
 		if err := check.Context(ctx); err != nil {
@@ -80,33 +74,38 @@ func (n *Node) Watch(ctx context.Context, prefix string) iter.Seq2[Event, error]
 	}
 }
 
-// Sessions returns the live sessions in the order of their ids. It is linearizable, and its
-// errors are those of Describe. Holds that MinHold keeps after the end of their session
-// belong to none.
+// Sessions returns the live sessions, sorted by ID. It is linearizable, and returns the errors of [Node.Describe]. A
+// hold that MinHold keeps after its session has ended belongs to no session.
 //
-// A process has a session of its own in each slot of the fast tier that it uses. Of these, Sessions shows those that hold or wait for
-// something, unless the owner of the slot does not answer within an election timeout: see Node.Slots.
+// A process has a separate session in each fast-tier slot that it uses (see [Node.Slots]). Sessions includes those that
+// have a hold or a wait, unless the slot's owner does not respond within an election timeout.
 func (n *Node) Sessions(ctx context.Context) ([]SessionInfo, error) {
 	return n.impl().Reader().Sessions(ctx)
 }
 
-// Clients returns the clients that the cluster knows, in the order of their numbers. It is linearizable but for what
-// concerns links, and its errors are those of Describe.
+// Clients returns the clients known to the cluster, sorted by client number. It is linearizable, except for the
+// information about links (the clients' connections to replicas). It returns the errors of [Node.Describe].
 func (n *Node) Clients(ctx context.Context) ([]ClientInfo, error) {
 	return n.impl().Role().Clients(ctx)
 }
 
-// Jobs returns the jobs whose names begin with prefix, in the order of their names. It is
-// linearizable, and its errors are those of Describe.
+// Jobs returns the jobs (see [Node.ClaimTick]) whose names begin with prefix, sorted by name. It is linearizable, and
+// returns the errors of [Node.Describe].
 func (n *Node) Jobs(ctx context.Context, prefix string) ([]JobInfo, error) {
 	return n.impl().Reader().Jobs(ctx, prefix)
 }
 
-// Slots returns the slots of the fast tier, in order. Who owns them is linearizable, and the errors are those of Describe. Each owner
-// has an election timeout to say what is in its slot.
+// Slots returns the slots of the fast tier, in order. A slot here means a partition of the fast names, owned by one
+// replica. It is unrelated to the permits of a counted lock that [Hold.Slots] returns.
+//
+// The ownership of the slots is linearizable. Each owner has one election timeout to report the contents of its slot.
+// Slots returns the errors of [Node.Describe].
 func (n *Node) Slots(ctx context.Context) ([]SlotInfo, error) { return n.impl().Tier().Slots(ctx) }
 
-// AllowStale returns a context with which Describe, List, Watch, Sessions, Clients, Jobs and Admin.Members ask nobody on a
-// replica. They show what it has applied, which may be out of date, and nothing of the fast tier. It is for people who look
-// at a cluster that has no majority, to see who held what. A program must decide nothing by it.
+// AllowStale returns a context that lets reads succeed without a quorum. On a replica, Describe, List, Watch, Sessions,
+// Clients, Jobs and Admin.Members then contact no other replica. They return the locally applied state, which may be
+// stale and excludes the fast tier.
+//
+// AllowStale is for operators who want to see who held which lock in a cluster that has lost its quorum. A program must
+// not base decisions on the results.
 func AllowStale(ctx context.Context) context.Context { return protocol.AllowStale(ctx) }

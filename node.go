@@ -12,20 +12,26 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 )
 
-// A Node is this process's replica of the cluster, and the way to its locks. It is safe for
-// concurrent use. Open starts it; Shutdown or Close ends it.
+// A Node is a process's handle on the cluster and its locks. It is either a replica or a client. A replica, returned by
+// [Open], stores the Raft log. A client, returned by Connect of package [github.com/quorumlock/quorumlock/remote], has
+// no address or directory, and takes locks over a link (its connection to a replica).
+//
+// Both kinds have the same locking methods and guarantees. [Node.Detach] and [Node.Resumed] are only for clients. Some
+// methods of [Admin] are only for replicas, and return [ErrNotReplica] on a client.
+//
+// A Node is safe for concurrent use. Stop it with [Node.Shutdown] or [Node.Close].
 type Node node.Node
 
 func (n *Node) impl() *node.Node { return (*node.Node)(n) }
 
-// Open starts this replica and returns at once. Calls on the node wait until the cluster
-// has a majority; Ready waits for that alone.
+// Open starts a replica and returns without waiting for the other replicas. Calls on the node block until the cluster
+// has a quorum. Use [Node.Ready] to wait for the quorum explicitly.
 //
-// Open returns an error matching ErrOptions, listing every fault, before it touches
-// anything; ErrDirectory, ErrMembers, ErrGroups, ErrWiped or ErrRemoved if Dir does not fit
-// this replica; ErrBackup, ErrFormat or the file system's error if Restore cannot be read;
-// or the network's error if Listen cannot be bound. With Peers, an empty directory gets its
-// replica id after Open has returned, and Ready reports what fails from then on.
+// If the options are invalid, Open changes nothing and returns an error that matches [ErrOptions] and lists every
+// problem. It returns ErrDirectory, ErrMembers, ErrGroups, ErrWiped or ErrRemoved if Dir does not fit this replica;
+// ErrBackup, ErrFormat or the file system's error if Restore cannot be read; and the network's error if Listen cannot
+// be bound. With Peers, a replica with an empty directory gets its ID after Open has returned, and Ready reports any
+// later failure.
 func Open(opts Options) (*Node, error) {
 	opts, err := opts.complete()
 	if err != nil {
@@ -35,49 +41,53 @@ func Open(opts Options) (*Node, error) {
 	return (*Node)(n), err
 }
 
-// Ready waits until this replica can lock: a majority answers, the locks of the process's
-// former incarnation are free, and a backup (Options.Restore) is restored. With
-// Options.Peers it also waits until this replica votes. It returns an
-// error matching ctx's error if ctx ends first (see ErrNoQuorum), or the reason why this
-// node will never be ready: ErrWiped, ErrMembers, ErrGroups, ErrRemoved, ErrFormat,
-// ErrBackup or ErrClosed.
+// Ready waits until the node can take locks: a quorum responds, the locks of the process's previous incarnation are
+// free, and the backup in Options.Restore, if any, is restored. A replica with Options.Peers also waits until it is a
+// voter.
+//
+// If ctx ends first, the error matches ctx's error (see [ErrNoQuorum]). If the node will never be ready, the error
+// gives the reason: ErrWiped, ErrMembers, ErrGroups, ErrRemoved, ErrFormat, ErrBackup or ErrClosed.
 func (n *Node) Ready(ctx context.Context) error { return n.impl().Role().Ready(ctx) }
 
-// Acquire takes the lock of a name, and waits in arrival order until it is free. The hold
-// belongs to the node's own session.
+// Acquire takes the named lock, waiting in arrival order until it is free. The hold belongs to the node's default
+// session. The caller must release it with [Hold.Release].
 //
-// Locks are not reentrant. A caller that holds the lock and acquires it again waits for
-// itself until ctx ends.
+// Locks are not reentrant. A caller that acquires a lock that it already holds blocks until ctx ends.
 //
-// When ctx ends first, the call leaves nothing behind. The error matches ctx's error, and
-// ErrHeld if the call waited in the queue: it is then a *HeldError, which names the
-// holders. Otherwise see ErrNoQuorum. If the lock was granted at that very moment, Acquire
-// returns the hold. Other errors match ErrInvalid, ErrMode, ErrPermits, ErrQueueFull,
-// ErrBusy, ErrQuota, ErrSessionExpired, ErrRevoked or ErrClosed.
+// A name that begins with "fast/" ([FastPrefix]) selects the fast tier, which has weaker guarantees. A fast lock is not
+// replicated: if the replica that granted it dies, the lock is lost, along with its LockDelay and MinHold. It is also
+// lost sooner without a quorum or on a slow network. If names are built from input, begin them with a fixed prefix so
+// that the input cannot select the tier. The package documentation has the details.
+//
+// If ctx ends first, the call leaves no hold or waiter behind, and the error matches ctx's error. If the call was
+// waiting in the queue, the error is a [*HeldError], which names the holders and also matches [ErrHeld]. Otherwise see
+// [ErrNoQuorum]. If the lock is granted just as ctx ends, Acquire returns the hold. Other errors match ErrInvalid,
+// ErrMode, ErrPermits, ErrQueueFull, ErrBusy, ErrQuota, ErrSessionExpired, ErrRevoked or ErrClosed.
 func (n *Node) Acquire(ctx context.Context, name string, opts ...AcquireOption) (*Hold, error) {
 	return n.acquire(ctx, []string{name}, true, opts)
 }
 
-// TryAcquire takes the lock of a name if it is free and nobody waits for it. Otherwise it
-// returns a *HeldError, which matches ErrHeld. It waits only for the cluster's answer. For
-// ctx and other errors see Acquire.
+// TryAcquire takes the named lock if it is free and has no waiters. Otherwise it returns a [*HeldError], which matches
+// [ErrHeld]. It waits only for the cluster's response. See [Node.Acquire] for ctx, the other errors and the weaker
+// guarantees of "fast/" names.
 //
-// If another process keeps the lock (Linger), only that process knows whether it is idle, and
-// TryAcquire waits for its answer. If the process has died, TryAcquire waits until its lease
-// ends, for up to the TTL. Give ctx a deadline.
+// If the lock lingers in another process (see [Linger]), only that process knows whether the lock is idle, so
+// TryAcquire waits for its response. If that process has died, TryAcquire waits up to the TTL for its lease to expire.
+// Give ctx a deadline.
 func (n *Node) TryAcquire(ctx context.Context, name string, opts ...AcquireOption) (*Hold, error) {
 	return n.acquire(ctx, []string{name}, false, opts)
 }
 
-// Do runs fn while it holds the lock of a name, and releases the lock when fn returns or
-// panics. It waits for the lock as Acquire does, with the same errors. The context given to
-// fn ends when the lock is lost. The token is for the stores that fn writes to.
+// Do acquires the named lock, calls fn, and releases the lock when fn returns or panics. The context passed to fn ends
+// if the lock is lost. fn should pass the fencing token to every store that it writes to. See [Node.Acquire] for the
+// wait, its errors and the weaker guarantees of "fast/" names.
 //
-// Do returns fn's error. If the lock was lost before fn returned, the error matches ErrLost
-// too, even when fn returned nil: its last steps may have run without the lock. Retryable
-// is then true even if fn returned the error of its context, unless ctx was canceled or the
-// node has ended. With a nil fn, Do returns an error matching ErrInvalid and does not ask for
-// the lock. A release that could not be confirmed is not an error: it continues in the background.
+// Do returns fn's error. If the lock was lost before fn returned, the error also matches [ErrLost], even if fn returned
+// nil, because fn's last steps may have run without the lock. [Retryable] then reports true even if fn returned its
+// context's error, unless ctx was canceled or the node has stopped.
+//
+// If fn is nil, Do returns an error matching ErrInvalid and does not request the lock. An unconfirmed release is not an
+// error: it continues in the background.
 func (n *Node) Do(ctx context.Context, name string, fn func(ctx context.Context, token fencing.Token) error, opts ...AcquireOption) (err error) {
 	if fn == nil {
 		return check.Nil("fn")
@@ -98,35 +108,33 @@ func (n *Node) Do(ctx context.Context, name string, fn func(ctx context.Context,
 	return fn(holdCtx, h.Token())
 }
 
-// AcquireAll takes the locks of several names at once, at most MaxNames, in any order. It
-// does not keep names. Several names can only be held exclusively: Shared and Limit are
-// refused with ErrMode. The other options apply to each name. A single name is taken as by
-// Acquire.
+// AcquireAll takes up to [MaxNames] locks at once. The names may be in any order, and the slice is not retained.
+// Several names can only be held exclusively: Shared and Limit are rejected with ErrMode. The other options apply to
+// each name. With a single name, AcquireAll is the same as [Node.Acquire]: see there for the weaker guarantees of
+// "fast/" names, which cannot be combined with other names.
 //
-// The call joins the wait queues of all names in one step, and is granted all of them
-// together when it is first in every queue. So callers with overlapping sets cannot
-// deadlock. The one hold has a token for each name, and releases them together. Errors are
-// those of Acquire, and ErrInvalid if there is no name, one is given twice, or there are
-// more than MaxNames.
+// The call joins the wait queues of all names atomically, and is granted all locks together when it is first in every
+// queue, so callers with overlapping sets cannot deadlock. The returned hold has a token for each name, and releases
+// all names together. AcquireAll returns the errors of Acquire, and ErrInvalid if names is empty, contains a duplicate
+// or is longer than MaxNames.
 //
-// Names in different groups (Options.Groups) are taken group by group, always in the same
-// order. That cannot deadlock either, but the first names are held while the call waits for
-// the rest. The result is one hold, which is lost as a whole. If some names are lost before
-// all are granted, the others are released and the error matches ErrLost. MaxHold and
-// MinHold run from the grant in each group. A LockDelay applies to the lost names, not to
-// those released with them.
+// Names in different Raft groups (Options.Groups) are acquired group by group, always in the same order. This cannot
+// deadlock either, but the call holds the first names while it waits for the rest. The result is still one hold, which
+// is lost as a whole. If some names are lost before all are granted, the others are released and the error matches
+// ErrLost. MaxHold and MinHold count from the grant in each group. A LockDelay applies to the lost names, not to the
+// names released with them.
 func (n *Node) AcquireAll(ctx context.Context, names []string, opts ...AcquireOption) (*Hold, error) {
 	return n.acquire(ctx, names, true, opts)
 }
 
-// TryAcquireAll takes the locks of several names if all of them are free, and otherwise
-// none. Names in different groups are taken group by group, and released if a later one is
-// not free. See AcquireAll and TryAcquire.
+// TryAcquireAll takes all of the named locks if they are all free, and otherwise takes none. Names in different groups
+// are acquired group by group, and released if a later name is not free. See [Node.AcquireAll] and [Node.TryAcquire],
+// and [Node.Acquire] for the weaker guarantees of "fast/" names.
 func (n *Node) TryAcquireAll(ctx context.Context, names []string, opts ...AcquireOption) (*Hold, error) {
 	return n.acquire(ctx, names, false, opts)
 }
 
-// acquire checks the arguments of an acquire, and runs it for the node's default session.
+// acquire validates the arguments and requests the locks for the node's default session.
 func (n *Node) acquire(ctx context.Context, names []string, wait bool, opts []AcquireOption) (*Hold, error) {
 	r, err := n.impl().Manager().CheckAcquire(ctx, names, opts)
 	if err != nil {
@@ -135,39 +143,37 @@ func (n *Node) acquire(ctx context.Context, names []string, wait bool, opts []Ac
 	return asHold(n.impl().Route(ctx, nil, r, wait))
 }
 
-// OpenSession opens a session. When ctx ends first, it leaves no session behind, and
-// returns an error matching ctx's error: see ErrNoQuorum. Other errors match ErrOptions for
-// a TTL or owner outside their limits, ErrBusy or ErrClosed.
+// OpenSession opens a new session, whose locks are independent of the node's default session.
+//
+// If ctx ends first, no session is left behind, and the error matches ctx's error (see [ErrNoQuorum]). Other errors
+// match ErrOptions (for an invalid TTL or owner), ErrBusy or ErrClosed.
 func (n *Node) OpenSession(ctx context.Context, opts ...SessionOption) (*Session, error) {
 	s, err := n.impl().Manager().OpenSession(ctx, opts...)
 	return (*Session)(s), err
 }
 
-// ClaimTick claims a tick of a job. For each job and tick it returns true to exactly one
-// call in the whole cluster, ever. Ticks are numbers that grow: claiming one claims all
-// earlier ones too. No clock and no lease is involved, so neither differences between
-// clocks, short jobs nor late callers matter. To claim a time, use ClaimTime, which detects
-// a wrong clock: a tick that is far too large blocks all later ones (see Admin.ForgetJob).
+// ClaimTick claims a tick, which is a numbered run of a job. For each job and tick, it returns true to exactly one call
+// in the whole cluster, ever. Ticks increase: claiming a tick also claims all earlier ones. No clock or lease is
+// involved, so clock skew, short jobs and late callers do not matter. A tick that is far too large blocks all later
+// runs (see [Admin.ForgetJob]). To claim a time, use [Node.ClaimTime], which detects a wrong clock.
 //
-// A tick runs at most once: if the caller that claimed it dies, it does not run. After an
-// error matching ctx's error or ErrNoQuorum, the tick may be claimed although no caller was
-// told. A client returns ErrNoQuorum before ctx ends if the answer was lost in a long outage,
-// or if another cluster has replaced its own. Other errors match ErrInvalid, ErrTooManyJobs,
-// ErrBusy and ErrClosed.
+// A tick runs at most once: if the caller that claimed it dies, the run is skipped. After an error that matches ctx's
+// error or [ErrNoQuorum], the tick may be claimed although no call returned true. A client returns ErrNoQuorum before
+// ctx ends if the response was lost in a long outage, or if its cluster was replaced by another. Other errors match
+// ErrInvalid, ErrTooManyJobs, ErrBusy or ErrClosed.
 func (n *Node) ClaimTick(ctx context.Context, job string, tick int64) (bool, error) {
 	won, _, err := n.impl().Manager().ClaimTick(ctx, job, tick)
 	return won, err
 }
 
-// ClaimTime claims the run of a job that is planned for a time. planned is the time that the
-// schedule names, the same on every replica. Never pass time.Now() itself: every later
-// caller would claim a run of its own.
+// ClaimTime claims the run of a job that is scheduled for the time planned, and reports whether the caller should run
+// it. planned must come from the schedule, so that it is the same in every process. Never pass time.Now() itself: each
+// later caller would claim a separate run.
 //
-// ClaimTime is ClaimTick with the Unix time in milliseconds, with the same promise and
-// errors. It also returns a *TickError, which matches ErrTickAhead, if a clock is wrong: if
-// planned is more than MaxTickAhead after this process's wall clock, in which case nothing
-// is claimed, or if the last claimed time is. In the second case every claim would fail
-// until that time. Correct the clock, then call Admin.ForgetJob.
+// ClaimTime is [Node.ClaimTick] with the Unix time in milliseconds as the tick, and has the same guarantee and errors.
+// It also detects a wrong clock, and then returns a [*TickError], which matches ErrTickAhead. If planned is more than
+// [MaxTickAhead] ahead of this process's wall clock, nothing is claimed. If the last claimed time is that far ahead,
+// every claim would fail until that time: correct the clock, then call [Admin.ForgetJob].
 func (n *Node) ClaimTime(ctx context.Context, job string, planned time.Time) (bool, error) {
 	if planned.IsZero() {
 		return false, check.Invalid("planned", "the zero time", "must be the planned time of the run")
@@ -180,29 +186,30 @@ func (n *Node) ClaimTime(ctx context.Context, job string, planned time.Time) (bo
 	if err != nil || won {
 		return won, err
 	}
-	now = n.impl().Manager().Clock.Now() // others may have claimed later runs while this claim waited
+	now = n.impl().Manager().Clock.Now() // other processes may have claimed later runs during the call
 	if time.UnixMilli(last.Tick).Sub(now) > limits.MaxTickAhead {
 		return false, &TickError{Job: job, Planned: planned, Now: now, Last: last}
 	}
 	return false, nil
 }
 
-// Status returns what this replica knows. It asks no other replica and does not block, so
-// it may be out of date.
+// Status returns the node's local view of the cluster. It contacts no other replica and does not block, so the result
+// may be stale.
 func (n *Node) Status() Status { return n.impl().Status() }
 
-// Stats returns the counters of this replica. The first call starts the counting, and
-// returns zeros. Until then nothing is counted, at no cost. A call holds the node's mutex
-// while it copies some three thousand bytes.
+// Stats returns the node's counters. Counting starts with the first call, which returns zeros, so a program that never
+// calls Stats pays nothing. Each call holds the node's mutex while it copies about 3 KB.
 func (n *Node) Stats() Stats { return n.impl().Stats() }
 
-// Admin returns the handle for administering the cluster, for operators and their tools.
+// Admin returns the administration API of the cluster, for operators and their tools.
 func (n *Node) Admin() *Admin { return &Admin{n} }
 
-// Resumed returns the holds that a client with an identity (see remote.Options) has taken over from its former process. They
-// belong to the same sessions and have new tokens, so that stores refuse what the former process still writes. It
-// includes locks that were granted when the process ended and that no call returned. Not among them are those with a MaxHold,
-// of which nobody knows how much is left: they are released.
+// Resumed returns the holds that a client with an identity (see remote.Options) took over from its previous process. It
+// is only for clients, and returns nil on a replica.
+//
+// The holds belong to the same sessions as before, but have new tokens, so that stores reject late writes of the
+// previous process. They include locks that were granted as that process ended, which no call returned. Holds with a
+// MaxHold are released instead, because their remaining time is unknown.
 func (n *Node) Resumed() []*Hold {
 	var holds []*Hold
 	if c, ok := n.impl().Client(); ok {
@@ -213,13 +220,16 @@ func (n *Node) Resumed() []*Hold {
 	return holds
 }
 
-// Detach ends a client that has an identity (see remote.Options), and leaves its sessions and locks in the
-// cluster for the next process that connects with the identity. That process has them at once if it connects
-// within three quarters of their TTL. Fast locks cannot be resumed, so Detach first releases them as Shutdown does.
-// Then all holds are over for this process, and waits end.
+// Detach closes a client that has an identity (see remote.Options), and leaves its sessions and locks in the cluster
+// for the next process that connects with that identity. It is only for such clients: on a replica or a client without
+// an identity, it does nothing and returns an error matching ErrOptions.
 //
-// If ctx ends first, the error matches ctx's error. The next process then has to wait until this one cannot
-// rely on the locks any more, as after a crash. The node is closed in any case.
+// The next process gets the locks at once if it connects within three quarters of their TTL (see [Node.Resumed]). Fast
+// locks cannot be resumed, so Detach first releases them as Shutdown does. Then all holds and waits end in this
+// process.
+//
+// If ctx ends first, the error matches ctx's error, and the node is still closed. The next process must then wait for
+// this process's local lease to expire, as after a crash.
 func (n *Node) Detach(ctx context.Context) error {
 	if ctx == nil {
 		return check.Nil("ctx")
@@ -233,29 +243,26 @@ func (n *Node) Detach(ctx context.Context) error {
 	})
 }
 
-// Shutdown ends the node cleanly. It closes every session, so that the next waiters get
-// their locks at once, hands over its slots of the fast tier and its leadership, tells the
-// other replicas that this one stops, and then calls Close. If ctx ends before the cluster
-// has confirmed the end of the sessions, in both tiers, the node is closed all the same, and
-// the error matches ctx's error (see ErrNoQuorum): the locks are then free within the TTL.
-// ctx may be the context of a hold of this node: the end of that hold does not cut Shutdown
-// short.
+// Shutdown stops the node gracefully. It closes every session, so that the next waiters get the locks at once. A
+// replica also hands over its fast-tier slots and its leadership, and notifies the other replicas that it is stopping.
+// Shutdown then calls [Node.Close].
 //
-// While a majority remains, Shutdown costs no other process a lock, or else it returns an
-// error. If it holds a fast lock whose owner has died, it waits until that owner has expired,
-// about five election timeouts.
+// If ctx ends before the cluster has confirmed that the sessions are closed in both tiers, the node is closed anyway
+// and the error matches ctx's error (see [ErrNoQuorum]). The locks are then freed within the TTL. ctx may be the
+// context of one of this node's holds: the end of that hold does not interrupt Shutdown.
 //
-// Shutdown does not wait for the impossible, and returns no error for it: when too many
-// replicas are down or have shut down for a majority, or when no majority was heard for the
-// TTL, after which the locks are free anyway. So all replicas can be stopped at the same
-// time. Their locks are free once they run again, at the latest after the TTL. A client cannot
-// tell stopped replicas from a partition, so it waits for the TTL or for ctx.
+// While a quorum remains, Shutdown either causes no other process to lose a lock or returns an error. If the node holds
+// a fast lock whose slot owner has died, Shutdown waits about five election timeouts for that owner's lease to expire.
 //
-// A disk that hangs does not keep Shutdown from returning when ctx ends. The error then
-// matches ctx's error, and the replica is still stopping in the background: its holds are
-// lost, its calls return ErrClosed and its port is closed, but its directory stays locked.
-// Call Close to wait for the end. After ctx has ended, Shutdown waits for a stop that is
-// not known to hang for at most a second.
+// Shutdown stops waiting, and returns no error, if too many replicas are down or have shut down to form a quorum, or if
+// no quorum has responded for the TTL, after which the locks are free anyway. All replicas can therefore be stopped at
+// the same time. Their locks are freed when they restart, or after the TTL at the latest. A client cannot distinguish
+// stopped replicas from a partition, so it waits for the TTL or for ctx.
+//
+// Shutdown returns when ctx ends even if the disk hangs. The error then matches ctx's error, and the replica keeps
+// stopping in the background: its holds are lost, its calls return ErrClosed and its port is closed, but its directory
+// stays locked. Call Close to wait until it has stopped. If the disk is not known to hang, Shutdown waits up to one
+// more second after ctx has ended.
 func (n *Node) Shutdown(ctx context.Context) error {
 	if ctx == nil {
 		return check.Nil("ctx")
@@ -263,10 +270,11 @@ func (n *Node) Shutdown(ctx context.Context) error {
 	return holdctx.Outlast(ctx, ErrClosed, n.impl().Role().Shutdown)
 }
 
-// Close stops the node at once. Its holds are lost, its calls return ErrClosed, and no
-// goroutine of it is left when Close returns. The cluster is not told: the locks are free
-// within the TTL, or when this replica starts again. Shutdown frees them at once. Close is
-// idempotent, and every call waits for the end. The node's callbacks may call it. It does
-// not wait for them, except for the Logger's handler, for at most a second. It does wait
-// for a write to the disk, however long that hangs.
+// Close stops the node immediately. Its holds are lost, its calls return ErrClosed, and all its goroutines have exited
+// when Close returns. Close does not notify the cluster, so the locks are freed within the TTL, or when this replica
+// restarts. Use [Node.Shutdown] to free them at once.
+//
+// Close is idempotent, and every call waits until the node has stopped. The node's callbacks may call Close. It does
+// not wait for callbacks, except up to a second for the Logger's handler. It does wait for a disk write in progress,
+// however long the write hangs.
 func (n *Node) Close() error { return n.impl().Manager().Close() }

@@ -31,17 +31,17 @@ import (
 )
 
 const (
-	// MaxNameLen is the longest lock name, in bytes.
+	// MaxNameLen is the maximum length of a lock name, in bytes.
 	MaxNameLen = wire.MaxName
-	// MaxOwnerLen is the longest owner name, in bytes.
+	// MaxOwnerLen is the maximum length of an owner name, in bytes.
 	MaxOwnerLen = wire.MaxOwner
-	// MaxReasonLen is the longest Audit.By and Audit.Reason, in bytes.
+	// MaxReasonLen is the maximum length of Audit.By and Audit.Reason, in bytes.
 	MaxReasonLen = wire.MaxReason
 	// MaxNames is the maximum number of names in one hold.
 	MaxNames = wire.MaxNames
-	// MaxValueLen is the longest value that a hold publishes, in bytes.
+	// MaxValueLen is the maximum length of the value that a hold publishes, in bytes.
 	MaxValueLen = wire.MaxValue
-	// MaxJobs is the maximum number of jobs that the cluster remembers.
+	// MaxJobs is the maximum number of jobs whose last tick the cluster stores.
 	MaxJobs = wire.MaxJobs
 	// MaxPermits is the highest Limit of a counted lock.
 	MaxPermits = wire.MaxPermits
@@ -57,184 +57,171 @@ const (
 	maxHostLen = 255
 )
 
-// MaxVoters is how many replicas are given a vote automatically: 5. Replicas beyond that have
-// none: each further vote would make a grant wait for more disks and gain little.
+// MaxVoters is the number of replicas that become voters automatically: 5. Additional replicas do not vote, because
+// more voters would make each grant wait for more disks, with little benefit.
 const MaxVoters = limits.MaxVoters
 
-// MaxTickAhead is how far a claimed time may lie ahead of the caller's clock: 5 minutes. Beyond that,
-// ClaimTime assumes that a clock is wrong and returns ErrTickAhead.
+// MaxTickAhead is how far a claimed time may be ahead of the caller's clock: 5 minutes. Beyond that, [Node.ClaimTime]
+// assumes that a clock is wrong and returns ErrTickAhead.
 const MaxTickAhead = limits.MaxTickAhead
 
-// FastPrefix, which is "fast/", begins the names of the fast tier.
+// FastPrefix is "fast/". Names that begin with it belong to the fast tier, which has weaker guarantees: see
+// [Node.Acquire].
 const FastPrefix = shard.FastPrefix
 
-// Options configure a replica. Address, Dir and Peers are required. To manage the members by
-// hand, set ReplicaID and Members or Join in place of Peers. The zero value of every other
-// field is its default.
+// Options configure a replica for [Open]. Peers, Address and Dir are required. To manage the membership manually, set
+// ReplicaID and either Members or Join instead of Peers. For every other field, the zero value selects the default.
 type Options struct {
 	// Required fields.
 
-	// Peers are the addresses of all replicas, this one included: the same list on each, in
-	// any order. Use five: any two may then fail. It takes the place of ReplicaID and
-	// Members, also in an existing cluster, by a rolling restart.
+	// Peers lists the addresses of all replicas, including this one. Every replica must have the same list, in any
+	// order. Use five replicas, so that any two may fail. Peers replaces ReplicaID and Members, and an existing cluster
+	// can switch to it with a rolling restart.
 	//
-	// If all of them start with empty directories, and none has Join, they bootstrap a cluster.
-	// It grants nothing, and Ready waits, until the leases of a former cluster have expired:
-	// for SessionTTL, and at least 10 s.
+	// If all replicas start with empty directories and none has Join set, they bootstrap a cluster. The new cluster
+	// grants nothing, and Ready blocks, until the leases of any previous cluster have expired. That takes SessionTTL,
+	// and at least 10 s.
 	//
-	// One that starts with an empty directory beside a majority joins under a new id, and
-	// replaces the replica that had its address. Without a majority it waits, and Status says
-	// for what. With TLS, certificates must name hosts. See docs/OPERATIONS.md, "a lost disk".
+	// A replica that starts with an empty directory while a quorum is running joins under a new ID, and replaces the
+	// replica that had its address. Without a quorum it waits, and Status reports why. With TLS, certificates must name
+	// hosts. See docs/OPERATIONS.md, "a lost disk".
 	Peers []string
 
-	// Address is the host:port at which the other replicas dial this one: a name or an
-	// address of this machine. It may change at a restart: see docs/OPERATIONS.md, "move".
+	// Address is the host:port at which the other replicas dial this one. The host is a name or an IP address of this
+	// machine. It may change at a restart: see docs/OPERATIONS.md, "move".
 	Address string
 
-	// Dir is the directory for the log and the snapshots. One process at a time may use it,
-	// always under the same ReplicaID, Cluster and Host. If it is deleted while the process
-	// runs, the process is stopped when the next snapshot is due.
+	// Dir is the directory for the log and the snapshots. Only one process at a time may use it, always with the same
+	// ReplicaID, Cluster and Host. If Dir is deleted while the replica runs, the process is stopped when the next
+	// snapshot is due.
 	Dir string
 
 	// Deployment.
 
-	// Listen is the host:port to bind, such as "0.0.0.0:7000" or ":7000" for all
-	// addresses of this machine. Default: Address.
+	// Listen is the host:port to bind, such as "0.0.0.0:7000" or ":7000" for all interfaces. Default: Address.
 	Listen string
 
-	// Join marks the first start of a replica that was added to a running cluster, in place
-	// of Members. It may stay set, also for an initial member that restarts: a replica with
-	// Join never bootstraps a cluster. With Peers it means only that: set it once the cluster
-	// exists, so that a wrong Dir or a missing volume cannot start a second one.
+	// Join prevents this replica from ever bootstrapping a cluster. With Peers, that is its only effect: set it once
+	// the cluster exists, so that a wrong Dir or a missing volume cannot start a second cluster.
+	//
+	// Without Peers, set Join instead of Members for the first start of a replica that was added to a running cluster.
+	// It may stay set afterwards, and may also be set on an initial member that restarts.
 	Join bool
 
-	// TLS encrypts every connection between replicas, and both sides prove their identity
-	// by certificates. Set it on all replicas or on none: one with TLS and one without
-	// refuse each other. Default: none. The port then belongs in a network that only the
+	// TLS enables mutual TLS on every connection between replicas. Set it on all replicas or on none: a replica with
+	// TLS and one without reject each other. Default: none. Without TLS, the port must be on a network that only the
 	// replicas can reach.
 	TLS *TLSFiles
 
-	// Cluster is the name of the cluster: replicas of differently named clusters refuse
-	// each other. Default: "quorumlock".
+	// Cluster is the name of the cluster. Replicas with different cluster names reject each other. Default:
+	// "quorumlock".
 	Cluster string
 
-	// Host names the machine of Dir, in place of the hostname: for containers whose
-	// hostname changes at each start. A directory is bound to one name, so that a copy of
-	// it or a shared disk is not used by two machines. So Host must differ between
-	// replicas, and move with the directory. See docs/OPERATIONS.md, "hostnames that
-	// change", for a directory that was used without it. At most 255 bytes of UTF-8.
-	// Default: the hostname.
+	// Host identifies the machine that Dir belongs to. Set it in containers whose hostname changes at each start. A
+	// directory is bound to one host name, so that two machines cannot both use a copy of it or a shared disk. Host
+	// must therefore differ between replicas, and move with the directory. For a directory that was used without Host,
+	// see docs/OPERATIONS.md, "hostnames that change". At most 255 bytes of UTF-8. Default: the hostname.
 	Host string
 
-	// Zone names what fails together with this replica, such as a data centre.
-	// Admin.Members shows it, and Status warns when the loss of one zone would take the
-	// majority. At most 64 bytes of UTF-8. Default: none.
+	// Zone is this replica's failure domain, such as a data center. Admin.Members shows it, and Status warns if the
+	// cluster would lose its quorum with a single zone. At most 64 bytes of UTF-8. Default: none.
 	Zone string
 
 	// Logging and callbacks.
 
-	// Logger receives the log lines of the library and its Raft engine. Its handler runs in
-	// a goroutine of its own, one line at a time, and nothing waits for it. If it blocks,
-	// some thousand lines are queued and later ones dropped; the next line says how many.
-	// Close and Shutdown wait at most a second for queued lines. The handler may call the
-	// node. Default: none.
+	// Logger receives the log records of the library and its Raft engine. Its handler runs in a separate goroutine, one
+	// record at a time, so it never blocks the node, and it may call the node. If the handler blocks, a few thousand
+	// records are queued and later ones are dropped. The next record reports how many. Close and Shutdown wait at most
+	// a second for queued records. Default: none.
 	Logger *slog.Logger
 
-	// OnFatal is called before the process is stopped because its disk can no longer be
-	// trusted or an invariant of the log is broken, for example after a failed write or
-	// fsync of the log. The error names the file. OnFatal runs in a goroutine of its own
-	// and has two seconds. The panic that follows cannot be recovered. Too few file
-	// descriptors are not fatal: the operation waits for one.
+	// OnFatal is called before the process is stopped because the disk is no longer reliable or an invariant of the log
+	// is violated, for example after a failed write or fsync of the log. The error names the file. OnFatal runs in a
+	// separate goroutine and has two seconds to finish. The panic that follows cannot be recovered. Running out of file
+	// descriptors is not fatal: the operation waits for a free one.
 	OnFatal func(error)
 
-	// OnJeopardy is called when a session could not be renewed for half of the time for
-	// which it can be trusted: its locks are lost at until unless a renewal succeeds
-	// before. For each session there is one call at a time, in a goroutine of its own. A
-	// further call is left out if the session has recovered or ended meanwhile. Close does
-	// not wait for it. It may call the node.
+	// OnJeopardy is called when a session has not been renewed for half of its local lease (the time for which this
+	// process may rely on the session). The session's locks are lost at until, unless a renewal succeeds first. Calls
+	// for one session run one at a time, in a separate goroutine. A pending call is skipped if the session has
+	// recovered or ended in the meantime. OnJeopardy may call the node, and Close does not wait for it.
 	OnJeopardy func(s *Session, until time.Time)
 
-	// Tracer is called for every acquire of this process, in the goroutine of the call.
-	// Package tracing has one for OpenTelemetry. Default: none.
+	// Tracer observes every acquire in this process, in the caller's goroutine. Package tracing provides a Tracer for
+	// OpenTelemetry. Default: none.
 	Tracer Tracer
 
 	// Sessions, timeouts and capacity.
 
-	// Owner is the holder's name that others see. It is for display only. At most
-	// MaxOwnerLen bytes of UTF-8. Default: hostname/pid.
+	// Owner is the name under which other processes see this process's sessions and holds. It is for display only. At
+	// most MaxOwnerLen bytes of UTF-8. Default: hostname/pid.
 	Owner string
 
-	// SessionTTL is the time within which a session's locks are free after a crash. At
-	// least five times ElectionTimeout, at most 24 h. Default: 10 s.
+	// SessionTTL bounds how long a session's locks stay held after its process crashes. At least five times
+	// ElectionTimeout, and at most 24 h. Default: 10 s.
 	SessionTTL time.Duration
 
-	// ElectionTimeout is how long a leader may be silent before the others elect a new one.
-	// It must be equal on all replicas, and at least three times the slowest fsync of their
-	// disks. At least 100 ms. Default: 1 s.
+	// ElectionTimeout is how long a leader may be silent before the other replicas elect a new one. It must be the same
+	// on all replicas, at least three times the slowest fsync of their disks, and at least 100 ms. Default: 1 s.
 	ElectionTimeout time.Duration
 
-	// Quotas limit the acquires of this process; Acquire returns ErrQuota beyond them. At
-	// most one per Prefix and PerSession. They apply to this process only: other replicas
-	// may have others. Default: none.
+	// Quotas limit the acquires of this process. Acquire returns ErrQuota if it would exceed a quota. There may be one
+	// quota for each combination of Prefix and PerSession. Other replicas may have different quotas. Default: none.
 	Quotas []Quota
 
-	// Groups is the number of Raft groups over which names are spread, by a hash. Each
-	// group has a log and a leader of its own, in the same processes, on the same port and
-	// in the same directory. It must be the same on all replicas, and can never change
-	// after the bootstrap. From 1 to MaxGroups. Default: 1. See docs/design/engine.md for
-	// what more groups change.
+	// Groups is the number of Raft groups across which names are hashed, from 1 to MaxGroups. Each group has its own
+	// log and leader, and all groups share the same processes, port and directory. Groups must be the same on all
+	// replicas, and cannot change after the bootstrap. See docs/design/engine.md for the effects of more groups.
+	// Default: 1.
 	Groups int
 
 	// Disaster recovery.
 
-	// Restore is the path of a backup (see Admin.Backup) from which to bootstrap a new
-	// cluster: the same file on each initial member, at its first start. The file may be
-	// deleted once Ready has returned.
+	// Restore is the path of a backup (see Admin.Backup) from which to bootstrap a new cluster. Give each initial
+	// member the same file at its first start. The file may be deleted once Ready has returned.
 	//
-	// Restored are fencing tokens, which continue far beyond all that were ever granted,
-	// and claimed ticks. A name whose holder had a LockDelay, or a MinHold that was not
-	// over, is not granted for that time. Sessions, holds and waits are not restored: their
-	// processes are gone. Nothing is granted, and Ready waits, until the longest TTL of the
-	// backup's sessions, at least SessionTTL, has passed. End the old cluster first, and
-	// give the new one another Cluster name: see docs/OPERATIONS.md.
+	// A restore preserves claimed ticks, and fencing tokens continue far above any token that was ever granted. A name
+	// whose holder had a LockDelay or an unexpired MinHold is not granted for that time. Sessions, holds and waits are
+	// not restored, because their processes are gone. The cluster grants nothing, and Ready blocks, for the longest TTL
+	// of the backup's sessions, and at least for SessionTTL. Stop the old cluster first, and give the new one a
+	// different Cluster name: see docs/OPERATIONS.md.
 	Restore string
 
 	// Manual membership, as an alternative to Peers. None of these fields can be combined with Peers.
 
-	// ReplicaID identifies this replica: not 0, unique in the cluster, and never used again
-	// once the replica's directory is lost. The id of a new replica must be below 2^32.
+	// ReplicaID identifies this replica. It must be nonzero and unique in the cluster, and must never be reused after
+	// the replica's directory is lost. The ID of a new replica must be below 2^32.
 	ReplicaID uint64
 
-	// Members are the initial members of the cluster, replica id to Address: the same map
-	// on each of them, including this replica. Use five: any two may then fail. A majority
-	// of them starting with empty directories bootstraps the cluster, unless a member of an
-	// existing one answers at these addresses. So once Ready has returned on all, set Join
-	// in place of Members, or keep the map up to date. It may be empty with Join, and at a
-	// restart. See docs/OPERATIONS.md, "the initial members".
+	// Members maps the replica ID of each initial member, including this replica, to its Address. Every initial member
+	// must have the same map. Use five members, so that any two may fail.
+	//
+	// A quorum of them that starts with empty directories bootstraps a cluster, unless a member of an existing cluster
+	// responds at one of these addresses. Once Ready has returned on all of them, therefore, either replace Members
+	// with Join or keep the map up to date. Members may be empty with Join, and at a restart. See docs/OPERATIONS.md,
+	// "the initial members".
 	Members map[uint64]string
 
-	// Contacts are current addresses of other replicas, replica id to Address, for a start
-	// at which the recorded ones may be out of date, such as when all addresses change at
-	// once. One that answers is enough, as it knows the rest. Contacts are dialled beside
-	// the known addresses, and do nothing else: they do not make a replica a member. So all
-	// replicas may have the same map, at any start, with or without Members or Join. See
-	// docs/OPERATIONS.md, "all addresses change at once". Default: none.
+	// Contacts maps the IDs of other replicas to their current addresses. Use it when the stored addresses may be
+	// stale, such as when all addresses change at once. One reachable contact is enough, because it knows the other
+	// addresses. Contacts are only dialed, in addition to the known addresses, and do not affect membership. All
+	// replicas may therefore have the same map, at any start, with or without Members or Join. See docs/OPERATIONS.md,
+	// "all addresses change at once". Default: none.
 	Contacts map[uint64]string
 
-	// NonVoting keeps a replica that joins from being given a vote: it locks like any
-	// other, and no majority waits for it. Without it, a replica that has caught up is
-	// given a vote if fewer than MaxVoters replicas have one. Initial members cannot set
-	// it.
+	// NonVoting prevents a joining replica from becoming a voter. It takes locks like any other replica, but does not
+	// count toward a quorum. Without NonVoting, a replica that has caught up becomes a voter if there are fewer than
+	// MaxVoters voters. Initial members cannot set it.
 	NonVoting bool
 
-	certificates *peer.Certificates // what TLS holds, once complete; nil without TLS
+	certificates *peer.Certificates // loaded from TLS by complete; nil without TLS
 
 	scheduling *proc.SchedulingMeter // set by fillDefaults
 	overrides  node.Overrides
 }
 
-// complete returns a copy with every default filled in, or an error that lists
-// every fault. It has no side effect.
+// complete returns a copy of o with all defaults filled in, or an error that lists every invalid option. It has no side
+// effects.
 func (o Options) complete() (Options, error) {
 	o.fillDefaults()
 	if err := check.Collect(o.validate); err != nil {
@@ -243,7 +230,7 @@ func (o Options) complete() (Options, error) {
 	return o, nil
 }
 
-// validate calls fault for each invalid option. It also sets the fields that come from files: the stored replica ID if
+// validate calls errorf for each invalid option. It also sets the fields that come from files: the stored replica ID if
 // Peers is set, and the TLS certificates.
 func (o *Options) validate(errorf func(string, ...any)) {
 	if len(o.Peers) > 0 {
@@ -287,6 +274,8 @@ func (o *Options) validate(errorf func(string, ...any)) {
 	}
 }
 
+// fillDefaults sets unset options to their defaults, and clones Members, Quotas and Contacts, which the caller may
+// modify later.
 func (o *Options) fillDefaults() {
 	if o.Listen == "" {
 		o.Listen = o.Address
@@ -313,15 +302,16 @@ func (o *Options) fillDefaults() {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	} else {
-		o.Logger = logqueue.New(o.Logger) // from here on, no line waits for the program
+		o.Logger = logqueue.New(o.Logger) // logging must never block on the program's handler
 	}
 	o.scheduling = proc.NewSchedulingMeter(o.overrides.SchedulingDelay)
 	o.fillDependencies()
 	o.Members, o.Quotas = maps.Clone(o.Members), slices.Clone(o.Quotas)
 	o.Contacts = maps.Clone(o.Contacts)
-	delete(o.Contacts, o.ReplicaID) // who it is itself need not be asked
+	delete(o.Contacts, o.ReplicaID) // a replica does not dial itself
 }
 
+// checkMembers reports invalid Members, and options that conflict with Members.
 func (o *Options) checkMembers(errorf func(string, ...any)) {
 	if o.Join && len(o.Members) > 0 {
 		errorf("Join is set and Members has %d entries: a replica either bootstraps the cluster or joins it", len(o.Members))
@@ -330,7 +320,7 @@ func (o *Options) checkMembers(errorf func(string, ...any)) {
 		errorf("NonVoting is set and Members has %d entries: initial members have a vote", len(o.Members))
 	}
 	if len(o.Members) == 0 {
-		return // whether that will do depends on what Dir holds
+		return // valid or not depending on the contents of Dir, which the engine checks
 	}
 	replica.CheckAddresses(errorf, "Members", o.Members)
 	switch address, ok := o.Members[o.ReplicaID]; {
@@ -341,8 +331,8 @@ func (o *Options) checkMembers(errorf func(string, ...any)) {
 	}
 }
 
-// checkContacts compares them with this replica's own address only: Members may be out of
-// date, which is what Contacts are for.
+// checkContacts reports invalid Contacts. It compares them with this replica's address but not with Members, because
+// Contacts exist for the case that Members is stale.
 func (o *Options) checkContacts(errorf func(string, ...any)) {
 	replica.CheckAddresses(errorf, "Contacts", o.Contacts)
 	for _, id := range slices.Sorted(maps.Keys(o.Contacts)) {
@@ -352,17 +342,17 @@ func (o *Options) checkContacts(errorf func(string, ...any)) {
 	}
 }
 
-// loadTLS reads the files of TLS. They are those of this process's options, so it
-// finds at once whatever the other replicas would refuse.
+// loadTLS loads the files named by o.TLS and checks them against this replica's identity, so that Open fails early on a
+// certificate that the other replicas would reject.
 func (o *Options) loadTLS() (err error) {
 	if o.TLS == nil {
 		return nil
 	}
 	files := *o.TLS
-	o.TLS = &files // the caller may change its own
+	o.TLS = &files // the caller may modify the original
 	identity := peer.Identity{Cluster: o.Cluster, Replica: o.ReplicaID, Address: o.Address}
 	if o.Join && len(o.Peers) == 0 {
-		identity.Address = "" // which is in nobody's Members
+		identity.Address = "" // a joining replica's address is not in any replica's Members
 	}
 	o.certificates, err = peer.LoadCertificates(peer.TLSFiles(files), identity)
 	return err
@@ -384,7 +374,7 @@ func (o *Options) fillDependencies() {
 	overrides.Grace = cmp.Or(overrides.Grace, max(o.SessionTTL, DefaultSessionTTL)) // clients have the default TTL, whatever the replicas have
 }
 
-// replicaConfig is what the engine needs of the options.
+// replicaConfig returns the configuration of the Raft engine.
 func (o *Options) replicaConfig() replica.Config {
 	return replica.Config{
 		Cluster:         o.Cluster,
@@ -413,7 +403,7 @@ func (o *Options) replicaConfig() replica.Config {
 	}
 }
 
-// nodeConfig is what the roles need of the options.
+// nodeConfig returns the configuration that replicas and clients share.
 func (o *Options) nodeConfig() node.Config {
 	c := node.Config{Quotas: o.Quotas, Grace: o.overrides.Grace, Process: proc.Config{
 		ReplicaID: o.ReplicaID, Cluster: o.Cluster, Owner: o.Owner, SessionTTL: o.SessionTTL, ElectionTimeout: o.ElectionTimeout,
@@ -429,21 +419,21 @@ func (o *Options) nodeConfig() node.Config {
 	return c
 }
 
-// TLSFiles name the PEM files by which replicas prove their identity to each other, over
-// TLS 1.3. The node checks them twice a second. New connections use new files, and existing
-// ones go on. Files that cannot be used cause a warning in the log, and the previous ones
-// stay in use.
+// TLSFiles names the PEM files with which replicas authenticate each other over TLS 1.3. The node checks the files for
+// changes twice a second. New connections use the new files, and existing connections continue. If the new files are
+// unusable, the node logs a warning and keeps using the previous ones.
 //
-// A certificate must be signed by an authority in the CA of the other replicas, be for
-// server and client authentication, and be valid for the replica's host: that of its
-// Address in the Peers or Members of each other replica, a name or an IP. A certificate with
-// a URI quorumlock://CLUSTER/ID, with the cluster's name and a replica id, is valid for these
-// replicas only, wherever they are; its hosts are ignored. Without Peers, all replicas need
-// such URIs once one joins, since it is in nobody's Members. With Peers, a replica that has
-// one cannot heal.
+// A certificate must be signed by an authority in the other replicas' CA file, and must allow both server and client
+// authentication. It must be valid for the replica's host, which is the name or IP address of its entry in the other
+// replicas' Peers or Members.
 //
-// To change the authority, let CA contain the old and the new one on all replicas, then
-// replace the certificates, then remove the old authority.
+// Alternatively, a certificate may contain URIs of the form quorumlock://CLUSTER/ID, with the cluster name and a
+// replica ID. It is then valid only for those replicas, at any address, and its hosts are ignored. Without Peers, all
+// replicas need such URIs once a replica joins, because the new replica is not in any Members map. With Peers, a
+// replica with such a URI cannot heal (replace itself after losing its disk).
+//
+// To rotate the authority, put both the old and the new one in CA on all replicas, then replace the certificates, then
+// remove the old authority.
 type TLSFiles struct {
 	Cert string // this replica's certificate, followed by intermediate ones
 	Key  string // the certificate's private key, not encrypted

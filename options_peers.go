@@ -7,7 +7,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
 
-// checkPeers reports what is wrong with Peers, and the options that it replaces.
+// checkPeers reports invalid Peers, and options that cannot be combined with Peers.
 func (o *Options) checkPeers(errorf func(string, ...any)) {
 	for _, other := range []struct {
 		name string
@@ -31,6 +31,7 @@ func (o *Options) checkPeers(errorf func(string, ...any)) {
 	}
 }
 
+// sameAddressAs returns a predicate that matches any spelling of address.
 func sameAddressAs(address string) func(string) bool {
 	return func(other string) bool { return hostport.Same(address, other) }
 }

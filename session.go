@@ -7,37 +7,40 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A Session owns locks in this process. When it ends, by Close, with the process, or
-// because it could not be renewed, all its locks are freed together. It is safe for
-// concurrent use.
+// A Session is a lease that owns locks in this process. It ends when it is closed, when the process exits, or when it
+// cannot be renewed in time. All its locks are then freed together. A Session is safe for concurrent use.
 //
-// The node renews its sessions by itself. Most programs use only the node's own session.
+// The node renews all its sessions together in the background, at a cost that does not grow with the number of locks.
+// Most programs need only the node's default session. [Node.OpenSession] opens others.
 type Session session.Session
 
 func (s *Session) impl() *session.Session { return (*session.Session)(s) }
 
-// ID returns the session's id, as Describe and errors show it.
+// ID returns the session's ID, as shown by [Node.Describe] and in errors.
 func (s *Session) ID() sessions.ID { return s.impl().ID() }
 
-// Owner returns the name that others see.
+// Owner returns the session's display name. See the [Owner] option.
 func (s *Session) Owner() string { return s.impl().Owner() }
 
-// Acquire is Node.Acquire on this session.
+// Acquire is like [Node.Acquire], but the hold belongs to s. See there for the weaker guarantees of "fast/" names.
 func (s *Session) Acquire(ctx context.Context, name string, opts ...AcquireOption) (*Hold, error) {
 	return asHold(s.impl().Acquire(ctx, name, opts...))
 }
 
-// TryAcquire is Node.TryAcquire on this session.
+// TryAcquire is like [Node.TryAcquire], but the hold belongs to s. See [Node.Acquire] for the weaker guarantees of
+// "fast/" names.
 func (s *Session) TryAcquire(ctx context.Context, name string, opts ...AcquireOption) (*Hold, error) {
 	return asHold(s.impl().TryAcquire(ctx, name, opts...))
 }
 
-// AcquireAll is Node.AcquireAll on this session.
+// AcquireAll is like [Node.AcquireAll], but the hold belongs to s. See [Node.Acquire] for the weaker guarantees of
+// "fast/" names.
 func (s *Session) AcquireAll(ctx context.Context, names []string, opts ...AcquireOption) (*Hold, error) {
 	return asHold(s.impl().AcquireAll(ctx, names, opts...))
 }
 
-// TryAcquireAll is Node.TryAcquireAll on this session.
+// TryAcquireAll is like [Node.TryAcquireAll], but the hold belongs to s. See [Node.Acquire] for the weaker guarantees
+// of "fast/" names.
 func (s *Session) TryAcquireAll(ctx context.Context, names []string, opts ...AcquireOption) (*Hold, error) {
 	return asHold(s.impl().TryAcquireAll(ctx, names, opts...))
 }
@@ -45,22 +48,21 @@ func (s *Session) TryAcquireAll(ctx context.Context, names []string, opts ...Acq
 // Done returns a channel that is closed when the session ends.
 func (s *Session) Done() <-chan struct{} { return s.impl().Done() }
 
-// Err returns nil while the session lives, and then an error that says why it ended:
+// Err returns nil while the session is alive. Afterwards it returns the reason why the session ended:
 //
-//   - ErrSessionClosed: Close was called, or it is the session of a fast hold and was idle
-//     (see Hold.Session);
-//   - ErrSessionExpired: it was not renewed in time. The error matches ErrNoQuorum too if
-//     this process noticed that by its own clock;
-//   - a *RevokedError, which matches ErrRevoked: an operator called Admin.ForceClose;
-//   - ErrClosed: the node was closed; or the error that stopped the node, such as
-//     ErrRemoved.
+//   - ErrSessionClosed: Close was called, or the session belonged to a fast lock and became idle (see [Hold.Session]).
+//   - ErrSessionExpired: the session was not renewed in time. The error also matches ErrNoQuorum if this process
+//     detected the expiry by its own clock.
+//   - A [*RevokedError], which matches ErrRevoked: an operator called [Admin.ForceClose].
+//   - ErrClosed if the node was closed, or else the error that stopped the node, such as ErrRemoved.
 //
-// It checks the clock itself, so it is right in a process that has just woken from a long
-// stop, before any timer has run.
+// Err reads the clock, so it is accurate even in a process that has just resumed from a long pause and has not run any
+// timer yet.
 func (s *Session) Err() error { return s.impl().Err() }
 
-// Close ends the session. It is over for this process at once and its holds are lost; Close
-// returns when the cluster has freed its locks for the next waiters. If ctx ends first, or
-// had ended before, Close continues in the background and returns an error matching ctx's
-// error: see ErrNoQuorum. ctx may be the context of one of its holds. Close is idempotent.
+// Close ends the session. In this process the session ends and its holds are lost immediately. Close returns when the
+// cluster has freed the locks for the next waiters. It is idempotent.
+//
+// If ctx ends first or has already ended, the close continues in the background, and the error matches ctx's error (see
+// [ErrNoQuorum]). ctx may be the context of one of the session's holds.
 func (s *Session) Close(ctx context.Context) error { return s.impl().Close(ctx) }

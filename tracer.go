@@ -6,9 +6,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/session"
 )
 
-// A Tracer observes every acquire of this process, as package tracing does for
-// OpenTelemetry. It is called in the caller's goroutine, without locks of the library.
-// Calls with invalid arguments are not traced.
+// A Tracer observes every acquire in this process. Package tracing implements it for OpenTelemetry. Its methods run in
+// the caller's goroutine, with none of the library's mutexes held. Calls with invalid arguments are not traced.
 type Tracer interface {
 	// AcquireStart is called before an acquire sends its request. The returned context,
 	// derived from ctx, is used for the rest of the call and passed to AcquireEnd.
@@ -17,20 +16,21 @@ type Tracer interface {
 	AcquireEnd(ctx context.Context, a AcquireEnd)
 }
 
-// An AcquireStart has the arguments of an acquire.
+// An AcquireStart holds the arguments of an acquire.
 type AcquireStart struct {
-	Names []string // in order; read-only
+	Names []string // sorted; must not be modified
 	Mode  Mode
-	Try   bool // it is a TryAcquire, which does not wait
+	Try   bool // true for TryAcquire and TryAcquireAll, which do not wait
 }
 
-// An AcquireEnd is the result of an acquire: either Hold or Err is nil.
+// An AcquireEnd is the result of an acquire. Exactly one of Hold and Err is nil.
 type AcquireEnd struct {
-	Hold   *Hold // its Done and Context report its end
-	Queued bool  // the call waited in the queue
-	Err    error // as returned to the caller
+	Hold   *Hold // the granted hold; use its Done or Context to observe its end
+	Queued bool  // whether the call waited in the queue
+	Err    error // the error returned to the caller
 }
 
+// A tracerAdapter adapts a Tracer to the tracer interface of package node, which uses internal types.
 type tracerAdapter struct{ Tracer Tracer }
 
 func (t tracerAdapter) AcquireStart(ctx context.Context, names []string, mode Mode, try bool) context.Context {

@@ -7,14 +7,14 @@ import "github.com/quorumlock/quorumlock/locktype"
 // See [locktype.LockInfo] for its fields.
 type LockInfo = locktype.LockInfo
 
-// A Holder is a holder of a lock. Its times are for display: they come from the wall clocks
-// of two machines, and nothing is decided by them. Of a lock that lingers, Token and
-// AcquiredAt are those of the first grant; the Token of the present Hold may be larger.
+// A Holder describes a holder of a lock. Its times are for display only: they come from the wall clocks of two
+// machines, and no decision depends on them. For a lingering lock (see [Linger]), Token and AcquiredAt refer to the
+// first grant, and the current Hold may have a larger token.
 //
 // See [locktype.Holder] for its fields.
 type Holder = locktype.Holder
 
-// A Waiter is a waiter in the queue of a lock.
+// A Waiter describes an entry in the wait queue of a lock.
 //
 // See [locktype.Waiter] for its fields.
 type Waiter = locktype.Waiter
@@ -24,36 +24,36 @@ type Waiter = locktype.Waiter
 // See [locktype.SessionInfo] for its fields.
 type SessionInfo = locktype.SessionInfo
 
-// A ClientInfo describes a client: a process without a replica, which locks through one. See package remote.
+// A ClientInfo describes a client: a process that is not a replica and takes locks through one. See package remote.
 //
 // See [locktype.ClientInfo] for its fields.
 type ClientInfo = locktype.ClientInfo
 
-// A SlotInfo describes a slot of the fast tier. The names of the tier are cut into slots, and the owner of a slot grants those that
-// belong to it.
+// A SlotInfo describes a slot, which is a partition of the fast tier's names. The replica that owns a slot grants its
+// locks.
 //
 // See [locktype.SlotInfo] for its fields.
 type SlotInfo = locktype.SlotInfo
 
-// A JobInfo has the last claimed tick of a job.
+// A JobInfo describes a job and its last claimed tick.
 //
 // See [locktype.JobInfo] for its fields.
 type JobInfo = locktype.JobInfo
 
-// An Audit says which operator acts on the locks of others, and why. Both fields are
-// required: 1 to MaxReasonLen bytes of UTF-8 each, without zero bytes. The holder receives
-// both; nothing else reads them.
+// An Audit identifies the operator who acts on another process's locks, and the reason. Both fields are required, and
+// each must be 1 to MaxReasonLen bytes of UTF-8 without zero bytes. They are passed to the holder, and have no other
+// use.
 //
 // See [locktype.Audit] for its fields.
 type Audit = locktype.Audit
 
-// A YieldRequest is a request to give a lock up, by Admin.RequestYield.
+// A YieldRequest asks a holder to release its lock. See [Admin.RequestYield].
 //
 // See [locktype.YieldRequest] for its fields.
 type YieldRequest = locktype.YieldRequest
 
-// An Event is one change, or a part of the initial snapshot. The reader may keep and change
-// it, except for Slots, which all readers on a node share.
+// An Event is one change reported by [Node.Watch], or a part of the initial snapshot. The receiver may retain and
+// modify it, except for Slots, which all watchers on a node share.
 //
 // See [locktype.Event] for its fields.
 type Event = locktype.Event
@@ -65,36 +65,35 @@ type EventKind = locktype.EventKind
 const (
 	EventSnapshot   EventKind = locktype.EventSnapshot   // the state of some locks, in Locks
 	EventSynced     EventKind = locktype.EventSynced     // the snapshot is complete
-	EventMissed     EventKind = locktype.EventMissed     // the reader was too slow: discard the snapshot, a new one follows
+	EventMissed     EventKind = locktype.EventMissed     // the watcher fell behind: discard the snapshot, a new one follows
 	EventGranted    EventKind = locktype.EventGranted    // a lock was granted
-	EventReleased   EventKind = locktype.EventReleased   // its holder released it
-	EventKept       EventKind = locktype.EventKept       // its holder released it, and MinHold still keeps it
-	EventLost       EventKind = locktype.EventLost       // its holder lost it: see Cause
+	EventReleased   EventKind = locktype.EventReleased   // a lock was released
+	EventKept       EventKind = locktype.EventKept       // a lock was released, but MinHold still reserves it
+	EventLost       EventKind = locktype.EventLost       // a lock was lost: see Cause
 	EventQueued     EventKind = locktype.EventQueued     // a caller joined the queue
 	EventLeft       EventKind = locktype.EventLeft       // a caller left the queue without the lock
 	EventDowngraded EventKind = locktype.EventDowngraded // an exclusive hold became a shared one
-	EventResized    EventKind = locktype.EventResized    // the number of permits of a counted lock changed: Limit
-	EventValue      EventKind = locktype.EventValue      // a holder published another value: Value
-	EventSettled    EventKind = locktype.EventSettled    // a hold has another Token: it lingers no more, or its process was resumed
+	EventResized    EventKind = locktype.EventResized    // the number of permits of a counted lock changed: see Limit
+	EventValue      EventKind = locktype.EventValue      // a holder published a new value: see Value
+	EventSettled    EventKind = locktype.EventSettled    // a hold's Token changed: it stopped lingering, or a restarted client resumed it
 )
 
-// A Status is what one replica knows of the cluster and of its own process, without asking
-// the others.
+// A Status is one node's local view of the cluster and of its own process. See [Node.Status].
 //
 // See [locktype.Status] for its fields.
 type Status = locktype.Status
 
-// A GroupStatus is what a replica knows about one Raft group.
+// A GroupStatus is a replica's local view of one Raft group.
 //
 // See [locktype.GroupStatus] for its fields.
 type GroupStatus = locktype.GroupStatus
 
-// A Health says how far the cluster is from losing its majority. A follower knows it from the leader.
+// A Health reports how close the cluster is to losing its quorum. A follower gets this information from the leader.
 //
 // See [locktype.Health] for its fields.
 type Health = locktype.Health
 
-// A HealthLevel is the first thing to know of a Health. Its text is a label of metrics.
+// A HealthLevel summarizes cluster health, from ok to failed. Its string is used as a metric label.
 type HealthLevel = locktype.HealthLevel
 
 // The levels of health.
@@ -103,23 +102,22 @@ const (
 	HealthStarting   HealthLevel = locktype.HealthStarting   // "starting": this replica cannot lock yet
 	HealthDegraded   HealthLevel = locktype.HealthDegraded   // "degraded": voters are missing, and the cluster tolerates another failure
 	HealthCritical   HealthLevel = locktype.HealthCritical   // "critical": voters are missing, and one more failure loses quorum
-	HealthNoMajority HealthLevel = locktype.HealthNoMajority // "no majority": nothing can be locked
-	HealthFailed     HealthLevel = locktype.HealthFailed     // "failed": this node has ended: see Status.Err
+	HealthNoMajority HealthLevel = locktype.HealthNoMajority // "no majority": there is no quorum, so no lock can be granted
+	HealthFailed     HealthLevel = locktype.HealthFailed     // "failed": this node has stopped: see Status.Err
 )
 
-// A ReplicaHealth says whether a replica with a vote takes part.
+// A ReplicaHealth reports whether a voter is participating in the cluster.
 //
 // See [locktype.ReplicaHealth] for its fields.
 type ReplicaHealth = locktype.ReplicaHealth
 
-// Stats are the counters of this replica since it began to count. They concern the calls of
-// its own process, unless a field says otherwise. All but the gauges only grow.
+// Stats holds a node's counters since the first call to [Node.Stats]. They cover the calls of the node's own process,
+// unless a field says otherwise. All fields except the gauges only increase.
 //
 // See [locktype.Stats] for its fields.
 type Stats = locktype.Stats
 
-// A Refusal is the reason why an acquire was not granted. Its text is a label of metrics
-// and traces.
+// A Refusal is the reason why an acquire was not granted. Its string is used as a label in metrics and traces.
 type Refusal = locktype.Refusal
 
 // The reasons for a refusal.
@@ -131,82 +129,80 @@ const (
 	RefusalBusy      Refusal = locktype.RefusalBusy      // "busy": ErrBusy
 	RefusalQuota     Refusal = locktype.RefusalQuota     // "quota": ErrQuota
 	RefusalDenied    Refusal = locktype.RefusalDenied    // "denied": ErrDenied
-	RefusalGaveUp    Refusal = locktype.RefusalGaveUp    // "gave_up": its ctx ended first
-	RefusalSession   Refusal = locktype.RefusalSession   // "session": its session had ended
+	RefusalGaveUp    Refusal = locktype.RefusalGaveUp    // "gave_up": the call's ctx ended first
+	RefusalSession   Refusal = locktype.RefusalSession   // "session": the call's session had ended
 )
 
-// A Loss says why a hold was lost. Its text is a label of metrics.
+// A Loss is the reason why a hold was lost. Its string is used as a metric label.
 type Loss = locktype.Loss
 
 // The reasons for a loss.
 const (
-	LossExpired Loss = locktype.LossExpired // "session_expired": not renewed in time, or its process restarted
-	LossClosed  Loss = locktype.LossClosed  // "session_closed": its session was closed while it was held
+	LossExpired Loss = locktype.LossExpired // "session_expired": the session was not renewed in time, or its process restarted
+	LossClosed  Loss = locktype.LossClosed  // "session_closed": the session was closed while the lock was held
 	LossMaxHold Loss = locktype.LossMaxHold // "max_hold"
 	LossRevoked Loss = locktype.LossRevoked // "revoked"
 	LossNode    Loss = locktype.LossNode    // "node": this node was closed or has failed
 )
 
-// A NameCount estimates how often a name was asked for: at most Calls times, and at least
-// Calls less Over. After the first 8,192 calls since all counts were last halved, only one
-// call in sixteen is counted, chosen at random, and both numbers are estimates.
+// A NameCount estimates how often a name was requested: between Calls-Over and Calls times. After the first 8,192 calls
+// since the counts were last halved, one call in sixteen is sampled at random, and both numbers become estimates.
 //
 // See [locktype.NameCount] for its fields.
 type NameCount = locktype.NameCount
 
-// A Histogram counts values by powers of two.
+// A Histogram counts values in buckets whose bounds are powers of two.
 //
 // See [locktype.Histogram] for its fields.
 type Histogram = locktype.Histogram
 
-// A Quota limits what the callers of this process may ask for, so that a faulty caller does
-// not starve the rest of the cluster. An acquire must satisfy every quota whose prefix its
-// name begins with. Otherwise it is refused at once with a *QuotaError, before it reaches
-// the log, and counts for none of them. Renewals, releases and all other calls are never
-// limited.
+// A Quota limits the acquires of this process, so that a faulty caller cannot starve the rest of the cluster. An
+// acquire must satisfy every quota whose prefix matches its name. Otherwise it is rejected at once with a
+// [*QuotaError], before it reaches the log, and counts against no quota. Renewals, releases and all other calls are
+// never limited.
 //
-// An acquire of several names counts once for each name that a quota applies to. If the
-// names are in several groups, it is admitted group by group: when a later group is
-// refused, the earlier names are released, but stay counted in Rate. A bound of 0 is no
-// bound; a quota without any bound is an error in the options.
+// An acquire of several names counts once for each name that matches a quota. If the names are in several groups, it is
+// admitted group by group. When a later group is rejected, the earlier names are released but still count against Rate.
+// A bound of 0 means no bound, and a quota without any bound is an invalid option.
 //
 // See [locktype.Quota] for its fields.
 type Quota = locktype.Quota
 
-// What a Quota bounds.
+// The bounds of a Quota, as reported by QuotaError.Bound.
 const (
 	QuotaRate    = locktype.QuotaRate    // "rate": Quota.Rate and Burst
 	QuotaHolds   = locktype.QuotaHolds   // "holds": Quota.Holds
 	QuotaWaiters = locktype.QuotaWaiters // "waiters": Quota.Waiters
 )
 
-// A QuotaUse says how much of a quota is in use.
+// A QuotaUse reports the current usage of a quota.
 //
 // See [locktype.QuotaUse] for its fields.
 type QuotaUse = locktype.QuotaUse
 
-// A Member is a replica of the cluster, as the log records it.
+// A Member describes a replica of the cluster, as recorded in the log.
 //
 // See [locktype.Member] for its fields.
 type Member = locktype.Member
 
-// A MemberChange is a change of the members that a replica has seen.
+// A MemberChange is a membership change that a replica has observed.
 //
 // See [locktype.MemberChange] for its fields.
 type MemberChange = locktype.MemberChange
 
-// A Step is a completed step in the replacement of a replica, by Admin.ReplaceReplica or by healing.
+// A Step is a completed step in the replacement of a replica, either by [Admin.ReplaceReplica] or by healing (the
+// automatic replacement of a replica that lost its disk).
 type Step = locktype.Step
 
 // The steps of ReplaceReplica, in order.
 const (
-	StepRemoved Step = locktype.StepRemoved // "removed": the dead replica no longer counts for a majority
-	StepAdded   Step = locktype.StepAdded   // "added": the new replica is a member without a vote: start it now, with Options.Join
-	StepStarted Step = locktype.StepStarted // "started": the new replica was heard, and is catching up
-	StepVotes   Step = locktype.StepVotes   // "has vote": the new replica has caught up, and has a vote
+	StepRemoved Step = locktype.StepRemoved // "removed": the dead replica no longer counts toward a quorum
+	StepAdded   Step = locktype.StepAdded   // "added": the new replica is a non-voting member: start it now, with Options.Join
+	StepStarted Step = locktype.StepStarted // "started": the new replica has made contact and is catching up
+	StepVotes   Step = locktype.StepVotes   // "has vote": the new replica has caught up and is a voter
 )
 
-// A Replacement has the arguments of Admin.ReplaceReplica.
+// A Replacement holds the arguments of [Admin.ReplaceReplica].
 //
 // See [locktype.Replacement] for its fields.
 type Replacement = locktype.Replacement
@@ -216,9 +212,8 @@ type Replacement = locktype.Replacement
 // See [locktype.BackupInfo] for its fields.
 type BackupInfo = locktype.BackupInfo
 
-// A BackupGroup describes one Raft group in a backup. Of two backups of a cluster, the one
-// with the higher term is newer, and of two with the same term the one with the higher
-// index.
+// A BackupGroup describes one Raft group in a backup. Of two backups of a cluster, the newer one has the higher term
+// or, if the terms are equal, the higher index.
 //
 // See [locktype.BackupGroup] for its fields.
 type BackupGroup = locktype.BackupGroup
