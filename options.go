@@ -71,6 +71,10 @@ const FastPrefix = shard.FastPrefix
 
 // Options configure a replica for [Open]. Peers, Address and Dir are required. To manage the membership manually, set
 // ReplicaID and either Members or Join instead of Peers. For every other field, the zero value selects the default.
+//
+// The fields are in sections, with the most commonly used first: the required fields, deployment (from Listen), logging
+// and callbacks (from Logger), sessions, timeouts and capacity (from Owner), disaster recovery (Restore), and manual
+// membership (from ReplicaID).
 type Options struct {
 	// Required fields.
 
