@@ -8,7 +8,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/protocol"
 )
 
-// This file contains the read-only methods of Node. The state machine that they read is in internal/state/lockfsm.
+// This file has the methods that read the replicated lock state machine, whose rules are in internal/state/lockfsm.
 
 // Describe returns the holders and waiters of the named lock. Both lists are empty for a free lock.
 //
