@@ -270,7 +270,7 @@ func (a *Admin) override(ctx context.Context, name string, audit Audit, c wire.C
 // callByName sends a command about a lock to the fast tier or to the Raft group that serves the name.
 func (a *Admin) callByName(ctx context.Context, name string, c wire.Command) error {
 	if shard.IsFast(name) {
-		return a.node.impl().Tier().Manage(ctx, name, c)
+		return a.node.impl().Tier().CallAdmin(ctx, name, c)
 	}
 	return a.node.impl().Manager().GroupOf(name).Call(ctx, name, c)
 }

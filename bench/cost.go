@@ -146,7 +146,7 @@ const allSamples, ownSamples = "all_samples", "own_samples"
 const internalPackages = "github.com/quorumlock/quorumlock/internal/"
 
 // counters begin the names of the functions that count or enforce quotas, or read the clock for that.
-var counters = []string{"session.(*stats).", "session.(*Manager).asked", "session/quota.(*Set)."}
+var counters = []string{"session.(*stats).", "session.(*Manager).requestTime", "session/quota.(*Set)."}
 
 func isCounter(l profile.Line) bool {
 	name, own := strings.CutPrefix(l.Function.Name, internalPackages)

@@ -226,7 +226,7 @@ func (c *Client) beforeQuery() {}
 // logLevel lowers the level to debug during an outage, when links keep breaking and the health log already reports the
 // cause.
 func (c *Client) logLevel(usual slog.Level) slog.Level {
-	if c.Manager.Silence() >= c.Manager.LossTimeout() {
+	if c.Manager.SinceContact() >= c.Manager.LossTimeout() {
 		return slog.LevelDebug
 	}
 	return usual

@@ -153,7 +153,7 @@ func (c *Client) lastRenewal() (last time.Duration) {
 
 // hasLease reports whether the local lease of the client or of any of its sessions is still valid.
 func (c *Client) hasLease() bool {
-	return c.Manager.TrustsSessions() || c.Manager.LeaseClock() < c.tracker.lastRenewal+sessions.Trust(c.hello.TTL)
+	return c.Manager.HasValidLease() || c.Manager.LeaseClock() < c.tracker.lastRenewal+sessions.Trust(c.hello.TTL)
 }
 
 // isOwnCluster is like clusterTracker.matches, with the further checks that are possible once the client has been
@@ -209,7 +209,7 @@ func (c *Client) switchCluster(w *protocol.Welcome) error {
 	c.rebind(w)
 	c.stateLost, c.tracker.lastRenewal = true, m.LeaseClock()
 	c.onClusterChange()
-	m.LoseAll()
+	m.ExpireAll()
 	return errClusterChanged
 }
 

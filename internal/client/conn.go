@@ -67,7 +67,7 @@ type role interface {
 
 // An inbox is the part of a session manager that receives client snapshots and notices from the server.
 type inbox interface {
-	Adopt(group int, snapshot []byte) error
+	ApplySnapshot(group int, snapshot []byte) error
 	ApplyNotices(group int, notices []wire.Notice)
 	LastOutage() error
 }
@@ -116,7 +116,7 @@ func (c *Conn) attach(m *session.RemoteManager, in inbox, w *protocol.Welcome) {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	m.IdentifyLocked(sessions.ID{Replica: w.Client.Replica, Epoch: w.Client.Epoch}, "")
-	m.CountFromLocked(w.FirstBatch)
+	m.InitSequencesLocked(w.FirstBatch)
 }
 
 // start starts the session manager on the first link.

@@ -17,7 +17,7 @@ import (
 
 // MaxFaultyAttempts is the number of consecutive attempts that can hit two faulty replicas: one replica comes last in a
 // pass over the addresses, and both come first in the next pass.
-const IllAttempts = 3
+const MaxFaultyAttempts = 3
 
 // The number of times that a client waits to be scheduled on a CPU during a handshake, and between receiving and
 // applying an acknowledgment.
@@ -44,7 +44,7 @@ type firstConnectPolicy struct {
 }
 
 func (p firstConnectPolicy) timeout(_, timeouts int) time.Duration {
-	return protocol.HandshakeTimeout(p.electionTimeout)<<min(timeouts/IllAttempts, p.maxDoublings) + p.scheduling.Slack(handshakeWaits)
+	return protocol.HandshakeTimeout(p.electionTimeout)<<min(timeouts/MaxFaultyAttempts, p.maxDoublings) + p.scheduling.Slack(handshakeWaits)
 }
 
 func (firstConnectPolicy) delay(usual time.Duration, _ int, _ bool) time.Duration { return usual }
@@ -69,7 +69,7 @@ func (p failoverPolicy) timeout(attempts, timeouts int) time.Duration {
 	election, handshakeTime := c.manager.ElectionTimeout, c.handshakeTime // only this goroutine writes handshakeTime
 	longest := max(protocol.HandshakeTimeout(election), handshakeTime*3/2)
 	timeout := min(max(c.shortestTTL()/10, longest/8)<<min(attempts/2, 3), longest)
-	if left := c.leaseLeft(); left > 0 && timeouts < IllAttempts {
+	if left := c.leaseLeft(); left > 0 && timeouts < MaxFaultyAttempts {
 		// The next replica may be as far away as the last one. But that link may also have been slow by chance.
 		distant := min(handshakeTime*3/2, left/2)
 		timeout = min(timeout, max(left/5, distant, election/8))
@@ -81,7 +81,7 @@ func (p failoverPolicy) delay(usual time.Duration, attempts int, noQuorum bool) 
 	election := p.conn.manager.ElectionTimeout
 	// Two faulty replicas cannot explain this many failures, so all clients are reconnecting. Back off, because each
 	// attempt costs the few remaining replicas a handshake.
-	if noQuorum && attempts >= IllAttempts {
+	if noQuorum && attempts >= MaxFaultyAttempts {
 		usual = max(usual, election)
 	}
 	// The client must not sleep through the return of the quorum while it still has a lease to save.
@@ -99,7 +99,7 @@ func (p failoverPolicy) reportOutage(summary string) { p.conn.setOutage(summary)
 func (c *Conn) leaseLeft() time.Duration {
 	until := time.Duration(math.MaxInt64)
 	for _, g := range c.manager.Groups() {
-		until = min(until, g.Lease().TrustEnd)
+		until = min(until, g.Lease().Expiry)
 	}
 	return until - c.manager.LeaseClock()
 }
@@ -133,7 +133,7 @@ func (c *Conn) ackTimeLeft(l session.Lease, lastActive, batching time.Duration) 
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	wait := l.ShortestTTL / 2
-	switch left := l.TrustEnd - c.linkChangedAt; {
+	switch left := l.Expiry - c.linkChangedAt; {
 	case lastActive >= c.linkChangedAt: // this link has worked
 		return lastActive + wait - m.LeaseClock()
 	case left > 0:

@@ -26,17 +26,17 @@ func (c *Conn) Describe(ctx context.Context, name string) (locktype.LockInfo, er
 
 // Sessions implements protocol.Reader. It returns the open sessions.
 func (c *Conn) Sessions(ctx context.Context) ([]locktype.SessionInfo, error) {
-	return Ask[[]locktype.SessionInfo](ctx, c, protocol.Query{Kind: protocol.QuerySessions})
+	return Query[[]locktype.SessionInfo](ctx, c, protocol.Query{Kind: protocol.QuerySessions})
 }
 
 // Jobs implements protocol.Reader. It returns the jobs whose names start with prefix.
 func (c *Conn) Jobs(ctx context.Context, prefix string) ([]locktype.JobInfo, error) {
-	return Ask[[]locktype.JobInfo](ctx, c, protocol.Query{Kind: protocol.QueryJobs, Prefix: prefix})
+	return Query[[]locktype.JobInfo](ctx, c, protocol.Query{Kind: protocol.QueryJobs, Prefix: prefix})
 }
 
 // Clients returns the clients that the cluster knows.
 func (c *Conn) Clients(ctx context.Context) ([]locktype.ClientInfo, error) {
-	return Ask[[]locktype.ClientInfo](ctx, c, protocol.Query{Kind: protocol.QueryClients})
+	return Query[[]locktype.ClientInfo](ctx, c, protocol.Query{Kind: protocol.QueryClients})
 }
 
 // Members returns the replicas of the cluster.
@@ -45,7 +45,7 @@ func (c *Conn) Members(ctx context.Context) ([]locktype.Member, error) {
 }
 
 // Query flushes all groups, sends q to the server and returns the decoded response.
-func Ask[T any](ctx context.Context, c *Conn, q protocol.Query) (T, error) {
+func Query[T any](ctx context.Context, c *Conn, q protocol.Query) (T, error) {
 	return fetch[T](ctx, c, q, c.manager.Groups()...)
 }
 
@@ -81,7 +81,7 @@ func (c *Conn) query(ctx context.Context, q protocol.Query, v any) error {
 		case ctx.Err() != nil && m.Age()-start >= m.ElectionTimeout:
 			return errs.WithContext(c.NoQuorum(), ctx.Err())
 		case ctx.Err() != nil:
-			return m.NoAnswer(ctx.Err())
+			return m.NoResponseError(ctx.Err())
 		}
 	}
 }
@@ -176,7 +176,7 @@ func (c *Conn) deliverResponse(resp protocol.Response) error {
 func (c *Conn) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[locktype.LockInfo, error] {
 	return func(yield func(locktype.LockInfo, error) bool) {
 		q, done := protocol.Query{Kind: protocol.QueryLocks, Prefix: prefix, After: after}, false
-		err := Stream(ctx, c, func() *protocol.Query {
+		err := StreamQuery(ctx, c, func() *protocol.Query {
 			if done {
 				return nil
 			}
@@ -201,7 +201,7 @@ func (c *Conn) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[lo
 // EventMissed and restarts on the next replica, which has by then applied everything that the previous one reported.
 func (c *Conn) Watch(ctx context.Context, prefix string, yield func(locktype.Event, error) bool) {
 	started, stopped := false, false
-	err := Stream(ctx, c, func() *protocol.Query {
+	err := StreamQuery(ctx, c, func() *protocol.Query {
 		if stopped || started && !yield(locktype.Event{Kind: locktype.EventMissed}, nil) {
 			stopped = true
 			return nil
@@ -229,7 +229,7 @@ func (c *Conn) Watch(ctx context.Context, prefix string, yield func(locktype.Eve
 
 // StreamQuery runs a query that has a stream of responses, and calls each for every response until each returns false.
 // It calls next for the query to send, at the start and after every interruption, and stops if next returns nil.
-func Stream[T any](ctx context.Context, c *Conn, next func() *protocol.Query, each func(T) bool) error {
+func StreamQuery[T any](ctx context.Context, c *Conn, next func() *protocol.Query, each func(T) bool) error {
 	m, err := c.manager, check.Context(ctx)
 	for err == nil {
 		if err = m.Flush(ctx); err != nil {
@@ -252,7 +252,7 @@ func Stream[T any](ctx context.Context, c *Conn, next func() *protocol.Query, ea
 		case m.Err() != nil:
 			err = m.Err()
 		case ctx.Err() != nil:
-			err = m.NoAnswer(ctx.Err())
+			err = m.NoResponseError(ctx.Err())
 		default:
 			m.Sleep(backoff.DefaultMax, ctx.Done(), linked)
 		}

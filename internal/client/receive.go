@@ -35,7 +35,7 @@ func (c *Conn) handleFrame(frame []byte) error {
 		if err != nil {
 			return err
 		}
-		return c.inbox.Adopt(group, snapshot)
+		return c.inbox.ApplySnapshot(group, snapshot)
 	case protocol.FrameNotices:
 		return c.handleNotices(frame)
 	case protocol.FrameLeader:
@@ -46,7 +46,7 @@ func (c *Conn) handleFrame(frame []byte) error {
 		if err := protocol.ReadJSON(frame, &rejection); err != nil || rejection.Group < 0 || rejection.Group >= groups {
 			return errors.Join(err, protocol.ErrMalformed)
 		}
-		c.manager.ApplyVerdict(&rejection)
+		c.manager.ApplyRejection(&rejection)
 	case protocol.FrameResponse:
 		var resp protocol.Response
 		if err := protocol.ReadJSON(frame, &resp); err != nil {

@@ -95,7 +95,7 @@ func (c *SlotClient) verifyNext(stream link.Stream, w *protocol.Welcome) error {
 // prepare records whether the owner allows dormancy, and wraps the new link in an outbox if its Send could block.
 func (c *SlotClient) prepare(l establishedLink) establishedLink {
 	c.dormancyAllowed.Store(l.welcome.Dormancy)
-	if outboxOf(l.stream) == nil && muxStreamOf(l.stream) == nil && !link.IsDirect(l.stream) { // an owner of an older version
+	if outboxOf(l.stream) == nil && muxStreamOf(l.stream) == nil && !link.IsPipe(l.stream) { // an owner of an older version
 		l.stream = newOutbox(l.stream)
 	}
 	return l
@@ -111,7 +111,7 @@ func (c *SlotClient) serve(stream link.Stream, done <-chan struct{}) error {
 	if s := muxStreamOf(stream); s != nil {
 		s.SetInlineHandler(inline)
 	}
-	link.Direct(stream, inline, c)
+	link.SetInlineHandler(stream, inline, c)
 	c.Manager.Goroutines.Go(func() { c.monitorLink(stream, done) })
 	return receiveLoop(stream, c.handleFrame)
 }
@@ -145,7 +145,7 @@ func (c *SlotClient) monitorLink(stream link.Stream, done <-chan struct{}) {
 func (c *SlotClient) slack(waits int) time.Duration {
 	const trips, usualElections, maxElections = 4, 2, 4
 	m := c.Manager
-	if extra := trips*m.CongestedRoundTrip() - usualElections*m.ElectionTimeout; extra > 0 && !m.HasStake() {
+	if extra := trips*m.CongestedRoundTrip() - usualElections*m.ElectionTimeout; extra > 0 && !m.HoldsOrWaits() {
 		return c.scheduling.Slack(waits) + min(extra, maxElections*m.ElectionTimeout)
 	}
 	return c.starvationSlack(waits)
@@ -179,7 +179,7 @@ func (c *SlotClient) Propose(_ context.Context, group int, entry []byte) {
 
 // Push implements session.Link. An owner in this process gets the entry without encoding.
 func (c *SlotClient) Push(group int, e wire.Entry) {
-	if owner, ok := link.Near(c.Current()).(protocol.InProcessServer); ok {
+	if owner, ok := link.InProcessPeer(c.Current()).(protocol.InProcessServer); ok {
 		owner.ApplyEntry(group, e)
 		return
 	}
@@ -207,8 +207,8 @@ func (c *SlotClient) AllowsDormancy() bool {
 func (c *SlotClient) Release() error { return nil }
 
 // ActivityCount returns a counter that grows with each lock request and each query.
-func (c *SlotClient) LastAsked() uint64 {
-	requests := c.Manager.LastClaim()
+func (c *SlotClient) ActivityCount() uint64 {
+	requests := c.Manager.LastRequestSeq()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return requests + c.lastQuery

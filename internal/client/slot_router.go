@@ -103,7 +103,7 @@ func (sr *slotRouter) choose(slot int) *muxConn {
 	}
 	attempt := r.attempts
 	r.attempted = true
-	if r.attempts++; r.attempts > 2*IllAttempts { // the timeout is too old to matter
+	if r.attempts++; r.attempts > 2*MaxFaultyAttempts { // the timeout is too old to matter
 		r.timedOutConn = nil
 	}
 	return candidates[attempt%len(candidates)]

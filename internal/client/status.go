@@ -30,7 +30,7 @@ func (c *Client) AddStats(s *locktype.Stats) {
 // has been silent.
 func (c *Client) Poll() locktype.Health {
 	m := c.Manager
-	silence, now := m.Silence(), m.Clock.Now().Round(0)
+	silence, now := m.SinceContact(), m.Clock.Now().Round(0)
 	h := health.Assess(nil, m.IsReady(), silence >= m.LossTimeout(), now.Add(-silence), now)
 	switch err := m.Err(); {
 	case err != nil:

@@ -66,7 +66,7 @@ func (s SlotProbe) DropSpareTokens() {
 
 // OpenServiceSession does what a call does when the slot does not know its lock-service session.
 func (s SlotProbe) OpenServiceSession(ctx context.Context, q *protocol.ServiceQuery) error {
-	return lockservice.ProbeOpenHosted(ctx, s.o.service, q)
+	return lockservice.ProbeOpenInSlot(ctx, s.o.service, q)
 }
 
 // ProbeSlotAt returns a slot of a replica, which must own it or try to.

@@ -207,7 +207,7 @@ func (o *ownedSlot) acceptHandover(s link.Stream, delay time.Duration) error {
 	granted := make(chan error, 1)
 	go func() {
 		var err error
-		o.hold, _, err = o.session.AcquireIn(context.Background(), r, true)
+		o.hold, _, err = o.session.AcquireInGroup(context.Background(), r, true)
 		granted <- err
 	}()
 	target, _ := json.Marshal(o.session.ID())

@@ -170,6 +170,6 @@ func TestLegacyTokensWaitForTheirLevel(t *testing.T) {
 
 // tryStrict tries to acquire any name in the strict tier, as a version without the fast tier does.
 func tryStrict(ctx context.Context, s *quorumlock.Session, name string, options ...quorumlock.AcquireOption) (*quorumlock.Hold, error) {
-	h, _, err := (*session.Session)(s).AcquireIn(ctx, session.AcquireArgs{Name: name, Options: session.OptionsOf(options)}, false)
+	h, _, err := (*session.Session)(s).AcquireInGroup(ctx, session.AcquireArgs{Name: name, Options: session.OptionsOf(options)}, false)
 	return (*quorumlock.Hold)(h), err
 }

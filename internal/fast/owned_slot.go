@@ -174,9 +174,9 @@ func (o *ownedSlot) acquireVacant() (err error) {
 	if err != nil {
 		return err
 	}
-	o.hold, _, err = o.session.AcquireIn(waitCtx, r, false)
+	o.hold, _, err = o.session.AcquireInGroup(waitCtx, r, false)
 	if held := (*locktype.HeldError)(nil); errors.As(err, &held) && len(held.Holders) == 0 {
-		o.hold, _, err = o.session.AcquireIn(waitCtx, r, true) // wait out the lock delay: the lost owner's clients may still have leases
+		o.hold, _, err = o.session.AcquireInGroup(waitCtx, r, true) // wait out the lock delay: the lost owner's clients may still have leases
 	}
 	if err != nil {
 		return err
@@ -195,11 +195,11 @@ func (o *ownedSlot) open(ctx context.Context, cluster string, table io.Reader) e
 	o.log = memlog.New(c.ReplicaID)
 	state := local.New(proc.New(c), session.Config{Groups: 1}, o.log, local.Hooks{
 		NoQuorum: func() error { return errs.ErrNoQuorum }, CheckState: o.tokens.checkCeiling, AdjustExpired: o.adjustExpired,
-		PostponeExpiring: func(expiring []sessions.Expiry) []sessions.Expiry { return o.server.SpareDormant(expiring) },
+		PostponeExpiring: func(expiring []sessions.Expiry) []sessions.Expiry { return o.server.PostponeDormantExpiry(expiring) },
 	})
 	tenants := tenant.NewRegistry(state, shard.Slots)
 	service := lockservice.NewSlot(state, tenants, o.hold.Remaining)
-	srv := server.NewSlot(state, tenants, server.SlotConfig{Slot: o.slot, Log: o.log, Remaining: o.hold.Remaining, Forwarded: service.Answer})
+	srv := server.NewSlot(state, tenants, server.SlotConfig{Slot: o.slot, Log: o.log, Remaining: o.hold.Remaining, Forwarded: service.ServeForwarded})
 	id := raft.Identity{Epoch: uint64(o.hold.Token())}
 	if err := o.openLog(ctx, state.Groups[0], table, id.Epoch); err != nil {
 		state.Abort()

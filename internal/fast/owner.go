@@ -108,14 +108,14 @@ func (ow *Owner) Sessions(ctx context.Context) ([]locktype.SessionInfo, error) {
 func (ow *Owner) Forward(ctx context.Context, slot int, call *lockservice.SlotCall) error {
 	return ow.withClient(ctx, slot, func(c *client.SlotClient) error {
 		if o := ow.lookupOwned(slot); o != nil {
-			if call.AskDirectly(ctx, o.service) {
+			if call.CallLocal(ctx, o.service) {
 				return nil
 			}
 			if ctx.Err() != nil {
-				return c.Manager.NoAnswer(ctx.Err())
+				return c.Manager.NoResponseError(ctx.Err())
 			}
 		}
-		return client.Stream(ctx, c.Conn, func() *protocol.Query { return call.Next(c.Linked()) }, call.Answer)
+		return client.StreamQuery(ctx, c.Conn, func() *protocol.Query { return call.Next(c.Linked()) }, call.HandleResponse)
 	})
 }
 

@@ -206,7 +206,7 @@ func queryOwner[T any](ctx context.Context, t *Tier, slot int, q protocol.Query)
 	ctx, cancel := t.manager.Clock.WithTimeout(ctx, t.manager.ElectionTimeout)
 	defer cancel()
 	err = t.withClient(ctx, slot, func(c *client.SlotClient) (err error) {
-		v, err = client.Ask[T](ctx, c.Conn, q)
+		v, err = client.Query[T](ctx, c.Conn, q)
 		return err
 	})
 	return v, err

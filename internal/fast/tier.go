@@ -159,7 +159,7 @@ func (t *Tier) getClient(ctx context.Context, slot int) (*client.SlotClient, err
 				return nil, cmp.Or(t.manager.Err(), pending.err)
 			}
 		case <-ctx.Done():
-			return nil, t.manager.NoAnswer(ctx.Err())
+			return nil, t.manager.NoResponseError(ctx.Err())
 		}
 	}
 }
@@ -212,7 +212,7 @@ func (t *Tier) runClient(slot int, pending *pendingOpen) {
 	}
 	defer t.stats.unregister(c)
 	for last, now := uint64(0), uint64(1); m.Sleep(limits.FastIdleElections*m.ElectionTimeout, c.Manager.Ctx.Done()); last = now {
-		if now = c.LastAsked(); c.Manager.Err() != nil || now == last && c.Retire() {
+		if now = c.ActivityCount(); c.Manager.Err() != nil || now == last && c.Retire() {
 			t.slotClients[slot].CompareAndSwap(c, nil)
 			break
 		}
@@ -226,7 +226,7 @@ func (t *Tier) runClient(slot int, pending *pendingOpen) {
 // ExpireSessions expires every session in the fast tier. A remote client calls it when it has left its cluster.
 func (t *Tier) ExpireSessions() {
 	for c := range t.activeClients {
-		c.Manager.LoseAll()
+		c.Manager.ExpireAll()
 	}
 }
 
@@ -239,7 +239,7 @@ func (t *Tier) AddStatus(s *locktype.Status) {
 }
 
 // CallAdmin sends an operator's command about a fast lock to the owner of the lock's slot.
-func (t *Tier) Manage(ctx context.Context, name string, c wire.Command) error {
+func (t *Tier) CallAdmin(ctx context.Context, name string, c wire.Command) error {
 	return t.withClient(ctx, shard.SlotOf(name), func(sc *client.SlotClient) error { return sc.Manager.GroupOf(name).Call(ctx, name, c) })
 }
 

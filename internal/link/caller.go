@@ -32,7 +32,7 @@ type Caller struct {
 	Authorize func(ctx context.Context, verb, name string) error
 }
 
-// Tenant returns the name of the caller's tenant, the set of clients that share limits. Clients are grouped by
+// Guest returns the name of the caller's tenant, the set of clients that share limits. Clients are grouped by
 // certificate name, or by host if they have none.
 func (c *Caller) Guest() string { return cmp.Or(c.Name, "at "+c.Host) }
 

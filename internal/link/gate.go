@@ -45,7 +45,7 @@ type Decision struct {
 }
 
 // ErrTooManyPending rejects a request without a decision, because too many of the client's decisions are outstanding.
-var ErrCrowded = errors.New("too many requests of this client wait for the application's decision")
+var ErrTooManyPending = errors.New("too many requests of this client wait for the application's decision")
 
 // NewGate returns a Gate for the caller that works until ctx is done.
 func NewGate(ctx context.Context, c *Caller) *Gate {
@@ -53,7 +53,7 @@ func NewGate(ctx context.Context, c *Caller) *Gate {
 }
 
 // Submit starts authorizing an operation, or returns the pending or cached decision for it. It does not block.
-func (g *Gate) Ask(verb, name string) *Decision {
+func (g *Gate) Submit(verb, name string) *Decision {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	expired := func(_ access, d *Decision) bool { return !d.expiry.IsZero() && time.Now().After(d.expiry) }
@@ -66,7 +66,7 @@ func (g *Gate) Ask(verb, name string) *Decision {
 	}
 	d := &Decision{gate: g, done: make(chan struct{})}
 	if len(g.decisions) >= maxDecisions {
-		d.err = ErrCrowded
+		d.err = ErrTooManyPending
 		close(d.done)
 		return d
 	}
@@ -97,7 +97,7 @@ func (g *Gate) decide(a access, d *Decision) {
 }
 
 // WaitBriefly waits for the decisions for at most maxDecisionWait.
-func Pause(ctx context.Context, decisions []*Decision) {
+func WaitBriefly(ctx context.Context, decisions []*Decision) {
 	if len(decisions) == 0 {
 		return
 	}
@@ -114,7 +114,7 @@ func Pause(ctx context.Context, decisions []*Decision) {
 
 // Poll returns the combined result of the decisions without blocking. err is the first denial. decided is false if a
 // decision is still pending and none is a denial. Pending decisions are marked late, so that their results are cached.
-func Now(decisions []*Decision) (decided bool, err error) {
+func Poll(decisions []*Decision) (decided bool, err error) {
 	decided = true
 	for _, d := range decisions {
 		d.gate.mu.Lock()

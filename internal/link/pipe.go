@@ -29,7 +29,7 @@ type pipeEnd struct{ in, out *queue }
 // SetInlineHandler makes a pipe pass the frames that arrive at s to handler, in the sender's goroutine. It takes effect
 // once all earlier frames have been received. A frame that handler declines is queued for Receive as usual. From then
 // on, InProcessPeer returns receiver at the other end. SetInlineHandler does nothing if s is not a pipe.
-func Direct(s Stream, handler func(frame []byte) (handled bool), receiver any) {
+func SetInlineHandler(s Stream, handler func(frame []byte) (handled bool), receiver any) {
 	if e, ok := asPipeEnd(s); ok {
 		e.in.mu.Lock()
 		defer e.in.mu.Unlock()
@@ -41,7 +41,7 @@ func Direct(s Stream, handler func(frame []byte) (handled bool), receiver any) {
 // InProcessPeer returns the receiver that the other end of a pipe registered with SetInlineHandler, so that the sender
 // can call it directly instead of encoding frames. It returns nil if s is not a pipe, before the handler takes effect,
 // and after the pipe is closed.
-func Near(s Stream) any {
+func InProcessPeer(s Stream) any {
 	if e, ok := asPipeEnd(s); ok {
 		if peer := e.out.activeReceiver.Load(); peer != nil {
 			return *peer
@@ -51,7 +51,7 @@ func Near(s Stream) any {
 }
 
 // IsPipe reports whether s is an end of a Pipe, and so supports SetInlineHandler.
-func IsDirect(s Stream) bool {
+func IsPipe(s Stream) bool {
 	_, ok := asPipeEnd(s)
 	return ok
 }

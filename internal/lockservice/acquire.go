@@ -127,7 +127,7 @@ func (ac *acquireCall) currentClaim() claimState { return ac.group.findClaim(ac.
 // because the caller may have received the grant through another replica and already released the lock.
 func (ac *acquireCall) acquire(ctx context.Context, op wire.Op) (link.Grant, error) {
 	if err := ac.reserveQuota(); err != nil {
-		return link.Grant{}, ac.request.Refused(err)
+		return link.Grant{}, ac.request.RejectionError(err)
 	}
 	err := ac.proposeClaim(ctx, op)
 	if errors.Is(err, errs.ErrSessionExpired) {
@@ -139,10 +139,10 @@ func (ac *acquireCall) acquire(ctx context.Context, op wire.Op) (link.Grant, err
 		own := ac.currentClaim()
 		switch {
 		case ctx.Err() != nil: // the caller has hung up
-			err = fmt.Errorf("acquire %q: %w", ac.request.Name, ac.group.NoAnswer(ctx.Err()))
+			err = fmt.Errorf("acquire %q: %w", ac.request.Name, ac.group.NoResponseError(ctx.Err()))
 		case own.seq != ac.proposed.hold && ac.group.Level() < lockfsm.NumberedLevel && ac.srv.LeaseClock() < ac.deadline:
 			if err = ac.reserveQuota(); err != nil { // below NumberedLevel, another call's late cancel can end the wait
-				return link.Grant{}, ac.request.Refused(err)
+				return link.Grant{}, ac.request.RejectionError(err)
 			}
 			err = ac.proposeClaim(ctx, wire.Take)
 		case own.seq != ac.proposed.hold: // any other claim may be withdrawn by the call that created it
@@ -190,7 +190,7 @@ func (ac *acquireCall) proposeClaim(ctx context.Context, op wire.Op) error {
 // claimEndedError returns the error for a call whose claim has ended without a grant.
 func (ac *acquireCall) claimEndedError() error {
 	if _, live := ac.srv.lostHolds(ac.session); !live {
-		return ac.request.Refused(errs.ErrSessionExpired)
+		return ac.request.RejectionError(errs.ErrSessionExpired)
 	}
 	return ac.acquireError(errHeld)
 }
@@ -268,7 +268,7 @@ func (ac *acquireCall) acquireError(err error) error {
 		return err
 	}
 	name := ac.request.Name
-	err = ac.request.Refused(rejection.Unwrap())
+	err = ac.request.RejectionError(rejection.Unwrap())
 	ac.group.Machine.View(func(state lockfsm.View) {
 		switch rejection.cause {
 		case lockfsm.CauseEnded:

@@ -10,6 +10,6 @@ import (
 // This file is used only by a test in internal/fast, the only package that can set up a slot's server.
 
 // ProbeOpenInSlot opens a session in a slot, as a forwarded call does when the slot does not know its session.
-func ProbeOpenHosted(ctx context.Context, sl *Slot, q *protocol.ServiceQuery) error {
+func ProbeOpenInSlot(ctx context.Context, sl *Slot, q *protocol.ServiceQuery) error {
 	return handler{srv: sl.service, caller: &link.Caller{MaxClients: 1000}}.openInSlot(ctx, q)
 }

@@ -102,7 +102,7 @@ func (r *releaseCall) releaseByName(ctx context.Context) error {
 			srv.Sleep(hangUpDelay, ctx.Done())
 		}
 		if ctx.Err() != nil {
-			return fmt.Errorf("release %q: %w", r.claim.Name, g.NoAnswer(ctx.Err()))
+			return fmt.Errorf("release %q: %w", r.claim.Name, g.NoResponseError(ctx.Err()))
 		}
 		if err := r.propose(ctx, own.seq); !errors.Is(err, errs.ErrNotHeld) {
 			return err

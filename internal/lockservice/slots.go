@@ -67,13 +67,13 @@ func (c *SlotCall) Next(linked bool) *protocol.Query {
 }
 
 // HandleResponse records the owner's response. It returns false, since no more responses are expected.
-func (c *SlotCall) Answer(resp protocol.ServiceResponse) bool {
+func (c *SlotCall) HandleResponse(resp protocol.ServiceResponse) bool {
 	c.response = &resp
 	return false
 }
 
 // CallLocal calls an owner in this process, in the calling goroutine. It reports whether the call is complete.
-func (c *SlotCall) AskDirectly(ctx context.Context, owner *Slot) bool {
+func (c *SlotCall) CallLocal(ctx context.Context, owner *Slot) bool {
 	if !owner.TrackGoroutine() {
 		return false
 	}
@@ -82,7 +82,7 @@ func (c *SlotCall) AskDirectly(ctx context.Context, owner *Slot) bool {
 	if q == nil {
 		return true
 	}
-	resp, ok := owner.Answer(ctx, q.Service, nil)
+	resp, ok := owner.ServeForwarded(ctx, q.Service, nil)
 	if ok {
 		c.response = &resp
 	}
@@ -111,7 +111,7 @@ func (rt router) forwardToSlot(
 		err = resp.Mode
 	case resp.Quota != nil:
 		err = resp.Quota
-	case resp.Late:
+	case resp.Delayed:
 		err = ErrDelayed
 	case resp.Cause == lockfsm.CauseEnded:
 		err = errClaimEnded(q.Lock, q.Number)
@@ -186,14 +186,14 @@ func (sl *Slot) undoOpenLocked(*serviceGroup, *wire.Command) {}
 
 // ServeForwarded serves a forwarded call. It returns false for a failure that is unrelated to the lock, after which the
 // call should be retried at the next owner. See handler.relay for relay.
-func (sl *Slot) Answer(ctx context.Context, q *protocol.ServiceQuery, relay *proc.Broadcast) (resp protocol.ServiceResponse, ok bool) {
+func (sl *Slot) ServeForwarded(ctx context.Context, q *protocol.ServiceQuery, relay *proc.Broadcast) (resp protocol.ServiceResponse, ok bool) {
 	var err error
 	h := handler{sl.service, &link.Caller{Host: "hosted, " + q.Tenant, Quotas: q.Quotas, MaxClients: math.MaxInt}, relay}
 	resp.Grant, err = h.serveInSlot(ctx, q)
 	switch {
 	case err == nil, errors.As(err, &resp.Held), errors.As(err, &resp.Mode), errors.As(err, &resp.Quota):
 	case err == ErrDelayed:
-		resp.Late, resp.Cause = true, lockfsm.CauseNotFound // older replicas read only Cause
+		resp.Delayed, resp.Cause = true, lockfsm.CauseNotFound // older replicas read only Cause
 	case errors.Is(err, link.ErrClaimEnded):
 		resp.Cause = lockfsm.CauseEnded
 	default:

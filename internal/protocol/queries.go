@@ -38,7 +38,7 @@ type Query struct {
 
 // Truncated returns a copy of q with overlong strings cut to a length that yields the same response. This bounds
 // memory, since a query may be retained for a long time.
-func (q Query) Clipped() Query {
+func (q Query) Truncated() Query {
 	for _, text := range []*string{&q.Name, &q.Prefix, &q.After} {
 		*text = strings.Clone((*text)[:min(len(*text), wire.MaxName+1)])
 	}
@@ -115,10 +115,10 @@ type ServiceQuery struct {
 
 // A ServiceResponse is the reply to a ServiceQuery. It carries a grant or the reason for a failure.
 type ServiceResponse struct {
-	Grant link.Grant           `json:"Grant,omitzero"`
-	Cause lockfsm.Cause        `json:"Why,omitzero"`
-	Held  *locktype.HeldError  `json:"Held,omitempty"`
-	Mode  *locktype.ModeError  `json:"Mode,omitempty"`
-	Quota *locktype.QuotaError `json:"Quota,omitempty"`
-	Late  bool                 `json:"Late,omitempty"` // see lockservice.ErrDelayed
+	Grant   link.Grant           `json:"Grant,omitzero"`
+	Cause   lockfsm.Cause        `json:"Why,omitzero"`
+	Held    *locktype.HeldError  `json:"Held,omitempty"`
+	Mode    *locktype.ModeError  `json:"Mode,omitempty"`
+	Quota   *locktype.QuotaError `json:"Quota,omitempty"`
+	Delayed bool                 `json:"Late,omitempty"` // see lockservice.ErrDelayed
 }

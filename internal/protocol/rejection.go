@@ -23,7 +23,7 @@ func RejectionFor(err error) (r Rejection) {
 	switch {
 	case err == nil, errors.As(err, &r.Quota):
 		return r
-	case errors.Is(err, link.ErrCrowded):
+	case errors.Is(err, link.ErrTooManyPending):
 		return Rejection{Busy: err.Error()}
 	}
 	return Rejection{Denied: cmp.Or(err.Error(), "no reason given")}

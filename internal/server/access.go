@@ -15,7 +15,7 @@ func (cc *clientConn) authorize(ctx context.Context, verb, name string) error {
 	if cc.gate == nil {
 		return nil
 	}
-	return link.Wait(ctx, []*link.Decision{cc.gate.Ask(verb, name)})
+	return link.Wait(ctx, []*link.Decision{cc.gate.Submit(verb, name)})
 }
 
 // filterEntry returns entry without the commands that are denied, exceed a quota, or still await authorization, and
@@ -23,18 +23,18 @@ func (cc *clientConn) authorize(ctx context.Context, verb, name string) error {
 func (cc *clientConn) filterEntry(g *serverGroup, entry []byte, e *wire.Entry) []byte {
 	decisions, all := make([][]*link.Decision, len(e.Commands)), []*link.Decision(nil)
 	for i := range e.Commands {
-		if verb, names := Accesses(&e.Commands[i]); cc.gate != nil {
+		if verb, names := RequiredAccess(&e.Commands[i]); cc.gate != nil {
 			for _, name := range names {
-				decisions[i] = append(decisions[i], cc.gate.Ask(verb, name))
+				decisions[i] = append(decisions[i], cc.gate.Submit(verb, name))
 			}
 			all = append(all, decisions[i]...)
 		}
 	}
-	link.Pause(cc.ctx, all)
+	link.WaitBriefly(cc.ctx, all)
 	admitted := make([]wire.Command, 0, len(e.Commands))
 	counted := make(map[protocol.RequestID]bool)
 	for i, c := range e.Commands {
-		decided, err := link.Now(decisions[i])
+		decided, err := link.Poll(decisions[i])
 		if decided && err == nil {
 			err = cc.reserveQuota(g, e.Batch, &c, counted)
 		}
@@ -60,7 +60,7 @@ func (cc *clientConn) filterEntry(g *serverGroup, entry []byte, e *wire.Entry) [
 }
 
 // RequiredAccess returns the verb and the names that must be authorized for a command.
-func Accesses(c *wire.Command) (verb string, names []string) {
+func RequiredAccess(c *wire.Command) (verb string, names []string) {
 	switch c.Op {
 	case wire.Acquire:
 		return link.VerbAcquire, []string{c.Name}
@@ -80,7 +80,7 @@ func (cc *clientConn) rejectWhenDecided(rejection protocol.RequestRejection, dec
 	select {
 	case cc.pendingAuthSem <- struct{}{}:
 	default: // too many requests are pending
-		rejection.Rejection = protocol.RejectionFor(link.ErrCrowded)
+		rejection.Rejection = protocol.RejectionFor(link.ErrTooManyPending)
 		cc.enqueueFrame(protocol.JSONFrame(protocol.FrameRejection, rejection))
 		return
 	}
@@ -96,7 +96,7 @@ func (cc *clientConn) rejectWhenDecided(rejection protocol.RequestRejection, dec
 // reserveQuota counts an acquire against the quotas of the client's tenant, or returns the limit that it exceeds.
 // counted holds the earlier acquires of the same entry.
 func (cc *clientConn) reserveQuota(g *serverGroup, batch uint64, cmd *wire.Command, counted map[protocol.RequestID]bool) error {
-	verb, names := Accesses(cmd)
+	verb, names := RequiredAccess(cmd)
 	switch {
 	case verb != link.VerbAcquire:
 		return nil

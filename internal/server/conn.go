@@ -114,7 +114,7 @@ func (s *Server) newClientConn(ctx context.Context, caller *link.Caller, stream 
 		srv: s, caller: caller, stream: stream, multiplexed: multiplexed,
 		snapshotSent: make([]bool, len(s.groups)), renewals: make([]renewalProgress, len(s.groups)),
 		proposalSem: make(chan struct{}, 2*limits.MaxInflightBatches*len(s.groups)), querySem: make(chan struct{}, maxQueries),
-		pendingAuthSem: make(chan struct{}, maxPendingAuth), listSem: semaphore.NewWeighted(1), inProcess: caller.Replica && link.IsDirect(stream),
+		pendingAuthSem: make(chan struct{}, maxPendingAuth), listSem: semaphore.NewWeighted(1), inProcess: caller.Replica && link.IsPipe(stream),
 		responseStreams: make(map[uint64]*responseStream), appliedBatch: make([]uint64, len(s.groups)), activeInterval: make([]int64, len(s.groups)),
 	}
 	cc.ctx, cc.cancel = context.WithCancelCause(ctx)
@@ -157,7 +157,7 @@ func (cc *clientConn) handleFrame(frame []byte, mayBlock bool) error {
 			if err := protocol.ReadJSON(frame, &q); err != nil {
 				return err
 			}
-			return cc.handleQuery(q.Clipped())
+			return cc.handleQuery(q.Truncated())
 		}
 	}
 	return fmt.Errorf("%w: unknown", protocol.ErrMalformed)

@@ -22,7 +22,7 @@ type dormancy struct {
 
 // PostponeDormantExpiry takes the clients whose lease expires soon, postpones the expiry of the dormant ones, and
 // returns the rest. A dormant client blocks no other client, and a later expiry is always safe.
-func (srv *Slot) SpareDormant(expiring []sessions.Expiry) []sessions.Expiry {
+func (srv *Slot) PostponeDormantExpiry(expiring []sessions.Expiry) []sessions.Expiry {
 	g := srv.groups[0]
 	return slices.DeleteFunc(expiring, func(e sessions.Expiry) (postponed bool) {
 		if g.HasClaims(e.Replica, e.Epoch) {

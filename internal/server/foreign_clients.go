@@ -24,7 +24,7 @@ const (
 	// periods.
 	maxKnownClients, maxGracePeriods = 1 << 14, 1 << 16
 	// A grace period lasts for at least GracePeriodHellos hellos, and restarts after GracePeriodGap without a hello.
-	ProbationHellos, ProbationGap = 4, 15 * time.Second
+	GracePeriodHellos, GracePeriodGap = 4, 15 * time.Second
 )
 
 // A clientHistory holds what a replica knows about clients beyond the state machine. Env.Mu guards it.
@@ -46,15 +46,15 @@ func (h *clientHistory) addKnown(key [16]byte) {
 // has found no replica of its own cluster for ttl. A client that finds one stays there, and its grace period is
 // discarded.
 func (h *clientHistory) recordForeignHello(key [16]byte, ttl, now time.Duration) bool {
-	if now-h.sweptAt > ProbationGap {
+	if now-h.sweptAt > GracePeriodGap {
 		h.sweptAt = now
-		maps.DeleteFunc(h.gracePeriods, func(_ [16]byte, p gracePeriod) bool { return now-p.last > ProbationGap })
+		maps.DeleteFunc(h.gracePeriods, func(_ [16]byte, p gracePeriod) bool { return now-p.last > GracePeriodGap })
 	}
 	p, ok := h.gracePeriods[key]
 	if !ok && len(h.gracePeriods) >= maxGracePeriods {
 		return false
 	}
-	if !ok || now-p.last > ProbationGap {
+	if !ok || now-p.last > GracePeriodGap {
 		p = gracePeriod{first: now}
 	}
 	p.last, p.hellos = now, p.hellos+1
@@ -62,7 +62,7 @@ func (h *clientHistory) recordForeignHello(key [16]byte, ttl, now time.Duration)
 		h.gracePeriods = make(map[[16]byte]gracePeriod)
 	}
 	h.gracePeriods[key] = p
-	return p.hellos >= ProbationHellos && now-p.first >= ttl
+	return p.hellos >= GracePeriodHellos && now-p.first >= ttl
 }
 
 // A gracePeriod tracks how long a foreign client of an older release has kept reconnecting. The replica rejects the

@@ -124,7 +124,7 @@ func (cc *clientConn) recycleLocked(sent []outboxItem) {
 func (cc *clientConn) sendItems(out []outboxItem) error {
 	var direct protocol.InProcessClient
 	if cc.inProcess { // deliver notices by a direct call, unless the connection is still being set up
-		direct, _ = link.Near(cc.stream).(protocol.InProcessClient)
+		direct, _ = link.InProcessPeer(cc.stream).(protocol.InProcessClient)
 	}
 	body, count, notices := cc.noticeBuf[:0], 0, []wire.Notice(nil)
 	defer func() { cc.noticeBuf = body[:0] }()

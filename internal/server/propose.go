@@ -46,7 +46,7 @@ func (r *Replica) handleEntry(cc *clientConn, g *serverGroup, entry []byte, _ bo
 // checkStrictCommand rejects a command for a name that belongs to another group or to the fast tier. Such a lock could
 // otherwise get two holders.
 func checkStrictCommand(g *serverGroup, c *wire.Command) error {
-	verb, names := Accesses(c)
+	verb, names := RequiredAccess(c)
 	if slices.ContainsFunc(names, func(name string) bool {
 		return g.srv.groupOf(name) != g || verb == link.VerbAcquire && (shard.IsFast(name) || strings.HasPrefix(name, shard.SlotPrefix))
 	}) {

@@ -32,7 +32,7 @@ func TestEndOfALinkIsNoDenial(t *testing.T) {
 	srv := newTestServer()
 	cc := srv.newClientConn(t.Context(), caller, nil)
 	cc.writing = true // nobody reads
-	cc.rejectWhenDecided(protocol.RequestRejection{}, []*link.Decision{cc.gate.Ask(link.VerbAcquire, "a")})
+	cc.rejectWhenDecided(protocol.RequestRejection{}, []*link.Decision{cc.gate.Submit(link.VerbAcquire, "a")})
 	require.Len(t, cc.outbox, 1, "it is late")
 	cc.cancel(errLinkReplaced)
 	cc.wg.Wait()

@@ -154,7 +154,7 @@ func (cc *clientConn) filterFrame(frame []byte) ([]byte, error) {
 		if q.Kind == protocol.QueryAck || q.Kind == protocol.QueryCancel {
 			break
 		}
-		if err := cc.authorizeQuery(cc.ctx, q.Clipped(), shard.FastPrefix); err != nil {
+		if err := cc.authorizeQuery(cc.ctx, q.Truncated(), shard.FastPrefix); err != nil {
 			cc.reply(protocol.Response{Number: q.Number, Rejection: protocol.RejectionFor(err)})
 			return nil, nil
 		}

@@ -55,7 +55,7 @@ func (sl *Slot) Serve(ctx context.Context, caller *link.Caller, stream link.Stre
 			return err
 		}
 		if caller.Replica {
-			link.Direct(stream, cc.handleInline, inProcessClient{sl, cc})
+			link.SetInlineHandler(stream, cc.handleInline, inProcessClient{sl, cc})
 		}
 		if inner, ok := stream.(*mux.Stream); ok {
 			inner.SetInlineHandler(cc.handleInline)

@@ -57,12 +57,12 @@ func (m *Manager) Acquire(ctx context.Context, s *Session, r AcquireArgs, wait b
 			return s.acquireSet(ctx, r, byGroup, wait)
 		}
 	}
-	return s.AcquireIn(ctx, r, wait)
+	return s.AcquireInGroup(ctx, r, wait)
 }
 
 // AcquireInGroup acquires locks that all belong to one Raft group. It enqueues a lock request for the log and blocks
 // until the request is granted or rejected, or ctx ends.
-func (s *Session) AcquireIn(ctx context.Context, r AcquireArgs, wait bool) (h *Hold, queued bool, err error) {
+func (s *Session) AcquireInGroup(ctx context.Context, r AcquireArgs, wait bool) (h *Hold, queued bool, err error) {
 	m := s.manager
 	if err := r.Ticket.AwaitEarlier(ctx); err != nil {
 		return nil, false, m.admissionError(&r, err)
@@ -98,7 +98,7 @@ func (s *Session) AcquireIn(ctx context.Context, r AcquireArgs, wait bool) (h *H
 		return nil, queued, fmt.Errorf("acquire %s: %w", r.Quoted(), err)
 	}
 	if rejection != nil {
-		return nil, queued, r.Refused(rejection)
+		return nil, queued, r.RejectionError(rejection)
 	}
 	return h, queued, nil
 }
@@ -146,7 +146,7 @@ func (m *Manager) enqueueRequest(s *Session, r AcquireArgs, wait bool) (h *Hold,
 // reports whether it waited in the lock's queue.
 func (m *Manager) abandonError(h *Hold, ctxErr error) (queued bool, err error) {
 	if !h.waited || !h.wait { // both are final by now; a TryAcquire may have waited for the recall of a cached lock
-		return false, fmt.Errorf("acquire %q: %w", h.name, h.session.g.NoAnswer(ctxErr))
+		return false, fmt.Errorf("acquire %q: %w", h.name, h.session.g.NoResponseError(ctxErr))
 	}
 	held := h.blockerWhenQueued()
 	if held == nil {

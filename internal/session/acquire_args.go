@@ -32,7 +32,7 @@ func (r *AcquireArgs) Quoted() string {
 }
 
 // RejectionError adds the lock names to the cause of a rejection, unless the cause already names the only lock.
-func (r *AcquireArgs) Refused(cause error) error {
+func (r *AcquireArgs) RejectionError(cause error) error {
 	switch cause.(type) {
 	case *locktype.HeldError, *locktype.ModeError:
 		if len(r.Names) == 0 {

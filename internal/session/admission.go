@@ -47,7 +47,7 @@ func (m *Manager) Admit(ctx context.Context, r *AcquireArgs, lane int, hasSessio
 func (m *Manager) admissionError(r *AcquireArgs, err error) error {
 	rejection := locktype.RefusalBusy
 	if !errors.Is(err, errs.ErrBusy) {
-		rejection, err = locktype.RefusalGaveUp, m.NoAnswer(err)
+		rejection, err = locktype.RefusalGaveUp, m.NoResponseError(err)
 	}
 	m.Mu.Lock()
 	defer m.Mu.Unlock()

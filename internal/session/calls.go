@@ -137,7 +137,7 @@ func (g *Group) Exchange(ctx context.Context, name string, c wire.Command) (Repl
 			return r, err
 		}
 		if ctx.Err() != nil {
-			return Reply{}, fmt.Errorf("%s %q: %w", c.Op, name, g.NoAnswer(ctx.Err()))
+			return Reply{}, fmt.Errorf("%s %q: %w", c.Op, name, g.NoResponseError(ctx.Err()))
 		}
 		c.Extras = new(*c.Extras) // the retry gets a new number, and a sender may still be encoding the old one
 	}
@@ -175,7 +175,7 @@ func (g *Group) awaitReply(ctx context.Context, name string, pc *pendingCall) (r
 		if !g.withdrawCall(pc) {
 			return pc.result(<-reply, name)
 		}
-		return r, fmt.Errorf("%s %q: %w", pc.command.Op, name, g.NoAnswer(ctx.Err()))
+		return r, fmt.Errorf("%s %q: %w", pc.command.Op, name, g.NoResponseError(ctx.Err()))
 	}
 }
 

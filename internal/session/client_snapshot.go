@@ -13,7 +13,7 @@ import (
 //
 // The replica may lag behind the previous one. That is harmless: whatever it reports a second time concerns requests,
 // calls and sessions whose numbers are never reused.
-func (m *RemoteManager) Adopt(group int, snapshot []byte) error {
+func (m *RemoteManager) ApplySnapshot(group int, snapshot []byte) error {
 	g := m.remoteGroups[group]
 	g.manager.Mu.Lock()
 	previous := g.rejections // from the previous link, which will deliver no more decisions

@@ -107,7 +107,7 @@ func (m *SlotManager) batchesSufficeLocked() bool {
 
 // HoldsOrWaits reports whether the client has a hold or a place in a queue, which it would lose if its local lease
 // expired.
-func (m *SlotManager) HasStake() bool {
+func (m *SlotManager) HoldsOrWaits() bool {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	return m.hasStakeLocked()

@@ -44,11 +44,11 @@ func (m *RemoteManager) BeginIncarnation(client sessions.ID, first uint64) {
 		}
 	}
 	m.self = client
-	m.CountFromLocked(first)
+	m.InitSequencesLocked(first)
 }
 
 // ExpireAll ends every open session and fails every call, because the client has left its cluster.
-func (m *RemoteManager) LoseAll() {
+func (m *RemoteManager) ExpireAll() {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	for _, s := range m.sessions {
@@ -63,7 +63,7 @@ func (m *RemoteManager) LoseAll() {
 
 // InitSequencesLocked sets the starting session, request, batch, call and renewal numbers of a resumable incarnation:
 // see sessions.Numbers. first is 0 for a client that is not resumable. The caller must hold Env.Mu.
-func (m *RemoteManager) CountFromLocked(first uint64) {
+func (m *RemoteManager) InitSequencesLocked(first uint64) {
 	if first == 0 {
 		return
 	}

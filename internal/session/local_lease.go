@@ -126,7 +126,7 @@ func (m *Manager) nextJeopardyNotice(s *Session) (until time.Time, ok bool) {
 }
 
 // HasValidLease reports whether any open session has time left on its local lease.
-func (m *Manager) TrustsSessions() bool {
+func (m *Manager) HasValidLease() bool {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	for _, s := range m.sessions {

@@ -16,7 +16,7 @@ import (
 const (
 	// MaxCachedLocks is the most locks that a process caches. Beyond that, the locks that have been idle longest are
 	// evicted.
-	MaxKept = 1 << 14
+	MaxCachedLocks = 1 << 14
 	// maxEvictionScan is the most locks in use that an eviction skips in search of an idle one.
 	maxEvictionScan = 64
 	// cacheBuckets is the number of hash buckets in a lockCache.
@@ -27,8 +27,8 @@ const (
 	minLinger = 50 * time.Millisecond
 	// MinTokenInterval and tokenBurst limit the rate at which one cached lock consumes fencing tokens, so that tokens
 	// do not outrun the microseconds since 1970: see docs/design/linger.md.
-	TokenTime  = 2 * time.Microsecond
-	tokenBurst = 16
+	MinTokenInterval = 2 * time.Microsecond
+	tokenBurst       = 16
 )
 
 // A cachedLock is a lock acquired with the Linger option. The cluster grants it to this process once, with a block of
@@ -202,7 +202,7 @@ func (s *Session) tryAcquireCached(r *AcquireArgs) (h *Hold, early time.Duration
 	}
 	// Read the clock once, after the grant: if the lease is valid now, it was valid at the grant.
 	now := s.manager.LeaseClock()
-	early = time.Duration(h.token-cl.firstToken)*TokenTime - (now - cl.grantedAt) - tokenBurst*TokenTime
+	early = time.Duration(h.token-cl.firstToken)*MinTokenInterval - (now - cl.grantedAt) - tokenBurst*MinTokenInterval
 	if now < time.Duration(s.leaseExpiry.Load()) && early <= 0 {
 		return h, 0
 	}
@@ -227,7 +227,7 @@ func (m *Manager) acquireCached(done <-chan struct{}, s *Session, r *AcquireArgs
 		if h != nil || early == 0 || proc.IsClosed(done) {
 			return h
 		}
-		if !m.Sleep(early+500*TokenTime, done) { // sleep for many tokens, since a timer costs more than a grant
+		if !m.Sleep(early+500*MinTokenInterval, done) { // sleep for many tokens, since a timer costs more than a grant
 			return nil
 		}
 	}
@@ -265,7 +265,7 @@ func (lr *lockRequest) cacheLocked() {
 	}
 	lc.lru = append(lc.lru, cl)
 	lc.n++
-	if lc.n > MaxKept {
+	if lc.n > MaxCachedLocks {
 		lc.evictLocked(cl)
 	}
 	if every := cl.options.Linger / 8; lc.timer == nil || every < lc.sweepInterval {

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Beyond MaxKept each grant searches for an idle lock. No search begins with what the one before has passed.
+// Beyond MaxCachedLocks each grant searches for an idle lock. No search begins with what the one before has passed.
 func TestEvictionPassesEachLockOnce(t *testing.T) {
 	other, _ := newTestRequest()
 	session := other.session

@@ -36,7 +36,7 @@ func (s *Session) acquireSet(ctx context.Context, r AcquireArgs, byGroup []Acqui
 	var parts []*Hold
 	inner := ctx // also canceled when a part is lost
 	for _, subset := range byGroup {
-		h, partQueued, err := s.AcquireIn(inner, subset, wait)
+		h, partQueued, err := s.AcquireInGroup(inner, subset, wait)
 		queued = queued || partQueued
 		if err != nil {
 			return nil, queued, s.rollBackSet(ctx, r, parts, err)

@@ -129,7 +129,7 @@ func (m *Manager) awaitStart(ctx context.Context) error {
 	case <-m.Ctx.Done():
 		return m.Err()
 	case <-ctx.Done():
-		return m.NoAnswer(ctx.Err())
+		return m.NoResponseError(ctx.Err())
 	}
 }
 
@@ -157,7 +157,7 @@ func (m *Manager) Ready(ctx context.Context) error {
 		case <-m.Ctx.Done():
 			return m.Err()
 		case <-ctx.Done():
-			return g.NoAnswer(ctx.Err())
+			return g.NoResponseError(ctx.Err())
 		}
 	}
 	return m.Err()

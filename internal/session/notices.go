@@ -143,7 +143,7 @@ func (g *remoteGroup) batchOf(id protocol.RequestID) uint64 {
 
 // ApplyRejection records that a replica has rejected a request. The rejection takes effect only once the request's
 // batch is applied, since another replica may have accepted the request.
-func (m *RemoteManager) ApplyVerdict(rej *protocol.RequestRejection) {
+func (m *RemoteManager) ApplyRejection(rej *protocol.RequestRejection) {
 	g := m.remoteGroups[rej.Group]
 	g.manager.Mu.Lock()
 	defer g.manager.Mu.Unlock()

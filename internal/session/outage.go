@@ -26,10 +26,10 @@ func noResponseError(ctxErr error, groups []*Group) error {
 }
 
 // NoResponseError returns the error for a call to all groups whose ctx ended before the response.
-func (m *Manager) NoAnswer(ctxErr error) error { return noResponseError(ctxErr, m.groups) }
+func (m *Manager) NoResponseError(ctxErr error) error { return noResponseError(ctxErr, m.groups) }
 
 // NoResponseError returns the error for a call to this group whose ctx ended before the response.
-func (g *Group) NoAnswer(ctxErr error) error { return noResponseError(ctxErr, []*Group{g}) }
+func (g *Group) NoResponseError(ctxErr error) error { return noResponseError(ctxErr, []*Group{g}) }
 
 // unresponsive reports whether the group appears to be down: there is no contact with a quorum, or a proposal has not
 // been applied for an election timeout. A live quorum would have elected a leader and responded in that time.
@@ -53,14 +53,14 @@ func (g *Group) unresponsive() bool {
 
 // AllGroupsInContact reports whether every group has a leader that is in contact with a quorum, as far as this process
 // knows.
-func (m *Manager) HearsLeaders() bool {
+func (m *Manager) AllGroupsInContact() bool {
 	return !slices.ContainsFunc(m.groups, func(g *Group) bool { return !m.backend.InContact(g.Index) })
 }
 
 // SinceContact returns the time since a call of this method last found all groups in contact.
-func (m *Manager) Silence() time.Duration {
+func (m *Manager) SinceContact() time.Duration {
 	now := m.Age()
-	if m.HearsLeaders() {
+	if m.AllGroupsInContact() {
 		m.lastContact.Store(int64(now))
 	}
 	return now - time.Duration(m.lastContact.Load())

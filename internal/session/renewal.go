@@ -140,7 +140,7 @@ type Lease struct {
 	Renewed     time.Duration // when the last acknowledged renewal was sent; 0 if there is none
 	Acked       bool          // this incarnation has seen a renewal applied
 	ShortestTTL time.Duration // shortest TTL of the process and its sessions
-	TrustEnd    time.Duration // when the local lease for ShortestTTL ends without another renewal
+	Expiry      time.Duration // when the local lease for ShortestTTL ends without another renewal
 }
 
 // Lease returns the current local lease.
@@ -148,5 +148,5 @@ func (g *Group) Lease() Lease {
 	g.manager.Mu.Lock()
 	defer g.manager.Mu.Unlock()
 	h, ttl := &g.heartbeat, g.shortestTTLLocked()
-	return Lease{Renewed: h.ackedSentAt, Acked: h.acked != 0, ShortestTTL: ttl, TrustEnd: h.ackedSentAt + g.manager.policy.durationLocked(ttl)}
+	return Lease{Renewed: h.ackedSentAt, Acked: h.acked != 0, ShortestTTL: ttl, Expiry: h.ackedSentAt + g.manager.policy.durationLocked(ttl)}
 }

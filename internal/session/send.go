@@ -291,7 +291,7 @@ func (g *Group) Flush(ctx context.Context) error {
 		case <-m.Ctx.Done():
 			return m.Err()
 		case <-ctx.Done():
-			return g.NoAnswer(ctx.Err())
+			return g.NoResponseError(ctx.Err())
 		}
 	}
 }

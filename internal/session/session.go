@@ -365,7 +365,7 @@ func (m *Manager) ensureDefaultSession(ctx context.Context) (*Session, error) {
 		}
 		return o.s, nil
 	case <-ctx.Done():
-		return nil, m.NoAnswer(ctx.Err())
+		return nil, m.NoResponseError(ctx.Err())
 	}
 }
 

@@ -64,7 +64,7 @@ func NewSlot(e *proc.Env, parent *Manager, cfg SlotConfig, l SlotLink) *SlotMana
 // through the parent.
 func (m *SlotManager) Route(ctx context.Context, s *Session, r AcquireArgs, wait bool) (*Hold, error) {
 	if err := s.Err(); err != nil && err != errs.ErrRetired {
-		return nil, r.Refused(err)
+		return nil, r.RejectionError(err)
 	}
 	return m.parent.router.Route(ctx, s.parent, r, wait)
 }
@@ -80,11 +80,11 @@ func (m *SlotManager) ApplyNotices(group int, notices []wire.Notice) {
 
 // ApplySnapshot extends RemoteManager.ApplySnapshot: the next batch carries a renewal, since the new link may lead to
 // another owner.
-func (m *SlotManager) Adopt(group int, snapshot []byte) error {
+func (m *SlotManager) ApplySnapshot(group int, snapshot []byte) error {
 	m.Mu.Lock()
 	m.dormancy.needsRenewal = true
 	m.Mu.Unlock()
-	return m.RemoteManager.Adopt(group, snapshot)
+	return m.RemoteManager.ApplySnapshot(group, snapshot)
 }
 
 // LastOutage overrides Manager.LastOutage. It prefers the parent's outage, since a slot has no owner while the cluster
@@ -214,7 +214,7 @@ func (m *SlotManager) Retired() bool {
 }
 
 // LastRequestSeq returns the sequence number of the last lock request.
-func (m *SlotManager) LastClaim() uint64 {
+func (m *SlotManager) LastRequestSeq() uint64 {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	return m.lastHold

@@ -16,7 +16,7 @@ import (
 const (
 	// RetainedChanges is how many changes are retained for watchers: about a tenth of a second's worth on a busy
 	// cluster.
-	KeptChanges = 1 << 14
+	RetainedChanges = 1 << 14
 	// SegmentSize is the number of changes in a segment, and so the most that are converted to events at once.
 	SegmentSize = 1 << 9
 	// typicalNameLen is the initial buffer capacity for each name, in bytes.
@@ -43,7 +43,7 @@ type changeLog struct {
 
 // retainedPerGroup divides RetainedChanges among the groups, but gives each at least four segments.
 func retainedPerGroup(groups int) uint64 {
-	return max(KeptChanges/SegmentSize/uint64(groups), 4) * SegmentSize
+	return max(RetainedChanges/SegmentSize/uint64(groups), 4) * SegmentSize
 }
 
 // ringIndex returns the position in the ring of the segment that starts at sequence number first. The ring holds the

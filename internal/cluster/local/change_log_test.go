@@ -13,7 +13,7 @@ import (
 
 // A reader who is behind by more than is kept is told so; one who is not, is not.
 func TestWhatIsKept(t *testing.T) {
-	c := changeLog{appended: new(proc.Broadcast), retained: KeptChanges}
+	c := changeLog{appended: new(proc.Broadcast), retained: RetainedChanges}
 	c.addWatchers(+1)
 	own := func([]locktype.Event) {}
 	first := c.end()
@@ -28,7 +28,7 @@ func TestWhatIsKept(t *testing.T) {
 	early, _, missed := c.read(first+10, c.end(), own)
 	require.False(t, missed)
 	require.Len(t, early, 90)
-	add(KeptChanges - 100)
+	add(RetainedChanges - 100)
 	for next := first; next < c.end(); {
 		events, onPages, missed := c.read(next, c.end(), own)
 		require.False(t, missed)

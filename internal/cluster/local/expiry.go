@@ -14,9 +14,9 @@ import (
 // leaderLoop periodically checks the groups that this replica leads for expired leases and timers, and proposes their
 // expiry. One loop serves all groups, because every check wakes an otherwise idle leader.
 func (ls *State) leaderLoop() {
-	next := CheckEvery(ls.ElectionTimeout, 0)
+	next := CheckInterval(ls.ElectionTimeout, 0)
 	for ls.awaitNextCheck(next) {
-		next = CheckEvery(ls.ElectionTimeout, 0)
+		next = CheckInterval(ls.ElectionTimeout, 0)
 		for _, g := range ls.Leading() {
 			g.maybeScanAhead()
 			due, interval := g.findExpired()
@@ -76,13 +76,13 @@ func (g *Group) findExpired() (due Expired, next time.Duration) {
 		defer g.local.Mu.Unlock()
 		now := g.local.Clock.Now()
 		registry := state.Registry()
-		if now.Add(CheckEvery(g.local.ElectionTimeout, 0)).Before(g.lookahead.noExpiryBefore) {
+		if now.Add(CheckInterval(g.local.ElectionTimeout, 0)).Before(g.lookahead.noExpiryBefore) {
 			registry = &emptyRegistry // skip the scan, but show the monitor that this process is not stalled
 		}
 		due.Sessions = g.monitor.Look(now, registry)
 		due.Sessions = slices.DeleteFunc(due.Sessions, func(e sessions.Expiry) bool { return state.Extended(e.Replica) })
 		due.Timers = g.timers.expired(now, limits.MaxBatchCommands)
-		next = CheckEvery(g.local.ElectionTimeout, registry.ShortestTTL())
+		next = CheckInterval(g.local.ElectionTimeout, registry.ShortestTTL())
 	})
 	if f := g.local.hooks.AdjustExpired; f != nil {
 		due = f(g, due)
@@ -107,7 +107,7 @@ func (g *Group) PostponeExpiryLocked(p *sessions.Process) {
 // none. The interval is a fortieth of that lease, which is how far a lease may be overrun. Since each check wakes an
 // idle leader, the interval is no shorter than the minimum TTL requires. It is also short enough that a late check is
 // not mistaken for a stall.
-func CheckEvery(election, ttl time.Duration) time.Duration {
+func CheckInterval(election, ttl time.Duration) time.Duration {
 	if ttl == 0 {
 		return election / 5
 	}

@@ -15,10 +15,10 @@ import (
 // late a look is in an ordinary process, it is not taken for a stall.
 func TestLookEvery(t *testing.T) {
 	for _, election := range []time.Duration{limits.MinElectionTimeout, time.Second, 7 * time.Second} {
-		require.Equal(t, election/5, CheckEvery(election, 0))
-		require.Equal(t, election/10, CheckEvery(election, limits.MinTTLElections*election))
+		require.Equal(t, election/5, CheckInterval(election, 0))
+		require.Equal(t, election/10, CheckInterval(election, limits.MinTTLElections*election))
 		for ttl := limits.MinTTLElections * election; ttl <= limits.MaxTTL; ttl += ttl / 8 {
-			every := CheckEvery(election, ttl)
+			every := CheckInterval(election, ttl)
 			if every < election/10 || every > election/5 {
 				t.Fatalf("ttl %v, election timeout %v: a look each %v", ttl, election, every)
 			}

@@ -73,7 +73,7 @@ func (g *Group) RetryRead(ctx context.Context, read func(context.Context) error)
 		case ls.Age()-start >= ls.ElectionTimeout:
 			return errs.WithContext(ls.NoQuorum(), ctx.Err())
 		default:
-			return g.NoAnswer(ctx.Err())
+			return g.NoResponseError(ctx.Err())
 		}
 	}
 }

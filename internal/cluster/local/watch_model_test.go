@@ -167,7 +167,7 @@ func TestSlowReaderIsToldThatItMissedSomething(t *testing.T) {
 		defer cancel()
 		kept, err := nodes[2].Acquire(simtest.Soon(t), "kept")
 		require.NoError(t, err)
-		simtest.Churn(t, nodes[2], local.KeptChanges/2+10)
+		simtest.Churn(t, nodes[2], local.RetainedChanges/2+10)
 		synctest.Wait()
 		close(gate)
 		synctest.Wait()
@@ -179,11 +179,11 @@ func TestSlowReaderIsToldThatItMissedSomething(t *testing.T) {
 			require.Contains(t, p.Text(), "kept")
 		})
 		// What fits is not missed.
-		simtest.Churn(t, nodes[2], local.KeptChanges/2-100)
+		simtest.Churn(t, nodes[2], local.RetainedChanges/2-100)
 		simtest.Elapse(time.Second) // a reader lets a stream of changes gather
 		r.Look(func(p *simtest.Picture) {
 			require.Equal(t, 1, p.Missed)
-			require.GreaterOrEqual(t, p.Kinds[quorumlock.EventGranted], local.KeptChanges/2-100)
+			require.GreaterOrEqual(t, p.Kinds[quorumlock.EventGranted], local.RetainedChanges/2-100)
 		})
 		require.NoError(t, kept.Release(simtest.Soon(t)))
 		cancel()

@@ -173,7 +173,7 @@ func inContact(r locktype.ReplicaHealth) bool {
 
 // health computes the health that Status reports, and caches it in lastHealth. The caller must not hold Env.Mu.
 func (m *Monitor) health() locktype.Health {
-	silence, now := max(m.local.Manager.Silence(), m.probe.silence()), m.Clock.Now().Round(0)
+	silence, now := max(m.local.Manager.SinceContact(), m.probe.silence()), m.Clock.Now().Round(0)
 	voters, roundTrip := m.voterHealth()
 	silence = max(silence, roundTrip) // a response slower than LossTimeout counts as no response
 	catchingUp, quorumLost := m.local.Host().CatchingUp(), m.QuorumContext().Err() != nil
@@ -213,7 +213,7 @@ func (m *Monitor) explain(h *locktype.Health) {
 	advice, _ := m.advice.Load().(string)
 	switch w, grace := m.wait.Load(), m.local.GraceLeft(); {
 	case m.markDiskStalled(h):
-	case grace > 0 && m.local.Manager.HearsLeaders():
+	case grace > 0 && m.local.Manager.AllGroupsInContact():
 		h.Level, h.Since = locktype.HealthStarting, time.Time{}
 		h.Summary = fmt.Sprintf("the cluster grants no locks until the leases of a former one have expired, which is in %v", grace.Truncate(time.Second)+time.Second)
 	case w != nil && h.Voters == 0 && advice != "":
@@ -266,7 +266,7 @@ func (m *Monitor) notAddedSummary() string {
 // NoQuorum returns an ErrNoQuorum that lists the unreachable voters. The caller must not hold Env.Mu.
 func (m *Monitor) NoQuorum() error {
 	now := m.Clock.Now().Round(0)
-	h := health.Assess(m.Voters(), true, true, now.Add(-m.local.Manager.Silence()), now)
+	h := health.Assess(m.Voters(), true, true, now.Add(-m.local.Manager.SinceContact()), now)
 	m.explain(&h)
 	return &locktype.NoQuorumError{Health: h}
 }
@@ -275,7 +275,7 @@ func (m *Monitor) NoQuorum() error {
 // clients learn which voters are unreachable.
 func (m *Monitor) updateOutage() {
 	var outage *locktype.NoQuorumError
-	if m.local.Manager.Silence() >= m.LossTimeout()/2 { // no leader at two consecutive polls
+	if m.local.Manager.SinceContact() >= m.LossTimeout()/2 { // no leader at two consecutive polls
 		errors.As(m.NoQuorum(), &outage)
 	}
 	before := m.local.Manager.SetOutage(outage)

@@ -54,7 +54,7 @@ func (m *Monitor) checkQuorum() (quorum context.Context, undecided bool) {
 	q := &m.quorum
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if m.local.Manager.HearsLeaders() && !m.local.Host().CatchingUp() { // a replica that awaits a snapshot cannot serve calls
+	if m.local.Manager.AllGroupsInContact() && !m.local.Host().CatchingUp() { // a replica that awaits a snapshot cannot serve calls
 		if q.leaderlessSince = 0; q.ctx.Err() != nil {
 			q.ctx, q.cancel = context.WithCancelCause(context.Background())
 		}

@@ -185,7 +185,7 @@ func TestHellosStayShortWithoutAQuorum(t *testing.T) {
 		illnesses["frozen"](s, l, 5)
 		s.Cut(3)
 		simtest.Elapse(quorumlock.DefaultSessionTTL)
-		require.Greater(t, attempts.Load(), int32(client.IllAttempts+1))
+		require.Greater(t, attempts.Load(), int32(client.MaxFaultyAttempts+1))
 		require.Zero(t, long.Load(), "attempts that could take a third of the trust that was left")
 	})
 }

@@ -450,10 +450,10 @@ func TestStrangerOfAnOlderVersion(t *testing.T) {
 	withAddressBook(t, "is never let in if it comes seldom", func(t *testing.T, b *addressBook) {
 		only(b)
 		secret := simtest.RandomSecret()
-		for range 2 * server.ProbationHellos {
+		for range 2 * server.GracePeriodHellos {
 			w := b.olderHello(secret, sessions.FirstClient)
 			require.ErrorIs(t, (*protocol.Welcome).Err(&w), quorumlock.ErrBusy)
-			simtest.Elapse(2 * server.ProbationGap)
+			simtest.Elapse(2 * server.GracePeriodGap)
 		}
 	})
 	withAddressBook(t, "cannot use the numbers up", func(t *testing.T, b *addressBook) {

@@ -134,7 +134,7 @@ func TestSlowClientWatchHoldsUpNothing(t *testing.T) {
 		synctest.Wait()
 		kept, err := c.Acquire(simtest.Soon(t), "kept")
 		require.NoError(t, err)
-		simtest.Churn(t, l.Nodes[2], local.KeptChanges/2+2*protocol.StreamWindow*protocol.StreamBatch)
+		simtest.Churn(t, l.Nodes[2], local.RetainedChanges/2+2*protocol.StreamWindow*protocol.StreamBatch)
 		for i := range 3 {
 			h, err := c.Acquire(simtest.Soon(t), fmt.Sprint(i))
 			require.NoError(t, err)

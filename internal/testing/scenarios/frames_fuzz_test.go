@@ -75,7 +75,7 @@ func FuzzFrames(f *testing.F) {
 					for i := range e.Commands {
 						c := &e.Commands[i]
 						require.Equal(t, e.Replica != 1, protocol.ClientMayPropose(e.Replica, c), "%v", c.Op)
-						_, names := server.Accesses(c)
+						_, names := server.RequiredAccess(c)
 						for _, name := range names {
 							require.NotContains(t, name, "secret")
 						}

@@ -399,9 +399,9 @@ func TestLingerIsBounded(t *testing.T) {
 	simtest.RunAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		const over = 10
 		linger := quorumlock.Linger(time.Hour)
-		for from := 0; from < session.MaxKept+over; from += 1000 {
+		for from := 0; from < session.MaxCachedLocks+over; from += 1000 {
 			var all sync.WaitGroup
-			for i := from; i < min(from+1000, session.MaxKept+over); i++ {
+			for i := from; i < min(from+1000, session.MaxCachedLocks+over); i++ {
 				all.Go(func() {
 					h, err := nodes[1].Acquire(simtest.Soon(t), fmt.Sprint("job ", i), linger)
 					if err == nil {
@@ -416,13 +416,13 @@ func TestLingerIsBounded(t *testing.T) {
 		}
 		synctest.Wait()
 		s := nodes[1].Stats()
-		require.Equal(t, session.MaxKept, s.Lingering)
+		require.Equal(t, session.MaxCachedLocks, s.Lingering)
 		lingers := func(i int) bool {
 			info, err := nodes[1].Describe(simtest.Soon(t), fmt.Sprint("job ", i))
 			require.NoError(t, err)
 			return len(info.Holders) == 1 && info.Holders[0].Lingers
 		}
-		require.True(t, lingers(session.MaxKept+over-1))
+		require.True(t, lingers(session.MaxCachedLocks+over-1))
 		left := 0
 		for i := range 1000 {
 			if !lingers(i) {

@@ -112,7 +112,7 @@ func TestMaxHoldEndsForTheHolderFirstForAllClocks(t *testing.T) {
 					require.Less(t, lost.at, granted, "the holder stops first")
 					held := lost.at.Sub(got.At)
 					require.InDelta(t, float64(d)*7/8/r.holder, float64(held), float64(50*time.Millisecond), "%v", held)
-					late := float64(local.CheckEvery(quorumlock.DefaultElectionTimeout, 0))/r.leader + float64(50*time.Millisecond) // the leader's next look
+					late := float64(local.CheckInterval(quorumlock.DefaultElectionTimeout, 0))/r.leader + float64(50*time.Millisecond) // the leader's next look
 					require.InDelta(t, float64(d)/r.leader, float64(granted.Sub(got.At)), late)
 					require.NoError(t, next.Err())
 				})
@@ -425,7 +425,7 @@ func TestLockDelayFollowsUncleanEnds(t *testing.T) {
 	}{
 		"expired": {true, func(t *testing.T, w world) {
 			w.s.Cut(5)
-			simtest.Elapse(8*time.Second + local.CheckEvery(quorumlock.DefaultElectionTimeout, quorumlock.DefaultSessionTTL) + 50*time.Millisecond) // the lease, and a look
+			simtest.Elapse(8*time.Second + local.CheckInterval(quorumlock.DefaultElectionTimeout, quorumlock.DefaultSessionTTL) + 50*time.Millisecond) // the lease, and a look
 		}},
 		"given up by its own process": {true, func(t *testing.T, w world) {
 			w.sleep(quorumlock.DefaultSessionTTL)
@@ -442,7 +442,7 @@ func TestLockDelayFollowsUncleanEnds(t *testing.T) {
 			require.NoError(t, w.nodes[2].Admin().ForceClose(simtest.Soon(t), w.h.Session().ID(), quorumlock.Audit{By: "ops", Reason: "test"}))
 		}},
 		"MaxHold": {true, func(*testing.T, world) {
-			simtest.Elapse(16*time.Second + local.CheckEvery(quorumlock.DefaultElectionTimeout, 0) + 50*time.Millisecond)
+			simtest.Elapse(16*time.Second + local.CheckInterval(quorumlock.DefaultElectionTimeout, 0) + 50*time.Millisecond)
 		}},
 		"released": {false, func(t *testing.T, w world) { require.NoError(t, w.h.Release(simtest.Soon(t))) }},
 		"closed":   {false, func(t *testing.T, w world) { require.NoError(t, w.h.Session().Close(simtest.Soon(t))) }},
@@ -644,7 +644,7 @@ func TestCrashedHolderIsFoundAtTheNextLook(t *testing.T) {
 			closed := time.Now()
 			_, err = next.Acquire(simtest.Soon(t), "job")
 			require.NoError(t, err)
-			require.Less(t, time.Since(closed), sessions.Lease(ttl)+local.CheckEvery(quorumlock.DefaultElectionTimeout, ttl)+100*time.Millisecond)
+			require.Less(t, time.Since(closed), sessions.Lease(ttl)+local.CheckInterval(quorumlock.DefaultElectionTimeout, ttl)+100*time.Millisecond)
 			require.Greater(t, time.Since(closed), sessions.Trust(ttl)-time.Second)
 		})
 	}

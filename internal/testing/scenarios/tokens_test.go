@@ -220,7 +220,7 @@ func TestTokensAheadOfTheClockCostNoHold(t *testing.T) {
 					last = token
 				}
 				require.NoError(t, beside.Err())
-				require.Less(t, time.Since(begun), grants*session.TokenTime+session.TokenHorizon)
+				require.Less(t, time.Since(begun), grants*session.MinTokenInterval+session.TokenHorizon)
 			})
 		})
 	}
