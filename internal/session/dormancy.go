@@ -76,9 +76,7 @@ func (m *SlotManager) maybeGoDormantLocked() bool {
 		return d.dormant
 	}
 	d.dormant = true
-	if d.restartTimer != nil {
-		d.restartTimer.Stop()
-	}
+	m.stopLocked()
 	for _, gs := range m.group.sessions {
 		gs.dormant = true
 		gs.timer.Stop()
@@ -210,5 +208,12 @@ func (m *SlotManager) grantedLocked(s *Session) {
 	s.resumeExpiryLocked()
 	if m.dormancy.renewLoopStopped && m.lease.limit < m.ElectionTimeout {
 		m.startLoopsLocked()
+	}
+}
+
+// stopLocked implements leasePolicy. It stops the restart timer.
+func (m *SlotManager) stopLocked() {
+	if t := m.dormancy.restartTimer; t != nil {
+		t.Stop()
 	}
 }

@@ -35,6 +35,8 @@ type leasePolicy interface {
 	jeopardyLocked(s *Session, until time.Time)
 	// expiryCauseLocked explains why a local lease has run out.
 	expiryCauseLocked() error
+	// stopLocked stops the policy's timers when the manager fails or closes.
+	stopLocked()
 }
 
 // ttlLease derives the local lease from the session's TTL alone. Every batch is a renewal.
@@ -46,6 +48,7 @@ func (ttlLease) pauseRenewalsLocked() bool                             { return 
 func (ttlLease) restoredLocked(g *Group, renewal uint64)               { g.heartbeat.ack(renewal) }
 func (ttlLease) openingLocked(*Group)                                  {}
 func (ttlLease) grantedLocked(*Session)                                {}
+func (ttlLease) stopLocked()                                           {}
 func (l ttlLease) expiryCauseLocked() error                            { return l.manager.LastOutage() }
 
 func (l ttlLease) stampLocked(g *Group, _ *batch) (renewal uint64, at int64) {

@@ -204,6 +204,7 @@ func (m *Manager) FailLocked(err error) {
 	if m.cache.timer != nil {
 		m.cache.timer.Stop()
 	}
+	m.policy.stopLocked()
 	for _, s := range m.sessions {
 		m.endSessionLocked(s, err)
 		for _, gs := range s.inGroups {

@@ -26,12 +26,10 @@ type sendConfig struct {
 	maxInline int                           // the most commands in an inline batch; 0 disables the shortcut
 	push      func(group int, e wire.Entry) // sends an inline batch; a pointer argument would escape to the heap
 
-	// The delays before a batch, or any other entry, is proposed again. A new leader or link cuts them short.
+	// The delays before a batch, or any other entry, is proposed again. A new leader or link cuts them short. With the
+	// zero value there is no timer, and only that causes a retry.
 	batchRetry, retry backoff.Exponential
 }
-
-// noTimeout is a retry delay that never passes.
-const noTimeout = time.Duration(1 << 60)
 
 // An inlineBatch is a batch in flight that has no sender. Env.Mu guards it.
 type inlineBatch struct {
@@ -92,7 +90,7 @@ func (g *Group) sendInline(e *wire.Entry) {
 
 func (g *Group) armRetransmitLocked() {
 	switch delay := g.manager.sending.batchRetry.Min; {
-	case delay == noTimeout:
+	case delay == 0:
 	case g.inline.timer != nil:
 		g.inline.timer.Reset(delay)
 	default:
@@ -251,8 +249,16 @@ func (g *Group) deliver(applied <-chan struct{}, retry backoff.Exponential, buil
 			break
 		}
 		for wait := true; wait; wait = !proc.IsClosed(applied) && term.Err() == nil && g.inFlight(sent) {
-			if !g.manager.Sleep(retry.Next(), applied, term.Done()) {
-				return g.manager.Ctx.Err()
+			if delay := retry.Next(); delay > 0 {
+				g.manager.Sleep(delay, applied, term.Done())
+			} else {
+				select {
+				case <-applied:
+				case <-term.Done(): // it also ends when the node closes
+				}
+			}
+			if err := g.manager.Ctx.Err(); err != nil {
+				return err
 			}
 		}
 	}

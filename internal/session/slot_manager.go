@@ -6,7 +6,6 @@ import (
 	"math"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
@@ -49,11 +48,10 @@ type SlotConfig struct {
 
 // NewSlot returns the session manager of parent's process in a slot.
 func NewSlot(e *proc.Env, parent *Manager, cfg SlotConfig, l SlotLink) *SlotManager {
-	base := newManager(e, Config{Groups: 1, Quotas: parent.quotas, OnJeopardy: parent.cfg.OnJeopardy}, l, sendConfig{
-		// A process may have thousands of these managers, so no sender stays idle. A link loses nothing until it breaks, and
-		// retransmissions would only add to an overload.
-		window: 1, maxInline: math.MaxInt, batchRetry: backoff.Exponential{Min: noTimeout, Max: noTimeout},
-	})
+	// A process may have thousands of these managers, so no sender stays idle. Batches have no retry delay: a link loses
+	// nothing until it breaks, and retransmissions would only add to an overload.
+	sending := sendConfig{window: 1, maxInline: math.MaxInt}
+	base := newManager(e, Config{Groups: 1, Quotas: parent.quotas, OnJeopardy: parent.cfg.OnJeopardy}, l, sending)
 	m := &SlotManager{RemoteManager: newRemote(base, cfg.ProcessTTL, l), parent: parent, group: base.groups[0], link: l, host: cfg.Host}
 	base.gate, base.observeLatency, base.lane = parent.gate, parent.observeLatency, cfg.Slot
 	base.policy, base.router = m, m
