@@ -52,7 +52,7 @@ func (n *Node) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[Lo
 // ordered within each group, and therefore for each name, but not across groups.
 //
 // Watch starts with a snapshot. EventSnapshot events show the locks in use, a few at a time, each followed by its
-// changes. EventSynced marks the end of the snapshot. The node buffers roughly ten thousand changes, shared by all
+// changes. EventSynced marks the end of the snapshot. The node buffers the last 16,384 changes, shared by all
 // watchers. If a watcher falls further behind, or its replica receives a Raft snapshot, the watcher gets EventMissed
 // and a new snapshot, so no change is skipped silently. The buffer costs nothing while there are no watchers.
 //
