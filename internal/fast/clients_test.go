@@ -40,7 +40,7 @@ func TestClientsKeepToTheirSlot(t *testing.T) {
 			"several names":   {Op: wire.Take, Extras: &wire.Extras{Names: []string{"fast/job", "fast/job2"}}},
 			"a scheduled job": {Op: wire.ClaimTick, Name: "fast/job", Extras: &wire.Extras{Call: 1}},
 		} {
-			command.Session, command.Hold, command.Mode = own.Seq, 1000, uint8(queue.Exclusive)
+			command.Session, command.RequestSeq, command.Mode = own.Seq, 1000, uint8(queue.Exclusive)
 			require.NoError(t, h.Validate(ctx)) // over the last link
 			synctest.Wait()
 			var batch uint64

@@ -43,7 +43,7 @@ func (g *serviceGroup) findClaim(s serviceSession, id link.Claim) (own claimStat
 			c = state.ServiceClaim(s.id, id.Name)
 		}
 		if c != nil {
-			own = claimState{c.Seq, c.Token, machine.Permits(c.Slots), c.Mode == queue.Shared, c.Is(queue.Tries), state.Abandoned(s.id, c.Seq)}
+			own = claimState{c.Seq, c.Token, machine.PermitIndexes(c.Slots), c.Mode == queue.Shared, c.Is(queue.Tries), state.Abandoned(s.id, c.Seq)}
 		}
 	})
 	return own
@@ -256,7 +256,7 @@ func (ac *acquireCall) wait(ctx context.Context, own claimState) error {
 func (g *serviceGroup) undoLocked(c *wire.Command, hold uint64) {
 	if c.Op != wire.OnBehalf {
 		g.srv.tier.undoOpenLocked(g, c)
-	} else if hold != 0 && c.Hold == 0 { // only the caller may end a numbered claim
+	} else if hold != 0 && c.RequestSeq == 0 { // only the caller may end a numbered claim
 		g.RevertLocked(serviceSession{id: c.Extras.Target}.cancelCommand(c.Name, commandResult{hold, c.Extras.Call}))
 	}
 }

@@ -120,8 +120,8 @@ func (g *serviceGroup) findClaimOrLostHold(s serviceSession, c link.Claim) claim
 	}
 	g.Machine.View(func(state lockfsm.View) {
 		for _, l := range state.Lost(s.id) {
-			if l.Name == c.Name && (!s.numbered || l.Hold == c.Number) {
-				own = claimState{seq: l.Hold, token: l.Token}
+			if l.Name == c.Name && (!s.numbered || l.RequestSeq == c.Number) {
+				own = claimState{seq: l.RequestSeq, token: l.Token}
 			}
 		}
 	})

@@ -194,13 +194,13 @@ func (g *serviceGroup) propose(ctx context.Context, c wire.Command) (commandResu
 		case err != nil:
 			return commandResult{}, err
 		case outcome.Cause == 0:
-			return commandResult{outcome.Hold, extras.Call}, nil
+			return commandResult{outcome.Result, extras.Call}, nil
 		case outcome.Cause != lockfsm.CauseGap:
 			return commandResult{}, &rejectionError{outcome.Cause}
 		}
 		// The command was applied, but a snapshot hid the result, so repeat it. An unnumbered Take is repeated as a
 		// Rejoin, since a second Take could be applied after the caller's release.
-		if wire.Op(extras.Kind) == wire.Take && c.Hold == 0 && g.Level() >= lockfsm.NumberedLevel {
+		if wire.Op(extras.Kind) == wire.Take && c.RequestSeq == 0 && g.Level() >= lockfsm.NumberedLevel {
 			c.Extras = new(extras)
 			c.Extras.Kind = uint8(wire.Rejoin)
 		}
@@ -288,7 +288,7 @@ func (sv *service) lostHolds(s serviceSession) (lost []link.Claim, live bool) {
 		g.Machine.View(func(state lockfsm.View) {
 			live = live && state.Registry().Session(s.id) != nil
 			for _, l := range state.Lost(s.id) {
-				lost = append(lost, link.Claim{Name: l.Name, Number: l.Hold})
+				lost = append(lost, link.Claim{Name: l.Name, Number: l.RequestSeq})
 			}
 		})
 	}
@@ -358,7 +358,7 @@ type serviceSession struct {
 
 // command returns a command that performs op on behalf of the session.
 func (s serviceSession) command(op wire.Op, name string, hold uint64) wire.Command {
-	return wire.Command{Op: wire.OnBehalf, Name: name, Hold: hold, Extras: &wire.Extras{Target: s.id, Kind: uint8(op)}}
+	return wire.Command{Op: wire.OnBehalf, Name: name, RequestSeq: hold, Extras: &wire.Extras{Target: s.id, Kind: uint8(op)}}
 }
 
 // checkNumber checks that a call has a claim number if and only if its session is numbered.

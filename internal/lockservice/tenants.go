@@ -87,9 +87,9 @@ func (g *serviceGroup) handleEffectLocked(e *lockfsm.Effect) {
 	}
 	name := e.Name
 	if e.Kind == lockfsm.TimerStarted && e.Timer == lockfsm.Grace { // a call that is still waiting must rejoin the claim
-		name = g.Machine.ViewLocked().TimeoutName(e.Session.Replica, e.Hold)
+		name = g.Machine.ViewLocked().TimeoutName(e.Session.Replica, e.RequestSeq)
 	}
-	for _, number := range [...]uint64{0, e.Hold} {
+	for _, number := range [...]uint64{0, e.RequestSeq} {
 		for _, ac := range u.calls[link.Claim{Name: name, Number: number}] {
 			proc.Signal(ac.wake)
 			if e.Kind == lockfsm.Granted || e.Kind == lockfsm.Queued { // ApplyEffect counts the claim from now on

@@ -27,8 +27,8 @@ func TestEffectWakesOnlyTheCallsOfItsClaim(t *testing.T) {
 		ac.register()
 		calls = append(calls, ac)
 	}
-	g.handleEffectLocked(&lockfsm.Effect{Kind: lockfsm.Granted, Session: id, Hold: 7, Name: "a"})
-	g.handleEffectLocked(&lockfsm.Effect{Kind: lockfsm.TimerStarted, Timer: lockfsm.Grace, Session: id, Hold: 200})
+	g.handleEffectLocked(&lockfsm.Effect{Kind: lockfsm.Granted, Session: id, RequestSeq: 7, Name: "a"})
+	g.handleEffectLocked(&lockfsm.Effect{Kind: lockfsm.TimerStarted, Timer: lockfsm.Grace, Session: id, RequestSeq: 200})
 	var woken []uint64
 	for _, ac := range calls {
 		if len(ac.wake) > 0 {

@@ -69,13 +69,13 @@ func SplitGroup(frame []byte, groups int) (group int, body []byte, err error) {
 // NoticeOf converts a state machine effect to the notice that is sent to a client. The notice shares the effect's
 // strings.
 func NoticeOf(group int, e *lockfsm.Effect) wire.Notice {
-	return wire.Notice{Group: uint64(group), Kind: uint8(e.Kind), Cause: uint8(e.Cause), Session: e.Session, Hold: e.Hold,
+	return wire.Notice{Group: uint64(group), Kind: uint8(e.Kind), Cause: uint8(e.Cause), Session: e.Session, RequestSeq: e.RequestSeq,
 		N: e.N, Token: e.Token, Name: e.Name, Note: e.Note}
 }
 
 // EffectOf is the inverse of NoticeOf.
 func EffectOf(x *wire.Notice) lockfsm.Effect {
-	return lockfsm.Effect{Kind: lockfsm.Kind(x.Kind), Cause: lockfsm.Cause(x.Cause), Session: x.Session, Hold: x.Hold,
+	return lockfsm.Effect{Kind: lockfsm.Kind(x.Kind), Cause: lockfsm.Cause(x.Cause), Session: x.Session, RequestSeq: x.RequestSeq,
 		N: x.N, Token: x.Token, Name: x.Name, Note: x.Note}
 }
 

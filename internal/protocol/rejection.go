@@ -62,8 +62,8 @@ type RequestRejection struct {
 
 // A RequestID identifies a client's request within a group: an acquire by Session and Hold, or another call by Call.
 type RequestID struct {
-	Group   int    `json:"Group"`
-	Session uint64 `json:"Session"`
-	Hold    uint64 `json:"Hold"`
-	Call    uint64 `json:"Call"`
+	Group      int    `json:"Group"`
+	Session    uint64 `json:"Session"`
+	RequestSeq uint64 `json:"Hold"`
+	Call       uint64 `json:"Call"`
 }

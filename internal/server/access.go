@@ -42,7 +42,7 @@ func (cc *clientConn) filterEntry(g *serverGroup, entry []byte, e *wire.Entry) [
 			admitted = append(admitted, c)
 			continue
 		}
-		rejection := protocol.RequestRejection{RequestID: protocol.RequestID{Group: g.Index, Session: c.Session, Hold: c.Hold}, Rejection: protocol.RejectionFor(err)}
+		rejection := protocol.RequestRejection{RequestID: protocol.RequestID{Group: g.Index, Session: c.Session, RequestSeq: c.RequestSeq}, Rejection: protocol.RejectionFor(err)}
 		if c.Extras != nil && c.Extras.Call != 0 {
 			rejection.RequestID = protocol.RequestID{Group: g.Index, Call: c.Extras.Call}
 		}
@@ -103,7 +103,7 @@ func (cc *clientConn) reserveQuota(g *serverGroup, batch uint64, cmd *wire.Comma
 	case cc.limitErr != nil || !cc.usage.HasQuotas():
 		return cc.limitErr
 	}
-	id := protocol.RequestID{Group: g.Index, Session: cmd.Session, Hold: cmd.Hold}
+	id := protocol.RequestID{Group: g.Index, Session: cmd.Session, RequestSeq: cmd.RequestSeq}
 	if counted[id] {
 		return tenant.ErrNumberReused
 	}

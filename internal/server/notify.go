@@ -133,13 +133,13 @@ func (g *serverGroup) notifyLocked(e *lockfsm.Effect) {
 	}
 	if e.Kind == lockfsm.Renewed {
 		if limit, limited := g.srv.role.leaseLimit(); limited {
-			notice.Hold = uint64(limit / time.Millisecond)
+			notice.RequestSeq = uint64(limit / time.Millisecond)
 		}
 	}
 	switch state := g.Machine.ViewLocked(); {
 	case e.Kind == lockfsm.Granted && !e.Plain:
-		if c := state.Claim(e.Session, e.Name, e.Hold); c != nil {
-			notice.Slots = c.Slots
+		if c := state.Claim(e.Session, e.Name, e.RequestSeq); c != nil {
+			notice.PermitIndexes = c.Slots
 		}
 	case e.Kind == lockfsm.Refused && e.Cause != lockfsm.CauseHeld && e.Cause != lockfsm.CauseMode && e.Cause != lockfsm.CauseLimit:
 	case e.Kind == lockfsm.Refused, e.Kind == lockfsm.Queued:

@@ -82,7 +82,7 @@ func TestLinkThatEndsTellsNoPartOfAnEntry(t *testing.T) {
 		if ends {
 			cc.cancel(errs.ErrClosed)
 		}
-		cc.enqueueNoticeLocked(&wire.Notice{Kind: uint8(lockfsm.Granted), Hold: 1})
+		cc.enqueueNoticeLocked(&wire.Notice{Kind: uint8(lockfsm.Granted), RequestSeq: 1})
 		srv.Mu.Unlock()
 		cc.wg.Wait()
 		require.Equal(t, ends, len(to.frames) == 0)

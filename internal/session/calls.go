@@ -104,8 +104,8 @@ func (pc *pendingCall) result(r Reply, name string) (Reply, error) {
 
 // A Reply is the state machine's result for a call.
 type Reply struct {
-	Cause lockfsm.Cause
-	Hold  uint64 // the claim number for a lock-service call, or the last token for a token reservation
+	Cause  lockfsm.Cause
+	Result uint64 // the claim number for a lock-service call, or the last token for a token reservation
 }
 
 // Call proposes a command that concerns name and waits for its result. If ctx ends first, a command that was already

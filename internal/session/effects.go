@@ -48,7 +48,7 @@ func (g *Group) applyOwnLocked(e *lockfsm.Effect, src effectSource) {
 		g.markBootedLocked()
 	case lockfsm.Renewed:
 		if g.heartbeat.ack(e.N) {
-			g.manager.policy.renewedLocked(g, time.Duration(e.Hold)*time.Millisecond)
+			g.manager.policy.renewedLocked(g, time.Duration(e.RequestSeq)*time.Millisecond)
 		}
 	case lockfsm.Batch:
 		g.batchAppliedLocked(e)
@@ -96,10 +96,10 @@ func (g *Group) applyOwnLocked(e *lockfsm.Effect, src effectSource) {
 			}
 		}
 	case lockfsm.CallCompleted:
-		if pc := g.calls.pending[e.Hold]; pc != nil && pc.reply == nil {
+		if pc := g.calls.pending[e.RequestSeq]; pc != nil && pc.reply == nil {
 			g.manager.onAbandoned(g.Index, &pc.command, e.N)
 		}
-		g.calls.complete(e.Hold, Reply{Cause: e.Cause, Hold: e.N})
+		g.calls.complete(e.RequestSeq, Reply{Cause: e.Cause, Result: e.N})
 	}
 }
 
@@ -159,7 +159,7 @@ func (g *Group) confirmLocked(gs *groupSession) {
 // requestLocked returns the lock request that an effect refers to, or nil.
 func (g *Group) requestLocked(e *lockfsm.Effect) *lockRequest {
 	if gs := g.sessions[e.Session.Seq]; gs != nil {
-		return gs.requests.get(e.Hold)
+		return gs.requests.get(e.RequestSeq)
 	}
 	return nil
 }

@@ -84,7 +84,7 @@ func (g *remoteGroup) findDroppedLocked(b *batch) {
 	for i := range b.commands {
 		switch c := &b.commands[i]; {
 		case c.Op == wire.Acquire, c.Op == wire.Take, c.Op == wire.Linger:
-			if id := (protocol.RequestID{Group: g.Index, Session: c.Session, Hold: c.Hold}); len(g.rejections) > 0 || g.sentRequest(id) != nil {
+			if id := (protocol.RequestID{Group: g.Index, Session: c.Session, RequestSeq: c.RequestSeq}); len(g.rejections) > 0 || g.sentRequest(id) != nil {
 				g.handleDroppedLocked(id)
 			}
 		case c.Extras != nil && c.Extras.Call != 0:
@@ -123,7 +123,7 @@ func (g *remoteGroup) handleDroppedLocked(id protocol.RequestID) {
 // hold Env.Mu.
 func (g *remoteGroup) sentRequest(id protocol.RequestID) *lockRequest {
 	if gs := g.sessions[id.Session]; gs != nil {
-		if req := gs.requests.get(id.Hold); req != nil && req.state() == requestSent {
+		if req := gs.requests.get(id.RequestSeq); req != nil && req.state() == requestSent {
 			return req
 		}
 	}
@@ -179,4 +179,4 @@ func (n *noticeSource) lockMode(string) (mode queue.Mode, limit int, ok bool) {
 	return held.Mode, held.Limit, true
 }
 
-func (n *noticeSource) permits(*lockRequest) []int { return machine.Permits(n.Slots) }
+func (n *noticeSource) permits(*lockRequest) []int { return machine.PermitIndexes(n.PermitIndexes) }

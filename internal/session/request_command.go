@@ -10,7 +10,7 @@ import (
 
 // command returns the log command for the request: Acquire for a plain exclusive lock, and otherwise Take or Linger.
 func (lr *lockRequest) command() wire.Command {
-	c := wire.Command{Op: wire.Acquire, Session: lr.session.id.Seq, Hold: lr.seq,
+	c := wire.Command{Op: wire.Acquire, Session: lr.session.id.Seq, RequestSeq: lr.seq,
 		Name: lr.name, Mode: uint8(queue.Exclusive), Wait: lr.wait, Limit: uint64(lr.maxQueue)}
 	d := lr.details.Load()
 	if d == nil || !d.extended {
@@ -46,6 +46,6 @@ func (lr *lockRequest) enqueueOpLocked(op wire.Op) {
 
 // fillCommand returns x with the fields that identify the request filled in.
 func (lr *lockRequest) fillCommand(x wire.Command) wire.Command {
-	x.Session, x.Hold, x.Lock = lr.session.id.Seq, lr.seq, lockfsm.Hash(lr.name)
+	x.Session, x.RequestSeq, x.Lock = lr.session.id.Seq, lr.seq, lockfsm.Hash(lr.name)
 	return x
 }

@@ -221,7 +221,7 @@ func (g *Group) isAbandonedLocked(c *wire.Command) bool {
 		if gs == nil {
 			return false
 		}
-		req := gs.requests.get(c.Hold)
+		req := gs.requests.get(c.RequestSeq)
 		return req != nil && req.state() == requestAbandoned
 	case c.Op == wire.HandOver: // it releases the lock even if the transfer fails
 		return false

@@ -49,9 +49,9 @@ func (g *Group) trackEffectLocked(e *lockfsm.Effect) {
 	case lockfsm.Opened:
 		g.trackNewLeaseLocked(e.Session)
 	case lockfsm.TimerStarted:
-		g.timers.start(lockfsm.TimerID{Session: e.Session, Hold: e.Hold, Kind: e.Timer}, g.local.Clock.Now().Add(time.Duration(e.N)*time.Millisecond))
+		g.timers.start(lockfsm.TimerID{Session: e.Session, RequestSeq: e.RequestSeq, Kind: e.Timer}, g.local.Clock.Now().Add(time.Duration(e.N)*time.Millisecond))
 	case lockfsm.TimerStopped:
-		g.timers.stop(lockfsm.TimerID{Session: e.Session, Hold: e.Hold, Kind: e.Timer})
+		g.timers.stop(lockfsm.TimerID{Session: e.Session, RequestSeq: e.RequestSeq, Kind: e.Timer})
 	case lockfsm.Halted:
 		g.local.Manager.FailLocked(g.Machine.HaltedLocked())
 	case lockfsm.LevelRaised:

@@ -102,7 +102,7 @@ func (c *changeLog) add(kind locktype.EventKind, e *lockfsm.Effect, slots []int,
 		s.extras = append(s.extras, changeExtras{len(s.records), e.N, e.Note, slots, value})
 	}
 	s.names = append(s.names, e.Name...)
-	s.records = append(s.records, changeRecord{e.Token, e.Hold, uint32(len(s.names)), uint16(len(s.sessions) - 1), kind, e.Mode, e.Cause})
+	s.records = append(s.records, changeRecord{e.Token, e.RequestSeq, uint32(len(s.names)), uint16(len(s.sessions) - 1), kind, e.Mode, e.Cause})
 }
 
 // invalidate skips past the retained range, so that every watcher misses changes and restarts. It is called when a

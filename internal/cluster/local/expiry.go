@@ -134,7 +134,7 @@ func (g *Group) proposeExpiry(due Expired) {
 	}
 	for _, id := range due.Timers {
 		e.Commands = append(e.Commands, wire.Command{
-			Op: wire.FireTimer, Hold: id.Hold, Extras: &wire.Extras{Target: id.Session, Kind: uint8(id.Kind)},
+			Op: wire.FireTimer, RequestSeq: id.RequestSeq, Extras: &wire.Extras{Target: id.Session, Kind: uint8(id.Kind)},
 		})
 	}
 	g.ProposeOnce(max(due.Level, 1), e)

@@ -115,7 +115,7 @@ func (g *Group) describeLocked(state lockfsm.View, l *queue.Queue) locktype.Lock
 		return time.Time{}
 	}
 	for _, b := range l.Delays() {
-		if until := deadline(lockfsm.TimerID{Hold: b.ID, Kind: lockfsm.LockDelay}); until.After(info.DelayedUntil) {
+		if until := deadline(lockfsm.TimerID{RequestSeq: b.ID, Kind: lockfsm.LockDelay}); until.After(info.DelayedUntil) {
 			info.DelayedUntil = until
 		}
 	}
@@ -123,8 +123,8 @@ func (g *Group) describeLocked(state lockfsm.View, l *queue.Queue) locktype.Lock
 	for c := range l.Holders() {
 		h := &info.Holders[i]
 		i++
-		h.HeldUntil = deadline(lockfsm.TimerID{Session: c.Session, Hold: c.Seq, Kind: lockfsm.MaxHold})
-		h.KeptUntil = deadline(lockfsm.TimerID{Session: c.Session, Hold: c.Seq, Kind: lockfsm.MinHold})
+		h.HeldUntil = deadline(lockfsm.TimerID{Session: c.Session, RequestSeq: c.Seq, Kind: lockfsm.MaxHold})
+		h.KeptUntil = deadline(lockfsm.TimerID{Session: c.Session, RequestSeq: c.Seq, Kind: lockfsm.MinHold})
 		if s := state.Registry().Session(c.Session); s != nil {
 			if renewed, ok := g.monitor.RenewedAt(c.Session.Replica, c.Session.Epoch); ok {
 				h.LeaseUntil = renewed.Add(sessions.Lease(s.TTL)).Round(0)

@@ -34,7 +34,7 @@ func (a *naiveTimers) due(now time.Time) (over []lockfsm.TimerID) {
 	return over
 }
 
-func byID(a, b lockfsm.TimerID) int { return cmp.Compare(a.Hold, b.Hold) }
+func byID(a, b lockfsm.TimerID) int { return cmp.Compare(a.RequestSeq, b.RequestSeq) }
 
 // Random times that begin, end, begin once more and are kept, against the list.
 func TestTimersAgainstNaive(t *testing.T) {
@@ -43,7 +43,7 @@ func TestTimersAgainstNaive(t *testing.T) {
 	var naive naiveTimers
 	now := time.Now()
 	for range testenv.Sized(5_000, 1_000) {
-		id := lockfsm.TimerID{Hold: rng.Uint64N(60), Kind: lockfsm.MaxHold}
+		id := lockfsm.TimerID{RequestSeq: rng.Uint64N(60), Kind: lockfsm.MaxHold}
 		switch rng.IntN(40) {
 		default:
 			at := now.Add(time.Duration(rng.IntN(100)) * time.Second)
@@ -57,7 +57,7 @@ func TestTimersAgainstNaive(t *testing.T) {
 		case 25:
 			running := make(map[lockfsm.TimerID]time.Duration)
 			for range 20 {
-				running[lockfsm.TimerID{Hold: rng.Uint64N(60), Kind: lockfsm.MaxHold}] = time.Duration(rng.IntN(100)) * time.Second
+				running[lockfsm.TimerID{RequestSeq: rng.Uint64N(60), Kind: lockfsm.MaxHold}] = time.Duration(rng.IntN(100)) * time.Second
 			}
 			a.reconcile(running, now)
 			naive = slices.DeleteFunc(naive, func(x timer) bool { _, ok := running[x.id]; return !ok })
@@ -80,7 +80,7 @@ func TestTimersAgainstNaive(t *testing.T) {
 			require.True(t, ok)
 			require.Equal(t, x.deadline, at)
 		}
-		_, ok := a.deadline(lockfsm.TimerID{Hold: 99})
+		_, ok := a.deadline(lockfsm.TimerID{RequestSeq: 99})
 		require.False(t, ok)
 	}
 }
@@ -90,7 +90,7 @@ func TestTimersAgainstNaive(t *testing.T) {
 func TestTimersIsNotPutOff(t *testing.T) {
 	var a timerQueue
 	now := time.Now()
-	id, other := lockfsm.TimerID{Hold: 1, Kind: lockfsm.MinHold}, lockfsm.TimerID{Hold: 1, Kind: lockfsm.MaxHold}
+	id, other := lockfsm.TimerID{RequestSeq: 1, Kind: lockfsm.MinHold}, lockfsm.TimerID{RequestSeq: 1, Kind: lockfsm.MaxHold}
 	a.start(id, now.Add(time.Second))
 	a.start(other, now.Add(2*time.Second))
 	a.start(id, now.Add(time.Hour))

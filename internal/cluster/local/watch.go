@@ -234,7 +234,7 @@ func (g *Group) recordChangesLocked(effects []lockfsm.Effect) {
 		var slots []int
 		var value string
 		if (kind == locktype.EventGranted || kind == locktype.EventValue) && !e.Plain {
-			slots, value = machine.PermitsAndValue(g.Machine.ViewLocked(), e.Session, e.Name, e.Hold)
+			slots, value = machine.PermitsAndValue(g.Machine.ViewLocked(), e.Session, e.Name, e.RequestSeq)
 		}
 		g.changes.add(kind, e, slots, value)
 	}

@@ -56,7 +56,7 @@ type sessionKey struct {
 func sessionOf(id protocol.RequestID) sessionKey { return sessionKey{id.Group, id.Session} }
 
 func (u *Usage) find(id protocol.RequestID) *Reservation {
-	return u.reservations[sessionOf(id)][id.Hold]
+	return u.reservations[sessionOf(id)][id.RequestSeq]
 }
 
 // newReservation returns a reservation for the given names. It does not count toward the quotas yet.
@@ -94,7 +94,7 @@ func (u *Usage) add(id protocol.RequestID, r *Reservation) {
 	if u.reservations[s] == nil {
 		u.reservations[s] = make(map[uint64]*Reservation)
 	}
-	u.reservations[s][id.Hold] = r
+	u.reservations[s][id.RequestSeq] = r
 }
 
 // release returns the quota that a request has reserved.
@@ -102,7 +102,7 @@ func (u *Usage) release(id protocol.RequestID) {
 	if r := u.find(id); r != nil {
 		u.quotas.Release(r.request, r.waiting())
 		s := sessionOf(id)
-		if delete(u.reservations[s], id.Hold); len(u.reservations[s]) == 0 {
+		if delete(u.reservations[s], id.RequestSeq); len(u.reservations[s]) == 0 {
 			delete(u.reservations, s)
 		}
 	}
@@ -127,7 +127,7 @@ func (u *Usage) ApplyEffect(group int, e *lockfsm.Effect) {
 	if u.quotas == nil {
 		return
 	}
-	id := protocol.RequestID{Group: group, Session: e.Session.Seq, Hold: e.Hold}
+	id := protocol.RequestID{Group: group, Session: e.Session.Seq, RequestSeq: e.RequestSeq}
 	switch r := u.find(id); e.Kind {
 	case lockfsm.Granted, lockfsm.Queued:
 		if r == nil { // another replica admitted the request
@@ -187,7 +187,7 @@ func (u *Usage) Recount(group int, state lockfsm.View, p *sessions.Process) {
 	}
 	for own := range p.Sessions() {
 		state.Claims(own.ID, func(x *queue.Claim, name string) {
-			id := protocol.RequestID{Group: group, Session: own.ID.Seq, Hold: x.Seq}
+			id := protocol.RequestID{Group: group, Session: own.ID.Seq, RequestSeq: x.Seq}
 			if r := u.find(id); r != nil {
 				r.request.Names = append(r.request.Names, strings.Clone(name))
 				return

@@ -69,5 +69,5 @@ func (f *FSM) restoreDelay(d wire.NamedDelay) {
 	f.token++ // the counter also provides unique lock delay IDs
 	q := f.table.ensureQueue(s)
 	q.AddDelay(queue.Delay{ID: uint64(f.token), For: d.For})
-	f.startTimer(TimerID{Hold: uint64(f.token), Kind: LockDelay}, timer{queue: q, d: d.For})
+	f.startTimer(TimerID{RequestSeq: uint64(f.token), Kind: LockDelay}, timer{queue: q, d: d.For})
 }

@@ -110,7 +110,7 @@ func (n *checker) checkQueue(t Reporter, f *FSM, q *queue.Queue) {
 			t.Fatalf("%q: delay %d appears twice or has an ID above the counter", q.Name, b.ID)
 		}
 		n.delays[b.ID] = true
-		n.timers[TimerID{Hold: b.ID, Kind: LockDelay}] = b.For
+		n.timers[TimerID{RequestSeq: b.ID, Kind: LockDelay}] = b.For
 	}
 	n.checkCompatible(t, f, q)
 	if q.Trying() > 0 && !q.Hopeful() {
@@ -332,9 +332,9 @@ func (n *checker) checkTimers(t Reporter, f *FSM) {
 		switch {
 		case id.Kind == ClaimTimeout, id.Kind == Grace: // see checkServiceSessions
 		case id.Kind == LockDelay && !f.table.has(x.queue):
-			t.Fatalf("%v of %d runs for a queue that is gone", id.Kind, id.Hold)
-		case id.Kind != LockDelay && (!n.parts[x.claim] || x.claim.Session != id.Session || x.claim.Seq != id.Hold):
-			t.Fatalf("%v of %v/%d runs for a claim that is gone", id.Kind, id.Session, id.Hold)
+			t.Fatalf("%v of %d runs for a queue that is gone", id.Kind, id.RequestSeq)
+		case id.Kind != LockDelay && (!n.parts[x.claim] || x.claim.Session != id.Session || x.claim.Seq != id.RequestSeq):
+			t.Fatalf("%v of %v/%d runs for a claim that is gone", id.Kind, id.Session, id.RequestSeq)
 		}
 	}
 	if !maps.Equal(run, n.timers) {

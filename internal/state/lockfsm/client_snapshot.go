@@ -122,7 +122,7 @@ func (v View) Digest(p *sessions.Process, version byte) (sum Digest, recalls []E
 // appendRecall appends a Recalled effect if c is a lingering hold with waiters behind it.
 func appendRecall(recalls []Effect, c *queue.Claim) []Effect {
 	if c.Holds() && c.Is(queue.Lingers) && c.Queue().Waiting() > 0 {
-		recalls = append(recalls, Effect{Kind: Recalled, Session: c.Session, Hold: c.Seq, Name: c.Queue().Name})
+		recalls = append(recalls, Effect{Kind: Recalled, Session: c.Session, RequestSeq: c.Seq, Name: c.Queue().Name})
 	}
 	return recalls
 }

@@ -86,7 +86,7 @@ func (f *FSM) resumeClient(c *wire.Command, at int64) {
 			f.stopClaimTimers(wait)
 			for _, part := range wait.Parts() {
 				affected = append(affected, part.Queue())
-				f.emit(Effect{Kind: Left, Session: s.ID, Hold: seq, Name: part.Queue().Name, Cause: causeRestarted})
+				f.emit(Effect{Kind: Left, Session: s.ID, RequestSeq: seq, Name: part.Queue().Name, Cause: causeRestarted})
 				f.table.leave(part)
 			}
 			f.table.unindex(wait)
@@ -129,7 +129,7 @@ func (f *FSM) reissueTokens(p *sessions.Process) {
 		if f.watched {
 			f.table.eachClaim(s.ID, func(c *queue.Claim, name string) {
 				if c.Mode != queue.Shared {
-					f.emit(Effect{Kind: Settled, Session: s.ID, Hold: c.Seq, Name: f.copyName(name), Token: f.token})
+					f.emit(Effect{Kind: Settled, Session: s.ID, RequestSeq: c.Seq, Name: f.copyName(name), Token: f.token})
 				}
 			})
 		}

@@ -48,7 +48,7 @@ func TestClientSnapshot(t *testing.T) {
 	for _, version := range []byte{wire.Version, 6} {
 		excerpt, recalls := s.fsm.View().ClientSnapshot(client, version)
 		require.Len(t, recalls, 1)
-		require.Equal(t, Effect{Kind: Recalled, Session: sessions.ID{Replica: client.Replica, Epoch: 1, Seq: 2}, Hold: 7, Name: "idle"}, recalls[0])
+		require.Equal(t, Effect{Kind: Recalled, Session: sessions.ID{Replica: client.Replica, Epoch: 1, Seq: 2}, RequestSeq: 7, Name: "idle"}, recalls[0])
 		f, err := RestoreClientSnapshot(bytes.NewReader(excerpt), wire.Version)
 		require.NoError(t, err)
 		require.Equal(t, s.fsm.level, f.level)

@@ -73,9 +73,9 @@ var countedNames = []string{crowdNames[2], "b"}
 func (c *crowd) watch(effects []Effect) {
 	for _, e := range effects {
 		e.Name = strings.Clone(e.Name)
-		k := claimKey{e.Session, e.Hold}
+		k := claimKey{e.Session, e.RequestSeq}
 		if wire.IsServiceSession(e.Session) && (e.Kind == Granted || e.Kind == Queued) {
-			c.asked[[3]uint64{e.Session.Replica, e.Session.Epoch, e.Hold}] = askedFor{e.Session.Seq, e.Name}
+			c.asked[[3]uint64{e.Session.Replica, e.Session.Epoch, e.RequestSeq}] = askedFor{e.Session.Seq, e.Name}
 		}
 		switch e.Kind {
 		case Enrolled, Renewed:
@@ -173,15 +173,15 @@ func (c *crowd) dues(r uint64) *wire.Entry {
 	e := &wire.Entry{Replica: r, Epoch: c.epoch[r]}
 	for range 1 + c.rnd.IntN(3) {
 		m := &wire.Extras{Kind: uint8(c.rnd.IntN(5))}
-		d := wire.Command{Op: wire.FireTimer, Hold: c.rnd.Uint64N(20), Extras: m}
+		d := wire.Command{Op: wire.FireTimer, RequestSeq: c.rnd.Uint64N(20), Extras: m}
 		if len(c.times) > 0 && !c.chance(8) {
 			seen := c.times[c.rnd.IntN(len(c.times))]
-			d.Hold, m.Target, m.Kind = seen.Hold, seen.Session, uint8(seen.Timer)
+			d.RequestSeq, m.Target, m.Kind = seen.RequestSeq, seen.Session, uint8(seen.Timer)
 			switch c.rnd.IntN(12) {
 			case 0:
 				m.Kind = uint8(c.rnd.IntN(5))
 			case 1:
-				d.Hold++
+				d.RequestSeq++
 			case 2:
 				m.Target.Seq++
 			}
@@ -253,11 +253,11 @@ func (c *crowd) onBehalf() wire.Command {
 		return wire.Command{Op: op, TTL: 1000 * (1 + c.rnd.Uint64N(3)), Owner: "hosted", Extras: m}
 	}
 	m.Target = live[c.rnd.IntN(len(live))]
-	d := wire.Command{Op: wire.OnBehalf, Name: c.name(), Hold: c.rnd.Uint64N(9), Extras: m}
+	d := wire.Command{Op: wire.OnBehalf, Name: c.name(), RequestSeq: c.rnd.Uint64N(9), Extras: m}
 	i := slices.IndexFunc(c.claims, func(k claimKey) bool { return k.session == m.Target })
 	if i >= 0 && !c.chance(3) { // about what it has
-		d.Hold = c.claims[i].hold
-		d.Name = c.asked[[3]uint64{m.Target.Replica, m.Target.Epoch, d.Hold}].name
+		d.RequestSeq = c.claims[i].hold
+		d.Name = c.asked[[3]uint64{m.Target.Replica, m.Target.Epoch, d.RequestSeq}].name
 	}
 	if c.chance(30) {
 		m.Target.Epoch--
@@ -268,7 +268,7 @@ func (c *crowd) onBehalf() wire.Command {
 		m.Kind, d.Mode, d.Limit = uint8(wire.Take), 1, c.rnd.Uint64N(12)
 		if c.chance(2) { // a new number, which may overtake others or push them out of the window
 			c.number += 1 + c.rnd.Uint64N(wire.WindowSize/2)
-			d.Hold = c.number - min(c.number-1, c.rnd.Uint64N(wire.WindowSize*3/2))
+			d.RequestSeq = c.number - min(c.number-1, c.rnd.Uint64N(wire.WindowSize*3/2))
 		}
 		if c.chance(8) {
 			m.Kind = uint8(wire.Rejoin)
@@ -307,7 +307,7 @@ func (c *crowd) own(r uint64, op wire.Op) wire.Command {
 		hold = claims[min(c.rnd.IntN(len(claims)), c.rnd.IntN(len(claims)))].hold
 	}
 	asked := c.asked[[3]uint64{r, c.epoch[r], hold}]
-	d := wire.Command{Op: op, Session: asked.session, Hold: hold, Lock: Hash(asked.name)}
+	d := wire.Command{Op: op, Session: asked.session, RequestSeq: hold, Lock: Hash(asked.name)}
 	if c.chance(10) {
 		d.Session = 1 + c.rnd.Uint64N(3)
 	}
@@ -417,7 +417,7 @@ func (c *crowd) acquire(r, session uint64) wire.Command {
 		c.hold[r]++
 		hold = c.hold[r]
 	}
-	a := wire.Command{Op: wire.Acquire, Session: session, Hold: hold, Name: c.name(),
+	a := wire.Command{Op: wire.Acquire, Session: session, RequestSeq: hold, Name: c.name(),
 		Mode: 1, Wait: c.rnd.IntN(4) > 0, Limit: c.rnd.Uint64N(12)}
 	if c.chance(50) {
 		a.Mode = uint8(c.rnd.IntN(5))

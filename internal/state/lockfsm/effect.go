@@ -12,17 +12,17 @@ import (
 // An Effect describes one result of applying an entry. The state machine only emits effects, and the node acts on them.
 // Every replica sees every effect in log order, and handles those that concern its own process.
 type Effect struct {
-	Kind    Kind
-	Session sessions.ID
-	Hold    uint64        // request number within the process; CallCompleted: call number
-	Name    string        // lock name
-	Token   fencing.Token // fencing token of the hold
-	N       uint64        // see Kind; also Refused: 1 if it waited; Granted: size of the token block if it lingers; CallCompleted: request number
-	Cause   Cause         // Refused, Ended, Batch, Lost, Left, CallCompleted
-	Mode    queue.Mode    // Granted, Published
-	Plain   bool          // Granted: an exclusive hold on one name, without options
-	Timer   timerKind     // TimerStarted, TimerStopped
-	Note    string        // Lost, Ended, YieldRequested: operator and reason, separated by a zero byte
+	Kind       Kind
+	Session    sessions.ID
+	RequestSeq uint64        // request number within the process; CallCompleted: call number
+	Name       string        // lock name
+	Token      fencing.Token // fencing token of the hold
+	N          uint64        // see Kind; also Refused: 1 if it waited; Granted: size of the token block if it lingers; CallCompleted: request number
+	Cause      Cause         // Refused, Ended, Batch, Lost, Left, CallCompleted
+	Mode       queue.Mode    // Granted, Published
+	Plain      bool          // Granted: an exclusive hold on one name, without options
+	Timer      timerKind     // TimerStarted, TimerStopped
+	Note       string        // Lost, Ended, YieldRequested: operator and reason, separated by a zero byte
 }
 
 // A Kind is the type of an Effect. N refers to Effect.N.
@@ -124,11 +124,11 @@ func (e Effect) String() string {
 	case Opened, Ended:
 		s = fmt.Sprintf("%s %s", s, e.Session)
 	case Granted, Queued, Refused:
-		s = fmt.Sprintf("%s %q to %s/%d", s, e.Name, e.Session, e.Hold)
+		s = fmt.Sprintf("%s %q to %s/%d", s, e.Name, e.Session, e.RequestSeq)
 	case Released, Left, Lost, Kept, Downgraded, Recalled, Settled, YieldRequested, Published:
-		s = fmt.Sprintf("%s %q by %s/%d", s, e.Name, e.Session, e.Hold)
+		s = fmt.Sprintf("%s %q by %s/%d", s, e.Name, e.Session, e.RequestSeq)
 	case NotFound:
-		s = fmt.Sprintf("%s %s/%d", s, e.Session, e.Hold)
+		s = fmt.Sprintf("%s %s/%d", s, e.Session, e.RequestSeq)
 	case Resized:
 		s = fmt.Sprintf("%s %q to %d", s, e.Name, e.N)
 	case tickClaimed:
@@ -142,11 +142,11 @@ func (e Effect) String() string {
 	case jobForgotten:
 		s = fmt.Sprintf("%s %q", s, e.Name)
 	case TimerStarted:
-		s = fmt.Sprintf("%s %s of %s/%d for %dms", s, e.Timer, e.Session, e.Hold, e.N)
+		s = fmt.Sprintf("%s %s of %s/%d for %dms", s, e.Timer, e.Session, e.RequestSeq, e.N)
 	case TimerStopped:
-		s = fmt.Sprintf("%s %s of %s/%d", s, e.Timer, e.Session, e.Hold)
+		s = fmt.Sprintf("%s %s of %s/%d", s, e.Timer, e.Session, e.RequestSeq)
 	case CallCompleted:
-		s = fmt.Sprintf("%s call %d of %d.%d", s, e.Hold, e.Session.Replica, e.Session.Epoch)
+		s = fmt.Sprintf("%s call %d of %d.%d", s, e.RequestSeq, e.Session.Replica, e.Session.Epoch)
 	}
 	if !e.Token.IsZero() {
 		s += " token " + e.Token.String()

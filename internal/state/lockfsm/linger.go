@@ -47,7 +47,7 @@ func (f *FSM) consumeTokens(c *queue.Claim, cause Cause) {
 // recall asks the process of a lingering hold to give it up because another request is waiting.
 func (f *FSM) recall(q *queue.Queue) {
 	if h := q.Lingering(); h != nil {
-		f.emit(Effect{Kind: Recalled, Session: h.Session, Hold: h.Seq, Name: q.Name})
+		f.emit(Effect{Kind: Recalled, Session: h.Session, RequestSeq: h.Seq, Name: q.Name})
 	}
 }
 
@@ -66,7 +66,7 @@ func (f *FSM) writeBack(id sessions.ID, at int64, c *wire.Command) {
 	claim.Token = min(max(claim.Token, c.Extras.Token), f.maxUsedToken(claim))
 	claim.State &^= queue.Lingers
 	f.token = max(f.token, claim.Token)
-	f.emit(Effect{Kind: Settled, Session: id, Hold: claim.Seq, Name: q.Name, Token: claim.Token})
+	f.emit(Effect{Kind: Settled, Session: id, RequestSeq: claim.Seq, Name: q.Name, Token: claim.Token})
 	if c.Extras.Idle {
 		f.removeRequest(claim, Released, Left, 0, "", at)
 	} else {
@@ -97,7 +97,7 @@ func (f *FSM) rejectTries(q *queue.Queue) (others []*queue.Queue, rejected bool)
 			f.table.leave(p)
 		}
 		f.table.unindex(c.Parts()[0])
-		f.emit(Effect{Kind: Refused, Session: c.Session, Hold: c.Seq, Name: q.Name, Cause: CauseHeld, N: 1})
+		f.emit(Effect{Kind: Refused, Session: c.Session, RequestSeq: c.Seq, Name: q.Name, Cause: CauseHeld, N: 1})
 	}
 	return others, true
 }

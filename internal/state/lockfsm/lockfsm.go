@@ -151,7 +151,7 @@ func (f *FSM) applyUnsequenced(e *wire.Entry) {
 			f.endSessions(f.registry.Expire(c.Replica, c.Epoch, c.Renewal, ttlOf(c)), CauseExpired, "", e.At)
 			f.forgetClient(c)
 		case wire.FireTimer:
-			f.fireTimer(TimerID{c.Extras.Target, c.Hold, timerKind(c.Extras.Kind)}, e.At)
+			f.fireTimer(TimerID{c.Extras.Target, c.RequestSeq, timerKind(c.Extras.Kind)}, e.At)
 		case wire.Restore:
 			f.restorePart(c.Extras.Part)
 		case wire.BindDisk:
@@ -249,7 +249,7 @@ func (f *FSM) applyCommand(id sessions.ID, at int64, c *wire.Command) {
 		f.respond(id, c, f.forgetJob(c))
 	case wire.Reserve:
 		f.token += fencing.Token(min(c.Extras.Total, wire.MaxReserve))
-		f.emit(Effect{Kind: CallCompleted, Session: id, Hold: c.Extras.Call, N: uint64(f.token)})
+		f.emit(Effect{Kind: CallCompleted, Session: id, RequestSeq: c.Extras.Call, N: uint64(f.token)})
 	case wire.Advance:
 		f.token = max(f.token, c.Extras.Token)
 		f.respond(id, c, 0)
@@ -259,7 +259,7 @@ func (f *FSM) applyCommand(id sessions.ID, at int64, c *wire.Command) {
 		f.respond(id, c, f.openServiceSession(at, c))
 	case wire.OnBehalf:
 		hold, cause := f.onBehalf(id.Replica, at, c)
-		f.emit(Effect{Kind: CallCompleted, Session: id, Hold: c.Extras.Call, N: hold, Cause: cause})
+		f.emit(Effect{Kind: CallCompleted, Session: id, RequestSeq: c.Extras.Call, N: hold, Cause: cause})
 	}
 }
 
@@ -274,11 +274,11 @@ func ttlOf(c *wire.Command) time.Duration {
 }
 
 func (f *FSM) acquire(id sessions.ID, at int64, c *wire.Command) {
-	e := Effect{Kind: Refused, Session: id, Hold: c.Hold, Name: c.Name}
+	e := Effect{Kind: Refused, Session: id, RequestSeq: c.RequestSeq, Name: c.Name}
 	switch {
 	case f.table.sessionIndex(id) == 0:
 		e.Cause = causeSession
-	case !f.registry.Number(id, c.Hold):
+	case !f.registry.Number(id, c.RequestSeq):
 		e.Cause = causeRepeated // only a faulty process does this; two claims with one number would be indistinguishable
 	case queue.Mode(c.Mode) != queue.Exclusive: // other modes use Take
 		e.Cause = CauseMode
@@ -296,7 +296,7 @@ func (f *FSM) grantOrEnqueue(e *Effect, at int64, c *wire.Command) {
 		e.Cause = CauseQueueFull
 	case s.free():
 		f.token++
-		f.table.addRecord(s, record{seq: c.Hold, token: f.token, at: millisOf(at), session: f.table.sessionIndex(e.Session)})
+		f.table.addRecord(s, record{seq: c.RequestSeq, token: f.token, at: millisOf(at), session: f.table.sessionIndex(e.Session)})
 		e.Kind, e.Token, e.Mode, e.Plain = Granted, f.token, queue.Exclusive, true
 	case s.counted():
 		e.Cause = CauseMode
@@ -309,7 +309,7 @@ func (f *FSM) grantOrEnqueue(e *Effect, at int64, c *wire.Command) {
 		if !q.InUse() {
 			q.SetLimit(0)
 		}
-		claim := &queue.Claim{Session: e.Session, Seq: c.Hold, Mode: queue.Mode(c.Mode), At: at}
+		claim := &queue.Claim{Session: e.Session, Seq: c.RequestSeq, Mode: queue.Mode(c.Mode), At: at}
 		if !c.Wait {
 			claim.State = queue.Tries
 		}
@@ -375,7 +375,7 @@ func (f *FSM) grant(c *queue.Claim, at int64) {
 	if f.inSlot && f.token-f.prevToken > 2*wire.LingerBlock {
 		c.State &^= queue.Lingers // each hold could be lost in this entry, and the slot owner reserves only a few token blocks
 	}
-	e := Effect{Kind: Granted, Session: c.Session, Hold: c.Seq, Name: q.Name, Token: c.Token, Mode: c.Mode, Plain: c.Plain()}
+	e := Effect{Kind: Granted, Session: c.Session, RequestSeq: c.Seq, Name: q.Name, Token: c.Token, Mode: c.Mode, Plain: c.Plain()}
 	if c.Is(queue.Lingers) {
 		e.N = wire.LingerBlock
 	}
@@ -386,22 +386,22 @@ func (f *FSM) grant(c *queue.Claim, at int64) {
 // The name hash only locates it, so the command can never end a different request. A cancel releases a request that was
 // granted in the meantime. Batches are applied in order, so an acquire never follows its own cancel.
 func (f *FSM) releaseOrCancel(id sessions.ID, at int64, c *wire.Command) {
-	e := Effect{Kind: NotFound, Session: id, Hold: c.Hold}
+	e := Effect{Kind: NotFound, Session: id, RequestSeq: c.RequestSeq}
 	m := f.table.sessionIndex(id)
 	if m == 0 {
 		f.emit(e)
 		return
 	}
-	if r := f.table.findRecord(m, c.Lock, c.Hold); r != 0 {
+	if r := f.table.findRecord(m, c.Lock, c.RequestSeq); r != 0 {
 		if wire.IsServiceSession(id) {
-			f.stopClaimTimeout(id, c.Hold)
+			f.stopClaimTimeout(id, c.RequestSeq)
 		}
 		e.Kind, e.Name, e.Token = Released, f.copyName(f.table.nameAt(r)), f.table.at(r).token
 		f.table.removeRecord(r, c.Lock)
 		f.emit(e)
 		return
 	}
-	claim := f.table.sessions[m].claims[c.Hold]
+	claim := f.table.sessions[m].claims[c.RequestSeq]
 	switch {
 	case claim == nil || Hash(claim.Queue().Name) != c.Lock:
 		f.emit(e)
@@ -433,7 +433,7 @@ func (f *FSM) removeRequest(c *queue.Claim, held, waited Kind, cause Cause, note
 	queues := make([]*queue.Queue, 0, 1)
 	for _, p := range c.Parts() {
 		q := p.Queue()
-		e := Effect{Kind: waited, Session: p.Session, Hold: p.Seq, Name: q.Name, Cause: cause, Note: note}
+		e := Effect{Kind: waited, Session: p.Session, RequestSeq: p.Seq, Name: q.Name, Cause: cause, Note: note}
 		if p.Holds() {
 			e.Kind, e.Token = held, p.Token
 			f.consumeTokens(p, cause)
@@ -482,7 +482,7 @@ func (f *FSM) endSessions(ended []*sessions.Session, cause Cause, note string, a
 // emitSessionLosses emits an effect for each hold and wait of a session that is about to end.
 func (f *FSM) emitSessionLosses(id sessions.ID, cause Cause, note string) {
 	f.table.eachClaim(id, func(c *queue.Claim, name string) {
-		e := Effect{Kind: Left, Session: id, Hold: c.Seq, Name: f.copyName(name), Cause: cause, Note: note}
+		e := Effect{Kind: Left, Session: id, RequestSeq: c.Seq, Name: f.copyName(name), Cause: cause, Note: note}
 		switch {
 		case !c.Holds():
 		case cause != CauseClosed:

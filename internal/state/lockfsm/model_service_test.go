@@ -46,7 +46,7 @@ func (n *naiveFSM) serveHosted(proposer uint64, c wire.Command) string {
 	byName := !numbered && (op == wire.Take || op == wire.Rejoin)
 	var own *naiveClaim
 	for _, x := range n.claims {
-		if x.session == id && x.names[0] == c.Name && (byName || x.hold == c.Hold) {
+		if x.session == id && x.names[0] == c.Name && (byName || x.hold == c.RequestSeq) {
 			own = x
 		}
 	}
@@ -63,7 +63,7 @@ func (n *naiveFSM) serveHosted(proposer uint64, c wire.Command) string {
 	case wire.Close:
 		n.end("closed", func(s naiveSession) bool { return s.id == id })
 	case wire.Renew:
-		if l := n.lapseOf(id, c.Hold); own != nil && l != nil && !l.abandoned {
+		if l := n.lapseOf(id, c.RequestSeq); own != nil && l != nil && !l.abandoned {
 			n.lapse(*l)
 		}
 		if ms := c.Extras.Delay; ms > 0 {
@@ -76,10 +76,10 @@ func (n *naiveFSM) serveHosted(proposer uint64, c wire.Command) string {
 		return n.takeHosted(own, proposer, c, numbered)
 	case wire.Release:
 		if numbered {
-			n.hosted.used = append(n.hosted.used, claimKey{id, c.Hold})
+			n.hosted.used = append(n.hosted.used, claimKey{id, c.RequestSeq})
 		}
 		if own == nil {
-			n.hosted.lost = slices.DeleteFunc(n.hosted.lost, func(l naiveLoss) bool { return l == naiveLoss{claimKey{id, c.Hold}, c.Name} })
+			n.hosted.lost = slices.DeleteFunc(n.hosted.lost, func(l naiveLoss) bool { return l == naiveLoss{claimKey{id, c.RequestSeq}, c.Name} })
 			return ": gone"
 		}
 		n.part(own, "released", "left", "")
@@ -102,15 +102,15 @@ func (n *naiveFSM) takeHosted(own *naiveClaim, proposer uint64, c wire.Command, 
 	case wire.Op(m.Kind) == wire.Rejoin:
 		return ": gone"
 	case numbered && slices.ContainsFunc(n.hosted.used, func(k claimKey) bool {
-		return k.session == id && (k.hold == c.Hold || k.hold >= c.Hold+wire.WindowSize)
+		return k.session == id && (k.hold == c.RequestSeq || k.hold >= c.RequestSeq+wire.WindowSize)
 	}):
 		return ": ended"
 	default:
 		before, highest := len(n.claims), l.claimed
 		if numbered {
-			n.hosted.used, l.claimed = append(n.hosted.used, claimKey{id, c.Hold}), c.Hold-1
+			n.hosted.used, l.claimed = append(n.hosted.used, claimKey{id, c.RequestSeq}), c.RequestSeq-1
 		}
-		n.take(id, wire.Command{Op: wire.Take, Hold: l.claimed + 1, Mode: c.Mode, Wait: c.Wait, Limit: c.Limit,
+		n.take(id, wire.Command{Op: wire.Take, RequestSeq: l.claimed + 1, Mode: c.Mode, Wait: c.Wait, Limit: c.Limit,
 			Extras: &wire.Extras{Names: []string{c.Name}, MaxWaits: math.MaxUint64, Permits: m.Permits, Total: m.Total, Delay: m.Delay, Value: m.Value}}, false)
 		if l.claimed = max(l.claimed, highest); len(n.claims) == before {
 			refusal := n.said[len(n.said)-1]

@@ -133,7 +133,7 @@ func (n *naiveFSM) apply(e *wire.Entry) {
 					}
 				}
 			case wire.FireTimer:
-				n.due(c.Extras.Target, c.Hold, c.Extras.Kind)
+				n.due(c.Extras.Target, c.RequestSeq, c.Extras.Kind)
 			}
 		}
 		l = n.life(e.Replica)
@@ -193,7 +193,7 @@ func (n *naiveFSM) command(id sessions.ID, c wire.Command) {
 		}
 		return
 	case wire.Acquire:
-		n.take(id, wire.Command{Hold: c.Hold, Mode: c.Mode, Wait: c.Wait, Limit: c.Limit,
+		n.take(id, wire.Command{RequestSeq: c.RequestSeq, Mode: c.Mode, Wait: c.Wait, Limit: c.Limit,
 			Extras: &wire.Extras{Names: []string{c.Name}, MaxWaits: math.MaxUint64}}, c.Mode != 1)
 		return
 	case wire.Take, wire.Linger:
@@ -302,7 +302,7 @@ func (n *naiveFSM) onBehalf(c wire.Command) string {
 	case wire.Close:
 		n.end("closed", func(s naiveSession) bool { return s.id == id })
 	case wire.Renew:
-		if own != nil && own.hold == c.Hold {
+		if own != nil && own.hold == c.RequestSeq {
 			n.await(own)
 		}
 	case wire.Take:
@@ -315,7 +315,7 @@ func (n *naiveFSM) onBehalf(c wire.Command) string {
 			return ""
 		}
 		before := len(n.claims)
-		n.take(id, wire.Command{Op: wire.Take, Hold: l.claimed + 1, Mode: c.Mode, Wait: c.Wait, Limit: c.Limit,
+		n.take(id, wire.Command{Op: wire.Take, RequestSeq: l.claimed + 1, Mode: c.Mode, Wait: c.Wait, Limit: c.Limit,
 			Extras: &wire.Extras{Names: []string{c.Name}, MaxWaits: math.MaxUint64, Permits: m.Permits, Total: m.Total, Delay: m.Delay, Value: m.Value}}, false)
 		if len(n.claims) == before {
 			refusal := n.said[len(n.said)-1]
@@ -323,12 +323,12 @@ func (n *naiveFSM) onBehalf(c wire.Command) string {
 		}
 		n.await(n.claims[before])
 	case wire.Release:
-		if own == nil || own.hold != c.Hold {
+		if own == nil || own.hold != c.RequestSeq {
 			return ": gone"
 		}
 		n.part(own, "released", "left", "")
 	case wire.Cancel:
-		if own != nil && own.hold == c.Hold && (!own.holds() || !c.Wait && !own.repeated) {
+		if own != nil && own.hold == c.RequestSeq && (!own.holds() || !c.Wait && !own.repeated) {
 			n.part(own, "released", "left", "")
 		}
 	}
@@ -420,7 +420,7 @@ func (n *naiveFSM) on(name string) (list []*naiveClaim) {
 // own finds the claim that a command means.
 func (n *naiveFSM) own(id sessions.ID, c wire.Command) *naiveClaim {
 	for _, x := range n.claims {
-		if x.session == id && x.hold == c.Hold && !x.leaving && Hash(x.names[0]) == c.Lock {
+		if x.session == id && x.hold == c.RequestSeq && !x.leaving && Hash(x.names[0]) == c.Lock {
 			return x
 		}
 	}
@@ -429,14 +429,14 @@ func (n *naiveFSM) own(id sessions.ID, c wire.Command) *naiveClaim {
 
 func (n *naiveFSM) take(id sessions.ID, c wire.Command, unknown bool) {
 	m := c.Extras
-	refuse := func(name, cause string) { n.say("refused %q to %v/%d: %s", name, id, c.Hold, cause) }
+	refuse := func(name, cause string) { n.say("refused %q to %v/%d: %s", name, id, c.RequestSeq, cause) }
 	if !n.alive(id) {
 		refuse(m.Names[0], "no session")
 		return
 	}
 	l := n.life(id.Replica)
-	repeated := c.Hold <= l.claimed
-	l.claimed = max(l.claimed, c.Hold)
+	repeated := c.RequestSeq <= l.claimed
+	l.claimed = max(l.claimed, c.RequestSeq)
 	counted := c.Mode == 3
 	switch {
 	case repeated:
@@ -453,7 +453,7 @@ func (n *naiveFSM) take(id sessions.ID, c wire.Command, unknown bool) {
 		return
 	}
 	ms := func(d uint64) uint64 { return min(d, 366*24*3600*1000) }
-	x := &naiveClaim{session: id, hold: c.Hold, names: slices.Clone(m.Names), mode: c.Mode, permits: m.Permits, value: m.Value,
+	x := &naiveClaim{session: id, hold: c.RequestSeq, names: slices.Clone(m.Names), mode: c.Mode, permits: m.Permits, value: m.Value,
 		maxHold: ms(m.MaxHold), minHold: ms(m.MinHold), delay: ms(m.Delay), lingers: c.Op == wire.Linger, tries: !c.Wait}
 	if name, cause := n.obstacle(x, c); cause != "" {
 		refuse(name, cause)
@@ -473,7 +473,7 @@ func (n *naiveFSM) take(id sessions.ID, c wire.Command, unknown bool) {
 		if first := n.on(name)[0]; first.holds() && first.lingers {
 			n.say("recalled %q by %v/%d", name, first.session, first.hold)
 		}
-		n.say("queued %q to %v/%d", name, id, c.Hold)
+		n.say("queued %q to %v/%d", name, id, c.RequestSeq)
 	}
 }
 
@@ -679,7 +679,7 @@ func (n *naiveFSM) grantNext(name string) (others []string) {
 func (n *naiveFSM) releaseOrCancel(id sessions.ID, c wire.Command) {
 	switch x := n.own(id, c); {
 	case x == nil:
-		n.say("gone %v/%d", id, c.Hold)
+		n.say("gone %v/%d", id, c.RequestSeq)
 	case c.Op == wire.Release && x.tooSoon():
 		n.retain(x)
 	default:
@@ -976,7 +976,7 @@ func describeLikeNaive(f *FSM) string {
 	}
 	var times []string
 	for id, x := range f.timers {
-		times = append(times, fmt.Sprintf("%v of %v/%d: %d\n", id.Kind, id.Session, id.Hold, x.d/time.Millisecond))
+		times = append(times, fmt.Sprintf("%v of %v/%d: %d\n", id.Kind, id.Session, id.RequestSeq, x.d/time.Millisecond))
 	}
 	slices.Sort(times)
 	return b.String() + strings.Join(times, "")

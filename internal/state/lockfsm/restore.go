@@ -105,7 +105,7 @@ func (f *FSM) loadQueue(q *queue.Queue, numbers map[sessions.ID][]uint64) error 
 		}
 	}
 	for _, b := range q.Delays() {
-		id := TimerID{Hold: b.ID, Kind: LockDelay}
+		id := TimerID{RequestSeq: b.ID, Kind: LockDelay}
 		if _, twice := f.timers[id]; twice || b.ID > uint64(f.token) {
 			return fmt.Errorf("%w: %q: delay %d appears twice or was never numbered", wire.ErrMalformed, q.Name, b.ID)
 		}

@@ -211,7 +211,7 @@ func (s *story) entry(line string) *wire.Entry {
 
 // locate fills in by which name an acquisition is to be found.
 func (s *story) locate(e *wire.Entry, c *wire.Command, words []string) {
-	key := [4]uint64{e.Replica, e.Epoch, c.Session, c.Hold}
+	key := [4]uint64{e.Replica, e.Epoch, c.Session, c.RequestSeq}
 	switch c.Op {
 	case wire.Acquire:
 		s.names[key] = c.Name
@@ -242,11 +242,11 @@ func (s *story) command(w []string) (c wire.Command) {
 		if op == "cancel" {
 			c.Op = wire.Cancel
 		}
-		c.Session, c.Hold = s.pair(w[1], "/")
+		c.Session, c.RequestSeq = s.pair(w[1], "/")
 		return c
 	case "acquire", "try":
 		c = wire.Command{Op: wire.Acquire, Name: w[2], Mode: uint8(queue.Exclusive), Wait: op == "acquire", Limit: 100}
-		c.Session, c.Hold = s.pair(w[1], "/")
+		c.Session, c.RequestSeq = s.pair(w[1], "/")
 		s.options(&c, w[3:])
 		return c
 	case "take", "trytake", "linger":
@@ -254,7 +254,7 @@ func (s *story) command(w []string) (c wire.Command) {
 		if op == "linger" {
 			c.Op = wire.Linger
 		}
-		c.Session, c.Hold = s.pair(w[1], "/")
+		c.Session, c.RequestSeq = s.pair(w[1], "/")
 		c.Extras = &wire.Extras{Names: strings.Split(w[2], "+"), MaxWaits: 100}
 		s.options(&c, w[3:])
 		return c
@@ -269,13 +269,13 @@ func (s *story) moreCommand(w []string) (c wire.Command) {
 	switch w[0] {
 	case "start":
 		c.Op = wire.Start
-		c.Session, c.Hold = s.pair(w[1], "/")
+		c.Session, c.RequestSeq = s.pair(w[1], "/")
 	case "settle", "settleidle":
 		c.Op, m.Idle = wire.WriteBack, w[0] == "settleidle"
-		c.Session, c.Hold = s.pair(w[1], "/")
+		c.Session, c.RequestSeq = s.pair(w[1], "/")
 	case "downgrade":
 		c.Op = wire.Downgrade
-		c.Session, c.Hold = s.pair(w[1], "/")
+		c.Session, c.RequestSeq = s.pair(w[1], "/")
 	case "resize":
 		c.Op, c.Name, m.Total = wire.Resize, w[1], s.number(w[2])
 	case "revoke":
@@ -286,10 +286,10 @@ func (s *story) moreCommand(w []string) (c wire.Command) {
 		c.Op, c.Name = wire.RequestYield, w[1]
 	case "publish":
 		c.Op = wire.Publish
-		c.Session, c.Hold = s.pair(w[1], "/")
+		c.Session, c.RequestSeq = s.pair(w[1], "/")
 	case "handover":
 		c.Op = wire.HandOver
-		c.Session, c.Hold = s.pair(w[1], "/")
+		c.Session, c.RequestSeq = s.pair(w[1], "/")
 	case "claim":
 		c.Op, c.Name = wire.ClaimTick, w[1]
 		tick, err := strconv.ParseInt(w[2], 10, 64)
@@ -337,10 +337,10 @@ func (s *story) moreCommand(w []string) (c wire.Command) {
 		c.Op = wire.FireTimer
 		switch w[1] {
 		case "delay":
-			c.Hold, m.Kind = s.number(w[2]), uint8(LockDelay)
+			c.RequestSeq, m.Kind = s.number(w[2]), uint8(LockDelay)
 		default:
 			who, hold, _ := strings.Cut(w[2], "/")
-			m.Target, c.Hold = s.session(who), s.number(hold)
+			m.Target, c.RequestSeq = s.session(who), s.number(hold)
 			m.Kind = map[string]uint8{"max": uint8(MaxHold), "min": uint8(MinHold), "wait": uint8(WaitTimeout), "lapse": uint8(ClaimTimeout), "grace": uint8(Grace), "none": 9}[w[1]]
 			require.NotZero(s.t, m.Kind, w)
 		}
@@ -409,7 +409,7 @@ func (s *story) options(c *wire.Command, words []string) {
 		case "value":
 			c.Extras.Value = value
 		case "hold":
-			c.Hold = s.number(value)
+			c.RequestSeq = s.number(value)
 		case "try":
 			c.Wait = false
 		default:
@@ -477,7 +477,7 @@ func describeFSM(f *FSM) string {
 	}
 	for _, h := range f.serviceSessionList() {
 		for _, l := range h.Lost {
-			fmt.Fprintf(&b, "lost by %d: %s, claim %d\n", h.Client, l.Name, l.Hold)
+			fmt.Fprintf(&b, "lost by %d: %s, claim %d\n", h.Client, l.Name, l.RequestSeq)
 		}
 	}
 	for _, t := range timesOf(f) {
@@ -563,9 +563,9 @@ func describeClaim(c *queue.Claim) string {
 func timesOf(f *FSM) []string {
 	list := []string{}
 	for id, t := range f.timers {
-		what := fmt.Sprintf("%v of %v/%d", id.Kind, id.Session, id.Hold)
+		what := fmt.Sprintf("%v of %v/%d", id.Kind, id.Session, id.RequestSeq)
 		if id.Kind == LockDelay {
-			what = fmt.Sprintf("%v of %s, bar %d", id.Kind, t.queue.Name, id.Hold)
+			what = fmt.Sprintf("%v of %s, bar %d", id.Kind, t.queue.Name, id.RequestSeq)
 		}
 		list = append(list, fmt.Sprintf("running: %s, %v", what, t.d))
 	}

@@ -52,7 +52,7 @@ func (f *FSM) onBehalf(proposer uint64, at int64, c *wire.Command) (hold uint64,
 	case wire.Close:
 		f.endSessions([]*sessions.Session{f.registry.Close(id)}, CauseClosed, "", at)
 	case wire.Renew:
-		if claim != nil && claim.Seq == c.Hold {
+		if claim != nil && claim.Seq == c.RequestSeq {
 			f.restartWaitTimeout(claim)
 		}
 	case wire.Take:
@@ -61,16 +61,16 @@ func (f *FSM) onBehalf(proposer uint64, at int64, c *wire.Command) (hold uint64,
 		}
 		return f.takeOnBehalf(id, at, c)
 	case wire.Release:
-		if claim == nil || claim.Seq != c.Hold {
+		if claim == nil || claim.Seq != c.RequestSeq {
 			return 0, CauseNotFound
 		}
-		end.Hold = claim.Seq
+		end.RequestSeq = claim.Seq
 		f.releaseOrCancel(id, at, &end)
 	case wire.Cancel:
-		if claim == nil || claim.Seq != c.Hold || claim.Holds() && (c.Wait || claim.Is(queue.Repeated)) {
+		if claim == nil || claim.Seq != c.RequestSeq || claim.Holds() && (c.Wait || claim.Is(queue.Repeated)) {
 			break // the claim is gone, or another call may have reported the grant to the caller
 		}
-		end.Hold = claim.Seq
+		end.RequestSeq = claim.Seq
 		f.releaseOrCancel(id, at, &end)
 	}
 	return 0, 0
@@ -83,13 +83,13 @@ func (f *FSM) takeOnBehalf(id sessions.ID, at int64, c *wire.Command) (hold uint
 		return 0, cause
 	}
 	f.restartWaitTimeout(f.table.claimByName(id, c.Name))
-	return take.Hold, 0
+	return take.RequestSeq, 0
 }
 
 // takeCommand converts an OnBehalf command into the equivalent Take command.
 func takeCommand(c *wire.Command, hold uint64) wire.Command {
 	m := c.Extras
-	return wire.Command{Op: wire.Take, Hold: hold, Mode: c.Mode, Wait: c.Wait, Limit: c.Limit,
+	return wire.Command{Op: wire.Take, RequestSeq: hold, Mode: c.Mode, Wait: c.Wait, Limit: c.Limit,
 		Extras: &wire.Extras{Names: []string{c.Name}, MaxWaits: math.MaxUint64, Permits: m.Permits, Total: m.Total, Delay: m.Delay, Value: m.Value}}
 }
 

@@ -54,7 +54,9 @@ func (f *FSM) applyServiceCall(proposer uint64, at int64, c *wire.Command) (hold
 }
 
 // claim returns the claim (lock request) with the command's name and number, or nil.
-func (x *serviceCall) claim() *queue.Claim { return x.f.table.claimByNumber(x.id, x.Name, x.Hold) }
+func (x *serviceCall) claim() *queue.Claim {
+	return x.f.table.claimByNumber(x.id, x.Name, x.RequestSeq)
+}
 
 // take finds the caller's claim or, if mayCreate is set, creates it. It returns the claim number.
 func (x *serviceCall) take(mayCreate bool) (hold uint64, cause Cause) {
@@ -64,7 +66,7 @@ func (x *serviceCall) take(mayCreate bool) (hold uint64, cause Cause) {
 		claim = f.table.claimByName(x.id, x.Name)
 	}
 	if claim != nil && mayCreate && x.state.timeouts[claim.Seq].Abandoned && !x.sameOptions(claim) {
-		f.releaseOrCancel(x.id, x.at, &wire.Command{Op: wire.Cancel, Lock: Hash(x.Name), Hold: claim.Seq})
+		f.releaseOrCancel(x.id, x.at, &wire.Command{Op: wire.Cancel, Lock: Hash(x.Name), RequestSeq: claim.Seq})
 		claim = nil
 	}
 	switch {
@@ -77,7 +79,7 @@ func (x *serviceCall) take(mayCreate bool) (hold uint64, cause Cause) {
 		hold = claim.Seq
 	case !mayCreate:
 		return 0, CauseNotFound
-	case numbered && !x.state.used.Use(x.Hold):
+	case numbered && !x.state.used.Use(x.RequestSeq):
 		return 0, CauseEnded
 	case len(x.state.lost) >= wire.MaxLost:
 		return 0, CauseQueueFull
@@ -105,12 +107,12 @@ func (x *serviceCall) createClaim() (hold uint64, cause Cause) {
 	p := x.f.registry.Process(x.id.Replica, x.id.Epoch)
 	highest := p.Claimed
 	if x.state.used != nil { // the replay window has accepted the number, even if a higher one arrived first
-		p.Claimed = x.Hold - 1
+		p.Claimed = x.RequestSeq - 1
 	}
 	take := takeCommand(x.Command, p.Claimed+1)
 	cause = x.f.take(x.id, x.at, &take)
 	p.Claimed = max(p.Claimed, highest)
-	return take.Hold, cause
+	return take.RequestSeq, cause
 }
 
 // restartTimeout restarts the timeout of a wait, or of a hold in a fast-tier slot. A strict-tier hold needs no timeout,
@@ -127,14 +129,14 @@ func (x *serviceCall) restartTimeout(hold, replica, call uint64) {
 	if f.inSlot {
 		d = sessions.Lease(d).Truncate(time.Millisecond)
 	}
-	f.startClaimTimeout(x.id, wire.ClaimTimeout{Hold: hold, Name: strings.Clone(x.Name), Duration: d, Replica: replica, Call: call})
+	f.startClaimTimeout(x.id, wire.ClaimTimeout{RequestSeq: hold, Name: strings.Clone(x.Name), Duration: d, Replica: replica, Call: call})
 }
 
 // renew restarts the timeout of the command's claim, and extends the session if the command asks for it.
 func (x *serviceCall) renew() {
 	if x.claim() != nil {
-		if ct := x.state.timeouts[x.Hold]; !ct.Abandoned {
-			x.restartTimeout(x.Hold, ct.Replica, ct.Call)
+		if ct := x.state.timeouts[x.RequestSeq]; !ct.Abandoned {
+			x.restartTimeout(x.RequestSeq, ct.Replica, ct.Call)
 		}
 	}
 	if d := durationOf(x.Extras.Delay); d > 0 {
@@ -146,10 +148,10 @@ func (x *serviceCall) renew() {
 
 func (x *serviceCall) release() Cause {
 	if x.state.used != nil {
-		x.state.used.Use(x.Hold) // a delayed Acquire with this number may still arrive
+		x.state.used.Use(x.RequestSeq) // a delayed Acquire with this number may still arrive
 	}
 	if x.claim() == nil {
-		x.state.lost = slices.DeleteFunc(x.state.lost, func(h wire.LostHold) bool { return h.Hold == x.Hold && h.Name == x.Name })
+		x.state.lost = slices.DeleteFunc(x.state.lost, func(h wire.LostHold) bool { return h.RequestSeq == x.RequestSeq && h.Name == x.Name })
 		return CauseNotFound
 	}
 	x.releaseOrCancel(wire.Release)
@@ -157,13 +159,13 @@ func (x *serviceCall) release() Cause {
 }
 
 func (x *serviceCall) releaseOrCancel(op wire.Op) {
-	x.f.releaseOrCancel(x.id, x.at, &wire.Command{Op: op, Lock: Hash(x.Name), Hold: x.Hold})
+	x.f.releaseOrCancel(x.id, x.at, &wire.Command{Op: op, Lock: Hash(x.Name), RequestSeq: x.RequestSeq})
 }
 
 // cancel withdraws a call's request because the call timed out or its caller disconnected.
 func (x *serviceCall) cancel() {
 	claim, disconnected := x.claim(), !x.Wait
-	ct := x.state.timeouts[x.Hold]
+	ct := x.state.timeouts[x.RequestSeq]
 	superseded := ct.Call != 0 && (ct.Replica != x.proposer || ct.Call != x.Limit) // a later call requested the same claim
 	switch {
 	case claim == nil, disconnected && x.state.used != nil:
@@ -172,10 +174,10 @@ func (x *serviceCall) cancel() {
 			x.releaseOrCancel(wire.Cancel)
 		}
 	case superseded && (disconnected || x.state.used != nil):
-	case !superseded && (!disconnected || ct.Hold == 0):
+	case !superseded && (!disconnected || ct.RequestSeq == 0):
 		x.releaseOrCancel(wire.Cancel)
 	case !ct.Abandoned: // even if this call reports a timeout to its caller, because the later call may be dead
-		x.f.stopClaimTimeout(x.id, x.Hold)
+		x.f.stopClaimTimeout(x.id, x.RequestSeq)
 		ct.Abandoned, ct.Duration = true, min(abandonedGrace, ct.Duration)
 		x.f.startClaimTimeout(x.id, ct)
 	}

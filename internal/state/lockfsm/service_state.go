@@ -49,7 +49,7 @@ func (f *FSM) recordLostHold(c *queue.Claim) {
 		return
 	}
 	if h := f.serviceState(c.Session); !h.timeouts[c.Seq].Abandoned { // the grant of an abandoned claim was never reported
-		h.lost = append(h.lost, wire.LostHold{Name: strings.Clone(c.Queue().Name), Hold: c.Seq, Token: c.Token})
+		h.lost = append(h.lost, wire.LostHold{Name: strings.Clone(c.Queue().Name), RequestSeq: c.Seq, Token: c.Token})
 	}
 }
 
@@ -59,14 +59,14 @@ func (f *FSM) recordLostHold(c *queue.Claim) {
 func timeoutID(id sessions.ID, ct wire.ClaimTimeout) TimerID {
 	id.Seq = ct.Renewal
 	if ct.Abandoned {
-		return TimerID{id, ct.Hold, Grace}
+		return TimerID{id, ct.RequestSeq, Grace}
 	}
-	return TimerID{id, ct.Hold, ClaimTimeout}
+	return TimerID{id, ct.RequestSeq, ClaimTimeout}
 }
 
 func (f *FSM) startClaimTimeout(id sessions.ID, ct wire.ClaimTimeout) {
 	ct.Renewal = f.registry.Process(id.Replica, id.Epoch).Renewal
-	f.services[id].timeouts[ct.Hold] = ct
+	f.services[id].timeouts[ct.RequestSeq] = ct
 	f.startTimer(timeoutID(id, ct), timer{d: ct.Duration})
 }
 
@@ -96,10 +96,10 @@ func (f *FSM) onServiceGrant(c *queue.Claim) {
 // onClaimTimeout handles the expiry of a running claim timeout or session extension.
 func (f *FSM) onClaimTimeout(due TimerID, at int64) {
 	id := serviceSessionID(due.Session.Replica)
-	ct, _ := f.claimTimeout(id, due.Hold)
-	end := wire.Command{Op: wire.Cancel, Lock: Hash(ct.Name), Hold: ct.Hold}
+	ct, _ := f.claimTimeout(id, due.RequestSeq)
+	end := wire.Command{Op: wire.Cancel, Lock: Hash(ct.Name), RequestSeq: ct.RequestSeq}
 	switch {
-	case ct.Hold == 0:
+	case ct.RequestSeq == 0:
 		f.stopClaimTimeout(id, 0)
 	case ct.Abandoned: // no grant was reported, so no lock delay is needed
 		f.releaseOrCancel(id, at, &end)
@@ -138,10 +138,10 @@ func (f *FSM) loadServiceSessions(all []wire.ServiceSession) error {
 		h := f.serviceState(id)
 		h.used, h.lost = x.Used, x.Lost
 		for _, ct := range x.Timeouts {
-			if ct.Hold != 0 && f.table.claimByNumber(id, ct.Name, ct.Hold) == nil {
-				return fmt.Errorf("%w: %q: timeout for missing claim %s/%d", wire.ErrMalformed, ct.Name, id, ct.Hold)
+			if ct.RequestSeq != 0 && f.table.claimByNumber(id, ct.Name, ct.RequestSeq) == nil {
+				return fmt.Errorf("%w: %q: timeout for missing claim %s/%d", wire.ErrMalformed, ct.Name, id, ct.RequestSeq)
 			}
-			h.timeouts[ct.Hold] = ct
+			h.timeouts[ct.RequestSeq] = ct
 			f.timers[timeoutID(id, ct)] = timer{d: ct.Duration}
 		}
 	}

@@ -11,11 +11,11 @@ import (
 // take is the general form of acquire: any mode, any number of names, any terms. It creates one claim (lock request)
 // per name. It returns the cause if the request is rejected.
 func (f *FSM) take(id sessions.ID, at int64, c *wire.Command) Cause {
-	e := Effect{Kind: Refused, Session: id, Hold: c.Hold, Name: c.Extras.Names[0]}
+	e := Effect{Kind: Refused, Session: id, RequestSeq: c.RequestSeq, Name: c.Extras.Names[0]}
 	switch {
 	case f.table.sessionIndex(id) == 0:
 		e.Cause = causeSession
-	case !f.registry.Number(id, c.Hold):
+	case !f.registry.Number(id, c.RequestSeq):
 		e.Cause = causeRepeated
 	default:
 		if e.Cause = validateTake(c); e.Cause == 0 {
@@ -85,7 +85,7 @@ func (f *FSM) grantOrEnqueueAll(e *Effect, at int64, c *wire.Command) {
 	for _, p := range parts {
 		if !p.Holds() {
 			f.recall(p.Queue())
-			f.emit(Effect{Kind: Queued, Session: p.Session, Hold: p.Seq, Name: p.Queue().Name})
+			f.emit(Effect{Kind: Queued, Session: p.Session, RequestSeq: p.Seq, Name: p.Queue().Name})
 		}
 	}
 }
@@ -103,7 +103,7 @@ func (f *FSM) takePlain(e *Effect, at int64, c *wire.Command) {
 
 func (f *FSM) newClaim(id sessions.ID, at int64, c *wire.Command) *queue.Claim {
 	m := c.Extras
-	claim := &queue.Claim{Session: id, Seq: c.Hold, Mode: queue.Mode(c.Mode), At: at, Permits: uint32(m.Permits), Value: strings.Clone(m.Value)}
+	claim := &queue.Claim{Session: id, Seq: c.RequestSeq, Mode: queue.Mode(c.Mode), At: at, Permits: uint32(m.Permits), Value: strings.Clone(m.Value)}
 	terms := queue.Terms{MaxHold: durationOf(m.MaxHold), MinHold: durationOf(m.MinHold), Delay: durationOf(m.Delay)}
 	if terms != (queue.Terms{}) {
 		claim.Terms = &terms
@@ -169,7 +169,7 @@ func (f *FSM) downgrade(id sessions.ID, at int64, c *wire.Command) Cause {
 	q := claim.Queue()
 	f.table.beforeQueueWrite(q)
 	claim.Downgrade()
-	f.emit(Effect{Kind: Downgraded, Session: id, Hold: claim.Seq, Name: q.Name, Token: claim.Token})
+	f.emit(Effect{Kind: Downgraded, Session: id, RequestSeq: claim.Seq, Name: q.Name, Token: claim.Token})
 	f.advanceQueue(q, at)
 	return 0
 }
@@ -192,7 +192,7 @@ func (f *FSM) resize(at int64, c *wire.Command) Cause {
 		f.stopClaimTimers(w)
 		f.table.leave(w)
 		f.table.unindex(w)
-		f.emit(Effect{Kind: Refused, Session: w.Session, Hold: w.Seq, Name: q.Name, Cause: CausePermits, N: 1})
+		f.emit(Effect{Kind: Refused, Session: w.Session, RequestSeq: w.Seq, Name: q.Name, Cause: CausePermits, N: 1})
 	}
 	f.advanceQueue(q, at)
 	return 0
@@ -208,7 +208,7 @@ func (f *FSM) publish(id sessions.ID, c *wire.Command) Cause {
 	for _, p := range claim.Parts() {
 		f.table.beforeQueueWrite(p.Queue())
 		p.Value = strings.Clone(c.Extras.Value)
-		f.emit(Effect{Kind: Published, Session: id, Hold: claim.Seq, Name: p.Queue().Name, Token: p.Token, Mode: p.Mode})
+		f.emit(Effect{Kind: Published, Session: id, RequestSeq: claim.Seq, Name: p.Queue().Name, Token: p.Token, Mode: p.Mode})
 	}
 	f.table.deflate(claim.Queue()) // without a value the hold may fit in a record
 	return 0
@@ -259,7 +259,7 @@ func (f *FSM) inflateClaim(id sessions.ID, c *wire.Command) *queue.Claim {
 
 // respond emits the outcome of a call for the proposing process.
 func (f *FSM) respond(id sessions.ID, c *wire.Command, cause Cause) {
-	f.emit(Effect{Kind: CallCompleted, Session: id, Hold: c.Extras.Call, Cause: cause})
+	f.emit(Effect{Kind: CallCompleted, Session: id, RequestSeq: c.Extras.Call, Cause: cause})
 }
 
 // revoke forcibly ends the holds on a name that have the given token. Overlapping shared holders have the same token,
@@ -304,7 +304,7 @@ func (f *FSM) requestYield(c *wire.Command) Cause {
 	}
 	for h := range q.Holders() {
 		if !h.Is(queue.Leaving) {
-			f.emit(Effect{Kind: YieldRequested, Session: h.Session, Hold: h.Seq, Name: c.Name, Note: auditNote(c.Extras)})
+			f.emit(Effect{Kind: YieldRequested, Session: h.Session, RequestSeq: h.Seq, Name: c.Name, Note: auditNote(c.Extras)})
 		}
 	}
 	return 0

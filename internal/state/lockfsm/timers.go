@@ -16,9 +16,9 @@ import (
 
 // A TimerID identifies a timer. For a lock delay, Session is zero and Hold is the ID of the delay.
 type TimerID struct {
-	Session sessions.ID
-	Hold    uint64
-	Kind    timerKind
+	Session    sessions.ID
+	RequestSeq uint64
+	Kind       timerKind
 }
 
 // A timerKind is the purpose of a timer. The values are part of the stored format.
@@ -51,13 +51,13 @@ type timer struct {
 // startTimer records a timer and emits TimerStarted.
 func (f *FSM) startTimer(id TimerID, t timer) {
 	f.timers[id] = t
-	f.emit(Effect{Kind: TimerStarted, Session: id.Session, Hold: id.Hold, Timer: id.Kind, N: uint64(t.d / time.Millisecond)})
+	f.emit(Effect{Kind: TimerStarted, Session: id.Session, RequestSeq: id.RequestSeq, Timer: id.Kind, N: uint64(t.d / time.Millisecond)})
 }
 
 func (f *FSM) stopTimer(id TimerID) {
 	if _, ok := f.timers[id]; ok {
 		delete(f.timers, id)
-		f.emit(Effect{Kind: TimerStopped, Session: id.Session, Hold: id.Hold, Timer: id.Kind})
+		f.emit(Effect{Kind: TimerStopped, Session: id.Session, RequestSeq: id.RequestSeq, Timer: id.Kind})
 	}
 }
 
@@ -84,7 +84,7 @@ func (f *FSM) retain(c *queue.Claim) {
 	for _, p := range c.Parts() {
 		f.table.beforeQueueWrite(p.Queue())
 		p.State |= queue.Leaving
-		f.emit(Effect{Kind: Kept, Session: p.Session, Hold: p.Seq, Name: p.Queue().Name, Token: p.Token})
+		f.emit(Effect{Kind: Kept, Session: p.Session, RequestSeq: p.Seq, Name: p.Queue().Name, Token: p.Token})
 	}
 }
 
@@ -99,7 +99,7 @@ func (f *FSM) startLockDelay(c *queue.Claim) {
 		b := queue.Delay{ID: uint64(f.token), For: c.Terms.Delay}
 		f.table.beforeQueueWrite(p.Queue())
 		p.Queue().AddDelay(b)
-		f.startTimer(TimerID{Hold: b.ID, Kind: LockDelay}, timer{queue: p.Queue(), d: b.For})
+		f.startTimer(TimerID{RequestSeq: b.ID, Kind: LockDelay}, timer{queue: p.Queue(), d: b.For})
 	}
 }
 
@@ -135,7 +135,7 @@ func (f *FSM) fireTimer(id TimerID, at int64) {
 	case LockDelay:
 		f.stopTimer(id)
 		f.table.beforeQueueWrite(t.queue)
-		t.queue.EndDelay(id.Hold)
+		t.queue.EndDelay(id.RequestSeq)
 		f.advanceQueue(t.queue, at)
 	case WaitTimeout:
 		f.removeRequest(c, Lost, Left, CauseExpired, "", at)
@@ -170,10 +170,10 @@ func (f *FSM) findClaim(id sessions.ID, c *wire.Command) (*queue.Claim, ref) {
 	if m == 0 {
 		return nil, 0
 	}
-	if r := f.table.findRecord(m, c.Lock, c.Hold); r != 0 {
+	if r := f.table.findRecord(m, c.Lock, c.RequestSeq); r != 0 {
 		return nil, r
 	}
-	if claim := f.table.sessions[m].claims[c.Hold]; claim != nil && Hash(claim.Queue().Name) == c.Lock {
+	if claim := f.table.sessions[m].claims[c.RequestSeq]; claim != nil && Hash(claim.Queue().Name) == c.Lock {
 		return claim, 0
 	}
 	return nil, 0

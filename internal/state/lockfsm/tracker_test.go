@@ -21,7 +21,7 @@ func TestTrackersOverflow(t *testing.T) {
 		batch++
 	}
 	acquire := func(name string) wire.Command {
-		return wire.Command{Op: wire.Acquire, Session: 1, Hold: batch, Name: name, Mode: uint8(queue.Exclusive)}
+		return wire.Command{Op: wire.Acquire, Session: 1, RequestSeq: batch, Name: name, Mode: uint8(queue.Exclusive)}
 	}
 	apply(wire.Command{Op: wire.Boot})
 	apply(wire.Command{Op: wire.Open, Session: 1, TTL: 1000})
@@ -37,7 +37,7 @@ func TestTrackersOverflow(t *testing.T) {
 	churn := func() {
 		for i := range minTracked * 2 / 3 {
 			name := fmt.Sprint("a/", i)
-			apply(acquire(name), wire.Command{Op: wire.Release, Session: 1, Hold: batch, Lock: Hash(name)})
+			apply(acquire(name), wire.Command{Op: wire.Release, Session: 1, RequestSeq: batch, Lock: Hash(name)})
 		}
 	}
 	for range 2 {

@@ -44,7 +44,7 @@ func holders(state lockfsm.View, q *queue.Queue, limit int) []locktype.Holder {
 func holderOf(state lockfsm.View, c *queue.Claim) locktype.Holder {
 	h := locktype.Holder{
 		Session: c.Session, Hold: c.Seq, Owner: state.Owner(c.Session), Replica: c.Session.Replica, Mode: c.Mode,
-		Token: c.Token, Value: strings.Clone(c.Value), Slots: Permits(c.Slots), Names: namesOf(c), AcquiredAt: time.UnixMilli(c.At),
+		Token: c.Token, Value: strings.Clone(c.Value), Slots: PermitIndexes(c.Slots), Names: namesOf(c), AcquiredAt: time.UnixMilli(c.At),
 		Released: c.Is(queue.Leaving), Lingers: c.Is(queue.Lingers),
 	}
 	if t := c.Terms; t != nil {
@@ -78,13 +78,13 @@ func namesOf(c *queue.Claim) (names []string) {
 // PermitsAndValue returns the permit indexes and the published value of a claim (lock request).
 func PermitsAndValue(state lockfsm.View, id sessions.ID, name string, hold uint64) ([]int, string) {
 	if c := state.Claim(id, name, hold); c != nil {
-		return Permits(c.Slots), strings.Clone(c.Value)
+		return PermitIndexes(c.Slots), strings.Clone(c.Value)
 	}
 	return nil, ""
 }
 
-// Permits converts the permit indexes of a claim to ints.
-func Permits(slots []uint32) (ints []int) {
+// PermitIndexes converts the permit indexes of a claim to ints.
+func PermitIndexes(slots []uint32) (ints []int) {
 	for _, slot := range slots {
 		ints = append(ints, int(slot))
 	}

@@ -104,7 +104,7 @@ func (hl *holderLists) applyEffects(state lockfsm.View, effects []lockfsm.Effect
 	var unseen map[holdID]bool // holds that the entry granted or updated and then released
 	for i := range effects {
 		e := &effects[i]
-		id, list := holdID{e.Session, e.Hold}, hl.byName[e.Name]
+		id, list := holdID{e.Session, e.RequestSeq}, hl.byName[e.Name]
 		switch {
 		case e.Kind == lockfsm.Ended:
 			for list := range hl.bySession[e.Session] {
@@ -119,7 +119,7 @@ func (hl *holderLists) applyEffects(state lockfsm.View, effects []lockfsm.Effect
 			if e.Kind == lockfsm.Granted {
 				kind = holdGranted
 			}
-			if c := state.Claim(e.Session, e.Name, e.Hold); c != nil {
+			if c := state.Claim(e.Session, e.Name, e.RequestSeq); c != nil {
 				hl.register(list, e.Session)
 				hl.record(state, list, holderChange{kind, id, new(holderOf(state, c))})
 				continue

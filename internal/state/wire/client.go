@@ -81,7 +81,7 @@ func (w writer) serviceCommand(c *Command) {
 	w.uint(m.Call)
 	w.uint(uint64(m.Kind))
 	w.string(c.Name)
-	w.uint(c.Hold)
+	w.uint(c.RequestSeq)
 	w.uint(uint64(c.Mode))
 	w.bool(c.Wait)
 	w.uint(c.Limit)
@@ -104,7 +104,7 @@ func (r *reader) serviceCommand(c *Command) {
 	if r.err == nil && c.Name == "" && Op(m.Kind) == Take {
 		r.fail("empty name")
 	}
-	c.Hold, c.Mode, c.Wait, c.Limit = r.uint(), r.uint8(), r.bool(), r.uint()
+	c.RequestSeq, c.Mode, c.Wait, c.Limit = r.uint(), r.uint8(), r.bool(), r.uint()
 	m.Permits, m.Total, m.Delay = r.uint(), r.uint(), r.uint()
 	m.Value = r.text(MaxValue, "value")
 }

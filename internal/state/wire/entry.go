@@ -125,20 +125,20 @@ type Entry struct {
 // A Command is one operation. The field comments list the operations that use each field. Unused fields are zero and
 // are not encoded.
 type Command struct {
-	Op      Op
-	Mode    uint8   // Acquire
-	Wait    bool    // Acquire: wait in the queue if the lock is not available
-	Lock    uint32  // Release, Cancel: hash of the lock name, used to find the request
-	Session uint64  // Open, Close, Acquire, Release, Cancel: session number within the process
-	Hold    uint64  // Acquire, Release, Cancel: request number within the process
-	Name    string  // Acquire
-	Limit   uint64  // Acquire: reject the request if this many are already waiting
-	TTL     uint64  // Open, Expire, Enroll, OpenService: milliseconds
-	Owner   string  // Open, OpenService
-	Replica uint64  // Expire, Renew, Resume, BindDisk: target process; Enroll, OpenService: client number, or 0 to assign one
-	Epoch   uint64  // Expire, Renew, Resume
-	Renewal uint64  // Expire: last renewal that the leader saw; Renew: the new renewal; Resume: base of the batch numbers
-	Extras  *Extras // since version 2
+	Op         Op
+	Mode       uint8   // Acquire
+	Wait       bool    // Acquire: wait in the queue if the lock is not available
+	Lock       uint32  // Release, Cancel: hash of the lock name, used to find the request
+	Session    uint64  // Open, Close, Acquire, Release, Cancel: session number within the process
+	RequestSeq uint64  // Acquire, Release, Cancel: request number within the process
+	Name       string  // Acquire
+	Limit      uint64  // Acquire: reject the request if this many are already waiting
+	TTL        uint64  // Open, Expire, Enroll, OpenService: milliseconds
+	Owner      string  // Open, OpenService
+	Replica    uint64  // Expire, Renew, Resume, BindDisk: target process; Enroll, OpenService: client number, or 0 to assign one
+	Epoch      uint64  // Expire, Renew, Resume
+	Renewal    uint64  // Expire: last renewal that the leader saw; Renew: the new renewal; Resume: base of the batch numbers
+	Extras     *Extras // since version 2
 }
 
 // Extras holds the fields of the operations added since version 2. It is a separate struct to keep the common commands
@@ -242,14 +242,14 @@ func (w writer) command(c *Command) {
 		w.uint(c.Session)
 	case Acquire:
 		w.uint(c.Session)
-		w.uint(c.Hold)
+		w.uint(c.RequestSeq)
 		w.string(c.Name)
 		w.uint(uint64(c.Mode))
 		w.bool(c.Wait)
 		w.uint(c.Limit)
 	case Release, Cancel:
 		w.uint(c.Session)
-		w.uint(c.Hold)
+		w.uint(c.RequestSeq)
 		w.uint(uint64(c.Lock))
 	case Expire:
 		w.uint(c.Replica)
@@ -338,14 +338,14 @@ func (r *reader) command(c *Command, version byte) {
 		c.Session = r.uint()
 	case Acquire:
 		c.Session = r.uint()
-		c.Hold = r.uint()
+		c.RequestSeq = r.uint()
 		c.Name = r.name()
 		c.Mode = r.uint8()
 		c.Wait = r.bool()
 		c.Limit = r.uint()
 	case Release, Cancel:
 		c.Session = r.uint()
-		c.Hold = r.uint()
+		c.RequestSeq = r.uint()
 		c.Lock = r.uint32()
 	case Expire:
 		c.Replica = r.uint()

@@ -35,10 +35,10 @@ func entryV1() *Entry {
 			{Op: Boot},
 			{Op: Open, Session: 1, TTL: 10_000, Owner: "payouts-7f9c"},
 			{Op: Close, Session: 2},
-			{Op: Acquire, Session: 1, Hold: 41, Name: "invoice/2026-00017", Mode: 1, Wait: true, Limit: 100_000},
-			{Op: Acquire, Session: 1, Hold: 42, Name: "Größe/€", Mode: 1},
-			{Op: Release, Session: 1, Hold: 40},
-			{Op: Cancel, Session: 1, Hold: 39},
+			{Op: Acquire, Session: 1, RequestSeq: 41, Name: "invoice/2026-00017", Mode: 1, Wait: true, Limit: 100_000},
+			{Op: Acquire, Session: 1, RequestSeq: 42, Name: "Größe/€", Mode: 1},
+			{Op: Release, Session: 1, RequestSeq: 40},
+			{Op: Cancel, Session: 1, RequestSeq: 39},
 			{Op: Expire, Replica: 5, Epoch: 9, Renewal: 77, TTL: 30_000},
 		}}
 }
@@ -48,18 +48,18 @@ func entryV1() *Entry {
 func entryV2() *Entry {
 	return &Entry{Replica: 4, Epoch: 70_001, Renewal: 130, Batch: 5_000_000_001, At: 1_767_225_600_124,
 		Commands: []Command{
-			{Op: Take, Session: 11, Hold: 51, Mode: 3, Wait: true, Limit: 100_001, Extras: &Extras{
+			{Op: Take, Session: 11, RequestSeq: 51, Mode: 3, Wait: true, Limit: 100_001, Extras: &Extras{
 				Names: []string{"Größe/€", "account/17", "account/4"}, MaxWaits: 2_001, Permits: 5, Total: 64_001,
 				MaxHold: 60_001, MinHold: 5_001, Delay: 15_001, Value: "leader at 10.0.0.11:7000"}},
-			{Op: Start, Session: 12, Hold: 52, Lock: 4_000_000_012, Extras: &Extras{}},
-			{Op: Downgrade, Session: 13, Hold: 53, Lock: 4_000_000_013, Extras: &Extras{Call: 61}},
+			{Op: Start, Session: 12, RequestSeq: 52, Lock: 4_000_000_012, Extras: &Extras{}},
+			{Op: Downgrade, Session: 13, RequestSeq: 53, Lock: 4_000_000_013, Extras: &Extras{Call: 61}},
 			{Op: Resize, Name: "pool/14", Extras: &Extras{Total: 24, Call: 62}},
 			{Op: Revoke, Name: "report/15", Extras: &Extras{Token: 9_000_000_015, Call: 63, By: "anna", Reason: "it hangs"}},
 			{Op: Evict, Extras: &Extras{Target: sessions.ID{Replica: 6, Epoch: 300, Seq: 76}, Call: 64, By: "berta", Reason: "its host burns"}},
 			{Op: RequestYield, Name: "nightly/17", Extras: &Extras{Call: 65, By: "carla", Reason: "urgent"}},
-			{Op: FireTimer, Hold: 58, Extras: &Extras{Target: sessions.ID{Replica: 8, Epoch: 400, Seq: 78}, Kind: 2}},
-			{Op: Publish, Session: 21, Hold: 59, Lock: 4_000_000_016, Extras: &Extras{Call: 66, Value: "größer als €"}},
-			{Op: HandOver, Session: 22, Hold: 60, Lock: 4_000_000_017, Extras: &Extras{Call: 67, Target: sessions.ID{Replica: 9, Epoch: 500, Seq: 79}}},
+			{Op: FireTimer, RequestSeq: 58, Extras: &Extras{Target: sessions.ID{Replica: 8, Epoch: 400, Seq: 78}, Kind: 2}},
+			{Op: Publish, Session: 21, RequestSeq: 59, Lock: 4_000_000_016, Extras: &Extras{Call: 66, Value: "größer als €"}},
+			{Op: HandOver, Session: 22, RequestSeq: 60, Lock: 4_000_000_017, Extras: &Extras{Call: 67, Target: sessions.ID{Replica: 9, Epoch: 500, Seq: 79}}},
 			{Op: ClaimTick, Name: "backup/18", Extras: &Extras{Tick: -1_767_225_600, Call: 68}},
 			{Op: ForgetJob, Name: "rotate/19", Extras: &Extras{Call: 69}},
 		}}
@@ -88,10 +88,10 @@ func entryV4() *Entry {
 func entryV5() *Entry {
 	return &Entry{Replica: 7, Epoch: 70_004, Renewal: 133, Batch: 5_000_000_003, At: 1_767_225_600_127,
 		Commands: []Command{
-			{Op: Linger, Session: 23, Hold: 81, Mode: 1, Limit: 100_002, Extras: &Extras{
+			{Op: Linger, Session: 23, RequestSeq: 81, Mode: 1, Limit: 100_002, Extras: &Extras{
 				Names: []string{"account/23"}, MaxWaits: 2_002, Delay: 15_003, Value: "at home in zone €"}},
-			{Op: WriteBack, Session: 24, Hold: 82, Lock: 4_000_000_018, Extras: &Extras{Token: 9_000_000_021, Idle: true}},
-			{Op: WriteBack, Session: 25, Hold: 83, Lock: 4_000_000_019, Extras: &Extras{Token: 9_000_000_022}},
+			{Op: WriteBack, Session: 24, RequestSeq: 82, Lock: 4_000_000_018, Extras: &Extras{Token: 9_000_000_021, Idle: true}},
+			{Op: WriteBack, Session: 25, RequestSeq: 83, Lock: 4_000_000_019, Extras: &Extras{Token: 9_000_000_022}},
 		}}
 }
 
@@ -109,7 +109,7 @@ func entryV7() *Entry {
 	return &Entry{Replica: 9, Epoch: 70_006, Renewal: 136, Batch: 5_000_000_004, At: 1_767_225_600_129,
 		Commands: []Command{
 			{Op: OpenService, Replica: sessions.FirstClient + 9, TTL: 10_002, Owner: "worker.py", Extras: &Extras{Key: aStorage(), Call: 70}},
-			{Op: OnBehalf, Name: "invoice/€", Hold: 84, Mode: 3, Wait: true, Limit: 100_003, Extras: &Extras{
+			{Op: OnBehalf, Name: "invoice/€", RequestSeq: 84, Mode: 3, Wait: true, Limit: 100_003, Extras: &Extras{
 				Target: sessions.ID{Replica: sessions.FirstClient + 10, Epoch: ServiceEpoch, Seq: 1}, Call: 71, Kind: uint8(Take),
 				Permits: 6, Total: 25, Delay: 15_004, Value: "in Python"}},
 		}}
@@ -283,7 +283,7 @@ var fieldsOf = map[Op]string{
 // A command with every field filled comes back with those that its operation has,
 // each as it was, and nothing else.
 func TestFieldsOfEachOp(t *testing.T) {
-	full := Command{Mode: 201, Wait: true, Lock: 1_000_001, Session: 1_000_002, Hold: 1_000_003, Name: "name",
+	full := Command{Mode: 201, Wait: true, Lock: 1_000_001, Session: 1_000_002, RequestSeq: 1_000_003, Name: "name",
 		Limit: 1_000_004, TTL: 1_000_005, Owner: "owner", Replica: 1_000_006, Epoch: 1_000_007, Renewal: 1_000_008}
 	more := Extras{Names: []string{"a", "b"}, Permits: 1_000_009, Total: 1_000_010, MaxWaits: 1_000_011,
 		MaxHold: 1_000_012, MinHold: 1_000_013, Delay: 1_000_014, Call: 1_000_015, Token: 1_000_016,
@@ -402,20 +402,20 @@ func TestEntryAtItsLimits(t *testing.T) {
 	value := strings.Repeat("€", MaxValue/3) + "!"
 	require.Len(t, value, MaxValue)
 	for range MaxCommands - 13 {
-		e.Commands = append(e.Commands, Command{Op: Release, Session: math.MaxUint64, Hold: math.MaxUint64})
+		e.Commands = append(e.Commands, Command{Op: Release, Session: math.MaxUint64, RequestSeq: math.MaxUint64})
 	}
 	e.Commands = append(e.Commands,
 		Command{Op: Open, TTL: math.MaxUint64, Owner: strings.Repeat("o", MaxOwner)},
 		Command{Op: Acquire, Name: strings.Repeat("€", MaxName/3), Mode: math.MaxUint8, Limit: math.MaxUint64},
-		Command{Op: Take, Session: most, Hold: most, Mode: math.MaxUint8, Limit: most, Extras: &Extras{Names: names,
+		Command{Op: Take, Session: most, RequestSeq: most, Mode: math.MaxUint8, Limit: most, Extras: &Extras{Names: names,
 			MaxWaits: most, Permits: most, Total: most, MaxHold: most, MinHold: most, Delay: most, Value: value}},
-		Command{Op: Downgrade, Session: most, Hold: most, Lock: math.MaxUint32, Extras: &Extras{Call: most}},
+		Command{Op: Downgrade, Session: most, RequestSeq: most, Lock: math.MaxUint32, Extras: &Extras{Call: most}},
 		Command{Op: Resize, Name: names[0], Extras: &Extras{Total: most, Call: most}},
 		Command{Op: Revoke, Name: names[1], Extras: &Extras{Token: most, Call: most, By: by, Reason: reason}},
 		Command{Op: Evict, Extras: &Extras{Target: sessions.ID{Replica: most, Epoch: most, Seq: most}, By: by, Reason: reason}},
-		Command{Op: FireTimer, Hold: most, Extras: &Extras{Target: sessions.ID{Replica: most, Epoch: most, Seq: most}, Kind: math.MaxUint8}},
-		Command{Op: Publish, Session: most, Hold: most, Lock: math.MaxUint32, Extras: &Extras{Call: most, Value: value}},
-		Command{Op: HandOver, Session: most, Hold: most, Lock: math.MaxUint32, Extras: &Extras{Call: most, Target: sessions.ID{Replica: most, Epoch: most, Seq: most}}},
+		Command{Op: FireTimer, RequestSeq: most, Extras: &Extras{Target: sessions.ID{Replica: most, Epoch: most, Seq: most}, Kind: math.MaxUint8}},
+		Command{Op: Publish, Session: most, RequestSeq: most, Lock: math.MaxUint32, Extras: &Extras{Call: most, Value: value}},
+		Command{Op: HandOver, Session: most, RequestSeq: most, Lock: math.MaxUint32, Extras: &Extras{Call: most, Target: sessions.ID{Replica: most, Epoch: most, Seq: most}}},
 		Command{Op: ClaimTick, Name: names[2], Extras: &Extras{Tick: math.MinInt64, Call: most}},
 		Command{Op: ClaimTick, Name: names[3], Extras: &Extras{Tick: math.MaxInt64}},
 		Command{Op: ForgetJob, Name: names[4], Extras: &Extras{Call: most}})
@@ -736,10 +736,10 @@ func randomEntry(rnd *rand.Rand) *Entry {
 		case Close:
 			c.Session = number()
 		case Acquire:
-			c.Session, c.Hold, c.Limit = number(), number(), number()
+			c.Session, c.RequestSeq, c.Limit = number(), number(), number()
 			c.Name, c.Mode, c.Wait = text(1, MaxName), uint8(rnd.IntN(256)), rnd.IntN(2) == 0
 		case Release, Cancel:
-			c.Session, c.Hold, c.Lock = number(), number(), rnd.Uint32()
+			c.Session, c.RequestSeq, c.Lock = number(), number(), rnd.Uint32()
 		case Expire:
 			c.Replica, c.Epoch, c.Renewal, c.TTL = number(), number(), number(), number()
 		}
@@ -766,10 +766,10 @@ func randomMore(rnd *rand.Rand, c *Command, number func() uint64, text func(leas
 	case Reserve:
 		m.Total, m.Call = number(), number()
 	case WriteBack:
-		c.Session, c.Hold, c.Lock = number(), number(), rnd.Uint32()
+		c.Session, c.RequestSeq, c.Lock = number(), number(), rnd.Uint32()
 		m.Token, m.Idle = fencing.Token(number()), rnd.IntN(2) == 0
 	case Take, Linger:
-		c.Session, c.Hold, c.Limit = number(), number(), number()
+		c.Session, c.RequestSeq, c.Limit = number(), number(), number()
 		c.Mode, c.Wait = uint8(rnd.IntN(256)), rnd.IntN(2) == 0
 		for range 1 + rnd.IntN(1<<rnd.IntN(7)) {
 			m.Names = append(m.Names, text(1, MaxName))
@@ -780,9 +780,9 @@ func randomMore(rnd *rand.Rand, c *Command, number func() uint64, text func(leas
 		m.MaxHold, m.MinHold, m.Delay = number(), number(), number()
 		m.Value = text(0, rnd.IntN(2)*MaxValue)
 	case Start:
-		c.Session, c.Hold, c.Lock = number(), number(), rnd.Uint32()
+		c.Session, c.RequestSeq, c.Lock = number(), number(), rnd.Uint32()
 	case Downgrade:
-		c.Session, c.Hold, c.Lock = number(), number(), rnd.Uint32()
+		c.Session, c.RequestSeq, c.Lock = number(), number(), rnd.Uint32()
 		m.Call = number()
 	case Resize:
 		c.Name, m.Total, m.Call = text(1, MaxName), number(), number()
@@ -796,12 +796,12 @@ func randomMore(rnd *rand.Rand, c *Command, number func() uint64, text func(leas
 		c.Name = text(1, MaxName)
 		because()
 	case FireTimer:
-		m.Target, c.Hold, m.Kind = who(), number(), uint8(rnd.IntN(256))
+		m.Target, c.RequestSeq, m.Kind = who(), number(), uint8(rnd.IntN(256))
 	case Publish:
-		c.Session, c.Hold, c.Lock = number(), number(), rnd.Uint32()
+		c.Session, c.RequestSeq, c.Lock = number(), number(), rnd.Uint32()
 		m.Call, m.Value = number(), text(0, rnd.IntN(2)*MaxValue)
 	case HandOver:
-		c.Session, c.Hold, c.Lock = number(), number(), rnd.Uint32()
+		c.Session, c.RequestSeq, c.Lock = number(), number(), rnd.Uint32()
 		m.Call, m.Target = number(), who()
 	case ClaimTick:
 		c.Name, m.Tick, m.Call = text(1, MaxName), int64(number())*int64(1-2*rnd.IntN(2)), number()
@@ -818,7 +818,7 @@ func randomMore(rnd *rand.Rand, c *Command, number func() uint64, text func(leas
 		c.Replica, m.Key, c.TTL, c.Owner, m.Call = number(), aStorage(), number(), text(0, MaxOwner), number()
 	case OnBehalf:
 		m.Target, m.Call, m.Kind, c.Name = who(), number(), uint8(rnd.IntN(256)), text(1, MaxName)
-		c.Hold, c.Mode, c.Wait, c.Limit = number(), uint8(rnd.IntN(256)), rnd.IntN(2) == 0, number()
+		c.RequestSeq, c.Mode, c.Wait, c.Limit = number(), uint8(rnd.IntN(256)), rnd.IntN(2) == 0, number()
 		m.Permits, m.Total, m.Delay, m.Value = number(), number(), number(), text(0, rnd.IntN(2)*MaxValue)
 	case Restore:
 		m.Part = &RestorePart{Origin: anOrigin(), Token: fencing.Token(number())}
@@ -907,7 +907,7 @@ func aBatch(n int) *Entry {
 	e := &Entry{Replica: 3, Epoch: 7, Renewal: 1_000, Batch: 123_456, At: 1_767_225_600_123}
 	name := strings.Repeat("n", 52)
 	for i := range n {
-		e.Commands = append(e.Commands, Command{Op: Acquire, Session: 1, Hold: 1_000_000 + uint64(i),
+		e.Commands = append(e.Commands, Command{Op: Acquire, Session: 1, RequestSeq: 1_000_000 + uint64(i),
 			Name: name + strconv.Itoa(10_000_000+i), Mode: 1, Wait: true, Limit: 1 << 16})
 	}
 	return e

@@ -56,7 +56,7 @@ func (w writer) extras(c *Command) {
 		w.audit(m)
 	case FireTimer:
 		w.session(m.Target)
-		w.uint(c.Hold)
+		w.uint(c.RequestSeq)
 		w.uint(uint64(m.Kind))
 	case Publish:
 		w.holdID(c)
@@ -97,7 +97,7 @@ func (w writer) extras(c *Command) {
 
 func (w writer) take(c *Command, m *Extras) {
 	w.uint(c.Session)
-	w.uint(c.Hold)
+	w.uint(c.RequestSeq)
 	w.array(len(m.Names))
 	for _, name := range m.Names {
 		w.string(name)
@@ -117,7 +117,7 @@ func (w writer) take(c *Command, m *Extras) {
 // holdID writes the fields that identify a hold within its process.
 func (w writer) holdID(c *Command) {
 	w.uint(c.Session)
-	w.uint(c.Hold)
+	w.uint(c.RequestSeq)
 	w.uint(uint64(c.Lock))
 }
 
@@ -161,7 +161,7 @@ func (r *reader) extras(c *Command) {
 		r.audit(m)
 	case FireTimer:
 		m.Target = r.session()
-		c.Hold = r.uint()
+		c.RequestSeq = r.uint()
 		m.Kind = r.uint8()
 	case Publish:
 		r.holdID(c)
@@ -197,7 +197,7 @@ func (r *reader) extras(c *Command) {
 }
 
 func (r *reader) take(c *Command, m *Extras) {
-	c.Session, c.Hold = r.uint(), r.uint()
+	c.Session, c.RequestSeq = r.uint(), r.uint()
 	n := r.arrayLen(MaxNames, "names")
 	for i := 0; i < n && r.err == nil; i++ {
 		name := r.name()
@@ -225,7 +225,7 @@ func (r *reader) name() string {
 }
 
 func (r *reader) holdID(c *Command) {
-	c.Session, c.Hold, c.Lock = r.uint(), r.uint(), r.uint32()
+	c.Session, c.RequestSeq, c.Lock = r.uint(), r.uint(), r.uint32()
 }
 
 func (r *reader) session() sessions.ID {

@@ -10,17 +10,17 @@ import (
 // A Notice is the wire form of a state machine effect, such as a grant, that a replica sends to the client concerned.
 // The fields mirror lockfsm.Effect, and the values of lockfsm.Kind and lockfsm.Cause are part of this format.
 type Notice struct {
-	Group   uint64
-	Kind    uint8
-	Cause   uint8
-	Session sessions.ID
-	Hold    uint64
-	N       uint64
-	Token   fencing.Token
-	Name    string
-	Note    string
-	Slots   []uint32 // Granted: indexes of the permits
-	Detail  string   // Refused, Queued: the reason, as JSON
+	Group         uint64
+	Kind          uint8
+	Cause         uint8
+	Session       sessions.ID
+	RequestSeq    uint64
+	N             uint64
+	Token         fencing.Token
+	Name          string
+	Note          string
+	PermitIndexes []uint32 // Granted: indexes of the permits
+	Detail        string   // Refused, Queued: the reason, as JSON
 }
 
 // maxDetail bounds the length of Notice.Detail, which may list the holders of a lock.
@@ -49,13 +49,13 @@ func AppendNotice(b []byte, n *Notice) []byte {
 	w.uint(uint64(n.Kind))
 	w.uint(uint64(n.Cause))
 	w.session(n.Session)
-	w.uint(n.Hold)
+	w.uint(n.RequestSeq)
 	w.uint(n.N)
 	w.uint(uint64(n.Token))
 	w.string(n.Name)
 	w.string(n.Note)
-	w.array(len(n.Slots))
-	for _, slot := range n.Slots {
+	w.array(len(n.PermitIndexes))
+	for _, slot := range n.PermitIndexes {
 		w.uint(uint64(slot))
 	}
 	w.string(n.Detail)
@@ -76,10 +76,10 @@ func DecodeNoticesInto(notices []Notice, b []byte) ([]Notice, error) {
 		r.array(13, "notice")
 		n.Group, n.Kind, n.Cause = r.uint(), r.uint8(), r.uint8()
 		n.Session = r.session()
-		n.Hold, n.N, n.Token = r.uint(), r.uint(), fencing.Token(r.uint())
+		n.RequestSeq, n.N, n.Token = r.uint(), r.uint(), fencing.Token(r.uint())
 		n.Name, n.Note = r.text(MaxName, "name"), r.text(MaxOwner+MaxReason+1, "note")
 		for range r.arrayLen(MaxPermits, "slots") {
-			n.Slots = append(n.Slots, r.uint32())
+			n.PermitIndexes = append(n.PermitIndexes, r.uint32())
 		}
 		n.Detail = r.text(maxDetail, "detail")
 		if r.err != nil {

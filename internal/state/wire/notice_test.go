@@ -10,8 +10,8 @@ import (
 
 func someNotices() []Notice {
 	return []Notice{
-		{Group: 3, Kind: 6, Cause: 2, Session: sessions.ID{Replica: sessions.FirstClient + 4, Epoch: 1, Seq: 5}, Hold: 70_000, N: 7, Token: 1 << 60,
-			Name: "Größe/€", Note: "anna\x00urgent", Slots: []uint32{0, 8, 70}, Detail: `{"Name":"x"}`},
+		{Group: 3, Kind: 6, Cause: 2, Session: sessions.ID{Replica: sessions.FirstClient + 4, Epoch: 1, Seq: 5}, RequestSeq: 70_000, N: 7, Token: 1 << 60,
+			Name: "Größe/€", Note: "anna\x00urgent", PermitIndexes: []uint32{0, 8, 70}, Detail: `{"Name":"x"}`},
 		{},
 	}
 }

@@ -32,18 +32,18 @@ type ServiceSession struct {
 
 // A LostHold is a hold that was revoked and that its caller has not released yet.
 type LostHold struct {
-	Name  string
-	Hold  uint64
-	Token fencing.Token
+	Name       string
+	RequestSeq uint64
+	Token      fencing.Token
 }
 
 // A ClaimTimeout ends a claim of a lock-service session unless a call renews the claim first. With Hold 0 it is a
 // session extension instead: the session cannot expire while it runs.
 type ClaimTimeout struct {
-	Hold     uint64 // claim number; 0 for a session extension
-	Name     string
-	Renewal  uint64 // the session's renewal number when the timeout started
-	Duration time.Duration
+	RequestSeq uint64 // claim number; 0 for a session extension
+	Name       string
+	Renewal    uint64 // the session's renewal number when the timeout started
+	Duration   time.Duration
 
 	Replica, Call uint64 // the latest call that requested the claim
 	Abandoned     bool   // the caller has disconnected
@@ -59,13 +59,13 @@ func (w writer) serviceSessions(all []ServiceSession) {
 		for _, x := range h.Lost {
 			w.array(3)
 			w.string(x.Name)
-			w.uint(x.Hold)
+			w.uint(x.RequestSeq)
 			w.uint(uint64(x.Token))
 		}
 		w.array(len(h.Timeouts))
 		for _, x := range h.Timeouts {
 			w.array(7)
-			w.uint(x.Hold)
+			w.uint(x.RequestSeq)
 			w.string(x.Name)
 			w.uint(x.Renewal)
 			w.duration(x.Duration)
@@ -93,7 +93,7 @@ func (r *reader) lostHolds() (all []LostHold) {
 	n := r.arrayLen(1<<30, "lost holds")
 	for i := 0; i < n && r.err == nil; i++ {
 		r.array(3, "lost hold")
-		all = append(all, LostHold{Name: r.name(), Hold: r.uint(), Token: fencing.Token(r.uint())})
+		all = append(all, LostHold{Name: r.name(), RequestSeq: r.uint(), Token: fencing.Token(r.uint())})
 	}
 	return all
 }
@@ -102,9 +102,9 @@ func (r *reader) claimTimeouts() (all []ClaimTimeout) {
 	n := r.arrayLen(1<<30, "lapses")
 	for i := 0; i < n && r.err == nil; i++ {
 		r.array(7, "lapse")
-		t := ClaimTimeout{Hold: r.uint(), Name: r.text(MaxName, "name"), Renewal: r.uint(), Duration: r.duration(), Replica: r.uint(), Call: r.uint(), Abandoned: r.bool()}
-		if r.err == nil && i > 0 && t.Hold <= all[i-1].Hold {
-			r.fail("lapse of claim %d out of order", t.Hold)
+		t := ClaimTimeout{RequestSeq: r.uint(), Name: r.text(MaxName, "name"), Renewal: r.uint(), Duration: r.duration(), Replica: r.uint(), Call: r.uint(), Abandoned: r.bool()}
+		if r.err == nil && i > 0 && t.RequestSeq <= all[i-1].RequestSeq {
+			r.fail("lapse of claim %d out of order", t.RequestSeq)
 		}
 		all = append(all, t)
 	}

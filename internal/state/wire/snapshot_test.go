@@ -302,9 +302,9 @@ func TestSnapshotGolden(t *testing.T) {
 			h.Identity = *anIdentity()
 			h.Bindings = []ClientBinding{{Client: sessions.FirstClient + 8, Parent: sessions.ID{Replica: 2, Epoch: 70_000}}}
 			h.ServiceSessions = []ServiceSession{{Client: sessions.FirstClient + 9, Used: &ReplayWindow{Highest: 701, Bits: [16]uint64{10: 3 << 60}},
-				Lost: []LostHold{{Name: "forced", Hold: 699, Token: 398}},
+				Lost: []LostHold{{Name: "forced", RequestSeq: 699, Token: 398}},
 				Timeouts: []ClaimTimeout{{Renewal: 130, Duration: 14 * time.Second},
-					{Hold: 701, Name: "asked for twice", Renewal: 131, Duration: time.Second, Replica: 2, Call: 503, Abandoned: true}}},
+					{RequestSeq: 701, Name: "asked for twice", Renewal: 131, Duration: time.Second, Replica: 2, Call: 503, Abandoned: true}}},
 				{Client: sessions.FirstClient + 10}}
 		}
 		if level >= 7 {

@@ -85,7 +85,7 @@ func (ck *Checker) Entry(e *wire.Entry, effects []lockfsm.Effect, f *lockfsm.FSM
 	ck.entries++
 	for _, c := range e.Commands {
 		if c.Op == wire.Acquire || c.Op == wire.Take || c.Op == wire.Linger {
-			k := ClaimKey{sessions.ID{Replica: e.Replica, Epoch: e.Epoch, Seq: c.Session}, c.Hold}
+			k := ClaimKey{sessions.ID{Replica: e.Replica, Epoch: e.Epoch, Seq: c.Session}, c.RequestSeq}
 			ck.requests[k] = append(ck.requests[k], c)
 		}
 	}
@@ -123,7 +123,7 @@ func (ck *Checker) eachResponse(e *wire.Entry, effects []lockfsm.Effect, f func(
 		case wire.Downgrade, wire.Resize, wire.Revoke, wire.Evict, wire.RequestYield, wire.Publish, wire.HandOver, wire.ClaimTick, wire.ForgetJob,
 			wire.OpenService, wire.OpenNumbered, wire.OnBehalf, wire.Reserve, wire.Advance:
 			require.NotEmpty(ck.t, responses, "%v has no answer", c.Op)
-			require.Equal(ck.t, c.Extras.Call, responses[0].Hold)
+			require.Equal(ck.t, c.Extras.Call, responses[0].RequestSeq)
 			f(c, responses[0])
 			responses = responses[1:]
 		}
@@ -137,7 +137,7 @@ func (ck *Checker) beforeEffects(e *wire.Entry, effects []lockfsm.Effect) {
 	ck.recipients = map[ClaimKey]sessions.ID{}
 	ck.eachResponse(e, effects, func(c *wire.Command, a lockfsm.Effect) {
 		if c.Op == wire.HandOver && a.Cause == 0 {
-			ck.recipients[ClaimKey{sessions.ID{Replica: e.Replica, Epoch: e.Epoch, Seq: c.Session}, c.Hold}] = c.Extras.Target
+			ck.recipients[ClaimKey{sessions.ID{Replica: e.Replica, Epoch: e.Epoch, Seq: c.Session}, c.RequestSeq}] = c.Extras.Target
 		}
 		if k := (ClaimKey{c.Extras.Target, a.N}); c.Op == wire.OnBehalf && a.N != 0 && ck.seen[k] == nil && ck.requests[k] == nil {
 			take := *c // the state machine assigned the claim number
@@ -152,7 +152,7 @@ func (ck *Checker) beforeEffects(e *wire.Entry, effects []lockfsm.Effect) {
 func (ck *Checker) afterEffects(e *wire.Entry, effects []lockfsm.Effect) {
 	ck.eachResponse(e, effects, func(c *wire.Command, a lockfsm.Effect) {
 		cause := a.Cause
-		k := ClaimKey{sessions.ID{Replica: e.Replica, Epoch: e.Epoch, Seq: c.Session}, c.Hold}
+		k := ClaimKey{sessions.ID{Replica: e.Replica, Epoch: e.Epoch, Seq: c.Session}, c.RequestSeq}
 		switch x := ck.seen[k]; c.Op {
 		case wire.HandOver:
 			require.True(ck.t, cause == lockfsm.CauseNotFound || x == nil || x.kept, "%v was given up, answer %q, and is still there", k, cause)
@@ -191,7 +191,7 @@ func (ck *Checker) checkTick(c *wire.Command, call seenCall, cause lockfsm.Cause
 }
 
 func (ck *Checker) checkEffect(e *lockfsm.Effect) {
-	k := ClaimKey{e.Session, e.Hold}
+	k := ClaimKey{e.Session, e.RequestSeq}
 	switch e.Kind {
 	case lockfsm.Queued:
 		q, x := ck.queue(e.Name), ck.claim(k)
@@ -235,11 +235,11 @@ func (ck *Checker) checkEffect(e *lockfsm.Effect) {
 		ck.queue(e.Name).limit = e.N
 	case lockfsm.TimerStarted:
 		if e.Timer == lockfsm.LockDelay {
-			ck.newDelays = append(ck.newDelays, e.Hold)
+			ck.newDelays = append(ck.newDelays, e.RequestSeq)
 		}
 	case lockfsm.TimerStopped:
-		if name, delayed := ck.delayNames[e.Hold]; e.Timer == lockfsm.LockDelay && delayed {
-			delete(ck.delayNames, e.Hold)
+		if name, delayed := ck.delayNames[e.RequestSeq]; e.Timer == lockfsm.LockDelay && delayed {
+			delete(ck.delayNames, e.RequestSeq)
 			ck.queue(name).delays--
 		}
 	}

@@ -123,7 +123,7 @@ func FuzzReplicaFrames(f *testing.F) {
 	opened := noticesFrame(lockfsm.Effect{Kind: lockfsm.Renewed, Session: scriptedClient, N: 1},
 		lockfsm.Effect{Kind: lockfsm.Batch, Session: scriptedClient, N: 1}, lockfsm.Effect{Kind: lockfsm.Opened, Session: own})
 	leader := protocol.JSONFrame(protocol.FrameLeader, protocol.LeaderNotice{Replica: 1, Term: 1})
-	granted := noticesFrame(lockfsm.Effect{Kind: lockfsm.Granted, Session: own, Hold: 1, Name: "a", Token: 7})
+	granted := noticesFrame(lockfsm.Effect{Kind: lockfsm.Granted, Session: own, RequestSeq: 1, Name: "a", Token: 7})
 	body := func(v any) json.RawMessage { return protocol.JSONFrame(0, v)[1:] }
 	for _, frame := range [][]byte{
 		{}, {protocol.FrameSnapshot}, {protocol.FrameNotices}, {'?'}, state, booted, opened, leader, granted,
@@ -133,8 +133,8 @@ func FuzzReplicaFrames(f *testing.F) {
 		protocol.JSONFrame(protocol.FrameResponse, protocol.Response{Number: 1, Body: body([]quorumlock.LockInfo{{Name: "a", Holders: []quorumlock.Holder{{Session: own}}}})}),
 		protocol.JSONFrame(protocol.FrameResponse, protocol.Response{Number: 2, Body: body([]protocol.SentEvent{{Event: quorumlock.Event{Kind: quorumlock.EventLost}, Cause: lockfsm.CauseExpired}})}),
 		protocol.JSONFrame(protocol.FrameResponse, protocol.Response{Number: 1, Unknown: true}),
-		noticesFrame(lockfsm.Effect{Kind: lockfsm.Queued, Session: own, Hold: 1, Name: "a"}),
-		noticesFrame(lockfsm.Effect{Kind: lockfsm.Refused, Session: own, Hold: 1, Name: "a", Cause: lockfsm.CauseHeld}),
+		noticesFrame(lockfsm.Effect{Kind: lockfsm.Queued, Session: own, RequestSeq: 1, Name: "a"}),
+		noticesFrame(lockfsm.Effect{Kind: lockfsm.Refused, Session: own, RequestSeq: 1, Name: "a", Cause: lockfsm.CauseHeld}),
 		noticesFrame(lockfsm.Effect{Kind: lockfsm.Ended, Session: own, Cause: lockfsm.CauseExpired}),
 	} {
 		f.Add(frame, frame)

@@ -159,7 +159,7 @@ func (b *breaking) Receive() ([]byte, error) {
 // A hold or a wait counts until it ends, whatever else is said under its number.
 func TestForgedEndFreesNoQuota(t *testing.T) {
 	for what, forged := range map[string]wire.Command{
-		"release of another lock": {Op: wire.Release, Session: 1, Hold: 1, Lock: lockfsm.Hash("other")},
+		"release of another lock": {Op: wire.Release, Session: 1, RequestSeq: 1, Lock: lockfsm.Hash("other")},
 		"repeated number":         simtest.ForgedAcquire(1, "few/1"),
 	} {
 		t.Run(what, func(t *testing.T) {

@@ -27,13 +27,13 @@ func FuzzFrames(f *testing.F) {
 	entry := func(group int, batch uint64, c ...wire.Command) []byte {
 		return protocol.GroupFrame(protocol.FrameEntry, group, wire.AppendEntry(nil, &wire.Entry{Replica: self.Replica, Epoch: 1, Renewal: 3, Batch: batch, Commands: c}))
 	}
-	acquire := entry(0, 2, wire.Command{Op: wire.Acquire, Session: 1, Hold: 1, Name: "a", Mode: uint8(quorumlock.ModeExclusive)})
+	acquire := entry(0, 2, wire.Command{Op: wire.Acquire, Session: 1, RequestSeq: 1, Name: "a", Mode: uint8(quorumlock.ModeExclusive)})
 	for _, frame := range [][]byte{
 		nil, {protocol.FrameEntry}, {protocol.FrameQuery}, protocol.JSONFrame(protocol.FrameHello, protocol.Hello{}), protocol.JSONFrame(protocol.FrameQuery, protocol.Query{Kind: protocol.QueryLock, Name: "a"}),
 		protocol.JSONFrame(protocol.FrameQuery, protocol.Query{Kind: protocol.QueryLocks, Prefix: "a"}), entry(0, 0), entry(9, 1),
 		entry(0, 2, wire.Command{Op: wire.Open, Session: 2, TTL: 1000, Owner: "a"}), acquire,
-		entry(0, 2, wire.Command{Op: wire.Acquire, Session: 1, Hold: 2, Name: "secret", Mode: 1}),
-		entry(0, 2, wire.Command{Op: wire.Take, Session: 1, Hold: 3, Mode: 1, Extras: &wire.Extras{Names: []string{"a", "secret"}}}),
+		entry(0, 2, wire.Command{Op: wire.Acquire, Session: 1, RequestSeq: 2, Name: "secret", Mode: 1}),
+		entry(0, 2, wire.Command{Op: wire.Take, Session: 1, RequestSeq: 3, Mode: 1, Extras: &wire.Extras{Names: []string{"a", "secret"}}}),
 		entry(0, 2, wire.Command{Op: wire.ClaimTick, Name: "a", Extras: &wire.Extras{Tick: 1, Call: 1}}), entry(0, 2, wire.Command{Op: wire.Boot}),
 	} {
 		f.Add(frame)

@@ -67,7 +67,7 @@ func TestQuotaOfFastNamesIsNotEvaded(t *testing.T) {
 	const most = 3
 	few := inSlotZero("fast/few/", 4*most)
 	acquireIn := func(session, number uint64, name string) wire.Command {
-		return wire.Command{Op: wire.Acquire, Session: session, Hold: number, Name: name, Mode: uint8(queue.Exclusive)}
+		return wire.Command{Op: wire.Acquire, Session: session, RequestSeq: number, Name: name, Mode: uint8(queue.Exclusive)}
 	}
 	acquire := func(number uint64, name string) wire.Command { return acquireIn(1, number, name) }
 	open := func(session uint64) wire.Command {
@@ -134,7 +134,7 @@ func TestRepeatedBatchPassesItsQuota(t *testing.T) {
 		b.lead(n)
 		c := &rawSlotClient{b: b, secret: simtest.RandomSecret()}
 		c.link()
-		acquire := wire.Command{Op: wire.Acquire, Session: 1, Hold: 1, Name: name, Mode: uint8(queue.Exclusive)}
+		acquire := wire.Command{Op: wire.Acquire, Session: 1, RequestSeq: 1, Name: name, Mode: uint8(queue.Exclusive)}
 		c.batch++
 		c.send(acquire)
 		simtest.Elapse(time.Millisecond)

@@ -85,7 +85,7 @@ var ForgedOpen = wire.Command{Op: wire.Open, Session: 1, TTL: 60_000}
 
 // ForgedAcquire acquires a name in the session of ForgedOpen.
 func ForgedAcquire(hold uint64, name string) wire.Command {
-	return wire.Command{Op: wire.Acquire, Session: 1, Hold: hold, Name: name, Mode: uint8(quorumlock.ModeExclusive)}
+	return wire.Command{Op: wire.Acquire, Session: 1, RequestSeq: hold, Name: name, Mode: uint8(quorumlock.ModeExclusive)}
 }
 
 // RandomSecret returns a secret by which no cluster knows a client.
