@@ -1,5 +1,6 @@
 // Package memlog implements an in-memory log for a group with a single replica. An entry is applied as soon as it is
-// proposed, and the state is lost when the process exits. Each slot (partition) of the fast tier has such a log.
+// proposed, and the state is lost when the process exits. The fast tier, whose locks live in one replica's memory
+// instead of the Raft log, has such a log for each of its slots (partitions).
 package memlog
 
 import (
@@ -29,8 +30,8 @@ type Log struct {
 func New(replica uint64) *Log { return &Log{replica: replica} }
 
 // Start attaches the state machine. The log calls admit before each entry and each barrier, never concurrently. If
-// admit returns an error, the entry is dropped. If it returns a channel, the entry waits until the channel is closed,
-// and admit is called again.
+// admit returns an error, the call fails with that error and nothing is applied. If it returns a channel, the entry
+// waits until the channel is closed, and admit is called again.
 func (l *Log) Start(m raft.StateMachine, admit func() (retry <-chan struct{}, err error)) {
 	l.machine, l.admit = m, admit
 }
@@ -85,7 +86,7 @@ func (l *Log) Leader() (replica, term uint64) { return l.replica, 1 }
 // InContact implements raft.Log. It always returns true.
 func (l *Log) InContact() bool { return true }
 
-// Log returns l, the log of the only group.
+// Log returns l for any group index, so that l can stand in for a set of logs, one per group.
 func (l *Log) Log(int) raft.Log { return l }
 
 // RoundTrip returns 0, since no entry leaves the process.

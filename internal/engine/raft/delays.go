@@ -9,8 +9,8 @@ type Delays struct {
 	Sync        time.Duration `json:"sync,omitempty"`       // how long a write to the log takes
 	Stall       time.Duration `json:"stall,omitempty"`      // duration so far of a write that seems to hang
 	ReadStall   time.Duration `json:"read_stall,omitempty"` // time since a CPU-starved replica last served a read
-	CoolingDown bool          `json:"resting,omitempty"`    // the replica recently handed off a duty and wants none yet
-	SlowedBy    Duty          `json:"relieved,omitempty"`   // duties whose handoff made the replica fast again
+	CoolingDown bool          `json:"resting,omitempty"`    // the replica recently handed off a duty and declines new ones
+	SlowedBy    Duty          `json:"relieved,omitempty"`   // duties that slowed the replica: it recovered once it handed them off
 }
 
 // Total returns the latency that the replica adds to one round of log replication.
@@ -19,7 +19,8 @@ func (d Delays) Total() time.Duration { return d.Scheduling + d.Sync }
 // A Duty is a bit set of roles that one replica performs for the whole cluster.
 type Duty uint8
 
-// The duties: leading a Raft group, and owning slots of the fast tier.
+// The duties: leading a Raft group, and owning slots (partitions) of the fast tier, whose locks live in one replica's
+// memory instead of the Raft log.
 const (
 	DutyLeader Duty = 1 << iota
 	DutySlots
@@ -31,7 +32,8 @@ type DelayReport struct {
 	Age time.Duration `json:"age"`
 }
 
-// ReadWaits is the maximum number of times that a replica waits for a CPU during one Engine.Barrier.
+// ReadWaits is the maximum number of times that a replica waits for a CPU during one Engine.Barrier. Timeouts allow for
+// that many scheduling delays.
 const ReadWaits = 6
 
 // HandshakeWaits is the number of times that a replica waits for a CPU while it dials a peer and shakes hands.

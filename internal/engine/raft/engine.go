@@ -24,7 +24,7 @@ type Log interface {
 	Barrier(ctx context.Context) error
 
 	// Leader returns the leader and term known to this replica. Replica 0 means no leader. The result is a hint, and
-	// must never be the basis for a grant.
+	// must never be the basis for granting a lock.
 	Leader() (replica, term uint64)
 
 	// InContact reports whether, within the last election timeout, this replica has heard from the leader or, as the
@@ -54,9 +54,9 @@ type Engine interface {
 	// which it receives no updates from the group.
 	Membership(ctx context.Context) (Membership, error)
 
-	// Change applies one membership change, provided that at still identifies the latest change (see
-	// Membership.ConfigChangeID). It makes one attempt. Whatever it returns, only Membership shows the outcome, and the
-	// change may still be applied later.
+	// Change applies one membership change, provided that Membership.ConfigChangeID still equals the argument at. It
+	// makes one attempt. Whatever it returns, only Membership shows the outcome, and the change may still be applied
+	// later.
 	Change(ctx context.Context, at uint64, c Change) error
 }
 
@@ -81,7 +81,7 @@ type Host interface {
 	// cluster that lists this replica's address.
 	PeerReady(ctx context.Context, onConflict func()) bool
 
-	// Zone returns the zone that a replica advertised, or "".
+	// Zone returns the zone (failure domain) that a replica advertised, or "".
 	Zone(replica uint64) string
 
 	// ElectionTimeouts returns the election timeout that each other replica reported in its last handshake.
@@ -89,8 +89,8 @@ type Host interface {
 	// Addresses returns the address at which each replica is dialed, as far as this replica knows.
 	Addresses() map[uint64]string
 
-	// DiskIDs returns disk IDs by replica. seen holds this replica's own and those from its handshakes with peers.
-	// bound holds those recorded in the log.
+	// DiskIDs returns disk IDs (random identifiers of data directories) by replica. seen holds this replica's own and
+	// those from its handshakes with peers. bound holds those recorded in the log.
 	DiskIDs() (seen, bound map[uint64][16]byte)
 
 	// Connect opens a stream to another replica, which receives the other end in Events.OnStream.
@@ -99,7 +99,8 @@ type Host interface {
 	// Unreachable returns the replicas to which a connection recently failed, with the errors.
 	Unreachable() map[uint64]error
 
-	// Warnings describes recently rejected processes of other clusters, and long-running snapshot transfers.
+	// Warnings returns messages for the operator about processes of other clusters that were recently rejected, and
+	// about long-running snapshot transfers.
 	Warnings() []string
 
 	// LastContacts returns the last contact with each of the given replicas. While there is a leader, the values are
@@ -109,14 +110,15 @@ type Host interface {
 	// RoundTrip returns the measured round trip to a group's leader, or from the leader to a quorum. It is a hint, and 0 if unknown.
 	RoundTrip(group int) time.Duration
 
-	// Levels returns the feature level that each connected peer supports, or 0 for a version that does not report one.
+	// Levels returns the highest feature level (version of the log format) that each connected peer supports, or 0 for
+	// a release that does not report one.
 	Levels() map[uint64]byte
 
 	// ReportDelays sends this replica's measured delays to its peers. It does not block. A report may be lost, so the
 	// caller must repeat it periodically.
 	ReportDelays(d Delays)
 
-	// Delays returns the latest report of each replica. Replicas of an older version send none.
+	// Delays returns the latest report of each replica. Replicas of an older release send none.
 	Delays() map[uint64]DelayReport
 
 	// PendingWrite returns how long a write in progress has been waiting for the disk, or 0. It never blocks, and also
@@ -130,7 +132,8 @@ type Host interface {
 	// it has already accepted have succeeded or failed, or ctx is done.
 	DeclineLeadership(ctx context.Context)
 
-	// AnnounceLeave notifies the peers that this replica is shutting down. It is best effort, and waits only briefly.
+	// AnnounceLeave sends the peers a leave notice, which says that this replica is shutting down. It is best effort,
+	// and waits only briefly.
 	AnnounceLeave()
 
 	// LeftGracefully returns the peers that have sent a leave notice and, as far as this replica knows, have not
@@ -150,7 +153,7 @@ type Contact struct {
 	// if there is none.
 	CatchingUp string
 	// RoundTrip is the round-trip time between the replica and the leader, or this replica if there is no leader. It is
-	// 0 unless the time is excessive.
+	// 0 unless the time is long enough to disturb elections.
 	RoundTrip time.Duration
 }
 
@@ -171,7 +174,7 @@ type Events struct {
 	// OnLeaderChange is called when this replica learns of a group's new leader. replica is 0 if there is no leader.
 	OnLeaderChange func(group int, replica, term uint64)
 	// OnFailure is called with the reason when this replica can no longer take part: its peers reject it, it was
-	// removed (ErrRemoved), or it cannot persist the record of its participation.
+	// removed (ErrRemoved), or it cannot record on disk that it has started to exchange Raft messages.
 	OnFailure func(err error)
 	// OnMembershipChange is called when the membership may have changed.
 	OnMembershipChange func()
@@ -187,8 +190,8 @@ type Events struct {
 	Admit func(JoinRequest) JoinResponse
 	// Ready reports whether this replica may grant locks.
 	Ready func() bool
-	// OnNoQuorum is called with advice for the operator when too few voters respond at the listed addresses, and with
-	// "" when that condition clears.
+	// OnNoQuorum is called with advice for the operator when too few voters respond at the addresses in Options.Peers,
+	// and with "" when that condition clears.
 	OnNoQuorum func(advice string)
 }
 

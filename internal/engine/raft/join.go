@@ -1,11 +1,11 @@
 package raft
 
-// A JoinRequest asks to add a process with an empty data directory to the cluster. The process has already been reached
-// at Address, which is one of the addresses in Options.Peers.
+// A JoinRequest asks to add a process with an empty data directory to the cluster. The receiving member has already
+// dialed the process back at Address.
 type JoinRequest struct {
-	Address string
-	DiskID  [16]byte
-	Level   byte // highest feature level that the process supports
+	Address string   // one of the addresses in Options.Peers
+	DiskID  [16]byte // random identifier of the data directory
+	Level   byte     // highest feature level (version of the log format) that the process supports
 }
 
 // A JoinResponse is the decision on a JoinRequest. It is sent to the requester as JSON.

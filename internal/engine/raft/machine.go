@@ -24,6 +24,6 @@ type StateMachine interface {
 
 // An Entry is a committed entry of the log.
 type Entry struct {
-	Index uint64
-	Cmd   []byte
+	Index uint64 // position in the log
+	Cmd   []byte // the bytes passed to Log.Propose
 }

@@ -16,8 +16,8 @@ type Member struct {
 	Address   string // dial address; empty if unknown to this replica
 	Zone      string // failure domain that the member advertised
 	Voting    bool   // the member counts toward a quorum
-	NonVoting bool   // the member has asked never to become a voter
-	MaxLevel  int    // highest feature level supported at the last handshake; 0 if unknown
+	NonVoting bool   // the member is configured never to become a voter; not the inverse of Voting
+	MaxLevel  int    // highest feature level (log format version) supported at the last handshake; 0 if unknown
 }
 
 // Member returns the member with the given ID, or nil.
@@ -41,9 +41,9 @@ func (m Membership) IDs() []uint64 { return m.ids(func(Member) bool { return tru
 // Voters returns the IDs of the voting members in ascending order.
 func (m Membership) Voters() []uint64 { return m.ids(func(x Member) bool { return x.Voting }) }
 
-func (m Membership) ids(of func(Member) bool) (ids []uint64) {
+func (m Membership) ids(include func(Member) bool) (ids []uint64) {
 	for _, x := range m.Members {
-		if of(x) {
+		if include(x) {
 			ids = append(ids, x.ID)
 		}
 	}
@@ -64,5 +64,5 @@ type ChangeKind int
 const (
 	AddMember     ChangeKind = iota + 1 // adds a non-voting member
 	PromoteMember                       // makes a member a voter
-	RemoveMember
+	RemoveMember                        // removes a voter or a non-voter
 )

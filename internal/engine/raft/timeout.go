@@ -8,8 +8,9 @@ import (
 
 const defaultMaxFactor = 8
 
-// A Timeout bounds the attempts of one kind of request. It doubles each time it expires, so a request that always takes longer than
-// expected still succeeds, and it halves after a fast success. The zero value is ready, and safe for concurrent use.
+// A Timeout is an adaptive time limit for each attempt at one kind of request. It doubles each time it expires, so a
+// request that always takes longer than expected still succeeds, and it halves after a fast success. The zero value is
+// ready, and safe for concurrent use.
 type Timeout struct {
 	// MaxFactor bounds the timeout at this multiple of its base. It is a power of two, and zero means eight.
 	MaxFactor int
@@ -36,8 +37,9 @@ func (t *Timeout) Begin(base time.Duration) Attempt {
 // Shrink halves the timeout, down to its base.
 func (t *Timeout) Shrink() { t.Begin(0).shrink() }
 
-// End records the outcome. An early failure, such as a refusal, says nothing about the limit. One in the last quarter counts as
-// an expiry, because the engine measures time in ticks.
+// End records the outcome. A success within the first quarter of Limit halves the timeout. A failure in the last
+// quarter counts as an expiry, because the Raft library rounds deadlines to its ticks. An earlier failure, such as a
+// refused connection, says nothing about the limit.
 func (a Attempt) End(took time.Duration, succeeded bool) {
 	switch {
 	case !succeeded && took >= a.Limit-a.Limit/4:

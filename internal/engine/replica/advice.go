@@ -33,21 +33,21 @@ func RecoveryAdvice(backup string) string {
 		`see docs/OPERATIONS.md, "restore after losing quorum"`
 }
 
-// recoveryAdvice returns RecoveryAdvice for a process that cannot vote, given the results of probing the listed peers.
-// It returns "" if enough voters responded to elect a leader.
+// recoveryAdvice returns RecoveryAdvice for a process that cannot vote, given the results of probing the addresses in
+// Options.Peers. listed is the number of those addresses. It returns "" if enough voters responded to elect a leader.
 func recoveryAdvice(results []probeResult, listed int) string {
 	replicas := slices.DeleteFunc(slices.Clone(results), func(a probeResult) bool { return !a.isReplica() })
-	informed := slices.DeleteFunc(slices.Clone(replicas), func(a probeResult) bool { return len(a.Voters) == 0 })
-	if len(informed) == 0 { // replicas of release 0652077 do not report their voters
+	reporting := slices.DeleteFunc(slices.Clone(replicas), func(a probeResult) bool { return len(a.Voters) == 0 })
+	if len(reporting) == 0 { // replicas of release 0652077 do not report their voters
 		if 2*len(replicas) > listed {
 			return ""
 		}
-		informed = replicas
+		reporting = replicas
 	}
 	backup := ""
-	for _, a := range informed {
-		present := slices.DeleteFunc(slices.Clone(replicas), func(other probeResult) bool { return !slices.Contains(a.Voters, other.Replica) })
-		if a.HasQuorum || 2*len(present) > len(a.Voters) {
+	for _, a := range reporting {
+		responding := slices.DeleteFunc(slices.Clone(replicas), func(other probeResult) bool { return !slices.Contains(a.Voters, other.Replica) })
+		if a.HasQuorum || 2*len(responding) > len(a.Voters) {
 			return ""
 		}
 		backup = fmt.Sprintf("%s on %s", BackupCommand(a.Dir), a.address)

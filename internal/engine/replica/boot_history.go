@@ -12,19 +12,20 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 )
 
-// bootHistoryName is the file that holds the boot history. It is separate from the marker because older releases verify
-// a checksum over all marker fields, and must be able to read the marker during an upgrade.
+// bootHistoryName is the file that holds the boot history. It is separate from the marker (the file that identifies the
+// directory's replica and its latest start) because older releases verify a checksum over all marker fields, and must
+// be able to read the marker during an upgrade.
 const bootHistoryName = "lives.json"
 
 const bootHistoryFormat = 1
 
-// A bootHistoryFile lists the starts of a data directory, each with its epoch and a random incarnation. Peers compare
-// boot histories to detect a directory that was copied or rolled back. The file is written before the marker records a
-// new start.
+// A bootHistoryFile lists the starts of a data directory, each with its epoch (sequence number) and incarnation (random
+// ID). A start is "exposed" once a peer may know of it. Peers compare boot histories to detect a directory that was
+// copied or rolled back. The file is written before the marker records a new start.
 type bootHistoryFile struct {
 	Format          int         `json:"format"`
 	Boots           []peer.Boot `json:"starts"`           // oldest first
-	Exposed         bool        `json:"shown"`            // a peer may know of the latest start
+	Exposed         bool        `json:"shown"`            // the latest start is exposed
 	CompleteFrom    uint64      `json:"from"`             // from this epoch on, Boots lists every exposed start
 	OlderUnrecorded bool        `json:"former,omitempty"` // earlier starts were never recorded, rather than pruned
 	Sum             string      `json:"sum"`              // see checksummedFile
@@ -32,8 +33,8 @@ type bootHistoryFile struct {
 
 // beginIncarnation assigns this start its epoch and random incarnation, and makes both durable.
 //
-// The previous start is dropped from the history if no peer can know of it. It would only lengthen the list, and a copy
-// taken during that start must not share it with this directory's later history.
+// The previous start is dropped from the history if no peer can know of it. It would only lengthen the list. Also, if
+// the directory was copied during that start, the start must not appear in the later histories of both copies.
 func (d *directory) beginIncarnation() error {
 	past, err := d.readBootHistory()
 	if err != nil {
@@ -42,7 +43,7 @@ func (d *directory) beginIncarnation() error {
 	start := peer.Boot{Epoch: d.marker.Epoch + 1, Incarnation: rand.Uint64()}
 	d.bootHistory = past.Next(start)
 	if d.marker.State == stateBootstrapped {
-		if err := d.stampEngine(start); err != nil {
+		if err := d.writeLastBoot(start); err != nil {
 			return err
 		}
 	}
@@ -83,7 +84,7 @@ func (d *directory) readBootHistory() (peer.BootHistory, error) {
 	default: // a release that does not write this file ran in between
 		return peer.LegacyHistory(current), nil
 	}
-	if err := d.checkEngineStamp(current); err != nil {
+	if err := d.checkLastBoot(current); err != nil {
 		return peer.BootHistory{}, err
 	}
 	return peer.BootHistory{Boots: f.Boots, CompleteFrom: f.CompleteFrom, Legacy: f.OlderUnrecorded}, nil
@@ -121,28 +122,29 @@ func decodeBootHistory(raw []byte) (bootHistoryFile, error) {
 	return f, nil
 }
 
-// stampName is a file in dragonboat's directory that records the last start that used the directory. It is written
-// before the marker records that start. A stamp older than the marker therefore means that only the log was rolled
+// lastBootName is a file in dragonboat's directory that records the last start that used the directory. It is written
+// before the marker records that start. If the file names an older start than the marker does, the log alone was rolled
 // back, which no peer could detect.
-const stampName = "START"
+const lastBootName = "START"
 
-func (d *directory) stampEngine(s peer.Boot) error {
-	err := peer.ReplaceFile(filepath.Join(d.file(engineName), stampName), fmt.Appendln(nil, s.Epoch, s.Incarnation))
+func (d *directory) writeLastBoot(s peer.Boot) error {
+	err := peer.ReplaceFile(filepath.Join(d.file(engineName), lastBootName), fmt.Appendln(nil, s.Epoch, s.Incarnation))
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
 	return nil
 }
 
-// checkEngineStamp returns an error if the log is older than the rest of the directory, whose last start is current.
-func (d *directory) checkEngineStamp(current peer.Boot) error {
+// checkLastBoot returns an error if the log is older than the rest of the directory. current is the last start
+// according to the marker.
+func (d *directory) checkLastBoot(current peer.Boot) error {
 	if d.marker.State == stateBootstrapping {
 		return nil // nothing has been acknowledged, and the log will be recreated
 	}
-	name := filepath.Join(d.file(engineName), stampName)
+	name := filepath.Join(d.file(engineName), lastBootName)
 	raw, err := os.ReadFile(name)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil // written by a release without stamps, or all files are missing, which is reported elsewhere
+		return nil // an older release wrote no such file, or the whole log is missing, which is reported elsewhere
 	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrDirectory, err)
@@ -169,6 +171,7 @@ func (d *directory) recordRejection(why error) error {
 	return nil
 }
 
+// checkNotRejected returns an error if an earlier start left a note with recordRejection.
 func (d *directory) checkNotRejected() error {
 	name := d.file(rejectionName)
 	why, err := os.ReadFile(name)

@@ -18,15 +18,15 @@ import (
 // have the same Options.Members, and these outnumber the replicas with a conflicting configuration. Until then its
 // directory counts as empty, and its options can still be corrected.
 //
-// While some initial members are missing, the replica also waits until it has listened for peer.AnnounceTime. A quorum with
-// a different member list may be running unnoticed, and within that time each of its replicas that lists this one has
-// attempted a handshake.
+// While some initial members are missing, the replica also waits until it has listened for peer.AnnounceTime. A cluster
+// with a different member list may already be running. Within that time, each of its replicas that lists this one
+// attempts a handshake, which reveals the conflict.
 type bootstrapState struct {
 	listeningSince   time.Time                    // when this replica started to listen; zero before
 	participating    bool                         // this replica exchanges Raft messages
 	agreeing         map[uint64]bool              // initial members with the same Members; true if participating
 	conflicts        map[uint64]bootstrapConflict // replicas with a different configuration
-	ignoredAt        time.Time                    // time of the last rejection ignored as possibly from another cluster
+	ignoredAt        time.Time                    // when a rejection was last ignored because its sender was unverified
 	conflictReported bool                         // the conflicts have been reported as this replica's failure
 	changed          chan struct{}                // signaled when agreeing or conflicts changes
 }
@@ -86,9 +86,10 @@ func (r *Replica) recentConflictsLocked() (rejections []*peer.Rejection) {
 	return rejections
 }
 
-// checkBootstrapConflicts returns an error if this replica must stop because of its configuration: most other initial
-// members conflict with it, or a conflicting member already participates while this replica does not. A single
-// conflicting peer that does not participate stops no replica, whichever of the two is right.
+// checkBootstrapConflicts returns an error if this replica must stop because of its configuration: more than half of
+// the other initial members conflict with it, or a conflicting member already participates while this replica does not.
+// A minority of conflicting peers that do not participate is not an error, since either side may be the misconfigured
+// one.
 //
 // Until this replica participates, any peer whose Members include it counts too. Afterward such peers are ignored,
 // because any number of them could be started by mistake.
@@ -118,18 +119,18 @@ func (r *Replica) checkBootstrapConflicts() error {
 	return nil
 }
 
-// rejectersWithSameReason returns the senders of the rejections in all that have the same code and member list as with.
-func rejectersWithSameReason(with *peer.Rejection, all []*peer.Rejection) (by []uint64) {
+// rejectersWithSameReason returns the senders of the rejections that have the same code and member list as target.
+func rejectersWithSameReason(target *peer.Rejection, all []*peer.Rejection) (by []uint64) {
 	for _, rejection := range all {
-		if rejection.Code == with.Code && slices.Equal(rejection.Members, with.Members) {
+		if rejection.Code == target.Code && slices.Equal(rejection.Members, target.Members) {
 			by = append(by, rejection.By)
 		}
 	}
 	return by
 }
 
-// recentlyIgnoredRejection reports whether an unverified rejection was ignored recently. It may have come from this
-// cluster after all.
+// recentlyIgnoredRejection reports whether a rejection was recently ignored because its sender had not proved that it
+// belongs to this cluster. The sender may belong to it after all.
 func (r *Replica) recentlyIgnoredRejection() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -227,7 +228,8 @@ func (r *Replica) bootstrapError(rejection *peer.Rejection, all []*peer.Rejectio
 		ErrMembers, rejection, r.id, own, compareMembers(rejectersWithSameReason(rejection, all), own, rejection.Members), remedy, addReplicaHint(own, rejection))
 }
 
-// compareMembers describes how this replica's member list, own, differs from the list other of the replicas in by.
+// compareMembers describes the difference between two member lists: own is this replica's, and other is the one that
+// the rejecting replicas (by) reported.
 func compareMembers(by, own, other []uint64) string {
 	switch {
 	case len(other) == 0:
@@ -245,8 +247,8 @@ func compareMembers(by, own, other []uint64) string {
 	return text
 }
 
-func without(ids, these []uint64) []uint64 {
-	return slices.DeleteFunc(slices.Clone(ids), func(id uint64) bool { return slices.Contains(these, id) })
+func without(ids, exclude []uint64) []uint64 {
+	return slices.DeleteFunc(slices.Clone(ids), func(id uint64) bool { return slices.Contains(exclude, id) })
 }
 
 // addReplicaHint explains how to add a replica if the user appears to have tried that by extending Members. Otherwise

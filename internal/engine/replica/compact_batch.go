@@ -92,7 +92,7 @@ type compactReader struct {
 	err error
 }
 
-// uvarint reads a number that must not exceed a limit.
+// uvarint reads a number, and fails if it exceeds limit.
 func (r *compactReader) uvarint(limit uint64) uint64 {
 	v, n := binary.Uvarint(r.b)
 	if r.err != nil || n <= 0 || v > limit {

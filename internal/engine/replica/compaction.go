@@ -19,11 +19,13 @@ const (
 	defaultSnapshotEntries = 100_000
 	// bytesPerEntry converts Config.SnapshotEntries to the byte limit between two snapshots, 64 MB by default.
 	bytesPerEntry = 640
-	// maxShares bounds the number of equal shares into which the groups divide the byte limit.
+	// The groups divide the byte limit equally, but each group's share is at least 1/maxShares of it.
 	maxShares = 16
-	// logToSnapshotRatio delays a snapshot by bytes until the log is this many times as large as the last snapshot.
+	// logToSnapshotRatio raises a group's byte limit to this multiple of the size of its last snapshot, so that a large
+	// state is not rewritten too often.
 	logToSnapshotRatio = 4
-	// checksPerShare is the number of times that the log is measured while it grows by a group's share.
+	// checksPerShare is the number of times that a group's log is measured while it grows by its share of the byte
+	// limit.
 	checksPerShare = 64
 	// silentFollowerTimeouts is the number of election timeouts for which entries are kept for a silent follower.
 	silentFollowerTimeouts = 10
@@ -85,16 +87,17 @@ func (r *Replica) compactLoop() {
 	}
 }
 
-// snapshotIfDue takes a snapshot and compacts the log if the log has grown enough. It ignores errors: a request that
-// dragonboat declines, as it does during another snapshot, is repeated when the log has grown further, and dragonboat
-// stops by itself on a disk failure.
+// snapshotIfDue takes a snapshot and compacts the log if the log has grown enough. When the byte limit is reached, it
+// keeps the newest quarter of that limit in the log. When the entry limit is reached, it keeps at most a fifth of that
+// many entries. It ignores errors: a request that dragonboat declines, as it does during another snapshot, is repeated
+// when the log has grown further, and dragonboat stops by itself on a disk failure.
 func (s *shard) snapshotIfDue() {
 	r, log := s.r, s.r.transport.log
 	newest, _ := log.GetSnapshot(s.id, r.id)
 	applied := s.fsm.growth.applied.Load()
 	limit := max(s.fsm.growth.snapshotBytes, logToSnapshotRatio*int64(newest.FileSize))
 	recent := applied - min(applied, s.fsm.growth.snapshotEntries/5)
-	followers := r.transport.progress.restoring(s.id, recent)
+	followers := r.transport.progress.restoringPositions(s.id, recent)
 	switch {
 	case log.Size(s.id, r.id, newest.Index, applied) >= limit:
 		followers, recent = r.transport.progress.positions(s.id), 0
@@ -107,9 +110,10 @@ func (s *shard) snapshotIfDue() {
 	}
 }
 
-// retention returns the snapshot option that keeps the entries after index tail for lagging followers. A leader keeps
-// up to 3*limit bytes for followers, which maps each follower to its log position. Otherwise a follower would need the
-// next snapshot as soon as it had received this one.
+// retention returns the snapshot option that keeps the entries after index tail for lagging followers. A leader also
+// keeps the older entries that a responsive follower still needs, up to 3*limit bytes in total. Otherwise the follower
+// would need the next snapshot as soon as it had received this one. followers maps each follower to its log position,
+// and limit is the group's byte limit.
 func (s *shard) retention(applied, tail uint64, limit int64, followers map[uint64]uint64) dragonboat.SnapshotOption {
 	r, log := s.r, s.r.transport.log
 	needed := tail

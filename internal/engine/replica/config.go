@@ -25,7 +25,7 @@ type Config struct {
 	ElectionTimeout time.Duration
 	Logger          *slog.Logger // must not block
 	OnFatal         func(error)
-	Level           byte   // highest feature level that this process supports
+	Level           byte   // highest feature level (version of the log format) that this process supports
 	SnapshotEntries uint64 // entries between two snapshots (see also bytesPerEntry); 0 for the default
 
 	// SchedulingSlack returns the time to add to the timeout of an operation that waits for a CPU the given number of
@@ -36,7 +36,8 @@ type Config struct {
 	// disk. It may be nil.
 	OnListen func(io.Closer)
 
-	// IsPaced reports whether an entry comes from a proposer that pauses between proposals under load. It may be nil.
+	// IsPaced reports whether a log entry bundles the commands of many clients. The proposers of such entries pause
+	// between proposals under load, so the leader waits longer to batch them (see pacedRounds). It may be nil.
 	IsPaced func(entry []byte) bool
 
 	// Certificates is nil if connections do not use TLS.

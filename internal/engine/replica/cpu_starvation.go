@@ -38,16 +38,17 @@ func (s *shard) proposalTarget() uint64 {
 	return leader
 }
 
-// observe inspects an incoming batch before dragonboat receives it. It turns the TimeoutNow messages that this replica
-// declines into no-ops.
+// observe inspects an incoming batch before dragonboat receives it. It records the heartbeats and TimeoutNow messages
+// for redelivery.
 func (r *Replica) observe(batch raftpb.MessageBatch) {
 	r.repeater.record(batch)
 	r.repeatTimeoutNow(batch)
 }
 
-// repeatTimeoutNow schedules redeliveries of each TimeoutNow in batch, as if the network had duplicated it. Dragonboat
-// ignores TimeoutNow while committed entries are waiting to be applied, and under load the last commit arrives together
-// with it. The leader accepts no proposals until the transfer times out, so a moment later all entries are applied.
+// repeatTimeoutNow schedules redeliveries of each TimeoutNow in batch, as if the network had duplicated it. If this
+// replica declines leadership, it turns the message into a no-op instead. Dragonboat ignores TimeoutNow while committed
+// entries are waiting to be applied, and under load the last commit arrives together with it. The leader accepts no
+// proposals until the transfer times out, so a moment later all entries are applied.
 func (r *Replica) repeatTimeoutNow(batch raftpb.MessageBatch) {
 	for i := range batch.Requests {
 		if batch.Requests[i].Type != raftpb.TimeoutNow {
@@ -67,8 +68,8 @@ func (r *Replica) repeatTimeoutNow(batch raftpb.MessageBatch) {
 // timeoutNowWindow returns how long after its arrival a TimeoutNow may be redelivered.
 func (r *Replica) timeoutNowWindow() time.Duration { return r.electionTimeout / 3 }
 
-// deliverTimeoutNow delivers m in the envelope of batch, unless the transfer has ended. The timer may fire late, and a
-// leader that has abandoned the transfer would then be deposed by a replica that lacks its newest entries.
+// deliverTimeoutNow delivers m as the only message of batch, unless the transfer has ended. The timer may fire late,
+// and a leader that has abandoned the transfer would then be deposed by a replica that lacks its newest entries.
 func (r *Replica) deliverTimeoutNow(batch raftpb.MessageBatch, m raftpb.Message, receivedAt time.Time) {
 	if leader, term := r.shard(m.ShardID).Leader(); leader == m.From && term == m.Term && time.Since(receivedAt) < r.timeoutNowWindow() {
 		batch.Requests = []raftpb.Message{m}

@@ -21,7 +21,7 @@ func testEachFileDamaged(t *testing.T) {
 		markerName:      {missing: true, cut: true, older: true},
 		bootHistoryName: {cut: true},
 		peerStoreName:   {missing: true, cut: true},
-		stampName:       {cut: true, older: true},
+		lastBootName:    {cut: true, older: true},
 		hostIDName:      {},
 		hostFlagName:    {},
 		lockName:        {},
@@ -40,7 +40,7 @@ func testEachFileDamaged(t *testing.T) {
 		}
 		require.ErrorIs(t, inspected, ErrDirectory, what)
 		_, err := h.tryOpen(1)
-		if path.Base(file) == stampName && strings.HasSuffix(what, "older") {
+		if path.Base(file) == lastBootName && strings.HasSuffix(what, "older") {
 			require.ErrorIs(t, err, ErrWiped, what)
 			file = engineName
 		} else {

@@ -10,7 +10,8 @@ import (
 )
 
 // Followers exchange no messages with each other. Each replica therefore sends its raft.Delays to the leader of the
-// first group, whose liveness report distributes the delays of all voters. Older releases neither send nor handle them.
+// first group, which passes the delays of all voters on to the followers in its periodic liveness report. Older
+// releases neither send nor handle them.
 
 const (
 	// maxDelaysFrame bounds a report, in bytes.
@@ -34,8 +35,8 @@ type timedDelays struct {
 	at time.Time
 }
 
-// isSignificantChange reports whether a change must be published immediately. Otherwise peers might transfer a duty to
-// a replica that has become slow.
+// isSignificantChange reports whether a change must be published immediately. Otherwise peers might transfer a duty,
+// such as leadership, to a replica that has become slow.
 func isSignificantChange(before, now raft.Delays) bool {
 	return now.Scheduling >= 2*before.Scheduling+significantDelay || now.Sync >= 2*before.Sync+significantDelay ||
 		(now.Stall > 0) != (before.Stall > 0) || (now.ReadStall > 0) != (before.ReadStall > 0) ||
@@ -74,7 +75,8 @@ func (t *delayTracker) shouldSend(leader uint64, d raft.Delays, every time.Durat
 	return true
 }
 
-// ReportDelays implements raft.Host.
+// ReportDelays implements raft.Host. It sends d to the leader about once per election timeout, less often while the
+// delays are negligible, and immediately after a significant change.
 func (r *Replica) ReportDelays(d raft.Delays) {
 	if !r.beginCall() {
 		return

@@ -16,7 +16,7 @@ import (
 
 // Names of the files in Options.Dir.
 const (
-	markerName    = "quorumlock.json" // identifies the replica that owns the directory
+	markerName    = "quorumlock.json" // the marker, which identifies the replica that owns the directory
 	lockName      = "LOCK"            // locked while a process uses the directory
 	peerStoreName = "peers.json"      // the peer store: what is known about the other replicas
 	engineName    = "engine"          // dragonboat's files: the log and the snapshots
@@ -171,7 +171,7 @@ func isFileAt(f *os.File, name string) bool {
 	return os.SameFile(opened, named)
 }
 
-// unexpectedNames returns the entries that a directory must not contain before its first use.
+// unexpectedNames returns the names in entries that a data directory must not contain before its first use.
 func unexpectedNames(entries []fs.DirEntry) []string {
 	var names []string
 	for _, e := range entries {
@@ -186,7 +186,7 @@ func unexpectedNames(entries []fs.DirEntry) []string {
 }
 
 // recordBoot durably records a new start of the replica and opens the peer store. Afterward the marker holds the epoch
-// and the disk ID of this process.
+// (the number of this start) and the disk ID (the directory's random identifier).
 func (d *directory) recordBoot() (*peer.Store, error) {
 	if err := d.checkNoSnapshot(); err != nil {
 		return nil, err
@@ -210,7 +210,7 @@ func (d *directory) recordBoot() (*peer.Store, error) {
 		if err := errors.Join(os.RemoveAll(d.file(engineName)), peer.MakeDir(d.file(engineName), syncDir)); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrDirectory, err)
 		}
-		if err := d.stampEngine(peer.Boot{Epoch: d.marker.Epoch, Incarnation: d.marker.Incarnation}); err != nil {
+		if err := d.writeLastBoot(peer.Boot{Epoch: d.marker.Epoch, Incarnation: d.marker.Incarnation}); err != nil {
 			return nil, err
 		}
 	}

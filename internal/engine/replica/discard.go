@@ -7,8 +7,9 @@ import (
 	"os"
 )
 
-// shouldDiscardDirectory reports whether this is the directory's first start, the start was rejected, and no handshake
-// succeeded. No message has been exchanged then, so the directory is emptied to allow its use under another replica ID.
+// shouldDiscardDirectory reports whether the directory should be emptied, so that it can be used under another replica
+// ID. That is safe if its first start was rejected before any handshake succeeded, because no message has been
+// exchanged.
 func (r *Replica) shouldDiscardDirectory() bool {
 	r.mu.Lock()
 	rejected := r.startRejected || r.wiped || r.removed || r.bootstrap.conflictReported
@@ -28,8 +29,9 @@ func (d *directory) discardRejected() error {
 	return d.discard()
 }
 
-// discard deletes the files of a first start that exchanged no message. It resets the marker first and deletes it last,
-// so that after a crash the marker shows that the other files may be missing.
+// discard deletes the files of a first start that exchanged no message. It resets the marker (the file that identifies
+// the directory's replica) first and deletes it last, so that after a crash the marker shows that the other files may
+// be missing.
 func (d *directory) discard() error {
 	d.marker.State, d.marker.Removed = stateBootstrapping, false
 	if err := d.save(); err != nil {

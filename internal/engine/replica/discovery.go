@@ -21,47 +21,47 @@ func (c *Config) discoveryResponse(diskID peer.DiskID) peer.QueryResponse {
 // handleDiscovery responds to a discovery query from a Joiner (a process with an empty directory) or from a replica
 // that is searching for its peers. If the query contains a join request, it also decides that request.
 func (r *Replica) handleDiscovery(cfg *Config, q peer.Query) peer.QueryResponse {
-	s := cfg.discoveryResponse(r.self.DiskID)
+	resp := cfg.discoveryResponse(r.self.DiskID)
 	r.mu.Lock()
 	running, participating, admit, ready := r.running && !r.closed, r.bootstrap.participating, r.events.Admit, r.events.Ready
 	r.mu.Unlock()
-	s.Replica, s.BootstrapID, s.Dir = r.id, r.self.BootstrapID, r.dir.path
-	s.AwaitsBootstrap = !participating && !r.self.Bootstrapped && len(cfg.Peers) == 0
-	s.NoKnownPeers = r.dir.marker.Joined && len(cfg.Peers) == 0 && len(r.registry.store.Addresses()) == 0
+	resp.Replica, resp.BootstrapID, resp.Dir = r.id, r.self.BootstrapID, r.dir.path
+	resp.AwaitsBootstrap = !participating && !r.self.Bootstrapped && len(cfg.Peers) == 0
+	resp.NoKnownPeers = r.dir.marker.Joined && len(cfg.Peers) == 0 && len(r.registry.store.Addresses()) == 0
 	if !running || r.transport.isolated.Load() {
-		return s
+		return resp
 	}
 	leader, _ := r.shards[0].Leader()
-	s.AcceptsJoins, s.HasQuorum, s.IsLeader = len(cfg.Peers) > 0 && admit != nil, r.shards[0].InContact(), leader == r.id
-	s.Voters, s.Ready = sortedIDs(r.shards[0].Members()), s.AcceptsJoins && ready != nil && ready()
-	if !s.AcceptsJoins || q.JoinRequest == nil {
-		return s
+	resp.AcceptsJoins, resp.HasQuorum, resp.IsLeader = len(cfg.Peers) > 0 && admit != nil, r.shards[0].InContact(), leader == r.id
+	resp.Voters, resp.Ready = sortedIDs(r.shards[0].Members()), resp.AcceptsJoins && ready != nil && ready()
+	if !resp.AcceptsJoins || q.JoinRequest == nil {
+		return resp
 	}
 	request, err := r.verifyJoinRequest(cfg, q.JoinRequest)
 	if err != nil {
-		s.JoinResponse = &raft.JoinResponse{Reason: err.Error()}
-		return s
+		resp.JoinResponse = &raft.JoinResponse{Reason: err.Error()}
+		return resp
 	}
-	s.JoinResponse = new(admit(request))
-	return s
+	resp.JoinResponse = new(admit(request))
+	return resp
 }
 
 // verifyJoinRequest dials the requester back and checks its identity. With TLS this also proves that the requester has
 // a certificate for its address.
-func (r *Replica) verifyJoinRequest(cfg *Config, a *peer.JoinRequest) (raft.JoinRequest, error) {
-	i := slices.IndexFunc(cfg.Peers, func(listed string) bool { return hostport.Same(listed, a.Address) })
+func (r *Replica) verifyJoinRequest(cfg *Config, request *peer.JoinRequest) (raft.JoinRequest, error) {
+	i := slices.IndexFunc(cfg.Peers, func(listed string) bool { return hostport.Same(listed, request.Address) })
 	if i < 0 {
-		return raft.JoinRequest{}, fmt.Errorf("%.300q is not among its Peers, %q", a.Address, cfg.Peers)
+		return raft.JoinRequest{}, fmt.Errorf("%.300q is not among its Peers, %q", request.Address, cfg.Peers)
 	}
 	switch result := probeAddress(context.Background(), r.peers, cfg.Peers[i], peer.Query{}); {
 	case result.err != nil:
 		return raft.JoinRequest{}, fmt.Errorf("it cannot reach %s: %w", result.address, result.err)
-	case result.DiskID != a.DiskID || result.isReplica():
+	case result.DiskID != request.DiskID || result.isReplica():
 		return raft.JoinRequest{}, fmt.Errorf("another process answers at %s", result.address)
 	case result.Groups != cfg.Groups:
 		return raft.JoinRequest{}, fmt.Errorf("the cluster has %d groups, and Options.Groups is %d", cfg.Groups, result.Groups)
 	default:
-		return raft.JoinRequest{Address: result.address, DiskID: a.DiskID, Level: result.Level}, nil
+		return raft.JoinRequest{Address: result.address, DiskID: request.DiskID, Level: result.Level}, nil
 	}
 }
 
@@ -97,7 +97,7 @@ func (r *Replica) reportNoQuorum(advice string) {
 	}
 }
 
-// PeerLists implements raft.Host.
+// PeerLists implements raft.Host. It returns the Options.Peers of each other replica of this cluster that responds.
 func (r *Replica) PeerLists(ctx context.Context) map[uint64][]string {
 	if !r.beginCall() {
 		return nil
@@ -112,8 +112,9 @@ func (r *Replica) PeerLists(ctx context.Context) map[uint64][]string {
 	return lists
 }
 
-// PeerReady implements raft.Host. It identifies members by disk ID, because another cluster at these addresses would
-// have the same name and replica IDs.
+// PeerReady implements raft.Host. It reports whether another member may grant locks. It identifies members by disk ID
+// (the random identifier of a data directory), because another cluster at these addresses would have the same name and
+// replica IDs.
 func (r *Replica) PeerReady(ctx context.Context, onConflict func()) bool {
 	if !r.beginCall() {
 		return false
@@ -143,10 +144,10 @@ func (r *Replica) PeerReady(ctx context.Context, onConflict func()) bool {
 	return found.Load()
 }
 
-// bindInitialMembers binds the initial replica IDs to the disk IDs that all members confirmed during discovery. It runs
-// before the first handshake, so the bindings do not depend on the log, and a member that is lost before its first
-// handshake is still known by its address. A replica that joined records only its own binding, which the log already
-// has, so that no other cluster can adopt it.
+// bindInitialMembers records in the peer store which disk ID belongs to each initial replica ID, as all members
+// confirmed during discovery. It runs before the first handshake, so the bindings do not depend on the log, and a
+// member that is lost before its first handshake is still known by its address. A replica that joined records only its
+// own binding, which the log already has, so that it cannot be drawn into another cluster.
 func (r *Replica) bindInitialMembers(store *peer.Store) error {
 	bindings := make(map[uint64]peer.DiskID)
 	if r.dir.matchingDiscovery().Replica == r.id {

@@ -15,9 +15,11 @@ const (
 	discoveryFormat = 1
 )
 
-// A discoveryState is the content of discovery.json: what a directory confirmed and learned while a Joiner was
-// obtaining its replica ID. Each change is durable before a response reveals it. The state is kept apart from the
-// marker, which older releases must be able to read.
+// A discoveryState is the content of discovery.json: what a Joiner learned and agreed to while it was obtaining a
+// replica ID for this directory. To confirm a bootstrap is to agree to form a new cluster with a given set of
+// directories, each identified by a random disk ID. Each change is durable before a peer can learn of it. The state is
+// kept apart from the marker (the file that identifies the directory's replica), which older releases must be able to
+// read.
 type discoveryState struct {
 	Format  int         `json:"format"`
 	Cluster string      `json:"cluster"`
@@ -25,13 +27,13 @@ type discoveryState struct {
 	DiskID  peer.DiskID `json:"storage"`
 
 	ClusterSeen    bool            `json:"heard,omitempty"`    // a cluster exists, so no further bootstrap is confirmed
-	BootstrapID    string          `json:"founding,omitempty"` // of the last confirmed bootstrap, or of the joined cluster
+	BootstrapID    string          `json:"founding,omitempty"` // identifies the last confirmed bootstrap, or the joined cluster
 	InitialMembers []initialMember `json:"founders,omitempty"` // members of the confirmed bootstrap, in ID order
 	CommonDiskIDs  []peer.DiskID   `json:"kept,omitempty"`     // disk IDs common to all bootstraps ever confirmed
 
 	Replica  uint64   `json:"replica,omitempty"`  // assigned replica ID; 0 until decided
 	Replaces []uint64 `json:"replaces,omitempty"` // former members at this address
-	Used     bool     `json:"used,omitempty"`     // the ID has participated, so this file alone cannot restart it
+	Used     bool     `json:"used,omitempty"`     // Replica may have sent Raft messages, so it cannot restart without its log
 
 	Sum string `json:"sum"` // see checksummedFile
 }
@@ -101,7 +103,8 @@ func (d *directory) matchingDiscovery() discoveryState {
 	return d.discovery
 }
 
-// markDiscoveryUsed durably records that the replica ID obtained by discovery, if any, is about to participate.
+// markDiscoveryUsed durably records that the replica ID obtained by discovery, if any, is about to exchange Raft
+// messages.
 func (d *directory) markDiscoveryUsed() error {
 	f := d.matchingDiscovery()
 	if f.Replica == 0 || f.Used {

@@ -10,8 +10,8 @@ import (
 //
 // proposalQueueLen and receiveQueueLen are the capacities of each group's queues for proposals and for incoming Raft
 // messages. The defaults suit a server with many clients, and cost about 900 KB per group. Here little is in flight at
-// a time: a window of batches and one renewal per process, and the Raft messages for them. If a queue does fill up, the
-// proposal or message is dropped and retried.
+// a time: a few batches of commands and one session renewal per process, and the Raft messages for them. If a queue
+// does fill up, the proposal or message is dropped and retried.
 
 //go:linkname proposalQueueLen github.com/lni/dragonboat/v4.incomingProposalsMaxLen
 var proposalQueueLen uint64

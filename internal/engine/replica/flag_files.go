@@ -12,7 +12,7 @@ import (
 )
 
 // flagChecksumLen is the length of the checksum at the start of each flag file, dragonboat's term for its small
-// metadata files. The checksum is the end of the content's MD5 hash.
+// metadata files. The checksum consists of the last bytes of the content's MD5 hash.
 const flagChecksumLen = 8
 
 // parseFlagFile returns the content of a flag file and whether its checksum is correct. Dragonboat panics on a bad
@@ -29,7 +29,7 @@ func parseFlagFile(raw []byte) (content []byte, ok bool) {
 const hostIDName = "NODEHOST.ID"
 
 // removeDamagedFlagFiles removes dragonboat's identity files if they are damaged, so that it recreates them. Dragonboat
-// writes them in place, so a crash can leave them empty. They only duplicate information in the marker file.
+// writes them in place, so a crash can leave them empty. They only duplicate information in quorumlock.json.
 func removeDamagedFlagFiles(engine string, logger *slog.Logger) error {
 	for _, name := range []string{filepath.Join(engine, hostIDName), filepath.Join(engine, hostFlagName)} {
 		raw, err := os.ReadFile(name)

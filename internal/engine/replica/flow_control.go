@@ -30,7 +30,7 @@ const catchUpInterval = 5 * time.Millisecond
 // acknowledgment covers only committed entries, so delaying it blocks no proposal.
 type flowControl struct {
 	electionTimeout time.Duration
-	passes          raftlog.ReadSkips
+	readSkips       raftlog.ReadSkips         // log reads that return nothing, so that dragonboat sends no entries
 	deliver         func(raftpb.MessageBatch) // passes messages to dragonboat; must not be called with mu held
 
 	active       atomic.Bool // inflight is not empty; lets other messages skip mu
@@ -65,7 +65,8 @@ func (f *flowControl) filterOutgoing(batch raftpb.MessageBatch) raftpb.MessageBa
 	return batch
 }
 
-// trackOrDrop reports true if m repeats a catch-up batch in flight. It starts tracking any other catch-up batch.
+// trackOrDrop reports whether m should be dropped because it repeats a catch-up batch in flight. It starts tracking any
+// other catch-up batch.
 func (f *flowControl) trackOrDrop(m raftpb.Message) bool {
 	if !isCatchUpBatch(m) {
 		return false
@@ -135,8 +136,8 @@ func (f *flowControl) forgetLocked(m raftpb.Message) {
 	f.active.Store(len(f.inflight) > 0)
 }
 
-// removeReplica forgets the batches of a replica that this one has stopped talking to. This cancels its scheduled
-// acknowledgments, because the next process with that replica ID may have a different disk.
+// removeReplica forgets the batches of a replica that was disconnected. This cancels its scheduled acknowledgments,
+// because the next process with that replica ID may have a different data directory.
 func (f *flowControl) removeReplica(replica uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -172,14 +173,15 @@ func (f *flowControl) deliverAck(p *catchUpBatch, batch raftpb.MessageBatch) {
 	}
 	f.forgetLocked(m)
 	f.mu.Unlock()
-	f.passes.Set(m.ShardID, m.From, m.LogIndex+1)
+	f.readSkips.Set(m.ShardID, m.From, m.LogIndex+1)
 	unreachable := raftpb.Message{Type: raftpb.Unreachable, ShardID: m.ShardID, From: m.From, To: m.To}
 	heartbeatResp := raftpb.Message{Type: raftpb.HeartbeatResp, ShardID: m.ShardID, From: m.From, To: m.To, Term: m.Term}
 	batch.Requests = append(batch.Requests, unreachable, heartbeatResp)
 	f.deliver(batch)
 }
 
-// deliver passes delayed or locally generated messages to dragonboat, unless the replica is isolated or closed.
+// deliver passes delayed or locally generated messages to dragonboat, unless the replica is closed or isolated (barred
+// from all Raft traffic).
 func (r *Replica) deliver(batch raftpb.MessageBatch) {
 	if r.transport.isolated.Load() || !r.beginCall() {
 		return

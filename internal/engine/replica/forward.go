@@ -59,8 +59,8 @@ func newForwarder() *forwarder {
 	}
 }
 
-// tag assigns a new tag to entry. It returns the command as dragonboat stores it, the tag, and a channel that is closed
-// when the entry has been applied locally.
+// tag returns entry with dragonboat's header byte and a new tag in front. It also returns that tag, and a channel that
+// is closed when the entry has been applied locally.
 func (f *forwarder) tag(entry []byte) (cmd []byte, tag uint64, applied <-chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -110,12 +110,12 @@ func (r *Replica) sendQueueFor(replica uint64) *sendQueue {
 	f := r.forwarder
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	o := f.queues[replica]
-	if o == nil {
-		o = &sendQueue{link: r.peers.Link(replica, r.registry)}
-		f.queues[replica] = o
+	q := f.queues[replica]
+	if q == nil {
+		q = &sendQueue{link: r.peers.Link(replica, r.registry)}
+		f.queues[replica] = q
 	}
-	return o
+	return q
 }
 
 // enqueue adds a frame to the queue, and reports false if the queue is full. It uses spawn to start the sending

@@ -15,20 +15,20 @@ import (
 type fsm struct {
 	machine     raft.StateMachine
 	reporter    *reporter
-	onCommitted func(tags []uint64)             // called with the proposal tags before Apply
-	onApplied   func(tags []uint64)             // called with the proposal tags after Apply
-	bindIDs     func(map[uint64][16]byte) error // durably enforces bindings of replica ID to disk ID
+	onCommitted func(tags []uint64)             // called before Apply with the tags by which proposers recognize entries
+	onApplied   func(tags []uint64)             // called after Apply with the same tags
+	bindIDs     func(map[uint64][16]byte) error // durably ties replica IDs to disk IDs, which identify data directories
 
 	snapshotIndex func() uint64 // index of the newest snapshot, which dragonboat does not pass in
 
-	growth logGrowth
+	growth logGrowth // counts applied entries, to trigger snapshots
 
 	mu       sync.Mutex // held during calls to machine, except while a snapshot is written
 	closed   bool
 	prepared *preparedSnapshot
-	saves    sync.WaitGroup
-	entries  []raft.Entry // scratch buffer
-	tags     []uint64     // scratch buffer
+	saves    sync.WaitGroup // calls of SaveSnapshot in progress
+	entries  []raft.Entry   // scratch buffer
+	tags     []uint64       // scratch buffer
 }
 
 // A preparedSnapshot is a captured state that has not been written yet.
@@ -84,7 +84,8 @@ func (f *fsm) reportPanic(op string) {
 // Lookup is unused, because the node reads its state directly.
 func (f *fsm) Lookup(any) (any, error) { return nil, nil }
 
-// PrepareSnapshot captures the current state. It first releases any earlier capture that dragonboat failed to save.
+// PrepareSnapshot captures the current state. It first releases any earlier prepared snapshot that dragonboat failed to
+// save.
 func (f *fsm) PrepareSnapshot() (any, error) {
 	defer f.reportPanic("snapshot")
 	f.mu.Lock()
@@ -105,8 +106,8 @@ func (f *fsm) releasePreparedLocked() {
 	}
 }
 
-// takePrepared takes ownership of the prepared snapshot ctx. On success the caller must call its write function and
-// then f.saves.Done.
+// takePrepared takes ownership of ctx, a result of PrepareSnapshot. It reports false if that snapshot has been
+// released. On success the caller must call its write function and then f.saves.Done.
 func (f *fsm) takePrepared(ctx any) (*preparedSnapshot, bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -154,7 +155,7 @@ func (f *fsm) RecoverFromSnapshot(r io.Reader, _ []dragonboat.SnapshotFile, stop
 }
 
 // applyIDBindings enforces new ID bindings. It must run before dragonboat applies later entries or adopts a snapshot's
-// membership, so that only the bound disk can count as that member.
+// membership, so that only the data directory bound to a replica ID can act as that member.
 func (f *fsm) applyIDBindings() error {
 	bindings := f.machine.TakeIDBindings()
 	if len(bindings) == 0 {

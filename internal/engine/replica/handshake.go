@@ -9,9 +9,10 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
-// minHandshakeTimeout gives both ends time to sync their peer stores, however short the election timeout is. It is
-// below peer.BaseTimeout, because a dead host makes a round of handshakes take the full timeout, and a promotion must
-// outlast that round.
+// minHandshakeTimeout returns the shortest timeout for a handshake. It gives both ends time to write their records of
+// each other to disk, however short the election timeout is. It is below peer.BaseTimeout, because an attempt to
+// promote a non-voter must have time left after a round of handshakes, and a dead host makes that round take the full
+// timeout.
 func minHandshakeTimeout(election time.Duration) time.Duration { return peer.BaseTimeout(election) / 2 }
 
 // baseHandshakeTimeout returns the initial timeout for a new connection, which takes up to three round trips.

@@ -12,10 +12,11 @@ import (
 const (
 	// heartbeatWaits is the number of times that a heartbeat and its response wait for a CPU if both ends are starved.
 	heartbeatWaits = 4
-	// aheadTicks is the number of repeats that are scheduled in advance. Each has its own timer, because any one of
-	// them may be stuck in the run queue.
-	aheadTicks = 6
-	// maxProbeWait caps the measured scheduling delay, because the process may have been suspended during the probe.
+	// repeatsScheduledAhead is the number of repeats that are scheduled in advance, one tick apart. Each has its own
+	// timer, because any one of them may be stuck in the run queue.
+	repeatsScheduledAhead = 6
+	// maxProbeWait caps the scheduling delay that probe measures, because the process may have been suspended
+	// meanwhile.
 	maxProbeWait = 2 * time.Second
 )
 
@@ -29,7 +30,7 @@ type heartbeatRepeater struct {
 
 	mu             sync.Mutex // leaf lock
 	last           map[raftio.NodeInfo]receivedHeartbeat
-	overdue        *time.Timer
+	overdue        *time.Timer   // calls probe when no heartbeat has arrived for overdueAfter
 	scheduledUntil time.Time     // time of the last scheduled repeat
 	probeStart     time.Time     // when the running probe yielded the CPU; zero if none is running
 	lastProbeWait  time.Duration // how long the last probe waited in the run queue
@@ -69,7 +70,8 @@ func (h *heartbeatRepeater) record(batch raftpb.MessageBatch) {
 	}
 }
 
-// inContactWith is like Replica.inContactWith, but counts only the heartbeats and heartbeat responses of one shard.
+// inContactWith reports whether a heartbeat or heartbeat response for a shard (Raft group) arrived from a replica
+// within the last election timeout, plus an allowance for the scheduling delay.
 func (h *heartbeatRepeater) inContactWith(shard, replica uint64) bool {
 	h.mu.Lock()
 	last, ok := h.last[raftio.GetNodeInfo(shard, replica)]
@@ -77,7 +79,8 @@ func (h *heartbeatRepeater) inContactWith(shard, replica uint64) bool {
 	return ok && time.Since(last.at) < h.r.electionTimeout+h.r.schedulingSlack(2)
 }
 
-// probe measures the current scheduling delay, since the process may have become busy after the last regular sample.
+// probe schedules repeats, and measures the current scheduling delay by yielding the CPU. The periodic measurement
+// behind schedulingSlack may predate the starvation.
 func (h *heartbeatRepeater) probe() {
 	if !h.r.beginCall() {
 		return
@@ -99,12 +102,13 @@ func (h *heartbeatRepeater) probe() {
 	h.probeStart, h.lastProbeWait = time.Time{}, time.Since(start)
 }
 
+// scheduleLocked starts timers for the next repeats. The caller must hold h.mu.
 func (h *heartbeatRepeater) scheduleLocked() {
 	now := time.Now()
 	if h.scheduledUntil.Before(now) {
 		h.scheduledUntil = now
 	}
-	for h.scheduledUntil.Sub(now) < aheadTicks*h.r.tick {
+	for h.scheduledUntil.Sub(now) < repeatsScheduledAhead*h.r.tick {
 		h.scheduledUntil = h.scheduledUntil.Add(h.r.tick)
 		time.AfterFunc(h.scheduledUntil.Sub(now), h.repeat)
 	}
@@ -122,6 +126,8 @@ func (h *heartbeatRepeater) repeat() {
 	}
 }
 
+// dueHeartbeats returns the heartbeats to repeat, and schedules further repeats if there are any. wait is the
+// scheduling delay according to the periodic measurement.
 func (h *heartbeatRepeater) dueHeartbeats(wait time.Duration) (due []receivedHeartbeat) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -25,8 +25,8 @@ type hostDirFS struct {
 // hostFlagName is the file in root in which dragonboat records its hostname.
 const hostFlagName = "dragonboat.ds"
 
-// removeHostFlag lets dragonboat start under the current hostname. The other settings in that file are also in the
-// marker, which is checked before dragonboat starts.
+// removeHostFlag lets dragonboat start under the current hostname. The other settings in that file are also in
+// quorumlock.json, which is checked before dragonboat starts.
 func (h *hostDirFS) removeHostFlag() error {
 	err := os.Remove(filepath.Join(h.root, hostFlagName))
 	if errors.Is(err, fs.ErrNotExist) {

@@ -45,8 +45,8 @@ func (r *Replica) bindIDs(bindings map[uint64][16]byte) error {
 		r.peers.Disconnect(replaced)
 		r.goUnlessClosed(func() { r.peers.Evict(replaced) })
 	}
-	if own := r.checkOwnBinding(); own != nil {
-		r.failPermanently(own)
+	if bindingErr := r.checkOwnBinding(); bindingErr != nil {
+		r.failPermanently(bindingErr)
 	}
 	return nil
 }
@@ -65,7 +65,8 @@ func (r *Replica) splitClusterError(err error) error {
 		"while two processes ran under one id. Keep the replicas of one side, and empty the directories of the other", ErrMembers, err)
 }
 
-// failPermanently isolates this replica and reports err, as an event or, during startup, as the error of Open.
+// failPermanently blocks all of this replica's Raft messages and reports err, through Events.OnFailure or, during
+// startup, as the error of Open.
 func (r *Replica) failPermanently(err error) {
 	r.transport.isolated.Store(true)
 	r.mu.Lock()
@@ -115,9 +116,9 @@ type voterCache struct {
 }
 
 // mayExchangeMessages reports whether Raft messages may pass between this replica and the peer with the given IDs. Once
-// the log contains bindings, a joining replica is blocked until its own binding is applied, because dragonboat keeps a
-// non-voter's replication progress when it is promoted. Existing voters are exempt, since they are needed to commit any
-// binding.
+// the log contains bindings, a joining replica is blocked until its own binding is applied. Dragonboat keeps a
+// non-voter's replication progress when it is promoted, so acknowledgments from the wrong directory would later count
+// toward a quorum. Existing voters are exempt, since they are needed to commit any binding.
 func (r *Replica) mayExchangeMessages(replica uint64, diskID peer.DiskID) bool {
 	bindings := r.registry.store.Bindings()
 	if s, ok := bindings[replica]; ok {
@@ -128,16 +129,16 @@ func (r *Replica) mayExchangeMessages(replica uint64, diskID peer.DiskID) bool {
 
 // isVoter reports whether a replica votes in any group. A miss refreshes the cache, at most once per tick.
 func (r *Replica) isVoter(replica uint64) bool {
-	e := &r.voterCache
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if !e.voters[replica] && time.Since(e.refreshedAt) > r.tick {
-		e.voters, e.refreshedAt = make(map[uint64]bool), time.Now()
+	cache := &r.voterCache
+	cache.mu.Lock()
+	defer cache.mu.Unlock()
+	if !cache.voters[replica] && time.Since(cache.refreshedAt) > r.tick {
+		cache.voters, cache.refreshedAt = make(map[uint64]bool), time.Now()
 		for _, s := range r.shards {
 			for id := range s.Members() {
-				e.voters[id] = true
+				cache.voters[id] = true
 			}
 		}
 	}
-	return e.voters[replica]
+	return cache.voters[replica]
 }

@@ -32,7 +32,7 @@ type GroupInfo struct {
 	Last         uint64 `json:"last"`      // index of the last log entry; 0 if the log is empty
 	Committed    uint64 `json:"committed"` // the stored commit index; later entries may be committed too
 	Term         uint64 `json:"term"`
-	Vote         uint64 `json:"vote"`     // the replica voted for in that term; 0 for none
+	Vote         uint64 `json:"vote"`     // the candidate that received this replica's vote in Term; 0 for none
 	Snapshot     uint64 `json:"snapshot"` // index of the newest snapshot; 0 for none
 	SnapshotFile string `json:"snapshotFile,omitempty"`
 }

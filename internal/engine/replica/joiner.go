@@ -20,24 +20,25 @@ type Joiner struct {
 	cfg             Config
 	dir             *directory
 	peers           *peer.Transport
-	seenBootstrapID string // bootstrap ID computed in the last round; guarded by dir.mu
+	seenBootstrapID string // digest of the would-be initial members in the last round; guarded by dir.mu
 
 	listeningSince  time.Time   // when the Joiner started to listen
-	allEmptySince   time.Time   // since when all addresses have had the same empty directories; otherwise zero
+	allEmptySince   time.Time   // since when the same empty directories have responded at all addresses, or zero
 	dialedByCluster atomic.Bool // a replica of a running cluster has dialed this address
 }
 
 // A WaitStatus explains why a Joiner has no replica ID yet.
 type WaitStatus struct {
-	Reason   string
-	NoQuorum bool // a cluster exists, but too few of its replicas respond
+	Reason   string // text for the operator; "" if there is no need to wait
+	NoQuorum bool   // a cluster exists, but too few of its replicas respond
 }
 
-// StoredID returns the ID of the replica that has participated in a cluster from dir, or 0.
+// StoredID returns the ID of the replica whose data is in dir. It returns 0 unless that replica has participated in a
+// cluster, that is, was allowed to exchange Raft messages.
 func StoredID(dir string) uint64 {
 	m, err := readMarker(dir)
 	if err != nil || m.State != stateBootstrapped && !m.Removed {
-		return 0 // NewJoiner reports an unreadable marker
+		return 0 // NewJoiner reports the read error, if any
 	}
 	return m.Replica
 }
@@ -62,13 +63,13 @@ func NewJoiner(cfg Config) (*Joiner, error) {
 		dir.release()
 		return nil, err
 	}
-	n := &Joiner{cfg: cfg, dir: dir, listeningSince: time.Now()}
-	n.peers = peer.New(peer.Config{
+	j := &Joiner{cfg: cfg, dir: dir, listeningSince: time.Now()}
+	j.peers = peer.New(peer.Config{
 		Self:     peer.Identity{Cluster: cfg.Cluster, Address: cfg.Address, ElectionTimeout: cfg.ElectionTimeout},
 		Listener: listener, Network: cfg.network(), TLS: cfg.Certificates,
-		HandleQuery: n.handleDiscovery, OnMemberExpected: func() { n.dialedByCluster.Store(true) }, Logger: cfg.Logger, Slack: cfg.SchedulingSlack,
+		HandleQuery: j.handleDiscovery, OnMemberExpected: func() { j.dialedByCluster.Store(true) }, Logger: cfg.Logger, Slack: cfg.SchedulingSlack,
 	})
-	return n, nil
+	return j, nil
 }
 
 // checkUnused returns an error unless the directory is empty or holds only a first start that exchanged no message.
@@ -110,12 +111,12 @@ func (j *Joiner) handleDiscovery(peer.Query) peer.QueryResponse {
 	j.dir.mu.Lock()
 	defer j.dir.mu.Unlock()
 	f := &j.dir.discovery
-	s := j.cfg.discoveryResponse(f.DiskID)
-	s.Backup, s.ProposedBootstrap, s.JoinOnly = j.cfg.Backup, j.seenBootstrapID, j.cfg.Join
-	if s.SawCluster = f.ClusterSeen; len(f.InitialMembers) > 0 {
-		s.ConfirmedBootstrap = f.BootstrapID
+	resp := j.cfg.discoveryResponse(f.DiskID)
+	resp.Backup, resp.ProposedBootstrap, resp.JoinOnly = j.cfg.Backup, j.seenBootstrapID, j.cfg.Join
+	if resp.SawCluster = f.ClusterSeen; len(f.InitialMembers) > 0 {
+		resp.ConfirmedBootstrap = f.BootstrapID
 	}
-	return s
+	return resp
 }
 
 // Run blocks until the directory has a replica ID, and returns the configuration for Open. After each round that makes
@@ -186,7 +187,7 @@ func (p probeResult) isReplica() bool { return p.Replica != 0 }
 func (p probeResult) canAdmit() bool  { return p.AcceptsJoins && p.HasQuorum }
 
 // probePeers concurrently probes all addresses in cfg.Peers except this process's own, and returns the results in list
-// order. Once a member that can admit has responded, it waits only briefly for the remaining hosts.
+// order. Once a member that can admit new replicas has responded, it waits only briefly for the remaining hosts.
 func probePeers(ctx context.Context, peers *peer.Transport, cfg *Config) []probeResult {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -211,21 +212,21 @@ func probePeers(ctx context.Context, peers *peer.Transport, cfg *Config) []probe
 // probeAddress sends a discovery query to one address. A replica that is still waiting to bootstrap from
 // Options.Members counts as a failure, because it may never be part of a cluster.
 func probeAddress(ctx context.Context, peers *peer.Transport, address string, q peer.Query) probeResult {
-	s, err := peers.Discover(ctx, address, q)
+	resp, err := peers.Discover(ctx, address, q)
 	switch {
 	case err != nil:
 		err = unreachableReason(err)
-	case s.AwaitsBootstrap:
+	case resp.AwaitsBootstrap:
 		err = errors.New("it waits to bootstrap from Options.Members")
 	default:
-		return probeResult{QueryResponse: s, address: address}
+		return probeResult{QueryResponse: resp, address: address}
 	}
 	return probeResult{address: address, err: err}
 }
 
 // replicaAddresses returns the addresses of the replicas that responded, except those with a different bootstrap ID. It
-// also omits a replica that has never contacted a peer, which leads to no cluster and would adopt the cluster of the
-// first replica to shake hands with it.
+// also omits a joining replica that has never contacted a peer. Such a replica knows no other members, and would adopt
+// the cluster of the first replica to shake hands with it.
 func replicaAddresses(results []probeResult, bootstrapID string) map[uint64]string {
 	found := make(map[uint64]string)
 	for _, a := range results {

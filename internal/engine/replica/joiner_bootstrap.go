@@ -12,8 +12,8 @@ import (
 )
 
 // tryBootstrap handles a round of probes in which no peer knew of a cluster. Bootstrapping has two phases. When all
-// addresses have responded, the Joiner confirms their set of disk IDs. When all have confirmed the same set, it takes
-// its replica ID in the new cluster.
+// addresses have responded, the Joiner confirms (durably agrees to) their set of disk IDs, the random identifiers of
+// their data directories. When all have confirmed the same set, it takes its replica ID in the new cluster.
 func (j *Joiner) tryBootstrap(results []probeResult) (WaitStatus, error) {
 	if j.cfg.Join {
 		return WaitStatus{Reason: fmt.Sprintf("%s is empty, no cluster answers at the listed addresses, and Join forbids a bootstrap: "+
@@ -24,7 +24,7 @@ func (j *Joiner) tryBootstrap(results []probeResult) (WaitStatus, error) {
 		return WaitStatus{Reason: fmt.Sprintf("waiting to bootstrap the cluster, which needs all %d addresses: %s",
 			len(j.cfg.Peers), strings.Join(obstacles, "; "))}, nil
 	}
-	switch alone := len(results) == 0; { // there is no peer to probe, but a leader keeps dialing a lost member
+	switch alone := len(results) == 0; { // with no peer to probe, only an incoming dial can reveal an existing cluster
 	case alone && j.dialedByCluster.Load():
 		return WaitStatus{Reason: "a running cluster has a member at this address, and Peers names no other: give all replicas the same Peers"}, nil
 	case alone && time.Since(j.listeningSince) < max(j.cfg.ElectionTimeout, time.Second):
@@ -58,8 +58,8 @@ func (j *Joiner) tryBootstrap(results []probeResult) (WaitStatus, error) {
 	return WaitStatus{}, j.assignInitialID()
 }
 
-// AllEmptyFor returns how long the listed addresses have been known to host no replica of an earlier cluster. Call it
-// only after Run has returned.
+// AllEmptyFor returns how long the addresses in Options.Peers have been known to host no replica of an earlier cluster.
+// Call it only after Run has returned.
 func (j *Joiner) AllEmptyFor() time.Duration {
 	switch {
 	case len(j.cfg.Peers) == 1:
@@ -112,8 +112,8 @@ func (j *Joiner) bootstrapID(members []initialMember) string {
 }
 
 // confirm durably agrees to bootstrap with members, provided that a quorum of the disk IDs is common to all sets that
-// this directory has confirmed. Otherwise the missing disks may have formed a cluster unnoticed, so confirm records
-// that a cluster exists.
+// this directory has confirmed. Otherwise the directories that have since disappeared may have formed a cluster
+// unnoticed, so confirm records that a cluster exists instead.
 func (j *Joiner) confirm(bootstrapID string, members []initialMember) error {
 	f := j.dir.discovery
 	var common []peer.DiskID

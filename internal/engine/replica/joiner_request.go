@@ -10,8 +10,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 )
 
-// requestJoin asks a member to admit this directory to the cluster. It prefers the leader, so that normally a single
-// member limits the rate of admissions.
+// requestJoin asks a member to admit this process, whose data directory is empty, to the cluster. It prefers the
+// leader, so that normally a single member limits the rate of admissions.
 func (j *Joiner) requestJoin(ctx context.Context, results []probeResult) (WaitStatus, error) {
 	admitters := slices.DeleteFunc(slices.Clone(results), func(a probeResult) bool { return !a.canAdmit() })
 	if len(admitters) == 0 {

@@ -11,12 +11,12 @@ import (
 
 // This file keeps leadership from being transferred to a replica that is shutting down. See docs/design/sessions.md.
 
-// leaderTransfers tracks a shard's latest leadership transfers from and to this replica.
+// leaderTransfers tracks the latest leadership transfers from and to this replica in one shard (Raft group).
 type leaderTransfers struct {
 	mu        sync.Mutex     // leaf lock
 	requested leaderTransfer // last transfer that this replica requested as the leader
 	accepted  leaderTransfer // last transfer whose TimeoutNow was passed to dragonboat
-	declining bool
+	declining bool           // this replica accepts no more transfers
 }
 
 type leaderTransfer struct {
@@ -24,7 +24,7 @@ type leaderTransfer struct {
 	at           time.Time
 }
 
-// accept records an incoming TimeoutNow. It reports false if the message must be withheld from dragonboat.
+// accept reports whether an incoming TimeoutNow may be passed to dragonboat, and if so records it.
 func (t *leaderTransfers) accept(m *raftpb.Message) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -50,7 +50,8 @@ func (t *leaderTransfers) request(target, term uint64) (previous leaderTransfer)
 	return previous
 }
 
-// DeclineLeadership implements raft.Host.
+// DeclineLeadership implements raft.Host. It rejects all later transfers to this replica, and waits for the accepted
+// ones to succeed or fail.
 func (r *Replica) DeclineLeadership(ctx context.Context) {
 	accepted := make([]leaderTransfer, len(r.shards))
 	for i, s := range r.shards {
@@ -74,10 +75,10 @@ func (s *shard) takingOver(t leaderTransfer) bool {
 	return leader == 0 && time.Since(t.at) < s.r.electionTimeout
 }
 
-// redirect sends TimeoutNow directly to a new target if dragonboat may still be waiting for an earlier target.
+// redirectTransfer sends TimeoutNow directly to a new target if dragonboat may still be waiting for an earlier target.
 // Dragonboat ignores a new target for half an election timeout, and accepts no entries meanwhile. TimeoutNow only makes
 // its receiver campaign early, which is always safe.
-func (s *shard) redirect(ctx context.Context, to uint64) {
+func (s *shard) redirectTransfer(ctx context.Context, to uint64) {
 	r := s.r
 	leader, term := s.Leader()
 	if leader != r.id {

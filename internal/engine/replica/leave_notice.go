@@ -14,10 +14,10 @@ import (
 // generous because the notice is sent only once, and a handshake is slow on a busy machine.
 const leaveTimeoutFactor = 3
 
-// AnnounceLeave implements raft.Host. It notifies all peers that this incarnation is shutting down. Without a quorum, a
-// peer that misses the notice cannot distinguish the shutdown from a network partition, and waits for the TTL when it
-// shuts down too. The notice therefore also goes to peers that were recently unreachable, but with a shorter timeout,
-// since they are probably down.
+// AnnounceLeave implements raft.Host. It notifies all peers that this process is shutting down. A peer that misses the
+// notice cannot distinguish the shutdown from a network partition. If that peer then shuts down without a quorum, it
+// waits for its session's TTL. The notice therefore also goes to peers that were recently unreachable, but with a
+// shorter timeout, since they are probably down.
 func (r *Replica) AnnounceLeave() {
 	if !r.beginCall() {
 		return
@@ -61,7 +61,7 @@ func (r *Replica) sendOnce(to uint64, kind peer.Kind, payload []byte, timeout ti
 	return conn.Send(kind, payload)
 }
 
-// handleLeaveNotice records that the given incarnation of a peer has shut down.
+// handleLeaveNotice records that a peer has shut down. epoch is the sequence number of the peer's start that has ended.
 func (r *Replica) handleLeaveNotice(from, epoch uint64) {
 	r.mu.Lock()
 	r.leftEpochs[from] = max(r.leftEpochs[from], epoch)
@@ -72,14 +72,15 @@ func (r *Replica) handleLeaveNotice(from, epoch uint64) {
 	}
 }
 
-// LeftGracefully implements raft.Host. It returns the peers whose latest incarnation has sent a leave notice.
+// LeftGracefully implements raft.Host. It returns the peers that have sent a leave notice and are not known to have
+// restarted.
 func (r *Replica) LeftGracefully() map[uint64]bool {
-	met := r.peers.PeerEpochs()
+	peerEpochs := r.peers.PeerEpochs()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	left := make(map[uint64]bool)
 	for id, epoch := range r.leftEpochs {
-		if met[id] <= epoch {
+		if peerEpochs[id] <= epoch {
 			left[id] = true
 		}
 	}

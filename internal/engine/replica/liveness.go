@@ -23,7 +23,7 @@ import (
 type livenessReport struct {
 	leader     leadership // the leader and term when the report arrived
 	receivedAt time.Time
-	voters     map[uint64]voterContact
+	voters     map[uint64]voterContact // the leader's last contact with each voter
 	// unheardSince is when the reports started to show that the leader receives nothing from this replica. A single
 	// report may be stale, because it may have been queued while this process was suspended, so unheardByLeader
 	// requires two reports from different times.
@@ -41,7 +41,7 @@ type voterContact struct {
 	Delays *raft.DelayReport `json:"delays,omitempty"` // nil if the voter has reported none
 }
 
-// maxLivenessReportSize bounds an encoded report, in bytes. There are few voters, and each entry is short.
+// maxLivenessReportSize bounds an encoded report, in bytes. There are few voters, and the record of each is short.
 const maxLivenessReportSize = 64 << 10
 
 // livenessReportLoop periodically rebuilds the liveness report while this replica is the leader. messageConn sends it.
@@ -83,20 +83,20 @@ func (r *Replica) livenessReportLoop() {
 // handleLivenessReport decodes a liveness report, and stores it if the sender is the leader.
 func (r *Replica) handleLivenessReport(from uint64, text []byte) error {
 	leader, term := r.shards[0].Leader()
-	a := &livenessReport{leader: leadership{leader, term}, receivedAt: time.Now()}
-	if len(text) > maxLivenessReportSize || json.Unmarshal(text, &a.voters) != nil {
+	report := &livenessReport{leader: leadership{leader, term}, receivedAt: time.Now()}
+	if len(text) > maxLivenessReportSize || json.Unmarshal(text, &report.voters) != nil {
 		return errInvalidMessage
 	}
-	if a.voters[r.id].Ago >= r.electionTimeout {
-		a.unheardSince = a.receivedAt
-		if before := r.leaderReport.Load(); before != nil && before.leader == a.leader && !before.unheardSince.IsZero() {
-			a.unheardSince = before.unheardSince
+	if report.voters[r.id].Ago >= r.electionTimeout {
+		report.unheardSince = report.receivedAt
+		if before := r.leaderReport.Load(); before != nil && before.leader == report.leader && !before.unheardSince.IsZero() {
+			report.unheardSince = before.unheardSince
 		}
 	}
 	if leader == from {
-		r.leaderReport.Store(a)
+		r.leaderReport.Store(report)
 	}
-	for id, c := range a.voters {
+	for id, c := range report.voters {
 		if c.Delays != nil && id != r.id && from == r.shards[0].proposalTarget() {
 			r.delays.record(id, *c.Delays)
 		}
@@ -104,8 +104,8 @@ func (r *Replica) handleLivenessReport(from uint64, text []byte) error {
 	return nil
 }
 
-// LastContacts implements raft.Host. A follower uses the leader's liveness report. Without a leader, the replica
-// combines its own observations with the last report.
+// LastContacts implements raft.Host. It returns the last contact with each replica. A follower uses the leader's
+// liveness report. Without a leader, the replica combines its own observations with the last report.
 func (r *Replica) LastContacts(replicas []uint64) map[uint64]raft.Contact {
 	leader, term := r.shards[0].Leader()
 	follows := leader != 0 && leader != r.id && r.inContactWith(leader)
@@ -151,7 +151,7 @@ func (r *Replica) LastContacts(replicas []uint64) map[uint64]raft.Contact {
 		if c.CatchingUp = r.transport.snapshots.progress(id, r.electionTimeout); c.CatchingUp == "" && follows && current {
 			c.CatchingUp = reported.CatchingUp
 		}
-		if c.CatchingUp == "" && id == r.id && r.CatchingUp() { // from the leader of another group
+		if c.CatchingUp == "" && id == r.id && r.CatchingUp() { // the snapshot comes from the leader of another group
 			c.CatchingUp = "receiving a snapshot"
 		}
 		switch {
@@ -177,13 +177,13 @@ func (r *Replica) longRoundTrip(id uint64, limit time.Duration) time.Duration {
 	return took
 }
 
-// onlySilentVoters returns the part of an outdated report, or a former leader's, that stays valid until the next
-// report: the voters that were already silent. The other entries are dropped, since those voters may have responded
-// since.
+// onlySilentVoters returns a copy of the report with only the voters that were already silent. When a report is
+// outdated or comes from a former leader, only that part stays valid until the next report: the other voters may have
+// responded again in the meantime.
 func (l *livenessReport) onlySilentVoters(electionTimeout time.Duration) *livenessReport {
 	silent := &livenessReport{receivedAt: l.receivedAt, voters: make(map[uint64]voterContact)}
 	for id, c := range l.voters {
-		if c.Ago >= electionTimeout && time.Since(l.receivedAt) < 10*electionTimeout { // an older leader sends no next report
+		if c.Ago >= electionTimeout && time.Since(l.receivedAt) < 10*electionTimeout { // a leader of an older release never replaces the report
 			silent.voters[id] = c
 		}
 	}
@@ -195,7 +195,7 @@ func (l *livenessReport) includes(id uint64) bool {
 	return ok
 }
 
-// contact returns the report's entry for a replica, aged to the current time. l may be nil.
+// contact returns the reported contact with a replica, with the age of the report added to Ago. l may be nil.
 func (l *livenessReport) contact(id uint64) raft.Contact {
 	if l == nil {
 		return raft.Contact{Ago: -1}
@@ -214,13 +214,13 @@ func (l *livenessReport) contact(id uint64) raft.Contact {
 	return c
 }
 
-// unheardByLeader reports whether the leader by has received nothing from this replica for an election timeout,
-// although its reports arrive here. The connection then works in only one direction, and this replica's proposals are
-// lost.
-func (r *Replica) unheardByLeader(by uint64) bool {
+// unheardByLeader reports whether the given replica is the leader and has received nothing from this one for an
+// election timeout, although its reports arrive here. The connection then works in only one direction, and this
+// replica's proposals are lost.
+func (r *Replica) unheardByLeader(replica uint64) bool {
 	leader, term := r.shards[0].Leader()
 	report := r.leaderReport.Load()
-	return leader == by && report != nil && report.leader == leadership{leader, term} && !report.unheardSince.IsZero() && report.receivedAt.Sub(report.unheardSince) >= r.electionTimeout/2
+	return leader == replica && report != nil && report.leader == leadership{leader, term} && !report.unheardSince.IsZero() && report.receivedAt.Sub(report.unheardSince) >= r.electionTimeout/2
 }
 
 // inContactWith reports whether a message from a replica arrived within the last election timeout. It adds slack,

@@ -36,18 +36,18 @@ type marker struct {
 	Replica        uint64            `json:"replica"`
 	Hostname       string            `json:"hostname"`       // the hostname, or Options.Host if set
 	EngineHostname string            `json:"home,omitempty"` // hostname in dragonboat's paths, once Options.Host was set
-	Path           string            `json:"path"`           // dragonboat records absolute snapshot paths
+	Path           string            `json:"path"`           // absolute path of the directory; see checkPath
 	DiskID         string            `json:"storage"`
 	Epoch          uint64            `json:"epoch"`
-	Incarnation    uint64            `json:"life"` // random for each epoch
-	Joined         bool              `json:"joined"`
+	Incarnation    uint64            `json:"life"`              // random ID of the latest start
+	Joined         bool              `json:"joined"`            // the replica was added later, and is not an initial member
 	Removed        bool              `json:"removed,omitempty"` // permanently removed from the cluster
 	InitialMembers map[uint64]string `json:"founders,omitempty"`
 	Backup         string            `json:"backup,omitempty"` // checksum of the backup that the cluster was restored from
 	Groups         int               `json:"groups,omitempty"` // 0 means 1
-	Executors      uint64            `json:"executors"`
-	LogShards      uint64            `json:"log_shards"`
-	Sum            string            `json:"sum"` // see checksummedFile
+	Executors      uint64            `json:"executors"`        // dragonboat's ExecShards, which determines the layout on disk
+	LogShards      uint64            `json:"log_shards"`       // dragonboat's LogDB.Shards, which does too
+	Sum            string            `json:"sum"`              // see checksummedFile
 }
 
 // Exists reports whether dir may hold a replica. It does not read the marker; Open validates it.
@@ -205,9 +205,9 @@ func (d *directory) checkOwner(cfg Config) error {
 	return nil
 }
 
-// adoptHost reports whether the directory may be used on this host, given Options.Host and the actual hostname. One of
-// the two must match the marker, and a nonempty Options.Host then becomes the recorded name. Once Options.Host has been
-// recorded, a matching hostname no longer permits a different Options.Host.
+// adoptHost reports whether the directory may be used on this host, where given is Options.Host and hostname is the
+// actual hostname. One of the two must match the marker. A nonempty Options.Host then becomes the recorded name. Once
+// Options.Host has been recorded, a matching hostname no longer permits a different Options.Host.
 func (d *directory) adoptHost(given, hostname string) bool {
 	m := &d.marker
 	if m.Hostname != given && (m.Hostname != hostname || given != "" && m.EngineHostname != "") {
@@ -295,8 +295,8 @@ func decodeMarker(raw []byte) (marker, error) {
 
 func sortedIDs(members map[uint64]string) []uint64 { return slices.Sorted(maps.Keys(members)) }
 
-// membersHash distinguishes clusters that were bootstrapped with different replica IDs or from different backups. It
-// excludes the addresses, which may change. It is 0 for a replica that joined later.
+// membersHash returns a hash that distinguishes clusters that were bootstrapped with different replica IDs or from
+// different backups. It excludes the addresses, which may change. It is 0 for a replica that joined later.
 func (m marker) membersHash() uint64 {
 	if m.Joined {
 		return 0

@@ -60,9 +60,9 @@ func (s *shard) Membership(ctx context.Context) (raft.Membership, error) {
 	return m, nil
 }
 
-// Change implements raft.Engine. A replica is promoted only after a quorum of the voters has recorded it, so that two
-// copies of its directory cannot both get a vote.
-func (s *shard) Change(ctx context.Context, at uint64, c raft.Change) error {
+// Change implements raft.Engine. A replica is promoted only after a quorum of the voters has recorded the identity of
+// its data directory, so that two copies of its directory cannot both get a vote.
+func (s *shard) Change(ctx context.Context, configChangeID uint64, c raft.Change) error {
 	r := s.r
 	if !r.beginCall() {
 		return raft.ErrClosed
@@ -75,14 +75,14 @@ func (s *shard) Change(ctx context.Context, at uint64, c raft.Change) error {
 	)
 	switch c.Kind {
 	case raft.AddMember:
-		state, err = r.host.RequestAddNonVoting(s.id, c.Replica, target, at, r.requestTimeout(ctx))
+		state, err = r.host.RequestAddNonVoting(s.id, c.Replica, target, configChangeID, r.requestTimeout(ctx))
 	case raft.PromoteMember: // dragonboat requires the target that the member was added with
 		if err := r.checkKnownToQuorum(ctx, c.Replica, s.Members()); err != nil {
 			return err
 		}
-		state, err = r.host.RequestAddReplica(s.id, c.Replica, target, at, r.requestTimeout(ctx))
+		state, err = r.host.RequestAddReplica(s.id, c.Replica, target, configChangeID, r.requestTimeout(ctx))
 	case raft.RemoveMember:
-		state, err = r.host.RequestDeleteReplica(s.id, c.Replica, at, r.requestTimeout(ctx))
+		state, err = r.host.RequestDeleteReplica(s.id, c.Replica, configChangeID, r.requestTimeout(ctx))
 	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", raft.ErrDropped, err)
@@ -90,8 +90,9 @@ func (s *shard) Change(ctx context.Context, at uint64, c raft.Change) error {
 	return r.awaitResult(ctx, state)
 }
 
-// checkKnownToQuorum guards this replica's own promotion. It shakes hands with all voters and requires a quorum to
-// accept. That fails if a quorum has already recorded another copy of this replica.
+// checkKnownToQuorum returns an error unless replica is this one, since a replica may promote only itself, and a quorum
+// of the voters accepts its handshake. A voter rejects the handshake if it has already recorded another copy of this
+// replica.
 func (r *Replica) checkKnownToQuorum(ctx context.Context, replica uint64, voters map[uint64]string) error {
 	if replica != r.id {
 		return fmt.Errorf("%w: only replica %d itself knows whether it is up to date", raft.ErrDropped, replica)
@@ -117,15 +118,15 @@ func (r *Replica) AnnounceAddress(ctx context.Context, replica uint64, address s
 	members, _ := r.registry.locatedMembers()
 	start := time.Now()
 	responded, _ := r.handshake(ctx, append(members, replica)) // learn what the members know about the replica
-	at, seen := r.registry.store.Address(replica), r.registry.store.EverConnected(replica)
+	knownAddress, seen := r.registry.store.Address(replica), r.registry.store.EverConnected(replica)
 	if replica == r.id {
-		at, seen = r.self.Address, true
+		knownAddress, seen = r.self.Address, true
 	}
 	record := r.registry.store.AddAddress
-	if seen && !hostport.Same(at, address) {
+	if seen && !hostport.Same(knownAddress, address) {
 		if replica == r.id || slices.Contains(responded, replica) || r.recentlySeen(replica, start) {
 			return fmt.Errorf("%w: replica %d reports the address %q, not %q: to move it, restart it with another Address",
-				ErrMember, replica, at, address)
+				ErrMember, replica, knownAddress, address)
 		}
 		record = r.registry.store.OverrideAddress
 	}
@@ -145,6 +146,7 @@ func (r *Replica) AnnounceAddress(ctx context.Context, replica uint64, address s
 	return nil
 }
 
+// Alive implements raft.Host. It reports the replicas that accept a handshake or were recently seen.
 func (r *Replica) Alive(ctx context.Context, replicas []uint64) map[uint64]bool {
 	alive := map[uint64]bool{r.id: true}
 	if !r.beginCall() {
@@ -164,11 +166,11 @@ func (r *Replica) Alive(ctx context.Context, replicas []uint64) map[uint64]bool 
 	return alive
 }
 
-// recentlySeen reports whether this replica, or a peer that it shook hands with, has received a message from replica
-// since two election timeouts before start. start is when a round of handshakes began, which may itself have taken
-// longer than that.
+// recentlySeen reports whether this replica, or a peer that it shook hands with, has received a message from replica no
+// earlier than two election timeouts before start. The window is measured from the start of a round of handshakes,
+// because the round itself may take longer than two election timeouts.
 func (r *Replica) recentlySeen(replica uint64, start time.Time) bool {
-	window := 2*r.electionTimeout + time.Since(start) // read first, so that a pause cannot widen the window
+	window := 2*r.electionTimeout + time.Since(start) // computed first, so that a process pause cannot widen it
 	ago := r.peers.SinceContact(replica)
 	return ago >= 0 && ago < window
 }
@@ -194,6 +196,7 @@ func (r *Replica) Addresses() map[uint64]string {
 	return all
 }
 
+// maxLevel returns the highest feature level (version of the log format) that a replica supports, or 0 if unknown.
 func (r *Replica) maxLevel(replica uint64) int {
 	if replica == r.id {
 		return int(r.self.Level)
@@ -213,12 +216,12 @@ func (r *Replica) wantsVote(replica uint64) bool {
 func (r *Replica) watchMembership() {
 	var unfinished partialRemovals
 	for {
-		var remind <-chan time.Time
+		var reannounce <-chan time.Time
 		if len(unfinished) > 0 {
-			remind = time.After(r.electionTimeout)
+			reannounce = time.After(r.electionTimeout)
 		}
 		select {
-		case <-remind:
+		case <-reannounce:
 			r.announceRemovals(unfinished)
 			continue
 		case <-r.registry.membershipChanged:
@@ -274,8 +277,8 @@ func (r *Replica) recordRemovals(removed map[uint64]bool) {
 	}
 }
 
-// handleOwnRemoval isolates this replica and reports its removal from the cluster. rejection is the peer's rejection
-// that revealed the removal, or nil if the replica learned of it from its groups.
+// handleOwnRemoval blocks all of this replica's Raft messages and reports its removal from the cluster. rejection is
+// the peer's rejection that revealed the removal, or nil if the replica learned of it from its groups.
 func (r *Replica) handleOwnRemoval(rejection *peer.Rejection) {
 	r.transport.isolated.Store(true)
 	r.mu.Lock()

@@ -32,8 +32,8 @@ func (r *Replica) probeNonVoters() {
 	}
 }
 
-// nonVoterResponses returns a synthetic heartbeat response from each known non-voter, for each shard that this replica
-// leads.
+// nonVoterResponses returns a synthetic heartbeat response from each known non-voter, for each shard (Raft group) that
+// this replica leads.
 //
 // A silent replica gets at most one per round, rotating through the shards. It may be dead, and each response can start
 // a snapshot transfer that blocks on dialing. Dragonboat runs only 64 transfers at a time, so these would starve live
@@ -42,17 +42,17 @@ func (r *Replica) nonVoterResponses(round int) (responses []raftpb.Message) {
 	shards := r.shardInfos()
 	slices.SortFunc(shards, func(a, b dragonboat.ShardInfo) int { return cmp.Compare(a.ShardID, b.ShardID) })
 	for id := range r.Addresses() {
-		var own []raftpb.Message
+		var perShard []raftpb.Message
 		for _, shard := range shards {
 			if _, votes := shard.Replicas[id]; shard.LeaderID == r.id && len(shard.Replicas) > 0 && !votes && id != r.id {
-				own = append(own, raftpb.Message{Type: raftpb.HeartbeatResp, ShardID: shard.ShardID, From: id, To: r.id, Term: shard.Term})
+				perShard = append(perShard, raftpb.Message{Type: raftpb.HeartbeatResp, ShardID: shard.ShardID, From: id, To: r.id, Term: shard.Term})
 			}
 		}
 		switch {
 		case r.recentlySeen(id, time.Now()):
-			responses = append(responses, own...)
-		case len(own) > 0 && !r.transport.snapshots.sendsTo(id):
-			responses = append(responses, own[round%len(own)])
+			responses = append(responses, perShard...)
+		case len(perShard) > 0 && !r.transport.snapshots.sendsTo(id):
+			responses = append(responses, perShard[round%len(perShard)])
 		}
 	}
 	return responses

@@ -5,8 +5,8 @@ import "time"
 const (
 	// pacedRoundCount is the number of rounds for which the longer delays apply after a paced proposal.
 	pacedRoundCount = 4
-	// minPacedDelay is the minimum batching delay for paced proposers. If the first proposal of a round arrives within
-	// maxPacedGap after the delay has expired, the delay starts again.
+	// minPacedDelay is the minimum batching delay for paced proposers. If the first proposal of a round arrives before
+	// the delay expires, or up to maxPacedGap later, the delay starts again.
 	minPacedDelay, maxPacedGap = 2 * time.Millisecond, 5 * time.Millisecond
 	// maxCongestion caps one round's contribution to the congestion estimate, since the round may span an election.
 	maxCongestion = 12 * time.Millisecond
@@ -14,8 +14,8 @@ const (
 
 // pacedRounds lengthens a proposalBatcher's delays so that paced proposers share a replication round. A paced proposer
 // is a replica that bundles the commands of many clients and pauses after each round. Such proposers return at about
-// the same time, but later than callers in a closed loop, so with the normal delays each would start its own round. The
-// batcher's mutex guards the fields.
+// the same time, but later than callers that propose again immediately, so with the normal delays each would start its
+// own round. The batcher's mutex guards the fields.
 type pacedRounds struct {
 	isPaced    func(entry []byte) bool // Config.IsPaced; may be nil
 	roundsLeft int                     // remaining rounds with the longer delays
@@ -31,6 +31,8 @@ func (p *pacedRounds) recordProposal(entry []byte) {
 	}
 }
 
+// recordRound updates the estimates with the duration of a completed round. fastest drifts upward, so that an old
+// minimum is eventually forgotten.
 func (p *pacedRounds) recordRound(took time.Duration) {
 	if p.fastest += p.fastest / 1024; p.fastest == 0 || took < p.fastest {
 		p.fastest = took

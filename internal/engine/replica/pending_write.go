@@ -5,13 +5,14 @@ import (
 	"time"
 )
 
-// PendingWrite implements raft.Host.
+// PendingWrite implements raft.Host. It returns how long a write to the log or to a metadata file has been in progress,
+// or 0.
 func (r *Replica) PendingWrite() time.Duration {
 	return max(r.transport.log.PendingWrite(), r.metadataProbe.pending(r.awaitMetadataWrites))
 }
 
-// awaitMetadataWrites blocks while peers.json, the marker or the boot history is being written, by acquiring the lock
-// that each write holds.
+// awaitMetadataWrites blocks while a metadata file (peers.json, quorumlock.json or lives.json) is being written. It
+// acquires the lock that each write holds; the two getters are called only because they take such a lock.
 func (r *Replica) awaitMetadataWrites() {
 	r.registry.store.Removed(r.id)
 	r.dir.matchingDiscovery()

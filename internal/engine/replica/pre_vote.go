@@ -12,7 +12,7 @@ import (
 
 // A tieBreaker makes split votes rare. When the pre-vote requests of two replicas cross, both can win the pre-vote and
 // campaign in the same term. The replica with the lower priority therefore delays the pre-vote grants that it receives,
-// until the other has had time to request its vote. See docs/design/engine.md.
+// until the other candidate has had time to request votes. See docs/design/engine.md.
 type tieBreaker struct {
 	deliver func(raftpb.MessageBatch) // passes messages to dragonboat
 
@@ -27,8 +27,8 @@ type preVote struct {
 	outrankedAt time.Time // when a request with a higher priority last arrived; zero if none has
 }
 
-// outranks reports whether pre-vote request a has priority over b. The more up-to-date log wins, since the other
-// candidate can vote for it, and then the lower replica ID.
+// outranks reports whether pre-vote request a has priority over b. The candidate with the more up-to-date log wins,
+// since the other can vote for it. With equal logs, the lower replica ID wins.
 func outranks(a, b *raftpb.Message) bool {
 	return a.Term == b.Term && cmp.Or(cmp.Compare(a.LogTerm, b.LogTerm), cmp.Compare(a.LogIndex, b.LogIndex), cmp.Compare(b.From, a.From)) > 0
 }
@@ -57,7 +57,8 @@ func (t *tieBreaker) record(request *raftpb.Message) {
 	sent[request.To] = &preVote{request: *request, sentAt: time.Now()}
 }
 
-// filterIncoming removes from an incoming batch the grants that it schedules for later delivery.
+// filterIncoming returns batch without the pre-vote grants that must be delayed, and schedules those for later
+// delivery.
 func (t *tieBreaker) filterIncoming(batch raftpb.MessageBatch) raftpb.MessageBatch {
 	batch.Requests = slices.DeleteFunc(batch.Requests, func(m raftpb.Message) bool {
 		switch {
@@ -82,8 +83,8 @@ func (t *tieBreaker) markOutranked(other raftpb.Message) {
 	}
 }
 
-// postpone schedules a grant for later delivery, in the envelope of batch, if its request was outranked. It reports
-// whether it did so.
+// postpone reports whether a grant responds to an outranked request. If so, it delivers the grant later, as the only
+// message of batch.
 func (t *tieBreaker) postpone(batch raftpb.MessageBatch, grant raftpb.Message) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

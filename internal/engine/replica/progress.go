@@ -74,9 +74,9 @@ func (p *progressTracker) positions(shard uint64) map[uint64]uint64 {
 	return positions
 }
 
-// restoring is like positions, but includes only followers that were sent a snapshot and have not yet acknowledged both
-// it and the index caughtUp.
-func (p *progressTracker) restoring(shard, caughtUp uint64) map[uint64]uint64 {
+// restoringPositions is like positions, but includes only followers that were sent a snapshot and are still catching
+// up. A follower has caught up once it has acknowledged the snapshot's index and the index passed as caughtUp.
+func (p *progressTracker) restoringPositions(shard, caughtUp uint64) map[uint64]uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	positions := make(map[uint64]uint64)
@@ -112,8 +112,8 @@ func (p *progressTracker) stopTiming() {
 	p.lastResponse = nil
 }
 
-// silence returns the time since a follower's last response. Other messages may still arrive from a follower that does
-// not receive this replica's messages.
+// silence returns the time since a follower's last response. Only responses count, because a follower that receives
+// nothing from this replica may still send other messages.
 func (p *progressTracker) silence(follower uint64) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -132,8 +132,8 @@ func (p *progressTracker) sortByProgress(shard uint64, followers []uint64) {
 	})
 }
 
-// TransferTargets implements raft.Engine. It sends no messages, since a leader has recent responses from every
-// reachable follower.
+// TransferTargets implements raft.Engine. It returns the other voters that were recently in contact, those with the
+// most complete log first. It sends no messages, since a leader has recent responses from every reachable follower.
 func (s *shard) TransferTargets() []uint64 {
 	r := s.r
 	others := slices.DeleteFunc(sortedIDs(s.Members()), func(id uint64) bool {

@@ -26,7 +26,7 @@ type proposalBatcher struct {
 
 	mu         sync.Mutex
 	pending    []raftpb.Entry
-	roundTag   uint64      // tag of the last proposal of the round in flight; 0 if there is none
+	roundTag   uint64      // tag (unique ID) of the last proposal of the round in flight; 0 if there is none
 	roundSize  int         // number of proposals in that round
 	roundStart time.Time   // when that round started
 	prevDemand int         // size of the last round plus the proposals that arrived during it
@@ -34,7 +34,7 @@ type proposalBatcher struct {
 	deadline   time.Time   // between rounds, when to stop waiting
 	timer      *time.Timer // runs while pending is not empty
 
-	pacedRounds
+	pacedRounds // lengthens the delays for proposers that pause between rounds
 }
 
 // add queues a proposal, and starts a round unless there is a reason to wait.

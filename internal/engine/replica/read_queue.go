@@ -37,7 +37,7 @@ func newReadQueue(groups int, read func(context.Context) error, overdue func() t
 	return &readQueue{read: read, overdue: overdue, permits: make(chan struct{}, max(1, maxReadsInFlight/groups))}
 }
 
-// do returns the result of a request that was sent after the call.
+// do returns the result of a ReadIndex request that was sent after do was called.
 func (q *readQueue) do(ctx context.Context) error {
 	select {
 	case q.permits <- struct{}{}:

@@ -22,17 +22,17 @@ type registry struct {
 	configured map[uint64]string // from Options.Members
 	contacts   map[uint64]string // from Options.Contacts
 	store      *peer.Store       // the peer store, which has the advertised addresses
-	initial    map[uint64]string // from the first start
+	initial    map[uint64]string // the initial members, as stored in the data directory
 	listed     []string          // Options.Peers
 
 	membershipChanged chan struct{} // signaled when the membership may have changed
 	memberAdded       chan struct{} // signaled when a member was added
 
 	mu           sync.RWMutex
-	removedFrom  map[uint64]bool            // shards from which this replica is known to be removed
+	removedFrom  map[uint64]bool            // shards (Raft groups) from which this replica is known to be removed
 	known        map[raftio.NodeInfo]string // each group's members, with the address that dragonboat sees
-	addressIndex map[uint64]int             // selects the candidate address to dial next
-	discovered   map[uint64]string          // listed address at which a replica responded, until its handshake
+	addressIndex map[uint64]int             // by replica, the index of the candidate address to dial next
+	discovered   map[uint64]string          // where in Options.Peers a replica responded; kept until its handshake
 }
 
 var (
@@ -101,8 +101,8 @@ func (r *registry) isRemovedFrom(shard uint64) bool {
 	return r.removedFrom[shard]
 }
 
-// locatedMembers returns the voters and non-voters of all shards whose address is known, and whether that is all of
-// them.
+// locatedMembers returns the members whose address is known, voting or not, across all shards. complete reports whether
+// every member's address is known.
 func (r *registry) locatedMembers() (members []uint64, complete bool) {
 	r.mu.RLock()
 	all := make(map[uint64]bool)
@@ -190,8 +190,9 @@ func (r *registry) clearDiscovered(replica uint64) {
 	delete(r.discovered, replica)
 }
 
-// trustedAddresses returns the addresses whose hosts a replica's TLS certificate is verified against. They exclude its
-// advertised address; otherwise any certificate holder could impersonate any replica.
+// trustedAddresses returns the configured addresses of a replica, against which its TLS certificate is verified. They
+// exclude the address that the replica itself advertised; otherwise any certificate holder could impersonate any
+// replica.
 func (r *registry) trustedAddresses(replica uint64) []string {
 	if len(r.listed) > 0 { // any replica may run at any listed address
 		return r.listed

@@ -14,8 +14,9 @@ func probeTimeout(election time.Duration) time.Duration {
 	return max(election*3/4, minHandshakeTimeout(election))
 }
 
-// probeBeforeBootstrap contacts the configured peers before this replica first participates, and returns an error if
-// their rejections show that it must not start. Peers that do not respond within probeTimeout are ignored.
+// probeBeforeBootstrap contacts the configured peers before this replica first participates (exchanges Raft messages),
+// and returns an error if their rejections show that it must not start. Peers that do not respond within probeTimeout
+// are ignored.
 func (r *Replica) probeBeforeBootstrap(cfg Config) error {
 	var (
 		accepted                  []uint64
@@ -50,8 +51,9 @@ func (r *Replica) probeBeforeBootstrap(cfg Config) error {
 	return nil
 }
 
-// reprobeInitialMembers checks whether a later member now runs at an initial member's address. It may have been down
-// during probeBeforeBootstrap. The transport reports all other rejections to handleRejection.
+// reprobeInitialMembers returns an error if a replica that was added later now runs at an initial member's address.
+// That replica may have been down during probeBeforeBootstrap. The transport reports all other rejections to
+// handleRejection.
 func (r *Replica) reprobeInitialMembers() error {
 	accepted, rejections := r.handshake(context.Background(), r.otherInitialMembers())
 	for _, rejection := range rejections {
@@ -67,9 +69,9 @@ func (r *Replica) isWrongReplica(rejection *peer.Rejection, accepted []uint64) b
 	return !r.dir.selfHealing && rejection.Code == peer.CodeReplica && rejection.By != r.id && (len(accepted) == 0 || !r.anyInitialMemberRemoved())
 }
 
-// anyInitialMemberRemoved reports whether this replica has learned that an initial member was removed. A peer that
-// reported the removal and accepted the handshake belongs to the cluster, and knows this replica as a member that never
-// started. Another replica may then legitimately use the removed member's address.
+// anyInitialMemberRemoved reports whether this replica has learned that an initial member was removed. If so, another
+// replica may legitimately use the removed member's address. The peer that accepted the handshake and reported the
+// removal belongs to the cluster, and knows this replica as a member that never started.
 func (r *Replica) anyInitialMemberRemoved() bool {
 	return slices.ContainsFunc(sortedIDs(r.dir.marker.InitialMembers), r.registry.store.Removed)
 }
@@ -129,13 +131,14 @@ func (r *Replica) handleRejection(rejection *peer.Rejection) {
 	}
 }
 
-// evaluateRejection decides whether a rejection is fatal. If so, it returns the failure and the callback to report it
-// to, only once for each kind of failure.
+// evaluateRejection returns an error if a rejection is fatal, along with the callback to report it to. It returns each
+// kind of failure only once.
 //
-// One peer that knows this replica under a different disk ID is enough. A bootstrap conflict requires most of the
-// remaining initial members, so that misconfigured replicas cannot stop the others. Replicas that were added later do
-// not count, since there may be any number of them, and a conflict never stops a replica that joined. The membership in
-// the log is not used, because it is outdated just after a start.
+// One peer that knows this replica under a different disk ID (the identifier of its data directory) is enough. A
+// conflicting bootstrap configuration is fatal only if more than half of the other initial members report it, so that
+// misconfigured replicas cannot stop the others. Replicas that were added later do not count, since there may be any
+// number of them, and a conflict never stops a replica that joined. The membership in the log is not used, because it
+// is outdated just after a start.
 func (r *Replica) evaluateRejection(rejection *peer.Rejection) (notify func(error), err error) {
 	conflict := r.checkBootstrapConflicts()
 	r.mu.Lock()

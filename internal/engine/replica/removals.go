@@ -8,7 +8,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
-// partialRemovals maps each replica that was removed from some shards, but not from all, to those shards.
+// partialRemovals maps each replica that was removed from only some shards (Raft groups) to the IDs of those shards.
 type partialRemovals map[uint64][]uint64
 
 // readRemovals reads the committed membership of every shard. It returns the replicas that were removed from all

@@ -8,7 +8,7 @@ import (
 )
 
 // repeatWindow is the time after an acknowledgment within which an identical one is assumed to respond to a commit
-// notice.
+// notice (see ackFilter).
 const repeatWindow = 20 * time.Millisecond
 
 // An ackFilter saves a quarter of the messages of a replication round. After entries commit, the leader sends an empty

@@ -33,10 +33,10 @@ type Replica struct {
 
 	timeouts struct{ handshake, readRemovals raft.Timeout }
 
-	forwarder     *forwarder
-	delays        delayTracker
-	metadataProbe lockProbe
-	repeater      heartbeatRepeater
+	forwarder     *forwarder        // sends proposals to the leader, and tracks them until they are applied
+	delays        delayTracker      // the latencies that the replicas report
+	metadataProbe lockProbe         // detects stalled writes of metadata files
+	repeater      heartbeatRepeater // prevents election timeouts under CPU starvation
 
 	slackFunc func(waits int) time.Duration // Config.SchedulingSlack
 
@@ -64,11 +64,11 @@ type Replica struct {
 	running          bool          // startup is complete, so rejections are reported
 	closeDone        chan struct{} // closed when Close has finished
 	closeErr         error
-	leftEpochs       map[uint64]uint64 // epoch of each peer's last leave notice
+	leftEpochs       map[uint64]uint64 // by peer, the epoch (start number) at which it last announced a shutdown
 	bootstrap        bootstrapState
 	startRejected    bool            // a peer rejected the first start
-	wiped            bool            // permanently isolated because of its disk ID or a rollback
-	failure          error           // why failPermanently isolated the replica
+	wiped            bool            // barred from Raft traffic: the directory was wiped or rolled back
+	failure          error           // the error passed to failPermanently
 	removed          bool            // removed from the cluster
 	loggedRejections map[string]bool // texts of the rejections already logged
 }
@@ -97,7 +97,8 @@ func Open(cfg Config, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Id
 	return r, id, nil
 }
 
-// discoveryLevel is the feature level of the first release that can bootstrap from Options.Peers.
+// discoveryLevel is the feature level (version of the log format) of the first release that can bootstrap from
+// Options.Peers.
 const discoveryLevel = 10
 
 func newReplica(cfg Config, dir *directory, m []raft.StateMachine, ev raft.Events) *Replica {
@@ -107,7 +108,7 @@ func newReplica(cfg Config, dir *directory, m []raft.StateMachine, ev raft.Event
 		reporter:         &reporter{logger: cfg.Logger, onFatal: cfg.OnFatal},
 		events:           ev,
 		electionTimeout:  cfg.ElectionTimeout,
-		tick:             tickOf(cfg.ElectionTimeout),
+		tick:             tickInterval(cfg.ElectionTimeout),
 		bootstrapWait:    peer.AnnounceTime(cfg.ElectionTimeout),
 		dir:              dir,
 		closing:          make(chan struct{}),

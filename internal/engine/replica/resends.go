@@ -44,7 +44,8 @@ func (f *resendFilter) isEarlyResend(m *raftpb.Message, roundTrip func() time.Du
 	return false
 }
 
-// repeats reports whether s starts with the same entries as last, or has neither entries nor a newer commit index.
+// repeats reports whether s is a resend of last: it starts with the same entries, or it is empty and has the same last
+// index and commit index.
 func (s sentReplicate) repeats(last sentReplicate) bool {
 	if s.term != last.term {
 		return false

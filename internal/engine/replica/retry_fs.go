@@ -115,8 +115,9 @@ func (r *retryFS) RemoveAll(name string) error {
 	})
 }
 
-// removePendingState removes the state file from dir if dir is a pending snapshot, which the log may not have recorded.
-// If the pending flag were removed first, a crash could leave a snapshot that looks as if the log had lost its record.
+// removePendingState removes the snapshot's data file from dir if dir still has the flag file that marks it as pending
+// (possibly not recorded in the log). If the flag were removed first, a crash could leave an unflagged snapshot that
+// the log does not record, and the next start would conclude that the log is damaged.
 func (r *retryFS) removePendingState(dir string) error {
 	if !snapshotDirPattern.MatchString(filepath.Base(dir)) {
 		return nil
@@ -135,11 +136,11 @@ func (r *retryFS) syncDir(dir string) error {
 	if runtime.GOOS == "windows" {
 		return nil
 	}
-	names, err := r.FS.OpenDir(dir)
+	f, err := r.FS.OpenDir(dir)
 	if err != nil {
 		return err
 	}
-	return errors.Join(names.Sync(), names.Close())
+	return errors.Join(f.Sync(), f.Close())
 }
 
 // List implements vfs.FS.

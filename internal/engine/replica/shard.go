@@ -81,16 +81,16 @@ func (s *shard) Propose(ctx context.Context, entry []byte) error {
 }
 
 // barrierTimeout returns the timeout of a ReadIndex request. It allows for a follower's round trip to the leader and
-// the leader's round trip to a quorum. It follows the measured round-trip time instead of growing on expiry, because
-// most expired reads were lost, and their retries should not wait longer. A read waits for a CPU at both ends, and the
-// slower end counts.
+// the leader's round trip to a quorum. It follows the measured round-trip time, up to eight election timeouts. It does
+// not grow on expiry, because most expired reads were lost, and their retries should not wait longer. The larger of the
+// scheduling delays here and at the leader is added on top.
 func (s *shard) barrierTimeout() time.Duration {
 	r := s.r
-	waits := r.schedulingSlack(raft.ReadWaits)
+	slack := r.schedulingSlack(raft.ReadWaits)
 	if leader := s.proposalTarget(); leader != r.id {
-		waits = max(waits, raft.ReadWaits*min(r.delays.scheduling(leader), r.electionTimeout))
+		slack = max(slack, raft.ReadWaits*min(r.delays.scheduling(leader), r.electionTimeout))
 	}
-	return min(r.electionTimeout+2*r.peers.LongestRoundTrip(), 8*r.electionTimeout) + waits
+	return min(r.electionTimeout+2*r.peers.LongestRoundTrip(), 8*r.electionTimeout) + slack
 }
 
 func (s *shard) Barrier(ctx context.Context) error { return s.reads.do(ctx) }
@@ -204,7 +204,7 @@ func (s *shard) Transfer(ctx context.Context, to uint64) error {
 	}
 	s.transferTarget.Store(to)
 	defer s.transferTarget.CompareAndSwap(to, 0)
-	s.redirect(ctx, to)
+	s.redirectTransfer(ctx, to)
 	ticker := time.NewTicker(r.electionTimeout)
 	defer ticker.Stop()
 	for {
@@ -292,7 +292,7 @@ func (s *shard) roundTrip() time.Duration {
 		return r.peers.RoundTrip(leader)
 	}
 	if longest := r.peers.LongestRoundTrip(); longest < r.electionTimeout/100 {
-		return longest // called for every read, whose cost listing the voters would double
+		return longest // fast path: listing the voters would double the cost of every read
 	}
 	voters := s.Members()
 	known := []time.Duration{0} // the leader's round trip to itself

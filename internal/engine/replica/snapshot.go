@@ -38,7 +38,7 @@ var errSnapshotDamaged = errors.New("the file is damaged")
 // snapshotFile returns the file in a snapshot's directory that holds the state.
 func snapshotFile(dir string) string { return filepath.Join(dir, filepath.Base(dir)+".gbsnap") }
 
-// anySnapshot returns the directory of any one snapshot below the directory engine, or "" if there is none.
+// anySnapshot returns the directory of any one snapshot below dragonboat's root directory, or "" if there is none.
 func anySnapshot(engine string) (found string, err error) {
 	err = filepath.WalkDir(engine, func(path string, d fs.DirEntry, err error) error {
 		if errors.Is(err, fs.ErrNotExist) {
@@ -117,7 +117,7 @@ func readSnapshotHeader(r io.Reader) (raftpb.SnapshotHeader, error) {
 func sumBlocks(r io.Reader) ([]byte, error) {
 	block := make([]byte, snapshotBlockSize+4)
 	var sums []byte
-	for at := 0; ; at++ {
+	for i := 0; ; i++ {
 		n, err := io.ReadFull(r, block)
 		if errors.Is(err, io.EOF) {
 			return crc(sums), nil
@@ -126,7 +126,7 @@ func sumBlocks(r io.Reader) ([]byte, error) {
 			return nil, err
 		}
 		if n <= 4 || !bytes.Equal(crc(block[:n-4]), block[n-4:n]) {
-			return nil, fmt.Errorf("%w: the checksum of block %d is wrong", errSnapshotDamaged, at)
+			return nil, fmt.Errorf("%w: the checksum of block %d is wrong", errSnapshotDamaged, i)
 		}
 		sums = append(sums, block[n-4:n]...)
 	}

@@ -59,7 +59,7 @@ func (c *snapshotConn) SendChunk(chunk raftpb.Chunk) error {
 		return errIsolated
 	}
 	c.transport.progress.recordSnapshot(chunk.ShardID, chunk.ReplicaID, chunk.Index)
-	if c.transfer.group == nil { // first chunk: GetSnapshotConnection does not learn the group
+	if c.transfer.group == nil { // only the first chunk reveals the Raft group
 		var err error
 		if c.needed, err = c.transfer.acquireGroup(c.ctx, &chunk); err != nil {
 			return err

@@ -24,7 +24,8 @@ func (n *snapshotNotices) receive(election time.Duration) {
 	n.last = time.Now()
 }
 
-// CatchingUp implements raft.Host. It requires two notices, so that a transfer that is about to finish does not count.
+// CatchingUp implements raft.Host. It reports whether notices keep arriving. It requires two of them, so that a
+// transfer that is about to finish does not count.
 func (r *Replica) CatchingUp() bool {
 	n := &r.transport.notices
 	n.mu.Lock()

@@ -31,9 +31,9 @@ func (d *directory) snapshotsDir(node raftio.NodeInfo) string {
 		fmt.Sprintf("snapshot-%d-%d", node.ShardID, node.ReplicaID))
 }
 
-// checkStored verifies that the log, which is on the file system disk, is consistent with each group's snapshots. It
-// runs before a start writes anything, so that a rejected directory can still be repaired.
-func (d *directory) checkStored(disk vfs.FS) error {
+// checkLogAndSnapshots verifies that the log is consistent with each group's snapshots. disk is the file system that
+// holds the log. It runs before a start writes anything, so that a rejected directory can still be repaired.
+func (d *directory) checkLogAndSnapshots(disk vfs.FS) error {
 	log, err := raftlog.OpenReadOnly(disk, filepath.Join(d.hostDir(), raftlog.Directory))
 	if err != nil {
 		return d.damageError(err)
@@ -99,9 +99,9 @@ func (d *directory) recordedSnapshot(log *raftlog.Store, node raftio.NodeInfo) (
 	return record.Index, file, nil
 }
 
-// checkSnapshotDir returns an error unless the snapshot in dir is consistent, allowing for crashes, with a log whose
-// newest snapshot has the index recorded.
-func (d *directory) checkSnapshotDir(dir string, recorded uint64) error {
+// checkSnapshotDir returns an error if the snapshot in dir contradicts the log in a way that no crash explains.
+// recordedIndex is the index of the newest snapshot that the log records.
+func (d *directory) checkSnapshotDir(dir string, recordedIndex uint64) error {
 	index, err := snapshotIndex(dir)
 	if err != nil {
 		return d.damageError(err)
@@ -113,13 +113,13 @@ func (d *directory) checkSnapshotDir(dir string, recorded uint64) error {
 		if content, ok := parseFlagFile(raw); ok && safeDecode(func() error { return pending.Unmarshal(content) }) == nil && pending.Index == index {
 			return nil
 		}
-		if index == recorded {
+		if index == recordedIndex {
 			return fmt.Errorf("%w: %s is damaged. The log has what it held, so delete that file", ErrDirectory, flag)
 		}
 		return fmt.Errorf("%w: %s is damaged. The log does not use that snapshot, so delete %s", ErrDirectory, flag, dir)
 	case !errors.Is(err, fs.ErrNotExist):
 		return d.damageError(err)
-	case index <= recorded:
+	case index <= recordedIndex:
 		return nil
 	}
 	file := snapshotFile(dir)

@@ -17,18 +17,18 @@ import (
 const maxSnapshotsAtOnce = 4
 
 // snapshotTransfers limits outgoing snapshot transfers, and tracks the progress of transfers in both directions for
-// Status.
+// status reports.
 type snapshotTransfers struct {
 	mu        sync.Mutex // leaf lock
 	followers map[uint64]*snapshotQueue
-	incoming  map[uint64]incomingSnapshot // by shard
+	incoming  map[uint64]incomingSnapshot // by shard (Raft group)
 }
 
 // A snapshotQueue tracks the transfers to one follower. It exists only while there is at least one.
 type snapshotQueue struct {
-	permits     chan struct{} // semaphore for the running transfers
-	transfers   int           // number of running and waiting transfers
-	since       time.Time
+	permits     chan struct{}              // semaphore for the running transfers
+	transfers   int                        // number of running and waiting transfers
+	since       time.Time                  // when the queue was created
 	done, total uint64                     // acknowledged and total bytes of the started transfers
 	groups      map[uint64]*groupTransfers // by shard
 }
@@ -39,6 +39,7 @@ type groupTransfers struct {
 	confirmed uint64        // index of the last snapshot that the follower acknowledged
 }
 
+// An outgoingSnapshot is one transfer to a follower.
 type outgoingSnapshot struct {
 	tracker  *snapshotTransfers
 	follower uint64
@@ -46,6 +47,7 @@ type outgoingSnapshot struct {
 	group    *groupTransfers // nil until acquireGroup has succeeded
 }
 
+// An incomingSnapshot is the progress of a transfer to this replica.
 type incomingSnapshot struct {
 	from        uint64
 	at          time.Time // arrival time of the last chunk

@@ -22,7 +22,8 @@ import (
 )
 
 const (
-	// The layout of the log on disk, which can never change for an existing directory.
+	// Dragonboat's numbers of execution workers and log partitions. They determine the layout of the log on disk, so
+	// they can never change for an existing directory.
 	execShards = 1
 	logShards  = 1
 
@@ -31,11 +32,11 @@ const (
 )
 
 // start brings up the replica: the listener, the directory, the transport, dragonboat and the background loops. It
-// binds the port before it writes anything. No Raft message passes until the marker records that dragonboat's files are
-// initialized.
+// binds the port before it writes anything. No Raft message passes until the marker (the file that identifies the
+// directory's replica) records that dragonboat's files are initialized.
 func (r *Replica) start(cfg Config) error {
 	if r.dir.marker.State == stateBootstrapped {
-		if err := r.dir.checkStored(logDisk(cfg)); err != nil {
+		if err := r.dir.checkLogAndSnapshots(logDisk(cfg)); err != nil {
 			return err
 		}
 	}
@@ -79,20 +80,20 @@ func (r *Replica) start(cfg Config) error {
 	if !r.running {
 		return r.failure
 	}
-	waits := bootstrapping && !r.dir.marker.Joined && !r.dir.selfHealing && (r.recentlyIgnoredRejection() || !r.mayBootstrap())
-	if !waits {
+	awaitsBootstrap := bootstrapping && !r.dir.marker.Joined && !r.dir.selfHealing && (r.recentlyIgnoredRejection() || !r.mayBootstrap())
+	if !awaitsBootstrap {
 		if err := r.startParticipating(); err != nil {
 			return err
 		}
 	}
 	r.peers.Announce(slices.Concat(sortedIDs(r.dir.marker.InitialMembers), sortedIDs(cfg.Contacts)), r.registry)
-	r.startLoops(&cfg, waits)
+	r.startLoops(&cfg, awaitsBootstrap)
 	return nil
 }
 
 // startLoops starts the goroutines that run until the replica is closed. waits is true if the replica must still wait
 // to bootstrap.
-func (r *Replica) startLoops(cfg *Config, waits bool) {
+func (r *Replica) startLoops(cfg *Config, awaitsBootstrap bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.closed {
@@ -101,7 +102,7 @@ func (r *Replica) startLoops(cfg *Config, waits bool) {
 		r.workers.Go(r.livenessReportLoop)
 		r.workers.Go(r.probeNonVoters)
 		r.workers.Go(r.compactLoop)
-		if waits {
+		if awaitsBootstrap {
 			r.workers.Go(r.awaitBootstrap)
 		}
 		if r.dir.selfHealing {
@@ -241,7 +242,7 @@ func logDisk(cfg Config) vfs.FS {
 // logStore returns the factory of the log store. The store copes with a lack of file descriptors itself, so its file
 // system must not block and retry as retryFS does.
 func (r *Replica) logStore(cfg Config) raftlog.Factory {
-	return raftlog.Factory{FS: logDisk(cfg), SegmentSize: cfg.SegmentSize, ReadSkips: &r.transport.flow.passes, OnSync: r.onLogSync,
+	return raftlog.Factory{FS: logDisk(cfg), SegmentSize: cfg.SegmentSize, ReadSkips: &r.transport.flow.readSkips, OnSync: r.onLogSync,
 		OnOpen: func(s *raftlog.Store) { r.transport.log = s }}
 }
 
@@ -285,17 +286,18 @@ func (s *shard) start(cfg Config, bootstrapping bool) error {
 	return nil
 }
 
-// tickOf returns dragonboat's tick interval. An idle replica wakes at every tick, so the interval is as long as
-// possible. See "Ticks and heartbeats" in docs/design/engine.md.
-func tickOf(election time.Duration) time.Duration {
+// tickInterval returns dragonboat's tick interval. An idle replica wakes at every tick, so the interval is as long as
+// elections allow. See "Ticks and heartbeats" in docs/design/engine.md.
+func tickInterval(election time.Duration) time.Duration {
 	return min(election/11, 100*time.Millisecond).Truncate(time.Millisecond)
 }
 
 // ticks converts Options.ElectionTimeout to dragonboat's election timeout and heartbeat interval, in ticks. Dragonboat
 // randomizes each replica's timeout between election and 2*election-1 ticks. Options.ElectionTimeout is thus the
-// longest timeout, and an election that is repeated after a split vote still ends within 1.5 times that.
+// longest timeout, and an election that is repeated after a split vote still ends within 1.5 times that. Heartbeats are
+// at most a fifth of it apart, so a follower can miss one without campaigning.
 func ticks(timeout time.Duration) (election, heartbeat uint64) {
-	all := uint64(timeout / tickOf(timeout))
+	all := uint64(timeout / tickInterval(timeout))
 	return (all + 1) / 2, all / 5
 }
 

@@ -90,7 +90,8 @@ func (s *Stopped) replay(node raftio.NodeInfo, m raft.StateMachine) (index, term
 	return index, max(term, ss.Term), err
 }
 
-// openStoppedDirectory reads the marker of a replica that is not running, and locks its directory.
+// openStoppedDirectory locks the directory of a replica that is not running, and reads the marker file that identifies
+// the replica.
 func openStoppedDirectory(dir string) (*directory, error) {
 	path, err := resolvePath(dir)
 	if err != nil {
@@ -148,7 +149,7 @@ func findDirectory(root, name string) (found string, err error) {
 	return found, err
 }
 
-// replayLog applies the entries after index from, and returns the index and the term of the last entry.
+// replayLog applies the entries whose index is greater than from, and returns the index and the term of the last entry.
 func replayLog(log *raftlog.Store, node raftio.NodeInfo, from uint64, m raft.StateMachine) (index, term uint64, err error) {
 	index = from
 	state, err := log.ReadRaftState(node.ShardID, node.ReplicaID, index)

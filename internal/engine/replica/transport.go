@@ -26,7 +26,7 @@ const (
 
 	kindGroupProposal = peer.KindUser + 3 // a proposal for another group: the shard ID, then the entry
 
-	kindLeaveNotice    = peer.KindUser + 4 // the sender is shutting down: its epoch
+	kindLeaveNotice    = peer.KindUser + 4 // the sender is shutting down: its epoch (the number of its start)
 	kindLivenessReport = peer.KindUser + 5 // the leader's last contact with each voter: see livenessReport
 	kindRemoved        = peer.KindUser + 6 // the IDs of the shards that the receiver was removed from
 	kindDelays         = peer.KindUser + 7 // the sender's raft.Delays as JSON
@@ -44,7 +44,7 @@ var (
 // both directions. The Replica owns the peer.Transport, so Start and Close do nothing.
 type raftTransport struct {
 	self       uint64
-	shardCount uint64 // shard IDs run from 1 to shardCount
+	shardCount uint64 // the IDs of the shards (Raft groups) run from 1 to shardCount
 	peers      *peer.Transport
 	registry   *registry
 	logger     *slog.Logger
@@ -58,8 +58,9 @@ type raftTransport struct {
 
 	deploymentID uint64 // dragonboat's cluster identifier
 
-	// isolated blocks all messages. It is set once this replica has been removed, or rejected as wiped. Other peers may
-	// not know that yet, so the replica must stop itself from voting and acknowledging.
+	// isolated blocks all messages. It is set once this replica has been removed, or rejected because its data
+	// directory was wiped or rolled back. Other peers may not know that yet, so the replica must stop itself from
+	// voting and acknowledging.
 	isolated atomic.Bool
 
 	log         *raftlog.Store // set before peers.Open lets messages pass
@@ -151,7 +152,7 @@ func (t *raftTransport) receive(from uint64, kind peer.Kind, payload []byte) err
 		}
 		rule := validateChunk(&chunk)
 		if chunk.From != from || chunk.ReplicaID != t.self || !t.hasShard(chunk.ShardID) {
-			rule = ruleAddressed
+			rule = ruleCorrectAddressing
 		}
 		if rule != "" {
 			return t.rejectInvalid(from, "part of a snapshot", rule)
@@ -197,7 +198,7 @@ func (t *raftTransport) decodeBatch(from uint64, kind peer.Kind, payload []byte)
 		m := &batch.Requests[i]
 		rule := validateMessage(m)
 		if m.From != from || m.To != t.self || !t.hasShard(m.ShardID) {
-			rule = ruleAddressed
+			rule = ruleCorrectAddressing
 		}
 		if rule != "" {
 			return batch, t.rejectInvalid(from, fmt.Sprintf("%s (%d)", m.Type, int32(m.Type)), rule)
@@ -206,16 +207,17 @@ func (t *raftTransport) decodeBatch(from uint64, kind peer.Kind, payload []byte)
 	return batch, nil
 }
 
-const ruleAddressed = "a message is from its sender, to this replica, of a group that exists"
+// ruleCorrectAddressing and ruleNoPanic are rules that a valid message satisfies. The violated rule is logged.
+const ruleCorrectAddressing = "a message is from its sender, to this replica, of a group that exists"
 
-const rulePanics = "the engine does not panic over a message"
+const ruleNoPanic = "the engine does not panic over a message"
 
-// deliverSafely runs call, which passes a validated message to dragonboat. A panic on this goroutine only closes the
-// connection.
+// deliverSafely runs call, which passes a validated message to dragonboat. It converts a panic to an error, which only
+// closes the connection.
 func (t *raftTransport) deliverSafely(from uint64, kind string, call func() error) error {
 	var callErr error
 	if err := recoverMessagePanic(func() error { callErr = call(); return nil }); err != nil {
-		return fmt.Errorf("%w: %w", t.rejectInvalid(from, kind, rulePanics), err)
+		return fmt.Errorf("%w: %w", t.rejectInvalid(from, kind, ruleNoPanic), err)
 	}
 	return callErr
 }
@@ -293,9 +295,9 @@ func (c *messageConn) SendMessageBatch(batch raftpb.MessageBatch) error {
 		return err
 	}
 	c.link.Send(c.ctx, kind, payload)
-	if account := c.transport.livenessReport.Load(); account != nil && account != c.sentReport {
-		c.sentReport = account
-		c.link.Send(c.ctx, kindLivenessReport, *account)
+	if report := c.transport.livenessReport.Load(); report != nil && report != c.sentReport {
+		c.sentReport = report
+		c.link.Send(c.ctx, kindLivenessReport, *report)
 	}
 	return nil
 }
@@ -303,7 +305,8 @@ func (c *messageConn) SendMessageBatch(batch raftpb.MessageBatch) error {
 // maxRetainedBuffer is the largest buffer kept between messages.
 const maxRetainedBuffer = 1 << 20
 
-func marshal(buf *[]byte, size int, to func([]byte) (int, error)) ([]byte, error) {
+// marshal calls encode with a buffer of the given size, and returns the encoded bytes. It reuses *buf if possible.
+func marshal(buf *[]byte, size int, encode func([]byte) (int, error)) ([]byte, error) {
 	b := *buf
 	if cap(b) < size {
 		b = make([]byte, size)
@@ -311,7 +314,7 @@ func marshal(buf *[]byte, size int, to func([]byte) (int, error)) ([]byte, error
 	if size <= maxRetainedBuffer {
 		*buf = b
 	}
-	n, err := to(b[:size])
+	n, err := encode(b[:size])
 	return b[:n], err
 }
 

@@ -14,10 +14,10 @@ import (
 // minFirstChunkSize is the size of dragonboat's snapshot header, which the first chunk must contain.
 const minFirstChunkSize = 1024
 
-// validateMessage returns the rule that an incoming Raft message violates, or "" if it is valid. Dragonboat trusts its
-// peers and panics, often bypassing OnFatal, on messages that it would never send itself. Only rules that depend on the
-// message alone are checked here; docs/design/engine.md lists the remaining risks. The function allocates only for
-// configuration changes.
+// validateMessage returns the rule that an incoming Raft message violates, or "" if it is valid. A rule is a logged
+// sentence that states what valid messages satisfy. Dragonboat trusts its peers and panics, often bypassing
+// OnFatal, on messages that it would never send itself. Only rules that depend on the message alone are checked here;
+// docs/design/engine.md lists the remaining risks. The function allocates only for configuration changes.
 func validateMessage(m *raftpb.Message) (rule string) {
 	if m.Snapshot.Index != 0 || m.Snapshot.Term != 0 {
 		return "a snapshot travels in parts"
@@ -87,7 +87,7 @@ func validateReplicate(m *raftpb.Message) string {
 	return validateEntries(m.Entries)
 }
 
-const ruleKeyed = "a proposal has a client and a key"
+const ruleClientAndKey = "a proposal has a client and a key"
 
 // validateEntries checks the fields that dragonboat decodes when it applies the entries. An invalid entry that reached
 // the log would crash every replica, again at each restart.
@@ -103,14 +103,14 @@ func validateEntries(entries []raftpb.Entry) string {
 				return "a proposal is encoded"
 			}
 			if e.ClientID != 0 && e.Key == 0 {
-				return ruleKeyed
+				return ruleClientAndKey
 			}
 		case raftpb.EncodedEntry:
 			if len(e.Cmd) < 2 || e.Cmd[0] != 0 {
 				return "a proposal is of version 0, and not compressed"
 			}
 			if e.ClientID == 0 || e.Key == 0 {
-				return ruleKeyed
+				return ruleClientAndKey
 			}
 		case raftpb.ConfigChangeEntry:
 			var change raftpb.ConfigChange
@@ -161,7 +161,7 @@ func validateChunk(c *raftpb.Chunk) string {
 
 // detectLostEntries returns a rejection of this replica if a heartbeat in batch proves that its log lacks entries that
 // it has acknowledged. That happens if the directory is rolled back to a copy taken during the same start, which the
-// boot history cannot reveal.
+// list of starts that peers compare in handshakes cannot reveal.
 //
 // A heartbeat carries the lower of the commit index and the last index that this replica acknowledged to the leader in
 // its term. That entry is committed and was on disk here before it was acknowledged, and neither truncation nor a

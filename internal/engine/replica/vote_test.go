@@ -119,7 +119,7 @@ func testReplicaCopiedTakesNoVote(t *testing.T) {
 // What docs/design/engine.md says of ticks and heartbeats holds for every timeout.
 func TestTicks(t *testing.T) {
 	for timeout := 100 * time.Millisecond; timeout <= time.Minute; timeout += time.Millisecond {
-		tick := tickOf(timeout)
+		tick := tickInterval(timeout)
 		election, heartbeat := ticks(timeout)
 		shortest, longest := time.Duration(election-1)*tick, time.Duration(2*election-1)*tick
 		if longest > timeout || longest < timeout*4/5 || shortest < timeout*3/8 || time.Duration(2*heartbeat)*tick > shortest {
