@@ -24,14 +24,14 @@ const (
 )
 
 // Now returns the time since the machine booted, including time spent suspended. On Linux, Go's monotonic clock
-// excludes that time, so a holder that was suspended past the end of its lease would believe that it still holds the
-// lock.
+// excludes that time, so a lock holder that was suspended past the end of its lease would believe that it still holds
+// the lock.
 //
 // Every acquire and release calls Now, and the system call costs up to 2 µs. So for 5 ms after a reading, Now
 // extrapolates from it with the monotonic clock, provided that the wall clock has advanced equally: a suspension
-// advances only the wall clock. The extrapolated value is up to 50 µs ahead. That makes a local lease expire early, or,
-// if it timestamps a renewal, extends the local lease by that much, which is a thousandth of the safety margin of the
-// shortest lease.
+// advances only the wall clock. The extrapolated value is up to 50 µs ahead. In an expiry check, that error only ends
+// the holder's lease early. In the timestamp of a renewal, it extends the lease by up to 50 µs, a thousandth of the
+// safety margin of the shortest lease.
 //
 // time.Now does not read its two clocks atomically, so a call that is preempted between them can miss a suspension
 // shorter than maxCacheAge + maxClockDrift. The margin covers that too.

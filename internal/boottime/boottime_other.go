@@ -5,5 +5,6 @@ package boottime
 import "time"
 
 // Now returns the time since this process started, by Go's monotonic clock. On systems where that clock stops during a
-// suspension, a holder that resumes may believe for too long that it holds its lock. Fencing still rejects its token.
+// suspension, a lock holder that resumes may believe for too long that it holds its lock. A resource that checks
+// fencing tokens still rejects its stale token.
 func Now() time.Duration { return sinceStart() }

@@ -1,6 +1,7 @@
 // Package holdctx implements the contexts that are canceled when a hold (a held lock) ends. Their Err method checks the
 // lease against the clock, so it is accurate in a process that has just resumed from a suspension, before any timer has
-// fired. All modules share this package, so that the contexts of different kinds of holds can be nested.
+// fired. All of the library's Go modules share this package, so that the contexts of different kinds of holds can be
+// nested.
 package holdctx
 
 import (
@@ -10,8 +11,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
 
-// A Hold is anything that expires with a lease: a held lock or an election term. Err returns nil while it is valid, and
-// afterward why it ended.
+// A Hold is anything that expires with a lease: a held lock, or the leadership won in an election. Err returns nil
+// while it is valid, and afterward why it ended.
 type Hold interface{ Err() error }
 
 // With returns a copy of parent whose Err checks h and the holds of all its ancestors. The caller must call cancel when
@@ -21,9 +22,9 @@ func With(parent context.Context, h Hold) (ctx context.Context, cancel context.C
 	return &holdContext{Context: inner, parent: parent, hold: h, cancel: cancel, outer: nearest(parent)}, cancel
 }
 
-// JoinLoss returns the error for a Do call whose lock was lost. ctx is the caller's context, and err is the function's
-// result. If the caller has not canceled ctx, a context.Canceled in err was caused by the loss, so the returned error
-// stays retryable.
+// JoinLoss returns the error for a Do call, which runs a function under a lock, when the lock was lost. ctx is the
+// caller's context, err is the function's result, and lost is the reason for the loss. If the caller has not canceled
+// ctx, a context.Canceled in err was caused by the loss, so the returned error stays retryable.
 func JoinLoss(ctx context.Context, err, lost error) error {
 	if errors.Is(err, lost) { // the function returned its context's cause
 		return err
@@ -64,7 +65,7 @@ func (c *holdContext) Err() error {
 		return err
 	}
 	if err := c.hold.Err(); err != nil {
-		go c.cancel(err) // after closing Done it calls the parent, which may be a user-defined type that blocks
+		go c.cancel(err) // cancel closes Done and then calls the parent, which may be a user-defined type that blocks
 		<-c.Done()
 	} else {
 		// The loss of an outer hold propagates by ordinary cancellation, so context.WithoutCancel still blocks it.

@@ -6,9 +6,10 @@ import (
 	"time"
 )
 
-// Outlast runs call, an operation that ends holds with the given cause. ctx may be the context of one of those holds,
-// in which case the operation would cancel itself. So the context passed to call ignores a cancellation with that
-// cause. It ends only at ctx's deadline, or when the parent of the hold's context is canceled.
+// Outlast runs call with a context that is like ctx, but ignores a cancellation with the given cause. It is for
+// operations that end holds (held locks), such as closing a session. ctx may be the context of one of those holds, in
+// which case the operation would cancel itself. After such a cancellation, call's context ends only at ctx's deadline,
+// or when the parent of the hold's context is canceled.
 func Outlast(ctx context.Context, cause error, call func(context.Context) error) error {
 	if ctx.Done() == nil || ctx.Err() != nil {
 		return call(ctx)

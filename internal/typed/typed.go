@@ -1,7 +1,7 @@
 // Package typed normalizes input that people type, paste or save. It tolerates quotes that no shell removed, Windows
 // line endings and byte-order marks, and URLs without a scheme.
 //
-// Package remote imports it, so it must stay backward compatible.
+// Package remote, which is released as a separate module, imports it, so it must stay backward compatible.
 package typed
 
 import (

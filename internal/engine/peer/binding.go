@@ -9,8 +9,8 @@ import (
 )
 
 // An ID binding ties a replica ID to one disk ID, the random ID of a data directory. Bindings are committed in the Raft
-// log, persisted in the Store and gossiped in hellos. A binding overrides a disk ID that was only observed in a
-// handshake.
+// log, persisted in the Store and gossiped in hellos (handshake messages). A binding overrides a disk ID that was only
+// observed in a handshake.
 
 // ErrBindingConflict is returned for a binding that contradicts a recorded one. A log binds each ID only once, so the
 // cluster must have two logs.
@@ -39,12 +39,13 @@ func (s *Store) Bindings() map[uint64]DiskID {
 	return nil
 }
 
-// Bind persists ID bindings. It returns the addresses of the replicas that were recorded with a different disk. If an
-// ID is already bound to another disk, it changes nothing and returns ErrBindingConflict.
+// Bind persists ID bindings. self is this replica's ID. It returns the addresses of the superseded replicas: those that
+// were recorded with a disk other than the one now bound. If an ID is already bound to another disk, it changes nothing
+// and returns ErrBindingConflict.
 //
 // Bindings that only confirm the existing records take effect even if the write fails, and are persisted by the next
-// write. This is safe because the persisted records already reject any other disk. The same applies to the binding of
-// self, which this replica reads from the log again at its next start.
+// write. This is safe because the persisted records already reject any other disk. This replica's own binding takes
+// effect too, since the replica reads it from the log again at its next start.
 func (s *Store) Bind(self uint64, bindings map[uint64]DiskID) (superseded map[uint64]string, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -98,7 +99,7 @@ func (s *Store) bindLocked(self uint64, bindings map[uint64]DiskID) (superseded 
 // theirs.
 func findBindingConflict(ours, theirs map[uint64]DiskID) (id uint64, diskID DiskID, found bool) {
 	for _, id := range slices.Sorted(maps.Keys(theirs)) {
-		if s, ok := ours[id]; ok && s != theirs[id] {
+		if disk, ok := ours[id]; ok && disk != theirs[id] {
 			return id, theirs[id], true
 		}
 	}
@@ -124,7 +125,8 @@ func (s *Store) SeenDisks() map[uint64]DiskID {
 	return seen
 }
 
-// Conflicts returns an error for each replica ID that is excluded because it was seen with two disks.
+// Conflicts returns an error for each replica ID that may not participate because it is unbound and was seen with two
+// disks.
 func (s *Store) Conflicts() map[uint64]error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -144,7 +146,8 @@ func (s *Store) HasConflict(replica uint64) bool {
 }
 
 // mergeBindingsLocked adopts the bindings in a hello. It returns the peers that they supersede, as Bind does, and the
-// unbound IDs for which the sender's roster contradicts the local records. The caller must hold s.mu.
+// unbound IDs for which the sender's roster (the disks that it has recorded) contradicts the local records. The caller
+// must hold s.mu.
 func (s *Store) mergeBindingsLocked(self uint64, h *hello) (superseded map[uint64]string, conflicts []diskConflict, err error) {
 	ours := s.Bindings()
 	if id, theirs, conflict := findBindingConflict(ours, h.bindings); conflict {
@@ -173,23 +176,23 @@ func (s *Store) mergeBindingsLocked(self uint64, h *hello) (superseded map[uint6
 
 // contradictsOwnBinding reports whether the hello itself binds the sender's ID to a different disk.
 func (h *hello) contradictsOwnBinding() bool {
-	s, bound := h.bindings[h.Replica]
-	return bound && s != h.DiskID
+	disk, bound := h.bindings[h.Replica]
+	return bound && disk != h.DiskID
 }
 
 // namesOtherDisk reports whether the hello's roster lists replica with a disk other than known. The hello's gossip
 // about that replica then describes a different process.
 func (h *hello) namesOtherDisk(replica uint64, known DiskID) bool {
-	return slices.ContainsFunc(h.roster, func(s rosterEntry) bool {
-		return s.replica == replica && s.diskID != known && known != DiskID{}
+	return slices.ContainsFunc(h.roster, func(entry rosterEntry) bool {
+		return entry.replica == replica && entry.diskID != known && known != DiskID{}
 	})
 }
 
 func (h *hello) appendBindings(b []byte) []byte {
 	b = binary.BigEndian.AppendUint16(b, uint16(len(h.bindings)))
 	for _, id := range slices.Sorted(maps.Keys(h.bindings)) {
-		s := h.bindings[id]
-		b = append(binary.BigEndian.AppendUint64(b, id), s[:]...)
+		disk := h.bindings[id]
+		b = append(binary.BigEndian.AppendUint64(b, id), disk[:]...)
 	}
 	return b
 }
@@ -208,8 +211,8 @@ func (h *hello) addBinding(replica uint64, diskID DiskID) {
 	h.bindings[replica] = diskID
 }
 
-// fillBindingsLocked adds the bindings to a hello. If there are too many, it keeps those of the highest IDs. The caller
-// must hold s.mu.
+// fillBindingsLocked adds the bindings to a hello. If there are too many, it keeps those of the highest replica IDs.
+// The caller must hold s.mu.
 func (s *Store) fillBindingsLocked(h *hello) {
 	bindings := s.Bindings()
 	ids := slices.DeleteFunc(slices.Sorted(maps.Keys(bindings)), func(id uint64) bool { return s.removed[id] })

@@ -7,7 +7,8 @@ import (
 	"slices"
 )
 
-// MaxBoots bounds the length of a BootHistory, which is sent in every hello and must fit in maxHandshakeFrame.
+// MaxBoots bounds the length of a BootHistory, which is sent in every hello (handshake message) and must fit in
+// maxHandshakeFrame.
 const MaxBoots = 2048
 
 // A Boot identifies one start of a replica on its data directory.
@@ -21,8 +22,8 @@ type Boot struct {
 // that a peer has seen if and only if its history contains that boot.
 type BootHistory struct {
 	Boots        []Boot // in epoch order; the last one is the current boot
-	CompleteFrom uint64 // from this epoch on, Boots has every boot that a peer can have seen
-	Legacy       bool   // earlier boots ran a release that kept no history; if false, they were trimmed
+	CompleteFrom uint64 // first epoch from which Boots lists every boot that a peer can have seen
+	Legacy       bool   // boots before CompleteFrom are missing because their release kept no history, not from trimming
 }
 
 // Next returns the history extended by boot b, and trimmed to MaxBoots.
@@ -77,7 +78,7 @@ func (i *Identity) boot() Boot { return Boot{i.Epoch, i.Incarnation} }
 const maxGossipedBoots = 4
 
 // gossipedBoots holds boots of a peer that other replicas have seen, and that this replica has not yet found in the
-// peer's own history. The peer's next hello must descend from them too. Unused elements are zero.
+// peer's own history. The history in the peer's next hello must include them too. Unused elements are zero.
 type gossipedBoots [maxGossipedBoots]Boot
 
 // with returns the set with b added. If the set is full, b replaces the oldest boot, provided that b is newer.
@@ -97,7 +98,8 @@ func (g gossipedBoots) with(b Boot) gossipedBoots {
 func (r record) boot() Boot { return Boot{r.epoch, r.incarnation} }
 
 // bootToGossip returns the boot of the peer to report to other replicas. A directly observed boot takes precedence over
-// gossiped ones. Otherwise a copy that connected elsewhere later would hide it.
+// gossiped ones. Otherwise a newer boot of a copied directory, seen by another replica, would displace it from the
+// gossip.
 func (r record) bootToGossip() Boot {
 	if r.epoch != 0 {
 		return r.boot()
@@ -105,8 +107,8 @@ func (r record) bootToGossip() Boot {
 	return slices.MaxFunc(r.gossiped[:], func(a, b Boot) int { return cmp.Compare(a.Epoch, b.Epoch) })
 }
 
-// withGossipedBoot returns the record with a boot that another replica has seen, and whether the record changed. known
-// is the history in the peer's last hello, if any.
+// withGossipedBoot returns the record extended by a boot that another replica has seen, and whether the record changed.
+// known is the history in the peer's last hello, if any.
 func (r record) withGossipedBoot(boot Boot, known BootHistory) (record, bool) {
 	if boot.Epoch == 0 || boot == r.boot() || slices.Contains(r.gossiped[:], boot) {
 		return r, false
@@ -121,7 +123,7 @@ func (r record) withGossipedBoot(boot Boot, known BootHistory) (record, bool) {
 }
 
 // checkHistory rejects a hello from a copy of the directory that was taken before a boot that this or another replica
-// has seen. Restarting the copy does not help it, since its history can never gain the missing boot.
+// has seen. The copy stays rejected however often it restarts, since its history can never gain the missing boot.
 func (r record) checkHistory(self uint64, h *hello) error {
 	history := h.bootHistory()
 	rolledBack := func(boot Boot, by string) error {
@@ -148,33 +150,33 @@ func (r record) checkHistory(self uint64, h *hello) error {
 	return nil
 }
 
-// append appends the encoded history to b. The history must end with the boot that the message names.
+// append appends the encoded history to b. The history must end with the sender's current boot.
 func (h BootHistory) append(b []byte) []byte {
 	b = appendBool(b, h.Legacy)
 	b = binary.BigEndian.AppendUint64(b, h.CompleteFrom)
 	b = binary.BigEndian.AppendUint16(b, uint16(len(h.Boots)))
 	last := uint64(0)
-	for _, s := range h.Boots {
-		b = binary.AppendUvarint(b, s.Epoch-last)
-		b = binary.BigEndian.AppendUint64(b, s.Incarnation)
-		last = s.Epoch
+	for _, boot := range h.Boots {
+		b = binary.AppendUvarint(b, boot.Epoch-last)
+		b = binary.BigEndian.AppendUint64(b, boot.Incarnation)
+		last = boot.Epoch
 	}
 	return b
 }
 
-// bootHistory decodes what BootHistory.append wrote. A history that is out of order or does not end with present is
-// malformed.
-func (r *reader) bootHistory(present Boot) BootHistory {
-	l := BootHistory{Legacy: r.bool(), CompleteFrom: r.uint64()}
+// bootHistory decodes what BootHistory.append wrote. A history that is out of order or does not end with the sender's
+// current boot is malformed.
+func (r *reader) bootHistory(current Boot) BootHistory {
+	history := BootHistory{Legacy: r.bool(), CompleteFrom: r.uint64()}
 	n, last := int(r.uint16()), uint64(0)
 	for i := 0; i < n && !r.failed; i++ {
 		epoch := last + r.uvarint()
 		r.failed = r.failed || i > 0 && epoch <= last
-		l.Boots = append(l.Boots, Boot{epoch, r.uint64()})
+		history.Boots = append(history.Boots, Boot{epoch, r.uint64()})
 		last = epoch
 	}
-	r.failed = r.failed || n == 0 || n > MaxBoots || l.Boots[len(l.Boots)-1] != present
-	return l
+	r.failed = r.failed || n == 0 || n > MaxBoots || history.Boots[len(history.Boots)-1] != current
+	return history
 }
 
 func (r *reader) uvarint() uint64 {

@@ -12,15 +12,15 @@ import (
 // errBootQueryAnswered is the reason for closing a connection after its boot query was answered.
 var errBootQueryAnswered = errors.New("peer: boot query answered")
 
-// checkNoDuplicate detects two processes that run on copies of one data directory. When a hello shows a new boot
-// (process start) of a peer, it queries the peer's recorded address, and rejects the hello if a different boot responds
-// there.
+// checkNoDuplicate detects two processes that run on copies of one data directory. When a hello (handshake message)
+// shows a new boot (process start) of a peer, checkNoDuplicate queries the peer's recorded address, and rejects the
+// hello if a different boot responds there.
 //
-// If the running boot is in the sender's boot history, the sender is a copy that was taken while the original was
-// running, and it lacks whatever the original has acknowledged since. The history alone cannot show this, because it
-// includes the recorded boot. If both boots descend from the recorded one but the sender does not descend from the
-// other, there is no way to tell which is the copy. The hello is then rejected with a code that isolates neither
-// process.
+// If the running boot is in the sender's boot history (the list of its directory's boots), the sender is a copy that
+// was taken while the original was running, and it lacks whatever the original has acknowledged since. The history
+// alone cannot show this, because it includes the recorded boot. If both histories include the recorded boot, but the
+// sender's lacks the running one, there is no way to tell which is the copy. The hello is then rejected with
+// CodeUnverifiable, which stops neither process.
 //
 // After a normal restart, the address is either unused or served by the sender. The check costs queryBoot's connect
 // timeout if the host is down, and its full timeout if the process is busy or frozen. Older releases close the
@@ -70,14 +70,16 @@ func (s *Store) previousBootAddress(h *hello) string {
 	return r.address
 }
 
-// queryBoot returns the boot and boot history of the process at addr, which must have the given replica ID and disk ID.
-// A dialer is waiting for its handshake meanwhile, so the timeouts here fit within the shortest handshake timeout.
+// queryBoot returns the boot and boot history of the process at addr, which must have the given replica ID and disk ID
+// (the ID of its data directory). The peer that caused the query is waiting for its handshake to finish, so the
+// timeouts here fit within the shortest handshake timeout.
 func (t *Transport) queryBoot(replica uint64, diskID DiskID, addr string) (Identity, error) {
 	timeout := t.baseTimeouts(3) / 2
 	ctx, cancel := context.WithTimeout(t.ctx, timeout+t.slack())
 	defer cancel()
 	return dialRace[Identity]{
-		connectTimeout: cmp.Or(t.cfg.Self.ElectionTimeout, t.baseTimeouts(1)) * 2 / 5, // twice the longest supported round trip
+		// The longest supported round trip is a fifth of the election timeout. Allow twice that.
+		connectTimeout: cmp.Or(t.cfg.Self.ElectionTimeout, t.baseTimeouts(1)) * 2 / 5,
 		timeout:        timeout,
 		handshake: func(ctx context.Context, raw net.Conn) (Identity, error) {
 			defer func() { _ = raw.Close() }()

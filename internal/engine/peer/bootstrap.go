@@ -5,8 +5,9 @@ import (
 	"slices"
 )
 
-// checkBootstrap rejects a peer that was bootstrapped with different members or a different number of groups. The
-// mismatch is symmetric, so the peer's rejection of this replica is reported to Config.OnRejected too.
+// checkBootstrap rejects a peer that was bootstrapped with different members or a different number of Raft groups. h is
+// the peer's handshake message. The peer would reject this replica for the same mismatch, so checkBootstrap also builds
+// that rejection and reports it to Config.OnRejected.
 func (t *Transport) checkBootstrap(h *hello) error {
 	self := &t.cfg.Self
 	var code Code
@@ -21,7 +22,7 @@ func (t *Transport) checkBootstrap(h *hello) error {
 	}
 	theirs := &Rejection{Code: code, By: h.Replica, Text: describe(&h.Identity, self), Members: h.Members, Bootstrapped: h.Bootstrapped}
 	if !h.verified {
-		theirs = t.downgrade(theirs)
+		theirs = t.downgrade(theirs) // the peer may belong to another cluster, so it must not stop this replica
 	}
 	t.cfg.OnRejected(theirs)
 	return &Rejection{Code: code, By: self.Replica, Text: describe(self, &h.Identity), Members: self.Members, Bootstrapped: t.bootstrapped()}
@@ -34,7 +35,8 @@ func (t *Transport) bootstrapped() bool {
 	return t.open || t.cfg.Self.Bootstrapped
 }
 
-// describeMembersMismatch returns the reason with which i rejects other for its initial members.
+// describeMembersMismatch returns the text of the rejection that i sends to other when the hashes of their initial
+// members differ. The hash also covers the backup that a cluster was restored from.
 func (i *Identity) describeMembersMismatch(other *Identity) string {
 	if len(i.Members) > 0 && slices.Equal(i.Members, other.Members) {
 		return fmt.Sprintf("it was bootstrapped from another backup than replica %d, or only one of the two from a backup", other.Replica)

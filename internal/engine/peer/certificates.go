@@ -46,8 +46,8 @@ type credentials struct {
 
 type pemContents struct{ cert, key, ca string }
 
-// LoadCertificates reads and validates the files. The certificate must be valid for identity (see verifyCertIdentity),
-// assuming that peers are configured with identity.Address only. The error lists every problem found.
+// LoadCertificates reads and validates the files. The certificate must name either identity's cluster and replica ID in
+// a URI, or the host of identity.Address (see verifyCertIdentity). The error lists every problem found.
 func LoadCertificates(files TLSFiles, identity Identity) (*Certificates, error) {
 	c := &Certificates{files: files, identity: identity}
 	pems, err := files.read()
@@ -81,8 +81,8 @@ func (f TLSFiles) read() (c pemContents, err error) {
 	return c, errors.Join(errs...)
 }
 
-// parse accepts only credentials that peers with the same CAs will accept too. An early error is better than a replica
-// that every peer rejects.
+// parse parses and validates the PEM contents. It accepts only credentials that peers with the same CAs will accept
+// too. An early error is better than a replica that every peer rejects.
 func (c *Certificates) parse(pems pemContents) (*credentials, error) {
 	own, ownErr := tls.X509KeyPair(typed.PEM([]byte(pems.cert)), typed.PEM([]byte(pems.key)))
 	if ownErr != nil {

@@ -8,8 +8,8 @@ import (
 )
 
 // Where addresses are reused, a replica can reach a replica of another cluster with the same name. The handshake
-// therefore first determines which cluster a hello comes from, by comparing the disk IDs (random IDs of data
-// directories) that both sides know. See docs/design/membership.md for the reasoning.
+// therefore first determines which cluster a hello (handshake message) comes from, by comparing the disk IDs (random
+// IDs of data directories) that both sides know. See docs/design/membership.md for the reasoning.
 
 // A relation says whether the sender of a hello belongs to the receiver's cluster. It is sent back in a Rejection, so
 // the values are part of the protocol.
@@ -31,6 +31,7 @@ type overlap struct {
 	deniesSelf  bool // the hello lists this replica's ID as removed, or with another disk
 }
 
+// overlap compares the disk IDs in h with those that this replica knows.
 func (s *Store) overlap(self *Identity, h *hello) (o overlap) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -70,21 +71,23 @@ func (h *hello) diskIDs() map[uint64][]DiskID {
 	return all
 }
 
-// established reports whether this replica belongs to a cluster: it knows ID bindings from a Raft log, or it has
-// bootstrapped with other replicas. A joining replica participates as soon as it starts, so its handshakes alone prove
-// nothing.
+// established reports whether this replica belongs to a cluster: it knows ID bindings (the disk that a Raft log assigns
+// to each replica ID), or it has bootstrapped with other replicas. Handshakes alone prove nothing for a joining
+// replica, whose MembersHash is 0, because it participates as soon as it starts.
 func (t *Transport) established() bool {
 	store := t.cfg.Store
 	return store != nil && (len(store.Bindings()) > 0 || t.cfg.Self.MembersHash != 0 && t.bootstrapped() && len(store.SeenDisks()) > 0)
 }
 
 // established is Transport.established for the sender of the hello. A removed ID also proves that the sender has a log.
-// Release a7f6501, which sends no election timeout, participates as soon as it starts.
+// A sender without an election timeout runs release a7f6501, which participates as soon as it starts, so it counts as
+// bootstrapped.
 func (h *hello) established() bool {
 	return len(h.bindings) > 0 || len(h.removed) > 0 || h.MembersHash != 0 && (h.Bootstrapped || h.ElectionTimeout == 0) && len(h.roster) > 0
 }
 
-// DifferentBootstraps reports whether two bootstrap IDs are both known and differ.
+// DifferentBootstraps reports whether two bootstrap IDs (digests of the initial members' disk IDs) are both known and
+// differ.
 func DifferentBootstraps(a, b string) bool { return a != "" && b != "" && a != b }
 
 // classify determines which cluster a hello comes from, and sets h.relation and h.verified. dialed is the address that

@@ -16,8 +16,8 @@ type Conn struct {
 	conn    net.Conn // raw, or the TLS connection over it
 	replica uint64
 
-	// These fields are copied from the peer's hello.
-	diskID          DiskID
+	// These fields are copied from the peer's hello (handshake message).
+	diskID          DiskID // ID of the peer's data directory
 	electionTimeout time.Duration
 	keepalive       bool // the peer supports keepalive and acknowledgment frames
 	compact         bool // the peer can decode the compact encoding of Raft messages
@@ -29,9 +29,9 @@ type Conn struct {
 	// such a connection delays no Raft message, so its round-trip time is not recorded.
 	bulk atomic.Bool
 
-	writeSem  chan struct{} // write lock; a sync.Mutex would stop simulated time while a write blocks
-	scratch   []byte
-	acks      chan struct{}
+	writeSem  chan struct{} // write lock; waiting for a sync.Mutex would stop testing/synctest's clock
+	scratch   []byte        // buffer for outgoing frames; guarded by writeSem
+	acks      chan struct{} // acknowledgments that AwaitAck has not consumed yet
 	closed    chan struct{}
 	closeOnce sync.Once
 
@@ -76,7 +76,7 @@ func (c *Conn) isClosed() bool {
 // pending.
 func (c *Conn) Shutdown(ctx context.Context) {
 	defer c.Close()
-	defer context.AfterFunc(ctx, c.Close)() // the request may block too
+	defer context.AfterFunc(ctx, c.Close)() // also interrupts a blocked RequestAck
 	if c.RequestAck() == nil {
 		_ = c.AwaitAck(ctx)
 	}
@@ -132,8 +132,8 @@ func (c *Conn) AwaitAck(ctx context.Context) error {
 }
 
 // readAcks reads keepalives and acknowledgments, and closes the connection as soon as the peer closes its end. Waiting
-// for a write to fail is not enough: if the address disappears with the process, as a pod's does, no host is left to
-// reset the connection.
+// for a write to fail is not enough: if the address disappears with the process, as a Kubernetes pod's does, no host is
+// left to reset the connection.
 func (c *Conn) readAcks() {
 	defer c.Close()
 	var buf []byte
@@ -182,7 +182,9 @@ func (c *Conn) write(kind Kind, payload []byte) error {
 		return ErrClosed
 	}
 	if !c.t.authorized(c.replica, c.diskID) {
-		return nil // drop the message; redialing would reveal nothing that the peer's own dials do not
+		// Drop the message silently. An error would cause a redial, but that handshake would bring no information that
+		// the peer's own dials do not.
+		return nil
 	}
 	return c.writeFrame(kind, payload)
 }

@@ -69,7 +69,8 @@ func (t *Transport) dial(ctx context.Context, replica uint64, addr string) (c *C
 	return c, nil
 }
 
-// clientHandshake performs the dialer's side of the handshake: TLS if configured, and then the exchange of hellos.
+// clientHandshake performs the dialer's side of the handshake: TLS if configured, and then the exchange of hellos
+// (identity messages). The peer's hello is called a welcome.
 func (c *Conn) clientHandshake(ctx context.Context, addr string) error {
 	t := c.t
 	conn, err := t.maybeTLS(ctx, c.raw, c.replica)

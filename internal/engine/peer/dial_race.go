@@ -8,19 +8,20 @@ import (
 	"time"
 )
 
-// The delays of Happy Eyeballs (RFC 8305), as divisors of BaseTimeout.
+// The delays of Happy Eyeballs (RFC 8305), as divisors of BaseTimeout, the unit of all network timeouts.
 const (
-	resolutionDelay = 20 // wait for the DNS lookup before dialing cached records
-	attemptDelay    = 4  // wait for an attempt before dialing the next record in parallel
+	resolutionDelayDivisor = 20 // for the wait for the DNS lookup, before cached records are dialed
+	attemptDelayDivisor    = 4  // for the wait for an attempt, before the next record is dialed in parallel
 )
 
 // A dialRace dials the DNS records of an address in staggered, parallel attempts, and keeps the first that succeeds. An
 // attempt includes the handshake, because a proxy accepts connections for a dead host, and a record's IP address may
 // now belong to an unrelated process.
 type dialRace[T any] struct {
-	// handshake must return when its connection fails. If it returns an error, the connection is closed.
+	// handshake runs on each new connection, and must return when that connection fails. If it returns an error, the
+	// connection is closed.
 	handshake func(ctx context.Context, raw net.Conn) (T, error)
-	// discard, when set, releases the result of an attempt that succeeded too late.
+	// discard, when set, releases the result of an attempt that succeeded after its timeout or after the race ended.
 	discard func(T)
 	// connectTimeout and timeout, when set, replace the adaptive timeouts of the connection and of the whole attempt.
 	connectTimeout, timeout time.Duration
@@ -39,7 +40,7 @@ func (r dialRace[T]) run(ctx context.Context, t *Transport, addr string) (result
 	defer context.AfterFunc(t.ctx, cancel)()
 	e := t.endpoint(addr)
 	resolved, finished := t.resolve(e), make(chan attempt[T])
-	delay := time.NewTimer(t.baseTimeouts(1) / resolutionDelay)
+	delay := time.NewTimer(t.baseTimeouts(1) / resolutionDelayDivisor)
 	defer delay.Stop()
 	var tried []string
 	for pending := 0; ctx.Err() == nil; {
@@ -63,7 +64,7 @@ func (r dialRace[T]) run(ctx context.Context, t *Transport, addr string) (result
 				return result, ErrClosed
 			}
 			tried, pending = append(tried, target), pending+1
-			delay.Reset(t.baseTimeouts(1) / attemptDelay)
+			delay.Reset(t.baseTimeouts(1) / attemptDelayDivisor)
 		case pending == 0 && (len(tried) > 0 || resolved == nil):
 			return result, cmp.Or(err, lookupErr, ErrClosed)
 		}
@@ -71,6 +72,7 @@ func (r dialRace[T]) run(ctx context.Context, t *Transport, addr string) (result
 	return result, cmp.Or(err, ctx.Err())
 }
 
+// report sends the outcome of an attempt to run, or discards it if the race has ended.
 func (r dialRace[T]) report(ctx context.Context, a attempt[T], finished chan<- attempt[T]) {
 	if ctx.Err() == nil { // otherwise the error would only say that the attempt was interrupted
 		select {
@@ -84,6 +86,7 @@ func (r dialRace[T]) report(ctx context.Context, a attempt[T], finished chan<- a
 	}
 }
 
+// runAttempt connects to target, performs the handshake, and adapts the endpoint's timeout to the outcome.
 func (r dialRace[T]) runAttempt(ctx context.Context, t *Transport, e *endpoint, target string) (a attempt[T]) {
 	adaptive := e.handshake.Begin(t.baseTimeouts(minHandshake))
 	timeout := cmp.Or(r.timeout, adaptive.Limit)

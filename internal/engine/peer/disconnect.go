@@ -11,11 +11,11 @@ func (t *Transport) authorized(replica uint64, diskID DiskID) bool {
 	return t.cfg.Authorized == nil || t.cfg.Authorized(replica, diskID)
 }
 
-// Evict disconnects replicas that the Store lists as removed or as bound to another disk. It then dials them, so that
-// they receive the rejection.
+// Evict disconnects replicas that the Store lists as removed or whose ID the Raft log binds to another disk. It then
+// dials them, so that they receive the rejection.
 func (t *Transport) Evict(addresses map[uint64]string) {
 	t.Disconnect(addresses)
-	t.Probe(t.ctx, addresses) // each responds with its hello, which this replica rejects
+	t.Probe(t.ctx, addresses) // each responds with its hello (handshake message), which this replica rejects
 }
 
 // Disconnect closes all connections to and from the given replicas.
@@ -28,8 +28,8 @@ func (t *Transport) Disconnect(replicas map[uint64]string) {
 }
 
 // disconnectLocked closes the connections to and from replica, other than except. It is called after the Store has
-// learned something new about replica. Connections that are still in the handshake recheck the Store themselves. The
-// caller must hold t.mu.
+// recorded a change that may disqualify replica, such as its removal. Connections that are still in the handshake
+// recheck the Store themselves. The caller must hold t.mu.
 func (t *Transport) disconnectLocked(replica uint64, except *Conn) {
 	if t.cfg.OnDisconnect != nil {
 		t.cfg.OnDisconnect(replica)
@@ -60,10 +60,10 @@ func (t *Transport) checkOwnBinding(h *hello) error {
 	return rejection
 }
 
-// evictAsync runs Evict in the background, for peers whose disks were superseded by the bindings in a hello.
-func (t *Transport) evictAsync(others map[uint64]string) {
-	if len(others) > 0 {
-		t.spawn(func() { t.Evict(others) })
+// evictAsync runs Evict in the background, for peers whose IDs a hello has shown to be bound to other disks.
+func (t *Transport) evictAsync(addresses map[uint64]string) {
+	if len(addresses) > 0 {
+		t.spawn(func() { t.Evict(addresses) })
 	}
 }
 

@@ -17,8 +17,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
 
-// A process with an empty data directory has no replica ID, so it cannot send a hello. To find a cluster or bootstrap
-// one, it sends a Query instead, and answers the queries of other processes.
+// A process with an empty data directory has no replica ID, so it cannot send a hello (handshake message). To find a
+// cluster or bootstrap one, it sends a Query instead, and answers the queries of other processes.
 
 // A Query asks the process at an address to describe itself.
 type Query struct {
@@ -28,21 +28,22 @@ type Query struct {
 
 // A JoinRequest identifies a process with an empty data directory that wants to join a cluster.
 type JoinRequest struct {
-	Address string `json:"address"`
-	DiskID  DiskID `json:"storage"`
+	Address string `json:"address"` // advertised address
+	DiskID  DiskID `json:"storage"` // random ID of the data directory
 }
 
 // A QueryResponse describes the process that received a Query.
 type QueryResponse struct {
-	Cluster string `json:"cluster"`
-	Address string `json:"address"`
+	Cluster string `json:"cluster"` // cluster name
+	Address string `json:"address"` // advertised address
 	DiskID  DiskID `json:"storage"`
-	Groups  int    `json:"groups"`
-	Level   byte   `json:"level"`
+	Groups  int    `json:"groups"` // number of Raft groups
+	Level   byte   `json:"level"`  // highest supported feature level (version of the log format)
 
 	Peers []string `json:"peers,omitempty"` // the configured address list; release 0652077 omits it
 
-	// These fields are set by a process with an empty data directory.
+	// These fields are set by a process with an empty data directory. A bootstrap ID is a digest of the initial
+	// members' disk IDs.
 	Backup             string `json:"backup,omitempty"`    // checksum of the backup that it would restore
 	ConfirmedBootstrap string `json:"confirmed,omitempty"` // bootstrap ID that it has agreed to
 	ProposedBootstrap  string `json:"seen,omitempty"`      // bootstrap ID that its last discovery round would produce
@@ -52,26 +53,26 @@ type QueryResponse struct {
 	// These fields are set by a replica.
 	Replica         uint64             `json:"replica,omitempty"`
 	BootstrapID     string             `json:"founding,omitempty"`
-	AwaitsBootstrap bool               `json:"waits,omitempty"`  // it is waiting to bootstrap from Members, so the cluster may not exist
-	NoKnownPeers    bool               `json:"unmet,omitempty"`  // it was started with Join, and knows no other replica yet
+	AwaitsBootstrap bool               `json:"waits,omitempty"`  // it is waiting to bootstrap from a fixed member list, so the cluster may not exist
+	NoKnownPeers    bool               `json:"unmet,omitempty"`  // it was started with the Join option, and knows no other replica yet
 	Dir             string             `json:"dir,omitempty"`    // data directory, for use in the recovery command
 	AcceptsJoins    bool               `json:"admits,omitempty"` // it is configured with an address list and handles join requests
-	Voters          []uint64           `json:"voters,omitempty"` // voters of the first group, according to its local log
+	Voters          []uint64           `json:"voters,omitempty"` // voters of the first Raft group, according to its local log
 	HasQuorum       bool               `json:"quorum,omitempty"`
 	Ready           bool               `json:"ready,omitempty"` // it accepts join requests and can grant locks
 	IsLeader        bool               `json:"leads,omitempty"`
-	JoinResponse    *raft.JoinResponse `json:"admission,omitempty"`
+	JoinResponse    *raft.JoinResponse `json:"admission,omitempty"` // the answer to Query.JoinRequest
 }
 
 // MarshalText implements encoding.TextMarshaler.
-func (s DiskID) MarshalText() ([]byte, error) { return hex.AppendEncode(nil, s[:]), nil }
+func (d DiskID) MarshalText() ([]byte, error) { return hex.AppendEncode(nil, d[:]), nil }
 
 // UnmarshalText implements encoding.TextUnmarshaler.
-func (s *DiskID) UnmarshalText(text []byte) error {
-	if len(text) != hex.EncodedLen(len(s)) {
-		return fmt.Errorf("storage %q: must be %d hexadecimal digits", text, hex.EncodedLen(len(s)))
+func (d *DiskID) UnmarshalText(text []byte) error {
+	if len(text) != hex.EncodedLen(len(d)) {
+		return fmt.Errorf("storage %q: must be %d hexadecimal digits", text, hex.EncodedLen(len(d)))
 	}
-	_, err := hex.Decode(s[:], text)
+	_, err := hex.Decode(d[:], text)
 	return err
 }
 
@@ -82,36 +83,36 @@ func (t *Transport) Discover(ctx context.Context, addr string, q Query) (QueryRe
 		defer func() { _ = raw.Close() }()
 		return t.discover(ctx, raw, addr, q)
 	}}
-	if q.JoinRequest != nil { // the member is known to be up, and needs time to call back and commit to the log
+	if q.JoinRequest != nil { // the member is known to be up, and needs time to dial the sender and commit to the log
 		r.timeout = t.baseTimeouts(maxHandshake)
 	}
 	return r.run(ctx, t, addr)
 }
 
-func (t *Transport) discover(ctx context.Context, raw net.Conn, addr string, q Query) (s QueryResponse, err error) {
+func (t *Transport) discover(ctx context.Context, raw net.Conn, addr string, q Query) (resp QueryResponse, err error) {
 	var leaf *x509.Certificate // verified below, once the response has named the replica
 	conn, err := t.tlsHandshake(ctx, raw, func(c *x509.Certificate) error { leaf = c; return nil })
 	if err != nil {
-		return s, err
+		return resp, err
 	}
 	payload, err := sendQuery(conn, q)
 	switch {
 	case err != nil:
-		return s, err
-	case json.Unmarshal(payload, &s) != nil || s.DiskID == (DiskID{}) || len(s.BootstrapID) > maxBootstrapID:
+		return resp, err
+	case json.Unmarshal(payload, &resp) != nil || resp.DiskID == (DiskID{}) || len(resp.BootstrapID) > maxBootstrapID:
 		return QueryResponse{}, errBadProtocol
 	case leaf != nil:
-		if err := verifyCertIdentity(leaf, t.cfg.Self.Cluster, s.Replica, []string{addr}); err != nil {
+		if err := verifyCertIdentity(leaf, t.cfg.Self.Cluster, resp.Replica, []string{addr}); err != nil {
 			return QueryResponse{}, err
 		}
 	}
 	switch {
-	case s.Cluster != t.cfg.Self.Cluster:
-		return QueryResponse{}, fmt.Errorf("it is of cluster %q", s.Cluster)
-	case !hostport.Same(s.Address, addr):
-		return QueryResponse{}, fmt.Errorf("the process there has the address %q", s.Address)
+	case resp.Cluster != t.cfg.Self.Cluster:
+		return QueryResponse{}, fmt.Errorf("it is of cluster %q", resp.Cluster)
+	case !hostport.Same(resp.Address, addr):
+		return QueryResponse{}, fmt.Errorf("the process there has the address %q", resp.Address)
 	}
-	return s, nil
+	return resp, nil
 }
 
 func sendQuery(conn net.Conn, q Query) ([]byte, error) {

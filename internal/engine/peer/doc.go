@@ -8,7 +8,7 @@
 //
 // A replica of another cluster is rejected before any of these checks: see cluster.go.
 //
-// With Config.TLS, each side also presents a certificate, which must match the replica ID that it claims: see tls.go.
+// With Config.TLS, each side also presents a certificate, which must match the replica ID in its hello: see tls.go.
 //
 // Messages are framed, bounded in size and protected by a CRC. They may be lost when a connection fails, but are never
 // altered. No input on the port can crash the process or make it allocate much more than was actually sent.

@@ -17,7 +17,7 @@ const maxEndpoints = 2 * maxRoster
 
 // An endpoint caches the DNS records and adaptive timeouts of one host:port across dials.
 type endpoint struct {
-	host, port string
+	host, port string    // empty if the address needs no lookup
 	lastUsed   time.Time // guarded by Transport.mu
 
 	mu        sync.Mutex
@@ -26,7 +26,7 @@ type endpoint struct {
 	lastGood  string        // ip:port of the last successful handshake
 	resolving chan struct{} // closed when the lookup in flight ends; nil if there is none
 
-	lookup, handshake raft.Timeout
+	lookup, handshake raft.Timeout // adaptive timeouts
 }
 
 // endpoint returns the cache entry for addr. If it creates one in a full cache, it evicts the least recently used
@@ -55,8 +55,8 @@ func (t *Transport) endpoint(addr string) *endpoint {
 }
 
 // resolve starts a DNS lookup or joins the one in flight, and returns a channel that is closed when the lookup ends.
-// The lookup outlives the dial that started it, so even a name server that is slower than the dial timeout serves the
-// next dial.
+// The lookup outlives the dial that started it, so the next dial gets the result even if the name server is slower than
+// the dial timeout.
 func (t *Transport) resolve(e *endpoint) <-chan struct{} {
 	e.mu.Lock()
 	defer e.mu.Unlock()

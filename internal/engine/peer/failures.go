@@ -29,7 +29,7 @@ const (
 type dialFailure struct {
 	err             error
 	firstAt, lastAt time.Time // times of the first and the last failure
-	helloReceived   bool      // the replica has sent a valid hello since the last failure
+	helloReceived   bool      // the replica has sent a valid hello (handshake message) since the last failure
 }
 
 // A foreignPeer is a process of another cluster.
@@ -51,7 +51,7 @@ func newFailureTracker() *failureTracker {
 }
 
 // recordDial records the result of a dial. It ignores a network error of a dial that started before the last success,
-// since a dial to a dead DNS record can fail that late.
+// since a dial to a dead DNS record can time out after a newer dial has succeeded.
 func (ft *failureTracker) recordDial(replica uint64, started time.Time, err error) {
 	ft.mu.Lock()
 	defer ft.mu.Unlock()
@@ -142,7 +142,7 @@ func (t *Transport) ForeignPeers() []string {
 }
 
 // Unreachable returns an error for each replica that recently failed a dial and has not recovered, and for each replica
-// ID that was seen with two different disks.
+// ID that was seen with two different data directories.
 func (t *Transport) Unreachable() map[uint64]error {
 	all := make(map[uint64]error)
 	for replica, failure := range t.failures.recent() {
@@ -155,8 +155,9 @@ func (t *Transport) Unreachable() map[uint64]error {
 }
 
 // Undialable returns how long all dials to replica have been failing, and the last error, provided that no outbound
-// connection to it is open. Messages from the replica may still arrive, since a network can fail in one direction. The
-// error is nil if the replica is no longer being dialed.
+// connection to it is open. Messages from the replica may still arrive, since a network can fail in one direction. It
+// returns 0 and nil otherwise, and also if the last failure is so old that the replica is evidently no longer being
+// dialed.
 func (t *Transport) Undialable(replica uint64) (time.Duration, error) {
 	failed, ok := t.failures.last(replica)
 	if !ok || time.Since(failed.lastAt) > t.baseTimeouts(maxHandshake+rejectedBackoff) || t.connected(replica) {
@@ -165,8 +166,8 @@ func (t *Transport) Undialable(replica uint64) (time.Duration, error) {
 	return failed.lastAt.Sub(failed.firstAt), failed.err
 }
 
-// OutboundOnly reports whether there is an outbound connection to replica but no inbound one. Its messages arrive only
-// on inbound connections.
+// OutboundOnly reports whether there is an outbound connection to replica but no inbound one. The replica is then not
+// heard, since its messages arrive only on inbound connections.
 func (t *Transport) OutboundOnly(replica uint64) bool {
 	t.mu.Lock()
 	inbound := len(t.inbound[replica])

@@ -12,14 +12,14 @@ import (
 type Kind uint8
 
 const (
-	kindHello Kind = iota + 1
-	kindWelcome
-	kindReject
-	kindBootQuery    // asks which boot of a replica is running; see boot_query.go
-	kindBootResponse // response to kindBootQuery
-	kindStream       // data of a Stream
-	kindQuery
-	kindQueryResponse
+	kindHello         Kind = iota + 1 // the dialer's identity, which starts the handshake
+	kindWelcome                       // accepts a hello, and carries the acceptor's identity
+	kindReject                        // a Rejection
+	kindBootQuery                     // asks which boot (process start) of a replica is running; see boot_query.go
+	kindBootResponse                  // response to kindBootQuery
+	kindStream                        // data of a Stream
+	kindQuery                         // a discovery Query
+	kindQueryResponse                 // response to kindQuery
 	kindKeepalive
 	kindAck // the dialer's request for an acknowledgment, and the response
 
@@ -119,6 +119,7 @@ func isTLS(b []byte) bool {
 	return len(b) > 1 && (b[0] == 21 || b[0] == 22) && b[1] == 3
 }
 
+// readPayload reads size bytes into buf. It grows buf in steps as the bytes arrive: see readAhead.
 func readPayload(r io.Reader, size int, buf *[]byte) ([]byte, error) {
 	if cap(*buf) > maxRetainedBuffer && size <= maxRetainedBuffer {
 		*buf = nil

@@ -31,9 +31,9 @@ func (t *Transport) serverHandshake(raw net.Conn) (hello, net.Conn, error) {
 	return h, conn, nil
 }
 
-// handleFirstFrame reads the first frame of an inbound connection. It responds to a hello with a welcome (this
-// replica's own hello) or a rejection. For a query, it sends the response and returns an error, which closes the
-// connection.
+// handleFirstFrame reads the first frame of an inbound connection. It responds to a hello (the dialer's identity) with
+// a welcome (this replica's own hello) or a rejection. For a query, it sends the response and returns an error, which
+// closes the connection.
 func (t *Transport) handleFirstFrame(conn net.Conn) (hello, error) {
 	var buf []byte
 	kind, payload, err := readFrame(conn, maxHandshakeFrame, &buf)
@@ -63,7 +63,7 @@ func (t *Transport) handleFirstFrame(conn net.Conn) (hello, error) {
 
 // checkHello decodes a hello received on conn, runs all identity checks, and records the sender if they pass. If this
 // replica dialed, outbound is the connection and addr the dialed address. Otherwise outbound is nil.
-func (t *Transport) checkHello(conn net.Conn, payload []byte, dialed *Conn, addr string) (hello, error) {
+func (t *Transport) checkHello(conn net.Conn, payload []byte, outbound *Conn, addr string) (hello, error) {
 	self := t.cfg.Self
 	reject := func(code Code, format string, args ...any) error {
 		return &Rejection{Code: code, By: self.Replica, Text: fmt.Sprintf(format, args...), Members: self.Members, Bootstrapped: t.bootstrapped()}
@@ -86,10 +86,10 @@ func (t *Transport) checkHello(conn net.Conn, payload []byte, dialed *Conn, addr
 		return h, reject(CodeReplica, "this is replica %d, not %d", self.Replica, h.to)
 	case h.Replica == self.Replica:
 		return h, reject(CodeReplica, "replica %d is here", self.Replica)
-	case dialed != nil && h.Replica != dialed.replica:
-		return h, reject(CodeReplica, "replica %d answered in place of %d", h.Replica, dialed.replica)
+	case outbound != nil && h.Replica != outbound.replica:
+		return h, reject(CodeReplica, "replica %d answered in place of %d", h.Replica, outbound.replica)
 	}
-	// Authenticate the peer before anything is recorded under the ID that it claims.
+	// Authenticate the peer before anything is recorded under the ID in its hello.
 	if err := t.verifyPeerCert(conn, h.Replica); err != nil {
 		return h, reject(CodeCertificate, "%v", err)
 	}
@@ -105,11 +105,12 @@ func (t *Transport) checkHello(conn net.Conn, payload []byte, dialed *Conn, addr
 	if rejection := t.checkNoDuplicate(&h); rejection != nil {
 		return h, rejection
 	}
-	return h, t.admit(&h, dialed)
+	return h, t.admit(&h, outbound)
 }
 
-// admit records a hello and its gossip, unless the peer store rejects it.
-func (t *Transport) admit(h *hello, dialed *Conn) error {
+// admit records a hello and its gossip about other replicas, unless the peer store rejects it. outbound is as in
+// checkHello.
+func (t *Transport) admit(h *hello, outbound *Conn) error {
 	self := &t.cfg.Self
 	disconnect, superseded, conflicts, err := t.cfg.Store.admit(self.Replica, h)
 	t.evictAsync(superseded)
@@ -129,9 +130,9 @@ func (t *Transport) admit(h *hello, dialed *Conn) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, id := range disconnect { // they learn the reason when they redial
-		t.disconnectLocked(id, dialed)
+		t.disconnectLocked(id, outbound)
 	}
-	t.recordHandshakeLocked(h, dialed != nil)
+	t.recordHandshakeLocked(h, outbound != nil)
 	t.recordContactLocked(h.Replica, time.Now())
 	return nil
 }
@@ -139,13 +140,13 @@ func (t *Transport) admit(h *hello, dialed *Conn) error {
 // recordGossipedContacts records when the sender of a welcome last had contact with other replicas. The reported ages
 // are subtracted from helloSentAt, which precedes the writing of the welcome. Subtracting them from the arrival time
 // would add the network delay at each exchange, and a dead replica would seem alive for as long as the others keep
-// shaking hands. The age of an inbound hello is unknown, so only welcomes are used.
+// exchanging hellos. The age of an inbound hello is unknown, so only welcomes are used.
 func (t *Transport) recordGossipedContacts(welcome *hello, helloSentAt time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, n := range welcome.gossip {
-		if n.sinceContact >= 0 && n.replica != t.cfg.Self.Replica {
-			t.recordContactLocked(n.replica, helloSentAt.Add(-n.sinceContact))
+	for _, g := range welcome.gossip {
+		if g.sinceContact >= 0 && g.replica != t.cfg.Self.Replica {
+			t.recordContactLocked(g.replica, helloSentAt.Add(-g.sinceContact))
 		}
 	}
 }
@@ -178,9 +179,9 @@ func (t *Transport) sendRejection(conn net.Conn, h *hello, err error) {
 	}
 }
 
-// handleRejection decodes a rejection from replica by, passes it to Config.OnRejected and returns it. A rejection from
-// a different replica is only returned, unless it is about the wrong replica, cluster or protocol version. A rejection
-// that could stop this replica is downgraded unless verify accepts it.
+// handleRejection decodes a rejection from replica by, passes it to Config.OnRejected and returns it. If the rejection
+// names a different sender, Config.OnRejected is skipped, unless the reason is a wrong replica, cluster or protocol
+// version. A rejection that could stop this replica is downgraded to a harmless one unless verify accepts it.
 func (t *Transport) handleRejection(by uint64, payload []byte, verify func(*Rejection) bool) error {
 	r, err := decodeRejection(payload)
 	if err != nil {

@@ -12,12 +12,12 @@ import (
 const protocolVersion = 1
 
 const (
-	maxCluster = 1024
-	maxAddress = 1024
-	maxText    = 4096
-	maxRoster  = 256
+	maxCluster = 1024 // bytes in a cluster name
+	maxAddress = 1024 // bytes in an address
+	maxText    = 4096 // bytes in Rejection.Text
+	maxRoster  = 256  // peers in a Store, and in the roster of a hello
 
-	maxBootstrapID = 64
+	maxBootstrapID = 64 // bytes in a bootstrap ID
 
 	// MaxZone bounds the name of a zone, in bytes.
 	MaxZone = 64
@@ -34,7 +34,7 @@ const (
 // lost when the directory is wiped.
 type DiskID [16]byte
 
-func (s DiskID) String() string { return hex.EncodeToString(s[:]) }
+func (d DiskID) String() string { return hex.EncodeToString(d[:]) }
 
 // An Identity is a replica's description of itself in the handshake.
 type Identity struct {
@@ -43,17 +43,18 @@ type Identity struct {
 	DiskID      DiskID      // ID of the data directory
 	MembersHash uint64      // hash of the initial members' IDs; 0 for a replica that joined later
 	Epoch       uint64      // number of times that the directory has been opened
-	Incarnation uint64      // random for each boot, since a restored copy of the directory repeats epochs
+	Incarnation uint64      // random for each boot (process start), since a restored copy of the directory repeats epochs
 	History     BootHistory // boots of the directory, ending with this one; empty if unknown
 	Address     string      // advertised address
-	Level       byte        // highest supported feature level; 0 for releases without levels
+	Level       byte        // highest supported feature level (version of the log format); 0 for releases without levels
 	Groups      int         // number of Raft groups at bootstrap; 0 means 1
 	Zone        string      // failure domain, for operators and for replica placement
 	NoVote      bool        // the replica does not want to be a voter
 
 	// Members lists the IDs behind MembersHash, so that a mismatch can be explained.
 	Members []uint64
-	// Bootstrapped is set once the replica participates in a cluster: a quorum of Members was found to agree.
+	// Bootstrapped is set once the replica participates in a cluster: it has found a quorum of Members with the same
+	// configuration.
 	Bootstrapped bool
 	// ElectionTimeout is the replica's election timeout, or 0 if it did not send one.
 	ElectionTimeout time.Duration
@@ -99,7 +100,7 @@ type gossip struct {
 // added.
 type advertisement struct {
 	epoch        uint64 // epoch of the replica's last announcement; 0 if it has made none
-	overriddenAt int64  // when another replica set the address since then, in Unix ms
+	overriddenAt int64  // when another replica overrode the address after that announcement, in Unix ms; 0 if none did
 	address      string
 	zone         string
 	noVote       bool
@@ -124,7 +125,7 @@ const (
 	CodeMembers
 	// CodeWiped means that the peer's disk is not the one recorded for its replica ID, or is an older copy of it.
 	CodeWiped
-	// CodeCertificate means that the peer's TLS certificate does not match the replica ID that it claims.
+	// CodeCertificate means that the peer's TLS certificate does not match the replica ID in its hello.
 	CodeCertificate
 	// CodeGroups means that the peer was bootstrapped with a different number of groups.
 	CodeGroups
@@ -182,17 +183,17 @@ func (h *hello) encode() []byte {
 	b = appendString(b, h.Address)
 	b = binary.BigEndian.AppendUint64(b, h.to)
 	b = binary.BigEndian.AppendUint16(b, uint16(len(h.roster)))
-	for _, s := range h.roster {
-		b = binary.BigEndian.AppendUint64(b, s.replica)
-		b = append(b, s.diskID[:]...)
+	for _, entry := range h.roster {
+		b = binary.BigEndian.AppendUint64(b, entry.replica)
+		b = append(b, entry.diskID[:]...)
 	}
 	b = binary.BigEndian.AppendUint16(b, uint16(h.groups()))
 	b = append(b, h.Level)
 	b = appendString(b, h.Zone)
 	b = appendBool(b, h.NoVote)
 	b = binary.BigEndian.AppendUint16(b, uint16(len(h.gossip)))
-	for _, n := range h.gossip {
-		b = n.append(b)
+	for _, g := range h.gossip {
+		b = g.append(b)
 	}
 	b = appendIDs(b, h.removed)
 	b = binary.BigEndian.AppendUint64(b, uint64(h.ElectionTimeout))
@@ -230,9 +231,9 @@ func (h *hello) appendParts(b []byte) []byte {
 		part(partBootHistory, h.History.append(nil))
 	}
 	var boots []byte
-	for _, s := range h.roster {
-		boots = binary.BigEndian.AppendUint64(boots, s.boot.Epoch)
-		boots = binary.BigEndian.AppendUint64(boots, s.boot.Incarnation)
+	for _, entry := range h.roster {
+		boots = binary.BigEndian.AppendUint64(boots, entry.boot.Epoch)
+		boots = binary.BigEndian.AppendUint64(boots, entry.boot.Incarnation)
 	}
 	if len(boots) > 0 {
 		part(partRosterBoots, boots)
@@ -317,10 +318,10 @@ func decodeHello(b []byte) (h hello, version uint16, err error) {
 		return hello{}, version, errMalformedHello
 	}
 	for range n {
-		var s rosterEntry
-		s.replica = r.uint64()
-		copy(s.diskID[:], r.bytes(16))
-		h.roster = append(h.roster, s)
+		var entry rosterEntry
+		entry.replica = r.uint64()
+		copy(entry.diskID[:], r.bytes(16))
+		h.roster = append(h.roster, entry)
 	}
 	if len(r.b) > 0 { // releases with a single group omit this field
 		h.Groups = int(r.uint16())

@@ -9,25 +9,28 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
-// A proxy satisfies TCP's timeouts whether or not it forwards any data. So both ends of a connection send keepalives,
-// and each end closes the connection when nothing arrives. Keepalives also stop a proxy from dropping the connection as
-// idle.
+// A proxy acknowledges TCP segments whether or not it forwards them, so TCP cannot detect a dead peer behind it.
+// Instead, both ends of a connection send keepalives, and each end closes the connection when nothing arrives.
+// Keepalives also stop a proxy from dropping the connection as idle.
 
 // A watchdog closes a connection on which nothing arrives. It counts its own ticks instead of elapsed time, so a pause
 // of this process is not mistaken for a silent peer.
 type watchdog struct {
-	reading  atomic.Bool // a Read is in progress; if not, this end is the slow one
+	reading  atomic.Bool // a Read is in progress; otherwise silence is not the peer's fault
 	received atomic.Bool // bytes have arrived since the last tick
 
 	mu      sync.Mutex
 	timer   *time.Timer
 	stopped bool
 	silent  time.Duration // how long nothing has arrived
-	attempt raft.Attempt  // holds the timeout for the current silence
-	steady  time.Duration // how long the connection has gone without a silent tick
+	attempt raft.Attempt  // the current use of the adaptive silence timeout; its Limit bounds silent
+	steady  time.Duration // time since the last silent tick; at maxSilence, the timeout shrinks and this restarts
 
-	stamp, stampedAt time.Duration      // timestamp of the last keepalive received, and its local arrival time
-	payload          [keepaliveLen]byte // buffer for the outgoing keepalive
+	// peerTimestamp is the send time of the last keepalive received, by the peer's clock. receivedAt is its arrival
+	// time, by the local clock.
+	peerTimestamp, receivedAt time.Duration
+
+	payload [keepaliveLen]byte // buffer for the outgoing keepalive
 }
 
 // keepaliveInterval returns a third of the shorter of the two ends' silence timeouts. They differ while a change of
@@ -59,6 +62,7 @@ func (w *watchdog) stop() {
 	}
 }
 
+// tick closes the connection if it has timed out, and otherwise sends a keepalive.
 func (c *Conn) tick() {
 	if c.checkSilence() {
 		c.t.cfg.Logger.Debug("closing a silent connection", "replica", c.replica)
@@ -103,7 +107,7 @@ func (c *Conn) checkSilence() (dead bool) {
 	return false
 }
 
-// silenceTimeout returns the timeout that all connections with a replica share.
+// silenceTimeout returns the adaptive silence timeout that all connections with a replica share.
 func (t *Transport) silenceTimeout(replica uint64) *raft.Timeout {
 	t.mu.Lock()
 	defer t.mu.Unlock()

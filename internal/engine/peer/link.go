@@ -35,6 +35,7 @@ type linkDial struct {
 	cancel       context.CancelFunc
 	done         chan struct{}
 
+	// The result is set before done is closed.
 	conn  *Conn
 	err   error
 	ended time.Time
@@ -101,19 +102,19 @@ func (l *Link) connect(ctx context.Context) bool {
 	return l.collect()
 }
 
-// restarted reports whether a new boot of the replica has sent a hello since the last dial failed.
+// restarted reports whether the replica has restarted and dialed this one since the last dial failed.
 func (l *Link) restarted() bool { return l.backoffCtx != nil && l.backoffCtx.Err() != nil }
 
 func (l *Link) startDial() {
 	t, failing := l.t, l.backoffCtx != nil && !l.restarted()
 	ctx, cancel := context.WithCancel(t.ctx)
 	d := &linkDial{addr: l.route.Address(l.replica), untilRestart: t.untilRestart(l.replica), cancel: cancel, done: make(chan struct{}),
-		deadline: time.Now().Add(t.baseTimeouts(3)/4 + t.slack())} // three times the longest supported round trip
+		deadline: time.Now().Add(t.baseTimeouts(3)/4 + t.slack())} // at least three times the longest supported round trip
 	l.dial = d
 	dial := func() {
 		defer close(d.done)
 		defer cancel()
-		if failing { // the timeout may have grown long while the replica was down
+		if failing { // abort on a restart, since the adaptive timeout may have grown long while the replica was down
 			defer context.AfterFunc(d.untilRestart, cancel)()
 		}
 		d.conn, d.err = t.Dial(ctx, l.replica, d.addr)
@@ -143,7 +144,7 @@ func (l *Link) collect() bool {
 		l.route.Failed(l.replica, d.addr)
 	}
 	wait := l.backoff.Next()
-	if rejection := (*Rejection)(nil); errors.As(d.err, &rejection) && rejection.Code != CodeEmpty { // after CodeEmpty, the replica is about to start
+	if rejection := (*Rejection)(nil); errors.As(d.err, &rejection) && rejection.Code != CodeEmpty { // CodeEmpty means that the replica is about to start
 		wait = l.t.baseTimeouts(rejectedBackoff)
 		if f := l.t.cfg.Faults; f != nil {
 			wait = f.Shorten(wait)

@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-// peerInfo holds values from the hello of a peer's latest boot (process start).
+// peerInfo holds values from the hello (handshake message) of a peer's latest boot (process start).
 type peerInfo struct {
-	epoch           uint64
-	level           byte
+	epoch           uint64 // sequence number of the boot
+	level           byte   // highest supported feature level (version of the log format)
 	electionTimeout time.Duration
 }
 
@@ -31,8 +31,8 @@ func (t *Transport) untilRestart(replica uint64) context.Context {
 	return s.ctx
 }
 
-// recordHandshakeLocked records an admitted hello, and signals a restart of its sender. dialed is true if this replica
-// dialed. The caller must hold t.mu.
+// recordHandshakeLocked records an accepted hello. If the sender dialed in with a new boot, it also signals the
+// restart. dialed is true if this replica dialed. The caller must hold t.mu.
 func (t *Transport) recordHandshakeLocked(h *hello, dialed bool) {
 	last, known := t.peers[h.Replica]
 	if h.Epoch < last.epoch { // handshakes of two boots may overlap
@@ -69,9 +69,9 @@ func (t *Transport) ElectionTimeouts() map[uint64]time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	all := make(map[uint64]time.Duration)
-	for id, m := range t.peers {
-		if m.electionTimeout != 0 {
-			all[id] = m.electionTimeout
+	for id, info := range t.peers {
+		if info.electionTimeout != 0 {
+			all[id] = info.electionTimeout
 		}
 	}
 	return all

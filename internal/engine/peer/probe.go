@@ -15,11 +15,12 @@ const (
 	maxAnnounceBackoff = 2 * time.Second
 )
 
-// announceTimeout bounds one round of Announce, in multiples of BaseTimeout.
+// announceTimeout bounds one round of Announce, in multiples of BaseTimeout, the unit of all network timeouts.
 const announceTimeout = 3
 
-// AnnounceTime returns how long a replica must listen to be sure of a hello from every running peer that knows it and
-// can reach it. That is the longest attempt, the longest backoff, and one more attempt.
+// AnnounceTime returns how long a replica must listen to be sure of a handshake from every running peer that knows it
+// and can reach it. election is the election timeout. That is the longest attempt, the longest backoff, and one more
+// attempt.
 func AnnounceTime(election time.Duration) time.Duration {
 	return 2*announceTimeout*BaseTimeout(election) + maxAnnounceBackoff
 }
@@ -70,9 +71,9 @@ func (t *Transport) ProbeFunc(ctx context.Context, addresses map[uint64]string,
 }
 
 // Announce dials the given replicas and all peers in the Store until each has accepted a handshake. Every peer thus
-// records this replica's current boot, and shares the peers that it knows, even if Raft sends it no messages. An
-// inbound handshake does not count, since the dialer may still reject the response. Announce returns immediately, and
-// continues in the background until the Transport is closed.
+// records this replica's current boot (process start), and shares the peers that it knows, even if Raft sends it no
+// messages. An inbound handshake does not count, since the dialer may still reject the response. Announce returns
+// immediately, and continues in the background until the Transport is closed.
 func (t *Transport) Announce(replicas []uint64, route Route) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -126,7 +127,8 @@ func (t *Transport) notWelcomedBy(replicas []uint64) []uint64 {
 	return missing
 }
 
-// PeerEpochs returns the latest epoch (boot number) of every peer whose hello was accepted, in either direction.
+// PeerEpochs returns the latest epoch (boot number) of every peer whose handshake this replica accepted, in either
+// direction.
 func (t *Transport) PeerEpochs() map[uint64]uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -18,8 +18,8 @@ func (c *Conn) keepalivePayload() []byte {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var echo time.Duration
-	if w.stamp != 0 {
-		echo = w.stamp + now - w.stampedAt // exclude the wait for this tick from the round trip
+	if w.peerTimestamp != 0 {
+		echo = w.peerTimestamp + now - w.receivedAt // exclude the time since that keepalive arrived from the round trip
 	}
 	binary.BigEndian.PutUint64(w.payload[:], uint64(now))
 	binary.BigEndian.PutUint64(w.payload[8:], uint64(echo))
@@ -33,7 +33,7 @@ func (c *Conn) handleKeepalive(payload []byte) {
 	}
 	w, now := &c.watchdog, time.Since(c.t.timeOrigin)
 	w.mu.Lock()
-	w.stamp, w.stampedAt = time.Duration(binary.BigEndian.Uint64(payload)), now
+	w.peerTimestamp, w.receivedAt = time.Duration(binary.BigEndian.Uint64(payload)), now
 	w.mu.Unlock()
 	if echo := time.Duration(binary.BigEndian.Uint64(payload[8:])); echo > 0 && !c.bulk.Load() {
 		c.t.recordRoundTrip(c, max(now-echo, 0))
@@ -47,16 +47,18 @@ type latency struct {
 	longSince         time.Time // when the mean reached half an election timeout; zero while it is lower
 }
 
+// A roundTrip is one sample: a round-trip time, and when and on which connection it was measured.
 type roundTrip struct {
 	duration time.Duration
 	at       time.Time
 	conn     *Conn
 }
 
-// update keeps the longest recent sample among the connections in one direction. Each connection has its own queue, so
-// an idle one says nothing about the one that carries the messages.
-func (r *roundTrip) update(next roundTrip, recent time.Time) {
-	if r.conn == next.conn || next.duration >= r.duration || !r.at.After(recent) || r.closed() {
+// update keeps the longest sample among the connections in one direction, unless that sample is no newer than cutoff,
+// its connection is closed, or next comes from the same connection. Each connection has its own queue, so an idle one
+// says nothing about the one that carries the messages.
+func (r *roundTrip) update(next roundTrip, cutoff time.Time) {
+	if r.conn == next.conn || next.duration >= r.duration || !r.at.After(cutoff) || r.closed() {
 		*r = next
 	}
 }
@@ -80,19 +82,19 @@ func (l *latency) mean(after time.Time) roundTrip {
 
 func (t *Transport) recordRoundTrip(c *Conn, took time.Duration) {
 	now := time.Now()
-	recent := now.Add(-t.baseTimeouts(minSilence))
+	cutoff := now.Add(-t.baseTimeouts(minSilence))
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	l := t.latencies[c.replica]
-	if l.mean(recent).at.IsZero() { // a gap in the samples ends the series
+	if l.mean(cutoff).at.IsZero() { // a gap in the samples ends the series
 		l.longSince = time.Time{}
 	}
-	if c.welcomed {
-		l.outbound.update(roundTrip{took, now, c}, recent)
+	if c.welcomed { // set only on connections that this replica dialed
+		l.outbound.update(roundTrip{took, now, c}, cutoff)
 	} else {
-		l.inbound.update(roundTrip{took, now, c}, recent)
+		l.inbound.update(roundTrip{took, now, c}, cutoff)
 	}
-	if l.mean(recent).duration < t.cfg.Self.ElectionTimeout/2 {
+	if l.mean(cutoff).duration < t.cfg.Self.ElectionTimeout/2 {
 		l.longSince = time.Time{}
 	} else if l.longSince.IsZero() {
 		l.longSince = now
@@ -131,12 +133,12 @@ func (t *Transport) RoundTrip(replica uint64) time.Duration {
 
 // LongestRoundTrip returns the longest of the recent round trips to all replicas, or 0.
 func (t *Transport) LongestRoundTrip() (longest time.Duration) {
-	recent := time.Now().Add(-t.baseTimeouts(minSilence))
+	cutoff := time.Now().Add(-t.baseTimeouts(minSilence))
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for replica, l := range t.latencies {
-		last := l.mean(recent)
-		if last.at.IsZero() { // ids are not reused, so the entries would pile up
+		last := l.mean(cutoff)
+		if last.at.IsZero() { // replica IDs are not reused, so stale map entries would accumulate
 			delete(t.latencies, replica)
 		}
 		longest = max(longest, last.duration)

@@ -25,9 +25,9 @@ type Store struct {
 	removed map[uint64]bool // replicas that were removed from the cluster; they have no record
 	changed chan struct{}   // closed and replaced when the set of peers or an address changes
 
-	conflicts map[uint64]diskConflict           // unbound replica IDs that were seen with two disks
+	conflicts map[uint64]diskConflict           // replica IDs that were seen with two disks and have no binding yet
 	bindings  atomic.Pointer[map[uint64]DiskID] // disk ID that the Raft log binds to each replica ID; written under mu
-	histories map[uint64]BootHistory            // boot history in each peer's last hello; not persisted
+	histories map[uint64]BootHistory            // boots listed in each peer's last hello (handshake message); not persisted
 }
 
 // record holds what is known about one peer.
@@ -175,7 +175,7 @@ func (s *Store) Removed(replica uint64) bool {
 	return s.removed[replica]
 }
 
-// NextID returns a replica ID above all known IDs and above others. IDs of 2^32 and more are ignored.
+// NextID returns a replica ID above all known IDs and all given IDs. IDs of 2^32 and more are ignored.
 func (s *Store) NextID(others ...uint64) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -240,7 +240,7 @@ func (s *Store) updateLocked(change func(records map[uint64]record, removed map[
 	if err := s.save(records, removed); err != nil {
 		return err
 	}
-	sameAddress := func(a, s record) bool { return a.address == s.address }
+	sameAddress := func(a, b record) bool { return a.address == b.address }
 	if !maps.EqualFunc(records, s.records, sameAddress) {
 		close(s.changed)
 		s.changed = make(chan struct{})
@@ -298,9 +298,9 @@ func (s *Store) admit(self uint64, h *hello) (disconnect []uint64, superseded ma
 	return append(newlyRemoved, rebooted...), superseded, conflicts, nil
 }
 
-// advertisement returns the sender's advertisement, which replaces known. If an override (OverrideAddress) was made in
-// the same epoch, the result is ordered after it, so that it also wins on the replicas that received the override
-// through gossip.
+// advertisement returns the sender's address and placement, which replace the known ones. If an override
+// (OverrideAddress) was made in the same epoch, the result is ordered after it, so that it also wins on the replicas
+// that received the override through gossip.
 func (h *hello) advertisement(known advertisement) advertisement {
 	next := advertisement{epoch: h.Epoch, overriddenAt: known.overriddenAt, address: h.Address, zone: h.Zone, noVote: h.NoVote}
 	switch {

@@ -10,12 +10,17 @@ import (
 // election timeout asks for fast failover, and does not mean that a busy machine responds sooner.
 func BaseTimeout(election time.Duration) time.Duration { return max(election, time.Second) }
 
-// Timeouts, in multiples of BaseTimeout. Those with a min prefix are adaptive: see raft.Timeout.
+// Timeouts, in multiples of BaseTimeout. Those with a min prefix are adaptive (see raft.Timeout): they start at the min
+// value, and double when they expire.
 const (
+	// minHandshake and maxHandshake bound a dial, including its handshake.
 	minHandshake, maxHandshake = 2, 8
-	// maxConnect is low because TCP backs off while a host is down, so a new attempt notices its return sooner.
+	// maxConnect bounds the TCP connect. It is low because TCP backs off while a host is down, so a new attempt notices
+	// its return sooner.
 	maxConnect = 2
-	minLookup  = 4
+	// minLookup bounds a DNS lookup.
+	minLookup = 4
+	// minSilence and maxSilence bound how long a connection may receive nothing before it is closed.
 	minSilence = 2
 	maxSilence = 8
 	// writeTimeout bounds the write of one chunk to a peer that sends keepalives. It is long enough for the slowest

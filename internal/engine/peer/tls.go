@@ -28,12 +28,13 @@ var (
 )
 
 // maybeTLS performs the TLS handshake on a new connection, if TLS is configured. A dialer passes the expected replica
-// ID as dialed. The accepting side passes 0, and must call verifyPeerCert once the hello has named the peer.
-func (t *Transport) maybeTLS(ctx context.Context, raw net.Conn, dialed uint64) (net.Conn, error) {
-	if dialed == 0 {
+// ID as dialedID. The accepting side passes 0, and must call verifyPeerCert once the peer's hello (handshake message)
+// has given its ID.
+func (t *Transport) maybeTLS(ctx context.Context, raw net.Conn, dialedID uint64) (net.Conn, error) {
+	if dialedID == 0 {
 		return t.tlsHandshake(ctx, raw, nil)
 	}
-	return t.tlsHandshake(ctx, raw, func(leaf *x509.Certificate) error { return t.verifyCertFor(leaf, dialed) })
+	return t.tlsHandshake(ctx, raw, func(leaf *x509.Certificate) error { return t.verifyCertFor(leaf, dialedID) })
 }
 
 // tlsHandshake implements maybeTLS. It acts as the client if verifyServer is set, and as the server otherwise.
@@ -197,14 +198,14 @@ func IsRejected(err error) bool {
 	return errors.As(err, new(*Rejection)) || errors.Is(err, errTLSAuth) || errors.Is(err, errBadProtocol)
 }
 
-// isAuthFailure reports whether err means that one side did not accept the other's certificate or disk.
+// isAuthFailure reports whether err means that one side did not accept the other's certificate or data directory.
 func isAuthFailure(err error) bool {
 	var r *Rejection
 	return errors.Is(err, errTLSAuth) || errors.As(err, &r) && (r.Code == CodeCertificate || r.Code == CodeWiped || r.Code == CodeUnverifiable)
 }
 
 // isClusterMismatch reports whether err rejects a replica for its cluster, bootstrap configuration or protocol version.
-// Such errors are worth logging, since the operator of that replica only sees it waiting.
+// Such errors are worth logging, since the rejected replica shows its operator only that it is waiting.
 func isClusterMismatch(err error) bool {
 	var r *Rejection
 	return errors.As(err, &r) && (r.Code == CodeCluster || r.Code == CodeProtocol || r.Code == CodeMembers || r.Code == CodeGroups)

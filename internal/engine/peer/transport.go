@@ -20,7 +20,7 @@ const (
 	// maxHandshaking bounds the inbound connections that have not finished the handshake, and maxInbound the
 	// established ones per replica. At either limit, the oldest connection is closed.
 	maxHandshaking = 64
-	maxInbound     = 16 + 64 // releases up to 0652077 send that many snapshots at once
+	maxInbound     = 16 + 64 // 16, plus the 64 snapshots that releases up to 0652077 send at once
 
 	minAcceptBackoff = 5 * time.Millisecond
 	maxAcceptBackoff = time.Second
@@ -37,7 +37,7 @@ var ErrClosed = errors.New("peer: closed")
 // Config configures a Transport.
 type Config struct {
 	Self     Identity // with an empty data directory, set only Cluster, Address and ElectionTimeout
-	Store    *Store   // nil with an empty data directory, in which case every hello is rejected
+	Store    *Store   // nil with an empty data directory, in which case every hello (handshake message) is rejected
 	Listener net.Listener
 	Network  Network
 
@@ -46,9 +46,10 @@ type Config struct {
 	Receive func(from uint64, kind Kind, payload []byte) error
 	// Stream, if set, serves each Stream that a peer opens. The stream is closed when it returns.
 	Stream func(from uint64, s *Stream)
-	// Authorized, if set, reports whether messages may be exchanged with a replica that has the given disk ID. It is
-	// called for every message. An unauthorized message is dropped, and an inbound one also closes its connection.
-	Authorized func(replica uint64, storage DiskID) bool
+	// Authorized, if set, reports whether messages may be exchanged with a replica that has the given disk ID (the ID
+	// of its data directory). It is called for every message. An unauthorized message is dropped, and an inbound one
+	// also closes its connection.
+	Authorized func(replica uint64, diskID DiskID) bool
 	// OnRejected is called whenever a peer rejects this replica. That includes implied rejections: a bootstrap mismatch
 	// is symmetric, so it is reported whichever side detects it. It must not block.
 	OnRejected func(*Rejection)
@@ -62,8 +63,8 @@ type Config struct {
 	// OnMemberExpected, if set, is called on a process with an empty data directory when a replica of a running cluster
 	// expects a member at its address. It must not block.
 	OnMemberExpected func()
-	// BeforeHello, if set, is called before every hello is sent, after which peers may know of the current boot. If it
-	// returns an error, the hello is not sent.
+	// BeforeHello, if set, is called before every hello is sent, after which peers may know of the current boot
+	// (process start). If it returns an error, the hello is not sent.
 	BeforeHello func() error
 	// TLS, if set, enables mutual TLS on all connections.
 	TLS *Certificates
@@ -71,8 +72,8 @@ type Config struct {
 	// the replica advertises. It is required only with TLS.
 	ConfiguredAddresses func(replica uint64) []string
 
-	// Slack, if set, returns the time to add to a timeout for an operation that waits for a CPU the given number of
-	// times.
+	// Slack, if set, returns the time to add to a timeout while this process is starved of CPU. waits is how often the
+	// operation must wait to be scheduled.
 	Slack func(waits int) time.Duration
 
 	Logger *slog.Logger
@@ -88,7 +89,7 @@ type Transport struct {
 	ctx          context.Context
 	cancel       context.CancelFunc
 	workers      sync.WaitGroup
-	handshakeSem chan struct{} // one permit per inbound handshake; an evicted one holds it until it returns
+	handshakeSem chan struct{} // one permit per inbound handshake, including those that were closed but have not returned
 	failures     *failureTracker
 
 	mu          sync.Mutex
@@ -101,7 +102,7 @@ type Transport struct {
 	welcomed    map[uint64]bool          // peers that accepted a dial, and so have recorded this boot
 	lastContact map[uint64]*atomic.Int64 // last direct or gossiped contact, in nanoseconds since timeOrigin
 	timeOrigin  time.Time                // an hour before New, since gossiped contacts may predate this process
-	levels      map[uint64]byte          // feature level of each replica with an inbound connection
+	levels      map[uint64]byte          // feature level (log format version) of each replica with an inbound connection
 
 	endpoints       map[string]*endpoint // by address
 	silenceTimeouts map[uint64]*raft.Timeout
@@ -203,7 +204,7 @@ func (t *Transport) acceptLoop() {
 		conn, err := t.cfg.Listener.Accept()
 		if err == nil {
 			delays.Reset()
-			t.handshakeSem <- struct{}{} // blocks only briefly: at least half of the holders are already closed
+			t.handshakeSem <- struct{}{} // blocks only briefly: at least half of the permits belong to closed connections
 			t.startServing(conn)
 			continue
 		}
@@ -337,7 +338,7 @@ func (t *Transport) receiveLoop(c *Conn) error {
 			return ErrClosed
 		}
 		if !t.authorized(c.replica, c.diskID) {
-			return errUnauthorized // the peer redials, and its next hello may bring new bindings
+			return errUnauthorized // the peer redials, and its next hello may show that its ID is bound to its disk
 		}
 		if kind == kindStream {
 			return t.serveStream(c, in)

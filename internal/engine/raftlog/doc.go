@@ -44,11 +44,11 @@
 // is then unknown, and a second fsync may succeed without writing the data that the first one lost. So the operating
 // system has reported every frame but the last as durable. The last frame may be torn, in which case it was never
 // acknowledged and is discarded. Any other invalid frame was acknowledged and has since been corrupted. Open then
-// fails, because the frame may hold a vote or an entry. The two cases differ in that a torn frame has no successor.
-// Close appends a record of commit indexes, so after a clean shutdown the last frame holds nothing that was
-// acknowledged.
+// fails, because the frame may hold a vote or an entry. Open tells the two cases apart by looking for a later valid
+// frame, which never follows a torn one. Close appends a record of commit indexes, so after a clean shutdown the last
+// frame holds nothing that was acknowledged.
 //
-// A log whose end was lost has no successor frame either. To detect that case, the name of an empty file, the
+// If the end of the log was lost, there is no later frame either. To detect that case, the name of an empty file, the
 // watermark, records a segment, a sequence number and a file size that were durable. The watermark advances when a
 // segment is created or grows, and in Close. Open rejects a log that ends before it. See checkEnd, and
 // docs/design/storage.md for the damage that still looks like a torn write.

@@ -62,7 +62,8 @@ func (s frameSalt) decodeFrame(b []byte, sequence uint64) (payload []byte, size 
 	return payload, size, s.checksum(length, sequence, payload) == binary.LittleEndian.Uint32(b[4:])
 }
 
-// findLaterFrame scans b, past its start, for a valid frame with a sequence number above the given one.
+// findLaterFrame scans b, past its start, for a valid frame with a sequence number above the given one, and returns its
+// offset.
 func (s frameSalt) findLaterFrame(b []byte, sequence uint64) (at int, found bool) {
 	for at = frameAlign; at+frameHeaderLen <= len(b); at += frameAlign {
 		ahead := binary.LittleEndian.Uint64(b[at+8:]) - sequence

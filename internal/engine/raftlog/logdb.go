@@ -10,8 +10,8 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 )
 
-// SaveRaftState implements raftio.ILogDB. It persists all updates atomically. Updates that only advance a commit index
-// are not written.
+// SaveRaftState implements raftio.ILogDB. It persists the updates of all shards (dragonboat's term for Raft groups)
+// atomically. Updates that only advance a commit index are not written.
 func (s *Store) SaveRaftState(updates []raftpb.Update, _ uint64) error {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
@@ -48,6 +48,7 @@ func (s *Store) node(id raftio.NodeInfo) *node {
 	return &node{}
 }
 
+// pendingChange returns the change for a replica in the record that is being built, or nil.
 func (s *Store) pendingChange(id raftio.NodeInfo) *change {
 	if i := slices.IndexFunc(s.changes, func(c change) bool { return c.id == id }); i >= 0 {
 		return &s.changes[i]
@@ -268,8 +269,8 @@ func (s *Store) RemoveEntriesTo(shard, replica, last uint64) error {
 	return s.append([]change{{id: id, parts: partExtent, extent: e}})
 }
 
-// CompactEntriesTo implements raftio.ILogDB. Space is freed in whole segments when a new segment starts, and this call
-// starts one if that frees enough. It works synchronously, so the returned channel is already closed.
+// CompactEntriesTo implements raftio.ILogDB. Space is freed in whole segments (log files) when a new segment starts,
+// and this call starts one if that frees enough. It works synchronously, so the returned channel is already closed.
 func (s *Store) CompactEntriesTo(uint64, uint64, uint64) (<-chan struct{}, error) {
 	done := make(chan struct{})
 	close(done)
@@ -282,7 +283,7 @@ func (s *Store) RemoveNodeData(shard, replica uint64) error {
 }
 
 // ImportSnapshot implements raftio.ILogDB. It replaces all state of the replica with the snapshot, and marks the
-// replica as having joined.
+// replica as one that joined rather than bootstrapped its group.
 func (s *Store) ImportSnapshot(ss raftpb.Snapshot, replica uint64) error {
 	if ss.Type == raftpb.UnknownStateMachine {
 		return fmt.Errorf("raftlog: a snapshot of no known type of state machine")
@@ -305,13 +306,14 @@ func (s *Store) ImportSnapshot(ss raftpb.Snapshot, replica uint64) error {
 	return s.save(c)
 }
 
-// MaxRead bounds the bytes of entries that one call reads, give or take one entry. The engine asks for up to 64 MB, and
-// reads in its only event loop, where a long read delays commits and heartbeats.
+// MaxRead bounds the bytes of entries that one IterateEntries call reads, give or take one entry. The Raft engine asks
+// for up to 64 MB, and reads in its only event loop, where a long read delays commits and heartbeats.
 const MaxRead = 256 << 10
 
-// During replay, the engine queues up to 64 reads per group while it applies as many more, so all groups share a budget
-// of replayRead bytes per read. For each read the engine allocates a slice for all unapplied entries, so a share below
-// minReplayRead would slow down a restart.
+// These limits apply to reads of unapplied entries, as in the replay after a restart. The engine then holds the results
+// of up to 128 reads per group: 64 queued and 64 being applied. To bound that memory, a read is limited to replayRead
+// divided by the number of groups. The limit is at least minReplayRead, because the engine allocates a slice for all
+// unapplied entries on each read, so many small reads would slow down a restart.
 const (
 	replayRead    = 128 << 10
 	minReplayRead = 32 << 10

@@ -17,7 +17,7 @@ func (l location) size() int64 { return int64(l.length) + entryHeaderLen }
 
 // A node is the in-memory state of one replica of one Raft group.
 type node struct {
-	bootstrap []byte
+	bootstrap []byte       // encoded raftpb.Bootstrap
 	state     raftpb.State // latest term, vote and commit index
 	saved     raftpb.State // state as last written; only its commit index may be behind
 	snapshot  snapshot
@@ -34,7 +34,8 @@ type nodeIndex map[raftio.NodeInfo]*node
 // A usageTracker accounts for the live entries in each segment. n is 1 for an added entry and -1 for a removed one.
 type usageTracker interface{ addUsage(at location, n int) }
 
-// apply applies the changes of one record, whose payload starts at offset base of the given segment.
+// apply applies the changes of one record of the write-ahead log, whose payload starts at offset base of the given
+// segment. A record is either an update or a checkpoint, which replaces the state of all replicas.
 func (x nodeIndex) apply(kind byte, changes []change, segment uint32, base uint32, u usageTracker) {
 	for i := range changes {
 		c := &changes[i]
@@ -98,7 +99,8 @@ func (n *node) apply(kind byte, c *change, segment uint32, base uint32, u usageT
 	}
 }
 
-// extend reserves count entries starting at index first, and truncates any existing entries from that index on.
+// extend makes room for count entries starting at index first. It drops any existing entries from that index on, and
+// all of them if the new ones would leave a gap.
 func (n *node) extend(first uint64, count int, u usageTracker) {
 	keep := extent{n.log.first, first - 1}
 	if n.log == (extent{}) || first <= n.log.first || first > n.log.last+1 {

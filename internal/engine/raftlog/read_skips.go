@@ -5,10 +5,10 @@ import (
 	"sync/atomic"
 )
 
-// ReadSkips is a set of pending reads for which the log returns no entries, as a means of flow control. A Raft leader
-// reads the next entries as soon as a follower responds. If the read is skipped, the engine assumes that no entry fits,
-// sends an empty message, and reads again at the next opportunity. This lets the caller choose when a follower receives
-// its next batch.
+// ReadSkips lists upcoming reads that the log answers with no entries, as a means of flow control. A Raft leader
+// reads the next entries as soon as a follower responds. If the read is skipped, the Raft engine assumes that no entry
+// fits in a message, sends an empty message, and reads again at the next opportunity. This lets the caller choose when
+// a follower receives its next batch.
 type ReadSkips struct {
 	nonEmpty atomic.Bool // whether from has entries; lets readers avoid the lock
 	mu       sync.Mutex
@@ -17,8 +17,8 @@ type ReadSkips struct {
 
 type follower struct{ shard, replica uint64 }
 
-// Set skips the next read of shard's entries that starts at index, on behalf of the follower replica. It replaces any
-// pending skip for that follower.
+// Set makes the log skip the next read that starts at index in the given shard (Raft group). replica is the follower
+// that the read is for. Set replaces any pending skip for that follower.
 func (rs *ReadSkips) Set(shard, replica, index uint64) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()

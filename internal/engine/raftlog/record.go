@@ -12,7 +12,8 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 )
 
-// A record is encoded as:
+// A record is one atomic write to the log: an update, or a checkpoint of the complete state, with which each segment
+// (log file) starts. It is encoded as:
 //
 //	version   byte
 //	kind      byte       update or checkpoint
@@ -20,7 +21,7 @@ import (
 //
 // A change is encoded as:
 //
-//	shard     uvarint
+//	shard     uvarint          ID of the Raft group
 //	replica   uvarint
 //	parts     uvarint          bit set of the fields that follow, in this order
 //	bootstrap bytes            raftpb.Bootstrap
@@ -47,6 +48,7 @@ const (
 	kindCheckpoint = 2 // covers all replicas; a replica that it omits is deleted
 )
 
+// The bits of change.parts.
 const (
 	partRemoved = 1 << iota // discard the replica's previous state
 	partBootstrap
@@ -60,6 +62,7 @@ const (
 // maxEntries bounds the length of a log, so that a corrupt number on disk cannot cause an unbounded allocation.
 const maxEntries = 1 << 24
 
+// entryHeaderLen is the size of the length and checksum that precede an entry.
 const entryHeaderLen = 8
 
 var (

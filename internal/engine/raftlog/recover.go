@@ -18,7 +18,7 @@ func Open(fs vfs.FS, dir string, f Factory) (*Store, error) {
 }
 
 // OpenReadOnly opens the log in dir without modifying it, to inspect the data of a stopped process. It assumes the
-// default segment size. All writes to the returned Store fail.
+// default size of segments (log files). All writes to the returned Store fail.
 func OpenReadOnly(fs vfs.FS, dir string) (*Store, error) {
 	return newStore(fs, dir, Factory{}, true).openOrRelease()
 }
@@ -82,8 +82,8 @@ func (s *Store) open() error {
 	return s.roll(maybeUnsynced.or(s.selectForCompaction()))
 }
 
-// scanDir lists the directory and sets s.spares and s.watermark. It returns the sorted segment numbers and the names of
-// obsolete files.
+// scanDir returns the sorted segment numbers and the names of obsolete files in the directory. It also sets s.spares
+// (retired segment files kept for reuse) and s.watermark (a position up to which the log was durable).
 func (s *Store) scanDir() (numbers []uint32, leftovers []string, err error) {
 	if err := s.makeDir(); err != nil {
 		return nil, nil, err
@@ -107,7 +107,8 @@ func (s *Store) scanDir() (numbers []uint32, leftovers []string, err error) {
 			s.spares = append(s.spares, name)
 		}
 	}
-	// Copying one version of the directory over another leaves two watermarks. Both were valid, so use the higher.
+	// Copying one version of the directory over another leaves two watermarks. The log has reached both, so use the
+	// higher.
 	for _, w := range watermarks {
 		if s.watermark = slices.MaxFunc(watermarks, watermark.compare); w != s.watermark {
 			leftovers = append(leftovers, w.name())
@@ -223,7 +224,8 @@ func (s *Store) openSegment(number uint32) (*segment, error) {
 	return seg, nil
 }
 
-// replay applies all records. It returns a filter that matches the entries of the last record.
+// replay applies all records. It returns a filter that matches the entries of the last record, which may not have
+// reached the disk.
 func (s *Store) replay() (maybeUnsynced entryFilter, err error) {
 	var buffer []byte // shared by all segments, so that memory use does not grow with the log
 	for i, seg := range s.segments {

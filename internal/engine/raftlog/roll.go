@@ -12,7 +12,7 @@ import (
 	"github.com/lni/vfs"
 )
 
-// An entryFilter selects the entries to relocate to a new segment. A nil filter selects none.
+// An entryFilter selects the entries to relocate to a new segment (log file). A nil filter selects none.
 type entryFilter func(location) bool
 
 func (f entryFilter) matches(loc location) bool { return f != nil && f(loc) }
@@ -21,11 +21,11 @@ func (f entryFilter) or(other entryFilter) entryFilter {
 	return func(loc location) bool { return f.matches(loc) || other.matches(loc) }
 }
 
-// selectForCompaction selects the entries of the oldest segments if the log takes more than twice the space of its live
-// entries, plus four segments. Otherwise a few entries of an idle group would pin all later segments. A short segment,
-// such as each restart leaves, counts as a quarter of a full one, since it costs an open file. Above the threshold,
-// segments are on average less than half live, so compaction frees more than it rewrites in the long run. One call
-// selects at most a segment's worth of entries.
+// selectForCompaction selects the entries of the oldest segments for relocation if the files take more space than a
+// threshold: twice the size of the live entries, plus four segments. Without relocation, a few entries of an idle group
+// would pin all later segments. Each restart leaves a short segment, which still costs an open file, so every segment
+// counts as at least a quarter of a full one. Above the threshold, segments are on average less than half live, so
+// compaction frees more than it rewrites in the long run. One call selects at most a segment's worth of entries.
 func (s *Store) selectForCompaction() entryFilter {
 	var live, allocated int64
 	for _, seg := range s.segments {
@@ -49,9 +49,9 @@ func (s *Store) selectForCompaction() entryFilter {
 	return func(loc location) bool { return loc.segment <= last }
 }
 
-// roll starts a new segment with a checkpoint and the entries that relocate selects, and then releases the segments
-// that are no longer needed. Sequence numbers continue across segments. The caller must hold s.writeMu, except during
-// Open.
+// roll starts a new segment with a checkpoint (a record of the complete state) and the entries that relocate selects,
+// and then releases the segments that are no longer needed. Sequence numbers continue across segments. The caller must
+// hold s.writeMu, except during Open.
 func (s *Store) roll(relocate entryFilter) error {
 	file, err := s.newFile()
 	if err != nil {
@@ -90,7 +90,8 @@ func (s *Store) initSegment(seg *segment, changes []change, relocate entryFilter
 	if err != nil {
 		return err
 	}
-	seg.size = info.Size() / s.growthStep * s.growthStep // a spare file may end within a step, which checkEnd would take for truncation
+	// Round the size of a reused file down to a whole step. Otherwise checkEnd could take a partial step for truncation.
+	seg.size = info.Size() / s.growthStep * s.growthStep
 	if err := seg.write(append(seg.append(nil), s.salt.encodeFrame(payload, seg.first)...), s.growthStep); err != nil {
 		return err
 	}
@@ -114,8 +115,8 @@ func isOutOfDescriptors(err error) bool {
 	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
 }
 
-// newFile opens a file named tempName for the next segment. It prefers a spare file, whose blocks are already
-// allocated.
+// newFile opens a file named tempName for the next segment. It prefers a spare (a retired segment file), whose blocks
+// are already allocated.
 func (s *Store) newFile() (vfs.File, error) {
 	if n := len(s.spares); n > 0 {
 		if err := s.fs.Rename(s.path(s.spares[n-1]), s.path(tempName)); err != nil {
@@ -201,8 +202,8 @@ func (s *Store) readRelocated(n *node, relocate entryFilter) (runs []run, err er
 	return runs, nil
 }
 
-// oldestNeeded returns the number of the oldest segment that still has live entries after relocation, or number if
-// there is none.
+// oldestNeeded returns the number of the oldest segment that still has live entries after relocation, or the given
+// number if there is none.
 func (s *Store) oldestNeeded(number uint32, relocate entryFilter) uint32 {
 	leaving := make(map[uint32]int)
 	for _, n := range s.nodes {
@@ -231,12 +232,12 @@ func (s *Store) releaseSegmentsBefore(oldest uint32) error {
 	old := s.segments[:n]
 	s.segments = slices.Clone(s.segments[n:])
 	s.mu.Unlock()
-	var closed error
+	var closeErr error
 	for _, seg := range old {
-		closed = errors.Join(closed, seg.file.Close())
+		closeErr = errors.Join(closeErr, seg.file.Close())
 	}
-	if closed != nil {
-		return closed
+	if closeErr != nil {
+		return closeErr
 	}
 	for _, seg := range old {
 		if err := s.recycleOrRemove(segmentFileName(seg.number), seg.size); err != nil {

@@ -13,12 +13,13 @@ import (
 	"github.com/lni/vfs"
 )
 
-// A segment starts with a header:
+// A segment is one file of the log. It holds a header followed by frames (checksummed records), the first of which is a
+// checkpoint of the complete state. The header is:
 //
 //	magic   8 bytes
 //	salt    uint64   checksum salt of the log; see frameSalt
 //	number  uint64   number of this segment
-//	first   uint64   sequence number of its first frame, which is a checkpoint
+//	first   uint64   sequence number of its first frame
 //	oldest  uint64   number of the oldest segment that is still needed
 //	sum     uint32   CRC-32C of the fields above
 //	unused  uint32
@@ -50,7 +51,7 @@ func parseSegmentNumber(name string) uint32 {
 	return uint32(number)
 }
 
-// maxSegmentEnd bounds the size of a segment, because a location has a 32-bit offset.
+// maxSegmentEnd bounds the size of a segment, because an entry's location has a 32-bit offset.
 const maxSegmentEnd = math.MaxUint32
 
 var errDamaged = errors.New("damaged")
@@ -93,7 +94,7 @@ func decodeHeader(b []byte) (header, error) {
 	return h, nil
 }
 
-// A segment is one file of the log.
+// A segment is an open segment file.
 type segment struct {
 	header
 	file  vfs.File
@@ -101,7 +102,7 @@ type segment struct {
 	end   int64 // offset of the next frame
 	size  int64 // file size; the bytes after end are zeros or stale data
 
-	entries int   // number of live entries
+	entries int   // number of live entries: Raft entries that are still in the log
 	bytes   int64 // total size of the live entries
 }
 

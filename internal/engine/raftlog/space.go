@@ -17,8 +17,9 @@ func (s *Store) Size(shard, replica, after, last uint64) (bytes int64) {
 	return bytes
 }
 
-// Tail returns the lowest index after such that the entries in (after, last] are all in the log and take at most the
-// given number of bytes. It returns last if the log does not contain that entry.
+// Tail finds the longest run of stored entries that ends at index last and takes at most the given number of bytes. It
+// returns the index just before that run, so the run is (after, last]. If entry last is not in the log, the run is
+// empty.
 func (s *Store) Tail(shard, replica, last uint64, bytes int64) (after uint64) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -36,8 +37,8 @@ func (s *Store) Tail(shard, replica, last uint64, bytes int64) (after uint64) {
 	return after
 }
 
-// reclaim starts a new segment early if that returns space to the file system. Otherwise a log that goes idle after
-// compaction would keep its files until the active segment fills up.
+// reclaim starts a new segment (log file) early if that returns space to the file system. Otherwise a log that goes
+// idle after compaction would keep its files until the active segment fills up.
 func (s *Store) reclaim() error {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
@@ -48,7 +49,8 @@ func (s *Store) reclaim() error {
 	if unused := s.oldestNeeded(s.activeSegment().number, nil) - s.segments[0].number; relocate == nil && unused <= maxSpares {
 		return nil
 	}
-	// Delete the spare files instead of reusing one: they have the full size, and the new segment may also end early.
+	// Delete the spares (retired files kept for reuse) instead of reusing one: each has the size of a full segment, and
+	// the new segment may never fill up either.
 	for _, name := range s.spares {
 		if err := s.fs.Remove(s.path(name)); err != nil {
 			return s.fail(err)

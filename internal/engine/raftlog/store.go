@@ -32,7 +32,7 @@ const (
 
 // A Factory creates the Store for the Raft engine (dragonboat).
 type Factory struct {
-	SegmentSize int64      // size at which a new segment starts; 0 for DefaultSegmentSize
+	SegmentSize int64      // size at which a new segment (log file) starts; 0 for DefaultSegmentSize
 	FS          vfs.FS     // file system of the log; nil for that of the engine
 	ReadSkips   *ReadSkips // reads that must return no entries; optional
 
@@ -45,7 +45,8 @@ var _ config.LogDBFactory = Factory{}
 // Name implements config.LogDBFactory.
 func (Factory) Name() string { return Name }
 
-// Create implements config.LogDBFactory. It ignores the busy callback, because all writes are synchronous.
+// Create implements config.LogDBFactory. It opens the log in the engine's low-latency directory (fast) if there is one,
+// and otherwise in dirs. It ignores the callback for reporting overload, because all writes are synchronous.
 func (f Factory) Create(conf config.NodeHostConfig, _ config.LogDBCallback, dirs, fast []string) (raftio.ILogDB, error) {
 	if len(fast) > 0 {
 		dirs = fast
@@ -87,16 +88,16 @@ type Store struct {
 	writeMu   *timedMutex
 	buffer    []byte
 	changes   []change
-	salt      frameSalt
-	sequence  uint64   // sequence number of the next frame
-	spares    []string // names of retired segment files that can be reused
+	salt      frameSalt // mixed into the checksum of each frame (a record on disk)
+	sequence  uint64    // sequence number of the next frame
+	spares    []string  // names of retired segment files that can be reused
 	watermark watermark
 
 	// mu guards the fields below for readers. It is not held during a write.
 	mu       sync.RWMutex
 	nodes    nodeIndex
 	segments []*segment // ordered by number; the last is the active segment
-	failed   error
+	failed   error      // why the store is unusable, or nil
 }
 
 var _ raftio.ILogDB = (*Store)(nil)
@@ -113,7 +114,8 @@ func (s *Store) Name() string { return Name }
 func (s *Store) BinaryFormat() uint32 { return BinaryFormat }
 
 // Close closes the files. The log is durable without it, but Close also writes the commit indexes for the next start,
-// and advances the watermark so that a lost tail is not mistaken for a torn write.
+// and advances the watermark (the position up to which the log is known to be durable) so that a lost tail is not
+// mistaken for a torn write.
 func (s *Store) Close() error {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()

@@ -9,17 +9,17 @@ import (
 // waiting for a sync.Mutex stops the clock of testing/synctest, so a simulated disk would never finish the write.
 type timedMutex struct {
 	sem      chan struct{}
-	epoch    time.Time
-	lockedAt atomic.Int64 // nanoseconds from epoch to the Lock call, plus one; 0 while unlocked
+	origin   time.Time
+	lockedAt atomic.Int64 // nanoseconds from origin to when the mutex was acquired, plus one; 0 while unlocked
 }
 
 func newTimedMutex() *timedMutex {
-	return &timedMutex{sem: make(chan struct{}, 1), epoch: time.Now()}
+	return &timedMutex{sem: make(chan struct{}, 1), origin: time.Now()}
 }
 
 func (m *timedMutex) Lock() {
 	m.sem <- struct{}{}
-	m.lockedAt.Store(int64(time.Since(m.epoch)) + 1)
+	m.lockedAt.Store(int64(time.Since(m.origin)) + 1)
 }
 
 func (m *timedMutex) Unlock() {
@@ -29,7 +29,7 @@ func (m *timedMutex) Unlock() {
 
 // PendingWrite returns how long the current write has been in progress, or 0 if there is none. It never blocks.
 func (s *Store) PendingWrite() time.Duration {
-	now := time.Since(s.writeMu.epoch) // read first, so that a pause between the two readings does not count
+	now := time.Since(s.writeMu.origin) // read first, so that a pause between the two readings does not count
 	if since := s.writeMu.lockedAt.Load(); since != 0 {
 		return max(now-time.Duration(since-1), 0)
 	}

@@ -11,7 +11,7 @@ import (
 // tail. It is stored as the name of an empty file, so it cannot be torn or truncated, and older releases ignore it. It
 // is a lower bound: a stale or missing watermark never causes an intact log to be rejected.
 type watermark struct {
-	segment  uint32 // number of the newest segment; 0 if there is no watermark
+	segment  uint32 // number of the newest segment (log file); 0 if there is no watermark
 	sequence uint64 // sequence number of a record in or before that segment
 	size     int64  // file size of that segment
 }
@@ -57,13 +57,15 @@ func (s *Store) advanceWatermark(sequence uint64) error {
 // checkEnd returns an error if the newest segment, seg, ends in a way that no crash can explain. b holds its file. The
 // last intact record has the given sequence number and starts at offset last.
 func (s *Store) checkEnd(seg *segment, b []byte, sequence uint64, last int64) error {
-	// A file grows in whole steps, and a record is written only when the step in which it begins is durable.
+	// A file grows in multiples of s.growthStep, and the step in which a record begins is durable before the record is
+	// written. So no crash leaves the file shorter than minSize.
 	minSize := s.growthStep
 	switch {
 	case s.watermark.segment == seg.number:
 		minSize = s.watermark.size
 	case seg.oldest == 1:
-		// No file has been recycled yet. Older releases recycle a file at whatever size a crash left it.
+		// No file has been reused yet. This bound does not hold for a reused file, which older releases take over at
+		// whatever size a crash left it.
 		minSize = roundUp(last, s.growthStep)
 	}
 	if seg.size < minSize && isTruncatedFrame(b[seg.end:], sequence+1) {

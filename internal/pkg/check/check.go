@@ -42,8 +42,9 @@ func Name(name string) error {
 	return nil
 }
 
-// Lockable is like Name, but also rejects the names reserved for the locks of fast-tier slots. A caller that held such
-// a lock would block that slot.
+// Lockable is like Name, but also rejects reserved names. The fast tier grants locks from one replica's memory, and a
+// replica owns a slot (partition) of that tier by holding a lock with a reserved name. A caller that held such a lock
+// would block that slot.
 func Lockable(name string) error {
 	if strings.HasPrefix(name, shard.SlotPrefix) {
 		return Invalid("name", Quote(name), fmt.Sprintf("must not begin with %q: replicas lock these names for the fast tier", shard.SlotPrefix))
@@ -76,7 +77,8 @@ func Names(names []string) ([]string, error) {
 	return sorted, nil
 }
 
-// TTL returns an error if a session TTL is too short to outlive a leader change, or exceeds limits.MaxTTL.
+// TTL returns an error if a session TTL is too short to outlive a leader change, or exceeds limits.MaxTTL. election is
+// the election timeout.
 func TTL(ttl, election time.Duration) error {
 	switch {
 	case ttl < limits.MinTTLElections*election:
@@ -110,12 +112,13 @@ func Invalid(what, value, rule string) error {
 	return &locktype.InvalidError{What: what, Value: value, Rule: rule}
 }
 
-// InvalidValue returns the error for a Value option that is too long or not UTF-8.
+// InvalidValue returns the error for a Value option (text that a holder attaches to its lock) that is too long or not
+// UTF-8.
 func InvalidValue(value string) error {
 	return Invalid("Value", Quote(value), fmt.Sprintf("must be UTF-8 of at most %d bytes", wire.MaxValue))
 }
 
-// InvalidLimit returns the error for a Limit option (the number of permits) that is out of range.
+// InvalidLimit returns the error for a Limit option (the number of permits of a counted lock) that is out of range.
 func InvalidLimit(limit int) error {
 	return Invalid("Limit", strconv.Itoa(limit), fmt.Sprintf("must be 1 to %d", wire.MaxPermits))
 }

@@ -24,5 +24,6 @@ func ReplaceContext(err, ctxErr error) error {
 }
 
 // HeldWithContext returns a copy of held, a *locktype.HeldError, that also matches ctxErr. It is used when a context
-// ends the wait for a lock. Package locktype sets this variable, because a setter in that package would be public API.
+// ends the wait for a lock. It is a variable that package locktype sets, because an exported function in that package
+// would be public API.
 var HeldWithContext func(held, ctxErr error) error

@@ -6,7 +6,8 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// ProcessName formats a process ID for error messages, as "client N" or "replica N".
+// ProcessName formats a process ID for error messages, as "client N" or "replica N". Clients, which are processes
+// without a replica, have their own range of IDs.
 func ProcessName(replica uint64) string {
 	if sessions.IsClient(replica) {
 		return fmt.Sprintf("client %d", replica)

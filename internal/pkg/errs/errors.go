@@ -7,7 +7,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
-// Rejections: the cluster denied the request.
+// Rejections: the cluster denied the request. A job is a scheduled task, and a tick is one of its runs.
 var (
 	ErrHeld        = errors.New("quorumlock: lock is held")
 	ErrQueueFull   = errors.New("quorumlock: wait queue is full")
@@ -19,7 +19,7 @@ var (
 	ErrTickAhead   = errors.New("quorumlock: tick is in the future")
 )
 
-// Losses: a hold or a session ended.
+// Losses: a hold (a held lock) or a session ended.
 var (
 	ErrLost           = errors.New("quorumlock: lock lost")
 	ErrSessionExpired = errors.New("quorumlock: session expired")

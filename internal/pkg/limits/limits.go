@@ -9,21 +9,23 @@ import (
 )
 
 const (
-	// TokenBlock is the most fencing tokens that a fast-tier slot owner reserves beyond those that the next entry
-	// needs. Tokens track the clock, and the owner normally reserves a full block only if the clock has passed it.
+	// TokenBlock is the most fencing tokens that a slot owner reserves in advance. (The fast tier grants locks from
+	// memory. Its names are partitioned into slots, each owned by one replica.) Tokens track the clock, so the owner
+	// normally reserves a full block only if the clock is already past the end of that block.
 	TokenBlock = 1 << 17
 	// MaxRestoredToken is the highest fencing token that a restore accepts. It leaves half of the int64 range free,
-	// because stores keep tokens in signed columns.
+	// because databases keep tokens in signed columns.
 	MaxRestoredToken = math.MaxInt64 / 2
 )
 
 const (
-	// MaxClientTTL is the longest time for which the cluster remembers a client that has no sessions.
+	// MaxClientTTL is the longest time for which the cluster remembers a client (a process without a replica) that has
+	// no sessions.
 	MaxClientTTL = time.Minute
 	// MaxClientSessions is the maximum number of sessions per client.
 	MaxClientSessions = 1 << 16
-	// MaxClientEntry is the maximum size in bytes of a client's log entry. It exceeds MaxBatchBytes because a batch is
-	// cut only after it has reached that size.
+	// MaxClientEntry is the maximum size in bytes of a client's log entry. It exceeds MaxBatchBytes because a batch
+	// (the commands of one process in one log entry) is closed only after it has reached that size.
 	MaxClientEntry = MaxBatchBytes + MaxBatchCommands*64 + wire.MaxNames*(wire.MaxName+64)
 )
 
@@ -36,7 +38,8 @@ const (
 	MaxGroups = 64
 	// MaxVoters is the maximum number of replicas that are promoted to voters automatically.
 	MaxVoters = 5
-	// MaxTickAhead is how far the time passed to ClaimTime may be ahead of the caller's clock.
+	// MaxTickAhead is how far the planned time of a scheduled job's run, as passed to ClaimTime, may be ahead of the
+	// caller's clock.
 	MaxTickAhead = 5 * time.Minute
 )
 

@@ -26,12 +26,13 @@ type Env struct {
 	closing     atomic.Bool        // set by Finish; not a sync.Once, whose waiters would stop the clock of a synctest bubble
 	closed      chan struct{}      // closed when Finish is done
 
-	// Every call reads the fields above without locking. The padding keeps them off the contended cache line of Mu.
+	// Every API call reads the fields above without locking. The padding keeps them off the contended cache line of Mu.
 	_ [64]byte
 
-	// Mu guards the state of all components. There is a single mutex because a client must receive all notices of a log
-	// entry together, and must miss none between its snapshot and its subscription. A state machine's lock is acquired
-	// before Mu, and the Raft engine is never called with Mu held. docs/ARCHITECTURE.md gives the full lock order.
+	// Mu guards the state of all components. There is a single mutex because a client must receive all notifications of
+	// a log entry together, and must miss none between taking a snapshot of its state and subscribing to updates. A
+	// state machine's lock is acquired before Mu, and the Raft engine is never called with Mu held.
+	// docs/ARCHITECTURE.md gives the full lock order.
 	Mu      sync.Mutex
 	stopErr error // why the node has stopped; nil while it runs
 }
@@ -53,7 +54,7 @@ func (e *Env) ReplicaID() uint64 { return cmp.Or(e.Config.ReplicaID, e.replica.L
 // SetReplicaID sets the ID of a replica that was opened without one. It is called before the Raft engine starts.
 func (e *Env) SetReplicaID(id uint64) { e.replica.Store(id) }
 
-// Abort cancels Ctx and flushes the log after a node has failed to open.
+// Abort cancels Ctx and flushes the logger after a node has failed to open.
 func (e *Env) Abort() {
 	e.cancel()
 	logqueue.Flush(e.Log, logFlushTimeout)
@@ -105,8 +106,8 @@ func (e *Env) Age() time.Duration { return e.Clock.Since(e.start) }
 // election or a process restart takes.
 func (e *Env) LossTimeout() time.Duration { return max(3*e.ElectionTimeout, 3*time.Second) }
 
-// Sleep waits until d has passed, one of up to three wakeups channels is ready, or the node stops. It reports whether
-// the node is still running.
+// Sleep waits until d has passed, one of the given channels (at most three) is ready, or the node stops. It reports
+// whether the node is still running.
 func (e *Env) Sleep(d time.Duration, wakeups ...<-chan struct{}) bool {
 	t := e.Clock.Timer(d)
 	defer t.Stop()

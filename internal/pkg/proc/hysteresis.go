@@ -25,7 +25,7 @@ func (f *DelayFilter) Max() time.Duration { return max(f.samples[0], f.samples[1
 // A Hysteresis debounces a condition: On changes only after the condition has differed from it continuously for some
 // time. The zero value is off.
 type Hysteresis struct {
-	On           bool
+	On           bool          // the debounced value
 	differingFor time.Duration // how long the condition has differed from On
 }
 

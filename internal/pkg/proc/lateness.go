@@ -46,11 +46,12 @@ func (e *Env) timerLateness(d time.Duration) (mean time.Duration, ok bool) {
 
 // planSample returns the length of the next sleep, which averages d, and the number of timers at its end. A single
 // timer is cheap for an idle process and suffices to notice throttling, but its lateness is too noisy to decide on. So
-// samples become dense after a timer has been late.
+// a sample uses several timers if a timer was late in one of the last three samples.
 func (m *SchedulingMeter) planSample(d time.Duration) (interval time.Duration, timers int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	// Multiples of the golden ratio spread evenly, and do not consume the node's seeded random source.
+	// The fractional parts of multiples of the golden ratio spread evenly over [0, 1), and computing them does not
+	// consume the node's seeded random source.
 	_, phase := math.Modf(0.5 + float64(m.samples)*math.Phi)
 	m.samples++
 	interval = d + time.Duration((phase-0.5)*float64(min(quotaPeriod, d)))

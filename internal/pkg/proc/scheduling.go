@@ -11,22 +11,23 @@ import (
 // of Go's scheduler, the delay that one goroutine that never blocks causes on its processor.
 const StarvationThreshold = 10 * time.Millisecond
 
-// maxSlack bounds the slack per scheduling wait. If the process is suspended during a sample, the sample includes the
-// suspension, and timeouts that are set afterwards must still expire.
+// maxSlack bounds the slack: the time that is added to a timeout for each wait for a processor. If the process is
+// suspended during a sample, the sample includes the suspension, and timeouts that are set afterwards must still
+// expire.
 const maxSlack = 2 * time.Second
 
 // A SchedulingMeter measures the scheduling delay: how long the goroutines of this process wait for a processor. All
-// Envs of a node share one meter. The meter has no goroutine; one of the node's loops calls SleepAndSample. See
-// docs/design/starvation.md.
+// Envs (runtime environments) of a node share one meter. The meter has no goroutine; one of the node's loops calls
+// SleepAndSample. See docs/design/starvation.md.
 type SchedulingMeter struct {
 	injected func() time.Duration // replaces each measurement in tests
 	slack    atomic.Int64         // nanoseconds added to a timeout per scheduling wait; 0 below StarvationThreshold
 
-	mu      sync.Mutex  // guards the fields below; no other lock is acquired under it
-	filter  DelayFilter // recent scheduling delays
-	peaks   DelayFilter // the highest timer lateness in each sample
-	samples int         // number of samples started
-	starved Hysteresis
+	mu      sync.Mutex    // guards the fields below; no other lock is acquired under it
+	filter  DelayFilter   // recent scheduling delays
+	peaks   DelayFilter   // the highest timer lateness in each sample
+	samples int           // number of samples started
+	starved Hysteresis    // whether the delay has stayed high for SustainTime
 	sampler *Env          // the Env that is taking a sample, or nil
 	due     time.Duration // when the sampler should wake, in terms of sampler.Age
 }
@@ -57,7 +58,8 @@ func (e *Env) SleepAndSample(d time.Duration) bool {
 	return true
 }
 
-// SustainTime returns how long a delay must persist before the node acts on it or logs a warning.
+// SustainTime returns how long a delay must persist before the node acts on it or logs a warning. It is 1.2 s, or 1.2
+// election timeouts if that is longer.
 func (e *Env) SustainTime() time.Duration { return e.LossTimeout() * 2 / 5 }
 
 // measureYield yields the processor and returns how long the calling goroutine waited in the global run queue.
@@ -97,9 +99,9 @@ func (m *SchedulingMeter) setSlack(wait time.Duration) {
 // sample yet.
 func (m *SchedulingMeter) Probe() { m.setSlack(m.measureYield()) }
 
-// SampleWeight returns the time that a sample taken after sleeping for interval counts toward SustainTime. Two samples
-// have had at least the median delay, so it is added twice, and a long delay is confirmed by fewer samples than a short
-// one.
+// SampleWeight returns the time that a sample taken after sleeping for interval counts toward SustainTime. It adds the
+// median delay twice, because two of the last three samples were delayed at least that long. A long delay is thus
+// confirmed by fewer samples than a short one.
 func SampleWeight(interval, median time.Duration) time.Duration { return interval + 2*median }
 
 // Delays returns a copy of the recent samples.
@@ -133,7 +135,7 @@ func (m *SchedulingMeter) MaxDelay() time.Duration {
 }
 
 // Slack returns the time to add to the timeout of an operation that waits for a processor the given number of times. It
-// is 0 unless the process is starved. It must never be used to extend a local lease.
+// is 0 unless the process is starved. It must never be used to extend a lock holder's lease.
 func (m *SchedulingMeter) Slack(waits int) time.Duration {
 	return time.Duration(waits) * time.Duration(m.slack.Load())
 }

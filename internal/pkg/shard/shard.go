@@ -1,5 +1,7 @@
-// Package shard maps a lock name to its Raft group, or to its slot of the fast tier. The mapping never
-// changes.
+// Package shard maps a lock name to its Raft group, or to its slot of the fast tier. The mapping never changes.
+//
+// Locks of the strict tier are granted through a Raft log. Locks of the fast tier are granted from memory, by the
+// replica that owns their slot (a partition of the names).
 package shard
 
 import (
@@ -13,7 +15,7 @@ const (
 	// FastPrefix is the prefix of all lock names in the fast tier.
 	FastPrefix = "fast/"
 
-	// Slots is the number of slots (partitions) of the fast tier. It must not change while a cluster runs.
+	// Slots is the number of slots of the fast tier. It must not change while a cluster runs.
 	Slots = 8
 	// SlotPrefix is the prefix of the strict-tier locks that determine the owner of each slot.
 	SlotPrefix = "fast tier/"

@@ -9,12 +9,13 @@ import (
 )
 
 const (
-	// Keys is the number of names tracked at once. Any name that accounts for more than 1/Keys of the calls is tracked.
+	// Keys is the number of keys (lock names) tracked at once. Any name that accounts for more than 1/Keys of the calls
+	// of Counter.Add is tracked.
 	Keys = 128
 	// halfLife is the number of calls after which all counts are halved.
 	halfLife = 1 << 17
 	// The first exactCalls calls of each half-life are all counted. After that, one call in sampleRate is counted, with
-	// that weight. Counting is costly only with thousands of names, and then approximate counts suffice.
+	// a weight of sampleRate. Counting is costly only with thousands of names, and then approximate counts suffice.
 	exactCalls = 1 << 13
 	sampleRate = 16
 )
@@ -22,8 +23,8 @@ const (
 // A Count is the estimated frequency of a name: at most Calls, and at least Calls minus Over.
 type Count struct {
 	Name  string
-	Calls uint64
-	Over  uint64
+	Calls uint64 // estimated number of calls of Add with Name
+	Over  uint64 // maximum overestimate in Calls
 }
 
 // A Counter tracks the most frequently requested names. When it is full, a new name replaces the name with the smallest
