@@ -32,7 +32,7 @@ func (m Mode) Valid() bool { return m >= Exclusive && m <= Counted }
 // (Session, Seq), never by the session alone: two goroutines of one session exclude each other just as two processes
 // do. A request for several names has one claim per name, linked by Join.
 type Claim struct {
-	Session sessions.ID
+	Session sessions.ID   // the requesting session
 	Seq     uint64        // request number within the process, starting at 1
 	Mode    Mode          // the requested mode, or Shared after a downgrade
 	Token   fencing.Token // zero while waiting
@@ -40,9 +40,9 @@ type Claim struct {
 
 	Permits uint32   // Counted: number of permits requested
 	Slots   []uint32 // Counted: indexes of the permits held, ascending; nil while waiting
-	Terms   *Terms   // nil for none
-	Value   string   // value that the owner publishes
-	State   State
+	Terms   *Terms   // time limits; nil for none
+	Value   string   // value that the holder publishes with the lock
+	State   State    // flags
 
 	ticket     uint32 // position key of a waiter in a long queue: see ranks
 	queue      *Queue
@@ -52,9 +52,9 @@ type Claim struct {
 
 // Terms are the time limits of a request. A zero duration means no limit.
 type Terms struct {
-	MaxHold time.Duration // the hold ends after this time
-	MinHold time.Duration // the hold does not end before this time, unless its session is lost
-	Delay   time.Duration // the name is not granted for this time after the hold was lost
+	MaxHold time.Duration // the hold ends after this long
+	MinHold time.Duration // the hold lasts at least this long, unless its session is lost
+	Delay   time.Duration // lock delay: the name is not granted for this long after the hold was lost
 }
 
 // A State is a set of flags on a claim.
@@ -64,9 +64,9 @@ const (
 	Started  State = 1 << iota // the holder has seen the grant, and MaxHold is running
 	Matured                    // MinHold has elapsed
 	Leaving                    // released before MinHold elapsed; no longer depends on its session
-	Lingers                    // the process may cache the lock and reuse it after a release; a waiter requests this
-	Tries                      // a non-blocking request, which waits only until the lock is known to be in use
-	Repeated                   // more than one call of a lock-service session has requested this claim
+	Lingers                    // the process may cache the lock and reuse it after a release; on a waiter: asks to do so
+	Tries                      // a non-blocking request, which waits only to learn whether a cached lock is idle
+	Repeated                   // requested by several calls to the lock service, which serves clients in other languages
 )
 
 // Is reports whether all flags of s are set.
@@ -99,7 +99,8 @@ func Join(parts []*Claim) {
 	}
 }
 
-// Joint reports whether the claim is part of a multi-name request, even if the other parts are not linked yet.
+// Joint reports whether the claim is part of a multi-name request. While a snapshot is being loaded, Parts may not
+// include the other claims yet.
 func (c *Claim) Joint() bool { return c.parts != nil }
 
 // Parts returns all claims of the request: those joined with c, or only c.
@@ -124,7 +125,7 @@ func (c *Claim) ready() bool {
 }
 
 // Leave removes c from its queue, whether it holds or waits, in at most logarithmic time. The caller should then call
-// Next. Claims joined with c stay in their queues.
+// Queue.Next. Claims joined with c stay in their queues.
 func (c *Claim) Leave() {
 	q := c.queue
 	if q == nil {
@@ -132,7 +133,7 @@ func (c *Claim) Leave() {
 	}
 	if c.Holds() {
 		q.holders.remove(c)
-		q.slots.free(c.Slots)
+		q.permits.free(c.Slots)
 	} else {
 		q.waiters.remove(c)
 		q.tries -= c.tryCount()
@@ -140,8 +141,8 @@ func (c *Claim) Leave() {
 	c.queue = nil
 }
 
-// Downgrade turns an exclusive holder into a shared one that keeps its token. The caller should then call Next, which
-// may return shared waiters.
+// Downgrade turns an exclusive holder into a shared one that keeps its token. The caller should then call Queue.Next,
+// which may return shared waiters.
 func (c *Claim) Downgrade() { c.Mode = Shared }
 
 // Ahead returns the number of waiters before c in its queue: 0 if it holds or is next. It

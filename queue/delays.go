@@ -5,14 +5,14 @@ import (
 	"slices"
 )
 
-// delays is the set of lock delays of a queue. A lock delay blocks grants for a while after a hold was lost. An expired
-// session may leave one delay per permit, so ending a delay only marks it, and the slice is compacted when half have
-// ended.
+// delays is the set of lock delays of a queue. A lock delay blocks grants for a while after a hold was lost. A
+// semaphore may have as many delays as permits. To stay cheap, ending a delay only marks it, and the slice is compacted
+// once more than half have ended.
 type delays struct {
 	all      []Delay // oldest first
 	ended    bitmap  // marks the indexes in all that have ended
-	running  int
-	unsorted bool // the IDs do not ascend, so binary search does not work
+	running  int     // number of delays that have not ended
+	unsorted bool    // the IDs do not ascend, so binary search does not work
 }
 
 func (d *delays) add(delay Delay) {

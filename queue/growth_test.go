@@ -53,7 +53,7 @@ func TestAheadDoesNotWalkTheQueue(t *testing.T) {
 
 // The words of the other holders are cleared, so a grant that read them would take slot 0.
 func TestGrantSkipsTakenSlots(t *testing.T) {
-	var s slots
+	var s permitSet
 	s.take(10_000)
 	s.free([]uint32{9_000, 9_999})
 	clear(s.used[:9_000/64])

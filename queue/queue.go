@@ -15,21 +15,21 @@ import (
 // A Queue stores the claims (lock requests) on one name, both holders and waiters, in arrival order. The zero Queue is
 // a free lock. A claim is in at most one queue.
 type Queue struct {
-	Name string
+	Name string // name of the lock
 
-	limit   uint32 // total permits of a counted lock, otherwise 0
+	limit   uint32 // total permits of a counted lock (a semaphore), otherwise 0
 	tries   int32  // number of non-blocking waiters
 	holders list
 	waiters waiters
-	slots   slots
+	permits permitSet
 	delays  *delays // nil for none
 }
 
 // A Delay is a lock delay. It blocks grants after a hold was lost, because the former holder may not know of the loss
 // yet.
 type Delay struct {
-	ID  uint64
-	For time.Duration
+	ID  uint64        // chosen by the caller, who passes it to EndDelay
+	For time.Duration // length of the delay; the caller runs the timer
 }
 
 // Limit returns the number of permits, 0 if the lock is not a counted one.
@@ -44,7 +44,7 @@ func (q *Queue) SetLimit(permits uint32) { q.limit = permits }
 func (q *Queue) InUse() bool { return q.holders.n > 0 || q.waiters.n > 0 }
 
 // Taken returns the number of permits that are taken.
-func (q *Queue) Taken() uint32 { return q.slots.taken }
+func (q *Queue) Taken() uint32 { return q.permits.taken }
 
 // Free reports whether a new claim can be granted immediately: it is compatible with the holders, and there are no
 // waiters.
@@ -58,7 +58,7 @@ func (q *Queue) canHold(c *Claim) bool {
 	case q.Delayed():
 		return false
 	case c.Mode == Counted:
-		return q.slots.taken+c.Permits <= q.limit
+		return q.permits.taken+c.Permits <= q.limit
 	case c.Mode == Shared:
 		return q.holders.n == 0 || q.holders.head.Mode == Shared
 	}
@@ -74,10 +74,10 @@ func (q *Queue) Generation(m Mode) fencing.Token {
 	return 0
 }
 
-// Hold makes c a holder with token t and assigns its permits. The caller must have checked with Free or Next.
+// Hold makes c a holder with token t and assigns its permits. Free or Next must have shown that c can be granted.
 func (q *Queue) Hold(c *Claim, t fencing.Token) {
 	if c.Mode == Counted {
-		c.Slots = q.slots.take(c.Permits)
+		c.Slots = q.permits.take(c.Permits)
 	}
 	q.addHolder(c, t)
 }
@@ -102,7 +102,7 @@ func (q *Queue) Restore(c *Claim) bool {
 	} else {
 		ok = ok && q.limit == 0 && len(c.Slots) == 0
 	}
-	ok = ok && slices.IsSorted(c.Slots) && q.slots.mark(c.Slots)
+	ok = ok && slices.IsSorted(c.Slots) && q.permits.mark(c.Slots)
 	q.addHolder(c, c.Token)
 	return ok
 }
@@ -176,7 +176,8 @@ func (q *Queue) Waiting() int { return q.waiters.n }
 // Trying returns the number of non-blocking waiters: those with the Tries flag.
 func (q *Queue) Trying() int { return int(q.tries) }
 
-// Lingering returns the holder that has the Lingers flag, or nil. Its process caches the lock, which may be idle.
+// Lingering returns the holder that has the Lingers flag, or nil. The process of such a holder keeps the lock cached
+// after a release, so the lock may be idle.
 func (q *Queue) Lingering() *Claim {
 	if c := q.holders.head; c != nil && c.Is(Lingers) {
 		return c
@@ -196,8 +197,8 @@ func (q *Queue) Hopeful() bool {
 	return q.waiters.n > 0 && q.waiters.head.Is(Tries)
 }
 
-// Alone returns the holder if it is a plain claim and there is no other holder, waiter or delay. Otherwise it returns
-// nil.
+// Alone returns the holder if it is a plain claim (exclusive, on one name, without options) and there is no other
+// holder, waiter or delay. Otherwise it returns nil.
 func (q *Queue) Alone() *Claim {
 	if c := q.holders.head; q.holders.n == 1 && q.waiters.n == 0 && !q.Delayed() && c.Plain() {
 		return c

@@ -34,7 +34,7 @@ func (w *waiters) remove(c *Claim) {
 	w.list.remove(c)
 	switch {
 	case w.ranks == nil:
-	case w.n < shortQueue/2:
+	case w.n < shortQueue/2: // half, so that a length near shortQueue does not cause repeated rebuilds
 		w.ranks = nil
 	default:
 		w.ranks.add(c.ticket, -1)
@@ -52,7 +52,8 @@ func (w *waiters) ahead(c *Claim) (n int) {
 	return n
 }
 
-// renumber assigns new tickets. It leaves gaps at both ends in proportion to the length, which amortizes its cost.
+// renumber rebuilds ranks and gives each waiter a new ticket (sort key). For n waiters it leaves about n/2 unused
+// tickets before the head and 3n/2 after the tail, which amortizes its cost.
 func (w *waiters) renumber() {
 	w.ranks = &ranks{tree: make([]int32, 3*w.n)}
 	ticket := uint32(w.n / 2)
@@ -62,8 +63,7 @@ func (w *waiters) renumber() {
 	}
 }
 
-// ranks is a Fenwick tree over the tickets in use. A ticket is a waiter's sort key: tickets start at 1 and increase
-// along the queue.
+// ranks is a Fenwick tree over the tickets in use. Tickets start at 1 and increase along the queue.
 type ranks struct{ tree []int32 }
 
 func (r *ranks) insert(c *Claim, ticket uint32) {

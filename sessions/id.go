@@ -14,7 +14,7 @@ const (
 
 // IsClient reports whether the Replica field of an ID, a holder or a waiter refers to a client: a process without a
 // replica. It checks only the number, so it also returns true for a replica that took an ID in the client range before
-// the range was reserved. Process.TTL distinguishes the two.
+// the range was reserved. Process.TTL distinguishes the two: it is zero for a replica.
 func IsClient(replica uint64) bool { return replica >= FirstClient && replica <= LastClient }
 
 // An ID identifies a session. It is unique in the cluster and never reused. The zero ID means no session.

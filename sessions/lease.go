@@ -13,11 +13,11 @@ import "time"
 // the new leader then starts a full Lease. The margin between Trust and Lease covers clock drift: the holder still
 // stops first if its clock runs up to one eighth slower than the leader's.
 
-// Lease returns how long the leader waits after the last renewal of a session with this TTL
-// before it ends the session.
+// Lease returns the leader's lease, 80% of ttl: how long the leader waits after a session's last renewal before it ends
+// the session.
 func Lease(ttl time.Duration) time.Duration { return ttl - ttl/5 }
 
-// Trust returns the local lease: how long a holder may rely on a session with this TTL, counted from before it sent the
+// Trust returns the local lease, 70% of ttl: how long a holder may rely on its session, counted from before it sent the
 // last acknowledged renewal.
 func Trust(ttl time.Duration) time.Duration { return ttl - 3*(ttl/10) }
 

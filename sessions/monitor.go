@@ -10,7 +10,7 @@ import "time"
 // Monitor saw, and Registry.Expire ignores it if there has been a later one.
 type Monitor struct {
 	// Stall is the longest gap between calls of Look before the Monitor assumes that its own process was stalled.
-	// Renewals may then be waiting to be applied, so every session gets a full lease from that call.
+	// Renewals may then be waiting to be applied, so every session gets a full lease, counted from the late call.
 	Stall time.Duration
 
 	renewals map[uint64]renewalRecord // last renewal applied, by replica ID or client number
@@ -25,11 +25,11 @@ type renewalRecord struct {
 }
 
 // An Expiry is a proposal to end those sessions of a process whose TTL is at most TTL, because they were not renewed
-// for a whole lease. A client that has no sessions left is removed as well. The proposal takes effect only if Renewal
-// is still the process's last renewal.
+// for a whole lease. A client (a process without a replica) that has no sessions left is removed as well. The proposal
+// takes effect only if Renewal is still the process's last renewal.
 type Expiry struct {
-	Replica, Epoch, Renewal uint64
-	TTL                     time.Duration
+	Replica, Epoch, Renewal uint64        // the process, its incarnation, and the number of its last renewal
+	TTL                     time.Duration // longest TTL whose lease has run out
 }
 
 // Renewed records that this process applied a renewal at time now.
@@ -43,7 +43,8 @@ func (m *Monitor) Renewed(replica, epoch, renewal uint64, now time.Time) {
 // Forgotten records that a client was removed from the registry.
 func (m *Monitor) Forgotten(replica uint64) { delete(m.renewals, replica) }
 
-// RenewedAt returns when this process applied the last renewal of a process.
+// RenewedAt returns when the last renewal of the given process was applied locally. ok is false if none is recorded for
+// that epoch.
 func (m *Monitor) RenewedAt(replica, epoch uint64) (at time.Time, ok bool) {
 	n, ok := m.renewals[replica]
 	return n.at, ok && n.epoch == epoch
@@ -82,8 +83,8 @@ func (m *Monitor) Look(now time.Time, registry *Registry) []Expiry {
 	return due
 }
 
-// longestExpiredTTL returns the longest TTL among the sessions of p whose lease has run out after idle, and whether
-// there are any. A client's own TTL counts too, once all its sessions have expired.
+// longestExpiredTTL returns the longest TTL among the expired sessions of p, and whether there are any. idle is the
+// time that p has gone without a renewal. A client's own TTL counts too, once all its sessions have expired.
 func longestExpiredTTL(p *Process, idle time.Duration) (longest time.Duration, ok bool) {
 	due := 0
 	for _, s := range p.sessions {

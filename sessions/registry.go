@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// A Session is a session in the registry.
+// A Session is a lease under which a process holds locks. It ends unless the process renews it within the TTL.
 type Session struct {
 	ID       ID
 	TTL      time.Duration
@@ -20,8 +20,8 @@ type Session struct {
 // is removed when it has no sessions and has not renewed for its TTL. The registry therefore never has more processes
 // than there are replicas and live clients.
 type Process struct {
-	Replica uint64
-	Epoch   uint64
+	Replica uint64 // replica ID or client number
+	Epoch   uint64 // incarnation of a replica; constant for a client
 	// Renewal is the number of the last lease renewal applied. The process numbers its renewals, which may arrive late
 	// or twice; only a higher number counts.
 	Renewal uint64
@@ -30,7 +30,8 @@ type Process struct {
 	Batch uint64
 	// Claimed is the number of the process's last lock request. Requests are numbered in increasing order.
 	Claimed uint64
-	// TTL and Key are zero for a replica's process. Key identifies a client.
+	// TTL bounds how long a client stays registered without a renewal, and Key identifies the client. Both are zero for
+	// a replica's process.
 	TTL time.Duration
 	Key [16]byte
 
@@ -120,16 +121,16 @@ func (r *Registry) Renew(replica, epoch, n uint64) bool {
 	return true
 }
 
-// Numbers is the size of the range of sequence numbers that each incarnation of a resumable client gets. Incarnation n
-// numbers its renewals, batches, sessions and lock requests from n*Numbers. Late messages from an earlier incarnation
-// therefore have numbers that are too low, and are ignored.
+// Numbers is the size of the range of sequence numbers that each incarnation of a resumable client (one that keeps its
+// sessions across a restart) gets. Incarnation n numbers its renewals, batches, sessions and lock requests from
+// n*Numbers. Late messages from an earlier incarnation therefore have numbers that are too low, and are ignored.
 const Numbers = 1_000_000_000_000
 
 // Resume starts a new incarnation of a client, which keeps the sessions. Its batch numbers continue from first. Resume
 // does nothing and returns false unless the incarnation is later than the current one.
 //
-// A client gives up its sessions by starting an incarnation that no process runs, for which first is a multiple of
-// Numbers. As long as Renewal is also a multiple of Numbers, no process depends on the sessions.
+// A client detaches from its sessions by starting an empty incarnation, which no process runs: first is then a multiple
+// of Numbers. Process.Renewal is a multiple of Numbers only while no process depends on the sessions.
 func (r *Registry) Resume(replica, epoch, first uint64) bool {
 	p := r.Process(replica, epoch)
 	if p == nil || first <= p.Batch || first/Numbers == p.Batch/Numbers && p.Batch%Numbers != 0 {
@@ -153,6 +154,7 @@ const (
 	Stranger                       // from an incarnation that has ended or not yet started: ignore it
 )
 
+// String returns the name of a in lower case.
 func (a Admission) String() string {
 	switch a {
 	case Fresh:
@@ -184,8 +186,8 @@ func (r *Registry) Admit(replica, epoch, n uint64) Admission {
 	return Fresh
 }
 
-// Number records lock request n of a live session's process and reports whether the number is new. Numbers must
-// increase.
+// Number reports whether n is higher than every lock request number that the process of session id has used, and if so
+// records it. It returns false if the incarnation is not current.
 func (r *Registry) Number(id ID, n uint64) bool {
 	p := r.Process(id.Replica, id.Epoch)
 	if p == nil || n <= p.Claimed {

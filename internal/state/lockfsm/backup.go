@@ -50,17 +50,19 @@ func (f *FSM) isUnused() bool {
 	return true
 }
 
-// restoreTick records the last claimed tick of a job. The call number stays 0, so no retried call can match it.
+// restoreTick records the last claimed tick (scheduled run) of a job. The call number stays 0, so no retried call can
+// match it.
 func (f *FSM) restoreTick(t wire.Tick) {
 	if len(f.jobs) >= wire.MaxJobs {
-		return // the initial members reject a backup that does not fit: see restoration.fits
+		return // the initial members reject a backup that does not fit: see backup.Restoration.checkCapacity
 	}
 	name := strings.Clone(t.Job)
 	f.jobs[name] = &wire.Job{Name: name, Tick: t.Tick, By: sessions.ID{Replica: f.entry.Replica, Epoch: f.entry.Epoch}, At: t.At}
 }
 
-// restoreDelay blocks grants of a name for the lock delay that its holder requested. Fencing does not depend on the
-// delay: the first part already moves the token counter past every token that was granted.
+// restoreDelay blocks grants of a name for the lock delay that its former holder requested, since that holder may not
+// know that it has lost the lock. Fencing does not depend on the delay: the first part already moves the token counter
+// past every token that was granted.
 func (f *FSM) restoreDelay(d wire.NamedDelay) {
 	s := f.table.seek(Hash(d.Name), d.Name)
 	if f.table.full(s.page, 1) {

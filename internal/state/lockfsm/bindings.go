@@ -8,8 +8,9 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// bind records the replica incarnation (one run of a replica's process) in which a client of a fast-tier slot runs. The
-// slot owner ends the client's sessions when that replica restarts.
+// bind records the replica incarnation (one run of a replica's process) in which a client of a fast-tier slot runs. A
+// slot is a partition of the lock names that one replica, its owner, serves without the log. The owner ends the
+// client's sessions when the client's replica restarts.
 func (f *FSM) bind(client, parent sessions.ID) {
 	if f.isClient(client) {
 		f.parents[client.Replica] = parent

@@ -17,14 +17,15 @@ type Capture struct {
 	table *table                   // nil after Close
 }
 
-// capture starts a capture. Only a few are open at a time: one for the Raft snapshot and one per backup.
+// capture starts a capture. Only a few are in progress at a time: one for the Raft snapshot and one per backup.
 func (t *table) capture() *Capture {
 	c := &Capture{table: t}
 	t.captures = append(t.captures, c)
 	return c
 }
 
-// beforeWrite must be called before the named lock on page i changes, so that open captures can save it.
+// beforeWrite must be called before the named lock on page i changes, so that each capture in progress can save its old
+// state.
 func (t *table) beforeWrite(i int, name string) {
 	for _, c := range t.captures {
 		c.save(i, name)
@@ -112,7 +113,7 @@ type recordView struct {
 	claim queue.Claim
 }
 
-// load returns the record in a slot as a queue. The result is valid until the next call.
+// load returns p.records[slot] as a queue. The result is valid until the next call.
 func (v *recordView) load(t *table, p *page, slot int) *queue.Queue {
 	x := &p.records[slot]
 	v.queue, v.claim = queue.Queue{Name: p.name(x)}, t.claimOf(x)

@@ -14,11 +14,11 @@ import (
 // A checker accumulates counts while Check scans the queues. Check then compares them with the state's own bookkeeping.
 type checker struct {
 	queues int
-	tokens map[fencing.Token]string // lock name by token; tokens are unique below level 5
-	claims map[sessions.ID]int      // lock requests per session; a multi-name request counts once
-	waits  map[sessions.ID]uint64   // waiting claims per session
-	parts  map[*queue.Claim]bool    // claims (lock requests) found in a queue
-	delays map[uint64]bool
+	tokens map[fencing.Token]string  // lock name by token; tokens are unique below level 5
+	claims map[sessions.ID]int       // lock requests per session; a multi-name request counts once
+	waits  map[sessions.ID]uint64    // waiting claims per session
+	parts  map[*queue.Claim]bool     // claims (lock requests) found in a queue
+	delays map[uint64]bool           // IDs of the lock delays found
 	timers map[TimerID]time.Duration // timers that should be running
 }
 
@@ -63,7 +63,8 @@ func Check(t Reporter, f *FSM) {
 	checkJobs(t, f)
 }
 
-// checkJobs checks that each job is stored under its name and was claimed by an incarnation that has existed.
+// checkJobs checks that each job is stored under its name and was claimed by a process incarnation (epoch) that has
+// existed.
 func checkJobs(t Reporter, f *FSM) {
 	t.Helper()
 	if len(f.jobs) > wire.MaxJobs {
@@ -80,7 +81,8 @@ func checkJobs(t Reporter, f *FSM) {
 	}
 }
 
-// fitsRecord reports whether a record can represent q: one exclusive hold without terms or a value, and nothing else.
+// fitsRecord reports whether a record, the table's compact form of a lock, can represent q: one exclusive hold without
+// time limits or a value, and nothing else.
 func fitsRecord(q *queue.Queue) bool {
 	if q.Holding() != 1 || q.Waiting() > 0 || len(q.Delays()) > 0 {
 		return false
@@ -150,7 +152,7 @@ func (n *checker) checkCompatible(t Reporter, f *FSM, q *queue.Queue) {
 			taken[k] = true
 		}
 		if c == first || c.Mode != queue.Shared {
-			if n.tokens[c.Token] != "" && f.level < 5 { // from level 5 on, token blocks of different names may overlap
+			if n.tokens[c.Token] != "" && f.level < 5 { // from level 5 on, a process that caches a lock picks tokens itself, so names may share one
 				t.Fatalf("%q: token %d appears twice", q.Name, c.Token)
 			}
 			n.tokens[c.Token] = q.Name
@@ -233,15 +235,15 @@ func checkPage(t Reporter, tab *table, i int) {
 			t.Fatalf("page %d: record %q in slot %d is not found", i, name, slot)
 		}
 	}
-	entered := 0
+	indexed := 0
 	for _, e := range p.index {
 		if e != 0 {
-			entered++
+			indexed++
 		}
 	}
 	switch {
-	case live != p.live || entered != live || garbage != p.garbage:
-		t.Fatalf("page %d: %d records counted as %d, %d in the index; %d bytes of garbage counted as %d", i, live, p.live, entered, garbage, p.garbage)
+	case live != p.live || indexed != live || garbage != p.garbage:
+		t.Fatalf("page %d: %d records counted as %d, %d in the index; %d bytes of garbage counted as %d", i, live, p.live, indexed, garbage, p.garbage)
 	case live == 0 && (cap(p.records) > 2 || cap(p.names) > 128 || len(p.index) > 8), p.queues != nil && len(p.queues) == 0:
 		t.Fatalf("page %d is empty but retains memory", i)
 	}
@@ -305,18 +307,18 @@ func (n *checker) checkSessions(t Reporter, f *FSM) {
 	}
 }
 
-// checkServiceSessions checks that lock-service state refers only to live sessions and claims, and collects their
-// timeouts.
+// checkServiceSessions checks the state of the lock service, which serves clients in other languages. It must refer
+// only to live sessions and claims. Their timeouts are added to n.timers.
 func (n *checker) checkServiceSessions(t Reporter, f *FSM) {
 	t.Helper()
 	for id, h := range f.services {
 		if f.registry.Session(id) == nil {
 			t.Fatalf("lock-service session %v has ended but still has state", id)
 		}
-		for hold, ct := range h.timeouts {
-			c := f.table.claimByNumber(id, ct.Name, hold)
-			if hold != 0 && (c == nil || c.Holds() && !ct.Abandoned && !f.inSlot) {
-				t.Fatalf("%q: a timeout runs for %v/%d, which needs none", ct.Name, id, hold)
+		for seq, ct := range h.timeouts {
+			c := f.table.claimByNumber(id, ct.Name, seq)
+			if seq != 0 && (c == nil || c.Holds() && !ct.Abandoned && !f.inSlot) {
+				t.Fatalf("%q: a timeout runs for %v/%d, which needs none", ct.Name, id, seq)
 			}
 			n.timers[timeoutID(id, ct)] = ct.Duration
 		}
@@ -326,9 +328,9 @@ func (n *checker) checkServiceSessions(t Reporter, f *FSM) {
 // checkTimers checks that exactly the expected timers are running.
 func (n *checker) checkTimers(t Reporter, f *FSM) {
 	t.Helper()
-	run := map[TimerID]time.Duration{}
+	running := map[TimerID]time.Duration{}
 	for id, x := range f.timers {
-		run[id] = x.d
+		running[id] = x.d
 		switch {
 		case id.Kind == ClaimTimeout, id.Kind == Grace: // see checkServiceSessions
 		case id.Kind == LockDelay && !f.table.has(x.queue):
@@ -337,7 +339,7 @@ func (n *checker) checkTimers(t Reporter, f *FSM) {
 			t.Fatalf("%v of %v/%d runs for a claim that is gone", id.Kind, id.Session, id.RequestSeq)
 		}
 	}
-	if !maps.Equal(run, n.timers) {
-		t.Fatalf("running timers: %v, want %v", run, n.timers)
+	if !maps.Equal(running, n.timers) {
+		t.Fatalf("running timers: %v, want %v", running, n.timers)
 	}
 }

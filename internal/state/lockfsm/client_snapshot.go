@@ -12,10 +12,11 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// ClientSnapshot encodes the part of the state that concerns one client: its process, sessions, claims (lock requests)
-// and jobs. The format is that of a snapshot of at most the given version. The snapshot omits other processes' claims,
-// so recalls lists the client's lingering (cached) holds that have waiters. The caller must hold the state machine's
-// write lock.
+// ClientSnapshot encodes the part of the state that concerns one client (a process without a replica): its registry
+// entry, sessions, claims (lock requests) and jobs. The format is that of a snapshot of at most the given version. The
+// snapshot omits other processes' claims, so it does not show who waits for the client's lingering (cached) holds. The
+// second result has a Recalled effect for each such hold that has waiters, which asks the client to give it up. The
+// caller must hold the state machine's write lock.
 func (v View) ClientSnapshot(client sessions.ID, version byte) (snapshot []byte, recalls []Effect) {
 	f := v.f
 	head := wire.Head{Level: min(f.level, version), Token: f.token, Registry: new(sessions.Registry)}
@@ -69,7 +70,7 @@ func (v View) ClientSnapshot(client sessions.ID, version byte) (snapshot []byte,
 
 // A Digest is an order-independent hash of a client's process, sessions and claims. The client and its replica each
 // compute one. If the two are equal, a client snapshot would tell the client nothing new. The digest is part of the
-// protocol: a release that computes it differently exchanges a full client snapshot with other releases every time.
+// protocol: if two releases compute it differently, they always fall back to a full client snapshot.
 type Digest struct {
 	Count uint64 `json:"Things"` // number of items added
 	Hash  uint64 `json:"Hash"`   // sum of their hashes
@@ -101,8 +102,8 @@ func (s *Digest) add(words ...uint64) {
 	s.Hash += h
 }
 
-// Digest returns the digest of the state that ClientSnapshot would encode, and the same recalls, at about 1% of the
-// cost.
+// Digest returns the digest of the state that ClientSnapshot would encode, and the same Recalled effects, at about 1%
+// of the cost.
 func (v View) Digest(p *sessions.Process, version byte) (sum Digest, recalls []Effect) {
 	t := &v.f.table
 	sum = NewDigest(min(v.f.level, version), sessions.ID{Replica: p.Replica, Epoch: p.Epoch}, p.Batch)

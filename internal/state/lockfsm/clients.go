@@ -14,8 +14,8 @@ import (
 // Enroll command yields the same number.
 
 // enroll registers a client. With several Raft groups, the first group assigns the number and the commands for the
-// other groups carry it. A group never readmits a client that it has forgotten: the client's old entries may still
-// arrive and would be mistaken for new ones.
+// other groups carry it. A group never readmits a client that it has forgotten (removed after its expiry): the client's
+// old entries may still arrive and would be mistaken for new ones.
 func (f *FSM) enroll(c *wire.Command, epoch uint64) {
 	number, key := c.Replica, c.Extras.Key
 	if f.clientNumbers[key] != 0 {
@@ -47,14 +47,14 @@ func (f *FSM) usedByClient(number uint64) bool {
 	if id := f.registry.Present(number); !id.IsZero() {
 		return f.isClient(id)
 	}
-	// Each new owner of a fast-tier slot boots in the slot's table. Its epoch is a fencing token, so no entry of a
-	// forgotten client matches it.
+	// The exception is a fast-tier slot (names that one replica serves without the log), where each new owner boots.
+	// The owner's epoch is a fencing token, so no entry of a forgotten client matches it.
 	return !f.inSlot && sessions.IsClient(number) && number <= f.clients.Forgotten
 }
 
-// NextClient returns the next free client number, and the number that an Enroll command must request to get it. request
-// is 0, meaning "assign the next one", unless a replica ID is in the way. The proposer skips such IDs rather than the
-// state machine, so that all releases apply the command identically.
+// NextClient returns the next free client number, and the number to put in an Enroll command to get it. The latter is
+// 0, meaning "assign the next one", unless the next number in sequence is a replica's ID. Skipping such IDs is left to
+// the proposer, so that all releases apply the command identically.
 func (v View) NextClient() (next, request uint64) {
 	next = v.f.clients.Next()
 	for !v.f.registry.Present(next).IsZero() {
@@ -64,9 +64,9 @@ func (v View) NextClient() (next, request uint64) {
 	return next, request
 }
 
-// resumeClient starts a new incarnation of a client. It keeps the sessions and holds but cancels all waits, because the
-// previous incarnation could still learn of a later grant. All waits are removed before any lock is granted, so that
-// none of them receives a grant.
+// resumeClient starts a new incarnation (run) of a client. It keeps the sessions and holds but cancels all waits,
+// because the previous incarnation could still learn of a later grant. All waits are removed before any lock is
+// granted, so that none of them receives a grant.
 func (f *FSM) resumeClient(c *wire.Command, at int64) {
 	client := sessions.ID{Replica: c.Replica, Epoch: c.Epoch}
 	if !f.isClient(client) || c.Epoch == wire.ServiceEpoch || !f.registry.Resume(c.Replica, c.Epoch, c.Renewal) {
@@ -103,14 +103,14 @@ func (f *FSM) resumeClient(c *wire.Command, at int64) {
 // reissueTokens gives all of a client's holds a new fencing token, so that stores reject writes from its previous
 // incarnation. One token is enough, because tokens are compared only within a name. Shared holds keep their token,
 // since other holders use it too.
-func (f *FSM) reissueTokens(p *sessions.Process) {
-	for s := range p.Sessions() {
+func (f *FSM) reissueTokens(client *sessions.Process) {
+	for s := range client.Sessions() {
 		for _, entry := range f.table.sessions[f.table.sessionIndex(s.ID)].claims {
 			f.consumeTokens(entry, causeRestarted)
 		}
 	}
 	f.token++
-	for s := range p.Sessions() {
+	for s := range client.Sessions() {
 		entry := &f.table.sessions[f.table.sessionIndex(s.ID)]
 		for r := entry.first; r != 0; r = f.table.at(r).next {
 			f.table.beforeWrite(r.page(), f.table.nameAt(r))
@@ -136,7 +136,8 @@ func (f *FSM) reissueTokens(p *sessions.Process) {
 	}
 }
 
-// emitLinked reports which replica a client is connected to: the one that forwarded its renewal. It changes no state.
+// emitLinked emits an effect that says which replica a client is connected to: the one that forwarded its renewal. It
+// changes no state.
 func (f *FSM) emitLinked(c *wire.Command, replica uint64) {
 	if replica != 0 && wire.IsClient(f.registry.Process(c.Replica, c.Epoch)) {
 		f.emit(Effect{Kind: Linked, Session: sessions.ID{Replica: c.Replica, Epoch: c.Epoch}, N: replica})

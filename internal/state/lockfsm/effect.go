@@ -12,17 +12,17 @@ import (
 // An Effect describes one result of applying an entry. The state machine only emits effects, and the node acts on them.
 // Every replica sees every effect in log order, and handles those that concern its own process.
 type Effect struct {
-	Kind       Kind
-	Session    sessions.ID
+	Kind       Kind          // what happened; the field comments name the kinds that use a field
+	Session    sessions.ID   // the session concerned, or just its process if Seq is 0
 	RequestSeq uint64        // request number within the process; CallCompleted: call number
 	Name       string        // lock name
 	Token      fencing.Token // fencing token of the hold
-	N          uint64        // see Kind; also Refused: 1 if it waited; Granted: size of the token block if it lingers; CallCompleted: request number
+	N          uint64        // a number whose meaning depends on Kind
 	Cause      Cause         // Refused, Ended, Batch, Lost, Left, CallCompleted
 	Mode       queue.Mode    // Granted, Published
 	Plain      bool          // Granted: an exclusive hold on one name, without options
 	Timer      timerKind     // TimerStarted, TimerStopped
-	Note       string        // Lost, Ended, YieldRequested: operator and reason, separated by a zero byte
+	Note       string        // Lost, Ended, YieldRequested: who forced the action and why, separated by a zero byte
 }
 
 // A Kind is the type of an Effect. N refers to Effect.N.
@@ -31,33 +31,33 @@ type Kind uint8
 const (
 	Renewed         Kind = iota + 1 // renewal N of a process was applied
 	Batch                           // batch N of a process was applied, or skipped if Cause is set
-	Booted                          // an incarnation of a process started, or was rejected if Cause is set
+	Booted                          // an incarnation (run) of a process started, or was rejected if Cause is set
 	Opened                          // a session was opened
 	Ended                           // a session ended, along with its holds and waits
-	Granted                         // a request was granted
+	Granted                         // a request was granted; if its process may cache the lock, N is how many tokens it may use
 	Queued                          // a request joined the wait queue
-	Refused                         // a request was rejected and left no state behind
+	Refused                         // a request was rejected and left no state behind; N is 1 if it had been queued
 	Released                        // the holder released a hold
 	NotFound                        // the hold or wait to be ended does not exist
 	Left                            // a waiter left the queue without the lock
 	Lost                            // a hold ended without the holder releasing it
-	Kept                            // a released hold is retained until its MinHold elapses
+	Kept                            // a released hold is retained until its minimum hold time elapses
 	Downgraded                      // an exclusive hold became shared
-	Resized                         // a counted lock now has N permits
+	Resized                         // a counted lock (a semaphore) now has N permits
 	Recalled                        // a lingering (cached) hold must be given up because another request waits
 	Settled                         // a hold has a new token: it stopped lingering, or its client was resumed
 	YieldRequested                  // a holder is asked to release the lock
 	TimerStarted                    // a timer of N milliseconds started
 	TimerStopped                    // a timer was removed
 	Published                       // the value of a hold changed
-	tickClaimed                     // tick N of a job was claimed
+	tickClaimed                     // tick (scheduled run) N of a job was claimed
 	jobForgotten                    // the record of a job was deleted
-	CallCompleted                   // a call finished; Cause is set if it failed
+	CallCompleted                   // a call finished, or failed if Cause is set; N is Reserve's last token or OnBehalf's request number
 	Restored                        // N parts of a backup have been restored
 	LevelRaised                     // the feature level is now N
 	diskBound                       // replica ID N was bound to a disk, or has another disk if Cause is set
 	Halted                          // this replica stopped at an unsupported version
-	Enrolled                        // a client was registered, or rejected if Cause is set
+	Enrolled                        // a client (a process without a replica) was registered, or rejected if Cause is set
 	ClientForgotten                 // a client was removed from the registry
 	Linked                          // a client is connected through replica N
 	Resumed                         // a client started a new incarnation, whose batch numbers continue from N
@@ -76,7 +76,7 @@ const (
 	CauseExpired                         // the session was not renewed in time
 	causeRestarted                       // the process started a new incarnation
 	causeDuplicate                       // the batch was already applied
-	CauseGap                             // an earlier batch is missing
+	CauseGap                             // an earlier batch is missing; from View.Outcome: the result is unknown
 	CauseUnknownProcess                  // the process incarnation is not, or no longer, registered
 	CauseLimit                           // the lock has a different number of permits
 	CausePermits                         // the requested number of permits is invalid or exceeds the total
@@ -86,9 +86,9 @@ const (
 	CauseClaimed                         // this tick or a later one was already claimed
 	CauseJobs                            // too many jobs
 	CauseNoWaiter                        // the recipient of a handover is not waiting for the lock
-	causeRestored                        // the part was already restored, or belongs to another backup
+	causeRestored                        // the backup part was already restored, or belongs to another backup
 	causeOtherDisk                       // the replica ID is bound to another disk
-	CauseEnded                           // a lock-service caller reused a claim number
+	CauseEnded                           // a client in another language reused the number of a request that has ended
 )
 
 func (k Kind) String() string {

@@ -2,7 +2,8 @@ package lockfsm
 
 import "github.com/quorumlock/quorumlock/internal/state/wire"
 
-// identify sets the cluster identity. Any replica may propose one, and the first in the log wins.
+// identify sets the cluster identity, a random ID that distinguishes the cluster from all others. Any replica may
+// propose one, and the first in the log wins.
 func (f *FSM) identify(id wire.Identity) {
 	if f.identity.ID == ([16]byte{}) && id.ID != ([16]byte{}) {
 		f.identity = id
@@ -12,5 +13,5 @@ func (f *FSM) identify(id wire.Identity) {
 // Identity returns the cluster identity, or the zero value if it is not set yet.
 func (v View) Identity() wire.Identity { return v.f.identity }
 
-// Clients returns the allocation state of client numbers.
+// Clients returns the state from which clients (processes without a replica) get their numbers.
 func (v View) Clients() wire.Clients { return v.f.clients }

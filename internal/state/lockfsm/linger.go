@@ -8,16 +8,17 @@ import (
 )
 
 // A lingering hold is a lock that its process caches: the process may grant it locally many times without a log entry,
-// each time with a larger fencing token. The log knows only the first token and that at most wire.LingerBlock tokens
-// are used. Before another request gets the lock, the token counter must therefore advance to the last token that may
-// have been used. See docs/design/linger.md.
+// each time with a larger fencing token. The log knows only the first token and that at most wire.LingerBlock tokens,
+// the hold's block, are used. Before another request gets the lock, the token counter must therefore advance to the
+// last token that may have been used. See docs/design/linger.md.
 
 // lastBlockToken returns the last token that the process of a lingering hold may use.
 func lastBlockToken(c *queue.Claim) fencing.Token { return c.Token + wire.LingerBlock - 1 }
 
 // maxUsedToken returns the last token that the process may have used, given that it gave up the hold itself or its
-// local lease has expired. Such a process cannot have seen a grant from the current entry. This keeps a process from
-// advancing the counter by more than one block per entry, apart from its grants.
+// local lease has expired. If the current log entry made the grant, the process cannot have seen it, and from level 8
+// on only the first token counts. Apart from its grants, a process can therefore advance the counter by at most one
+// block per log entry.
 func (f *FSM) maxUsedToken(c *queue.Claim) fencing.Token {
 	if f.level >= 8 && c.Token > f.prevToken {
 		return c.Token
@@ -74,8 +75,8 @@ func (f *FSM) writeBack(id sessions.ID, at int64, c *wire.Command) {
 	}
 }
 
-// rejectTries rejects the non-blocking requests (tries) in q if they would have to wait for more than the write-back of
-// a lingering hold. It returns the other queues that the rejected requests were in, and whether it rejected any.
+// rejectTries rejects the non-blocking requests (tries) in q, unless they only wait to learn whether a lingering hold
+// is idle. It returns the other queues that rejected multi-name requests were in, and whether it rejected any.
 func (f *FSM) rejectTries(q *queue.Queue) (others []*queue.Queue, rejected bool) {
 	if q.Trying() == 0 || q.Hopeful() {
 		return nil, false

@@ -13,9 +13,9 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// An FSM is the lock state machine, a pure function of the log. It takes entries and returns effects as data. It reads
-// no clock or configuration, starts no goroutines and never blocks, so equal logs produce equal states, effects and
-// snapshots.
+// An FSM is the lock state machine, a pure function of the log. It takes log entries and returns their results, such as
+// grants, as Effect values. It reads no clock or configuration, starts no goroutines and never blocks, so equal logs
+// produce equal states, effects and snapshots.
 //
 // An FSM is not safe for concurrent use.
 type FSM struct {
@@ -33,19 +33,19 @@ type FSM struct {
 	diskIDs         map[uint64][16]byte // disk ID by replica ID; a binding is permanent
 	newDiskBindings []wire.DiskBinding  // bindings that TakeDiskBindings has not returned yet
 
-	clients       wire.Clients
-	clientNumbers map[[16]byte]uint64 // client number by client key
-	services      map[sessions.ID]*serviceState
-	parents       map[uint64]sessions.ID // in a fast-tier slot: the replica incarnation in which each client runs
+	clients       wire.Clients                  // allocation of numbers to clients (processes without a replica)
+	clientNumbers map[[16]byte]uint64           // client number by client key
+	services      map[sessions.ID]*serviceState // sessions of the lock service, which serves clients in other languages
+	parents       map[uint64]sessions.ID        // if inSlot: the run of a replica's process in which each client runs
 
-	watched  bool     // also emit the effects that only watchers need; does not affect the state
-	inSlot   bool     // this FSM serves a fast-tier slot rather than a Raft group: see InitSlot
-	maxLevel byte     // highest version that this release supports
-	halted   byte     // the unsupported version that stopped this FSM permanently, or 0
-	bundled  [][]byte // scratch space for ApplyAll
-	entry    wire.Entry
-	effects  []Effect
-	names    []byte // backing store for the names of removed locks that effects refer to
+	watched  bool       // also emit the effects that only watchers need; does not affect the state
+	inSlot   bool       // this FSM serves a fast-tier slot rather than a Raft group: see InitSlot
+	maxLevel byte       // highest version that this release supports
+	halted   byte       // the unsupported version that stopped this FSM permanently, or 0
+	bundled  [][]byte   // scratch space for ApplyAll
+	entry    wire.Entry // the log entry that Apply decoded last
+	effects  []Effect   // effects of the current entry
+	names    []byte     // backing store for the names of removed locks that effects refer to
 }
 
 // maxRetainedEffects bounds the capacity of the effect buffer that is reused between entries. An entry that ends a
@@ -176,12 +176,12 @@ func (f *FSM) boot(e *wire.Entry) {
 		f.emit(Effect{Kind: Booted, Session: proposer, Cause: CauseUnknownProcess})
 		return
 	}
-	before, ok := f.registry.Boot(e.Replica, e.Epoch)
+	ended, ok := f.registry.Boot(e.Replica, e.Epoch)
 	if !ok {
 		f.emit(Effect{Kind: Booted, Session: proposer, Cause: CauseUnknownProcess})
 		return
 	}
-	f.endSessions(before, causeRestarted, "", e.At)
+	f.endSessions(ended, causeRestarted, "", e.At)
 	f.emit(Effect{Kind: Booted, Session: proposer})
 }
 
@@ -258,8 +258,8 @@ func (f *FSM) applyCommand(id sessions.ID, at int64, c *wire.Command) {
 	case wire.OpenService, wire.OpenNumbered:
 		f.respond(id, c, f.openServiceSession(at, c))
 	case wire.OnBehalf:
-		hold, cause := f.onBehalf(id.Replica, at, c)
-		f.emit(Effect{Kind: CallCompleted, Session: id, RequestSeq: c.Extras.Call, N: hold, Cause: cause})
+		seq, cause := f.onBehalf(id.Replica, at, c)
+		f.emit(Effect{Kind: CallCompleted, Session: id, RequestSeq: c.Extras.Call, N: seq, Cause: cause})
 	}
 }
 
@@ -288,7 +288,7 @@ func (f *FSM) acquire(id sessions.ID, at int64, c *wire.Command) {
 	f.emit(e)
 }
 
-// grantOrEnqueue grants a plain exclusive request, queues it or rejects it, and records the outcome in e.
+// grantOrEnqueue grants an exclusive request without options, queues it or rejects it, and records the outcome in e.
 func (f *FSM) grantOrEnqueue(e *Effect, at int64, c *wire.Command) {
 	s := f.table.seek(c.Lock, c.Name)
 	switch {
@@ -324,12 +324,12 @@ func (f *FSM) grantOrEnqueue(e *Effect, at int64, c *wire.Command) {
 // use.
 func (f *FSM) advanceQueue(q *queue.Queue, at int64) {
 	others := f.grantNext(q, at)
-	left, refused := f.rejectTries(q)
+	rejectedFrom, refused := f.rejectTries(q)
 	if refused {
 		others = append(others, f.grantNext(q, at)...) // waiters behind the rejected requests
 	}
 	f.table.deflate(q)
-	for _, other := range append(others, left...) {
+	for _, other := range append(others, rejectedFrom...) {
 		if f.table.has(other) {
 			f.advanceQueue(other, at)
 		}
@@ -370,10 +370,10 @@ func (f *FSM) grant(c *queue.Claim, at int64) {
 		x.addHolder(c)
 	}
 	if q.Waiting() > 0 {
-		c.State &^= queue.Lingers // others are waiting, so the holder must not cache the lock
+		c.State &^= queue.Lingers // others are waiting, so the holder must not cache the lock after a release
 	}
 	if f.inSlot && f.token-f.prevToken > 2*wire.LingerBlock {
-		c.State &^= queue.Lingers // each hold could be lost in this entry, and the slot owner reserves only a few token blocks
+		c.State &^= queue.Lingers // losing a cached lock uses up LingerBlock tokens, and the slot owner reserves only a few such blocks per entry
 	}
 	e := Effect{Kind: Granted, Session: c.Session, RequestSeq: c.Seq, Name: q.Name, Token: c.Token, Mode: c.Mode, Plain: c.Plain()}
 	if c.Is(queue.Lingers) {
@@ -387,12 +387,12 @@ func (f *FSM) grant(c *queue.Claim, at int64) {
 // granted in the meantime. Batches are applied in order, so an acquire never follows its own cancel.
 func (f *FSM) releaseOrCancel(id sessions.ID, at int64, c *wire.Command) {
 	e := Effect{Kind: NotFound, Session: id, RequestSeq: c.RequestSeq}
-	m := f.table.sessionIndex(id)
-	if m == 0 {
+	sessionIdx := f.table.sessionIndex(id)
+	if sessionIdx == 0 {
 		f.emit(e)
 		return
 	}
-	if r := f.table.findRecord(m, c.Lock, c.RequestSeq); r != 0 {
+	if r := f.table.findRecord(sessionIdx, c.Lock, c.RequestSeq); r != 0 {
 		if wire.IsServiceSession(id) {
 			f.stopClaimTimeout(id, c.RequestSeq)
 		}
@@ -401,7 +401,7 @@ func (f *FSM) releaseOrCancel(id sessions.ID, at int64, c *wire.Command) {
 		f.emit(e)
 		return
 	}
-	claim := f.table.sessions[m].claims[c.RequestSeq]
+	claim := f.table.sessions[sessionIdx].claims[c.RequestSeq]
 	switch {
 	case claim == nil || Hash(claim.Queue().Name) != c.Lock:
 		f.emit(e)
@@ -416,7 +416,7 @@ func (f *FSM) releaseOrCancel(id sessions.ID, at int64, c *wire.Command) {
 	}
 }
 
-// release ends a request at its owner's command: immediately, or when its MinHold has elapsed.
+// release ends a request that its session has released: immediately, or when its minimum hold time has elapsed.
 func (f *FSM) release(c *queue.Claim, at int64) {
 	if f.withinMinHold(c) {
 		f.retain(c)
@@ -426,16 +426,16 @@ func (f *FSM) release(c *queue.Claim, at int64) {
 	f.removeRequest(c, Released, Left, 0, "", at)
 }
 
-// removeRequest removes a request from all its queues and grants each lock to the next waiters. It emits an effect of
-// kind held or waited for each name, depending on whether the request was granted.
-func (f *FSM) removeRequest(c *queue.Claim, held, waited Kind, cause Cause, note string, at int64) {
+// removeRequest removes a request from all its queues and grants each lock to the next waiters. For each name it emits
+// an effect: of holdKind if the request was granted, and of waitKind otherwise.
+func (f *FSM) removeRequest(c *queue.Claim, holdKind, waitKind Kind, cause Cause, note string, at int64) {
 	f.stopClaimTimers(c)
 	queues := make([]*queue.Queue, 0, 1)
 	for _, p := range c.Parts() {
 		q := p.Queue()
-		e := Effect{Kind: waited, Session: p.Session, RequestSeq: p.Seq, Name: q.Name, Cause: cause, Note: note}
+		e := Effect{Kind: waitKind, Session: p.Session, RequestSeq: p.Seq, Name: q.Name, Cause: cause, Note: note}
 		if p.Holds() {
-			e.Kind, e.Token = held, p.Token
+			e.Kind, e.Token = holdKind, p.Token
 			f.consumeTokens(p, cause)
 		}
 		f.table.leave(p)
@@ -497,9 +497,9 @@ func (f *FSM) emitSessionLosses(id sessions.ID, cause Cause, note string) {
 }
 
 // InitSlot prepares the FSM for a new owner of a fast-tier slot (a partition of the names that one replica serves
-// without the log). Later tokens are larger than token, which was reserved in a Raft group. Later client numbers differ
-// from those of every earlier table, because entries from an earlier table's clients may still arrive. Each slot has
-// its own range of client numbers, since different groups may issue the same tokens.
+// without the log). Later tokens are larger than token, which was reserved in a Raft group. Client numbers are derived
+// from token, so that they differ from those under every earlier owner, whose clients' entries may still arrive. The
+// high bits give each slot its own range of client numbers, since different groups may issue the same tokens.
 func (f *FSM) InitSlot(slot int, token fencing.Token) {
 	f.inSlot = true
 	f.token = max(f.token, token)

@@ -11,7 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/queue"
 )
 
-// A ref addresses a record by page and by slot within the page. The zero ref is nil.
+// A ref addresses a record by page and by slot, its index in the page's records. The zero ref is nil.
 type ref uint32
 
 const (
@@ -24,9 +24,9 @@ func refOf(page, slot int) ref { return ref(page<<slotBits|slot) + 1 }
 func (r ref) page() int { return int(r-1) >> slotBits }
 func (r ref) slot() int { return int(r-1) & (1<<slotBits - 1) }
 
-// A record is the compact form of an uncontended lock: one plain exclusive holder and no waiters. Nearly all locks are
-// in this state. A record takes 40 bytes and has no pointers, so millions of them cost the garbage collector nothing.
-// The idea comes from thin locks (Bacon et al., PLDI 1998).
+// A record is the compact form of an uncontended lock: one exclusive holder without options, and no waiters. Nearly all
+// locks are in this state. A record takes 40 bytes and has no pointers, so millions of them cost the garbage collector
+// nothing. The idea comes from thin locks (Bacon et al., PLDI 1998).
 type record struct {
 	seq        uint64 // request number
 	token      fencing.Token
@@ -62,11 +62,11 @@ func (m millis) unix() int64 { return int64(m[0]) | int64(m[1])<<16 | int64(int1
 // an open-addressing index over the records with linear probing.
 //
 // An index entry is 0 if empty. Otherwise it has slot+1 in the bits of slotMask, and the name's hash in the other bits.
-// While slotMask is no wider than the hash bits that select the page, which are equal for the whole page, the entry
-// preserves the entire hash. Probing past an entry or moving it then does not need to read the record. A page with
-// 4,096 or more entries keeps fewer hash bits, and is still correct.
+// The low 12 bits of the hash select the page, so they are equal for all its names, and a slotMask of 12 bits loses
+// nothing. Probing past an entry or moving it does not need to read the record. An index of 4,096 or more entries has a
+// wider mask and keeps fewer hash bits, but is still correct.
 type page struct {
-	queues   map[string]*queue.Queue // nil if empty
+	queues   map[string]*queue.Queue // locks that are not records; nil if empty
 	index    []uint32
 	records  []record
 	names    []byte
@@ -116,7 +116,7 @@ func (p *page) findByRequest(hash, session uint32, seq uint64) int {
 	return p.search(hash, func(r *record) bool { return r.session == session && r.seq == seq })
 }
 
-func (p *page) search(hash uint32, is func(*record) bool) int {
+func (p *page) search(hash uint32, matches func(*record) bool) int {
 	if p == nil || p.live == 0 {
 		return -1
 	}
@@ -125,7 +125,7 @@ func (p *page) search(hash uint32, is func(*record) bool) int {
 		if e == 0 {
 			return -1
 		}
-		if (e^hash)&^p.slotMask == 0 && is(&p.records[e&p.slotMask-1]) {
+		if (e^hash)&^p.slotMask == 0 && matches(&p.records[e&p.slotMask-1]) {
 			return int(e&p.slotMask) - 1
 		}
 	}
@@ -148,7 +148,7 @@ func (p *page) prefetchTarget(hash uint32) *record {
 
 // add stores a record under a name that is not yet in the page, and returns its slot.
 func (p *page) add(r record, hash uint32, name string) int {
-	if 8*(p.live+1) > 5*len(p.index) {
+	if 8*(p.live+1) > 5*len(p.index) { // load factor above 5/8: see reindex
 		p.reindex(p.live + 1)
 	}
 	slot := len(p.records)
@@ -205,14 +205,14 @@ func (p *page) insertIndex(hash uint32, slot int) {
 // reindex grows the index to a load factor of one half for n records. That leaves room for a quarter more before the
 // load reaches 5/8, where probe sequences get long. The larger index needs no more hash bits than the old entries have.
 func (p *page) reindex(n int) {
-	index, low := p.index, p.slotMask
+	index, oldMask := p.index, p.slotMask
 	p.index = slices.Grow([]uint32(nil), max(8, 2*n))
 	p.index = p.index[:cap(p.index)]
 	clear(p.index)
 	p.slotMask = 1<<bits.Len(uint(max(Pages-1, len(p.index)))) - 1
 	for _, e := range index {
 		if e != 0 {
-			p.insertIndex(e&^low, int(e&low)-1)
+			p.insertIndex(e&^oldMask, int(e&oldMask)-1)
 		}
 	}
 }

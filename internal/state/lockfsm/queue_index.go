@@ -28,10 +28,10 @@ type queueIndex struct {
 	scans int // searches before the index was built
 	size  int // claims added, including those that have left; 0 until the index is built
 
-	holders  map[fencing.Token][]*queue.Claim // holders of a counted lock, in grant order
+	holders  map[fencing.Token][]*queue.Claim // holders of a counted lock (a semaphore), in grant order
 	permits  permitHeap                       // waiters of a counted lock
 	waiters  map[sessions.ID][]*queue.Claim   // waiters of any other lock, in queue order
-	services map[sessions.ID]*queue.Claim     // latest claim of each lock-service session
+	services map[sessions.ID]*queue.Claim     // latest claim of each session of the lock service, which serves clients in other languages
 }
 
 func claimsIn(q *queue.Queue) int { return q.Holding() + q.Waiting() }
@@ -168,7 +168,9 @@ func (t *table) firstWait(q *queue.Queue, id sessions.ID) *queue.Claim {
 	return nil
 }
 
-// findServiceClaim returns the claim in q of a lock-service session that has at most one claim per name, or nil.
+// findServiceClaim returns the claim in q of a lock-service session that has at most one claim per name, or nil. If the
+// session has many claims, it calls index for the index of q. Without an index it scans the session's claims or the
+// queue, whichever is shorter.
 func findServiceClaim(q *queue.Queue, entry *sessionEntry, index func(*queue.Queue) *queueIndex) *queue.Claim {
 	if len(entry.claims) > longQueue {
 		if x := index(q); x != nil {

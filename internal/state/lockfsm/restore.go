@@ -15,6 +15,7 @@ import (
 // at fault, the error matches wire.ErrMalformed or wire.ErrVersion.
 func Restore(r io.Reader, maxLevel byte) (*FSM, error) { return restore(r, maxLevel, false) }
 
+// restore implements Restore. clientOnly means that the snapshot has only one client's part of the state.
 func restore(r io.Reader, maxLevel byte, clientOnly bool) (*FSM, error) {
 	src, head, err := wire.ReadSnapshot(r)
 	if err == nil && head.Level > maxLevel {
@@ -65,8 +66,9 @@ func restore(r io.Reader, maxLevel byte, clientOnly bool) (*FSM, error) {
 	}
 }
 
-// checkNumbers returns an error if a session has two claims (lock requests) with the same number. A multi-name request
-// counts once, so it is added only here, after its parts have been joined.
+// checkNumbers returns an error if a session has two claims (lock requests) with the same number. numbers has each
+// session's single-name claims. A multi-name request counts once, so checkNumbers adds it, now that its parts have been
+// joined.
 func (f *FSM) checkNumbers(numbers map[sessions.ID][]uint64) error {
 	for q := range f.table.allQueues {
 		for _, side := range []func(func(*queue.Claim) bool){q.Holders(), q.Waiters()} {
@@ -88,8 +90,8 @@ func (f *FSM) checkNumbers(numbers map[sessions.ID][]uint64) error {
 	return nil
 }
 
-// loadQueue validates a queue from a snapshot, adds it to the table and starts its lock delays. It adds the numbers of
-// its single-name claims to numbers.
+// loadQueue validates a queue from a snapshot, adds it to the table and starts its lock delays, which block grants for
+// a while after a lost hold. It adds the numbers of its single-name claims to numbers.
 func (f *FSM) loadQueue(q *queue.Queue, numbers map[sessions.ID][]uint64) error {
 	if q.Empty() || f.table.queue(q.Name) != nil || f.table.full(PageOf(Hash(q.Name)), 1) {
 		return fmt.Errorf("%w: queue %q is empty, appears twice, or does not fit its page", wire.ErrMalformed, q.Name)
@@ -148,7 +150,7 @@ func (f *FSM) checkClaim(c *queue.Claim) error {
 	case c.Token > f.token:
 		return fmt.Errorf("has token %s, which was never granted", c.Token)
 	case c.Is(queue.Leaving) && c.Holds():
-		return nil // a hold that MinHold retains may outlive its session
+		return nil // a released hold that is retained for its minimum hold time may outlive its session
 	case f.table.sessionIndex(c.Session) == 0:
 		return errors.New("belongs to a session that is not in the registry")
 	case c.Seq > p.Claimed:

@@ -8,10 +8,11 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A lock-service session belongs to a remote caller that does not run this library. Any replica may act for it, even
-// several at once, so it has no batches of its own: its commands travel in the replicas' batches. Unless the caller
-// numbers its claims (lock requests), the session has at most one claim per name. A caller that does not know the
-// outcome of a call retries it and finds its existing hold or queue position. See docs/design/clients.md.
+// The lock service serves clients in other languages, which do not run this library. Any replica may act for such a
+// client's session, even several at once, so the session has no batches of its own: its commands travel in the
+// replicas' batches. Unless the caller chooses the numbers of its claims (lock requests), the session has at most one
+// claim per name. A caller that does not know the outcome of a call retries it and finds its existing hold or queue
+// position. See docs/design/clients.md.
 
 // isServiceClient reports whether id belongs to a live lock-service client.
 func (f *FSM) isServiceClient(id sessions.ID) bool {
@@ -36,8 +37,8 @@ func (f *FSM) openServiceSession(at int64, c *wire.Command) Cause {
 }
 
 // onBehalf runs an operation for a lock-service session and renews the session. For a lock request it returns the claim
-// number. The code below the level check replays entries from before NumberedLevel.
-func (f *FSM) onBehalf(proposer uint64, at int64, c *wire.Command) (hold uint64, cause Cause) {
+// number. The code below the level check replays log entries from before feature level NumberedLevel.
+func (f *FSM) onBehalf(proposer uint64, at int64, c *wire.Command) (seq uint64, cause Cause) {
 	if f.level >= NumberedLevel {
 		return f.applyServiceCall(proposer, at, c)
 	}
@@ -77,7 +78,7 @@ func (f *FSM) onBehalf(proposer uint64, at int64, c *wire.Command) (hold uint64,
 }
 
 // takeOnBehalf creates a claim with the session's next number, and starts its wait timeout if it has to wait.
-func (f *FSM) takeOnBehalf(id sessions.ID, at int64, c *wire.Command) (hold uint64, cause Cause) {
+func (f *FSM) takeOnBehalf(id sessions.ID, at int64, c *wire.Command) (seq uint64, cause Cause) {
 	take := takeCommand(c, f.registry.Process(id.Replica, id.Epoch).Claimed+1)
 	if cause = f.take(id, at, &take); cause != 0 {
 		return 0, cause
@@ -87,15 +88,15 @@ func (f *FSM) takeOnBehalf(id sessions.ID, at int64, c *wire.Command) (hold uint
 }
 
 // takeCommand converts an OnBehalf command into the equivalent Take command.
-func takeCommand(c *wire.Command, hold uint64) wire.Command {
+func takeCommand(c *wire.Command, seq uint64) wire.Command {
 	m := c.Extras
-	return wire.Command{Op: wire.Take, RequestSeq: hold, Mode: c.Mode, Wait: c.Wait, Limit: c.Limit,
+	return wire.Command{Op: wire.Take, RequestSeq: seq, Mode: c.Mode, Wait: c.Wait, Limit: c.Limit,
 		Extras: &wire.Extras{Names: []string{c.Name}, MaxWaits: math.MaxUint64, Permits: m.Permits, Total: m.Total, Delay: m.Delay, Value: m.Value}}
 }
 
-// retryTake attaches a retried call to the claim of an earlier call. From then on, a disconnect of either call does not
-// release the hold.
-func (f *FSM) retryTake(claim *queue.Claim, c *wire.Command) (hold uint64, cause Cause) {
+// retryTake attaches a retried call to the claim of an earlier call, and returns the claim number. From then on, a
+// disconnect of either call does not release the hold.
+func (f *FSM) retryTake(claim *queue.Claim, c *wire.Command) (seq uint64, cause Cause) {
 	if claim.Mode != queue.Mode(c.Mode) || uint64(claim.Permits) != c.Extras.Permits {
 		return 0, CauseMode
 	}
@@ -104,10 +105,11 @@ func (f *FSM) retryTake(claim *queue.Claim, c *wire.Command) (hold uint64, cause
 	return claim.Seq, 0
 }
 
+// markRepeated records that more than one call has requested the claim.
 func (f *FSM) markRepeated(claim *queue.Claim, name string) {
 	if !claim.Is(queue.Repeated) {
 		q := f.table.inflate(f.table.seek(Hash(name), name))
-		if claim.Queue() == nil { // the lock was stored as a record
+		if claim.Queue() == nil { // the lock was stored in compact form, and claim is only a copy
 			claim = q.Alone()
 		}
 		claim.State |= queue.Repeated
@@ -132,20 +134,20 @@ func (t *table) claimByName(id sessions.ID, name string) *queue.Claim {
 // claimByNameUsing is claimByName with a caller-supplied index lookup, because concurrent readers must not build an
 // index.
 func (t *table) claimByNameUsing(id sessions.ID, name string, index func(*queue.Queue) *queueIndex) *queue.Claim {
-	m, s := t.byID[id], t.seek(Hash(name), name)
+	sessionIdx, s := t.byID[id], t.seek(Hash(name), name)
 	switch {
-	case m == 0 || s.free():
+	case sessionIdx == 0 || s.free():
 		return nil
 	case s.queue == nil:
 		x := &t.page[s.page].records[s.slot]
-		if x.session != m {
+		if x.session != sessionIdx {
 			return nil
 		}
 		c := t.claimOf(x)
 		c.Token = x.token
 		return &c
 	}
-	return findServiceClaim(s.queue, &t.sessions[m], index)
+	return findServiceClaim(s.queue, &t.sessions[sessionIdx], index)
 }
 
 // ServiceClaim returns the claim of a lock-service session on a name, or nil.

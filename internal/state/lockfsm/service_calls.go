@@ -10,11 +10,13 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// NumberedLevel is the feature level from which this file handles the calls of lock-service sessions (see service.go).
-// Earlier entries are replayed by the older logic in FSM.onBehalf.
+// NumberedLevel is the feature level from which this file handles the calls of the lock service, which serves clients
+// in other languages. From this level on a session may be numbered: its caller chooses the number of each lock request.
+// Earlier log entries are replayed by the older logic in FSM.onBehalf.
 const NumberedLevel = 10
 
-// A serviceCall is the context for applying one OnBehalf command to a live lock-service session.
+// A serviceCall is the context for applying one OnBehalf command, which a replica proposes for a live lock-service
+// session.
 type serviceCall struct {
 	*wire.Command
 	f        *FSM
@@ -24,8 +26,8 @@ type serviceCall struct {
 	at       int64 // timestamp of the entry, in Unix milliseconds
 }
 
-// applyServiceCall implements onBehalf from NumberedLevel on.
-func (f *FSM) applyServiceCall(proposer uint64, at int64, c *wire.Command) (hold uint64, cause Cause) {
+// applyServiceCall implements onBehalf from NumberedLevel on. For a lock request it returns the request number.
+func (f *FSM) applyServiceCall(proposer uint64, at int64, c *wire.Command) (seq uint64, cause Cause) {
 	id := c.Extras.Target
 	if !f.isServiceClient(id) || f.registry.Session(id) == nil {
 		return 0, causeSession
@@ -37,7 +39,7 @@ func (f *FSM) applyServiceCall(proposer uint64, at int64, c *wire.Command) (hold
 		x.cancel()
 		return 0, 0
 	case x.state.used == nil && len(x.state.lost) > 0 && op != wire.Release && op != wire.Close:
-		return 0, CauseRevoked // a new lease would seem to cover the lost hold, and an unnumbered caller understands only an error
+		return 0, CauseRevoked // a renewal would suggest that the revoked hold is still valid, and only an error can tell an unnumbered caller
 	}
 	f.renew(id.Replica, id.Epoch, f.registry.Process(id.Replica, id.Epoch).Renewal+1)
 	switch op {
@@ -59,7 +61,7 @@ func (x *serviceCall) claim() *queue.Claim {
 }
 
 // take finds the caller's claim or, if mayCreate is set, creates it. It returns the claim number.
-func (x *serviceCall) take(mayCreate bool) (hold uint64, cause Cause) {
+func (x *serviceCall) take(mayCreate bool) (seq uint64, cause Cause) {
 	f, numbered := x.f, x.state.used != nil
 	claim := x.claim()
 	if !numbered {
@@ -76,7 +78,7 @@ func (x *serviceCall) take(mayCreate bool) (hold uint64, cause Cause) {
 		if !numbered {
 			f.markRepeated(claim, x.Name)
 		}
-		hold = claim.Seq
+		seq = claim.Seq
 	case !mayCreate:
 		return 0, CauseNotFound
 	case numbered && !x.state.used.Use(x.RequestSeq):
@@ -84,12 +86,12 @@ func (x *serviceCall) take(mayCreate bool) (hold uint64, cause Cause) {
 	case len(x.state.lost) >= wire.MaxLost:
 		return 0, CauseQueueFull
 	default:
-		if hold, cause = x.createClaim(); cause != 0 {
+		if seq, cause = x.createClaim(); cause != 0 {
 			return 0, cause
 		}
 	}
-	x.restartTimeout(hold, x.proposer, x.Extras.Call)
-	return hold, 0
+	x.restartTimeout(seq, x.proposer, x.Extras.Call)
+	return seq, 0
 }
 
 // sameOptions reports whether the command has the same mode, permits, lock delay and value as an existing claim.
@@ -102,8 +104,8 @@ func (x *serviceCall) sameOptions(claim *queue.Claim) bool {
 	return claim.Mode == queue.Mode(x.Mode) && uint64(claim.Permits) == m.Permits && delay == durationOf(m.Delay) && claim.Value == m.Value
 }
 
-// createClaim creates a claim. In a numbered session it uses the caller's number.
-func (x *serviceCall) createClaim() (hold uint64, cause Cause) {
+// createClaim creates a claim and returns its number. In a numbered session it uses the caller's number.
+func (x *serviceCall) createClaim() (seq uint64, cause Cause) {
 	p := x.f.registry.Process(x.id.Replica, x.id.Epoch)
 	highest := p.Claimed
 	if x.state.used != nil { // the replay window has accepted the number, even if a higher one arrived first
@@ -115,13 +117,14 @@ func (x *serviceCall) createClaim() (hold uint64, cause Cause) {
 	return take.RequestSeq, cause
 }
 
-// restartTimeout restarts the timeout of a wait, or of a hold in a fast-tier slot. A strict-tier hold needs no timeout,
-// because it lasts as long as its session.
-func (x *serviceCall) restartTimeout(hold, replica, call uint64) {
+// restartTimeout restarts the timeout of a wait, or of a hold in a fast-tier slot (names that one replica serves
+// without the log). A hold in a Raft group needs no timeout, because it lasts as long as its session. replica and call
+// identify the latest call that requested the claim.
+func (x *serviceCall) restartTimeout(seq, replica, call uint64) {
 	f := x.f
-	f.stopTimer(TimerID{x.id, hold, WaitTimeout}) // left over from before NumberedLevel
-	f.stopClaimTimeout(x.id, hold)
-	claim := f.table.claimByNumber(x.id, x.Name, hold)
+	f.stopTimer(TimerID{x.id, seq, WaitTimeout}) // left over from before NumberedLevel
+	f.stopClaimTimeout(x.id, seq)
+	claim := f.table.claimByNumber(x.id, x.Name, seq)
 	if claim == nil || claim.Holds() && !f.inSlot {
 		return
 	}
@@ -129,7 +132,7 @@ func (x *serviceCall) restartTimeout(hold, replica, call uint64) {
 	if f.inSlot {
 		d = sessions.Lease(d).Truncate(time.Millisecond)
 	}
-	f.startClaimTimeout(x.id, wire.ClaimTimeout{RequestSeq: hold, Name: strings.Clone(x.Name), Duration: d, Replica: replica, Call: call})
+	f.startClaimTimeout(x.id, wire.ClaimTimeout{RequestSeq: seq, Name: strings.Clone(x.Name), Duration: d, Replica: replica, Call: call})
 }
 
 // renew restarts the timeout of the command's claim, and extends the session if the command asks for it.
@@ -164,7 +167,7 @@ func (x *serviceCall) releaseOrCancel(op wire.Op) {
 
 // cancel withdraws a call's request because the call timed out or its caller disconnected.
 func (x *serviceCall) cancel() {
-	claim, disconnected := x.claim(), !x.Wait
+	claim, disconnected := x.claim(), !x.Wait // a Cancel sets Wait for a timeout, and carries the call number in Limit
 	ct := x.state.timeouts[x.RequestSeq]
 	superseded := ct.Call != 0 && (ct.Replica != x.proposer || ct.Call != x.Limit) // a later call requested the same claim
 	switch {
@@ -176,7 +179,7 @@ func (x *serviceCall) cancel() {
 	case superseded && (disconnected || x.state.used != nil):
 	case !superseded && (!disconnected || ct.RequestSeq == 0):
 		x.releaseOrCancel(wire.Cancel)
-	case !ct.Abandoned: // even if this call reports a timeout to its caller, because the later call may be dead
+	case !ct.Abandoned: // end the wait after a grace period; also if a superseded call timed out, because the later call may be dead
 		x.f.stopClaimTimeout(x.id, x.RequestSeq)
 		ct.Abandoned, ct.Duration = true, min(abandonedGrace, ct.Duration)
 		x.f.startClaimTimeout(x.id, ct)

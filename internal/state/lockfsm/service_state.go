@@ -12,16 +12,16 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A serviceState is the state of a lock-service session (see service.go) apart from its claims (lock requests). It
-// exists from NumberedLevel on.
+// A serviceState is the state of a session of the lock service, which serves clients in other languages, apart from its
+// claims (lock requests). It exists from feature level NumberedLevel on.
 type serviceState struct {
-	used     *wire.ReplayWindow           // claim numbers already used; nil unless the session is numbered
+	used     *wire.ReplayWindow           // claim numbers already used; nil unless the caller chooses the numbers
 	lost     []wire.LostHold              // revoked holds that the caller has not released yet
-	timeouts map[uint64]wire.ClaimTimeout // by claim number; key 0 is the session extension
+	timeouts map[uint64]wire.ClaimTimeout // by claim number; key 0 is the session extension, which prevents expiry while it runs
 }
 
-// abandonedGrace is how long a wait keeps its queue position after its caller disconnects. A proxy may have cut the
-// call.
+// abandonedGrace is how long a wait keeps its queue position after its caller disconnects and so abandons it. A proxy
+// may have cut the call, and the caller may retry.
 const abandonedGrace = time.Second
 
 // serviceState returns the state of a live lock-service session, creating it if necessary.
@@ -35,15 +35,15 @@ func (f *FSM) serviceState(id sessions.ID) *serviceState {
 // deleteServiceState stops the timeouts of a session that has ended and deletes its state.
 func (f *FSM) deleteServiceState(id sessions.ID) {
 	if h := f.services[id]; h != nil {
-		for _, hold := range slices.Sorted(maps.Keys(h.timeouts)) {
-			f.stopClaimTimeout(id, hold)
+		for _, seq := range slices.Sorted(maps.Keys(h.timeouts)) {
+			f.stopClaimTimeout(id, seq)
 		}
 		delete(f.services, id)
 	}
 }
 
-// recordLostHold remembers a revoked hold until its caller releases it. A fast-tier slot does not need this, because
-// the next Acquire reports the loss there.
+// recordLostHold remembers a revoked hold until its caller releases it. A fast-tier slot (names that one replica serves
+// without the log) does not need this, because the next Acquire reports the loss there.
 func (f *FSM) recordLostHold(c *queue.Claim) {
 	if f.level < NumberedLevel || f.inSlot || !f.isServiceClient(c.Session) {
 		return
@@ -70,16 +70,16 @@ func (f *FSM) startClaimTimeout(id sessions.ID, ct wire.ClaimTimeout) {
 	f.startTimer(timeoutID(id, ct), timer{d: ct.Duration})
 }
 
-func (f *FSM) stopClaimTimeout(id sessions.ID, hold uint64) {
-	if ct, ok := f.claimTimeout(id, hold); ok {
-		delete(f.services[id].timeouts, hold)
+func (f *FSM) stopClaimTimeout(id sessions.ID, seq uint64) {
+	if ct, ok := f.claimTimeout(id, seq); ok {
+		delete(f.services[id].timeouts, seq)
 		f.stopTimer(timeoutID(id, ct))
 	}
 }
 
-func (f *FSM) claimTimeout(id sessions.ID, hold uint64) (ct wire.ClaimTimeout, ok bool) {
+func (f *FSM) claimTimeout(id sessions.ID, seq uint64) (ct wire.ClaimTimeout, ok bool) {
 	if h := f.services[id]; h != nil {
-		ct, ok = h.timeouts[hold]
+		ct, ok = h.timeouts[seq]
 	}
 	return ct, ok
 }
@@ -117,8 +117,8 @@ func (f *FSM) serviceSessionList() (all []wire.ServiceSession) {
 	for _, id := range slices.SortedFunc(maps.Keys(f.services), sessions.ID.Compare) {
 		h := f.services[id]
 		x := wire.ServiceSession{Client: id.Replica, Used: h.used, Lost: h.lost}
-		for _, hold := range slices.Sorted(maps.Keys(h.timeouts)) {
-			x.Timeouts = append(x.Timeouts, h.timeouts[hold])
+		for _, seq := range slices.Sorted(maps.Keys(h.timeouts)) {
+			x.Timeouts = append(x.Timeouts, h.timeouts[seq])
 		}
 		if x.Used != nil || len(x.Lost)+len(x.Timeouts) > 0 {
 			all = append(all, x)
@@ -148,7 +148,7 @@ func (f *FSM) loadServiceSessions(all []wire.ServiceSession) error {
 	return nil
 }
 
-// Numbered reports whether the caller of a lock-service session numbers its claims.
+// Numbered reports whether the caller of a lock-service session chooses its claim numbers.
 func (v View) Numbered(id sessions.ID) bool {
 	return v.f.services[id] != nil && v.f.services[id].used != nil
 }
@@ -158,15 +158,15 @@ func (v View) NumberedClaim(id sessions.ID, name string, number uint64) *queue.C
 	return v.f.table.claimByNumber(id, name, number)
 }
 
-// Abandoned reports whether a claim of a lock-service session will end soon unless a call rejoins it.
-func (v View) Abandoned(id sessions.ID, hold uint64) bool {
-	ct, _ := v.f.claimTimeout(id, hold)
+// Abandoned reports whether a claim of a lock-service session will end soon unless another call requests it again.
+func (v View) Abandoned(id sessions.ID, seq uint64) bool {
+	ct, _ := v.f.claimTimeout(id, seq)
 	return ct.Abandoned
 }
 
 // TimeoutName returns the lock name of a lock-service client's claim if the claim has a running timeout, or "".
-func (v View) TimeoutName(client, hold uint64) string {
-	ct, _ := v.f.claimTimeout(serviceSessionID(client), hold)
+func (v View) TimeoutName(client, seq uint64) string {
+	ct, _ := v.f.claimTimeout(serviceSessionID(client), seq)
 	return ct.Name
 }
 

@@ -10,8 +10,8 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A sessionEntry indexes all claims (lock requests) of one live session. Uncontended holds are stored as records, and
-// all other claims are in queues.
+// A sessionEntry indexes all claims (lock requests) of one live session. Uncontended holds are stored as compact
+// records, and all other claims are in queues.
 type sessionEntry struct {
 	id         sessions.ID
 	first      ref                     // head of the linked list of the session's records
@@ -44,7 +44,7 @@ func (t *table) addSession(id sessions.ID) {
 }
 
 // removeSession deletes a session's entry, frees its records and removes its claims from their queues, except those for
-// which stays returns true. It returns the affected queues, which the caller must advance.
+// which stays returns true. It returns the affected queues, in which the caller must then grant the next waiters.
 func (t *table) removeSession(id sessions.ID, stays func(*queue.Claim) bool) (queues []*queue.Queue) {
 	m := t.sessionIndex(id)
 	if m == 0 {
@@ -76,13 +76,13 @@ func (t *table) waits(id sessions.ID) uint64 { return t.sessions[t.sessionIndex(
 
 // counts returns the number of locks that a session holds and waits for.
 func (t *table) counts(id sessions.ID) (holds, waits int) {
-	m := &t.sessions[t.byID[id]]
-	for _, c := range m.claims {
+	entry := &t.sessions[t.byID[id]]
+	for _, c := range entry.claims {
 		if c.Holds() {
 			holds += len(c.Parts())
 		}
 	}
-	return m.numRecords + holds, int(m.waits)
+	return entry.numRecords + holds, int(entry.waits)
 }
 
 // eachClaim calls f for every claim of a session, once per name of a multi-name request. It goes in request order,
@@ -97,7 +97,7 @@ func (t *table) eachClaim(id sessions.ID, f func(c *queue.Claim, name string)) {
 		records = append(records, r)
 	}
 	slices.SortFunc(records, func(a, b ref) int { return cmp.Compare(t.at(a).seq, t.at(b).seq) })
-	show := func(upTo uint64) {
+	visitRecords := func(upTo uint64) {
 		for ; len(records) > 0 && t.at(records[0]).seq <= upTo; records = records[1:] {
 			c := t.claimOf(t.at(records[0]))
 			c.Token = t.at(records[0]).token
@@ -106,12 +106,12 @@ func (t *table) eachClaim(id sessions.ID, f func(c *queue.Claim, name string)) {
 	}
 	claims := t.sessions[m].claims
 	for _, seq := range slices.Sorted(maps.Keys(claims)) {
-		show(seq)
+		visitRecords(seq)
 		for _, c := range claims[seq].Parts() {
 			f(c, c.Queue().Name)
 		}
 	}
-	show(math.MaxUint64)
+	visitRecords(math.MaxUint64)
 }
 
 // sessionIndex returns the index of a live session in t.sessions, or 0. It caches the result, so it needs the write

@@ -16,17 +16,17 @@ import (
 // format.
 const Pages = 1 << 12
 
-// A table stores every lock that is held or waited for, partitioned into pages by name hash. An uncontended plain
-// exclusive lock is a compact record, and any other lock is a queue.Queue of claims (lock requests). The representation
-// is not visible in effects or snapshots.
+// A table stores every lock that is held or waited for, partitioned into pages by name hash. An uncontended exclusive
+// lock without options is a compact record, and any other lock is a queue.Queue of claims (lock requests). The
+// representation is not visible in effects or snapshots.
 type table struct {
 	page *[Pages]*page // a page is nil until first used, as most are in an idle group
 	n    int           // number of locks
 
-	captures []*Capture
-	trackers []*Tracker
-	tracked  int // total names buffered in trackers
-	indexes  map[*queue.Queue]*queueIndex
+	captures []*Capture                   // copy-on-write snapshots in progress
+	trackers []*Tracker                   // collectors of newly used names
+	tracked  int                          // total names buffered in trackers
+	indexes  map[*queue.Queue]*queueIndex // search indexes of long queues
 
 	sessions     []sessionEntry         // index 0 is unused and means "no session"
 	queued       int                    // number of requests that live sessions have in queues
@@ -36,8 +36,8 @@ type table struct {
 	prefetchSink uint32                 // written by prefetch and never read
 }
 
-// noPages is the shared, read-only page array of all tables that have never had a lock. A client has such a table for
-// each Raft group and fast-tier slot.
+// noPages is the shared, read-only page array of all tables that have never had a lock. A client (a process without a
+// replica) has one such table for each partition of the names.
 var noPages [Pages]*page
 
 // A cursor is the position of a name in the table, or the position where it would be inserted.
@@ -45,7 +45,7 @@ type cursor struct {
 	hash  uint32
 	page  int
 	name  string       // aliases the caller's string
-	slot  int          // slot of the record, or -1
+	slot  int          // index in the page's records, or -1
 	queue *queue.Queue // nil unless the lock is a queue
 }
 
@@ -103,14 +103,14 @@ func (t *table) full(i, more int) bool {
 // inUse reports whether the name has a holder or a waiter.
 func (s *cursor) inUse() bool { return s.slot >= 0 || s.queue != nil && s.queue.InUse() }
 
-// counted reports whether the name is in use as a counted lock.
+// counted reports whether the name is in use as a counted lock (a semaphore).
 func (s *cursor) counted() bool { return s.queue != nil && s.queue.InUse() && s.queue.Limit() > 0 }
 
 // grantable reports whether the name, which is not free, can be granted immediately to a claim of a matching mode.
 func (s *cursor) grantable(c *queue.Claim) bool { return s.queue != nil && s.queue.Free(c) }
 
 // mayBeIdle reports whether the name, which cannot be granted immediately, may be cached but idle in its holder's
-// process. A non-blocking request then waits for that process to respond to the recall.
+// process. A non-blocking request then waits until that process reports whether the lock is in use.
 func (s *cursor) mayBeIdle() bool {
 	return s.queue != nil && s.queue.Hopeful() && s.queue.Waiting() < wire.MaxWaiters
 }
@@ -164,7 +164,7 @@ func (t *table) enqueuePart(q *queue.Queue, c *queue.Claim) {
 // endWait decrements the wait count of the claim's session.
 func (t *table) endWait(c *queue.Claim) { t.sessions[t.sessionIndex(c.Session)].waits-- }
 
-// leave removes a claim from its queue. The caller must then advance the queue.
+// leave removes a claim from its queue. The caller must then grant the next waiters.
 func (t *table) leave(c *queue.Claim) {
 	t.beforeQueueWrite(c.Queue())
 	if !c.Holds() {
@@ -194,10 +194,10 @@ func (t *table) addRecord(s cursor, x record) {
 
 func (t *table) at(r ref) *record { return &t.page[r.page()].records[r.slot()] }
 
-// findRecord returns the record that session index m holds under request number seq, or 0.
-func (t *table) findRecord(m, hash uint32, seq uint64) ref {
+// findRecord returns the record that a session holds under request number seq, or 0.
+func (t *table) findRecord(sessionIdx, hash uint32, seq uint64) ref {
 	i := PageOf(hash)
-	if slot := t.page[i].findByRequest(hash, m, seq); slot >= 0 {
+	if slot := t.page[i].findByRequest(hash, sessionIdx, seq); slot >= 0 {
 		return refOf(i, slot)
 	}
 	return 0
@@ -372,16 +372,16 @@ func (t *table) queue(name string) *queue.Queue {
 
 // claim returns the claim of a live session with the given number, or nil. The result is read-only.
 func (t *table) claim(id sessions.ID, name string, seq uint64) *queue.Claim {
-	m := t.byID[id] // not sessionIndex, which writes its cache: readers may run concurrently
-	if m == 0 {
+	sessionIdx := t.byID[id] // not sessionIndex, which writes its cache: readers may run concurrently
+	if sessionIdx == 0 {
 		return nil
 	}
-	if r := t.findRecord(m, Hash(name), seq); r != 0 {
+	if r := t.findRecord(sessionIdx, Hash(name), seq); r != 0 {
 		c := t.claimOf(t.at(r))
 		c.Token = t.at(r).token
 		return &c
 	}
-	return t.sessions[m].claims[seq]
+	return t.sessions[sessionIdx].claims[seq]
 }
 
 // names returns the names on page i in no particular order. They are valid until the table changes.

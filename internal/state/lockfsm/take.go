@@ -8,8 +8,8 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// take is the general form of acquire: any mode, any number of names, any terms. It creates one claim (lock request)
-// per name. It returns the cause if the request is rejected.
+// take is the general form of acquire: any mode, any number of names, any time limits. It creates one claim (lock
+// request) per name. It returns the cause if the request is rejected.
 func (f *FSM) take(id sessions.ID, at int64, c *wire.Command) Cause {
 	e := Effect{Kind: Refused, Session: id, RequestSeq: c.RequestSeq, Name: c.Extras.Names[0]}
 	switch {
@@ -76,7 +76,7 @@ func (f *FSM) grantOrEnqueueAll(e *Effect, at int64, c *wire.Command) {
 		queue.Join(parts)
 	}
 	f.table.index(parts[0])
-	e.Kind = 0
+	e.Kind = 0 // take must not emit e: the effects are emitted below
 	for _, p := range parts {
 		if !p.Holds() {
 			f.advanceQueue(p.Queue(), at)
@@ -117,7 +117,7 @@ func (f *FSM) newClaim(id sessions.ID, at int64, c *wire.Command) *queue.Claim {
 // findConflict returns the index of a name that forces the request to be rejected, and the cause. The cause is 0 if the
 // request can be granted or queued.
 func (f *FSM) findConflict(cursors []cursor, request *queue.Claim, c *wire.Command) (which int, cause Cause) {
-	wait, held := -1, -1 // first unavailable name, and first one that cannot be an idle cached lock
+	firstUnavailable, firstInUse := -1, -1 // indexes in cursors; a lock that its process caches may be unavailable but idle
 	for i := range cursors {
 		s := &cursors[i]
 		switch {
@@ -135,22 +135,22 @@ func (f *FSM) findConflict(cursors []cursor, request *queue.Claim, c *wire.Comma
 		case c.Wait && s.waiting() >= min(c.Limit, wire.MaxWaiters):
 			return i, CauseQueueFull
 		}
-		if wait < 0 {
-			wait = i
+		if firstUnavailable < 0 {
+			firstUnavailable = i
 		}
-		if held < 0 && !s.mayBeIdle() {
-			held = i
+		if firstInUse < 0 && !s.mayBeIdle() {
+			firstInUse = i
 		}
 	}
 	switch {
-	case wait < 0:
+	case firstUnavailable < 0:
 		return 0, 0
-	case !c.Wait && held >= 0:
-		return held, CauseHeld
+	case !c.Wait && firstInUse >= 0:
+		return firstInUse, CauseHeld
 	case !c.Wait:
 		return 0, 0
 	case uint64(len(cursors)) > c.Extras.MaxWaits-min(c.Extras.MaxWaits, f.table.waits(request.Session)):
-		return wait, CauseQueueFull
+		return firstUnavailable, CauseQueueFull
 	}
 	return 0, 0
 }
@@ -174,7 +174,8 @@ func (f *FSM) downgrade(id sessions.ID, at int64, c *wire.Command) Cause {
 	return 0
 }
 
-// resize changes the number of permits of a counted lock. It rejects the waiters that want more than the new total.
+// resize changes the number of permits of a counted lock (a semaphore). It rejects the waiters that want more than the
+// new total.
 func (f *FSM) resize(at int64, c *wire.Command) Cause {
 	s := f.table.seek(Hash(c.Name), c.Name)
 	switch {
@@ -210,13 +211,13 @@ func (f *FSM) publish(id sessions.ID, c *wire.Command) Cause {
 		p.Value = strings.Clone(c.Extras.Value)
 		f.emit(Effect{Kind: Published, Session: id, RequestSeq: claim.Seq, Name: p.Queue().Name, Token: p.Token, Mode: p.Mode})
 	}
-	f.table.deflate(claim.Queue()) // without a value the hold may fit in a record
+	f.table.deflate(claim.Queue()) // without a value the hold may fit in a record, the compact form of a lock
 	return 0
 }
 
 // handOver releases a hold to a chosen waiting session, ahead of earlier waiters. The hold ends even if that session no
 // longer waits or the hold is not exclusive on a single name, because the holder has already given it up. From level 8
-// on, a hold without a successor counts as lost, so that its lock delay applies.
+// on, a hold without a successor counts as lost, so that its lock delay blocks grants for a while.
 func (f *FSM) handOver(id sessions.ID, at int64, c *wire.Command) Cause {
 	claim := f.inflateClaim(id, c)
 	if claim == nil || !claim.Holds() {
@@ -225,7 +226,7 @@ func (f *FSM) handOver(id sessions.ID, at int64, c *wire.Command) Cause {
 	cause := CauseMode
 	if claim.Mode == queue.Exclusive && !claim.Joint() {
 		cause = f.moveToFront(claim.Queue(), c.Extras.Target)
-	} else if f.level >= 10 && c.Extras.Target.IsZero() { // the remainder of a lost hold that spans several groups
+	} else if f.level >= 10 && c.Extras.Target.IsZero() { // a multi-name hold was lost in another Raft group, and its process gives up this part
 		cause = CauseNoWaiter
 	}
 	if cause == CauseNoWaiter && f.level >= 8 && claim.Terms != nil && claim.Terms.Delay > 0 {
@@ -281,8 +282,8 @@ func (f *FSM) revoke(at int64, c *wire.Command) Cause {
 	return 0
 }
 
-// evict forcibly ends a session. A command without an operator comes from the session's own process, which could not
-// renew in time, and counts as an expiry.
+// evict forcibly ends a session. A command that names no operator (Extras.By) comes from the session's own process,
+// which could not renew in time, and counts as an expiry.
 func (f *FSM) evict(at int64, c *wire.Command) Cause {
 	s := f.registry.Close(c.Extras.Target)
 	if s == nil {

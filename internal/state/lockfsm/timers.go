@@ -14,7 +14,7 @@ import (
 // is still running. A timer therefore never fires early, whichever replica proposes the command and however late it
 // arrives: every replica starts counting after the moment from which the duration is guaranteed.
 
-// A TimerID identifies a timer. For a lock delay, Session is zero and Hold is the ID of the delay.
+// A TimerID identifies a timer. For a lock delay, Session is zero and RequestSeq is the ID of the delay.
 type TimerID struct {
 	Session    sessions.ID
 	RequestSeq uint64
@@ -28,9 +28,9 @@ const (
 	MaxHold      timerKind = 1 // ends a hold that has lasted too long
 	MinHold      timerKind = 2 // allows a hold to end
 	LockDelay    timerKind = 3 // blocks grants after a hold was lost
-	WaitTimeout  timerKind = 4 // ends a lock-service wait, below NumberedLevel
-	ClaimTimeout timerKind = 5 // see wire.ClaimTimeout
-	Grace        timerKind = 6 // the ClaimTimeout of an abandoned claim
+	WaitTimeout  timerKind = 4 // below NumberedLevel, ends a wait in the lock service, which serves clients in other languages
+	ClaimTimeout timerKind = 5 // ends a lock-service request that is not renewed, or a session extension: see wire.ClaimTimeout
+	Grace        timerKind = 6 // the ClaimTimeout of a request whose caller has disconnected
 )
 
 func (k timerKind) String() string {
@@ -166,14 +166,14 @@ func (f *FSM) startMaxHold(id sessions.ID, c *wire.Command) {
 // findClaim looks up the request that a session's command refers to. It returns the claim if the lock is a queue, or
 // the ref if the lock is a record (an uncontended lock).
 func (f *FSM) findClaim(id sessions.ID, c *wire.Command) (*queue.Claim, ref) {
-	m := f.table.sessionIndex(id)
-	if m == 0 {
+	sessionIdx := f.table.sessionIndex(id)
+	if sessionIdx == 0 {
 		return nil, 0
 	}
-	if r := f.table.findRecord(m, c.Lock, c.RequestSeq); r != 0 {
+	if r := f.table.findRecord(sessionIdx, c.Lock, c.RequestSeq); r != 0 {
 		return nil, r
 	}
-	if claim := f.table.sessions[m].claims[c.RequestSeq]; claim != nil && Hash(claim.Queue().Name) == c.Lock {
+	if claim := f.table.sessions[sessionIdx].claims[c.RequestSeq]; claim != nil && Hash(claim.Queue().Name) == c.Lock {
 		return claim, 0
 	}
 	return nil, 0

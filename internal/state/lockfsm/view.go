@@ -34,8 +34,8 @@ func (v View) Registry() *sessions.Registry { return v.f.registry }
 // Locks returns the number of names in use.
 func (v View) Locks() int { return v.f.table.n }
 
-// Queued returns the number of requests that live sessions have in queues, waiting or granted. A single entry may grant
-// all those that wait and end all those that hold.
+// Queued returns the number of requests that live sessions have in queues, waiting or granted. It bounds how many of
+// them a single log entry can grant or end. Uncontended exclusive locks without options have no queue.
 func (v View) Queued() int { return v.f.table.queued }
 
 // Waiting returns the total number of waiters. It takes time linear in the number of sessions.
@@ -58,9 +58,9 @@ func (v View) InUse(name string) bool {
 // Names returns the names in use on one page of the table, in no particular order.
 func (v View) Names(page int) []string { return v.f.table.names(page) }
 
-// Claim returns a session's claim (lock request) on a name, or nil.
-func (v View) Claim(id sessions.ID, name string, hold uint64) *queue.Claim {
-	return v.f.table.claim(id, name, hold)
+// Claim returns a session's claim (lock request) with number seq on a name, or nil.
+func (v View) Claim(id sessions.ID, name string, seq uint64) *queue.Claim {
+	return v.f.table.claim(id, name, seq)
 }
 
 // Claims calls f for each hold and wait of a session.
@@ -103,7 +103,8 @@ func (v View) Timers() map[TimerID]time.Duration {
 	return times
 }
 
-// DelayedName returns the name that a lock delay blocks, or "" if id is not a running lock delay.
+// DelayedName returns the name that a lock delay (a pause in grants after a lost hold) blocks, or "" if id is not a
+// running lock delay.
 func (v View) DelayedName(id TimerID) string {
 	if q := v.f.timers[id].queue; q != nil {
 		return q.Name
@@ -111,11 +112,12 @@ func (v View) DelayedName(id TimerID) string {
 	return ""
 }
 
-// Captures returns the number of open captures.
+// Captures returns the number of snapshots in progress: those that BeginSnapshot started and that are not closed yet.
 func (v View) Captures() int { return len(v.f.table.captures) }
 
-// Outcome infers from the current state the result of a command that process self proposed and that has been applied.
-// If the state shows no sign of failure, the command either succeeded or had nothing to do, and Outcome returns 0.
+// Outcome infers the result of an applied command from the current state, for a proposer (self) that missed its effects
+// because it loaded a snapshot. If the state shows no sign of failure, the command either succeeded or had nothing to
+// do, and Outcome returns 0. CauseGap means that the result is unknown and the command should be repeated.
 func (v View) Outcome(self sessions.ID, c wire.Command) Cause {
 	switch c.Op {
 	case wire.OpenService, wire.OpenNumbered:
@@ -134,7 +136,7 @@ func (v View) Outcome(self sessions.ID, c wire.Command) Cause {
 		return CauseNotFound // the state does not record which tokens were reserved
 	case wire.ClaimTick:
 		if j := v.f.jobs[c.Name]; j == nil || j.By != self || j.Call != c.Extras.Call {
-			return CauseClaimed // if this call did win, the tick is skipped, which preserves at-most-once
+			return CauseClaimed // if this call did win, the job's run is skipped, which preserves at-most-once
 		}
 	case wire.Downgrade, wire.Publish:
 		self.Seq = c.Session

@@ -11,7 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// ErrorOf maps a state machine cause to the corresponding API error.
+// ErrorOf maps a cause, the state machine's code for why a request failed or a hold ended, to the API error.
 func ErrorOf(cause lockfsm.Cause) error {
 	switch cause {
 	case lockfsm.CauseHeld:
@@ -41,7 +41,8 @@ func ErrorOf(cause lockfsm.Cause) error {
 	}
 }
 
-// EffectError returns the API error for an effect that ends a hold, a wait or a session.
+// EffectError returns the API error for an effect (a result of applying a log entry) that ends a hold, a wait or a
+// session.
 func EffectError(e *lockfsm.Effect) error {
 	if audit, ok := AuditOf(e.Note); ok {
 		return &locktype.RevokedError{Audit: audit}
@@ -61,7 +62,8 @@ func CauseOf(err error) (cause lockfsm.Cause, note string) {
 	return cause, ""
 }
 
-// AuditOf extracts the operator and the reason from an effect's note. It returns false if the note has none.
+// AuditOf returns who forced an action, such as a revocation, and why. An effect's note has the two separated by a zero
+// byte. It returns false for any other note.
 func AuditOf(note string) (a locktype.Audit, ok bool) {
 	a.By, a.Reason, ok = strings.Cut(note, "\x00")
 	return a, ok

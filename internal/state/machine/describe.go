@@ -32,13 +32,13 @@ func holders(state lockfsm.View, q *queue.Queue, limit int) []locktype.Holder {
 	if limit == 0 {
 		return nil
 	}
-	first := make([]locktype.Holder, 0, limit)
+	list := make([]locktype.Holder, 0, limit)
 	for c := range q.Holders() {
-		if first = append(first, holderOf(state, c)); len(first) == limit {
+		if list = append(list, holderOf(state, c)); len(list) == limit {
 			break
 		}
 	}
-	return first
+	return list
 }
 
 func holderOf(state lockfsm.View, c *queue.Claim) locktype.Holder {
@@ -75,18 +75,19 @@ func namesOf(c *queue.Claim) (names []string) {
 	return names
 }
 
-// PermitsAndValue returns the permit indexes and the published value of a claim (lock request).
-func PermitsAndValue(state lockfsm.View, id sessions.ID, name string, hold uint64) ([]int, string) {
-	if c := state.Claim(id, name, hold); c != nil {
+// PermitsAndValue returns the semaphore permit indexes and the published value of the claim (lock request) with number
+// seq, or zero values if there is no such claim.
+func PermitsAndValue(state lockfsm.View, id sessions.ID, name string, seq uint64) ([]int, string) {
+	if c := state.Claim(id, name, seq); c != nil {
 		return PermitIndexes(c.Slots), strings.Clone(c.Value)
 	}
 	return nil, ""
 }
 
 // PermitIndexes converts the permit indexes of a claim to ints.
-func PermitIndexes(slots []uint32) (ints []int) {
-	for _, slot := range slots {
-		ints = append(ints, int(slot))
+func PermitIndexes(indexes []uint32) (ints []int) {
+	for _, index := range indexes {
+		ints = append(ints, int(index))
 	}
 	return ints
 }

@@ -13,14 +13,15 @@ import (
 const (
 	// fewHolders is the number of holders up to which each rejection gets its own copy of the holder list.
 	fewHolders = 64
-	// effectsPerHolder sets the lifetime of the cache: it is dropped after this many effects per copied holder. This
-	// amortizes the next copy, and frees the lists of locks for which requests are no longer rejected.
+	// effectsPerHolder sets the lifetime of the cache: it is dropped after this many effects (results of applying log
+	// entries) per copied holder. This amortizes the next copy, and frees the lists of locks for which requests are no
+	// longer rejected.
 	effectsPerHolder = 8
 )
 
-// holderLists caches the holders of locks that have many holders and for which this process had a request rejected. A
-// rejection takes a version of a list in constant time, and its caller builds the slice outside the apply loop.
-// Machine.mu guards the cache.
+// holderLists caches the holders of locks that have many. The error for a rejected request lists all holders, and
+// copying them for each rejection would stall the apply loop. Instead, a rejection captures a version of the cached
+// list in constant time, and its caller builds the slice later. Machine.mu guards the cache.
 type holderLists struct {
 	byName    map[string]*holderList
 	bySession map[sessions.ID]map[*holderList]bool // needed because an Ended effect does not name the session's locks
@@ -37,9 +38,10 @@ type holderList struct {
 	version func() []locktype.Holder // builds the latest version, which rejections share; nil until needed
 }
 
+// A holdID identifies a hold by its session and request number.
 type holdID struct {
 	session sessions.ID
-	hold    uint64
+	seq     uint64
 }
 
 func idOf(h *locktype.Holder) holdID { return holdID{h.Session, h.Hold} }
@@ -55,7 +57,7 @@ type changeKind uint8
 const (
 	holdGranted  changeKind = iota
 	holdUpdated             // the value or the token changed
-	holdKept                // released, but retained by MinHold
+	holdKept                // released, but retained until its minimum hold time has elapsed
 	holdEnded               // released or lost
 	sessionEnded            // ends all of the session's holds that are not retained
 )
@@ -101,7 +103,7 @@ func (hl *holderLists) applyEffects(state lockfsm.View, effects []lockfsm.Effect
 		*hl = holderLists{}
 		return
 	}
-	var unseen map[holdID]bool // holds that the entry granted or updated and then released
+	var unrecorded map[holdID]bool // holds that the entry granted or updated and then released, so state.Claim misses them
 	for i := range effects {
 		e := &effects[i]
 		id, list := holdID{e.Session, e.RequestSeq}, hl.byName[e.Name]
@@ -124,11 +126,11 @@ func (hl *holderLists) applyEffects(state lockfsm.View, effects []lockfsm.Effect
 				hl.record(state, list, holderChange{kind, id, new(holderOf(state, c))})
 				continue
 			}
-			if unseen == nil {
-				unseen = make(map[holdID]bool)
+			if unrecorded == nil {
+				unrecorded = make(map[holdID]bool)
 			}
-			unseen[id] = true
-		case e.Kind == lockfsm.Kept && unseen[id]: // still a holder, but only a scan of the queue would find it
+			unrecorded[id] = true
+		case e.Kind == lockfsm.Kept && unrecorded[id]: // still a holder, but only a scan of the queue would find it
 			hl.drop(list)
 		case e.Kind == lockfsm.Kept:
 			hl.record(state, list, holderChange{kind: holdKept, id: id})
@@ -138,8 +140,8 @@ func (hl *holderLists) applyEffects(state lockfsm.View, effects []lockfsm.Effect
 	}
 }
 
-// recordResume records the new tokens of a resumed client's holds. It reads them from the state, because they have
-// effects only while a watch is active.
+// recordResume records the new tokens that a client's holds get when it restarts and resumes its sessions. It reads
+// them from the state, because the state machine emits effects for them only while a watch is active.
 func (hl *holderLists) recordResume(state lockfsm.View, client sessions.ID) {
 	p := state.Registry().Process(client.Replica, client.Epoch)
 	if p == nil {
@@ -157,8 +159,9 @@ func (hl *holderLists) recordResume(state lockfsm.View, client sessions.ID) {
 	}
 }
 
-// record appends a change to a list, or drops the list if a new copy would be cheaper than a replay. A list therefore
-// contains only shared and counted holds, which never linger and are never downgraded.
+// record appends a change to a list, or drops the list if few holders are left or a new copy would be cheaper than a
+// replay. A list therefore contains only shared and semaphore holds, so it needs no changes for what only exclusive
+// holds do: being cached by their process, or downgraded.
 func (hl *holderLists) record(state lockfsm.View, list *holderList, change holderChange) {
 	if list.base == nil { // already dropped
 		return

@@ -17,8 +17,8 @@ import (
 )
 
 // A Machine is the state machine of one Raft group, as driven by the Raft engine. It guards a lockfsm.FSM with a mutex
-// and passes its effects to a listener. Only the Machine accesses the FSM directly; all other code uses the methods
-// below.
+// and passes its effects (the results of each entry, such as grants) to a listener. Only the Machine accesses the FSM
+// directly; all other code uses the methods below.
 type Machine struct {
 	// onEffects is called with the effects of each entry, and onRestore after a snapshot has replaced the state. Both
 	// are called with mu held and must not block.
@@ -27,9 +27,9 @@ type Machine struct {
 
 	mu      sync.RWMutex
 	fsm     *lockfsm.FSM
-	applied uint64    // index of the last entry applied
-	saved   time.Time // when a snapshot was last written or loaded
-	lists   holderLists
+	applied uint64      // index of the last entry applied
+	saved   time.Time   // when a snapshot was last written or loaded
+	lists   holderLists // cached holders, for the errors of rejected requests
 
 	stopwatch *stopwatch // nil until ApplyTimes is first called
 }
@@ -79,22 +79,23 @@ func (m *Machine) dispatch(effects []lockfsm.Effect) {
 	m.onEffects(effects)
 }
 
-// TakeIDBindings implements raft.StateMachine.
+// TakeIDBindings implements raft.StateMachine. It returns the replica IDs that were bound to a disk ID since the last
+// call.
 func (m *Machine) TakeIDBindings() map[uint64][16]byte {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	var pairs map[uint64][16]byte // nil for most entries
+	var diskIDs map[uint64][16]byte // nil for most entries
 	for _, p := range m.fsm.TakeDiskBindings() {
-		if pairs == nil {
-			pairs = make(map[uint64][16]byte)
+		if diskIDs == nil {
+			diskIDs = make(map[uint64][16]byte)
 		}
-		pairs[p.Replica] = p.DiskID
+		diskIDs[p.Replica] = p.DiskID
 	}
-	return pairs
+	return diskIDs
 }
 
-// Snapshot captures the state and returns a function that writes it. The function locks one page at a time, so entries
-// can be applied concurrently.
+// Snapshot captures the state and returns a function that writes it. The function holds m.mu for one page of the lock
+// table at a time, so entries can be applied concurrently. With a nil writer it only discards the capture.
 func (m *Machine) Snapshot() func(io.Writer, <-chan struct{}) error {
 	_, write := m.BeginSnapshot()
 	return func(w io.Writer, stop <-chan struct{}) error {
@@ -180,8 +181,8 @@ func (m *Machine) Restore(index uint64, r io.Reader, stop <-chan struct{}) error
 }
 
 // InstallClientSnapshot temporarily installs a client snapshot (the part of a replica's state that concerns this
-// client) and calls the OnRestore callback, which reconciles in-flight calls with it. Only the feature level is kept
-// afterwards, because a client has no state of its own.
+// process, which has no replica) and calls the OnRestore callback, which reconciles in-flight calls with it. Only the
+// feature level is kept afterwards, because a client has no state of its own.
 func (m *Machine) InstallClientSnapshot(snapshot []byte) error {
 	_, maxLevel := m.fsm.HaltedAt()
 	fsm, err := lockfsm.RestoreClientSnapshot(bytes.NewReader(snapshot), maxLevel)
@@ -232,7 +233,7 @@ func (m *Machine) ViewLocked() lockfsm.View { return m.fsm.View() }
 func (m *Machine) WatchedLocked() bool { return m.fsm.IsWatched() }
 
 // SetWatched enables or disables the effects that only watchers need, according to the result of hasWatchers, which
-// runs with m.mu held. In the lock order, m.mu comes after the lock that guards the data of hasWatchers.
+// runs with m.mu held. If another lock guards the data that hasWatchers reads, it must be taken before m.mu.
 func (m *Machine) SetWatched(hasWatchers func() bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -266,8 +267,8 @@ func (m *Machine) Untrack(t *lockfsm.Tracker) {
 	m.fsm.Untrack(t)
 }
 
-// InitSlotLocked prepares the state of a fast-tier slot for a new owner, whose tokens continue after first. The caller
-// must hold m.mu.
+// InitSlotLocked prepares the state of a fast-tier slot (a partition of the names that one replica serves without the
+// log) for a new owner. Later fencing tokens are larger than first. The caller must hold m.mu.
 func (m *Machine) InitSlotLocked(slot int, first fencing.Token) { m.fsm.InitSlot(slot, first) }
 
 // A stoppableReader is a reader that fails with raft.ErrStopped once stop is closed.

@@ -32,8 +32,8 @@ type Rejection struct {
 	granted holdID                   // the caller's own request, if it is among the holders
 }
 
-// RejectionLocked captures why a call of this process cannot get the named lock. own is the call's claim (lock
-// request), or nil if the state has none. The caller must hold m.mu for writing.
+// RejectionLocked captures why a local caller cannot get the named lock. own is the caller's claim (lock request), or
+// nil if the state has none. The caller must hold m.mu for writing.
 func (m *Machine) RejectionLocked(own *queue.Claim, name string) *Rejection {
 	state, r := m.ViewLocked(), new(Rejection)
 	if q := state.Queue(name); q != nil && q.Holding() > fewHolders {

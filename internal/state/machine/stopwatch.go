@@ -33,6 +33,6 @@ func (m *Machine) ApplyTimes(now func() time.Time) *locktype.Histogram {
 	if m.stopwatch == nil {
 		m.stopwatch = &stopwatch{now: now}
 	}
-	taken := m.stopwatch.durations
-	return &taken
+	durations := m.stopwatch.durations
+	return &durations
 }

@@ -8,8 +8,8 @@ import (
 )
 
 // A yielder lets other goroutines run between the steps of a long task. In a CPU-starved process each yield waits for
-// all busy goroutines, and a snapshot would take many minutes. After a slow yield, the task therefore runs for a while
-// without yielding.
+// all busy goroutines, and a snapshot would take many minutes. After a slow yield, the task therefore runs without
+// yielding for a quarter of the time that it waited, which gives it about a fifth of the wall time.
 type yielder struct {
 	gosched func()
 	next    time.Time // earliest time of the next yield

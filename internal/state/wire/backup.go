@@ -21,9 +21,9 @@ const (
 
 // A BackupHead is the header of a backup.
 type BackupHead struct {
-	Cluster string
-	At      int64 // Unix milliseconds on the writer's wall clock
-	Groups  int   // number of Raft groups
+	Cluster string // name of the cluster
+	At      int64  // Unix milliseconds on the writer's wall clock
+	Groups  int    // number of Raft groups
 }
 
 // A BackupGroup is the log position of one Raft group in a backup.

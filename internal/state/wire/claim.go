@@ -22,7 +22,8 @@ func (s *SnapshotReader) claims(limit int, what string) []*queue.Claim {
 	return list
 }
 
-// claim decodes and validates one claim. A plain exclusive claim has 7 fields, and any other has 15.
+// claim decodes and validates one claim. A plain claim (exclusive, on one name, without options) has 7 fields, and any
+// other has 15.
 func (s *SnapshotReader) claim() *queue.Claim {
 	r := &s.r
 	fields := r.arrayLen(15, "claim")
@@ -72,8 +73,8 @@ func (s *SnapshotReader) claim() *queue.Claim {
 	return c
 }
 
-// validState reports whether a claim with terms t can have the state flags s. Leaving excludes Matured, because a
-// Leaving hold is removed as soon as its MinHold elapses.
+// validState reports whether a claim with the time limits t can have the state flags s. Leaving (released before
+// MinHold elapsed) excludes Matured (MinHold has elapsed), because a Leaving hold is removed at that moment.
 func validState(s queue.State, t queue.Terms) bool {
 	is := func(which queue.State) bool { return s&which != 0 }
 	switch {
@@ -95,7 +96,7 @@ func (s *SnapshotReader) addPart(c *queue.Claim, parts uint64) {
 		}
 		return
 	}
-	queue.Join([]*queue.Claim{c}) // mark c as joint; the other parts are linked at the end of the snapshot
+	queue.Join([]*queue.Claim{c}) // make c.Joint true now; the other parts are linked at the end of the snapshot
 	id := claimID{c.Session, c.Seq}
 	p := s.parts[id]
 	if p == nil {

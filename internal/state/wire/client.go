@@ -2,16 +2,16 @@ package wire
 
 import "github.com/quorumlock/quorumlock/sessions"
 
-// ServiceEpoch is the epoch of a lock-service client, on whose behalf the replicas propose commands. A client that
-// proposes its own commands has epoch 1.
+// ServiceEpoch is the epoch of every client of the lock service, which serves clients in other languages. The replicas
+// propose commands on behalf of such a client. A client that proposes its own commands has epoch 1.
 const ServiceEpoch = 2
 
 // IsClient reports whether p, which may be nil, was enrolled as a client (a process without a replica). The number
 // alone is not enough: a replica that predates clients may have an ID in the client range.
 func IsClient(p *sessions.Process) bool { return p != nil && p.TTL > 0 }
 
-// IsServiceSession reports whether a client's session is a lock-service session. Use IsClient to check that the session
-// belongs to a client at all.
+// IsServiceSession reports whether id has the form of a lock-service session's ID. The result is meaningful only if
+// IsClient is true for the session's process.
 func IsServiceSession(id sessions.ID) bool {
 	return sessions.IsClient(id.Replica) && id.Epoch == ServiceEpoch
 }
@@ -68,43 +68,43 @@ func (r *reader) client(p *sessions.Process, version byte) {
 
 // serviceCommand writes the fields of an OpenService, OpenNumbered or OnBehalf command.
 func (w writer) serviceCommand(c *Command) {
-	m := c.Extras
+	extras := c.Extras
 	if c.Op != OnBehalf {
 		w.uint(c.Replica)
-		w.key(m.Key)
+		w.key(extras.Key)
 		w.uint(c.TTL)
 		w.string(c.Owner)
-		w.uint(m.Call)
+		w.uint(extras.Call)
 		return
 	}
-	w.session(m.Target)
-	w.uint(m.Call)
-	w.uint(uint64(m.Kind))
+	w.session(extras.Target)
+	w.uint(extras.Call)
+	w.uint(uint64(extras.Kind))
 	w.string(c.Name)
 	w.uint(c.RequestSeq)
 	w.uint(uint64(c.Mode))
 	w.bool(c.Wait)
 	w.uint(c.Limit)
-	w.uint(m.Permits)
-	w.uint(m.Total)
-	w.uint(m.Delay)
-	w.string(m.Value)
+	w.uint(extras.Permits)
+	w.uint(extras.Total)
+	w.uint(extras.Delay)
+	w.string(extras.Value)
 }
 
 func (r *reader) serviceCommand(c *Command) {
-	m := new(Extras)
-	c.Extras = m
+	extras := new(Extras)
+	c.Extras = extras
 	if c.Op != OnBehalf {
-		c.Replica, m.Key, c.TTL = r.uint(), r.key(), r.uint()
-		c.Owner, m.Call = r.text(MaxOwner, "owner"), r.uint()
+		c.Replica, extras.Key, c.TTL = r.uint(), r.key(), r.uint()
+		c.Owner, extras.Call = r.text(MaxOwner, "owner"), r.uint()
 		return
 	}
-	m.Target, m.Call, m.Kind = r.session(), r.uint(), r.uint8()
+	extras.Target, extras.Call, extras.Kind = r.session(), r.uint(), r.uint8()
 	c.Name = r.text(MaxName, "name")
-	if r.err == nil && c.Name == "" && Op(m.Kind) == Take {
+	if r.err == nil && c.Name == "" && Op(extras.Kind) == Take {
 		r.fail("empty name")
 	}
 	c.RequestSeq, c.Mode, c.Wait, c.Limit = r.uint(), r.uint8(), r.bool(), r.uint()
-	m.Permits, m.Total, m.Delay = r.uint(), r.uint(), r.uint()
-	m.Value = r.text(MaxValue, "value")
+	extras.Permits, extras.Total, extras.Delay = r.uint(), r.uint(), r.uint()
+	extras.Value = r.text(MaxValue, "value")
 }

@@ -2,8 +2,8 @@ package wire
 
 import "github.com/quorumlock/quorumlock/sessions"
 
-// A ClientBinding ties a client of a fast-tier slot to the replica incarnation (one run of a replica's process) in
-// which the client runs.
+// A ClientBinding records the replica incarnation (one run of a replica's process) in which a client of a fast-tier
+// slot runs. A slot is a partition of the lock names that one replica serves without the log.
 type ClientBinding struct {
 	Client uint64      // client number
 	Parent sessions.ID // replica ID and epoch of the incarnation

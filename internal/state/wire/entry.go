@@ -12,7 +12,7 @@ import (
 type Op uint8
 
 const (
-	Boot    Op = 1 // starts a new incarnation of a process and ends the sessions of the previous one
+	Boot    Op = 1 // starts a new incarnation (run) of a process and ends the sessions of the previous one
 	Open    Op = 2 // opens a session
 	Close   Op = 3 // ends a session
 	Acquire Op = 4 // acquires an exclusive lock or joins its wait queue
@@ -22,9 +22,9 @@ const (
 
 	// Since version 2.
 	Take         Op = 8  // Acquire with options: any mode, several names, time limits or a value
-	Start        Op = 9  // confirms that the holder has seen its grant, which starts the MaxHold timer
+	Start        Op = 9  // confirms that the holder has seen its grant, which starts the timer of its maximum hold time
 	Downgrade    Op = 10 // turns an exclusive hold into a shared one
-	Resize       Op = 11 // changes the number of permits of a counted lock
+	Resize       Op = 11 // changes the number of permits of a counted lock (a semaphore)
 	Revoke       Op = 12 // forcibly ends a hold
 	Evict        Op = 13 // forcibly ends a session
 	RequestYield Op = 14 // asks the holders to release a lock
@@ -32,26 +32,26 @@ const (
 
 	Publish   Op = 16 // changes the value of a hold
 	HandOver  Op = 17 // releases a hold to a chosen waiter
-	ClaimTick Op = 18 // claims a tick of a job
+	ClaimTick Op = 18 // claims a tick (one scheduled run) of a job
 	ForgetJob Op = 19 // deletes the record of a job
 
 	// Since version 3.
 	Restore Op = 20 // restores one part of a backup
 
 	// Since version 4.
-	BindDisk Op = 21 // binds a replica ID to a disk ID
+	BindDisk Op = 21 // binds a replica ID to the random ID of its data directory
 
 	// Since version 5.
 	Linger    Op = 22 // Take of a lock that the process may cache and reuse after a release
-	WriteBack Op = 23 // ends lingering: reports the last token used, and releases the lock if it is idle
+	WriteBack Op = 23 // ends the caching: reports the last token used, and releases the lock if it is idle
 
 	// Since version 6.
 	Enroll Op = 24 // registers a client, which is a process without a replica
 	Renew  Op = 25 // renews a client's lease; a replica forwards it
 
 	// Since version 7.
-	OpenService Op = 26 // opens a lock-service session, for which the replicas propose commands
-	OnBehalf    Op = 27 // runs an operation on behalf of a lock-service session
+	OpenService Op = 26 // opens a session of the lock service, which serves clients in other languages
+	OnBehalf    Op = 27 // runs an operation that a replica proposes for a lock-service session
 
 	// Since version 8.
 	Resume  Op = 28 // starts a new incarnation of a client, which keeps its sessions
@@ -62,8 +62,8 @@ const (
 
 	// Since version 10.
 	Identify     Op = 31 // sets the cluster identity if it is unset
-	OpenNumbered Op = 32 // OpenService for a session whose caller numbers its lock requests
-	Bind         Op = 33 // in a fast-tier slot, ties the proposing client to a replica incarnation
+	OpenNumbered Op = 32 // OpenService for a session whose caller chooses the request numbers, so that retries are recognized
+	Bind         Op = 33 // for locks that bypass the log: records the replica incarnation in which the proposing client runs
 
 	lastOp = Bind
 )
@@ -116,7 +116,7 @@ type Entry struct {
 	Replica uint64 // replica ID or client number of the proposer
 	Epoch   uint64 // incarnation of the proposer
 	Renewal uint64 // sequence number of the lease renewal that the entry carries, or 0
-	Batch   uint64 // sequence number among the proposer's batches; 0 for an unsequenced entry
+	Batch   uint64 // sequence number among the proposer's batches; 0 if the commands are safe to apply late or twice
 	At      int64  // Unix milliseconds on the proposer's wall clock; for display only
 
 	Commands []Command
@@ -126,7 +126,7 @@ type Entry struct {
 // are not encoded.
 type Command struct {
 	Op         Op
-	Mode       uint8   // Acquire
+	Mode       uint8   // Acquire: a queue.Mode
 	Wait       bool    // Acquire: wait in the queue if the lock is not available
 	Lock       uint32  // Release, Cancel: hash of the lock name, used to find the request
 	Session    uint64  // Open, Close, Acquire, Release, Cancel: session number within the process
@@ -147,7 +147,7 @@ type Extras struct {
 	Names    []string      // Take: in strictly ascending order
 	Permits  uint64        // Take: permits requested
 	Total    uint64        // Take, Resize: total permits of the lock; Reserve: number of tokens
-	MaxWaits uint64        // Take: maximum number of waits of the session
+	MaxWaits uint64        // Take: maximum number of names that the session may wait for at once
 	MaxHold  uint64        // Take: milliseconds
 	MinHold  uint64        // Take: milliseconds
 	Delay    uint64        // Take: lock delay in milliseconds
@@ -161,7 +161,7 @@ type Extras struct {
 	Reason   string        // Revoke, Evict, RequestYield: the operator's reason
 	Part     *RestorePart  // since version 3: Restore
 	Key      [16]byte      // since version 4: BindDisk: disk ID; Enroll, OpenService: client key
-	Idle     bool          // since version 5: WriteBack
+	Idle     bool          // since version 5: WriteBack: the cached lock is not in use
 	Identity *Identity     // since version 10: Identify
 }
 

@@ -11,19 +11,19 @@ import (
 const (
 	// MaxNames is the maximum number of names in one lock request.
 	MaxNames = 64
-	// MaxPermits is the maximum number of permits of a counted lock.
+	// MaxPermits is the maximum number of permits of a counted lock (a semaphore).
 	MaxPermits = 1 << 16
-	// MaxReason is the maximum length of an operator's reason, in bytes.
+	// MaxReason is the maximum length of the reason given for an administrative command, in bytes.
 	MaxReason = 256
 	// MaxValue is the maximum length of the value that a hold publishes, in bytes.
 	MaxValue = 1 << 10
-	// MaxJobs is the maximum number of jobs whose last tick is recorded.
+	// MaxJobs is the maximum number of jobs whose last tick (scheduled run) is recorded.
 	MaxJobs = 1 << 16
 	// MaxDuration is the maximum duration of a timer of a hold or a lock. Longer durations are clamped to it.
 	MaxDuration = 366 * 24 * time.Hour
 
-	// LingerBlock is the number of fencing tokens that the process of a lingering (cached) hold may use, including the
-	// granted token.
+	// LingerBlock is the number of fencing tokens, including the granted one, that a process may use while it caches a
+	// lock and grants it locally.
 	LingerBlock = 4096
 	// MaxReserve is the maximum number of tokens that one Reserve command takes.
 	MaxReserve = 1 << 20
@@ -31,91 +31,91 @@ const (
 
 // extras writes the fields of the operations added since version 2.
 func (w writer) extras(c *Command) {
-	m := c.Extras
+	extras := c.Extras
 	switch c.Op {
 	case Take, Linger:
-		w.take(c, m)
+		w.take(c, extras)
 	case Start:
-		w.holdID(c)
+		w.requestID(c)
 	case Downgrade:
-		w.holdID(c)
-		w.uint(m.Call)
+		w.requestID(c)
+		w.uint(extras.Call)
 	case Resize:
 		w.string(c.Name)
-		w.uint(m.Total)
-		w.uint(m.Call)
+		w.uint(extras.Total)
+		w.uint(extras.Call)
 	case Revoke:
 		w.string(c.Name)
-		w.uint(uint64(m.Token))
-		w.audit(m)
+		w.uint(uint64(extras.Token))
+		w.audit(extras)
 	case Evict:
-		w.session(m.Target)
-		w.audit(m)
+		w.session(extras.Target)
+		w.audit(extras)
 	case RequestYield:
 		w.string(c.Name)
-		w.audit(m)
+		w.audit(extras)
 	case FireTimer:
-		w.session(m.Target)
+		w.session(extras.Target)
 		w.uint(c.RequestSeq)
-		w.uint(uint64(m.Kind))
+		w.uint(uint64(extras.Kind))
 	case Publish:
-		w.holdID(c)
-		w.uint(m.Call)
-		w.string(m.Value)
+		w.requestID(c)
+		w.uint(extras.Call)
+		w.string(extras.Value)
 	case HandOver:
-		w.holdID(c)
-		w.uint(m.Call)
-		w.session(m.Target)
+		w.requestID(c)
+		w.uint(extras.Call)
+		w.session(extras.Target)
 	case ClaimTick:
 		w.string(c.Name)
-		w.int(m.Tick)
-		w.uint(m.Call)
+		w.int(extras.Tick)
+		w.uint(extras.Call)
 	case ForgetJob:
 		w.string(c.Name)
-		w.uint(m.Call)
+		w.uint(extras.Call)
 	case Restore:
-		w.restorePart(m.Part)
+		w.restorePart(extras.Part)
 	case BindDisk:
 		w.uint(c.Replica)
-		w.key(m.Key)
+		w.key(extras.Key)
 	case WriteBack:
-		w.holdID(c)
-		w.uint(uint64(m.Token))
-		w.bool(m.Idle)
+		w.requestID(c)
+		w.uint(uint64(extras.Token))
+		w.bool(extras.Idle)
 	case Advance:
-		w.uint(uint64(m.Token))
-		w.uint(m.Call)
+		w.uint(uint64(extras.Token))
+		w.uint(extras.Call)
 	case Reserve:
-		w.uint(m.Total)
-		w.uint(m.Call)
+		w.uint(extras.Total)
+		w.uint(extras.Call)
 	case Identify:
-		w.identity(*m.Identity)
+		w.identity(*extras.Identity)
 	case Bind:
-		w.session(m.Target)
+		w.session(extras.Target)
 	}
 }
 
-func (w writer) take(c *Command, m *Extras) {
+func (w writer) take(c *Command, extras *Extras) {
 	w.uint(c.Session)
 	w.uint(c.RequestSeq)
-	w.array(len(m.Names))
-	for _, name := range m.Names {
+	w.array(len(extras.Names))
+	for _, name := range extras.Names {
 		w.string(name)
 	}
 	w.uint(uint64(c.Mode))
 	w.bool(c.Wait)
 	w.uint(c.Limit)
-	w.uint(m.MaxWaits)
-	w.uint(m.Permits)
-	w.uint(m.Total)
-	w.uint(m.MaxHold)
-	w.uint(m.MinHold)
-	w.uint(m.Delay)
-	w.string(m.Value)
+	w.uint(extras.MaxWaits)
+	w.uint(extras.Permits)
+	w.uint(extras.Total)
+	w.uint(extras.MaxHold)
+	w.uint(extras.MinHold)
+	w.uint(extras.Delay)
+	w.string(extras.Value)
 }
 
-// holdID writes the fields that identify a hold within its process.
-func (w writer) holdID(c *Command) {
+// requestID writes the fields that identify a lock request within its process.
+func (w writer) requestID(c *Command) {
 	w.uint(c.Session)
 	w.uint(c.RequestSeq)
 	w.uint(uint64(c.Lock))
@@ -128,92 +128,92 @@ func (w writer) session(id sessions.ID) {
 }
 
 // audit writes the call number, the operator and the reason of an administrative command.
-func (w writer) audit(m *Extras) {
-	w.uint(m.Call)
-	w.string(m.By)
-	w.string(m.Reason)
+func (w writer) audit(extras *Extras) {
+	w.uint(extras.Call)
+	w.string(extras.By)
+	w.string(extras.Reason)
 }
 
 // extras reads the fields that writer.extras wrote.
 func (r *reader) extras(c *Command) {
-	m := new(Extras)
-	c.Extras = m
+	extras := new(Extras)
+	c.Extras = extras
 	switch c.Op {
 	case Take, Linger:
-		r.take(c, m)
+		r.take(c, extras)
 	case Start:
-		r.holdID(c)
+		r.requestID(c)
 	case Downgrade:
-		r.holdID(c)
-		m.Call = r.uint()
+		r.requestID(c)
+		extras.Call = r.uint()
 	case Resize:
 		c.Name = r.name()
-		m.Total, m.Call = r.uint(), r.uint()
+		extras.Total, extras.Call = r.uint(), r.uint()
 	case Revoke:
 		c.Name = r.name()
-		m.Token = fencing.Token(r.uint())
-		r.audit(m)
+		extras.Token = fencing.Token(r.uint())
+		r.audit(extras)
 	case Evict:
-		m.Target = r.session()
-		r.audit(m)
+		extras.Target = r.session()
+		r.audit(extras)
 	case RequestYield:
 		c.Name = r.name()
-		r.audit(m)
+		r.audit(extras)
 	case FireTimer:
-		m.Target = r.session()
+		extras.Target = r.session()
 		c.RequestSeq = r.uint()
-		m.Kind = r.uint8()
+		extras.Kind = r.uint8()
 	case Publish:
-		r.holdID(c)
-		m.Call, m.Value = r.uint(), r.text(MaxValue, "value")
+		r.requestID(c)
+		extras.Call, extras.Value = r.uint(), r.text(MaxValue, "value")
 	case HandOver:
-		r.holdID(c)
-		m.Call, m.Target = r.uint(), r.session()
+		r.requestID(c)
+		extras.Call, extras.Target = r.uint(), r.session()
 	case ClaimTick:
 		c.Name = r.name()
-		m.Tick, m.Call = r.int(), r.uint()
+		extras.Tick, extras.Call = r.int(), r.uint()
 	case ForgetJob:
 		c.Name = r.name()
-		m.Call = r.uint()
+		extras.Call = r.uint()
 	case Restore:
-		m.Part = r.restorePart()
+		extras.Part = r.restorePart()
 	case BindDisk:
-		c.Replica, m.Key = r.uint(), r.key()
+		c.Replica, extras.Key = r.uint(), r.key()
 		if r.err == nil && c.Replica == 0 {
 			r.fail("pair of replica 0")
 		}
 	case WriteBack:
-		r.holdID(c)
-		m.Token, m.Idle = fencing.Token(r.uint()), r.bool()
+		r.requestID(c)
+		extras.Token, extras.Idle = fencing.Token(r.uint()), r.bool()
 	case Advance:
-		m.Token, m.Call = fencing.Token(r.uint()), r.uint()
+		extras.Token, extras.Call = fencing.Token(r.uint()), r.uint()
 	case Reserve:
-		m.Total, m.Call = r.uint(), r.uint()
+		extras.Total, extras.Call = r.uint(), r.uint()
 	case Identify:
-		m.Identity = new(r.identity())
+		extras.Identity = new(r.identity())
 	case Bind:
-		m.Target = r.session()
+		extras.Target = r.session()
 	}
 }
 
-func (r *reader) take(c *Command, m *Extras) {
+func (r *reader) take(c *Command, extras *Extras) {
 	c.Session, c.RequestSeq = r.uint(), r.uint()
 	n := r.arrayLen(MaxNames, "names")
 	for i := 0; i < n && r.err == nil; i++ {
 		name := r.name()
-		if r.err == nil && i > 0 && name <= m.Names[i-1] {
+		if r.err == nil && i > 0 && name <= extras.Names[i-1] {
 			r.fail("names out of order at %q", name)
 		}
-		m.Names = append(m.Names, name)
+		extras.Names = append(extras.Names, name)
 	}
 	if r.err == nil && n == 0 {
 		r.fail("take without names")
 	}
 	c.Mode, c.Wait, c.Limit = r.uint8(), r.bool(), r.uint()
-	m.MaxWaits = r.uint()
-	m.Permits, m.Total = r.uint(), r.uint()
-	m.MaxHold, m.MinHold, m.Delay = r.uint(), r.uint(), r.uint()
-	m.Value = r.text(MaxValue, "value")
+	extras.MaxWaits = r.uint()
+	extras.Permits, extras.Total = r.uint(), r.uint()
+	extras.MaxHold, extras.MinHold, extras.Delay = r.uint(), r.uint(), r.uint()
+	extras.Value = r.text(MaxValue, "value")
 }
 
 func (r *reader) name() string {
@@ -224,7 +224,7 @@ func (r *reader) name() string {
 	return name
 }
 
-func (r *reader) holdID(c *Command) {
+func (r *reader) requestID(c *Command) {
 	c.Session, c.RequestSeq, c.Lock = r.uint(), r.uint(), r.uint32()
 }
 
@@ -232,8 +232,8 @@ func (r *reader) session() sessions.ID {
 	return sessions.ID{Replica: r.uint(), Epoch: r.uint(), Seq: r.uint()}
 }
 
-func (r *reader) audit(m *Extras) {
-	m.Call = r.uint()
-	m.By = r.text(MaxOwner, "by")
-	m.Reason = r.text(MaxReason, "reason")
+func (r *reader) audit(extras *Extras) {
+	extras.Call = r.uint()
+	extras.By = r.text(MaxOwner, "by")
+	extras.Reason = r.text(MaxReason, "reason")
 }

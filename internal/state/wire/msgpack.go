@@ -117,8 +117,8 @@ type reader struct {
 // streamBuffer is the size of a stream's read buffer. No string in a stream is longer.
 const streamBuffer = 64 << 10
 
-// initialStreamBuffer is the buffer size until a stream turns out to be longer. Most client snapshots fit in it, and a
-// client reads one on every connect.
+// initialStreamBuffer is the buffer size until a stream turns out to be longer. On every connect a client reads a
+// snapshot of its own sessions and locks, and most of those fit.
 const initialStreamBuffer = 512
 
 func newStreamReader(src io.Reader) reader {

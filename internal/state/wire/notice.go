@@ -10,17 +10,17 @@ import (
 // A Notice is the wire form of a state machine effect, such as a grant, that a replica sends to the client concerned.
 // The fields mirror lockfsm.Effect, and the values of lockfsm.Kind and lockfsm.Cause are part of this format.
 type Notice struct {
-	Group         uint64
-	Kind          uint8
-	Cause         uint8
-	Session       sessions.ID
-	RequestSeq    uint64
-	N             uint64
-	Token         fencing.Token
-	Name          string
-	Note          string
-	PermitIndexes []uint32 // Granted: indexes of the permits
-	Detail        string   // Refused, Queued: the reason, as JSON
+	Group         uint64        // index of the Raft group
+	Kind          uint8         // what happened: a lockfsm.Kind
+	Cause         uint8         // why: a lockfsm.Cause, or 0 for success
+	Session       sessions.ID   // the session or process concerned
+	RequestSeq    uint64        // number of the lock request or call
+	N             uint64        // a number whose meaning depends on Kind, such as a batch or renewal number
+	Token         fencing.Token // fencing token of the hold
+	Name          string        // lock name
+	Note          string        // who forced the action and why, separated by a zero byte
+	PermitIndexes []uint32      // Granted: indexes of the semaphore permits
+	Detail        string        // Refused, Queued: why the lock is not available, as a HeldError in JSON
 }
 
 // maxDetail bounds the length of Notice.Detail, which may list the holders of a lock.
@@ -55,8 +55,8 @@ func AppendNotice(b []byte, n *Notice) []byte {
 	w.string(n.Name)
 	w.string(n.Note)
 	w.array(len(n.PermitIndexes))
-	for _, slot := range n.PermitIndexes {
-		w.uint(uint64(slot))
+	for _, index := range n.PermitIndexes {
+		w.uint(uint64(index))
 	}
 	w.string(n.Detail)
 	return b

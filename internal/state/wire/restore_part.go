@@ -21,15 +21,15 @@ type Origin struct {
 type RestorePart struct {
 	Origin               // Done is the number of parts before this one
 	Token  fencing.Token // lower bound of the fencing token counter
-	Ticks  []Tick
-	Delays []NamedDelay
+	Ticks  []Tick        // job records to restore
+	Delays []NamedDelay  // lock delays to start
 }
 
 // A Tick is the last claimed tick (scheduled run) of a job.
 type Tick struct {
-	Job  string
-	Tick int64
-	At   int64 // Unix milliseconds, for display
+	Job  string // job name
+	Tick int64  // number of the run
+	At   int64  // Unix milliseconds, for display
 }
 
 // A NamedDelay is a lock delay: it blocks grants of a name for a duration.

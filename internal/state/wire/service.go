@@ -6,14 +6,15 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 )
 
-// A lock-service session belongs to a remote caller that does not run this library. Replicas act for it with OnBehalf
-// commands, which carry the operation in Extras.Kind. From feature level 10 on, the operations use these fields:
+// The lock service serves clients in other languages, which do not run this library. Replicas act for their sessions
+// with OnBehalf commands, which carry the operation in Extras.Kind. A session is numbered if its caller chooses the
+// number of each claim (lock request). From feature level 10 on, the operations use these fields:
 //
-//	Take     Name and the options; Hold is the number of the claim (lock request) if the session is numbered
+//	Take     Name and the options; RequestSeq is the claim number if the session is numbered
 //	Rejoin   same as Take
-//	Renew    Name and Hold of a wait, if any; Extras.Delay is a session extension in milliseconds, if any
-//	Release  Name and Hold
-//	Cancel   Name and Hold; Limit is the requesting call's number; Wait is true on a timeout, false on a disconnect
+//	Renew    Name and RequestSeq of a wait, if any; Extras.Delay is a session extension in milliseconds, if any
+//	Release  Name and RequestSeq
+//	Cancel   Name and RequestSeq; Limit is the canceled call's number; Wait is true on a timeout, false on a disconnect
 //	Close    none
 
 // Rejoin is a Take that looks up the session's existing claim and never creates one. It is valid only inside OnBehalf.
@@ -27,25 +28,25 @@ type ServiceSession struct {
 	Client   uint64         // client number
 	Used     *ReplayWindow  // claim numbers already used; nil unless the session is numbered
 	Lost     []LostHold     // in the order in which they were lost
-	Timeouts []ClaimTimeout // sorted by Hold
+	Timeouts []ClaimTimeout // sorted by RequestSeq
 }
 
 // A LostHold is a hold that was revoked and that its caller has not released yet.
 type LostHold struct {
-	Name       string
-	RequestSeq uint64
+	Name       string // lock name
+	RequestSeq uint64 // claim number
 	Token      fencing.Token
 }
 
-// A ClaimTimeout ends a claim of a lock-service session unless a call renews the claim first. With Hold 0 it is a
-// session extension instead: the session cannot expire while it runs.
+// A ClaimTimeout ends a claim of a lock-service session unless a call renews the claim first. With RequestSeq 0 it is a
+// session extension instead: the session cannot expire until the timeout has elapsed.
 type ClaimTimeout struct {
 	RequestSeq uint64 // claim number; 0 for a session extension
 	Name       string
 	Renewal    uint64 // the session's renewal number when the timeout started
 	Duration   time.Duration
 
-	Replica, Call uint64 // the latest call that requested the claim
+	Replica, Call uint64 // replica ID and call number of the latest call that requested the claim
 	Abandoned     bool   // the caller has disconnected
 }
 

@@ -15,7 +15,7 @@ import (
 // holders, so the bound is larger than any real count.
 const maxHolders = 1 << 30
 
-// A Head is the part of a snapshot before the queues.
+// A Head is the part of a snapshot before the queues. Each queue has one lock's holders and waiters.
 type Head struct {
 	Level    byte          // feature level, which is also the format version of the snapshot
 	Token    fencing.Token // last fencing token granted
@@ -23,24 +23,24 @@ type Head struct {
 	Queues   int   // number of queues that follow
 	Jobs     []Job // sorted by name
 
-	Origin       Origin        // since version 3
+	Origin       Origin        // since version 3; the backup that the cluster was bootstrapped from
 	DiskBindings []DiskBinding // since version 4; sorted by replica ID
 
-	Clients Clients // since version 6
+	Clients Clients // since version 6; allocation of numbers to clients (processes without a replica)
 
 	// Since version 10. The lists are sorted by client number.
 	Identity        Identity
-	ServiceSessions []ServiceSession
-	Bindings        []ClientBinding
+	ServiceSessions []ServiceSession // sessions of the lock service, which serves clients in other languages
+	Bindings        []ClientBinding  // clients that run inside a replica's process
 }
 
-// A Job records the last claimed tick of a job and the call that claimed it.
+// A Job records the last claimed tick (scheduled run) of a job and the call that claimed it.
 type Job struct {
 	Name string
 	Tick int64
 	By   sessions.ID // the claiming process; Seq is 0
-	Call uint64
-	At   int64 // Unix milliseconds, for display
+	Call uint64      // call number within that process
+	At   int64       // Unix milliseconds, for display
 }
 
 // headFields returns the number of fields in a head of the given version. Versions 2, 3, 4 and 6 each added one, and
@@ -176,8 +176,8 @@ func (w writer) claim(c *queue.Claim) {
 	}
 	w.uint(uint64(c.Permits))
 	w.array(len(c.Slots))
-	for _, slot := range c.Slots {
-		w.uint(uint64(slot))
+	for _, index := range c.Slots {
+		w.uint(uint64(index))
 	}
 	terms := termsOf(c)
 	w.duration(terms.MaxHold)
@@ -242,7 +242,7 @@ type claimID struct {
 // partialRequest collects the claims of one multi-name request as they are read.
 type partialRequest struct {
 	claims []*queue.Claim
-	want   int
+	want   int // number of names in the request
 }
 
 // ReadSnapshot reads the head of a snapshot. Call Queue on the returned reader to read the queues.
@@ -439,7 +439,8 @@ func (s *SnapshotReader) readQueue() *queue.Queue {
 	return q
 }
 
-// limitAndDelays reads the fields that are present only if the lock is counted or has a lock delay.
+// limitAndDelays reads the fields that are present only if the lock is a semaphore or has a lock delay, which blocks
+// grants for a while after a hold was lost.
 func (s *SnapshotReader) limitAndDelays(q *queue.Queue) {
 	r := &s.r
 	limit := r.uint()

@@ -20,7 +20,7 @@ import (
 const (
 	// MaxName is the maximum length of a lock name, in bytes.
 	MaxName = 512
-	// MaxOwner is the maximum length of an owner name, in bytes.
+	// MaxOwner is the maximum length of a session's display name, in bytes.
 	MaxOwner = 256
 	// MaxCommands is the maximum number of commands in one entry.
 	MaxCommands = 1 << 14

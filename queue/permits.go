@@ -2,15 +2,15 @@ package queue
 
 import "math/bits"
 
-// slots allocates the permits of a counted lock (a semaphore). Each permit has an index, called its slot.
-type slots struct {
-	used  bitmap // a bit for each slot
-	full  bitmap // a bit for each word of used without a free slot, so that a grant skips 4,096 holders at a time
-	taken uint32
+// A permitSet allocates the permits of a counted lock (a semaphore). Each permit has an index, starting at 0.
+type permitSet struct {
+	used  bitmap // bit i is set if permit i is taken
+	full  bitmap // bit i is set if used[i] is all ones, so that a search skips 64*64 taken permits at a time
+	taken uint32 // number of permits taken
 }
 
-// take returns the n lowest free slots and marks them as taken.
-func (s *slots) take(n uint32) []uint32 {
+// take marks the n lowest free permits as taken and returns their indexes.
+func (s *permitSet) take(n uint32) []uint32 {
 	got := make([]uint32, n)
 	for k := range got {
 		got[k] = s.used.firstZero(s.full.firstZero(0))
@@ -19,9 +19,9 @@ func (s *slots) take(n uint32) []uint32 {
 	return got
 }
 
-// mark marks the given slots as taken and reports whether they were all free.
-func (s *slots) mark(which []uint32) bool {
-	for _, k := range which {
+// mark marks the given permits as taken and reports whether they were all free.
+func (s *permitSet) mark(indexes []uint32) bool {
+	for _, k := range indexes {
 		if s.used.has(k) {
 			return false
 		}
@@ -30,7 +30,7 @@ func (s *slots) mark(which []uint32) bool {
 	return true
 }
 
-func (s *slots) set(k uint32) {
+func (s *permitSet) set(k uint32) {
 	s.used.set(k)
 	if s.used[k/64] == ^uint64(0) {
 		s.full.set(k / 64)
@@ -38,12 +38,12 @@ func (s *slots) set(k uint32) {
 	s.taken++
 }
 
-func (s *slots) free(which []uint32) {
-	for _, k := range which {
+func (s *permitSet) free(indexes []uint32) {
+	for _, k := range indexes {
 		s.used.clear(k)
 		s.full.clear(k / 64)
 	}
-	s.taken -= uint32(len(which))
+	s.taken -= uint32(len(indexes))
 }
 
 // A bitmap grows as bits are set. Bits beyond its end are zero.
