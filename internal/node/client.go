@@ -14,7 +14,8 @@ import (
 )
 
 // A Client is a node without a replica. It consists of a link (connection) to the cluster and of clients for the slots
-// of the fast tier.
+// (partitions) of the fast tier, whose locks are served from memory. Locks of the strict tier are replicated through
+// Raft.
 type Client struct {
 	*client.Client
 	fast *fast.Tier
@@ -41,7 +42,8 @@ func (c *Client) Ready(ctx context.Context) error { return c.Manager.Ready(ctx) 
 // Shutdown releases the client's locks in both tiers and closes it.
 func (c *Client) Shutdown(ctx context.Context) error { return c.Client.Shutdown(ctx, c.fast.Leave) }
 
-// Detach releases the fast locks of a resumable client, and leaves the strict ones for its next incarnation.
+// Detach releases the fast locks of a resumable client, and leaves the strict ones for its next run, which takes over
+// its sessions.
 func (c *Client) Detach(ctx context.Context) error {
 	return errors.Join(c.fast.Leave(ctx), c.Client.Detach(ctx))
 }
@@ -59,8 +61,8 @@ func (c *Client) addStats(s *locktype.Stats) {
 	c.fast.AddStats(s)
 }
 
-// noLockService is the lock service of a client. It rejects every call, since only a replica can serve lock-service
-// sessions.
+// noLockService stands in for the lock service, which serves clients in other languages. It rejects every call, since
+// only a replica can provide that service.
 type noLockService struct{}
 
 func (noLockService) Open(context.Context, string, time.Duration) (string, time.Duration, error) {

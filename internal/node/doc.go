@@ -1,11 +1,14 @@
 // Package node assembles a node, which is either a replica or a client, routes each acquire to the strict or the fast
-// tier, and orders the steps of a shutdown. Package quorumlock wraps it and documents its methods.
+// tier, and orders the steps of a shutdown. Package quorumlock wraps it and documents its methods. Strict locks are
+// replicated through Raft. The names of fast locks are partitioned into slots, each of which one replica owns and
+// serves from memory.
 //
 // A replica (replica.go) is assembled from:
 //
 //   - the Raft engine (raft.Host), which replicates the log;
 //   - local.Replica, the replicated state, with the session.Manager for this process's own locks;
-//   - server.Replica, which serves remote clients, and lockservice.Replica, which backs the lock service;
+//   - server.Replica, which serves remote clients, and lockservice.Replica, which backs the lock service for clients
+//     in other languages;
 //   - tenant.Registry, which tracks the quota usage of the callers of both;
 //   - members.Roster and members.Monitor, which manage membership and report health;
 //   - fast.Owner, which uses and owns slots of the fast tier.

@@ -49,13 +49,13 @@ func newNode(m *session.Manager, tier *fast.Tier, rd protocol.Reader, tracer Tra
 	return n
 }
 
-// Manager returns the session manager of the strict tier.
+// Manager returns the session manager of the strict tier, whose locks are replicated through Raft.
 func (n *Node) Manager() *session.Manager { return n.manager }
 
-// Tier returns the node's access to the fast tier.
+// Tier returns the node's access to the fast tier, whose locks are served from one replica's memory.
 func (n *Node) Tier() *fast.Tier { return n.tier }
 
-// Reader returns the reader of both tiers.
+// Reader returns the interface for queries about the locks of both tiers.
 func (n *Node) Reader() protocol.Reader { return n.reader }
 
 // Role returns the node's Replica or Client.
@@ -114,7 +114,8 @@ func (n *Node) Stats() locktype.Stats {
 	return s
 }
 
-// Hosting returns the lock service for one caller. On a client, all its calls fail with ErrNotReplica.
+// Hosting returns one caller's view of the lock service, which serves clients in other languages. On a client, all its
+// calls fail with ErrNotReplica.
 func (n *Node) Hosting(caller *link.Caller) link.NumberedHosting {
 	if r, err := n.Replica(); err == nil {
 		return r.Service.Hosting(caller)
@@ -126,7 +127,10 @@ func (n *Node) Hosting(caller *link.Caller) link.NumberedHosting {
 type Config struct {
 	Process    proc.Config
 	Quotas     []locktype.Quota
-	OnJeopardy func(s *session.Session, until time.Time) // may be nil
+	OnJeopardy func(s *session.Session, until time.Time) // called when a session's renewals are overdue; may be nil
 	Tracer     Tracer                                    // may be nil
-	Grace      time.Duration                             // how long a cluster bootstrapped from Peers waits for earlier leases
+
+	// Grace is how long a new cluster that is bootstrapped from Options.Peers grants nothing, so that the leases of an
+	// earlier cluster at the same addresses expire first.
+	Grace time.Duration
 }

@@ -13,17 +13,17 @@ import (
 // library's only test seam. A field that is zero keeps its production default.
 type Overrides struct {
 	Clock           clock.Clock          // drives the node's timers
-	LeaseClock      proc.LeaseClock      // measures the node's local leases
+	LeaseClock      proc.LeaseClock      // measures how long the node may use its locks without a renewal
 	Jitter          *proc.Jitter         // randomizes delays
 	SchedulingDelay func() time.Duration // replaces the measured scheduling delay
 
-	MaxLevel        byte          // the highest feature level that the node supports
+	MaxLevel        byte          // the highest feature level (protocol version) that the node supports
 	SnapshotEntries uint64        // the number of log entries between two snapshots
 	Grace           time.Duration // how long a cluster that is bootstrapped from Peers grants nothing
 	StoredID        uint64        // replaces the replica ID that a node with Peers reads from its directory
 
-	OpenEngine Opener
-	Platform   replica.Platform
+	OpenEngine Opener           // starts the Raft engine
+	Platform   replica.Platform // the engine's network and disk
 }
 
 // OverridesOf returns the unexported Overrides field of a *quorumlock.Options. The root package sets it, because this

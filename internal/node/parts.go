@@ -19,7 +19,7 @@ type Parts struct {
 	Server       *server.Replica
 	Owner        *fast.Owner
 	Roster       *members.Roster
-	Dir          string
+	Dir          string // the data directory
 	Certificates *peer.Certificates
 }
 

@@ -25,7 +25,8 @@ import (
 )
 
 // A Replica is a node that takes part in Raft. It combines the replicated state and its session manager, the server for
-// remote clients, the lock service, membership management and the fast tier.
+// remote clients, the lock service (which serves clients in other languages), membership management and the fast tier
+// (locks that are served from memory).
 type Replica struct {
 	local   *local.Replica
 	Server  *server.Replica
@@ -37,7 +38,7 @@ type Replica struct {
 	dir            string
 	certificates   *peer.Certificates // nil without TLS
 	healingEnabled bool               // Options.Peers is set, so the replica can heal (rejoin after losing its disk)
-	grace          time.Duration      // see Config
+	grace          time.Duration      // see Config.Grace
 	open           Opener
 	listener       listenerGuard
 	restore        *backup.Restoration // nil without a backup
@@ -90,27 +91,27 @@ func (r *Replica) joinInBackground(engine replica.Config) error {
 	if err != nil {
 		return err
 	}
-	ls := r.local
+	lr := r.local
 	join := func() error {
-		engine, err := joiner.Run(ls.Ctx, r.Monitor.SetWait)
+		engine, err := joiner.Run(lr.Ctx, r.Monitor.SetWait)
 		if err = errors.Join(err, joiner.Close()); err != nil {
 			return err
 		}
 		emptyFor := joiner.AllEmptyFor()
-		startup := local.Startup{Grace: r.grace, Since: ls.Age() - emptyFor}
-		ls.SetReplicaID(engine.ReplicaID)
+		startup := local.Startup{Grace: r.grace, Since: lr.Age() - emptyFor}
+		lr.SetReplicaID(engine.ReplicaID)
 		host, id, err := r.openEngine(engine)
 		if err != nil {
 			return err
 		}
-		ls.Attach(host, id)
+		lr.Attach(host, id)
 		r.start(&engine, id, startup)
 		return nil
 	}
-	ls.Goroutines.Go(func() {
-		if err := join(); err != nil && ls.Err() == nil {
-			ls.Log.Error("this replica has failed", "err", err)
-			ls.Manager.Fail(err)
+	lr.Goroutines.Go(func() {
+		if err := join(); err != nil && lr.Err() == nil {
+			lr.Log.Error("this replica has failed", "err", err)
+			lr.Manager.Fail(err)
 		}
 	})
 	return nil
@@ -126,19 +127,19 @@ func (r *Replica) openEngine(engine replica.Config) (raft.Host, raft.Identity, e
 
 // start starts the replica's components. The engine must be running.
 func (r *Replica) start(engine *replica.Config, id raft.Identity, startup local.Startup) {
-	ls := r.local
-	r.fast.Identify(ls.Manager.ID())
-	startup.FirstToken = id.Backup == "" // a backup brings its own tokens
-	ls.Start(startup)
+	lr := r.local
+	r.fast.Identify(lr.Manager.ID())
+	startup.FirstToken = id.Backup == "" // a backup brings its own fencing token counter
+	lr.Start(startup)
 	r.Roster.Start(id, engine)
 	r.Monitor.Start(r.Server.BroadcastOutage, r.Server.SetSlow)
-	ls.Goroutines.Go(r.Server.IdentityLoop)
-	ls.Goroutines.Go(r.warnIfAlone)
+	lr.Goroutines.Go(r.Server.IdentityLoop)
+	lr.Goroutines.Go(r.warnIfAlone)
 	if id.Backup != "" && r.restore != nil {
-		ls.Goroutines.Go(func() { r.restore.Run(ls, id.Backup, startup.Grace) })
+		lr.Goroutines.Go(func() { r.restore.Run(lr, id.Backup, startup.Grace) })
 	}
 	if r.certificateBlocksHealing() {
-		ls.Log.Warn("certificate", "risk", certificateWarning)
+		lr.Log.Warn("certificate", "risk", certificateWarning)
 	}
 }
 
@@ -146,13 +147,13 @@ func (r *Replica) start(engine *replica.Config, id raft.Identity, startup local.
 // but do not exclude each other. It waits until the replica is ready, since only the log shows whether the membership
 // has changed since the bootstrap.
 func (r *Replica) warnIfAlone() {
-	ls := r.local
-	if ls.Manager.Ready(ls.Ctx) != nil {
+	lr := r.local
+	if lr.Manager.Ready(lr.Ctx) != nil {
 		return
 	}
-	voters := ls.Engine(0).Members()
-	if address, votes := voters[ls.ReplicaID()]; votes && len(voters) == 1 {
-		ls.Log.Warn("cluster of one: this replica is the only voter, and other processes that are started like it do not share its locks",
+	voters := lr.Engine(0).Members()
+	if address, votes := voters[lr.ReplicaID()]; votes && len(voters) == 1 {
+		lr.Log.Warn("cluster of one: this replica is the only voter, and other processes that are started like it do not share its locks",
 			"address", address)
 	}
 }
@@ -180,7 +181,7 @@ func newReplica(c Config, engine *replica.Config) *Replica {
 	r.Monitor = members.NewMonitor(r.local, engine)
 	r.Roster = members.NewRoster(r.local, r.Monitor)
 	r.fast = fast.NewOwner(r.local, r.Monitor)
-	tenants := tenant.NewRegistry(r.local.State, 1)
+	tenants := tenant.NewRegistry(r.local.State, 1) // 1: a tenant's limits are not divided among fast-tier partitions
 	r.Server = server.NewReplica(r.local.State, tenants, server.ReplicaConfig{
 		Reader: r.fast, Members: r.Roster.List, Quorum: r.Monitor.QuorumContext, Slots: r.fast,
 	})

@@ -14,7 +14,8 @@ type Tracer interface {
 	AcquireEnd(ctx context.Context, h *session.Hold, queued bool, err error)
 }
 
-// Route sends an acquire to the strict or the fast tier, depending on its name, and reports it to the tracer, if any.
+// Route sends an acquire to the strict (Raft-replicated) or the fast (in-memory) tier, depending on its name, and
+// reports it to the tracer, if any.
 func (n *Node) Route(ctx context.Context, s *session.Session, r session.AcquireArgs, wait bool) (*session.Hold, error) {
 	if n.tracer == nil {
 		h, _, err := n.acquire(ctx, s, r, wait)
@@ -33,7 +34,7 @@ func (n *Node) Route(ctx context.Context, s *session.Session, r session.AcquireA
 }
 
 func (n *Node) acquire(ctx context.Context, s *session.Session, r session.AcquireArgs, wait bool) (h *session.Hold, queued bool, err error) {
-	if r.Options.Linger == 0 { // a lingering lock may be granted from the local cache, so it skips admission here
+	if r.Options.Linger == 0 { // with Linger the lock may come from this process's cache, so admission is skipped here
 		err := n.admit(ctx, s, &r)
 		defer r.Ticket.Release()
 		if err != nil {
@@ -46,7 +47,8 @@ func (n *Node) acquire(ctx context.Context, s *session.Session, r session.Acquir
 	return n.manager.Acquire(ctx, s, r, wait)
 }
 
-// admit applies admission control: it waits until the strict tier, or the name's fast-tier slot, can take the request.
+// admit applies admission control: it waits until the strict tier, or the name's fast-tier slot (partition), can take
+// the request.
 func (n *Node) admit(ctx context.Context, s *session.Session, r *session.AcquireArgs) error {
 	if !r.IsFast() {
 		return n.manager.Admit(ctx, r, session.StrictLane, n.manager.HasSession(s))

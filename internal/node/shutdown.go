@@ -14,20 +14,20 @@ import (
 // These bound how long Shutdown continues after its ctx is done. A healthy replica needs a few milliseconds to stop,
 // and callers expect its data directory to be unlocked afterwards, even if ctx has expired.
 const (
-	leaveNoticeGrace      = 100 * time.Millisecond // for sending the leave notice, which saves the peers a timeout
+	leaveNoticeGrace      = 100 * time.Millisecond // for telling the peers that this replica leaves, which saves them a timeout
 	stalledWriteThreshold = 250 * time.Millisecond // a disk write that has been pending this long is not waited for
 	stopGrace             = time.Second            // for anything else, such as a snapshot's sync or a slow Logger
 	stopPollInterval      = 10 * time.Millisecond
 )
 
-// Shutdown releases the replica's locks, hands over its slots and leadership, and stops it. The steps run in a separate
-// goroutine, since any of them may block on the disk.
+// Shutdown releases the replica's locks, hands over its slots (the partitions of the fast tier that it serves) and its
+// leadership, and stops it. The steps run in a separate goroutine, since any of them may block on the disk.
 func (r *Replica) Shutdown(ctx context.Context) error {
-	ls := r.local
+	lr := r.local
 	left, stopped := make(chan error, 1), make(chan error, 1)
 	go func() {
 		left <- r.leave(ctx)
-		stopped <- ls.Manager.Close()
+		stopped <- lr.Manager.Close()
 	}()
 	var err error
 	select {
@@ -35,15 +35,15 @@ func (r *Replica) Shutdown(ctx context.Context) error {
 		left = nil
 	case <-ctx.Done():
 	}
-	start := ls.Age()
+	start := lr.Age()
 	select {
 	case closeErr := <-stopped:
 		return errors.Join(err, tryReceive(left), closeErr)
 	case <-ctx.Done():
 	}
-	poll := ls.Clock.Ticker(stopPollInterval)
+	poll := lr.Clock.Ticker(stopPollInterval)
 	defer poll.Stop()
-	for ls.Host().PendingWrite() < stalledWriteThreshold && ls.Age()-start < stopGrace {
+	for lr.Host().PendingWrite() < stalledWriteThreshold && lr.Age()-start < stopGrace {
 		select {
 		case closeErr := <-stopped:
 			return errors.Join(err, tryReceive(left), closeErr)
@@ -66,24 +66,24 @@ func tryReceive(c <-chan error) error {
 // leave gives up the replica's locks, its fast-tier slots and its leadership, in that order: each step needs what the
 // later ones give up.
 func (r *Replica) leave(ctx context.Context) error {
-	ls := r.local
-	quorumLost, err := ls.Manager.CloseSessions(ctx, r.Roster.AwaitQuorumLoss, r.fast.Leave)
+	lr := r.local
+	quorumLost, err := lr.Manager.CloseSessions(ctx, r.Roster.AwaitQuorumLoss, r.fast.Leave)
 	if quorumLost {
-		ls.Manager.WarnQuorumLost()
+		lr.Manager.WarnQuorumLost()
 	}
 	r.Roster.DeclineLeadership(ctx)
 	announced := make(chan struct{})
-	go func() { // send it now, so that a leader that is transferring to this replica picks another
+	go func() { // announce it now, so that a leader that is transferring to this replica picks another
 		defer close(announced)
-		ls.Host().AnnounceLeave()
+		lr.Host().AnnounceLeave()
 	}()
-	if ctx.Err() == nil && ls.Err() == nil && !quorumLost {
+	if ctx.Err() == nil && lr.Err() == nil && !quorumLost {
 		r.Roster.TransferAll(ctx)
 	}
 	select {
 	case <-announced:
 	case <-ctx.Done():
-		grace := ls.Clock.Timer(leaveNoticeGrace)
+		grace := lr.Clock.Timer(leaveNoticeGrace)
 		defer grace.Stop()
 		select {
 		case <-announced:
@@ -96,19 +96,19 @@ func (r *Replica) leave(ctx context.Context) error {
 // abandon makes a replica that is still stopping appear closed to callers and peers at once. The engine keeps the data
 // directory locked until it has stopped, and Close waits for that.
 func (r *Replica) abandon(ctx context.Context) error {
-	ls := r.local
-	pending := ls.Host().PendingWrite()
-	ls.Manager.Fail(errs.ErrClosed)
+	lr := r.local
+	pending := lr.Host().PendingWrite()
+	lr.Manager.Fail(errs.ErrClosed)
 	r.listener.close()
 	// A component that is blocked on the disk would keep Close from reaching the engine, which might then remain the
 	// leader without expiring sessions.
-	ls.Clock.AfterFunc(leaveNoticeGrace, func() { _ = ls.Host().Close() })
+	lr.Clock.AfterFunc(leaveNoticeGrace, func() { _ = lr.Host().Close() })
 	cause := "its disk may be stalled"
 	if pending > 0 {
 		cause = fmt.Sprintf("a write to its disk has not completed for %v", pending.Round(time.Millisecond))
 	}
 	err := fmt.Errorf("quorumlock: the replica is still stopping, and keeps %s locked until Close returns: %s", r.dir, cause)
-	ls.Log.Warn("shutdown: deadline reached", "err", err)
+	lr.Log.Warn("shutdown: deadline reached", "err", err)
 	return errs.WithContext(err, ctx.Err())
 }
 

@@ -39,7 +39,8 @@ func (s *Session) routeAcquire(ctx context.Context, names []string, wait bool, o
 }
 
 // Acquire acquires the locks in r for s, or for the node's default session if s is nil. queued reports whether the
-// request waited in a lock's queue.
+// request waited in a lock's queue. With the Linger option, a released lock stays cached in this process, and Acquire
+// tries that cache first.
 func (m *Manager) Acquire(ctx context.Context, s *Session, r AcquireArgs, wait bool) (h *Hold, queued bool, err error) {
 	if r.Options.Linger > 0 {
 		if h := m.acquireCached(ctx.Done(), s, &r); h != nil {
@@ -89,7 +90,7 @@ func (s *Session) AcquireInGroup(ctx context.Context, r AcquireArgs, wait bool) 
 	}
 	m.wakePool.Put(wake)
 	queued, rejection := h.result()
-	if rejection == nil && r.Options.MaxHold == 0 { // MaxHold is already running, and the delay could use it up
+	if rejection == nil && r.Options.MaxHold == 0 { // paceGrant may sleep, which could use up a running MaxHold
 		m.paceGrant(h, ctx.Done())
 	}
 	// The session may have expired at the moment of the grant. The hold is not returned then, and the end of the
@@ -108,7 +109,9 @@ func (s *Session) AcquireInGroup(ctx context.Context, r AcquireArgs, wait bool) 
 func (m *Manager) enqueueRequest(s *Session, r AcquireArgs, wait bool) (h *Hold, wake chan struct{}, next wire.Entry, err error) {
 	g := m.GroupOf(r.Name)
 	if r.Options.Linger > 0 && (g.Level() < LingerLevel || m.resumable) {
-		r.Options.Linger = 0 // an older replica would halt on it, and a resumed client must find exactly the locks it held
+		// An older replica would halt on a Linger command. A resumable client, whose next run takes over its sessions,
+		// must find exactly the locks that it held.
+		r.Options.Linger = 0
 	}
 	if r.Options.Linger > 0 && !m.pacer.mayLinger() {
 		r.Options.Linger = 0
@@ -145,7 +148,7 @@ func (m *Manager) enqueueRequest(s *Session, r AcquireArgs, wait bool) (h *Hold,
 // abandonError returns the error for a caller whose ctx ended, which says what the request was waiting for. queued
 // reports whether it waited in the lock's queue.
 func (m *Manager) abandonError(h *Hold, ctxErr error) (queued bool, err error) {
-	if !h.waited || !h.wait { // both are final by now; a TryAcquire may have waited for the recall of a cached lock
+	if !h.waited || !h.wait { // both are final by now; a TryAcquire may have waited for a process to give up a cached lock
 		return false, fmt.Errorf("acquire %q: %w", h.name, h.session.g.NoResponseError(ctxErr))
 	}
 	held := h.blockerWhenQueued()

@@ -42,7 +42,7 @@ func (r *AcquireArgs) RejectionError(cause error) error {
 	return fmt.Errorf("acquire %s: %w", r.Quoted(), cause)
 }
 
-// IsFast reports whether any of the names belongs to the fast tier.
+// IsFast reports whether any of the names belongs to the fast tier, whose locks one replica serves from memory.
 func (r *AcquireArgs) IsFast() bool {
 	return shard.IsFast(r.Name) || slices.ContainsFunc(r.Names, shard.IsFast)
 }
@@ -58,7 +58,7 @@ func (m *Manager) CheckAcquire(ctx context.Context, names []string, opts []Acqui
 	if err := errors.Join(check.Context(ctx), err, o.check(m.ElectionTimeout)); err != nil {
 		return AcquireArgs{}, err
 	}
-	if o.Linger > 0 {
+	if o.Linger > 0 { // Linger keeps a lock cached in this process after its release
 		return AcquireArgs{}, check.Invalid("Linger", fmt.Sprintf("%d names", len(names)), "must be for one name")
 	}
 	if o.Mode != queue.Exclusive {

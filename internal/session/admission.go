@@ -13,8 +13,8 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// StrictLane is the strict tier's lane (queue) in the node's admission gate, which holds acquires back during an
-// overload. The lower lanes belong to the slots of the fast tier, by slot number.
+// StrictLane is the lane (queue) for Raft-replicated locks in the node's admission gate, which holds acquires back
+// during an overload. The lower lanes belong to the slots (partitions) of the in-memory fast tier, by slot number.
 const StrictLane = shard.Slots
 
 // HasSession reports whether s, or the default session if s is nil, exists and has not ended, so that an acquire need
@@ -24,8 +24,9 @@ func (m *Manager) HasSession(s *Session) bool {
 	return s != nil && !proc.IsClosed(s.done)
 }
 
-// Admit waits until an overloaded cluster can take an acquire. Unless the call can be enqueued at once, it gets a ticket that keeps
-// its arrival order. The caller releases r.Ticket when the acquire returns, also after an error.
+// Admit waits until an overloaded cluster can take an acquire. Unless the call can be enqueued at once, it gets a
+// ticket in r.Ticket that keeps its arrival order. The caller releases r.Ticket when the acquire returns, also after an
+// error.
 func (m *Manager) Admit(ctx context.Context, r *AcquireArgs, lane int, hasSession bool) (err error) {
 	if hasSession && m.gate.IsOpen(lane) {
 		return nil
@@ -43,7 +44,8 @@ func (m *Manager) Admit(ctx context.Context, r *AcquireArgs, lane int, hasSessio
 	return nil
 }
 
-// admissionError counts a call that was rejected or canceled before it was enqueued, and returns its error.
+// admissionError returns the error for a call that was rejected or canceled before it was enqueued, and counts the call
+// in the statistics.
 func (m *Manager) admissionError(r *AcquireArgs, err error) error {
 	rejection := locktype.RefusalBusy
 	if !errors.Is(err, errs.ErrBusy) {

@@ -10,8 +10,8 @@ import (
 )
 
 // A Backend gives a Manager access to the replicated log: either the replica in this process, or a link (a client's
-// connection to a replica). It does not return the results of proposals. They arrive as effects, through ApplyLocked
-// and ApplyNotices, or in a snapshot, through ReconcileLocked and ApplySnapshot.
+// connection to a replica). It does not return the results of proposals. They arrive as effects (the state machine's
+// outputs), through ApplyLocked and ApplyNotices, or in a snapshot, through ReconcileLocked and ApplySnapshot.
 type Backend interface {
 	// Propose makes one attempt to append an entry to the log of a group.
 	Propose(ctx context.Context, group int, entry []byte)
@@ -25,8 +25,8 @@ type Backend interface {
 	RoundTrip(group int) time.Duration
 	// NoQuorum returns an ErrNoQuorum that lists the unreachable replicas. The caller must not hold Env.Mu.
 	NoQuorum() error
-	// Reconnected reports whether the route to the log has changed since the given time on the lease clock. The caller
-	// must hold Env.Mu.
+	// Reconnected reports whether the route to the log has changed since the given time, a reading of Env.LeaseClock.
+	// The caller must hold Env.Mu.
 	Reconnected(since time.Duration) bool
 
 	// Describe is a linearizable read of a lock.
@@ -35,7 +35,8 @@ type Backend interface {
 	Holds(ctx context.Context, c RequestRef) (bool, error)
 	// Blocker describes the holders that block a waiting request. It uses only local state.
 	Blocker(c RequestRef) *locktype.HeldError
-	// LastTick returns a job's last claimed tick, as far as the replica has applied the log, or the zero JobInfo.
+	// LastTick returns the last tick (scheduled run) of a job that any process has claimed, as far as the replica has
+	// applied the log, or the zero JobInfo.
 	LastTick(ctx context.Context, job string) locktype.JobInfo
 
 	// Release frees the backend's resources. It is called after all goroutines of the node have exited.
@@ -46,11 +47,11 @@ type Backend interface {
 type RequestRef struct {
 	Session sessions.ID
 	Name    string // the lock's name, or the first of several
-	Seq     uint64
+	Seq     uint64 // the request's sequence number within its process
 }
 
 // A Router passes an acquire to the manager that is responsible for its names. A nil session means the node's default
-// session.
+// session. If wait is false, the acquire does not join the lock's queue.
 type Router interface {
 	Route(ctx context.Context, s *Session, r AcquireArgs, wait bool) (*Hold, error)
 }

@@ -15,7 +15,7 @@ import (
 // A callTable tracks the pending calls of a group. A call is a command that expects a reply and is neither a lock
 // request nor a session's open or close: Revoke, Resize or ClaimTick, for example. Env.Mu guards the table.
 type callTable struct {
-	last    uint64
+	last    uint64                  // the last call number assigned
 	pending map[uint64]*pendingCall // by call number
 }
 
@@ -56,8 +56,9 @@ func (t *callTable) completeApplied(applied uint64, outcome func(wire.Command) l
 	}
 }
 
-// restart completes all calls after the cluster has forgotten this incarnation and stopped applying its commands.
-// Exchange repeats the calls that cannot undo later changes by other processes: see docs/design/elections-and-jobs.md.
+// restart completes all calls after the cluster has forgotten this incarnation (registration of the client) and stopped
+// applying its commands. Exchange repeats the calls that cannot undo later changes by other processes: see
+// docs/design/elections-and-jobs.md.
 func (t *callTable) restart() {
 	for number, pc := range t.pending {
 		switch op := pc.command.Op; {
@@ -91,7 +92,7 @@ var errRepeat = errors.New("quorumlock: the call must be repeated")
 type pendingCall struct {
 	command wire.Command
 	batch   uint64     // the batch that carries it; 0 until it is sent
-	reply   chan Reply // buffered for the one reply; nil once the caller of a lock-service call has given up
+	reply   chan Reply // buffered for the one reply; nil if the caller has given up and onAbandoned must undo the call
 	err     error      // set if the call failed without a reply from the log
 }
 
@@ -102,10 +103,11 @@ func (pc *pendingCall) result(r Reply, name string) (Reply, error) {
 	return r, nil
 }
 
-// A Reply is the state machine's result for a call.
+// A Reply is the state machine's result for a call. Some calls come from the lock service, which serves clients in
+// other languages.
 type Reply struct {
-	Cause  lockfsm.Cause
-	Result uint64 // the claim number for a lock-service call, or the last token for a token reservation
+	Cause  lockfsm.Cause // why the call failed; 0 on success
+	Result uint64        // the number of a lock-service call's lock request, or the last token for a token reservation
 }
 
 // Call proposes a command that concerns name and waits for its result. If ctx ends first, a command that was already
@@ -188,7 +190,7 @@ func (g *Group) withdrawCall(pc *pendingCall) bool {
 		return false
 	}
 	if pc.batch != 0 && (pc.command.Op == wire.OnBehalf || pc.command.Op == wire.OpenService || pc.command.Op == wire.OpenNumbered) {
-		pc.reply = nil // the command will be applied, and onAbandoned then undoes it
+		pc.reply = nil // this lock-service command will be applied, and onAbandoned then undoes it
 		return true
 	}
 	delete(g.calls.pending, pc.command.Extras.Call)
@@ -225,8 +227,8 @@ func (g *Group) Revert(c wire.Command) {
 func (g *Group) RevertLocked(c wire.Command) { g.proposer.enqueueUrgent(c) }
 
 // OnAbandoned registers undo, which is called with Env.Mu held when a command for a lock-service session is applied
-// after its caller has given up. hold is the number of the claim that the command created, if any.
-func (m *Manager) OnAbandoned(undo func(group int, c *wire.Command, hold uint64)) {
+// after its caller has given up. requestSeq is the number of the lock request that the command created, if any.
+func (m *Manager) OnAbandoned(undo func(group int, c *wire.Command, requestSeq uint64)) {
 	m.onAbandoned = undo
 }
 

@@ -7,9 +7,9 @@ import (
 	"github.com/quorumlock/quorumlock/queue"
 )
 
-// ApplySnapshot is called at the start of each link (connection to a replica). It reconciles the pending requests with
-// the client snapshot, the part of the replica's state that concerns this client, and retransmits the rest. The
-// snapshot is empty if the replica's state matches the client's Checksum.
+// ApplySnapshot reconciles the pending requests with a client snapshot, the part of the replica's state that concerns
+// this client, and retransmits the requests that were not applied. It is called at the start of each link (connection
+// to a replica). The snapshot is empty if the replica's state matches the client's Checksum.
 //
 // The replica may lag behind the previous one. That is harmless: whatever it reports a second time concerns requests,
 // calls and sessions whose numbers are never reused.
@@ -53,9 +53,10 @@ func (g *remoteGroup) reconcileClientSnapshot() {
 	}
 }
 
-// resolveUncertainCallsLocked handles calls that a replica may have dropped from their batch, with a rejection that was
-// lost with the previous link. The state shows which ticks this client has claimed, and repeating a ClaimTick or a
-// RequestYield is harmless. Other calls are not repeated, since that could undo later changes by other processes.
+// resolveUncertainCallsLocked handles the pending calls (commands that expect a reply) in applied batches. A replica
+// may have dropped such a call from its batch, and the rejection may have been lost with the previous link. The state
+// shows which job ticks (scheduled runs) this client has claimed, and repeating a ClaimTick or a RequestYield is
+// harmless. Other calls are not repeated, since that could undo later changes by other processes.
 func (g *remoteGroup) resolveUncertainCallsLocked(state lockfsm.View, applied uint64) {
 	for number, pc := range g.calls.pending {
 		if pc.batch == 0 || pc.batch > applied {
@@ -114,6 +115,7 @@ func (g *Group) Checksum() (sum lockfsm.Digest) {
 	return sum
 }
 
+// addToDigestLocked adds one claim, the replicated state's record of a request, for each of the request's names.
 func (lr *lockRequest) addToDigestLocked(sum *lockfsm.Digest) {
 	d := lr.details.Load()
 	if d == nil {

@@ -8,6 +8,9 @@
 //	RemoteManager  for a client, which learns its effects from a replica (remote_manager.go)
 //	SlotManager    for a client of one slot of the fast tier (slot_manager.go)
 //
+// Locks of the strict tier are replicated through Raft. The lock names of the fast tier are partitioned into slots, each
+// of which one replica serves from memory.
+//
 // A manager reaches the log through a Backend, which package local implements on a replica and package client
 // elsewhere. It has one Group for each Raft group.
 //
@@ -15,7 +18,7 @@
 //
 //	acquire.go       Session.Acquire validates the arguments and passes them through the node's Router to
 //	                 Manager.Acquire, which creates a lockRequest and blocks.
-//	proposer.go      The group's proposer packs the request into a numbered batch.
+//	proposer.go      The group's proposer packs the request into a batch with a sequence number.
 //	send.go          A sender proposes the batch until it is applied.
 //	effects.go       Group.ApplyLocked receives the Granted effect. On a client it arrives through notices.go.
 //	lock_request.go  grantLocked records the fencing token and wakes the caller.

@@ -11,16 +11,18 @@ import (
 // This file lets a SlotManager, the client of one slot (partition) of the fast tier, stop renewing while no lock
 // depends on its sessions. If it has only requests in flight, their batches renew it, and separate renewals would only
 // add to an overload. If it has nothing at all, it becomes dormant and runs no timer. Its sessions then outlive their
-// local leases. The safety argument is in docs/design/fast-tier.md, "Dormant clients".
+// local leases (the time for which they may use locks without a renewal). The safety argument is in
+// docs/design/fast-tier.md, "Dormant clients".
 
-// minDormantGap is the shortest time between two wake-ups for which a client goes dormant again right after a call. A
-// busier client stays awake, or it would stop and start its timers for each call.
-const minDormantGap = 20 * time.Millisecond
+// sporadicWakeInterval separates rarely used clients from busy ones. A client whose last two wake-ups were at least
+// this far apart goes dormant again right after a call. A busier client stays awake, or it would stop and start its
+// timers for each call.
+const sporadicWakeInterval = 20 * time.Millisecond
 
 // dormancy tracks whether a SlotManager is dormant and which of its loops are stopped. Env.Mu guards it.
 type dormancy struct {
 	dormant      bool
-	sporadic     bool          // the last two wake-ups were at least minDormantGap apart
+	sporadic     bool          // the last two wake-ups were at least sporadicWakeInterval apart
 	needsRenewal bool          // no renewal was acknowledged since the last wake-up or the start of the link
 	wokeAt       time.Duration // time of the last wake-up, on the lease clock
 
@@ -29,7 +31,7 @@ type dormancy struct {
 	// meanwhile and restarts them.
 	restartTimer     *clock.Timer
 	renewLoopStopped bool   // renewLoop has exited
-	parkedWatch      func() // the watch loop if it has exited, or nil
+	parkedWatch      func() // restarts the watch loop; nil unless that loop has exited
 }
 
 // Dormant reports whether the client is dormant.
@@ -57,7 +59,8 @@ func (m *SlotManager) ParkWatch(watch func(), linkDone <-chan struct{}) bool {
 	return m.dormancy.dormant
 }
 
-// pauseRenewalsLocked reports whether renewLoop should exit.
+// pauseRenewalsLocked reports whether renewLoop should exit, because the client is or can become dormant, or because
+// its batches renew it.
 func (m *SlotManager) pauseRenewalsLocked() bool {
 	if !m.maybeGoDormantLocked() && !m.batchesSufficeLocked() {
 		return false
@@ -100,7 +103,7 @@ func (m *SlotManager) idleLocked() bool {
 // batchesSufficeLocked reports whether the client needs no separate renewals: it has a batch in flight, and neither
 // holds a lock nor waits in a queue.
 func (m *SlotManager) batchesSufficeLocked() bool {
-	return len(m.group.proposer.sent) > 0 && !m.hasStakeLocked() && m.link.AllowsDormancy()
+	return len(m.group.proposer.sent) > 0 && !m.holdsOrWaitsLocked() && m.link.AllowsDormancy()
 }
 
 // HoldsOrWaits reports whether the client has a hold or a place in a queue, which it would lose if its local lease
@@ -108,10 +111,10 @@ func (m *SlotManager) batchesSufficeLocked() bool {
 func (m *SlotManager) HoldsOrWaits() bool {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
-	return m.hasStakeLocked()
+	return m.holdsOrWaitsLocked()
 }
 
-func (m *SlotManager) hasStakeLocked() bool {
+func (m *SlotManager) holdsOrWaitsLocked() bool {
 	for _, gs := range m.group.sessions {
 		for req := range gs.requests.all() {
 			if s := req.state(); s == requestGranted || s == requestCachedIdle || s == requestQueued {
@@ -135,7 +138,7 @@ func (m *SlotManager) wakeLocked() {
 		return
 	}
 	now := m.LeaseClock()
-	d.dormant, d.needsRenewal, d.sporadic, d.wokeAt = false, true, now-d.wokeAt >= minDormantGap, now
+	d.dormant, d.needsRenewal, d.sporadic, d.wokeAt = false, true, now-d.wokeAt >= sporadicWakeInterval, now
 	m.armRestartTimerLocked()
 }
 
@@ -203,10 +206,11 @@ func (s *Session) resumeExpiryLocked() {
 	}
 }
 
-// grantedLocked implements leasePolicy. If the local lease is short, the next renewal cannot wait for restartTimer.
+// grantedLocked implements leasePolicy. It makes the session subject to expiry again. If the slot's owner has little of
+// its own lease left, the local lease is short too, so renewals restart without waiting for restartTimer.
 func (m *SlotManager) grantedLocked(s *Session) {
 	s.resumeExpiryLocked()
-	if m.dormancy.renewLoopStopped && m.lease.limit < m.ElectionTimeout {
+	if m.dormancy.renewLoopStopped && m.lease.ownerRemaining < m.ElectionTimeout {
 		m.startLoopsLocked()
 	}
 }

@@ -5,14 +5,15 @@ import (
 	"github.com/quorumlock/quorumlock/queue"
 )
 
-// An effectSource supplies the details that an effect does not carry. A replica reads them from its state machine, and a
-// client finds them in the notice.
+// An effectSource supplies the details that an effect (a result of applying a log entry) does not carry. A replica
+// reads them from its state machine, and a client finds them in the notice, the message in which a replica reports the
+// effect.
 type effectSource interface {
 	// heldError returns the error of a request that was rejected because name is held.
 	heldError(req *lockRequest, name string) error
-	// lockMode returns the mode in which name is in use, and the limit of a counted lock.
+	// lockMode returns the mode in which name is in use, and the total number of permits of a counted lock (semaphore).
 	lockMode(name string) (mode queue.Mode, limit int, ok bool)
-	// permits returns the permits of a granted request for a counted lock.
+	// permits returns the permit indexes of a granted request for a counted lock.
 	permits(req *lockRequest) []int
 }
 

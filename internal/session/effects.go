@@ -18,12 +18,12 @@ import (
 // This file matches effects, the results that the state machine produces for a log entry, with the sessions, lock
 // requests and calls of this process.
 
-// BeginEntryLocked must be called before the effects of a log entry, or a snapshot, are applied. It records the time
-// for the statistics.
+// BeginEntryLocked records the current time for the statistics. It must be called before the effects of a log entry, or
+// a snapshot, are applied.
 func (g *Group) BeginEntryLocked() { g.manager.stats.recordEntry() }
 
-// ApplyLocked handles an effect, which is one result of a log entry that the local replica has applied. The caller must
-// hold the state machine's lock and Env.Mu.
+// ApplyLocked handles one effect of a log entry that the local replica has applied. The caller must hold the state
+// machine's lock and Env.Mu.
 func (g *Group) ApplyLocked(e *lockfsm.Effect) {
 	switch e.Kind {
 	case lockfsm.Restored:
@@ -47,6 +47,8 @@ func (g *Group) applyOwnLocked(e *lockfsm.Effect, src effectSource) {
 		}
 		g.markBootedLocked()
 	case lockfsm.Renewed:
+		// N is the renewal's number. In the fast tier, RequestSeq carries the remaining lease of the replica that serves
+		// the locks, in milliseconds.
 		if g.heartbeat.ack(e.N) {
 			g.manager.policy.renewedLocked(g, time.Duration(e.RequestSeq)*time.Millisecond)
 		}
@@ -60,7 +62,7 @@ func (g *Group) applyOwnLocked(e *lockfsm.Effect, src effectSource) {
 		}
 	case lockfsm.Granted:
 		if req := g.requestLocked(e); req != nil {
-			req.grantLocked(e.Name, e.Token, e.N > 0, src)
+			req.grantLocked(e.Name, e.Token, e.N > 0, src) // N > 0: this process may cache the lock (Linger)
 		}
 	case lockfsm.Queued:
 		if req := g.requestLocked(e); req != nil {
@@ -68,7 +70,7 @@ func (g *Group) applyOwnLocked(e *lockfsm.Effect, src effectSource) {
 		}
 	case lockfsm.Refused:
 		g.rejectLocked(g.requestLocked(e), e.Name, e.Cause, src)
-	case lockfsm.Lost, lockfsm.Left:
+	case lockfsm.Lost, lockfsm.Left: // Left: a waiter left the queue without the lock
 		if req := g.requestLocked(e); req != nil {
 			req = req.uncacheLocked()
 			if e.Cause != 0 { // 0 means that the caller canceled the wait
@@ -76,11 +78,11 @@ func (g *Group) applyOwnLocked(e *lockfsm.Effect, src effectSource) {
 			}
 			req.finishLocked()
 		}
-	case lockfsm.Released, lockfsm.NotFound, lockfsm.Kept:
+	case lockfsm.Released, lockfsm.NotFound, lockfsm.Kept: // Kept: released, but unavailable until MinHold elapses
 		if req := g.requestLocked(e); req != nil {
 			req.uncacheLocked().finishLocked()
 		}
-	case lockfsm.Recalled:
+	case lockfsm.Recalled: // another request waits for a cached lock
 		if req := g.requestLocked(e); req != nil {
 			req.writeBackLocked()
 		}
@@ -91,11 +93,11 @@ func (g *Group) applyOwnLocked(e *lockfsm.Effect, src effectSource) {
 	case lockfsm.YieldRequested:
 		if req := g.requestLocked(e); req != nil {
 			if req = req.writeBackLocked(); req.wasGranted() {
-				audit, _ := machine.AuditOf(e.Note)
+				audit, _ := machine.AuditOf(e.Note) // who asked, and why
 				req.notifyYieldLocked(locktype.YieldRequest{Audit: audit})
 			}
 		}
-	case lockfsm.CallCompleted:
+	case lockfsm.CallCompleted: // RequestSeq is the call's number
 		if pc := g.calls.pending[e.RequestSeq]; pc != nil && pc.reply == nil {
 			g.manager.onAbandoned(g.Index, &pc.command, e.N)
 		}
@@ -103,8 +105,9 @@ func (g *Group) applyOwnLocked(e *lockfsm.Effect, src effectSource) {
 	}
 }
 
-// extendAllLocked extends the local lease of all sessions. It returns false if an inherited session may need the very next
-// renewal to be confirmed.
+// extendAllLocked extends the local lease of all sessions, the time for which this process may use their locks. It
+// returns false if the next renewal must not be skipped, because a session inherited from the previous incarnation (run
+// of the process) may need it to be confirmed.
 func (g *Group) extendAllLocked() (complete bool) {
 	complete = true
 	for _, gs := range g.sessions {

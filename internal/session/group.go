@@ -16,8 +16,8 @@ import (
 // A Group is this process's view of one Raft group: its sessions in the group, and the commands on their way to the
 // log. A lock name always belongs to the same group, so its fencing tokens only grow.
 type Group struct {
-	Index   int
-	Machine *machine.Machine // on a client, holds only the feature level, and a client snapshot while one is applied
+	Index   int              // position among the manager's groups
+	Machine *machine.Machine // the state machine; a client's has only the feature level and, briefly, a snapshot
 
 	manager *Manager
 	booted  chan struct{} // closed once the Boot entry of this incarnation (run of the process) is applied
@@ -77,7 +77,7 @@ func (g *Group) Boot(commands []wire.Command) {
 	_ = g.deliver(g.booted, g.manager.sending.retry, func() []byte { return g.manager.encode(wire.Entry{Commands: commands}) })
 }
 
-// BootAbove is like Boot, but also raises the token counter to floor before the group becomes ready.
+// BootAbove is like Boot, but also raises the fencing token counter to floor before the group becomes ready.
 func (g *Group) BootAbove(floor fencing.Token) {
 	g.manager.Mu.Lock()
 	b := g.proposer.singleBatch(wire.Command{Op: wire.Advance, Extras: &wire.Extras{Token: floor}})
@@ -103,14 +103,15 @@ func (g *Group) ProposeEncoded(entry []byte) {
 	g.manager.backend.Propose(g.termContext(), g.Index, entry)
 }
 
-// Level returns the group's feature level, as far as this replica has applied the log.
+// Level returns the group's feature level (the protocol version that its replicas have agreed on), as far as this
+// replica has applied the log.
 func (g *Group) Level() (level byte) {
 	g.Machine.View(func(state lockfsm.View) { level = state.Level() })
 	return level
 }
 
-// AwaitLevel returns an error if the group is below the feature level that a feature needs. Shortly after startup it
-// waits first, since a new cluster reaches its level soon.
+// AwaitLevel returns an error if the group is below level need, which the named feature requires. During the first two
+// minimum session TTLs after startup it waits instead, since a new cluster reaches its level soon.
 func (g *Group) AwaitLevel(ctx context.Context, need byte, feature string) error {
 	m := g.manager
 	if err := m.awaitStart(ctx); err != nil {
@@ -169,7 +170,8 @@ func (g *Group) RestoringLocked() bool {
 	return g.manager.backupSum != "" && (o.Sum != g.manager.backupSum || o.Done < o.Total)
 }
 
-// handleRestoredLocked handles the effect of a backup part that was restored or skipped.
+// handleRestoredLocked handles the result of restoring one part of a backup. It fails the manager if the cluster was
+// bootstrapped without this replica's backup.
 func (g *Group) handleRestoredLocked(e *lockfsm.Effect) {
 	if e.Cause != 0 && g.manager.backupSum != "" && g.Machine.ViewLocked().Origin().Sum != g.manager.backupSum {
 		g.manager.FailLocked(fmt.Errorf("%w: this cluster was bootstrapped without backup %.8s", errs.ErrBackup, g.manager.backupSum))

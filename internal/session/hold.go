@@ -24,7 +24,8 @@ type Hold struct{ lockRequest }
 // Name returns the name of the lock, or the first of several.
 func (h *Hold) Name() string { return h.name }
 
-// Token returns the fencing token of the grant.
+// Token returns the fencing token of the grant. It is 0 for a lock set, a hold that spans several Raft groups: see
+// TokenFor.
 func (h *Hold) Token() fencing.Token { return h.token }
 
 // Session returns the session that owns the hold.
@@ -139,7 +140,7 @@ func (h *Hold) Release(ctx context.Context) error {
 	if ctx == nil {
 		return check.Nil("ctx")
 	}
-	if h.releaseToCache() {
+	if h.releaseToCache() { // with the Linger option, the lock stays cached in this process
 		return nil
 	}
 	m, g := h.session.manager, h.session.g
@@ -172,7 +173,7 @@ func (h *Hold) ReleaseNoWait() (lost error) {
 // awaitFreed waits until the cluster has freed the lock. It does not select on the node's context, since all callers
 // would contend for that one channel. FailLocked calls wakeLocked instead.
 func (m *Manager) awaitFreed(ctx context.Context, h *Hold, freed chan struct{}) error {
-	var pooled bool
+	var pooled bool // freed was signaled, not closed, so it is a pooled channel
 	if ctxDone := ctx.Done(); ctxDone == nil {
 		_, pooled = <-freed
 	} else if pooled = tryReceive(freed); !pooled {
@@ -198,12 +199,12 @@ func (m *Manager) awaitFreed(ctx context.Context, h *Hold, freed chan struct{}) 
 
 // tryReceive receives a signal from c if one is ready, as it often is after a result from within this process. That is
 // faster than a select on several channels.
-func tryReceive(c chan struct{}) (token bool) {
+func tryReceive(c chan struct{}) (received bool) {
 	select {
-	case _, token = <-c:
+	case _, received = <-c:
 	default:
 	}
-	return token
+	return received
 }
 
 // detachRelease lets a release continue after its caller's ctx has ended, so that Flush waits for it. It returns the
@@ -251,10 +252,10 @@ func (h *Hold) Mode() queue.Mode {
 	return queue.Exclusive
 }
 
-// Slots returns the numbers of the permits held in a counted lock.
+// Slots returns the indexes of the permits held in a counted lock (semaphore).
 func (h *Hold) Slots() []int {
 	if d := h.details.Load(); d != nil {
-		return slices.Clone(d.permitSlots)
+		return slices.Clone(d.permitIndexes)
 	}
 	return nil
 }
@@ -315,7 +316,7 @@ func (h *Hold) HandOverTo(ctx context.Context, to sessions.ID) error {
 	if err == nil {
 		pc, err = g.enqueueCallLocked(h.name, h.fillCommand(wire.Command{Op: wire.HandOver, Extras: &wire.Extras{Target: to}}))
 	}
-	if err == nil { // under the same lock: a goroutine that sees the hold end may close the session, which must come second
+	if err == nil { // before Unlock: whoever sees the hold end may close the session, and HandOver must be queued first
 		h.handOverLocked()
 	}
 	m.Mu.Unlock()
@@ -353,7 +354,7 @@ func (h *Hold) update(ctx context.Context, c wire.Command) error {
 	return err
 }
 
-// validateParts implements Validate for a lock set, a hold that spans several groups.
+// validateParts implements Validate for a lock set.
 func (h *Hold) validateParts(ctx context.Context) error {
 	for _, p := range h.parts() {
 		if err := p.Validate(ctx); err != nil {
@@ -366,7 +367,7 @@ func (h *Hold) validateParts(ctx context.Context) error {
 	return h.Err()
 }
 
-// updateParts implements update for a lock set. Only Publish is supported.
+// updateParts implements update for a lock set. Only Publish (SetValue) is supported.
 func (h *Hold) updateParts(ctx context.Context, c wire.Command) error {
 	if c.Op != wire.Publish {
 		return fmt.Errorf("%s %q: %w", c.Op, h.Names(), errs.ErrMode)

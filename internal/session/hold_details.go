@@ -19,8 +19,9 @@ type holdExtras struct {
 	blocker  *locktype.HeldError // on a client, the lock's holders when the request was queued
 }
 
-// ensureExtras returns the request's extras, and allocates them if necessary. A cached hold becomes watched, so that
-// its release takes the mutex and notifies the observers. The caller must hold Env.Mu.
+// ensureExtras returns the request's extras, and allocates them if necessary. A hold from the process's lock cache is
+// normally released without the mutex. ensureExtras marks it as watched, so that its release takes the mutex, closes
+// done and cancels the contexts. The caller must hold Env.Mu.
 func (lr *lockRequest) ensureExtras() *holdExtras {
 	lr.rawState.CompareAndSwap(uint32(requestCached), uint32(requestCachedWatched))
 	if lr.extras == nil {
@@ -42,18 +43,18 @@ func (e *holdExtras) cancelContextsLocked(err error) {
 // change once the hold is returned to its caller, except for Mode on a downgrade. Env.Mu guards Mode and the other
 // fields.
 type holdDetails struct {
-	extended    bool     // the request needs more than a plain Acquire command can express
-	names       []string // all names, sorted
-	tokens      []fencing.Token
-	permitSlots []int
+	extended      bool            // the request needs more than a plain Acquire command can express
+	names         []string        // all names, sorted
+	tokens        []fencing.Token // by index in names
+	permitIndexes []int           // the permits held in a counted lock (semaphore)
 	AcquireOptions
 	maxHoldDeadline time.Duration // local end of MaxHold on the lease clock; 0 for none
 
-	missing int // number of names not granted yet
-	timer   *clock.Timer
-	yield   chan locktype.YieldRequest
+	missing int                        // number of names not granted yet
+	timer   *clock.Timer               // ends the hold at maxHoldDeadline
+	yield   chan locktype.YieldRequest // the latest unread request to give up the lock
 
-	parts     []*Hold      // the per-group holds, if this is a lock set: see lock_set.go
+	parts     []*Hold      // the per-group holds, if this is a lock set (a hold that spans Raft groups)
 	parentSet *lockRequest // the lock set that this hold is a part of, or nil
 }
 

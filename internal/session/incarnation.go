@@ -20,8 +20,7 @@ import (
 var errClientForgotten = fmt.Errorf("%w: the cluster has forgotten this client", errs.ErrSessionExpired)
 
 // BeginIncarnation starts a new incarnation with the ID that the cluster assigned. The cluster has forgotten the
-// previous incarnation: it has none of its state and applies none of its commands. first is passed to
-// InitSequencesLocked.
+// previous incarnation: it has none of its state and applies none of its commands. For first, see InitSequencesLocked.
 func (m *RemoteManager) BeginIncarnation(client sessions.ID, first uint64) {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
@@ -31,16 +30,16 @@ func (m *RemoteManager) BeginIncarnation(client sessions.ID, first uint64) {
 	}
 	for _, g := range m.groups {
 		g.calls.restart()
-		s := &g.proposer
-		for number := range s.sent {
-			s.ack(number)
+		p := &g.proposer
+		for number := range p.sent {
+			p.ack(number)
 		}
-		s.spare = nil // a sender may still be using it
-		s.urgent, s.calls, s.acquires, s.withdrawnCalls, s.withdrawnAcquires, s.last = nil, nil, nil, 0, 0, 0
-		s.urgentApplied, s.urgentBatched = s.urgentEnqueued, s.urgentEnqueued
-		if s.progress != nil {
-			close(s.progress)
-			s.progress = nil
+		p.spare = nil // a sender may still be using it
+		p.urgent, p.calls, p.acquires, p.withdrawnCalls, p.withdrawnAcquires, p.last = nil, nil, nil, 0, 0, 0
+		p.urgentApplied, p.urgentBatched = p.urgentEnqueued, p.urgentEnqueued
+		if p.progress != nil {
+			close(p.progress)
+			p.progress = nil
 		}
 	}
 	m.self = client
@@ -61,14 +60,15 @@ func (m *RemoteManager) ExpireAll() {
 	}
 }
 
-// InitSequencesLocked sets the starting session, request, batch, call and renewal numbers of a resumable incarnation:
-// see sessions.Numbers. first is 0 for a client that is not resumable. The caller must hold Env.Mu.
+// InitSequencesLocked sets the starting session, request, batch, call and renewal numbers of a resumable client, whose
+// incarnations each take over the sessions of the previous one and have their own range of numbers (sessions.Numbers).
+// Batch numbers continue from first, which is 0 for a client that is not resumable. The caller must hold Env.Mu.
 func (m *RemoteManager) InitSequencesLocked(first uint64) {
 	if first == 0 {
 		return
 	}
 	start := first - first%sessions.Numbers
-	m.lastSession, m.lastHold = start, start
+	m.lastSession, m.lastRequestSeq = start, start
 	for _, g := range m.groups {
 		g.proposer.last, g.calls.last = first, start
 		g.heartbeat.last, g.heartbeat.acked = start+1, 0 // the replicated state may already have this renewal
@@ -86,33 +86,34 @@ func (g *remoteGroup) inheritLocked(state lockfsm.View, p *sessions.Process) {
 	for stored := range p.Sessions() {
 		s := m.sessions[stored.ID.Seq]
 		if s == nil {
-			// The log does not record whether this was a RemoteClient session. Assume so, since that is the safer case.
+			// The log does not record whether the session's locks were used by another process (Remote). Assume so,
+			// since that is the safer case.
 			s = m.newSessionLocked(stored.ID.Seq, SessionOptions{TTL: stored.TTL, Owner: stored.Owner, MaxWaits: -1, Remote: true})
 			s.awaitingTakeover = true
 		}
-		part := s.addGroupSessionLocked(g.Group)
-		part.batch = p.Batch
+		gs := s.addGroupSessionLocked(g.Group)
+		gs.batch = p.Batch
 		state.Claims(stored.ID, func(claim *queue.Claim, name string) {
 			name = strings.Clone(name)
-			if req := part.requests.get(claim.Seq); req != nil { // another name of the same request; names arrive sorted
+			if req := gs.requests.get(claim.Seq); req != nil { // another name of the same request; names arrive sorted
 				d := req.details.Load()
 				r := AcquireArgs{Name: req.name, Names: append(d.names, name), Options: d.AcquireOptions}
 				req.details.Store(newHoldDetails(r))
 				return
 			}
-			h := &Hold{lockRequest{session: part, name: name, seq: claim.Seq, batch: p.Batch, wake: m.newWakeChan(), quotaRule: m.quotas.RuleOf(name, nil)}}
+			h := &Hold{lockRequest{session: gs, name: name, seq: claim.Seq, batch: p.Batch, wake: m.newWakeChan(), quotaRule: m.quotas.RuleOf(name, nil)}}
 			if !claim.Plain() {
 				h.details.Store(newHoldDetails(AcquireArgs{Name: name, Options: inheritedOptions(claim)}))
 			}
 			h.setState(requestSent)
-			part.requests.add(&h.lockRequest)
+			gs.requests.add(&h.lockRequest)
 			if claim.Terms != nil && claim.Terms.MaxHold > 0 {
 				m.inheritedMaxHold = append(m.inheritedMaxHold, h)
 				return
 			}
 			m.inherited = append(m.inherited, h)
 		})
-		for req := range part.requests.all() {
+		for req := range gs.requests.all() {
 			m.quotas.Charge(req.quotaRequest(), false)
 		}
 	}
@@ -131,10 +132,11 @@ func inheritedOptions(claim *queue.Claim) AcquireOptions {
 	return o
 }
 
-// TakeOver waits until the previous incarnation can no longer use the locks that this client has inherited. Unless that
-// incarnation has given them up (mayBeInUse is false), its local lease lasts until at most S + sessions.Trust, where S
-// is the time just before it sent a renewal that was applied before this incarnation started. So it is enough to wait
-// one lease from now, as the leader does. Until then this client must not free any lock. See docs/design/clients.md.
+// TakeOver waits until the previous incarnation can no longer use the locks that this client has inherited. mayBeInUse
+// is false if that incarnation has given them up. Otherwise it may use them for 0.7 TTL (sessions.Trust) after it sent
+// its last applied renewal, and that was before this incarnation started. So it is enough to wait 0.8 TTL
+// (sessions.Lease) from now, as the leader does. Until then this client must not free any lock. See
+// docs/design/clients.md.
 func (m *RemoteManager) TakeOver(ctx context.Context, mayBeInUse bool) error {
 	if err := m.Ready(ctx); err != nil {
 		return err

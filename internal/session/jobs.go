@@ -20,14 +20,16 @@ func (m *Manager) ClaimTick(ctx context.Context, job string, tick int64) (won bo
 	}
 	last = m.backend.LastTick(ctx, job)
 	if last.Tick == tick && last.Replica == self.Replica && m.ID() != self {
-		// A previous incarnation of this client won the tick, through this call or another. Reporting a win could run
-		// the tick twice.
+		// This client has registered with the cluster again since the call began, and its previous incarnation won the
+		// tick, through this call or another. Reporting a win could run the tick twice.
 		return false, last, fmt.Errorf("%s %q: %w", wire.ClaimTick, job, errOutcomeUnknown)
 	}
 	m.warnIfTickAhead(last)
 	return false, last, nil
 }
 
+// proposeTick reports whether this process has won the tick. It is not an error if this tick or a later one was already
+// claimed.
 func (m *Manager) proposeTick(ctx context.Context, job string, tick int64) (bool, error) {
 	if err := check.ContextAndName(ctx, job); err != nil {
 		return false, err

@@ -24,7 +24,8 @@ func (s *Session) leaseRemaining() time.Duration {
 	return time.Duration(s.leaseExpiry.Load()) - s.manager.LeaseClock()
 }
 
-// maybeExpireLocked ends a session whose local lease has run out. The caller must hold Env.Mu.
+// maybeExpireLocked ends a session whose local lease has run out. A dormant session, which holds nothing and has paused
+// its renewals, is exempt. The caller must hold Env.Mu.
 func (m *Manager) maybeExpireLocked(s *Session) {
 	if s.state != sessionOpen || s.dormant || s.leaseValid() {
 		return
@@ -115,8 +116,8 @@ func (m *Manager) notifyJeopardyLocked(s *Session, until time.Time) {
 	}()
 }
 
-// nextJeopardyNotice returns the notice that became due while OnJeopardy was running, if the session is still in
-// jeopardy.
+// nextJeopardyNotice returns the deadline for another call of OnJeopardy, if one became due during the previous call
+// and the session is still in jeopardy.
 func (m *Manager) nextJeopardyNotice(s *Session) (until time.Time, ok bool) {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()

@@ -21,12 +21,12 @@ const (
 	maxEvictionScan = 64
 	// cacheBuckets is the number of hash buckets in a lockCache.
 	cacheBuckets = 1 << 13
-	// LingerLevel is the lowest feature level that supports the Linger option.
+	// LingerLevel is the lowest feature level (cluster-wide protocol version) that supports the Linger option.
 	LingerLevel = 5
 	// minLinger is the smallest valid Linger option.
 	minLinger = 50 * time.Millisecond
-	// MinTokenInterval and tokenBurst limit the rate at which one cached lock consumes fencing tokens, so that tokens
-	// do not outrun the microseconds since 1970: see docs/design/linger.md.
+	// MinTokenInterval and tokenBurst limit the rate at which one cached lock consumes fencing tokens, since tokens
+	// must not run ahead of the wall clock, counted in microseconds since 1970: see docs/design/linger.md.
 	MinTokenInterval = 2 * time.Microsecond
 	tokenBurst       = 16
 )
@@ -35,24 +35,24 @@ const (
 // fencing tokens, and the process grants it to its callers repeatedly without the log. A write-back ends the caching
 // and reports the last token used to the cluster.
 //
-// The pointer last, to the most recently granted request, is the only record of the holder. The lock is idle while that
-// request is in state requestCachedIdle, and the next request replaces it with a compare-and-swap. So neither a grant
-// nor a release takes a mutex.
+// The field last points to the most recently granted request, and is the only record of the holder. The lock is idle
+// while that request is in state requestCachedIdle, and the next request replaces it with a compare-and-swap. So
+// neither a grant nor a release takes a mutex.
 type cachedLock struct {
 	name       string
 	hash       uint32
 	options    AcquireOptions
 	session    *groupSession
-	seq        uint64        // sequence number of the hold in the log
+	seq        uint64        // sequence number of the request that the cluster granted
 	quotaRule  uint16        // index of the matching quota rule
 	firstToken fencing.Token // the token that the cluster granted
 	grantedAt  time.Duration // time of the cluster's grant, on the lease clock
 
 	last atomic.Pointer[lockRequest] // nil once the lock has left the cache
-	next atomic.Pointer[cachedLock]
+	next atomic.Pointer[cachedLock]  // next lock in the hash bucket
 
 	// Env.Mu guards the fields below.
-	lastAtSweep *lockRequest  // last at the previous sweep, if the lock was idle then
+	lastAtSweep *lockRequest  // the value of last at the previous sweepCache, if the lock was idle then
 	idleSince   time.Duration // earliest time at which the lock can have become idle, on the lease clock
 }
 
@@ -86,7 +86,7 @@ func (cl *cachedLock) writeBackLocked() *lockRequest {
 type lockCache struct {
 	buckets atomic.Pointer[[cacheBuckets]atomic.Pointer[cachedLock]] // allocated on first use
 
-	n                   int
+	n                   int           // number of cached locks
 	lru                 []*cachedLock // longest idle first, as of the last sweep; may include removed locks
 	lastSweep           time.Duration
 	sweepInterval       time.Duration // time between two calls of sweepCache
@@ -117,7 +117,7 @@ func (lc *lockCache) find(name string) *cachedLock {
 }
 
 // evictLocked writes back the lock that has been idle longest or, if it finds none, the lock just added. It may run for
-// every grant, so it takes the entries that it has scanned off the front, and the next call continues after them.
+// every grant, so it takes the locks that it has scanned off the front of lru, and the next call continues after them.
 func (lc *lockCache) evictLocked(added *cachedLock) {
 	for inUse := 0; inUse < maxEvictionScan; {
 		cl := lc.lru[0]
@@ -135,12 +135,13 @@ func (lc *lockCache) evictLocked(added *cachedLock) {
 	added.writeBackLocked()
 }
 
-// writeBackIdleLocked writes back the idle cached locks among the names in r, which is about to be sent to the log.
+// writeBackIdleLocked writes back the idle cached locks among the names in r. It is called before the request for r is
+// sent to the log.
 func (lc *lockCache) writeBackIdleLocked(r *AcquireArgs) {
 	if lc.n == 0 {
 		return
 	}
-	vacate := func(name string) {
+	writeBackIfIdle := func(name string) {
 		if cl := lc.find(name); cl != nil {
 			if last := cl.last.Load(); last != nil && last.state() == requestCachedIdle {
 				cl.writeBackLocked()
@@ -148,10 +149,10 @@ func (lc *lockCache) writeBackIdleLocked(r *AcquireArgs) {
 		}
 	}
 	if len(r.Names) == 0 {
-		vacate(r.Name)
+		writeBackIfIdle(r.Name)
 	}
 	for _, name := range r.Names {
-		vacate(name)
+		writeBackIfIdle(name)
 	}
 }
 
@@ -185,8 +186,8 @@ func (lc *lockCache) regrantsLocked() uint64 {
 }
 
 // tryAcquireCached grants a lock from the cache if it is idle and was acquired by this session with the same options.
-// Otherwise it returns nil. If the lock consumes tokens too fast, early is the delay before the next attempt.
-func (s *Session) tryAcquireCached(r *AcquireArgs) (h *Hold, early time.Duration) {
+// Otherwise it returns nil. If the lock consumes tokens too fast, it also returns the delay before the next attempt.
+func (s *Session) tryAcquireCached(r *AcquireArgs) (h *Hold, delay time.Duration) {
 	cl := s.manager.cache.find(r.Name)
 	if cl == nil || cl.session.Session != s || cl.options != r.Options {
 		return nil, 0
@@ -202,8 +203,8 @@ func (s *Session) tryAcquireCached(r *AcquireArgs) (h *Hold, early time.Duration
 	}
 	// Read the clock once, after the grant: if the lease is valid now, it was valid at the grant.
 	now := s.manager.LeaseClock()
-	early = time.Duration(h.token-cl.firstToken)*MinTokenInterval - (now - cl.grantedAt) - tokenBurst*MinTokenInterval
-	if now < time.Duration(s.leaseExpiry.Load()) && early <= 0 {
+	delay = time.Duration(h.token-cl.firstToken)*MinTokenInterval - (now - cl.grantedAt) - tokenBurst*MinTokenInterval
+	if now < time.Duration(s.leaseExpiry.Load()) && delay <= 0 {
 		return h, 0
 	}
 	if !h.releaseToCache() {
@@ -211,7 +212,7 @@ func (s *Session) tryAcquireCached(r *AcquireArgs) (h *Hold, early time.Duration
 		defer s.manager.Mu.Unlock()
 		_ = h.releaseLocked()
 	}
-	return nil, max(early, 0)
+	return nil, max(delay, 0)
 }
 
 // acquireCached calls tryAcquireCached for s, or for the default session if s is nil, and waits out the token rate
@@ -223,11 +224,11 @@ func (m *Manager) acquireCached(done <-chan struct{}, s *Session, r *AcquireArgs
 		}
 	}
 	for {
-		h, early := s.tryAcquireCached(r)
-		if h != nil || early == 0 || proc.IsClosed(done) {
+		h, delay := s.tryAcquireCached(r)
+		if h != nil || delay == 0 || proc.IsClosed(done) {
 			return h
 		}
-		if !m.Sleep(early+500*MinTokenInterval, done) { // sleep for many tokens, since a timer costs more than a grant
+		if !m.Sleep(delay+500*MinTokenInterval, done) { // sleep for many tokens, since a timer costs more than a grant
 			return nil
 		}
 	}
@@ -312,11 +313,11 @@ func (lr *lockRequest) writeBackLocked() *lockRequest {
 // if the lock was already returned to the cache.
 func (lr *lockRequest) promote() bool {
 	for {
-		switch now := requestState(lr.rawState.Load()); now {
+		switch state := requestState(lr.rawState.Load()); state {
 		case requestCachedIdle:
 			return false
 		case requestCached, requestCachedWatched:
-			if lr.rawState.CompareAndSwap(uint32(now), uint32(requestGranted)) {
+			if lr.rawState.CompareAndSwap(uint32(state), uint32(requestGranted)) {
 				return true
 			}
 		default:

@@ -26,10 +26,10 @@ type lockRequest struct {
 	rawState atomic.Uint32 // a requestState
 
 	// Env.Mu guards these fields until the acquiring caller has its result.
-	wait      bool   // the request may wait in the lock's queue
-	waited    bool   // the request has waited in the lock's queue
-	quotaRule uint16 // index of the matching quota rule; 0 for none
-	maxQueue  uint32
+	wait      bool          // the request may wait in the lock's queue
+	waited    bool          // the request has waited in the lock's queue
+	quotaRule uint16        // index of the matching quota rule; 0 for none
+	maxQueue  uint32        // the MaxQueue option
 	released  bool          // the holder has released the lock
 	batch     uint64        // number of the batch that carries the request; 0 until it is sent
 	wake      chan struct{} // signals the one waiting caller: first the result of the acquire, later the release
@@ -48,7 +48,7 @@ type lockRequest struct {
 //	sent       markQueued ► queued   and all transitions of queued
 //	queued     grant ► granted       reject ► done   abandon, terminate ► abandoned   enqueue ► unsent
 //	granted    release, handOver ► releasing         lose, terminate ► lost
-//	lost       release ► releasing (only after MaxHold, which ends later in the cluster)
+//	lost       release ► releasing (only after the MaxHold time limit, which ends later in the cluster)
 //	           finish ► done
 //	releasing  finish ► done
 //	abandoned  finish ► done
@@ -138,8 +138,8 @@ func (lr *lockRequest) addLocked() {
 	default:
 		return
 	}
-	g.manager.lastHold++
-	lr.seq, lr.batch, lr.waited = g.manager.lastHold, 0, false
+	g.manager.lastRequestSeq++
+	lr.seq, lr.batch, lr.waited = g.manager.lastRequestSeq, 0, false
 	lr.setState(requestUnsent)
 	lr.session.requests.add(lr)
 	g.proposer.acquires = append(g.proposer.acquires, lr)
@@ -165,10 +165,11 @@ func (lr *lockRequest) markQueuedLocked() {
 	lr.setState(requestQueued)
 }
 
-// grantLocked records the grant of one name. Once all names are granted, it wakes the acquiring caller. The caller must
-// also hold the state machine's lock.
+// grantLocked records the grant of one name. Once all names are granted, it wakes the acquiring caller. lingers means
+// that this process may cache the lock. It does not if the lock's block of tokens is too far ahead of the wall clock.
+// The caller must also hold the state machine's lock.
 func (lr *lockRequest) grantLocked(name string, token fencing.Token, lingers bool, src effectSource) {
-	early := lingers && !lr.session.manager.pacer.admitLinger(token)
+	tokensAhead := lingers && !lr.session.manager.pacer.admitLinger(token)
 	if !lr.awaitingResult() {
 		return
 	}
@@ -188,7 +189,7 @@ func (lr *lockRequest) grantLocked(name string, token fencing.Token, lingers boo
 	if lingers {
 		lr.cacheLocked()
 	}
-	if early {
+	if tokensAhead {
 		lr.writeBackLocked()
 	}
 	lr.signalLocked()
@@ -350,7 +351,8 @@ func (lr *lockRequest) finishLocked() {
 	lr.removeLocked()
 }
 
-// removeLocked drops a request that the cluster does not have. It is the only way out of the session's request table.
+// removeLocked drops a request that the cluster does not have. Every request finally leaves the session's request table
+// here.
 func (lr *lockRequest) removeLocked() {
 	if lr.state() == requestDone {
 		return
@@ -379,7 +381,9 @@ func (lr *lockRequest) releasePartsLocked() {
 		case p.state() != requestGranted:
 		case p.session.state == sessionEnded:
 			p.endHoldLocked(requestLost, errs.ErrNotHeld)
-		case lr.state() == requestLost && p.ensureDetailsLocked().Delay > 0: // a release would skip the lock delay; a HandOver without a target does not
+		case lr.state() == requestLost && p.ensureDetailsLocked().Delay > 0:
+			// A lost lock must stay unavailable for its lock delay. A Release would skip the delay; a HandOver without
+			// a target does not.
 			p.endHoldLocked(requestReleasing, errs.ErrNotHeld)
 			p.session.g.proposer.enqueueUrgent(p.fillCommand(wire.Command{Op: wire.HandOver, Extras: new(wire.Extras)}))
 		default:
@@ -448,7 +452,7 @@ func (lr *lockRequest) maxHoldExpired() bool {
 // all of them. The caller must hold the state machine's lock and Env.Mu.
 func (lr *lockRequest) recordGrantLocked(d *holdDetails, name string, token fencing.Token, src effectSource) (all bool) {
 	m := lr.session.manager
-	if name == "" { // an effect may omit the name
+	if name == "" { // the state machine's result may omit the name
 		name = lr.name
 	}
 	if i, ok := slices.BinarySearch(d.names, name); ok && d.tokens[i].IsZero() {
@@ -460,10 +464,11 @@ func (lr *lockRequest) recordGrantLocked(d *holdDetails, name string, token fenc
 		return false
 	}
 	if d.Mode == queue.Counted {
-		d.permitSlots = src.permits(lr)
+		d.permitIndexes = src.permits(lr)
 	}
 	if d.MaxHold > 0 {
-		// The leader counts MaxHold from when it applies Start, so its deadline is later than this one.
+		// The leader counts MaxHold from when it applies the Start command below, so its deadline is later than this
+		// one.
 		d.maxHoldDeadline = m.LeaseClock() + DiscountDrift(d.MaxHold)
 		lr.session.g.proposer.enqueueUrgent(lr.fillCommand(wire.Command{Op: wire.Start, Extras: &wire.Extras{}}))
 		d.timer = m.Clock.AfterFunc(DiscountDrift(d.MaxHold), func() { lr.checkMaxHold(d) })

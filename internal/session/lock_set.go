@@ -66,7 +66,7 @@ func (s *Session) rollBackSet(ctx context.Context, r AcquireArgs, parts []*Hold,
 	m.Mu.Lock()
 	for _, p := range parts {
 		_ = p.releaseLocked()
-		p.session.g.proposer.requireFlush() // ctx may have ended
+		p.session.g.proposer.requireFlush() // if ctx has ended, the loop below does not wait, so Flush must
 	}
 	m.Mu.Unlock()
 	for _, p := range parts {

@@ -36,7 +36,7 @@ type Manager struct {
 	pacer   tokenPacer
 
 	gate           *admission.Gate                       // admission control for the whole node
-	lane           int                                   // this manager's lane in the gate
+	lane           int                                   // this manager's lane (queue) in the gate
 	observeLatency func(lane int, latency time.Duration) // receives the latency of each batch; may be nil
 
 	processTTL  time.Duration // the cluster forgets the process if it is not renewed for so long; 0 for never
@@ -46,31 +46,31 @@ type Manager struct {
 	// These fields are read without Env.Mu, most of them on every call.
 	defaultSession atomic.Pointer[Session]                // used by calls that name no session
 	statsEnabled   atomic.Bool                            // stats is not nil
-	cache          lockCache                              // locks acquired with Linger; Env.Mu guards changes
+	cache          lockCache                              // locks kept after their release (Linger); Env.Mu guards changes
 	wakePool       sync.Pool                              // see newWakeChan; per manager, since channels cannot cross synctest bubbles
-	warnedTicks    sync.Map                               // by job name, the tick that warnIfTickAhead last logged
-	lastContact    atomic.Int64                           // see SinceContact
-	outage         atomic.Pointer[locktype.NoQuorumError] // see SetOutage
+	warnedTicks    sync.Map                               // by job name, the tick (scheduled run) that warnIfTickAhead last logged
+	lastContact    atomic.Int64                           // when all groups were last seen to have a quorum, by Env.Age
+	outage         atomic.Pointer[locktype.NoQuorumError] // the current loss of quorum, or nil
 	work           chan *Group                            // assigns groups to idle senders
 	started        chan struct{}                          // closed by Start
 	renewWake      chan struct{}                          // makes renewLoop recompute which renewals are due
 
 	// Env.Mu guards the fields below.
-	self                  sessions.ID  // replica ID and epoch of this incarnation; Seq is 0
-	backupSum             string       // checksum of the backup that the cluster was bootstrapped from, if any
-	draining              bool         // shutdown has started, so new sessions are rejected
-	defaultOpening        *pendingOpen // set while the default session is being opened
-	idleSenders           int          // number of sender goroutines that wait for work
-	sessions              map[uint64]*Session
-	lastSession, lastHold uint64 // last sequence numbers assigned to a session and to a lock request
-	stats                 *stats // nil until the first call of Stats
-	onAbandoned           func(group int, c *wire.Command, hold uint64)
+	self                        sessions.ID  // replica ID and epoch of this incarnation; Seq is 0
+	backupSum                   string       // checksum of the backup that the cluster was bootstrapped from, if any
+	draining                    bool         // shutdown has started, so new sessions are rejected
+	defaultOpening              *pendingOpen // set while the default session is being opened
+	idleSenders                 int          // number of sender goroutines that wait for work
+	sessions                    map[uint64]*Session
+	lastSession, lastRequestSeq uint64                                              // last sequence numbers assigned to a session and to a lock request
+	stats                       *stats                                              // nil until the first call of Stats
+	onAbandoned                 func(group int, c *wire.Command, requestSeq uint64) // see OnAbandoned
 }
 
 // A Config holds the options of a Manager.
 type Config struct {
-	Groups     int
-	Quotas     *quota.Set
+	Groups     int                               // number of Raft groups
+	Quotas     *quota.Set                        // nil if there are none
 	OnJeopardy func(s *Session, until time.Time) // called when a session's renewals are overdue; may be nil
 	OnReady    func(self sessions.ID)            // called with Env.Mu held once all groups are ready; may be nil
 }
@@ -103,7 +103,8 @@ func newManager(e *proc.Env, cfg Config, b Backend, sending sendConfig) *Manager
 func (m *Manager) SetRouter(r Router) { m.router = r }
 
 // IdentifyLocked sets the ID of this incarnation, and the checksum of the backup that its cluster is bootstrapped from,
-// if any. Entries applied earlier belong to previous incarnations, and none of their effects matches the zero ID.
+// if any. Until then the ID is zero, so the manager ignores the results of log entries, which all belong to previous
+// incarnations.
 func (m *Manager) IdentifyLocked(self sessions.ID, backup string) {
 	m.self, m.backupSum = self, backup
 }
@@ -241,7 +242,7 @@ func (m *Manager) countRequestsLocked() (holds, waits int) {
 	return holds, waits
 }
 
-// AddStatus fills in the feature level and the fields of s that describe this process.
+// AddStatus fills in the feature level (the cluster's protocol version) and the fields of s that describe this process.
 func (m *Manager) AddStatus(s *locktype.Status) {
 	s.MaxLevel, s.Level = int(m.MaxLevel), math.MaxInt
 	for _, g := range m.groups {

@@ -14,8 +14,8 @@ import (
 	"github.com/quorumlock/quorumlock/queue"
 )
 
-// resendSoonLocked calls resendLocked after a delay, since the missing batch may still be in flight. The caller must
-// hold Env.Mu.
+// resendSoonLocked schedules a retransmission after a batch has arrived out of order. It waits a little, since the
+// missing earlier batch may still be in flight. The caller must hold Env.Mu.
 func (g *remoteGroup) resendSoonLocked() {
 	if g.resending {
 		return
@@ -29,8 +29,8 @@ func (g *remoteGroup) resendSoonLocked() {
 	})
 }
 
-// ApplyNotices applies notices, the effects that a replica reports to this client, in log order. It may then send the
-// next batch. notices must contain either all effects of an entry or none.
+// ApplyNotices applies notices in log order. A notice is a replica's report of an effect (a result of a log entry) that
+// concerns this client. It may then send the next batch. notices must contain either all effects of an entry or none.
 func (m *RemoteManager) ApplyNotices(group int, notices []wire.Notice) {
 	m.remoteGroups[group].applyNotices(notices, func() {})
 }
@@ -49,6 +49,7 @@ func (g *remoteGroup) applyNotices(notices []wire.Notice, afterLocked func()) {
 			if e.Session.Replica != m.self.Replica || e.Session.Epoch != m.self.Epoch {
 				continue
 			}
+			// In a Batch effect, N is the batch number, and Cause is 0 if this entry applied the batch.
 			if b := g.proposer.sent[e.N]; b != nil && e.Kind == lockfsm.Batch && e.Cause == 0 {
 				applied = append(applied, b)
 			}
@@ -65,7 +66,7 @@ func (g *remoteGroup) applyNotices(notices []wire.Notice, afterLocked func()) {
 
 func (g *remoteGroup) applyNoticeLocked(e *lockfsm.Effect, n *noticeSource) {
 	switch {
-	case e.Kind == lockfsm.Batch && e.Cause == lockfsm.CauseUnknownProcess: // the next link starts a new incarnation
+	case e.Kind == lockfsm.Batch && e.Cause == lockfsm.CauseUnknownProcess: // the client registers anew on its next connection
 	case e.Kind == lockfsm.Batch && e.Cause == lockfsm.CauseGap:
 		g.resendSoonLocked()
 	default:
@@ -83,7 +84,7 @@ func (g *remoteGroup) applyNoticeLocked(e *lockfsm.Effect, n *noticeSource) {
 func (g *remoteGroup) findDroppedLocked(b *batch) {
 	for i := range b.commands {
 		switch c := &b.commands[i]; {
-		case c.Op == wire.Acquire, c.Op == wire.Take, c.Op == wire.Linger:
+		case c.Op == wire.Acquire, c.Op == wire.Take, c.Op == wire.Linger: // the three forms of a lock request
 			if id := (protocol.RequestID{Group: g.Index, Session: c.Session, RequestSeq: c.RequestSeq}); len(g.rejections) > 0 || g.sentRequest(id) != nil {
 				g.handleDroppedLocked(id)
 			}
@@ -102,7 +103,7 @@ func (g *remoteGroup) handleDroppedLocked(id protocol.RequestID) {
 	}
 	switch req, pc := g.sentRequest(id), g.calls.pending[id.Call]; {
 	case req == nil && pc == nil:
-	case rej != nil && rej.Pending:
+	case rej != nil && rej.Pending: // the replica has yet to decide
 		return
 	case req != nil && cause != nil:
 		g.manager.stats.recordRefusal(rej.Kind())

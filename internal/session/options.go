@@ -17,15 +17,15 @@ type AcquireOption func(*AcquireOptions)
 
 // AcquireOptions holds the options of an acquire. Package quorumlock documents them.
 type AcquireOptions struct {
-	MaxQueue uint32
-	Mode     queue.Mode
-	Permits  int
-	Limit    int // total number of permits of a counted lock
-	MaxHold  time.Duration
-	MinHold  time.Duration
-	Delay    time.Duration
-	Value    string
-	Linger   time.Duration
+	MaxQueue uint32        // fail instead of waiting if the queue is this long
+	Mode     queue.Mode    // exclusive, shared or counted (a semaphore)
+	Permits  int           // number of permits to take of a counted lock
+	Limit    int           // total number of permits of a counted lock
+	MaxHold  time.Duration // the hold is lost after this time
+	MinHold  time.Duration // the lock stays taken for this time, even if it is released earlier
+	Delay    time.Duration // LockDelay: how long the lock stays unavailable after its hold is lost
+	Value    string        // published with the hold
+	Linger   time.Duration // how long the released lock stays cached in this process
 }
 
 // OptionsOf returns the defaults with opts applied.
@@ -128,10 +128,10 @@ type SessionOption func(*SessionOptions)
 // SessionOptions holds the options of a new session.
 type SessionOptions struct {
 	TTL        time.Duration
-	Owner      string
-	MaxWaits   int // most queues that the session may wait in; negative for no limit
-	Remote     bool
-	ClosesLast bool   // close it last at shutdown, since it owns a slot of the fast tier that must be handed over
+	Owner      string // label that identifies the holder to others
+	MaxWaits   int    // most queues that the session may wait in; negative for no limit
+	Remote     bool   // the code that uses its locks runs in another process
+	ClosesLast bool   // close it last at shutdown, since it owns a slot (partition) of the fast tier that must be handed over
 	FirstGroup *Group // the group in which it is opened first; nil for any
 }
 
@@ -143,9 +143,9 @@ func (m *Manager) SessionDefaults() SessionOptions {
 	return SessionOptions{TTL: m.SessionTTL, Owner: m.Owner, MaxWaits: -1}
 }
 
-// DiscountDrift returns the part of a MaxHold for which the holder may use the lock. It allows for a leader whose clock
-// runs an eighth faster than the holder's.
-func DiscountDrift(maxHold time.Duration) time.Duration { return maxHold / 8 * 7 }
+// DiscountDrift returns the part of d, a MaxHold or a lease that another process times, on which this process may rely.
+// It allows for the other clock running an eighth faster.
+func DiscountDrift(d time.Duration) time.Duration { return d / 8 * 7 }
 
 // Milliseconds converts d to milliseconds. It rounds up, so that no duration is shortened.
 func Milliseconds(d time.Duration) uint64 {

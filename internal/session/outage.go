@@ -57,7 +57,7 @@ func (m *Manager) AllGroupsInContact() bool {
 	return !slices.ContainsFunc(m.groups, func(g *Group) bool { return !m.backend.InContact(g.Index) })
 }
 
-// SinceContact returns the time since a call of this method last found all groups in contact.
+// SinceContact returns the time since a call of this method last found all groups in contact with a quorum.
 func (m *Manager) SinceContact() time.Duration {
 	now := m.Age()
 	if m.AllGroupsInContact() {

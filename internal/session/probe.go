@@ -4,8 +4,8 @@ import "github.com/quorumlock/quorumlock/internal/session/quota"
 
 // This file is used only by the harnesses of internal/testing/simtest, at the end of a test.
 
-// ProbeMiscounted recounts quota usage from the lock requests of all sessions, including sessions that the cluster has
-// yet to end. It describes the quota whose counter differs, if any.
+// ProbeMiscounted describes a quota that is miscounted or exceeded, or returns "". It recounts the usage from the lock
+// requests of all sessions, including sessions that the cluster has yet to end.
 func ProbeMiscounted(m *Manager) string {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
@@ -14,7 +14,7 @@ func ProbeMiscounted(m *Manager) string {
 		live := quota.LiveSession{ID: s.id, Account: s.quota}
 		s.forEachGroupLocked(func(gs *groupSession) {
 			for req := range gs.requests.all() {
-				// An idle cached lock stops counting at its write-back, before the cluster frees it.
+				// An idle cached lock stops counting when it leaves this process's cache, before the cluster frees it.
 				if req.state() != requestReleasing || req.quotaRule != 0 || len(req.names()) > 1 {
 					live.Names = append(live.Names, req.names()...)
 					if req.wait && !req.wasGranted() {

@@ -10,19 +10,21 @@ import (
 )
 
 const (
-	// maxSpareCommands is the largest command capacity of an inline batch that is kept for reuse.
+	// maxSpareCommands bounds the capacity of a batch that is kept for reuse. Only an inline batch, which a caller
+	// sends itself without a sender goroutine, is reused.
 	maxSpareCommands = 256
 	// maxPending is the most acquires, and the most calls and session opens, that may wait for a batch. Further ones
 	// fail with ErrBusy. Releases are never rejected, since the number of grants bounds them.
 	maxPending = 1 << 17
 )
 
-// A proposer packs this process's commands for one Raft group into numbered batches. Concurrent commands share a batch,
-// which becomes one log entry. A batch is retransmitted until it is known to be applied, and the state machine applies
-// each batch number once and in order, so a command is never lost, duplicated or reordered. Env.Mu guards the proposer.
+// A proposer packs this process's commands for one Raft group into batches with consecutive numbers. Concurrent
+// commands share a batch, which becomes one log entry. A batch is retransmitted until it is known to be applied, and
+// the state machine applies each batch number once and in order, so a command is never lost, duplicated or reordered.
+// Env.Mu guards the proposer.
 type proposer struct {
 	urgent   []wire.Command // releases, cancels and the like; they are sent first and never withdrawn
-	calls    []wire.Command // calls (see callTable) and session opens
+	calls    []wire.Command // calls (other commands that expect a reply) and session opens
 	acquires []*lockRequest
 	last     uint64            // number of the last batch created
 	sent     map[uint64]*batch // batches in flight, by number
@@ -32,18 +34,19 @@ type proposer struct {
 
 	// Withdrawn commands stay in their queue until they make up half of it, so that a withdrawal needs no search.
 	isAbandoned                                               func(*wire.Command) bool // reports whether a command's caller has stopped waiting
-	withdrawnCalls, withdrawnAcquires                         int                      // number of withdrawn entries in each queue
+	withdrawnCalls, withdrawnAcquires                         int                      // number of withdrawn commands in each queue
 	urgentEnqueued, urgentBatched, urgentApplied, flushTarget uint64                   // running counts of urgent commands: see requireFlush
 	progress                                                  chan struct{}            // closed when a batch is acknowledged; nil unless Flush waits
 }
 
-func (p *proposer) init(wake func(), unwanted func(*wire.Command) bool) {
+func (p *proposer) init(wake func(), isAbandoned func(*wire.Command) bool) {
 	p.sent = make(map[uint64]*batch)
-	p.wake, p.isAbandoned = wake, unwanted
+	p.wake, p.isAbandoned = wake, isAbandoned
 }
 
-// enqueueUrgent queues a command ahead of calls and acquires. Except for Release, whose caller waits, and Start, the
-// command is applied after its caller has returned, so Flush must wait for it.
+// enqueueUrgent queues a command ahead of calls and acquires. Most such commands are applied after their caller has
+// returned, so Flush must wait for them. The exceptions are Release, whose caller waits, and Start, which only starts a
+// hold's MaxHold timer.
 func (p *proposer) enqueueUrgent(c wire.Command) {
 	p.addUrgent(c)
 	p.wake()
@@ -183,7 +186,7 @@ func (p *proposer) ack(number uint64) {
 
 // A batch is a numbered group of commands that is proposed as one log entry.
 type batch struct {
-	incarnation        sessions.ID // the incarnation of this process that created the batch
+	incarnation        sessions.ID // the incarnation (run) of this process that created the batch
 	number             uint64
 	commands           []wire.Command
 	numNonAcquires     int           // number of leading commands that are not acquires
@@ -193,7 +196,7 @@ type batch struct {
 	acked              chan struct{} // closed once the batch is known to be applied; nil for an inline batch (see send.go)
 }
 
-// compactQueue removes the unwanted entries from a queue, and shrinks its capacity if few remain.
+// compactQueue removes the unwanted elements from a queue, and shrinks its capacity if few remain.
 func compactQueue[E any](queue []E, unwanted func(E) bool) []E {
 	queue = slices.DeleteFunc(queue, unwanted)
 	if cap(queue) > limits.MaxBatchCommands && cap(queue) > 4*len(queue) {
@@ -202,7 +205,7 @@ func compactQueue[E any](queue []E, unwanted func(E) bool) []E {
 	return queue
 }
 
-// dropFront removes the first n entries of a queue and clears them for the garbage collector. An emptied queue keeps
+// dropFront removes the first n elements of a queue and clears them for the garbage collector. An emptied queue keeps
 // its capacity only if that is at most one batch. For that reason the tail of a long queue is copied to a new, small
 // slice.
 func dropFront[E any](queue []E, n int) []E {

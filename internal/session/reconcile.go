@@ -14,8 +14,8 @@ import (
 )
 
 // ReconcileLocked brings this process's sessions, lock requests and calls up to date from the state machine, after a
-// snapshot has replaced log entries whose effects the process never saw. The caller must hold the state machine's lock
-// and Env.Mu.
+// snapshot has replaced log entries whose effects (results) the process never saw. The caller must hold the state
+// machine's lock and Env.Mu.
 func (g *Group) ReconcileLocked() {
 	state := g.Machine.ViewLocked()
 	if p := state.Registry().Process(g.manager.self.Replica, g.manager.self.Epoch); p != nil {
@@ -27,11 +27,11 @@ func (g *Group) ReconcileLocked() {
 	}
 }
 
-// reconcileProcessLocked records that this incarnation has booted, and its last renewal. It comes first, since the local
-// lease of a session that is confirmed counts from that renewal.
+// reconcileProcessLocked records that this incarnation (run of the process) has booted, and its last renewal. It must
+// run before any session is confirmed as open, since the session's lease counts from that renewal.
 func (g *Group) reconcileProcessLocked(p *sessions.Process) {
 	g.markBootedLocked()
-	g.manager.policy.restoredLocked(g, p.Renewal)
+	g.manager.policy.snapshotRenewalLocked(g, p.Renewal)
 }
 
 // reconcileRequestsLocked reconciles the sessions and their lock requests.
@@ -73,8 +73,8 @@ func (g *Group) reconcileSessionsLocked(state lockfsm.View, p *sessions.Process)
 func compareSeq(a, b *lockRequest) int { return cmp.Compare(a.seq, b.seq) }
 
 // reconcileRequestLocked reconciles a lock request whose batch was applied. If the state has the request, it is granted
-// or queued. Otherwise a hold has exceeded MaxHold or was revoked by an unknown party, an abandoned request is done,
-// and any other request is retried, since the reason for its rejection is lost.
+// or queued. If not, there are three cases. A granted request has exceeded MaxHold or was revoked by an unknown party.
+// An abandoned request is done. Any other request is retried, since the reason for its rejection is lost.
 func (g *Group) reconcileRequestLocked(state lockfsm.View, req *lockRequest) {
 	stored := state.Claim(req.session.id, req.name, req.seq)
 	if stored == nil {
@@ -93,7 +93,7 @@ func (g *Group) reconcileRequestLocked(state lockfsm.View, req *lockRequest) {
 		req.enqueueLocked()
 	case stored.Holds():
 		for _, p := range stored.Parts() {
-			name := req.name // a claim stored as a compact record has no queue
+			name := req.name // a claim (stored request) in compact form has no queue to take the name from
 			if p.Queue() != nil {
 				name = p.Queue().Name
 			}
@@ -103,7 +103,8 @@ func (g *Group) reconcileRequestLocked(state lockfsm.View, req *lockRequest) {
 			req.ensureDetailsLocked().Mode = stored.Mode // it may have been downgraded
 		}
 		if stored.Is(queue.Lingers) && stored.Queue().Waiting() > 0 {
-			req.writeBackLocked() // the recall may have been missed
+			// This process caches the lock between holds (Linger), and may have missed the request to give it up.
+			req.writeBackLocked()
 		}
 	default:
 		req.markQueuedLocked()

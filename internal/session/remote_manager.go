@@ -11,14 +11,14 @@ import (
 )
 
 // A RemoteManager is the session manager of a process that has no copy of the log. It sends its batches over a link, the
-// connection to a replica. In return it receives notices, which are the effects that concern it, and a snapshot of its own
-// part of the state at the start of each link.
+// connection to a replica. In return it receives notices, which are the effects (results of log entries) that concern
+// it, and a snapshot of its own part of the state at the start of each link.
 type RemoteManager struct {
 	*Manager
 	remoteGroups []*remoteGroup
 
-	// The holds inherited from the previous incarnation of a resumable client. Those in inheritedMaxHold have a MaxHold
-	// whose remaining time is unknown, so TakeOver releases them. Env.Mu guards both fields.
+	// The holds inherited from the previous incarnation (run) of a resumable client. Those in inheritedMaxHold have a
+	// time limit (MaxHold) whose remaining time is unknown, so TakeOver releases them. Env.Mu guards both fields.
 	inherited, inheritedMaxHold []*Hold
 }
 

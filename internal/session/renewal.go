@@ -8,8 +8,9 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A heartbeat tracks the numbered renewals that keep all sessions of this process alive in one group. It records the
-// time just before each renewal is sent, since the local leases count from then.
+// A heartbeat tracks the renewals that keep all sessions of this process alive in one Raft group. Each renewal has a
+// sequence number. The heartbeat records the time just before each is sent, since a session's local lease (the time for
+// which this process may use its locks) counts from then.
 type heartbeat struct {
 	last        uint64        // number of the last renewal created
 	sent        [256]renewal  // ring of recent renewals; the acknowledgement of an older one is ignored
@@ -17,7 +18,7 @@ type heartbeat struct {
 	ackedSentAt time.Duration // send time of the last acknowledged renewal
 	nextAck     chan struct{} // closed and replaced at each acknowledgement
 
-	extendFrom time.Duration // a renewal that was sent earlier extends no session: see ttlLease.renewedLocked
+	extendFrom time.Duration // a renewal sent before this time extends no session: see ttlLease.renewedLocked
 }
 
 type renewal struct {
@@ -37,12 +38,12 @@ func (h *heartbeat) ack(k uint64) bool {
 	return true
 }
 
-// renewLoop sends a renewal to each group that no batch has renewed recently. These renewals bypass the batches, so a
-// backlog does not delay them.
+// renewLoop sends a renewal to each group that no batch of commands has renewed recently. These renewals bypass the
+// batches, so a backlog does not delay them.
 func (m *Manager) renewLoop() {
 	for {
-		wait, due, parked := m.nextRenewals()
-		if parked {
+		wait, due, paused := m.nextRenewals()
+		if paused {
 			return
 		}
 		if len(due) == 1 && len(m.groups) == 1 { // renew inline: no other group can become due, and a new goroutine may wait for a CPU
@@ -66,7 +67,7 @@ func (m *Manager) renewLoop() {
 
 // nextRenewals returns the groups in which a renewal is due, and the time until the next one, which is negative if
 // there is none. parked reports that the lease policy does not need the loop for now.
-func (m *Manager) nextRenewals() (wait time.Duration, due []*Group, parked bool) {
+func (m *Manager) nextRenewals() (wait time.Duration, due []*Group, paused bool) {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	if m.policy.pauseRenewalsLocked() {
@@ -120,8 +121,9 @@ func (g *Group) renew() {
 	proc.Signal(g.manager.renewWake)
 }
 
-// nextRenewal numbers a renewal that is about to be sent, and records the current time. The leader counts from when it
-// applies the renewal, which is always later.
+// nextRenewal returns the ID of this incarnation (run of the process) and the number for a renewal that is about to be
+// sent. It records the current time as the send time. The leader counts from when it applies the renewal, which is
+// always later.
 func (g *Group) nextRenewal() (incarnation sessions.ID, k uint64) {
 	g.manager.Mu.Lock()
 	defer g.manager.Mu.Unlock()

@@ -8,7 +8,8 @@ import (
 
 // This file builds the log commands that acquire, cancel and release the lock of a lockRequest.
 
-// command returns the log command for the request: Acquire for a plain exclusive lock, and otherwise Take or Linger.
+// command returns the log command for the request: Acquire for a plain exclusive lock, Linger for a lock that this
+// process may cache after its release, and Take for any other options or several names.
 func (lr *lockRequest) command() wire.Command {
 	c := wire.Command{Op: wire.Acquire, Session: lr.session.id.Seq, RequestSeq: lr.seq,
 		Name: lr.name, Mode: uint8(queue.Exclusive), Wait: lr.wait, Limit: uint64(lr.maxQueue)}

@@ -26,8 +26,8 @@ type sendConfig struct {
 	maxInline int                           // the most commands in an inline batch; 0 disables the shortcut
 	push      func(group int, e wire.Entry) // sends an inline batch; a pointer argument would escape to the heap
 
-	// The delays before a batch, or any other entry, is proposed again. A new leader or link cuts them short. With the
-	// zero value there is no timer, and only that causes a retry.
+	// The delays before a batch, or any other log entry, is proposed again. A new leader or link (connection to a
+	// replica) cuts them short. With the zero value there is no timer, and only a new leader or link causes a retry.
 	batchRetry, retry backoff.Exponential
 }
 
@@ -125,8 +125,9 @@ func (g *Group) resendLocked() {
 	g.retransmitInlineLocked()
 }
 
-// batchAckedLocked is called for each batch that is known to be applied. An inline batch has no sender that would go on to
-// the next one, so the code that applied it must dispatch afterwards.
+// batchAckedLocked reports the latency of a batch that is known to be applied, and clears it if it is the inline batch.
+// An inline batch has no sender that would go on to the next one, so the code that applied it must call dispatchLocked
+// or dispatchInlineLocked afterwards.
 func (g *Group) batchAckedLocked(b *batch) {
 	if m := g.manager; m.observeLatency != nil {
 		m.observeLatency(m.lane, m.Age()-b.createdAt)
@@ -208,7 +209,7 @@ func (g *Group) entryLocked(b *batch) wire.Entry {
 		b.commands = slices.DeleteFunc(b.commands, func(c wire.Command) bool { return g.isAbandonedLocked(&c) })
 	}
 	b.attempted = true
-	renewal, at := g.manager.policy.stampLocked(g, b)
+	renewal, at := g.manager.policy.prepareBatchLocked(g, b)
 	return wire.Entry{Replica: b.incarnation.Replica, Epoch: b.incarnation.Epoch, Renewal: renewal, At: at, Batch: b.number, Commands: b.commands}
 }
 
@@ -217,7 +218,7 @@ func (g *Group) isAbandonedLocked(c *wire.Command) bool {
 	switch gs := g.sessions[c.Session]; {
 	case c.Op == wire.Open:
 		return gs == nil || gs.state == sessionEnded
-	case c.Op == wire.Acquire, c.Op == wire.Take, c.Op == wire.Linger:
+	case c.Op == wire.Acquire, c.Op == wire.Take, c.Op == wire.Linger: // the three forms of a lock request
 		if gs == nil {
 			return false
 		}
@@ -239,8 +240,8 @@ func (g *Group) deliverBatch(b *batch) error {
 	})
 }
 
-// deliver proposes the entry that build returns until applied is closed, which happens when this process sees the entry's
-// effects. It returns an error only when the node closes.
+// deliver proposes the entry that build returns until applied is closed, which happens when this process sees the
+// entry's results. It returns an error only when the node closes.
 func (g *Group) deliver(applied <-chan struct{}, retry backoff.Exponential, build func() []byte) error {
 	for !proc.IsClosed(applied) {
 		term, sent := g.termContext(), g.manager.Age()
@@ -248,7 +249,7 @@ func (g *Group) deliver(applied <-chan struct{}, retry backoff.Exponential, buil
 		if proc.IsClosed(applied) {
 			break
 		}
-		for wait := true; wait; wait = !proc.IsClosed(applied) && term.Err() == nil && g.inFlight(sent) {
+		for wait := true; wait; wait = !proc.IsClosed(applied) && term.Err() == nil && g.mayBeInFlight(sent) {
 			if delay := retry.Next(); delay > 0 {
 				g.manager.Sleep(delay, applied, term.Done())
 			} else {
@@ -265,29 +266,30 @@ func (g *Group) deliver(applied <-chan struct{}, retry backoff.Exponential, buil
 	return nil
 }
 
-// retryRoundTrips is how many round trips pass before a proposal is repeated. It needs two: to the leader, and on to a quorum.
+// retryRoundTrips is how many round trips pass before a proposal is repeated. A proposal needs two: to the leader, and
+// on to a quorum.
 const retryRoundTrips = 3
 
-// inFlight reports whether a proposal may still be on its way. Each copy is another entry for all replicas, so early retries
+// mayBeInFlight reports whether a proposal may still be on its way. Each copy is another entry for all replicas, so early retries
 // would keep a congested path full.
-func (g *Group) inFlight(sent time.Duration) bool {
+func (g *Group) mayBeInFlight(sent time.Duration) bool {
 	return g.manager.Age()-sent < retryRoundTrips*g.manager.backend.RoundTrip(g.Index)
 }
 
-// Flush waits until the commands that callers left behind when their ctx ended are applied. A later read then sees
-// them.
+// Flush waits until the cluster has applied the commands whose callers did not wait for them, for example because their
+// ctx ended. A later read then sees them.
 func (g *Group) Flush(ctx context.Context) error {
-	m, s := g.manager, &g.proposer
-	for due, first := uint64(0), true; ; first = false {
+	m, p := g.manager, &g.proposer
+	for target, first := uint64(0), true; ; first = false {
 		m.Mu.Lock()
 		if first {
-			due = s.flushTarget
+			target = p.flushTarget
 		}
-		flushed := s.urgentApplied >= due
-		if !flushed && s.progress == nil {
-			s.progress = make(chan struct{})
+		flushed := p.urgentApplied >= target
+		if !flushed && p.progress == nil {
+			p.progress = make(chan struct{})
 		}
-		progress := s.progress
+		progress := p.progress
 		m.Mu.Unlock()
 		if flushed {
 			return nil

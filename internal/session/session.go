@@ -32,22 +32,22 @@ type Session struct {
 
 	maxWaits   uint64   // most queues that the session may wait in
 	remote     bool     // the code that uses its locks runs in another process
-	closesLast bool     // see SessionOptions
-	parent     *Session // the session in the parent manager that this one represents, or nil
+	closesLast bool     // closed last at shutdown, since it owns a slot (partition) of the fast tier
+	parent     *Session // in a SlotManager, the application's session that this one represents; else nil
 
 	done      chan struct{}
 	confirmed chan struct{} // closed once the cluster has opened the session
 	ended     chan struct{} // closed once the cluster has ended the session too
 
-	// leaseExpiry is the end of the local lease on the lease clock: see local_lease.go. It is 0 until the session is
-	// open.
+	// leaseExpiry is the end of the local lease, the time for which this process may use the session's locks without
+	// another renewal. It is a reading of Env.LeaseClock: see local_lease.go. It is 0 until the session is open.
 	leaseExpiry atomic.Int64
 
 	// Env.Mu guards the fields below.
 	state            sessionState
 	inGroups         []*groupSession       // by group index; nil for a group that the session has not used
 	liveGroups       int                   // number of groups that have not ended the session
-	awaitingTakeover bool                  // a previous incarnation may still use it: see TakeOver
+	awaitingTakeover bool                  // a previous run of this client may still use it: see TakeOver
 	dormant          bool                  // the lease policy has suspended expiry, since the session holds nothing
 	cause            error                 // why the session ended
 	timer            *clock.Timer          // runs checkLease
@@ -55,7 +55,7 @@ type Session struct {
 	notifying        bool                  // a goroutine is calling OnJeopardy
 	pendingJeopardy  time.Time             // the deadline for that goroutine's next call; zero for none
 	quota            quota.Account         // usage of the per-session quotas
-	children         map[*Manager]*Session // the sessions that represent this one in other managers
+	children         map[*Manager]*Session // the sessions that represent this one in slots, by the slot's manager
 }
 
 type sessionState uint8
@@ -245,7 +245,7 @@ func (s *Session) close(ctx context.Context) error {
 	s.manager.endSessionLocked(s, errs.ErrSessionClosed)
 	children, retired := slices.Collect(maps.Values(s.children)), s.cause == errs.ErrRetired
 	s.manager.Mu.Unlock()
-	if retired { // it held nothing, and its manager may be closed
+	if retired { // its idle slot manager ended it: it held nothing, and the manager may be closed
 		return nil
 	}
 	err := s.manager.awaitEnded(ctx, s)
@@ -274,8 +274,8 @@ func (s *Session) groups() (groups []*Group) {
 	return groups
 }
 
-// endSessionLocked ends a session locally in all groups. No later effect can revive it. The cluster is notified, so
-// that waiters get the locks without delay. The caller must hold Env.Mu.
+// endSessionLocked ends a session locally in all groups. No later effect (result from the state machine) can revive it.
+// The cluster is notified, so that waiters get the locks without delay. The caller must hold Env.Mu.
 func (m *Manager) endSessionLocked(s *Session, cause error) {
 	if s.state == sessionEnded {
 		return
@@ -412,8 +412,8 @@ type groupSession struct {
 }
 
 // endCommand returns the command that ends the session in the group. A session that was lost, in this group or another,
-// is evicted rather than closed: its holders had no chance to finish, so their lock delays must apply. The same holds
-// for a remote session.
+// is evicted rather than closed: its holders had no chance to finish, so their lock delays (the time for which a lost
+// lock stays unavailable) must apply. The same holds for a remote session.
 //
 // A session that the group has not confirmed is always closed. It may be missing from the log, since a retransmission
 // omits an abandoned Open, and an eviction would then produce no effect. No lock of that group was handed to a caller.

@@ -15,8 +15,10 @@ import (
 // CloseSessions closes every session, and waits until the cluster has ended them or has lost its quorum.
 //
 // awaitQuorumLoss returns true once the quorum is lost, and false if its ctx ends first. Its argument expired reports
-// whether the sessions have expired in the meantime. leaveTier, if not nil, leaves the fast tier. It runs after the
-// application's sessions are closed and before those that own slots are, so a slow slot delays no strict lock.
+// whether the sessions have expired in the meantime. leaveTier, if not nil, leaves the fast tier, whose slots
+// (partitions of the lock names) are each served from one replica's memory. It runs after the application's sessions
+// are closed, so a slow slot delays no lock of the strict (Raft-replicated) tier. The sessions that own slots are
+// closed last.
 func (m *Manager) CloseSessions(
 	ctx context.Context, awaitQuorumLoss func(ctx context.Context, expired func() bool) bool, leaveTier func(context.Context) error,
 ) (quorumLost bool, err error) {
@@ -65,7 +67,7 @@ func (m *Manager) drainLocked(cause error, match func(*Session) bool) {
 	}
 }
 
-// WarnQuorumLost logs that CloseSessions has given up on the strict tier.
+// WarnQuorumLost logs that CloseSessions could not free the strict tier's locks.
 func (m *Manager) WarnQuorumLost() {
 	m.Log.Warn("shutdown: no majority is left to free the locks of this node: " +
 		"they are free once replicas run again, at the latest after the TTL")
@@ -74,7 +76,8 @@ func (m *Manager) WarnQuorumLost() {
 var errQuorumLost = errors.New("quorumlock: no majority is left")
 
 // expiredInCluster reports whether a running cluster would have expired all the given sessions by now, because no
-// renewal was acknowledged for longer than their TTL. It returns false if the cluster has already ended them all.
+// renewal was acknowledged for longer than their TTL. If a group has never acknowledged a renewal, the time counts from
+// start. It returns false if the cluster has already ended all the sessions.
 func (m *Manager) expiredInCluster(open []*Session, start time.Duration) bool {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()

@@ -10,33 +10,40 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// This file is the leasePolicy of a SlotManager. The owner of a slot of the fast tier holds the slot under a lease of its
-// own, and each acknowledgement says how much of that is left. The client's local lease is chained to it: it ends first,
-// so the client has stopped before the next owner can grant anything. The argument is in docs/design/fast-tier.md.
+// This file is the leasePolicy of a SlotManager. A slot is a partition of the fast tier's lock names, which one
+// replica, its owner, serves from memory. The owner holds the slot under a lease of its own, and says how much of it is
+// left when it acknowledges a renewal. The client's local lease (the time for which it may use its locks) is chained to
+// the owner's: it ends first, so the client has stopped before the next owner can grant anything. The argument is in
+// docs/design/fast-tier.md.
 
 // A chainedLease holds what a SlotManager knows about the owner's lease and about its own last renewal.
 type chainedLease struct {
-	limit time.Duration // how long the owner's lease certainly lasts, from the last acknowledged renewal
+	ownerRemaining time.Duration // how long the owner's lease certainly lasts, from the last acknowledged renewal
 
 	// When a batch last carried a renewal. The wall clock is slow to read, so batches in between extrapolate it.
-	stampedAge  time.Duration // by Env.Age
-	stampedWall int64         // in Unix milliseconds
+	renewalAge       time.Duration // time since the node was opened (Env.Age)
+	renewalUnixMilli int64         // in Unix milliseconds
 }
 
+// durationLocked returns the length of the local lease: the usual 0.7 TTL (sessions.Trust), but no more than the
+// owner's remaining lease.
 func (m *SlotManager) durationLocked(ttl time.Duration) time.Duration {
-	return min(sessions.Trust(ttl), m.lease.limit)
+	return min(sessions.Trust(ttl), m.lease.ownerRemaining)
 }
 
-// renewalTTLLocked treats the owner's limit as the local lease of a session with a shorter TTL.
+// renewalTTLLocked returns the TTL that sets the renewal interval, which must also suit the owner's remaining lease. A
+// lease is 4/5 of its TTL (sessions.Lease), so 5/4 converts the remaining lease to a TTL.
 func (m *SlotManager) renewalTTLLocked(shortest time.Duration) time.Duration {
-	if m.lease.limit > 0 {
-		return min(shortest, m.lease.limit*5/4)
+	if m.lease.ownerRemaining > 0 {
+		return min(shortest, m.lease.ownerRemaining*5/4)
 	}
 	return shortest
 }
 
-// stampLocked ends dormancy. Batches to a slot are so frequent that only some carry a renewal.
-func (m *SlotManager) stampLocked(g *Group, b *batch) (renewal uint64, at int64) {
+// prepareBatchLocked returns the number of the renewal that a batch carries, or 0, and the wall clock in Unix
+// milliseconds. Batches to a slot are so frequent that only some carry a renewal: one per eighth of the owner's
+// remaining lease. It also wakes a dormant client (one that has paused its renewals while idle).
+func (m *SlotManager) prepareBatchLocked(g *Group, b *batch) (renewal uint64, at int64) {
 	m.wakeLocked()
 	for i := range b.commands {
 		if c := &b.commands[i]; c.Op == wire.Acquire { // an owner in this process skips the decoder, which sets this
@@ -44,26 +51,28 @@ func (m *SlotManager) stampLocked(g *Group, b *batch) (renewal uint64, at int64)
 		}
 	}
 	l := &m.lease
-	if b.createdAt-l.stampedAge >= l.limit/8 || l.stampedWall == 0 || m.dormancy.needsRenewal {
-		l.stampedAge, l.stampedWall, renewal = b.createdAt, m.Clock.Now().UnixMilli(), g.nextRenewalLocked()
+	if b.createdAt-l.renewalAge >= l.ownerRemaining/8 || l.renewalUnixMilli == 0 || m.dormancy.needsRenewal {
+		l.renewalAge, l.renewalUnixMilli, renewal = b.createdAt, m.Clock.Now().UnixMilli(), g.nextRenewalLocked()
 	}
-	return renewal, l.stampedWall + int64((b.createdAt-l.stampedAge)/time.Millisecond)
+	return renewal, l.renewalUnixMilli + int64((b.createdAt-l.renewalAge)/time.Millisecond)
 }
 
-func (m *SlotManager) renewedLocked(g *Group, limit time.Duration) {
-	m.lease.limit = DiscountDrift(limit)
+// renewedLocked records the owner's remaining lease, less a margin for clock drift, and extends the local leases.
+func (m *SlotManager) renewedLocked(g *Group, ownerRemaining time.Duration) {
+	m.lease.ownerRemaining = DiscountDrift(ownerRemaining)
 	g.extendAllLocked()
 	m.resumeSessionsLocked()
 }
 
-// restoredLocked ignores the renewal, since a snapshot has no limit for it. The owner acknowledges it in a notice.
-func (m *SlotManager) restoredLocked(*Group, uint64) {}
+// snapshotRenewalLocked ignores the renewal, since a snapshot does not say how much of the owner's lease is left. The
+// owner acknowledges the renewal separately.
+func (m *SlotManager) snapshotRenewalLocked(*Group, uint64) {}
 
-// jeopardyLocked logs nothing, since a chained lease shrinks in many small steps.
+// jeopardyLocked does not log that half of a local lease has passed, since a chained lease shrinks in many small steps.
 func (m *SlotManager) jeopardyLocked(*Session, time.Time) {}
 
 func (m *SlotManager) expiryCauseLocked() error {
-	if m.lease.limit > m.ElectionTimeout { // otherwise the owner has reported that it was about to lose the slot
+	if m.lease.ownerRemaining > m.ElectionTimeout { // otherwise the owner has reported that it was about to lose the slot
 		return ownerLost{}
 	}
 	return m.LastOutage()

@@ -12,14 +12,15 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A SlotManager is the session manager of a process in one slot of the fast tier. A slot is a partition of the fast names,
-// which one replica owns and serves from memory.
+// A SlotManager is the session manager of a process in one slot of the fast tier. A slot is a partition of the fast
+// tier's lock names, which one replica owns and serves from memory.
 //
 // Each session here is the child of a session in the parent manager, and ends with it. The SlotManager is its own
-// leasePolicy: a local lease never outlasts the owner's (slot_lease.go), and an idle manager stops renewing (dormancy.go).
+// leasePolicy: a session's lease never outlasts the owner's lease on the slot (slot_lease.go), and an idle manager
+// becomes dormant, which stops its renewals (dormancy.go).
 type SlotManager struct {
 	*RemoteManager
-	parent *Manager // the process's manager in the strict tier
+	parent *Manager // the process's manager in the strict (Raft-replicated) tier
 	group  *Group   // the only one
 	link   SlotLink
 	host   func() (sessions.ID, bool) // see SlotConfig.Host
@@ -29,20 +30,20 @@ type SlotManager struct {
 	dormancy dormancy
 }
 
-// A SlotLink is the Backend of a SlotManager.
+// A SlotLink is the Backend of a SlotManager: its link (connection) to the slot's owner.
 type SlotLink interface {
 	Link
-	// AllowsDormancy reports whether the link is up and idle, and its owner tolerates a pause in renewals. The caller holds
-	// Env.Mu.
+	// AllowsDormancy reports whether the link is up and idle, and the slot's owner tolerates a pause in renewals. The
+	// caller holds Env.Mu.
 	AllowsDormancy() bool
 }
 
 // A SlotConfig has the parameters of a SlotManager.
 type SlotConfig struct {
-	Slot       int
-	ProcessTTL time.Duration // see NewRemote
-	// Host returns the incarnation of the replica in this process, or false if none should be reported to the slot's
-	// owner. The owner ends the client's sessions when that incarnation ends.
+	Slot       int           // slot number
+	ProcessTTL time.Duration // the owner forgets the client if it is not renewed for so long
+	// Host returns the incarnation (current run) of the replica in this process, or false if none should be reported to
+	// the slot's owner. The owner ends the client's sessions when that incarnation ends.
 	Host func() (sessions.ID, bool)
 }
 
@@ -58,8 +59,8 @@ func NewSlot(e *proc.Env, parent *Manager, cfg SlotConfig, l SlotLink) *SlotMana
 	return m
 }
 
-// Route implements Router. A session that the program got from a fast hold may ask for any name, so the request goes
-// through the parent.
+// Route implements Router. The application can get a child session from Hold.Session and acquire any name with it, so
+// the request goes through the parent.
 func (m *SlotManager) Route(ctx context.Context, s *Session, r AcquireArgs, wait bool) (*Hold, error) {
 	if err := s.Err(); err != nil && err != errs.ErrRetired {
 		return nil, r.RejectionError(err)
@@ -94,9 +95,9 @@ func (m *SlotManager) LastOutage() error {
 	return m.Manager.LastOutage()
 }
 
-// ParentSession returns the session on whose behalf a fast name is acquired, given the caller's, which is nil for the
-// node's default session. It returns nil if each slot uses a default session of its own. With per-session quotas they
-// cannot, since one session must count both tiers.
+// ParentSession returns the session on whose behalf a fast-tier lock is acquired. That is normally s, and a nil result
+// makes each slot use a default session of its own. With per-session quotas, one session must count both tiers, so a
+// nil s yields the node's default session.
 func (m *Manager) ParentSession(ctx context.Context, s *Session) (*Session, error) {
 	if s == nil && m.quotas.PerSession() {
 		return m.ensureDefaultSession(ctx)
@@ -104,8 +105,8 @@ func (m *Manager) ParentSession(ctx context.Context, s *Session) (*Session, erro
 	return s, nil
 }
 
-// HasChildOf reports whether an acquire for a session of the parent, or for its default session if that is nil, finds an
-// open session in the slot.
+// HasChildOf reports whether the slot already has an open session for an acquire by s. s is a session of the parent, or
+// nil for the default session.
 func (m *SlotManager) HasChildOf(s *Session) bool {
 	if s == nil && !m.quotas.PerSession() { // see ParentSession
 		return m.HasSession(nil)
@@ -178,7 +179,7 @@ func (s *Session) followParent() {
 }
 
 // openingLocked implements leasePolicy. It tells the owner which replica hosts this client. That is repeated for each
-// session, since the slot may have a new table, or the client a new number.
+// session, since the slot may have a new lock table, or the client a new ID.
 func (m *SlotManager) openingLocked(g *Group) {
 	if host, ok := m.host(); ok {
 		g.proposer.enqueueUrgent(wire.Command{Op: wire.Bind, Extras: &wire.Extras{Target: host}})
@@ -192,8 +193,8 @@ func (m *SlotManager) Bind() {
 	m.openingLocked(m.group)
 }
 
-// Retire ends all sessions and refuses new ones, and reports whether it did. It does nothing if there is a lock request, or
-// if busy, which is called with Env.Mu held, returns true.
+// Retire takes an idle manager out of use: it ends all sessions and refuses new ones. It reports whether it did. It
+// does nothing if there is a lock request, or if busy, which is called with Env.Mu held, returns true.
 func (m *SlotManager) Retire(busy func() bool) bool {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
@@ -215,5 +216,5 @@ func (m *SlotManager) Retired() bool {
 func (m *SlotManager) LastRequestSeq() uint64 {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
-	return m.lastHold
+	return m.lastRequestSeq
 }

@@ -9,9 +9,11 @@ import (
 )
 
 const (
-	// renewalWaits is how often a process typically waits for a CPU between sending a renewal and seeing it applied.
-	renewalWaits = 4
-	// A scheduling delay of at least 1/starvationDivisor of the local lease counts as the cause of a session's loss.
+	// cpuWaitsPerRenewal is how many times a process typically waits for a CPU between sending a renewal and seeing it
+	// applied.
+	cpuWaitsPerRenewal = 4
+	// A scheduling delay of at least 1/starvationDivisor of the local lease (the time for which a process may use its
+	// locks without a renewal) counts as the cause of a session's loss.
 	starvationDivisor = 20
 )
 
@@ -19,19 +21,20 @@ const (
 // later, so it sends them earlier.
 func (m *Manager) renewInterval(ttl time.Duration) time.Duration {
 	every := sessions.RenewEvery(ttl)
-	return max(every-m.Scheduling.Slack(renewalWaits), every/4)
+	return max(every-m.Scheduling.Slack(cpuWaitsPerRenewal), every/4)
 }
 
-// explainStarvation adds CPU starvation, if there was any, to the reason why a local lease of the given length expired.
-// A badly starved process receives no message in time, so its view of the quorum is left out of the text.
-func (m *Manager) explainStarvation(why error, lease time.Duration) error {
+// explainStarvation returns the error for an expired local lease of the given length: cause, with CPU starvation added
+// if there was any. A badly starved process receives no message in time, so its view of the quorum is left out of the
+// text.
+func (m *Manager) explainStarvation(cause error, lease time.Duration) error {
 	if worst := m.Scheduling.MaxDelay(); worst >= max(lease/starvationDivisor, proc.StarvationThreshold) {
-		return starvedError{worst, why}
+		return starvedError{worst, cause}
 	}
 	if delay := m.Scheduling.Starved(); delay > 0 {
-		return fmt.Errorf("%w; this process was also starved of CPU: its goroutines waited %v to run", why, proc.RoundDelay(delay))
+		return fmt.Errorf("%w; this process was also starved of CPU: its goroutines waited %v to run", cause, proc.RoundDelay(delay))
 	}
-	return why
+	return cause
 }
 
 // A starvedError blames CPU starvation. It wraps the error that would otherwise have been reported.

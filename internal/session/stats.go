@@ -23,7 +23,7 @@ type stats struct {
 	busiest   topk.Counter
 }
 
-// recordEntry reads the clock once for all effects of a log entry.
+// recordEntry records when a log entry arrived, so that the clock is read once for all its effects (results).
 func (s *stats) recordEntry() {
 	if s != nil {
 		s.entryTime = s.manager.Age()
@@ -43,21 +43,21 @@ func (s *stats) recordAcquire(r *AcquireArgs) {
 	}
 }
 
-// recordQueued must be called before a request enters the lock's queue.
+// recordQueued counts a waiter. It must be called before the request enters the lock's queue.
 func (s *stats) recordQueued(req *lockRequest) {
 	if s != nil && !req.inQueue() {
 		s.Waiting++
 	}
 }
 
-// recordDequeued must be called before a request leaves the lock's queue.
+// recordDequeued stops counting a waiter. It must be called before the request leaves the lock's queue.
 func (s *stats) recordDequeued(req *lockRequest) {
 	if s != nil && req.inQueue() {
 		s.Waiting--
 	}
 }
 
-// recordGrant must be called before the acquiring caller is woken.
+// recordGrant counts a grant and records its wait time. It must be called before the acquiring caller is woken.
 func (s *stats) recordGrant(req *lockRequest) {
 	if s == nil {
 		return
@@ -69,7 +69,7 @@ func (s *stats) recordGrant(req *lockRequest) {
 	req.statsTime = s.entryTime
 }
 
-// recordDone must be called before a request is removed.
+// recordDone records how long a lock was held. It must be called before the request is removed.
 func (s *stats) recordDone(req *lockRequest) {
 	if s == nil {
 		return
@@ -123,8 +123,8 @@ func (s *stats) recordSessionEnd(cause lockfsm.Cause) {
 	}
 }
 
-func (s *stats) recordLeader(previous, now uint64) {
-	if s != nil && now != 0 && now != previous {
+func (s *stats) recordLeader(previous, current uint64) {
+	if s != nil && current != 0 && current != previous {
 		s.LeaderChanges++
 	}
 }
@@ -152,6 +152,7 @@ func (m *Manager) Stats() locktype.Stats {
 	s := m.stats.Stats
 	s.Refusals, s.Lost = maps.Clone(s.Refusals), maps.Clone(s.Lost)
 	s.Applies = applies
+	// A lingering lock stays cached in this process after its release. A regrant is a grant from that cache.
 	s.Lingering, s.Regrants = m.cache.n, m.cache.regrantsLocked()-m.cache.regrantsBeforeStats
 	s.Grants += s.Regrants
 	for _, g := range m.groups {
@@ -242,7 +243,7 @@ func (m *Manager) CountBrokenLink() {
 	}
 }
 
-// CountSync records the duration of a log sync. The log's writer blocks on this call.
+// CountSync records the duration of a log sync. It runs on the goroutine that writes the log, so it must be quick.
 func (m *Manager) CountSync(d time.Duration) {
 	if m.statsEnabled.Load() {
 		m.Mu.Lock()

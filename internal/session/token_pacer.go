@@ -15,8 +15,8 @@ import (
 // clock plus TokenLead, and a new cluster waits for TokenLead before it takes its first token from the clock. The
 // argument is in docs/design/tokens-and-backup.md, "The counter and the clock".
 const (
-	// TokenLead covers TokenSlack, the tokens that a slot's owner reserves beyond its last grant, and a margin for
-	// grants in flight.
+	// TokenLead covers TokenSlack, the tokens that the owner of a fast-tier slot (a partition served from memory)
+	// reserves beyond its last grant, and a margin for grants in flight.
 	TokenLead = 100 * time.Millisecond
 	// TokenSlack is how far a token may be ahead of the clock before its process slows down.
 	TokenSlack = 50 * time.Millisecond
@@ -38,7 +38,7 @@ func TokensIn(d time.Duration) fencing.Token { return fencing.Token(d / time.Mic
 type tokenPacer struct {
 	clk            clock.Clock
 	checkedThrough atomic.Uint64 // tokens up to this one need no clock check
-	earlyBlockEnd  atomic.Uint64 // last token of the latest cached lock's block that was too far ahead
+	aheadBlockEnd  atomic.Uint64 // last token of the most recent block that admitLinger rejected
 }
 
 // delayFor returns the time until a token is within TokenSlack of the clock, or 0 if it is beyond TokenHorizon.
@@ -58,20 +58,21 @@ func (p *tokenPacer) delayFor(token fencing.Token) time.Duration {
 	return 0
 }
 
-// admitLinger reports whether the token block granted for a cached (lingering) lock may be used now. If not, mayLinger
-// returns false until the clock has caught up.
+// admitLinger reports whether the block of tokens that starts at first may be used now. Such a block comes with a
+// lingering lock, which this process caches and grants to its own callers repeatedly. If not, mayLinger returns false
+// until the clock has caught up.
 func (p *tokenPacer) admitLinger(first fencing.Token) bool {
 	last := first + wire.LingerBlock - 1
 	if p.delayFor(last) == 0 {
 		return true
 	}
-	p.earlyBlockEnd.Store(uint64(last))
+	p.aheadBlockEnd.Store(uint64(last))
 	return false
 }
 
 // mayLinger reports whether a request may use the Linger option. A lingering hold that is lost advances the counter by
 // a whole block, even if its caller never saw the grant.
-func (p *tokenPacer) mayLinger() bool { return p.delayFor(fencing.Token(p.earlyBlockEnd.Load())) == 0 }
+func (p *tokenPacer) mayLinger() bool { return p.delayFor(fencing.Token(p.aheadBlockEnd.Load())) == 0 }
 
 // paceGrant delays the caller of a hold whose token is too far ahead of the clock. The hold is renewed meanwhile, like
 // any other.

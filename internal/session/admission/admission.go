@@ -1,10 +1,11 @@
 // Package admission implements client-side admission control. It holds back a client's acquires while the cluster is
 // overloaded, and keeps the waiting acquires in arrival order.
 //
-// A client has one lane for each slot of the fast tier and one for the strict tier, and each lane can have a batch in
-// flight. With a thousand clients this builds queues of several seconds, which make every call more expensive and delay
-// session renewals. Congested lanes therefore take turns, so that only one of them sends at a time. Waiting calls cost
-// the cluster nothing, and later share a batch. See docs/design/clients.md.
+// A client has one lane for each slot (partition) of the in-memory fast tier and one for the Raft-replicated strict
+// tier, and each lane can have a batch of commands in flight. With a thousand clients this builds queues of several
+// seconds, which make every call more expensive and delay session renewals. Congested lanes therefore take turns, so
+// that only one of them sends at a time. Waiting calls cost the cluster nothing, and later share a batch. See
+// docs/design/clients.md.
 package admission
 
 import (
@@ -119,13 +120,13 @@ func (g *Gate) queueIndexLocked(l *lane) int {
 // rejects only while the congestion is current and sustained, because earlier batches may have been slowed by an
 // election or a failover that has since completed. The caller must hold g.mu.
 func (g *Gate) checkDeadlineLocked(l *lane, deadline time.Time) error {
-	now, election := g.env.Age(), g.env.ElectionTimeout
-	if g.current == nil || deadline.IsZero() || !l.tier.sustained(election) || now-g.busySince < election/congestionDivisor {
+	now, electionTimeout := g.env.Age(), g.env.ElectionTimeout
+	if g.current == nil || deadline.IsZero() || !l.tier.sustained(electionTimeout) || now-g.busySince < electionTimeout/congestionDivisor {
 		return nil
 	}
-	need := max(g.current.lane.expectedRTT(election)-(now-g.current.start), 0) + l.averageRTT()
+	need := max(g.current.lane.expectedRTT(electionTimeout)-(now-g.current.start), 0) + l.averageRTT()
 	for _, t := range g.waiting[:g.queueIndexLocked(l)] {
-		need += t.lane.expectedRTT(election)
+		need += t.lane.expectedRTT(electionTimeout)
 	}
 	if left := time.Until(deadline); need > left {
 		return fmt.Errorf("%w: the cluster is overloaded: an answer would take %v, and ctx has %v left",

@@ -13,16 +13,17 @@ const congestionDivisor = 20
 // Such a gap means an outage or an idle application.
 const staleElections = 4
 
-// A lane is a client's path to the strict tier or to one slot of the fast tier. Each lane has its own baseline RTT,
-// because a slow disk or a distant slot owner slows one lane without any overload. Changes require Gate.mu.
+// A lane is a client's path to the strict (Raft-replicated) tier or to one slot (partition) of the in-memory fast tier.
+// Each lane has its own baseline RTT, because a slow disk or a distant slot owner slows one lane without any overload.
+// Changes require Gate.mu.
 type lane struct {
 	tier        *congestion
 	minRTT      time.Duration // baseline: the lowest recent RTT
 	hasBaseline bool          // whether minRTT has been set
 }
 
-// congestion tracks the excess of a tier's RTTs over the baselines of its lanes. All slots share one, because a client
-// calls each slot too rarely to detect an overload in time.
+// congestion tracks the excess of a tier's RTTs over the baselines of its lanes. All slots share one congestion value,
+// because a client calls each slot too rarely to detect an overload in time.
 type congestion struct {
 	active     atomic.Bool   // whether the tier is congested
 	last       time.Duration // the latest excess
@@ -30,14 +31,14 @@ type congestion struct {
 	observedAt time.Duration // time of the latest sample, in terms of Env.Age
 }
 
-// observe records an RTT sample and updates the tier's congestion state. election is the election timeout.
-func (l *lane) observe(now, rtt, election time.Duration) {
+// observe records an RTT sample and updates the tier's congestion state.
+func (l *lane) observe(now, rtt, electionTimeout time.Duration) {
 	if !l.hasBaseline {
 		l.minRTT, l.hasBaseline = rtt, true
 		return
 	}
-	l.minRTT = min(l.minRTT+l.minRTT/1024, rtt)
-	c, excess, threshold := l.tier, rtt-l.minRTT, election/congestionDivisor
+	l.minRTT = min(l.minRTT+l.minRTT/1024, rtt) // creeps up, so that an old minimum is forgotten
+	c, excess, threshold := l.tier, rtt-l.minRTT, electionTimeout/congestionDivisor
 	if c.active.Load() { // a single fast response does not end an overload
 		c.average += (min(excess, 2*c.average) - c.average) / 4
 		threshold /= 2
@@ -54,15 +55,15 @@ func (l *lane) congested() bool { return l.tier.active.Load() }
 func (l *lane) averageRTT() time.Duration { return l.minRTT + l.tier.average }
 
 // expectedRTT predicts the duration of the next round trip.
-func (l *lane) expectedRTT(election time.Duration) time.Duration {
-	if l.tier.sustained(election) {
+func (l *lane) expectedRTT(electionTimeout time.Duration) time.Duration {
+	if l.tier.sustained(electionTimeout) {
 		return l.averageRTT()
 	}
 	return l.minRTT + min(l.tier.last, l.tier.average)
 }
 
-func (c *congestion) stale(now, election time.Duration) bool {
-	return now-c.observedAt > staleElections*election
+func (c *congestion) stale(now, electionTimeout time.Duration) bool {
+	return now-c.observedAt > staleElections*electionTimeout
 }
 
 func (c *congestion) reset() {
@@ -71,6 +72,6 @@ func (c *congestion) reset() {
 }
 
 // sustained reports whether both the latest and the average excess indicate congestion.
-func (c *congestion) sustained(election time.Duration) bool {
-	return min(c.last, c.average) >= election/congestionDivisor
+func (c *congestion) sustained(electionTimeout time.Duration) bool {
+	return min(c.last, c.average) >= electionTimeout/congestionDivisor
 }

@@ -5,9 +5,10 @@ import (
 	"sync/atomic"
 )
 
-// A Ticket represents an acquire that may have to wait before it is enqueued for sending: for its lane's turn, a
-// session or a connection. Goroutines wake in any order, so the ticket also records the call's position among the calls
-// for the same lock name. The methods accept a nil receiver and must be called from a single goroutine.
+// A Ticket represents an acquire that may have to wait before it is enqueued for sending: for a session, a connection,
+// or its turn on a congested lane (path to the cluster). Goroutines wake in any order, so the ticket also records the
+// call's position among the calls for the same lock name. The methods accept a nil receiver and must be called from a
+// single goroutine.
 type Ticket struct {
 	gate    *Gate
 	name    string

@@ -18,8 +18,8 @@ type LiveSession struct {
 	Names, Waiting []string
 }
 
-// ProbeRecount recomputes the usage from all sessions and compares it with the counters of q. It describes the first
-// quota that is miscounted or exceeded, or returns "" if there is none.
+// ProbeRecount describes the first quota that is miscounted or exceeded, or returns "" if there is none. It recomputes
+// the usage from all sessions and compares it with the counters of q.
 func ProbeRecount(q *Set, all []LiveSession) string {
 	if q == nil {
 		return ""

@@ -18,8 +18,8 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// A Set enforces the quotas of one tenant, or those of a node including its fast-tier clients. A nil Set imposes no
-// limits.
+// A Set enforces the quotas of one tenant (a remote caller), or those of a node's own calls in both lock tiers. A nil
+// Set imposes no limits.
 //
 // A lock request is counted from Admit until Release, that is, for as long as the cluster may hold state for it.
 type Set struct {
@@ -134,7 +134,7 @@ func (q *Set) match(account Account, longest int, names []string) []ruleMatch {
 // or the request has several names. Rules are immutable, so callers call it before they acquire Env.Mu, which keeps the
 // cache miss on name out of the critical section.
 func (q *Set) RuleOf(name string, names []string) uint16 {
-	if q == nil || len(names) > 1 || strings.HasPrefix(name, shard.SlotPrefix) { // slot locks are internal and exempt
+	if q == nil || len(names) > 1 || strings.HasPrefix(name, shard.SlotPrefix) { // the library's own locks are exempt
 		return 0
 	}
 	return uint16(q.longestMatch(name) + 1)
@@ -265,8 +265,8 @@ func (r *quotaRule) newUsage() (u usage) {
 	return u
 }
 
-// prefetch returns the number of tokens taken from the rate limiter in advance, so that at high rates most acquires
-// need not read the clock. The limiter's burst is reduced by the same number, so the configured burst is never
+// prefetch returns the number of rate tokens taken from the rate limiter in advance, so that at high rates most
+// acquires need not read the clock. The limiter's burst is reduced by the same number, so the configured burst is never
 // exceeded.
 func (r *quotaRule) prefetch() int { return min(r.burst()/128, 64) }
 
