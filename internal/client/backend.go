@@ -37,9 +37,9 @@ func (c *Conn) Push(group int, e wire.Entry) {
 
 // A pushedBatch records the last batch that Push sent to a group.
 type pushedBatch struct {
-	out    *outbox // the outbox that the batch was sent through
+	out    *outbox // the send queue that the batch went through
 	number uint64  // the batch number
-	offset uint64  // the outbox's offset before the batch was sent
+	offset uint64  // bytes sent through out before the batch
 }
 
 // ackPushed records a pushed batch and acknowledges the outbox up to the start of the previous one. A batch is pushed
@@ -79,9 +79,9 @@ func (c *Conn) Leader(group int) (replica, term uint64) {
 // NoQuorum implements session.Backend. It returns the error that describes the current outage, or ErrNoQuorum.
 func (c *Conn) NoQuorum() error { return c.inbox.LastOutage() }
 
-// Reconnected implements session.Backend. It reports whether the link has changed since the given lease clock time. A
-// client renews on every new link because that link may be short-lived too, as during a rolling restart or while there
-// is no leader.
+// Reconnected implements session.Backend. It reports whether the link has changed since the given Env.LeaseClock time.
+// A client renews on every new link because that link may be short-lived too, as during a rolling restart or while
+// there is no leader.
 func (c *Conn) Reconnected(since time.Duration) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -94,14 +94,14 @@ func (c *Conn) Holds(ctx context.Context, req session.RequestRef) (bool, error) 
 	return slices.ContainsFunc(info.Holders, func(x locktype.Holder) bool { return x.Session == req.Session && x.Hold == req.Seq }), err
 }
 
-// Blocker implements session.Backend. The error names only the lock, because a client learns of other holders only from
-// the notices for its own lock requests.
+// Blocker implements session.Backend. It returns the error for a request that waits behind other holders. The error
+// names only the lock, because a client learns of holders only from the server's replies to its own lock requests.
 func (c *Conn) Blocker(req session.RequestRef) *locktype.HeldError {
 	return &locktype.HeldError{Name: req.Name}
 }
 
-// LastTick implements session.Backend. It fetches the job's last tick on a best-effort basis, in one attempt, because
-// the outcome of the tick claim is already known.
+// LastTick implements session.Backend. It returns the job's last tick (scheduled run), or the zero value on failure.
+// One attempt is enough, because the caller already knows whether it won the tick.
 func (c *Conn) LastTick(ctx context.Context, job string) (info locktype.JobInfo) {
 	if resp, ok := c.queryOnce(ctx, protocol.Query{Kind: protocol.QueryTick, Name: job}); ok && !resp.Failed && resp.Err() == nil {
 		_ = json.Unmarshal(resp.Body, &info)

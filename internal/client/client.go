@@ -21,15 +21,16 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A Client connects a process without a replica to the cluster. It uses the strict tier through a link (connection) to
-// one replica at a time, and fails over to another. It also routes the links to the slots of the fast tier.
+// A Client connects a process without a replica to the cluster. It uses the strict (Raft) tier through a link
+// (connection) to one replica at a time, and fails over to another. It also routes the links to the slots (shards) of
+// the in-memory fast tier.
 type Client struct {
 	*Conn
 	Manager *session.RemoteManager
 
 	first           establishedLink   // the first link, for Start
 	tracker         *clusterTracker   // tracks the cluster that the client belongs to
-	onClusterChange func()            // see Start
+	onClusterChange func()            // called when the client switches to another cluster
 	release         func()            // unlocks the identity of a resumable client; may be nil
 	meter           link.Meter        // counts the bytes sent and received
 	slowSwitch      slowReplicaSwitch // moves the client off a slow replica
@@ -44,7 +45,7 @@ type Client struct {
 type Config struct {
 	Process    proc.Config
 	Quotas     []locktype.Quota
-	OnJeopardy func(s *session.Session, until time.Time)
+	OnJeopardy func(s *session.Session, until time.Time) // called when a session is at risk of expiring
 }
 
 // Connect returns a client once a replica has accepted its handshake. The caller must then call Start.
@@ -77,8 +78,8 @@ func Connect(ctx context.Context, cfg Config, route link.Route) (*Client, error)
 }
 
 // Start runs the client, which reconnects whenever its link breaks. For a resumable client, Start blocks until the
-// previous incarnation can no longer be using its locks. onClusterChange is called when the client switches to another
-// cluster. If Start fails, the client is closed.
+// previous incarnation (the last process with this identity) can no longer be using its locks. onClusterChange is
+// called when the client switches to another cluster. If Start fails, the client is closed.
 func (c *Client) Start(ctx context.Context, onClusterChange func()) error {
 	c.onClusterChange = onClusterChange
 	c.start(c.first)
@@ -92,7 +93,7 @@ func (c *Client) Start(ctx context.Context, onClusterChange func()) error {
 	return nil
 }
 
-// Resumable reports whether the client keeps its identity for its next incarnation.
+// Resumable reports whether a later process can take over the client's identity and sessions.
 func (c *Client) Resumable() bool { return c.hello.ResumeNonce != 0 }
 
 // reconnect implements role.
@@ -150,8 +151,8 @@ func (c *Client) verifyNext(_ link.Stream, w *protocol.Welcome) error {
 	return err
 }
 
-// multiplex wraps a new link in an outbox and, if its replica supports multiplexing, makes it available for links to
-// slots.
+// multiplex wraps a new link in an outbox (a send queue) and, if its replica supports multiplexing, makes it available
+// for links to slots.
 func (c *Client) multiplex(l establishedLink) establishedLink {
 	out, w := newOutbox(c.meter.Stream(l.stream)), &l.welcome
 	c.canMultiplex.Store(w.Streams)
@@ -253,7 +254,8 @@ func (c *Client) Release() error {
 	return nil
 }
 
-// Shutdown closes the sessions, and then the client. leaveTier is as in session.Manager.CloseSessions.
+// Shutdown closes the sessions, and then the client. leaveTier, if not nil, leaves the fast tier; see
+// session.Manager.CloseSessions.
 func (c *Client) Shutdown(ctx context.Context, leaveTier func(context.Context) error) error {
 	quorumLost, err := c.closeSessions(ctx, leaveTier)
 	if quorumLost {
@@ -262,8 +264,8 @@ func (c *Client) Shutdown(ctx context.Context, leaveTier func(context.Context) e
 	return errors.Join(err, c.Manager.Close())
 }
 
-// errDetached replaces ErrTakenOver after the client has asked to detach. Detaching starts an empty incarnation, so a
-// replica cannot distinguish it from a takeover.
+// errDetached replaces ErrTakenOver after the client has asked to detach. Detaching starts an incarnation that no
+// process uses, so a replica cannot distinguish it from a takeover.
 var errDetached = fmt.Errorf("%w", errs.ErrClosed)
 
 // Detach closes a resumable client, and leaves its sessions in the cluster for the next incarnation.

@@ -18,7 +18,8 @@ import (
 const (
 	// assumedAddresses is the number of addresses to assume if the client's route does not report it.
 	assumedAddresses = 8
-	// minProbeWindow is the minimum size of the probe window, because one address may lead to any of several replicas.
+	// minProbeWindow is the minimum number of connection attempts to remember, because one address may lead to any of
+	// several replicas.
 	minProbeWindow = 8
 )
 
@@ -29,18 +30,18 @@ var errForeign = errors.New("replica is of another cluster")
 // it.
 type clusterTracker struct {
 	route     link.Route
-	persist   func([]byte) error  // persists the cluster with a resumable client's identity; may be nil
+	persist   func([]byte) error  // persists the cluster with the identity of a client that a later process can resume; may be nil
 	persisted protocol.ClusterRef // the cluster that was last persisted
 	binding   atomic.Pointer[clusterBinding]
 
-	lastRenewal time.Duration // lease clock time of the last renewal, as of the latest attempt
+	lastRenewal time.Duration // Env.LeaseClock time of the last renewal, as of the latest attempt
 	probes      []probeResult // results of the most recent attempts since lastRenewal
 	warned      bool          // whether a foreign cluster was logged since the last link
 }
 
 // A clusterBinding is a client's membership in one cluster. It is immutable once published.
 type clusterBinding struct {
-	cluster    protocol.ClusterRef // zero before the first welcome, unless it is pinned or stored
+	cluster    protocol.ClusterRef // zero before the first welcome (handshake reply), unless configured or persisted
 	secret     []byte
 	generation int             // number of earlier bindings
 	ctx        context.Context // canceled when the client switches to another cluster
@@ -128,7 +129,7 @@ func (t *clusterTracker) replacedBy(w *protocol.Welcome) bool {
 	if !slices.Contains(t.probes[:len(t.probes)/2], probeResult{foreign: w.Cluster}) {
 		return false
 	}
-	if w.Parent != "" && w.Parent == t.binding.Load().cluster.ID { // a restore; a minority of the lost cluster may still respond
+	if w.Parent != "" && w.Parent == t.binding.Load().cluster.ID { // restored from a backup of the client's cluster, of which a minority may still respond
 		return true
 	}
 	responses := 0
@@ -140,7 +141,7 @@ func (t *clusterTracker) replacedBy(w *protocol.Welcome) bool {
 			responses++
 		}
 	}
-	return 2*responses > len(t.probes) // a matching name proves little, since most clusters use the default
+	return 2*responses > len(t.probes) // require a majority of the probes: most clusters have the default name, so a name proves little
 }
 
 // lastRenewal returns the send time of the last renewal that the cluster acknowledged.
@@ -151,7 +152,8 @@ func (c *Client) lastRenewal() (last time.Duration) {
 	return last
 }
 
-// hasLease reports whether the local lease of the client or of any of its sessions is still valid.
+// hasLease reports whether the local lease of the client or of any of its sessions is still valid. A local lease is the
+// time after a renewal for which locks may be used: sessions.Trust, or 0.7 TTL.
 func (c *Client) hasLease() bool {
 	return c.Manager.HasValidLease() || c.Manager.LeaseClock() < c.tracker.lastRenewal+sessions.Trust(c.hello.TTL)
 }
@@ -238,7 +240,7 @@ func (c *Client) recordCluster(cluster protocol.ClusterRef) {
 	}
 }
 
-// dialSlots dials the next address for use by the fast tier.
+// dialSlots dials the next address for a connection to the slots (shards) of the fast tier.
 func (t *clusterTracker) dialSlots(ctx context.Context) (link.Stream, error) {
 	if t.route.DialSlot != nil {
 		return t.route.DialSlot(ctx)

@@ -38,14 +38,14 @@ type Conn struct {
 
 	// Only the goroutine that connects and reads the links writes these fields.
 	hello     protocol.Hello
-	stateLost bool // the next link leads to a new cluster or slot table, which has none of the sessions
+	stateLost bool // the next link leads to a new cluster, or a new lock table of a fast-tier shard, without the sessions
 
 	// mu guards the fields below. It is acquired after Env.Mu.
 	mu            sync.Mutex
 	stream        atomic.Pointer[link.Stream]       // the current link, or nil; read without mu
 	replica       uint64                            // the replica at its other end
 	handshakeTime time.Duration                     // duration of its handshake
-	linkChangedAt time.Duration                     // lease clock time at which a link last started or ended
+	linkChangedAt time.Duration                     // Env.LeaseClock time at which a link last started or ended
 	pushed        []pushedBatch                     // last pushed batch, by group
 	lastQuery     uint64                            // number of the last query
 	pending       map[uint64]chan protocol.Response // response channels of the pending queries, by query number
@@ -65,7 +65,8 @@ type role interface {
 	logLevel(usual slog.Level) slog.Level
 }
 
-// An inbox is the part of a session manager that receives client snapshots and notices from the server.
+// An inbox is the part of a session manager that receives snapshots of the client's state, and notices (results of
+// applied entries), from the server.
 type inbox interface {
 	ApplySnapshot(group int, snapshot []byte) error
 	ApplyNotices(group int, notices []wire.Notice)
@@ -86,8 +87,9 @@ func newSecret() []byte {
 	return secret
 }
 
-// open establishes the first link and validates the options against the server's welcome. It returns the link and the
-// session manager's environment, which has the client number and the election timeout from the welcome.
+// open establishes the first link and validates the options against the server's welcome (its handshake reply). It
+// returns the link and the session manager's environment, which has the client number and the election timeout from the
+// welcome.
 func (c *Conn) open(ctx context.Context, cfg proc.Config, quotas []locktype.Quota, h handshake) (establishedLink, *proc.Env, error) {
 	if err := check.Context(ctx); err != nil {
 		return establishedLink{}, nil, err
@@ -150,8 +152,8 @@ func (c *Conn) reconnectLoop(l establishedLink) {
 	}
 }
 
-// serveLink makes l the current link and serves it until it ends. It first starts a new incarnation if the server no
-// longer knows the client by its old ID.
+// serveLink makes l the current link and serves it until it ends. It first starts a new incarnation (a new ID, without
+// the old sessions) if the server no longer knows the client by its old ID.
 func (c *Conn) serveLink(l establishedLink) error {
 	m := c.manager
 	defer l.stream.Close()
@@ -207,16 +209,16 @@ func (c *Conn) Current() link.Stream {
 	return nil
 }
 
-// sendOrClose sends a frame, and closes the link if that fails. It does not block, since a link is an outbox, a
-// multiplexed stream or a pipe.
+// sendOrClose sends a frame, and closes the link if that fails. It does not block, since every kind of link (outbox,
+// multiplexed stream or pipe) queues its frames.
 func sendOrClose(stream link.Stream, frame []byte) {
 	if stream.Send(frame) != nil {
 		stream.Close()
 	}
 }
 
-// closeSessions calls session.Manager.CloseSessions. A client does not know the voters, so it assumes that the quorum
-// is lost once its sessions have expired.
+// closeSessions closes all sessions, and reports whether it gave up because the quorum is lost. A client does not know
+// the voters, so it assumes that the quorum is lost once its sessions have expired.
 func (c *Conn) closeSessions(ctx context.Context, leaveTier func(context.Context) error) (quorumLost bool, err error) {
 	m := c.manager
 	return m.CloseSessions(ctx, func(ctx context.Context, expired func() bool) bool {

@@ -19,8 +19,8 @@ import (
 // pass over the addresses, and both come first in the next pass.
 const MaxFaultyAttempts = 3
 
-// The number of times that a client waits to be scheduled on a CPU during a handshake, and between receiving and
-// applying an acknowledgment.
+// handshakeWaits is the number of times that a client waits for a CPU during a handshake, and ackWaits is the number
+// between receiving and applying an acknowledgment.
 const handshakeWaits, ackWaits = 8, 2
 
 // A retryPolicy sets the timeouts and delays of the attempts to establish a link.
@@ -38,7 +38,7 @@ type retryPolicy interface {
 
 // firstConnectPolicy is the retryPolicy for the first link. No session is at stake, and a caller waits for the result.
 type firstConnectPolicy struct {
-	electionTimeout time.Duration // an assumed value, since the cluster's arrives only in the welcome
+	electionTimeout time.Duration // an assumed value, since the cluster's arrives only in the server's handshake reply
 	maxDoublings    int           // how many times the timeout may double
 	scheduling      *proc.SchedulingMeter
 }
@@ -70,7 +70,8 @@ func (p failoverPolicy) timeout(attempts, timeouts int) time.Duration {
 	longest := max(protocol.HandshakeTimeout(election), handshakeTime*3/2)
 	timeout := min(max(c.shortestTTL()/10, longest/8)<<min(attempts/2, 3), longest)
 	if left := c.leaseLeft(); left > 0 && timeouts < MaxFaultyAttempts {
-		// The next replica may be as far away as the last one. But that link may also have been slow by chance.
+		// Allow 1.5 times the last handshake, since the next replica may be as far away. That handshake may have been
+		// slow by chance, so spend at most half of the remaining lease.
 		distant := min(handshakeTime*3/2, left/2)
 		timeout = min(timeout, max(left/5, distant, election/8))
 	}
@@ -126,8 +127,8 @@ func (c *Conn) starvationSlack(waits int) time.Duration {
 }
 
 // ackTimeLeft returns how much longer the client waits for a renewal to be acknowledged over the current link.
-// lastActive is the last time at which the lease needed no renewal, and batching is how long the server may delay a
-// renewal.
+// lastActive is when the client last renewed the lease or stopped being idle, and batching is how long the server may
+// delay a renewal.
 func (c *Conn) ackTimeLeft(l session.Lease, lastActive, batching time.Duration) time.Duration {
 	m := c.manager
 	c.mu.Lock()
@@ -140,7 +141,7 @@ func (c *Conn) ackTimeLeft(l session.Lease, lastActive, batching time.Duration) 
 		// This link has not yet proved better than the last, so reserve half of the lease for another attempt. Still
 		// allow enough time for a healthy replica to respond.
 		wait = max(left/2, c.handshakeTime+m.ElectionTimeout/5+batching)
-	default: // no lease is left to save, and a slot's previous owner may have granted a very short one
+	default: // no lease is left to save, and the previous owner of a slot (shard of the fast tier) may have granted a very short one
 		wait = max(wait, m.ElectionTimeout)
 	}
 	return c.linkChangedAt + wait - m.LeaseClock()

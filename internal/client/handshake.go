@@ -20,7 +20,7 @@ type handshake struct {
 	dial   link.Dial                                  // also updates Conn.hello
 	verify func(link.Stream, *protocol.Welcome) error // must call Conn.checkWelcome
 	policy retryPolicy
-	outage string // why the previous link ended, if its replica had no quorum
+	outage string // why the previous link (connection) ended, if its replica had no quorum
 }
 
 // An establishedLink is a link that has completed its handshake.
@@ -163,9 +163,9 @@ func (c *Conn) checkWelcome(w *protocol.Welcome) error {
 	return nil
 }
 
-// checkNotBehind rejects a replica that has not yet applied the start of the client's current incarnation. If the client
-// went back to its previous number and then forward again, it would number its batches from 1 a second time, and the
-// cluster would discard them as duplicates.
+// checkNotBehind rejects a replica that has not yet applied the client's latest registration (incarnation). If the
+// client went back to its previous client number and then forward again, it would number its batches from 1 a second
+// time, and the cluster would discard them as duplicates.
 func (c *Conn) checkNotBehind(w *protocol.Welcome) error {
 	if !c.stateLost && w.Client.Replica < c.manager.ID().Replica {
 		return errBehind
@@ -183,7 +183,8 @@ var (
 	errClusterChanged = errors.New("quorumlock: replica is of another cluster than before")
 	errBehind         = errors.New("quorumlock: replica knows only a former incarnation of this client")
 
-	// errNoIdentity makes a resumable client skip a replica of an older version. That replica would not start a new
-	// incarnation, but would show the locks of the previous one, which may still be using them.
+	// errNoIdentity makes a resumable client, which takes over the sessions of an earlier process, skip a replica of an
+	// older version. That replica would not start a new incarnation, but would show the locks of the previous one,
+	// which may still be using them.
 	errNoIdentity = fmt.Errorf("%w: replica is of an older version, which does not support identities: upgrade it", errs.ErrFormat)
 )

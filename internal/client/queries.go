@@ -44,7 +44,7 @@ func (c *Conn) Members(ctx context.Context) ([]locktype.Member, error) {
 	return fetch[[]locktype.Member](ctx, c, protocol.Query{Kind: protocol.QueryMembers})
 }
 
-// Query flushes all groups, sends q to the server and returns the decoded response.
+// Query returns the server's decoded response to q. It first waits for this process's pending commands in all groups.
 func Query[T any](ctx context.Context, c *Conn, q protocol.Query) (T, error) {
 	return fetch[T](ctx, c, q, c.manager.Groups()...)
 }
@@ -101,7 +101,7 @@ type pendingQuery struct {
 	conn      *Conn
 	stream    link.Stream
 	number    uint64
-	offset    uint64                 // offset of the link's outbox before the query was sent
+	offset    uint64                 // bytes sent through the link's outbox (send queue) before the query
 	responses chan protocol.Response // closed when the link ends
 
 	finished bool // the server has sent its last response
@@ -227,9 +227,9 @@ func (c *Conn) Watch(ctx context.Context, prefix string, yield func(locktype.Eve
 	}
 }
 
-// StreamQuery runs a query that has a stream of responses, and calls each for every response until each returns false.
-// It calls next for the query to send, at the start and after every interruption, and stops if next returns nil.
-func StreamQuery[T any](ctx context.Context, c *Conn, next func() *protocol.Query, each func(T) bool) error {
+// StreamQuery runs a query that has a stream of responses, and calls handle for every response until handle returns
+// false. It calls next for the query to send, at the start and after every interruption, and stops if next returns nil.
+func StreamQuery[T any](ctx context.Context, c *Conn, next func() *protocol.Query, handle func(T) bool) error {
 	m, err := c.manager, check.Context(ctx)
 	for err == nil {
 		if err = m.Flush(ctx); err != nil {
@@ -240,7 +240,7 @@ func StreamQuery[T any](ctx context.Context, c *Conn, next func() *protocol.Quer
 			return nil
 		}
 		if pq := c.startQuery(ctx, *q, protocol.StreamWindow); pq != nil {
-			err = readResponses(ctx, pq, each)
+			err = readResponses(ctx, pq, handle)
 			if !pq.finished {
 				pq.send(protocol.Query{Kind: protocol.QueryCancel})
 			}
@@ -263,8 +263,8 @@ func StreamQuery[T any](ctx context.Context, c *Conn, next func() *protocol.Quer
 // errStopped signals that the consumer wants no more responses.
 var errStopped = errors.New("stopped")
 
-// readResponses passes each response to each and acknowledges it, until the stream ends or each returns false.
-func readResponses[T any](ctx context.Context, pq *pendingQuery, each func(T) bool) error {
+// readResponses passes each response to handle and acknowledges it, until the stream ends or handle returns false.
+func readResponses[T any](ctx context.Context, pq *pendingQuery, handle func(T) bool) error {
 	for {
 		resp, ok := pq.receive(ctx)
 		pq.finished = resp.Last
@@ -275,7 +275,7 @@ func readResponses[T any](ctx context.Context, pq *pendingQuery, each func(T) bo
 		if err := json.Unmarshal(resp.Body, &v); err != nil {
 			return err
 		}
-		if !each(v) {
+		if !handle(v) {
 			return errStopped
 		}
 		pq.send(protocol.Query{Kind: protocol.QueryAck})

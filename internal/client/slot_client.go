@@ -16,8 +16,9 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A SlotClient is a process's client of one slot of the fast tier. A slot is a partition of the fast names, whose lock
-// table one replica, its owner, keeps in memory. Both replicas and Clients have a SlotClient for each slot that they use.
+// A SlotClient is a process's client of one slot of the fast tier. A slot is a partition of that tier's lock names,
+// whose lock table one replica, its owner, keeps in memory. Both replicas and Clients have a SlotClient for each slot
+// that they use.
 type SlotClient struct {
 	*Conn
 	Manager *session.SlotManager
@@ -27,8 +28,8 @@ type SlotClient struct {
 	dormancyAllowed atomic.Bool // whether the current owner lets an idle client stop renewing
 }
 
-// OpenSlot connects to a slot and returns a running client. parent is the process's session manager in the strict tier.
-// See session.SlotConfig.Host for host.
+// OpenSlot connects to a slot and returns a running client. parent is the process's session manager in the strict
+// (Raft) tier. host returns the ID of the replica in this process, if any; see session.SlotConfig.Host.
 func OpenSlot(parent *session.Manager, slot int, dial link.Dial, host func() (sessions.ID, bool)) (*SlotClient, error) {
 	cfg := parent.Config
 	cfg.Log = parent.Log.With("slot", slot)
@@ -59,7 +60,7 @@ func (c *SlotClient) reconnect() (establishedLink, error) {
 	return c.prepare(l), nil
 }
 
-// checkOwner checks a welcome, and returns the name of the owner's table.
+// checkOwner returns the name of the owner's lock table, and an error if its welcome (handshake reply) is unusable.
 func (c *SlotClient) checkOwner(stream link.Stream, w *protocol.Welcome) (table string, err error) {
 	table = w.Cluster
 	if l, ok := stream.(*slotLink); ok {
@@ -92,7 +93,8 @@ func (c *SlotClient) verifyNext(stream link.Stream, w *protocol.Welcome) error {
 	return c.checkNotBehind(w)
 }
 
-// prepare records whether the owner allows dormancy, and wraps the new link in an outbox if its Send could block.
+// prepare records whether the owner allows dormancy, and wraps the new link in an outbox (a send queue) if its Send
+// could block.
 func (c *SlotClient) prepare(l establishedLink) establishedLink {
 	c.dormancyAllowed.Store(l.welcome.Dormancy)
 	if outboxOf(l.stream) == nil && muxStreamOf(l.stream) == nil && !link.IsPipe(l.stream) { // an owner of an older version
@@ -120,7 +122,7 @@ func (c *SlotClient) serve(stream link.Stream, done <-chan struct{}) error {
 func (c *SlotClient) monitorLink(stream link.Stream, done <-chan struct{}) {
 	m := c.Manager
 	for wait := time.Duration(0); m.Sleep(wait, done) && !proc.IsClosed(done); {
-		if m.ParkWatch(func() { c.monitorLink(stream, done) }, done) {
+		if m.ParkWatch(func() { c.monitorLink(stream, done) }, done) { // restarts the monitor when the client wakes
 			return
 		}
 		l := m.Groups()[0].Lease()
@@ -139,8 +141,8 @@ func (c *SlotClient) monitorLink(stream link.Stream, done <-chan struct{}) {
 // cluster is overloaded and the client knows of no hold or queued request of its own. No other link would be faster
 // then, and thousands of handshakes would prolong the overload.
 //
-// The client then waits four round trips in total. The usual two election timeouts already cover short round trips, and
-// waiting longer would only cost the client grants that it has not seen yet. The extra time is capped, because a long
+// The client then waits four round trips in total, of which the usual timeout covers two election timeouts. The only
+// risk of the longer wait is losing grants that the client has not seen yet. The extra time is capped, because a long
 // round trip may have spanned an outage.
 func (c *SlotClient) slack(waits int) time.Duration {
 	const trips, usualElections, maxElections = 4, 2, 4

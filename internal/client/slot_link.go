@@ -14,7 +14,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/protocol/mux"
 )
 
-// SlotDialer returns a function that dials the owner of a slot of the fast tier. Any replica can relay to the owner.
+// SlotDialer returns a function that dials the owner of a slot (shard) of the in-memory fast tier. Any replica can
+// relay to the owner.
 func (c *Client) SlotDialer(h protocol.SlotHello) link.Dial {
 	return func(ctx context.Context) (link.Stream, error) { return c.dialSlot(ctx, h) }
 }
@@ -42,7 +43,7 @@ func (c *Client) dialSlot(ctx context.Context, hello protocol.SlotHello) (_ link
 }
 
 // A slotLink is a client's link (connection) to a slot of the fast tier. It delivers frames only from the cluster that
-// the client is bound to, and only while that binding lasts.
+// the client is bound to, and only until the client switches clusters, which ends that binding.
 type slotLink struct {
 	link.Stream
 	binding *clusterBinding // the cluster binding under which the link was opened

@@ -17,7 +17,9 @@ import (
 	"github.com/quorumlock/quorumlock/internal/protocol/mux"
 )
 
-// retryElections is the minimum interval, in election timeouts, between two discovery rounds or two reroutes of a link.
+// retryElections is the minimum interval, in election timeouts, between two discovery rounds (dials of all addresses to
+// find the owner of a slot), or two reroutes of a link (connection) to a slot. A slot is a partition of the in-memory
+// fast tier.
 const retryElections = 10
 
 // maxDiscoveryRetries limits the automatic retries of discovery, because the owner may be at none of the client's
@@ -32,11 +34,11 @@ type muxConn struct {
 	replica uint64
 }
 
-// A slotRouter chooses the connection for each of a client's links to the slots (partitions) of the fast tier. The best
-// route goes directly to the replica that owns the slot; any other replica relays the link. The choice affects only
-// speed, because each link is verified on its own, whatever its route.
+// A slotRouter chooses the connection for each of a client's links to slots. The best route goes directly to the
+// replica that owns the slot; any other replica relays the link. The choice affects only speed, because each link is
+// verified on its own, whatever its route.
 type slotRouter struct {
-	client *Client // the client of the strict tier
+	client *Client // the client of the strict (Raft) tier
 
 	mu               sync.Mutex // guards the fields below; acquired before Env.Mu
 	conns            []*muxConn // newest first
@@ -58,7 +60,7 @@ type slotRoute struct {
 }
 
 // add makes a connection available for links to slots. The caller must read from it, and close the returned muxConn
-// when it ends. See mux.Config for idleTimeout.
+// when it ends. The connection closes after idleTimeout without streams, or never if that is 0.
 func (sr *slotRouter) add(replica uint64, out *outbox, idleTimeout time.Duration) *muxConn {
 	c := &muxConn{replica: replica, out: out, Conn: mux.New(mux.Config{
 		Send: out.Send, Close: out.Close, IdleTimeout: idleTimeout,
@@ -103,7 +105,7 @@ func (sr *slotRouter) choose(slot int) *muxConn {
 	}
 	attempt := r.attempts
 	r.attempted = true
-	if r.attempts++; r.attempts > 2*MaxFaultyAttempts { // the timeout is too old to matter
+	if r.attempts++; r.attempts > 2*MaxFaultyAttempts { // the connection timed out too long ago to keep avoiding it
 		r.timedOutConn = nil
 	}
 	return candidates[attempt%len(candidates)]

@@ -39,8 +39,9 @@ func (s *slowReplicaSwitch) due(now, election time.Duration) bool {
 	return true
 }
 
-// maybeLeaveSlowReplica closes the link to a slow replica, and reports whether it did. It does so only after quickly
-// dialing another connection: a slow replica is better than none, and may be too slow to complete another handshake.
+// maybeLeaveSlowReplica closes the link (connection) to a slow replica, and reports whether it did. It does so only if
+// another connection can be dialed quickly: a slow replica is better than none, and may be too slow to complete another
+// handshake.
 func (c *Client) maybeLeaveSlowReplica(stream link.Stream) bool {
 	m, s := c.Manager, &c.slowSwitch
 	if !s.due(m.Age(), m.ElectionTimeout) || c.router.addressCount() < 2 {

@@ -14,7 +14,7 @@ const (
 	VerbAcquire  = "acquire"
 	VerbDescribe = "describe"
 	VerbList     = "list"
-	VerbClaim    = "claim"
+	VerbClaim    = "claim" // claim a tick (one scheduled run) of a job
 	VerbManage   = "manage"
 )
 
@@ -22,7 +22,7 @@ const (
 type Caller struct {
 	Name string // name in the client's certificate; "" without one
 	Host string // host that the client connected from
-	// Replica is true if the caller is not a tenant but a replica that uses a slot of the fast tier.
+	// Replica is true if the caller is itself a replica, connected to a slot (shard) of the in-memory fast tier.
 	Replica bool
 	// MaxClients is the maximum number of clients that may be connected to the replica.
 	MaxClients int

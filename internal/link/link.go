@@ -18,7 +18,7 @@ type Dial func(ctx context.Context) (Stream, error)
 
 // An Identity is the persistent state of a resumable client, which lets a later process take over its sessions.
 type Identity struct {
-	Secret  []byte // as long as a SHA-256 sum
+	Secret  []byte // identifies the client; has the length of a SHA-256 sum
 	Release func() // called after the client has closed; may be nil
 
 	// Cluster is the value last passed to Remember, by this process or an earlier one. It may be nil.
@@ -30,13 +30,13 @@ type Identity struct {
 // A Route describes how a client reaches its cluster. Only Dial is required.
 type Route struct {
 	Dial Dial
-	// DialSlot is like Dial, for links to slots of the fast tier. It rotates through the addresses separately, so that
-	// Dial skips none.
+	// DialSlot is like Dial, for links to slots (shards) of the in-memory fast tier. It rotates through the addresses
+	// separately, so that Dial skips none.
 	DialSlot Dial
 	// Addresses returns the number of Dial calls that it takes to try every address.
 	Addresses func() int
-	Cluster   string // the name that the cluster must have; "" for any
-	Identity  *Identity
+	Cluster   string    // the name that the cluster must have; "" for any
+	Identity  *Identity // nil if the client is not resumable
 }
 
 // Connect is like Open, but takes a Route.

@@ -8,11 +8,11 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 )
 
-// Hosting is the backend of the lock service, in which a replica manages sessions for processes that do not run this
-// library. A session is identified by a secret ID, and each call may go to a different replica. Errors are those of the
-// root package.
+// Hosting is the backend of the lock service, which serves clients in other languages: a replica manages their sessions
+// for them. A session is identified by a secret ID, and each call may go to a different replica. Errors are those of
+// the root package.
 //
-// The caller must measure a returned lease from before it sent the request.
+// A returned lease is how long the caller may use its locks, measured from before it sent the request.
 type Hosting interface {
 	Open(ctx context.Context, owner string, ttl time.Duration) (id string, lease time.Duration, err error)
 	KeepAlive(ctx context.Context, id string) (lease time.Duration, err error)
@@ -29,8 +29,8 @@ type Hosting interface {
 // A Grant describes a lock that a lock-service session holds. Its field names are JSON keys on the wire.
 type Grant struct {
 	Token fencing.Token
-	Slots []int
-	Lease time.Duration
+	Slots []int         // permit indexes, if the lock is a semaphore
+	Lease time.Duration // how long the caller may use the lock
 
 	Waiting bool // the lock is not granted yet, and the request stays in the queue
 }
@@ -39,8 +39,8 @@ type Grant struct {
 // root package sets it.
 var HostSessions func(node any, caller *Caller) Hosting
 
-// NumberedHosting extends Hosting with numbered sessions, whose callers number each claim (lock request). For any other
-// session, Claim.Number is 0.
+// NumberedHosting extends Hosting with numbered sessions, whose callers number each claim (lock request) so that late
+// duplicates are harmless. For any other session, Claim.Number is 0.
 type NumberedHosting interface {
 	Hosting
 	OpenNumbered(ctx context.Context, owner string, ttl time.Duration) (id string, lease time.Duration, err error)

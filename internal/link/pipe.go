@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 )
 
-// maxUnread limits the bytes that a client may queue for a server that is not reading, such as a slot of the fast tier
-// during a lock delay.
+// maxUnread limits the bytes that a client may queue for a server that is not reading, such as a slot (shard) of the
+// in-memory fast tier that is paused for a lock delay.
 const maxUnread = 32 << 20
 
 var (
@@ -19,7 +19,7 @@ var (
 
 // Pipe returns the two ends of an in-memory Stream.
 func Pipe() (client, server Stream) {
-	up, down := newQueue(maxUnread), newQueue(math.MaxInt) // a client snapshot can be of any size
+	up, down := newQueue(maxUnread), newQueue(math.MaxInt) // a snapshot of the client's state can be of any size
 	return &pipeEnd{in: down, out: up}, &pipeEnd{in: up, out: down}
 }
 

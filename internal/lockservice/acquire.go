@@ -22,19 +22,19 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A claimState describes a claim (lock request) of a lock-service session, granted or waiting. The zero value means
-// that there is no claim.
+// A claimState describes a claim (lock request) of a session of the lock service, which serves clients in other
+// languages. The claim is granted or waiting. The zero value means that there is no claim.
 type claimState struct {
-	seq   uint64
-	token fencing.Token // 0 while the claim is waiting
-	slots []int
+	seq           uint64        // the claim's request number
+	token         fencing.Token // 0 while the claim is waiting
+	permitIndexes []int
 
 	shared, isTry bool // isTry marks a non-blocking request
-	abandoned     bool // the claim expires soon, unless a call rejoins it
+	abandoned     bool // the claim expires soon, unless a call requests it again (rejoins it)
 }
 
 // findClaim looks up a session's claim in the local state machine.
-func (g *serviceGroup) findClaim(s serviceSession, id link.Claim) (own claimState) {
+func (g *serviceGroup) findClaim(s serviceSession, id link.Claim) (found claimState) {
 	g.Machine.View(func(state lockfsm.View) {
 		var c *queue.Claim
 		if s.numbered {
@@ -43,10 +43,10 @@ func (g *serviceGroup) findClaim(s serviceSession, id link.Claim) (own claimStat
 			c = state.ServiceClaim(s.id, id.Name)
 		}
 		if c != nil {
-			own = claimState{c.Seq, c.Token, machine.PermitIndexes(c.Slots), c.Mode == queue.Shared, c.Is(queue.Tries), state.Abandoned(s.id, c.Seq)}
+			found = claimState{c.Seq, c.Token, machine.PermitIndexes(c.Slots), c.Mode == queue.Shared, c.Is(queue.Tries), state.Abandoned(s.id, c.Seq)}
 		}
 	})
-	return own
+	return found
 }
 
 // newAcquire validates the arguments of an acquire, and looks up its session.
@@ -64,7 +64,8 @@ func (h handler) newAcquire(
 	return ac, ac.session.checkNumber(c.Number)
 }
 
-// acquire serves an acquire from this service's state. op is wire.Take or wire.Rejoin.
+// acquire acquires the lock in this service's own state machine. op is wire.Take, which finds or creates the claim, or
+// wire.Rejoin, which only finds it.
 func (h handler) acquire(ctx context.Context, op wire.Op, ac *acquireCall) (link.Grant, error) {
 	if ac.usage = h.trackSession(ac.session, false); ac.usage == nil {
 		return link.Grant{}, errUnknownSession
@@ -82,23 +83,23 @@ type acquireCall struct {
 	session     serviceSession
 	usage       *sessionUsage
 	request     session.AcquireArgs
-	number      uint64              // the claim number that the caller chose; 0 if the session is not numbered
+	number      uint64              // the caller's number for the claim; 0 unless the session is numbered (its caller numbers all claims)
 	wake        chan struct{}       // signaled when the claim may have changed
 	reservation *tenant.Reservation // quota reserved until the claim exists; guarded by Env.Mu
 
-	relay      *proc.Broadcast // see handler.relay
+	relay      *proc.Broadcast // notified of each log entry from the relay, the replica that forwarded the call; nil if there is none
 	relayAlive <-chan struct{} // closed at the relay's first entry after a renewal became due; nil if none is due
 
 	proposed commandResult // the command that created or found the claim
 	timedOut bool          // the call has proposed to cancel its wait
 
-	// These times are read from the lease clock.
+	// These times are read from Env.LeaseClock.
 	start     time.Duration // when the call arrived
 	deadline  time.Duration // when the call stops waiting
 	renewedAt time.Duration // when the last renewal in all groups was sent
 }
 
-// register subscribes the call to the effects on its claim.
+// register arranges for ac.wake to be signaled when the claim changes.
 func (ac *acquireCall) register() {
 	ac.wake = make(chan struct{}, 1)
 	ac.srv.Mu.Lock()
@@ -136,33 +137,33 @@ func (ac *acquireCall) acquire(ctx context.Context, op wire.Op) (link.Grant, err
 		err = ErrDelayed
 	}
 	for err == nil {
-		own := ac.currentClaim()
+		claim := ac.currentClaim()
 		switch {
 		case ctx.Err() != nil: // the caller has hung up
 			err = fmt.Errorf("acquire %q: %w", ac.request.Name, ac.group.NoResponseError(ctx.Err()))
-		case own.seq != ac.proposed.hold && ac.group.Level() < lockfsm.NumberedLevel && ac.srv.LeaseClock() < ac.deadline:
+		case claim.seq != ac.proposed.requestSeq && ac.group.Level() < lockfsm.NumberedLevel && ac.srv.LeaseClock() < ac.deadline:
 			if err = ac.reserveQuota(); err != nil { // below NumberedLevel, another call's late cancel can end the wait
 				return link.Grant{}, ac.request.RejectionError(err)
 			}
 			err = ac.proposeClaim(ctx, wire.Take)
-		case own.seq != ac.proposed.hold: // any other claim may be withdrawn by the call that created it
+		case claim.seq != ac.proposed.requestSeq: // do not adopt another claim, since the call that created it may withdraw it
 			return link.Grant{}, ac.claimEndedError()
-		case ac.timedOut && (own.token == 0 || own.abandoned): // a later call has taken over the wait
+		case ac.timedOut && (claim.token == 0 || claim.abandoned): // a later call has taken over the wait
 			return link.Grant{Waiting: ac.session.numbered}, ac.acquireError(errHeld)
-		case own.abandoned:
+		case claim.abandoned:
 			err = ac.proposeClaim(ctx, wire.Rejoin)
-		case own.token != 0:
+		case claim.token != 0:
 			var lease time.Duration
 			if lease, err = ac.srv.tier.grantLease(ctx, ac); err == nil {
-				return link.Grant{Token: own.token, Slots: own.slots, Lease: lease}, nil
+				return link.Grant{Token: claim.token, Slots: claim.permitIndexes, Lease: lease}, nil
 			}
-		case ac.session.numbered && ac.srv.LeaseClock() >= ac.renewalDue() && (own.isTry || ac.srv.LeaseClock() < ac.deadline):
+		case ac.session.numbered && ac.srv.LeaseClock() >= ac.renewalDue() && (claim.isTry || ac.srv.LeaseClock() < ac.deadline):
 			return link.Grant{Waiting: true}, ac.acquireError(errHeld)
 		default:
-			err = ac.wait(ctx, own)
+			err = ac.wait(ctx, claim)
 		}
 	}
-	if ac.proposed.hold != 0 && !ac.session.numbered {
+	if ac.proposed.requestSeq != 0 && !ac.session.numbered {
 		ac.group.Revert(ac.session.cancelCommand(ac.request.Name, ac.proposed))
 	}
 	return link.Grant{}, ac.acquireError(err)
@@ -178,7 +179,7 @@ func (ac *acquireCall) proposeClaim(ctx context.Context, op wire.Op) error {
 	c.Extras.Permits, c.Extras.Total, c.Extras.Delay, c.Extras.Value = uint64(o.Permits), uint64(o.Limit), session.Milliseconds(o.Delay), o.Value
 	ac.renewedAt, ac.relayAlive = ac.srv.LeaseClock(), nil
 	result, err := ac.srv.proposeAndRenew(ctx, ac.session, ac.group, c)
-	if result.hold != 0 { // even if the session has ended in another group, or that group did not respond
+	if result.requestSeq != 0 { // even if the session has ended in another group, or that group did not respond
 		ac.proposed = result
 	}
 	if rejection, ok := err.(*rejectionError); ok && rejection.cause == lockfsm.CauseNotFound { // there was nothing to rejoin
@@ -205,8 +206,8 @@ func (ac *acquireCall) renewalDue() time.Duration {
 	return ac.renewedAt + every
 }
 
-// mayRenew reports whether a due renewal may be sent. The connection of a crashed relay (the forwarding replica) stays
-// open until a timeout, so a forwarded wait is renewed only after the relay has sent another entry.
+// mayRenew reports whether a due renewal may be sent. The connection of a crashed relay stays open until a timeout, so
+// a forwarded wait is renewed only after the relay has sent another entry.
 func (ac *acquireCall) mayRenew() bool {
 	if ac.relay == nil {
 		return true
@@ -220,17 +221,17 @@ func (ac *acquireCall) mayRenew() bool {
 // wait performs one step of waiting for a grant. It cancels the wait at the deadline, renews an unnumbered session and
 // its wait when due, or sleeps until the next event. A non-blocking request ignores the deadline: it waits for the
 // reply of a process that may have the lock cached but unused.
-func (ac *acquireCall) wait(ctx context.Context, own claimState) error {
+func (ac *acquireCall) wait(ctx context.Context, claim claimState) error {
 	now := ac.srv.LeaseClock()
 	switch {
-	case now >= ac.deadline && !own.isTry:
+	case now >= ac.deadline && !claim.isTry:
 		c := ac.session.cancelCommand(ac.request.Name, ac.proposed)
 		c.Wait = true // keep a grant that races with the cancel, since this call can still report it
 		ac.timedOut = true
 		_, err := ac.group.propose(ctx, c)
 		return err
 	case now >= ac.renewalDue() && !ac.session.numbered && ac.mayRenew():
-		_, err := ac.srv.proposeAndRenew(ctx, ac.session, ac.group, ac.session.command(wire.Renew, ac.request.Name, own.seq))
+		_, err := ac.srv.proposeAndRenew(ctx, ac.session, ac.group, ac.session.command(wire.Renew, ac.request.Name, claim.seq))
 		if err == nil {
 			ac.renewedAt, ac.relayAlive = now, nil
 		}
@@ -243,7 +244,7 @@ func (ac *acquireCall) wait(ctx context.Context, own claimState) error {
 	case !ac.session.numbered:
 		delay = ac.srv.untilRenewalBatch(ac.session.ttl, delay)
 	}
-	if !own.isTry {
+	if !claim.isTry {
 		delay = min(delay, ac.deadline-now)
 	}
 	if !ac.srv.Sleep(delay, ac.wake, ctx.Done(), ac.relayAlive) {
@@ -253,11 +254,11 @@ func (ac *acquireCall) wait(ctx context.Context, own claimState) error {
 }
 
 // undoLocked reverts a command that was applied after its caller hung up. The caller must hold Env.Mu.
-func (g *serviceGroup) undoLocked(c *wire.Command, hold uint64) {
+func (g *serviceGroup) undoLocked(c *wire.Command, requestSeq uint64) {
 	if c.Op != wire.OnBehalf {
 		g.srv.tier.undoOpenLocked(g, c)
-	} else if hold != 0 && c.RequestSeq == 0 { // only the caller may end a numbered claim
-		g.RevertLocked(serviceSession{id: c.Extras.Target}.cancelCommand(c.Name, commandResult{hold, c.Extras.Call}))
+	} else if requestSeq != 0 && c.RequestSeq == 0 { // only the caller may end a numbered claim
+		g.RevertLocked(serviceSession{id: c.Extras.Target}.cancelCommand(c.Name, commandResult{requestSeq, c.Extras.Call}))
 	}
 }
 

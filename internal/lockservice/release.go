@@ -14,13 +14,13 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
-// hangUpDelay is how long an ambiguous release waits for the server to notice that the caller has hung up. A server
-// that resumes after a pause reads the request from its socket first, and only then sees that the connection was
-// closed.
+// hangUpDelay is how long an ambiguous release (see releaseByName) waits for the server to notice that the caller has
+// hung up. A server that resumes after a pause reads the request from its socket first, and only then sees that the
+// connection was closed.
 const hangUpDelay = 5 * time.Millisecond
 
 // newRelease validates the arguments of a release, and looks up its session. arrived is when the request reached the
-// cluster, by the lease clock.
+// cluster, by Env.LeaseClock.
 func (h handler) newRelease(
 	ctx context.Context, secret string, c link.Claim, token fencing.Token, arrived time.Duration,
 ) (r releaseCall, err error) {
@@ -34,7 +34,7 @@ func (h handler) newRelease(
 	return releaseCall{h.srv.groupOf(c.Name), s, c, token, arrived}, s.checkNumber(c.Number)
 }
 
-// run serves the release from this service's state.
+// run releases the lock in this service's own state machine.
 func (r *releaseCall) run(ctx context.Context) (err error) {
 	if r.session.numbered {
 		err = r.releaseByNumber(ctx)
@@ -52,7 +52,9 @@ func (r *releaseCall) run(ctx context.Context) (err error) {
 
 var errTokenMismatch = fmt.Errorf("%w: the claim with this number has another token, and goes on", errs.ErrNotHeld)
 
-// A releaseCall is an in-flight request of a lock-service session to end a claim (a hold on a lock, or a wait for it).
+// A releaseCall is an in-flight request to end a claim (a hold on a lock, or a wait for it). It comes through the lock
+// service, which serves clients in other languages. In a numbered session, the caller identifies each claim by a
+// number.
 type releaseCall struct {
 	group   *serviceGroup
 	session serviceSession
@@ -61,8 +63,8 @@ type releaseCall struct {
 	arrived time.Duration
 }
 
-func (r *releaseCall) propose(ctx context.Context, hold uint64) error {
-	_, err := r.group.propose(ctx, r.session.command(wire.Release, r.claim.Name, hold))
+func (r *releaseCall) propose(ctx context.Context, requestSeq uint64) error {
+	_, err := r.group.propose(ctx, r.session.command(wire.Release, r.claim.Name, requestSeq))
 	return err
 }
 
@@ -73,7 +75,7 @@ func (r *releaseCall) releaseByNumber(ctx context.Context) error {
 		if err := r.group.ReadBarrier(ctx); err != nil {
 			return err
 		}
-		if own := r.group.findClaimOrLostHold(r.session, r.claim); own.seq != 0 && own.token != r.token {
+		if found := r.group.findClaimOrLostHold(r.session, r.claim); found.seq != 0 && found.token != r.token {
 			return errTokenMismatch
 		}
 	}
@@ -91,11 +93,11 @@ func (r *releaseCall) releaseByName(ctx context.Context) error {
 				return err
 			}
 		}
-		own := g.findClaimOrLostHold(r.session, r.claim)
-		if own.seq == 0 || r.token != 0 && r.token != own.token {
+		found := g.findClaimOrLostHold(r.session, r.claim)
+		if found.seq == 0 || r.token != 0 && r.token != found.token {
 			continue
 		}
-		if r.token == 0 || own.shared {
+		if r.token == 0 || found.shared {
 			if srv.LeaseClock()-r.arrived > srv.ElectionTimeout/2 {
 				return ErrDelayed
 			}
@@ -104,7 +106,7 @@ func (r *releaseCall) releaseByName(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return fmt.Errorf("release %q: %w", r.claim.Name, g.NoResponseError(ctx.Err()))
 		}
-		if err := r.propose(ctx, own.seq); !errors.Is(err, errs.ErrNotHeld) {
+		if err := r.propose(ctx, found.seq); !errors.Is(err, errs.ErrNotHeld) {
 			return err
 		}
 	}
@@ -114,16 +116,16 @@ func (r *releaseCall) releaseByName(ctx context.Context) error {
 // findClaimOrLostHold is like findClaim, but falls back to a hold that was released by force and that the caller has
 // not released yet.
 func (g *serviceGroup) findClaimOrLostHold(s serviceSession, c link.Claim) claimState {
-	own := g.findClaim(s, c)
-	if own.seq != 0 {
-		return own
+	found := g.findClaim(s, c)
+	if found.seq != 0 {
+		return found
 	}
 	g.Machine.View(func(state lockfsm.View) {
 		for _, l := range state.Lost(s.id) {
 			if l.Name == c.Name && (!s.numbered || l.RequestSeq == c.Number) {
-				own = claimState{seq: l.RequestSeq, token: l.Token}
+				found = claimState{seq: l.RequestSeq, token: l.Token}
 			}
 		}
 	})
-	return own
+	return found
 }

@@ -21,8 +21,9 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A Replica is the lock service of a replica. It serves names of the strict (Raft) tier itself, and forwards calls for
-// names of the fast tier to the owners of their slots.
+// A Replica is a replica's part of the lock service, which serves clients in other languages. It serves names of the
+// strict (Raft) tier itself, and forwards calls for names of the in-memory fast tier to the owners of their slots
+// (shards).
 type Replica struct {
 	*service
 	reader protocol.Reader // reads both tiers
@@ -61,8 +62,12 @@ func (r *Replica) limitLease(lease, _ time.Duration) time.Duration { return leas
 
 // grantLease returns the lease for a granted acquire, and renews the session once more if necessary. A lease counts
 // from before the request, less an eighth of the wait for clock drift, so little or nothing may remain after a long
-// wait. The renewal then adds a grace period for the part that the TTL does not cover. The grace period is at most the
-// lease for twice the TTL, since a dead caller keeps all its locks for that long.
+// wait. The renewal then adds an extension, during which the session cannot expire, for the part that the TTL does not
+// cover. A dead caller keeps all its locks during the extension, so it lasts no longer than an unrenewed session with
+// twice the TTL.
+//
+// sessions.Trust is the caller's usual lease, 0.7 TTL. A numbered session, whose caller numbers its requests and renews
+// while it waits, needs no extension.
 func (r *Replica) grantLease(ctx context.Context, ac *acquireCall) (time.Duration, error) {
 	s := ac.session
 	lease, waited, minLease := r.leaseOf(s, ac.start, ac.renewedAt), r.LeaseClock()-ac.start, sessions.Trust(s.ttl)/2
@@ -72,9 +77,9 @@ func (r *Replica) grantLease(ctx context.Context, ac *acquireCall) (time.Duratio
 	}
 	c, covered := s.command(wire.Renew, "", 0), sessions.Trust(s.ttl)
 	margin := waited - session.DiscountDrift(waited)
-	grace := min((minLease+margin)*8/7+time.Millisecond, sessions.Lease(2*s.ttl)).Truncate(time.Millisecond)
-	if session.DiscountDrift(grace) > max(covered, margin) {
-		c.Extras.Delay, covered = session.Milliseconds(grace), session.DiscountDrift(grace)
+	extension := min((minLease+margin)*8/7+time.Millisecond, sessions.Lease(2*s.ttl)).Truncate(time.Millisecond) // 8/7 offsets DiscountDrift
+	if session.DiscountDrift(extension) > max(covered, margin) {
+		c.Extras.Delay, covered = session.Milliseconds(extension), session.DiscountDrift(extension)
 	}
 	_, err := r.proposeAndRenew(ctx, s, nil, c)
 	return session.DiscountDrift(waited) + covered, err
@@ -97,15 +102,15 @@ func (rt router) Acquire(ctx context.Context, secret, name string, wait time.Dur
 }
 
 func (rt router) AcquireClaim(ctx context.Context, secret string, c link.Claim, wait time.Duration, options any) (link.Grant, error) {
-	x, err := rt.newAcquire(ctx, secret, c, wait, options.([]session.AcquireOption))
+	ac, err := rt.newAcquire(ctx, secret, c, wait, options.([]session.AcquireOption))
 	if err != nil {
 		return link.Grant{}, err
 	}
 	if !shard.IsFast(c.Name) {
-		return rt.acquire(ctx, wire.Take, x)
+		return rt.acquire(ctx, wire.Take, ac)
 	}
-	o := &x.request.Options
-	return rt.forwardToSlot(ctx, shard.SlotOf(c.Name), x.session, secret, x.start, protocol.ServiceQuery{
+	o := &ac.request.Options
+	return rt.forwardToSlot(ctx, shard.SlotOf(c.Name), ac.session, secret, ac.start, protocol.ServiceQuery{
 		Op: wire.Take, Lock: c.Name, Number: c.Number, Wait: wait,
 		Mode: o.Mode, Permits: o.Permits, Limit: o.Limit, MaxQueue: o.MaxQueue, Delay: o.Delay, Value: o.Value,
 	})

@@ -13,8 +13,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
-// A service manages sessions in one local.State on behalf of processes that do not run this library. It holds what
-// Replica and Slot have in common.
+// A service is the core of the lock service, which serves clients in other languages: it manages their sessions in one
+// local.State. It holds what Replica and Slot have in common.
 type service struct {
 	*proc.Env
 	tier        tier
@@ -28,9 +28,10 @@ type service struct {
 
 // A tier is the part of a service that differs between a replica and a slot (one shard of the in-memory fast tier).
 type tier interface {
-	// awaitLevel returns nil once all replicas support lock-service sessions, or numbered sessions if numbered is set.
+	// awaitLevel returns nil once all replicas support lock-service sessions, or, if numbered is set, sessions whose
+	// callers number their lock requests.
 	awaitLevel(ctx context.Context, g *serviceGroup, numbered bool) error
-	// limitLease shortens a lease to what the tier can guarantee. The lease starts at begun, by the lease clock.
+	// limitLease shortens a lease to what the tier can guarantee. start is when the lease begins, by Env.LeaseClock.
 	limitLease(lease, start time.Duration) time.Duration
 	// grantLease returns the lease for the response to a granted acquire.
 	grantLease(ctx context.Context, ac *acquireCall) (time.Duration, error)
@@ -50,7 +51,7 @@ func newService(ls *local.State, tenants *tenant.Registry, t tier) *service {
 		srv.groups = append(srv.groups, &serviceGroup{Group: g, srv: srv})
 	}
 	ls.Observe(srv)
-	ls.Manager.OnAbandoned(func(group int, c *wire.Command, hold uint64) { srv.groups[group].undoLocked(c, hold) })
+	ls.Manager.OnAbandoned(func(group int, c *wire.Command, requestSeq uint64) { srv.groups[group].undoLocked(c, requestSeq) })
 	return srv
 }
 
@@ -58,7 +59,8 @@ func (sv *service) groupOf(name string) *serviceGroup {
 	return sv.groups[sv.local.GroupOf(name).Index]
 }
 
-// EffectApplied implements local.Observer. It wakes the calls that the effect concerns, and updates quota usage.
+// EffectApplied implements local.Observer. It wakes the calls that an effect (a result of an applied entry) concerns,
+// and updates quota usage.
 func (sv *service) EffectApplied(group int, e *lockfsm.Effect) {
 	if len(sv.usage) > 0 {
 		sv.groups[group].handleEffectLocked(e)

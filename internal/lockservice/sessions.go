@@ -22,17 +22,17 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A handler serves the lock-service calls of one caller, a process that does not run this library. The replica tracks
-// only the quota usage of a session. Each call reads the results of earlier calls from the state machine, whichever
-// replica served them. See docs/design/clients.md for the reasoning.
+// A handler serves one caller of the lock service, the API for clients in other languages. The replica tracks only the
+// quota usage of a session. Each call reads the results of earlier calls from the state machine, whichever replica
+// served them. See docs/design/clients.md for the reasoning.
 type handler struct {
 	srv    *service
 	caller *link.Caller
-	relay  *proc.Broadcast // in a slot, notified of each entry from the replica that forwards the calls; otherwise nil
+	relay  *proc.Broadcast // in a slot (shard) of the fast tier, notified of each entry from the replica that forwards the calls; otherwise nil
 }
 
-// Open opens a session, and returns its secret ID and its lease. Like the other exported methods, it implements
-// link.NumberedHosting for router.
+// Open opens a session, and returns its secret ID and its lease, the time for which the caller may use its locks
+// without a renewal. The exported methods are part of router's implementation of link.NumberedHosting.
 func (h handler) Open(ctx context.Context, owner string, ttl time.Duration) (string, time.Duration, error) {
 	return h.openSession(ctx, wire.OpenService, owner, ttl)
 }
@@ -60,7 +60,7 @@ func (h handler) openSession(ctx context.Context, op wire.Op, owner string, ttl 
 	if h.trackSession(s, true); err != nil {
 		return "", 0, err
 	}
-	return secret, sessions.Trust(ttl), nil
+	return secret, sessions.Trust(ttl), nil // the lease is 0.7 TTL, so it ends before the session expires
 }
 
 // openInGroups opens a session in the first group, which assigns the client number, and then in the other groups in
@@ -180,8 +180,8 @@ func (h handler) sessionKey(secret string) [16]byte {
 
 // A commandResult describes an applied command of a lock-service session.
 type commandResult struct {
-	hold uint64 // the claim that the command concerned
-	call uint64 // the command's number among the calls of this replica
+	requestSeq uint64 // number of the claim that the command concerned
+	call       uint64 // the command's number among the calls of this replica
 }
 
 // propose proposes a command on behalf of a session, and waits until it is applied.
@@ -198,8 +198,9 @@ func (g *serviceGroup) propose(ctx context.Context, c wire.Command) (commandResu
 		case outcome.Cause != lockfsm.CauseGap:
 			return commandResult{}, &rejectionError{outcome.Cause}
 		}
-		// The command was applied, but a snapshot hid the result, so repeat it. An unnumbered Take is repeated as a
-		// Rejoin, since a second Take could be applied after the caller's release.
+		// Here CauseGap means that the command was applied, but a snapshot hid the result, so repeat it. An unnumbered
+		// Take (acquire) is repeated as a Rejoin, which finds a claim but never creates one, since a second Take could
+		// be applied after the caller's release.
 		if wire.Op(extras.Kind) == wire.Take && c.RequestSeq == 0 && g.Level() >= lockfsm.NumberedLevel {
 			c.Extras = new(extras)
 			c.Extras.Kind = uint8(wire.Rejoin)
@@ -305,11 +306,11 @@ func errForcedOut(lost []link.Claim) error {
 		errs.ErrNotHeld, what)
 }
 
-// untilRenewalBatch returns the time from now until the first batch boundary after the delay from. Aligning renewals in
-// this way lets many sessions share a log entry.
-func (sv *service) untilRenewalBatch(ttl, from time.Duration) time.Duration {
+// untilRenewalBatch returns the time until the first renewal batch that is more than minDelay away. Batches are at
+// fixed intervals, which lets many sessions share a log entry.
+func (sv *service) untilRenewalBatch(ttl, minDelay time.Duration) time.Duration {
 	interval := min(ttl/32, sv.ElectionTimeout/8)
-	return from + interval - (sv.Age()+from)%interval
+	return minDelay + interval - (sv.Age()+minDelay)%interval
 }
 
 // proposeAndRenew proposes c in the target group and renews the session in all other groups, because the caller has one
@@ -334,7 +335,8 @@ func (sv *service) proposeAndRenew(ctx context.Context, s serviceSession, target
 }
 
 // leaseOf returns how long the caller may depend on the session, counted from before it sent its request. The request
-// arrived at start, and this replica sent the last renewal at renewedAt.
+// arrived at start, and this replica sent the last renewal at renewedAt. The time between the two extends the lease,
+// less a margin for clock drift.
 func (sv *service) leaseOf(s serviceSession, start, renewedAt time.Duration) time.Duration {
 	return sv.tier.limitLease(sessions.Trust(s.ttl)+session.DiscountDrift(renewedAt-start), start)
 }
@@ -357,8 +359,8 @@ type serviceSession struct {
 }
 
 // command returns a command that performs op on behalf of the session.
-func (s serviceSession) command(op wire.Op, name string, hold uint64) wire.Command {
-	return wire.Command{Op: wire.OnBehalf, Name: name, RequestSeq: hold, Extras: &wire.Extras{Target: s.id, Kind: uint8(op)}}
+func (s serviceSession) command(op wire.Op, name string, requestSeq uint64) wire.Command {
+	return wire.Command{Op: wire.OnBehalf, Name: name, RequestSeq: requestSeq, Extras: &wire.Extras{Target: s.id, Kind: uint8(op)}}
 }
 
 // checkNumber checks that a call has a claim number if and only if its session is numbered.
@@ -375,7 +377,7 @@ func (s serviceSession) checkNumber(number uint64) error {
 
 // cancelCommand returns the command that withdraws the claim that a call has proposed.
 func (s serviceSession) cancelCommand(name string, proposed commandResult) wire.Command {
-	c := s.command(wire.Cancel, name, proposed.hold)
-	c.Limit = proposed.call
+	c := s.command(wire.Cancel, name, proposed.requestSeq)
+	c.Limit = proposed.call // a Cancel carries the call's number in Limit
 	return c
 }

@@ -33,12 +33,13 @@ type Forwarder interface {
 	Forward(ctx context.Context, slot int, call *SlotCall) error
 }
 
-// A SlotCall is a lock-service request that is being forwarded to the owner of a slot.
+// A SlotCall is a request of the lock service (the API for clients in other languages) that is being forwarded to the
+// owner of a slot.
 type SlotCall struct {
 	srv     *service
 	session serviceSession
 	query   protocol.ServiceQuery
-	arrived time.Duration // when the request arrived, by the lease clock
+	arrived time.Duration // when the request arrived, by Env.LeaseClock
 	wait    time.Duration // how long after its arrival the call may wait for the lock
 
 	sent         bool                      // the query was sent at least once
@@ -53,14 +54,15 @@ func (c *SlotCall) Next(linked bool) *protocol.Query {
 		return nil
 	}
 	srv, s, q := c.srv, c.session, &c.query
-	// The session may have ended while the slot had no owner. Only numbered sessions are checked, since the caller of
-	// an unnumbered session need not renew it while waiting.
+	// The session may have ended while the slot had no owner. Only numbered sessions (whose callers number their lock
+	// requests) are checked, since the caller of an unnumbered session need not renew it while waiting.
 	if c.sessionEnded = q.Op == wire.Take && s.numbered && !srv.groups[0].HasSessions(s.id.Replica, s.id.Epoch); c.sessionEnded {
 		return nil
 	}
 	q.Age = srv.LeaseClock() - c.arrived
 	q.Wait = max(c.wait-q.Age, 0)
-	// A call that merely runs into a handover of the slot is resent as is: its caller has had no time to retry it.
+	// A late resend may only rejoin an existing request, since the caller may have retried and released the lock. A
+	// call that merely runs into a change of owner is resent as is: its caller has had no time to retry it.
 	q.Rejoin = c.sent && q.Number == 0 && q.Age > srv.ElectionTimeout/2
 	c.sent = c.sent || linked
 	return &protocol.Query{Kind: protocol.QueryService, Service: q}
@@ -89,8 +91,7 @@ func (c *SlotCall) CallLocal(ctx context.Context, owner *Slot) bool {
 	return ok
 }
 
-// forwardToSlot forwards a call to the owner of a slot, and converts the response. arrived is when the request arrived,
-// by the lease clock.
+// forwardToSlot forwards a call to the owner of a slot, and converts the response. arrived is as in SlotCall.
 func (rt router) forwardToSlot(
 	ctx context.Context, slot int, s serviceSession, secret string, arrived time.Duration, q protocol.ServiceQuery,
 ) (link.Grant, error) {
@@ -117,7 +118,7 @@ func (rt router) forwardToSlot(
 		err = errClaimEnded(q.Lock, q.Number)
 	case resp.Cause != 0:
 		err = fmt.Errorf("%s %q: %w", q.Op, q.Lock, machine.ErrorOf(resp.Cause))
-	case q.Op == wire.Take: // the owner counts from the query, and the caller from before its request arrived here
+	case q.Op == wire.Take: // the owner's lease starts at the query, but the caller's starts before its request arrived here
 		resp.Grant.Lease += session.DiscountDrift(c.query.Age)
 	}
 	return resp.Grant, err
@@ -163,7 +164,7 @@ func NewSlot(ls *local.State, tenants *tenant.Registry, remaining func() time.Du
 }
 
 // awaitLevel does not wait for numbered sessions. The session in the strict tier proves that the cluster has the
-// required feature level, and the entry raises the level of the slot.
+// required feature level, and the log entry that opens the session raises the level of the slot.
 func (sl *Slot) awaitLevel(ctx context.Context, g *serviceGroup, numbered bool) error {
 	if numbered {
 		return nil
@@ -185,7 +186,8 @@ func (sl *Slot) grantLease(_ context.Context, ac *acquireCall) (time.Duration, e
 func (sl *Slot) undoOpenLocked(*serviceGroup, *wire.Command) {}
 
 // ServeForwarded serves a forwarded call. It returns false for a failure that is unrelated to the lock, after which the
-// call should be retried at the next owner. See handler.relay for relay.
+// call should be retried at the next owner. relay is notified of each log entry from the forwarding replica, and is nil
+// for a call from this process.
 func (sl *Slot) ServeForwarded(ctx context.Context, q *protocol.ServiceQuery, relay *proc.Broadcast) (resp protocol.ServiceResponse, ok bool) {
 	var err error
 	h := handler{sl.service, &link.Caller{Host: "hosted, " + q.Tenant, Quotas: q.Quotas, MaxClients: math.MaxInt}, relay}
@@ -197,7 +199,7 @@ func (sl *Slot) ServeForwarded(ctx context.Context, q *protocol.ServiceQuery, re
 	case errors.Is(err, link.ErrClaimEnded):
 		resp.Cause = lockfsm.CauseEnded
 	default:
-		for resp.Cause = lockfsm.CauseHeld; !errors.Is(err, machine.ErrorOf(resp.Cause)); resp.Cause++ {
+		for resp.Cause = lockfsm.CauseHeld; !errors.Is(err, machine.ErrorOf(resp.Cause)); resp.Cause++ { // search for the cause that matches err
 			if resp.Cause == lockfsm.CauseNoWaiter {
 				return resp, false
 			}

@@ -13,13 +13,14 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A sessionUsage tracks the quota usage and in-flight acquires of a lock-service session, from when this replica first
-// serves the session until the session ends. Env.Mu guards all fields.
+// A sessionUsage tracks the quota usage and in-flight acquires of a session of the lock service, which serves clients
+// in other languages. It exists from the session's first call on this replica until the session ends. Env.Mu guards all
+// fields.
 type sessionUsage struct {
 	tenant.Usage
 	openedHere bool                          // this replica opened the session
 	ended      bool                          // the session has ended
-	calls      map[link.Claim][]*acquireCall // in-flight acquires, by lock name and claim number (0 if none)
+	calls      map[link.Claim][]*acquireCall // in-flight acquires, by lock name and the caller's request number (0 if none)
 }
 
 // wakeLocked wakes all of the session's calls to recheck the state. The caller must hold Env.Mu.
@@ -32,17 +33,18 @@ func (u *sessionUsage) wakeLocked() {
 }
 
 // admitSession reserves capacity for a new session and applies the tenant's rate limit. A tenant (a set of callers that
-// share limits) may open a session only while it has fewer than remain free, which leaves capacity for other tenants.
+// share limits) may open a session only while its open sessions are fewer than the unused capacity, which leaves
+// capacity for other tenants.
 func (h handler) admitSession(ctx context.Context) error {
 	srv := h.srv
 	srv.Mu.Lock()
-	own, free := srv.tenants.GetLocked(h.caller), h.caller.MaxClients
+	callerTenant, free := srv.tenants.GetLocked(h.caller), h.caller.MaxClients
 	for _, t := range srv.tenants.AllLocked() {
 		free -= t.OpenedSessions
 	}
-	full := own.OpenedSessions >= free
+	full := callerTenant.OpenedSessions >= free
 	if !full {
-		own.OpenedSessions++
+		callerTenant.OpenedSessions++
 	}
 	srv.Mu.Unlock()
 	if full {
@@ -51,10 +53,10 @@ func (h handler) admitSession(ctx context.Context) error {
 	}
 	waitCtx, cancel := context.WithTimeout(ctx, srv.ElectionTimeout)
 	defer cancel()
-	if own.Enrollments.Wait(waitCtx) == nil {
+	if callerTenant.Enrollments.Wait(waitCtx) == nil {
 		return nil
 	}
-	h.trackSession(serviceSession{}, true)
+	h.trackSession(serviceSession{}, true) // gives back the reserved capacity
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -78,15 +80,15 @@ func (ac *acquireCall) reserveQuota() (err error) {
 	return err
 }
 
-// handleEffectLocked wakes the calls that an effect concerns, and updates the session's usage. The caller must hold
-// Env.Mu.
+// handleEffectLocked wakes the calls that an effect (a result of an applied entry) concerns, and updates the session's
+// usage. The caller must hold Env.Mu.
 func (g *serviceGroup) handleEffectLocked(e *lockfsm.Effect) {
 	u := g.srv.usage[e.Session.Replica]
 	if u == nil {
 		return
 	}
 	name := e.Name
-	if e.Kind == lockfsm.TimerStarted && e.Timer == lockfsm.Grace { // a call that is still waiting must rejoin the claim
+	if e.Kind == lockfsm.TimerStarted && e.Timer == lockfsm.Grace { // the claim is about to expire, unless a call that still waits requests it again
 		name = g.Machine.ViewLocked().TimeoutName(e.Session.Replica, e.RequestSeq)
 	}
 	for _, number := range [...]uint64{0, e.RequestSeq} {

@@ -13,19 +13,19 @@ import (
 // Frame types. The first byte of a frame is its type. Each comment gives the sender and the payload.
 const (
 	FrameHello     = 'h' // client: a Hello
-	FrameEntry     = 'e' // client: a group index and an entry for that group's log
+	FrameEntry     = 'e' // client: the index of a Raft group and an entry for its log
 	FrameQuery     = 'q' // client: a Query
 	FrameWelcome   = 'w' // replica: a Welcome
 	FrameSnapshot  = 's' // replica: a group index and a snapshot of the client's state in that group
-	FrameNotices   = 'n' // replica: the effects applied after that snapshot
+	FrameNotices   = 'n' // replica: the effects (results of applied entries) that follow that snapshot
 	FrameLeader    = 'l' // replica: a LeaderNotice
 	FrameResponse  = 'a' // replica: a Response
 	FrameRejection = 'v' // replica: a RequestRejection
-	FrameOffer     = 'o' // replica, as the first frame to another replica: the slot that it hands over
-	FrameSlot      = 'f' // client or relay, as the first frame of a link to a slot: a SlotHello
+	FrameOffer     = 'o' // replica, as the first frame to another replica: the slot (shard of the fast tier) that it hands over
+	FrameSlot      = 'f' // client or relaying replica, as the first frame of a link (connection) to a slot: a SlotHello
 	FrameCluster   = 'c' // replica: a ClusterRef once the cluster has an ID, or a ClusterConfirmation of a SlotHello
-	FrameConfirm   = 'y' // replica, before it starts an incarnation: no payload; a client that is still waiting echoes it
-	FrameMux       = 't' // client or relay, as the first frame of a connection that has only streams: a SlotHello without a slot
+	FrameConfirm   = 'y' // replica, before it resumes a client: no payload; a client that is still waiting echoes it
+	FrameMux       = 't' // client or relaying replica, as the first frame of a connection that has only streams: a SlotHello without a slot
 	FrameStreams   = 'x' // either end: records of the multiplexed streams; see package mux
 )
 
@@ -94,7 +94,7 @@ func ClientMayPropose(client uint64, c *wire.Command) bool {
 
 // A LeaderNotice reports the leader of a group or, while there is none, which replicas are unreachable.
 type LeaderNotice struct {
-	Group   int    `json:"Group"`
+	Group   int    `json:"Group"`   // index of the Raft group
 	Replica uint64 `json:"Replica"` // the leader; 0 if there is none
 	Term    uint64 `json:"Term"`
 	Missing string `json:"Missing,omitempty"` // describes the unreachable replicas
@@ -104,7 +104,7 @@ type LeaderNotice struct {
 // RenewalBatchDelay returns how long a replica may batch the renewals of clients with the given TTL. A client renews
 // after a quarter of its TTL, retries after an election timeout without a response, and abandons the link after half
 // its TTL. The delay is short enough for even the retry to succeed in time. The lower bound, four batches per election
-// timeout, suffices for the TTL of any well-behaved client.
+// timeout, is still short enough for the TTL of any well-behaved client.
 func RenewalBatchDelay(ttl, election time.Duration) time.Duration {
 	return max(min(ttl/4-election, election*4/5), election/4)
 }

@@ -16,23 +16,23 @@ func HandshakeTimeout(election time.Duration) time.Duration { return 2 * max(ele
 // A Hello is the first frame that a client sends on a link (its connection to a replica).
 type Hello struct {
 	Secret []byte        `json:"Secret"` // identifies the client across links
-	TTL    time.Duration `json:"TTL"`    // the client's TTL
+	TTL    time.Duration `json:"TTL"`    // TTL of the client's sessions
 	Level  byte          `json:"Level"`  // highest feature level that the client supports
 
-	// ResumeNonce is set by a resumable client. It distinguishes this incarnation from others that start at the same
-	// time.
+	// ResumeNonce is set by a resumable client, whose sessions a later process can take over. Each such process is an
+	// incarnation of the client. The nonce distinguishes incarnations that start at the same time.
 	ResumeNonce uint64 `json:"Mark"`
 	Client      uint64 `json:"Client"` // client number from the previous link, or 0
 	FirstBatch  uint64 `json:"First"`  // Welcome.FirstBatch from the previous link
 
-	Digests []lockfsm.Digest `json:"Known"` // digest of the state that the client has, by group
+	Digests []lockfsm.Digest `json:"Known"` // digest of the state that the client has, by Raft group
 
 	// Older versions omit these fields.
 	Attempt           uint64      `json:"Link"`             // number of the connection attempt, from 1
 	Cluster           *ClusterRef `json:"Home,omitempty"`   // cluster that the client expects; nil for any
 	MaxPreviousNumber uint64      `json:"Former,omitempty"` // highest client number in previous clusters
 
-	Dormancy bool `json:"Dormancy,omitempty"` // to a slot: the client wants to stop renewing while idle
+	Dormancy bool `json:"Dormancy,omitempty"` // to a slot (shard) of the fast tier: the client wants to stop renewing while idle
 }
 
 // A Welcome is the response to a Hello. It either accepts or rejects the client.
@@ -48,7 +48,7 @@ type Welcome struct {
 	ID      string `json:"ID,omitempty"`       // ID of the cluster, if it has one
 	Parent  string `json:"Parent,omitempty"`   // ID of the cluster whose backup this one was restored from, if any
 	Foreign bool   `json:"Stranger,omitempty"` // the client belongs to another cluster
-	Healthy bool   `json:"Serves,omitempty"`   // Foreign is the only reason for the rejection
+	Healthy bool   `json:"Serves,omitempty"`   // the replica would accept the client if it were not foreign
 
 	Streams  bool     `json:"Streams,omitempty"`  // the link can multiplex links to slots of the fast tier
 	Owners   []uint64 `json:"Owners,omitempty"`   // see ClusterConfirmation.Owners
@@ -61,8 +61,7 @@ type Welcome struct {
 	TakenOver      bool          `json:"TakenOver"` // a later incarnation has started
 }
 
-// A SlotHello requests a link to a slot (partition) of the fast tier. A replica that relays the link fills in Name and
-// Host.
+// A SlotHello requests a link to a slot of the fast tier. A replica that relays the link fills in Name and Host.
 type SlotHello struct {
 	Slot int    `json:"Slot"`
 	Name string `json:"Name"` // name in the client's certificate
@@ -111,6 +110,6 @@ func FormatID(id [16]byte) string {
 	return hex.EncodeToString(id[:])
 }
 
-// ClientLevel is the lowest feature level of a release that serves clients and the lock service. This level also
-// supports resumable clients and bundles (several clients' batches in one log entry).
+// ClientLevel is the lowest feature level of a release that serves Go clients and the lock service (for clients in
+// other languages). This level also supports resumable clients and bundles (several clients' batches in one log entry).
 const ClientLevel = 8

@@ -27,13 +27,13 @@ const (
 // A Query is a request that a client sends outside the log, usually a read. Kind determines which of the other fields
 // are used.
 type Query struct {
-	Number  uint64        `json:"Number"`          // matches responses to the query
-	Kind    string        `json:"What"`            // one of the Query constants
-	Group   int           `json:"Group,omitzero"`  // index of a Raft group
-	Name    string        `json:"Name,omitzero"`   // name of a lock or a job
-	Prefix  string        `json:"Prefix,omitzero"` // selects the names that start with it
-	After   string        `json:"After,omitzero"`  // last lock name already received
-	Service *ServiceQuery `json:"Hosted,omitempty"`
+	Number  uint64        `json:"Number"`           // matches responses to the query
+	Kind    string        `json:"What"`             // one of the Query constants
+	Group   int           `json:"Group,omitzero"`   // index of a Raft group
+	Name    string        `json:"Name,omitzero"`    // name of a lock or a job
+	Prefix  string        `json:"Prefix,omitzero"`  // selects the names that start with it
+	After   string        `json:"After,omitzero"`   // last lock name already received
+	Service *ServiceQuery `json:"Hosted,omitempty"` // a call of the lock service, which serves clients in other languages
 }
 
 // Truncated returns a copy of q with overlong strings cut to a length that yields the same response. This bounds
@@ -53,14 +53,14 @@ const (
 	QueryClients  = "clients"
 	QueryMembers  = "members"
 	QueryJobs     = "jobs"   // Prefix: the matching jobs
-	QueryTick     = "tick"   // Name: a job's last tick, from the replica's local state
+	QueryTick     = "tick"   // Name: a job's last tick (scheduled run), from the replica's local state
 	QueryQuorum   = "quorum" // Group: succeeds if a quorum responds
 	QueryWatch    = "watch"  // Prefix: a stream of events
 	QueryAck      = "more"   // Number: acknowledges one response of a streaming query
 	QueryCancel   = "end"    // Number: cancels a streaming query
-	QueryService  = "hosted" // Service: a lock-service request that a replica forwards to a slot owner
+	QueryService  = "hosted" // Service: a lock-service request that a replica forwards to the owner of a slot (shard of the fast tier)
 	QuerySlot     = "slot"   // no fields: the usage of a slot, from its owner
-	QueryDetach   = "detach" // no fields: the client leaves its holds to its next incarnation
+	QueryDetach   = "detach" // no fields: the client leaves its holds to the next process that resumes it
 )
 
 // A Response is the reply to a Query. A streaming query, such as a watch, has many.
@@ -88,37 +88,37 @@ type SentEvent struct {
 	Note  string        `json:"Note,omitempty"`  // detail text of that error
 }
 
-// A ServiceQuery is a request of a lock-service session for a slot (partition) of the fast tier. The replica that
-// received the call forwards it to the slot's owner, which keeps its own session for the caller. The forwarding replica
-// keeps no state, because the next call may arrive at another replica.
+// A ServiceQuery is a request of a lock-service session for a lock in a slot. The replica that received the call
+// forwards it to the slot's owner, which keeps its own session for the caller. The forwarding replica keeps no state,
+// because the next call may arrive at another replica.
 type ServiceQuery struct {
-	Op       wire.Op          `json:"Op"`                // Take, Release or Close
+	Op       wire.Op          `json:"Op"`                // Take (acquire), Release or Close
 	Session  string           `json:"Session"`           // key by which the slot owner identifies the session
 	Owner    string           `json:"Owner,omitzero"`    // owner label of the session
-	Tenant   string           `json:"Guest,omitzero"`    // tenant whose limits apply
+	Tenant   string           `json:"Guest,omitzero"`    // tenant (set of clients) whose limits apply
 	Lock     string           `json:"Lock,omitzero"`     // name of the lock
 	Value    string           `json:"Value,omitzero"`    // value to attach to the hold
 	Token    fencing.Token    `json:"Token,omitzero"`    // token of the hold to release
 	TTL      time.Duration    `json:"TTL,omitzero"`      // TTL of the session
 	Wait     time.Duration    `json:"Wait,omitzero"`     // how long the request may wait for the lock
-	Delay    time.Duration    `json:"Delay,omitzero"`    // lock delay
+	Delay    time.Duration    `json:"Delay,omitzero"`    // how long the lock stays unavailable if the hold is lost
 	Mode     queue.Mode       `json:"Mode,omitzero"`     // requested lock mode
 	Permits  int              `json:"Permits,omitzero"`  // number of permits requested
 	Limit    int              `json:"Limit,omitzero"`    // total number of permits of the semaphore
 	MaxQueue uint32           `json:"MaxQueue,omitzero"` // limit on the length of the wait queue
 	Quotas   []locktype.Quota `json:"Quotas,omitzero"`   // enforced by the owner for each slot separately
 
-	Number uint64        `json:"Number"`          // number of the claim (lock request), in a numbered session
+	Number uint64        `json:"Number"`          // the caller's number for the lock request; 0 if it does not number them
 	Age    time.Duration `json:"Age"`             // time since the request reached the forwarding replica
-	Rejoin bool          `json:"Rejoin,omitzero"` // this is a retry, and the caller may have released the lock since
+	Rejoin bool          `json:"Rejoin,omitzero"` // a retry that must not create a request, since the caller may have released the lock
 }
 
 // A ServiceResponse is the reply to a ServiceQuery. It carries a grant or the reason for a failure.
 type ServiceResponse struct {
 	Grant   link.Grant           `json:"Grant,omitzero"`
-	Cause   lockfsm.Cause        `json:"Why,omitzero"`
+	Cause   lockfsm.Cause        `json:"Why,omitzero"` // why the call failed, unless a field below says so
 	Held    *locktype.HeldError  `json:"Held,omitempty"`
 	Mode    *locktype.ModeError  `json:"Mode,omitempty"`
 	Quota   *locktype.QuotaError `json:"Quota,omitempty"`
-	Delayed bool                 `json:"Late,omitempty"` // see lockservice.ErrDelayed
+	Delayed bool                 `json:"Late,omitempty"` // the request was rejected as a possible late duplicate
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // A Reader serves the read operations of the API, with the semantics that quorumlock.Node documents. A replica reads
-// its own state, a client queries a replica, and the fast tier wraps either.
+// its own state, a client queries a replica, and the in-memory fast tier wraps either to add its own locks.
 type Reader interface {
 	Describe(ctx context.Context, name string) (locktype.LockInfo, error)
 	ListAfter(ctx context.Context, prefix, after string) iter.Seq2[locktype.LockInfo, error]

@@ -53,14 +53,16 @@ func (r *Rejection) Kind() locktype.Refusal {
 	return locktype.RefusalBusy
 }
 
-// A RequestRejection tells a client why a replica removed a request from its batch.
+// A RequestRejection tells a client why a replica removed a request from the batch of commands that the client
+// proposed.
 type RequestRejection struct {
 	RequestID
 	Pending bool `json:"Late"` // authorization is still in progress, and another RequestRejection follows
 	Rejection
 }
 
-// A RequestID identifies a client's request within a group: an acquire by Session and Hold, or another call by Call.
+// A RequestID identifies a client's request within a Raft group. Session and RequestSeq identify an acquire, and Call
+// identifies any other request.
 type RequestID struct {
 	Group      int    `json:"Group"`
 	Session    uint64 `json:"Session"`

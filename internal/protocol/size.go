@@ -6,9 +6,9 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// ChunkSize bounds the approximate size in bytes of the locks in one response to a client, and in one EventSnapshot. A
-// larger lock is sent on its own. JSON escaping can expand a byte to six, and StreamWindow such responses still stay
-// well below the limit on a client's send queue in package server.
+// ChunkSize bounds the approximate size in bytes of the locks in one response to a client, and in one snapshot event of
+// a watch. A larger lock is sent on its own. Even if JSON escaping expands every byte to six, a full window of
+// responses (StreamWindow) stays well below the limit on a client's send queue in package server.
 const ChunkSize = 512 << 10
 
 // fixedFieldsSize is the approximate JSON size of the fixed fields of a Holder, a Waiter or an Event.
@@ -26,7 +26,7 @@ func lockSize(l *locktype.LockInfo) int {
 	for i := range l.Holders {
 		h := &l.Holders[i]
 		add(h.Owner, h.Value, h.Names)
-		size += len(h.Slots)
+		size += len(h.Slots) // permit indexes
 	}
 	for i := range l.Waiters {
 		w := &l.Waiters[i]

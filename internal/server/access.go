@@ -18,8 +18,9 @@ func (cc *clientConn) authorize(ctx context.Context, verb, name string) error {
 	return link.Wait(ctx, []*link.Decision{cc.gate.Submit(verb, name)})
 }
 
-// filterEntry returns entry without the commands that are denied, exceed a quota, or still await authorization, and
-// sends the client a rejection for each of them. docs/design/clients.md explains why a partial batch is safe.
+// filterEntry returns a client's log entry, decoded in e, without the commands that are denied, exceed a quota, or
+// still await authorization, and sends the client a rejection for each of them. docs/design/clients.md explains why a
+// partial batch is safe.
 func (cc *clientConn) filterEntry(g *serverGroup, entry []byte, e *wire.Entry) []byte {
 	decisions, all := make([][]*link.Decision, len(e.Commands)), []*link.Decision(nil)
 	for i := range e.Commands {
@@ -64,9 +65,9 @@ func RequiredAccess(c *wire.Command) (verb string, names []string) {
 	switch c.Op {
 	case wire.Acquire:
 		return link.VerbAcquire, []string{c.Name}
-	case wire.Take, wire.Linger:
+	case wire.Take, wire.Linger: // an acquire with options, and one that the client may cache
 		return link.VerbAcquire, c.Extras.Names
-	case wire.ClaimTick:
+	case wire.ClaimTick: // claims one scheduled run of a job
 		return link.VerbClaim, []string{c.Name}
 	case wire.RequestYield, wire.Resize, wire.ForgetJob:
 		return link.VerbManage, []string{c.Name}
@@ -93,8 +94,8 @@ func (cc *clientConn) rejectWhenDecided(rejection protocol.RequestRejection, dec
 	})
 }
 
-// reserveQuota counts an acquire against the quotas of the client's tenant, or returns the limit that it exceeds.
-// counted holds the earlier acquires of the same entry.
+// reserveQuota counts an acquire against the quotas of the client's tenant (the set of clients that share limits), or
+// returns the limit that it exceeds. counted holds the earlier acquires of the same entry.
 func (cc *clientConn) reserveQuota(g *serverGroup, batch uint64, cmd *wire.Command, counted map[protocol.RequestID]bool) error {
 	verb, names := RequiredAccess(cmd)
 	switch {

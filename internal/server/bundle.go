@@ -17,7 +17,7 @@ type proposer struct {
 	renewalDeadline time.Duration           // Env.Age at which renewalTimer fires
 	pending         []proposal              // entries that have not been proposed yet
 	senders         int                     // the number of sendLoop goroutines
-	pacer           pacer
+	pacer           pacer                   // delays proposals under load, so that more entries share one
 }
 
 // A proposal is an encoded entry from a client.
@@ -46,8 +46,8 @@ func (p *proposer) startSenderLocked() {
 	p.srv.Goroutines.Go(p.sendLoop)
 }
 
-// maybeDelay is called by a sender after it has proposed a bundle. If the next bundle should wait for more entries, it
-// returns true, and the sender must exit. The last sender to exit starts the delay timer.
+// maybeDelay reports whether the next bundle should wait for more entries. A sender calls it after each bundle, and
+// must exit if it returns true. The last sender to exit starts the delay timer.
 func (p *proposer) maybeDelay() bool {
 	p.srv.Mu.Lock()
 	defer p.srv.Mu.Unlock()

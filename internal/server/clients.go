@@ -17,7 +17,7 @@ type clientRoute struct {
 	since   time.Time // when the client connected; zero if that was before this replica learned of the client
 }
 
-// Clients returns the clients that the cluster knows, ordered by client number.
+// Clients returns the clients that are registered in the cluster, ordered by client number.
 func (r *Replica) Clients(ctx context.Context) ([]locktype.ClientInfo, error) {
 	live, err := r.reader.Sessions(ctx)
 	if err != nil {
@@ -36,7 +36,7 @@ func (r *Replica) Clients(ctx context.Context) ([]locktype.ClientInfo, error) {
 	return all, nil
 }
 
-// updateRoutesLocked updates the routes from an applied effect. The caller must hold Env.Mu.
+// updateRoutesLocked updates the routes from an effect (a result of an applied log entry). The caller must hold Env.Mu.
 func (r *Replica) updateRoutesLocked(e *lockfsm.Effect) {
 	switch {
 	case e.Kind == lockfsm.Enrolled && e.Cause == 0:
@@ -48,8 +48,9 @@ func (r *Replica) updateRoutesLocked(e *lockfsm.Effect) {
 	}
 }
 
-// setRouteLocked records that a client is connected to the replica to. The caller must hold Env.Mu.
-func (r *Replica) setRouteLocked(client, to uint64) {
+// setRouteLocked records that a client is connected to a replica, or to an unknown one if replica is 0. The caller must
+// hold Env.Mu.
+func (r *Replica) setRouteLocked(client, replica uint64) {
 	if r.routes == nil {
 		r.routes = make(map[uint64]clientRoute)
 	}
@@ -57,14 +58,14 @@ func (r *Replica) setRouteLocked(client, to uint64) {
 	if !known {
 		r.recordKnownClientLocked(client)
 	}
-	if known && route.replica != to {
+	if known && route.replica != replica {
 		route.since = r.Clock.Now().Round(0)
 	}
-	route.replica = to
+	route.replica = replica
 	r.routes[client] = route
 }
 
-// describeClients returns the clients that the first group knows, without the details of their sessions.
+// describeClients returns the clients that the first Raft group knows, without the details of their sessions.
 func (r *Replica) describeClients() (all []locktype.ClientInfo) {
 	r.groups[0].Machine.View(func(state lockfsm.View) {
 		r.Mu.Lock()

@@ -22,14 +22,14 @@ import (
 )
 
 // A clientConn is the server's end of a link: the connection over which a Go client sends log entries and queries, and
-// receives responses and notices of its effects.
+// receives responses and notices of the effects (results) of applied entries.
 type clientConn struct {
 	srv             *Server
 	caller          *link.Caller
 	gate            *link.Gate // authorizes requests; nil if everything is allowed
 	id              sessions.ID
 	hello           protocol.Hello
-	firstBatch      uint64 // the first batch number of the client's incarnation, if the client is resumable
+	firstBatch      uint64 // first batch number of this process, if the client is resumable (its sessions outlive a process)
 	stream          link.Stream
 	nextFrame       chan []byte // receives the frame after the hello; nil unless readAhead is in progress
 	ctx             context.Context
@@ -39,7 +39,7 @@ type clientConn struct {
 	pendingAuthSem  chan struct{}       // bounds requests that await authorization
 	renewalQueuedAt time.Duration       // Env.Age when a renewal was last queued; used only by the receive goroutine
 	listSem         *semaphore.Weighted // held while a list is read, which may wait for a quorum
-	entryReceived   proc.Broadcast      // notified of each entry that the client sends to a slot
+	entryReceived   proc.Broadcast      // notified of each entry that the client sends to a slot (shard) of the fast tier
 	wg              sync.WaitGroup
 	noticeBuf       []byte     // reusable encoding buffer; used only by the current writer
 	inProcess       bool       // the client runs in this process
@@ -49,18 +49,18 @@ type clientConn struct {
 
 	// Env.Mu guards the fields below.
 	outbox          []outboxItem
-	spareOutbox     []outboxItem      // reusable backing array for outbox
-	spareNotices    outboxItem        // reusable buffers for notices
-	writing         bool              // a goroutine is draining the outbox
-	outboxBytes     int               // approximate size of outbox
-	snapshotSent    []bool            // by group: the snapshot was queued, so later effects are forwarded
-	appliedBatch    []uint64          // by group: the last batch reported to the client as applied
-	renewals        []renewalProgress // by group
-	activeInterval  []int64           // by group: see pacer.record
-	noopBatches     int               // consecutive batches that had no effect
-	dormancy        dormancy
+	spareOutbox     []outboxItem               // reusable backing array for outbox
+	spareNotices    outboxItem                 // reusable buffers for notices
+	writing         bool                       // a goroutine is draining the outbox
+	outboxBytes     int                        // approximate size of outbox
+	snapshotSent    []bool                     // by group: the snapshot was queued, so later effects are forwarded
+	appliedBatch    []uint64                   // by group: the last batch reported to the client as applied
+	renewals        []renewalProgress          // by group
+	activeInterval  []int64                    // by group: the pacing interval of the client's last entry
+	noopBatches     int                        // consecutive batches that had no effect
+	dormancy        dormancy                   // how long an idle client has gone without renewing
 	responseStreams map[uint64]*responseStream // by query number
-	usage           tenant.Usage
+	usage           tenant.Usage               // the client's share of the quotas of its tenant (set of clients)
 
 	limitErr error // why the current entry's lock requests are rejected, or nil; used only by the entry handler
 }

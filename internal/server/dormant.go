@@ -9,12 +9,13 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// maxDormancy is the number of election timeouts for which a connected client may send no renewal. A client closes its
-// connection after 2*limits.FastIdleElections without use, so a client that stays longer is frozen or partitioned.
-const maxDormancy = 3 * limits.FastIdleElections
+// maxDormantElections is the number of election timeouts for which a connected client may send no renewal. A client
+// closes its connection after 2*limits.FastIdleElections election timeouts without use, so a client that stays longer
+// is frozen or partitioned.
+const maxDormantElections = 3 * limits.FastIdleElections
 
-// A dormancy records since when a client's expiry has been postponed. A client is dormant if it is connected to a slot
-// of the fast tier, but holds no lock, waits for none, and sends no renewals.
+// A dormancy records when the server began to postpone a client's expiry. A client is dormant if it is connected to a
+// slot (shard) of the fast tier, but holds no lock, waits for none, and sends no renewals.
 type dormancy struct {
 	renewal uint64        // the number of the client's last renewal
 	since   time.Duration // Env.Age at the first postponement after that renewal; 0 if there was none
@@ -22,16 +23,16 @@ type dormancy struct {
 
 // PostponeDormantExpiry takes the clients whose lease expires soon, postpones the expiry of the dormant ones, and
 // returns the rest. A dormant client blocks no other client, and a later expiry is always safe.
-func (srv *Slot) PostponeDormantExpiry(expiring []sessions.Expiry) []sessions.Expiry {
-	g := srv.groups[0]
+func (sl *Slot) PostponeDormantExpiry(expiring []sessions.Expiry) []sessions.Expiry {
+	g := sl.groups[0]
 	return slices.DeleteFunc(expiring, func(e sessions.Expiry) (postponed bool) {
-		if g.HasClaims(e.Replica, e.Epoch) {
+		if g.HasClaims(e.Replica, e.Epoch) { // the client holds or waits for a lock
 			return false
 		}
 		g.Machine.View(func(state lockfsm.View) {
-			srv.Mu.Lock()
-			defer srv.Mu.Unlock()
-			cc, p := srv.conns[e.Replica], state.Registry().Process(e.Replica, e.Epoch)
+			sl.Mu.Lock()
+			defer sl.Mu.Unlock()
+			cc, p := sl.conns[e.Replica], state.Registry().Process(e.Replica, e.Epoch)
 			if postponed = cc != nil && p != nil && cc.mayStayDormantLocked(p.Renewal); postponed {
 				g.PostponeExpiryLocked(p)
 			}
@@ -47,5 +48,5 @@ func (cc *clientConn) mayStayDormantLocked(renewal uint64) bool {
 	if cc.dormancy.since == 0 || cc.dormancy.renewal != renewal {
 		cc.dormancy = dormancy{renewal: renewal, since: now}
 	}
-	return cc.hello.Dormancy && now-cc.dormancy.since <= maxDormancy*cc.srv.ElectionTimeout
+	return cc.hello.Dormancy && now-cc.dormancy.since <= maxDormantElections*cc.srv.ElectionTimeout
 }

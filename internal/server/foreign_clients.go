@@ -23,7 +23,8 @@ const (
 	// A replica remembers at least the latest maxKnownClients clients, and tracks at most maxGracePeriods grace
 	// periods.
 	maxKnownClients, maxGracePeriods = 1 << 14, 1 << 16
-	// A grace period lasts for at least GracePeriodHellos hellos, and restarts after GracePeriodGap without a hello.
+	// A grace period (see gracePeriod) lasts for at least GracePeriodHellos hellos (connection attempts), and restarts
+	// after GracePeriodGap without a hello.
 	GracePeriodHellos, GracePeriodGap = 4, 15 * time.Second
 )
 
@@ -42,9 +43,9 @@ func (h *clientHistory) addKnown(key [16]byte) {
 	h.recent[key] = true
 }
 
-// recordForeignHello records a hello from a foreign client, and reports whether its grace period is over: the client
-// has found no replica of its own cluster for ttl. A client that finds one stays there, and its grace period is
-// discarded.
+// recordForeignHello reports whether a foreign client's grace period is over, counting the current hello. It is over
+// once the client has found no replica of its own cluster for ttl. A client that finds one stays there, and its grace
+// period is discarded.
 func (h *clientHistory) recordForeignHello(key [16]byte, ttl, now time.Duration) bool {
 	if now-h.sweptAt > GracePeriodGap {
 		h.sweptAt = now
@@ -66,7 +67,7 @@ func (h *clientHistory) recordForeignHello(key [16]byte, ttl, now time.Duration)
 }
 
 // A gracePeriod tracks how long a foreign client of an older release has kept reconnecting. The replica rejects the
-// client until the period is over.
+// client until the period is over, and then accepts it as a client of this cluster.
 type gracePeriod struct {
 	first, last time.Duration
 	hellos      int
@@ -116,7 +117,7 @@ func (r *Replica) checkHello(cc *clientConn, w *protocol.Welcome, full error) er
 	if w.Foreign = r.isForeign(cc, h.Cluster, h.Secret, h.Client != 0); !w.Foreign {
 		return err
 	}
-	if h.Attempt != 0 { // a current client decides whether to switch clusters, and then returns as a new client
+	if h.Attempt != 0 { // a client of a current release decides whether to switch clusters, and then returns as a new client
 		w.Healthy = err == nil
 		return cmp.Or(err, errForeignClient)
 	}
@@ -153,8 +154,8 @@ func (r *Replica) chooseClientNumber(g *serverGroup, previous uint64) (request u
 	return request, err
 }
 
-// confirmCluster confirms to a client that connects to a slot that this replica belongs to the client's cluster.
-// Otherwise it returns errForeignClient.
+// confirmCluster checks a client that connects to a slot (shard) of the fast tier. It returns errForeignClient if the
+// client is foreign, and otherwise sends it a confirmation.
 func (r *Replica) confirmCluster(cc *clientConn, h *protocol.SlotHello) error {
 	cluster, secret := h.Cluster, h.Secret
 	h.Cluster, h.Secret = nil, nil // the slot's owner does not need these

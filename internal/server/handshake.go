@@ -18,7 +18,7 @@ import (
 )
 
 // handshake handles the client's hello frame and replies with a welcome. After a successful handshake the client
-// receives the notices that concern it.
+// receives notices of the applied log entries that concern it.
 func (cc *clientConn) handshake(frame []byte) (w protocol.Welcome, err error) {
 	fullErr := cc.register()
 	if len(frame) == 0 || frame[0] != protocol.FrameHello {
@@ -35,7 +35,7 @@ func (cc *clientConn) handshake(frame []byte) (w protocol.Welcome, err error) {
 	if err = srv.role.checkHello(cc, &w, fullErr); err == nil {
 		cc.id, err = cc.enroll()
 	}
-	if err == nil && cc.hello.ResumeNonce != 0 {
+	if err == nil && cc.hello.ResumeNonce != 0 { // the client takes over the sessions of an earlier process
 		err = cc.resume(&w)
 	}
 	if cc.ctx.Err() != nil { // an error caused by the closed connection is not a rejection
@@ -119,9 +119,9 @@ func (cc *clientConn) enroll() (id sessions.ID, err error) {
 	})
 }
 
-// enrollInGroup returns the client's ID in one group. If the group does not know the client, it is registered under
-// first, the ID from the first group, or under a new ID if first is zero.
-func (cc *clientConn) enrollInGroup(g *serverGroup, first sessions.ID, deadline time.Duration) (id sessions.ID, err error) {
+// enrollInGroup returns the client's ID in one group. If the group does not know the client, it is registered under the
+// ID that the first group assigned, or under a new ID if assigned is zero.
+func (cc *clientConn) enrollInGroup(g *serverGroup, assigned sessions.ID, deadline time.Duration) (id sessions.ID, err error) {
 	srv, ctx, h := cc.srv, cc.ctx, &cc.hello
 	key := clientKey(cc.caller.Name, h.Secret)
 	for id = g.Client(key); id.IsZero(); id = g.Client(key) {
@@ -137,8 +137,8 @@ func (cc *clientConn) enrollInGroup(g *serverGroup, first sessions.ID, deadline 
 		if err := cc.usage.Tenant.Enrollments.Wait(ctx); err != nil {
 			return id, err
 		}
-		number := first.Replica
-		if first.IsZero() {
+		number := assigned.Replica
+		if assigned.IsZero() {
 			if number, err = srv.role.chooseClientNumber(g, max(h.Client, h.MaxPreviousNumber)); err != nil {
 				return id, err
 			}
@@ -153,8 +153,8 @@ func (cc *clientConn) enrollInGroup(g *serverGroup, first sessions.ID, deadline 
 }
 
 // clientKey returns the key by which the cluster recognizes a client. If the client has a certificate, the key binds
-// the secret to the certificate's name. The two kinds of key cannot collide, since every secret is as long as a SHA-256
-// sum.
+// the secret to the certificate's name. The two kinds of key cannot collide, since a secret has the length of a SHA-256
+// sum, and the hashed input with a name is longer.
 func clientKey(name string, secret []byte) [16]byte {
 	sum := sha256.Sum256(secret)
 	if name != "" {

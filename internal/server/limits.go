@@ -9,7 +9,7 @@ import (
 
 const (
 	// maxFramesPerSecond limits the rate at which a client's frames are read. MaxNoopBatches limits how many
-	// consecutive batches of a client may have no effect. A correct client stays far below both.
+	// consecutive command batches of a client may have no effect. A correct client stays far below both.
 	maxFramesPerSecond, MaxNoopBatches = 1 << 15, 100
 	// maxQueries limits the in-flight reads of a client, and maxResponseStreams limits its watches and lists.
 	maxQueries         = 64

@@ -10,8 +10,9 @@ import (
 	"github.com/quorumlock/quorumlock/internal/protocol/mux"
 )
 
-// A client reaches the slots of the fast tier over multiplexed streams. The streams share its existing connections: its
-// main link, and stream-only connections to other replicas. Each stream is checked and limited like a connection.
+// A client reaches the slots (shards) of the fast tier over multiplexed streams. The streams share its existing
+// connections: its main link, which carries its Raft entries, and stream-only connections to other replicas. Each
+// stream is checked and limited like a connection.
 
 const (
 	// maxMuxStreams limits the streams of one connection. It allows for replaced streams that have not closed yet.

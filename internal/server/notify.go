@@ -22,7 +22,7 @@ func (s *Server) EffectApplied(group int, e *lockfsm.Effect) {
 // EntryApplied implements local.Observer. It drops the lock holders that were cached for the entry.
 func (s *Server) EntryApplied(group int) { s.groups[group].blockers = nil }
 
-// StateReplaced implements local.Observer. It sends the clients new snapshots.
+// StateReplaced implements local.Observer. It sends the clients new snapshots after the group's state was replaced.
 func (s *Server) StateReplaced(group int) {
 	g := s.groups[group]
 	for _, cc := range s.conns {
@@ -35,7 +35,7 @@ func (s *Server) StateReplaced(group int) {
 // LeaderChanged implements local.Observer. It announces the new leader to all clients.
 func (s *Server) LeaderChanged(group int) { s.groups[group].broadcastLeaderLocked() }
 
-// BroadcastOutage notifies all clients of the replicas that are currently missing.
+// BroadcastOutage tells all clients which replicas are currently unreachable.
 func (s *Server) BroadcastOutage() {
 	s.Mu.Lock()
 	defer s.Mu.Unlock()
@@ -51,7 +51,7 @@ func (s *Server) SetSlow(slow bool) {
 }
 
 // sendSnapshot calls sendSnapshotLocked for a new connection. All clients of a dead replica reconnect at once, and the
-// state machine's lock goes to the longest waiter. snapshotMu lets only one of them wait for that lock, so that an
+// state machine's lock goes to the longest waiter. snapshotMu lets only one connection wait for that lock, so that an
 // entry with renewals is delayed by at most one snapshot.
 func (g *serverGroup) sendSnapshot(cc *clientConn) {
 	g.srv.snapshotMu.Lock()
@@ -73,20 +73,20 @@ func (g *serverGroup) sendSnapshotLocked(cc *clientConn) {
 		cc.cancel(errForgotten)
 		return
 	}
-	if p.Batch/sessions.Numbers != cc.firstBatch/sessions.Numbers {
+	if p.Batch/sessions.Numbers != cc.firstBatch/sessions.Numbers { // the quotient is the incarnation: a later process has resumed the client
 		cc.cancel(errs.ErrTakenOver)
 		return
 	}
 	cc.appliedBatch[g.Index] = p.Batch
 	cc.usage.Recount(g.Index, state, p)
-	var snapshot []byte // empty if the client is up to date
-	digest, recalls := state.Digest(p, cc.hello.Level)
+	var snapshot []byte                                // empty if the client is up to date
+	digest, recalls := state.Digest(p, cc.hello.Level) // a recall asks the client to give up a cached lock
 	upToDate := !cc.snapshotSent[g.Index] && g.Index < len(cc.hello.Digests) && cc.hello.Digests[g.Index] == digest
 	if !upToDate {
 		snapshot, recalls = state.ClientSnapshot(cc.id, cc.hello.Level)
 	}
 	cc.snapshotSent[g.Index] = true
-	if _, limited := cc.srv.role.leaseLimit(); upToDate || limited { // a snapshot has the renewal, but not the lease limit
+	if _, limited := cc.srv.role.maxLease(); upToDate || limited { // only a notice can carry the maximum lease
 		g.notifyLocked(&lockfsm.Effect{Kind: lockfsm.Renewed, Session: cc.id, N: p.Renewal})
 	}
 	cc.enqueueLocked(outboxItem{frame: protocol.GroupFrame(protocol.FrameSnapshot, g.Index, snapshot)})
@@ -110,7 +110,7 @@ func (g *serverGroup) notifyLocked(e *lockfsm.Effect) {
 		cc.cancel(errForgotten)
 		return
 	case lockfsm.Resumed:
-		if e.N%sessions.Numbers != 0 { // otherwise this incarnation is detaching, and gets a response for that
+		if e.N%sessions.Numbers != 0 { // otherwise this process is detaching, and gets a response to that query
 			cc.cancel(errs.ErrTakenOver)
 		}
 		return
@@ -127,13 +127,13 @@ func (g *serverGroup) notifyLocked(e *lockfsm.Effect) {
 	notice, held := protocol.NoticeOf(g.Index, e), (*locktype.HeldError)(nil)
 	if e.Kind == lockfsm.Released || e.Kind == lockfsm.Lost || e.Kind == lockfsm.Left || e.Plain && cc.caller.Replica {
 		// Omit the name: the client identifies the request by its number, and the name may not outlive the effect. A
-		// plain grant omits it only for a replica's own link, since a replica that relays a client's link counts grants
-		// by name.
+		// plain grant (exclusive, without options) omits it only if the client is itself a replica, since a replica
+		// that relays for another client counts grants by name.
 		notice.Name = ""
 	}
 	if e.Kind == lockfsm.Renewed {
-		if limit, limited := g.srv.role.leaseLimit(); limited {
-			notice.RequestSeq = uint64(limit / time.Millisecond)
+		if lease, limited := g.srv.role.maxLease(); limited {
+			notice.RequestSeq = uint64(lease / time.Millisecond) // a renewal has no request number, so the field carries the lease
 		}
 	}
 	switch state := g.Machine.ViewLocked(); {

@@ -12,8 +12,8 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// An outboxItem is queued for sending to a client. It is either a complete frame, or notices (reports of effects) that
-// are merged with adjacent notices into one frame.
+// An outboxItem is queued for sending to a client. It is either a complete frame, or notices (results of applied log
+// entries) that are merged with adjacent notices into one frame.
 type outboxItem struct {
 	frame      []byte
 	notices    []byte              // encoded notices
@@ -63,8 +63,8 @@ func (cc *clientConn) enqueueLocked(o outboxItem) {
 	if cc.outboxBytes > maxOutboxBytes {
 		cc.cancel(errSlowClient)
 	}
-	if cc.ctx.Err() != nil { // an authorization that the close interrupted must not be sent as a denial
-		cc.outbox = nil // send all effects of an entry or none: the client takes a missing effect for an omitted request
+	if cc.ctx.Err() != nil { // send nothing more: an authorization that was canceled would look like a denial
+		cc.outbox = nil // send all notices of a log entry or none: if one is missing, the client assumes that its request was filtered out
 		return
 	}
 	if len(o.frame) == 0 || o.frame[0] != protocol.FrameSnapshot {
@@ -119,7 +119,7 @@ func (cc *clientConn) recycleLocked(sent []outboxItem) {
 	}
 }
 
-// sendItems sends items in order. Adjacent notices share a frame, because a client needs all effects of an entry at
+// sendItems sends items in order. Adjacent notices share a frame, because a client needs all notices of a log entry at
 // once.
 func (cc *clientConn) sendItems(out []outboxItem) error {
 	var direct protocol.InProcessClient

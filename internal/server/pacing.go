@@ -17,9 +17,10 @@ const (
 )
 
 // A pacer makes bundles (log entries that combine the entries of several clients) grow with the load. A Raft round
-// costs far more than the entries in it, and independent clients keep rounds running back to back, however few calls
-// each one makes. The pacer therefore allows one bundle in flight at a time, followed by a delay. A delay would only
-// slow down closed-loop callers, so there is none once half of the active clients are waiting. Env.Mu guards the pacer.
+// costs far more than the entries in it, and many independent clients keep rounds running back to back even if each
+// makes few calls. The pacer therefore allows one bundle in flight at a time, followed by a delay. A delay would only
+// slow down callers that wait for each response before their next request, so there is none once half of the active
+// clients are waiting. Env.Mu guards the pacer.
 type pacer struct {
 	interval int64 // the number of the current interval, starting at 1
 	current  load  // the load so far in the current interval

@@ -12,8 +12,9 @@ import (
 )
 
 // handleEntry implements role. It validates a client's entry, removes the requests that are not allowed, and queues the
-// rest for proposal. Of an empty or duplicate batch, only the renewal is proposed. A replica handles no frame inline,
-// so handleEntry may always block.
+// rest for proposal. An entry carries a batch of commands and a lease renewal. If the batch is empty or a duplicate,
+// only the renewal is proposed. On a replica, handleEntry always runs in the connection's own goroutine, so it may
+// block.
 func (r *Replica) handleEntry(cc *clientConn, g *serverGroup, entry []byte, _ bool) error {
 	var e wire.Entry
 	if err := cc.decodeEntry(g, entry, &e, checkStrictCommand); err != nil {
@@ -43,8 +44,8 @@ func (r *Replica) handleEntry(cc *clientConn, g *serverGroup, entry []byte, _ bo
 	return nil
 }
 
-// checkStrictCommand rejects a command for a name that belongs to another group or to the fast tier. Such a lock could
-// otherwise get two holders.
+// checkStrictCommand rejects a command for a name that belongs to another group or to the in-memory fast tier. Such a
+// lock could otherwise get two holders.
 func checkStrictCommand(g *serverGroup, c *wire.Command) error {
 	verb, names := RequiredAccess(c)
 	if slices.ContainsFunc(names, func(name string) bool {

@@ -13,8 +13,8 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// handleQuery answers a client's query in another goroutine, so that later frames, above all renewals, never wait for
-// it.
+// handleQuery answers a client's query in another goroutine, so that later frames, especially lease renewals, never
+// wait for it.
 func (cc *clientConn) handleQuery(q protocol.Query) error {
 	switch q.Kind {
 	case protocol.QueryWatch, protocol.QueryLocks, protocol.QueryService, protocol.QueryAck, protocol.QueryCancel:
@@ -90,7 +90,7 @@ func (cc *clientConn) authorizeQuery(ctx context.Context, q protocol.Query, root
 	case protocol.QueryQuorum, protocol.QueryDetach:
 		return nil
 	case protocol.QueryLocks:
-		if q.Prefix == shard.SlotPrefix { // slot ownership is public: a client needs it to list the fast tier
+		if q.Prefix == shard.SlotPrefix { // these locks show who owns each slot (shard) of the fast tier, which any client needs in order to list that tier
 			return nil
 		}
 	case protocol.QueryWatch, protocol.QueryJobs:
@@ -100,7 +100,7 @@ func (cc *clientConn) authorizeQuery(ctx context.Context, q protocol.Query, root
 	return cc.authorize(ctx, link.VerbList, q.Prefix)
 }
 
-// read executes a query in the same way as a read by this replica's own process.
+// read returns the result of a query, using the same code as a read in this replica's own process.
 func (cc *clientConn) read(ctx context.Context, q protocol.Query) (any, error) {
 	srv := cc.srv
 	switch q.Kind {
@@ -163,8 +163,8 @@ func (cc *clientConn) handleStreamQuery(q protocol.Query) error {
 	return nil
 }
 
-// A responseStream sends the flow-controlled responses to a watch or a list, or the response to a forwarded
-// lock-service call.
+// A responseStream sends the flow-controlled responses to a watch or a list, or the response to a forwarded call of the
+// lock service, which serves clients in other languages.
 type responseStream struct {
 	conn   *clientConn
 	query  protocol.Query

@@ -12,12 +12,13 @@ import (
 // A renewalProgress holds the numbers of the last queued and the last applied renewal of a client.
 type renewalProgress struct{ queued, applied uint64 }
 
-// schedulerWaitsPerRenewal is how often a replica waits for a processor between receiving and acknowledging a renewal.
+// schedulerWaitsPerRenewal is the number of times that a replica waits for a CPU between receiving and acknowledging a
+// renewal.
 const schedulerWaitsPerRenewal = 8
 
 // enqueueRenewal adds a client's lease renewal to the next batch, which is proposed after a delay. The first renewal on
-// a connection, and a renewal that follows a lost one, shorten the delay, because the client's local lease may be about
-// to expire. CPU starvation shortens it too, because the full delay leaves no slack for scheduling.
+// a connection, and a renewal that follows a lost one, shorten the delay, because the client's own view of its lease
+// may be about to expire. CPU starvation shortens it too, because the full delay leaves no slack for scheduling.
 func (p *proposer) enqueueRenewal(cc *clientConn, renewal uint64) {
 	srv := p.srv
 	srv.Mu.Lock()

@@ -15,22 +15,22 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// A Replica serves the clients of a replica. It proposes their entries to the Raft log in bundles, rejects clients of
-// other clusters, and connects clients to the slots of the fast tier.
+// A Replica serves the clients of a replica. It combines their entries and proposes them to the Raft log, rejects
+// clients of other clusters, and connects clients to the slots (shards) of the in-memory fast tier.
 type Replica struct {
 	*Server
 	cfg       ReplicaConfig
 	proposers []*proposer // by group
 
 	// Env.Mu guards the fields below.
-	numSlotLinks int                    // the number of links to slots that pass through this replica
+	numSlotLinks int                    // the number of links (connections) to slots that pass through this replica
 	routes       map[uint64]clientRoute // the replica that each client is linked to
 	history      clientHistory          // clients that are no longer in the state
 }
 
 // A ReplicaConfig holds what a Replica needs from the rest of the node.
 type ReplicaConfig struct {
-	Reader  protocol.Reader // reads both tiers
+	Reader  protocol.Reader // reads the strict (Raft) tier and the fast tier
 	Members func(ctx context.Context) ([]locktype.Member, error)
 	Quorum  func() context.Context // returns a context that ends once this replica knows that it has no quorum
 	Slots   Slots
@@ -60,7 +60,7 @@ func NewReplica(ls *local.State, tenants *tenant.Registry, cfg ReplicaConfig) *R
 	return r
 }
 
-// Serve serves a client until its link (connection) closes or this node stops.
+// Serve serves a client until its link closes or this node stops.
 func (r *Replica) Serve(ctx context.Context, caller *link.Caller, stream link.Stream) error {
 	return r.serve(ctx, caller, stream, func(cc *clientConn, first []byte, handshakeTimer *clock.Timer) error {
 		if cc.multiplexed || len(first) > 0 && (first[0] == protocol.FrameSlot || first[0] == protocol.FrameMux) {
@@ -85,8 +85,8 @@ func (r *Replica) fillWelcome(_ *clientConn, w *protocol.Welcome) {
 	w.Streams, w.Owners = true, r.cfg.Slots.LikelyOwners()
 }
 
-// leaseLimit implements role. A session of the strict tier is limited by its TTL alone.
-func (r *Replica) leaseLimit() (time.Duration, bool) { return 0, false }
+// maxLease implements role. A session of the strict tier is limited by its TTL alone.
+func (r *Replica) maxLease() (time.Duration, bool) { return 0, false }
 
 // handleRoleQuery implements role. It lists the cluster's clients or members.
 func (r *Replica) handleRoleQuery(ctx context.Context, _ *clientConn, q protocol.Query) (any, error) {
@@ -108,8 +108,8 @@ func (r *Replica) EffectApplied(group int, e *lockfsm.Effect) {
 	r.Server.EffectApplied(group, e)
 }
 
-// checkQuorum returns an error that names the missing replicas if this one knows that it has no quorum. The caller must not
-// hold Env.Mu.
+// checkQuorum returns an error that names the unreachable replicas if this replica knows that it has no quorum. The
+// caller must not hold Env.Mu.
 func (r *Replica) checkQuorum() error {
 	if r.cfg.Quorum().Err() != nil {
 		return r.local.NoQuorum()
@@ -118,7 +118,7 @@ func (r *Replica) checkQuorum() error {
 }
 
 // closeOnQuorumLoss arranges for the connection to close when this replica loses its quorum, after a notice that names
-// the missing replicas.
+// the unreachable replicas.
 func (r *Replica) closeOnQuorumLoss(cc *clientConn) (stop func() bool) {
 	quorum := r.cfg.Quorum()
 	return context.AfterFunc(quorum, func() {

@@ -16,6 +16,9 @@ import (
 // resume starts a new incarnation of a resumable client in each group, unless it has already started. An incarnation is
 // one process's use of the client's identity, and takes over the sessions of the previous one. The first group chooses
 // the incarnation and sets cc.firstBatch. The other groups only follow that choice, so they run in parallel.
+//
+// Incarnation n numbers its batches and renewals from n*sessions.Numbers. Its first batch number also includes the
+// hello's nonce, which shows which process started it.
 func (cc *clientConn) resume(w *protocol.Welcome) error {
 	groups := cc.srv.groups
 	if cc.hello.Client == cc.id.Replica {
@@ -33,7 +36,7 @@ func (cc *clientConn) resume(w *protocol.Welcome) error {
 		return err
 	}
 	for _, p := range processes {
-		w.PreviousActive = w.PreviousActive || p.Renewal%sessions.Numbers != 0
+		w.PreviousActive = w.PreviousActive || p.Renewal%sessions.Numbers != 0 // Renewal is an exact multiple only if no earlier process uses the locks
 		if w.TTL == 0 || p.TTL < w.TTL {
 			w.TTL = p.TTL
 		}
@@ -86,7 +89,8 @@ func (cc *clientConn) resumeInGroup(g *serverGroup) (sessions.Process, error) {
 // not retry on the client's behalf: the process may be dead, and the competitor may be its successor.
 var errConcurrentResume = errors.New("quorumlock: another process has resumed this client at the same time")
 
-// detach records in the log that the client no longer depends on any lock, by starting an empty incarnation.
+// detach records in the log that the client no longer depends on any lock, by starting an incarnation that no process
+// uses. The next process then need not wait for this one's lease.
 func (cc *clientConn) detach(ctx context.Context) error {
 	if cc.firstBatch == 0 {
 		return protocol.ErrMalformed

@@ -15,8 +15,9 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// A Server serves Go clients from a local.State. It holds what Replica and Slot have in common: client connections
-// (links), handshakes, queries, and the notices that report a client's effects to it.
+// A Server serves Go clients from the replicated state in this process. It holds what Replica and Slot have in common:
+// client connections (links), handshakes, queries, and the notices that report effects (results of applied entries) to
+// a client.
 type Server struct {
 	*proc.Env
 	role        role
@@ -31,7 +32,7 @@ type Server struct {
 	// Env.Mu guards the fields below.
 	conns    map[uint64]*clientConn // established links, by client number
 	numLinks int                    // the number of links, including those in their handshake
-	slow     bool                   // see SetSlow
+	slow     bool                   // this replica is much slower than another
 }
 
 // A role is the part of a server that differs between a replica and a slot (one shard of the in-memory fast tier).
@@ -46,8 +47,8 @@ type role interface {
 	// handleEntry makes one attempt to append a client's entry to the log. The client retries until it sees the
 	// effects.
 	handleEntry(cc *clientConn, g *serverGroup, entry []byte, mayBlock bool) error
-	// leaseLimit returns the longest lease that an acknowledgment may grant now, or false if there is no limit.
-	leaseLimit() (time.Duration, bool)
+	// maxLease returns the longest lease that a renewal may grant now, or false if only the session's TTL limits it.
+	maxLease() (time.Duration, bool)
 	// handleRoleQuery answers the queries that are specific to this role. It returns protocol.ErrMalformed for others.
 	handleRoleQuery(ctx context.Context, cc *clientConn, q protocol.Query) (any, error)
 }
@@ -57,7 +58,7 @@ type serverGroup struct {
 	*local.Group
 	srv *Server
 
-	blockers map[string]*locktype.HeldError // holders of the locks that the current entry did not grant; guarded by Env.Mu
+	blockers map[string]*locktype.HeldError // by lock name: the holders that block requests of the log entry being applied; guarded by Env.Mu
 }
 
 func newServer(ls *local.State, tenants *tenant.Registry, reader protocol.Reader, r role) *Server {

@@ -20,9 +20,9 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// serveFastTier serves a link (client connection) to a slot of the fast tier, or a multiplexed connection that carries
-// such links. It stops when this replica loses its quorum, since the slot's owner may then be unreachable too. hello is
-// the first frame.
+// serveFastTier serves a link (client connection) to a slot (shard) of the fast tier, or a multiplexed connection that
+// carries such links. It stops when this replica loses its quorum, since the slot's owner may then be unreachable too.
+// hello is the first frame.
 func (r *Replica) serveFastTier(cc *clientConn, hello []byte) error {
 	if len(hello) == 0 || hello[0] != protocol.FrameSlot && cc.multiplexed {
 		return fmt.Errorf("%w: a stream that leads to no slot", protocol.ErrMalformed)
@@ -56,7 +56,7 @@ func (r *Replica) serveFastTier(cc *clientConn, hello []byte) error {
 		return nil
 	}
 	first, second := confirm, admit    // on a link, the client accepts a rejection only from its own cluster
-	if hello[0] == protocol.FrameMux { // on a mux conn, the client takes the confirmation as acceptance
+	if hello[0] == protocol.FrameMux { // on a multiplexed connection, the client takes the confirmation as acceptance
 		first, second = admit, confirm
 	}
 	if err := first(); err != nil {
@@ -141,7 +141,7 @@ func (cc *clientConn) filterFrame(frame []byte) ([]byte, error) {
 			return nil, fmt.Errorf("%w: %w", protocol.ErrMalformed, err)
 		}
 		return protocol.GroupFrame(protocol.FrameEntry, 0, cc.filterEntry(cc.srv.groups[0], frame[2:], &e)), nil
-	case frame[0] == protocol.FrameHello && cc.usage.HasQuotas(): // drop the digests: usage is counted from a full snapshot
+	case frame[0] == protocol.FrameHello && cc.usage.HasQuotas(): // drop the state digests, so that the owner sends the full snapshot from which usage is counted
 		var h map[string]json.RawMessage
 		err := protocol.ReadJSON(frame, &h)
 		delete(h, "Known")
@@ -163,7 +163,8 @@ func (cc *clientConn) filterFrame(frame []byte) ([]byte, error) {
 }
 
 // registerSlotLink counts a link to a slot against this replica's capacity, which is one link per slot for each of
-// MaxClients clients. A tenant may use half of that, or one link per slot for each of its clients here if that is more.
+// MaxClients clients. A tenant (a set of clients that share limits) may use the larger of two amounts: half of the
+// capacity, or one link per slot for each of its clients here.
 func (r *Replica) registerSlotLink(cc *clientConn) error {
 	capacity := shard.Slots * cc.caller.MaxClients
 	r.Mu.Lock()

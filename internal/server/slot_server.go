@@ -34,8 +34,9 @@ type SlotConfig struct {
 	Log  *memlog.Log
 	// Remaining returns how much longer this replica is guaranteed to own the slot.
 	Remaining func() time.Duration
-	// Forwarded serves a lock-service call that another replica has forwarded, or returns false if that replica should
-	// retry at the next owner. alive is notified of each entry from that replica.
+	// Forwarded serves a call of the lock service (the API for clients in other languages) that another replica has
+	// forwarded. It returns false if that replica should retry at the next owner. alive is notified of each entry from
+	// that replica.
 	Forwarded func(ctx context.Context, q *protocol.ServiceQuery, alive *proc.Broadcast) (protocol.ServiceResponse, bool)
 }
 
@@ -65,9 +66,9 @@ func (sl *Slot) Serve(ctx context.Context, caller *link.Caller, stream link.Stre
 }
 
 // handleInline runs handleFrame in the goroutine that delivers the frame, which saves a goroutine switch but must not
-// block. It returns false to leave the frame to receiveLoop. That applies to an entry that the slot cannot apply now,
-// because it is paused or short of fencing tokens, and to most queries: queries from clients are rate-limited, and
-// queries from this process could outlive the link.
+// block. It returns false to leave the frame to receiveLoop. It does so for an entry if the slot is paused or short of
+// fencing tokens. It also does so for all queries but those of other replicas: queries from clients are rate-limited,
+// and queries from this process could outlive the link.
 func (cc *clientConn) handleInline(frame []byte) (handled bool) {
 	if len(frame) == 0 || frame[0] != protocol.FrameEntry && (frame[0] != protocol.FrameQuery || !cc.multiplexed || !cc.caller.Replica) {
 		return false
@@ -82,7 +83,8 @@ func (cc *clientConn) handleInline(frame []byte) (handled bool) {
 	return true
 }
 
-// handleEntry implements role. It validates the entry, applies it to the slot, and sends the resulting notices.
+// handleEntry implements role. It validates the entry, applies it to the slot, and sends the client notices of the
+// results.
 func (sl *Slot) handleEntry(cc *clientConn, g *serverGroup, entry []byte, mayBlock bool) error {
 	if !cc.caller.Replica { // a replica is trusted
 		var e wire.Entry
@@ -139,9 +141,9 @@ func (cc *clientConn) applyAndNotify(apply func() error) error {
 func (sl *Slot) checkCommand(_ *serverGroup, c *wire.Command) error {
 	name, ok := c.Name, true
 	switch c.Op {
-	case wire.ClaimTick, wire.ForgetJob: // jobs are in the strict tier
+	case wire.ClaimTick, wire.ForgetJob: // jobs are in the strict (Raft) tier
 		ok = false
-	case wire.Take, wire.Linger:
+	case wire.Take, wire.Linger: // an acquire with options, and one that the client may cache
 		name, ok = c.Extras.Names[0], len(c.Extras.Names) == 1
 	case wire.Acquire:
 	default:
@@ -159,8 +161,8 @@ func (sl *Slot) checkHello(cc *clientConn, w *protocol.Welcome, full error) erro
 	return err
 }
 
-// chooseClientNumber implements role. Each lock table of a slot has its own client numbers, which consume fencing
-// tokens.
+// chooseClientNumber implements role. It ignores the client's previous number: each lock table of a slot has its own
+// client numbers, which consume fencing tokens.
 func (sl *Slot) chooseClientNumber(g *serverGroup, _ uint64) (request uint64, err error) {
 	g.Machine.View(func(state lockfsm.View) { _, request = state.NextClient() })
 	return request, nil
@@ -169,8 +171,8 @@ func (sl *Slot) chooseClientNumber(g *serverGroup, _ uint64) (request uint64, er
 // fillWelcome implements role. It grants a client's request to stay connected without renewals while idle (dormancy).
 func (sl *Slot) fillWelcome(cc *clientConn, w *protocol.Welcome) { w.Dormancy = cc.hello.Dormancy }
 
-// leaseLimit implements role. No client may use a lock for longer than this replica owns the slot.
-func (sl *Slot) leaseLimit() (time.Duration, bool) { return max(sl.cfg.Remaining(), 0), true }
+// maxLease implements role. No client may use a lock for longer than this replica owns the slot.
+func (sl *Slot) maxLease() (time.Duration, bool) { return max(sl.cfg.Remaining(), 0), true }
 
 // handleRoleQuery implements role. It returns the slot's statistics, or serves a forwarded lock-service call.
 func (sl *Slot) handleRoleQuery(ctx context.Context, cc *clientConn, q protocol.Query) (any, error) {

@@ -13,7 +13,8 @@ import (
 
 // A hello (the first frame of a handshake) can be handled long after the client has abandoned that connection attempt,
 // because the network or the Authorize callback delayed it. The code in this file keeps such a stale hello from
-// replacing a newer connection or incarnation of the client.
+// replacing a newer connection of the client, or a newer incarnation (a later process that has resumed the client's
+// sessions).
 
 var errAbandoned = errors.New("quorumlock: client has abandoned this link")
 

@@ -68,8 +68,8 @@ func (cc *clientConn) unregister() {
 	srv.tenants.RemoveIfIdleLocked(cc.usage.Tenant)
 }
 
-// checkLimits checks an entry against the limits of the client and its tenant. It sets cc.limitErr if the entry's lock
-// requests must be rejected, and returns an error if the connection must be closed.
+// checkLimits checks a client's log entry against the limits of the client and its tenant. It sets cc.limitErr if the
+// entry's lock requests must be rejected, and returns an error if the connection must be closed.
 func (cc *clientConn) checkLimits(g *serverGroup, e *wire.Entry) error {
 	opens, requests := 0, 0
 	for i := range e.Commands {
@@ -78,7 +78,7 @@ func (cc *clientConn) checkLimits(g *serverGroup, e *wire.Entry) error {
 			opens++
 		case wire.Acquire:
 			requests++
-		case wire.Take, wire.Linger:
+		case wire.Take, wire.Linger: // acquires that may have several names
 			requests += len(c.Extras.Names)
 		}
 	}

@@ -67,8 +67,8 @@ func New(cfg Config) *Conn {
 func (c *Conn) isDialer() bool { return c.cfg.Accept == nil }
 
 // Open opens a stream. The peer learns of the stream when its first frame is sent. With backpressure, the stream's Send
-// blocks while the link is congested. Without backpressure, Send may be called concurrently and from an inline handler,
-// and the caller must limit the data in flight.
+// blocks while the link is congested. Without backpressure, Send may be called concurrently and from a handler set by
+// Stream.SetInlineHandler, and the caller must limit the data in flight.
 func (c *Conn) Open(backpressure bool) (*Stream, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	// maxDirectWriteBytes is the most unacknowledged data with which a sender may still write in its own goroutine.
+	// maxDirectWriteBytes is the limit on unacknowledged bytes up to which a sender writes in its own goroutine.
 	// This much fits into a socket buffer, so a sender never blocks on a frozen peer.
 	maxDirectWriteBytes = 16 << 10
 	// maxSpareSize is the capacity of the largest buffer that is kept for reuse.
@@ -24,7 +24,7 @@ type outbox struct {
 	sentSinceRecv int       // bytes queued since the last frame from the peer
 	coalesceLeft  int       // frames left until coalescing stops
 	writing       bool      // a writer is active, and continues until frames is empty
-	window        window    // used only at the dialing end
+	window        window    // counts unacknowledged bytes; used only at the dialing end
 	corked        bool      // Deliver is running, and flushes before it returns
 	writable      sync.Cond // signaled when a frame leaves the queue or a stream closes
 }
@@ -49,8 +49,8 @@ func (c *Conn) enqueueLocked(r record) {
 // congestedLocked reports whether a full frame is queued behind the write in progress.
 func (c *Conn) congestedLocked() bool { return c.writing && len(c.frames) > 1 }
 
-// shouldCoalesceLocked counts a frame, and reports whether any recent frame was sent while earlier data had no response
-// yet.
+// shouldCoalesceLocked reports whether the next frame should wait to share a write. It should if a recent frame was
+// sent before the peer had responded to earlier data. Each call counts as one frame.
 func (c *Conn) shouldCoalesceLocked() bool {
 	if c.coalesceLeft = max(c.coalesceLeft-1, 0); c.sentSinceRecv > 0 && c.cfg.MayYield != nil && c.cfg.MayYield() {
 		c.coalesceLeft = coalesceFrames

@@ -12,7 +12,7 @@ const frameOverhead = 32
 type Stream struct {
 	conn         *Conn
 	id           uint64
-	backpressure bool
+	backpressure bool // Send blocks while the connection is congested
 
 	// Guarded by conn.mu.
 	frames        [][]byte // complete frames that Receive has not returned yet

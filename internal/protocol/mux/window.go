@@ -3,7 +3,8 @@ package mux
 // pingBytes is the number of bytes after which the dialing end requests an acknowledgment.
 const pingBytes = maxDirectWriteBytes / 4
 
-// ping is a close record for stream 0, which never exists. Every release acknowledges it and otherwise ignores it.
+// ping is a close record for stream 0, which never exists. A peer of any version acknowledges it and otherwise ignores
+// it.
 var ping = record{kind: recordClose}
 
 // A window counts the bytes that the accepting end may not have read yet. Receiving data from that end proves nothing,

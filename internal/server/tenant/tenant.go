@@ -25,10 +25,11 @@ const (
 	defaultLimit = 1 << 22
 )
 
-// A Tenant is a set of clients and lock-service sessions that share their limits: see link.Caller. Env.Mu guards all fields.
+// A Tenant is a set of callers that share their limits: Go clients, and sessions of the lock service, which serves
+// clients in other languages. See link.Caller. Env.Mu guards all fields.
 type Tenant struct {
 	Links           int // connections of the tenant's clients
-	SlotLinks       int // connections of the tenant's clients to slots of the fast tier
+	SlotLinks       int // connections of the tenant's clients to slots (shards) of the fast tier
 	ServiceSessions int // live lock-service sessions that this replica has served
 	OpenedSessions  int // the subset of ServiceSessions that was opened here
 
@@ -39,7 +40,7 @@ type Tenant struct {
 	clients   map[sessions.ID]struct{} // the clients that count toward limit
 	limit     int                      // the maximum total of holds, waits and sessions
 	budget    int                      // how much the clients may request before the next recount
-	nextCount time.Duration            // the earliest time of the next recount, by the lease clock
+	nextCount time.Duration            // the earliest time of the next recount, by Env.LeaseClock
 }
 
 // AddClientLocked starts to count a client toward the tenant's limit. The caller must hold Env.Mu, as for all methods
@@ -54,7 +55,7 @@ func (t *Tenant) SetLimitLocked(limit int) { t.limit, t.budget, t.nextCount = li
 
 func (t *Tenant) idle() bool { return t.Links+t.SlotLinks+t.ServiceSessions+t.OpenedSessions == 0 }
 
-// A Registry holds the tenants of one replica, or of one slot (shard) of the fast tier.
+// A Registry holds the tenants of one replica, or of one slot of the fast tier.
 type Registry struct {
 	*proc.Env
 	local        *local.State

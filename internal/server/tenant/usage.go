@@ -12,8 +12,8 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A Usage tracks the lock requests of one client that count toward its tenant's quotas. The caller of each method must
-// hold Env.Mu.
+// A Usage tracks the lock requests of one client that count toward the quotas of its tenant (a set of clients that
+// share limits). The caller of each method must hold Env.Mu.
 type Usage struct {
 	Tenant *Tenant // nil in the zero Usage
 
@@ -29,10 +29,10 @@ func (t *Tenant) NewUsage() Usage {
 	return Usage{Tenant: t, quotas: t.Quotas, applied: make(map[int]uint64), account: t.Quotas.NewAccount()}
 }
 
-// HasQuotas reports whether there is anything to count. It needs no lock.
+// HasQuotas reports whether the tenant has any quota. It needs no lock.
 func (u *Usage) HasQuotas() bool { return u.quotas != nil }
 
-// Reserve counts a request that has no number yet, until Cancel is called. HasQuotas must be true.
+// Reserve reserves quota for a request that has no request number yet, until Cancel is called. HasQuotas must be true.
 func (u *Usage) Reserve(name string, wait bool) (*Reservation, error) {
 	r := u.newReservation([]string{name}, wait)
 	if err := u.quotas.Admit(r.request, wait); err != nil {
@@ -122,7 +122,7 @@ func (u *Usage) Clear() {
 	}
 }
 
-// ApplyEffect updates the usage from an effect of the state machine.
+// ApplyEffect updates the usage from an effect (a result of an applied log entry).
 func (u *Usage) ApplyEffect(group int, e *lockfsm.Effect) {
 	if u.quotas == nil {
 		return
@@ -148,10 +148,10 @@ func (u *Usage) ApplyEffect(group int, e *lockfsm.Effect) {
 			r.state = stateQueued
 		}
 	case lockfsm.Refused:
-		if r != nil && (r.state == stateProposed || e.N == 1) { // otherwise the rejection is for a second use of the number
+		if r != nil && (r.state == stateProposed || e.N == 1) { // N is 1 if the request had waited; otherwise a second use of the number was rejected
 			u.release(id)
 		}
-	case lockfsm.Released, lockfsm.Lost, lockfsm.Left, lockfsm.Kept: // not Gone, which ends no request
+	case lockfsm.Released, lockfsm.Lost, lockfsm.Left, lockfsm.Kept: // not NotFound, which ends no request
 		u.release(id)
 	case lockfsm.Ended:
 		u.releaseSession(sessionOf(id))
@@ -212,8 +212,8 @@ func (u *Usage) Recount(group int, state lockfsm.View, p *sessions.Process) {
 // A Reservation is the quota that one lock request uses.
 type Reservation struct {
 	request quota.Request // Names is always set, even for a single name
-	batch   uint64
-	wait    bool
+	batch   uint64        // number of the batch that carried the request
+	wait    bool          // the request may wait for the lock
 	state   reservationState
 }
 
