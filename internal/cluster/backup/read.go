@@ -18,7 +18,8 @@ func Inspect(r io.Reader) (locktype.BackupInfo, error) {
 }
 
 // readBackup decodes a backup. For each Raft group it calls onHead with the snapshot header, and then onQueue with the
-// queue of each lock. The data passed to the callbacks is verified only once readBackup has returned without an error.
+// queue (holders and waiters) of each lock. The data passed to the callbacks is verified only once readBackup has
+// returned without an error.
 func readBackup(r io.Reader, onHead func(wire.Head), onQueue func(*queue.Queue)) (locktype.BackupInfo, error) {
 	src, h, err := wire.ReadBackup(r)
 	if err != nil {

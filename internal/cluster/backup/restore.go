@@ -29,8 +29,9 @@ const (
 	ItemsPerPart = 500
 )
 
-// A Restoration holds the state that a new cluster takes over from a backup: the last fencing token, the job ticks that
-// were claimed, and the lock delays. Sessions and held locks are not restored.
+// A Restoration holds the state that a new cluster takes over from a backup: the last fencing token, the last claimed
+// tick (scheduled run) of each job, and the lock delays (how long a lock stays unavailable after its holder is lost).
+// Sessions and held locks are not restored.
 type Restoration struct {
 	info   locktype.BackupInfo
 	parent [16]byte      // ID of the backed-up cluster; zero if it had none
@@ -98,8 +99,9 @@ func (r *Restoration) addHead(h wire.Head) {
 	r.grace = max(r.grace, h.Registry.LongestTTL())
 }
 
-// addQueue records how long a lock must stay unavailable after its holder is lost, because a restore loses every
-// holder. Nothing else of the lock is kept.
+// addQueue records the lock delay with which a lock is restored, since a restore loses every holder. That is the
+// longest of its running delays, its holders' delays, and their minimum hold times that have not elapsed. Nothing else
+// of the lock is kept.
 func (r *Restoration) addQueue(q *queue.Queue) {
 	var d time.Duration
 	for _, b := range q.Delays() {
@@ -142,9 +144,9 @@ func (r *Restoration) part(i uint64, now time.Time) *wire.RestorePart {
 	return p
 }
 
-// tokenUpperBound returns a token that is at least as large as every token granted before now (see session.TokenAt),
-// including those of earlier restores. Unless a clock has been wrong, the bound is no higher than necessary. Otherwise
-// a later restore from another backup could produce a lower token.
+// tokenUpperBound returns a token that is at least as large as every token granted before now, including those of
+// earlier restores. Tokens do not outrun the clock in microseconds (see session.TokenAt). The bound adds no margin
+// unless a clock has been wrong: with a margin, a later restore from another backup could produce a lower token.
 func (r *Restoration) tokenUpperBound(now time.Time) fencing.Token {
 	since := now.Sub(r.info.At)
 	if since <= 0 {
@@ -162,14 +164,15 @@ func filterSlice[T any](all []T, match func(T) bool) (matching []T) {
 	return matching
 }
 
+// slicePart returns the items that belong to the i-th restore entry.
 func slicePart[T any](all []T, i uint64) []T {
 	from := min(i*ItemsPerPart, uint64(len(all)))
 	return all[from:min(from+ItemsPerPart, uint64(len(all)))]
 }
 
 // Run restores the backup, one part at a time, in the groups that this replica leads. It first waits until every lease
-// of the lost cluster must have expired, relying on that cluster having committed nothing since this process started.
-// sum identifies the backup that the data directory was bootstrapped with, and grace is the minimum wait.
+// of the lost cluster must have expired, assuming that the lost cluster has committed nothing since this process
+// started. sum identifies the backup that the data directory was bootstrapped with, and grace is the minimum wait.
 func (r *Restoration) Run(lr *local.Replica, sum string, grace time.Duration) {
 	wait := max(r.grace, lr.SessionTTL, grace)
 	lr.AnnounceGrace(wait)
@@ -190,7 +193,7 @@ func (r *Restoration) proposeParts(g *local.Group, clk clock.Clock) {
 	var last *wire.RestorePart
 	for p := r.nextPart(g, clk); p != nil && (last == nil || p.Done != last.Done); p = r.nextPart(g, clk) {
 		e := wire.Entry{Commands: []wire.Command{{Op: wire.Restore, Extras: &wire.Extras{Part: p}}}}
-		if g.Index == 0 && p.Done == 0 && r.parent != ([16]byte{}) { // before a ready replica can propose a cluster ID without a parent
+		if g.Index == 0 && p.Done == 0 && r.parent != ([16]byte{}) { // set the cluster ID now, or a ready replica may set one with no parent
 			e.Commands = append(e.Commands, local.IdentifyCommand(r.parent))
 		}
 		g.ProposeOnce(byte(r.info.Level), e)

@@ -42,8 +42,8 @@ func Write(ctx context.Context, lr *local.Replica, dir string, w io.Writer) erro
 	return err
 }
 
-// Capture writes a backup of the local state directly to w. The old version of any state that changes meanwhile stays
-// in memory, so w must not be slow.
+// Capture writes a backup of the local state directly to w. w must not be slow: until a group's snapshot is written,
+// the replica keeps the old version of all state that changes.
 func Capture(ctx context.Context, lr *local.Replica, w io.Writer) error {
 	out := wire.NewBackupWriter(w, wire.BackupHead{Cluster: lr.Cluster, At: lr.Clock.Now().UnixMilli(), Groups: len(lr.Groups)})
 	for _, g := range lr.Groups {

@@ -12,9 +12,9 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// Assess computes the cluster's health from the state of its voters. ready reports whether this process has become
-// ready. leaderless reports whether it has been without a leader for too long, and since is when it lost the leader.
-func Assess(voters []locktype.ReplicaHealth, ready, leaderless bool, since, now time.Time) locktype.Health {
+// Assess computes the cluster's health from the state of its voters. ready is true once this process can serve lock
+// calls. leaderless is true if it has had no leader for too long, and leaderLostAt is when it lost the leader.
+func Assess(voters []locktype.ReplicaHealth, ready, leaderless bool, leaderLostAt, now time.Time) locktype.Health {
 	lost := slices.DeleteFunc(slices.Clone(voters), func(r locktype.ReplicaHealth) bool { return r.Reachable })
 	slices.SortStableFunc(lost, func(a, b locktype.ReplicaHealth) int { return a.LastContact.Compare(b.LastContact) })
 	h := locktype.Health{Replicas: voters, Voters: len(voters), Reachable: len(voters) - len(lost)}
@@ -34,7 +34,7 @@ func Assess(voters []locktype.ReplicaHealth, ready, leaderless bool, since, now 
 	case h.Reachable < quorum:
 		h.Level, h.Since, suffix = locktype.HealthNoMajority, lost[h.Voters-quorum].LastContact, ""
 	case leaderless:
-		h.Level, h.Since, suffix = locktype.HealthNoMajority, since, ", but no leader answers"
+		h.Level, h.Since, suffix = locktype.HealthNoMajority, leaderLostAt, ", but no leader answers"
 	case len(lost) == 0:
 		h.Level = locktype.HealthOK
 	case h.Spare > 0:
@@ -83,6 +83,7 @@ func Log(e *proc.Env, source Source) {
 // LogAndSample is like Log, but also samples the scheduling delay at each poll, which saves a client a separate wakeup.
 func LogAndSample(e *proc.Env, source Source) { logLoop(e, source, e.SleepAndSample) }
 
+// logLoop implements Log. sleep waits between polls, and returns false once the node has stopped.
 func logLoop(e *proc.Env, source Source, sleep func(time.Duration) bool) {
 	lossTimeout := e.LossTimeout()
 	lost := make(map[uint64]bool)

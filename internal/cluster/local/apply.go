@@ -6,8 +6,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 )
 
-// applyEffects dispatches the effects (state machine outputs) of one entry to watchers, observers and the session
-// manager, which is how a call learns its outcome. It runs for every entry on every replica, in log order, in the
+// applyEffects dispatches the effects (state machine outputs) of one log entry to watchers, observers and the session
+// manager, which completes the calls that wait for them. It runs for every entry on every replica, in log order, in the
 // engine's goroutine and with the state machine's lock held. It must not block.
 func (g *Group) applyEffects(effects []lockfsm.Effect) {
 	ls := g.local
@@ -37,14 +37,14 @@ func (g *Group) applyEffects(effects []lockfsm.Effect) {
 }
 
 // trackEffectLocked updates what a replica tracks outside the replicated state: the start times of leases and timers,
-// and its counters.
+// and its counters. The caller must hold the state machine's lock and Env.Mu.
 func (g *Group) trackEffectLocked(e *lockfsm.Effect) {
 	switch e.Kind {
 	case lockfsm.Granted:
 		g.grants++
 	case lockfsm.Queued:
 		g.queued++
-	case lockfsm.Renewed:
+	case lockfsm.Renewed: // e.N is the number of the renewal
 		g.monitor.Renewed(e.Session.Replica, e.Session.Epoch, e.N, g.local.Clock.Now())
 	case lockfsm.Opened:
 		g.trackNewLeaseLocked(e.Session)
@@ -52,14 +52,14 @@ func (g *Group) trackEffectLocked(e *lockfsm.Effect) {
 		g.timers.start(lockfsm.TimerID{Session: e.Session, RequestSeq: e.RequestSeq, Kind: e.Timer}, g.local.Clock.Now().Add(time.Duration(e.N)*time.Millisecond))
 	case lockfsm.TimerStopped:
 		g.timers.stop(lockfsm.TimerID{Session: e.Session, RequestSeq: e.RequestSeq, Kind: e.Timer})
-	case lockfsm.Halted:
+	case lockfsm.Halted: // the entry needs a feature level (log format version) that this build lacks
 		g.local.Manager.FailLocked(g.Machine.HaltedLocked())
 	case lockfsm.LevelRaised:
 		g.notifyLevelLocked()
 		if g.IsReady() { // during replay, the change may be old
 			g.local.Log.Info("feature level raised", "level", e.N)
 		}
-	case lockfsm.Enrolled:
+	case lockfsm.Enrolled: // a remote client was registered, or rejected if e.Cause is set
 		if e.Cause == 0 {
 			g.monitor.Renewed(e.Session.Replica, e.Session.Epoch, 0, g.local.Clock.Now())
 			g.trackNewLeaseLocked(e.Session)

@@ -13,6 +13,8 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
+// This file implements session.Backend, through which the session manager reaches the logs and the replicated state.
+
 // Propose makes one attempt to append an entry to a group's log; the session manager retries. The timeout is short,
 // because a leader drops a forwarded proposal without any response.
 func (ls *State) Propose(ctx context.Context, group int, entry []byte) {
@@ -41,7 +43,7 @@ func (ls *State) RoundTrip(group int) time.Duration { return ls.logs.RoundTrip(g
 // NoQuorum returns ErrNoQuorum, annotated with the unreachable replicas.
 func (ls *State) NoQuorum() error { return ls.hooks.NoQuorum() }
 
-// Reconnected always returns false, since the log is in this process.
+// Reconnected always returns false, since the log is in this process and there is no connection to lose.
 func (ls *State) Reconnected(time.Duration) bool { return false }
 
 // Holds reports, with a linearizable read, whether a claim (lock request) holds its lock. The sequence number
@@ -69,21 +71,21 @@ func (ls *State) Blocker(c session.RequestRef) *locktype.HeldError {
 	return rejection.HeldError()
 }
 
-// blockingName returns the name that blocks a request for several locks: the first that has a holder, a lock delay or
-// an earlier waiter. It defaults to first.
-func blockingName(claim *queue.Claim, first string) string {
+// blockingName returns the name that blocks a request for several locks: the first that has a holder, an earlier
+// waiter, or a lock delay (a wait imposed after a holder was lost). In all other cases it returns fallback.
+func blockingName(claim *queue.Claim, fallback string) string {
 	if claim == nil || !claim.Joint() || claim.Holds() {
-		return first
+		return fallback
 	}
 	for _, p := range claim.Parts() {
 		if l := p.Queue(); l.Holding() > 0 || l.Delayed() || p.Ahead() > 0 {
 			return l.Name
 		}
 	}
-	return first
+	return fallback
 }
 
-// LastTick returns a job's last tick as this replica has applied it, or the zero JobInfo.
+// LastTick returns a job's last claimed tick (scheduled run) as this replica has applied it, or the zero JobInfo.
 func (ls *State) LastTick(_ context.Context, job string) (info locktype.JobInfo) {
 	ls.GroupOf(job).Machine.View(func(state lockfsm.View) {
 		if j := state.Job(job); j != nil {

@@ -16,10 +16,11 @@ import (
 // A new cluster may protect the same external stores as an earlier one, and those stores remember the earlier fencing
 // tokens. The new tokens must therefore start above any that an earlier cluster can have granted, so the cluster is
 // bootstrapped by restoring a backup that contains only a clock-derived token. That restore precedes the first grant in
-// the log: every process boots its incarnation before it requests anything, and the first to boot proposes the restore
-// in the same entry.
+// the log. Every incarnation (one run of a process) records itself with a Boot command before it requests anything, and
+// the first to boot proposes the restore in the same entry.
 
-// emptyOrigin is the origin of a cluster that was bootstrapped without a backup.
+// emptyOrigin stands in for the backup of a cluster that was bootstrapped without one: a zero checksum, and a single
+// part.
 var emptyOrigin = wire.Origin{Sum: strings.Repeat("0", 64), Total: 1}
 
 // Startup configures how an incarnation guards against another cluster that may have run at the same addresses. See
@@ -53,7 +54,7 @@ func (r *Replica) ProbePeers() *PeerProbe {
 	return p
 }
 
-// A bootstrap boots this incarnation in one group.
+// A bootstrap boots this incarnation in one Raft group.
 type bootstrap struct {
 	*Group
 	local *Replica
@@ -75,8 +76,9 @@ func (b bootstrap) run(s Startup) {
 	}
 }
 
-// awaitGrace waits until an earlier cluster's leases have expired and the clock has passed its tokens. Any incarnation
-// in the log proves both, since its process has already waited. awaitGrace returns false if the node stops first.
+// awaitGrace waits until an earlier cluster's leases have expired and the clock has passed its tokens. end is the
+// Env.Age at which the leases expire. The wait ends early if another process boots, since that process has already
+// waited. awaitGrace returns false if the node stops first.
 func (b bootstrap) awaitGrace(end time.Duration) bool {
 	ls := b.local
 	if left := end - ls.Age(); left > 0 && ls.AnnounceGrace(left) {
@@ -122,7 +124,7 @@ func (b bootstrap) awaitConflictingCluster(p *PeerProbe, grace time.Duration) bo
 
 // canAdvance reports whether the token counter can be raised to the clock.
 func (b bootstrap) canAdvance() (possible bool) {
-	b.Machine.View(func(state lockfsm.View) { // a zero token means that a restore is pending, which any batch would prevent
+	b.Machine.View(func(state lockfsm.View) { // a zero token means a pending restore, which no batch of commands may precede
 		possible = state.Level() >= wire.AdvanceLevel && !state.Token().IsZero()
 	})
 	return possible && b.local.Clock.Now().Before(plausibleClockRange[1])

@@ -67,7 +67,7 @@ func (c *changeLog) addWatchers(delta int) (watchers int32) {
 	return watchers
 }
 
-// startSegment starts a new tail at the first segment boundary that is not below seq. The caller must hold c.mu.
+// startSegment starts a new tail at the first segment boundary at or after seq. The caller must hold c.mu.
 func (c *changeLog) startSegment(seq uint64) {
 	k := (seq + SegmentSize - 1) / SegmentSize
 	c.tail = &c.ring[c.ringIndex(k*SegmentSize)]
@@ -79,7 +79,7 @@ func (c *changeLog) startSegment(seq uint64) {
 	c.next.Store(c.tail.first)
 }
 
-// beginAppend locks the log for adding one entry's changes.
+// beginAppend locks the change log for adding the changes of one Raft entry.
 func (c *changeLog) beginAppend() { c.mu.Lock() }
 
 // endAppend publishes the added changes, unlocks the log and wakes the watchers.
@@ -89,8 +89,10 @@ func (c *changeLog) endAppend() {
 	c.appended.Notify()
 }
 
-// add records an effect as a change of the given kind. It must be called between beginAppend and endAppend.
-func (c *changeLog) add(kind locktype.EventKind, e *lockfsm.Effect, slots []int, value string) {
+// add records an effect (a state machine output) as a change of the given kind. permits are the indexes of the permits
+// held on a counted lock, and value is the value that the holder has published. It must be called between beginAppend
+// and endAppend.
+func (c *changeLog) add(kind locktype.EventKind, e *lockfsm.Effect, permits []int, value string) {
 	if len(c.tail.records) == SegmentSize {
 		c.startSegment(c.tail.first + SegmentSize)
 	}
@@ -98,8 +100,8 @@ func (c *changeLog) add(kind locktype.EventKind, e *lockfsm.Effect, slots []int,
 	if k := len(s.sessions); k == 0 || s.sessions[k-1] != e.Session {
 		s.sessions = append(s.sessions, e.Session)
 	}
-	if len(slots) > 0 || value != "" || e.Note != "" || kind == locktype.EventResized || kind == locktype.EventGranted && e.N > 0 {
-		s.extras = append(s.extras, changeExtras{len(s.records), e.N, e.Note, slots, value})
+	if len(permits) > 0 || value != "" || e.Note != "" || kind == locktype.EventResized || kind == locktype.EventGranted && e.N > 0 {
+		s.extras = append(s.extras, changeExtras{len(s.records), e.N, e.Note, permits, value})
 	}
 	s.names = append(s.names, e.Name...)
 	s.records = append(s.records, changeRecord{e.Token, e.RequestSeq, uint32(len(s.names)), uint16(len(s.sessions) - 1), kind, e.Mode, e.Cause})
@@ -148,12 +150,12 @@ func (c *changeLog) decode(d *decodedSegment, first uint64, fillOwners func([]lo
 		rec := &scratch.records[i]
 		name := names[:rec.nameEnd-nameEnd]
 		names, nameEnd = names[len(name):], rec.nameEnd
-		e := locktype.Event{Kind: rec.kind, Name: string(name), Session: scratch.sessions[rec.session], Hold: rec.hold, Token: rec.token}
+		e := locktype.Event{Kind: rec.kind, Name: string(name), Session: scratch.sessions[rec.session], Hold: rec.requestSeq, Token: rec.token}
 		var extras changeExtras
 		if len(scratch.extras) > 0 && scratch.extras[0].record == from+i {
 			extras, scratch.extras = scratch.extras[0], scratch.extras[1:]
 		}
-		e.Slots, e.Value = extras.slots, extras.value
+		e.Slots, e.Value = extras.permits, extras.value
 		switch {
 		case e.Kind == locktype.EventGranted, e.Kind == locktype.EventValue:
 			e.Mode, e.Lingers = rec.mode, e.Kind == locktype.EventGranted && extras.n > 0
@@ -168,8 +170,9 @@ func (c *changeLog) decode(d *decodedSegment, first uint64, fillOwners func([]lo
 	fillOwners(d.events[from:])
 }
 
-// copyToScratch copies a segment's records from index from onward to c.scratch, so that decoding does not block the
-// log. It returns the offset at which the preceding name ends. It copies nothing if the segment was overwritten.
+// copyToScratch copies the segment that starts at first to c.scratch, so that decoding does not block appends. It skips
+// the records before index from, and returns the offset at which their names end. It copies nothing if the segment was
+// overwritten.
 func (c *changeLog) copyToScratch(first uint64, from int) (nameEnd uint32) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -205,22 +208,22 @@ type segment struct {
 
 // A changeRecord is the compact form of one change.
 type changeRecord struct {
-	token   fencing.Token
-	hold    uint64
-	nameEnd uint32 // end offset in segment.names
-	session uint16 // index in segment.sessions
-	kind    locktype.EventKind
-	mode    queue.Mode
-	cause   lockfsm.Cause
+	token      fencing.Token
+	requestSeq uint64 // number of the lock request within its process
+	nameEnd    uint32 // end offset in segment.names
+	session    uint16 // index in segment.sessions
+	kind       locktype.EventKind
+	mode       queue.Mode
+	cause      lockfsm.Cause
 }
 
 // changeExtras holds the optional fields that few changes have.
 type changeExtras struct {
-	record int // index in segment.records
-	n      uint64
-	note   string
-	slots  []int
-	value  string
+	record  int    // index in segment.records
+	n       uint64 // EventResized: the new number of permits; EventGranted: nonzero if the hold lingers (its process caches it)
+	note    string // the operator who ended the hold and the reason; see lockfsm.Effect.Note
+	permits []int
+	value   string
 }
 
 // A decodedSegment holds the events decoded from a segment. It is append-only, so slices returned to watchers stay

@@ -32,7 +32,8 @@ func (ls *State) leaderLoop() {
 }
 
 // goUnlessRunning calls f in a new goroutine, unless the previous call, tracked by *running, has not returned. The
-// leader loop must not block, since a lease monitor treats a late check as a stall.
+// leader loop must not block, since sessions.Monitor takes a late check for a stall of this process and restarts every
+// lease.
 func (ls *State) goUnlessRunning(running *chan struct{}, f func()) {
 	if *running != nil && !proc.IsClosed(*running) {
 		return
@@ -60,9 +61,11 @@ func (ls *State) awaitNextCheck(d time.Duration) bool {
 
 // Expired lists the leases and timers that the leader has found to be expired in one check.
 type Expired struct {
-	Sessions []sessions.Expiry
-	Timers   []lockfsm.TimerID
-	Level    byte // in a fast-tier slot, the cluster's feature level if that is higher than the slot's; otherwise 0
+	Sessions []sessions.Expiry // one for each process that has sessions whose lease has run out
+	Timers   []lockfsm.TimerID // state machine timers that are due
+	// Level is the feature level (log format version) to upgrade to, or 0. Only a slot (a partition of the fast tier)
+	// sets it, when the cluster's level is higher than its own.
+	Level byte
 	// IdleExpected means that sessions without claims (lock requests) expire routinely, so their expiry is not logged.
 	IdleExpected bool
 }
@@ -104,19 +107,19 @@ func (g *Group) PostponeExpiryLocked(p *sessions.Process) {
 }
 
 // CheckInterval returns the interval between expiry checks, given the shortest TTL of all sessions, or 0 if there are
-// none. The interval is a fortieth of that lease, which is how far a lease may be overrun. Since each check wakes an
-// idle leader, the interval is no shorter than the minimum TTL requires. It is also short enough that a late check is
-// not mistaken for a stall.
-func CheckInterval(election, ttl time.Duration) time.Duration {
+// none. The interval is a fortieth of that TTL's lease, so an expiry is detected at most that much late. The lower
+// bound, which suffices for the minimum TTL, limits how often an idle leader wakes. The upper bound keeps a slightly
+// late check from being mistaken for a stall.
+func CheckInterval(electionTimeout, ttl time.Duration) time.Duration {
 	if ttl == 0 {
-		return election / 5
+		return electionTimeout / 5
 	}
-	return min(max(sessions.Lease(ttl)/40, election/10), election/5)
+	return min(max(sessions.Lease(ttl)/40, electionTimeout/10), electionTimeout/5)
 }
 
-// proposeExpiry proposes the expiry of the given leases and timers, without retrying. A command takes effect only if
-// its renewal is still the latest, or its timer is still running, when it is applied. So a late proposal, or one from a
-// deposed leader, is harmless.
+// proposeExpiry proposes the expiry of the given leases and timers, without retrying. When a command is applied, it has
+// no effect if the lease has been renewed or the timer has stopped. So a late proposal, or one from a deposed leader,
+// is harmless.
 func (g *Group) proposeExpiry(due Expired) {
 	var e wire.Entry
 	alreadyProposed := g.proposedExpiries // an expiry is proposed at each check until it is committed, and logged once

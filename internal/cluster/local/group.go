@@ -45,7 +45,8 @@ func newLocalGroup(ls *State, sg *session.Group) *Group {
 // RaftLog returns the log of the group.
 func (g *Group) RaftLog() raft.Log { return g.local.logs.Log(g.Index) }
 
-// readRoundTrips bounds the round trips of a follower's read: two for the preceding read, then two of its own.
+// readRoundTrips bounds the round trips of a follower's read: two while it waits for a read that is already in flight,
+// then two of its own.
 const readRoundTrips = 4
 
 // RetryRead calls read, which must have no side effects, until it succeeds, ctx is done or the node stops. Each attempt
@@ -108,7 +109,8 @@ func (g *Group) isLeaderLocked() bool {
 	return leader != 0 && leader == g.local.ReplicaID()
 }
 
-// RenewedAtLocked returns when this replica applied the last renewal of a process. The caller must hold Env.Mu.
+// RenewedAtLocked returns when this replica applied the last lease renewal of a process, which is identified by its
+// replica ID and epoch (start count). The caller must hold Env.Mu.
 func (g *Group) RenewedAtLocked(replica, epoch uint64) (time.Time, bool) {
 	return g.monitor.RenewedAt(replica, epoch)
 }

@@ -9,15 +9,16 @@ import (
 type Hooks struct {
 	// NoQuorum returns ErrNoQuorum, annotated with the unreachable replicas.
 	NoQuorum func() error
-	// OnLevel is called with a group's feature level whenever that may have changed. The state machine's lock and
-	// Env.Mu are held.
+	// OnLevel is called with a group's feature level (log format version) whenever that may have changed. The state
+	// machine's lock and Env.Mu are held.
 	OnLevel func(level byte)
 	// OnLeaderTick is called at every expiry check, for each group that this replica leads. It may block.
 	OnLeaderTick func(group int)
-	// CheckState is called after each entry, before any caller or observer sees its effects. An error stops the node.
+	// CheckState is called after each log entry is applied, before any caller or observer sees its effects (the state
+	// machine's outputs). An error stops the node.
 	CheckState func(state lockfsm.View) error
 	// PostponeExpiring is called with the leases that will expire soon. It may postpone some, and returns the rest.
-	PostponeExpiring func(ending []sessions.Expiry) []sessions.Expiry
+	PostponeExpiring func(expiring []sessions.Expiry) []sessions.Expiry
 	// AdjustExpired may change the leases and timers that a group's leader has found to be expired.
 	AdjustExpired func(g *Group, due Expired) Expired
 }

@@ -11,10 +11,11 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// ListChunk is how many locks a list reads at a time.
+// ListChunk is how many locks ListAfter reads at a time.
 const ListChunk = 100
 
-// ListAfter yields, in name order, the locks in use that have the prefix and sort after the given name.
+// ListAfter yields, in name order, the locks in use (held, awaited or delayed) whose names have the prefix and sort
+// after the given name. It reads the names from a shared sorted index (see listIndex).
 func (ls *State) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[locktype.LockInfo, error] {
 	return func(yield func(locktype.LockInfo, error) bool) {
 		if err := ls.barrierUnlessStale(ctx); err != nil {
@@ -24,7 +25,8 @@ func (ls *State) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[
 		if len(prefix) > wire.MaxName { // no name can match, and an index would retain the oversized prefix
 			return
 		}
-		// Remember the last refreshed index by its tracker, so as not to keep the index's names in memory.
+		// refreshed identifies the index that this call last refreshed. It points to one of the index's trackers, since
+		// a pointer to the index would keep its names in memory.
 		var refreshed *lockfsm.Tracker
 		for start := max(prefix, successor(after)); start != ""; {
 			if ls.Ctx.Err() != nil {

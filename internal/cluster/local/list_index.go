@@ -12,15 +12,16 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// The lock table is ordered by hash. This file implements sorted name indexes that concurrent lists share, so that a
-// page of results does not cost a scan of the table. See docs/design/queues.md.
+// The lock table is ordered by hash. This file implements sorted name indexes that concurrent lists (calls of
+// ListAfter) share, so that a page of results does not cost a scan of the table. See docs/design/queues.md.
 
 const (
 	// IndexTTL is how long an index is kept after the last list of its prefix.
 	IndexTTL = 30 * time.Second
 	// MaxIndexes limits the number of indexes. Beyond the limit, a single index of all names replaces them.
 	MaxIndexes = 32
-	// IndexSlack is by how many names an index may exceed twice its proper size before it is rebuilt.
+	// IndexSlack spares small indexes frequent rebuilds. An index is rebuilt when it has more than 2n+IndexSlack names,
+	// where n is the smaller of its initial size and the number of locks in use.
 	IndexSlack = 4096
 )
 
@@ -125,7 +126,7 @@ type listIndexes struct {
 	expiring bool // whether expireLoop is running
 }
 
-// acquire returns an index that covers a prefix. It does not expire before release is called.
+// acquire returns an index that covers a prefix. The index does not expire before release is called.
 func (s *listIndexes) acquire(ls *State, prefix string) *listIndex {
 	s.mu.Lock()
 	defer s.mu.Unlock()

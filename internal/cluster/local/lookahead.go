@@ -9,18 +9,20 @@ import (
 )
 
 // horizonElections is how far ahead, in election timeouts, the leader scans for expiring leases. A healthy process
-// renews even the shortest lease earlier than that before its expiry.
+// always has more time than that left, even on the shortest lease.
 const horizonElections = 2
 
-// A lookahead lets the leader skip most scans of the session registry, which stall the log for a millisecond per
-// thousand clients. Renewals only postpone an expiry, so if no lease has expired at the horizon, none expires before
-// it. Env.Mu guards the fields.
+// A lookahead lets the leader skip most scans of the session registry, each of which keeps entries from being applied
+// for a millisecond per thousand clients. The leader scans as if it were a later time, the horizon. Renewals only
+// postpone an expiry, so if that scan finds no expired lease, none expires before the horizon. Env.Mu guards the
+// fields.
 type lookahead struct {
 	noExpiryBefore time.Time // no lease expires before this time
 	nextScan       time.Time // when the next lookahead scan is due
 }
 
-// maybeScanAhead checks whether any lease expires before the horizon, if such a scan is due.
+// maybeScanAhead updates g.lookahead if a scan is due. If a lease may expire before the horizon, the regular scans are
+// not skipped.
 func (g *Group) maybeScanAhead() {
 	ls := g.local
 	var expiring []sessions.Expiry
@@ -33,8 +35,8 @@ func (g *Group) maybeScanAhead() {
 			return
 		}
 		horizon = now.Add(horizonElections * ls.ElectionTimeout)
-		future := g.monitor // a shallow copy, which only reads the shared renewal times
-		future.Stall = math.MaxInt64
+		future := g.monitor          // a shallow copy, which only reads the shared renewal times
+		future.Stall = math.MaxInt64 // the jump to the horizon must not look like a stall of this process
 		expiring = future.Look(horizon, state.Registry())
 		g.lookahead = lookahead{noExpiryBefore: horizon, nextScan: horizon.Add(-ls.ElectionTimeout / 2)}
 	})

@@ -7,9 +7,9 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
-// nopHost is the raft.Host of a replica whose engine has not started. With Options.Peers, Open returns before an empty
-// data directory has a replica ID, so calls may arrive long before the engine runs. It has no peers and drops every
-// request.
+// nopHost is the raft.Host of a replica whose engine has not started. It has no peers and drops every request. Calls
+// may arrive long before the engine runs: a replica that starts with an empty data directory and a list of addresses
+// (Options.Peers) gets its ID only after Open has returned.
 type nopHost struct{}
 
 func (nopHost) Group(int) raft.Engine                                 { return nopEngine{} }

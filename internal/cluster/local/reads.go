@@ -22,7 +22,7 @@ import (
 )
 
 // ReadBarrier makes a following read linearizable. It waits until this replica has applied all committed entries of
-// every group, and the commands that canceled calls of this process have left pending.
+// every group. It also waits for any commands that are still pending from canceled calls of this process.
 func (ls *State) ReadBarrier(ctx context.Context) error {
 	if err := check.Context(ctx); err != nil {
 		return err
@@ -83,7 +83,7 @@ func (ls *State) Sessions(ctx context.Context) ([]locktype.SessionInfo, error) {
 	return slices.SortedFunc(maps.Values(byID), func(a, b locktype.SessionInfo) int { return a.ID.Compare(b.ID) }), nil
 }
 
-// Jobs lists the jobs whose names have the prefix, sorted by name.
+// Jobs lists the scheduled jobs whose names have the prefix, sorted by name.
 func (ls *State) Jobs(ctx context.Context, prefix string) ([]locktype.JobInfo, error) {
 	if err := ls.barrierUnlessStale(ctx); err != nil {
 		return nil, err
@@ -170,7 +170,8 @@ func (g *Group) describeSessions() (infos []locktype.SessionInfo) {
 	return infos
 }
 
-// JobWarnings returns warnings, for Status, about jobs whose last tick is too far in the future.
+// JobWarnings returns warnings, for Status, about jobs whose last claimed tick (scheduled run) is too far in the
+// future.
 func (ls *State) JobWarnings() (warnings []string) {
 	now, maxWarnings, omitted := ls.Clock.Now(), 3, 0
 	for _, g := range ls.Groups {

@@ -15,7 +15,7 @@ import (
 type Replica struct {
 	*State
 	engines  engines
-	graceEnd atomic.Int64 // the Env.Age at which a grace period ends; 0 without one
+	graceEnd atomic.Int64 // Env.Age at which the wait for an earlier cluster's leases ends; 0 if there is none
 }
 
 // NewReplica returns an empty state. The caller adds observers, starts an engine on Machines, and then calls Attach and
@@ -33,7 +33,8 @@ func (r *Replica) Attach(host raft.Host, id raft.Identity) {
 	r.Identify(id)
 }
 
-// Start boots this incarnation in each group, and expires leases in the groups that this replica leads.
+// Start records this incarnation (run of the process) in the log of each group, and starts expiring leases in the
+// groups that this replica leads.
 func (r *Replica) Start(s Startup) { r.start(func(g *Group) { bootstrap{g, r}.run(s) }) }
 
 // Host returns the host of the Raft engines. The result changes at Attach, so callers must not keep it.

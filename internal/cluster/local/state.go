@@ -12,8 +12,8 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A State is this process's copy of the replicated state: of the strict tier on a replica, or of one slot of the fast tier
-// on the slot's owner. It is the backend of a session manager.
+// A State is this process's copy of the lock state. On a replica, it holds the strict (Raft-replicated) tier. On the
+// owner of a slot, a partition of the in-memory fast tier, it holds that slot. It is the backend of a session manager.
 type State struct {
 	*proc.Env
 	Manager *session.Manager
@@ -58,14 +58,15 @@ func (ls *State) Machines() []raft.StateMachine {
 	return machines
 }
 
-// Identify sets the incarnation of this process.
+// Identify sets the incarnation of this process: the identity that distinguishes this run from earlier ones.
 func (ls *State) Identify(id raft.Identity) {
 	ls.Mu.Lock()
 	defer ls.Mu.Unlock()
 	ls.Manager.IdentifyLocked(sessions.ID{Replica: ls.ReplicaID(), Epoch: id.Epoch}, id.Backup)
 }
 
-// Start boots this incarnation in each group, and expires leases in the groups that this process leads.
+// Start records this incarnation in the log of each group, and starts expiring leases in the groups that this process
+// leads.
 func (ls *State) Start() { ls.start(func(g *Group) { g.Boot([]wire.Command{{Op: wire.Boot}}) }) }
 
 func (ls *State) start(boot func(*Group)) {
@@ -97,8 +98,8 @@ func (ls *State) Identity() (id wire.Identity) {
 	return id
 }
 
-// IdentifyCommand returns a command that gives the cluster a random ID. parent is the ID of the cluster that it
-// descends from, or zero.
+// IdentifyCommand returns a command that gives the cluster a random ID. parent is the ID of the cluster whose backup it
+// was restored from, or zero.
 func IdentifyCommand(parent [16]byte) wire.Command {
 	id := &wire.Identity{Parent: parent}
 	_, _ = rand.Read(id.ID[:]) // it never fails

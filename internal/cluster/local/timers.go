@@ -7,9 +7,9 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 )
 
-// A timerQueue tracks the deadlines of the state machine's running timers, such as lock delays and hold limits. A
-// deadline counts from when this replica applied the entry that started the timer. Every replica keeps a queue, but
-// only the leader acts on it.
+// A timerQueue tracks the deadlines of the state machine's running timers, such as the limit on how long a lock may be
+// held. A deadline counts from when this replica applied the entry that started the timer. Every replica keeps a queue,
+// but only the leader acts on it.
 type timerQueue struct {
 	byID map[lockfsm.TimerID]*timer
 	heap timerHeap
@@ -72,7 +72,7 @@ func (q *timerQueue) reconcile(running map[lockfsm.TimerID]time.Duration, now ti
 
 // expired returns up to limit timers that have expired. They stay in the queue until an applied entry stops them.
 func (q *timerQueue) expired(now time.Time, limit int) (ids []lockfsm.TimerID) {
-	// A heap's children are no earlier than their parent.
+	// Walk the heap from the root, and skip the subtree of a timer that has not expired: its deadlines are no earlier.
 	pending := []int{0}
 	for len(pending) > 0 && len(ids) < limit {
 		i := pending[0]

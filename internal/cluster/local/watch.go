@@ -45,8 +45,8 @@ func (g *Group) addWatchers(delta int) {
 
 const (
 	// WatchBatchInterval is the batching delay of a watcher while changes arrive continuously. The watcher then reads
-	// many at a time, and the log is not slowed by waking it for each. Batching starts after batchingThreshold reads in
-	// quick succession.
+	// many changes at a time, so applying entries is not slowed by a wakeup for each. Batching starts after
+	// batchingThreshold reads in quick succession.
 	WatchBatchInterval = 10 * time.Millisecond
 	batchingThreshold  = 64
 )
@@ -69,6 +69,7 @@ type groupCursor struct {
 	page int    // next page of the lock table to send; lockfsm.Pages once the snapshot is complete
 }
 
+// restart makes the watcher send a new snapshot, and skips the changes recorded so far.
 func (w *watcher) restart() {
 	w.synced = 0
 	for i := range w.cursors {
@@ -91,7 +92,7 @@ func (w *watcher) step(ctx context.Context) bool {
 	case <-w.local.Ctx.Done():
 	case <-ctx.Done():
 	}
-	switch { // checked first, so that a watcher that never catches up stops too
+	switch { // cancellation takes priority over ready, so that a watcher that never catches up stops too
 	case w.local.Ctx.Err() != nil:
 		return w.fail(w.local.Err())
 	case ctx.Err() != nil:
@@ -187,9 +188,9 @@ func (w *watcher) sendSnapshotPage(r *groupCursor) bool {
 	return w.synced < len(w.cursors) || w.yield(locktype.Event{Kind: locktype.EventSynced}, nil)
 }
 
-// catchUp sends a group's changes before end that concern pages already sent. ok is false if the consumer has stopped.
-// If some changes are no longer retained, catchUp sends EventMissed, restarts the snapshot, and returns intact as
-// false.
+// catchUp sends a group's changes with sequence numbers below end, except those on table pages that the snapshot has
+// yet to send. ok is false if the consumer has stopped. intact is false if some changes were no longer retained;
+// catchUp has then sent EventMissed and restarted the snapshot.
 func (w *watcher) catchUp(r *groupCursor, end uint64) (ok, intact bool) {
 	for r.next < end {
 		events, pages, missed := r.g.changes.read(r.next, end, r.g.fillOwners)
@@ -207,7 +208,7 @@ func (w *watcher) catchUp(r *groupCursor, end uint64) (ok, intact bool) {
 	return true, true
 }
 
-// fillOwners sets the Owner of each event from its session.
+// fillOwners sets the Owner of each event to the display name of its session.
 func (g *Group) fillOwners(events []locktype.Event) {
 	owners := sessionsOf(events)
 	g.Machine.View(func(state lockfsm.View) {
@@ -220,8 +221,8 @@ func (g *Group) fillOwners(events []locktype.Event) {
 	}
 }
 
-// recordChangesLocked appends to the change log those effects of an entry that watchers see. The caller must hold the
-// state machine's lock.
+// recordChangesLocked appends to the change log those effects (state machine outputs) of a log entry that watchers see.
+// The caller must hold the state machine's lock.
 func (g *Group) recordChangesLocked(effects []lockfsm.Effect) {
 	g.changes.beginAppend()
 	defer g.changes.endAppend()
@@ -231,12 +232,12 @@ func (g *Group) recordChangesLocked(effects []lockfsm.Effect) {
 		if kind == 0 {
 			continue
 		}
-		var slots []int
+		var permits []int
 		var value string
-		if (kind == locktype.EventGranted || kind == locktype.EventValue) && !e.Plain {
-			slots, value = machine.PermitsAndValue(g.Machine.ViewLocked(), e.Session, e.Name, e.RequestSeq)
+		if (kind == locktype.EventGranted || kind == locktype.EventValue) && !e.Plain { // a plain hold has no permits or value
+			permits, value = machine.PermitsAndValue(g.Machine.ViewLocked(), e.Session, e.Name, e.RequestSeq)
 		}
-		g.changes.add(kind, e, slots, value)
+		g.changes.add(kind, e, permits, value)
 	}
 }
 
@@ -244,7 +245,7 @@ func (g *Group) recordChangesLocked(effects []lockfsm.Effect) {
 func eventKindOf(e *lockfsm.Effect) locktype.EventKind {
 	switch e.Kind {
 	case lockfsm.Refused:
-		if e.N > 0 {
+		if e.N > 0 { // the request was waiting in the queue
 			return locktype.EventLeft
 		}
 	case lockfsm.Granted:

@@ -21,8 +21,8 @@ import (
 )
 
 const (
-	// Each admission uses up a replica ID, so admissions are rate limited per address: a burst of AdmissionBurst, then
-	// one every AdmissionInterval election timeouts.
+	// AdmissionBurst and AdmissionInterval limit the admissions per address, because each admission uses up a replica
+	// ID: a burst of AdmissionBurst, then one every AdmissionInterval election timeouts.
 	AdmissionBurst, AdmissionInterval = 3, 30
 	// maxAdmissionWait bounds how long Admit blocks, because earlier releases time out a join request after three
 	// seconds in total. The admission continues in the background, and a later request collects its result.
@@ -44,7 +44,7 @@ type pendingAdmission struct {
 }
 
 // Admit handles the join request of a replica that started with an empty data directory and so has no replica ID. It
-// assigns a new ID and adds the replica to every group as a non-voter. A repeated request gets the same ID.
+// assigns a new ID and adds the replica to every Raft group as a non-voter. A repeated request gets the same ID.
 func (ro *Roster) Admit(req raft.JoinRequest) raft.JoinResponse {
 	if !ro.local.Manager.IsReady() { // a backup may still have to be restored; see memberChange.add
 		return raft.JoinResponse{Reason: "the member is not ready yet"}
@@ -79,13 +79,13 @@ func (ro *Roster) getOrStartAdmission(req raft.JoinRequest) *pendingAdmission {
 	if all.limiters[req.Address] == nil {
 		all.limiters[req.Address] = rate.NewLimiter(rate.Every(AdmissionInterval*ro.ElectionTimeout), AdmissionBurst)
 	}
-	adm, limit := &pendingAdmission{diskID: req.DiskID, done: make(chan struct{})}, all.limiters[req.Address]
+	adm, limiter := &pendingAdmission{diskID: req.DiskID, done: make(chan struct{})}, all.limiters[req.Address]
 	all.pending[req.Address] = adm
 	ro.Go(func() {
 		defer close(adm.done)
-		steps := 2 + len(ro.groups)
+		steps := 2 + len(ro.groups) // the checks, the ID binding, and one membership change per group
 		err := ro.attempt(ro.Ctx, &ro.timeouts.admission, time.Duration(steps)*ro.LossTimeout(), steps*promotionWaits, func(ctx context.Context) (err error) {
-			adm.result, err = ro.newChange().admit(ctx, req, limit)
+			adm.result, err = ro.newChange().admit(ctx, req, limiter)
 			return err
 		})
 		if err != nil {
@@ -98,7 +98,7 @@ func (ro *Roster) getOrStartAdmission(req raft.JoinRequest) *pendingAdmission {
 // admit binds a new replica ID to the joining replica's disk ID (the random ID of its data directory) in the log, and
 // then adds the replica. With this order, a repeated request finds its ID in the log, and a crash between the two steps
 // leaves no orphaned member.
-func (c *memberChange) admit(ctx context.Context, req raft.JoinRequest, limit *rate.Limiter) (raft.JoinResponse, error) {
+func (c *memberChange) admit(ctx context.Context, req raft.JoinRequest, limiter *rate.Limiter) (raft.JoinResponse, error) {
 	ro := c.roster
 	all, err := c.readAll(ctx, 0)
 	if err != nil {
@@ -113,7 +113,7 @@ func (c *memberChange) admit(ctx context.Context, req raft.JoinRequest, limit *r
 		return raft.JoinResponse{}, err
 	}
 	if id == 0 {
-		if id, err = ro.bindNextID(ctx, all, req.DiskID, limit); err != nil {
+		if id, err = ro.bindNextID(ctx, all, req.DiskID, limiter); err != nil {
 			return raft.JoinResponse{}, err
 		}
 	}
@@ -132,14 +132,16 @@ func (c *memberChange) admit(ctx context.Context, req raft.JoinRequest, limit *r
 	return raft.JoinResponse{Replica: id, Replaces: c.replaces}, nil
 }
 
-// removeNonVoter returns a plan that removes a member, unless the member has become a voter.
+// removeNonVoter returns a plan (a step function for memberChange.run) that removes a member, unless the member has
+// become a voter.
 func removeNonVoter(id uint64) plan {
 	return func(_ *memberGroup, m raft.Membership) (*raft.Change, bool, error) {
 		return &raft.Change{Kind: raft.RemoveMember, Replica: id}, m.Removed[id] || m.IsVoter(id), nil
 	}
 }
 
-// checkAdmit returns an error if the replica cannot join now.
+// checkAdmit returns an error if the replica cannot join now: a group's feature level (log format version) is too low
+// for admissions or too high for the replica, or a member that had the same address is still alive.
 func (c *memberChange) checkAdmit(ctx context.Context, all []raft.Membership, req raft.JoinRequest) error {
 	for _, g := range c.roster.groups {
 		switch level := g.Level(); {
@@ -177,7 +179,8 @@ func membersAt(all []raft.Membership, address string) (ids []uint64) {
 	return slices.Compact(ids)
 }
 
-// bindings returns a copy of the first group's map from replica ID to disk ID. The other groups follow that group.
+// bindings returns a copy of the first group's map from replica ID to disk ID. The other groups copy their bindings
+// from the first.
 func (ro *Roster) bindings() (bindings map[uint64][16]byte) {
 	ro.groups[0].Machine.View(func(state lockfsm.View) { bindings = state.DiskIDs() })
 	return bindings
@@ -185,8 +188,8 @@ func (ro *Roster) bindings() (bindings map[uint64][16]byte) {
 
 // boundID returns the highest replica ID that the log binds to diskID, or 0.
 func (ro *Roster) boundID(diskID [16]byte) (id uint64) {
-	for other, s := range ro.bindings() {
-		if s == diskID {
+	for other, bound := range ro.bindings() {
+		if bound == diskID {
 			id = max(id, other)
 		}
 	}
@@ -198,7 +201,7 @@ var errNoIDs = fmt.Errorf("%w: the cluster has used up its replica ids, of which
 
 // bindNextID proposes to bind the next unused replica ID to diskID, and returns that ID. It fails if a concurrent
 // admission binds the ID first.
-func (ro *Roster) bindNextID(ctx context.Context, all []raft.Membership, diskID [16]byte, limit *rate.Limiter) (uint64, error) {
+func (ro *Roster) bindNextID(ctx context.Context, all []raft.Membership, diskID [16]byte, limiter *rate.Limiter) (uint64, error) {
 	bindings := ro.bindings()
 	if slices.Contains(slices.Collect(maps.Values(bindings)), diskID) { // bound since admit checked
 		return 0, errors.New("another member has just assigned an id to this directory")
@@ -213,7 +216,7 @@ func (ro *Roster) bindNextID(ctx context.Context, all []raft.Membership, diskID 
 	switch {
 	case len(bindings) >= wire.MaxDiskBindings || id >= sessions.FirstClient:
 		return 0, errNoIDs
-	case limit.TokensAt(ro.Clock.Now()) < 1:
+	case limiter.TokensAt(ro.Clock.Now()) < 1:
 		return 0, fmt.Errorf("this address has come with an empty directory too often, and gets one new id in %v: Options.Dir must be on a persistent disk",
 			AdmissionInterval*ro.ElectionTimeout)
 	}
@@ -225,6 +228,6 @@ func (ro *Roster) bindNextID(ctx context.Context, all []raft.Membership, diskID 
 	if ro.bindings()[id] != diskID {
 		return 0, errors.New("the log has not assigned an id to this directory yet")
 	}
-	limit.AllowN(ro.Clock.Now(), 1)
+	limiter.AllowN(ro.Clock.Now(), 1)
 	return id, nil
 }

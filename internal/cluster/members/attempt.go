@@ -10,12 +10,12 @@ import (
 // timeouts holds an adaptive timeout for each kind of request that a Roster retries.
 type timeouts struct{ read, change, promotion, admission raft.Timeout }
 
-// promotionWaits is the number of scheduling delays (waits for a CPU) that a replica incurs while it handshakes with
-// the voters and commits its promotion.
+// promotionWaits is how many times a replica waits for a CPU while it handshakes with the voters and commits its
+// promotion.
 const promotionWaits = raft.HandshakeWaits + raft.ReadWaits
 
 // attempt runs request once under the adaptive timeout t, and records the outcome in t. The timeout starts at base and
-// is extended by the given number of scheduling delays.
+// is extended by waits scheduling delays if the process is starved of CPU.
 func (ro *Roster) attempt(ctx context.Context, t *raft.Timeout, base time.Duration, waits int, request func(context.Context) error) error {
 	timeout, start := t.Begin(base), ro.Age()
 	timeout.Limit += ro.Scheduling.Slack(waits)
@@ -35,11 +35,11 @@ func (g *memberGroup) tryMembership(ctx context.Context) (m raft.Membership, err
 	return m, err
 }
 
-// tryChange makes one attempt to change the membership. The change takes effect only if at still identifies the group's
-// latest change (see raft.Membership.ConfigChangeID).
-func (g *memberGroup) tryChange(ctx context.Context, at uint64, c raft.Change) error {
+// tryChange makes one attempt to change the membership. The change takes effect only if changeID still identifies the
+// group's latest change (see raft.Membership.ConfigChangeID).
+func (g *memberGroup) tryChange(ctx context.Context, changeID uint64, c raft.Change) error {
 	ro := g.roster
-	change := func(ctx context.Context) error { return g.engine().Change(ctx, at, c) }
+	change := func(ctx context.Context) error { return g.engine().Change(ctx, changeID, c) }
 	if c.Kind == raft.PromoteMember { // the preceding handshake takes an election timeout if a voter is down
 		return ro.attempt(ctx, &ro.timeouts.promotion, 2*ro.ElectionTimeout, promotionWaits, change)
 	}

@@ -83,7 +83,7 @@ type memberChange struct {
 	order      []*memberGroup           // the groups, in the order in which they are changed
 	onStep     func(locktype.Step)      // progress callback; may be nil
 	lastStep   map[uint64]locktype.Step // the last step reported for each replica
-	announced  bool                     // the new replica's address has been announced
+	announced  bool                     // the new replica's address has been sent to the members
 	admitted   bool                     // the log assigned the new replica's ID (see Roster.Admit)
 	replaces   []uint64                 // members whose address the new replica may reuse
 	waitingFor string                   // what the operation is waiting for, for error messages
@@ -93,8 +93,9 @@ func (ro *Roster) newChange() *memberChange {
 	return &memberChange{roster: ro, order: ro.groups, lastStep: make(map[uint64]locktype.Step)}
 }
 
-// A plan inspects a group's membership and returns the next change to make, or done if the goal is reached, or an error
-// if the goal cannot be reached. If it returns none of these, it is called again after a delay.
+// A plan inspects a group's membership and returns the next change toward a goal. It sets done once the goal is
+// reached, and returns an error if the goal cannot be reached. A plan that returns only zero values is called again
+// after a delay.
 type plan func(g *memberGroup, m raft.Membership) (next *raft.Change, done bool, err error)
 
 // runAll runs a plan in every group, one group at a time.
@@ -147,8 +148,8 @@ func (c *memberChange) checkAdd(ctx context.Context, id uint64, address string) 
 	return c.checkBindable(all[0], id)
 }
 
-// checkBindable returns an error if the log cannot bind the new replica's ID to the ID of its disk. Such a replica
-// would never become ready.
+// checkBindable returns an error if the log cannot bind the new replica's ID to the random ID of its data directory.
+// Such a replica would never become ready. first is the membership of the first group.
 func (c *memberChange) checkBindable(first raft.Membership, id uint64) error {
 	if c.admitted || first.Member(id) != nil {
 		return nil
@@ -303,7 +304,7 @@ func (c *memberChange) reportStep(replica uint64, step locktype.Step) {
 // add makes a replica a member of every group.
 func (c *memberChange) add(ctx context.Context, id uint64, address string) error {
 	// Wait until any pending backup is restored (see the session manager's Ready). A joining replica does not know
-	// about the backup, and would be granted locks that the restore must withhold.
+	// about the backup, and would be granted locks that a holder in the backed-up cluster may still be using.
 	if err := c.roster.local.Manager.Ready(ctx); err != nil {
 		return err
 	}
@@ -346,8 +347,8 @@ func (c *memberChange) announce(ctx context.Context, id uint64, address string) 
 	return err
 }
 
-// remove removes a replica from every group. A group that an interrupted addition never reached still records the ID as
-// used.
+// remove removes a replica from every group. Even a group that never had the replica, because its addition was
+// interrupted, records the ID as used.
 func (c *memberChange) remove(ctx context.Context, id uint64) error {
 	planRemoval := func(g *memberGroup, m raft.Membership) (*raft.Change, bool, error) {
 		if m.Removed[id] {

@@ -16,14 +16,15 @@ import (
 )
 
 // This file decides when a replica is so much slower than a peer that it should hand over its duties: Raft leadership,
-// and the ownership of slots (the shards of the fast tier). Lock safety does not depend on this decision. See
-// docs/design/starvation.md.
+// and the ownership of slots (the shards of the fast tier, which grants locks from memory). Lock safety does not depend
+// on this decision. See docs/design/starvation.md.
 
 const (
 	// slowFactor is the ratio between this replica's delay and a peer's at which this replica counts as much slower.
 	slowFactor = 4
-	// After a handover, a replica rests: other replicas avoid giving it duties. minRest and maxRest bound the rest
-	// period, in units of LossTimeout. The period doubles with each handover that closely follows the previous one.
+	// minRest and maxRest bound the rest period, in units of LossTimeout (the silence after which a replica counts as
+	// lost). A replica rests after a handover: other replicas avoid giving it duties. The period doubles with each
+	// handover that closely follows the previous one.
 	minRest, maxRest = 10, 80
 )
 
@@ -87,7 +88,8 @@ func (d *DelayMonitor) run(onChange func(slow bool)) {
 }
 
 // observe records a sample. It returns the report for the peers, and whether the result of Slow has changed. A replica
-// judges itself by its medians but reports its upper estimates, so noise on either side discourages a handover.
+// compares its own median delays with the upper estimates that its peers report, so noise on either side discourages a
+// handover.
 func (d *DelayMonitor) observe(scheduling *proc.DelayFilter, peers map[uint64]raft.DelayReport, interval, now time.Duration) (report raft.Delays, changed bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -98,7 +100,7 @@ func (d *DelayMonitor) observe(scheduling *proc.DelayFilter, peers map[uint64]ra
 	}
 	d.medians, d.peers = raft.Delays{Scheduling: scheduling.Median(), Sync: d.syncTime.Median()}, peers
 	slower := len(d.fasterPeersLocked(raft.DutyLeader|raft.DutySlots)) > 0
-	if synced || !slower || d.medians.Scheduling >= proc.StarvationThreshold { // otherwise the only evidence is stale sync times
+	if synced || !slower || d.medians.Scheduling >= proc.StarvationThreshold { // otherwise slower rests only on old write durations
 		changed = d.slow.Observe(slower, proc.SampleWeight(interval, d.medians.Scheduling), d.SustainTime())
 	}
 	switch {
@@ -126,7 +128,7 @@ func (d *DelayMonitor) fasterPeersLocked(duties raft.Duty) (ids []uint64) {
 	return ids
 }
 
-// Slow reports whether this replica has been much slower than a peer for SustainTime.
+// Slow reports whether this replica has been much slower than a peer for at least Env.SustainTime.
 func (d *DelayMonitor) Slow() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -185,6 +187,7 @@ func (d *DelayMonitor) ShouldAvoid(id uint64) bool {
 // order.
 func (d *DelayMonitor) SortAvoidedLast(ids []uint64) { sortLast(ids, d.ShouldAvoid) }
 
+// sortLast moves the IDs for which last is true to the end, and otherwise preserves the order.
 func sortLast(ids []uint64, last func(uint64) bool) {
 	rank := make(map[uint64]int)
 	for _, id := range ids {

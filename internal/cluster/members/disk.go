@@ -27,11 +27,11 @@ func (d *DelayMonitor) diskStall() time.Duration {
 }
 
 // logStall logs the start or the end of a stall, given the previous and the current result of diskStall.
-func (d *DelayMonitor) logStall(before, now time.Duration) {
+func (d *DelayMonitor) logStall(before, current time.Duration) {
 	switch {
-	case before == 0 && now > 0:
-		d.Log.Warn("the disk of this replica is stalled: a write has not completed", "dir", d.dir, "pending", proc.RoundDelay(now))
-	case before > 0 && now == 0:
+	case before == 0 && current > 0:
+		d.Log.Warn("the disk of this replica is stalled: a write has not completed", "dir", d.dir, "pending", proc.RoundDelay(current))
+	case before > 0 && current == 0:
 		d.Log.Info("the disk of this replica is no longer stalled", "dir", d.dir)
 	}
 }
@@ -42,8 +42,9 @@ func (m *Monitor) stallMessage(pending time.Duration) string {
 
 func roundStall(d time.Duration) time.Duration { return d.Round(100 * time.Millisecond) }
 
-// markDiskStalled rewrites h to report a stalled disk, if the stall explains why no leader responds or has kept this
-// replica from applying entries for as long as a missing leader is tolerated. It reports whether it changed h.
+// markDiskStalled rewrites h to name a stalled disk as the cause of an outage, and reports whether it did. If h already
+// shows no quorum, a stall of one election timeout suffices. Otherwise the stall must have kept the replica from
+// applying entries for as long as a missing leader is tolerated.
 func (m *Monitor) markDiskStalled(h *locktype.Health) bool {
 	pending, limit := m.Delays.pendingWrite(), m.LossTimeout()*2/3
 	if h.Level == locktype.HealthNoMajority {

@@ -16,9 +16,10 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
-// A healer runs on a replica that has Options.Peers and joined with an empty data directory, typically after a disk was
-// lost. It promotes the replica to voter in every Raft group and removes the members that the replica replaces. The
-// joining replica makes these changes because only it knows when it has caught up. See docs/design/healing.md.
+// A healer runs on a replica that has Options.Peers (the addresses of all intended voters) and joined with an empty
+// data directory, typically after a disk was lost. It promotes the replica to voter in every Raft group and removes the
+// members that the replica replaces. The joining replica makes these changes because only it knows when it has caught
+// up. See docs/design/healing.md.
 type healer struct {
 	*Roster
 	list     *peerList
@@ -63,7 +64,7 @@ func (h *healer) markReady() {
 }
 
 // retry repeats step until it succeeds, publishing each failure as the reason why the replica is not ready. It returns
-// false if the node stops first.
+// false if the node stops first. awaited names the goal of step in that reason.
 func (h *healer) retry(step func() error, awaited string) bool {
 	for err := step(); err != nil; err = step() {
 		if h.Err() != nil {
@@ -110,7 +111,8 @@ func (h *healer) becomeVoter() error {
 	return nil
 }
 
-// planPromotion is the plan that promotes this replica, after removing a lost voter if that is necessary.
+// planPromotion returns the next change that brings this replica closer to voting in g: its promotion, or first the
+// removal of a lost voter. The bool is true once the replica is a voter.
 func (h *healer) planPromotion(g *memberGroup, m raft.Membership) (*raft.Change, bool, error) {
 	id, voters, displaced := h.ReplicaID(), len(m.Voters()), h.displacedVoters(m)
 	if g.Index == 0 {
@@ -122,7 +124,7 @@ func (h *healer) planPromotion(g *memberGroup, m raft.Membership) (*raft.Change,
 	case m.IsVoter(id):
 		return nil, true, nil
 	}
-	switch free, err := h.checkFreeVote(m, displaced); {
+	switch free, err := h.canPromoteWithoutRemoval(m, displaced); {
 	case err != nil:
 		return nil, false, err
 	case free:
@@ -138,13 +140,13 @@ func (h *healer) planPromotion(g *memberGroup, m raft.Membership) (*raft.Change,
 	return h.planRemoval(m, displaced[i], alive)
 }
 
-// checkFreeVote reports whether this replica may become a voter without first removing another voter. An error means
+// canPromoteWithoutRemoval reports whether this replica may become a voter without first removing another voter. An error means
 // that it must wait.
 //
-// Adding a voter to an odd number of voters raises the quorum. That is allowed only if no voter is displaced, the peer
-// list is longer than the list of voters, and all voters are alive. Otherwise the quorum would depend on this replica,
-// either immediately or when the voter that it replaces stops.
-func (h *healer) checkFreeVote(m raft.Membership, displaced []uint64) (bool, error) {
+// Adding a voter to an odd number of voters raises the quorum. That is allowed only if this replica replaces no voter
+// (displaced is empty), Options.Peers has more addresses than there are voters, and all voters are alive. Otherwise the
+// quorum would depend on this replica, either immediately or when the voter that it replaces stops.
+func (h *healer) canPromoteWithoutRemoval(m raft.Membership, displaced []uint64) (bool, error) {
 	voters := m.Voters()
 	switch raisesQuorum := len(voters)%2 == 1; {
 	case len(voters) >= limits.MaxVoters, raisesQuorum && len(displaced) > 0:
@@ -169,7 +171,7 @@ func (h *healer) checkFreeVote(m raft.Membership, displaced []uint64) (bool, err
 //   - the voters at this replica's address;
 //   - the voters that are partially removed, or whose address is no longer in Options.Peers;
 //   - the voters that share an address with another voter. This happens when a replica has moved to the address of a
-//     lost replica, or when another joining replica has taken the vote that this replica freed.
+//     lost replica, or when this replica removed a voter and another joining replica was promoted in its place.
 func (h *healer) displacedVoters(m raft.Membership) []uint64 {
 	votersAt := func(address string) []uint64 {
 		return slices.DeleteFunc(membersAt([]raft.Membership{m}, address), func(id uint64) bool { return address == "" || !m.IsVoter(id) })
@@ -195,9 +197,9 @@ func (h *healer) planRemoval(m raft.Membership, id uint64, alive map[uint64]bool
 	return &raft.Change{Kind: raft.RemoveMember, Replica: id}, false, nil
 }
 
-// checkZoneBalance returns an error if giving this replica the vote of a lost replica would make the quorum depend
-// on this replica's zone. Only the live voters of the zone count, because the replacement of another lost voter may
-// start in any zone.
+// checkZoneBalance returns an error if replacing a lost voter with this replica would make the quorum depend on this
+// replica's zone (failure domain). Only the live voters of the zone count, because the replacement of another lost
+// voter may start in any zone.
 func (h *healer) checkZoneBalance(m raft.Membership, lost uint64) error {
 	host, self := h.local.Host(), h.ReplicaID()
 	zone, voters := host.Zone(self), m.Voters()
@@ -216,8 +218,8 @@ func (h *healer) checkZoneBalance(m raft.Membership, lost uint64) error {
 }
 
 // removeReplaced removes the former members at this replica's address that becomeVoter left in place: non-voters, and a
-// voter if this replica took a free vote instead. A member that has reappeared at another address is kept, unless its
-// removal has already started.
+// voter if the promotion did not require its removal. A member that has reappeared at another address is kept, unless
+// its removal has already started.
 func (h *healer) removeReplaced() error {
 	if _, err := h.refresh(); err != nil {
 		return err

@@ -14,8 +14,9 @@ import (
 // maxHistory is the number of membership changes that Status reports.
 const maxHistory = 32
 
-// A history records the membership changes of the first Raft group that this replica has observed. Every replica with
-// Options.Peers keeps a history, so that an operator sees an automatic change on whichever replica they inspect.
+// A history records the membership changes of the first Raft group that this replica has observed. With Options.Peers
+// (a list of the intended voters' addresses) the membership changes automatically. Every replica with that option keeps
+// a history, so that an operator sees a change on whichever replica they inspect.
 type history struct {
 	*proc.Env
 	membersChanged chan struct{} // signaled when the membership may have changed

@@ -60,8 +60,9 @@ func (g *memberGroup) tryTransfer(ctx context.Context, target uint64) error {
 	return nil
 }
 
-// resignLoop gives up leadership if this replica has halted at a feature level that it does not support, because as the
-// leader it would never expire a session. The replica continues to vote and store the log until it is closed.
+// resignLoop gives up leadership if this replica has halted at a feature level (log format version) that it does not
+// support, because as the leader it would never expire a session. The replica continues to vote and store the log until
+// it is closed.
 func (ro *Roster) resignLoop() {
 	<-ro.Ctx.Done()
 	for errors.Is(ro.Err(), errs.ErrFormat) && ro.CloseCtx.Err() == nil {

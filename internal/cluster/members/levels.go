@@ -31,7 +31,7 @@ func (g *memberGroup) maybeRaiseLevel() {
 	case err != nil:
 		g.roster.Log.Debug("members unknown", "err", err)
 	case len(lagging) == 0:
-		g.ProposeOnce(next, wire.Entry{})
+		g.ProposeOnce(next, wire.Entry{}) // an empty entry in the new format raises the level
 	case !slices.Equal(lagging, g.loggedLagging):
 		g.loggedLagging = lagging
 		g.roster.Log.Info("the feature level waits for replicas that are down or of an older version",
@@ -40,8 +40,8 @@ func (g *memberGroup) maybeRaiseLevel() {
 }
 
 // nextLevel returns the highest feature level that all members support, including non-voters, and the members that
-// support nothing above the current level. A disconnected member is assumed to support only minLevel, because it may
-// come back without having been upgraded.
+// support nothing above the current level. A disconnected member is assumed to support only Roster.minLevel, which
+// every member is known to support, because it may come back without having been upgraded.
 func (g *memberGroup) nextLevel() (next byte, lagging []uint64, err error) {
 	m, err := g.tryMembership(g.roster.Ctx)
 	if err != nil {

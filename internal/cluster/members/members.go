@@ -32,7 +32,7 @@ type Roster struct {
 	minLevel       byte           // a feature level that every member supports, or 0; set by Start
 
 	promoted   chan struct{} // closed once a replica with Options.Peers is a voter in every group
-	reconciled atomic.Bool   // the last check found no partial removal, and the membership is unchanged since
+	reconciled atomic.Bool   // no member was removed from only some groups at the last check; cleared by OnMembers
 	admissions admissions
 	history    history
 	timeouts   timeouts
@@ -48,7 +48,8 @@ func NewRoster(lr *local.Replica, monitor *Monitor) *Roster {
 	return ro
 }
 
-// Start starts the roster's background goroutines.
+// Start starts the roster's background goroutines. With Options.Peers (the addresses of all intended voters), these
+// also keep the membership in line with that list.
 func (ro *Roster) Start(id raft.Identity, cfg *replica.Config) {
 	ro.diskID, ro.minLevel = id.DiskID, id.MinLevel
 	wantsVote := len(cfg.Members) == 0 && len(cfg.Peers) == 0 && !cfg.NonVoting
@@ -129,7 +130,8 @@ func (ro *Roster) memberLoop(wantsVote bool) {
 // attributes that a replica advertises, such as its zone, change without an event.
 const MemberPollInterval = 10 * time.Second
 
-// List returns the members, sorted by ID.
+// List returns the members, sorted by ID. If ctx allows a stale read, it returns only the voters, as this replica last
+// knew them.
 func (ro *Roster) List(ctx context.Context) ([]locktype.Member, error) {
 	if err := check.Context(ctx); err != nil {
 		return nil, err

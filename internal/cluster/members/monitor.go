@@ -34,12 +34,12 @@ type Monitor struct {
 	loggedWaiting map[uint64]bool // replicas that logWaitingReplicas has already handled
 
 	lastHealth      atomic.Pointer[locktype.Health]
-	blockedReadDone atomic.Pointer[chan struct{}] // closed when the read that Status last abandoned returns
+	blockedReadDone atomic.Pointer[chan struct{}] // closed when the last disk-blocked read of currentView returns
 
 	wait        atomic.Pointer[replica.WaitStatus] // why a replica with Options.Peers is not a voter yet; otherwise nil
 	warnWaitAt  time.Duration                      // Env.Age at which to warn of an unchanged wait, or 0; used only by SetWait
-	hasPeerList bool                               // Options.Peers is set
-	advice      atomic.Value                       // string: the latest argument of OnNoQuorum
+	hasPeerList bool                               // Options.Peers, the list of the intended voters' addresses, is set
+	advice      atomic.Value                       // string: the engine's latest advice on recovering a quorum
 	listRisk    atomic.Value                       // string: how the members differ from Options.Peers, and what to do about it
 }
 
@@ -86,24 +86,27 @@ func (m *Monitor) SetWait(w replica.WaitStatus) {
 // log yet cannot count the voters itself.
 func (m *Monitor) OnNoQuorum(advice string) { m.advice.Store(advice) }
 
-// Poll implements health.Source.
+// Poll implements health.Source. It returns the current health, after updating the recorded outage and starting a
+// probing read if one is due.
 func (m *Monitor) Poll() locktype.Health {
 	m.updateOutage()
 	m.probe.maybeStart()
 	return m.health()
 }
 
-// Available implements health.Source.
+// Available implements health.Source. It is called after each poll that found a quorum, and logs the replicas that wait
+// to be added.
 func (m *Monitor) Available() { m.logWaitingReplicas() }
 
-// Voters returns the health of each voter. A voter is unreachable after LossTimeout without contact, or after an
+// Voters returns the health of each voter. A voter is unreachable after Env.LossTimeout without contact, or after an
 // election timeout if connections to it fail. The caller must not hold Env.Mu.
 func (m *Monitor) Voters() []locktype.ReplicaHealth {
 	all, _ := m.voterHealth()
 	return all
 }
 
-// voterHealth is like Voters, but also returns this replica's own raft.Contact.RoundTrip.
+// voterHealth is like Voters, but also returns the round-trip time between this replica and the leader if that is
+// excessive, and 0 otherwise.
 func (m *Monitor) voterHealth() (all []locktype.ReplicaHealth, roundTrip time.Duration) {
 	voters, now := m.local.Engine(0).Members(), m.Clock.Now().Round(0)
 	ids := slices.Sorted(maps.Keys(voters))
@@ -139,8 +142,9 @@ func (m *Monitor) isIsolated(voters []locktype.ReplicaHealth) bool {
 	return len(voters) > 1 && !slices.ContainsFunc(voters, func(r locktype.ReplicaHealth) bool { return r.ID != m.ReplicaID() && inContact(r) })
 }
 
-// lagError returns the reason why a voter, though possibly in contact, does not acknowledge entries in time, or nil. A
-// snapshot transfer or a long round trip is reported only for a reachable voter, because a silent voter may have died.
+// lagError returns why a voter does not acknowledge entries in time even if it is in contact, or nil if no reason is
+// known. A snapshot transfer or a long round trip is reported only for a reachable voter, because a silent voter may
+// have died.
 func (m *Monitor) lagError(id uint64, c raft.Contact, reachable bool) error {
 	switch err := m.Delays.peerStallError(id); {
 	case err != nil || !reachable:
@@ -155,7 +159,7 @@ func (m *Monitor) lagError(id uint64, c raft.Contact, reachable bool) error {
 
 var errDistant = errors.New("too long for the election timeout")
 
-// quorumInContact reports whether the voters that are reachable, too distant or starved of CPU together form a quorum.
+// quorumInContact reports whether a quorum of voters responds, counting those that are too distant or starved of CPU.
 func quorumInContact(voters []locktype.ReplicaHealth) bool {
 	n := 0
 	for _, r := range voters {
@@ -208,7 +212,8 @@ func (m *Monitor) markFailed(h *locktype.Health) bool {
 	return true
 }
 
-// explain amends h with what this replica is waiting for, or with recovery advice if lost disks have cost the quorum.
+// explain amends h with what this replica is waiting for, or with recovery advice if the quorum is lost because voters
+// have lost their disks.
 func (m *Monitor) explain(h *locktype.Health) {
 	advice, _ := m.advice.Load().(string)
 	switch w, grace := m.wait.Load(), m.local.GraceLeft(); {
@@ -233,6 +238,7 @@ func (m *Monitor) explain(h *locktype.Health) {
 	}
 }
 
+// hasLostDisk reports whether the process at a voter's address rejects connections because its data directory is empty.
 func hasLostDisk(r locktype.ReplicaHealth) bool {
 	rejection, ok := errors.AsType[*peer.Rejection](r.Err)
 	return ok && rejection.Code == peer.CodeEmpty
@@ -317,7 +323,7 @@ func (m *Monitor) logWaitingReplicas() {
 	}
 }
 
-// WarnNoQuorum implements health.Source.
+// WarnNoQuorum implements health.Source. It logs that no lock can be acquired.
 func (m *Monitor) WarnNoQuorum(h *locktype.Health) {
 	text := "nothing can be locked"
 	if !m.local.Manager.IsReady() && h.Voters > 0 && !m.hasPeerList && m.Delays.diskStall() == 0 {

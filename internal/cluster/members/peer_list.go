@@ -12,15 +12,17 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
 
-// A peerList reconciles the Raft membership with the addresses in Options.Peers. Every replica with that option runs a
-// peerList, so completing a change never depends on the replica that started it. See docs/design/healing.md.
+// A peerList reconciles the Raft membership with Options.Peers, the list of the intended voters' addresses. Every
+// replica with that option runs a peerList, so completing a change never depends on the replica that started it. See
+// docs/design/healing.md.
 type peerList struct {
 	*Roster
 	peers []string
 }
 
-// reconcileLoop periodically completes partial removals and removes unlisted voters. It polls because no event signals
-// that a replica has gone silent or has a new list. It sends no messages while the members match the list.
+// reconcileLoop periodically completes removals that reached only some Raft groups, and removes unlisted voters. It
+// polls because no event signals that a replica has gone silent or has a new list. It sends no messages while the
+// members match the list.
 func (l *peerList) reconcileLoop() {
 	if l.local.Manager.Ready(l.Ctx) != nil {
 		return
@@ -40,8 +42,9 @@ func (l *peerList) reconcileLoop() {
 	}
 }
 
-// newRemoval returns a memberChange that changes the first group last. Status reports that group and is the only way to
-// wait for this removal, so it must not show fewer voters while another group still counts a stopped voter.
+// newRemoval returns a memberChange that changes the first group last. Status reports that group's voters, and polling
+// Status is the only way to wait for an automatic removal. So the voter must stay in the first group until no other
+// group counts it.
 func (l *peerList) newRemoval() *memberChange {
 	c := l.newChange()
 	c.order = slices.Clone(c.order)
@@ -65,7 +68,7 @@ func (l *peerList) finishRemovals() error {
 }
 
 // finishRemoval removes a member from the groups that still have it. It keeps a silent voter in a group that already
-// has fewer voters than listed addresses, so that two removals do not add up.
+// has fewer voters than listed addresses, so that the group does not end up two voters short.
 func (l *peerList) finishRemoval(id uint64) error {
 	c, alive := l.newRemoval(), l.local.Host().Alive(l.Ctx, []uint64{id})[id]
 	return c.runAll(l.Ctx, func(g *memberGroup, m raft.Membership) (*raft.Change, bool, error) {

@@ -9,9 +9,9 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
-// A replica without a quorum rejects the callers that can fail over to another replica: clients, and callers of the
-// lock service. This file decides when the quorum counts as lost. Lock safety does not depend on this decision. See
-// docs/design/sessions.md for the timing.
+// A replica without a quorum rejects the callers that can fail over to another replica: remote Go clients, and callers
+// of the lock service, which serves clients in other languages. This file decides when the quorum counts as lost. Lock
+// safety does not depend on this decision. See docs/design/sessions.md for the timing.
 
 // A quorumMonitor holds the state that distinguishes a lost quorum from an ordinary election.
 type quorumMonitor struct {
@@ -48,8 +48,8 @@ func (m *Monitor) quorumLoop() {
 	}
 }
 
-// checkQuorum updates and returns the quorum context. undecided is true if a leader is missing but the quorum does not
-// count as lost yet. The caller must not hold Env.Mu.
+// checkQuorum updates and returns the context that is canceled when the quorum is lost. undecided is true if a leader
+// is missing but the quorum does not count as lost yet. The caller must not hold Env.Mu.
 func (m *Monitor) checkQuorum() (quorum context.Context, undecided bool) {
 	q := &m.quorum
 	q.mu.Lock()
@@ -63,9 +63,9 @@ func (m *Monitor) checkQuorum() (quorum context.Context, undecided bool) {
 	if q.leaderlessSince == 0 {
 		q.leaderlessSince = m.Age()
 	}
-	// Every live voter requests votes within half an election timeout, so by then this replica has heard from it. A
-	// quorum that elects no leader, or follows a leader that this replica cannot reach, gets enough time for several
-	// elections.
+	// Every live voter requests votes within half an election timeout, so by then this replica has heard from it. If
+	// too few have been heard, the quorum is lost. Otherwise the voters may be failing to elect a leader, or following
+	// one that this replica cannot reach, and the longer limit allows for several elections.
 	switch elapsed := m.Age() - q.leaderlessSince; {
 	case q.ctx.Err() != nil:
 	case elapsed >= m.LossTimeout()*2/3, elapsed >= m.ElectionTimeout/2 && !m.recentQuorumContact():

@@ -9,9 +9,9 @@ import (
 )
 
 // A readProbe uses linearizable reads to test for a quorum in two cases where contact with a leader proves little.
-// First, leaders that receive responses too late keep stepping down and being reelected, each time before the leader
-// counts as lost. Second, a replica that is starved of CPU extends its timeouts, and so considers a leader alive for
-// even longer.
+// First, leaders that receive responses too late keep stepping down and being reelected, so no single gap is long
+// enough to count as an outage. Second, a replica that is starved of CPU extends its timeouts, and so considers a
+// leader alive for even longer.
 type readProbe struct {
 	local *local.Replica
 
@@ -19,7 +19,7 @@ type readProbe struct {
 	running   bool
 	startedAt time.Duration // Env.Age at the start of the latest series of reads
 	term      uint64        // Raft term at the start of the series
-	ready     bool          // whether the session manager was ready at the start of the series
+	ready     bool          // whether this replica was ready to serve lock calls at the start of the series
 }
 
 // starved reports whether scheduling delays could add half an election timeout to a read.
@@ -52,8 +52,9 @@ func (p *readProbe) run() {
 	p.running = false
 }
 
-// silence returns how long the reads of a ready replica have been failing, minus the slack for scheduling delay. If the
-// term has not changed, it returns 0 unless the process is starved, because the replica is more likely catching up.
+// silence returns how long the reads of a ready replica have been failing, minus the slack for scheduling delay. It
+// returns 0 if the term has not changed and the process is not starved: the replica is then more likely catching up
+// than cut off.
 func (p *readProbe) silence() time.Duration {
 	_, term := p.local.Engine(0).Leader()
 	pending, firstTerm := p.pending()
@@ -63,8 +64,8 @@ func (p *readProbe) silence() time.Duration {
 	return pending - p.local.Scheduling.Slack(raft.ReadWaits)
 }
 
-// stall returns how long reads have been failing, if this process is starved and its scheduling delay does not account
-// for that time. Otherwise it returns 0.
+// stall returns how long reads have been failing, if this process is starved and that time far exceeds the slack for
+// its scheduling delay. Otherwise it returns 0.
 func (p *readProbe) stall() time.Duration {
 	if pending, _ := p.pending(); p.starved() && pending >= p.local.LossTimeout()/3+p.local.Scheduling.Slack(raft.ReadWaits) {
 		return pending

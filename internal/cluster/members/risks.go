@@ -57,8 +57,8 @@ func (m *Monitor) addressRisk() string {
 	return ""
 }
 
-// zoneRisk returns a warning if the loss of a single zone would lose the quorum, or "". A voter that advertises no zone
-// counts as a zone of its own.
+// zoneRisk returns a warning if the loss of a single zone (failure domain) would leave no quorum, or "". A voter that
+// advertises no zone counts as a zone of its own.
 func (m *Monitor) zoneRisk(voters map[uint64]string) string {
 	if len(voters) < 3 {
 		return "" // with so few voters, no placement avoids the risk

@@ -9,16 +9,16 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
-// AwaitQuorumLoss is used during shutdown to stop waiting for the cluster to close this replica's sessions. It returns
-// true once no quorum remains that could close them, or once sessionsExpired returns true. It returns false if ctx is
-// done or the node stops first.
+// AwaitQuorumLoss blocks until a replica that is shutting down can stop waiting for the cluster to close its sessions.
+// It returns true once no quorum remains that could close them, or once sessionsExpired returns true. It returns false
+// if ctx is done or the node stops first.
 //
 // A partitioned replica reaches no peer and has to keep waiting, because the partition may heal at any moment. So a
-// voter counts as stopped in only two cases. Either it sent a leave notice, or it does not respond while the voters
-// that respond or sent a leave notice form a quorum. In the second case the unresponsive voters cannot form a quorum of
-// their own: any quorum would need some of the voters that have left.
+// voter counts as stopped in only two cases. Either it sent a leave notice (announced its own shutdown), or it does not
+// respond while the voters that respond or sent a leave notice form a quorum. In the second case the unresponsive
+// voters cannot form a quorum of their own: any quorum would need some of the voters that have left.
 func (ro *Roster) AwaitQuorumLoss(ctx context.Context, sessionsExpired func() bool) bool {
-	silentSince := make(map[uint64]time.Duration) // lease clock time since which each voter has been unresponsive
+	silentSince := make(map[uint64]time.Duration) // when each voter became unresponsive, by Env.LeaseClock
 	for ctx.Err() == nil {
 		if sessionsExpired() {
 			return true
@@ -34,7 +34,7 @@ func (ro *Roster) AwaitQuorumLoss(ctx context.Context, sessionsExpired func() bo
 		if !isQuorum(len(voters)-len(stopped), len(voters)) {
 			return true
 		}
-		// The host's own timeout grows while no quorum responds, and would delay the checks above.
+		// The timeout of Alive itself grows while no quorum responds, and would delay the checks above.
 		probeCtx, cancel := ro.Clock.WithTimeout(ctx, ro.LossTimeout()/3+ro.Scheduling.Slack(raft.HandshakeWaits))
 		alive := ro.local.Host().Alive(probeCtx, voters)
 		cancel()

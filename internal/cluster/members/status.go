@@ -10,7 +10,8 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// statusWait bounds how long Status waits for a disk write of the peer store, which blocks the store's readers.
+// statusWait bounds how long Status waits for the peer store, the engine's on-disk record of the other replicas. A
+// write to that store blocks its readers.
 const statusWait = 50 * time.Millisecond
 
 // A clusterView is the part of Status that is read from the peer store.
@@ -33,7 +34,7 @@ func (m *Monitor) AddStatus(s *locktype.Status) {
 	}
 	s.Warnings = append(s.Warnings, m.local.Host().Warnings()...)
 	switch own, stall := m.Delays.Local(), m.Delays.diskStall(); {
-	case stall > 0 && s.Health.Level != locktype.HealthNoMajority: // at that level the summary is already a warning
+	case stall > 0 && s.Health.Level != locktype.HealthNoMajority: // at that level the health summary already warns
 		s.Warnings = append(s.Warnings, m.stallMessage(stall))
 	case m.Delays.Slow() && own.Scheduling < proc.StarvationThreshold && own.Sync >= proc.StarvationThreshold:
 		s.Warnings = append(s.Warnings, fmt.Sprintf("the disk of this replica is much slower than another's: a sync takes %v", proc.RoundDelay(own.Sync)))

@@ -8,9 +8,9 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
-// withStepDownTimeout bounds one wait of a replica that is shutting down to an election timeout, plus the given number
-// of scheduling delays. Waiting longer gains nothing: if the leader simply stopped, the cluster would elect another in
-// that time.
+// withStepDownTimeout returns a context for one step of a shutdown. It expires after an election timeout, plus waits
+// scheduling delays if the process is starved of CPU. Waiting longer gains nothing: if the leader simply stopped, the
+// cluster would elect another in that time.
 func (ro *Roster) withStepDownTimeout(ctx context.Context, waits int) (context.Context, context.CancelFunc) {
 	return ro.Clock.WithTimeout(ctx, ro.ElectionTimeout+ro.Scheduling.Slack(waits))
 }
@@ -35,7 +35,8 @@ func (ro *Roster) TransferAll(ctx context.Context) {
 	wg.Wait()
 }
 
-// stepDown tries each transfer target in turn, starting with those whose logs are most up to date.
+// stepDown gives up the leadership of the group. It tries each transfer target in turn, starting with those whose logs
+// are most up to date.
 func (g *memberGroup) stepDown(ctx context.Context) {
 	tried := make(map[uint64]bool)
 	if !g.isLeader() || g.nextTarget(tried) == 0 {
@@ -43,9 +44,9 @@ func (g *memberGroup) stepDown(ctx context.Context) {
 	}
 	// The barrier triggers a round of heartbeats. Followers learn the commit index, and a newly elected leader learns
 	// which followers respond.
-	read, cancel := g.roster.withStepDownTimeout(ctx, raft.ReadWaits)
+	readCtx, cancel := g.roster.withStepDownTimeout(ctx, raft.ReadWaits)
 	defer cancel()
-	if g.Barrier(read) != nil {
+	if g.Barrier(readCtx) != nil {
 		return
 	}
 	timeout := g.roster.ElectionTimeout / 2

@@ -14,7 +14,7 @@ import (
 )
 
 // tryPromoteAll tries to make this replica a voter in every group, and reports whether it now votes in all of them. It
-// stops at the first group that fails, so the first group determines the voters of the others.
+// goes through the groups in order and stops at a failure, so only a voter of group 0 becomes a voter in the others.
 func (ro *Roster) tryPromoteAll() (done bool, err error) {
 	for _, g := range ro.groups {
 		if done, err := g.tryPromote(); err != nil || !done {
@@ -26,7 +26,8 @@ func (ro *Roster) tryPromoteAll() (done bool, err error) {
 
 // tryPromote promotes this replica if the group has room for another voter, and reports whether the replica is a voter.
 // The replica is known to be caught up, because it has just read the membership through its own log. Two concurrent
-// promotions cannot both take the last vote, because each change is conditional on the membership that was read.
+// promotions cannot together exceed limits.MaxVoters, because each change is conditional on the membership that was
+// read.
 func (g *memberGroup) tryPromote() (done bool, err error) {
 	ro, id := g.roster, g.roster.ReplicaID()
 	m, err := g.tryMembership(ro.Ctx)
@@ -54,8 +55,9 @@ func (g *memberGroup) tryPromote() (done bool, err error) {
 	return true, nil
 }
 
-// checkDiskBinding returns an error unless the group's log binds this replica's ID to its disk ID, or the feature level
-// is below BindingLevel. Any replica that counts this replica's vote has therefore already applied the binding.
+// checkDiskBinding returns an error if the group's log does not bind this replica's ID to its disk ID. Below
+// BindingLevel it returns nil. The check precedes a promotion, so any replica that counts this replica's vote has
+// already applied the binding.
 func (g *memberGroup) checkDiskBinding() (err error) {
 	g.Machine.View(func(state lockfsm.View) {
 		switch diskID, bound := state.DiskIDs()[g.roster.ReplicaID()]; {
@@ -70,8 +72,8 @@ func (g *memberGroup) checkDiskBinding() (err error) {
 	return err
 }
 
-// BindingLevel is the first feature level at which the log binds each replica ID to a disk ID, the random identifier of
-// the replica's data directory.
+// BindingLevel is the first feature level (log format version) at which the log binds each replica ID to a disk ID, the
+// random identifier of the replica's data directory.
 const BindingLevel = 4
 
 // missingBindings returns the known ID bindings that the group's log lacks. A non-voter receives no entries until the
