@@ -9,9 +9,9 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// bindLevel is the lowest feature level that supports wire.Bind. That command binds the client of a slot (a partition
-// of the fast tier) to the incarnation of the replica that it runs in, so that the slot's owner can expire the client
-// as soon as the replica restarts.
+// bindLevel is the lowest feature level (log format version) that supports wire.Bind. That command binds the client of
+// a slot (a partition of the fast tier) to the incarnation (current run) of the replica that hosts the client, so that
+// the slot's owner can expire the client as soon as the replica restarts.
 const bindLevel = 10
 
 // OnLevelLocked binds the slot clients to this incarnation once the cluster reaches bindLevel. The clients cannot check
@@ -20,13 +20,14 @@ func (ow *Owner) OnLevelLocked(level byte) {
 	if level < bindLevel || ow.canBind.Swap(true) || ow.local.ErrLocked() != nil {
 		return
 	}
-	for c := range ow.activeClients { // their sessions were opened before an upgrade
+	for c := range ow.activeClients { // these clients were opened below bindLevel
 		ow.local.Goroutines.Go(c.Manager.Bind)
 	}
 }
 
 // restartedClients returns an expiry for each client in the slot's group g whose replica has restarted since it was
-// bound. This is safe because the data directory is locked: the earlier process has exited and depends on no lock.
+// bound. This is safe because only one process at a time can open a data directory: the earlier process has exited and
+// uses no lock. strict is the Raft group whose log records the restarts.
 func restartedClients(g, strict *local.Group) (expiries []sessions.Expiry) {
 	var bound []wire.ClientBinding
 	g.Machine.View(func(state lockfsm.View) { bound = state.Bindings() })

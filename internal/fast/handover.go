@@ -31,8 +31,9 @@ var (
 	errUnreachable = errors.New("the replica cannot be reached")
 )
 
-// maybeRebalance hands the slot over to a more preferred replica, but only if the previous call found the same
-// incarnation: a replica that has just started may be about to stop again. A replica rebalances one slot at a time.
+// maybeRebalance hands the slot (a partition of the fast tier) over to a replica that ranks higher as its owner. It
+// does so only if the previous call found the same incarnation (run) of that replica: a replica that has just started
+// may be about to stop again. A replica rebalances one slot at a time.
 func (o *ownedSlot) maybeRebalance() {
 	ow, ls, previous := o.owner, o.owner.local, o.rebalanceTarget
 	ctx, cancel := ls.Clock.WithTimeout(ls.Ctx, ls.ElectionTimeout)
@@ -64,7 +65,8 @@ func (o *ownedSlot) preferredTarget(ctx context.Context) (target sessions.ID) {
 	return target
 }
 
-// handOver transfers the slot (a partition of the fast tier) and its lock table to another replica, the target:
+// handOver transfers the slot and its lock table to another replica, the target. Owning a slot means holding its lock
+// in the strict (Raft-replicated) tier.
 //
 //   - The owner sends an offer, and the target queues for the slot's strict lock.
 //   - The owner pauses the slot and sends the table.
@@ -134,8 +136,8 @@ func (o *ownedSlot) offer(ctx context.Context, s link.Stream) (target sessions.I
 }
 
 // sendTable sends the table of the paused slot, and checks that the strict tier has a quorum. It gives up after an
-// election timeout without progress, which the holders' local leases outlast. If it returns nil, the stream is still
-// open.
+// election timeout without progress, so that the slot resumes before its clients' leases run out. If it returns nil,
+// the stream is still open.
 func (o *ownedSlot) sendTable(ctx context.Context, s link.Stream) error {
 	ls := o.owner.local
 	ctx, cancel := context.WithCancel(ctx)
@@ -187,7 +189,8 @@ func (o *ownedSlot) isWaiter(target sessions.ID) (found bool) {
 }
 
 // acceptHandover is the target's side of handOver: it takes over the slot and its table. delay is the current owner's
-// lock delay, a lower bound for the new one.
+// lock delay: how long the slot's lock stays unavailable if its holder is lost. The new owner's delay is at least as
+// long.
 func (o *ownedSlot) acceptHandover(s link.Stream, delay time.Duration) error {
 	ls := o.owner.local
 	ctx, cancel := ls.Clock.WithTimeout(ls.Ctx, limits.MinTTLElections*ls.ElectionTimeout)
@@ -212,7 +215,7 @@ func (o *ownedSlot) acceptHandover(s link.Stream, delay time.Duration) error {
 	}()
 	target, _ := json.Marshal(o.session.ID())
 	cluster, table, err := receiveTable(s, target)
-	if err != nil { // leave the queue now: a later grant would have to be lost, costing another lock delay
+	if err != nil { // leave the queue now: a grant without the table would have to be abandoned, at the cost of a lock delay
 		cancel()
 		<-granted
 		return err

@@ -15,17 +15,18 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
-// legacyLocks protects strict locks on names under shard.FastPrefix, which were ordinary names before FastLevel. A slot
-// (a partition of the fast tier) must not grant such a name until its strict lock has ended, and must then use higher
-// fencing tokens. See docs/design/fast-tier.md, "Names from before the tier".
+// legacyLocks protects strict (Raft-replicated) locks on names under shard.FastPrefix, which were ordinary names until
+// the cluster reached the feature level (log format version) FastLevel. A slot (a partition of the fast tier) must not
+// grant such a name until its strict lock has ended, and must then use higher fencing tokens. See
+// docs/design/fast-tier.md, "Names from before the tier".
 type legacyLocks struct {
 	local   *local.Replica
 	sealed  atomic.Bool // this replica has applied every strict grant of a fast name that a holder can have seen
 	drained atomic.Bool // none of those strict locks remains
 }
 
-// seal commits and applies a FastLevel entry in every group. An older replica halts at that entry, so it sees no later
-// grant.
+// seal ensures that no holder can see another strict grant of a fast name. It commits and applies a FastLevel entry, a
+// Reserve of zero tokens, in every group. An older replica halts at that entry, so it sees no later grant.
 func (l *legacyLocks) seal(ctx context.Context) error {
 	if l.sealed.Load() {
 		return nil
@@ -40,9 +41,9 @@ func (l *legacyLocks) seal(ctx context.Context) error {
 	return err
 }
 
-// initialTable returns the snapshot from which a slot starts without a handover. It has a lock delay on each of the
-// slot's names that is still in use in the strict tier, and is nil if there are none. Tokens that the slot reserves
-// afterwards exceed those of every group.
+// initialTable returns the snapshot from which a slot starts without a handover. It has a lock delay (a timer that
+// blocks grants) on each of the slot's names that is still in use in the strict tier, and is nil if there are none.
+// Tokens that the slot reserves afterwards exceed those of every group.
 func (l *legacyLocks) initialTable(ctx context.Context, slot int) (io.Reader, error) {
 	if err := l.seal(ctx); err != nil {
 		return nil, err
@@ -55,7 +56,8 @@ func (l *legacyLocks) initialTable(ctx context.Context, slot int) (io.Reader, er
 		return nil, l.advanceTokens(ctx, slot, 0)
 	}
 	l.local.Log.Info("fast names are delayed until their strict locks from before the upgrade end", "slot", slot, "locks", len(names))
-	// Leave a margin: a lingering hold uses tokens that the counter does not show yet, and each delay consumes one.
+	// Leave a margin: a lingering hold (one that its process caches for reuse) uses tokens that the counter does not
+	// show yet, and each delay consumes one.
 	if err := l.advanceTokens(ctx, slot, fencing.Token(wire.LingerBlock+len(names))); err != nil {
 		return nil, err
 	}
@@ -110,8 +112,8 @@ func (l *legacyLocks) inUse(name string) (used bool) {
 	return used
 }
 
-// extendDelays postpones those due lock delays of a slot whose names are still in use in the strict tier. It returns
-// the remaining due timers.
+// extendDelays takes the due timers of a slot and returns those that may fire. It postpones each lock delay whose name
+// is still in use in the strict tier.
 func (l *legacyLocks) extendDelays(slot *local.Group, due []lockfsm.TimerID) []lockfsm.TimerID {
 	return slices.DeleteFunc(due, func(id lockfsm.TimerID) bool {
 		var name string

@@ -15,8 +15,9 @@ import (
 	"github.com/quorumlock/quorumlock/internal/protocol/mux"
 )
 
-// A muxPool holds a replica's multiplexed connections to the owners of fast-tier slots, one for each owner. A
-// connection carries the replica's own links (client connections) and those that it relays.
+// A muxPool holds a replica's multiplexed connections to the owners of slots (partitions of the fast tier), one for
+// each owner. A connection carries links, each a stream between one client and one slot: the replica's own, and those
+// that it relays for remote clients.
 type muxPool struct {
 	local *local.Replica
 
@@ -34,9 +35,9 @@ type muxConn struct {
 // errMuxUnsupported means that the peer hung up during the handshake, as an older release does.
 var errMuxUnsupported = errors.New("quorumlock: replica takes no multiplexed links")
 
-// get returns the connection to a replica, and dials if necessary. It replaces a connection that is closed, or whose
-// acknowledgment is a quarter of an election timeout late: a link that has timed out on it has little of its local
-// lease left.
+// get returns the connection to a replica, and dials if necessary. It replaces a connection that is closed, or that has
+// waited a quarter of an election timeout for an acknowledgment. The limit is short because a client that redials after
+// a timeout has little of its lease left.
 func (p *muxPool) get(to uint64) *muxConn {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -80,6 +81,7 @@ func (p *muxPool) openStream(ctx context.Context, c *muxConn, to uint64, isTenan
 	return c.conn.Open(isTenant)
 }
 
+// run dials a replica, publishes the result in c, and then serves the connection until it closes.
 func (p *muxPool) run(c *muxConn, to uint64) {
 	ls := p.local
 	s, err := p.dial(to)
@@ -120,7 +122,7 @@ func (p *muxPool) dial(to uint64) (raft.Stream, error) {
 var muxHello = protocol.JSONFrame(protocol.FrameMux, struct{}{})
 
 // maxStreamUnread bounds the unread bytes of one stream at an owner. It is large because a replica's own link carries
-// the calls of all its lock-service sessions.
+// all calls of its lock service, which serves clients in other languages.
 const maxStreamUnread = 32 << 20
 
 // acceptMux serves the owner's end of a multiplexed connection. It sets no stream limit, since the relaying replica

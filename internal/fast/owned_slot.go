@@ -26,8 +26,9 @@ import (
 )
 
 // An ownedSlot is a slot (a partition of the fast tier's lock names) that this replica owns or is trying to acquire.
-// Ownership is a lock in the strict tier. While it holds that lock, the replica serves the slot's lock table from
-// memory.
+// Ownership is a lock in the strict (Raft-replicated) tier. While it holds that lock, the replica serves the slot's
+// lock table from memory. If the owner is lost, the lock stays unavailable for a lock delay, so that the leases of the
+// slot's clients run out first.
 type ownedSlot struct {
 	owner       *Owner
 	slot        int
@@ -38,9 +39,9 @@ type ownedSlot struct {
 	session   *session.Session // strict session that holds the slot's lock
 	hold      *session.Hold    // hold on the slot's lock
 	log       *memlog.Log
-	table     *local.State // the slot's lock table; nil until open has built it
-	server    *server.Slot
-	service   *lockservice.Slot
+	table     *local.State      // the slot's lock table; nil until open has built it
+	server    *server.Slot      // serves the slot's Go clients
+	service   *lockservice.Slot // handles calls of the lock service, which serves clients in other languages
 
 	pauseSem         chan struct{} // semaphore, held while the slot is paused
 	rebalanceTarget  sessions.ID   // transfer target that the last call of maybeRebalance found
@@ -148,7 +149,9 @@ func (o *ownedSlot) isIdle() (idle bool) {
 func (o *ownedSlot) openSession(ctx context.Context) (r session.AcquireArgs, err error) {
 	opts := o.owner.local.Manager.SessionDefaults()
 	opts.TTL, opts.Remote, opts.ClosesLast = limits.MinTTLElections*o.owner.local.ElectionTimeout, true, true
-	opts.FirstGroup = o.strictGroup().Group // otherwise its end might be a plain close there, which frees a granted slot with no lock delay
+	// Open the session in the group of the slot's lock first. Otherwise that group might see the session's end as a
+	// plain close, which frees a granted slot with no lock delay.
+	opts.FirstGroup = o.strictGroup().Group
 	o.session, err = o.owner.local.Manager.OpenSessionWith(ctx, opts)
 	o.lockDelay = max(o.lockDelay, sessions.Lease(opts.TTL))
 	r = session.AcquireArgs{Name: shard.SlotName(o.slot), Options: session.OptionsOf(nil)}
@@ -184,8 +187,8 @@ func (o *ownedSlot) acquireVacant() (err error) {
 	return o.open(ctx, fmt.Sprintf("%s, %s, %s", o.owner.local.Cluster, r.Name, o.hold.Token()), table)
 }
 
-// open starts to serve the slot: it builds the state, its in-memory log and its servers. table is the snapshot to start
-// from, or nil for an empty table.
+// open starts to serve the slot: it builds the state, its in-memory log and its servers. cluster is the name by which
+// clients recognize this table. table is the snapshot to start from, or nil for an empty table.
 func (o *ownedSlot) open(ctx context.Context, cluster string, table io.Reader) error {
 	if err := o.reserveInitial(ctx); err != nil {
 		return err
@@ -211,7 +214,7 @@ func (o *ownedSlot) open(ctx context.Context, cluster string, table io.Reader) e
 	return state.Manager.Ready(ctx)
 }
 
-// openLog restores the table and starts this owner's log at the cluster's feature level.
+// openLog restores the table and starts this owner's log at the cluster's feature level (log format version).
 func (o *ownedSlot) openLog(ctx context.Context, g *local.Group, table io.Reader, epoch uint64) error {
 	self, fsm, level := o.owner.local.ReplicaID(), g.Machine, o.strictGroup().Level()
 	if table != nil {
@@ -225,8 +228,8 @@ func (o *ownedSlot) openLog(ctx context.Context, g *local.Group, table io.Reader
 	return o.log.Propose(ctx, wire.AppendEntryVersion(level, nil, &wire.Entry{Replica: self, Epoch: epoch}))
 }
 
-// adjustExpired adjusts what has expired in the slot with information from the strict tier: legacy locks that prolong a
-// lock delay, clients whose replica has restarted, and a higher feature level.
+// adjustExpired adjusts what has expired in the slot with information from the strict tier: strict locks on fast names
+// from before an upgrade, which prolong a lock delay; clients whose replica has restarted; and a higher feature level.
 func (o *ownedSlot) adjustExpired(g *local.Group, due local.Expired) local.Expired {
 	strict := o.strictGroup()
 	due.Timers = o.owner.legacy.extendDelays(g, due.Timers)

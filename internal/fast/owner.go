@@ -28,18 +28,19 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// An Owner is the fast tier of a replica. Fast lock names are hashed into slots, each served by one replica. Besides
-// using slots like any Tier, an Owner routes links (client connections) to the replica that owns a slot, and owns slots
+// An Owner is a replica's part of the fast tier, which grants locks from memory. Fast lock names are hashed into slots.
+// Each slot is served by the replica that holds the slot's lock in the strict (Raft-replicated) tier. Besides using
+// slots like any Tier, an Owner routes links (client connections) to the replica that owns a slot, and owns slots
 // itself.
 type Owner struct {
 	*Tier
 	local        *local.Replica // state of the strict tier
 	monitor      *members.Monitor
-	self         sessions.ID                // this incarnation; set by Identify
+	self         sessions.ID                // this incarnation (run) of the replica; set by Identify
 	dialAttempts [shard.Slots]atomic.Uint32 // by slot; rotates Dial through the candidates while there is no owner
 	numOwned     atomic.Int32               // number of slots that this replica owns
 	rebalancing  atomic.Bool                // a rebalancing handover is in progress
-	canBind      atomic.Bool                // the cluster has reached bindLevel
+	canBind      atomic.Bool                // the cluster supports binding slot clients to self; see bindLevel
 	legacy       legacyLocks
 	muxPool      muxPool
 	likelyCache  atomic.Pointer[likelyOwners]
@@ -103,8 +104,9 @@ func (ow *Owner) Sessions(ctx context.Context) ([]locktype.SessionInfo, error) {
 	return slices.CompactFunc(all, func(a, b locktype.SessionInfo) bool { return a.ID == b.ID }), nil
 }
 
-// Forward passes a lock-service call to the owner of a slot. It opens the slot's client even if this replica is the
-// owner, because the client's link keeps the slot from being released as idle.
+// Forward passes a call of the lock service, which serves clients in other languages, to the owner of a slot. It opens
+// the slot's client even if this replica is the owner, because the client's link keeps the slot from being released as
+// idle.
 func (ow *Owner) Forward(ctx context.Context, slot int, call *lockservice.SlotCall) error {
 	return ow.withClient(ctx, slot, func(c *client.SlotClient) error {
 		if o := ow.lookupOwned(slot); o != nil {
@@ -150,10 +152,10 @@ func (ow *Owner) Dial(h protocol.SlotHello) link.Dial {
 	}
 }
 
-// connect opens a stream to a replica for a slot. It abandons an unresponsive replica as soon as that is known to be
-// the wrong one: another replica owns the slot, or the slot has no owner and the replica is reported unreachable.
+// connect opens a stream to a replica for a slot. It stops waiting for an unresponsive replica as soon as another
+// replica owns the slot, or the slot has no owner and the replica is reported unreachable.
 func (ow *Owner) connect(ctx context.Context, h protocol.SlotHello, to uint64) (link.Stream, error) {
-	ls, slot, isTenant, conn := ow.local, h.Slot, h.Name+h.Host != "", ow.muxPool.get(to)
+	ls, slot, isTenant, conn := ow.local, h.Slot, h.Name+h.Host != "", ow.muxPool.get(to) // a tenant is a remote client
 	if proc.IsClosed(conn.done) && conn.err == nil {
 		return ow.muxPool.openStream(ctx, conn, to, isTenant)
 	}
@@ -244,7 +246,7 @@ func (ow *Owner) Serve(h protocol.SlotHello, s link.Stream) { ow.serve(ow.local.
 func (ow *Owner) serve(from uint64, h protocol.SlotHello, s link.Stream) {
 	defer s.Close()
 	c := &link.Caller{Name: h.Name, Host: h.Host, MaxClients: math.MaxInt}
-	if c.Replica = c.Name+c.Host == ""; c.Replica {
+	if c.Replica = c.Name+c.Host == ""; c.Replica { // only the hello of a remote client has a name or a host
 		c.Host = fmt.Sprint("replica ", from)
 	}
 	o, err := ow.ensureOwned(h.Slot, (*ownedSlot).acquireVacant)

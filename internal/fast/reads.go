@@ -16,7 +16,9 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// Describe returns the state of a lock. For a fast lock it queries the owner of the name's slot (partition).
+// Describe returns the state of a lock. Fast locks are partitioned into slots, each held in the memory of one replica,
+// so for a fast lock it queries the slot's owner. Other locks are in the strict (Raft-replicated) tier, which t.Reader
+// reads.
 func (t *Tier) Describe(ctx context.Context, name string) (info locktype.LockInfo, err error) {
 	if err := check.ContextAndName(ctx, name); err != nil {
 		return info, err

@@ -13,7 +13,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 )
 
-// Leave releases this process's fast locks at shutdown. It returns nil once each is released or lost with its slot.
+// Leave releases this process's fast locks at shutdown. It returns nil once each lock is released, or is lost because
+// its slot (a partition of the fast tier, held in one replica's memory) has lost its owner.
 func (t *Tier) Leave(ctx context.Context) error {
 	t.startLeaving()
 	return forEachSlot(func(slot int) error { return t.closeClient(ctx, slot) })
@@ -66,9 +67,9 @@ func (t *Tier) closeClient(ctx context.Context, slot int) error {
 		holds, waits := c.Manager.InUse()
 		return holds+waits == 0
 	}
-	_, err := c.Manager.CloseSessions(ctx, func(ctx context.Context, lapsed func() bool) bool {
+	_, err := c.Manager.CloseSessions(ctx, func(ctx context.Context, expired func() bool) bool {
 		for t.manager.Sleep(t.manager.ElectionTimeout, ctx.Done()) && ctx.Err() == nil {
-			if released() || lapsed() || t.isVacant(ctx, slot) {
+			if released() || expired() || t.isVacant(ctx, slot) {
 				return true
 			}
 		}
@@ -80,8 +81,8 @@ func (t *Tier) closeClient(ctx context.Context, slot int) error {
 	return err
 }
 
-// isVacant reports whether the strict tier shows no owner for a slot. A handover leaves no such gap, so a vacant slot
-// has lost its lock table.
+// isVacant reports whether the strict (Raft-replicated) tier shows no owner for a slot. A handover leaves no such gap,
+// so a vacant slot has lost its lock table.
 func (t *Tier) isVacant(ctx context.Context, slot int) bool {
 	ctx, cancel := t.manager.Clock.WithTimeout(ctx, t.manager.ElectionTimeout)
 	defer cancel()
@@ -89,8 +90,8 @@ func (t *Tier) isVacant(ctx context.Context, slot int) bool {
 	return err == nil && slots[slot].Owner == 0
 }
 
-// leave hands the slot over at shutdown. It returns an error if it gives up and that alone costs other processes their
-// locks.
+// leave hands the slot over at shutdown. It returns an error only if the handover fails and other processes lose locks
+// that they would otherwise have kept.
 func (o *ownedSlot) leave(ctx context.Context) error {
 	select {
 	case <-o.acquireDone: // this replica may still be acquiring the slot

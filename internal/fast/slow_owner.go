@@ -7,8 +7,9 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
-// These bound how many times the owner of a slot waits for a CPU: while it connects to the transfer target, during one
-// proposal, and during a whole handover. They scale the slack that a CPU-starved process adds to its timeouts.
+// connectWaits, proposalWaits and handoverWaits bound how many times the owner of a slot waits for a CPU: while it
+// connects to the transfer target, during one proposal, and during a whole handover. They scale the slack that a
+// CPU-starved process adds to its timeouts.
 const connectWaits, proposalWaits, handoverWaits = 4, 8, 24
 
 // maybeHandOverToFaster hands the slot (a partition of the fast tier) over to a replica with a much shorter scheduling
@@ -36,9 +37,9 @@ func (o *ownedSlot) maybeHandOverToFaster() {
 	delays.RecordHandover(raft.DutySlots)
 }
 
-// checkQuorum returns an error if a read barrier in the strict tier fails. A badly starved owner skips the check,
-// because the slot is paused meanwhile. It has just applied the target's lock request, which is evidence as recent as
-// the barrier would be.
+// checkQuorum returns an error if a read barrier in the strict (Raft-replicated) tier fails. A badly starved owner
+// skips the check, because its barrier is slow and the slot is paused meanwhile. That owner has just applied the
+// target's request for the slot's lock, which proves a quorum about as recently as the barrier would.
 func (o *ownedSlot) checkQuorum(ctx context.Context) error {
 	if ls := o.owner.local; ls.Scheduling.Slack(raft.ReadWaits) > ls.ElectionTimeout {
 		return nil

@@ -19,7 +19,8 @@ type clientStats struct {
 	closedTotals locktype.Stats // totals of the closed clients
 }
 
-// register adds a client. The client starts counting at once if parent, the strict tier's manager, is counting.
+// register adds a client. Statistics are collected only on demand, so it enables them in the client if parent, the
+// node's own session manager, already collects them.
 func (cs *clientStats) register(c *client.SlotClient, parent *session.Manager) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
@@ -28,7 +29,7 @@ func (cs *clientStats) register(c *client.SlotClient, parent *session.Manager) {
 	}
 	cs.clients[c] = struct{}{}
 	if parent.IsCounting() {
-		c.Manager.Stats()
+		c.Manager.Stats() // the first call enables collection
 	}
 }
 

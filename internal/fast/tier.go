@@ -23,17 +23,18 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// FastLevel is the lowest feature level that supports the fast tier.
+// FastLevel is the lowest feature level (log format version) that supports the fast tier.
 const FastLevel = 8
 
-// A Tier is a process's client side of the fast tier. Fast lock names are hashed into slots, each served by one
-// replica, its owner. The Tier opens a client for a slot on first use and closes the client when it is idle.
+// A Tier is a process's client side of the fast tier, which grants locks from a replica's memory, whereas the strict
+// tier grants them through Raft. Fast lock names are hashed into slots, each served by one replica, its owner. The Tier
+// opens a client for a slot on first use and closes the client when it is idle.
 type Tier struct {
 	protocol.Reader // reads the strict tier; Tier overrides the reads that may cover fast names
 
 	manager     *session.Manager // session manager of the strict tier
 	dialer      func(protocol.SlotHello) link.Dial
-	binding     func() (sessions.ID, bool)                     // see session.SlotConfig.Host
+	binding     func() (sessions.ID, bool)                     // this replica's incarnation, if the slots' owners should learn it
 	slotClients [shard.Slots]atomic.Pointer[client.SlotClient] // by slot; nil for a slot that is not in use
 	stats       clientStats
 
@@ -67,7 +68,8 @@ func (t *Tier) HasSession(slot int, s *session.Session) bool {
 	return c != nil && c.Manager.HasChildOf(s)
 }
 
-// Acquire acquires a fast lock for session s, or for the node's default session if s is nil.
+// Acquire acquires a fast lock for session s, or for the node's default session if s is nil. queued reports whether the
+// request had to wait in the lock's queue.
 func (t *Tier) Acquire(ctx context.Context, s *session.Session, r session.AcquireArgs, wait bool) (h *session.Hold, queued bool, err error) {
 	if len(r.Names) > 0 {
 		return nil, false, check.Invalid("names", fmt.Sprintf("%d names", len(r.Names)),
@@ -77,8 +79,9 @@ func (t *Tier) Acquire(ctx context.Context, s *session.Session, r session.Acquir
 	if s, err = t.manager.ParentSession(ctx, s); err != nil {
 		return nil, false, fmt.Errorf("acquire %s: %w", r.Quoted(), err)
 	}
-	// A call that was never reported as queued loses nothing if its session in the slot, which may have been dormant,
-	// expires. It retries and waits for the next owner, as a call that started a moment later would.
+	// The session in the slot may expire during the call, for example if the owner fails while the session is dormant
+	// (idle and not renewing). A call that was never reported as queued has no place in a queue to lose. So it retries
+	// and waits for the next owner, as a call that started a moment later would.
 	for retry := backoff.Default(); ; {
 		h, queued, err = t.acquireOnce(ctx, slot, s, r, wait)
 		if err == nil || queued || !errors.Is(err, errs.ErrSessionExpired) || s != nil && s.Err() != nil {
@@ -101,6 +104,8 @@ func (t *Tier) acquireOnce(
 	return t.acquireWithClient(ctx, slot, s, r, wait)
 }
 
+// acquireWithClient is the slow path of acquireOnce. It opens the slot's client, and the counterpart of s in the slot,
+// if necessary.
 func (t *Tier) acquireWithClient(
 	ctx context.Context, slot int, s *session.Session, r session.AcquireArgs, wait bool,
 ) (h *session.Hold, queued bool, err error) {

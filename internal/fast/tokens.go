@@ -15,12 +15,14 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
-// The fencing tokens of a slot (a partition of the fast tier) continue without gaps from the token of its owner's
-// strict hold. Before the owner uses a token, it reserves it by raising the strict group's counter to a ceiling above
-// it, so a later owner's tokens are higher. See docs/design/fast-tier.md, "Tokens".
+// The owner of a slot (a partition of the fast tier) holds the slot's lock in a Raft group, the strict group. The
+// slot's fencing tokens continue without gaps from the token of that hold. The owner reserves tokens before it uses
+// them, by raising the strict group's counter to a ceiling, so a later owner's tokens are higher. See
+// docs/design/fast-tier.md, "Tokens".
 const (
-	// EntryTokens bounds the tokens that one entry needs, besides two for each queued claim (lock request). It allows
-	// two for each command, three blocks for lingering holds that end, and one block for a hold that starts to linger.
+	// EntryTokens bounds the tokens that one log entry needs, besides two for each queued lock request. It allows two
+	// for each command, three blocks for lingering holds that end, and one block for a hold that starts to linger. A
+	// lingering hold is one that its process caches, with a block of tokens for reacquiring it locally.
 	EntryTokens = 2*limits.MaxBatchCommands + 4*wire.LingerBlock
 	// MinTokenBlock is how many tokens an owner reserves initially, and while its tokens are ahead of the clock.
 	MinTokenBlock = 1 << 13
@@ -37,8 +39,8 @@ type tokenReservation struct {
 }
 
 // requiredCeiling returns the ceiling that the next entry needs. The entry may grant every queued request, and each
-// lost hold may start a lock delay, which consumes a token too. Client IDs count as well, because those of the next
-// table start at the ceiling.
+// lost hold may start a lock delay (a timer that blocks grants), which consumes a token too. Each client ID assigned
+// counts as a token as well, because the client IDs of a later owner's new table start at the ceiling.
 func (r *tokenReservation) requiredCeiling(state lockfsm.View) fencing.Token {
 	used := max(state.Token(), r.base+fencing.Token(state.Clients().Last-r.baseClientID))
 	return used + EntryTokens + 2*fencing.Token(state.Queued())
@@ -54,7 +56,9 @@ func (r *tokenReservation) checkCeiling(state lockfsm.View) error {
 	return nil
 }
 
-// blockSize returns how many tokens to reserve beyond needed. now is the token that corresponds to the current time.
+// blockSize returns how many tokens to reserve beyond needed. now is the current time as a token (see session.TokenAt).
+// The block is at least MinTokenBlock, and larger only as far as it stays behind the clock. If needed is so far ahead
+// that some clock must be wrong, the clock is ignored.
 func blockSize(needed, now fencing.Token) fencing.Token {
 	if needed > now+session.TokensIn(session.TokenHorizon) {
 		return limits.TokenBlock
@@ -103,14 +107,14 @@ func (o *ownedSlot) admitEntry(fsm *machine.Machine) (wait <-chan struct{}, err 
 	if o.hold.Err() != nil {
 		return nil, errNotOwner
 	}
-	s := &o.tokens
+	r := &o.tokens
 	var needed, ceiling, low fencing.Token
 	fsm.View(func(state lockfsm.View) {
-		needed, ceiling, low = s.requiredCeiling(state), o.tokens.ceiling, s.lowWater
+		needed, ceiling, low = r.requiredCeiling(state), o.tokens.ceiling, r.lowWater
 	})
-	if needed+low > ceiling && (s.refilled == nil || proc.IsClosed(s.refilled)) {
+	if needed+low > ceiling && (r.refilled == nil || proc.IsClosed(r.refilled)) {
 		refilled := make(chan struct{})
-		if s.refilled = refilled; !o.owner.local.Go(func() {
+		if r.refilled = refilled; !o.owner.local.Go(func() {
 			defer close(refilled)
 			o.refill(fsm)
 		}) {
@@ -118,7 +122,7 @@ func (o *ownedSlot) admitEntry(fsm *machine.Machine) (wait <-chan struct{}, err 
 		}
 	}
 	if needed > ceiling {
-		wait = s.refilled
+		wait = r.refilled
 	}
 	return wait, nil
 }
