@@ -20,8 +20,8 @@ import (
 // [Node.Admin] returns it. An Admin is safe for concurrent use. Its methods return ErrClosed once the node is closed.
 //
 // Each call takes effect for the whole cluster, and can be made on any replica. Methods marked "replicas only" return
-// [ErrNotReplica] on a client. If ctx ends first, a call returns at once with an error that matches ctx's error. The
-// change may still take effect shortly afterwards, and it is safe to repeat the call.
+// [ErrNotReplica] on a client (a node without a replica). If ctx ends first, a call returns at once with an error that
+// matches ctx's error. The change may still take effect shortly afterwards, and it is safe to repeat the call.
 type Admin struct{ node *Node }
 
 // AddReplica adds a new replica to the cluster, and returns once it is a member. Replicas only.
@@ -100,7 +100,7 @@ func (a *Admin) ReplaceReplica(ctx context.Context, r Replacement) error {
 	return local.Roster.ReplaceReplica(ctx, r)
 }
 
-// TransferLeadership makes the replica with ID to the leader of the given groups, or of all groups if none is given.
+// TransferLeadership makes the target replica the leader of the given Raft groups, or of all groups if none is given.
 // Replicas only.
 //
 // It returns when this replica has learned of the new leader, and does nothing if the target already leads. Groups are
@@ -113,7 +113,7 @@ func (a *Admin) ReplaceReplica(ctx context.Context, r Replacement) error {
 // matches [ErrTransfer] if the target did not become leader in time because it is down or behind, and also ctx's error
 // if ctx ended first. Leadership may then still move shortly afterwards. If ctx ends before a quorum responds, the
 // error matches ctx's error (see [ErrNoQuorum]).
-func (a *Admin) TransferLeadership(ctx context.Context, to uint64, groups ...int) error {
+func (a *Admin) TransferLeadership(ctx context.Context, target uint64, groups ...int) error {
 	if err := check.Context(ctx); err != nil {
 		return err
 	}
@@ -126,18 +126,20 @@ func (a *Admin) TransferLeadership(ctx context.Context, to uint64, groups ...int
 	if err != nil {
 		return err
 	}
-	return r.Roster.TransferLeadership(ctx, to, groups)
+	return r.Roster.TransferLeadership(ctx, target, groups)
 }
 
-// ForceRelease ends the hold with the given name and token, without the holder's consent. Replicas only.
+// ForceRelease ends the hold (granted lock) with the given name and fencing token, without the holder's consent.
+// Replicas only.
 //
 // The holder loses the hold with a [*RevokedError] that carries audit, possibly after the lock has been granted again.
 // The next hold has a larger token, so a store that checks tokens rejects late writes of the former holder. A store
 // that does not check tokens is unprotected: see [LockDelay].
 //
 // A hold on several names ends as a whole. Shared holds with the same token end together, because no store could
-// distinguish them. A lingering lock matches any token of its reserved block. Its process may keep granting it from
-// memory until it learns of the loss, with tokens below the next hold's.
+// distinguish them. A lock that its process caches (see [Linger]) has a block of tokens reserved, and any of them
+// selects it. That process may keep granting the lock from memory until it learns of the loss, with tokens below the
+// next hold's.
 //
 // ForceRelease returns [ErrNotHeld] if there is no such hold, or ErrInvalid, ErrBusy or ErrClosed. If ctx ends first,
 // the error matches ctx's error, and the hold may or may not end (see [ErrNoQuorum]).
@@ -159,9 +161,9 @@ func (a *Admin) RequestYield(ctx context.Context, name string, audit Audit) erro
 	return a.override(ctx, name, audit, wire.Command{Op: wire.RequestYield, Name: name, Extras: &wire.Extras{}})
 }
 
-// Resize changes the number of permits of a counted lock that is in use. Added permits are granted to waiters at once.
-// If the limit shrinks, holders keep their permits, and nothing is granted until enough are released. Waiters that need
-// more permits than the new limit are rejected with ErrPermits.
+// Resize changes the number of permits of a counted lock (a semaphore) that is in use. Added permits are granted to
+// waiters at once. If the limit shrinks, holders keep their permits, and nothing is granted until enough are released.
+// Waiters that need more permits than the new limit are rejected with ErrPermits.
 //
 // Resize returns ErrInvalid if limit is not between 1 and MaxPermits, ErrNotHeld if the lock has no holder or waiter,
 // ErrMode if it is in use in another mode, ErrBusy or ErrClosed. If ctx ends first, the error matches ctx's error. A
@@ -200,10 +202,10 @@ func (a *Admin) CheckQuorum(ctx context.Context) []error {
 	return results
 }
 
-// ForgetJob deletes a job and its last claimed tick, so that any tick can be claimed again, including old ones. Use it
-// for a job that is no longer scheduled, or after a wrong clock has claimed a tick in the future. In the second case,
-// correct the clock, call ForgetJob, and then claim the current time with [Node.ClaimTime], so that no earlier run is
-// claimed twice. The log does not record the caller.
+// ForgetJob deletes a job and its last claimed tick (scheduled run), so that any tick can be claimed again, including
+// old ones. Use it for a job that is no longer scheduled, or after a wrong clock has claimed a tick in the future. In
+// the second case, correct the clock, call ForgetJob, and then claim the current time with [Node.ClaimTime], so that no
+// earlier run is claimed twice. The log does not record the caller.
 //
 // ForgetJob returns [ErrNotHeld] for an unknown job. A client returns ErrNoQuorum if its link breaks before the
 // response, and the job may or may not be deleted. The other errors are those of [Node.ClaimTick].
@@ -251,7 +253,7 @@ func (a *Admin) override(ctx context.Context, name string, audit Audit, c wire.C
 	if err := check.Audit(audit); err != nil {
 		return err
 	}
-	if _, isClient := a.node.impl().Client(); isClient && c.Op != wire.RequestYield { // a slot owner would close the link on this command
+	if _, isClient := a.node.impl().Client(); isClient && c.Op != wire.RequestYield { // a replica that grants fast locks would close the link on this command
 		return fmt.Errorf("%s %q: %w", c.Op, name, ErrNotReplica)
 	}
 	c.Extras.By, c.Extras.Reason = audit.By, audit.Reason
@@ -267,7 +269,8 @@ func (a *Admin) override(ctx context.Context, name string, audit Audit, c wire.C
 	return err
 }
 
-// callByName sends a command about a lock to the fast tier or to the Raft group that serves the name.
+// callByName sends a command about a lock to the fast tier (the unreplicated "fast/" names) or to the Raft group that
+// serves the name.
 func (a *Admin) callByName(ctx context.Context, name string, c wire.Command) error {
 	if shard.IsFast(name) {
 		return a.node.impl().Tier().CallAdmin(ctx, name, c)

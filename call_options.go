@@ -28,15 +28,15 @@ func MaxQueue(waiters int) AcquireOption {
 }
 
 // Shared takes the lock in shared mode, which admits other shared holders but no exclusive holder. Waiters are served
-// in arrival order, so a reader does not overtake a waiting writer. Holders that overlap have the same token.
+// in arrival order, so a reader does not overtake a waiting writer. Holders that overlap have the same fencing token.
 func Shared() AcquireOption {
 	return func(o *session.AcquireOptions) { o.SetMode(ModeShared) }
 }
 
 // Limit takes the lock as a counted lock (a semaphore) with the given total number of permits, from 1 to [MaxPermits].
-// The call takes one permit unless [Permits] asks for more. The first caller of a free name sets the limit. While the
-// lock has holders or waiters, a call with a different limit is rejected with ErrMode. [Admin.Resize] changes the
-// limit.
+// The call takes one permit unless [Permits] asks for more. The first call that acquires a free name sets the limit.
+// While the lock has holders or waiters, a call with a different limit is rejected with ErrMode. [Admin.Resize] changes
+// the limit.
 func Limit(permits int) AcquireOption {
 	return func(o *session.AcquireOptions) {
 		if o.Mode != ModeCounted {
@@ -57,9 +57,9 @@ func Permits(permits int) AcquireOption {
 }
 
 // MaxHold bounds how long the lock is held: the cluster frees it after d even if its session is alive. The holder loses
-// the hold earlier, with [ErrMaxHold], after seven eighths of d on its own clock. That time counts from when the holder
-// received the grant, not from the call. A Release after that loss still passes the lock to the next waiter before d
-// has elapsed.
+// the hold earlier, with [ErrMaxHold], after seven eighths of d on its own clock, which leaves a margin for clock
+// drift. That time counts from when the holder received the grant, not from the call. A Release after that loss still
+// passes the lock to the next waiter before d has elapsed.
 func MaxHold(d time.Duration) AcquireOption { return func(o *session.AcquireOptions) { o.MaxHold = d } }
 
 // MinHold prevents the lock from being granted to anyone else until d after the grant, even if it is released earlier.
@@ -104,8 +104,8 @@ func Owner(name string) SessionOption {
 // MaxWaits limits how many wait-queue entries the session may have at once. Beyond the limit, Acquire returns
 // [ErrQueueFull] at once. A wait for several names counts once for each name. With several groups (Options.Groups), the
 // limit applies to each group. A negative number means no limit, which is the default.
-func MaxWaits(places int) SessionOption {
-	return func(o *session.SessionOptions) { o.MaxWaits = places }
+func MaxWaits(waits int) SessionOption {
+	return func(o *session.SessionOptions) { o.MaxWaits = waits }
 }
 
 // RemoteClient marks a session that holds locks on behalf of a caller outside this process, which learns of a loss

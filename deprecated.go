@@ -186,6 +186,7 @@ func OnProgress(f func(replica uint64, step Step)) ChangeOption {
 	return func(o *changeOptions) { o.progress = f }
 }
 
+// reportProgress calls the OnProgress callback in opts, if there is one.
 func reportProgress(opts []ChangeOption, replica uint64, step Step) {
 	var o changeOptions
 	for _, opt := range opts {
@@ -250,8 +251,8 @@ func (h *Hold) Upgrade(ctx context.Context) error {
 // Locker returns the named lock as a sync.Locker, which goroutines may share.
 //
 // Lock waits indefinitely, even without a quorum and across lost sessions. It panics if the lock can never be granted,
-// as with ErrInvalid, ErrMode or ErrClosed. Unlock does not wait for the cluster. If the lock was lost, Unlock calls
-// lost with the *LostError, or panics with it if lost is nil. Unlock of an unlocked Locker panics.
+// as with ErrInvalid, ErrMode or ErrClosed. Unlock does not wait for the cluster. If the lock was lost, Unlock passes
+// the *LostError to the callback, or panics with it if the callback is nil. Unlock of an unlocked Locker panics.
 //
 // Deprecated: Use [Node.Do] or [Node.Acquire]. Code under a Locker has no fencing token, and keeps running after the
 // lock is lost.

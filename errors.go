@@ -17,16 +17,16 @@ var (
 	// for an unknown hold, session or job. Unlike ErrLost, it does not report that a lock was taken from its holder.
 	// Nor is it the result of a failed TryAcquire: that is ErrHeld.
 	ErrNotHeld = errs.ErrNotHeld
-	// ErrMode is returned when the name is in use in another mode, or as a counted lock with another limit. The error
-	// is then a *ModeError, which has both modes. ErrMode is also returned for an operation that the mode does not
-	// support.
+	// ErrMode is returned when the name is in use in another mode, or as a counted lock (a semaphore) with another
+	// limit. The error is then a *ModeError, which has both modes. ErrMode is also returned for an operation that the
+	// mode does not support.
 	ErrMode = errs.ErrMode
 	// ErrPermits is returned to a waiter that requested more permits than the lock has after Admin.Resize.
 	ErrPermits = errs.ErrPermits
 	// ErrNoWaiter is returned by Hold.HandOver when the target session is not waiting for the lock.
 	ErrNoWaiter = errs.ErrNoWaiter
-	// ErrTooManyJobs is returned by ClaimTick for a new job when the cluster already stores MaxJobs jobs. See
-	// Admin.ForgetJob.
+	// ErrTooManyJobs is returned by ClaimTick, which claims a tick (one run of a scheduled job), for a new job when the
+	// cluster already stores MaxJobs jobs. See Admin.ForgetJob.
 	ErrTooManyJobs = errs.ErrTooManyJobs
 	// ErrTickAhead is returned by ClaimTime when the planned time or the last claimed time is more than MaxTickAhead in
 	// the future. The error is a *TickError, which has both times.
@@ -39,7 +39,7 @@ var (
 	// the cause.
 	ErrLost = errs.ErrLost
 	// ErrSessionExpired is returned when the session was not renewed in time: either the cluster expired it, or its
-	// local lease ran out on this process's clock.
+	// local lease (the time for which this process may rely on it) ran out on this process's clock.
 	ErrSessionExpired = errs.ErrSessionExpired
 	// ErrSessionClosed is returned after Session.Close.
 	ErrSessionClosed = errs.ErrSessionClosed
@@ -60,8 +60,8 @@ var (
 	// ErrNoQuorum only if the call had enough time: this replica has no contact with a leader or a quorum, or got no
 	// response within an election timeout. Either way, it is unknown whether the call took effect, but it leaves
 	// nothing behind: a lock that it took is released, and an unsent request is dropped. errors.As finds a
-	// *NoQuorumError, which lists the unreachable replicas and the reasons. On a client, it does so once the client's
-	// replica has reported them.
+	// *NoQuorumError, which lists the unreachable replicas and the reasons. On a client (a node without a replica),
+	// that list is available once the replica that serves the client has reported it.
 	//
 	// On a client, ClaimTick, ClaimTime and the Admin methods may return ErrNoQuorum before ctx ends, if the response
 	// was lost and cannot be recovered. It is then unknown whether the call took effect.
@@ -102,7 +102,8 @@ var (
 	// ErrDenied is returned by a client (see package remote) when the application that serves it does not authorize the
 	// call. The error includes the application's reason.
 	ErrDenied = errs.ErrDenied
-	// ErrTakenOver is returned by a client (see package remote) after another process has connected with its identity.
+	// ErrTakenOver is returned by a client (see package remote) after another process has connected with its identity
+	// (the secret with which a restarted client resumes its locks).
 	ErrTakenOver = errs.ErrTakenOver
 	// ErrNotMember is returned by an Admin method that needs an existing member, when the replica ID is not in the
 	// cluster, or is not a voter where a voter is required. For a replica that cannot be added, see ErrMember.
@@ -138,8 +139,8 @@ var (
 	// the cluster was bootstrapped with, and for a group that does not exist.
 	ErrGroups = errs.ErrGroups
 	// ErrFormat is returned when the log, a snapshot or a backup has an unknown format: either a newer version wrote
-	// it, or it is corrupt. It is also returned for a fast name until all replicas are upgraded to support the fast
-	// tier.
+	// it, or it is corrupt. It is also returned for a name with FastPrefix until all replicas are upgraded to support
+	// the fast tier (unreplicated locks).
 	ErrFormat = errs.ErrFormat
 )
 

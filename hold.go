@@ -24,15 +24,16 @@ func (h *Hold) Name() string { return h.impl().Name() }
 // overlap have the same token.
 //
 // For a hold on several names, Token returns the largest of their tokens, which is valid for each name (see
-// [Hold.TokenFor]). If the names are in different groups (Options.Groups), no token is valid for all of them, and Token
-// returns zero, which every guard of package fencing rejects.
+// [Hold.TokenFor]). If the names are in different Raft groups (Options.Groups), no token is valid for all of them, and
+// Token returns zero, which every guard of package fencing rejects.
 func (h *Hold) Token() fencing.Token { return h.impl().Token() }
 
 // Session returns the session that owns the hold.
 //
-// A fast lock belongs to a separate session, with its own ID, in the lock's slot (its partition of the fast tier).
-// Locks acquired through that slot session belong to the Session or Node that requested the fast lock. When the process
-// has not used the slot for a while, the slot session ends with ErrSessionClosed, but its acquire methods keep working.
+// A fast lock (an unreplicated lock, see [FastPrefix]) belongs to a separate session, with its own ID, in the lock's
+// slot (its partition of the fast names). Locks acquired through that slot session belong to the Session or Node that
+// requested the fast lock. When the process has not used the slot for a while, the slot session ends with
+// ErrSessionClosed, but its acquire methods keep working.
 func (h *Hold) Session() *Session { return (*Session)(h.impl().Session()) }
 
 // Done returns a channel that is closed when the hold is released or lost. If the process was paused, the channel is
@@ -85,11 +86,11 @@ func (h *Hold) TokenFor(name string) fencing.Token { return h.impl().TokenFor(na
 // Mode returns the mode in which the lock is held.
 func (h *Hold) Mode() Mode { return h.impl().Mode() }
 
-// Slots returns the numbers of the permits that this hold has of a counted lock (see [Limit]), in ascending order. A
+// Slots returns the indexes of this hold's permits of a counted lock (a semaphore, see [Limit]), in ascending order. A
 // slot here means a permit, and is unrelated to the fast tier's partitions that [Node.Slots] returns.
 //
-// No other holder has the same permits, so each of N workers can own the shard with its permit's number. The tokens of
-// a permit only grow, like those of a name.
+// No other holder has the same permits, so each of N workers can own the shard with its permit's index. The tokens of a
+// permit only grow, like those of a name.
 func (h *Hold) Slots() []int { return h.impl().Slots() }
 
 // YieldRequests returns a channel that delivers requests to release the lock (see [Admin.RequestYield]). The channel

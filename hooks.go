@@ -10,7 +10,8 @@ import (
 )
 
 // Package remote is a separate module that needs unexported parts of this package. It calls them through these hooks in
-// package link.
+// package link, which documents each hook. The hooks open a client (a node without a replica), serve clients on a
+// replica, and back the lock service, which serves clients in other languages.
 func init() {
 	link.Open = func(ctx context.Context, options any, id *link.Identity, dial link.Dial) (any, error) {
 		return link.Connect(ctx, options, link.Route{Dial: dial, Identity: id})

@@ -28,7 +28,7 @@ func (l *syncLocker) Lock() {
 			l.hold.Store(hold)
 			return
 		}
-		// A running node returns ErrFormat for a fast name until all replicas are upgraded.
+		// A running node returns ErrFormat for a "fast/" name until all replicas are upgraded to support such names.
 		upgrading := errors.Is(err, errs.ErrFormat) && l.node.impl().Manager().Err() == nil
 		if !errs.Retryable(err) && !upgrading {
 			<-l.sem

@@ -13,8 +13,8 @@ import (
 // Describe returns the holders and waiters of the named lock. Both lists are empty for a free lock.
 //
 // Describe is linearizable: it reflects every call that returned earlier, on any replica. A call whose ctx ended is
-// cleaned up in the background, for example by removing its queue entry. Reads on the replica where that call was made
-// reflect the cleanup at once, and reads on other replicas do once they have applied it.
+// cleaned up in the background, for example by removing it from the wait queue. Reads on the replica where that call
+// was made reflect the cleanup at once, and reads on other replicas do once they have applied it.
 //
 // The error matches ErrInvalid, ErrClosed, or ctx's error if ctx ends first (see [ErrNoQuorum]).
 func (n *Node) Describe(ctx context.Context, name string) (LockInfo, error) {
@@ -32,8 +32,9 @@ func (n *Node) Describe(ctx context.Context, name string) (LockInfo, error) {
 // The first listing of a prefix scans the names of all locks and sorts the matches. The replica caches them for about
 // 30 seconds after their last use, so the cost of later listings is proportional to what they yield.
 //
-// A listing that may include fast names waits for the replicas that own the fast tier's slots. If an owner has died,
-// that takes up to eight election timeouts.
+// Fast names (see [FastPrefix]) are not replicated: they are partitioned into slots, each owned by one replica. A
+// listing that may include fast names waits for those owners. If an owner has died, that takes up to eight election
+// timeouts.
 //
 // On an error, the iterator yields a zero LockInfo with the error, and stops. The errors are those of [Node.Describe].
 func (n *Node) List(ctx context.Context, prefix string) iter.Seq2[LockInfo, error] {
@@ -48,16 +49,16 @@ func (n *Node) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[Lo
 }
 
 // Watch returns an iterator over every change to the locks whose names begin with prefix, in log order, as this node's
-// replica applies it. An empty prefix matches all strict names. With several groups (Options.Groups), events are
-// ordered within each group, and therefore for each name, but not across groups.
+// replica applies it. An empty prefix matches all strict (not fast) names. With several Raft groups (Options.Groups),
+// events are ordered within each group, and therefore for each name, but not across groups.
 //
 // Watch starts with a snapshot. EventSnapshot events show the locks in use, a few at a time, each followed by its
 // changes. EventSynced marks the end of the snapshot. The node buffers the last 16,384 changes, shared by all
 // watchers. If a watcher falls further behind, or its replica receives a Raft snapshot, the watcher gets EventMissed
 // and a new snapshot, so no change is skipped silently. The buffer costs nothing while there are no watchers.
 //
-// A client watches through the replica that it is connected to. If the connection breaks, Watch continues on another
-// replica, with EventMissed and a new snapshot.
+// A client (a node without a replica) watches through the replica that it is connected to. If the connection breaks,
+// Watch continues on another replica, with EventMissed and a new snapshot.
 //
 // Fast locks are reported only if prefix begins with [FastPrefix], because the fast tier may have a hundred times as
 // many changes, and watching it keeps all its slots active.
@@ -89,14 +90,14 @@ func (n *Node) Clients(ctx context.Context) ([]ClientInfo, error) {
 	return n.impl().Role().Clients(ctx)
 }
 
-// Jobs returns the jobs (see [Node.ClaimTick]) whose names begin with prefix, sorted by name. It is linearizable, and
-// returns the errors of [Node.Describe].
+// Jobs returns the scheduled jobs (see [Node.ClaimTick]) whose names begin with prefix, sorted by name. It is
+// linearizable, and returns the errors of [Node.Describe].
 func (n *Node) Jobs(ctx context.Context, prefix string) ([]JobInfo, error) {
 	return n.impl().Reader().Jobs(ctx, prefix)
 }
 
-// Slots returns the slots of the fast tier, in order. A slot here means a partition of the fast names, owned by one
-// replica. It is unrelated to the permits of a counted lock that [Hold.Slots] returns.
+// Slots returns the slots of the fast tier, in order. These partitions of the fast names are unrelated to the permits
+// of a counted lock that [Hold.Slots] returns.
 //
 // The ownership of the slots is linearizable. Each owner has one election timeout to report the contents of its slot.
 // Slots returns the errors of [Node.Describe].

@@ -41,7 +41,7 @@ func Open(opts Options) (*Node, error) {
 	return (*Node)(n), err
 }
 
-// Ready waits until the node can take locks: a quorum responds, the locks of the process's previous incarnation are
+// Ready waits until the node can take locks: a quorum responds, the locks that the process held before its restart are
 // free, and the backup in Options.Restore, if any, is restored. A replica with Options.Peers also waits until it is a
 // voter.
 //
@@ -71,9 +71,9 @@ func (n *Node) Acquire(ctx context.Context, name string, opts ...AcquireOption) 
 // [ErrHeld]. It waits only for the cluster's response. See [Node.Acquire] for ctx, the other errors and the weaker
 // guarantees of "fast/" names.
 //
-// If the lock lingers in another process (see [Linger]), only that process knows whether the lock is idle, so
-// TryAcquire waits for its response. If that process has died, TryAcquire waits up to the TTL for its lease to expire.
-// Give ctx a deadline.
+// If another process caches the lock (see [Linger]), only that process knows whether the lock is idle, so TryAcquire
+// waits for its response. If that process has died, TryAcquire waits up to the TTL for its lease to expire. Give ctx a
+// deadline.
 func (n *Node) TryAcquire(ctx context.Context, name string, opts ...AcquireOption) (*Hold, error) {
 	return n.acquire(ctx, []string{name}, false, opts)
 }
@@ -162,18 +162,18 @@ func (n *Node) OpenSession(ctx context.Context, opts ...SessionOption) (*Session
 // ctx ends if the response was lost in a long outage, or if its cluster was replaced by another. Other errors match
 // ErrInvalid, ErrTooManyJobs, ErrBusy or ErrClosed.
 func (n *Node) ClaimTick(ctx context.Context, job string, tick int64) (bool, error) {
-	won, _, err := n.impl().Manager().ClaimTick(ctx, job, tick)
-	return won, err
+	claimed, _, err := n.impl().Manager().ClaimTick(ctx, job, tick)
+	return claimed, err
 }
 
-// ClaimTime claims the run of a job that is scheduled for the time planned, and reports whether the caller should run
-// it. planned must come from the schedule, so that it is the same in every process. Never pass time.Now() itself: each
-// later caller would claim a separate run.
+// ClaimTime claims the run of a job that is scheduled for the given time, and reports whether the caller should run it.
+// The planned time must come from the schedule, so that it is the same in every process. Never pass time.Now() itself:
+// each later caller would claim a separate run.
 //
 // ClaimTime is [Node.ClaimTick] with the Unix time in milliseconds as the tick, and has the same guarantee and errors.
-// It also detects a wrong clock, and then returns a [*TickError], which matches ErrTickAhead. If planned is more than
-// [MaxTickAhead] ahead of this process's wall clock, nothing is claimed. If the last claimed time is that far ahead,
-// every claim would fail until that time: correct the clock, then call [Admin.ForgetJob].
+// It also detects a wrong clock, and then returns a [*TickError], which matches ErrTickAhead. If the planned time is
+// more than [MaxTickAhead] ahead of this process's wall clock, nothing is claimed. If the last claimed time is that far
+// ahead, every claim would fail until that time: correct the clock, then call [Admin.ForgetJob].
 func (n *Node) ClaimTime(ctx context.Context, job string, planned time.Time) (bool, error) {
 	if planned.IsZero() {
 		return false, check.Invalid("planned", "the zero time", "must be the planned time of the run")
@@ -182,9 +182,9 @@ func (n *Node) ClaimTime(ctx context.Context, job string, planned time.Time) (bo
 	if planned.Sub(now) > limits.MaxTickAhead {
 		return false, &TickError{Job: job, Planned: planned, Now: now}
 	}
-	won, last, err := n.impl().Manager().ClaimTick(ctx, job, planned.UnixMilli())
-	if err != nil || won {
-		return won, err
+	claimed, last, err := n.impl().Manager().ClaimTick(ctx, job, planned.UnixMilli())
+	if err != nil || claimed {
+		return claimed, err
 	}
 	now = n.impl().Manager().Clock.Now() // other processes may have claimed later runs during the call
 	if time.UnixMilli(last.Tick).Sub(now) > limits.MaxTickAhead {
@@ -229,7 +229,7 @@ func (n *Node) Resumed() []*Hold {
 // process.
 //
 // If ctx ends first, the error matches ctx's error, and the node is still closed. The next process must then wait for
-// this process's local lease to expire, as after a crash.
+// this process's lease to expire, as after a crash.
 func (n *Node) Detach(ctx context.Context) error {
 	if ctx == nil {
 		return check.Nil("ctx")
@@ -244,12 +244,12 @@ func (n *Node) Detach(ctx context.Context) error {
 }
 
 // Shutdown stops the node gracefully. It closes every session, so that the next waiters get the locks at once. A
-// replica also hands over its fast-tier slots and its leadership, and notifies the other replicas that it is stopping.
-// Shutdown then calls [Node.Close].
+// replica also hands over its slots (the partitions of the fast tier whose locks it grants) and its leadership, and
+// notifies the other replicas that it is stopping. Shutdown then calls [Node.Close].
 //
-// If ctx ends before the cluster has confirmed that the sessions are closed in both tiers, the node is closed anyway
-// and the error matches ctx's error (see [ErrNoQuorum]). The locks are then freed within the TTL. ctx may be the
-// context of one of this node's holds: the end of that hold does not interrupt Shutdown.
+// If ctx ends before the cluster has confirmed that the sessions are closed, including those of fast locks, the node is
+// closed anyway and the error matches ctx's error (see [ErrNoQuorum]). The locks are then freed within the TTL. ctx may
+// be the context of one of this node's holds: the end of that hold does not interrupt Shutdown.
 //
 // While a quorum remains, Shutdown either causes no other process to lose a lock or returns an error. If the node holds
 // a fast lock whose slot owner has died, Shutdown waits about five election timeouts for that owner's lease to expire.

@@ -41,9 +41,9 @@ const (
 	MaxNames = wire.MaxNames
 	// MaxValueLen is the maximum length of the value that a hold publishes, in bytes.
 	MaxValueLen = wire.MaxValue
-	// MaxJobs is the maximum number of jobs whose last tick the cluster stores.
+	// MaxJobs is the maximum number of jobs whose last tick (scheduled run) the cluster stores.
 	MaxJobs = wire.MaxJobs
-	// MaxPermits is the highest Limit of a counted lock.
+	// MaxPermits is the highest Limit of a counted lock (a semaphore).
 	MaxPermits = wire.MaxPermits
 
 	// MaxGroups is the maximum number of Raft groups in a cluster: 64.
@@ -61,12 +61,12 @@ const (
 // more voters would make each grant wait for more disks, with little benefit.
 const MaxVoters = limits.MaxVoters
 
-// MaxTickAhead is how far a claimed time may be ahead of the caller's clock: 5 minutes. Beyond that, [Node.ClaimTime]
-// assumes that a clock is wrong and returns ErrTickAhead.
+// MaxTickAhead is how far the planned time of a job's run may be ahead of the caller's clock: 5 minutes. Beyond that,
+// [Node.ClaimTime] assumes that a clock is wrong and returns ErrTickAhead.
 const MaxTickAhead = limits.MaxTickAhead
 
-// FastPrefix is "fast/". Names that begin with it belong to the fast tier, which has weaker guarantees: see
-// [Node.Acquire].
+// FastPrefix is "fast/". Names that begin with it belong to the fast tier, which is not replicated and has weaker
+// guarantees: see [Node.Acquire].
 const FastPrefix = shard.FastPrefix
 
 // Options configure a replica for [Open]. Peers, Address and Dir are required. To manage the membership manually, set
@@ -146,9 +146,10 @@ type Options struct {
 	OnFatal func(error)
 
 	// OnJeopardy is called when a session has not been renewed for half of its local lease (the time for which this
-	// process may rely on the session). The session's locks are lost at until, unless a renewal succeeds first. Calls
-	// for one session run one at a time, in a separate goroutine. A pending call is skipped if the session has
-	// recovered or ended in the meantime. OnJeopardy may call the node, and Close does not wait for it.
+	// process may rely on the session). The second argument is the time at which the session's locks are lost, unless a
+	// renewal succeeds first. Calls for one session run one at a time, in a separate goroutine. A pending call is
+	// skipped if the session has recovered or ended in the meantime. OnJeopardy may call the node, and Close does not
+	// wait for it.
 	OnJeopardy func(s *Session, until time.Time)
 
 	// Tracer observes every acquire in this process, in the caller's goroutine. Package tracing provides a Tracer for
@@ -200,10 +201,10 @@ type Options struct {
 	// Members maps the replica ID of each initial member, including this replica, to its Address. Every initial member
 	// must have the same map. Use five members, so that any two may fail.
 	//
-	// A quorum of them that starts with empty directories bootstraps a cluster, unless a member of an existing cluster
-	// responds at one of these addresses. Once Ready has returned on all of them, therefore, either replace Members
-	// with Join or keep the map up to date. Members may be empty with Join, and at a restart. See docs/OPERATIONS.md,
-	// "the initial members".
+	// If a quorum of the initial members starts with empty directories, it bootstraps a cluster, unless a member of an
+	// existing cluster responds at one of these addresses. So once Ready has returned on all of them, either replace
+	// Members with Join or keep the map up to date. Members may be empty with Join, and at a restart. See
+	// docs/OPERATIONS.md, "the initial members".
 	Members map[uint64]string
 
 	// Contacts maps the IDs of other replicas to their current addresses. Use it when the stored addresses may be
@@ -220,8 +221,8 @@ type Options struct {
 
 	certificates *peer.Certificates // loaded from TLS by complete; nil without TLS
 
-	scheduling *proc.SchedulingMeter // set by fillDefaults
-	overrides  node.Overrides
+	scheduling *proc.SchedulingMeter // measures how long goroutines wait for a processor; set by fillDefaults
+	overrides  node.Overrides        // dependencies and settings that tests and Dev replace
 }
 
 // complete returns a copy of o with all defaults filled in, or an error that lists every invalid option. It has no side
@@ -375,7 +376,9 @@ func (o *Options) fillDependencies() {
 		overrides.OpenEngine = replica.Open
 	}
 	overrides.MaxLevel = cmp.Or(overrides.MaxLevel, wire.Version)
-	overrides.Grace = cmp.Or(overrides.Grace, max(o.SessionTTL, DefaultSessionTTL)) // clients have the default TTL, whatever the replicas have
+	// Grace is how long a cluster bootstrapped from Peers waits for the leases of a previous cluster to expire. Clients
+	// default to DefaultSessionTTL, even if the replicas use a shorter TTL.
+	overrides.Grace = cmp.Or(overrides.Grace, max(o.SessionTTL, DefaultSessionTTL))
 }
 
 // replicaConfig returns the configuration of the Raft engine.
@@ -407,7 +410,7 @@ func (o *Options) replicaConfig() replica.Config {
 	}
 }
 
-// nodeConfig returns the configuration that replicas and clients share.
+// nodeConfig returns the configuration that replicas and clients (nodes without a replica) share.
 func (o *Options) nodeConfig() node.Config {
 	c := node.Config{Quotas: o.Quotas, Grace: o.overrides.Grace, Process: proc.Config{
 		ReplicaID: o.ReplicaID, Cluster: o.Cluster, Owner: o.Owner, SessionTTL: o.SessionTTL, ElectionTimeout: o.ElectionTimeout,

@@ -50,7 +50,7 @@ func (s *Session) Done() <-chan struct{} { return s.impl().Done() }
 
 // Err returns nil while the session is alive. Afterwards it returns the reason why the session ended:
 //
-//   - ErrSessionClosed: Close was called, or the session belonged to a fast lock and became idle (see [Hold.Session]).
+//   - ErrSessionClosed: Close was called, or the session served only "fast/" names and became idle (see [Hold.Session]).
 //   - ErrSessionExpired: the session was not renewed in time. The error also matches ErrNoQuorum if this process
 //     detected the expiry by its own clock.
 //   - A [*RevokedError], which matches ErrRevoked: an operator called [Admin.ForceClose].

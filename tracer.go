@@ -18,9 +18,9 @@ type Tracer interface {
 
 // An AcquireStart holds the arguments of an acquire.
 type AcquireStart struct {
-	Names []string // sorted; must not be modified
-	Mode  Mode
-	Try   bool // true for TryAcquire and TryAcquireAll, which do not wait
+	Names []string // the lock names, sorted; must not be modified
+	Mode  Mode     // the requested mode
+	Try   bool     // true for TryAcquire and TryAcquireAll, which do not wait
 }
 
 // An AcquireEnd is the result of an acquire. Exactly one of Hold and Err is nil.

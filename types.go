@@ -8,8 +8,8 @@ import "github.com/quorumlock/quorumlock/locktype"
 type LockInfo = locktype.LockInfo
 
 // A Holder describes a holder of a lock. Its times are for display only: they come from the wall clocks of two
-// machines, and no decision depends on them. For a lingering lock (see [Linger]), Token and AcquiredAt refer to the
-// first grant, and the current Hold may have a larger token.
+// machines, and no decision depends on them. For a lingering lock (one that its process caches, see [Linger]), Token
+// and AcquiredAt refer to the first grant, and the current Hold may have a larger token.
 //
 // See [locktype.Holder] for its fields.
 type Holder = locktype.Holder
@@ -29,13 +29,13 @@ type SessionInfo = locktype.SessionInfo
 // See [locktype.ClientInfo] for its fields.
 type ClientInfo = locktype.ClientInfo
 
-// A SlotInfo describes a slot, which is a partition of the fast tier's names. The replica that owns a slot grants its
-// locks.
+// A SlotInfo describes a slot, which is a partition of the names of the fast tier (unreplicated locks, see
+// [FastPrefix]). The replica that owns a slot grants its locks.
 //
 // See [locktype.SlotInfo] for its fields.
 type SlotInfo = locktype.SlotInfo
 
-// A JobInfo describes a job and its last claimed tick.
+// A JobInfo describes a job and its last claimed tick (scheduled run).
 //
 // See [locktype.JobInfo] for its fields.
 type JobInfo = locktype.JobInfo
@@ -53,7 +53,7 @@ type Audit = locktype.Audit
 type YieldRequest = locktype.YieldRequest
 
 // An Event is one change reported by [Node.Watch], or a part of the initial snapshot. The receiver may retain and
-// modify it, except for Slots, which all watchers on a node share.
+// modify it, except for Slots (permit indexes), which all watchers on a node share.
 //
 // See [locktype.Event] for its fields.
 type Event = locktype.Event
@@ -140,13 +140,14 @@ type Loss = locktype.Loss
 const (
 	LossExpired Loss = locktype.LossExpired // "session_expired": the session was not renewed in time, or its process restarted
 	LossClosed  Loss = locktype.LossClosed  // "session_closed": the session was closed while the lock was held
-	LossMaxHold Loss = locktype.LossMaxHold // "max_hold"
-	LossRevoked Loss = locktype.LossRevoked // "revoked"
+	LossMaxHold Loss = locktype.LossMaxHold // "max_hold": the hold reached its MaxHold
+	LossRevoked Loss = locktype.LossRevoked // "revoked": an operator forced the hold or its session to end
 	LossNode    Loss = locktype.LossNode    // "node": this node was closed or has failed
 )
 
-// A NameCount estimates how often a name was requested: between Calls-Over and Calls times. After the first 8,192 calls
-// since the counts were last halved, one call in sixteen is sampled at random, and both numbers become estimates.
+// A NameCount estimates how often a name was requested: at most Calls times, and at least Calls minus Over. After the
+// first 8,192 calls since the counts were last halved (see Stats.Busiest), one call in sixteen is sampled at random,
+// and both numbers become estimates.
 //
 // See [locktype.NameCount] for its fields.
 type NameCount = locktype.NameCount

@@ -27,7 +27,8 @@ const (
 	nodeShutdownTimeout = 15 * time.Second
 )
 
-// Serve runs a server and jobs until ctx ends, and then shuts down in an order in which no work loses its lock:
+// Serve runs a server and jobs (background functions) until ctx ends, and then shuts down in an order in which no work
+// loses its lock:
 //
 //  1. The server stops accepting requests, and the jobs' contexts are canceled. Requests and jobs in progress have 10 s
 //     to finish, and keep their locks meanwhile. Then the remaining connections are closed.
@@ -40,8 +41,8 @@ const (
 //
 // A server with a TLSConfig serves TLS only, and the configuration must provide its certificate. Serve fails if it does not.
 //
-// Do not pass a server that serves remote.NewHandler. Close that server after Serve has returned, so that its clients
-// can still release or hand over their locks.
+// Do not pass a server that serves remote.NewHandler. Close that server after Serve has returned, so that the processes
+// that lock through it can still release or hand over their locks.
 func Serve(ctx context.Context, node *quorumlock.Node, server *http.Server, jobs ...func(context.Context) error) error {
 	group, ctx := errgroup.WithContext(ctx)
 	run := func(job func(context.Context) error) {

@@ -66,11 +66,12 @@ type environment func(string) string
 // literal returns a variable's value with surrounding white space removed and quotes kept.
 func (env environment) literal(name string) string { return strings.TrimSpace(env(prefix + name)) }
 
+// value returns a variable's value without surrounding white space and quotes.
 func (env environment) value(name string) string { return typed.Value(env.literal(name)) }
 
-// identity returns the value of a variable that a replica's directory is bound to, with its quotes. Removing them would
-// change the name, so an existing replica would fail to open or be rejected by its peers.
-func (env environment) identity(name string) string {
+// boundName returns a host or cluster name, to which a replica's directory is bound. It keeps any quotes, since
+// removing them would change the name, so an existing replica would fail to open or be rejected by its peers.
+func (env environment) boundName(name string) string {
 	if env.literal(name) != env.value(name) {
 		slog.Warn("quorumlock: the quotes in " + prefix + name + " are part of the name: remove them, unless a replica has already run with them")
 	}
@@ -101,9 +102,9 @@ func (env environment) options() (o quorumlock.Options, err error) {
 	}
 	o = quorumlock.Options{
 		Dir: dir, Listen: typed.Address(env.literal("LISTEN")), Zone: env.value("ZONE"), Owner: env.value("OWNER"),
-		Host: env.identity("HOST"), Cluster: env.identity("CLUSTER"),
+		Host: env.boundName("HOST"), Cluster: env.boundName("CLUSTER"),
 	}
-	if join, notBool := typed.Bool(env.value("JOIN")); env.hasEntries("MEMBERS") || env.hasEntries("JOIN") && notBool != nil {
+	if join, boolErr := typed.Bool(env.value("JOIN")); env.hasEntries("MEMBERS") || env.hasEntries("JOIN") && boolErr != nil {
 		err = env.setMembers(&o, address)
 	} else {
 		o.Join, err = join, env.setPeers(&o, address)
@@ -182,6 +183,7 @@ func (env environment) setMembers(o *quorumlock.Options, address string) error {
 			"later needs its id there. Addresses are host:port, without a scheme", address, env.literal("MEMBERS"), env.literal("JOIN"))
 	case o.Join:
 		o.Address, o.Contacts = joined[o.ReplicaID], members // the replicas that receive its join request
+		// Omit the initial members whose address a joined replica has taken over.
 		maps.DeleteFunc(o.Contacts, func(_ uint64, addr string) bool { return idAtAddress(joined, addr, hostport.Same) != 0 })
 	default:
 		o.Address, o.Members = members[o.ReplicaID], members

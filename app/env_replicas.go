@@ -47,7 +47,8 @@ func identify(members, joined map[uint64]string, address, dir string) (id uint64
 		return idAtAddress(members, address, same), false
 	}
 	id, join = find(hostport.Same)
-	// Earlier releases compared addresses more strictly. A replica that such a release created keeps its ID and role.
+	// Earlier releases compared addresses more strictly. If dir holds the replica that a stricter comparison selects,
+	// that replica keeps its ID and role.
 	for _, same := range []func(a, b string) bool{func(a, b string) bool { return a == b }, strings.EqualFold} {
 		if former, formerJoin := find(same); former != 0 && (former != id || formerJoin != join) && replicaIDInDir(dir) == former {
 			return former, formerJoin

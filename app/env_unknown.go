@@ -23,9 +23,9 @@ var readByOthers = regexp.MustCompile(`^(` +
 	`TEST_.+|BENCH_.+|SEEDS?|SOAK|HISTORY|WITHOUT|HARMED` + // the tests
 	`)$`)
 
-// serviceLink matches the NAME=value entries that Kubernetes injects for a Service named quorumlock or quorumlock-*.
+// kubernetesServiceVar matches the NAME=value entries that Kubernetes injects for a Service named quorumlock or quorumlock-*.
 // The value distinguishes an injected QUORUMLOCK_PORT from one that a user set in an attempt to choose the port.
-var serviceLink = regexp.MustCompile(`^(\w+_)?(SERVICE_(HOST|PORT(_\w+)?)=|PORT_\d+_(TCP|UDP|SCTP)(_PROTO|_PORT|_ADDR)?=|PORT=(tcp|udp|sctp)://)`)
+var kubernetesServiceVar = regexp.MustCompile(`^(\w+_)?(SERVICE_(HOST|PORT(_\w+)?)=|PORT_\d+_(TCP|UDP|SCTP)(_PROTO|_PORT|_ADDR)?=|PORT=(tcp|udp|sctp)://)`)
 
 // warnUnknownVariables logs a warning for each QUORUMLOCK_ variable in environ that nothing reads. It skips variables
 // that getenv does not return, since the caller then takes its options from another source.
@@ -39,7 +39,7 @@ func warnUnknownVariables(environ []string, getenv func(string) string) {
 			continue
 		}
 		short, exact := strings.CutPrefix(name, prefix)
-		if exact && (slices.Contains(knownVariables, short) || readByOthers.MatchString(short) || serviceLink.MatchString(short+"="+value)) {
+		if exact && (slices.Contains(knownVariables, short) || readByOthers.MatchString(short) || kubernetesServiceVar.MatchString(short+"="+value)) {
 			continue
 		}
 		slog.Warn(fmt.Sprintf("quorumlock: the variable %+q is unknown and ignored: the known ones are %s followed by %s",

@@ -25,8 +25,8 @@ func Live(node *quorumlock.Node, checks ...func() error) http.Handler {
 
 // Ready returns the handler for a readiness probe. It responds with 503 while the node cannot acquire locks: until it
 // first reaches a quorum, and while it knows no leader. With Options.Peers, a replica that started with an empty
-// directory also responds with 503 until it is a voter, so a rolling update waits until it has replaced its
-// predecessor.
+// directory also responds with 503 until it is a voter, so a rolling update waits until it has replaced the member that
+// had its address.
 func Ready(node *quorumlock.Node) http.Handler {
 	return probe(func() error {
 		s := node.Status()
@@ -45,6 +45,7 @@ func Ready(node *quorumlock.Node) http.Handler {
 // bodyReadTimeout bounds the wait for the body of a probe request.
 const bodyReadTimeout = time.Second
 
+// probe returns a handler that responds with 503 and the error if check fails, and otherwise with 200.
 func probe(check func() error) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.ContentLength != 0 {

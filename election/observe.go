@@ -13,11 +13,12 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A Leader describes the current leader. The zero Leader means that there is none.
+// A Leader describes the current leader of an election: the holder of its lock, not the Raft leader. The zero Leader
+// means that there is none.
 type Leader struct {
-	Session sessions.ID
-	Owner   string // the session's owner; empty if the session had ended
-	Replica uint64
+	Session sessions.ID   // the session that holds the lock
+	Owner   string        // the session's display name; empty if the session had ended
+	Replica uint64        // replica ID or client number of the leader's process
 	Token   fencing.Token // the term's fencing token
 	Value   string        // the value that the leader publishes
 }
@@ -27,11 +28,11 @@ func (l Leader) None() bool { return l.Token.IsZero() }
 
 // A Candidate is a replica that waits to lead.
 type Candidate struct {
-	Session sessions.ID
-	Owner   string
-	Replica uint64
-	Value   string    // the value that it publishes
-	Since   time.Time // when it began to wait, by its own wall clock; for display only
+	Session sessions.ID // the session that waits for the lock
+	Owner   string      // the session's display name
+	Replica uint64      // as in Leader
+	Value   string      // the value that it publishes
+	Since   time.Time   // when it began to wait, by its own wall clock; for display only
 }
 
 // LeaderOf returns the leader, or an error matching ErrNoLeader. It is linearizable, but
@@ -49,9 +50,9 @@ func LeaderOf(ctx context.Context, node *quorumlock.Node, name string) (Leader, 
 	return l, nil
 }
 
-// leaderFromLock returns the lock's exclusive holder as the leader, and the number of its hold. A holder that has
-// released the lock is not the leader, even while MinHold keeps the lock from being granted again.
-func leaderFromLock(info quorumlock.LockInfo) (l Leader, hold uint64) {
+// leaderFromLock returns the lock's exclusive holder as the leader, and the sequence number of its lock request. A
+// holder that has released the lock is not the leader, even while MinHold keeps the lock from being granted again.
+func leaderFromLock(info quorumlock.LockInfo) (l Leader, requestSeq uint64) {
 	for _, h := range info.Holders {
 		if h.Mode == quorumlock.ModeExclusive && !h.Released {
 			return Leader{Session: h.Session, Owner: h.Owner, Replica: h.Replica, Token: h.Token, Value: h.Value}, h.Hold
@@ -78,7 +79,7 @@ func Candidates(ctx context.Context, node *quorumlock.Node, name string) ([]Cand
 
 // Observe yields the current leader, and then each change in order, as the local replica learns of it: a new leader, no
 // leader, or a new value from the same leader. Between two leaders it always yields the zero Leader. A leader whose
-// process was resumed (see package remote) has a new token, and so counts as a new leader.
+// restarted process resumed the lock (see package remote) has a new token, and so counts as a new leader.
 //
 // If the reader falls far behind, or its replica receives a snapshot, the sequence skips the intermediate changes and
 // continues with the current leader. The sequence ends, with an error as its last pair, when ctx ends or the node
@@ -107,7 +108,7 @@ func Observe(ctx context.Context, node *quorumlock.Node, name string) iter.Seq2[
 type observer struct {
 	name        string
 	current     Leader
-	hold        uint64  // identifies the leader's hold within its session; the token cannot, since it may change
+	requestSeq  uint64  // identifies the leader's hold within its session; the token cannot, since it may change
 	synced      bool    // whether the watch has delivered its initial snapshot
 	lastYielded *Leader // the last value yielded, or nil
 }
@@ -118,7 +119,7 @@ func (o *observer) handleEvent(e quorumlock.Event) {
 	case quorumlock.EventSnapshot:
 		for _, l := range e.Locks {
 			if l.Name == o.name {
-				o.current, o.hold = leaderFromLock(l)
+				o.current, o.requestSeq = leaderFromLock(l)
 			}
 		}
 	case quorumlock.EventSynced:
@@ -135,16 +136,17 @@ func (o *observer) handleEvent(e quorumlock.Event) {
 // applyChange applies an event that concerns the election's own lock.
 func (o *observer) applyChange(e quorumlock.Event) {
 	if e.Kind == quorumlock.EventGranted && e.Mode == quorumlock.ModeExclusive {
-		o.current, o.hold = Leader{Session: e.Session, Owner: e.Owner, Replica: e.Session.Replica, Token: e.Token, Value: e.Value}, e.Hold
+		o.current, o.requestSeq = Leader{Session: e.Session, Owner: e.Owner, Replica: e.Session.Replica, Token: e.Token, Value: e.Value}, e.Hold
 		return
 	}
-	if e.Session != o.current.Session || e.Hold != o.hold {
+	if e.Session != o.current.Session || e.Hold != o.requestSeq {
 		return
 	}
 	switch e.Kind {
 	case quorumlock.EventReleased, quorumlock.EventKept, quorumlock.EventLost, quorumlock.EventDowngraded:
+		// EventKept is a release after which MinHold still blocks the next grant.
 		o.current = Leader{}
-	case quorumlock.EventSettled:
+	case quorumlock.EventSettled: // the hold continues with a new token
 		o.current.Token = e.Token
 	case quorumlock.EventValue:
 		o.current.Value = e.Value

@@ -30,7 +30,8 @@ type config struct {
 }
 
 const (
-	// defaultGrace is how long a function may keep running after its context has ended before Run reports it.
+	// defaultGrace is how long the lead function (the one passed to Run) may keep running after its context has ended
+	// before Run reports it.
 	defaultGrace = 10 * time.Second
 	// minBackoff and defaultMaxBackoff bound the delay before the next campaign.
 	minBackoff        = 50 * time.Millisecond
@@ -48,9 +49,9 @@ func newConfig(opts []Option) config {
 	return c
 }
 
-// Value sets the text that is published with the campaign and with each term, such as the leader's address: at most
-// quorumlock.MaxValueLen bytes of UTF-8. Term.SetValue changes it for one term. The dashboard recognizes an election by
-// its value. Default: the host name and the process ID.
+// Value sets the text that is published with the campaign (the wait for the election's lock) and with each term (period
+// of leadership), such as the leader's address: at most quorumlock.MaxValueLen bytes of UTF-8. Term.SetValue changes it
+// for one term. The dashboard recognizes an election by its value. Default: the host name and the process ID.
 func Value(value string) Option { return func(c *config) { c.value = value } }
 
 // Logger sets the logger for the start and end of terms and for errors that Run handles. As with
@@ -78,15 +79,16 @@ func Health(check func(ctx context.Context) error, interval time.Duration) Optio
 // called. Default: 10 s.
 func Grace(grace time.Duration) Option { return func(c *config) { c.grace = grace } }
 
-// OnIgnored sets a callback for a function that is still running Grace after its context ended. The callback runs at
-// most once per term, in its own goroutine, and the event is also logged. Run keeps waiting for the function, and no
-// other replica can lead while the session is alive. If that is worse than a crash, the callback may exit the process.
+// OnIgnored sets a callback for a function that ignores its context: it is still running when the Grace period after
+// the context's end has passed. The callback runs at most once per term, in its own goroutine, and the event is also
+// logged. Run keeps waiting for the function, and no other replica can lead while the session is alive. If that is
+// worse than a crash, the callback may exit the process.
 func OnIgnored(callback func(term *Term)) Option { return func(c *config) { c.onIgnored = callback } }
 
 // Watchdog returns an option for any number of Run calls, and a check for the process's liveness probe: see app.Live.
-// The check returns an error while a function is still running Grace after its context ended. Usually such a function
-// is either hung, which keeps other replicas from leading, or is still doing the work of a former leader. A restart
-// fixes both.
+// The check returns an error while a function is still running beyond its Grace period. Usually such a function is
+// either hung, which keeps other replicas from leading, or is still doing the work of a former leader. A restart fixes
+// both.
 func Watchdog() (opt Option, check func() error) {
 	stuck := new(sync.Map)
 	return func(c *config) { c.stuckTerms = stuck }, func() (err error) {

@@ -23,14 +23,14 @@ const logFlushTimeout = time.Second
 // After that the release continues in the background.
 const releaseTimeout = 5 * time.Second
 
-// Run campaigns, calls lead while this replica leads, and repeats that until ctx ends or
-// lead stops it.
+// Run campaigns (waits for the named lock), calls the lead function for one term (while it holds the lock), and repeats
+// that until ctx ends or the function stops it.
 //
 // The context given to lead ends with the term: when the leadership is lost, resigned or handed over, when ctx ends, or
 // when the replica is unhealthy. Run releases the lock only after lead has returned. It waits up to 5 s for the release
 // even if ctx has ended, unless its replica finds that it has no quorum. So a clean stop hands over as soon as lead
-// returns. OnIgnored reports a lead that ignores its context. If lead panics, the lock is released and the panic
-// continues.
+// returns. OnIgnored reports a lead function that ignores its context. If lead panics, the lock is released and the
+// panic continues.
 //
 // The result of lead decides what happens next:
 //
@@ -224,7 +224,7 @@ func (r *runner) waitBackoff(ctx context.Context, failed bool, elapsed time.Dura
 	if failed {
 		d = r.backoff.Next()
 	}
-	if err := sleep(ctx, d/2+rand.N(d)); err != nil {
+	if err := sleep(ctx, d/2+rand.N(d)); err != nil { // 0.5 to 1.5 times d
 		return withCtxError(ctx, err)
 	}
 	return nil

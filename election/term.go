@@ -15,7 +15,8 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A Term is the time during which a replica leads. It is safe for concurrent use.
+// A Term is the time during which a replica leads an election by holding its lock. It is unrelated to Raft terms. A
+// Term is safe for concurrent use.
 type Term struct {
 	node         *quorumlock.Node
 	hold         *quorumlock.Hold
@@ -86,7 +87,7 @@ func (t *Term) Context(parent context.Context) (ctx context.Context, cancel cont
 	// context keeps endLocally from blocking on it.
 	intermediate, cancelIntermediate := context.WithCancelCause(parent)
 	ctx, cancelChild := holdctx.With(intermediate, t)
-	context.AfterFunc(ctx, func() { cancelIntermediate(context.Cause(ctx)) }) // holdctx.Outlast needs the cause
+	context.AfterFunc(ctx, func() { cancelIntermediate(context.Cause(ctx)) }) // Node.Shutdown reads the cause through holdctx.Outlast
 	t.mu.Lock()
 	if t.childCancels == nil {
 		t.childCancels = make(map[*context.CancelCauseFunc]struct{})

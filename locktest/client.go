@@ -18,8 +18,8 @@ type Client struct {
 	*quorumlock.Node
 
 	replicas []uint64
-	route    *lab.Route
-	clock    *lab.Clock
+	route    *lab.Route // the simulated network path to the replicas
+	clock    *lab.Clock // measures the client's leases
 }
 
 // Client connects a new client. Only the options that also exist in remote.Options apply, and none is required. The
@@ -85,8 +85,8 @@ func (c *Client) Heal() {
 	c.route.SetPaused(false)
 }
 
-// MoveClock is Cluster.MoveClock for the client's own leases.
+// MoveClock advances the clock that the client uses for its own leases: see Cluster.MoveClock.
 func (c *Client) MoveClock(d time.Duration) { moveClock(c.clock, d) }
 
-// ClockRate is Cluster.ClockRate for the client's own leases.
+// ClockRate sets the rate of the client's lease clock: see Cluster.ClockRate.
 func (c *Client) ClockRate(rate float64) { setRate(c.clock, rate) }

@@ -43,18 +43,18 @@ type Config struct {
 // A Cluster is a cluster of replicas in this process, numbered from 1. It is safe for
 // concurrent use.
 type Cluster struct {
-	network  *lab.Network
+	network  *lab.Network // simulated network between the replicas
 	machines map[uint64]*machine
 	dir      string
 
-	links       *lab.Links
+	links       *lab.Links    // simulated connections between clients (nodes without a replica) and replicas
 	clientCount atomic.Uint64 // number of clients ever created, for their default owner names
 
 	mu              sync.Mutex
 	clients         []*Client
-	clientsClosed   bool // set by Close; new clients are rejected
-	drop, duplicate float64
-	delay           time.Duration
+	clientsClosed   bool          // set by Close; new clients are rejected
+	drop, duplicate float64       // probabilities set by Drop and Duplicate
+	delay           time.Duration // maximum set by Delay
 	closeOnce       sync.Once
 	closed          chan struct{}
 	closeErr        error
@@ -183,7 +183,7 @@ func (c *Cluster) machine(replica uint64) *machine {
 	return m
 }
 
-// Leader waits until a quorum of replicas agrees on a leader, and returns its ID. With several groups
+// Leader waits until a quorum of replicas agrees on a leader, and returns its ID. With several Raft groups
 // (quorumlock.Options.Groups), it returns the leader of the first group. It returns an error matching ctx's error if
 // ctx ends first.
 func (c *Cluster) Leader(ctx context.Context) (uint64, error) {

@@ -9,8 +9,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 )
 
-// Partition lets replicas communicate only within their own group. Replicas that are not listed form one more group. It
-// replaces every earlier Partition, CutOneWay and Isolate.
+// Partition lets replicas communicate only within their own set of IDs. Replicas that are not listed form one more set.
+// Partition replaces every earlier Partition, CutOneWay and Isolate.
 func (c *Cluster) Partition(groups ...[]uint64) {
 	group := make(map[uint64]int)
 	for i, g := range groups {
@@ -63,8 +63,8 @@ func (c *Cluster) updateChaos(set func()) {
 }
 
 // Heal undoes all network faults, Pause, SlowDisk and ClockRate. Delayed messages still arrive, and slow syncs complete
-// immediately. It does not restart replicas, repair failed disks or set clocks back. It also heals all clients: see
-// Client.Heal.
+// immediately. It does not restart replicas, repair failed disks or set clocks back. It also heals all clients (nodes
+// without a replica): see Client.Heal.
 func (c *Cluster) Heal() {
 	c.mu.Lock()
 	c.drop, c.duplicate, c.delay = 0, 0, 0
@@ -151,9 +151,9 @@ func (c *Cluster) FailDisk(replica uint64) (dead <-chan struct{}) {
 }
 
 // MoveClock advances the clock that a replica uses for its own leases, as if its machine had been suspended for d. If d
-// exceeds the remaining lease, Err returns ErrLost for each of the replica's holds. Done channels and contexts follow
-// no later than when the next renewal is due. Other replicas are unaffected, and none is granted the lock earlier.
-// MoveClock panics if d is negative, since this clock is monotonic.
+// exceeds the remaining lease, Err returns ErrLost for each of the replica's holds. The holds' Done channels and
+// contexts end no later than when the next renewal is due. Other replicas are unaffected, and none is granted the lock
+// earlier. MoveClock panics if d is negative, since this clock is monotonic.
 func (c *Cluster) MoveClock(replica uint64, d time.Duration) { moveClock(c.machine(replica).clock, d) }
 
 func moveClock(clock *lab.Clock, d time.Duration) {

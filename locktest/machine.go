@@ -11,11 +11,11 @@ import (
 // A machine is the simulated hardware of one replica. It persists across the replica's restarts.
 type machine struct {
 	options   quorumlock.Options
-	configure func(*quorumlock.Options)
-	net       *lab.Network
-	links     *lab.Links
+	configure func(*quorumlock.Options) // Config.Options; may be nil
+	net       *lab.Network              // simulated network between the replicas
+	links     *lab.Links                // simulated connections of clients
 	disk      *lab.Disk
-	clock     *lab.Clock
+	clock     *lab.Clock // measures the replica's leases
 
 	lifecycleMu sync.Mutex // serializes start and stop
 

@@ -77,8 +77,8 @@ func (e *NoQuorumError) Unwrap() error { return errs.ErrNoQuorum }
 // of:
 //
 //   - ErrSessionExpired. It also matches ErrNoQuorum if renewals failed until this process's local lease ran out. For
-//     a fast-tier lock, the quorum is the one replica that granted it, and the error says whether that replica is
-//     unreachable.
+//     a fast-tier (unreplicated) lock, the replica that granted it stands in for the quorum, and the error says
+//     whether that replica is unreachable.
 //   - ErrSessionClosed, ErrMaxHold or ErrRevoked.
 //   - ErrClosed after the node was closed, or the error that stopped the node, such as ErrRemoved.
 type LostError struct {
@@ -109,17 +109,17 @@ func (e *RevokedError) Unwrap() error { return errs.ErrRevoked }
 // A HeldError reports the holders of a lock that was not granted. With errors.Is it matches ErrHeld, and also the
 // context's error if the context ended the wait.
 //
-// Errors for a lock with more than 64 holders may share Holders: copy it before sorting or changing it. On a client and
-// in the fast tier, Holders contains only the first 16.
+// Errors for a lock with more than 64 holders may share Holders: copy it before sorting or changing it. On a client (a
+// node without a replica) and in the fast tier, Holders contains only the first 16 holders.
 type HeldError struct {
 	Name    string     // name of the lock; with several names, the first that was not free
 	Mode    queue.Mode // mode of the holders; zero if there are none
 	Holders []Holder   // the holders as this replica last saw them
-	Limit   int        // total permits of a counted lock
-	Taken   int        // permits taken of a counted lock
+	Limit   int        // total permits of a counted lock (a semaphore)
+	Taken   int        // permits in use
 	Delayed bool       // a LockDelay keeps the lock from being granted
 	Ahead   int        // waiters before this call in the queue
-	ctxErr  error
+	ctxErr  error      // the context's error, if it ended the wait
 }
 
 func (e *HeldError) Error() string {
@@ -148,7 +148,7 @@ func (e *HeldError) Error() string {
 			b.WriteString(" and")
 		}
 		kind := ""
-		if sessions.IsClient(h.Replica) && !shard.IsFast(e.Name) { // in the fast tier, every process has a client number
+		if sessions.IsClient(h.Replica) && !shard.IsFast(e.Name) { // the fast tier gives replicas client numbers too
 			kind = "client, "
 		}
 		fmt.Fprintf(&b, " by %q (%ssession %s, token %s, since %s)", h.Owner, kind, h.Session, h.Token,
@@ -171,6 +171,7 @@ func (e *HeldError) Unwrap() []error {
 	return []error{errs.ErrHeld}
 }
 
+// HeldWithContext lets internal packages copy a HeldError and set its unexported ctxErr.
 func init() {
 	errs.HeldWithContext = func(held, ctxErr error) error {
 		ended := *held.(*HeldError)
@@ -181,11 +182,11 @@ func init() {
 
 // A ModeError reports that a name is in use in a conflicting mode. It matches ErrMode.
 type ModeError struct {
-	Name       string
+	Name       string     // name of the lock
 	Mode       queue.Mode // the mode in use
 	Limit      int        // the number of permits, if it is in use as a counted lock
 	AskedMode  queue.Mode // the mode the caller asked for
-	AskedLimit int
+	AskedLimit int        // the limit the caller asked for, if AskedMode is counted
 }
 
 func (e *ModeError) Error() string {
@@ -204,7 +205,7 @@ func (e *ModeError) Unwrap() error { return errs.ErrMode }
 
 // A QuotaError reports which of Options.Quotas an acquire would exceed. It matches ErrQuota.
 type QuotaError struct {
-	Quota Quota
+	Quota Quota  // the exceeded quota
 	Bound string // the exceeded bound: QuotaRate, QuotaHolds or QuotaWaiters
 	Names int    // number of names in the call that the quota applies to
 	// RetryAfter is the time until the rate limit allows the call, if no other call comes first. It is 0 if unknown:
@@ -213,20 +214,20 @@ type QuotaError struct {
 }
 
 func (e *QuotaError) Error() string {
-	var most int
-	var what string
+	var maxNames int
+	var limitText string
 	switch q := &e.Quota; e.Bound {
 	case QuotaRate:
-		most, what = limits.QuotaBurst(q.Rate, q.Burst), fmt.Sprintf("%v acquires a second", q.Rate)
+		maxNames, limitText = limits.QuotaBurst(q.Rate, q.Burst), fmt.Sprintf("%v acquires a second", q.Rate)
 	case QuotaHolds:
-		most, what = q.Holds, fmt.Sprintf("%d holds", q.Holds)
+		maxNames, limitText = q.Holds, fmt.Sprintf("%d holds", q.Holds)
 	case QuotaWaiters:
-		most, what = q.Waiters, fmt.Sprintf("%d waiters", q.Waiters)
+		maxNames, limitText = q.Waiters, fmt.Sprintf("%d waiters", q.Waiters)
 	}
-	text := fmt.Sprintf("%v: %s for %s", errs.ErrQuota, what, errs.QuotaScope(e.Quota.Prefix, e.Quota.PerSession))
+	text := fmt.Sprintf("%v: %s for %s", errs.ErrQuota, limitText, errs.QuotaScope(e.Quota.Prefix, e.Quota.PerSession))
 	switch {
-	case e.Names > most:
-		return fmt.Sprintf("%s: %d names in one call are never allowed, at most %d", text, e.Names, most)
+	case e.Names > maxNames:
+		return fmt.Sprintf("%s: %d names in one call are never allowed, at most %d", text, e.Names, maxNames)
 	case e.RetryAfter > 0:
 		return fmt.Sprintf("%s: allowed in %v", text, e.RetryAfter)
 	}
@@ -237,9 +238,9 @@ func (e *QuotaError) Error() string {
 func (e *QuotaError) Unwrap() error { return errs.ErrQuota }
 
 // A TickError reports that a scheduled run of a job could not be claimed because a clock is wrong, either in this
-// process or in the process that claimed the last tick. It matches ErrTickAhead.
+// process or in the process that claimed the last tick (run). It matches ErrTickAhead.
 type TickError struct {
-	Job     string
+	Job     string    // name of the job
 	Planned time.Time // scheduled time of the run
 	Now     time.Time // this process's wall clock
 	Last    JobInfo   // the last claimed tick if it is in the future; zero if Planned is in the future

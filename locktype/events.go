@@ -7,21 +7,21 @@ import (
 )
 
 // An Event is one change that a watch reports, or a part of its initial snapshot. The receiver may keep and modify it,
-// except for Slots, which all watchers on a node share.
+// except for Slots, which all watchers on a node share. A field whose comment names event kinds is set for those kinds.
 type Event struct {
 	Kind    EventKind
 	Name    string        // name of the lock
 	Session sessions.ID   // session of the hold or wait
-	Hold    uint64        // identifies the hold or wait within the session's process, as in Holder and Waiter
-	Owner   string        // owner of that session, if it still exists
+	Hold    uint64        // sequence number of the lock request within the session's process, as in Holder and Waiter
+	Owner   string        // display name of that session, if it still exists
 	Token   fencing.Token // fencing token of the hold
-	Mode    queue.Mode    // EventGranted
-	Slots   []int         // EventGranted: permit indexes of a counted lock
-	Limit   int           // EventResized
+	Mode    queue.Mode    // EventGranted: the mode of the hold
+	Slots   []int         // EventGranted: permit indexes of a counted lock (a semaphore)
+	Limit   int           // EventResized: the new number of permits
 	Value   string        // EventGranted, EventValue: the value that the holder publishes
-	Lingers bool          // EventGranted: as in Holder
+	Lingers bool          // EventGranted: the process may cache the lock after a release: see Linger
 	Cause   error         // EventLost, and EventLeft unless the waiter canceled: ErrSessionExpired, ErrMaxHold, ErrRevoked, ErrPermits, ...
-	Locks   []LockInfo    // EventSnapshot
+	Locks   []LockInfo    // EventSnapshot: some of the locks in use
 }
 
 // An EventKind is the kind of an Event.
@@ -39,9 +39,9 @@ const (
 	EventQueued                          // a caller joined the queue
 	EventLeft                            // a caller left the queue without the lock
 	EventDowngraded                      // an exclusive hold became a shared one
-	EventResized                         // the number of permits of a counted lock changed: Limit
-	EventValue                           // a holder published another value: Value
-	EventSettled                         // a hold has a new Token: it stopped lingering, or its process was resumed
+	EventResized                         // the number of permits of a counted lock changed: see Limit
+	EventValue                           // a holder published another value: see Value
+	EventSettled                         // a hold has a new Token: its process stopped caching it, or a restarted client resumed it
 )
 
 // String returns the kind's name in lower case.

@@ -14,8 +14,8 @@ type LockInfo struct {
 	Mode         queue.Mode // mode of the holders, or of the first waiter; zero if there is neither
 	Holders      []Holder   // in grant order
 	Waiters      []Waiter   // in queue order
-	Limit        int        // total permits of a counted lock
-	Taken        int        // permits taken of a counted lock
+	Limit        int        // total permits of a counted lock (a semaphore)
+	Taken        int        // permits in use
 	DelayedUntil time.Time  // end of the LockDelay that blocks grants, as seen by this replica; zero if there is none
 }
 
@@ -24,30 +24,30 @@ type LockInfo struct {
 // grant; the token of the current Hold may be larger.
 type Holder struct {
 	Session    sessions.ID
-	Hold       uint64 // identifies the hold, together with Session
-	Owner      string // empty if the session has ended and MinHold retains the hold
-	Replica    uint64 // replica ID or client number: see sessions.IsClient
+	Hold       uint64 // sequence number of the lock request; identifies the hold, together with Session
+	Owner      string // the session's display name; empty if the session has ended and MinHold retains the hold
+	Replica    uint64 // replica ID, or the number of a client (a process without a replica): see sessions.IsClient
 	Mode       queue.Mode
 	Token      fencing.Token
-	Value      string    // the value that the holder publishes
-	Slots      []int     // permit indexes of a counted lock, ascending
-	Names      []string  // all names of the hold, if there are several
-	AcquiredAt time.Time // wall clock time of the process whose call freed the lock
-	LeaseUntil time.Time // when the session may expire without a renewal, as seen by this replica; zero if unknown
-	MaxHold    time.Duration
-	HeldUntil  time.Time // when MaxHold ends the hold, as seen by this replica; zero without MaxHold or until the holder sees the grant
-	MinHold    time.Duration
-	Released   bool      // the holder released the lock, but MinHold retains it
-	KeptUntil  time.Time // when MinHold stops retaining a released hold, as seen by this replica; otherwise zero
-	LockDelay  time.Duration
-	Lingers    bool // the process may cache the idle lock until another caller requests it: see Linger
+	Value      string        // the value that the holder publishes
+	Slots      []int         // permit indexes of a counted lock, ascending
+	Names      []string      // all names of the hold, if there are several
+	AcquiredAt time.Time     // time of the grant, on the wall clock of the process whose call caused it
+	LeaseUntil time.Time     // when the session may expire without a renewal, as seen by this replica; zero if unknown
+	MaxHold    time.Duration // the MaxHold option: the longest time that the lock may be held
+	HeldUntil  time.Time     // when MaxHold ends the hold, as seen by this replica; zero without MaxHold or until the holder sees the grant
+	MinHold    time.Duration // the MinHold option: the shortest time from this grant to the next
+	Released   bool          // the holder released the lock, but MinHold retains it
+	KeptUntil  time.Time     // when MinHold stops retaining a released hold, as seen by this replica; otherwise zero
+	LockDelay  time.Duration // the LockDelay option: how long grants are blocked if the hold is lost
+	Lingers    bool          // the process may cache the idle lock until another caller requests it: see Linger
 }
 
 // A Waiter describes one request in the wait queue of a lock.
 type Waiter struct {
 	Session sessions.ID
-	Hold    uint64 // identifies the wait, together with Session; unchanged by the grant
-	Owner   string
+	Hold    uint64 // as in Holder; unchanged by the grant
+	Owner   string // the session's display name
 	Replica uint64 // as in Holder
 	Mode    queue.Mode
 	Permits int       // permits requested of a counted lock
@@ -56,17 +56,17 @@ type Waiter struct {
 	Since   time.Time // start of the wait on the waiter's wall clock; for display
 }
 
-// A SessionInfo describes a session.
+// A SessionInfo describes a session: a lease that owns locks.
 type SessionInfo struct {
 	ID         sessions.ID
-	Owner      string
-	Replica    uint64 // replica ID or client number: see sessions.IsClient
-	TTL        time.Duration
-	OpenedAt   time.Time // wall clock time of the session's process; for display
-	RenewedAt  time.Time // when this replica applied the process's last renewal; zero if unknown
-	LeaseUntil time.Time // when the session may expire without a renewal, as seen by this replica; zero if unknown
-	Holds      int       // number of names held
-	Waits      int       // number of names waited for
+	Owner      string        // display name
+	Replica    uint64        // as in Holder
+	TTL        time.Duration // how long the session lasts without a renewal
+	OpenedAt   time.Time     // wall clock time of the session's process; for display
+	RenewedAt  time.Time     // when this replica applied the process's last renewal; zero if unknown
+	LeaseUntil time.Time     // when the session may expire without a renewal, as seen by this replica; zero if unknown
+	Holds      int           // number of names held
+	Waits      int           // number of names waited for
 }
 
 // A ClientInfo describes a client: a process that has no replica and acquires locks through one. See package remote.
@@ -77,34 +77,34 @@ type ClientInfo struct {
 	LinkedAt  time.Time     // when it connected, as seen by this replica; zero if this replica started later
 	TTL       time.Duration // time without a renewal after which the client is removed
 	RenewedAt time.Time     // when this replica applied its last renewal; zero if unknown
-	Sessions  int
-	Holds     int // strict-tier names held; Node.Sessions also shows fast-tier names
-	Waits     int // number of names waited for
+	Sessions  int           // number of open sessions
+	Holds     int           // number of names held, except fast-tier names: Node.Sessions shows those too
+	Waits     int           // number of names waited for
 }
 
-// A SlotInfo describes a slot of the fast tier. The tier's names are partitioned into slots, and the replica that owns
-// a slot grants the locks in it.
+// A SlotInfo describes a slot of the fast tier, whose locks are not replicated. The tier's names are partitioned into
+// slots, and the replica that owns a slot grants the locks in it.
 type SlotInfo struct {
-	Slot  int
+	Slot  int       // index of the slot
 	Owner uint64    // replica ID; 0 if the slot is unused or its owner was lost
 	Since time.Time // wall clock time of the process whose call gave the owner the slot; zero without an owner
 	Names int       // names held or waited for, as reported by the owner
-	Holds int
-	Waits int
-	Err   error // why the owner did not report, or nil
+	Holds int       // holds, as reported by the owner
+	Waits int       // waiters, as reported by the owner
+	Err   error     // why the owner did not report, or nil
 }
 
 // A JobInfo describes the last claimed tick (scheduled run) of a job.
 type JobInfo struct {
 	Name      string
-	Tick      int64
-	Replica   uint64    // ID of the replica that claimed the tick, or a client number: see sessions.IsClient
+	Tick      int64     // number of the run; with Node.ClaimTime, its Unix time in milliseconds
+	Replica   uint64    // the process that claimed the tick, as in Holder
 	ClaimedAt time.Time // wall clock time of that process; for display
 }
 
 // Ahead returns how far the tick is after now, if the tick looks like a Unix time between the years 2001 and 2286 in
-// seconds, milliseconds, microseconds or nanoseconds. A job whose tick is far ahead cannot run until then: see
-// Admin.ForgetJob.
+// seconds, milliseconds, microseconds or nanoseconds. It returns 0 for any other tick, and for a tick in the past. A
+// job whose tick is far ahead cannot run until then: see Admin.ForgetJob.
 func (i JobInfo) Ahead(now time.Time) time.Duration {
 	var at time.Time
 	switch t := i.Tick; {
@@ -125,8 +125,8 @@ func (i JobInfo) Ahead(now time.Time) time.Duration {
 // An Audit records which operator acts on other callers' locks, and why. Both fields are required: 1 to MaxReasonLen
 // bytes of UTF-8 each, without zero bytes. They are delivered to the holder and have no other effect.
 type Audit struct {
-	By     string
-	Reason string
+	By     string // name of the operator
+	Reason string // why the operator acts
 }
 
 // A YieldRequest asks a holder to release its lock. Admin.RequestYield sends it.

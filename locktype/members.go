@@ -9,7 +9,7 @@ type Member struct {
 	Zone      string // its Options.Zone
 	Voting    bool   // whether it is a voter and counts toward the quorum
 	NonVoting bool   // its Options.NonVoting: it is never promoted to voter
-	MaxLevel  int    // highest feature level that it supported at the last handshake with this replica; 0 if unknown: see Status.Level
+	MaxLevel  int    // highest feature level (format version) that it supported at its last handshake with this replica, or 0 if unknown
 
 	// Deprecated: Use NonVoting. Only Node.Members sets it.
 	NoVote bool
@@ -17,7 +17,8 @@ type Member struct {
 	Leader bool
 }
 
-// A Step is a completed step in the replacement of a replica, by Admin.ReplaceReplica or by healing.
+// A Step is a completed step in the replacement of a replica, by Admin.ReplaceReplica or by healing (the automatic
+// replacement of a replica that lost its disk).
 type Step string
 
 // The steps of ReplaceReplica, in order.
@@ -42,7 +43,7 @@ type Replacement struct {
 // A MemberChange is a membership change that a replica has observed.
 type MemberChange struct {
 	At      time.Time // when this replica observed it
-	Replica uint64
-	Address string
-	Step    Step // StepAdded, StepRemoved or StepVotes
+	Replica uint64    // ID of the replica that the change concerns
+	Address string    // address of that replica
+	Step    Step      // StepAdded, StepRemoved or StepVotes
 }

@@ -20,7 +20,8 @@ type Quota struct {
 	// 1.
 	Burst int
 	// Holds is the maximum number of locks held at once. An acquire counts from the call until the cluster has freed
-	// the lock. A lingering lock (see Linger) therefore counts until this process gives it back, even while it is idle.
+	// the lock. A lock that this process caches (see Linger) therefore counts until this process gives it back, even
+	// while it is idle.
 	Holds int
 	// Waiters is the maximum number of acquires that wait at once. An acquire counts from the call until its response,
 	// which takes a few milliseconds even for a free lock. TryAcquire does not count.

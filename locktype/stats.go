@@ -12,36 +12,37 @@ type Stats struct {
 
 	Waits     Histogram // time from the call to the grant, for granted acquires; microseconds
 	Holds     Histogram // time from the grant until this replica saw the lock free again; microseconds
-	Batches   Histogram // commands in each log entry that carries calls
-	Proposals Histogram // time from proposing such an entry until this replica applied it; microseconds
+	Batches   Histogram // commands in each batch (a log entry that carries this process's calls)
+	Proposals Histogram // time from proposing a batch until this replica applied it; microseconds
 	Applies   Histogram // time to apply the entries that the Raft engine delivered together; microseconds
 	Syncs     Histogram // time from a write to this replica's log until it was durable; microseconds
 
-	LateRenewals  uint64 // times a session was in jeopardy; see Options.OnJeopardy
+	LateRenewals  uint64 // times a session was not renewed for half of its local lease; see Options.OnJeopardy
 	Expiries      uint64 // expired sessions of any process; with several groups, a session counts once per group
 	LeaderChanges uint64 // times this replica noticed a new leader, in any group
 
 	MemberChanges map[Step]uint64 // the kinds of changes listed in Status.MemberChanges, counted by step
 
-	Regrants uint64 // Grants that were served from a lingering (cached) lock, without a log entry
+	Regrants uint64 // Grants that were served without a log entry, from a lock that this process had cached: see Linger
 
-	// The fast tier counts toward Grants, Refusals, Lost, Busiest and these three fields, and no others.
+	// Locks of the fast tier (the unreplicated "fast/" names) count only toward Grants, Refusals, Lost, Busiest and the
+	// next three fields.
 	FastGrants uint64 // Grants of fast-tier names
 	FastLost   uint64 // lost holds of fast-tier names
-	SlotsOwned int    // gauge: fast-tier slots that this replica owns
+	SlotsOwned int    // gauge: slots (partitions of the fast tier) whose locks this replica grants
 
-	// Links counts the client connections (see package remote) to this replica. On a client, it counts the one
-	// connection to a replica.
+	// Links counts the links to this replica: the connections of clients (see package remote). On a client, it counts
+	// the one connection to a replica.
 	Links        int    // gauge
 	LinksBroken  uint64 // links that ended while the client had sessions
 	PassedOn     uint64 // client renewals that this replica forwarded to the log
 	LinkReceived uint64 // bytes received over links
 	LinkSent     uint64 // bytes sent over links
-	// Hosted counts the open lock-service sessions (used by clients in other languages) that were opened through this
-	// replica.
+	// Hosted counts the open sessions of the lock service, which serves clients in other languages. It includes only
+	// those that were opened through this replica.
 	Hosted int // gauge
 
-	Lingering int // gauge: locks that this process caches, in use or idle; see Linger
+	Lingering int // gauge: locks that this process caches, in use or idle
 
 	Unsent   int // gauge: acquires that this process has not sent yet
 	Waiting  int // gauge: acquires that wait in the queue
@@ -80,9 +81,9 @@ type Loss string
 const (
 	LossExpired Loss = "session_expired" // not renewed in time, or its process restarted
 	LossClosed  Loss = "session_closed"  // the session was closed while the lock was held
-	LossMaxHold Loss = "max_hold"
-	LossRevoked Loss = "revoked"
-	LossNode    Loss = "node" // this node was closed or has failed
+	LossMaxHold Loss = "max_hold"        // the hold reached its MaxHold
+	LossRevoked Loss = "revoked"         // an operator forced the hold or its session to end
+	LossNode    Loss = "node"            // this node was closed or has failed
 )
 
 // String returns the label.
@@ -93,7 +94,7 @@ func (l Loss) String() string { return string(l) }
 // are estimates.
 type NameCount struct {
 	Name        string
-	Calls, Over uint64
+	Calls, Over uint64 // the estimated count, and the most by which it may be too high
 }
 
 // A Histogram counts values in power-of-two buckets.

@@ -9,22 +9,22 @@ import (
 // A Status is one replica's local view of the cluster and of its own process. It is built without contacting other
 // replicas.
 type Status struct {
-	ReplicaID uint64            // replica ID or client number (see sessions.IsClient); 0 while an empty directory waits for an ID
+	ReplicaID uint64            // replica ID or client number (see sessions.IsClient); 0 while a replica with an empty directory waits for an ID
 	Epoch     uint64            // number of this incarnation of the replica's process
 	Ready     bool              // this replica can serve locks: see Node.Ready; false again at HealthNoMajority
 	Health    Health            // how close the cluster is to losing its quorum
 	Groups    []GroupStatus     // status of each Raft group, in order
 	Voters    map[uint64]string // addresses of the voting replicas
 	Sessions  int               // sessions of this process
-	Holds     int               // holds of this process that the cluster has not freed yet; a hold that spans groups counts in each
+	Holds     int               // holds of this process that the cluster has not freed yet; a hold that spans Raft groups counts in each
 	Waits     int               // pending acquires of this process, counted the same way
 	Warnings  []string          // conditions that need attention: missing voters, a zone whose loss would lose the quorum, ElectionTimeout differing between replicas, a job blocked by a clock that was ahead, CPU starvation, a slow disk, a rejected process of another cluster, a slow snapshot transfer
-	Level     int               // current feature level, as seen by this replica; a replica that does not support it stops
+	Level     int               // feature level (format version) in force, as seen by this replica; a replica that does not support it stops
 	MaxLevel  int               // the highest feature level that this version supports
 	Err       error             // why this node has failed or stopped, or nil
 	// Unreachable lists the replicas to which a connection failed within the last minute, with the error, such as a
-	// host that is down or a wrong certificate. It omits replicas that were not dialed in that time. It includes IDs
-	// that two processes use while the log has not yet recorded either of them.
+	// host that is down or a wrong certificate. It omits replicas that were not dialed in that time. It also lists a
+	// replica ID that two processes use, while the log has recorded neither of them.
 	Unreachable map[uint64]error
 	// Certificate is the expiry time of this replica's TLS certificate; zero without TLS.
 	Certificate time.Time
@@ -63,7 +63,7 @@ type GroupStatus struct {
 	Token   fencing.Token // last fencing token that the group granted, as seen by this replica
 	Waiting int           // total number of waiters
 	Grants  uint64        // locks that were granted to any process since this replica started
-	Queued  uint64        // requests of any process that had to wait since then
+	Queued  uint64        // lock requests of any process that had to wait, since this replica started
 	// Snapshot is the index of the newest snapshot on this replica's disk, or 0. A snapshot is taken about every
 	// 100,000 entries.
 	Snapshot   uint64
@@ -74,7 +74,7 @@ type GroupStatus struct {
 type Health struct {
 	Level     HealthLevel
 	Summary   string          // one sentence on which replicas are missing, and why
-	Since     time.Time       // since when the level has been no better than now; zero if healthy or unknown
+	Since     time.Time       // when the level was last better than it is now; zero if healthy or unknown
 	Voters    int             // number of voting replicas
 	Reachable int             // number of reachable voters
 	Spare     int             // number of further voters that can fail without losing the quorum

@@ -16,8 +16,8 @@ import (
 // values, and reports that the node is not a leader.
 type Collector struct {
 	node        *quorumlock.Node
-	numBusiest  int
-	labelByName bool
+	numBusiest  int  // how many of the most requested names are exported
+	labelByName bool // label those by name instead of by rank
 	groups      []groupMetric
 }
 
@@ -44,13 +44,13 @@ func New(node *quorumlock.Node, opts ...Option) *Collector {
 			o(c)
 		}
 	}
-	node.Stats()
+	node.Stats() // the first call starts the counting
 	return c
 }
 
 var _ prometheus.Collector = (*Collector)(nil)
 
-// Describe implements prometheus.Collector.
+// Describe sends the descriptor of each metric.
 func (c *Collector) Describe(out chan<- *prometheus.Desc) {
 	for _, m := range metrics {
 		out <- m.desc
@@ -66,7 +66,7 @@ func (c *Collector) Describe(out chan<- *prometheus.Desc) {
 	out <- c.busiestDesc()
 }
 
-// Collect implements prometheus.Collector. It reads only local state.
+// Collect sends the current value of each metric. It reads only local state.
 func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	current := sample{c.node.Stats(), c.node.Status()}
 	for _, m := range metrics {
@@ -192,6 +192,9 @@ var (
 // increment that creates a series.
 var stepLabels = map[quorumlock.Step]string{quorumlock.StepAdded: "added", quorumlock.StepRemoved: "removed", quorumlock.StepVotes: "has_vote"}
 
+// metrics lists the metrics without labels. Their help texts use these terms: the fast tier is the unreplicated "fast/"
+// locks, partitioned into slots; a session is in jeopardy when its renewal is overdue; the feature level is the format
+// version of the log; and the lock service serves clients in other languages.
 var metrics = []metric{
 	counter("grants_total", "Acquires of this process that were granted.", func(r *sample) uint64 { return r.Grants }),
 	counter("regrants_total", "Grants of locks that this process had cached: see Linger.", func(r *sample) uint64 { return r.Regrants }),
@@ -334,8 +337,8 @@ func sizeHistogram(name, help string, value func(*sample) *quorumlock.Histogram)
 	}}
 }
 
-// histogram converts h, whose bucket i has the bound 2^i, to a Prometheus histogram. It exports every step-th bucket
-// from index first, and scales the bounds and the sum by unit.
+// histogram converts h, whose bucket i has the bound 2^i, to a Prometheus histogram. It exports the buckets first,
+// first+step, first+2*step and so on, and scales the bounds and the sum by unit.
 func histogram(d *prometheus.Desc, h *quorumlock.Histogram, first, step int, unit float64) prometheus.Metric {
 	buckets := make(map[float64]uint64)
 	cumulative := uint64(0)

@@ -42,8 +42,8 @@ func parseReplicas(replicas []string, conf *tls.Config) (urls []*url.URL, err er
 	return urls, nil
 }
 
-// splitAddresses splits an entry that lists several addresses. A comma in a password or in the path of a URL is not a
-// separator.
+// splitAddresses splits an entry of Options.Replicas at commas and white space. A comma in a password or in the path of
+// a URL is not a separator.
 func splitAddresses(entry string) []string {
 	list, whole := typed.List(entry), strings.Trim(typed.Value(entry), ", \t\r\n")
 	_, rest, _ := strings.Cut(whole, "://")
@@ -62,7 +62,8 @@ func redactURL(u *url.URL) string {
 	return (&url.URL{Scheme: u.Scheme, Host: u.Host, Path: u.Path}).String()
 }
 
-// dialAddress returns the host:port to dial for u, given one of the IP addresses of u's host.
+// dialAddress returns the host:port to dial for u, given one of the IP addresses of u's host. If u has no port, its
+// scheme serves as the port's name.
 func dialAddress(u *url.URL, ip string) string {
 	return net.JoinHostPort(ip, cmp.Or(u.Port(), u.Scheme))
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 )
 
-// Options configure a client. Only Replicas is required. The fields after Identity are those of
-// quorumlock.Options, with the same defaults.
+// Options configure a client: a node that has no replica and takes locks through one. Only Replicas is required. The
+// fields after Identity are those of quorumlock.Options, with the same defaults.
 type Options struct {
 	// Replicas lists the URLs of servers that run the handler from NewHandler, such as "http://10.0.0.1:7100" or
 	// "https://locks.example.com/prefix". List as many as you can: the client needs one that responds. A single URL is
@@ -39,7 +39,7 @@ type Options struct {
 
 	// IdentityFile makes the client resumable: if its process exits without Shutdown, the next process with the same
 	// file takes over its locks, and quorumlock.Node.Resumed returns them. They get new fencing tokens, except that a
-	// shared hold keeps the token of its readers.
+	// shared hold keeps the token that it shares with the other holders.
 	//
 	// Connect creates the file if it does not exist, and records the cluster in a second file with the suffix
 	// ".cluster". Keep the file on a disk that outlives the process, and give each process its own. A trailing newline
@@ -64,9 +64,9 @@ type Options struct {
 // last failure. Invalid options return an error matching quorumlock.ErrOptions. If an address responds with 401 or 403
 // and no other address accepts the connection, the error matches quorumlock.ErrDenied.
 //
-// If the previous process with the same identity still held locks, Connect waits until that process can no longer
-// depend on them, which takes up to their TTL. It does not wait if that process called Detach. If ctx is done earlier,
-// the next attempt starts the wait over, and the locks are not granted to anyone else in the meantime.
+// If the previous process with the same identity still held locks, Connect waits until that process's lease on them has
+// run out, which takes up to their TTL. It does not wait if that process called Detach. If ctx is done earlier, the
+// next attempt starts the wait over, and the locks are not granted to anyone else in the meantime.
 func Connect(ctx context.Context, o Options) (*quorumlock.Node, error) {
 	urls, err := parseReplicas(o.Replicas, o.TLS)
 	if err != nil {
@@ -81,6 +81,7 @@ func Connect(ctx context.Context, o Options) (*quorumlock.Node, error) {
 	if err != nil {
 		return nil, err
 	}
+	// slotDialer opens the extra links to the replicas that grant "fast/" locks, each for its slots (partitions).
 	linkDialer, slotDialer := newDialer(urls, o.TLS, o.Token), newDialer(urls, o.TLS, o.Token)
 	node, err := id.connect(ctx, func(id *link.Identity) (*quorumlock.Node, error) {
 		linkDialer.rewind()

@@ -110,7 +110,7 @@ func (d *dialer) dial(ctx context.Context) (link.Stream, error) {
 	}
 	d.failures++
 	if errors.Is(err, quorumlock.ErrDenied) {
-		d.lastDenial, err = err, errors.New(err.Error())
+		d.lastDenial, err = err, errors.New(err.Error()) // same text, but does not match ErrDenied
 	}
 	if d.lastDenial != nil && d.failures >= len(d.urls)*d.maxHostAddrs {
 		return nil, d.lastDenial
@@ -156,6 +156,7 @@ func (d *dialer) upgrade(ctx context.Context) (link.Stream, error) {
 	return s, nil
 }
 
+// authenticate sets the Authorization header from the bearer token, or else from the credentials in the URL.
 func (d *dialer) authenticate(r *http.Request) error {
 	if d.token == nil {
 		setBasicAuth(r)
@@ -172,7 +173,8 @@ func (d *dialer) authenticate(r *http.Request) error {
 	return nil
 }
 
-// fetchToken calls Token in a goroutine that the node does not wait for, so that Token may close the node.
+// fetchToken returns the result of Options.Token. It calls Token in a goroutine that the node does not wait for, so
+// that Token may close the node.
 func (d *dialer) fetchToken(ctx context.Context) (string, error) {
 	var token string
 	done := make(chan error, 1)

@@ -19,11 +19,11 @@ type HandlerOptions struct {
 	// called concurrently, and may call the node. Default: everything is allowed.
 	Authorize func(ctx context.Context, a Access) error
 	// MaxClients limits the number of clients connected to this replica. Excess clients are sent to other replicas,
-	// starting with those of the client name (without certificates, the host) that has the most. The extra connections
-	// that a fast-tier client opens to other replicas do not count.
+	// starting with the largest group of clients that share a name (see Access.Client) or, without certificates, a
+	// host. The extra connections that a client opens to other replicas for "fast/" locks do not count.
 	//
-	// The same limit applies separately to the open lock-service sessions (those of processes in other languages) that
-	// were opened through this replica. One name or host gets at most half of those sessions. Default: 16384.
+	// The same limit applies separately to the sessions that were opened through this replica's lock service, which
+	// serves clients in other languages. One name or host gets at most half of the limit. Default: 16384.
 	MaxClients int
 	// Quotas limit what the clients with one name (without certificates, from one host) may acquire through this
 	// replica. A quota applies to those clients together, or to each client separately with PerSession. Once a
@@ -37,7 +37,7 @@ type Access struct {
 	// Client is the NAME in the URI quorumlock://CLUSTER/client/NAME of the client's certificate. It is empty if the
 	// server has not verified a certificate (see docs/OPERATIONS.md#tls), or if the certificate has no such URI.
 	Client string
-	Verb   Verb
+	Verb   Verb   // what the client wants to do
 	Name   string // the lock name, the prefix to list, or the job name
 }
 
@@ -49,7 +49,7 @@ const (
 	VerbAcquire  Verb = link.VerbAcquire  // acquire or try to acquire a lock; checked once for each name
 	VerbDescribe Verb = link.VerbDescribe // see who holds a lock and who waits for it
 	VerbList     Verb = link.VerbList     // list or watch the locks or jobs with the prefix Name; if Name is empty, also sessions, clients and members
-	VerbClaim    Verb = link.VerbClaim    // claim a tick of a job
+	VerbClaim    Verb = link.VerbClaim    // claim a tick (scheduled run) of a job
 	VerbManage   Verb = link.VerbManage   // ask the holders of a lock to yield it, change its number of permits, or forget a job
 )
 
@@ -87,7 +87,7 @@ type handler struct {
 	node    *quorumlock.Node
 	options HandlerOptions
 	mux     *http.ServeMux
-	memory  memoryLimit
+	memory  memoryLimit // bounds the memory of request bodies
 }
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {

@@ -24,7 +24,7 @@ const minIdentityLen = 16
 // holds.
 type identity struct {
 	link.Identity
-	// untrimmedSecret is the Secret that earlier releases derive from the same bytes, including any line ending. It is
+	// untrimmedSecret is the Secret that earlier versions derive from the same bytes, including any line ending. It is
 	// nil if it equals Secret.
 	untrimmedSecret []byte
 }
@@ -50,7 +50,8 @@ func (o *Options) loadIdentity() (*identity, error) {
 			id.Release()
 			return nil, fmt.Errorf("remote: IdentityFile: %w", err)
 		}
-		// Every release reads the whole file as the identity, so the cluster binding needs a separate file.
+		// Every version reads the whole file as the identity, so the record of which cluster the client belongs to
+		// needs a separate file.
 		clusterFile := o.IdentityFile + ".cluster"
 		if id.Cluster, err = os.ReadFile(clusterFile); err != nil && !errors.Is(err, os.ErrNotExist) {
 			id.Release()
@@ -104,7 +105,7 @@ func trimLineEnding(secret []byte) []byte {
 // connect calls open to create a client with the identity id, which may be nil.
 //
 // Only the cluster knows whether a line ending was added recently, or is part of an identity under which an earlier
-// release holds locks. So connect resumes the untrimmed identity first, and keeps that client if it holds any locks.
+// version holds locks. So connect resumes the untrimmed identity first, and keeps that client if it holds any locks.
 func (id *identity) connect(ctx context.Context, open func(*link.Identity) (*quorumlock.Node, error)) (node *quorumlock.Node, err error) {
 	if id == nil {
 		return open(nil)
@@ -170,9 +171,9 @@ var syncDir = func(dir string) error {
 	if runtime.GOOS == "windows" {
 		return nil
 	}
-	names, err := os.Open(dir)
+	f, err := os.Open(dir)
 	if err != nil {
 		return err
 	}
-	return errors.Join(names.Sync(), names.Close())
+	return errors.Join(f.Sync(), f.Close())
 }

@@ -18,13 +18,13 @@ import (
 	"github.com/quorumlock/quorumlock/remote/quorumlockv1/quorumlockv1connect"
 )
 
-// NewProxy returns a handler that forwards quorumlock.v1.LockService calls to replicas, whose URLs have the same form
-// as Options.Replicas. It gives callers a single address for the cluster. The proxy keeps no session state, so any
-// number of processes may run it.
+// NewProxy returns a handler that forwards the calls of quorumlock.v1.LockService (the RPC API for clients in other
+// languages) to replicas, whose URLs have the same form as Options.Replicas. It gives callers a single address for the
+// cluster. The proxy keeps no session state, so any number of processes may run it.
 //
 // A call fails over to another replica if its replica fails, stops responding or has no quorum, and later calls avoid
-// that replica until it recovers. Release and ClaimTick are sent only once. A Watch continues with KIND_MISSED and a
-// new snapshot. See docs/design/clients.md.
+// that replica until it recovers. Release and ClaimTick are not idempotent, and are sent only once. A Watch continues
+// with a KIND_MISSED message, which marks the gap, and a new snapshot of the locks. See docs/design/clients.md.
 //
 // Replicas see the proxy's certificate, not the caller's. They receive the caller's headers, but credentials in a URL
 // replace the caller's Authorization header. NewProxy does not modify conf.
@@ -40,9 +40,10 @@ func NewProxy(replicas []string, conf *tls.Config) (http.Handler, error) {
 	return guardWaits(&proxy{pool: newReplicaPool(urls, conf)}), nil
 }
 
+// A proxy is the handler behind NewProxy.
 type proxy struct {
 	pool   *replicaPool
-	memory memoryLimit
+	memory memoryLimit // bounds the memory of request bodies
 }
 
 // procedurePattern matches the paths that handler.mount serves. The proxy forwards no others, since a replica's server
@@ -54,7 +55,7 @@ var procedurePattern = regexp.MustCompile(`^/?(quorumlock\.v1\.LockService|grpc\
 type callPolicy struct {
 	retryable   bool // may be resent even if a replica may have received it
 	hedged      bool // may be resent while an earlier attempt is still in flight
-	probeFirst  bool // first waits for a replica that has just passed a probe
+	probeFirst  bool // is sent after a replica has passed a fresh health probe, or the wait for that has timed out
 	longLived   bool // may stay open for a long time
 	watch       bool // the response is a stream that can resume on another replica
 	passthrough bool // the request and response are streams, forwarded unbuffered

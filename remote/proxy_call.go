@@ -14,10 +14,10 @@ import (
 )
 
 const (
-	hedgeDelay      = 500 * time.Millisecond // wait before a hedged attempt; by default a renewal takes up to 125 ms plus a commit
+	hedgeDelay      = 500 * time.Millisecond // wait before a parallel attempt; by default a KeepAlive takes up to 125 ms plus a commit
 	retryWindow     = 3 * time.Second        // how long to retry after the first failure; outlasts an election by default
 	retryDelay      = 200 * time.Millisecond // wait after all replicas have failed
-	maxRetryWindows = 25                     // how many times a long-lived call may start retryWindow
+	maxRetryWindows = 25                     // how many retry windows a long-lived call (such as Acquire or Watch) gets
 )
 
 var errUnresponsive = errors.New("the replica does not respond to probes, but other replicas do")
@@ -27,7 +27,7 @@ type proxyCall struct {
 	pool *replicaPool
 	callPolicy
 	request  *http.Request
-	body     []byte    // buffered request body; nil for a passthrough call
+	body     []byte    // buffered request body; nil for a passthrough call, whose body is streamed
 	deadline time.Time // the caller's deadline; zero if there is none
 }
 
@@ -76,13 +76,13 @@ func (c *proxyCall) send() (*attempt, error) {
 // A failover holds the retry and hedging state of one proxyCall.send.
 type failover struct {
 	call       *proxyCall
-	probeRound uint64        // replicas that passed this probe round are preferred; 0 for none
+	probeRound uint64        // replicas that passed this round of health probes are preferred; 0 for none
 	nextTimer  *time.Timer   // fires when the next attempt is due
 	results    chan *attempt // receives each attempt when it has a response or an error
 	stopped    chan struct{} // closed when send returns
 
-	inflight      []*attempt
-	tried         []*upstream // upstreams tried since the last retryDelay
+	inflight      []*attempt  // attempts without a result, oldest first
+	tried         []*upstream // replica addresses tried since the last retryDelay
 	lastFailure   *attempt    // the failed attempt to report to the caller
 	retryDeadline time.Time   // end of the retry window; zero before the first failure
 	windows       int         // retry windows started so far
@@ -117,7 +117,7 @@ func (f *failover) startNext() bool {
 		case <-f.stopped:
 		}
 	}()
-	if c.hedged && len(f.inflight) <= size/2 { // any majority includes a working replica
+	if c.hedged && len(f.inflight) <= size/2 { // hedge up to a majority, which includes a working replica if there is a quorum
 		f.nextTimer.Reset(hedgeDelay)
 	}
 	return true
@@ -127,7 +127,7 @@ func (f *failover) startNext() bool {
 func (f *failover) handleResult(a *attempt) bool {
 	c, i := f.call, slices.Index(f.inflight, a)
 	if a.err == nil && !a.unavailable {
-		for _, overtaken := range f.inflight[:i] {
+		for _, overtaken := range f.inflight[:i] { // started earlier and still pending, so later calls avoid them
 			c.pool.demote(overtaken.upstream)
 		}
 		f.inflight = slices.Delete(f.inflight, i, i+1)

@@ -16,8 +16,8 @@ import (
 const (
 	// connTimeout bounds a dial, a TLS handshake, and the time to detect a dead connection.
 	connTimeout = 4 * time.Second
-	// maxStreamsPerConn is the number of long-lived calls that share a connection. HTTP/2 servers should allow at least
-	// 100 streams, but they count a canceled stream slightly longer than the proxy does.
+	// maxStreamsPerConn is the number of long-lived calls (such as Acquire and Watch) that share a connection. HTTP/2
+	// servers should allow at least 100 streams, but they count a canceled stream slightly longer than the proxy does.
 	maxStreamsPerConn = 64
 )
 
@@ -61,7 +61,7 @@ const (
 	stateUnresponsive                          // a probe got no timely response, so a call would hang
 )
 
-// A streamConn is a connection reserved for long-lived calls, such as Acquire and Watch.
+// A streamConn is a connection reserved for long-lived calls.
 type streamConn struct {
 	transport *http.Transport
 	calls     int // calls in flight
@@ -75,11 +75,11 @@ func newReplicaPool(urls []*url.URL, conf *tls.Config) *replicaPool {
 	return p
 }
 
-// addUpstreams ensures that the pool has an upstream for each of the given number of addresses of target.
-func (p *replicaPool) addUpstreams(target *url.URL, addresses int) {
+// addUpstreams ensures that the pool has numAddrs upstreams for target, one for each IP address of its host.
+func (p *replicaPool) addUpstreams(target *url.URL, numAddrs int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for i := range addresses {
+	for i := range numAddrs {
 		if !slices.ContainsFunc(p.upstreams, func(u *upstream) bool { return u.url == target && u.index == i }) {
 			u := &upstream{url: target, index: i, unresponsiveCh: make(chan struct{})}
 			u.shortCalls = p.newTransport(u)
@@ -122,7 +122,7 @@ func newHTTP2Transport(conf *tls.Config) *http.Transport {
 
 // pick returns a random upstream among the healthiest that are not in tried, or nil, along with the size of the pool.
 // If round is not 0, upstreams that passed that probe round or a later one rank highest. An unresponsive upstream is
-// picked only if all are unresponsive.
+// picked only if all are unresponsive. pick may start a probe round, which sends the caller's header.
 func (p *replicaPool) pick(header http.Header, tried []*upstream, round uint64) (best *upstream, size int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -13,14 +13,14 @@ import (
 )
 
 // The proxy probes replicas because no timeout can distinguish a call that is waiting for a lock from a frozen replica.
-// A probe is a KeepAlive for a session that does not exist. A replica responds with NOT_FOUND only after it has reached
-// a quorum, whereas a health check would pass until the replica notices that it is partitioned.
+// A probe is a KeepAlive (a session renewal) for a session that does not exist. A replica responds with NOT_FOUND only
+// after it has reached a quorum, whereas a health check would pass until the replica notices that it is partitioned.
 //
 // Only calls trigger probes, so an idle proxy has no background work and needs no Close method.
 const (
 	probeBody         = `{"session_id":"probe of a proxy"}`
-	probeInterval     = 250 * time.Millisecond // while a call is slow
-	slowProbeInterval = time.Second            // while long waits are open, or a replica is being avoided
+	probeInterval     = 250 * time.Millisecond // time between rounds while a call is slow
+	slowProbeInterval = time.Second            // the same while long-lived calls are open, or a replica is being avoided
 	probeGrace        = 500 * time.Millisecond // how far a replica's response may lag the fastest successful one
 )
 
@@ -48,8 +48,8 @@ func (p *replicaPool) maybeProbeLocked(header http.Header, maxAge time.Duration)
 	go p.runRound(p.round, p.upstreams, header)
 }
 
-// runRound probes all upstreams concurrently. It marks an upstream unresponsive only if another one has passed its
-// probe. While none passes, as during an election, a call has no better replica to move to.
+// runRound probes all upstreams (replica addresses) concurrently. It marks an upstream unresponsive only if another one
+// has passed its probe. While none passes, as during an election, a call has no better replica to move to.
 func (p *replicaPool) runRound(round uint64, all []*upstream, header http.Header) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*connTimeout)
 	defer cancel()

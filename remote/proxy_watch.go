@@ -11,9 +11,10 @@ import (
 	"github.com/quorumlock/quorumlock/remote/quorumlockv1"
 )
 
-// A watchRelay is the response body of a proxied Watch, which survives the failure of its replica. It forwards only
-// whole messages, so it can continue with the stream of another replica. It inserts KIND_MISSED between the two streams
-// to tell the caller that a new snapshot follows.
+// A watchRelay is the response body of a proxied Watch (a stream of lock events), and survives the failure of its
+// replica. It forwards only whole messages, so it can continue with the stream of another replica. It inserts
+// KIND_MISSED between the two streams to tell the caller that events were missed and a new snapshot of the locks
+// follows.
 type watchRelay struct {
 	call   *proxyCall
 	source *attempt       // attempt whose stream is being forwarded; nil once the stream has ended
@@ -21,6 +22,7 @@ type watchRelay struct {
 	unread []byte         // bytes that Read has yet to return
 }
 
+// newWatchRelay returns a response whose body relays the stream of source, starting with its first message.
 func newWatchRelay(c *proxyCall, source *attempt) *http.Response {
 	// With an unknown length, httputil.ReverseProxy flushes after each write.
 	out := &http.Response{StatusCode: http.StatusOK, Header: source.resp.Header.Clone(), ContentLength: -1}

@@ -22,9 +22,9 @@ type envelope []byte
 const (
 	envelopeHeaderLen = 5 // flags and length
 
-	flagCompressed = 0x01
-	flagConnectEnd = 0x02
-	flagWebTrailer = 0x80
+	flagCompressed = 0x01 // the message is compressed
+	flagConnectEnd = 0x02 // Connect: the envelope ends the stream
+	flagWebTrailer = 0x80 // gRPC-Web: the envelope carries the trailers
 )
 
 func newEnvelope(flags byte, message []byte) envelope {
@@ -49,6 +49,7 @@ func (e envelope) isEndOfStream() bool {
 	return len(e) >= envelopeHeaderLen && e[0]&(flagConnectEnd|flagWebTrailer) != 0
 }
 
+// webUnavailable matches gRPC-Web trailers with status 14, UNAVAILABLE.
 var webUnavailable = regexp.MustCompile(`(?im)^grpc-status: *14\r?$`)
 
 // isUnavailable reports whether an end-of-stream envelope has the status UNAVAILABLE.
@@ -101,7 +102,7 @@ var grpcUnits = map[byte]time.Duration{'H': time.Hour, 'M': time.Minute, 'S': ti
 // parseTimeout returns the caller's timeout from the request header. It returns false if the timeout is missing,
 // invalid, or too long for setTimeout. The header is then forwarded unchanged.
 func parseTimeout(h http.Header) (time.Duration, bool) {
-	const maxTimeout = 24 * time.Hour // gRPC allows eight digits
+	const maxTimeout = 24 * time.Hour // setTimeout writes milliseconds, and gRPC allows eight digits
 	digits, unit := h.Get(connectTimeout), time.Millisecond
 	if t := h.Get(grpcTimeout); t != "" {
 		digits, unit = t[:len(t)-1], grpcUnits[t[len(t)-1]]

@@ -11,15 +11,16 @@ import (
 	"github.com/quorumlock/quorumlock/remote/quorumlockv1"
 )
 
-// A quorumInterceptor fails lock-service calls and streams with UNAVAILABLE as soon as the replica knows that it has
-// lost quorum. This leaves callers time to try another replica.
+// A quorumInterceptor fails the calls and streams of the lock service (the RPC API for clients in other languages) with
+// UNAVAILABLE as soon as the replica knows that it has lost quorum. This leaves callers time to try another replica.
 type quorumInterceptor struct{ node *quorumlock.Node }
 
 func (q quorumInterceptor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 	return func(ctx context.Context, r connect.AnyRequest) (resp connect.AnyResponse, err error) {
 		err = q.callWithQuorum(ctx, func(quorumCtx context.Context) (err error) {
-			// ClaimTick is not canceled. Once in the log, it may take effect even if the call fails, and a retry would
-			// then report the tick as already claimed, so the job would not run.
+			// ClaimTick, which claims one run (tick) of a scheduled job, is not canceled. Once in the log, it may take
+			// effect even if the call fails, and a retry would then report the tick as already claimed, so the job
+			// would not run.
 			if _, isClaimTick := r.Any().(*quorumlockv1.ClaimTickRequest); !isClaimTick {
 				ctx = quorumCtx
 			}

@@ -22,8 +22,8 @@ import (
 
 //go:generate npx -y @bufbuild/buf@1.76.0 generate proto --template proto/buf.gen.yaml
 
-// mount registers quorumlock.v1.LockService, the RPC API for clients in other languages, along with the gRPC health and
-// reflection services.
+// mount registers the lock service (quorumlock.v1.LockService), the RPC API for clients in other languages, along with
+// the gRPC health and reflection services.
 func (h *handler) mount(mux *http.ServeMux) {
 	handle := func(path string, next http.Handler) { mux.Handle(path, checkHTTP(next)) }
 	path, service := quorumlockv1connect.NewLockServiceHandler(&service{node: h.node},
@@ -54,8 +54,8 @@ func (h *handler) withCaller(service http.Handler) http.Handler {
 
 type callerKey struct{}
 
-// defaultTimeout is long enough, with the default options, for an election and for the failover of a fast-tier slot's
-// owner.
+// defaultTimeout is long enough, with the default options, for an election and for the failover of a replica that
+// grants locks of the fast tier (the unreplicated "fast/" names).
 const defaultTimeout = 15 * time.Second
 
 // withDeadline adds a deadline to a call that has none. Without a quorum, such a call would otherwise block
@@ -94,8 +94,8 @@ func (h healthChecker) Check(_ context.Context, r *grpchealth.CheckRequest) (*gr
 // service implements quorumlock.v1.LockService.
 type service struct{ node *quorumlock.Node }
 
-// authorize checks that the caller may apply verb to name, and returns the interface to the caller's lock-service
-// sessions. An empty verb skips the check.
+// authorize checks that the caller may apply verb to name, and returns the interface to the caller's sessions. An empty
+// verb skips the check.
 func (s *service) authorize(ctx context.Context, verb Verb, name string) (link.NumberedHosting, error) {
 	caller := ctx.Value(callerKey{}).(*link.Caller)
 	if verb != "" {
@@ -106,6 +106,8 @@ func (s *service) authorize(ctx context.Context, verb Verb, name string) (link.N
 	return link.HostNumbered(s.node, caller), nil
 }
 
+// OpenSession opens a session. In a numbered session, the caller numbers each claim (lock request), so that a repeated
+// call can be told from a new one.
 func (s *service) OpenSession(ctx context.Context, r *quorumlockv1.OpenSessionRequest) (*quorumlockv1.OpenSessionResponse, error) {
 	h, err := s.authorize(ctx, VerbConnect, "")
 	if err != nil {
@@ -119,6 +121,7 @@ func (s *service) OpenSession(ctx context.Context, r *quorumlockv1.OpenSessionRe
 	return &quorumlockv1.OpenSessionResponse{SessionId: id, LeaseMs: toMillis(lease), Numbered: r.Numbered}, toConnectError(err)
 }
 
+// KeepAlive renews a session. For a numbered session, it also reports the holds that were released by force.
 func (s *service) KeepAlive(ctx context.Context, r *quorumlockv1.KeepAliveRequest) (*quorumlockv1.KeepAliveResponse, error) {
 	h, err := s.authorize(ctx, "", "")
 	if err != nil {
@@ -140,6 +143,7 @@ func (s *service) CloseSession(ctx context.Context, r *quorumlockv1.CloseSession
 	return &quorumlockv1.CloseSessionResponse{}, toConnectError(h.Close(ctx, r.SessionId))
 }
 
+// Acquire requests a lock. A lock that stays held by others is not an error: the response has Granted unset.
 func (s *service) Acquire(ctx context.Context, r *quorumlockv1.AcquireRequest) (*quorumlockv1.AcquireResponse, error) {
 	h, err := s.authorize(ctx, VerbAcquire, r.Name)
 	if err != nil {
@@ -167,7 +171,7 @@ func (s *service) Acquire(ctx context.Context, r *quorumlockv1.AcquireRequest) (
 }
 
 // checkMode returns an error if the request's mode is unknown, or conflicts with its limit or permits. For
-// compatibility, a request without a claim (lock request) number may omit the mode of a counted lock.
+// compatibility, a request without a claim number may omit the mode of a counted lock (a semaphore).
 func checkMode(r *quorumlockv1.AcquireRequest) error {
 	counted := r.Mode == quorumlockv1.Mode_MODE_COUNTED
 	switch {
@@ -247,6 +251,7 @@ func (s *service) Watch(ctx context.Context, r *quorumlockv1.WatchRequest, out *
 	return nil
 }
 
+// ClaimTick claims one run of a scheduled job, identified by its planned time or its number (tick).
 func (s *service) ClaimTick(ctx context.Context, r *quorumlockv1.ClaimTickRequest) (*quorumlockv1.ClaimTickResponse, error) {
 	if _, err := s.authorize(ctx, VerbClaim, r.Job); err != nil {
 		return nil, err
@@ -269,9 +274,9 @@ func fromMillis(ms uint32) time.Duration { return time.Duration(ms) * time.Milli
 // toMillis rounds down, so that a lease is never reported as longer than it is.
 func toMillis(d time.Duration) uint32 { return uint32(d / time.Millisecond) }
 
-func toUint32s(slots []int) (all []uint32) {
-	for _, slot := range slots {
-		all = append(all, uint32(slot))
+func toUint32s(values []int) (all []uint32) {
+	for _, v := range values {
+		all = append(all, uint32(v))
 	}
 	return all
 }
@@ -322,7 +327,7 @@ func newConnectError(code connect.Code, reason quorumlockv1.Failure_Reason, err 
 	e := connect.NewError(code, truncateError(err))
 	f := &quorumlockv1.Failure{Reason: reason}
 	if q := new(quorumlock.QuotaError); errors.As(err, &q) {
-		f.RetryAfterMs = toMillis(q.RetryAfter + time.Millisecond)
+		f.RetryAfterMs = toMillis(q.RetryAfter + time.Millisecond) // toMillis rounds down, and an early retry would fail
 	}
 	if detail, err := connect.NewErrorDetail(f); err == nil {
 		e.AddDetail(detail)

@@ -24,12 +24,12 @@ const minProgress = 4 << 10
 type requestBody struct {
 	io.ReadCloser
 	control *http.ResponseController
-	timeout time.Duration
+	timeout time.Duration // time allowed for each minProgress bytes
 
-	mu       sync.Mutex // the proxy may still be reading a stream when its handler returns
-	memory   reservation
+	mu       sync.Mutex       // the proxy may still be reading a stream when its handler returns
+	memory   reservation      // this request's share of the handler's memory limit
 	progress int              // bytes read since the deadline was last set
-	stream   *envelopeScanner // nil unless the caller may pause between messages
+	scanner  *envelopeScanner // finds message boundaries; nil unless the caller may pause between messages
 	idle     bool             // no read deadline is set
 	finished bool             // finish has been called
 }
@@ -47,14 +47,15 @@ func limitBody(w http.ResponseWriter, r *http.Request, memory *memoryLimit) (_ *
 		b.timeout = s.ReadTimeout
 	}
 	if r.ProtoMajor > 1 && isReflection(r.URL.Path) {
-		b.stream = new(envelopeScanner)
+		b.scanner = new(envelopeScanner)
 	}
-	b.setDeadline(b.stream != nil)
+	b.setDeadline(b.scanner != nil)
 	limited := *r
 	limited.Body = b
 	return &limited, b.finish
 }
 
+// setDeadline restarts the read timeout, or clears the deadline if idle is set.
 func (b *requestBody) setDeadline(idle bool) {
 	var deadline time.Time
 	if !idle {
@@ -79,13 +80,14 @@ func (b *requestBody) Read(p []byte) (int, error) {
 		return 0, err
 	}
 	b.progress += n
-	idle := err == io.EOF || b.stream != nil && b.stream.scan(p[:n])
+	idle := err == io.EOF || b.scanner != nil && b.scanner.scan(p[:n])
 	if idle != b.idle || !idle && b.progress >= minProgress {
 		b.setDeadline(idle)
 	}
 	return n, err
 }
 
+// finish releases the reserved memory, and stops Read from using the ResponseWriter.
 func (b *requestBody) finish() {
 	b.mu.Lock()
 	defer b.mu.Unlock()

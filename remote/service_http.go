@@ -37,8 +37,8 @@ var routes = func() map[string]route {
 	methods := quorumlockv1.File_quorumlock_v1_lock_proto.Services().ByName("LockService").Methods()
 	for i := range methods.Len() {
 		m := methods.Get(i)
-		reads := m.Options().(*descriptorpb.MethodOptions).GetIdempotencyLevel() == descriptorpb.MethodOptions_NO_SIDE_EFFECTS
-		all["/"+quorumlockv1connect.LockServiceName+"/"+string(m.Name())] = route{stream: m.IsStreamingServer(), allowGet: reads && !m.IsStreamingServer()}
+		readOnly := m.Options().(*descriptorpb.MethodOptions).GetIdempotencyLevel() == descriptorpb.MethodOptions_NO_SIDE_EFFECTS
+		all["/"+quorumlockv1connect.LockServiceName+"/"+string(m.Name())] = route{stream: m.IsStreamingServer(), allowGet: readOnly && !m.IsStreamingServer()}
 	}
 	return all
 }()
@@ -51,7 +51,7 @@ func isReflection(path string) bool { return strings.HasSuffix(path, "/ServerRef
 func checkHTTP(next http.Handler) http.Handler {
 	return http.MaxBytesHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		route, known := routes[r.URL.Path]
-		truncateSettings(r.Header, quotedHeaders)
+		truncateSettings(r.Header, quotedHeaders) // connect would quote an overlong value in its error
 		ok := true
 		switch {
 		case !known: // next responds with 404
@@ -73,6 +73,7 @@ func checkHTTP(next http.Handler) http.Handler {
 	}), maxBody)
 }
 
+// usage returns advice on how to call the method, for error messages.
 func (rt route) usage() string {
 	if rt.stream {
 		return `POST with "Content-Type: application/connect+json": this call is a stream, in which a zero byte and a 4-byte big-endian length precede each message`
@@ -97,16 +98,16 @@ func (rt route) checkPost(w http.ResponseWriter, r *http.Request) bool {
 		w.Header().Set("X-Accel-Buffering", "no") // otherwise nginx delays events until its buffer is full
 	}
 	sent := r.Header.Get("Content-Type")
-	kind, parameters, _ := strings.Cut(strings.ToLower(sent), ";")
-	if kind = strings.TrimSpace(kind); !slices.Contains(accepted, kind) {
+	mediaType, parameters, _ := strings.Cut(strings.ToLower(sent), ";")
+	if mediaType = strings.TrimSpace(mediaType); !slices.Contains(accepted, mediaType) {
 		w.Header().Set("Accept-Post", strings.Join(accepted, ", "))
 		return rejectRequest(w, http.StatusUnsupportedMediaType, "Content-Type %.80q: %s", sent, rt.usage())
 	}
 	// The response gets this type too. A body that is not UTF-8, and has no byte-order mark, fails to decode.
-	if strings.HasSuffix(kind, "json") && strings.Contains(parameters, "charset") {
-		kind += charsetUTF8
+	if strings.HasSuffix(mediaType, "json") && strings.Contains(parameters, "charset") {
+		mediaType += charsetUTF8
 	}
-	r.Header.Set("Content-Type", kind)
+	r.Header.Set("Content-Type", mediaType)
 	return true
 }
 

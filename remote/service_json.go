@@ -16,7 +16,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/typed"
 )
 
-// A jsonCodec is the JSON codec of the lock service. Its value is the name under which it is registered.
+// A jsonCodec is the JSON codec of the lock service, which serves clients in other languages. Its value is the name
+// under which it is registered.
 type jsonCodec string
 
 func (c jsonCodec) Name() string { return string(c) }
@@ -73,15 +74,15 @@ func checkDiscarded(object []byte, request protoreflect.Message) error {
 }
 
 // isFieldSet reports whether the request sets field, in which case a similar unknown key is not a mistake. Some
-// serializers write every zero value, so a zero counts as unset where a misreading would do harm: token 0 releases any
-// hold, and tick 0 runs a job only once.
+// serializers write every zero value, so a zero counts as unset where a misreading would do harm: a Release with
+// fencing token 0 releases any hold, and a job whose tick (run number) is always 0 runs only once.
 func isFieldSet(request protoreflect.Message, field protoreflect.FieldDescriptor, sent bool) bool {
 	switch field.Name() {
 	case "token":
 		return request.Has(field)
 	case "planned", "tick":
-		when := request.WhichOneof(field.ContainingOneof())
-		return when != nil && (when.Name() == "planned" || request.Get(when).Int() != 0)
+		chosen := request.WhichOneof(field.ContainingOneof())
+		return chosen != nil && (chosen.Name() == "planned" || request.Get(chosen).Int() != 0)
 	}
 	return sent
 }

@@ -19,9 +19,9 @@ const (
 	// maxBody bounds the bytes read from any request body. Without it, connect would read an oversized message to the
 	// end just to report its size.
 	maxBody = 2 * maxRequest
-	// smallRequest is the number of bytes that a request may use without a reservation. The longest name and value fit,
-	// even if JSON escapes every byte, so large requests cannot starve renewals and releases. It is about the memory
-	// that a connection costs anyway.
+	// smallRequest is the number of bytes that a request may use without counting against maxReserved. A request with
+	// the longest lock name and value fits, even if JSON escapes every byte, so large requests cannot starve session
+	// renewals and lock releases. It is about the memory that a connection costs anyway.
 	smallRequest = 16 << 10
 	// maxReserved bounds the total bytes that all requests of a handler may reserve beyond smallRequest.
 	maxReserved = 4 * maxRequest

@@ -12,8 +12,8 @@ import (
 )
 
 // maxLocksBytes bounds the encoded size of the locks in one message. gRPC clients reject messages over 4 MiB by
-// default. The margin leaves space for the other fields of the message, and for those of a lock whose claims (holders
-// and waiters) use the whole budget.
+// default. The margin leaves space for the other fields of the message, and for the name and other fields of a lock
+// whose holders and waiters (each a Claim message) use the whole budget.
 const maxLocksBytes = 4<<20 - 2*quorumlock.MaxNameLen
 
 // A sizeBudget is the number of bytes left in a message.
@@ -41,7 +41,8 @@ func locksToProto(infos []quorumlock.LockInfo) (locks []*quorumlockv1.Lock, rest
 }
 
 // lockToProto converts a lock, with as many holders and waiters as fit in one message. It adds holders and waiters
-// alternately, so that a caller that ignores the omitted counts never wrongly sees an empty list of either.
+// alternately, so that truncation empties neither list, which would mislead a caller that ignores OmittedHolders and
+// OmittedWaiters.
 func lockToProto(info *quorumlock.LockInfo) *quorumlockv1.Lock {
 	l := &quorumlockv1.Lock{Name: info.Name, Mode: quorumlockv1.Mode(info.Mode), Limit: uint32(info.Limit)}
 	remaining, now := sizeBudget(maxLocksBytes), time.Now()

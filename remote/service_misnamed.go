@@ -11,9 +11,9 @@ import (
 	"github.com/quorumlock/quorumlock"
 )
 
-// mistakenNames maps each request field to the names that callers mistakenly use for it, in lower case and without
-// separators or units. A request that has one of these instead of the real field is rejected. The list therefore omits
-// words that callers are likely to send for their own purposes, such as "id" or "metadata".
+// mistakenNames maps each field of the RPC requests to the names that callers mistakenly use for it, in lower case and
+// without separators or units. A request that has one of these instead of the real field is rejected. The list
+// therefore omits words that callers are likely to send for their own purposes, such as "id" or "metadata".
 var mistakenNames = map[protoreflect.Name][]string{
 	"after":         {"after", "aftername", "startafter", "cursor", "pagetoken"},
 	"client":        {"client", "clientname", "clientid", "owner"},

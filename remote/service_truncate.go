@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// maxErrorLen bounds the length of an error message, which may quote the request. Messages that quote valid names
-	// and owners are shorter than this.
+	// maxErrorLen bounds the length of an error message, which may quote the request. Messages that quote valid lock
+	// names and owner names are shorter than this.
 	maxErrorLen = 4 << 10
 	// maxSettingLen exceeds the length of any valid timeout, compression name or protocol version.
 	maxSettingLen = 64
@@ -30,8 +30,8 @@ func truncateError(err error) error {
 	return fmt.Errorf("%s... (%d bytes omitted) ...%s", head, len(text)-len(head)-len(tail), tail)
 }
 
-// quotedHeaders and quotedParameters list the headers and query parameters whose invalid values connect quotes in full
-// in its errors, before any interceptor runs.
+// quotedHeaders and quotedParameters list the headers and query parameters whose invalid values the connect library
+// quotes in full in its errors, before any interceptor runs.
 var (
 	quotedHeaders    = []string{connectTimeout, grpcTimeout, "Connect-Protocol-Version", "Content-Encoding", "Connect-Content-Encoding", "Grpc-Encoding"}
 	quotedParameters = []string{"connect", "compression"}

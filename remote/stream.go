@@ -16,7 +16,7 @@ const (
 	linkPath     = "/quorumlock.v1.Link"
 	linkProtocol = "quorumlock.v1"
 	// maxRequest bounds the size of a frame from a client, and maxResponse the size of a frame from a replica. The
-	// latter is large because a client snapshot contains every lock that the client holds.
+	// latter is large because one frame may list every lock that the client holds.
 	maxRequest  = 4 << 20
 	maxResponse = 1 << 30
 	// readBufferSize is small because a replica has thousands of links. Most frames are shorter than this.
@@ -26,9 +26,9 @@ const (
 // A stream is one end of a link. It implements link.Stream.
 type stream struct {
 	conn     io.Writer
-	socket   io.Closer
+	socket   io.Closer // the connection underneath TLS: see rawConn
 	r        *bufio.Reader
-	maxFrame uint32
+	maxFrame uint32  // size of the largest frame that Receive accepts
 	header   [4]byte // length prefix of the frame being read
 	writeBuf []byte  // reused by Send for small frames
 }
@@ -70,14 +70,14 @@ func (s *stream) Receive() ([]byte, error) {
 // a large allocation.
 func appendFull(b []byte, r io.Reader, n int) ([]byte, error) {
 	for n > 0 {
-		have, step := len(b), min(n, max(3*len(b), 64<<10))
-		b = slices.Grow(b, step)[:have+step]
-		if _, err := io.ReadFull(r, b[have:]); err == io.EOF {
+		oldLen, chunk := len(b), min(n, max(3*len(b), 64<<10))
+		b = slices.Grow(b, chunk)[:oldLen+chunk]
+		if _, err := io.ReadFull(r, b[oldLen:]); err == io.EOF {
 			return nil, io.ErrUnexpectedEOF
 		} else if err != nil {
 			return nil, err
 		}
-		n -= step
+		n -= chunk
 	}
 	return b, nil
 }

@@ -18,12 +18,12 @@ const (
 )
 
 // A waitGuard is middleware that keeps long-lived calls, such as Acquire and Watch, from taking every stream of an
-// HTTP/2 connection. A gRPC channel has one connection and queues excess calls, so its renewals and releases would
-// starve behind its waiting calls.
+// HTTP/2 connection. A gRPC channel has one connection and queues excess calls, so its session renewals and lock
+// releases would starve behind its waiting calls.
 //
-// Long-lived calls may use four fifths of the streams. If another one gets no permit within admissionTimeout, the guard
-// drains the connection with GOAWAY: calls in flight continue, and the client opens a new connection for new calls. No
-// call is rejected.
+// Long-lived calls may use four fifths of the streams, which leaves the rest for short calls. If a further long-lived
+// call gets no permit within admissionTimeout, the guard drains the connection with GOAWAY: calls in flight continue,
+// and the client opens a new connection for new calls. No call is rejected.
 type waitGuard struct {
 	next http.Handler
 
@@ -86,6 +86,7 @@ func (g *waitGuard) trackConn(r *http.Request) (conn *guardedConn, untrack func(
 	}
 }
 
+// maxStreams returns the server's limit on concurrent streams per connection.
 func maxStreams(r *http.Request) int {
 	if s, ok := r.Context().Value(http.ServerContextKey).(*http.Server); ok && s.HTTP2 != nil && s.HTTP2.MaxConcurrentStreams > 0 {
 		return s.HTTP2.MaxConcurrentStreams

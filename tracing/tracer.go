@@ -33,8 +33,8 @@ const (
 // An Option changes a default of New.
 type Option func(*tracer)
 
-// OmitHolds omits the spans of holds. Use it if holds last for days, since a span appears
-// only once it has ended.
+// OmitHolds omits the spans of holds, which last from the grant of a lock to its release or loss. Use it if holds last
+// for days, since a span appears only once it has ended.
 func OmitHolds() Option {
 	return func(t *tracer) { t.traceHolds = false }
 }
@@ -59,7 +59,7 @@ type tracer struct {
 	traceHolds bool
 }
 
-// AcquireStart implements quorumlock.Tracer.
+// AcquireStart starts the span of an acquire.
 func (t *tracer) AcquireStart(ctx context.Context, a quorumlock.AcquireStart) context.Context {
 	ctx, span := t.spans.Start(ctx, "quorumlock acquire")
 	if span.IsRecording() {
@@ -68,7 +68,8 @@ func (t *tracer) AcquireStart(ctx context.Context, a quorumlock.AcquireStart) co
 	return ctx
 }
 
-// AcquireEnd implements quorumlock.Tracer.
+// AcquireEnd records the outcome and ends the span of an acquire. After a grant it starts the span of the hold, unless
+// OmitHolds is set.
 func (t *tracer) AcquireEnd(ctx context.Context, a quorumlock.AcquireEnd) {
 	span := trace.SpanFromContext(ctx)
 	defer span.End()
@@ -92,7 +93,7 @@ func (t *tracer) AcquireEnd(ctx context.Context, a quorumlock.AcquireEnd) {
 
 func holdAttributes(h *quorumlock.Hold) []attribute.KeyValue {
 	kvs := []attribute.KeyValue{attribute.String(keySession, h.Session().ID().String())}
-	if t := h.Token(); !t.IsZero() { // a hold that spans several groups has no single token
+	if t := h.Token(); !t.IsZero() { // a hold that spans several Raft groups has no single fencing token
 		kvs = append(kvs, attribute.Int64(keyToken, int64(t)))
 	}
 	return kvs
@@ -117,8 +118,8 @@ func (t *tracer) traceHold(ctx context.Context, h *quorumlock.Hold) {
 
 // refusals maps the errors of failed acquires to the reasons that quorumlock.Stats uses.
 var refusals = []struct {
-	err  error
-	name quorumlock.Refusal
+	err    error
+	reason quorumlock.Refusal
 }{
 	{context.Canceled, quorumlock.RefusalGaveUp},
 	{context.DeadlineExceeded, quorumlock.RefusalGaveUp},
@@ -131,10 +132,11 @@ var refusals = []struct {
 	{quorumlock.ErrDenied, quorumlock.RefusalDenied},
 }
 
+// refusalFor returns the reason for a failed acquire. An error that is not in refusals counts as an ended session.
 func refusalFor(err error) quorumlock.Refusal {
 	for _, o := range refusals {
 		if errors.Is(err, o.err) {
-			return o.name
+			return o.reason
 		}
 	}
 	return quorumlock.RefusalSession

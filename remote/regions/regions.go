@@ -29,9 +29,9 @@ func Node(node *quorumlock.Node) Cluster {
 	return func(context.Context) (*quorumlock.Node, error) { return node, nil }
 }
 
-// Connect returns a Cluster that connects to a region as a client. See remote.Connect. If o has an identity, the first
-// calls wait until the previous process can no longer depend on its locks. quorumlock.Node.Resumed on the region's node
-// then returns those locks.
+// Connect returns a Cluster that connects to a region as a client. See remote.Connect. If o has an identity, with which
+// a restarted client resumes its locks, the first calls wait until the previous process's lease on those locks has run
+// out. quorumlock.Node.Resumed on the region's node then returns those locks.
 func Connect(o remote.Options) Cluster {
 	return withResumeWait(func(ctx context.Context) (*quorumlock.Node, error) { return remote.Connect(ctx, o) })
 }
@@ -58,7 +58,7 @@ type lifetimeKey struct{}
 // Regions routes each call to the cluster of the name's home region. It is safe for concurrent use.
 type Regions struct {
 	clusters     map[string]Cluster
-	home         func(first string) string
+	home         func(segment string) string
 	nodes        sync.Map           // region name to *quorumlock.Node, once connected
 	connectGroup singleflight.Group // allows one connection attempt per region at a time
 	connecting   sync.Map           // set of regions whose Cluster function is running
@@ -69,14 +69,14 @@ type Regions struct {
 // New returns a Regions for the given clusters, keyed by region name. It connects lazily, so no region needs to be
 // reachable yet.
 //
-// home maps first, the part of a name before its first slash (or the whole name), to a region. If home is nil, first is
-// the region: "eu/invoice/4711" belongs to "eu". home must return the same region in every process and must never
-// change. Otherwise a lock can have a holder in each of two regions.
+// The home function maps the first segment of a name (the part before its first slash, or the whole name) to a region.
+// If it is nil, the segment is the region: "eu/invoice/4711" belongs to "eu". The function must return the same region
+// in every process and must never change. Otherwise a lock can have a holder in each of two regions.
 //
-// For fast-tier names, first is the part after quorumlock.FastPrefix: "fast/eu/thumbnail/812" belongs to "eu".
-func New(clusters map[string]Cluster, home func(first string) string) *Regions {
+// A leading quorumlock.FastPrefix is skipped: "fast/eu/thumbnail/812" belongs to "eu".
+func New(clusters map[string]Cluster, home func(segment string) string) *Regions {
 	if home == nil {
-		home = func(first string) string { return first }
+		home = func(segment string) string { return segment }
 	}
 	r := &Regions{clusters: maps.Clone(clusters), home: home}
 	r.lifetime, r.cancel = context.WithCancel(context.Background())
@@ -110,8 +110,8 @@ func (r *Regions) Node(ctx context.Context, names ...string) (*quorumlock.Node, 
 }
 
 func (r *Regions) homeRegion(name string) (string, error) {
-	first, _, _ := strings.Cut(strings.TrimPrefix(name, quorumlock.FastPrefix), "/")
-	region := r.home(first)
+	segment, _, _ := strings.Cut(strings.TrimPrefix(name, quorumlock.FastPrefix), "/")
+	region := r.home(segment)
 	if r.clusters[region] == nil {
 		return "", &quorumlock.InvalidError{What: "name", Value: fmt.Sprintf("%.100q", name),
 			Rule: fmt.Sprintf("must belong to one of the regions %q, but maps to %.100q", slices.Sorted(maps.Keys(r.clusters)), region)}
@@ -293,6 +293,7 @@ func (r *Regions) Shutdown(ctx context.Context) error {
 	return forEachRegion(slices.Sorted(maps.Keys(r.clusters)), func(region string) error { return r.shutdown(ctx, region) })
 }
 
+// shutdown shuts down the node of one region, once any connection attempt in progress has returned.
 func (r *Regions) shutdown(ctx context.Context, region string) error {
 	var giveUp <-chan struct{}
 	if _, connecting := r.connecting.Load(region); connecting { // its Cluster function may be slow, or may itself be calling Shutdown
