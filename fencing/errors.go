@@ -21,7 +21,7 @@ var (
 // StaleError reports the rejected token and the newer one that was admitted. It matches ErrStale.
 type StaleError struct {
 	Resource  string
-	Presented Token
+	Presented Token // the rejected token
 	// Admitted is the highest token admitted so far, or zero if the guard could not determine it.
 	Admitted Token
 }

@@ -10,7 +10,8 @@ import (
 // name can serve as the resource name.
 const MaxResourceLen = 512
 
-// A Guard checks a token before a protected store is written.
+// A Guard checks a lock holder's fencing token before a protected store is written, to reject holders that lost the
+// lock.
 type Guard interface {
 	// Admit records t as the resource's highest token and returns nil, or rejects t. An equal token is admitted,
 	// because one holder writes many times. An older token is rejected with an error that matches ErrStale, the zero
@@ -18,7 +19,7 @@ type Guard interface {
 	// checked: the caller must not write, and may retry.
 	//
 	// Resource names are compared byte by byte. If ctx ends first, the error matches ctx.Err(), and the guard may or
-	// may not have recorded t. Either is safe, since t was granted.
+	// may not have recorded t. Either is safe: t belongs to a real grant, so recording it rejects only earlier holders.
 	Admit(ctx context.Context, resource string, t Token) error
 }
 

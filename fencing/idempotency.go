@@ -16,10 +16,10 @@ const keyBytes = 20
 
 var keyEncoding = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
 
-// IdempotencyKey returns a key that identifies a work item to a provider that cannot check a token but does the work
-// only once per key, as most payment providers do. Equal parts give the same key in every process and every release.
-// The key is 32 characters from a-z and 2-7, derived from the SHA-256 of the length-prefixed parts, so ("ab", "c")
-// differs from ("a", "bc"), and ("a") from ("a", "").
+// IdempotencyKey returns a key that identifies a work item to a provider that cannot check a fencing token but does the
+// work only once per key, as most payment providers do. Equal parts give the same key in every process and every
+// release. The key is 32 characters from a-z and 2-7, derived from the SHA-256 of the length-prefixed parts, so ("ab",
+// "c") differs from ("a", "bc"), and ("a") from ("a", "").
 //
 // Derive the key only from the work item: the operation, its target and, for recurring work, its period.
 //

@@ -13,7 +13,7 @@ import (
 // as fencing/sqlfence.
 type MemGuard struct {
 	mu       sync.Mutex
-	admitted map[string]Token
+	admitted map[string]Token         // highest admitted token, by resource
 	writing  map[string]chan struct{} // by resource; closed when the Do in progress returns
 }
 

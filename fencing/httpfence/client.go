@@ -7,8 +7,8 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 )
 
-// Transport is an http.RoundTripper that copies the token in a request's context (see [NewContext]) to the request's
-// headers. It sends other requests unchanged. It does not check responses: call [Check].
+// Transport is an http.RoundTripper that copies the fencing token in a request's context (see [NewContext]) to the
+// request's headers. It sends other requests unchanged. It does not check responses: call [Check].
 type Transport struct {
 	// Base sends the requests. Default: http.DefaultTransport.
 	Base http.RoundTripper

@@ -8,13 +8,13 @@ import (
 
 type contextKey struct{}
 
+// A grant is the context value: a fencing token and the resource that it is for.
 type grant struct {
 	resource string
 	token    fencing.Token
 }
 
-// NewContext returns a context with the token for the resource. [Transport]
-// sends it with each request.
+// NewContext returns a context with the fencing token for the resource. [Transport] sends it with each request.
 func NewContext(ctx context.Context, resource string, t fencing.Token) context.Context {
 	return context.WithValue(ctx, contextKey{}, grant{resource, t})
 }

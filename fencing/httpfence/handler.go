@@ -8,7 +8,7 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 )
 
-// Handler passes a request to next if the guard admits its token, with the token in the request's context (see
+// Handler passes a request to next if the guard admits its fencing token, with the token in the request's context (see
 // [FromContext]). See the package documentation for what it does not guarantee.
 //
 // resource returns the name of the resource that the request modifies, which must not be empty. Handler rejects a

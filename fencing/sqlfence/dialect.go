@@ -30,20 +30,21 @@ func (d Dialect) String() string {
 	return fmt.Sprintf("Dialect(%d)", int(d))
 }
 
-// statements holds the SQL statements for one dialect and table.
+// statements holds the SQL statements for one dialect and table. The table stores the highest admitted fencing token of
+// each resource.
 type statements struct {
 	schema string
 	exists string // returns no rows; fails if the table is missing
 	upsert string // stores the token unless the stored one is higher; locks the row either way
 	read   string // reads the current token, under the upsert's row lock
-	lock   string // MySQL: locks the rows of a resource without changing them
+	lock   string // MySQL: creates or locks a resource's token row and counter row, without changing existing ones
 	state  string // MySQL: reads those rows from the transaction's snapshot
-	count  string // MySQL: sets the repeat counter (see state)
+	count  string // MySQL: sets the counter of admissions that did not raise the token
 }
 
 // Resource names are stored as bytes in every dialect. Depending on its collation, a text column ignores case or
-// trailing spaces, so that two resources share a token, or rejects U+0000 or invalid UTF-8, so that a resource cannot
-// be stored.
+// trailing spaces, so two resources could share a token. It may also reject U+0000 or invalid UTF-8, so some names
+// could not be stored.
 //
 // The conditional upsert of PostgreSQL and SQLite affects one row if the token is admitted, and none if it is rejected.
 // The row is locked in both cases, and PostgreSQL compares with the row's newest version, not with the statement's

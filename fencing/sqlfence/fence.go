@@ -17,8 +17,8 @@ const MaxToken fencing.Token = math.MaxInt64
 // DefaultTable is the table's name unless the Table option overrides it.
 const DefaultTable = "quorumlock_fencing"
 
-// Fence admits tokens into one table of a database. It holds no connection, and
-// is safe for concurrent use.
+// Fence checks fencing tokens against one table of a database, which stores the highest admitted token of each
+// resource. It holds no connection, and is safe for concurrent use.
 type Fence struct {
 	dialect Dialect
 	table   string

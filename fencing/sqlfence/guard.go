@@ -33,8 +33,8 @@ func (g guard) Admit(ctx context.Context, resource string, t fencing.Token) (err
 	if err != nil {
 		return fmt.Errorf("sqlfence: begin: %w", err)
 	}
-	// Skip the snapshot check: this transaction reads nothing else, and has no other writes that a later snapshot could
-	// miss.
+	// Skip the MySQL check for an outdated snapshot (see ErrOutdatedSnapshot): this transaction reads and writes
+	// nothing but the token.
 	if err := g.fence.admit(ctx, tx, resource, t, g.fence.admitByUpsertAndRead); err != nil {
 		_ = tx.Rollback() // nothing was written, and err is the more useful error
 		return err

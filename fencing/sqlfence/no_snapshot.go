@@ -12,9 +12,9 @@ import (
 // This file detects MySQL transactions that have not taken a snapshot yet.
 //
 // A plain read takes a snapshot if the transaction has none, and the caller may depend on there being none: a
-// transaction that locks a row before its first read sees everything that the row's earlier owners wrote. So Admit
-// skips its snapshot check if the transaction is known to have no snapshot. That is safe, because any snapshot taken
-// later is newer than the lock on the resource's row.
+// transaction that locks a row before its first read sees everything that the row's earlier owners wrote. Admit's check
+// for an outdated snapshot is such a read, so Admit skips it if the transaction is known to have no snapshot. That is
+// safe, because any snapshot taken later is newer than the lock on the resource's row.
 //
 // MySQL and MariaDB do not tell an unprivileged user whether a snapshot exists, but two session counters can prove that
 // none does. Without that proof, Admit runs the check.
@@ -33,7 +33,9 @@ const (
 // report the end of a transaction.
 var noSnapshotTxs sync.Map // weak.Pointer[sql.Tx] to int64
 
-// lockAndCheckNoSnapshot calls lock, and reports whether tx is known to have no snapshot.
+// lockAndCheckNoSnapshot calls lock, which locks the resource's rows, and reports whether tx is known to have no
+// snapshot. That is known if no statement has run since markNoSnapshot or, without such a record, if a savepoint shows
+// that tx has used no table yet.
 func lockAndCheckNoSnapshot(ctx context.Context, tx *sql.Tx, lock func() error) (bool, error) {
 	if previous, ok := noSnapshotTxs.LoadAndDelete(weak.Make(tx)); ok {
 		now, err := sessionCounter(ctx, tx, countStatements)
@@ -74,6 +76,7 @@ func markNoSnapshot(ctx context.Context, tx *sql.Tx) error {
 	return nil
 }
 
+// countAfterSavepoint sets a savepoint and returns the new value of Handler_savepoint.
 func countAfterSavepoint(ctx context.Context, tx *sql.Tx) (int64, error) {
 	if _, err := tx.ExecContext(ctx, setSavepoint); err != nil {
 		return 0, err

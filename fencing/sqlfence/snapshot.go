@@ -40,9 +40,9 @@ type state struct {
 	repeats int64 // changes with each admission that does not raise the token
 }
 
-// nextRepeat returns the next value of the repeat counter. The counter starts at the token, so that deleting the rows
-// below some token cannot remove the counter while keeping the resource. Near MaxToken the counter wraps, which is
-// still a change.
+// nextRepeat returns the next value of the repeat counter. The counter is stored in the token column and starts at the
+// token's value. A cleanup that deletes all rows below some token then cannot remove the counter row and keep the token
+// row. Near MaxToken the counter wraps, which is still a change.
 func (s state) nextRepeat() int64 {
 	if 0 <= s.repeats && s.repeats < s.token {
 		return s.token
