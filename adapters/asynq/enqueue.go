@@ -12,7 +12,8 @@ import (
 // retryDelay is the delay before retrying an enqueue that failed.
 const retryDelay = 50 * time.Millisecond
 
-// onDue is asynq's PreEnqueueFunc. It is called when a placeholder task is due.
+// onDue is asynq's PreEnqueueFunc. It is called when a placeholder is due: a task that asynq schedules in place of the
+// real one, but refuses to enqueue.
 func (s *Scheduler) onDue(placeholder *asynq.Task) {
 	s.mu.Lock()
 	e := s.entries[placeholder]
@@ -46,8 +47,8 @@ func (s *Scheduler) trigger(e *entry) {
 	}
 }
 
-// enqueueDue claims and enqueues each planned time of e that is due, if this replica leads. Otherwise the times stay
-// pending in e.diary until it does.
+// enqueueDue enqueues e's task for each planned time that is due and that this replica claims first in the cluster. If
+// this replica is not the leader, the times stay pending in e.diary, the cursor over e's schedule.
 func (s *Scheduler) enqueueDue(e *entry) {
 	if s.checkLeader() != nil {
 		return
@@ -82,7 +83,7 @@ func (s *Scheduler) checkLeader() error {
 }
 
 // enqueue enqueues the task for a claimed planned time, retrying for up to Options.Patience. All attempts share a
-// receipt, so a retry after a lost reply creates no duplicate.
+// receipt, a Redis key that records the first result, so a retry after a lost reply creates no duplicate.
 func (s *Scheduler) enqueue(e *entry, planned time.Time) (*asynq.TaskInfo, error) {
 	ctx, cancel := context.WithTimeout(withReceipt(s.ctx), s.opts.Patience)
 	defer cancel()

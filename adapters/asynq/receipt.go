@@ -34,10 +34,11 @@ return answer`
 // were grouped, revoked or deleted. Not retrying is not enough either, since go-redis retries internally.
 type receiptClient struct {
 	redis.UniversalClient
-	lifetime time.Duration
+	lifetime time.Duration // how long Redis keeps a receipt
 }
 
-// newReceiptClient connects to the Redis of r. Like asynq.NewClient, it panics if r has an unsupported type.
+// newReceiptClient connects to the Redis of r. timeout is how long an enqueue is retried. Like asynq.NewClient, it
+// panics if r has an unsupported type.
 func newReceiptClient(r asynq.RedisConnOpt, timeout time.Duration) receiptClient {
 	client, ok := r.MakeRedisClient().(redis.UniversalClient)
 	if !ok {
@@ -48,8 +49,9 @@ func newReceiptClient(r asynq.RedisConnOpt, timeout time.Duration) receiptClient
 
 type receiptKey struct{}
 
-// withReceipt returns a context with a new receipt ID, for all attempts to enqueue one task. The ID is random, so that
-// a time that is claimed again after ForgetJob is enqueued again.
+// withReceipt returns a context with a new receipt ID, for all attempts to enqueue one task. The ID is random, not
+// derived from the task, so that a planned time can be enqueued again after quorumlock.Admin.ForgetJob has erased the
+// record of its run.
 func withReceipt(ctx context.Context) context.Context {
 	return context.WithValue(ctx, receiptKey{}, rand.Text())
 }

@@ -35,8 +35,8 @@ type Options struct {
 	Leader string
 	// Clock is the replica's clock. Default: time.Now, which is asynq's.
 	Clock func() time.Time
-	// Patience is the timeout for claiming a planned time, and for enqueuing the task in Redis. It should be long
-	// enough for the election of a new leader. Default: 10 s.
+	// Patience is the timeout for claiming a planned time (recording in the cluster that this replica handles it), and
+	// for enqueuing the task in Redis. It should be long enough for the election of a new leader. Default: 10 s.
 	Patience time.Duration
 	// CatchUp is how far back a new leader enqueues missed tasks. Set it above the nodes' SessionTTL. If all missed
 	// times are older, only the latest is enqueued, provided that it became due while this replica was up. Default: 1
@@ -50,9 +50,9 @@ type Scheduler struct {
 	asynq    *asynq.Scheduler
 	client   *asynq.Client
 	redis    receiptClient // the client's connections
-	register once.Register
+	register once.Register // records the claims; the node, except in tests
 	opts     Options
-	campaign func(began func()) *once.Leader
+	campaign func(onElected func()) *once.Leader // starts the campaign for leadership
 
 	ctx    context.Context // canceled by Shutdown
 	cancel context.CancelFunc
@@ -68,8 +68,8 @@ type entry struct {
 	name            string
 	task            *asynq.Task
 	opts            []asynq.Option
-	diary           *once.Diary
-	claims          *once.Claims
+	diary           *once.Diary  // yields the planned times as they become due
+	claims          *once.Claims // claims those times in the cluster
 	pendingTriggers atomic.Int64 // calls of trigger that enqueueDue has not served yet
 }
 

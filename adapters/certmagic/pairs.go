@@ -34,9 +34,9 @@ func matches(pattern, key string) bool {
 // Store puts value at key. If that completes a pair (a private key and its certificate, or an account and its key),
 // Store reads the first half back, and rewrites both if another writer has replaced it.
 //
-// Checking the lock would not be enough, since a write that passed the check may arrive after the lock is lost. With
-// the read-back, the last write to a pair is always a second half, and its writer has afterward verified its own first
-// half.
+// The other writer is a replica that lost certmagic's lock, or its successor. Checking the lock would not be enough,
+// since a write that passed the check may arrive after the lock is lost. With the read-back, the last write to a pair
+// is always a second half, and its writer has afterward verified its own first half.
 func (s Storage) Store(ctx context.Context, key string, value []byte) error {
 	first, completes := s.takeFirstHalf(key, value)
 	if err := s.Storage.Store(ctx, key, value); err != nil {

@@ -29,8 +29,8 @@ type Storage struct {
 	node              *quorumlock.Node
 
 	mu *sync.Mutex // a pointer, because Store must keep its value receiver for compatibility
-	// holds maps certmagic's lock names to holds, oldest first. A name has several holds only if all but the last were
-	// lost and have not been unlocked yet.
+	// holds maps certmagic's lock names to holds (acquired cluster locks), oldest first. A name has several holds only
+	// if all but the last were lost and have not been unlocked yet.
 	holds map[string][]*quorumlock.Hold
 	// firstHalves holds, by directory, the first file of each key pair that is only half stored. See Store.
 	firstHalves map[string][]file
@@ -69,7 +69,7 @@ func (s *Storage) addHold(name string, h *quorumlock.Hold) {
 	s.holds[name] = append(s.holds[name], h)
 }
 
-// Unlock gives the lock to the next waiter. A release that is not confirmed continues in the background.
+// Unlock releases the named lock, and always returns nil. A release that is not confirmed continues in the background.
 func (s *Storage) Unlock(ctx context.Context, name string) error {
 	if h := s.popOldestHold(name); h != nil {
 		ctx, cancel := context.WithTimeout(ctx, unlockTimeout)

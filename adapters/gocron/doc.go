@@ -5,8 +5,8 @@
 //	_, err = s.NewJob(gocron.CronJob("0 2 * * *", false), gocron.NewTask(report), gocron.WithName("nightly report"))
 //	s.Start()
 //
-// Start the same jobs under the same names on every replica. The first replica whose
-// clock reaches the planned time claims the run, and the others skip it.
+// Start the same jobs under the same names on every replica. The first replica whose clock reaches the planned time
+// claims the run by recording that time in the cluster, and the others skip it.
 //
 // # Guarantees
 //
@@ -27,16 +27,17 @@
 // # Singleton jobs
 //
 // gocron.WithSingletonMode applies across the whole cluster, also as a global job option. The replica that has claimed
-// a run holds the lock name + "#singleton" during the run. If that lock is already held, gocron.LimitModeReschedule
-// skips the run. With gocron.LimitModeWait the run waits, and is lost if its scheduler stops first. The lock of a
-// replica that died is freed when its lease expires. A replica that is partitioned for longer than its lease loses the
-// lock while its job keeps running, so the next run may overlap it. A job that cannot tolerate that should take its own
-// lock with quorumlock.Node.Do, and pass the token to the store that it writes.
+// a run holds a lock named after the job, with the suffix "#singleton", during the run. If that lock is already held,
+// gocron.LimitModeReschedule skips the run. With gocron.LimitModeWait the run waits, and is lost if its scheduler stops
+// first. The lock of a replica that died is freed when its lease expires. A replica that is partitioned for longer than
+// its lease loses the lock while its job keeps running, so the next run may overlap it. A job that cannot tolerate that
+// should take its own lock with quorumlock.Node.Do, and pass the fencing token to the store that it writes.
 //
 // Options.OnError is called when the lock is lost during a run. It is also called when the lock is denied or exceeds a
 // quota. The job then runs without the lock, and may overlap a run on another replica. The lock counts toward quotas
-// like any other. A very long name is truncated and gets a hash suffix. If the job's name begins with "fast/" or "fast
-// tier/", the lock's name gets the prefix "singleton-job/", which keeps it in the strict tier.
+// like any other. A very long lock name is truncated and gets a hash suffix. If the job's name begins with "fast/" or
+// "fast tier/", the lock's name gets the prefix "singleton-job/", which keeps it out of the fast tier, whose guarantees
+// are weaker.
 //
 // # How the planned time is determined
 //

@@ -17,8 +17,8 @@ import (
 )
 
 var (
-	// ErrTaken means that another replica has claimed the run, or that a singleton
-	// job is still running.
+	// ErrTaken means that another replica has claimed the run (recorded in the cluster that it runs it), or that a
+	// singleton job, whose runs must not overlap, is still running.
 	ErrTaken = errors.New("gocronlock: another replica runs it")
 	// ErrNotPlanned means that no run is planned for this time.
 	ErrNotPlanned = errors.New("gocronlock: no run is planned for now")
@@ -41,11 +41,11 @@ const (
 // A locker is a scheduler's gocron.Locker. It lets a run proceed only on the replica that claims the run's planned time
 // in the cluster.
 type locker struct {
-	register once.Register
+	register once.Register    // records the claims; the node, except in tests
 	node     *quorumlock.Node // for the locks of singleton jobs
 	clock    clockwork.Clock
-	timeout  time.Duration
-	elector  *Elector // or nil
+	timeout  time.Duration // Options.Patience
+	elector  *Elector      // if not nil, only the leader claims runs
 	onError  func(job string, err error)
 
 	mu      sync.Mutex
@@ -61,8 +61,8 @@ type jobState struct {
 	oneTime  bool          // whether the job is a gocron.OneTimeJob
 	claims   *once.Claims
 
-	overlap   overlapPolicy
-	singleton *once.Singleton
+	overlap   overlapPolicy   // what happens to a run while another is in progress
+	singleton *once.Singleton // the cluster lock that enforces overlap
 
 	mu             sync.Mutex
 	lastAttempted  time.Time // the last planned time that this replica tried to claim
@@ -159,8 +159,9 @@ func (js *jobState) dueTime(now, started time.Time) (time.Time, error) {
 			latestDue = t
 		}
 	}
-	// The timer may have fired early by the clock. But this may also be a late run, or the timer for a time that was
-	// already claimed early, so choose the next time only if it is much closer than the previous one.
+	// If the clock was set back, gocron's timer fires before the next planned time. But this call may also be a late
+	// run, or belong to a time that was already claimed early. So choose the next time only if it is much closer than
+	// the previous one.
 	t, last := latestDue, latestDue
 	if last.IsZero() && js.attemptedEarly {
 		last = js.lastAttempted
@@ -173,9 +174,9 @@ func (js *jobState) dueTime(now, started time.Time) (time.Time, error) {
 	}
 	js.lastAttempted, js.attemptedEarly = t, t.After(now)
 	switch {
-	case js.interval > 0:
+	case js.interval > 0: // replicas start at different times, so round down to a time that they share
 		return once.Floor(t, js.interval), nil
-	case js.oneTime || t.Nanosecond() == 0:
+	case js.oneTime || t.Nanosecond() == 0: // calendar schedules plan whole seconds, unlike an immediate start
 		return t, nil
 	}
 	return time.Time{}, ErrNotPlanned

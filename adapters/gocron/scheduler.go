@@ -24,8 +24,8 @@ var (
 	// ErrSchedule is returned by NewJob for a job whose planned times would differ
 	// between replicas.
 	ErrSchedule = errors.New("gocronlock: replicas would not have the same planned times")
-	// ErrSameName is returned by NewJob if another job of the scheduler has the same name. Runs are claimed under the
-	// job's name.
+	// ErrSameName is returned by NewJob if another job of the scheduler has the same name. A replica claims each run,
+	// that is, records in the cluster that it runs it, under the job's name.
 	ErrSameName = errors.New("gocronlock: another job has this name")
 )
 
@@ -41,8 +41,8 @@ type Options struct {
 	// OnError is called when a run is skipped although no other replica is known to have claimed it, for example
 	// without a quorum. Default: only gocron's own AfterLockError is called.
 	//
-	// It is also called when a run of a singleton job continues without its lock: the error matches quorumlock.ErrLost,
-	// ErrDenied or ErrQuota. gocron's AfterLockError is not called for these.
+	// It is also called when a run of a singleton job (gocron.WithSingletonMode) continues without its lock: the error
+	// matches quorumlock.ErrLost, ErrDenied or ErrQuota. gocron's AfterLockError is not called for these.
 	OnError func(job string, err error)
 }
 
@@ -116,7 +116,8 @@ func (s *scheduler) Update(id uuid.UUID, d gocron.JobDefinition, t gocron.Task, 
 	return s.registerOrRemove(j, o, err)
 }
 
-// registerOrRemove registers a job that gocron has accepted with the locker, and removes it from gocron if that fails.
+// registerOrRemove takes the result of gocron's NewJob or Update, and adds the job to the locker. If the locker rejects
+// the job, it is removed from gocron.
 func (s *scheduler) registerOrRemove(j gocron.Job, o overlapPolicy, err error) (gocron.Job, error) {
 	if err != nil || j == nil {
 		return j, err
@@ -168,8 +169,9 @@ func intervalOf(crontab string) time.Duration {
 	return every.Delay
 }
 
-// storeJob stores a job's state under its name. It rejects an interval of more than one day, week or month, because
-// replicas that started on different days would skip different ones.
+// storeJob stores a job's state under its name. interval is the number of days, weeks or months between runs, or 1 for
+// other schedules. Any other value is rejected, because replicas that started on different days would skip different
+// ones.
 func (l *locker) storeJob(js *jobState, name string, interval uint) error {
 	if interval != 1 {
 		return fmt.Errorf("%w: %d days, weeks or months are counted from each replica's own start; use a CronJob", ErrSchedule, interval)

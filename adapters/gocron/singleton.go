@@ -16,13 +16,13 @@ import (
 type overlapPolicy int
 
 const (
-	overlapAllowed overlapPolicy = iota
-	overlapSkips
-	overlapWaits
+	overlapAllowed overlapPolicy = iota // not a singleton job
+	overlapSkips                        // gocron.LimitModeReschedule
+	overlapWaits                        // gocron.LimitModeWait
 )
 
-// detectOverlapPolicy returns a job option that changes nothing. Passed last, it stores in o the singleton mode that
-// the other options have set, including the scheduler's global options.
+// detectOverlapPolicy returns a job option that stores in o the singleton mode that the other options have set,
+// including the scheduler's global options. It must be passed last, and does not change the job.
 func detectOverlapPolicy(o *overlapPolicy) gocron.JobOption {
 	// With limit mode 0, the option only marks the job as a singleton.
 	return overlapOption(o, gocron.WithSingletonMode(0), gocron.WithSingletonMode(gocron.LimitModeReschedule))
@@ -58,7 +58,8 @@ func hasOption[J any](j *J, option func(*J, time.Time) error) bool {
 	return true
 }
 
-// beginRun returns the lock that gocron holds during a claimed run. For a singleton job it acquires a cluster lock.
+// beginRun returns the lock that gocron holds during a run that this replica has won. For a singleton job it acquires a
+// cluster lock.
 func (js *jobState) beginRun(ctx context.Context, name string) (gocron.Lock, error) {
 	if js.overlap == overlapAllowed {
 		return noopLock{}, nil

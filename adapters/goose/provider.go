@@ -116,7 +116,8 @@ func (s guardedStore) Delete(ctx context.Context, db database.DBTxConn, version 
 	return s.Store.Delete(ctx, db, version)
 }
 
-// TableExists forwards an optional method that goose looks for on a database.Store. It saves goose a failing query.
+// TableExists forwards an optional method that goose looks for on a database.Store. Without it, goose finds out by a
+// query that fails if the table is missing.
 func (s guardedStore) TableExists(ctx context.Context, db database.DBTxConn) (bool, error) {
 	if store, ok := s.Store.(database.StoreExtender); ok {
 		return store.TableExists(ctx, db)

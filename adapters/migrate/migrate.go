@@ -31,8 +31,8 @@ func Do(ctx context.Context, node *quorumlock.Node, name string, driver database
 // A guardedDriver checks that the cluster lock is still held before it starts an operation.
 type guardedDriver struct {
 	database.Driver
-	holdCtx context.Context
-	locked  atomic.Bool
+	holdCtx context.Context // canceled when the cluster lock is lost or Do's ctx ends
+	locked  atomic.Bool     // set between Lock and Unlock
 }
 
 // Lock skips the driver's own lock. PostgreSQL's advisory lock belongs to a session, so behind a pooler Unlock may
@@ -54,8 +54,8 @@ func (d *guardedDriver) Unlock() error {
 	return nil
 }
 
-// SetVersion is called with dirty set before each migration, and with it cleared afterward. Only the first call checks
-// the lock, so that a completed migration is always recorded.
+// SetVersion records the version. migrate calls it with dirty set before each migration, and with dirty cleared
+// afterward. Only the call with dirty set checks the lock, so that a completed migration is always recorded.
 func (d *guardedDriver) SetVersion(version int, dirty bool) error {
 	if dirty && d.holdCtx.Err() != nil {
 		return context.Cause(d.holdCtx)

@@ -22,10 +22,10 @@ type hold struct {
 	wake  chan struct{} // signaled when the waiting request should retry
 
 	token       fencing.Token
-	leaseExpiry atomic.Int64 // when the local lease expires, by boottime.Now
-	ctx         context.Context
+	leaseExpiry atomic.Int64    // when this process must stop relying on the lock, by boottime.Now
+	ctx         context.Context // canceled when the hold ends, with the reason as its cause
 	cancel      context.CancelCauseFunc
-	timer       *time.Timer // guarded by shard.mu
+	timer       *time.Timer // runs checkExpiry; guarded by shard.mu
 }
 
 func (h *hold) Name() string          { return h.name }
@@ -62,7 +62,7 @@ func (h *hold) Release(ctx context.Context) error {
 		return err
 	}
 	first := h.endLocally(quorumlock.ErrNotHeld)
-	if ctx.Err() != nil { // a deferred release after a cancellation
+	if ctx.Err() != nil { // still tell Redis, as for a deferred Release after ctx was canceled
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), quorumlock.DefaultElectionTimeout)
 		defer cancel()
@@ -73,7 +73,7 @@ func (h *hold) Release(ctx context.Context) error {
 		return err
 	}
 	if first && !freed {
-		return h.lostError(errNotInRedis) // or the script was retried after its first reply was lost
+		return h.lostError(errNotInRedis) // a false alarm if the script was resent after a lost reply
 	}
 	return nil
 }
@@ -101,7 +101,7 @@ func (h *hold) endLocally(cause error) bool {
 }
 
 // extendLease sets the local lease to 7/8 of the TTL from sent, the time at which the request was sent. Redis started
-// its own lease no earlier than that.
+// its own lease no earlier than that. The remaining eighth allows for a local clock that is slower than that of Redis.
 func (h *hold) extendLease(sent time.Duration) { h.leaseExpiry.Store(int64(sent + h.shard.TTL/8*7)) }
 
 // activate turns a granted request into a held lock. It returns false if the local lease has already expired or the
@@ -162,7 +162,7 @@ type multiError struct {
 func (e *multiError) Error() string   { return e.text }
 func (e *multiError) Unwrap() []error { return e.errs }
 
-// ownerOf extracts the owner from a request ID.
+// ownerOf extracts the owner from a request ID, which has the form "process.sequence owner".
 func ownerOf(id string) string {
 	_, owner, _ := strings.Cut(id, " ")
 	return owner

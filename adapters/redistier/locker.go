@@ -35,8 +35,8 @@ type Options struct {
 
 // A Locker takes locks in Redis. It is safe for concurrent use.
 type Locker struct {
-	shards     []*shard // ordered by name
-	ctx        context.Context
+	shards     []*shard        // ordered by name
+	ctx        context.Context // canceled by Shutdown
 	cancel     context.CancelFunc
 	processID  string // random; the prefix of every request ID
 	owner      string

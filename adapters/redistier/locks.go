@@ -34,8 +34,7 @@ type Hold interface {
 	// Context returns a copy of parent that ends when the hold does. Call cancel when it is no
 	// longer needed.
 	Context(parent context.Context) (ctx context.Context, cancel context.CancelFunc)
-	// Release gives the lock to the next waiter. If the lock was lost before, it returns a
-	// *quorumlock.LostError.
+	// Release frees the lock for the next waiter. If the lock was already lost, it returns a *quorumlock.LostError.
 	Release(ctx context.Context) error
 }
 

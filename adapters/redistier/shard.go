@@ -19,10 +19,11 @@ import (
 )
 
 // The Lua scripts. KEYS are the lock, an expiring key that holds the holder's request ID, and its wait queue, a set
-// sorted by arrival time. ARGV are the request ID, the TTL and the Prefix. Each script is safe to resend if its reply
-// was lost.
+// sorted by arrival time. ARGV are the request ID, the TTL in milliseconds, the Prefix and, for an acquire that may
+// queue, "wait". Each script is safe to resend if its reply was lost.
 var (
-	// acquireScript returns the token if it grants the lock, and otherwise the lock's remaining TTL and its holder.
+	// acquireScript returns the fencing token, which is the time in microseconds, if it grants the lock, and otherwise
+	// the lock's remaining TTL and its holder.
 	acquireScript = rueidis.NewLuaScriptRetryable(luaHelpers + `
 local holder = redis.call('GET', KEYS[1]) or serve()
 if not holder or holder == ARGV[1] then
@@ -57,8 +58,9 @@ return held`)
 )
 
 // luaHelpers defines two functions for the scripts. serve grants the lock to the first waiter whose process receives
-// the notification. If the Redis user may not publish, the first waiter gets the lock without a notification, and finds
-// out when the previous lease would have expired. now returns the time in microseconds.
+// the notification, and drops the waiters before it. The first 26 characters of a request ID are the process ID, which
+// names that process's channel. If the Redis user may not publish, the first waiter gets the lock without a
+// notification, and finds out when the previous lease would have expired. now returns the time in microseconds.
 const luaHelpers = `
 local function serve()
 	while true do
@@ -86,7 +88,7 @@ const (
 type shard struct {
 	Options
 	name    string
-	seed    uint64
+	seed    uint64 // hash of name; seeds weight
 	client  rueidis.Client
 	ttl     string // in milliseconds
 	channel string // the Pub/Sub channel for this process's grant notifications

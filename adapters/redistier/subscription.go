@@ -7,8 +7,8 @@ import (
 	"github.com/redis/rueidis"
 )
 
-// onSubscribe records the result of an attempt to subscribe, and wakes all waiters to retry. err is nil unless Redis
-// denied the subscription.
+// onSubscribe records the result of an attempt to subscribe to the channel on which Redis announces grants to this
+// process, and wakes all waiters to retry. err is nil unless Redis denied the subscription.
 func (s *shard) onSubscribe(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

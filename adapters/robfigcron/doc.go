@@ -4,9 +4,8 @@
 //	schedule, err := cron.ParseStandard("0 2 * * *")
 //	robfigcron.Add(c, node, "nightly report", schedule, cron.FuncJob(report), robfigcron.Options{})
 //
-// Add the same jobs under the same names and schedules on every replica. The first
-// replica whose clock reaches the planned time claims the run, and the others skip
-// it.
+// Add the same jobs under the same names and schedules on every replica. The first replica whose clock reaches the
+// planned time claims the run by recording that time in the cluster, and the others skip it.
 //
 // # Guarantees
 //
@@ -25,15 +24,16 @@
 // # Overlapping runs
 //
 // A run that lasts beyond the next planned time overlaps the next run, which may be on another replica, where
-// cron.SkipIfStillRunning and cron.DelayIfStillRunning do not see it. With Options.Singleton, a run holds the lock name
-// + "#singleton", and is skipped if that lock is already held. The lock of a replica that died is freed when its lease
-// expires. A replica that is partitioned for longer than its lease loses the lock while its job keeps running. A job
-// that cannot tolerate that, or should wait rather than skip, should take its own lock with quorumlock.Node.Do, and
-// pass the token to the store that it writes.
+// cron.SkipIfStillRunning and cron.DelayIfStillRunning do not see it. With Options.Singleton, a run holds a lock named
+// after the job, with the suffix "#singleton", and is skipped if that lock is already held. The lock of a replica that
+// died is freed when its lease expires. A replica that is partitioned for longer than its lease loses the lock while
+// its job keeps running. A job that cannot tolerate that, or should wait rather than skip, should take its own lock
+// with quorumlock.Node.Do, and pass the fencing token to the store that it writes.
 //
 // Options.OnError is called when the lock is lost during a run, and when a run is skipped because the lock is denied or
-// exceeds a quota. A very long name is truncated and gets a hash suffix. If the job's name begins with "fast/" or "fast
-// tier/", the lock's name gets the prefix "singleton-job/", which keeps it in the strict tier.
+// exceeds a quota. A very long lock name is truncated and gets a hash suffix. If the job's name begins with "fast/" or
+// "fast tier/", the lock's name gets the prefix "singleton-job/", which keeps it out of the fast tier, whose guarantees
+// are weaker.
 //
 // # How the planned time is determined
 //

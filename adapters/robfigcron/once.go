@@ -27,8 +27,8 @@ type Options struct {
 	// time zone of their own. It must be the same on every replica. Add uses the
 	// Cron's. Default: time.Local, like the Cron's.
 	Location *time.Location
-	// Patience is the timeout for claiming a run, after which the run is abandoned. It should be long enough for the
-	// election of a new leader. Default: 10 s.
+	// Patience is the timeout for claiming a run (recording in the cluster that this replica runs it), after which the
+	// run is abandoned. It should be long enough for the election of a new leader. Default: 10 s.
 	Patience time.Duration
 	// OnError is called when a run is abandoned although no other replica is known to have claimed it, for example
 	// without a quorum. Default: the run is skipped silently.

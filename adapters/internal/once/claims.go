@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// A Register records claims of planned times in the cluster. *quorumlock.Node implements it.
+// A Register records in the cluster which planned times of a job have been claimed. Only the first caller to claim a
+// time gets true, and runs the job. *quorumlock.Node implements it.
 type Register interface {
 	ClaimTime(ctx context.Context, job string, planned time.Time) (bool, error)
 }

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// A Schedule's Next returns a job's first planned time after t, or the zero time if there is none. It must give every
-// replica the same times.
+// A Schedule yields the planned times of a job. Next returns the first one after t, or the zero time if there is none.
+// It must give every replica the same times.
 type Schedule interface {
 	Next(t time.Time) time.Time
 }
@@ -53,6 +53,7 @@ func (d *Diary) Due(now time.Time) (due []time.Time) {
 	if !isDue(t) {
 		return nil
 	}
+	// Skip to the first due time after the cutoff or, if there is none, to the latest due time.
 	if cutoff := now.Add(-d.maxAge); !t.After(cutoff) {
 		if r := d.schedule.Next(cutoff); isDue(r) {
 			t = r

@@ -12,8 +12,8 @@ import (
 )
 
 // A Singleton keeps the runs of one job from overlapping in the cluster, by holding a lock during each run. Begin a run
-// only after claiming its planned time. Otherwise a replica that loses the claim could hold the lock when the winner
-// needs it.
+// only after winning its planned time with Claims.Claim. Otherwise a replica that does not win could hold the lock when
+// the winner needs it.
 type Singleton struct {
 	node    *quorumlock.Node
 	lock    string
@@ -32,7 +32,8 @@ func NewSingleton(node *quorumlock.Node, job string, timeout time.Duration, onLo
 func singletonLock(job string) string {
 	const suffix = "#singleton" // without a slash, which would turn "fast" into "fast/"
 	head := job
-	// The lock must be in the strict tier, and the prefix "fast tier/" is reserved for the fast tier.
+	// Keep the lock out of the fast tier, whose guarantees are weaker. The prefix "fast tier/" is also reserved for
+	// that tier.
 	if strings.HasPrefix(job, quorumlock.FastPrefix) || strings.HasPrefix(job, "fast tier/") {
 		head = "singleton-job/" + job
 	} else if len(job+suffix) <= quorumlock.MaxNameLen {
