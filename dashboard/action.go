@@ -43,6 +43,7 @@ const (
 	ReplaceReplica Kind = "replace-replica" // Admin.ReplaceReplica of Dead by Replica at Address
 )
 
+// actionKinds maps URL paths to actions. TakeLock is absent, because serveHold serves it.
 var actionKinds = map[string]Kind{string(ForceRelease): ForceRelease, string(ForceClose): ForceClose, string(RequestYield): RequestYield,
 	string(Transfer): Transfer, string(Backup): Backup, string(ForgetJob): ForgetJob,
 	string(AddReplica): AddReplica, string(RemoveReplica): RemoveReplica, string(ReplaceReplica): ReplaceReplica}
@@ -51,6 +52,7 @@ func (k Kind) changesMembers() bool {
 	return k == AddReplica || k == RemoveReplica || k == ReplaceReplica
 }
 
+// confirmations maps the "done" parameter of the redirect after an action to the message that the page shows.
 var confirmations = map[string]string{
 	string(ForceRelease): "The hold was force-released.",
 	string(ForceClose):   "The session was closed.",

@@ -13,7 +13,7 @@ import (
 // quorumlock.InspectBackup rejects the truncated data.
 func (h *handler) serveBackup(resp *responder) {
 	ctx, cancel := context.WithTimeout(resp.r.Context(), readTimeout)
-	done, err := h.startScan(ctx)
+	done, err := h.startScan(ctx) // a backup counts toward the limit on concurrent scans of all locks
 	cancel()
 	if err != nil {
 		resp.writeError(err)
@@ -47,7 +47,7 @@ func (h *handler) serveBackup(resp *responder) {
 type deadlineWriter struct {
 	w       http.ResponseWriter
 	control *http.ResponseController
-	started bool
+	started bool // Write was called, so it is too late for an error response
 }
 
 func (d *deadlineWriter) Write(b []byte) (int, error) {

@@ -24,8 +24,8 @@ type chart struct {
 // Area returns the SVG path of the area below the line.
 func (c chart) Area() string { return fmt.Sprintf("%sV%dH0Z", c.Line, chartHeight) }
 
-// charts draws the recorded samples, up to one hour, and returns the start time of the first. It returns no charts if
-// there are no samples yet.
+// charts returns the charts of the recorded samples, which cover up to one hour, and the start time of the first
+// sample. It returns no charts if there are no samples yet.
 func (h *history) charts() (all []chart, latency latencyChart, start time.Time) {
 	h.mu.Lock()
 	samples := slices.Clone(h.samples)
@@ -49,7 +49,7 @@ func (h *history) charts() (all []chart, latency latencyChart, start time.Time) 
 	for _, s := range samples {
 		n += s.elections
 	}
-	elections.Now = strconv.Itoa(n)
+	elections.Now = strconv.Itoa(n) // this chart shows the total instead of the last sample
 	return all, drawLatency(samples), samples[0].start
 }
 
@@ -64,7 +64,7 @@ func linePath(values []float64, peak float64) string {
 	var b strings.Builder
 	for i, v := range values {
 		x := chartWidth * float64(i) / float64(len(values)-1)
-		y := 1 + (chartHeight-2)*(1-v/peak)
+		y := 1 + (chartHeight-2)*(1-v/peak) // a margin of 1 at the top and the bottom
 		fmt.Fprintf(&b, "%c%.1f %.1f", "ML"[min(i, 1)], x, y)
 	}
 	return b.String()

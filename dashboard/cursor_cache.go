@@ -13,8 +13,7 @@ type pageKey struct {
 	limit  int
 }
 
-// cursorCacheSize is the number of cached page links. A reader's link is evicted once that many other pages have been
-// read.
+// cursorCacheSize is the number of cached page links. A link is evicted once that many other pages have been read.
 const cursorCacheSize = 256
 
 // A cursorCache remembers the predecessor of recently listed pages. Every page links to the previous page, and finding
@@ -24,6 +23,7 @@ type cursorCache struct {
 	links []pageLink // oldest first
 }
 
+// A pageLink pairs a page with its predecessor.
 type pageLink struct {
 	to   pageKey
 	from string // cursor of the previous page

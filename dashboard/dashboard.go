@@ -28,21 +28,20 @@ type Options struct {
 	// identifies the client for per-client limits. Default: users type their name with each action, and clients are
 	// identified by IP address.
 	User func(*http.Request) string
-	// AllowedHosts are the host names, without a port, that requests may have in addition
-	// to IP addresses, localhost and the hosts of the voting replicas. Requests for other
-	// hosts are refused with status 421, which prevents DNS rebinding. "*" allows all, for
-	// use behind a server that checks the host.
+	// AllowedHosts are the host names, without a port, that a request's Host header may have in addition to IP
+	// addresses, localhost and the hosts of the voting replicas. Requests for other hosts are refused with status 421,
+	// which prevents DNS rebinding. "*" allows all, for use behind a server that checks the host.
 	AllowedHosts []string
-	// MaxWatchers is the maximum number of open pages with live changes. Further ones are
-	// refused with status 503. One client can have at most a quarter of them, and gets
-	// status 429 beyond that. Default: 64.
+	// MaxWatchers is the maximum number of open streams of live lock changes, one for each such page. Further ones are
+	// refused with status 503. One client can have at most a quarter of them, and gets status 429 beyond that. Default:
+	// 64.
 	MaxWatchers int
 	// MaxHolds is the maximum number of locks that clients outside this process, such as
 	// "quorumlock run", may hold or wait for through this dashboard at once. Further ones
 	// are refused with status 503. Authorize must allow each. Default: 0.
 	MaxHolds int
-	// ChangeMembers allows clients such as "quorumlock members add" to add, remove and
-	// replace replicas, if Authorize agrees. Default: false.
+	// ChangeMembers allows HTTP clients such as "quorumlock members add" to add, remove and replace replicas, if
+	// Authorize agrees. Default: false.
 	ChangeMembers bool
 }
 

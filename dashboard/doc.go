@@ -31,7 +31,7 @@
 //
 // # Actions
 //
-// Clients can only perform actions that Options.Authorize allows, and none if it is nil. It is called before each
+// HTTP clients can only perform actions that Options.Authorize allows, and none if it is nil. It is called before each
 // forced release, forced session close, yield request, leadership transfer, ForgetJob and backup. With
 // Options.ChangeMembers or MaxHolds it is also called before each membership change and each lock that is acquired for
 // a client.
@@ -58,9 +58,9 @@
 // and reads Node.Watch while there are at most 100,000 locks and 2,000 changes a second. The history needs about 10 MB.
 // On a client (package remote), no history is recorded.
 //
-// The latency chart shows the median and the 99th percentile of Stats.Waits in each interval:
-// the time from call to grant, including queueing, of this process's acquires in the strict
-// tier, except regrants of lingering locks. Both are estimates from power-of-two buckets, within
-// a factor of two. An interval without grants is a gap. New calls Node.Stats for it, which
-// starts the counting.
+// The latency chart shows the median and the 99th percentile of Stats.Waits in each interval: the time from call to
+// grant, including queueing, of this process's acquires, except those in the fast tier (names that begin with "fast/")
+// and those of locks that the process had cached (quorumlock.Linger). Both are estimates from power-of-two buckets,
+// within a factor of two. An interval without grants is a gap. The node starts counting at the first call of
+// Node.Stats, which New makes.
 package dashboard

@@ -47,7 +47,7 @@ func (f eventFilter) matches(e *quorumlock.Event) bool {
 
 // Kinds returns the event kinds that the page offers as filters.
 func (f eventFilter) Kinds() (all []string) {
-	for k := quorumlock.EventGranted; k <= quorumlock.EventSettled; k++ {
+	for k := quorumlock.EventGranted; k <= quorumlock.EventSettled; k++ { // the kinds that concern one lock
 		all = append(all, k.String())
 	}
 	return all
@@ -61,8 +61,8 @@ type eventBuffer struct {
 	err     error // why the watch ended
 }
 
-// add buffers a copy of the fields of e that the page needs, because all watchers share the event. If the buffer is
-// full, it counts the event as skipped.
+// add buffers e in its API form, unless it is part of the watch's initial snapshot. If the buffer is full, it counts
+// the event as skipped. Lost locks have a higher limit, so that routine events do not crowd them out.
 func (b *eventBuffer) add(e quorumlock.Event) {
 	if e.Kind == quorumlock.EventSnapshot {
 		return
@@ -76,6 +76,8 @@ func (b *eventBuffer) add(e quorumlock.Event) {
 	b.changes = append(b.changes, viewChange(e))
 }
 
+// drain empties the buffer. It returns the events, followed by a "skipped" event if any were dropped, and the error
+// that ended the watch, if any.
 func (b *eventBuffer) drain() (changes []api.Change, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -87,6 +89,7 @@ func (b *eventBuffer) drain() (changes []api.Change, err error) {
 	return changes, err
 }
 
+// watch adds the node's events that pass the filter to b, until ctx ends or the watch fails.
 func (b *eventBuffer) watch(ctx context.Context, h *handler, filter eventFilter) {
 	owners := make(ownerCache)
 	for e, err := range h.node.Watch(ctx, filter.Prefix) {
@@ -147,6 +150,7 @@ func (h *handler) shutdownContext(r *http.Request) context.Context {
 	return ctx
 }
 
+// writeEvents flushes buf to the client periodically, until ctx ends, the watch ends or a write fails.
 func (h *handler) writeEvents(ctx context.Context, w http.ResponseWriter, buf *eventBuffer) {
 	control := http.NewResponseController(w)
 	send := func(s string) bool {

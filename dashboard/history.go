@@ -17,7 +17,7 @@ const (
 	maxSampleSpan = 8 * pollInterval // longest time that one point of a chart covers
 	maxSamples    = 90               // one hour at maxSampleSpan
 	maxChanges    = 4096             // lock changes kept; trimmed when there are twice as many
-	maxEvents     = 100              // cluster events kept, and also lost-lock events
+	maxEvents     = 100              // limit for each of clusterEvents and losses
 	// Lock changes are recorded only below these limits. At higher rates the history would cover only an instant, and
 	// the watch would slow down the replica.
 	maxChangeRate   = 2000 // per second
@@ -31,7 +31,7 @@ type history struct {
 
 	mu            sync.Mutex
 	lastStatus    quorumlock.Status    // status at the last poll
-	lastWaits     quorumlock.Histogram // Stats.Waits at the last poll
+	lastLatencies quorumlock.Histogram // histogram of acquire latencies at the last poll
 	lastPoll      time.Time
 	terms         map[int]uint64 // term of the last known leader of each group
 	samples       []sample
@@ -39,10 +39,10 @@ type history struct {
 	clusterEvents []api.Change  // leader and health changes
 	losses        []api.Change  // lost locks
 	changes       []api.Change  // all lock changes
-	since         time.Time     // changes is complete from this time; zero while not watching
+	since         time.Time     // time from which no lock change is missing; zero while not watching
 	owners        ownerCache
 	watching      bool
-	changeBudget  int // changes left until the next poll; the watch stops at 0
+	changeBudget  int // how many more changes may be recorded before the next poll; the watch stops at 0
 }
 
 // startHistory starts recording the history of a node. Recording stops when the node closes.
@@ -72,24 +72,25 @@ func (h *history) pollPeriodically() {
 // polling should continue.
 func (h *history) poll() (ok bool) {
 	s, now := h.node.Status(), time.Now()
-	if s.Err != nil || s.Client { // a client has no cluster statistics
+	if s.Err != nil || s.Client { // a client, which has no replica, has no cluster statistics
 		return false
 	}
-	waits := h.node.Stats().Waits
+	latencies := h.node.Stats().Waits
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	rate := 0.0
-	if h.lastStatus.Ready { // changes before that were replayed from the log, and happened earlier
+	if h.lastStatus.Ready { // a replica that is not ready may be replaying old changes from the log
 		if prev, cur := healthOf(h.lastStatus), healthOf(s); prev.Level != cur.Level {
 			h.recordEventLocked(api.Change{Kind: cur.Level, At: now, Cause: cur.Text})
 		}
 		d := h.sampleLocked(s, now)
-		d.latency = buckets(waits.Counts).minus(h.lastWaits.Counts)
+		d.latency = buckets(latencies.Counts).minus(h.lastLatencies.Counts)
 		rate = float64(d.grants+d.queued) / d.duration.Seconds()
 		h.addSampleLocked(d)
 	}
-	h.lastStatus, h.lastWaits, h.lastPoll = s, waits, now
+	h.lastStatus, h.lastLatencies, h.lastPoll = s, latencies, now
 	h.changeBudget = int(maxChangeRate * pollInterval / time.Second)
+	// rate omits releases and other changes, so the watch starts only well below the limit.
 	if s.Ready && !h.watching && rate < maxChangeRate/4 && countLocks(s) <= maxWatchedLocks {
 		h.watching = true
 		go h.watch()

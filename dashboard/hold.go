@@ -106,8 +106,8 @@ type holdConn struct {
 	control *http.ResponseController
 	lines   *bufio.Scanner
 	req     api.HoldRequest
-	owner   string
-	lease   time.Duration
+	owner   string        // shown as the owner of the client's session
+	lease   time.Duration // how long the client may rely on each "held" response
 
 	messages     chan api.HoldMessage // holds only the latest message; closed when readLoop exits
 	readDone     chan struct{}        // closed when readLoop exits; nil if it was never started
@@ -126,7 +126,7 @@ func (c *holdConn) stopReading(cancel func()) {
 }
 
 // readLoop passes the client's messages to c.messages, keeping only the latest. It returns when the client releases the
-// lock, is silent for half a lease, or disconnects.
+// lock, is silent for half of c.lease, or disconnects.
 func (c *holdConn) readLoop(ctx context.Context) {
 	defer close(c.readDone)
 	defer close(c.messages)
@@ -160,8 +160,8 @@ type acquireResult struct {
 }
 
 // acquire opens a session and acquires the lock. Each client gets its own session, so that it appears under its own
-// name and can be closed separately. The session is marked as remote: if the hold ends other than by a release, the
-// lock stays unavailable for a LockDelay of one lease.
+// name and can be closed separately. With RemoteClient and LockDelay, the lock stays unavailable for one lease if the
+// hold ends other than by a release.
 func (c *holdConn) acquire(ctx context.Context) (res acquireResult) {
 	if c.req.Wait > 0 {
 		var cancel context.CancelFunc

@@ -13,7 +13,8 @@ import (
 // maxTicks is the maximum number of axis labels on the latency chart.
 const maxTicks = 6
 
-// buckets are the counts of a quorumlock.Histogram of microseconds.
+// buckets are the counts of a quorumlock.Histogram of microseconds. Bucket i counts the values of at most 2^i µs that
+// no earlier bucket counts.
 type buckets [len(quorumlock.Histogram{}.Counts)]uint64
 
 // minus returns the counts added since an earlier reading of the same histogram.
@@ -53,8 +54,8 @@ func (b buckets) percentile(p uint64) time.Duration {
 	return upper/2 + time.Duration(float64(upper/2)*(float64(rank)-.5)/float64(b[i]))
 }
 
-// A latencyChart shows the median and the 99th percentile of each sample. Its scale is logarithmic, because an acquire
-// that queues takes a thousand times as long as one that does not.
+// A latencyChart shows the median and the 99th percentile of the acquire latency in each sample (a recorded interval).
+// Its scale is logarithmic, because an acquire that queues takes a thousand times as long as one that does not.
 type latencyChart struct {
 	P50, P99 string        // percentiles of the last sample; empty if it has no grants
 	Interval time.Duration // duration of the last sample

@@ -38,6 +38,7 @@ var healthStyles = map[string][2]string{
 func (v healthView) Class() string   { return healthStyles[v.Level][0] }
 func (v healthView) Heading() string { return healthStyles[v.Level][1] }
 
+// An overviewPage is the data of the start page.
 type overviewPage struct {
 	clusterPage
 	api.Overview
@@ -45,7 +46,7 @@ type overviewPage struct {
 	Charts         []chart      `json:"-"`
 	Latency        latencyChart `json:"-"`
 	Since          time.Time    `json:"-"` // start of the charts
-	WaitersChecked bool         `json:"-"` // whether the page has checked for waiters
+	WaitersChecked bool         `json:"-"` // false if the replica cannot list locks, so contention is unknown
 }
 
 // loadOverview loads the start page: the state of the cluster, lock contention, recent events and charts.
@@ -74,9 +75,10 @@ func (h *handler) loadOverview(ctx context.Context, r *http.Request) (any, error
 	return v, nil
 }
 
-// mayHaveWaiters reports whether any lock may have waiters, so that a contention scan is worthwhile.
+// mayHaveWaiters reports whether any lock may have waiters, so that a contention scan is worthwhile. slots are the
+// partitions of the fast tier, whose waiters the Raft groups do not count.
 func mayHaveWaiters(s quorumlock.Status, slots []api.Slot) bool {
-	return s.Client || // a client has no waiter counts
+	return s.Client || // a client, which has no replica, has no waiter counts
 		slices.ContainsFunc(s.Groups, func(g quorumlock.GroupStatus) bool { return g.Waiting > 0 }) ||
 		slices.ContainsFunc(slots, func(s api.Slot) bool { return s.Waits > 0 })
 }

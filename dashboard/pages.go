@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	defaultLimit         = 50
-	maxLimit             = 500
+	defaultLimit         = 50  // default page size
+	maxLimit             = 500 // largest page size
 	maxWaitersShown      = 100 // waiters shown per lock
 	maxSessionLocksShown = 200 // locks shown on the page of one session
 	maxChangesShown      = 20  // recent changes shown on the page of one lock
@@ -71,21 +71,21 @@ func stringParam(q url.Values, key string) (string, error) {
 	return s, nil
 }
 
-// parsePaging parses the parameters that all list pages share: the filter named by search, the "after" cursor and the
-// page size.
-func parsePaging(r *http.Request, search string) (match, after string, limit int, err error) {
+// parsePaging parses the parameters that all list pages share: a filter, whose query key is filterKey, the "after"
+// cursor and the page size.
+func parsePaging(r *http.Request, filterKey string) (filter, after string, limit int, err error) {
 	q, err := parseQuery(r)
 	if err != nil {
 		return "", "", 0, err
 	}
-	if match, err = stringParam(q, search); err != nil {
+	if filter, err = stringParam(q, filterKey); err != nil {
 		return "", "", 0, err
 	}
 	if after, err = stringParam(q, "after"); err != nil {
 		return "", "", 0, err
 	}
 	limit, err = intParam(q, "limit", defaultLimit, 1, maxLimit)
-	return match, after, limit, err
+	return filter, after, limit, err
 }
 
 // loadCluster loads the health, groups and members of the cluster. Without a quorum it falls back to the replica's
@@ -104,15 +104,17 @@ func (h *handler) loadCluster(ctx context.Context, r *http.Request) (any, error)
 		clients []quorumlock.ClientInfo
 		members []quorumlock.Member
 		slots   []api.Slot
-		names   = countLocks(h.node.Status())
+		locks   = countLocks(h.node.Status())
 	)
-	if err == nil { // concurrently, because three of the calls block on an unresponsive slot owner
+	if err == nil {
+		// The calls run concurrently, because three of them wait for the replicas that own the slots (partitions) of
+		// the fast tier, and one of those may be unresponsive.
 		var wg sync.WaitGroup
 		var errs [4]error
 		wg.Go(func() { live, errs[0] = h.node.Sessions(ctx) })
 		wg.Go(func() { clients, errs[1] = h.node.Clients(ctx) })
 		wg.Go(func() { members, errs[2] = h.node.Admin().Members(ctx) })
-		wg.Go(func() { slots, names, errs[3] = slotUsage(ctx, h.node) })
+		wg.Go(func() { slots, locks, errs[3] = slotUsage(ctx, h.node) })
 		wg.Wait()
 		err = cmp.Or(errs[:]...)
 	}
@@ -131,7 +133,7 @@ func (h *handler) loadCluster(ctx context.Context, r *http.Request) (any, error)
 	}
 	switch {
 	case errors.Is(err, errNoID): // the health summary already explains the wait
-	case err != nil && s.Err == nil && s.Health.Level != quorumlock.HealthStarting: // the check fails before the replica considers any peer lost
+	case err != nil && s.Err == nil && s.Health.Level != quorumlock.HealthStarting: // the quorum check can fail before Status reports the loss
 		v.Health, v.Detail = string(quorumlock.HealthNoMajority), err.Error()
 	case s.Health.Level == quorumlock.HealthOK:
 		v.Detail = "" // a healthy cluster needs no detail
@@ -146,7 +148,7 @@ func (h *handler) loadCluster(ctx context.Context, r *http.Request) (any, error)
 		v.Members = append(v.Members, withMemberCounts(viewMember(s, member), live, clients))
 	}
 	fillDeprecated(&v, s)
-	p := clusterPage{Cluster: v, Locks: names, Done: confirmations[q.Get("done")]}
+	p := clusterPage{Cluster: v, Locks: locks, Done: confirmations[q.Get("done")]}
 	for _, m := range v.Members {
 		p.HighestLevel = max(p.HighestLevel, m.MaxLevel)
 	}
@@ -227,6 +229,7 @@ func (h *handler) startScan(ctx context.Context) (done func(), err error) {
 	}
 }
 
+// loadLock loads the page of one lock: its holders, a page of its waiters and its recent changes.
 func (h *handler) loadLock(ctx context.Context, r *http.Request) (any, error) {
 	q, err := parseQuery(r)
 	if err != nil {
@@ -295,6 +298,7 @@ func (h *handler) loadSessions(ctx context.Context, r *http.Request) (any, error
 	return v, nil
 }
 
+// loadClients lists the clients: the processes that lock through a replica instead of running one.
 func (h *handler) loadClients(ctx context.Context, r *http.Request) (any, error) {
 	owner, after, limit, err := parsePaging(r, "owner")
 	if err != nil {
@@ -331,6 +335,7 @@ func (h *handler) loadClients(ctx context.Context, r *http.Request) (any, error)
 	return v, nil
 }
 
+// loadSession loads the page of one session, with the locks that it holds and waits for.
 func (h *handler) loadSession(ctx context.Context, r *http.Request) (any, error) {
 	q, err := parseQuery(r)
 	if err != nil {
@@ -372,7 +377,7 @@ func (h *handler) loadSession(ctx context.Context, r *http.Request) (any, error)
 	return v, err
 }
 
-// loadJobs lists the jobs that have a claimed tick.
+// loadJobs lists the scheduled jobs, each with its last claimed tick: the latest run that a process has taken.
 func (h *handler) loadJobs(ctx context.Context, r *http.Request) (any, error) {
 	prefix, after, limit, err := parsePaging(r, "prefix")
 	if err != nil {
@@ -403,6 +408,7 @@ func (h *handler) loadJobs(ctx context.Context, r *http.Request) (any, error) {
 	return v, nil
 }
 
+// loadLive returns only the filter of the live page. The browser fetches the events from serveEvents.
 func (h *handler) loadLive(_ context.Context, r *http.Request) (any, error) {
 	f, err := parseEventFilter(r)
 	return f, err

@@ -70,6 +70,7 @@ var templateFuncs = template.FuncMap{
 		}
 		return "replica " + formatUint(id)
 	},
+	// less subtracts. back returns the start of the previous page of waiters. plain strips the library's error prefix.
 	"less":      func(a, b uint64) uint64 { return a - b },
 	"back":      func(from int) int { return max(from-maxWaitersShown, 0) },
 	"plain":     func(cause string) string { return strings.TrimPrefix(cause, "quorumlock: ") },
@@ -128,34 +129,34 @@ type layoutData struct {
 	Site    string // Options.Title
 	Title   string
 	At      string // name of the current page
-	Replica uint64
+	Replica uint64 // ID of the serving replica
 	JSON    string // URL of the page's JSON form
-	Data    any
+	Data    any    // input of the page's own template
 	Now     time.Time
 	Cluster healthView
 	Stale   bool // Data may be out of date
 
-	CanAct  bool
+	CanAct  bool   // actions are enabled, so pages show their forms
 	AskUser bool   // forms ask for the user's name
 	Token   string // CSRF token
 }
 
 func (rs *responder) render(w io.Writer, pg page, data any) error {
 	status := rs.h.node.Status()
-	f := layoutData{
+	layout := layoutData{
 		Site: rs.h.opts.Title, Title: pg.title, At: rs.pageName, Data: data, Replica: status.ReplicaID, Now: time.Now(), Cluster: healthOf(status),
 		Stale: rs.stale, CanAct: rs.h.opts.Authorize != nil, AskUser: rs.h.opts.User == nil,
 	}
 	if pg.template != "error" && pg.template != "live" {
-		f.JSON = pg.template + ".json"
+		layout.JSON = pg.template + ".json"
 		if q := rs.r.URL.RawQuery; q != "" {
-			f.JSON += "?" + q
+			layout.JSON += "?" + q
 		}
 	}
-	if f.CanAct && slices.Contains([]string{"cluster", "lock", "session", "jobs"}, pg.template) {
-		f.Token = rs.h.csrfToken(rs.w, rs.r)
+	if layout.CanAct && slices.Contains([]string{"cluster", "lock", "session", "jobs"}, pg.template) {
+		layout.Token = rs.h.csrfToken(rs.w, rs.r)
 	}
-	return templates[pg.template].Execute(w, f)
+	return templates[pg.template].Execute(w, layout)
 }
 
 // formatDuration formats d as a whole number of a suitable unit, such as "5 min".

@@ -47,7 +47,7 @@ type rankedLock struct {
 }
 
 func (r *ranking) add(info *quorumlock.LockInfo) {
-	if r.locks = append(r.locks, rankedLock{r.key(info), *info}); len(r.locks) > 2*r.limit+100 {
+	if r.locks = append(r.locks, rankedLock{r.key(info), *info}); len(r.locks) > 2*r.limit+100 { // the slack amortizes the sort
 		r.trim()
 	}
 }
@@ -188,7 +188,9 @@ func (h *handler) scanLocks(ctx context.Context, prefix string, visit func(*quor
 	}
 	defer done()
 	if fast := quorumlock.FastPrefix; strings.HasPrefix(fast, prefix) || strings.HasPrefix(prefix, fast) {
-		for info, err := range h.node.List(ctx, max(prefix, fast)) { // a watch of the fast tier would give every slot an owner
+		// The prefix overlaps the fast tier, the names under FastPrefix. List those, because watching them would make
+		// replicas take ownership of all of the tier's slots (partitions). max picks the longer prefix.
+		for info, err := range h.node.List(ctx, max(prefix, fast)) {
 			if err != nil {
 				return err
 			}

@@ -40,6 +40,7 @@ type jobsPage struct {
 	Done string `json:"-"`
 }
 
+// countLocks returns the number of locks in use in all Raft groups.
 func countLocks(s quorumlock.Status) (n int) {
 	for _, g := range s.Groups {
 		n += g.Locks
@@ -47,11 +48,12 @@ func countLocks(s quorumlock.Status) (n int) {
 	return n
 }
 
-// slotUsage returns the fast-tier slots that have an owner, and the number of locks in use in both tiers.
-func slotUsage(ctx context.Context, n *quorumlock.Node) (used []api.Slot, names int, err error) {
-	names = countLocks(n.Status())
+// slotUsage returns the slots (partitions) of the fast tier that a replica owns, and the number of locks in use in the
+// Raft groups and those slots together. Without a quorum it returns no slots.
+func slotUsage(ctx context.Context, n *quorumlock.Node) (used []api.Slot, locks int, err error) {
+	locks = countLocks(n.Status())
 	if isStale(ctx) {
-		return nil, names, nil
+		return nil, locks, nil
 	}
 	slots, err := n.Slots(ctx)
 	for _, s := range slots {
@@ -62,9 +64,9 @@ func slotUsage(ctx context.Context, n *quorumlock.Node) (used []api.Slot, names 
 		if s.Err != nil {
 			v.Error = s.Err.Error()
 		}
-		used, names = append(used, v), names+s.Names
+		used, locks = append(used, v), locks+s.Names
 	}
-	return used, names, err
+	return used, locks, err
 }
 
 func formatToken(t fencing.Token) string { return formatUint(uint64(t)) }

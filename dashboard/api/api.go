@@ -1,7 +1,7 @@
 // Package api defines the JSON types of package dashboard, and the protocol by which a client holds a lock through the
-// dashboard. Tokens are strings, because they have 64 bits and many JSON parsers keep only 53 bits of a number. The
-// types are stable for programs in any language: within a major version, fields may be added, but are never removed or
-// changed. docs/schema.json describes them.
+// dashboard. Fencing tokens are strings, because they have 64 bits and many JSON parsers keep only 53 bits of a number.
+// The types are stable for programs in any language: within a major version, fields may be added, but are never removed
+// or changed. docs/schema.json describes them.
 package api
 
 import "time"
@@ -18,20 +18,20 @@ type Cluster struct {
 	Reachable int       `json:"reachable"`            // number of reachable voters
 	Spare     int       `json:"spare"`                // number of further voters that can fail before quorum is lost
 	Replica   uint64    `json:"replica"`              // ID of the serving replica; 0 while a replica with an empty directory waits for its ID
-	Epoch     uint64    `json:"epoch"`
-	Ready     bool      `json:"ready"`
-	Sessions  int       `json:"sessions"`           // sessions of this process
-	Holds     int       `json:"holds"`              // holds of this process
-	Waits     int       `json:"waits"`              // waiting requests of this process
-	Level     int       `json:"level"`              // the cluster's active feature level
-	MaxLevel  int       `json:"maxLevel"`           // the highest feature level that this replica supports
-	Warnings  []string  `json:"warnings,omitempty"` // problems that do not affect service yet
-	Groups    []Group   `json:"groups"`             // the Raft groups, indexed from 0
-	Slots     []Slot    `json:"slots,omitempty"`    // the fast-tier slots that have an owner
-	Members   []Member  `json:"members"`            // without a quorum, only the voters that this replica knows
-	Clients   int       `json:"clients"`            // number of processes without a replica
-	Client    bool      `json:"client,omitempty"`   // whether this process is a client, which knows only the leader and the term of each group
-	Link      uint64    `json:"link,omitempty"`     // the replica that this client is connected to
+	Epoch     uint64    `json:"epoch"`                // number of this incarnation of the replica's process
+	Ready     bool      `json:"ready"`                // whether the replica can serve locks
+	Sessions  int       `json:"sessions"`             // sessions of this process
+	Holds     int       `json:"holds"`                // locks that this process holds
+	Waits     int       `json:"waits"`                // waiting requests of this process
+	Level     int       `json:"level"`                // the cluster's active feature level, which determines the features that replicas may use
+	MaxLevel  int       `json:"maxLevel"`             // the highest feature level that this replica supports
+	Warnings  []string  `json:"warnings,omitempty"`   // problems that do not affect service yet
+	Groups    []Group   `json:"groups"`               // the Raft groups, indexed from 0
+	Slots     []Slot    `json:"slots,omitempty"`      // the partitions of the fast tier that have an owner
+	Members   []Member  `json:"members"`              // without a quorum, only the voters that this replica knows
+	Clients   int       `json:"clients"`              // number of clients: processes without a replica
+	Client    bool      `json:"client,omitempty"`     // whether this process is a client, which knows only the leader and the term of each group
+	Link      uint64    `json:"link,omitempty"`       // the replica that this client is connected to
 
 	// The last 32 membership changes that this replica has seen since it started, newest first. Only a replica with
 	// Options.Peers records them.
@@ -63,11 +63,12 @@ type Group struct {
 	Majority bool   `json:"majority"` // whether a quorum responded
 }
 
-// A Slot is a partition of the fast tier. One replica, the slot owner, grants its locks.
+// A Slot is a partition of the fast tier, the names that begin with "fast/". One replica, the slot owner, grants its
+// locks.
 type Slot struct {
 	Slot  int       `json:"slot"`
 	Owner uint64    `json:"owner"` // ID of the owning replica
-	Since time.Time `json:"since"`
+	Since time.Time `json:"since"` // when the owner took the slot
 	Names int       `json:"names"` // number of locks in use, as reported by the owner
 	Holds int       `json:"holds"`
 	Waits int       `json:"waits"`
@@ -78,12 +79,12 @@ type Slot struct {
 type Member struct {
 	Replica     uint64    `json:"replica"`
 	Address     string    `json:"address"`
-	Zone        string    `json:"zone,omitempty"`      // absent if unset, or without a quorum
-	Voting      bool      `json:"voting"`              // whether the replica counts toward the quorum
-	NonVoting   bool      `json:"nonVoting,omitempty"` // whether the replica is never promoted to voter
-	Leads       []int     `json:"leads,omitempty"`     // indexes of the groups that the replica leads
-	MaxLevel    int       `json:"maxLevel,omitempty"`  // the highest feature level that the replica supports; absent if unknown
-	Self        bool      `json:"self"`
+	Zone        string    `json:"zone,omitempty"`       // absent if unset, or without a quorum
+	Voting      bool      `json:"voting"`               // whether the replica counts toward the quorum
+	NonVoting   bool      `json:"nonVoting,omitempty"`  // whether the replica is never promoted to voter
+	Leads       []int     `json:"leads,omitempty"`      // indexes of the groups that the replica leads
+	MaxLevel    int       `json:"maxLevel,omitempty"`   // the highest feature level that the replica supports; absent if unknown
+	Self        bool      `json:"self"`                 // whether this is the serving replica
 	Reachable   *bool     `json:"reachable,omitempty"`  // absent for a replica without a vote, whose state is unknown
 	LastContact time.Time `json:"lastContact,omitzero"` // when the serving replica or the leader last heard from this member
 	Trouble     string    `json:"trouble,omitempty"`    // why a connection to the replica failed within the last minute
@@ -116,10 +117,10 @@ type Done struct {
 type Locks struct {
 	Stale    bool   `json:"stale,omitempty"` // there is no quorum, so the data is the replica's last known state
 	Prefix   string `json:"prefix"`
-	Find     string `json:"find,omitempty"`  // search text: a substring of a lock name or an owner, or a session ID
-	Order    string `json:"order,omitempty"` // empty to sort by name; wait, age or queue return a single page, longest first
-	Limit    int    `json:"limit"`
-	After    string `json:"after,omitempty"`
+	Find     string `json:"find,omitempty"`     // search text: a substring of a lock name or an owner, or a session ID
+	Order    string `json:"order,omitempty"`    // empty to sort by name; wait, age or queue return a single page, longest first
+	Limit    int    `json:"limit"`              // page size
+	After    string `json:"after,omitempty"`    // cursor: the page starts after this name
 	Previous string `json:"previous,omitempty"` // the "after" cursor of the previous page; empty if that is the first page
 	Next     string `json:"next,omitempty"`     // the "after" cursor of the next page, if any
 	More     bool   `json:"more,omitempty"`     // whether locks beyond the limit were omitted, when not sorted by name
@@ -131,17 +132,17 @@ type Locks struct {
 type Lock struct {
 	Stale        bool      `json:"stale,omitempty"` // there is no quorum, so the data is the replica's last known state
 	Name         string    `json:"name"`
-	Tier         string    `json:"tier"` // strict, or fast
-	Mode         string    `json:"mode,omitempty"`
-	Limit        int       `json:"limit,omitempty"`
-	Taken        int       `json:"taken,omitempty"`
-	DelayedUntil time.Time `json:"delayedUntil,omitzero"`
+	Tier         string    `json:"tier"`                  // strict, or fast
+	Mode         string    `json:"mode,omitempty"`        // mode of the holders, or else of the first waiter
+	Limit        int       `json:"limit,omitempty"`       // total permits of a counted lock (a semaphore)
+	Taken        int       `json:"taken,omitempty"`       // permits in use
+	DelayedUntil time.Time `json:"delayedUntil,omitzero"` // end of the lock delay, which blocks grants after a holder has lost the lock
 	Holders      []Holder  `json:"holders"`
 	Waiters      []Waiter  `json:"waiters"`
 	WaiterCount  int       `json:"waiterCount"`
 	WaitingSince time.Time `json:"waitingSince,omitzero"` // when the oldest waiter started to wait
 	From         int       `json:"from,omitempty"`        // number of waiters ahead of those listed
-	NextFrom     int       `json:"nextFrom,omitempty"`
+	NextFrom     int       `json:"nextFrom,omitempty"`    // the "from" parameter for the next page of waiters, if any
 
 	// Only in lock.json: the lock's recent changes that this replica has recorded, newest first, and the time since
 	// which that list is complete.
@@ -152,35 +153,35 @@ type Lock struct {
 // A Holder holds a lock.
 type Holder struct {
 	Session      string    `json:"session"`
-	Owner        string    `json:"owner"`
+	Owner        string    `json:"owner"`            // the name of the session's owner
 	Replica      uint64    `json:"replica"`          // the replica ID, or the client ID for a client
 	Client       bool      `json:"client,omitempty"` // whether the holder's process is a client, without a replica
-	Hold         uint64    `json:"hold"`
+	Hold         uint64    `json:"hold"`             // request number; identifies the hold together with Session
 	Mode         string    `json:"mode"`
 	Token        string    `json:"token"`
-	Value        string    `json:"value,omitempty"`
-	Slots        []int     `json:"slots,omitempty"`
-	Names        []string  `json:"names,omitempty"`
+	Value        string    `json:"value,omitempty"` // the value that the holder publishes, such as its address
+	Slots        []int     `json:"slots,omitempty"` // permit indexes of a counted lock; unrelated to the slots of the fast tier
+	Names        []string  `json:"names,omitempty"` // all names of the hold, if there are several
 	AcquiredAt   time.Time `json:"acquiredAt,omitzero"`
-	LeaseUntil   time.Time `json:"leaseUntil,omitzero"`
-	HeldUntil    time.Time `json:"heldUntil,omitzero"`
-	KeptUntil    time.Time `json:"keptUntil,omitzero"`
-	Released     bool      `json:"released,omitempty"`
-	Lingers      bool      `json:"lingers,omitempty"` // the process may keep the lock cached while idle, and releases it when another caller requests it
-	SessionWaits int       `json:"sessionWaits"`      // number of requests that the session has waiting for other locks
+	LeaseUntil   time.Time `json:"leaseUntil,omitzero"` // when the session may expire without a renewal
+	HeldUntil    time.Time `json:"heldUntil,omitzero"`  // when the maximum hold time (MaxHold) ends the hold
+	KeptUntil    time.Time `json:"keptUntil,omitzero"`  // when the minimum hold time (MinHold) of a released hold ends
+	Released     bool      `json:"released,omitempty"`  // the holder has released the lock, but MinHold retains it
+	Lingers      bool      `json:"lingers,omitempty"`   // the process may keep the lock cached while idle, and releases it when another caller requests it
+	SessionWaits int       `json:"sessionWaits"`        // number of requests that the session has waiting for other locks; set only in lock.json
 }
 
 // A Waiter waits for a lock.
 type Waiter struct {
 	Session   string    `json:"session"`
 	Owner     string    `json:"owner"`
-	Replica   uint64    `json:"replica"`
-	Client    bool      `json:"client,omitempty"`
-	Hold      uint64    `json:"hold"`
+	Replica   uint64    `json:"replica"`          // the ID of the replica, or of the client if Client is set
+	Client    bool      `json:"client,omitempty"` // whether the process is a client, without a replica
+	Hold      uint64    `json:"hold"`             // request number; identifies the wait together with Session
 	Mode      string    `json:"mode"`
-	Permits   int       `json:"permits,omitempty"`
-	Value     string    `json:"value,omitempty"`
-	Names     []string  `json:"names,omitempty"`
+	Permits   int       `json:"permits,omitempty"` // permits requested of a counted lock
+	Value     string    `json:"value,omitempty"`   // the value that the waiter publishes
+	Names     []string  `json:"names,omitempty"`   // all names of the request, if there are several
 	Since     time.Time `json:"since,omitzero"`
 	Ahead     int       `json:"ahead"`     // number of waiters ahead in the queue
 	BlockedBy []string  `json:"blockedBy"` // the sessions that hold the lock
@@ -191,19 +192,19 @@ type Sessions struct {
 	Stale    bool      `json:"stale,omitempty"` // there is no quorum, so the data is the replica's last known state
 	Owner    string    `json:"owner,omitempty"` // filter: a substring of the owner
 	Limit    int       `json:"limit"`
-	After    string    `json:"after,omitempty"`
-	Total    int       `json:"total"`
-	Previous string    `json:"previous,omitempty"`
-	Next     string    `json:"next,omitempty"`
+	After    string    `json:"after,omitempty"`    // cursor: the page starts after this session ID
+	Total    int       `json:"total"`              // number of matches on all pages
+	Previous string    `json:"previous,omitempty"` // the "after" cursor of the previous page; empty if that is the first page
+	Next     string    `json:"next,omitempty"`     // the "after" cursor of the next page, if any
 	Sessions []Session `json:"sessions"`
 }
 
-// A Session is a live session.
+// A Session is a live session: the lease under which a process holds and waits for locks.
 type Session struct {
 	ID         string        `json:"id"`
 	Owner      string        `json:"owner"`
-	Replica    uint64        `json:"replica"`
-	Client     bool          `json:"client,omitempty"`
+	Replica    uint64        `json:"replica"`          // the ID of the replica, or of the client if Client is set
+	Client     bool          `json:"client,omitempty"` // whether the process is a client, without a replica
 	TTL        time.Duration `json:"ttlNanoseconds"`
 	OpenedAt   time.Time     `json:"openedAt,omitzero"`
 	RenewedAt  time.Time     `json:"renewedAt,omitzero"`
@@ -217,10 +218,10 @@ type Clients struct {
 	Stale    bool     `json:"stale,omitempty"` // there is no quorum, so the data is the replica's last known state
 	Owner    string   `json:"owner,omitempty"` // filter: a substring of the owner
 	Limit    int      `json:"limit"`
-	After    string   `json:"after,omitempty"`
-	Total    int      `json:"total"`
-	Previous string   `json:"previous,omitempty"`
-	Next     string   `json:"next,omitempty"`
+	After    string   `json:"after,omitempty"`    // cursor: the page starts after this client ID
+	Total    int      `json:"total"`              // number of matches on all pages
+	Previous string   `json:"previous,omitempty"` // the "after" cursor of the previous page; empty if that is the first page
+	Next     string   `json:"next,omitempty"`     // the "after" cursor of the next page, if any
 	Clients  []Client `json:"clients"`
 }
 
@@ -229,7 +230,7 @@ type Client struct {
 	Client    uint64        `json:"client"`            // the client ID
 	Owner     string        `json:"owner"`             // owner of the client's first session; empty if it has none
 	Replica   uint64        `json:"replica,omitempty"` // the replica that the client is connected to; absent if unknown
-	LinkedAt  time.Time     `json:"linkedAt,omitzero"`
+	LinkedAt  time.Time     `json:"linkedAt,omitzero"` // when the client connected to that replica
 	RenewedAt time.Time     `json:"renewedAt,omitzero"`
 	TTL       time.Duration `json:"ttlNanoseconds"`
 	Sessions  int           `json:"sessions"`
@@ -252,9 +253,9 @@ type Elections struct {
 	Prefix    string `json:"prefix"`
 	All       bool   `json:"all,omitempty"` // whether all locks are listed, since an election need not publish a value
 	Limit     int    `json:"limit"`
-	After     string `json:"after,omitempty"`
-	Previous  string `json:"previous,omitempty"`
-	Next      string `json:"next,omitempty"`
+	After     string `json:"after,omitempty"`    // cursor: the page starts after this name
+	Previous  string `json:"previous,omitempty"` // the "after" cursor of the previous page; empty if that is the first page
+	Next      string `json:"next,omitempty"`     // the "after" cursor of the next page, if any
 	Elections []Lock `json:"elections"`
 }
 
@@ -265,31 +266,32 @@ type Busiest struct {
 	Names   []BusyName `json:"names"`
 }
 
-// A BusyName was requested at most Calls times, and at least Calls - Over times. Older
-// requests count for less.
+// A BusyName is a lock name with an estimate of its requests: at most Calls, and at least Calls - Over. Older requests
+// count for less.
 type BusyName struct {
 	Name  string `json:"name"`
 	Calls uint64 `json:"calls"`
 	Over  uint64 `json:"over"`
 }
 
-// Jobs are jobs.json: a page of the jobs with claimed ticks, by name.
+// Jobs are jobs.json: a page of the scheduled jobs, by name.
 type Jobs struct {
 	Stale    bool   `json:"stale,omitempty"` // there is no quorum, so the data is the replica's last known state
 	Prefix   string `json:"prefix"`
 	Limit    int    `json:"limit"`
-	After    string `json:"after,omitempty"`
-	Previous string `json:"previous,omitempty"`
-	Next     string `json:"next,omitempty"`
+	After    string `json:"after,omitempty"`    // cursor: the page starts after this name
+	Previous string `json:"previous,omitempty"` // the "after" cursor of the previous page; empty if that is the first page
+	Next     string `json:"next,omitempty"`     // the "after" cursor of the next page, if any
 	Jobs     []Job  `json:"jobs"`
 }
 
-// A Job is a job with its last claimed tick.
+// A Job is a scheduled job with its last claimed tick. A tick numbers one run, usually by its planned time, and the
+// process that claims it first runs the job.
 type Job struct {
 	Name      string        `json:"name"`
 	Tick      string        `json:"tick"`
-	Replica   uint64        `json:"replica"` // the process that claimed the tick
-	Client    bool          `json:"client,omitempty"`
+	Replica   uint64        `json:"replica"`                    // the process that claimed the tick
+	Client    bool          `json:"client,omitempty"`           // whether the process is a client, without a replica
 	ClaimedAt time.Time     `json:"claimedAt"`                  // by that process's clock
 	Ahead     time.Duration `json:"aheadNanoseconds,omitempty"` // how far in the future the tick is, read as a time; no tick can be claimed until then
 }
@@ -303,9 +305,9 @@ type Change struct {
 	Owner   string    `json:"owner,omitempty"`
 	Token   string    `json:"token,omitempty"`
 	Mode    string    `json:"mode,omitempty"`
-	Slots   []int     `json:"slots,omitempty"`
-	Limit   int       `json:"limit,omitempty"`
-	Value   string    `json:"value,omitempty"`
-	Cause   string    `json:"cause,omitempty"`
+	Slots   []int     `json:"slots,omitempty"` // permit indexes of a counted lock
+	Limit   int       `json:"limit,omitempty"` // for "resized", the new number of permits
+	Value   string    `json:"value,omitempty"` // the value that the holder publishes
+	Cause   string    `json:"cause,omitempty"` // why a hold or a wait ended, or a description of a cluster event
 	Count   int       `json:"count,omitempty"` // for "skipped", the number of omitted events; for "lost", the number of locks if several had the same cause
 }

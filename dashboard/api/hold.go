@@ -16,8 +16,8 @@ type HoldRequest struct {
 	Lease  int64  `json:"leaseMs"`          // how long each "held" response is valid, in milliseconds
 	Wait   int64  `json:"waitMs,omitempty"` // maximum wait for the lock, in milliseconds; 0 for no limit
 	Try    bool   `json:"try,omitempty"`    // do not wait at all
-	Shared bool   `json:"shared,omitempty"`
-	// Permits and Limit are for a counted lock: the client acquires Permits out of Limit permits.
+	Shared bool   `json:"shared,omitempty"` // share the lock with other shared holders
+	// Permits and Limit are for a counted lock (a semaphore): the client acquires Permits out of Limit permits.
 	Permits int `json:"permits,omitempty"`
 	Limit   int `json:"limit,omitempty"`
 }
@@ -31,7 +31,7 @@ type HoldMessage struct {
 
 // A HoldAnswer is each line that the dashboard sends.
 type HoldAnswer struct {
-	State string `json:"state"`
+	State string `json:"state"`           // one of the states below
 	Ping  uint64 `json:"ping,omitempty"`  // the latest ping received, in the states waiting and held
 	Token string `json:"token,omitempty"` // the fencing token, in the state held
 	Held  bool   `json:"held,omitempty"`  // in the state refused, whether the lock is held by others

@@ -3,7 +3,8 @@ package api
 import "time"
 
 // An Overview is the part of cluster.json besides the Cluster: lock contention and recent events, for troubleshooting.
-// Elections are omitted, because candidates normally wait for as long as there is a leader.
+// Locks that are used for leader election are omitted, because candidates normally wait for as long as there is a
+// leader.
 type Overview struct {
 	Contended []Lock    `json:"contended"`         // the locks with the longest waits, each with its first waiter
 	Blockers  []Blocker `json:"blockers"`          // the sessions that block the most waiters
@@ -15,8 +16,8 @@ type Overview struct {
 type Blocker struct {
 	Session      string    `json:"session"`
 	Owner        string    `json:"owner"`
-	Locks        int       `json:"locks"`
-	Waiters      int       `json:"waiters"`
+	Locks        int       `json:"locks"`          // number of the session's locks that have waiters
+	Waiters      int       `json:"waiters"`        // total number of waiters for those locks
 	Since        time.Time `json:"since,omitzero"` // when the oldest of the waiters started to wait
 	SessionWaits int       `json:"sessionWaits"`   // number of requests that the session itself has waiting
 }
