@@ -18,7 +18,8 @@ import (
 	"github.com/quorumlock/quorumlock/dashboard/api"
 )
 
-// A change describes an administrative action that the tool can request from a dashboard.
+// A change describes an administrative action that the tool can request from a dashboard, the HTTP handler of a
+// replica.
 type change struct {
 	name, action string   // the subcommand, and the dashboard path to POST to
 	params       []string // request fields, in the order of the positional arguments
@@ -234,8 +235,8 @@ func formatRole(c api.Cluster, m api.Member) string {
 	return "non-voter"
 }
 
-// formatLevel returns the highest feature level that a member supports. During an upgrade it shows which members still
-// run the old release.
+// formatLevel returns the highest feature level (version of the cluster's feature set) that a member supports. During
+// an upgrade it shows which members still run the old release.
 func formatLevel(m api.Member) string {
 	if m.MaxLevel == 0 {
 		return "unknown"

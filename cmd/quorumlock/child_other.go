@@ -10,6 +10,7 @@ import (
 // forwardedSignals are the signals that "quorumlock run" forwards to the child.
 var forwardedSignals = []os.Signal{os.Interrupt}
 
+// signalNumber returns the Unix number of SIGINT, the only forwarded signal.
 func signalNumber(os.Signal) int { return 2 }
 
 // A child is the process started by "quorumlock run". On non-Unix platforms every signal kills it, and its descendants

@@ -55,6 +55,7 @@ func startChild(cmd *exec.Cmd) (*child, error) {
 	return c, nil
 }
 
+// signal sends s to the child's whole process group.
 func (c *child) signal(s os.Signal) { _ = unix.Kill(-c.cmd.Process.Pid, s.(syscall.Signal)) }
 
 // terminate sends SIGTERM, followed by SIGCONT because a stopped process cannot handle SIGTERM.

@@ -72,8 +72,8 @@ func complete(ctx context.Context, words []string, out io.Writer) {
 	}
 }
 
-// completeArgs offers the completions of a positional argument. before is the command and its earlier arguments,
-// without flags. Names and IDs are fetched from the cluster.
+// completeArgs offers the completions of a positional argument. The parameter before holds the command and its earlier
+// arguments, without flags, and word is the text typed so far. Names and IDs are fetched from the cluster.
 func (t *tool) completeArgs(ctx context.Context, before, word string, offer func(candidate, description string)) {
 	fetch := func(path string, q url.Values, into any) {
 		if t.dashboards.init() == nil {

@@ -167,7 +167,8 @@ func joinErrors(all, err error) error {
 	return fmt.Errorf("%w; %w", all, err)
 }
 
-// tryEach calls try for each endpoint in order, until a call succeeds or returns a permanentError, or ctx is done.
+// tryEach calls try for each endpoint in order, until a call succeeds or returns a permanentError, or ctx is done. If
+// no call succeeds, it returns all their errors.
 func (dc *dashboardClient) tryEach(ctx context.Context, try func(*url.URL) error) error {
 	var errs error
 	for _, u := range dc.endpoints {
@@ -219,7 +220,7 @@ func (dc *dashboardClient) get(ctx context.Context, path string, q url.Values, i
 		case res := <-results:
 			received, next = received+1, time.After(0)
 			switch {
-			case res.err == nil && (dc.stale.Load() || !isStale(res.body)): // one stale page makes the whole list stale
+			case res.err == nil && (dc.stale.Load() || !isStale(res.body)): // after one stale page, waiting for fresh ones gains nothing
 				dc.lastUsed = res.from
 				return json.Unmarshal(res.body, into)
 			case res.err == nil:
@@ -243,12 +244,12 @@ func (dc *dashboardClient) get(ctx context.Context, path string, q url.Values, i
 
 // isStale reports whether a response comes from a replica that has no quorum, or no replica ID yet.
 func isStale(body []byte) bool {
-	var mark struct {
+	var fields struct {
 		Stale   bool
 		Health  string
 		Replica uint64
 	}
-	return json.Unmarshal(body, &mark) == nil && (mark.Stale || mark.Health == "no majority" || mark.Health == "starting" && mark.Replica == 0)
+	return json.Unmarshal(body, &fields) == nil && (fields.Stale || fields.Health == "no majority" || fields.Health == "starting" && fields.Replica == 0)
 }
 
 // defaultActor returns "user@host", the default name of the operator. It falls back to the UID because USER is not

@@ -39,8 +39,9 @@ func (dc *dashboardClient) parseEndpoints() (list []*url.URL, err error) {
 	return list, nil
 }
 
-// splitAddresses splits lists of URLs like typed.List, but allows spaces in a path. The rest of such a path must not be
-// mistaken for a host, which would then receive the credentials.
+// splitAddresses splits lists of URLs at commas and white space, but allows spaces in a path. An entry stays whole if
+// its first word has a slash and a later word has no colon. Otherwise the rest of the path would be mistaken for a
+// host, which would then receive the credentials.
 func splitAddresses(lists []string) (all []string) {
 	for _, list := range lists {
 		for entry := range strings.FieldsFuncSeq(typed.Value(typed.UnwrapList(list)), func(r rune) bool { return r == ',' || r == '\n' }) {

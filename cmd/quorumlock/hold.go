@@ -105,10 +105,11 @@ func (c *holdConn) close() {
 }
 
 // A lease tracks how long this process may assume that it holds the lock. When the dashboard confirms the hold in
-// response to a ping, the lease runs from the time that ping was sent. All times are readings of boottime.Now().
+// response to a ping, the lease runs from the time that ping was sent. All times are readings of boottime.Now(), a
+// monotonic clock that on Linux keeps running during suspension.
 type lease struct {
-	length         time.Duration            // duration of the lease
-	grace          time.Duration            // time between SIGTERM and SIGKILL
+	length         time.Duration            // how long each confirmation is valid
+	grace          time.Duration            // time between SIGTERM and SIGKILL to the child, the command that runs under the lock
 	lastPing       uint64                   // sequence number of the latest ping
 	lastPingAt     time.Duration            // when the latest ping was sent
 	lastResponseAt time.Duration            // when the dashboard last responded
@@ -129,6 +130,7 @@ func (l *lease) nextPing() api.HoldMessage {
 	return api.HoldMessage{Ping: l.lastPing}
 }
 
+// pingDue reports whether to send another ping. Ten are sent per lease.
 func (l *lease) pingDue() bool { return boottime.Now() >= l.lastPingAt+l.length/10 }
 
 // recordResponse records a response to a ping and returns the time at which the ping was sent. The latest ping may get

@@ -1,6 +1,5 @@
-// Command quorumlock is a tool for operators. It shows a cluster through its dashboard,
-// inspects the directory of a stopped replica, and runs commands under a lock. docs/CLI.md
-// is its manual.
+// Command quorumlock is a tool for operators. It shows a cluster through its dashboard (the replicas' HTTP handler),
+// inspects the directory of a stopped replica, and runs commands under a lock. docs/CLI.md is its manual.
 package main
 
 import (

@@ -41,9 +41,9 @@ type runner struct {
 	req          api.HoldRequest
 	wait         time.Duration // value of -wait; 0 means no limit
 	waitDeadline time.Duration // when to stop waiting for the lock, as a reading of boottime.Now()
-	lease        lease
-	conn         *holdConn
-	token        string // fencing token of the hold
+	lease        lease         // how long this process may assume that it holds the lock
+	conn         *holdConn     // the request through which the dashboard holds the lock
+	token        string        // fencing token of the hold
 	verbose      bool
 	signals      chan os.Signal
 	ticker       *time.Ticker // drives pings and lease checks
@@ -102,7 +102,7 @@ func (r *runner) parseArgs(args []string) (command []string, err error) {
 	return args, nil
 }
 
-// checkPermitFlags validates the flags for counted locks. If only -limit is given, -permits defaults to 1.
+// checkPermitFlags validates the flags for counted locks (semaphores). If only -limit is given, -permits defaults to 1.
 func (r *runner) checkPermitFlags() error {
 	given := make(map[string]bool)
 	r.t.flags.Visit(func(f *flag.Flag) { given[f.Name] = true })
@@ -171,7 +171,8 @@ func (r *runner) logf(format string, args ...any) {
 	}
 }
 
-// acquire tries each dashboard in turn until the lock is granted. If a dashboard fails during the wait, the request
+// acquire tries each dashboard in turn until the lock is granted. It starts over after a second if it reached at least
+// one of them, unless the error is permanent or -wait has expired. If a dashboard fails during the wait, the request
 // loses its position in the queue.
 func (r *runner) acquire(ctx context.Context) error {
 	for {

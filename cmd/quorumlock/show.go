@@ -31,7 +31,8 @@ func andThen(err error, next func() error) error {
 const pageSize = "500" // the most items that the dashboard returns per request
 
 // listCommand returns a command that fetches a paginated list from the dashboard and prints it. The command's optional
-// argument is sent as searchParam. split returns the items of a page and the cursor of the next page.
+// argument is sent as searchParam. head is the table's header row. split returns the items of a page and the cursor of
+// the next page.
 func listCommand[P, T any](t *tool, path, searchParam, head string, split func(P) ([]T, string), formatRow func(T) string) func(context.Context, []string) error {
 	t.addDashboardFlags()
 	limit := t.flags.Int("limit", 1000, "show at most this `number`; 0 for all")
@@ -109,7 +110,7 @@ func (t *tool) clients() func(context.Context, []string) error {
 func lockState(l api.Lock) string {
 	switch {
 	case !l.DelayedUntil.IsZero():
-		return "delayed"
+		return "delayed" // a holder lost the lock, and its lock delay blocks new grants
 	case len(l.Holders) == 0:
 		return "free"
 	case l.WaiterCount > 0:
@@ -169,16 +170,16 @@ func (t *tool) lock() func(context.Context, []string) error {
 	}
 }
 
-// processName names the replica or client that owns a session or a hold.
-func processName(number uint64, client bool) string {
+// processName names the replica or client (a process without a replica) that owns a session or a hold.
+func processName(id uint64, client bool) string {
 	if client {
-		return fmt.Sprintf("client %d", number)
+		return fmt.Sprintf("client %d", id)
 	}
-	return fmt.Sprintf("replica %d", number)
+	return fmt.Sprintf("replica %d", id)
 }
 
-// busiest implements "quorumlock busiest". Each replica counts only its own requests, so the command queries all of
-// them.
+// busiest implements "quorumlock busiest", which lists the most requested lock names. Each replica counts only its own
+// requests, so the command queries all of them.
 func (t *tool) busiest() func(context.Context, []string) error {
 	t.addDashboardFlags()
 	return func(ctx context.Context, args []string) error {

@@ -177,20 +177,20 @@ func (t *tool) warn(prefix string, warnings []string) error {
 	return nil
 }
 
-// printSlots prints the slots (partitions) of the fast tier from the first replica that reports any. They are the same
-// on all replicas.
+// printSlots prints the slots (partitions) of the fast tier, the names that begin with "fast/", from the first replica
+// that reports any. They are the same on all replicas.
 func (t *tool) printSlots(all []replicaStatus) error {
 	for _, s := range all {
 		if s.Cluster == nil || len(s.Slots) == 0 {
 			continue
 		}
 		var rows []string
-		for _, x := range s.Slots {
-			counts := []any{x.Names, x.Holds, x.Waits}
-			if x.Error != "" {
+		for _, slot := range s.Slots {
+			counts := []any{slot.Names, slot.Holds, slot.Waits}
+			if slot.Error != "" {
 				counts = []any{"unknown", "unknown", "unknown"}
 			}
-			rows = append(rows, formatCells(append([]any{x.Slot, x.Owner, formatAge(x.Since)}, counts...)...))
+			rows = append(rows, formatCells(append([]any{slot.Slot, slot.Owner, formatAge(slot.Since)}, counts...)...))
 		}
 		return t.printTable("\nFAST-TIER SLOT\tOWNER\tOWNED FOR\tLOCKS\tHOLDS\tWAITS", rows...)
 	}

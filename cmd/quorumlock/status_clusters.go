@@ -9,7 +9,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
 
-// compareClusters detects URLs that belong to different clusters, and records them in each status's OtherClusters.
+// compareClusters fills each status's OtherClusters with the URLs that belong to a different cluster.
 func compareClusters(all []replicaStatus) {
 	for i := range all {
 		s := &all[i]
@@ -21,9 +21,9 @@ func compareClusters(all []replicaStatus) {
 	}
 }
 
-// differentClusters reports whether two responses provably come from different clusters. Clients and older releases
-// report no cluster ID. In that case the member lists are compared, but only if a quorum has confirmed both: a joining
-// or lagging replica may know none of the current members.
+// differentClusters reports whether two responses provably come from different clusters. Clients (processes without a
+// replica) and older releases report no cluster ID. In that case the member lists are compared, but only if a quorum
+// has confirmed both: a joining or lagging replica may know none of the current members.
 func differentClusters(a, b *api.Cluster) bool {
 	switch {
 	case a == nil || b == nil:

@@ -54,7 +54,7 @@ func (cs *columnWidths) format(rows []string) string {
 		}
 	}
 	for _, row := range rows {
-		end, begin := -2, 0 // end of the previous cell, and start of this one
+		end, begin := -2, 0 // end of the previous cell, and start of this one; cells are 2 spaces apart
 		for i, c := range strings.Split(row, "\t") {
 			if end+2 > begin {
 				b.WriteByte('\n')
