@@ -135,7 +135,7 @@ func (r *runner) runTerm(ctx context.Context, t *Term) (action, error) {
 		t.endLocally(ErrResigned)
 		detached, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
 		defer cancel()
-		detached, stop := link.WithQuorum(detached, r.node) // the last replicas to stop have no quorum to wait for
+		detached, stop := link.WithQuorum(detached, r.node) // do not wait for the release once the quorum is lost
 		defer stop()
 		err := t.releaseLock(detached)
 		r.log.Info("term ended", "token", t.Token(), "cause", context.Cause(t.ctx), "release", err)

@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// assumedAddresses is the number of addresses to assume if the client's route does not report it.
-	assumedAddresses = 8
+	// defaultAddressCount is the number of addresses to assume if the client's route does not report it.
+	defaultAddressCount = 8
 	// minProbeWindow is the minimum number of connection attempts to remember, because one address may lead to any of
 	// several replicas.
 	minProbeWindow = 8
@@ -82,7 +82,7 @@ func (t *clusterTracker) bind(cluster protocol.ClusterRef, secret []byte) {
 
 // probeWindow returns the number of probe results to keep, which is enough to try each address twice.
 func (t *clusterTracker) probeWindow() int {
-	addresses := assumedAddresses
+	addresses := defaultAddressCount
 	if t.route.Addresses != nil {
 		addresses = t.route.Addresses()
 	}

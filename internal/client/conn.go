@@ -117,7 +117,7 @@ func (c *Conn) attach(m *session.RemoteManager, in inbox, w *protocol.Welcome) {
 	c.manager, c.inbox, c.pushed = m, in, make([]pushedBatch, w.Groups)
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
-	m.IdentifyLocked(sessions.ID{Replica: w.Client.Replica, Epoch: w.Client.Epoch}, "")
+	m.SetIncarnationLocked(sessions.ID{Replica: w.Client.Replica, Epoch: w.Client.Epoch}, "")
 	m.InitSequencesLocked(w.FirstBatch)
 }
 

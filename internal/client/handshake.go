@@ -36,7 +36,7 @@ func (c *Conn) connect(ctx context.Context, h handshake) (establishedLink, error
 	var cause error
 	keepCauseUntil := 0
 	if h.outage != "" {
-		cause, keepCauseUntil = noQuorumRejection(h.outage), assumedAddresses
+		cause, keepCauseUntil = noQuorumRejection(h.outage), defaultAddressCount
 	}
 	timeouts, warned := 0, false
 	retry := backoff.Exponential{Min: backoff.DefaultMin, Max: 4 * backoff.DefaultMax}
@@ -47,11 +47,11 @@ func (c *Conn) connect(ctx context.Context, h handshake) (establishedLink, error
 		}
 		if errors.Is(err, context.DeadlineExceeded) {
 			timeouts++
-			c.scheduling.Probe()
+			c.scheduling.Probe() // measure this process's scheduling delay, which may have caused the timeout
 		}
 		missing, noQuorum := errors.AsType[noQuorumRejection](err)
 		if noQuorum {
-			cause, keepCauseUntil = err, attempts+assumedAddresses
+			cause, keepCauseUntil = err, attempts+defaultAddressCount
 			timeouts = 0 // this replica responded in time, so those that timed out are faulty, not distant
 			h.policy.reportOutage(string(missing))
 		} else if attempts >= keepCauseUntil {
@@ -158,7 +158,7 @@ func (c *Conn) checkWelcome(w *protocol.Welcome) error {
 	case w.Groups < 1 || w.Groups > limits.MaxGroups:
 		return fmt.Errorf("%w: a welcome with %d groups, must be 1 to %d", protocol.ErrMalformed, w.Groups, limits.MaxGroups)
 	case c.hello.ResumeNonce != 0 && w.FirstBatch == 0:
-		return errNoIdentity
+		return errCannotResume
 	}
 	return nil
 }
@@ -183,8 +183,8 @@ var (
 	errClusterChanged = errors.New("quorumlock: replica is of another cluster than before")
 	errBehind         = errors.New("quorumlock: replica knows only a former incarnation of this client")
 
-	// errNoIdentity makes a resumable client, which takes over the sessions of an earlier process, skip a replica of an
+	// errCannotResume makes a resumable client, which takes over the sessions of an earlier process, skip a replica of an
 	// older version. That replica would not start a new incarnation, but would show the locks of the previous one,
 	// which may still be using them.
-	errNoIdentity = fmt.Errorf("%w: replica is of an older version, which does not support identities: upgrade it", errs.ErrFormat)
+	errCannotResume = fmt.Errorf("%w: replica is of an older version, which does not support identities: upgrade it", errs.ErrFormat)
 )

@@ -145,10 +145,10 @@ func (c *SlotClient) monitorLink(stream link.Stream, done <-chan struct{}) {
 // risk of the longer wait is losing grants that the client has not seen yet. The extra time is capped, because a long
 // round trip may have spanned an outage.
 func (c *SlotClient) slack(waits int) time.Duration {
-	const trips, usualElections, maxElections = 4, 2, 4
+	const trips, usualElectionTimeouts, maxElectionTimeouts = 4, 2, 4
 	m := c.Manager
-	if extra := trips*m.CongestedRoundTrip() - usualElections*m.ElectionTimeout; extra > 0 && !m.HoldsOrWaits() {
-		return c.scheduling.Slack(waits) + min(extra, maxElections*m.ElectionTimeout)
+	if extra := trips*m.CongestedRoundTrip() - usualElectionTimeouts*m.ElectionTimeout; extra > 0 && !m.HoldsOrWaits() {
+		return c.scheduling.Slack(waits) + min(extra, maxElectionTimeouts*m.ElectionTimeout)
 	}
 	return c.starvationSlack(waits)
 }

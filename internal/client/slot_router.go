@@ -17,10 +17,10 @@ import (
 	"github.com/quorumlock/quorumlock/internal/protocol/mux"
 )
 
-// retryElections is the minimum interval, in election timeouts, between two discovery rounds (dials of all addresses to
+// retryElectionTimeouts is the minimum interval, in election timeouts, between two discovery rounds (dials of all addresses to
 // find the owner of a slot), or two reroutes of a link (connection) to a slot. A slot is a partition of the in-memory
 // fast tier.
-const retryElections = 10
+const retryElectionTimeouts = 10
 
 // maxDiscoveryRetries limits the automatic retries of discovery, because the owner may be at none of the client's
 // addresses.
@@ -174,7 +174,7 @@ func (sr *slotRouter) maybeRerouteLocked(slot int) {
 	m := sr.client.Manager
 	wait := max(m.ElectionTimeout/4, 2*backoff.DefaultMax) // closing a link sooner would trigger the reconnect backoff
 	if r.lastReroute != 0 {
-		wait = max(wait, r.lastReroute+retryElections*m.ElectionTimeout-m.Age())
+		wait = max(wait, r.lastReroute+retryElectionTimeouts*m.ElectionTimeout-m.Age())
 	}
 	r.lastReroute = m.Age() + wait
 	l.rerouteTimer = m.Clock.AfterFunc(wait, func() {
@@ -193,7 +193,7 @@ func (sr *slotRouter) hasConnLocked(replica uint64) bool {
 // that no link uses close when they have been idle for long enough. The caller must hold sr.mu.
 func (sr *slotRouter) maybeDiscoverLocked(replica uint64) {
 	m := sr.client.Manager
-	if sr.pendingDials > 0 || sr.lastDiscovery != 0 && m.Age()-sr.lastDiscovery < retryElections*m.ElectionTimeout ||
+	if sr.pendingDials > 0 || sr.lastDiscovery != 0 && m.Age()-sr.lastDiscovery < retryElectionTimeouts*m.ElectionTimeout ||
 		replica == 0 || !sr.client.canMultiplex.Load() || sr.addressCount() < 2 || sr.hasConnLocked(replica) {
 		return
 	}
@@ -207,10 +207,10 @@ func (sr *slotRouter) maybeDiscoverLocked(replica uint64) {
 		sr.dialDone.Notify()
 		if sr.pendingDials == 0 && sr.discoveryRetries < maxDiscoveryRetries {
 			sr.discoveryRetries++
-			m.Clock.AfterFunc(retryElections*m.ElectionTimeout, sr.retryDiscovery)
+			m.Clock.AfterFunc(retryElectionTimeouts*m.ElectionTimeout, sr.retryDiscovery)
 		}
 	}
-	for range min(sr.addressCount(), assumedAddresses) {
+	for range min(sr.addressCount(), defaultAddressCount) {
 		if m.Go(dialOne) {
 			sr.pendingDials++
 		}
@@ -254,7 +254,7 @@ func (sr *slotRouter) awaitOwnerConn(ctx context.Context, slot int) {
 // dial opens a multiplexed connection to the next address, and keeps it unless that replica is already connected.
 func (sr *slotRouter) dial() error {
 	c, m, binding := sr.client, sr.client.Manager, sr.client.tracker.binding.Load()
-	ctx, cancel := context.WithTimeout(m.Ctx, retryElections*m.ElectionTimeout) // generous, since no caller blocks on it
+	ctx, cancel := context.WithTimeout(m.Ctx, retryElectionTimeouts*m.ElectionTimeout) // generous, since no caller blocks on it
 	defer cancel()
 	s, err := c.tracker.dialSlots(ctx)
 	if err != nil {
@@ -269,7 +269,7 @@ func (sr *slotRouter) dial() error {
 		s.Close()
 		return err
 	}
-	conn := sr.add(confirmation.Replica, newOutbox(c.meter.Stream(s)), limits.FastIdleElections*m.ElectionTimeout)
+	conn := sr.add(confirmation.Replica, newOutbox(c.meter.Stream(s)), limits.SlotIdleElectionTimeouts*m.ElectionTimeout)
 	if !m.Go(func() {
 		defer context.AfterFunc(binding.ctx, conn.Close)()
 		conn.Serve(m.Ctx, conn.out.Receive)

@@ -10,8 +10,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 )
 
-// maxLeaveElections bounds the backoff between attempts to leave a slow replica, in election timeouts.
-const maxLeaveElections = 64
+// maxLeaveElectionTimeouts bounds the backoff between attempts to leave a slow replica, in election timeouts.
+const maxLeaveElectionTimeouts = 64
 
 // A slowReplicaSwitch holds the state for moving a client off a replica that reports being much slower than another
 // replica.
@@ -32,8 +32,8 @@ func (s *slowReplicaSwitch) due(now, election time.Duration) bool {
 	if !s.slow.Load() || now < s.nextAttempt {
 		return false
 	}
-	if s.nextAttempt == 0 || now > s.nextAttempt+maxLeaveElections*election {
-		s.retry = backoff.Exponential{Min: election, Max: maxLeaveElections * election}
+	if s.nextAttempt == 0 || now > s.nextAttempt+maxLeaveElectionTimeouts*election {
+		s.retry = backoff.Exponential{Min: election, Max: maxLeaveElectionTimeouts * election}
 	}
 	s.nextAttempt = now + s.retry.Next()
 	return true

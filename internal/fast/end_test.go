@@ -38,7 +38,7 @@ func TestFastHostedLockEndsWithItsLease(t *testing.T) {
 					freed <- time.Since(sent)
 				}
 			}()
-			for range limits.MinTTLElections {
+			for range limits.MinTTLElectionTimeouts {
 				simtest.Elapse(quorumlock.DefaultElectionTimeout)
 				require.Equal(s.T, token, s.Grant(id, kept, number).Token)
 			}

@@ -193,7 +193,7 @@ func (o *ownedSlot) isWaiter(target sessions.ID) (found bool) {
 // long.
 func (o *ownedSlot) acceptHandover(s link.Stream, delay time.Duration) error {
 	ls := o.owner.local
-	ctx, cancel := ls.Clock.WithTimeout(ls.Ctx, limits.MinTTLElections*ls.ElectionTimeout)
+	ctx, cancel := ls.Clock.WithTimeout(ls.Ctx, limits.MinTTLElectionTimeouts*ls.ElectionTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, s.Close)()
 	if err := o.owner.legacy.prepareHandover(ctx, o.slot); err != nil {

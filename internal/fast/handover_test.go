@@ -60,9 +60,9 @@ func TestFastSlotsReturn(t *testing.T) {
 		require.NotContains(t, owners(), uint64(1))
 		x.nodes[1] = x.Open(t, x.options[1])
 		require.NoError(t, x.nodes[1].Ready(x.ctx))
-		simtest.Elapse(limits.FastIdleElections * quorumlock.DefaultElectionTimeout * 9 / 10)
+		simtest.Elapse(limits.SlotIdleElectionTimeouts * quorumlock.DefaultElectionTimeout * 9 / 10)
 		require.NotContains(t, owners(), uint64(1), "it may be about to stop again")
-		simtest.Elapse(shard.Slots * limits.FastIdleElections * quorumlock.DefaultElectionTimeout)
+		simtest.Elapse(shard.Slots * limits.SlotIdleElectionTimeouts * quorumlock.DefaultElectionTimeout)
 		require.Equal(t, before, owners())
 		ctx := simtest.Soon(x.t)
 		for _, h := range append(holds, x.hold) {

@@ -87,7 +87,7 @@ func (p *muxPool) run(c *muxConn, to uint64) {
 	s, err := p.dial(to)
 	if c.err = err; err == nil {
 		c.conn = mux.New(mux.Config{
-			Send: s.Send, Close: s.Close, Go: ls.Go, MaxUnread: math.MaxInt, IdleTimeout: limits.FastIdleElections * ls.ElectionTimeout,
+			Send: s.Send, Close: s.Close, Go: ls.Go, MaxUnread: math.MaxInt, IdleTimeout: limits.SlotIdleElectionTimeouts * ls.ElectionTimeout,
 			MayYield: func() bool { return ls.Scheduling.Slack(1) == 0 },
 		})
 	}

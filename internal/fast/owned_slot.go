@@ -87,7 +87,7 @@ func (o *ownedSlot) run(acquire func(*ownedSlot) error) {
 // over if another replica is a better owner.
 func (o *ownedSlot) maintain() {
 	ls := o.owner.local
-	idleTicker := ls.Clock.Ticker(limits.FastIdleElections * ls.ElectionTimeout)
+	idleTicker := ls.Clock.Ticker(limits.SlotIdleElectionTimeouts * ls.ElectionTimeout)
 	defer idleTicker.Stop()
 	for {
 		select {
@@ -148,7 +148,7 @@ func (o *ownedSlot) isIdle() (idle bool) {
 // openSession opens the strict session that will own the slot, and returns the request for the slot's lock.
 func (o *ownedSlot) openSession(ctx context.Context) (r session.AcquireArgs, err error) {
 	opts := o.owner.local.Manager.SessionDefaults()
-	opts.TTL, opts.Remote, opts.ClosesLast = limits.MinTTLElections*o.owner.local.ElectionTimeout, true, true
+	opts.TTL, opts.Remote, opts.ClosesLast = limits.MinTTLElectionTimeouts*o.owner.local.ElectionTimeout, true, true
 	// Open the session in the group of the slot's lock first. Otherwise that group might see the session's end as a
 	// plain close, which frees a granted slot with no lock delay.
 	opts.FirstGroup = o.strictGroup().Group
@@ -164,7 +164,7 @@ func (o *ownedSlot) acquireVacant() (err error) {
 	if o.owner.OwnerOf(o.slot) != 0 {
 		return errNotOwner
 	}
-	ctx, cancel := o.owner.local.Clock.WithTimeout(o.owner.local.Ctx, 2*limits.MinTTLElections*o.owner.local.ElectionTimeout)
+	ctx, cancel := o.owner.local.Clock.WithTimeout(o.owner.local.Ctx, 2*limits.MinTTLElectionTimeouts*o.owner.local.ElectionTimeout)
 	defer cancel()
 	waitCtx, cancelWait := context.WithCancel(ctx) // a shutdown does not wait for a lock delay
 	defer cancelWait()
@@ -208,7 +208,7 @@ func (o *ownedSlot) open(ctx context.Context, cluster string, table io.Reader) e
 		state.Abort()
 		return err
 	}
-	state.Identify(id)
+	state.SetIncarnation(id)
 	o.table, o.server, o.service = state, srv, service
 	state.Start()
 	return state.Manager.Ready(ctx)

@@ -57,8 +57,8 @@ func NewOwner(ls *local.Replica, mon *members.Monitor) *Owner {
 	return ow
 }
 
-// Identify sets the replica's incarnation. It must be called before any slot is used.
-func (ow *Owner) Identify(self sessions.ID) { ow.self = self }
+// SetIncarnation sets the replica's incarnation. It must be called before any slot is used.
+func (ow *Owner) SetIncarnation(self sessions.ID) { ow.self = self }
 
 // HandOverAll tries to hand every slot that this replica owns over to the given replica.
 func (ow *Owner) HandOverAll(ctx context.Context, to uint64) {

@@ -14,7 +14,7 @@ import (
 )
 
 // retirement is the time after which an unused client of a slot has been closed.
-const retirement = (2*limits.FastIdleElections + 5) * electionTimeout
+const retirement = (2*limits.SlotIdleElectionTimeouts + 5) * electionTimeout
 
 func TestSessionOfAFastHoldOutlastsRetirement(t *testing.T) {
 	inFastSim(t, simtest.Unchanged, func(x *fastSim) {

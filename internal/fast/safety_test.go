@@ -133,7 +133,7 @@ func TestFastTargetRestarts(t *testing.T) {
 // offer offers the slot in the place of its owner, up to where the next owner waits for the lock and has the table, but for its end.
 func (x *fastSim) offer(to uint64) (s link.Stream, target sessions.ID) {
 	o := x.slotAt(1)
-	delay := sessions.Lease(limits.MinTTLElections * probe.Options(x.nodes[1]).ElectionTimeout)
+	delay := sessions.Lease(limits.MinTTLElectionTimeouts * probe.Options(x.nodes[1]).ElectionTimeout)
 	s, err := probe.Host(x.nodes[1]).Connect(x.ctx, to)
 	require.NoError(x.t, err)
 	require.NoError(x.t, s.Send(binary.AppendUvarint([]byte{protocol.FrameOffer, byte(x.slot)}, uint64(delay))))
@@ -188,7 +188,7 @@ func TestFastTargetIsGone(t *testing.T) {
 // The owner dies after it has sent the table. The next owner gives up before it could be granted the slot like anybody else who waits: it
 // would have to lose it again, and nobody could have the slot for a second lock delay.
 func TestFastOwnerDiesHandingOver(t *testing.T) {
-	delay := sessions.Lease(limits.MinTTLElections * quorumlock.DefaultElectionTimeout)
+	delay := sessions.Lease(limits.MinTTLElectionTimeouts * quorumlock.DefaultElectionTimeout)
 	for name, test := range map[string]struct {
 		die    func(x *fastSim, target sessions.ID)
 		within time.Duration
@@ -380,7 +380,7 @@ func TestFastHostedSessionIsOpenedTwice(t *testing.T) {
 		o := x.slotAt(1)
 		f := simtest.ForgeInSlot(t, x.nodes[2], 1, x.slot)
 		defer f.Close()
-		q := &protocol.ServiceQuery{Op: wire.Take, Session: "worker", TTL: 10 * time.Second, Lock: x.hold.Name(), Mode: quorumlock.ModeExclusive}
+		q := &protocol.ServiceQuery{Op: wire.AcquireExtended, Session: "worker", TTL: 10 * time.Second, Lock: x.hold.Name(), Mode: quorumlock.ModeExclusive}
 		var told struct{ Grant link.Grant }
 		require.NoError(t, json.Unmarshal(f.Ask(protocol.Query{Number: 1, Kind: protocol.QueryService, Service: q}).Body, &told))
 		require.Greater(t, told.Grant.Lease, time.Second)

@@ -141,7 +141,7 @@ func (o *ownedSlot) handOverToAny(ctx context.Context) (err error) {
 			}
 		}
 		hasQuorum := 2*remaining > len(ls.Engine(0).Members())
-		timedOut := ls.Age()-start >= 2*limits.MinTTLElections*ls.ElectionTimeout
+		timedOut := ls.Age()-start >= 2*limits.MinTTLElectionTimeouts*ls.ElectionTimeout
 		switch {
 		case !hasQuorum && (timedOut || !reached):
 			return nil

@@ -34,7 +34,7 @@ func (x *fastSim) nameOfAnother() (name string, owner uint64) {
 // stillHeld checks that the hold outlasts the trust that any former owner has given.
 func (x *fastSim) stillHeld() {
 	x.t.Helper()
-	simtest.Elapse(limits.MinTTLElections * electionTimeout)
+	simtest.Elapse(limits.MinTTLElectionTimeouts * electionTimeout)
 	require.NoError(x.t, x.hold.Validate(x.ctx))
 }
 
@@ -61,7 +61,7 @@ func TestShutdownBesideADeadOwner(t *testing.T) {
 		require.NotContains(t, []uint64{0, 1}, simtest.SlotOwner(x.nodes[5], x.slot))
 		require.Less(t, time.Since(begun), electionTimeout)
 		require.NoError(t, <-result)
-		require.LessOrEqual(t, time.Since(begun), limits.MinTTLElections*electionTimeout, "it waits for the expiry, not for the lock delay")
+		require.LessOrEqual(t, time.Since(begun), limits.MinTTLElectionTimeouts*electionTimeout, "it waits for the expiry, not for the lock delay")
 		x.stillHeld()
 	})
 }
@@ -162,7 +162,7 @@ func TestShutdownOutlastsAShortSession(t *testing.T) {
 		defer c.Close()
 		_, err = c.Acquire(ctx, "fast/job")
 		require.NoError(t, err)
-		_, err = c.OpenSession(ctx, quorumlock.TTL(limits.MinTTLElections*electionTimeout))
+		_, err = c.OpenSession(ctx, quorumlock.TTL(limits.MinTTLElectionTimeouts*electionTimeout))
 		require.NoError(t, err)
 		way.SetFaults(lab.Faults{Drop: [2]bool{true, true}})
 		require.NoError(t, c.Shutdown(ctx))

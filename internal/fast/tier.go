@@ -216,7 +216,7 @@ func (t *Tier) runClient(slot int, pending *pendingOpen) {
 		return
 	}
 	defer t.stats.unregister(c)
-	for last, now := uint64(0), uint64(1); m.Sleep(limits.FastIdleElections*m.ElectionTimeout, c.Manager.Ctx.Done()); last = now {
+	for last, now := uint64(0), uint64(1); m.Sleep(limits.SlotIdleElectionTimeouts*m.ElectionTimeout, c.Manager.Ctx.Done()); last = now {
 		if now = c.ActivityCount(); c.Manager.Err() != nil || now == last && c.Retire() {
 			t.slotClients[slot].CompareAndSwap(c, nil)
 			break

@@ -8,8 +8,7 @@ import (
 	"sync/atomic"
 )
 
-// maxUnread limits the bytes that a client may queue for a server that is not reading, such as a slot (shard) of the
-// in-memory fast tier that is paused for a lock delay.
+// maxUnread limits the bytes that a client may queue for a server that has not started to read yet.
 const maxUnread = 32 << 20
 
 var (

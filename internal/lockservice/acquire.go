@@ -64,7 +64,7 @@ func (h handler) newAcquire(
 	return ac, ac.session.checkNumber(c.Number)
 }
 
-// acquire acquires the lock in this service's own state machine. op is wire.Take, which finds or creates the claim, or
+// acquire acquires the lock in this service's own state machine. op is wire.AcquireExtended, which finds or creates the claim, or
 // wire.Rejoin, which only finds it.
 func (h handler) acquire(ctx context.Context, op wire.Op, ac *acquireCall) (link.Grant, error) {
 	if ac.usage = h.trackSession(ac.session, false); ac.usage == nil {
@@ -145,7 +145,7 @@ func (ac *acquireCall) acquire(ctx context.Context, op wire.Op) (link.Grant, err
 			if err = ac.reserveQuota(); err != nil { // below NumberedLevel, another call's late cancel can end the wait
 				return link.Grant{}, ac.request.RejectionError(err)
 			}
-			err = ac.proposeClaim(ctx, wire.Take)
+			err = ac.proposeClaim(ctx, wire.AcquireExtended)
 		case claim.seq != ac.proposed.requestSeq: // do not adopt another claim, since the call that created it may withdraw it
 			return link.Grant{}, ac.claimEndedError()
 		case ac.timedOut && (claim.token == 0 || claim.abandoned): // a later call has taken over the wait

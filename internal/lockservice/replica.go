@@ -107,11 +107,11 @@ func (rt router) AcquireClaim(ctx context.Context, secret string, c link.Claim, 
 		return link.Grant{}, err
 	}
 	if !shard.IsFast(c.Name) {
-		return rt.acquire(ctx, wire.Take, ac)
+		return rt.acquire(ctx, wire.AcquireExtended, ac)
 	}
 	o := &ac.request.Options
 	return rt.forwardToSlot(ctx, shard.SlotOf(c.Name), ac.session, secret, ac.start, protocol.ServiceQuery{
-		Op: wire.Take, Lock: c.Name, Number: c.Number, Wait: wait,
+		Op: wire.AcquireExtended, Lock: c.Name, Number: c.Number, Wait: wait,
 		Mode: o.Mode, Permits: o.Permits, Limit: o.Limit, MaxQueue: o.MaxQueue, Delay: o.Delay, Value: o.Value,
 	})
 }

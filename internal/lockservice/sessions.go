@@ -199,9 +199,9 @@ func (g *serviceGroup) propose(ctx context.Context, c wire.Command) (commandResu
 			return commandResult{}, &rejectionError{outcome.Cause}
 		}
 		// Here CauseGap means that the command was applied, but a snapshot hid the result, so repeat it. An unnumbered
-		// Take (acquire) is repeated as a Rejoin, which finds a claim but never creates one, since a second Take could
+		// AcquireExtended is repeated as a Rejoin, which finds a claim but never creates one, since a second one could
 		// be applied after the caller's release.
-		if wire.Op(extras.Kind) == wire.Take && c.RequestSeq == 0 && g.Level() >= lockfsm.NumberedLevel {
+		if wire.Op(extras.Kind) == wire.AcquireExtended && c.RequestSeq == 0 && g.Level() >= lockfsm.NumberedLevel {
 			c.Extras = new(extras)
 			c.Extras.Kind = uint8(wire.Rejoin)
 		}

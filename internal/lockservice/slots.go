@@ -56,7 +56,7 @@ func (c *SlotCall) Next(linked bool) *protocol.Query {
 	srv, s, q := c.srv, c.session, &c.query
 	// The session may have ended while the slot had no owner. Only numbered sessions (whose callers number their lock
 	// requests) are checked, since the caller of an unnumbered session need not renew it while waiting.
-	if c.sessionEnded = q.Op == wire.Take && s.numbered && !srv.groups[0].HasSessions(s.id.Replica, s.id.Epoch); c.sessionEnded {
+	if c.sessionEnded = q.Op == wire.AcquireExtended && s.numbered && !srv.groups[0].HasSessions(s.id.Replica, s.id.Epoch); c.sessionEnded {
 		return nil
 	}
 	q.Age = srv.LeaseClock() - c.arrived
@@ -118,7 +118,7 @@ func (rt router) forwardToSlot(
 		err = errClaimEnded(q.Lock, q.Number)
 	case resp.Cause != 0:
 		err = fmt.Errorf("%s %q: %w", q.Op, q.Lock, machine.ErrorOf(resp.Cause))
-	case q.Op == wire.Take: // the owner's lease starts at the query, but the caller's starts before its request arrived here
+	case q.Op == wire.AcquireExtended: // the owner's lease starts at the query, but the caller's starts before its request arrived here
 		resp.Grant.Lease += session.DiscountDrift(c.query.Age)
 	}
 	return resp.Grant, err
@@ -213,8 +213,8 @@ func (h handler) serveInSlot(ctx context.Context, q *protocol.ServiceQuery) (g l
 	arrived, c := h.srv.LeaseClock()-q.Age, link.Claim{Name: q.Lock, Number: q.Number}
 	serve := func() {
 		switch q.Op {
-		case wire.Take:
-			op := wire.Take
+		case wire.AcquireExtended:
+			op := wire.AcquireExtended
 			if q.Rejoin && h.srv.groups[0].Level() >= lockfsm.NumberedLevel {
 				op = wire.Rejoin
 			}
@@ -235,13 +235,13 @@ func (h handler) serveInSlot(ctx context.Context, q *protocol.ServiceQuery) (g l
 		}
 	}
 	// A numbered release opens the session too, so that a delayed Acquire with the same number has no effect.
-	if serve(); err == errUnknownSession && (q.Op == wire.Take || q.Number != 0) {
+	if serve(); err == errUnknownSession && (q.Op == wire.AcquireExtended || q.Number != 0) {
 		if err = h.openInSlot(ctx, q); err == nil {
 			serve()
 		}
 	}
 	switch {
-	case !errors.Is(err, errs.ErrSessionExpired), q.Op == wire.Take:
+	case !errors.Is(err, errs.ErrSessionExpired), q.Op == wire.AcquireExtended:
 		return g, err
 	case q.Op == wire.Release:
 		return g, errs.ErrNotHeld
@@ -252,7 +252,7 @@ func (h handler) serveInSlot(ctx context.Context, q *protocol.ServiceQuery) (g l
 // openInSlot opens the slot's proxy for a lock-service session. Its TTL bounds the lease of each lock, and is capped
 // because an owner cannot guarantee more than the TTL of its own session.
 func (h handler) openInSlot(ctx context.Context, q *protocol.ServiceQuery) error {
-	c := wire.Command{Op: wire.OpenService, TTL: session.Milliseconds(min(q.TTL, limits.MinTTLElections*h.srv.ElectionTimeout)), Owner: q.Owner,
+	c := wire.Command{Op: wire.OpenService, TTL: session.Milliseconds(min(q.TTL, limits.MinTTLElectionTimeouts*h.srv.ElectionTimeout)), Owner: q.Owner,
 		Extras: &wire.Extras{Key: h.sessionKey(q.Session)}}
 	if q.Number != 0 {
 		c.Op = wire.OpenNumbered

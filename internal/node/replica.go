@@ -128,7 +128,7 @@ func (r *Replica) openEngine(engine replica.Config) (raft.Host, raft.Identity, e
 // start starts the replica's components. The engine must be running.
 func (r *Replica) start(engine *replica.Config, id raft.Identity, startup local.Startup) {
 	lr := r.local
-	r.fast.Identify(lr.Manager.ID())
+	r.fast.SetIncarnation(lr.Manager.ID())
 	startup.FirstToken = id.Backup == "" // a backup brings its own fencing token counter
 	lr.Start(startup)
 	r.Roster.Start(id, engine)

@@ -20,7 +20,7 @@ const (
 	stopPollInterval      = 10 * time.Millisecond
 )
 
-// Shutdown releases the replica's locks, hands over its slots (the partitions of the fast tier that it serves) and its
+// Shutdown releases the replica's locks, hands over its slots (the partitions of in-memory locks that it serves) and its
 // leadership, and stops it. The steps run in a separate goroutine, since any of them may block on the disk.
 func (r *Replica) Shutdown(ctx context.Context) error {
 	lr := r.local
@@ -63,8 +63,8 @@ func tryReceive(c <-chan error) error {
 	}
 }
 
-// leave gives up the replica's locks, its fast-tier slots and its leadership, in that order: each step needs what the
-// later ones give up.
+// leave gives up the replica's locks, its fast-tier slots and its leadership, in that order. Releasing a lock needs the
+// slots and a leader, and handing a slot over needs a leader.
 func (r *Replica) leave(ctx context.Context) error {
 	lr := r.local
 	quorumLost, err := lr.Manager.CloseSessions(ctx, r.Roster.AwaitQuorumLoss, r.fast.Leave)

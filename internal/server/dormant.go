@@ -9,10 +9,10 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// maxDormantElections is the number of election timeouts for which a connected client may send no renewal. A client
-// closes its connection after 2*limits.FastIdleElections election timeouts without use, so a client that stays longer
+// maxDormantElectionTimeouts is the number of election timeouts for which a connected client may send no renewal. A client
+// closes its connection after 2*limits.SlotIdleElectionTimeouts election timeouts without use, so a client that stays longer
 // is frozen or partitioned.
-const maxDormantElections = 3 * limits.FastIdleElections
+const maxDormantElectionTimeouts = 3 * limits.SlotIdleElectionTimeouts
 
 // A dormancy records when the server began to postpone a client's expiry. A client is dormant if it is connected to a
 // slot (shard) of the fast tier, but holds no lock, waits for none, and sends no renewals.
@@ -26,13 +26,14 @@ type dormancy struct {
 func (sl *Slot) PostponeDormantExpiry(expiring []sessions.Expiry) []sessions.Expiry {
 	g := sl.groups[0]
 	return slices.DeleteFunc(expiring, func(e sessions.Expiry) (postponed bool) {
-		if g.HasClaims(e.Replica, e.Epoch) { // the client holds or waits for a lock
+		client := e.Replica               // clients and replicas share one space of process numbers
+		if g.HasClaims(client, e.Epoch) { // the client holds or waits for a lock
 			return false
 		}
 		g.Machine.View(func(state lockfsm.View) {
 			sl.Mu.Lock()
 			defer sl.Mu.Unlock()
-			cc, p := sl.conns[e.Replica], state.Registry().Process(e.Replica, e.Epoch)
+			cc, p := sl.conns[client], state.Registry().Process(client, e.Epoch)
 			if postponed = cc != nil && p != nil && cc.mayStayDormantLocked(p.Renewal); postponed {
 				g.PostponeExpiryLocked(p)
 			}
@@ -48,5 +49,5 @@ func (cc *clientConn) mayStayDormantLocked(renewal uint64) bool {
 	if cc.dormancy.since == 0 || cc.dormancy.renewal != renewal {
 		cc.dormancy = dormancy{renewal: renewal, since: now}
 	}
-	return cc.hello.Dormancy && now-cc.dormancy.since <= maxDormantElections*cc.srv.ElectionTimeout
+	return cc.hello.Dormancy && now-cc.dormancy.since <= maxDormantElectionTimeouts*cc.srv.ElectionTimeout
 }

@@ -33,7 +33,7 @@ type muxConn struct {
 // handleMuxFrame delivers a frame to the connection's streams. The first call creates the multiplexer.
 func (r *Replica) handleMuxFrame(cc *clientConn, frame []byte) error {
 	if cc.mux.Conn == nil {
-		limiter, idle := rate.NewLimiter(maxRecordsPerSecond, maxRecordsPerSecond), 2*limits.FastIdleElections*cc.srv.ElectionTimeout
+		limiter, idle := rate.NewLimiter(maxRecordsPerSecond, maxRecordsPerSecond), 2*limits.SlotIdleElectionTimeouts*cc.srv.ElectionTimeout
 		if cc.id.Replica != 0 { // the client's main link needs no idle timeout: it closes when the lease expires
 			idle = 0
 		}

@@ -125,7 +125,7 @@ func (g *serverGroup) notifyLocked(e *lockfsm.Effect) {
 	}
 	cc.usage.ApplyEffect(g.Index, e)
 	notice, held := protocol.NoticeOf(g.Index, e), (*locktype.HeldError)(nil)
-	if e.Kind == lockfsm.Released || e.Kind == lockfsm.Lost || e.Kind == lockfsm.Left || e.Plain && cc.caller.Replica {
+	if e.Kind == lockfsm.Released || e.Kind == lockfsm.Lost || e.Kind == lockfsm.Dequeued || e.Plain && cc.caller.Replica {
 		// Omit the name: the client identifies the request by its number, and the name may not outlive the effect. A
 		// plain grant (exclusive, without options) omits it only if the client is itself a replica, since a replica
 		// that relays for another client counts grants by name.

@@ -70,7 +70,7 @@ func (g *Group) applyOwnLocked(e *lockfsm.Effect, src effectSource) {
 		}
 	case lockfsm.Refused:
 		g.rejectLocked(g.requestLocked(e), e.Name, e.Cause, src)
-	case lockfsm.Lost, lockfsm.Left: // Left: a waiter left the queue without the lock
+	case lockfsm.Lost, lockfsm.Dequeued: // Dequeued: a waiter left the queue without the lock
 		if req := g.requestLocked(e); req != nil {
 			req = req.uncacheLocked()
 			if e.Cause != 0 { // 0 means that the caller canceled the wait
@@ -78,7 +78,7 @@ func (g *Group) applyOwnLocked(e *lockfsm.Effect, src effectSource) {
 			}
 			req.finishLocked()
 		}
-	case lockfsm.Released, lockfsm.NotFound, lockfsm.Kept: // Kept: released, but unavailable until MinHold elapses
+	case lockfsm.Released, lockfsm.NotFound, lockfsm.Retained: // Retained: released, but unavailable until MinHold elapses
 		if req := g.requestLocked(e); req != nil {
 			req.uncacheLocked().finishLocked()
 		}

@@ -125,7 +125,7 @@ func (g *Group) AwaitLevel(ctx context.Context, need byte, feature string) error
 			return m.Err()
 		case ctx.Err() != nil:
 			return m.NoResponseError(ctx.Err())
-		case m.IsReady() && m.Age() > 2*limits.MinTTLElections*m.ElectionTimeout:
+		case m.IsReady() && m.Age() > 2*limits.MinTTLElectionTimeouts*m.ElectionTimeout:
 			return fmt.Errorf("%w: the cluster has feature level %d, and %s need %d: upgrade all replicas, and start those that are down",
 				errs.ErrFormat, level, feature, need)
 		}

@@ -102,10 +102,10 @@ func newManager(e *proc.Env, cfg Config, b Backend, sending sendConfig) *Manager
 // SetRouter sets the Router for the acquires of sessions. It must be called before the first session is opened.
 func (m *Manager) SetRouter(r Router) { m.router = r }
 
-// IdentifyLocked sets the ID of this incarnation, and the checksum of the backup that its cluster is bootstrapped from,
+// SetIncarnationLocked sets the ID of this incarnation, and the checksum of the backup that its cluster is bootstrapped from,
 // if any. Until then the ID is zero, so the manager ignores the results of log entries, which all belong to previous
 // incarnations.
-func (m *Manager) IdentifyLocked(self sessions.ID, backup string) {
+func (m *Manager) SetIncarnationLocked(self sessions.ID, backup string) {
 	m.self, m.backupSum = self, backup
 }
 

@@ -9,7 +9,7 @@ import (
 // This file builds the log commands that acquire, cancel and release the lock of a lockRequest.
 
 // command returns the log command for the request: Acquire for a plain exclusive lock, Linger for a lock that this
-// process may cache after its release, and Take for any other options or several names.
+// process may cache after its release, and AcquireExtended for any other options or several names.
 func (lr *lockRequest) command() wire.Command {
 	c := wire.Command{Op: wire.Acquire, Session: lr.session.id.Seq, RequestSeq: lr.seq,
 		Name: lr.name, Mode: uint8(queue.Exclusive), Wait: lr.wait, Limit: uint64(lr.maxQueue)}
@@ -17,7 +17,7 @@ func (lr *lockRequest) command() wire.Command {
 	if d == nil || !d.extended {
 		return c
 	}
-	c.Op, c.Name, c.Mode = wire.Take, "", uint8(d.Mode)
+	c.Op, c.Name, c.Mode = wire.AcquireExtended, "", uint8(d.Mode)
 	if d.Linger > 0 {
 		c.Op = wire.Linger
 	}

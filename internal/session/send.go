@@ -218,7 +218,7 @@ func (g *Group) isAbandonedLocked(c *wire.Command) bool {
 	switch gs := g.sessions[c.Session]; {
 	case c.Op == wire.Open:
 		return gs == nil || gs.state == sessionEnded
-	case c.Op == wire.Acquire, c.Op == wire.Take, c.Op == wire.Linger: // the three forms of a lock request
+	case c.Op == wire.Acquire, c.Op == wire.AcquireExtended, c.Op == wire.Linger: // the three forms of a lock request
 		if gs == nil {
 			return false
 		}

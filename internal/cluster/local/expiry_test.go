@@ -16,8 +16,8 @@ import (
 func TestLookEvery(t *testing.T) {
 	for _, election := range []time.Duration{limits.MinElectionTimeout, time.Second, 7 * time.Second} {
 		require.Equal(t, election/5, CheckInterval(election, 0))
-		require.Equal(t, election/10, CheckInterval(election, limits.MinTTLElections*election))
-		for ttl := limits.MinTTLElections * election; ttl <= limits.MaxTTL; ttl += ttl / 8 {
+		require.Equal(t, election/10, CheckInterval(election, limits.MinTTLElectionTimeouts*election))
+		for ttl := limits.MinTTLElectionTimeouts * election; ttl <= limits.MaxTTL; ttl += ttl / 8 {
 			every := CheckInterval(election, ttl)
 			if every < election/10 || every > election/5 {
 				t.Fatalf("ttl %v, election timeout %v: a look each %v", ttl, election, every)

@@ -279,7 +279,7 @@ type stallsOnce struct {
 
 func (c stallsOnce) Err() error {
 	if c.left.Add(-1) == 0 {
-		simtest.Elapse(3 * limits.FastIdleElections * quorumlock.DefaultElectionTimeout)
+		simtest.Elapse(3 * limits.SlotIdleElectionTimeouts * quorumlock.DefaultElectionTimeout)
 	}
 	return nil
 }

@@ -8,9 +8,9 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// horizonElections is how far ahead, in election timeouts, the leader scans for expiring leases. A healthy process
+// horizonElectionTimeouts is how far ahead, in election timeouts, the leader scans for expiring leases. A healthy process
 // always has more time than that left, even on the shortest lease.
-const horizonElections = 2
+const horizonElectionTimeouts = 2
 
 // A lookahead lets the leader skip most scans of the session registry, each of which keeps entries from being applied
 // for a millisecond per thousand clients. The leader scans as if it were a later time, the horizon. Renewals only
@@ -34,7 +34,7 @@ func (g *Group) maybeScanAhead() {
 		if now.Before(g.lookahead.nextScan) {
 			return
 		}
-		horizon = now.Add(horizonElections * ls.ElectionTimeout)
+		horizon = now.Add(horizonElectionTimeouts * ls.ElectionTimeout)
 		future := g.monitor          // a shallow copy, which only reads the shared renewal times
 		future.Stall = math.MaxInt64 // the jump to the horizon must not look like a stall of this process
 		expiring = future.Look(horizon, state.Registry())

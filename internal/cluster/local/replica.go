@@ -30,7 +30,7 @@ func NewReplica(e *proc.Env, cfg session.Config, hooks Hooks) *Replica {
 // Attach connects the engine that drives the state machines. The engine may have applied entries already.
 func (r *Replica) Attach(host raft.Host, id raft.Identity) {
 	r.engines.set(host, len(r.Groups))
-	r.Identify(id)
+	r.SetIncarnation(id)
 }
 
 // Start records this incarnation (run of the process) in the log of each group, and starts expiring leases in the

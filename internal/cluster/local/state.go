@@ -36,7 +36,7 @@ type Logs interface {
 	Close() error
 }
 
-// New returns an empty state and its session manager. The caller then calls Observe, Identify and Start.
+// New returns an empty state and its session manager. The caller then calls Observe, SetIncarnation and Start.
 func New(e *proc.Env, cfg session.Config, logs Logs, hooks Hooks) *State {
 	ls := &State{Env: e, logs: logs, hooks: hooks, becameLeader: make(chan struct{}, 1)}
 	ls.Manager = session.New(e, cfg, ls)
@@ -58,11 +58,11 @@ func (ls *State) Machines() []raft.StateMachine {
 	return machines
 }
 
-// Identify sets the incarnation of this process: the identity that distinguishes this run from earlier ones.
-func (ls *State) Identify(id raft.Identity) {
+// SetIncarnation sets the incarnation of this process: the identity that distinguishes this run from earlier ones.
+func (ls *State) SetIncarnation(id raft.Identity) {
 	ls.Mu.Lock()
 	defer ls.Mu.Unlock()
-	ls.Manager.IdentifyLocked(sessions.ID{Replica: ls.ReplicaID(), Epoch: id.Epoch}, id.Backup)
+	ls.Manager.SetIncarnationLocked(sessions.ID{Replica: ls.ReplicaID(), Epoch: id.Epoch}, id.Backup)
 }
 
 // Start records this incarnation in the log of each group, and starts expiring leases in the groups that this process

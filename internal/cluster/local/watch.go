@@ -252,13 +252,13 @@ func eventKindOf(e *lockfsm.Effect) locktype.EventKind {
 		return locktype.EventGranted
 	case lockfsm.Released:
 		return locktype.EventReleased
-	case lockfsm.Kept:
+	case lockfsm.Retained:
 		return locktype.EventKept
 	case lockfsm.Lost:
 		return locktype.EventLost
 	case lockfsm.Queued:
 		return locktype.EventQueued
-	case lockfsm.Left:
+	case lockfsm.Dequeued:
 		return locktype.EventLeft
 	case lockfsm.Downgraded:
 		return locktype.EventDowngraded

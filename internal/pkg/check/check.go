@@ -81,9 +81,9 @@ func Names(names []string) ([]string, error) {
 // the election timeout.
 func TTL(ttl, election time.Duration) error {
 	switch {
-	case ttl < limits.MinTTLElections*election:
+	case ttl < limits.MinTTLElectionTimeouts*election:
 		return fmt.Errorf("%v: must be at least %d times the election timeout of %v, so that a session outlives a change of leader",
-			ttl, limits.MinTTLElections, election)
+			ttl, limits.MinTTLElectionTimeouts, election)
 	case ttl > limits.MaxTTL:
 		return fmt.Errorf("%v: must be at most %v", ttl, limits.MaxTTL)
 	}

@@ -29,9 +29,9 @@ const (
 	MaxClientEntry = MaxBatchBytes + MaxBatchCommands*64 + wire.MaxNames*(wire.MaxName+64)
 )
 
-// FastIdleElections is the idle timeout of the fast tier, in election timeouts. After that time a process closes its
+// SlotIdleElectionTimeouts is the idle timeout of the fast tier, in election timeouts. After that time a process closes its
 // connection to an unused slot, and a slot owner gives up an unused slot.
-const FastIdleElections = 30
+const SlotIdleElectionTimeouts = 30
 
 const (
 	// MaxGroups is the largest number of Raft groups in a cluster.
@@ -58,9 +58,9 @@ const (
 	MinElectionTimeout = 100 * time.Millisecond
 	// MaxTTL bounds how long a crashed process can keep others waiting.
 	MaxTTL = wire.MaxTTL
-	// MinTTLElections is the minimum session TTL in election timeouts. It lets a session outlive a leader change. See
+	// MinTTLElectionTimeouts is the minimum session TTL in election timeouts. It lets a session outlive a leader change. See
 	// docs/design/sessions.md.
-	MinTTLElections = 5
+	MinTTLElectionTimeouts = 5
 )
 
 // QuotaBurst returns the effective burst of a rate quota: burst if it is set, and otherwise the rate rounded up.

@@ -148,10 +148,11 @@ func (u *Usage) ApplyEffect(group int, e *lockfsm.Effect) {
 			r.state = stateQueued
 		}
 	case lockfsm.Refused:
-		if r != nil && (r.state == stateProposed || e.N == 1) { // N is 1 if the request had waited; otherwise a second use of the number was rejected
+		// Any other rejection concerns a duplicate with the same ID, and the original request goes on.
+		if wasQueued := e.N == 1; r != nil && (r.state == stateProposed || wasQueued) {
 			u.release(id)
 		}
-	case lockfsm.Released, lockfsm.Lost, lockfsm.Left, lockfsm.Kept: // not NotFound, which ends no request
+	case lockfsm.Released, lockfsm.Lost, lockfsm.Dequeued, lockfsm.Retained: // each of these ends the request
 		u.release(id)
 	case lockfsm.Ended:
 		u.releaseSession(sessionOf(id))

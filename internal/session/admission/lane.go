@@ -9,9 +9,9 @@ import (
 // congestionDivisor.
 const congestionDivisor = 20
 
-// staleElections is the number of election timeouts without an RTT sample after which the earlier samples are ignored.
+// staleElectionTimeouts is the number of election timeouts without an RTT sample after which the earlier samples are ignored.
 // Such a gap means an outage or an idle application.
-const staleElections = 4
+const staleElectionTimeouts = 4
 
 // A lane is a client's path to the strict (Raft-replicated) tier or to one slot (partition) of the in-memory fast tier.
 // Each lane has its own baseline RTT, because a slow disk or a distant slot owner slows one lane without any overload.
@@ -63,7 +63,7 @@ func (l *lane) expectedRTT(electionTimeout time.Duration) time.Duration {
 }
 
 func (c *congestion) stale(now, electionTimeout time.Duration) bool {
-	return now-c.observedAt > staleElections*electionTimeout
+	return now-c.observedAt > staleElectionTimeouts*electionTimeout
 }
 
 func (c *congestion) reset() {

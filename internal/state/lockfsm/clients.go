@@ -86,7 +86,7 @@ func (f *FSM) resumeClient(c *wire.Command, at int64) {
 			f.stopClaimTimers(wait)
 			for _, part := range wait.Parts() {
 				affected = append(affected, part.Queue())
-				f.emit(Effect{Kind: Left, Session: s.ID, RequestSeq: seq, Name: part.Queue().Name, Cause: causeRestarted})
+				f.emit(Effect{Kind: Dequeued, Session: s.ID, RequestSeq: seq, Name: part.Queue().Name, Cause: causeRestarted})
 				f.table.leave(part)
 			}
 			f.table.unindex(wait)

@@ -95,7 +95,7 @@ func (c *crowd) watch(effects []Effect) {
 			c.last = e.Token
 			c.grants = append(c.grants, e)
 			c.claims = append(c.claims, k)
-		case Released, Lost, Left, Refused:
+		case Released, Lost, Dequeued, Refused:
 			c.claims = slices.DeleteFunc(c.claims, func(x claimKey) bool { return x == k })
 		case TimerStarted:
 			c.times = append(c.times, e)
@@ -265,7 +265,7 @@ func (c *crowd) onBehalf() wire.Command {
 	d.Wait = !c.chance(3)
 	switch k := c.rnd.IntN(20); {
 	case k < 10:
-		m.Kind, d.Mode, d.Limit = uint8(wire.Take), 1, c.rnd.Uint64N(12)
+		m.Kind, d.Mode, d.Limit = uint8(wire.AcquireExtended), 1, c.rnd.Uint64N(12)
 		if c.chance(2) { // a new number, which may overtake others or push them out of the window
 			c.number += 1 + c.rnd.Uint64N(wire.WindowSize/2)
 			d.RequestSeq = c.number - min(c.number-1, c.rnd.Uint64N(wire.WindowSize*3/2))
@@ -474,7 +474,7 @@ func (c *crowd) take(a *wire.Command) {
 		return 1000 * (1 + c.rnd.Uint64N(3))
 	}
 	m.MaxHold, m.MinHold, m.Delay = term(2), term(4), term(4)
-	a.Op, a.Name, a.Extras = wire.Take, "", m
+	a.Op, a.Name, a.Extras = wire.AcquireExtended, "", m
 	if !counted && c.chance(3) {
 		a.Op = wire.Linger
 		if !c.chance(20) {

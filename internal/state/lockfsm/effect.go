@@ -14,11 +14,11 @@ import (
 type Effect struct {
 	Kind       Kind          // what happened; the field comments name the kinds that use a field
 	Session    sessions.ID   // the session concerned, or just its process if Seq is 0
-	RequestSeq uint64        // request number within the process; CallCompleted: call number
+	RequestSeq uint64        // request number within the process; CallCompleted: call number; Renewed, in a notice: maximum lease in ms
 	Name       string        // lock name
 	Token      fencing.Token // fencing token of the hold
 	N          uint64        // a number whose meaning depends on Kind
-	Cause      Cause         // Refused, Ended, Batch, Lost, Left, CallCompleted
+	Cause      Cause         // Refused, Ended, Batch, Lost, Dequeued, CallCompleted
 	Mode       queue.Mode    // Granted, Published
 	Plain      bool          // Granted: an exclusive hold on one name, without options
 	Timer      timerKind     // TimerStarted, TimerStopped
@@ -39,9 +39,9 @@ const (
 	Refused                         // a request was rejected and left no state behind; N is 1 if it had been queued
 	Released                        // the holder released a hold
 	NotFound                        // the hold or wait to be ended does not exist
-	Left                            // a waiter left the queue without the lock
+	Dequeued                        // a waiter left the queue without the lock
 	Lost                            // a hold ended without the holder releasing it
-	Kept                            // a released hold is retained until its minimum hold time elapses
+	Retained                        // a released hold is retained until its minimum hold time elapses
 	Downgraded                      // an exclusive hold became shared
 	Resized                         // a counted lock (a semaphore) now has N permits
 	Recalled                        // a lingering (cached) hold must be given up because another request waits
@@ -94,7 +94,7 @@ const (
 func (k Kind) String() string {
 	names := [...]string{Renewed: "renewed", Batch: "batch", Booted: "booted", Opened: "opened",
 		Ended: "ended", Granted: "granted", Queued: "queued", Refused: "refused",
-		Released: "released", NotFound: "gone", Left: "left", Lost: "lost", Kept: "kept",
+		Released: "released", NotFound: "gone", Dequeued: "left", Lost: "lost", Retained: "kept",
 		Downgraded: "downgraded", Resized: "resized", Recalled: "recalled", Settled: "settled", YieldRequested: "asked", TimerStarted: "timed", TimerStopped: "untimed",
 		Published: "published", tickClaimed: "ticked", jobForgotten: "forgotten", CallCompleted: "answered", Restored: "restored", LevelRaised: "raised",
 		diskBound: "paired", Halted: "halted", Enrolled: "enrolled", ClientForgotten: "dropped", Linked: "linked", Resumed: "resumed"}
@@ -125,7 +125,7 @@ func (e Effect) String() string {
 		s = fmt.Sprintf("%s %s", s, e.Session)
 	case Granted, Queued, Refused:
 		s = fmt.Sprintf("%s %q to %s/%d", s, e.Name, e.Session, e.RequestSeq)
-	case Released, Left, Lost, Kept, Downgraded, Recalled, Settled, YieldRequested, Published:
+	case Released, Dequeued, Lost, Retained, Downgraded, Recalled, Settled, YieldRequested, Published:
 		s = fmt.Sprintf("%s %q by %s/%d", s, e.Name, e.Session, e.RequestSeq)
 	case NotFound:
 		s = fmt.Sprintf("%s %s/%d", s, e.Session, e.RequestSeq)

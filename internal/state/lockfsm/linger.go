@@ -69,7 +69,7 @@ func (f *FSM) writeBack(id sessions.ID, at int64, c *wire.Command) {
 	f.token = max(f.token, claim.Token)
 	f.emit(Effect{Kind: Settled, Session: id, RequestSeq: claim.Seq, Name: q.Name, Token: claim.Token})
 	if c.Extras.Idle {
-		f.removeRequest(claim, Released, Left, 0, "", at)
+		f.removeRequest(claim, Released, Dequeued, 0, "", at)
 	} else {
 		f.advanceQueue(q, at)
 	}

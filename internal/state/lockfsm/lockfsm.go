@@ -223,7 +223,7 @@ func (f *FSM) applyCommand(id sessions.ID, at int64, c *wire.Command) {
 		f.acquire(id, at, c)
 	case wire.Release, wire.Cancel:
 		f.releaseOrCancel(id, at, c)
-	case wire.Take, wire.Linger:
+	case wire.AcquireExtended, wire.Linger:
 		f.take(id, at, c)
 	case wire.WriteBack:
 		f.writeBack(id, at, c)
@@ -280,7 +280,7 @@ func (f *FSM) acquire(id sessions.ID, at int64, c *wire.Command) {
 		e.Cause = causeSession
 	case !f.registry.Number(id, c.RequestSeq):
 		e.Cause = causeRepeated // only a faulty process does this; two claims with one number would be indistinguishable
-	case queue.Mode(c.Mode) != queue.Exclusive: // other modes use Take
+	case queue.Mode(c.Mode) != queue.Exclusive: // other modes use AcquireExtended
 		e.Cause = CauseMode
 	default:
 		f.grantOrEnqueue(&e, at, c)
@@ -412,7 +412,7 @@ func (f *FSM) releaseOrCancel(id sessions.ID, at int64, c *wire.Command) {
 			f.table.beforeQueueWrite(claim.Queue())
 			claim.State &^= queue.Lingers
 		}
-		f.removeRequest(claim, Released, Left, 0, "", at)
+		f.removeRequest(claim, Released, Dequeued, 0, "", at)
 	}
 }
 
@@ -423,7 +423,7 @@ func (f *FSM) release(c *queue.Claim, at int64) {
 		f.table.unindex(c)
 		return
 	}
-	f.removeRequest(c, Released, Left, 0, "", at)
+	f.removeRequest(c, Released, Dequeued, 0, "", at)
 }
 
 // removeRequest removes a request from all its queues and grants each lock to the next waiters. For each name it emits
@@ -482,13 +482,13 @@ func (f *FSM) endSessions(ended []*sessions.Session, cause Cause, note string, a
 // emitSessionLosses emits an effect for each hold and wait of a session that is about to end.
 func (f *FSM) emitSessionLosses(id sessions.ID, cause Cause, note string) {
 	f.table.eachClaim(id, func(c *queue.Claim, name string) {
-		e := Effect{Kind: Left, Session: id, RequestSeq: c.Seq, Name: f.copyName(name), Cause: cause, Note: note}
+		e := Effect{Kind: Dequeued, Session: id, RequestSeq: c.Seq, Name: f.copyName(name), Cause: cause, Note: note}
 		switch {
 		case !c.Holds():
 		case cause != CauseClosed:
 			e.Kind, e.Token = Lost, c.Token
 		case f.withinMinHold(c):
-			return // retain emits Kept for it
+			return // retain emits Retained for it
 		default:
 			e.Kind, e.Token = Released, c.Token
 		}

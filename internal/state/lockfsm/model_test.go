@@ -196,7 +196,7 @@ func (n *naiveFSM) command(id sessions.ID, c wire.Command) {
 		n.take(id, wire.Command{RequestSeq: c.RequestSeq, Mode: c.Mode, Wait: c.Wait, Limit: c.Limit,
 			Extras: &wire.Extras{Names: []string{c.Name}, MaxWaits: math.MaxUint64}}, c.Mode != 1)
 		return
-	case wire.Take, wire.Linger:
+	case wire.AcquireExtended, wire.Linger:
 		n.take(id, c, false)
 		return
 	case wire.WriteBack:
@@ -305,7 +305,7 @@ func (n *naiveFSM) onBehalf(c wire.Command) string {
 		if own != nil && own.hold == c.RequestSeq {
 			n.await(own)
 		}
-	case wire.Take:
+	case wire.AcquireExtended:
 		if own != nil {
 			if own.mode != c.Mode || own.permits != m.Permits {
 				return ": mode"
@@ -315,7 +315,7 @@ func (n *naiveFSM) onBehalf(c wire.Command) string {
 			return ""
 		}
 		before := len(n.claims)
-		n.take(id, wire.Command{Op: wire.Take, RequestSeq: l.claimed + 1, Mode: c.Mode, Wait: c.Wait, Limit: c.Limit,
+		n.take(id, wire.Command{Op: wire.AcquireExtended, RequestSeq: l.claimed + 1, Mode: c.Mode, Wait: c.Wait, Limit: c.Limit,
 			Extras: &wire.Extras{Names: []string{c.Name}, MaxWaits: math.MaxUint64, Permits: m.Permits, Total: m.Total, Delay: m.Delay, Value: m.Value}}, false)
 		if len(n.claims) == before {
 			refusal := n.said[len(n.said)-1]

@@ -57,13 +57,13 @@ func (w *twins) say(c wire.Command) []Effect {
 
 func (w *twins) take(session uint64, mode queue.Mode, permits, of uint64, names ...string) {
 	w.hold++
-	w.say(wire.Command{Op: wire.Take, Session: session, RequestSeq: w.hold, Mode: uint8(mode), Wait: true, Limit: wire.MaxWaiters,
+	w.say(wire.Command{Op: wire.AcquireExtended, Session: session, RequestSeq: w.hold, Mode: uint8(mode), Wait: true, Limit: wire.MaxWaiters,
 		Extras: &wire.Extras{Names: names, MaxWaits: wire.MaxWaiters, Permits: permits, Total: of}})
 }
 
 func (w *twins) takeHosted(id sessions.ID, mode queue.Mode, name string) []Effect {
 	return w.say(wire.Command{Op: wire.OnBehalf, Name: name, Mode: uint8(mode), Wait: true, Limit: wire.MaxWaiters,
-		Extras: &wire.Extras{Target: id, Kind: uint8(wire.Take)}})
+		Extras: &wire.Extras{Target: id, Kind: uint8(wire.AcquireExtended)}})
 }
 
 func (w *twins) revoke(name string, token fencing.Token) []Effect {

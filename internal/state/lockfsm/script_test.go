@@ -215,7 +215,7 @@ func (s *story) locate(e *wire.Entry, c *wire.Command, words []string) {
 	switch c.Op {
 	case wire.Acquire:
 		s.names[key] = c.Name
-	case wire.Take, wire.Linger:
+	case wire.AcquireExtended, wire.Linger:
 		s.names[key] = c.Extras.Names[0]
 	case wire.Release, wire.Cancel, wire.Start, wire.Downgrade, wire.Publish, wire.HandOver, wire.WriteBack:
 		c.Lock = Hash(s.names[key])
@@ -250,7 +250,7 @@ func (s *story) command(w []string) (c wire.Command) {
 		s.options(&c, w[3:])
 		return c
 	case "take", "trytake", "linger":
-		c = wire.Command{Op: wire.Take, Mode: uint8(queue.Exclusive), Wait: op != "trytake", Limit: 100}
+		c = wire.Command{Op: wire.AcquireExtended, Mode: uint8(queue.Exclusive), Wait: op != "trytake", Limit: 100}
 		if op == "linger" {
 			c.Op = wire.Linger
 		}
@@ -319,7 +319,7 @@ func (s *story) moreCommand(w []string) (c wire.Command) {
 		return c
 	case "for": // SESSION-ID take|release|... NAME [hold=N] [token=N] [try] and what a take has
 		c := wire.Command{Op: wire.OnBehalf, Mode: uint8(queue.Exclusive), Wait: true, Limit: 100, Extras: &wire.Extras{Call: 1, Target: s.session(w[1])}}
-		c.Extras.Kind = uint8(map[string]wire.Op{"take": wire.Take, "release": wire.Release, "cancel": wire.Cancel, "renew": wire.Renew, "close": wire.Close, "rejoin": wire.Rejoin}[w[2]])
+		c.Extras.Kind = uint8(map[string]wire.Op{"take": wire.AcquireExtended, "release": wire.Release, "cancel": wire.Cancel, "renew": wire.Renew, "close": wire.Close, "rejoin": wire.Rejoin}[w[2]])
 		if len(w) > 3 {
 			c.Name = w[3]
 			s.options(&c, w[4:])

@@ -56,7 +56,7 @@ func (f *FSM) onBehalf(proposer uint64, at int64, c *wire.Command) (seq uint64, 
 		if claim != nil && claim.Seq == c.RequestSeq {
 			f.restartWaitTimeout(claim)
 		}
-	case wire.Take:
+	case wire.AcquireExtended:
 		if claim != nil {
 			return f.retryTake(claim, c)
 		}
@@ -87,10 +87,10 @@ func (f *FSM) takeOnBehalf(id sessions.ID, at int64, c *wire.Command) (seq uint6
 	return take.RequestSeq, 0
 }
 
-// takeCommand converts an OnBehalf command into the equivalent Take command.
+// takeCommand converts an OnBehalf command into the equivalent AcquireExtended command.
 func takeCommand(c *wire.Command, seq uint64) wire.Command {
 	m := c.Extras
-	return wire.Command{Op: wire.Take, RequestSeq: seq, Mode: c.Mode, Wait: c.Wait, Limit: c.Limit,
+	return wire.Command{Op: wire.AcquireExtended, RequestSeq: seq, Mode: c.Mode, Wait: c.Wait, Limit: c.Limit,
 		Extras: &wire.Extras{Names: []string{c.Name}, MaxWaits: math.MaxUint64, Permits: m.Permits, Total: m.Total, Delay: m.Delay, Value: m.Value}}
 }
 

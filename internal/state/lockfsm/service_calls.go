@@ -47,8 +47,8 @@ func (f *FSM) applyServiceCall(proposer uint64, at int64, c *wire.Command) (seq 
 		f.endSessions([]*sessions.Session{f.registry.Close(id)}, CauseClosed, "", at)
 	case wire.Renew:
 		x.renew()
-	case wire.Take, wire.Rejoin:
-		return x.take(op == wire.Take)
+	case wire.AcquireExtended, wire.Rejoin:
+		return x.take(op == wire.AcquireExtended)
 	case wire.Release:
 		return 0, x.release()
 	}

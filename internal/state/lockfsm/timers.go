@@ -84,7 +84,7 @@ func (f *FSM) retain(c *queue.Claim) {
 	for _, p := range c.Parts() {
 		f.table.beforeQueueWrite(p.Queue())
 		p.State |= queue.Leaving
-		f.emit(Effect{Kind: Kept, Session: p.Session, RequestSeq: p.Seq, Name: p.Queue().Name, Token: p.Token})
+		f.emit(Effect{Kind: Retained, Session: p.Session, RequestSeq: p.Seq, Name: p.Queue().Name, Token: p.Token})
 	}
 }
 
@@ -124,7 +124,7 @@ func (f *FSM) fireTimer(id TimerID, at int64) {
 		f.loseHold(c, CauseMaxHold, "", at)
 	case MinHold:
 		if c.Is(queue.Leaving) {
-			f.removeRequest(c, Released, Left, 0, "", at)
+			f.removeRequest(c, Released, Dequeued, 0, "", at)
 			return
 		}
 		f.stopTimer(id)
@@ -138,7 +138,7 @@ func (f *FSM) fireTimer(id TimerID, at int64) {
 		t.queue.EndDelay(id.RequestSeq)
 		f.advanceQueue(t.queue, at)
 	case WaitTimeout:
-		f.removeRequest(c, Lost, Left, CauseExpired, "", at)
+		f.removeRequest(c, Lost, Dequeued, CauseExpired, "", at)
 	case ClaimTimeout, Grace:
 		f.onClaimTimeout(id, at)
 	}
@@ -147,7 +147,7 @@ func (f *FSM) fireTimer(id TimerID, at int64) {
 // loseHold ends a hold that its holder did not release, and starts its lock delay.
 func (f *FSM) loseHold(c *queue.Claim, cause Cause, note string, at int64) {
 	f.startLockDelay(c)
-	f.removeRequest(c, Lost, Left, cause, note, at)
+	f.removeRequest(c, Lost, Dequeued, cause, note, at)
 }
 
 // startMaxHold starts the MaxHold timer when the holder confirms that it has seen the grant.

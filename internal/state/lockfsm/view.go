@@ -129,7 +129,7 @@ func (v View) Outcome(self sessions.ID, c wire.Command) Cause {
 			return causeSession
 		}
 		switch wire.Op(c.Extras.Kind) {
-		case wire.Take, wire.Rejoin, wire.Renew: // the state shows neither the claim number nor a rejection
+		case wire.AcquireExtended, wire.Rejoin, wire.Renew: // the state shows neither the claim number nor a rejection
 			return CauseGap
 		}
 	case wire.Reserve:

@@ -57,7 +57,7 @@ func (p *pool) open() wire.Command {
 
 func (p *pool) take(session, limit, minHold uint64) wire.Command {
 	p.hold++
-	return wire.Command{Op: wire.Take, Session: session, RequestSeq: p.hold, Mode: uint8(queue.Counted), Wait: true, Limit: wire.MaxWaiters,
+	return wire.Command{Op: wire.AcquireExtended, Session: session, RequestSeq: p.hold, Mode: uint8(queue.Counted), Wait: true, Limit: wire.MaxWaiters,
 		Extras: &wire.Extras{Names: []string{"pool"}, MaxWaits: wire.MaxWaiters, Permits: 1, Total: limit, MinHold: minHold}}
 }
 

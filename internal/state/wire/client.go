@@ -101,7 +101,7 @@ func (r *reader) serviceCommand(c *Command) {
 	}
 	extras.Target, extras.Call, extras.Kind = r.session(), r.uint(), r.uint8()
 	c.Name = r.text(MaxName, "name")
-	if r.err == nil && c.Name == "" && Op(extras.Kind) == Take {
+	if r.err == nil && c.Name == "" && Op(extras.Kind) == AcquireExtended {
 		r.fail("empty name")
 	}
 	c.RequestSeq, c.Mode, c.Wait, c.Limit = r.uint(), r.uint8(), r.bool(), r.uint()

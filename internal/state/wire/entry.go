@@ -21,14 +21,14 @@ const (
 	Expire  Op = 7 // ends the sessions of a process that did not renew in time
 
 	// Since version 2.
-	Take         Op = 8  // Acquire with options: any mode, several names, time limits or a value
-	Start        Op = 9  // confirms that the holder has seen its grant, which starts the timer of its maximum hold time
-	Downgrade    Op = 10 // turns an exclusive hold into a shared one
-	Resize       Op = 11 // changes the number of permits of a counted lock (a semaphore)
-	Revoke       Op = 12 // forcibly ends a hold
-	Evict        Op = 13 // forcibly ends a session
-	RequestYield Op = 14 // asks the holders to release a lock
-	FireTimer    Op = 15 // reports that a timer of a hold or a lock has elapsed
+	AcquireExtended Op = 8  // Acquire with options: any mode, several names, time limits or a value
+	Start           Op = 9  // confirms that the holder has seen its grant, which starts the timer of its maximum hold time
+	Downgrade       Op = 10 // turns an exclusive hold into a shared one
+	Resize          Op = 11 // changes the number of permits of a counted lock (a semaphore)
+	Revoke          Op = 12 // forcibly ends a hold
+	Evict           Op = 13 // forcibly ends a session
+	RequestYield    Op = 14 // asks the holders to release a lock
+	FireTimer       Op = 15 // reports that a timer of a hold or a lock has elapsed
 
 	Publish   Op = 16 // changes the value of a hold
 	HandOver  Op = 17 // releases a hold to a chosen waiter
@@ -42,7 +42,7 @@ const (
 	BindDisk Op = 21 // binds a replica ID to the random ID of its data directory
 
 	// Since version 5.
-	Linger    Op = 22 // Take of a lock that the process may cache and reuse after a release
+	Linger    Op = 22 // AcquireExtended of a lock that the process may cache and reuse after a release
 	WriteBack Op = 23 // ends the caching: reports the last token used, and releases the lock if it is idle
 
 	// Since version 6.
@@ -99,7 +99,7 @@ const AdvanceLevel = 9
 // String returns the operation's name in lower case.
 func (op Op) String() string {
 	names := [...]string{Boot: "boot", Open: "open", Close: "close", Acquire: "acquire",
-		Release: "release", Cancel: "cancel", Expire: "expire", Take: "take", Start: "start",
+		Release: "release", Cancel: "cancel", Expire: "expire", AcquireExtended: "take", Start: "start",
 		Downgrade: "downgrade", Resize: "resize", Revoke: "revoke", Evict: "evict", RequestYield: "ask", FireTimer: "due",
 		Publish: "publish", HandOver: "hand over", ClaimTick: "claim", ForgetJob: "forget", Restore: "restore", BindDisk: "pair",
 		Linger: "linger", WriteBack: "settle", Enroll: "enrol", Renew: "renew",
@@ -144,14 +144,14 @@ type Command struct {
 // Extras holds the fields of the operations added since version 2. It is a separate struct to keep the common commands
 // small.
 type Extras struct {
-	Names    []string      // Take: in strictly ascending order
-	Permits  uint64        // Take: permits requested
-	Total    uint64        // Take, Resize: total permits of the lock; Reserve: number of tokens
-	MaxWaits uint64        // Take: maximum number of names that the session may wait for at once
-	MaxHold  uint64        // Take: milliseconds
-	MinHold  uint64        // Take: milliseconds
-	Delay    uint64        // Take: lock delay in milliseconds
-	Value    string        // Take, Publish
+	Names    []string      // AcquireExtended: in strictly ascending order
+	Permits  uint64        // AcquireExtended: permits requested
+	Total    uint64        // AcquireExtended, Resize: total permits of the lock; Reserve: number of tokens
+	MaxWaits uint64        // AcquireExtended: maximum number of names that the session may wait for at once
+	MaxHold  uint64        // AcquireExtended: milliseconds
+	MinHold  uint64        // AcquireExtended: milliseconds
+	Delay    uint64        // AcquireExtended: lock delay in milliseconds
+	Value    string        // AcquireExtended, Publish
 	Call     uint64        // operations with a response: call number within the process
 	Token    fencing.Token // Revoke, WriteBack: token of the hold; Advance: lower bound of the counter
 	Target   sessions.ID   // Evict, OnBehalf, FireTimer: the session; HandOver: the recipient; Bind: the incarnation
@@ -192,7 +192,7 @@ func arity(op Op) int {
 		return 7
 	case HandOver:
 		return 8
-	case Take, Linger:
+	case AcquireExtended, Linger:
 		return 14
 	case OnBehalf:
 		return 15

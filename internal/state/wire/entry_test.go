@@ -48,7 +48,7 @@ func entryV1() *Entry {
 func entryV2() *Entry {
 	return &Entry{Replica: 4, Epoch: 70_001, Renewal: 130, Batch: 5_000_000_001, At: 1_767_225_600_124,
 		Commands: []Command{
-			{Op: Take, Session: 11, RequestSeq: 51, Mode: 3, Wait: true, Limit: 100_001, Extras: &Extras{
+			{Op: AcquireExtended, Session: 11, RequestSeq: 51, Mode: 3, Wait: true, Limit: 100_001, Extras: &Extras{
 				Names: []string{"Größe/€", "account/17", "account/4"}, MaxWaits: 2_001, Permits: 5, Total: 64_001,
 				MaxHold: 60_001, MinHold: 5_001, Delay: 15_001, Value: "leader at 10.0.0.11:7000"}},
 			{Op: Start, Session: 12, RequestSeq: 52, Lock: 4_000_000_012, Extras: &Extras{}},
@@ -110,7 +110,7 @@ func entryV7() *Entry {
 		Commands: []Command{
 			{Op: OpenService, Replica: sessions.FirstClient + 9, TTL: 10_002, Owner: "worker.py", Extras: &Extras{Key: aStorage(), Call: 70}},
 			{Op: OnBehalf, Name: "invoice/€", RequestSeq: 84, Mode: 3, Wait: true, Limit: 100_003, Extras: &Extras{
-				Target: sessions.ID{Replica: sessions.FirstClient + 10, Epoch: ServiceEpoch, Seq: 1}, Call: 71, Kind: uint8(Take),
+				Target: sessions.ID{Replica: sessions.FirstClient + 10, Epoch: ServiceEpoch, Seq: 1}, Call: 71, Kind: uint8(AcquireExtended),
 				Permits: 6, Total: 25, Delay: 15_004, Value: "in Python"}},
 		}}
 }
@@ -244,36 +244,36 @@ func TestGoldenFieldsDiffer(t *testing.T) {
 
 // fieldsOf tells which fields each operation has. The others are not written.
 var fieldsOf = map[Op]string{
-	Boot:         "",
-	Open:         "Session TTL Owner",
-	Close:        "Session",
-	Acquire:      "Session RequestSeq Name Mode Wait Limit",
-	Release:      "Session RequestSeq Lock",
-	Cancel:       "Session RequestSeq Lock",
-	Expire:       "Replica Epoch Renewal TTL",
-	Take:         "Session RequestSeq Names Mode Wait Limit MaxWaits Permits Total MaxHold MinHold Delay Value",
-	Linger:       "Session RequestSeq Names Mode Wait Limit MaxWaits Permits Total MaxHold MinHold Delay Value",
-	WriteBack:    "Session RequestSeq Lock Token Idle",
-	Start:        "Session RequestSeq Lock",
-	Downgrade:    "Session RequestSeq Lock Call",
-	Resize:       "Name Total Call",
-	Revoke:       "Name Token Call By Reason",
-	Evict:        "Target Call By Reason",
-	RequestYield: "Name Call By Reason",
-	FireTimer:    "Target RequestSeq Kind",
-	Publish:      "Session RequestSeq Lock Call Value",
-	HandOver:     "Session RequestSeq Lock Call Target",
-	ClaimTick:    "Name Tick Call",
-	ForgetJob:    "Name Call",
-	Restore:      "Part",
-	BindDisk:     "Replica Key",
-	Enroll:       "Replica Key TTL",
-	Renew:        "Replica Epoch Renewal",
-	Resume:       "Replica Epoch Renewal",
-	OpenService:  "Replica Key TTL Owner Call",
-	OnBehalf:     "Target Call Kind Name RequestSeq Mode Wait Limit Permits Total Delay Value",
-	Reserve:      "Total Call",
-	Advance:      "Token Call",
+	Boot:            "",
+	Open:            "Session TTL Owner",
+	Close:           "Session",
+	Acquire:         "Session RequestSeq Name Mode Wait Limit",
+	Release:         "Session RequestSeq Lock",
+	Cancel:          "Session RequestSeq Lock",
+	Expire:          "Replica Epoch Renewal TTL",
+	AcquireExtended: "Session RequestSeq Names Mode Wait Limit MaxWaits Permits Total MaxHold MinHold Delay Value",
+	Linger:          "Session RequestSeq Names Mode Wait Limit MaxWaits Permits Total MaxHold MinHold Delay Value",
+	WriteBack:       "Session RequestSeq Lock Token Idle",
+	Start:           "Session RequestSeq Lock",
+	Downgrade:       "Session RequestSeq Lock Call",
+	Resize:          "Name Total Call",
+	Revoke:          "Name Token Call By Reason",
+	Evict:           "Target Call By Reason",
+	RequestYield:    "Name Call By Reason",
+	FireTimer:       "Target RequestSeq Kind",
+	Publish:         "Session RequestSeq Lock Call Value",
+	HandOver:        "Session RequestSeq Lock Call Target",
+	ClaimTick:       "Name Tick Call",
+	ForgetJob:       "Name Call",
+	Restore:         "Part",
+	BindDisk:        "Replica Key",
+	Enroll:          "Replica Key TTL",
+	Renew:           "Replica Epoch Renewal",
+	Resume:          "Replica Epoch Renewal",
+	OpenService:     "Replica Key TTL Owner Call",
+	OnBehalf:        "Target Call Kind Name RequestSeq Mode Wait Limit Permits Total Delay Value",
+	Reserve:         "Total Call",
+	Advance:         "Token Call",
 
 	Identify:     "Identity",
 	OpenNumbered: "Replica Key TTL Owner Call",
@@ -407,7 +407,7 @@ func TestEntryAtItsLimits(t *testing.T) {
 	e.Commands = append(e.Commands,
 		Command{Op: Open, TTL: math.MaxUint64, Owner: strings.Repeat("o", MaxOwner)},
 		Command{Op: Acquire, Name: strings.Repeat("€", MaxName/3), Mode: math.MaxUint8, Limit: math.MaxUint64},
-		Command{Op: Take, Session: most, RequestSeq: most, Mode: math.MaxUint8, Limit: most, Extras: &Extras{Names: names,
+		Command{Op: AcquireExtended, Session: most, RequestSeq: most, Mode: math.MaxUint8, Limit: most, Extras: &Extras{Names: names,
 			MaxWaits: most, Permits: most, Total: most, MaxHold: most, MinHold: most, Delay: most, Value: value}},
 		Command{Op: Downgrade, Session: most, RequestSeq: most, Lock: math.MaxUint32, Extras: &Extras{Call: most}},
 		Command{Op: Resize, Name: names[0], Extras: &Extras{Total: most, Call: most}},
@@ -440,7 +440,7 @@ func TestMalformedEntries(t *testing.T) {
 		}
 		w.int(0)
 	}
-	take := func(names ...string) []byte { return with(Command{Op: Take, Extras: &Extras{Names: names}}) }
+	take := func(names ...string) []byte { return with(Command{Op: AcquireExtended, Extras: &Extras{Names: names}}) }
 	many := make([]string, MaxNames+1)
 	for i := range many {
 		many[i] = fmt.Sprintf("%02d", i)
@@ -500,8 +500,8 @@ func TestMalformedEntries(t *testing.T) {
 		"a name of two is empty":    take("", "a"),
 		"a name is too long":        take("a", strings.Repeat("n", MaxName+1)),
 		"a name is not UTF-8":       take("a", "b\xff"),
-		"names are a text":          fields(14, Take, func(w writer) { w.uint(1); w.uint(1); w.string("n") }),
-		"take of too few fields":    fields(13, Take, func(w writer) { w.uint(1); w.uint(1); w.array(1); w.string("n") }),
+		"names are a text":          fields(14, AcquireExtended, func(w writer) { w.uint(1); w.uint(1); w.string("n") }),
+		"take of too few fields":    fields(13, AcquireExtended, func(w writer) { w.uint(1); w.uint(1); w.array(1); w.string("n") }),
 		"start of a huge hash":      fields(4, Start, func(w writer) { w.uint(1); w.uint(1); w.uint(math.MaxUint32 + 1) }),
 		"downgrade without call":    fields(4, Downgrade, func(w writer) { w.uint(1); w.uint(1); w.uint(1) }),
 		"resize of nothing":         with(Command{Op: Resize, Extras: &Extras{Total: 1}}),
@@ -514,7 +514,7 @@ func TestMalformedEntries(t *testing.T) {
 		"evict reason too long":     with(Command{Op: Evict, Extras: &Extras{Reason: strings.Repeat("r", MaxReason+1)}}),
 		"ask for nothing":           with(Command{Op: RequestYield, Extras: &Extras{}}),
 		"ask over-long name":        with(Command{Op: RequestYield, Name: strings.Repeat("n", MaxName+1), Extras: &Extras{}}),
-		"take on behalf of nothing": with(Command{Op: OnBehalf, Extras: &Extras{Kind: uint8(Take)}}),
+		"take on behalf of nothing": with(Command{Op: OnBehalf, Extras: &Extras{Kind: uint8(AcquireExtended)}}),
 		"due of kind 256": fields(6, FireTimer, func(w writer) {
 			for range 4 {
 				w.uint(1)
@@ -549,7 +549,7 @@ func TestMalformedValuesAndJobs(t *testing.T) {
 		})
 	}
 	take := func(n int, value func(writer)) []byte {
-		return raw(n, Take, func(w writer) {
+		return raw(n, AcquireExtended, func(w writer) {
 			w.uint(1)
 			w.uint(1)
 			w.array(1)
@@ -681,15 +681,15 @@ func TestHostileLengthsMakeNothing(t *testing.T) {
 		append(append(head[:len(head):len(head)], 0x91), huge...),
 		append(one(Open, 1, 1), text...),
 		append(one(Acquire, 1, 1), text...),
-		append(one(Take, 1, 1), huge...),
-		append(one(Take, 1, 1), 0xdc, 0, MaxNames), // as many as there may be, and none is there
-		append(one(Take, 1, 1, 0x91), text...),
+		append(one(AcquireExtended, 1, 1), huge...),
+		append(one(AcquireExtended, 1, 1), 0xdc, 0, MaxNames), // as many as there may be, and none is there
+		append(one(AcquireExtended, 1, 1, 0x91), text...),
 		append(one(Resize), text...),
 		append(one(Revoke, 0xa1, 'n', 1, 1), text...),
 		append(one(Revoke, 0xa1, 'n', 1, 1, 0xa0), text...),
 		append(one(Evict, 1, 1, 1, 1), text...),
 		append(one(RequestYield, 0xa1, 'n', 1, 0xa0), text...),
-		append(one(Take, 1, 1, 0x91, 0xa1, 'n', 1, 0xc3, 1, 1, 1, 1, 1, 1, 1), text...),
+		append(one(AcquireExtended, 1, 1, 0x91, 0xa1, 'n', 1, 0xc3, 1, 1, 1, 1, 1, 1, 1), text...),
 		append(one(Publish, 1, 1, 1, 1), text...),
 		append(one(Publish, 1, 1, 1, 1), 0xda, MaxValue>>8, 0), // as long as it may be, and nothing is there
 		append(one(ClaimTick), text...),
@@ -768,7 +768,7 @@ func randomMore(rnd *rand.Rand, c *Command, number func() uint64, text func(leas
 	case WriteBack:
 		c.Session, c.RequestSeq, c.Lock = number(), number(), rnd.Uint32()
 		m.Token, m.Idle = fencing.Token(number()), rnd.IntN(2) == 0
-	case Take, Linger:
+	case AcquireExtended, Linger:
 		c.Session, c.RequestSeq, c.Limit = number(), number(), number()
 		c.Mode, c.Wait = uint8(rnd.IntN(256)), rnd.IntN(2) == 0
 		for range 1 + rnd.IntN(1<<rnd.IntN(7)) {
@@ -885,7 +885,7 @@ func FuzzDecodeEntry(f *testing.F) {
 			switch isNew := c.Op.minVersion() > 1; {
 			case isNew != (c.Extras != nil), isNew && b[0] < 2:
 				t.Fatalf("%s in an entry of version %d: %+v", c.Op, b[0], c)
-			case c.Op == Take && (len(c.Extras.Names) == 0 || len(c.Extras.Names) > MaxNames || cap(c.Extras.Names) > 2*len(b)+16):
+			case c.Op == AcquireExtended && (len(c.Extras.Names) == 0 || len(c.Extras.Names) > MaxNames || cap(c.Extras.Names) > 2*len(b)+16):
 				t.Fatalf("%d names, and room for %d", len(c.Extras.Names), cap(c.Extras.Names))
 			case isNew && !ValidText(c.Extras.Value, MaxValue), c.Op == ClaimTick && c.Name == "", c.Op == ForgetJob && c.Name == "":
 				t.Fatalf("%s is not within its limits: %+v %+v", c.Op, c, c.Extras)

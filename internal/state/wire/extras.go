@@ -33,7 +33,7 @@ const (
 func (w writer) extras(c *Command) {
 	extras := c.Extras
 	switch c.Op {
-	case Take, Linger:
+	case AcquireExtended, Linger:
 		w.take(c, extras)
 	case Start:
 		w.requestID(c)
@@ -139,7 +139,7 @@ func (r *reader) extras(c *Command) {
 	extras := new(Extras)
 	c.Extras = extras
 	switch c.Op {
-	case Take, Linger:
+	case AcquireExtended, Linger:
 		r.take(c, extras)
 	case Start:
 		r.requestID(c)

@@ -84,7 +84,7 @@ func (ck *Checker) Entry(e *wire.Entry, effects []lockfsm.Effect, f *lockfsm.FSM
 	ck.requests = map[ClaimKey][]wire.Command{}
 	ck.entries++
 	for _, c := range e.Commands {
-		if c.Op == wire.Acquire || c.Op == wire.Take || c.Op == wire.Linger {
+		if c.Op == wire.Acquire || c.Op == wire.AcquireExtended || c.Op == wire.Linger {
 			k := ClaimKey{sessions.ID{Replica: e.Replica, Epoch: e.Epoch, Seq: c.Session}, c.RequestSeq}
 			ck.requests[k] = append(ck.requests[k], c)
 		}
@@ -207,7 +207,7 @@ func (ck *Checker) checkEffect(e *lockfsm.Effect) {
 		} else if len(ck.requests[k]) > 0 || !wire.IsServiceSession(e.Session) { // a rejected lock-service request has no number
 			ck.requests[k] = ck.requests[k][1:]
 		}
-	case lockfsm.Released, lockfsm.Left:
+	case lockfsm.Released, lockfsm.Dequeued:
 		if x := ck.seen[k]; x != nil && x.held[e.Name] != 0 {
 			ck.recordUsedToken(x, e)
 		}
@@ -217,7 +217,7 @@ func (ck *Checker) checkEffect(e *lockfsm.Effect) {
 		ck.removeClaim(k, e.Name, e.Cause)
 	case lockfsm.Ended:
 		ck.onSessionEnded(e)
-	case lockfsm.Kept:
+	case lockfsm.Retained:
 		ck.applyHandOver(k, e.Name)
 		require.NotEmpty(ck.t, ck.seen[k].held[e.Name])
 		ck.seen[k].kept = true

@@ -65,7 +65,7 @@ func (p *Proposer) Release(session, hold uint64, name string) {
 
 // Take adds a blocking request in any mode.
 func (p *Proposer) Take(session, hold uint64, name string, mode queue.Mode, permits, of uint64) {
-	p.Add(wire.Command{Op: wire.Take, Session: session, RequestSeq: hold, Mode: uint8(mode), Wait: true, Limit: wire.MaxWaiters,
+	p.Add(wire.Command{Op: wire.AcquireExtended, Session: session, RequestSeq: hold, Mode: uint8(mode), Wait: true, Limit: wire.MaxWaiters,
 		Extras: &wire.Extras{Names: []string{name}, MaxWaits: wire.MaxWaiters, Permits: permits, Total: of}})
 }
 

@@ -242,7 +242,7 @@ func TestFastTierOfHostedSessions(t *testing.T) {
 		g, err := at(2).Acquire(ctx, id, "fast/job", 0, simtest.Plain)
 		require.NoError(t, err)
 		require.Positive(t, g.Lease)
-		require.Less(t, g.Lease, sessions.Trust(limits.MinTTLElections*quorumlock.DefaultElectionTimeout))
+		require.Less(t, g.Lease, sessions.Trust(limits.MinTTLElectionTimeouts*quorumlock.DefaultElectionTimeout))
 		again, err := at(3).Acquire(ctx, id, "fast/job", 0, simtest.Plain)
 		require.NoError(t, err)
 		require.Equal(t, g.Token, again.Token)

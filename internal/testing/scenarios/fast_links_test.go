@@ -106,7 +106,7 @@ func TestConnectionsOfAFastClient(t *testing.T) {
 				require.Equal(t, c.most, client.open.Load())
 
 				releaseAll(t, holds)
-				simtest.Elapse(4 * limits.FastIdleElections * quorumlock.DefaultElectionTimeout)
+				simtest.Elapse(4 * limits.SlotIdleElectionTimeouts * quorumlock.DefaultElectionTimeout)
 				require.EqualValues(t, 1, client.open.Load(), "once the tier is not used")
 			})
 		})
@@ -264,7 +264,7 @@ func TestFrozenDormantClientIsForgotten(t *testing.T) {
 		require.NoError(t, h.Release(simtest.Soon(t)))
 		simtest.Elapse(quorumlock.DefaultElectionTimeout)
 		client.way.SetPaused(true)
-		simtest.Elapse(6 * limits.FastIdleElections * quorumlock.DefaultElectionTimeout)
+		simtest.Elapse(6 * limits.SlotIdleElectionTimeouts * quorumlock.DefaultElectionTimeout)
 		require.Zero(t, simtest.SlotOwner(l.Node(1), shard.SlotOf("fast/job")))
 	})
 }

@@ -23,7 +23,7 @@ import (
 // A local lease counts from before its renewal was sent, so the time that the acknowledgement takes is missing from it.
 func TestLocalLeaseCountsFromBeforeTheRenewal(t *testing.T) {
 	const delay = 2 * quorumlock.DefaultElectionTimeout / 5
-	ownerLease := sessions.Trust(limits.MinTTLElections * quorumlock.DefaultElectionTimeout)
+	ownerLease := sessions.Trust(limits.MinTTLElectionTimeouts * quorumlock.DefaultElectionTimeout)
 	for tier, lock := range map[string]struct {
 		name    string
 		longest time.Duration // the local lease that an acknowledgement without delay could give

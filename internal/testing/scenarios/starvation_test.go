@@ -214,7 +214,7 @@ func TestLeaderWithASlowDiskHandsOver(t *testing.T) {
 
 func TestStarvedOwnerHandsOverItsSlots(t *testing.T) {
 	inStarvedSim(t, func(t *testing.T, x *starvedSim) {
-		const rebalancing = (shard.Slots + 2) * limits.FastIdleElections * quorumlock.DefaultElectionTimeout
+		const rebalancing = (shard.Slots + 2) * limits.SlotIdleElectionTimeouts * quorumlock.DefaultElectionTimeout
 		holds := x.holdInAllSlots()
 		before := x.owners()
 		owner := before[0]

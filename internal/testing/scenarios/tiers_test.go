@@ -229,7 +229,7 @@ func TestSlots(t *testing.T) {
 			require.EqualValues(t, 1, got.Refusals[quorumlock.RefusalHeld])
 		}
 		check()
-		simtest.Elapse(4 * limits.FastIdleElections * quorumlock.DefaultElectionTimeout) // nobody uses the slot any more, and what was counted stays
+		simtest.Elapse(4 * limits.SlotIdleElectionTimeouts * quorumlock.DefaultElectionTimeout) // nobody uses the slot any more, and what was counted stays
 		check()
 		slots, err = nodes[3].Slots(simtest.Soon(t))
 		require.NoError(t, err)

@@ -214,7 +214,7 @@ func (p *Plan) drawEvents(d dice, odds []featureOdds) {
 	}
 	if d := newDice(p.Seed, "long outage"); p.has(clients) && p.has(fastTier) && d.chance(.1) {
 		p.Features = append(p.Features, longOutage)
-		p.Events = append(p.Events, Event{longOutage, p.WarmUp + d.upTo(p.Span-p.WarmUp), (2*limits.FastIdleElections + 5) * p.Election, d.Uint64()})
+		p.Events = append(p.Events, Event{longOutage, p.WarmUp + d.upTo(p.Span-p.WarmUp), (2*limits.SlotIdleElectionTimeouts + 5) * p.Election, d.Uint64()})
 	}
 }
 

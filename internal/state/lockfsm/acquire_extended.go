@@ -90,7 +90,7 @@ func (f *FSM) grantOrEnqueueAll(e *Effect, at int64, c *wire.Command) {
 	}
 }
 
-// takePlain handles a Take that uses no more options than an Acquire.
+// takePlain handles an AcquireExtended that uses no more options than an Acquire.
 func (f *FSM) takePlain(e *Effect, at int64, c *wire.Command) {
 	plain := *c
 	plain.Name = c.Extras.Names[0]
