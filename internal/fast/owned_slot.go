@@ -151,7 +151,7 @@ func (o *ownedSlot) openSession(ctx context.Context) (r session.AcquireArgs, err
 	opts.TTL, opts.Remote, opts.ClosesLast = limits.MinTTLElectionTimeouts*o.owner.local.ElectionTimeout, true, true
 	// Open the session in the group of the slot's lock first. Otherwise that group might see the session's end as a
 	// plain close, which frees a granted slot with no lock delay.
-	opts.FirstGroup = o.strictGroup().Group
+	opts.FirstLock = shard.SlotName(o.slot)
 	o.session, err = o.owner.local.Manager.OpenSessionWith(ctx, opts)
 	o.lockDelay = max(o.lockDelay, sessions.Lease(opts.TTL))
 	r = session.AcquireArgs{Name: shard.SlotName(o.slot), Options: session.OptionsOf(nil)}

@@ -132,7 +132,7 @@ type SessionOptions struct {
 	MaxWaits   int    // most queues that the session may wait in; negative for no limit
 	Remote     bool   // the code that uses its locks runs in another process
 	ClosesLast bool   // close it last at shutdown, since it owns a slot (partition) of the fast tier that must be handed over
-	FirstGroup *Group // the group in which it is opened first; nil for any
+	FirstLock  string // open it first in the group of this lock name; "" for any group
 }
 
 // unlimited is the value of Session.maxWaits that sets no limit.

@@ -140,9 +140,9 @@ func (m *Manager) startSession(o SessionOptions) (*Session, error) {
 		return nil, fmt.Errorf("%w: a client may have %d sessions", errs.ErrBusy, m.maxSessions)
 	}
 	// Open the session in one group now, which proves that there is a quorum. Rotate the group to spread the load.
-	first := o.FirstGroup
-	if first == nil {
-		first = m.groups[(m.self.Replica+m.lastSession+1)%uint64(len(m.groups))]
+	first := m.groups[(m.self.Replica+m.lastSession+1)%uint64(len(m.groups))]
+	if o.FirstLock != "" {
+		first = m.GroupOf(o.FirstLock)
 	}
 	if first.proposer.queuedCalls() >= maxPending {
 		return nil, errs.ErrBusy
