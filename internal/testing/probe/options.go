@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/boottime"
+	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
 	"github.com/quorumlock/quorumlock/internal/node"
@@ -109,7 +110,9 @@ func Level(o quorumlock.Options) byte { return Overrides(&o).MaxLevel }
 func Seed(o *quorumlock.Options, seed uint64) { Overrides(o).Jitter = proc.NewJitter(seed) }
 
 // SetFaults injects faults into the replica's messages.
-func SetFaults(o *quorumlock.Options, faults *lab.PeerFaults) { Overrides(o).Platform.Faults = faults }
+func SetFaults(o *quorumlock.Options, faults peer.FaultInjector) {
+	Overrides(o).Platform.Faults = faults
+}
 
 // SkipGrace makes a cluster that is bootstrapped from Peers grant locks at once. No earlier cluster may have holders.
 func SkipGrace(o *quorumlock.Options) { Overrides(o).Grace = time.Nanosecond }
