@@ -1,11 +1,8 @@
 package replica
 
-import (
-	"time"
-	_ "unsafe" // for go:linkname
-)
+import _ "unsafe" // for go:linkname
 
-// This file overrides five of dragonboat's private settings with go:linkname, to save memory and idle CPU time.
+// This file overrides four of dragonboat's private settings with go:linkname, to save memory and allocations.
 // Dragonboat has no API for them; at most it reads them from a file in the program's working directory.
 //
 // proposalQueueLen and receiveQueueLen are the capacities of each group's queues for proposals and for incoming Raft
@@ -29,14 +26,7 @@ var entrySliceSize uint64
 //go:linkname minEntrySliceSize github.com/lni/dragonboat/v4/internal/raft.minEntrySliceSize
 var minEntrySliceSize uint64
 
-// nodeReloadInterval is how often dragonboat's workers poll for new groups. They are also notified of new groups, so a
-// longer interval only saves wakeups.
-//
-//go:linkname nodeReloadInterval github.com/lni/dragonboat/v4.nodeReloadInterval
-var nodeReloadInterval time.Duration
-
 func init() {
-	nodeReloadInterval = time.Second
 	proposalQueueLen, receiveQueueLen = 256, 256
 	entrySliceSize, minEntrySliceSize = 16, 4
 }
