@@ -108,7 +108,7 @@ var pages = map[string]page{
 	"clients":   {"clients", "Clients", (*handler).loadClients},
 	"session":   {"session", "Session", (*handler).loadSession},
 	"busiest":   {"busiest", "Busiest", (*handler).loadBusiest},
-	"elections": {"elections", "Elections", (*handler).loadElectionTimeouts},
+	"elections": {"elections", "Elections", (*handler).loadElections},
 	"jobs":      {"jobs", "Jobs", (*handler).loadJobs},
 	"live":      {"live", "Live", (*handler).loadLive},
 }

@@ -119,9 +119,9 @@ func (h *handler) loadLocks(ctx context.Context, r *http.Request) (any, error) {
 	return v, err
 }
 
-// loadElectionTimeouts lists the locks for which a holder or a waiter publishes a value. An election without values is
+// loadElections lists the locks for which a holder or a waiter publishes a value. An election without values is
 // indistinguishable from any other lock, so it appears only with the "all" parameter.
-func (h *handler) loadElectionTimeouts(ctx context.Context, r *http.Request) (any, error) {
+func (h *handler) loadElections(ctx context.Context, r *http.Request) (any, error) {
 	prefix, after, limit, err := parsePaging(r, "prefix")
 	if err != nil {
 		return nil, err

@@ -17,7 +17,7 @@ import (
 
 // The calls of the clients, and the errors that they make of what real replicas answer.
 func TestThinClientsPlainCalls(t *testing.T) {
-	runScenario(t, setting{elections: slowElectionTimeouts}, func(r *rig) {
+	runScenario(t, setting{elections: slowElections}, func(r *rig) {
 		// These two take seconds, so the others run meanwhile.
 		finishTLS, finishLockDelay := beginTLS(r), beginLockDelay(r)
 		for _, d := range r.subjects {

@@ -16,7 +16,7 @@ import (
 // Without faults, all three languages are granted every kind of lock in both tiers. Holds of both tiers are renewed for
 // longer than a TTL, which is more than twice the lease of a fast lock, while the Go client waits for them.
 func TestThinClientsContendAndRenew(t *testing.T) {
-	runScenario(t, setting{elections: slowElectionTimeouts}, func(r *rig) {
+	runScenario(t, setting{elections: slowElections}, func(r *rig) {
 		var holds []*thinCall
 		var next []*successor
 		for _, d := range r.subjects {
@@ -65,7 +65,7 @@ func TestThinClientsFailOver(t *testing.T) {
 		}},
 	} {
 		t.Run(fault.name, func(t *testing.T) {
-			runScenario(t, setting{elections: quickElectionTimeouts}, func(r *rig) { failOver(r, fault.hit) })
+			runScenario(t, setting{elections: quickElections}, func(r *rig) { failOver(r, fault.hit) })
 		})
 	}
 }
@@ -121,7 +121,7 @@ func failOver(r *rig, hit func(r *rig, a, b uint64)) {
 // A client that was stopped until others have had its locks knows so from its clock, before any replica can tell it.
 // It discards a grant that arrived meanwhile, and waits again.
 func TestThinClientsStopped(t *testing.T) {
-	runScenario(t, setting{elections: slowElectionTimeouts, losesSessions: true}, func(r *rig) {
+	runScenario(t, setting{elections: slowElections, losesSessions: true}, func(r *rig) {
 		var holds, stops, ahead, waits []*thinCall
 		for _, d := range r.subjects {
 			name := d.own("", "awaited")
@@ -190,7 +190,7 @@ func (r *rig) lockAgain(lost []*thinCall) {
 
 // A forced release ends that hold alone. The client releases the lost claim, which the replicas list until then.
 func TestThinClientsForcedOut(t *testing.T) {
-	runScenario(t, setting{elections: slowElectionTimeouts}, func(r *rig) {
+	runScenario(t, setting{elections: slowElections}, func(r *rig) {
 		var forced, spared []*thinCall
 		for _, d := range r.subjects {
 			for _, tier := range tiers {
@@ -228,7 +228,7 @@ func TestThinClientsForcedOut(t *testing.T) {
 
 // A new cluster at the same addresses knows neither the sessions nor the holds, and its tokens are greater.
 func TestThinClientsInRecreatedCluster(t *testing.T) {
-	runScenario(t, setting{elections: slowElectionTimeouts, losesSessions: true}, func(r *rig) {
+	runScenario(t, setting{elections: slowElections, losesSessions: true}, func(r *rig) {
 		var holds []*thinCall
 		for _, d := range r.subjects {
 			// Each tier has a client of its own, or the renewal of one would tell the other that the session is gone.

@@ -19,7 +19,7 @@ import (
 // that was answered, as it would for a client that counts from the answer.
 func TestThinClientsCountLeasesFromTheRequest(t *testing.T) {
 	const slow = 200 * time.Millisecond // ten looks, and less than a client waits for an answer
-	runScenario(t, setting{elections: slowElectionTimeouts, losesSessions: true}, func(r *rig) {
+	runScenario(t, setting{elections: slowElections, losesSessions: true}, func(r *rig) {
 		r.proxy.apply(func(x exchange) fate { // the last lease of an unrenewed client is that of its grant
 			return fate{delay: slow, swallow: strings.HasSuffix(x.client, "-unrenewed") && x.method == "KeepAlive"}
 		})
@@ -121,7 +121,7 @@ func (r *rig) replay(late []exchange) {
 // Requests arrive after their retries, when the claim is over and when the client holds the name again. They revive
 // and end nothing.
 func TestThinClientsWithLateRequests(t *testing.T) {
-	runScenario(t, setting{elections: slowElectionTimeouts, duplicates: true}, func(r *rig) {
+	runScenario(t, setting{elections: slowElections, duplicates: true}, func(r *rig) {
 		seen := firsts{}
 		r.disturb(func(x exchange) fate { return fate{refuse: aboutClaim(x) && seen.first(x)} }) // until replay delivers it
 		var holds []*thinCall
@@ -164,7 +164,7 @@ func (r *rig) holdsAlone(hold *thinCall) {
 
 // No claim is left behind when the answer to Acquire or Release is lost, or the Release itself.
 func TestThinClientsWithLostAnswers(t *testing.T) {
-	runScenario(t, setting{elections: slowElectionTimeouts, duplicates: true}, func(r *rig) {
+	runScenario(t, setting{elections: slowElections, duplicates: true}, func(r *rig) {
 		var anchors []*thinCall // while these live, it is not the end of a session that frees a name
 		for _, d := range r.subjects {
 			anchors = append(anchors, d.hold(driverOrder{Name: d.own("", "anchor")}))

@@ -33,10 +33,10 @@ const (
 	foreignVar = "QUORUMLOCK_TEST_FOREIGN"
 
 	thinTTL = 6 * time.Second
-	// quickElectionTimeouts are for scenarios in which a lease must outlast an election. The others have slowElectionTimeouts, since
+	// quickElections are for scenarios in which a lease must outlast an election. The others have slowElections, since
 	// the lease of a fast lock is only two to three election timeouts.
-	quickElectionTimeouts = thinTTL / 15
-	slowElectionTimeouts  = thinTTL / 6
+	quickElections = thinTTL / 15
+	slowElections  = thinTTL / 6
 	// patience only tells what is slow from what never comes.
 	patience = 45 * time.Second
 

@@ -141,7 +141,7 @@ func (c *Conn) ackTimeLeft(l session.Lease, lastActive, batching time.Duration) 
 		// This link has not yet proved better than the last, so reserve half of the lease for another attempt. Still
 		// allow enough time for a healthy replica to respond.
 		wait = max(left/2, c.handshakeTime+m.ElectionTimeout/5+batching)
-	default: // no lease is left to save, and the previous owner of a slot (shard of the fast tier) may have granted a very short one
+	default: // no lease is left to save, so allow a full election timeout even if the last lease was very short
 		wait = max(wait, m.ElectionTimeout)
 	}
 	return c.linkChangedAt + wait - m.LeaseClock()

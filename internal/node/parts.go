@@ -17,7 +17,7 @@ type Parts struct {
 	// The remaining fields are set only for a replica.
 	Local        *local.Replica
 	Server       *server.Replica
-	Owner        *fast.Owner
+	Owner        *fast.Owner // owns slots of the fast tier
 	Roster       *members.Roster
 	Dir          string // the data directory
 	Certificates *peer.Certificates

@@ -15,8 +15,8 @@ import (
 // clock plus TokenLead, and a new cluster waits for TokenLead before it takes its first token from the clock. The
 // argument is in docs/design/tokens-and-backup.md, "The counter and the clock".
 const (
-	// TokenLead covers TokenSlack, the tokens that the owner of a fast-tier slot (a partition served from memory)
-	// reserves beyond its last grant, and a margin for grants in flight.
+	// TokenLead is the sum of three parts: TokenSlack; the tokens that the owner of a fast-tier slot (a partition served
+	// from memory) reserves beyond its last grant; and a margin for grants in flight.
 	TokenLead = 100 * time.Millisecond
 	// TokenSlack is how far a token may be ahead of the clock before its process slows down.
 	TokenSlack = 50 * time.Millisecond
@@ -59,8 +59,8 @@ func (p *tokenPacer) delayFor(token fencing.Token) time.Duration {
 }
 
 // admitLinger reports whether the block of tokens that starts at first may be used now. Such a block comes with a
-// lingering lock, which this process caches and grants to its own callers repeatedly. If not, mayLinger returns false
-// until the clock has caught up.
+// lingering lock, which this process caches and grants to its own callers repeatedly. After a block is rejected,
+// mayLinger returns false until the clock has caught up.
 func (p *tokenPacer) admitLinger(first fencing.Token) bool {
 	last := first + wire.LingerBlock - 1
 	if p.delayFor(last) == 0 {

@@ -36,11 +36,11 @@ type Monitor struct {
 	lastHealth      atomic.Pointer[locktype.Health]
 	blockedReadDone atomic.Pointer[chan struct{}] // closed when the last disk-blocked read of currentView returns
 
-	wait        atomic.Pointer[replica.WaitStatus] // why a replica with Options.Peers is not a voter yet; otherwise nil
-	warnWaitAt  time.Duration                      // Env.Age at which to warn of an unchanged wait, or 0; used only by SetWait
-	hasPeerList bool                               // Options.Peers, the list of the intended voters' addresses, is set
-	advice      atomic.Value                       // string: the engine's latest advice on recovering a quorum
-	listRisk    atomic.Value                       // string: how the members differ from Options.Peers, and what to do about it
+	wait         atomic.Pointer[replica.WaitStatus] // why a replica with Options.Peers is not a voter yet; otherwise nil
+	warnWaitAt   time.Duration                      // Env.Age at which to warn of an unchanged wait, or 0; used only by SetWait
+	hasPeerList  bool                               // Options.Peers, the list of the intended voters' addresses, is set
+	advice       atomic.Value                       // string: the engine's latest advice on recovering a quorum
+	peersWarning atomic.Value                       // string: how the members differ from Options.Peers, and what to do about it
 }
 
 // NewMonitor returns the monitor of a replica with the given configuration.
@@ -151,7 +151,7 @@ func (m *Monitor) lagError(id uint64, c raft.Contact, reachable bool) error {
 		return err
 	case c.CatchingUp != "":
 		return errors.New(c.CatchingUp)
-	case c.RoundTrip > 0:
+	case c.RoundTrip > 0: // it is set only if it is too long
 		return fmt.Errorf("its round trip of %v is %w of %v", c.RoundTrip.Round(m.ElectionTimeout/10), errDistant, m.ElectionTimeout)
 	}
 	return nil
@@ -295,7 +295,7 @@ func (m *Monitor) updateOutage() {
 
 // logWaitingReplicas logs, once each, the replicas that have connected to this replica but are not members.
 func (m *Monitor) logWaitingReplicas() {
-	members, connected := m.local.Engine(0).Members(), m.local.Host().ElectionTimeouts()
+	members, connected := m.local.Engine(0).Members(), m.local.Host().ElectionTimeouts() // has an entry for each peer that has connected
 	maps.DeleteFunc(connected, func(id uint64, _ time.Duration) bool {
 		_, votes := members[id]
 		return votes || m.loggedWaiting[id]

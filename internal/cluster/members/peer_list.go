@@ -38,7 +38,7 @@ func (l *peerList) reconcileLoop() {
 		if err := l.shrink(); err != nil {
 			risk = err.Error()
 		}
-		l.monitor.listRisk.Store(risk)
+		l.monitor.peersWarning.Store(risk)
 	}
 }
 

@@ -14,8 +14,8 @@ type risk struct{ topic, message string }
 
 // risks returns the configuration risks that this replica can detect.
 func (m *Monitor) risks(voters map[uint64]string) (all []risk) {
-	listRisk, _ := m.listRisk.Load().(string)
-	for _, r := range []risk{{"zones", m.zoneRisk(voters)}, {"election timeouts", m.electionRisk()}, {"addresses", m.addressRisk()}, {"peers", listRisk}} {
+	peersWarning, _ := m.peersWarning.Load().(string)
+	for _, r := range []risk{{"zones", m.zoneRisk(voters)}, {"election timeouts", m.electionRisk()}, {"addresses", m.addressRisk()}, {"peers", peersWarning}} {
 		if r.message != "" {
 			all = append(all, r)
 		}

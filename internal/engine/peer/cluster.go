@@ -72,15 +72,15 @@ func (h *hello) diskIDs() map[uint64][]DiskID {
 }
 
 // established reports whether this replica belongs to a cluster: it knows ID bindings (the disk that a Raft log assigns
-// to each replica ID), or it has bootstrapped with other replicas. Handshakes alone prove nothing for a joining
-// replica, whose MembersHash is 0, because it participates as soon as it starts.
+// to each replica ID), or it has bootstrapped with other replicas. A joining replica (MembersHash 0) needs the
+// bindings: it skips the bootstrap, so having seen the disks of peers does not show that it was admitted.
 func (t *Transport) established() bool {
 	store := t.cfg.Store
 	return store != nil && (len(store.Bindings()) > 0 || t.cfg.Self.MembersHash != 0 && t.bootstrapped() && len(store.SeenDisks()) > 0)
 }
 
 // established is Transport.established for the sender of the hello. A removed ID also proves that the sender has a log.
-// A sender without an election timeout runs release a7f6501, which participates as soon as it starts, so it counts as
+// A sender without an election timeout runs release a7f6501, which starts Raft without waiting for peers, so it counts as
 // bootstrapped.
 func (h *hello) established() bool {
 	return len(h.bindings) > 0 || len(h.removed) > 0 || h.MembersHash != 0 && (h.Bootstrapped || h.ElectionTimeout == 0) && len(h.roster) > 0

@@ -20,7 +20,7 @@ func BackupCommand(dir string) string {
 }
 
 // RecoveryAdvice returns instructions for recovering from the loss of most disks. backup is the result of
-// BackupCommand, or "" if no surviving replica is known.
+// BackupCommand followed by where to run it, or "" if no surviving replica is known.
 func RecoveryAdvice(backup string) string {
 	step := "take your latest backup"
 	if backup != "" {
