@@ -234,7 +234,7 @@ func (n *Node) Detach(ctx context.Context) error {
 	if ctx == nil {
 		return check.Nil("ctx")
 	}
-	return holdctx.Outlast(ctx, ErrClosed, func(ctx context.Context) error {
+	return holdctx.IgnoreCause(ctx, ErrClosed, func(ctx context.Context) error {
 		c, ok := n.impl().Client()
 		if !ok || !c.Resumable() {
 			return fmt.Errorf("%w: Detach is for clients with an identity", ErrOptions)
@@ -267,7 +267,7 @@ func (n *Node) Shutdown(ctx context.Context) error {
 	if ctx == nil {
 		return check.Nil("ctx")
 	}
-	return holdctx.Outlast(ctx, ErrClosed, n.impl().Role().Shutdown)
+	return holdctx.IgnoreCause(ctx, ErrClosed, n.impl().Role().Shutdown)
 }
 
 // Close stops the node immediately. Its holds are lost, its calls return ErrClosed, and all its goroutines have exited

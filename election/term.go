@@ -87,7 +87,7 @@ func (t *Term) Context(parent context.Context) (ctx context.Context, cancel cont
 	// context keeps endLocally from blocking on it.
 	intermediate, cancelIntermediate := context.WithCancelCause(parent)
 	ctx, cancelChild := holdctx.With(intermediate, t)
-	context.AfterFunc(ctx, func() { cancelIntermediate(context.Cause(ctx)) }) // Node.Shutdown reads the cause through holdctx.Outlast
+	context.AfterFunc(ctx, func() { cancelIntermediate(context.Cause(ctx)) }) // Node.Shutdown reads the cause through holdctx.IgnoreCause
 	t.mu.Lock()
 	if t.childCancels == nil {
 		t.childCancels = make(map[*context.CancelCauseFunc]struct{})

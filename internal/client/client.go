@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	mathrand "math/rand/v2"
 	"sync/atomic"
 	"time"
@@ -63,7 +64,7 @@ func Connect(ctx context.Context, cfg Config, route link.Route) (*Client, error)
 		},
 		verify: c.verifyFirst,
 		// The cluster's election timeout may be much longer than the assumed one, and so may its round trips.
-		policy: firstConnectPolicy{cfg.Process.ElectionTimeout, 3, c.scheduling},
+		policy: firstConnectPolicy{electionTimeout: cfg.Process.ElectionTimeout, maxDoublings: 3, scheduling: c.scheduling},
 	})
 	if err != nil {
 		return nil, err
@@ -201,22 +202,23 @@ func (c *Client) handleFrame(frame []byte) error {
 	return c.Conn.handleFrame(frame)
 }
 
-// monitorLink closes the link if no renewal is acknowledged in time, while enough of the lease remains to try other
-// replicas. The replica may be partitioned, or the link may be dropping data.
+// monitorLink closes the link if its renewals time out or its replica is slow.
 func (c *Client) monitorLink(stream link.Stream, done <-chan struct{}) {
 	m := c.Manager
-	for wait := time.Duration(0); m.Sleep(wait, done) && !proc.IsClosed(done) && !c.maybeLeaveSlowReplica(stream); {
-		wait = m.ElectionTimeout // a session opened meanwhile has a TTL of at least five election timeouts
+	timeLeft := func() (left time.Duration, keepMonitoring bool) {
+		if c.maybeLeaveSlowReplica(stream) {
+			return 0, false
+		}
+		left = math.MaxInt64
 		for _, g := range m.Groups() {
 			// A replica of an older version delays even the first renewal by the full batching delay.
 			l, batching := g.Lease(), protocol.RenewalBatchDelay(c.hello.TTL, m.ElectionTimeout)
-			wait = min(wait, c.ackTimeLeft(l, l.Renewed, batching)+c.starvationSlack(ackWaits))
+			left = min(left, c.ackTimeLeft(l, l.Renewed, batching)+c.starvationSlack(ackWaits))
 		}
-		if wait <= 0 {
-			m.Log.Log(m.Ctx, c.logLevel(slog.LevelWarn), "no renewal succeeds over this link: trying another replica")
-			stream.Close()
-			return
-		}
+		return left, true
+	}
+	if c.awaitRenewalTimeout(done, timeLeft) {
+		stream.Close()
 	}
 }
 

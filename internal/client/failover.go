@@ -2,6 +2,7 @@ package client
 
 import (
 	"errors"
+	"log/slog"
 	"math"
 	"time"
 
@@ -124,6 +125,25 @@ func (c *Conn) starvationSlack(waits int) time.Duration {
 		}
 	}
 	return slack
+}
+
+// awaitRenewalTimeout waits until no renewal has been acknowledged in time over the current link, and then returns true.
+// The replica may be partitioned, or the link may be dropping data. It returns false once done is closed or timeLeft
+// ends the monitoring.
+func (c *Conn) awaitRenewalTimeout(done <-chan struct{}, timeLeft func() (left time.Duration, keepMonitoring bool)) bool {
+	m := c.manager
+	for wait := time.Duration(0); m.Sleep(wait, done) && !proc.IsClosed(done); {
+		left, keepMonitoring := timeLeft()
+		if !keepMonitoring {
+			break
+		}
+		if left <= 0 {
+			m.Log.Log(m.Ctx, c.role.logLevel(slog.LevelWarn), "no renewal succeeds over this link: trying another replica")
+			return true
+		}
+		wait = min(left, m.ElectionTimeout) // a session opened meanwhile has a TTL of at least five election timeouts
+	}
+	return false
 }
 
 // ackTimeLeft returns how much longer the client waits for a renewal to be acknowledged over the current link.

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
@@ -37,7 +36,7 @@ func OpenSlot(parent *session.Manager, slot int, dial link.Dial, host func() (se
 	c.Conn = newConn(cfg, c)
 	c.hello.Dormancy, c.log = true, slog.New(slog.DiscardHandler) // see logLevel
 	l, e, err := c.open(parent.Ctx, cfg, nil, handshake{
-		dial: dial, verify: c.verifyFirst, policy: firstConnectPolicy{cfg.ElectionTimeout, 0, c.scheduling},
+		dial: dial, verify: c.verifyFirst, policy: firstConnectPolicy{electionTimeout: cfg.ElectionTimeout, scheduling: c.scheduling},
 	})
 	if err != nil {
 		return nil, err
@@ -118,22 +117,22 @@ func (c *SlotClient) serve(stream link.Stream, done <-chan struct{}) error {
 	return receiveLoop(stream, c.handleFrame)
 }
 
-// monitorLink is like Client.monitorLink, but exits while the client is dormant (idle and not renewing).
+// monitorLink closes the link if its renewals time out. It exits while the client is dormant (idle and not renewing),
+// and is restarted when the client wakes.
 func (c *SlotClient) monitorLink(stream link.Stream, done <-chan struct{}) {
 	m := c.Manager
-	for wait := time.Duration(0); m.Sleep(wait, done) && !proc.IsClosed(done); {
-		if m.ParkWatch(func() { c.monitorLink(stream, done) }, done) { // restarts the monitor when the client wakes
-			return
+	timeLeft := func() (left time.Duration, keepMonitoring bool) {
+		if m.ParkLinkMonitor(func() { c.monitorLink(stream, done) }, done) {
+			return 0, false
 		}
 		l := m.Groups()[0].Lease()
-		if wait = min(m.ElectionTimeout, c.ackTimeLeft(l, max(l.Renewed, m.WokeAt()), 0)+c.slack(ackWaits)); wait <= 0 {
-			m.Log.Debug("no renewal succeeds over this link: trying another replica")
-			if l, ok := stream.(*slotLink); ok {
-				l.router.onTimeout(l)
-			}
-			stream.Close()
-			return
+		return c.ackTimeLeft(l, max(l.Renewed, m.WokeAt()), 0) + c.slack(ackWaits), true
+	}
+	if c.awaitRenewalTimeout(done, timeLeft) {
+		if l, ok := stream.(*slotLink); ok {
+			l.router.onTimeout(l)
 		}
+		stream.Close()
 	}
 }
 

@@ -48,5 +48,5 @@ func (c *Client) WarnNoQuorum(h *locktype.Health) {
 	c.Manager.Log.Warn("nothing can be locked", "health", h.String())
 }
 
-// Available implements health.Source. It does nothing on a client.
-func (c *Client) Available() {}
+// OnQuorum implements health.Source. It does nothing on a client.
+func (c *Client) OnQuorum() {}

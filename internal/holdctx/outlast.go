@@ -6,15 +6,15 @@ import (
 	"time"
 )
 
-// Outlast runs call with a context that is like ctx, but ignores a cancellation with the given cause. It is for
+// IgnoreCause runs call with a context that is like ctx, but ignores a cancellation with the given cause. It is for
 // operations that end holds (held locks), such as closing a session. ctx may be the context of one of those holds, in
 // which case the operation would cancel itself. After such a cancellation, call's context ends only at ctx's deadline,
 // or when the parent of the hold's context is canceled.
-func Outlast(ctx context.Context, cause error, call func(context.Context) error) error {
+func IgnoreCause(ctx context.Context, cause error, call func(context.Context) error) error {
 	if ctx.Done() == nil || ctx.Err() != nil {
 		return call(ctx)
 	}
-	c := &outlastContext{Context: context.WithoutCancel(ctx), done: make(chan struct{})}
+	c := &ignoreCauseContext{Context: context.WithoutCancel(ctx), done: make(chan struct{})}
 	returned := make(chan struct{})
 	defer close(returned)
 	defer context.AfterFunc(ctx, func() {
@@ -47,16 +47,16 @@ func awaitOtherCause(ctx context.Context, cause error, returned <-chan struct{})
 	return ctx.Err()
 }
 
-// An outlastContext is a context whose Err can be set to any error, which package context does not allow.
-type outlastContext struct {
+// An ignoreCauseContext is a context whose Err can be set to any error, which package context does not allow.
+type ignoreCauseContext struct {
 	context.Context
 	done chan struct{}
 	err  error // set before done is closed
 }
 
-func (c *outlastContext) Done() <-chan struct{} { return c.done }
+func (c *ignoreCauseContext) Done() <-chan struct{} { return c.done }
 
-func (c *outlastContext) Err() error {
+func (c *ignoreCauseContext) Err() error {
 	select {
 	case <-c.done:
 		return c.err

@@ -93,7 +93,7 @@ func (r *Replica) joinInBackground(engine replica.Config) error {
 	}
 	lr := r.local
 	join := func() error {
-		engine, err := joiner.Run(lr.Ctx, r.Monitor.SetWait)
+		engine, err := joiner.Run(lr.Ctx, r.Monitor.SetWaitStatus)
 		if err = errors.Join(err, joiner.Close()); err != nil {
 			return err
 		}

@@ -66,11 +66,10 @@ func (sl *Slot) Serve(ctx context.Context, caller *link.Caller, stream link.Stre
 }
 
 // handleInline runs handleFrame in the goroutine that delivers the frame, which saves a goroutine switch but must not
-// block. It returns false to leave the frame to receiveLoop. It does so for an entry if the slot is paused or short of
-// fencing tokens. It also does so for all queries but those of other replicas: queries from clients are rate-limited,
-// and queries from this process could outlive the link.
+// block. It returns false to leave the frame to receiveLoop, as it does for an entry while the slot is paused or short
+// of fencing tokens.
 func (cc *clientConn) handleInline(frame []byte) (handled bool) {
-	if len(frame) == 0 || frame[0] != protocol.FrameEntry && (frame[0] != protocol.FrameQuery || !cc.multiplexed || !cc.caller.Replica) {
+	if len(frame) == 0 || !cc.mayHandleInline(frame[0]) {
 		return false
 	}
 	err := cc.handleFrame(frame, false)
@@ -81,6 +80,13 @@ func (cc *clientConn) handleInline(frame []byte) (handled bool) {
 		cc.cancel(err)
 	}
 	return true
+}
+
+// mayHandleInline reports whether a frame of the given kind is an entry, or a query from another replica. Queries from
+// clients are rate-limited, and queries from this process could outlive the link.
+func (cc *clientConn) mayHandleInline(kind byte) bool {
+	fromOtherReplica := cc.caller.Replica && cc.multiplexed
+	return kind == protocol.FrameEntry || kind == protocol.FrameQuery && fromOtherReplica
 }
 
 // handleEntry implements role. It validates the entry, applies it to the slot, and sends the client notices of the
@@ -122,6 +128,10 @@ func (c inProcessClient) ApplyEntry(group int, e wire.Entry) {
 	}
 }
 
+// maxInlineDrainRounds is how many times applyAndNotify empties the outbox itself. The limit keeps a steady flow of notices
+// from delaying its caller indefinitely.
+const maxInlineDrainRounds = 4
+
 // applyAndNotify calls apply, and then sends the client's notices in the same goroutine, unless another goroutine is
 // already writing.
 func (cc *clientConn) applyAndNotify(apply func() error) error {
@@ -132,7 +142,7 @@ func (cc *clientConn) applyAndNotify(apply func() error) error {
 	err := apply()
 	cc.entryReceived.Notify()
 	if isWriter {
-		cc.drainOutboxRounds(4)
+		cc.drainOutboxRounds(maxInlineDrainRounds)
 	}
 	return err
 }

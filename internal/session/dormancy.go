@@ -26,12 +26,12 @@ type dormancy struct {
 	needsRenewal bool          // no renewal was acknowledged since the last wake-up or the start of the link
 	wokeAt       time.Duration // time of the last wake-up, on the lease clock
 
-	// The renewal loop and the loop that watches the link (the connection to the slot's owner) exit while they are not
+	// The renewal loop and the monitor of the link (the connection to the slot's owner) exit while they are not
 	// needed, since a process may have thousands of slot clients. Unless the client is dormant, restartTimer runs
 	// meanwhile and restarts them.
 	restartTimer     *clock.Timer
 	renewLoopStopped bool   // renewLoop has exited
-	parkedWatch      func() // restarts the watch loop; nil unless that loop has exited
+	parkedMonitor    func() // restarts the link monitor; nil unless it has exited
 }
 
 // Dormant reports whether the client is dormant.
@@ -48,13 +48,13 @@ func (m *SlotManager) WokeAt() time.Duration {
 	return m.dormancy.wokeAt
 }
 
-// ParkWatch reports whether the loop that watches the link may exit because the client is dormant. If so, watch runs in
-// a new goroutine when it is needed again, unless linkDone is already closed.
-func (m *SlotManager) ParkWatch(watch func(), linkDone <-chan struct{}) bool {
+// ParkLinkMonitor reports whether the link monitor may exit because the client is dormant. If so, monitor runs in a new
+// goroutine when it is needed again, unless linkDone is already closed.
+func (m *SlotManager) ParkLinkMonitor(monitor func(), linkDone <-chan struct{}) bool {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
-	if m.dormancy.dormant && !proc.IsClosed(linkDone) { // a closed link must not displace the next link's watch
-		m.dormancy.parkedWatch = watch
+	if m.dormancy.dormant && !proc.IsClosed(linkDone) { // a closed link must not displace the next link's monitor
+		m.dormancy.parkedMonitor = monitor
 	}
 	return m.dormancy.dormant
 }
@@ -163,24 +163,24 @@ func (m *SlotManager) onRestartTimer() {
 		m.startLoopsLocked()
 	default:
 		if m.LeaseClock()-max(d.wokeAt, m.group.heartbeat.ackedSentAt) >= m.ElectionTimeout {
-			m.startWatchLocked()
+			m.startMonitorLocked()
 		}
 		m.armRestartTimerLocked()
 	}
 }
 
 func (m *SlotManager) startLoopsLocked() {
-	m.startWatchLocked()
+	m.startMonitorLocked()
 	if d := &m.dormancy; d.renewLoopStopped && m.ErrLocked() == nil {
 		d.renewLoopStopped = false
 		m.Goroutines.Go(m.renewLoop)
 	}
 }
 
-func (m *SlotManager) startWatchLocked() {
-	if d := &m.dormancy; d.parkedWatch != nil && m.ErrLocked() == nil {
-		m.Goroutines.Go(d.parkedWatch)
-		d.parkedWatch = nil
+func (m *SlotManager) startMonitorLocked() {
+	if d := &m.dormancy; d.parkedMonitor != nil && m.ErrLocked() == nil {
+		m.Goroutines.Go(d.parkedMonitor)
+		d.parkedMonitor = nil
 	}
 }
 

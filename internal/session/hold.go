@@ -303,7 +303,7 @@ func (h *Hold) HandOver(ctx context.Context, to sessions.ID) error {
 	if !slices.ContainsFunc(info.Waiters, func(w locktype.Waiter) bool { return w.Session == to }) {
 		return fmt.Errorf("hand over %q to %s: %w", h.name, to, errs.ErrNoWaiter)
 	}
-	return holdctx.Outlast(ctx, errs.ErrNotHeld, func(ctx context.Context) error { return h.HandOverTo(ctx, to) })
+	return holdctx.IgnoreCause(ctx, errs.ErrNotHeld, func(ctx context.Context) error { return h.HandOverTo(ctx, to) })
 }
 
 // HandOverTo is like HandOver, but does not check that the target session is waiting.

@@ -34,15 +34,15 @@ type leasePolicy interface {
 	grantedLocked(s *Session)
 	// jeopardyLocked is called when half of a session's local lease has passed without a renewal.
 	jeopardyLocked(s *Session, until time.Time)
-	// expiryCauseLocked explains why a local lease has run out.
-	expiryCauseLocked() error
+	// expiryCauseLocked explains why the local lease of s has run out.
+	expiryCauseLocked(s *Session) error
 	// stopLocked stops the policy's timers when the manager fails or closes.
 	stopLocked()
 }
 
 // ttlLease derives the local lease from the session's TTL alone: it is 0.7 TTL (sessions.Trust). Every batch is a
 // renewal.
-type ttlLease struct{ manager *Manager }
+type ttlLease struct{}
 
 func (ttlLease) durationLocked(ttl time.Duration) time.Duration        { return sessions.Trust(ttl) }
 func (ttlLease) renewalTTLLocked(shortest time.Duration) time.Duration { return shortest }
@@ -51,10 +51,10 @@ func (ttlLease) snapshotRenewalLocked(g *Group, renewal uint64)        { g.heart
 func (ttlLease) openingLocked(*Group)                                  {}
 func (ttlLease) grantedLocked(*Session)                                {}
 func (ttlLease) stopLocked()                                           {}
-func (l ttlLease) expiryCauseLocked() error                            { return l.manager.LastOutage() }
+func (ttlLease) expiryCauseLocked(s *Session) error                    { return s.manager.LastOutage() }
 
-func (l ttlLease) prepareBatchLocked(g *Group, _ *batch) (renewal uint64, at int64) {
-	return g.nextRenewalLocked(), l.manager.Clock.Now().UnixMilli()
+func (ttlLease) prepareBatchLocked(g *Group, _ *batch) (renewal uint64, at int64) {
+	return g.nextRenewalLocked(), g.manager.Clock.Now().UnixMilli()
 }
 
 // extendIntervalPerSession times the number of sessions is the minimum time between two renewals that extend the local
@@ -64,16 +64,16 @@ const extendIntervalPerSession = 2 * time.Microsecond
 // renewedLocked extends the local leases. It skips renewals that follow each other closely, or a process with thousands
 // of sessions would visit all of them for each batch. That only shortens the local lease, by at most a twentieth of an
 // election timeout.
-func (l ttlLease) renewedLocked(g *Group, _ time.Duration) {
+func (ttlLease) renewedLocked(g *Group, _ time.Duration) {
 	h := &g.heartbeat
 	if h.ackedSentAt < h.extendFrom {
 		return
 	}
 	if h.extendFrom = h.ackedSentAt; g.extendAllLocked() {
-		h.extendFrom += min(time.Duration(len(g.sessions))*extendIntervalPerSession, l.manager.ElectionTimeout/20)
+		h.extendFrom += min(time.Duration(len(g.sessions))*extendIntervalPerSession, g.manager.ElectionTimeout/20)
 	}
 }
 
-func (l ttlLease) jeopardyLocked(s *Session, until time.Time) {
-	l.manager.Log.Warn("session in jeopardy: no renewal succeeds", "session", s.id.String(), "until", until)
+func (ttlLease) jeopardyLocked(s *Session, until time.Time) {
+	s.manager.Log.Warn("session in jeopardy: no renewal succeeds", "session", s.id.String(), "until", until)
 }

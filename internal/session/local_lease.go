@@ -31,7 +31,7 @@ func (m *Manager) maybeExpireLocked(s *Session) {
 		return
 	}
 	m.Log.Warn("session lost: it could not be renewed in time", "session", s.id.String(), "delay", proc.RoundDelay(m.Scheduling.MaxDelay()))
-	cause := m.explainStarvation(m.policy.expiryCauseLocked(), m.policy.durationLocked(s.ttl))
+	cause := m.explainStarvation(m.policy.expiryCauseLocked(s), m.policy.durationLocked(s.ttl))
 	m.endSessionLocked(s, fmt.Errorf("%w: not renewed in time: %w", errs.ErrSessionExpired, cause))
 }
 

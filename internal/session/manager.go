@@ -26,22 +26,13 @@ import (
 // An incarnation is one run of the process, identified by its replica ID and an epoch.
 type Manager struct {
 	*proc.Env
+	roleConfig
 	cfg     Config
 	backend Backend
 	router  Router
-	policy  leasePolicy
-	sending sendConfig
 	groups  []*Group
 	quotas  *quota.Set // nil if there are none
 	pacer   tokenPacer
-
-	gate           *admission.Gate                       // admission control for the whole node
-	lane           int                                   // this manager's lane (queue) in the gate
-	observeLatency func(lane int, latency time.Duration) // receives the latency of each batch; may be nil
-
-	processTTL  time.Duration // the cluster forgets the process if it is not renewed for so long; 0 for never
-	maxSessions int           // 0 for any number
-	resumable   bool          // the next incarnation takes over the sessions
 
 	// These fields are read without Env.Mu, most of them on every call.
 	defaultSession atomic.Pointer[Session]                // used by calls that name no session
@@ -75,23 +66,40 @@ type Config struct {
 	OnReady    func(self sessions.ID)            // called with Env.Mu held once all groups are ready; may be nil
 }
 
-// New returns the session manager of a process that has a copy of the log. It sends nothing before Start is called.
-func New(e *proc.Env, cfg Config, b Backend) *Manager {
-	m := newManager(e, cfg, b, sendConfig{
-		window: limits.MaxInflightBatches, idleSenders: limits.MaxInflightBatches, batchRetry: backoff.Default(), retry: backoff.Default(),
-	})
-	m.policy, m.gate = ttlLease{m}, admission.New(e, shard.Slots)
-	return m
+// A roleConfig holds the parameters in which the managers of a replica, a client and a slot differ.
+type roleConfig struct {
+	policy  leasePolicy
+	sending sendConfig
+
+	gate           *admission.Gate                       // admission control for the whole node
+	lane           int                                   // this manager's lane (queue) in the gate
+	observeLatency func(lane int, latency time.Duration) // receives the latency of each batch; may be nil
+
+	processTTL  time.Duration // the cluster forgets the process if it is not renewed for so long; 0 for never
+	maxSessions int           // 0 for any number
+	resumable   bool          // the next incarnation takes over the sessions
 }
 
-func newManager(e *proc.Env, cfg Config, b Backend, sending sendConfig) *Manager {
+// New returns the session manager of a process that has a copy of the log. It sends nothing before Start is called.
+func New(e *proc.Env, cfg Config, b Backend) *Manager {
+	return newManager(e, cfg, b, roleConfig{
+		policy: ttlLease{},
+		sending: sendConfig{
+			window: limits.MaxInflightBatches, maxIdleSenders: limits.MaxInflightBatches,
+			batchRetry: backoff.Default(), retry: backoff.Default(),
+		},
+		gate: admission.New(e, shard.Slots),
+	})
+}
+
+func newManager(e *proc.Env, cfg Config, b Backend, role roleConfig) *Manager {
 	m := &Manager{
-		Env: e, cfg: cfg, backend: b, sending: sending, quotas: cfg.Quotas, pacer: tokenPacer{clk: e.Clock},
+		Env: e, roleConfig: role, cfg: cfg, backend: b, quotas: cfg.Quotas, pacer: tokenPacer{clk: e.Clock},
 		sessions:    make(map[uint64]*Session),
-		work:        make(chan *Group, sending.idleSenders),
+		work:        make(chan *Group, role.sending.maxIdleSenders),
 		renewWake:   make(chan struct{}, 1),
 		started:     make(chan struct{}),
-		idleSenders: sending.idleSenders,
+		idleSenders: role.sending.maxIdleSenders,
 	}
 	for i := range cfg.Groups {
 		m.groups = append(m.groups, newGroup(m, i))
@@ -113,7 +121,7 @@ func (m *Manager) SetIncarnationLocked(self sessions.ID, backup string) {
 func (m *Manager) Start() {
 	close(m.started)
 	m.Goroutines.Go(m.renewLoop)
-	for range m.sending.idleSenders {
+	for range m.sending.maxIdleSenders {
 		m.Goroutines.Go(func() { m.sendLoop(nil) })
 	}
 }

@@ -6,7 +6,9 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/session/admission"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
@@ -44,18 +46,26 @@ const maxInline = 2
 // NewRemote returns the session manager of a client. The cluster forgets the client if it is not renewed for processTTL. A
 // resumable client takes over the sessions of its previous incarnation.
 func NewRemote(e *proc.Env, cfg Config, processTTL time.Duration, resumable bool, l Link) *RemoteManager {
-	m := newRemote(New(e, cfg, l), processTTL, l)
-	m.resumable = resumable
-	m.observeLatency, m.lane = m.gate.Observe, StrictLane
-	m.sending.maxInline, m.sending.batchRetry = maxInline, m.sending.retry
-	return m
+	gate := admission.New(e, shard.Slots)
+	return newRemote(e, cfg, l, roleConfig{
+		policy: ttlLease{},
+		sending: sendConfig{
+			window: limits.MaxInflightBatches, maxIdleSenders: limits.MaxInflightBatches,
+			maxInline: maxInline, push: l.Push, batchRetry: linkRetry(e), retry: linkRetry(e),
+		},
+		gate: gate, lane: StrictLane, observeLatency: gate.Observe,
+		processTTL: processTTL, maxSessions: limits.MaxClientSessions, resumable: resumable,
+	})
 }
 
-func newRemote(base *Manager, processTTL time.Duration, l Link) *RemoteManager {
-	m := &RemoteManager{Manager: base}
-	m.processTTL, m.maxSessions = processTTL, limits.MaxClientSessions
-	// Propose returns as soon as an entry is sent, so a retry must leave time for its effects.
-	m.sending.push, m.sending.retry = l.Push, backoff.Exponential{Min: m.ElectionTimeout, Max: m.ElectionTimeout}
+// linkRetry returns the delay before an entry is sent again over a link. Propose returns as soon as the entry is sent,
+// so the delay must leave time for its effects to arrive.
+func linkRetry(e *proc.Env) backoff.Exponential {
+	return backoff.Exponential{Min: e.ElectionTimeout, Max: e.ElectionTimeout}
+}
+
+func newRemote(e *proc.Env, cfg Config, l Link, role roleConfig) *RemoteManager {
+	m := &RemoteManager{Manager: newManager(e, cfg, l, role)}
 	for _, g := range m.groups {
 		rg := &remoteGroup{Group: g, remote: m}
 		g.Machine.OnRestore(rg.reconcileClientSnapshot)

@@ -20,8 +20,8 @@ import (
 
 // A sendConfig holds the parameters for sending batches.
 type sendConfig struct {
-	window      int // how many batches of one group may be in flight
-	idleSenders int // how many sender goroutines wait for work instead of exiting
+	window         int // how many batches of one group may be in flight
+	maxIdleSenders int // how many sender goroutines may wait for work instead of exiting
 
 	maxInline int                           // the most commands in an inline batch; 0 disables the shortcut
 	push      func(group int, e wire.Entry) // sends an inline batch; a pointer argument would escape to the heap
@@ -173,7 +173,7 @@ func (g *Group) nextBatch() (b *batch, stay bool) {
 	}
 	if b == nil {
 		g.senders--
-		if stay = m.idleSenders < m.sending.idleSenders; stay {
+		if stay = m.idleSenders < m.sending.maxIdleSenders; stay {
 			m.idleSenders++
 		}
 		return nil, stay

@@ -237,7 +237,7 @@ func (s *Session) Close(ctx context.Context) error {
 	if ctx == nil {
 		return check.Nil("ctx")
 	}
-	return holdctx.Outlast(ctx, errs.ErrSessionClosed, s.close)
+	return holdctx.IgnoreCause(ctx, errs.ErrSessionClosed, s.close)
 }
 
 func (s *Session) close(ctx context.Context) error {

@@ -71,7 +71,7 @@ func (m *SlotManager) snapshotRenewalLocked(*Group, uint64) {}
 // jeopardyLocked does not log that half of a local lease has passed, since a chained lease shrinks in many small steps.
 func (m *SlotManager) jeopardyLocked(*Session, time.Time) {}
 
-func (m *SlotManager) expiryCauseLocked() error {
+func (m *SlotManager) expiryCauseLocked(*Session) error {
 	if m.lease.ownerRemaining > m.ElectionTimeout { // otherwise the owner has reported that it was about to lose the slot
 		return ownerLost{}
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -49,13 +50,17 @@ type SlotConfig struct {
 
 // NewSlot returns the session manager of parent's process in a slot.
 func NewSlot(e *proc.Env, parent *Manager, cfg SlotConfig, l SlotLink) *SlotManager {
-	// A process may have thousands of these managers, so no sender stays idle. Batches have no retry delay: a link loses
-	// nothing until it breaks, and retransmissions would only add to an overload.
-	sending := sendConfig{window: 1, maxInline: math.MaxInt}
-	base := newManager(e, Config{Groups: 1, Quotas: parent.quotas, OnJeopardy: parent.cfg.OnJeopardy}, l, sending)
-	m := &SlotManager{RemoteManager: newRemote(base, cfg.ProcessTTL, l), parent: parent, group: base.groups[0], link: l, host: cfg.Host}
-	base.gate, base.observeLatency, base.lane = parent.gate, parent.observeLatency, cfg.Slot
-	base.policy, base.router = m, m
+	m := &SlotManager{parent: parent, link: l, host: cfg.Host}
+	m.RemoteManager = newRemote(e, Config{Groups: 1, Quotas: parent.quotas, OnJeopardy: parent.cfg.OnJeopardy}, l, roleConfig{
+		policy: m,
+		// A process may have thousands of these managers, so no sender stays idle. Batches have no retry delay: a link
+		// loses nothing until it breaks, and retransmissions would only add to an overload.
+		sending: sendConfig{window: 1, maxInline: math.MaxInt, push: l.Push, retry: linkRetry(e)},
+		gate:    parent.gate, lane: cfg.Slot, observeLatency: parent.observeLatency,
+		processTTL: cfg.ProcessTTL, maxSessions: limits.MaxClientSessions,
+	})
+	m.group = m.groups[0]
+	m.SetRouter(m)
 	return m
 }
 

@@ -70,8 +70,8 @@ type Source interface {
 	Poll() locktype.Health
 	// WarnNoQuorum logs that no lock can be acquired.
 	WarnNoQuorum(h *locktype.Health)
-	// Available is called after each poll that found a quorum.
-	Available()
+	// OnQuorum is called after each poll that found a quorum.
+	OnQuorum()
 }
 
 // Log polls source until the node stops. It logs each voter that becomes unreachable or recovers, and warns at growing
@@ -117,6 +117,6 @@ func logLoop(e *proc.Env, source Source, sleep func(time.Duration) bool) {
 			}
 			lost[r.ID] = !r.Reachable
 		}
-		source.Available()
+		source.OnQuorum()
 	}
 }

@@ -70,7 +70,7 @@ func (h *healer) retry(step func() error, awaited string) bool {
 		if h.Err() != nil {
 			return false
 		}
-		h.monitor.SetWait(replica.WaitStatus{Reason: fmt.Sprintf("waiting for %s: %v", awaited, err)})
+		h.monitor.SetWaitStatus(replica.WaitStatus{Reason: fmt.Sprintf("waiting for %s: %v", awaited, err)})
 		h.Sleep(h.ElectionTimeout / 4)
 	}
 	return true

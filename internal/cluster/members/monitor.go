@@ -37,7 +37,7 @@ type Monitor struct {
 	blockedReadDone atomic.Pointer[chan struct{}] // closed when the last disk-blocked read of currentView returns
 
 	wait         atomic.Pointer[replica.WaitStatus] // why a replica with Options.Peers is not a voter yet; otherwise nil
-	warnWaitAt   time.Duration                      // Env.Age at which to warn of an unchanged wait, or 0; used only by SetWait
+	warnWaitAt   time.Duration                      // Env.Age at which to warn of an unchanged wait, or 0; used only by SetWaitStatus
 	hasPeerList  bool                               // Options.Peers, the list of the intended voters' addresses, is set
 	advice       atomic.Value                       // string: the engine's latest advice on recovering a quorum
 	peersWarning atomic.Value                       // string: how the members differ from Options.Peers, and what to do about it
@@ -64,9 +64,9 @@ func (m *Monitor) Start(onOutage func(), onSlow func(slow bool)) {
 	m.Goroutines.Go(func() { health.Log(m.Env, m) })
 }
 
-// SetWait records why this replica is not a voter yet, and logs the reason if it has changed. A reason that persists is
+// SetWaitStatus records why this replica is not a voter yet, and logs the reason if it has changed. A reason that persists is
 // logged again as a warning, because it may need an operator.
-func (m *Monitor) SetWait(w replica.WaitStatus) {
+func (m *Monitor) SetWaitStatus(w replica.WaitStatus) {
 	switch before := m.wait.Swap(&w); {
 	case before != nil && *before == w:
 		if m.warnWaitAt != 0 && m.Age() >= m.warnWaitAt {
@@ -94,9 +94,9 @@ func (m *Monitor) Poll() locktype.Health {
 	return m.health()
 }
 
-// Available implements health.Source. It is called after each poll that found a quorum, and logs the replicas that wait
+// OnQuorum implements health.Source. It is called after each poll that found a quorum, and logs the replicas that wait
 // to be added.
-func (m *Monitor) Available() { m.logWaitingReplicas() }
+func (m *Monitor) OnQuorum() { m.logWaitingReplicas() }
 
 // Voters returns the health of each voter. A voter is unreachable after Env.LossTimeout without contact, or after an
 // election timeout if connections to it fail. The caller must not hold Env.Mu.
