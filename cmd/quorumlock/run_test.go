@@ -347,6 +347,24 @@ func (r *road) block() {
 	r.blocked = true
 }
 
+// The connection's error is valid only after the connection has ended, so a lost hold is reported without it.
+func TestReleaseReportsOneReason(t *testing.T) {
+	for want, responses := range map[string][]api.HoldAnswer{
+		"the session expired": {{State: api.HoldLost, Error: "the session expired"}},
+		errConnLost.Error():   nil,
+	} {
+		conn := &holdConn{responses: make(chan api.HoldAnswer, 1), outbox: make(chan api.HoldMessage, 1), err: errConnLost}
+		for _, a := range responses {
+			conn.responses <- a
+		}
+		close(conn.responses)
+		var stderr strings.Builder
+		r := &runner{t: &tool{errOut: &stderr}, req: api.HoldRequest{Name: "a"}, conn: conn, verbose: true}
+		r.release()
+		require.Equal(t, `quorumlock: "a" was not released, but will be free soon: `+want+"\n", stderr.String())
+	}
+}
+
 // A tool that is killed takes its command along, and the lock comes free.
 func TestRunKilled(t *testing.T) {
 	if testing.Short() {
