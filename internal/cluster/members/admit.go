@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
@@ -211,8 +212,7 @@ func (ro *Roster) bindNextID(ctx context.Context, all []raft.Membership, diskID 
 	for _, m := range all {
 		used = slices.AppendSeq(append(used, m.IDs()...), maps.Keys(m.Removed))
 	}
-	used = slices.DeleteFunc(append(used, 0), func(id uint64) bool { return id >= sessions.FirstClient })
-	id := slices.Max(used) + 1
+	id := peer.NextID(used)
 	switch {
 	case len(bindings) >= wire.MaxDiskBindings || id >= sessions.FirstClient:
 		return 0, errNoIDs

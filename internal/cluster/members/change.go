@@ -171,7 +171,7 @@ func checkAddToGroup(m raft.Membership, id uint64, address string, replaced ...u
 	}
 	for _, other := range m.Members {
 		if other.ID != id && hostport.Same(other.Address, address) && !slices.Contains(replaced, other.ID) {
-			return fmt.Errorf("%w: %q is the address of replica %d: each replica needs its own. If that one is dead, replace it: %s",
+			return fmt.Errorf("%w: %q is the address of replica %d: each replica needs its own. If that one is dead, replace it: `%s`",
 				errs.ErrMember, address, other.ID, replica.ReplaceCommand(other.ID, id, address))
 		}
 	}

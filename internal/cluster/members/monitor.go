@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -231,7 +230,7 @@ func (m *Monitor) explain(h *locktype.Health) {
 		h.Summary = m.notAddedSummary()
 	case h.Level == locktype.HealthNoMajority:
 		if slices.ContainsFunc(h.Replicas, hasLostDisk) {
-			h.Summary += ". " + replica.RecoveryAdvice(replica.BackupCommand(m.dir)+" here")
+			h.Summary += ". " + replica.RecoveryAdvice("`"+replica.BackupCommand(m.dir)+"` here")
 		}
 	case w != nil:
 		h.Level, h.Summary = locktype.HealthStarting, w.Reason+"; "+h.Summary
@@ -259,7 +258,7 @@ func (m *Monitor) predecessor(id uint64, address string) (other uint64) {
 func (m *Monitor) notAddedSummary() string {
 	text := fmt.Sprintf("waiting to be added: call AddReplica(ctx, %d, %q) on a member", m.ReplicaID(), m.address)
 	if dead := m.predecessor(m.ReplicaID(), m.address); dead != 0 {
-		text = fmt.Sprintf("waiting to replace replica %d, which had this address: run %s, or call ReplaceReplica on a member",
+		text = fmt.Sprintf("waiting to replace replica %d, which had this address: run `%s`, or call ReplaceReplica on a member",
 			dead, replica.ReplaceCommand(dead, m.ReplicaID(), m.address))
 	}
 	down := m.local.Host().Unreachable()
@@ -316,7 +315,7 @@ func (m *Monitor) logWaitingReplicas() {
 		address := m.local.Host().Addresses()[id]
 		if dead := membersAt([]raft.Membership{membership}, address); address != "" && len(dead) > 0 {
 			m.Log.Info("a replica waits to replace the member that had its address: call ReplaceReplica", "replica", id, "address", address,
-				"command", strings.Trim(replica.ReplaceCommand(dead[0], id, address), "`"))
+				"command", replica.ReplaceCommand(dead[0], id, address))
 		} else {
 			m.Log.Info("a replica waits to be added: call AddReplica", "replica", id, "address", address)
 		}

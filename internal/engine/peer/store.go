@@ -175,12 +175,22 @@ func (s *Store) Removed(replica uint64) bool {
 	return s.removed[replica]
 }
 
-// NextID returns a replica ID above all known IDs and all given IDs. IDs of 2^32 and more are ignored.
+// NextID returns a replica ID above all used ones. IDs of 2^32 and more are ignored, since they belong to clients.
+func NextID(used []uint64) uint64 {
+	var highest uint64
+	for _, id := range used {
+		if id <= math.MaxUint32 {
+			highest = max(highest, id)
+		}
+	}
+	return highest + 1
+}
+
+// NextID returns a replica ID above all IDs that the Store knows, and above the given ones.
 func (s *Store) NextID(others ...uint64) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	used := slices.AppendSeq(slices.AppendSeq(slices.AppendSeq(others, maps.Keys(s.records)), maps.Keys(s.removed)), maps.Keys(s.Bindings()))
-	return 1 + slices.Max(append(slices.DeleteFunc(used, func(id uint64) bool { return id > math.MaxUint32 }), 0))
+	return NextID(slices.AppendSeq(slices.AppendSeq(slices.AppendSeq(others, maps.Keys(s.records)), maps.Keys(s.removed)), maps.Keys(s.Bindings())))
 }
 
 // AddAddress records the address of a replica that was just added. It replaces an address that another replica supplied

@@ -9,17 +9,17 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 )
 
-// ReplaceCommand returns, for use in an error message, the command line that replaces a dead replica with a new one.
+// ReplaceCommand returns the command line that replaces a dead replica with a new one.
 func ReplaceCommand(dead, id uint64, address string) string {
-	return fmt.Sprintf("`quorumlock members replace -reason lost-disk %d %d %s`", dead, id, shellQuote(address))
+	return fmt.Sprintf("quorumlock members replace -reason lost-disk %d %d %s", dead, id, shellQuote(address))
 }
 
-// BackupCommand returns, for use in an error message, the command line that backs up a stopped replica's directory.
+// BackupCommand returns the command line that backs up a stopped replica's directory.
 func BackupCommand(dir string) string {
-	return fmt.Sprintf("`quorumlock backup -dir %s quorumlock.backup`", shellQuote(dir))
+	return fmt.Sprintf("quorumlock backup -dir %s quorumlock.backup", shellQuote(dir))
 }
 
-// RecoveryAdvice returns instructions for recovering from the loss of most disks. backup is the result of
+// RecoveryAdvice returns instructions for recovering from the loss of most disks. backup is a quoted
 // BackupCommand followed by where to run it, or "" if no surviving replica is known.
 func RecoveryAdvice(backup string) string {
 	step := "take your latest backup"
@@ -50,7 +50,7 @@ func recoveryAdvice(results []probeResult, listed int) string {
 		if a.HasQuorum || 2*len(responding) > len(a.Voters) {
 			return ""
 		}
-		backup = fmt.Sprintf("%s on %s", BackupCommand(a.Dir), a.address)
+		backup = fmt.Sprintf("`%s` on %s", BackupCommand(a.Dir), a.address)
 	}
 	return RecoveryAdvice(peer.Printable(backup))
 }
