@@ -213,7 +213,7 @@ func (c *Client) monitorLink(stream link.Stream, done <-chan struct{}) {
 		for _, g := range m.Groups() {
 			// A replica of an older version delays even the first renewal by the full batching delay.
 			l, batching := g.Lease(), protocol.RenewalBatchDelay(c.hello.TTL, m.ElectionTimeout)
-			left = min(left, c.ackTimeLeft(l, l.Renewed, batching)+c.starvationSlack(ackWaits))
+			left = min(left, c.ackTimeLeft(l, l.Renewed, batching)+c.starvationSlack(ackWakeups))
 		}
 		return left, true
 	}
@@ -229,7 +229,7 @@ func (c *Client) beforeQuery() {}
 // logLevel lowers the level to debug during an outage, when links keep breaking and the health log already reports the
 // cause.
 func (c *Client) logLevel(usual slog.Level) slog.Level {
-	if c.Manager.SinceContact() >= c.Manager.LossTimeout() {
+	if c.Manager.SinceContact() >= c.Manager.UnreachableTimeout() {
 		return slog.LevelDebug
 	}
 	return usual

@@ -132,7 +132,7 @@ func (c *Conn) start(first establishedLink) {
 func (c *Conn) reconnectLoop(l establishedLink) {
 	m := c.manager
 	for {
-		start := m.Age()
+		start := m.Uptime()
 		m.Log.Log(m.Ctx, c.role.logLevel(slog.LevelInfo), "linked to a replica", "replica", l.welcome.Replica)
 		if err := c.serveLink(l); m.Ctx.Err() == nil {
 			m.Log.Log(m.Ctx, c.role.logLevel(slog.LevelInfo), "link to a replica ended", "replica", l.welcome.Replica, "err", err)
@@ -142,7 +142,7 @@ func (c *Conn) reconnectLoop(l establishedLink) {
 			m.Fail(errs.ErrClosed)
 			return
 		}
-		if m.Age()-start < backoff.DefaultMax { // a fault that ends each link at once must not cause a busy loop
+		if m.Uptime()-start < backoff.DefaultMax { // a fault that ends each link at once must not cause a busy loop
 			m.Sleep(c.jitter.Around(backoff.DefaultMax))
 		}
 		var err error

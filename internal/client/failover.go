@@ -20,9 +20,9 @@ import (
 // pass over the addresses, and both come first in the next pass.
 const MaxFaultyAttempts = 3
 
-// handshakeWaits is the number of times that a client waits for a CPU during a handshake, and ackWaits is the number
+// handshakeWakeups is the number of times that a client waits for a CPU during a handshake, and ackWakeups is the number
 // between receiving and applying an acknowledgment.
-const handshakeWaits, ackWaits = 8, 2
+const handshakeWakeups, ackWakeups = 8, 2
 
 // A retryPolicy sets the timeouts and delays of the attempts to establish a link.
 type retryPolicy interface {
@@ -45,7 +45,7 @@ type firstConnectPolicy struct {
 }
 
 func (p firstConnectPolicy) timeout(_, timeouts int) time.Duration {
-	return protocol.HandshakeTimeout(p.electionTimeout)<<min(timeouts/MaxFaultyAttempts, p.maxDoublings) + p.scheduling.Slack(handshakeWaits)
+	return protocol.HandshakeTimeout(p.electionTimeout)<<min(timeouts/MaxFaultyAttempts, p.maxDoublings) + p.scheduling.Slack(handshakeWakeups)
 }
 
 func (firstConnectPolicy) delay(usual time.Duration, _ int, _ bool) time.Duration { return usual }
@@ -76,7 +76,7 @@ func (p failoverPolicy) timeout(attempts, timeouts int) time.Duration {
 		distant := min(handshakeTime*3/2, left/2)
 		timeout = min(timeout, max(left/5, distant, election/8))
 	}
-	return timeout + p.slack(handshakeWaits)
+	return timeout + p.slack(handshakeWakeups)
 }
 
 func (p failoverPolicy) delay(usual time.Duration, attempts int, noQuorum bool) time.Duration {

@@ -64,7 +64,7 @@ func fetch[T any](ctx context.Context, c *Conn, q protocol.Query, groups ...*ses
 // query sends q and decodes the response into v. It retries, on a new link if necessary, until a server responds or ctx
 // is done.
 func (c *Conn) query(ctx context.Context, q protocol.Query, v any) error {
-	m, start := c.manager, c.manager.Age()
+	m, start := c.manager, c.manager.Uptime()
 	for {
 		linked := m.Changed.Wait()
 		resp, ok := c.queryOnce(ctx, q)
@@ -78,7 +78,7 @@ func (c *Conn) query(ctx context.Context, q protocol.Query, v any) error {
 		switch {
 		case m.Err() != nil:
 			return m.Err()
-		case ctx.Err() != nil && m.Age()-start >= m.ElectionTimeout:
+		case ctx.Err() != nil && m.Uptime()-start >= m.ElectionTimeout:
 			return errs.WithContext(c.NoQuorum(), ctx.Err())
 		case ctx.Err() != nil:
 			return m.NoResponseError(ctx.Err())

@@ -126,7 +126,7 @@ func (c *SlotClient) monitorLink(stream link.Stream, done <-chan struct{}) {
 			return 0, false
 		}
 		l := m.Groups()[0].Lease()
-		return c.ackTimeLeft(l, max(l.Renewed, m.WokeAt()), 0) + c.slack(ackWaits), true
+		return c.ackTimeLeft(l, max(l.Renewed, m.WokeAt()), 0) + c.slack(ackWakeups), true
 	}
 	if c.awaitRenewalTimeout(done, timeLeft) {
 		if l, ok := stream.(*slotLink); ok {

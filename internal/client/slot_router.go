@@ -46,7 +46,7 @@ type slotRouter struct {
 	pendingDials     int            // number of discovery dials in flight
 	discoveryRetries int            // consecutive discovery rounds that left a link relayed
 	dialDone         proc.Broadcast // notified when a discovery dial finishes
-	lastDiscovery    time.Duration  // Env.Age when the last discovery dial finished; 0 if none has
+	lastDiscovery    time.Duration  // Env.Uptime when the last discovery dial finished; 0 if none has
 }
 
 // A slotRoute is the routing state of one slot.
@@ -56,7 +56,7 @@ type slotRoute struct {
 	attempted    bool          // whether a link was ever attempted
 	attempts     int           // attempts since the last successful handshake
 	timedOutConn *muxConn      // connection on which the last link timed out, or nil
-	lastReroute  time.Duration // Env.Age of the latest scheduled reroute; 0 if none
+	lastReroute  time.Duration // Env.Uptime of the latest scheduled reroute; 0 if none
 }
 
 // add makes a connection available for links to slots. The caller must read from it, and close the returned muxConn
@@ -174,9 +174,9 @@ func (sr *slotRouter) maybeRerouteLocked(slot int) {
 	m := sr.client.Manager
 	wait := max(m.ElectionTimeout/4, 2*backoff.DefaultMax) // closing a link sooner would trigger the reconnect backoff
 	if r.lastReroute != 0 {
-		wait = max(wait, r.lastReroute+retryElectionTimeouts*m.ElectionTimeout-m.Age())
+		wait = max(wait, r.lastReroute+retryElectionTimeouts*m.ElectionTimeout-m.Uptime())
 	}
-	r.lastReroute = m.Age() + wait
+	r.lastReroute = m.Uptime() + wait
 	l.rerouteTimer = m.Clock.AfterFunc(wait, func() {
 		l.rerouting.Store(true)
 		l.Close()
@@ -193,7 +193,7 @@ func (sr *slotRouter) hasConnLocked(replica uint64) bool {
 // that no link uses close when they have been idle for long enough. The caller must hold sr.mu.
 func (sr *slotRouter) maybeDiscoverLocked(replica uint64) {
 	m := sr.client.Manager
-	if sr.pendingDials > 0 || sr.lastDiscovery != 0 && m.Age()-sr.lastDiscovery < retryElectionTimeouts*m.ElectionTimeout ||
+	if sr.pendingDials > 0 || sr.lastDiscovery != 0 && m.Uptime()-sr.lastDiscovery < retryElectionTimeouts*m.ElectionTimeout ||
 		replica == 0 || !sr.client.canMultiplex.Load() || sr.addressCount() < 2 || sr.hasConnLocked(replica) {
 		return
 	}
@@ -203,7 +203,7 @@ func (sr *slotRouter) maybeDiscoverLocked(replica uint64) {
 		}
 		sr.mu.Lock()
 		defer sr.mu.Unlock()
-		sr.pendingDials, sr.lastDiscovery = sr.pendingDials-1, m.Age()
+		sr.pendingDials, sr.lastDiscovery = sr.pendingDials-1, m.Uptime()
 		sr.dialDone.Notify()
 		if sr.pendingDials == 0 && sr.discoveryRetries < maxDiscoveryRetries {
 			sr.discoveryRetries++
@@ -236,7 +236,7 @@ func (sr *slotRouter) retryDiscovery() {
 // would have to be replaced. Later links do not wait, since the client may hold locks in the slot.
 func (sr *slotRouter) awaitOwnerConn(ctx context.Context, slot int) {
 	m, r := sr.client.Manager, &sr.routes[slot]
-	for until := m.Age() + m.ElectionTimeout/2; m.Age() < until && ctx.Err() == nil; {
+	for until := m.Uptime() + m.ElectionTimeout/2; m.Uptime() < until && ctx.Err() == nil; {
 		dialDone := sr.dialDone.Wait()
 		sr.mu.Lock()
 		first := !r.attempted
@@ -245,7 +245,7 @@ func (sr *slotRouter) awaitOwnerConn(ctx context.Context, slot int) {
 		}
 		shouldWait := first && sr.pendingDials > 0 && !sr.hasConnLocked(r.owner)
 		sr.mu.Unlock()
-		if !shouldWait || !m.Sleep(until-m.Age(), dialDone, ctx.Done()) {
+		if !shouldWait || !m.Sleep(until-m.Uptime(), dialDone, ctx.Done()) {
 			return
 		}
 	}

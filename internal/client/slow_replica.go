@@ -21,7 +21,7 @@ type slowReplicaSwitch struct {
 
 	mu          sync.Mutex          // guards the fields below
 	retry       backoff.Exponential // the delays between attempts
-	nextAttempt time.Duration       // Env.Age at which the next attempt is due
+	nextAttempt time.Duration       // Env.Uptime at which the next attempt is due
 }
 
 // due reports whether to attempt a switch now and, if so, schedules the next attempt. The delay doubles each time,
@@ -44,7 +44,7 @@ func (s *slowReplicaSwitch) due(now, election time.Duration) bool {
 // handshake.
 func (c *Client) maybeLeaveSlowReplica(stream link.Stream) bool {
 	m, s := c.Manager, &c.slowSwitch
-	if !s.due(m.Age(), m.ElectionTimeout) || c.router.addressCount() < 2 {
+	if !s.due(m.Uptime(), m.ElectionTimeout) || c.router.addressCount() < 2 {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(m.Ctx, m.ElectionTimeout/4)

@@ -31,7 +31,7 @@ func (c *Client) AddStats(s *locktype.Stats) {
 func (c *Client) Poll() locktype.Health {
 	m := c.Manager
 	silence, now := m.SinceContact(), m.Clock.Now().Round(0)
-	h := health.Assess(nil, m.IsReady(), silence >= m.LossTimeout(), now.Add(-silence), now)
+	h := health.Assess(nil, m.IsReady(), silence >= m.UnreachableTimeout(), now.Add(-silence), now)
 	switch err := m.Err(); {
 	case err != nil:
 		h.Level, h.Summary = locktype.HealthFailed, err.Error()

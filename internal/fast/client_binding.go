@@ -9,18 +9,18 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// bindLevel is the lowest feature level (log format version) that supports wire.Bind. That command binds the client of
+// levelForClientBindings is the lowest feature level (log format version) that supports wire.BindClient. That command binds the client of
 // a slot (a partition of the fast tier) to the incarnation (current run) of the replica that hosts the client, so that
 // the slot's owner can expire the client as soon as the replica restarts.
-const bindLevel = 10
+const levelForClientBindings = 10
 
-// OnLevelLocked binds the slot clients to this incarnation once the cluster reaches bindLevel. The clients cannot check
+// OnLevelLocked binds the slot clients to this incarnation once the cluster reaches levelForClientBindings. The clients cannot check
 // the level themselves, since they must not take the state machine's lock. The caller must hold that lock and Env.Mu.
 func (ow *Owner) OnLevelLocked(level byte) {
-	if level < bindLevel || ow.canBind.Swap(true) || ow.local.ErrLocked() != nil {
+	if level < levelForClientBindings || ow.canBind.Swap(true) || ow.local.ErrLocked() != nil {
 		return
 	}
-	for c := range ow.activeClients { // these clients were opened below bindLevel
+	for c := range ow.activeClients { // these clients were opened below levelForClientBindings
 		ow.local.Goroutines.Go(c.Manager.Bind)
 	}
 }

@@ -37,7 +37,7 @@ func TestClientsKeepToTheirSlot(t *testing.T) {
 		for what, command := range map[string]wire.Command{
 			"a strict name":   {Op: wire.Acquire, Name: "job"},
 			"another slot":    {Op: wire.Acquire, Name: other},
-			"several names":   {Op: wire.AcquireExtended, Extras: &wire.Extras{Names: []string{"fast/job", "fast/job2"}}},
+			"several names":   {Op: wire.AcquireWithOptions, Extras: &wire.Extras{Names: []string{"fast/job", "fast/job2"}}},
 			"a scheduled job": {Op: wire.ClaimTick, Name: "fast/job", Extras: &wire.Extras{Call: 1}},
 		} {
 			command.Session, command.RequestSeq, command.Mode = own.Seq, 1000, uint8(queue.Exclusive)

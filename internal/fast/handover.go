@@ -76,7 +76,7 @@ func (o *ownedSlot) preferredTarget(ctx context.Context) (target sessions.ID) {
 func (o *ownedSlot) handOver(ctx context.Context, to uint64) error {
 	ls := o.owner.local
 	// A short timeout leaves time to try another target.
-	connectCtx, cancelConnect := ls.Clock.WithTimeout(ctx, ls.ElectionTimeout/2+ls.Scheduling.Slack(connectWaits))
+	connectCtx, cancelConnect := ls.Clock.WithTimeout(ctx, ls.ElectionTimeout/2+ls.Scheduling.Slack(connectWakeups))
 	s, err := ls.Host().Connect(connectCtx, to)
 	cancelConnect()
 	if err != nil {
@@ -99,7 +99,7 @@ func (o *ownedSlot) handOver(ctx context.Context, to uint64) error {
 	}
 	// This is the point of no return. If the target gets no confirmation, all locks in the slot are lost, so the
 	// timeout lasts as long as any client can depend on the slot.
-	ctx, cancel := ls.Clock.WithTimeout(ls.Ctx, o.hold.Remaining()+ls.Scheduling.Slack(proposalWaits))
+	ctx, cancel := ls.Clock.WithTimeout(ls.Ctx, o.hold.Remaining()+ls.Scheduling.Slack(proposalWakeups))
 	defer cancel()
 	defer context.AfterFunc(ctx, s.Close)()
 	if err = o.hold.HandOverTo(ctx, target); err == nil {
@@ -116,7 +116,7 @@ func (o *ownedSlot) handOver(ctx context.Context, to uint64) error {
 // takes up to ten round trips, during which the slot is still served.
 func (o *ownedSlot) offer(ctx context.Context, s link.Stream) (target sessions.ID, err error) {
 	ls := o.owner.local
-	ctx, cancel := ls.Clock.WithTimeout(ctx, 2*ls.ElectionTimeout+ls.Scheduling.Slack(handoverWaits))
+	ctx, cancel := ls.Clock.WithTimeout(ctx, 2*ls.ElectionTimeout+ls.Scheduling.Slack(handoverWakeups))
 	defer cancel()
 	defer context.AfterFunc(ctx, s.Close)()
 	if err := s.Send(binary.AppendUvarint([]byte{protocol.FrameOffer, byte(o.slot)}, uint64(o.lockDelay))); err != nil {
@@ -142,7 +142,7 @@ func (o *ownedSlot) sendTable(ctx context.Context, s link.Stream) error {
 	ls := o.owner.local
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	timeout := ls.ElectionTimeout + ls.Scheduling.Slack(handoverWaits)
+	timeout := ls.ElectionTimeout + ls.Scheduling.Slack(handoverWakeups)
 	stream := watchdogStream{Stream: s, timeout: timeout, stallTimer: ls.Clock.AfterFunc(timeout, cancel)}
 	defer stream.stallTimer.Stop()
 	cancelClose := context.AfterFunc(ctx, s.Close)

@@ -16,7 +16,7 @@ import (
 )
 
 // legacyLocks protects strict (Raft-replicated) locks on names under shard.FastPrefix, which were ordinary names until
-// the cluster reached the feature level (log format version) FastLevel. A slot (a partition of the fast tier) must not
+// the cluster reached the feature level (log format version) LevelForFastTier. A slot (a partition of the fast tier) must not
 // grant such a name until its strict lock has ended, and must then use higher fencing tokens. See
 // docs/design/fast-tier.md, "Names from before the tier".
 type legacyLocks struct {
@@ -25,14 +25,14 @@ type legacyLocks struct {
 	drained atomic.Bool // none of those strict locks remains
 }
 
-// seal ensures that no holder can see another strict grant of a fast name. It commits and applies a FastLevel entry, a
+// seal ensures that no holder can see another strict grant of a fast name. It commits and applies a LevelForFastTier entry, a
 // Reserve of zero tokens, in every group. An older replica halts at that entry, so it sees no later grant.
 func (l *legacyLocks) seal(ctx context.Context) error {
 	if l.sealed.Load() {
 		return nil
 	}
 	err := proc.Parallel(l.local.Groups, func(g *local.Group) error {
-		_, err := g.Exchange(ctx, shard.FastPrefix, wire.Command{Op: wire.Reserve, Extras: &wire.Extras{}})
+		_, err := g.CallWithReply(ctx, shard.FastPrefix, wire.Command{Op: wire.ReserveTokens, Extras: &wire.Extras{}})
 		return err
 	})
 	if err == nil {
@@ -58,7 +58,7 @@ func (l *legacyLocks) initialTable(ctx context.Context, slot int) (io.Reader, er
 	l.local.Log.Info("fast names are delayed until their strict locks from before the upgrade end", "slot", slot, "locks", len(names))
 	// Leave a margin: a lingering hold (one that its process caches for reuse) uses tokens that the counter does not
 	// show yet, and each delay consumes one.
-	if err := l.advanceTokens(ctx, slot, fencing.Token(wire.LingerBlock+len(names))); err != nil {
+	if err := l.advanceTokens(ctx, slot, fencing.Token(wire.TokensPerCachedLock+len(names))); err != nil {
 		return nil, err
 	}
 	return bytes.NewReader(lockfsm.DelayedSnapshot(names, l.local.ElectionTimeout)), nil
@@ -87,7 +87,7 @@ func (l *legacyLocks) namesInUse(ctx context.Context, slot int) ([]string, error
 
 // advanceTokens raises the token counter from which a slot reserves to at least margin above every group's counter.
 func (l *legacyLocks) advanceTokens(ctx context.Context, slot int, margin fencing.Token) error {
-	if l.local.Groups[0].Level() < wire.AdvanceLevel { // a member would halt at the entry
+	if l.local.Groups[0].FeatureLevel() < wire.LevelForAdvanceTokens { // a member would halt at the entry
 		return nil
 	}
 	var floor, current fencing.Token
@@ -103,7 +103,7 @@ func (l *legacyLocks) advanceTokens(ctx context.Context, slot int, margin fencin
 	if current >= floor {
 		return nil
 	}
-	return slotGroup.Call(ctx, shard.SlotName(slot), wire.Command{Op: wire.Advance, Extras: &wire.Extras{Token: floor}})
+	return slotGroup.Call(ctx, shard.SlotName(slot), wire.Command{Op: wire.AdvanceTokens, Extras: &wire.Extras{Token: floor}})
 }
 
 // inUse reports whether the strict tier has a hold, a waiter or a lock delay on a name.

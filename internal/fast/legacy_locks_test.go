@@ -155,9 +155,9 @@ func TestLegacyTermsAreKept(t *testing.T) {
 	}
 }
 
-// A replica that knows the fast tier but not wire.Advance must not be halted by one that does.
+// A replica that knows the fast tier but not wire.AdvanceTokens must not be halted by one that does.
 func TestLegacyTokensWaitForTheirLevel(t *testing.T) {
-	inUpgradeSim(t, fast.FastLevel, func(t *testing.T, x *upgradeSim) {
+	inUpgradeSim(t, fast.LevelForFastTier, func(t *testing.T, x *upgradeSim) {
 		x.restart(wire.Version, 1, 2, 3, 4)
 		for i := range 4 * shard.Slots {
 			_, err := x.nodes[5].TryAcquire(x.ctx, fmt.Sprint("fast/", i))

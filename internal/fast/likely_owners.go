@@ -9,13 +9,13 @@ import (
 // likelyOwners caches the result of LikelyOwners briefly, since thousands of clients may connect at once.
 type likelyOwners struct {
 	bySlot     []uint64
-	computedAt time.Duration // Env.Age when bySlot was computed
+	computedAt time.Duration // Env.Uptime when bySlot was computed
 }
 
 // LikelyOwners returns, for each slot (a partition of the fast tier), the replica that clients should connect to: the
 // slot's owner or, if it has none, the preferred candidate.
 func (ow *Owner) LikelyOwners() []uint64 {
-	now := ow.local.Age()
+	now := ow.local.Uptime()
 	if last := ow.likelyCache.Load(); last != nil && now-last.computedAt < ow.local.ElectionTimeout/10 {
 		return last.bySlot
 	}

@@ -46,7 +46,7 @@ type ownedSlot struct {
 	pauseSem         chan struct{} // semaphore, held while the slot is paused
 	rebalanceTarget  sessions.ID   // transfer target that the last call of maybeRebalance found
 	handoverFailures int           // failed attempts of maybeHandOverToFaster
-	handoverRetryAt  time.Duration // Env.Age before which maybeHandOverToFaster does not retry
+	handoverRetryAt  time.Duration // Env.Uptime before which maybeHandOverToFaster does not retry
 
 	tokens tokenReservation
 }
@@ -216,7 +216,7 @@ func (o *ownedSlot) open(ctx context.Context, cluster string, table io.Reader) e
 
 // openLog restores the table and starts this owner's log at the cluster's feature level (log format version).
 func (o *ownedSlot) openLog(ctx context.Context, g *local.Group, table io.Reader, epoch uint64) error {
-	self, fsm, level := o.owner.local.ReplicaID(), g.Machine, o.strictGroup().Level()
+	self, fsm, level := o.owner.local.ReplicaID(), g.Machine, o.strictGroup().FeatureLevel()
 	if table != nil {
 		if err := fsm.Restore(0, table, o.owner.local.Ctx.Done()); err != nil {
 			return err
@@ -234,7 +234,7 @@ func (o *ownedSlot) adjustExpired(g *local.Group, due local.Expired) local.Expir
 	strict := o.strictGroup()
 	due.Timers = o.owner.legacy.extendDelays(g, due.Timers)
 	due.Sessions, due.IdleExpected = append(due.Sessions, restartedClients(g, strict)...), true
-	if level := strict.Level(); level > g.Level() {
+	if level := strict.FeatureLevel(); level > g.FeatureLevel() {
 		due.Level = level
 	}
 	return due

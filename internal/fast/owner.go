@@ -40,7 +40,7 @@ type Owner struct {
 	dialAttempts [shard.Slots]atomic.Uint32 // by slot; rotates Dial through the candidates while there is no owner
 	numOwned     atomic.Int32               // number of slots that this replica owns
 	rebalancing  atomic.Bool                // a rebalancing handover is in progress
-	canBind      atomic.Bool                // the cluster supports binding slot clients to self; see bindLevel
+	canBind      atomic.Bool                // the cluster supports binding slot clients to self; see levelForClientBindings
 	legacy       legacyLocks
 	muxPool      muxPool
 	likelyCache  atomic.Pointer[likelyOwners]

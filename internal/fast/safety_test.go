@@ -321,8 +321,8 @@ func TestFastTokensOutlastABatch(t *testing.T) {
 		var commands []wire.Command
 		for hold := uint64(1); hold <= limits.MaxBatchCommands/2; hold++ {
 			name := fmt.Sprint("fast/lingers/", hold)
-			commands = append(commands, wire.Command{Op: wire.Linger, Session: 1, RequestSeq: hold, Mode: uint8(queue.Exclusive), Extras: &wire.Extras{Names: []string{name}}},
-				wire.Command{Op: wire.Release, Session: 1, RequestSeq: hold, Lock: lockfsm.Hash(name)})
+			commands = append(commands, wire.Command{Op: wire.AcquireCached, Session: 1, RequestSeq: hold, Mode: uint8(queue.Exclusive), Extras: &wire.Extras{Names: []string{name}}},
+				wire.Command{Op: wire.Release, Session: 1, RequestSeq: hold, NameHash: lockfsm.Hash(name)})
 		}
 		say(commands...)
 		require.NoError(t, x.hold.Validate(x.ctx))
@@ -332,7 +332,7 @@ func TestFastTokensOutlastABatch(t *testing.T) {
 		commands = nil
 		for _, session := range []uint64{1, 2} {
 			for i := range uint64(many) {
-				commands = append(commands, wire.Command{Op: wire.Acquire, Session: session, RequestSeq: session*many + i, Name: fmt.Sprint("fast/", i, "/"), Mode: uint8(queue.Exclusive), Wait: true, Limit: 1})
+				commands = append(commands, wire.Command{Op: wire.Acquire, Session: session, RequestSeq: session*many + i, Name: fmt.Sprint("fast/", i, "/"), Mode: uint8(queue.Exclusive), Wait: true, MaxWaiters: 1})
 			}
 		}
 		say(commands...)
@@ -380,7 +380,7 @@ func TestFastHostedSessionIsOpenedTwice(t *testing.T) {
 		o := x.slotAt(1)
 		f := simtest.ForgeInSlot(t, x.nodes[2], 1, x.slot)
 		defer f.Close()
-		q := &protocol.ServiceQuery{Op: wire.AcquireExtended, Session: "worker", TTL: 10 * time.Second, Lock: x.hold.Name(), Mode: quorumlock.ModeExclusive}
+		q := &protocol.ServiceQuery{Op: wire.AcquireWithOptions, Session: "worker", TTL: 10 * time.Second, Lock: x.hold.Name(), Mode: quorumlock.ModeExclusive}
 		var told struct{ Grant link.Grant }
 		require.NoError(t, json.Unmarshal(f.Ask(protocol.Query{Number: 1, Kind: protocol.QueryService, Service: q}).Body, &told))
 		require.Greater(t, told.Grant.Lease, time.Second)

@@ -120,7 +120,7 @@ func (o *ownedSlot) leave(ctx context.Context) error {
 // anyway because no quorum remains.
 func (o *ownedSlot) handOverToAny(ctx context.Context) (err error) {
 	ls := o.owner.local
-	for start := ls.Age(); ; ls.Sleep(ls.ElectionTimeout/8, ctx.Done(), o.hold.Done()) {
+	for start := ls.Uptime(); ; ls.Sleep(ls.ElectionTimeout/8, ctx.Done(), o.hold.Done()) {
 		remaining, reached := 0, false
 		for _, id := range o.owner.candidates(o.slot) {
 			if id == ls.ReplicaID() {
@@ -141,7 +141,7 @@ func (o *ownedSlot) handOverToAny(ctx context.Context) (err error) {
 			}
 		}
 		hasQuorum := 2*remaining > len(ls.Engine(0).Members())
-		timedOut := ls.Age()-start >= 2*limits.MinTTLElectionTimeouts*ls.ElectionTimeout
+		timedOut := ls.Uptime()-start >= 2*limits.MinTTLElectionTimeouts*ls.ElectionTimeout
 		switch {
 		case !hasQuorum && (timedOut || !reached):
 			return nil

@@ -23,8 +23,8 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// FastLevel is the lowest feature level (log format version) that supports the fast tier.
-const FastLevel = 8
+// LevelForFastTier is the lowest feature level (log format version) that supports the fast tier.
+const LevelForFastTier = 8
 
 // A Tier is a process's client side of the fast tier, which grants locks from a replica's memory, whereas the strict
 // tier grants them through Raft. Fast lock names are hashed into slots, each served by one replica, its owner. The Tier
@@ -154,7 +154,7 @@ func (t *Tier) getClient(ctx context.Context, slot int) (*client.SlotClient, err
 		if c := t.slotClients[slot].Load(); c != nil {
 			return c, nil
 		}
-		if err := t.manager.Groups()[0].AwaitLevel(ctx, FastLevel, `names that begin with "`+shard.FastPrefix+`"`); err != nil {
+		if err := t.manager.Groups()[0].AwaitLevel(ctx, LevelForFastTier, `names that begin with "`+shard.FastPrefix+`"`); err != nil {
 			return nil, err
 		}
 		pending := t.startOpen(slot)

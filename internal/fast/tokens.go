@@ -23,7 +23,7 @@ const (
 	// EntryTokens bounds the tokens that one log entry needs, besides two for each queued lock request. It allows two
 	// for each command, three blocks for lingering holds that end, and one block for a hold that starts to linger. A
 	// lingering hold is one that its process caches, with a block of tokens for reacquiring it locally.
-	EntryTokens = 2*limits.MaxBatchCommands + 4*wire.LingerBlock
+	EntryTokens = 2*limits.MaxBatchCommands + 4*wire.TokensPerCachedLock
 	// MinTokenBlock is how many tokens an owner reserves initially, and while its tokens are ahead of the clock.
 	MinTokenBlock = 1 << 13
 )
@@ -50,7 +50,7 @@ var errTokensExhausted = errors.New("quorumlock: one entry of a slot needed more
 
 // checkCeiling returns an error if a grant in the slot could use a token that was not reserved.
 func (r *tokenReservation) checkCeiling(state lockfsm.View) error {
-	if state.Token()+wire.LingerBlock > r.ceiling {
+	if state.Token()+wire.TokensPerCachedLock > r.ceiling {
 		return errTokensExhausted
 	}
 	return nil
@@ -75,11 +75,11 @@ func (o *ownedSlot) reserve(ctx context.Context, ceiling fencing.Token) error {
 		if g.Machine.View(func(state lockfsm.View) { counter = state.Token() }); counter >= ceiling {
 			return nil
 		}
-		c := wire.Command{Op: wire.Advance, Extras: &wire.Extras{Token: ceiling}}
-		if g.Level() < wire.AdvanceLevel {
-			c = wire.Command{Op: wire.Reserve, Extras: &wire.Extras{Total: uint64(min(ceiling-counter, wire.MaxReserve))}}
+		c := wire.Command{Op: wire.AdvanceTokens, Extras: &wire.Extras{Token: ceiling}}
+		if g.FeatureLevel() < wire.LevelForAdvanceTokens {
+			c = wire.Command{Op: wire.ReserveTokens, Extras: &wire.Extras{Total: uint64(min(ceiling-counter, wire.MaxReserve))}}
 		}
-		if _, err := g.Exchange(ctx, name, c); err != nil {
+		if _, err := g.CallWithReply(ctx, name, c); err != nil {
 			return err
 		}
 	}

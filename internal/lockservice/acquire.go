@@ -64,7 +64,7 @@ func (h handler) newAcquire(
 	return ac, ac.session.checkNumber(c.Number)
 }
 
-// acquire acquires the lock in this service's own state machine. op is wire.AcquireExtended, which finds or creates the claim, or
+// acquire acquires the lock in this service's own state machine. op is wire.AcquireWithOptions, which finds or creates the claim, or
 // wire.Rejoin, which only finds it.
 func (h handler) acquire(ctx context.Context, op wire.Op, ac *acquireCall) (link.Grant, error) {
 	if ac.usage = h.trackSession(ac.session, false); ac.usage == nil {
@@ -141,11 +141,11 @@ func (ac *acquireCall) acquire(ctx context.Context, op wire.Op) (link.Grant, err
 		switch {
 		case ctx.Err() != nil: // the caller has hung up
 			err = fmt.Errorf("acquire %q: %w", ac.request.Name, ac.group.NoResponseError(ctx.Err()))
-		case claim.seq != ac.proposed.requestSeq && ac.group.Level() < lockfsm.NumberedLevel && ac.srv.LeaseClock() < ac.deadline:
-			if err = ac.reserveQuota(); err != nil { // below NumberedLevel, another call's late cancel can end the wait
+		case claim.seq != ac.proposed.requestSeq && ac.group.FeatureLevel() < lockfsm.LevelForNumberedRequests && ac.srv.LeaseClock() < ac.deadline:
+			if err = ac.reserveQuota(); err != nil { // below LevelForNumberedRequests, another call's late cancel can end the wait
 				return link.Grant{}, ac.request.RejectionError(err)
 			}
-			err = ac.proposeClaim(ctx, wire.AcquireExtended)
+			err = ac.proposeClaim(ctx, wire.AcquireWithOptions)
 		case claim.seq != ac.proposed.requestSeq: // do not adopt another claim, since the call that created it may withdraw it
 			return link.Grant{}, ac.claimEndedError()
 		case ac.timedOut && (claim.token == 0 || claim.abandoned): // a later call has taken over the wait
@@ -175,7 +175,7 @@ var errHeld = &rejectionError{lockfsm.CauseHeld}
 func (ac *acquireCall) proposeClaim(ctx context.Context, op wire.Op) error {
 	o := &ac.request.Options
 	c := ac.session.command(op, ac.request.Name, ac.number)
-	c.Mode, c.Wait, c.Limit = uint8(o.Mode), ac.deadline > ac.start, uint64(o.MaxQueue)
+	c.Mode, c.Wait, c.MaxWaiters = uint8(o.Mode), ac.deadline > ac.start, uint64(o.MaxQueue)
 	c.Extras.Permits, c.Extras.Total, c.Extras.Delay, c.Extras.Value = uint64(o.Permits), uint64(o.Limit), session.Milliseconds(o.Delay), o.Value
 	ac.renewedAt, ac.relayAlive = ac.srv.LeaseClock(), nil
 	result, err := ac.srv.proposeAndRenew(ctx, ac.session, ac.group, c)
@@ -255,7 +255,7 @@ func (ac *acquireCall) wait(ctx context.Context, claim claimState) error {
 
 // undoLocked reverts a command that was applied after its caller hung up. The caller must hold Env.Mu.
 func (g *serviceGroup) undoLocked(c *wire.Command, requestSeq uint64) {
-	if c.Op != wire.OnBehalf {
+	if c.Op != wire.ForServiceSession {
 		g.srv.tier.undoOpenLocked(g, c)
 	} else if requestSeq != 0 && c.RequestSeq == 0 { // only the caller may end a numbered claim
 		g.RevertLocked(serviceSession{id: c.Extras.Target}.cancelCommand(c.Name, commandResult{requestSeq, c.Extras.Call}))

@@ -53,9 +53,9 @@ func (r *Replica) AddStats(s *locktype.Stats) {
 
 func (r *Replica) awaitLevel(ctx context.Context, g *serviceGroup, numbered bool) error {
 	if numbered {
-		return g.awaitLevel(ctx, lockfsm.NumberedLevel, "numbered sessions")
+		return g.awaitLevel(ctx, lockfsm.LevelForNumberedRequests, "numbered sessions")
 	}
-	return g.awaitLevel(ctx, protocol.ClientLevel, "lock-service sessions")
+	return g.awaitLevel(ctx, protocol.LevelForClients, "lock-service sessions")
 }
 
 func (r *Replica) limitLease(lease, _ time.Duration) time.Duration { return lease }
@@ -72,7 +72,7 @@ func (r *Replica) grantLease(ctx context.Context, ac *acquireCall) (time.Duratio
 	s := ac.session
 	lease, waited, minLease := r.leaseOf(s, ac.start, ac.renewedAt), r.LeaseClock()-ac.start, sessions.Trust(s.ttl)/2
 	if lease-waited >= minLease || s.numbered ||
-		slices.ContainsFunc(r.groups, func(g *serviceGroup) bool { return g.Level() < lockfsm.NumberedLevel }) {
+		slices.ContainsFunc(r.groups, func(g *serviceGroup) bool { return g.FeatureLevel() < lockfsm.LevelForNumberedRequests }) {
 		return lease, nil
 	}
 	c, covered := s.command(wire.Renew, "", 0), sessions.Trust(s.ttl)
@@ -107,11 +107,11 @@ func (rt router) AcquireClaim(ctx context.Context, secret string, c link.Claim, 
 		return link.Grant{}, err
 	}
 	if !shard.IsFast(c.Name) {
-		return rt.acquire(ctx, wire.AcquireExtended, ac)
+		return rt.acquire(ctx, wire.AcquireWithOptions, ac)
 	}
 	o := &ac.request.Options
 	return rt.forwardToSlot(ctx, shard.SlotOf(c.Name), ac.session, secret, ac.start, protocol.ServiceQuery{
-		Op: wire.AcquireExtended, Lock: c.Name, Number: c.Number, Wait: wait,
+		Op: wire.AcquireWithOptions, Lock: c.Name, Number: c.Number, Wait: wait,
 		Mode: o.Mode, Permits: o.Permits, Limit: o.Limit, MaxQueue: o.MaxQueue, Delay: o.Delay, Value: o.Value,
 	})
 }

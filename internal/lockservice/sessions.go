@@ -37,9 +37,9 @@ func (h handler) Open(ctx context.Context, owner string, ttl time.Duration) (str
 	return h.openSession(ctx, wire.OpenService, owner, ttl)
 }
 
-// OpenNumbered is like Open, but the caller numbers each claim (lock request), so that late duplicates are harmless.
+// OpenServiceNumbered is like Open, but the caller numbers each claim (lock request), so that late duplicates are harmless.
 func (h handler) OpenNumbered(ctx context.Context, owner string, ttl time.Duration) (string, time.Duration, error) {
-	return h.openSession(ctx, wire.OpenNumbered, owner, ttl)
+	return h.openSession(ctx, wire.OpenServiceNumbered, owner, ttl)
 }
 
 func (h handler) openSession(ctx context.Context, op wire.Op, owner string, ttl time.Duration) (string, time.Duration, error) {
@@ -101,7 +101,7 @@ var errOpenDelayed = fmt.Errorf("%w: opening the session took too long: retry", 
 
 // openSession opens a session in one group, under a new client number if c has none.
 func (g *serviceGroup) openSession(ctx context.Context, c wire.Command) error {
-	if err := g.srv.tier.awaitLevel(ctx, g, c.Op == wire.OpenNumbered); err != nil {
+	if err := g.srv.tier.awaitLevel(ctx, g, c.Op == wire.OpenServiceNumbered); err != nil {
 		return err
 	}
 	if c.Replica != 0 {
@@ -142,7 +142,7 @@ func (h handler) trackSession(s serviceSession, isNew bool) (u *sessionUsage) {
 			}
 			srv.usage[s.id.Replica] = u
 			g.ServiceSessions++
-			g.AddClientLocked(sessions.ID{Replica: s.id.Replica, Epoch: wire.ServiceEpoch})
+			g.AddClientLocked(sessions.ID{Replica: s.id.Replica, Epoch: wire.ServiceClientEpoch})
 		} else if isNew {
 			g.OpenedSessions--
 			srv.tenants.RemoveIfIdleLocked(g)
@@ -162,7 +162,7 @@ func (h handler) trackSession(s serviceSession, isNew bool) (u *sessionUsage) {
 
 // awaitLevel returns nil if the group has reached a feature level. This replica may have to catch up first.
 func (g *serviceGroup) awaitLevel(ctx context.Context, level byte, feature string) error {
-	if g.Level() >= level {
+	if g.FeatureLevel() >= level {
 		return nil
 	}
 	if err := g.ReadBarrier(ctx); err != nil {
@@ -189,7 +189,7 @@ func (g *serviceGroup) propose(ctx context.Context, c wire.Command) (commandResu
 	for {
 		extras := *c.Extras
 		c.Extras = &extras
-		outcome, err := g.Exchange(ctx, c.Name, c)
+		outcome, err := g.CallWithReply(ctx, c.Name, c)
 		switch {
 		case err != nil:
 			return commandResult{}, err
@@ -199,9 +199,9 @@ func (g *serviceGroup) propose(ctx context.Context, c wire.Command) (commandResu
 			return commandResult{}, &rejectionError{outcome.Cause}
 		}
 		// Here CauseGap means that the command was applied, but a snapshot hid the result, so repeat it. An unnumbered
-		// AcquireExtended is repeated as a Rejoin, which finds a claim but never creates one, since a second one could
+		// AcquireWithOptions is repeated as a Rejoin, which finds a claim but never creates one, since a second one could
 		// be applied after the caller's release.
-		if wire.Op(extras.Kind) == wire.AcquireExtended && c.RequestSeq == 0 && g.Level() >= lockfsm.NumberedLevel {
+		if wire.Op(extras.Kind) == wire.AcquireWithOptions && c.RequestSeq == 0 && g.FeatureLevel() >= lockfsm.LevelForNumberedRequests {
 			c.Extras = new(extras)
 			c.Extras.Kind = uint8(wire.Rejoin)
 		}
@@ -310,7 +310,7 @@ func errForcedOut(lost []link.Claim) error {
 // fixed intervals, which lets many sessions share a log entry.
 func (sv *service) untilRenewalBatch(ttl, minDelay time.Duration) time.Duration {
 	interval := min(ttl/32, sv.ElectionTimeout/8)
-	return minDelay + interval - (sv.Age()+minDelay)%interval
+	return minDelay + interval - (sv.Uptime()+minDelay)%interval
 }
 
 // proposeAndRenew proposes c in the target group and renews the session in all other groups, because the caller has one
@@ -360,7 +360,7 @@ type serviceSession struct {
 
 // command returns a command that performs op on behalf of the session.
 func (s serviceSession) command(op wire.Op, name string, requestSeq uint64) wire.Command {
-	return wire.Command{Op: wire.OnBehalf, Name: name, RequestSeq: requestSeq, Extras: &wire.Extras{Target: s.id, Kind: uint8(op)}}
+	return wire.Command{Op: wire.ForServiceSession, Name: name, RequestSeq: requestSeq, Extras: &wire.Extras{Target: s.id, Kind: uint8(op)}}
 }
 
 // checkNumber checks that a call has a claim number if and only if its session is numbered.
@@ -378,6 +378,6 @@ func (s serviceSession) checkNumber(number uint64) error {
 // cancelCommand returns the command that withdraws the claim that a call has proposed.
 func (s serviceSession) cancelCommand(name string, proposed commandResult) wire.Command {
 	c := s.command(wire.Cancel, name, proposed.requestSeq)
-	c.Limit = proposed.call // a Cancel carries the call's number in Limit
+	c.MaxWaiters = proposed.call // a Cancel carries the call's number in Limit
 	return c
 }

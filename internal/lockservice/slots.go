@@ -56,7 +56,7 @@ func (c *SlotCall) Next(linked bool) *protocol.Query {
 	srv, s, q := c.srv, c.session, &c.query
 	// The session may have ended while the slot had no owner. Only numbered sessions (whose callers number their lock
 	// requests) are checked, since the caller of an unnumbered session need not renew it while waiting.
-	if c.sessionEnded = q.Op == wire.AcquireExtended && s.numbered && !srv.groups[0].HasSessions(s.id.Replica, s.id.Epoch); c.sessionEnded {
+	if c.sessionEnded = q.Op == wire.AcquireWithOptions && s.numbered && !srv.groups[0].HasSessions(s.id.Replica, s.id.Epoch); c.sessionEnded {
 		return nil
 	}
 	q.Age = srv.LeaseClock() - c.arrived
@@ -118,7 +118,7 @@ func (rt router) forwardToSlot(
 		err = errClaimEnded(q.Lock, q.Number)
 	case resp.Cause != 0:
 		err = fmt.Errorf("%s %q: %w", q.Op, q.Lock, machine.ErrorOf(resp.Cause))
-	case q.Op == wire.AcquireExtended: // the owner's lease starts at the query, but the caller's starts before its request arrived here
+	case q.Op == wire.AcquireWithOptions: // the owner's lease starts at the query, but the caller's starts before its request arrived here
 		resp.Grant.Lease += session.DiscountDrift(c.query.Age)
 	}
 	return resp.Grant, err
@@ -169,7 +169,7 @@ func (sl *Slot) awaitLevel(ctx context.Context, g *serviceGroup, numbered bool) 
 	if numbered {
 		return nil
 	}
-	return g.awaitLevel(ctx, protocol.ClientLevel, "lock-service sessions")
+	return g.awaitLevel(ctx, protocol.LevelForClients, "lock-service sessions")
 }
 
 // limitLease shortens a lease so that it expires before this replica can lose the slot.
@@ -213,9 +213,9 @@ func (h handler) serveInSlot(ctx context.Context, q *protocol.ServiceQuery) (g l
 	arrived, c := h.srv.LeaseClock()-q.Age, link.Claim{Name: q.Lock, Number: q.Number}
 	serve := func() {
 		switch q.Op {
-		case wire.AcquireExtended:
-			op := wire.AcquireExtended
-			if q.Rejoin && h.srv.groups[0].Level() >= lockfsm.NumberedLevel {
+		case wire.AcquireWithOptions:
+			op := wire.AcquireWithOptions
+			if q.Rejoin && h.srv.groups[0].FeatureLevel() >= lockfsm.LevelForNumberedRequests {
 				op = wire.Rejoin
 			}
 			var ac *acquireCall
@@ -235,13 +235,13 @@ func (h handler) serveInSlot(ctx context.Context, q *protocol.ServiceQuery) (g l
 		}
 	}
 	// A numbered release opens the session too, so that a delayed Acquire with the same number has no effect.
-	if serve(); err == errUnknownSession && (q.Op == wire.AcquireExtended || q.Number != 0) {
+	if serve(); err == errUnknownSession && (q.Op == wire.AcquireWithOptions || q.Number != 0) {
 		if err = h.openInSlot(ctx, q); err == nil {
 			serve()
 		}
 	}
 	switch {
-	case !errors.Is(err, errs.ErrSessionExpired), q.Op == wire.AcquireExtended:
+	case !errors.Is(err, errs.ErrSessionExpired), q.Op == wire.AcquireWithOptions:
 		return g, err
 	case q.Op == wire.Release:
 		return g, errs.ErrNotHeld
@@ -255,7 +255,7 @@ func (h handler) openInSlot(ctx context.Context, q *protocol.ServiceQuery) error
 	c := wire.Command{Op: wire.OpenService, TTL: session.Milliseconds(min(q.TTL, limits.MinTTLElectionTimeouts*h.srv.ElectionTimeout)), Owner: q.Owner,
 		Extras: &wire.Extras{Key: h.sessionKey(q.Session)}}
 	if q.Number != 0 {
-		c.Op = wire.OpenNumbered
+		c.Op = wire.OpenServiceNumbered
 	}
 	_, err := h.openInGroups(ctx, c)
 	return err

@@ -113,7 +113,7 @@ func (g *serviceGroup) recountUsageLocked(client uint64) {
 		return
 	}
 	u.wakeLocked()
-	p := g.Machine.ViewLocked().Registry().Process(client, wire.ServiceEpoch)
+	p := g.Machine.ViewLocked().Registry().Process(client, wire.ServiceClientEpoch)
 	if p == nil {
 		p = new(sessions.Process)
 	}
@@ -130,7 +130,7 @@ func (sv *service) maybeDropUsageLocked(client uint64) {
 	}
 	delete(sv.usage, client)
 	u.Clear()
-	u.Tenant.RemoveClientLocked(sessions.ID{Replica: client, Epoch: wire.ServiceEpoch})
+	u.Tenant.RemoveClientLocked(sessions.ID{Replica: client, Epoch: wire.ServiceClientEpoch})
 	u.Tenant.ServiceSessions--
 	if u.openedHere {
 		u.Tenant.OpenedSessions--

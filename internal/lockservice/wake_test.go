@@ -18,7 +18,7 @@ import (
 func TestEffectWakesOnlyTheCallsOfItsClaim(t *testing.T) {
 	m := machine.New(wire.Version)
 	g := &serviceGroup{srv: &service{Env: new(proc.Env)}, Group: &local.Group{Group: &session.Group{Machine: m}}}
-	id := sessions.ID{Replica: sessions.FirstClient, Epoch: wire.ServiceEpoch, Seq: 1}
+	id := sessions.ID{Replica: sessions.FirstClient, Epoch: wire.ServiceClientEpoch, Seq: 1}
 	u := &sessionUsage{calls: make(map[link.Claim][]*acquireCall)}
 	g.srv.usage = map[uint64]*sessionUsage{id.Replica: u}
 	var calls []*acquireCall

@@ -78,7 +78,7 @@ func (r *Replica) openWithID(engine replica.Config) error {
 	r.local.Attach(host, id)
 	var startup local.Startup
 	if r.healingEnabled {
-		startup = local.Startup{Grace: r.grace, Since: r.local.Age(), Probe: r.local.ProbePeers()}
+		startup = local.Startup{Grace: r.grace, Since: r.local.Uptime(), Probe: r.local.ProbePeers()}
 	}
 	r.start(&engine, id, startup)
 	return nil
@@ -98,7 +98,7 @@ func (r *Replica) joinInBackground(engine replica.Config) error {
 			return err
 		}
 		emptyFor := joiner.AllEmptyFor()
-		startup := local.Startup{Grace: r.grace, Since: lr.Age() - emptyFor}
+		startup := local.Startup{Grace: r.grace, Since: lr.Uptime() - emptyFor}
 		lr.SetReplicaID(engine.ReplicaID)
 		host, id, err := r.openEngine(engine)
 		if err != nil {

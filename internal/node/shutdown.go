@@ -35,7 +35,7 @@ func (r *Replica) Shutdown(ctx context.Context) error {
 		left = nil
 	case <-ctx.Done():
 	}
-	start := lr.Age()
+	start := lr.Uptime()
 	select {
 	case closeErr := <-stopped:
 		return errors.Join(err, tryReceive(left), closeErr)
@@ -43,7 +43,7 @@ func (r *Replica) Shutdown(ctx context.Context) error {
 	}
 	poll := lr.Clock.Ticker(stopPollInterval)
 	defer poll.Stop()
-	for lr.Host().PendingWrite() < stalledWriteThreshold && lr.Age()-start < stopGrace {
+	for lr.Host().PendingWrite() < stalledWriteThreshold && lr.Uptime()-start < stopGrace {
 		select {
 		case closeErr := <-stopped:
 			return errors.Join(err, tryReceive(left), closeErr)

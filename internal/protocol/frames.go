@@ -83,7 +83,7 @@ func EffectOf(x *wire.Notice) lockfsm.Effect {
 // of other processes or are reserved for replicas.
 func ClientMayPropose(client uint64, c *wire.Command) bool {
 	switch c.Op {
-	case wire.Open, wire.Close, wire.Acquire, wire.Release, wire.Cancel, wire.AcquireExtended, wire.Linger, wire.WriteBack, wire.Start,
+	case wire.Open, wire.Close, wire.Acquire, wire.Release, wire.Cancel, wire.AcquireWithOptions, wire.AcquireCached, wire.WriteBack, wire.ConfirmGrant,
 		wire.Downgrade, wire.Publish, wire.HandOver, wire.ClaimTick, wire.RequestYield, wire.Resize, wire.ForgetJob:
 		return true
 	case wire.Evict:

@@ -110,6 +110,6 @@ func FormatID(id [16]byte) string {
 	return hex.EncodeToString(id[:])
 }
 
-// ClientLevel is the lowest feature level of a release that serves Go clients and the lock service (for clients in
+// LevelForClients is the lowest feature level of a release that serves Go clients and the lock service (for clients in
 // other languages). This level also supports resumable clients and bundles (several clients' batches in one log entry).
-const ClientLevel = 8
+const LevelForClients = 8

@@ -92,7 +92,7 @@ type SentEvent struct {
 // forwards it to the slot's owner, which keeps its own session for the caller. The forwarding replica keeps no state,
 // because the next call may arrive at another replica.
 type ServiceQuery struct {
-	Op       wire.Op          `json:"Op"`                // AcquireExtended, Release or Close
+	Op       wire.Op          `json:"Op"`                // AcquireWithOptions, Release or Close
 	Session  string           `json:"Session"`           // key by which the slot owner identifies the session
 	Owner    string           `json:"Owner,omitzero"`    // owner label of the session
 	Tenant   string           `json:"Guest,omitzero"`    // tenant (set of clients) whose limits apply

@@ -65,7 +65,7 @@ func RequiredAccess(c *wire.Command) (verb string, names []string) {
 	switch c.Op {
 	case wire.Acquire:
 		return link.VerbAcquire, []string{c.Name}
-	case wire.AcquireExtended, wire.Linger: // an acquire with options, and one that the client may cache
+	case wire.AcquireWithOptions, wire.AcquireCached: // an acquire with options, and one that the client may cache
 		return link.VerbAcquire, c.Extras.Names
 	case wire.ClaimTick: // claims one scheduled run of a job
 		return link.VerbClaim, []string{c.Name}

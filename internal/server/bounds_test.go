@@ -66,7 +66,7 @@ func TestWatchKeepsLittleOfItsQuery(t *testing.T) {
 func TestUnexpectedGrantCountsAllNames(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		l.Caller = link.Caller{Quotas: []quorumlock.Quota{{Prefix: "few/", Holds: 1}}}
-		take := wire.Command{Op: wire.AcquireExtended, Session: 1, RequestSeq: 1, Mode: uint8(quorumlock.ModeExclusive), Extras: &wire.Extras{Names: []string{"a", "few/1", "z"}}}
+		take := wire.Command{Op: wire.AcquireWithOptions, Session: 1, RequestSeq: 1, Mode: uint8(quorumlock.ModeExclusive), Extras: &wire.Extras{Names: []string{"a", "few/1", "z"}}}
 		f := simtest.Forge(l, t)
 		f.Entry.Batch, f.Entry.Commands = 1, []wire.Command{simtest.ForgedOpen, take}
 		other := probe.Engine(l.Nodes[2], 0) // over a former link, whose replica has let it pass

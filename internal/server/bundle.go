@@ -14,7 +14,7 @@ type proposer struct {
 	*serverGroup
 	renewals        map[uint64]wire.Command // the next renewal batch, by client number; nil if no flush is scheduled
 	renewalTimer    *clock.Timer            // flushes the renewal batch
-	renewalDeadline time.Duration           // Env.Age at which renewalTimer fires
+	renewalDeadline time.Duration           // Env.Uptime at which renewalTimer fires
 	pending         []proposal              // entries that have not been proposed yet
 	senders         int                     // the number of sendLoop goroutines
 	pacer           pacer                   // delays proposals under load, so that more entries share one
@@ -34,7 +34,7 @@ func (p *proposer) enqueue(prop proposal) {
 	defer p.srv.Mu.Unlock()
 	p.pending = append(p.pending, prop)
 	pacer := &p.pacer
-	pacer.record(p.srv.Age(), &prop.conn.activeInterval[p.Index])
+	pacer.record(p.srv.Uptime(), &prop.conn.activeInterval[p.Index])
 	delayed := pacer.shouldDelay(len(p.pending)) && (p.senders > 0 || pacer.delaying)
 	if p.senders < limits.MaxInflightBatches && !delayed {
 		p.startSenderLocked()

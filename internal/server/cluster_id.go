@@ -8,8 +8,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/protocol"
 )
 
-// IdentityLevel is the lowest feature level at which a cluster has an ID.
-const IdentityLevel = 10
+// LevelForClusterID is the lowest feature level at which a cluster has an ID.
+const LevelForClusterID = 10
 
 // clusterRef returns the name and ID of this replica's cluster.
 func (r *Replica) clusterRef() protocol.ClusterRef {
@@ -18,17 +18,17 @@ func (r *Replica) clusterRef() protocol.ClusterRef {
 
 // lacksID reports whether the cluster supports an ID but has none yet.
 func (r *Replica) lacksID() bool {
-	return r.groups[0].Level() >= IdentityLevel && r.clusterRef().ID == ""
+	return r.groups[0].FeatureLevel() >= LevelForClusterID && r.clusterRef().ID == ""
 }
 
 // ensureClusterID proposes an ID if the cluster lacks one, and retries for up to an election timeout. The node must be
 // ready, because a restore from backup proposes the ID itself, together with the ID of the parent cluster.
 func (r *Replica) ensureClusterID(ctx context.Context) error {
-	for g, start := r.groups[0], r.Age(); r.lacksID(); {
+	for g, start := r.groups[0], r.Uptime(); r.lacksID(); {
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
-		case r.Age()-start > r.ElectionTimeout:
+		case r.Uptime()-start > r.ElectionTimeout:
 			return r.local.NoQuorum()
 		}
 		g.ProposeCommands(local.IdentifyCommand([16]byte{}))

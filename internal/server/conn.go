@@ -37,7 +37,7 @@ type clientConn struct {
 	proposalSem     chan struct{}       // bounds in-flight proposals
 	querySem        chan struct{}       // bounds in-flight queries
 	pendingAuthSem  chan struct{}       // bounds requests that await authorization
-	renewalQueuedAt time.Duration       // Env.Age when a renewal was last queued; used only by the receive goroutine
+	renewalQueuedAt time.Duration       // Env.Uptime when a renewal was last queued; used only by the receive goroutine
 	listSem         *semaphore.Weighted // held while a list is read, which may wait for a quorum
 	entryReceived   proc.Broadcast      // notified of each entry that the client sends to a slot (shard) of the fast tier
 	wg              sync.WaitGroup
@@ -171,7 +171,7 @@ func (cc *clientConn) decodeEntry(g *serverGroup, entry []byte, e *wire.Entry, c
 		return fmt.Errorf("%w: %w", protocol.ErrMalformed, err)
 	case e.Replica != cc.id.Replica || e.Epoch != cc.id.Epoch:
 		return fmt.Errorf("%w: entry under another client ID, %d.%d", protocol.ErrMalformed, e.Replica, e.Epoch)
-	case wire.VersionOf(entry) > g.Level():
+	case wire.VersionOf(entry) > g.FeatureLevel():
 		return fmt.Errorf("%w: entry of version %d", protocol.ErrMalformed, wire.VersionOf(entry))
 	case e.At < -1<<45 || e.At >= 1<<47: // years 855 to 6429: readers get the time as JSON, which ends at year 9999
 		return fmt.Errorf("%w: entry with the time %d", protocol.ErrMalformed, e.At)

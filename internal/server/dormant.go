@@ -18,7 +18,7 @@ const maxDormantElectionTimeouts = 3 * limits.SlotIdleElectionTimeouts
 // slot (shard) of the fast tier, but holds no lock, waits for none, and sends no renewals.
 type dormancy struct {
 	renewal uint64        // the number of the client's last renewal
-	since   time.Duration // Env.Age at the first postponement after that renewal; 0 if there was none
+	since   time.Duration // Env.Uptime at the first postponement after that renewal; 0 if there was none
 }
 
 // PostponeDormantExpiry takes the clients whose lease expires soon, postpones the expiry of the dormant ones, and
@@ -45,7 +45,7 @@ func (sl *Slot) PostponeDormantExpiry(expiring []sessions.Expiry) []sessions.Exp
 // mayStayDormantLocked reports whether the client's expiry may be postponed, given the number of its last renewal. The
 // caller must hold Env.Mu.
 func (cc *clientConn) mayStayDormantLocked(renewal uint64) bool {
-	now := cc.srv.Age()
+	now := cc.srv.Uptime()
 	if cc.dormancy.since == 0 || cc.dormancy.renewal != renewal {
 		cc.dormancy = dormancy{renewal: renewal, since: now}
 	}

@@ -32,7 +32,7 @@ const (
 type clientHistory struct {
 	recent, older map[[16]byte]bool // two generations of the keys that the log has enrolled
 	gracePeriods  map[[16]byte]gracePeriod
-	sweptAt       time.Duration // Env.Age when stale grace periods were last removed
+	sweptAt       time.Duration // Env.Uptime when stale grace periods were last removed
 }
 
 // addKnown records the key of a client of this cluster.
@@ -77,7 +77,7 @@ type gracePeriod struct {
 // it. The caller must hold the state machine's lock and Env.Mu.
 func (r *Replica) recordKnownClientLocked(client uint64) {
 	registry := r.groups[0].Machine.ViewLocked().Registry()
-	if id := registry.Present(client); !id.IsZero() && id.Epoch != wire.ServiceEpoch {
+	if id := registry.Present(client); !id.IsZero() && id.Epoch != wire.ServiceClientEpoch {
 		r.history.addKnown(registry.Process(id.Replica, id.Epoch).Key)
 	}
 }
@@ -122,7 +122,7 @@ func (r *Replica) checkHello(cc *clientConn, w *protocol.Welcome, full error) er
 		return cmp.Or(err, errForeignClient)
 	}
 	r.Mu.Lock()
-	graceExpired := allowed && r.history.recordForeignHello(clientKey(cc.caller.Name, h.Secret), min(h.TTL, limits.MaxClientTTL), r.Age())
+	graceExpired := allowed && r.history.recordForeignHello(clientKey(cc.caller.Name, h.Secret), min(h.TTL, limits.MaxClientTTL), r.Uptime())
 	r.Mu.Unlock()
 	if graceExpired && err == nil {
 		return nil
@@ -144,7 +144,7 @@ func (r *Replica) chooseClientNumber(g *serverGroup, previous uint64) (request u
 			return
 		}
 		// Keep half of the numbers available, whatever previous number a client reports.
-		if limit := sessions.FirstClient + (wire.LastClient(state.Level())-sessions.FirstClient)/2; previous > limit {
+		if limit := sessions.FirstClient + (wire.LastClient(state.FeatureLevel())-sessions.FirstClient)/2; previous > limit {
 			err = fmt.Errorf("%w: former client number %d: must be at most %d", protocol.ErrMalformed, previous, limit)
 			return
 		}

@@ -102,10 +102,10 @@ func (cc *clientConn) subscribe() error {
 // to an election timeout.
 func (cc *clientConn) enroll() (id sessions.ID, err error) {
 	srv, h := cc.srv, &cc.hello
-	if len(h.Secret) != sha256.Size || h.TTL < time.Millisecond || h.Level < protocol.ClientLevel {
+	if len(h.Secret) != sha256.Size || h.TTL < time.Millisecond || h.Level < protocol.LevelForClients {
 		return id, fmt.Errorf("%w: secret of %d bytes, TTL %v, level %d", protocol.ErrMalformed, len(h.Secret), h.TTL, h.Level)
 	}
-	deadline := srv.Age() + srv.ElectionTimeout
+	deadline := srv.Uptime() + srv.ElectionTimeout
 	if id, err = cc.enrollInGroup(srv.groups[0], sessions.ID{}, deadline); err != nil {
 		return id, err
 	}
@@ -128,10 +128,10 @@ func (cc *clientConn) enrollInGroup(g *serverGroup, assigned sessions.ID, deadli
 		switch {
 		case ctx.Err() != nil:
 			return id, ctx.Err()
-		case g.Level() < protocol.ClientLevel:
+		case g.FeatureLevel() < protocol.LevelForClients:
 			return id, fmt.Errorf("%w: the cluster has feature level %d, and clients need %d: upgrade all replicas",
-				errs.ErrFormat, g.Level(), protocol.ClientLevel)
-		case srv.Age() > deadline:
+				errs.ErrFormat, g.FeatureLevel(), protocol.LevelForClients)
+		case srv.Uptime() > deadline:
 			return id, srv.local.NoQuorum()
 		}
 		if err := cc.usage.Tenant.Enrollments.Wait(ctx); err != nil {

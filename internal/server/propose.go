@@ -23,7 +23,7 @@ func (r *Replica) handleEntry(cc *clientConn, g *serverGroup, entry []byte, _ bo
 	renewalOnly := e.Batch == 0 || cc.checkDuplicate(g, e.Batch)
 	// A busy client renews only through its batches. Propose a separate renewal once per TTL anyway, since that is how
 	// the other replicas learn where the client is connected.
-	if now := cc.srv.Age(); renewalOnly || g.Index == 0 && e.Renewal > 0 && now-cc.renewalQueuedAt > cc.hello.TTL {
+	if now := cc.srv.Uptime(); renewalOnly || g.Index == 0 && e.Renewal > 0 && now-cc.renewalQueuedAt > cc.hello.TTL {
 		cc.renewalQueuedAt = now
 		r.proposers[g.Index].enqueueRenewal(cc, e.Renewal)
 	}

@@ -21,7 +21,7 @@ func TestOwnerForgetsAnAnsweredQuery(t *testing.T) {
 		relay, owner := s.Bystander(name)
 		f := simtest.ForgeInSlot(s.T, s.Nodes[relay], owner, shard.SlotOf(name))
 		defer f.Close()
-		q := &protocol.ServiceQuery{Op: wire.AcquireExtended, Session: "worker", TTL: 10 * time.Second, Lock: name, Mode: quorumlock.ModeExclusive}
+		q := &protocol.ServiceQuery{Op: wire.AcquireWithOptions, Session: "worker", TTL: 10 * time.Second, Lock: name, Mode: quorumlock.ModeExclusive}
 		for range 2 {
 			a := f.Ask(protocol.Query{Number: 1, Kind: protocol.QueryService, Service: q})
 			require.False(s.T, a.Failed)

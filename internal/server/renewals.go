@@ -31,7 +31,7 @@ func (p *proposer) enqueueRenewal(cc *clientConn, renewal uint64) {
 		}
 		last.queued = renewal
 	}
-	deadline := srv.Age() + delay
+	deadline := srv.Uptime() + delay
 	if p.renewals == nil {
 		p.renewals = make(map[uint64]wire.Command)
 		p.renewalTimer, p.renewalDeadline = srv.Clock.AfterFunc(delay, p.flushRenewals), deadline

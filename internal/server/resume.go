@@ -48,7 +48,7 @@ func (cc *clientConn) resume(w *protocol.Welcome) error {
 // resumeInGroup starts the incarnation in one group if necessary, and returns the group's record of the client.
 func (cc *clientConn) resumeInGroup(g *serverGroup) (sessions.Process, error) {
 	srv, h := cc.srv, &cc.hello
-	for start, next, confirmed := srv.Age(), uint64(0), false; ; {
+	for start, next, confirmed := srv.Uptime(), uint64(0), false; ; {
 		p, err := g.processOf(cc.id)
 		incarnation := p.Batch / sessions.Numbers
 		if cc.firstBatch == 0 && incarnation > 0 && p.Batch%sessions.Numbers == h.ResumeNonce { // started by this attempt, or by one whose welcome was lost
@@ -72,13 +72,13 @@ func (cc *clientConn) resumeInGroup(g *serverGroup) (sessions.Process, error) {
 			return p, nil
 		case cc.ctx.Err() != nil:
 			return p, cc.ctx.Err()
-		case srv.Age()-start > srv.ElectionTimeout:
+		case srv.Uptime()-start > srv.ElectionTimeout:
 			return p, srv.local.NoQuorum()
 		case cc.firstBatch == 0 && !confirmed:
 			if err := cc.confirmHello(); err != nil {
 				return p, err
 			}
-			start, confirmed = srv.Age(), true
+			start, confirmed = srv.Uptime(), true
 		default:
 			g.proposeResume(cc, next)
 		}

@@ -153,7 +153,7 @@ func (sl *Slot) checkCommand(_ *serverGroup, c *wire.Command) error {
 	switch c.Op {
 	case wire.ClaimTick, wire.ForgetJob: // jobs are in the strict (Raft) tier
 		ok = false
-	case wire.AcquireExtended, wire.Linger: // an acquire with options, and one that the client may cache
+	case wire.AcquireWithOptions, wire.AcquireCached: // an acquire with options, and one that the client may cache
 		name, ok = c.Extras.Names[0], len(c.Extras.Names) == 1
 	case wire.Acquire:
 	default:

@@ -78,7 +78,7 @@ func (cc *clientConn) checkLimits(g *serverGroup, e *wire.Entry) error {
 			opens++
 		case wire.Acquire:
 			requests++
-		case wire.AcquireExtended, wire.Linger: // acquires that may have several names
+		case wire.AcquireWithOptions, wire.AcquireCached: // acquires that may have several names
 			requests += len(c.Extras.Names)
 		}
 	}

@@ -108,7 +108,7 @@ func (s *Session) AcquireInGroup(ctx context.Context, r AcquireArgs, wait bool) 
 // result. The caller must pass next to sendInline.
 func (m *Manager) enqueueRequest(s *Session, r AcquireArgs, wait bool) (h *Hold, wake chan struct{}, next wire.Entry, err error) {
 	g := m.GroupOf(r.Name)
-	if r.Options.Linger > 0 && (g.Level() < LingerLevel || m.resumable) {
+	if r.Options.Linger > 0 && (g.FeatureLevel() < LevelForLockCache || m.resumable) {
 		// An older replica would halt on a Linger command. A resumable client, whose next run takes over its sessions,
 		// must find exactly the locks that it held.
 		r.Options.Linger = 0

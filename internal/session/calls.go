@@ -122,12 +122,12 @@ func (g *Group) Call(ctx context.Context, name string, c wire.Command) error {
 
 // callForCause is like Call, but returns the result's cause instead of converting it to an error.
 func (g *Group) callForCause(ctx context.Context, name string, c wire.Command) (lockfsm.Cause, error) {
-	r, err := g.Exchange(ctx, name, c)
+	r, err := g.CallWithReply(ctx, name, c)
 	return r.Cause, err
 }
 
-// Exchange is like Call, but returns the whole reply.
-func (g *Group) Exchange(ctx context.Context, name string, c wire.Command) (Reply, error) {
+// CallWithReply is like Call, but returns the whole reply.
+func (g *Group) CallWithReply(ctx context.Context, name string, c wire.Command) (Reply, error) {
 	for {
 		g.manager.Mu.Lock()
 		pc, err := g.enqueueCallLocked(name, c)
@@ -189,7 +189,7 @@ func (g *Group) withdrawCall(pc *pendingCall) bool {
 	if g.calls.pending[pc.command.Extras.Call] != pc { // compare pointers: a new incarnation may reuse the number
 		return false
 	}
-	if pc.batch != 0 && (pc.command.Op == wire.OnBehalf || pc.command.Op == wire.OpenService || pc.command.Op == wire.OpenNumbered) {
+	if pc.batch != 0 && (pc.command.Op == wire.ForServiceSession || pc.command.Op == wire.OpenService || pc.command.Op == wire.OpenServiceNumbered) {
 		pc.reply = nil // this lock-service command will be applied, and onAbandoned then undoes it
 		return true
 	}

@@ -79,7 +79,7 @@ func (g *remoteGroup) resolveUncertainCallsLocked(state lockfsm.View, applied ui
 // computes the same digest, reconcileClientSnapshot would have nothing to do. The zero Digest, which matches no
 // replica's, means that some results are still unknown.
 func (g *Group) Checksum() (sum lockfsm.Digest) {
-	level := g.Level()
+	level := g.FeatureLevel()
 	g.manager.Mu.Lock()
 	defer g.manager.Mu.Unlock()
 	applied := g.proposer.last

@@ -80,33 +80,33 @@ func (g *Group) Boot(commands []wire.Command) {
 // BootAbove is like Boot, but also raises the fencing token counter to floor before the group becomes ready.
 func (g *Group) BootAbove(floor fencing.Token) {
 	g.manager.Mu.Lock()
-	b := g.proposer.singleBatch(wire.Command{Op: wire.Advance, Extras: &wire.Extras{Token: floor}})
+	b := g.proposer.singleBatch(wire.Command{Op: wire.AdvanceTokens, Extras: &wire.Extras{Token: floor}})
 	g.recordBatchLocked(b)
 	g.manager.Mu.Unlock()
 	g.Boot([]wire.Command{{Op: wire.Boot}})
 	_ = g.deliverBatch(b)
 }
 
-// ProposeOnce makes one attempt to append an entry of this process, encoded in at least the given format version. The
+// ProposeAtVersion makes one attempt to append an entry of this process, encoded in at least the given format version. The
 // attempt ends when the leader changes.
-func (g *Group) ProposeOnce(version byte, e wire.Entry) {
+func (g *Group) ProposeAtVersion(version byte, e wire.Entry) {
 	g.ProposeEncoded(g.manager.encodeVersion(version, e))
 }
 
-// ProposeCommands is like ProposeOnce, for commands that are not part of a batch.
+// ProposeCommands is like ProposeAtVersion, for commands that are not part of a batch.
 func (g *Group) ProposeCommands(commands ...wire.Command) {
-	g.ProposeOnce(1, wire.Entry{Commands: commands})
+	g.ProposeAtVersion(1, wire.Entry{Commands: commands})
 }
 
-// ProposeEncoded is like ProposeOnce, for an entry that is already encoded, such as one from another process.
+// ProposeEncoded is like ProposeAtVersion, for an entry that is already encoded, such as one from another process.
 func (g *Group) ProposeEncoded(entry []byte) {
 	g.manager.backend.Propose(g.termContext(), g.Index, entry)
 }
 
-// Level returns the group's feature level (the protocol version that its replicas have agreed on), as far as this
+// FeatureLevel returns the group's feature level (the protocol version that its replicas have agreed on), as far as this
 // replica has applied the log.
-func (g *Group) Level() (level byte) {
-	g.Machine.View(func(state lockfsm.View) { level = state.Level() })
+func (g *Group) FeatureLevel() (level byte) {
+	g.Machine.View(func(state lockfsm.View) { level = state.FeatureLevel() })
 	return level
 }
 
@@ -118,14 +118,14 @@ func (g *Group) AwaitLevel(ctx context.Context, need byte, feature string) error
 		return err
 	}
 	for {
-		switch level := g.Level(); {
+		switch level := g.FeatureLevel(); {
 		case level >= need:
 			return nil
 		case m.Err() != nil:
 			return m.Err()
 		case ctx.Err() != nil:
 			return m.NoResponseError(ctx.Err())
-		case m.IsReady() && m.Age() > 2*limits.MinTTLElectionTimeouts*m.ElectionTimeout:
+		case m.IsReady() && m.Uptime() > 2*limits.MinTTLElectionTimeouts*m.ElectionTimeout:
 			return fmt.Errorf("%w: the cluster has feature level %d, and %s need %d: upgrade all replicas, and start those that are down",
 				errs.ErrFormat, level, feature, need)
 		}

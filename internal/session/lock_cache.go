@@ -21,8 +21,8 @@ const (
 	maxEvictionScan = 64
 	// cacheBuckets is the number of hash buckets in a lockCache.
 	cacheBuckets = 1 << 13
-	// LingerLevel is the lowest feature level (cluster-wide protocol version) that supports the Linger option.
-	LingerLevel = 5
+	// LevelForLockCache is the lowest feature level (cluster-wide protocol version) that supports the Linger option.
+	LevelForLockCache = 5
 	// minLinger is the smallest valid Linger option.
 	minLinger = 50 * time.Millisecond
 	// MinTokenInterval and tokenBurst limit the rate at which one cached lock consumes fencing tokens, since tokens
@@ -193,7 +193,7 @@ func (s *Session) tryAcquireCached(r *AcquireArgs) (h *Hold, delay time.Duration
 		return nil, 0
 	}
 	last := cl.last.Load()
-	if last == nil || last.state() != requestCachedIdle || last.token-cl.firstToken >= wire.LingerBlock-1 {
+	if last == nil || last.state() != requestCachedIdle || last.token-cl.firstToken >= wire.TokensPerCachedLock-1 {
 		return nil, 0
 	}
 	h = &Hold{lockRequest{session: cl.session, name: cl.name, seq: cl.seq, batch: last.batch, quotaRule: cl.quotaRule, token: last.token + 1}}

@@ -470,7 +470,7 @@ func (lr *lockRequest) recordGrantLocked(d *holdDetails, name string, token fenc
 		// The leader counts MaxHold from when it applies the Start command below, so its deadline is later than this
 		// one.
 		d.maxHoldDeadline = m.LeaseClock() + DiscountDrift(d.MaxHold)
-		lr.session.g.proposer.enqueueUrgent(lr.fillCommand(wire.Command{Op: wire.Start, Extras: &wire.Extras{}}))
+		lr.session.g.proposer.enqueueUrgent(lr.fillCommand(wire.Command{Op: wire.ConfirmGrant, Extras: &wire.Extras{}}))
 		d.timer = m.Clock.AfterFunc(DiscountDrift(d.MaxHold), func() { lr.checkMaxHold(d) })
 	}
 	return true

@@ -40,7 +40,7 @@ type Manager struct {
 	cache          lockCache                              // locks kept after their release (Linger); Env.Mu guards changes
 	wakePool       sync.Pool                              // see newWakeChan; per manager, since channels cannot cross synctest bubbles
 	warnedTicks    sync.Map                               // by job name, the tick (scheduled run) that warnIfTickAhead last logged
-	lastContact    atomic.Int64                           // when all groups were last seen to have a quorum, by Env.Age
+	lastContact    atomic.Int64                           // when all groups were last seen to have a quorum, by Env.Uptime
 	outage         atomic.Pointer[locktype.NoQuorumError] // the current loss of quorum, or nil
 	work           chan *Group                            // assigns groups to idle senders
 	started        chan struct{}                          // closed by Start
@@ -254,7 +254,7 @@ func (m *Manager) countRequestsLocked() (holds, waits int) {
 func (m *Manager) AddStatus(s *locktype.Status) {
 	s.MaxLevel, s.Level = int(m.MaxLevel), math.MaxInt
 	for _, g := range m.groups {
-		s.Level = min(s.Level, int(g.Level()))
+		s.Level = min(s.Level, int(g.FeatureLevel()))
 	}
 	m.Mu.Lock()
 	defer m.Mu.Unlock()

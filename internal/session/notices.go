@@ -84,7 +84,7 @@ func (g *remoteGroup) applyNoticeLocked(e *lockfsm.Effect, n *noticeSource) {
 func (g *remoteGroup) findDroppedLocked(b *batch) {
 	for i := range b.commands {
 		switch c := &b.commands[i]; {
-		case c.Op == wire.Acquire, c.Op == wire.AcquireExtended, c.Op == wire.Linger: // the three forms of a lock request
+		case c.Op == wire.Acquire, c.Op == wire.AcquireWithOptions, c.Op == wire.AcquireCached: // the three forms of a lock request
 			if id := (protocol.RequestID{Group: g.Index, Session: c.Session, RequestSeq: c.RequestSeq}); len(g.rejections) > 0 || g.sentRequest(id) != nil {
 				g.handleDroppedLocked(id)
 			}

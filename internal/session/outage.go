@@ -41,10 +41,10 @@ func (g *Group) unresponsive() bool {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	if !proc.IsClosed(g.booted) {
-		return m.Age() >= m.ElectionTimeout
+		return m.Uptime() >= m.ElectionTimeout
 	}
 	for _, b := range g.proposer.sent {
-		if m.Age()-b.createdAt >= m.ElectionTimeout {
+		if m.Uptime()-b.createdAt >= m.ElectionTimeout {
 			return true
 		}
 	}
@@ -59,7 +59,7 @@ func (m *Manager) AllGroupsInContact() bool {
 
 // SinceContact returns the time since a call of this method last found all groups in contact with a quorum.
 func (m *Manager) SinceContact() time.Duration {
-	now := m.Age()
+	now := m.Uptime()
 	if m.AllGroupsInContact() {
 		m.lastContact.Store(int64(now))
 	}

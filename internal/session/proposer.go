@@ -56,7 +56,7 @@ func (p *proposer) enqueueUrgent(c wire.Command) {
 func (p *proposer) addUrgent(c wire.Command) {
 	p.urgent = append(p.urgent, c)
 	p.urgentEnqueued++
-	if c.Op != wire.Release && c.Op != wire.Start {
+	if c.Op != wire.Release && c.Op != wire.ConfirmGrant {
 		p.requireFlush()
 	}
 }
@@ -191,7 +191,7 @@ type batch struct {
 	commands           []wire.Command
 	numNonAcquires     int           // number of leading commands that are not acquires
 	urgentThrough      uint64        // number of urgent commands in this batch and all earlier ones
-	createdAt          time.Duration // creation time, by Env.Age
+	createdAt          time.Duration // creation time, by Env.Uptime
 	attempted, counted bool          // attempted: sent at least once; counted: included in the statistics
 	acked              chan struct{} // closed once the batch is known to be applied; nil for an inline batch (see send.go)
 }

@@ -9,17 +9,17 @@ import (
 // This file builds the log commands that acquire, cancel and release the lock of a lockRequest.
 
 // command returns the log command for the request: Acquire for a plain exclusive lock, Linger for a lock that this
-// process may cache after its release, and AcquireExtended for any other options or several names.
+// process may cache after its release, and AcquireWithOptions for any other options or several names.
 func (lr *lockRequest) command() wire.Command {
 	c := wire.Command{Op: wire.Acquire, Session: lr.session.id.Seq, RequestSeq: lr.seq,
-		Name: lr.name, Mode: uint8(queue.Exclusive), Wait: lr.wait, Limit: uint64(lr.maxQueue)}
+		Name: lr.name, Mode: uint8(queue.Exclusive), Wait: lr.wait, MaxWaiters: uint64(lr.maxQueue)}
 	d := lr.details.Load()
 	if d == nil || !d.extended {
 		return c
 	}
-	c.Op, c.Name, c.Mode = wire.AcquireExtended, "", uint8(d.Mode)
+	c.Op, c.Name, c.Mode = wire.AcquireWithOptions, "", uint8(d.Mode)
 	if d.Linger > 0 {
-		c.Op = wire.Linger
+		c.Op = wire.AcquireCached
 	}
 	c.Extras = &wire.Extras{
 		Names: d.names, Permits: uint64(d.Permits), Total: uint64(d.Limit), MaxWaits: lr.session.maxWaits,
@@ -47,6 +47,6 @@ func (lr *lockRequest) enqueueOpLocked(op wire.Op) {
 
 // fillCommand returns x with the fields that identify the request filled in.
 func (lr *lockRequest) fillCommand(x wire.Command) wire.Command {
-	x.Session, x.RequestSeq, x.Lock = lr.session.id.Seq, lr.seq, lockfsm.Hash(lr.name)
+	x.Session, x.RequestSeq, x.NameHash = lr.session.id.Seq, lr.seq, lockfsm.Hash(lr.name)
 	return x
 }

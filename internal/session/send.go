@@ -130,7 +130,7 @@ func (g *Group) resendLocked() {
 // or dispatchInlineLocked afterwards.
 func (g *Group) batchAckedLocked(b *batch) {
 	if m := g.manager; m.observeLatency != nil {
-		m.observeLatency(m.lane, m.Age()-b.createdAt)
+		m.observeLatency(m.lane, m.Uptime()-b.createdAt)
 	}
 	if g.inline.batch == b {
 		g.inline.clear()
@@ -187,7 +187,7 @@ func (g *Group) nextBatch() (b *batch, stay bool) {
 // recordBatchLocked records which session openings and calls a new batch carries.
 func (g *Group) recordBatchLocked(b *batch) {
 	m := g.manager
-	b.incarnation, b.createdAt = m.self, m.Age()
+	b.incarnation, b.createdAt = m.self, m.Uptime()
 	m.stats.recordBatch(b)
 	for i := range b.numNonAcquires {
 		switch c := &b.commands[i]; {
@@ -218,7 +218,7 @@ func (g *Group) isAbandonedLocked(c *wire.Command) bool {
 	switch gs := g.sessions[c.Session]; {
 	case c.Op == wire.Open:
 		return gs == nil || gs.state == sessionEnded
-	case c.Op == wire.Acquire, c.Op == wire.AcquireExtended, c.Op == wire.Linger: // the three forms of a lock request
+	case c.Op == wire.Acquire, c.Op == wire.AcquireWithOptions, c.Op == wire.AcquireCached: // the three forms of a lock request
 		if gs == nil {
 			return false
 		}
@@ -244,7 +244,7 @@ func (g *Group) deliverBatch(b *batch) error {
 // entry's results. It returns an error only when the node closes.
 func (g *Group) deliver(applied <-chan struct{}, retry backoff.Exponential, build func() []byte) error {
 	for !proc.IsClosed(applied) {
-		term, sent := g.termContext(), g.manager.Age()
+		term, sent := g.termContext(), g.manager.Uptime()
 		g.manager.backend.Propose(term, g.Index, build())
 		if proc.IsClosed(applied) {
 			break
@@ -273,7 +273,7 @@ const retryRoundTrips = 3
 // mayBeInFlight reports whether a proposal may still be on its way. Each copy is another entry for all replicas, so early retries
 // would keep a congested path full.
 func (g *Group) mayBeInFlight(sent time.Duration) bool {
-	return g.manager.Age()-sent < retryRoundTrips*g.manager.backend.RoundTrip(g.Index)
+	return g.manager.Uptime()-sent < retryRoundTrips*g.manager.backend.RoundTrip(g.Index)
 }
 
 // Flush waits until the cluster has applied the commands whose callers did not wait for them, for example because their

@@ -21,7 +21,7 @@ type chainedLease struct {
 	ownerRemaining time.Duration // how long the owner's lease certainly lasts, from the last acknowledged renewal
 
 	// When a batch last carried a renewal. The wall clock is slow to read, so batches in between extrapolate it.
-	renewalAge       time.Duration // time since the node was opened (Env.Age)
+	renewalAge       time.Duration // time since the node was opened (Env.Uptime)
 	renewalUnixMilli int64         // in Unix milliseconds
 }
 
@@ -47,7 +47,7 @@ func (m *SlotManager) prepareBatchLocked(g *Group, b *batch) (renewal uint64, at
 	m.wakeLocked()
 	for i := range b.commands {
 		if c := &b.commands[i]; c.Op == wire.Acquire { // an owner in this process skips the decoder, which sets this
-			c.Lock = lockfsm.Hash(c.Name)
+			c.NameHash = lockfsm.Hash(c.Name)
 		}
 	}
 	l := &m.lease

@@ -187,7 +187,7 @@ func (s *Session) followParent() {
 // session, since the slot may have a new lock table, or the client a new ID.
 func (m *SlotManager) openingLocked(g *Group) {
 	if host, ok := m.host(); ok {
-		g.proposer.enqueueUrgent(wire.Command{Op: wire.Bind, Extras: &wire.Extras{Target: host}})
+		g.proposer.enqueueUrgent(wire.Command{Op: wire.BindClient, Extras: &wire.Extras{Target: host}})
 	}
 }
 

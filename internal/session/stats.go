@@ -26,7 +26,7 @@ type stats struct {
 // recordEntry records when a log entry arrived, so that the clock is read once for all its effects (results).
 func (s *stats) recordEntry() {
 	if s != nil {
-		s.entryTime = s.manager.Age()
+		s.entryTime = s.manager.Uptime()
 	}
 }
 
@@ -206,7 +206,7 @@ func (m *Manager) enableStatsLocked() {
 // is taken, since reading the clock costs as much as all other accounting for the request.
 func (m *Manager) requestTime() (at time.Duration) {
 	if m.statsEnabled.Load() {
-		at = m.Age()
+		at = m.Uptime()
 	}
 	return at
 }

@@ -62,7 +62,7 @@ func (p *tokenPacer) delayFor(token fencing.Token) time.Duration {
 // lingering lock, which this process caches and grants to its own callers repeatedly. After a block is rejected,
 // mayLinger returns false until the clock has caught up.
 func (p *tokenPacer) admitLinger(first fencing.Token) bool {
-	last := first + wire.LingerBlock - 1
+	last := first + wire.TokensPerCachedLock - 1
 	if p.delayFor(last) == 0 {
 		return true
 	}

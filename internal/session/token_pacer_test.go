@@ -24,11 +24,11 @@ func TestTokenPacer(t *testing.T) {
 	}
 
 	p := &tokenPacer{clk: mock}
-	require.True(t, p.admitLinger(at(TokenSlack)-wire.LingerBlock+1))
+	require.True(t, p.admitLinger(at(TokenSlack)-wire.TokensPerCachedLock+1))
 	require.True(t, p.mayLinger())
 	require.False(t, p.admitLinger(at(TokenSlack)))
 	require.False(t, p.mayLinger())
-	mock.Add(wire.LingerBlock * time.Microsecond)
+	mock.Add(wire.TokensPerCachedLock * time.Microsecond)
 	require.True(t, p.mayLinger())
 
 	p = &tokenPacer{clk: mock}

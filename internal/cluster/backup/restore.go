@@ -196,7 +196,7 @@ func (r *Restoration) proposeParts(g *local.Group, clk clock.Clock) {
 		if g.Index == 0 && p.Done == 0 && r.parent != ([16]byte{}) { // set the cluster ID now, or a ready replica may set one with no parent
 			e.Commands = append(e.Commands, local.IdentifyCommand(r.parent))
 		}
-		g.ProposeOnce(byte(r.info.Level), e)
+		g.ProposeAtVersion(byte(r.info.Level), e)
 		last = p
 	}
 }

@@ -85,18 +85,18 @@ func LogAndSample(e *proc.Env, source Source) { logLoop(e, source, e.SleepAndSam
 
 // logLoop implements Log. sleep waits between polls, and returns false once the node has stopped.
 func logLoop(e *proc.Env, source Source, sleep func(time.Duration) bool) {
-	lossTimeout := e.LossTimeout()
+	lossTimeout := e.UnreachableTimeout()
 	lost := make(map[uint64]bool)
 	warnBackoff, nextWarning := backoff.Exponential{Min: lossTimeout, Max: 10 * time.Minute}, time.Duration(0)
-	for before := e.Age(); sleep(lossTimeout / 3); before = e.Age() {
-		if e.Age()-before > lossTimeout && !e.Sleep(e.ElectionTimeout) { // the process was suspended; give the peers time to make contact
+	for before := e.Uptime(); sleep(lossTimeout / 3); before = e.Uptime() {
+		if e.Uptime()-before > lossTimeout && !e.Sleep(e.ElectionTimeout) { // the process was suspended; give the peers time to make contact
 			return
 		}
 		h := source.Poll()
-		if h.Level == locktype.HealthNoMajority || h.Level == locktype.HealthStarting && h.Voters == 0 && e.Age() >= lossTimeout {
-			if e.Age() >= nextWarning {
+		if h.Level == locktype.HealthNoMajority || h.Level == locktype.HealthStarting && h.Voters == 0 && e.Uptime() >= lossTimeout {
+			if e.Uptime() >= nextWarning {
 				source.WarnNoQuorum(&h)
-				nextWarning = e.Age() + warnBackoff.Next()
+				nextWarning = e.Uptime() + warnBackoff.Next()
 			}
 			continue
 		}

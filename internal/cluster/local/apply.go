@@ -93,6 +93,6 @@ func (g *Group) reconcile() {
 
 func (g *Group) notifyLevelLocked() {
 	if f := g.local.hooks.OnLevel; f != nil {
-		f(g.Machine.ViewLocked().Level())
+		f(g.Machine.ViewLocked().FeatureLevel())
 	}
 }

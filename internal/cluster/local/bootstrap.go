@@ -30,7 +30,7 @@ type Startup struct {
 	FirstToken bool
 	// Grace is the longest lease that another cluster is assumed to have granted.
 	Grace time.Duration
-	// Since is the Env.Age after which no earlier cluster has renewed a lease. It applies only if the cluster is new.
+	// Since is the Env.Uptime after which no earlier cluster has renewed a lease. It applies only if the cluster is new.
 	Since time.Duration
 	// Probe is set for a replica that restarts with a list of peer addresses. If it is nil, the restart does not raise
 	// the token counter.
@@ -77,15 +77,15 @@ func (b bootstrap) run(s Startup) {
 }
 
 // awaitGrace waits until an earlier cluster's leases have expired and the clock has passed its tokens. end is the
-// Env.Age at which the leases expire. The wait ends early if another process boots, since that process has already
+// Env.Uptime at which the leases expire. The wait ends early if another process boots, since that process has already
 // waited. awaitGrace returns false if the node stops first.
 func (b bootstrap) awaitGrace(end time.Duration) bool {
 	ls := b.local
-	if left := end - ls.Age(); left > 0 && ls.AnnounceGrace(left) {
+	if left := end - ls.Uptime(); left > 0 && ls.AnnounceGrace(left) {
 		ls.Log.Info("new cluster: locks are granted after a grace period", "ttl", left.Round(time.Millisecond))
 	}
-	for end = max(end, session.TokenLead); ls.Age() < end && !b.isBootstrapped(); {
-		if !ls.Sleep(min(end-ls.Age().Truncate(time.Millisecond), ls.ElectionTimeout)) {
+	for end = max(end, session.TokenLead); ls.Uptime() < end && !b.isBootstrapped(); {
+		if !ls.Sleep(min(end-ls.Uptime().Truncate(time.Millisecond), ls.ElectionTimeout)) {
 			return false
 		}
 	}
@@ -94,7 +94,7 @@ func (b bootstrap) awaitGrace(end time.Duration) bool {
 
 // AnnounceGrace records the remaining grace period for Status to show. It reports whether this is the first such call.
 func (r *Replica) AnnounceGrace(left time.Duration) bool {
-	return r.graceEnd.Swap(int64(r.Age()+left)) == 0
+	return r.graceEnd.Swap(int64(r.Uptime()+left)) == 0
 }
 
 // GraceLeft returns how much longer the cluster waits for an earlier cluster's leases to expire, or 0.
@@ -102,7 +102,7 @@ func (r *Replica) GraceLeft() time.Duration {
 	if r.Manager.IsReady() {
 		return 0
 	}
-	return max(time.Duration(r.graceEnd.Load())-r.Age(), 0)
+	return max(time.Duration(r.graceEnd.Load())-r.Uptime(), 0)
 }
 
 // awaitConflictingCluster reports whether another cluster may have granted tokens since this replica stopped. Before it
@@ -125,7 +125,7 @@ func (b bootstrap) awaitConflictingCluster(p *PeerProbe, grace time.Duration) bo
 // canAdvance reports whether the token counter can be raised to the clock.
 func (b bootstrap) canAdvance() (possible bool) {
 	b.Machine.View(func(state lockfsm.View) { // a zero token means a pending restore, which no batch of commands may precede
-		possible = state.Level() >= wire.AdvanceLevel && !state.Token().IsZero()
+		possible = state.FeatureLevel() >= wire.LevelForAdvanceTokens && !state.Token().IsZero()
 	})
 	return possible && b.local.Clock.Now().Before(plausibleClockRange[1])
 }

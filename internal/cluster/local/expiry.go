@@ -140,5 +140,5 @@ func (g *Group) proposeExpiry(due Expired) {
 			Op: wire.FireTimer, RequestSeq: id.RequestSeq, Extras: &wire.Extras{Target: id.Session, Kind: uint8(id.Kind)},
 		})
 	}
-	g.ProposeOnce(max(due.Level, 1), e)
+	g.ProposeAtVersion(max(due.Level, 1), e)
 }

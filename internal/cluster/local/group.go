@@ -52,14 +52,14 @@ const readRoundTrips = 4
 // RetryRead calls read, which must have no side effects, until it succeeds, ctx is done or the node stops. Each attempt
 // has a timeout, since a read can be dropped silently.
 func (g *Group) RetryRead(ctx context.Context, read func(context.Context) error) error {
-	ls, start := g.local, g.local.Age()
+	ls, start := g.local, g.local.Uptime()
 	timeout := raft.Timeout{MaxFactor: 32} // grows with each expiry, since the round-trip time may be unknown
 	for retry := backoff.Default(); ; {
 		if err := ls.Err(); err != nil {
 			return err
 		}
 		attempt := timeout.Begin(ls.ElectionTimeout/4 + readRoundTrips*ls.RoundTrip(g.Index))
-		attemptCtx, cancel := ls.Clock.WithTimeout(ctx, attempt.Limit+ls.Scheduling.Slack(raft.ReadWaits))
+		attemptCtx, cancel := ls.Clock.WithTimeout(ctx, attempt.Limit+ls.Scheduling.Slack(raft.ReadWakeups))
 		err := read(attemptCtx)
 		if attemptCtx.Err() != nil {
 			attempt.Expire()
@@ -71,7 +71,7 @@ func (g *Group) RetryRead(ctx context.Context, read func(context.Context) error)
 		ls.Sleep(retry.Next(), ctx.Done())
 		switch {
 		case ctx.Err() == nil:
-		case ls.Age()-start >= ls.ElectionTimeout:
+		case ls.Uptime()-start >= ls.ElectionTimeout:
 			return errs.WithContext(ls.NoQuorum(), ctx.Err())
 		default:
 			return g.NoResponseError(ctx.Err())

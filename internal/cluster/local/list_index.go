@@ -37,7 +37,7 @@ type listIndex struct {
 
 	// guarded by listIndexes.mu
 	readers  int
-	lastUsed time.Duration // Env.Age when exactly this prefix was last listed
+	lastUsed time.Duration // Env.Uptime when exactly this prefix was last listed
 
 	sem        chan struct{} // cancelable mutex; guards the fields below
 	scan       *nameScan     // initial scan; nil once the index is built
@@ -139,7 +139,7 @@ func (s *listIndexes) acquire(ls *State, prefix string) *listIndex {
 		prefix = ""
 	}
 	s.dropLocked(func(x *listIndex) bool { return strings.HasPrefix(x.prefix, prefix) })
-	x := &listIndex{local: ls, prefix: strings.Clone(prefix), readers: 1, lastUsed: ls.Age(), sem: make(chan struct{}, 1), scan: new(nameScan)}
+	x := &listIndex{local: ls, prefix: strings.Clone(prefix), readers: 1, lastUsed: ls.Uptime(), sem: make(chan struct{}, 1), scan: new(nameScan)}
 	for _, g := range ls.Groups {
 		x.trackers = append(x.trackers, g.Machine.Track(x.prefix))
 	}
@@ -157,7 +157,7 @@ func (s *listIndexes) release(x *listIndex, prefix string, outdated bool) {
 	defer s.mu.Unlock()
 	x.readers--
 	if prefix == x.prefix {
-		x.lastUsed = x.local.Age()
+		x.lastUsed = x.local.Uptime()
 	}
 	if outdated {
 		s.dropLocked(func(other *listIndex) bool { return other == x })
@@ -182,7 +182,7 @@ func (s *listIndexes) expireLoop(ls *State) {
 	for more := true; more; {
 		closed := !ls.Sleep(IndexTTL / 3)
 		s.mu.Lock()
-		s.dropLocked(func(x *listIndex) bool { return closed || x.readers == 0 && ls.Age()-x.lastUsed >= IndexTTL })
+		s.dropLocked(func(x *listIndex) bool { return closed || x.readers == 0 && ls.Uptime()-x.lastUsed >= IndexTTL })
 		more = len(s.all) > 0
 		s.expiring = more
 		s.mu.Unlock()

@@ -15,7 +15,7 @@ import (
 type Replica struct {
 	*State
 	engines  engines
-	graceEnd atomic.Int64 // Env.Age at which the wait for an earlier cluster's leases ends; 0 if there is none
+	graceEnd atomic.Int64 // Env.Uptime at which the wait for an earlier cluster's leases ends; 0 if there is none
 }
 
 // NewReplica returns an empty state. The caller adds observers, starts an engine on Machines, and then calls Attach and

@@ -93,7 +93,7 @@ func (ls *State) Leading() (groups []*Group) {
 }
 
 // Identity returns the cluster's identity as this replica has applied it. The log of the first group holds it.
-func (ls *State) Identity() (id wire.Identity) {
+func (ls *State) Identity() (id wire.ClusterIdentity) {
 	ls.Groups[0].Machine.View(func(state lockfsm.View) { id = state.Identity() })
 	return id
 }
@@ -101,7 +101,7 @@ func (ls *State) Identity() (id wire.Identity) {
 // IdentifyCommand returns a command that gives the cluster a random ID. parent is the ID of the cluster whose backup it
 // was restored from, or zero.
 func IdentifyCommand(parent [16]byte) wire.Command {
-	id := &wire.Identity{Parent: parent}
+	id := &wire.ClusterIdentity{Parent: parent}
 	_, _ = rand.Read(id.ID[:]) // it never fails
-	return wire.Command{Op: wire.Identify, Extras: &wire.Extras{Identity: id}}
+	return wire.Command{Op: wire.SetClusterID, Extras: &wire.Extras{Identity: id}}
 }

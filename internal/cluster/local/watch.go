@@ -110,7 +110,7 @@ func (w *watcher) step(ctx context.Context) bool {
 // the new changes to events and the others reuse them.
 func (w *watcher) maybeAwaitBatch(ctx context.Context) {
 	if w.rapidReads == batchingThreshold {
-		w.local.Sleep(WatchBatchInterval-w.local.Age()%WatchBatchInterval, ctx.Done())
+		w.local.Sleep(WatchBatchInterval-w.local.Uptime()%WatchBatchInterval, ctx.Done())
 	}
 }
 

@@ -85,7 +85,7 @@ func (ro *Roster) getOrStartAdmission(req raft.JoinRequest) *pendingAdmission {
 	ro.Go(func() {
 		defer close(adm.done)
 		steps := 2 + len(ro.groups) // the checks, the ID binding, and one membership change per group
-		err := ro.attempt(ro.Ctx, &ro.timeouts.admission, time.Duration(steps)*ro.LossTimeout(), steps*promotionWaits, func(ctx context.Context) (err error) {
+		err := ro.attempt(ro.Ctx, &ro.timeouts.admission, time.Duration(steps)*ro.UnreachableTimeout(), steps*promotionWakeups, func(ctx context.Context) (err error) {
 			adm.result, err = ro.newChange().admit(ctx, req, limiter)
 			return err
 		})
@@ -145,10 +145,10 @@ func removeNonVoter(id uint64) plan {
 // for admissions or too high for the replica, or a member that had the same address is still alive.
 func (c *memberChange) checkAdmit(ctx context.Context, all []raft.Membership, req raft.JoinRequest) error {
 	for _, g := range c.roster.groups {
-		switch level := g.Level(); {
-		case level < BindingLevel:
+		switch level := g.FeatureLevel(); {
+		case level < LevelForDiskBindings:
 			return fmt.Errorf("the cluster has feature level %d, and healing needs %d: it rises once all members are connected and upgraded. "+
-				"Run `quorumlock members remove ID` for each lost one; at this address: %v", level, BindingLevel, c.replaces)
+				"Run `quorumlock members remove ID` for each lost one; at this address: %v", level, LevelForDiskBindings, c.replaces)
 		case req.Level < level:
 			return fmt.Errorf("the cluster has feature level %d, and this version speaks %d: upgrade it", level, req.Level)
 		}
@@ -221,7 +221,7 @@ func (ro *Roster) bindNextID(ctx context.Context, all []raft.Membership, diskID 
 			AdmissionInterval*ro.ElectionTimeout)
 	}
 	g := ro.groups[0]
-	g.ProposeOnce(1, wire.Entry{Commands: []wire.Command{{Op: wire.BindDisk, Replica: id, Extras: &wire.Extras{Key: diskID}}}})
+	g.ProposeAtVersion(1, wire.Entry{Commands: []wire.Command{{Op: wire.BindDisk, Replica: id, Extras: &wire.Extras{Key: diskID}}}})
 	if err := g.Barrier(ctx); err != nil {
 		return 0, err
 	}

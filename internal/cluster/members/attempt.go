@@ -10,25 +10,25 @@ import (
 // timeouts holds an adaptive timeout for each kind of request that a Roster retries.
 type timeouts struct{ read, change, promotion, admission raft.Timeout }
 
-// promotionWaits is how many times a replica waits for a CPU while it handshakes with the voters and commits its
+// promotionWakeups is how many times a replica waits for a CPU while it handshakes with the voters and commits its
 // promotion.
-const promotionWaits = raft.HandshakeWaits + raft.ReadWaits
+const promotionWakeups = raft.HandshakeWakeups + raft.ReadWakeups
 
 // attempt runs request once under the adaptive timeout t, and records the outcome in t. The timeout starts at base and
 // is extended by waits scheduling delays if the process is starved of CPU.
 func (ro *Roster) attempt(ctx context.Context, t *raft.Timeout, base time.Duration, waits int, request func(context.Context) error) error {
-	timeout, start := t.Begin(base), ro.Age()
+	timeout, start := t.Begin(base), ro.Uptime()
 	timeout.Limit += ro.Scheduling.Slack(waits)
 	ctx, cancel := ro.Clock.WithTimeout(ctx, timeout.Limit)
 	defer cancel()
 	err := request(ctx)
-	timeout.End(ro.Age()-start, err == nil)
+	timeout.End(ro.Uptime()-start, err == nil)
 	return err
 }
 
 // tryMembership makes one attempt to read the membership.
 func (g *memberGroup) tryMembership(ctx context.Context) (m raft.Membership, err error) {
-	err = g.roster.attempt(ctx, &g.roster.timeouts.read, g.roster.ElectionTimeout, raft.ReadWaits, func(ctx context.Context) (err error) {
+	err = g.roster.attempt(ctx, &g.roster.timeouts.read, g.roster.ElectionTimeout, raft.ReadWakeups, func(ctx context.Context) (err error) {
 		m, err = g.engine().Membership(ctx)
 		return err
 	})
@@ -41,7 +41,7 @@ func (g *memberGroup) tryChange(ctx context.Context, changeID uint64, c raft.Cha
 	ro := g.roster
 	change := func(ctx context.Context) error { return g.engine().Change(ctx, changeID, c) }
 	if c.Kind == raft.PromoteMember { // the preceding handshake takes an election timeout if a voter is down
-		return ro.attempt(ctx, &ro.timeouts.promotion, 2*ro.ElectionTimeout, promotionWaits, change)
+		return ro.attempt(ctx, &ro.timeouts.promotion, 2*ro.ElectionTimeout, promotionWakeups, change)
 	}
-	return ro.attempt(ctx, &ro.timeouts.change, ro.ElectionTimeout, raft.ReadWaits, change)
+	return ro.attempt(ctx, &ro.timeouts.change, ro.ElectionTimeout, raft.ReadWakeups, change)
 }

@@ -47,9 +47,9 @@ type DelayMonitor struct {
 	slow     proc.Hysteresis             // whether this replica is persistently slower than a peer
 
 	restBackoff     backoff.Exponential // yields the next rest period
-	rest, restUntil time.Duration       // the rest period, and the Env.Age at which it ends
+	rest, restUntil time.Duration       // the rest period, and the Env.Uptime at which it ends
 	handedOver      raft.Duty           // duties handed over during this rest period
-	handoverAt      time.Duration       // Env.Age of the latest handover
+	handoverAt      time.Duration       // Env.Uptime of the latest handover
 	relievedOf      raft.Duty           // duties whose handover made this replica fast again
 }
 
@@ -64,15 +64,15 @@ func (d *DelayMonitor) RecordSync(took time.Duration) {
 // changes. It samples infrequently while delays are low, because each sample wakes an idle replica.
 func (d *DelayMonitor) run(onChange func(slow bool)) {
 	var stall time.Duration
-	for interval := d.LossTimeout() / 6; d.SleepAndSample(interval); {
+	for interval := d.UnreachableTimeout() / 6; d.SleepAndSample(interval); {
 		before := stall
 		stall = d.diskStall()
 		d.logStall(before, stall)
 		peers := d.local.Host().Delays()
 		maps.DeleteFunc(peers, func(id uint64, r raft.DelayReport) bool {
-			return id == d.ReplicaID() || r.Age > 2*d.LossTimeout()+d.Scheduling.Slack(4)
+			return id == d.ReplicaID() || r.Age > 2*d.UnreachableTimeout()+d.Scheduling.Slack(4)
 		})
-		report, changed := d.observe(d.Scheduling.Delays(), peers, interval, d.Age())
+		report, changed := d.observe(d.Scheduling.Delays(), peers, interval, d.Uptime())
 		report.Stall, report.ReadStall = stall, d.probe.stall()
 		d.local.Host().ReportDelays(report)
 		if changed {
@@ -81,8 +81,8 @@ func (d *DelayMonitor) run(onChange func(slow bool)) {
 		if d.Slow() {
 			d.SlowSignal.Notify()
 		}
-		if interval = d.LossTimeout() / 6; report.Total() >= proc.StarvationThreshold {
-			interval = d.LossTimeout() / 15
+		if interval = d.UnreachableTimeout() / 6; report.Total() >= proc.StarvationThreshold {
+			interval = d.UnreachableTimeout() / 15
 		}
 	}
 }
@@ -108,7 +108,7 @@ func (d *DelayMonitor) observe(scheduling *proc.DelayFilter, peers map[uint64]ra
 		d.handedOver, d.relievedOf = 0, 0
 	case slower:
 		d.restUntil = now + d.rest
-	case now-d.handoverAt <= d.LossTimeout():
+	case now-d.handoverAt <= d.UnreachableTimeout():
 		d.relievedOf = d.handedOver
 	}
 	return raft.Delays{Scheduling: scheduling.Upper(), Sync: d.syncTime.Upper(), CoolingDown: now < d.restUntil, SlowedBy: d.relievedOf}, changed
@@ -157,15 +157,15 @@ func (d *DelayMonitor) TransferTargets(duty raft.Duty, candidates []uint64) []ui
 
 // RecordHandover records that this replica has handed over a duty because it is slow, and starts or extends its rest.
 func (d *DelayMonitor) RecordHandover(duty raft.Duty) {
-	now := d.Age()
+	now := d.Uptime()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	switch {
 	case now < d.restUntil: // still resting: the same slowdown caused another handover
-	case d.rest > 0 && now < d.restUntil+maxRest*d.LossTimeout():
+	case d.rest > 0 && now < d.restUntil+maxRest*d.UnreachableTimeout():
 		d.rest = d.restBackoff.Next()
 	default:
-		d.restBackoff = backoff.Exponential{Min: minRest * d.LossTimeout(), Max: maxRest * d.LossTimeout()}
+		d.restBackoff = backoff.Exponential{Min: minRest * d.UnreachableTimeout(), Max: maxRest * d.UnreachableTimeout()}
 		d.rest = d.restBackoff.Next()
 	}
 	d.restUntil, d.handedOver, d.handoverAt = now+d.rest, d.handedOver|duty, now
@@ -174,7 +174,7 @@ func (d *DelayMonitor) RecordHandover(duty raft.Duty) {
 // ShouldAvoid reports whether a replica, which may be this one, is starved or resting. It returns false for a replica
 // that has sent no recent report.
 func (d *DelayMonitor) ShouldAvoid(id uint64) bool {
-	now := d.Age()
+	now := d.Uptime()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if id == d.ReplicaID() {

@@ -20,7 +20,7 @@ func (d *DelayMonitor) pendingWrite() time.Duration {
 
 // diskStall returns pendingWrite if that is long enough to warrant a warning, and 0 otherwise.
 func (d *DelayMonitor) diskStall() time.Duration {
-	if pending := d.pendingWrite(); pending >= d.LossTimeout()/3 {
+	if pending := d.pendingWrite(); pending >= d.UnreachableTimeout()/3 {
 		return pending
 	}
 	return 0
@@ -46,7 +46,7 @@ func roundStall(d time.Duration) time.Duration { return d.Round(100 * time.Milli
 // shows no quorum, a stall of one election timeout suffices. Otherwise the stall must have kept the replica from
 // applying entries for as long as a missing leader is tolerated.
 func (m *Monitor) markDiskStalled(h *locktype.Health) bool {
-	pending, limit := m.Delays.pendingWrite(), m.LossTimeout()*2/3
+	pending, limit := m.Delays.pendingWrite(), m.UnreachableTimeout()*2/3
 	if h.Level == locktype.HealthNoMajority {
 		limit = m.ElectionTimeout
 	}

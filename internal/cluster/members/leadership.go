@@ -30,7 +30,7 @@ func (ro *Roster) TransferLeadership(ctx context.Context, target uint64, indexes
 	}); err != nil {
 		return err
 	}
-	transferCtx, cancel := ro.Clock.WithTimeout(ctx, ro.ElectionTimeout+ro.Scheduling.Slack(transferWaits))
+	transferCtx, cancel := ro.Clock.WithTimeout(ctx, ro.ElectionTimeout+ro.Scheduling.Slack(transferWakeups))
 	defer cancel()
 	err := proc.Parallel(chosen, func(g *memberGroup) error { return g.engine().Transfer(transferCtx, target) })
 	switch {
@@ -52,7 +52,7 @@ func (g *memberGroup) tryTransfer(ctx context.Context, target uint64) error {
 	if err := g.Barrier(ctx); err != nil {
 		return err
 	}
-	transferCtx, cancel := g.roster.Clock.WithTimeout(ctx, g.roster.ElectionTimeout+g.roster.Scheduling.Slack(transferWaits))
+	transferCtx, cancel := g.roster.Clock.WithTimeout(ctx, g.roster.ElectionTimeout+g.roster.Scheduling.Slack(transferWakeups))
 	defer cancel()
 	if err := g.engine().Transfer(transferCtx, target); err != nil {
 		g.roster.Log.Info("could not hand over leadership", "to", target, "err", err)
@@ -84,7 +84,7 @@ func (g *memberGroup) resign() {
 		if !g.isLeader() {
 			return
 		}
-		ctx, cancel := context.WithTimeout(g.roster.CloseCtx, g.roster.ElectionTimeout/2+g.roster.Scheduling.Slack(transferWaits))
+		ctx, cancel := context.WithTimeout(g.roster.CloseCtx, g.roster.ElectionTimeout/2+g.roster.Scheduling.Slack(transferWakeups))
 		_ = g.engine().Transfer(ctx, id) // on failure, try the next voter
 		cancel()
 	}

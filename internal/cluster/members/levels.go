@@ -22,7 +22,7 @@ func (ro *Roster) levelLoop() {
 	}
 }
 
-func (g *memberGroup) belowMaxLevel() bool { return g.Level() < g.roster.MaxLevel }
+func (g *memberGroup) belowMaxLevel() bool { return g.FeatureLevel() < g.roster.MaxLevel }
 
 // maybeRaiseLevel proposes a higher feature level for the group, or logs the replicas that prevent the upgrade.
 func (g *memberGroup) maybeRaiseLevel() {
@@ -31,11 +31,11 @@ func (g *memberGroup) maybeRaiseLevel() {
 	case err != nil:
 		g.roster.Log.Debug("members unknown", "err", err)
 	case len(lagging) == 0:
-		g.ProposeOnce(next, wire.Entry{}) // an empty entry in the new format raises the level
+		g.ProposeAtVersion(next, wire.Entry{}) // an empty entry in the new format raises the level
 	case !slices.Equal(lagging, g.loggedLagging):
 		g.loggedLagging = lagging
 		g.roster.Log.Info("the feature level waits for replicas that are down or of an older version",
-			"level", g.Level(), "replicas", lagging)
+			"level", g.FeatureLevel(), "replicas", lagging)
 	}
 }
 
@@ -47,7 +47,7 @@ func (g *memberGroup) nextLevel() (next byte, lagging []uint64, err error) {
 	if err != nil {
 		return 0, nil, err
 	}
-	current := g.Level()
+	current := g.FeatureLevel()
 	supported := maps.Clone(g.roster.local.Host().Levels())
 	next, supported[g.roster.ReplicaID()] = g.roster.MaxLevel, g.roster.MaxLevel
 	for _, member := range m.Members {

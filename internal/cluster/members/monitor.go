@@ -36,7 +36,7 @@ type Monitor struct {
 	blockedReadDone atomic.Pointer[chan struct{}] // closed when the last disk-blocked read of currentView returns
 
 	wait         atomic.Pointer[replica.WaitStatus] // why a replica with Options.Peers is not a voter yet; otherwise nil
-	warnWaitAt   time.Duration                      // Env.Age at which to warn of an unchanged wait, or 0; used only by SetWaitStatus
+	warnWaitAt   time.Duration                      // Env.Uptime at which to warn of an unchanged wait, or 0; used only by SetWaitStatus
 	hasPeerList  bool                               // Options.Peers, the list of the intended voters' addresses, is set
 	advice       atomic.Value                       // string: the engine's latest advice on recovering a quorum
 	peersWarning atomic.Value                       // string: how the members differ from Options.Peers, and what to do about it
@@ -68,7 +68,7 @@ func (m *Monitor) Start(onOutage func(), onSlow func(slow bool)) {
 func (m *Monitor) SetWaitStatus(w replica.WaitStatus) {
 	switch before := m.wait.Swap(&w); {
 	case before != nil && *before == w:
-		if m.warnWaitAt != 0 && m.Age() >= m.warnWaitAt {
+		if m.warnWaitAt != 0 && m.Uptime() >= m.warnWaitAt {
 			m.warnWaitAt = 0
 			m.Log.Warn("still not ready", "health", w.Reason)
 		}
@@ -76,7 +76,7 @@ func (m *Monitor) SetWaitStatus(w replica.WaitStatus) {
 		m.warnWaitAt = 0
 		m.Log.Warn("nothing can be locked", "health", w.Reason)
 	default:
-		m.warnWaitAt = m.Age() + 3*m.LossTimeout()
+		m.warnWaitAt = m.Uptime() + 3*m.UnreachableTimeout()
 		m.Log.Info("not ready yet", "health", w.Reason)
 	}
 }
@@ -97,7 +97,7 @@ func (m *Monitor) Poll() locktype.Health {
 // to be added.
 func (m *Monitor) OnQuorum() { m.logWaitingReplicas() }
 
-// Voters returns the health of each voter. A voter is unreachable after Env.LossTimeout without contact, or after an
+// Voters returns the health of each voter. A voter is unreachable after Env.UnreachableTimeout without contact, or after an
 // election timeout if connections to it fail. The caller must not hold Env.Mu.
 func (m *Monitor) Voters() []locktype.ReplicaHealth {
 	all, _ := m.voterHealth()
@@ -116,11 +116,11 @@ func (m *Monitor) voterHealth() (all []locktype.ReplicaHealth, roundTrip time.Du
 		switch {
 		case c.Ago >= 0:
 			r.LastContact = now.Add(-c.Ago)
-			r.Reachable = c.Ago < m.ElectionTimeout || c.Err == nil && c.Ago < m.LossTimeout()
+			r.Reachable = c.Ago < m.ElectionTimeout || c.Err == nil && c.Ago < m.UnreachableTimeout()
 		case m.local.Manager.IsReady(): // the voter may be slower to start, and a leader of an earlier release reports no contacts
-			r.Reachable = c.Err == nil || m.Age() < m.LossTimeout()
+			r.Reachable = c.Err == nil || m.Uptime() < m.UnreachableTimeout()
 		default: // a dial that is waiting for name resolution has no error yet
-			r.Reachable = c.Err == nil && m.Age() < m.ElectionTimeout
+			r.Reachable = c.Err == nil && m.Uptime() < m.ElectionTimeout
 		}
 		if err := m.lagError(id, c, r.Reachable); err != nil {
 			r.Reachable, r.Err = false, err
@@ -180,7 +180,7 @@ func (m *Monitor) health() locktype.Health {
 	voters, roundTrip := m.voterHealth()
 	silence = max(silence, roundTrip) // a response slower than LossTimeout counts as no response
 	catchingUp, quorumLost := m.local.Host().CatchingUp(), m.QuorumContext().Err() != nil
-	leaderless := silence >= m.LossTimeout() || quorumLost && !catchingUp
+	leaderless := silence >= m.UnreachableTimeout() || quorumLost && !catchingUp
 	h := health.Assess(voters, m.local.Manager.IsReady() && !quorumLost, leaderless, now.Add(-silence), now)
 	if h.Level == locktype.HealthNoMajority && !leaderless && quorumInContact(voters) {
 		h.Level = locktype.HealthCritical // locks are slow but work, so the replica stays ready
@@ -280,7 +280,7 @@ func (m *Monitor) NoQuorum() error {
 // clients learn which voters are unreachable.
 func (m *Monitor) updateOutage() {
 	var outage *locktype.NoQuorumError
-	if m.local.Manager.SinceContact() >= m.LossTimeout()/2 { // no leader at two consecutive polls
+	if m.local.Manager.SinceContact() >= m.UnreachableTimeout()/2 { // no leader at two consecutive polls
 		errors.As(m.NoQuorum(), &outage)
 	}
 	before := m.local.Manager.SetOutage(outage)
@@ -302,7 +302,7 @@ func (m *Monitor) logWaitingReplicas() {
 	if len(connected) == 0 {
 		return
 	}
-	ctx, cancel := m.Clock.WithTimeout(m.Ctx, m.ElectionTimeout+m.Scheduling.Slack(raft.ReadWaits))
+	ctx, cancel := m.Clock.WithTimeout(m.Ctx, m.ElectionTimeout+m.Scheduling.Slack(raft.ReadWakeups))
 	defer cancel()
 	membership, err := m.local.Engine(0).Membership(ctx)
 	if err != nil {

@@ -27,7 +27,7 @@ func (l *peerList) reconcileLoop() {
 	if l.local.Manager.Ready(l.Ctx) != nil {
 		return
 	}
-	for l.Sleep(l.LossTimeout()) {
+	for l.Sleep(l.UnreachableTimeout()) {
 		if !l.reconciled.Swap(true) {
 			if err := l.finishRemovals(); err != nil {
 				l.reconciled.Store(false)

@@ -18,7 +18,7 @@ type quorumMonitor struct {
 	leaderless chan struct{} // signaled when a group loses its leader
 
 	mu              sync.Mutex      // guards the fields below; acquired before all other locks
-	leaderlessSince time.Duration   // Env.Age of the first check that found no leader; 0 while there is a leader
+	leaderlessSince time.Duration   // Env.Uptime of the first check that found no leader; 0 while there is a leader
 	ctx             context.Context // canceled when the quorum is lost, and replaced when it is restored
 	cancel          context.CancelCauseFunc
 }
@@ -61,14 +61,14 @@ func (m *Monitor) checkQuorum() (quorum context.Context, undecided bool) {
 		return q.ctx, false
 	}
 	if q.leaderlessSince == 0 {
-		q.leaderlessSince = m.Age()
+		q.leaderlessSince = m.Uptime()
 	}
 	// Every live voter requests votes within half an election timeout, so by then this replica has heard from it. If
 	// too few have been heard, the quorum is lost. Otherwise the voters may be failing to elect a leader, or following
 	// one that this replica cannot reach, and the longer limit allows for several elections.
-	switch elapsed := m.Age() - q.leaderlessSince; {
+	switch elapsed := m.Uptime() - q.leaderlessSince; {
 	case q.ctx.Err() != nil:
-	case elapsed >= m.LossTimeout()*2/3, elapsed >= m.ElectionTimeout/2 && !m.recentQuorumContact():
+	case elapsed >= m.UnreachableTimeout()*2/3, elapsed >= m.ElectionTimeout/2 && !m.recentQuorumContact():
 		q.cancel(m.NoQuorum())
 	}
 	return q.ctx, q.ctx.Err() == nil

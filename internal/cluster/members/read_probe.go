@@ -17,14 +17,14 @@ type readProbe struct {
 
 	mu        sync.Mutex
 	running   bool
-	startedAt time.Duration // Env.Age at the start of the latest series of reads
+	startedAt time.Duration // Env.Uptime at the start of the latest series of reads
 	term      uint64        // Raft term at the start of the series
 	ready     bool          // whether this replica was ready to serve lock calls at the start of the series
 }
 
 // starved reports whether scheduling delays could add half an election timeout to a read.
 func (p *readProbe) starved() bool {
-	return p.local.Scheduling.Slack(raft.ReadWaits) >= p.local.ElectionTimeout/2
+	return p.local.Scheduling.Slack(raft.ReadWakeups) >= p.local.ElectionTimeout/2
 }
 
 // maybeStart starts a series of reads in the background if there has been an election or this process is starved. The
@@ -35,7 +35,7 @@ func (p *readProbe) maybeStart() {
 	p.mu.Lock()
 	due := !p.running && (starved || ready && term != p.term)
 	if due || p.running && ready != p.ready { // waiting for the first leader does not count as silence
-		p.running, p.startedAt, p.term, p.ready = true, p.local.Age(), term, ready
+		p.running, p.startedAt, p.term, p.ready = true, p.local.Uptime(), term, ready
 	}
 	p.mu.Unlock()
 	if due {
@@ -61,13 +61,13 @@ func (p *readProbe) silence() time.Duration {
 	if pending == 0 || !p.local.Manager.IsReady() || !p.starved() && term == firstTerm {
 		return 0
 	}
-	return pending - p.local.Scheduling.Slack(raft.ReadWaits)
+	return pending - p.local.Scheduling.Slack(raft.ReadWakeups)
 }
 
 // stall returns how long reads have been failing, if this process is starved and that time far exceeds the slack for
 // its scheduling delay. Otherwise it returns 0.
 func (p *readProbe) stall() time.Duration {
-	if pending, _ := p.pending(); p.starved() && pending >= p.local.LossTimeout()/3+p.local.Scheduling.Slack(raft.ReadWaits) {
+	if pending, _ := p.pending(); p.starved() && pending >= p.local.UnreachableTimeout()/3+p.local.Scheduling.Slack(raft.ReadWakeups) {
 		return pending
 	}
 	return 0
@@ -82,5 +82,5 @@ func (p *readProbe) pending() (time.Duration, uint64) {
 	if !p.running || ready != p.ready {
 		return 0, 0
 	}
-	return p.local.Age() - p.startedAt, p.term
+	return p.local.Uptime() - p.startedAt, p.term
 }

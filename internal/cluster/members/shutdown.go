@@ -35,7 +35,7 @@ func (ro *Roster) AwaitQuorumLoss(ctx context.Context, sessionsExpired func() bo
 			return true
 		}
 		// The timeout of Alive itself grows while no quorum responds, and would delay the checks above.
-		probeCtx, cancel := ro.Clock.WithTimeout(ctx, ro.LossTimeout()/3+ro.Scheduling.Slack(raft.HandshakeWaits))
+		probeCtx, cancel := ro.Clock.WithTimeout(ctx, ro.UnreachableTimeout()/3+ro.Scheduling.Slack(raft.HandshakeWakeups))
 		alive := ro.local.Host().Alive(probeCtx, voters)
 		cancel()
 		accountedFor := 0

@@ -6,13 +6,13 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
-// transferWaits is the number of scheduling delays (waits for a CPU) that a leader incurs between starting a leadership
+// transferWakeups is the number of scheduling delays (waits for a CPU) that a leader incurs between starting a leadership
 // transfer and learning of the new leader.
-const transferWaits = 6
+const transferWakeups = 6
 
 // slowLeaderLoop transfers the leadership of this replica's groups to faster replicas whenever this replica is slow.
 func (ro *Roster) slowLeaderLoop() {
-	retry := backoff.Exponential{Min: ro.ElectionTimeout, Max: minRest * ro.LossTimeout()}
+	retry := backoff.Exponential{Min: ro.ElectionTimeout, Max: minRest * ro.UnreachableTimeout()}
 	for {
 		select {
 		case <-ro.monitor.Delays.SlowSignal.Wait():
@@ -40,7 +40,7 @@ func (g *memberGroup) transferToFaster() error {
 	own := delays.Local()
 	ro.Log.Warn("this replica is much slower than another: handing over leadership", "to", targets[0],
 		"delay", proc.RoundDelay(own.Scheduling), "sync", proc.RoundDelay(own.Sync))
-	ctx, cancel := ro.Clock.WithTimeout(ro.Ctx, ro.ElectionTimeout+ro.Scheduling.Slack(transferWaits)+transferWaits*own.Sync)
+	ctx, cancel := ro.Clock.WithTimeout(ro.Ctx, ro.ElectionTimeout+ro.Scheduling.Slack(transferWakeups)+transferWakeups*own.Sync)
 	defer cancel()
 	err := g.engine().Transfer(ctx, targets[0])
 	if g.isLeader() {

@@ -18,7 +18,7 @@ func (ro *Roster) withStepDownTimeout(ctx context.Context, waits int) (context.C
 // DeclineLeadership rejects further leadership transfers to this replica. It waits for transfers in progress, so that a
 // later TransferAll sees their outcome.
 func (ro *Roster) DeclineLeadership(ctx context.Context) {
-	ctx, cancel := ro.withStepDownTimeout(ctx, transferWaits)
+	ctx, cancel := ro.withStepDownTimeout(ctx, transferWakeups)
 	defer cancel()
 	ro.local.Host().DeclineLeadership(ctx)
 }
@@ -26,7 +26,7 @@ func (ro *Roster) DeclineLeadership(ctx context.Context) {
 // TransferAll transfers the leadership of every group that this replica leads. It keeps trying further targets for up
 // to two election timeouts.
 func (ro *Roster) TransferAll(ctx context.Context) {
-	ctx, cancel := ro.Clock.WithTimeout(ctx, 2*ro.ElectionTimeout+ro.Scheduling.Slack(raft.ReadWaits+transferWaits))
+	ctx, cancel := ro.Clock.WithTimeout(ctx, 2*ro.ElectionTimeout+ro.Scheduling.Slack(raft.ReadWakeups+transferWakeups))
 	defer cancel()
 	var wg sync.WaitGroup
 	for _, g := range ro.groups {
@@ -44,7 +44,7 @@ func (g *memberGroup) stepDown(ctx context.Context) {
 	}
 	// The barrier triggers a round of heartbeats. Followers learn the commit index, and a newly elected leader learns
 	// which followers respond.
-	readCtx, cancel := g.roster.withStepDownTimeout(ctx, raft.ReadWaits)
+	readCtx, cancel := g.roster.withStepDownTimeout(ctx, raft.ReadWakeups)
 	defer cancel()
 	if g.Barrier(readCtx) != nil {
 		return
@@ -86,7 +86,7 @@ func (g *memberGroup) transferTo(ctx context.Context, to uint64, timeout time.Du
 		defer cancel()
 		_ = g.engine().Transfer(ctx, to) // the loop below sees the outcome
 	})
-	timer := ro.Clock.Timer(timeout + ro.Scheduling.Slack(transferWaits))
+	timer := ro.Clock.Timer(timeout + ro.Scheduling.Slack(transferWakeups))
 	defer timer.Stop()
 	for expired := false; ; {
 		changed := ro.transferWake.Wait()

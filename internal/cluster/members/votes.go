@@ -56,12 +56,12 @@ func (g *memberGroup) tryPromote() (done bool, err error) {
 }
 
 // checkDiskBinding returns an error if the group's log does not bind this replica's ID to its disk ID. Below
-// BindingLevel it returns nil. The check precedes a promotion, so any replica that counts this replica's vote has
+// LevelForDiskBindings it returns nil. The check precedes a promotion, so any replica that counts this replica's vote has
 // already applied the binding.
 func (g *memberGroup) checkDiskBinding() (err error) {
 	g.Machine.View(func(state lockfsm.View) {
 		switch diskID, bound := state.DiskIDs()[g.roster.ReplicaID()]; {
-		case state.Level() < BindingLevel:
+		case state.FeatureLevel() < LevelForDiskBindings:
 		case !bound:
 			err = fmt.Errorf("%w: the log does not name the storage of replica %d yet", raft.ErrDropped, g.roster.ReplicaID())
 		case diskID != g.roster.diskID:
@@ -72,9 +72,9 @@ func (g *memberGroup) checkDiskBinding() (err error) {
 	return err
 }
 
-// BindingLevel is the first feature level (log format version) at which the log binds each replica ID to a disk ID, the
+// LevelForDiskBindings is the first feature level (log format version) at which the log binds each replica ID to a disk ID, the
 // random identifier of the replica's data directory.
-const BindingLevel = 4
+const LevelForDiskBindings = 4
 
 // missingBindings returns the known ID bindings that the group's log lacks. A non-voter receives no entries until the
 // log has its binding. The first group binds the disk IDs that its leader has seen in handshakes, and the other groups
@@ -86,7 +86,7 @@ func (g *memberGroup) missingBindings() (missing []wire.DiskBinding) {
 		seen = bound
 	}
 	g.Machine.View(func(state lockfsm.View) {
-		if state.Level() < BindingLevel {
+		if state.FeatureLevel() < LevelForDiskBindings {
 			return
 		}
 		logged := state.DiskIDs()
@@ -127,6 +127,6 @@ func (g *memberGroup) proposeBindings() {
 		e.Commands = append(e.Commands, wire.Command{Op: wire.BindDisk, Replica: p.Replica, Extras: &wire.Extras{Key: p.DiskID}})
 	}
 	if len(e.Commands) > 0 {
-		g.ProposeOnce(1, e)
+		g.ProposeAtVersion(1, e)
 	}
 }

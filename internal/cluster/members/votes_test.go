@@ -18,7 +18,7 @@ func TestNoVoteBeforeBinding(t *testing.T) {
 		for _, id := range []uint64{4, 5} { // so there is a vote to be had
 			require.NoError(t, nodes[1].Admin().RemoveReplica(simtest.Soon(t), id))
 		}
-		simtest.AwaitFeatureLevel(t, map[uint64]*quorumlock.Node{1: nodes[1]}, members.BindingLevel)
+		simtest.AwaitFeatureLevel(t, map[uint64]*quorumlock.Node{1: nodes[1]}, members.LevelForDiskBindings)
 		s.Alter(func() { s.Unmet = 6 })
 		require.NoError(t, nodes[1].Admin().AddReplica(simtest.Soon(t), 6, simlog.Address(6)))
 		joined := s.Joins(t, 6, func(*quorumlock.Options) {})

@@ -43,5 +43,5 @@ func (t *Transport) slack() time.Duration {
 	if t.cfg.Slack == nil {
 		return 0
 	}
-	return t.cfg.Slack(raft.HandshakeWaits)
+	return t.cfg.Slack(raft.HandshakeWakeups)
 }

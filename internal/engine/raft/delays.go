@@ -32,9 +32,9 @@ type DelayReport struct {
 	Age time.Duration `json:"age"`
 }
 
-// ReadWaits is the maximum number of times that a replica waits for a CPU during one Engine.Barrier. Timeouts allow for
+// ReadWakeups is the maximum number of times that a replica waits for a CPU during one Engine.Barrier. Timeouts allow for
 // that many scheduling delays.
-const ReadWaits = 6
+const ReadWakeups = 6
 
-// HandshakeWaits is the number of times that a replica waits for a CPU while it dials a peer and shakes hands.
-const HandshakeWaits = 8
+// HandshakeWakeups is the number of times that a replica waits for a CPU while it dials a peer and shakes hands.
+const HandshakeWakeups = 8

@@ -148,7 +148,7 @@ func TestStopDuringAProbeKeepsNoLeaderForLong(t *testing.T) {
 		h.mu.Lock()
 		h.lastProbeWait = time.Hour
 		h.mu.Unlock()
-		time.Sleep(heartbeatWaits*maxProbeWait + 4*electionTimeout)
+		time.Sleep(heartbeatWakeups*maxProbeWait + 4*electionTimeout)
 		leader, _ := c.running[c.follower].Leader()
 		require.NotEqual(t, c.lead, leader)
 	})

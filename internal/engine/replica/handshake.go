@@ -34,7 +34,7 @@ func (r *Replica) handshake(ctx context.Context, replicas []uint64) (accepted []
 		needed--
 	}
 	attempt, start := r.timeouts.handshake.Begin(r.baseHandshakeTimeout()), time.Now()
-	attempt.Limit += r.schedulingSlack(raft.HandshakeWaits)
+	attempt.Limit += r.schedulingSlack(raft.HandshakeWakeups)
 	ctx, cancel := context.WithTimeout(ctx, attempt.Limit)
 	defer cancel()
 	accepted, rejections = r.peers.ProbeFunc(ctx, addresses, func(n int) {

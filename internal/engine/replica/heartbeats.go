@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// heartbeatWaits is the number of times that a heartbeat and its response wait for a CPU if both ends are starved.
-	heartbeatWaits = 4
+	// heartbeatWakeups is the number of times that a heartbeat and its response wait for a CPU if both ends are starved.
+	heartbeatWakeups = 4
 	// repeatsScheduledAhead is the number of repeats that are scheduled in advance, one tick apart. Each has its own
 	// timer, because any one of them may be stuck in the run queue.
 	repeatsScheduledAhead = 6
@@ -137,7 +137,7 @@ func (h *heartbeatRepeater) dueHeartbeats(wait time.Duration) (due []receivedHea
 	}
 	wait = max(wait, min(probed, maxProbeWait))
 	for _, last := range h.last {
-		if late := time.Since(last.at) - h.overdueAfter(); late > 0 && late < heartbeatWaits*wait {
+		if late := time.Since(last.at) - h.overdueAfter(); late > 0 && late < heartbeatWakeups*wait {
 			due = append(due, last)
 		}
 	}

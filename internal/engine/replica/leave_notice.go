@@ -41,7 +41,7 @@ func (r *Replica) AnnounceLeave() {
 			timeout = leaveTimeoutFactor * peer.BaseTimeout(r.electionTimeout)
 		}
 		all.Go(func() {
-			if err := r.sendOnce(id, kindLeaveNotice, epoch, timeout+r.schedulingSlack(raft.HandshakeWaits)); err != nil {
+			if err := r.sendOnce(id, kindLeaveNotice, epoch, timeout+r.schedulingSlack(raft.HandshakeWakeups)); err != nil {
 				r.logger.Debug("leave notice not sent", "to", id, "err", err)
 			}
 		})

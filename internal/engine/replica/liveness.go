@@ -171,7 +171,7 @@ func (r *Replica) LastContacts(replicas []uint64) map[uint64]raft.Contact {
 // by the scheduling delays at both ends, which slow the keepalives but are not the network's fault.
 func (r *Replica) longRoundTrip(id uint64, limit time.Duration) time.Duration {
 	took := r.peers.LongRoundTrip(id)
-	if took == 0 || took < limit+r.schedulingSlack(raft.ReadWaits)+raft.ReadWaits*r.Delays()[id].Scheduling {
+	if took == 0 || took < limit+r.schedulingSlack(raft.ReadWakeups)+raft.ReadWakeups*r.Delays()[id].Scheduling {
 		return 0
 	}
 	return took

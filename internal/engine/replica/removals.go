@@ -33,7 +33,7 @@ func (r *Replica) readRemovals() (complete map[uint64]bool, partial partialRemov
 // tryMembership makes one attempt to read the membership of a shard.
 func (r *Replica) tryMembership(s *shard) (raft.Membership, error) {
 	attempt, start := r.timeouts.readRemovals.Begin(r.electionTimeout), time.Now()
-	attempt.Limit += r.schedulingSlack(raft.ReadWaits)
+	attempt.Limit += r.schedulingSlack(raft.ReadWakeups)
 	ctx, cancel := context.WithTimeout(context.Background(), attempt.Limit)
 	defer cancel()
 	m, err := s.Membership(ctx)

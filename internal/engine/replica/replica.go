@@ -92,14 +92,14 @@ func Open(cfg Config, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Id
 	id := raft.Identity{Epoch: r.self.Epoch, DiskID: r.self.DiskID, Backup: dir.marker.Backup,
 		Initial: !dir.marker.Joined, Replaces: dir.matchingDiscovery().Replaces}
 	if r.self.BootstrapID != "" {
-		id.MinLevel = min(discoveryLevel, cfg.Level)
+		id.MinLevel = min(levelForDiscovery, cfg.Level)
 	}
 	return r, id, nil
 }
 
-// discoveryLevel is the feature level (version of the log format) of the first release that can bootstrap from
+// levelForDiscovery is the feature level (version of the log format) of the first release that can bootstrap from
 // Options.Peers.
-const discoveryLevel = 10
+const levelForDiscovery = 10
 
 func newReplica(cfg Config, dir *directory, m []raft.StateMachine, ev raft.Events) *Replica {
 	r := &Replica{

@@ -86,9 +86,9 @@ func (s *shard) Propose(ctx context.Context, entry []byte) error {
 // scheduling delays here and at the leader is added on top.
 func (s *shard) barrierTimeout() time.Duration {
 	r := s.r
-	slack := r.schedulingSlack(raft.ReadWaits)
+	slack := r.schedulingSlack(raft.ReadWakeups)
 	if leader := s.proposalTarget(); leader != r.id {
-		slack = max(slack, raft.ReadWaits*min(r.delays.scheduling(leader), r.electionTimeout))
+		slack = max(slack, raft.ReadWakeups*min(r.delays.scheduling(leader), r.electionTimeout))
 	}
 	return min(r.electionTimeout+2*r.peers.LongestRoundTrip(), 8*r.electionTimeout) + slack
 }

@@ -90,7 +90,7 @@ func (e *Env) Finish(release func() error) error {
 func (e *Env) ErrLocked() error { return e.stopErr }
 
 // Now returns the current time. It reads only the monotonic clock, which is twice as fast as time.Now.
-func (e *Env) Now() time.Time { return e.start.Add(e.Age()) }
+func (e *Env) Now() time.Time { return e.start.Add(e.Uptime()) }
 
 // Err returns the reason why the node has stopped, or nil while it runs.
 func (e *Env) Err() error {
@@ -99,12 +99,12 @@ func (e *Env) Err() error {
 	return e.stopErr
 }
 
-// Age returns the time since the node was opened. It is never 0.
-func (e *Env) Age() time.Duration { return e.Clock.Since(e.start) }
+// Uptime returns the time since the node was opened. It is never 0.
+func (e *Env) Uptime() time.Duration { return e.Clock.Since(e.start) }
 
-// LossTimeout returns how long a replica must be silent before it is considered lost. The timeout is longer than an
+// UnreachableTimeout returns how long a replica must be silent before it is considered lost. The timeout is longer than an
 // election or a process restart takes.
-func (e *Env) LossTimeout() time.Duration { return max(3*e.ElectionTimeout, 3*time.Second) }
+func (e *Env) UnreachableTimeout() time.Duration { return max(3*e.ElectionTimeout, 3*time.Second) }
 
 // Sleep waits until d has passed, one of the given channels (at most three) is ready, or the node stops. It reports
 // whether the node is still running.

@@ -21,7 +21,7 @@ const (
 
 // timerLateness sleeps for about d and returns the mean lateness of its timers. ok is false if the node has stopped.
 func (e *Env) timerLateness(d time.Duration) (mean time.Duration, ok bool) {
-	m, start := e.Scheduling, e.Age()
+	m, start := e.Scheduling, e.Uptime()
 	if m.injected != nil {
 		return 0, e.Sleep(d)
 	}
@@ -32,10 +32,10 @@ func (e *Env) timerLateness(d time.Duration) (mean time.Duration, ok bool) {
 		m.mu.Lock()
 		m.sampler, m.due = e, due
 		m.mu.Unlock()
-		if wait := due - e.Age(); wait > 0 && !e.Sleep(wait) {
+		if wait := due - e.Uptime(); wait > 0 && !e.Sleep(wait) {
 			return 0, false
 		}
-		late := max(e.Age()-due, 0)
+		late := max(e.Uptime()-due, 0)
 		sum, peak = sum+late, max(peak, late)
 	}
 	m.mu.Lock()

@@ -39,12 +39,12 @@ func TestThrottledProcessIsStarved(t *testing.T) {
 			t.Run(fmt.Sprintf("period %v, pause %v", period, interval), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					e, _ := throttledEnv(period, period/4)
-					for e.Age() < 10*time.Second {
+					for e.Uptime() < 10*time.Second {
 						e.SleepAndSample(interval)
 					}
 					for range 100 {
 						e.SleepAndSample(interval)
-						require.NotZero(t, e.Scheduling.Starved(), "after %v", e.Age())
+						require.NotZero(t, e.Scheduling.Starved(), "after %v", e.Uptime())
 					}
 				})
 			})

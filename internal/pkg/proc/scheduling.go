@@ -60,7 +60,7 @@ func (e *Env) SleepAndSample(d time.Duration) bool {
 
 // SustainTime returns how long a delay must persist before the node acts on it or logs a warning. It is 1.2 s, or 1.2
 // election timeouts if that is longer.
-func (e *Env) SustainTime() time.Duration { return e.LossTimeout() * 2 / 5 }
+func (e *Env) SustainTime() time.Duration { return e.UnreachableTimeout() * 2 / 5 }
 
 // measureYield yields the processor and returns how long the calling goroutine waited in the global run queue.
 func (m *SchedulingMeter) measureYield() time.Duration {
@@ -129,15 +129,15 @@ func (m *SchedulingMeter) MaxDelay() time.Duration {
 	worst, sampler, due := max(m.filter.Max(), m.peaks.Max()), m.sampler, m.due
 	m.mu.Unlock()
 	if sampler != nil {
-		worst = max(worst, sampler.Age()-due)
+		worst = max(worst, sampler.Uptime()-due)
 	}
 	return worst
 }
 
 // Slack returns the time to add to the timeout of an operation that waits for a processor the given number of times. It
 // is 0 unless the process is starved. It must never be used to extend a lock holder's lease.
-func (m *SchedulingMeter) Slack(waits int) time.Duration {
-	return time.Duration(waits) * time.Duration(m.slack.Load())
+func (m *SchedulingMeter) Slack(wakeups int) time.Duration {
+	return time.Duration(wakeups) * time.Duration(m.slack.Load())
 }
 
 // RoundDelay rounds a delay to milliseconds for display.

@@ -28,7 +28,7 @@ type Gate struct {
 	fast, strict congestion
 
 	mu        sync.Mutex    // guards the lanes and the fields below; no other lock is acquired under it
-	busySince time.Duration // start of the current unbroken run of turns, in terms of Env.Age
+	busySince time.Duration // start of the current unbroken run of turns, in terms of Env.Uptime
 	current   *turn         // the active turn, or nil
 	waiting   []*turn       // FIFO queue, with at most one turn per lane
 	arrivals  arrivalOrder
@@ -59,7 +59,7 @@ func New(e *proc.Env, slots int) *Gate {
 func (g *Gate) Observe(lane int, rtt time.Duration) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	l, now := &g.lanes[lane], g.env.Age()
+	l, now := &g.lanes[lane], g.env.Uptime()
 	l.observe(now, rtt, g.env.ElectionTimeout)
 	if !l.congested() {
 		g.releaseUncongestedLocked()
@@ -79,7 +79,7 @@ func (g *Gate) RoundTrip() (longest time.Duration) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for i := range g.lanes {
-		if l := &g.lanes[i]; l.congested() && !l.tier.stale(g.env.Age(), g.env.ElectionTimeout) {
+		if l := &g.lanes[i]; l.congested() && !l.tier.stale(g.env.Uptime(), g.env.ElectionTimeout) {
 			longest = max(longest, l.averageRTT())
 		}
 	}
@@ -93,7 +93,7 @@ func (g *Gate) Enter(lane int, name string, deadline time.Time) (*Ticket, error)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	l := &g.lanes[lane]
-	if l.congested() && l.tier.stale(g.env.Age(), g.env.ElectionTimeout) {
+	if l.congested() && l.tier.stale(g.env.Uptime(), g.env.ElectionTimeout) {
 		l.tier.reset()
 		g.releaseUncongestedLocked()
 	}
@@ -120,7 +120,7 @@ func (g *Gate) queueIndexLocked(l *lane) int {
 // rejects only while the congestion is current and sustained, because earlier batches may have been slowed by an
 // election or a failover that has since completed. The caller must hold g.mu.
 func (g *Gate) checkDeadlineLocked(l *lane, deadline time.Time) error {
-	now, electionTimeout := g.env.Age(), g.env.ElectionTimeout
+	now, electionTimeout := g.env.Uptime(), g.env.ElectionTimeout
 	if g.current == nil || deadline.IsZero() || !l.tier.sustained(electionTimeout) || now-g.busySince < electionTimeout/congestionDivisor {
 		return nil
 	}
@@ -143,7 +143,7 @@ func (g *Gate) joinTurnLocked(l *lane) *turn {
 	}
 	t := g.waiting[i]
 	if t.tickets++; g.current == nil {
-		g.busySince = g.env.Age()
+		g.busySince = g.env.Uptime()
 		g.advanceLocked()
 	}
 	return t
@@ -171,7 +171,7 @@ func (g *Gate) advanceLocked() {
 	g.current = nil
 	for g.current == nil && len(g.waiting) > 0 {
 		if t := g.waiting[0]; t.tickets > 0 {
-			g.current, t.start = t, g.env.Age()
+			g.current, t.start = t, g.env.Uptime()
 			t.timeout = g.env.Clock.AfterFunc(min(3*t.lane.averageRTT(), 2*g.env.ElectionTimeout), func() { g.expireTurn(t) })
 			close(t.ready)
 		}

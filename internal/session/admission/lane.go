@@ -28,7 +28,7 @@ type congestion struct {
 	active     atomic.Bool   // whether the tier is congested
 	last       time.Duration // the latest excess
 	average    time.Duration // moving average of the excess
-	observedAt time.Duration // time of the latest sample, in terms of Env.Age
+	observedAt time.Duration // time of the latest sample, in terms of Env.Uptime
 }
 
 // observe records an RTT sample and updates the tier's congestion state.

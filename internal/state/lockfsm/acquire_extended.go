@@ -38,7 +38,7 @@ func validateTake(c *wire.Command) Cause {
 		return CausePermits
 	case mode == queue.Counted && (m.Permits == 0 || m.Permits > m.Total || m.Total > wire.MaxPermits):
 		return CausePermits
-	case c.Op == wire.Linger && (mode != queue.Exclusive || len(m.Names) > 1 || m.MaxHold > 0 || m.MinHold > 0):
+	case c.Op == wire.AcquireCached && (mode != queue.Exclusive || len(m.Names) > 1 || m.MaxHold > 0 || m.MinHold > 0):
 		return CauseMode
 	}
 	return 0
@@ -90,13 +90,13 @@ func (f *FSM) grantOrEnqueueAll(e *Effect, at int64, c *wire.Command) {
 	}
 }
 
-// takePlain handles an AcquireExtended that uses no more options than an Acquire.
+// takePlain handles an AcquireWithOptions that uses no more options than an Acquire.
 func (f *FSM) takePlain(e *Effect, at int64, c *wire.Command) {
 	plain := *c
 	plain.Name = c.Extras.Names[0]
-	plain.Lock = Hash(plain.Name)
+	plain.NameHash = Hash(plain.Name)
 	if f.table.waits(e.Session) >= c.Extras.MaxWaits {
-		plain.Limit = 0
+		plain.MaxWaiters = 0
 	}
 	f.grantOrEnqueue(e, at, &plain)
 }
@@ -108,7 +108,7 @@ func (f *FSM) newClaim(id sessions.ID, at int64, c *wire.Command) *queue.Claim {
 	if terms != (queue.Terms{}) {
 		claim.Terms = &terms
 	}
-	if c.Op == wire.Linger {
+	if c.Op == wire.AcquireCached {
 		claim.State |= queue.Lingers
 	}
 	return claim
@@ -132,7 +132,7 @@ func (f *FSM) findConflict(cursors []cursor, request *queue.Claim, c *wire.Comma
 			return i, CauseLimit
 		case s.grantable(request):
 			continue
-		case c.Wait && s.waiting() >= min(c.Limit, wire.MaxWaiters):
+		case c.Wait && s.waiting() >= min(c.MaxWaiters, wire.MaxWaiters):
 			return i, CauseQueueFull
 		}
 		if firstUnavailable < 0 {

@@ -25,7 +25,7 @@ func (f *FSM) enroll(c *wire.Command, epoch uint64) {
 		number = f.clients.Next()
 	}
 	e := Effect{Kind: Enrolled, Session: sessions.ID{Replica: number, Epoch: epoch}}
-	if ttlOf(c) == 0 || !sessions.IsClient(number) || number > wire.LastClient(f.level) || number <= f.clients.Forgotten || // without a TTL it would never expire
+	if ttlOf(c) == 0 || !sessions.IsClient(number) || number > wire.LastClient(f.level) || number <= f.clients.HighestRemoved || // without a TTL it would never expire
 		!f.registry.Restore(sessions.Process{Replica: number, Epoch: epoch, TTL: ttlOf(c), Key: key}) {
 		e.Cause = CauseUnknownProcess
 		f.emit(e)
@@ -49,7 +49,7 @@ func (f *FSM) usedByClient(number uint64) bool {
 	}
 	// The exception is a fast-tier slot (names that one replica serves without the log), where each new owner boots.
 	// The owner's epoch is a fencing token, so no entry of a forgotten client matches it.
-	return !f.inSlot && sessions.IsClient(number) && number <= f.clients.Forgotten
+	return !f.inSlot && sessions.IsClient(number) && number <= f.clients.HighestRemoved
 }
 
 // NextClient returns the next free client number, and the number to put in an Enroll command to get it. The latter is
@@ -69,7 +69,7 @@ func (v View) NextClient() (next, request uint64) {
 // granted, so that none of them receives a grant.
 func (f *FSM) resumeClient(c *wire.Command, at int64) {
 	client := sessions.ID{Replica: c.Replica, Epoch: c.Epoch}
-	if !f.isClient(client) || c.Epoch == wire.ServiceEpoch || !f.registry.Resume(c.Replica, c.Epoch, c.Renewal) {
+	if !f.isClient(client) || c.Epoch == wire.ServiceClientEpoch || !f.registry.Resume(c.Replica, c.Epoch, c.Renewal) {
 		return
 	}
 	p := f.registry.Process(c.Replica, c.Epoch)
@@ -149,14 +149,14 @@ func (f *FSM) forgetClient(c *wire.Command) {
 	if p := f.registry.Forget(c.Replica, c.Epoch, c.Renewal, ttlOf(c)); p != nil {
 		delete(f.clientNumbers, p.Key)
 		delete(f.parents, p.Replica)
-		f.clients.Forgotten = max(f.clients.Forgotten, p.Replica)
+		f.clients.HighestRemoved = max(f.clients.HighestRemoved, p.Replica)
 		f.emit(Effect{Kind: ClientForgotten, Session: sessions.ID{Replica: p.Replica, Epoch: p.Epoch}})
 	}
 }
 
 // Client returns the client with the given key, or the zero ID.
 func (v View) Client(key [16]byte) sessions.ID {
-	for epoch := range uint64(wire.ServiceEpoch) {
+	for epoch := range uint64(wire.ServiceClientEpoch) {
 		if p := v.f.registry.Process(v.f.clientNumbers[key], epoch+1); p != nil {
 			return sessions.ID{Replica: p.Replica, Epoch: p.Epoch}
 		}

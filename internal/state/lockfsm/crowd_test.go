@@ -162,7 +162,7 @@ func (c *crowd) expiry(proposer uint64) *wire.Entry {
 		e.Commands = append(e.Commands, wire.Command{Op: wire.Expire, Replica: r, Epoch: c.epoch[r], Renewal: renewal, TTL: 1000 * c.rnd.Uint64N(4)})
 		if hosted := slices.Sorted(maps.Keys(c.hosted)); len(hosted) > 0 && c.chance(2) {
 			r := hosted[c.rnd.IntN(len(hosted))]
-			e.Commands = append(e.Commands, wire.Command{Op: wire.Expire, Replica: r, Epoch: wire.ServiceEpoch, Renewal: c.hosted[r], TTL: 1000 * c.rnd.Uint64N(4)})
+			e.Commands = append(e.Commands, wire.Command{Op: wire.Expire, Replica: r, Epoch: wire.ServiceClientEpoch, Renewal: c.hosted[r], TTL: 1000 * c.rnd.Uint64N(4)})
 		}
 	}
 	return e
@@ -218,7 +218,7 @@ func (c *crowd) command(r uint64) wire.Command {
 	case k < 27:
 		return c.own(r, wire.Cancel)
 	case k < 36:
-		return c.own(r, wire.Start)
+		return c.own(r, wire.ConfirmGrant)
 	case k < 40:
 		return c.own(r, wire.Downgrade)
 	case k < 45:
@@ -247,13 +247,13 @@ func (c *crowd) onBehalf() wire.Command {
 	if len(live) < 2 || c.chance(20) {
 		m.Key[0] = byte(1 + c.rnd.IntN(4))
 		op := wire.OpenService
-		if c.level >= NumberedLevel && m.Key[0]%2 == 0 {
-			op = wire.OpenNumbered
+		if c.level >= LevelForNumberedRequests && m.Key[0]%2 == 0 {
+			op = wire.OpenServiceNumbered
 		}
 		return wire.Command{Op: op, TTL: 1000 * (1 + c.rnd.Uint64N(3)), Owner: "hosted", Extras: m}
 	}
 	m.Target = live[c.rnd.IntN(len(live))]
-	d := wire.Command{Op: wire.OnBehalf, Name: c.name(), RequestSeq: c.rnd.Uint64N(9), Extras: m}
+	d := wire.Command{Op: wire.ForServiceSession, Name: c.name(), RequestSeq: c.rnd.Uint64N(9), Extras: m}
 	i := slices.IndexFunc(c.claims, func(k claimKey) bool { return k.session == m.Target })
 	if i >= 0 && !c.chance(3) { // about what it has
 		d.RequestSeq = c.claims[i].hold
@@ -265,7 +265,7 @@ func (c *crowd) onBehalf() wire.Command {
 	d.Wait = !c.chance(3)
 	switch k := c.rnd.IntN(20); {
 	case k < 10:
-		m.Kind, d.Mode, d.Limit = uint8(wire.AcquireExtended), 1, c.rnd.Uint64N(12)
+		m.Kind, d.Mode, d.MaxWaiters = uint8(wire.AcquireWithOptions), 1, c.rnd.Uint64N(12)
 		if c.chance(2) { // a new number, which may overtake others or push them out of the window
 			c.number += 1 + c.rnd.Uint64N(wire.WindowSize/2)
 			d.RequestSeq = c.number - min(c.number-1, c.rnd.Uint64N(wire.WindowSize*3/2))
@@ -284,11 +284,11 @@ func (c *crowd) onBehalf() wire.Command {
 	case k < 13:
 		m.Kind = uint8(wire.Release)
 	case k < 16:
-		m.Kind, d.Limit = uint8(wire.Cancel), c.rnd.Uint64N(3)
+		m.Kind, d.MaxWaiters = uint8(wire.Cancel), c.rnd.Uint64N(3)
 	case k < 18:
 		m.Kind, m.Delay = uint8(wire.Renew), 1000*(c.rnd.Uint64N(8)/6)
 	default:
-		m.Kind = uint8(c.rnd.IntN(int(wire.OnBehalf) + 2))
+		m.Kind = uint8(c.rnd.IntN(int(wire.ForServiceSession) + 2))
 	}
 	return d
 }
@@ -307,12 +307,12 @@ func (c *crowd) own(r uint64, op wire.Op) wire.Command {
 		hold = claims[min(c.rnd.IntN(len(claims)), c.rnd.IntN(len(claims)))].hold
 	}
 	asked := c.asked[[3]uint64{r, c.epoch[r], hold}]
-	d := wire.Command{Op: op, Session: asked.session, RequestSeq: hold, Lock: Hash(asked.name)}
+	d := wire.Command{Op: op, Session: asked.session, RequestSeq: hold, NameHash: Hash(asked.name)}
 	if c.chance(10) {
 		d.Session = 1 + c.rnd.Uint64N(3)
 	}
 	if c.chance(20) {
-		d.Lock = Hash(c.name())
+		d.NameHash = Hash(c.name())
 	}
 	switch op {
 	case wire.Downgrade:
@@ -322,7 +322,7 @@ func (c *crowd) own(r uint64, op wire.Op) wire.Command {
 	case wire.WriteBack:
 		d.Extras = &wire.Extras{Token: c.last - min(c.last, fencing.Token(c.rnd.Uint64N(10))), Idle: c.chance(2)}
 		if c.chance(3) {
-			d.Extras.Token += fencing.Token(c.rnd.Uint64N(2 * wire.LingerBlock))
+			d.Extras.Token += fencing.Token(c.rnd.Uint64N(2 * wire.TokensPerCachedLock))
 		}
 	case wire.HandOver:
 		d.Extras = &wire.Extras{Call: c.rnd.Uint64N(100), Target: c.heir(asked.name)}
@@ -418,7 +418,7 @@ func (c *crowd) acquire(r, session uint64) wire.Command {
 		hold = c.hold[r]
 	}
 	a := wire.Command{Op: wire.Acquire, Session: session, RequestSeq: hold, Name: c.name(),
-		Mode: 1, Wait: c.rnd.IntN(4) > 0, Limit: c.rnd.Uint64N(12)}
+		Mode: 1, Wait: c.rnd.IntN(4) > 0, MaxWaiters: c.rnd.Uint64N(12)}
 	if c.chance(50) {
 		a.Mode = uint8(c.rnd.IntN(5))
 	}
@@ -474,9 +474,9 @@ func (c *crowd) take(a *wire.Command) {
 		return 1000 * (1 + c.rnd.Uint64N(3))
 	}
 	m.MaxHold, m.MinHold, m.Delay = term(2), term(4), term(4)
-	a.Op, a.Name, a.Extras = wire.AcquireExtended, "", m
+	a.Op, a.Name, a.Extras = wire.AcquireWithOptions, "", m
 	if !counted && c.chance(3) {
-		a.Op = wire.Linger
+		a.Op = wire.AcquireCached
 		if !c.chance(20) {
 			a.Mode, m.Names, m.MaxHold, m.MinHold = uint8(queue.Exclusive), m.Names[:1], 0, 0
 		}
@@ -529,7 +529,7 @@ func effectTexts(effects []Effect) []string {
 // a replica that is replaced by a restored one now and then, while snapshots are
 // written, somebody watches one of them or the other, and a witness looks on.
 func TestRulesAgainstNaive(t *testing.T) {
-	for _, level := range []byte{NumberedLevel - 1, wire.Version} { // stored logs are replayed by the rules of their level
+	for _, level := range []byte{LevelForNumberedRequests - 1, wire.Version} { // stored logs are replayed by the rules of their level
 		t.Run(fmt.Sprint("level ", level), func(t *testing.T) { compareWithNaive(t, level) })
 	}
 }

@@ -8,12 +8,12 @@ import (
 )
 
 // A lingering hold is a lock that its process caches: the process may grant it locally many times without a log entry,
-// each time with a larger fencing token. The log knows only the first token and that at most wire.LingerBlock tokens,
+// each time with a larger fencing token. The log knows only the first token and that at most wire.TokensPerCachedLock tokens,
 // the hold's block, are used. Before another request gets the lock, the token counter must therefore advance to the
 // last token that may have been used. See docs/design/linger.md.
 
 // lastBlockToken returns the last token that the process of a lingering hold may use.
-func lastBlockToken(c *queue.Claim) fencing.Token { return c.Token + wire.LingerBlock - 1 }
+func lastBlockToken(c *queue.Claim) fencing.Token { return c.Token + wire.TokensPerCachedLock - 1 }
 
 // maxUsedToken returns the last token that the process may have used, given that it gave up the hold itself or its
 // local lease has expired. If the current log entry made the grant, the process cannot have seen it, and from level 8

@@ -20,10 +20,10 @@ func TestOneEntryOfASlotSpendsFewBlocks(t *testing.T) {
 	for i := uint64(1); i <= holds; i++ {
 		e.Commands = append(e.Commands,
 			wire.Command{Op: wire.Open, Session: i, TTL: 60_000},
-			wire.Command{Op: wire.Linger, Session: i, RequestSeq: i, Mode: uint8(queue.Exclusive), Extras: &wire.Extras{Names: []string{"fast/job"}}},
+			wire.Command{Op: wire.AcquireCached, Session: i, RequestSeq: i, Mode: uint8(queue.Exclusive), Extras: &wire.Extras{Names: []string{"fast/job"}}},
 			wire.Command{Op: wire.Evict, Extras: &wire.Extras{Call: i, Target: sessions.ID{Replica: 1, Epoch: 1, Seq: i}, By: "ops"}})
 	}
 	f.Apply(wire.AppendEntry(nil, &e))
-	require.Greater(t, int(f.token), first+wire.LingerBlock, "the first holds linger")
-	require.LessOrEqual(t, int(f.token), first+3*wire.LingerBlock+holds)
+	require.Greater(t, int(f.token), first+wire.TokensPerCachedLock, "the first holds linger")
+	require.LessOrEqual(t, int(f.token), first+3*wire.TokensPerCachedLock+holds)
 }

@@ -28,7 +28,7 @@ type FSM struct {
 	jobs      map[string]*wire.Job
 
 	origin   wire.Origin // the backup that the cluster was bootstrapped from
-	identity wire.Identity
+	identity wire.ClusterIdentity
 
 	diskIDs         map[uint64][16]byte // disk ID by replica ID; a binding is permanent
 	newDiskBindings []wire.DiskBinding  // bindings that TakeDiskBindings has not returned yet
@@ -117,10 +117,10 @@ func (f *FSM) applyCommands(proposer sessions.ID, e *wire.Entry) {
 		rest = rest[len(chunk):]
 		for i := range chunk {
 			c := &chunk[i]
-			if c.Op == wire.Acquire && c.Lock == 0 { // an entry that was never encoded already has the hash
-				c.Lock = Hash(c.Name)
+			if c.Op == wire.Acquire && c.NameHash == 0 { // an entry that was never encoded already has the hash
+				c.NameHash = Hash(c.Name)
 			}
-			hashes[i] = c.Lock
+			hashes[i] = c.NameHash
 		}
 		f.table.prefetch(hashes[:len(chunk)])
 		for i := range chunk {
@@ -156,7 +156,7 @@ func (f *FSM) applyUnsequenced(e *wire.Entry) {
 			f.restorePart(c.Extras.Part)
 		case wire.BindDisk:
 			f.bindDisk(c.Replica, c.Extras.Key)
-		case wire.Identify:
+		case wire.SetClusterID:
 			f.identify(*c.Extras.Identity)
 		case wire.Enroll:
 			f.enroll(c, 1)
@@ -223,11 +223,11 @@ func (f *FSM) applyCommand(id sessions.ID, at int64, c *wire.Command) {
 		f.acquire(id, at, c)
 	case wire.Release, wire.Cancel:
 		f.releaseOrCancel(id, at, c)
-	case wire.AcquireExtended, wire.Linger:
+	case wire.AcquireWithOptions, wire.AcquireCached:
 		f.take(id, at, c)
 	case wire.WriteBack:
 		f.writeBack(id, at, c)
-	case wire.Start:
+	case wire.ConfirmGrant:
 		f.startMaxHold(id, c)
 	case wire.Downgrade:
 		f.respond(id, c, f.downgrade(id, at, c))
@@ -247,17 +247,17 @@ func (f *FSM) applyCommand(id sessions.ID, at int64, c *wire.Command) {
 		f.respond(id, c, f.claimTick(id, at, c))
 	case wire.ForgetJob:
 		f.respond(id, c, f.forgetJob(c))
-	case wire.Reserve:
+	case wire.ReserveTokens:
 		f.token += fencing.Token(min(c.Extras.Total, wire.MaxReserve))
 		f.emit(Effect{Kind: CallCompleted, Session: id, RequestSeq: c.Extras.Call, N: uint64(f.token)})
-	case wire.Advance:
+	case wire.AdvanceTokens:
 		f.token = max(f.token, c.Extras.Token)
 		f.respond(id, c, 0)
-	case wire.Bind:
+	case wire.BindClient:
 		f.bind(id, c.Extras.Target)
-	case wire.OpenService, wire.OpenNumbered:
+	case wire.OpenService, wire.OpenServiceNumbered:
 		f.respond(id, c, f.openServiceSession(at, c))
-	case wire.OnBehalf:
+	case wire.ForServiceSession:
 		seq, cause := f.onBehalf(id.Replica, at, c)
 		f.emit(Effect{Kind: CallCompleted, Session: id, RequestSeq: c.Extras.Call, N: seq, Cause: cause})
 	}
@@ -280,7 +280,7 @@ func (f *FSM) acquire(id sessions.ID, at int64, c *wire.Command) {
 		e.Cause = causeSession
 	case !f.registry.Number(id, c.RequestSeq):
 		e.Cause = causeRepeated // only a faulty process does this; two claims with one number would be indistinguishable
-	case queue.Mode(c.Mode) != queue.Exclusive: // other modes use AcquireExtended
+	case queue.Mode(c.Mode) != queue.Exclusive: // other modes use AcquireWithOptions
 		e.Cause = CauseMode
 	default:
 		f.grantOrEnqueue(&e, at, c)
@@ -290,7 +290,7 @@ func (f *FSM) acquire(id sessions.ID, at int64, c *wire.Command) {
 
 // grantOrEnqueue grants an exclusive request without options, queues it or rejects it, and records the outcome in e.
 func (f *FSM) grantOrEnqueue(e *Effect, at int64, c *wire.Command) {
-	s := f.table.seek(c.Lock, c.Name)
+	s := f.table.seek(c.NameHash, c.Name)
 	switch {
 	case s.free() && f.table.full(s.page, 1):
 		e.Cause = CauseQueueFull
@@ -302,7 +302,7 @@ func (f *FSM) grantOrEnqueue(e *Effect, at int64, c *wire.Command) {
 		e.Cause = CauseMode
 	case !c.Wait && !s.mayBeIdle():
 		e.Cause = CauseHeld
-	case c.Wait && s.waiting() >= min(c.Limit, wire.MaxWaiters):
+	case c.Wait && s.waiting() >= min(c.MaxWaiters, wire.MaxWaiters):
 		e.Cause = CauseQueueFull
 	default:
 		q := f.table.inflate(s)
@@ -372,12 +372,12 @@ func (f *FSM) grant(c *queue.Claim, at int64) {
 	if q.Waiting() > 0 {
 		c.State &^= queue.Lingers // others are waiting, so the holder must not cache the lock after a release
 	}
-	if f.inSlot && f.token-f.prevToken > 2*wire.LingerBlock {
+	if f.inSlot && f.token-f.prevToken > 2*wire.TokensPerCachedLock {
 		c.State &^= queue.Lingers // losing a cached lock uses up LingerBlock tokens, and the slot owner reserves only a few such blocks per entry
 	}
 	e := Effect{Kind: Granted, Session: c.Session, RequestSeq: c.Seq, Name: q.Name, Token: c.Token, Mode: c.Mode, Plain: c.Plain()}
 	if c.Is(queue.Lingers) {
-		e.N = wire.LingerBlock
+		e.N = wire.TokensPerCachedLock
 	}
 	f.emit(e)
 }
@@ -392,18 +392,18 @@ func (f *FSM) releaseOrCancel(id sessions.ID, at int64, c *wire.Command) {
 		f.emit(e)
 		return
 	}
-	if r := f.table.findRecord(sessionIdx, c.Lock, c.RequestSeq); r != 0 {
+	if r := f.table.findRecord(sessionIdx, c.NameHash, c.RequestSeq); r != 0 {
 		if wire.IsServiceSession(id) {
 			f.stopClaimTimeout(id, c.RequestSeq)
 		}
 		e.Kind, e.Name, e.Token = Released, f.copyName(f.table.nameAt(r)), f.table.at(r).token
-		f.table.removeRecord(r, c.Lock)
+		f.table.removeRecord(r, c.NameHash)
 		f.emit(e)
 		return
 	}
 	claim := f.table.sessions[sessionIdx].claims[c.RequestSeq]
 	switch {
-	case claim == nil || Hash(claim.Queue().Name) != c.Lock:
+	case claim == nil || Hash(claim.Queue().Name) != c.NameHash:
 		f.emit(e)
 	case c.Op == wire.Release:
 		f.release(claim, at)

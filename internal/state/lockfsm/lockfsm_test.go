@@ -42,7 +42,7 @@ func TestLineHasAnEnd(t *testing.T) {
 	for range wire.MaxWaiters - 1 {
 		q.Wait(&queue.Claim{Session: id, Mode: queue.Exclusive})
 	}
-	acquire := wire.Command{Op: wire.Acquire, Session: 1, RequestSeq: 1, Name: "a", Mode: 1, Wait: true, Limit: math.MaxUint64}
+	acquire := wire.Command{Op: wire.Acquire, Session: 1, RequestSeq: 1, Name: "a", Mode: 1, Wait: true, MaxWaiters: math.MaxUint64}
 	require.Equal(t, []string{`batch 1.1 #2`, `queued "a" to 1.1.1/1`}, say(f, wire.Entry{Batch: 2}, acquire))
 	acquire.RequestSeq = 2
 	require.Equal(t, []string{`batch 1.1 #3`, `refused "a" to 1.1.1/2: queue full`}, say(f, wire.Entry{Batch: 3}, acquire))

@@ -11,7 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// naiveHosted is what the naive copy of the rules keeps of hosted sessions from NumberedLevel on.
+// naiveHosted is what the naive copy of the rules keeps of hosted sessions from LevelForNumberedRequests on.
 type naiveHosted struct {
 	used   []claimKey // every number, for ever; 0 marks a session as numbered
 	lost   []naiveLoss
@@ -43,7 +43,7 @@ func (n *naiveFSM) serveHosted(proposer uint64, c wire.Command) string {
 		return ": no session"
 	}
 	numbered := slices.Contains(n.hosted.used, claimKey{id, 0})
-	byName := !numbered && (op == wire.AcquireExtended || op == wire.Rejoin)
+	byName := !numbered && (op == wire.AcquireWithOptions || op == wire.Rejoin)
 	var own *naiveClaim
 	for _, x := range n.claims {
 		if x.session == id && x.names[0] == c.Name && (byName || x.hold == c.RequestSeq) {
@@ -72,7 +72,7 @@ func (n *naiveFSM) serveHosted(proposer uint64, c wire.Command) string {
 			}
 			n.lapse(naiveLapse{claimKey: claimKey{id, 0}, ms: ms})
 		}
-	case wire.AcquireExtended, wire.Rejoin:
+	case wire.AcquireWithOptions, wire.Rejoin:
 		return n.takeHosted(own, proposer, c, numbered)
 	case wire.Release:
 		if numbered {
@@ -89,7 +89,7 @@ func (n *naiveFSM) serveHosted(proposer uint64, c wire.Command) string {
 
 func (n *naiveFSM) takeHosted(own *naiveClaim, proposer uint64, c wire.Command, numbered bool) string {
 	id, m, l := c.Extras.Target, c.Extras, n.life(c.Extras.Target.Replica)
-	if own != nil && wire.Op(m.Kind) == wire.AcquireExtended && n.abandoned(own) &&
+	if own != nil && wire.Op(m.Kind) == wire.AcquireWithOptions && n.abandoned(own) &&
 		(own.mode != c.Mode || own.permits != m.Permits || own.delay != m.Delay || own.value != m.Value) {
 		n.part(own, "released", "left", "")
 		own = nil
@@ -110,7 +110,7 @@ func (n *naiveFSM) takeHosted(own *naiveClaim, proposer uint64, c wire.Command, 
 		if numbered {
 			n.hosted.used, l.claimed = append(n.hosted.used, claimKey{id, c.RequestSeq}), c.RequestSeq-1
 		}
-		n.take(id, wire.Command{Op: wire.AcquireExtended, RequestSeq: l.claimed + 1, Mode: c.Mode, Wait: c.Wait, Limit: c.Limit,
+		n.take(id, wire.Command{Op: wire.AcquireWithOptions, RequestSeq: l.claimed + 1, Mode: c.Mode, Wait: c.Wait, MaxWaiters: c.MaxWaiters,
 			Extras: &wire.Extras{Names: []string{c.Name}, MaxWaits: math.MaxUint64, Permits: m.Permits, Total: m.Total, Delay: m.Delay, Value: m.Value}}, false)
 		if l.claimed = max(l.claimed, highest); len(n.claims) == before {
 			refusal := n.said[len(n.said)-1]
@@ -133,8 +133,8 @@ func (n *naiveFSM) cancelHosted(own *naiveClaim, proposer uint64, c wire.Command
 		if !c.Wait && !own.repeated {
 			n.part(own, "released", "left", "")
 		}
-	case l.call != 0 && (l.replica != proposer || l.call != c.Limit) && (numbered || !c.Wait):
-	case c.Wait && (l.call == 0 || l.replica == proposer && l.call == c.Limit):
+	case l.call != 0 && (l.replica != proposer || l.call != c.MaxWaiters) && (numbered || !c.Wait):
+	case c.Wait && (l.call == 0 || l.replica == proposer && l.call == c.MaxWaiters):
 		n.part(own, "released", "left", "")
 	case !l.abandoned:
 		next := *l

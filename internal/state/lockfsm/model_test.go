@@ -193,10 +193,10 @@ func (n *naiveFSM) command(id sessions.ID, c wire.Command) {
 		}
 		return
 	case wire.Acquire:
-		n.take(id, wire.Command{RequestSeq: c.RequestSeq, Mode: c.Mode, Wait: c.Wait, Limit: c.Limit,
+		n.take(id, wire.Command{RequestSeq: c.RequestSeq, Mode: c.Mode, Wait: c.Wait, MaxWaiters: c.MaxWaiters,
 			Extras: &wire.Extras{Names: []string{c.Name}, MaxWaits: math.MaxUint64}}, c.Mode != 1)
 		return
-	case wire.AcquireExtended, wire.Linger:
+	case wire.AcquireWithOptions, wire.AcquireCached:
 		n.take(id, c, false)
 		return
 	case wire.WriteBack:
@@ -205,7 +205,7 @@ func (n *naiveFSM) command(id sessions.ID, c wire.Command) {
 	case wire.Release, wire.Cancel:
 		n.releaseOrCancel(id, c)
 		return
-	case wire.Start:
+	case wire.ConfirmGrant:
 		if x := n.own(id, c); x != nil && x.holds() && x.maxHold > 0 && !x.started {
 			x.started = true
 			n.say("timed max hold of %v/%d for %dms", id, x.hold, x.maxHold)
@@ -251,10 +251,10 @@ func (n *naiveFSM) command(id sessions.ID, c wire.Command) {
 			cause = ""
 			n.say("forgotten %q", c.Name)
 		}
-	case wire.OpenService, wire.OpenNumbered:
+	case wire.OpenService, wire.OpenServiceNumbered:
 		cause = n.openHosted(c)
-	case wire.OnBehalf:
-		if n.level >= NumberedLevel {
+	case wire.ForServiceSession:
+		if n.level >= LevelForNumberedRequests {
 			cause = n.serveHosted(id.Replica, c)
 		} else {
 			cause = n.onBehalf(c)
@@ -277,7 +277,7 @@ func (n *naiveFSM) openHosted(c wire.Command) string {
 	if !n.alive(id) {
 		n.sessions = append(n.sessions, naiveSession{id, c.TTL})
 		n.say("opened %v", id)
-		if c.Op == wire.OpenNumbered {
+		if c.Op == wire.OpenServiceNumbered {
 			n.hosted.used = append(n.hosted.used, claimKey{id, 0})
 		}
 	}
@@ -305,7 +305,7 @@ func (n *naiveFSM) onBehalf(c wire.Command) string {
 		if own != nil && own.hold == c.RequestSeq {
 			n.await(own)
 		}
-	case wire.AcquireExtended:
+	case wire.AcquireWithOptions:
 		if own != nil {
 			if own.mode != c.Mode || own.permits != m.Permits {
 				return ": mode"
@@ -315,7 +315,7 @@ func (n *naiveFSM) onBehalf(c wire.Command) string {
 			return ""
 		}
 		before := len(n.claims)
-		n.take(id, wire.Command{Op: wire.AcquireExtended, RequestSeq: l.claimed + 1, Mode: c.Mode, Wait: c.Wait, Limit: c.Limit,
+		n.take(id, wire.Command{Op: wire.AcquireWithOptions, RequestSeq: l.claimed + 1, Mode: c.Mode, Wait: c.Wait, MaxWaiters: c.MaxWaiters,
 			Extras: &wire.Extras{Names: []string{c.Name}, MaxWaits: math.MaxUint64, Permits: m.Permits, Total: m.Total, Delay: m.Delay, Value: m.Value}}, false)
 		if len(n.claims) == before {
 			refusal := n.said[len(n.said)-1]
@@ -420,7 +420,7 @@ func (n *naiveFSM) on(name string) (list []*naiveClaim) {
 // own finds the claim that a command means.
 func (n *naiveFSM) own(id sessions.ID, c wire.Command) *naiveClaim {
 	for _, x := range n.claims {
-		if x.session == id && x.hold == c.RequestSeq && !x.leaving && Hash(x.names[0]) == c.Lock {
+		if x.session == id && x.hold == c.RequestSeq && !x.leaving && Hash(x.names[0]) == c.NameHash {
 			return x
 		}
 	}
@@ -448,13 +448,13 @@ func (n *naiveFSM) take(id sessions.ID, c wire.Command, unknown bool) {
 	case !counted && m.Permits+m.Total > 0, counted && (m.Permits < 1 || m.Permits > m.Total || m.Total > 65536):
 		refuse(m.Names[0], "permits")
 		return
-	case c.Op == wire.Linger && (c.Mode != 1 || len(m.Names) > 1 || m.MaxHold+m.MinHold > 0):
+	case c.Op == wire.AcquireCached && (c.Mode != 1 || len(m.Names) > 1 || m.MaxHold+m.MinHold > 0):
 		refuse(m.Names[0], "mode")
 		return
 	}
 	ms := func(d uint64) uint64 { return min(d, 366*24*3600*1000) }
 	x := &naiveClaim{session: id, hold: c.RequestSeq, names: slices.Clone(m.Names), mode: c.Mode, permits: m.Permits, value: m.Value,
-		maxHold: ms(m.MaxHold), minHold: ms(m.MinHold), delay: ms(m.Delay), lingers: c.Op == wire.Linger, tries: !c.Wait}
+		maxHold: ms(m.MaxHold), minHold: ms(m.MinHold), delay: ms(m.Delay), lingers: c.Op == wire.AcquireCached, tries: !c.Wait}
 	if name, cause := n.obstacle(x, c); cause != "" {
 		refuse(name, cause)
 		return
@@ -545,7 +545,7 @@ func (n *naiveFSM) obstacle(x *naiveClaim, c wire.Command) (name, cause string) 
 			return name, "limit"
 		case len(there) == 0 && !n.delayed(name), len(there) > 0 && n.fits(&alone):
 			continue
-		case c.Wait && waiting >= c.Limit:
+		case c.Wait && waiting >= c.MaxWaiters:
 			return name, "queue full"
 		}
 		if inTheWay == "" {

@@ -57,13 +57,13 @@ func (w *twins) say(c wire.Command) []Effect {
 
 func (w *twins) take(session uint64, mode queue.Mode, permits, of uint64, names ...string) {
 	w.hold++
-	w.say(wire.Command{Op: wire.AcquireExtended, Session: session, RequestSeq: w.hold, Mode: uint8(mode), Wait: true, Limit: wire.MaxWaiters,
+	w.say(wire.Command{Op: wire.AcquireWithOptions, Session: session, RequestSeq: w.hold, Mode: uint8(mode), Wait: true, MaxWaiters: wire.MaxWaiters,
 		Extras: &wire.Extras{Names: names, MaxWaits: wire.MaxWaiters, Permits: permits, Total: of}})
 }
 
 func (w *twins) takeHosted(id sessions.ID, mode queue.Mode, name string) []Effect {
-	return w.say(wire.Command{Op: wire.OnBehalf, Name: name, Mode: uint8(mode), Wait: true, Limit: wire.MaxWaiters,
-		Extras: &wire.Extras{Target: id, Kind: uint8(wire.AcquireExtended)}})
+	return w.say(wire.Command{Op: wire.ForServiceSession, Name: name, Mode: uint8(mode), Wait: true, MaxWaiters: wire.MaxWaiters,
+		Extras: &wire.Extras{Target: id, Kind: uint8(wire.AcquireWithOptions)}})
 }
 
 func (w *twins) revoke(name string, token fencing.Token) []Effect {
@@ -76,16 +76,16 @@ func (w *twins) resize(name string, permits uint64) []Effect {
 
 func (w *twins) handOver(name string, to uint64) []Effect {
 	h := w.claims(name)[0]
-	return w.say(wire.Command{Op: wire.HandOver, Session: h.Session.Seq, RequestSeq: h.Seq, Lock: Hash(name),
+	return w.say(wire.Command{Op: wire.HandOver, Session: h.Session.Seq, RequestSeq: h.Seq, NameHash: Hash(name),
 		Extras: &wire.Extras{Target: sessions.ID{Replica: 1, Epoch: 1, Seq: to}}})
 }
 
 func (w *twins) release(c *queue.Claim, name string) {
 	if wire.IsServiceSession(c.Session) {
-		w.say(wire.Command{Op: wire.OnBehalf, Name: name, RequestSeq: c.Seq, Extras: &wire.Extras{Target: c.Session, Kind: uint8(wire.Release)}})
+		w.say(wire.Command{Op: wire.ForServiceSession, Name: name, RequestSeq: c.Seq, Extras: &wire.Extras{Target: c.Session, Kind: uint8(wire.Release)}})
 		return
 	}
-	w.say(wire.Command{Op: wire.Release, Session: c.Session.Seq, RequestSeq: c.Seq, Lock: Hash(c.Parts()[0].Queue().Name)})
+	w.say(wire.Command{Op: wire.Release, Session: c.Session.Seq, RequestSeq: c.Seq, NameHash: Hash(c.Parts()[0].Queue().Name)})
 }
 
 func (w *twins) claims(name string) []*queue.Claim {

@@ -245,7 +245,7 @@ func TestDeadWaitersCostNothing(t *testing.T) {
 		require.Len(t, died, 1, "that the session ended, and not of each wait")
 		require.Equal(t, 1, f.View().Queue("a").Waiting())
 		lockfsm.Check(t, f)
-		effects, allocs := effectsOf(f, wire.Entry{Replica: 1, Epoch: 1, Batch: 3, Commands: []wire.Command{{Op: wire.Release, Session: 1, RequestSeq: 1, Lock: lockfsm.Hash("a")}}})
+		effects, allocs := effectsOf(f, wire.Entry{Replica: 1, Epoch: 1, Batch: 3, Commands: []wire.Command{{Op: wire.Release, Session: 1, RequestSeq: 1, NameHash: lockfsm.Hash("a")}}})
 		require.Equal(t, []string{"batch 1.1 #3", `released "a" by 1.1.1/1 token 1`, `granted "a" to 3.1.1/1 token 2`}, lockfsm.EffectTexts(effects))
 		return allocs
 	}

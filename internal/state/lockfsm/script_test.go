@@ -120,7 +120,7 @@ func (s *story) tell(script string) string {
 			other.At = -e.At - 1
 			other.Commands = append([]wire.Command{}, e.Commands...)
 			for i := range other.Commands {
-				if c := &other.Commands[i]; c.Op == wire.Open || c.Op == wire.OpenService || c.Op == wire.OpenNumbered {
+				if c := &other.Commands[i]; c.Op == wire.Open || c.Op == wire.OpenService || c.Op == wire.OpenServiceNumbered {
 					c.Owner = "somebody else"
 				}
 			}
@@ -215,12 +215,12 @@ func (s *story) locate(e *wire.Entry, c *wire.Command, words []string) {
 	switch c.Op {
 	case wire.Acquire:
 		s.names[key] = c.Name
-	case wire.AcquireExtended, wire.Linger:
+	case wire.AcquireWithOptions, wire.AcquireCached:
 		s.names[key] = c.Extras.Names[0]
-	case wire.Release, wire.Cancel, wire.Start, wire.Downgrade, wire.Publish, wire.HandOver, wire.WriteBack:
-		c.Lock = Hash(s.names[key])
+	case wire.Release, wire.Cancel, wire.ConfirmGrant, wire.Downgrade, wire.Publish, wire.HandOver, wire.WriteBack:
+		c.NameHash = Hash(s.names[key])
 		if len(words) > 2 && !strings.Contains(words[2], "=") {
-			c.Lock = Hash(words[2])
+			c.NameHash = Hash(words[2])
 		}
 	}
 }
@@ -245,14 +245,14 @@ func (s *story) command(w []string) (c wire.Command) {
 		c.Session, c.RequestSeq = s.pair(w[1], "/")
 		return c
 	case "acquire", "try":
-		c = wire.Command{Op: wire.Acquire, Name: w[2], Mode: uint8(queue.Exclusive), Wait: op == "acquire", Limit: 100}
+		c = wire.Command{Op: wire.Acquire, Name: w[2], Mode: uint8(queue.Exclusive), Wait: op == "acquire", MaxWaiters: 100}
 		c.Session, c.RequestSeq = s.pair(w[1], "/")
 		s.options(&c, w[3:])
 		return c
 	case "take", "trytake", "linger":
-		c = wire.Command{Op: wire.AcquireExtended, Mode: uint8(queue.Exclusive), Wait: op != "trytake", Limit: 100}
+		c = wire.Command{Op: wire.AcquireWithOptions, Mode: uint8(queue.Exclusive), Wait: op != "trytake", MaxWaiters: 100}
 		if op == "linger" {
-			c.Op = wire.Linger
+			c.Op = wire.AcquireCached
 		}
 		c.Session, c.RequestSeq = s.pair(w[1], "/")
 		c.Extras = &wire.Extras{Names: strings.Split(w[2], "+"), MaxWaits: 100}
@@ -268,7 +268,7 @@ func (s *story) moreCommand(w []string) (c wire.Command) {
 	c.Extras = m
 	switch w[0] {
 	case "start":
-		c.Op = wire.Start
+		c.Op = wire.ConfirmGrant
 		c.Session, c.RequestSeq = s.pair(w[1], "/")
 	case "settle", "settleidle":
 		c.Op, m.Idle = wire.WriteBack, w[0] == "settleidle"
@@ -296,9 +296,9 @@ func (s *story) moreCommand(w []string) (c wire.Command) {
 		require.NoError(s.t, err)
 		m.Tick = tick
 	case "reserve":
-		c.Op, m.Total = wire.Reserve, s.number(w[1])
+		c.Op, m.Total = wire.ReserveTokens, s.number(w[1])
 	case "advance":
-		c.Op, m.Token = wire.Advance, fencing.Token(s.number(w[1]))
+		c.Op, m.Token = wire.AdvanceTokens, fencing.Token(s.number(w[1]))
 	case "forget":
 		c.Op, c.Name = wire.ForgetJob, w[1]
 	case "restore":
@@ -311,15 +311,15 @@ func (s *story) moreCommand(w []string) (c wire.Command) {
 		}
 		return c
 	case "host", "numbered": // a key, and a number in a group that is not the first
-		c := wire.Command{Op: map[string]wire.Op{"host": wire.OpenService, "numbered": wire.OpenNumbered}[w[0]], TTL: s.millis(w[2]), Owner: "owner", Extras: &wire.Extras{Call: 1}}
+		c := wire.Command{Op: map[string]wire.Op{"host": wire.OpenService, "numbered": wire.OpenServiceNumbered}[w[0]], TTL: s.millis(w[2]), Owner: "owner", Extras: &wire.Extras{Call: 1}}
 		c.Extras.Key[15] = byte(s.number(w[1]))
 		if len(w) > 3 {
 			c.Replica = s.number(w[3])
 		}
 		return c
 	case "for": // SESSION-ID take|release|... NAME [hold=N] [token=N] [try] and what a take has
-		c := wire.Command{Op: wire.OnBehalf, Mode: uint8(queue.Exclusive), Wait: true, Limit: 100, Extras: &wire.Extras{Call: 1, Target: s.session(w[1])}}
-		c.Extras.Kind = uint8(map[string]wire.Op{"take": wire.AcquireExtended, "release": wire.Release, "cancel": wire.Cancel, "renew": wire.Renew, "close": wire.Close, "rejoin": wire.Rejoin}[w[2]])
+		c := wire.Command{Op: wire.ForServiceSession, Mode: uint8(queue.Exclusive), Wait: true, MaxWaiters: 100, Extras: &wire.Extras{Call: 1, Target: s.session(w[1])}}
+		c.Extras.Kind = uint8(map[string]wire.Op{"take": wire.AcquireWithOptions, "release": wire.Release, "cancel": wire.Cancel, "renew": wire.Renew, "close": wire.Close, "rejoin": wire.Rejoin}[w[2]])
 		if len(w) > 3 {
 			c.Name = w[3]
 			s.options(&c, w[4:])
@@ -388,7 +388,7 @@ func (s *story) options(c *wire.Command, words []string) {
 	for _, option := range words {
 		switch key, value, _ := strings.Cut(option, "="); key {
 		case "limit":
-			c.Limit = s.number(value)
+			c.MaxWaiters = s.number(value)
 		case "mode":
 			modes := map[string]queue.Mode{"exclusive": queue.Exclusive, "shared": queue.Shared, "counted": queue.Counted}
 			if m, named := modes[value]; named {
@@ -456,7 +456,7 @@ func describeFSM(f *FSM) string {
 		fmt.Fprintf(&b, "%d of %d parts of %.4s...\n", f.origin.Done, f.origin.Total, f.origin.Sum)
 	}
 	if f.clients != (wire.Clients{}) {
-		fmt.Fprintf(&b, "clients up to %d, forgotten up to %d\n", f.clients.Last, f.clients.Forgotten)
+		fmt.Fprintf(&b, "clients up to %d, forgotten up to %d\n", f.clients.Last, f.clients.HighestRemoved)
 	}
 	for p := range f.registry.Processes() {
 		fmt.Fprintf(&b, "process %d.%d: renewal %d, batch %d", p.Replica, p.Epoch, p.Renewal, p.Batch)

@@ -22,14 +22,14 @@ func (f *FSM) isServiceClient(id sessions.ID) bool {
 // openServiceSession enrolls a lock-service client and opens its only session. With several Raft groups, the first
 // group assigns the client number.
 func (f *FSM) openServiceSession(at int64, c *wire.Command) Cause {
-	f.enroll(c, wire.ServiceEpoch)
-	id := sessions.ID{Replica: f.clientNumbers[c.Extras.Key], Epoch: wire.ServiceEpoch, Seq: 1}
+	f.enroll(c, wire.ServiceClientEpoch)
+	id := sessions.ID{Replica: f.clientNumbers[c.Extras.Key], Epoch: wire.ServiceClientEpoch, Seq: 1}
 	if f.registry.Process(id.Replica, id.Epoch) == nil {
 		return CauseUnknownProcess
 	}
 	if f.registry.Session(id) == nil {
 		f.openSession(id, at, c)
-		if c.Op == wire.OpenNumbered {
+		if c.Op == wire.OpenServiceNumbered {
 			f.serviceState(id).used = new(wire.ReplayWindow)
 		}
 	}
@@ -37,9 +37,9 @@ func (f *FSM) openServiceSession(at int64, c *wire.Command) Cause {
 }
 
 // onBehalf runs an operation for a lock-service session and renews the session. For a lock request it returns the claim
-// number. The code below the level check replays log entries from before feature level NumberedLevel.
+// number. The code below the level check replays log entries from before feature level LevelForNumberedRequests.
 func (f *FSM) onBehalf(proposer uint64, at int64, c *wire.Command) (seq uint64, cause Cause) {
-	if f.level >= NumberedLevel {
+	if f.level >= LevelForNumberedRequests {
 		return f.applyServiceCall(proposer, at, c)
 	}
 	id := c.Extras.Target
@@ -48,7 +48,7 @@ func (f *FSM) onBehalf(proposer uint64, at int64, c *wire.Command) (seq uint64, 
 	}
 	f.renew(id.Replica, id.Epoch, f.registry.Process(id.Replica, id.Epoch).Renewal+1)
 	claim := f.table.claimByName(id, c.Name)
-	end := wire.Command{Op: wire.Op(c.Extras.Kind), Lock: Hash(c.Name)}
+	end := wire.Command{Op: wire.Op(c.Extras.Kind), NameHash: Hash(c.Name)}
 	switch end.Op {
 	case wire.Close:
 		f.endSessions([]*sessions.Session{f.registry.Close(id)}, CauseClosed, "", at)
@@ -56,7 +56,7 @@ func (f *FSM) onBehalf(proposer uint64, at int64, c *wire.Command) (seq uint64, 
 		if claim != nil && claim.Seq == c.RequestSeq {
 			f.restartWaitTimeout(claim)
 		}
-	case wire.AcquireExtended:
+	case wire.AcquireWithOptions:
 		if claim != nil {
 			return f.retryTake(claim, c)
 		}
@@ -87,10 +87,10 @@ func (f *FSM) takeOnBehalf(id sessions.ID, at int64, c *wire.Command) (seq uint6
 	return take.RequestSeq, 0
 }
 
-// takeCommand converts an OnBehalf command into the equivalent AcquireExtended command.
+// takeCommand converts an OnBehalf command into the equivalent AcquireWithOptions command.
 func takeCommand(c *wire.Command, seq uint64) wire.Command {
 	m := c.Extras
-	return wire.Command{Op: wire.AcquireExtended, RequestSeq: seq, Mode: c.Mode, Wait: c.Wait, Limit: c.Limit,
+	return wire.Command{Op: wire.AcquireWithOptions, RequestSeq: seq, Mode: c.Mode, Wait: c.Wait, MaxWaiters: c.MaxWaiters,
 		Extras: &wire.Extras{Names: []string{c.Name}, MaxWaits: math.MaxUint64, Permits: m.Permits, Total: m.Total, Delay: m.Delay, Value: m.Value}}
 }
 

@@ -10,10 +10,10 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// NumberedLevel is the feature level from which this file handles the calls of the lock service, which serves clients
+// LevelForNumberedRequests is the feature level from which this file handles the calls of the lock service, which serves clients
 // in other languages. From this level on a session may be numbered: its caller chooses the number of each lock request.
 // Earlier log entries are replayed by the older logic in FSM.onBehalf.
-const NumberedLevel = 10
+const LevelForNumberedRequests = 10
 
 // A serviceCall is the context for applying one OnBehalf command, which a replica proposes for a live lock-service
 // session.
@@ -26,7 +26,7 @@ type serviceCall struct {
 	at       int64 // timestamp of the entry, in Unix milliseconds
 }
 
-// applyServiceCall implements onBehalf from NumberedLevel on. For a lock request it returns the request number.
+// applyServiceCall implements onBehalf from LevelForNumberedRequests on. For a lock request it returns the request number.
 func (f *FSM) applyServiceCall(proposer uint64, at int64, c *wire.Command) (seq uint64, cause Cause) {
 	id := c.Extras.Target
 	if !f.isServiceClient(id) || f.registry.Session(id) == nil {
@@ -47,8 +47,8 @@ func (f *FSM) applyServiceCall(proposer uint64, at int64, c *wire.Command) (seq 
 		f.endSessions([]*sessions.Session{f.registry.Close(id)}, CauseClosed, "", at)
 	case wire.Renew:
 		x.renew()
-	case wire.AcquireExtended, wire.Rejoin:
-		return x.take(op == wire.AcquireExtended)
+	case wire.AcquireWithOptions, wire.Rejoin:
+		return x.take(op == wire.AcquireWithOptions)
 	case wire.Release:
 		return 0, x.release()
 	}
@@ -68,7 +68,7 @@ func (x *serviceCall) take(mayCreate bool) (seq uint64, cause Cause) {
 		claim = f.table.claimByName(x.id, x.Name)
 	}
 	if claim != nil && mayCreate && x.state.timeouts[claim.Seq].Abandoned && !x.sameOptions(claim) {
-		f.releaseOrCancel(x.id, x.at, &wire.Command{Op: wire.Cancel, Lock: Hash(x.Name), RequestSeq: claim.Seq})
+		f.releaseOrCancel(x.id, x.at, &wire.Command{Op: wire.Cancel, NameHash: Hash(x.Name), RequestSeq: claim.Seq})
 		claim = nil
 	}
 	switch {
@@ -122,7 +122,7 @@ func (x *serviceCall) createClaim() (seq uint64, cause Cause) {
 // identify the latest call that requested the claim.
 func (x *serviceCall) restartTimeout(seq, replica, call uint64) {
 	f := x.f
-	f.stopTimer(TimerID{x.id, seq, WaitTimeout}) // left over from before NumberedLevel
+	f.stopTimer(TimerID{x.id, seq, WaitTimeout}) // left over from before LevelForNumberedRequests
 	f.stopClaimTimeout(x.id, seq)
 	claim := f.table.claimByNumber(x.id, x.Name, seq)
 	if claim == nil || claim.Holds() && !f.inSlot {
@@ -162,14 +162,14 @@ func (x *serviceCall) release() Cause {
 }
 
 func (x *serviceCall) releaseOrCancel(op wire.Op) {
-	x.f.releaseOrCancel(x.id, x.at, &wire.Command{Op: op, Lock: Hash(x.Name), RequestSeq: x.RequestSeq})
+	x.f.releaseOrCancel(x.id, x.at, &wire.Command{Op: op, NameHash: Hash(x.Name), RequestSeq: x.RequestSeq})
 }
 
 // cancel withdraws a call's request because the call timed out or its caller disconnected.
 func (x *serviceCall) cancel() {
 	claim, disconnected := x.claim(), !x.Wait // a Cancel sets Wait for a timeout, and carries the call number in Limit
 	ct := x.state.timeouts[x.RequestSeq]
-	superseded := ct.Call != 0 && (ct.Replica != x.proposer || ct.Call != x.Limit) // a later call requested the same claim
+	superseded := ct.Call != 0 && (ct.Replica != x.proposer || ct.Call != x.MaxWaiters) // a later call requested the same claim
 	switch {
 	case claim == nil, disconnected && x.state.used != nil:
 	case claim.Holds():

@@ -13,7 +13,7 @@ import (
 )
 
 // A serviceState is the state of a session of the lock service, which serves clients in other languages, apart from its
-// claims (lock requests). It exists from feature level NumberedLevel on.
+// claims (lock requests). It exists from feature level LevelForNumberedRequests on.
 type serviceState struct {
 	used     *wire.ReplayWindow           // claim numbers already used; nil unless the caller chooses the numbers
 	lost     []wire.LostHold              // revoked holds that the caller has not released yet
@@ -45,7 +45,7 @@ func (f *FSM) deleteServiceState(id sessions.ID) {
 // recordLostHold remembers a revoked hold until its caller releases it. A fast-tier slot (names that one replica serves
 // without the log) does not need this, because the next Acquire reports the loss there.
 func (f *FSM) recordLostHold(c *queue.Claim) {
-	if f.level < NumberedLevel || f.inSlot || !f.isServiceClient(c.Session) {
+	if f.level < LevelForNumberedRequests || f.inSlot || !f.isServiceClient(c.Session) {
 		return
 	}
 	if h := f.serviceState(c.Session); !h.timeouts[c.Seq].Abandoned { // the grant of an abandoned claim was never reported
@@ -97,7 +97,7 @@ func (f *FSM) onServiceGrant(c *queue.Claim) {
 func (f *FSM) onClaimTimeout(due TimerID, at int64) {
 	id := serviceSessionID(due.Session.Replica)
 	ct, _ := f.claimTimeout(id, due.RequestSeq)
-	end := wire.Command{Op: wire.Cancel, Lock: Hash(ct.Name), RequestSeq: ct.RequestSeq}
+	end := wire.Command{Op: wire.Cancel, NameHash: Hash(ct.Name), RequestSeq: ct.RequestSeq}
 	switch {
 	case ct.RequestSeq == 0:
 		f.stopClaimTimeout(id, 0)
@@ -109,7 +109,7 @@ func (f *FSM) onClaimTimeout(due TimerID, at int64) {
 }
 
 func serviceSessionID(client uint64) sessions.ID {
-	return sessions.ID{Replica: client, Epoch: wire.ServiceEpoch, Seq: 1}
+	return sessions.ID{Replica: client, Epoch: wire.ServiceClientEpoch, Seq: 1}
 }
 
 // serviceSessionList returns the lock-service state in snapshot form.

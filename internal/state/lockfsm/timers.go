@@ -28,7 +28,7 @@ const (
 	MaxHold      timerKind = 1 // ends a hold that has lasted too long
 	MinHold      timerKind = 2 // allows a hold to end
 	LockDelay    timerKind = 3 // blocks grants after a hold was lost
-	WaitTimeout  timerKind = 4 // below NumberedLevel, ends a wait in the lock service, which serves clients in other languages
+	WaitTimeout  timerKind = 4 // below LevelForNumberedRequests, ends a wait in the lock service, which serves clients in other languages
 	ClaimTimeout timerKind = 5 // ends a lock-service request that is not renewed, or a session extension: see wire.ClaimTimeout
 	Grace        timerKind = 6 // the ClaimTimeout of a request whose caller has disconnected
 )
@@ -170,10 +170,10 @@ func (f *FSM) findClaim(id sessions.ID, c *wire.Command) (*queue.Claim, ref) {
 	if sessionIdx == 0 {
 		return nil, 0
 	}
-	if r := f.table.findRecord(sessionIdx, c.Lock, c.RequestSeq); r != 0 {
+	if r := f.table.findRecord(sessionIdx, c.NameHash, c.RequestSeq); r != 0 {
 		return nil, r
 	}
-	if claim := f.table.sessions[sessionIdx].claims[c.RequestSeq]; claim != nil && Hash(claim.Queue().Name) == c.Lock {
+	if claim := f.table.sessions[sessionIdx].claims[c.RequestSeq]; claim != nil && Hash(claim.Queue().Name) == c.NameHash {
 		return claim, 0
 	}
 	return nil, 0

@@ -37,7 +37,7 @@ func TestTrackersOverflow(t *testing.T) {
 	churn := func() {
 		for i := range minTracked * 2 / 3 {
 			name := fmt.Sprint("a/", i)
-			apply(acquire(name), wire.Command{Op: wire.Release, Session: 1, RequestSeq: batch, Lock: Hash(name)})
+			apply(acquire(name), wire.Command{Op: wire.Release, Session: 1, RequestSeq: batch, NameHash: Hash(name)})
 		}
 	}
 	for range 2 {

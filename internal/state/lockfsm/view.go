@@ -19,8 +19,8 @@ type View struct{ f *FSM }
 // View returns a view of the state.
 func (f *FSM) View() View { return View{f} }
 
-// Level returns the current feature level.
-func (v View) Level() byte { return v.f.level }
+// FeatureLevel returns the current feature level.
+func (v View) FeatureLevel() byte { return v.f.level }
 
 // Token returns the last fencing token granted.
 func (v View) Token() fencing.Token { return v.f.token }
@@ -120,19 +120,19 @@ func (v View) Captures() int { return len(v.f.table.captures) }
 // do, and Outcome returns 0. CauseGap means that the result is unknown and the command should be repeated.
 func (v View) Outcome(self sessions.ID, c wire.Command) Cause {
 	switch c.Op {
-	case wire.OpenService, wire.OpenNumbered:
+	case wire.OpenService, wire.OpenServiceNumbered:
 		if v.f.clientNumbers[c.Extras.Key] == 0 {
 			return CauseUnknownProcess
 		}
-	case wire.OnBehalf:
+	case wire.ForServiceSession:
 		if v.f.registry.Session(c.Extras.Target) == nil {
 			return causeSession
 		}
 		switch wire.Op(c.Extras.Kind) {
-		case wire.AcquireExtended, wire.Rejoin, wire.Renew: // the state shows neither the claim number nor a rejection
+		case wire.AcquireWithOptions, wire.Rejoin, wire.Renew: // the state shows neither the claim number nor a rejection
 			return CauseGap
 		}
-	case wire.Reserve:
+	case wire.ReserveTokens:
 		return CauseNotFound // the state does not record which tokens were reserved
 	case wire.ClaimTick:
 		if j := v.f.jobs[c.Name]; j == nil || j.By != self || j.Call != c.Extras.Call {

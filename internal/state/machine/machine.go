@@ -116,7 +116,7 @@ func (m *Machine) BeginSnapshot() (applied uint64, write func(io.Writer, <-chan 
 		return m.applied, func(io.Writer, <-chan struct{}) error { return raft.ErrStopped }
 	}
 	head, c := m.fsm.BeginSnapshot()
-	level := m.fsm.View().Level()
+	level := m.fsm.View().FeatureLevel()
 	return m.applied, func(w io.Writer, stop <-chan struct{}) error {
 		defer func() {
 			m.mu.Lock()
@@ -193,7 +193,7 @@ func (m *Machine) InstallClientSnapshot(snapshot []byte) error {
 	defer m.mu.Unlock()
 	m.fsm = fsm
 	m.onRestore()
-	m.fsm = lockfsm.NewAtLevel(maxLevel, fsm.View().Level())
+	m.fsm = lockfsm.NewAtLevel(maxLevel, fsm.View().FeatureLevel())
 	return nil
 }
 

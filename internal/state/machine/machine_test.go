@@ -104,7 +104,7 @@ func TestMachineSnapshot(t *testing.T) {
 
 	var b bytes.Buffer
 	save := m.Snapshot()
-	release := wire.Entry{Replica: 1, Epoch: 1, Batch: 2, Commands: []wire.Command{{Op: wire.Release, Session: 1, RequestSeq: 1, Lock: lockfsm.Hash("a")}, {Op: wire.Close, Session: 1}}}
+	release := wire.Entry{Replica: 1, Epoch: 1, Batch: 2, Commands: []wire.Command{{Op: wire.Release, Session: 1, RequestSeq: 1, NameHash: lockfsm.Hash("a")}, {Op: wire.Close, Session: 1}}}
 	m.Apply([]raft.Entry{{Index: 1, Cmd: wire.AppendEntry(nil, &release)}})
 	require.NoError(t, save(&b, nil))
 	require.Equal(t, want, b.Bytes(), "the state at the mark, and not that of the moment it is written")

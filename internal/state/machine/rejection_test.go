@@ -57,12 +57,12 @@ func (p *pool) open() wire.Command {
 
 func (p *pool) take(session, limit, minHold uint64) wire.Command {
 	p.hold++
-	return wire.Command{Op: wire.AcquireExtended, Session: session, RequestSeq: p.hold, Mode: uint8(queue.Counted), Wait: true, Limit: wire.MaxWaiters,
+	return wire.Command{Op: wire.AcquireWithOptions, Session: session, RequestSeq: p.hold, Mode: uint8(queue.Counted), Wait: true, MaxWaiters: wire.MaxWaiters,
 		Extras: &wire.Extras{Names: []string{"pool"}, MaxWaits: wire.MaxWaiters, Permits: 1, Total: limit, MinHold: minHold}}
 }
 
 func about(op wire.Op, session, hold uint64, more wire.Extras) wire.Command {
-	return wire.Command{Op: op, Session: session, RequestSeq: hold, Lock: lockfsm.Hash("pool"), Extras: &more}
+	return wire.Command{Op: op, Session: session, RequestSeq: hold, NameHash: lockfsm.Hash("pool"), Extras: &more}
 }
 
 // change applies a random entry.

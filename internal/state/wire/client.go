@@ -2,9 +2,9 @@ package wire
 
 import "github.com/quorumlock/quorumlock/sessions"
 
-// ServiceEpoch is the epoch of every client of the lock service, which serves clients in other languages. The replicas
+// ServiceClientEpoch is the epoch of every client of the lock service, which serves clients in other languages. The replicas
 // propose commands on behalf of such a client. A client that proposes its own commands has epoch 1.
-const ServiceEpoch = 2
+const ServiceClientEpoch = 2
 
 // IsClient reports whether p, which may be nil, was enrolled as a client (a process without a replica). The number
 // alone is not enough: a replica that predates clients may have an ID in the client range.
@@ -13,13 +13,13 @@ func IsClient(p *sessions.Process) bool { return p != nil && p.TTL > 0 }
 // IsServiceSession reports whether id has the form of a lock-service session's ID. The result is meaningful only if
 // IsClient is true for the session's process.
 func IsServiceSession(id sessions.ID) bool {
-	return sessions.IsClient(id.Replica) && id.Epoch == ServiceEpoch
+	return sessions.IsClient(id.Replica) && id.Epoch == ServiceClientEpoch
 }
 
 // Clients tracks the allocation of client numbers. A number is never reused.
 type Clients struct {
-	Last      uint64 // last number assigned, or 0
-	Forgotten uint64 // highest number of any client that was removed from the registry
+	Last           uint64 // last number assigned, or 0
+	HighestRemoved uint64 // highest number of any client that was removed from the registry
 }
 
 // Next returns the number of a new client.
@@ -52,7 +52,7 @@ func processFields(p *sessions.Process) int {
 func (r *reader) client(p *sessions.Process, version byte) {
 	p.TTL = r.ttl()
 	switch {
-	case p.TTL == 0 && p.Epoch >= ServiceEpoch: // release cee3eef dropped that replica's commands in ServiceEpoch
+	case p.TTL == 0 && p.Epoch >= ServiceClientEpoch: // release cee3eef dropped that replica's commands in ServiceClientEpoch
 		r.fail("release cee3eef wrote this snapshot and may have left out the locks of replica %d, whose id is 2^32 or more: "+
 			"see Upgrade in docs/OPERATIONS.md", p.Replica)
 	case p.TTL == 0:
@@ -66,10 +66,10 @@ func (r *reader) client(p *sessions.Process, version byte) {
 	}
 }
 
-// serviceCommand writes the fields of an OpenService, OpenNumbered or OnBehalf command.
+// serviceCommand writes the fields of an OpenService, OpenServiceNumbered or ForServiceSession command.
 func (w writer) serviceCommand(c *Command) {
 	extras := c.Extras
-	if c.Op != OnBehalf {
+	if c.Op != ForServiceSession {
 		w.uint(c.Replica)
 		w.key(extras.Key)
 		w.uint(c.TTL)
@@ -84,7 +84,7 @@ func (w writer) serviceCommand(c *Command) {
 	w.uint(c.RequestSeq)
 	w.uint(uint64(c.Mode))
 	w.bool(c.Wait)
-	w.uint(c.Limit)
+	w.uint(c.MaxWaiters)
 	w.uint(extras.Permits)
 	w.uint(extras.Total)
 	w.uint(extras.Delay)
@@ -94,17 +94,17 @@ func (w writer) serviceCommand(c *Command) {
 func (r *reader) serviceCommand(c *Command) {
 	extras := new(Extras)
 	c.Extras = extras
-	if c.Op != OnBehalf {
+	if c.Op != ForServiceSession {
 		c.Replica, extras.Key, c.TTL = r.uint(), r.key(), r.uint()
 		c.Owner, extras.Call = r.text(MaxOwner, "owner"), r.uint()
 		return
 	}
 	extras.Target, extras.Call, extras.Kind = r.session(), r.uint(), r.uint8()
 	c.Name = r.text(MaxName, "name")
-	if r.err == nil && c.Name == "" && Op(extras.Kind) == AcquireExtended {
+	if r.err == nil && c.Name == "" && Op(extras.Kind) == AcquireWithOptions {
 		r.fail("empty name")
 	}
-	c.RequestSeq, c.Mode, c.Wait, c.Limit = r.uint(), r.uint8(), r.bool(), r.uint()
+	c.RequestSeq, c.Mode, c.Wait, c.MaxWaiters = r.uint(), r.uint8(), r.bool(), r.uint()
 	extras.Permits, extras.Total, extras.Delay = r.uint(), r.uint(), r.uint()
 	extras.Value = r.text(MaxValue, "value")
 }

@@ -21,14 +21,14 @@ const (
 	Expire  Op = 7 // ends the sessions of a process that did not renew in time
 
 	// Since version 2.
-	AcquireExtended Op = 8  // Acquire with options: any mode, several names, time limits or a value
-	Start           Op = 9  // confirms that the holder has seen its grant, which starts the timer of its maximum hold time
-	Downgrade       Op = 10 // turns an exclusive hold into a shared one
-	Resize          Op = 11 // changes the number of permits of a counted lock (a semaphore)
-	Revoke          Op = 12 // forcibly ends a hold
-	Evict           Op = 13 // forcibly ends a session
-	RequestYield    Op = 14 // asks the holders to release a lock
-	FireTimer       Op = 15 // reports that a timer of a hold or a lock has elapsed
+	AcquireWithOptions Op = 8  // Acquire with options: any mode, several names, time limits or a value
+	ConfirmGrant       Op = 9  // confirms that the holder has seen its grant, which starts the timer of its maximum hold time
+	Downgrade          Op = 10 // turns an exclusive hold into a shared one
+	Resize             Op = 11 // changes the number of permits of a counted lock (a semaphore)
+	Revoke             Op = 12 // forcibly ends a hold
+	Evict              Op = 13 // forcibly ends a session
+	RequestYield       Op = 14 // asks the holders to release a lock
+	FireTimer          Op = 15 // reports that a timer of a hold or a lock has elapsed
 
 	Publish   Op = 16 // changes the value of a hold
 	HandOver  Op = 17 // releases a hold to a chosen waiter
@@ -42,30 +42,30 @@ const (
 	BindDisk Op = 21 // binds a replica ID to the random ID of its data directory
 
 	// Since version 5.
-	Linger    Op = 22 // AcquireExtended of a lock that the process may cache and reuse after a release
-	WriteBack Op = 23 // ends the caching: reports the last token used, and releases the lock if it is idle
+	AcquireCached Op = 22 // AcquireWithOptions of a lock that the process may cache and reuse after a release
+	WriteBack     Op = 23 // ends the caching: reports the last token used, and releases the lock if it is idle
 
 	// Since version 6.
 	Enroll Op = 24 // registers a client, which is a process without a replica
 	Renew  Op = 25 // renews a client's lease; a replica forwards it
 
 	// Since version 7.
-	OpenService Op = 26 // opens a session of the lock service, which serves clients in other languages
-	OnBehalf    Op = 27 // runs an operation that a replica proposes for a lock-service session
+	OpenService       Op = 26 // opens a session of the lock service, which serves clients in other languages
+	ForServiceSession Op = 27 // runs an operation that a replica proposes for a lock-service session
 
 	// Since version 8.
-	Resume  Op = 28 // starts a new incarnation of a client, which keeps its sessions
-	Reserve Op = 29 // reserves a range of fencing tokens for locks that bypass the log
+	Resume        Op = 28 // starts a new incarnation of a client, which keeps its sessions
+	ReserveTokens Op = 29 // reserves a range of fencing tokens for locks that bypass the log
 
 	// Since version 9.
-	Advance Op = 30 // raises the token counter to at least the given value
+	AdvanceTokens Op = 30 // raises the token counter to at least the given value
 
 	// Since version 10.
-	Identify     Op = 31 // sets the cluster identity if it is unset
-	OpenNumbered Op = 32 // OpenService for a session whose caller chooses the request numbers, so that retries are recognized
-	Bind         Op = 33 // for locks that bypass the log: records the replica incarnation in which the proposing client runs
+	SetClusterID        Op = 31 // sets the cluster identity if it is unset
+	OpenServiceNumbered Op = 32 // OpenService for a session whose caller chooses the request numbers, so that retries are recognized
+	BindClient          Op = 33 // for locks that bypass the log: records the replica incarnation in which the proposing client runs
 
-	lastOp = Bind
+	lastOp = BindClient
 )
 
 // minVersion returns the format version that introduced op.
@@ -83,28 +83,28 @@ func (op Op) minVersion() byte {
 		return 5
 	case op <= Renew:
 		return 6
-	case op <= OnBehalf:
+	case op <= ForServiceSession:
 		return 7
-	case op <= Reserve:
+	case op <= ReserveTokens:
 		return 8
-	case op <= Advance:
-		return AdvanceLevel
+	case op <= AdvanceTokens:
+		return LevelForAdvanceTokens
 	}
 	return 10
 }
 
-// AdvanceLevel is the lowest feature level that supports Advance.
-const AdvanceLevel = 9
+// LevelForAdvanceTokens is the lowest feature level that supports Advance.
+const LevelForAdvanceTokens = 9
 
 // String returns the operation's name in lower case.
 func (op Op) String() string {
 	names := [...]string{Boot: "boot", Open: "open", Close: "close", Acquire: "acquire",
-		Release: "release", Cancel: "cancel", Expire: "expire", AcquireExtended: "take", Start: "start",
+		Release: "release", Cancel: "cancel", Expire: "expire", AcquireWithOptions: "take", ConfirmGrant: "start",
 		Downgrade: "downgrade", Resize: "resize", Revoke: "revoke", Evict: "evict", RequestYield: "ask", FireTimer: "due",
 		Publish: "publish", HandOver: "hand over", ClaimTick: "claim", ForgetJob: "forget", Restore: "restore", BindDisk: "pair",
-		Linger: "linger", WriteBack: "settle", Enroll: "enrol", Renew: "renew",
-		OpenService: "open hosted", OnBehalf: "on behalf", Resume: "resume", Reserve: "reserve", Advance: "advance",
-		Identify: "identify", OpenNumbered: "open numbered", Bind: "bind"}
+		AcquireCached: "linger", WriteBack: "settle", Enroll: "enrol", Renew: "renew",
+		OpenService: "open hosted", ForServiceSession: "on behalf", Resume: "resume", ReserveTokens: "reserve", AdvanceTokens: "advance",
+		SetClusterID: "identify", OpenServiceNumbered: "open numbered", BindClient: "bind"}
 	if int(op) < len(names) && names[op] != "" {
 		return names[op]
 	}
@@ -128,11 +128,11 @@ type Command struct {
 	Op         Op
 	Mode       uint8   // Acquire: a queue.Mode
 	Wait       bool    // Acquire: wait in the queue if the lock is not available
-	Lock       uint32  // Release, Cancel: hash of the lock name, used to find the request
+	NameHash   uint32  // Release, Cancel: hash of the lock name, used to find the request
 	Session    uint64  // Open, Close, Acquire, Release, Cancel: session number within the process
 	RequestSeq uint64  // Acquire, Release, Cancel: request number within the process
 	Name       string  // Acquire
-	Limit      uint64  // Acquire: reject the request if this many are already waiting
+	MaxWaiters uint64  // Acquire: reject the request if this many are already waiting
 	TTL        uint64  // Open, Expire, Enroll, OpenService: milliseconds
 	Owner      string  // Open, OpenService
 	Replica    uint64  // Expire, Renew, Resume, BindDisk: target process; Enroll, OpenService: client number, or 0 to assign one
@@ -144,25 +144,25 @@ type Command struct {
 // Extras holds the fields of the operations added since version 2. It is a separate struct to keep the common commands
 // small.
 type Extras struct {
-	Names    []string      // AcquireExtended: in strictly ascending order
-	Permits  uint64        // AcquireExtended: permits requested
-	Total    uint64        // AcquireExtended, Resize: total permits of the lock; Reserve: number of tokens
-	MaxWaits uint64        // AcquireExtended: maximum number of names that the session may wait for at once
-	MaxHold  uint64        // AcquireExtended: milliseconds
-	MinHold  uint64        // AcquireExtended: milliseconds
-	Delay    uint64        // AcquireExtended: lock delay in milliseconds
-	Value    string        // AcquireExtended, Publish
-	Call     uint64        // operations with a response: call number within the process
-	Token    fencing.Token // Revoke, WriteBack: token of the hold; Advance: lower bound of the counter
-	Target   sessions.ID   // Evict, OnBehalf, FireTimer: the session; HandOver: the recipient; Bind: the incarnation
-	Tick     int64         // ClaimTick
-	Kind     uint8         // FireTimer: kind of timer; OnBehalf: the operation
-	By       string        // Revoke, Evict, RequestYield: the operator
-	Reason   string        // Revoke, Evict, RequestYield: the operator's reason
-	Part     *RestorePart  // since version 3: Restore
-	Key      [16]byte      // since version 4: BindDisk: disk ID; Enroll, OpenService: client key
-	Idle     bool          // since version 5: WriteBack: the cached lock is not in use
-	Identity *Identity     // since version 10: Identify
+	Names    []string         // AcquireWithOptions: in strictly ascending order
+	Permits  uint64           // AcquireWithOptions: permits requested
+	Total    uint64           // AcquireWithOptions, Resize: total permits of the lock; Reserve: number of tokens
+	MaxWaits uint64           // AcquireWithOptions: maximum number of names that the session may wait for at once
+	MaxHold  uint64           // AcquireWithOptions: milliseconds
+	MinHold  uint64           // AcquireWithOptions: milliseconds
+	Delay    uint64           // AcquireWithOptions: lock delay in milliseconds
+	Value    string           // AcquireWithOptions, Publish
+	Call     uint64           // operations with a response: call number within the process
+	Token    fencing.Token    // Revoke, WriteBack: token of the hold; Advance: lower bound of the counter
+	Target   sessions.ID      // Evict, ForServiceSession, FireTimer: the session; HandOver: the recipient; Bind: the incarnation
+	Tick     int64            // ClaimTick
+	Kind     uint8            // FireTimer: kind of timer; ForServiceSession: the operation
+	By       string           // Revoke, Evict, RequestYield: the operator
+	Reason   string           // Revoke, Evict, RequestYield: the operator's reason
+	Part     *RestorePart     // since version 3: Restore
+	Key      [16]byte         // since version 4: BindDisk: disk ID; Enroll, OpenService: client key
+	Idle     bool             // since version 5: WriteBack: the cached lock is not in use
+	Identity *ClusterIdentity // since version 10: Identify
 }
 
 // arity returns the length of the msgpack array that encodes op, including the operation code.
@@ -180,21 +180,21 @@ func arity(op Op) int {
 		return 4
 	case Expire:
 		return 5
-	case ForgetJob, Reserve, Advance:
+	case ForgetJob, ReserveTokens, AdvanceTokens:
 		return 3
-	case Start, Resize, ClaimTick, BindDisk, Renew, Resume, Bind:
+	case ConfirmGrant, Resize, ClaimTick, BindDisk, Renew, Resume, BindClient:
 		return 4
-	case Downgrade, RequestYield, Enroll, Identify:
+	case Downgrade, RequestYield, Enroll, SetClusterID:
 		return 5
 	case Revoke, FireTimer, Publish, WriteBack:
 		return 6
-	case Evict, Restore, OpenService, OpenNumbered:
+	case Evict, Restore, OpenService, OpenServiceNumbered:
 		return 7
 	case HandOver:
 		return 8
-	case AcquireExtended, Linger:
+	case AcquireWithOptions, AcquireCached:
 		return 14
-	case OnBehalf:
+	case ForServiceSession:
 		return 15
 	}
 	return 0
@@ -246,11 +246,11 @@ func (w writer) command(c *Command) {
 		w.string(c.Name)
 		w.uint(uint64(c.Mode))
 		w.bool(c.Wait)
-		w.uint(c.Limit)
+		w.uint(c.MaxWaiters)
 	case Release, Cancel:
 		w.uint(c.Session)
 		w.uint(c.RequestSeq)
-		w.uint(uint64(c.Lock))
+		w.uint(uint64(c.NameHash))
 	case Expire:
 		w.uint(c.Replica)
 		w.uint(c.Epoch)
@@ -264,7 +264,7 @@ func (w writer) command(c *Command) {
 		w.uint(c.Replica)
 		w.uint(c.Epoch)
 		w.uint(c.Renewal)
-	case OpenService, OpenNumbered, OnBehalf:
+	case OpenService, OpenServiceNumbered, ForServiceSession:
 		w.serviceCommand(c)
 	default:
 		w.extras(c)
@@ -342,11 +342,11 @@ func (r *reader) command(c *Command, version byte) {
 		c.Name = r.name()
 		c.Mode = r.uint8()
 		c.Wait = r.bool()
-		c.Limit = r.uint()
+		c.MaxWaiters = r.uint()
 	case Release, Cancel:
 		c.Session = r.uint()
 		c.RequestSeq = r.uint()
-		c.Lock = r.uint32()
+		c.NameHash = r.uint32()
 	case Expire:
 		c.Replica = r.uint()
 		c.Epoch = r.uint()
@@ -357,7 +357,7 @@ func (r *reader) command(c *Command, version byte) {
 		c.TTL = r.uint()
 	case Renew, Resume:
 		c.Replica, c.Epoch, c.Renewal, c.Extras = r.uint(), r.uint(), r.uint(), new(Extras)
-	case OpenService, OpenNumbered, OnBehalf:
+	case OpenService, OpenServiceNumbered, ForServiceSession:
 		r.serviceCommand(c)
 	default:
 		r.extras(c)

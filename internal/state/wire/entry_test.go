@@ -35,7 +35,7 @@ func entryV1() *Entry {
 			{Op: Boot},
 			{Op: Open, Session: 1, TTL: 10_000, Owner: "payouts-7f9c"},
 			{Op: Close, Session: 2},
-			{Op: Acquire, Session: 1, RequestSeq: 41, Name: "invoice/2026-00017", Mode: 1, Wait: true, Limit: 100_000},
+			{Op: Acquire, Session: 1, RequestSeq: 41, Name: "invoice/2026-00017", Mode: 1, Wait: true, MaxWaiters: 100_000},
 			{Op: Acquire, Session: 1, RequestSeq: 42, Name: "Größe/€", Mode: 1},
 			{Op: Release, Session: 1, RequestSeq: 40},
 			{Op: Cancel, Session: 1, RequestSeq: 39},
@@ -48,18 +48,18 @@ func entryV1() *Entry {
 func entryV2() *Entry {
 	return &Entry{Replica: 4, Epoch: 70_001, Renewal: 130, Batch: 5_000_000_001, At: 1_767_225_600_124,
 		Commands: []Command{
-			{Op: AcquireExtended, Session: 11, RequestSeq: 51, Mode: 3, Wait: true, Limit: 100_001, Extras: &Extras{
+			{Op: AcquireWithOptions, Session: 11, RequestSeq: 51, Mode: 3, Wait: true, MaxWaiters: 100_001, Extras: &Extras{
 				Names: []string{"Größe/€", "account/17", "account/4"}, MaxWaits: 2_001, Permits: 5, Total: 64_001,
 				MaxHold: 60_001, MinHold: 5_001, Delay: 15_001, Value: "leader at 10.0.0.11:7000"}},
-			{Op: Start, Session: 12, RequestSeq: 52, Lock: 4_000_000_012, Extras: &Extras{}},
-			{Op: Downgrade, Session: 13, RequestSeq: 53, Lock: 4_000_000_013, Extras: &Extras{Call: 61}},
+			{Op: ConfirmGrant, Session: 12, RequestSeq: 52, NameHash: 4_000_000_012, Extras: &Extras{}},
+			{Op: Downgrade, Session: 13, RequestSeq: 53, NameHash: 4_000_000_013, Extras: &Extras{Call: 61}},
 			{Op: Resize, Name: "pool/14", Extras: &Extras{Total: 24, Call: 62}},
 			{Op: Revoke, Name: "report/15", Extras: &Extras{Token: 9_000_000_015, Call: 63, By: "anna", Reason: "it hangs"}},
 			{Op: Evict, Extras: &Extras{Target: sessions.ID{Replica: 6, Epoch: 300, Seq: 76}, Call: 64, By: "berta", Reason: "its host burns"}},
 			{Op: RequestYield, Name: "nightly/17", Extras: &Extras{Call: 65, By: "carla", Reason: "urgent"}},
 			{Op: FireTimer, RequestSeq: 58, Extras: &Extras{Target: sessions.ID{Replica: 8, Epoch: 400, Seq: 78}, Kind: 2}},
-			{Op: Publish, Session: 21, RequestSeq: 59, Lock: 4_000_000_016, Extras: &Extras{Call: 66, Value: "größer als €"}},
-			{Op: HandOver, Session: 22, RequestSeq: 60, Lock: 4_000_000_017, Extras: &Extras{Call: 67, Target: sessions.ID{Replica: 9, Epoch: 500, Seq: 79}}},
+			{Op: Publish, Session: 21, RequestSeq: 59, NameHash: 4_000_000_016, Extras: &Extras{Call: 66, Value: "größer als €"}},
+			{Op: HandOver, Session: 22, RequestSeq: 60, NameHash: 4_000_000_017, Extras: &Extras{Call: 67, Target: sessions.ID{Replica: 9, Epoch: 500, Seq: 79}}},
 			{Op: ClaimTick, Name: "backup/18", Extras: &Extras{Tick: -1_767_225_600, Call: 68}},
 			{Op: ForgetJob, Name: "rotate/19", Extras: &Extras{Call: 69}},
 		}}
@@ -88,10 +88,10 @@ func entryV4() *Entry {
 func entryV5() *Entry {
 	return &Entry{Replica: 7, Epoch: 70_004, Renewal: 133, Batch: 5_000_000_003, At: 1_767_225_600_127,
 		Commands: []Command{
-			{Op: Linger, Session: 23, RequestSeq: 81, Mode: 1, Limit: 100_002, Extras: &Extras{
+			{Op: AcquireCached, Session: 23, RequestSeq: 81, Mode: 1, MaxWaiters: 100_002, Extras: &Extras{
 				Names: []string{"account/23"}, MaxWaits: 2_002, Delay: 15_003, Value: "at home in zone €"}},
-			{Op: WriteBack, Session: 24, RequestSeq: 82, Lock: 4_000_000_018, Extras: &Extras{Token: 9_000_000_021, Idle: true}},
-			{Op: WriteBack, Session: 25, RequestSeq: 83, Lock: 4_000_000_019, Extras: &Extras{Token: 9_000_000_022}},
+			{Op: WriteBack, Session: 24, RequestSeq: 82, NameHash: 4_000_000_018, Extras: &Extras{Token: 9_000_000_021, Idle: true}},
+			{Op: WriteBack, Session: 25, RequestSeq: 83, NameHash: 4_000_000_019, Extras: &Extras{Token: 9_000_000_022}},
 		}}
 }
 
@@ -109,8 +109,8 @@ func entryV7() *Entry {
 	return &Entry{Replica: 9, Epoch: 70_006, Renewal: 136, Batch: 5_000_000_004, At: 1_767_225_600_129,
 		Commands: []Command{
 			{Op: OpenService, Replica: sessions.FirstClient + 9, TTL: 10_002, Owner: "worker.py", Extras: &Extras{Key: aStorage(), Call: 70}},
-			{Op: OnBehalf, Name: "invoice/€", RequestSeq: 84, Mode: 3, Wait: true, Limit: 100_003, Extras: &Extras{
-				Target: sessions.ID{Replica: sessions.FirstClient + 10, Epoch: ServiceEpoch, Seq: 1}, Call: 71, Kind: uint8(AcquireExtended),
+			{Op: ForServiceSession, Name: "invoice/€", RequestSeq: 84, Mode: 3, Wait: true, MaxWaiters: 100_003, Extras: &Extras{
+				Target: sessions.ID{Replica: sessions.FirstClient + 10, Epoch: ServiceClientEpoch, Seq: 1}, Call: 71, Kind: uint8(AcquireWithOptions),
 				Permits: 6, Total: 25, Delay: 15_004, Value: "in Python"}},
 		}}
 }
@@ -120,25 +120,27 @@ func entryV8() *Entry {
 	return &Entry{Replica: 10, Epoch: 70_007, Renewal: 137, Batch: 5_000_000_005, At: 1_767_225_600_130,
 		Commands: []Command{
 			{Op: Resume, Replica: sessions.FirstClient + 11, Epoch: 3, Renewal: 2_000_000_000_001, Extras: &Extras{}},
-			{Op: Reserve, Extras: &Extras{Total: 65_001, Call: 72}}}}
+			{Op: ReserveTokens, Extras: &Extras{Total: 65_001, Call: 72}}}}
 }
 
 // entryV9 is an entry with each operation of version 9 in it.
 func entryV9() *Entry {
 	return &Entry{Replica: 11, Epoch: 70_008, Renewal: 138, Batch: 5_000_000_006, At: 1_767_225_600_131,
-		Commands: []Command{{Op: Advance, Extras: &Extras{Token: 1_767_225_600_131_001, Call: 73}}}}
+		Commands: []Command{{Op: AdvanceTokens, Extras: &Extras{Token: 1_767_225_600_131_001, Call: 73}}}}
 }
 
 // entryV10 is an entry with each operation of version 10 in it.
 func entryV10() *Entry {
 	return &Entry{Replica: 12, Epoch: 70_009, Renewal: 139, Batch: 5_000_000_007, At: 1_767_225_600_132,
 		Commands: []Command{
-			{Op: Identify, Extras: &Extras{Identity: anIdentity()}},
-			{Op: OpenNumbered, Replica: sessions.FirstClient + 12, TTL: 10_001, Owner: "worker.py", Extras: &Extras{Key: aStorage(), Call: 74}},
-			{Op: Bind, Extras: &Extras{Target: sessions.ID{Replica: 3, Epoch: 70_010}}}}}
+			{Op: SetClusterID, Extras: &Extras{Identity: anIdentity()}},
+			{Op: OpenServiceNumbered, Replica: sessions.FirstClient + 12, TTL: 10_001, Owner: "worker.py", Extras: &Extras{Key: aStorage(), Call: 74}},
+			{Op: BindClient, Extras: &Extras{Target: sessions.ID{Replica: 3, Epoch: 70_010}}}}}
 }
 
-func anIdentity() *Identity { return &Identity{ID: aStorage(), Parent: [16]byte{0: 0x82, 15: 17}} }
+func anIdentity() *ClusterIdentity {
+	return &ClusterIdentity{ID: aStorage(), Parent: [16]byte{0: 0x82, 15: 17}}
+}
 
 func aStorage() [16]byte { return [16]byte{0x81, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16} }
 
@@ -244,47 +246,47 @@ func TestGoldenFieldsDiffer(t *testing.T) {
 
 // fieldsOf tells which fields each operation has. The others are not written.
 var fieldsOf = map[Op]string{
-	Boot:            "",
-	Open:            "Session TTL Owner",
-	Close:           "Session",
-	Acquire:         "Session RequestSeq Name Mode Wait Limit",
-	Release:         "Session RequestSeq Lock",
-	Cancel:          "Session RequestSeq Lock",
-	Expire:          "Replica Epoch Renewal TTL",
-	AcquireExtended: "Session RequestSeq Names Mode Wait Limit MaxWaits Permits Total MaxHold MinHold Delay Value",
-	Linger:          "Session RequestSeq Names Mode Wait Limit MaxWaits Permits Total MaxHold MinHold Delay Value",
-	WriteBack:       "Session RequestSeq Lock Token Idle",
-	Start:           "Session RequestSeq Lock",
-	Downgrade:       "Session RequestSeq Lock Call",
-	Resize:          "Name Total Call",
-	Revoke:          "Name Token Call By Reason",
-	Evict:           "Target Call By Reason",
-	RequestYield:    "Name Call By Reason",
-	FireTimer:       "Target RequestSeq Kind",
-	Publish:         "Session RequestSeq Lock Call Value",
-	HandOver:        "Session RequestSeq Lock Call Target",
-	ClaimTick:       "Name Tick Call",
-	ForgetJob:       "Name Call",
-	Restore:         "Part",
-	BindDisk:        "Replica Key",
-	Enroll:          "Replica Key TTL",
-	Renew:           "Replica Epoch Renewal",
-	Resume:          "Replica Epoch Renewal",
-	OpenService:     "Replica Key TTL Owner Call",
-	OnBehalf:        "Target Call Kind Name RequestSeq Mode Wait Limit Permits Total Delay Value",
-	Reserve:         "Total Call",
-	Advance:         "Token Call",
+	Boot:               "",
+	Open:               "Session TTL Owner",
+	Close:              "Session",
+	Acquire:            "Session RequestSeq Name Mode Wait MaxWaiters",
+	Release:            "Session RequestSeq NameHash",
+	Cancel:             "Session RequestSeq NameHash",
+	Expire:             "Replica Epoch Renewal TTL",
+	AcquireWithOptions: "Session RequestSeq Names Mode Wait MaxWaiters MaxWaits Permits Total MaxHold MinHold Delay Value",
+	AcquireCached:      "Session RequestSeq Names Mode Wait MaxWaiters MaxWaits Permits Total MaxHold MinHold Delay Value",
+	WriteBack:          "Session RequestSeq NameHash Token Idle",
+	ConfirmGrant:       "Session RequestSeq NameHash",
+	Downgrade:          "Session RequestSeq NameHash Call",
+	Resize:             "Name Total Call",
+	Revoke:             "Name Token Call By Reason",
+	Evict:              "Target Call By Reason",
+	RequestYield:       "Name Call By Reason",
+	FireTimer:          "Target RequestSeq Kind",
+	Publish:            "Session RequestSeq NameHash Call Value",
+	HandOver:           "Session RequestSeq NameHash Call Target",
+	ClaimTick:          "Name Tick Call",
+	ForgetJob:          "Name Call",
+	Restore:            "Part",
+	BindDisk:           "Replica Key",
+	Enroll:             "Replica Key TTL",
+	Renew:              "Replica Epoch Renewal",
+	Resume:             "Replica Epoch Renewal",
+	OpenService:        "Replica Key TTL Owner Call",
+	ForServiceSession:  "Target Call Kind Name RequestSeq Mode Wait MaxWaiters Permits Total Delay Value",
+	ReserveTokens:      "Total Call",
+	AdvanceTokens:      "Token Call",
 
-	Identify:     "Identity",
-	OpenNumbered: "Replica Key TTL Owner Call",
-	Bind:         "Target",
+	SetClusterID:        "Identity",
+	OpenServiceNumbered: "Replica Key TTL Owner Call",
+	BindClient:          "Target",
 }
 
 // A command with every field filled comes back with those that its operation has,
 // each as it was, and nothing else.
 func TestFieldsOfEachOp(t *testing.T) {
-	full := Command{Mode: 201, Wait: true, Lock: 1_000_001, Session: 1_000_002, RequestSeq: 1_000_003, Name: "name",
-		Limit: 1_000_004, TTL: 1_000_005, Owner: "owner", Replica: 1_000_006, Epoch: 1_000_007, Renewal: 1_000_008}
+	full := Command{Mode: 201, Wait: true, NameHash: 1_000_001, Session: 1_000_002, RequestSeq: 1_000_003, Name: "name",
+		MaxWaiters: 1_000_004, TTL: 1_000_005, Owner: "owner", Replica: 1_000_006, Epoch: 1_000_007, Renewal: 1_000_008}
 	more := Extras{Names: []string{"a", "b"}, Permits: 1_000_009, Total: 1_000_010, MaxWaits: 1_000_011,
 		MaxHold: 1_000_012, MinHold: 1_000_013, Delay: 1_000_014, Call: 1_000_015, Token: 1_000_016,
 		Target: sessions.ID{Replica: 1_000_017, Epoch: 1_000_018, Seq: 1_000_019}, Kind: 202, By: "by", Reason: "reason",
@@ -406,16 +408,16 @@ func TestEntryAtItsLimits(t *testing.T) {
 	}
 	e.Commands = append(e.Commands,
 		Command{Op: Open, TTL: math.MaxUint64, Owner: strings.Repeat("o", MaxOwner)},
-		Command{Op: Acquire, Name: strings.Repeat("€", MaxName/3), Mode: math.MaxUint8, Limit: math.MaxUint64},
-		Command{Op: AcquireExtended, Session: most, RequestSeq: most, Mode: math.MaxUint8, Limit: most, Extras: &Extras{Names: names,
+		Command{Op: Acquire, Name: strings.Repeat("€", MaxName/3), Mode: math.MaxUint8, MaxWaiters: math.MaxUint64},
+		Command{Op: AcquireWithOptions, Session: most, RequestSeq: most, Mode: math.MaxUint8, MaxWaiters: most, Extras: &Extras{Names: names,
 			MaxWaits: most, Permits: most, Total: most, MaxHold: most, MinHold: most, Delay: most, Value: value}},
-		Command{Op: Downgrade, Session: most, RequestSeq: most, Lock: math.MaxUint32, Extras: &Extras{Call: most}},
+		Command{Op: Downgrade, Session: most, RequestSeq: most, NameHash: math.MaxUint32, Extras: &Extras{Call: most}},
 		Command{Op: Resize, Name: names[0], Extras: &Extras{Total: most, Call: most}},
 		Command{Op: Revoke, Name: names[1], Extras: &Extras{Token: most, Call: most, By: by, Reason: reason}},
 		Command{Op: Evict, Extras: &Extras{Target: sessions.ID{Replica: most, Epoch: most, Seq: most}, By: by, Reason: reason}},
 		Command{Op: FireTimer, RequestSeq: most, Extras: &Extras{Target: sessions.ID{Replica: most, Epoch: most, Seq: most}, Kind: math.MaxUint8}},
-		Command{Op: Publish, Session: most, RequestSeq: most, Lock: math.MaxUint32, Extras: &Extras{Call: most, Value: value}},
-		Command{Op: HandOver, Session: most, RequestSeq: most, Lock: math.MaxUint32, Extras: &Extras{Call: most, Target: sessions.ID{Replica: most, Epoch: most, Seq: most}}},
+		Command{Op: Publish, Session: most, RequestSeq: most, NameHash: math.MaxUint32, Extras: &Extras{Call: most, Value: value}},
+		Command{Op: HandOver, Session: most, RequestSeq: most, NameHash: math.MaxUint32, Extras: &Extras{Call: most, Target: sessions.ID{Replica: most, Epoch: most, Seq: most}}},
 		Command{Op: ClaimTick, Name: names[2], Extras: &Extras{Tick: math.MinInt64, Call: most}},
 		Command{Op: ClaimTick, Name: names[3], Extras: &Extras{Tick: math.MaxInt64}},
 		Command{Op: ForgetJob, Name: names[4], Extras: &Extras{Call: most}})
@@ -440,7 +442,9 @@ func TestMalformedEntries(t *testing.T) {
 		}
 		w.int(0)
 	}
-	take := func(names ...string) []byte { return with(Command{Op: AcquireExtended, Extras: &Extras{Names: names}}) }
+	take := func(names ...string) []byte {
+		return with(Command{Op: AcquireWithOptions, Extras: &Extras{Names: names}})
+	}
 	many := make([]string, MaxNames+1)
 	for i := range many {
 		many[i] = fmt.Sprintf("%02d", i)
@@ -450,7 +454,7 @@ func TestMalformedEntries(t *testing.T) {
 		return raw(func(w writer) { head(w); w.array(1); w.array(n); w.uint(uint64(op)); f(w) })
 	}
 	require.NoError(t, DecodeEntry(take(many[:MaxNames]...), new(Entry)))
-	require.NoError(t, DecodeEntry(fields(4, Start, func(w writer) { w.uint(1); w.uint(1); w.uint(math.MaxUint32) }), new(Entry)))
+	require.NoError(t, DecodeEntry(fields(4, ConfirmGrant, func(w writer) { w.uint(1); w.uint(1); w.uint(math.MaxUint32) }), new(Entry)))
 	for what, b := range map[string][]byte{
 		"nothing":           {},
 		"version 0":         {0},
@@ -500,9 +504,9 @@ func TestMalformedEntries(t *testing.T) {
 		"a name of two is empty":    take("", "a"),
 		"a name is too long":        take("a", strings.Repeat("n", MaxName+1)),
 		"a name is not UTF-8":       take("a", "b\xff"),
-		"names are a text":          fields(14, AcquireExtended, func(w writer) { w.uint(1); w.uint(1); w.string("n") }),
-		"take of too few fields":    fields(13, AcquireExtended, func(w writer) { w.uint(1); w.uint(1); w.array(1); w.string("n") }),
-		"start of a huge hash":      fields(4, Start, func(w writer) { w.uint(1); w.uint(1); w.uint(math.MaxUint32 + 1) }),
+		"names are a text":          fields(14, AcquireWithOptions, func(w writer) { w.uint(1); w.uint(1); w.string("n") }),
+		"take of too few fields":    fields(13, AcquireWithOptions, func(w writer) { w.uint(1); w.uint(1); w.array(1); w.string("n") }),
+		"start of a huge hash":      fields(4, ConfirmGrant, func(w writer) { w.uint(1); w.uint(1); w.uint(math.MaxUint32 + 1) }),
 		"downgrade without call":    fields(4, Downgrade, func(w writer) { w.uint(1); w.uint(1); w.uint(1) }),
 		"resize of nothing":         with(Command{Op: Resize, Extras: &Extras{Total: 1}}),
 		"resize not UTF-8":          with(Command{Op: Resize, Name: "\xff", Extras: &Extras{Total: 1}}),
@@ -514,7 +518,7 @@ func TestMalformedEntries(t *testing.T) {
 		"evict reason too long":     with(Command{Op: Evict, Extras: &Extras{Reason: strings.Repeat("r", MaxReason+1)}}),
 		"ask for nothing":           with(Command{Op: RequestYield, Extras: &Extras{}}),
 		"ask over-long name":        with(Command{Op: RequestYield, Name: strings.Repeat("n", MaxName+1), Extras: &Extras{}}),
-		"take on behalf of nothing": with(Command{Op: OnBehalf, Extras: &Extras{Kind: uint8(AcquireExtended)}}),
+		"take on behalf of nothing": with(Command{Op: ForServiceSession, Extras: &Extras{Kind: uint8(AcquireWithOptions)}}),
 		"due of kind 256": fields(6, FireTimer, func(w writer) {
 			for range 4 {
 				w.uint(1)
@@ -549,7 +553,7 @@ func TestMalformedValuesAndJobs(t *testing.T) {
 		})
 	}
 	take := func(n int, value func(writer)) []byte {
-		return raw(n, AcquireExtended, func(w writer) {
+		return raw(n, AcquireWithOptions, func(w writer) {
 			w.uint(1)
 			w.uint(1)
 			w.array(1)
@@ -681,15 +685,15 @@ func TestHostileLengthsMakeNothing(t *testing.T) {
 		append(append(head[:len(head):len(head)], 0x91), huge...),
 		append(one(Open, 1, 1), text...),
 		append(one(Acquire, 1, 1), text...),
-		append(one(AcquireExtended, 1, 1), huge...),
-		append(one(AcquireExtended, 1, 1), 0xdc, 0, MaxNames), // as many as there may be, and none is there
-		append(one(AcquireExtended, 1, 1, 0x91), text...),
+		append(one(AcquireWithOptions, 1, 1), huge...),
+		append(one(AcquireWithOptions, 1, 1), 0xdc, 0, MaxNames), // as many as there may be, and none is there
+		append(one(AcquireWithOptions, 1, 1, 0x91), text...),
 		append(one(Resize), text...),
 		append(one(Revoke, 0xa1, 'n', 1, 1), text...),
 		append(one(Revoke, 0xa1, 'n', 1, 1, 0xa0), text...),
 		append(one(Evict, 1, 1, 1, 1), text...),
 		append(one(RequestYield, 0xa1, 'n', 1, 0xa0), text...),
-		append(one(AcquireExtended, 1, 1, 0x91, 0xa1, 'n', 1, 0xc3, 1, 1, 1, 1, 1, 1, 1), text...),
+		append(one(AcquireWithOptions, 1, 1, 0x91, 0xa1, 'n', 1, 0xc3, 1, 1, 1, 1, 1, 1, 1), text...),
 		append(one(Publish, 1, 1, 1, 1), text...),
 		append(one(Publish, 1, 1, 1, 1), 0xda, MaxValue>>8, 0), // as long as it may be, and nothing is there
 		append(one(ClaimTick), text...),
@@ -736,10 +740,10 @@ func randomEntry(rnd *rand.Rand) *Entry {
 		case Close:
 			c.Session = number()
 		case Acquire:
-			c.Session, c.RequestSeq, c.Limit = number(), number(), number()
+			c.Session, c.RequestSeq, c.MaxWaiters = number(), number(), number()
 			c.Name, c.Mode, c.Wait = text(1, MaxName), uint8(rnd.IntN(256)), rnd.IntN(2) == 0
 		case Release, Cancel:
-			c.Session, c.RequestSeq, c.Lock = number(), number(), rnd.Uint32()
+			c.Session, c.RequestSeq, c.NameHash = number(), number(), rnd.Uint32()
 		case Expire:
 			c.Replica, c.Epoch, c.Renewal, c.TTL = number(), number(), number(), number()
 		}
@@ -757,19 +761,19 @@ func randomMore(rnd *rand.Rand, c *Command, number func() uint64, text func(leas
 	who := func() sessions.ID { return sessions.ID{Replica: number(), Epoch: number(), Seq: number()} }
 	because := func() { m.Call, m.By, m.Reason = number(), text(0, MaxOwner), text(0, MaxReason) }
 	switch c.Op {
-	case Identify:
-		m.Identity = &Identity{ID: [16]byte{7: byte(number())}, Parent: [16]byte{8: byte(number())}}
-	case Bind:
+	case SetClusterID:
+		m.Identity = &ClusterIdentity{ID: [16]byte{7: byte(number())}, Parent: [16]byte{8: byte(number())}}
+	case BindClient:
 		m.Target = who()
-	case Advance:
+	case AdvanceTokens:
 		m.Token, m.Call = fencing.Token(number()), number()
-	case Reserve:
+	case ReserveTokens:
 		m.Total, m.Call = number(), number()
 	case WriteBack:
-		c.Session, c.RequestSeq, c.Lock = number(), number(), rnd.Uint32()
+		c.Session, c.RequestSeq, c.NameHash = number(), number(), rnd.Uint32()
 		m.Token, m.Idle = fencing.Token(number()), rnd.IntN(2) == 0
-	case AcquireExtended, Linger:
-		c.Session, c.RequestSeq, c.Limit = number(), number(), number()
+	case AcquireWithOptions, AcquireCached:
+		c.Session, c.RequestSeq, c.MaxWaiters = number(), number(), number()
 		c.Mode, c.Wait = uint8(rnd.IntN(256)), rnd.IntN(2) == 0
 		for range 1 + rnd.IntN(1<<rnd.IntN(7)) {
 			m.Names = append(m.Names, text(1, MaxName))
@@ -779,10 +783,10 @@ func randomMore(rnd *rand.Rand, c *Command, number func() uint64, text func(leas
 		m.MaxWaits, m.Permits, m.Total = number(), number(), number()
 		m.MaxHold, m.MinHold, m.Delay = number(), number(), number()
 		m.Value = text(0, rnd.IntN(2)*MaxValue)
-	case Start:
-		c.Session, c.RequestSeq, c.Lock = number(), number(), rnd.Uint32()
+	case ConfirmGrant:
+		c.Session, c.RequestSeq, c.NameHash = number(), number(), rnd.Uint32()
 	case Downgrade:
-		c.Session, c.RequestSeq, c.Lock = number(), number(), rnd.Uint32()
+		c.Session, c.RequestSeq, c.NameHash = number(), number(), rnd.Uint32()
 		m.Call = number()
 	case Resize:
 		c.Name, m.Total, m.Call = text(1, MaxName), number(), number()
@@ -798,10 +802,10 @@ func randomMore(rnd *rand.Rand, c *Command, number func() uint64, text func(leas
 	case FireTimer:
 		m.Target, c.RequestSeq, m.Kind = who(), number(), uint8(rnd.IntN(256))
 	case Publish:
-		c.Session, c.RequestSeq, c.Lock = number(), number(), rnd.Uint32()
+		c.Session, c.RequestSeq, c.NameHash = number(), number(), rnd.Uint32()
 		m.Call, m.Value = number(), text(0, rnd.IntN(2)*MaxValue)
 	case HandOver:
-		c.Session, c.RequestSeq, c.Lock = number(), number(), rnd.Uint32()
+		c.Session, c.RequestSeq, c.NameHash = number(), number(), rnd.Uint32()
 		m.Call, m.Target = number(), who()
 	case ClaimTick:
 		c.Name, m.Tick, m.Call = text(1, MaxName), int64(number())*int64(1-2*rnd.IntN(2)), number()
@@ -814,11 +818,11 @@ func randomMore(rnd *rand.Rand, c *Command, number func() uint64, text func(leas
 		c.Replica, m.Key, c.TTL = number(), aStorage(), number()
 	case Renew, Resume:
 		c.Replica, c.Epoch, c.Renewal = number(), number(), number()
-	case OpenService, OpenNumbered:
+	case OpenService, OpenServiceNumbered:
 		c.Replica, m.Key, c.TTL, c.Owner, m.Call = number(), aStorage(), number(), text(0, MaxOwner), number()
-	case OnBehalf:
+	case ForServiceSession:
 		m.Target, m.Call, m.Kind, c.Name = who(), number(), uint8(rnd.IntN(256)), text(1, MaxName)
-		c.RequestSeq, c.Mode, c.Wait, c.Limit = number(), uint8(rnd.IntN(256)), rnd.IntN(2) == 0, number()
+		c.RequestSeq, c.Mode, c.Wait, c.MaxWaiters = number(), uint8(rnd.IntN(256)), rnd.IntN(2) == 0, number()
 		m.Permits, m.Total, m.Delay, m.Value = number(), number(), number(), text(0, rnd.IntN(2)*MaxValue)
 	case Restore:
 		m.Part = &RestorePart{Origin: anOrigin(), Token: fencing.Token(number())}
@@ -885,7 +889,7 @@ func FuzzDecodeEntry(f *testing.F) {
 			switch isNew := c.Op.minVersion() > 1; {
 			case isNew != (c.Extras != nil), isNew && b[0] < 2:
 				t.Fatalf("%s in an entry of version %d: %+v", c.Op, b[0], c)
-			case c.Op == AcquireExtended && (len(c.Extras.Names) == 0 || len(c.Extras.Names) > MaxNames || cap(c.Extras.Names) > 2*len(b)+16):
+			case c.Op == AcquireWithOptions && (len(c.Extras.Names) == 0 || len(c.Extras.Names) > MaxNames || cap(c.Extras.Names) > 2*len(b)+16):
 				t.Fatalf("%d names, and room for %d", len(c.Extras.Names), cap(c.Extras.Names))
 			case isNew && !ValidText(c.Extras.Value, MaxValue), c.Op == ClaimTick && c.Name == "", c.Op == ForgetJob && c.Name == "":
 				t.Fatalf("%s is not within its limits: %+v %+v", c.Op, c, c.Extras)
@@ -908,7 +912,7 @@ func aBatch(n int) *Entry {
 	name := strings.Repeat("n", 52)
 	for i := range n {
 		e.Commands = append(e.Commands, Command{Op: Acquire, Session: 1, RequestSeq: 1_000_000 + uint64(i),
-			Name: name + strconv.Itoa(10_000_000+i), Mode: 1, Wait: true, Limit: 1 << 16})
+			Name: name + strconv.Itoa(10_000_000+i), Mode: 1, Wait: true, MaxWaiters: 1 << 16})
 	}
 	return e
 }

@@ -22,9 +22,9 @@ const (
 	// MaxDuration is the maximum duration of a timer of a hold or a lock. Longer durations are clamped to it.
 	MaxDuration = 366 * 24 * time.Hour
 
-	// LingerBlock is the number of fencing tokens, including the granted one, that a process may use while it caches a
+	// TokensPerCachedLock is the number of fencing tokens, including the granted one, that a process may use while it caches a
 	// lock and grants it locally.
-	LingerBlock = 4096
+	TokensPerCachedLock = 4096
 	// MaxReserve is the maximum number of tokens that one Reserve command takes.
 	MaxReserve = 1 << 20
 )
@@ -33,9 +33,9 @@ const (
 func (w writer) extras(c *Command) {
 	extras := c.Extras
 	switch c.Op {
-	case AcquireExtended, Linger:
+	case AcquireWithOptions, AcquireCached:
 		w.take(c, extras)
-	case Start:
+	case ConfirmGrant:
 		w.requestID(c)
 	case Downgrade:
 		w.requestID(c)
@@ -82,15 +82,15 @@ func (w writer) extras(c *Command) {
 		w.requestID(c)
 		w.uint(uint64(extras.Token))
 		w.bool(extras.Idle)
-	case Advance:
+	case AdvanceTokens:
 		w.uint(uint64(extras.Token))
 		w.uint(extras.Call)
-	case Reserve:
+	case ReserveTokens:
 		w.uint(extras.Total)
 		w.uint(extras.Call)
-	case Identify:
+	case SetClusterID:
 		w.identity(*extras.Identity)
-	case Bind:
+	case BindClient:
 		w.session(extras.Target)
 	}
 }
@@ -104,7 +104,7 @@ func (w writer) take(c *Command, extras *Extras) {
 	}
 	w.uint(uint64(c.Mode))
 	w.bool(c.Wait)
-	w.uint(c.Limit)
+	w.uint(c.MaxWaiters)
 	w.uint(extras.MaxWaits)
 	w.uint(extras.Permits)
 	w.uint(extras.Total)
@@ -118,7 +118,7 @@ func (w writer) take(c *Command, extras *Extras) {
 func (w writer) requestID(c *Command) {
 	w.uint(c.Session)
 	w.uint(c.RequestSeq)
-	w.uint(uint64(c.Lock))
+	w.uint(uint64(c.NameHash))
 }
 
 func (w writer) session(id sessions.ID) {
@@ -139,9 +139,9 @@ func (r *reader) extras(c *Command) {
 	extras := new(Extras)
 	c.Extras = extras
 	switch c.Op {
-	case AcquireExtended, Linger:
+	case AcquireWithOptions, AcquireCached:
 		r.take(c, extras)
-	case Start:
+	case ConfirmGrant:
 		r.requestID(c)
 	case Downgrade:
 		r.requestID(c)
@@ -185,13 +185,13 @@ func (r *reader) extras(c *Command) {
 	case WriteBack:
 		r.requestID(c)
 		extras.Token, extras.Idle = fencing.Token(r.uint()), r.bool()
-	case Advance:
+	case AdvanceTokens:
 		extras.Token, extras.Call = fencing.Token(r.uint()), r.uint()
-	case Reserve:
+	case ReserveTokens:
 		extras.Total, extras.Call = r.uint(), r.uint()
-	case Identify:
+	case SetClusterID:
 		extras.Identity = new(r.identity())
-	case Bind:
+	case BindClient:
 		extras.Target = r.session()
 	}
 }
@@ -209,7 +209,7 @@ func (r *reader) take(c *Command, extras *Extras) {
 	if r.err == nil && n == 0 {
 		r.fail("take without names")
 	}
-	c.Mode, c.Wait, c.Limit = r.uint8(), r.bool(), r.uint()
+	c.Mode, c.Wait, c.MaxWaiters = r.uint8(), r.bool(), r.uint()
 	extras.MaxWaits = r.uint()
 	extras.Permits, extras.Total = r.uint(), r.uint()
 	extras.MaxHold, extras.MinHold, extras.Delay = r.uint(), r.uint(), r.uint()
@@ -225,7 +225,7 @@ func (r *reader) name() string {
 }
 
 func (r *reader) requestID(c *Command) {
-	c.Session, c.RequestSeq, c.Lock = r.uint(), r.uint(), r.uint32()
+	c.Session, c.RequestSeq, c.NameHash = r.uint(), r.uint(), r.uint32()
 }
 
 func (r *reader) session() sessions.ID {

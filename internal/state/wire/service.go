@@ -7,17 +7,17 @@ import (
 )
 
 // The lock service serves clients in other languages, which do not run this library. Replicas act for their sessions
-// with OnBehalf commands, which carry the operation in Extras.Kind. A session is numbered if its caller chooses the
+// with ForServiceSession commands, which carry the operation in Extras.Kind. A session is numbered if its caller chooses the
 // number of each claim (lock request). From feature level 10 on, the operations use these fields:
 //
-//	AcquireExtended     Name and the options; RequestSeq is the claim number if the session is numbered
-//	Rejoin   same as AcquireExtended
+//	AcquireWithOptions     Name and the options; RequestSeq is the claim number if the session is numbered
+//	Rejoin   same as AcquireWithOptions
 //	Renew    Name and RequestSeq of a wait, if any; Extras.Delay is a session extension in milliseconds, if any
 //	Release  Name and RequestSeq
 //	Cancel   Name and RequestSeq; Limit is the canceled call's number; Wait is true on a timeout, false on a disconnect
 //	Close    none
 
-// Rejoin is an AcquireExtended that looks up the session's existing claim and never creates one. It is valid only inside OnBehalf.
+// Rejoin is an AcquireWithOptions that looks up the session's existing claim and never creates one. It is valid only inside ForServiceSession.
 const Rejoin Op = 128
 
 // MaxLost is the number of lost, unreleased holds at which a lock-service session can no longer request locks.

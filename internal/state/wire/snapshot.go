@@ -29,7 +29,7 @@ type Head struct {
 	Clients Clients // since version 6; allocation of numbers to clients (processes without a replica)
 
 	// Since version 10. The lists are sorted by client number.
-	Identity        Identity
+	Identity        ClusterIdentity
 	ServiceSessions []ServiceSession // sessions of the lock service, which serves clients in other languages
 	Bindings        []ClientBinding  // clients that run inside a replica's process
 }
@@ -86,7 +86,7 @@ func AppendHead(b []byte, h Head) []byte {
 		if h.Level >= 6 {
 			w.array(2)
 			w.uint(h.Clients.Last)
-			w.uint(h.Clients.Forgotten)
+			w.uint(h.Clients.HighestRemoved)
 		}
 		if h.Level >= 10 {
 			w.array(4)
@@ -284,7 +284,7 @@ func ReadSnapshot(src io.Reader) (*SnapshotReader, Head, error) {
 	}
 	if fields > 6 {
 		s.r.array(2, "clients")
-		h.Clients = Clients{Last: s.r.uint(), Forgotten: s.r.uint()}
+		h.Clients = Clients{Last: s.r.uint(), HighestRemoved: s.r.uint()}
 	}
 	if fields > 7 {
 		s.r.array(4, "identity")

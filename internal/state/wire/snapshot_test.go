@@ -222,7 +222,7 @@ func tell(h Head, lines []*queue.Queue) string {
 	if h.Clients != (Clients{}) {
 		fmt.Fprintf(&b, "clients %+v\n", h.Clients)
 	}
-	if h.Identity != (Identity{}) {
+	if h.Identity != (ClusterIdentity{}) {
 		fmt.Fprintf(&b, "identity %x\n", h.Identity)
 	}
 	for _, x := range h.ServiceSessions {
@@ -294,7 +294,7 @@ func TestSnapshotGolden(t *testing.T) {
 			h.Queues++
 		}
 		if level >= 6 {
-			h.Clients = Clients{Last: sessions.FirstClient + 9, Forgotten: sessions.FirstClient + 5}
+			h.Clients = Clients{Last: sessions.FirstClient + 9, HighestRemoved: sessions.FirstClient + 5}
 			require.True(t, h.Registry.Restore(sessions.Process{Replica: sessions.FirstClient + 8, Epoch: 1, Renewal: 130, Batch: 4, Claimed: 91, TTL: 10 * time.Second, Key: aStorage()}))
 			h.Registry.Open(sessions.Session{ID: sessions.ID{Replica: sessions.FirstClient + 8, Epoch: 1, Seq: 3}, TTL: 11 * time.Second, Owner: "worker", OpenedAt: 1_767_225_600_600})
 		}
@@ -308,7 +308,7 @@ func TestSnapshotGolden(t *testing.T) {
 				{Client: sessions.FirstClient + 10}}
 		}
 		if level >= 7 {
-			hosted := sessions.ID{Replica: sessions.FirstClient + 9, Epoch: ServiceEpoch, Seq: 1}
+			hosted := sessions.ID{Replica: sessions.FirstClient + 9, Epoch: ServiceClientEpoch, Seq: 1}
 			require.True(t, h.Registry.Restore(sessions.Process{Replica: hosted.Replica, Epoch: hosted.Epoch, Renewal: 131, Claimed: 701, TTL: 12 * time.Second, Key: [16]byte{1}}))
 			h.Registry.Open(sessions.Session{ID: hosted, TTL: 12 * time.Second, Owner: "worker.py", OpenedAt: 1_767_225_600_700})
 			q := &queue.Queue{Name: "asked for twice"}

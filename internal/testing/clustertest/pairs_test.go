@@ -295,7 +295,7 @@ func TestNoPairsAtTheFormerLevel(t *testing.T) {
 	testenv.SkipSlow(t)
 	c := testcluster.OpenAt(t, testenv.FreeAddresses(t, 3), simtest.Brisk, func(o *quorumlock.Options) {
 		if o.ReplicaID == 3 {
-			probe.Tune(o, members.BindingLevel-1, 0)
+			probe.Tune(o, members.LevelForDiskBindings-1, 0)
 		}
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), 2*testenv.Patience)
@@ -306,7 +306,7 @@ func TestNoPairsAtTheFormerLevel(t *testing.T) {
 	a := start(c, o)
 	votes(c, a, 5)
 	require.Empty(t, simtest.PairedIn(a))
-	require.Less(t, c.Node(1).Status().Level, members.BindingLevel)
+	require.Less(t, c.Node(1).Status().Level, members.LevelForDiskBindings)
 
 	// Once the last one is upgraded, the log names everybody, who has a vote too.
 	o3 := c.Options[3]
@@ -322,7 +322,7 @@ func TestNoPairsAtTheFormerLevel(t *testing.T) {
 // that waits for one of them says why, as Status does.
 func TestDisputeIsNamedToWhoWaits(t *testing.T) {
 	testenv.SkipSlow(t)
-	c := testcluster.OpenAt(t, testenv.FreeAddresses(t, 4), simtest.Brisk, func(o *quorumlock.Options) { probe.Tune(o, members.BindingLevel-1, 0) })
+	c := testcluster.OpenAt(t, testenv.FreeAddresses(t, 4), simtest.Brisk, func(o *quorumlock.Options) { probe.Tune(o, members.LevelForDiskBindings-1, 0) })
 	ctx, cancel := context.WithTimeout(t.Context(), 2*testenv.Patience)
 	defer cancel()
 	c.CloseNodes(4)
@@ -352,7 +352,7 @@ func TestDisputeIsNamedToWhoWaits(t *testing.T) {
 		}
 		c.Faults.Resume(meets)
 		o := twin(c, t.TempDir(), addr, without...)
-		probe.Tune(&o, members.BindingLevel-1, 0)
+		probe.Tune(&o, members.LevelForDiskBindings-1, 0)
 		n, err := quorumlock.Open(o)
 		require.NoError(t, err)
 		testenv.Eventually(t, "it was met", func() bool { return bookOf(c.Node(meets)).SeenDisks()[5] == storageOf(n) })

@@ -84,7 +84,7 @@ func (ck *Checker) Entry(e *wire.Entry, effects []lockfsm.Effect, f *lockfsm.FSM
 	ck.requests = map[ClaimKey][]wire.Command{}
 	ck.entries++
 	for _, c := range e.Commands {
-		if c.Op == wire.Acquire || c.Op == wire.AcquireExtended || c.Op == wire.Linger {
+		if c.Op == wire.Acquire || c.Op == wire.AcquireWithOptions || c.Op == wire.AcquireCached {
 			k := ClaimKey{sessions.ID{Replica: e.Replica, Epoch: e.Epoch, Seq: c.Session}, c.RequestSeq}
 			ck.requests[k] = append(ck.requests[k], c)
 		}
@@ -121,7 +121,7 @@ func (ck *Checker) eachResponse(e *wire.Entry, effects []lockfsm.Effect, f func(
 	for i := range e.Commands {
 		switch c := &e.Commands[i]; c.Op {
 		case wire.Downgrade, wire.Resize, wire.Revoke, wire.Evict, wire.RequestYield, wire.Publish, wire.HandOver, wire.ClaimTick, wire.ForgetJob,
-			wire.OpenService, wire.OpenNumbered, wire.OnBehalf, wire.Reserve, wire.Advance:
+			wire.OpenService, wire.OpenServiceNumbered, wire.ForServiceSession, wire.ReserveTokens, wire.AdvanceTokens:
 			require.NotEmpty(ck.t, responses, "%v has no answer", c.Op)
 			require.Equal(ck.t, c.Extras.Call, responses[0].RequestSeq)
 			f(c, responses[0])
@@ -139,7 +139,7 @@ func (ck *Checker) beforeEffects(e *wire.Entry, effects []lockfsm.Effect) {
 		if c.Op == wire.HandOver && a.Cause == 0 {
 			ck.recipients[ClaimKey{sessions.ID{Replica: e.Replica, Epoch: e.Epoch, Seq: c.Session}, c.RequestSeq}] = c.Extras.Target
 		}
-		if k := (ClaimKey{c.Extras.Target, a.N}); c.Op == wire.OnBehalf && a.N != 0 && ck.seen[k] == nil && ck.requests[k] == nil {
+		if k := (ClaimKey{c.Extras.Target, a.N}); c.Op == wire.ForServiceSession && a.N != 0 && ck.seen[k] == nil && ck.requests[k] == nil {
 			take := *c // the state machine assigned the claim number
 			take.Extras = &wire.Extras{Names: []string{c.Name}, Permits: c.Extras.Permits, Total: c.Extras.Total, Delay: c.Extras.Delay, Value: c.Extras.Value}
 			ck.requests[k] = []wire.Command{take}

@@ -55,17 +55,17 @@ func (p *Proposer) Flush() []lockfsm.Effect {
 
 // Acquire adds a blocking request for an exclusive lock.
 func (p *Proposer) Acquire(session, hold uint64, name string) {
-	p.Add(wire.Command{Op: wire.Acquire, Session: session, RequestSeq: hold, Name: name, Mode: 1, Wait: true, Limit: wire.MaxWaiters})
+	p.Add(wire.Command{Op: wire.Acquire, Session: session, RequestSeq: hold, Name: name, Mode: 1, Wait: true, MaxWaiters: wire.MaxWaiters})
 }
 
 // Release adds the release of a hold.
 func (p *Proposer) Release(session, hold uint64, name string) {
-	p.Add(wire.Command{Op: wire.Release, Session: session, RequestSeq: hold, Lock: lockfsm.Hash(name)})
+	p.Add(wire.Command{Op: wire.Release, Session: session, RequestSeq: hold, NameHash: lockfsm.Hash(name)})
 }
 
 // Take adds a blocking request in any mode.
 func (p *Proposer) Take(session, hold uint64, name string, mode queue.Mode, permits, of uint64) {
-	p.Add(wire.Command{Op: wire.AcquireExtended, Session: session, RequestSeq: hold, Mode: uint8(mode), Wait: true, Limit: wire.MaxWaiters,
+	p.Add(wire.Command{Op: wire.AcquireWithOptions, Session: session, RequestSeq: hold, Mode: uint8(mode), Wait: true, MaxWaiters: wire.MaxWaiters,
 		Extras: &wire.Extras{Names: []string{name}, MaxWaits: wire.MaxWaiters, Permits: permits, Total: of}})
 }
 
@@ -81,7 +81,7 @@ func (p *Proposer) AcquireReleaseEntries(entries int, hold *uint64) (log [][]byt
 		}
 		for k := range uint64(32) {
 			c := p.Entry.Commands[k]
-			p.Entry.Commands = append(p.Entry.Commands, wire.Command{Op: wire.Release, Session: 1, RequestSeq: c.RequestSeq, Lock: lockfsm.Hash(c.Name)})
+			p.Entry.Commands = append(p.Entry.Commands, wire.Command{Op: wire.Release, Session: 1, RequestSeq: c.RequestSeq, NameHash: lockfsm.Hash(c.Name)})
 		}
 		*hold += 32
 		log = append(log, wire.AppendEntry(nil, &p.Entry))

@@ -15,9 +15,9 @@ func SampleState() *lockfsm.FSM {
 	commands := []wire.Command{{Op: wire.Open, Session: 1, TTL: 10_000, Owner: "me"}}
 	for i := range uint64(40) {
 		commands = append(commands, wire.Command{Op: wire.Acquire, Session: 1, RequestSeq: i + 1,
-			Name: fmt.Sprintf("lock/%d", i/2), Mode: 1, Wait: true, Limit: 10})
+			Name: fmt.Sprintf("lock/%d", i/2), Mode: 1, Wait: true, MaxWaiters: 10})
 	}
-	commands = append(commands, wire.Command{Op: wire.Publish, Session: 1, RequestSeq: 1, Lock: lockfsm.Hash("lock/0"), Extras: &wire.Extras{Value: "v"}},
+	commands = append(commands, wire.Command{Op: wire.Publish, Session: 1, RequestSeq: 1, NameHash: lockfsm.Hash("lock/0"), Extras: &wire.Extras{Value: "v"}},
 		wire.Command{Op: wire.ClaimTick, Name: "job", Extras: &wire.Extras{Tick: 7, Call: 2}})
 	apply(f, wire.Entry{Batch: 1, At: 1_700_000_000_000}, commands...)
 	return f

@@ -286,7 +286,7 @@ func TestClientPausesShrinkWithItsTrust(t *testing.T) {
 // The first replica in the order of a slot does not answer. It is given up once another one owns the slot.
 func TestFirstLinkToASlotFollowsItsOwner(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
-		simtest.AwaitFeatureLevel(t, nodes, fast.FastLevel)
+		simtest.AwaitFeatureLevel(t, nodes, fast.LevelForFastTier)
 		slot := shard.SlotOf("fast/job")
 		order := simtest.SlotOrder(nodes[1], slot)
 		s.Alter(func() { s.Dark = order[0] })

@@ -157,7 +157,7 @@ func lastWithoutID(o *quorumlock.Options) {
 }
 
 // identityIn is the identity of the cluster as a replica has applied it.
-func identityIn(n *quorumlock.Node) (id wire.Identity) {
+func identityIn(n *quorumlock.Node) (id wire.ClusterIdentity) {
 	probe.View(n, 0, func(state lockfsm.View) { id = state.Identity() })
 	return id
 }
@@ -214,7 +214,7 @@ func TestClusterHasOneID(t *testing.T) {
 		}
 		for i := range restored {
 			require.Equal(t, id, identityIn(first[i]))
-			require.Equal(t, wire.Identity{ID: identityIn(restored[1]).ID, Parent: id.ID}, identityIn(restored[i]))
+			require.Equal(t, wire.ClusterIdentity{ID: identityIn(restored[1]).ID, Parent: id.ID}, identityIn(restored[i]))
 		}
 		require.NotEqual(t, id.ID, identityIn(restored[1]).ID)
 	})
@@ -234,8 +234,8 @@ func TestClusterHasOneID(t *testing.T) {
 		simtest.Elapse(quorumlock.DefaultElectionTimeout / 8) // between two looks of the leader
 		n := nodes[2]
 		raise := wire.Entry{Replica: probe.Self(n).Replica, Epoch: probe.Self(n).Epoch, At: time.Now().UnixMilli()}
-		require.NoError(t, probe.Engine(n, 0).Propose(t.Context(), wire.AppendEntryVersion(server.IdentityLevel, nil, &raise)))
-		require.Equal(t, server.IdentityLevel, n.Status().Level)
+		require.NoError(t, probe.Engine(n, 0).Propose(t.Context(), wire.AppendEntryVersion(server.LevelForClusterID, nil, &raise)))
+		require.Equal(t, server.LevelForClusterID, n.Status().Level)
 		require.Zero(t, identityIn(n).ID)
 		b.lead(n)
 		require.NotEmpty(t, b.clientAsking()().ID)
@@ -421,7 +421,7 @@ func (b *addressBook) olderHello(secret []byte, former uint64) (w protocol.Welco
 	s, err := b.way.Dial(b.t.Context())
 	require.NoError(b.t, err)
 	defer s.Close()
-	require.NoError(b.t, s.Send(protocol.JSONFrame(protocol.FrameHello, protocol.Hello{Secret: secret, TTL: quorumlock.DefaultSessionTTL, Level: server.IdentityLevel - 1, Client: former})))
+	require.NoError(b.t, s.Send(protocol.JSONFrame(protocol.FrameHello, protocol.Hello{Secret: secret, TTL: quorumlock.DefaultSessionTTL, Level: server.LevelForClusterID - 1, Client: former})))
 	frame, err := s.Receive()
 	require.NoError(b.t, err)
 	require.NoError(b.t, protocol.ReadJSON(frame, &w))

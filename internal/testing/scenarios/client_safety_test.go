@@ -159,7 +159,7 @@ func (b *breaking) Receive() ([]byte, error) {
 // A hold or a wait counts until it ends, whatever else is said under its number.
 func TestForgedEndFreesNoQuota(t *testing.T) {
 	for what, forged := range map[string]wire.Command{
-		"release of another lock": {Op: wire.Release, Session: 1, RequestSeq: 1, Lock: lockfsm.Hash("other")},
+		"release of another lock": {Op: wire.Release, Session: 1, RequestSeq: 1, NameHash: lockfsm.Hash("other")},
 		"repeated number":         simtest.ForgedAcquire(1, "few/1"),
 	} {
 		t.Run(what, func(t *testing.T) {
@@ -168,7 +168,7 @@ func TestForgedEndFreesNoQuota(t *testing.T) {
 					l.Caller = link.Caller{Quotas: []quorumlock.Quota{{Prefix: "few/", Holds: 1}}}
 					simtest.Acquired(t, l.Nodes[1], taken)
 					f, first := simtest.Forge(l, t), simtest.ForgedAcquire(1, "few/1")
-					first.Wait, first.Limit = true, 10
+					first.Wait, first.MaxWaiters = true, 10
 					f.Say(0, simtest.ForgedOpen, first)
 					f.Say(0, forged)
 					f.Say(0, simtest.ForgedAcquire(2, "few/2"))

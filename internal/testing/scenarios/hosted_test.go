@@ -295,7 +295,7 @@ func TestHostedCallFindsTheHoldOfAnother(t *testing.T) {
 // A new cluster is ready a moment before its feature level rises. The first call waits for that.
 func TestHostedSessionOfANewCluster(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
-		require.Less(t, nodes[1].Status().Level, protocol.ClientLevel)
+		require.Less(t, nodes[1].Status().Level, protocol.LevelForClients)
 		_, _, err := link.HostSessions(nodes[1], &link.Caller{MaxClients: 1000}).Open(simtest.Soon(t), "worker", 0)
 		require.NoError(t, err)
 	})

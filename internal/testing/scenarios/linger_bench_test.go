@@ -17,7 +17,7 @@ func BenchmarkLinger(b *testing.B) {
 	s := simtest.NewLog(1, 1)
 	n := s.Open(b, s.Options(1))
 	defer n.Close()
-	testenv.Eventually(b, "the level rises", func() bool { return n.Status().Level >= session.LingerLevel })
+	testenv.Eventually(b, "the level rises", func() bool { return n.Status().Level >= session.LevelForLockCache })
 	opts := []quorumlock.AcquireOption{quorumlock.Linger(time.Hour)}
 	names := make([]string, 64)
 	for i := range names {

@@ -128,7 +128,7 @@ func TestLingerUsesUpItsTokens(t *testing.T) {
 		linger := quorumlock.Linger(time.Minute)
 		before, began := appliedBy(nodes[1]), time.Now()
 		var first, last fencing.Token
-		for i := range 3*wire.LingerBlock + 5 {
+		for i := range 3*wire.TokensPerCachedLock + 5 {
 			h := simtest.Acquired(t, nodes[1], "job", linger)
 			require.Greater(t, h.Token(), last)
 			if last = h.Token(); i == 0 {
@@ -579,7 +579,7 @@ func TestLingerChangeOfAFormerHold(t *testing.T) {
 			return trust()
 		})
 	}, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
-		simtest.AwaitFeatureLevel(t, nodes, session.LingerLevel)
+		simtest.AwaitFeatureLevel(t, nodes, session.LevelForLockCache)
 		former := simtest.Acquired(t, nodes[1], "job", quorumlock.Linger(time.Minute))
 		var h *quorumlock.Hold
 		between := func() {

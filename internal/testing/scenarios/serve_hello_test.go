@@ -92,7 +92,7 @@ func TestAbandonedHelloOfAnOlderVersion(t *testing.T) {
 		h := b.hold(b.client(link.Route{Identity: id}), "job")
 		s, err := b.way.Dial(t.Context())
 		require.NoError(t, err)
-		require.NoError(t, s.Send(protocol.JSONFrame(protocol.FrameHello, protocol.Hello{Secret: id.Secret, TTL: quorumlock.DefaultSessionTTL, Level: server.IdentityLevel - 1, ResumeNonce: 7})))
+		require.NoError(t, s.Send(protocol.JSONFrame(protocol.FrameHello, protocol.Hello{Secret: id.Secret, TTL: quorumlock.DefaultSessionTTL, Level: server.LevelForClusterID - 1, ResumeNonce: 7})))
 		s.Close()
 		simtest.Elapse(time.Second)
 		require.NoError(t, h.Validate(simtest.Soon(t)))

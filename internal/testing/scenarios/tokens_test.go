@@ -69,7 +69,7 @@ func advanceCounter(t *testing.T, n *quorumlock.Node, to fencing.Token) {
 		say(wire.Command{Op: wire.Boot})
 	}
 	e.Batch++
-	say(wire.Command{Op: wire.Advance, Extras: &wire.Extras{Token: to, Call: e.Batch}})
+	say(wire.Command{Op: wire.AdvanceTokens, Extras: &wire.Extras{Token: to, Call: e.Batch}})
 	require.GreaterOrEqual(t, simtest.CounterOf(n), to)
 }
 
@@ -100,7 +100,7 @@ var tokenUsers = map[string]func(t *testing.T, n *quorumlock.Node, check func())
 		for _, name := range names {
 			all.Go(func() {
 				for range 12 {
-					for range wire.LingerBlock {
+					for range wire.TokensPerCachedLock {
 						cycle(t, n, name, quorumlock.Linger(time.Minute))
 					}
 					check()
@@ -130,7 +130,7 @@ var tokenUsers = map[string]func(t *testing.T, n *quorumlock.Node, check func())
 		advanceCounter(t, n, session.TokenAt(time.Now().Add(session.TokenSlack))) // it saves the grants that lead there
 		name := nameInSlot((shard.SlotOf("fast/job")+1)%shard.Slots, 0)
 		for range 8 {
-			for range wire.LingerBlock {
+			for range wire.TokensPerCachedLock {
 				cycle(t, n, name)
 			}
 			check()
@@ -178,9 +178,9 @@ func TestTokensSurviveQuickRecreations(t *testing.T) {
 	})
 }
 
-// Slots leave out no token, and the counter is the maximum of their ceilings. Below wire.AdvanceLevel they reserve by another command.
+// Slots leave out no token, and the counter is the maximum of their ceilings. Below wire.LevelForAdvanceTokens they reserve by another command.
 func TestFastTokensAreContiguous(t *testing.T) {
-	for _, level := range []byte{fast.FastLevel, wire.Version} {
+	for _, level := range []byte{fast.LevelForFastTier, wire.Version} {
 		synctest.Test(t, func(t *testing.T) {
 			n := openAlone(t, func(o *quorumlock.Options) { probe.Tune(o, level, 0) })
 			simtest.Elapse(time.Minute)

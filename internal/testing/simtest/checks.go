@@ -95,7 +95,7 @@ func AwaitFeatureLevel(t testing.TB, nodes map[uint64]*quorumlock.Node, level by
 	for id, n := range nodes {
 		for group := range probe.Options(n).Groups {
 			testenv.Eventually(t, fmt.Sprintf("replica %d reaches level %d", id, level), func() (reached bool) {
-				probe.View(n, group, func(state lockfsm.View) { reached = state.Level() >= level })
+				probe.View(n, group, func(state lockfsm.View) { reached = state.FeatureLevel() >= level })
 				return reached
 			})
 		}

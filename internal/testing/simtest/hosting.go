@@ -19,7 +19,7 @@ type HostingAt struct {
 // RunHosting runs a test with five nodes that serve hosted sessions.
 func RunHosting(t *testing.T, groups int, test func(t *testing.T, s *Sim, at func(id uint64) link.Hosting)) {
 	RunWith(t, func(o *quorumlock.Options, _ func() time.Duration) { o.Groups = groups }, func(t *testing.T, s *Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
-		AwaitFeatureLevel(t, nodes, protocol.ClientLevel)
+		AwaitFeatureLevel(t, nodes, protocol.LevelForClients)
 		synctest.Wait()
 		test(t, s, func(id uint64) link.Hosting {
 			return HostingAt{link.HostSessions(nodes[id], &link.Caller{MaxClients: 1000}), nodes[id]}

@@ -131,7 +131,7 @@ func RunWith(t *testing.T, change func(o *quorumlock.Options, asleep func() time
 // RunAtLevel is Run once the replicas agree that they all know of locks that linger.
 func RunAtLevel(t *testing.T, test func(t *testing.T, s *Sim, nodes map[uint64]*quorumlock.Node)) {
 	Run(t, func(t *testing.T, s *Sim, nodes map[uint64]*quorumlock.Node) {
-		AwaitFeatureLevel(t, nodes, session.LingerLevel)
+		AwaitFeatureLevel(t, nodes, session.LevelForLockCache)
 		synctest.Wait()
 		test(t, s, nodes)
 	})

@@ -70,7 +70,7 @@ func (w *world) startClient(p *process, d dice) {
 
 // refusedForLevel reports whether err is the refusal that clients must get while a replica is too old for them.
 func (w *world) refusedForLevel(err error) bool {
-	tooOld := func(l *life) bool { return l.node.Status().MaxLevel < protocol.ClientLevel }
+	tooOld := func(l *life) bool { return l.node.Status().MaxLevel < protocol.LevelForClients }
 	return errors.Is(err, quorumlock.ErrNoQuorum) && strings.Contains(err.Error(), "upgrade all replicas") &&
 		slices.ContainsFunc(w.living(kindReplica), tooOld)
 }

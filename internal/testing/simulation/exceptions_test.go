@@ -19,7 +19,7 @@ func (f *Force) hits(c *Claim) bool {
 	case c.Name != f.Name:
 		return false
 	case c.Linger > 0 && c.Owner == f.Owner:
-		return c.Token < f.Token+wire.LingerBlock && f.Token < c.LastToken+wire.LingerBlock
+		return c.Token < f.Token+wire.TokensPerCachedLock && f.Token < c.LastToken+wire.TokensPerCachedLock
 	}
 	return c.Token == f.Token
 }
@@ -174,7 +174,7 @@ func (k *checker) origin(c *Claim) moment {
 		return k.lives[c.Life].Begun
 	}
 	for _, first := range k.byName[c.Name] {
-		if c.Linger > 0 && first.Life == c.Life && first.Linger > 0 && first.Granted != 0 && first.Token <= c.Token && c.Token < first.Token+wire.LingerBlock {
+		if c.Linger > 0 && first.Life == c.Life && first.Linger > 0 && first.Granted != 0 && first.Token <= c.Token && c.Token < first.Token+wire.TokensPerCachedLock {
 			return first.Asked
 		}
 	}
