@@ -15,8 +15,10 @@
 //	}
 //	defer node.Shutdown(context.Background()) // releases all locks
 //
-// The first start needs all five replicas, and later starts need a quorum (a majority). [Node.Ready] waits until the
-// node can take locks. To try the library with a single replica, pass the result of [Dev] to Open.
+// The first start needs all five replicas, and later starts need a quorum (a majority). A new cluster grants nothing
+// for its first 10 s, or Options.SessionTTL if that is longer, in case an earlier cluster's leases are still running.
+// [Node.Ready] waits until the node can take locks. To try the library with a single replica, pass the result of [Dev]
+// to Open.
 //
 // # Taking a lock
 //
@@ -89,16 +91,17 @@
 // # Clients
 //
 // Any number of other processes can take locks through the replicas, without an address or a disk. The replicas serve
-// the HTTP handler of package [github.com/quorumlock/quorumlock/remote]. Its Connect function returns a [Node] with the
-// same locking API and guarantees:
+// the HTTP handler of package [github.com/quorumlock/quorumlock/remote], which is a separate module. Its Connect
+// function returns a [Node] with the same locking API and guarantees:
 //
 //	node, err := remote.Connect(ctx, remote.Options{Replicas: []string{"http://app-1:7100", "http://app-2:7100"}})
 //
 // # The fast tier
 //
 // The name of a lock selects its tier. A name that begins with "fast/" ([FastPrefix]) is granted from the memory of one
-// replica, without a log entry or an fsync. All other names are strict: a quorum stores each grant. Fast locks still
-// exclude each other and their tokens only grow, but their guarantees are weaker:
+// replica, without a log entry or an fsync. The name determines which replica, not the caller. All other names are
+// strict: a quorum stores each grant. Fast locks still exclude each other and their tokens only grow, but their
+// guarantees are weaker:
 //
 //   - If the replica that granted a fast lock dies, the lock is lost, along with its LockDelay and MinHold. The name is
 //     unavailable for about eight election timeouts. A strict lock survives the death of another replica.

@@ -242,7 +242,8 @@ func (o *Options) validate(errorf func(string, ...any)) {
 		o.checkPeers(errorf)
 		o.ReplicaID = cmp.Or(o.overrides.StoredID, replica.StoredID(o.Dir))
 	} else if o.ReplicaID == 0 {
-		errorf("ReplicaID is 0: it must be a positive number, unique in the cluster, unless Peers is set. To try a single replica, Open(Dev()) needs no options")
+		errorf("Peers is empty and ReplicaID is 0: set Peers to the addresses of all replicas or, to manage the members yourself, " +
+			"ReplicaID to a positive number that is unique in the cluster. To try a single replica, Open(Dev()) needs no options")
 	}
 	if o.ReplicaID >= sessions.FirstClient && !replica.Exists(o.Dir) {
 		errorf("ReplicaID is %d: must be below 2^32, since the numbers from there on are for clients. "+

@@ -52,7 +52,7 @@ func TestOptionsFaults(t *testing.T) {
 		spoil func(*Options)
 		want  string
 	}{
-		"replica id 0":       {func(o *Options) { o.ReplicaID = 0 }, "ReplicaID is 0"},
+		"replica id 0":       {func(o *Options) { o.ReplicaID = 0 }, "Peers is empty and ReplicaID is 0"},
 		"not a member":       {func(o *Options) { o.ReplicaID = 7 }, "ReplicaID 7 is not among Members [1 2 3]"},
 		"another address":    {func(o *Options) { o.Address = "c:7000" }, `Members[2] is "b:7000" but Address is "c:7000"`},
 		"no address":         {func(o *Options) { o.Address = "" }, "Address is empty"},

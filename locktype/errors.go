@@ -110,7 +110,8 @@ func (e *RevokedError) Unwrap() error { return errs.ErrRevoked }
 // context's error if the context ended the wait.
 //
 // Errors for a lock with more than 64 holders may share Holders: copy it before sorting or changing it. On a client (a
-// node without a replica) and in the fast tier, Holders contains only the first 16 holders.
+// node without a replica) and in the fast tier, Holders contains only the first 16 holders, and the error for a canceled
+// wait describes the lock as it was when the call joined the queue. Call Node.Describe for its current state.
 type HeldError struct {
 	Name    string     // name of the lock; with several names, the first that was not free
 	Mode    queue.Mode // mode of the holders; zero if there are none

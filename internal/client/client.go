@@ -97,6 +97,8 @@ func (c *Client) Start(ctx context.Context, onClusterChange func()) error {
 // Resumable reports whether a later process can take over the client's identity and sessions.
 func (c *Client) Resumable() bool { return c.hello.ResumeNonce != 0 }
 
+const noReplicaText = "no replica answers this client"
+
 // reconnect implements role.
 func (c *Client) reconnect() (establishedLink, error) {
 	l, err := c.connect(c.Manager.Ctx, handshake{
@@ -105,6 +107,7 @@ func (c *Client) reconnect() (establishedLink, error) {
 			return c.redial(ctx, c.dialNext)
 		},
 		verify: c.verifyNext, policy: failoverPolicy{c.Conn, c.starvationSlack}, outage: c.Manager.Outage(),
+		unreachableText: noReplicaText,
 	})
 	if err != nil {
 		return l, err

@@ -21,6 +21,8 @@ type handshake struct {
 	verify func(link.Stream, *protocol.Welcome) error // must call Conn.checkWelcome
 	policy retryPolicy
 	outage string // why the previous link (connection) ended, if its replica had no quorum
+
+	unreachableText string // describes the outage to the user while the attempts get no response
 }
 
 // An establishedLink is a link that has completed its handshake.
@@ -59,7 +61,7 @@ func (c *Conn) connect(ctx context.Context, h handshake) (establishedLink, error
 				cause = err
 			}
 			if attempts > 0 {
-				h.policy.reportOutage(fmt.Sprintf("no replica answers this client: %v", cause))
+				h.policy.reportOutage(fmt.Sprintf("%s: %v", h.unreachableText, cause))
 			}
 		}
 		delay := retry.Next()

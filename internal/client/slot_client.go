@@ -52,6 +52,7 @@ func (c *SlotClient) reconnect() (establishedLink, error) {
 	l, err := c.connect(c.Manager.Ctx, handshake{
 		dial:   func(ctx context.Context) (link.Stream, error) { return c.redial(ctx, c.dial) },
 		verify: c.verifyNext, policy: failoverPolicy{c.Conn, c.slack}, outage: c.Manager.Outage(),
+		unreachableText: "the replica that serves this fast name does not answer, and no other has taken over yet",
 	})
 	if err != nil {
 		return l, err

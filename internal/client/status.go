@@ -38,7 +38,7 @@ func (c *Client) Poll() locktype.Health {
 	case h.Level == locktype.HealthOK:
 		h.Summary = fmt.Sprintf("connected to replica %d", c.linkedReplica())
 	default:
-		h.Summary = cmp.Or(m.Outage(), "no replica answers this client")
+		h.Summary = cmp.Or(m.Outage(), noReplicaText)
 	}
 	return h
 }

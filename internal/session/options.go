@@ -78,7 +78,7 @@ func (o *AcquireOptions) check(electionTimeout time.Duration) error {
 		return fmt.Errorf("%w: Shared and Limit cannot be combined", errs.ErrMode)
 	}
 	if o.Mode == queue.Counted && o.Limit == 0 {
-		return check.Invalid("Limit", "0", fmt.Sprintf("must be 1 to %d, and given with Permits", wire.MaxPermits))
+		return check.Invalid("Limit", "0", fmt.Sprintf("must be 1 to %d; Permits needs a Limit", wire.MaxPermits))
 	}
 	if o.Mode == queue.Counted && (o.Limit < 1 || o.Limit > wire.MaxPermits) {
 		return check.InvalidLimit(o.Limit)

@@ -219,7 +219,7 @@ func (m *Monitor) explain(h *locktype.Health) {
 	case m.markDiskStalled(h):
 	case grace > 0 && m.local.Manager.AllGroupsInContact():
 		h.Level, h.Since = locktype.HealthStarting, time.Time{}
-		h.Summary = fmt.Sprintf("the cluster grants no locks until the leases of a former one have expired, which is in %v", grace.Truncate(time.Second)+time.Second)
+		h.Summary = fmt.Sprintf("a new cluster grants no locks for another %v, in case an earlier cluster's leases are still running", grace.Truncate(time.Second)+time.Second)
 	case w != nil && h.Voters == 0 && advice != "":
 		h.Level, h.Summary = locktype.HealthNoMajority, w.Reason+", but too few voters answer. "+advice
 	case w != nil && h.Voters == 0:

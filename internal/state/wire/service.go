@@ -14,7 +14,7 @@ import (
 //	Rejoin   same as AcquireWithOptions
 //	Renew    Name and RequestSeq of a wait, if any; Extras.Delay is a session extension in milliseconds, if any
 //	Release  Name and RequestSeq
-//	Cancel   Name and RequestSeq; Limit is the canceled call's number; Wait is true on a timeout, false on a disconnect
+//	Cancel   Name and RequestSeq; MaxWaiters is the canceled call's number; Wait is true on a timeout, false on a disconnect
 //	Close    none
 
 // Rejoin is an AcquireWithOptions that looks up the session's existing claim and never creates one. It is valid only inside ForServiceSession.

@@ -51,8 +51,8 @@ func TestBootstrapWaitsForFormerLeases(t *testing.T) {
 				c.each(func(r *replica) { r.options.SessionTTL = tc.ttl })
 				c.each((*replica).start)
 				r := c.replicas[0]
-				r.awaitSummary("until the leases of a former one have expired")
-				require.ErrorContains(t, r.Ready(r.within(election)), "until the leases of a former one have expired")
+				r.awaitSummary("in case an earlier cluster's leases are still running")
+				require.ErrorContains(t, r.Ready(r.within(election)), "in case an earlier cluster's leases are still running")
 				r.hold("job")
 				require.GreaterOrEqual(t, time.Since(started), tc.grace)
 				require.Less(t, time.Since(started), tc.grace+election/2, "discovery and the election count towards the wait")
@@ -92,7 +92,7 @@ func TestRestartDoesNotEndTheGracePeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, started := newCluster(t, newNetwork(), "production", 3).withGrace(), time.Now()
 		c.each((*replica).start)
-		c.each(func(r *replica) { r.awaitSummary("until the leases of a former one have expired") })
+		c.each(func(r *replica) { r.awaitSummary("in case an earlier cluster's leases are still running") })
 		late := c.replicas[0]
 		late.stop()
 		late.start()
@@ -172,7 +172,7 @@ func TestRollbackWaitsForTheOtherClustersHolders(t *testing.T) {
 		held, cancel := former.Context(t.Context())
 		defer cancel()
 		c.part(3).each(rollBack)
-		first.awaitSummary("until the leases of a former one have expired")
+		first.awaitSummary("in case an earlier cluster's leases are still running")
 		hold := first.hold("job")
 		require.Error(t, held.Err(), "both clusters hold the lock")
 		require.Greater(t, hold.Token(), former.Token())
@@ -226,7 +226,7 @@ func TestRestoreFromPeersWaitsForTheDefaultTTL(t *testing.T) {
 		})
 		started := time.Now()
 		c.each((*replica).start)
-		first.awaitSummary("until the leases of a former one have expired")
+		first.awaitSummary("in case an earlier cluster's leases are still running")
 		first.hold("job")
 		require.GreaterOrEqual(t, time.Since(started), quorumlock.DefaultSessionTTL)
 	})

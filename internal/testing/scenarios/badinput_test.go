@@ -70,7 +70,7 @@ func TestBadInputProposesNothing(t *testing.T) {
 		{"negative permits", acquire(quorumlock.Limit(3), quorumlock.Permits(-1)), invalid("Permits"), "-1 permits of 3"},
 		{"permits above the limit", acquire(quorumlock.Limit(3), quorumlock.Permits(4)), invalid("Permits"), "4 permits of 3"},
 		{"no limit", acquire(quorumlock.Limit(0)), invalid("Limit"), "0"},
-		{"permits without a limit", acquire(quorumlock.Permits(2)), invalid("Limit"), "0: must be 1 to 65536, and given with Permits"},
+		{"permits without a limit", acquire(quorumlock.Permits(2)), invalid("Limit"), "0: must be 1 to 65536; Permits needs a Limit"},
 		{"negative limit", acquire(quorumlock.Limit(-5)), invalid("Limit"), "-5"},
 		{"limit above MaxPermits", acquire(quorumlock.Limit(quorumlock.MaxPermits + 1)), invalid("Limit"), "65537: must be 1 to 65536"},
 		{"shared and counted", acquire(quorumlock.Shared(), quorumlock.Limit(3)), quorumlock.ErrMode, "cannot be combined"},

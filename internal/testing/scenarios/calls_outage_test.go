@@ -160,6 +160,23 @@ func TestForceOutlastsTheOwnerOfASlot(t *testing.T) {
 	})
 }
 
+// The cluster still has its quorum, so the error must point to the slot's owner.
+func TestFastAcquireNamesItsDeadOwner(t *testing.T) {
+	simtest.RunService(t, 1, func(s *simtest.Service) {
+		const name = "fast/orphaned"
+		require.NoError(s.T, s.Hold(name).Release(s.Ctx))
+		synctest.Wait() // until all replicas know the owner of the slot
+		holder, owner := s.HoldFast(name)
+		require.NotZero(s.T, owner)
+		require.NoError(s.T, s.Nodes[owner].Close())
+		ctx, cancel := context.WithTimeout(s.Ctx, 1500*time.Millisecond) // before another replica takes the slot over
+		defer cancel()
+		_, err := s.Nodes[holder].TryAcquire(ctx, name)
+		require.ErrorIs(s.T, err, quorumlock.ErrNoQuorum)
+		require.ErrorContains(s.T, err, "the replica that serves this fast name does not answer")
+	})
+}
+
 func TestDelayedClaimBlamesNoClock(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		s.Cut(2)
