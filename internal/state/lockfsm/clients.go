@@ -164,21 +164,6 @@ func (v View) Client(key [16]byte) sessions.ID {
 	return sessions.ID{}
 }
 
-// ApplyAll applies a log entry, which may be a bundle of several entries, in order. It calls onEffects with the effects
-// of each entry that has any. They are valid as long as those of Apply.
-func (f *FSM) ApplyAll(cmd []byte, onEffects func([]Effect)) {
-	f.bundled = append(f.bundled[:0], cmd)
-	if wire.VersionOf(cmd) <= f.maxLevel {
-		f.bundled = wire.Unbundle(f.bundled[:0], cmd)
-	}
-	for _, entry := range f.bundled {
-		if effects := f.Apply(entry); len(effects) > 0 {
-			onEffects(effects)
-		}
-	}
-	clear(f.bundled)
-}
-
 // ApplyDecoded is like Apply for an entry that was never encoded. The proposer must have done all the validation that
 // decoding does, and must not use operations above the current feature level.
 func (f *FSM) ApplyDecoded(e *wire.Entry) []Effect {

@@ -60,6 +60,21 @@ func New(maxLevel byte) *FSM {
 		services: make(map[sessions.ID]*serviceState), parents: make(map[uint64]sessions.ID)}
 }
 
+// ApplyAll applies a log entry, which may be a bundle of several entries, in order. It calls onEffects with the effects
+// of each entry that has any. They are valid as long as those of Apply.
+func (f *FSM) ApplyAll(cmd []byte, onEffects func([]Effect)) {
+	f.bundled = append(f.bundled[:0], cmd)
+	if wire.VersionOf(cmd) <= f.maxLevel {
+		f.bundled = wire.Unbundle(f.bundled[:0], cmd)
+	}
+	for _, entry := range f.bundled {
+		if effects := f.Apply(entry); len(effects) > 0 {
+			onEffects(effects)
+		}
+	}
+	clear(f.bundled)
+}
+
 // Apply applies one entry and returns its effects, which are valid until the next call. A malformed entry has no
 // effects on any replica. An entry with an unsupported version halts the state machine, because it cannot know how the
 // other replicas applied it.
