@@ -21,10 +21,10 @@ func BackupCommand(dir string) string {
 
 // RecoveryAdvice returns instructions for recovering from the loss of most disks. backup is a quoted
 // BackupCommand followed by where to run it, or "" if no surviving replica is known.
-func RecoveryAdvice(backup string) string {
+func RecoveryAdvice(backupStep string) string {
 	step := "take your latest backup"
-	if backup != "" {
-		step = "run " + backup + " (or on the survivor with the newest log)"
+	if backupStep != "" {
+		step = "run " + backupStep + " (or on the survivor with the newest log)"
 	}
 	return "Start the replicas that still have their disks. If most disks are lost for good, stop all replicas, " + step +
 		", set the old directories aside, and start all with a copy of that one file as Options.Restore (QUORUMLOCK_RESTORE) and a new " +
@@ -44,15 +44,15 @@ func recoveryAdvice(results []probeResult, listed int) string {
 		}
 		reporting = replicas
 	}
-	backup := ""
+	backupStep := ""
 	for _, a := range reporting {
 		responding := slices.DeleteFunc(slices.Clone(replicas), func(other probeResult) bool { return !slices.Contains(a.Voters, other.Replica) })
 		if a.HasQuorum || 2*len(responding) > len(a.Voters) {
 			return ""
 		}
-		backup = fmt.Sprintf("`%s` on %s", BackupCommand(a.Dir), a.address)
+		backupStep = fmt.Sprintf("`%s` on %s", BackupCommand(a.Dir), a.address)
 	}
-	return RecoveryAdvice(peer.Printable(backup))
+	return RecoveryAdvice(peer.Printable(backupStep))
 }
 
 var shellSafeWord = regexp.MustCompile(`^[\w/][\w./:=-]*$`)

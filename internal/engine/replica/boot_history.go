@@ -23,12 +23,12 @@ const bootHistoryFormat = 1
 // ID). A start is "exposed" once a peer may know of it. Peers compare boot histories to detect a directory that was
 // copied or rolled back. The file is written before the marker records a new start.
 type bootHistoryFile struct {
-	Format          int         `json:"format"`
-	Boots           []peer.Boot `json:"starts"`           // oldest first
-	Exposed         bool        `json:"shown"`            // the latest start is exposed
-	CompleteFrom    uint64      `json:"from"`             // from this epoch on, Boots lists every exposed start
-	OlderUnrecorded bool        `json:"former,omitempty"` // earlier starts were never recorded, rather than pruned
-	Sum             string      `json:"sum"`              // see checksummedFile
+	Format       int         `json:"format"`
+	Boots        []peer.Boot `json:"starts"`           // oldest first
+	Published    bool        `json:"shown"`            // the latest start is exposed
+	CompleteFrom uint64      `json:"from"`             // from this epoch on, Boots lists every exposed start
+	Legacy       bool        `json:"former,omitempty"` // earlier starts were never recorded, rather than pruned
+	Sum          string      `json:"sum"`              // see checksummedFile
 }
 
 // beginIncarnation assigns this start its epoch and random incarnation, and makes both durable.
@@ -40,28 +40,28 @@ func (d *directory) beginIncarnation() error {
 	if err != nil {
 		return err
 	}
-	start := peer.Boot{Epoch: d.marker.Epoch + 1, Incarnation: rand.Uint64()}
-	d.bootHistory = past.Next(start)
-	if d.marker.State == stateBootstrapped {
-		if err := d.writeLastBoot(start); err != nil {
+	boot := peer.Boot{Epoch: d.identity.Epoch + 1, Incarnation: rand.Uint64()}
+	d.bootHistory = past.Next(boot)
+	if d.identity.State == stateBootstrapped {
+		if err := d.writeLastBoot(boot); err != nil {
 			return err
 		}
 	}
-	if d.marker.Epoch > 0 { // on the first start the marker comes first, since files without a marker are rejected
+	if d.identity.Epoch > 0 { // on the first start the marker comes first, since files without a marker are rejected
 		if err := d.writeBootHistory(false); err != nil {
 			return err
 		}
 	}
-	d.marker.Epoch, d.marker.Incarnation = start.Epoch, start.Incarnation
+	d.identity.Epoch, d.identity.Incarnation = boot.Epoch, boot.Incarnation
 	return d.save()
 }
 
 // readBootHistory returns the starts that peers may have seen, up to the one that the marker records.
 func (d *directory) readBootHistory() (peer.BootHistory, error) {
-	if d.marker.Epoch == 0 {
+	if d.identity.Epoch == 0 {
 		return peer.BootHistory{}, nil
 	}
-	current := peer.Boot{Epoch: d.marker.Epoch, Incarnation: d.marker.Incarnation}
+	current := peer.Boot{Epoch: d.identity.Epoch, Incarnation: d.identity.Incarnation}
 	raw, err := os.ReadFile(d.file(bootHistoryName))
 	if errors.Is(err, fs.ErrNotExist) {
 		return peer.LegacyHistory(current), nil
@@ -75,39 +75,39 @@ func (d *directory) readBootHistory() (peer.BootHistory, error) {
 	}
 	latest := f.Boots[len(f.Boots)-1]
 	switch {
-	case latest == current && f.Exposed:
-	case latest == current, latest.Epoch == current.Epoch+1 && !f.Exposed: // the second case is an interrupted start
+	case latest == current && f.Published:
+	case latest == current, latest.Epoch == current.Epoch+1 && !f.Published: // the second case is an interrupted start
 		f.Boots = f.Boots[:len(f.Boots)-1]
 	case latest.Epoch > current.Epoch: // continuing would reuse an epoch
 		return peer.BootHistory{}, d.damageError(fmt.Errorf("%s is of start %d, and %s of start %d: an older file was put back",
-			d.file(markerName), current.Epoch, d.file(bootHistoryName), latest.Epoch))
+			d.file(identityFileName), current.Epoch, d.file(bootHistoryName), latest.Epoch))
 	default: // a release that does not write this file ran in between
 		return peer.LegacyHistory(current), nil
 	}
 	if err := d.checkLastBoot(current); err != nil {
 		return peer.BootHistory{}, err
 	}
-	return peer.BootHistory{Boots: f.Boots, CompleteFrom: f.CompleteFrom, Legacy: f.OlderUnrecorded}, nil
+	return peer.BootHistory{Boots: f.Boots, CompleteFrom: f.CompleteFrom, Legacy: f.Legacy}, nil
 }
 
-// markExposed durably records that peers may know of this start. It must be called before any peer can learn of it.
-func (d *directory) markExposed() error {
-	d.exposeMu.Lock()
-	defer d.exposeMu.Unlock()
-	if d.exposed {
+// markBootPublished durably records that peers may know of this start. It must be called before any peer can learn of it.
+func (d *directory) markBootPublished() error {
+	d.bootHistoryMu.Lock()
+	defer d.bootHistoryMu.Unlock()
+	if d.bootPublished {
 		return nil
 	}
 	err := d.writeBootHistory(true)
-	d.exposed = err == nil
+	d.bootPublished = err == nil
 	return err
 }
 
-func (d *directory) writeBootHistory(exposed bool) error {
-	f := bootHistoryFile{Format: bootHistoryFormat, Boots: d.bootHistory.Boots, Exposed: exposed, CompleteFrom: d.bootHistory.CompleteFrom, OlderUnrecorded: d.bootHistory.Legacy}
+func (d *directory) writeBootHistory(published bool) error {
+	f := bootHistoryFile{Format: bootHistoryFormat, Boots: d.bootHistory.Boots, Published: published, CompleteFrom: d.bootHistory.CompleteFrom, Legacy: d.bootHistory.Legacy}
 	return writeChecksummed(d.file(bootHistoryName), &f, compactJSON)
 }
 
-func (f *bootHistoryFile) header() (format int, sum *string) { return f.Format, &f.Sum }
+func (f *bootHistoryFile) formatAndChecksum() (format int, sum *string) { return f.Format, &f.Sum }
 
 var errBootHistoryDamaged = errors.New("damaged: its checksum is wrong, or it names no start")
 
@@ -128,7 +128,7 @@ func decodeBootHistory(raw []byte) (bootHistoryFile, error) {
 const lastBootName = "START"
 
 func (d *directory) writeLastBoot(s peer.Boot) error {
-	err := peer.ReplaceFile(filepath.Join(d.file(engineName), lastBootName), fmt.Appendln(nil, s.Epoch, s.Incarnation))
+	err := peer.ReplaceFile(filepath.Join(d.file(dragonboatDirName), lastBootName), fmt.Appendln(nil, s.Epoch, s.Incarnation))
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
@@ -138,10 +138,10 @@ func (d *directory) writeLastBoot(s peer.Boot) error {
 // checkLastBoot returns an error if the log is older than the rest of the directory. current is the last start
 // according to the marker.
 func (d *directory) checkLastBoot(current peer.Boot) error {
-	if d.marker.State == stateBootstrapping {
+	if d.identity.State == stateBootstrapping {
 		return nil // nothing has been acknowledged, and the log will be recreated
 	}
-	name := filepath.Join(d.file(engineName), lastBootName)
+	name := filepath.Join(d.file(dragonboatDirName), lastBootName)
 	raw, err := os.ReadFile(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil // an older release wrote no such file, or the whole log is missing, which is reported elsewhere
@@ -151,14 +151,14 @@ func (d *directory) checkLastBoot(current peer.Boot) error {
 	}
 	var s peer.Boot
 	if _, err := fmt.Sscanln(string(raw), &s.Epoch, &s.Incarnation); err != nil || !strings.HasSuffix(string(raw), "\n") {
-		return fmt.Errorf("%w: %s is damaged. If nothing in %s was put back from a copy, delete that file", ErrDirectory, name, d.file(engineName))
+		return fmt.Errorf("%w: %s is damaged. If nothing in %s was put back from a copy, delete that file", ErrDirectory, name, d.file(dragonboatDirName))
 	}
 	if s.Epoch > current.Epoch || s == current {
 		return nil
 	}
 	return fmt.Errorf("%w: %s is of start %d, and the rest of %s of start %d: an older log was put back, which lacks what this replica "+
 		"has promised since. Put back the latest one, or leave the id %d for good: replace it by a replica with a new id (ReplaceReplica)",
-		ErrWiped, d.file(engineName), s.Epoch, d.path, current.Epoch, d.marker.Replica)
+		ErrWiped, d.file(dragonboatDirName), s.Epoch, d.path, current.Epoch, d.identity.Replica)
 }
 
 // recordRejection writes a note that a peer rejected the directory as wiped or rolled back. The next start then fails
@@ -171,8 +171,8 @@ func (d *directory) recordRejection(why error) error {
 	return nil
 }
 
-// checkNotRejected returns an error if an earlier start left a note with recordRejection.
-func (d *directory) checkNotRejected() error {
+// checkNoStoredRejection returns an error if an earlier start left a note with recordRejection.
+func (d *directory) checkNoStoredRejection() error {
 	name := d.file(rejectionName)
 	why, err := os.ReadFile(name)
 	if errors.Is(err, fs.ErrNotExist) {

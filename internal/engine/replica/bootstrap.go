@@ -22,13 +22,13 @@ import (
 // with a different member list may already be running. Within that time, each of its replicas that lists this one
 // attempts a handshake, which reveals the conflict.
 type bootstrapState struct {
-	listeningSince   time.Time                    // when this replica started to listen; zero before
-	participating    bool                         // this replica exchanges Raft messages
-	agreeing         map[uint64]bool              // initial members with the same Members; true if participating
-	conflicts        map[uint64]bootstrapConflict // replicas with a different configuration
-	ignoredAt        time.Time                    // when a rejection was last ignored because its sender was unverified
-	conflictReported bool                         // the conflicts have been reported as this replica's failure
-	changed          chan struct{}                // signaled when agreeing or conflicts changes
+	listeningSince        time.Time                    // when this replica started to listen; zero before
+	participating         bool                         // this replica exchanges Raft messages
+	agreeing              map[uint64]bool              // initial members with the same Members; true if participating
+	conflicts             map[uint64]bootstrapConflict // replicas with a different configuration
+	unverifiedRejectionAt time.Time                    // when a rejection was last ignored because its sender was unverified
+	conflictReported      bool                         // the conflicts have been reported as this replica's failure
+	changed               chan struct{}                // signaled when agreeing or conflicts changes
 }
 
 // A bootstrapConflict is a rejection from a peer that has a different bootstrap configuration.
@@ -48,7 +48,7 @@ func newBootstrapState() bootstrapState {
 
 // onHandshake is called by the transport after each successful handshake with a peer.
 func (r *Replica) onHandshake(other peer.Identity) {
-	r.registry.clearDiscovered(other.Replica)
+	r.registry.clearDiscoveredAddress(other.Replica)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.bootstrap.conflicts, other.Replica)
@@ -67,7 +67,7 @@ func (r *Replica) recordConflictLocked(rejection *peer.Rejection) {
 
 // otherInitialMembers returns the initial members other than this replica, except those that were removed.
 func (r *Replica) otherInitialMembers() (others []uint64) {
-	for _, id := range sortedIDs(r.dir.marker.InitialMembers) {
+	for _, id := range sortedIDs(r.dir.identity.InitialMembers) {
 		if id != r.id && !r.registry.store.Removed(id) {
 			others = append(others, id)
 		}
@@ -107,10 +107,10 @@ func (r *Replica) checkBootstrapConflicts() error {
 			rejections = append(rejections, rejection)
 		}
 	}
-	bootstrapped := slices.IndexFunc(rejections, func(rejection *peer.Rejection) bool { return rejection.Bootstrapped })
+	firstParticipating := slices.IndexFunc(rejections, func(rejection *peer.Rejection) bool { return rejection.Bootstrapped })
 	switch {
-	case bootstrapped >= 0 && !r.bootstrap.participating:
-		return r.bootstrapError(rejections[bootstrapped], rejections)
+	case firstParticipating >= 0 && !r.bootstrap.participating:
+		return r.bootstrapError(rejections[firstParticipating], rejections)
 	case 2*len(rejections) > len(others):
 		return r.bootstrapError(slices.MaxFunc(rejections, func(a, b *peer.Rejection) int {
 			return len(rejectersWithSameReason(a, rejections)) - len(rejectersWithSameReason(b, rejections))
@@ -134,7 +134,7 @@ func rejectersWithSameReason(target *peer.Rejection, all []*peer.Rejection) (by 
 func (r *Replica) recentlyIgnoredRejection() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return time.Since(r.bootstrap.ignoredAt) < r.conflictTTL()
+	return time.Since(r.bootstrap.unverifiedRejectionAt) < r.conflictTTL()
 }
 
 // mayBootstrap reports whether this initial member may start participating. See bootstrapState for the rule.
@@ -169,7 +169,7 @@ func (r *Replica) awaitBootstrap() {
 	r.mu.Unlock()
 	waitOver := time.After(r.bootstrapWait)
 	r.logger.Info("waiting to bootstrap the cluster: first for all initial members, then for a majority",
-		"at_most", r.bootstrapWait, "members", sortedIDs(r.dir.marker.InitialMembers))
+		"at_most", r.bootstrapWait, "members", sortedIDs(r.dir.identity.InitialMembers))
 	var err error
 	delay := probeTimeout(r.electionTimeout)
 	retry := backoff.Exponential{Min: 2 * delay, Max: maxBootstrapBackoff}
@@ -207,7 +207,7 @@ func (r *Replica) startParticipating() error {
 	if err := r.dir.markBootstrapped(); err != nil {
 		return err
 	}
-	if err := r.dir.markDiscoveryUsed(); err != nil {
+	if err := r.dir.markReplicaIDUsed(); err != nil {
 		return err
 	}
 	r.mu.Lock()
@@ -223,7 +223,7 @@ func (r *Replica) bootstrapError(rejection *peer.Rejection, all []*peer.Rejectio
 	if rejection.Code == peer.CodeGroups {
 		return fmt.Errorf("%w: %w. All replicas need the same Options.Groups: %s", ErrGroups, rejection, remedy)
 	}
-	own := sortedIDs(r.dir.marker.InitialMembers)
+	own := sortedIDs(r.dir.identity.InitialMembers)
 	return fmt.Errorf("%w: %w. This one, replica %d, has Members %v; %s. All initial members need the same Members (and the same Restore, or none) from their first start on: %s%s",
 		ErrMembers, rejection, r.id, own, compareMembers(rejectersWithSameReason(rejection, all), own, rejection.Members), remedy, addReplicaHint(own, rejection))
 }

@@ -12,8 +12,8 @@ import (
 // is the CRC-32C of the struct's compact JSON with an empty checksum field. It therefore covers the names and the order
 // of the fields, but not the white space in the file. In memory the checksum field is always empty.
 type checksummedFile interface {
-	// header returns the file's format version and the address of its checksum field.
-	header() (format int, sum *string)
+	// formatAndChecksum returns the file's format version and the address of its checksum field.
+	formatAndChecksum() (format int, sum *string)
 }
 
 // A jsonLayout selects the white space of a stored file.
@@ -26,7 +26,7 @@ const (
 
 // encodeChecksummed returns the stored form of f, which ends with a newline.
 func encodeChecksummed(f checksummedFile, layout jsonLayout) ([]byte, error) {
-	_, sum := f.header()
+	_, sum := f.formatAndChecksum()
 	*sum = ""
 	raw, err := json.Marshal(f)
 	if err != nil {
@@ -47,7 +47,7 @@ func decodeChecksummed(raw []byte, f checksummedFile, wantFormat int, errMismatc
 	if err := json.Unmarshal(raw, f); err != nil {
 		return fmt.Errorf("damaged: %w", err)
 	}
-	format, sum := f.header()
+	format, sum := f.formatAndChecksum()
 	if format != wantFormat {
 		return fmt.Errorf("format %d, this version knows %d", format, wantFormat)
 	}

@@ -92,19 +92,19 @@ func (r *Replica) compactLoop() {
 // many entries. It ignores errors: a request that dragonboat declines, as it does during another snapshot, is repeated
 // when the log has grown further, and dragonboat stops by itself on a disk failure.
 func (s *shard) snapshotIfDue() {
-	r, log := s.r, s.r.transport.log
+	r, log := s.r, s.r.transport.logStore
 	newest, _ := log.GetSnapshot(s.id, r.id)
 	applied := s.fsm.growth.applied.Load()
 	limit := max(s.fsm.growth.snapshotBytes, logToSnapshotRatio*int64(newest.FileSize))
-	recent := applied - min(applied, s.fsm.growth.snapshotEntries/5)
-	followers := r.transport.progress.restoringPositions(s.id, recent)
+	keepAfter := applied - min(applied, s.fsm.growth.snapshotEntries/5)
+	followers := r.transport.progress.positionsAfterSnapshot(s.id, keepAfter)
 	switch {
 	case log.Size(s.id, r.id, newest.Index, applied) >= limit:
-		followers, recent = r.transport.progress.positions(s.id), 0
+		followers, keepAfter = r.transport.progress.positions(s.id), 0
 	case applied <= newest.Index+s.fsm.growth.snapshotEntries:
 		return
 	}
-	tail := max(log.Tail(s.id, r.id, applied, limit/4), recent)
+	tail := max(log.Tail(s.id, r.id, applied, limit/4), keepAfter)
 	if state, err := r.host.RequestSnapshot(s.id, s.retention(applied, tail, limit, followers), snapshotTimeout); err == nil {
 		_ = r.awaitResult(context.Background(), state)
 	}
@@ -115,7 +115,7 @@ func (s *shard) snapshotIfDue() {
 // would need the next snapshot as soon as it had received this one. followers maps each follower to its log position,
 // and limit is the group's byte limit.
 func (s *shard) retention(applied, tail uint64, limit int64, followers map[uint64]uint64) dragonboat.SnapshotOption {
-	r, log := s.r, s.r.transport.log
+	r, log := s.r, s.r.transport.logStore
 	needed := tail
 	if leader, _ := s.Leader(); leader == r.id {
 		oldest := log.Tail(s.id, r.id, applied, 3*limit)
@@ -133,10 +133,10 @@ func (s *shard) retention(applied, tail uint64, limit int64, followers map[uint6
 	return dragonboat.SnapshotOption{OverrideCompactionOverhead: true, CompactionOverhead: applied - tail}
 }
 
-// dropCompactedEntries removes the entries covered by the snapshot that existed at startup. Dragonboat never reads them
+// dropSnapshottedEntries removes the entries covered by the snapshot that existed at startup. Dragonboat never reads them
 // after a restart, and an earlier release may have kept hundreds of megabytes of them.
-func (s *shard) dropCompactedEntries(snapshot uint64) error {
-	log := s.r.transport.log
+func (s *shard) dropSnapshottedEntries(snapshot uint64) error {
+	log := s.r.transport.logStore
 	if err := log.RemoveEntriesTo(s.id, s.r.id, snapshot); err != nil {
 		return err
 	}

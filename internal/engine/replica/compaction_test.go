@@ -40,9 +40,9 @@ func (c *replicas) write(id uint64, group, count int) {
 
 // logBytes returns the size of the entries that a replica keeps of a group.
 func (c *replicas) logBytes(id uint64, group int) int64 {
-	log := c.running[id].host.(*Replica).transport.log
-	last, _ := log.Last(shardOf(group), id)
-	return log.Size(shardOf(group), id, 0, last)
+	log := c.running[id].host.(*Replica).transport.logStore
+	last, _ := log.Last(shardIDOf(group), id)
+	return log.Size(shardIDOf(group), id, 0, last)
 }
 
 func (c *replicas) segments(id uint64) (n int) {
@@ -64,7 +64,7 @@ func (r *testReplica) restores() int {
 func (r *testReplica) snapshotNow(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), enough)
 	defer cancel()
-	_, err := r.host.(*Replica).host.SyncRequestSnapshot(ctx, shardOf(0), dragonboat.SnapshotOption{OverrideCompactionOverhead: true, CompactionOverhead: 20_000})
+	_, err := r.host.(*Replica).host.SyncRequestSnapshot(ctx, shardIDOf(0), dragonboat.SnapshotOption{OverrideCompactionOverhead: true, CompactionOverhead: 20_000})
 	require.NoError(t, err)
 }
 

@@ -11,11 +11,11 @@ import (
 
 // schedulingSlack returns the time to add to the timeout of an operation that waits for a CPU the given number of
 // times.
-func (r *Replica) schedulingSlack(waits int) time.Duration {
+func (r *Replica) schedulingSlack(wakeups int) time.Duration {
 	if r.slackFunc == nil {
 		return 0
 	}
-	return r.slackFunc(waits)
+	return r.slackFunc(wakeups)
 }
 
 // proposalTarget returns the replica to send proposals to, or 0. Normally that is the leader, but a starved replica's
@@ -38,10 +38,10 @@ func (s *shard) proposalTarget() uint64 {
 	return leader
 }
 
-// observe inspects an incoming batch before dragonboat receives it. It records the heartbeats and TimeoutNow messages
+// recordForRedelivery inspects an incoming batch before dragonboat receives it. It records the heartbeats and TimeoutNow messages
 // for redelivery.
-func (r *Replica) observe(batch raftpb.MessageBatch) {
-	r.repeater.record(batch)
+func (r *Replica) recordForRedelivery(batch raftpb.MessageBatch) {
+	r.heartbeatRepeater.record(batch)
 	r.repeatTimeoutNow(batch)
 }
 
@@ -65,13 +65,13 @@ func (r *Replica) repeatTimeoutNow(batch raftpb.MessageBatch) {
 	}
 }
 
-// timeoutNowWindow returns how long after its arrival a TimeoutNow may be redelivered.
-func (r *Replica) timeoutNowWindow() time.Duration { return r.electionTimeout / 3 }
+// timeoutNowRedeliveryWindow returns how long after its arrival a TimeoutNow may be redelivered.
+func (r *Replica) timeoutNowRedeliveryWindow() time.Duration { return r.electionTimeout / 3 }
 
 // deliverTimeoutNow delivers m as the only message of batch, unless the transfer has ended. The timer may fire late,
 // and a leader that has abandoned the transfer would then be deposed by a replica that lacks its newest entries.
 func (r *Replica) deliverTimeoutNow(batch raftpb.MessageBatch, m raftpb.Message, receivedAt time.Time) {
-	if leader, term := r.shard(m.ShardID).Leader(); leader == m.From && term == m.Term && time.Since(receivedAt) < r.timeoutNowWindow() {
+	if leader, term := r.shard(m.ShardID).Leader(); leader == m.From && term == m.Term && time.Since(receivedAt) < r.timeoutNowRedeliveryWindow() {
 		batch.Requests = []raftpb.Message{m}
 		r.deliver(batch)
 	}

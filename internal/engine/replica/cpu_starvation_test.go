@@ -143,7 +143,7 @@ func TestStarvedFollowerHearsNoLeaderInAMinority(t *testing.T) {
 func TestStopDuringAProbeKeepsNoLeaderForLong(t *testing.T) {
 	inStarvedReplicas(t, func(t *testing.T, c *starvedReplicas) {
 		c.net.Isolate(c.lead)
-		h := &c.running[c.follower].host.(*Replica).repeater
+		h := &c.running[c.follower].host.(*Replica).heartbeatRepeater
 		time.Sleep(h.overdueAfter() + h.r.tick)
 		h.mu.Lock()
 		h.lastProbeWait = time.Hour
@@ -161,7 +161,7 @@ func TestOldRequestToTakeOverIsNotRepeated(t *testing.T) {
 		_, term := r.shards[0].Leader()
 		leaderAfter := func(age time.Duration) uint64 {
 			r.deliverTimeoutNow(raftpb.MessageBatch{DeploymentId: r.transport.deploymentID, BinVer: raftio.TransportBinVersion},
-				raftpb.Message{Type: raftpb.TimeoutNow, ShardID: shardOf(0), From: c.lead, To: c.follower, Term: term}, time.Now().Add(-age))
+				raftpb.Message{Type: raftpb.TimeoutNow, ShardID: shardIDOf(0), From: c.lead, To: c.follower, Term: term}, time.Now().Add(-age))
 			time.Sleep(electionTimeout)
 			return c.leader()
 		}
@@ -181,7 +181,7 @@ func TestPunctualHeartbeatsCauseNoProbe(t *testing.T) {
 		start := time.Now()
 		time.Sleep(3 * election)
 		for _, r := range c.running {
-			h := &r.host.(*Replica).repeater
+			h := &r.host.(*Replica).heartbeatRepeater
 			h.mu.Lock()
 			scheduled := h.scheduledUntil
 			h.mu.Unlock()

@@ -18,15 +18,15 @@ func TestEachFileDamaged(t *testing.T) { synctest.Test(t, testEachFileDamaged) }
 func testEachFileDamaged(t *testing.T) {
 	type refused struct{ missing, cut, older bool }
 	files := map[string]refused{
-		markerName:      {missing: true, cut: true, older: true},
-		bootHistoryName: {cut: true},
-		peerStoreName:   {missing: true, cut: true},
-		lastBootName:    {cut: true, older: true},
-		hostIDName:      {},
-		hostFlagName:    {},
-		lockName:        {},
-		".gbsnap":       {missing: true, cut: true},
-		".metadata":     {},
+		identityFileName: {missing: true, cut: true, older: true},
+		bootHistoryName:  {cut: true},
+		peerStoreName:    {missing: true, cut: true},
+		lastBootName:     {cut: true, older: true},
+		hostIDFileName:   {},
+		hostnameFileName: {},
+		lockName:         {},
+		".gbsnap":        {missing: true, cut: true},
+		".metadata":      {},
 	}
 	h := newHistory(t)
 	try := func(what, file string, damaged image, refuses bool) {
@@ -42,7 +42,7 @@ func testEachFileDamaged(t *testing.T) {
 		_, err := h.tryOpen(1)
 		if path.Base(file) == lastBootName && strings.HasSuffix(what, "older") {
 			require.ErrorIs(t, err, ErrWiped, what)
-			file = engineName
+			file = dragonboatDirName
 		} else {
 			require.ErrorIs(t, err, ErrDirectory, what)
 		}
@@ -75,10 +75,10 @@ func testEachFileDamaged(t *testing.T) {
 	}
 
 	// A start that takes itself for the first would delete the engine's files.
-	m, err := decodeMarker([]byte(h.latest[markerName]))
+	m, err := decodeIdentityFile([]byte(h.latest[identityFileName]))
 	require.NoError(t, err)
 	m.State = stateBootstrapping
 	unfinished, err := encodeMarker(m)
 	require.NoError(t, err)
-	try("unfinished", markerName, h.latest.with(markerName, image{markerName: string(unfinished)}), true)
+	try("unfinished", identityFileName, h.latest.with(identityFileName, image{identityFileName: string(unfinished)}), true)
 }

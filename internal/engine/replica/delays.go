@@ -88,7 +88,7 @@ func (r *Replica) ReportDelays(d raft.Delays) {
 	if d.Total() < significantDelay && d.Stall == 0 { // an idle leader wakes for each report
 		every *= 3
 	}
-	if r.transport.isolated.Load() || !r.delays.shouldSend(leader, d, every) {
+	if r.transport.quarantined.Load() || !r.delays.shouldSend(leader, d, every) {
 		return
 	}
 	receivers := []uint64{leader}
@@ -116,8 +116,8 @@ func (r *Replica) Delays() map[uint64]raft.DelayReport {
 	return all
 }
 
-// handleDelays decodes and stores a peer's delay report.
-func (r *Replica) handleDelays(from uint64, text []byte) error {
+// handleDelayReport decodes and stores a peer's delay report.
+func (r *Replica) handleDelayReport(from uint64, text []byte) error {
 	var report raft.DelayReport
 	if len(text) > maxDelaysFrame || json.Unmarshal(text, &report.Delays) != nil {
 		return errInvalidMessage

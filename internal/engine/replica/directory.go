@@ -16,10 +16,10 @@ import (
 
 // Names of the files in Options.Dir.
 const (
-	markerName    = "quorumlock.json" // the marker, which identifies the replica that owns the directory
-	lockName      = "LOCK"            // locked while a process uses the directory
-	peerStoreName = "peers.json"      // the peer store: what is known about the other replicas
-	engineName    = "engine"          // dragonboat's files: the log and the snapshots
+	identityFileName  = "quorumlock.json" // the marker, which identifies the replica that owns the directory
+	lockName          = "LOCK"            // locked while a process uses the directory
+	peerStoreName     = "peers.json"      // the peer store: what is known about the other replicas
+	dragonboatDirName = "engine"          // dragonboat's files: the log and the snapshots
 
 	rejectionName = "REFUSED.txt" // why the peers have permanently rejected this directory
 )
@@ -29,17 +29,17 @@ var hostname = os.Hostname
 
 // A directory is a replica's data directory, locked for exclusive use by this process.
 type directory struct {
-	path   string // absolute, with symbolic links resolved
-	lock   *os.File
-	marker marker
+	path     string // absolute, with symbolic links resolved
+	lock     *os.File
+	identity identityFile
 
-	discovery   discoveryState // zero if there is no discovery file; guarded by mu
-	selfHealing bool           // Options.Peers is set, so an empty directory rejoins automatically
+	discovery      discoveryState // zero if there is no discovery file; guarded by mu
+	hasPeersOption bool           // Options.Peers is set, so an empty directory rejoins automatically
 
-	mu          sync.Mutex       // guards discovery, marker.State and marker.Removed
-	bootHistory peer.BootHistory // the starts of this directory, including the current one
-	exposeMu    sync.Mutex       // guards exposed
-	exposed     bool             // the boot history on disk says that peers may know of this start
+	mu            sync.Mutex       // guards discovery, marker.State and marker.Removed
+	bootHistory   peer.BootHistory // the starts of this directory, including the current one
+	bootHistoryMu sync.Mutex       // guards exposed
+	bootPublished bool             // the boot history on disk says that peers may know of this start
 }
 
 // openDirs maps the directories in use by this process to their replica IDs. It keeps the process from opening a
@@ -57,7 +57,7 @@ func openDirectory(cfg Config) (*directory, error) {
 	if err := checkFirstStartOptions(cfg); err != nil {
 		return nil, err
 	}
-	return acquireDirectory(cfg, (*directory).loadMarker)
+	return acquireDirectory(cfg, (*directory).loadIdentity)
 }
 
 // acquireDirectory creates and locks cfg.Dir. It releases the lock again if check rejects the contents.
@@ -78,7 +78,7 @@ func acquireDirectory(cfg Config, check func(*directory, Config) error) (*direct
 	if err != nil {
 		return nil, err
 	}
-	d := &directory{path: path, lock: lock, selfHealing: len(cfg.Peers) > 0}
+	d := &directory{path: path, lock: lock, hasPeersOption: len(cfg.Peers) > 0}
 	if err = d.readDiscovery(); err == nil {
 		err = check(d, cfg)
 	}
@@ -95,10 +95,10 @@ func checkFirstStartOptions(cfg Config) error {
 	if len(cfg.Members) > 0 || cfg.Join {
 		return nil
 	}
-	if _, err := os.Stat(filepath.Join(cfg.Dir, markerName)); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(filepath.Join(cfg.Dir, identityFileName)); !errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if entries, err := os.ReadDir(cfg.Dir); err == nil && len(unexpectedNames(entries)) > 0 {
+	if entries, err := os.ReadDir(cfg.Dir); err == nil && len(dataFileNames(entries)) > 0 {
 		return nil // a clearer error follows
 	}
 	return fmt.Errorf("%w: %s holds no replica yet: its first start needs Members, or Join", ErrOptions, cfg.Dir)
@@ -151,7 +151,7 @@ func (d *directory) release() {
 // unlock releases the file lock. It also removes the lock file if the directory is otherwise empty.
 func (d *directory) unlock() {
 	entries, err := os.ReadDir(d.path)
-	if err == nil && len(unexpectedNames(entries)) == 0 && d.discovery.Format == 0 {
+	if err == nil && len(dataFileNames(entries)) == 0 && d.discovery.Format == 0 {
 		_ = os.Remove(d.file(lockName)) // fails on Windows, where the file harmlessly remains
 	}
 	unlockFile(d.lock)
@@ -171,8 +171,8 @@ func isFileAt(f *os.File, name string) bool {
 	return os.SameFile(opened, named)
 }
 
-// unexpectedNames returns the names in entries that a data directory must not contain before its first use.
-func unexpectedNames(entries []fs.DirEntry) []string {
+// dataFileNames returns the names in entries that a data directory must not contain before its first use.
+func dataFileNames(entries []fs.DirEntry) []string {
 	var names []string
 	for _, e := range entries {
 		switch name := e.Name(); {
@@ -185,17 +185,17 @@ func unexpectedNames(entries []fs.DirEntry) []string {
 	return names
 }
 
-// recordBoot durably records a new start of the replica and opens the peer store. Afterward the marker holds the epoch
+// recordBootAndOpenStore durably records a new start of the replica and opens the peer store. Afterward the marker holds the epoch
 // (the number of this start) and the disk ID (the directory's random identifier).
-func (d *directory) recordBoot() (*peer.Store, error) {
-	if err := d.checkNoSnapshot(); err != nil {
+func (d *directory) recordBootAndOpenStore() (*peer.Store, error) {
+	if err := d.checkStaleBootstrapState(); err != nil {
 		return nil, err
 	}
 	if err := d.beginIncarnation(); err != nil {
 		return nil, err
 	}
 	open := peer.OpenStore
-	if _, err := os.Stat(d.file(peerStoreName)); d.marker.State == stateBootstrapping && errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(d.file(peerStoreName)); d.identity.State == stateBootstrapping && errors.Is(err, fs.ErrNotExist) {
 		open = peer.CreateStore
 	}
 	store, err := open(d.file(peerStoreName))
@@ -205,30 +205,30 @@ func (d *directory) recordBoot() (*peer.Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
-	if d.marker.State == stateBootstrapping {
+	if d.identity.State == stateBootstrapping {
 		// Delete the leftovers of an interrupted first start, which never exchanged a message.
-		if err := errors.Join(os.RemoveAll(d.file(engineName)), peer.MakeDir(d.file(engineName), syncDir)); err != nil {
+		if err := errors.Join(os.RemoveAll(d.file(dragonboatDirName)), peer.MakeDir(d.file(dragonboatDirName), syncDir)); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrDirectory, err)
 		}
-		if err := d.writeLastBoot(peer.Boot{Epoch: d.marker.Epoch, Incarnation: d.marker.Incarnation}); err != nil {
+		if err := d.writeLastBoot(peer.Boot{Epoch: d.identity.Epoch, Incarnation: d.identity.Incarnation}); err != nil {
 			return nil, err
 		}
 	}
 	return store, nil
 }
 
-// checkNoSnapshot returns an error if the marker shows an unfinished first start although a snapshot exists. recordBoot
+// checkStaleBootstrapState returns an error if the marker shows an unfinished first start although a snapshot exists. recordBootAndOpenStore
 // would delete that snapshot along with the log.
-func (d *directory) checkNoSnapshot() error {
-	if d.marker.State != stateBootstrapping {
+func (d *directory) checkStaleBootstrapState() error {
+	if d.identity.State != stateBootstrapping {
 		return nil
 	}
-	snapshot, err := anySnapshot(d.file(engineName))
+	snapshot, err := anySnapshot(d.file(dragonboatDirName))
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
 	if snapshot != "" {
-		return d.damageError(fmt.Errorf("%s is of an unfinished first start, but there is %s: an older file was put back", d.file(markerName), snapshot))
+		return d.damageError(fmt.Errorf("%s is of an unfinished first start, but there is %s: an older file was put back", d.file(identityFileName), snapshot))
 	}
 	return nil
 }
@@ -238,29 +238,29 @@ func (d *directory) checkNoSnapshot() error {
 func (d *directory) markBootstrapped() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.marker.State == stateBootstrapped {
+	if d.identity.State == stateBootstrapped {
 		return nil
 	}
-	d.marker.State = stateBootstrapped
+	d.identity.State = stateBootstrapped
 	return d.save()
 }
 
-// markRemoved durably records that the replica was removed from its cluster.
+// markSelfRemovedFrom durably records that the replica was removed from its cluster.
 func (d *directory) markRemoved() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.marker.Removed = true
+	d.identity.Removed = true
 	return d.save()
 }
 
 func (d *directory) removedError() error {
-	if d.selfHealing {
+	if d.hasPeersOption {
 		return fmt.Errorf("%w: replica %d was removed from cluster %q. To take part again under a new id, empty %s and restart",
-			raft.ErrRemoved, d.marker.Replica, d.marker.Cluster, d.path)
+			raft.ErrRemoved, d.identity.Replica, d.identity.Cluster, d.path)
 	}
 	return fmt.Errorf("%w: replica %d was removed from cluster %q. To take part again, start a replica with an id that was "+
 		"never used, Join and an empty directory, after AddReplica on a member; %s may be deleted",
-		raft.ErrRemoved, d.marker.Replica, d.marker.Cluster, d.path)
+		raft.ErrRemoved, d.identity.Replica, d.identity.Cluster, d.path)
 }
 
 // damageError wraps an error about a damaged file with repair instructions. Restoring an older copy is not a repair,
@@ -270,7 +270,7 @@ func (d *directory) damageError(damage error) error {
 		return fmt.Errorf("%w: %w. Correct its owner or mode", ErrDirectory, damage)
 	}
 	instead := "replace it by a replica with a new id (ReplaceReplica)"
-	if _, err := os.Stat(d.file(discoveryName)); d.selfHealing || err == nil { // selfHealing is unset during an inspection
+	if _, err := os.Stat(d.file(discoveryName)); d.hasPeersOption || err == nil { // hasPeersOption is unset during an inspection
 		instead = "set " + d.path + " aside and restart with an empty directory"
 	}
 	return fmt.Errorf("%w: %w. Put back the files as this replica left them, or give it up: %s. Without a majority of others, restore a backup",

@@ -12,17 +12,17 @@ import (
 // exchanged.
 func (r *Replica) shouldDiscardDirectory() bool {
 	r.mu.Lock()
-	rejected := r.startRejected || r.wiped || r.removed || r.bootstrap.conflictReported
+	rejected := r.startRejected || r.failedPermanently || r.removed || r.bootstrap.conflictReported
 	r.mu.Unlock()
-	m := &r.dir.marker
+	m := &r.dir.identity
 	return rejected && m.Epoch == 1 && (m.State == stateBootstrapping || m.Joined) && r.peers != nil && len(r.peers.PeerEpochs()) == 0
 }
 
 // discardRejected empties the directory after a rejected first start. The discovery file still records that a cluster
 // exists.
 func (d *directory) discardRejected() error {
-	if f := d.matchingDiscovery(); f.Replica != 0 {
-		if err := d.writeDiscovery(newDiscoveryState(f.Cluster, f.Address, true)); err != nil {
+	if state := d.savedDiscoveryState(); state.Replica != 0 {
+		if err := d.writeDiscovery(newDiscoveryState(state.Cluster, state.Address, true)); err != nil {
 			return err
 		}
 	}
@@ -33,15 +33,15 @@ func (d *directory) discardRejected() error {
 // the directory's replica) first and deletes it last, so that after a crash the marker shows that the other files may
 // be missing.
 func (d *directory) discard() error {
-	d.marker.State, d.marker.Removed = stateBootstrapping, false
+	d.identity.State, d.identity.Removed = stateBootstrapping, false
 	if err := d.save(); err != nil {
 		return err
 	}
-	for _, name := range []string{engineName, peerStoreName, bootHistoryName, rejectionName, markerName} {
+	for _, name := range []string{dragonboatDirName, peerStoreName, bootHistoryName, rejectionName, identityFileName} {
 		if err := errors.Join(os.RemoveAll(d.file(name)), syncDir(d.path)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("%w: %w", ErrDirectory, err)
 		}
 	}
-	d.marker = marker{}
+	d.identity = identityFile{}
 	return nil
 }

@@ -27,8 +27,8 @@ func (r *Replica) handleDiscovery(cfg *Config, q peer.Query) peer.QueryResponse 
 	r.mu.Unlock()
 	resp.Replica, resp.BootstrapID, resp.Dir = r.id, r.self.BootstrapID, r.dir.path
 	resp.AwaitsBootstrap = !participating && !r.self.Bootstrapped && len(cfg.Peers) == 0
-	resp.NoKnownPeers = r.dir.marker.Joined && len(cfg.Peers) == 0 && len(r.registry.store.Addresses()) == 0
-	if !running || r.transport.isolated.Load() {
+	resp.NoKnownPeers = r.dir.identity.Joined && len(cfg.Peers) == 0 && len(r.registry.store.Addresses()) == 0
+	if !running || r.transport.quarantined.Load() {
 		return resp
 	}
 	leader, _ := r.shards[0].Leader()
@@ -76,7 +76,7 @@ func (r *Replica) searchPeers(cfg *Config) {
 		case <-r.closing:
 			return
 		}
-		if r.shards[0].InContact() || r.transport.isolated.Load() {
+		if r.shards[0].InContact() || r.transport.quarantined.Load() {
 			r.reportNoQuorum("")
 			continue
 		}
@@ -104,7 +104,7 @@ func (r *Replica) PeerLists(ctx context.Context) map[uint64][]string {
 	}
 	defer r.endCall()
 	lists := make(map[uint64][]string)
-	for _, a := range probePeers(ctx, r.peers, &Config{Peers: r.registry.listed, Address: r.self.Address, ElectionTimeout: r.electionTimeout}) {
+	for _, a := range probePeers(ctx, r.peers, &Config{Peers: r.registry.peersOption, Address: r.self.Address, ElectionTimeout: r.electionTimeout}) {
 		if a.isReplica() && !peer.DifferentBootstraps(a.BootstrapID, r.self.BootstrapID) {
 			lists[a.Replica] = a.Peers
 		}
@@ -122,16 +122,16 @@ func (r *Replica) PeerReady(ctx context.Context, onConflict func()) bool {
 	defer r.endCall()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	_, bound := r.DiskIDs()
+	_, boundDiskIDs := r.DiskIDs()
 	var found atomic.Bool
 	var all sync.WaitGroup
-	for _, address := range r.registry.listed {
+	for _, address := range r.registry.peersOption {
 		if hostport.Same(address, r.self.Address) {
 			continue
 		}
 		all.Go(func() {
 			switch a := probeAddress(ctx, r.peers, address, peer.Query{}); {
-			case a.Ready && a.HasQuorum && bound[a.Replica] == a.DiskID:
+			case a.Ready && a.HasQuorum && boundDiskIDs[a.Replica] == a.DiskID:
 				found.Store(true)
 				cancel()
 			case a.BootstrapID != "" && a.BootstrapID != r.self.BootstrapID &&
@@ -144,21 +144,21 @@ func (r *Replica) PeerReady(ctx context.Context, onConflict func()) bool {
 	return found.Load()
 }
 
-// bindInitialMembers records in the peer store which disk ID belongs to each initial replica ID, as all members
+// recordInitialDiskIDs records in the peer store which disk ID belongs to each initial replica ID, as all members
 // confirmed during discovery. It runs before the first handshake, so the bindings do not depend on the log, and a
 // member that is lost before its first handshake is still known by its address. A replica that joined records only its
 // own binding, which the log already has, so that it cannot be drawn into another cluster.
-func (r *Replica) bindInitialMembers(store *peer.Store) error {
+func (r *Replica) recordInitialDiskIDs(store *peer.Store) error {
 	bindings := make(map[uint64]peer.DiskID)
-	if r.dir.matchingDiscovery().Replica == r.id {
-		bindings[r.id] = r.dir.marker.diskID()
+	if r.dir.savedDiscoveryState().Replica == r.id {
+		bindings[r.id] = r.dir.identity.diskID()
 	}
-	for i, f := range r.dir.matchingDiscovery().InitialMembers {
+	for i, member := range r.dir.savedDiscoveryState().InitialMembers {
 		id := uint64(i + 1)
-		if bindings[id] = f.DiskID; id == r.id {
+		if bindings[id] = member.DiskID; id == r.id {
 			continue
 		}
-		if err := store.AddAddress(id, f.Address, time.Now()); err != nil {
+		if err := store.AddAddress(id, member.Address, time.Now()); err != nil {
 			return fmt.Errorf("%w: %w", ErrDirectory, err)
 		}
 	}

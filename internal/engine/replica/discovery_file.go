@@ -31,9 +31,9 @@ type discoveryState struct {
 	InitialMembers []initialMember `json:"founders,omitempty"` // members of the confirmed bootstrap, in ID order
 	CommonDiskIDs  []peer.DiskID   `json:"kept,omitempty"`     // disk IDs common to all bootstraps ever confirmed
 
-	Replica  uint64   `json:"replica,omitempty"`  // assigned replica ID; 0 until decided
-	Replaces []uint64 `json:"replaces,omitempty"` // former members at this address
-	Used     bool     `json:"used,omitempty"`     // Replica may have sent Raft messages, so it cannot restart without its log
+	Replica       uint64   `json:"replica,omitempty"`  // assigned replica ID; 0 until decided
+	Replaces      []uint64 `json:"replaces,omitempty"` // former members at this address
+	ReplicaIDUsed bool     `json:"used,omitempty"`     // Replica may have sent Raft messages, so it cannot restart without its log
 
 	Sum string `json:"sum"` // see checksummedFile
 }
@@ -66,7 +66,7 @@ func (d *directory) readDiscovery() error {
 	return nil
 }
 
-func (f *discoveryState) header() (format int, sum *string) { return f.Format, &f.Sum }
+func (f *discoveryState) formatAndChecksum() (format int, sum *string) { return f.Format, &f.Sum }
 
 var errDiscoveryDamaged = errors.New("damaged: its checksum is wrong, or it names no storage")
 
@@ -92,24 +92,24 @@ func (d *directory) writeDiscovery(f discoveryState) error {
 	return nil
 }
 
-// matchingDiscovery returns the discovery state if it has the marker's replica ID and disk ID, and otherwise the zero
+// savedDiscoveryState returns the discovery state if it has the marker's replica ID and disk ID, and otherwise the zero
 // value.
-func (d *directory) matchingDiscovery() discoveryState {
+func (d *directory) savedDiscoveryState() discoveryState {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.discovery.Replica != d.marker.Replica || d.discovery.DiskID != d.marker.diskID() {
+	if d.discovery.Replica != d.identity.Replica || d.discovery.DiskID != d.identity.diskID() {
 		return discoveryState{}
 	}
 	return d.discovery
 }
 
-// markDiscoveryUsed durably records that the replica ID obtained by discovery, if any, is about to exchange Raft
+// markReplicaIDUsed durably records that the replica ID obtained by discovery, if any, is about to exchange Raft
 // messages.
-func (d *directory) markDiscoveryUsed() error {
-	f := d.matchingDiscovery()
-	if f.Replica == 0 || f.Used {
+func (d *directory) markReplicaIDUsed() error {
+	f := d.savedDiscoveryState()
+	if f.Replica == 0 || f.ReplicaIDUsed {
 		return nil
 	}
-	f.Used = true
+	f.ReplicaIDUsed = true
 	return d.writeDiscovery(f)
 }

@@ -96,7 +96,7 @@ func childRemoved(args []string) error {
 // next snapshot is due. OnFatal hears that it is gone, which the engine alone would have
 // told nobody.
 func TestReplicaDirectoryRemoved(t *testing.T) {
-	for part, gone := range map[string]string{"": engineName, engineName: engineName, engineName + "/*/*/snapshot-part-1": "snapshot-1-1"} {
+	for part, gone := range map[string]string{"": dragonboatDirName, dragonboatDirName: dragonboatDirName, dragonboatDirName + "/*/*/snapshot-part-1": "snapshot-1-1"} {
 		dir := t.TempDir()
 		next, _ := childProcess(t, "removed", dir, testenv.FreeAddresses(t, 1)[0], filepath.Join(dir, part))
 		require.Equal(t, "goes on", next())
@@ -190,11 +190,11 @@ func TestReplicaDamagedSnapshot(t *testing.T) {
 // engine's damaged, and says what came of it.
 func childDamage(args []string) error {
 	whole, dir, addr := args[0], args[1], args[2]
-	return fs.WalkDir(os.DirFS(filepath.Join(whole, engineName)), ".", func(path string, d fs.DirEntry, err error) error {
+	return fs.WalkDir(os.DirFS(filepath.Join(whole, dragonboatDirName)), ".", func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err
 		}
-		raw, err := os.ReadFile(filepath.Join(whole, engineName, path))
+		raw, err := os.ReadFile(filepath.Join(whole, dragonboatDirName, path))
 		if err != nil {
 			return err
 		}
@@ -202,7 +202,7 @@ func childDamage(args []string) error {
 			err := errors.Join(
 				os.RemoveAll(dir),
 				os.CopyFS(dir, os.DirFS(whole)),
-				os.WriteFile(filepath.Join(dir, engineName, path), damaged, 0o600))
+				os.WriteFile(filepath.Join(dir, dragonboatDirName, path), damaged, 0o600))
 			if err != nil {
 				return err
 			}
@@ -295,7 +295,7 @@ func TestReplicaDamagedLog(t *testing.T) {
 	crashed := filepath.Join(t.TempDir(), "crashed")
 	require.NoError(t, os.CopyFS(crashed, os.DirFS(o.Dir)))
 	c.close(1)
-	logs, err := filepath.Glob(filepath.Join(crashed, engineName, "*", "*", "raftlog", "*.log"))
+	logs, err := filepath.Glob(filepath.Join(crashed, dragonboatDirName, "*", "*", "raftlog", "*.log"))
 	require.NoError(t, err)
 	require.Len(t, logs, 1)
 	raw, err := os.ReadFile(logs[0])
@@ -369,7 +369,7 @@ func TestReplicaLogOfAnotherStore(t *testing.T) {
 func damageSnapshots(t *testing.T, dir string, damage func([]byte) []byte) (restore func()) {
 	t.Helper()
 	whole := make(map[string][]byte)
-	require.NoError(t, filepath.WalkDir(filepath.Join(dir, engineName), func(path string, d fs.DirEntry, err error) error {
+	require.NoError(t, filepath.WalkDir(filepath.Join(dir, dragonboatDirName), func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !strings.HasSuffix(path, ".gbsnap") {
 			return err
 		}
@@ -504,8 +504,8 @@ func withLogger(t *testing.T, onFatal func(error)) *bytes.Buffer {
 	t.Helper()
 	var out bytes.Buffer
 	v := &reporter{logger: slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelDebug})), onFatal: onFatal}
-	process.add(v)
-	t.Cleanup(func() { process.remove(v) })
+	processReporters.add(v)
+	t.Cleanup(func() { processReporters.remove(v) })
 	return &out
 }
 
@@ -523,14 +523,14 @@ func testEngineLog(t *testing.T) {
 	require.Equal(t, 1, strings.Count(out.String(), "dropped"), "a repeated warning is held back")
 	line := l.limits["dropped %d"]
 	for range 10 {
-		line.next = time.Now().Add(-1)
+		line.nextAllowed = time.Now().Add(-1)
 		l.Warningf("dropped %d", 2)
 	}
 	require.Contains(t, out.String(), "repeated=999")
-	require.Equal(t, maxRepeatInterval, time.Until(line.next), "and more and more")
-	line.next = time.Now().Add(-2 * maxRepeatInterval)
+	require.Equal(t, maxRepeatInterval, time.Until(line.nextAllowed), "and more and more")
+	line.nextAllowed = time.Now().Add(-2 * maxRepeatInterval)
 	l.Warningf("dropped %d", 3)
-	require.Equal(t, minRepeatInterval, time.Until(line.next))
+	require.Equal(t, minRepeatInterval, time.Until(line.nextAllowed))
 	require.Equal(t, strings.Count(out.String(), "\n"), strings.Count(out.String(), "level=DEBUG"), "an operator needs none of it")
 }
 

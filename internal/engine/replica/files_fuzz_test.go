@@ -10,25 +10,25 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 )
 
-func encodeMarker(m marker) ([]byte, error) { return encodeChecksummed(&m, indentedJSON) }
+func encodeMarker(m identityFile) ([]byte, error) { return encodeChecksummed(&m, indentedJSON) }
 
 // A marker is refused, or it is read the same after it was written again. Each input is also tried with a correct checksum.
 func FuzzMarker(f *testing.F) {
 	for _, digits := range []int{32, 0, 31, 34} {
-		raw, err := encodeMarker(marker{Format: markerFormat, State: stateBootstrapped, Cluster: "c", Replica: 1, Epoch: 2, Groups: 3,
+		raw, err := encodeMarker(identityFile{Format: identityFileFormat, State: stateBootstrapped, Cluster: "c", Replica: 1, Epoch: 2, Groups: 3,
 			DiskID: strings.Repeat("a", digits), InitialMembers: map[uint64]string{1: "a:1"}})
 		require.NoError(f, err)
 		f.Add(raw)
 	}
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		_, _ = decodeMarker(raw)
-		var m marker
+		_, _ = decodeIdentityFile(raw)
+		var m identityFile
 		if json.Unmarshal(raw, &m) != nil {
 			return
 		}
 		sealed, err := encodeMarker(m)
 		require.NoError(t, err)
-		if m, err = decodeMarker(sealed); err != nil {
+		if m, err = decodeIdentityFile(sealed); err != nil {
 			return
 		}
 		require.NotZero(t, m.diskID())
@@ -60,7 +60,7 @@ func FuzzStarts(f *testing.F) {
 			return
 		}
 		start := peer.Boot{Epoch: file.Boots[len(file.Boots)-1].Epoch + 1, Incarnation: 7}
-		next := peer.BootHistory{Boots: file.Boots, CompleteFrom: file.CompleteFrom, Legacy: file.OlderUnrecorded}.Next(start)
+		next := peer.BootHistory{Boots: file.Boots, CompleteFrom: file.CompleteFrom, Legacy: file.Legacy}.Next(start)
 		require.Equal(t, start, next.Boots[len(next.Boots)-1])
 	})
 }

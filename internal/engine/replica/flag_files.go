@@ -25,13 +25,13 @@ func parseFlagFile(raw []byte) (content []byte, ok bool) {
 	return raw[flagChecksumLen:], bytes.Equal(raw[:flagChecksumLen], sum[md5.Size-flagChecksumLen:])
 }
 
-// hostIDName is the flag file in which dragonboat stores its hostID.
-const hostIDName = "NODEHOST.ID"
+// hostIDFileName is the flag file in which dragonboat stores its hostID.
+const hostIDFileName = "NODEHOST.ID"
 
 // removeDamagedFlagFiles removes dragonboat's identity files if they are damaged, so that it recreates them. Dragonboat
 // writes them in place, so a crash can leave them empty. They only duplicate information in quorumlock.json.
-func removeDamagedFlagFiles(engine string, logger *slog.Logger) error {
-	for _, name := range []string{filepath.Join(engine, hostIDName), filepath.Join(engine, hostFlagName)} {
+func removeDamagedFlagFiles(dragonboatDir string, logger *slog.Logger) error {
+	for _, name := range []string{filepath.Join(dragonboatDir, hostIDFileName), filepath.Join(dragonboatDir, hostnameFileName)} {
 		raw, err := os.ReadFile(name)
 		if _, intact := parseFlagFile(raw); intact || errors.Is(err, fs.ErrNotExist) {
 			continue

@@ -35,7 +35,7 @@ type flowControl struct {
 
 	active       atomic.Bool // inflight is not empty; lets other messages skip mu
 	mu           sync.Mutex
-	inflight     map[raftio.NodeInfo]*catchUpBatch // by follower and group
+	tracked      map[raftio.NodeInfo]*catchUpBatch // by follower and group
 	timeouts     map[uint64]*raft.Timeout          // by follower; resending too early would congest a slow network
 	nextDelivery time.Time                         // earliest time to deliver the next acknowledgment
 }
@@ -48,7 +48,7 @@ type catchUpBatch struct {
 	acked                      bool         // the acknowledgment has arrived and is scheduled for delivery
 }
 
-func (p *catchUpBatch) inFlight() bool { return p.acked || time.Since(p.sentAt) < p.attempt.Limit }
+func (p *catchUpBatch) blocksResend() bool { return p.acked || time.Since(p.sentAt) < p.attempt.Limit }
 
 // isCatchUpBatch reports whether m carries only entries below its commit index.
 func isCatchUpBatch(m raftpb.Message) bool {
@@ -75,20 +75,20 @@ func (f *flowControl) trackOrDrop(m raftpb.Message) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	key := raftio.GetNodeInfo(m.ShardID, m.To)
-	if f.inflight == nil {
-		f.inflight, f.timeouts = make(map[raftio.NodeInfo]*catchUpBatch), make(map[uint64]*raft.Timeout)
+	if f.tracked == nil {
+		f.tracked, f.timeouts = make(map[raftio.NodeInfo]*catchUpBatch), make(map[uint64]*raft.Timeout)
 	}
 	if f.timeouts[m.To] == nil {
 		f.timeouts[m.To] = new(raft.Timeout)
 	}
-	if p := f.inflight[key]; p != nil && p.term == m.Term && p.prevIndex == m.LogIndex && p.lastIndex == last {
-		if p.inFlight() {
+	if p := f.tracked[key]; p != nil && p.term == m.Term && p.prevIndex == m.LogIndex && p.lastIndex == last {
+		if p.blocksResend() {
 			return true
 		}
 		p.attempt.Expire()
 	}
 	attempt := f.timeouts[m.To].Begin(peer.BaseTimeout(f.electionTimeout))
-	f.inflight[key] = &catchUpBatch{term: m.Term, prevIndex: m.LogIndex, lastIndex: last, sentAt: time.Now(), attempt: attempt}
+	f.tracked[key] = &catchUpBatch{term: m.Term, prevIndex: m.LogIndex, lastIndex: last, sentAt: time.Now(), attempt: attempt}
 	f.active.Store(true)
 	return false
 }
@@ -103,7 +103,7 @@ func (f *flowControl) filterIncoming(batch raftpb.MessageBatch) raftpb.MessageBa
 	defer f.mu.Unlock()
 	kept := batch.Requests[:0]
 	for _, m := range batch.Requests {
-		p, rejected := f.inflight[raftio.GetNodeInfo(m.ShardID, m.From)], m.Type == raftpb.ReplicateResp && m.Reject
+		p, rejected := f.tracked[raftio.GetNodeInfo(m.ShardID, m.From)], m.Type == raftpb.ReplicateResp && m.Reject
 		switch {
 		case p == nil || m.Term < p.term:
 		case m.Term > p.term, rejected && m.LogIndex == p.prevIndex:
@@ -120,7 +120,7 @@ func (f *flowControl) filterIncoming(batch raftpb.MessageBatch) raftpb.MessageBa
 			// The follower's last response was lost, so it has more entries than dragonboat knew of and appended none
 			// of the batch. Dragonboat must see this response, or it would resend the same batch forever.
 			f.forgetLocked(m)
-		case p.inFlight() && (m.Type == raftpb.ReplicateResp || m.Type == raftpb.HeartbeatResp && m.Hint == 0):
+		case p.blocksResend() && (m.Type == raftpb.ReplicateResp || m.Type == raftpb.HeartbeatResp && m.Hint == 0):
 			// Report only that the follower is alive. Otherwise dragonboat would resend the batch.
 			m.Type, m.LogIndex = raftpb.ReplicateResp, 0
 		}
@@ -132,8 +132,8 @@ func (f *flowControl) filterIncoming(batch raftpb.MessageBatch) raftpb.MessageBa
 
 // forgetLocked stops tracking the batch that m responds to. The caller must hold f.mu.
 func (f *flowControl) forgetLocked(m raftpb.Message) {
-	delete(f.inflight, raftio.GetNodeInfo(m.ShardID, m.From))
-	f.active.Store(len(f.inflight) > 0)
+	delete(f.tracked, raftio.GetNodeInfo(m.ShardID, m.From))
+	f.active.Store(len(f.tracked) > 0)
 }
 
 // removeReplica forgets the batches of a replica that was disconnected. This cancels its scheduled acknowledgments,
@@ -142,12 +142,12 @@ func (f *flowControl) removeReplica(replica uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	delete(f.timeouts, replica)
-	for key := range f.inflight {
+	for key := range f.tracked {
 		if key.ReplicaID == replica {
-			delete(f.inflight, key)
+			delete(f.tracked, key)
 		}
 	}
-	f.active.Store(len(f.inflight) > 0)
+	f.active.Store(len(f.tracked) > 0)
 }
 
 // scheduleAckLocked schedules the delivery of an acknowledgment, at least catchUpInterval after the previous one. The
@@ -164,10 +164,10 @@ func (f *flowControl) scheduleAckLocked(p *catchUpBatch, ack raftpb.MessageBatch
 // deliverAck passes the acknowledgment of a catch-up batch to dragonboat, which would then resume streaming entries. To
 // prevent that, it appends an Unreachable message, which returns the follower to the probing state, and a heartbeat
 // response, which permits one more batch.
-func (f *flowControl) deliverAck(p *catchUpBatch, batch raftpb.MessageBatch) {
-	m := batch.Requests[0]
+func (f *flowControl) deliverAck(p *catchUpBatch, ack raftpb.MessageBatch) {
+	m := ack.Requests[0]
 	f.mu.Lock()
-	if f.inflight[raftio.GetNodeInfo(m.ShardID, m.From)] != p {
+	if f.tracked[raftio.GetNodeInfo(m.ShardID, m.From)] != p {
 		f.mu.Unlock()
 		return // canceled, or from an earlier term
 	}
@@ -176,14 +176,14 @@ func (f *flowControl) deliverAck(p *catchUpBatch, batch raftpb.MessageBatch) {
 	f.readSkips.Set(m.ShardID, m.From, m.LogIndex+1)
 	unreachable := raftpb.Message{Type: raftpb.Unreachable, ShardID: m.ShardID, From: m.From, To: m.To}
 	heartbeatResp := raftpb.Message{Type: raftpb.HeartbeatResp, ShardID: m.ShardID, From: m.From, To: m.To, Term: m.Term}
-	batch.Requests = append(batch.Requests, unreachable, heartbeatResp)
-	f.deliver(batch)
+	ack.Requests = append(ack.Requests, unreachable, heartbeatResp)
+	f.deliver(ack)
 }
 
 // deliver passes delayed or locally generated messages to dragonboat, unless the replica is closed or isolated (barred
 // from all Raft traffic).
 func (r *Replica) deliver(batch raftpb.MessageBatch) {
-	if r.transport.isolated.Load() || !r.beginCall() {
+	if r.transport.quarantined.Load() || !r.beginCall() {
 		return
 	}
 	defer r.endCall()

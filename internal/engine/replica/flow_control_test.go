@@ -162,7 +162,7 @@ func testReplicaReturnsByPortions(t *testing.T) {
 	require.Greater(t, len(way.portions), count*size/raftlog.MaxRead)
 	require.Less(t, sent, 2*len(want)*(size+100), "portions were sent again and again")
 	fed := func(r *testReplica) bool {
-		f := &r.host.(*Replica).transport.flow
+		f := &r.host.(*Replica).transport.flowControl
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		return !f.nextDelivery.IsZero()

@@ -171,8 +171,8 @@ func (q *sendQueue) pop() *queuedFrame {
 // forward sends a tagged entry to the leader and waits until it is applied locally.
 func (s *shard) forward(ctx context.Context, leader uint64, tagged []byte, applied <-chan struct{}) error {
 	r := s.r
-	if r.transport.isolated.Load() {
-		return fmt.Errorf("%w: %w", raft.ErrDropped, errIsolated)
+	if r.transport.quarantined.Load() {
+		return fmt.Errorf("%w: %w", raft.ErrDropped, errQuarantined)
 	}
 	out := r.sendQueueFor(leader)
 	p := s.proposalFrame(tagged)
@@ -211,7 +211,7 @@ func (r *Replica) awaitApplied(ctx context.Context, applied, failed <-chan struc
 // format predates multiple groups.
 func (s *shard) proposalFrame(tagged []byte) *queuedFrame {
 	p := &queuedFrame{kind: kindProposal, payload: tagged, failed: make(chan struct{})}
-	if s.id != shardOf(0) {
+	if s.id != shardIDOf(0) {
 		p.kind, p.payload = kindGroupProposal, append(binary.BigEndian.AppendUint64(nil, s.id), tagged...)
 	}
 	return p

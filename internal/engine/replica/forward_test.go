@@ -120,7 +120,7 @@ func testReplicaForwardsPastFrozen(t *testing.T) {
 			<-taken
 		}
 		r.forwarder.queues[id] = out
-		go func() { stuck <- s.forward(long, id, make([]byte, maxEntry), nil) }()
+		go func() { stuck <- s.forward(long, id, make([]byte, maxEntrySize), nil) }()
 		select {
 		case <-start:
 		case <-long.Done():

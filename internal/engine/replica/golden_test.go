@@ -72,7 +72,7 @@ func requireFile(t *testing.T, name, want string) {
 }
 
 func TestMarkerGolden(t *testing.T) {
-	d := &directory{path: t.TempDir(), marker: marker{
+	d := &directory{path: t.TempDir(), identity: identityFile{
 		Format: 1, State: stateBootstrapped, Cluster: "c", Replica: 2, Hostname: "h", EngineHostname: "first", Path: "/d",
 		DiskID: peer.DiskID{1}.String(), Epoch: 3, Incarnation: 4, Joined: true, Removed: true,
 		InitialMembers: map[uint64]string{1: "a:1"}, Backup: "b", Groups: 5, Executors: 6, LogShards: 7,
@@ -80,9 +80,9 @@ func TestMarkerGolden(t *testing.T) {
 	require.NoError(t, d.save())
 	requireFile(t, d.file("quorumlock.json"), goldenMarker)
 
-	got, err := decodeMarker([]byte(goldenMarker))
+	got, err := decodeIdentityFile([]byte(goldenMarker))
 	require.NoError(t, err)
-	require.Equal(t, d.marker, got)
+	require.Equal(t, d.identity, got)
 }
 
 func TestBootHistoryGolden(t *testing.T) {
@@ -93,14 +93,14 @@ func TestBootHistoryGolden(t *testing.T) {
 
 	got, err := decodeBootHistory([]byte(goldenBootHistory))
 	require.NoError(t, err)
-	require.Equal(t, bootHistoryFile{Format: 1, Boots: boots, Exposed: true, CompleteFrom: 4, OlderUnrecorded: true}, got)
+	require.Equal(t, bootHistoryFile{Format: 1, Boots: boots, Published: true, CompleteFrom: 4, Legacy: true}, got)
 }
 
 func TestDiscoveryGolden(t *testing.T) {
 	want := discoveryState{
 		Format: 1, Cluster: "c", Address: "a:1", DiskID: peer.DiskID{1}, ClusterSeen: true, BootstrapID: "f",
 		InitialMembers: []initialMember{{Address: "b:1", DiskID: peer.DiskID{2}}}, CommonDiskIDs: []peer.DiskID{{3}},
-		Replica: 4, Replaces: []uint64{5}, Used: true,
+		Replica: 4, Replaces: []uint64{5}, ReplicaIDUsed: true,
 	}
 	d := &directory{path: t.TempDir()}
 	require.NoError(t, d.writeDiscovery(want))

@@ -119,7 +119,7 @@ func (h *heartbeatRepeater) repeat() {
 	for _, last := range h.dueHeartbeats(h.r.schedulingSlack(1)) {
 		if _, term := h.r.shard(last.message.ShardID).Leader(); term == last.message.Term {
 			last.batch.Requests = []raftpb.Message{last.message}
-			if batch := h.r.transport.flow.filterIncoming(last.batch); len(batch.Requests) > 0 {
+			if batch := h.r.transport.flowControl.filterIncoming(last.batch); len(batch.Requests) > 0 {
 				h.r.deliver(batch)
 			}
 		}

@@ -22,13 +22,13 @@ type hostDirFS struct {
 	hostname             string // the current hostname
 }
 
-// hostFlagName is the file in root in which dragonboat records its hostname.
-const hostFlagName = "dragonboat.ds"
+// hostnameFileName is the file in root in which dragonboat records its hostname.
+const hostnameFileName = "dragonboat.ds"
 
-// removeHostFlag lets dragonboat start under the current hostname. The other settings in that file are also in
+// removeHostnameFile lets dragonboat start under the current hostname. The other settings in that file are also in
 // quorumlock.json, which is checked before dragonboat starts.
-func (h *hostDirFS) removeHostFlag() error {
-	err := os.Remove(filepath.Join(h.root, hostFlagName))
+func (h *hostDirFS) removeHostnameFile() error {
+	err := os.Remove(filepath.Join(h.root, hostnameFileName))
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}

@@ -27,7 +27,7 @@ func (r *Replica) bindIDs(bindings map[uint64][16]byte) error {
 		case <-time.After(delay):
 			replaced, err = r.registry.store.Bind(r.id, all)
 		case <-r.closing: // isolate the replica, so that no message passes without the bindings
-			r.transport.isolated.Store(true)
+			r.transport.quarantined.Store(true)
 			return nil
 		}
 	}
@@ -36,7 +36,7 @@ func (r *Replica) bindIDs(bindings map[uint64][16]byte) error {
 		r.failPermanently(r.splitClusterError(err))
 		return nil
 	case errors.Is(err, fs.ErrNotExist): // same message as in retryFS
-		return fmt.Errorf("%w: %s was removed or unmounted while it was in use: %w", ErrDirectory, r.dir.file(engineName), err)
+		return fmt.Errorf("%w: %s was removed or unmounted while it was in use: %w", ErrDirectory, r.dir.file(dragonboatDirName), err)
 	case err != nil:
 		return fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
@@ -45,18 +45,18 @@ func (r *Replica) bindIDs(bindings map[uint64][16]byte) error {
 		r.peers.Disconnect(replaced)
 		r.goUnlessClosed(func() { r.peers.Evict(replaced) })
 	}
-	if bindingErr := r.checkOwnBinding(); bindingErr != nil {
+	if bindingErr := r.checkOwnDiskID(); bindingErr != nil {
 		r.failPermanently(bindingErr)
 	}
 	return nil
 }
 
-// checkOwnBinding returns an error if the log binds this replica's ID to a different disk ID.
-func (r *Replica) checkOwnBinding() error {
+// checkOwnDiskID returns an error if the log binds this replica's ID to a different disk ID.
+func (r *Replica) checkOwnDiskID() error {
 	if r.registry.store.AllowsDisk(r.id, r.self.DiskID) {
 		return nil
 	}
-	return r.wipedError(&peer.Rejection{Code: peer.CodeWiped, By: r.id, Text: fmt.Sprintf(
+	return r.lostStateError(&peer.Rejection{Code: peer.CodeWiped, By: r.id, Text: fmt.Sprintf(
 		"by the log this id belongs to storage %s, and %s is storage %s", r.registry.store.Bindings()[r.id], r.dir.path, r.self.DiskID)})
 }
 
@@ -68,13 +68,13 @@ func (r *Replica) splitClusterError(err error) error {
 // failPermanently blocks all of this replica's Raft messages and reports err, through Events.OnFailure or, during
 // startup, as the error of Open.
 func (r *Replica) failPermanently(err error) {
-	r.transport.isolated.Store(true)
+	r.transport.quarantined.Store(true)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.wiped || r.closed {
+	if r.failedPermanently || r.closed {
 		return
 	}
-	r.wiped, r.failure = true, err
+	r.failedPermanently, r.failure = true, err
 	if notify := r.events.OnFailure; r.running {
 		r.workers.Go(func() { // asynchronous, because the state machine is blocked on failPermanently
 			r.logger.Error("this replica has failed", "err", err)
@@ -124,7 +124,7 @@ func (r *Replica) mayExchangeMessages(replica uint64, diskID peer.DiskID) bool {
 	if s, ok := bindings[replica]; ok {
 		return s == diskID
 	}
-	return len(bindings) == 0 && !r.registry.store.HasConflict(replica) || r.dir.marker.InitialMembers[replica] != "" || r.isVoter(replica)
+	return len(bindings) == 0 && !r.registry.store.HasConflict(replica) || r.dir.identity.InitialMembers[replica] != "" || r.isVoter(replica)
 }
 
 // isVoter reports whether a replica votes in any group. A miss refreshes the cache, at most once per tick.

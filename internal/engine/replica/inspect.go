@@ -46,7 +46,7 @@ func InspectDirectory(dir string) (DirectoryInfo, error) {
 	if err != nil {
 		return DirectoryInfo{}, err
 	}
-	d, m := s.dir, s.dir.marker
+	d, m := s.dir, s.dir.identity
 	info := DirectoryInfo{
 		Path: d.path, Cluster: m.Cluster, Replica: m.Replica, Hostname: m.Hostname, Epoch: m.Epoch, Joined: m.Joined,
 		InitialMembers: maps.Clone(m.InitialMembers), Founders: maps.Clone(m.InitialMembers),

@@ -61,7 +61,7 @@ func TestIsolatedReplicaNeitherSendsNorReceives(t *testing.T) {
 		t.Cleanup(c.Close)
 		connected(t, c.(*messageConn).link)
 		return func(term uint64) error {
-			m := raftpb.Message{Type: raftpb.HeartbeatResp, From: from.self, To: 3 - from.self, ShardID: shardOf(0), Term: term}
+			m := raftpb.Message{Type: raftpb.HeartbeatResp, From: from.self, To: 3 - from.self, ShardID: shardIDOf(0), Term: term}
 			return c.SendMessageBatch(raftpb.MessageBatch{Requests: []raftpb.Message{m}})
 		}
 	}
@@ -76,7 +76,7 @@ func TestIsolatedReplicaNeitherSendsNorReceives(t *testing.T) {
 	from, to := link(isolated, "2"), link(peer2, "1")
 	partsFrom, partsTo := snapshot(isolated, "2"), snapshot(peer2, "1")
 	r := &Replica{transport: isolated.raftTransport, peers: isolated.peers, registry: isolated.registry, forwarder: newForwarder(), electionTimeout: time.Second, closing: make(chan struct{})}
-	r.shards = []*shard{{r: r, id: shardOf(0)}, {r: r, id: shardOf(1)}}
+	r.shards = []*shard{{r: r, id: shardIDOf(0)}, {r: r, id: shardIDOf(1)}}
 	connected(t, r.sendQueueFor(2).link)
 	forward := func(s *shard, text string) error {
 		applied := make(chan struct{})
@@ -100,15 +100,15 @@ func TestIsolatedReplicaNeitherSendsNorReceives(t *testing.T) {
 	propose("before")
 	require.Contains(t, nextOf(t, isolated.proposals), "before")
 
-	isolated.isolated.Store(true)
+	isolated.quarantined.Store(true)
 	require.NoError(t, from(2), "to the engine it is lost")
-	require.ErrorIs(t, partsFrom(2), errIsolated)
+	require.ErrorIs(t, partsFrom(2), errQuarantined)
 	for _, s := range r.shards {
-		require.ErrorIs(t, forward(s, "isolated"), errIsolated)
+		require.ErrorIs(t, forward(s, "isolated"), errQuarantined)
 	}
 	for kind, payload := range map[peer.Kind][]byte{kindBatch: batchOf(t, 2), kindChunk: chunkOf(t, 2), kindProposal: []byte("12345678barred"),
-		kindGroupProposal: append(binary.BigEndian.AppendUint64(nil, shardOf(1)), "12345678barred"...)} {
-		require.ErrorIs(t, isolated.receive(2, kind, payload), errIsolated)
+		kindGroupProposal: append(binary.BigEndian.AppendUint64(nil, shardIDOf(1)), "12345678barred"...)} {
+		require.ErrorIs(t, isolated.receive(2, kind, payload), errQuarantined)
 	}
 	// What it is sent over the network ends the connection.
 	testenv.Eventually(t, "its peer is cut off", func() bool { return partsTo(2) != nil })
@@ -117,7 +117,7 @@ func TestIsolatedReplicaNeitherSendsNorReceives(t *testing.T) {
 	require.Empty(t, isolated.proposals)
 
 	// Had it sent any of that, it would be there before what it sends over the same connections now.
-	isolated.isolated.Store(false)
+	isolated.quarantined.Store(false)
 	require.NoError(t, from(3))
 	require.EqualValues(t, 3, nextOf(t, peer2.messages).Requests[0].Term)
 	require.NoError(t, partsFrom(3))
@@ -146,7 +146,7 @@ func nextOf[T any](t testing.TB, c <-chan T) T {
 }
 
 func batchOf(t *testing.T, from uint64) []byte {
-	b := raftpb.MessageBatch{Requests: []raftpb.Message{{Type: raftpb.HeartbeatResp, From: from, To: 3 - from, ShardID: shardOf(0), Term: 2}}}
+	b := raftpb.MessageBatch{Requests: []raftpb.Message{{Type: raftpb.HeartbeatResp, From: from, To: 3 - from, ShardID: shardIDOf(0), Term: 2}}}
 	raw, err := b.Marshal()
 	require.NoError(t, err)
 	return raw
@@ -161,6 +161,6 @@ func chunkOf(t *testing.T, from uint64) []byte {
 
 // snapshotPart is a part of a snapshot that one of two replicas sends to the other.
 func snapshotPart(from, id uint64) raftpb.Chunk {
-	return raftpb.Chunk{From: from, ReplicaID: 3 - from, ShardID: shardOf(0), ChunkId: id, ChunkCount: 100, FileChunkId: id, FileChunkCount: 100,
+	return raftpb.Chunk{From: from, ReplicaID: 3 - from, ShardID: shardIDOf(0), ChunkId: id, ChunkCount: 100, FileChunkId: id, FileChunkCount: 100,
 		Index: 6, Term: 1, Filepath: "snapshot-0000000000000006.gbsnap", Membership: raftpb.Membership{Addresses: map[uint64]string{1: "1", 2: "2"}}}
 }

@@ -17,10 +17,10 @@ import (
 // A Joiner obtains a replica ID for an empty data directory. It probes the addresses in Options.Peers until it can
 // bootstrap a new cluster with them or is admitted to their cluster. docs/design/healing.md explains why this is safe.
 type Joiner struct {
-	cfg             Config
-	dir             *directory
-	peers           *peer.Transport
-	seenBootstrapID string // digest of the would-be initial members in the last round; guarded by dir.mu
+	cfg                 Config
+	dir                 *directory
+	peers               *peer.Transport
+	proposedBootstrapID string // digest of the would-be initial members in the last round; guarded by dir.mu
 
 	listeningSince  time.Time   // when the Joiner started to listen
 	allEmptySince   time.Time   // since when the same empty directories have responded at all addresses, or zero
@@ -36,7 +36,7 @@ type WaitStatus struct {
 // StoredID returns the ID of the replica whose data is in dir. It returns 0 unless that replica has participated in a
 // cluster, that is, was allowed to exchange Raft messages.
 func StoredID(dir string) uint64 {
-	m, err := readMarker(dir)
+	m, err := readIdentityFile(dir)
 	if err != nil || m.State != stateBootstrapped && !m.Removed {
 		return 0 // NewJoiner reports the read error, if any
 	}
@@ -74,31 +74,31 @@ func NewJoiner(cfg Config) (*Joiner, error) {
 
 // checkUnused returns an error unless the directory is empty or holds only a first start that exchanged no message.
 func (d *directory) checkUnused(Config) (err error) {
-	switch d.marker, err = readMarker(d.path); {
+	switch d.identity, err = readIdentityFile(d.path); {
 	case errors.Is(err, fs.ErrNotExist):
 		return d.checkEmpty()
 	case err != nil:
 		return err
-	case d.marker.State == stateBootstrapped || d.marker.Removed:
-		return fmt.Errorf("%w: another process has just started replica %d in %s", ErrDirectory, d.marker.Replica, d.path)
+	case d.identity.State == stateBootstrapped || d.identity.Removed:
+		return fmt.Errorf("%w: another process has just started replica %d in %s", ErrDirectory, d.identity.Replica, d.path)
 	}
 	return nil
 }
 
 // startDiscovery resumes the discovery state of an earlier start, or creates a new state.
 func (d *directory) startDiscovery(cfg Config) error {
-	f := d.discovery
-	if f.Cluster != cfg.Cluster {
-		f = newDiscoveryState(cfg.Cluster, cfg.Address, false)
-	} else if f.Used || !hostport.Same(f.Address, cfg.Address) { // the other files were lost, or this may be a clone
-		f = newDiscoveryState(cfg.Cluster, cfg.Address, f.ClusterSeen || f.BootstrapID != "")
+	state := d.discovery
+	if state.Cluster != cfg.Cluster {
+		state = newDiscoveryState(cfg.Cluster, cfg.Address, false)
+	} else if state.ReplicaIDUsed || !hostport.Same(state.Address, cfg.Address) { // the other files were lost, or this may be a clone
+		state = newDiscoveryState(cfg.Cluster, cfg.Address, state.ClusterSeen || state.BootstrapID != "")
 	}
-	if d.marker.Replica != 0 && d.marker.diskID() != f.DiskID {
+	if d.identity.Replica != 0 && d.identity.diskID() != state.DiskID {
 		if err := d.discard(); err != nil {
 			return err
 		}
 	}
-	return d.writeDiscovery(f)
+	return d.writeDiscovery(state)
 }
 
 // Close closes the listener and unlocks the directory. It is idempotent.
@@ -110,11 +110,11 @@ func (j *Joiner) Close() error {
 func (j *Joiner) handleDiscovery(peer.Query) peer.QueryResponse {
 	j.dir.mu.Lock()
 	defer j.dir.mu.Unlock()
-	f := &j.dir.discovery
-	resp := j.cfg.discoveryResponse(f.DiskID)
-	resp.Backup, resp.ProposedBootstrap, resp.JoinOnly = j.cfg.Backup, j.seenBootstrapID, j.cfg.Join
-	if resp.SawCluster = f.ClusterSeen; len(f.InitialMembers) > 0 {
-		resp.ConfirmedBootstrap = f.BootstrapID
+	state := &j.dir.discovery
+	resp := j.cfg.discoveryResponse(state.DiskID)
+	resp.Backup, resp.ProposedBootstrap, resp.JoinOnly = j.cfg.Backup, j.proposedBootstrapID, j.cfg.Join
+	if resp.SawCluster = state.ClusterSeen; len(state.InitialMembers) > 0 {
+		resp.ConfirmedBootstrap = state.BootstrapID
 	}
 	return resp
 }
@@ -147,32 +147,32 @@ func (j *Joiner) Run(ctx context.Context, onWait func(WaitStatus)) (Config, erro
 
 // advance takes the next step that a round of probe results allows. If there is none, it returns the reason to wait.
 func (j *Joiner) advance(ctx context.Context, results []probeResult) (WaitStatus, error) {
-	f := j.dir.discovery
+	state := j.dir.discovery
 	switch {
-	case len(f.InitialMembers) > 0 && slices.ContainsFunc(results, func(a probeResult) bool { return a.isReplica() && a.BootstrapID == f.BootstrapID }):
+	case len(state.InitialMembers) > 0 && slices.ContainsFunc(results, func(a probeResult) bool { return a.isReplica() && a.BootstrapID == state.BootstrapID }):
 		return WaitStatus{}, j.assignInitialID()
-	case f.ClusterSeen:
+	case state.ClusterSeen:
 		return j.requestJoin(ctx, results)
 	case slices.ContainsFunc(results, func(a probeResult) bool { return a.isReplica() || a.err == nil && a.SawCluster }):
-		f.ClusterSeen = true
-		return WaitStatus{}, j.dir.writeDiscovery(f)
+		state.ClusterSeen = true
+		return WaitStatus{}, j.dir.writeDiscovery(state)
 	}
 	return j.tryBootstrap(results)
 }
 
 // config returns the configuration for the replica's first start.
 func (j *Joiner) config(results []probeResult) Config {
-	cfg, f := j.cfg, j.dir.discovery
-	cfg.ReplicaID = f.Replica
-	if len(f.InitialMembers) > 0 {
+	cfg, state := j.cfg, j.dir.discovery
+	cfg.ReplicaID = state.Replica
+	if len(state.InitialMembers) > 0 {
 		cfg.Join, cfg.Members = false, make(map[uint64]string)
-		for i, other := range f.InitialMembers {
+		for i, other := range state.InitialMembers {
 			cfg.Members[uint64(i+1)] = other.Address
 		}
 		return cfg
 	}
 	cfg.Join, cfg.Restore, cfg.Backup, cfg.RestoreErr = true, "", "", nil
-	cfg.Contacts = replicaAddresses(results, f.BootstrapID)
+	cfg.Contacts = replicaAddresses(results, state.BootstrapID)
 	return cfg
 }
 

@@ -32,23 +32,23 @@ func (j *Joiner) tryBootstrap(results []probeResult) (WaitStatus, error) {
 	case j.cfg.RestoreErr != nil:
 		return WaitStatus{}, j.cfg.RestoreErr
 	}
-	f := j.dir.discovery
-	members := []initialMember{{j.cfg.Address, f.DiskID}}
+	state := j.dir.discovery
+	members := []initialMember{{j.cfg.Address, state.DiskID}}
 	for _, a := range results {
 		members = append(members, initialMember{a.address, a.DiskID})
 	}
 	slices.SortFunc(members, func(a, b initialMember) int { return hostport.Compare(a.Address, b.Address) })
 	bootstrapID := j.bootstrapID(members)
 	j.dir.mu.Lock()
-	if j.seenBootstrapID != bootstrapID || j.allEmptySince.IsZero() {
-		j.seenBootstrapID, j.allEmptySince = bootstrapID, time.Now()
+	if j.proposedBootstrapID != bootstrapID || j.allEmptySince.IsZero() {
+		j.proposedBootstrapID, j.allEmptySince = bootstrapID, time.Now()
 	}
 	j.dir.mu.Unlock()
 	unconfirmed := WaitStatus{Reason: "waiting to bootstrap the cluster: all addresses are empty, and have yet to confirm that"}
 	switch {
-	case bootstrapID != f.BootstrapID:
+	case bootstrapID != state.BootstrapID:
 		// A peer may be about to bootstrap with the previous set, and would need this directory for a quorum.
-		if f.BootstrapID != "" && slices.ContainsFunc(results, func(a probeResult) bool { return a.ProposedBootstrap != bootstrapID }) {
+		if state.BootstrapID != "" && slices.ContainsFunc(results, func(a probeResult) bool { return a.ProposedBootstrap != bootstrapID }) {
 			return unconfirmed, nil
 		}
 		return WaitStatus{}, j.confirm(bootstrapID, members)
@@ -105,8 +105,8 @@ func missingAddresses(list, other []string) []string {
 func (j *Joiner) bootstrapID(members []initialMember) string {
 	h := sha256.New()
 	_, _ = fmt.Fprintln(h, j.cfg.Groups, j.cfg.Backup) // a hash never fails
-	for _, f := range members {
-		_, _ = fmt.Fprintln(h, hostport.Canonical(f.Address), f.DiskID)
+	for _, member := range members {
+		_, _ = fmt.Fprintln(h, hostport.Canonical(member.Address), member.DiskID)
 	}
 	return fmt.Sprintf("%x", h.Sum(nil)[:16])
 }
@@ -115,28 +115,28 @@ func (j *Joiner) bootstrapID(members []initialMember) string {
 // this directory has confirmed. Otherwise the directories that have since disappeared may have formed a cluster
 // unnoticed, so confirm records that a cluster exists instead.
 func (j *Joiner) confirm(bootstrapID string, members []initialMember) error {
-	f := j.dir.discovery
+	state := j.dir.discovery
 	var common []peer.DiskID
 	for _, other := range members {
-		if f.BootstrapID == "" || slices.Contains(f.CommonDiskIDs, other.DiskID) {
+		if state.BootstrapID == "" || slices.Contains(state.CommonDiskIDs, other.DiskID) {
 			common = append(common, other.DiskID)
 		}
 	}
-	if 2*len(common) > len(f.InitialMembers) {
-		f.BootstrapID, f.InitialMembers, f.CommonDiskIDs = bootstrapID, members, common
+	if 2*len(common) > len(state.InitialMembers) {
+		state.BootstrapID, state.InitialMembers, state.CommonDiskIDs = bootstrapID, members, common
 	} else {
-		f.ClusterSeen = true
+		state.ClusterSeen = true
 	}
-	return j.dir.writeDiscovery(f)
+	return j.dir.writeDiscovery(state)
 }
 
 // assignInitialID durably takes the replica ID given by this directory's position among the confirmed members.
 func (j *Joiner) assignInitialID() error {
-	f := j.dir.discovery
-	f.Replica = uint64(1 + slices.IndexFunc(f.InitialMembers, func(other initialMember) bool { return other.DiskID == f.DiskID }))
-	if err := j.dir.writeDiscovery(f); err != nil {
+	state := j.dir.discovery
+	state.Replica = uint64(1 + slices.IndexFunc(state.InitialMembers, func(other initialMember) bool { return other.DiskID == state.DiskID }))
+	if err := j.dir.writeDiscovery(state); err != nil {
 		return err
 	}
-	j.cfg.Logger.Info("bootstrapping a new cluster: all addresses were empty", "replica", f.Replica)
+	j.cfg.Logger.Info("bootstrapping a new cluster: all addresses were empty", "replica", state.Replica)
 	return nil
 }

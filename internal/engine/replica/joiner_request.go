@@ -17,9 +17,9 @@ func (j *Joiner) requestJoin(ctx context.Context, results []probeResult) (WaitSt
 	if len(admitters) == 0 {
 		return j.explainNoAdmitter(results), nil
 	}
-	f := j.dir.discovery
+	state := j.dir.discovery
 	address := admitters[max(slices.IndexFunc(admitters, func(a probeResult) bool { return a.IsLeader }), 0)].address
-	a := probeAddress(ctx, j.peers, address, peer.Query{JoinRequest: &peer.JoinRequest{Address: j.cfg.Address, DiskID: f.DiskID}})
+	a := probeAddress(ctx, j.peers, address, peer.Query{JoinRequest: &peer.JoinRequest{Address: j.cfg.Address, DiskID: state.DiskID}})
 	why := "it did not respond to the join request"
 	switch {
 	case a.err != nil:
@@ -27,11 +27,11 @@ func (j *Joiner) requestJoin(ctx context.Context, results []probeResult) (WaitSt
 	case a.JoinResponse == nil:
 	case a.JoinResponse.DiskIDUsed:
 		return WaitStatus{Reason: "waiting to join: this directory is a copy of one that has taken part, and asks again as a new one"},
-			j.dir.writeDiscovery(newDiscoveryState(f.Cluster, f.Address, true))
+			j.dir.writeDiscovery(newDiscoveryState(state.Cluster, state.Address, true))
 	case a.JoinResponse.Replica != 0 && a.JoinResponse.Replica <= math.MaxUint32:
-		f.Replica, f.Replaces, f.BootstrapID, f.InitialMembers, f.CommonDiskIDs = a.JoinResponse.Replica, a.JoinResponse.Replaces, a.BootstrapID, nil, nil
-		j.cfg.Logger.Info("joining under a new id: the directory was empty", "replica", f.Replica, "replaces", f.Replaces)
-		return WaitStatus{}, j.dir.writeDiscovery(f)
+		state.Replica, state.Replaces, state.BootstrapID, state.InitialMembers, state.CommonDiskIDs = a.JoinResponse.Replica, a.JoinResponse.Replaces, a.BootstrapID, nil, nil
+		j.cfg.Logger.Info("joining under a new id: the directory was empty", "replica", state.Replica, "replaces", state.Replaces)
+		return WaitStatus{}, j.dir.writeDiscovery(state)
 	default:
 		why = a.JoinResponse.Reason
 	}

@@ -30,7 +30,7 @@ func (j *Joiner) round(t *testing.T, b, c byte, confirmed string) {
 	var results []probeResult
 	for i, diskID := range []byte{b, c} {
 		results = append(results, probeResult{address: threeAddresses[i+1],
-			QueryResponse: peer.QueryResponse{DiskID: peer.DiskID{diskID}, Groups: 1, Peers: threeAddresses, ConfirmedBootstrap: confirmed, ProposedBootstrap: j.seenBootstrapID}})
+			QueryResponse: peer.QueryResponse{DiskID: peer.DiskID{diskID}, Groups: 1, Peers: threeAddresses, ConfirmedBootstrap: confirmed, ProposedBootstrap: j.proposedBootstrapID}})
 	}
 	_, err := j.advance(t.Context(), results)
 	require.NoError(t, err)

@@ -70,15 +70,15 @@ func (r *Replica) DeclineLeadership(ctx context.Context) {
 func (s *shard) takingOver(t leaderTransfer) bool {
 	leader, term := s.Leader()
 	if term <= t.term {
-		return time.Since(t.at) < s.r.timeoutNowWindow()
+		return time.Since(t.at) < s.r.timeoutNowRedeliveryWindow()
 	}
 	return leader == 0 && time.Since(t.at) < s.r.electionTimeout
 }
 
-// redirectTransfer sends TimeoutNow directly to a new target if dragonboat may still be waiting for an earlier target.
+// overridePendingTransfer sends TimeoutNow directly to a new target if dragonboat may still be waiting for an earlier target.
 // Dragonboat ignores a new target for half an election timeout, and accepts no entries meanwhile. TimeoutNow only makes
 // its receiver campaign early, which is always safe.
-func (s *shard) redirectTransfer(ctx context.Context, to uint64) {
+func (s *shard) overridePendingTransfer(ctx context.Context, to uint64) {
 	r := s.r
 	leader, term := s.Leader()
 	if leader != r.id {
@@ -89,11 +89,11 @@ func (s *shard) redirectTransfer(ctx context.Context, to uint64) {
 		return
 	}
 	for time.Since(previous.at) < r.electionTimeout {
-		if now, nowTerm := s.Leader(); now != r.id || nowTerm != term {
+		if currentLeader, currentTerm := s.Leader(); currentLeader != r.id || currentTerm != term {
 			return
 		}
 		// A target that lacks entries would depose this replica and then lose the vote.
-		if last, _ := r.transport.log.Last(s.id, r.id); r.transport.progress.ackedIndex(s.id, to) >= last {
+		if last, _ := r.transport.logStore.Last(s.id, r.id); r.transport.progress.ackedIndex(s.id, to) >= last {
 			s.sendTimeoutNow(to, term)
 			return
 		}
@@ -110,7 +110,7 @@ func (s *shard) sendTimeoutNow(to, term uint64) {
 		Requests: []raftpb.Message{{Type: raftpb.TimeoutNow, ShardID: s.id, From: r.id, To: to, Term: term}},
 	}
 	payload, err := batch.Marshal()
-	if err != nil || r.transport.isolated.Load() {
+	if err != nil || r.transport.quarantined.Load() {
 		return
 	}
 	r.sendAsync(to, kindBatch, payload)

@@ -64,7 +64,7 @@ func (r *Replica) sendOnce(to uint64, kind peer.Kind, payload []byte, timeout ti
 // handleLeaveNotice records that a peer has shut down. epoch is the sequence number of the peer's start that has ended.
 func (r *Replica) handleLeaveNotice(from, epoch uint64) {
 	r.mu.Lock()
-	r.leftEpochs[from] = max(r.leftEpochs[from], epoch)
+	r.leaveNoticeEpochs[from] = max(r.leaveNoticeEpochs[from], epoch)
 	notify := r.events.OnPeerLeft
 	r.mu.Unlock()
 	if notify != nil {
@@ -79,7 +79,7 @@ func (r *Replica) LeftGracefully() map[uint64]bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	left := make(map[uint64]bool)
-	for id, epoch := range r.leftEpochs {
+	for id, epoch := range r.leaveNoticeEpochs {
 		if peerEpochs[id] <= epoch {
 			left[id] = true
 		}

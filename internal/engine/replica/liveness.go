@@ -51,7 +51,7 @@ func (r *Replica) livenessReportLoop() {
 	for {
 		select {
 		case <-ticker.C:
-			r.announceSnapshots()
+			r.sendSnapshotNotices()
 		case <-r.delays.changed:
 		case <-r.closing:
 			return
@@ -59,17 +59,17 @@ func (r *Replica) livenessReportLoop() {
 		s := r.shards[0]
 		if leader, _ := s.Leader(); leader != r.id {
 			r.transport.livenessReport.Store(nil)
-			r.transport.progress.stopTiming()
+			r.transport.progress.stopMeasuringSilence()
 			continue
 		}
-		r.transport.progress.startTiming(sortedIDs(s.Members()))
-		all, reports := make(map[uint64]voterContact), r.Delays()
+		r.transport.progress.startMeasuringSilence(sortedIDs(s.Members()))
+		all, delayReports := make(map[uint64]voterContact), r.Delays()
 		for id, c := range r.LastContacts(sortedIDs(s.Members())) {
 			entry := voterContact{Ago: c.Ago, CatchingUp: c.CatchingUp, RoundTrip: c.RoundTrip}
 			if c.Err != nil {
 				entry.Err = c.Err.Error()
 			}
-			if report, ok := reports[id]; ok {
+			if report, ok := delayReports[id]; ok {
 				entry.Delays = &report
 			}
 			all[id] = entry
@@ -111,12 +111,12 @@ func (r *Replica) LastContacts(replicas []uint64) map[uint64]raft.Contact {
 	follows := leader != 0 && leader != r.id && r.inContactWith(leader)
 	unreachable, left := r.peers.Unreachable(), r.LeftGracefully()
 	report := r.leaderReport.Load()
-	current := report != nil && report.leader == leadership{leader, term}
+	fromCurrentLeader := report != nil && report.leader == leadership{leader, term}
 	// After an outage of this replica, heartbeats arrive before the next report. The old report would wrongly show the
 	// other voters as silent.
-	outdated := current && time.Since(report.receivedAt) >= 3*r.electionTimeout
-	if follows && report != nil && (!current || outdated) {
-		report, current = report.onlySilentVoters(r.electionTimeout), false
+	tooOld := fromCurrentLeader && time.Since(report.receivedAt) >= 3*r.electionTimeout
+	if follows && report != nil && (!fromCurrentLeader || tooOld) {
+		report, fromCurrentLeader = report.onlySilentVoters(r.electionTimeout), false
 	}
 	all := make(map[uint64]raft.Contact, len(replicas))
 	for _, id := range replicas {
@@ -126,11 +126,11 @@ func (r *Replica) LastContacts(replicas []uint64) map[uint64]raft.Contact {
 			own.Err = errLeftGracefully
 		}
 		// A replica that is catching up may still count a voter that the leader has removed.
-		removed := current && !report.includes(id) && (own.Err != nil || !report.includes(r.id))
+		removed := fromCurrentLeader && !report.includes(id) && (own.Err != nil || !report.includes(r.id))
 		switch {
 		case id == r.id && !(follows && r.unheardByLeader(leader)):
 			all[id] = raft.Contact{}
-		case follows && id != leader && !removed && (current || own.Err == nil || outdated && errors.Is(own.Err, errNoAnswer)):
+		case follows && id != leader && !removed && (fromCurrentLeader || own.Err == nil || tooOld && errors.Is(own.Err, errNoAnswer)):
 			all[id] = reported
 		default:
 			if reported.Ago >= 0 && (own.Ago < 0 || reported.Ago < own.Ago) {
@@ -148,7 +148,7 @@ func (r *Replica) LastContacts(replicas []uint64) map[uint64]raft.Contact {
 			all[id] = own
 		}
 		c := all[id]
-		if c.CatchingUp = r.transport.snapshots.progress(id, r.electionTimeout); c.CatchingUp == "" && follows && current {
+		if c.CatchingUp = r.transport.snapshots.describeSlowTransfers(id, r.electionTimeout); c.CatchingUp == "" && follows && fromCurrentLeader {
 			c.CatchingUp = reported.CatchingUp
 		}
 		if c.CatchingUp == "" && id == r.id && r.CatchingUp() { // the snapshot comes from the leader of another group

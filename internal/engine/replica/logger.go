@@ -30,9 +30,9 @@ func init() {
 // fatalTimeout bounds the wait for OnFatal before the process is stopped.
 const fatalTimeout = 2 * time.Second
 
-// process routes dragonboat's log output and fatal errors to the open replicas. It is global because dragonboat's
+// processReporters routes dragonboat's log output and fatal errors to the open replicas. It is global because dragonboat's
 // loggers are.
-var process = &processState{}
+var processReporters = &processState{}
 
 type processState struct {
 	once sync.Once
@@ -123,9 +123,9 @@ type engineLogger struct {
 
 // A logLimit rate-limits one log message, and counts the occurrences suppressed before next.
 type logLimit struct {
-	next       time.Time
-	intervals  backoff.Exponential
-	suppressed int
+	nextAllowed time.Time
+	intervals   backoff.Exponential
+	suppressed  int
 }
 
 // A repeated warning is logged at growing intervals, because a replica without a leader produces one for each call. The
@@ -153,7 +153,7 @@ func (l *engineLogger) Panicf(format string, args ...any) {
 	if insideCatchPanic() {
 		panic(err)
 	}
-	process.fatal(err)
+	processReporters.fatal(err)
 	panic(fatalPanic{err})
 }
 
@@ -168,22 +168,22 @@ func (l *engineLogger) logRateLimited(format string, args []any) {
 		l.limits[format] = limit
 	}
 	now := time.Now()
-	if now.Before(limit.next) {
+	if now.Before(limit.nextAllowed) {
 		limit.suppressed++
 		l.mu.Unlock()
 		return
 	}
-	if now.After(limit.next.Add(maxRepeatInterval)) {
+	if now.After(limit.nextAllowed.Add(maxRepeatInterval)) {
 		limit.intervals.Reset()
 	}
 	suppressed := limit.suppressed
-	limit.next, limit.suppressed = now.Add(limit.intervals.Next()), 0
+	limit.nextAllowed, limit.suppressed = now.Add(limit.intervals.Next()), 0
 	l.mu.Unlock()
 	l.log(suppressed, format, args)
 }
 
 func (l *engineLogger) log(suppressed int, format string, args []any) {
-	out := process.logger()
+	out := processReporters.logger()
 	if out == nil || !out.Enabled(context.Background(), slog.LevelDebug) {
 		return
 	}

@@ -72,27 +72,27 @@ func TestForgot(t *testing.T) {
 	require.NoError(t, err)
 	defer func() { require.NoError(t, store.Close()) }()
 	update := func(u raftpb.Update) {
-		u.ShardID, u.ReplicaID = shardOf(0), 1
+		u.ShardID, u.ReplicaID = shardIDOf(0), 1
 		require.NoError(t, store.SaveRaftState([]raftpb.Update{u}, 1))
 	}
-	w := &raftTransport{self: 1, shardCount: 2, log: store}
+	w := &raftTransport{self: 1, shardCount: 2, logStore: store}
 	refused := func(shard, term, commit uint64, kind raftpb.MessageType) bool {
 		m := raftpb.Message{Type: kind, From: 2, To: 1, ShardID: shard, Term: term, Commit: commit, LogIndex: commit}
 		return w.detectLostEntries(raftpb.MessageBatch{Requests: []raftpb.Message{{Type: raftpb.NoOP, ShardID: shard, Commit: 1 << 40}, m}}) != nil
 	}
-	require.False(t, refused(shardOf(0), 1, 0, raftpb.Heartbeat), "its first start")
-	require.True(t, refused(shardOf(0), 1, 1, raftpb.Heartbeat), "it came without its log")
+	require.False(t, refused(shardIDOf(0), 1, 0, raftpb.Heartbeat), "its first start")
+	require.True(t, refused(shardIDOf(0), 1, 1, raftpb.Heartbeat), "it came without its log")
 	update(raftpb.Update{State: raftpb.State{Term: 3, Vote: 2, Commit: 1}, EntriesToSave: []raftpb.Entry{{Index: 1, Term: 3}, {Index: 2, Term: 3}, {Index: 3, Term: 3}}})
-	require.False(t, refused(shardOf(0), 3, 3, raftpb.Heartbeat), "beyond what it knows to be committed, and in its log")
-	require.True(t, refused(shardOf(0), 3, 4, raftpb.Heartbeat))
-	require.True(t, refused(shardOf(0), 9, 4, raftpb.Heartbeat), "a leader whose term it does not know yet")
-	require.False(t, refused(shardOf(0), 2, 4, raftpb.Heartbeat), "a leader of the past")
-	require.False(t, refused(shardOf(0), 3, 4, raftpb.Replicate), "it lags")
-	require.False(t, refused(shardOf(0), 3, 4, raftpb.InstallSnapshot))
-	require.True(t, refused(shardOf(1), 1, 1, raftpb.Heartbeat), "the log of another group is another one")
+	require.False(t, refused(shardIDOf(0), 3, 3, raftpb.Heartbeat), "beyond what it knows to be committed, and in its log")
+	require.True(t, refused(shardIDOf(0), 3, 4, raftpb.Heartbeat))
+	require.True(t, refused(shardIDOf(0), 9, 4, raftpb.Heartbeat), "a leader whose term it does not know yet")
+	require.False(t, refused(shardIDOf(0), 2, 4, raftpb.Heartbeat), "a leader of the past")
+	require.False(t, refused(shardIDOf(0), 3, 4, raftpb.Replicate), "it lags")
+	require.False(t, refused(shardIDOf(0), 3, 4, raftpb.InstallSnapshot))
+	require.True(t, refused(shardIDOf(1), 1, 1, raftpb.Heartbeat), "the log of another group is another one")
 	update(raftpb.Update{State: raftpb.State{Term: 3, Vote: 2, Commit: 20}, Snapshot: raftpb.Snapshot{Index: 20, Term: 3}})
-	require.False(t, refused(shardOf(0), 3, 20, raftpb.Heartbeat))
-	require.True(t, refused(shardOf(0), 3, 21, raftpb.Heartbeat))
-	require.NoError(t, store.RemoveEntriesTo(shardOf(0), 1, 20))
-	require.False(t, refused(shardOf(0), 3, 20, raftpb.Heartbeat))
+	require.False(t, refused(shardIDOf(0), 3, 20, raftpb.Heartbeat))
+	require.True(t, refused(shardIDOf(0), 3, 21, raftpb.Heartbeat))
+	require.NoError(t, store.RemoveEntriesTo(shardIDOf(0), 1, 20))
+	require.False(t, refused(shardIDOf(0), 3, 20, raftpb.Heartbeat))
 }

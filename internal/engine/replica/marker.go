@@ -17,7 +17,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 )
 
-const markerFormat = 1
+const identityFileFormat = 1
 
 // The states of a data directory. Until stateBootstrapped is durable the replica has exchanged no message, so
 // dragonboat's files may be discarded.
@@ -26,10 +26,10 @@ const (
 	stateBootstrapped  = "bootstrapped"
 )
 
-// A marker is the content of quorumlock.json, which identifies the cluster and the replica that own a data directory.
+// A identityFile is the content of quorumlock.json, which identifies the cluster and the replica that own a data directory.
 // It is written before dragonboat creates any file, and checked before dragonboat reads any. DiskID is a random
 // identifier of the directory, and Epoch counts its starts.
-type marker struct {
+type identityFile struct {
 	Format         int               `json:"format"`
 	State          string            `json:"state"`
 	Cluster        string            `json:"cluster"`
@@ -52,28 +52,28 @@ type marker struct {
 
 // Exists reports whether dir may hold a replica. It does not read the marker; Open validates it.
 func Exists(dir string) bool {
-	_, err := os.Stat(filepath.Join(dir, markerName))
+	_, err := os.Stat(filepath.Join(dir, identityFileName))
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// readMarker reads the marker in dir. It returns an error matching fs.ErrNotExist if there is none.
-func readMarker(dir string) (marker, error) {
-	name := filepath.Join(dir, markerName)
+// readIdentityFile reads the marker in dir. It returns an error matching fs.ErrNotExist if there is none.
+func readIdentityFile(dir string) (identityFile, error) {
+	name := filepath.Join(dir, identityFileName)
 	raw, err := os.ReadFile(name)
 	if err != nil {
-		return marker{}, fmt.Errorf("%w: %w", ErrDirectory, err)
+		return identityFile{}, fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
-	m, err := decodeMarker(raw)
+	m, err := decodeIdentityFile(raw)
 	if err != nil {
-		return marker{}, (&directory{path: dir}).damageError(fmt.Errorf("%s: %w", name, err))
+		return identityFile{}, (&directory{path: dir}).damageError(fmt.Errorf("%s: %w", name, err))
 	}
 	return m, nil
 }
 
-// loadMarker reads the marker and validates cfg against it. If there is no marker, it prepares a new one in memory.
-func (d *directory) loadMarker(cfg Config) (err error) {
-	if d.marker, err = readMarker(d.path); errors.Is(err, fs.ErrNotExist) {
-		return d.initMarker(cfg)
+// loadIdentity reads the marker and validates cfg against it. If there is no marker, it prepares a new one in memory.
+func (d *directory) loadIdentity(cfg Config) (err error) {
+	if d.identity, err = readIdentityFile(d.path); errors.Is(err, fs.ErrNotExist) {
+		return d.initIdentity(cfg)
 	}
 	if err != nil {
 		return err
@@ -81,15 +81,15 @@ func (d *directory) loadMarker(cfg Config) (err error) {
 	if err := d.checkOwner(cfg); err != nil {
 		return err
 	}
-	if d.marker.State == stateBootstrapping {
+	if d.identity.State == stateBootstrapping {
 		// No peer knows of this replica yet, so its initial members, its host and the choice between Members and Join
 		// can still be corrected.
 		return d.applyFirstStartOptions(cfg)
 	}
-	if err := errors.Join(d.checkNotRejected(), d.checkPath()); err != nil {
+	if err := errors.Join(d.checkNoStoredRejection(), d.checkPath()); err != nil {
 		return err
 	}
-	if bootstrapped, given := max(d.marker.Groups, 1), max(cfg.Groups, 1); bootstrapped != given {
+	if bootstrapped, given := max(d.identity.Groups, 1), max(cfg.Groups, 1); bootstrapped != given {
 		return fmt.Errorf("%w: Options.Groups is %d, but %s was bootstrapped with %d: the number of groups can never change",
 			ErrGroups, given, d.path, bootstrapped)
 	}
@@ -99,17 +99,17 @@ func (d *directory) loadMarker(cfg Config) (err error) {
 // checkPath rejects a directory that was moved while it contained snapshots. Dragonboat would look for them at the old
 // path when a peer needs one, and stop the process.
 func (d *directory) checkPath() error {
-	if d.marker.Path == d.path {
+	if d.identity.Path == d.path {
 		return nil
 	}
-	snapshot, err := anySnapshot(d.file(engineName))
+	snapshot, err := anySnapshot(d.file(dragonboatDirName))
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
 	if snapshot != "" {
-		return fmt.Errorf("%w: %s was %s before: move it back, or mount it there", ErrDirectory, d.path, d.marker.Path)
+		return fmt.Errorf("%w: %s was %s before: move it back, or mount it there", ErrDirectory, d.path, d.identity.Path)
 	}
-	d.marker.Path = d.path
+	d.identity.Path = d.path
 	return nil
 }
 
@@ -119,27 +119,27 @@ func (d *directory) checkEmpty() error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
-	if names := unexpectedNames(entries); len(names) > 0 {
+	if names := dataFileNames(entries); len(names) > 0 {
 		return fmt.Errorf("%w: %s has no %s but holds %s: if it is a replica's, restore that file; "+
-			"if not, use an empty directory", ErrDirectory, d.path, markerName, strings.Join(names, ", "))
+			"if not, use an empty directory", ErrDirectory, d.path, identityFileName, strings.Join(names, ", "))
 	}
 	return nil
 }
 
-// initMarker prepares the marker for an empty directory.
-func (d *directory) initMarker(cfg Config) error {
+// initIdentity prepares the marker for an empty directory.
+func (d *directory) initIdentity(cfg Config) error {
 	if err := d.checkEmpty(); err != nil {
 		return err
 	}
 	var diskID peer.DiskID
 	_, _ = crand.Read(diskID[:]) // never fails
-	if d.selfHealing {
+	if d.hasPeersOption {
 		if diskID = d.discovery.DiskID; d.discovery.Replica != cfg.ReplicaID {
 			return fmt.Errorf("%w: %s has changed while replica %d was starting in it", ErrDirectory, d.path, cfg.ReplicaID)
 		}
 	}
-	d.marker = marker{
-		Format:    markerFormat,
+	d.identity = identityFile{
+		Format:    identityFileFormat,
 		State:     stateBootstrapping,
 		Cluster:   cfg.Cluster,
 		Replica:   cfg.ReplicaID,
@@ -155,28 +155,28 @@ func (d *directory) applyFirstStartOptions(cfg Config) error {
 	if err != nil {
 		return fmt.Errorf("%w: hostname: %w", ErrDirectory, err)
 	}
-	d.marker.EngineHostname = ""
+	d.identity.EngineHostname = ""
 	if cfg.Host != "" {
-		host, d.marker.EngineHostname = cfg.Host, host
+		host, d.identity.EngineHostname = cfg.Host, host
 	}
 	if len(cfg.Members) == 0 && !cfg.Join {
 		return fmt.Errorf("%w: the first start in %s was not completed: it needs Members, or Join, again", ErrOptions, d.path)
 	}
-	d.marker.Hostname, d.marker.Path = host, d.path
+	d.identity.Hostname, d.identity.Path = host, d.path
 	if cfg.RestoreErr != nil {
 		return cfg.RestoreErr
 	}
-	d.marker.Joined, d.marker.InitialMembers = cfg.Join, maps.Clone(cfg.Members)
-	d.marker.Groups, d.marker.Backup = 0, cfg.Backup
+	d.identity.Joined, d.identity.InitialMembers = cfg.Join, maps.Clone(cfg.Members)
+	d.identity.Groups, d.identity.Backup = 0, cfg.Backup
 	if cfg.Groups > 1 {
-		d.marker.Groups = cfg.Groups
+		d.identity.Groups = cfg.Groups
 	}
 	return nil
 }
 
 // checkOwner verifies the properties of the directory that must never change.
 func (d *directory) checkOwner(cfg Config) error {
-	m := d.marker
+	m := d.identity
 	host, err := hostname()
 	if err != nil {
 		return fmt.Errorf("%w: hostname: %w", ErrDirectory, err)
@@ -209,7 +209,7 @@ func (d *directory) checkOwner(cfg Config) error {
 // actual hostname. One of the two must match the marker. A nonempty Options.Host then becomes the recorded name. Once
 // Options.Host has been recorded, a matching hostname no longer permits a different Options.Host.
 func (d *directory) adoptHost(given, hostname string) bool {
-	m := &d.marker
+	m := &d.identity
 	if m.Hostname != given && (m.Hostname != hostname || given != "" && m.EngineHostname != "") {
 		return false
 	}
@@ -227,16 +227,16 @@ func (d *directory) checkMembers(cfg Config) error {
 	if len(cfg.Members) == 0 {
 		return nil
 	}
-	if d.marker.Joined {
+	if d.identity.Joined {
 		return fmt.Errorf("%w: replica %d joined the cluster later: leave Members empty, and put current addresses of others in Contacts",
 			ErrMembers, cfg.ReplicaID)
 	}
-	bootstrapped, given := sortedIDs(d.marker.InitialMembers), sortedIDs(cfg.Members)
+	bootstrapped, given := sortedIDs(d.identity.InitialMembers), sortedIDs(cfg.Members)
 	if !slices.Equal(bootstrapped, given) {
 		return fmt.Errorf("%w: Members names replicas %v, but %s was bootstrapped with %v: "+
 			"Members are the initial members and never change; only their addresses may. docs/FIRST-HOUR.md says how a cluster grows", ErrMembers, given, d.path, bootstrapped)
 	}
-	d.marker.InitialMembers = maps.Clone(cfg.Members)
+	d.identity.InitialMembers = maps.Clone(cfg.Members)
 	return nil
 }
 
@@ -244,30 +244,30 @@ func (d *directory) checkMembers(cfg Config) error {
 // backup is needed only for the first start, so the file may be missing later.
 func (d *directory) checkRestore(cfg Config) error {
 	switch {
-	case cfg.Restore == "" || errors.Is(cfg.RestoreErr, fs.ErrNotExist) && d.marker.Backup != "":
+	case cfg.Restore == "" || errors.Is(cfg.RestoreErr, fs.ErrNotExist) && d.identity.Backup != "":
 		return nil
-	case d.selfHealing && d.marker.Joined: // it inherited the options of the initial member that it replaced
+	case d.hasPeersOption && d.identity.Joined: // it inherited the options of the initial member that it replaced
 		return nil
-	case d.marker.Backup == "":
+	case d.identity.Backup == "":
 		return fmt.Errorf("%w: %s holds a replica already: a backup is restored by initial members with empty directories (Options.Restore)",
 			ErrDirectory, d.path)
 	case cfg.RestoreErr != nil:
 		return cfg.RestoreErr
-	case d.marker.Backup != cfg.Backup:
+	case d.identity.Backup != cfg.Backup:
 		return fmt.Errorf("%w: %s was bootstrapped from backup %.8s, and %s is backup %.8s",
-			ErrDirectory, d.path, d.marker.Backup, cfg.Restore, cfg.Backup)
+			ErrDirectory, d.path, d.identity.Backup, cfg.Restore, cfg.Backup)
 	}
 	return nil
 }
 
 func (d *directory) save() error {
-	m := d.marker // a copy, since encoding writes to the checksum field
-	return writeChecksummed(d.file(markerName), &m, indentedJSON)
+	m := d.identity // a copy, since encoding writes to the checksum field
+	return writeChecksummed(d.file(identityFileName), &m, indentedJSON)
 }
 
 // diskID returns the directory's disk ID, which is generated once and is never zero.
-func (m marker) diskID() peer.DiskID {
-	s, _ := parseDiskID(m.DiskID) // validated by decodeMarker
+func (m identityFile) diskID() peer.DiskID {
+	s, _ := parseDiskID(m.DiskID) // validated by decodeIdentityFile
 	return s
 }
 
@@ -277,18 +277,18 @@ func parseDiskID(s string) (diskID peer.DiskID, ok bool) {
 	return diskID, err == nil && len(raw) == len(diskID) && diskID != peer.DiskID{}
 }
 
-func (m *marker) header() (format int, sum *string) { return m.Format, &m.Sum }
+func (m *identityFile) formatAndChecksum() (format int, sum *string) { return m.Format, &m.Sum }
 
-var errMarkerChecksum = errors.New("damaged: its checksum is wrong")
+var errIdentityChecksum = errors.New("damaged: its checksum is wrong")
 
-func decodeMarker(raw []byte) (marker, error) {
-	var m marker
-	if err := decodeChecksummed(raw, &m, markerFormat, errMarkerChecksum); err != nil {
-		return marker{}, err
+func decodeIdentityFile(raw []byte) (identityFile, error) {
+	var m identityFile
+	if err := decodeChecksummed(raw, &m, identityFileFormat, errIdentityChecksum); err != nil {
+		return identityFile{}, err
 	}
 	_, ok := parseDiskID(m.DiskID)
 	if !ok || m.Replica == 0 || m.State != stateBootstrapping && m.State != stateBootstrapped {
-		return marker{}, errors.New("damaged: fields are missing")
+		return identityFile{}, errors.New("damaged: fields are missing")
 	}
 	return m, nil
 }
@@ -297,7 +297,7 @@ func sortedIDs(members map[uint64]string) []uint64 { return slices.Sorted(maps.K
 
 // membersHash returns a hash that distinguishes clusters that were bootstrapped with different replica IDs or from
 // different backups. It excludes the addresses, which may change. It is 0 for a replica that joined later.
-func (m marker) membersHash() uint64 {
+func (m identityFile) membersHash() uint64 {
 	if m.Joined {
 		return 0
 	}

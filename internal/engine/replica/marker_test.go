@@ -42,7 +42,7 @@ func useOnce(t *testing.T, o Config) *directory {
 	t.Helper()
 	d, err := openDirectory(o)
 	require.NoError(t, err)
-	_, err = d.recordBoot()
+	_, err = d.recordBootAndOpenStore()
 	require.NoError(t, err)
 	require.NoError(t, d.markBootstrapped())
 	d.release()
@@ -77,14 +77,14 @@ func TestMarkerRefuses(t *testing.T) {
 		{"a newer marker", func(t *testing.T, o *Config) {
 			edit(t, o, func(s string) string { return strings.Replace(s, `"format": 1`, `"format": 2`, 1) })
 		}, ErrDirectory, []string{"format 2"}},
-		{"a lost marker", func(t *testing.T, o *Config) { require.NoError(t, os.Remove(filepath.Join(o.Dir, markerName))) }, ErrDirectory, []string{peerStoreName, "restore that file"}},
+		{"a lost marker", func(t *testing.T, o *Config) { require.NoError(t, os.Remove(filepath.Join(o.Dir, identityFileName))) }, ErrDirectory, []string{peerStoreName, "restore that file"}},
 		{"a lost marker, no members", func(t *testing.T, o *Config) {
-			require.NoError(t, os.Remove(filepath.Join(o.Dir, markerName)))
+			require.NoError(t, os.Remove(filepath.Join(o.Dir, identityFileName)))
 			o.Members = nil
 		}, ErrDirectory, []string{peerStoreName}},
 		{"a marker that cannot be read", func(t *testing.T, o *Config) {
-			require.NoError(t, os.Remove(filepath.Join(o.Dir, markerName)))
-			require.NoError(t, os.Mkdir(filepath.Join(o.Dir, markerName), 0o700))
+			require.NoError(t, os.Remove(filepath.Join(o.Dir, identityFileName)))
+			require.NoError(t, os.Mkdir(filepath.Join(o.Dir, identityFileName), 0o700))
 		}, ErrDirectory, nil},
 		{"a file in place of the directory", func(t *testing.T, o *Config) {
 			o.Dir = filepath.Join(o.Dir, peerStoreName)
@@ -110,7 +110,7 @@ func TestMarkerRefuses(t *testing.T) {
 
 func edit(t *testing.T, o *Config, change func(string) string) {
 	t.Helper()
-	name := filepath.Join(o.Dir, markerName)
+	name := filepath.Join(o.Dir, identityFileName)
 	raw, err := os.ReadFile(name)
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(name, []byte(change(string(raw))), 0o600))
@@ -148,11 +148,11 @@ func TestMarkerAllows(t *testing.T) {
 			first.release()
 			tt.change(t, &o)
 			d := useOnce(t, o)
-			require.EqualValues(t, 2, d.marker.Epoch)
-			require.Equal(t, first.marker.diskID(), d.marker.diskID())
-			require.Equal(t, first.marker.membersHash(), d.marker.membersHash())
+			require.EqualValues(t, 2, d.identity.Epoch)
+			require.Equal(t, first.identity.diskID(), d.identity.diskID())
+			require.Equal(t, first.identity.membersHash(), d.identity.membersHash())
 			if o.Members != nil {
-				require.Equal(t, o.Members, d.marker.InitialMembers)
+				require.Equal(t, o.Members, d.identity.InitialMembers)
 			}
 		})
 	}
@@ -184,8 +184,8 @@ func TestMarkerFirstStart(t *testing.T) {
 		o := markerOptions(t.TempDir())
 		o.Members, o.Join = nil, true
 		d := useOnce(t, o)
-		require.True(t, d.marker.Joined)
-		require.Zero(t, d.marker.membersHash())
+		require.True(t, d.identity.Joined)
+		require.Zero(t, d.identity.membersHash())
 		_, err := openDirectory(markerOptions(o.Dir))
 		require.ErrorIs(t, err, ErrMembers)
 	})
@@ -197,19 +197,19 @@ func TestMarkerCutShort(t *testing.T) {
 	o := markerOptions(t.TempDir())
 	d, err := openDirectory(o)
 	require.NoError(t, err)
-	_, err = d.recordBoot()
+	_, err = d.recordBootAndOpenStore()
 	require.NoError(t, err)
-	half := filepath.Join(d.file(engineName), "half")
+	half := filepath.Join(d.file(dragonboatDirName), "half")
 	require.NoError(t, os.MkdirAll(half, 0o700))
 	d.release()
 
 	o.Members[4] = "d:1" // what was mistaken may be mended
 	onHost(t, "renamed")
 	again := useOnce(t, o)
-	require.Equal(t, d.marker.diskID(), again.marker.diskID())
-	require.EqualValues(t, 2, again.marker.Epoch)
+	require.Equal(t, d.identity.diskID(), again.identity.diskID())
+	require.EqualValues(t, 2, again.identity.Epoch)
 	require.NoDirExists(t, half)
-	require.Len(t, again.marker.InitialMembers, 4)
+	require.Len(t, again.identity.InitialMembers, 4)
 
 	require.NoError(t, os.MkdirAll(half, 0o700))
 	useOnce(t, o)
@@ -222,7 +222,7 @@ func TestMarkerLostRecord(t *testing.T) {
 	d, err := openDirectory(o)
 	require.NoError(t, err)
 	defer d.release()
-	_, err = d.recordBoot()
+	_, err = d.recordBootAndOpenStore()
 	require.ErrorIs(t, err, ErrDirectory, "without its record a replica would trust a wiped one")
 }
 
@@ -354,7 +354,7 @@ func TestDirectoryNameIsSynced(t *testing.T) {
 // The marker of a directory is read by later versions, and its checksum covers the names and the
 // order of its fields.
 func TestMarkerKeepsItsFormat(t *testing.T) {
-	b, err := json.Marshal(marker{Format: 1, State: stateBootstrapped, Cluster: "c", Replica: 2, Hostname: "h", EngineHostname: "o", Path: "/p",
+	b, err := json.Marshal(identityFile{Format: 1, State: stateBootstrapped, Cluster: "c", Replica: 2, Hostname: "h", EngineHostname: "o", Path: "/p",
 		DiskID: "s", Epoch: 3, Incarnation: 4, Joined: true, Removed: true, InitialMembers: map[uint64]string{1: "a:1"}, Backup: "b", Groups: 5,
 		Executors: 6, LogShards: 7, Sum: "x"})
 	require.NoError(t, err)

@@ -53,7 +53,7 @@ func (s *shard) Membership(ctx context.Context) (raft.Membership, error) {
 	for voting, replicas := range map[bool]map[uint64]string{true: all.Nodes, false: all.NonVotings} {
 		for id := range replicas {
 			m.Members = append(m.Members, raft.Member{ID: id, Address: r.registry.displayAddress(id), Zone: r.Zone(id),
-				Voting: voting, NonVoting: !r.wantsVote(id), MaxLevel: r.maxLevel(id)})
+				Voting: voting, NonVoting: !r.wantsToBeVoter(id), MaxLevel: r.maxLevel(id)})
 			m.Contacted[id] = id == r.id || r.registry.store.EverConnected(id)
 		}
 	}
@@ -71,7 +71,7 @@ func (s *shard) Change(ctx context.Context, configChangeID uint64, c raft.Change
 	var (
 		state  *dragonboat.RequestState
 		err    error
-		target = hostID(r.dir.marker.Cluster, c.Replica)
+		target = hostID(r.dir.identity.Cluster, c.Replica)
 	)
 	switch c.Kind {
 	case raft.AddMember:
@@ -204,7 +204,7 @@ func (r *Replica) maxLevel(replica uint64) int {
 	return int(r.peers.LastLevel(replica))
 }
 
-func (r *Replica) wantsVote(replica uint64) bool {
+func (r *Replica) wantsToBeVoter(replica uint64) bool {
 	if replica == r.id {
 		return !r.self.NoVote
 	}
@@ -280,7 +280,7 @@ func (r *Replica) recordRemovals(removed map[uint64]bool) {
 // handleOwnRemoval blocks all of this replica's Raft messages and reports its removal from the cluster. rejection is
 // the peer's rejection that revealed the removal, or nil if the replica learned of it from its groups.
 func (r *Replica) handleOwnRemoval(rejection *peer.Rejection) {
-	r.transport.isolated.Store(true)
+	r.transport.quarantined.Store(true)
 	r.mu.Lock()
 	notify := r.events.OnFailure
 	if r.removed || r.closed {

@@ -26,7 +26,7 @@ func (r *Replica) probeNonVoters() {
 			return
 		}
 		batch := raftpb.MessageBatch{DeploymentId: r.transport.deploymentID, BinVer: raftio.TransportBinVersion, Requests: r.nonVoterResponses(round)}
-		if batch = r.transport.flow.filterIncoming(batch); len(batch.Requests) > 0 {
+		if batch = r.transport.flowControl.filterIncoming(batch); len(batch.Requests) > 0 {
 			r.deliver(batch)
 		}
 	}

@@ -25,7 +25,7 @@ type pacedRounds struct {
 	congestion, fastest time.Duration
 }
 
-func (p *pacedRounds) recordProposal(entry []byte) {
+func (p *pacedRounds) detectPacedProposal(entry []byte) {
 	if p.isPaced != nil && p.isPaced(entry) {
 		p.roundsLeft = pacedRoundCount
 	}
@@ -41,8 +41,8 @@ func (p *pacedRounds) recordRound(took time.Duration) {
 	p.roundsLeft = max(p.roundsLeft-1, 0)
 }
 
-// roundWait returns how long a proposal may wait for the round in flight, or 0 without paced proposers.
-func (p *pacedRounds) roundWait() time.Duration {
+// pacedRoundWait returns how long a proposal may wait for the round in flight, or 0 without paced proposers.
+func (p *pacedRounds) pacedRoundWait() time.Duration {
 	if p.roundsLeft == 0 {
 		return 0
 	}

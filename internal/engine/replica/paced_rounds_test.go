@@ -40,15 +40,15 @@ func TestOnlyCongestionDelaysRounds(t *testing.T) {
 	rounds := func(took time.Duration) {
 		for range 50 {
 			p.recordRound(took)
-			p.recordProposal(nil)
+			p.detectPacedProposal(nil)
 		}
 	}
 	rounds(40 * time.Millisecond)
-	require.Zero(t, p.roundWait(), "distant replicas")
+	require.Zero(t, p.pacedRoundWait(), "distant replicas")
 	rounds(time.Second)
-	require.InDelta(t, 4*maxCongestion, p.roundWait(), float64(time.Millisecond))
+	require.InDelta(t, 4*maxCongestion, p.pacedRoundWait(), float64(time.Millisecond))
 	for range pacedRoundCount {
 		p.recordRound(time.Second)
 	}
-	require.Zero(t, p.roundWait()+p.pacedBatchDelay(), "the clients have gone")
+	require.Zero(t, p.pacedRoundWait()+p.pacedBatchDelay(), "the clients have gone")
 }

@@ -8,27 +8,27 @@ import (
 // PendingWrite implements raft.Host. It returns how long a write to the log or to a metadata file has been in progress,
 // or 0.
 func (r *Replica) PendingWrite() time.Duration {
-	return max(r.transport.log.PendingWrite(), r.metadataProbe.pending(r.awaitMetadataWrites))
+	return max(r.transport.logStore.PendingWrite(), r.metadataWriteProbe.pending(r.awaitMetadataWrites))
 }
 
 // awaitMetadataWrites blocks while a metadata file (peers.json, quorumlock.json or lives.json) is being written. It
 // acquires the lock that each write holds; the two getters are called only because they take such a lock.
 func (r *Replica) awaitMetadataWrites() {
 	r.registry.store.Removed(r.id)
-	r.dir.matchingDiscovery()
-	r.dir.exposeMu.Lock()
-	defer r.dir.exposeMu.Unlock()
+	r.dir.savedDiscoveryState()
+	r.dir.bootHistoryMu.Lock()
+	defer r.dir.bootHistoryMu.Unlock()
 }
 
-// A lockProbe measures how long a lock stays held, without blocking its caller.
-type lockProbe struct {
+// A mutexProbe measures how long a lock stays held, without blocking its caller.
+type mutexProbe struct {
 	running atomic.Bool
 	since   atomic.Pointer[time.Time] // when the running probe started; nil if there is none
 }
 
 // pending returns how long the running probe has been blocked. If none is running, it starts one that calls wait, and
 // returns 0.
-func (p *lockProbe) pending(wait func()) time.Duration {
+func (p *mutexProbe) pending(wait func()) time.Duration {
 	if since := p.since.Load(); since != nil {
 		return time.Since(*since)
 	}

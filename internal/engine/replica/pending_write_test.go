@@ -10,7 +10,7 @@ import (
 
 func TestLockProbeMeasuresWithoutBlocking(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var probe lockProbe
+		var probe mutexProbe
 		released := make(chan struct{})
 		wait := func() { <-released }
 		require.Zero(t, probe.pending(wait))

@@ -74,9 +74,9 @@ func (p *progressTracker) positions(shard uint64) map[uint64]uint64 {
 	return positions
 }
 
-// restoringPositions is like positions, but includes only followers that were sent a snapshot and are still catching
+// positionsAfterSnapshot is like positions, but includes only followers that were sent a snapshot and are still catching
 // up. A follower has caught up once it has acknowledged the snapshot's index and the index passed as caughtUp.
-func (p *progressTracker) restoringPositions(shard, caughtUp uint64) map[uint64]uint64 {
+func (p *progressTracker) positionsAfterSnapshot(shard, caughtUp uint64) map[uint64]uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	positions := make(map[uint64]uint64)
@@ -92,8 +92,8 @@ func (p *progressTracker) restoringPositions(shard, caughtUp uint64) map[uint64]
 	return positions
 }
 
-// startTiming starts measuring how long the followers have been silent. stopTiming ends the measurement.
-func (p *progressTracker) startTiming(followers []uint64) {
+// startMeasuringSilence starts measuring how long the followers have been silent. stopMeasuringSilence ends the measurement.
+func (p *progressTracker) startMeasuringSilence(followers []uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.lastResponse == nil {
@@ -106,7 +106,7 @@ func (p *progressTracker) startTiming(followers []uint64) {
 	}
 }
 
-func (p *progressTracker) stopTiming() {
+func (p *progressTracker) stopMeasuringSilence() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.lastResponse = nil

@@ -11,10 +11,10 @@ import (
 )
 
 const (
-	// maxRoundWait bounds how long a proposal waits for the round in flight to commit.
-	maxRoundWait = 2 * time.Millisecond
-	// maxBatchDelay bounds the wait for more proposals after a commit.
-	maxBatchDelay = time.Millisecond
+	// baseRoundWait bounds how long a proposal waits for the round in flight to commit.
+	baseRoundWait = 2 * time.Millisecond
+	// maxUnpacedBatchDelay bounds the wait for more proposals after a commit.
+	maxUnpacedBatchDelay = time.Millisecond
 )
 
 // A proposalBatcher batches proposals on the leader of a group. Each replication round costs messages, syncs and
@@ -42,8 +42,8 @@ func (b *proposalBatcher) add(e raftpb.Entry) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.pending = append(b.pending, e)
-	b.recordProposal(e.Cmd[1+tagLen:])
-	wait := max(maxRoundWait, b.roundWait())
+	b.detectPacedProposal(e.Cmd[1+tagLen:])
+	wait := max(baseRoundWait, b.pacedRoundWait())
 	if b.roundTag == 0 {
 		if len(b.pending) < b.expected {
 			if batchDelay := b.pacedBatchDelay(); len(b.pending) == 1 && batchDelay > 0 && time.Since(b.deadline) < maxPacedGap {
@@ -92,7 +92,7 @@ func (b *proposalBatcher) onCommitted(tags []uint64) {
 	}
 	now := time.Now()
 	b.recordRound(now.Sub(b.roundStart))
-	batchDelay := min(now.Sub(b.roundStart)/2, maxBatchDelay)
+	batchDelay := min(now.Sub(b.roundStart)/2, maxUnpacedBatchDelay)
 	demand := b.roundSize + len(b.pending)
 	if len(b.pending) < max(demand, b.prevDemand) {
 		batchDelay = max(batchDelay, b.pacedBatchDelay())

@@ -49,7 +49,7 @@ func (r *rounds) all() [][]uint64 {
 func (r *rounds) last() []uint64 { all := r.all(); return all[len(all)-1] }
 
 // TestProposalBatcher: a proposal that comes alone goes at once. Those that come during a round go together
-// when it is committed, in order, and no later than maxRoundWait if it never is.
+// when it is committed, in order, and no later than baseRoundWait if it never is.
 func TestProposalBatcher(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, start := newRounds(), time.Now()
@@ -72,20 +72,20 @@ func TestProposalBatcher(t *testing.T) {
 		for n := uint64(9); n < 12; n++ { // 8 is lost, and so is each that follows it
 			asked := time.Now()
 			r.ask(n)
-			time.Sleep(maxRoundWait - 1)
+			time.Sleep(baseRoundWait - 1)
 			synctest.Wait()
 			require.NotEqual(t, []uint64{n}, r.last())
 			time.Sleep(time.Nanosecond)
 			synctest.Wait()
 			require.Equal(t, []uint64{n}, r.last())
-			require.Equal(t, maxRoundWait, time.Since(asked))
+			require.Equal(t, baseRoundWait, time.Since(asked))
 		}
 		r.onCommitted([]uint64{8}) // late
 		r.ask(12)
 		r.onCommitted([]uint64{11})
 		require.Equal(t, []uint64{12}, r.last())
 		r.onCommitted([]uint64{12})
-		time.Sleep(2 * maxRoundWait)
+		time.Sleep(2 * baseRoundWait)
 		synctest.Wait()
 		require.Zero(t, r.roundTag)
 		require.Empty(t, r.pending)
@@ -93,7 +93,7 @@ func TestProposalBatcher(t *testing.T) {
 }
 
 // TestProposalBatcherWaitsForMoreProposals: after a round of several proposals the next one begins with as many, or
-// after half the time of the last one, maxBatchDelay at most. After a round of one, nobody waits.
+// after half the time of the last one, maxUnpacedBatchDelay at most. After a round of one, nobody waits.
 func TestProposalBatcherWaitsForMoreProposals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const long = 400 * time.Microsecond
@@ -142,9 +142,9 @@ func TestProposalBatcherWaitsForMoreProposals(t *testing.T) {
 		r.ask(10)
 		require.Equal(t, []uint64{10}, r.last(), "alone again")
 		r.ask(11)
-		sleep(maxRoundWait - 1)
+		sleep(baseRoundWait - 1)
 		r.onCommitted([]uint64{10})
-		sleep(maxBatchDelay - time.Microsecond)
+		sleep(maxUnpacedBatchDelay - time.Microsecond)
 		require.Equal(t, []uint64{10}, r.last())
 		sleep(time.Microsecond)
 		require.Equal(t, []uint64{11}, r.last(), "after a round that was slow")

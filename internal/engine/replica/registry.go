@@ -19,11 +19,11 @@ import (
 // A registry maps replica IDs to network addresses, and serves as dragonboat's node registry. Dragonboat sees only a
 // replica's ID as its address, so that the replica can move.
 type registry struct {
-	configured map[uint64]string // from Options.Members
-	contacts   map[uint64]string // from Options.Contacts
-	store      *peer.Store       // the peer store, which has the advertised addresses
-	initial    map[uint64]string // the initial members, as stored in the data directory
-	listed     []string          // Options.Peers
+	configured  map[uint64]string // from Options.Members
+	contacts    map[uint64]string // from Options.Contacts
+	store       *peer.Store       // the peer store, which has the advertised addresses
+	initial     map[uint64]string // the initial members, as stored in the data directory
+	peersOption []string          // Options.Peers
 
 	membershipChanged chan struct{} // signaled when the membership may have changed
 	memberAdded       chan struct{} // signaled when a member was added
@@ -76,12 +76,12 @@ func (r *registry) RemoveShard(shard uint64) {
 	r.mu.Lock()
 	maps.DeleteFunc(r.known, func(key raftio.NodeInfo, _ string) bool { return key.ShardID == shard })
 	r.mu.Unlock()
-	r.markRemoved(shard)
+	r.markSelfRemovedFrom(shard)
 }
 
-// markRemoved records this replica's removal from a shard. It is also called when a peer reports the removal, which
+// markSelfRemovedFrom records this replica's removal from a shard. It is also called when a peer reports the removal, which
 // dragonboat may never apply locally.
-func (r *registry) markRemoved(shard uint64) {
+func (r *registry) markSelfRemovedFrom(shard uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.removedFrom[shard] = true
@@ -158,7 +158,7 @@ func (r *registry) Failed(replica uint64, addr string) {
 
 // candidates returns the addresses at which a replica may be running, in the order in which to try them.
 func (r *registry) candidates(replica uint64) []string {
-	if len(r.listed) == 0 {
+	if len(r.peersOption) == 0 {
 		return distinct(r.contacts[replica], r.configured[replica], r.store.Address(replica), r.initial[replica])
 	}
 	// Skip former addresses. They probably belong to other replicas by now, whose rejections would delay the next
@@ -183,8 +183,8 @@ func (r *registry) setDiscovered(at map[uint64]string) (moved []uint64) {
 	return sortedIDs(at)
 }
 
-// clearDiscovered forgets a replica's discovered address, once the replica has advertised its address in a handshake.
-func (r *registry) clearDiscovered(replica uint64) {
+// clearDiscoveredAddress forgets a replica's discovered address, once the replica has advertised its address in a handshake.
+func (r *registry) clearDiscoveredAddress(replica uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.discovered, replica)
@@ -194,8 +194,8 @@ func (r *registry) clearDiscovered(replica uint64) {
 // exclude the address that the replica itself advertised; otherwise any certificate holder could impersonate any
 // replica.
 func (r *registry) trustedAddresses(replica uint64) []string {
-	if len(r.listed) > 0 { // any replica may run at any listed address
-		return r.listed
+	if len(r.peersOption) > 0 { // any replica may run at any listed address
+		return r.peersOption
 	}
 	return distinct(r.contacts[replica], r.configured[replica], r.initial[replica])
 }

@@ -22,7 +22,7 @@ func (t *raftTransport) lowerRejectHints(batch raftpb.MessageBatch) raftpb.Messa
 	batch.Requests = slices.Clone(batch.Requests)
 	for i, m := range batch.Requests {
 		if isConflict(m) {
-			batch.Requests[i].Hint = min(m.Hint, t.log.Committed(m.ShardID, t.self))
+			batch.Requests[i].Hint = min(m.Hint, t.logStore.Committed(m.ShardID, t.self))
 		}
 	}
 	return batch

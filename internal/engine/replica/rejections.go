@@ -34,7 +34,7 @@ func (r *Replica) probeBeforeBootstrap(cfg Config) error {
 		case rejection.Code == peer.CodeRemoved:
 			return fmt.Errorf("%w (%w)", r.dir.removedError(), rejection)
 		case rejection.Code == peer.CodeWiped:
-			return r.wipedError(rejection)
+			return r.lostStateError(rejection)
 		case r.isWrongReplica(rejection, accepted):
 			wrongReplicas = append(wrongReplicas, rejection)
 		}
@@ -44,7 +44,7 @@ func (r *Replica) probeBeforeBootstrap(cfg Config) error {
 	}
 	for _, rejection := range wrongReplicas {
 		// If the responder is an initial member that does not participate yet, its own ID may be the misconfigured one.
-		if r.dir.marker.InitialMembers[rejection.By] == "" || rejection.Bootstrapped || 2*len(wrongReplicas) >= len(r.dir.marker.InitialMembers) {
+		if r.dir.identity.InitialMembers[rejection.By] == "" || rejection.Bootstrapped || 2*len(wrongReplicas) >= len(r.dir.identity.InitialMembers) {
 			return r.wrongReplicaError(rejection)
 		}
 	}
@@ -57,7 +57,7 @@ func (r *Replica) probeBeforeBootstrap(cfg Config) error {
 func (r *Replica) reprobeInitialMembers() error {
 	accepted, rejections := r.handshake(context.Background(), r.otherInitialMembers())
 	for _, rejection := range rejections {
-		if r.isWrongReplica(rejection, accepted) && r.dir.marker.InitialMembers[rejection.By] == "" {
+		if r.isWrongReplica(rejection, accepted) && r.dir.identity.InitialMembers[rejection.By] == "" {
 			return r.wrongReplicaError(rejection)
 		}
 	}
@@ -66,36 +66,36 @@ func (r *Replica) reprobeInitialMembers() error {
 
 // isWrongReplica reports whether an unexpected replica responded at an address, and no removal explains that.
 func (r *Replica) isWrongReplica(rejection *peer.Rejection, accepted []uint64) bool {
-	return !r.dir.selfHealing && rejection.Code == peer.CodeReplica && rejection.By != r.id && (len(accepted) == 0 || !r.anyInitialMemberRemoved())
+	return !r.dir.hasPeersOption && rejection.Code == peer.CodeReplica && rejection.By != r.id && (len(accepted) == 0 || !r.anyInitialMemberRemoved())
 }
 
 // anyInitialMemberRemoved reports whether this replica has learned that an initial member was removed. If so, another
 // replica may legitimately use the removed member's address. The peer that accepted the handshake and reported the
 // removal belongs to the cluster, and knows this replica as a member that never started.
 func (r *Replica) anyInitialMemberRemoved() bool {
-	return slices.ContainsFunc(sortedIDs(r.dir.marker.InitialMembers), r.registry.store.Removed)
+	return slices.ContainsFunc(sortedIDs(r.dir.identity.InitialMembers), r.registry.store.Removed)
 }
 
 // wrongReplicaError returns the error for an initial member that, at its first start, finds a different replica at
 // another initial member's address. Either the addresses are wrong, or the cluster was bootstrapped long ago.
 // Bootstrapping again with members that have all left would create a second cluster with the same name.
 func (r *Replica) wrongReplicaError(rejection *peer.Rejection) error {
-	if r.dir.marker.InitialMembers[rejection.By] != "" {
+	if r.dir.identity.InitialMembers[rejection.By] != "" {
 		return fmt.Errorf("%w: %w. Another initial member of cluster %q answers at the address of one: Members %s has wrong addresses",
-			ErrMembers, rejection, r.dir.marker.Cluster, formatAddresses(r.dir.marker.InitialMembers))
+			ErrMembers, rejection, r.dir.identity.Cluster, formatAddresses(r.dir.identity.InitialMembers))
 	}
 	return fmt.Errorf("%w: %w. A replica that is no initial member answers at the address of one: cluster %q was bootstrapped already, and Members %v "+
 		"is out of date. To take part in it, start a replica under an id that was never used with Join and an empty directory, "+
-		"after AddReplica on a member", ErrMembers, rejection, r.dir.marker.Cluster, sortedIDs(r.dir.marker.InitialMembers))
+		"after AddReplica on a member", ErrMembers, rejection, r.dir.identity.Cluster, sortedIDs(r.dir.identity.InitialMembers))
 }
 
-// wipedError returns the error, with repair instructions, for a replica whose directory was wiped or rolled back.
-func (r *Replica) wipedError(rejection *peer.Rejection) error {
-	if r.dir.selfHealing {
+// lostStateError returns the error, with repair instructions, for a replica whose directory was wiped or rolled back.
+func (r *Replica) lostStateError(rejection *peer.Rejection) error {
+	if r.dir.hasPeersOption {
 		return fmt.Errorf("%w: %w. If another process runs as replica %d, stop this one. If none does, empty %s and restart: "+
 			"it then joins under a new id", ErrWiped, rejection, r.id, r.dir.path)
 	}
-	id := max(rejection.NextID, r.registry.store.NextID(append(sortedIDs(r.dir.marker.InitialMembers), r.id)...))
+	id := max(rejection.NextID, r.registry.store.NextID(append(sortedIDs(r.dir.identity.InitialMembers), r.id)...))
 	return fmt.Errorf("%w: %w. If the disk of replica %d is lost, give that id up: start this process with an empty directory, the new id %d and Join "+
 		"(%s), and run `%s` with QUORUMLOCK_URL set to the dashboard of a replica that works (and its token in QUORUMLOCK_HEADER), or call Admin.ReplaceReplica there. "+
 		"With Options.Peers this happens by itself. If the disk is not lost, mount it at %s again, but never a snapshot of it. If another process runs as "+
@@ -112,13 +112,13 @@ func (r *Replica) handleRejection(rejection *peer.Rejection) {
 		r.recordConflictLocked(rejection)
 	}
 	if rejection.Unverified {
-		r.bootstrap.ignoredAt = time.Now()
+		r.bootstrap.unverifiedRejectionAt = time.Now()
 	}
 	if active && rejection.Code == peer.CodeRemoved {
 		r.workers.Go(func() { r.handleOwnRemoval(rejection) })
 	}
 	r.mu.Unlock()
-	if !active || rejection.Code == peer.CodeRemoved || rejection.Code == peer.CodeReplica && r.dir.selfHealing { // a replacement now has the address
+	if !active || rejection.Code == peer.CodeRemoved || rejection.Code == peer.CodeReplica && r.dir.hasPeersOption { // a replacement now has the address
 		return
 	}
 	notify, err := r.evaluateRejection(rejection)
@@ -152,10 +152,10 @@ func (r *Replica) evaluateRejection(rejection *peer.Rejection) (notify func(erro
 	}
 	switch {
 	case rejection.Code == peer.CodeWiped:
-		r.transport.isolated.Store(true)
-		if !r.wiped {
-			r.wiped = true
-			err := r.wipedError(rejection)
+		r.transport.quarantined.Store(true)
+		if !r.failedPermanently {
+			r.failedPermanently = true
+			err := r.lostStateError(rejection)
 			r.workers.Go(func() {
 				if err := r.dir.recordRejection(err); err != nil {
 					r.logger.Error("cannot record that this replica was refused", "err", err)

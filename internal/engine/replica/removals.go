@@ -70,7 +70,7 @@ func (t *raftTransport) handleRemovals(payload []byte) error {
 		shards = append(shards, binary.BigEndian.Uint64(payload))
 	}
 	for _, shard := range shards {
-		t.registry.markRemoved(shard)
+		t.registry.markSelfRemovedFrom(shard)
 	}
 	return nil
 }

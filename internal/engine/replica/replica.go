@@ -33,10 +33,10 @@ type Replica struct {
 
 	timeouts struct{ handshake, readRemovals raft.Timeout }
 
-	forwarder     *forwarder        // sends proposals to the leader, and tracks them until they are applied
-	delays        delayTracker      // the latencies that the replicas report
-	metadataProbe lockProbe         // detects stalled writes of metadata files
-	repeater      heartbeatRepeater // prevents election timeouts under CPU starvation
+	forwarder          *forwarder        // sends proposals to the leader, and tracks them until they are applied
+	delays             delayTracker      // the latencies that the replicas report
+	metadataWriteProbe mutexProbe        // detects stalled writes of metadata files
+	heartbeatRepeater  heartbeatRepeater // prevents election timeouts under CPU starvation
 
 	slackFunc func(waits int) time.Duration // Config.SchedulingSlack
 
@@ -58,19 +58,19 @@ type Replica struct {
 	calls   sync.WaitGroup // calls in progress; see beginCall
 	workers sync.WaitGroup // background goroutines
 
-	mu               sync.Mutex
-	events           raft.Events
-	closed           bool          // beginCall fails
-	running          bool          // startup is complete, so rejections are reported
-	closeDone        chan struct{} // closed when Close has finished
-	closeErr         error
-	leftEpochs       map[uint64]uint64 // by peer, the epoch (start number) at which it last announced a shutdown
-	bootstrap        bootstrapState
-	startRejected    bool            // a peer rejected the first start
-	wiped            bool            // barred from Raft traffic: the directory was wiped or rolled back
-	failure          error           // the error passed to failPermanently
-	removed          bool            // removed from the cluster
-	loggedRejections map[string]bool // texts of the rejections already logged
+	mu                sync.Mutex
+	events            raft.Events
+	closed            bool          // beginCall fails
+	running           bool          // startup is complete, so rejections are reported
+	closeDone         chan struct{} // closed when Close has finished
+	closeErr          error
+	leaveNoticeEpochs map[uint64]uint64 // by peer, the epoch (start number) at which it last announced a shutdown
+	bootstrap         bootstrapState
+	startRejected     bool            // a peer rejected the first start
+	failedPermanently bool            // barred from Raft traffic: the directory was wiped or rolled back
+	failure           error           // the error passed to failPermanently
+	removed           bool            // removed from the cluster
+	loggedRejections  map[string]bool // texts of the rejections already logged
 }
 
 var _ raft.Host = (*Replica)(nil)
@@ -79,7 +79,7 @@ var _ raft.Host = (*Replica)(nil)
 // from then on. On failure Open releases everything that it acquired. Its errors match ErrOptions, ErrDirectory,
 // ErrMembers, ErrGroups, ErrWiped, raft.ErrRemoved or cfg.RestoreErr, or are network errors.
 func Open(cfg Config, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {
-	process.installLoggers()
+	processReporters.installLoggers()
 	dir, err := openDirectory(cfg)
 	if err != nil {
 		return nil, raft.Identity{}, err
@@ -89,8 +89,8 @@ func Open(cfg Config, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Id
 		_ = r.Close()
 		return nil, raft.Identity{}, err
 	}
-	id := raft.Identity{Epoch: r.self.Epoch, DiskID: r.self.DiskID, Backup: dir.marker.Backup,
-		Initial: !dir.marker.Joined, Replaces: dir.matchingDiscovery().Replaces}
+	id := raft.Identity{Epoch: r.self.Epoch, DiskID: r.self.DiskID, Backup: dir.identity.Backup,
+		Initial: !dir.identity.Joined, Replaces: dir.savedDiscoveryState().Replaces}
 	if r.self.BootstrapID != "" {
 		id.MinLevel = min(levelForDiscovery, cfg.Level)
 	}
@@ -103,30 +103,30 @@ const levelForDiscovery = 10
 
 func newReplica(cfg Config, dir *directory, m []raft.StateMachine, ev raft.Events) *Replica {
 	r := &Replica{
-		id:               cfg.ReplicaID,
-		logger:           cfg.Logger,
-		reporter:         &reporter{logger: cfg.Logger, onFatal: cfg.OnFatal},
-		events:           ev,
-		electionTimeout:  cfg.ElectionTimeout,
-		tick:             tickInterval(cfg.ElectionTimeout),
-		bootstrapWait:    peer.AnnounceTime(cfg.ElectionTimeout),
-		dir:              dir,
-		closing:          make(chan struct{}),
-		logGrew:          make(chan struct{}, 1),
-		closeDone:        make(chan struct{}),
-		leftEpochs:       make(map[uint64]uint64),
-		bootstrap:        newBootstrapState(),
-		loggedRejections: make(map[string]bool),
+		id:                cfg.ReplicaID,
+		logger:            cfg.Logger,
+		reporter:          &reporter{logger: cfg.Logger, onFatal: cfg.OnFatal},
+		events:            ev,
+		electionTimeout:   cfg.ElectionTimeout,
+		tick:              tickInterval(cfg.ElectionTimeout),
+		bootstrapWait:     peer.AnnounceTime(cfg.ElectionTimeout),
+		dir:               dir,
+		closing:           make(chan struct{}),
+		logGrew:           make(chan struct{}, 1),
+		closeDone:         make(chan struct{}),
+		leaveNoticeEpochs: make(map[uint64]uint64),
+		bootstrap:         newBootstrapState(),
+		loggedRejections:  make(map[string]bool),
 	}
 	r.onClose = cfg.OnClose
 	if cfg.Faults != nil {
 		r.bootstrapWait = cfg.Faults.Shorten(r.bootstrapWait)
 	}
 	r.forwarder, r.slackFunc = newForwarder(), cfg.SchedulingSlack
-	r.repeater.r = r
+	r.heartbeatRepeater.r = r
 	r.delays.reports, r.delays.changed = make(map[uint64]timedDelays), make(chan struct{}, 1)
 	for i := range m {
-		s := &shard{r: r, id: shardOf(i), leaderChanged: make(chan struct{})}
+		s := &shard{r: r, id: shardIDOf(i), leaderChanged: make(chan struct{})}
 		s.leader.Store(&leadership{})
 		s.reads = newReadQueue(len(m), s.readIndex, s.readOverdue)
 		s.batcher.propose, s.batcher.isPaced = s.proposeBatch, cfg.IsPaced
@@ -172,8 +172,8 @@ func (r *Replica) Connect(ctx context.Context, replica uint64) (raft.Stream, err
 		return nil, raft.ErrClosed
 	}
 	defer r.endCall()
-	if r.transport.isolated.Load() {
-		return nil, errIsolated
+	if r.transport.quarantined.Load() {
+		return nil, errQuarantined
 	}
 	addr := r.registry.Address(replica)
 	s, err := r.peers.Stream(ctx, replica, addr)
@@ -189,7 +189,7 @@ func (r *Replica) handleStream(from uint64, s *peer.Stream) {
 	r.mu.Lock()
 	f := r.events.OnStream
 	r.mu.Unlock()
-	if f != nil && !r.transport.isolated.Load() {
+	if f != nil && !r.transport.quarantined.Load() {
 		f(from, s)
 	}
 }
@@ -236,7 +236,7 @@ func (r *Replica) shutdown() error {
 	}
 	r.calls.Wait()
 	r.workers.Wait()
-	process.remove(r.reporter)
+	processReporters.remove(r.reporter)
 	if r.onClose != nil {
 		r.onClose()
 	}

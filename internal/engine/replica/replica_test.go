@@ -543,11 +543,11 @@ func TestReplicaProposeRefuses(t *testing.T) {
 	require.ErrorIs(t, err, raft.ErrDropped)
 	require.ErrorIs(t, err, context.Canceled)
 	require.ErrorIs(t, r.Propose(t.Context(), nil), raft.ErrDropped)
-	require.ErrorIs(t, r.Propose(t.Context(), make([]byte, maxEntry+1)), raft.ErrDropped)
+	require.ErrorIs(t, r.Propose(t.Context(), make([]byte, maxEntrySize+1)), raft.ErrDropped)
 	require.Error(t, r.Barrier(ctx))
 	long, cancel := context.WithTimeout(t.Context(), enough) // without a deadline a slow disk is not waited for
 	defer cancel()
-	require.NoError(t, r.Propose(long, make([]byte, maxEntry)))
+	require.NoError(t, r.Propose(long, make([]byte, maxEntrySize)))
 }
 
 // Without a majority nothing is decided, and each call ends with its ctx.
@@ -761,7 +761,7 @@ func TestReplicaPortInUse(t *testing.T) {
 	require.NoError(t, err)
 	_, err = c.tryOpen(1)
 	require.ErrorContains(t, err, c.options[1].Address)
-	require.NoFileExists(t, c.options[1].Dir+"/"+markerName)
+	require.NoFileExists(t, c.options[1].Dir+"/"+identityFileName)
 	require.NoError(t, l.Close())
 	c.open(1)
 	_, err = c.tryOpen(1)

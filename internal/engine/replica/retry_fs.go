@@ -34,9 +34,9 @@ const (
 	maxDescriptorBackoff = time.Second
 )
 
-// snapshotsDirPattern matches the name of the directory that holds a replica's snapshots. If that directory is missing,
+// snapshotParentDirPattern matches the name of the directory that holds a replica's snapshots. If that directory is missing,
 // dragonboat stops the process without logging the reason.
-var snapshotsDirPattern = regexp.MustCompile(`^snapshot-\d+-\d+$`)
+var snapshotParentDirPattern = regexp.MustCompile(`^snapshot-\d+-\d+$`)
 
 // retry runs call, an operation on name, until it no longer fails for lack of a file descriptor. During Open and Close
 // it returns the first error instead.
@@ -71,7 +71,7 @@ func (r *retryFS) missingDir(name string) string {
 	if _, err := os.Stat(r.dir); errors.Is(err, fs.ErrNotExist) {
 		return r.dir
 	}
-	if snapshotsDirPattern.MatchString(filepath.Base(name)) {
+	if snapshotParentDirPattern.MatchString(filepath.Base(name)) {
 		return name
 	}
 	return ""
@@ -108,17 +108,17 @@ func (r *retryFS) OpenForAppend(name string) (vfs.File, error) {
 // RemoveAll implements vfs.FS.
 func (r *retryFS) RemoveAll(name string) error {
 	return r.retry(name, func() error {
-		if err := r.removePendingState(name); err != nil {
+		if err := r.removePendingSnapshotData(name); err != nil {
 			return err
 		}
 		return r.FS.RemoveAll(name)
 	})
 }
 
-// removePendingState removes the snapshot's data file from dir if dir still has the flag file that marks it as pending
+// removePendingSnapshotData removes the snapshot's data file from dir if dir still has the flag file that marks it as pending
 // (possibly not recorded in the log). If the flag were removed first, a crash could leave an unflagged snapshot that
 // the log does not record, and the next start would conclude that the log is damaged.
-func (r *retryFS) removePendingState(dir string) error {
+func (r *retryFS) removePendingSnapshotData(dir string) error {
 	if !snapshotDirPattern.MatchString(filepath.Base(dir)) {
 		return nil
 	}

@@ -168,7 +168,7 @@ func testReplicaLogSetBack(t *testing.T) {
 	c.propose(3, "one")
 	c.converge(1)
 	c.close(3)
-	log := filepath.Join(c.options[3].Dir, engineName)
+	log := filepath.Join(c.options[3].Dir, dragonboatDirName)
 	put := func(from string) {
 		require.NoError(t, os.RemoveAll(log))
 		require.NoError(t, os.CopyFS(log, os.DirFS(from)))
@@ -205,13 +205,13 @@ func TestMarkerLives(t *testing.T) {
 		d, err := openDirectory(o)
 		require.NoError(t, err)
 		defer d.release()
-		_, err = d.recordBoot()
+		_, err = d.recordBootAndOpenStore()
 		require.NoError(t, err)
 		require.NoError(t, d.markBootstrapped())
-		require.Equal(t, peer.Boot{Epoch: d.marker.Epoch, Incarnation: d.marker.Incarnation}, d.bootHistory.Boots[len(d.bootHistory.Boots)-1])
+		require.Equal(t, peer.Boot{Epoch: d.identity.Epoch, Incarnation: d.identity.Incarnation}, d.bootHistory.Boots[len(d.bootHistory.Boots)-1])
 		if show {
-			require.NoError(t, d.markExposed())
-			require.NoError(t, d.markExposed())
+			require.NoError(t, d.markBootPublished())
+			require.NoError(t, d.markBootPublished())
 		}
 		return d.bootHistory
 	}
@@ -233,7 +233,7 @@ func TestMarkerLives(t *testing.T) {
 	require.False(t, eighth.Legacy)
 
 	// Cut short between the list and the marker.
-	name := filepath.Join(o.Dir, markerName)
+	name := filepath.Join(o.Dir, identityFileName)
 	raw, err := os.ReadFile(name)
 	require.NoError(t, err)
 	begin(false)
@@ -244,7 +244,7 @@ func TestMarkerLives(t *testing.T) {
 	// A version that does not know of the list was run in between.
 	raw, err = os.ReadFile(name)
 	require.NoError(t, err)
-	m, err := decodeMarker(raw)
+	m, err := decodeIdentityFile(raw)
 	require.NoError(t, err)
 	m.Epoch, m.Incarnation = m.Epoch+3, 77
 	raw, err = encodeMarker(m)
@@ -261,7 +261,7 @@ func TestMarkerLives(t *testing.T) {
 		require.NoError(t, os.WriteFile(filepath.Join(o.Dir, bootHistoryName), []byte(content), 0o600))
 		d, err := openDirectory(o)
 		require.NoError(t, err, what)
-		_, err = d.recordBoot()
+		_, err = d.recordBootAndOpenStore()
 		require.ErrorIs(t, err, ErrDirectory, what)
 		require.ErrorContains(t, err, bootHistoryName, what)
 		d.release()

@@ -37,13 +37,13 @@ type leadership struct{ replica, term uint64 }
 
 var _ raft.Engine = (*shard)(nil)
 
-// shardOf returns dragonboat's shard ID for a group.
-func shardOf(group int) uint64 { return uint64(group) + 1 }
+// shardIDOf returns dragonboat's shard ID for a group.
+func shardIDOf(group int) uint64 { return uint64(group) + 1 }
 
 // SnapshotIndex implements raft.Engine. It reads the log store, which records a snapshot before the state machine
 // restores it.
 func (s *shard) SnapshotIndex() uint64 {
-	newest, _ := s.r.transport.log.GetSnapshot(s.id, s.r.id) // dragonboat stops on such an error anyway
+	newest, _ := s.r.transport.logStore.GetSnapshot(s.id, s.r.id) // dragonboat stops on such an error anyway
 	return newest.Index
 }
 
@@ -60,8 +60,8 @@ func (s *shard) Propose(ctx context.Context, entry []byte) error {
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("%w: %w", raft.ErrDropped, err)
 	}
-	if len(entry) == 0 || len(entry) > maxEntry {
-		return fmt.Errorf("%w: an entry has from 1 to %d bytes, not %d", raft.ErrDropped, maxEntry, len(entry))
+	if len(entry) == 0 || len(entry) > maxEntrySize {
+		return fmt.Errorf("%w: an entry has from 1 to %d bytes, not %d", raft.ErrDropped, maxEntrySize, len(entry))
 	}
 	if !r.beginCall() {
 		return raft.ErrClosed
@@ -204,7 +204,7 @@ func (s *shard) Transfer(ctx context.Context, to uint64) error {
 	}
 	s.transferTarget.Store(to)
 	defer s.transferTarget.CompareAndSwap(to, 0)
-	s.redirectTransfer(ctx, to)
+	s.overridePendingTransfer(ctx, to)
 	ticker := time.NewTicker(r.electionTimeout)
 	defer ticker.Stop()
 	for {
@@ -248,7 +248,7 @@ func (s *shard) awaitLeader(ctx context.Context, to uint64, changed <-chan struc
 func (s *shard) Members() map[uint64]string {
 	r := s.r
 	all := make(map[uint64]string)
-	for id := range r.dir.marker.InitialMembers {
+	for id := range r.dir.identity.InitialMembers {
 		all[id] = r.registry.displayAddress(id)
 	}
 	for _, shard := range r.shardInfos() {
@@ -268,12 +268,12 @@ func (s *shard) Members() map[uint64]string {
 func (s *shard) InContact() bool {
 	r := s.r
 	leader := s.proposalTarget()
-	if known, _ := s.Leader(); known == 0 && !r.repeater.inContactWith(s.id, leader) {
+	if known, _ := s.Leader(); known == 0 && !r.heartbeatRepeater.inContactWith(s.id, leader) {
 		return false // a leader that stepped down keeps its term, and its vote requests still count as contact
 	}
 	if leader != r.id {
-		failing, err := r.peers.Undialable(leader) // only the first group's leader sends liveness reports
-		return leader != 0 && r.inContactWith(leader) && !r.unheardByLeader(leader) && (err == nil || failing <= r.electionTimeout)
+		failingFor, dialErr := r.peers.Undialable(leader) // only the first group's leader sends liveness reports
+		return leader != 0 && r.inContactWith(leader) && !r.unheardByLeader(leader) && (dialErr == nil || failingFor <= r.electionTimeout)
 	}
 	voters, inContact := s.Members(), 0
 	for id := range voters {

@@ -39,8 +39,8 @@ var errSnapshotDamaged = errors.New("the file is damaged")
 func snapshotFile(dir string) string { return filepath.Join(dir, filepath.Base(dir)+".gbsnap") }
 
 // anySnapshot returns the directory of any one snapshot below dragonboat's root directory, or "" if there is none.
-func anySnapshot(engine string) (found string, err error) {
-	err = filepath.WalkDir(engine, func(path string, d fs.DirEntry, err error) error {
+func anySnapshot(dragonboatDir string) (found string, err error) {
+	err = filepath.WalkDir(dragonboatDir, func(path string, d fs.DirEntry, err error) error {
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}

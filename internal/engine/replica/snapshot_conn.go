@@ -55,13 +55,13 @@ func (c *snapshotConn) Close() {
 // dragonboat would resend the snapshot a few ticks later, and the follower would discard the chunks that it had
 // received.
 func (c *snapshotConn) SendChunk(chunk raftpb.Chunk) error {
-	if c.transport.isolated.Load() {
-		return errIsolated
+	if c.transport.quarantined.Load() {
+		return errQuarantined
 	}
 	c.transport.progress.recordSnapshot(chunk.ShardID, chunk.ReplicaID, chunk.Index)
 	if c.transfer.group == nil { // only the first chunk reveals the Raft group
 		var err error
-		if c.needed, err = c.transfer.acquireGroup(c.ctx, &chunk); err != nil {
+		if c.needed, err = c.transfer.awaitTurn(c.ctx, &chunk); err != nil {
 			return err
 		}
 	}

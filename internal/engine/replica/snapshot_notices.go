@@ -15,7 +15,7 @@ type snapshotNotices struct {
 	first, last time.Time
 }
 
-func (n *snapshotNotices) receive(election time.Duration) {
+func (n *snapshotNotices) recordArrival(election time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if time.Since(n.last) >= 2*election {
@@ -33,10 +33,10 @@ func (r *Replica) CatchingUp() bool {
 	return time.Since(n.last) < 2*r.electionTimeout && n.last.Sub(n.first) >= r.electionTimeout/2
 }
 
-// announceSnapshots sends a notice to each follower whose transfers have lasted for an election timeout.
-func (r *Replica) announceSnapshots() {
+// sendSnapshotNotices sends a notice to each follower whose transfers have lasted for an election timeout.
+func (r *Replica) sendSnapshotNotices() {
 	for _, id := range r.transport.snapshots.receivers() {
-		if r.transport.snapshots.progress(id, r.electionTimeout) != "" {
+		if r.transport.snapshots.describeSlowTransfers(id, r.electionTimeout) != "" {
 			r.sendAsync(id, kindSnapshotNotice, nil)
 		}
 	}

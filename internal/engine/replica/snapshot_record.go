@@ -21,8 +21,8 @@ const snapshotPartitions = 512
 
 // hostDir returns the directory in which dragonboat keeps the log and the snapshots.
 func (d *directory) hostDir() string {
-	m := &d.marker
-	return filepath.Join(d.file(engineName), cmp.Or(m.EngineHostname, m.Hostname), fmt.Sprintf("%020d", deploymentID(m.Cluster)))
+	m := &d.identity
+	return filepath.Join(d.file(dragonboatDirName), cmp.Or(m.EngineHostname, m.Hostname), fmt.Sprintf("%020d", deploymentID(m.Cluster)))
 }
 
 // snapshotsDir returns the directory that holds a subdirectory for each snapshot of a group.
@@ -39,11 +39,11 @@ func (d *directory) checkLogAndSnapshots(disk vfs.FS) error {
 		return d.damageError(err)
 	}
 	defer func() { _ = log.Close() }() // opened read-only
-	if _, err := d.shardsOf(log); err != nil {
+	if _, err := d.listOwnShards(log); err != nil {
 		return d.damageError(err)
 	}
-	for group := range max(d.marker.Groups, 1) {
-		node := raftio.NodeInfo{ShardID: shardOf(group), ReplicaID: d.marker.Replica}
+	for group := range max(d.identity.Groups, 1) {
+		node := raftio.NodeInfo{ShardID: shardIDOf(group), ReplicaID: d.identity.Replica}
 		_, file, err := d.recordedSnapshot(log, node)
 		if err == nil {
 			err = checkWritable(d.snapshotsDir(node))
@@ -58,12 +58,12 @@ func (d *directory) checkLogAndSnapshots(disk vfs.FS) error {
 	return nil
 }
 
-// shardsOf returns the groups in a log, or an error if the log belongs to another replica.
-func (d *directory) shardsOf(log *raftlog.Store) ([]raftio.NodeInfo, error) {
+// listOwnShards returns the groups in a log, or an error if the log belongs to another replica.
+func (d *directory) listOwnShards(log *raftlog.Store) ([]raftio.NodeInfo, error) {
 	shards, err := log.ListNodeInfo()
 	for _, node := range shards {
-		if node.ReplicaID != d.marker.Replica {
-			return nil, fmt.Errorf("the log in %s is that of replica %d, not %d", d.file(engineName), node.ReplicaID, d.marker.Replica)
+		if node.ReplicaID != d.identity.Replica {
+			return nil, fmt.Errorf("the log in %s is that of replica %d, not %d", d.file(dragonboatDirName), node.ReplicaID, d.identity.Replica)
 		}
 	}
 	return shards, err

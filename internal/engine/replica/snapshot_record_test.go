@@ -99,7 +99,7 @@ func (c *replicas) snapshot(id uint64, group int) {
 	c.t.Helper()
 	c.settle()
 	r := c.running[id].host.(*Replica)
-	state, err := r.host.RequestSnapshot(shardOf(group), dragonboat.SnapshotOption{OverrideCompactionOverhead: true}, snapshotTimeout)
+	state, err := r.host.RequestSnapshot(shardIDOf(group), dragonboat.SnapshotOption{OverrideCompactionOverhead: true}, snapshotTimeout)
 	require.NoError(c.t, err)
 	require.NoError(c.t, r.awaitResult(c.t.Context(), state))
 	c.settle()
@@ -125,7 +125,7 @@ func newHistory(t *testing.T, change ...func(*Config)) history {
 		if start > 0 {
 			h.snapshot(1, last)
 		}
-		require.NoError(t, h.running[1].host.(*Replica).dir.markExposed())
+		require.NoError(t, h.running[1].host.(*Replica).dir.markBootPublished())
 		h.close(1)
 		*im = takeImage(t, h.dir)
 	}
@@ -215,7 +215,7 @@ func (c *crashFS) RemoveAll(name string) error {
 
 // OpenDir is called for each sync of a directory, so also between a snapshot's rename and its record.
 func (c *crashFS) OpenDir(name string) (f vfs.File, err error) {
-	if snapshotsDirPattern.MatchString(filepath.Base(name)) {
+	if snapshotParentDirPattern.MatchString(filepath.Base(name)) {
 		_ = c.step(filepath.Join(name, "snapshot-0"), func() error { return nil })
 	}
 	return c.FS.OpenDir(name)

@@ -44,7 +44,7 @@ type outgoingSnapshot struct {
 	tracker  *snapshotTransfers
 	follower uint64
 	queue    *snapshotQueue
-	group    *groupTransfers // nil until acquireGroup has succeeded
+	group    *groupTransfers // nil until awaitTurn has succeeded
 }
 
 // An incomingSnapshot is the progress of a transfer to this replica.
@@ -83,26 +83,26 @@ func (s *snapshotTransfers) sendsTo(follower uint64) bool {
 	return s.followers[follower] != nil
 }
 
-// acquireGroup waits for the group's running transfer to finish, and reports whether the snapshot is still needed.
+// awaitTurn waits for the group's running transfer to finish, and reports whether the snapshot is still needed.
 // Dragonboat starts a second transfer when the delayed status of an earlier one arrives, and concurrent transfers would
 // make the follower discard both.
-func (o *outgoingSnapshot) acquireGroup(ctx context.Context, first *raftpb.Chunk) (needed bool, err error) {
+func (o *outgoingSnapshot) awaitTurn(ctx context.Context, firstChunk *raftpb.Chunk) (needed bool, err error) {
 	o.tracker.mu.Lock()
-	if o.queue.groups[first.ShardID] == nil {
-		o.queue.groups[first.ShardID] = &groupTransfers{running: make(chan struct{}, 1)}
+	if o.queue.groups[firstChunk.ShardID] == nil {
+		o.queue.groups[firstChunk.ShardID] = &groupTransfers{running: make(chan struct{}, 1)}
 	}
-	group := o.queue.groups[first.ShardID]
+	group := o.queue.groups[firstChunk.ShardID]
 	o.tracker.mu.Unlock()
 	select {
 	case group.running <- struct{}{}:
 	case <-ctx.Done():
 		return false, context.Cause(ctx)
 	}
-	if o.group = group; group.confirmed >= first.Index {
+	if o.group = group; group.confirmed >= firstChunk.Index {
 		group.confirmed = 0 // skip only one repeat, since the follower also acknowledges a snapshot that it discarded
 		return false, nil
 	}
-	o.addProgress(0, first.FileSize)
+	o.addProgress(0, firstChunk.FileSize)
 	return true, nil
 }
 
@@ -152,8 +152,8 @@ func (s *snapshotTransfers) receivers() []uint64 {
 	return slices.Collect(maps.Keys(s.followers))
 }
 
-// progress describes the transfers to a follower if they have lasted for an election timeout, and is "" otherwise.
-func (s *snapshotTransfers) progress(follower uint64, election time.Duration) string {
+// describeSlowTransfers describes the transfers to a follower if they have lasted for an election timeout, and is "" otherwise.
+func (s *snapshotTransfers) describeSlowTransfers(follower uint64, election time.Duration) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.followers[follower].describe(election)
@@ -185,7 +185,7 @@ func (s *snapshotTransfers) describe(self uint64, election time.Duration) (lines
 	for _, shard := range slices.Sorted(maps.Keys(s.incoming)) {
 		if in := s.incoming[shard]; time.Since(in.at) < incomingExpiry*election {
 			lines = append(lines, fmt.Sprintf("replica %d is receiving a snapshot (%s) of group %d from replica %d",
-				self, megabytes(in.done, in.total), shard-shardOf(0), in.from))
+				self, megabytes(in.done, in.total), shard-shardIDOf(0), in.from))
 		}
 	}
 	return lines

@@ -27,15 +27,15 @@ const (
 	execShards = 1
 	logShards  = 1
 
-	// maxEntry bounds the size of one proposal, so that dragonboat's messages fit in the frames of a peer.Transport.
-	maxEntry = 16 << 20
+	// maxEntrySize bounds the size of one proposal, so that dragonboat's messages fit in the frames of a peer.Transport.
+	maxEntrySize = 16 << 20
 )
 
 // start brings up the replica: the listener, the directory, the transport, dragonboat and the background loops. It
 // binds the port before it writes anything. No Raft message passes until the marker (the file that identifies the
 // directory's replica) records that dragonboat's files are initialized.
 func (r *Replica) start(cfg Config) error {
-	if r.dir.marker.State == stateBootstrapped {
+	if r.dir.identity.State == stateBootstrapped {
 		if err := r.dir.checkLogAndSnapshots(logDisk(cfg)); err != nil {
 			return err
 		}
@@ -44,19 +44,19 @@ func (r *Replica) start(cfg Config) error {
 	if err != nil {
 		return listenError(cfg, err)
 	}
-	store, err := r.dir.recordBoot()
-	if err == nil && r.dir.marker.State == stateBootstrapping {
-		err = r.bindInitialMembers(store)
+	store, err := r.dir.recordBootAndOpenStore()
+	if err == nil && r.dir.identity.State == stateBootstrapping {
+		err = r.recordInitialDiskIDs(store)
 	}
 	if err != nil {
 		_ = listener.Close()
 		return err
 	}
 	r.startTransport(cfg, listener, store)
-	if err := r.checkOwnBinding(); err != nil {
+	if err := r.checkOwnDiskID(); err != nil {
 		return err
 	}
-	bootstrapping := r.dir.marker.State == stateBootstrapping
+	bootstrapping := r.dir.identity.State == stateBootstrapping
 	if bootstrapping {
 		if err := r.probeBeforeBootstrap(cfg); err != nil {
 			r.mu.Lock()
@@ -65,7 +65,7 @@ func (r *Replica) start(cfg Config) error {
 			return err
 		}
 	}
-	process.add(r.reporter)
+	processReporters.add(r.reporter)
 	if err := r.startHost(cfg); err != nil {
 		return err
 	}
@@ -80,13 +80,13 @@ func (r *Replica) start(cfg Config) error {
 	if !r.running {
 		return r.failure
 	}
-	awaitsBootstrap := bootstrapping && !r.dir.marker.Joined && !r.dir.selfHealing && (r.recentlyIgnoredRejection() || !r.mayBootstrap())
+	awaitsBootstrap := bootstrapping && !r.dir.identity.Joined && !r.dir.hasPeersOption && (r.recentlyIgnoredRejection() || !r.mayBootstrap())
 	if !awaitsBootstrap {
 		if err := r.startParticipating(); err != nil {
 			return err
 		}
 	}
-	r.peers.Announce(slices.Concat(sortedIDs(r.dir.marker.InitialMembers), sortedIDs(cfg.Contacts)), r.registry)
+	r.peers.Announce(slices.Concat(sortedIDs(r.dir.identity.InitialMembers), sortedIDs(cfg.Contacts)), r.registry)
 	r.startLoops(&cfg, awaitsBootstrap)
 	return nil
 }
@@ -105,25 +105,25 @@ func (r *Replica) startLoops(cfg *Config, awaitsBootstrap bool) {
 		if awaitsBootstrap {
 			r.workers.Go(r.awaitBootstrap)
 		}
-		if r.dir.selfHealing {
+		if r.dir.hasPeersOption {
 			r.workers.Go(func() { r.searchPeers(cfg) })
 		}
 	}
 }
 
 func (r *Replica) startTransport(cfg Config, listener net.Listener, store *peer.Store) {
-	m := r.dir.marker
+	m := r.dir.identity
 	configured := map[uint64]string{r.id: cfg.Address}
 	maps.Copy(configured, cfg.Members)
 	r.registry = &registry{configured: configured, contacts: cfg.Contacts, store: store, initial: m.InitialMembers, known: make(map[raftio.NodeInfo]string), addressIndex: make(map[uint64]int),
 		removedFrom: make(map[uint64]bool), membershipChanged: make(chan struct{}, 1), memberAdded: make(chan struct{}, 1)}
-	if r.dir.selfHealing {
-		r.registry.listed, r.registry.contacts, r.registry.discovered = cfg.Peers, nil, maps.Clone(cfg.Contacts)
+	if r.dir.hasPeersOption {
+		r.registry.peersOption, r.registry.contacts, r.registry.discovered = cfg.Peers, nil, maps.Clone(cfg.Contacts)
 	}
 	r.transport = &raftTransport{self: r.id, shardCount: uint64(len(r.shards)), registry: r.registry, logger: r.logger, onProposal: r.handleForwardedProposal, onLeaveNotice: r.handleLeaveNotice, onLivenessReport: r.handleLivenessReport, onRejection: r.handleRejection}
-	r.transport.flow.deliver, r.transport.flow.electionTimeout = r.deliver, r.electionTimeout
-	r.transport.tieBreaker.deliver = r.deliver
-	r.transport.onDelays, r.transport.observe = r.handleDelays, r.observe
+	r.transport.flowControl.deliver, r.transport.flowControl.electionTimeout = r.deliver, r.electionTimeout
+	r.transport.preVoteTieBreaker.deliver = r.deliver
+	r.transport.onDelayReport, r.transport.onIncomingBatch = r.handleDelayReport, r.recordForRedelivery
 	r.self = peer.Identity{
 		Cluster:         m.Cluster,
 		Replica:         m.Replica,
@@ -139,7 +139,7 @@ func (r *Replica) startTransport(cfg Config, listener net.Listener, store *peer.
 		Groups:          m.Groups,
 		Bootstrapped:    m.State == stateBootstrapped,
 		ElectionTimeout: cfg.ElectionTimeout,
-		BootstrapID:     r.dir.matchingDiscovery().BootstrapID,
+		BootstrapID:     r.dir.savedDiscoveryState().BootstrapID,
 	}
 	if !m.Joined {
 		r.self.Members = sortedIDs(m.InitialMembers)
@@ -156,8 +156,8 @@ func (r *Replica) startTransport(cfg Config, listener net.Listener, store *peer.
 		Authorized:          r.mayExchangeMessages,
 		OnRejected:          r.handleRejection,
 		OnHandshake:         r.onHandshake,
-		OnDisconnect:        r.transport.flow.removeReplica,
-		BeforeHello:         r.dir.markExposed,
+		OnDisconnect:        r.transport.flowControl.removeReplica,
+		BeforeHello:         r.dir.markBootPublished,
 		Logger:              r.logger,
 		Faults:              cfg.Faults,
 
@@ -168,7 +168,7 @@ func (r *Replica) startTransport(cfg Config, listener net.Listener, store *peer.
 }
 
 func (r *Replica) startHost(cfg Config) error {
-	if err := removeDamagedFlagFiles(r.dir.file(engineName), r.logger); err != nil {
+	if err := removeDamagedFlagFiles(r.dir.file(dragonboatDirName), r.logger); err != nil {
 		return err
 	}
 	files, log, err := r.fileSystems(cfg)
@@ -181,7 +181,7 @@ func (r *Replica) startHost(cfg Config) error {
 	conf := config.NodeHostConfig{
 		DeploymentID:        deploymentID(cfg.Cluster),
 		NodeHostID:          hostID(cfg.Cluster, cfg.ReplicaID),
-		NodeHostDir:         r.dir.file(engineName),
+		NodeHostDir:         r.dir.file(dragonboatDirName),
 		RTTMillisecond:      uint64(r.tick.Milliseconds()),
 		RaftAddress:         cfg.Address,
 		MaxSendQueueSize:    64 << 20,
@@ -195,7 +195,7 @@ func (r *Replica) startHost(cfg Config) error {
 			LogDBFactory:        log,
 			TransportFactory:    r.transport,
 			NodeRegistryFactory: r.registry,
-			FS:                  &retryFS{FS: files, dir: r.dir.file(engineName), logger: r.logger},
+			FS:                  &retryFS{FS: files, dir: r.dir.file(dragonboatDirName), logger: r.logger},
 		},
 	}
 	if err := conf.Validate(); err != nil {
@@ -218,17 +218,17 @@ func (r *Replica) startHost(cfg Config) error {
 // fileSystems returns the file system for dragonboat's files and the factory of its log store.
 func (r *Replica) fileSystems(cfg Config) (vfs.FS, raftlog.Factory, error) {
 	log := r.logStore(cfg)
-	if r.dir.marker.EngineHostname == "" {
+	if r.dir.identity.EngineHostname == "" {
 		return engineFS, log, nil
 	}
 	hostname, err := os.Hostname() // the same call that dragonboat makes
 	if err != nil {
 		return nil, log, fmt.Errorf("%w: hostname: %w", ErrDirectory, err)
 	}
-	mapped := hostDirFS{FS: engineFS, root: r.dir.file(engineName), storedHostname: r.dir.marker.EngineHostname, hostname: hostname}
+	mapped := hostDirFS{FS: engineFS, root: r.dir.file(dragonboatDirName), storedHostname: r.dir.identity.EngineHostname, hostname: hostname}
 	logFiles := mapped
 	logFiles.FS, log.FS = log.FS, &logFiles
-	return &mapped, log, mapped.removeHostFlag()
+	return &mapped, log, mapped.removeHostnameFile()
 }
 
 // logDisk returns the file system that holds the log.
@@ -242,8 +242,8 @@ func logDisk(cfg Config) vfs.FS {
 // logStore returns the factory of the log store. The store copes with a lack of file descriptors itself, so its file
 // system must not block and retry as retryFS does.
 func (r *Replica) logStore(cfg Config) raftlog.Factory {
-	return raftlog.Factory{FS: logDisk(cfg), SegmentSize: cfg.SegmentSize, ReadSkips: &r.transport.flow.readSkips, OnSync: r.onLogSync,
-		OnOpen: func(s *raftlog.Store) { r.transport.log = s }}
+	return raftlog.Factory{FS: logDisk(cfg), SegmentSize: cfg.SegmentSize, ReadSkips: &r.transport.flowControl.readSkips, OnSync: r.onLogSync,
+		OnOpen: func(s *raftlog.Store) { r.transport.logStore = s }}
 }
 
 func (s *shard) start(cfg Config, bootstrapping bool) error {
@@ -260,14 +260,14 @@ func (s *shard) start(cfg Config, bootstrapping bool) error {
 		MaxInMemLogSize:     128 << 20,
 		// A joining replica starts as a non-voter. Dragonboat requires this flag at every later start too, even after a
 		// promotion, which it replays from the log.
-		IsNonVoting: r.dir.marker.Joined,
+		IsNonVoting: r.dir.identity.Joined,
 	}
 	if err := conf.Validate(); err != nil {
 		return fmt.Errorf("quorumlock: engine: %w", err)
 	}
 	members := make(map[uint64]dragonboat.Target)
 	if bootstrapping {
-		for id := range r.dir.marker.InitialMembers {
+		for id := range r.dir.identity.InitialMembers {
 			members[id] = hostID(cfg.Cluster, id)
 		}
 	}
@@ -275,13 +275,13 @@ func (s *shard) start(cfg Config, bootstrapping bool) error {
 	s.session = r.host.GetNoOPSession(s.id)
 	snapshot := s.SnapshotIndex() // read before dragonboat can take another snapshot
 	err := catchPanic("start the replica", func() error {
-		return r.host.StartConcurrentReplica(members, bootstrapping && r.dir.marker.Joined, create, conf)
+		return r.host.StartConcurrentReplica(members, bootstrapping && r.dir.identity.Joined, create, conf)
 	})
 	if err == nil {
-		err = s.dropCompactedEntries(snapshot)
+		err = s.dropSnapshottedEntries(snapshot)
 	}
 	if err != nil {
-		return fmt.Errorf("%w: %s: %w", ErrDirectory, r.dir.file(engineName), err)
+		return fmt.Errorf("%w: %s: %w", ErrDirectory, r.dir.file(dragonboatDirName), err)
 	}
 	return nil
 }

@@ -35,7 +35,7 @@ func OpenStopped(dir string) (*Stopped, error) {
 	}
 	s := &Stopped{dir: d}
 	if s.log, err = d.stoppedLog(); err == nil {
-		s.shards, err = d.shardsOf(s.log)
+		s.shards, err = d.listOwnShards(s.log)
 	}
 	if err != nil {
 		_ = s.Close()
@@ -57,7 +57,7 @@ func (s *Stopped) Close() (err error) {
 }
 
 // Cluster returns the name of the replica's cluster.
-func (s *Stopped) Cluster() string { return s.dir.marker.Cluster }
+func (s *Stopped) Cluster() string { return s.dir.identity.Cluster }
 
 // Groups returns the number of Raft groups in the log.
 func (s *Stopped) Groups() int { return len(s.shards) }
@@ -67,7 +67,7 @@ func (s *Stopped) Groups() int { return len(s.shards) }
 func (s *Stopped) Replay(group int, m raft.StateMachine) (index, term uint64, err error) {
 	index, term, err = s.replay(s.shards[group], m)
 	if err != nil {
-		return 0, 0, fmt.Errorf("%w: group %d: %w", ErrDirectory, s.shards[group].ShardID-shardOf(0), err)
+		return 0, 0, fmt.Errorf("%w: group %d: %w", ErrDirectory, s.shards[group].ShardID-shardIDOf(0), err)
 	}
 	return index, term, nil
 }
@@ -98,15 +98,15 @@ func openStoppedDirectory(dir string) (*directory, error) {
 		return nil, fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
 	d := &directory{path: path}
-	raw, err := os.ReadFile(d.file(markerName))
+	raw, err := os.ReadFile(d.file(identityFileName))
 	if err != nil {
 		return nil, fmt.Errorf("%w: %s is not the directory of a replica: %w", ErrDirectory, path, err)
 	}
-	if d.marker, err = decodeMarker(raw); err != nil {
-		return nil, d.damageError(fmt.Errorf("%s: %w", d.file(markerName), err))
+	if d.identity, err = decodeIdentityFile(raw); err != nil {
+		return nil, d.damageError(fmt.Errorf("%s: %w", d.file(identityFileName), err))
 	}
-	if d.marker.State != stateBootstrapped {
-		return nil, fmt.Errorf("%w: replica %d in %s has never been part of a cluster", ErrDirectory, d.marker.Replica, path)
+	if d.identity.State != stateBootstrapped {
+		return nil, fmt.Errorf("%w: replica %d in %s has never been part of a cluster", ErrDirectory, d.identity.Replica, path)
 	}
 	openDirs.Lock()
 	defer openDirs.Unlock()
@@ -120,16 +120,16 @@ func openStoppedDirectory(dir string) (*directory, error) {
 	if err != nil {
 		return nil, err
 	}
-	openDirs.by[path] = d.marker.Replica
+	openDirs.by[path] = d.identity.Replica
 	return d, nil
 }
 
 // stoppedLog finds the log below dragonboat's directory and opens it read-only.
 func (d *directory) stoppedLog() (*raftlog.Store, error) {
-	engine := d.file(engineName)
-	found, err := findDirectory(engine, raftlog.Directory)
+	dragonboatDir := d.file(dragonboatDirName)
+	found, err := findDirectory(dragonboatDir, raftlog.Directory)
 	if err == nil && found == "" {
-		err = fmt.Errorf("%s holds no log", engine)
+		err = fmt.Errorf("%s holds no log", dragonboatDir)
 	}
 	if err != nil {
 		return nil, err
@@ -162,7 +162,7 @@ func replayLog(log *raftlog.Store, node raftio.NodeInfo, from uint64, m raft.Sta
 		return 0, 0, fmt.Errorf("entry %d is missing", index+1)
 	}
 	for {
-		entries, _, err := log.IterateEntries(nil, 0, node.ShardID, node.ReplicaID, index+1, math.MaxUint64, maxEntry)
+		entries, _, err := log.IterateEntries(nil, 0, node.ShardID, node.ReplicaID, index+1, math.MaxUint64, maxEntrySize)
 		if err != nil || len(entries) == 0 {
 			return index, term, err
 		}

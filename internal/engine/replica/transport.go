@@ -36,34 +36,34 @@ const (
 )
 
 var (
-	errIsolated       = errors.New("isolated: a peer refuses this replica")
+	errQuarantined    = errors.New("isolated: a peer refuses this replica")
 	errInvalidMessage = errors.New("invalid message from a peer")
 )
 
 // raftTransport implements dragonboat's transport on top of a peer.Transport. It validates and filters Raft messages in
 // both directions. The Replica owns the peer.Transport, so Start and Close do nothing.
 type raftTransport struct {
-	self       uint64
-	shardCount uint64 // the IDs of the shards (Raft groups) run from 1 to shardCount
-	peers      *peer.Transport
-	registry   *registry
-	logger     *slog.Logger
-	shouldLog  func(complaint string) bool // rate-limits a repeated warning
-	flow       flowControl
-	progress   progressTracker
-	tieBreaker tieBreaker
+	self              uint64
+	shardCount        uint64 // the IDs of the shards (Raft groups) run from 1 to shardCount
+	peers             *peer.Transport
+	registry          *registry
+	logger            *slog.Logger
+	shouldLog         func(complaint string) bool // rate-limits a repeated warning
+	flowControl       flowControl
+	progress          progressTracker
+	preVoteTieBreaker tieBreaker
 
 	snapshots snapshotTransfers
 	notices   snapshotNotices
 
 	deploymentID uint64 // dragonboat's cluster identifier
 
-	// isolated blocks all messages. It is set once this replica has been removed, or rejected because its data
+	// quarantined blocks all messages. It is set once this replica has been removed, or rejected because its data
 	// directory was wiped or rolled back. Other peers may not know that yet, so the replica must stop itself from
 	// voting and acknowledging.
-	isolated atomic.Bool
+	quarantined atomic.Bool
 
-	log         *raftlog.Store // set before peers.Open lets messages pass
+	logStore    *raftlog.Store // set before peers.Open lets messages pass
 	onRejection func(*peer.Rejection)
 
 	handleBatch      raftio.MessageHandler
@@ -71,8 +71,8 @@ type raftTransport struct {
 	onProposal       func(shard uint64, tagged []byte) // must not block or retain tagged
 	onLeaveNotice    func(replica, epoch uint64)       // must not block
 	onLivenessReport func(from uint64, text []byte) error
-	onDelays         func(from uint64, text []byte) error
-	observe          func(raftpb.MessageBatch) // sees each incoming batch first; must not retain it; may be nil
+	onDelayReport    func(from uint64, text []byte) error
+	onIncomingBatch  func(raftpb.MessageBatch) // sees each incoming batch first; must not retain it; may be nil
 
 	livenessReport atomic.Pointer[[]byte] // encoded report to send to followers; nil unless leading
 }
@@ -101,8 +101,8 @@ func (t *raftTransport) hasShard(shard uint64) bool { return shard >= 1 && shard
 
 // receive handles one frame from a peer. An error closes the connection.
 func (t *raftTransport) receive(from uint64, kind peer.Kind, payload []byte) error {
-	if t.isolated.Load() {
-		return errIsolated
+	if t.quarantined.Load() {
+		return errQuarantined
 	}
 	switch kind {
 	case kindBatch, kindCompactBatch:
@@ -111,24 +111,24 @@ func (t *raftTransport) receive(from uint64, kind peer.Kind, payload []byte) err
 			return err
 		}
 		if rejection := t.detectLostEntries(batch); rejection != nil {
-			t.isolated.Store(true)
+			t.quarantined.Store(true)
 			t.onRejection(rejection)
-			return errIsolated
+			return errQuarantined
 		}
 		t.progress.recordResponses(batch)
-		if t.observe != nil {
-			t.observe(batch)
+		if t.onIncomingBatch != nil {
+			t.onIncomingBatch(batch)
 		}
-		if batch = t.flow.filterIncoming(t.tieBreaker.filterIncoming(batch)); len(batch.Requests) > 0 {
+		if batch = t.flowControl.filterIncoming(t.preVoteTieBreaker.filterIncoming(batch)); len(batch.Requests) > 0 {
 			return t.deliverSafely(from, "a batch", func() error { t.handleBatch(batch); return nil })
 		}
 	case kindProposal:
-		if len(payload) <= tagLen || len(payload) > maxEntry+tagLen {
+		if len(payload) <= tagLen || len(payload) > maxEntrySize+tagLen {
 			return errInvalidMessage
 		}
-		t.onProposal(shardOf(0), payload)
+		t.onProposal(shardIDOf(0), payload)
 	case kindGroupProposal:
-		if len(payload) <= 8+tagLen || len(payload) > 8+maxEntry+tagLen || !t.hasShard(binary.BigEndian.Uint64(payload)) {
+		if len(payload) <= 8+tagLen || len(payload) > 8+maxEntrySize+tagLen || !t.hasShard(binary.BigEndian.Uint64(payload)) {
 			return errInvalidMessage
 		}
 		t.onProposal(binary.BigEndian.Uint64(payload), payload[8:])
@@ -140,9 +140,9 @@ func (t *raftTransport) receive(from uint64, kind peer.Kind, payload []byte) err
 	case kindLivenessReport:
 		return t.onLivenessReport(from, payload)
 	case kindDelays:
-		return t.onDelays(from, payload)
+		return t.onDelayReport(from, payload)
 	case kindSnapshotNotice:
-		t.notices.receive(t.flow.electionTimeout)
+		t.notices.recordArrival(t.flowControl.electionTimeout)
 	case kindRemoved:
 		return t.handleRemovals(payload)
 	case kindChunk:
@@ -214,21 +214,21 @@ const ruleNoPanic = "the engine does not panic over a message"
 
 // deliverSafely runs call, which passes a validated message to dragonboat. It converts a panic to an error, which only
 // closes the connection.
-func (t *raftTransport) deliverSafely(from uint64, kind string, call func() error) error {
+func (t *raftTransport) deliverSafely(from uint64, what string, call func() error) error {
 	var callErr error
 	if err := recoverMessagePanic(func() error { callErr = call(); return nil }); err != nil {
-		return fmt.Errorf("%w: %w", t.rejectInvalid(from, kind, ruleNoPanic), err)
+		return fmt.Errorf("%w: %w", t.rejectInvalid(from, what, ruleNoPanic), err)
 	}
 	return callErr
 }
 
 // rejectInvalid returns the error for an invalid message. It logs the violation at most once a minute per peer and
 // rule, because the peer can reconnect immediately.
-func (t *raftTransport) rejectInvalid(from uint64, kind, rule string) error {
+func (t *raftTransport) rejectInvalid(from uint64, what, rule string) error {
 	if t.shouldLog(fmt.Sprint(from, " ", rule)) {
-		t.logger.Warn("connection ended: a peer sent an invalid message", "peer", from, "type", kind, "rule", rule)
+		t.logger.Warn("connection ended: a peer sent an invalid message", "peer", from, "type", what, "rule", rule)
 	}
-	return fmt.Errorf("%w: %s from %d: %s", errInvalidMessage, kind, from, rule)
+	return fmt.Errorf("%w: %s from %d: %s", errInvalidMessage, what, from, rule)
 }
 
 // safeDecode runs unmarshal and converts a panic to an error, so that malformed input cannot stop the process.
@@ -275,15 +275,15 @@ func (c *messageConn) Close() { c.link.Close() }
 // SendMessageBatch filters, encodes and sends a batch. It silently drops a batch that cannot be sent, since Raft
 // tolerates message loss.
 func (c *messageConn) SendMessageBatch(batch raftpb.MessageBatch) error {
-	if c.transport.isolated.Load() {
+	if c.transport.quarantined.Load() {
 		return nil
 	}
 	if slices.ContainsFunc(batch.Requests, isRedundant) {
 		batch.Requests = slices.DeleteFunc(slices.Clone(batch.Requests), isRedundant)
 	}
-	c.transport.tieBreaker.recordOutgoing(batch)
+	c.transport.preVoteTieBreaker.recordOutgoing(batch)
 	batch = c.resends.filterOutgoing(c.transport.lowerRejectHints(batch), c.link.RoundTrip)
-	if batch = c.acks.filterOutgoing(c.transport.flow.filterOutgoing(batch)); len(batch.Requests) == 0 {
+	if batch = c.acks.filterOutgoing(c.transport.flowControl.filterOutgoing(batch)); len(batch.Requests) == 0 {
 		return nil
 	}
 	kind, encode := kindBatch, batch.MarshalTo

@@ -170,10 +170,10 @@ func validateChunk(c *raftpb.Chunk) string {
 func (t *raftTransport) detectLostEntries(batch raftpb.MessageBatch) *peer.Rejection {
 	for i := range batch.Requests {
 		m := &batch.Requests[i]
-		if m.Type != raftpb.Heartbeat || m.Commit == 0 || t.log == nil {
+		if m.Type != raftpb.Heartbeat || m.Commit == 0 || t.logStore == nil {
 			continue
 		}
-		last, term := t.log.Last(m.ShardID, t.self)
+		last, term := t.logStore.Last(m.ShardID, t.self)
 		if m.Commit <= last || m.Term < term { // dragonboat ignores a former leader
 			continue
 		}

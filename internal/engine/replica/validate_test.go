@@ -127,7 +127,7 @@ func testReplicaForgedFrames(t *testing.T) {
 		conn, err := stranger.Dial(ctx, 1, c.options[1].Address)
 		require.NoError(t, err)
 		batch := raftpb.MessageBatch{DeploymentId: deploymentID(c.running[1].host.(*Replica).self.Cluster), BinVer: raftio.TransportBinVersion, SourceAddress: "3",
-			Requests: []raftpb.Message{{Type: kind, From: 3, To: 1, ShardID: shardOf(0)}}}
+			Requests: []raftpb.Message{{Type: kind, From: 3, To: 1, ShardID: shardIDOf(0)}}}
 		raw, err := batch.Marshal()
 		require.NoError(t, err)
 		require.NoError(t, conn.Send(kindBatch, raw))
