@@ -19,17 +19,17 @@ func BackupCommand(dir string) string {
 	return fmt.Sprintf("quorumlock backup -dir %s quorumlock.backup", shellQuote(dir))
 }
 
-// RecoveryAdvice returns instructions for recovering from the loss of most disks. backup is a quoted
-// BackupCommand followed by where to run it, or "" if no surviving replica is known.
+// RecoveryAdvice returns instructions for recovering from the loss of most disks. backupStep is text of the form
+// "`<BackupCommand>` on <address>", or "" if no surviving replica is known.
 func RecoveryAdvice(backupStep string) string {
 	step := "take your latest backup"
 	if backupStep != "" {
 		step = "run " + backupStep + " (or on the survivor with the newest log)"
 	}
-	return "Start the replicas that still have their disks. If most disks are lost for good, stop all replicas, " + step +
-		", set the old directories aside, and start all with a copy of that one file as Options.Restore (QUORUMLOCK_RESTORE) and a new " +
+	return "Start the replicas that still have their disks. If most disks are permanently lost, stop all replicas, " + step +
+		", set the old directories aside, and start all replicas with the same backup file as Options.Restore (QUORUMLOCK_RESTORE) and a new " +
 		"Options.Cluster (QUORUMLOCK_CLUSTER). Leave out Options.Join (QUORUMLOCK_JOIN). With neither a disk nor a backup, " +
-		"wait for the longest session TTL and start without Options.Restore, which forgets claimed ticks: " +
+		"wait for the longest session TTL and start without Options.Restore; the record of which scheduled job ticks were claimed is then lost: " +
 		`see docs/OPERATIONS.md, "restore after losing quorum"`
 }
 
@@ -38,7 +38,7 @@ func RecoveryAdvice(backupStep string) string {
 func recoveryAdvice(results []probeResult, listed int) string {
 	replicas := slices.DeleteFunc(slices.Clone(results), func(a probeResult) bool { return !a.isReplica() })
 	reporting := slices.DeleteFunc(slices.Clone(replicas), func(a probeResult) bool { return len(a.Voters) == 0 })
-	if len(reporting) == 0 { // replicas of release 0652077 do not report their voters
+	if len(reporting) == 0 { // an older release (commit 0652077) does not report its voters
 		if 2*len(replicas) > listed {
 			return ""
 		}

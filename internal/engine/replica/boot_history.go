@@ -12,29 +12,32 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 )
 
-// bootHistoryName is the file that holds the boot history. It is separate from the marker (the file that identifies the
-// directory's replica and its latest start) because older releases verify a checksum over all marker fields, and must
-// be able to read the marker during an upgrade.
+// bootHistoryName is the file that holds the boot history, where a boot is one run of the replica's process. It is
+// separate from the identity file, which names the directory's replica and its latest boot. Older releases verify a
+// checksum over all fields of the identity file, and must be able to read it during an upgrade.
 const bootHistoryName = "lives.json"
 
 const bootHistoryFormat = 1
 
-// A bootHistoryFile lists the starts of a data directory, each with its epoch (sequence number) and incarnation (random
-// ID). A start is "exposed" once a peer may know of it. Peers compare boot histories to detect a directory that was
-// copied or rolled back. The file is written before the marker records a new start.
+// A bootHistoryFile lists the boots of a data directory, each with its epoch (sequence number) and incarnation (random
+// ID). A boot is "published" once a peer may know of it. Peers compare boot histories to detect a directory that was
+// copied or rolled back. The file is written before the identity file records a new boot.
+//
+// The file's name and JSON keys use older terms, which are kept for compatibility.
 type bootHistoryFile struct {
 	Format       int         `json:"format"`
 	Boots        []peer.Boot `json:"starts"`           // oldest first
-	Published    bool        `json:"shown"`            // the latest start is exposed
-	CompleteFrom uint64      `json:"from"`             // from this epoch on, Boots lists every exposed start
-	Legacy       bool        `json:"former,omitempty"` // earlier starts were never recorded, rather than pruned
+	Published    bool        `json:"shown"`            // the latest boot is published
+	CompleteFrom uint64      `json:"from"`             // from this epoch on, Boots lists every published boot
+	Legacy       bool        `json:"former,omitempty"` // earlier boots were not pruned: an older release never recorded them
 	Sum          string      `json:"sum"`              // see checksummedFile
 }
 
-// beginIncarnation assigns this start its epoch and random incarnation, and makes both durable.
+// beginIncarnation assigns this boot its epoch and random incarnation, and makes both durable.
 //
-// The previous start is dropped from the history if no peer can know of it. It would only lengthen the list. Also, if
-// the directory was copied during that start, the start must not appear in the later histories of both copies.
+// The previous boot is dropped from the history if no peer can know of it. It would only lengthen the list. Also, the
+// directory may have been copied during that boot. Dropping the boot then keeps the copy and the original from having
+// it in common.
 func (d *directory) beginIncarnation() error {
 	past, err := d.readBootHistory()
 	if err != nil {
@@ -47,8 +50,8 @@ func (d *directory) beginIncarnation() error {
 			return err
 		}
 	}
-	if d.identity.Epoch > 0 { // on the first start the marker comes first, since files without a marker are rejected
-		if err := d.writeBootHistory(false); err != nil {
+	if d.identity.Epoch > 0 { // the first boot writes the identity file first, since a directory without one must be empty
+		if err := d.writeBootHistory(false /* published */); err != nil {
 			return err
 		}
 	}
@@ -56,7 +59,7 @@ func (d *directory) beginIncarnation() error {
 	return d.save()
 }
 
-// readBootHistory returns the starts that peers may have seen, up to the one that the marker records.
+// readBootHistory returns the boots that peers may have seen, up to the one that the identity file records.
 func (d *directory) readBootHistory() (peer.BootHistory, error) {
 	if d.identity.Epoch == 0 {
 		return peer.BootHistory{}, nil
@@ -76,10 +79,10 @@ func (d *directory) readBootHistory() (peer.BootHistory, error) {
 	latest := f.Boots[len(f.Boots)-1]
 	switch {
 	case latest == current && f.Published:
-	case latest == current, latest.Epoch == current.Epoch+1 && !f.Published: // the second case is an interrupted start
+	case latest == current, latest.Epoch == current.Epoch+1 && !f.Published: // the second case is an interrupted boot
 		f.Boots = f.Boots[:len(f.Boots)-1]
 	case latest.Epoch > current.Epoch: // continuing would reuse an epoch
-		return peer.BootHistory{}, d.damageError(fmt.Errorf("%s is of start %d, and %s of start %d: an older file was put back",
+		return peer.BootHistory{}, d.damageError(fmt.Errorf("%s was written at boot %d, but %s at boot %d: the first file was restored from an older copy",
 			d.file(identityFileName), current.Epoch, d.file(bootHistoryName), latest.Epoch))
 	default: // a release that does not write this file ran in between
 		return peer.LegacyHistory(current), nil
@@ -90,14 +93,15 @@ func (d *directory) readBootHistory() (peer.BootHistory, error) {
 	return peer.BootHistory{Boots: f.Boots, CompleteFrom: f.CompleteFrom, Legacy: f.Legacy}, nil
 }
 
-// markBootPublished durably records that peers may know of this start. It must be called before any peer can learn of it.
+// markBootPublished durably records that peers may know of this boot. It must be called before any peer can learn of
+// it.
 func (d *directory) markBootPublished() error {
 	d.bootHistoryMu.Lock()
 	defer d.bootHistoryMu.Unlock()
 	if d.bootPublished {
 		return nil
 	}
-	err := d.writeBootHistory(true)
+	err := d.writeBootHistory(true /* published */)
 	d.bootPublished = err == nil
 	return err
 }
@@ -109,7 +113,7 @@ func (d *directory) writeBootHistory(published bool) error {
 
 func (f *bootHistoryFile) formatAndChecksum() (format int, sum *string) { return f.Format, &f.Sum }
 
-var errBootHistoryDamaged = errors.New("damaged: its checksum is wrong, or it names no start")
+var errBootHistoryDamaged = errors.New("damaged: its checksum is wrong, or it lists no boot")
 
 func decodeBootHistory(raw []byte) (bootHistoryFile, error) {
 	var f bootHistoryFile
@@ -122,9 +126,9 @@ func decodeBootHistory(raw []byte) (bootHistoryFile, error) {
 	return f, nil
 }
 
-// lastBootName is a file in dragonboat's directory that records the last start that used the directory. It is written
-// before the marker records that start. If the file names an older start than the marker does, the log alone was rolled
-// back, which no peer could detect.
+// lastBootName is a file in dragonboat's directory that records the last boot that used the directory. It is written
+// before the identity file records that boot. If it names an older boot than the identity file does, the log alone was
+// rolled back, which no peer could detect.
 const lastBootName = "START"
 
 func (d *directory) writeLastBoot(s peer.Boot) error {
@@ -135,8 +139,8 @@ func (d *directory) writeLastBoot(s peer.Boot) error {
 	return nil
 }
 
-// checkLastBoot returns an error if the log is older than the rest of the directory. current is the last start
-// according to the marker.
+// checkLastBoot returns ErrWiped, which covers any loss of acknowledged state, if the log is older than the rest of the
+// directory. current is the last boot according to the identity file.
 func (d *directory) checkLastBoot(current peer.Boot) error {
 	if d.identity.State == stateBootstrapping {
 		return nil // nothing has been acknowledged, and the log will be recreated
@@ -151,19 +155,19 @@ func (d *directory) checkLastBoot(current peer.Boot) error {
 	}
 	var s peer.Boot
 	if _, err := fmt.Sscanln(string(raw), &s.Epoch, &s.Incarnation); err != nil || !strings.HasSuffix(string(raw), "\n") {
-		return fmt.Errorf("%w: %s is damaged. If nothing in %s was put back from a copy, delete that file", ErrDirectory, name, d.file(dragonboatDirName))
+		return fmt.Errorf("%w: %s is damaged. If nothing in %s was restored from a copy, delete that file", ErrDirectory, name, d.file(dragonboatDirName))
 	}
 	if s.Epoch > current.Epoch || s == current {
 		return nil
 	}
-	return fmt.Errorf("%w: %s is of start %d, and the rest of %s of start %d: an older log was put back, which lacks what this replica "+
-		"has promised since. Put back the latest one, or leave the id %d for good: replace it by a replica with a new id (ReplaceReplica)",
+	return fmt.Errorf("%w: %s was written at boot %d, but the rest of %s at boot %d: the log was restored from an older copy, and lacks what this replica "+
+		"has acknowledged since. Restore the latest log, or retire replica id %d permanently and replace it with a new id (ReplaceReplica)",
 		ErrWiped, d.file(dragonboatDirName), s.Epoch, d.path, current.Epoch, d.identity.Replica)
 }
 
-// recordRejection writes a note that a peer rejected the directory as wiped or rolled back. The next start then fails
+// recordRejection writes a note that a peer rejected the directory as wiped or rolled back. The next boot then fails
 // immediately, even if no such peer is reachable. Safety does not depend on the note, since peers would reject the next
-// start too.
+// boot too.
 func (d *directory) recordRejection(why error) error {
 	if err := peer.ReplaceFile(d.file(rejectionName), []byte(why.Error()+"\n")); err != nil {
 		return fmt.Errorf("%w: %w", ErrDirectory, err)
@@ -171,7 +175,7 @@ func (d *directory) recordRejection(why error) error {
 	return nil
 }
 
-// checkNoStoredRejection returns an error if an earlier start left a note with recordRejection.
+// checkNoStoredRejection returns an error if an earlier boot left a note with recordRejection.
 func (d *directory) checkNoStoredRejection() error {
 	name := d.file(rejectionName)
 	why, err := os.ReadFile(name)
@@ -181,6 +185,6 @@ func (d *directory) checkNoStoredRejection() error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
-	return fmt.Errorf("%w: at an earlier start: %s. If only the address was wrong at which that peer was found, set it right and delete %s",
+	return fmt.Errorf("%w: at an earlier boot: %s. If that peer was contacted only because of a wrong address, correct the address and delete %s",
 		ErrWiped, strings.TrimPrefix(strings.TrimSpace(string(why)), ErrWiped.Error()+": "), name)
 }

@@ -16,17 +16,18 @@ import (
 //
 // An initial member starts participating (exchanging Raft messages) once a quorum of the initial members is known to
 // have the same Options.Members, and these outnumber the replicas with a conflicting configuration. Until then its
-// directory counts as empty, and its options can still be corrected.
+// directory counts as empty, and its options can still be corrected. Peers and the identity file call a participating
+// replica "bootstrapped".
 //
-// While some initial members are missing, the replica also waits until it has listened for peer.AnnounceTime. A cluster
-// with a different member list may already be running. Within that time, each of its replicas that lists this one
-// attempts a handshake, which reveals the conflict.
+// While some initial members are missing, the replica also waits until its listener has been open for
+// Replica.bootstrapWait. A cluster with a different member list may already be running. Within that time, each of its
+// replicas that lists this one attempts a handshake, which reveals the conflict.
 type bootstrapState struct {
 	listeningSince        time.Time                    // when this replica started to listen; zero before
 	participating         bool                         // this replica exchanges Raft messages
-	agreeing              map[uint64]bool              // initial members with the same Members; true if participating
+	agreeing              map[uint64]bool              // initial members with the same Members; the value says whether one participates
 	conflicts             map[uint64]bootstrapConflict // replicas with a different configuration
-	unverifiedRejectionAt time.Time                    // when a rejection was last ignored because its sender was unverified
+	unverifiedRejectionAt time.Time                    // when a rejection last came from a peer not proven to be in this cluster
 	conflictReported      bool                         // the conflicts have been reported as this replica's failure
 	changed               chan struct{}                // signaled when agreeing or conflicts changes
 }
@@ -48,7 +49,7 @@ func newBootstrapState() bootstrapState {
 
 // onHandshake is called by the transport after each successful handshake with a peer.
 func (r *Replica) onHandshake(other peer.Identity) {
-	r.registry.clearDiscoveredAddress(other.Replica)
+	r.registry.clearDiscoveredAddress(other.Replica) // the handshake has supplied the peer's current address
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.bootstrap.conflicts, other.Replica)
@@ -162,12 +163,14 @@ func (r *Replica) mayBootstrap() bool {
 const maxBootstrapBackoff = 5 * time.Second
 
 // awaitBootstrap makes this initial member participate as soon as mayBootstrap allows it. It probes the other members
-// periodically, because two members that cannot reach each other may both be reachable by a quorum.
+// periodically, to learn when one of them participates. That member may have formed a quorum with members that this
+// replica cannot reach.
 func (r *Replica) awaitBootstrap() {
 	r.mu.Lock()
 	r.bootstrap.listeningSince = time.Now()
 	r.mu.Unlock()
 	waitOver := time.After(r.bootstrapWait)
+	// Only the wait for all members is bounded. The wait for a quorum is not.
 	r.logger.Info("waiting to bootstrap the cluster: first for all initial members, then for a majority",
 		"at_most", r.bootstrapWait, "members", sortedIDs(r.dir.identity.InitialMembers))
 	var err error
@@ -213,7 +216,7 @@ func (r *Replica) startParticipating() error {
 	r.mu.Lock()
 	r.bootstrap.participating = true
 	r.mu.Unlock()
-	r.peers.Open()
+	r.peers.Open() // the transport has allowed only handshakes so far
 	return nil
 }
 
@@ -224,7 +227,7 @@ func (r *Replica) bootstrapError(rejection *peer.Rejection, all []*peer.Rejectio
 		return fmt.Errorf("%w: %w. All replicas need the same Options.Groups: %s", ErrGroups, rejection, remedy)
 	}
 	own := sortedIDs(r.dir.identity.InitialMembers)
-	return fmt.Errorf("%w: %w. This one, replica %d, has Members %v; %s. All initial members need the same Members (and the same Restore, or none) from their first start on: %s%s",
+	return fmt.Errorf("%w: %w. This one, replica %d, has Members %v; %s. All initial members need the same Members (and the same Options.Restore, or none) from their first start on: %s%s",
 		ErrMembers, rejection, r.id, own, compareMembers(rejectersWithSameReason(rejection, all), own, rejection.Members), remedy, addReplicaHint(own, rejection))
 }
 
@@ -235,14 +238,14 @@ func compareMembers(by, own, other []uint64) string {
 	case len(other) == 0:
 		return fmt.Sprintf("%v run an older version, which does not report its Members", by)
 	case slices.Equal(own, other):
-		return fmt.Sprintf("%v have the same, but not the same Restore", by)
+		return fmt.Sprintf("%v have the same Members, but not the same Restore", by)
 	}
 	text := fmt.Sprintf("%v have %v", by, other)
 	if lacks := without(other, own); len(lacks) > 0 {
-		text += fmt.Sprintf("; %v are only in theirs", lacks)
+		text += fmt.Sprintf("; %v are only in their list", lacks)
 	}
 	if extra := without(own, other); len(extra) > 0 {
-		text += fmt.Sprintf("; %v are only in its own", extra)
+		text += fmt.Sprintf("; %v are only in its own list", extra)
 	}
 	return text
 }
@@ -257,6 +260,6 @@ func addReplicaHint(own []uint64, rejection *peer.Rejection) string {
 	if len(without(rejection.Members, own)) > 0 && !rejection.Bootstrapped {
 		return ""
 	}
-	return ". Members never grow: to add a replica to a cluster that was bootstrapped, call AddReplica on a member, " +
+	return ". Options.Members must not be extended: to add a replica to a cluster that was bootstrapped, call AddReplica on a member, " +
 		"and start the new one with Join in place of Members"
 }

@@ -49,7 +49,7 @@ func decodeChecksummed(raw []byte, f checksummedFile, wantFormat int, errMismatc
 	}
 	format, sum := f.formatAndChecksum()
 	if format != wantFormat {
-		return fmt.Errorf("format %d, this version knows %d", format, wantFormat)
+		return fmt.Errorf("the file has format %d, but this release supports format %d", format, wantFormat)
 	}
 	stored := *sum
 	*sum = ""

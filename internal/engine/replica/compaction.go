@@ -13,7 +13,7 @@ import (
 
 // This file decides when to snapshot and how much of the log to keep. The replica requests every snapshot itself,
 // because dragonboat would count only entries, not bytes, and would keep no entries for a follower that is catching up.
-// See docs/design/storage.md.
+// Each Raft group (in dragonboat's terms a shard, with IDs from 1) has its own log. See docs/design/storage.md.
 const (
 	// defaultSnapshotEntries is the number of entries between two snapshots, unless the byte limit is reached first.
 	defaultSnapshotEntries = 100_000
@@ -56,7 +56,9 @@ func snapshotEntries(cfg Config, shard uint64) uint64 {
 	return staggered(cmp.Or(cfg.SnapshotEntries, defaultSnapshotEntries), cfg.ReplicaID, shard)
 }
 
-// staggered adds up to 15 % to an interval, so that not all replicas write their snapshots at once.
+// staggered adds up to 15 % to an interval, so that not all replicas write their snapshots at once. The percentage
+// depends on the replica and the shard. The factor 5 is coprime to 16, so 16 consecutive shards all get different
+// percentages.
 func staggered(interval, replica, shard uint64) uint64 {
 	return interval + (replica+5*(shard-1))%16*(interval/100)
 }
@@ -88,8 +90,8 @@ func (r *Replica) compactLoop() {
 }
 
 // snapshotIfDue takes a snapshot and compacts the log if the log has grown enough. When the byte limit is reached, it
-// keeps the newest quarter of that limit in the log. When the entry limit is reached, it keeps at most a fifth of that
-// many entries. It ignores errors: a request that dragonboat declines, as it does during another snapshot, is repeated
+// keeps the newest quarter of that limit in the log. When the entry limit is reached, it keeps at most a fifth of the
+// entry limit. It ignores errors: a request that dragonboat declines, as it does during another snapshot, is repeated
 // when the log has grown further, and dragonboat stops by itself on a disk failure.
 func (s *shard) snapshotIfDue() {
 	r, log := s.r, s.r.transport.logStore
@@ -97,6 +99,7 @@ func (s *shard) snapshotIfDue() {
 	applied := s.fsm.growth.applied.Load()
 	limit := max(s.fsm.growth.snapshotBytes, logToSnapshotRatio*int64(newest.FileSize))
 	keepAfter := applied - min(applied, s.fsm.growth.snapshotEntries/5)
+	// The log positions of the followers that are still catching up after they were sent a snapshot.
 	followers := r.transport.progress.positionsAfterSnapshot(s.id, keepAfter)
 	switch {
 	case log.Size(s.id, r.id, newest.Index, applied) >= limit:
@@ -104,7 +107,7 @@ func (s *shard) snapshotIfDue() {
 	case applied <= newest.Index+s.fsm.growth.snapshotEntries:
 		return
 	}
-	tail := max(log.Tail(s.id, r.id, applied, limit/4), keepAfter)
+	tail := max(log.Tail(s.id, r.id, applied, limit/4), keepAfter) // the log keeps the entries after this index
 	if state, err := r.host.RequestSnapshot(s.id, s.retention(applied, tail, limit, followers), snapshotTimeout); err == nil {
 		_ = r.awaitResult(context.Background(), state)
 	}
@@ -140,6 +143,6 @@ func (s *shard) dropSnapshottedEntries(snapshot uint64) error {
 	if err := log.RemoveEntriesTo(s.id, s.r.id, snapshot); err != nil {
 		return err
 	}
-	_, err := log.CompactEntriesTo(s.id, s.r.id, snapshot)
+	_, err := log.CompactEntriesTo(s.id, s.r.id, snapshot) // reclaims the disk space
 	return err
 }

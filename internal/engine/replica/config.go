@@ -17,9 +17,9 @@ type Config struct {
 	ReplicaID       uint64
 	Address, Listen string
 	Members         map[uint64]string // the initial members; empty for a replica that joins
-	Peers           []string          // sorted by hostport.Compare; if set, ReplicaID is 0 until the directory has an ID
+	Peers           []string          // addresses without IDs, sorted by hostport.Compare; if set, ReplicaID is 0 until Dir stores one
 	Join, NonVoting bool
-	Contacts        map[uint64]string
+	Contacts        map[uint64]string // current addresses of other members, such as those that a joining replica dials
 	Zone, Host, Dir string
 	Groups          int
 	ElectionTimeout time.Duration
@@ -28,25 +28,27 @@ type Config struct {
 	Level           byte   // highest feature level (version of the log format) that this process supports
 	SnapshotEntries uint64 // entries between two snapshots (see also bytesPerEntry); 0 for the default
 
-	// SchedulingSlack returns the time to add to the timeout of an operation that waits for a CPU the given number of
-	// times. It may be nil.
-	SchedulingSlack func(waits int) time.Duration
+	// SchedulingSlack returns the time to add to the timeout of an operation, to allow for CPU starvation. wakeups is
+	// the number of goroutine wakeups on the operation's path, each of which may wait for a CPU. It may be nil.
+	SchedulingSlack func(wakeups int) time.Duration
 
 	// OnListen is called with each new listener, so that the caller can close it while the replica is blocked on the
 	// disk. It may be nil.
 	OnListen func(io.Closer)
 
-	// IsPaced reports whether a log entry bundles the commands of many clients. The proposers of such entries pause
-	// between proposals under load, so the leader waits longer to batch them (see pacedRounds). It may be nil.
+	// IsPaced reports whether a log entry comes from a paced proposer: one that bundles the commands of many clients
+	// into an entry, and pauses between entries under load. The leader waits longer to batch such entries (see
+	// pacedRounds). It may be nil.
 	IsPaced func(entry []byte) bool
 
 	// Certificates is nil if connections do not use TLS.
 	Certificates *peer.Certificates
 
-	// Restore is the path of the backup from which the cluster is bootstrapped, or "". Backup is the checksum of that
-	// file. RestoreErr is set instead if the file could not be read.
-	Restore, Backup string
-	RestoreErr      error
+	// Restore is the path of the backup file from which the cluster is bootstrapped, or "".
+	Restore string
+	// BackupChecksum is the checksum of that file. RestoreErr is set instead if the file could not be read.
+	Backup     string
+	RestoreErr error
 
 	Platform
 }

@@ -9,8 +9,8 @@ import (
 // This file keeps proposals and leadership transfers working in a CPU-starved process, where goroutines wait long to be
 // scheduled. See docs/design/starvation.md.
 
-// schedulingSlack returns the time to add to the timeout of an operation that waits for a CPU the given number of
-// times.
+// schedulingSlack returns the time to add to the timeout of an operation with the given number of goroutine wakeups,
+// each of which may wait for a CPU. It is 0 unless the process is starved.
 func (r *Replica) schedulingSlack(wakeups int) time.Duration {
 	if r.slackFunc == nil {
 		return 0
@@ -24,7 +24,7 @@ func (r *Replica) schedulingSlack(wakeups int) time.Duration {
 func (s *shard) proposalTarget() uint64 {
 	self := s.r.id
 	leader, term := s.Leader()
-	if leader != 0 && leader != self || s.r.schedulingSlack(1) == 0 {
+	if leader != 0 && leader != self || s.r.schedulingSlack(1 /* wakeup */) == 0 { // another leader is known, or the process is not starved
 		return leader
 	}
 	last := s.lastLeader.Load()
@@ -38,8 +38,8 @@ func (s *shard) proposalTarget() uint64 {
 	return leader
 }
 
-// recordForRedelivery inspects an incoming batch before dragonboat receives it. It records the heartbeats and TimeoutNow messages
-// for redelivery.
+// recordForRedelivery inspects an incoming batch before dragonboat receives it. It records the heartbeats and
+// TimeoutNow messages for redelivery.
 func (r *Replica) recordForRedelivery(batch raftpb.MessageBatch) {
 	r.heartbeatRepeater.record(batch)
 	r.repeatTimeoutNow(batch)
@@ -48,7 +48,7 @@ func (r *Replica) recordForRedelivery(batch raftpb.MessageBatch) {
 // repeatTimeoutNow schedules redeliveries of each TimeoutNow in batch, as if the network had duplicated it. If this
 // replica declines leadership, it turns the message into a no-op instead. Dragonboat ignores TimeoutNow while committed
 // entries are waiting to be applied, and under load the last commit arrives together with it. The leader accepts no
-// proposals until the transfer times out, so a moment later all entries are applied.
+// proposals during a transfer, so this replica soon applies all entries, and a redelivery then succeeds.
 func (r *Replica) repeatTimeoutNow(batch raftpb.MessageBatch) {
 	for i := range batch.Requests {
 		if batch.Requests[i].Type != raftpb.TimeoutNow {
@@ -68,8 +68,9 @@ func (r *Replica) repeatTimeoutNow(batch raftpb.MessageBatch) {
 // timeoutNowRedeliveryWindow returns how long after its arrival a TimeoutNow may be redelivered.
 func (r *Replica) timeoutNowRedeliveryWindow() time.Duration { return r.electionTimeout / 3 }
 
-// deliverTimeoutNow delivers m as the only message of batch, unless the transfer has ended. The timer may fire late,
-// and a leader that has abandoned the transfer would then be deposed by a replica that lacks its newest entries.
+// deliverTimeoutNow delivers m as the only message of batch, unless the transfer has ended. The check is needed because
+// the timers of repeatTimeoutNow may fire late. A late TimeoutNow could depose a leader that has abandoned the
+// transfer, in favor of a replica that lacks its newest entries.
 func (r *Replica) deliverTimeoutNow(batch raftpb.MessageBatch, m raftpb.Message, receivedAt time.Time) {
 	if leader, term := r.shard(m.ShardID).Leader(); leader == m.From && term == m.Term && time.Since(receivedAt) < r.timeoutNowRedeliveryWindow() {
 		batch.Requests = []raftpb.Message{m}

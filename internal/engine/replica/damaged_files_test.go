@@ -47,7 +47,7 @@ func testEachFileDamaged(t *testing.T) {
 			require.ErrorIs(t, err, ErrDirectory, what)
 		}
 		require.ErrorContains(t, err, path.Base(file), what)
-		require.Regexp(t, "[Pp]ut back the|restore th|delete that", err.Error(), what)
+		require.Regexp(t, "[Rr]estore th|delete that", err.Error(), what)
 	}
 	for _, file := range h.latest.paths("") {
 		if strings.HasSuffix(file, "/") || strings.Contains(file, raftlog.Directory) {

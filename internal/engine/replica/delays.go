@@ -9,12 +9,13 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
-// Followers exchange no messages with each other. Each replica therefore sends its raft.Delays to the leader of the
-// first group, which passes the delays of all voters on to the followers in its periodic liveness report. Older
-// releases neither send nor handle them.
+// Each replica measures its own CPU scheduling and disk latencies (raft.Delays), which its peers need to know.
+// Followers exchange no messages with each other. Each replica therefore sends a delay report to the leader of the
+// first Raft group (r.shards[0]). That leader includes the delays of all voters in the liveness report that it
+// periodically sends to the followers. Older releases neither send nor handle delay reports.
 
 const (
-	// maxDelaysFrame bounds a report, in bytes.
+	// maxDelaysFrame bounds a delay report, in bytes.
 	maxDelaysFrame = 1 << 10
 	// significantDelay is the smallest increase of a delay that is reported ahead of the regular schedule.
 	significantDelay = 5 * time.Millisecond
@@ -26,7 +27,7 @@ type delayTracker struct {
 
 	mu      sync.Mutex // leaf lock
 	reports map[uint64]timedDelays
-	sent    timedDelays // the last report that this replica sent
+	sent    timedDelays // the last delay report that this replica sent
 	sentTo  uint64      // the leader at the time of that report
 }
 
@@ -36,14 +37,16 @@ type timedDelays struct {
 }
 
 // isSignificantChange reports whether a change must be published immediately. Otherwise peers might transfer a duty,
-// such as leadership, to a replica that has become slow.
+// such as leadership, to a replica that has become slow. A change is significant if a latency has more than doubled, or
+// if writes or reads started or stopped stalling. So is a change in whether the replica declines new duties
+// (CoolingDown), or in which duties have slowed it (SlowedBy).
 func isSignificantChange(before, now raft.Delays) bool {
 	return now.Scheduling >= 2*before.Scheduling+significantDelay || now.Sync >= 2*before.Sync+significantDelay ||
 		(now.Stall > 0) != (before.Stall > 0) || (now.ReadStall > 0) != (before.ReadStall > 0) ||
 		now.CoolingDown != before.CoolingDown || now.SlowedBy != before.SlowedBy
 }
 
-// record stores a report unless a more recent one is known.
+// record stores a delay report unless a more recent one is known.
 func (t *delayTracker) record(replica uint64, report raft.DelayReport) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -94,7 +97,7 @@ func (r *Replica) ReportDelays(d raft.Delays) {
 	receivers := []uint64{leader}
 	// A CPU-starved replica sends to all voters, because a handshake with a new leader would take too long. So does a
 	// replica with a stalled disk, which would never learn of a new leader.
-	if r.schedulingSlack(1) > r.electionTimeout/10 || d.Stall > 0 {
+	if r.schedulingSlack(1 /* wakeup */) > r.electionTimeout/10 || d.Stall > 0 {
 		receivers = sortedIDs(r.shards[0].Members())
 	}
 	text, _ := json.Marshal(d)

@@ -16,7 +16,7 @@ import (
 
 // Names of the files in Options.Dir.
 const (
-	identityFileName  = "quorumlock.json" // the marker, which identifies the replica that owns the directory
+	identityFileName  = "quorumlock.json" // identifies the replica that owns the directory
 	lockName          = "LOCK"            // locked while a process uses the directory
 	peerStoreName     = "peers.json"      // the peer store: what is known about the other replicas
 	dragonboatDirName = "engine"          // dragonboat's files: the log and the snapshots
@@ -27,7 +27,9 @@ const (
 // hostname is replaced in tests.
 var hostname = os.Hostname
 
-// A directory is a replica's data directory, locked for exclusive use by this process.
+// A directory is a replica's data directory, locked for exclusive use by this process. A boot is one run of a replica
+// in the directory. With Options.Peers, an empty directory obtains its replica ID from the peers, which is called
+// discovery.
 type directory struct {
 	path     string // absolute, with symbolic links resolved
 	lock     *os.File
@@ -36,10 +38,10 @@ type directory struct {
 	discovery      discoveryState // zero if there is no discovery file; guarded by mu
 	hasPeersOption bool           // Options.Peers is set, so an empty directory rejoins automatically
 
-	mu            sync.Mutex       // guards discovery, marker.State and marker.Removed
-	bootHistory   peer.BootHistory // the starts of this directory, including the current one
-	bootHistoryMu sync.Mutex       // guards exposed
-	bootPublished bool             // the boot history on disk says that peers may know of this start
+	mu            sync.Mutex       // guards discovery, identity.State and identity.Removed
+	bootHistory   peer.BootHistory // the boots of this directory, including the current one
+	bootHistoryMu sync.Mutex       // guards bootPublished; held while the boot history is written
+	bootPublished bool             // it is recorded on disk that peers may have learned of this boot
 }
 
 // openDirs maps the directories in use by this process to their replica IDs. It keeps the process from opening a
@@ -151,7 +153,7 @@ func (d *directory) release() {
 // unlock releases the file lock. It also removes the lock file if the directory is otherwise empty.
 func (d *directory) unlock() {
 	entries, err := os.ReadDir(d.path)
-	if err == nil && len(dataFileNames(entries)) == 0 && d.discovery.Format == 0 {
+	if err == nil && len(dataFileNames(entries)) == 0 && d.discovery.Format == 0 { // no data and no discovery file
 		_ = os.Remove(d.file(lockName)) // fails on Windows, where the file harmlessly remains
 	}
 	unlockFile(d.lock)
@@ -171,7 +173,8 @@ func isFileAt(f *os.File, name string) bool {
 	return os.SameFile(opened, named)
 }
 
-// dataFileNames returns the names in entries that a data directory must not contain before its first use.
+// dataFileNames returns the names in entries that count as data, whether a replica's or another program's. A directory
+// counts as empty if there are none.
 func dataFileNames(entries []fs.DirEntry) []string {
 	var names []string
 	for _, e := range entries {
@@ -185,8 +188,9 @@ func dataFileNames(entries []fs.DirEntry) []string {
 	return names
 }
 
-// recordBootAndOpenStore durably records a new start of the replica and opens the peer store. Afterward the marker holds the epoch
-// (the number of this start) and the disk ID (the directory's random identifier).
+// recordBootAndOpenStore durably records a new boot of the replica and opens the peer store. Afterward the identity
+// file holds the boot's epoch (sequence number) and incarnation (random ID), and the disk ID (the directory's random
+// identifier).
 func (d *directory) recordBootAndOpenStore() (*peer.Store, error) {
 	if err := d.checkStaleBootstrapState(); err != nil {
 		return nil, err
@@ -217,8 +221,8 @@ func (d *directory) recordBootAndOpenStore() (*peer.Store, error) {
 	return store, nil
 }
 
-// checkStaleBootstrapState returns an error if the marker shows an unfinished first start although a snapshot exists. recordBootAndOpenStore
-// would delete that snapshot along with the log.
+// checkStaleBootstrapState returns an error if the identity file shows an unfinished first start although a snapshot
+// exists. recordBootAndOpenStore would delete that snapshot along with the log.
 func (d *directory) checkStaleBootstrapState() error {
 	if d.identity.State != stateBootstrapping {
 		return nil
@@ -228,7 +232,7 @@ func (d *directory) checkStaleBootstrapState() error {
 		return fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
 	if snapshot != "" {
-		return d.damageError(fmt.Errorf("%s is of an unfinished first start, but there is %s: an older file was put back", d.file(identityFileName), snapshot))
+		return d.damageError(fmt.Errorf("%s says that the first start never finished, but snapshot %s exists: that file was restored from an older copy", d.file(identityFileName), snapshot))
 	}
 	return nil
 }
@@ -255,11 +259,11 @@ func (d *directory) markRemoved() error {
 
 func (d *directory) removedError() error {
 	if d.hasPeersOption {
-		return fmt.Errorf("%w: replica %d was removed from cluster %q. To take part again under a new id, empty %s and restart",
+		return fmt.Errorf("%w: replica %d was removed from cluster %q. To rejoin under a new id, empty %s and restart",
 			raft.ErrRemoved, d.identity.Replica, d.identity.Cluster, d.path)
 	}
-	return fmt.Errorf("%w: replica %d was removed from cluster %q. To take part again, start a replica with an id that was "+
-		"never used, Join and an empty directory, after AddReplica on a member; %s may be deleted",
+	return fmt.Errorf("%w: replica %d was removed from cluster %q. To rejoin, call AddReplica on a member with an id that was never used, "+
+		"and then start a replica with that id, Options.Join and an empty directory; %s may be deleted",
 		raft.ErrRemoved, d.identity.Replica, d.identity.Cluster, d.path)
 }
 
@@ -269,11 +273,12 @@ func (d *directory) damageError(damage error) error {
 	if errors.Is(damage, fs.ErrPermission) {
 		return fmt.Errorf("%w: %w. Correct its owner or mode", ErrDirectory, damage)
 	}
-	instead := "replace it by a replica with a new id (ReplaceReplica)"
+	instead := "replace it with a replica with a new id (ReplaceReplica)"
 	if _, err := os.Stat(d.file(discoveryName)); d.hasPeersOption || err == nil { // hasPeersOption is unset during an inspection
 		instead = "set " + d.path + " aside and restart with an empty directory"
 	}
-	return fmt.Errorf("%w: %w. Put back the files as this replica left them, or give it up: %s. Without a majority of others, restore a backup",
+	return fmt.Errorf("%w: %w. Restore the files exactly as this replica last wrote them, or abandon the replica: %s. "+
+		"If the other replicas are not a majority, restore the cluster from a backup",
 		ErrDirectory, damage, instead)
 }
 

@@ -15,23 +15,24 @@ func (r *Replica) shouldDiscardDirectory() bool {
 	rejected := r.startRejected || r.failedPermanently || r.removed || r.bootstrap.conflictReported
 	r.mu.Unlock()
 	m := &r.dir.identity
+	// A replica that started with Options.Join (m.Joined) leaves stateBootstrapping without waiting for a peer.
 	return rejected && m.Epoch == 1 && (m.State == stateBootstrapping || m.Joined) && r.peers != nil && len(r.peers.PeerEpochs()) == 0
 }
 
-// discardRejected empties the directory after a rejected first start. The discovery file still records that a cluster
-// exists.
+// discardRejected empties the directory after a rejected first start. If the replica ID was obtained from the peers
+// (discovery), the file with the discovery state is reset instead of deleted. It still records that a cluster exists,
+// so that the directory will not bootstrap a second one.
 func (d *directory) discardRejected() error {
 	if state := d.savedDiscoveryState(); state.Replica != 0 {
-		if err := d.writeDiscovery(newDiscoveryState(state.Cluster, state.Address, true)); err != nil {
+		if err := d.writeDiscovery(newDiscoveryState(state.Cluster, state.Address, true /* clusterSeen */)); err != nil {
 			return err
 		}
 	}
 	return d.discard()
 }
 
-// discard deletes the files of a first start that exchanged no message. It resets the marker (the file that identifies
-// the directory's replica) first and deletes it last, so that after a crash the marker shows that the other files may
-// be missing.
+// discard deletes the files of a first start that exchanged no message. It resets the identity file first and deletes
+// it last, so that after a crash the identity file shows that the other files may be missing.
 func (d *directory) discard() error {
 	d.identity.State, d.identity.Removed = stateBootstrapping, false
 	if err := d.save(); err != nil {

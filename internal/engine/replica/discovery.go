@@ -13,7 +13,12 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
 
+// Discovery is how processes find each other when they know only a list of addresses (Options.Peers) and no replica
+// IDs. This file holds the part that a running replica plays. r.peers is its peer transport, and the first Raft group
+// (r.shards[0]) stands for the whole cluster.
+
 // discoveryResponse returns the fields of a response to a discovery query that a Replica and a Joiner have in common.
+// Level is the highest feature level (version of the log format) that the process supports.
 func (c *Config) discoveryResponse(diskID peer.DiskID) peer.QueryResponse {
 	return peer.QueryResponse{Cluster: c.Cluster, Address: c.Address, DiskID: diskID, Groups: c.Groups, Level: c.Level, Peers: c.Peers}
 }
@@ -32,6 +37,7 @@ func (r *Replica) handleDiscovery(cfg *Config, q peer.Query) peer.QueryResponse 
 		return resp
 	}
 	leader, _ := r.shards[0].Leader()
+	// InContact means contact with the leader or, on the leader, with a quorum.
 	resp.AcceptsJoins, resp.HasQuorum, resp.IsLeader = len(cfg.Peers) > 0 && admit != nil, r.shards[0].InContact(), leader == r.id
 	resp.Voters, resp.Ready = sortedIDs(r.shards[0].Members()), resp.AcceptsJoins && ready != nil && ready()
 	if !resp.AcceptsJoins || q.JoinRequest == nil {
@@ -47,15 +53,16 @@ func (r *Replica) handleDiscovery(cfg *Config, q peer.Query) peer.QueryResponse 
 }
 
 // verifyJoinRequest dials the requester back and checks its identity. With TLS this also proves that the requester has
-// a certificate for its address.
+// a certificate for its address. The requester displays the errors after this member's address, so they call this
+// replica "that member".
 func (r *Replica) verifyJoinRequest(cfg *Config, request *peer.JoinRequest) (raft.JoinRequest, error) {
 	i := slices.IndexFunc(cfg.Peers, func(listed string) bool { return hostport.Same(listed, request.Address) })
 	if i < 0 {
-		return raft.JoinRequest{}, fmt.Errorf("%.300q is not among its Peers, %q", request.Address, cfg.Peers)
+		return raft.JoinRequest{}, fmt.Errorf("that member cannot admit %.300q, which is not among its Peers, %q", request.Address, cfg.Peers)
 	}
 	switch result := probeAddress(context.Background(), r.peers, cfg.Peers[i], peer.Query{}); {
 	case result.err != nil:
-		return raft.JoinRequest{}, fmt.Errorf("it cannot reach %s: %w", result.address, result.err)
+		return raft.JoinRequest{}, fmt.Errorf("that member cannot reach %s: %w", result.address, result.err)
 	case result.DiskID != request.DiskID || result.isReplica():
 		return raft.JoinRequest{}, fmt.Errorf("another process answers at %s", result.address)
 	case result.Groups != cfg.Groups:
@@ -77,7 +84,7 @@ func (r *Replica) searchPeers(cfg *Config) {
 			return
 		}
 		if r.shards[0].InContact() || r.transport.quarantined.Load() {
-			r.reportNoQuorum("")
+			r.reportNoQuorum("") // clears any earlier advice
 			continue
 		}
 		results := probePeers(context.Background(), r.peers, cfg)
@@ -114,7 +121,7 @@ func (r *Replica) PeerLists(ctx context.Context) map[uint64][]string {
 
 // PeerReady implements raft.Host. It reports whether another member may grant locks. It identifies members by disk ID
 // (the random identifier of a data directory), because another cluster at these addresses would have the same name and
-// replica IDs.
+// replica IDs. It calls onConflict for each replica of another cluster that lists this replica's address.
 func (r *Replica) PeerReady(ctx context.Context, onConflict func()) bool {
 	if !r.beginCall() {
 		return false
@@ -122,7 +129,7 @@ func (r *Replica) PeerReady(ctx context.Context, onConflict func()) bool {
 	defer r.endCall()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	_, boundDiskIDs := r.DiskIDs()
+	_, boundDiskIDs := r.DiskIDs() // by replica ID, as recorded in the log
 	var found atomic.Bool
 	var all sync.WaitGroup
 	for _, address := range r.registry.peersOption {
@@ -147,7 +154,8 @@ func (r *Replica) PeerReady(ctx context.Context, onConflict func()) bool {
 // recordInitialDiskIDs records in the peer store which disk ID belongs to each initial replica ID, as all members
 // confirmed during discovery. It runs before the first handshake, so the bindings do not depend on the log, and a
 // member that is lost before its first handshake is still known by its address. A replica that joined records only its
-// own binding, which the log already has, so that it cannot be drawn into another cluster.
+// own binding, which is already in the cluster's log. Handshakes compare bindings, so another cluster that uses the
+// same replica ID cannot then adopt this replica.
 func (r *Replica) recordInitialDiskIDs(store *peer.Store) error {
 	bindings := make(map[uint64]peer.DiskID)
 	if r.dir.savedDiscoveryState().Replica == r.id {

@@ -18,8 +18,12 @@ const (
 // A discoveryState is the content of discovery.json: what a Joiner learned and agreed to while it was obtaining a
 // replica ID for this directory. To confirm a bootstrap is to agree to form a new cluster with a given set of
 // directories, each identified by a random disk ID. Each change is durable before a peer can learn of it. The state is
-// kept apart from the marker (the file that identifies the directory's replica), which older releases must be able to
-// read.
+// kept apart from the identity file, which older releases must be able to read.
+//
+// Several bootstraps may be confirmed in turn, if a peer's directory is replaced before the cluster forms. A quorum of
+// the directories must be common to all of them, so that only one cluster can result.
+//
+// The JSON keys use older terms, which are kept for compatibility.
 type discoveryState struct {
 	Format  int         `json:"format"`
 	Cluster string      `json:"cluster"`
@@ -33,7 +37,7 @@ type discoveryState struct {
 
 	Replica       uint64   `json:"replica,omitempty"`  // assigned replica ID; 0 until decided
 	Replaces      []uint64 `json:"replaces,omitempty"` // former members at this address
-	ReplicaIDUsed bool     `json:"used,omitempty"`     // Replica may have sent Raft messages, so it cannot restart without its log
+	ReplicaIDUsed bool     `json:"used,omitempty"`     // Raft messages may have been sent under this ID, so it cannot restart without its log
 
 	Sum string `json:"sum"` // see checksummedFile
 }
@@ -68,7 +72,7 @@ func (d *directory) readDiscovery() error {
 
 func (f *discoveryState) formatAndChecksum() (format int, sum *string) { return f.Format, &f.Sum }
 
-var errDiscoveryDamaged = errors.New("damaged: its checksum is wrong, or it names no storage")
+var errDiscoveryDamaged = errors.New("damaged: its checksum is wrong, or it has no disk ID")
 
 func decodeDiscovery(raw []byte) (discoveryState, error) {
 	var f discoveryState
@@ -92,8 +96,8 @@ func (d *directory) writeDiscovery(f discoveryState) error {
 	return nil
 }
 
-// savedDiscoveryState returns the discovery state if it has the marker's replica ID and disk ID, and otherwise the zero
-// value.
+// savedDiscoveryState returns the discovery state if it has the identity file's replica ID and disk ID, and otherwise
+// the zero value.
 func (d *directory) savedDiscoveryState() discoveryState {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -4,10 +4,10 @@ import "github.com/quorumlock/quorumlock/internal/pkg/errs"
 
 // These errors are shared with the root package, which documents when each is returned.
 var (
-	ErrDirectory = errs.ErrDirectory
-	ErrWiped     = errs.ErrWiped
-	ErrMembers   = errs.ErrMembers
-	ErrMember    = errs.ErrMember
-	ErrGroups    = errs.ErrGroups
-	ErrOptions   = errs.ErrOptions
+	ErrDirectory = errs.ErrDirectory // the data directory cannot be used
+	ErrWiped     = errs.ErrWiped     // the directory has lost state that its replica acknowledged
+	ErrMembers   = errs.ErrMembers   // the replicas disagree about the initial members
+	ErrMember    = errs.ErrMember    // a replica cannot be added
+	ErrGroups    = errs.ErrGroups    // the number of Raft groups differs from the cluster's
+	ErrOptions   = errs.ErrOptions   // the options are invalid
 )

@@ -28,8 +28,9 @@ func parseFlagFile(raw []byte) (content []byte, ok bool) {
 // hostIDFileName is the flag file in which dragonboat stores its hostID.
 const hostIDFileName = "NODEHOST.ID"
 
-// removeDamagedFlagFiles removes dragonboat's identity files if they are damaged, so that it recreates them. Dragonboat
-// writes them in place, so a crash can leave them empty. They only duplicate information in quorumlock.json.
+// removeDamagedFlagFiles removes the flag files with dragonboat's host ID and hostname if they are damaged, so that it
+// recreates them. Dragonboat writes them in place, so a crash can leave them empty. They only duplicate information in
+// quorumlock.json.
 func removeDamagedFlagFiles(dragonboatDir string, logger *slog.Logger) error {
 	for _, name := range []string{filepath.Join(dragonboatDir, hostIDFileName), filepath.Join(dragonboatDir, hostnameFileName)} {
 		raw, err := os.ReadFile(name)
@@ -37,7 +38,7 @@ func removeDamagedFlagFiles(dragonboatDir string, logger *slog.Logger) error {
 			continue
 		}
 		if err == nil {
-			logger.Warn("a file of the engine is damaged: it is written anew", "err", fmt.Errorf("the checksum of %s is wrong", name))
+			logger.Warn("removing a damaged metadata file, which the Raft engine will recreate", "err", fmt.Errorf("the checksum of %s is wrong", name))
 			err = os.Remove(name)
 		}
 		if err != nil {

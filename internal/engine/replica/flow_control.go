@@ -33,7 +33,7 @@ type flowControl struct {
 	readSkips       raftlog.ReadSkips         // log reads that return nothing, so that dragonboat sends no entries
 	deliver         func(raftpb.MessageBatch) // passes messages to dragonboat; must not be called with mu held
 
-	active       atomic.Bool // inflight is not empty; lets other messages skip mu
+	active       atomic.Bool // tracked is not empty; while false, incoming messages need not lock mu
 	mu           sync.Mutex
 	tracked      map[raftio.NodeInfo]*catchUpBatch // by follower and group
 	timeouts     map[uint64]*raft.Timeout          // by follower; resending too early would congest a slow network
@@ -48,6 +48,8 @@ type catchUpBatch struct {
 	acked                      bool         // the acknowledgment has arrived and is scheduled for delivery
 }
 
+// blocksResend reports whether the batch must not be sent again: its acknowledgment is about to be delivered, or may
+// still arrive.
 func (p *catchUpBatch) blocksResend() bool { return p.acked || time.Since(p.sentAt) < p.attempt.Limit }
 
 // isCatchUpBatch reports whether m carries only entries below its commit index.
@@ -111,17 +113,18 @@ func (f *flowControl) filterIncoming(batch raftpb.MessageBatch) raftpb.MessageBa
 		case rejected: // rejects a message sent earlier, while the follower seemed up to date
 		case m.Type == raftpb.ReplicateResp && m.LogIndex >= p.lastIndex && !p.acked:
 			p.acked = true
-			p.attempt.End(time.Since(p.sentAt), true)
-			batch := batch
-			batch.Requests = []raftpb.Message{m}
-			f.scheduleAckLocked(p, batch)
+			p.attempt.End(time.Since(p.sentAt), true /* succeeded */)
+			ack := batch // a copy of the envelope, with m as its only message
+			ack.Requests = []raftpb.Message{m}
+			f.scheduleAckLocked(p, ack)
 			continue
 		case m.Type == raftpb.ReplicateResp && m.LogIndex > p.prevIndex && !p.acked:
 			// The follower's last response was lost, so it has more entries than dragonboat knew of and appended none
 			// of the batch. Dragonboat must see this response, or it would resend the same batch forever.
 			f.forgetLocked(m)
 		case p.blocksResend() && (m.Type == raftpb.ReplicateResp || m.Type == raftpb.HeartbeatResp && m.Hint == 0):
-			// Report only that the follower is alive. Otherwise dragonboat would resend the batch.
+			// Report only that the follower is alive. Otherwise dragonboat would resend the batch. A heartbeat response
+			// with a Hint confirms a ReadIndex request, and must pass unchanged.
 			m.Type, m.LogIndex = raftpb.ReplicateResp, 0
 		}
 		kept = append(kept, m)
@@ -163,7 +166,8 @@ func (f *flowControl) scheduleAckLocked(p *catchUpBatch, ack raftpb.MessageBatch
 
 // deliverAck passes the acknowledgment of a catch-up batch to dragonboat, which would then resume streaming entries. To
 // prevent that, it appends an Unreachable message, which returns the follower to the probing state, and a heartbeat
-// response, which permits one more batch.
+// response, which permits one more batch. The acknowledgment itself makes dragonboat read and send the next entries
+// before it sees the Unreachable message, so deliverAck also makes that one log read return nothing.
 func (f *flowControl) deliverAck(p *catchUpBatch, ack raftpb.MessageBatch) {
 	m := ack.Requests[0]
 	f.mu.Lock()
@@ -180,8 +184,8 @@ func (f *flowControl) deliverAck(p *catchUpBatch, ack raftpb.MessageBatch) {
 	f.deliver(ack)
 }
 
-// deliver passes delayed or locally generated messages to dragonboat, unless the replica is closed or isolated (barred
-// from all Raft traffic).
+// deliver passes delayed or locally generated messages to dragonboat, unless the replica is closed or quarantined
+// (barred from all Raft traffic).
 func (r *Replica) deliver(batch raftpb.MessageBatch) {
 	if r.transport.quarantined.Load() || !r.beginCall() {
 		return

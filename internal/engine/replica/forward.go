@@ -20,6 +20,9 @@ const tagLen = 8
 // plainEncoding is dragonboat's header byte for an uncompressed command of encoding version 0.
 const plainEncoding = 0
 
+// encodingHeaderLen is the length of that header.
+const encodingHeaderLen = 1
+
 // maxQueuedFrames bounds the send queue for one replica. It exceeds the number of proposals that all groups together
 // have in flight.
 const maxQueuedFrames = 1024
@@ -53,7 +56,7 @@ type queuedFrame struct {
 
 func newForwarder() *forwarder {
 	return &forwarder{
-		lastTag: rand.Uint64(), // avoids reusing the tags of an earlier incarnation
+		lastTag: rand.Uint64(), // avoids reusing the tags of an earlier run of this replica
 		waiting: make(map[uint64]chan struct{}),
 		queues:  make(map[uint64]*sendQueue),
 	}
@@ -67,7 +70,7 @@ func (f *forwarder) tag(entry []byte) (cmd []byte, tag uint64, applied <-chan st
 	f.lastTag++
 	ch := make(chan struct{})
 	f.waiting[f.lastTag] = ch
-	cmd = append(make([]byte, 0, 1+tagLen+len(entry)), plainEncoding)
+	cmd = append(make([]byte, 0, encodingHeaderLen+tagLen+len(entry)), plainEncoding)
 	cmd = binary.BigEndian.AppendUint64(cmd, f.lastTag)
 	return append(cmd, entry...), f.lastTag, ch
 }
@@ -168,7 +171,8 @@ func (q *sendQueue) pop() *queuedFrame {
 	return p
 }
 
-// forward sends a tagged entry to the leader and waits until it is applied locally.
+// forward sends a tagged entry to the leader and waits until it is applied locally. tagged consists of the tag and the
+// entry, without dragonboat's header byte, which the leader adds again.
 func (s *shard) forward(ctx context.Context, leader uint64, tagged []byte, applied <-chan struct{}) error {
 	r := s.r
 	if r.transport.quarantined.Load() {
@@ -177,7 +181,7 @@ func (s *shard) forward(ctx context.Context, leader uint64, tagged []byte, appli
 	out := r.sendQueueFor(leader)
 	p := s.proposalFrame(tagged)
 	if !out.enqueue(p, r.workers.Go) {
-		return fmt.Errorf("%w: %d proposals wait for replica %d, which leads", raft.ErrDropped, maxQueuedFrames, leader)
+		return fmt.Errorf("%w: %d proposals are already queued for the leader, replica %d", raft.ErrDropped, maxQueuedFrames, leader)
 	}
 	timeoutErr := func() error {
 		if out.withdraw(p) {
@@ -207,11 +211,11 @@ func (r *Replica) awaitApplied(ctx context.Context, applied, failed <-chan struc
 	}
 }
 
-// proposalFrame builds the frame for a forwarded proposal. Frames for the first group omit the shard ID, because their
-// format predates multiple groups.
+// proposalFrame builds the frame for a forwarded proposal. Frames for the first Raft group omit the shard ID
+// (dragonboat's ID of a group), because their format predates multiple groups.
 func (s *shard) proposalFrame(tagged []byte) *queuedFrame {
 	p := &queuedFrame{kind: kindProposal, payload: tagged, failed: make(chan struct{})}
-	if s.id != shardIDOf(0) {
+	if s.id != firstShardID {
 		p.kind, p.payload = kindGroupProposal, append(binary.BigEndian.AppendUint64(nil, s.id), tagged...)
 	}
 	return p
@@ -221,5 +225,5 @@ func (s *shard) proposalFrame(tagged []byte) *queuedFrame {
 // dragonboat forwards the entry again or drops it.
 func (r *Replica) handleForwardedProposal(shard uint64, tagged []byte) {
 	s := r.shard(shard)
-	s.batcher.add(s.newEntry(append(append(make([]byte, 0, 1+len(tagged)), plainEncoding), tagged...)))
+	s.batcher.add(s.newEntry(append(append(make([]byte, 0, encodingHeaderLen+len(tagged)), plainEncoding), tagged...)))
 }

@@ -66,8 +66,8 @@ func (f *fsm) Update(entries []dragonboat.Entry) ([]dragonboat.Entry, error) {
 }
 
 // reportPanic is deferred around calls to the state machine. The machine panics on input that it cannot interpret, such
-// as a command from a newer release, and the replica must stop rather than diverge. reportPanic calls OnFatal with no
-// lock held, and then panics again.
+// as a command from a newer release, and the replica must stop rather than diverge. reportPanic reports the error to
+// the logger and the user's OnFatal callback (f.reporter) with no lock held, and then panics again.
 func (f *fsm) reportPanic(op string) {
 	if p := recover(); p != nil {
 		err := panicError(op, p)
@@ -101,7 +101,7 @@ func (f *fsm) PrepareSnapshot() (any, error) {
 // releasePreparedLocked releases the prepared snapshot, if any, without writing it. The caller must hold f.mu.
 func (f *fsm) releasePreparedLocked() {
 	if f.prepared != nil {
-		_ = f.prepared.write(nil, nil)
+		_ = f.prepared.write(nil /* w */, nil /* stop */) // a nil writer only releases the captured state
 		f.prepared = nil
 	}
 }
@@ -182,6 +182,6 @@ func (f *fsm) shutdown() {
 	f.mu.Unlock()
 	f.saves.Wait()
 	f.mu.Lock()
-	f.machine, f.reporter = nil, nil // see Replica.shutdown
+	f.machine, f.reporter = nil, nil // frees their memory, since dragonboat's global metrics may keep f reachable
 	f.mu.Unlock()
 }

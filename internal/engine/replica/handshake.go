@@ -10,9 +10,9 @@ import (
 )
 
 // minHandshakeTimeout returns the shortest timeout for a handshake. It gives both ends time to write their records of
-// each other to disk, however short the election timeout is. It is below peer.BaseTimeout, because an attempt to
-// promote a non-voter must have time left after a round of handshakes, and a dead host makes that round take the full
-// timeout.
+// each other to disk, however short the election timeout is. It is half of peer.BaseTimeout, the usual timeout of a
+// network operation such as an attempt to promote a non-voter. That attempt includes a round of handshakes, and must
+// have time left even if a dead host makes the round take its full timeout.
 func minHandshakeTimeout(election time.Duration) time.Duration { return peer.BaseTimeout(election) / 2 }
 
 // baseHandshakeTimeout returns the initial timeout for a new connection, which takes up to three round trips.
@@ -21,8 +21,8 @@ func (r *Replica) baseHandshakeTimeout() time.Duration {
 }
 
 // handshake connects to the given replicas, except this one, and returns when all have responded or the timeout
-// expires. The timeout grows only if it expires before a quorum has responded: a dead host exhausts any timeout, and
-// must not slow every later round.
+// expires. The timeout adapts: attempt.End lengthens it for later rounds only if it ran out before a quorum had
+// accepted. A dead host exhausts any timeout, and must not slow every later round.
 func (r *Replica) handshake(ctx context.Context, replicas []uint64) (accepted []uint64, rejections []*peer.Rejection) {
 	addresses := make(map[uint64]string)
 	for _, id := range replicas {
@@ -34,12 +34,12 @@ func (r *Replica) handshake(ctx context.Context, replicas []uint64) (accepted []
 		needed--
 	}
 	attempt, start := r.timeouts.handshake.Begin(r.baseHandshakeTimeout()), time.Now()
-	attempt.Limit += r.schedulingSlack(raft.HandshakeWakeups)
+	attempt.Limit += r.schedulingSlack(raft.HandshakeWakeups) // extra time under CPU starvation
 	ctx, cancel := context.WithTimeout(ctx, attempt.Limit)
 	defer cancel()
-	accepted, rejections = r.peers.ProbeFunc(ctx, addresses, func(n int) {
-		if n == needed {
-			attempt.End(time.Since(start), true)
+	accepted, rejections = r.peers.ProbeFunc(ctx, addresses, func(acceptedSoFar int) {
+		if acceptedSoFar == needed {
+			attempt.End(time.Since(start), true /* succeeded */)
 		}
 	})
 	for id, addr := range addresses {
@@ -48,7 +48,7 @@ func (r *Replica) handshake(ctx context.Context, replicas []uint64) (accepted []
 		}
 	}
 	if len(accepted) < needed {
-		attempt.End(time.Since(start), false)
+		attempt.End(time.Since(start), false /* succeeded */)
 	}
 	return accepted, rejections
 }

@@ -10,7 +10,8 @@ import (
 )
 
 const (
-	// heartbeatWakeups is the number of times that a heartbeat and its response wait for a CPU if both ends are starved.
+	// heartbeatWakeups is the number of goroutine wakeups on the path of a heartbeat and its response. If both ends are
+	// starved, each wakeup costs one scheduling delay.
 	heartbeatWakeups = 4
 	// repeatsScheduledAhead is the number of repeats that are scheduled in advance, one tick apart. Each has its own
 	// timer, because any one of them may be stuck in the run queue.
@@ -71,18 +72,18 @@ func (h *heartbeatRepeater) record(batch raftpb.MessageBatch) {
 }
 
 // inContactWith reports whether a heartbeat or heartbeat response for a shard (Raft group) arrived from a replica
-// within the last election timeout, plus an allowance for the scheduling delay.
+// within the last election timeout, plus the scheduling delay of two goroutine wakeups.
 func (h *heartbeatRepeater) inContactWith(shard, replica uint64) bool {
 	h.mu.Lock()
 	last, ok := h.last[raftio.GetNodeInfo(shard, replica)]
 	h.mu.Unlock()
-	return ok && time.Since(last.at) < h.r.electionTimeout+h.r.schedulingSlack(2)
+	return ok && time.Since(last.at) < h.r.electionTimeout+h.r.schedulingSlack(2 /* wakeups */)
 }
 
 // probe schedules repeats, and measures the current scheduling delay by yielding the CPU. The periodic measurement
 // behind schedulingSlack may predate the starvation.
 func (h *heartbeatRepeater) probe() {
-	if !h.r.beginCall() {
+	if !h.r.beginCall() { // the replica is closed; otherwise Close waits for endCall
 		return
 	}
 	defer h.r.endCall()
@@ -116,7 +117,7 @@ func (h *heartbeatRepeater) scheduleLocked() {
 
 // repeat redelivers the overdue heartbeats whose lateness the scheduling delay explains.
 func (h *heartbeatRepeater) repeat() {
-	for _, last := range h.dueHeartbeats(h.r.schedulingSlack(1)) {
+	for _, last := range h.dueHeartbeats(h.r.schedulingSlack(1 /* wakeup */)) {
 		if _, term := h.r.shard(last.message.ShardID).Leader(); term == last.message.Term {
 			last.batch.Requests = []raftpb.Message{last.message}
 			if batch := h.r.transport.flowControl.filterIncoming(last.batch); len(batch.Requests) > 0 {

@@ -13,9 +13,9 @@ import (
 )
 
 // A hostDirFS keeps dragonboat's files in one place when the hostname changes. Dragonboat puts the hostname in all its
-// paths and offers no way to override it. With Options.Host the hostname may differ at each start, and the snapshot
-// paths in the log contain earlier hostnames. hostDirFS therefore replaces the first directory below root with
-// storedHostname.
+// paths and offers no way to override it. Options.Host lets a data directory be used under a different hostname at each
+// start, as in a container, and the snapshot paths in the log contain earlier hostnames. hostDirFS therefore replaces
+// the first directory below root with storedHostname.
 type hostDirFS struct {
 	vfs.FS
 	root, storedHostname string

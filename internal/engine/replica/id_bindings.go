@@ -26,7 +26,7 @@ func (r *Replica) bindIDs(bindings map[uint64][16]byte) error {
 		select {
 		case <-time.After(delay):
 			replaced, err = r.registry.store.Bind(r.id, all)
-		case <-r.closing: // isolate the replica, so that no message passes without the bindings
+		case <-r.closing: // quarantine the replica, so that no message passes without the bindings
 			r.transport.quarantined.Store(true)
 			return nil
 		}
@@ -43,7 +43,7 @@ func (r *Replica) bindIDs(bindings map[uint64][16]byte) error {
 	if len(replaced) > 0 {
 		r.logger.Warn("replaced recorded disk IDs with the bindings from the log", "replicas", sortedIDs(replaced))
 		r.peers.Disconnect(replaced)
-		r.goUnlessClosed(func() { r.peers.Evict(replaced) })
+		r.goUnlessClosed(func() { r.peers.Evict(replaced) }) // dials them, so that they learn of their rejection
 	}
 	if bindingErr := r.checkOwnDiskID(); bindingErr != nil {
 		r.failPermanently(bindingErr)
@@ -57,7 +57,7 @@ func (r *Replica) checkOwnDiskID() error {
 		return nil
 	}
 	return r.lostStateError(&peer.Rejection{Code: peer.CodeWiped, By: r.id, Text: fmt.Sprintf(
-		"by the log this id belongs to storage %s, and %s is storage %s", r.registry.store.Bindings()[r.id], r.dir.path, r.self.DiskID)})
+		"the Raft log binds this replica id to disk ID %s, but %s has disk ID %s", r.registry.store.Bindings()[r.id], r.dir.path, r.self.DiskID)})
 }
 
 func (r *Replica) splitClusterError(err error) error {
@@ -116,9 +116,10 @@ type voterCache struct {
 }
 
 // mayExchangeMessages reports whether Raft messages may pass between this replica and the peer with the given IDs. Once
-// the log contains bindings, a joining replica is blocked until its own binding is applied. Dragonboat keeps a
-// non-voter's replication progress when it is promoted, so acknowledgments from the wrong directory would later count
-// toward a quorum. Existing voters are exempt, since they are needed to commit any binding.
+// the log contains bindings, a joining replica is blocked until its own binding is applied. Two directories might claim
+// its ID, and the log binds only one. Dragonboat keeps a non-voter's replication progress when it is promoted, so
+// acknowledgments from the other directory would later count toward a quorum. Existing voters are exempt, since they
+// are needed to commit any binding.
 func (r *Replica) mayExchangeMessages(replica uint64, diskID peer.DiskID) bool {
 	bindings := r.registry.store.Bindings()
 	if s, ok := bindings[replica]; ok {
@@ -127,7 +128,7 @@ func (r *Replica) mayExchangeMessages(replica uint64, diskID peer.DiskID) bool {
 	return len(bindings) == 0 && !r.registry.store.HasConflict(replica) || r.dir.identity.InitialMembers[replica] != "" || r.isVoter(replica)
 }
 
-// isVoter reports whether a replica votes in any group. A miss refreshes the cache, at most once per tick.
+// isVoter reports whether a replica votes in any shard (Raft group). A miss refreshes the cache, at most once per tick.
 func (r *Replica) isVoter(replica uint64) bool {
 	cache := &r.voterCache
 	cache.mu.Lock()
@@ -135,7 +136,7 @@ func (r *Replica) isVoter(replica uint64) bool {
 	if !cache.voters[replica] && time.Since(cache.refreshedAt) > r.tick {
 		cache.voters, cache.refreshedAt = make(map[uint64]bool), time.Now()
 		for _, s := range r.shards {
-			for id := range s.Members() {
+			for id := range s.Members() { // only voters
 				cache.voters[id] = true
 			}
 		}

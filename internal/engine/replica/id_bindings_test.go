@@ -147,7 +147,7 @@ func testReplicaPairedWithAnother(t *testing.T, way string) {
 	if way == "entry" {
 		_, err := c.tryOpen(victim)
 		require.ErrorIs(t, err, ErrWiped, "alone")
-		require.ErrorContains(t, err, "belongs to storage 010203")
+		require.ErrorContains(t, err, "binds this replica id to disk ID 010203")
 	}
 }
 

@@ -63,7 +63,7 @@ func InspectDirectory(dir string) (DirectoryInfo, error) {
 		err = d.readDiscovery()
 	}
 	if err == nil {
-		if _, err = d.readBootHistory(); errors.Is(err, ErrWiped) {
+		if _, err = d.readBootHistory(); errors.Is(err, ErrWiped) { // the log was rolled back
 			err = fmt.Errorf("%w: %w", ErrDirectory, err)
 		}
 	}
@@ -73,11 +73,12 @@ func InspectDirectory(dir string) (DirectoryInfo, error) {
 	return info, nil
 }
 
-// groups returns the stored state of each group, in group order.
+// groups returns the stored state of each group, in group order. Dragonboat calls a group a shard, and identifies a
+// replica's part in it by a NodeInfo.
 func (s *Stopped) groups() (all []GroupInfo, err error) {
 	for _, node := range s.shards {
 		var g GroupInfo
-		switch state, err := s.log.ReadRaftState(node.ShardID, node.ReplicaID, 0); {
+		switch state, err := s.log.ReadRaftState(node.ShardID, node.ReplicaID, 0 /* snapshotIndex: the whole log */); {
 		case errors.Is(err, raftio.ErrNoSavedLog):
 		case err != nil:
 			return nil, err

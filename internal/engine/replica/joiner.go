@@ -14,8 +14,12 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
 
-// A Joiner obtains a replica ID for an empty data directory. It probes the addresses in Options.Peers until it can
-// bootstrap a new cluster with them or is admitted to their cluster. docs/design/healing.md explains why this is safe.
+// A Joiner obtains a replica ID for an empty data directory. It probes the addresses in cfg.Peers (the user's
+// Options.Peers) until it can bootstrap a new cluster with them or is admitted to their cluster. docs/design/healing.md
+// explains why this is safe.
+//
+// This process is called discovery. Its progress is stored in the directory (dir.discovery), so that it survives a
+// restart.
 type Joiner struct {
 	cfg                 Config
 	dir                 *directory
@@ -72,7 +76,8 @@ func NewJoiner(cfg Config) (*Joiner, error) {
 	return j, nil
 }
 
-// checkUnused returns an error unless the directory is empty or holds only a first start that exchanged no message.
+// checkUnused returns an error unless the directory is empty or holds only the files of an aborted first start that
+// exchanged no message.
 func (d *directory) checkUnused(Config) (err error) {
 	switch d.identity, err = readIdentityFile(d.path); {
 	case errors.Is(err, fs.ErrNotExist):
@@ -89,8 +94,9 @@ func (d *directory) checkUnused(Config) (err error) {
 func (d *directory) startDiscovery(cfg Config) error {
 	state := d.discovery
 	if state.Cluster != cfg.Cluster {
-		state = newDiscoveryState(cfg.Cluster, cfg.Address, false)
-	} else if state.ReplicaIDUsed || !hostport.Same(state.Address, cfg.Address) { // the other files were lost, or this may be a clone
+		state = newDiscoveryState(cfg.Cluster, cfg.Address, false /* clusterSeen */)
+	} else if state.ReplicaIDUsed || !hostport.Same(state.Address, cfg.Address) {
+		// Either the replica has run and its log was lost, or this directory may be a clone. It needs a new disk ID.
 		state = newDiscoveryState(cfg.Cluster, cfg.Address, state.ClusterSeen || state.BootstrapID != "")
 	}
 	if d.identity.Replica != 0 && d.identity.diskID() != state.DiskID {
@@ -171,6 +177,7 @@ func (j *Joiner) config(results []probeResult) Config {
 		}
 		return cfg
 	}
+	// A joining replica gets its state from the cluster, so the backup's path and checksum are cleared.
 	cfg.Join, cfg.Restore, cfg.Backup, cfg.RestoreErr = true, "", "", nil
 	cfg.Contacts = replicaAddresses(results, state.BootstrapID)
 	return cfg

@@ -12,8 +12,10 @@ import (
 )
 
 // tryBootstrap handles a round of probes in which no peer knew of a cluster. Bootstrapping has two phases. When all
-// addresses have responded, the Joiner confirms (durably agrees to) their set of disk IDs, the random identifiers of
-// their data directories. When all have confirmed the same set, it takes its replica ID in the new cluster.
+// addresses have responded, the Joiner proposes their set of disk IDs (the random identifiers of their data
+// directories) and confirms it, that is, agrees to it durably in j.dir.discovery. When all have confirmed the same set,
+// it takes its replica ID in the new cluster. If the set changes after a confirmation, the Joiner confirms the new set
+// only once all peers propose it too.
 func (j *Joiner) tryBootstrap(results []probeResult) (WaitStatus, error) {
 	if j.cfg.Join {
 		return WaitStatus{Reason: fmt.Sprintf("%s is empty, no cluster answers at the listed addresses, and Join forbids a bootstrap: "+
@@ -26,9 +28,9 @@ func (j *Joiner) tryBootstrap(results []probeResult) (WaitStatus, error) {
 	}
 	switch alone := len(results) == 0; { // with no peer to probe, only an incoming dial can reveal an existing cluster
 	case alone && j.dialedByCluster.Load():
-		return WaitStatus{Reason: "a running cluster has a member at this address, and Peers names no other: give all replicas the same Peers"}, nil
+		return WaitStatus{Reason: "a running cluster has a member at this address, but Peers lists only this address: give all replicas the same Peers"}, nil
 	case alone && time.Since(j.listeningSince) < max(j.cfg.ElectionTimeout, time.Second):
-		return WaitStatus{Reason: "waiting a moment to bootstrap a cluster of one, in case this address belongs to another"}, nil
+		return WaitStatus{Reason: "waiting a moment to bootstrap a cluster of one, in case this address belongs to an existing cluster"}, nil
 	case j.cfg.RestoreErr != nil:
 		return WaitStatus{}, j.cfg.RestoreErr
 	}
@@ -44,7 +46,7 @@ func (j *Joiner) tryBootstrap(results []probeResult) (WaitStatus, error) {
 		j.proposedBootstrapID, j.allEmptySince = bootstrapID, time.Now()
 	}
 	j.dir.mu.Unlock()
-	unconfirmed := WaitStatus{Reason: "waiting to bootstrap the cluster: all addresses are empty, and have yet to confirm that"}
+	unconfirmed := WaitStatus{Reason: "waiting to bootstrap the cluster: all peers have empty directories, but not all have confirmed the initial members yet"}
 	switch {
 	case bootstrapID != state.BootstrapID:
 		// A peer may be about to bootstrap with the previous set, and would need this directory for a quorum.
@@ -80,11 +82,11 @@ func (j *Joiner) bootstrapObstacles(results []probeResult) (all []string) {
 		case !slices.EqualFunc(a.Peers, j.cfg.Peers, hostport.Same):
 			why = fmt.Sprintf("its Peers have %q in place of %q", missingAddresses(a.Peers, j.cfg.Peers), missingAddresses(j.cfg.Peers, a.Peers))
 		case a.JoinOnly:
-			why = "it has Join, which forbids a bootstrap"
+			why = "it has Join set, which forbids a bootstrap"
 		case a.Groups != j.cfg.Groups:
 			why = fmt.Sprintf("its Groups are %d, not %d", a.Groups, j.cfg.Groups)
 		case a.Backup != j.cfg.Backup && j.cfg.RestoreErr == nil:
-			why = "its Restore is another backup, or only one of the two has one"
+			why = "its Options.Restore names a different backup, or only one of the two processes has that option set"
 		default:
 			continue
 		}
@@ -111,9 +113,10 @@ func (j *Joiner) bootstrapID(members []initialMember) string {
 	return fmt.Sprintf("%x", h.Sum(nil)[:16])
 }
 
-// confirm durably agrees to bootstrap with members, provided that a quorum of the disk IDs is common to all sets that
-// this directory has confirmed. Otherwise the directories that have since disappeared may have formed a cluster
-// unnoticed, so confirm records that a cluster exists instead.
+// confirm durably agrees to bootstrap with members, unless too many directories have changed. The disk IDs common to
+// members and to every set confirmed earlier must form a quorum of the last confirmed set. Otherwise the directories
+// that have since disappeared may have formed a cluster unnoticed. In that case confirm agrees to nothing, records that
+// a cluster exists, and returns no error.
 func (j *Joiner) confirm(bootstrapID string, members []initialMember) error {
 	state := j.dir.discovery
 	var common []peer.DiskID

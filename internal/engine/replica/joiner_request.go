@@ -11,7 +11,8 @@ import (
 )
 
 // requestJoin asks a member to admit this process, whose data directory is empty, to the cluster. It prefers the
-// leader, so that normally a single member limits the rate of admissions.
+// leader, so that normally a single member limits the rate of admissions. The outcome is stored in the directory's
+// discovery state, which holds its disk ID (random identifier) and, once admitted, its replica ID.
 func (j *Joiner) requestJoin(ctx context.Context, results []probeResult) (WaitStatus, error) {
 	admitters := slices.DeleteFunc(slices.Clone(results), func(a probeResult) bool { return !a.canAdmit() })
 	if len(admitters) == 0 {
@@ -26,9 +27,10 @@ func (j *Joiner) requestJoin(ctx context.Context, results []probeResult) (WaitSt
 		why = a.err.Error()
 	case a.JoinResponse == nil:
 	case a.JoinResponse.DiskIDUsed:
-		return WaitStatus{Reason: "waiting to join: this directory is a copy of one that has taken part, and asks again as a new one"},
-			j.dir.writeDiscovery(newDiscoveryState(state.Cluster, state.Address, true))
+		return WaitStatus{Reason: "waiting to join: this directory is a copy of one that a member has used; retrying with a new disk ID"},
+			j.dir.writeDiscovery(newDiscoveryState(state.Cluster, state.Address, true /* clusterSeen */))
 	case a.JoinResponse.Replica != 0 && a.JoinResponse.Replica <= math.MaxUint32:
+		// Take the assigned ID, and forget the members of any bootstrap that this directory had agreed to.
 		state.Replica, state.Replaces, state.BootstrapID, state.InitialMembers, state.CommonDiskIDs = a.JoinResponse.Replica, a.JoinResponse.Replaces, a.BootstrapID, nil, nil
 		j.cfg.Logger.Info("joining under a new id: the directory was empty", "replica", state.Replica, "replaces", state.Replaces)
 		return WaitStatus{}, j.dir.writeDiscovery(state)
@@ -40,12 +42,13 @@ func (j *Joiner) requestJoin(ctx context.Context, results []probeResult) (WaitSt
 
 // explainNoAdmitter explains why no member can accept a join request.
 func (j *Joiner) explainNoAdmitter(results []probeResult) WaitStatus {
+	// A member with a quorum would admit this process, unless it was started without Options.Peers.
 	if slices.ContainsFunc(results, func(a probeResult) bool { return a.HasQuorum }) {
-		return WaitStatus{Reason: "waiting to be admitted: no member has Options.Peers. Restart one with it"}
+		return WaitStatus{Reason: "waiting to be admitted: no member has Options.Peers. Restart a member with that option set"}
 	}
 	var states []string
 	for _, a := range results {
-		state := "empty"
+		state := "empty directory"
 		if a.isReplica() {
 			state = fmt.Sprint("replica ", a.Replica)
 		} else if a.err != nil {

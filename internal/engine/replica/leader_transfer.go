@@ -70,14 +70,14 @@ func (r *Replica) DeclineLeadership(ctx context.Context) {
 func (s *shard) takingOver(t leaderTransfer) bool {
 	leader, term := s.Leader()
 	if term <= t.term {
-		return time.Since(t.at) < s.r.timeoutNowRedeliveryWindow()
+		return time.Since(t.at) < s.r.timeoutNowRedeliveryWindow() // no campaign yet, but a redelivery may start one
 	}
 	return leader == 0 && time.Since(t.at) < s.r.electionTimeout
 }
 
-// overridePendingTransfer sends TimeoutNow directly to a new target if dragonboat may still be waiting for an earlier target.
-// Dragonboat ignores a new target for half an election timeout, and accepts no entries meanwhile. TimeoutNow only makes
-// its receiver campaign early, which is always safe.
+// overridePendingTransfer sends TimeoutNow directly to a new target if dragonboat may still be waiting for an earlier
+// target. Dragonboat ignores a new target for half an election timeout, and accepts no entries meanwhile. TimeoutNow
+// only makes its receiver campaign early, which is always safe.
 func (s *shard) overridePendingTransfer(ctx context.Context, to uint64) {
 	r := s.r
 	leader, term := s.Leader()

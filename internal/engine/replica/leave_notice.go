@@ -15,9 +15,10 @@ import (
 const leaveTimeoutFactor = 3
 
 // AnnounceLeave implements raft.Host. It notifies all peers that this process is shutting down. A peer that misses the
-// notice cannot distinguish the shutdown from a network partition. If that peer then shuts down without a quorum, it
-// waits for its session's TTL. The notice therefore also goes to peers that were recently unreachable, but with a
-// shorter timeout, since they are probably down.
+// notice cannot distinguish the shutdown from a network partition. If that peer then shuts down too and finds no quorum
+// to close its own client session, it waits until the session's TTL has expired, a wait that the notice would have
+// saved. The notice therefore also goes to peers that were recently unreachable, but with a shorter timeout, since they
+// are probably down.
 func (r *Replica) AnnounceLeave() {
 	if !r.beginCall() {
 		return
@@ -41,6 +42,7 @@ func (r *Replica) AnnounceLeave() {
 			timeout = leaveTimeoutFactor * peer.BaseTimeout(r.electionTimeout)
 		}
 		all.Go(func() {
+			// The slack is extra time for the handshake if this process is CPU-starved.
 			if err := r.sendOnce(id, kindLeaveNotice, epoch, timeout+r.schedulingSlack(raft.HandshakeWakeups)); err != nil {
 				r.logger.Debug("leave notice not sent", "to", id, "err", err)
 			}
@@ -61,7 +63,7 @@ func (r *Replica) sendOnce(to uint64, kind peer.Kind, payload []byte, timeout ti
 	return conn.Send(kind, payload)
 }
 
-// handleLeaveNotice records that a peer has shut down. epoch is the sequence number of the peer's start that has ended.
+// handleLeaveNotice records that a peer has shut down. epoch is the sequence number of the peer's run that has ended.
 func (r *Replica) handleLeaveNotice(from, epoch uint64) {
 	r.mu.Lock()
 	r.leaveNoticeEpochs[from] = max(r.leaveNoticeEpochs[from], epoch)

@@ -15,9 +15,10 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
-// While there is a leader, followers exchange no messages, so they cannot tell which of them are down. The leader
-// therefore sends a liveness report on all voters after its heartbeats, once per election timeout. Older releases
-// neither send nor handle it.
+// While there is a leader, followers exchange no messages, so they cannot tell which of them are down. Once per
+// election timeout, the leader therefore builds a liveness report that describes all voters, and sends it to each
+// follower along with the next Raft messages. Only the leader of the first Raft group (r.shards[0]) does so. Older
+// releases neither send nor handle the report.
 
 // A livenessReport is a received report on the voters from the leader of the first group.
 type livenessReport struct {
@@ -32,19 +33,20 @@ type livenessReport struct {
 
 // A voterContact is the wire form of a raft.Contact in a liveness report.
 type voterContact struct {
-	Ago time.Duration `json:"ago"`
+	Ago time.Duration `json:"ago"` // time since the last contact; negative if there was none
 	Err string        `json:"err,omitempty"`
 
 	CatchingUp string        `json:"catching_up,omitempty"`
 	RoundTrip  time.Duration `json:"round_trip,omitempty"`
 
-	Delays *raft.DelayReport `json:"delays,omitempty"` // nil if the voter has reported none
+	Delays *raft.DelayReport `json:"delays,omitempty"` // the voter's CPU and disk latencies; nil if it has reported none
 }
 
 // maxLivenessReportSize bounds an encoded report, in bytes. There are few voters, and the record of each is short.
 const maxLivenessReportSize = 64 << 10
 
 // livenessReportLoop periodically rebuilds the liveness report while this replica is the leader. messageConn sends it.
+// On any replica, the loop's ticker also drives the notices to the receivers of slow snapshot transfers.
 func (r *Replica) livenessReportLoop() {
 	ticker := time.NewTicker(r.electionTimeout)
 	defer ticker.Stop()
@@ -96,6 +98,7 @@ func (r *Replica) handleLivenessReport(from uint64, text []byte) error {
 	if leader == from {
 		r.leaderReport.Store(report)
 	}
+	// proposalTarget is the presumed leader, which a CPU-starved replica knows even while Leader returns 0.
 	for id, c := range report.voters {
 		if c.Delays != nil && id != r.id && from == r.shards[0].proposalTarget() {
 			r.delays.record(id, *c.Delays)
@@ -122,7 +125,9 @@ func (r *Replica) LastContacts(replicas []uint64) map[uint64]raft.Contact {
 	for _, id := range replicas {
 		reported := report.contact(id)
 		own := raft.Contact{Ago: r.peers.SinceContact(id), Err: unreachableReason(unreachable[id])}
-		if left[id] && !peer.IsRejected(unreachable[id]) { // a leave notice follows a handshake, which clears rejections
+		// The handshake for a leave notice clears any rejection. A recorded rejection is thus newer, and takes
+		// precedence.
+		if left[id] && !peer.IsRejected(unreachable[id]) {
 			own.Err = errLeftGracefully
 		}
 		// A replica that is catching up may still count a voter that the leader has removed.
@@ -168,7 +173,8 @@ func (r *Replica) LastContacts(replicas []uint64) map[uint64]raft.Contact {
 }
 
 // longRoundTrip returns the round-trip time to a replica if it is at least limit, and otherwise 0. The limit is raised
-// by the scheduling delays at both ends, which slow the keepalives but are not the network's fault.
+// by the scheduling delays at both ends, which slow the keepalives but are not the network's fault. Each end is allowed
+// as many goroutine wakeups as a read takes.
 func (r *Replica) longRoundTrip(id uint64, limit time.Duration) time.Duration {
 	took := r.peers.LongRoundTrip(id)
 	if took == 0 || took < limit+r.schedulingSlack(raft.ReadWakeups)+raft.ReadWakeups*r.Delays()[id].Scheduling {
@@ -195,7 +201,8 @@ func (l *livenessReport) includes(id uint64) bool {
 	return ok
 }
 
-// contact returns the reported contact with a replica, with the age of the report added to Ago. l may be nil.
+// contact returns the reported contact with a replica, with the age of the report added to Ago. l may be nil. Ago is
+// negative if no contact is known.
 func (l *livenessReport) contact(id uint64) raft.Contact {
 	if l == nil {
 		return raft.Contact{Ago: -1}
@@ -227,7 +234,7 @@ func (r *Replica) unheardByLeader(replica uint64) bool {
 // because messages wait to be read in a CPU-starved process.
 func (r *Replica) inContactWith(replica uint64) bool {
 	ago := r.peers.SinceContact(replica)
-	return replica == r.id || ago >= 0 && ago < r.electionTimeout+r.schedulingSlack(2)
+	return replica == r.id || ago >= 0 && ago < r.electionTimeout+r.schedulingSlack(2 /* wakeups */)
 }
 
 var (

@@ -11,8 +11,9 @@ import (
 const maxLocateBackoff = 30 * time.Second
 
 // locateMembers runs until the replica is closed. After a member is added, it shakes hands with the other members until
-// every member's address is known. Addresses are gossiped in handshakes and are not in the log. A replica that missed
-// AnnounceAddress would otherwise wait for its next new connection, which a stable cluster never makes.
+// every member's address is known. Addresses are gossiped in handshakes and are not in the log. Replica.AnnounceAddress
+// gossips a new member's address only once. A replica that missed it would otherwise wait for its next new connection,
+// which a stable cluster never makes.
 func (r *Replica) locateMembers() {
 	retry := backoff.Exponential{Min: 2 * r.electionTimeout, Max: maxLocateBackoff}
 	for delay := r.electionTimeout; ; {

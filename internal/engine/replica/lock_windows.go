@@ -8,7 +8,7 @@ import (
 )
 
 // lockedByte returns the position of the locked byte, far beyond the end of the file. Locks are mandatory on Windows,
-// and other processes must be able to read the PID.
+// and other processes must be able to read the file, which contains the lock holder's process ID.
 func lockedByte() *windows.Overlapped { return &windows.Overlapped{OffsetHigh: 1} }
 
 // lockFile locks f until unlockFile or the end of the process. It reports false if f is locked already.
@@ -21,7 +21,7 @@ func lockFile(f *os.File) (bool, error) {
 	return err == nil, err
 }
 
-// unlockFile unlocks and closes f. Windows may release the lock of a file that is only closed with a delay.
+// unlockFile unlocks and closes f. If f were closed without being unlocked, Windows might be slow to release the lock.
 func unlockFile(f *os.File) {
 	_ = windows.UnlockFileEx(windows.Handle(f.Fd()), 0, 1, 0, lockedByte())
 	_ = f.Close()

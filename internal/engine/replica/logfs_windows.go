@@ -24,7 +24,8 @@ func (windowsFS) OpenDir(name string) (vfs.File, error) {
 	return dir, nil
 }
 
-// ReuseForWrite implements vfs.FS. Unlike os.OpenFile, os.Root opens files with FILE_SHARE_DELETE, which permits a rename.
+// ReuseForWrite implements vfs.FS. Unlike os.OpenFile, os.Root opens files with FILE_SHARE_DELETE, which permits a
+// rename.
 func (w windowsFS) ReuseForWrite(from, to string) (vfs.File, error) {
 	if from != to {
 		if err := w.Rename(from, to); err != nil {

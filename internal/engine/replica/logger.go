@@ -30,8 +30,8 @@ func init() {
 // fatalTimeout bounds the wait for OnFatal before the process is stopped.
 const fatalTimeout = 2 * time.Second
 
-// processReporters routes dragonboat's log output and fatal errors to the open replicas. It is global because dragonboat's
-// loggers are.
+// processReporters routes dragonboat's log output and fatal errors to the open replicas. It is global because
+// dragonboat's loggers are.
 var processReporters = &processState{}
 
 type processState struct {
@@ -121,11 +121,11 @@ type engineLogger struct {
 	limits map[string]*logLimit // rate limits for warnings and errors, by format string
 }
 
-// A logLimit rate-limits one log message, and counts the occurrences suppressed before next.
+// A logLimit rate-limits one log message.
 type logLimit struct {
-	nextAllowed time.Time
+	nextAllowed time.Time // earliest time at which the message may be logged again
 	intervals   backoff.Exponential
-	suppressed  int
+	suppressed  int // occurrences since the message was last logged
 }
 
 // A repeated warning is logged at growing intervals, because a replica without a leader produces one for each call. The
@@ -135,13 +135,13 @@ const (
 	maxRepeatInterval = time.Minute
 )
 
-// All of dragonboat's output is logged at level Debug, since it only helps to debug dragonboat. The library logs what
-// an operator needs to know itself, and fatal errors arrive through Panicf.
+// All of dragonboat's output is logged at level Debug, since it only helps to debug dragonboat. Quorumlock writes its
+// own log messages for operators, and fatal errors arrive through Panicf.
 
 func (l *engineLogger) SetLevel(logger.LogLevel) {} // the slog.Handler decides
 
-func (l *engineLogger) Debugf(format string, args ...any)   { l.log(0, format, args) }
-func (l *engineLogger) Infof(format string, args ...any)    { l.log(0, format, args) }
+func (l *engineLogger) Debugf(format string, args ...any)   { l.log(0 /* suppressed */, format, args) }
+func (l *engineLogger) Infof(format string, args ...any)    { l.log(0 /* suppressed */, format, args) }
 func (l *engineLogger) Warningf(format string, args ...any) { l.logRateLimited(format, args) }
 func (l *engineLogger) Errorf(format string, args ...any)   { l.logRateLimited(format, args) }
 
@@ -150,7 +150,7 @@ func (l *engineLogger) Errorf(format string, args ...any)   { l.logRateLimited(f
 func (l *engineLogger) Panicf(format string, args ...any) {
 	format = strings.ReplaceAll(format, "%+v", "%v") // the panic prints its own stack trace
 	err := fmt.Errorf("quorumlock: engine (%s): "+format, append([]any{l.area}, args...)...)
-	if insideCatchPanic() {
+	if insideCatchPanic() { // a caller will turn the panic into an error, so it is not fatal
 		panic(err)
 	}
 	processReporters.fatal(err)

@@ -52,6 +52,7 @@ func (s *shard) Membership(ctx context.Context) (raft.Membership, error) {
 	}
 	for voting, replicas := range map[bool]map[uint64]string{true: all.Nodes, false: all.NonVotings} {
 		for id := range replicas {
+			// Voting is the current role. NonVoting means that the replica is configured never to be promoted.
 			m.Members = append(m.Members, raft.Member{ID: id, Address: r.registry.displayAddress(id), Zone: r.Zone(id),
 				Voting: voting, NonVoting: !r.wantsToBeVoter(id), MaxLevel: r.maxLevel(id)})
 			m.Contacted[id] = id == r.id || r.registry.store.EverConnected(id)
@@ -61,7 +62,7 @@ func (s *shard) Membership(ctx context.Context) (raft.Membership, error) {
 }
 
 // Change implements raft.Engine. A replica is promoted only after a quorum of the voters has recorded the identity of
-// its data directory, so that two copies of its directory cannot both get a vote.
+// its data directory, so that two copies of its directory cannot both become voters.
 func (s *shard) Change(ctx context.Context, configChangeID uint64, c raft.Change) error {
 	r := s.r
 	if !r.beginCall() {
@@ -77,7 +78,7 @@ func (s *shard) Change(ctx context.Context, configChangeID uint64, c raft.Change
 	case raft.AddMember:
 		state, err = r.host.RequestAddNonVoting(s.id, c.Replica, target, configChangeID, r.requestTimeout(ctx))
 	case raft.PromoteMember: // dragonboat requires the target that the member was added with
-		if err := r.checkKnownToQuorum(ctx, c.Replica, s.Members()); err != nil {
+		if err := r.checkKnownToQuorum(ctx, c.Replica, s.Members() /* voters */); err != nil {
 			return err
 		}
 		state, err = r.host.RequestAddReplica(s.id, c.Replica, target, configChangeID, r.requestTimeout(ctx))
@@ -90,16 +91,16 @@ func (s *shard) Change(ctx context.Context, configChangeID uint64, c raft.Change
 	return r.awaitResult(ctx, state)
 }
 
-// checkKnownToQuorum returns an error unless replica is this one, since a replica may promote only itself, and a quorum
-// of the voters accepts its handshake. A voter rejects the handshake if it has already recorded another copy of this
-// replica.
+// checkKnownToQuorum returns nil if two conditions hold. First, replica must be this one, since a replica may promote
+// only itself. Second, a quorum of the voters must accept its handshake. A voter rejects the handshake with CodeWiped
+// if it has already recorded another copy of this replica.
 func (r *Replica) checkKnownToQuorum(ctx context.Context, replica uint64, voters map[uint64]string) error {
 	if replica != r.id {
 		return fmt.Errorf("%w: only replica %d itself knows whether it is up to date", raft.ErrDropped, replica)
 	}
 	accepted, rejections := r.handshake(ctx, slices.Collect(maps.Keys(voters)))
 	for _, rejection := range rejections {
-		if rejection.Code == peer.CodeWiped && rejection.By != r.id {
+		if rejection.Code == peer.CodeWiped && rejection.By != r.id { // By is r.id if this replica rejected the voter instead
 			return rejection
 		}
 	}
@@ -214,7 +215,7 @@ func (r *Replica) wantsToBeVoter(replica uint64) bool {
 // watchMembership processes each membership change: it records removed peers and notifies them. It returns when the
 // replica is closed or removed.
 func (r *Replica) watchMembership() {
-	var unfinished partialRemovals
+	var unfinished partialRemovals // replicas that were removed from some groups but not yet from all
 	for {
 		var reannounce <-chan time.Time
 		if len(unfinished) > 0 {

@@ -14,8 +14,9 @@ import (
 // after a heartbeat response, and sends non-voters no heartbeats while a read is pending. Under a steady read load, one
 // lost message would therefore keep a new replica from ever catching up.
 //
-// The retry is triggered by a synthetic heartbeat response. It has no hint and no index, so it confirms no read and no
-// entry. A non-voter does not count toward a quorum, and dragonboat ignores responses from non-members.
+// The retry is triggered by a synthetic heartbeat response. It carries no ReadIndex context and no log index, so it
+// confirms no read and no entry. A non-voter does not count toward a quorum, and dragonboat ignores responses from
+// non-members.
 func (r *Replica) probeNonVoters() {
 	ticker := time.NewTicker(r.electionTimeout)
 	defer ticker.Stop()
@@ -35,9 +36,9 @@ func (r *Replica) probeNonVoters() {
 // nonVoterResponses returns a synthetic heartbeat response from each known non-voter, for each shard (Raft group) that
 // this replica leads.
 //
-// A silent replica gets at most one per round, rotating through the shards. It may be dead, and each response can start
-// a snapshot transfer that blocks on dialing. Dragonboat runs only 64 transfers at a time, so these would starve live
-// followers.
+// For a replica that has not been heard from recently, it returns at most one response per round, rotating through the
+// shards. Such a replica may be dead, and each response can start a snapshot transfer that blocks on dialing.
+// Dragonboat runs only 64 transfers at a time, so these would starve live followers.
 func (r *Replica) nonVoterResponses(round int) (responses []raftpb.Message) {
 	shards := r.shardInfos()
 	slices.SortFunc(shards, func(a, b dragonboat.ShardInfo) int { return cmp.Compare(a.ShardID, b.ShardID) })

@@ -5,17 +5,18 @@ import "time"
 const (
 	// pacedRoundCount is the number of rounds for which the longer delays apply after a paced proposal.
 	pacedRoundCount = 4
-	// minPacedDelay is the minimum batching delay for paced proposers. If the first proposal of a round arrives before
-	// the delay expires, or up to maxPacedGap later, the delay starts again.
+	// minPacedDelay is the minimum batching delay for paced proposers. proposalBatcher counts the delay from the commit
+	// of the previous round. It counts the delay anew from the next proposal, if that arrives no later than maxPacedGap
+	// after the delay has expired.
 	minPacedDelay, maxPacedGap = 2 * time.Millisecond, 5 * time.Millisecond
 	// maxCongestion caps one round's contribution to the congestion estimate, since the round may span an election.
 	maxCongestion = 12 * time.Millisecond
 )
 
 // pacedRounds lengthens a proposalBatcher's delays so that paced proposers share a replication round. A paced proposer
-// is a replica that bundles the commands of many clients and pauses after each round. Such proposers return at about
-// the same time, but later than callers that propose again immediately, so with the normal delays each would start its
-// own round. The batcher's mutex guards the fields.
+// is a replica that bundles the commands of many clients and pauses after each round. Such proposers send their next
+// proposals at about the same time, but later than callers that propose again immediately, so with the normal delays
+// each would start its own round. The batcher's mutex guards the fields.
 type pacedRounds struct {
 	isPaced    func(entry []byte) bool // Config.IsPaced; may be nil
 	roundsLeft int                     // remaining rounds with the longer delays
@@ -49,7 +50,8 @@ func (p *pacedRounds) pacedRoundWait() time.Duration {
 	return 4 * p.congestion
 }
 
-// pacedBatchDelay returns how long a round waits for the proposers of earlier rounds, or 0 without paced proposers.
+// pacedBatchDelay returns how long the next batch stays open for recent proposers to propose again, or 0 without paced
+// proposers.
 func (p *pacedRounds) pacedBatchDelay() time.Duration {
 	if p.roundsLeft == 0 {
 		return 0

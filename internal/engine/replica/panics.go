@@ -18,7 +18,7 @@ func recoverMessagePanic(call func() error) (err error) {
 		case fatalPanic:
 			panic(p)
 		default:
-			err = panicError("a message", p)
+			err = panicError("handle a peer's message", p)
 		}
 	}()
 	return call()

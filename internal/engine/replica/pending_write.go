@@ -11,16 +11,16 @@ func (r *Replica) PendingWrite() time.Duration {
 	return max(r.transport.logStore.PendingWrite(), r.metadataWriteProbe.pending(r.awaitMetadataWrites))
 }
 
-// awaitMetadataWrites blocks while a metadata file (peers.json, quorumlock.json or lives.json) is being written. It
-// acquires the lock that each write holds; the two getters are called only because they take such a lock.
+// awaitMetadataWrites blocks while a metadata file is being written. It acquires the mutex that each write holds. The
+// two getters are called only because they take such a mutex.
 func (r *Replica) awaitMetadataWrites() {
-	r.registry.store.Removed(r.id)
-	r.dir.savedDiscoveryState()
-	r.dir.bootHistoryMu.Lock()
+	r.registry.store.Removed(r.id) // waits for writes of the peer store
+	r.dir.savedDiscoveryState()    // waits for writes of the identity file
+	r.dir.bootHistoryMu.Lock()     // waits for writes of the boot history
 	defer r.dir.bootHistoryMu.Unlock()
 }
 
-// A mutexProbe measures how long a lock stays held, without blocking its caller.
+// A mutexProbe measures how long a mutex stays held, without blocking its caller.
 type mutexProbe struct {
 	running atomic.Bool
 	since   atomic.Pointer[time.Time] // when the running probe started; nil if there is none

@@ -10,9 +10,9 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 )
 
-// A preVoteTieBreaker makes split votes rare. When the pre-vote requests of two replicas cross, both can win the pre-vote and
-// campaign in the same term. The replica with the lower priority therefore delays the pre-vote grants that it receives,
-// until the other candidate has had time to request votes. See docs/design/engine.md.
+// A preVoteTieBreaker makes split votes rare. When the pre-vote requests of two replicas cross, both can win the
+// pre-vote and campaign in the same term. The replica with the lower priority therefore delays the pre-vote grants that
+// it receives, until the other candidate has had time to request votes. See docs/design/engine.md.
 type tieBreaker struct {
 	deliver func(raftpb.MessageBatch) // passes messages to dragonboat
 

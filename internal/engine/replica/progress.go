@@ -11,7 +11,7 @@ import (
 )
 
 // A progressTracker records the followers' replication progress, as observed in their responses while this replica was
-// the leader.
+// the leader. It tracks each shard (Raft group) separately.
 type progressTracker struct {
 	mu           sync.Mutex
 	acked        map[raftio.NodeInfo]uint64 // last acknowledged index, by follower and group
@@ -74,8 +74,9 @@ func (p *progressTracker) positions(shard uint64) map[uint64]uint64 {
 	return positions
 }
 
-// positionsAfterSnapshot is like positions, but includes only followers that were sent a snapshot and are still catching
-// up. A follower has caught up once it has acknowledged the snapshot's index and the index passed as caughtUp.
+// positionsAfterSnapshot is like positions, but includes only followers that were sent a snapshot and are still
+// catching up. It also forgets the snapshots of the followers that have caught up, that is, have acknowledged both the
+// snapshot's index and the index caughtUp.
 func (p *progressTracker) positionsAfterSnapshot(shard, caughtUp uint64) map[uint64]uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -92,7 +93,8 @@ func (p *progressTracker) positionsAfterSnapshot(shard, caughtUp uint64) map[uin
 	return positions
 }
 
-// startMeasuringSilence starts measuring how long the followers have been silent. stopMeasuringSilence ends the measurement.
+// startMeasuringSilence starts measuring how long the followers have been silent. stopMeasuringSilence ends the
+// measurement.
 func (p *progressTracker) startMeasuringSilence(followers []uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -137,7 +139,7 @@ func (p *progressTracker) sortByProgress(shard uint64, followers []uint64) {
 func (s *shard) TransferTargets() []uint64 {
 	r := s.r
 	others := slices.DeleteFunc(sortedIDs(s.Members()), func(id uint64) bool {
-		ago := r.peers.SinceContact(id)
+		ago := r.peers.SinceContact(id) // negative if there has been no contact
 		return id == r.id || ago < 0 || ago > r.electionTimeout/2
 	})
 	r.transport.progress.sortByProgress(s.id, others)

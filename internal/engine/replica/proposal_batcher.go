@@ -11,16 +11,18 @@ import (
 )
 
 const (
-	// baseRoundWait bounds how long a proposal waits for the round in flight to commit.
+	// baseRoundWait is how long a proposal waits at most for the round in flight to commit, unless pacedRounds extends
+	// the wait.
 	baseRoundWait = 2 * time.Millisecond
-	// maxUnpacedBatchDelay bounds the wait for more proposals after a commit.
+	// maxUnpacedBatchDelay bounds the wait for more proposals after a commit, unless pacedRounds extends it.
 	maxUnpacedBatchDelay = time.Millisecond
 )
 
 // A proposalBatcher batches proposals on the leader of a group. Each replication round costs messages, syncs and
 // wakeups on every replica, however many entries it carries. Proposals that arrive while a round is in flight therefore
 // wait, and together form the next round. Proposers whose entries have just committed are likely to propose again
-// immediately, so if there were several, the next round waits for them for up to half the duration of the last round.
+// immediately. The next round therefore waits until as many proposals have arrived as in recent rounds, for up to half
+// the duration of the last round. A lone proposer thus never waits.
 type proposalBatcher struct {
 	propose func([]raftpb.Entry) // passes a batch to dragonboat; must not call the batcher
 
@@ -34,7 +36,7 @@ type proposalBatcher struct {
 	deadline   time.Time   // between rounds, when to stop waiting
 	timer      *time.Timer // runs while pending is not empty
 
-	pacedRounds // lengthens the delays for proposers that pause between rounds
+	pacedRounds // lengthens the waits for "paced" proposers, which pause before they propose again
 }
 
 // add queues a proposal, and starts a round unless there is a reason to wait.
@@ -42,7 +44,7 @@ func (b *proposalBatcher) add(e raftpb.Entry) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.pending = append(b.pending, e)
-	b.detectPacedProposal(e.Cmd[1+tagLen:])
+	b.detectPacedProposal(e.Cmd[encodingHeaderLen+tagLen:])
 	wait := max(baseRoundWait, b.pacedRoundWait())
 	if b.roundTag == 0 {
 		if len(b.pending) < b.expected {
@@ -74,7 +76,7 @@ func (b *proposalBatcher) scheduleFlushLocked(d time.Duration) {
 // flushLocked starts a round with the pending proposals. The caller must hold b.mu.
 func (b *proposalBatcher) flushLocked() {
 	b.roundSize, b.roundStart = len(b.pending), time.Now()
-	b.roundTag = binary.BigEndian.Uint64(b.pending[b.roundSize-1].Cmd[1:])
+	b.roundTag = binary.BigEndian.Uint64(b.pending[b.roundSize-1].Cmd[encodingHeaderLen:])
 	b.propose(b.pending)
 	b.pending = nil // dragonboat now owns the slice
 	if b.timer != nil {

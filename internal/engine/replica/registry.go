@@ -19,11 +19,11 @@ import (
 // A registry maps replica IDs to network addresses, and serves as dragonboat's node registry. Dragonboat sees only a
 // replica's ID as its address, so that the replica can move.
 type registry struct {
-	configured  map[uint64]string // from Options.Members
-	contacts    map[uint64]string // from Options.Contacts
+	configured  map[uint64]string // Options.Members: the configured addresses of the initial members
+	contacts    map[uint64]string // Options.Contacts: current addresses of members, such as a joining replica is given
 	store       *peer.Store       // the peer store, which has the advertised addresses
 	initial     map[uint64]string // the initial members, as stored in the data directory
-	peersOption []string          // Options.Peers
+	peersOption []string          // Options.Peers: addresses without IDs, at which replicas are discovered by probing
 
 	membershipChanged chan struct{} // signaled when the membership may have changed
 	memberAdded       chan struct{} // signaled when a member was added
@@ -79,8 +79,8 @@ func (r *registry) RemoveShard(shard uint64) {
 	r.markSelfRemovedFrom(shard)
 }
 
-// markSelfRemovedFrom records this replica's removal from a shard. It is also called when a peer reports the removal, which
-// dragonboat may never apply locally.
+// markSelfRemovedFrom records this replica's removal from a shard. It is also called when a peer reports the removal,
+// which dragonboat may never apply locally.
 func (r *registry) markSelfRemovedFrom(shard uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -113,7 +113,7 @@ func (r *registry) locatedMembers() (members []uint64, complete bool) {
 	complete = true
 	for id := range all {
 		switch {
-		case r.store.Removed(id): // Remove is never called if a snapshot skipped the removal
+		case r.store.Removed(id): // still in r.known if this replica learned of the removal from a snapshot
 		case len(r.candidates(id)) == 0:
 			complete = false
 		default:
@@ -146,7 +146,7 @@ func (r *registry) Address(replica uint64) string {
 }
 
 // Failed records that dialing addr failed, and advances to the replica's next candidate address. Any candidate may be
-// the right one, since the replica may have moved after Members was written or after its last handshake.
+// the right one, since the replica may have moved after Options.Members was configured or after its last handshake.
 func (r *registry) Failed(replica uint64, addr string) {
 	if r.Address(replica) != addr {
 		return // another caller has already advanced
@@ -161,8 +161,8 @@ func (r *registry) candidates(replica uint64) []string {
 	if len(r.peersOption) == 0 {
 		return distinct(r.contacts[replica], r.configured[replica], r.store.Address(replica), r.initial[replica])
 	}
-	// Skip former addresses. They probably belong to other replicas by now, whose rejections would delay the next
-	// attempt.
+	// Use only the most recent of the recorded addresses. The older ones probably belong to other replicas by now,
+	// whose rejections would delay the next attempt.
 	recorded := cmp.Or(r.store.Address(replica), r.configured[replica], r.initial[replica])
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -183,7 +183,8 @@ func (r *registry) setDiscovered(at map[uint64]string) (moved []uint64) {
 	return sortedIDs(at)
 }
 
-// clearDiscoveredAddress forgets a replica's discovered address, once the replica has advertised its address in a handshake.
+// clearDiscoveredAddress forgets a replica's discovered address, once the replica has advertised its address in a
+// handshake.
 func (r *registry) clearDiscoveredAddress(replica uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

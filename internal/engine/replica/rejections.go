@@ -43,7 +43,8 @@ func (r *Replica) probeBeforeBootstrap(cfg Config) error {
 		return err
 	}
 	for _, rejection := range wrongReplicas {
-		// If the responder is an initial member that does not participate yet, its own ID may be the misconfigured one.
+		// A responder that is an initial member and does not participate yet may itself have been given the wrong ID.
+		// Such a responder is ignored, unless at least half of the initial members' addresses are affected.
 		if r.dir.identity.InitialMembers[rejection.By] == "" || rejection.Bootstrapped || 2*len(wrongReplicas) >= len(r.dir.identity.InitialMembers) {
 			return r.wrongReplicaError(rejection)
 		}
@@ -64,14 +65,16 @@ func (r *Replica) reprobeInitialMembers() error {
 	return nil
 }
 
-// isWrongReplica reports whether an unexpected replica responded at an address, and no removal explains that.
+// isWrongReplica reports whether an unexpected replica responded at an address, and no removal explains that. accepted
+// lists the peers that accepted the handshake. A removal counts only if there is such a peer: it belongs to the
+// cluster, and knows this replica as a member that never started. With Options.Peers any replica may run at any
+// address.
 func (r *Replica) isWrongReplica(rejection *peer.Rejection, accepted []uint64) bool {
 	return !r.dir.hasPeersOption && rejection.Code == peer.CodeReplica && rejection.By != r.id && (len(accepted) == 0 || !r.anyInitialMemberRemoved())
 }
 
 // anyInitialMemberRemoved reports whether this replica has learned that an initial member was removed. If so, another
-// replica may legitimately use the removed member's address. The peer that accepted the handshake and reported the
-// removal belongs to the cluster, and knows this replica as a member that never started.
+// replica may legitimately use the removed member's address.
 func (r *Replica) anyInitialMemberRemoved() bool {
 	return slices.ContainsFunc(sortedIDs(r.dir.identity.InitialMembers), r.registry.store.Removed)
 }
@@ -81,12 +84,12 @@ func (r *Replica) anyInitialMemberRemoved() bool {
 // Bootstrapping again with members that have all left would create a second cluster with the same name.
 func (r *Replica) wrongReplicaError(rejection *peer.Rejection) error {
 	if r.dir.identity.InitialMembers[rejection.By] != "" {
-		return fmt.Errorf("%w: %w. Another initial member of cluster %q answers at the address of one: Members %s has wrong addresses",
+		return fmt.Errorf("%w: %w. An initial member of cluster %q answers at the address listed for a different member: Members %s has wrong addresses",
 			ErrMembers, rejection, r.dir.identity.Cluster, formatAddresses(r.dir.identity.InitialMembers))
 	}
-	return fmt.Errorf("%w: %w. A replica that is no initial member answers at the address of one: cluster %q was bootstrapped already, and Members %v "+
-		"is out of date. To take part in it, start a replica under an id that was never used with Join and an empty directory, "+
-		"after AddReplica on a member", ErrMembers, rejection, r.dir.identity.Cluster, sortedIDs(r.dir.identity.InitialMembers))
+	return fmt.Errorf("%w: %w. A replica that was added later answers at an initial member's address: cluster %q was bootstrapped already, and Members %v "+
+		"is out of date. To join the cluster, call AddReplica on a member with an id that was never used, "+
+		"and then start a replica with that id, Join and an empty directory", ErrMembers, rejection, r.dir.identity.Cluster, sortedIDs(r.dir.identity.InitialMembers))
 }
 
 // lostStateError returns the error, with repair instructions, for a replica whose directory was wiped or rolled back.
@@ -96,10 +99,10 @@ func (r *Replica) lostStateError(rejection *peer.Rejection) error {
 			"it then joins under a new id", ErrWiped, rejection, r.id, r.dir.path)
 	}
 	id := max(rejection.NextID, r.registry.store.NextID(append(sortedIDs(r.dir.identity.InitialMembers), r.id)...))
-	return fmt.Errorf("%w: %w. If the disk of replica %d is lost, give that id up: start this process with an empty directory, the new id %d and Join "+
-		"(%s), and run `%s` with QUORUMLOCK_URL set to the dashboard of a replica that works (and its token in QUORUMLOCK_HEADER), or call Admin.ReplaceReplica there. "+
-		"With Options.Peers this happens by itself. If the disk is not lost, mount it at %s again, but never a snapshot of it. If another process runs as "+
-		"replica %[3]d, this one was started by mistake: stop it, or start it with Join, an empty directory and an id of its own, after AddReplica",
+	return fmt.Errorf("%w: %w. If the disk of replica %d is lost, retire that id: start this process with an empty directory, the new id %d and Join "+
+		"(%s), and run `%s` with QUORUMLOCK_URL set to the dashboard of a replica that works (and the dashboard's access token in QUORUMLOCK_HEADER), or call Admin.ReplaceReplica there. "+
+		"With Options.Peers the replacement is automatic. If the disk is not lost, mount it at %s again, but never an older image of it. If another process runs as "+
+		"replica %[3]d, this one was started by mistake: stop it, or call AddReplica and then start it with Join, an empty directory and an id of its own",
 		ErrWiped, rejection, r.id, id, shellQuote(fmt.Sprintf("QUORUMLOCK_JOIN=%d=%s", id, r.self.Address)), ReplaceCommand(r.id, id, r.self.Address), r.dir.path)
 }
 
@@ -111,14 +114,15 @@ func (r *Replica) handleRejection(rejection *peer.Rejection) {
 	if rejection.Code == peer.CodeMembers || rejection.Code == peer.CodeGroups {
 		r.recordConflictLocked(rejection)
 	}
-	if rejection.Unverified {
+	if rejection.Unverified { // the sender may belong to another cluster, so its rejection only delays a bootstrap
 		r.bootstrap.unverifiedRejectionAt = time.Now()
 	}
 	if active && rejection.Code == peer.CodeRemoved {
 		r.workers.Go(func() { r.handleOwnRemoval(rejection) })
 	}
 	r.mu.Unlock()
-	if !active || rejection.Code == peer.CodeRemoved || rejection.Code == peer.CodeReplica && r.dir.hasPeersOption { // a replacement now has the address
+	// With Options.Peers, CodeReplica (an unexpected replica responded) only means that the dialed peer was replaced.
+	if !active || rejection.Code == peer.CodeRemoved || rejection.Code == peer.CodeReplica && r.dir.hasPeersOption {
 		return
 	}
 	notify, err := r.evaluateRejection(rejection)

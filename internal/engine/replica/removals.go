@@ -30,7 +30,8 @@ func (r *Replica) readRemovals() (complete map[uint64]bool, partial partialRemov
 	return complete, partial, nil
 }
 
-// tryMembership makes one attempt to read the membership of a shard.
+// tryMembership makes one attempt to read the membership of a shard. Its timeout adapts to how long earlier attempts
+// took, and is extended under CPU starvation.
 func (r *Replica) tryMembership(s *shard) (raft.Membership, error) {
 	attempt, start := r.timeouts.readRemovals.Begin(r.electionTimeout), time.Now()
 	attempt.Limit += r.schedulingSlack(raft.ReadWakeups)
@@ -53,7 +54,7 @@ func (r *Replica) announceRemovals(partial partialRemovals) {
 		r.workers.Go(func() { // a dead host must not delay the next membership change
 			addr := r.registry.Address(id)
 			if err := r.sendOnce(id, kindRemoved, payload, 2*r.electionTimeout); err != nil {
-				r.registry.Failed(id, addr)
+				r.registry.Failed(id, addr) // the next attempt tries another address
 				r.logger.Debug("removal not announced", "to", id, "err", err)
 			}
 		})

@@ -31,6 +31,7 @@ type Replica struct {
 	tick            time.Duration
 	bootstrapWait   time.Duration // how long a bootstrap waits for missing initial members
 
+	// timeouts holds the adaptive timeouts for a round of handshakes and for reading which replicas were removed.
 	timeouts struct{ handshake, readRemovals raft.Timeout }
 
 	forwarder          *forwarder        // sends proposals to the leader, and tracks them until they are applied
@@ -38,7 +39,7 @@ type Replica struct {
 	metadataWriteProbe mutexProbe        // detects stalled writes of metadata files
 	heartbeatRepeater  heartbeatRepeater // prevents election timeouts under CPU starvation
 
-	slackFunc func(waits int) time.Duration // Config.SchedulingSlack
+	slackFunc func(wakeups int) time.Duration // Config.SchedulingSlack: extra time for timeouts under CPU starvation
 
 	dir       *directory
 	self      peer.Identity
@@ -51,7 +52,7 @@ type Replica struct {
 
 	shards  []*shard // by group
 	host    *dragonboat.NodeHost
-	logGrew chan struct{} // signaled when a group's log should be measured
+	logGrew chan struct{} // signaled when a group's log has grown, so that a snapshot may be due
 
 	onClose func()         // see Platform.OnClose
 	closing chan struct{}  // closed when Close starts
@@ -60,14 +61,14 @@ type Replica struct {
 
 	mu                sync.Mutex
 	events            raft.Events
-	closed            bool          // beginCall fails
+	closed            bool          // Close was called, so beginCall reports false
 	running           bool          // startup is complete, so rejections are reported
 	closeDone         chan struct{} // closed when Close has finished
 	closeErr          error
-	leaveNoticeEpochs map[uint64]uint64 // by peer, the epoch (start number) at which it last announced a shutdown
+	leaveNoticeEpochs map[uint64]uint64 // by peer, the epoch (count of its boots) at which it last announced a shutdown
 	bootstrap         bootstrapState
 	startRejected     bool            // a peer rejected the first start
-	failedPermanently bool            // barred from Raft traffic: the directory was wiped or rolled back
+	failedPermanently bool            // barred from Raft traffic: a wiped or rolled-back directory, or a split cluster
 	failure           error           // the error passed to failPermanently
 	removed           bool            // removed from the cluster
 	loggedRejections  map[string]bool // texts of the rejections already logged
@@ -89,6 +90,7 @@ func Open(cfg Config, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Id
 		_ = r.Close()
 		return nil, raft.Identity{}, err
 	}
+	// Replaces is set only if the replica obtained its ID from its peers (discovery) when it joined.
 	id := raft.Identity{Epoch: r.self.Epoch, DiskID: r.self.DiskID, Backup: dir.identity.Backup,
 		Initial: !dir.identity.Joined, Replaces: dir.savedDiscoveryState().Replaces}
 	if r.self.BootstrapID != "" {
@@ -109,7 +111,7 @@ func newReplica(cfg Config, dir *directory, m []raft.StateMachine, ev raft.Event
 		events:            ev,
 		electionTimeout:   cfg.ElectionTimeout,
 		tick:              tickInterval(cfg.ElectionTimeout),
-		bootstrapWait:     peer.AnnounceTime(cfg.ElectionTimeout),
+		bootstrapWait:     peer.AnnounceTime(cfg.ElectionTimeout), // every running peer dials this replica within that time
 		dir:               dir,
 		closing:           make(chan struct{}),
 		logGrew:           make(chan struct{}, 1),
@@ -129,7 +131,7 @@ func newReplica(cfg Config, dir *directory, m []raft.StateMachine, ev raft.Event
 		s := &shard{r: r, id: shardIDOf(i), leaderChanged: make(chan struct{})}
 		s.leader.Store(&leadership{})
 		s.reads = newReadQueue(len(m), s.readIndex, s.readOverdue)
-		s.batcher.propose, s.batcher.isPaced = s.proposeBatch, cfg.IsPaced
+		s.batcher.propose, s.batcher.isPaced = s.proposeBatch, cfg.IsPaced // see pacedRounds
 		s.fsm = &fsm{machine: m[i], reporter: r.reporter, onCommitted: s.batcher.onCommitted, onApplied: r.forwarder.notifyApplied, bindIDs: r.bindIDs,
 			snapshotIndex: s.SnapshotIndex, growth: logGrowth{snapshotBytes: snapshotBytes(cfg, s.id), snapshotEntries: snapshotEntries(cfg, s.id), wake: r.logGrew}}
 		r.shards = append(r.shards, s)
@@ -139,7 +141,8 @@ func newReplica(cfg Config, dir *directory, m []raft.StateMachine, ev raft.Event
 
 func (r *Replica) Group(i int) raft.Engine { return r.shards[i] }
 
-// RoundTrip implements raft.Host.
+// RoundTrip implements raft.Host. It returns the measured round-trip time to a group's leader or, on the leader, to a
+// quorum.
 func (r *Replica) RoundTrip(group int) time.Duration { return r.shards[group].roundTrip() }
 
 // PeerStore returns this replica's persistent records of its peers.
@@ -172,7 +175,7 @@ func (r *Replica) Connect(ctx context.Context, replica uint64) (raft.Stream, err
 		return nil, raft.ErrClosed
 	}
 	defer r.endCall()
-	if r.transport.quarantined.Load() {
+	if r.transport.quarantined.Load() { // this replica was removed or permanently rejected
 		return nil, errQuarantined
 	}
 	addr := r.registry.Address(replica)

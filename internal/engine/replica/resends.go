@@ -8,9 +8,9 @@ import (
 )
 
 // A resendFilter drops a Replicate message whose original is still in flight. At each heartbeat response from a
-// follower that has not acknowledged everything, dragonboat sends another Replicate, either empty or with all those
-// entries. A congested connection would therefore get even more traffic. Raft treats the drop as message loss, and a
-// later heartbeat response triggers another resend.
+// follower that has not acknowledged everything, dragonboat sends another Replicate, either empty or with all the
+// unacknowledged entries. A congested connection would therefore get even more traffic. Raft treats the drop as message
+// loss, and a later heartbeat response triggers another resend.
 type resendFilter struct{ last map[uint64]sentReplicate } // by shard
 
 type sentReplicate struct {

@@ -34,12 +34,14 @@ const (
 	maxDescriptorBackoff = time.Second
 )
 
-// snapshotParentDirPattern matches the name of the directory that holds a replica's snapshots. If that directory is missing,
-// dragonboat stops the process without logging the reason.
+// snapshotParentDirPattern matches the name of the directory that holds a replica's snapshots, each in a subdirectory
+// that matches snapshotDirPattern. If that directory is missing, dragonboat stops the process without logging the
+// reason.
 var snapshotParentDirPattern = regexp.MustCompile(`^snapshot-\d+-\d+$`)
 
-// retry runs call, an operation on name, until it no longer fails for lack of a file descriptor. During Open and Close
-// it returns the first error instead.
+// retry runs call, an operation on name, until it no longer fails for lack of a file descriptor. While the replica
+// starts or shuts down, it returns the first error instead. Those phases call dragonboat through catchPanic, which
+// insideCatchPanic detects.
 func (r *retryFS) retry(name string, call func() error) error {
 	retry := backoff.Exponential{Min: minDescriptorBackoff, Max: maxDescriptorBackoff}
 	for {
@@ -115,9 +117,9 @@ func (r *retryFS) RemoveAll(name string) error {
 	})
 }
 
-// removePendingSnapshotData removes the snapshot's data file from dir if dir still has the flag file that marks it as pending
-// (possibly not recorded in the log). If the flag were removed first, a crash could leave an unflagged snapshot that
-// the log does not record, and the next start would conclude that the log is damaged.
+// removePendingSnapshotData removes the snapshot's data file from dir if dir still has the flag file that marks it as
+// pending (possibly not recorded in the log). If the flag were removed first, a crash could leave an unflagged snapshot
+// that the log does not record, and the next start would conclude that the log is damaged.
 func (r *retryFS) removePendingSnapshotData(dir string) error {
 	if !snapshotDirPattern.MatchString(filepath.Base(dir)) {
 		return nil

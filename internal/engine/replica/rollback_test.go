@@ -183,7 +183,7 @@ func testReplicaLogSetBack(t *testing.T) {
 	for range 3 {
 		_, err := c.tryOpen(3)
 		require.ErrorIs(t, err, ErrWiped)
-		require.ErrorContains(t, err, "is of start 1")
+		require.ErrorContains(t, err, "was written at boot 1")
 	}
 	put(latest)
 	c.open(3)

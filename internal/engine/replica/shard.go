@@ -37,8 +37,11 @@ type leadership struct{ replica, term uint64 }
 
 var _ raft.Engine = (*shard)(nil)
 
+// firstShardID is the shard ID of group 0. Groups are numbered from 0, and shards from 1.
+const firstShardID = 1
+
 // shardIDOf returns dragonboat's shard ID for a group.
-func shardIDOf(group int) uint64 { return uint64(group) + 1 }
+func shardIDOf(group int) uint64 { return uint64(group) + firstShardID }
 
 // SnapshotIndex implements raft.Engine. It reads the log store, which records a snapshot before the state machine
 // restores it.
@@ -69,21 +72,23 @@ func (s *shard) Propose(ctx context.Context, entry []byte) error {
 	defer r.endCall()
 	leader := s.proposalTarget()
 	if leader == 0 {
-		return fmt.Errorf("%w: nobody leads", raft.ErrDropped)
+		return fmt.Errorf("%w: no leader is known", raft.ErrDropped)
 	}
+	// Every proposal gets a tag, forwarded or not, by which it is recognized when it is applied here.
 	cmd, tag, applied := r.forwarder.tag(entry)
 	defer r.forwarder.forget(tag)
 	if leader != r.id {
-		return s.forward(ctx, leader, cmd[1:], applied)
+		return s.forward(ctx, leader, cmd[encodingHeaderLen:], applied)
 	}
 	s.batcher.add(s.newEntry(cmd))
-	return r.awaitApplied(ctx, applied, nil, func() error { return raft.ErrUnknown })
+	return r.awaitApplied(ctx, applied, nil /* failed */, func() error { return raft.ErrUnknown }) // a timeout leaves the outcome unknown
 }
 
 // barrierTimeout returns the timeout of a ReadIndex request. It allows for a follower's round trip to the leader and
-// the leader's round trip to a quorum. It follows the measured round-trip time, up to eight election timeouts. It does
-// not grow on expiry, because most expired reads were lost, and their retries should not wait longer. The larger of the
-// scheduling delays here and at the leader is added on top.
+// the leader's round trip to a quorum. It follows the measured round-trip time, up to eight election timeouts. There is
+// no backoff after a read times out, because most such reads were lost, and their retries should not wait longer. To
+// allow for CPU starvation, one scheduling delay is added for each goroutine wakeup of a read, using the larger of the
+// delays here and at the leader.
 func (s *shard) barrierTimeout() time.Duration {
 	r := s.r
 	slack := r.schedulingSlack(raft.ReadWakeups)
@@ -178,7 +183,7 @@ func (l leaderListener) LeaderUpdated(info raftio.LeaderInfo) {
 	r.mu.Unlock()
 	proc.Signal(r.registry.membershipChanged) // a snapshot may have changed the membership
 	if notify != nil {
-		notify(int(s.id-1), info.LeaderID, info.Term)
+		notify(int(s.id-firstShardID), info.LeaderID, info.Term)
 	}
 }
 
@@ -204,7 +209,7 @@ func (s *shard) Transfer(ctx context.Context, to uint64) error {
 	}
 	s.transferTarget.Store(to)
 	defer s.transferTarget.CompareAndSwap(to, 0)
-	s.overridePendingTransfer(ctx, to)
+	s.overridePendingTransfer(ctx, to) // dragonboat may still be waiting for an earlier target
 	ticker := time.NewTicker(r.electionTimeout)
 	defer ticker.Stop()
 	for {
@@ -268,11 +273,15 @@ func (s *shard) Members() map[uint64]string {
 func (s *shard) InContact() bool {
 	r := s.r
 	leader := s.proposalTarget()
+	// If leader is only presumed, require a recent heartbeat from it. The check for any message below would be fooled
+	// by a leader that has stepped down, since it keeps its term and sends vote requests.
 	if known, _ := s.Leader(); known == 0 && !r.heartbeatRepeater.inContactWith(s.id, leader) {
-		return false // a leader that stepped down keeps its term, and its vote requests still count as contact
+		return false
 	}
 	if leader != r.id {
-		failingFor, dialErr := r.peers.Undialable(leader) // only the first group's leader sends liveness reports
+		// unheardByLeader relies on liveness reports, which only the first group's leader sends. For the other groups,
+		// failing dials reveal that messages do not reach the leader.
+		failingFor, dialErr := r.peers.Undialable(leader)
 		return leader != 0 && r.inContactWith(leader) && !r.unheardByLeader(leader) && (dialErr == nil || failingFor <= r.electionTimeout)
 	}
 	voters, inContact := s.Members(), 0

@@ -154,9 +154,9 @@ func loadSnapshot(index uint64, name string, m raft.StateMachine) error {
 		return err
 	}
 	if n := binary.LittleEndian.Uint64(sessions[8:]); n != 0 {
-		return fmt.Errorf("%w: it has %d sessions of the engine", errSnapshotDamaged, n)
+		return fmt.Errorf("%w: it contains %d dragonboat client sessions, but should contain none", errSnapshotDamaged, n)
 	}
-	return m.Restore(index, r, nil)
+	return m.Restore(index, r, nil /* stop */)
 }
 
 // snapshotIndex parses a snapshot's log index from the name of its directory.

@@ -60,6 +60,7 @@ func (c *snapshotConn) SendChunk(chunk raftpb.Chunk) error {
 	}
 	c.transport.progress.recordSnapshot(chunk.ShardID, chunk.ReplicaID, chunk.Index)
 	if c.transfer.group == nil { // only the first chunk reveals the Raft group
+		// Wait for any other transfer of this group to the follower, which may make this one redundant.
 		var err error
 		if c.needed, err = c.transfer.awaitTurn(c.ctx, &chunk); err != nil {
 			return err
@@ -86,7 +87,7 @@ func (c *snapshotConn) SendChunk(chunk raftpb.Chunk) error {
 		if err := c.conn.AwaitAck(c.ctx); err != nil {
 			return err
 		}
-		c.transfer.addProgress(c.unacked[0], 0)
+		c.transfer.addProgress(c.unacked[0] /* done */, 0 /* total */)
 		c.unacked = c.unacked[1:]
 	}
 	if chunk.IsLastChunk() {

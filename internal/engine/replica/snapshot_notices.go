@@ -24,8 +24,8 @@ func (n *snapshotNotices) recordArrival(election time.Duration) {
 	n.last = time.Now()
 }
 
-// CatchingUp implements raft.Host. It reports whether notices keep arriving. It requires two of them, so that a
-// transfer that is about to finish does not count.
+// CatchingUp implements raft.Host. It reports whether notices keep arriving. The series must span half an election
+// timeout, and thus two notices, so that a transfer that ends soon after its first notice does not count.
 func (r *Replica) CatchingUp() bool {
 	n := &r.transport.notices
 	n.mu.Lock()

@@ -16,7 +16,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raftlog"
 )
 
-// snapshotPartitions is the number of directories over which dragonboat spreads the groups' snapshots.
+// snapshotPartitions is the number of directories over which dragonboat spreads the groups' snapshots. Dragonboat calls
+// a Raft group a shard, and identifies a replica's part in it by a NodeInfo.
 const snapshotPartitions = 512
 
 // hostDir returns the directory in which dragonboat keeps the log and the snapshots.
@@ -94,7 +95,7 @@ func (d *directory) recordedSnapshot(log *raftlog.Store, node raftio.NodeInfo) (
 	}
 	file = snapshotFile(filepath.Join(dir, fmt.Sprintf("snapshot-%016X", record.Index)))
 	if err := checkRecorded(file, &record); err != nil {
-		return 0, "", d.damageError(fmt.Errorf("the log continues snapshot %s: %w", file, err))
+		return 0, "", d.damageError(fmt.Errorf("the log depends on snapshot %s: %w", file, err))
 	}
 	return record.Index, file, nil
 }
@@ -114,7 +115,7 @@ func (d *directory) checkSnapshotDir(dir string, recordedIndex uint64) error {
 			return nil
 		}
 		if index == recordedIndex {
-			return fmt.Errorf("%w: %s is damaged. The log has what it held, so delete that file", ErrDirectory, flag)
+			return fmt.Errorf("%w: %s is damaged. The log already records that snapshot, so delete that file", ErrDirectory, flag)
 		}
 		return fmt.Errorf("%w: %s is damaged. The log does not use that snapshot, so delete %s", ErrDirectory, flag, dir)
 	case !errors.Is(err, fs.ErrNotExist):
@@ -126,7 +127,7 @@ func (d *directory) checkSnapshotDir(dir string, recordedIndex uint64) error {
 	if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
 		return nil // its removal was interrupted: see retryFS.RemoveAll
 	}
-	return d.damageError(fmt.Errorf("the log in %s has no record of snapshot %s, so it is older than that, or has lost its end",
+	return d.damageError(fmt.Errorf("the log in %s has no record of snapshot %s, so the log is older than the snapshot or was truncated",
 		filepath.Join(d.hostDir(), raftlog.Directory), file))
 }
 
@@ -139,7 +140,7 @@ func checkRecorded(file string, record *raftpb.Snapshot) error {
 	case err != nil:
 		return err
 	case size != record.FileSize, len(record.Checksum) > 0 && !bytes.Equal(sum, record.Checksum): // a received snapshot has no checksum
-		return errors.New("the file is another snapshot than the log records")
+		return errors.New("the file does not match the snapshot recorded in the log")
 	}
 	return nil
 }

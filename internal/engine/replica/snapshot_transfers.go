@@ -84,8 +84,8 @@ func (s *snapshotTransfers) sendsTo(follower uint64) bool {
 }
 
 // awaitTurn waits for the group's running transfer to finish, and reports whether the snapshot is still needed.
-// Dragonboat starts a second transfer when the delayed status of an earlier one arrives, and concurrent transfers would
-// make the follower discard both.
+// firstChunk identifies the group and the snapshot. Dragonboat may start a transfer while another is running, when the
+// delayed result of an earlier transfer reaches it. Concurrent transfers would make the follower discard both.
 func (o *outgoingSnapshot) awaitTurn(ctx context.Context, firstChunk *raftpb.Chunk) (needed bool, err error) {
 	o.tracker.mu.Lock()
 	if o.queue.groups[firstChunk.ShardID] == nil {
@@ -102,11 +102,11 @@ func (o *outgoingSnapshot) awaitTurn(ctx context.Context, firstChunk *raftpb.Chu
 		group.confirmed = 0 // skip only one repeat, since the follower also acknowledges a snapshot that it discarded
 		return false, nil
 	}
-	o.addProgress(0, firstChunk.FileSize)
+	o.addProgress(0 /* done */, firstChunk.FileSize /* total */)
 	return true, nil
 }
 
-// confirm records that the follower has the whole snapshot.
+// confirm records that the follower has acknowledged the snapshot's last chunk.
 func (o *outgoingSnapshot) confirm(index uint64) { o.group.confirmed = index }
 
 func (o *outgoingSnapshot) addProgress(done, total uint64) {
@@ -152,7 +152,8 @@ func (s *snapshotTransfers) receivers() []uint64 {
 	return slices.Collect(maps.Keys(s.followers))
 }
 
-// describeSlowTransfers describes the transfers to a follower if they have lasted for an election timeout, and is "" otherwise.
+// describeSlowTransfers describes the transfers to a follower if they have lasted for an election timeout, and is ""
+// otherwise.
 func (s *snapshotTransfers) describeSlowTransfers(follower uint64, election time.Duration) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -185,7 +186,7 @@ func (s *snapshotTransfers) describe(self uint64, election time.Duration) (lines
 	for _, shard := range slices.Sorted(maps.Keys(s.incoming)) {
 		if in := s.incoming[shard]; time.Since(in.at) < incomingExpiry*election {
 			lines = append(lines, fmt.Sprintf("replica %d is receiving a snapshot (%s) of group %d from replica %d",
-				self, megabytes(in.done, in.total), shard-shardIDOf(0), in.from))
+				self, megabytes(in.done, in.total), shard-firstShardID, in.from))
 		}
 	}
 	return lines

@@ -32,8 +32,8 @@ const (
 )
 
 // start brings up the replica: the listener, the directory, the transport, dragonboat and the background loops. It
-// binds the port before it writes anything. No Raft message passes until the marker (the file that identifies the
-// directory's replica) records that dragonboat's files are initialized.
+// opens the listener before it writes anything. No Raft message passes until the directory's identity file records that
+// dragonboat's files are initialized.
 func (r *Replica) start(cfg Config) error {
 	if r.dir.identity.State == stateBootstrapped {
 		if err := r.dir.checkLogAndSnapshots(logDisk(cfg)); err != nil {
@@ -44,7 +44,7 @@ func (r *Replica) start(cfg Config) error {
 	if err != nil {
 		return listenError(cfg, err)
 	}
-	store, err := r.dir.recordBootAndOpenStore()
+	store, err := r.dir.recordBootAndOpenStore() // the store holds what is known about the peers
 	if err == nil && r.dir.identity.State == stateBootstrapping {
 		err = r.recordInitialDiskIDs(store)
 	}
@@ -65,7 +65,7 @@ func (r *Replica) start(cfg Config) error {
 			return err
 		}
 	}
-	processReporters.add(r.reporter)
+	processReporters.add(r.reporter) // routes dragonboat's log output and fatal errors to this replica
 	if err := r.startHost(cfg); err != nil {
 		return err
 	}
@@ -80,6 +80,8 @@ func (r *Replica) start(cfg Config) error {
 	if !r.running {
 		return r.failure
 	}
+	// An initial member must wait for its peers to agree, unless they already did while it obtained its ID through
+	// Options.Peers. It also waits if it was recently rejected by a peer that may or may not belong to this cluster.
 	awaitsBootstrap := bootstrapping && !r.dir.identity.Joined && !r.dir.hasPeersOption && (r.recentlyIgnoredRejection() || !r.mayBootstrap())
 	if !awaitsBootstrap {
 		if err := r.startParticipating(); err != nil {
@@ -91,8 +93,8 @@ func (r *Replica) start(cfg Config) error {
 	return nil
 }
 
-// startLoops starts the goroutines that run until the replica is closed. waits is true if the replica must still wait
-// to bootstrap.
+// startLoops starts the goroutines that run until the replica is closed. awaitsBootstrap is true if the replica must
+// still wait to bootstrap.
 func (r *Replica) startLoops(cfg *Config, awaitsBootstrap bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -118,6 +120,7 @@ func (r *Replica) startTransport(cfg Config, listener net.Listener, store *peer.
 	r.registry = &registry{configured: configured, contacts: cfg.Contacts, store: store, initial: m.InitialMembers, known: make(map[raftio.NodeInfo]string), addressIndex: make(map[uint64]int),
 		removedFrom: make(map[uint64]bool), membershipChanged: make(chan struct{}, 1), memberAdded: make(chan struct{}, 1)}
 	if r.dir.hasPeersOption {
+		// With Options.Peers, cfg.Contacts holds the addresses at which replicas were just discovered.
 		r.registry.peersOption, r.registry.contacts, r.registry.discovered = cfg.Peers, nil, maps.Clone(cfg.Contacts)
 	}
 	r.transport = &raftTransport{self: r.id, shardCount: uint64(len(r.shards)), registry: r.registry, logger: r.logger, onProposal: r.handleForwardedProposal, onLeaveNotice: r.handleLeaveNotice, onLivenessReport: r.handleLivenessReport, onRejection: r.handleRejection}
@@ -135,11 +138,11 @@ func (r *Replica) startTransport(cfg Config, listener net.Listener, store *peer.
 		Address:         cfg.Address,
 		Zone:            cfg.Zone,
 		NoVote:          cfg.NonVoting,
-		Level:           cfg.Level,
+		Level:           cfg.Level, // highest supported feature level (version of the log format)
 		Groups:          m.Groups,
 		Bootstrapped:    m.State == stateBootstrapped,
 		ElectionTimeout: cfg.ElectionTimeout,
-		BootstrapID:     r.dir.savedDiscoveryState().BootstrapID,
+		BootstrapID:     r.dir.savedDiscoveryState().BootstrapID, // set only with Options.Peers
 	}
 	if !m.Joined {
 		r.self.Members = sortedIDs(m.InitialMembers)
@@ -157,7 +160,7 @@ func (r *Replica) startTransport(cfg Config, listener net.Listener, store *peer.
 		OnRejected:          r.handleRejection,
 		OnHandshake:         r.onHandshake,
 		OnDisconnect:        r.transport.flowControl.removeReplica,
-		BeforeHello:         r.dir.markBootPublished,
+		BeforeHello:         r.dir.markBootPublished, // records on disk that a peer may learn of this boot
 		Logger:              r.logger,
 		Faults:              cfg.Faults,
 
@@ -215,7 +218,8 @@ func (r *Replica) startHost(cfg Config) error {
 	return nil
 }
 
-// fileSystems returns the file system for dragonboat's files and the factory of its log store.
+// fileSystems returns the file system for dragonboat's files and the factory of its log store. If Options.Host was ever
+// set, both map the current hostname to the stored one, and fileSystems deletes dragonboat's record of the hostname.
 func (r *Replica) fileSystems(cfg Config) (vfs.FS, raftlog.Factory, error) {
 	log := r.logStore(cfg)
 	if r.dir.identity.EngineHostname == "" {
@@ -292,10 +296,11 @@ func tickInterval(election time.Duration) time.Duration {
 	return min(election/11, 100*time.Millisecond).Truncate(time.Millisecond)
 }
 
-// ticks converts Options.ElectionTimeout to dragonboat's election timeout and heartbeat interval, in ticks. Dragonboat
-// randomizes each replica's timeout between election and 2*election-1 ticks. Options.ElectionTimeout is thus the
-// longest timeout, and an election that is repeated after a split vote still ends within 1.5 times that. Heartbeats are
-// at most a fifth of it apart, so a follower can miss one without campaigning.
+// ticks converts timeout (Options.ElectionTimeout) to dragonboat's election timeout and heartbeat interval, in ticks.
+// Dragonboat randomizes each replica's timeout between election and 2*election-1 ticks, that is, between about half of
+// timeout and all of it. This range lets a new leader be elected within 1.5*timeout of the old leader's death, even
+// after a split vote (see docs/design/engine.md). Heartbeats are at most timeout/5 apart, so a follower can miss one
+// without campaigning.
 func ticks(timeout time.Duration) (election, heartbeat uint64) {
 	all := uint64(timeout / tickInterval(timeout))
 	return (all + 1) / 2, all / 5

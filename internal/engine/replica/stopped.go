@@ -22,7 +22,7 @@ import (
 type Stopped struct {
 	dir    *directory
 	log    *raftlog.Store
-	shards []raftio.NodeInfo // by group
+	shards []raftio.NodeInfo // dragonboat's shard and replica ID for each Raft group
 }
 
 // OpenStopped locks and opens the directory of a replica that is not running. It modifies only the lock file.
@@ -67,7 +67,7 @@ func (s *Stopped) Groups() int { return len(s.shards) }
 func (s *Stopped) Replay(group int, m raft.StateMachine) (index, term uint64, err error) {
 	index, term, err = s.replay(s.shards[group], m)
 	if err != nil {
-		return 0, 0, fmt.Errorf("%w: group %d: %w", ErrDirectory, s.shards[group].ShardID-shardIDOf(0), err)
+		return 0, 0, fmt.Errorf("%w: group %d: %w", ErrDirectory, s.shards[group].ShardID-firstShardID, err)
 	}
 	return index, term, nil
 }
@@ -90,8 +90,7 @@ func (s *Stopped) replay(node raftio.NodeInfo, m raft.StateMachine) (index, term
 	return index, max(term, ss.Term), err
 }
 
-// openStoppedDirectory locks the directory of a replica that is not running, and reads the marker file that identifies
-// the replica.
+// openStoppedDirectory locks the directory of a replica that is not running, and reads its identity file.
 func openStoppedDirectory(dir string) (*directory, error) {
 	path, err := resolvePath(dir)
 	if err != nil {
@@ -114,7 +113,7 @@ func openStoppedDirectory(dir string) (*directory, error) {
 		return nil, fmt.Errorf("%w: %s is in use by this process, as replica %d", ErrDirectory, path, id)
 	}
 	d.lock, err = lockDirectory(path, os.O_RDWR|os.O_CREATE)
-	if errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) { // a surviving disk may be mounted read-only
+	if errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) { // a disk salvaged from a lost cluster may be mounted read-only
 		d.lock, err = lockDirectory(path, os.O_RDONLY)
 	}
 	if err != nil {
@@ -162,7 +161,7 @@ func replayLog(log *raftlog.Store, node raftio.NodeInfo, from uint64, m raft.Sta
 		return 0, 0, fmt.Errorf("entry %d is missing", index+1)
 	}
 	for {
-		entries, _, err := log.IterateEntries(nil, 0, node.ShardID, node.ReplicaID, index+1, math.MaxUint64, maxEntrySize)
+		entries, _, err := log.IterateEntries(nil /* entries */, 0 /* size */, node.ShardID, node.ReplicaID, index+1, math.MaxUint64, maxEntrySize)
 		if err != nil || len(entries) == 0 {
 			return index, term, err
 		}
@@ -180,15 +179,16 @@ func replayLog(log *raftlog.Store, node raftio.NodeInfo, from uint64, m raft.Sta
 	}
 }
 
-// payloadOf returns the proposed command in e, or nil for dragonboat's internal entries.
+// payloadOf returns the proposed command in e, or nil for dragonboat's internal entries. It strips the tag by which the
+// proposer recognized its entry.
 func payloadOf(e raftpb.Entry) ([]byte, error) {
 	switch {
 	case e.Type == raftpb.ConfigChangeEntry || e.Type == raftpb.MetadataEntry || len(e.Cmd) == 0:
 		return nil, nil
-	case e.Type == raftpb.EncodedEntry && e.Cmd[0] != 0: // the header byte has version, compression and session bits, all 0 here
+	case e.Type == raftpb.EncodedEntry && e.Cmd[0] != plainEncoding: // the header byte has version, compression and session bits, all 0 here
 		return nil, fmt.Errorf("entry %d has an unknown encoding, %#x", e.Index, e.Cmd[0])
 	case e.Type == raftpb.EncodedEntry:
-		_, cmd := untag(e.Cmd[1:])
+		_, cmd := untag(e.Cmd[encodingHeaderLen:])
 		return cmd, nil
 	}
 	_, cmd := untag(e.Cmd)

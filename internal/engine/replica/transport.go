@@ -22,21 +22,21 @@ import (
 const (
 	kindBatch    = peer.KindUser     // a raftpb.MessageBatch
 	kindChunk    = peer.KindUser + 1 // a raftpb.Chunk of a snapshot
-	kindProposal = peer.KindUser + 2 // a follower's proposal for the first group
+	kindProposal = peer.KindUser + 2 // a follower's proposal for the first group: a tag (proposal ID), then the entry
 
-	kindGroupProposal = peer.KindUser + 3 // a proposal for another group: the shard ID, then the entry
+	kindGroupProposal = peer.KindUser + 3 // a proposal for another group: the shard ID, the tag, then the entry
 
-	kindLeaveNotice    = peer.KindUser + 4 // the sender is shutting down: its epoch (the number of its start)
+	kindLeaveNotice    = peer.KindUser + 4 // the sender is shutting down: its epoch (how many times it has started)
 	kindLivenessReport = peer.KindUser + 5 // the leader's last contact with each voter: see livenessReport
 	kindRemoved        = peer.KindUser + 6 // the IDs of the shards that the receiver was removed from
-	kindDelays         = peer.KindUser + 7 // the sender's raft.Delays as JSON
+	kindDelays         = peer.KindUser + 7 // the sender's CPU and disk latencies: raft.Delays as JSON
 
 	kindSnapshotNotice = peer.KindUser + 8 // the sender is still transferring a snapshot to the receiver: empty
 	kindCompactBatch   = peer.KindUser + 9 // the messages of a batch: see marshalCompact
 )
 
 var (
-	errQuarantined    = errors.New("isolated: a peer refuses this replica")
+	errQuarantined    = errors.New("quarantined: this replica was removed or permanently rejected")
 	errInvalidMessage = errors.New("invalid message from a peer")
 )
 
@@ -51,7 +51,7 @@ type raftTransport struct {
 	shouldLog         func(complaint string) bool // rate-limits a repeated warning
 	flowControl       flowControl
 	progress          progressTracker
-	preVoteTieBreaker tieBreaker
+	preVoteTieBreaker tieBreaker // makes split votes rare
 
 	snapshots snapshotTransfers
 	notices   snapshotNotices
@@ -126,7 +126,7 @@ func (t *raftTransport) receive(from uint64, kind peer.Kind, payload []byte) err
 		if len(payload) <= tagLen || len(payload) > maxEntrySize+tagLen {
 			return errInvalidMessage
 		}
-		t.onProposal(shardIDOf(0), payload)
+		t.onProposal(firstShardID, payload)
 	case kindGroupProposal:
 		if len(payload) <= 8+tagLen || len(payload) > 8+maxEntrySize+tagLen || !t.hasShard(binary.BigEndian.Uint64(payload)) {
 			return errInvalidMessage
@@ -155,9 +155,9 @@ func (t *raftTransport) receive(from uint64, kind peer.Kind, payload []byte) err
 			rule = ruleCorrectAddressing
 		}
 		if rule != "" {
-			return t.rejectInvalid(from, "part of a snapshot", rule)
+			return t.rejectInvalid(from, "a snapshot chunk", rule)
 		}
-		return t.deliverSafely(from, "part of a snapshot", func() error { return t.storeChunk(chunk) })
+		return t.deliverSafely(from, "a snapshot chunk", func() error { return t.storeChunk(chunk) })
 	}
 	return nil // ignore unknown kinds, which a newer release may send
 }
@@ -170,7 +170,7 @@ func (t *raftTransport) storeChunk(chunk raftpb.Chunk) error {
 	switch stored := t.handleChunk(chunk); {
 	case stored:
 	case !chunk.IsLastChunk():
-		return errors.New("the engine declined a part of a snapshot")
+		return errors.New("dragonboat declined a snapshot chunk")
 	case t.shouldLog(fmt.Sprint(chunk.From, " snapshot discarded")):
 		t.logger.Warn("snapshot discarded: it is a duplicate, is damaged, or arrived too slowly", "peer", chunk.From)
 	}
@@ -186,7 +186,7 @@ func (t *raftTransport) decodeBatch(from uint64, kind peer.Kind, payload []byte)
 		if kind == kindBatch {
 			return batch.Unmarshal(payload)
 		}
-		// Dragonboat registers a sender only if it has an address. The registry ignores the value.
+		// Dragonboat registers a sender only if SourceAddress is set. Any value will do, since the registry ignores it.
 		batch = raftpb.MessageBatch{DeploymentId: t.deploymentID, SourceAddress: "peer", BinVer: raftio.TransportBinVersion}
 		batch.Requests, err = unmarshalCompact(payload, from, t.self)
 		return err
@@ -207,10 +207,11 @@ func (t *raftTransport) decodeBatch(from uint64, kind peer.Kind, payload []byte)
 	return batch, nil
 }
 
-// ruleCorrectAddressing and ruleNoPanic are rules that a valid message satisfies. The violated rule is logged.
-const ruleCorrectAddressing = "a message is from its sender, to this replica, of a group that exists"
+// ruleCorrectAddressing and ruleNoPanic are requirements for an incoming message. The one that a message violates is
+// logged.
+const ruleCorrectAddressing = "From must be the connected peer, To must be this replica, and the group must exist"
 
-const ruleNoPanic = "the engine does not panic over a message"
+const ruleNoPanic = "a message must not make dragonboat panic"
 
 // deliverSafely runs call, which passes a validated message to dragonboat. It converts a panic to an error, which only
 // closes the connection.
@@ -255,8 +256,8 @@ func (t *raftTransport) GetConnection(ctx context.Context, target string) (rafti
 	}, nil
 }
 
-// isRedundant reports whether m only states the receiver's default assumption. A follower reports its memory use to the
-// leader twice per election timeout, even when it is zero.
+// isRedundant reports whether m is a follower's report of zero memory use, which the leader assumes anyway. A follower
+// sends such a report twice per election timeout.
 func isRedundant(m raftpb.Message) bool { return m.Type == raftpb.RateLimit && m.Hint == 0 }
 
 // A messageConn sends Raft messages to one peer. It is used by a single dragonboat goroutine.
@@ -282,12 +283,14 @@ func (c *messageConn) SendMessageBatch(batch raftpb.MessageBatch) error {
 		batch.Requests = slices.DeleteFunc(slices.Clone(batch.Requests), isRedundant)
 	}
 	c.transport.preVoteTieBreaker.recordOutgoing(batch)
+	// lowerRejectHints lowers the index hint in rejections of entries, so that the leader finds the matching entry
+	// sooner.
 	batch = c.resends.filterOutgoing(c.transport.lowerRejectHints(batch), c.link.RoundTrip)
 	if batch = c.acks.filterOutgoing(c.transport.flowControl.filterOutgoing(batch)); len(batch.Requests) == 0 {
 		return nil
 	}
 	kind, encode := kindBatch, batch.MarshalTo
-	if c.link.ReadsCompact() { // the batch is lost if Send redials and reaches an earlier release
+	if c.link.ReadsCompact() { // the batch is lost if Send redials and the peer now runs an older version
 		kind, encode = kindCompactBatch, func(b []byte) (int, error) { return marshalCompact(b, batch.Requests) }
 	}
 	payload, err := marshal(&c.buf, batch.SizeUpperLimit(), encode)

@@ -137,8 +137,8 @@ func testReplicaForgedFrames(t *testing.T) {
 	logger := c.running[1].host.(*Replica).logger
 	c.close(1)
 	logqueue.Flush(logger, enough)
-	require.Contains(t, log.String(), `peer=3 type="BatchedReadIndex (11)" rule="no replica sends this type"`)
-	require.Equal(t, 1, strings.Count(log.String(), `rule="no replica sends this type"`), "said once a minute for a peer and a rule")
+	require.Contains(t, log.String(), `peer=3 type="BatchedReadIndex (11)" rule="the message type must be one that replicas send"`)
+	require.Equal(t, 1, strings.Count(log.String(), `rule="the message type must be one that replicas send"`), "said once a minute for a peer and a rule")
 }
 
 // testTransport is replica 1's, with an engine that takes everything.

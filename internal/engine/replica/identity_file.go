@@ -26,19 +26,19 @@ const (
 	stateBootstrapped  = "bootstrapped"
 )
 
-// A identityFile is the content of quorumlock.json, which identifies the cluster and the replica that own a data directory.
-// It is written before dragonboat creates any file, and checked before dragonboat reads any. DiskID is a random
-// identifier of the directory, and Epoch counts its starts.
+// An identityFile is the content of quorumlock.json, which identifies the cluster and the replica that own a data
+// directory. It is written before dragonboat creates any file, and checked before dragonboat reads any. Some JSON keys
+// use older terms, which are kept for compatibility.
 type identityFile struct {
 	Format         int               `json:"format"`
 	State          string            `json:"state"`
 	Cluster        string            `json:"cluster"`
 	Replica        uint64            `json:"replica"`
-	Hostname       string            `json:"hostname"`       // the hostname, or Options.Host if set
-	EngineHostname string            `json:"home,omitempty"` // hostname in dragonboat's paths, once Options.Host was set
-	Path           string            `json:"path"`           // absolute path of the directory; see checkPath
-	DiskID         string            `json:"storage"`
-	Epoch          uint64            `json:"epoch"`
+	Hostname       string            `json:"hostname"`          // the hostname, or Options.Host if set
+	EngineHostname string            `json:"home,omitempty"`    // original hostname, which dragonboat's paths contain; "" until Options.Host is first used
+	Path           string            `json:"path"`              // absolute path of the directory; see checkPath
+	DiskID         string            `json:"storage"`           // random ID of the directory, generated once
+	Epoch          uint64            `json:"epoch"`             // number of times that the replica was started
 	Incarnation    uint64            `json:"life"`              // random ID of the latest start
 	Joined         bool              `json:"joined"`            // the replica was added later, and is not an initial member
 	Removed        bool              `json:"removed,omitempty"` // permanently removed from the cluster
@@ -50,13 +50,13 @@ type identityFile struct {
 	Sum            string            `json:"sum"`              // see checksummedFile
 }
 
-// Exists reports whether dir may hold a replica. It does not read the marker; Open validates it.
+// Exists reports whether dir may hold a replica. It does not read the identity file; Open validates it.
 func Exists(dir string) bool {
 	_, err := os.Stat(filepath.Join(dir, identityFileName))
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// readIdentityFile reads the marker in dir. It returns an error matching fs.ErrNotExist if there is none.
+// readIdentityFile reads the identity file in dir. It returns an error matching fs.ErrNotExist if there is none.
 func readIdentityFile(dir string) (identityFile, error) {
 	name := filepath.Join(dir, identityFileName)
 	raw, err := os.ReadFile(name)
@@ -70,7 +70,8 @@ func readIdentityFile(dir string) (identityFile, error) {
 	return m, nil
 }
 
-// loadIdentity reads the marker and validates cfg against it. If there is no marker, it prepares a new one in memory.
+// loadIdentity reads the identity file and validates cfg against it. If there is no identity file, it prepares a new
+// one in memory.
 func (d *directory) loadIdentity(cfg Config) (err error) {
 	if d.identity, err = readIdentityFile(d.path); errors.Is(err, fs.ErrNotExist) {
 		return d.initIdentity(cfg)
@@ -107,13 +108,13 @@ func (d *directory) checkPath() error {
 		return fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
 	if snapshot != "" {
-		return fmt.Errorf("%w: %s was %s before: move it back, or mount it there", ErrDirectory, d.path, d.identity.Path)
+		return fmt.Errorf("%w: %s was moved here from %s: move it back, or mount it there", ErrDirectory, d.path, d.identity.Path)
 	}
 	d.identity.Path = d.path
 	return nil
 }
 
-// checkEmpty returns an error if the directory, which has no marker, contains data.
+// checkEmpty returns an error if the directory, which has no identity file, contains data.
 func (d *directory) checkEmpty() error {
 	entries, err := os.ReadDir(d.path)
 	if err != nil {
@@ -126,14 +127,14 @@ func (d *directory) checkEmpty() error {
 	return nil
 }
 
-// initIdentity prepares the marker for an empty directory.
+// initIdentity prepares the identity file for an empty directory.
 func (d *directory) initIdentity(cfg Config) error {
 	if err := d.checkEmpty(); err != nil {
 		return err
 	}
 	var diskID peer.DiskID
 	_, _ = crand.Read(diskID[:]) // never fails
-	if d.hasPeersOption {
+	if d.hasPeersOption {        // the IDs were already chosen, and stored in d.discovery, while the peers were contacted
 		if diskID = d.discovery.DiskID; d.discovery.Replica != cfg.ReplicaID {
 			return fmt.Errorf("%w: %s has changed while replica %d was starting in it", ErrDirectory, d.path, cfg.ReplicaID)
 		}
@@ -186,38 +187,39 @@ func (d *directory) checkOwner(cfg Config) error {
 		return fmt.Errorf("%w: %s belongs to cluster %q, not %q: a backup is restored into empty directories, so set this one aside",
 			ErrDirectory, d.path, m.Cluster, cfg.Cluster)
 	case m.Cluster != cfg.Cluster:
-		return fmt.Errorf("%w: %s belongs to cluster %q, not %q: set Options.Cluster or Options.Dir right", ErrDirectory, d.path, m.Cluster, cfg.Cluster)
+		return fmt.Errorf("%w: %s belongs to cluster %q, not %q: correct Options.Cluster or Options.Dir", ErrDirectory, d.path, m.Cluster, cfg.Cluster)
 	case m.Replica != cfg.ReplicaID:
-		return fmt.Errorf("%w: %s belongs to replica %d, not %d: set Options.ReplicaID or Options.Dir right", ErrDirectory, d.path, m.Replica, cfg.ReplicaID)
+		return fmt.Errorf("%w: %s belongs to replica %d, not %d: correct Options.ReplicaID or Options.Dir", ErrDirectory, d.path, m.Replica, cfg.ReplicaID)
 	case m.Removed:
 		return d.removedError()
 	case m.State == stateBootstrapped && !d.adoptHost(cfg.Host, host):
 		if cfg.Host != "" {
 			host = cfg.Host
 		}
-		return fmt.Errorf("%w: %s is used on host %q, this is %q: give the host (or the container) its old name or, "+
-			"if this is where the directory belongs and no other process has it or a copy of it, set Options.Host to %q; "+
-			"or give this replica up and start one under a new replica id", ErrDirectory, d.path, m.Hostname, host, m.Hostname)
+		return fmt.Errorf("%w: %s is used on host %q, this is %q. Give the host (or the container) its old name. "+
+			"Or, if the directory belongs here and no other process has it or a copy of it, set Options.Host to %q. "+
+			"Or abandon this replica and start one under a new replica id", ErrDirectory, d.path, m.Hostname, host, m.Hostname)
 	case m.Executors != execShards || m.LogShards != logShards:
-		return fmt.Errorf("%w: %s was made with log geometry %d/%d, this version uses %d/%d: run the version that made it",
+		return fmt.Errorf("%w: %s was created with %d execution workers and %d log partitions, but this release uses %d and %d: run the release that created it",
 			ErrDirectory, d.path, m.Executors, m.LogShards, execShards, logShards)
 	}
 	return nil
 }
 
-// adoptHost reports whether the directory may be used on this host, where given is Options.Host and hostname is the
-// actual hostname. One of the two must match the marker. A nonempty Options.Host then becomes the recorded name. Once
-// Options.Host has been recorded, a matching hostname no longer permits a different Options.Host.
-func (d *directory) adoptHost(given, hostname string) bool {
+// adoptHost reports whether the directory may be used on this host, and records hostOption (Options.Host) as the
+// directory's host name if it is set. The directory may be used if the recorded name equals hostOption. It may also be
+// used if the recorded name equals the actual hostname, unless hostOption would replace a name that an earlier
+// Options.Host recorded (EngineHostname is then set).
+func (d *directory) adoptHost(hostOption, hostname string) bool {
 	m := &d.identity
-	if m.Hostname != given && (m.Hostname != hostname || given != "" && m.EngineHostname != "") {
+	if m.Hostname != hostOption && (m.Hostname != hostname || hostOption != "" && m.EngineHostname != "") {
 		return false
 	}
-	if given != "" {
+	if hostOption != "" {
 		if m.EngineHostname == "" {
 			m.EngineHostname = m.Hostname
 		}
-		m.Hostname = given
+		m.Hostname = hostOption
 	}
 	return true
 }
