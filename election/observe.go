@@ -18,7 +18,7 @@ import (
 type Leader struct {
 	Session sessions.ID   // the session that holds the lock
 	Owner   string        // the session's display name; empty if the session had ended
-	Replica uint64        // replica ID or client number of the leader's process
+	Replica uint64        // identifies its process: a Raft replica ID or, without a replica, the number assigned to the client
 	Token   fencing.Token // the term's fencing token
 	Value   string        // the value that the leader publishes
 }
@@ -26,7 +26,7 @@ type Leader struct {
 // None reports whether there is no leader.
 func (l Leader) None() bool { return l.Token.IsZero() }
 
-// A Candidate is a replica that waits to lead.
+// A Candidate is a process that waits to lead.
 type Candidate struct {
 	Session sessions.ID // the session that waits for the lock
 	Owner   string      // the session's display name
@@ -50,8 +50,9 @@ func LeaderOf(ctx context.Context, node *quorumlock.Node, name string) (Leader, 
 	return l, nil
 }
 
-// leaderFromLock returns the lock's exclusive holder as the leader, and the sequence number of its lock request. A
-// holder that has released the lock is not the leader, even while MinHold keeps the lock from being granted again.
+// leaderFromLock returns the lock's exclusive holder as the leader, and the sequence number of its lock request, which
+// Holder and Event call Hold. A holder that has released the lock is not the leader, even while MinHold keeps the lock
+// from being granted again.
 func leaderFromLock(info quorumlock.LockInfo) (l Leader, requestSeq uint64) {
 	for _, h := range info.Holders {
 		if h.Mode == quorumlock.ModeExclusive && !h.Released {
@@ -146,7 +147,7 @@ func (o *observer) applyChange(e quorumlock.Event) {
 	case quorumlock.EventReleased, quorumlock.EventKept, quorumlock.EventLost, quorumlock.EventDowngraded:
 		// EventKept is a release after which MinHold still blocks the next grant.
 		o.current = Leader{}
-	case quorumlock.EventSettled: // the hold continues with a new token
+	case quorumlock.EventSettled: // the same hold has a new token, as when a restarted process resumes it
 		o.current.Token = e.Token
 	case quorumlock.EventValue:
 		o.current.Value = e.Value

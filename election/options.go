@@ -14,6 +14,8 @@ import (
 )
 
 // An Option configures Run or Campaign. Campaign uses only Value. A nil Option is ignored.
+//
+// The options call the function passed to Run the lead function.
 type Option func(*config)
 
 type config struct {
@@ -23,7 +25,7 @@ type config struct {
 	healthInterval time.Duration
 	grace          time.Duration
 	onIgnored      func(*Term)
-	stuckTerms     *sync.Map // *Term to election name, for functions that outlive the grace period; nil without Watchdog
+	stuckTerms     *sync.Map // *Term to election name, for lead functions that outlive the grace period; nil without Watchdog
 	acceptYield    func(quorumlock.YieldRequest) bool
 	retry          bool
 	maxBackoff     time.Duration // the longest delay before the next campaign
@@ -51,7 +53,8 @@ func newConfig(opts []Option) config {
 
 // Value sets the text that is published with the campaign (the wait for the election's lock) and with each term (period
 // of leadership), such as the leader's address: at most quorumlock.MaxValueLen bytes of UTF-8. Term.SetValue changes it
-// for one term. The dashboard recognizes an election by its value. Default: the host name and the process ID.
+// for one term. The dashboard shows a lock as an election if its holder or a waiter publishes a value. Default: the
+// host name and the process ID.
 func Value(value string) Option { return func(c *config) { c.value = value } }
 
 // Logger sets the logger for the start and end of terms and for errors that Run handles. As with
@@ -68,27 +71,27 @@ func Logger(log *slog.Logger) Option {
 // Health lets a replica lead only while it is healthy. check is called before the campaign and then once per interval,
 // also while the replica waits in the queue. The context passed to check expires after one interval. If check returns
 // an error or does not return by then, the replica leaves the queue or resigns: the term's context is canceled with
-// cause ErrUnhealthy, and the lock is released once the function has returned. The replica campaigns again when check
-// succeeds in time. Calls to check never overlap, and Run waits for a call in progress before it returns. A nil check
-// is ignored.
+// cause ErrUnhealthy, and the lock is released once the lead function has returned. The replica campaigns again when
+// check succeeds in time. Calls to check never overlap, and Run waits for a call in progress before it returns. A nil
+// check is ignored.
 func Health(check func(ctx context.Context) error, interval time.Duration) Option {
 	return func(c *config) { c.healthCheck, c.healthInterval = check, max(interval, time.Millisecond) }
 }
 
-// Grace sets how long the function may run after its context has ended before OnIgnored is
+// Grace sets how long the lead function may run after its context has ended before OnIgnored is
 // called. Default: 10 s.
 func Grace(grace time.Duration) Option { return func(c *config) { c.grace = grace } }
 
-// OnIgnored sets a callback for a function that ignores its context: it is still running when the Grace period after
-// the context's end has passed. The callback runs at most once per term, in its own goroutine, and the event is also
-// logged. Run keeps waiting for the function, and no other replica can lead while the session is alive. If that is
-// worse than a crash, the callback may exit the process.
+// OnIgnored sets a callback that reports a stuck lead function: one that has ignored the cancellation of its context,
+// and is still running after the Grace period. The callback runs at most once per term, in its own goroutine, and the
+// event is also logged. Run keeps waiting for the lead function, and no other replica can lead while the session is
+// alive. If that is worse than a crash, the callback may exit the process.
 func OnIgnored(callback func(term *Term)) Option { return func(c *config) { c.onIgnored = callback } }
 
-// Watchdog returns an option for any number of Run calls, and a check for the process's liveness probe: see app.Live.
-// The check returns an error while a function is still running beyond its Grace period. Usually such a function is
-// either hung, which keeps other replicas from leading, or is still doing the work of a former leader. A restart fixes
-// both.
+// Watchdog returns an option for any number of Run calls, and a check for the process's liveness probe, such as the
+// HTTP handler Live of this module's package app. The check returns an error while a lead function is still running
+// beyond its Grace period. Usually such a function is either hung, which keeps other replicas from leading, or is still
+// doing the work of a former leader. A restart fixes both.
 func Watchdog() (opt Option, check func() error) {
 	stuck := new(sync.Map)
 	return func(c *config) { c.stuckTerms = stuck }, func() (err error) {
@@ -110,8 +113,8 @@ func Yield(agree func(request quorumlock.YieldRequest) bool) Option {
 	return func(c *config) { c.acceptYield = agree }
 }
 
-// Retry makes Run campaign again when the function returns an error, instead of returning the error. The delay before
-// the next campaign doubles with each error, up to maxBackoff, and is reset by a term that lasts longer than
+// Retry makes Run campaign again when the lead function returns an error, instead of returning the error. The delay
+// before the next campaign doubles with each error, up to maxBackoff, and is reset by a term that lasts longer than
 // maxBackoff.
 func Retry(maxBackoff time.Duration) Option {
 	return func(c *config) { c.retry, c.maxBackoff = true, max(maxBackoff, minBackoff) }

@@ -27,10 +27,10 @@ const releaseTimeout = 5 * time.Second
 // that until ctx ends or the function stops it.
 //
 // The context given to lead ends with the term: when the leadership is lost, resigned or handed over, when ctx ends, or
-// when the replica is unhealthy. Run releases the lock only after lead has returned. It waits up to 5 s for the release
-// even if ctx has ended, unless its replica finds that it has no quorum. So a clean stop hands over as soon as lead
-// returns. OnIgnored reports a lead function that ignores its context. If lead panics, the lock is released and the
-// panic continues.
+// when the replica is unhealthy. Run releases the lock as soon as lead has returned, and never before. So after a clean
+// stop the next leader does not wait for a lease to expire. Run waits up to 5 s for the cluster to confirm the release,
+// even if ctx has ended, but stops waiting if its replica finds that it has no quorum. The OnIgnored option reports a
+// lead function that ignores its context. If lead panics, the lock is released and the panic continues.
 //
 // The result of lead decides what happens next:
 //
@@ -49,7 +49,7 @@ func Run(ctx context.Context, node *quorumlock.Node, name string, lead func(ctx 
 	case ctx == nil:
 		return errNil("ctx")
 	case lead == nil:
-		return errNil("fn")
+		return errNil("fn") // InvalidError.What is "fn" for every function argument
 	}
 	r := &runner{node: node, name: name, lead: lead, config: newConfig(opts)}
 	r.backoff = backoff.Exponential{Min: minBackoff, Max: r.maxBackoff}
@@ -109,7 +109,8 @@ func (r *runner) campaign(ctx context.Context) (action, error) {
 	return actionStop, err
 }
 
-// withCtxError returns an error that matches both err and ctx's error.
+// withCtxError returns an error that matches both err and ctx's error. err is nil only after a term whose lead function
+// returned no error or was not called.
 func withCtxError(ctx context.Context, err error) error {
 	if err == nil {
 		return fmt.Errorf("election: ctx ended while leading: %w", ctx.Err())
@@ -132,7 +133,7 @@ func (r *runner) runTerm(ctx context.Context, t *Term) (action, error) {
 	}
 	defer func() {
 		close(returned)
-		t.endLocally(ErrResigned)
+		t.endWithoutRelease(ErrResigned)
 		detached, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
 		defer cancel()
 		detached, stop := link.WithQuorum(detached, r.node) // do not wait for the release once the quorum is lost
@@ -171,7 +172,8 @@ func (r *runner) nextAction(ctx context.Context, t *Term, err error) (action, er
 	return actionStop, err
 }
 
-// handleYieldRequests ends the term when a yield request arrives and the Yield callback accepts it.
+// handleYieldRequests ends the term when another process asks the leader to resign (Admin.RequestYield) and
+// acceptYield, the callback of the Yield option, agrees.
 func (r *runner) handleYieldRequests(t *Term, returned <-chan struct{}) {
 	requests := t.YieldRequests()
 	for t.Err() == nil {
@@ -181,7 +183,7 @@ func (r *runner) handleYieldRequests(t *Term, returned <-chan struct{}) {
 			return
 		case req := <-requests:
 			if r.acceptYield(req) {
-				t.endLocally(fmt.Errorf("%w: asked by %q: %q", ErrResigned, req.By, req.Reason))
+				t.endWithoutRelease(fmt.Errorf("%w: asked by %q: %q", ErrResigned, req.By, req.Reason))
 			}
 		}
 	}

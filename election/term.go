@@ -22,7 +22,7 @@ type Term struct {
 	hold         *quorumlock.Hold
 	ctx          context.Context         // canceled when the term ends
 	cancel       context.CancelCauseFunc // ends the term locally, without releasing the lock
-	managedByRun bool                    // Run releases the lock once the lead function has returned
+	managedByRun bool                    // Run releases the lock once the function passed to it has returned
 
 	mu             sync.Mutex
 	transferTarget *sessions.ID                          // the candidate chosen by HandOver, or nil
@@ -67,8 +67,8 @@ func (t *Term) Session() sessions.ID { return t.hold.Session().ID() }
 func (t *Term) Done() <-chan struct{} { return t.ctx.Done() }
 
 // Err returns nil while this replica leads. Afterward it returns why the term ended: a *quorumlock.LostError,
-// ErrResigned, ErrUnhealthy, or the cause of the ctx passed to Run. Err reads the clock, so it is accurate in a process
-// that has just resumed from a suspension.
+// ErrResigned, ErrUnhealthy, or the cause of the ctx passed to Run. The term's context checks the lease against the
+// clock on each call, so Err is accurate even in a process that has just resumed from a suspension.
 func (t *Term) Err() error {
 	if t.ctx.Err() == nil {
 		return nil
@@ -83,11 +83,13 @@ func (t *Term) Context(parent context.Context) (ctx context.Context, cancel cont
 	if parent == nil {
 		return t.hold.Context(parent) // returns a context canceled with ErrInvalid
 	}
-	// Canceling a context calls methods of its parent, which may be a user-defined type that blocks. The intermediate
-	// context keeps endLocally from blocking on it.
+	// Canceling a context calls methods of its direct parent, and parent may be a user-defined type that blocks.
+	// endWithoutRelease must not block, so it cancels only ctx, whose direct parent is intermediate. AfterFunc then
+	// cancels intermediate in another goroutine. It passes the cause on, since Node.Shutdown inspects the cause to
+	// recognize a cancellation that it has caused itself.
 	intermediate, cancelIntermediate := context.WithCancelCause(parent)
-	ctx, cancelChild := holdctx.With(intermediate, t)
-	context.AfterFunc(ctx, func() { cancelIntermediate(context.Cause(ctx)) }) // Node.Shutdown reads the cause through holdctx.IgnoreCause
+	ctx, cancelChild := holdctx.With(intermediate, t) // like WithCancelCause, but ctx.Err also checks t.Err
+	context.AfterFunc(ctx, func() { cancelIntermediate(context.Cause(ctx)) })
 	t.mu.Lock()
 	if t.childCancels == nil {
 		t.childCancels = make(map[*context.CancelCauseFunc]struct{})
@@ -111,9 +113,9 @@ func (t *Term) Context(parent context.Context) (ctx context.Context, cancel cont
 	}
 }
 
-// endLocally ends the term in this process without releasing the lock. All of the term's contexts are canceled when it
-// returns.
-func (t *Term) endLocally(cause error) {
+// endWithoutRelease ends the term in this process without releasing the lock. All of the term's contexts are canceled
+// when it returns.
+func (t *Term) endWithoutRelease(cause error) {
 	t.cancel(cause)
 	t.mu.Lock()
 	cancels := slices.Collect(maps.Keys(t.childCancels))
@@ -143,7 +145,8 @@ func (t *Term) SetValue(ctx context.Context, value string) error {
 // (see quorumlock.ErrNoQuorum), the release continues in the background, and another call waits for it. If the term was
 // already lost, it returns the *quorumlock.LostError.
 //
-// For a term from Run, Resign returns immediately, and Run releases the lock once the function has returned.
+// For a term from Run, Resign returns immediately, and Run releases the lock once the function passed to it has
+// returned.
 func (t *Term) Resign(ctx context.Context) error {
 	if ctx == nil {
 		return errNil("ctx")
@@ -152,17 +155,17 @@ func (t *Term) Resign(ctx context.Context) error {
 		if err := t.hold.Err(); errors.Is(err, quorumlock.ErrLost) {
 			return err
 		}
-		t.endLocally(ErrResigned)
+		t.endWithoutRelease(ErrResigned)
 		return nil
 	}
-	t.endLocally(ErrResigned)
+	t.endWithoutRelease(ErrResigned)
 	return t.hold.Release(ctx)
 }
 
 // HandOver ends the term and passes the leadership to the given candidate, ahead of those that have waited longer: see
 // Candidates. If that session is not a candidate, HandOver returns an error matching quorumlock.ErrNoWaiter, and the
 // term continues. Otherwise it works like Resign: for a term from Run it returns immediately, and Run hands over once
-// the function has returned.
+// the function passed to it has returned.
 //
 // If the candidate withdraws meanwhile, or the cluster cannot be reached, the next candidate gets the lock. For a term
 // from Campaign, HandOver then returns an error, and the term has still ended.
@@ -183,7 +186,7 @@ func (t *Term) HandOver(ctx context.Context, to sessions.ID) error {
 	t.mu.Lock()
 	t.transferTarget = &to
 	t.mu.Unlock()
-	t.endLocally(ErrResigned)
+	t.endWithoutRelease(ErrResigned)
 	if t.managedByRun {
 		return nil
 	}

@@ -10,8 +10,8 @@ var (
 	// the resource: its holder lost the lock, and must stop. A retry cannot
 	// succeed. The error is a *StaleError.
 	ErrStale = errors.New("fencing: stale token")
-	// ErrToken is returned for the zero token, for text that is not a token, and by a guard for a token that it cannot
-	// store.
+	// ErrToken reports an unusable token: the zero token, text that does not parse as a token, or a token that is too
+	// large for a Guard (the check in front of a store) to record.
 	ErrToken = errors.New("fencing: not a token")
 	// ErrResource is returned for a resource name that is empty or longer than
 	// MaxResourceLen bytes.
@@ -36,8 +36,8 @@ func (e *StaleError) Error() string {
 	}
 	text := fmt.Sprintf("%v %d for %s: %d was admitted", ErrStale, e.Presented, quoteTruncated(e.Resource), e.Admitted)
 	if e.Admitted > e.Presented && e.Admitted-e.Presented > implausibleGap {
-		text += ". It is so far below that one of the two may be of another cluster: was this one bootstrapped anew, by a clock that was behind " +
-			"or by an older version, or does something else write this resource?"
+		text += ". The gap is so large that one of the two tokens may come from another cluster. A new cluster takes its first token from the clock: " +
+			"was this cluster recreated while a clock was behind, or with an older release? Or does another system write this resource?"
 	}
 	return text
 }

@@ -35,7 +35,7 @@ func Check(ctx context.Context, resource string, t Token) error {
 	case len(resource) > MaxResourceLen:
 		return fmt.Errorf("%w: %d bytes, at most %d are allowed", ErrResource, len(resource), MaxResourceLen)
 	case t.IsZero():
-		return fmt.Errorf("%w: zero, for %s; a token comes with a grant", ErrToken, quoteTruncated(resource))
+		return fmt.Errorf("%w: zero, for %s; use the token of a granted lock", ErrToken, quoteTruncated(resource))
 	case ctx.Err() != nil:
 		return errNotChecked(ctx, resource, t)
 	}

@@ -64,7 +64,7 @@ func (g *MemGuard) Do(ctx context.Context, resource string, t Token, write func(
 // admitAndLock waits until no write to the resource is in progress, and records t. On success it returns with g.mu
 // held, and on error with g.mu released.
 func (g *MemGuard) admitAndLock(ctx context.Context, resource string, t Token) error {
-	if err := Check(ctx, resource, t); err != nil {
+	if err := Check(ctx, resource, t); err != nil { // validates only the arguments
 		return err
 	}
 	for {

@@ -10,9 +10,10 @@ import (
 // not timestamps. Zero means no token.
 //
 // A new cluster's tokens start at the number of microseconds since 1970, so stores that have seen an earlier cluster
-// accept them, unless that cluster's tokens ran ahead of the clock. Locks that are granted from memory (the fast tier
-// and quorumlock.Linger) can cause that: see docs/design/tokens-and-backup.md. Tokens have 16 digits. They fit a signed
-// 64-bit column, and a float64 until the year 2255.
+// accept them, unless that cluster's tokens ran ahead of the clock. That can happen with locks that are granted from
+// memory at a high rate, without a Raft round trip: fast-tier locks and locks cached with quorumlock.Linger. For
+// details, see docs/design/tokens-and-backup.md. Tokens have 16 digits. They fit a signed 64-bit column, and a float64
+// until the year 2255.
 //
 // In JSON a Token is a string, since many JSON parsers round numbers above
 // 2^53.

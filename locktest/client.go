@@ -12,7 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 )
 
-// A Client is a node without a replica, like one that package remote connects. It has a link (a connection) to one
+// A Client is a node without a replica, like the node that remote.Connect returns. It has a link (a connection) to one
 // replica at a time, and the test can inject faults into that link.
 type Client struct {
 	*quorumlock.Node
@@ -30,7 +30,8 @@ func (c *Cluster) Client(ctx context.Context, o quorumlock.Options) (*Client, er
 		return nil, errNilContext()
 	}
 	client := &Client{replicas: c.Replicas(), clock: lab.NewClock()}
-	client.route = c.links.NewRoute(client.replicas...)
+	client.route = c.clientLinks.NewRoute(client.replicas...)
+	// Make the node measure its leases on the simulated clock. Convert maps real time to that clock.
 	probe.Install(&o, &lab.Hardware{Clock: client.clock.Convert})
 	if o.SessionTTL == 0 {
 		o.SessionTTL = DefaultSessionTTL
@@ -38,7 +39,7 @@ func (c *Cluster) Client(ctx context.Context, o quorumlock.Options) (*Client, er
 	if o.Owner == "" {
 		o.Owner = "client-" + strconv.FormatUint(c.clientCount.Add(1), 10)
 	}
-	node, err := link.Open(ctx, &o, nil, client.route.Dial)
+	node, err := link.Open(ctx, &o, nil /* no resumable identity */, client.route.Dial) // opens a node without a replica
 	if err != nil {
 		return nil, err
 	}
@@ -68,7 +69,8 @@ func (c *Client) Cut(reachable ...uint64) {
 	c.route.Cut()
 }
 
-// Swallow silently drops all traffic between the client and its replica, on new links too. Neither side gets an error.
+// Swallow black-holes the link: it drops all traffic between the client and its replica, on new links too. Neither side
+// gets an error.
 func (c *Client) Swallow() { c.route.SetFaults(lab.Faults{Drop: [2]bool{true, true}}) }
 
 // Delay delays all traffic between the client and its replica by d.

@@ -43,11 +43,11 @@ type Config struct {
 // A Cluster is a cluster of replicas in this process, numbered from 1. It is safe for
 // concurrent use.
 type Cluster struct {
-	network  *lab.Network // simulated network between the replicas
-	machines map[uint64]*machine
-	dir      string
+	peerNetwork *lab.Network     // simulated network between the replicas
+	hosts       map[uint64]*host // the simulated hardware of each replica, by replica ID
+	dir         string
 
-	links       *lab.Links    // simulated connections between clients (nodes without a replica) and replicas
+	clientLinks *lab.Links    // simulated connections between clients (nodes without a replica) and replicas
 	clientCount atomic.Uint64 // number of clients ever created, for their default owner names
 
 	mu              sync.Mutex
@@ -102,18 +102,18 @@ func Open(ctx context.Context, conf Config) (*Cluster, error) {
 		return nil, fmt.Errorf("locktest: %w", err)
 	}
 	c := &Cluster{
-		network:  lab.NewNetwork(conf.Seed),
-		machines: make(map[uint64]*machine),
-		dir:      dir,
-		closed:   make(chan struct{}),
+		peerNetwork: lab.NewNetwork(conf.Seed),
+		hosts:       make(map[uint64]*host),
+		dir:         dir,
+		closed:      make(chan struct{}),
 	}
-	c.links = lab.NewLinks(c.runningNode, nil)
+	c.clientLinks = lab.NewLinks(c.runningNode, nil /* onClose */)
 	members := make(map[uint64]string)
 	for id := range uint64(conf.Replicas) {
 		members[id+1] = "replica-" + strconv.FormatUint(id+1, 10) + ":7000"
 	}
 	for id, address := range members {
-		c.machines[id] = &machine{
+		c.hosts[id] = &host{
 			options: quorumlock.Options{
 				ReplicaID: id, Address: address, Members: members,
 				Dir:             filepath.Join(dir, strconv.FormatUint(id, 10)),
@@ -121,8 +121,8 @@ func Open(ctx context.Context, conf Config) (*Cluster, error) {
 				SessionTTL:      DefaultSessionTTL,
 			},
 			configure: conf.Options,
-			net:       c.network,
-			links:     c.links,
+			net:       c.peerNetwork,
+			links:     c.clientLinks,
 			disk:      lab.NewDisk(),
 			clock:     lab.NewClock(),
 		}
@@ -134,7 +134,7 @@ func Open(ctx context.Context, conf Config) (*Cluster, error) {
 }
 
 func (c *Cluster) start(ctx context.Context) error {
-	err := forEachReplica(c.Replicas(), func(id uint64) error { return c.machines[id].start() })
+	err := forEachReplica(c.Replicas(), func(id uint64) error { return c.hosts[id].start() })
 	if err != nil {
 		return err
 	}
@@ -147,8 +147,8 @@ func (c *Cluster) Close() error {
 		defer close(c.closed)
 		c.Heal() // a replica cannot close while its disk is stalled
 		err := c.closeClients()
-		err = errors.Join(err, forEachReplica(c.Replicas(), func(id uint64) error { return c.machines[id].stop(false) }))
-		c.links.Serving.Wait()
+		err = errors.Join(err, forEachReplica(c.Replicas(), func(id uint64) error { return c.hosts[id].stop(false /* crash */) }))
+		c.clientLinks.Serving.Wait()
 		c.closeErr = errors.Join(err, os.RemoveAll(c.dir))
 	})
 	<-c.closed
@@ -156,31 +156,32 @@ func (c *Cluster) Close() error {
 }
 
 // Replicas returns the IDs of all replicas in ascending order, including those that are down.
-func (c *Cluster) Replicas() []uint64 { return slices.Sorted(maps.Keys(c.machines)) }
+func (c *Cluster) Replicas() []uint64 { return slices.Sorted(maps.Keys(c.hosts)) }
 
 // Node returns a replica's current Node. Restart creates a new one. The Node of a replica that is down is closed. Like
 // all methods that take a replica ID, Node panics if there is no such replica.
 func (c *Cluster) Node(replica uint64) *quorumlock.Node {
-	m := c.machine(replica)
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.node
+	h := c.mustHost(replica)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.node
 }
 
 // runningNode returns the Node that serves a replica's clients, or nil if the replica is down.
 func (c *Cluster) runningNode(replica uint64) any {
-	if m := c.machine(replica); m.isRunning() {
+	if h := c.mustHost(replica); h.isRunning() {
 		return c.Node(replica)
 	}
 	return nil
 }
 
-func (c *Cluster) machine(replica uint64) *machine {
-	m := c.machines[replica]
-	if m == nil {
+// mustHost returns a replica's host, and panics if there is no such replica.
+func (c *Cluster) mustHost(replica uint64) *host {
+	h := c.hosts[replica]
+	if h == nil {
 		panic(fmt.Sprintf("locktest: no replica %d among %v", replica, c.Replicas()))
 	}
-	return m
+	return h
 }
 
 // Leader waits until a quorum of replicas agrees on a leader, and returns its ID. With several Raft groups
@@ -233,7 +234,7 @@ func (c *Cluster) agreedLeaders(numGroups int) (leaders []uint64) {
 	for i := range len(votes) {
 		elected := uint64(0)
 		for id, n := range votes[i] {
-			if id != 0 && n > len(c.machines)/2 && c.machine(id).isRunning() {
+			if id != 0 && n > len(c.hosts)/2 && c.mustHost(id).isRunning() {
 				elected = id
 			}
 		}
@@ -244,7 +245,7 @@ func (c *Cluster) agreedLeaders(numGroups int) (leaders []uint64) {
 
 // runningReplicas returns the IDs of the replicas that are running.
 func (c *Cluster) runningReplicas() []uint64 {
-	return slices.DeleteFunc(c.Replicas(), func(id uint64) bool { return !c.machines[id].isRunning() })
+	return slices.DeleteFunc(c.Replicas(), func(id uint64) bool { return !c.hosts[id].isRunning() })
 }
 
 // forEachReplica calls fn concurrently for each replica, and joins the errors.

@@ -15,16 +15,16 @@ func (c *Cluster) Partition(groups ...[]uint64) {
 	group := make(map[uint64]int)
 	for i, g := range groups {
 		for _, id := range g {
-			c.machine(id)
+			c.mustHost(id) // panics on an unknown ID
 			group[id] = i + 1
 		}
 	}
-	c.network.Reconnect()
+	c.peerNetwork.Reconnect()
 	all := c.Replicas()
 	for i, a := range all {
 		for _, b := range all[i+1:] {
 			if group[a] != group[b] {
-				c.network.Cut(a, b)
+				c.peerNetwork.Cut(a, b)
 			}
 		}
 	}
@@ -33,16 +33,16 @@ func (c *Cluster) Partition(groups ...[]uint64) {
 // Isolate drops all messages from and to these replicas.
 func (c *Cluster) Isolate(replicas ...uint64) {
 	for _, id := range replicas {
-		c.machine(id)
-		c.network.Isolate(id)
+		c.mustHost(id)
+		c.peerNetwork.Isolate(id)
 	}
 }
 
 // CutOneWay drops the messages from one replica to another. The opposite direction still works.
 func (c *Cluster) CutOneWay(from, to uint64) {
-	c.machine(from)
-	c.machine(to)
-	c.network.CutOneWay(from, to)
+	c.mustHost(from) // panics on an unknown ID
+	c.mustHost(to)
+	c.peerNetwork.CutOneWay(from, to)
 }
 
 // Drop drops each message with this probability, from 0 to 1.
@@ -59,7 +59,7 @@ func (c *Cluster) updateChaos(set func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	set()
-	c.network.Chaos(c.drop, c.duplicate, c.delay)
+	c.peerNetwork.Chaos(c.drop, c.duplicate, c.delay)
 }
 
 // Heal undoes all network faults, Pause, SlowDisk and ClockRate. Delayed messages still arrive, and slow syncs complete
@@ -68,15 +68,15 @@ func (c *Cluster) updateChaos(set func()) {
 func (c *Cluster) Heal() {
 	c.mu.Lock()
 	c.drop, c.duplicate, c.delay = 0, 0, 0
-	c.network.Heal()
+	c.peerNetwork.Heal()
 	for _, client := range c.clients {
 		client.Heal()
 		client.ClockRate(1)
 	}
 	c.mu.Unlock()
 	for _, id := range c.Replicas() {
-		c.machine(id).disk.SetSyncDelay(0)
-		c.machine(id).clock.SetRate(1)
+		c.mustHost(id).disk.SetSyncDelay(0)
+		c.mustHost(id).clock.SetRate(1)
 		c.Resume(id)
 	}
 }
@@ -86,31 +86,31 @@ func (c *Cluster) Heal() {
 // keep running, so a holder learns of the loss in time. The replica's clients receive nothing from it, and fail over to
 // another replica.
 func (c *Cluster) Pause(replica uint64) {
-	m := c.machine(replica)
-	c.links.SetPaused(replica, true)
-	c.network.Pause(replica)
-	m.disk.Stall()
+	h := c.mustHost(replica)
+	c.clientLinks.SetPaused(replica, true)
+	c.peerNetwork.Pause(replica)
+	h.disk.Stall()
 }
 
 // Resume undoes Pause. The messages that were held back are delivered.
 func (c *Cluster) Resume(replica uint64) {
-	m := c.machine(replica)
-	m.disk.Resume()
-	c.links.SetPaused(replica, false)
-	c.network.Resume(replica)
+	h := c.mustHost(replica)
+	h.disk.Resume()
+	c.clientLinks.SetPaused(replica, false)
+	c.peerNetwork.Resume(replica)
 }
 
 // Crash simulates a power loss: the given replicas stop at the same time, and lose the log data that was not synced.
 // Their holds are lost and their calls return ErrClosed. Crash ignores replicas that are down.
 func (c *Cluster) Crash(replicas ...uint64) error {
-	return forEachReplica(replicas, func(id uint64) error { return c.machine(id).stop(true) })
+	return forEachReplica(replicas, func(id uint64) error { return c.mustHost(id).stop(true /* crash */) })
 }
 
 // Restart starts replicas from the data on their disks. It first closes those that are running, without a crash. It
 // does not wait until they are ready, which requires a quorum: see quorumlock.Node.Ready. It repairs a failed disk,
 // which keeps its synced data.
 func (c *Cluster) Restart(replicas ...uint64) error {
-	return forEachReplica(replicas, func(id uint64) error { return c.machine(id).start() })
+	return forEachReplica(replicas, func(id uint64) error { return c.mustHost(id).start() })
 }
 
 // KillLeader waits for a leader (see Leader), crashes it and returns its ID. It returns an error matching ctx's error
@@ -136,7 +136,7 @@ func (c *Cluster) Followers(ctx context.Context) ([]uint64, error) {
 // SlowDisk adds a delay to each sync of a replica's log, including syncs in progress. A delay of 0 removes it. As in
 // production, a leader loses its followers if the delay exceeds a third of the election timeout.
 func (c *Cluster) SlowDisk(replica uint64, delay time.Duration) {
-	c.machine(replica).disk.SetSyncDelay(delay)
+	c.mustHost(replica).disk.SetSyncDelay(delay)
 }
 
 // FailDisk breaks the disk that holds a replica's log. At its next write the replica dies, as in Crash. The returned
@@ -144,17 +144,18 @@ func (c *Cluster) SlowDisk(replica uint64, delay time.Duration) {
 // anywhere in the cluster, and when sessions are renewed.
 //
 // In production the whole process exits: the disk's content is unknown after a failed write or fsync, so the engine
-// terminates the process, and recover cannot prevent that. A test must keep running, so here the failing write blocks,
-// and the replica is disconnected and closed. The other replicas see no difference. Restart repairs the disk.
+// terminates the process, and Go's recover() cannot prevent that. A test must keep running, so here the failing write
+// blocks, and the replica is disconnected and closed. The other replicas see no difference. Restart repairs the disk.
 func (c *Cluster) FailDisk(replica uint64) (dead <-chan struct{}) {
-	return c.machine(replica).failDisk()
+	return c.mustHost(replica).failDisk()
 }
 
 // MoveClock advances the clock that a replica uses for its own leases, as if its machine had been suspended for d. If d
 // exceeds the remaining lease, Err returns ErrLost for each of the replica's holds. The holds' Done channels and
-// contexts end no later than when the next renewal is due. Other replicas are unaffected, and none is granted the lock
-// earlier. MoveClock panics if d is negative, since this clock is monotonic.
-func (c *Cluster) MoveClock(replica uint64, d time.Duration) { moveClock(c.machine(replica).clock, d) }
+// contexts end no later than when the next renewal is due. Other replicas are unaffected: the leader expires the
+// replica's sessions, and frees their locks, at the normal time. MoveClock panics if d is negative, since this clock is
+// monotonic.
+func (c *Cluster) MoveClock(replica uint64, d time.Duration) { moveClock(c.mustHost(replica).clock, d) }
 
 func moveClock(clock *lab.Clock, d time.Duration) {
 	if d < 0 {
@@ -170,7 +171,7 @@ func moveClock(clock *lab.Clock, d time.Duration) {
 // breaks the lease guarantee: the replica still believes that it holds a lock that was granted to another, as on a
 // virtual machine whose clocks were stopped. Use that to test whether your store rejects the older token. At rate 0 the
 // clock stops, and no lease is renewed. ClockRate panics if the rate is negative.
-func (c *Cluster) ClockRate(replica uint64, rate float64) { setRate(c.machine(replica).clock, rate) }
+func (c *Cluster) ClockRate(replica uint64, rate float64) { setRate(c.mustHost(replica).clock, rate) }
 
 func setRate(clock *lab.Clock, rate float64) {
 	if !(rate >= 0) {

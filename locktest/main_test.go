@@ -7,6 +7,6 @@ import (
 )
 
 // TestMain fails the run if a cluster left a goroutine. None is ignored.
-func TestMain(m *testing.M) {
-	goleak.VerifyTestMain(m)
+func TestMain(h *testing.M) {
+	goleak.VerifyTestMain(h)
 }

@@ -33,6 +33,7 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 // request's token as stale: the caller lost its lock and must stop. It returns nil for any other response, successful
 // or not. The caller must close the body in either case.
 func Check(resp *http.Response) error {
+	// Only a stale-token rejection has AdmittedHeader. It holds the highest token that the resource has accepted.
 	if resp.StatusCode != http.StatusPreconditionFailed || len(resp.Header.Values(AdmittedHeader)) == 0 {
 		return nil
 	}

@@ -16,8 +16,8 @@ import (
 //
 //   - 428 Precondition Required: it carries no token;
 //   - 400 Bad Request: the token or the resource's name is malformed or too long;
-//   - 412 Precondition Failed: the token is stale. AdmittedHeader has the
-//     admitted one, ResourceHeader the resource. A retry cannot succeed;
+//   - 412 Precondition Failed: the token is stale. The response has the highest token admitted so far in
+//     AdmittedHeader, and the resource in ResourceHeader. A retry cannot succeed;
 //   - 503 Service Unavailable: the guard could not check the token, or the
 //     request's context ended. The guard's error is not shown to the client;
 //     wrap the guard to log it. The client may send the same request again.
@@ -51,7 +51,8 @@ func Refuse(w http.ResponseWriter, err error) {
 		status = http.StatusPreconditionRequired
 	case errors.Is(err, fencing.ErrStale):
 		status = http.StatusPreconditionFailed
-		// A guard may return a bare ErrStale. Set the headers anyway, since Check looks for AdmittedHeader.
+		// A guard may return a bare ErrStale. Set the headers anyway, since the client (see Check) recognizes a stale
+		// token by AdmittedHeader.
 		stale := new(fencing.StaleError)
 		errors.As(err, &stale)
 		w.Header().Set(AdmittedHeader, stale.Admitted.String())

@@ -47,7 +47,7 @@ func Token(h http.Header) (fencing.Token, error) {
 		return 0, fmt.Errorf("%w: header %s is missing", ErrMissing, TokenHeader)
 	case 1:
 	default:
-		return 0, fmt.Errorf("%w: header %s is there %d times", fencing.ErrToken, TokenHeader, len(values))
+		return 0, fmt.Errorf("%w: header %s appears %d times", fencing.ErrToken, TokenHeader, len(values))
 	}
 	t, err := fencing.ParseToken(values[0])
 	if err == nil && t.IsZero() {

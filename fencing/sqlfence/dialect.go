@@ -32,14 +32,18 @@ func (d Dialect) String() string {
 
 // statements holds the SQL statements for one dialect and table. The table stores the highest admitted fencing token of
 // each resource.
+//
+// In MySQL each resource also has a counter row in the same table, under a derived key. Its token column counts the
+// admissions of a token equal to the stored one, so that every admission changes a row. That lets a transaction detect
+// an outdated snapshot: see snapshot.go.
 type statements struct {
-	schema string
-	exists string // returns no rows; fails if the table is missing
-	upsert string // stores the token unless the stored one is higher; locks the row either way
-	read   string // reads the current token, under the upsert's row lock
-	lock   string // MySQL: creates or locks a resource's token row and counter row, without changing existing ones
-	state  string // MySQL: reads those rows from the transaction's snapshot
-	count  string // MySQL: sets the counter of admissions that did not raise the token
+	schema        string
+	selectNothing string // returns no rows; fails if the table is missing
+	upsert        string // stores the token unless the stored one is higher; locks the row either way
+	read          string // reads the current token, under the upsert's row lock
+	lock          string // MySQL: creates or locks a resource's token row and counter row, without changing existing ones
+	state         string // MySQL: reads those rows from the transaction's snapshot
+	setCounter    string // MySQL: updates the counter row
 }
 
 // Resource names are stored as bytes in every dialect. Depending on its collation, a text column ignores case or
@@ -48,7 +52,7 @@ type statements struct {
 //
 // The conditional upsert of PostgreSQL and SQLite affects one row if the token is admitted, and none if it is rejected.
 // The row is locked in both cases, and PostgreSQL compares with the row's newest version, not with the statement's
-// snapshot.
+// snapshot. The alias held names the row that the table already has.
 const (
 	conditionalPostgreSQL = `INSERT INTO %s AS held (resource, token) VALUES ($1, $2)
 ON CONFLICT (resource) DO UPDATE SET token = EXCLUDED.token WHERE held.token <= EXCLUDED.token`
@@ -98,14 +102,14 @@ func (d Dialect) statements(table string) statements {
 		s.upsert = conditionalSQLite
 		s.read = `SELECT token FROM %s WHERE resource = ?`
 	}
-	s.exists = `SELECT token FROM %s WHERE 1 = 0`
+	s.selectNothing = `SELECT token FROM %s WHERE 1 = 0`
 
 	name := quote + strings.ReplaceAll(table, ".", quote+"."+quote) + quote
 	if d == MySQL {
 		s.lock, s.state = fmt.Sprintf(lockMySQL, name), fmt.Sprintf(stateMySQL, name)
-		s.count = fmt.Sprintf(countMySQL, name)
+		s.setCounter = fmt.Sprintf(setCounterMySQL, name)
 	}
-	for _, text := range []*string{&s.schema, &s.exists, &s.upsert, &s.read} {
+	for _, text := range []*string{&s.schema, &s.selectNothing, &s.upsert, &s.read} {
 		*text = fmt.Sprintf(*text, name)
 	}
 	return s

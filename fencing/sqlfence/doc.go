@@ -29,20 +29,19 @@
 //
 // # Isolation levels, waiting and deadlocks
 //
-// The guarantee holds at every isolation level of the databases. The levels
-// differ in how they report a conflict. Except for [ErrOutdatedSnapshot], the
-// following are the driver's own errors, wrapped. None matches fencing.ErrStale.
-// Roll back, and retry while you hold the lock:
+// The guarantee holds at every isolation level of the databases. The levels differ in the errors with which they report
+// a conflict between transactions. Except for [ErrOutdatedSnapshot], these are the driver's own errors, wrapped. None
+// matches fencing.ErrStale. After any of them, roll back, and retry while you hold the lock:
 //
-//   - PostgreSQL, read committed: none. Admit waits for the row and then checks
-//     its newest version. Repeatable read and serializable: SQLSTATE 40001 when
-//     the row changed after tx's snapshot was taken. Serializable may also
-//     report 40001 at Commit: only a Commit that returned nil has written.
-//   - MySQL and MariaDB: Admit checks the newest row at every level. At repeatable read, the default,
-//     ErrOutdatedSnapshot when another transaction was admitted for the resource and committed after tx's snapshot was
-//     taken. Error 1205 after innodb_lock_wait_timeout (50 s by default). Error 1213 for a deadlock, which can also
-//     occur between the first two admissions of one name. In MariaDB with innodb_snapshot_isolation, error 1020 where
-//     PostgreSQL reports 40001. After 1205 the server keeps the transaction open: roll it back yourself.
+//   - PostgreSQL reports no conflict at read committed: Admit waits for the row and then checks its newest version. At
+//     repeatable read and serializable, it reports SQLSTATE 40001 if the row changed after tx's snapshot was taken. At
+//     serializable, Commit may also fail with 40001: only a Commit that returned nil has written.
+//   - In MySQL and MariaDB, Admit checks the newest row at every level. At repeatable read, which is the default, it
+//     returns ErrOutdatedSnapshot if another transaction admitted a token for the resource and committed after tx's
+//     snapshot was taken. The server reports error 1205 after innodb_lock_wait_timeout (50 s by default), and keeps the
+//     transaction open: roll it back yourself. It reports error 1213 for a deadlock, which can also occur when two
+//     transactions race to insert the row of a new resource. MariaDB with innodb_snapshot_isolation reports error 1020
+//     where PostgreSQL reports 40001.
 //   - SQLite has one writer at a time. Admit waits for it until the busy
 //     timeout ends, then fails with SQLITE_BUSY. It fails at once if tx has
 //     read before and another transaction wrote since, so begin with Admit.
@@ -50,14 +49,18 @@
 // In PostgreSQL the first statement of tx takes its snapshot. A transaction that admits tokens for several resources
 // can therefore get a conflict on the second Admit, although it has read nothing. Read committed has no such conflicts.
 //
-// In MySQL and MariaDB at repeatable read, the Admit calls at the start of tx take no snapshot, so the first plain
-// SELECT still takes it. Admit does take the snapshot, after locking the resource's row, if tx used a table before its
-// first Admit (including by a write or SELECT FOR UPDATE), or ran any statement between two Admit calls. A plain SELECT
-// then misses what was committed after that Admit, even under a row lock that tx takes later, and a further Admit can
-// get a conflict. To avoid that, make all Admit calls first, or take those row locks before Admit, or read with FOR
-// UPDATE, or use read committed. Admit distinguishes these cases with SHOW SESSION STATUS and a savepoint named
-// quorumlock_sqlfence. If the server does not report Handler_savepoint, every Admit takes the snapshot. No other
-// goroutine may use tx during Admit.
+// In MySQL and MariaDB at repeatable read, the first plain SELECT of tx takes its snapshot. Admit checks for an
+// outdated snapshot with such a SELECT, after it has locked the resource's row. It skips the check if it can prove that
+// tx has no snapshot yet, so the Admit calls at the start of tx take none. The proof uses SHOW SESSION STATUS and a
+// savepoint named quorumlock_sqlfence. It fails, and Admit therefore takes the snapshot, in these cases:
+//
+//   - tx used a table before its first Admit, including by a write or SELECT FOR UPDATE;
+//   - tx ran any statement between two Admit calls;
+//   - the server does not report Handler_savepoint.
+//
+// A plain SELECT then misses what was committed after that Admit, even under a row lock that tx takes later, and a
+// further Admit can get a conflict. To avoid that, make all Admit calls first, or take those row locks before Admit, or
+// read with FOR UPDATE, or use read committed. No other goroutine may use tx during Admit.
 //
 // To avoid deadlocks, transactions that admit tokens for several resources must all use the same order, such as sorted
 // by name. Only the database's timeout and ctx bound the wait. An open transaction makes the next holder wait.
@@ -70,22 +73,22 @@
 //
 // # Limitations
 //
-// The row lock and the token must outlive the write, so the database must keep
-// its committed transactions and lock rows for all writers. A failover that
-// loses commits loses admitted tokens with them. A cluster with several
-// writable nodes, such as Galera, does not lock rows across nodes: send the
-// fenced writes to one node. In MySQL and MariaDB the table must be InnoDB, as
-// [Fence.Schema] makes it.
+// The guarantee needs two things from the database: it must never lose a committed transaction, and its row locks must
+// exclude all other writers. A failover that loses commits loses admitted tokens with them. A cluster with several
+// writable nodes, such as Galera, does not lock rows across nodes: send the fenced writes to one node. In MySQL and
+// MariaDB the table must be InnoDB, as [Fence.Schema] makes it.
 //
-// In MySQL and MariaDB, release cee3eef and earlier do not check their own snapshot, and record nothing when they admit
-// a token for the second time, so Admit cannot detect that a snapshot lacks such a transaction. While such a release
-// writes to the database, use read committed, or call Admit exactly once, at the start of each transaction.
+// Old releases of this package, up to commit cee3eef, weaken the snapshot check in MySQL and MariaDB. They do not check
+// their own snapshot. They also record nothing when they admit the same token again, so the current Admit cannot detect
+// that its snapshot misses the writes made under that repeated admission. While such a release writes to the database,
+// use read committed, or call Admit exactly once, at the start of each transaction.
 //
 // # The table
 //
 // The table has one small row per resource. In MySQL and MariaDB a second row, named CONCAT('sqlfence:', SHA2(resource,
-// 256)), counts the admissions that did not raise the token. Do not give a resource such a name. The count starts at
-// the token's value, so deleting all rows below some token is safe for the resources that remain.
+// 256)), counts the admissions that did not raise the token. Do not give a resource such a name. The count is kept in
+// the token column, and starts at the token's value instead of at 1. A cleanup that deletes all rows whose token is
+// below some value therefore does not lose the count of a resource that remains.
 //
 // The package never deletes a row. You may delete a resource's rows, and so forget its token, once no transaction for
 // it is open and none with an older token can still arrive.

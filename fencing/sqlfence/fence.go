@@ -79,9 +79,10 @@ func (f *Fence) CreateTable(ctx context.Context, db *sql.DB) error {
 		return nil
 	}
 	// In PostgreSQL, two callers can both find the table missing. The later one
-	// fails, although the table exists by then.
-	var token int64
-	if errors.Is(db.QueryRowContext(ctx, f.sql.exists).Scan(&token), sql.ErrNoRows) {
+	// fails, although the table exists by then. So test for the table: selectNothing yields ErrNoRows if the table
+	// exists, and another error if it is missing.
+	var unused int64
+	if errors.Is(db.QueryRowContext(ctx, f.sql.selectNothing).Scan(&unused), sql.ErrNoRows) {
 		return nil
 	}
 	return fmt.Errorf("sqlfence: create table %s: %w", f.table, err)
@@ -118,7 +119,7 @@ func (f *Fence) admit(ctx context.Context, tx *sql.Tx, resource string, t fencin
 		return errors.New("sqlfence: nil transaction")
 	}
 	if t > MaxToken {
-		return fmt.Errorf("%w that fits SQL: %d is above %d", fencing.ErrToken, t, MaxToken)
+		return fmt.Errorf("%w: %d does not fit the SQL column, whose maximum is %d", fencing.ErrToken, t, MaxToken)
 	}
 	admit := f.admitByConditionalUpsert
 	if f.dialect == MySQL {

@@ -43,7 +43,7 @@ func TestTableIsQuoted(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, text := range []string{f.Schema(), f.sql.exists, f.sql.upsert, f.sql.read} {
+		for _, text := range []string{f.Schema(), f.sql.selectNothing, f.sql.upsert, f.sql.read} {
 			if strings.Count(text, want) != 1 || strings.Contains(text, "%") {
 				t.Errorf("%v: %s", dialect, text)
 			}

@@ -13,7 +13,7 @@ import (
 // process. Use it for a check before a request is handled, as in httpfence.Handler.
 //
 // The check commits before anything is written, so a newer token may be admitted in between. To protect a write to the
-// same database, call Admit again in the writing transaction.
+// same database, also call [Fence.Admit] with the writing transaction.
 func (f *Fence) Guard(db *sql.DB) fencing.Guard { return guard{f, db} }
 
 type guard struct {
@@ -33,8 +33,8 @@ func (g guard) Admit(ctx context.Context, resource string, t fencing.Token) (err
 	if err != nil {
 		return fmt.Errorf("sqlfence: begin: %w", err)
 	}
-	// Skip the MySQL check for an outdated snapshot (see ErrOutdatedSnapshot): this transaction reads and writes
-	// nothing but the token.
+	// The last argument is the strategy for MySQL; other databases ignore it. Unlike the strategy of Fence.Admit, this
+	// one does not check for an outdated snapshot, since this transaction reads and writes nothing but the token.
 	if err := g.fence.admit(ctx, tx, resource, t, g.fence.admitByUpsertAndRead); err != nil {
 		_ = tx.Rollback() // nothing was written, and err is the more useful error
 		return err

@@ -12,9 +12,9 @@ import (
 // This file detects MySQL transactions that have not taken a snapshot yet.
 //
 // A plain read takes a snapshot if the transaction has none, and the caller may depend on there being none: a
-// transaction that locks a row before its first read sees everything that the row's earlier owners wrote. Admit's check
-// for an outdated snapshot is such a read, so Admit skips it if the transaction is known to have no snapshot. That is
-// safe, because any snapshot taken later is newer than the lock on the resource's row.
+// transaction that locks a row before its first read sees the writes of all transactions that locked the row before it.
+// Admit's check for an outdated snapshot is such a read, so Admit skips it if the transaction is known to have no
+// snapshot. That is safe, because any snapshot taken later is newer than the lock on the resource's row.
 //
 // MySQL and MariaDB do not tell an unprivileged user whether a snapshot exists, but two session counters can prove that
 // none does. Without that proof, Admit runs the check.
@@ -33,10 +33,10 @@ const (
 // report the end of a transaction.
 var noSnapshotTxs sync.Map // weak.Pointer[sql.Tx] to int64
 
-// lockAndCheckNoSnapshot calls lock, which locks the resource's rows, and reports whether tx is known to have no
-// snapshot. That is known if no statement has run since markNoSnapshot or, without such a record, if a savepoint shows
-// that tx has used no table yet.
-func lockAndCheckNoSnapshot(ctx context.Context, tx *sql.Tx, lock func() error) (bool, error) {
+// lockAndTryToProveNoSnapshot calls lock, which locks the resource's rows, and reports whether tx is known to have no
+// snapshot. That is known if no statement has run since rememberNoSnapshot or, without such a record, if a savepoint
+// shows that tx has used no table yet.
+func lockAndTryToProveNoSnapshot(ctx context.Context, tx *sql.Tx, lock func() error) (bool, error) {
 	if previous, ok := noSnapshotTxs.LoadAndDelete(weak.Make(tx)); ok {
 		now, err := sessionCounter(ctx, tx, countStatements)
 		if err != nil {
@@ -63,9 +63,9 @@ func lockAndCheckNoSnapshot(ctx context.Context, tx *sql.Tx, lock func() error) 
 	return after > 0, err
 }
 
-// markNoSnapshot records for the next Admit that tx has no snapshot. The record is valid only if no statement runs in
-// between.
-func markNoSnapshot(ctx context.Context, tx *sql.Tx) error {
+// rememberNoSnapshot records for the next Admit that tx has no snapshot. The record is valid only if no statement runs
+// in between.
+func rememberNoSnapshot(ctx context.Context, tx *sql.Tx) error {
 	now, err := sessionCounter(ctx, tx, countStatements)
 	if err != nil {
 		return err

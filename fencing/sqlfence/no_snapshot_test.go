@@ -15,10 +15,10 @@ func TestServerThatDoesNotCountProvesNothing(t *testing.T) {
 	}
 	defer tx.Rollback()
 	for _, counter := range []string{"savepoints", "statements"} {
-		if noSnapshot, err := lockAndCheckNoSnapshot(t.Context(), tx, func() error { return nil }); noSnapshot || err != nil {
+		if noSnapshot, err := lockAndTryToProveNoSnapshot(t.Context(), tx, func() error { return nil }); noSnapshot || err != nil {
 			t.Errorf("by %s: %v, %v", counter, noSnapshot, err)
 		}
-		if err := markNoSnapshot(t.Context(), tx); err != nil {
+		if err := rememberNoSnapshot(t.Context(), tx); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -20,18 +20,21 @@ var ErrOutdatedSnapshot = errors.New("the transaction's snapshot is older than t
 // reads still use the snapshot. To detect that, Admit reads the resource's state twice, with and without a lock, and
 // compares the results.
 //
-// This requires every admission to change the state, but an equal token leaves the token unchanged. Such repeat
-// admissions are therefore counted. The counter is a second row rather than a column, so that existing tables need no
-// migration.
+// This requires every admission to change the state, but admitting the same token again does not change the stored
+// token. Such repeat admissions are therefore counted. The counter is a second row rather than a column, so that
+// existing tables need no migration.
 //
-// Locking must not change a row, since a transaction sees its own changes regardless of its snapshot. The join does two
-// lookups by primary key. With IN, the server may scan a small table and lock the rows of other resources.
+// lockMySQL creates or locks both rows. It must not change an existing row, since a transaction sees its own changes
+// regardless of its snapshot.
+//
+// stateMySQL reads both rows with a self-join, which does two lookups by primary key. With "WHERE resource IN (?, ?)"
+// instead, the server might scan a small table and lock the rows of other resources.
 const (
 	lockMySQL = `INSERT INTO %s (resource, token) VALUES (?, ?), (?, 0)
 ON DUPLICATE KEY UPDATE token = token`
 	stateMySQL = `SELECT held.token, counter.token FROM %[1]s AS held, %[1]s AS counter
 WHERE held.resource = ? AND counter.resource = ?`
-	countMySQL = `UPDATE %s SET token = ? WHERE resource = ?`
+	setCounterMySQL = `UPDATE %s SET token = ? WHERE resource = ?`
 )
 
 // state is a resource's token and repeat counter. Every committed admission changes one of them.
@@ -40,9 +43,10 @@ type state struct {
 	repeats int64 // changes with each admission that does not raise the token
 }
 
-// nextRepeat returns the next value of the repeat counter. The counter is stored in the token column and starts at the
-// token's value. A cleanup that deletes all rows below some token then cannot remove the counter row and keep the token
-// row. Near MaxToken the counter wraps, which is still a change.
+// nextRepeat returns the next value of the repeat counter. The counter is stored in the token column of its row. It is
+// inserted as 0, and a repeat raises it to at least the token's value. A cleanup that deletes all rows below some value
+// therefore does not remove a current count while the resource's token row remains. Near MaxToken the counter wraps,
+// which is still a change.
 func (s state) nextRepeat() int64 {
 	if 0 <= s.repeats && s.repeats < s.token {
 		return s.token
@@ -61,7 +65,7 @@ func counterKey(resource string) []byte {
 // it.
 func (f *Fence) admitWithSnapshotCheck(ctx context.Context, tx *sql.Tx, resource string, t fencing.Token) error {
 	name, counter := []byte(resource), counterKey(resource)
-	noSnapshot, err := lockAndCheckNoSnapshot(ctx, tx, func() error {
+	provenNoSnapshot, err := lockAndTryToProveNoSnapshot(ctx, tx, func() error {
 		_, err := tx.ExecContext(ctx, f.sql.lock, name, int64(t), counter)
 		return err
 	})
@@ -75,7 +79,7 @@ func (f *Fence) admitWithSnapshotCheck(ctx context.Context, tx *sql.Tx, resource
 	if admitted := fencing.Token(newest.token); admitted > t {
 		return &fencing.StaleError{Resource: resource, Presented: t, Admitted: admitted}
 	}
-	if !noSnapshot {
+	if !provenNoSnapshot {
 		// If tx has no snapshot after all, this read takes one, so it must come after the wait for the row lock.
 		err := tx.QueryRowContext(ctx, f.sql.state, name, counter).Scan(&seen.token, &seen.repeats)
 		switch {
@@ -88,10 +92,10 @@ func (f *Fence) admitWithSnapshotCheck(ctx context.Context, tx *sql.Tx, resource
 	if newest.token < int64(t) {
 		err = f.admitByUpsertAndRead(ctx, tx, resource, t)
 	} else {
-		_, err = tx.ExecContext(ctx, f.sql.count, newest.nextRepeat(), counter)
+		_, err = tx.ExecContext(ctx, f.sql.setCounter, newest.nextRepeat(), counter)
 	}
-	if err != nil || !noSnapshot {
+	if err != nil || !provenNoSnapshot {
 		return err
 	}
-	return markNoSnapshot(ctx, tx)
+	return rememberNoSnapshot(ctx, tx) // so that the next Admit in tx can skip the plain read too
 }
