@@ -38,9 +38,9 @@ func (s *Session) routeAcquire(ctx context.Context, names []string, wait bool, o
 	return s.manager.router.Route(ctx, s, r, wait)
 }
 
-// Acquire acquires the locks in r for s, or for the node's default session if s is nil. queued reports whether the
-// request waited in a lock's queue. With the Linger option, a released lock stays cached in this process, and Acquire
-// tries that cache first.
+// Acquire acquires the locks in r for s, or for the node's default session if s is nil. If wait is false, the request
+// does not join a lock's queue. queued reports whether the request waited in a lock's queue. With the Linger option, a
+// released lock stays cached in this process, and Acquire tries that cache first.
 func (m *Manager) Acquire(ctx context.Context, s *Session, r AcquireArgs, wait bool) (h *Hold, queued bool, err error) {
 	if r.Options.Linger > 0 {
 		if h := m.acquireCached(ctx.Done(), s, &r); h != nil {
@@ -54,7 +54,7 @@ func (m *Manager) Acquire(ctx context.Context, s *Session, r AcquireArgs, wait b
 	}
 	if len(r.Names) > 0 && len(m.groups) > 1 {
 		if byGroup := m.splitByGroup(r); len(byGroup) > 1 {
-			byGroup[0].Ticket = r.Ticket
+			byGroup[0].Ticket = r.Ticket // only the first part keeps its place in the arrival order
 			return s.acquireSet(ctx, r, byGroup, wait)
 		}
 	}
@@ -65,16 +65,17 @@ func (m *Manager) Acquire(ctx context.Context, s *Session, r AcquireArgs, wait b
 // until the request is granted or rejected, or ctx ends.
 func (s *Session) AcquireInGroup(ctx context.Context, r AcquireArgs, wait bool) (h *Hold, queued bool, err error) {
 	m := s.manager
+	// Admission control may have held this call back. Its ticket makes the calls for one name enqueue in arrival order.
 	if err := r.Ticket.AwaitEarlier(ctx); err != nil {
 		return nil, false, m.admissionError(&r, err)
 	}
-	h, wake, next, err := m.enqueueRequest(s, r, wait)
+	h, wake, unsent, err := m.enqueueRequest(s, r, wait)
 	r.Ticket.MarkEnqueued()
 	if err != nil {
 		m.wakePool.Put(wake) // no request refers to it
 		return nil, false, fmt.Errorf("acquire %s: %w", r.Quoted(), err)
 	}
-	h.session.g.sendInline(&next)
+	h.session.g.sendInline(&unsent)
 	if ctxDone := ctx.Done(); ctxDone == nil {
 		<-wake
 	} else if !tryReceive(wake) {
@@ -90,8 +91,10 @@ func (s *Session) AcquireInGroup(ctx context.Context, r AcquireArgs, wait bool) 
 	}
 	m.wakePool.Put(wake)
 	queued, rejection := h.result()
-	if rejection == nil && r.Options.MaxHold == 0 { // paceGrant may sleep, which could use up a running MaxHold
-		m.paceGrant(h, ctx.Done())
+	// Fencing tokens must not outrun the wall clock, so the caller may have to sleep. A hold with a time limit
+	// (MaxHold) is exempt, since the sleep would use up its time.
+	if rejection == nil && r.Options.MaxHold == 0 {
+		m.delayIfTokenAhead(h, ctx.Done())
 	}
 	// The session may have expired at the moment of the grant. The hold is not returned then, and the end of the
 	// session releases it.
@@ -105,50 +108,52 @@ func (s *Session) AcquireInGroup(ctx context.Context, r AcquireArgs, wait bool) 
 }
 
 // enqueueRequest creates a lock request and queues it for the next batch. wake is signaled when the request has a
-// result. The caller must pass next to sendInline.
-func (m *Manager) enqueueRequest(s *Session, r AcquireArgs, wait bool) (h *Hold, wake chan struct{}, next wire.Entry, err error) {
+// result. unsent is a batch that the calling goroutine should send itself, or empty. The caller must pass it to
+// sendInline, which must run without m.Mu.
+func (m *Manager) enqueueRequest(s *Session, r AcquireArgs, wait bool) (h *Hold, wake chan struct{}, unsent wire.Entry, err error) {
 	g := m.GroupOf(r.Name)
 	if r.Options.Linger > 0 && (g.FeatureLevel() < LevelForLockCache || m.resumable) {
-		// An older replica would halt on a Linger command. A resumable client, whose next run takes over its sessions,
-		// must find exactly the locks that it held.
+		// An older replica would halt on an AcquireCached command. A resumable client, whose next run takes over its
+		// sessions, must find exactly the locks that it held.
 		r.Options.Linger = 0
 	}
-	if r.Options.Linger > 0 && !m.pacer.mayLinger() {
+	if r.Options.Linger > 0 && !m.pacer.mayCacheLocks() {
 		r.Options.Linger = 0
 	}
 	// Allocate before taking the mutex: an allocation may have to assist the garbage collector first.
 	wake = m.newWakeChan()
-	h = &Hold{lockRequest{name: r.Name, wait: wait, maxQueue: r.Options.MaxQueue, statsTime: m.requestTime(), wake: wake,
+	h = &Hold{lockRequest{name: r.Name, mayWait: wait, maxQueue: r.Options.MaxQueue, phaseStart: m.requestTime(), wake: wake,
 		quotaRule: m.quotas.RuleOf(r.Name, r.Names)}}
-	if !r.Options.plain() || len(r.Names) > 0 || s.maxWaits != unlimited {
-		h.details.Store(newHoldDetails(r))
+	if !r.Options.isPlainExclusive() || len(r.Names) > 0 || s.maxWaits != unlimited {
+		h.details.Store(newHoldDetails(r)) // only a request with options or several names needs them
 	}
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	switch {
 	case m.ErrLocked() != nil:
-		return nil, wake, next, m.ErrLocked()
+		return nil, wake, unsent, m.ErrLocked()
 	case s.state == sessionEnded:
-		return nil, wake, next, s.cause
+		return nil, wake, unsent, s.cause
 	case g.proposer.queuedAcquires() >= maxPending:
 		m.stats.recordRefusal(locktype.RefusalBusy)
-		return nil, wake, next, errs.ErrBusy
+		return nil, wake, unsent, errs.ErrBusy
 	}
-	m.cache.writeBackIdleLocked(&r)
+	m.cache.releaseIdleLocked(&r) // r must not wait for a lock that lies unused in this process's cache
 	if err := m.quotas.Admit(quota.Request{Account: s.quota, Rule: h.quotaRule, Names: r.Names}, wait); err != nil {
 		m.stats.recordRefusal(locktype.RefusalQuota)
-		return nil, wake, next, err
+		return nil, wake, unsent, err
 	}
 	h.session = s.ensureGroupSessionLocked(g)
 	m.stats.recordAcquire(&r)
-	h.addLocked()
-	return h, wake, g.dispatchInlineLocked(), nil
+	h.enqueueNoWakeLocked()
+	return h, wake, g.prepareSendLocked(), nil
 }
 
 // abandonError returns the error for a caller whose ctx ended, which says what the request was waiting for. queued
 // reports whether it waited in the lock's queue.
 func (m *Manager) abandonError(h *Hold, ctxErr error) (queued bool, err error) {
-	if !h.waited || !h.wait { // both are final by now; a TryAcquire may have waited for a process to give up a cached lock
+	// Both fields are final by now. Even a TryAcquire may have been queued, while another process gave up a cached lock.
+	if !h.wasQueued || !h.mayWait {
 		return false, fmt.Errorf("acquire %q: %w", h.name, h.session.g.NoResponseError(ctxErr))
 	}
 	held := h.blockerWhenQueued()
@@ -163,10 +168,10 @@ func (m *Manager) abandonError(h *Hold, ctxErr error) (queued bool, err error) {
 func (lr *lockRequest) blockerWhenQueued() *locktype.HeldError {
 	lr.session.manager.Mu.Lock()
 	defer lr.session.manager.Mu.Unlock()
-	if lr.extras == nil {
+	if lr.notifier == nil {
 		return nil
 	}
-	return lr.extras.blocker
+	return lr.notifier.blocker
 }
 
 // newWakeChan returns a pooled channel that carries one signal to one caller. That caller returns it to the pool, and

@@ -20,7 +20,9 @@ type AcquireArgs struct {
 	Name    string   // the only name, or the first
 	Names   []string // all names in sorted order, if there are several
 	Options AcquireOptions
-	Ticket  *admission.Ticket // keeps the arrival order during admission control; nil if the call need not wait
+	// Ticket is the call's place in the arrival order while admission control holds it back in this process, for
+	// example during an overload. It is nil if the call could proceed at once.
+	Ticket *admission.Ticket
 }
 
 // Quoted returns the quoted lock names, for error messages.
@@ -51,15 +53,15 @@ func (r *AcquireArgs) IsFast() bool {
 func (m *Manager) CheckAcquire(ctx context.Context, names []string, opts []AcquireOption) (AcquireArgs, error) {
 	if len(names) == 1 {
 		r := AcquireArgs{Name: names[0], Options: OptionsOf(opts)}
-		return r, errors.Join(check.Context(ctx), check.Lockable(r.Name), r.Options.check(m.ElectionTimeout))
+		return r, errors.Join(check.Context(ctx), check.Lockable(r.Name), r.Options.validate(m.ElectionTimeout))
 	}
 	o := OptionsOf(opts)
 	sorted, err := check.Names(names)
-	if err := errors.Join(check.Context(ctx), err, o.check(m.ElectionTimeout)); err != nil {
+	if err := errors.Join(check.Context(ctx), err, o.validate(m.ElectionTimeout)); err != nil {
 		return AcquireArgs{}, err
 	}
 	if o.Linger > 0 { // Linger keeps a lock cached in this process after its release
-		return AcquireArgs{}, check.Invalid("Linger", fmt.Sprintf("%d names", len(names)), "must be for one name")
+		return AcquireArgs{}, check.Invalid("Linger", fmt.Sprintf("%d names", len(names)), "must be used with a single lock name")
 	}
 	if o.Mode != queue.Exclusive {
 		return AcquireArgs{}, fmt.Errorf("%w: %d names at once can only be held exclusively: acquire them one by one", errs.ErrMode, len(names))

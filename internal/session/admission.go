@@ -13,8 +13,9 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// StrictLane is the lane (queue) for Raft-replicated locks in the node's admission gate, which holds acquires back
-// during an overload. The lower lanes belong to the slots (partitions) of the in-memory fast tier, by slot number.
+// StrictLane is the index of the lane for Raft-replicated locks in the node's admission gate. The gate holds acquires
+// back during an overload, in one lane (queue) per destination. Lanes 0 to shard.Slots-1 are for the slots (partitions)
+// of the in-memory fast tier, and this lane follows them.
 const StrictLane = shard.Slots
 
 // HasSession reports whether s, or the default session if s is nil, exists and has not ended, so that an acquire need
@@ -24,18 +25,18 @@ func (m *Manager) HasSession(s *Session) bool {
 	return s != nil && !proc.IsClosed(s.done)
 }
 
-// Admit waits until an overloaded cluster can take an acquire. Unless the call can be enqueued at once, it gets a
-// ticket in r.Ticket that keeps its arrival order. The caller releases r.Ticket when the acquire returns, also after an
-// error.
+// Admit waits until an overloaded cluster can take an acquire. A call that may have to wait, in its lane or for a
+// session to open, gets a ticket in r.Ticket that keeps its arrival order. The caller releases r.Ticket when the
+// acquire returns, also after an error.
 func (m *Manager) Admit(ctx context.Context, r *AcquireArgs, lane int, hasSession bool) (err error) {
-	if hasSession && m.gate.IsOpen(lane) {
+	if hasSession && m.admissionGate.IsOpen(lane) {
 		return nil
 	}
 	deadline, bounded := ctx.Deadline()
 	if !bounded {
 		deadline = time.Time{}
 	}
-	if r.Ticket, err = m.gate.Enter(lane, r.Name, deadline); err == nil {
+	if r.Ticket, err = m.admissionGate.Enter(lane, r.Name, deadline); err == nil {
 		err = r.Ticket.AwaitTurn(ctx)
 	}
 	if err != nil {
@@ -44,18 +45,20 @@ func (m *Manager) Admit(ctx context.Context, r *AcquireArgs, lane int, hasSessio
 	return nil
 }
 
-// admissionError returns the error for a call that was rejected or canceled before it was enqueued, and counts the call
-// in the statistics.
+// admissionError returns the error for a call that never passed the gate, and counts the call in the statistics. err is
+// ErrBusy if the gate rejected the call. Otherwise it is the error of the caller's ctx, to which NoResponseError adds
+// whether the cluster appears to be down.
 func (m *Manager) admissionError(r *AcquireArgs, err error) error {
-	rejection := locktype.RefusalBusy
+	label := locktype.RefusalBusy
 	if !errors.Is(err, errs.ErrBusy) {
-		rejection, err = locktype.RefusalGaveUp, m.NoResponseError(err)
+		label, err = locktype.RefusalGaveUp, m.NoResponseError(err)
 	}
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
-	m.stats.recordRefusal(rejection)
+	m.stats.recordRefusal(label)
 	return fmt.Errorf("acquire %s: %w", r.Quoted(), err)
 }
 
-// CongestedRoundTrip returns how long a client's batches take while its cluster is overloaded, and otherwise 0.
-func (m *Manager) CongestedRoundTrip() time.Duration { return m.gate.RoundTrip() }
+// CongestedRoundTrip returns the round-trip time of this node's commands while the cluster is overloaded, and otherwise
+// 0. Only a client, a node without a replica, measures it.
+func (m *Manager) CongestedRoundTrip() time.Duration { return m.admissionGate.RoundTrip() }

@@ -10,23 +10,26 @@ import (
 )
 
 // A Backend gives a Manager access to the replicated log: either the replica in this process, or a link (a client's
-// connection to a replica). It does not return the results of proposals. They arrive as effects (the state machine's
-// outputs), through ApplyLocked and ApplyNotices, or in a snapshot, through ReconcileLocked and ApplySnapshot.
+// connection to a replica). It does not return the results of proposals. Instead its implementation passes effects (the
+// state machine's outputs) and snapshots to the manager. A replica calls Group.HandleEffectLocked and
+// Group.ReconcileLocked, and a client calls RemoteManager.ApplyNotices and RemoteManager.ApplySnapshot.
 type Backend interface {
 	// Propose makes one attempt to append an entry to the log of a group.
 	Propose(ctx context.Context, group int, entry []byte)
 	// Barrier waits until the replica has applied all that was committed in a group before the call.
 	Barrier(ctx context.Context, group int) error
-	// Accepts reports whether this process may propose a command. The caller must hold Env.Mu.
+	// MayPropose reports whether this process, whose ID is self, is permitted to propose a command. Some commands are
+	// reserved for replicas. The caller must hold Manager.Mu.
 	Accepts(self sessions.ID, c wire.Command) bool
 	// InContact reports whether a group has a leader that is in contact with a quorum, as far as this process knows.
 	InContact(group int) bool
-	// RoundTrip returns the measured round trip to the leader of a group, or from the leader to a quorum. It is 0 if unknown.
+	// RoundTrip returns the measured round trip to the leader of a group, or from the leader to a quorum. It is 0 if
+	// unknown.
 	RoundTrip(group int) time.Duration
-	// NoQuorum returns an ErrNoQuorum that lists the unreachable replicas. The caller must not hold Env.Mu.
+	// NoQuorum returns an ErrNoQuorum that lists the unreachable replicas. The caller must not hold Manager.Mu.
 	NoQuorum() error
-	// Reconnected reports whether the route to the log has changed since the given time, a reading of Env.LeaseClock.
-	// The caller must hold Env.Mu.
+	// ReconnectedSince reports whether the client's link has changed since the given time, a reading of
+	// Manager.LeaseClock. It is always false on a replica. The caller must hold Manager.Mu.
 	Reconnected(since time.Duration) bool
 
 	// Describe is a linearizable read of a lock.
@@ -39,7 +42,7 @@ type Backend interface {
 	// applied the log, or the zero JobInfo.
 	LastTick(ctx context.Context, job string) locktype.JobInfo
 
-	// Release frees the backend's resources. It is called after all goroutines of the node have exited.
+	// FreeResources frees the backend's resources. It is called after all goroutines of the node have exited.
 	Release() error
 }
 

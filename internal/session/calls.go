@@ -13,20 +13,20 @@ import (
 )
 
 // A callTable tracks the pending calls of a group. A call is a command that expects a reply and is neither a lock
-// request nor a session's open or close: Revoke, Resize or ClaimTick, for example. Env.Mu guards the table.
+// request nor a session's open or close: Revoke, Resize or ClaimTick, for example. Manager.Mu guards the table.
 type callTable struct {
-	last    uint64                  // the last call number assigned
-	pending map[uint64]*pendingCall // by call number
+	lastNumber uint64                  // the last call number assigned
+	pending    map[uint64]*pendingCall // by call number
 }
 
 func (t *callTable) add(command wire.Command) *pendingCall {
 	if t.pending == nil {
 		t.pending = make(map[uint64]*pendingCall)
 	}
-	t.last++
-	command.Extras.Call = t.last
+	t.lastNumber++
+	command.Extras.Call = t.lastNumber
 	pc := &pendingCall{command: command, reply: make(chan Reply, 1)}
-	t.pending[t.last] = pc
+	t.pending[t.lastNumber] = pc
 	return pc
 }
 
@@ -56,13 +56,14 @@ func (t *callTable) completeApplied(applied uint64, outcome func(wire.Command) l
 	}
 }
 
-// restart completes all calls after the cluster has forgotten this incarnation (registration of the client) and stopped
-// applying its commands. Exchange repeats the calls that cannot undo later changes by other processes: see
-// docs/design/elections-and-jobs.md.
-func (t *callTable) restart() {
+// completeForgotten completes all calls of a client that the cluster has forgotten. The cluster applies no more
+// commands of this incarnation (registration) of the client, which must register again. Most calls get errRepeat, so
+// that CallWithReply repeats them. A call whose repetition could undo later changes by other processes fails instead:
+// see docs/design/elections-and-jobs.md.
+func (t *callTable) completeForgotten() {
 	for number, pc := range t.pending {
 		switch op := pc.command.Op; {
-		case op == wire.Downgrade, op == wire.Publish, op == wire.HandOver: // their hold has ended
+		case op == wire.Downgrade, op == wire.Publish, op == wire.HandOver: // these modify or transfer a hold, which has ended with its session
 			t.complete(number, Reply{Cause: lockfsm.CauseExpired})
 		case pc.batch != 0 && (op == wire.Resize || op == wire.ForgetJob):
 			t.fail(pc, errOutcomeUnknown)
@@ -85,14 +86,14 @@ func (t *callTable) fail(pc *pendingCall, cause error) {
 	t.complete(pc.command.Extras.Call, Reply{})
 }
 
-// errRepeat makes Exchange repeat a call. No caller sees it.
+// errRepeat makes CallWithReply repeat a call. No caller sees it.
 var errRepeat = errors.New("quorumlock: the call must be repeated")
 
 // A pendingCall is a call that awaits its reply.
 type pendingCall struct {
 	command wire.Command
 	batch   uint64     // the batch that carries it; 0 until it is sent
-	reply   chan Reply // buffered for the one reply; nil if the caller has given up and onAbandoned must undo the call
+	reply   chan Reply // buffered for the one reply; nil if the caller has given up and undoAbandonedCall must undo the call
 	err     error      // set if the call failed without a reply from the log
 }
 
@@ -103,25 +104,30 @@ func (pc *pendingCall) result(r Reply, name string) (Reply, error) {
 	return r, nil
 }
 
-// A Reply is the state machine's result for a call. Some calls come from the lock service, which serves clients in
-// other languages.
+// causeOK is the Cause of an effect or reply that reports no failure.
+const causeOK lockfsm.Cause = 0
+
+// A Reply is the state machine's result for a call.
 type Reply struct {
-	Cause  lockfsm.Cause // why the call failed; 0 on success
-	Result uint64        // the number of a lock-service call's lock request, or the last token for a token reservation
+	Cause lockfsm.Cause // why the call failed, or causeOK
+	// Result is set for two kinds of call. For an acquire on behalf of the lock service, which serves clients in other
+	// languages, it is the sequence number of the new lock request. For ReserveTokens, it is the last fencing token of
+	// the reserved range.
+	Result uint64
 }
 
 // Call proposes a command that concerns name and waits for its result. If ctx ends first, a command that was already
 // sent may still take effect; an unsent one is dropped.
 func (g *Group) Call(ctx context.Context, name string, c wire.Command) error {
-	cause, err := g.callForCause(ctx, name, c)
+	cause, err := g.callForResultCode(ctx, name, c)
 	if err != nil {
 		return err
 	}
 	return g.callError(name, c, cause)
 }
 
-// callForCause is like Call, but returns the result's cause instead of converting it to an error.
-func (g *Group) callForCause(ctx context.Context, name string, c wire.Command) (lockfsm.Cause, error) {
+// callForResultCode is like Call, but returns the reply's Cause instead of converting it to an error.
+func (g *Group) callForResultCode(ctx context.Context, name string, c wire.Command) (lockfsm.Cause, error) {
 	r, err := g.CallWithReply(ctx, name, c)
 	return r.Cause, err
 }
@@ -145,9 +151,9 @@ func (g *Group) CallWithReply(ctx context.Context, name string, c wire.Command) 
 	}
 }
 
-// enqueueCallLocked registers a call and queues its command. The caller must hold Env.Mu.
+// enqueueCallLocked registers a call and queues its command. The caller must hold Manager.Mu.
 func (g *Group) enqueueCallLocked(name string, c wire.Command) (*pendingCall, error) {
-	outlivesCaller := c.Op == wire.HandOver // it releases a lock, so it proceeds even if the caller gives up
+	outlivesCaller := c.Op == wire.HandOver // it passes a lock to a waiter, which must happen even if the caller gives up
 	switch {
 	case g.manager.ErrLocked() != nil:
 		return nil, g.manager.ErrLocked()
@@ -189,20 +195,22 @@ func (g *Group) withdrawCall(pc *pendingCall) bool {
 	if g.calls.pending[pc.command.Extras.Call] != pc { // compare pointers: a new incarnation may reuse the number
 		return false
 	}
+	// These commands open, or act for, a session of the lock service. Unlike this process's own session opens, they are
+	// calls. Once sent, they will be applied, and undoAbandonedCall then undoes them.
 	if pc.batch != 0 && (pc.command.Op == wire.ForServiceSession || pc.command.Op == wire.OpenService || pc.command.Op == wire.OpenServiceNumbered) {
-		pc.reply = nil // this lock-service command will be applied, and onAbandoned then undoes it
+		pc.reply = nil
 		return true
 	}
 	delete(g.calls.pending, pc.command.Extras.Call)
 	if pc.batch == 0 && pc.command.Op != wire.HandOver {
-		g.proposer.withdrawCall()
+		g.proposer.countWithdrawnCall()
 	}
 	return true
 }
 
 // callError converts the cause in a reply to an error, or to nil on success.
 func (g *Group) callError(name string, c wire.Command, cause lockfsm.Cause) error {
-	if cause == 0 {
+	if cause == causeOK {
 		return nil
 	}
 	switch c.Op {
@@ -214,7 +222,7 @@ func (g *Group) callError(name string, c wire.Command, cause lockfsm.Cause) erro
 	return fmt.Errorf("%s %q: %w", c.Op, name, machine.ErrorOf(cause))
 }
 
-// Revert queues c, a command that undoes a call whose caller has given up. It does not wait for the result.
+// EnqueueUndo queues c, a command that undoes a call whose caller has given up. It does not wait for the result.
 func (g *Group) Revert(c wire.Command) {
 	g.manager.Mu.Lock()
 	defer g.manager.Mu.Unlock()
@@ -223,13 +231,13 @@ func (g *Group) Revert(c wire.Command) {
 	}
 }
 
-// RevertLocked is like Revert. The caller must hold Env.Mu.
+// EnqueueUndoLocked is like EnqueueUndo. The caller must hold Manager.Mu.
 func (g *Group) RevertLocked(c wire.Command) { g.proposer.enqueueUrgent(c) }
 
-// OnAbandoned registers undo, which is called with Env.Mu held when a command for a lock-service session is applied
+// OnAbandoned registers undo, which is called with Manager.Mu held when a command for a lock-service session is applied
 // after its caller has given up. requestSeq is the number of the lock request that the command created, if any.
 func (m *Manager) OnAbandoned(undo func(group int, c *wire.Command, requestSeq uint64)) {
-	m.onAbandoned = undo
+	m.undoAbandonedCall = undo
 }
 
 // Evict ends a session in every group that has it. It returns ErrNotHeld if no group does.
@@ -261,4 +269,4 @@ func (m *Manager) Evict(ctx context.Context, c wire.Command) error {
 }
 
 // errOutcomeUnknown fails a call that may have been applied and is not safe to repeat.
-var errOutcomeUnknown = fmt.Errorf("%w: the link to the replica ended before its answer came, and the call may have taken effect or not", errs.ErrNoQuorum)
+var errOutcomeUnknown = fmt.Errorf("%w: the link to the replica ended before the response arrived, so the call may or may not have taken effect", errs.ErrNoQuorum)

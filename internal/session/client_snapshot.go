@@ -11,15 +11,17 @@ import (
 // this client, and retransmits the requests that were not applied. It is called at the start of each link (connection
 // to a replica). The snapshot is empty if the replica's state matches the client's Checksum.
 //
-// The replica may lag behind the previous one. That is harmless: whatever it reports a second time concerns requests,
-// calls and sessions whose numbers are never reused.
+// The new replica may lag behind the previous one, and so report some results a second time. That is harmless: the
+// numbers of requests, calls and sessions are never reused, so a repeated result cannot be mistaken for a newer one.
 func (m *RemoteManager) ApplySnapshot(group int, snapshot []byte) error {
 	g := m.remoteGroups[group]
 	g.manager.Mu.Lock()
-	previous := g.rejections // from the previous link, which will deliver no more decisions
+	// The previous replica dropped these commands from their batches, and its final decision on some may be
+	// outstanding. That decision will never arrive now, so the commands of applied batches are enqueued again.
+	previous := g.rejections
 	g.rejections = nil
 	for id := range previous {
-		if batch := g.batchOf(id); batch != 0 && g.proposer.sent[batch] == nil {
+		if batch := g.batchOf(id); batch != 0 && g.proposer.inFlight[batch] == nil {
 			g.handleDroppedLocked(id)
 		}
 	}
@@ -32,7 +34,7 @@ func (m *RemoteManager) ApplySnapshot(group int, snapshot []byte) error {
 	g.manager.Mu.Lock()
 	defer g.manager.Mu.Unlock()
 	g.resendLocked()
-	g.dispatchLocked()
+	g.assignSenderLocked()
 	proc.Signal(g.manager.renewWake)
 	return nil
 }
@@ -46,7 +48,7 @@ func (g *remoteGroup) reconcileClientSnapshot() {
 	state := g.Machine.ViewLocked()
 	if p := state.Registry().Process(g.manager.self.Replica, g.manager.self.Epoch); p != nil {
 		g.reconcileProcessLocked(p)
-		g.inheritLocked(state, p)
+		g.inheritSessionsLocked(state, p)
 		g.reconcileRequestsLocked(state, p)
 		g.resolveUncertainCallsLocked(state, p.Batch)
 		g.reconcileCallsLocked(state, p)
@@ -64,7 +66,7 @@ func (g *remoteGroup) resolveUncertainCallsLocked(state lockfsm.View, applied ui
 		}
 		switch pc.command.Op {
 		case wire.ClaimTick, wire.RequestYield:
-			if pc.command.Op == wire.RequestYield || state.Outcome(g.manager.self, pc.command) != 0 {
+			if pc.command.Op == wire.RequestYield || state.Outcome(g.manager.self, pc.command) != causeOK { // causeOK: this client has claimed the tick
 				pc.batch = 0
 				g.proposer.enqueueCall(pc.command)
 			}
@@ -82,8 +84,8 @@ func (g *Group) Checksum() (sum lockfsm.Digest) {
 	level := g.FeatureLevel()
 	g.manager.Mu.Lock()
 	defer g.manager.Mu.Unlock()
-	applied := g.proposer.last
-	for number := range g.proposer.sent {
+	applied := g.proposer.lastBatch
+	for number := range g.proposer.inFlight {
 		applied = min(applied, number-1)
 	}
 	for _, pc := range g.calls.pending {
@@ -91,13 +93,13 @@ func (g *Group) Checksum() (sum lockfsm.Digest) {
 			return sum
 		}
 	}
-	if !proc.IsClosed(g.booted) {
+	if !proc.IsClosed(g.registered) {
 		return sum
 	}
 	sum = lockfsm.NewDigest(level, g.manager.self, applied)
 	for _, gs := range g.sessions {
 		switch {
-		case gs.opened:
+		case gs.openedInGroup:
 			sum.Session(gs.id.Seq)
 		case gs.batch != 0 && gs.batch <= applied:
 			return lockfsm.Digest{}
@@ -123,7 +125,9 @@ func (lr *lockRequest) addToDigestLocked(sum *lockfsm.Digest) {
 		return
 	}
 	for _, token := range d.tokens {
-		if len(d.tokens) == 1 { // a cached lock's token may have grown since the grant
+		// Use the latest token. A single lock may be cached in this process (Linger), and each local grant raises its
+		// token.
+		if len(d.tokens) == 1 {
 			token = lr.token
 		}
 		sum.Claim(lr.session.id.Seq, lr.seq, d.Mode, token)

@@ -11,8 +11,8 @@
 // Locks of the strict tier are replicated through Raft. The lock names of the fast tier are partitioned into slots, each
 // of which one replica serves from memory.
 //
-// A manager reaches the log through a Backend, which package local implements on a replica and package client
-// elsewhere. It has one Group for each Raft group.
+// A manager has one Group for each Raft group, and reaches the logs through a Backend. Package local implements the
+// Backend of a replica, and package client that of a process without one.
 //
 // An acquire in the strict tier takes this path:
 //
@@ -20,13 +20,13 @@
 //	                 Manager.Acquire, which creates a lockRequest and blocks.
 //	proposer.go      The group's proposer packs the request into a batch with a sequence number.
 //	send.go          A sender proposes the batch until it is applied.
-//	effects.go       Group.ApplyLocked receives the Granted effect. On a client it arrives through notices.go.
+//	effects.go       Group.HandleEffectLocked receives the Granted effect. A client gets it through notices.go.
 //	lock_request.go  grantLocked records the fencing token and wakes the caller.
 //	hold.go          The caller uses the Hold. Its release follows the same path.
 //
 // Meanwhile renewal.go keeps the session alive, and local_lease.go expires it if the renewals fail. When a snapshot
 // replaces log entries, reconcile.go derives the missed effects from the state.
 //
-// Requests, sessions and batches change together under one mutex, Env.Mu, so they share one package. Methods whose
+// Requests, sessions and batches change together under one mutex, Manager.Mu, so they share one package. Methods whose
 // names end in Locked require that mutex.
 package session

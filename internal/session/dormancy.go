@@ -9,22 +9,22 @@ import (
 )
 
 // This file lets a SlotManager, the client of one slot (partition) of the fast tier, stop renewing while no lock
-// depends on its sessions. If it has only requests in flight, their batches renew it, and separate renewals would only
-// add to an overload. If it has nothing at all, it becomes dormant and runs no timer. Its sessions then outlive their
-// local leases (the time for which they may use locks without a renewal). The safety argument is in
-// docs/design/fast-tier.md, "Dormant clients".
+// depends on its sessions. If the client only waits for the results of its commands, it sends no separate renewals,
+// which would add to an overload: its batches of commands carry renewals too. If it has no requests at all, it becomes
+// dormant and runs no timer. Its sessions then outlive their local leases (the time for which they may use locks
+// without a renewal). The safety argument is in docs/design/fast-tier.md, "Dormant clients".
 
 // sporadicWakeInterval separates rarely used clients from busy ones. A client whose last two wake-ups were at least
 // this far apart goes dormant again right after a call. A busier client stays awake, or it would stop and start its
 // timers for each call.
 const sporadicWakeInterval = 20 * time.Millisecond
 
-// dormancy tracks whether a SlotManager is dormant and which of its loops are stopped. Env.Mu guards it.
+// dormancy tracks whether a SlotManager is dormant and which of its loops are stopped. Manager.Mu guards it.
 type dormancy struct {
 	dormant      bool
 	sporadic     bool          // the last two wake-ups were at least sporadicWakeInterval apart
 	needsRenewal bool          // no renewal was acknowledged since the last wake-up or the start of the link
-	wokeAt       time.Duration // time of the last wake-up, on the lease clock
+	wokeAt       time.Duration // time of the last wake-up, by m.LeaseClock
 
 	// The renewal loop and the monitor of the link (the connection to the slot's owner) exit while they are not
 	// needed, since a process may have thousands of slot clients. Unless the client is dormant, restartTimer runs
@@ -41,7 +41,7 @@ func (m *SlotManager) Dormant() bool {
 	return m.dormancy.dormant
 }
 
-// WokeAt returns when dormancy last ended, by the lease clock, or 0.
+// WokeAt returns when dormancy last ended, as a reading of m.LeaseClock, or 0.
 func (m *SlotManager) WokeAt() time.Duration {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
@@ -60,7 +60,7 @@ func (m *SlotManager) ParkLinkMonitor(monitor func(), linkDone <-chan struct{}) 
 }
 
 // pauseRenewalsLocked reports whether renewLoop should exit, because the client is or can become dormant, or because
-// its batches renew it.
+// its batches carry the renewals.
 func (m *SlotManager) pauseRenewalsLocked() bool {
 	if !m.maybeGoDormantLocked() && !m.batchesSufficeLocked() {
 		return false
@@ -79,7 +79,7 @@ func (m *SlotManager) maybeGoDormantLocked() bool {
 		return d.dormant
 	}
 	d.dormant = true
-	m.stopLocked()
+	m.stopTimersLocked()
 	for _, gs := range m.group.sessions {
 		gs.dormant = true
 		gs.timer.Stop()
@@ -87,9 +87,10 @@ func (m *SlotManager) maybeGoDormantLocked() bool {
 	return true
 }
 
-// idleLocked reports whether the group has no lock request and nothing in flight.
+// idleLocked reports whether the client has no lock request and nothing in flight. m.group holds the client's state for
+// the slot, as it would for a Raft group.
 func (m *SlotManager) idleLocked() bool {
-	if len(m.group.proposer.sent) > 0 || !m.group.proposer.empty() || len(m.group.calls.pending) > 0 || m.group.renewing != nil || !m.group.IsReady() {
+	if len(m.group.proposer.inFlight) > 0 || !m.group.proposer.empty() || len(m.group.calls.pending) > 0 || m.group.renewalAcked != nil || !m.group.IsReady() {
 		return false
 	}
 	for _, gs := range m.group.sessions {
@@ -103,11 +104,11 @@ func (m *SlotManager) idleLocked() bool {
 // batchesSufficeLocked reports whether the client needs no separate renewals: it has a batch in flight, and neither
 // holds a lock nor waits in a queue.
 func (m *SlotManager) batchesSufficeLocked() bool {
-	return len(m.group.proposer.sent) > 0 && !m.holdsOrWaitsLocked() && m.link.AllowsDormancy()
+	return len(m.group.proposer.inFlight) > 0 && !m.holdsOrWaitsLocked() && m.link.AllowsDormancy()
 }
 
 // HoldsOrWaits reports whether the client has a hold or a place in a queue, which it would lose if its local lease
-// expired.
+// expired. A released lock that is still cached in this process (requestCachedIdle) counts as a hold.
 func (m *SlotManager) HoldsOrWaits() bool {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
@@ -162,7 +163,7 @@ func (m *SlotManager) onRestartTimer() {
 	case !m.batchesSufficeLocked():
 		m.startLoopsLocked()
 	default:
-		if m.LeaseClock()-max(d.wokeAt, m.group.heartbeat.ackedSentAt) >= m.ElectionTimeout {
+		if m.LeaseClock()-max(d.wokeAt, m.group.renewals.lastAckedSendTime) >= m.ElectionTimeout {
 			m.startMonitorLocked()
 		}
 		m.armRestartTimerLocked()
@@ -206,17 +207,17 @@ func (s *Session) resumeExpiryLocked() {
 	}
 }
 
-// grantedLocked implements leasePolicy. It makes the session subject to expiry again. If the slot's owner has little of
+// onGrantLocked implements leasePolicy. It makes the session subject to expiry again. If the slot's owner has little of
 // its own lease left, the local lease is short too, so renewals restart without waiting for restartTimer.
-func (m *SlotManager) grantedLocked(s *Session) {
+func (m *SlotManager) onGrantLocked(s *Session) {
 	s.resumeExpiryLocked()
 	if m.dormancy.renewLoopStopped && m.lease.ownerRemaining < m.ElectionTimeout {
 		m.startLoopsLocked()
 	}
 }
 
-// stopLocked implements leasePolicy. It stops the restart timer.
-func (m *SlotManager) stopLocked() {
+// stopTimersLocked implements leasePolicy.
+func (m *SlotManager) stopTimersLocked() {
 	if t := m.dormancy.restartTimer; t != nil {
 		t.Stop()
 	}

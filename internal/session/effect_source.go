@@ -20,8 +20,9 @@ type effectSource interface {
 // A stateSource is the effectSource of a group's state machine. The caller must hold the state machine's lock.
 type stateSource struct{ machine *machine.Machine }
 
+// heldError returns an error that describes the lock's current holders.
 func (s stateSource) heldError(req *lockRequest, name string) error {
-	return s.machine.RejectionLocked(req.lookupIn(s.machine.ViewLocked()), name)
+	return s.machine.RejectionLocked(req.findStoredRequest(s.machine.ViewLocked()), name)
 }
 
 func (s stateSource) lockMode(name string) (mode queue.Mode, limit int, ok bool) {

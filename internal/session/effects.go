@@ -16,14 +16,16 @@ import (
 )
 
 // This file matches effects, the results that the state machine produces for a log entry, with the sessions, lock
-// requests and calls of this process.
+// requests and calls of this process. A call is any other command that expects a reply.
+//
+// The fields N and RequestSeq of an effect are generic: their meaning depends on its Kind.
 
-// BeginEntryLocked records the current time for the statistics. It must be called before the effects of a log entry, or
-// a snapshot, are applied.
+// RecordEntryTimeLocked records the current time for the statistics. It must be called before the effects of a log
+// entry, or a snapshot, are applied.
 func (g *Group) BeginEntryLocked() { g.manager.stats.recordEntry() }
 
-// ApplyLocked handles one effect of a log entry that the local replica has applied. The caller must hold the state
-// machine's lock and Env.Mu.
+// HandleEffectLocked handles one effect of a log entry that the local replica has applied. The caller must hold the
+// state machine's lock and Manager.Mu.
 func (g *Group) ApplyLocked(e *lockfsm.Effect) {
 	switch e.Kind {
 	case lockfsm.Restored:
@@ -32,25 +34,25 @@ func (g *Group) ApplyLocked(e *lockfsm.Effect) {
 		g.manager.stats.recordSessionEnd(e.Cause)
 	}
 	if e.Session.Replica == g.manager.self.Replica && e.Session.Epoch == g.manager.self.Epoch {
-		g.applyOwnLocked(e, stateSource{g.Machine})
+		g.handleOwnEffectLocked(e, stateSource{g.Machine})
 	}
 }
 
-// applyOwnLocked handles an effect that concerns this process: it updates the session, lock request, batch or call that
-// the effect refers to, and wakes the waiting caller.
-func (g *Group) applyOwnLocked(e *lockfsm.Effect, src effectSource) {
+// handleOwnEffectLocked handles an effect that concerns this process: it updates the session, lock request, batch or
+// call that the effect refers to, and wakes the waiting caller.
+func (g *Group) handleOwnEffectLocked(e *lockfsm.Effect, src effectSource) {
 	switch e.Kind {
-	case lockfsm.Booted:
-		if e.Cause != 0 {
+	case lockfsm.Booted: // the state machine has processed this process's registration
+		if e.Cause != causeOK { // a process with the same replica ID has registered since
 			g.manager.FailLocked(errReplaced(g.manager.self))
 			return
 		}
-		g.markBootedLocked()
+		g.markRegisteredLocked()
 	case lockfsm.Renewed:
-		// N is the renewal's number. In the fast tier, RequestSeq carries the remaining lease of the replica that serves
-		// the locks, in milliseconds.
-		if g.heartbeat.ack(e.N) {
-			g.manager.policy.renewedLocked(g, time.Duration(e.RequestSeq)*time.Millisecond)
+		// N is the renewal's number. If the locks are served from one replica's memory (the fast tier), RequestSeq is
+		// how long that replica may still serve them, in milliseconds.
+		if g.renewals.ack(e.N) {
+			g.manager.leasePolicy.onRenewalLocked(g, time.Duration(e.RequestSeq)*time.Millisecond)
 		}
 	case lockfsm.Batch:
 		g.batchAppliedLocked(e)
@@ -62,7 +64,8 @@ func (g *Group) applyOwnLocked(e *lockfsm.Effect, src effectSource) {
 		}
 	case lockfsm.Granted:
 		if req := g.requestLocked(e); req != nil {
-			req.grantLocked(e.Name, e.Token, e.N > 0, src) // N > 0: this process may cache the lock (Linger)
+			mayCache := e.N > 0 // this process may keep the lock after its release, for its next caller
+			req.grantLocked(e.Name, e.Token, mayCache, src)
 		}
 	case lockfsm.Queued:
 		if req := g.requestLocked(e); req != nil {
@@ -72,19 +75,19 @@ func (g *Group) applyOwnLocked(e *lockfsm.Effect, src effectSource) {
 		g.rejectLocked(g.requestLocked(e), e.Name, e.Cause, src)
 	case lockfsm.Lost, lockfsm.Dequeued: // Dequeued: a waiter left the queue without the lock
 		if req := g.requestLocked(e); req != nil {
-			req = req.uncacheLocked()
-			if e.Cause != 0 { // 0 means that the caller canceled the wait
-				req.terminateLocked(machine.EffectError(e))
+			req = req.dropFromCacheLocked() // a cached lock may have passed to a later request of this process
+			if e.Cause != causeOK {         // otherwise the caller has canceled the wait
+				req.endLocallyLocked(machine.EffectError(e))
 			}
-			req.finishLocked()
+			req.markDoneLocked()
 		}
 	case lockfsm.Released, lockfsm.NotFound, lockfsm.Retained: // Retained: released, but unavailable until MinHold elapses
 		if req := g.requestLocked(e); req != nil {
-			req.uncacheLocked().finishLocked()
+			req.dropFromCacheLocked().markDoneLocked()
 		}
 	case lockfsm.Recalled: // another request waits for a cached lock
 		if req := g.requestLocked(e); req != nil {
-			req.writeBackLocked()
+			req.stopCachingLocked()
 		}
 	case lockfsm.Downgraded:
 		if req := g.requestLocked(e); req != nil {
@@ -92,32 +95,34 @@ func (g *Group) applyOwnLocked(e *lockfsm.Effect, src effectSource) {
 		}
 	case lockfsm.YieldRequested:
 		if req := g.requestLocked(e); req != nil {
-			if req = req.writeBackLocked(); req.wasGranted() {
+			if req = req.stopCachingLocked(); req.wasGranted() {
 				audit, _ := machine.AuditOf(e.Note) // who asked, and why
 				req.notifyYieldLocked(locktype.YieldRequest{Audit: audit})
 			}
 		}
-	case lockfsm.CallCompleted: // RequestSeq is the call's number
-		if pc := g.calls.pending[e.RequestSeq]; pc != nil && pc.reply == nil {
-			g.manager.onAbandoned(g.Index, &pc.command, e.N)
+	case lockfsm.CallCompleted: // RequestSeq is the call's number, and N its result
+		if pc := g.calls.pending[e.RequestSeq]; pc != nil && pc.reply == nil { // no reply channel: the caller has given up
+			g.manager.undoAbandonedCall(g.Index, &pc.command, e.N)
 		}
 		g.calls.complete(e.RequestSeq, Reply{Cause: e.Cause, Result: e.N})
 	}
 }
 
-// extendAllLocked extends the local lease of all sessions, the time for which this process may use their locks. It
-// returns false if the next renewal must not be skipped, because a session inherited from the previous incarnation (run
-// of the process) may need it to be confirmed.
-func (g *Group) extendAllLocked() (complete bool) {
-	complete = true
+// extendLeasesLocked extends the local lease of all sessions, the time for which this process may use their locks. The
+// caller may skip this step for renewals that follow closely, unless maySkipNext is false.
+//
+// A session that awaits takeover was inherited from the previous incarnation (run) of this process, and becomes open
+// only through a renewal. If there was such a session, it may need the next renewal too, so maySkipNext is false.
+func (g *Group) extendLeasesLocked() (maySkipNext bool) {
+	maySkipNext = true
 	for _, gs := range g.sessions {
-		if gs.awaitingTakeover && !gs.opened {
+		if gs.awaitingTakeover && !gs.openedInGroup {
 			g.confirmLocked(gs)
-			complete = false
+			maySkipNext = false
 		}
 		g.manager.extendLeaseLocked(gs)
 	}
-	return complete
+	return maySkipNext
 }
 
 // batchAppliedLocked handles the state machine's result for a batch. A batch that was applied, now or earlier, is
@@ -129,8 +134,8 @@ func (g *Group) batchAppliedLocked(e *lockfsm.Effect) {
 		g.manager.FailLocked(errReplaced(g.manager.self))
 	case lockfsm.CauseGap:
 	default:
-		g.manager.stats.recordBatchApplied(g.proposer.sent[e.N])
-		g.proposer.ack(e.N)
+		g.manager.stats.recordBatchApplied(g.proposer.inFlight[e.N])
+		g.proposer.ack(e.N) // N is the batch's number
 	}
 }
 
@@ -139,22 +144,23 @@ func errReplaced(self sessions.ID) error {
 		errs.ErrDirectory, self.Replica, self.Epoch)
 }
 
-// confirmLocked records that the group has opened a session, and starts its local lease.
+// confirmLocked records that this group has opened a session, and starts its local lease. Once the session may be used,
+// it closes openedInCluster.
 func (g *Group) confirmLocked(gs *groupSession) {
-	if gs == nil || gs.opened || gs.state == sessionEnded {
+	if gs == nil || gs.openedInGroup || gs.state == sessionEnded {
 		return
 	}
 	// An inherited session must wait until this incarnation has been renewed, and has learned which other groups have
 	// the session.
-	if gs.awaitingTakeover && (g.heartbeat.ackedSentAt == 0 || slices.ContainsFunc(g.manager.groups, func(x *Group) bool { return !x.inherited })) {
+	if gs.awaitingTakeover && (g.renewals.lastAckedSendTime == 0 || slices.ContainsFunc(g.manager.groups, func(x *Group) bool { return !x.inheritanceLoaded })) {
 		return
 	}
-	gs.opened, gs.state = true, sessionOpen
+	gs.openedInGroup, gs.state = true, sessionOpen
 	g.manager.extendLeaseLocked(gs)
 	// An inherited session already holds locks, so it must not be used until each of its groups has renewed it.
-	if !proc.IsClosed(gs.confirmed) &&
-		(!gs.awaitingTakeover || !slices.ContainsFunc(gs.inGroups, func(x *groupSession) bool { return x != nil && !x.opened })) {
-		close(gs.confirmed)
+	if !proc.IsClosed(gs.openedInCluster) &&
+		(!gs.awaitingTakeover || !slices.ContainsFunc(gs.groupSessions, func(x *groupSession) bool { return x != nil && !x.openedInGroup })) {
+		close(gs.openedInCluster)
 	}
 	proc.Signal(g.manager.renewWake)
 }
@@ -173,7 +179,7 @@ func (g *Group) rejectLocked(req *lockRequest, name string, cause lockfsm.Cause,
 		return
 	}
 	if !req.awaitingResult() {
-		req.finishLocked()
+		req.markDoneLocked()
 		return
 	}
 	g.manager.stats.recordRefusal(refusalOf(cause))

@@ -71,7 +71,7 @@ func ProbeOwnState(m *Manager, group int) (known lockfsm.Digest, has []string) {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	for _, p := range g.sessions {
-		has = append(has, fmt.Sprint(p.id, p.opened, p.state))
+		has = append(has, fmt.Sprint(p.id, p.openedInGroup, p.state))
 		for c := range p.requests.all() {
 			mode := queue.Exclusive
 			if d := c.details.Load(); d != nil {

@@ -16,40 +16,42 @@ import (
 // A Group is this process's view of one Raft group: its sessions in the group, and the commands on their way to the
 // log. A lock name always belongs to the same group, so its fencing tokens only grow.
 type Group struct {
-	Index   int              // position among the manager's groups
-	Machine *machine.Machine // the state machine; a client's has only the feature level and, briefly, a snapshot
+	Index int // position among the manager's groups
+	// Machine is the group's state machine. In a client (a process without a replica) it is almost empty: it holds the
+	// feature level and, while the client resynchronizes, a snapshot.
+	Machine *machine.Machine
 
-	manager *Manager
-	booted  chan struct{} // closed once the Boot entry of this incarnation (run of the process) is applied
-	ready   chan struct{} // closed once this process may send requests
+	manager    *Manager
+	registered chan struct{} // closed once the Boot entry of this incarnation (run of the process) is applied
+	ready      chan struct{} // closed once this process may send requests
 
-	// Env.Mu guards the fields below. It is acquired after the state machine's lock.
-	leader, term uint64
-	termCtx      context.Context // canceled when the leader changes
-	termCancel   context.CancelFunc
-	calls        callTable
-	proposer     proposer
-	sessions     map[uint64]*groupSession // this process's sessions, by sequence number
-	senders      int                      // number of sender goroutines assigned to the group
-	inline       inlineBatch
-	heartbeat    heartbeat
-	renewing     <-chan struct{} // closed when the renewal in flight is acknowledged; nil if there is none
-	inherited    bool            // the sessions of the previous incarnation have been loaded
+	// Manager.Mu guards the fields below. It is acquired after the state machine's lock.
+	leader, term      uint64
+	attemptCtx        context.Context // bounds the current attempts to propose; canceled when the leader or connection changes
+	cancelAttempts    context.CancelFunc
+	calls             callTable
+	proposer          proposer
+	sessions          map[uint64]*groupSession // this process's sessions, by sequence number
+	senders           int                      // number of sender goroutines assigned to the group
+	inline            inlineBatch              // the batch that a caller has sent itself, without a sender goroutine
+	renewals          renewalTracker
+	renewalAcked      <-chan struct{} // closed when the renewal in flight is acknowledged; nil if there is none
+	inheritanceLoaded bool            // the sessions of the previous incarnation have been loaded
 }
 
 func newGroup(m *Manager, index int) *Group {
 	g := &Group{
-		manager:  m,
-		Index:    index,
-		Machine:  machine.New(m.MaxLevel),
-		booted:   make(chan struct{}),
-		ready:    make(chan struct{}),
-		sessions: make(map[uint64]*groupSession),
+		manager:    m,
+		Index:      index,
+		Machine:    machine.New(m.MaxLevel),
+		registered: make(chan struct{}),
+		ready:      make(chan struct{}),
+		sessions:   make(map[uint64]*groupSession),
 	}
-	g.proposer.init(g.dispatchLocked, g.isAbandonedLocked)
+	g.proposer.init(g.assignSenderLocked, g.isAbandonedLocked)
 	g.proposer.onAck = g.batchAckedLocked
-	g.heartbeat.nextAck = make(chan struct{})
-	g.termCtx, g.termCancel = context.WithCancel(m.Ctx)
+	g.renewals.nextAck = make(chan struct{})
+	g.attemptCtx, g.cancelAttempts = context.WithCancel(m.Ctx)
 	return g
 }
 
@@ -72,9 +74,9 @@ func (g *Group) SetLeaderLocked(replica, term uint64) bool {
 // IsReady reports whether this process may send requests to the group.
 func (g *Group) IsReady() bool { return proc.IsClosed(g.ready) }
 
-// Boot proposes the entry that starts this incarnation, until it is applied or the node closes.
+// Boot proposes the entry that registers this incarnation, until it is applied or the node closes.
 func (g *Group) Boot(commands []wire.Command) {
-	_ = g.deliver(g.booted, g.manager.sending.retry, func() []byte { return g.manager.encode(wire.Entry{Commands: commands}) })
+	_ = g.proposeUntilApplied(g.registered, g.manager.sending.entryBackoff, func() []byte { return g.manager.encode(wire.Entry{Commands: commands}) })
 }
 
 // BootAbove is like Boot, but also raises the fencing token counter to floor before the group becomes ready.
@@ -84,23 +86,26 @@ func (g *Group) BootAbove(floor fencing.Token) {
 	g.recordBatchLocked(b)
 	g.manager.Mu.Unlock()
 	g.Boot([]wire.Command{{Op: wire.Boot}})
-	_ = g.deliverBatch(b)
+	_ = g.proposeBatchUntilApplied(b)
 }
 
-// ProposeAtVersion makes one attempt to append an entry of this process, encoded in at least the given format version. The
-// attempt ends when the leader changes.
+// anyVersion is the lowest format version. As a minimum, it lets an entry use the oldest format that can express it.
+const anyVersion = 1
+
+// ProposeAtVersion makes one attempt to append an entry of this process, encoded in at least the given format version.
+// The attempt ends when the leader changes.
 func (g *Group) ProposeAtVersion(version byte, e wire.Entry) {
 	g.ProposeEncoded(g.manager.encodeVersion(version, e))
 }
 
 // ProposeCommands is like ProposeAtVersion, for commands that are not part of a batch.
 func (g *Group) ProposeCommands(commands ...wire.Command) {
-	g.ProposeAtVersion(1, wire.Entry{Commands: commands})
+	g.ProposeAtVersion(anyVersion, wire.Entry{Commands: commands})
 }
 
 // ProposeEncoded is like ProposeAtVersion, for an entry that is already encoded, such as one from another process.
 func (g *Group) ProposeEncoded(entry []byte) {
-	g.manager.backend.Propose(g.termContext(), g.Index, entry)
+	g.manager.backend.Propose(g.attemptContext(), g.Index, entry)
 }
 
 // FeatureLevel returns the group's feature level (the protocol version that its replicas have agreed on), as far as this
@@ -110,8 +115,9 @@ func (g *Group) FeatureLevel() (level byte) {
 	return level
 }
 
-// AwaitLevel returns an error if the group is below level need, which the named feature requires. During the first two
-// minimum session TTLs after startup it waits instead, since a new cluster reaches its level soon.
+// AwaitLevel returns an error if the group is below level need, which the named feature requires. A new cluster reaches
+// its level soon, so AwaitLevel waits instead while the process is starting: until it is ready and has run for twice
+// the shortest allowed session TTL.
 func (g *Group) AwaitLevel(ctx context.Context, need byte, feature string) error {
 	m := g.manager
 	if err := m.awaitStart(ctx); err != nil {
@@ -137,26 +143,26 @@ func (g *Group) AwaitLevel(ctx context.Context, need byte, feature string) error
 // committed in the group before the call.
 func (g *Group) Barrier(ctx context.Context) error { return g.manager.backend.Barrier(ctx, g.Index) }
 
-// termContext returns a context that is canceled when the leader changes.
-func (g *Group) termContext() context.Context {
+// attemptContext returns a context that is canceled when the leader or the connection changes.
+func (g *Group) attemptContext() context.Context {
 	g.manager.Mu.Lock()
 	defer g.manager.Mu.Unlock()
-	return g.termCtx
+	return g.attemptCtx
 }
 
-func (g *Group) markBootedLocked() {
-	if !proc.IsClosed(g.booted) {
-		close(g.booted)
+func (g *Group) markRegisteredLocked() {
+	if !proc.IsClosed(g.registered) {
+		close(g.registered)
 	}
-	g.maybeReadyLocked()
+	g.maybeMarkReadyLocked()
 }
 
-// maybeReadyLocked marks the group ready once this incarnation has booted, the batch of BootAbove is applied, and any
-// backup is fully restored.
-func (g *Group) maybeReadyLocked() {
-	if proc.IsClosed(g.booted) && !proc.IsClosed(g.ready) && len(g.proposer.sent) == 0 && !g.RestoringLocked() {
+// maybeMarkReadyLocked marks the group ready once this incarnation is registered, the batch of BootAbove is applied,
+// and any backup is fully restored.
+func (g *Group) maybeMarkReadyLocked() {
+	if proc.IsClosed(g.registered) && !proc.IsClosed(g.ready) && len(g.proposer.inFlight) == 0 && !g.RestoringLocked() {
 		close(g.ready)
-		g.dispatchLocked()
+		g.assignSenderLocked()
 		if f := g.manager.cfg.OnReady; f != nil && g.manager.IsReady() {
 			f(g.manager.self)
 		}
@@ -173,9 +179,9 @@ func (g *Group) RestoringLocked() bool {
 // handleRestoredLocked handles the result of restoring one part of a backup. It fails the manager if the cluster was
 // bootstrapped without this replica's backup.
 func (g *Group) handleRestoredLocked(e *lockfsm.Effect) {
-	if e.Cause != 0 && g.manager.backupSum != "" && g.Machine.ViewLocked().Origin().Sum != g.manager.backupSum {
+	if e.Cause != causeOK && g.manager.backupSum != "" && g.Machine.ViewLocked().Origin().Sum != g.manager.backupSum {
 		g.manager.FailLocked(fmt.Errorf("%w: this cluster was bootstrapped without backup %.8s", errs.ErrBackup, g.manager.backupSum))
 		return
 	}
-	g.maybeReadyLocked()
+	g.maybeMarkReadyLocked()
 }

@@ -17,15 +17,16 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A Hold is a granted lock request. quorumlock.Hold is defined as this type and documents its methods in full. An
-// exported field here, or an exported method of lockRequest, would become part of the public API.
+// A Hold is a granted lock request. The public quorumlock.Hold is a defined type based on this one, and documents its
+// methods in full. A defined type does not get the methods declared here, but it does get the fields and the promoted
+// methods. So Hold must have no exported field, and lockRequest no exported method.
 type Hold struct{ lockRequest }
 
 // Name returns the name of the lock, or the first of several.
 func (h *Hold) Name() string { return h.name }
 
-// Token returns the fencing token of the grant. It is 0 for a lock set, a hold that spans several Raft groups: see
-// TokenFor.
+// Token returns the fencing token of the grant. It is 0 for a lock set, a hold that spans several Raft groups and has
+// one part (hold) in each: see TokenFor.
 func (h *Hold) Token() fencing.Token { return h.token }
 
 // Session returns the session that owns the hold.
@@ -36,7 +37,7 @@ func (h *Hold) Done() <-chan struct{} {
 	m := h.session.manager
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
-	e := h.ensureExtras()
+	e := h.ensureNotifier()
 	if e.done == nil {
 		e.done = make(chan struct{})
 		if h.endErr() != nil {
@@ -57,7 +58,7 @@ func (h *Hold) Err() error {
 	defer m.Mu.Unlock()
 	m.maybeExpireLocked(h.session.Session)
 	if h.maxHoldExpired() {
-		h.loseLocked(errs.ErrMaxHold)
+		h.markLostLocked(errs.ErrMaxHold)
 	}
 	return h.endErr()
 }
@@ -78,7 +79,7 @@ func (h *Hold) Remaining() time.Duration {
 func (h *Hold) Context(parent context.Context) (ctx context.Context, cancel context.CancelFunc) {
 	if parent == nil {
 		ended, end := context.WithCancelCause(context.Background())
-		end(check.Nil("ctx"))
+		end(check.Nil("ctx")) // the cause says that ctx must not be nil
 		return ended, func() {}
 	}
 	ctx, end := holdctx.With(parent, h)
@@ -90,7 +91,7 @@ func (h *Hold) Context(parent context.Context) (ctx context.Context, cancel cont
 	return ctx, func() {
 		m := h.session.manager
 		m.Mu.Lock()
-		delete(h.extras.contexts, hc)
+		delete(h.notifier.contexts, hc)
 		m.Mu.Unlock()
 		end(context.Canceled)
 	}
@@ -102,7 +103,7 @@ func (h *Hold) registerContext(hc *holdContext) error {
 	m := h.session.manager
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
-	e := h.ensureExtras()
+	e := h.ensureNotifier()
 	if err := h.endErr(); err != nil {
 		return err
 	}
@@ -121,7 +122,7 @@ func (h *Hold) Validate(ctx context.Context) error {
 	if err := h.Err(); err != nil {
 		return err
 	}
-	if h.parts() != nil {
+	if h.lockSetParts() != nil {
 		return h.validateParts(ctx)
 	}
 	held, err := h.session.manager.backend.Holds(ctx, h.ref())
@@ -145,22 +146,22 @@ func (h *Hold) Release(ctx context.Context) error {
 	}
 	m, g := h.session.manager, h.session.g
 	m.Mu.Lock()
-	lost := h.addReleaseLocked()
-	next := g.dispatchInlineLocked()
+	lost := h.releaseNoWakeLocked()
+	unsent := g.prepareSendLocked() // a batch for this goroutine to send after Unlock, or empty
 	if lost != nil {
 		m.Mu.Unlock()
-		g.sendInline(&next) // a hold lost to MaxHold still sends a release
+		g.sendInline(&unsent) // a hold lost to MaxHold still sends a release
 		return lost
 	}
 	freed := h.freedChanLocked()
 	m.Mu.Unlock()
-	g.sendInline(&next)
+	g.sendInline(&unsent)
 	if ctx.Err() == nil {
 		return m.awaitFreed(ctx, h, freed)
 	}
 	bounded, cancel := m.Clock.WithTimeout(context.WithoutCancel(ctx), m.ElectionTimeout)
 	defer cancel()
-	return errs.ReplaceContext(m.awaitFreed(bounded, h, freed), ctx.Err())
+	return errs.ReplaceContext(m.awaitFreed(bounded, h, freed), ctx.Err()) // report ctx's error in place of bounded's
 }
 
 // ReleaseNoWait is like Release, but does not wait for the cluster.
@@ -171,7 +172,7 @@ func (h *Hold) ReleaseNoWait() (lost error) {
 }
 
 // awaitFreed waits until the cluster has freed the lock. It does not select on the node's context, since all callers
-// would contend for that one channel. FailLocked calls wakeLocked instead.
+// would contend for that one channel. Instead, Manager.FailLocked signals freed when the node stops.
 func (m *Manager) awaitFreed(ctx context.Context, h *Hold, freed chan struct{}) error {
 	var pooled bool // freed was signaled, not closed, so it is a pooled channel
 	if ctxDone := ctx.Done(); ctxDone == nil {
@@ -197,8 +198,8 @@ func (m *Manager) awaitFreed(ctx context.Context, h *Hold, freed chan struct{}) 
 	return m.ErrLocked()
 }
 
-// tryReceive receives a signal from c if one is ready, as it often is after a result from within this process. That is
-// faster than a select on several channels.
+// tryReceive receives a signal from c if one is ready, which is common if this process itself serves the lock. A
+// non-blocking receive is faster than a select on several channels.
 func tryReceive(c chan struct{}) (received bool) {
 	select {
 	case _, received = <-c:
@@ -210,7 +211,7 @@ func tryReceive(c chan struct{}) (received bool) {
 // detachRelease lets a release continue after its caller's ctx has ended, so that Flush waits for it. It returns the
 // error for the caller.
 func (h *Hold) detachRelease(ctxErr error) error {
-	parts := h.parts()
+	parts := h.lockSetParts()
 	if parts == nil {
 		parts = []*Hold{h}
 	}
@@ -252,7 +253,8 @@ func (h *Hold) Mode() queue.Mode {
 	return queue.Exclusive
 }
 
-// Slots returns the indexes of the permits held in a counted lock (semaphore).
+// Slots returns the indexes of the permits held in a counted lock (semaphore). The public API calls a permit index a
+// slot.
 func (h *Hold) Slots() []int {
 	if d := h.details.Load(); d != nil {
 		return slices.Clone(d.permitIndexes)
@@ -303,15 +305,17 @@ func (h *Hold) HandOver(ctx context.Context, to sessions.ID) error {
 	if !slices.ContainsFunc(info.Waiters, func(w locktype.Waiter) bool { return w.Session == to }) {
 		return fmt.Errorf("hand over %q to %s: %w", h.name, to, errs.ErrNoWaiter)
 	}
+	// ctx may be this hold's own context, which the handover cancels with cause ErrNotHeld. That must not abort the
+	// call.
 	return holdctx.IgnoreCause(ctx, errs.ErrNotHeld, func(ctx context.Context) error { return h.HandOverTo(ctx, to) })
 }
 
-// HandOverTo is like HandOver, but does not check that the target session is waiting.
+// HandOverUnchecked is like HandOver, but does not check that the target session is waiting.
 func (h *Hold) HandOverTo(ctx context.Context, to sessions.ID) error {
 	m, g := h.session.manager, h.session.g
 	m.Mu.Lock()
 	m.maybeExpireLocked(h.session.Session)
-	err := h.promoteLocked()
+	err := h.prepareUpdateLocked()
 	var pc *pendingCall
 	if err == nil {
 		pc, err = g.enqueueCallLocked(h.name, h.fillCommand(wire.Command{Op: wire.HandOver, Extras: &wire.Extras{Target: to}}))
@@ -338,11 +342,11 @@ func (h *Hold) update(ctx context.Context, c wire.Command) error {
 	if err := h.Err(); err != nil {
 		return err
 	}
-	if h.parts() != nil {
+	if h.lockSetParts() != nil {
 		return h.updateParts(ctx, c)
 	}
 	h.session.manager.Mu.Lock()
-	err := h.promoteLocked()
+	err := h.prepareUpdateLocked()
 	h.session.manager.Mu.Unlock()
 	if err != nil {
 		return err
@@ -356,7 +360,7 @@ func (h *Hold) update(ctx context.Context, c wire.Command) error {
 
 // validateParts implements Validate for a lock set.
 func (h *Hold) validateParts(ctx context.Context) error {
-	for _, p := range h.parts() {
+	for _, p := range h.lockSetParts() {
 		if err := p.Validate(ctx); err != nil {
 			if endErr := h.Err(); endErr != nil {
 				return endErr
@@ -372,7 +376,7 @@ func (h *Hold) updateParts(ctx context.Context, c wire.Command) error {
 	if c.Op != wire.Publish {
 		return fmt.Errorf("%s %q: %w", c.Op, h.Names(), errs.ErrMode)
 	}
-	for _, p := range h.parts() {
+	for _, p := range h.lockSetParts() {
 		each := c
 		each.Extras = &wire.Extras{Value: strings.Clone(c.Extras.Value)}
 		if err := p.update(ctx, each); err != nil {

@@ -15,13 +15,17 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// errClientForgotten ends the sessions of an incarnation that the cluster has forgotten. An incarnation is one
-// registration of a client with the cluster.
+// errClientForgotten ends the sessions of an incarnation that the cluster has forgotten.
+//
+// An incarnation is one registration of a client with the cluster. A new one begins in two cases. If the cluster has
+// forgotten the client, the client registers again and starts with nothing. If a resumable client restarts, its new
+// process inherits the sessions and holds of the previous one.
 var errClientForgotten = fmt.Errorf("%w: the cluster has forgotten this client", errs.ErrSessionExpired)
 
 // BeginIncarnation starts a new incarnation with the ID that the cluster assigned. The cluster has forgotten the
-// previous incarnation: it has none of its state and applies none of its commands. For first, see InitSequencesLocked.
-func (m *RemoteManager) BeginIncarnation(client sessions.ID, first uint64) {
+// previous incarnation: it has none of its state and applies none of its commands. For lastBatch, see
+// InitSequencesLocked.
+func (m *RemoteManager) BeginIncarnation(client sessions.ID, lastBatch uint64) {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	for _, s := range m.sessions {
@@ -29,13 +33,14 @@ func (m *RemoteManager) BeginIncarnation(client sessions.ID, first uint64) {
 		s.forEachGroupLocked(func(gs *groupSession) { m.removeGroupSessionLocked(gs, errClientForgotten) })
 	}
 	for _, g := range m.groups {
-		g.calls.restart()
+		g.calls.completeForgotten()
 		p := &g.proposer
-		for number := range p.sent {
+		for number := range p.inFlight {
 			p.ack(number)
 		}
-		p.spare = nil // a sender may still be using it
-		p.urgent, p.calls, p.acquires, p.withdrawnCalls, p.withdrawnAcquires, p.last = nil, nil, nil, 0, 0, 0
+		p.spareBatch = nil // a sender may still be using it
+		// Empty the three queues of unsent commands, and restart the batch numbers.
+		p.urgent, p.calls, p.acquires, p.withdrawnCalls, p.withdrawnAcquires, p.lastBatch = nil, nil, nil, 0, 0, 0
 		p.urgentApplied, p.urgentBatched = p.urgentEnqueued, p.urgentEnqueued
 		if p.progress != nil {
 			close(p.progress)
@@ -43,7 +48,7 @@ func (m *RemoteManager) BeginIncarnation(client sessions.ID, first uint64) {
 		}
 	}
 	m.self = client
-	m.InitSequencesLocked(first)
+	m.InitSequencesLocked(lastBatch)
 }
 
 // ExpireAll ends every open session and fails every call, because the client has left its cluster.
@@ -60,35 +65,38 @@ func (m *RemoteManager) ExpireAll() {
 	}
 }
 
-// InitSequencesLocked sets the starting session, request, batch, call and renewal numbers of a resumable client, whose
-// incarnations each take over the sessions of the previous one and have their own range of numbers (sessions.Numbers).
-// Batch numbers continue from first, which is 0 for a client that is not resumable. The caller must hold Env.Mu.
-func (m *RemoteManager) InitSequencesLocked(first uint64) {
-	if first == 0 {
+// InitSequencesLocked sets the starting session, request, batch, call and renewal numbers of a resumable client. Each
+// of its incarnations has its own range of numbers, whose size is sessions.Numbers. Batch numbers continue after
+// lastBatch, which also selects the range. lastBatch is 0 for a client that is not resumable. The caller must hold
+// m.Mu.
+func (m *RemoteManager) InitSequencesLocked(lastBatch uint64) {
+	if lastBatch == 0 {
 		return
 	}
-	start := first - first%sessions.Numbers
+	start := lastBatch - lastBatch%sessions.Numbers
 	m.lastSession, m.lastRequestSeq = start, start
 	for _, g := range m.groups {
-		g.proposer.last, g.calls.last = first, start
-		g.heartbeat.last, g.heartbeat.acked = start+1, 0 // the replicated state may already have this renewal
+		g.proposer.lastBatch, g.calls.lastNumber = lastBatch, start
+		// Skip renewal start+1, which the replicated state may already have: it is the marker that the sessions are in
+		// use.
+		g.renewals.last, g.renewals.acked = start+1, 0
 	}
 }
 
-// inheritLocked adopts the sessions and holds of the previous incarnation, as if this client had sent the requests and
-// not yet seen the grants. The caller must hold Env.Mu.
-func (g *remoteGroup) inheritLocked(state lockfsm.View, p *sessions.Process) {
+// inheritSessionsLocked adopts the sessions and holds of the previous incarnation, as if this client had sent the
+// requests and not yet seen the grants. The caller must hold Manager.Mu.
+func (g *remoteGroup) inheritSessionsLocked(state lockfsm.View, p *sessions.Process) {
 	m := g.remote
-	if !m.resumable || g.inherited {
+	if !m.resumable || g.inheritanceLoaded {
 		return
 	}
-	g.inherited = true
+	g.inheritanceLoaded = true
 	for stored := range p.Sessions() {
 		s := m.sessions[stored.ID.Seq]
 		if s == nil {
-			// The log does not record whether the session's locks were used by another process (Remote). Assume so,
-			// since that is the safer case.
-			s = m.newSessionLocked(stored.ID.Seq, SessionOptions{TTL: stored.TTL, Owner: stored.Owner, MaxWaits: -1, Remote: true})
+			// The log does not record whether the session held its locks on behalf of yet another process (the Remote
+			// option). Assume so, since the end of such a session keeps the protective delays of its locks.
+			s = m.newSessionLocked(stored.ID.Seq, SessionOptions{TTL: stored.TTL, Owner: stored.Owner, MaxWaits: noWaitLimit, Remote: true})
 			s.awaitingTakeover = true
 		}
 		gs := s.addGroupSessionLocked(g.Group)
@@ -101,27 +109,27 @@ func (g *remoteGroup) inheritLocked(state lockfsm.View, p *sessions.Process) {
 				req.details.Store(newHoldDetails(r))
 				return
 			}
-			h := &Hold{lockRequest{session: gs, name: name, seq: claim.Seq, batch: p.Batch, wake: m.newWakeChan(), quotaRule: m.quotas.RuleOf(name, nil)}}
-			if !claim.Plain() {
+			h := &Hold{lockRequest{session: gs, name: name, seq: claim.Seq, batch: p.Batch, wake: m.newWakeChan(), quotaRule: m.quotas.RuleOf(name, nil /* no other names */)}}
+			if !claim.Plain() { // it has options, or is not exclusive
 				h.details.Store(newHoldDetails(AcquireArgs{Name: name, Options: inheritedOptions(claim)}))
 			}
 			h.setState(requestSent)
 			gs.requests.add(&h.lockRequest)
-			if claim.Terms != nil && claim.Terms.MaxHold > 0 {
-				m.inheritedMaxHold = append(m.inheritedMaxHold, h)
+			if claim.Terms != nil && claim.Terms.MaxHold > 0 { // Terms holds the timing options
+				m.inheritedTimedHolds = append(m.inheritedTimedHolds, h) // TakeOver releases it, since its remaining time is unknown
 				return
 			}
-			m.inherited = append(m.inherited, h)
+			m.inheritedHolds = append(m.inheritedHolds, h)
 		})
 		for req := range gs.requests.all() {
-			m.quotas.Charge(req.quotaRequest(), false)
+			m.quotas.Charge(req.quotaRequest(), false /* waiting */)
 		}
 	}
 }
 
 // inheritedOptions returns the options of an inherited claim (lock request) that still matter after the grant.
 func inheritedOptions(claim *queue.Claim) AcquireOptions {
-	o := OptionsOf(nil)
+	o := OptionsOf(nil /* defaults */)
 	o.Mode, o.Permits = claim.Mode, int(claim.Permits)
 	if claim.Queue() != nil {
 		o.Limit = int(claim.Queue().Limit())
@@ -133,10 +141,12 @@ func inheritedOptions(claim *queue.Claim) AcquireOptions {
 }
 
 // TakeOver waits until the previous incarnation can no longer use the locks that this client has inherited. mayBeInUse
-// is false if that incarnation has given them up. Otherwise it may use them for 0.7 TTL (sessions.Trust) after it sent
-// its last applied renewal, and that was before this incarnation started. So it is enough to wait 0.8 TTL
-// (sessions.Lease) from now, as the leader does. Until then this client must not free any lock. See
-// docs/design/clients.md.
+// is false if that incarnation has given them up.
+//
+// Otherwise the previous incarnation may use the locks until its local lease ends, 0.7 TTL after it sent its last
+// applied renewal. It sent that renewal before this incarnation started. So it is enough to wait from now for
+// sessions.Lease, the 0.8 TTL after which the leader would expire the session. Until then this client must not free any
+// lock. See docs/design/clients.md.
 func (m *RemoteManager) TakeOver(ctx context.Context, mayBeInUse bool) error {
 	if err := m.Ready(ctx); err != nil {
 		return err
@@ -161,7 +171,7 @@ func (m *RemoteManager) TakeOver(ctx context.Context, mayBeInUse bool) error {
 	}
 	for _, s := range resumed {
 		select {
-		case <-s.confirmed:
+		case <-s.openedInCluster:
 		case <-s.done:
 		case <-m.Ctx.Done():
 			return m.Err()
@@ -187,15 +197,15 @@ func (m *RemoteManager) TakeOver(ctx context.Context, mayBeInUse bool) error {
 			m.endSessionLocked(s, errs.ErrSessionClosed)
 		}
 	}
-	for _, h := range m.inheritedMaxHold {
+	for _, h := range m.inheritedTimedHolds {
 		_ = h.releaseLocked()
 	}
-	m.inherited = slices.DeleteFunc(m.inherited, func(h *Hold) bool { return h.endErr() != nil })
+	m.inheritedHolds = slices.DeleteFunc(m.inheritedHolds, func(h *Hold) bool { return h.endErr() != nil })
 	return nil
 }
 
 // Resumed returns the holds that TakeOver has taken over.
-func (m *RemoteManager) Resumed() []*Hold { return slices.Clone(m.inherited) }
+func (m *RemoteManager) Resumed() []*Hold { return slices.Clone(m.inheritedHolds) }
 
 // Detach ends all sessions locally without closing them in the cluster, so that the next incarnation can resume them.
 // Waiting requests are canceled.
@@ -212,9 +222,9 @@ func (m *RemoteManager) Detach(ctx context.Context) error {
 				}
 			}
 		})
-		s.awaitingTakeover = true // keeps endSessionLocked from closing it in the cluster
+		s.awaitingTakeover = true // the next incarnation takes it over, so endSessionLocked must not close it in the cluster
 	}
-	m.drainLocked(errs.ErrClosed, func(*Session) bool { return true })
+	m.stopSessionsLocked(errs.ErrClosed, func(*Session) bool { return true })
 	for _, g := range m.groups {
 		g.proposer.requireFlush()
 	}

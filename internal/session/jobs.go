@@ -20,8 +20,9 @@ func (m *Manager) ClaimTick(ctx context.Context, job string, tick int64) (won bo
 	}
 	last = m.backend.LastTick(ctx, job)
 	if last.Tick == tick && last.Replica == self.Replica && m.ID() != self {
-		// This client has registered with the cluster again since the call began, and its previous incarnation won the
-		// tick, through this call or another. Reporting a win could run the tick twice.
+		// Replica identifies this process, even if it is a client, and the rest of the ID changes with each
+		// registration. So this client has registered with the cluster again since the call began, and it won the tick
+		// under its previous registration, through this call or another. Reporting a win could run the tick twice.
 		return false, last, fmt.Errorf("%s %q: %w", wire.ClaimTick, job, errOutcomeUnknown)
 	}
 	m.warnIfTickAhead(last)
@@ -35,15 +36,15 @@ func (m *Manager) proposeTick(ctx context.Context, job string, tick int64) (bool
 		return false, err
 	}
 	g := m.GroupOf(job)
-	cause, err := g.callForCause(ctx, job, wire.Command{Op: wire.ClaimTick, Name: job, Extras: &wire.Extras{Tick: tick}})
+	cause, err := g.callForResultCode(ctx, job, wire.Command{Op: wire.ClaimTick, Name: job, Extras: &wire.Extras{Tick: tick}})
 	if err != nil || cause == lockfsm.CauseClaimed {
 		return false, err
 	}
-	return cause == 0, g.callError(job, wire.Command{Op: wire.ClaimTick}, cause)
+	return cause == causeOK, g.callError(job, wire.Command{Op: wire.ClaimTick}, cause)
 }
 
 // warnIfTickAhead logs a warning, once for each tick, if a job's last tick is so far in the future that a clock must
-// have been ahead.
+// have been ahead. The caller chooses the ticks, which are usually times.
 func (m *Manager) warnIfTickAhead(last locktype.JobInfo) {
 	job, now := last.Name, m.Clock.Now()
 	ahead := last.Ahead(now)
@@ -53,6 +54,6 @@ func (m *Manager) warnIfTickAhead(last locktype.JobInfo) {
 	if warned, again := m.warnedTicks.Swap(job, last.Tick); again && warned == last.Tick {
 		return
 	}
-	m.Log.Warn("no run of this job can be claimed: if its ticks are times, a clock was ahead. Correct it, then forget the job",
+	m.Log.Warn("no run of this job can be claimed: its last tick, read as a time, is in the future, so a clock was probably ahead. Correct the clock, then reset the job with Admin.ForgetJob",
 		"job", job, "tick", last.Tick, "ahead", ahead, "replica", last.Replica, "clock", now)
 }

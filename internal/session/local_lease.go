@@ -12,6 +12,10 @@ import (
 // This file maintains the local lease of a session: the time for which this process may use the session's locks without
 // another renewal. It ends before the session expires in the cluster, so a holder stops before its lock is granted to
 // another. A session is in jeopardy once half of its local lease has passed without a renewal.
+//
+// A session may be open in several Raft groups, each of which renews it separately. In the fast tier, where one replica
+// serves locks from memory, a session that holds nothing may be dormant: its renewals are paused, and it does not
+// expire. Sessions for Raft-replicated locks are never dormant.
 
 // leaseValid reports whether the local lease has time left. A session that is still being opened has no lease to lose.
 func (s *Session) leaseValid() bool {
@@ -24,22 +28,23 @@ func (s *Session) leaseRemaining() time.Duration {
 	return time.Duration(s.leaseExpiry.Load()) - s.manager.LeaseClock()
 }
 
-// maybeExpireLocked ends a session whose local lease has run out. A dormant session, which holds nothing and has paused
-// its renewals, is exempt. The caller must hold Env.Mu.
+// maybeExpireLocked ends a session whose local lease has run out. A dormant session, which exists only in the fast
+// tier, is exempt. The caller must hold Manager.Mu.
 func (m *Manager) maybeExpireLocked(s *Session) {
 	if s.state != sessionOpen || s.dormant || s.leaseValid() {
 		return
 	}
+	// The logged delay is the longest time that a goroutine of this process recently waited for a CPU.
 	m.Log.Warn("session lost: it could not be renewed in time", "session", s.id.String(), "delay", proc.RoundDelay(m.Scheduling.MaxDelay()))
-	cause := m.explainStarvation(m.policy.expiryCauseLocked(s), m.policy.durationLocked(s.ttl))
+	cause := m.explainCPUStarvation(m.leasePolicy.expiryCauseLocked(s), m.leasePolicy.leaseLengthLocked(s.ttl))
 	m.endSessionLocked(s, fmt.Errorf("%w: not renewed in time: %w", errs.ErrSessionExpired, cause))
 }
 
 // extendLeaseLocked extends a session's local lease in one group, counting from the group's last acknowledged renewal.
-// The caller must hold Env.Mu.
+// The caller must hold Manager.Mu.
 func (m *Manager) extendLeaseLocked(gs *groupSession) {
-	until := max(gs.g.heartbeat.ackedSentAt+m.policy.durationLocked(gs.ttl), 1) // 0 would never expire: see leaseValid
-	if !gs.opened || gs.state != sessionOpen || until <= gs.groupExpiry {
+	until := max(gs.g.renewals.lastAckedSendTime+m.leasePolicy.leaseLengthLocked(gs.ttl), 1) // 0 would never expire: see leaseValid
+	if !gs.openedInGroup || gs.state != sessionOpen || until <= gs.groupExpiry {
 		return
 	}
 	if !gs.dormant && !gs.leaseValid() {
@@ -51,11 +56,11 @@ func (m *Manager) extendLeaseLocked(gs *groupSession) {
 }
 
 // updateLeaseLocked sets a session's local lease to the earliest expiry among its groups, since a session that is lost
-// in one group is lost in all. The caller must hold Env.Mu.
+// in one group is lost in all. The caller must hold Manager.Mu.
 func (m *Manager) updateLeaseLocked(s *Session) {
 	until := time.Duration(math.MaxInt64)
 	s.forEachGroupLocked(func(gs *groupSession) {
-		if gs.opened {
+		if gs.openedInGroup {
 			until = min(until, gs.groupExpiry)
 		}
 	})
@@ -76,7 +81,7 @@ func (m *Manager) nextLeaseCheck(s *Session) time.Duration {
 	if s.inJeopardy {
 		return s.leaseRemaining()
 	}
-	return s.leaseRemaining() - m.policy.durationLocked(s.ttl)/2
+	return s.leaseRemaining() - m.leasePolicy.leaseLengthLocked(s.ttl)/2
 }
 
 // checkLease runs on the session's timer. It expires the session or puts it in jeopardy if either is due.
@@ -91,21 +96,21 @@ func (m *Manager) checkLease(s *Session) {
 		s.inJeopardy = true
 		m.stats.recordLateRenewal()
 		until := m.Clock.Now().Add(s.leaseRemaining())
-		m.policy.jeopardyLocked(s, until)
+		m.leasePolicy.logJeopardyLocked(s, until)
 		m.notifyJeopardyLocked(s, until)
 	}
 	s.timer.Reset(max(m.nextLeaseCheck(s), time.Millisecond))
 }
 
 // notifyJeopardyLocked calls OnJeopardy in a goroutine. Calls for one session never overlap. The caller must hold
-// Env.Mu.
+// Manager.Mu.
 func (m *Manager) notifyJeopardyLocked(s *Session, until time.Time) {
 	f := m.cfg.OnJeopardy
 	if f == nil {
 		return
 	}
 	if s.notifying {
-		s.pendingJeopardy = until
+		s.pendingJeopardyUntil = until
 		return
 	}
 	s.notifying = true
@@ -121,7 +126,7 @@ func (m *Manager) notifyJeopardyLocked(s *Session, until time.Time) {
 func (m *Manager) nextJeopardyNotice(s *Session) (until time.Time, ok bool) {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
-	until, s.pendingJeopardy = s.pendingJeopardy, time.Time{}
+	until, s.pendingJeopardyUntil = s.pendingJeopardyUntil, time.Time{}
 	s.notifying = !until.IsZero() && s.inJeopardy && s.state == sessionOpen
 	return until, s.notifying
 }

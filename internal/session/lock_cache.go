@@ -37,7 +37,9 @@ const (
 //
 // The field last points to the most recently granted request, and is the only record of the holder. The lock is idle
 // while that request is in state requestCachedIdle, and the next request replaces it with a compare-and-swap. So
-// neither a grant nor a release takes a mutex.
+// neither a grant nor a release takes a mutex. While the lock is held, the request is in state requestCached, or in
+// requestCachedObserved if the holder has asked for a Done channel or a context. Only the release of an observed
+// request takes the mutex.
 type cachedLock struct {
 	name       string
 	hash       uint32
@@ -46,30 +48,32 @@ type cachedLock struct {
 	seq        uint64        // sequence number of the request that the cluster granted
 	quotaRule  uint16        // index of the matching quota rule
 	firstToken fencing.Token // the token that the cluster granted
-	grantedAt  time.Duration // time of the cluster's grant, on the lease clock
+	grantedAt  time.Duration // time of the cluster's grant, by the monotonic Manager.LeaseClock
 
 	last atomic.Pointer[lockRequest] // nil once the lock has left the cache
 	next atomic.Pointer[cachedLock]  // next lock in the hash bucket
 
-	// Env.Mu guards the fields below.
+	// Manager.Mu guards the fields below.
 	lastAtSweep *lockRequest  // the value of last at the previous sweepCache, if the lock was idle then
-	idleSince   time.Duration // earliest time at which the lock can have become idle, on the lease clock
+	idleSince   time.Duration // earliest time at which the lock can have become idle, by Manager.LeaseClock
 }
 
-// uncacheLocked removes the lock from the cache and returns the request that now represents the hold in the log: the
-// current holder's, or a placeholder in state requestReleasing if the lock was idle.
-func (cl *cachedLock) uncacheLocked() *lockRequest {
+// dropFromCacheLocked removes the lock from the cache and returns the request that now represents the hold in the log:
+// the current holder's, or a placeholder in state requestReleasing if the lock was idle.
+func (cl *cachedLock) dropFromCacheLocked() *lockRequest {
 	m := cl.session.manager
 	req := cl.last.Swap(nil)
 	m.cache.removeLocked(cl)
-	m.cache.pastRegrants += uint64(req.token - cl.firstToken)
-	if !req.promote() {
+	m.cache.pastHits += uint64(req.token - cl.firstToken)
+	if !req.makeOrdinary() {
 		req = &lockRequest{session: cl.session, name: cl.name, seq: cl.seq, batch: req.batch, quotaRule: cl.quotaRule, token: req.token, released: true}
 		req.setState(requestReleasing)
 		req.releaseQuota() // early, since the caller may be about to request the same name
 		req.quotaRule = 0
 	} else if cl.options.Delay > 0 {
-		req.ensureDetailsLocked().AcquireOptions = cl.options // endCommand looks for the lock delay
+		// Delay keeps a lost lock unavailable for a while. If the session is lost, endCommand must find it in the
+		// request.
+		req.ensureDetailsLocked().AcquireOptions = cl.options
 	}
 	cl.session.requests.replace(req)
 	return req
@@ -77,22 +81,22 @@ func (cl *cachedLock) uncacheLocked() *lockRequest {
 
 // writeBackLocked removes the lock from the cache, and reports its last token and whether it is idle to the cluster.
 func (cl *cachedLock) writeBackLocked() *lockRequest {
-	req := cl.uncacheLocked()
+	req := cl.dropFromCacheLocked()
 	req.session.g.proposer.enqueueUrgent(req.fillCommand(wire.Command{Op: wire.WriteBack, Extras: &wire.Extras{Token: req.token, Idle: req.state() == requestReleasing}}))
 	return req
 }
 
-// A lockCache is a hash table of a process's cached locks. Lookups take no mutex; Env.Mu guards every change.
+// A lockCache is a hash table of a process's cached locks. Lookups take no mutex; Manager.Mu guards every change.
 type lockCache struct {
 	buckets atomic.Pointer[[cacheBuckets]atomic.Pointer[cachedLock]] // allocated on first use
 
-	n                   int           // number of cached locks
-	lru                 []*cachedLock // longest idle first, as of the last sweep; may include removed locks
-	lastSweep           time.Duration
-	sweepInterval       time.Duration // time between two calls of sweepCache
-	timer               *clock.Timer
-	pastRegrants        uint64 // grants from the cache by locks that have since left it
-	regrantsBeforeStats uint64 // grants from the cache before statistics were enabled
+	n               int           // number of cached locks
+	lru             []*cachedLock // longest idle first, as of the last sweep; may include removed locks
+	lastSweep       time.Duration
+	sweepInterval   time.Duration // time between two calls of sweepCache
+	timer           *clock.Timer
+	pastHits        uint64 // cache hits (local grants) of the locks that are no longer cached
+	hitsBeforeStats uint64 // cache hits before statistics were enabled
 }
 
 func (lc *lockCache) bucket(hash uint32) *atomic.Pointer[cachedLock] {
@@ -135,9 +139,9 @@ func (lc *lockCache) evictLocked(added *cachedLock) {
 	added.writeBackLocked()
 }
 
-// writeBackIdleLocked writes back the idle cached locks among the names in r. It is called before the request for r is
+// releaseIdleLocked writes back the idle cached locks among the names in r. It is called before the request for r is
 // sent to the log.
-func (lc *lockCache) writeBackIdleLocked(r *AcquireArgs) {
+func (lc *lockCache) releaseIdleLocked(r *AcquireArgs) {
 	if lc.n == 0 {
 		return
 	}
@@ -174,9 +178,9 @@ func (lc *lockCache) scheduleSweep(m *Manager, d time.Duration) {
 	lc.timer.Reset(d)
 }
 
-// regrantsLocked returns the total number of grants from the cache.
-func (lc *lockCache) regrantsLocked() uint64 {
-	sum := lc.pastRegrants
+// hitsLocked returns the total number of grants from the cache.
+func (lc *lockCache) hitsLocked() uint64 {
+	sum := lc.pastHits
 	for _, cl := range lc.lru {
 		if last := cl.last.Load(); last != nil {
 			sum += uint64(last.token - cl.firstToken)
@@ -292,31 +296,31 @@ func (lr *lockRequest) cacheEntryLocked() *cachedLock {
 	return cl
 }
 
-// uncacheLocked returns the request that represents a hold that has ended in the log, or is about to. If the lock is
-// cached, it leaves the cache and the result is the request of its current holder.
-func (lr *lockRequest) uncacheLocked() *lockRequest {
+// dropFromCacheLocked returns the request that represents a hold that has ended in the log, or is about to. If the lock
+// is cached, it leaves the cache and the result is the request of its current holder.
+func (lr *lockRequest) dropFromCacheLocked() *lockRequest {
 	if cl := lr.cacheEntryLocked(); cl != nil {
-		return cl.uncacheLocked()
+		return cl.dropFromCacheLocked()
 	}
 	return lr
 }
 
-// writeBackLocked is like uncacheLocked for a hold that continues in the log, so it also sends a write-back.
-func (lr *lockRequest) writeBackLocked() *lockRequest {
+// stopCachingLocked is like dropFromCacheLocked for a hold that continues in the log, so it also sends a write-back.
+func (lr *lockRequest) stopCachingLocked() *lockRequest {
 	if cl := lr.cacheEntryLocked(); cl != nil {
 		return cl.writeBackLocked()
 	}
 	return lr
 }
 
-// promote turns a grant from the cache into an ordinary hold, which must be released through the log. It returns false
-// if the lock was already returned to the cache.
-func (lr *lockRequest) promote() bool {
+// makeOrdinary turns a grant from the cache into an ordinary hold, which must be released through the log. It returns
+// false if the lock was already returned to the cache.
+func (lr *lockRequest) makeOrdinary() bool {
 	for {
 		switch state := requestState(lr.rawState.Load()); state {
 		case requestCachedIdle:
 			return false
-		case requestCached, requestCachedWatched:
+		case requestCached, requestCachedObserved:
 			if lr.rawState.CompareAndSwap(uint32(state), uint32(requestGranted)) {
 				return true
 			}
@@ -326,10 +330,11 @@ func (lr *lockRequest) promote() bool {
 	}
 }
 
-// promoteLocked writes a cached hold back before a command modifies it in the log. If the hold has ended, it returns
-// the reason, and the command must not be sent: the next holder may have the same sequence number.
-func (h *Hold) promoteLocked() error {
-	if s := requestState(h.rawState.Load()); s == requestCached || s == requestCachedWatched {
+// prepareUpdateLocked must be called before a command modifies the hold in the log. It writes the lock back if it is
+// cached. If the hold has ended, it returns the reason, and the command must not be sent: the next holder may have the
+// same sequence number.
+func (h *Hold) prepareUpdateLocked() error {
+	if s := requestState(h.rawState.Load()); s == requestCached || s == requestCachedObserved {
 		if cl := h.session.manager.cache.find(h.name); cl != nil && cl.last.Load() == &h.lockRequest {
 			cl.writeBackLocked()
 		}

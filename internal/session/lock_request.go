@@ -25,60 +25,66 @@ type lockRequest struct {
 	seq      uint64        // sequence number, unique within the process
 	rawState atomic.Uint32 // a requestState
 
-	// Env.Mu guards these fields until the acquiring caller has its result.
-	wait      bool          // the request may wait in the lock's queue
-	waited    bool          // the request has waited in the lock's queue
-	quotaRule uint16        // index of the matching quota rule; 0 for none
-	maxQueue  uint32        // the MaxQueue option
-	released  bool          // the holder has released the lock
-	batch     uint64        // number of the batch that carries the request; 0 until it is sent
-	wake      chan struct{} // signals the one waiting caller: first the result of the acquire, later the release
-	token     fencing.Token // set by the grant; the largest token if there are several names
-	statsTime time.Duration // time of the request, and later of the grant, for the statistics
+	// Manager.Mu guards these fields until the acquiring caller has its result.
+	mayWait    bool          // the request may wait in the lock's queue
+	wasQueued  bool          // the request has waited in the lock's queue
+	quotaRule  uint16        // index of the matching quota rule; 0 for none
+	maxQueue   uint32        // the MaxQueue option
+	released   bool          // the holder has released the lock
+	batch      uint64        // number of the batch that carries the request; 0 until it is sent
+	wake       chan struct{} // carries one signal to the acquiring caller; later replaced by a channel for Release
+	token      fencing.Token // set by the grant; the largest token if there are several names
+	phaseStart time.Duration // for the statistics: when the wait began and, after the grant, when the hold began
 
-	extras  *holdExtras                 // nil until needed; guarded by Env.Mu
-	details atomic.Pointer[holdDetails] // nil for a plain exclusive lock until needed
+	notifier *holdNotifier               // Done channel, contexts and final error; nil until needed; guarded by Manager.Mu
+	details  atomic.Pointer[holdDetails] // options, names and their tokens; nil for a plain exclusive lock until needed
 }
 
 // A requestState is a state of a lockRequest. Only the methods of lockRequest change it. Each line lists a state and
 // its transitions, as method ► next state:
 //
 //	new        enqueue ► unsent
-//	unsent     markSent ► sent       abandon, terminate ► done
+//	unsent     markSent ► sent       abandon, endLocally ► done
 //	sent       markQueued ► queued   and all transitions of queued
-//	queued     grant ► granted       reject ► done   abandon, terminate ► abandoned   enqueue ► unsent
-//	granted    release, handOver ► releasing         lose, terminate ► lost
-//	lost       release ► releasing (only after the MaxHold time limit, which ends later in the cluster)
-//	           finish ► done
-//	releasing  finish ► done
-//	abandoned  finish ► done
+//	queued     grant ► granted       reject ► done   abandon, endLocally ► abandoned   enqueue ► unsent
+//	granted    release, handOver ► releasing         markLost, endLocally ► lost
+//	lost       release ► releasing (see below)       markDone ► done
+//	releasing  markDone ► done
+//	abandoned  markDone ► done
 //
-// A lock with the Linger option becomes cached instead of granted. The state method reports cached and cachedWatched as
-// granted. A release returns such a lock to this process's cache, not to the cluster: see lock_cache.go.
+// A request is enqueued in this process, to be sent. It is queued once it waits for the lock in the cluster. A lost
+// hold can be released only if it exceeded its MaxHold time limit. The cluster's deadline is later than the local one,
+// so the cluster still has the lock.
 //
-//	cached         releaseToCache ► cachedIdle   ensureExtras ► cachedWatched   promote ► granted
-//	cachedWatched  release ► cachedIdle          promote ► granted
+// A lock with the Linger option becomes cached instead of granted. A release returns such a lock to this process's
+// cache, not to the cluster: see lock_cache.go. It becomes cachedObserved when the holder asks for a Done channel or a
+// context, which allocates the notifier. The state method reports cached and cachedObserved as granted, so the other
+// transitions of granted apply to them too.
 //
-// A method does nothing in a state for which it is not listed, except that finish leads from every state to done,
-// through terminate. The acquiring caller gets exactly one result: on grant, reject or terminate. The cluster may still
-// grant an abandoned request; the Cancel command or the close of its session then undoes the grant.
+//	cached          release, releaseToCache ► cachedIdle   makeOrdinary ► granted   ensureNotifier ► cachedObserved
+//	cachedObserved  release ► cachedIdle                   makeOrdinary ► granted
+//	cachedIdle      none: the next local grant uses a new lockRequest
 //
-// Methods whose names end in Locked require Env.Mu.
+// A method does nothing in any other state, except that markDone leads from every state to done, through endLocally.
+// The acquiring caller gets exactly one result: on grant, reject or endLocally. The cluster may still grant an
+// abandoned request; the Cancel command or the close of its session then undoes the grant.
+//
+// Methods whose names end in Locked require Manager.Mu.
 type requestState uint32
 
 const (
-	requestNew           requestState = iota
-	requestUnsent                     // waiting for a batch
-	requestSent                       // in a batch, with no result yet
-	requestQueued                     // waiting in the lock's queue
-	requestGranted                    // held
-	requestLost                       // ended without a release by the holder
-	requestReleasing                  // released locally; the cluster has not confirmed it yet
-	requestAbandoned                  // no caller waits for the result, but the cluster may still have the request
-	requestDone                       // the cluster has no trace of the request
-	requestCachedIdle                 // released, and the lock stays in this process's cache
-	requestCached                     // held, and the release returns the lock to the cache
-	requestCachedWatched              // like requestCached, but the release must also notify observers in extras
+	requestNew            requestState = iota
+	requestUnsent                      // waiting for a batch
+	requestSent                        // in a batch, with no result yet
+	requestQueued                      // waiting in the lock's queue
+	requestGranted                     // held
+	requestLost                        // ended without a release by the holder
+	requestReleasing                   // released locally; the cluster has not confirmed it yet
+	requestAbandoned                   // no caller waits for the result, but the cluster may still have the request
+	requestDone                        // the cluster has no trace of the request
+	requestCachedIdle                  // released, and the lock stays in this process's cache
+	requestCached                      // held, and the release returns the lock to the cache
+	requestCachedObserved              // like requestCached, but the release must also close Done and cancel the contexts
 )
 
 func (lr *lockRequest) state() requestState {
@@ -105,7 +111,7 @@ func (lr *lockRequest) wasGranted() bool {
 // inQueue reports whether the request counts as a waiter in the lock's queue.
 func (lr *lockRequest) inQueue() bool {
 	s := lr.state()
-	return s == requestQueued || s == requestAbandoned && lr.waited
+	return s == requestQueued || s == requestAbandoned && lr.wasQueued
 }
 
 // result returns whether the request waited in the queue, and its error if it was not granted. The acquiring caller
@@ -117,18 +123,19 @@ func (lr *lockRequest) result() (queued bool, rejection error) {
 	if r, ok := rejection.(*machine.Rejection); ok {
 		rejection = r.HeldError() // built here, to keep listing the holders out of the apply loop
 	}
-	return lr.waited, rejection
+	return lr.wasQueued, rejection
 }
 
 // enqueueLocked assigns the request a new sequence number and queues it for the next batch. It also retries a request
 // that was sent, but left neither a result nor any trace in the cluster.
 func (lr *lockRequest) enqueueLocked() {
-	lr.addLocked()
-	lr.session.g.proposer.wake()
+	lr.enqueueNoWakeLocked()
+	lr.session.g.proposer.wakeSender()
 }
 
-// addLocked is like enqueueLocked, but leaves it to the caller to dispatch.
-func (lr *lockRequest) addLocked() {
+// enqueueNoWakeLocked is like enqueueLocked, but does not wake a sender goroutine. The caller must see that the batch
+// is sent.
+func (lr *lockRequest) enqueueNoWakeLocked() {
 	g := lr.session.g
 	switch lr.state() {
 	case requestNew:
@@ -139,7 +146,7 @@ func (lr *lockRequest) addLocked() {
 		return
 	}
 	g.manager.lastRequestSeq++
-	lr.seq, lr.batch, lr.waited = g.manager.lastRequestSeq, 0, false
+	lr.seq, lr.batch, lr.wasQueued = g.manager.lastRequestSeq, 0, false
 	lr.setState(requestUnsent)
 	lr.session.requests.add(lr)
 	g.proposer.acquires = append(g.proposer.acquires, lr)
@@ -161,15 +168,19 @@ func (lr *lockRequest) markQueuedLocked() {
 		return
 	}
 	lr.session.manager.stats.recordQueued(lr)
-	lr.waited = true
+	lr.wasQueued = true
 	lr.setState(requestQueued)
 }
 
-// grantLocked records the grant of one name. Once all names are granted, it wakes the acquiring caller. lingers means
-// that this process may cache the lock. It does not if the lock's block of tokens is too far ahead of the wall clock.
-// The caller must also hold the state machine's lock.
+// grantLocked records the grant of one name. Once all names are granted, it wakes the acquiring caller. src supplies
+// details of the grant, from the state machine or a replica's message. The caller must also hold the state machine's
+// lock.
+//
+// lingers means that this process may cache the lock, and that the cluster has reserved a block of fencing tokens for
+// its local grants. Tokens must not outrun the wall clock, in microseconds. If the block does, the lock leaves the
+// cache again at once, which tells the cluster that the block is unused.
 func (lr *lockRequest) grantLocked(name string, token fencing.Token, lingers bool, src effectSource) {
-	tokensAhead := lingers && !lr.session.manager.pacer.admitLinger(token)
+	tokensAhead := lingers && !lr.session.manager.pacer.admitTokenBlock(token)
 	if !lr.awaitingResult() {
 		return
 	}
@@ -179,10 +190,10 @@ func (lr *lockRequest) grantLocked(name string, token fencing.Token, lingers boo
 		return
 	}
 	m := lr.session.manager
-	m.policy.grantedLocked(lr.session.Session)
+	m.leasePolicy.onGrantLocked(lr.session.Session)
 	m.stats.recordDequeued(lr)
 	m.stats.recordGrant(lr)
-	if m.quotas != nil && lr.wait {
+	if m.quotas != nil && lr.mayWait {
 		m.quotas.Granted(lr.quotaRequest())
 	}
 	lr.setState(requestGranted)
@@ -190,16 +201,16 @@ func (lr *lockRequest) grantLocked(name string, token fencing.Token, lingers boo
 		lr.cacheLocked()
 	}
 	if tokensAhead {
-		lr.writeBackLocked()
+		lr.stopCachingLocked()
 	}
-	lr.signalLocked()
+	lr.wakeCallerLocked()
 }
 
 // rejectLocked fails the acquire with err and removes the request.
 func (lr *lockRequest) rejectLocked(err error) {
 	if lr.awaitingResult() {
 		lr.setEndErr(err)
-		lr.signalLocked()
+		lr.wakeCallerLocked()
 		lr.removeLocked()
 	}
 }
@@ -228,18 +239,18 @@ func (lr *lockRequest) abandon() bool {
 // withdrawLocked removes a request that was never sent, so the cluster has nothing to undo.
 func (lr *lockRequest) withdrawLocked() {
 	lr.removeLocked()
-	lr.session.g.proposer.withdrawAcquire()
+	lr.session.g.proposer.countWithdrawnAcquire()
 }
 
-// terminateLocked ends the request locally, because its session has ended or the cluster has ended the request.
-func (lr *lockRequest) terminateLocked(cause error) {
+// endLocallyLocked ends the request locally, because its session has ended or the cluster has ended the request.
+func (lr *lockRequest) endLocallyLocked(cause error) {
 	switch s := lr.state(); s {
 	case requestGranted:
-		lr.loseLocked(cause)
+		lr.markLostLocked(cause)
 	case requestUnsent, requestSent, requestQueued:
 		lr.session.manager.stats.recordRefusal(locktype.RefusalSession)
 		lr.setEndErr(cause)
-		lr.signalLocked()
+		lr.wakeCallerLocked()
 		if s == requestUnsent {
 			lr.withdrawLocked()
 		} else {
@@ -248,8 +259,8 @@ func (lr *lockRequest) terminateLocked(cause error) {
 	}
 }
 
-// loseLocked ends a hold that its holder has not released.
-func (lr *lockRequest) loseLocked(cause error) {
+// markLostLocked ends a hold that its holder has not released.
+func (lr *lockRequest) markLostLocked(cause error) {
 	if lr.state() != requestGranted {
 		return
 	}
@@ -263,33 +274,34 @@ func (lr *lockRequest) loseLocked(cause error) {
 
 // releaseLocked releases the lock unless it is already released. If the hold was lost, it returns the reason.
 func (lr *lockRequest) releaseLocked() (lost error) {
-	lost = lr.addReleaseLocked()
-	lr.session.g.proposer.wake()
+	lost = lr.releaseNoWakeLocked()
+	lr.session.g.proposer.wakeSender()
 	return lost
 }
 
-// addReleaseLocked is like releaseLocked, but leaves it to the caller to dispatch.
-func (lr *lockRequest) addReleaseLocked() (lost error) {
+// releaseNoWakeLocked is like releaseLocked, but does not wake a sender goroutine. The caller must see that the batch
+// is sent.
+func (lr *lockRequest) releaseNoWakeLocked() (lost error) {
 	lr.session.manager.maybeExpireLocked(lr.session.Session)
 	if lr.maxHoldExpired() {
-		lr.loseLocked(errs.ErrMaxHold)
+		lr.markLostLocked(errs.ErrMaxHold)
 	}
 	switch s := requestState(lr.rawState.Load()); { // load once: a concurrent releaseToCache may change the state
 	case s >= requestCached:
 		lr.endHoldLocked(requestCachedIdle, errs.ErrNotHeld)
 	case s == requestGranted:
 		lr.endHoldLocked(requestReleasing, errs.ErrNotHeld)
-		if lr.parts() != nil {
+		if lr.lockSetParts() != nil {
 			lr.releasePartsLocked()
 		} else {
-			lr.session.g.proposer.addUrgent(lr.fillCommand(wire.Command{Op: wire.Release}))
+			lr.session.g.proposer.enqueueUrgentNoWake(lr.fillCommand(wire.Command{Op: wire.Release}))
 		}
 	case s == requestLost && lr.maxHoldExpired() && errors.Is(lr.endErr(), errs.ErrMaxHold): // the cluster's MaxHold ends later, so free the lock now
 		lr.setState(requestReleasing)
-		if lr.parts() == nil {
+		if lr.lockSetParts() == nil {
 			lr.enqueueOpLocked(wire.Release)
 		}
-		for _, p := range lr.parts() {
+		for _, p := range lr.lockSetParts() {
 			_ = p.releaseLocked()
 		}
 	}
@@ -306,12 +318,12 @@ func (lr *lockRequest) handOverLocked() {
 	}
 }
 
-// endErr returns why the request was rejected or the hold has ended, or nil. The caller must hold Env.Mu, or be the
+// endErr returns why the request was rejected or the hold has ended, or nil. The caller must hold Manager.Mu, or be the
 // acquiring caller after it was woken.
 func (lr *lockRequest) endErr() error {
 	switch {
-	case lr.extras != nil && lr.extras.err != nil:
-		return lr.extras.err
+	case lr.notifier != nil && lr.notifier.err != nil:
+		return lr.notifier.err
 	case lr.released || lr.state() == requestCachedIdle:
 		return errs.ErrNotHeld
 	}
@@ -324,7 +336,7 @@ func (lr *lockRequest) setEndErr(err error) {
 		lr.released = true
 		return
 	}
-	lr.ensureExtras().err = err
+	lr.ensureNotifier().err = err
 }
 
 // endHoldLocked ends a hold locally, closes its Done channel and cancels its contexts.
@@ -334,7 +346,7 @@ func (lr *lockRequest) endHoldLocked(s requestState, err error) {
 	if d := lr.details.Load(); d != nil && d.timer != nil {
 		d.timer.Stop()
 	}
-	e := lr.extras
+	e := lr.notifier
 	if e == nil {
 		return
 	}
@@ -344,10 +356,10 @@ func (lr *lockRequest) endHoldLocked(s requestState, err error) {
 	e.cancelContextsLocked(err)
 }
 
-// finishLocked records that the cluster no longer has the request. Its holder or waiting caller has almost always been
+// markDoneLocked records that the cluster no longer has the request. Its holder or waiting caller has almost always been
 // notified already; if not, it gets ErrSessionExpired now.
-func (lr *lockRequest) finishLocked() {
-	lr.terminateLocked(errs.ErrSessionExpired)
+func (lr *lockRequest) markDoneLocked() {
+	lr.endLocallyLocked(errs.ErrSessionExpired)
 	lr.removeLocked()
 }
 
@@ -362,7 +374,7 @@ func (lr *lockRequest) removeLocked() {
 	lr.releaseQuota()
 	lr.session.requests.remove(lr.seq)
 	lr.setState(requestDone)
-	lr.wakeLocked()
+	lr.wakeReleasersLocked()
 }
 
 // partLostLocked ends a lock set (a hold that spans several groups) after one of its parts was lost.
@@ -376,14 +388,14 @@ func (lr *lockRequest) partLostLocked(cause error) {
 // releasePartsLocked releases the remaining parts of a lock set. Parts in a session that has ended are released with
 // the session.
 func (lr *lockRequest) releasePartsLocked() {
-	for _, p := range lr.parts() {
+	for _, p := range lr.lockSetParts() {
 		switch {
 		case p.state() != requestGranted:
 		case p.session.state == sessionEnded:
 			p.endHoldLocked(requestLost, errs.ErrNotHeld)
 		case lr.state() == requestLost && p.ensureDetailsLocked().Delay > 0:
-			// A lost lock must stay unavailable for its lock delay. A Release would skip the delay; a HandOver without
-			// a target does not.
+			// A lost lock must stay unavailable for its Delay, in case its holder is still working. A Release would
+			// skip the delay; a HandOver without a target does not.
 			p.endHoldLocked(requestReleasing, errs.ErrNotHeld)
 			p.session.g.proposer.enqueueUrgent(p.fillCommand(wire.Command{Op: wire.HandOver, Extras: new(wire.Extras)}))
 		default:
@@ -396,27 +408,27 @@ func (lr *lockRequest) releasePartsLocked() {
 // partFreedLocked is called on a lock set when one of its parts is done or the manager has failed. It wakes Release
 // once there is nothing more to wait for.
 func (lr *lockRequest) partFreedLocked() {
-	all := !slices.ContainsFunc(lr.parts(), func(p *Hold) bool { return p.state() != requestDone })
+	all := !slices.ContainsFunc(lr.lockSetParts(), func(p *Hold) bool { return p.state() != requestDone })
 	if all {
 		lr.setState(requestDone)
 	}
 	if all || lr.session.manager.ErrLocked() != nil {
-		lr.wakeLocked()
+		lr.wakeReleasersLocked()
 	}
 }
 
-// signalLocked wakes the one waiting caller.
-func (lr *lockRequest) signalLocked() {
-	lr.wake <- struct{}{} // never blocks: the buffer holds one signal, and this is the only one
+// wakeCallerLocked wakes the one waiting caller.
+func (lr *lockRequest) wakeCallerLocked() {
+	lr.wake <- struct{}{} // never blocks: the channel has a buffer of one, and gets only this signal
 	lr.wake = nil
 }
 
-// wakeLocked wakes all callers that wait in Release. The acquiring caller has already been woken.
-func (lr *lockRequest) wakeLocked() {
+// wakeReleasersLocked wakes all callers that wait in Release. The acquiring caller has already been woken.
+func (lr *lockRequest) wakeReleasersLocked() {
 	if lr.wake != nil {
-		lr.signalLocked()
+		lr.wakeCallerLocked()
 	}
-	if e := lr.extras; e != nil && e.freed != nil && !proc.IsClosed(e.freed) {
+	if e := lr.notifier; e != nil && e.freed != nil && !proc.IsClosed(e.freed) {
 		close(e.freed)
 	}
 	if set := lr.parentSetLocked(); set != nil {
@@ -435,7 +447,7 @@ func (lr *lockRequest) freedChanLocked() chan struct{} {
 		lr.wake = m.newWakeChan() // there is almost always only one waiter
 		return lr.wake
 	}
-	e := lr.ensureExtras()
+	e := lr.ensureNotifier()
 	if e.freed == nil {
 		e.freed = make(chan struct{})
 	}
@@ -449,7 +461,7 @@ func (lr *lockRequest) maxHoldExpired() bool {
 }
 
 // recordGrantLocked stores the token for one name, and reports whether all names are now granted. One log entry grants
-// all of them. The caller must hold the state machine's lock and Env.Mu.
+// all of them. The caller must hold the state machine's lock and Manager.Mu.
 func (lr *lockRequest) recordGrantLocked(d *holdDetails, name string, token fencing.Token, src effectSource) (all bool) {
 	m := lr.session.manager
 	if name == "" { // the state machine's result may omit the name
@@ -457,18 +469,18 @@ func (lr *lockRequest) recordGrantLocked(d *holdDetails, name string, token fenc
 	}
 	if i, ok := slices.BinarySearch(d.names, name); ok && d.tokens[i].IsZero() {
 		d.tokens[i] = token
-		d.missing--
+		d.ungrantedNames--
 	}
 	lr.token = max(lr.token, token)
-	if d.missing > 0 {
+	if d.ungrantedNames > 0 {
 		return false
 	}
 	if d.Mode == queue.Counted {
 		d.permitIndexes = src.permits(lr)
 	}
 	if d.MaxHold > 0 {
-		// The leader counts MaxHold from when it applies the Start command below, so its deadline is later than this
-		// one.
+		// The leader counts MaxHold from when it applies the ConfirmGrant command below, so its deadline is later than
+		// this one.
 		d.maxHoldDeadline = m.LeaseClock() + DiscountDrift(d.MaxHold)
 		lr.session.g.proposer.enqueueUrgent(lr.fillCommand(wire.Command{Op: wire.ConfirmGrant, Extras: &wire.Extras{}}))
 		d.timer = m.Clock.AfterFunc(DiscountDrift(d.MaxHold), func() { lr.checkMaxHold(d) })
@@ -484,14 +496,14 @@ func (lr *lockRequest) checkMaxHold(d *holdDetails) {
 	switch {
 	case lr.endErr() != nil:
 	case lr.maxHoldExpired():
-		lr.loseLocked(errs.ErrMaxHold)
+		lr.markLostLocked(errs.ErrMaxHold)
 	default:
 		d.timer.Reset(max(d.maxHoldDeadline-m.LeaseClock(), time.Millisecond))
 	}
 }
 
-// lookupIn returns the request's record in the replicated state, or nil.
-func (lr *lockRequest) lookupIn(state lockfsm.View) *queue.Claim {
+// findStoredRequest returns the request's record in the replicated state, or nil.
+func (lr *lockRequest) findStoredRequest(state lockfsm.View) *queue.Claim {
 	return state.Claim(lr.session.id, lr.name, lr.seq)
 }
 
@@ -511,6 +523,6 @@ func (lr *lockRequest) quotaRequest() quota.Request {
 // releaseQuota returns the request's quota usage. It is called before the request is removed.
 func (lr *lockRequest) releaseQuota() {
 	if q := lr.session.manager.quotas; q != nil {
-		q.Release(lr.quotaRequest(), lr.wait && !lr.wasGranted())
+		q.Release(lr.quotaRequest(), lr.mayWait && !lr.wasGranted() /* still counted as a waiter */)
 	}
 }

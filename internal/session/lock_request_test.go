@@ -33,12 +33,12 @@ var requestSteps = []struct {
 	{"grant", func(c *lockRequest) { c.grantLocked(c.name, 42, false, nil) }, map[requestState]requestState{requestSent: requestGranted, requestQueued: requestGranted}},
 	{"reject", func(c *lockRequest) { c.rejectLocked(errs.ErrHeld) }, map[requestState]requestState{requestSent: requestDone, requestQueued: requestDone}},
 	{"abandon", func(c *lockRequest) { c.abandon() }, map[requestState]requestState{requestUnsent: requestDone, requestSent: requestAbandoned, requestQueued: requestAbandoned}},
-	{"terminate", func(c *lockRequest) { c.terminateLocked(errEnded) },
+	{"terminate", func(c *lockRequest) { c.endLocallyLocked(errEnded) },
 		map[requestState]requestState{requestUnsent: requestDone, requestSent: requestAbandoned, requestQueued: requestAbandoned, requestGranted: requestLost}},
-	{"lose", func(c *lockRequest) { c.loseLocked(errEnded) }, map[requestState]requestState{requestGranted: requestLost}},
+	{"lose", func(c *lockRequest) { c.markLostLocked(errEnded) }, map[requestState]requestState{requestGranted: requestLost}},
 	{"release", func(c *lockRequest) { _ = c.releaseLocked() }, map[requestState]requestState{requestGranted: requestReleasing}},
 	{"hand over", (*lockRequest).handOverLocked, map[requestState]requestState{requestGranted: requestReleasing}},
-	{"finish", (*lockRequest).finishLocked, map[requestState]requestState{requestUnsent: requestDone, requestSent: requestDone, requestQueued: requestDone,
+	{"finish", (*lockRequest).markDoneLocked, map[requestState]requestState{requestUnsent: requestDone, requestSent: requestDone, requestQueued: requestDone,
 		requestGranted: requestDone, requestLost: requestDone, requestReleasing: requestDone, requestAbandoned: requestDone}},
 }
 
@@ -125,7 +125,7 @@ func TestRequestDiagram(t *testing.T) {
 				require.Equal(t, step.name != "grant", rejection != nil, about...)
 			}
 			require.Empty(t, wake, about...)
-			partQueued = c.waited
+			partQueued = c.wasQueued
 
 			if want == requestReleasing && freed == nil {
 				freed = c.freedChanLocked()
@@ -149,7 +149,7 @@ func TestRequestReleaseAfterMaxHold(t *testing.T) {
 		}
 		c.session.manager.LeaseClock = func() time.Duration { return 2 * time.Second }
 		c.ensureDetailsLocked().maxHoldDeadline = time.Second
-		c.loseLocked(cause)
+		c.markLostLocked(cause)
 		require.ErrorIs(t, c.releaseLocked(), cause)
 		require.ErrorIs(t, c.releaseLocked(), cause, "again")
 		require.Equal(t, want, c.state())
@@ -165,7 +165,7 @@ func TestHandOverComesBeforeTheEndOfItsSession(t *testing.T) {
 	h := newTestHold()
 	g := h.session.g
 	var over []error
-	g.proposer.wake = func() { // the node's mutex is held
+	g.proposer.wakeSender = func() { // the node's mutex is held
 		over = append(over, h.endErr())
 		g.calls.complete(g.proposer.urgent[0].Extras.Call, Reply{})
 	}
@@ -180,11 +180,11 @@ func TestHandOverComesBeforeTheEndOfItsSession(t *testing.T) {
 func TestClosedSessionsAreNoLostQuorum(t *testing.T) {
 	c, _ := newTestRequest()
 	s, m := c.session.Session, c.session.manager
-	s.inGroups = []*groupSession{c.session}
+	s.groupSessions = []*groupSession{c.session}
 	m.LeaseClock = func() time.Duration { return time.Hour }
-	require.True(t, m.expiredInCluster([]*Session{s}, time.Second), "while the cluster has still to close it")
+	require.True(t, m.wouldHaveExpired([]*Session{s}, time.Second), "while the cluster has still to close it")
 	c.session.removed = true
-	require.False(t, m.expiredInCluster([]*Session{s}, time.Second))
+	require.False(t, m.wouldHaveExpired([]*Session{s}, time.Second))
 }
 
 // The call reads its claim without the lock once it was told, so news of the queue that come later change nothing.
@@ -192,12 +192,12 @@ func TestRequestOfAnEndedSessionDoesNotQueue(t *testing.T) {
 	c, wake := newTestRequest()
 	c.enqueueLocked()
 	c.markSentLocked(1)
-	c.terminateLocked(errs.ErrSessionClosed)
+	c.endLocallyLocked(errs.ErrSessionClosed)
 	require.Len(t, wake, 1)
 	c.markQueuedLocked()
-	c.finishLocked()
+	c.markDoneLocked()
 	require.Equal(t, requestDone, c.state())
-	require.False(t, c.waited)
+	require.False(t, c.wasQueued)
 }
 
 // A call that found no session of the node's own, and comes to open one only after another

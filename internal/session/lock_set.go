@@ -7,8 +7,9 @@ import (
 )
 
 // A lock set is a hold on names in several Raft groups. It consists of one hold per group, its parts, and is held while
-// all parts are. A set has no fencing token of its own. Groups count tokens independently, so the largest token would
-// be too large for the other names, and a store that had seen it would reject their next holders.
+// all parts are. A set has no fencing token of its own. Groups count tokens independently. If the set used the largest
+// token of its parts, that token would be ahead of the other groups' counters, and a store that had seen it would
+// reject the next holders of their names.
 
 // splitByGroup splits the arguments of an acquire by the groups of its names, in group order.
 func (m *Manager) splitByGroup(r AcquireArgs) (byGroup []AcquireArgs) {
@@ -66,7 +67,9 @@ func (s *Session) rollBackSet(ctx context.Context, r AcquireArgs, parts []*Hold,
 	m.Mu.Lock()
 	for _, p := range parts {
 		_ = p.releaseLocked()
-		p.session.g.proposer.requireFlush() // if ctx has ended, the loop below does not wait, so Flush must
+		// If ctx has ended, the loop below does not wait for the release. Make later reads in this process wait for it
+		// instead.
+		p.session.g.proposer.requireFlush()
 	}
 	m.Mu.Unlock()
 	for _, p := range parts {
@@ -83,7 +86,7 @@ func (s *Session) joinSet(r AcquireArgs, parts []*Hold) (*Hold, error) {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	d := newHoldDetails(r)
-	d.missing, d.parts = 0, parts
+	d.ungrantedNames, d.parts = 0, parts
 	h := &Hold{lockRequest{session: parts[0].session, name: r.Name}}
 	h.setState(requestGranted)
 	for _, p := range parts {

@@ -25,19 +25,19 @@ import (
 //
 // An incarnation is one run of the process, identified by its replica ID and an epoch.
 type Manager struct {
-	*proc.Env
+	*proc.Env // the node's environment: the mutex Mu, the clocks and the logger
 	roleConfig
 	cfg     Config
 	backend Backend
 	router  Router
 	groups  []*Group
 	quotas  *quota.Set // nil if there are none
-	pacer   tokenPacer
+	pacer   tokenPacer // keeps fencing tokens from outrunning the wall clock
 
 	// These fields are read without Env.Mu, most of them on every call.
 	defaultSession atomic.Pointer[Session]                // used by calls that name no session
 	statsEnabled   atomic.Bool                            // stats is not nil
-	cache          lockCache                              // locks kept after their release (Linger); Env.Mu guards changes
+	cache          lockCache                              // locks that this process keeps for its next caller (Linger); Env.Mu guards changes
 	wakePool       sync.Pool                              // see newWakeChan; per manager, since channels cannot cross synctest bubbles
 	warnedTicks    sync.Map                               // by job name, the tick (scheduled run) that warnIfTickAhead last logged
 	lastContact    atomic.Int64                           // when all groups were last seen to have a quorum, by Env.Uptime
@@ -55,7 +55,7 @@ type Manager struct {
 	sessions                    map[uint64]*Session
 	lastSession, lastRequestSeq uint64                                              // last sequence numbers assigned to a session and to a lock request
 	stats                       *stats                                              // nil until the first call of Stats
-	onAbandoned                 func(group int, c *wire.Command, requestSeq uint64) // see OnAbandoned
+	undoAbandonedCall           func(group int, c *wire.Command, requestSeq uint64) // undoes a command that was applied after its caller gave up
 }
 
 // A Config holds the options of a Manager.
@@ -66,13 +66,14 @@ type Config struct {
 	OnReady    func(self sessions.ID)            // called with Env.Mu held once all groups are ready; may be nil
 }
 
-// A roleConfig holds the parameters in which the managers of a replica, a client and a slot differ.
+// A roleConfig holds the parameters in which the three kinds of manager differ: that of a replica, that of a client,
+// and that for one slot (partition) of the locks that are served from memory.
 type roleConfig struct {
-	policy  leasePolicy
-	sending sendConfig
+	leasePolicy leasePolicy
+	sending     sendConfig
 
-	gate           *admission.Gate                       // admission control for the whole node
-	lane           int                                   // this manager's lane (queue) in the gate
+	admissionGate  *admission.Gate                       // admission control for the whole node
+	admissionLane  int                                   // this manager's lane (queue) in the gate
 	observeLatency func(lane int, latency time.Duration) // receives the latency of each batch; may be nil
 
 	processTTL  time.Duration // the cluster forgets the process if it is not renewed for so long; 0 for never
@@ -83,12 +84,12 @@ type roleConfig struct {
 // New returns the session manager of a process that has a copy of the log. It sends nothing before Start is called.
 func New(e *proc.Env, cfg Config, b Backend) *Manager {
 	return newManager(e, cfg, b, roleConfig{
-		policy: ttlLease{},
+		leasePolicy: ttlLease{},
 		sending: sendConfig{
-			window: limits.MaxInflightBatches, maxIdleSenders: limits.MaxInflightBatches,
-			batchRetry: backoff.Default(), retry: backoff.Default(),
+			maxInFlight: limits.MaxInflightBatches, maxIdleSenders: limits.MaxInflightBatches,
+			batchBackoff: backoff.Default(), entryBackoff: backoff.Default(),
 		},
-		gate: admission.New(e, shard.Slots),
+		admissionGate: admission.New(e, shard.Slots),
 	})
 }
 
@@ -107,14 +108,15 @@ func newManager(e *proc.Env, cfg Config, b Backend, role roleConfig) *Manager {
 	return m
 }
 
-// SetRouter sets the Router for the acquires of sessions. It must be called before the first session is opened.
+// SetRouter sets the Router, which passes each acquire made through a Session to the manager responsible for its lock
+// names. It must be called before the first session is opened.
 func (m *Manager) SetRouter(r Router) { m.router = r }
 
-// SetIncarnationLocked sets the ID of this incarnation, and the checksum of the backup that its cluster is bootstrapped from,
-// if any. Until then the ID is zero, so the manager ignores the results of log entries, which all belong to previous
-// incarnations.
-func (m *Manager) SetIncarnationLocked(self sessions.ID, backup string) {
-	m.self, m.backupSum = self, backup
+// SetIncarnationLocked sets the ID of this incarnation, and the checksum of the backup that its cluster is bootstrapped
+// from, if any. Until then the ID is zero, so the manager ignores the results of log entries, which all belong to
+// previous incarnations.
+func (m *Manager) SetIncarnationLocked(self sessions.ID, backupSum string) {
+	m.self, m.backupSum = self, backupSum
 }
 
 // Start starts the sender goroutines and the renewal loop.
@@ -126,8 +128,8 @@ func (m *Manager) Start() {
 	}
 }
 
-// awaitStart waits until this incarnation has an ID. A replica with an empty directory gets its ID only after Open has
-// returned.
+// awaitStart waits for Start, which is called once this incarnation has an ID. A replica with an empty directory gets
+// its ID only after quorumlock.Open has returned, so the application may call earlier.
 func (m *Manager) awaitStart(ctx context.Context) error {
 	if m.Started() {
 		return nil
@@ -186,7 +188,7 @@ func (m *Manager) GroupOf(name string) *Group {
 }
 
 // encode timestamps and encodes a log entry. Its proposer defaults to this incarnation.
-func (m *Manager) encode(e wire.Entry) []byte { return m.encodeVersion(1, e) }
+func (m *Manager) encode(e wire.Entry) []byte { return m.encodeVersion(anyVersion, e) }
 
 // encodeVersion is like encode, but uses at least the given format version.
 func (m *Manager) encodeVersion(version byte, e wire.Entry) []byte {
@@ -213,15 +215,15 @@ func (m *Manager) FailLocked(err error) {
 	if m.cache.timer != nil {
 		m.cache.timer.Stop()
 	}
-	m.policy.stopLocked()
+	m.leasePolicy.stopTimersLocked()
 	for _, s := range m.sessions {
 		m.endSessionLocked(s, err)
-		for _, gs := range s.inGroups {
+		for _, gs := range s.groupSessions {
 			if gs == nil {
 				continue
 			}
 			for req := range gs.requests.all() {
-				req.wakeLocked() // no more effects will arrive
+				req.wakeReleasersLocked() // the results of their releases will never arrive
 			}
 		}
 	}
@@ -267,5 +269,5 @@ func (m *Manager) Idle() bool {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	holds, waits := m.countRequestsLocked()
-	return holds+waits == 0 && !slices.ContainsFunc(m.groups, func(g *Group) bool { return !g.proposer.empty() || len(g.proposer.sent) > 0 })
+	return holds+waits == 0 && !slices.ContainsFunc(m.groups, func(g *Group) bool { return !g.proposer.empty() || len(g.proposer.inFlight) > 0 })
 }

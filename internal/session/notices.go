@@ -15,7 +15,7 @@ import (
 )
 
 // resendSoonLocked schedules a retransmission after a batch has arrived out of order. It waits a little, since the
-// missing earlier batch may still be in flight. The caller must hold Env.Mu.
+// missing earlier batch may still be in flight. The caller must hold Manager.Mu.
 func (g *remoteGroup) resendSoonLocked() {
 	if g.resending {
 		return
@@ -29,16 +29,17 @@ func (g *remoteGroup) resendSoonLocked() {
 	})
 }
 
-// ApplyNotices applies notices in log order. A notice is a replica's report of an effect (a result of a log entry) that
-// concerns this client. It may then send the next batch. notices must contain either all effects of an entry or none.
+// ApplyNotices applies notices in log order, and then sends the next batch if there is one. A notice is a replica's
+// report of an effect (a result of a log entry) that concerns this client. The slice must contain either all effects of
+// an entry or none.
 func (m *RemoteManager) ApplyNotices(group int, notices []wire.Notice) {
 	m.remoteGroups[group].applyNotices(notices, func() {})
 }
 
-// applyNotices implements ApplyNotices. It calls afterLocked last, with Env.Mu still held.
+// applyNotices implements ApplyNotices. It calls afterLocked last, with Manager.Mu still held.
 func (g *remoteGroup) applyNotices(notices []wire.Notice, afterLocked func()) {
-	var next wire.Entry
-	g.Machine.Update(func() {
+	var unsent wire.Entry
+	g.Machine.Update(func() { // only for the lock of the client's (almost empty) state machine
 		m := g.manager
 		m.Mu.Lock()
 		defer m.Mu.Unlock()
@@ -49,19 +50,19 @@ func (g *remoteGroup) applyNotices(notices []wire.Notice, afterLocked func()) {
 			if e.Session.Replica != m.self.Replica || e.Session.Epoch != m.self.Epoch {
 				continue
 			}
-			// In a Batch effect, N is the batch number, and Cause is 0 if this entry applied the batch.
-			if b := g.proposer.sent[e.N]; b != nil && e.Kind == lockfsm.Batch && e.Cause == 0 {
+			// In a Batch effect, N is the batch number, and Cause is causeOK if this entry applied the batch.
+			if b := g.proposer.inFlight[e.N]; b != nil && e.Kind == lockfsm.Batch && e.Cause == causeOK {
 				applied = append(applied, b)
 			}
 			g.applyNoticeLocked(&e, (*noticeSource)(&notices[i]))
 		}
-		for _, b := range applied { // notices contained all effects of its entry
+		for _, b := range applied { // all results of b have arrived, so a command without one was dropped
 			g.findDroppedLocked(b)
 		}
-		next = g.dispatchInlineLocked()
+		unsent = g.prepareSendLocked() // the next batch, which this goroutine sends after unlocking; may be empty
 		afterLocked()
 	})
-	g.sendInline(&next)
+	g.sendInline(&unsent)
 }
 
 func (g *remoteGroup) applyNoticeLocked(e *lockfsm.Effect, n *noticeSource) {
@@ -70,17 +71,17 @@ func (g *remoteGroup) applyNoticeLocked(e *lockfsm.Effect, n *noticeSource) {
 	case e.Kind == lockfsm.Batch && e.Cause == lockfsm.CauseGap:
 		g.resendSoonLocked()
 	default:
-		g.applyOwnLocked(e, n)
+		g.handleOwnEffectLocked(e, n)
 	}
 	if e.Kind == lockfsm.Queued {
 		if req := g.requestLocked(e); req != nil {
-			req.ensureExtras().blocker = n.held()
+			req.ensureNotifier().blocker = n.held()
 		}
 	}
 }
 
 // findDroppedLocked handles the commands that a replica removed from an applied batch. They had no effect, and never
-// will under their current numbers. The caller must hold Env.Mu.
+// will under their current numbers. The caller must hold Manager.Mu.
 func (g *remoteGroup) findDroppedLocked(b *batch) {
 	for i := range b.commands {
 		switch c := &b.commands[i]; {
@@ -88,14 +89,14 @@ func (g *remoteGroup) findDroppedLocked(b *batch) {
 			if id := (protocol.RequestID{Group: g.Index, Session: c.Session, RequestSeq: c.RequestSeq}); len(g.rejections) > 0 || g.sentRequest(id) != nil {
 				g.handleDroppedLocked(id)
 			}
-		case c.Extras != nil && c.Extras.Call != 0:
+		case c.Extras != nil && c.Extras.Call != 0: // a call: any other command that expects a reply
 			g.handleDroppedLocked(protocol.RequestID{Group: g.Index, Call: c.Extras.Call})
 		}
 	}
 }
 
 // handleDroppedLocked fails a dropped request or call with the replica's rejection. If there is no rejection, it
-// enqueues the command again. The caller must hold Env.Mu.
+// enqueues the command again. The caller must hold Manager.Mu.
 func (g *remoteGroup) handleDroppedLocked(id protocol.RequestID) {
 	rej, cause := g.rejections[id], error(nil)
 	if rej != nil {
@@ -103,7 +104,7 @@ func (g *remoteGroup) handleDroppedLocked(id protocol.RequestID) {
 	}
 	switch req, pc := g.sentRequest(id), g.calls.pending[id.Call]; {
 	case req == nil && pc == nil:
-	case rej != nil && rej.Pending: // the replica has yet to decide
+	case rej != nil && rej.Pending: // the replica is still checking the authorization, and its decision will follow
 		return
 	case req != nil && cause != nil:
 		g.manager.stats.recordRefusal(rej.Kind())
@@ -121,7 +122,7 @@ func (g *remoteGroup) handleDroppedLocked(id protocol.RequestID) {
 }
 
 // sentRequest returns the lock request with the given ID if it was sent and has no result yet, or nil. The caller must
-// hold Env.Mu.
+// hold Manager.Mu.
 func (g *remoteGroup) sentRequest(id protocol.RequestID) *lockRequest {
 	if gs := g.sessions[id.Session]; gs != nil {
 		if req := gs.requests.get(id.RequestSeq); req != nil && req.state() == requestSent {
@@ -132,7 +133,7 @@ func (g *remoteGroup) sentRequest(id protocol.RequestID) *lockRequest {
 }
 
 // batchOf returns the number of the batch that carries a request or call that has no result yet, or 0. The caller must
-// hold Env.Mu.
+// hold Manager.Mu.
 func (g *remoteGroup) batchOf(id protocol.RequestID) uint64 {
 	if req := g.sentRequest(id); req != nil {
 		return req.batch
@@ -142,8 +143,9 @@ func (g *remoteGroup) batchOf(id protocol.RequestID) uint64 {
 	return 0
 }
 
-// ApplyRejection records that a replica has rejected a request. The rejection takes effect only once the request's
-// batch is applied, since another replica may have accepted the request.
+// ApplyRejection records that a replica has rejected a request, or has withheld it while it checks the authorization.
+// The rejection takes effect only once the request's batch is applied, since another replica may have accepted the
+// request.
 func (m *RemoteManager) ApplyRejection(rej *protocol.RequestRejection) {
 	g := m.remoteGroups[rej.Group]
 	g.manager.Mu.Lock()
@@ -156,7 +158,7 @@ func (m *RemoteManager) ApplyRejection(rej *protocol.RequestRejection) {
 		g.rejections = make(map[protocol.RequestID]*protocol.RequestRejection)
 	}
 	g.rejections[rej.RequestID] = rej
-	if g.proposer.sent[batch] == nil {
+	if g.proposer.inFlight[batch] == nil {
 		g.handleDroppedLocked(rej.RequestID)
 	}
 }

@@ -52,13 +52,13 @@ func (o AcquireOptions) with(opts []AcquireOption) AcquireOptions {
 	return *changed
 }
 
-// plain reports whether a plain Acquire command can express the options.
-func (o *AcquireOptions) plain() bool {
+// isPlainExclusive reports whether a plain Acquire command can express the options.
+func (o *AcquireOptions) isPlainExclusive() bool {
 	return o.Mode == queue.Exclusive && o.Permits == 0 && o.Limit == 0 &&
 		o.MaxHold == 0 && o.MinHold == 0 && o.Delay == 0 && o.Value == "" && o.Linger == 0
 }
 
-// SetMode sets the lock mode. Setting two different modes yields an invalid mode, which check rejects.
+// SetMode sets the lock mode. Setting two different modes yields an invalid mode, which the validate method rejects.
 func (o *AcquireOptions) SetMode(m queue.Mode) {
 	if o.Mode != queue.Exclusive && o.Mode != m {
 		m = 0
@@ -66,9 +66,9 @@ func (o *AcquireOptions) SetMode(m queue.Mode) {
 	o.Mode = m
 }
 
-// check validates the options.
-func (o *AcquireOptions) check(electionTimeout time.Duration) error {
-	if o.plain() {
+// validate validates the options.
+func (o *AcquireOptions) validate(electionTimeout time.Duration) error {
+	if o.isPlainExclusive() {
 		return nil
 	}
 	if !wire.ValidText(o.Value, wire.MaxValue) {
@@ -97,7 +97,7 @@ func (o *AcquireOptions) check(electionTimeout time.Duration) error {
 			return check.Invalid(x.what, x.d.String(), fmt.Sprintf("must be at least the election timeout, %v", electionTimeout))
 		}
 	}
-	if err := o.checkLinger(); err != nil {
+	if err := o.validateLinger(); err != nil {
 		return err
 	}
 	if o.MaxHold > 0 && o.MinHold > DiscountDrift(o.MaxHold) {
@@ -106,9 +106,9 @@ func (o *AcquireOptions) check(electionTimeout time.Duration) error {
 	return nil
 }
 
-// checkLinger validates Linger. It rejects the options that cannot be guaranteed for a lock that passes between holders
-// in this process's cache.
-func (o *AcquireOptions) checkLinger() error {
+// validateLinger validates Linger. It rejects the options that cannot be guaranteed for a lock that passes between
+// holders in this process's cache.
+func (o *AcquireOptions) validateLinger() error {
 	switch {
 	case o.Linger == 0:
 		return nil
@@ -117,7 +117,7 @@ func (o *AcquireOptions) checkLinger() error {
 	case o.Mode != queue.Exclusive:
 		return check.Invalid("Linger", o.Linger.String(), "must not be combined with Shared or Limit: only an exclusive lock can linger")
 	case o.MaxHold+o.MinHold > 0:
-		return check.Invalid("Linger", o.Linger.String(), "must not be combined with MaxHold or MinHold: the cluster does not see when a holder begins")
+		return check.Invalid("Linger", o.Linger.String(), "must not be combined with MaxHold or MinHold: the cluster does not see local grants of a cached lock, so it cannot time them")
 	}
 	return nil
 }
@@ -131,20 +131,23 @@ type SessionOptions struct {
 	Owner      string // label that identifies the holder to others
 	MaxWaits   int    // most queues that the session may wait in; negative for no limit
 	Remote     bool   // the code that uses its locks runs in another process
-	ClosesLast bool   // close it last at shutdown, since it owns a slot (partition) of the fast tier that must be handed over
-	FirstLock  string // open it first in the group of this lock name; "" for any group
+	ClosesLast bool   // close it last at shutdown: it holds this replica's ownership of some in-memory locks, which must move to another replica first
+	FirstLock  string // a lock name, in whose Raft group the session is opened first; "" for any group
 }
 
 // unlimited is the value of Session.maxWaits that sets no limit.
 const unlimited = math.MaxUint64
 
+// noWaitLimit is the value of SessionOptions.MaxWaits that sets no limit.
+const noWaitLimit = -1
+
 // SessionDefaults returns the default options of a session.
 func (m *Manager) SessionDefaults() SessionOptions {
-	return SessionOptions{TTL: m.SessionTTL, Owner: m.Owner, MaxWaits: -1}
+	return SessionOptions{TTL: m.SessionTTL, Owner: m.Owner, MaxWaits: noWaitLimit}
 }
 
-// DiscountDrift returns the part of d, a MaxHold or a lease that another process times, on which this process may rely.
-// It allows for the other clock running an eighth faster.
+// DiscountDrift returns seven eighths of d, a duration that another process measures, such as MaxHold or a lease. This
+// process may rely on that much of d, even if the other clock runs an eighth faster.
 func DiscountDrift(d time.Duration) time.Duration { return d / 8 * 7 }
 
 // Milliseconds converts d to milliseconds. It rounds up, so that no duration is shortened.

@@ -15,7 +15,7 @@ import (
 var errNoResponse = errors.New("quorumlock: no answer yet")
 
 // noResponseError returns the error for a call whose ctx ended before all the given groups responded. It matches
-// ErrNoQuorum only if one of them is unresponsive. The caller must not hold Env.Mu.
+// ErrNoQuorum only if one of them is unresponsive. The caller must not hold Manager.Mu.
 func noResponseError(ctxErr error, groups []*Group) error {
 	for _, g := range groups {
 		if g.unresponsive() {
@@ -40,10 +40,10 @@ func (g *Group) unresponsive() bool {
 	m := g.manager
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
-	if !proc.IsClosed(g.booted) {
+	if !proc.IsClosed(g.registered) { // the pending proposal is this process's registration, sent at startup
 		return m.Uptime() >= m.ElectionTimeout
 	}
-	for _, b := range g.proposer.sent {
+	for _, b := range g.proposer.inFlight {
 		if m.Uptime()-b.createdAt >= m.ElectionTimeout {
 			return true
 		}
@@ -66,7 +66,7 @@ func (m *Manager) SinceContact() time.Duration {
 	return now - time.Duration(m.lastContact.Load())
 }
 
-// LastOutage returns the ErrNoQuorum recorded by SetOutage, which lists the unreachable replicas, or else the plain
+// OutageError returns the ErrNoQuorum recorded by SetOutage, which lists the unreachable replicas, or else the plain
 // ErrNoQuorum.
 func (m *Manager) LastOutage() error {
 	if outage := m.outage.Load(); outage != nil {
@@ -80,7 +80,7 @@ func (m *Manager) SetOutage(outage *locktype.NoQuorumError) (before *locktype.No
 	return m.outage.Swap(outage)
 }
 
-// Outage returns the summary of the recorded outage, or "".
+// OutageSummary returns the summary of the recorded outage, or "".
 func (m *Manager) Outage() string {
 	if outage := m.outage.Load(); outage != nil {
 		return outage.Health.Summary

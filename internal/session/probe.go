@@ -4,8 +4,8 @@ import "github.com/quorumlock/quorumlock/internal/session/quota"
 
 // This file is used only by the harnesses of internal/testing/simtest, at the end of a test.
 
-// ProbeMiscounted describes a quota that is miscounted or exceeded, or returns "". It recounts the usage from the lock
-// requests of all sessions, including sessions that the cluster has yet to end.
+// CheckQuotasForTest returns a description of a quota that is miscounted or exceeded, or "" if there is none. It
+// recounts the usage from the lock requests of all sessions, including sessions that the cluster has yet to end.
 func ProbeMiscounted(m *Manager) string {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
@@ -14,10 +14,12 @@ func ProbeMiscounted(m *Manager) string {
 		live := quota.LiveSession{ID: s.id, Account: s.quota}
 		s.forEachGroupLocked(func(gs *groupSession) {
 			for req := range gs.requests.all() {
-				// An idle cached lock stops counting when it leaves this process's cache, before the cluster frees it.
+				// Skip the placeholder for an idle lock that has left this process's cache. It stops counting at once,
+				// before the cluster frees it. Such a request is releasing, has one name, and has had its quotaRule
+				// cleared.
 				if req.state() != requestReleasing || req.quotaRule != 0 || len(req.names()) > 1 {
 					live.Names = append(live.Names, req.names()...)
-					if req.wait && !req.wasGranted() {
+					if req.mayWait && !req.wasGranted() {
 						live.Waiting = append(live.Waiting, req.names()...)
 					}
 				}
@@ -25,5 +27,5 @@ func ProbeMiscounted(m *Manager) string {
 		})
 		all = append(all, live)
 	}
-	return quota.ProbeRecount(m.quotas, all)
+	return quota.RecountForTest(m.quotas, all)
 }

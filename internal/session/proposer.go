@@ -13,47 +13,53 @@ const (
 	// maxSpareCommands bounds the capacity of a batch that is kept for reuse. Only an inline batch, which a caller
 	// sends itself without a sender goroutine, is reused.
 	maxSpareCommands = 256
-	// maxPending is the most acquires, and the most calls and session opens, that may wait for a batch. Further ones
-	// fail with ErrBusy. Releases are never rejected, since the number of grants bounds them.
+	// maxPending limits the length of two of a proposer's queues, acquires and calls. A command that finds its queue
+	// full fails with ErrBusy. Releases are never rejected, since the number of grants bounds them.
 	maxPending = 1 << 17
 )
 
 // A proposer packs this process's commands for one Raft group into batches with consecutive numbers. Concurrent
 // commands share a batch, which becomes one log entry. A batch is retransmitted until it is known to be applied, and
 // the state machine applies each batch number once and in order, so a command is never lost, duplicated or reordered.
-// Env.Mu guards the proposer.
+// Manager.Mu guards the proposer.
+//
+// Commands wait for a batch in one of three queues: urgent, calls and acquires. An unsent command is withdrawn if its
+// caller stops waiting.
 type proposer struct {
-	urgent   []wire.Command // releases, cancels and the like; they are sent first and never withdrawn
-	calls    []wire.Command // calls (other commands that expect a reply) and session opens
-	acquires []*lockRequest
-	last     uint64            // number of the last batch created
-	sent     map[uint64]*batch // batches in flight, by number
-	spare    *batch            // an applied inline batch, whose memory the next batch reuses
-	wake     func()            // called when a command is queued
-	onAck    func(*batch)      // called for each acknowledged batch; may be nil
+	urgent     []wire.Command // releases, cancels and the like; they are sent first and never withdrawn
+	calls      []wire.Command // session opens and calls, which are all other commands that expect a reply
+	acquires   []*lockRequest
+	lastBatch  uint64            // number of the last batch created
+	inFlight   map[uint64]*batch // batches in flight, by number
+	spareBatch *batch            // an applied inline batch, whose memory the next batch reuses
+	wakeSender func()            // starts a sender goroutine for the queued commands
+	onAck      func(*batch)      // called for each acknowledged batch; may be nil
 
 	// Withdrawn commands stay in their queue until they make up half of it, so that a withdrawal needs no search.
-	isAbandoned                                               func(*wire.Command) bool // reports whether a command's caller has stopped waiting
-	withdrawnCalls, withdrawnAcquires                         int                      // number of withdrawn commands in each queue
-	urgentEnqueued, urgentBatched, urgentApplied, flushTarget uint64                   // running counts of urgent commands: see requireFlush
-	progress                                                  chan struct{}            // closed when a batch is acknowledged; nil unless Flush waits
+	isWithdrawn                       func(*wire.Command) bool // reports whether a command's caller has stopped waiting
+	withdrawnCalls, withdrawnAcquires int                      // number of withdrawn commands in each queue
+
+	// Running counts of the urgent commands that were enqueued, put in a batch, and applied. Group.Flush waits until
+	// urgentApplied reaches flushTarget.
+	urgentEnqueued, urgentBatched, urgentApplied, flushTarget uint64
+	progress                                                  chan struct{} // closed when a batch is acknowledged; nil unless Flush waits
 }
 
-func (p *proposer) init(wake func(), isAbandoned func(*wire.Command) bool) {
-	p.sent = make(map[uint64]*batch)
-	p.wake, p.isAbandoned = wake, isAbandoned
+func (p *proposer) init(wakeSender func(), isWithdrawn func(*wire.Command) bool) {
+	p.inFlight = make(map[uint64]*batch)
+	p.wakeSender, p.isWithdrawn = wakeSender, isWithdrawn
 }
 
 // enqueueUrgent queues a command ahead of calls and acquires. Most such commands are applied after their caller has
-// returned, so Flush must wait for them. The exceptions are Release, whose caller waits, and Start, which only starts a
-// hold's MaxHold timer.
+// returned, so enqueueUrgent makes Flush wait for them. Flush need not wait for a Release, whose caller waits itself,
+// nor for a ConfirmGrant, which only starts a hold's MaxHold timer.
 func (p *proposer) enqueueUrgent(c wire.Command) {
-	p.addUrgent(c)
-	p.wake()
+	p.enqueueUrgentNoWake(c)
+	p.wakeSender()
 }
 
-// addUrgent is like enqueueUrgent, but leaves it to the caller to dispatch.
-func (p *proposer) addUrgent(c wire.Command) {
+// enqueueUrgentNoWake is like enqueueUrgent, but does not call wakeSender. The caller must see that the batch is sent.
+func (p *proposer) enqueueUrgentNoWake(c wire.Command) {
 	p.urgent = append(p.urgent, c)
 	p.urgentEnqueued++
 	if c.Op != wire.Release && c.Op != wire.ConfirmGrant {
@@ -68,20 +74,20 @@ func (p *proposer) requireFlush() { p.flushTarget = p.urgentEnqueued }
 // enqueueCall queues a command that its caller may withdraw until it is sent.
 func (p *proposer) enqueueCall(c wire.Command) {
 	p.calls = append(p.calls, c)
-	p.wake()
+	p.wakeSender()
 }
 
-// withdrawCall records that an unsent call or session open was abandoned.
-func (p *proposer) withdrawCall() {
+// countWithdrawnCall records that an unsent call or session open was withdrawn.
+func (p *proposer) countWithdrawnCall() {
 	p.withdrawnCalls++
 	if 2*p.withdrawnCalls > len(p.calls) {
-		p.calls = compactQueue(p.calls, func(c wire.Command) bool { return p.isAbandoned(&c) })
+		p.calls = compactQueue(p.calls, func(c wire.Command) bool { return p.isWithdrawn(&c) })
 		p.withdrawnCalls = 0
 	}
 }
 
-// withdrawAcquire records that an unsent lock request was removed.
-func (p *proposer) withdrawAcquire() {
+// countWithdrawnAcquire records that an unsent lock request was withdrawn.
+func (p *proposer) countWithdrawnAcquire() {
 	p.withdrawnAcquires++
 	if 2*p.withdrawnAcquires > len(p.acquires) {
 		p.acquires = compactQueue(p.acquires, func(req *lockRequest) bool { return req.state() != requestUnsent })
@@ -102,11 +108,11 @@ func (p *proposer) empty() bool {
 // next builds the next batch, or returns nil if nothing is queued. Urgent commands come first, then calls, then
 // acquires, so a session's open precedes its acquires.
 func (p *proposer) next() *batch {
-	b := p.spare
-	if p.spare = nil; b == nil {
+	b := p.spareBatch
+	if p.spareBatch = nil; b == nil {
 		b = new(batch)
 	}
-	*b = batch{number: p.last + 1, commands: b.commands[:0]}
+	*b = batch{number: p.lastBatch + 1, commands: b.commands[:0]}
 	if most := min(len(p.urgent)+len(p.calls)+len(p.acquires), limits.MaxBatchCommands); cap(b.commands) < most {
 		b.commands = make([]wire.Command, 0, most)
 	}
@@ -127,7 +133,7 @@ func (p *proposer) next() *batch {
 	p.urgentBatched += uint64(taken)
 
 	for taken = 0; taken < len(p.calls) && !full(); taken++ {
-		if p.isAbandoned(&p.calls[taken]) {
+		if p.isWithdrawn(&p.calls[taken]) {
 			p.withdrawnCalls = max(p.withdrawnCalls-1, 0)
 			continue
 		}
@@ -147,31 +153,31 @@ func (p *proposer) next() *batch {
 	}
 	p.acquires = dropFront(p.acquires, taken)
 	if len(b.commands) == 0 {
-		p.spare = b
+		p.spareBatch = b
 		return nil
 	}
 	b.urgentThrough = p.urgentBatched
-	p.last = b.number
-	p.sent[b.number] = b
+	p.lastBatch = b.number
+	p.inFlight[b.number] = b
 	return b
 }
 
 // singleBatch builds a batch of one command, ahead of all queued commands.
 func (p *proposer) singleBatch(c wire.Command) *batch {
-	p.last++
-	b := &batch{number: p.last, commands: []wire.Command{c}, numNonAcquires: 1, urgentThrough: p.urgentBatched, acked: make(chan struct{})}
-	p.sent[b.number] = b
+	p.lastBatch++
+	b := &batch{number: p.lastBatch, commands: []wire.Command{c}, numNonAcquires: 1, urgentThrough: p.urgentBatched, applied: make(chan struct{})}
+	p.inFlight[b.number] = b
 	return b
 }
 
 // ack records that a batch was applied, which stops its retransmission.
 func (p *proposer) ack(number uint64) {
-	if b := p.sent[number]; b != nil {
-		delete(p.sent, number)
-		if b.acked != nil {
-			close(b.acked)
+	if b := p.inFlight[number]; b != nil {
+		delete(p.inFlight, number)
+		if b.applied != nil {
+			close(b.applied)
 		} else if cap(b.commands) <= maxSpareCommands { // an inline batch, which its caller no longer uses
-			p.spare = b
+			p.spareBatch = b
 		}
 		p.urgentApplied = max(p.urgentApplied, b.urgentThrough)
 		if p.progress != nil {
@@ -191,9 +197,9 @@ type batch struct {
 	commands           []wire.Command
 	numNonAcquires     int           // number of leading commands that are not acquires
 	urgentThrough      uint64        // number of urgent commands in this batch and all earlier ones
-	createdAt          time.Duration // creation time, by Env.Uptime
+	createdAt          time.Duration // creation time, as the node's uptime
 	attempted, counted bool          // attempted: sent at least once; counted: included in the statistics
-	acked              chan struct{} // closed once the batch is known to be applied; nil for an inline batch (see send.go)
+	applied            chan struct{} // closed once the batch is known to be applied; nil for an inline batch (see send.go)
 }
 
 // compactQueue removes the unwanted elements from a queue, and shrinks its capacity if few remain.

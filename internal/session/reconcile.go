@@ -15,23 +15,23 @@ import (
 
 // ReconcileLocked brings this process's sessions, lock requests and calls up to date from the state machine, after a
 // snapshot has replaced log entries whose effects (results) the process never saw. The caller must hold the state
-// machine's lock and Env.Mu.
+// machine's lock and Manager.Mu.
 func (g *Group) ReconcileLocked() {
 	state := g.Machine.ViewLocked()
 	if p := state.Registry().Process(g.manager.self.Replica, g.manager.self.Epoch); p != nil {
 		g.reconcileProcessLocked(p)
 		g.reconcileRequestsLocked(state, p)
 		g.reconcileCallsLocked(state, p)
-	} else if proc.IsClosed(g.booted) { // before the boot, the process is expected to be missing
+	} else if proc.IsClosed(g.registered) { // the process was registered and is missing now, so another has replaced it
 		g.manager.FailLocked(errReplaced(g.manager.self))
 	}
 }
 
-// reconcileProcessLocked records that this incarnation (run of the process) has booted, and its last renewal. It must
+// reconcileProcessLocked records that this incarnation (run of the process) is registered, and its last renewal. It must
 // run before any session is confirmed as open, since the session's lease counts from that renewal.
 func (g *Group) reconcileProcessLocked(p *sessions.Process) {
-	g.markBootedLocked()
-	g.manager.policy.snapshotRenewalLocked(g, p.Renewal)
+	g.markRegisteredLocked()
+	g.manager.leasePolicy.onSnapshotLocked(g, p.Renewal)
 }
 
 // reconcileRequestsLocked reconciles the sessions and their lock requests.
@@ -50,7 +50,7 @@ func (g *Group) reconcileRequestsLocked(state lockfsm.View, p *sessions.Process)
 // reconcileCallsLocked completes the calls and acknowledges the batches that were applied.
 func (g *Group) reconcileCallsLocked(state lockfsm.View, p *sessions.Process) {
 	g.calls.completeApplied(p.Batch, func(c wire.Command) lockfsm.Cause { return state.Outcome(g.manager.self, c) })
-	for number := range g.proposer.sent {
+	for number := range g.proposer.inFlight {
 		if number <= p.Batch {
 			g.proposer.ack(number)
 		}
@@ -73,27 +73,30 @@ func (g *Group) reconcileSessionsLocked(state lockfsm.View, p *sessions.Process)
 func compareSeq(a, b *lockRequest) int { return cmp.Compare(a.seq, b.seq) }
 
 // reconcileRequestLocked reconciles a lock request whose batch was applied. If the state has the request, it is granted
-// or queued. If not, there are three cases. A granted request has exceeded MaxHold or was revoked by an unknown party.
-// An abandoned request is done. Any other request is retried, since the reason for its rejection is lost.
+// or queued. If not, the outcome depends on the local state:
+//
+//   - If the request had been granted, it has exceeded MaxHold or was revoked by an unknown party.
+//   - If its caller has given up (requestAbandoned), it is done.
+//   - Otherwise it was rejected. The reason is lost, so the request is retried.
 func (g *Group) reconcileRequestLocked(state lockfsm.View, req *lockRequest) {
-	stored := state.Claim(req.session.id, req.name, req.seq)
+	stored := state.Claim(req.session.id, req.name, req.seq) // looks up the state's record of the request, its claim
 	if stored == nil {
-		req = req.uncacheLocked()
+		req = req.dropFromCacheLocked() // a cached lock may have passed to a later request of this process
 	}
 	switch {
 	case stored == nil && req.wasGranted():
 		if req.maxHoldExpired() {
-			req.loseLocked(errs.ErrMaxHold)
+			req.markLostLocked(errs.ErrMaxHold)
 		}
-		req.terminateLocked(&locktype.RevokedError{Audit: locktype.Audit{By: "unknown", Reason: "this replica fell behind and did not see it"}})
-		req.finishLocked()
+		req.endLocallyLocked(&locktype.RevokedError{Audit: locktype.Audit{By: "unknown", Reason: "this replica fell behind and missed the revocation"}})
+		req.markDoneLocked()
 	case stored == nil && req.state() == requestAbandoned:
-		req.finishLocked()
+		req.markDoneLocked()
 	case stored == nil:
 		req.enqueueLocked()
 	case stored.Holds():
-		for _, p := range stored.Parts() {
-			name := req.name // a claim (stored request) in compact form has no queue to take the name from
+		for _, p := range stored.Parts() { // one claim per lock name
+			name := req.name // an uncontended lock may be stored without a queue, and so without its name
 			if p.Queue() != nil {
 				name = p.Queue().Name
 			}
@@ -104,7 +107,7 @@ func (g *Group) reconcileRequestLocked(state lockfsm.View, req *lockRequest) {
 		}
 		if stored.Is(queue.Lingers) && stored.Queue().Waiting() > 0 {
 			// This process caches the lock between holds (Linger), and may have missed the request to give it up.
-			req.writeBackLocked()
+			req.stopCachingLocked()
 		}
 	default:
 		req.markQueuedLocked()

@@ -12,16 +12,17 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
-// A RemoteManager is the session manager of a process that has no copy of the log. It sends its batches over a link, the
-// connection to a replica. In return it receives notices, which are the effects (results of log entries) that concern
-// it, and a snapshot of its own part of the state at the start of each link.
+// A RemoteManager is the session manager of a process that has no copy of the log. It sends its commands in batches,
+// each of which becomes one log entry, over a link, the connection to a replica. In return it receives notices, which
+// are the effects (results of log entries) that concern it, and a snapshot of its own part of the state at the start of
+// each link.
 type RemoteManager struct {
 	*Manager
 	remoteGroups []*remoteGroup
 
-	// The holds inherited from the previous incarnation (run) of a resumable client. Those in inheritedMaxHold have a
-	// time limit (MaxHold) whose remaining time is unknown, so TakeOver releases them. Env.Mu guards both fields.
-	inherited, inheritedMaxHold []*Hold
+	// The holds inherited from the previous incarnation (run) of a resumable client. Those in inheritedTimedHolds have a
+	// time limit (MaxHold) whose remaining time is unknown, so TakeOver releases them. Manager.Mu guards both fields.
+	inheritedHolds, inheritedTimedHolds []*Hold
 }
 
 // A Link is the Backend of a RemoteManager.
@@ -31,36 +32,38 @@ type Link interface {
 	Push(group int, e wire.Entry)
 }
 
-// A remoteGroup extends a Group with the state that a client needs to handle a replica's notices and snapshots. Env.Mu
-// guards it.
+// A remoteGroup extends a Group with the state that a client needs to handle a replica's notices and snapshots.
+// Manager.Mu guards it.
 type remoteGroup struct {
 	*Group
-	remote     *RemoteManager
-	resending  bool                                              // a retransmission is scheduled
-	rejections map[protocol.RequestID]*protocol.RequestRejection // why a replica has removed requests from their batches
+	remote    *RemoteManager
+	resending bool // a retransmission is scheduled
+	// A replica removes unauthorized and over-quota requests from a batch before it proposes the batch. rejections
+	// holds its reasons.
+	rejections map[protocol.RequestID]*protocol.RequestRejection
 }
 
-// maxInline is the most commands in a batch that a caller sends itself, without a sender goroutine.
-const maxInline = 2
+// maxInlineCommands is the most commands in a batch that a caller sends itself, without a sender goroutine.
+const maxInlineCommands = 2
 
-// NewRemote returns the session manager of a client. The cluster forgets the client if it is not renewed for processTTL. A
-// resumable client takes over the sessions of its previous incarnation.
+// NewRemote returns the session manager of a client. The cluster forgets the client if it is not renewed for
+// processTTL. A resumable client takes over the sessions of its previous incarnation.
 func NewRemote(e *proc.Env, cfg Config, processTTL time.Duration, resumable bool, l Link) *RemoteManager {
-	gate := admission.New(e, shard.Slots)
+	gate := admission.New(e, shard.Slots) // one lane (queue) per partition of the in-memory locks, and StrictLane for replicated locks
 	return newRemote(e, cfg, l, roleConfig{
-		policy: ttlLease{},
+		leasePolicy: ttlLease{},
 		sending: sendConfig{
-			window: limits.MaxInflightBatches, maxIdleSenders: limits.MaxInflightBatches,
-			maxInline: maxInline, push: l.Push, batchRetry: linkRetry(e), retry: linkRetry(e),
+			maxInFlight: limits.MaxInflightBatches, maxIdleSenders: limits.MaxInflightBatches,
+			maxInlineCommands: maxInlineCommands, push: l.Push, batchBackoff: linkBackoff(e), entryBackoff: linkBackoff(e),
 		},
-		gate: gate, lane: StrictLane, observeLatency: gate.Observe,
+		admissionGate: gate, admissionLane: StrictLane, observeLatency: gate.Observe,
 		processTTL: processTTL, maxSessions: limits.MaxClientSessions, resumable: resumable,
 	})
 }
 
-// linkRetry returns the delay before an entry is sent again over a link. Propose returns as soon as the entry is sent,
+// linkBackoff returns the delay before an entry is sent again over a link. Propose returns as soon as the entry is sent,
 // so the delay must leave time for its effects to arrive.
-func linkRetry(e *proc.Env) backoff.Exponential {
+func linkBackoff(e *proc.Env) backoff.Exponential {
 	return backoff.Exponential{Min: e.ElectionTimeout, Max: e.ElectionTimeout}
 }
 

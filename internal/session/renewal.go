@@ -8,31 +8,33 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A heartbeat tracks the renewals that keep all sessions of this process alive in one Raft group. Each renewal has a
-// sequence number. The heartbeat records the time just before each is sent, since a session's local lease (the time for
+// A renewalTracker tracks the renewals that keep all sessions of this process alive in one Raft group. Each renewal has
+// a sequence number. The tracker records the time just before each is sent, since a session's local lease (the time for
 // which this process may use its locks) counts from then.
-type heartbeat struct {
-	last        uint64        // number of the last renewal created
-	sent        [256]renewal  // ring of recent renewals; the acknowledgement of an older one is ignored
-	acked       uint64        // number of the last renewal acknowledged
-	ackedSentAt time.Duration // send time of the last acknowledged renewal
-	nextAck     chan struct{} // closed and replaced at each acknowledgement
+type renewalTracker struct {
+	last              uint64        // number of the last renewal created
+	sent              [256]renewal  // ring of recent renewals; the acknowledgement of an older one is ignored
+	acked             uint64        // number of the last renewal acknowledged
+	lastAckedSendTime time.Duration // send time of the last acknowledged renewal
+	nextAck           chan struct{} // closed and replaced at each acknowledgement
 
-	extendFrom time.Duration // a renewal sent before this time extends no session: see ttlLease.renewedLocked
+	// A renewal that was sent before this time does not extend the local leases. That limits how often all sessions are
+	// visited.
+	skipSentBefore time.Duration
 }
 
 type renewal struct {
 	number uint64
-	at     time.Duration // time just before sending, on the lease clock
+	at     time.Duration // time just before sending, by Manager.LeaseClock
 }
 
 // ack records that renewal k was applied. It returns false if k is stale or unknown.
-func (h *heartbeat) ack(k uint64) bool {
+func (h *renewalTracker) ack(k uint64) bool {
 	r := h.sent[k%uint64(len(h.sent))]
 	if r.number != k || k <= h.acked {
 		return false
 	}
-	h.acked, h.ackedSentAt = k, r.at
+	h.acked, h.lastAckedSendTime = k, r.at
 	close(h.nextAck)
 	h.nextAck = make(chan struct{})
 	return true
@@ -42,8 +44,8 @@ func (h *heartbeat) ack(k uint64) bool {
 // batches, so a backlog does not delay them.
 func (m *Manager) renewLoop() {
 	for {
-		wait, due, paused := m.nextRenewals()
-		if paused {
+		wait, due, exitLoop := m.nextRenewals()
+		if exitLoop {
 			return
 		}
 		if len(due) == 1 && len(m.groups) == 1 { // renew inline: no other group can become due, and a new goroutine may wait for a CPU
@@ -66,29 +68,30 @@ func (m *Manager) renewLoop() {
 }
 
 // nextRenewals returns the groups in which a renewal is due, and the time until the next one, which is negative if
-// there is none. parked reports that the lease policy does not need the loop for now.
-func (m *Manager) nextRenewals() (wait time.Duration, due []*Group, paused bool) {
+// there is none. exitLoop reports that no renewals are needed for now: renewLoop must exit, and the lease policy starts
+// a new one later.
+func (m *Manager) nextRenewals() (wait time.Duration, due []*Group, exitLoop bool) {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
-	if m.policy.pauseRenewalsLocked() {
+	if m.leasePolicy.pauseRenewalsLocked() {
 		return 0, nil, true
 	}
 	wait = -1
 	for _, g := range m.groups {
-		if g.renewing != nil {
+		if g.renewalAcked != nil {
 			continue // renew signals renewWake when it finishes
 		}
 		shortest := g.shortestTTLLocked()
 		if shortest == 0 {
 			continue
 		}
-		left := g.heartbeat.ackedSentAt + m.renewInterval(shortest) - m.LeaseClock()
-		if m.backend.Reconnected(g.heartbeat.ackedSentAt) {
+		left := g.renewals.lastAckedSendTime + m.renewInterval(shortest) - m.LeaseClock()
+		if m.backend.Reconnected(g.renewals.lastAckedSendTime) {
 			left = 0
 		}
 		switch {
 		case left <= 0:
-			g.renewing = g.heartbeat.nextAck
+			g.renewalAcked = g.renewals.nextAck
 			due = append(due, g)
 		case wait < 0 || left < wait:
 			wait = left
@@ -97,27 +100,28 @@ func (m *Manager) nextRenewals() (wait time.Duration, due []*Group, paused bool)
 	return wait, due, false
 }
 
-// shortestTTLLocked returns the shortest TTL among this process's open sessions in the group, or 0. A client's own TTL
-// counts too, so that the cluster does not forget the client. The caller must hold Env.Mu.
+// shortestTTLLocked returns the shortest TTL among this process's open sessions in the group, or 0. In a client (a
+// process without a replica), processTTL counts too, so that the cluster does not forget the client. The lease policy
+// may shorten the result. The caller must hold Manager.Mu.
 func (g *Group) shortestTTLLocked() (shortest time.Duration) {
 	shortest = g.manager.processTTL
 	for _, gs := range g.sessions {
-		if gs.opened && gs.state == sessionOpen && (shortest == 0 || gs.ttl < shortest) {
+		if gs.openedInGroup && gs.state == sessionOpen && (shortest == 0 || gs.ttl < shortest) {
 			shortest = gs.ttl
 		}
 	}
-	return g.manager.policy.renewalTTLLocked(shortest)
+	return g.manager.leasePolicy.renewalTTLLocked(shortest)
 }
 
 // renew proposes renewals until one is acknowledged.
 func (g *Group) renew() {
-	_ = g.deliver(g.renewing, g.manager.sending.retry, func() []byte {
+	_ = g.proposeUntilApplied(g.renewalAcked, g.manager.sending.entryBackoff, func() []byte {
 		incarnation, k := g.nextRenewal()
 		return g.manager.encode(wire.Entry{Replica: incarnation.Replica, Epoch: incarnation.Epoch, Renewal: k})
 	})
 	g.manager.Mu.Lock()
 	defer g.manager.Mu.Unlock()
-	g.renewing = nil
+	g.renewalAcked = nil
 	proc.Signal(g.manager.renewWake)
 }
 
@@ -131,13 +135,13 @@ func (g *Group) nextRenewal() (incarnation sessions.ID, k uint64) {
 }
 
 func (g *Group) nextRenewalLocked() (k uint64) {
-	g.heartbeat.last++
-	k = g.heartbeat.last
-	g.heartbeat.sent[k%uint64(len(g.heartbeat.sent))] = renewal{k, g.manager.LeaseClock()}
+	g.renewals.last++
+	k = g.renewals.last
+	g.renewals.sent[k%uint64(len(g.renewals.sent))] = renewal{k, g.manager.LeaseClock()}
 	return k
 }
 
-// A Lease describes the local lease of a process in a group. Its times are on the lease clock.
+// A Lease describes the local lease of a process in a group. Its times are readings of Manager.LeaseClock.
 type Lease struct {
 	Renewed     time.Duration // when the last acknowledged renewal was sent; 0 if there is none
 	Acked       bool          // this incarnation has seen a renewal applied
@@ -149,6 +153,6 @@ type Lease struct {
 func (g *Group) Lease() Lease {
 	g.manager.Mu.Lock()
 	defer g.manager.Mu.Unlock()
-	h, ttl := &g.heartbeat, g.shortestTTLLocked()
-	return Lease{Renewed: h.ackedSentAt, Acked: h.acked != 0, ShortestTTL: ttl, Expiry: h.ackedSentAt + g.manager.policy.durationLocked(ttl)}
+	h, ttl := &g.renewals, g.shortestTTLLocked()
+	return Lease{Renewed: h.lastAckedSendTime, Acked: h.acked != 0, ShortestTTL: ttl, Expiry: h.lastAckedSendTime + g.manager.leasePolicy.leaseLengthLocked(ttl)}
 }

@@ -8,11 +8,11 @@ import (
 
 // This file builds the log commands that acquire, cancel and release the lock of a lockRequest.
 
-// command returns the log command for the request: Acquire for a plain exclusive lock, Linger for a lock that this
-// process may cache after its release, and AcquireWithOptions for any other options or several names.
+// command returns the log command for the request: Acquire for a plain exclusive lock, AcquireCached for a lock that
+// this process may cache after its release (Linger), and AcquireWithOptions for any other options or several names.
 func (lr *lockRequest) command() wire.Command {
 	c := wire.Command{Op: wire.Acquire, Session: lr.session.id.Seq, RequestSeq: lr.seq,
-		Name: lr.name, Mode: uint8(queue.Exclusive), Wait: lr.wait, MaxWaiters: uint64(lr.maxQueue)}
+		Name: lr.name, Mode: uint8(queue.Exclusive), Wait: lr.mayWait, MaxWaiters: uint64(lr.maxQueue)}
 	d := lr.details.Load()
 	if d == nil || !d.extended {
 		return c
@@ -21,6 +21,8 @@ func (lr *lockRequest) command() wire.Command {
 	if d.Linger > 0 {
 		c.Op = wire.AcquireCached
 	}
+	// Total is the capacity of a semaphore, and MaxWaits the most queues that the session may wait in. Delay is how
+	// long the lock stays unavailable after the hold is lost.
 	c.Extras = &wire.Extras{
 		Names: d.names, Permits: uint64(d.Permits), Total: uint64(d.Limit), MaxWaits: lr.session.maxWaits,
 		MaxHold: Milliseconds(d.MaxHold), MinHold: Milliseconds(d.MinHold), Delay: Milliseconds(d.Delay), Value: d.Value,
@@ -45,8 +47,8 @@ func (lr *lockRequest) enqueueOpLocked(op wire.Op) {
 	lr.session.g.proposer.enqueueUrgent(lr.fillCommand(wire.Command{Op: op}))
 }
 
-// fillCommand returns x with the fields that identify the request filled in.
-func (lr *lockRequest) fillCommand(x wire.Command) wire.Command {
-	x.Session, x.RequestSeq, x.NameHash = lr.session.id.Seq, lr.seq, lockfsm.Hash(lr.name)
-	return x
+// fillCommand returns c with the fields that identify the request filled in.
+func (lr *lockRequest) fillCommand(c wire.Command) wire.Command {
+	c.Session, c.RequestSeq, c.NameHash = lr.session.id.Seq, lr.seq, lockfsm.Hash(lr.name)
+	return c
 }

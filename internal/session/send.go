@@ -12,7 +12,9 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
-// This file sends batches to the log. Each batch in flight has a sender goroutine, which proposes it until it is applied.
+// This file sends batches to the log. Each batch in flight has a sender goroutine, which proposes it until it is
+// applied. A batch is filled from three queues: urgent commands (such as releases and cancels), calls (session opens
+// and any other command that expects a reply), and acquires.
 //
 // There is one shortcut. If the backend can send without blocking and nothing is in flight, the goroutine that has work
 // makes the first attempt itself, which saves two goroutine switches. Such an inline batch gets a sender only if it must
@@ -20,18 +22,18 @@ import (
 
 // A sendConfig holds the parameters for sending batches.
 type sendConfig struct {
-	window         int // how many batches of one group may be in flight
+	maxInFlight    int // how many batches of one group may be in flight
 	maxIdleSenders int // how many sender goroutines may wait for work instead of exiting
 
-	maxInline int                           // the most commands in an inline batch; 0 disables the shortcut
-	push      func(group int, e wire.Entry) // sends an inline batch; a pointer argument would escape to the heap
+	maxInlineCommands int                           // the most commands in an inline batch; 0 disables the shortcut
+	push              func(group int, e wire.Entry) // sends an inline batch; a pointer argument would escape to the heap
 
 	// The delays before a batch, or any other log entry, is proposed again. A new leader or link (connection to a
 	// replica) cuts them short. With the zero value there is no timer, and only a new leader or link causes a retry.
-	batchRetry, retry backoff.Exponential
+	batchBackoff, entryBackoff backoff.Exponential
 }
 
-// An inlineBatch is a batch in flight that has no sender. Env.Mu guards it.
+// An inlineBatch is a batch in flight that has no sender. Manager.Mu guards it.
 type inlineBatch struct {
 	batch *batch       // nil if there is none
 	timer *clock.Timer // starts the retransmission
@@ -48,13 +50,14 @@ func (g *Group) canSendLocked() bool {
 	return !g.proposer.empty() && g.manager.ErrLocked() == nil && g.IsReady()
 }
 
-// dispatchLocked assigns another sender to the group, if it has queued commands and its window is not full.
-func (g *Group) dispatchLocked() {
+// assignSenderLocked assigns another sender to the group, if it has queued commands and fewer than maxInFlight batches
+// are in flight.
+func (g *Group) assignSenderLocked() {
 	m, busy := g.manager, g.senders
 	if g.inline.batch != nil {
 		busy++
 	}
-	if busy >= m.sending.window || !g.canSendLocked() {
+	if busy >= m.sending.maxInFlight || !g.canSendLocked() {
 		return
 	}
 	g.senders++
@@ -66,30 +69,30 @@ func (g *Group) dispatchLocked() {
 	m.Goroutines.Go(func() { m.sendLoop(g) })
 }
 
-// dispatchInlineLocked is like dispatchLocked, but may return the next batch for the caller to send. The caller must pass
-// the result to sendInline after it has released Env.Mu.
-func (g *Group) dispatchInlineLocked() (e wire.Entry) {
+// prepareSendLocked is like assignSenderLocked, but may return the next batch for the caller to send. The caller must
+// pass the result to sendInline after it has released Manager.Mu.
+func (g *Group) prepareSendLocked() (e wire.Entry) {
 	m, p := g.manager, &g.proposer
-	if len(p.sent) == 0 && p.queuedCalls()+p.queuedAcquires()+len(p.urgent) <= m.sending.maxInline && g.canSendLocked() {
+	if len(p.inFlight) == 0 && p.queuedCalls()+p.queuedAcquires()+len(p.urgent) <= m.sending.maxInlineCommands && g.canSendLocked() {
 		if b := p.next(); b != nil {
 			g.recordBatchLocked(b)
 			g.inline.batch, e = b, g.entryLocked(b)
 			g.armRetransmitLocked()
 		}
 	}
-	g.dispatchLocked()
+	g.assignSenderLocked()
 	return e
 }
 
-// sendInline sends the result of dispatchInlineLocked, which may be empty.
+// sendInline sends the result of prepareSendLocked, which may be empty.
 func (g *Group) sendInline(e *wire.Entry) {
-	if e.Batch != 0 {
+	if e.Batch != 0 { // batch numbers start at 1
 		g.manager.sending.push(g.Index, *e)
 	}
 }
 
 func (g *Group) armRetransmitLocked() {
-	switch delay := g.manager.sending.batchRetry.Min; {
+	switch delay := g.manager.sending.batchBackoff.Min; {
 	case delay == 0:
 	case g.inline.timer != nil:
 		g.inline.timer.Reset(delay)
@@ -109,10 +112,10 @@ func (g *Group) retransmitInlineLocked() {
 		return
 	}
 	g.inline.clear()
-	b.acked, b.commands = make(chan struct{}), slices.Clone(b.commands) // the first attempt may still be reading them
+	b.applied, b.commands = make(chan struct{}), slices.Clone(b.commands) // the first attempt may still be reading them
 	g.senders++
 	m.Goroutines.Go(func() {
-		if g.deliverBatch(b) == nil {
+		if g.proposeBatchUntilApplied(b) == nil {
 			m.sendLoop(g)
 		}
 	})
@@ -120,22 +123,22 @@ func (g *Group) retransmitInlineLocked() {
 
 // resendLocked retransmits everything that is in flight, without delay.
 func (g *Group) resendLocked() {
-	g.termCancel()
-	g.termCtx, g.termCancel = context.WithCancel(g.manager.Ctx)
+	g.cancelAttempts()
+	g.attemptCtx, g.cancelAttempts = context.WithCancel(g.manager.Ctx)
 	g.retransmitInlineLocked()
 }
 
 // batchAckedLocked reports the latency of a batch that is known to be applied, and clears it if it is the inline batch.
-// An inline batch has no sender that would go on to the next one, so the code that applied it must call dispatchLocked
-// or dispatchInlineLocked afterwards.
+// During startup, the group may become ready with it. An inline batch has no sender that would go on to the next one,
+// so the code that applied it must call assignSenderLocked or prepareSendLocked afterwards.
 func (g *Group) batchAckedLocked(b *batch) {
 	if m := g.manager; m.observeLatency != nil {
-		m.observeLatency(m.lane, m.Uptime()-b.createdAt)
+		m.observeLatency(m.admissionLane, m.Uptime()-b.createdAt)
 	}
 	if g.inline.batch == b {
 		g.inline.clear()
 	}
-	g.maybeReadyLocked()
+	g.maybeMarkReadyLocked()
 }
 
 // sendLoop is a sender. It sends the batches of g, one at a time, and then may wait to be assigned to another group.
@@ -151,7 +154,7 @@ func (m *Manager) sendLoop(g *Group) {
 		b, stay := g.nextBatch()
 		switch {
 		case b != nil:
-			if g.deliverBatch(b) != nil {
+			if g.proposeBatchUntilApplied(b) != nil {
 				return
 			}
 		case stay:
@@ -168,7 +171,7 @@ func (g *Group) nextBatch() (b *batch, stay bool) {
 	m := g.manager
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
-	if m.ErrLocked() == nil && len(g.proposer.sent) < m.sending.window {
+	if m.ErrLocked() == nil && len(g.proposer.inFlight) < m.sending.maxInFlight {
 		b = g.proposer.next()
 	}
 	if b == nil {
@@ -178,9 +181,9 @@ func (g *Group) nextBatch() (b *batch, stay bool) {
 		}
 		return nil, stay
 	}
-	b.acked = make(chan struct{})
+	b.applied = make(chan struct{})
 	g.recordBatchLocked(b)
-	g.dispatchLocked()
+	g.assignSenderLocked()
 	return b, true
 }
 
@@ -189,7 +192,7 @@ func (g *Group) recordBatchLocked(b *batch) {
 	m := g.manager
 	b.incarnation, b.createdAt = m.self, m.Uptime()
 	m.stats.recordBatch(b)
-	for i := range b.numNonAcquires {
+	for i := range b.numNonAcquires { // the acquires come last
 		switch c := &b.commands[i]; {
 		case c.Op == wire.Open && g.sessions[c.Session] != nil:
 			g.sessions[c.Session].batch = b.number
@@ -202,14 +205,15 @@ func (g *Group) recordBatchLocked(b *batch) {
 // entryLocked returns the log entry for one attempt to send a batch.
 //
 // A retransmission omits the commands whose callers have given up, so that they do not take effect when the cluster
-// becomes reachable again. If the first attempt was applied after all, the cancels and closes in a later batch undo
-// them. Any other call may or may not take effect, as Call documents.
+// becomes reachable again. If the first attempt was applied after all, a later batch undoes the acquires and session
+// opens among them, with cancels and closes. Nothing undoes the other commands, which may or may not take effect, as
+// Group.Call documents.
 func (g *Group) entryLocked(b *batch) wire.Entry {
 	if b.attempted {
 		b.commands = slices.DeleteFunc(b.commands, func(c wire.Command) bool { return g.isAbandonedLocked(&c) })
 	}
 	b.attempted = true
-	renewal, at := g.manager.policy.prepareBatchLocked(g, b)
+	renewal, at := g.manager.leasePolicy.prepareBatchLocked(g, b)
 	return wire.Entry{Replica: b.incarnation.Replica, Epoch: b.incarnation.Epoch, Renewal: renewal, At: at, Batch: b.number, Commands: b.commands}
 }
 
@@ -230,9 +234,9 @@ func (g *Group) isAbandonedLocked(c *wire.Command) bool {
 	return c.Extras != nil && c.Extras.Call != 0 && g.calls.pending[c.Extras.Call] == nil
 }
 
-// deliverBatch proposes a batch until it is applied.
-func (g *Group) deliverBatch(b *batch) error {
-	return g.deliver(b.acked, g.manager.sending.batchRetry, func() []byte {
+// proposeBatchUntilApplied proposes a batch until it is applied.
+func (g *Group) proposeBatchUntilApplied(b *batch) error {
+	return g.proposeUntilApplied(b.applied, g.manager.sending.batchBackoff, func() []byte {
 		g.manager.Mu.Lock()
 		e := g.entryLocked(b)
 		g.manager.Mu.Unlock()
@@ -240,22 +244,22 @@ func (g *Group) deliverBatch(b *batch) error {
 	})
 }
 
-// deliver proposes the entry that build returns until applied is closed, which happens when this process sees the
-// entry's results. It returns an error only when the node closes.
-func (g *Group) deliver(applied <-chan struct{}, retry backoff.Exponential, build func() []byte) error {
+// proposeUntilApplied proposes the entry that build returns until applied is closed, which happens when this process
+// sees the entry's results. It returns an error only when the node closes.
+func (g *Group) proposeUntilApplied(applied <-chan struct{}, retry backoff.Exponential, build func() []byte) error {
 	for !proc.IsClosed(applied) {
-		term, sent := g.termContext(), g.manager.Uptime()
-		g.manager.backend.Propose(term, g.Index, build())
+		attempt, sent := g.attemptContext(), g.manager.Uptime()
+		g.manager.backend.Propose(attempt, g.Index, build())
 		if proc.IsClosed(applied) {
 			break
 		}
-		for wait := true; wait; wait = !proc.IsClosed(applied) && term.Err() == nil && g.mayBeInFlight(sent) {
+		for wait := true; wait; wait = !proc.IsClosed(applied) && attempt.Err() == nil && g.mayBeInFlight(sent) {
 			if delay := retry.Next(); delay > 0 {
-				g.manager.Sleep(delay, applied, term.Done())
+				g.manager.Sleep(delay, applied, attempt.Done())
 			} else {
 				select {
 				case <-applied:
-				case <-term.Done(): // it also ends when the node closes
+				case <-attempt.Done(): // it also ends when the node closes
 				}
 			}
 			if err := g.manager.Ctx.Err(); err != nil {
@@ -270,14 +274,14 @@ func (g *Group) deliver(applied <-chan struct{}, retry backoff.Exponential, buil
 // on to a quorum.
 const retryRoundTrips = 3
 
-// mayBeInFlight reports whether a proposal may still be on its way. Each copy is another entry for all replicas, so early retries
-// would keep a congested path full.
+// mayBeInFlight reports whether a proposal may still be on its way. Each copy is another entry for all replicas, so
+// early retries would keep a congested path full.
 func (g *Group) mayBeInFlight(sent time.Duration) bool {
 	return g.manager.Uptime()-sent < retryRoundTrips*g.manager.backend.RoundTrip(g.Index)
 }
 
 // Flush waits until the cluster has applied the commands whose callers did not wait for them, for example because their
-// ctx ended. A later read then sees them.
+// ctx ended. A later read then sees them. All such commands go through the urgent queue.
 func (g *Group) Flush(ctx context.Context) error {
 	m, p := g.manager, &g.proposer
 	for target, first := uint64(0), true; ; first = false {

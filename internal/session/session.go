@@ -24,6 +24,9 @@ import (
 
 // A Session owns lock requests and holds in any of the Raft groups. It lasts until it is closed or its renewals fail,
 // and its locks end with it. quorumlock.Session documents the exported methods in full.
+//
+// Locks of the fast tier are not replicated. Their names are partitioned into slots, each served from one replica's
+// memory. A process has a SlotManager for each slot that it uses.
 type Session struct {
 	manager *Manager
 	id      sessions.ID
@@ -32,30 +35,30 @@ type Session struct {
 
 	maxWaits   uint64   // most queues that the session may wait in
 	remote     bool     // the code that uses its locks runs in another process
-	closesLast bool     // closed last at shutdown, since it owns a slot (partition) of the fast tier
+	closesLast bool     // closed last at shutdown, since this replica owns a slot through it
 	parent     *Session // in a SlotManager, the application's session that this one represents; else nil
 
-	done      chan struct{}
-	confirmed chan struct{} // closed once the cluster has opened the session
-	ended     chan struct{} // closed once the cluster has ended the session too
+	done            chan struct{} // closed when the session ends in this process
+	openedInCluster chan struct{} // closed once the cluster has opened the session
+	endedInCluster  chan struct{} // closed once the cluster has ended the session
 
 	// leaseExpiry is the end of the local lease, the time for which this process may use the session's locks without
-	// another renewal. It is a reading of Env.LeaseClock: see local_lease.go. It is 0 until the session is open.
+	// another renewal. It is a reading of Manager.LeaseClock: see local_lease.go. It is 0 until the session is open.
 	leaseExpiry atomic.Int64
 
-	// Env.Mu guards the fields below.
-	state            sessionState
-	inGroups         []*groupSession       // by group index; nil for a group that the session has not used
-	liveGroups       int                   // number of groups that have not ended the session
-	awaitingTakeover bool                  // a previous run of this client may still use it: see TakeOver
-	dormant          bool                  // the lease policy has suspended expiry, since the session holds nothing
-	cause            error                 // why the session ended
-	timer            *clock.Timer          // runs checkLease
-	inJeopardy       bool                  // half of the local lease has passed since the last renewal
-	notifying        bool                  // a goroutine is calling OnJeopardy
-	pendingJeopardy  time.Time             // the deadline for that goroutine's next call; zero for none
-	quota            quota.Account         // usage of the per-session quotas
-	children         map[*Manager]*Session // the sessions that represent this one in slots, by the slot's manager
+	// Manager.Mu guards the fields below.
+	state                sessionState
+	groupSessions        []*groupSession       // by group index; nil for a group that the session has not used
+	liveGroups           int                   // number of groups that have not ended the session
+	awaitingTakeover     bool                  // it is passing between two runs of this client, so its locks must not be freed: see TakeOver
+	dormant              bool                  // only in a slot: it holds nothing, so its renewals and expiry are paused
+	cause                error                 // why the session ended
+	timer                *clock.Timer          // runs checkLease
+	inJeopardy           bool                  // half of the local lease has passed since the last renewal
+	notifying            bool                  // a goroutine is calling OnJeopardy
+	pendingJeopardyUntil time.Time             // the lease's end, for that goroutine to pass to its next call; zero for none
+	quota                quota.Account         // usage of the per-session quotas
+	children             map[*Manager]*Session // the sessions that represent this one in slots, by the slot's manager
 }
 
 type sessionState uint8
@@ -104,7 +107,7 @@ func (m *Manager) tryOpen(ctx context.Context, o SessionOptions) (*Session, erro
 		return nil, err
 	}
 	select {
-	case <-s.confirmed:
+	case <-s.openedInCluster:
 	case <-s.done:
 	case <-ctx.Done():
 		if m.abandonSession(s) {
@@ -150,8 +153,10 @@ func (m *Manager) startSession(o SessionOptions) (*Session, error) {
 	m.lastSession++
 	s := m.newSessionLocked(m.lastSession, o)
 	s.ensureGroupSessionLocked(first)
+	// A group removes a client that has no session in it after processTTL without a renewal, and then all groups reject
+	// the client. So a session with a longer TTL must be open in every group.
 	if m.processTTL > 0 && s.ttl > m.processTTL {
-		for _, g := range m.groups { // a group without the session would forget the client sooner, and then all groups reject it
+		for _, g := range m.groups {
 			s.ensureGroupSessionLocked(g)
 		}
 	}
@@ -161,11 +166,11 @@ func (m *Manager) startSession(o SessionOptions) (*Session, error) {
 func (m *Manager) newSessionLocked(number uint64, o SessionOptions) *Session {
 	s := &Session{
 		manager: m, ttl: o.TTL.Truncate(time.Millisecond), owner: o.Owner,
-		id:        sessions.ID{Replica: m.self.Replica, Epoch: m.self.Epoch, Seq: number},
-		done:      make(chan struct{}),
-		confirmed: make(chan struct{}),
-		ended:     make(chan struct{}),
-		inGroups:  make([]*groupSession, len(m.groups)),
+		id:              sessions.ID{Replica: m.self.Replica, Epoch: m.self.Epoch, Seq: number},
+		done:            make(chan struct{}),
+		openedInCluster: make(chan struct{}),
+		endedInCluster:  make(chan struct{}),
+		groupSessions:   make([]*groupSession, len(m.groups)),
 
 		maxWaits: unlimited, remote: o.Remote, closesLast: o.ClosesLast,
 		quota: m.quotas.NewAccount(),
@@ -178,34 +183,34 @@ func (m *Manager) newSessionLocked(number uint64, o SessionOptions) *Session {
 }
 
 // ensureGroupSessionLocked returns the session's state in a group. On first use it queues an Open command, which shares
-// a batch with the request that needs it. The caller must hold Env.Mu.
+// a batch with the request that needs it. The caller must hold Manager.Mu.
 func (s *Session) ensureGroupSessionLocked(g *Group) *groupSession {
-	if gs := s.inGroups[g.Index]; gs != nil {
+	if gs := s.groupSessions[g.Index]; gs != nil {
 		return gs
 	}
-	s.manager.policy.openingLocked(g)
+	s.manager.leasePolicy.beforeSessionOpenLocked(g)
 	g.proposer.enqueueCall(wire.Command{Op: wire.Open, Session: s.id.Seq, TTL: uint64(s.ttl / time.Millisecond), Owner: s.owner})
 	return s.addGroupSessionLocked(g)
 }
 
-// addGroupSessionLocked creates the session's state in a group. The caller must hold Env.Mu.
+// addGroupSessionLocked creates the session's state in a group. The caller must hold Manager.Mu.
 func (s *Session) addGroupSessionLocked(g *Group) *groupSession {
 	gs := &groupSession{Session: s, g: g}
-	s.inGroups[g.Index] = gs
+	s.groupSessions[g.Index] = gs
 	s.liveGroups++
 	g.sessions[s.id.Seq] = gs
 	return gs
 }
 
-// countRequestsLocked returns the number of the session's lock requests. The caller must hold Env.Mu.
+// countRequestsLocked returns the number of the session's lock requests. The caller must hold Manager.Mu.
 func (s *Session) countRequestsLocked() (n int) {
 	s.forEachGroupLocked(func(gs *groupSession) { n += gs.requests.len() })
 	return n
 }
 
-// forEachGroupLocked calls f for each group that has the session and has not ended it. The caller must hold Env.Mu.
+// forEachGroupLocked calls f for each group that has the session and has not ended it. The caller must hold Manager.Mu.
 func (s *Session) forEachGroupLocked(f func(gs *groupSession)) {
-	for _, gs := range s.inGroups {
+	for _, gs := range s.groupSessions {
 		if gs != nil && !gs.removed {
 			f(gs)
 		}
@@ -237,6 +242,8 @@ func (s *Session) Close(ctx context.Context) error {
 	if ctx == nil {
 		return check.Nil("ctx")
 	}
+	// ctx may be the context of one of the session's holds, which this very call cancels with cause ErrSessionClosed.
+	// That must not abort the call.
 	return holdctx.IgnoreCause(ctx, errs.ErrSessionClosed, s.close)
 }
 
@@ -245,7 +252,7 @@ func (s *Session) close(ctx context.Context) error {
 	s.manager.endSessionLocked(s, errs.ErrSessionClosed)
 	children, retired := slices.Collect(maps.Values(s.children)), s.cause == errs.ErrRetired
 	s.manager.Mu.Unlock()
-	if retired { // its idle slot manager ended it: it held nothing, and the manager may be closed
+	if retired { // an idle SlotManager was shut down: the session held nothing, so there is nothing to wait for
 		return nil
 	}
 	err := s.manager.awaitEnded(ctx, s)
@@ -266,7 +273,7 @@ func (s *Session) End(cause error) {
 func (s *Session) groups() (groups []*Group) {
 	s.manager.Mu.Lock()
 	defer s.manager.Mu.Unlock()
-	for _, gs := range s.inGroups {
+	for _, gs := range s.groupSessions {
 		if gs != nil {
 			groups = append(groups, gs.g)
 		}
@@ -275,7 +282,7 @@ func (s *Session) groups() (groups []*Group) {
 }
 
 // endSessionLocked ends a session locally in all groups. No later effect (result from the state machine) can revive it.
-// The cluster is notified, so that waiters get the locks without delay. The caller must hold Env.Mu.
+// The cluster is notified, so that waiters get the locks without delay. The caller must hold Manager.Mu.
 func (m *Manager) endSessionLocked(s *Session, cause error) {
 	if s.state == sessionEnded {
 		return
@@ -285,10 +292,11 @@ func (m *Manager) endSessionLocked(s *Session, cause error) {
 	if s.timer != nil {
 		s.timer.Stop()
 	}
-	for _, gs := range s.inGroups {
+	for _, gs := range s.groupSessions {
 		if gs != nil {
 			for req := range gs.requests.all() {
-				req.writeBackLocked().terminateLocked(cause)
+				// If the lock is cached in this process, stopCachingLocked returns the request of its current holder.
+				req.stopCachingLocked().endLocallyLocked(cause)
 			}
 		}
 	}
@@ -298,11 +306,11 @@ func (m *Manager) endSessionLocked(s *Session, cause error) {
 	}
 }
 
-// proposeEndLocked queues the command that ends the session in each of its groups. The caller must hold Env.Mu.
+// proposeEndLocked queues the command that ends the session in each of its groups. The caller must hold Manager.Mu.
 func (m *Manager) proposeEndLocked(s *Session) {
 	s.forEachGroupLocked(func(gs *groupSession) {
 		if gs.batch == 0 { // neither the Open command nor anything that depends on it was sent
-			gs.g.proposer.withdrawCall()
+			gs.g.proposer.countWithdrawnCall()
 			m.removeGroupSessionLocked(gs, s.cause)
 			return
 		}
@@ -311,30 +319,30 @@ func (m *Manager) proposeEndLocked(s *Session) {
 }
 
 // removeGroupSessionLocked is called once one group has ended a session. That ends the session in all groups. The
-// caller must hold Env.Mu.
+// caller must hold Manager.Mu.
 func (m *Manager) removeGroupSessionLocked(gs *groupSession, cause error) {
 	gs.removed = true
 	m.endSessionLocked(gs.Session, cause)
 	delete(gs.g.sessions, gs.id.Seq)
 	for req := range gs.requests.all() {
-		req.finishLocked()
+		req.markDoneLocked()
 	}
 	if gs.liveGroups--; gs.liveGroups == 0 {
 		delete(m.sessions, gs.id.Seq)
-		close(gs.ended)
+		close(gs.endedInCluster)
 	}
 }
 
 // awaitEnded waits until the cluster has ended a session.
 func (m *Manager) awaitEnded(ctx context.Context, s *Session) error {
-	if proc.IsClosed(s.ended) {
+	if proc.IsClosed(s.endedInCluster) {
 		return nil
 	}
 	select {
-	case <-s.ended:
+	case <-s.endedInCluster:
 		return nil
 	case <-m.Ctx.Done():
-		if proc.IsClosed(s.ended) {
+		if proc.IsClosed(s.endedInCluster) {
 			return nil
 		}
 		return m.Err()
@@ -400,25 +408,29 @@ func (m *Manager) openDefaultSession() *pendingOpen {
 	return o
 }
 
-// A groupSession is the state of a session in one group. Env.Mu guards its fields.
+// A groupSession is the state of a session in one group. Manager.Mu guards its fields.
 type groupSession struct {
 	*Session
-	g           *Group
-	opened      bool          // the group has opened the session
-	removed     bool          // the group has ended the session
-	batch       uint64        // number of the batch that carries the Open command; 0 until it is sent
-	groupExpiry time.Duration // end of the local lease in this group, on the lease clock
-	requests    requestTable  // every lock request that is not done
+	g             *Group
+	openedInGroup bool          // the group has opened the session
+	removed       bool          // the group has ended the session
+	batch         uint64        // number of the batch that carries the Open command; 0 until it is sent
+	groupExpiry   time.Duration // end of the local lease in this group, by Manager.LeaseClock
+	requests      requestTable  // every lock request that is not done
 }
 
-// endCommand returns the command that ends the session in the group. A session that was lost, in this group or another,
-// is evicted rather than closed: its holders had no chance to finish, so their lock delays (the time for which a lost
-// lock stays unavailable) must apply. The same holds for a remote session.
+// endCommand returns the command that ends the session in the group. That is normally Close, and Evict for a session
+// that an operator has revoked.
+//
+// The holders of a session that was lost, in this group or another, had no chance to finish. Those of a remote session
+// may still be working too. So the Delay and MinHold options of their locks, which keep a lock unavailable for a while,
+// must apply. Only Evict applies them, so it is used if any request has one.
 //
 // A session that the group has not confirmed is always closed. It may be missing from the log, since a retransmission
-// omits an abandoned Open, and an eviction would then produce no effect. No lock of that group was handed to a caller.
+// omits an abandoned Open, and the state machine would then report no result for an Evict, so the wait for the end
+// would hang. Close is safe, since no lock of that group was handed to a caller.
 func (gs *groupSession) endCommand(cause error) wire.Command {
-	if !gs.opened {
+	if !gs.openedInGroup {
 		return wire.Command{Op: wire.Close, Session: gs.id.Seq}
 	}
 	if r := (*locktype.RevokedError)(nil); errors.As(cause, &r) {

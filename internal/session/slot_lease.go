@@ -21,23 +21,24 @@ type chainedLease struct {
 	ownerRemaining time.Duration // how long the owner's lease certainly lasts, from the last acknowledged renewal
 
 	// When a batch last carried a renewal. The wall clock is slow to read, so batches in between extrapolate it.
-	renewalAge       time.Duration // time since the node was opened (Env.Uptime)
+	renewalUptime    time.Duration // as the node's uptime
 	renewalUnixMilli int64         // in Unix milliseconds
 }
 
-// durationLocked returns the length of the local lease: the usual 0.7 TTL (sessions.Trust), but no more than the
-// owner's remaining lease.
-func (m *SlotManager) durationLocked(ttl time.Duration) time.Duration {
+// leaseLengthLocked returns the length of the local lease: the usual 0.7 TTL, which sessions.Trust computes, but no
+// more than the owner's remaining lease.
+func (m *SlotManager) leaseLengthLocked(ttl time.Duration) time.Duration {
 	return min(sessions.Trust(ttl), m.lease.ownerRemaining)
 }
 
 // renewalTTLLocked returns the TTL that sets the renewal interval, which must also suit the owner's remaining lease. A
-// lease is 4/5 of its TTL (sessions.Lease), so 5/4 converts the remaining lease to a TTL.
-func (m *SlotManager) renewalTTLLocked(shortest time.Duration) time.Duration {
+// Raft leader expires a session after 4/5 of its TTL (sessions.Lease), so 5/4 converts the remaining lease to a
+// comparable TTL.
+func (m *SlotManager) renewalTTLLocked(shortestTTL time.Duration) time.Duration {
 	if m.lease.ownerRemaining > 0 {
-		return min(shortest, m.lease.ownerRemaining*5/4)
+		return min(shortestTTL, m.lease.ownerRemaining*5/4)
 	}
-	return shortest
+	return shortestTTL
 }
 
 // prepareBatchLocked returns the number of the renewal that a batch carries, or 0, and the wall clock in Unix
@@ -45,45 +46,50 @@ func (m *SlotManager) renewalTTLLocked(shortest time.Duration) time.Duration {
 // remaining lease. It also wakes a dormant client (one that has paused its renewals while idle).
 func (m *SlotManager) prepareBatchLocked(g *Group, b *batch) (renewal uint64, at int64) {
 	m.wakeLocked()
+	// The decoder normally fills in NameHash, but commands for an owner in this process are never encoded and decoded.
 	for i := range b.commands {
-		if c := &b.commands[i]; c.Op == wire.Acquire { // an owner in this process skips the decoder, which sets this
+		if c := &b.commands[i]; c.Op == wire.Acquire {
 			c.NameHash = lockfsm.Hash(c.Name)
 		}
 	}
 	l := &m.lease
-	if b.createdAt-l.renewalAge >= l.ownerRemaining/8 || l.renewalUnixMilli == 0 || m.dormancy.needsRenewal {
-		l.renewalAge, l.renewalUnixMilli, renewal = b.createdAt, m.Clock.Now().UnixMilli(), g.nextRenewalLocked()
+	if b.createdAt-l.renewalUptime >= l.ownerRemaining/8 || l.renewalUnixMilli == 0 || m.dormancy.needsRenewal {
+		l.renewalUptime, l.renewalUnixMilli, renewal = b.createdAt, m.Clock.Now().UnixMilli(), g.nextRenewalLocked()
 	}
-	return renewal, l.renewalUnixMilli + int64((b.createdAt-l.renewalAge)/time.Millisecond)
+	return renewal, l.renewalUnixMilli + int64((b.createdAt-l.renewalUptime)/time.Millisecond)
 }
 
-// renewedLocked records the owner's remaining lease, less a margin for clock drift, and extends the local leases.
-func (m *SlotManager) renewedLocked(g *Group, ownerRemaining time.Duration) {
+// onRenewalLocked records the owner's remaining lease, less a margin for clock drift, and extends the local leases.
+func (m *SlotManager) onRenewalLocked(g *Group, ownerRemaining time.Duration) {
 	m.lease.ownerRemaining = DiscountDrift(ownerRemaining)
-	g.extendAllLocked()
+	g.extendLeasesLocked()
 	m.resumeSessionsLocked()
 }
 
-// snapshotRenewalLocked ignores the renewal, since a snapshot does not say how much of the owner's lease is left. The
-// owner acknowledges the renewal separately.
-func (m *SlotManager) snapshotRenewalLocked(*Group, uint64) {}
+// onSnapshotLocked ignores the renewal that a snapshot shows, since a snapshot does not say how much of the owner's
+// lease is left. The owner acknowledges the renewal separately.
+func (m *SlotManager) onSnapshotLocked(*Group, uint64) {}
 
-// jeopardyLocked does not log that half of a local lease has passed, since a chained lease shrinks in many small steps.
-func (m *SlotManager) jeopardyLocked(*Session, time.Time) {}
+// logJeopardyLocked is called when half of a local lease has passed without a renewal. It logs nothing: a chained lease
+// shrinks in many small steps, so the warning would be too frequent.
+func (m *SlotManager) logJeopardyLocked(*Session, time.Time) {}
 
+// expiryCauseLocked explains why a local lease has run out. If the owner last reported plenty of its own lease left, it
+// has become unreachable. Otherwise it was about to lose the slot, which points to a cluster without a quorum.
 func (m *SlotManager) expiryCauseLocked(*Session) error {
-	if m.lease.ownerRemaining > m.ElectionTimeout { // otherwise the owner has reported that it was about to lose the slot
-		return ownerLost{}
+	if m.lease.ownerRemaining > m.ElectionTimeout {
+		return ownerUnreachableError{}
 	}
 	return m.LastOutage()
 }
 
-// ownerLost is the ErrNoQuorum of a fast-tier lock, which depends on a single replica: the owner of its slot.
-type ownerLost struct{}
+// ownerUnreachableError is the ErrNoQuorum of a fast-tier lock, which depends on a single replica: the owner of its
+// slot.
+type ownerUnreachableError struct{}
 
-func (ownerLost) Error() string {
+func (ownerUnreachableError) Error() string {
 	return "the replica that granted it was lost or cannot be reached, and a fast lock is lost with it: acquire it again, " +
 		"or use a name without \"" + shard.FastPrefix + "\" if the lock must outlast a replica"
 }
 
-func (ownerLost) Unwrap() error { return errs.ErrNoQuorum }
+func (ownerUnreachableError) Unwrap() error { return errs.ErrNoQuorum }

@@ -21,12 +21,12 @@ import (
 // becomes dormant, which stops its renewals (dormancy.go).
 type SlotManager struct {
 	*RemoteManager
-	parent *Manager // the process's manager in the strict (Raft-replicated) tier
-	group  *Group   // the only one
-	link   SlotLink
-	host   func() (sessions.ID, bool) // see SlotConfig.Host
+	parent       *Manager // the process's manager in the strict (Raft-replicated) tier
+	group        *Group   // the only one
+	link         SlotLink
+	localReplica func() (sessions.ID, bool) // see SlotConfig.Host
 
-	// Env.Mu guards these.
+	// Manager.Mu guards these.
 	lease    chainedLease
 	dormancy dormancy
 }
@@ -35,28 +35,32 @@ type SlotManager struct {
 type SlotLink interface {
 	Link
 	// AllowsDormancy reports whether the link is up and idle, and the slot's owner tolerates a pause in renewals. The
-	// caller holds Env.Mu.
+	// caller holds Manager.Mu.
 	AllowsDormancy() bool
 }
 
 // A SlotConfig has the parameters of a SlotManager.
 type SlotConfig struct {
 	Slot       int           // slot number
-	ProcessTTL time.Duration // the owner forgets the client if it is not renewed for so long
-	// Host returns the incarnation (current run) of the replica in this process, or false if none should be reported to
-	// the slot's owner. The owner ends the client's sessions when that incarnation ends.
+	ProcessTTL time.Duration // the owner drops this process's registration after this long without a renewal
+	// Host returns the ID of the replica that hosts this client, that is, runs in the same process. The ID identifies
+	// the replica's current run, and the slot's owner ends the client's sessions when that run ends. Host returns false
+	// if no replica should be reported to the owner.
 	Host func() (sessions.ID, bool)
 }
 
 // NewSlot returns the session manager of parent's process in a slot.
 func NewSlot(e *proc.Env, parent *Manager, cfg SlotConfig, l SlotLink) *SlotManager {
-	m := &SlotManager{parent: parent, link: l, host: cfg.Host}
+	m := &SlotManager{parent: parent, link: l, localReplica: cfg.Host}
 	m.RemoteManager = newRemote(e, Config{Groups: 1, Quotas: parent.quotas, OnJeopardy: parent.cfg.OnJeopardy}, l, roleConfig{
-		policy: m,
-		// A process may have thousands of these managers, so no sender stays idle. Batches have no retry delay: a link
-		// loses nothing until it breaks, and retransmissions would only add to an overload.
-		sending: sendConfig{window: 1, maxInline: math.MaxInt, push: l.Push, retry: linkRetry(e)},
-		gate:    parent.gate, lane: cfg.Slot, observeLatency: parent.observeLatency,
+		leasePolicy: m,
+		// A process may have thousands of these managers, so none keeps an idle sender goroutine. One batch is in
+		// flight at a time, and a caller sends it itself (inline), whatever its size. There is no batchBackoff, so a
+		// batch is never retransmitted on a timer: a link loses nothing until it breaks, and retransmissions would only
+		// add to an overload.
+		sending: sendConfig{maxInFlight: 1, maxInlineCommands: math.MaxInt, push: l.Push, entryBackoff: linkBackoff(e)},
+		// All managers of a node share its overload control, with one lane (queue) for each slot.
+		admissionGate: parent.admissionGate, admissionLane: cfg.Slot, observeLatency: parent.observeLatency,
 		processTTL: cfg.ProcessTTL, maxSessions: limits.MaxClientSessions,
 	})
 	m.group = m.groups[0]
@@ -91,7 +95,7 @@ func (m *SlotManager) ApplySnapshot(group int, snapshot []byte) error {
 	return m.RemoteManager.ApplySnapshot(group, snapshot)
 }
 
-// LastOutage overrides Manager.LastOutage. It prefers the parent's outage, since a slot has no owner while the cluster
+// OutageError overrides Manager.OutageError. It prefers the parent's outage, since a slot has no owner while the cluster
 // has no quorum.
 func (m *SlotManager) LastOutage() error {
 	if outage := m.parent.outage.Load(); outage != nil {
@@ -100,9 +104,10 @@ func (m *SlotManager) LastOutage() error {
 	return m.Manager.LastOutage()
 }
 
-// ParentSession returns the session on whose behalf a fast-tier lock is acquired. That is normally s, and a nil result
-// makes each slot use a default session of its own. With per-session quotas, one session must count both tiers, so a
-// nil s yields the node's default session.
+// ParentSession returns the session on whose behalf a fast-tier lock is acquired. s is the caller's session, or nil if
+// the caller named none. The result is normally s itself, and if that is nil, each slot uses a default session of its
+// own. With per-session quotas, however, one session must count the locks of both tiers, so a nil s yields the node's
+// default session.
 func (m *Manager) ParentSession(ctx context.Context, s *Session) (*Session, error) {
 	if s == nil && m.quotas.PerSession() {
 		return m.ensureDefaultSession(ctx)
@@ -134,7 +139,7 @@ func (m *SlotManager) ChildOf(ctx context.Context, s *Session) (*Session, error)
 	if child := s.child(m.Manager); child != nil && child.Err() == nil {
 		return child, nil
 	}
-	o := SessionOptions{TTL: s.ttl, Owner: s.owner, MaxWaits: -1, Remote: s.remote}
+	o := SessionOptions{TTL: s.ttl, Owner: s.owner, MaxWaits: noWaitLimit, Remote: s.remote}
 	if s.maxWaits != unlimited {
 		o.MaxWaits = int(s.maxWaits)
 	}
@@ -183,10 +188,10 @@ func (s *Session) followParent() {
 	}
 }
 
-// openingLocked implements leasePolicy. It tells the owner which replica hosts this client. That is repeated for each
-// session, since the slot may have a new lock table, or the client a new ID.
-func (m *SlotManager) openingLocked(g *Group) {
-	if host, ok := m.host(); ok {
+// beforeSessionOpenLocked implements leasePolicy. It tells the owner which replica hosts this client. That is repeated
+// for each session, since the slot may have a new lock table, or the client a new ID.
+func (m *SlotManager) beforeSessionOpenLocked(g *Group) {
+	if host, ok := m.localReplica(); ok {
 		g.proposer.enqueueUrgent(wire.Command{Op: wire.BindClient, Extras: &wire.Extras{Target: host}})
 	}
 }
@@ -195,18 +200,18 @@ func (m *SlotManager) openingLocked(g *Group) {
 func (m *SlotManager) Bind() {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
-	m.openingLocked(m.group)
+	m.beforeSessionOpenLocked(m.group) // sends the same BindClient command
 }
 
 // Retire takes an idle manager out of use: it ends all sessions and refuses new ones. It reports whether it did. It
-// does nothing if there is a lock request, or if busy, which is called with Env.Mu held, returns true.
+// does nothing if there is a lock request, or if busy, which is called with Manager.Mu held, returns true.
 func (m *SlotManager) Retire(busy func() bool) bool {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	if holds, waits := m.countRequestsLocked(); busy() || holds+waits > 0 {
 		return false
 	}
-	m.drainLocked(errs.ErrRetired, func(*Session) bool { return true })
+	m.stopSessionsLocked(errs.ErrRetired, func(*Session) bool { return true })
 	return true
 }
 

@@ -21,17 +21,17 @@ const (
 // later, so it sends them earlier.
 func (m *Manager) renewInterval(ttl time.Duration) time.Duration {
 	every := sessions.RenewEvery(ttl)
-	return max(every-m.Scheduling.Slack(cpuWaitsPerRenewal), every/4)
+	return max(every-m.Scheduling.Slack(cpuWaitsPerRenewal), every/4) // Slack is the expected total delay of that many waits
 }
 
-// explainStarvation returns the error for an expired local lease of the given length: cause, with CPU starvation added
-// if there was any. A badly starved process receives no message in time, so its view of the quorum is left out of the
-// text.
-func (m *Manager) explainStarvation(cause error, lease time.Duration) error {
+// explainCPUStarvation returns the error for an expired local lease of the given length: cause, with CPU starvation
+// added if there was any. cause usually says that the quorum is unreachable. A badly starved process cannot know that,
+// since it receives no message in time, so the text of cause is then left out.
+func (m *Manager) explainCPUStarvation(cause error, lease time.Duration) error {
 	if worst := m.Scheduling.MaxDelay(); worst >= max(lease/starvationDivisor, proc.StarvationThreshold) {
 		return starvedError{worst, cause}
 	}
-	if delay := m.Scheduling.Starved(); delay > 0 {
+	if delay := m.Scheduling.Starved(); delay > 0 { // the median delay, if it has been high for a while
 		return fmt.Errorf("%w; this process was also starved of CPU: its goroutines waited %v to run", cause, proc.RoundDelay(delay))
 	}
 	return cause

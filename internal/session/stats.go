@@ -14,8 +14,8 @@ import (
 )
 
 // stats collects the counters and histograms of a Manager. Its methods do nothing on a nil receiver, so callers need
-// not check whether statistics are enabled. Env.Mu guards it and is already held wherever an event occurs, so recording
-// takes no extra lock and does not allocate per call.
+// not check whether statistics are enabled. Manager.Mu guards it and is already held wherever an event occurs, so
+// recording takes no extra lock and does not allocate per call.
 type stats struct {
 	locktype.Stats
 	manager   *Manager
@@ -63,10 +63,10 @@ func (s *stats) recordGrant(req *lockRequest) {
 		return
 	}
 	s.Grants++
-	if req.statsTime != 0 {
-		histogram.ObserveTime(&s.Waits, s.entryTime-req.statsTime)
+	if req.phaseStart != 0 {
+		histogram.ObserveTime(&s.Waits, s.entryTime-req.phaseStart)
 	}
-	req.statsTime = s.entryTime
+	req.phaseStart = s.entryTime
 }
 
 // recordDone records how long a lock was held. It must be called before the request is removed.
@@ -75,8 +75,8 @@ func (s *stats) recordDone(req *lockRequest) {
 		return
 	}
 	s.recordDequeued(req)
-	if req.wasGranted() && req.statsTime != 0 {
-		histogram.ObserveTime(&s.Holds, s.entryTime-req.statsTime)
+	if req.wasGranted() && req.phaseStart != 0 {
+		histogram.ObserveTime(&s.Holds, s.entryTime-req.phaseStart)
 	}
 }
 
@@ -90,7 +90,7 @@ func (s *stats) recordLoss(cause error) {
 	if s == nil {
 		return
 	}
-	label := locktype.LossNode
+	label := locktype.LossNode // the default: this node was closed or has failed
 	switch {
 	case errors.Is(cause, errs.ErrMaxHold):
 		label = locktype.LossMaxHold
@@ -137,8 +137,8 @@ func (s *stats) recordBatch(b *batch) {
 	}
 }
 
-// Stats returns the manager's statistics, without those of client connections and of the fast tier. The first call
-// enables collection.
+// Stats returns the manager's statistics, without those of client connections and of the fast tier, whose unreplicated
+// locks have their own managers. The first call enables collection.
 func (m *Manager) Stats() locktype.Stats {
 	var applies locktype.Histogram
 	for _, g := range m.groups {
@@ -152,12 +152,12 @@ func (m *Manager) Stats() locktype.Stats {
 	s := m.stats.Stats
 	s.Refusals, s.Lost = maps.Clone(s.Refusals), maps.Clone(s.Lost)
 	s.Applies = applies
-	// A lingering lock stays cached in this process after its release. A regrant is a grant from that cache.
-	s.Lingering, s.Regrants = m.cache.n, m.cache.regrantsLocked()-m.cache.regrantsBeforeStats
+	// A lingering lock stays cached in this process after its release. A regrant is a hit in that cache.
+	s.Lingering, s.Regrants = m.cache.n, m.cache.hitsLocked()-m.cache.hitsBeforeStats
 	s.Grants += s.Regrants
 	for _, g := range m.groups {
 		s.Unsent += g.proposer.queuedAcquires()
-		s.UnderWay += len(g.proposer.sent)
+		s.UnderWay += len(g.proposer.inFlight) // batches sent but not yet applied
 	}
 	s.Quotas = m.quotas.Usage(m.accountsLocked)
 	for _, c := range m.stats.busiest.List() {
@@ -175,14 +175,14 @@ func (m *Manager) accountsLocked(yield func(quota.Account) bool) {
 	}
 }
 
-// IsCounting reports whether statistics are enabled.
+// StatsEnabled reports whether statistics are enabled.
 func (m *Manager) IsCounting() bool { return m.statsEnabled.Load() }
 
-// enableStatsLocked starts collecting statistics. The caller must hold Env.Mu.
+// enableStatsLocked starts collecting statistics. The caller must hold Manager.Mu.
 func (m *Manager) enableStatsLocked() {
 	now := m.Clock.Now()
 	m.stats = &stats{Stats: locktype.Stats{Since: now.Round(0)}, manager: m}
-	m.cache.regrantsBeforeStats = m.cache.regrantsLocked()
+	m.cache.hitsBeforeStats = m.cache.hitsLocked()
 	m.statsEnabled.Store(true)
 	m.stats.Refusals = map[locktype.Refusal]uint64{
 		locktype.RefusalHeld: 0, locktype.RefusalQueueFull: 0, locktype.RefusalMode: 0, locktype.RefusalPermits: 0,
@@ -202,8 +202,8 @@ func (m *Manager) enableStatsLocked() {
 	}
 }
 
-// requestTime returns the timestamp for a new lock request, or 0 if statistics are disabled. It is called before Env.Mu
-// is taken, since reading the clock costs as much as all other accounting for the request.
+// requestTime returns the timestamp for a new lock request, or 0 if statistics are disabled. It is called before
+// Manager.Mu is taken, since reading the clock costs as much as all other accounting for the request.
 func (m *Manager) requestTime() (at time.Duration) {
 	if m.statsEnabled.Load() {
 		at = m.Uptime()
@@ -211,7 +211,7 @@ func (m *Manager) requestTime() (at time.Duration) {
 	return at
 }
 
-// CountRenewalsLocked counts client renewals that this replica forwards to the log.
+// CountRenewalsLocked counts client renewals that this replica passes on to the Raft log.
 func (m *Manager) CountRenewalsLocked(renewals int) {
 	if m.stats != nil {
 		m.stats.PassedOn += uint64(renewals)
@@ -230,7 +230,7 @@ func refusalOf(c lockfsm.Cause) locktype.Refusal {
 	case lockfsm.CausePermits:
 		return locktype.RefusalPermits
 	default:
-		return locktype.RefusalSession
+		return locktype.RefusalSession // any other cause means that the session has ended
 	}
 }
 
@@ -243,7 +243,7 @@ func (m *Manager) CountBrokenLink() {
 	}
 }
 
-// CountSync records the duration of a log sync. It runs on the goroutine that writes the log, so it must be quick.
+// RecordLogSync records the duration of a log sync. It runs on the goroutine that writes the log, so it must be quick.
 func (m *Manager) CountSync(d time.Duration) {
 	if m.statsEnabled.Load() {
 		m.Mu.Lock()

@@ -12,13 +12,13 @@ import (
 )
 
 // Fencing tokens are tied to the wall clock, at one token per microsecond. The token counter of a group stays below the
-// clock plus TokenLead, and a new cluster waits for TokenLead before it takes its first token from the clock. The
-// argument is in docs/design/tokens-and-backup.md, "The counter and the clock".
+// clock plus MaxTokenAhead, and a new cluster waits for MaxTokenAhead before it takes its first token from the clock.
+// The argument is in docs/design/tokens-and-backup.md, "The counter and the clock".
 const (
-	// TokenLead is the sum of three parts: TokenSlack; the tokens that the owner of a fast-tier slot (a partition served
-	// from memory) reserves beyond its last grant; and a margin for grants in flight.
+	// MaxTokenAhead is the hard bound on how far a token can be ahead of the clock. It covers TokenSlack, the tokens
+	// that a replica reserves in advance for locks that it serves from memory, and a margin for grants in flight.
 	TokenLead = 100 * time.Millisecond
-	// TokenSlack is how far a token may be ahead of the clock before its process slows down.
+	// TokenSlack is the soft bound: a process slows down while its tokens are further ahead than this.
 	TokenSlack = 50 * time.Millisecond
 	// MaxTokenWait is the longest that a grant is delayed, whatever the clock shows.
 	MaxTokenWait = TokenLead - TokenSlack
@@ -38,7 +38,7 @@ func TokensIn(d time.Duration) fencing.Token { return fencing.Token(d / time.Mic
 type tokenPacer struct {
 	clk            clock.Clock
 	checkedThrough atomic.Uint64 // tokens up to this one need no clock check
-	aheadBlockEnd  atomic.Uint64 // last token of the most recent block that admitLinger rejected
+	aheadBlockEnd  atomic.Uint64 // last token of the most recent block that admitTokenBlock rejected
 }
 
 // delayFor returns the time until a token is within TokenSlack of the clock, or 0 if it is beyond TokenHorizon.
@@ -47,6 +47,7 @@ func (p *tokenPacer) delayFor(token fencing.Token) time.Duration {
 		return 0
 	}
 	now := TokenAt(p.clk.Now())
+	// The clock is checked again after at most limits.TokenBlock more tokens.
 	switch limit := now + TokensIn(TokenSlack); {
 	case token <= limit:
 		p.checkedThrough.Store(uint64(min(limit, token+limits.TokenBlock))) // no further, in case the clock is ahead for a moment
@@ -58,10 +59,10 @@ func (p *tokenPacer) delayFor(token fencing.Token) time.Duration {
 	return 0
 }
 
-// admitLinger reports whether the block of tokens that starts at first may be used now. Such a block comes with a
-// lingering lock, which this process caches and grants to its own callers repeatedly. After a block is rejected,
-// mayLinger returns false until the clock has caught up.
-func (p *tokenPacer) admitLinger(first fencing.Token) bool {
+// admitTokenBlock reports whether the block of tokens that starts at first may be used now. The cluster reserves such a
+// block for a lock that this process caches (the Linger option) and grants to its own callers repeatedly. After a block
+// is rejected, mayCacheLocks returns false until the clock has caught up.
+func (p *tokenPacer) admitTokenBlock(first fencing.Token) bool {
 	last := first + wire.TokensPerCachedLock - 1
 	if p.delayFor(last) == 0 {
 		return true
@@ -70,13 +71,15 @@ func (p *tokenPacer) admitLinger(first fencing.Token) bool {
 	return false
 }
 
-// mayLinger reports whether a request may use the Linger option. A lingering hold that is lost advances the counter by
+// mayCacheLocks reports whether a request may use the Linger option. A cached lock that is lost advances the counter by
 // a whole block, even if its caller never saw the grant.
-func (p *tokenPacer) mayLinger() bool { return p.delayFor(fencing.Token(p.aheadBlockEnd.Load())) == 0 }
+func (p *tokenPacer) mayCacheLocks() bool {
+	return p.delayFor(fencing.Token(p.aheadBlockEnd.Load())) == 0
+}
 
-// paceGrant delays the caller of a hold whose token is too far ahead of the clock. The hold is renewed meanwhile, like
-// any other.
-func (m *Manager) paceGrant(h *Hold, done <-chan struct{}) {
+// delayIfTokenAhead delays the caller of a hold whose token is too far ahead of the clock. The hold is renewed
+// meanwhile, like any other.
+func (m *Manager) delayIfTokenAhead(h *Hold, done <-chan struct{}) {
 	if d := m.pacer.delayFor(h.token); d > 0 {
 		m.Sleep(min(d, MaxTokenWait), done)
 	}

@@ -24,12 +24,12 @@ func TestTokenPacer(t *testing.T) {
 	}
 
 	p := &tokenPacer{clk: mock}
-	require.True(t, p.admitLinger(at(TokenSlack)-wire.TokensPerCachedLock+1))
-	require.True(t, p.mayLinger())
-	require.False(t, p.admitLinger(at(TokenSlack)))
-	require.False(t, p.mayLinger())
+	require.True(t, p.admitTokenBlock(at(TokenSlack)-wire.TokensPerCachedLock+1))
+	require.True(t, p.mayCacheLocks())
+	require.False(t, p.admitTokenBlock(at(TokenSlack)))
+	require.False(t, p.mayCacheLocks())
 	mock.Add(wire.TokensPerCachedLock * time.Microsecond)
-	require.True(t, p.mayLinger())
+	require.True(t, p.mayCacheLocks())
 
 	p = &tokenPacer{clk: mock}
 	mock.Set(end)

@@ -20,7 +20,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
-// A Gate decides when the acquires of one node may be sent.
+// A Gate decides when the acquires of one node may be sent. An acquire that may have to wait gets a Ticket from Enter,
+// and releases the ticket when it returns.
 type Gate struct {
 	env   *proc.Env
 	lanes []lane
@@ -28,17 +29,17 @@ type Gate struct {
 	fast, strict congestion
 
 	mu        sync.Mutex    // guards the lanes and the fields below; no other lock is acquired under it
-	busySince time.Duration // start of the current unbroken run of turns, in terms of Env.Uptime
+	busySince time.Duration // start of the current unbroken run of turns, by env.Uptime
 	current   *turn         // the active turn, or nil
 	waiting   []*turn       // FIFO queue, with at most one turn per lane
-	arrivals  arrivalOrder
+	arrivals  ticketQueues  // the tickets of the calls that have not passed the gate yet
 }
 
 // A turn is the period in which one congested lane may send. It ends when a batch of that lane is applied, even if the
 // calls then wait in a lock's queue.
 type turn struct {
 	lane    *lane
-	tickets int           // number of unreleased tickets
+	tickets int           // number of calls in this turn that have not returned yet
 	ready   chan struct{} // closed when the calls may proceed
 	start   time.Duration
 	timeout *clock.Timer // ends the turn if the replica does not respond
@@ -48,9 +49,9 @@ type turn struct {
 func New(e *proc.Env, slots int) *Gate {
 	g := &Gate{env: e, lanes: make([]lane, slots+1)}
 	for i := range slots {
-		g.lanes[i].tier = &g.fast
+		g.lanes[i].congestion = &g.fast
 	}
-	g.lanes[slots].tier = &g.strict
+	g.lanes[slots].congestion = &g.strict
 	return g
 }
 
@@ -62,7 +63,7 @@ func (g *Gate) Observe(lane int, rtt time.Duration) {
 	l, now := &g.lanes[lane], g.env.Uptime()
 	l.observe(now, rtt, g.env.ElectionTimeout)
 	if !l.congested() {
-		g.releaseUncongestedLocked()
+		g.unblockUncongestedLocked()
 	} else if t := g.current; t != nil && t.lane == l && now-rtt >= t.start {
 		g.advanceLocked()
 	}
@@ -74,12 +75,12 @@ func (g *Gate) IsOpen(lane int) bool {
 	return !g.lanes[lane].congested() && g.arrivals.length.Load() == 0
 }
 
-// RoundTrip returns the longest expected round-trip time of any congested lane, or 0 if no lane is congested.
+// RoundTrip returns the longest average round-trip time of any congested lane, or 0 if no lane is congested.
 func (g *Gate) RoundTrip() (longest time.Duration) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for i := range g.lanes {
-		if l := &g.lanes[i]; l.congested() && !l.tier.stale(g.env.Uptime(), g.env.ElectionTimeout) {
+		if l := &g.lanes[i]; l.congested() && !l.congestion.stale(g.env.Uptime(), g.env.ElectionTimeout) {
 			longest = max(longest, l.averageRTT())
 		}
 	}
@@ -88,14 +89,14 @@ func (g *Gate) RoundTrip() (longest time.Duration) {
 
 // Enter issues a ticket for an acquire, without blocking. It returns an error that matches ErrBusy if the response
 // could not arrive by the deadline. A zero deadline means none.
-func (g *Gate) Enter(lane int, name string, deadline time.Time) (*Ticket, error) {
-	t := &Ticket{gate: g, name: name}
+func (g *Gate) Enter(lane int, lockName string, deadline time.Time) (*Ticket, error) {
+	t := &Ticket{gate: g, lockName: lockName}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	l := &g.lanes[lane]
-	if l.congested() && l.tier.stale(g.env.Uptime(), g.env.ElectionTimeout) {
-		l.tier.reset()
-		g.releaseUncongestedLocked()
+	if l.congested() && l.congestion.stale(g.env.Uptime(), g.env.ElectionTimeout) {
+		l.congestion.reset()
+		g.unblockUncongestedLocked()
 	}
 	if l.congested() {
 		if err := g.checkDeadlineLocked(l, deadline); err != nil {
@@ -118,15 +119,17 @@ func (g *Gate) queueIndexLocked(l *lane) int {
 
 // checkDeadlineLocked returns ErrBusy if the turns ahead of l and its own round trip would outlast the deadline. It
 // rejects only while the congestion is current and sustained, because earlier batches may have been slowed by an
-// election or a failover that has since completed. The caller must hold g.mu.
+// election or a failover that has since completed. For the same reason, the turns must have been running for as long as
+// the delay that counts as congestion. The caller must hold g.mu.
 func (g *Gate) checkDeadlineLocked(l *lane, deadline time.Time) error {
 	now, electionTimeout := g.env.Uptime(), g.env.ElectionTimeout
-	if g.current == nil || deadline.IsZero() || !l.tier.sustained(electionTimeout) || now-g.busySince < electionTimeout/congestionDivisor {
+	if g.current == nil || deadline.IsZero() || !l.congestion.sustained(electionTimeout) || now-g.busySince < electionTimeout/congestionThresholdDivisor {
 		return nil
 	}
-	need := max(g.current.lane.expectedRTT(electionTimeout)-(now-g.current.start), 0) + l.averageRTT()
+	// The rest of the current turn, this call's own round trip, and the turns in between.
+	need := max(g.current.lane.predictedRTT(electionTimeout)-(now-g.current.start), 0) + l.averageRTT()
 	for _, t := range g.waiting[:g.queueIndexLocked(l)] {
-		need += t.lane.expectedRTT(electionTimeout)
+		need += t.lane.predictedRTT(electionTimeout)
 	}
 	if left := time.Until(deadline); need > left {
 		return fmt.Errorf("%w: the cluster is overloaded: an answer would take %v, and ctx has %v left",
@@ -149,8 +152,8 @@ func (g *Gate) joinTurnLocked(l *lane) *turn {
 	return t
 }
 
-// releaseUncongestedLocked unblocks the calls of all lanes that are no longer congested. The caller must hold g.mu.
-func (g *Gate) releaseUncongestedLocked() {
+// unblockUncongestedLocked unblocks the calls of all lanes that are no longer congested. The caller must hold g.mu.
+func (g *Gate) unblockUncongestedLocked() {
 	g.waiting = slices.DeleteFunc(g.waiting, func(t *turn) bool {
 		if t.lane.congested() {
 			return false

@@ -6,18 +6,18 @@ import (
 )
 
 // A tier is congested when its round-trip times (RTTs) exceed the baseline by the election timeout divided by
-// congestionDivisor.
-const congestionDivisor = 20
+// congestionThresholdDivisor.
+const congestionThresholdDivisor = 20
 
-// staleElectionTimeouts is the number of election timeouts without an RTT sample after which the earlier samples are ignored.
-// Such a gap means an outage or an idle application.
+// staleElectionTimeouts is the number of election timeouts without an RTT sample after which the earlier samples are
+// ignored. Such a gap means an outage or an idle application.
 const staleElectionTimeouts = 4
 
 // A lane is a client's path to the strict (Raft-replicated) tier or to one slot (partition) of the in-memory fast tier.
 // Each lane has its own baseline RTT, because a slow disk or a distant slot owner slows one lane without any overload.
 // Changes require Gate.mu.
 type lane struct {
-	tier        *congestion
+	congestion  *congestion   // shared by all lanes of the tier
 	minRTT      time.Duration // baseline: the lowest recent RTT
 	hasBaseline bool          // whether minRTT has been set
 }
@@ -25,10 +25,10 @@ type lane struct {
 // congestion tracks the excess of a tier's RTTs over the baselines of its lanes. All slots share one congestion value,
 // because a client calls each slot too rarely to detect an overload in time.
 type congestion struct {
-	active     atomic.Bool   // whether the tier is congested
-	last       time.Duration // the latest excess
-	average    time.Duration // moving average of the excess
-	observedAt time.Duration // time of the latest sample, in terms of Env.Uptime
+	active         atomic.Bool   // whether the tier is congested
+	lastExcess     time.Duration // the latest excess
+	smoothedExcess time.Duration // while active, a moving average; otherwise the lower of the last two excesses
+	observedAt     time.Duration // time of the latest sample, as the node's uptime
 }
 
 // observe records an RTT sample and updates the tier's congestion state.
@@ -38,28 +38,29 @@ func (l *lane) observe(now, rtt, electionTimeout time.Duration) {
 		return
 	}
 	l.minRTT = min(l.minRTT+l.minRTT/1024, rtt) // creeps up, so that an old minimum is forgotten
-	c, excess, threshold := l.tier, rtt-l.minRTT, electionTimeout/congestionDivisor
+	c, excess, threshold := l.congestion, rtt-l.minRTT, electionTimeout/congestionThresholdDivisor
 	if c.active.Load() { // a single fast response does not end an overload
-		c.average += (min(excess, 2*c.average) - c.average) / 4
+		c.smoothedExcess += (min(excess, 2*c.smoothedExcess) - c.smoothedExcess) / 4
 		threshold /= 2
 	} else {
-		c.average = min(excess, c.last) // require two slow samples, because a single one may be due to an election
+		c.smoothedExcess = min(excess, c.lastExcess) // require two slow samples, because a single one may be due to an election
 	}
-	c.last, c.observedAt = excess, now
-	c.active.Store(c.average >= threshold)
+	c.lastExcess, c.observedAt = excess, now
+	c.active.Store(c.smoothedExcess >= threshold)
 }
 
-func (l *lane) congested() bool { return l.tier.active.Load() }
+func (l *lane) congested() bool { return l.congestion.active.Load() }
 
-// averageRTT returns the lane's baseline plus the tier's average excess.
-func (l *lane) averageRTT() time.Duration { return l.minRTT + l.tier.average }
+// averageRTT returns the lane's baseline plus the tier's smoothed excess.
+func (l *lane) averageRTT() time.Duration { return l.minRTT + l.congestion.smoothedExcess }
 
-// expectedRTT predicts the duration of the next round trip.
-func (l *lane) expectedRTT(electionTimeout time.Duration) time.Duration {
-	if l.tier.sustained(electionTimeout) {
+// predictedRTT predicts the duration of the next round trip. It is lower than averageRTT if the latest sample shows
+// that the congestion is easing.
+func (l *lane) predictedRTT(electionTimeout time.Duration) time.Duration {
+	if l.congestion.sustained(electionTimeout) {
 		return l.averageRTT()
 	}
-	return l.minRTT + min(l.tier.last, l.tier.average)
+	return l.minRTT + min(l.congestion.lastExcess, l.congestion.smoothedExcess)
 }
 
 func (c *congestion) stale(now, electionTimeout time.Duration) bool {
@@ -67,11 +68,11 @@ func (c *congestion) stale(now, electionTimeout time.Duration) bool {
 }
 
 func (c *congestion) reset() {
-	c.last = 0
+	c.lastExcess = 0
 	c.active.Store(false)
 }
 
-// sustained reports whether both the latest and the average excess indicate congestion.
+// sustained reports whether both the latest and the smoothed excess indicate congestion.
 func (c *congestion) sustained(electionTimeout time.Duration) bool {
-	return min(c.last, c.average) >= electionTimeout/congestionDivisor
+	return min(c.lastExcess, c.smoothedExcess) >= electionTimeout/congestionThresholdDivisor
 }

@@ -6,47 +6,50 @@ import (
 )
 
 // A Ticket represents an acquire that may have to wait before it is enqueued for sending: for a session, a connection,
-// or its turn on a congested lane (path to the cluster). Goroutines wake in any order, so the ticket also records the
+// or a turn. The Gate keeps one lane (queue) of calls per destination, and congested lanes take turns to send. All
+// calls that wait in a lane share its next turn.
+//
+// Goroutines wake in any order, so the ticket also records the
 // call's position among the calls for the same lock name. The methods accept a nil receiver and must be called from a
 // single goroutine.
 type Ticket struct {
-	gate    *Gate
-	name    string
-	turn    *turn // nil if the lane was not congested
-	removed bool  // whether the ticket has been removed from gate.arrivals
+	gate     *Gate
+	lockName string
+	turn     *turn // nil if the lane was not congested
+	removed  bool  // whether the ticket has been removed from gate.arrivals
 
 	// Guarded by gate.mu.
 	prev, next *Ticket
 	atHead     chan struct{} // closed when the ticket reaches the head of its list; nil if it started there
 }
 
-// arrivalOrder holds the tickets of calls that are not enqueued yet, in one FIFO linked list per lock name.
-type arrivalOrder struct {
+// ticketQueues holds the tickets of calls that are not enqueued yet, in one FIFO linked list per lock name.
+type ticketQueues struct {
 	tails  map[string]*Ticket
 	length atomic.Int64 // total number of tickets; read without Gate.mu
 }
 
-func (o *arrivalOrder) push(t *Ticket) {
-	if t.prev = o.tails[t.name]; t.prev != nil {
+func (o *ticketQueues) push(t *Ticket) {
+	if t.prev = o.tails[t.lockName]; t.prev != nil {
 		t.prev.next, t.atHead = t, make(chan struct{})
 	}
 	if o.tails == nil {
 		o.tails = make(map[string]*Ticket)
 	}
-	o.tails[t.name] = t
+	o.tails[t.lockName] = t
 	o.length.Add(1)
 }
 
-func (o *arrivalOrder) remove(t *Ticket) {
+func (o *ticketQueues) remove(t *Ticket) {
 	switch {
 	case t.next != nil:
 		if t.next.prev = t.prev; t.prev == nil {
 			close(t.next.atHead)
 		}
 	case t.prev != nil:
-		o.tails[t.name] = t.prev
+		o.tails[t.lockName] = t.prev
 	default:
-		delete(o.tails, t.name)
+		delete(o.tails, t.lockName)
 	}
 	if t.prev != nil {
 		t.prev.next = t.next
@@ -95,8 +98,8 @@ func (t *Ticket) MarkEnqueued() {
 	t.gate.arrivals.remove(t)
 }
 
-// Release must be called once, when the acquire returns. Releasing the last ticket of a turn ends the turn, because its
-// calls may have sent no batch that would end it.
+// Release must be called once, when the acquire returns. A turn normally ends when a batch of its calls is applied. The
+// calls may all return without sending one, so releasing the turn's last ticket ends it too.
 func (t *Ticket) Release() {
 	if t.MarkEnqueued(); t == nil || t.turn == nil {
 		return

@@ -29,14 +29,14 @@ func Check(errorf func(string, ...any), quotas []locktype.Quota) {
 			errorf("%s: Prefix must be UTF-8 of at most %d bytes, as names are", what, wire.MaxName)
 		}
 		if math.IsNaN(q.Rate) || math.IsInf(q.Rate, 0) || q.Rate < 0 {
-			errorf("%s: Rate is %v: must be a positive number of acquires a second", what, q.Rate)
+			errorf("%s: Rate is %v: must be a positive number of acquires a second, or 0 for no limit", what, q.Rate)
 		}
 		for _, n := range []struct {
 			field string
 			value int
 		}{{"Burst", q.Burst}, {"Holds", q.Holds}, {"Waiters", q.Waiters}} {
 			if n.value < 0 {
-				errorf("%s: %s is %d: must be positive", what, n.field, n.value)
+				errorf("%s: %s is %d: must be positive, or 0 to leave it unset", what, n.field, n.value)
 			}
 		}
 		if q.Rate == 0 && q.Holds == 0 && q.Waiters == 0 {

@@ -18,9 +18,9 @@ type LiveSession struct {
 	Names, Waiting []string
 }
 
-// ProbeRecount describes the first quota that is miscounted or exceeded, or returns "" if there is none. It recomputes
-// the usage from all sessions and compares it with the counters of q.
-func ProbeRecount(q *Set, all []LiveSession) string {
+// RecountForTest returns a description of the first quota that is miscounted or exceeded, or "" if there is none. It
+// recomputes the usage from all sessions and compares it with the counters of q.
+func RecountForTest(q *Set, all []LiveSession) string {
 	if q == nil {
 		return ""
 	}
@@ -56,16 +56,18 @@ func (r *quotaRule) countMatching(names []string) (n int) {
 
 func (r *quotaRule) describeMismatch(want, got usage) string {
 	scope := errs.QuotaScope(r.Prefix, r.PerSession)
-	if got.limiter, got.credit = nil, 0; got != want {
-		return fmt.Sprintf("quota for %s: counted %+v, there are %+v", scope, got, want)
+	// Compare only the counters, not the state of the rate limiter.
+	if got.limiter, got.prefetchedTokens = nil, 0; got != want {
+		return fmt.Sprintf("quota for %s: the counters are %+v, but a recount gives %+v", scope, got, want)
 	}
-	if r.Holds > 0 && got.requests > r.Holds || r.Waiters > 0 && got.waiters > r.Waiters {
-		return fmt.Sprintf("quota for %s: %+v are too many", scope, got)
+	if r.Holds > 0 && got.requests > r.Holds || r.Waiters > 0 && got.waiters > r.Waiters { // the Holds limit counts waiting requests too
+		return fmt.Sprintf("quota for %s: the usage %+v exceeds the limit", scope, got)
 	}
 	return ""
 }
 
-// ProbeShared returns the number of claims (lock requests) and waiters for each quota that is shared by all sessions.
+// SharedUsageForTest returns the number of claims (held or waiting lock requests) and of waiters for each quota that is
+// shared by all sessions.
 func ProbeShared(q *Set) (all []struct{ Claims, Waiters int }) {
 	if q == nil {
 		return nil

@@ -18,8 +18,8 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// A Set enforces the quotas of one tenant (a remote caller), or those of a node's own calls in both lock tiers. A nil
-// Set imposes no limits.
+// A Set enforces the quotas of one tenant (a remote caller), or those of a node's own calls, whether their locks are
+// replicated through Raft or served from memory. A nil Set imposes no limits.
 //
 // A lock request is counted from Admit until Release, that is, for as long as the cluster may hold state for it.
 type Set struct {
@@ -27,7 +27,7 @@ type Set struct {
 	rules         []quotaRule // sorted by prefix; immutable except for the rejection counters
 	numPerSession int         // number of per-session rules
 
-	mu      sync.Mutex  // guards the fields below and all Accounts; acquired after Env.Mu
+	mu      sync.Mutex  // guards the fields below and all Accounts; acquired after the session manager's mutex
 	shared  []usage     // usage of the rules that are not per session
 	matches []ruleMatch // result buffer, reused by match
 }
@@ -38,7 +38,7 @@ type Account []usage
 // A Request identifies the quotas that a lock request counts against.
 type Request struct {
 	Account Account  // account of the requesting session
-	Rule    uint16   // result of RuleOf, for a request with one name
+	Rule    uint16   // for a request with one name: one plus the index of its longest matching rule, or 0; see RuleOf
 	Names   []string // all names, for a request with several
 }
 
@@ -101,7 +101,8 @@ func (q *Set) lastMatch(i int, name string) int {
 	return i
 }
 
-// longestMatch returns the index of the last rule with the longest prefix of name, or -1.
+// longestMatch returns the index of the rule with the longest prefix that matches name, or -1. If two rules have that
+// prefix, it returns the later one.
 func (q *Set) longestMatch(name string) int {
 	return q.lastMatch(sort.Search(len(q.rules), func(i int) bool { return q.rules[i].Prefix > name })-1, name)
 }
@@ -131,18 +132,22 @@ func (q *Set) match(account Account, longest int, names []string) []ruleMatch {
 }
 
 // RuleOf returns the value for Request.Rule: one plus the index of the longest matching rule, or 0 if no rule matches
-// or the request has several names. Rules are immutable, so callers call it before they acquire Env.Mu, which keeps the
-// cache miss on name out of the critical section.
+// or the request has several names. Rules are immutable, so callers call it before they acquire the session manager's
+// mutex, which keeps the cache miss on name out of the critical section.
 func (q *Set) RuleOf(name string, names []string) uint16 {
-	if q == nil || len(names) > 1 || strings.HasPrefix(name, shard.SlotPrefix) { // the library's own locks are exempt
+	if q == nil || len(names) > 1 || strings.HasPrefix(name, shard.SlotPrefix) { // SlotPrefix marks the library's internal locks, which are exempt
 		return 0
 	}
 	return uint16(q.longestMatch(name) + 1)
 }
 
-// Admit counts a request against its quotas, or returns a *locktype.QuotaError if a quota rejects it. If several rate
-// limits reject the request, the error names the one with the longest wait.
-func (q *Set) Admit(req Request, wait bool) error {
+// noRetryTime is the RetryAfter of a rejection for which no time is known at which a retry would succeed.
+const noRetryTime = 0
+
+// Admit counts a request against its quotas, or returns a *locktype.QuotaError if a quota rejects it. It never blocks.
+// mayQueue means that the request may wait for its lock, and so counts as a waiter. If several rate limits reject the
+// request, the error names the one with the longest delay before a retry.
+func (q *Set) Admit(req Request, mayQueue bool) error {
 	if q == nil {
 		return nil
 	}
@@ -150,19 +155,21 @@ func (q *Set) Admit(req Request, wait bool) error {
 	defer q.mu.Unlock()
 	matches := q.match(req.Account, int(req.Rule)-1, req.Names)
 	var now time.Time
-	var slowest *ruleMatch // the rate limit with the longest wait
+	var slowest *ruleMatch // the rate limit with the longest delay
 	var longest time.Duration
 	for i := range matches {
+		// m.Holds and m.Waiters are the configured limits, and m.requests and m.waiters the current usage. The Holds
+		// limit counts waiting requests too.
 		m := &matches[i]
 		switch {
 		case m.Holds > 0 && m.requests+m.names > m.Holds:
-			return m.reject(locktype.QuotaHolds, 0)
-		case wait && m.Waiters > 0 && m.waiters+m.names > m.Waiters:
-			return m.reject(locktype.QuotaWaiters, 0)
-		case m.limiter == nil || m.credit >= m.names:
+			return m.reject(locktype.QuotaHolds, noRetryTime)
+		case mayQueue && m.Waiters > 0 && m.waiters+m.names > m.Waiters:
+			return m.reject(locktype.QuotaWaiters, noRetryTime)
+		case m.limiter == nil || m.prefetchedTokens >= m.names:
 			continue
 		case m.names > m.burst():
-			return m.reject(locktype.QuotaRate, 0)
+			return m.reject(locktype.QuotaRate, noRetryTime) // it can never pass
 		case now.IsZero():
 			now = q.now()
 		}
@@ -176,7 +183,7 @@ func (q *Set) Admit(req Request, wait bool) error {
 	for i := range matches {
 		m := &matches[i]
 		m.requests += m.names
-		if wait {
+		if mayQueue {
 			m.waiters += m.names
 		}
 		if m.limiter != nil {
@@ -203,7 +210,7 @@ func oneIf(b bool) int {
 }
 
 // add adjusts the usage for each name of a request. The single-name case has a fast path, because nearly all requests
-// have one name and add runs twice per request under Env.Mu.
+// have one name and add runs twice per request under the session manager's mutex.
 func (q *Set) add(req Request, requests, waiters int) {
 	if q == nil {
 		return
@@ -211,7 +218,7 @@ func (q *Set) add(req Request, requests, waiters int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if len(req.Names) > 1 {
-		for _, x := range q.match(req.Account, -1, req.Names) {
+		for _, x := range q.match(req.Account, -1 /* unused with several names */, req.Names) {
 			x.requests += requests * x.names
 			x.waiters += waiters * x.names
 		}
@@ -259,8 +266,8 @@ type quotaRule struct {
 
 func (r *quotaRule) newUsage() (u usage) {
 	if r.Rate > 0 {
-		u.credit = r.prefetch()
-		u.limiter = rate.NewLimiter(rate.Limit(r.Rate), r.burst()-u.credit)
+		u.prefetchedTokens = r.prefetch()
+		u.limiter = rate.NewLimiter(rate.Limit(r.Rate), r.burst()-u.prefetchedTokens)
 	}
 	return u
 }
@@ -282,7 +289,7 @@ type ruleMatch struct {
 // retryAfter returns the time until the rate limit admits the request, rounded up so that a retry at that time
 // succeeds.
 func (m *ruleMatch) retryAfter(now time.Time) time.Duration {
-	missing := float64(m.names-m.credit) - m.limiter.TokensAt(now)
+	missing := float64(m.names-m.prefetchedTokens) - m.limiter.TokensAt(now)
 	if missing <= 0 {
 		return 0
 	}
@@ -292,25 +299,25 @@ func (m *ruleMatch) retryAfter(now time.Time) time.Duration {
 // takeTokens consumes the tokens for an admitted request, and prefetches tokens for later calls if enough are
 // available.
 func (m *ruleMatch) takeTokens(now time.Time) {
-	if m.credit -= m.names; m.credit >= 0 {
+	if m.prefetchedTokens -= m.names; m.prefetchedTokens >= 0 {
 		return
 	}
-	if m.limiter.AllowN(now, m.prefetch()-m.credit) {
-		m.credit = m.prefetch()
+	if m.limiter.AllowN(now, m.prefetch()-m.prefetchedTokens) {
+		m.prefetchedTokens = m.prefetch()
 		return
 	}
-	m.limiter.AllowN(now, -m.credit)
-	m.credit = 0
+	m.limiter.AllowN(now, -m.prefetchedTokens)
+	m.prefetchedTokens = 0
 }
 
-func (m *ruleMatch) reject(bound string, after time.Duration) error {
-	m.rejections[bound]++
-	return &locktype.QuotaError{Quota: m.Quota, Bound: bound, Names: m.names, RetryAfter: after}
+func (m *ruleMatch) reject(limitKind string, retryAfter time.Duration) error {
+	m.rejections[limitKind]++
+	return &locktype.QuotaError{Quota: m.Quota, Bound: limitKind, Names: m.names, RetryAfter: retryAfter}
 }
 
 // usage is the current consumption of one quota.
 type usage struct {
 	requests, waiters int           // requests counts both held and waiting names
 	limiter           *rate.Limiter // nil if the quota has no rate
-	credit            int           // prefetched tokens
+	prefetchedTokens  int           // prefetched tokens
 }
