@@ -12,26 +12,27 @@ import (
 // state. The parts arrive in order, possibly with duplicates. The initial members propose no lock requests until the
 // last part is applied.
 
-// restorePart applies the next part of a backup.
+// restorePart applies the next part of a backup. The Origin embedded in p identifies the backup by its checksum (Sum),
+// and counts the parts before this one (Done) and all parts (Total).
 func (f *FSM) restorePart(p *wire.RestorePart) {
-	next := p.Origin
+	next := p.Origin // the progress once this part is applied
 	next.Done++
 	switch {
 	case p.Done == 0 && f.isUnused():
 		next.Sum = strings.Clone(next.Sum)
-	case p.Origin != f.origin || p.Done == p.Total:
-		f.emit(Effect{Kind: Restored, Cause: causeRestored}) // a duplicate, or a part of another backup
+	case p.Origin != f.backupOrigin || p.Done == p.Total:
+		f.emit(Effect{Kind: Restored, Cause: causeUnexpectedPart}) // rejected: a duplicate, or a part of another backup
 		return
 	default:
-		next.Sum = f.origin.Sum
+		next.Sum = f.backupOrigin.Sum
 	}
-	f.origin = next
+	f.backupOrigin = next
 	f.token = max(f.token, p.Token)
 	for _, t := range p.Ticks {
 		f.restoreTick(t)
 	}
-	for _, b := range p.Delays {
-		f.restoreDelay(b)
+	for _, d := range p.Delays {
+		f.restoreDelay(d)
 	}
 	f.emit(Effect{Kind: Restored, N: next.Done})
 }
@@ -39,7 +40,7 @@ func (f *FSM) restorePart(p *wire.RestorePart) {
 // isUnused reports whether the cluster has not yet restored a backup, issued a token, recorded a job or applied a
 // batch.
 func (f *FSM) isUnused() bool {
-	if f.origin.Total > 0 || !f.token.IsZero() || len(f.jobs) > 0 {
+	if f.backupOrigin.Total > 0 || !f.token.IsZero() || len(f.jobs) > 0 {
 		return false
 	}
 	for p := range f.registry.Processes() {
@@ -50,8 +51,8 @@ func (f *FSM) isUnused() bool {
 	return true
 }
 
-// restoreTick records the last claimed tick (scheduled run) of a job. The call number stays 0, so no retried call can
-// match it.
+// restoreTick records the last claimed tick (scheduled run) of a job. It leaves Job.Call at 0, so that no later call is
+// mistaken for a retry of the call that claimed the tick.
 func (f *FSM) restoreTick(t wire.Tick) {
 	if len(f.jobs) >= wire.MaxJobs {
 		return // the initial members reject a backup that does not fit: see backup.Restoration.checkCapacity
@@ -64,12 +65,13 @@ func (f *FSM) restoreTick(t wire.Tick) {
 // know that it has lost the lock. Fencing does not depend on the delay: the first part already moves the token counter
 // past every token that was granted.
 func (f *FSM) restoreDelay(d wire.NamedDelay) {
-	s := f.table.seek(Hash(d.Name), d.Name)
-	if f.table.full(s.page, 1) {
-		return // as in restoreTick, the initial members never propose this
+	pos := f.table.seek(Hash(d.Name), d.Name)
+	if f.table.pageLacksRoom(pos.page, 1 /* new lock */) {
+		return // this partition of the lock table is full; as in restoreTick, the initial members never propose this
 	}
 	f.token++ // the counter also provides unique lock delay IDs
-	q := f.table.ensureQueue(s)
+	q := f.table.ensureQueue(pos)
 	q.AddDelay(queue.Delay{ID: uint64(f.token), For: d.For})
+	// A lock delay belongs to no request, so its timer has the delay's ID in RequestSeq.
 	f.startTimer(TimerID{RequestSeq: uint64(f.token), Kind: LockDelay}, timer{queue: q, d: d.For})
 }

@@ -24,12 +24,12 @@ func TestRestoredTokensNeedNoBars(t *testing.T) {
 	elder := sessions.ID{Replica: 9, Epoch: 1, Seq: 1}
 	f.table.addSession(elder)
 	f.table.addRecord(f.table.seek(Hash("a"), "a"), record{seq: 1, token: 1, session: f.table.sessionIndex(elder)})
-	f.table.page[full].live += MaxSlots - 1 // as if there were so many
+	f.table.pages[full].live += MaxSlots - 1 // as if there were so many
 	f.Apply(wire.AppendEntry(nil, &wire.Entry{Replica: 1, Epoch: 1, Commands: []wire.Command{{Op: wire.Boot}}}))
 	part := &wire.RestorePart{Origin: wire.Origin{Sum: strings.Repeat("a", 64), Total: 1}, Token: 7000,
 		Ticks: []wire.Tick{{Job: "nightly", Tick: 20}}, Delays: []wire.NamedDelay{{Name: name, For: time.Second}}}
 	f.Apply(wire.AppendEntry(nil, &wire.Entry{Replica: 1, Epoch: 1, Commands: []wire.Command{{Op: wire.Restore, Extras: &wire.Extras{Part: part}}}}))
-	require.EqualValues(t, 1, f.origin.Done)
+	require.EqualValues(t, 1, f.backupOrigin.Done)
 	require.EqualValues(t, 7000, f.token)
 	require.EqualValues(t, 20, f.jobs["nightly"].Tick)
 	require.Empty(t, f.timers)

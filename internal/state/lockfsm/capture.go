@@ -9,8 +9,9 @@ import (
 	"github.com/quorumlock/quorumlock/queue"
 )
 
-// A Capture is a copy-on-write snapshot of the lock table. When a lock changes before its page has been read with
-// AppendPage, the capture saves the lock's previous encoding.
+// A Capture is a copy-on-write snapshot of the lock table, which is partitioned into pages. When a lock changes before
+// AppendPage has read its page, the capture saves the previous encoding of the lock. Every lock is encoded as a queue
+// of its holders and waiters.
 type Capture struct {
 	saved [Pages]map[string][]byte // previous encoding of each changed lock; nil if the lock was free
 	done  [Pages]bool              // pages that AppendPage has already read
@@ -24,9 +25,9 @@ func (t *table) capture() *Capture {
 	return c
 }
 
-// beforeWrite must be called before the named lock on page i changes, so that each capture in progress can save its old
-// state.
-func (t *table) beforeWrite(i int, name string) {
+// saveForSnapshots must be called before the named lock on page i changes, so that each capture in progress can save
+// its old state.
+func (t *table) saveForSnapshots(i int, name string) {
 	for _, c := range t.captures {
 		c.save(i, name)
 	}
@@ -51,11 +52,13 @@ func (c *Capture) save(i int, name string) {
 	c.saved[i][name] = old
 }
 
-// beforeQueueWrite is beforeWrite for a queue that is in the table.
-func (t *table) beforeQueueWrite(q *queue.Queue) { t.beforeWrite(PageOf(Hash(q.Name)), q.Name) }
+// saveQueueForSnapshots is saveForSnapshots for a queue that is in the table.
+func (t *table) saveQueueForSnapshots(q *queue.Queue) {
+	t.saveForSnapshots(PageOf(Hash(q.Name)), q.Name)
+}
 
 // AppendPage appends page i, as it was when the capture started, to b, sorted by name. Call it once per page. The
-// caller must hold the lock that guards changes to the table.
+// caller must hold the mutex that guards changes to the table.
 func (c *Capture) AppendPage(b []byte, i int) []byte {
 	if c.table == nil {
 		panic("quorumlock: AppendPage on a closed capture") // changes since Close were not saved
@@ -88,21 +91,21 @@ func (c *Capture) Close() {
 
 // encode appends the current contents of page i to b, sorted by name.
 func (t *table) encode(b []byte, i int) []byte {
-	p := t.page[i]
+	p := t.pages[i]
 	if p.empty() {
 		return b
 	}
 	slots := p.sortedSlots()
-	var view recordView
+	var scratch recordView
 	for _, name := range slices.Sorted(maps.Keys(p.queues)) {
 		for len(slots) > 0 && p.name(&p.records[slots[0]]) < name {
-			b = wire.AppendQueue(b, view.load(t, p, slots[0]))
+			b = wire.AppendQueue(b, scratch.asQueue(t, p, slots[0]))
 			slots = slots[1:]
 		}
 		b = wire.AppendQueue(b, p.queues[name])
 	}
 	for _, slot := range slots {
-		b = wire.AppendQueue(b, view.load(t, p, slot))
+		b = wire.AppendQueue(b, scratch.asQueue(t, p, slot))
 	}
 	return b
 }
@@ -110,13 +113,13 @@ func (t *table) encode(b []byte, i int) []byte {
 // A recordView is reusable scratch space for presenting a record (an uncontended lock) as a queue.
 type recordView struct {
 	queue queue.Queue
-	claim queue.Claim
+	claim queue.Claim // the holder's lock request
 }
 
-// load returns p.records[slot] as a queue. The result is valid until the next call.
-func (v *recordView) load(t *table, p *page, slot int) *queue.Queue {
+// asQueue returns p.records[slot] as a queue. The result is valid until the next call.
+func (v *recordView) asQueue(t *table, p *page, slot int) *queue.Queue {
 	x := &p.records[slot]
 	v.queue, v.claim = queue.Queue{Name: p.name(x)}, t.claimOf(x)
-	v.queue.Hold(&v.claim, x.token)
+	v.queue.Hold(&v.claim, x.token) // makes the record's request the only holder
 	return &v.queue
 }

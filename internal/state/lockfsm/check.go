@@ -11,15 +11,20 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
+// levelForCachedLocks is the feature level (format version) from which a process may cache a lock: it keeps the lock
+// after a release and grants it again locally. It then picks tokens itself, so two names may have the same token.
+const levelForCachedLocks = 5
+
 // A checker accumulates counts while Check scans the queues. Check then compares them with the state's own bookkeeping.
+// A lock request has one claim per name, and the claims of a multi-name request are its parts.
 type checker struct {
-	queues int
-	tokens map[fencing.Token]string  // lock name by token; tokens are unique below level 5
-	claims map[sessions.ID]int       // lock requests per session; a multi-name request counts once
-	waits  map[sessions.ID]uint64    // waiting claims per session
-	parts  map[*queue.Claim]bool     // claims (lock requests) found in a queue
-	delays map[uint64]bool           // IDs of the lock delays found
-	timers map[TimerID]time.Duration // timers that should be running
+	queues   int
+	tokens   map[fencing.Token]string  // lock name by token
+	requests map[sessions.ID]int       // lock requests per session; a multi-name request counts once
+	waits    map[sessions.ID]uint64    // waiting claims per session
+	inQueue  map[*queue.Claim]bool     // claims found in a queue
+	delays   map[uint64]bool           // IDs of the lock delays found
+	timers   map[TimerID]time.Duration // timers that should be running
 }
 
 // A Reporter receives invariant violations. testing.TB implements it.
@@ -31,10 +36,10 @@ type Reporter interface {
 // Check verifies the invariants that must hold after every entry. It is slow and meant for tests.
 func Check(t Reporter, f *FSM) {
 	t.Helper()
-	n := &checker{tokens: map[fencing.Token]string{}, claims: map[sessions.ID]int{}, waits: map[sessions.ID]uint64{},
-		parts: map[*queue.Claim]bool{}, delays: map[uint64]bool{}, timers: map[TimerID]time.Duration{}}
+	n := &checker{tokens: map[fencing.Token]string{}, requests: map[sessions.ID]int{}, waits: map[sessions.ID]uint64{},
+		inQueue: map[*queue.Claim]bool{}, delays: map[uint64]bool{}, timers: map[TimerID]time.Duration{}}
 	for i := range Pages {
-		if f.table.page[i] == nil {
+		if f.table.pages[i] == nil {
 			continue
 		}
 		checkPage(t, &f.table, i)
@@ -47,15 +52,15 @@ func Check(t Reporter, f *FSM) {
 			n.checkQueue(t, f, q)
 		}
 	}
-	for c := range n.parts {
+	for c := range n.inQueue {
 		for _, p := range c.Parts() {
-			if !n.parts[p] || p.Holds() != c.Holds() || p.State != c.State || p.Session != c.Session || p.Seq != c.Seq || p.Value != c.Value {
+			if !n.inQueue[p] || p.Holds() != c.Holds() || p.State != c.State || p.Session != c.Session || p.Seq != c.Seq || p.Value != c.Value {
 				t.Fatalf("%q: claim %v/%d differs from its part on %q", c.Queue().Name, c.Session, c.Seq, p.Queue().Name)
 			}
 		}
 	}
-	if n.queues != f.table.n {
-		t.Fatalf("%d queues, counted as %d", n.queues, f.table.n)
+	if n.queues != f.table.numLocks {
+		t.Fatalf("%d queues, counted as %d", n.queues, f.table.numLocks)
 	}
 	n.checkSessions(t, f)
 	n.checkServiceSessions(t, f)
@@ -63,8 +68,8 @@ func Check(t Reporter, f *FSM) {
 	checkJobs(t, f)
 }
 
-// checkJobs checks that each job is stored under its name and was claimed by a process incarnation (epoch) that has
-// existed.
+// checkJobs checks that each scheduled job is stored under its name. Job.By, which won the job's last run, must
+// identify a process incarnation (epoch) that has existed, and not a session, so its Seq must be 0.
 func checkJobs(t Reporter, f *FSM) {
 	t.Helper()
 	if len(f.jobs) > wire.MaxJobs {
@@ -88,6 +93,7 @@ func fitsRecord(q *queue.Queue) bool {
 		return false
 	}
 	for c := range q.Holders() {
+		// Joint means part of a multi-name request, Terms are the time limits, and State is a set of flags.
 		return c.Mode == queue.Exclusive && !c.Joint() && c.Terms == nil && c.Value == "" && c.State == 0
 	}
 	return false
@@ -96,7 +102,7 @@ func fitsRecord(q *queue.Queue) bool {
 // checkQueue checks and counts one queue.
 func (n *checker) checkQueue(t Reporter, f *FSM, q *queue.Queue) {
 	t.Helper()
-	isRecord := f.table.page[PageOf(Hash(q.Name))].queues[q.Name] == nil
+	isRecord := f.table.pages[PageOf(Hash(q.Name))].queues[q.Name] == nil
 	switch {
 	case q.Empty():
 		t.Fatalf("queue %q is empty but still in the table", q.Name)
@@ -107,22 +113,25 @@ func (n *checker) checkQueue(t Reporter, f *FSM, q *queue.Queue) {
 	case !fitsRecord(q) && isRecord:
 		t.Fatalf("%q is a record, but needs a queue", q.Name)
 	}
-	for _, b := range q.Delays() {
-		if n.delays[b.ID] || fencing.Token(b.ID) > f.token {
-			t.Fatalf("%q: delay %d appears twice or has an ID above the counter", q.Name, b.ID)
+	// A lock delay takes its ID from the token counter, and its timer has that ID in RequestSeq.
+	for _, delay := range q.Delays() {
+		if n.delays[delay.ID] || fencing.Token(delay.ID) > f.token {
+			t.Fatalf("%q: delay %d appears twice or has an ID above the token counter", q.Name, delay.ID)
 		}
-		n.delays[b.ID] = true
-		n.timers[TimerID{RequestSeq: b.ID, Kind: LockDelay}] = b.For
+		n.delays[delay.ID] = true
+		n.timers[TimerID{RequestSeq: delay.ID, Kind: LockDelay}] = delay.For
 	}
 	n.checkCompatible(t, f, q)
+	// A non-blocking request (Trying counts them) may stay queued only until a process reports whether its cached lock
+	// is idle. Hopeful is true until then.
 	if q.Trying() > 0 && !q.Hopeful() {
-		t.Fatalf("%q: non-blocking requests wait for more than a write-back", q.Name)
+		t.Fatalf("%q: non-blocking requests are queued, but no cached lock can become free for them", q.Name)
 	}
 	for _, side := range []func(func(*queue.Claim) bool){q.Holders(), q.Waiters()} {
 		for c := range side {
 			n.checkClaim(t, f, q, c)
 			if !isRecord {
-				n.parts[c] = true
+				n.inQueue[c] = true
 			}
 		}
 	}
@@ -131,7 +140,7 @@ func (n *checker) checkQueue(t Reporter, f *FSM, q *queue.Queue) {
 // checkCompatible checks that the holders are compatible with each other and that the waiters fit the lock's mode.
 func (n *checker) checkCompatible(t Reporter, f *FSM, q *queue.Queue) {
 	t.Helper()
-	taken := map[uint32]bool{}
+	taken := map[uint32]bool{} // by permit index; Claim.Slots lists the indexes that a holder has
 	var first *queue.Claim
 	for c := range q.Holders() {
 		if first == nil {
@@ -139,27 +148,27 @@ func (n *checker) checkCompatible(t Reporter, f *FSM, q *queue.Queue) {
 		}
 		switch {
 		case c.Mode != first.Mode, c.Mode == queue.Exclusive && c != first, (c.Mode == queue.Counted) != (q.Limit() > 0):
-			t.Fatalf("%q: held in mode %v beside %v, of %d permits", q.Name, c.Mode, first.Mode, q.Limit())
+			t.Fatalf("%q: a holder in mode %v conflicts with the first holder, in mode %v, or with the total of %d permits", q.Name, c.Mode, first.Mode, q.Limit())
 		case c.Mode == queue.Shared && c.Token != first.Token:
-			t.Fatalf("%q: readers with tokens %d and %d", q.Name, first.Token, c.Token)
+			t.Fatalf("%q: shared holders have different tokens, %d and %d", q.Name, first.Token, c.Token)
 		case int(c.Permits) != len(c.Slots) || !slices.IsSorted(c.Slots):
-			t.Fatalf("%q: %d permits, slots %v", q.Name, c.Permits, c.Slots)
+			t.Fatalf("%q: a holder of %d permits has the permit indexes %v", q.Name, c.Permits, c.Slots)
 		}
 		for _, k := range c.Slots {
 			if taken[k] {
-				t.Fatalf("%q: slot %d is taken twice", q.Name, k)
+				t.Fatalf("%q: permit %d is taken twice", q.Name, k)
 			}
 			taken[k] = true
 		}
 		if c == first || c.Mode != queue.Shared {
-			if n.tokens[c.Token] != "" && f.level < 5 { // from level 5 on, a process that caches a lock picks tokens itself, so names may share one
+			if n.tokens[c.Token] != "" && f.level < levelForCachedLocks {
 				t.Fatalf("%q: token %d appears twice", q.Name, c.Token)
 			}
 			n.tokens[c.Token] = q.Name
 		}
 	}
 	if len(taken) != int(q.Taken()) {
-		t.Fatalf("%q: %d slots are taken, counted as %d", q.Name, len(taken), q.Taken())
+		t.Fatalf("%q: %d permits are taken, counted as %d", q.Name, len(taken), q.Taken())
 	}
 	for c := range q.Waiters() {
 		if (c.Mode == queue.Counted) != (q.Limit() > 0) || c.Permits > q.Limit() {
@@ -171,32 +180,35 @@ func (n *checker) checkCompatible(t Reporter, f *FSM, q *queue.Queue) {
 // checkClaim checks and counts one claim.
 func (n *checker) checkClaim(t Reporter, f *FSM, q *queue.Queue, c *queue.Claim) {
 	t.Helper()
-	leaving := c.Is(queue.Leaving)
-	terms := queue.Terms{}
+	retained := c.Is(queue.Leaving) // released, but held until its MinHold elapses
+	limits := queue.Terms{}
 	if c.Terms != nil {
-		terms = *c.Terms
+		limits = *c.Terms
 	}
 	switch {
-	case c.Token > f.token || n.delays[uint64(c.Token)] && f.level < 5:
+	case c.Token > f.token || n.delays[uint64(c.Token)] && f.level < levelForCachedLocks:
 		t.Fatalf("%q: token %d was never granted", q.Name, c.Token)
 	case !wire.ValidText(c.Value, wire.MaxValue):
 		t.Fatalf("%q: %v/%d has a value of %d bytes", q.Name, c.Session, c.Seq, len(c.Value))
 	case !c.Holds() && c.State&^(queue.Lingers|queue.Tries|queue.Repeated) != 0, c.Holds() && c.Is(queue.Tries):
-		t.Fatalf("%q: %v/%d waits in state %d", q.Name, c.Session, c.Seq, c.State)
-	case c.Is(queue.Started) && terms.MaxHold == 0, c.Is(queue.Matured) && terms.MinHold == 0, leaving && (terms.MinHold == 0 || c.Is(queue.Matured)):
-		t.Fatalf("%q: %v/%d is in state %d without terms for that", q.Name, c.Session, c.Seq, c.State)
+		// A waiter may only ask for caching (Lingers), be non-blocking (Tries) or have been retried (Repeated).
+		t.Fatalf("%q: %v/%d has flags %d, which do not match whether it holds or waits", q.Name, c.Session, c.Seq, c.State)
+	case c.Is(queue.Started) && limits.MaxHold == 0, c.Is(queue.Matured) && limits.MinHold == 0, retained && (limits.MinHold == 0 || c.Is(queue.Matured)):
+		// Started means that the MaxHold timer has started, and Matured that MinHold has elapsed.
+		t.Fatalf("%q: %v/%d has flags %d, which contradict its MinHold or MaxHold", q.Name, c.Session, c.Seq, c.State)
 	}
-	if c.Holds() && terms.MinHold > 0 && !c.Is(queue.Matured) {
-		n.timers[TimerID{c.Session, c.Seq, MinHold}] = terms.MinHold
+	if c.Holds() && limits.MinHold > 0 && !c.Is(queue.Matured) {
+		n.timers[TimerID{c.Session, c.Seq, MinHold}] = limits.MinHold
 	}
+	// Every wait of a lock-service session has a timer: its claim timeout, or else the older WaitTimeout.
 	if _, hasTimeout := f.claimTimeout(c.Session, c.Seq); !c.Holds() && f.isServiceClient(c.Session) && !hasTimeout {
 		n.timers[TimerID{c.Session, c.Seq, WaitTimeout}] = f.registry.Session(c.Session).TTL
 	}
-	if c.Is(queue.Started) && !leaving {
-		n.timers[TimerID{c.Session, c.Seq, MaxHold}] = terms.MaxHold
+	if c.Is(queue.Started) && !retained {
+		n.timers[TimerID{c.Session, c.Seq, MaxHold}] = limits.MaxHold
 	}
 	indexed := f.table.claim(c.Session, q.Name, c.Seq)
-	if leaving {
+	if retained {
 		if indexed != nil {
 			t.Fatalf("%q: %v/%d was released and its session still indexes it", q.Name, c.Session, c.Seq)
 		}
@@ -214,14 +226,14 @@ func (n *checker) checkClaim(t Reporter, f *FSM, q *queue.Queue, c *queue.Claim)
 		n.waits[c.Session]++
 	}
 	if len(c.Parts()) == 1 || indexed == c {
-		n.claims[c.Session]++
+		n.requests[c.Session]++
 	}
 }
 
 // checkPage checks the records, the index and the memory accounting of page i.
 func checkPage(t Reporter, tab *table, i int) {
 	t.Helper()
-	p := tab.page[i]
+	p := tab.pages[i]
 	live, garbage := 0, len(p.names)
 	for slot := range p.records {
 		x := &p.records[slot]
@@ -262,11 +274,11 @@ func (n *checker) checkSessions(t Reporter, f *FSM) {
 	}
 	clients := 0
 	for p := range f.registry.Processes() {
-		if p.TTL == 0 {
+		if p.TTL == 0 { // a replica's process; only a client has a TTL, and its Replica field is its client number
 			continue
 		}
-		if clients++; f.clientNumbers[p.Key] != p.Replica || p.Replica > f.clients.Last {
-			t.Fatalf("client %d is not known by its key", p.Replica)
+		if clients++; f.clientNumbers[p.Key] != p.Replica || p.Replica > f.clientAllocator.Last {
+			t.Fatalf("client %d is not found by its key, or its number was never assigned", p.Replica)
 		}
 	}
 	if clients != len(f.clientNumbers) {
@@ -277,30 +289,30 @@ func (n *checker) checkSessions(t Reporter, f *FSM) {
 	}
 	queued := 0
 	defer func() {
-		if queued != f.table.queued {
-			t.Fatalf("%d claims in queues, counted as %d", queued, f.table.queued)
+		if queued != f.table.requestsInQueues {
+			t.Fatalf("%d claims in queues, counted as %d", queued, f.table.requestsInQueues)
 		}
 	}()
-	for id, m := range f.table.byID {
-		entry := &f.table.sessions[m]
+	for id, idx := range f.table.byID {
+		entry := &f.table.sessions[idx]
 		found := len(entry.claims)
 		queued += found
-		for r, prev := entry.first, ref(0); r != 0; r, prev = f.table.at(r).next, r {
-			if x := f.table.at(r); x.session != m || x.prev != prev {
+		for r, prev := entry.firstRecord, recordRef(0); r != 0; r, prev = f.table.recordAt(r).next, r {
+			if x := f.table.recordAt(r); x.session != idx || x.prev != prev {
 				t.Fatalf("record %q has wrong list links", f.table.nameAt(r))
 			}
 			found++
 		}
 		for seq, c := range entry.claims {
-			if c.Seq != seq || c.Session != id || !n.parts[c] {
+			if c.Seq != seq || c.Session != id || !n.inQueue[c] {
 				t.Fatalf("session %v indexes claim %v/%d under number %d", id, c.Session, c.Seq, seq)
 			}
 		}
 		switch {
-		case entry.id != id || f.registry.Session(id) == nil || found != n.claims[id]:
-			t.Fatalf("session %v has %d claims, not %d; session in the registry: %v", id, found, n.claims[id], f.registry.Session(id))
+		case entry.id != id || f.registry.Session(id) == nil || found != n.requests[id]:
+			t.Fatalf("session %v has %d claims, not %d; session in the registry: %v", id, found, n.requests[id], f.registry.Session(id))
 		case entry.waits != n.waits[id]:
-			t.Fatalf("session %v waits in %d places, counted as %d", id, n.waits[id], entry.waits)
+			t.Fatalf("session %v has %d waiting claims, counted as %d", id, n.waits[id], entry.waits)
 		case entry.claims != nil && len(entry.claims) == 0:
 			t.Fatalf("session %v retains an empty claim map", id)
 		}
@@ -311,13 +323,15 @@ func (n *checker) checkSessions(t Reporter, f *FSM) {
 // only to live sessions and claims. Their timeouts are added to n.timers.
 func (n *checker) checkServiceSessions(t Reporter, f *FSM) {
 	t.Helper()
-	for id, h := range f.services {
+	for id, state := range f.serviceSessions {
 		if f.registry.Session(id) == nil {
 			t.Fatalf("lock-service session %v has ended but still has state", id)
 		}
-		for seq, ct := range h.timeouts {
+		for seq, ct := range state.timeouts {
 			c := f.table.claimByNumber(id, ct.Name, seq)
-			if seq != 0 && (c == nil || c.Holds() && !ct.Abandoned && !f.inSlot) {
+			// A hold keeps its timeout only if its caller has disconnected (Abandoned), or in the unreplicated fast
+			// tier.
+			if seq != extensionSeq && (c == nil || c.Holds() && !ct.Abandoned && !f.inFastTier) {
 				t.Fatalf("%q: a timeout runs for %v/%d, which needs none", ct.Name, id, seq)
 			}
 			n.timers[timeoutID(id, ct)] = ct.Duration
@@ -335,7 +349,7 @@ func (n *checker) checkTimers(t Reporter, f *FSM) {
 		case id.Kind == ClaimTimeout, id.Kind == Grace: // see checkServiceSessions
 		case id.Kind == LockDelay && !f.table.has(x.queue):
 			t.Fatalf("%v of %d runs for a queue that is gone", id.Kind, id.RequestSeq)
-		case id.Kind != LockDelay && (!n.parts[x.claim] || x.claim.Session != id.Session || x.claim.Seq != id.RequestSeq):
+		case id.Kind != LockDelay && (!n.inQueue[x.claim] || x.claim.Session != id.Session || x.claim.Seq != id.RequestSeq):
 			t.Fatalf("%v of %v/%d runs for a claim that is gone", id.Kind, id.Session, id.RequestSeq)
 		}
 	}

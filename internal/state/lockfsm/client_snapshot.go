@@ -13,26 +13,28 @@ import (
 )
 
 // ClientSnapshot encodes the part of the state that concerns one client (a process without a replica): its registry
-// entry, sessions, claims (lock requests) and jobs. The format is that of a snapshot of at most the given version. The
-// snapshot omits other processes' claims, so it does not show who waits for the client's lingering (cached) holds. The
-// second result has a Recalled effect for each such hold that has waiters, which asks the client to give it up. The
-// caller must hold the state machine's write lock.
-func (v View) ClientSnapshot(client sessions.ID, version byte) (snapshot []byte, recalls []Effect) {
+// entry, sessions and claims (lock requests), and the scheduled jobs whose last run it won. The format is that of an
+// ordinary snapshot, at the lower of the cluster's feature level and maxLevel. The caller must hold the state machine's
+// write lock.
+//
+// The snapshot omits other processes' claims, so it does not show who waits for the client's lingering (cached) holds.
+// The second result has a Recalled effect for each such hold that has waiters, which asks the client to give it up.
+func (v View) ClientSnapshot(client sessions.ID, maxLevel byte) (snapshot []byte, recalls []Effect) {
 	f := v.f
-	head := wire.Head{Level: min(f.level, version), Token: f.token, Registry: new(sessions.Registry)}
+	head := wire.Head{Level: min(f.level, maxLevel), Token: f.token, Registry: new(sessions.Registry)}
 	queues := make(map[string]*queue.Queue)
 	var records []byte // encoded directly, because a client may hold thousands of uncontended locks
-	held := 0
+	numRecords := 0    // each record is encoded as a queue with one holder
 	if p := f.registry.Process(client.Replica, client.Epoch); p != nil {
 		head.Registry.Restore(*p)
 		for s := range p.Sessions() {
 			head.Registry.Open(*s)
-			records, held = f.table.encodeRecords(records, s.ID, held)
-			joint := make(map[uint64][]*queue.Claim)
+			records, numRecords = f.table.encodeRecords(records, s.ID, numRecords)
+			multiName := make(map[uint64][]*queue.Claim) // the parts of each multi-name request, by request number
 			f.table.eachQueued(s.ID, func(c *queue.Claim) {
 				name, clone := c.Queue().Name, detachedCopy(c)
 				if c.Joint() {
-					joint[c.Seq] = append(joint[c.Seq], clone)
+					multiName[c.Seq] = append(multiName[c.Seq], clone)
 				}
 				q := queues[name]
 				if q == nil {
@@ -41,13 +43,13 @@ func (v View) ClientSnapshot(client sessions.ID, version byte) (snapshot []byte,
 				}
 				q.SetLimit(c.Queue().Limit())
 				if !c.Holds() {
-					q.Wait(clone)
+					q.Wait(clone) // adds a waiter
 					return
 				}
-				q.Restore(clone)
+				q.Restore(clone) // adds a holder
 				recalls = appendRecall(recalls, c)
 			})
-			for _, parts := range joint {
+			for _, parts := range multiName {
 				queue.Join(parts)
 			}
 		}
@@ -57,7 +59,7 @@ func (v View) ClientSnapshot(client sessions.ID, version byte) (snapshot []byte,
 			head.Jobs = append(head.Jobs, j)
 		}
 	}
-	head.Queues = held + len(queues)
+	head.Queues = numRecords + len(queues)
 	var b bytes.Buffer // writes to it cannot fail
 	w := wire.NewSnapshotWriter(&b, head.Level)
 	_, _ = w.Write(append(wire.AppendHead(nil, head), records...))
@@ -70,9 +72,9 @@ func (v View) ClientSnapshot(client sessions.ID, version byte) (snapshot []byte,
 
 // A Digest is an order-independent hash of a client's process, sessions and claims. The client and its replica each
 // compute one. If the two are equal, a client snapshot would tell the client nothing new. The digest is part of the
-// protocol: if two releases compute it differently, they always fall back to a full client snapshot.
+// protocol: if two versions of this library compute it differently, they always fall back to a full client snapshot.
 type Digest struct {
-	Count uint64 `json:"Things"` // number of items added
+	Count uint64 `json:"Things"` // number of items added; older releases expect this JSON key
 	Hash  uint64 `json:"Hash"`   // sum of their hashes
 }
 
@@ -104,13 +106,13 @@ func (s *Digest) add(words ...uint64) {
 
 // Digest returns the digest of the state that ClientSnapshot would encode, and the same Recalled effects, at about 1%
 // of the cost.
-func (v View) Digest(p *sessions.Process, version byte) (sum Digest, recalls []Effect) {
+func (v View) Digest(p *sessions.Process, maxLevel byte) (sum Digest, recalls []Effect) {
 	t := &v.f.table
-	sum = NewDigest(min(v.f.level, version), sessions.ID{Replica: p.Replica, Epoch: p.Epoch}, p.Batch)
+	sum = NewDigest(min(v.f.level, maxLevel), sessions.ID{Replica: p.Replica, Epoch: p.Epoch}, p.Batch)
 	for s := range p.Sessions() {
 		sum.Session(s.ID.Seq)
-		for r := t.sessions[t.sessionIndex(s.ID)].first; r != 0; r = t.at(r).next {
-			sum.Claim(s.ID.Seq, t.at(r).seq, queue.Exclusive, t.at(r).token)
+		for r := t.sessions[t.sessionIndex(s.ID)].firstRecord; r != 0; r = t.recordAt(r).next {
+			sum.Claim(s.ID.Seq, t.recordAt(r).seq, queue.Exclusive, t.recordAt(r).token)
 		}
 		t.eachQueued(s.ID, func(c *queue.Claim) {
 			sum.Claim(s.ID.Seq, c.Seq, c.Mode, c.Token)
@@ -130,9 +132,9 @@ func appendRecall(recalls []Effect, c *queue.Claim) []Effect {
 
 // encodeRecords appends a session's records (uncontended locks) to b, and adds their count to n.
 func (t *table) encodeRecords(b []byte, id sessions.ID, n int) ([]byte, int) {
-	var view recordView
-	for r := t.sessions[t.sessionIndex(id)].first; r != 0; r = t.at(r).next {
-		b, n = wire.AppendQueue(b, view.load(t, t.page[r.page()], r.slot())), n+1
+	var scratch recordView
+	for r := t.sessions[t.sessionIndex(id)].firstRecord; r != 0; r = t.recordAt(r).next {
+		b, n = wire.AppendQueue(b, scratch.asQueue(t, t.pages[r.page()], r.slot())), n+1
 	}
 	return b, n
 }
@@ -155,7 +157,7 @@ func detachedCopy(c *queue.Claim) *queue.Claim {
 
 // RestoreClientSnapshot decodes a client snapshot. The caller must not apply entries to the result.
 func RestoreClientSnapshot(r io.Reader, maxLevel byte) (*FSM, error) {
-	return restore(r, maxLevel, true)
+	return restore(r, maxLevel, true /* clientOnly */)
 }
 
 // NewAtLevel returns an empty state machine at the given feature level.

@@ -10,8 +10,12 @@ import (
 )
 
 // A client is a process without a replica. Enrollment assigns it a number, and from then on the registry treats it like
-// any other process. A client is identified by its key, the hash of a secret that it generated, so a late or duplicate
-// Enroll command yields the same number.
+// any other process: every Replica field that refers to the client contains that number. A client is identified by its
+// key, the hash of a secret that it generated, so a late or duplicate Enroll command yields the same number.
+
+// clientEpoch is the epoch of an ordinary client. A client's epoch never changes and only shows its kind. The other
+// kind, wire.ServiceClientEpoch, represents a caller of the lock service, the API for programs in other languages.
+const clientEpoch = 1
 
 // enroll registers a client. With several Raft groups, the first group assigns the number and the commands for the
 // other groups carry it. A group never readmits a client that it has forgotten (removed after its expiry): the client's
@@ -22,41 +26,42 @@ func (f *FSM) enroll(c *wire.Command, epoch uint64) {
 		return
 	}
 	if number == 0 {
-		number = f.clients.Next()
+		number = f.clientAllocator.Next()
 	}
 	e := Effect{Kind: Enrolled, Session: sessions.ID{Replica: number, Epoch: epoch}}
-	if ttlOf(c) == 0 || !sessions.IsClient(number) || number > wire.LastClient(f.level) || number <= f.clients.HighestRemoved || // without a TTL it would never expire
-		!f.registry.Restore(sessions.Process{Replica: number, Epoch: epoch, TTL: ttlOf(c), Key: key}) {
+	if ttlOf(c) == 0 || !sessions.IsClient(number) || number > wire.LastClient(f.level) || number <= f.clientAllocator.HighestRemoved || // without a TTL it would never expire
+		!f.registry.Restore(sessions.Process{Replica: number, Epoch: epoch, TTL: ttlOf(c), Key: key}) { // Restore also adds new processes
 		e.Cause = CauseUnknownProcess
 		f.emit(e)
 		return
 	}
-	f.clients.Last = max(f.clients.Last, number)
+	f.clientAllocator.Last = max(f.clientAllocator.Last, number)
 	f.clientNumbers[key] = number
 	f.emit(e)
 }
 
-// isClient reports whether id belongs to a live client.
-func (f *FSM) isClient(id sessions.ID) bool {
+// isLiveClient reports whether id belongs to a client that is in the registry.
+func (f *FSM) isLiveClient(id sessions.ID) bool {
 	return wire.IsClient(f.registry.Process(id.Replica, id.Epoch))
 }
 
-// usedByClient reports whether a client has this number or may have had it. A replica must not boot with such an ID,
+// idTakenByClient reports whether a client has this number or may have had it. A replica must not boot with such an ID,
 // because its entries would be indistinguishable from the client's.
-func (f *FSM) usedByClient(number uint64) bool {
-	if id := f.registry.Present(number); !id.IsZero() {
-		return f.isClient(id)
+func (f *FSM) idTakenByClient(number uint64) bool {
+	if id := f.registry.Present(number); !id.IsZero() { // the registered process with this number
+		return f.isLiveClient(id)
 	}
-	// The exception is a fast-tier slot (names that one replica serves without the log), where each new owner boots.
-	// The owner's epoch is a fencing token, so no entry of a forgotten client matches it.
-	return !f.inSlot && sessions.IsClient(number) && number <= f.clients.HighestRemoved
+	// A removed client may have had the number. That does not matter in a fast-tier slot (names that one replica, the
+	// owner, serves without Raft). There each new owner registers with a Boot command whose epoch is a fencing token,
+	// so no entry of a removed client matches it.
+	return !f.inFastTier && sessions.IsClient(number) && number <= f.clientAllocator.HighestRemoved
 }
 
 // NextClient returns the next free client number, and the number to put in an Enroll command to get it. The latter is
-// 0, meaning "assign the next one", unless the next number in sequence is a replica's ID. Skipping such IDs is left to
-// the proposer, so that all releases apply the command identically.
+// 0, meaning "assign the next one", unless the next number in sequence is a replica's ID. The proposer skips such IDs,
+// not the state machine, so that all versions of this library apply the command identically.
 func (v View) NextClient() (next, request uint64) {
-	next = v.f.clients.Next()
+	next = v.f.clientAllocator.Next()
 	for !v.f.registry.Present(next).IsZero() {
 		next++
 		request = next
@@ -69,11 +74,11 @@ func (v View) NextClient() (next, request uint64) {
 // granted, so that none of them receives a grant.
 func (f *FSM) resumeClient(c *wire.Command, at int64) {
 	client := sessions.ID{Replica: c.Replica, Epoch: c.Epoch}
-	if !f.isClient(client) || c.Epoch == wire.ServiceClientEpoch || !f.registry.Resume(c.Replica, c.Epoch, c.Renewal) {
+	if !f.isLiveClient(client) || c.Epoch == wire.ServiceClientEpoch || !f.registry.Resume(c.Replica, c.Epoch, c.Renewal) {
 		return
 	}
 	p := f.registry.Process(c.Replica, c.Epoch)
-	f.emit(Effect{Kind: Resumed, Session: client, N: p.Batch})
+	f.emit(Effect{Kind: Resumed, Session: client, N: p.Batch}) // the client numbers its next batch of commands after this one
 	f.emit(Effect{Kind: Renewed, Session: client, N: p.Renewal})
 	var affected []*queue.Queue
 	for s := range p.Sessions() {
@@ -89,7 +94,7 @@ func (f *FSM) resumeClient(c *wire.Command, at int64) {
 				f.emit(Effect{Kind: Dequeued, Session: s.ID, RequestSeq: seq, Name: part.Queue().Name, Cause: causeRestarted})
 				f.table.leave(part)
 			}
-			f.table.unindex(wait)
+			f.table.removeFromSession(wait)
 		}
 	}
 	for _, q := range affected {
@@ -105,23 +110,23 @@ func (f *FSM) resumeClient(c *wire.Command, at int64) {
 // since other holders use it too.
 func (f *FSM) reissueTokens(client *sessions.Process) {
 	for s := range client.Sessions() {
-		for _, entry := range f.table.sessions[f.table.sessionIndex(s.ID)].claims {
-			f.consumeTokens(entry, causeRestarted)
+		for _, c := range f.table.sessions[f.table.sessionIndex(s.ID)].claims {
+			f.skipCachedTokens(c, causeRestarted) // the new token must exceed any that the client granted from a cached lock
 		}
 	}
 	f.token++
 	for s := range client.Sessions() {
 		entry := &f.table.sessions[f.table.sessionIndex(s.ID)]
-		for r := entry.first; r != 0; r = f.table.at(r).next {
-			f.table.beforeWrite(r.page(), f.table.nameAt(r))
-			f.table.at(r).token = f.token
+		for r := entry.firstRecord; r != 0; r = f.table.recordAt(r).next { // uncontended holds, stored as compact records
+			f.table.saveForSnapshots(r.page(), f.table.nameAt(r))
+			f.table.recordAt(r).token = f.token
 		}
 		for _, c := range entry.claims {
 			if c.Mode == queue.Shared {
 				continue
 			}
 			for _, part := range c.Parts() {
-				f.table.beforeQueueWrite(part.Queue())
+				f.table.saveQueueForSnapshots(part.Queue())
 				part.Token = f.token
 				delete(f.table.indexes, part.Queue()) // the index is keyed by the old token
 			}
@@ -136,9 +141,9 @@ func (f *FSM) reissueTokens(client *sessions.Process) {
 	}
 }
 
-// emitLinked emits an effect that says which replica a client is connected to: the one that forwarded its renewal. It
-// changes no state.
-func (f *FSM) emitLinked(c *wire.Command, replica uint64) {
+// emitClientConnected emits an effect that says which replica a client is connected to: the one that forwarded its
+// renewal. It changes no state.
+func (f *FSM) emitClientConnected(c *wire.Command, replica uint64) {
 	if replica != 0 && wire.IsClient(f.registry.Process(c.Replica, c.Epoch)) {
 		f.emit(Effect{Kind: Linked, Session: sessions.ID{Replica: c.Replica, Epoch: c.Epoch}, N: replica})
 	}
@@ -148,15 +153,15 @@ func (f *FSM) emitLinked(c *wire.Command, replica uint64) {
 func (f *FSM) forgetClient(c *wire.Command) {
 	if p := f.registry.Forget(c.Replica, c.Epoch, c.Renewal, ttlOf(c)); p != nil {
 		delete(f.clientNumbers, p.Key)
-		delete(f.parents, p.Replica)
-		f.clients.HighestRemoved = max(f.clients.HighestRemoved, p.Replica)
+		delete(f.clientHosts, p.Replica)
+		f.clientAllocator.HighestRemoved = max(f.clientAllocator.HighestRemoved, p.Replica)
 		f.emit(Effect{Kind: ClientForgotten, Session: sessions.ID{Replica: p.Replica, Epoch: p.Epoch}})
 	}
 }
 
 // Client returns the client with the given key, or the zero ID.
 func (v View) Client(key [16]byte) sessions.ID {
-	for epoch := range uint64(wire.ServiceClientEpoch) {
+	for epoch := range uint64(wire.ServiceClientEpoch) { // try both kinds of client: epochs 1 and 2
 		if p := v.f.registry.Process(v.f.clientNumbers[key], epoch+1); p != nil {
 			return sessions.ID{Replica: p.Replica, Epoch: p.Epoch}
 		}

@@ -77,7 +77,7 @@ func TestClientSnapshot(t *testing.T) {
 	none, _ := s.fsm.View().ClientSnapshot(sessions.ID{Replica: 4294967297, Epoch: 1}, wire.Version)
 	f, err := RestoreClientSnapshot(bytes.NewReader(none), wire.Version)
 	require.NoError(t, err)
-	require.Zero(t, f.table.n)
+	require.Zero(t, f.table.numLocks)
 }
 
 // Whatever a client and others hold and wait for, another incarnation of it has all its holds and none of its waits, with tokens that stores
@@ -140,7 +140,7 @@ func TestResumeAtRandom(t *testing.T) {
 		for q := range f.table.allQueues {
 			for own := range q.Holders() {
 				if own.Is(queue.Lingers) && own.Session.Replica == client.Replica {
-					spent = max(spent, lastBlockToken(own))
+					spent = max(spent, lastTokenInRange(own))
 				}
 			}
 		}

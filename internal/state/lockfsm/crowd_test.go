@@ -235,7 +235,7 @@ func (c *crowd) command(r uint64) wire.Command {
 	return c.acquire(r, session)
 }
 
-// onBehalf makes a command for a hosted session. There are few, and any replica speaks for each.
+// applyForServiceSession makes a command for a hosted session. There are few, and any replica speaks for each.
 func (c *crowd) onBehalf() wire.Command {
 	m := &wire.Extras{Call: c.rnd.Uint64N(3)} // few, so that a cancel often names the right one
 	var live []sessions.ID
@@ -691,7 +691,7 @@ func TestBundleIsWhatItHolds(t *testing.T) {
 
 	old := New(7)
 	old.ApplyAll(wire.AppendBundle(nil, [][]byte{wire.AppendEntry(nil, c.next())}), func(effects []Effect) { require.Equal(t, Halted, effects[0].Kind) })
-	version, _ := old.HaltedAt()
+	version, _ := old.HaltedAndMaxLevel()
 	require.EqualValues(t, 8, version, "it cannot know what the others did")
 }
 

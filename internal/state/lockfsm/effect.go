@@ -13,30 +13,38 @@ import (
 // Every replica sees every effect in log order, and handles those that concern its own process.
 type Effect struct {
 	Kind       Kind          // what happened; the field comments name the kinds that use a field
-	Session    sessions.ID   // the session concerned, or just its process if Seq is 0
-	RequestSeq uint64        // request number within the process; CallCompleted: call number; Renewed, in a notice: maximum lease in ms
-	Name       string        // lock name
+	Session    sessions.ID   // the session concerned, or just its process if Seq is 0; for a client, Replica is the client number
+	RequestSeq uint64        // request number within the process; CallCompleted: call number; Renewed, as sent to a client: maximum lease in ms
+	Name       string        // lock name; tickClaimed, jobForgotten: job name; diskBound: disk ID in hex
 	Token      fencing.Token // fencing token of the hold
 	N          uint64        // a number whose meaning depends on Kind
-	Cause      Cause         // Refused, Ended, Batch, Lost, Dequeued, CallCompleted
+	Cause      Cause         // why a command was rejected, or why a hold, wait or session ended
 	Mode       queue.Mode    // Granted, Published
 	Plain      bool          // Granted: an exclusive hold on one name, without options
 	Timer      timerKind     // TimerStarted, TimerStopped
 	Note       string        // Lost, Ended, YieldRequested: who forced the action and why, separated by a zero byte
 }
 
-// A Kind is the type of an Effect. N refers to Effect.N.
+// Named values for the fields of an Effect.
+const (
+	noCause   Cause = 0  // success, or an ordinary release
+	noNote          = "" // no operator forced the action
+	wasQueued       = 1  // N of a Refused effect whose request had been waiting
+)
+
+// A Kind is the type of an Effect. N refers to Effect.N. A call is a command, other than an acquire or a release, whose
+// proposer waits for a result.
 type Kind uint8
 
 const (
 	Renewed         Kind = iota + 1 // renewal N of a process was applied
 	Batch                           // batch N of a process was applied, or skipped if Cause is set
-	Booted                          // an incarnation (run) of a process started, or was rejected if Cause is set
+	Booted                          // an incarnation (one run, numbered by Epoch) of a process started, or was rejected if Cause is set
 	Opened                          // a session was opened
 	Ended                           // a session ended, along with its holds and waits
 	Granted                         // a request was granted; if its process may cache the lock, N is how many tokens it may use
 	Queued                          // a request joined the wait queue
-	Refused                         // a request was rejected and left no state behind; N is 1 if it had been queued
+	Refused                         // a request was rejected and left no state behind; N is wasQueued or 0
 	Released                        // the holder released a hold
 	NotFound                        // the hold or wait to be ended does not exist
 	Dequeued                        // a waiter left the queue without the lock
@@ -44,16 +52,16 @@ const (
 	Retained                        // a released hold is retained until its minimum hold time elapses
 	Downgraded                      // an exclusive hold became shared
 	Resized                         // a counted lock (a semaphore) now has N permits
-	Recalled                        // a lingering (cached) hold must be given up because another request waits
-	Settled                         // a hold has a new token: it stopped lingering, or its client was resumed
+	Recalled                        // a process must give up a lock that it caches (a lingering hold), because another request waits
+	Settled                         // a hold has a new token: its process stopped caching the lock, or its client restarted and resumed it
 	YieldRequested                  // a holder is asked to release the lock
 	TimerStarted                    // a timer of N milliseconds started
 	TimerStopped                    // a timer was removed
 	Published                       // the value of a hold changed
 	tickClaimed                     // tick (scheduled run) N of a job was claimed
 	jobForgotten                    // the record of a job was deleted
-	CallCompleted                   // a call finished, or failed if Cause is set; N is Reserve's last token or OnBehalf's request number
-	Restored                        // N parts of a backup have been restored
+	CallCompleted                   // a call finished, or failed if Cause is set; N is its result: the last token reserved, or a new request number
+	Restored                        // N parts of a backup have been restored, or a part was rejected if Cause is set
 	LevelRaised                     // the feature level is now N
 	diskBound                       // replica ID N was bound to a disk, or has another disk if Cause is set
 	Halted                          // this replica stopped at an unsupported version
@@ -67,30 +75,32 @@ const (
 type Cause uint8
 
 const (
-	CauseHeld           Cause = iota + 1 // another session holds the lock
-	CauseQueueFull                       // too many waiters
-	causeSession                         // no such session
-	CauseMode                            // the mode is invalid or conflicts with the lock's mode
-	causeRepeated                        // the request number was already used
-	CauseClosed                          // the owner closed the session
-	CauseExpired                         // the session was not renewed in time
-	causeRestarted                       // the process started a new incarnation
-	causeDuplicate                       // the batch was already applied
-	CauseGap                             // an earlier batch is missing; from View.Outcome: the result is unknown
-	CauseUnknownProcess                  // the process incarnation is not, or no longer, registered
-	CauseLimit                           // the lock has a different number of permits
-	CausePermits                         // the requested number of permits is invalid or exceeds the total
-	CauseNotFound                        // the target of the command does not exist
-	CauseRevoked                         // an operator ended the hold or session
-	CauseMaxHold                         // MaxHold elapsed
-	CauseClaimed                         // this tick or a later one was already claimed
-	CauseJobs                            // too many jobs
-	CauseNoWaiter                        // the recipient of a handover is not waiting for the lock
-	causeRestored                        // the backup part was already restored, or belongs to another backup
-	causeOtherDisk                       // the replica ID is bound to another disk
-	CauseEnded                           // a client in another language reused the number of a request that has ended
+	CauseHeld             Cause = iota + 1 // another session holds the lock
+	CauseQueueFull                         // too many waiters
+	causeNoSession                         // no such session
+	CauseMode                              // the mode is invalid or conflicts with the lock's mode
+	causeRequestSeqReused                  // the request number was already used
+	CauseClosed                            // the owner closed the session
+	CauseExpired                           // the session was not renewed in time
+	causeRestarted                         // the process started a new incarnation
+	causeDuplicateBatch                    // the batch was already applied
+	CauseGap                               // an earlier batch is missing; View.Outcome also returns it when it cannot infer a result
+	CauseUnknownProcess                    // the process incarnation is not, or no longer, registered
+	CauseLimit                             // the semaphore has another total of permits than the request expects
+	CausePermits                           // the requested number of permits is invalid or exceeds the total
+	CauseNotFound                          // the target of the command does not exist
+	CauseRevoked                           // an operator ended the hold or session
+	CauseMaxHold                           // MaxHold elapsed
+	CauseClaimed                           // this tick or a later one was already claimed
+	CauseJobs                              // too many jobs
+	CauseNoWaiter                          // the recipient of a handover is not waiting for the lock
+	causeUnexpectedPart                    // the backup part was already restored, or belongs to another backup
+	causeOtherDisk                         // the replica ID is bound to another disk
+	CauseEnded                             // a caller that chooses its own request numbers retried a request that has already ended
 )
 
+// String returns a short label for k. The golden scripts in testdata/rules depend on these labels and on those of
+// Cause, so some differ from the names of the constants.
 func (k Kind) String() string {
 	names := [...]string{Renewed: "renewed", Batch: "batch", Booted: "booted", Opened: "opened",
 		Ended: "ended", Granted: "granted", Queued: "queued", Refused: "refused",
@@ -102,11 +112,11 @@ func (k Kind) String() string {
 }
 
 func (c Cause) String() string {
-	names := [...]string{0: "", CauseHeld: "held", CauseQueueFull: "queue full", causeSession: "no session",
-		CauseMode: "mode", causeRepeated: "repeated", CauseClosed: "closed", CauseExpired: "expired", causeRestarted: "restarted",
-		causeDuplicate: "duplicate", CauseGap: "gap", CauseUnknownProcess: "stranger", CauseLimit: "limit",
+	names := [...]string{0: "", CauseHeld: "held", CauseQueueFull: "queue full", causeNoSession: "no session",
+		CauseMode: "mode", causeRequestSeqReused: "repeated", CauseClosed: "closed", CauseExpired: "expired", causeRestarted: "restarted",
+		causeDuplicateBatch: "duplicate", CauseGap: "gap", CauseUnknownProcess: "stranger", CauseLimit: "limit",
 		CausePermits: "permits", CauseNotFound: "gone", CauseRevoked: "revoked", CauseMaxHold: "max hold",
-		CauseClaimed: "claimed", CauseJobs: "too many jobs", CauseNoWaiter: "no waiter", causeRestored: "restored",
+		CauseClaimed: "claimed", CauseJobs: "too many jobs", CauseNoWaiter: "no waiter", causeUnexpectedPart: "restored",
 		causeOtherDisk: "paired with another", CauseEnded: "ended"}
 	return names[c]
 }

@@ -20,7 +20,7 @@ var NewObserver func(t testing.TB) Observer
 func (f *FSM) SetToken(token fencing.Token) { f.token = token }
 
 // Crowd makes the page of a name count so many more records than it has.
-func (f *FSM) Crowd(name string, by int) { f.table.page[PageOf(Hash(name))].live += by }
+func (f *FSM) Crowd(name string, by int) { f.table.pages[PageOf(Hash(name))].live += by }
 
 // EffectTexts is effectTexts.
 func EffectTexts(effects []Effect) []string { return effectTexts(effects) }

@@ -2,16 +2,16 @@ package lockfsm
 
 import "github.com/quorumlock/quorumlock/internal/state/wire"
 
-// identify sets the cluster identity, a random ID that distinguishes the cluster from all others. Any replica may
+// setClusterID sets the cluster identity, a random ID that distinguishes the cluster from all others. Any replica may
 // propose one, and the first in the log wins.
-func (f *FSM) identify(id wire.ClusterIdentity) {
-	if f.identity.ID == ([16]byte{}) && id.ID != ([16]byte{}) {
-		f.identity = id
+func (f *FSM) setClusterID(id wire.ClusterIdentity) {
+	if f.clusterID.ID == ([16]byte{}) && id.ID != ([16]byte{}) {
+		f.clusterID = id
 	}
 }
 
 // Identity returns the cluster identity, or the zero value if it is not set yet.
-func (v View) Identity() wire.ClusterIdentity { return v.f.identity }
+func (v View) Identity() wire.ClusterIdentity { return v.f.clusterID }
 
-// Clients returns the state from which clients (processes without a replica) get their numbers.
-func (v View) Clients() wire.Clients { return v.f.clients }
+// ClientAllocator returns the counters that assign a unique number to each client (a process without a replica).
+func (v View) Clients() wire.Clients { return v.f.clientAllocator }

@@ -13,7 +13,7 @@ import (
 // claimed tick, which never decreases, so no clock or lease is needed. It also keeps the winning call, so that a retry
 // of that call succeeds again.
 func (f *FSM) claimTick(id sessions.ID, at int64, c *wire.Command) Cause {
-	by := sessions.ID{Replica: id.Replica, Epoch: id.Epoch}
+	by := sessions.ID{Replica: id.Replica, Epoch: id.Epoch} // the caller's process: the session ID without its Seq
 	j := f.jobs[c.Name]
 	switch {
 	case j == nil && len(f.jobs) >= wire.MaxJobs:

@@ -1,5 +1,11 @@
 // Package lockfsm implements the deterministic state machine that the Raft log drives: sessions, locks, wait queues,
-// fencing tokens and jobs. A claim (queue.Claim) is one lock request on one name, either waiting or granted.
+// fencing tokens and scheduled jobs.
+//
+// A lock request has one claim (queue.Claim) per name, either waiting or granted. The claims of a multi-name request
+// are its parts, and any one of them can stand for the request. An uncontended exclusive lock without options is stored
+// as a compact record, and every other lock as a queue of claims. A process may cache a lock (the flag queue.Lingers):
+// it keeps the lock after a release and grants it again locally, with tokens from a range that the state machine sets
+// aside.
 package lockfsm
 
 import (
@@ -19,33 +25,35 @@ import (
 //
 // An FSM is not safe for concurrent use.
 type FSM struct {
-	level     byte          // feature level: the highest version of any applied entry; never decreases
-	token     fencing.Token // last token granted; one counter serves all names, so an idle name needs no state
-	prevToken fencing.Token // value of token before the current entry
-	registry  *sessions.Registry
-	table     table
-	timers    map[TimerID]timer // running timers; the leader proposes their expiry
-	jobs      map[string]*wire.Job
+	level            byte          // feature level: the highest version of any applied entry; never decreases
+	token            fencing.Token // last token granted; one counter serves all names, so an idle name needs no state
+	tokenBeforeEntry fencing.Token // value of token before the current entry
+	registry         *sessions.Registry
+	table            table
+	timers           map[TimerID]timer // running timers; the leader proposes their expiry
+	jobs             map[string]*wire.Job
 
-	origin   wire.Origin // the backup that the cluster was bootstrapped from
-	identity wire.ClusterIdentity
+	backupOrigin wire.Origin          // the backup that the cluster was bootstrapped from
+	clusterID    wire.ClusterIdentity // the random ID that distinguishes this cluster from all others
 
 	diskIDs         map[uint64][16]byte // disk ID by replica ID; a binding is permanent
 	newDiskBindings []wire.DiskBinding  // bindings that TakeDiskBindings has not returned yet
 
-	clients       wire.Clients                  // allocation of numbers to clients (processes without a replica)
-	clientNumbers map[[16]byte]uint64           // client number by client key
-	services      map[sessions.ID]*serviceState // sessions of the lock service, which serves clients in other languages
-	parents       map[uint64]sessions.ID        // if inSlot: the run of a replica's process in which each client runs
+	// A client is a process without a replica. Its number comes from the same space as replica IDs, and is stored in
+	// the same Replica fields.
+	clientAllocator wire.Clients                  // counters for assigning client numbers
+	clientNumbers   map[[16]byte]uint64           // client number by client key
+	serviceSessions map[sessions.ID]*serviceState // state of each session of the lock service, the API for programs in other languages
+	clientHosts     map[uint64]sessions.ID        // fast tier only: by client number, the replica incarnation whose process acts as that client
 
-	watched  bool       // also emit the effects that only watchers need; does not affect the state
-	inSlot   bool       // this FSM serves a fast-tier slot rather than a Raft group: see InitSlot
-	maxLevel byte       // highest version that this release supports
-	halted   byte       // the unsupported version that stopped this FSM permanently, or 0
-	bundled  [][]byte   // scratch space for ApplyAll
-	entry    wire.Entry // the log entry that Apply decoded last
-	effects  []Effect   // effects of the current entry
-	names    []byte     // backing store for the names of removed locks that effects refer to
+	watched    bool       // also emit the effects that only watchers need; does not affect the state
+	inFastTier bool       // this FSM runs in memory for one slot of the fast tier, not for a Raft group: see InitSlot
+	maxLevel   byte       // highest version that this build supports
+	halted     byte       // the unsupported version that stopped this FSM permanently, or 0
+	unbundled  [][]byte   // scratch space for the entries that ApplyAll unpacks from one log entry
+	entry      wire.Entry // the log entry that Apply decoded last
+	effects    []Effect   // effects of the current entry
+	names      []byte     // backing store for the names of removed locks that effects refer to
 }
 
 // maxRetainedEffects bounds the capacity of the effect buffer that is reused between entries. An entry that ends a
@@ -54,25 +62,25 @@ const maxRetainedEffects = 1 << 16
 
 // New returns an empty state machine that supports feature levels up to maxLevel.
 func New(maxLevel byte) *FSM {
-	return &FSM{level: wire.BaseVersion, maxLevel: maxLevel, table: table{page: &noPages},
+	return &FSM{level: wire.BaseVersion, maxLevel: maxLevel, table: table{pages: &noPages},
 		registry: new(sessions.Registry), timers: make(map[TimerID]timer), jobs: make(map[string]*wire.Job),
 		diskIDs: make(map[uint64][16]byte), clientNumbers: make(map[[16]byte]uint64),
-		services: make(map[sessions.ID]*serviceState), parents: make(map[uint64]sessions.ID)}
+		serviceSessions: make(map[sessions.ID]*serviceState), clientHosts: make(map[uint64]sessions.ID)}
 }
 
 // ApplyAll applies a log entry, which may be a bundle of several entries, in order. It calls onEffects with the effects
-// of each entry that has any. They are valid as long as those of Apply.
+// of each entry that has any. The effects are valid until the next entry is applied.
 func (f *FSM) ApplyAll(cmd []byte, onEffects func([]Effect)) {
-	f.bundled = append(f.bundled[:0], cmd)
+	f.unbundled = append(f.unbundled[:0], cmd)
 	if wire.VersionOf(cmd) <= f.maxLevel {
-		f.bundled = wire.Unbundle(f.bundled[:0], cmd)
+		f.unbundled = wire.Unbundle(f.unbundled[:0], cmd)
 	}
-	for _, entry := range f.bundled {
+	for _, entry := range f.unbundled {
 		if effects := f.Apply(entry); len(effects) > 0 {
 			onEffects(effects)
 		}
 	}
-	clear(f.bundled)
+	clear(f.unbundled)
 }
 
 // Apply applies one entry and returns its effects, which are valid until the next call. A malformed entry has no
@@ -95,7 +103,7 @@ func (f *FSM) Apply(cmd []byte) []Effect {
 }
 
 func (f *FSM) apply(e *wire.Entry) []Effect {
-	f.prevToken = f.token
+	f.tokenBeforeEntry = f.token
 	proposer := sessions.ID{Replica: e.Replica, Epoch: e.Epoch}
 	if e.Batch == 0 {
 		f.applyUnsequenced(e)
@@ -132,7 +140,7 @@ func (f *FSM) applyCommands(proposer sessions.ID, e *wire.Entry) {
 		rest = rest[len(chunk):]
 		for i := range chunk {
 			c := &chunk[i]
-			if c.Op == wire.Acquire && c.NameHash == 0 { // an entry that was never encoded already has the hash
+			if c.Op == wire.Acquire && c.NameHash == 0 { // an Acquire is encoded without its hash
 				c.NameHash = Hash(c.Name)
 			}
 			hashes[i] = c.NameHash
@@ -144,7 +152,7 @@ func (f *FSM) applyCommands(proposer sessions.ID, e *wire.Entry) {
 	}
 }
 
-// copyName copies a name out of the table. The copy is valid as long as the current effects.
+// copyName copies a name out of the table. The copy is valid until the next entry is applied.
 func (f *FSM) copyName(name string) string {
 	at := len(f.names)
 	f.names = append(f.names, name...)
@@ -160,10 +168,10 @@ func (f *FSM) applyUnsequenced(e *wire.Entry) {
 		case wire.Boot:
 			f.boot(e)
 		case wire.Expire:
-			if f.View().Extended(c.Replica) {
+			if f.View().Extended(c.Replica) { // a lock-service caller has asked to keep its session beyond the TTL
 				continue
 			}
-			f.endSessions(f.registry.Expire(c.Replica, c.Epoch, c.Renewal, ttlOf(c)), CauseExpired, "", e.At)
+			f.endSessions(f.registry.Expire(c.Replica, c.Epoch, c.Renewal, ttlOf(c)), CauseExpired, noNote, e.At)
 			f.forgetClient(c)
 		case wire.FireTimer:
 			f.fireTimer(TimerID{c.Extras.Target, c.RequestSeq, timerKind(c.Extras.Kind)}, e.At)
@@ -172,14 +180,14 @@ func (f *FSM) applyUnsequenced(e *wire.Entry) {
 		case wire.BindDisk:
 			f.bindDisk(c.Replica, c.Extras.Key)
 		case wire.SetClusterID:
-			f.identify(*c.Extras.Identity)
+			f.setClusterID(*c.Extras.Identity)
 		case wire.Enroll:
-			f.enroll(c, 1)
+			f.enroll(c, clientEpoch)
 		case wire.Resume:
 			f.resumeClient(c, e.At)
 		case wire.Renew:
 			f.renew(c.Replica, c.Epoch, c.Renewal)
-			f.emitLinked(c, e.Replica)
+			f.emitClientConnected(c, e.Replica)
 		}
 	}
 	f.renew(e.Replica, e.Epoch, e.Renewal)
@@ -187,7 +195,7 @@ func (f *FSM) applyUnsequenced(e *wire.Entry) {
 
 func (f *FSM) boot(e *wire.Entry) {
 	proposer := sessions.ID{Replica: e.Replica, Epoch: e.Epoch}
-	if f.usedByClient(e.Replica) {
+	if f.idTakenByClient(e.Replica) {
 		f.emit(Effect{Kind: Booted, Session: proposer, Cause: CauseUnknownProcess})
 		return
 	}
@@ -196,7 +204,7 @@ func (f *FSM) boot(e *wire.Entry) {
 		f.emit(Effect{Kind: Booted, Session: proposer, Cause: CauseUnknownProcess})
 		return
 	}
-	f.endSessions(ended, causeRestarted, "", e.At)
+	f.endSessions(ended, causeRestarted, noNote, e.At)
 	f.emit(Effect{Kind: Booted, Session: proposer})
 }
 
@@ -213,14 +221,15 @@ func (f *FSM) admitBatch(proposer sessions.ID, e *wire.Entry) bool {
 	var cause Cause
 	switch admission := f.registry.Admit(e.Replica, e.Epoch, e.Batch); {
 	case admission == sessions.Duplicate:
-		cause = causeDuplicate
+		cause = causeDuplicateBatch
 	case admission == sessions.Gap:
 		cause = CauseGap
 	case admission == sessions.Stranger, f.isServiceClient(proposer):
+		// Either the incarnation is not registered, or it belongs to the lock service and has no batches of its own.
 		cause = CauseUnknownProcess
 	}
 	f.emit(Effect{Kind: Batch, Session: proposer, N: e.Batch, Cause: cause})
-	return cause == 0
+	return cause == noCause
 }
 
 func (f *FSM) applyCommand(id sessions.ID, at int64, c *wire.Command) {
@@ -230,18 +239,18 @@ func (f *FSM) applyCommand(id sessions.ID, at int64, c *wire.Command) {
 		f.openSession(id, at, c)
 	case wire.Close:
 		if s := f.registry.Close(id); s != nil {
-			f.endSessions([]*sessions.Session{s}, CauseClosed, "", at)
+			f.endSessions([]*sessions.Session{s}, CauseClosed, noNote, at)
 		} else {
-			f.emit(Effect{Kind: Ended, Session: id, Cause: causeSession})
+			f.emit(Effect{Kind: Ended, Session: id, Cause: causeNoSession})
 		}
 	case wire.Acquire:
 		f.acquire(id, at, c)
 	case wire.Release, wire.Cancel:
 		f.releaseOrCancel(id, at, c)
 	case wire.AcquireWithOptions, wire.AcquireCached:
-		f.take(id, at, c)
+		f.acquireWithOptions(id, at, c)
 	case wire.WriteBack:
-		f.writeBack(id, at, c)
+		f.endCaching(id, at, c)
 	case wire.ConfirmGrant:
 		f.startMaxHold(id, c)
 	case wire.Downgrade:
@@ -267,13 +276,13 @@ func (f *FSM) applyCommand(id sessions.ID, at int64, c *wire.Command) {
 		f.emit(Effect{Kind: CallCompleted, Session: id, RequestSeq: c.Extras.Call, N: uint64(f.token)})
 	case wire.AdvanceTokens:
 		f.token = max(f.token, c.Extras.Token)
-		f.respond(id, c, 0)
+		f.respond(id, c, noCause)
 	case wire.BindClient:
-		f.bind(id, c.Extras.Target)
+		f.bindClient(id, c.Extras.Target)
 	case wire.OpenService, wire.OpenServiceNumbered:
 		f.respond(id, c, f.openServiceSession(at, c))
 	case wire.ForServiceSession:
-		seq, cause := f.onBehalf(id.Replica, at, c)
+		seq, cause := f.applyForServiceSession(id.Replica, at, c)
 		f.emit(Effect{Kind: CallCompleted, Session: id, RequestSeq: c.Extras.Call, N: seq, Cause: cause})
 	}
 }
@@ -292,9 +301,9 @@ func (f *FSM) acquire(id sessions.ID, at int64, c *wire.Command) {
 	e := Effect{Kind: Refused, Session: id, RequestSeq: c.RequestSeq, Name: c.Name}
 	switch {
 	case f.table.sessionIndex(id) == 0:
-		e.Cause = causeSession
-	case !f.registry.Number(id, c.RequestSeq):
-		e.Cause = causeRepeated // only a faulty process does this; two claims with one number would be indistinguishable
+		e.Cause = causeNoSession
+	case !f.registry.Number(id, c.RequestSeq): // Number records the request number, unless it is not new
+		e.Cause = causeRequestSeqReused // only a faulty process does this; two claims with one number would be indistinguishable
 	case queue.Mode(c.Mode) != queue.Exclusive: // other modes use AcquireWithOptions
 		e.Cause = CauseMode
 	default:
@@ -303,33 +312,34 @@ func (f *FSM) acquire(id sessions.ID, at int64, c *wire.Command) {
 	f.emit(e)
 }
 
-// grantOrEnqueue grants an exclusive request without options, queues it or rejects it, and records the outcome in e.
+// grantOrEnqueue handles a plain request: exclusive, on one name and without options. It grants, queues or rejects the
+// request, and records the outcome in e.
 func (f *FSM) grantOrEnqueue(e *Effect, at int64, c *wire.Command) {
-	s := f.table.seek(c.NameHash, c.Name)
+	pos := f.table.seek(c.NameHash, c.Name)
 	switch {
-	case s.free() && f.table.full(s.page, 1):
-		e.Cause = CauseQueueFull
-	case s.free():
+	case pos.isFree() && f.table.pageLacksRoom(pos.page, 1 /* new lock */):
+		e.Cause = CauseQueueFull // the table has no room for the name
+	case pos.isFree():
 		f.token++
-		f.table.addRecord(s, record{seq: c.RequestSeq, token: f.token, at: millisOf(at), session: f.table.sessionIndex(e.Session)})
+		f.table.addRecord(pos, record{seq: c.RequestSeq, token: f.token, at: millisOf(at), session: f.table.sessionIndex(e.Session)})
 		e.Kind, e.Token, e.Mode, e.Plain = Granted, f.token, queue.Exclusive, true
-	case s.counted():
+	case pos.counted():
 		e.Cause = CauseMode
-	case !c.Wait && !s.mayBeIdle():
+	case !c.Wait && !pos.mayBeCachedIdle():
 		e.Cause = CauseHeld
-	case c.Wait && s.waiting() >= min(c.MaxWaiters, wire.MaxWaiters):
+	case c.Wait && pos.waiting() >= min(c.MaxWaiters, wire.MaxWaiters):
 		e.Cause = CauseQueueFull
 	default:
-		q := f.table.inflate(s)
+		q := f.table.expandToQueue(pos)
 		if !q.InUse() {
-			q.SetLimit(0)
+			q.SetLimit(0) // no permits: the lock is not a semaphore
 		}
 		claim := &queue.Claim{Session: e.Session, Seq: c.RequestSeq, Mode: queue.Mode(c.Mode), At: at}
 		if !c.Wait {
-			claim.State = queue.Tries
+			claim.State = queue.Tries // non-blocking: it waits only to learn whether the cached lock is idle
 		}
 		f.table.enqueue(q, claim)
-		f.recall(q)
+		f.recallCachedLock(q)
 		e.Kind, e.Name = Queued, q.Name
 	}
 }
@@ -339,12 +349,12 @@ func (f *FSM) grantOrEnqueue(e *Effect, at int64, c *wire.Command) {
 // use.
 func (f *FSM) advanceQueue(q *queue.Queue, at int64) {
 	others := f.grantNext(q, at)
-	rejectedFrom, refused := f.rejectTries(q)
-	if refused {
+	queuesOfRejected, anyRejected := f.rejectNonBlocking(q)
+	if anyRejected {
 		others = append(others, f.grantNext(q, at)...) // waiters behind the rejected requests
 	}
-	f.table.deflate(q)
-	for _, other := range append(others, rejectedFrom...) {
+	f.table.compactQueue(q)
+	for _, other := range append(others, queuesOfRejected...) {
 		if f.table.has(other) {
 			f.advanceQueue(other, at)
 		}
@@ -369,8 +379,8 @@ func (f *FSM) grantNext(q *queue.Queue, at int64) (others []*queue.Queue) {
 
 func (f *FSM) grant(c *queue.Claim, at int64) {
 	q := c.Queue()
-	f.table.beforeQueueWrite(q)
-	token := q.Generation(c.Mode)
+	f.table.saveQueueForSnapshots(q)
+	token := q.Generation(c.Mode) // the token of the shared holders that c joins, or zero
 	if token.IsZero() {
 		f.token++
 		token = f.token
@@ -387,8 +397,10 @@ func (f *FSM) grant(c *queue.Claim, at int64) {
 	if q.Waiting() > 0 {
 		c.State &^= queue.Lingers // others are waiting, so the holder must not cache the lock after a release
 	}
-	if f.inSlot && f.token-f.prevToken > 2*wire.TokensPerCachedLock {
-		c.State &^= queue.Lingers // losing a cached lock uses up LingerBlock tokens, and the slot owner reserves only a few such blocks per entry
+	if f.inFastTier && f.token-f.tokenBeforeEntry > 2*wire.TokensPerCachedLock {
+		// The slot's owner reserves only a few token ranges per entry. If a cached lock is lost, the counter must skip
+		// its whole range, so this holder must not cache the lock.
+		c.State &^= queue.Lingers
 	}
 	e := Effect{Kind: Granted, Session: c.Session, RequestSeq: c.Seq, Name: q.Name, Token: c.Token, Mode: c.Mode, Plain: c.Plain()}
 	if c.Is(queue.Lingers) {
@@ -411,7 +423,7 @@ func (f *FSM) releaseOrCancel(id sessions.ID, at int64, c *wire.Command) {
 		if wire.IsServiceSession(id) {
 			f.stopClaimTimeout(id, c.RequestSeq)
 		}
-		e.Kind, e.Name, e.Token = Released, f.copyName(f.table.nameAt(r)), f.table.at(r).token
+		e.Kind, e.Name, e.Token = Released, f.copyName(f.table.nameAt(r)), f.table.recordAt(r).token
 		f.table.removeRecord(r, c.NameHash)
 		f.emit(e)
 		return
@@ -423,22 +435,22 @@ func (f *FSM) releaseOrCancel(id sessions.ID, at int64, c *wire.Command) {
 	case c.Op == wire.Release:
 		f.release(claim, at)
 	default:
-		if claim.Is(queue.Lingers) { // a caller that cancels never saw the grant, so only the first token is used
-			f.table.beforeQueueWrite(claim.Queue())
+		if claim.Is(queue.Lingers) { // the caller never saw the grant, so its process has granted no tokens locally
+			f.table.saveQueueForSnapshots(claim.Queue())
 			claim.State &^= queue.Lingers
 		}
-		f.removeRequest(claim, Released, Dequeued, 0, "", at)
+		f.removeRequest(claim, Released, Dequeued, noCause, noNote, at)
 	}
 }
 
 // release ends a request that its session has released: immediately, or when its minimum hold time has elapsed.
 func (f *FSM) release(c *queue.Claim, at int64) {
 	if f.withinMinHold(c) {
-		f.retain(c)
-		f.table.unindex(c)
+		f.retainForMinHold(c)
+		f.table.removeFromSession(c) // the hold may outlive its session
 		return
 	}
-	f.removeRequest(c, Released, Dequeued, 0, "", at)
+	f.removeRequest(c, Released, Dequeued, noCause, noNote, at)
 }
 
 // removeRequest removes a request from all its queues and grants each lock to the next waiters. For each name it emits
@@ -451,13 +463,13 @@ func (f *FSM) removeRequest(c *queue.Claim, holdKind, waitKind Kind, cause Cause
 		e := Effect{Kind: waitKind, Session: p.Session, RequestSeq: p.Seq, Name: q.Name, Cause: cause, Note: note}
 		if p.Holds() {
 			e.Kind, e.Token = holdKind, p.Token
-			f.consumeTokens(p, cause)
+			f.skipCachedTokens(p, cause)
 		}
 		f.table.leave(p)
 		f.emit(e)
 		queues = append(queues, q)
 	}
-	f.table.unindex(c)
+	f.table.removeFromSession(c)
 	for _, q := range queues {
 		f.advanceQueue(q, at)
 	}
@@ -475,11 +487,11 @@ func (f *FSM) endSessions(ended []*sessions.Session, cause Cause, note string, a
 		}
 		queues = append(queues, f.table.removeSession(s.ID, func(c *queue.Claim) (stays bool) {
 			if cause == CauseClosed && f.withinMinHold(c) {
-				f.retain(c)
+				f.retainForMinHold(c)
 				return true
 			}
 			f.stopClaimTimers(c)
-			f.consumeTokens(c, cause)
+			f.skipCachedTokens(c, cause)
 			if cause != CauseClosed {
 				f.startLockDelay(c)
 			}
@@ -503,7 +515,7 @@ func (f *FSM) emitSessionLosses(id sessions.ID, cause Cause, note string) {
 		case cause != CauseClosed:
 			e.Kind, e.Token = Lost, c.Token
 		case f.withinMinHold(c):
-			return // retain emits Retained for it
+			return // endSessions retains the hold, which has its own effect
 		default:
 			e.Kind, e.Token = Released, c.Token
 		}
@@ -511,29 +523,35 @@ func (f *FSM) emitSessionLosses(id sessions.ID, cause Cause, note string) {
 	})
 }
 
-// InitSlot prepares the FSM for a new owner of a fast-tier slot (a partition of the names that one replica serves
-// without the log). Later tokens are larger than token, which was reserved in a Raft group. Client numbers are derived
-// from token, so that they differ from those under every earlier owner, whose clients' entries may still arrive. The
-// high bits give each slot its own range of client numbers, since different groups may issue the same tokens.
+// InitSlot prepares the FSM for a new owner of a fast-tier slot. A slot is a partition of the lock names that one
+// replica, its owner, serves from memory without the Raft log. Later tokens are larger than token, which was reserved
+// in a Raft group.
+//
+// Client numbers are derived from token, so that they differ from those under every earlier owner, whose clients'
+// entries may still arrive. The high bits give each slot its own range of client numbers, since different groups may
+// issue the same tokens.
 func (f *FSM) InitSlot(slot int, token fencing.Token) {
-	f.inSlot = true
+	f.inFastTier = true
 	f.token = max(f.token, token)
-	f.clients.Last = max(f.clients.Last, uint64(slot+1)<<49+uint64(token)%(1<<48))
+	f.clientAllocator.Last = max(f.clientAllocator.Last, uint64(slot+1)<<49+uint64(token)%(1<<48))
 }
 
 // BeginSnapshot captures the current state, at a cost that is independent of the number of locks. The caller must close
 // the capture.
-func (f *FSM) BeginSnapshot() (head []byte, c *Capture) { return f.head(), f.table.capture() }
-
-// head encodes the part of a snapshot that precedes the queues.
-func (f *FSM) head() []byte {
-	return wire.AppendHead(nil, wire.Head{Level: f.level, Token: f.token, Registry: f.registry, Queues: f.table.n,
-		Jobs: f.jobList(), Origin: f.origin, DiskBindings: f.diskBindingList(), Clients: f.clients,
-		Identity: f.identity, ServiceSessions: f.serviceSessionList(), Bindings: f.View().Bindings()})
+func (f *FSM) BeginSnapshot() (head []byte, c *Capture) {
+	return f.encodeSnapshotHead(), f.table.capture()
 }
 
-// HaltedAt returns the version that halted the state machine, or 0 if it is running, and the highest supported version.
-func (f *FSM) HaltedAt() (version, maxLevel byte) { return f.halted, f.maxLevel }
+// encodeSnapshotHead encodes the part of a snapshot that precedes the queues.
+func (f *FSM) encodeSnapshotHead() []byte {
+	return wire.AppendHead(nil, wire.Head{Level: f.level, Token: f.token, Registry: f.registry, Queues: f.table.numLocks,
+		Jobs: f.jobList(), Origin: f.backupOrigin, DiskBindings: f.diskBindingList(), Clients: f.clientAllocator,
+		Identity: f.clusterID, ServiceSessions: f.serviceSessionList(), Bindings: f.View().Bindings()})
+}
+
+// HaltedAndMaxLevel returns the unsupported feature level that halted the state machine, or 0 if it is running, and the
+// highest supported level.
+func (f *FSM) HaltedAndMaxLevel() (haltedAt, maxLevel byte) { return f.halted, f.maxLevel }
 
 // SetWatched enables or disables the effects that only watchers need.
 func (f *FSM) SetWatched(watched bool) { f.watched = watched }

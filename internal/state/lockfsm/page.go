@@ -11,18 +11,21 @@ import (
 	"github.com/quorumlock/quorumlock/queue"
 )
 
-// A ref addresses a record by page and by slot, its index in the page's records. The zero ref is nil.
-type ref uint32
+// A recordRef addresses a record by page and by slot, its index in the page's records. The zero value is nil.
+type recordRef uint32
 
 const (
-	slotBits = 32 - 12         // bits of a ref that the page number leaves
-	MaxSlots = 1<<slotBits - 1 // maximum locks per page; a format constant, since it decides rejections
+	pageBits = 12            // bits of a recordRef for the page number
+	slotBits = 32 - pageBits // bits of a recordRef for the slot
+	// MaxSlots is the maximum number of locks per page. An acquire that would exceed it is rejected, so all replicas
+	// must use the same value.
+	MaxSlots = 1<<slotBits - 1
 )
 
-func refOf(page, slot int) ref { return ref(page<<slotBits|slot) + 1 }
+func refOf(page, slot int) recordRef { return recordRef(page<<slotBits|slot) + 1 }
 
-func (r ref) page() int { return int(r-1) >> slotBits }
-func (r ref) slot() int { return int(r-1) & (1<<slotBits - 1) }
+func (r recordRef) page() int { return int(r-1) >> slotBits }
+func (r recordRef) slot() int { return int(r-1) & (1<<slotBits - 1) }
 
 // A record is the compact form of an uncontended lock: one exclusive holder without options, and no waiters. Nearly all
 // locks are in this state. A record takes 40 bytes and has no pointers, so millions of them cost the garbage collector
@@ -30,11 +33,11 @@ func (r ref) slot() int { return int(r-1) & (1<<slotBits - 1) }
 type record struct {
 	seq        uint64 // request number
 	token      fencing.Token
-	at         millis // time of the grant
-	size       uint16 // name length in the low sizeBits, spare capacity above; a free slot keeps both for reuse
-	session    uint32 // index of the holder's session; 0 for a free slot
-	name       uint32 // offset of the name in page.names
-	prev, next ref    // list of the session's records; in a free slot, next links the free list
+	at         millis    // time of the grant
+	nameSize   uint16    // low sizeBits: name length; high bits: spare bytes after the name; a free slot keeps both for reuse
+	session    uint32    // index of the holder's session; 0 for a free slot
+	nameOffset uint32    // offset of the name in page.names
+	prev, next recordRef // list of the session's records; in a free slot, next links the free list
 }
 
 const (
@@ -44,11 +47,11 @@ const (
 )
 
 // length returns the length of the name, and capacity the number of bytes reserved for it.
-func (r *record) length() int   { return int(r.size & (1<<sizeBits - 1)) }
-func (r *record) capacity() int { return r.length() + int(r.size>>sizeBits) }
+func (r *record) length() int   { return int(r.nameSize & (1<<sizeBits - 1)) }
+func (r *record) capacity() int { return r.length() + int(r.nameSize>>sizeBits) }
 
-// millis is a Unix time in milliseconds stored in six bytes, which covers 4,000 years. Times outside that range are
-// clamped.
+// millis is a Unix time in milliseconds stored in six bytes, which covers over 4,000 years on each side of 1970. Times
+// outside that range are clamped.
 type millis [3]uint16
 
 func millisOf(at int64) millis {
@@ -56,7 +59,7 @@ func millisOf(at int64) millis {
 	return millis{uint16(at), uint16(at >> 16), uint16(at >> 32)}
 }
 
-func (m millis) unix() int64 { return int64(m[0]) | int64(m[1])<<16 | int64(int16(m[2]))<<32 }
+func (m millis) unixMilli() int64 { return int64(m[0]) | int64(m[1])<<16 | int64(int16(m[2]))<<32 }
 
 // A page is one hash partition of the lock table. It holds queues, records, the records' names in one byte slice, and
 // an open-addressing index over the records with linear probing.
@@ -70,10 +73,10 @@ type page struct {
 	index    []uint32
 	records  []record
 	names    []byte
-	slotMask uint32 // 2^n-1: the bits of an index entry that hold slot+1
-	free     ref    // head of the free list
-	live     int    // number of records in use
-	garbage  int    // bytes in names that belong to no record
+	slotMask uint32    // 2^n-1: the bits of an index entry that hold slot+1
+	free     recordRef // head of the free list
+	live     int       // number of records in use
+	garbage  int       // bytes in names that belong to no record
 }
 
 // empty reports whether the page has no locks. A nil page has never been used.
@@ -81,7 +84,7 @@ func (p *page) empty() bool { return p == nil || p.live == 0 && p.queues == nil 
 
 // name returns the name of a record without copying it. The result is valid until the page changes.
 func (p *page) name(r *record) string {
-	return unsafe.String(unsafe.SliceData(p.names[r.name:]), r.length())
+	return unsafe.String(unsafe.SliceData(p.names[r.nameOffset:]), r.length())
 }
 
 // probeStart returns the index position at which probing starts for a hash or an index entry. It scales the hash to the
@@ -148,15 +151,15 @@ func (p *page) prefetchTarget(hash uint32) *record {
 
 // add stores a record under a name that is not yet in the page, and returns its slot.
 func (p *page) add(r record, hash uint32, name string) int {
-	if 8*(p.live+1) > 5*len(p.index) { // load factor above 5/8: see reindex
-		p.reindex(p.live + 1)
+	if 8*(p.live+1) > 5*len(p.index) { // load factor above 5/8: see growIndex
+		p.growIndex(p.live + 1)
 	}
 	slot := len(p.records)
 	if p.free != 0 {
 		slot = p.free.slot()
 		old := &p.records[slot]
 		p.free = old.next
-		r.name, r.size = old.name, old.size
+		r.nameOffset, r.nameSize = old.nameOffset, old.nameSize
 		p.garbage -= old.capacity()
 		*old = r
 	} else {
@@ -173,14 +176,14 @@ func (p *page) setName(r *record, name string) {
 	capacity := r.capacity()
 	if capacity < len(name) {
 		p.garbage += capacity
-		r.name, capacity = uint32(len(p.names)), len(name)
+		r.nameOffset, capacity = uint32(len(p.names)), len(name)
 		p.names = append(grow(p.names, len(name)), name...)
 	} else {
-		copy(p.names[r.name:], name)
+		copy(p.names[r.nameOffset:], name)
 	}
 	spare := min(capacity-len(name), maxSpare)
 	p.garbage += capacity - len(name) - spare
-	r.size = uint16(spare<<sizeBits | len(name))
+	r.nameSize = uint16(spare<<sizeBits | len(name))
 }
 
 // grow returns s with capacity for n more elements. A large slice grows by an eighth at a time, which wastes half as
@@ -202,9 +205,10 @@ func (p *page) insertIndex(hash uint32, slot int) {
 	p.index[i] = hash&^p.slotMask | uint32(slot+1)
 }
 
-// reindex grows the index to a load factor of one half for n records. That leaves room for a quarter more before the
-// load reaches 5/8, where probe sequences get long. The larger index needs no more hash bits than the old entries have.
-func (p *page) reindex(n int) {
+// growIndex grows the index to a load factor of one half for n records. That leaves room for a quarter more before the
+// load reaches 5/8, where probe sequences get long. No name is hashed again: slotMask can only widen, so an old entry
+// has every hash bit that the new entry stores.
+func (p *page) growIndex(n int) {
 	index, oldMask := p.index, p.slotMask
 	p.index = slices.Grow([]uint32(nil), max(8, 2*n))
 	p.index = p.index[:cap(p.index)]
@@ -220,9 +224,9 @@ func (p *page) reindex(n int) {
 // remove deletes the record in a slot.
 func (p *page) remove(slot int, hash uint32) {
 	r := &p.records[slot]
-	p.unlink(slot, hash)
+	p.deleteIndex(slot, hash)
 	p.garbage += r.capacity()
-	*r = record{name: r.name, size: r.size, next: p.free}
+	*r = record{nameOffset: r.nameOffset, nameSize: r.nameSize, next: p.free}
 	p.free = refOf(0, slot)
 	p.live--
 	switch {
@@ -245,8 +249,8 @@ func (p *page) clear() {
 	p.free, p.garbage = 0, 0
 }
 
-// unlink removes a slot from the index. It shifts later entries back, so that no probe stops early at the gap.
-func (p *page) unlink(slot int, hash uint32) {
+// deleteIndex removes a slot from the index. It shifts later entries back, so that no probe stops early at the gap.
+func (p *page) deleteIndex(slot int, hash uint32) {
 	i := p.probeStart(hash)
 	for p.index[i]&p.slotMask != uint32(slot+1) {
 		i = p.nextPos(i)
@@ -266,12 +270,12 @@ func (p *page) compactNames() {
 	for slot := range p.records {
 		r := &p.records[slot]
 		if r.session == 0 {
-			r.name, r.size = 0, 0
+			r.nameOffset, r.nameSize = 0, 0
 			continue
 		}
 		at := uint32(len(names))
 		names = append(names, p.name(r)...)
-		r.name, r.size = at, uint16(r.length())
+		r.nameOffset, r.nameSize = at, uint16(r.length())
 	}
 	p.names, p.garbage = names, 0
 }

@@ -94,7 +94,7 @@ func TestTimeOfRecord(t *testing.T) {
 	const most = 1<<47 - 1
 	for at, want := range map[int64]int64{0: 0, -1: -1, 1_796_000_000_123: 1_796_000_000_123, -62_135_596_800_000: -62_135_596_800_000,
 		most: most, most + 1: most, -most - 1: -most - 1, -most - 2: -most - 1, math.MaxInt64: most, math.MinInt64: -most - 1} {
-		require.Equal(t, want, millisOf(at).unix(), at)
+		require.Equal(t, want, millisOf(at).unixMilli(), at)
 	}
 	require.EqualValues(t, 40, unsafe.Sizeof(record{}))
 }

@@ -19,8 +19,9 @@ const (
 	scansPerIndex = 16
 )
 
-// A queueIndex speeds up searches of a long queue, for the few commands that do not identify a claim by its number. It
-// is a cache: a lookup returns the same result as a scan, so replicas need not have the same indexes.
+// A queueIndex speeds up searches of a long queue. Most commands look up a claim by its request number and need no
+// search, but a few look for a token, a session or a number of permits. The index is a cache: a lookup returns the same
+// result as a scan, so replicas need not have the same indexes.
 //
 // Claims that leave the queue stay in the index, and lookups skip them. The index is dropped before they make up most
 // of it.
@@ -28,10 +29,10 @@ type queueIndex struct {
 	scans int // searches before the index was built
 	size  int // claims added, including those that have left; 0 until the index is built
 
-	holders  map[fencing.Token][]*queue.Claim // holders of a counted lock (a semaphore), in grant order
-	permits  permitHeap                       // waiters of a counted lock
-	waiters  map[sessions.ID][]*queue.Claim   // waiters of any other lock, in queue order
-	services map[sessions.ID]*queue.Claim     // latest claim of each session of the lock service, which serves clients in other languages
+	holders       map[fencing.Token][]*queue.Claim // holders of a counted lock (a semaphore), in grant order
+	permits       permitHeap                       // waiters of a counted lock
+	waiters       map[sessions.ID][]*queue.Claim   // waiters of any other lock, in queue order
+	serviceClaims map[sessions.ID]*queue.Claim     // latest claim of each session of the lock service, the API for programs in other languages
 }
 
 func claimsIn(q *queue.Queue) int { return q.Holding() + q.Waiting() }
@@ -77,7 +78,7 @@ func (t *table) trimIndex(q *queue.Queue) {
 func (x *queueIndex) build(q *queue.Queue) {
 	x.holders = make(map[fencing.Token][]*queue.Claim)
 	x.waiters = make(map[sessions.ID][]*queue.Claim)
-	x.services = make(map[sessions.ID]*queue.Claim)
+	x.serviceClaims = make(map[sessions.ID]*queue.Claim)
 	for c := range q.Holders() {
 		x.add(c)
 	}
@@ -89,7 +90,7 @@ func (x *queueIndex) build(q *queue.Queue) {
 func (x *queueIndex) add(c *queue.Claim) {
 	x.size++
 	if wire.IsServiceSession(c.Session) {
-		x.services[c.Session] = c
+		x.serviceClaims[c.Session] = c
 	}
 	switch {
 	case c.Holds():
@@ -109,16 +110,17 @@ func (x *queueIndex) addHolder(c *queue.Claim) {
 
 func waitsIn(q *queue.Queue, c *queue.Claim) bool { return c.Queue() == q && !c.Holds() }
 
-// holdersWithToken returns the holders that have the given token, in grant order.
+// holdersWithToken returns the holders that may have used the given token, in grant order. A process that caches a lock
+// uses a whole range of tokens for one hold.
 func (t *table) holdersWithToken(q *queue.Queue, token fencing.Token) (found []*queue.Claim) {
 	candidates := q.Holders()
-	if q.Limit() > 0 {
+	if q.Limit() > 0 { // a counted lock: Limit is its total of permits
 		if x := t.indexForSearch(q); x != nil {
 			candidates = slices.Values(x.holders[token])
 		}
 	}
 	for h := range candidates {
-		if h.Queue() == q && coversToken(h, token) {
+		if h.Queue() == q && mayHaveUsedToken(h, token) {
 			found = append(found, h)
 		} else if h.Mode == queue.Shared { // all shared holders have the same token
 			break
@@ -147,7 +149,8 @@ func (t *table) waitersOverLimit(q *queue.Queue) (found []*queue.Claim) {
 	return found
 }
 
-// firstWait returns a session's first single-name waiter in q, or nil. The lock must not be a counted one.
+// firstWait returns a session's first waiter in q that is not part of a multi-name request (Joint), or nil. The lock
+// must not be a counted one.
 func (t *table) firstWait(q *queue.Queue, id sessions.ID) *queue.Claim {
 	x := t.indexForSearch(q)
 	if x == nil {
@@ -168,13 +171,13 @@ func (t *table) firstWait(q *queue.Queue, id sessions.ID) *queue.Claim {
 	return nil
 }
 
-// findServiceClaim returns the claim in q of a lock-service session that has at most one claim per name, or nil. If the
-// session has many claims, it calls index for the index of q. Without an index it scans the session's claims or the
-// queue, whichever is shorter.
+// findServiceClaim returns the claim that a lock-service session has in q, or nil. The session must be of the kind that
+// has at most one claim per name. If it has claims on many names, findServiceClaim calls index to get the index of q.
+// Without an index it scans the session's claims or the queue, whichever is shorter.
 func findServiceClaim(q *queue.Queue, entry *sessionEntry, index func(*queue.Queue) *queueIndex) *queue.Claim {
 	if len(entry.claims) > longQueue {
 		if x := index(q); x != nil {
-			if c := x.services[entry.id]; c != nil && c.Queue() == q {
+			if c := x.serviceClaims[entry.id]; c != nil && c.Queue() == q {
 				return c
 			}
 			return nil

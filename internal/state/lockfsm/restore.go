@@ -13,7 +13,9 @@ import (
 
 // Restore builds a state machine from a snapshot, supporting feature levels up to maxLevel. If the snapshot itself is
 // at fault, the error matches wire.ErrMalformed or wire.ErrVersion.
-func Restore(r io.Reader, maxLevel byte) (*FSM, error) { return restore(r, maxLevel, false) }
+func Restore(r io.Reader, maxLevel byte) (*FSM, error) {
+	return restore(r, maxLevel, false /* clientOnly */)
+}
 
 // restore implements Restore. clientOnly means that the snapshot has only one client's part of the state.
 func restore(r io.Reader, maxLevel byte, clientOnly bool) (*FSM, error) {
@@ -25,32 +27,32 @@ func restore(r io.Reader, maxLevel byte, clientOnly bool) (*FSM, error) {
 		return nil, err
 	}
 	f := New(maxLevel)
-	f.level, f.token, f.origin, f.clients = head.Level, head.Token, head.Origin, head.Clients
-	f.registry, f.identity = head.Registry, head.Identity
+	f.level, f.token, f.backupOrigin, f.clientAllocator = head.Level, head.Token, head.Origin, head.Clients
+	f.registry, f.clusterID = head.Registry, head.Identity
 	for _, p := range head.DiskBindings {
 		f.bindDisk(p.Replica, p.DiskID)
 	}
 	f.effects = nil
-	for _, b := range head.Bindings {
-		f.parents[b.Client] = b.Parent
+	for _, b := range head.Bindings { // the clients that run inside a replica's process
+		f.clientHosts[b.Client] = b.Parent
 	}
 	for i := range head.Jobs {
 		f.jobs[head.Jobs[i].Name] = &head.Jobs[i]
 	}
 	for p := range f.registry.Processes() {
 		if wire.IsClient(p) {
-			f.clientNumbers[p.Key] = p.Replica
+			f.clientNumbers[p.Key] = p.Replica // for a client (a process without a replica), this field is its number
 		}
 		for s := range p.Sessions() {
 			f.table.addSession(s.ID)
 		}
 	}
 	f.table.init()
-	numbers := make(map[sessions.ID][]uint64)
+	seqsBySession := make(map[sessions.ID][]uint64)
 	for {
 		q, err := src.Queue()
 		if err == io.EOF {
-			if err = f.checkNumbers(numbers); err == nil && clientOnly {
+			if err = f.checkRequestSeqs(seqsBySession); err == nil && clientOnly {
 				return f, nil // a client snapshot lacks other processes' claims and runs no timers
 			}
 			if err = errors.Join(err, f.checkQueues(), f.loadServiceSessions(head.ServiceSessions)); err == nil {
@@ -58,7 +60,7 @@ func restore(r io.Reader, maxLevel byte, clientOnly bool) (*FSM, error) {
 				return f, nil
 			}
 		} else if err == nil {
-			err = f.loadQueue(q, numbers)
+			err = f.loadQueue(q, seqsBySession)
 		}
 		if err != nil {
 			return nil, err
@@ -66,20 +68,21 @@ func restore(r io.Reader, maxLevel byte, clientOnly bool) (*FSM, error) {
 	}
 }
 
-// checkNumbers returns an error if a session has two claims (lock requests) with the same number. numbers has each
-// session's single-name claims. A multi-name request counts once, so checkNumbers adds it, now that its parts have been
-// joined.
-func (f *FSM) checkNumbers(numbers map[sessions.ID][]uint64) error {
+// checkRequestSeqs returns an error if a session has two lock requests with the same sequence number. On entry,
+// seqsBySession has the numbers of the single-name requests. A multi-name request has one claim in each of its queues
+// but must count once. checkRequestSeqs therefore adds these numbers itself, after the snapshot reader has linked the
+// claims of each request.
+func (f *FSM) checkRequestSeqs(seqsBySession map[sessions.ID][]uint64) error {
 	for q := range f.table.allQueues {
 		for _, side := range []func(func(*queue.Claim) bool){q.Holders(), q.Waiters()} {
 			for c := range side {
 				if c.Joint() && c.Parts()[0] == c {
-					numbers[c.Session] = append(numbers[c.Session], c.Seq)
+					seqsBySession[c.Session] = append(seqsBySession[c.Session], c.Seq)
 				}
 			}
 		}
 	}
-	for id, seqs := range numbers {
+	for id, seqs := range seqsBySession {
 		slices.Sort(seqs)
 		for i := range seqs[1:] {
 			if seqs[i] == seqs[i+1] {
@@ -91,10 +94,10 @@ func (f *FSM) checkNumbers(numbers map[sessions.ID][]uint64) error {
 }
 
 // loadQueue validates a queue from a snapshot, adds it to the table and starts its lock delays, which block grants for
-// a while after a lost hold. It adds the numbers of its single-name claims to numbers.
-func (f *FSM) loadQueue(q *queue.Queue, numbers map[sessions.ID][]uint64) error {
-	if q.Empty() || f.table.queue(q.Name) != nil || f.table.full(PageOf(Hash(q.Name)), 1) {
-		return fmt.Errorf("%w: queue %q is empty, appears twice, or does not fit its page", wire.ErrMalformed, q.Name)
+// a while after a lost hold. It adds the numbers of its single-name requests to seqsBySession.
+func (f *FSM) loadQueue(q *queue.Queue, seqsBySession map[sessions.ID][]uint64) error {
+	if q.Empty() || f.table.queue(q.Name) != nil || f.table.pageLacksRoom(PageOf(Hash(q.Name)), 1 /* new lock */) {
+		return fmt.Errorf("%w: queue %q is empty, appears twice, or does not fit in its page of the lock table", wire.ErrMalformed, q.Name)
 	}
 	for _, side := range []func(func(*queue.Claim) bool){q.Holders(), q.Waiters()} {
 		for c := range side {
@@ -102,16 +105,17 @@ func (f *FSM) loadQueue(q *queue.Queue, numbers map[sessions.ID][]uint64) error 
 				return fmt.Errorf("%w: %q: claim %s/%d %w", wire.ErrMalformed, q.Name, c.Session, c.Seq, err)
 			}
 			if !c.Joint() {
-				numbers[c.Session] = append(numbers[c.Session], c.Seq)
+				seqsBySession[c.Session] = append(seqsBySession[c.Session], c.Seq)
 			}
 		}
 	}
-	for _, b := range q.Delays() {
-		id := TimerID{RequestSeq: b.ID, Kind: LockDelay}
-		if _, twice := f.timers[id]; twice || b.ID > uint64(f.token) {
-			return fmt.Errorf("%w: %q: delay %d appears twice or was never numbered", wire.ErrMalformed, q.Name, b.ID)
+	// A lock delay takes its ID from the token counter, and its timer has that ID in RequestSeq.
+	for _, delay := range q.Delays() {
+		id := TimerID{RequestSeq: delay.ID, Kind: LockDelay}
+		if _, twice := f.timers[id]; twice || delay.ID > uint64(f.token) {
+			return fmt.Errorf("%w: %q: delay %d appears twice or has an ID above the token counter", wire.ErrMalformed, q.Name, delay.ID)
 		}
-		f.timers[id] = timer{queue: q, d: b.For}
+		f.timers[id] = timer{queue: q, d: delay.For}
 	}
 	f.table.loadQueue(q)
 	return nil
@@ -119,13 +123,13 @@ func (f *FSM) loadQueue(q *queue.Queue, numbers map[sessions.ID][]uint64) error 
 
 // loadQueue inserts a queue from a snapshot.
 func (t *table) loadQueue(q *queue.Queue) {
-	s := newCursor(Hash(q.Name), q.Name)
-	if c := q.Alone(); c != nil {
-		t.addClaimRecord(s, c)
+	pos := newCursor(Hash(q.Name), q.Name)
+	if c := q.Alone(); c != nil { // the only claim of an uncontended lock, which is stored as a compact record
+		t.addClaimRecord(pos, c)
 		return
 	}
-	t.addQueue(s.page, q)
-	t.n++
+	t.addQueue(pos.page, q)
+	t.numLocks++
 	for c := range q.Holders() {
 		t.loadClaim(c)
 	}
@@ -135,13 +139,14 @@ func (t *table) loadQueue(q *queue.Queue) {
 	}
 }
 
-// loadClaim indexes a claim from a snapshot. For a multi-name request, it indexes the part with the lowest name.
+// loadClaim adds a claim from a snapshot to its session's entry. For a multi-name request, it adds the claim with the
+// lowest name.
 func (t *table) loadClaim(c *queue.Claim) {
-	if c.Is(queue.Leaving) {
+	if c.Is(queue.Leaving) { // released, but held until its MinHold elapses; it no longer belongs to the session
 		return
 	}
 	if first := t.sessions[t.sessionIndex(c.Session)].claims[c.Seq]; first == nil || c.Queue().Name < first.Queue().Name {
-		t.index(c)
+		t.addToSession(c)
 	}
 }
 
@@ -150,11 +155,11 @@ func (f *FSM) checkClaim(c *queue.Claim) error {
 	case c.Token > f.token:
 		return fmt.Errorf("has token %s, which was never granted", c.Token)
 	case c.Is(queue.Leaving) && c.Holds():
-		return nil // a released hold that is retained for its minimum hold time may outlive its session
+		return nil // a released hold that remains for its MinHold may outlive its session
 	case f.table.sessionIndex(c.Session) == 0:
 		return errors.New("belongs to a session that is not in the registry")
-	case c.Seq > p.Claimed:
-		return errors.New("was never numbered")
+	case c.Seq > p.Claimed: // Claimed is the number of the process's last request
+		return errors.New("has a higher number than the last request of its process")
 	}
 	return nil
 }
@@ -174,18 +179,20 @@ func (f *FSM) checkQueues() error {
 func (f *FSM) restoreTimers() {
 	for q := range f.table.allQueues {
 		for c := range q.Waiters() {
+			// Every wait in the lock service (the API for programs in other languages) needs a timer. A wait that has
+			// no claim timeout in the snapshot gets the older WaitTimeout.
 			if _, hasTimeout := f.claimTimeout(c.Session, c.Seq); f.isServiceClient(c.Session) && !hasTimeout {
 				f.timers[TimerID{c.Session, c.Seq, WaitTimeout}] = timer{claim: c, d: f.registry.Session(c.Session).TTL}
 			}
 		}
 		for c := range q.Holders() {
-			if c.Terms == nil {
+			if c.Terms == nil { // no time limits
 				continue
 			}
-			if c.Terms.MinHold > 0 && !c.Is(queue.Matured) {
+			if c.Terms.MinHold > 0 && !c.Is(queue.Matured) { // MinHold has not elapsed yet
 				f.timers[TimerID{c.Session, c.Seq, MinHold}] = timer{claim: c, d: c.Terms.MinHold}
 			}
-			if c.Is(queue.Started) && !c.Is(queue.Leaving) && c.Terms.MaxHold > 0 {
+			if c.Is(queue.Started) && !c.Is(queue.Leaving) && c.Terms.MaxHold > 0 { // the MaxHold timer was running
 				f.timers[TimerID{c.Session, c.Seq, MaxHold}] = timer{claim: c, d: c.Terms.MaxHold}
 			}
 		}

@@ -452,11 +452,11 @@ func describeFSM(f *FSM) string {
 	for _, p := range f.diskBindingList() {
 		fmt.Fprintf(&b, "replica %d: storage %x\n", p.Replica, p.DiskID[14:])
 	}
-	if f.origin.Total > 0 {
-		fmt.Fprintf(&b, "%d of %d parts of %.4s...\n", f.origin.Done, f.origin.Total, f.origin.Sum)
+	if f.backupOrigin.Total > 0 {
+		fmt.Fprintf(&b, "%d of %d parts of %.4s...\n", f.backupOrigin.Done, f.backupOrigin.Total, f.backupOrigin.Sum)
 	}
-	if f.clients != (wire.Clients{}) {
-		fmt.Fprintf(&b, "clients up to %d, forgotten up to %d\n", f.clients.Last, f.clients.HighestRemoved)
+	if f.clientAllocator != (wire.Clients{}) {
+		fmt.Fprintf(&b, "clients up to %d, forgotten up to %d\n", f.clientAllocator.Last, f.clientAllocator.HighestRemoved)
 	}
 	for p := range f.registry.Processes() {
 		fmt.Fprintf(&b, "process %d.%d: renewal %d, batch %d", p.Replica, p.Epoch, p.Renewal, p.Batch)

@@ -16,11 +16,11 @@ import (
 
 // isServiceClient reports whether id belongs to a live lock-service client.
 func (f *FSM) isServiceClient(id sessions.ID) bool {
-	return wire.IsServiceSession(id) && f.isClient(id)
+	return wire.IsServiceSession(id) && f.isLiveClient(id)
 }
 
-// openServiceSession enrolls a lock-service client and opens its only session. With several Raft groups, the first
-// group assigns the client number.
+// openServiceSession registers a lock-service caller as a client and opens its only session. A reserved epoch marks
+// such clients. With several Raft groups, the first group assigns the client number.
 func (f *FSM) openServiceSession(at int64, c *wire.Command) Cause {
 	f.enroll(c, wire.ServiceClientEpoch)
 	id := sessions.ID{Replica: f.clientNumbers[c.Extras.Key], Epoch: wire.ServiceClientEpoch, Seq: 1}
@@ -29,74 +29,80 @@ func (f *FSM) openServiceSession(at int64, c *wire.Command) Cause {
 	}
 	if f.registry.Session(id) == nil {
 		f.openSession(id, at, c)
-		if c.Op == wire.OpenServiceNumbered {
-			f.serviceState(id).used = new(wire.ReplayWindow)
+		if c.Op == wire.OpenServiceNumbered { // the caller chooses its claim numbers, and the window detects their reuse
+			f.serviceState(id).usedNumbers = new(wire.ReplayWindow)
 		}
 	}
 	return 0
 }
 
-// onBehalf runs an operation for a lock-service session and renews the session. For a lock request it returns the claim
-// number. The code below the level check replays log entries from before feature level LevelForNumberedRequests.
-func (f *FSM) onBehalf(proposer uint64, at int64, c *wire.Command) (seq uint64, cause Cause) {
+// applyForServiceSession runs an operation for a lock-service session and renews the session. For a lock request it
+// returns the claim number.
+//
+// Current clusters use applyServiceCall. The rest of this function applies entries from older feature levels (format
+// versions), at which callers could not choose their claim numbers.
+func (f *FSM) applyForServiceSession(proposer uint64, at int64, c *wire.Command) (seq uint64, cause Cause) {
 	if f.level >= LevelForNumberedRequests {
 		return f.applyServiceCall(proposer, at, c)
 	}
 	id := c.Extras.Target
 	if !f.isServiceClient(id) || f.registry.Session(id) == nil {
-		return 0, causeSession
+		return 0, causeNoSession
 	}
 	f.renew(id.Replica, id.Epoch, f.registry.Process(id.Replica, id.Epoch).Renewal+1)
 	claim := f.table.claimByName(id, c.Name)
-	end := wire.Command{Op: wire.Op(c.Extras.Kind), NameHash: Hash(c.Name)}
-	switch end.Op {
+	inner := wire.Command{Op: wire.Op(c.Extras.Kind), NameHash: Hash(c.Name)}
+	switch inner.Op {
 	case wire.Close:
-		f.endSessions([]*sessions.Session{f.registry.Close(id)}, CauseClosed, "", at)
+		f.endSessions([]*sessions.Session{f.registry.Close(id)}, CauseClosed, noNote, at)
 	case wire.Renew:
 		if claim != nil && claim.Seq == c.RequestSeq {
 			f.restartWaitTimeout(claim)
 		}
 	case wire.AcquireWithOptions:
 		if claim != nil {
-			return f.retryTake(claim, c)
+			return f.attachRetry(claim, c)
 		}
-		return f.takeOnBehalf(id, at, c)
+		return f.acquireForService(id, at, c)
 	case wire.Release:
 		if claim == nil || claim.Seq != c.RequestSeq {
 			return 0, CauseNotFound
 		}
-		end.RequestSeq = claim.Seq
-		f.releaseOrCancel(id, at, &end)
-	case wire.Cancel:
+		inner.RequestSeq = claim.Seq
+		f.releaseOrCancel(id, at, &inner)
+	case wire.Cancel: // Wait is set if the call timed out, and unset if its caller disconnected
 		if claim == nil || claim.Seq != c.RequestSeq || claim.Holds() && (c.Wait || claim.Is(queue.Repeated)) {
 			break // the claim is gone, or another call may have reported the grant to the caller
 		}
-		end.RequestSeq = claim.Seq
-		f.releaseOrCancel(id, at, &end)
+		inner.RequestSeq = claim.Seq
+		f.releaseOrCancel(id, at, &inner)
 	}
 	return 0, 0
 }
 
-// takeOnBehalf creates a claim with the session's next number, and starts its wait timeout if it has to wait.
-func (f *FSM) takeOnBehalf(id sessions.ID, at int64, c *wire.Command) (seq uint64, cause Cause) {
-	take := takeCommand(c, f.registry.Process(id.Replica, id.Epoch).Claimed+1)
-	if cause = f.take(id, at, &take); cause != 0 {
+// acquireForService creates a claim with the session's next number, and starts its wait timeout if it has to wait.
+func (f *FSM) acquireForService(id sessions.ID, at int64, c *wire.Command) (seq uint64, cause Cause) {
+	lastSeq := f.registry.Process(id.Replica, id.Epoch).Claimed
+	acquire := toAcquireCommand(c, lastSeq+1)
+	if cause = f.acquireWithOptions(id, at, &acquire); cause != 0 {
 		return 0, cause
 	}
 	f.restartWaitTimeout(f.table.claimByName(id, c.Name))
-	return take.RequestSeq, 0
+	return acquire.RequestSeq, 0
 }
 
-// takeCommand converts an OnBehalf command into the equivalent AcquireWithOptions command.
-func takeCommand(c *wire.Command, seq uint64) wire.Command {
-	m := c.Extras
+// toAcquireCommand converts a ForServiceSession command into the equivalent AcquireWithOptions command. It copies the
+// permits requested, the total of the semaphore, the lock delay and the value. It does not limit the number of names
+// that the session may wait for (MaxWaits).
+func toAcquireCommand(c *wire.Command, seq uint64) wire.Command {
+	opts := c.Extras
 	return wire.Command{Op: wire.AcquireWithOptions, RequestSeq: seq, Mode: c.Mode, Wait: c.Wait, MaxWaiters: c.MaxWaiters,
-		Extras: &wire.Extras{Names: []string{c.Name}, MaxWaits: math.MaxUint64, Permits: m.Permits, Total: m.Total, Delay: m.Delay, Value: m.Value}}
+		Extras: &wire.Extras{Names: []string{c.Name}, MaxWaits: math.MaxUint64, Permits: opts.Permits, Total: opts.Total, Delay: opts.Delay, Value: opts.Value}}
 }
 
-// retryTake attaches a retried call to the claim of an earlier call, and returns the claim number. From then on, a
+// attachRetry attaches a retried call to the claim of an earlier call, and returns the claim number. From then on, a
 // disconnect of either call does not release the hold.
-func (f *FSM) retryTake(claim *queue.Claim, c *wire.Command) (seq uint64, cause Cause) {
+func (f *FSM) attachRetry(claim *queue.Claim, c *wire.Command) (seq uint64, cause Cause) {
 	if claim.Mode != queue.Mode(c.Mode) || uint64(claim.Permits) != c.Extras.Permits {
 		return 0, CauseMode
 	}
@@ -108,9 +114,9 @@ func (f *FSM) retryTake(claim *queue.Claim, c *wire.Command) (seq uint64, cause 
 // markRepeated records that more than one call has requested the claim.
 func (f *FSM) markRepeated(claim *queue.Claim, name string) {
 	if !claim.Is(queue.Repeated) {
-		q := f.table.inflate(f.table.seek(Hash(name), name))
+		q := f.table.expandToQueue(f.table.seek(Hash(name), name))
 		if claim.Queue() == nil { // the lock was stored in compact form, and claim is only a copy
-			claim = q.Alone()
+			claim = q.Alone() // the queue's only claim
 		}
 		claim.State |= queue.Repeated
 	}
@@ -134,12 +140,12 @@ func (t *table) claimByName(id sessions.ID, name string) *queue.Claim {
 // claimByNameUsing is claimByName with a caller-supplied index lookup, because concurrent readers must not build an
 // index.
 func (t *table) claimByNameUsing(id sessions.ID, name string, index func(*queue.Queue) *queueIndex) *queue.Claim {
-	sessionIdx, s := t.byID[id], t.seek(Hash(name), name)
+	sessionIdx, pos := t.byID[id], t.seek(Hash(name), name)
 	switch {
-	case sessionIdx == 0 || s.free():
+	case sessionIdx == 0 || pos.isFree():
 		return nil
-	case s.queue == nil:
-		x := &t.page[s.page].records[s.slot]
+	case pos.queue == nil: // an uncontended lock, stored as a compact record
+		x := &t.pages[pos.page].records[pos.slot]
 		if x.session != sessionIdx {
 			return nil
 		}
@@ -147,7 +153,7 @@ func (t *table) claimByNameUsing(id sessions.ID, name string, index func(*queue.
 		c.Token = x.token
 		return &c
 	}
-	return findServiceClaim(s.queue, &t.sessions[sessionIdx], index)
+	return findServiceClaim(pos.queue, &t.sessions[sessionIdx], index)
 }
 
 // ServiceClaim returns the claim of a lock-service session on a name, or nil.

@@ -10,13 +10,14 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// LevelForNumberedRequests is the feature level from which this file handles the calls of the lock service, which serves clients
-// in other languages. From this level on a session may be numbered: its caller chooses the number of each lock request.
-// Earlier log entries are replayed by the older logic in FSM.onBehalf.
+// LevelForNumberedRequests is the feature level (format version) from which this file handles the calls of the lock
+// service, the API for programs in other languages. From this level on a session may be numbered: its caller chooses
+// the number of each lock request, and serviceState.usedNumbers is not nil. FSM.applyForServiceSession has the older
+// logic for earlier log entries.
 const LevelForNumberedRequests = 10
 
-// A serviceCall is the context for applying one OnBehalf command, which a replica proposes for a live lock-service
-// session.
+// A serviceCall is the context for applying one ForServiceSession command, which a replica proposes for a live
+// lock-service session.
 type serviceCall struct {
 	*wire.Command
 	f        *FSM
@@ -26,11 +27,11 @@ type serviceCall struct {
 	at       int64 // timestamp of the entry, in Unix milliseconds
 }
 
-// applyServiceCall implements onBehalf from LevelForNumberedRequests on. For a lock request it returns the request number.
+// applyServiceCall runs one operation for a lock-service session. For a lock request it returns the claim number.
 func (f *FSM) applyServiceCall(proposer uint64, at int64, c *wire.Command) (seq uint64, cause Cause) {
 	id := c.Extras.Target
 	if !f.isServiceClient(id) || f.registry.Session(id) == nil {
-		return 0, causeSession
+		return 0, causeNoSession
 	}
 	x := serviceCall{c, f, proposer, id, f.serviceState(id), at}
 	op := wire.Op(c.Extras.Kind)
@@ -38,17 +39,19 @@ func (f *FSM) applyServiceCall(proposer uint64, at int64, c *wire.Command) (seq 
 	case op == wire.Cancel: // sent by the replica's handler, not by the caller, so it does not renew the session
 		x.cancel()
 		return 0, 0
-	case x.state.used == nil && len(x.state.lost) > 0 && op != wire.Release && op != wire.Close:
-		return 0, CauseRevoked // a renewal would suggest that the revoked hold is still valid, and only an error can tell an unnumbered caller
+	case x.state.usedNumbers == nil && len(x.state.revokedHolds) > 0 && op != wire.Release && op != wire.Close:
+		// An unnumbered caller can learn of a revoked hold only from an error. A successful renewal would suggest that
+		// the hold is still valid.
+		return 0, CauseRevoked
 	}
 	f.renew(id.Replica, id.Epoch, f.registry.Process(id.Replica, id.Epoch).Renewal+1)
 	switch op {
 	case wire.Close:
-		f.endSessions([]*sessions.Session{f.registry.Close(id)}, CauseClosed, "", at)
+		f.endSessions([]*sessions.Session{f.registry.Close(id)}, CauseClosed, noNote, at)
 	case wire.Renew:
 		x.renew()
-	case wire.AcquireWithOptions, wire.Rejoin:
-		return x.take(op == wire.AcquireWithOptions)
+	case wire.AcquireWithOptions, wire.Rejoin: // Rejoin only attaches the call to an existing claim
+		return x.findOrCreateClaim(op == wire.AcquireWithOptions /* mayCreate */)
 	case wire.Release:
 		return 0, x.release()
 	}
@@ -60,13 +63,15 @@ func (x *serviceCall) claim() *queue.Claim {
 	return x.f.table.claimByNumber(x.id, x.Name, x.RequestSeq)
 }
 
-// take finds the caller's claim or, if mayCreate is set, creates it. It returns the claim number.
-func (x *serviceCall) take(mayCreate bool) (seq uint64, cause Cause) {
-	f, numbered := x.f, x.state.used != nil
+// findOrCreateClaim finds the caller's claim or, if mayCreate is set, creates it. It returns the claim number.
+func (x *serviceCall) findOrCreateClaim(mayCreate bool) (seq uint64, cause Cause) {
+	f, numbered := x.f, x.state.usedNumbers != nil
 	claim := x.claim()
 	if !numbered {
 		claim = f.table.claimByName(x.id, x.Name)
 	}
+	// A claim is abandoned if its caller disconnected. It remains for a grace period in case of a retry, but a request
+	// with other options is no retry and replaces it.
 	if claim != nil && mayCreate && x.state.timeouts[claim.Seq].Abandoned && !x.sameOptions(claim) {
 		f.releaseOrCancel(x.id, x.at, &wire.Command{Op: wire.Cancel, NameHash: Hash(x.Name), RequestSeq: claim.Seq})
 		claim = nil
@@ -76,14 +81,14 @@ func (x *serviceCall) take(mayCreate bool) (seq uint64, cause Cause) {
 		return 0, CauseMode
 	case claim != nil:
 		if !numbered {
-			f.markRepeated(claim, x.Name)
+			f.markRepeated(claim, x.Name) // more than one call has now requested the claim
 		}
 		seq = claim.Seq
 	case !mayCreate:
 		return 0, CauseNotFound
-	case numbered && !x.state.used.Use(x.RequestSeq):
+	case numbered && !x.state.usedNumbers.Use(x.RequestSeq):
 		return 0, CauseEnded
-	case len(x.state.lost) >= wire.MaxLost:
+	case len(x.state.revokedHolds) >= wire.MaxLost: // the caller must first release its revoked holds
 		return 0, CauseQueueFull
 	default:
 		if seq, cause = x.createClaim(); cause != 0 {
@@ -100,37 +105,39 @@ func (x *serviceCall) sameOptions(claim *queue.Claim) bool {
 	if claim.Terms != nil {
 		delay = claim.Terms.Delay
 	}
-	m := x.Extras
-	return claim.Mode == queue.Mode(x.Mode) && uint64(claim.Permits) == m.Permits && delay == durationOf(m.Delay) && claim.Value == m.Value
+	opts := x.Extras
+	return claim.Mode == queue.Mode(x.Mode) && uint64(claim.Permits) == opts.Permits && delay == durationOf(opts.Delay) && claim.Value == opts.Value
 }
 
 // createClaim creates a claim and returns its number. In a numbered session it uses the caller's number.
 func (x *serviceCall) createClaim() (seq uint64, cause Cause) {
 	p := x.f.registry.Process(x.id.Replica, x.id.Epoch)
-	highest := p.Claimed
-	if x.state.used != nil { // the replay window has accepted the number, even if a higher one arrived first
+	highest := p.Claimed // the highest claim number so far
+	if x.state.usedNumbers != nil {
+		// usedNumbers has accepted the number, but a higher one may have arrived first. Lower the counter for the
+		// moment, because acquireWithOptions accepts only numbers above it.
 		p.Claimed = x.RequestSeq - 1
 	}
-	take := takeCommand(x.Command, p.Claimed+1)
-	cause = x.f.take(x.id, x.at, &take)
+	acquire := toAcquireCommand(x.Command, p.Claimed+1)
+	cause = x.f.acquireWithOptions(x.id, x.at, &acquire)
 	p.Claimed = max(p.Claimed, highest)
-	return take.RequestSeq, cause
+	return acquire.RequestSeq, cause
 }
 
 // restartTimeout restarts the timeout of a wait, or of a hold in a fast-tier slot (names that one replica serves
-// without the log). A hold in a Raft group needs no timeout, because it lasts as long as its session. replica and call
+// without Raft). A hold in a Raft group needs no timeout, because it lasts as long as its session. replica and call
 // identify the latest call that requested the claim.
 func (x *serviceCall) restartTimeout(seq, replica, call uint64) {
 	f := x.f
 	f.stopTimer(TimerID{x.id, seq, WaitTimeout}) // left over from before LevelForNumberedRequests
 	f.stopClaimTimeout(x.id, seq)
 	claim := f.table.claimByNumber(x.id, x.Name, seq)
-	if claim == nil || claim.Holds() && !f.inSlot {
+	if claim == nil || claim.Holds() && !f.inFastTier {
 		return
 	}
 	d := f.registry.Session(x.id).TTL
-	if f.inSlot {
-		d = sessions.Lease(d).Truncate(time.Millisecond)
+	if f.inFastTier {
+		d = sessions.Lease(d).Truncate(time.Millisecond) // 80% of the TTL, after which a leader would end a session
 	}
 	f.startClaimTimeout(x.id, wire.ClaimTimeout{RequestSeq: seq, Name: strings.Clone(x.Name), Duration: d, Replica: replica, Call: call})
 }
@@ -142,19 +149,19 @@ func (x *serviceCall) renew() {
 			x.restartTimeout(x.RequestSeq, ct.Replica, ct.Call)
 		}
 	}
-	if d := durationOf(x.Extras.Delay); d > 0 {
-		d = max(d, x.state.timeouts[0].Duration) // never shorten a running extension: the caller may depend on it
-		x.f.stopClaimTimeout(x.id, 0)
+	if d := durationOf(x.Extras.Delay); d > 0 { // in a Renew, Delay is how long the session must not expire
+		d = max(d, x.state.timeouts[extensionSeq].Duration) // never shorten a running extension: the caller may depend on it
+		x.f.stopClaimTimeout(x.id, extensionSeq)
 		x.f.startClaimTimeout(x.id, wire.ClaimTimeout{Duration: d})
 	}
 }
 
 func (x *serviceCall) release() Cause {
-	if x.state.used != nil {
-		x.state.used.Use(x.RequestSeq) // a delayed Acquire with this number may still arrive
+	if x.state.usedNumbers != nil {
+		x.state.usedNumbers.Use(x.RequestSeq) // a delayed Acquire with this number may still arrive
 	}
 	if x.claim() == nil {
-		x.state.lost = slices.DeleteFunc(x.state.lost, func(h wire.LostHold) bool { return h.RequestSeq == x.RequestSeq && h.Name == x.Name })
+		x.state.revokedHolds = slices.DeleteFunc(x.state.revokedHolds, func(h wire.LostHold) bool { return h.RequestSeq == x.RequestSeq && h.Name == x.Name })
 		return CauseNotFound
 	}
 	x.releaseOrCancel(wire.Release)
@@ -167,19 +174,22 @@ func (x *serviceCall) releaseOrCancel(op wire.Op) {
 
 // cancel withdraws a call's request because the call timed out or its caller disconnected.
 func (x *serviceCall) cancel() {
-	claim, disconnected := x.claim(), !x.Wait // a Cancel sets Wait for a timeout, and carries the call number in Limit
+	// A Cancel reuses two fields of the command: Wait is set if the call timed out, and MaxWaiters is the call number.
+	claim, disconnected := x.claim(), !x.Wait
 	ct := x.state.timeouts[x.RequestSeq]
 	superseded := ct.Call != 0 && (ct.Replica != x.proposer || ct.Call != x.MaxWaiters) // a later call requested the same claim
 	switch {
-	case claim == nil, disconnected && x.state.used != nil:
+	case claim == nil, disconnected && x.state.usedNumbers != nil: // a numbered claim survives a disconnect
 	case claim.Holds():
 		if disconnected && !claim.Is(queue.Repeated) { // otherwise another call may have reported the grant
 			x.releaseOrCancel(wire.Cancel)
 		}
-	case superseded && (disconnected || x.state.used != nil):
-	case !superseded && (!disconnected || ct.RequestSeq == 0):
+	case superseded && (disconnected || x.state.usedNumbers != nil): // the later call keeps the wait
+	case !superseded && (!disconnected || ct.RequestSeq == 0): // the call timed out, or the wait has no claim timeout to shorten
 		x.releaseOrCancel(wire.Cancel)
-	case !ct.Abandoned: // end the wait after a grace period; also if a superseded call timed out, because the later call may be dead
+	case !ct.Abandoned:
+		// End the wait after a grace period. Either an unnumbered caller disconnected and may retry, or its superseded
+		// call timed out and the later call may be dead.
 		x.f.stopClaimTimeout(x.id, x.RequestSeq)
 		ct.Abandoned, ct.Duration = true, min(abandonedGrace, ct.Duration)
 		x.f.startClaimTimeout(x.id, ct)
@@ -194,7 +204,7 @@ func (t *table) claimByNumber(id sessions.ID, name string, seq uint64) *queue.Cl
 	case c == nil:
 	case c.Queue() != nil && c.Queue().Name == name:
 		return c
-	case c.Queue() == nil && t.nameAt(t.findRecord(t.byID[id], Hash(name), seq)) == name:
+	case c.Queue() == nil && t.nameAt(t.findRecord(t.byID[id], Hash(name), seq)) == name: // an uncontended hold: it has no queue, and was found by hash
 		return c
 	}
 	return nil

@@ -12,13 +12,20 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A serviceState is the state of a session of the lock service, which serves clients in other languages, apart from its
-// claims (lock requests). It exists from feature level LevelForNumberedRequests on.
+// A serviceState is the extra state of one session of the lock service, the API for programs in other languages. The
+// session's claims (lock requests) are in the lock table, like all others. Clusters below LevelForNumberedRequests have
+// no such state.
+//
+// A claim timeout ends a claim unless the caller renews the claim in time. The same mechanism times a session
+// extension: a period that the caller requests, during which the session cannot expire.
 type serviceState struct {
-	used     *wire.ReplayWindow           // claim numbers already used; nil unless the caller chooses the numbers
-	lost     []wire.LostHold              // revoked holds that the caller has not released yet
-	timeouts map[uint64]wire.ClaimTimeout // by claim number; key 0 is the session extension, which prevents expiry while it runs
+	usedNumbers  *wire.ReplayWindow           // claim numbers already used; nil unless the caller chooses the numbers
+	revokedHolds []wire.LostHold              // revoked holds that the caller has not released yet
+	timeouts     map[uint64]wire.ClaimTimeout // by claim number, or extensionSeq
 }
+
+// extensionSeq takes the place of the claim number in the timeout of a session extension. Claim numbers start at 1.
+const extensionSeq = 0
 
 // abandonedGrace is how long a wait keeps its queue position after its caller disconnects and so abandons it. A proxy
 // may have cut the call, and the caller may retry.
@@ -26,36 +33,36 @@ const abandonedGrace = time.Second
 
 // serviceState returns the state of a live lock-service session, creating it if necessary.
 func (f *FSM) serviceState(id sessions.ID) *serviceState {
-	if f.services[id] == nil {
-		f.services[id] = &serviceState{timeouts: make(map[uint64]wire.ClaimTimeout)}
+	if f.serviceSessions[id] == nil {
+		f.serviceSessions[id] = &serviceState{timeouts: make(map[uint64]wire.ClaimTimeout)}
 	}
-	return f.services[id]
+	return f.serviceSessions[id]
 }
 
 // deleteServiceState stops the timeouts of a session that has ended and deletes its state.
 func (f *FSM) deleteServiceState(id sessions.ID) {
-	if h := f.services[id]; h != nil {
-		for _, seq := range slices.Sorted(maps.Keys(h.timeouts)) {
+	if state := f.serviceSessions[id]; state != nil {
+		for _, seq := range slices.Sorted(maps.Keys(state.timeouts)) {
 			f.stopClaimTimeout(id, seq)
 		}
-		delete(f.services, id)
+		delete(f.serviceSessions, id)
 	}
 }
 
 // recordLostHold remembers a revoked hold until its caller releases it. A fast-tier slot (names that one replica serves
-// without the log) does not need this, because the next Acquire reports the loss there.
+// without Raft) does not need this, because the next Acquire reports the loss there.
 func (f *FSM) recordLostHold(c *queue.Claim) {
-	if f.level < LevelForNumberedRequests || f.inSlot || !f.isServiceClient(c.Session) {
+	if f.level < LevelForNumberedRequests || f.inFastTier || !f.isServiceClient(c.Session) {
 		return
 	}
-	if h := f.serviceState(c.Session); !h.timeouts[c.Seq].Abandoned { // the grant of an abandoned claim was never reported
-		h.lost = append(h.lost, wire.LostHold{Name: strings.Clone(c.Queue().Name), RequestSeq: c.Seq, Token: c.Token})
+	if state := f.serviceState(c.Session); !state.timeouts[c.Seq].Abandoned { // the grant of an abandoned claim was never reported
+		state.revokedHolds = append(state.revokedHolds, wire.LostHold{Name: strings.Clone(c.Queue().Name), RequestSeq: c.Seq, Token: c.Token})
 	}
 }
 
-// timeoutID returns the timer ID of a claim timeout. It stores the renewal number in the session's Seq, which is
-// otherwise always 1. A FireTimer command that is proposed before a renewal and applied after it therefore matches no
-// running timer.
+// timeoutID returns the timer ID of a claim timeout. The ID changes with each renewal of the session, so that a
+// FireTimer command that is proposed before a renewal and applied after it matches no running timer. The renewal number
+// goes in the Seq field of the session ID, which is otherwise always 1 for the lock service.
 func timeoutID(id sessions.ID, ct wire.ClaimTimeout) TimerID {
 	id.Seq = ct.Renewal
 	if ct.Abandoned {
@@ -66,29 +73,29 @@ func timeoutID(id sessions.ID, ct wire.ClaimTimeout) TimerID {
 
 func (f *FSM) startClaimTimeout(id sessions.ID, ct wire.ClaimTimeout) {
 	ct.Renewal = f.registry.Process(id.Replica, id.Epoch).Renewal
-	f.services[id].timeouts[ct.RequestSeq] = ct
+	f.serviceSessions[id].timeouts[ct.RequestSeq] = ct
 	f.startTimer(timeoutID(id, ct), timer{d: ct.Duration})
 }
 
 func (f *FSM) stopClaimTimeout(id sessions.ID, seq uint64) {
 	if ct, ok := f.claimTimeout(id, seq); ok {
-		delete(f.services[id].timeouts, seq)
+		delete(f.serviceSessions[id].timeouts, seq)
 		f.stopTimer(timeoutID(id, ct))
 	}
 }
 
 func (f *FSM) claimTimeout(id sessions.ID, seq uint64) (ct wire.ClaimTimeout, ok bool) {
-	if h := f.services[id]; h != nil {
-		ct, ok = h.timeouts[seq]
+	if state := f.serviceSessions[id]; state != nil {
+		ct, ok = state.timeouts[seq]
 	}
 	return ct, ok
 }
 
-// onServiceGrant stops the timers of a wait that was granted. The claim timeout keeps running in a fast-tier slot,
-// where it serves as the lease, and for an abandoned wait.
+// onServiceGrant stops the timers of a wait that was granted, including the WaitTimeout of older feature levels. The
+// claim timeout keeps running in a fast-tier slot, where it serves as the lease, and for an abandoned wait.
 func (f *FSM) onServiceGrant(c *queue.Claim) {
 	f.stopTimer(TimerID{c.Session, c.Seq, WaitTimeout})
-	if ct, _ := f.claimTimeout(c.Session, c.Seq); !ct.Abandoned && !f.inSlot {
+	if ct, _ := f.claimTimeout(c.Session, c.Seq); !ct.Abandoned && !f.inFastTier {
 		f.stopClaimTimeout(c.Session, c.Seq)
 	}
 }
@@ -97,28 +104,30 @@ func (f *FSM) onServiceGrant(c *queue.Claim) {
 func (f *FSM) onClaimTimeout(due TimerID, at int64) {
 	id := serviceSessionID(due.Session.Replica)
 	ct, _ := f.claimTimeout(id, due.RequestSeq)
-	end := wire.Command{Op: wire.Cancel, NameHash: Hash(ct.Name), RequestSeq: ct.RequestSeq}
+	cancel := wire.Command{Op: wire.Cancel, NameHash: Hash(ct.Name), RequestSeq: ct.RequestSeq}
 	switch {
-	case ct.RequestSeq == 0:
-		f.stopClaimTimeout(id, 0)
+	case ct.RequestSeq == extensionSeq:
+		f.stopClaimTimeout(id, extensionSeq)
 	case ct.Abandoned: // no grant was reported, so no lock delay is needed
-		f.releaseOrCancel(id, at, &end)
-	default:
-		f.loseHold(f.inflateClaim(id, &end), CauseExpired, "", at)
+		f.releaseOrCancel(id, at, &cancel)
+	default: // here the command only identifies the claim
+		f.loseHold(f.writableClaim(id, &cancel), CauseExpired, noNote, at)
 	}
 }
 
+// serviceSessionID returns the only session of a lock-service client. The client number takes the place of a replica
+// ID.
 func serviceSessionID(client uint64) sessions.ID {
 	return sessions.ID{Replica: client, Epoch: wire.ServiceClientEpoch, Seq: 1}
 }
 
 // serviceSessionList returns the lock-service state in snapshot form.
 func (f *FSM) serviceSessionList() (all []wire.ServiceSession) {
-	for _, id := range slices.SortedFunc(maps.Keys(f.services), sessions.ID.Compare) {
-		h := f.services[id]
-		x := wire.ServiceSession{Client: id.Replica, Used: h.used, Lost: h.lost}
-		for _, seq := range slices.Sorted(maps.Keys(h.timeouts)) {
-			x.Timeouts = append(x.Timeouts, h.timeouts[seq])
+	for _, id := range slices.SortedFunc(maps.Keys(f.serviceSessions), sessions.ID.Compare) {
+		state := f.serviceSessions[id]
+		x := wire.ServiceSession{Client: id.Replica, Used: state.usedNumbers, Lost: state.revokedHolds}
+		for _, seq := range slices.Sorted(maps.Keys(state.timeouts)) {
+			x.Timeouts = append(x.Timeouts, state.timeouts[seq])
 		}
 		if x.Used != nil || len(x.Lost)+len(x.Timeouts) > 0 {
 			all = append(all, x)
@@ -135,13 +144,13 @@ func (f *FSM) loadServiceSessions(all []wire.ServiceSession) error {
 		if !f.isServiceClient(id) || f.registry.Session(id) == nil {
 			return fmt.Errorf("%w: lock-service session %s is not in the registry", wire.ErrMalformed, id)
 		}
-		h := f.serviceState(id)
-		h.used, h.lost = x.Used, x.Lost
+		state := f.serviceState(id)
+		state.usedNumbers, state.revokedHolds = x.Used, x.Lost
 		for _, ct := range x.Timeouts {
-			if ct.RequestSeq != 0 && f.table.claimByNumber(id, ct.Name, ct.RequestSeq) == nil {
+			if ct.RequestSeq != extensionSeq && f.table.claimByNumber(id, ct.Name, ct.RequestSeq) == nil {
 				return fmt.Errorf("%w: %q: timeout for missing claim %s/%d", wire.ErrMalformed, ct.Name, id, ct.RequestSeq)
 			}
-			h.timeouts[ct.RequestSeq] = ct
+			state.timeouts[ct.RequestSeq] = ct
 			f.timers[timeoutID(id, ct)] = timer{d: ct.Duration}
 		}
 	}
@@ -150,7 +159,7 @@ func (f *FSM) loadServiceSessions(all []wire.ServiceSession) error {
 
 // Numbered reports whether the caller of a lock-service session chooses its claim numbers.
 func (v View) Numbered(id sessions.ID) bool {
-	return v.f.services[id] != nil && v.f.services[id].used != nil
+	return v.f.serviceSessions[id] != nil && v.f.serviceSessions[id].usedNumbers != nil
 }
 
 // NumberedClaim returns the session's claim with the given name and number, or nil.
@@ -172,15 +181,15 @@ func (v View) TimeoutName(client, seq uint64) string {
 
 // Lost returns the holds of a lock-service session that were revoked and not yet released.
 func (v View) Lost(id sessions.ID) []wire.LostHold {
-	if h := v.f.services[id]; h != nil {
-		return h.lost
+	if state := v.f.serviceSessions[id]; state != nil {
+		return state.revokedHolds
 	}
 	return nil
 }
 
-// Extended reports whether a process has a running session extension, which prevents expiry however old its last
-// renewal is.
-func (v View) Extended(replica uint64) bool {
-	_, runs := v.f.claimTimeout(serviceSessionID(replica), 0)
+// HasSessionExtension reports whether a lock-service client has a running session extension, which prevents expiry
+// however old its last renewal is.
+func (v View) Extended(client uint64) bool {
+	_, runs := v.f.claimTimeout(serviceSessionID(client), extensionSeq)
 	return runs
 }

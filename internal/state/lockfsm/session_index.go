@@ -10,14 +10,14 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A sessionEntry indexes all claims (lock requests) of one live session. Uncontended holds are stored as compact
-// records, and all other claims are in queues.
+// A sessionEntry indexes all lock requests of one live session. An uncontended hold is stored as a compact record. Any
+// other request has one claim in the queue of each of its names, and these claims are its parts.
 type sessionEntry struct {
-	id         sessions.ID
-	first      ref                     // head of the linked list of the session's records
-	numRecords int                     // length of that list
-	claims     map[uint64]*queue.Claim // claims in queues, by request number; for a multi-name request, its first part
-	waits      uint64                  // number of waiting claims
+	id          sessions.ID
+	firstRecord recordRef               // head of the linked list of the session's records
+	numRecords  int                     // length of that list
+	claims      map[uint64]*queue.Claim // claims in queues, by request number; for a multi-name request, its first part
+	waits       uint64                  // number of waiting claims
 }
 
 func (t *table) init() {
@@ -33,40 +33,40 @@ func (t *table) addSession(id sessions.ID) {
 		return
 	}
 	t.init()
-	m := uint32(len(t.sessions))
+	idx := uint32(len(t.sessions))
 	if k := len(t.freeSessions); k > 0 {
-		m, t.freeSessions = t.freeSessions[k-1], t.freeSessions[:k-1]
-		t.sessions[m] = sessionEntry{id: id}
+		idx, t.freeSessions = t.freeSessions[k-1], t.freeSessions[:k-1]
+		t.sessions[idx] = sessionEntry{id: id}
 	} else {
 		t.sessions = append(t.sessions, sessionEntry{id: id})
 	}
-	t.byID[id] = m
+	t.byID[id] = idx
 }
 
 // removeSession deletes a session's entry, frees its records and removes its claims from their queues, except those for
 // which stays returns true. It returns the affected queues, in which the caller must then grant the next waiters.
 func (t *table) removeSession(id sessions.ID, stays func(*queue.Claim) bool) (queues []*queue.Queue) {
-	m := t.sessionIndex(id)
-	if m == 0 {
+	idx := t.sessionIndex(id)
+	if idx == 0 {
 		return nil
 	}
-	for r := t.sessions[m].first; r != 0; r = t.sessions[m].first {
+	for r := t.sessions[idx].firstRecord; r != 0; r = t.sessions[idx].firstRecord {
 		t.removeRecord(r, Hash(t.nameAt(r)))
 	}
-	claims := t.sessions[m].claims
-	t.queued -= len(claims)
+	claims := t.sessions[idx].claims
+	t.requestsInQueues -= len(claims) // including those that stay, which no longer belong to a session
 	for _, seq := range slices.Sorted(maps.Keys(claims)) {
 		if stays(claims[seq]) {
 			continue
 		}
 		for _, c := range claims[seq].Parts() {
 			queues = append(queues, c.Queue())
-			t.beforeQueueWrite(c.Queue())
+			t.saveQueueForSnapshots(c.Queue())
 			c.Leave()
 		}
 	}
-	t.sessions[m] = sessionEntry{}
-	t.freeSessions = append(t.freeSessions, m)
+	t.sessions[idx] = sessionEntry{}
+	t.freeSessions = append(t.freeSessions, idx)
 	delete(t.byID, id)
 	return queues
 }
@@ -88,23 +88,23 @@ func (t *table) counts(id sessions.ID) (holds, waits int) {
 // eachClaim calls f for every claim of a session, once per name of a multi-name request. It goes in request order,
 // which is the same on every replica.
 func (t *table) eachClaim(id sessions.ID, f func(c *queue.Claim, name string)) {
-	m := t.sessionIndex(id)
-	if m == 0 {
+	idx := t.sessionIndex(id)
+	if idx == 0 {
 		return
 	}
-	var records []ref
-	for r := t.sessions[m].first; r != 0; r = t.at(r).next {
+	var records []recordRef
+	for r := t.sessions[idx].firstRecord; r != 0; r = t.recordAt(r).next {
 		records = append(records, r)
 	}
-	slices.SortFunc(records, func(a, b ref) int { return cmp.Compare(t.at(a).seq, t.at(b).seq) })
+	slices.SortFunc(records, func(a, b recordRef) int { return cmp.Compare(t.recordAt(a).seq, t.recordAt(b).seq) })
 	visitRecords := func(upTo uint64) {
-		for ; len(records) > 0 && t.at(records[0]).seq <= upTo; records = records[1:] {
-			c := t.claimOf(t.at(records[0]))
-			c.Token = t.at(records[0]).token
+		for ; len(records) > 0 && t.recordAt(records[0]).seq <= upTo; records = records[1:] {
+			c := t.claimOf(t.recordAt(records[0]))
+			c.Token = t.recordAt(records[0]).token
 			f(&c, t.nameAt(records[0]))
 		}
 	}
-	claims := t.sessions[m].claims
+	claims := t.sessions[idx].claims
 	for _, seq := range slices.Sorted(maps.Keys(claims)) {
 		visitRecords(seq)
 		for _, c := range claims[seq].Parts() {
@@ -120,30 +120,30 @@ func (t *table) sessionIndex(id sessions.ID) uint32 {
 	if len(t.sessions) > 0 && t.sessions[t.lastSession].id == id && !id.IsZero() {
 		return t.lastSession
 	}
-	m := t.byID[id]
-	if m != 0 {
-		t.lastSession = m
+	idx := t.byID[id]
+	if idx != 0 {
+		t.lastSession = idx
 	}
-	return m
+	return idx
 }
 
-// index adds a claim to its session's entry.
-func (t *table) index(c *queue.Claim) {
+// addToSession adds a claim to its session's entry.
+func (t *table) addToSession(c *queue.Claim) {
 	entry := &t.sessions[t.sessionIndex(c.Session)]
 	if entry.claims == nil {
 		entry.claims = make(map[uint64]*queue.Claim)
 	}
 	if entry.claims[c.Seq] == nil {
-		t.queued++
+		t.requestsInQueues++
 	}
 	entry.claims[c.Seq] = c
 }
 
-// unindex removes a claim from its session's entry, if it is there.
-func (t *table) unindex(c *queue.Claim) {
+// removeFromSession removes a claim from its session's entry, if it is there.
+func (t *table) removeFromSession(c *queue.Claim) {
 	entry := &t.sessions[t.sessionIndex(c.Session)]
 	if entry.claims[c.Seq] != nil {
-		t.queued--
+		t.requestsInQueues--
 	}
 	delete(entry.claims, c.Seq)
 	if len(entry.claims) == 0 {

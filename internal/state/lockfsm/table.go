@@ -18,22 +18,22 @@ const Pages = 1 << 12
 
 // A table stores every lock that is held or waited for, partitioned into pages by name hash. An uncontended exclusive
 // lock without options is a compact record, and any other lock is a queue.Queue of claims (lock requests). The
-// representation is not visible in effects or snapshots.
+// representation affects neither the results of log entries nor snapshots.
 type table struct {
-	page *[Pages]*page // a page is nil until first used, as most are in an idle group
-	n    int           // number of locks
+	pages    *[Pages]*page // a page is nil until first used, as most are in an idle group
+	numLocks int           // number of locks
 
 	captures []*Capture                   // copy-on-write snapshots in progress
-	trackers []*Tracker                   // collectors of newly used names
+	trackers []*Tracker                   // each buffers the names that come into use, for a reader that maintains an index of names
 	tracked  int                          // total names buffered in trackers
 	indexes  map[*queue.Queue]*queueIndex // search indexes of long queues
 
-	sessions     []sessionEntry         // index 0 is unused and means "no session"
-	queued       int                    // number of requests that live sessions have in queues
-	byID         map[sessions.ID]uint32 // index into sessions
-	freeSessions []uint32               // unused indexes in sessions
-	lastSession  uint32                 // cached result of sessionIndex; a batch mostly uses one session
-	prefetchSink uint32                 // written by prefetch and never read
+	sessions         []sessionEntry         // index 0 is unused and means "no session"
+	requestsInQueues int                    // number of requests that live sessions have in queues
+	byID             map[sessions.ID]uint32 // index into sessions
+	freeSessions     []uint32               // unused indexes in sessions
+	lastSession      uint32                 // cached result of sessionIndex; a batch mostly uses one session
+	prefetchSink     uint32                 // written by prefetch and never read
 }
 
 // noPages is the shared, read-only page array of all tables that have never had a lock. A client (a process without a
@@ -49,12 +49,12 @@ type cursor struct {
 	queue *queue.Queue // nil unless the lock is a queue
 }
 
-var hashTable = crc32.MakeTable(crc32.Castagnoli)
+var crcTable = crc32.MakeTable(crc32.Castagnoli)
 
 // Hash returns the hash of a lock name. It is part of the format and must never change.
 func Hash(name string) uint32 {
 	b := unsafe.Slice(unsafe.StringData(name), len(name)) // read only, and not retained
-	return crc32.Update(0, hashTable, b)
+	return crc32.Update(0, crcTable, b)
 }
 
 // PageOf returns the page that holds the names with this hash.
@@ -67,60 +67,64 @@ func newCursor(hash uint32, name string) cursor {
 
 // seek looks up a name. hash must be Hash(name).
 func (t *table) seek(hash uint32, name string) cursor {
-	s := newCursor(hash, name)
-	p := t.page[s.page]
+	pos := newCursor(hash, name)
+	p := t.pages[pos.page]
 	if p == nil {
-		return s
+		return pos
 	}
-	s.queue = p.queues[name]
-	if s.queue == nil {
-		s.slot = p.find(s.hash, name)
+	pos.queue = p.queues[name]
+	if pos.queue == nil {
+		pos.slot = p.find(pos.hash, name)
 	}
-	return s
+	return pos
 }
 
 // ensurePage returns page i for writing, allocating it if necessary.
 func (t *table) ensurePage(i int) *page {
-	if t.page == &noPages {
-		t.page = new([Pages]*page)
+	if t.pages == &noPages {
+		t.pages = new([Pages]*page)
 	}
-	if t.page[i] == nil {
-		t.page[i] = new(page)
+	if t.pages[i] == nil {
+		t.pages[i] = new(page)
 	}
-	return t.page[i]
+	return t.pages[i]
 }
 
-// free reports whether the name has neither a record nor a queue.
-func (s *cursor) free() bool { return s.queue == nil && s.slot < 0 }
+// isFree reports whether the name has neither a record nor a queue.
+func (pos *cursor) isFree() bool { return pos.queue == nil && pos.slot < 0 }
 
-// full reports whether page i lacks space for that many more locks. A page holds a million locks and the table four
-// billion, so in practice only deliberately colliding names fill a page.
-func (t *table) full(i, more int) bool {
-	p := t.page[i]
+// pageLacksRoom reports whether page i lacks space for that many more locks. A page holds a million locks and the table
+// four billion, so in practice only deliberately colliding names fill a page.
+func (t *table) pageLacksRoom(i, more int) bool {
+	p := t.pages[i]
 	return p != nil && p.live+len(p.queues)+more > MaxSlots
 }
 
 // inUse reports whether the name has a holder or a waiter.
-func (s *cursor) inUse() bool { return s.slot >= 0 || s.queue != nil && s.queue.InUse() }
+func (pos *cursor) inUse() bool { return pos.slot >= 0 || pos.queue != nil && pos.queue.InUse() }
 
 // counted reports whether the name is in use as a counted lock (a semaphore).
-func (s *cursor) counted() bool { return s.queue != nil && s.queue.InUse() && s.queue.Limit() > 0 }
+func (pos *cursor) counted() bool {
+	return pos.queue != nil && pos.queue.InUse() && pos.queue.Limit() > 0
+}
 
-// grantable reports whether the name, which is not free, can be granted immediately to a claim of a matching mode.
-func (s *cursor) grantable(c *queue.Claim) bool { return s.queue != nil && s.queue.Free(c) }
+// grantable reports whether the name, which is in the table, can be granted immediately to a claim of a matching mode.
+// Queue.Free reports whether the lock is free for c.
+func (pos *cursor) grantable(c *queue.Claim) bool { return pos.queue != nil && pos.queue.Free(c) }
 
-// mayBeIdle reports whether the name, which cannot be granted immediately, may be cached but idle in its holder's
-// process. A non-blocking request then waits until that process reports whether the lock is in use.
-func (s *cursor) mayBeIdle() bool {
-	return s.queue != nil && s.queue.Hopeful() && s.queue.Waiting() < wire.MaxWaiters
+// mayBeCachedIdle reports whether the name, which cannot be granted immediately, may only be cached. A process that
+// caches a lock keeps holding it after a release, for reuse. A non-blocking request then waits until that process
+// reports whether one of its callers has the lock. Queue.Hopeful tests for this case.
+func (pos *cursor) mayBeCachedIdle() bool {
+	return pos.queue != nil && pos.queue.Hopeful() && pos.queue.Waiting() < wire.MaxWaiters
 }
 
 // waiting returns the number of waiters.
-func (s *cursor) waiting() uint64 {
-	if s.queue == nil {
+func (pos *cursor) waiting() uint64 {
+	if pos.queue == nil {
 		return 0
 	}
-	return uint64(s.queue.Waiting())
+	return uint64(pos.queue.Waiting())
 }
 
 // prefetch reads the memory that lookups of these hashes will need, to bring it into the CPU cache. In a large table
@@ -128,33 +132,34 @@ func (s *cursor) waiting() uint64 {
 func (t *table) prefetch(hashes []uint32) {
 	var sum uint32
 	for _, h := range hashes {
-		if p := t.page[PageOf(h)]; p != nil && len(p.index) > 0 {
+		if p := t.pages[PageOf(h)]; p != nil && len(p.index) > 0 {
 			sum += p.index[p.probeStart(h)]
 		}
 	}
 	for _, h := range hashes {
-		if r := t.page[PageOf(h)].prefetchTarget(h); r != nil {
+		if r := t.pages[PageOf(h)].prefetchTarget(h); r != nil {
 			sum += uint32(r.seq) + uint32(r.next) // first and last bytes: a record may span two cache lines
 		}
 	}
 	for _, h := range hashes {
-		p := t.page[PageOf(h)]
-		if r := p.prefetchTarget(h); r != nil && int(r.name) < len(p.names) {
-			sum += uint32(p.names[r.name])
+		p := t.pages[PageOf(h)]
+		if r := p.prefetchTarget(h); r != nil && int(r.nameOffset) < len(p.names) {
+			sum += uint32(p.names[r.nameOffset])
 		}
 	}
 	t.prefetchSink = sum // keeps the compiler from removing the loads
 }
 
-// enqueue appends a claim to a queue and indexes it under its session.
+// enqueue appends a claim to a queue and adds it to its session's entry.
 func (t *table) enqueue(q *queue.Queue, c *queue.Claim) {
 	t.enqueuePart(q, c)
-	t.index(c)
+	t.addToSession(c)
 }
 
-// enqueuePart is enqueue without the session index, which has only the first part of a multi-name request.
+// enqueuePart appends a claim to a queue and counts the wait, but does not add the claim to its session's entry. A
+// multi-name request has one claim per name, and the entry lists only the first.
 func (t *table) enqueuePart(q *queue.Queue, c *queue.Claim) {
-	q.Wait(c)
+	q.Wait(c) // adds a waiter
 	if x := t.existingIndex(q); x != nil {
 		x.add(c)
 	}
@@ -166,7 +171,7 @@ func (t *table) endWait(c *queue.Claim) { t.sessions[t.sessionIndex(c.Session)].
 
 // leave removes a claim from its queue. The caller must then grant the next waiters.
 func (t *table) leave(c *queue.Claim) {
-	t.beforeQueueWrite(c.Queue())
+	t.saveQueueForSnapshots(c.Queue())
 	if !c.Holds() {
 		t.endWait(c)
 	}
@@ -175,64 +180,64 @@ func (t *table) leave(c *queue.Claim) {
 
 // addRecord stores an uncontended lock at a free cursor. x describes the holder; addRecord fills in the name and the
 // links.
-func (t *table) addRecord(s cursor, x record) {
-	t.beforeWrite(s.page, s.name)
+func (t *table) addRecord(pos cursor, x record) {
+	t.saveForSnapshots(pos.page, pos.name)
 	if len(t.trackers) > 0 {
-		t.track(s.name)
+		t.track(pos.name)
 	}
-	p, entry := t.ensurePage(s.page), &t.sessions[x.session]
-	x.next = entry.first
-	slot := p.add(x, s.hash, s.name)
-	r := refOf(s.page, slot)
-	if entry.first != 0 {
-		t.at(entry.first).prev = r
+	p, entry := t.ensurePage(pos.page), &t.sessions[x.session]
+	x.next = entry.firstRecord
+	slot := p.add(x, pos.hash, pos.name)
+	r := refOf(pos.page, slot)
+	if entry.firstRecord != 0 {
+		t.recordAt(entry.firstRecord).prev = r
 	}
-	entry.first = r
+	entry.firstRecord = r
 	entry.numRecords++
-	t.n++
+	t.numLocks++
 }
 
-func (t *table) at(r ref) *record { return &t.page[r.page()].records[r.slot()] }
+func (t *table) recordAt(r recordRef) *record { return &t.pages[r.page()].records[r.slot()] }
 
 // findRecord returns the record that a session holds under request number seq, or 0.
-func (t *table) findRecord(sessionIdx, hash uint32, seq uint64) ref {
+func (t *table) findRecord(sessionIdx, hash uint32, seq uint64) recordRef {
 	i := PageOf(hash)
-	if slot := t.page[i].findByRequest(hash, sessionIdx, seq); slot >= 0 {
+	if slot := t.pages[i].findByRequest(hash, sessionIdx, seq); slot >= 0 {
 		return refOf(i, slot)
 	}
 	return 0
 }
 
 // removeRecord deletes a record, which frees the lock. hash is the hash of its name.
-func (t *table) removeRecord(r ref, hash uint32) {
+func (t *table) removeRecord(r recordRef, hash uint32) {
 	i := r.page()
-	p := t.page[i]
-	t.beforeWrite(i, t.nameAt(r))
+	p := t.pages[i]
+	t.saveForSnapshots(i, t.nameAt(r))
 	t.unlinkRecord(r)
 	p.remove(r.slot(), hash)
 	if len(p.records) >= 64 && 4*p.live < len(p.records) {
 		t.compactPage(i)
 	}
-	t.n--
+	t.numLocks--
 }
 
 // unlinkRecord removes a record from its session's list.
-func (t *table) unlinkRecord(r ref) {
-	x := t.at(r)
+func (t *table) unlinkRecord(r recordRef) {
+	x := t.recordAt(r)
 	t.sessions[x.session].numRecords--
 	if x.prev != 0 {
-		t.at(x.prev).next = x.next
+		t.recordAt(x.prev).next = x.next
 	} else {
-		t.sessions[x.session].first = x.next
+		t.sessions[x.session].firstRecord = x.next
 	}
 	if x.next != 0 {
-		t.at(x.next).prev = x.prev
+		t.recordAt(x.next).prev = x.prev
 	}
 }
 
 // compactPage shrinks page i by moving its live records to the front.
 func (t *table) compactPage(i int) {
-	p := t.page[i]
+	p := t.pages[i]
 	to := 0
 	for slot := range p.records {
 		x := p.records[slot]
@@ -242,18 +247,18 @@ func (t *table) compactPage(i int) {
 		p.records[to] = x
 		r := refOf(i, to)
 		if x.prev != 0 {
-			t.at(x.prev).next = r
+			t.recordAt(x.prev).next = r
 		} else {
-			t.sessions[x.session].first = r
+			t.sessions[x.session].firstRecord = r
 		}
 		if x.next != 0 {
-			t.at(x.next).prev = r
+			t.recordAt(x.next).prev = r
 		}
 		to++
 	}
 	p.records = slices.Clone(p.records[:to])
 	p.free, p.index = 0, nil
-	p.reindex(to + 1)
+	p.growIndex(to + 1) // allocates an empty index, with room for one more record
 	for slot := range p.records {
 		p.insertIndex(Hash(p.name(&p.records[slot])), slot)
 	}
@@ -261,47 +266,47 @@ func (t *table) compactPage(i int) {
 }
 
 // nameAt returns the name of a record. The result is valid until the table changes.
-func (t *table) nameAt(r ref) string { return t.page[r.page()].name(t.at(r)) }
+func (t *table) nameAt(r recordRef) string { return t.pages[r.page()].name(t.recordAt(r)) }
 
 // has reports whether a queue is in the table.
 func (t *table) has(q *queue.Queue) bool {
-	p := t.page[PageOf(Hash(q.Name))]
+	p := t.pages[PageOf(Hash(q.Name))]
 	return p != nil && p.queues[q.Name] == q
 }
 
 // claimOf returns the claim that a record represents, without its token.
 func (t *table) claimOf(x *record) queue.Claim {
-	return queue.Claim{Session: t.sessions[x.session].id, Seq: x.seq, Mode: queue.Exclusive, At: x.at.unix()}
+	return queue.Claim{Session: t.sessions[x.session].id, Seq: x.seq, Mode: queue.Exclusive, At: x.at.unixMilli()}
 }
 
-// inflate returns the queue at a cursor for modification, converting a record into a queue if necessary. The cursor
-// must not be free.
-func (t *table) inflate(s cursor) *queue.Queue {
-	t.beforeWrite(s.page, s.name)
-	if s.queue != nil {
-		return s.queue
+// expandToQueue returns the queue at a cursor for modification, converting a record into a queue if necessary. The
+// cursor must not be free.
+func (t *table) expandToQueue(pos cursor) *queue.Queue {
+	t.saveForSnapshots(pos.page, pos.name)
+	if pos.queue != nil {
+		return pos.queue
 	}
-	p := t.page[s.page]
-	x := p.records[s.slot]
+	p := t.pages[pos.page]
+	x := p.records[pos.slot]
 	c := t.claimOf(&x)
 	q := &queue.Queue{Name: strings.Clone(p.name(&x))}
-	t.addQueue(s.page, q)
-	t.unlinkRecord(refOf(s.page, s.slot))
-	p.remove(s.slot, s.hash)
+	t.addQueue(pos.page, q)
+	t.unlinkRecord(refOf(pos.page, pos.slot))
+	p.remove(pos.slot, pos.hash)
 	q.Hold(&c, x.token)
-	t.index(&c)
+	t.addToSession(&c)
 	return q
 }
 
-// ensureQueue is like inflate but creates an empty queue if the cursor is free.
-func (t *table) ensureQueue(s cursor) *queue.Queue {
-	if !s.free() {
-		return t.inflate(s)
+// ensureQueue is like expandToQueue but creates an empty queue if the cursor is free.
+func (t *table) ensureQueue(pos cursor) *queue.Queue {
+	if !pos.isFree() {
+		return t.expandToQueue(pos)
 	}
-	t.beforeWrite(s.page, s.name)
-	q := &queue.Queue{Name: strings.Clone(s.name)}
-	t.addQueue(s.page, q)
-	t.n++
+	t.saveForSnapshots(pos.page, pos.name)
+	q := &queue.Queue{Name: strings.Clone(pos.name)}
+	t.addQueue(pos.page, q)
+	t.numLocks++
 	return q
 }
 
@@ -318,38 +323,38 @@ func (t *table) addQueue(i int, q *queue.Queue) {
 }
 
 func (t *table) removeQueue(i int, q *queue.Queue) {
-	p := t.page[i]
+	p := t.pages[i]
 	delete(p.queues, q.Name)
 	if len(p.queues) == 0 {
 		p.queues = nil // Go maps never shrink
 	}
 }
 
-// deflate is called after a queue has changed. It deletes an empty queue, and converts an uncontended one back into a
-// record.
-func (t *table) deflate(q *queue.Queue) {
+// compactQueue is called after a queue has changed. It deletes an empty queue, and converts an uncontended one back
+// into a record.
+func (t *table) compactQueue(q *queue.Queue) {
 	t.trimIndex(q)
-	s := newCursor(Hash(q.Name), q.Name)
-	c := q.Alone()
+	pos := newCursor(Hash(q.Name), q.Name)
+	c := q.Alone() // the only claim, if a record can represent it
 	if c == nil && !q.Empty() {
 		return
 	}
-	t.removeQueue(s.page, q)
-	t.n--
+	t.removeQueue(pos.page, q)
+	t.numLocks--
 	if c != nil {
-		t.unindex(c)
-		t.addClaimRecord(s, c)
+		t.removeFromSession(c)
+		t.addClaimRecord(pos, c)
 	}
 }
 
 // addClaimRecord stores an uncontended claim as a record.
-func (t *table) addClaimRecord(s cursor, c *queue.Claim) {
-	t.addRecord(s, record{seq: c.Seq, token: c.Token, at: millisOf(c.At), session: t.sessionIndex(c.Session)})
+func (t *table) addClaimRecord(pos cursor, c *queue.Claim) {
+	t.addRecord(pos, record{seq: c.Seq, token: c.Token, at: millisOf(c.At), session: t.sessionIndex(c.Session)})
 }
 
 // allQueues yields every lock that is not a record.
 func (t *table) allQueues(yield func(*queue.Queue) bool) {
-	for _, p := range t.page[:] {
+	for _, p := range t.pages[:] {
 		if p == nil {
 			continue
 		}
@@ -363,11 +368,11 @@ func (t *table) allQueues(yield func(*queue.Queue) bool) {
 
 // queue returns a read-only queue for a name, or nil if the name is free.
 func (t *table) queue(name string) *queue.Queue {
-	s := t.seek(Hash(name), name)
-	if s.slot < 0 {
-		return s.queue
+	pos := t.seek(Hash(name), name)
+	if pos.slot < 0 {
+		return pos.queue
 	}
-	return new(recordView).load(t, t.page[s.page], s.slot)
+	return new(recordView).asQueue(t, t.pages[pos.page], pos.slot)
 }
 
 // claim returns the claim of a live session with the given number, or nil. The result is read-only.
@@ -377,8 +382,8 @@ func (t *table) claim(id sessions.ID, name string, seq uint64) *queue.Claim {
 		return nil
 	}
 	if r := t.findRecord(sessionIdx, Hash(name), seq); r != 0 {
-		c := t.claimOf(t.at(r))
-		c.Token = t.at(r).token
+		c := t.claimOf(t.recordAt(r))
+		c.Token = t.recordAt(r).token
 		return &c
 	}
 	return t.sessions[sessionIdx].claims[seq]
@@ -386,7 +391,7 @@ func (t *table) claim(id sessions.ID, name string, seq uint64) *queue.Claim {
 
 // names returns the names on page i in no particular order. They are valid until the table changes.
 func (t *table) names(i int) []string {
-	p := t.page[i]
+	p := t.pages[i]
 	if p.empty() {
 		return nil
 	}

@@ -11,8 +11,10 @@ import (
 // The state machine has no clock, so timers work through the log. The state machine records which timers are running,
 // and emits an effect when one starts or stops. Each replica notes on its own monotonic clock when it applied the
 // start. When a timer elapses on the leader, the leader proposes a FireTimer command, which is ignored unless the timer
-// is still running. A timer therefore never fires early, whichever replica proposes the command and however late it
-// arrives: every replica starts counting after the moment from which the duration is guaranteed.
+// is still running.
+//
+// A timer never fires early, whichever replica proposes the command and however late it arrives. Its duration is
+// guaranteed from the event that started it, such as a grant, and every replica starts counting after that event.
 
 // A TimerID identifies a timer. For a lock delay, Session is zero and RequestSeq is the ID of the delay.
 type TimerID struct {
@@ -25,20 +27,23 @@ type TimerID struct {
 type timerKind uint8
 
 const (
-	MaxHold      timerKind = 1 // ends a hold that has lasted too long
-	MinHold      timerKind = 2 // allows a hold to end
-	LockDelay    timerKind = 3 // blocks grants after a hold was lost
-	WaitTimeout  timerKind = 4 // below LevelForNumberedRequests, ends a wait in the lock service, which serves clients in other languages
-	ClaimTimeout timerKind = 5 // ends a lock-service request that is not renewed, or a session extension: see wire.ClaimTimeout
+	MaxHold   timerKind = 1 // ends a hold that has lasted too long
+	MinHold   timerKind = 2 // allows a hold to end
+	LockDelay timerKind = 3 // blocks grants after a hold was lost
+
+	// The other kinds belong to the lock service, the API for programs in other languages.
+	WaitTimeout  timerKind = 4 // ends a wait that is not renewed; only in clusters older than LevelForNumberedRequests
+	ClaimTimeout timerKind = 5 // ends a request that is not renewed, or a period in which a session cannot expire: see wire.ClaimTimeout
 	Grace        timerKind = 6 // the ClaimTimeout of a request whose caller has disconnected
 )
 
+// String returns a short label for k, which the golden scripts in testdata/rules depend on.
 func (k timerKind) String() string {
 	names := [...]string{MaxHold: "max hold", MinHold: "min hold", LockDelay: "lock delay", WaitTimeout: "wait", ClaimTimeout: "lapse", Grace: "grace"}
 	if int(k) < len(names) {
 		return names[k]
 	}
-	return "time?"
+	return "unknown timer"
 }
 
 // A timer is a running timer of a claim (lock request) or, for a lock delay, of a queue.
@@ -63,7 +68,7 @@ func (f *FSM) stopTimer(id TimerID) {
 
 // stopClaimTimers stops all timers of a claim.
 func (f *FSM) stopClaimTimers(c *queue.Claim) {
-	if c.Terms != nil {
+	if c.Terms != nil { // the claim has time limits
 		f.stopTimer(TimerID{c.Session, c.Seq, MaxHold})
 		f.stopTimer(TimerID{c.Session, c.Seq, MinHold})
 	}
@@ -73,16 +78,17 @@ func (f *FSM) stopClaimTimers(c *queue.Claim) {
 	}
 }
 
-// withinMinHold reports whether c is a hold whose MinHold has not elapsed yet.
+// withinMinHold reports whether c is a hold whose MinHold has not elapsed yet. The flag Matured is set when it elapses.
 func (f *FSM) withinMinHold(c *queue.Claim) bool {
 	return c.Holds() && c.Terms != nil && c.Terms.MinHold > 0 && !c.Is(queue.Matured)
 }
 
-// retain keeps a released hold until its MinHold elapses. The hold no longer depends on its session.
-func (f *FSM) retain(c *queue.Claim) {
+// retainForMinHold keeps a released hold until its MinHold elapses. It sets the flag Leaving on each part of the hold
+// (one per name). The hold no longer depends on its session.
+func (f *FSM) retainForMinHold(c *queue.Claim) {
 	f.stopTimer(TimerID{c.Session, c.Seq, MaxHold})
 	for _, p := range c.Parts() {
-		f.table.beforeQueueWrite(p.Queue())
+		f.table.saveQueueForSnapshots(p.Queue())
 		p.State |= queue.Leaving
 		f.emit(Effect{Kind: Retained, Session: p.Session, RequestSeq: p.Seq, Name: p.Queue().Name, Token: p.Token})
 	}
@@ -96,10 +102,10 @@ func (f *FSM) startLockDelay(c *queue.Claim) {
 	}
 	for _, p := range c.Parts() {
 		f.token++ // the counter also provides unique lock delay IDs
-		b := queue.Delay{ID: uint64(f.token), For: c.Terms.Delay}
-		f.table.beforeQueueWrite(p.Queue())
-		p.Queue().AddDelay(b)
-		f.startTimer(TimerID{RequestSeq: b.ID, Kind: LockDelay}, timer{queue: p.Queue(), d: b.For})
+		delay := queue.Delay{ID: uint64(f.token), For: c.Terms.Delay}
+		f.table.saveQueueForSnapshots(p.Queue())
+		p.Queue().AddDelay(delay)
+		f.startTimer(TimerID{RequestSeq: delay.ID, Kind: LockDelay}, timer{queue: p.Queue(), d: delay.For})
 	}
 }
 
@@ -121,24 +127,24 @@ func (f *FSM) fireTimer(id TimerID, at int64) {
 	}
 	switch c := t.claim; id.Kind {
 	case MaxHold:
-		f.loseHold(c, CauseMaxHold, "", at)
+		f.loseHold(c, CauseMaxHold, noNote, at)
 	case MinHold:
 		if c.Is(queue.Leaving) {
-			f.removeRequest(c, Released, Dequeued, 0, "", at)
+			f.removeRequest(c, Released, Dequeued, noCause, noNote, at)
 			return
 		}
 		f.stopTimer(id)
 		for _, p := range c.Parts() {
-			f.table.beforeQueueWrite(p.Queue())
+			f.table.saveQueueForSnapshots(p.Queue())
 			p.State |= queue.Matured
 		}
 	case LockDelay:
 		f.stopTimer(id)
-		f.table.beforeQueueWrite(t.queue)
+		f.table.saveQueueForSnapshots(t.queue)
 		t.queue.EndDelay(id.RequestSeq)
 		f.advanceQueue(t.queue, at)
 	case WaitTimeout:
-		f.removeRequest(c, Lost, Dequeued, CauseExpired, "", at)
+		f.removeRequest(c, Lost, Dequeued, CauseExpired, noNote, at)
 	case ClaimTimeout, Grace:
 		f.onClaimTimeout(id, at)
 	}
@@ -157,15 +163,16 @@ func (f *FSM) startMaxHold(id sessions.ID, c *wire.Command) {
 		return
 	}
 	for _, p := range claim.Parts() {
-		f.table.beforeQueueWrite(p.Queue())
+		f.table.saveQueueForSnapshots(p.Queue())
 		p.State |= queue.Started
 	}
 	f.startTimer(TimerID{claim.Session, claim.Seq, MaxHold}, timer{claim: claim, d: claim.Terms.MaxHold})
 }
 
-// findClaim looks up the request that a session's command refers to. It returns the claim if the lock is a queue, or
-// the ref if the lock is a record (an uncontended lock).
-func (f *FSM) findClaim(id sessions.ID, c *wire.Command) (*queue.Claim, ref) {
+// findClaim looks up the request that a session's command refers to. The table stores an uncontended lock as a compact
+// record and any other lock as a queue of claims. findClaim returns either the claim or a reference to the record, and
+// zero values if there is no such request.
+func (f *FSM) findClaim(id sessions.ID, c *wire.Command) (*queue.Claim, recordRef) {
 	sessionIdx := f.table.sessionIndex(id)
 	if sessionIdx == 0 {
 		return nil, 0

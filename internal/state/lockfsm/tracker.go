@@ -12,8 +12,9 @@ type Tracker struct {
 	names  []string
 }
 
-// minTracked is the total number of names that the trackers of an empty table may buffer.
-const minTracked = 1 << 14
+// baseTrackLimit is the constant part of the limit on the names that all trackers together may buffer. The rest of the
+// limit grows with the table: see track.
+const baseTrackLimit = 1 << 14
 
 // Track starts a tracker. The caller must stop it with Untrack.
 func (f *FSM) Track(prefix string) *Tracker {
@@ -22,9 +23,9 @@ func (f *FSM) Track(prefix string) *Tracker {
 	return k
 }
 
-// Drain returns the names that came into use since the last call, in no particular order. Some may be duplicates or
-// free again. It returns false if names may be missing, because the tracker was stopped, overflowed, or belongs to a
-// state that a snapshot has replaced.
+// Drain returns the names that came into use since the last call, in no particular order. A name may appear twice, and
+// its lock may have been released since. Drain returns false if names may be missing, because the tracker was stopped,
+// overflowed, or belongs to a state that a snapshot has replaced.
 func (f *FSM) Drain(k *Tracker) (names []string, ok bool) {
 	t := &f.table
 	if !slices.Contains(t.trackers, k) {
@@ -50,7 +51,7 @@ func (t *table) track(name string) {
 			t.tracked++
 		}
 	}
-	if t.tracked > minTracked+t.n/2 {
+	if t.tracked > baseTrackLimit+t.numLocks/2 {
 		for _, k := range t.trackers {
 			k.names = nil
 		}

@@ -35,7 +35,7 @@ func TestTrackersOverflow(t *testing.T) {
 	require.Equal(t, untracked.View().Bytes(), f.View().Bytes())
 
 	churn := func() {
-		for i := range minTracked * 2 / 3 {
+		for i := range baseTrackLimit * 2 / 3 {
 			name := fmt.Sprint("a/", i)
 			apply(acquire(name), wire.Command{Op: wire.Release, Session: 1, RequestSeq: batch, NameHash: Hash(name)})
 		}
@@ -44,7 +44,7 @@ func TestTrackersOverflow(t *testing.T) {
 		churn()
 		names, ok = f.Drain(k)
 		require.True(t, ok, "what was drained counts no more")
-		require.Len(t, names, minTracked*2/3)
+		require.Len(t, names, baseTrackLimit*2/3)
 	}
 	churn()
 	churn()

@@ -19,24 +19,24 @@ type View struct{ f *FSM }
 // View returns a view of the state.
 func (f *FSM) View() View { return View{f} }
 
-// FeatureLevel returns the current feature level.
+// FeatureLevel returns the version of the log and snapshot format that the cluster has reached.
 func (v View) FeatureLevel() byte { return v.f.level }
 
 // Token returns the last fencing token granted.
 func (v View) Token() fencing.Token { return v.f.token }
 
 // Origin returns the backup that the cluster was bootstrapped from.
-func (v View) Origin() wire.Origin { return v.f.origin }
+func (v View) Origin() wire.Origin { return v.f.backupOrigin }
 
 // Registry returns the processes and their sessions.
 func (v View) Registry() *sessions.Registry { return v.f.registry }
 
 // Locks returns the number of names in use.
-func (v View) Locks() int { return v.f.table.n }
+func (v View) Locks() int { return v.f.table.numLocks }
 
 // Queued returns the number of requests that live sessions have in queues, waiting or granted. It bounds how many of
 // them a single log entry can grant or end. Uncontended exclusive locks without options have no queue.
-func (v View) Queued() int { return v.f.table.queued }
+func (v View) Queued() int { return v.f.table.requestsInQueues }
 
 // Waiting returns the total number of waiters. It takes time linear in the number of sessions.
 func (v View) Waiting() (n int) {
@@ -51,8 +51,8 @@ func (v View) Queue(name string) *queue.Queue { return v.f.table.queue(name) }
 
 // InUse reports whether Queue would return a queue.
 func (v View) InUse(name string) bool {
-	s := v.f.table.seek(Hash(name), name)
-	return !s.free()
+	pos := v.f.table.seek(Hash(name), name)
+	return !pos.isFree()
 }
 
 // Names returns the names in use on one page of the table, in no particular order.
@@ -91,7 +91,7 @@ func (v View) Jobs() iter.Seq[*wire.Job] {
 	}
 }
 
-// DiskIDs returns the disk ID that each replica ID is bound to.
+// DiskIDs returns the disk ID, the random identifier of a data directory, that each replica ID is bound to.
 func (v View) DiskIDs() map[uint64][16]byte { return maps.Clone(v.f.diskIDs) }
 
 // Timers returns the running timers with their full durations.
@@ -115,9 +115,10 @@ func (v View) DelayedName(id TimerID) string {
 // Captures returns the number of snapshots in progress: those that BeginSnapshot started and that are not closed yet.
 func (v View) Captures() int { return len(v.f.table.captures) }
 
-// Outcome infers the result of an applied command from the current state, for a proposer (self) that missed its effects
-// because it loaded a snapshot. If the state shows no sign of failure, the command either succeeded or had nothing to
-// do, and Outcome returns 0. CauseGap means that the result is unknown and the command should be repeated.
+// Outcome infers the result of an applied command from the current state. The command's proposer, self, needs this if
+// it loaded a snapshot instead of applying the command. If the state shows no sign of failure, the command either
+// succeeded or had nothing to do, and Outcome returns 0. It returns CauseGap if it cannot infer the result, and the
+// command should then be repeated.
 func (v View) Outcome(self sessions.ID, c wire.Command) Cause {
 	switch c.Op {
 	case wire.OpenService, wire.OpenServiceNumbered:
@@ -126,21 +127,22 @@ func (v View) Outcome(self sessions.ID, c wire.Command) Cause {
 		}
 	case wire.ForServiceSession:
 		if v.f.registry.Session(c.Extras.Target) == nil {
-			return causeSession
+			return causeNoSession
 		}
 		switch wire.Op(c.Extras.Kind) {
-		case wire.AcquireWithOptions, wire.Rejoin, wire.Renew: // the state shows neither the claim number nor a rejection
+		case wire.AcquireWithOptions, wire.Rejoin, wire.Renew:
+			// The state does not show which claim number the command returned, or whether it was rejected.
 			return CauseGap
 		}
 	case wire.ReserveTokens:
 		return CauseNotFound // the state does not record which tokens were reserved
-	case wire.ClaimTick:
+	case wire.ClaimTick: // processes compete for one scheduled run (tick) of a job
 		if j := v.f.jobs[c.Name]; j == nil || j.By != self || j.Call != c.Extras.Call {
-			return CauseClaimed // if this call did win, the job's run is skipped, which preserves at-most-once
+			return CauseClaimed // if this call did get the run, the run is skipped, which preserves at-most-once
 		}
 	case wire.Downgrade, wire.Publish:
 		self.Seq = c.Session
-		if claim, r := v.f.findClaim(self, &c); claim == nil && r == 0 {
+		if claim, compactRecord := v.f.findClaim(self, &c); claim == nil && compactRecord == 0 {
 			return CauseNotFound
 		}
 	}
@@ -151,7 +153,7 @@ func (v View) Outcome(self sessions.ID, c wire.Command) Cause {
 func (v View) Bytes() []byte {
 	var b bytes.Buffer // writes to it cannot fail
 	w := wire.NewSnapshotWriter(&b, v.f.level)
-	_, _ = w.Write(v.f.head())
+	_, _ = w.Write(v.f.encodeSnapshotHead())
 	var page []byte
 	for i := range Pages {
 		page = v.f.table.encode(page[:0], i)

@@ -34,7 +34,7 @@ func ErrorOf(cause lockfsm.Cause) error {
 		return errs.ErrRevoked
 	case lockfsm.CauseClosed:
 		return errs.ErrSessionClosed
-	case lockfsm.CauseEnded:
+	case lockfsm.CauseEnded: // a retry of a lock request that has already ended
 		return link.ErrClaimEnded
 	default:
 		return errs.ErrSessionExpired
@@ -50,13 +50,15 @@ func EffectError(e *lockfsm.Effect) error {
 	return ErrorOf(e.Cause)
 }
 
-// CauseOf is the inverse of EffectError: it returns a cause and a note that map to err.
+// CauseForError is the inverse of EffectError: it returns a cause and a note that map to err. It returns the zero cause
+// for nil, and CauseNoWaiter for an error that none of the causes it tries maps to.
 func CauseOf(err error) (cause lockfsm.Cause, note string) {
 	if r := (*locktype.RevokedError)(nil); errors.As(err, &r) {
 		return lockfsm.CauseRevoked, r.By + "\x00" + r.Reason
 	}
 	if err != nil {
-		for cause = lockfsm.CauseHeld; ErrorOf(cause) != err && cause < lockfsm.CauseNoWaiter; cause++ {
+		const first, last = lockfsm.CauseHeld, lockfsm.CauseNoWaiter // the range of causes to try
+		for cause = first; ErrorOf(cause) != err && cause < last; cause++ {
 		}
 	}
 	return cause, ""

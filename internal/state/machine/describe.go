@@ -12,10 +12,11 @@ import (
 )
 
 // Describe converts a lock's queue into a LockInfo. It leaves the deadlines unset, because the state machine has no
-// clock.
+// clock. In the result, Limit and Taken are the total and the used permits of a semaphore, and Hold is the sequence
+// number of a lock request.
 func Describe(state lockfsm.View, q *queue.Queue) locktype.LockInfo {
 	info := locktype.LockInfo{
-		Name: strings.Clone(q.Name), Mode: ModeOf(q), Limit: int(q.Limit()), Taken: int(q.Taken()), Holders: holders(state, q, q.Holding()),
+		Name: strings.Clone(q.Name), Mode: ModeOf(q), Limit: int(q.Limit()), Taken: int(q.Taken()), Holders: holders(state, q, q.Holding() /* all */),
 	}
 	for c := range q.Waiters() {
 		info.Waiters = append(info.Waiters, locktype.Waiter{
@@ -26,21 +27,23 @@ func Describe(state lockfsm.View, q *queue.Queue) locktype.LockInfo {
 	return info
 }
 
-// holders returns up to limit holders of q, in grant order.
-func holders(state lockfsm.View, q *queue.Queue, limit int) []locktype.Holder {
-	limit = min(limit, q.Holding())
-	if limit == 0 {
+// holders returns up to maxHolders holders of q, in grant order.
+func holders(state lockfsm.View, q *queue.Queue, maxHolders int) []locktype.Holder {
+	maxHolders = min(maxHolders, q.Holding())
+	if maxHolders == 0 {
 		return nil
 	}
-	list := make([]locktype.Holder, 0, limit)
+	list := make([]locktype.Holder, 0, maxHolders)
 	for c := range q.Holders() {
-		if list = append(list, holderOf(state, c)); len(list) == limit {
+		if list = append(list, holderOf(state, c)); len(list) == maxHolders {
 			break
 		}
 	}
 	return list
 }
 
+// holderOf converts a granted claim (lock request). Slots are the indexes of its semaphore permits. Released means that
+// the hold remains only until its MinHold elapses, and Lingers that the process may cache the lock after a release.
 func holderOf(state lockfsm.View, c *queue.Claim) locktype.Holder {
 	h := locktype.Holder{
 		Session: c.Session, Hold: c.Seq, Owner: state.Owner(c.Session), Replica: c.Session.Replica, Mode: c.Mode,
@@ -92,7 +95,7 @@ func PermitIndexes(indexes []uint32) (ints []int) {
 	return ints
 }
 
-// JobInfo converts a job record to its API form.
+// JobInfo converts the record of a scheduled job to its API form. Tick is the number of its last claimed run.
 func JobInfo(j *wire.Job) locktype.JobInfo {
 	return locktype.JobInfo{Name: j.Name, Tick: j.Tick, Replica: j.By.Replica, ClaimedAt: time.UnixMilli(j.At)}
 }

@@ -38,7 +38,7 @@ type holderList struct {
 	version func() []locktype.Holder // builds the latest version, which rejections share; nil until needed
 }
 
-// A holdID identifies a hold by its session and request number.
+// A holdID identifies a hold by its session and the sequence number of its request. A Holder has that number in Hold.
 type holdID struct {
 	session sessions.ID
 	seq     uint64
@@ -57,16 +57,17 @@ type changeKind uint8
 const (
 	holdGranted  changeKind = iota
 	holdUpdated             // the value or the token changed
-	holdKept                // released, but retained until its minimum hold time has elapsed
+	holdRetained            // released, but retained until its minimum hold time has elapsed
 	holdEnded               // released or lost
 	sessionEnded            // ends all of the session's holds that are not retained
 )
 
-// snapshot returns a function that returns the current holders of q. The function may be called later, without a lock.
-func (hl *holderLists) snapshot(state lockfsm.View, q *queue.Queue) func() []locktype.Holder {
+// lazyHolders returns a function that returns the current holders of q. The function may be called later, without a
+// lock.
+func (hl *holderLists) lazyHolders(state lockfsm.View, q *queue.Queue) func() []locktype.Holder {
 	list := hl.byName[q.Name]
 	if list == nil {
-		list = &holderList{name: q.Name, base: holders(state, q, q.Holding())}
+		list = &holderList{name: q.Name, base: holders(state, q, q.Holding() /* all */)}
 		if hl.byName == nil {
 			hl.byName, hl.bySession = make(map[string]*holderList), make(map[sessions.ID]map[*holderList]bool)
 		}
@@ -103,7 +104,7 @@ func (hl *holderLists) applyEffects(state lockfsm.View, effects []lockfsm.Effect
 		*hl = holderLists{}
 		return
 	}
-	var unrecorded map[holdID]bool // holds that the entry granted or updated and then released, so state.Claim misses them
+	var unrecorded map[holdID]bool // holds that the entry granted or updated and then released, so a lookup by session misses them
 	for i := range effects {
 		e := &effects[i]
 		id, list := holdID{e.Session, e.RequestSeq}, hl.byName[e.Name]
@@ -133,17 +134,18 @@ func (hl *holderLists) applyEffects(state lockfsm.View, effects []lockfsm.Effect
 		case e.Kind == lockfsm.Retained && unrecorded[id]: // still a holder, but only a scan of the queue would find it
 			hl.drop(list)
 		case e.Kind == lockfsm.Retained:
-			hl.record(state, list, holderChange{kind: holdKept, id: id})
+			hl.record(state, list, holderChange{kind: holdRetained, id: id})
 		case e.Kind == lockfsm.Released, e.Kind == lockfsm.Lost:
 			hl.record(state, list, holderChange{kind: holdEnded, id: id})
 		}
 	}
 }
 
-// recordResume records the new tokens that a client's holds get when it restarts and resumes its sessions. It reads
-// them from the state, because the state machine emits effects for them only while a watch is active.
+// recordResume records the new tokens that the holds of a client (a process without a replica) get when it restarts and
+// resumes its sessions. It reads them from the state, because the state machine emits effects for them only while a
+// watch is active.
 func (hl *holderLists) recordResume(state lockfsm.View, client sessions.ID) {
-	p := state.Registry().Process(client.Replica, client.Epoch)
+	p := state.Registry().Process(client.Replica, client.Epoch) // for a client, Replica is the client number
 	if p == nil {
 		return
 	}
@@ -159,9 +161,11 @@ func (hl *holderLists) recordResume(state lockfsm.View, client sessions.ID) {
 	}
 }
 
-// record appends a change to a list, or drops the list if few holders are left or a new copy would be cheaper than a
-// replay. A list therefore contains only shared and semaphore holds, so it needs no changes for what only exclusive
-// holds do: being cached by their process, or downgraded.
+// record appends a change to a list. It drops the list instead if few holders are left, or if a new copy would be
+// cheaper than a replay.
+//
+// An exclusive lock has one holder, so it never has a list. That is why there is no changeKind for the events of
+// exclusive holds, such as a downgrade.
 func (hl *holderLists) record(state lockfsm.View, list *holderList, change holderChange) {
 	if list.base == nil { // already dropped
 		return
@@ -176,7 +180,7 @@ func (hl *holderLists) record(state lockfsm.View, list *holderList, change holde
 // replay applies the changes to base and returns the holders in a new slice, in grant order.
 func replay(base []locktype.Holder, changes []holderChange) []locktype.Holder {
 	var granted []*locktype.Holder
-	updated, kept, ended := make(map[holdID]*locktype.Holder), make(map[holdID]bool), make(map[holdID]bool)
+	updated, retained, ended := make(map[holdID]*locktype.Holder), make(map[holdID]bool), make(map[holdID]bool)
 	endedSessions := make(map[sessions.ID]bool)
 	for _, c := range changes {
 		switch c.kind {
@@ -184,8 +188,8 @@ func replay(base []locktype.Holder, changes []holderChange) []locktype.Holder {
 			granted = append(granted, c.holder)
 		case holdUpdated:
 			updated[c.id] = c.holder
-		case holdKept:
-			kept[c.id] = true
+		case holdRetained:
+			retained[c.id] = true
 		case holdEnded:
 			ended[c.id] = true
 		case sessionEnded:
@@ -198,7 +202,7 @@ func replay(base []locktype.Holder, changes []holderChange) []locktype.Holder {
 		if latest := updated[id]; latest != nil {
 			h = *latest
 		}
-		h.Released = h.Released || kept[id]
+		h.Released = h.Released || retained[id] // Released means released but retained
 		if endedSessions[h.Session] {
 			h.Owner = ""
 		}

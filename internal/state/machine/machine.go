@@ -25,18 +25,18 @@ type Machine struct {
 	onEffects func(effects []lockfsm.Effect)
 	onRestore func()
 
-	mu      sync.RWMutex
-	fsm     *lockfsm.FSM
-	applied uint64      // index of the last entry applied
-	saved   time.Time   // when a snapshot was last written or loaded
-	lists   holderLists // cached holders, for the errors of rejected requests
+	mu          sync.RWMutex
+	fsm         *lockfsm.FSM
+	applied     uint64      // index of the last entry applied
+	saved       time.Time   // when a snapshot was last written or loaded
+	holderCache holderLists // cached holders, for the errors of rejected requests
 
 	stopwatch *stopwatch // nil until ApplyTimes is first called
 }
 
 var _ raft.StateMachine = (*Machine)(nil)
 
-// New returns an empty Machine that supports feature levels up to maxLevel.
+// New returns an empty Machine that supports feature levels (versions of the log and snapshot format) up to maxLevel.
 func New(maxLevel byte) *Machine {
 	return &Machine{fsm: lockfsm.New(maxLevel), onEffects: func([]lockfsm.Effect) {}, onRestore: func() {}}
 }
@@ -73,14 +73,14 @@ func (m *Machine) ApplyDecoded(index uint64, e *wire.Entry) {
 // dispatch passes the effects of an entry to the listener. It updates the holder lists first, because the listener may
 // call RejectionLocked.
 func (m *Machine) dispatch(effects []lockfsm.Effect) {
-	if m.lists.byName != nil {
-		m.lists.applyEffects(m.fsm.View(), effects)
+	if m.holderCache.byName != nil {
+		m.holderCache.applyEffects(m.fsm.View(), effects)
 	}
 	m.onEffects(effects)
 }
 
-// TakeIDBindings implements raft.StateMachine. It returns the replica IDs that were bound to a disk ID since the last
-// call.
+// TakeIDBindings implements raft.StateMachine. The log permanently binds each replica ID to a disk ID, the random
+// identifier of the replica's data directory. TakeIDBindings returns the bindings added since the last call.
 func (m *Machine) TakeIDBindings() map[uint64][16]byte {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -158,7 +158,7 @@ func (m *Machine) write(w *wire.SnapshotWriter, head []byte, c *lockfsm.Capture,
 
 // Restore replaces the state with a snapshot. If the snapshot itself is at fault, the error matches errs.ErrFormat.
 func (m *Machine) Restore(index uint64, r io.Reader, stop <-chan struct{}) error {
-	_, maxLevel := m.fsm.HaltedAt()
+	_, maxLevel := m.fsm.HaltedAndMaxLevel()
 	fsm, err := lockfsm.Restore(stoppableReader{r, stop}, maxLevel)
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -175,7 +175,7 @@ func (m *Machine) Restore(index uint64, r io.Reader, stop <-chan struct{}) error
 		return err
 	}
 	fsm.SetWatched(m.fsm.IsWatched())
-	m.fsm, m.applied, m.saved, m.lists = fsm, index, time.Now(), holderLists{}
+	m.fsm, m.applied, m.saved, m.holderCache = fsm, index, time.Now(), holderLists{}
 	m.onRestore()
 	return nil
 }
@@ -184,7 +184,7 @@ func (m *Machine) Restore(index uint64, r io.Reader, stop <-chan struct{}) error
 // process, which has no replica) and calls the OnRestore callback, which reconciles in-flight calls with it. Only the
 // feature level is kept afterwards, because a client has no state of its own.
 func (m *Machine) InstallClientSnapshot(snapshot []byte) error {
-	_, maxLevel := m.fsm.HaltedAt()
+	_, maxLevel := m.fsm.HaltedAndMaxLevel()
 	fsm, err := lockfsm.RestoreClientSnapshot(bytes.NewReader(snapshot), maxLevel)
 	if err != nil {
 		return err
@@ -206,8 +206,8 @@ func (m *Machine) Halted() error {
 
 // HaltedLocked is like Halted. The caller must hold m.mu.
 func (m *Machine) HaltedLocked() error {
-	if version, maxLevel := m.fsm.HaltedAt(); version != 0 {
-		return errUnsupportedLevel(version, maxLevel)
+	if unsupported, maxLevel := m.fsm.HaltedAndMaxLevel(); unsupported != 0 {
+		return errUnsupportedLevel(unsupported, maxLevel)
 	}
 	return nil
 }
@@ -267,9 +267,9 @@ func (m *Machine) Untrack(t *lockfsm.Tracker) {
 	m.fsm.Untrack(t)
 }
 
-// InitSlotLocked prepares the state of a fast-tier slot (a partition of the names that one replica serves without the
-// log) for a new owner. Later fencing tokens are larger than first. The caller must hold m.mu.
-func (m *Machine) InitSlotLocked(slot int, first fencing.Token) { m.fsm.InitSlot(slot, first) }
+// InitSlotLocked prepares the state of a fast-tier slot (a partition of the names that one replica serves without Raft)
+// for a new owner. All later fencing tokens are larger than floor. The caller must hold m.mu.
+func (m *Machine) InitSlotLocked(slot int, floor fencing.Token) { m.fsm.InitSlot(slot, floor) }
 
 // A stoppableReader is a reader that fails with raft.ErrStopped once stop is closed.
 type stoppableReader struct {

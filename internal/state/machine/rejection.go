@@ -10,12 +10,13 @@ import (
 	"github.com/quorumlock/quorumlock/queue"
 )
 
-// HeldError builds the error that explains why a lock is not available. It lists at most limit holders and no waiters,
-// so its cost does not depend on the length of the queue.
-func HeldError(state lockfsm.View, name string, limit int) *locktype.HeldError {
+// HeldError builds the error that explains why a lock is not available: its holders, the total (Limit) and used (Taken)
+// permits of a semaphore, and whether a lock delay blocks grants after a lost hold. It lists at most maxHolders holders
+// and no waiters, so its cost does not depend on the length of the queue.
+func HeldError(state lockfsm.View, name string, maxHolders int) *locktype.HeldError {
 	e := &locktype.HeldError{Name: strings.Clone(name)}
 	if q := state.Queue(name); q != nil {
-		e.Holders, e.Limit, e.Taken, e.Delayed = holders(state, q, limit), int(q.Limit()), int(q.Taken()), q.Delayed()
+		e.Holders, e.Limit, e.Taken, e.Delayed = holders(state, q, maxHolders), int(q.Limit()), int(q.Taken()), q.Delayed()
 		e.Ahead = q.Waiting()
 		if q.Holding() > 0 {
 			e.Mode = ModeOf(q)
@@ -37,7 +38,7 @@ type Rejection struct {
 func (m *Machine) RejectionLocked(own *queue.Claim, name string) *Rejection {
 	state, r := m.ViewLocked(), new(Rejection)
 	if q := state.Queue(name); q != nil && q.Holding() > fewHolders {
-		r.held, r.holders = HeldError(state, name, 0), m.lists.snapshot(state, q)
+		r.held, r.holders = HeldError(state, name, 0 /* maxHolders */), m.holderCache.lazyHolders(state, q)
 	} else {
 		r.held = HeldError(state, name, fewHolders)
 	}

@@ -114,7 +114,7 @@ func TestRejectionShowsTheHoldersOfItsEntry(t *testing.T) {
 		p.SetWatched(func() bool { return step/500%2 == 1 })
 		want := HeldError(p.ViewLocked(), "pool", wire.MaxPermits)
 		late = append(late, pending{p.RejectionLocked(nil, "pool"), want})
-		if list := p.lists.byName["pool"]; list != nil && len(list.changes) > 0 {
+		if list := p.holderCache.byName["pool"]; list != nil && len(list.changes) > 0 {
 			replayed++
 		}
 		if len(late) > 5 {
@@ -171,7 +171,7 @@ func TestHolderListsAreDropped(t *testing.T) {
 	for range effectsPerHolder*holders + 1 {
 		p.say()
 	}
-	require.Zero(t, p.lists, "when nobody is refused")
+	require.Zero(t, p.holderCache, "when nobody is refused")
 
 	p.RejectionLocked(nil, "pool")
 	require.NoError(t, p.Restore(1, bytes.NewReader(fullPool(holders+1).ViewLocked().Bytes()), nil))

@@ -8,17 +8,23 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// take is the general form of acquire: any mode, any number of names, any time limits. It creates one claim (lock
-// request) per name. It returns the cause if the request is rejected.
-func (f *FSM) take(id sessions.ID, at int64, c *wire.Command) Cause {
+// Feature levels, the cluster-wide versions of the state machine's behavior, that changed handOver.
+const (
+	levelForHandOverLockDelay = 8  // a hold that finds no successor starts its lock delay
+	levelForLostMultiName     = 10 // so does any hold that is handed over to the zero session
+)
+
+// acquireWithOptions is the general form of acquire: any mode, any number of names, any time limits. The request gets
+// one claim per name, and these claims are its parts. acquireWithOptions returns the cause if the request is rejected.
+func (f *FSM) acquireWithOptions(id sessions.ID, at int64, c *wire.Command) Cause {
 	e := Effect{Kind: Refused, Session: id, RequestSeq: c.RequestSeq, Name: c.Extras.Names[0]}
 	switch {
 	case f.table.sessionIndex(id) == 0:
-		e.Cause = causeSession
-	case !f.registry.Number(id, c.RequestSeq):
-		e.Cause = causeRepeated
+		e.Cause = causeNoSession
+	case !f.registry.Number(id, c.RequestSeq): // Number records the request number, unless it is not new
+		e.Cause = causeRequestSeqReused
 	default:
-		if e.Cause = validateTake(c); e.Cause == 0 {
+		if e.Cause = validateOptions(c); e.Cause == 0 {
 			f.grantOrEnqueueAll(&e, at, c)
 		}
 	}
@@ -28,24 +34,24 @@ func (f *FSM) take(id sessions.ID, at int64, c *wire.Command) Cause {
 	return e.Cause
 }
 
-// validateTake returns the cause if the options of a request are invalid regardless of the lock's state, or 0.
-func validateTake(c *wire.Command) Cause {
-	m, mode := c.Extras, queue.Mode(c.Mode)
+// validateOptions returns the cause if the options of a request are invalid regardless of the lock's state, or 0.
+func validateOptions(c *wire.Command) Cause {
+	opts, mode := c.Extras, queue.Mode(c.Mode)
 	switch {
-	case !mode.Valid(), len(m.Names) > 1 && mode != queue.Exclusive:
+	case !mode.Valid(), len(opts.Names) > 1 && mode != queue.Exclusive:
 		return CauseMode
-	case mode != queue.Counted && (m.Permits > 0 || m.Total > 0):
+	case mode != queue.Counted && (opts.Permits > 0 || opts.Total > 0):
 		return CausePermits
-	case mode == queue.Counted && (m.Permits == 0 || m.Permits > m.Total || m.Total > wire.MaxPermits):
+	case mode == queue.Counted && (opts.Permits == 0 || opts.Permits > opts.Total || opts.Total > wire.MaxPermits):
 		return CausePermits
-	case c.Op == wire.AcquireCached && (mode != queue.Exclusive || len(m.Names) > 1 || m.MaxHold > 0 || m.MinHold > 0):
+	case c.Op == wire.AcquireCached && (mode != queue.Exclusive || len(opts.Names) > 1 || opts.MaxHold > 0 || opts.MinHold > 0):
 		return CauseMode
 	}
 	return 0
 }
 
-// grantOrEnqueueAll joins the queue of every name and grants the locks if they are all available. If the request is
-// rejected, it changes nothing and sets the cause in e.
+// grantOrEnqueueAll adds a claim to the queue of every name and grants the locks if they are all available. If the
+// request is rejected, it changes nothing and sets the cause in e.
 func (f *FSM) grantOrEnqueueAll(e *Effect, at int64, c *wire.Command) {
 	parts := make([]*queue.Claim, len(c.Extras.Names))
 	cursors := make([]cursor, len(parts))
@@ -54,7 +60,7 @@ func (f *FSM) grantOrEnqueueAll(e *Effect, at int64, c *wire.Command) {
 		cursors[i] = f.table.seek(Hash(name), name)
 	}
 	if plain := parts[0]; len(parts) == 1 && plain.Plain() && cursors[0].queue == nil {
-		f.takePlain(e, at, c)
+		f.acquirePlain(e, at, c)
 		return
 	}
 	if i, cause := f.findConflict(cursors, parts[0], c); cause != 0 {
@@ -63,9 +69,10 @@ func (f *FSM) grantOrEnqueueAll(e *Effect, at int64, c *wire.Command) {
 	}
 	for i, p := range parts {
 		if !c.Wait {
-			p.State |= queue.Tries
+			p.State |= queue.Tries // non-blocking: it waits only to learn whether a lock that a process caches is idle
 		}
-		// Seek again: converting one name into a queue may move the record of another.
+		// Seek again. An uncontended lock is stored as a compact record, and expanding one record into a queue may move
+		// the others.
 		q := f.table.ensureQueue(f.table.seek(cursors[i].hash, c.Extras.Names[i]))
 		if !q.InUse() {
 			q.SetLimit(uint32(c.Extras.Total))
@@ -73,10 +80,10 @@ func (f *FSM) grantOrEnqueueAll(e *Effect, at int64, c *wire.Command) {
 		f.table.enqueuePart(q, p)
 	}
 	if len(parts) > 1 {
-		queue.Join(parts)
+		queue.Join(parts) // the parts are granted together or not at all
 	}
-	f.table.index(parts[0])
-	e.Kind = 0 // take must not emit e: the effects are emitted below
+	f.table.addToSession(parts[0])
+	e.Kind = 0 // the caller must not emit e: the effects are emitted below
 	for _, p := range parts {
 		if !p.Holds() {
 			f.advanceQueue(p.Queue(), at)
@@ -84,32 +91,32 @@ func (f *FSM) grantOrEnqueueAll(e *Effect, at int64, c *wire.Command) {
 	}
 	for _, p := range parts {
 		if !p.Holds() {
-			f.recall(p.Queue())
+			f.recallCachedLock(p.Queue())
 			f.emit(Effect{Kind: Queued, Session: p.Session, RequestSeq: p.Seq, Name: p.Queue().Name})
 		}
 	}
 }
 
-// takePlain handles an AcquireWithOptions that uses no more options than an Acquire.
-func (f *FSM) takePlain(e *Effect, at int64, c *wire.Command) {
+// acquirePlain handles an AcquireWithOptions that uses no more options than an Acquire.
+func (f *FSM) acquirePlain(e *Effect, at int64, c *wire.Command) {
 	plain := *c
 	plain.Name = c.Extras.Names[0]
 	plain.NameHash = Hash(plain.Name)
 	if f.table.waits(e.Session) >= c.Extras.MaxWaits {
-		plain.MaxWaiters = 0
+		plain.MaxWaiters = 0 // the session has too many waits, so this request must not wait
 	}
 	f.grantOrEnqueue(e, at, &plain)
 }
 
 func (f *FSM) newClaim(id sessions.ID, at int64, c *wire.Command) *queue.Claim {
-	m := c.Extras
-	claim := &queue.Claim{Session: id, Seq: c.RequestSeq, Mode: queue.Mode(c.Mode), At: at, Permits: uint32(m.Permits), Value: strings.Clone(m.Value)}
-	terms := queue.Terms{MaxHold: durationOf(m.MaxHold), MinHold: durationOf(m.MinHold), Delay: durationOf(m.Delay)}
-	if terms != (queue.Terms{}) {
-		claim.Terms = &terms
+	opts := c.Extras
+	claim := &queue.Claim{Session: id, Seq: c.RequestSeq, Mode: queue.Mode(c.Mode), At: at, Permits: uint32(opts.Permits), Value: strings.Clone(opts.Value)}
+	limits := queue.Terms{MaxHold: durationOf(opts.MaxHold), MinHold: durationOf(opts.MinHold), Delay: durationOf(opts.Delay)}
+	if limits != (queue.Terms{}) {
+		claim.Terms = &limits
 	}
 	if c.Op == wire.AcquireCached {
-		claim.State |= queue.Lingers
+		claim.State |= queue.Lingers // the process asks to cache the lock after a release
 	}
 	return claim
 }
@@ -117,28 +124,28 @@ func (f *FSM) newClaim(id sessions.ID, at int64, c *wire.Command) *queue.Claim {
 // findConflict returns the index of a name that forces the request to be rejected, and the cause. The cause is 0 if the
 // request can be granted or queued.
 func (f *FSM) findConflict(cursors []cursor, request *queue.Claim, c *wire.Command) (which int, cause Cause) {
-	firstUnavailable, firstInUse := -1, -1 // indexes in cursors; a lock that its process caches may be unavailable but idle
+	firstUnavailable, firstInUse := -1, -1 // indexes in cursors; a cached lock is unavailable, but may not be in use
 	for i := range cursors {
-		s := &cursors[i]
+		pos := &cursors[i]
 		switch {
-		case s.free():
-			if f.table.full(s.page, len(cursors)) {
+		case pos.isFree():
+			if f.table.pageLacksRoom(pos.page, len(cursors)) {
 				return i, CauseQueueFull
 			}
 			continue
-		case s.inUse() && s.counted() != (request.Mode == queue.Counted):
+		case pos.inUse() && pos.counted() != (request.Mode == queue.Counted):
 			return i, CauseMode
-		case s.inUse() && s.counted() && uint64(s.queue.Limit()) != c.Extras.Total:
+		case pos.inUse() && pos.counted() && uint64(pos.queue.Limit()) != c.Extras.Total:
 			return i, CauseLimit
-		case s.grantable(request):
+		case pos.grantable(request):
 			continue
-		case c.Wait && s.waiting() >= min(c.MaxWaiters, wire.MaxWaiters):
+		case c.Wait && pos.waiting() >= min(c.MaxWaiters, wire.MaxWaiters):
 			return i, CauseQueueFull
 		}
 		if firstUnavailable < 0 {
 			firstUnavailable = i
 		}
-		if firstInUse < 0 && !s.mayBeIdle() {
+		if firstInUse < 0 && !pos.mayBeCachedIdle() {
 			firstInUse = i
 		}
 	}
@@ -157,7 +164,7 @@ func (f *FSM) findConflict(cursors []cursor, request *queue.Claim, c *wire.Comma
 
 // downgrade atomically turns an exclusive hold into a shared one.
 func (f *FSM) downgrade(id sessions.ID, at int64, c *wire.Command) Cause {
-	claim := f.inflateClaim(id, c)
+	claim := f.writableClaim(id, c)
 	switch {
 	case claim == nil || !claim.Holds():
 		return CauseNotFound
@@ -167,7 +174,7 @@ func (f *FSM) downgrade(id sessions.ID, at int64, c *wire.Command) Cause {
 		return CauseMode
 	}
 	q := claim.Queue()
-	f.table.beforeQueueWrite(q)
+	f.table.saveQueueForSnapshots(q)
 	claim.Downgrade()
 	f.emit(Effect{Kind: Downgraded, Session: id, RequestSeq: claim.Seq, Name: q.Name, Token: claim.Token})
 	f.advanceQueue(q, at)
@@ -177,23 +184,23 @@ func (f *FSM) downgrade(id sessions.ID, at int64, c *wire.Command) Cause {
 // resize changes the number of permits of a counted lock (a semaphore). It rejects the waiters that want more than the
 // new total.
 func (f *FSM) resize(at int64, c *wire.Command) Cause {
-	s := f.table.seek(Hash(c.Name), c.Name)
+	pos := f.table.seek(Hash(c.Name), c.Name)
 	switch {
 	case c.Extras.Total == 0 || c.Extras.Total > wire.MaxPermits:
 		return CausePermits
-	case !s.inUse():
+	case !pos.inUse():
 		return CauseNotFound
-	case !s.counted():
+	case !pos.counted():
 		return CauseMode
 	}
-	q := f.table.inflate(s)
+	q := f.table.expandToQueue(pos)
 	q.SetLimit(uint32(c.Extras.Total))
 	f.emit(Effect{Kind: Resized, Name: q.Name, N: c.Extras.Total})
 	for _, w := range f.table.waitersOverLimit(q) {
 		f.stopClaimTimers(w)
 		f.table.leave(w)
-		f.table.unindex(w)
-		f.emit(Effect{Kind: Refused, Session: w.Session, RequestSeq: w.Seq, Name: q.Name, Cause: CausePermits, N: 1})
+		f.table.removeFromSession(w)
+		f.emit(Effect{Kind: Refused, Session: w.Session, RequestSeq: w.Seq, Name: q.Name, Cause: CausePermits, N: wasQueued})
 	}
 	f.advanceQueue(q, at)
 	return 0
@@ -201,36 +208,39 @@ func (f *FSM) resize(at int64, c *wire.Command) Cause {
 
 // publish changes the value of a hold.
 func (f *FSM) publish(id sessions.ID, c *wire.Command) Cause {
-	claim := f.inflateClaim(id, c)
+	claim := f.writableClaim(id, c)
 	if claim == nil || !claim.Holds() {
 		return CauseNotFound
 	}
-	f.table.beforeQueueWrite(claim.Queue())
+	f.table.saveQueueForSnapshots(claim.Queue())
 	for _, p := range claim.Parts() {
-		f.table.beforeQueueWrite(p.Queue())
+		f.table.saveQueueForSnapshots(p.Queue())
 		p.Value = strings.Clone(c.Extras.Value)
 		f.emit(Effect{Kind: Published, Session: id, RequestSeq: claim.Seq, Name: p.Queue().Name, Token: p.Token, Mode: p.Mode})
 	}
-	f.table.deflate(claim.Queue()) // without a value the hold may fit in a record, the compact form of a lock
+	f.table.compactQueue(claim.Queue()) // without a value the hold may fit in a record
 	return 0
 }
 
 // handOver releases a hold to a chosen waiting session, ahead of earlier waiters. The hold ends even if that session no
-// longer waits or the hold is not exclusive on a single name, because the holder has already given it up. From level 8
-// on, a hold without a successor counts as lost, so that its lock delay blocks grants for a while.
+// longer waits or the hold is not exclusive on a single name, because the holder has already given it up. A hold
+// without a successor counts as lost, so that its lock delay blocks grants for a while.
+//
+// A process also uses the command to report a loss, by naming no successor. It does so when a multi-name hold spans
+// several Raft groups and was lost in another group.
 func (f *FSM) handOver(id sessions.ID, at int64, c *wire.Command) Cause {
-	claim := f.inflateClaim(id, c)
+	claim := f.writableClaim(id, c)
 	if claim == nil || !claim.Holds() {
 		return CauseNotFound
 	}
 	cause := CauseMode
-	if claim.Mode == queue.Exclusive && !claim.Joint() {
+	if claim.Mode == queue.Exclusive && !claim.Joint() { // exclusive on a single name
 		cause = f.moveToFront(claim.Queue(), c.Extras.Target)
-	} else if f.level >= 10 && c.Extras.Target.IsZero() { // a multi-name hold was lost in another Raft group, and its process gives up this part
+	} else if f.level >= levelForLostMultiName && c.Extras.Target.IsZero() {
 		cause = CauseNoWaiter
 	}
-	if cause == CauseNoWaiter && f.level >= 8 && claim.Terms != nil && claim.Terms.Delay > 0 {
-		f.loseHold(claim, cause, "", at)
+	if cause == CauseNoWaiter && f.level >= levelForHandOverLockDelay && claim.Terms != nil && claim.Terms.Delay > 0 {
+		f.loseHold(claim, cause, noNote, at)
 	} else {
 		f.release(claim, at)
 	}
@@ -243,17 +253,17 @@ func (f *FSM) moveToFront(q *queue.Queue, id sessions.ID) Cause {
 	if w == nil {
 		return CauseNoWaiter
 	}
-	f.table.beforeQueueWrite(q)
+	f.table.saveQueueForSnapshots(q)
 	q.Prefer(w)
 	return 0
 }
 
-// inflateClaim returns the claim that a command refers to, or nil. If the lock is a record, it becomes a queue first.
-func (f *FSM) inflateClaim(id sessions.ID, c *wire.Command) *queue.Claim {
+// writableClaim returns the claim that a command refers to, or nil. If the lock is a record, it becomes a queue first.
+func (f *FSM) writableClaim(id sessions.ID, c *wire.Command) *queue.Claim {
 	claim, r := f.findClaim(id, c)
 	if r != 0 {
 		name := f.table.nameAt(r)
-		claim = f.table.inflate(f.table.seek(Hash(name), name)).Alone()
+		claim = f.table.expandToQueue(f.table.seek(Hash(name), name)).Alone() // its only claim
 	}
 	return claim
 }
@@ -266,11 +276,11 @@ func (f *FSM) respond(id sessions.ID, c *wire.Command, cause Cause) {
 // revoke forcibly ends the holds on a name that have the given token. Overlapping shared holders have the same token,
 // so a store that fences off one fences off all, and they are revoked together.
 func (f *FSM) revoke(at int64, c *wire.Command) Cause {
-	s := f.table.seek(Hash(c.Name), c.Name)
-	if s.free() || s.slot >= 0 && f.table.page[s.page].records[s.slot].token != c.Extras.Token {
-		return CauseNotFound
+	pos := f.table.seek(Hash(c.Name), c.Name)
+	if pos.isFree() || pos.slot >= 0 && f.table.pages[pos.page].records[pos.slot].token != c.Extras.Token {
+		return CauseNotFound // the lock is free, or is a record with another token
 	}
-	q := f.table.inflate(s)
+	q := f.table.expandToQueue(pos)
 	holders := f.table.holdersWithToken(q, c.Extras.Token)
 	if len(holders) == 0 {
 		return CauseNotFound
@@ -304,7 +314,7 @@ func (f *FSM) requestYield(c *wire.Command) Cause {
 		return CauseNotFound
 	}
 	for h := range q.Holders() {
-		if !h.Is(queue.Leaving) {
+		if !h.Is(queue.Leaving) { // skip a hold that was released and only remains for its MinHold
 			f.emit(Effect{Kind: YieldRequested, Session: h.Session, RequestSeq: h.Seq, Name: c.Name, Note: auditNote(c.Extras)})
 		}
 	}
@@ -312,4 +322,4 @@ func (f *FSM) requestYield(c *wire.Command) Cause {
 }
 
 // auditNote packs the operator and the reason into an Effect.Note.
-func auditNote(m *wire.Extras) string { return m.By + "\x00" + m.Reason }
+func auditNote(extras *wire.Extras) string { return extras.By + "\x00" + extras.Reason }
