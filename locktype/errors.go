@@ -110,8 +110,8 @@ func (e *RevokedError) Unwrap() error { return errs.ErrRevoked }
 // context's error if the context ended the wait.
 //
 // Errors for a lock with more than 64 holders may share Holders: copy it before sorting or changing it. On a client (a
-// node without a replica) and in the fast tier, Holders contains only the first 16 holders, and the error for a canceled
-// wait describes the lock as it was when the call joined the queue. Call Node.Describe for its current state.
+// node without a replica) and in the fast tier, Holders contains only the first 16 holders, and the error for a
+// canceled wait describes the lock as it was when the call joined the queue. Call Node.Describe for its current state.
 type HeldError struct {
 	Name    string     // name of the lock; with several names, the first that was not free
 	Mode    queue.Mode // mode of the holders; zero if there are none
@@ -149,7 +149,9 @@ func (e *HeldError) Error() string {
 			b.WriteString(" and")
 		}
 		kind := ""
-		if sessions.IsClient(h.Replica) && !shard.IsFast(e.Name) { // the fast tier gives replicas client numbers too
+		// For a client, h.Replica is a number from a reserved range. In the fast tier, replicas hold locks under such
+		// numbers too, so the number does not show which of the two the holder is.
+		if sessions.IsClient(h.Replica) && !shard.IsFast(e.Name) {
 			kind = "client, "
 		}
 		fmt.Fprintf(&b, " by %q (%ssession %s, token %s, since %s)", h.Owner, kind, h.Session, h.Token,
@@ -172,7 +174,7 @@ func (e *HeldError) Unwrap() []error {
 	return []error{errs.ErrHeld}
 }
 
-// HeldWithContext lets internal packages copy a HeldError and set its unexported ctxErr.
+// init sets errs.HeldWithContext, which lets internal packages copy a HeldError and set its unexported ctxErr.
 func init() {
 	errs.HeldWithContext = func(held, ctxErr error) error {
 		ended := *held.(*HeldError)
@@ -251,8 +253,8 @@ func (e *TickError) Error() string {
 	now := e.Now.UTC().Format(time.RFC3339)
 	planned := e.Planned.UTC().Format(time.RFC3339)
 	if e.Last == (JobInfo{}) {
-		return fmt.Sprintf("quorumlock: job %q: the run planned for %s is more than %v ahead of this process's clock, %s: nothing was claimed; "+
-			"set the clock right, or claim a run when its time has come", e.Job, planned, limits.MaxTickAhead, now)
+		return fmt.Sprintf("quorumlock: job %q: the run planned for %s is more than %v ahead of this process's clock (%s), so nothing was claimed; "+
+			"correct the clock, or claim the run when it is due", e.Job, planned, limits.MaxTickAhead, now)
 	}
 	return fmt.Sprintf("quorumlock: job %q: the run planned for %s cannot be claimed, since %s has claimed that of %s, %v ahead of "+
 		"this process's clock, %s: one of the two clocks is wrong; set it right, then forget the job (Admin.ForgetJob, quorumlock jobs forget)",

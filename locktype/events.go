@@ -12,14 +12,14 @@ type Event struct {
 	Kind    EventKind
 	Name    string        // name of the lock
 	Session sessions.ID   // session of the hold or wait
-	Hold    uint64        // sequence number of the lock request within the session's process, as in Holder and Waiter
+	Hold    uint64        // identifies the hold or wait, together with Session: the sequence number of its lock request
 	Owner   string        // display name of that session, if it still exists
 	Token   fencing.Token // fencing token of the hold
 	Mode    queue.Mode    // EventGranted: the mode of the hold
 	Slots   []int         // EventGranted: permit indexes of a counted lock (a semaphore)
 	Limit   int           // EventResized: the new number of permits
 	Value   string        // EventGranted, EventValue: the value that the holder publishes
-	Lingers bool          // EventGranted: the process may cache the lock after a release: see Linger
+	Lingers bool          // EventGranted: the process may keep the lock cached for reuse after a release (the option quorumlock.Linger)
 	Cause   error         // EventLost, and EventLeft unless the waiter canceled: ErrSessionExpired, ErrMaxHold, ErrRevoked, ErrPermits, ...
 	Locks   []LockInfo    // EventSnapshot: some of the locks in use
 }
@@ -31,7 +31,7 @@ type EventKind uint8
 const (
 	EventSnapshot   EventKind = iota + 1 // the state of some locks, in Locks
 	EventSynced                          // the snapshot is complete
-	EventMissed                          // the watcher fell behind: discard the snapshot, a new one follows
+	EventMissed                          // the watcher fell behind: discard everything received so far; a new snapshot follows
 	EventGranted                         // a lock was granted
 	EventReleased                        // the holder released the lock
 	EventKept                            // the holder released the lock, but MinHold retains it
@@ -41,7 +41,10 @@ const (
 	EventDowngraded                      // an exclusive hold became a shared one
 	EventResized                         // the number of permits of a counted lock changed: see Limit
 	EventValue                           // a holder published another value: see Value
-	EventSettled                         // a hold has a new Token: its process stopped caching it, or a restarted client resumed it
+
+	// EventSettled reports that a hold has a new Token. Either its process stopped caching the lock and reported the
+	// last token that it granted locally, or a restarted client resumed the hold and got a fresh token.
+	EventSettled
 )
 
 // String returns the kind's name in lower case.

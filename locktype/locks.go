@@ -21,21 +21,21 @@ type LockInfo struct {
 
 // A Holder describes one holder of a lock. Its times are for display only: they come from the wall clocks of two
 // machines, and no decision depends on them. For a lingering (cached) lock, Token and AcquiredAt refer to the first
-// grant; the token of the current Hold may be larger.
+// grant. The process may have granted the lock locally since then, with larger tokens.
 type Holder struct {
 	Session    sessions.ID
-	Hold       uint64 // sequence number of the lock request; identifies the hold, together with Session
+	Hold       uint64 // ID of the hold within its session: the sequence number of the lock request
 	Owner      string // the session's display name; empty if the session has ended and MinHold retains the hold
-	Replica    uint64 // replica ID, or the number of a client (a process without a replica): see sessions.IsClient
+	Replica    uint64 // the holder's process: a replica ID, or the number of a client (a process without a replica); see sessions.IsClient
 	Mode       queue.Mode
 	Token      fencing.Token
 	Value      string        // the value that the holder publishes
-	Slots      []int         // permit indexes of a counted lock, ascending
+	Slots      []int         // which permits of a counted lock the holder has, as ascending indexes; unrelated to SlotInfo
 	Names      []string      // all names of the hold, if there are several
 	AcquiredAt time.Time     // time of the grant, on the wall clock of the process whose call caused it
 	LeaseUntil time.Time     // when the session may expire without a renewal, as seen by this replica; zero if unknown
 	MaxHold    time.Duration // the MaxHold option: the longest time that the lock may be held
-	HeldUntil  time.Time     // when MaxHold ends the hold, as seen by this replica; zero without MaxHold or until the holder sees the grant
+	HeldUntil  time.Time     // when MaxHold ends the hold, as seen by this replica; zero without MaxHold, or until the holder confirms the grant, which starts the timer
 	MinHold    time.Duration // the MinHold option: the shortest time from this grant to the next
 	Released   bool          // the holder released the lock, but MinHold retains it
 	KeptUntil  time.Time     // when MinHold stops retaining a released hold, as seen by this replica; otherwise zero
@@ -46,7 +46,7 @@ type Holder struct {
 // A Waiter describes one request in the wait queue of a lock.
 type Waiter struct {
 	Session sessions.ID
-	Hold    uint64 // as in Holder; unchanged by the grant
+	Hold    uint64 // ID of the request within its session, which becomes Holder.Hold after the grant
 	Owner   string // the session's display name
 	Replica uint64 // as in Holder
 	Mode    queue.Mode
@@ -73,7 +73,7 @@ type SessionInfo struct {
 type ClientInfo struct {
 	ID        uint64        // client number, which its sessions have as their Replica
 	Owner     string        // owner of its first session; empty if it has none
-	Replica   uint64        // the replica that it is connected to; 0 if this replica does not know yet
+	Replica   uint64        // ID of the replica that the client is connected to; 0 if this replica does not know yet
 	LinkedAt  time.Time     // when it connected, as seen by this replica; zero if this replica started later
 	TTL       time.Duration // time without a renewal after which the client is removed
 	RenewedAt time.Time     // when this replica applied its last renewal; zero if unknown
@@ -86,8 +86,8 @@ type ClientInfo struct {
 // slots, and the replica that owns a slot grants the locks in it.
 type SlotInfo struct {
 	Slot  int       // index of the slot
-	Owner uint64    // replica ID; 0 if the slot is unused or its owner was lost
-	Since time.Time // wall clock time of the process whose call gave the owner the slot; zero without an owner
+	Owner uint64    // ID of the replica that owns the slot; 0 if the slot is unused or its owner was lost
+	Since time.Time // when the owner got the slot, on the wall clock of the process whose call caused that; zero without an owner
 	Names int       // names held or waited for, as reported by the owner
 	Holds int       // holds, as reported by the owner
 	Waits int       // waiters, as reported by the owner

@@ -7,8 +7,8 @@ type Member struct {
 	ID        uint64
 	Address   string // address that the other replicas dial; empty if this replica does not know it
 	Zone      string // its Options.Zone
-	Voting    bool   // whether it is a voter and counts toward the quorum
-	NonVoting bool   // its Options.NonVoting: it is never promoted to voter
+	Voting    bool   // it is a voter now, and counts toward the quorum
+	NonVoting bool   // it is configured never to become a voter (Options.NonVoting); if both are false, it awaits promotion
 	MaxLevel  int    // highest feature level (format version) that it supported at its last handshake with this replica, or 0 if unknown
 
 	// Deprecated: Use NonVoting. Only Node.Members sets it.
@@ -18,15 +18,15 @@ type Member struct {
 }
 
 // A Step is a completed step in the replacement of a replica, by Admin.ReplaceReplica or by healing (the automatic
-// replacement of a replica that lost its disk).
+// replacement of a replica that lost its disk). In a MemberChange it is the kind of any membership change.
 type Step string
 
 // The steps of ReplaceReplica, in order.
 const (
 	StepRemoved Step = "removed"  // the dead replica no longer counts toward the quorum
-	StepAdded   Step = "added"    // the new replica is a non-voting member: start it now, with Options.Join
+	StepAdded   Step = "added"    // the new replica is a member, but not a voter yet: start it now, with Options.Join
 	StepStarted Step = "started"  // the new replica has connected and is catching up
-	StepVotes   Step = "has vote" // the new replica has caught up and is a voter
+	StepVotes   Step = "has vote" // the new replica has caught up and was promoted to voter
 )
 
 // A Replacement holds the arguments of Admin.ReplaceReplica.

@@ -6,8 +6,10 @@ package locktype
 // never limited.
 //
 // An acquire of several names counts once for each name that a quota applies to. If the names are in several Raft
-// groups, it is admitted group by group: when a later group is rejected, the earlier names are released but still count
-// against Rate. A limit of 0 means unlimited; a quota without any limit is an invalid option.
+// groups, the quotas are checked group by group. This is the one case in which a rejected acquire counts: if it is
+// rejected in a later group, its names in the earlier groups are released but still count against Rate.
+//
+// A limit of 0 means unlimited; a quota without any limit is an invalid option.
 type Quota struct {
 	// Prefix selects the names that the quota applies to. Default: all names.
 	Prefix string
@@ -28,7 +30,8 @@ type Quota struct {
 	Waiters int
 }
 
-// The limits of a Quota, as named in QuotaError.Bound and QuotaUse.Refusals.
+// The names of the limits of a Quota. QuotaError.Bound names the limit that an acquire exceeded, and QuotaUse.Refusals
+// counts rejections per limit.
 const (
 	QuotaRate    = "rate"    // Quota.Rate and Burst
 	QuotaHolds   = "holds"   // Quota.Holds

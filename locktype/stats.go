@@ -10,20 +10,23 @@ type Stats struct {
 	Refusals map[Refusal]uint64 // acquires that were rejected, by reason
 	Lost     map[Loss]uint64    // holds that were lost, by reason
 
-	Waits     Histogram // time from the call to the grant, for granted acquires; microseconds
-	Holds     Histogram // time from the grant until this replica saw the lock free again; microseconds
+	// Batches records sizes. The other five histograms record durations in microseconds.
+	Waits     Histogram // time from the call to the grant, for granted acquires
+	Holds     Histogram // time from the grant until this replica saw the lock free again
 	Batches   Histogram // commands in each batch (a log entry that carries this process's calls)
-	Proposals Histogram // time from proposing a batch until this replica applied it; microseconds
-	Applies   Histogram // time to apply the entries that the Raft engine delivered together; microseconds
-	Syncs     Histogram // time from a write to this replica's log until it was durable; microseconds
+	Proposals Histogram // time from proposing a batch until this replica applied it
+	Applies   Histogram // time to apply the entries that the Raft engine delivered together
+	Syncs     Histogram // time from a write to this replica's log until it was durable
 
-	LateRenewals  uint64 // times a session was not renewed for half of its local lease; see Options.OnJeopardy
+	LateRenewals  uint64 // times a session went unrenewed for half of the time that its holder may rely on it; see Options.OnJeopardy
 	Expiries      uint64 // expired sessions of any process; with several groups, a session counts once per group
 	LeaderChanges uint64 // times this replica noticed a new leader, in any group
 
-	MemberChanges map[Step]uint64 // the kinds of changes listed in Status.MemberChanges, counted by step
+	MemberChanges map[Step]uint64 // number of membership changes by kind: added, removed or promoted; see Status.MemberChanges
 
-	Regrants uint64 // Grants that were served without a log entry, from a lock that this process had cached: see Linger
+	// Regrants counts the Grants that needed no log entry, because this process had kept the lock cached after its last
+	// release. The option Linger enables this caching.
+	Regrants uint64
 
 	// Locks of the fast tier (the unreplicated "fast/" names) count only toward Grants, Refusals, Lost, Busiest and the
 	// next three fields.
@@ -35,18 +38,18 @@ type Stats struct {
 	// the one connection to a replica.
 	Links        int    // gauge
 	LinksBroken  uint64 // links that ended while the client had sessions
-	PassedOn     uint64 // client renewals that this replica forwarded to the log
+	PassedOn     uint64 // renewals that this replica received from clients and passed on to the log
 	LinkReceived uint64 // bytes received over links
 	LinkSent     uint64 // bytes sent over links
-	// Hosted counts the open sessions of the lock service, which serves clients in other languages. It includes only
-	// those that were opened through this replica.
+	// Hosted counts the open sessions that this replica hosts for the lock service, the API for programs in other
+	// languages. It includes only those that were opened through this replica.
 	Hosted int // gauge
 
-	Lingering int // gauge: locks that this process caches, in use or idle
+	Lingering int // gauge: locks that this process caches because of Linger, in use or idle
 
 	Unsent   int // gauge: acquires that this process has not sent yet
 	Waiting  int // gauge: acquires that wait in the queue
-	UnderWay int // gauge: batches in flight, sent but not yet applied
+	UnderWay int // gauge: batches (not acquires) that were sent but are not applied yet
 
 	Quotas []QuotaUse // gauges: usage of each of Options.Quotas, in the same order
 
@@ -60,13 +63,13 @@ type Refusal string
 
 // The reasons for a refusal.
 const (
-	RefusalHeld      Refusal = "held"       // ErrHeld, from a call that does not wait
-	RefusalQueueFull Refusal = "queue_full" // ErrQueueFull
-	RefusalMode      Refusal = "mode"       // ErrMode
-	RefusalPermits   Refusal = "permits"    // ErrPermits
-	RefusalBusy      Refusal = "busy"       // ErrBusy
-	RefusalQuota     Refusal = "quota"      // ErrQuota
-	RefusalDenied    Refusal = "denied"     // ErrDenied
+	RefusalHeld      Refusal = "held"       // ErrHeld: the lock was held, and the call does not wait
+	RefusalQueueFull Refusal = "queue_full" // ErrQueueFull: too many requests were waiting
+	RefusalMode      Refusal = "mode"       // ErrMode: the lock is in use in a conflicting mode
+	RefusalPermits   Refusal = "permits"    // ErrPermits: the number of semaphore permits is invalid or exceeds the total
+	RefusalBusy      Refusal = "busy"       // ErrBusy: this node or the cluster is overloaded
+	RefusalQuota     Refusal = "quota"      // ErrQuota: one of Options.Quotas was exceeded
+	RefusalDenied    Refusal = "denied"     // ErrDenied: the caller lacks permission
 	RefusalGaveUp    Refusal = "gave_up"    // the context ended first
 	RefusalSession   Refusal = "session"    // the session had ended
 )
@@ -89,12 +92,12 @@ const (
 // String returns the label.
 func (l Loss) String() string { return string(l) }
 
-// A NameCount estimates how often a name was requested: at most Calls times, and at least Calls minus Over. After the
-// first 8,192 calls since the counts were last halved, only a random one in sixteen calls is counted, and both numbers
-// are estimates.
+// A NameCount estimates how often a name was requested. Calls may be too high, by at most Over. After the first 8,192
+// calls since the counts were last halved, only a random one in sixteen calls is counted, and both numbers are
+// estimates.
 type NameCount struct {
 	Name        string
-	Calls, Over uint64 // the estimated count, and the most by which it may be too high
+	Calls, Over uint64 // the estimated count, and its maximum overcount
 }
 
 // A Histogram counts values in power-of-two buckets.

@@ -9,28 +9,34 @@ import (
 // A Status is one replica's local view of the cluster and of its own process. It is built without contacting other
 // replicas.
 type Status struct {
-	ReplicaID uint64            // replica ID or client number (see sessions.IsClient); 0 while a replica with an empty directory waits for an ID
-	Epoch     uint64            // number of this incarnation of the replica's process
-	Ready     bool              // this replica can serve locks: see Node.Ready; false again at HealthNoMajority
+	// ReplicaID identifies this process. A client (a process without a replica) has a number from a reserved range
+	// here: see sessions.IsClient. It is 0 while a replica with an empty directory waits for an ID.
+	ReplicaID uint64
+	Epoch     uint64            // increases each time the replica's process starts
+	Ready     bool              // this replica can serve locks (see Node.Ready); it turns false again while there is no quorum
 	Health    Health            // how close the cluster is to losing its quorum
 	Groups    []GroupStatus     // status of each Raft group, in order
 	Voters    map[uint64]string // addresses of the voting replicas
 	Sessions  int               // sessions of this process
 	Holds     int               // holds of this process that the cluster has not freed yet; a hold that spans Raft groups counts in each
 	Waits     int               // pending acquires of this process, counted the same way
-	Warnings  []string          // conditions that need attention: missing voters, a zone whose loss would lose the quorum, ElectionTimeout differing between replicas, a job blocked by a clock that was ahead, CPU starvation, a slow disk, a rejected process of another cluster, a slow snapshot transfer
-	Level     int               // feature level (format version) in force, as seen by this replica; a replica that does not support it stops
-	MaxLevel  int               // the highest feature level that this version supports
-	Err       error             // why this node has failed or stopped, or nil
+	// Warnings describes conditions that need attention: missing voters, a zone whose loss would lose the quorum,
+	// ElectionTimeout differing between replicas, a scheduled job that cannot run because a wrong clock put its last
+	// run in the future, CPU starvation, a slow disk, a rejected process of another cluster, or a slow snapshot
+	// transfer.
+	Warnings []string
+	Level    int   // feature level: the version of the log format in force, as seen by this replica; a replica that does not support it stops
+	MaxLevel int   // the highest feature level that this version supports
+	Err      error // why this node has failed or stopped, or nil
 	// Unreachable lists the replicas to which a connection failed within the last minute, with the error, such as a
 	// host that is down or a wrong certificate. It omits replicas that were not dialed in that time. It also lists a
-	// replica ID that two processes use, while the log has recorded neither of them.
+	// replica ID that two processes use at once, until the log binds the ID to the data directory of one of them.
 	Unreachable map[uint64]error
-	// Certificate is the expiry time of this replica's TLS certificate; zero without TLS.
+	// Certificate is when this replica's TLS certificate expires; zero without TLS.
 	Certificate time.Time
-	// Client reports that this process has no replica: see package remote. Link is the replica that the client is
-	// connected to, or 0 if there is none. On a client, the fields that only a replica knows are zero, notably Voters
-	// and everything in Groups except the leader and its term.
+	// Client reports that this process has no replica: see package remote. Link is the ID of the replica that the
+	// client is connected to, or 0 if there is none. On a client, the fields that only a replica knows are zero,
+	// notably Voters and everything in Groups except the leader and its term.
 	Client bool
 	Link   uint64
 	// SchedulingDelay is how long a goroutine of this process waits for a processor: the median of three recent
@@ -40,8 +46,8 @@ type Status struct {
 	// started, oldest first. Only a replica with Options.Peers records them.
 	MemberChanges []MemberChange
 	// ClusterID distinguishes this cluster from all others, including those with the same name and those restored from
-	// its backups. It is empty on a client, until this replica has applied it from the log, and while replicas of older
-	// releases prevent the cluster from having one.
+	// its backups. It is always empty on a client. On a replica it is empty until the replica has applied it from the
+	// log. A cluster has no ID while some of its replicas run a release that is too old.
 	ClusterID string
 
 	// Deprecated: Use Groups[0].

@@ -39,12 +39,12 @@ type Claim struct {
 	At      int64         // Unix milliseconds, for display: start of the wait, then time of the grant
 
 	Permits uint32   // Counted: number of permits requested
-	Slots   []uint32 // Counted: indexes of the permits held, ascending; nil while waiting
-	Terms   *Terms   // time limits; nil for none
+	Slots   []uint32 // Counted: which permits the claim holds, as ascending indexes; nil while waiting
+	Terms   *Terms   // time limits of the hold; nil for none
 	Value   string   // value that the holder publishes with the lock
 	State   State    // flags
 
-	ticket     uint32 // position key of a waiter in a long queue: see ranks
+	ticket     uint32 // in a long queue: a number that increases along the waiters, from which Ahead computes the position
 	queue      *Queue
 	prev, next *Claim
 	parts      []*Claim // all claims of a multi-name request, sorted by name
@@ -57,16 +57,18 @@ type Terms struct {
 	Delay   time.Duration // lock delay: the name is not granted for this long after the hold was lost
 }
 
-// A State is a set of flags on a claim.
+// A State is a set of flags on a claim. Two of them concern caching: a process may keep holding a lock after its caller
+// has released it, so that it can grant the lock again without a round trip. Such a lock is idle while no caller has
+// it.
 type State uint8
 
 const (
-	Started  State = 1 << iota // the holder has seen the grant, and MaxHold is running
+	Started  State = 1 << iota // the holder has confirmed the grant, so the MaxHold timer has started
 	Matured                    // MinHold has elapsed
-	Leaving                    // released before MinHold elapsed; no longer depends on its session
-	Lingers                    // the process may cache the lock and reuse it after a release; on a waiter: asks to do so
-	Tries                      // a non-blocking request, which waits only to learn whether a cached lock is idle
-	Repeated                   // requested by several calls to the lock service, which serves clients in other languages
+	Leaving                    // released, but still a holder until MinHold elapses; no longer depends on its session
+	Lingers                    // the process may cache the lock; on a waiter, the process requests that
+	Tries                      // from a try-lock call; queued only until a process that caches the lock reports whether it is idle
+	Repeated                   // a caller in another language retried, so several calls share the claim and any may have reported the grant
 )
 
 // Is reports whether all flags of s are set.
@@ -75,7 +77,7 @@ func (c *Claim) Is(s State) bool { return c.State&s == s }
 // Holds reports whether the claim was granted.
 func (c *Claim) Holds() bool { return !c.Token.IsZero() }
 
-// tryCount returns 1 for a non-blocking request and 0 otherwise.
+// tryCount returns 1 for a try-lock request and 0 otherwise.
 func (c *Claim) tryCount() int32 {
 	if c.Is(Tries) {
 		return 1
@@ -83,8 +85,8 @@ func (c *Claim) tryCount() int32 {
 	return 0
 }
 
-// Plain reports whether the claim is exclusive, on a single name, and has no terms, value or flags. Nearly all claims
-// are plain.
+// Plain reports whether the claim is exclusive, on a single name, and has no time limits, value or flags. Nearly all
+// claims are plain.
 func (c *Claim) Plain() bool {
 	return c.Mode == Exclusive && c.Terms == nil && c.Value == "" && c.parts == nil && c.State == 0
 }
@@ -111,7 +113,8 @@ func (c *Claim) Parts() []*Claim {
 	return c.parts
 }
 
-// ready reports whether every claim of the request is first in its queue and compatible with the holders.
+// ready reports whether every claim of the request is first in its queue and compatible with the holders. c itself must
+// be first in its queue.
 func (c *Claim) ready() bool {
 	if c.parts == nil {
 		return c.queue.canHold(c)
@@ -136,7 +139,7 @@ func (c *Claim) Leave() {
 		q.permits.free(c.Slots)
 	} else {
 		q.waiters.remove(c)
-		q.tries -= c.tryCount()
+		q.tryLocks -= c.tryCount()
 	}
 	c.queue = nil
 }

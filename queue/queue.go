@@ -14,15 +14,19 @@ import (
 
 // A Queue stores the claims (lock requests) on one name, both holders and waiters, in arrival order. The zero Queue is
 // a free lock. A claim is in at most one queue.
+//
+// A try-lock request normally fails without entering the queue. The exception is a lock that a process caches, which
+// means that it keeps the lock after a release. The request then waits, with the flag Tries, until that process reports
+// whether the lock is idle.
 type Queue struct {
 	Name string // name of the lock
 
-	limit   uint32 // total permits of a counted lock (a semaphore), otherwise 0
-	tries   int32  // number of non-blocking waiters
-	holders list
-	waiters waiters
-	permits permitSet
-	delays  *delays // nil for none
+	limit    uint32 // total permits of a counted lock (a semaphore), otherwise 0
+	tryLocks int32  // number of waiters that are try-lock requests
+	holders  list
+	waiters  waiters
+	permits  permitSet
+	delays   *delays // nil for none
 }
 
 // A Delay is a lock delay. It blocks grants after a hold was lost, because the former holder may not know of the loss
@@ -46,8 +50,8 @@ func (q *Queue) InUse() bool { return q.holders.n > 0 || q.waiters.n > 0 }
 // Taken returns the number of permits that are taken.
 func (q *Queue) Taken() uint32 { return q.permits.taken }
 
-// Free reports whether a new claim can be granted immediately: it is compatible with the holders, and there are no
-// waiters.
+// Free reports whether the lock is free for c, a new claim: c is compatible with the holders, and there are no waiters.
+// It changes nothing.
 func (q *Queue) Free(c *Claim) bool {
 	return q.waiters.n == 0 && q.canHold(c)
 }
@@ -65,8 +69,8 @@ func (q *Queue) canHold(c *Claim) bool {
 	return q.holders.n == 0
 }
 
-// Generation returns the token that a new holder in mode m shares with the current holders, or zero if it needs a new
-// token. Overlapping shared holders form one generation with one token.
+// Generation returns the token of the current generation: shared holders that overlap in time form a generation and
+// have the same token. It returns zero if a new holder in mode m needs a new token.
 func (q *Queue) Generation(m Mode) fencing.Token {
 	if m == Shared && q.holders.n > 0 {
 		return q.holders.head.Token
@@ -74,7 +78,8 @@ func (q *Queue) Generation(m Mode) fencing.Token {
 	return 0
 }
 
-// Hold makes c a holder with token t and assigns its permits. Free or Next must have shown that c can be granted.
+// Hold makes c a holder with token t, and stores the indexes of its permits in c.Slots. Free or Next must have shown
+// that c can be granted.
 func (q *Queue) Hold(c *Claim, t fencing.Token) {
 	if c.Mode == Counted {
 		c.Slots = q.permits.take(c.Permits)
@@ -85,7 +90,7 @@ func (q *Queue) Hold(c *Claim, t fencing.Token) {
 func (q *Queue) addHolder(c *Claim, t fencing.Token) {
 	if c.queue != nil {
 		c.queue.waiters.remove(c)
-		q.tries -= c.tryCount()
+		q.tryLocks -= c.tryCount()
 		c.State &^= Tries
 	}
 	c.Token = t
@@ -107,11 +112,11 @@ func (q *Queue) Restore(c *Claim) bool {
 	return ok
 }
 
-// Wait puts c at the end of the queue.
+// Wait appends c to the waiters. It does not block.
 func (q *Queue) Wait(c *Claim) {
 	c.queue = q
 	q.waiters.push(c)
-	q.tries += c.tryCount()
+	q.tryLocks += c.tryCount()
 }
 
 // Prefer moves a waiter to the head of the queue.
@@ -120,8 +125,8 @@ func (q *Queue) Prefer(c *Claim) {
 	q.waiters.pushFront(c)
 }
 
-// Next returns the first waiter if it and all claims joined with it can be granted now, or nil. The caller grants them
-// with Hold and calls Next again.
+// Next returns the first waiter if it can be granted now, or nil. For a multi-name request, its claims in all other
+// queues must be grantable too. The caller grants them with Hold and calls Next again.
 func (q *Queue) Next() *Claim {
 	if c := q.waiters.head; c != nil && c.ready() {
 		return c
@@ -173,8 +178,8 @@ func (q *Queue) Holding() int { return q.holders.n }
 // Waiting returns the number of waiters.
 func (q *Queue) Waiting() int { return q.waiters.n }
 
-// Trying returns the number of non-blocking waiters: those with the Tries flag.
-func (q *Queue) Trying() int { return int(q.tries) }
+// Trying returns the number of waiters that are try-lock requests: those with the Tries flag.
+func (q *Queue) Trying() int { return int(q.tryLocks) }
 
 // Lingering returns the holder that has the Lingers flag, or nil. The process of such a holder keeps the lock cached
 // after a release, so the lock may be idle.
@@ -185,8 +190,9 @@ func (q *Queue) Lingering() *Claim {
 	return nil
 }
 
-// Hopeful reports whether a non-blocking request may still be granted soon, because it only waits for a process to
-// report whether its cached lock is idle.
+// Hopeful reports whether try-lock requests should wait in this queue rather than fail now. They should if the holder
+// caches the lock, which may be idle. They also should if there is no holder and the first waiter is a try-lock request
+// itself: that request is waiting for a cached lock on another of its names.
 func (q *Queue) Hopeful() bool {
 	switch {
 	case q.Delayed():
@@ -197,8 +203,8 @@ func (q *Queue) Hopeful() bool {
 	return q.waiters.n > 0 && q.waiters.head.Is(Tries)
 }
 
-// Alone returns the holder if it is a plain claim (exclusive, on one name, without options) and there is no other
-// holder, waiter or delay. Otherwise it returns nil.
+// Alone returns the only claim of an uncontended lock, or nil. The claim must be a plain holder (exclusive, on one
+// name, without options), and the queue must have no other holder, waiter or delay.
 func (q *Queue) Alone() *Claim {
 	if c := q.holders.head; q.holders.n == 1 && q.waiters.n == 0 && !q.Delayed() && c.Plain() {
 		return c

@@ -14,7 +14,7 @@ const (
 
 // IsClient reports whether the Replica field of an ID, a holder or a waiter refers to a client: a process without a
 // replica. It checks only the number, so it also returns true for a replica that took an ID in the client range before
-// the range was reserved. Process.TTL distinguishes the two: it is zero for a replica.
+// the range was reserved. To tell the two apart, look up the process with [Registry.Process]: only a client has a TTL.
 func IsClient(replica uint64) bool { return replica >= FirstClient && replica <= LastClient }
 
 // An ID identifies a session. It is unique in the cluster and never reused. The zero ID means no session.

@@ -8,9 +8,13 @@ import "time"
 //
 // The leader proposes each Expiry that the Monitor returns as a log entry. The entry names the last renewal that the
 // Monitor saw, and Registry.Expire ignores it if there has been a later one.
+//
+// A parameter or field named replica identifies any process: it is a replica ID, or the number of a client (a process
+// without a replica).
 type Monitor struct {
-	// Stall is the longest gap between calls of Look before the Monitor assumes that its own process was stalled.
-	// Renewals may then be waiting to be applied, so every session gets a full lease, counted from the late call.
+	// Stall is the threshold for detecting a stall. If more time passes between two calls of Look, the Monitor assumes
+	// that its own process was stalled. Renewals may then be waiting to be applied, so every session gets a full lease,
+	// counted from the late call.
 	Stall time.Duration
 
 	renewals map[uint64]renewalRecord // last renewal applied, by replica ID or client number
@@ -25,8 +29,8 @@ type renewalRecord struct {
 }
 
 // An Expiry is a proposal to end those sessions of a process whose TTL is at most TTL, because they were not renewed
-// for a whole lease. A client (a process without a replica) that has no sessions left is removed as well. The proposal
-// takes effect only if Renewal is still the process's last renewal.
+// for a whole lease. A client that has no sessions left is removed as well. The proposal takes effect only if Renewal
+// is still the process's last renewal.
 type Expiry struct {
 	Replica, Epoch, Renewal uint64        // the process, its incarnation, and the number of its last renewal
 	TTL                     time.Duration // longest TTL whose lease has run out
@@ -40,8 +44,8 @@ func (m *Monitor) Renewed(replica, epoch, renewal uint64, now time.Time) {
 	m.renewals[replica] = renewalRecord{epoch, renewal, now}
 }
 
-// Forgotten records that a client was removed from the registry.
-func (m *Monitor) Forgotten(replica uint64) { delete(m.renewals, replica) }
+// Forgotten notifies m that Registry.Forget has removed a client. It deletes the client's last renewal.
+func (m *Monitor) Forgotten(client uint64) { delete(m.renewals, client) }
 
 // RenewedAt returns when the last renewal of the given process was applied locally. ok is false if none is recorded for
 // that epoch.
@@ -58,8 +62,8 @@ func (m *Monitor) Lead(now time.Time) {
 // Follow ends a term of leadership. Look returns nothing until Lead is called again.
 func (m *Monitor) Follow() { m.leading = false }
 
-// Look returns an Expiry for each process with sessions whose lease has run out at time now, sorted by replica ID. Call
-// it at intervals shorter than Stall.
+// Look scans the registry for sessions whose lease has run out at time now. It returns an Expiry for each process that
+// has any, sorted by replica ID. Call it at intervals shorter than Stall.
 func (m *Monitor) Look(now time.Time, registry *Registry) []Expiry {
 	if !m.leading {
 		return nil
@@ -88,7 +92,7 @@ func (m *Monitor) Look(now time.Time, registry *Registry) []Expiry {
 func longestExpiredTTL(p *Process, idle time.Duration) (longest time.Duration, ok bool) {
 	due := 0
 	for _, s := range p.sessions {
-		if idle >= Lease(s.TTL) {
+		if idle >= Lease(s.TTL) { // the lease is 80% of the TTL, which leaves time for an election
 			longest = max(longest, s.TTL)
 			due++
 		}

@@ -19,16 +19,18 @@ type Session struct {
 // process without a replica. A replica's entry outlives its sessions, until the next incarnation replaces it. A client
 // is removed when it has no sessions and has not renewed for its TTL. The registry therefore never has more processes
 // than there are replicas and live clients.
+//
+// Throughout this package, a field or parameter named replica is a replica ID or a client number.
 type Process struct {
 	Replica uint64 // replica ID or client number
-	Epoch   uint64 // incarnation of a replica; constant for a client
+	Epoch   uint64 // increases with each run of a replica; constant for a client, whose runs have ranges of numbers instead: see Numbers
 	// Renewal is the number of the last lease renewal applied. The process numbers its renewals, which may arrive late
 	// or twice; only a higher number counts.
 	Renewal uint64
 	// Batch is the number of the last batch of commands applied. Batches are numbered consecutively from 1 and applied
 	// in order, so this number is enough to apply each exactly once.
 	Batch uint64
-	// Claimed is the number of the process's last lock request. Requests are numbered in increasing order.
+	// Claimed is the highest lock request number that the process has used. Requests are numbered in increasing order.
 	Claimed uint64
 	// TTL bounds how long a client stays registered without a renewal, and Key identifies the client. Both are zero for
 	// a replica's process.
@@ -69,7 +71,8 @@ func (r *Registry) Processes() iter.Seq[*Process] {
 	}
 }
 
-// Process returns the replica's process, or nil if epoch is not its current incarnation.
+// Process returns the process with the given replica ID or client number, or nil if there is none or it has another
+// epoch.
 func (r *Registry) Process(replica, epoch uint64) *Process {
 	p := r.processes[replica]
 	if p == nil || p.Epoch != epoch {
@@ -78,7 +81,8 @@ func (r *Registry) Process(replica, epoch uint64) *Process {
 	return p
 }
 
-// Present returns the current incarnation of a replica, or the zero ID if it has none.
+// Present returns the ID, with a zero Seq, of the process that is registered at present under a replica ID or client
+// number. It returns the zero ID if there is none.
 func (r *Registry) Present(replica uint64) (id ID) {
 	if p := r.processes[replica]; p != nil {
 		id = ID{Replica: replica, Epoch: p.Epoch}
@@ -110,8 +114,8 @@ func (r *Registry) put(p *Process) {
 	r.processes[p.Replica] = p
 }
 
-// Renew records renewal n of a process. It returns false if the incarnation is not current or n is not higher than the
-// last renewal.
+// Renew records renewal n of a process. It returns false if the epoch is not current or n is not higher than the last
+// renewal.
 func (r *Registry) Renew(replica, epoch, n uint64) bool {
 	p := r.Process(replica, epoch)
 	if p == nil || n <= p.Renewal {
@@ -121,25 +125,28 @@ func (r *Registry) Renew(replica, epoch, n uint64) bool {
 	return true
 }
 
-// Numbers is the size of the range of sequence numbers that each incarnation of a resumable client (one that keeps its
-// sessions across a restart) gets. Incarnation n numbers its renewals, batches, sessions and lock requests from
-// n*Numbers. Late messages from an earlier incarnation therefore have numbers that are too low, and are ignored.
+// Numbers is how many sequence numbers each run of a resumable client gets. Such a client keeps its sessions across a
+// restart. Run n numbers its renewals, batches, sessions and lock requests from n*Numbers. Late messages from an
+// earlier run therefore have numbers that are too low, and are ignored.
 const Numbers = 1_000_000_000_000
 
-// Resume starts a new incarnation of a client, which keeps the sessions. Its batch numbers continue from first. Resume
-// does nothing and returns false unless the incarnation is later than the current one.
+// Resume starts a new run of a client, which keeps the sessions. The run's first batch will be number base+1. Resume
+// does nothing and returns false unless the run is later than the current one.
 //
-// A client detaches from its sessions by starting an empty incarnation, which no process runs: first is then a multiple
-// of Numbers. Process.Renewal is a multiple of Numbers only while no process depends on the sessions.
-func (r *Registry) Resume(replica, epoch, first uint64) bool {
+// The base of a real run lies above a multiple of Numbers. An exact multiple is a placeholder instead: a client sends
+// it when it stops using its sessions but leaves them open for a later run.
+//
+// Process.Renewal shows whether the sessions are in use. It is a multiple of Numbers only while no run of the client
+// may still be using their locks.
+func (r *Registry) Resume(replica, epoch, base uint64) bool {
 	p := r.Process(replica, epoch)
-	if p == nil || first <= p.Batch || first/Numbers == p.Batch/Numbers && p.Batch%Numbers != 0 {
+	if p == nil || base <= p.Batch || base/Numbers == p.Batch/Numbers && p.Batch%Numbers != 0 {
 		return false
 	}
 	inUse := p.Renewal%Numbers != 0
-	p.Batch, p.Renewal = first, first-first%Numbers
-	if inUse && first%Numbers != 0 {
-		p.Renewal++
+	p.Batch, p.Renewal = base, base-base%Numbers
+	if inUse && base%Numbers != 0 {
+		p.Renewal++ // the previous run may still be using the locks
 	}
 	return true
 }
@@ -151,7 +158,7 @@ const (
 	Fresh     Admission = iota + 1 // the next batch in sequence: apply it
 	Duplicate                      // already applied: ignore it
 	Gap                            // an earlier batch is missing: ignore it, the process will resend it
-	Stranger                       // from an incarnation that has ended or not yet started: ignore it
+	Stranger                       // from a process that is not registered with this epoch: ignore it
 )
 
 // String returns the name of a in lower case.
@@ -169,9 +176,9 @@ func (a Admission) String() string {
 	return "verdict?"
 }
 
-// Admit classifies batch n of a process and, if it is Fresh, records it as applied. This is the server side of the
-// exactly-once sessions in section 6.3 of Ongaro's Raft thesis. Batches are strictly ordered, so no responses need to
-// be cached.
+// Admit classifies batch n of a process and, if it is Fresh, records it as applied. This is the duplicate detection in
+// section 6.3 of Ongaro's Raft thesis, whose client session corresponds to a Process here. Batches are strictly
+// ordered, so no responses need to be cached.
 func (r *Registry) Admit(replica, epoch, n uint64) Admission {
 	p := r.Process(replica, epoch)
 	switch {
@@ -186,8 +193,8 @@ func (r *Registry) Admit(replica, epoch, n uint64) Admission {
 	return Fresh
 }
 
-// Number reports whether n is higher than every lock request number that the process of session id has used, and if so
-// records it. It returns false if the incarnation is not current.
+// Number records n as the latest lock request number of the process of session id. It does nothing and returns false if
+// the process has already used n or a higher number, or if the epoch is not current.
 func (r *Registry) Number(id ID, n uint64) bool {
 	p := r.Process(id.Replica, id.Epoch)
 	if p == nil || n <= p.Claimed {
@@ -197,7 +204,7 @@ func (r *Registry) Number(id ID, n uint64) bool {
 	return true
 }
 
-// Open adds a session to the registry. It returns false if the incarnation of its process is not current.
+// Open adds a session to the registry. It returns false if the epoch of its process is not current.
 func (r *Registry) Open(s Session) bool {
 	p := r.Process(s.ID.Replica, s.ID.Epoch)
 	if p == nil {
@@ -278,8 +285,8 @@ func (r *Registry) Forget(replica, epoch, renewal uint64, ttl time.Duration) *Pr
 	return p
 }
 
-// Restore adds a process without sessions: a new client, or a process from a snapshot. It returns false if the replica
-// is already registered.
+// Restore adds a process without sessions. Despite its name, it registers new clients as well as processes from a
+// snapshot. It returns false if p.Replica is already registered.
 func (r *Registry) Restore(p Process) bool {
 	if r.processes[p.Replica] != nil {
 		return false
