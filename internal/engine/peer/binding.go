@@ -25,9 +25,10 @@ type diskConflict struct {
 }
 
 func (d diskConflict) Error() string {
-	return fmt.Sprintf("two processes run under replica id %d: storage %s is on record here, and replica %d has storage %s on record. "+
-		"Neither takes part before the log names one of them: stop the process that was started by mistake, and start it under an id "+
-		"of its own. If neither is ever named, call RemoveReplica(ctx, %d) and add a replica under a new id",
+	return fmt.Sprintf("two processes run under replica id %d: this replica has recorded disk ID %s, and replica %d has recorded disk ID %s. "+
+		"Neither can exchange Raft messages until the log binds the id to one of the disks: stop the process that was started by mistake, "+
+		"and start it under an id "+
+		"of its own. If the id is never bound, call RemoveReplica(ctx, %d) and add a replica under a new id",
 		d.replica, d.ours, d.reporter, d.theirs, d.replica)
 }
 
@@ -55,7 +56,7 @@ func (s *Store) Bind(self uint64, bindings map[uint64]DiskID) (superseded map[ui
 func (s *Store) bindLocked(self uint64, bindings map[uint64]DiskID) (superseded map[uint64]string, err error) {
 	before := s.Bindings()
 	if id, theirs, conflict := findBindingConflict(before, bindings); conflict {
-		return nil, fmt.Errorf("%w: replica id %d belongs to storage %s in one, and to %s in the other", ErrBindingConflict, id, before[id], theirs)
+		return nil, fmt.Errorf("%w: replica id %d is bound to disk ID %s in one log, and to %s in the other", ErrBindingConflict, id, before[id], theirs)
 	}
 	after := maps.Clone(before)
 	if after == nil {
@@ -81,7 +82,7 @@ func (s *Store) bindLocked(self uint64, bindings map[uint64]DiskID) (superseded 
 			records[id] = r
 		default: // the record describes a different disk
 			records[id] = record{diskID: disk}
-			delete(s.histories, id)
+			delete(s.bootHistories, id)
 			superseded[id] = r.address
 		}
 	}
@@ -118,7 +119,7 @@ func (s *Store) SeenDisks() map[uint64]DiskID {
 	defer s.mu.Unlock()
 	seen := make(map[uint64]DiskID)
 	for id, r := range s.records {
-		if r.epoch > 0 {
+		if r.epoch > 0 { // only a direct handshake records the epoch (the peer's boot number)
 			seen[id] = r.diskID
 		}
 	}
@@ -146,20 +147,20 @@ func (s *Store) HasConflict(replica uint64) bool {
 }
 
 // mergeBindingsLocked adopts the bindings in a hello. It returns the peers that they supersede, as Bind does, and the
-// unbound IDs for which the sender's roster (the disks that it has recorded) contradicts the local records. The caller
+// unbound IDs for which the sender has recorded a different disk than this replica has. The caller
 // must hold s.mu.
 func (s *Store) mergeBindingsLocked(self uint64, h *hello) (superseded map[uint64]string, conflicts []diskConflict, err error) {
 	ours := s.Bindings()
 	if id, theirs, conflict := findBindingConflict(ours, h.bindings); conflict {
 		return nil, nil, &Rejection{Code: CodeMembers, By: self, Text: fmt.Sprintf(
-			"replica id %d belongs to storage %s in the log of replica %d, and to storage %s in that of replica %d: "+
+			"replica id %d is bound to disk ID %s in the log of replica %d, and to disk ID %s in the log of replica %d: "+
 				"the cluster was bootstrapped twice", id, ours[id], self, theirs, h.Replica)}
 	}
 	superseded, err = s.bindLocked(self, h.bindings)
 	if err != nil {
-		return nil, nil, fmt.Errorf("peer: record of replica %d: %w", h.Replica, err)
+		return nil, nil, fmt.Errorf("peer: cannot save the record of replica %d: %w", h.Replica, err)
 	}
-	for _, entry := range h.roster {
+	for _, entry := range h.peerDisks {
 		known := s.records[entry.replica].diskID
 		if _, bound := s.Bindings()[entry.replica]; bound || known == (DiskID{}) || known == entry.diskID || entry.replica == self {
 			continue
@@ -180,10 +181,10 @@ func (h *hello) contradictsOwnBinding() bool {
 	return bound && disk != h.DiskID
 }
 
-// namesOtherDisk reports whether the hello's roster lists replica with a disk other than known. The hello's gossip
+// namesOtherDisk reports whether the hello lists replica with a disk other than known. The hello's gossip
 // about that replica then describes a different process.
 func (h *hello) namesOtherDisk(replica uint64, known DiskID) bool {
-	return slices.ContainsFunc(h.roster, func(entry rosterEntry) bool {
+	return slices.ContainsFunc(h.peerDisks, func(entry peerDisk) bool {
 		return entry.replica == replica && entry.diskID != known && known != DiskID{}
 	})
 }
@@ -216,12 +217,12 @@ func (h *hello) addBinding(replica uint64, diskID DiskID) {
 func (s *Store) fillBindingsLocked(h *hello) {
 	bindings := s.Bindings()
 	ids := slices.DeleteFunc(slices.Sorted(maps.Keys(bindings)), func(id uint64) bool { return s.removed[id] })
-	for _, id := range ids[max(len(ids)-maxRoster, 0):] {
+	for _, id := range ids[max(len(ids)-maxPeers, 0):] {
 		h.addBinding(id, bindings[id])
 	}
 }
 
-// bindingRecord is the JSON format of a binding in a Store's file.
+// bindingRecord is the JSON format of a binding in a Store's file. The keys are fixed by the file format.
 type bindingRecord struct {
 	Replica uint64 `json:"replica"`
 	DiskID  string `json:"storage"`
@@ -240,7 +241,7 @@ func (s *Store) loadBindings(list []bindingRecord) error {
 	for _, p := range list {
 		var disk DiskID
 		if disk.UnmarshalText([]byte(p.DiskID)) != nil || p.Replica == 0 {
-			return fmt.Errorf("%w: %s: pair of replica %d with storage %q", ErrStoreDamaged, s.path, p.Replica, p.DiskID)
+			return fmt.Errorf("%w: %s: invalid binding of replica %d to disk ID %q", ErrStoreDamaged, s.path, p.Replica, p.DiskID)
 		}
 		bindings[p.Replica] = disk
 	}

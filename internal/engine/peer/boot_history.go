@@ -14,7 +14,7 @@ const MaxBoots = 2048
 // A Boot identifies one start of a replica on its data directory.
 type Boot struct {
 	Epoch       uint64 `json:"epoch"` // sequence number of the boot
-	Incarnation uint64 `json:"life"`  // random ID of the boot
+	Incarnation uint64 `json:"life"`  // random ID of the boot; the key is fixed by the file format
 }
 
 // A BootHistory lists the boots of a data directory, and is used to detect a directory that was rolled back to an older
@@ -23,7 +23,7 @@ type Boot struct {
 type BootHistory struct {
 	Boots        []Boot // in epoch order; the last one is the current boot
 	CompleteFrom uint64 // first epoch from which Boots lists every boot that a peer can have seen
-	Legacy       bool   // boots before CompleteFrom are missing because their release kept no history, not from trimming
+	Legacy       bool   // the boots before CompleteFrom were not trimmed, but ran a software version that kept no history
 }
 
 // Next returns the history extended by boot b, and trimmed to MaxBoots.
@@ -42,29 +42,29 @@ func LegacyHistory(b Boot) BootHistory {
 	return BootHistory{Boots: []Boot{b}, CompleteFrom: b.Epoch, Legacy: true}
 }
 
-// An ancestry is the relation of a boot history to a given boot.
-type ancestry int
+// A bootSearchResult says whether a boot history includes a given boot.
+type bootSearchResult int
 
 const (
-	descended       ancestry = iota // the history includes the boot
-	diverged                        // the history does not include the boot
-	ancestryUnknown                 // the history does not reach back far enough
+	includesBoot    bootSearchResult = iota // the history includes the boot, or is a legacy history and is assumed to
+	lacksBoot                               // the history does not include the boot
+	historyTooShort                         // the history does not reach back far enough
 )
 
-func (h BootHistory) ancestryOf(b Boot) ancestry {
+func (h BootHistory) search(b Boot) bootSearchResult {
 	i, found := slices.BinarySearchFunc(h.Boots, b.Epoch, func(a Boot, epoch uint64) int { return cmp.Compare(a.Epoch, epoch) })
 	switch {
 	case found && h.Boots[i].Incarnation == b.Incarnation:
-		return descended
+		return includesBoot
 	case found, b.Epoch >= h.CompleteFrom:
-		return diverged
+		return lacksBoot
 	case h.Legacy:
-		return descended
+		return includesBoot
 	}
-	return ancestryUnknown
+	return historyTooShort
 }
 
-// bootHistory returns the sender's boot history, or a legacy history if it sent none.
+// bootHistoryEndingWith returns the sender's boot history, or a legacy history if it sent none.
 func (h *hello) bootHistory() BootHistory {
 	if len(h.History.Boots) == 0 {
 		return LegacyHistory(h.boot())
@@ -98,27 +98,27 @@ func (g gossipedBoots) with(b Boot) gossipedBoots {
 func (r record) boot() Boot { return Boot{r.epoch, r.incarnation} }
 
 // bootToGossip returns the boot of the peer to report to other replicas. A directly observed boot takes precedence over
-// gossiped ones. Otherwise a newer boot of a copied directory, seen by another replica, would displace it from the
-// gossip.
+// gossiped ones. Without that rule, a copy of the directory with a higher epoch, seen by another replica, would hide
+// the observed boot from the gossip.
 func (r record) bootToGossip() Boot {
 	if r.epoch != 0 {
 		return r.boot()
 	}
-	return slices.MaxFunc(r.gossiped[:], func(a, b Boot) int { return cmp.Compare(a.Epoch, b.Epoch) })
+	return slices.MaxFunc(r.gossipedBoots[:], func(a, b Boot) int { return cmp.Compare(a.Epoch, b.Epoch) })
 }
 
 // withGossipedBoot returns the record extended by a boot that another replica has seen, and whether the record changed.
 // known is the history in the peer's last hello, if any.
 func (r record) withGossipedBoot(boot Boot, known BootHistory) (record, bool) {
-	if boot.Epoch == 0 || boot == r.boot() || slices.Contains(r.gossiped[:], boot) {
+	if boot.Epoch == 0 || boot == r.boot() || slices.Contains(r.gossipedBoots[:], boot) {
 		return r, false
 	}
-	if len(known.Boots) > 0 && known.ancestryOf(boot) != diverged {
+	if len(known.Boots) > 0 && known.search(boot) != lacksBoot {
 		return r, false
 	}
-	gossiped := r.gossiped.with(boot)
-	changed := gossiped != r.gossiped
-	r.gossiped = gossiped
+	gossiped := r.gossipedBoots.with(boot)
+	changed := gossiped != r.gossipedBoots
+	r.gossipedBoots = gossiped
 	return r, changed
 }
 
@@ -128,22 +128,23 @@ func (r record) checkHistory(self uint64, h *hello) error {
 	history := h.bootHistory()
 	rolledBack := func(boot Boot, by string) error {
 		return &Rejection{Code: CodeWiped, By: self, Text: fmt.Sprintf(
-			"replica %d comes with an old copy of its storage %s: %s has seen its start %d, and this copy, at its start %d, did not go through that one",
+			"replica %d runs on an old copy of its data directory (disk ID %s): %s has seen its boot %d, "+
+				"which is missing from the history of this copy, now at boot %d",
 			h.Replica, h.DiskID, by, boot.Epoch, h.Epoch)}
 	}
 	if r.epoch != 0 {
-		switch history.ancestryOf(r.boot()) {
-		case diverged:
+		switch history.search(r.boot()) {
+		case lacksBoot:
 			return rolledBack(r.boot(), fmt.Sprintf("replica %d", self))
-		case ancestryUnknown:
+		case historyTooShort:
 			return &Rejection{Code: CodeUnverifiable, By: self, Text: fmt.Sprintf(
-				"replica %d was last seen by replica %d at its start %d, and no longer knows its starts before %d, so it is unknown whether its directory continues from that start: "+
-					"replica %d was away for too long, replace it by one with a new id (ReplaceReplica)",
+				"replica %d was last seen by replica %d at boot %d, but its boot history now begins at boot %d, so a rollback of its directory cannot be ruled out: "+
+					"the refusing replica %d was away for too long, replace it by one with a new id (ReplaceReplica)",
 				h.Replica, self, r.epoch, history.CompleteFrom, self)}
 		}
 	}
-	for _, boot := range r.gossiped {
-		if boot.Epoch != 0 && history.ancestryOf(boot) == diverged {
+	for _, boot := range r.gossipedBoots {
+		if boot.Epoch != 0 && history.search(boot) == lacksBoot {
 			return rolledBack(boot, "another replica")
 		}
 	}
@@ -164,9 +165,9 @@ func (h BootHistory) append(b []byte) []byte {
 	return b
 }
 
-// bootHistory decodes what BootHistory.append wrote. A history that is out of order or does not end with the sender's
-// current boot is malformed.
-func (r *reader) bootHistory(current Boot) BootHistory {
+// bootHistoryEndingWith decodes what BootHistory.append wrote. A history that is out of order or does not end with the
+// sender's current boot is malformed.
+func (r *reader) bootHistoryEndingWith(current Boot) BootHistory {
 	history := BootHistory{Legacy: r.bool(), CompleteFrom: r.uint64()}
 	n, last := int(r.uint16()), uint64(0)
 	for i := 0; i < n && !r.failed; i++ {

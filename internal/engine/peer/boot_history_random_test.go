@@ -126,7 +126,7 @@ func lineagesAtRandom(t *testing.T, seed uint64) (accepted, rejections int) {
 			}
 			h := hello{Identity: Identity{Cluster: "c", Replica: q.id, DiskID: DiskID{byte(q.id)}, Epoch: 1, Incarnation: q.id}}
 			q.book.fillHello(&h, func(uint64) time.Duration { return -1 })
-			for _, s := range h.roster {
+			for _, s := range h.peerDisks {
 				if s.replica == 1 && s.boot.Epoch != 0 {
 					p.heard = append(p.heard, s.boot)
 					note("peer %d tells %d of start %d, life %d", q.id, p.id, s.boot.Epoch, s.boot.Incarnation)

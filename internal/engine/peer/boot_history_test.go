@@ -288,7 +288,7 @@ func TestTooManyStarts(t *testing.T) {
 func TestLongestGreeting(t *testing.T) {
 	h := hello{Identity: born(1), to: 2}
 	h.DiskID, h.Groups = DiskID{9}, 1
-	h.Cluster, h.Address, h.Zone = strings.Repeat("c", maxCluster), strings.Repeat("a", maxAddress), strings.Repeat("z", MaxZone)
+	h.Cluster, h.Address, h.Zone = strings.Repeat("c", maxClusterNameLen), strings.Repeat("a", maxAddressLen), strings.Repeat("z", MaxZone)
 	for i := range uint64(MaxBoots) {
 		h.Epoch += 1 << 20 // starts that nobody saw lie between those that are named
 		h.Incarnation = i
@@ -296,14 +296,14 @@ func TestLongestGreeting(t *testing.T) {
 	}
 	store, err := CreateStore(filepath.Join(t.TempDir(), "peers.json"))
 	require.NoError(t, err)
-	for id := range uint64(maxRoster) {
+	for id := range uint64(maxPeers) {
 		store.records[id+10] = record{diskID: DiskID{1}, epoch: 1 << 40, advertisement: advertisement{epoch: 1 << 40, address: h.Address}}
 	}
 	for id := range uint64(2 * maxRemovedIDs) {
 		store.removed[id+1000] = true
 	}
 	store.fillHello(&h, func(uint64) time.Duration { return 0 })
-	for id := range uint64(maxRoster) {
+	for id := range uint64(maxPeers) {
 		h.addBinding(id+10, DiskID{1})
 	}
 	for id := range uint64(maxMemberIDs) {
@@ -321,7 +321,7 @@ func TestLongestGreeting(t *testing.T) {
 // begins with the same bytes. The hexadecimal digits are what that version's encoder wrote.
 func TestFormerGreeting(t *testing.T) {
 	h := hello{Identity: Identity{Cluster: "c", Replica: 3, DiskID: DiskID{1}, MembersHash: 5, Epoch: 6, Incarnation: 7, Address: "a:1", Level: 3, Groups: 1, Zone: "z"},
-		to: 4, roster: []rosterEntry{{replica: 8, diskID: DiskID{2}}}, removed: []uint64{9}}
+		to: 4, peerDisks: []peerDisk{{replica: 8, diskID: DiskID{2}}}, removed: []uint64{9}}
 	former, err := hex.DecodeString("00010001630000000000000003010000000000000000000000000000000000000000000005" +
 		"000000000000000600000000000000070003613a3100000000000000040001000000000000000802000000000000000000000000000000" +
 		"00010300017a0000000001" + "0000000000000009")
@@ -332,7 +332,7 @@ func TestFormerGreeting(t *testing.T) {
 	require.Equal(t, LegacyHistory(Boot{6, 7}), got.bootHistory())
 
 	h.History = BootHistory{CompleteFrom: 2}.Next(Boot{2, 1}).Next(h.boot())
-	h.roster[0].boot = Boot{3, 4}
+	h.peerDisks[0].boot = Boot{3, 4}
 	b := h.encode()
 	require.Equal(t, hex.EncodeToString(former), hex.EncodeToString(b[:len(former)]))
 	got, _, err = decodeHello(b)

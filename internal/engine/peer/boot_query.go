@@ -12,38 +12,39 @@ import (
 // errBootQueryAnswered is the reason for closing a connection after its boot query was answered.
 var errBootQueryAnswered = errors.New("peer: boot query answered")
 
-// checkNoDuplicate detects two processes that run on copies of one data directory. When a hello (handshake message)
-// shows a new boot (process start) of a peer, checkNoDuplicate queries the peer's recorded address, and rejects the
-// hello if a different boot responds there.
+// checkNoDuplicate detects two processes that run on copies of one data directory. A boot is one process start,
+// identified by a counter (Epoch) and a random ID (Incarnation). A boot history lists the boots of a directory. When a
+// hello (handshake message) shows a boot other than the last one recorded for its sender, checkNoDuplicate queries the
+// sender's recorded address. It rejects the hello in two cases in which a different boot responds there:
 //
-// If the running boot is in the sender's boot history (the list of its directory's boots), the sender is a copy that
-// was taken while the original was running, and it lacks whatever the original has acknowledged since. The history
-// alone cannot show this, because it includes the recorded boot. If both histories include the recorded boot, but the
-// sender's lacks the running one, there is no way to tell which is the copy. The hello is then rejected with
-// CodeUnverifiable, which stops neither process.
+//   - The sender's history includes the responder's boot. The sender is then a copy that was taken while the original
+//     was running, and lacks whatever the original has acknowledged since. Without the query, this would look like a
+//     normal restart.
+//   - Both histories include the recorded boot, but the sender's lacks the responder's. There is no way to tell which
+//     is the copy, so the rejection has CodeUnverifiable, which stops neither process.
 //
 // After a normal restart, the address is either unused or served by the sender. The check costs queryBoot's connect
 // timeout if the host is down, and its full timeout if the process is busy or frozen. Older releases close the
 // connection, or respond without a boot history.
 func (t *Transport) checkNoDuplicate(h *hello) error {
 	addr := t.cfg.Store.previousBootAddress(h)
-	if addr == "" || t.checkDial(h.Replica) != nil {
+	if addr == "" || t.injectedDialError(h.Replica) != nil {
 		return nil
 	}
 	self := t.cfg.Self.Replica
-	running, err := t.queryBoot(h.Replica, h.DiskID, addr)
+	responder, err := t.queryBoot(h.Replica, h.DiskID, addr)
 	switch {
-	case err != nil || running.boot() == h.boot():
+	case err != nil || responder.boot() == h.boot():
 		return nil
-	case h.bootHistory().ancestryOf(running.boot()) == descended:
+	case h.bootHistory().search(responder.boot()) == includesBoot:
 		return &Rejection{Code: CodeWiped, By: self, Text: fmt.Sprintf(
-			"replica %d comes with a copy of its storage %s, whose original runs: start %d of it answers at %s, and this is start %d of the copy",
-			h.Replica, h.DiskID, running.Epoch, addr, h.Epoch)}
-	case len(running.History.Boots) > 0 && t.cfg.Store.recheck(self, &hello{Identity: running}) == nil:
+			"replica %d runs on a copy of a data directory (disk ID %s) whose original runs too: the original responds as boot %d at %s, and the copy is at boot %d",
+			h.Replica, h.DiskID, responder.Epoch, addr, h.Epoch)}
+	case len(responder.History.Boots) > 0 && t.cfg.Store.checkSender(self, &hello{Identity: responder}) == nil:
 		return &Rejection{Code: CodeUnverifiable, By: self, Text: fmt.Sprintf(
-			"two processes run as replica %d, each with a copy of storage %s: one greets at its start %d, and one answers at %s at its start %d. "+
+			"two processes run as replica %d, on copies of one data directory (disk ID %s): one sent a handshake as boot %d, and the other responds at %s as boot %d. "+
 				"Replica %d cannot tell which is the original: stop the copy",
-			h.Replica, h.DiskID, h.Epoch, addr, running.Epoch, self)}
+			h.Replica, h.DiskID, h.Epoch, addr, responder.Epoch, self)}
 	}
 	return nil
 }
@@ -58,9 +59,9 @@ func (s *Store) previousBootAddress(h *hello) string {
 		return ""
 	}
 	history, seen := h.bootHistory(), false
-	for _, boot := range append(r.gossiped[:], r.boot()) {
+	for _, boot := range append(r.gossipedBoots[:], r.boot()) {
 		seen = seen || boot.Epoch != 0 && boot != h.boot()
-		if boot.Epoch != 0 && history.ancestryOf(boot) != descended {
+		if boot.Epoch != 0 && history.search(boot) != includesBoot {
 			return ""
 		}
 	}
@@ -74,46 +75,46 @@ func (s *Store) previousBootAddress(h *hello) string {
 // (the ID of its data directory). The peer that caused the query is waiting for its handshake to finish, so the
 // timeouts here fit within the shortest handshake timeout.
 func (t *Transport) queryBoot(replica uint64, diskID DiskID, addr string) (Identity, error) {
-	timeout := t.baseTimeouts(3) / 2
-	ctx, cancel := context.WithTimeout(t.ctx, timeout+t.slack())
+	timeout := t.timeoutOf(3 /* base timeouts */) / 2
+	ctx, cancel := context.WithTimeout(t.ctx, timeout+t.schedulingSlack())
 	defer cancel()
-	return dialRace[Identity]{
+	return dialRace[Identity]{ // tries the DNS records of addr in parallel
 		// The longest supported round trip is a fifth of the election timeout. Allow twice that.
-		connectTimeout: cmp.Or(t.cfg.Self.ElectionTimeout, t.baseTimeouts(1)) * 2 / 5,
+		connectTimeout: cmp.Or(t.cfg.Self.ElectionTimeout, t.timeoutOf(1 /* base timeout */)) * 2 / 5,
 		timeout:        timeout,
 		handshake: func(ctx context.Context, raw net.Conn) (Identity, error) {
 			defer func() { _ = raw.Close() }()
-			running, err := t.queryBootOn(ctx, raw, replica)
-			if err == nil && running.DiskID != diskID {
-				err = fmt.Errorf("peer: the process at that address has disk ID %s", running.DiskID)
+			responder, err := t.queryBootOn(ctx, raw, replica)
+			if err == nil && responder.DiskID != diskID {
+				err = fmt.Errorf("peer: the process at that address has disk ID %s", responder.DiskID)
 			}
-			return running, err
+			return responder, err
 		},
 	}.run(ctx, t, addr)
 }
 
-func (t *Transport) queryBootOn(ctx context.Context, raw net.Conn, replica uint64) (running Identity, err error) {
+func (t *Transport) queryBootOn(ctx context.Context, raw net.Conn, replica uint64) (responder Identity, err error) {
 	conn, err := t.maybeTLS(ctx, raw, replica)
 	if err != nil {
-		return running, err
+		return responder, err
 	}
 	var buf []byte
 	if err := writeFrame(conn, kindBootQuery, t.encodeBootQuery(replica), &buf); err != nil {
-		return running, err
+		return responder, err
 	}
 	kind, payload, err := readFrame(conn, maxHandshakeFrame, &buf)
 	if err != nil {
-		return running, err
+		return responder, err
 	}
 	r := reader{b: payload}
-	running = Identity{Replica: replica, DiskID: DiskID(r.bytes(len(DiskID{}))), Epoch: r.uint64(), Incarnation: r.uint64()}
+	responder = Identity{Replica: replica, DiskID: DiskID(r.bytes(len(DiskID{}))), Epoch: r.uint64(), Incarnation: r.uint64()}
 	if len(r.b) > 0 {
-		running.History = r.bootHistory(running.boot())
+		responder.History = r.bootHistoryEndingWith(responder.boot())
 	}
 	if kind != kindBootResponse || r.failed {
-		return running, errBadProtocol
+		return responder, errBadProtocol
 	}
-	return running, nil
+	return responder, nil
 }
 
 // encodeBootQuery returns the payload of a kindBootQuery frame. Receivers ignore trailing bytes, which later releases
@@ -126,7 +127,7 @@ func (t *Transport) encodeBootQuery(replica uint64) []byte {
 func (t *Transport) handleBootQuery(conn net.Conn, request []byte) error {
 	self := t.cfg.Self
 	r := reader{b: request}
-	if r.string(maxCluster) != self.Cluster || r.uint64() != self.Replica || r.failed {
+	if r.string(maxClusterNameLen) != self.Cluster || r.uint64() != self.Replica || r.failed {
 		return errBadProtocol
 	}
 	b := binary.BigEndian.AppendUint64(self.DiskID[:], self.Epoch)

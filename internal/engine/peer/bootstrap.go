@@ -21,8 +21,9 @@ func (t *Transport) checkBootstrap(h *hello) error {
 		return nil
 	}
 	theirs := &Rejection{Code: code, By: h.Replica, Text: describe(&h.Identity, self), Members: h.Members, Bootstrapped: h.Bootstrapped}
-	if !h.verified {
-		theirs = t.downgrade(theirs) // the peer may belong to another cluster, so it must not stop this replica
+	if !h.trusted {
+		// Such a rejection can stop this replica, which a peer that may belong to another cluster must not do.
+		theirs = t.makeNonFatal(theirs)
 	}
 	t.cfg.OnRejected(theirs)
 	return &Rejection{Code: code, By: self.Replica, Text: describe(self, &h.Identity), Members: self.Members, Bootstrapped: t.bootstrapped()}
@@ -32,25 +33,25 @@ func (t *Transport) checkBootstrap(h *hello) error {
 func (t *Transport) bootstrapped() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.open || t.cfg.Self.Bootstrapped
+	return t.messagesAllowed || t.cfg.Self.Bootstrapped
 }
 
 // describeMembersMismatch returns the text of the rejection that i sends to other when the hashes of their initial
 // members differ. The hash also covers the backup that a cluster was restored from.
 func (i *Identity) describeMembersMismatch(other *Identity) string {
 	if len(i.Members) > 0 && slices.Equal(i.Members, other.Members) {
-		return fmt.Sprintf("it was bootstrapped from another backup than replica %d, or only one of the two from a backup", other.Replica)
+		return fmt.Sprintf("the refusing replica and replica %d differ in their initial data: one was bootstrapped from another backup, or without a backup", other.Replica)
 	}
-	return fmt.Sprintf("it was bootstrapped with Members %s, and replica %d with %s", formatMembers(i.Members), other.Replica, formatMembers(other.Members))
+	return fmt.Sprintf("the refusing replica was bootstrapped with Members %s, and replica %d with %s", formatMembers(i.Members), other.Replica, formatMembers(other.Members))
 }
 
 func formatMembers(members []uint64) string {
 	if len(members) == 0 {
-		return "that it does not report"
+		return "(not reported)"
 	}
 	return fmt.Sprint(members)
 }
 
 func (i *Identity) describeGroupsMismatch(other *Identity) string {
-	return fmt.Sprintf("it was bootstrapped with %d groups, and replica %d with %d", i.groups(), other.Replica, other.groups())
+	return fmt.Sprintf("the refusing replica was bootstrapped with %d groups, and replica %d with %d", i.groups(), other.Replica, other.groups())
 }

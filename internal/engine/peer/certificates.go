@@ -46,10 +46,10 @@ type credentials struct {
 
 type pemContents struct{ cert, key, ca string }
 
-// LoadCertificates reads and validates the files. The certificate must name either identity's cluster and replica ID in
-// a URI, or the host of identity.Address (see verifyCertIdentity). The error lists every problem found.
-func LoadCertificates(files TLSFiles, identity Identity) (*Certificates, error) {
-	c := &Certificates{files: files, identity: identity}
+// LoadCertificates reads and validates the files. The certificate must contain either a URI with self.Cluster and
+// self.Replica, or the host of self.Address (see verifyCertIdentity). The error lists every problem found.
+func LoadCertificates(files TLSFiles, self Identity) (*Certificates, error) {
+	c := &Certificates{files: files, identity: self}
 	pems, err := files.read()
 	if err != nil {
 		return nil, err
@@ -69,7 +69,7 @@ func (f TLSFiles) read() (c pemContents, err error) {
 		to          *string
 	}{{"Cert", f.Cert, &c.cert}, {"Key", f.Key, &c.key}, {"CA", f.CA, &c.ca}} {
 		if file.name == "" {
-			errs = append(errs, fmt.Errorf("TLS.%s is empty: must be a file in PEM", file.field))
+			errs = append(errs, fmt.Errorf("TLS.%s is empty: must be the path of a PEM file", file.field))
 			continue
 		}
 		raw, err := os.ReadFile(file.name)
@@ -84,6 +84,7 @@ func (f TLSFiles) read() (c pemContents, err error) {
 // parse parses and validates the PEM contents. It accepts only credentials that peers with the same CAs will accept
 // too. An early error is better than a replica that every peer rejects.
 func (c *Certificates) parse(pems pemContents) (*credentials, error) {
+	// typed.PEM converts a hand-edited file to UTF-8 without byte-order marks.
 	own, ownErr := tls.X509KeyPair(typed.PEM([]byte(pems.cert)), typed.PEM([]byte(pems.key)))
 	if ownErr != nil {
 		ownErr = fmt.Errorf("TLS.Cert %q with TLS.Key %q: %w", c.files.Cert, c.files.Key, ownErr)

@@ -7,16 +7,16 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
 
-// Where addresses are reused, a replica can reach a replica of another cluster with the same name. The handshake
-// therefore first determines which cluster a hello (handshake message) comes from, by comparing the disk IDs (random
-// IDs of data directories) that both sides know. See docs/design/membership.md for the reasoning.
+// Two clusters can have the same name, and where addresses are reused, a replica of one can reach a replica of the
+// other. The handshake therefore first determines which cluster a hello (handshake message) comes from, by comparing
+// the disk IDs (random IDs of data directories) that both sides know. See docs/design/membership.md for the reasoning.
 
 // A relation says whether the sender of a hello belongs to the receiver's cluster. It is sent back in a Rejection, so
 // the values are part of the protocol.
 type relation byte
 
 const (
-	relationUnknown relation = iota // releases up to 0652077 do not check
+	relationUnknown relation = iota // older releases (up to commit 0652077) do not check
 	sameCluster                     // both sides know the same disks
 	otherCluster                    // the two sides belong to different clusters
 	undecided                       // one side does not belong to a cluster yet
@@ -25,10 +25,10 @@ const (
 
 // An overlap is the result of comparing the disk IDs in a hello with those in the Store.
 type overlap struct {
-	shared      int  // number of replica IDs for which both sides know the same disk
-	conflicting int  // number of replica IDs for which they know only different disks
-	removed     bool // one side has removed an ID that the other knows
-	deniesSelf  bool // the hello lists this replica's ID as removed, or with another disk
+	shared          int  // number of replica IDs for which both sides know the same disk
+	conflicting     int  // number of replica IDs for which they know only different disks
+	removed         bool // one side has removed an ID that the other knows
+	disownsReceiver bool // the hello lists this replica's ID as removed, or with another disk
 }
 
 // overlap compares the disk IDs in h with those that this replica knows.
@@ -48,13 +48,13 @@ func (s *Store) overlap(self *Identity, h *hello) (o overlap) {
 			o.shared++
 		case len(known) > 0:
 			o.conflicting++
-			o.deniesSelf = o.deniesSelf || id == self.Replica
+			o.disownsReceiver = o.disownsReceiver || id == self.Replica
 		}
 		o.removed = o.removed || s.removed[id]
 	}
 	for _, id := range h.removed {
 		o.removed = o.removed || len(knownDisks(id)) > 0
-		o.deniesSelf = o.deniesSelf || id == self.Replica
+		o.disownsReceiver = o.disownsReceiver || id == self.Replica
 	}
 	return o
 }
@@ -62,61 +62,62 @@ func (s *Store) overlap(self *Identity, h *hello) (o overlap) {
 // diskIDs returns all disk IDs that the hello mentions, by replica ID.
 func (h *hello) diskIDs() map[uint64][]DiskID {
 	all := map[uint64][]DiskID{h.Replica: {h.DiskID}}
-	for _, s := range h.roster {
-		all[s.replica] = append(all[s.replica], s.diskID)
+	for _, peer := range h.peerDisks {
+		all[peer.replica] = append(all[peer.replica], peer.diskID)
 	}
-	for id, s := range h.bindings {
-		all[id] = append(all[id], s)
+	for id, disk := range h.bindings {
+		all[id] = append(all[id], disk)
 	}
 	return all
 }
 
 // established reports whether this replica belongs to a cluster: it knows ID bindings (the disk that a Raft log assigns
-// to each replica ID), or it has bootstrapped with other replicas. A joining replica (MembersHash 0) needs the
-// bindings: it skips the bootstrap, so having seen the disks of peers does not show that it was admitted.
+// to each replica ID), or it has bootstrapped with other replicas. A joining replica (MembersHash 0) counts only once
+// it knows bindings: it skips the bootstrap, so having seen the disks of peers does not show that it was admitted.
 func (t *Transport) established() bool {
 	store := t.cfg.Store
 	return store != nil && (len(store.Bindings()) > 0 || t.cfg.Self.MembersHash != 0 && t.bootstrapped() && len(store.SeenDisks()) > 0)
 }
 
 // established is Transport.established for the sender of the hello. A removed ID also proves that the sender has a log.
-// A sender without an election timeout runs release a7f6501, which starts Raft without waiting for peers, so it counts as
-// bootstrapped.
+// A hello without the ElectionTimeout field comes from an old release (commit a7f6501). That release starts Raft
+// without waiting for peers, so it counts as bootstrapped.
 func (h *hello) established() bool {
-	return len(h.bindings) > 0 || len(h.removed) > 0 || h.MembersHash != 0 && (h.Bootstrapped || h.ElectionTimeout == 0) && len(h.roster) > 0
+	return len(h.bindings) > 0 || len(h.removed) > 0 || h.MembersHash != 0 && (h.Bootstrapped || h.ElectionTimeout == 0) && len(h.peerDisks) > 0
 }
 
 // DifferentBootstraps reports whether two bootstrap IDs (digests of the initial members' disk IDs) are both known and
 // differ.
 func DifferentBootstraps(a, b string) bool { return a != "" && b != "" && a != b }
 
-// classify determines which cluster a hello comes from, and sets h.relation and h.verified. dialed is the address that
-// this replica dialed, or "" on an inbound connection.
-func (t *Transport) classify(h *hello, dialed string) {
+// classifySender determines which cluster a hello comes from, and sets h.relation. It also sets h.trusted, which allows
+// the sender's rejections to stop this replica. dialed is the address that this replica dialed, or "" on an inbound
+// connection.
+func (t *Transport) classifySender(h *hello, dialed string) {
 	self := &t.cfg.Self
 	o, established, intended := t.cfg.Store.overlap(self, h), t.established(), h.reachedIntendedAddress(self, dialed)
-	twoLogs := len(h.bindings) > 0 && len(t.cfg.Store.Bindings()) > 0
+	bothHaveBindings := len(h.bindings) > 0 && len(t.cfg.Store.Bindings()) > 0
 	switch {
 	case DifferentBootstraps(h.BootstrapID, self.BootstrapID):
 		h.relation = otherCluster
-	// One shared disk is not enough: an older release may have recorded a disk of another cluster.
+	// Shared disks must outnumber conflicting ones, since an older release may have recorded a disk of another cluster.
 	case h.BootstrapID != "" && h.BootstrapID == self.BootstrapID, o.shared > o.conflicting:
 		h.relation = sameCluster
-	case o.deniesSelf && (established || !intended),
-		established && h.established() && (o.conflicting > 0 || o.removed || twoLogs):
+	case o.disownsReceiver && (established || !intended),
+		established && h.established() && (o.conflicting > 0 || o.removed || bothHaveBindings):
 		h.relation = otherCluster
 	case established && !intended:
 		h.relation = misdirected
 	default:
 		h.relation = undecided
 	}
-	h.verified = h.relation == sameCluster || !established && intended
+	h.trusted = h.relation == sameCluster || !established && intended
 }
 
-// rejectUnexpected rejects a joining replica that meant to reach a different address, unless this cluster has added it
-// at the address that it advertises. Recording it could give one of this cluster's IDs to a replica that is joining
+// checkMisdirectedJoin rejects a joining replica that meant to reach a different address, unless this cluster has added
+// it at the address that it advertises. Recording it could give one of this cluster's IDs to a replica that is joining
 // another cluster.
-func (t *Transport) rejectUnexpected(h *hello) error {
+func (t *Transport) checkMisdirectedJoin(h *hello) error {
 	if h.relation != misdirected || h.dialedAddr == "" || h.MembersHash != 0 || hostport.Same(t.cfg.Store.Address(h.Replica), h.Address) {
 		return nil
 	}
@@ -127,20 +128,20 @@ func (t *Transport) rejectUnexpected(h *hello) error {
 // reachedIntendedAddress reports whether the dialed address is the one that the accepting process advertises. Older
 // releases do not send the address that they dialed, so the address that they gossip for this replica is used instead.
 func (h *hello) reachedIntendedAddress(self *Identity, dialed string) bool {
-	switch i := slices.IndexFunc(h.gossip, func(n gossip) bool { return n.replica == self.Replica }); {
+	switch i := slices.IndexFunc(h.addressGossip, func(n gossip) bool { return n.replica == self.Replica }); {
 	case dialed != "":
 		return hostport.Same(dialed, h.Address)
 	case h.dialedAddr != "":
 		return hostport.Same(h.dialedAddr, self.Address)
-	case i >= 0 && h.gossip[i].address != "":
-		return hostport.Same(h.gossip[i].address, self.Address)
+	case i >= 0 && h.addressGossip[i].address != "":
+		return hostport.Same(h.addressGossip[i].address, self.Address)
 	}
 	return true
 }
 
-// verifyRejection reports whether to trust a rejection that was received instead of a hello. addr is the IP address and
+// trustsRejection reports whether to trust a rejection that was received instead of a hello. addr is the IP address and
 // port that sent it, since another DNS record of the same name may lead to the real replica.
-func (t *Transport) verifyRejection(r *Rejection, addr string) bool {
+func (t *Transport) trustsRejection(r *Rejection, addr string) bool {
 	switch {
 	case r.relation == sameCluster:
 		return true
@@ -149,7 +150,8 @@ func (t *Transport) verifyRejection(r *Rejection, addr string) bool {
 	case r.relation != relationUnknown:
 		return false
 	}
-	// An older release does not state the relation, but may answer a query for its disk ID.
+	// An older release does not state the relation. It may still answer a boot query (a request to identify the running
+	// process), which succeeds only if the process has the recorded disk ID.
 	diskID := t.cfg.Store.diskID(r.By)
 	if diskID == (DiskID{}) {
 		return false
@@ -158,11 +160,11 @@ func (t *Transport) verifyRejection(r *Rejection, addr string) bool {
 	return err == nil
 }
 
-// downgrade turns a rejection that could stop this replica into a harmless one. It is used when the sender has not
+// makeNonFatal turns a rejection that could stop this replica into a harmless one. It is used when the sender has not
 // proved that it belongs to this cluster.
-func (t *Transport) downgrade(r *Rejection) *Rejection {
+func (t *Transport) makeNonFatal(r *Rejection) *Rejection {
 	return &Rejection{Code: CodeCluster, By: r.By, Unverified: true, Text: fmt.Sprintf(
-		"%s (ignored, since it may be of another cluster named %q)", r.Text, t.cfg.Self.Cluster)}
+		"%s (ignored, since the sender may belong to another cluster named %q)", r.Text, t.cfg.Self.Cluster)}
 }
 
 // rejectForeign returns the rejection for a replica of another cluster, and records that replica for status reports.
@@ -172,7 +174,7 @@ func (t *Transport) rejectForeign(h *hello) *Rejection {
 	if h.Cluster == self.Cluster {
 		named = " that is also named"
 		text = fmt.Sprintf("replica %d at %s and replica %d at %s are of two clusters named %q, which were bootstrapped apart: "+
-			"correct the address, or empty the directories of the one that was given up", self.Replica, self.Address, h.Replica, h.Address, self.Cluster)
+			"correct the address, or empty the directories of the cluster that is no longer in use", self.Replica, self.Address, h.Replica, h.Address, self.Cluster)
 	}
 	t.failures.recordForeign(foreignPeer{h.Address, Printable(fmt.Sprintf("refused replica %d at %s: it belongs to another cluster%s %q",
 		h.Replica, h.Address, named, h.Cluster))})

@@ -9,7 +9,9 @@ import (
 	"time"
 )
 
-// A Conn carries messages in one direction, to one replica. Only keepalives and acknowledgments flow back.
+// A Conn is one end of a connection between two replicas. Messages normally flow from the dialer to the accepting end,
+// and only control frames (keepalives and acknowledgments) flow back. The exception is a Conn that underlies a Stream,
+// which carries data in both directions.
 type Conn struct {
 	t       *Transport
 	raw     net.Conn // the TCP connection
@@ -17,17 +19,17 @@ type Conn struct {
 	replica uint64
 
 	// These fields are copied from the peer's hello (handshake message).
-	diskID          DiskID // ID of the peer's data directory
-	electionTimeout time.Duration
-	keepalive       bool // the peer supports keepalive and acknowledgment frames
-	compact         bool // the peer can decode the compact encoding of Raft messages
-	verified        bool // the peer is known to be in this cluster, so its rejections are trusted
+	diskID                DiskID // ID of the peer's data directory
+	electionTimeout       time.Duration
+	supportsControlFrames bool // false for older releases
+	readsCompactEncoding  bool // the peer can decode the compact encoding of Raft messages
+	trusted               bool // the peer is known to be in this cluster, so its rejections are trusted
 
-	welcomed bool // the outbound handshake is complete; guarded by t.mu
+	outboundEstablished bool // this replica dialed, and the handshake is complete; guarded by t.mu
 
-	// bulk is set for a Stream, and for a connection that uses acknowledgments, such as a snapshot transfer. Queuing on
-	// such a connection delays no Raft message, so its round-trip time is not recorded.
-	bulk atomic.Bool
+	// bulkTransfer is set for a Stream, and for a connection that uses acknowledgments, such as a snapshot transfer.
+	// Queuing on such a connection delays no Raft message, so its round-trip time is not recorded.
+	bulkTransfer atomic.Bool
 
 	writeSem  chan struct{} // write lock; waiting for a sync.Mutex would stop testing/synctest's clock
 	scratch   []byte        // buffer for outgoing frames; guarded by writeSem
@@ -47,7 +49,7 @@ func (t *Transport) newConn(raw net.Conn, replica uint64) *Conn {
 }
 
 func (c *Conn) applyHello(h *hello) {
-	c.diskID, c.electionTimeout, c.keepalive, c.compact, c.verified = h.DiskID, h.ElectionTimeout, h.keepalive, h.compact, h.verified
+	c.diskID, c.electionTimeout, c.supportsControlFrames, c.readsCompactEncoding, c.trusted = h.DiskID, h.ElectionTimeout, h.supportsControlFrames, h.readsCompactEncoding, h.trusted
 }
 
 // Close closes the connection immediately, so messages in flight may be lost. It is idempotent.
@@ -90,7 +92,7 @@ func (c *Conn) Send(kind Kind, payload []byte) error {
 	return c.t.cfg.Faults.Send(c.t.cfg.Self.Replica, c.replica, payload, func(p []byte) error { return c.write(kind, p) })
 }
 
-// SendReliable writes one part of a stream in which no part may be skipped. Where Send would silently drop the message,
+// SendReliable writes one message of a sequence that must have no gaps. Where Send would silently drop the message,
 // as on an injected fault, SendReliable returns an error.
 func (c *Conn) SendReliable(kind Kind, payload []byte) error {
 	if f := c.t.cfg.Faults; f != nil {
@@ -105,20 +107,20 @@ func (c *Conn) SendReliable(kind Kind, payload []byte) error {
 }
 
 // RequestAck asks the receiver to confirm that it has handled everything sent so far. A successful write only means
-// that the bytes were buffered. Releases up to 0652077 do not support acknowledgments, and are treated as having
-// confirmed.
+// that the bytes were buffered. Older releases (up to commit 0652077) do not support acknowledgments, and are treated
+// as having confirmed.
 func (c *Conn) RequestAck() error {
-	if !c.keepalive {
+	if !c.supportsControlFrames {
 		return nil
 	}
-	c.bulk.Store(true)
+	c.bulkTransfer.Store(true)
 	return c.writeFrame(kindAck, nil)
 }
 
 // AwaitAck waits for the response to the oldest pending RequestAck. It needs no timeout, since the watchdog closes a
 // silent connection.
 func (c *Conn) AwaitAck(ctx context.Context) error {
-	if !c.keepalive {
+	if !c.supportsControlFrames {
 		return nil
 	}
 	select {
@@ -163,9 +165,9 @@ func (c *Conn) receive(in io.Reader, buf *[]byte) (Kind, []byte, error) {
 		case err != nil:
 			return 0, nil, err
 		case kind == kindReject:
-			return 0, nil, c.t.handleRejection(c.replica, payload, func(*Rejection) bool { return c.verified })
+			return 0, nil, c.t.handleRejection(c.replica, payload, func(*Rejection) bool { return c.trusted })
 		case kind == kindAck: // the caller has handled all earlier messages
-			c.bulk.Store(true)
+			c.bulkTransfer.Store(true)
 			if err := c.writeFrame(kindAck, nil); err != nil {
 				return 0, nil, err
 			}
@@ -178,12 +180,12 @@ func (c *Conn) receive(in io.Reader, buf *[]byte) (Kind, []byte, error) {
 }
 
 func (c *Conn) write(kind Kind, payload []byte) error {
-	if !c.t.waitOpen() {
+	if !c.t.waitMessagesAllowed() { // blocks until Transport.Open
 		return ErrClosed
 	}
 	if !c.t.authorized(c.replica, c.diskID) {
-		// Drop the message silently. An error would cause a redial, but that handshake would bring no information that
-		// the peer's own dials do not.
+		// Drop the message silently. An error would cause a redial, which is useless: if the peer becomes authorized,
+		// the handshakes of its own dials will show that.
 		return nil
 	}
 	return c.writeFrame(kind, payload)
@@ -209,9 +211,9 @@ func (c *Conn) writeFrameLocked(kind Kind, payload []byte) error {
 type deadlineWriter struct{ c *Conn }
 
 func (w deadlineWriter) Write(b []byte) (int, error) {
-	timeout := w.c.t.baseTimeouts(writeTimeout)
-	if !w.c.keepalive {
-		timeout = w.c.t.baseTimeouts(legacyWriteTimeout)
+	timeout := w.c.t.timeoutOf(writeUnits)
+	if !w.c.supportsControlFrames {
+		timeout = w.c.t.timeoutOf(legacyWriteUnits)
 	}
 	sent := 0
 	for {

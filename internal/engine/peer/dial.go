@@ -42,7 +42,7 @@ func (t *Transport) Dial(ctx context.Context, replica uint64, addr string) (*Con
 func (t *Transport) dial(ctx context.Context, replica uint64, addr string) (c *Conn, err error) {
 	started := time.Now()
 	defer func() { t.failures.recordDial(replica, started, err) }()
-	if err := t.checkDial(replica); err != nil {
+	if err := t.injectedDialError(replica); err != nil {
 		return nil, err
 	}
 	if addr == "" {
@@ -63,7 +63,7 @@ func (t *Transport) dial(ctx context.Context, replica uint64, addr string) (c *C
 		return nil, &DialError{replica, addr, err}
 	}
 	t.mu.Lock()
-	t.welcomed[replica], c.welcomed = true, true
+	t.acceptedBy[replica], c.outboundEstablished = true, true
 	t.mu.Unlock()
 	c.startWatchdog()
 	return c, nil
@@ -92,7 +92,7 @@ func (c *Conn) clientHandshake(ctx context.Context, addr string) error {
 	case cmp.Or(err, writeErr) != nil:
 		return wrapRemoteAlert(cmp.Or(err, writeErr))
 	case kind == kindReject:
-		return t.handleRejection(c.replica, payload, func(r *Rejection) bool { return t.verifyRejection(r, c.raw.RemoteAddr().String()) })
+		return t.handleRejection(c.replica, payload, func(r *Rejection) bool { return t.trustsRejection(r, c.raw.RemoteAddr().String()) })
 	case kind != kindWelcome:
 		return errBadProtocol
 	}
@@ -101,7 +101,7 @@ func (c *Conn) clientHandshake(ctx context.Context, addr string) error {
 		t.sendRejection(conn, &h, err)
 		return err
 	}
-	t.recordGossipedContacts(&h, helloSentAt)
+	t.recordGossipedContactTimes(&h, helloSentAt)
 	c.applyHello(&h)
 	return nil
 }

@@ -10,8 +10,8 @@ import (
 
 // The delays of Happy Eyeballs (RFC 8305), as divisors of BaseTimeout, the unit of all network timeouts.
 const (
-	resolutionDelayDivisor = 20 // for the wait for the DNS lookup, before cached records are dialed
-	attemptDelayDivisor    = 4  // for the wait for an attempt, before the next record is dialed in parallel
+	resolutionDelayDivisor = 20 // how long to wait for the DNS lookup before dialing cached records
+	attemptDelayDivisor    = 4  // how long to wait for an attempt before dialing the next record in parallel
 )
 
 // A dialRace dials the DNS records of an address in staggered, parallel attempts, and keeps the first that succeeds. An
@@ -40,7 +40,7 @@ func (r dialRace[T]) run(ctx context.Context, t *Transport, addr string) (result
 	defer context.AfterFunc(t.ctx, cancel)()
 	e := t.endpoint(addr)
 	resolved, finished := t.resolve(e), make(chan attempt[T])
-	delay := time.NewTimer(t.baseTimeouts(1) / resolutionDelayDivisor)
+	delay := time.NewTimer(t.timeoutOf(1 /* base timeout */) / resolutionDelayDivisor)
 	defer delay.Stop()
 	var tried []string
 	for pending := 0; ctx.Err() == nil; {
@@ -64,7 +64,7 @@ func (r dialRace[T]) run(ctx context.Context, t *Transport, addr string) (result
 				return result, ErrClosed
 			}
 			tried, pending = append(tried, target), pending+1
-			delay.Reset(t.baseTimeouts(1) / attemptDelayDivisor)
+			delay.Reset(t.timeoutOf(1 /* base timeout */) / attemptDelayDivisor)
 		case pending == 0 && (len(tried) > 0 || resolved == nil):
 			return result, cmp.Or(err, lookupErr, ErrClosed)
 		}
@@ -88,17 +88,17 @@ func (r dialRace[T]) report(ctx context.Context, a attempt[T], finished chan<- a
 
 // runAttempt connects to target, performs the handshake, and adapts the endpoint's timeout to the outcome.
 func (r dialRace[T]) runAttempt(ctx context.Context, t *Transport, e *endpoint, target string) (a attempt[T]) {
-	adaptive := e.handshake.Begin(t.baseTimeouts(minHandshake))
+	adaptive := e.handshakeTimeout.Begin(t.timeoutOf(minHandshakeUnits))
 	timeout := cmp.Or(r.timeout, adaptive.Limit)
-	started, slack := time.Now(), t.slack()
-	connectTimeout := cmp.Or(r.connectTimeout, min(timeout/2, t.baseTimeouts(maxConnect))+slack)
-	bounded, cancel := context.WithTimeout(ctx, timeout+slack)
+	started, slack := time.Now(), t.schedulingSlack()
+	connectTimeout := cmp.Or(r.connectTimeout, min(timeout/2, t.timeoutOf(maxConnectUnits))+slack)
+	attemptCtx, cancel := context.WithTimeout(ctx, timeout+slack)
 	defer cancel()
-	connecting, connected := context.WithTimeout(bounded, connectTimeout)
-	raw, err := t.cfg.Network.Dial(connecting, target)
-	connected()
+	connectCtx, cancelConnect := context.WithTimeout(attemptCtx, connectTimeout)
+	raw, err := t.cfg.Network.Dial(connectCtx, target)
+	cancelConnect()
 	if a.err = err; err == nil {
-		a = r.runHandshake(bounded, raw)
+		a = r.runHandshake(attemptCtx, raw)
 	}
 	if a.err == nil {
 		e.succeeded(target)

@@ -45,7 +45,8 @@ func (t *Transport) disconnectLocked(replica uint64, except *Conn) {
 }
 
 // checkOwnBinding checks whether a hello shows that the Raft log binds this replica's ID to a different disk. If so, it
-// reports a fatal rejection of this replica to Config.OnRejected, and returns it.
+// reports a fatal rejection of this replica to Config.OnRejected, and returns it. The hello's binding is ignored if the
+// local Store binds the ID differently.
 func (t *Transport) checkOwnBinding(h *hello) error {
 	self := t.cfg.Self
 	boundDisk, ok := h.bindings[self.Replica]
@@ -53,7 +54,7 @@ func (t *Transport) checkOwnBinding(h *hello) error {
 		return nil
 	}
 	rejection := &Rejection{Code: CodeWiped, By: h.Replica, Text: fmt.Sprintf(
-		"replica %d comes with storage %s, but by the log this id belongs to storage %s", self.Replica, self.DiskID, boundDisk)}
+		"replica %d has disk ID %s, but the Raft log binds its id to disk ID %s", self.Replica, self.DiskID, boundDisk)}
 	rejection.NextID = t.cfg.Store.NextID(slices.AppendSeq(slices.Clone(h.removed), maps.Keys(h.bindings))...)
 	t.cfg.OnRejected(rejection)
 	_, _ = t.cfg.Store.Bind(self.Replica, map[uint64]DiskID{self.Replica: boundDisk}) // remember the binding for the next start
@@ -70,7 +71,7 @@ func (t *Transport) evictAsync(addresses map[uint64]string) {
 func (t *Transport) logConflicts(conflicts []diskConflict) {
 	for _, d := range conflicts {
 		if t.failures.shouldLog(d.Error()) {
-			t.cfg.Logger.Warn("two storages under one replica id", "replica", d.replica, "here", d.ours.String(),
+			t.cfg.Logger.Warn("two disk IDs under one replica id", "replica", d.replica, "here", d.ours.String(),
 				"peer", d.reporter, "there", d.theirs.String(), "err", d)
 		}
 	}

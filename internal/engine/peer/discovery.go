@@ -32,7 +32,8 @@ type JoinRequest struct {
 	DiskID  DiskID `json:"storage"` // random ID of the data directory
 }
 
-// A QueryResponse describes the process that received a Query.
+// A QueryResponse describes the process that received a Query. Some JSON keys differ from the field names, and must
+// stay as they are for compatibility with other releases.
 type QueryResponse struct {
 	Cluster string `json:"cluster"` // cluster name
 	Address string `json:"address"` // advertised address
@@ -40,7 +41,7 @@ type QueryResponse struct {
 	Groups  int    `json:"groups"` // number of Raft groups
 	Level   byte   `json:"level"`  // highest supported feature level (version of the log format)
 
-	Peers []string `json:"peers,omitempty"` // the configured address list; release 0652077 omits it
+	Peers []string `json:"peers,omitempty"` // the configured address list; an older release (commit 0652077) omits it
 
 	// These fields are set by a process with an empty data directory. A bootstrap ID is a digest of the initial
 	// members' disk IDs.
@@ -55,7 +56,7 @@ type QueryResponse struct {
 	BootstrapID     string             `json:"founding,omitempty"`
 	AwaitsBootstrap bool               `json:"waits,omitempty"`  // it is waiting to bootstrap from a fixed member list, so the cluster may not exist
 	NoKnownPeers    bool               `json:"unmet,omitempty"`  // it was started with the Join option, and knows no other replica yet
-	Dir             string             `json:"dir,omitempty"`    // data directory, for use in the recovery command
+	Dir             string             `json:"dir,omitempty"`    // data directory; named in the backup command that is suggested after a loss of quorum
 	AcceptsJoins    bool               `json:"admits,omitempty"` // it is configured with an address list and handles join requests
 	Voters          []uint64           `json:"voters,omitempty"` // voters of the first Raft group, according to its local log
 	HasQuorum       bool               `json:"quorum,omitempty"`
@@ -70,7 +71,7 @@ func (d DiskID) MarshalText() ([]byte, error) { return hex.AppendEncode(nil, d[:
 // UnmarshalText implements encoding.TextUnmarshaler.
 func (d *DiskID) UnmarshalText(text []byte) error {
 	if len(text) != hex.EncodedLen(len(d)) {
-		return fmt.Errorf("storage %q: must be %d hexadecimal digits", text, hex.EncodedLen(len(d)))
+		return fmt.Errorf("disk ID %q: must be %d hexadecimal digits", text, hex.EncodedLen(len(d)))
 	}
 	_, err := hex.Decode(d[:], text)
 	return err
@@ -84,7 +85,7 @@ func (t *Transport) Discover(ctx context.Context, addr string, q Query) (QueryRe
 		return t.discover(ctx, raw, addr, q)
 	}}
 	if q.JoinRequest != nil { // the member is known to be up, and needs time to dial the sender and commit to the log
-		r.timeout = t.baseTimeouts(maxHandshake)
+		r.timeout = t.timeoutOf(maxHandshakeUnits)
 	}
 	return r.run(ctx, t, addr)
 }
@@ -99,7 +100,7 @@ func (t *Transport) discover(ctx context.Context, raw net.Conn, addr string, q Q
 	switch {
 	case err != nil:
 		return resp, err
-	case json.Unmarshal(payload, &resp) != nil || resp.DiskID == (DiskID{}) || len(resp.BootstrapID) > maxBootstrapID:
+	case json.Unmarshal(payload, &resp) != nil || resp.DiskID == (DiskID{}) || len(resp.BootstrapID) > maxBootstrapIDLen:
 		return QueryResponse{}, errBadProtocol
 	case leaf != nil:
 		if err := verifyCertIdentity(leaf, t.cfg.Self.Cluster, resp.Replica, []string{addr}); err != nil {
@@ -108,7 +109,7 @@ func (t *Transport) discover(ctx context.Context, raw net.Conn, addr string, q Q
 	}
 	switch {
 	case resp.Cluster != t.cfg.Self.Cluster:
-		return QueryResponse{}, fmt.Errorf("it is of cluster %q", resp.Cluster)
+		return QueryResponse{}, fmt.Errorf("the process there belongs to another cluster, %q", resp.Cluster)
 	case !hostport.Same(resp.Address, addr):
 		return QueryResponse{}, fmt.Errorf("the process there has the address %q", resp.Address)
 	}
@@ -165,8 +166,10 @@ func namesReplica(leaf *x509.Certificate, cluster string) bool {
 	})
 }
 
-// rejectAsEmpty returns the rejection with which a process that has no replica ID yet responds to every hello.
-func (t *Transport) rejectAsEmpty(h *hello) error {
+// rejectWhileDirEmpty returns the rejection with which a process that has no replica ID yet responds to every hello. A
+// hello from a bootstrapped replica shows that a running cluster expects a member at this address, which is reported to
+// Config.OnMemberExpected.
+func (t *Transport) rejectWhileDirEmpty(h *hello) error {
 	if h.Bootstrapped && t.cfg.OnMemberExpected != nil {
 		t.cfg.OnMemberExpected()
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // maxEndpoints bounds the endpoint cache, which would otherwise grow as replicas change addresses.
-const maxEndpoints = 2 * maxRoster
+const maxEndpoints = 2 * maxPeers
 
 // An endpoint caches the DNS records and adaptive timeouts of one host:port across dials.
 type endpoint struct {
@@ -26,7 +26,7 @@ type endpoint struct {
 	lastGood  string        // ip:port of the last successful handshake
 	resolving chan struct{} // closed when the lookup in flight ends; nil if there is none
 
-	lookup, handshake raft.Timeout // adaptive timeouts
+	lookupTimeout, handshakeTimeout raft.Timeout // adaptive: they grow when they expire
 }
 
 // endpoint returns the cache entry for addr. If it creates one in a full cache, it evicts the least recently used
@@ -41,9 +41,9 @@ func (t *Transport) endpoint(addr string) *endpoint {
 				return t.endpoints[a].lastUsed.Compare(t.endpoints[b].lastUsed)
 			}))
 		}
-		e = &endpoint{handshake: raft.Timeout{MaxFactor: maxHandshake / minHandshake}}
+		e = &endpoint{handshakeTimeout: raft.Timeout{MaxFactor: maxHandshakeUnits / minHandshakeUnits}}
 		host, port, err := net.SplitHostPort(addr)
-		if _, notIP := netip.ParseAddr(host); err == nil && notIP != nil && t.cfg.Network.Lookup != nil {
+		if _, parseErr := netip.ParseAddr(host); err == nil && parseErr != nil && t.cfg.Network.Lookup != nil {
 			e.host, e.port = host, port
 		} else {
 			e.records = []string{addr}
@@ -73,8 +73,8 @@ func (t *Transport) resolve(e *endpoint) <-chan struct{} {
 }
 
 func (t *Transport) lookUp(e *endpoint) {
-	attempt := e.lookup.Begin(t.baseTimeouts(minLookup))
-	ctx, cancel := context.WithTimeout(t.ctx, attempt.Limit+t.slack())
+	attempt := e.lookupTimeout.Begin(t.timeoutOf(initialLookupUnits))
+	ctx, cancel := context.WithTimeout(t.ctx, attempt.Limit+t.schedulingSlack())
 	defer cancel()
 	started := time.Now()
 	ips, err := t.cfg.Network.Lookup(ctx, e.host)

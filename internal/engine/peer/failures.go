@@ -154,20 +154,19 @@ func (t *Transport) Unreachable() map[uint64]error {
 	return all
 }
 
-// Undialable returns how long all dials to replica have been failing, and the last error, provided that no outbound
-// connection to it is open. Messages from the replica may still arrive, since a network can fail in one direction. It
-// returns 0 and nil otherwise, and also if the last failure is so old that the replica is evidently no longer being
-// dialed.
+// Undialable returns how long all dials to replica have been failing, and the last error. It returns 0 and nil if an
+// outbound connection to the replica is open, or if the last failure is so old that the replica is evidently no longer
+// being dialed. Messages from an undialable replica may still arrive, since a network can fail in one direction.
 func (t *Transport) Undialable(replica uint64) (time.Duration, error) {
 	failed, ok := t.failures.last(replica)
-	if !ok || time.Since(failed.lastAt) > t.baseTimeouts(maxHandshake+rejectedBackoff) || t.connected(replica) {
+	if !ok || time.Since(failed.lastAt) > t.timeoutOf(maxHandshakeUnits+rejectedBackoffUnits) || t.connected(replica) {
 		return 0, nil
 	}
 	return failed.lastAt.Sub(failed.firstAt), failed.err
 }
 
-// OutboundOnly reports whether there is an outbound connection to replica but no inbound one. The replica is then not
-// heard, since its messages arrive only on inbound connections.
+// OutboundOnly reports whether there is an outbound connection to replica but no inbound one. Nothing is then received
+// from the replica, since its messages arrive only on inbound connections.
 func (t *Transport) OutboundOnly(replica uint64) bool {
 	t.mu.Lock()
 	inbound := len(t.inbound[replica])
@@ -188,7 +187,7 @@ func (t *Transport) connected(replica uint64) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for c := range t.outbound {
-		if c.replica == replica && c.welcomed {
+		if c.replica == replica && c.outboundEstablished {
 			return true
 		}
 	}

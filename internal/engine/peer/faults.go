@@ -15,8 +15,8 @@ type FaultInjector interface {
 	Shorten(wait time.Duration) time.Duration
 }
 
-// checkDial returns the fault injector's error for a connection to a replica, if there is an injector.
-func (t *Transport) checkDial(replica uint64) error {
+// injectedDialError returns the fault injector's error for a connection to a replica, if there is an injector.
+func (t *Transport) injectedDialError(replica uint64) error {
 	if t.cfg.Faults == nil {
 		return nil
 	}

@@ -35,9 +35,9 @@ const (
 	// maxHandshakeFrame bounds the frames of the handshake, which unauthenticated clients can send.
 	maxHandshakeFrame = 64 << 10
 
-	// readAhead is how much memory is allocated ahead of the bytes received, so that a header alone cannot force a huge
-	// allocation.
-	readAhead = 256 << 10
+	// minBufferGrowth is the first step by which a receive buffer grows toward the payload size. After that, the buffer
+	// doubles each time it fills up, so a header alone cannot force a huge allocation.
+	minBufferGrowth = 256 << 10
 
 	// maxRetainedBuffer is the size of the largest buffer that a connection keeps between messages.
 	maxRetainedBuffer = 1 << 20
@@ -93,7 +93,7 @@ func checksum(header *[headerLen]byte, payload []byte) uint32 {
 func readFrame(r io.Reader, limit int, buf *[]byte) (Kind, []byte, error) {
 	var header [headerLen]byte
 	if n, err := io.ReadFull(r, header[:]); isTLS(header[:n]) {
-		return 0, nil, errOnlyTLS
+		return 0, nil, errPeerRequiresTLS
 	} else if err != nil {
 		return 0, nil, err
 	}
@@ -119,15 +119,15 @@ func isTLS(b []byte) bool {
 	return len(b) > 1 && (b[0] == 21 || b[0] == 22) && b[1] == 3
 }
 
-// readPayload reads size bytes into buf. It grows buf in steps as the bytes arrive: see readAhead.
+// readPayload reads size bytes into buf. It grows buf in steps as the bytes arrive: see minBufferGrowth.
 func readPayload(r io.Reader, size int, buf *[]byte) ([]byte, error) {
 	if cap(*buf) > maxRetainedBuffer && size <= maxRetainedBuffer {
 		*buf = nil
 	}
 	b := (*buf)[:0]
 	for len(b) < size {
-		step := min(size-len(b), max(readAhead, len(b)))
-		if spare := cap(b) - len(b); spare >= step || spare >= readAhead {
+		step := min(size-len(b), max(minBufferGrowth, len(b)))
+		if spare := cap(b) - len(b); spare >= step || spare >= minBufferGrowth {
 			step = min(spare, size-len(b))
 		} else {
 			grown := make([]byte, len(b), len(b)+step)

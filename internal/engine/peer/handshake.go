@@ -11,14 +11,14 @@ import (
 // serverHandshake performs the accepting side of the handshake. It uses the longest timeout of any dialer, so that the
 // dialer decides when to give up.
 func (t *Transport) serverHandshake(raw net.Conn) (hello, net.Conn, error) {
-	timeout := t.baseTimeouts(maxHandshake) + t.slack()
+	timeout := t.timeoutOf(maxHandshakeUnits) + t.schedulingSlack()
 	ctx, cancel := context.WithTimeout(t.ctx, timeout)
 	defer cancel()
 	_ = raw.SetDeadline(time.Now().Add(timeout))
 	setSocketOptions(raw)
-	conn, err := t.maybeTLS(ctx, raw, 0)
+	conn, err := t.maybeTLS(ctx, raw, 0 /* dialedID: none on the accepting side */)
 	if err != nil {
-		if errors.Is(err, errNoTLS) {
+		if errors.Is(err, errPeerLacksTLS) {
 			t.sendRejection(raw, &hello{}, &Rejection{Code: CodeCertificate, By: t.cfg.Self.Replica, Text: "this replica uses TLS, and the other one does not"})
 		}
 		return hello{}, nil, err
@@ -41,20 +41,20 @@ func (t *Transport) handleFirstFrame(conn net.Conn) (hello, error) {
 		return hello{}, err
 	}
 	switch kind {
-	case kindBootQuery:
+	case kindBootQuery: // asks which run of this replica's process is at this address
 		return hello{}, t.handleBootQuery(conn, payload)
-	case kindQuery:
+	case kindQuery: // discovery, by a process that looks for a cluster
 		return hello{}, t.handleQuery(conn, payload)
 	case kindHello:
 	default:
 		return hello{}, errBadProtocol
 	}
-	h, err := t.checkHello(conn, payload, nil, "")
+	h, err := t.checkHello(conn, payload, nil /* outbound */, "" /* addr */)
 	if err != nil {
 		t.sendRejection(conn, &h, err)
 		return hello{}, err
 	}
-	welcome, err := t.encodeHello(h.Replica, "")
+	welcome, err := t.encodeHello(h.Replica, "" /* dialed */)
 	if err != nil {
 		return hello{}, err
 	}
@@ -77,15 +77,15 @@ func (t *Transport) checkHello(conn net.Conn, payload []byte, outbound *Conn, ad
 	case h.Cluster != self.Cluster:
 		return h, t.rejectForeign(&h)
 	case self.Replica == 0:
-		return h, t.rejectAsEmpty(&h)
+		return h, t.rejectWhileDirEmpty(&h)
 	}
-	switch t.classify(&h, addr); {
+	switch t.classifySender(&h, addr); { // sets h.relation
 	case h.relation == otherCluster:
 		return h, t.rejectForeign(&h)
 	case h.to != self.Replica:
 		return h, reject(CodeReplica, "this is replica %d, not %d", self.Replica, h.to)
 	case h.Replica == self.Replica:
-		return h, reject(CodeReplica, "replica %d is here", self.Replica)
+		return h, reject(CodeReplica, "both ends of the connection have replica id %d", self.Replica)
 	case outbound != nil && h.Replica != outbound.replica:
 		return h, reject(CodeReplica, "replica %d answered in place of %d", h.Replica, outbound.replica)
 	}
@@ -93,12 +93,13 @@ func (t *Transport) checkHello(conn net.Conn, payload []byte, outbound *Conn, ad
 	if err := t.verifyPeerCert(conn, h.Replica); err != nil {
 		return h, reject(CodeCertificate, "%v", err)
 	}
-	if err := t.rejectUnexpected(&h); err != nil {
+	if err := t.checkMisdirectedJoin(&h); err != nil {
 		return h, err
 	}
 	if err := t.checkBootstrap(&h); err != nil {
 		return h, err
 	}
+	// The hello may show that the Raft log assigns this replica's ID to a different data directory.
 	if rejection := t.checkOwnBinding(&h); rejection != nil {
 		return h, rejection
 	}
@@ -113,11 +114,11 @@ func (t *Transport) checkHello(conn net.Conn, payload []byte, outbound *Conn, ad
 func (t *Transport) admit(h *hello, outbound *Conn) error {
 	self := &t.cfg.Self
 	disconnect, superseded, conflicts, err := t.cfg.Store.admit(self.Replica, h)
-	t.evictAsync(superseded)
+	t.evictAsync(superseded) // peers whose replica ID the Raft log assigns to another disk: disconnect them and tell them why
 	if err != nil {
 		// An error other than a rejection is a local disk failure, which the peer cannot fix.
 		if !errors.As(err, new(*Rejection)) && t.failures.shouldLog(fmt.Sprint("record of ", h.Replica)) {
-			t.cfg.Logger.Warn("connection refused: the record of the peer cannot be written", "peer", h.Replica, "err", err)
+			t.cfg.Logger.Warn("handshake failed: the record of the peer cannot be written", "peer", h.Replica, "err", err)
 		}
 		return err
 	}
@@ -137,14 +138,14 @@ func (t *Transport) admit(h *hello, outbound *Conn) error {
 	return nil
 }
 
-// recordGossipedContacts records when the sender of a welcome last had contact with other replicas. The reported ages
-// are subtracted from helloSentAt, which precedes the writing of the welcome. Subtracting them from the arrival time
-// would add the network delay at each exchange, and a dead replica would seem alive for as long as the others keep
+// recordGossipedContactTimes records when the sender of a welcome last had contact with other replicas. The reported
+// ages are subtracted from helloSentAt, which precedes the writing of the welcome. Subtracting them from the arrival
+// time would add the network delay at each exchange, and a dead replica would seem alive for as long as the others keep
 // exchanging hellos. The age of an inbound hello is unknown, so only welcomes are used.
-func (t *Transport) recordGossipedContacts(welcome *hello, helloSentAt time.Time) {
+func (t *Transport) recordGossipedContactTimes(welcome *hello, helloSentAt time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, g := range welcome.gossip {
+	for _, g := range welcome.addressGossip {
 		if g.sinceContact >= 0 && g.replica != t.cfg.Self.Replica {
 			t.recordContactLocked(g.replica, helloSentAt.Add(-g.sinceContact))
 		}
@@ -158,7 +159,7 @@ func (t *Transport) encodeHello(to uint64, dialed string) ([]byte, error) {
 			return nil, err
 		}
 	}
-	h := hello{Identity: t.cfg.Self, to: to, dialedAddr: dialed, keepalive: true, compact: true}
+	h := hello{Identity: t.cfg.Self, to: to, dialedAddr: dialed, supportsControlFrames: true, readsCompactEncoding: true}
 	h.Bootstrapped = t.bootstrapped()
 	t.cfg.Store.fillHello(&h, t.SinceContact)
 	return h.encode(), nil
@@ -171,18 +172,18 @@ func (t *Transport) sendRejection(conn net.Conn, h *hello, err error) {
 		return
 	}
 	r := *rejection // copy it, since Config.OnRejected may have retained the original
-	if r.relation = h.relation; r.Code.retiresID() {
+	if r.relation = h.relation; r.Code.needsNewID() {
 		r.NextID = t.cfg.Store.NextID(t.cfg.Self.Replica)
 	}
 	if werr := writeFrame(conn, kindReject, r.encode(), new([]byte)); werr != nil {
-		t.cfg.Logger.Debug("refusal not sent", "err", werr)
+		t.cfg.Logger.Debug("cannot send the rejection", "err", werr)
 	}
 }
 
 // handleRejection decodes a rejection from replica by, passes it to Config.OnRejected and returns it. If the rejection
 // names a different sender, Config.OnRejected is skipped, unless the reason is a wrong replica, cluster or protocol
-// version. A rejection that could stop this replica is downgraded to a harmless one unless verify accepts it.
-func (t *Transport) handleRejection(by uint64, payload []byte, verify func(*Rejection) bool) error {
+// version. A rejection that could stop this replica is made non-fatal unless trusted returns true for it.
+func (t *Transport) handleRejection(by uint64, payload []byte, trusted func(*Rejection) bool) error {
 	r, err := decodeRejection(payload)
 	if err != nil {
 		return err
@@ -190,8 +191,8 @@ func (t *Transport) handleRejection(by uint64, payload []byte, verify func(*Reje
 	if r.By != by && r.Code != CodeReplica && r.Code != CodeCluster && r.Code != CodeProtocol {
 		return r
 	}
-	if r.Code.mayBeFatal() && !verify(r) {
-		r = t.downgrade(r)
+	if r.Code.mayBeFatal() && !trusted(r) {
+		r = t.makeNonFatal(r)
 	}
 	t.cfg.OnRejected(r)
 	return r

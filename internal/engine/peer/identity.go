@@ -12,12 +12,12 @@ import (
 const protocolVersion = 1
 
 const (
-	maxCluster = 1024 // bytes in a cluster name
-	maxAddress = 1024 // bytes in an address
-	maxText    = 4096 // bytes in Rejection.Text
-	maxRoster  = 256  // peers in a Store, and in the roster of a hello
+	maxClusterNameLen   = 1024 // bytes in a cluster name
+	maxAddressLen       = 1024 // bytes in an address
+	maxRejectionTextLen = 4096 // bytes in Rejection.Text
+	maxPeers            = 256  // peers in a Store (the on-disk record of peers), and in a hello
 
-	maxBootstrapID = 64 // bytes in a bootstrap ID
+	maxBootstrapIDLen = 64 // bytes in a bootstrap ID
 
 	// MaxZone bounds the name of a zone, in bytes.
 	MaxZone = 64
@@ -63,27 +63,27 @@ type Identity struct {
 }
 
 // hello is the handshake message of both sides. It holds the sender's identity, the intended receiver, and what the
-// sender knows about other replicas. The roster spreads disk IDs that only one replica has seen, so that a wiped
+// sender knows about other replicas. peerDisks spreads disk IDs that only one replica has seen, so that a wiped
 // replica is rejected even by peers that never connected to it.
 type hello struct {
 	Identity
-	to       uint64 // replica ID of the intended receiver
-	roster   []rosterEntry
-	gossip   []gossip
-	removed  []uint64          // replicas that were removed from the cluster
-	bindings map[uint64]DiskID // disk ID that the Raft log binds to each replica ID
+	to            uint64     // replica ID of the intended receiver
+	peerDisks     []peerDisk // disk IDs learned from handshakes, as opposed to bindings
+	addressGossip []gossip
+	removed       []uint64          // replicas that were removed from the cluster
+	bindings      map[uint64]DiskID // disk ID that the Raft log binds to each replica ID
 
-	dialedAddr string // the address that the sender dialed, or ""
-	keepalive  bool   // the sender supports kindKeepalive and kindAck
-	compact    bool   // the sender can decode the compact encoding of Raft messages
+	dialedAddr            string // the address that the sender dialed, or ""
+	supportsControlFrames bool   // the sender supports kindKeepalive and kindAck
+	readsCompactEncoding  bool   // the sender can decode the compact encoding of Raft messages
 
-	// The receiver sets these fields in Transport.classify.
-	relation relation
-	verified bool // the sender counts as a member of this cluster, so its rejections may stop this replica
+	// The receiver sets these fields in Transport.classifySender.
+	relation relation // whether the sender belongs to the receiver's cluster
+	trusted  bool     // the sender counts as a member of this cluster, so its rejections may stop this replica
 }
 
-// A rosterEntry holds the disk ID and the latest boot that the sender knows for a replica.
-type rosterEntry struct {
+// A peerDisk holds the disk ID and the latest boot that the sender knows for a replica.
+type peerDisk struct {
 	replica uint64
 	diskID  DiskID
 	boot    Boot // zero if unknown
@@ -96,11 +96,11 @@ type gossip struct {
 	advertisement
 }
 
-// An advertisement holds a replica's address and placement, as announced by the replica itself or supplied when it was
-// added.
+// An advertisement holds a replica's address, zone and voting preference, as announced by the replica itself or
+// supplied when it was added.
 type advertisement struct {
 	epoch        uint64 // epoch of the replica's last announcement; 0 if it has made none
-	overriddenAt int64  // when another replica overrode the address after that announcement, in Unix ms; 0 if none did
+	overriddenAt int64  // when another replica last supplied or overrode the address, in Unix ms; 0 if none has in this epoch
 	address      string
 	zone         string
 	noVote       bool
@@ -121,7 +121,7 @@ const (
 	CodeCluster
 	// CodeReplica means that one side does not have the replica ID that the other expected.
 	CodeReplica
-	// CodeMembers means that the peer was bootstrapped with different members.
+	// CodeMembers means that the peer was bootstrapped with different members, or in a separate bootstrap.
 	CodeMembers
 	// CodeWiped means that the peer's disk is not the one recorded for its replica ID, or is an older copy of it.
 	CodeWiped
@@ -140,11 +140,11 @@ const (
 
 // mayBeFatal reports whether the rejected replica may stop because of c.
 func (c Code) mayBeFatal() bool {
-	return c.retiresID() || c == CodeMembers || c == CodeGroups || c == CodeReplica
+	return c.needsNewID() || c == CodeMembers || c == CodeGroups || c == CodeReplica
 }
 
-// retiresID reports whether the rejected replica must be replaced by one with a new ID.
-func (c Code) retiresID() bool { return c == CodeWiped || c == CodeRemoved }
+// needsNewID reports whether the rejected replica must be replaced by one with a new ID.
+func (c Code) needsNewID() bool { return c == CodeWiped || c == CodeRemoved }
 
 // A Rejection is the error with which a replica declines a handshake.
 type Rejection struct {
@@ -157,10 +157,11 @@ type Rejection struct {
 	Bootstrapped bool
 	// NextID is an unused ID for a replacement of the rejected replica, or 0 if none was sent.
 	NextID uint64
-	// Unverified marks a CodeCluster that replaces a more severe rejection, whose sender may belong to another cluster.
+	// Unverified is set by the receiver of a fatal rejection if it cannot confirm that the sender belongs to its
+	// cluster. The receiver then also changes Code to CodeCluster, which is not fatal.
 	Unverified bool
 
-	relation relation // how the rejecting replica classified the rejected one
+	relation relation // whether the rejecting replica sees the rejected one as part of its cluster
 }
 
 func (r *Rejection) Error() string {
@@ -182,8 +183,8 @@ func (h *hello) encode() []byte {
 	b = binary.BigEndian.AppendUint64(b, h.Incarnation)
 	b = appendString(b, h.Address)
 	b = binary.BigEndian.AppendUint64(b, h.to)
-	b = binary.BigEndian.AppendUint16(b, uint16(len(h.roster)))
-	for _, entry := range h.roster {
+	b = binary.BigEndian.AppendUint16(b, uint16(len(h.peerDisks)))
+	for _, entry := range h.peerDisks {
 		b = binary.BigEndian.AppendUint64(b, entry.replica)
 		b = append(b, entry.diskID[:]...)
 	}
@@ -191,13 +192,13 @@ func (h *hello) encode() []byte {
 	b = append(b, h.Level)
 	b = appendString(b, h.Zone)
 	b = appendBool(b, h.NoVote)
-	b = binary.BigEndian.AppendUint16(b, uint16(len(h.gossip)))
-	for _, g := range h.gossip {
+	b = binary.BigEndian.AppendUint16(b, uint16(len(h.addressGossip)))
+	for _, g := range h.addressGossip {
 		b = g.append(b)
 	}
 	b = appendIDs(b, h.removed)
 	b = binary.BigEndian.AppendUint64(b, uint64(h.ElectionTimeout))
-	b = appendBootstrap(b, h.Bootstrapped, h.Members)
+	b = appendInitialMembers(b, h.Bootstrapped, h.Members)
 	b = h.appendBindings(b)
 	return h.appendParts(b)
 }
@@ -214,7 +215,7 @@ func appendIDs(b []byte, ids []uint64) []byte {
 // it does not know.
 const (
 	partBootHistory = 1
-	partRosterBoots = 2 // the latest boot of each roster entry, in roster order
+	partPeerBoots   = 2 // the latest boot of each element of peerDisks, in the same order
 	partBootstrapID = 3
 	partDialedAddr  = 4
 	partKeepalive   = 5 // empty
@@ -231,12 +232,12 @@ func (h *hello) appendParts(b []byte) []byte {
 		part(partBootHistory, h.History.append(nil))
 	}
 	var boots []byte
-	for _, entry := range h.roster {
+	for _, entry := range h.peerDisks {
 		boots = binary.BigEndian.AppendUint64(boots, entry.boot.Epoch)
 		boots = binary.BigEndian.AppendUint64(boots, entry.boot.Incarnation)
 	}
 	if len(boots) > 0 {
-		part(partRosterBoots, boots)
+		part(partPeerBoots, boots)
 	}
 	if h.BootstrapID != "" {
 		part(partBootstrapID, appendString(nil, h.BootstrapID))
@@ -244,16 +245,17 @@ func (h *hello) appendParts(b []byte) []byte {
 	if h.dialedAddr != "" {
 		part(partDialedAddr, appendString(nil, h.dialedAddr))
 	}
-	if h.keepalive {
+	if h.supportsControlFrames {
 		part(partKeepalive, nil)
 	}
-	if h.compact {
+	if h.readsCompactEncoding {
 		part(partCompact, nil)
 	}
 	return b
 }
 
-func appendBootstrap(b []byte, bootstrapped bool, members []uint64) []byte {
+// appendInitialMembers appends the Bootstrapped flag and the IDs of the initial members.
+func appendInitialMembers(b []byte, bootstrapped bool, members []uint64) []byte {
 	return appendIDs(appendBool(b, bootstrapped), members[:min(len(members), maxMemberIDs)])
 }
 
@@ -266,18 +268,18 @@ func (h *hello) decodeParts(r *reader) {
 		part := reader{b: r.bytes(size)}
 		switch kind {
 		case partBootHistory:
-			h.History = part.bootHistory(h.boot())
+			h.History = part.bootHistoryEndingWith(h.boot())
 		case partBootstrapID:
-			h.BootstrapID = part.string(maxBootstrapID)
+			h.BootstrapID = part.string(maxBootstrapIDLen)
 		case partDialedAddr:
-			h.dialedAddr = part.string(maxAddress)
+			h.dialedAddr = part.string(maxAddressLen)
 		case partKeepalive:
-			h.keepalive = true
+			h.supportsControlFrames = true
 		case partCompact:
-			h.compact = true
-		case partRosterBoots:
-			for i := range h.roster {
-				h.roster[i].boot = Boot{part.uint64(), part.uint64()}
+			h.readsCompactEncoding = true
+		case partPeerBoots:
+			for i := range h.peerDisks {
+				h.peerDisks[i].boot = Boot{part.uint64(), part.uint64()}
 			}
 		}
 		r.failed = r.failed || part.failed
@@ -305,23 +307,23 @@ func decodeHello(b []byte) (h hello, version uint16, err error) {
 	if r.failed || version != protocolVersion {
 		return hello{}, version, errMalformedHello
 	}
-	h.Cluster = r.string(maxCluster)
+	h.Cluster = r.string(maxClusterNameLen)
 	h.Replica = r.uint64()
 	copy(h.DiskID[:], r.bytes(16))
 	h.MembersHash = r.uint64()
 	h.Epoch = r.uint64()
 	h.Incarnation = r.uint64()
-	h.Address = r.string(maxAddress)
+	h.Address = r.string(maxAddressLen)
 	h.to = r.uint64()
 	n := int(r.uint16())
-	if n > maxRoster {
+	if n > maxPeers {
 		return hello{}, version, errMalformedHello
 	}
 	for range n {
-		var entry rosterEntry
+		var entry peerDisk
 		entry.replica = r.uint64()
 		copy(entry.diskID[:], r.bytes(16))
-		h.roster = append(h.roster, entry)
+		h.peerDisks = append(h.peerDisks, entry)
 	}
 	if len(r.b) > 0 { // releases with a single group omit this field
 		h.Groups = int(r.uint16())
@@ -334,7 +336,7 @@ func decodeHello(b []byte) (h hello, version uint16, err error) {
 	}
 	if len(r.b) > 0 {
 		h.ElectionTimeout = time.Duration(r.uint64())
-		h.Bootstrapped, h.Members = r.bootstrap()
+		h.Bootstrapped, h.Members = r.initialMembers()
 	}
 	if len(r.b) > 0 {
 		h.decodeBindings(&r)
@@ -350,9 +352,9 @@ func decodeHello(b []byte) (h hello, version uint16, err error) {
 func (h *hello) decodeGossip(r *reader) {
 	h.Zone, h.NoVote = r.string(MaxZone), r.bool()
 	for n := int(r.uint16()); n > 0 && !r.failed; n-- {
-		h.gossip = append(h.gossip, gossip{
+		h.addressGossip = append(h.addressGossip, gossip{
 			replica: r.uint64(), sinceContact: time.Duration(r.uint64()),
-			advertisement: advertisement{epoch: r.uint64(), overriddenAt: int64(r.uint64()), address: r.string(maxAddress), zone: r.string(MaxZone), noVote: r.bool()},
+			advertisement: advertisement{epoch: r.uint64(), overriddenAt: int64(r.uint64()), address: r.string(maxAddressLen), zone: r.string(MaxZone), noVote: r.bool()},
 		})
 	}
 	h.removed = r.ids()
@@ -361,9 +363,9 @@ func (h *hello) decodeGossip(r *reader) {
 func (r *Rejection) encode() []byte {
 	b := []byte{byte(r.Code)}
 	b = binary.BigEndian.AppendUint64(b, r.By)
-	b = appendString(b, r.Text[:min(len(r.Text), maxText)])
-	b = appendBootstrap(b, r.Bootstrapped, r.Members)
-	if r.Code.retiresID() {
+	b = appendString(b, r.Text[:min(len(r.Text), maxRejectionTextLen)])
+	b = appendInitialMembers(b, r.Bootstrapped, r.Members)
+	if r.Code.needsNewID() {
 		b = binary.BigEndian.AppendUint64(b, r.NextID)
 	}
 	return append(b, byte(r.relation))
@@ -372,11 +374,11 @@ func (r *Rejection) encode() []byte {
 func decodeRejection(b []byte) (*Rejection, error) {
 	r := reader{b: b}
 	code := r.bytes(1)
-	rejection := &Rejection{By: r.uint64(), Text: r.string(maxText)}
+	rejection := &Rejection{By: r.uint64(), Text: r.string(maxRejectionTextLen)}
 	if len(r.b) > 0 {
-		rejection.Bootstrapped, rejection.Members = r.bootstrap()
+		rejection.Bootstrapped, rejection.Members = r.initialMembers()
 	}
-	if len(r.b) >= 8 && Code(code[0]).retiresID() {
+	if len(r.b) >= 8 && Code(code[0]).needsNewID() {
 		rejection.NextID = r.uint64()
 	}
 	if len(r.b) > 0 {
@@ -420,7 +422,8 @@ func (r *reader) bytes(n int) []byte {
 func (r *reader) uint16() uint16 { return binary.BigEndian.Uint16(r.bytes(2)) }
 func (r *reader) uint64() uint64 { return binary.BigEndian.Uint64(r.bytes(8)) }
 
-func (r *reader) bootstrap() (bootstrapped bool, members []uint64) {
+// initialMembers decodes what appendInitialMembers wrote.
+func (r *reader) initialMembers() (bootstrapped bool, members []uint64) {
 	bootstrapped, members = r.bool(), r.ids()
 	return bootstrapped, members[:min(len(members), maxMemberIDs)]
 }

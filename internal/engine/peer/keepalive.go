@@ -19,12 +19,12 @@ type watchdog struct {
 	reading  atomic.Bool // a Read is in progress; otherwise silence is not the peer's fault
 	received atomic.Bool // bytes have arrived since the last tick
 
-	mu      sync.Mutex
-	timer   *time.Timer
-	stopped bool
-	silent  time.Duration // how long nothing has arrived
-	attempt raft.Attempt  // the current use of the adaptive silence timeout; its Limit bounds silent
-	steady  time.Duration // time since the last silent tick; at maxSilence, the timeout shrinks and this restarts
+	mu         sync.Mutex
+	timer      *time.Timer
+	stopped    bool
+	silentFor  time.Duration // how long nothing has arrived
+	silence    raft.Attempt  // the adaptive timeout of the current silence; the connection is closed when silentFor reaches its Limit
+	healthyFor time.Duration // time since the last silent tick; each long healthy period shrinks the timeout
 
 	// peerTimestamp is the send time of the last keepalive received, by the peer's clock. receivedAt is its arrival
 	// time, by the local clock.
@@ -33,17 +33,17 @@ type watchdog struct {
 	payload [keepaliveLen]byte // buffer for the outgoing keepalive
 }
 
-// keepaliveInterval returns a third of the shorter of the two ends' silence timeouts. They differ while a change of
-// ElectionTimeout is rolled out.
+// keepaliveInterval returns a third of the shorter of the two ends' silence timeouts. These are multiples of
+// BaseTimeout, which derives from the election timeout, so they differ while a change of that setting is rolled out.
 func (c *Conn) keepaliveInterval() time.Duration {
-	return minSilence * BaseTimeout(min(c.t.cfg.Self.ElectionTimeout, c.electionTimeout)) / 3
+	return minSilenceUnits * BaseTimeout(min(c.t.cfg.Self.ElectionTimeout, c.electionTimeout)) / 3
 }
 
 // startWatchdog starts sending and expecting keepalives. If the peer does not support them, it sets a TCP timeout
 // instead.
 func (c *Conn) startWatchdog() {
-	if !c.keepalive {
-		setUnackedTimeout(c.raw, c.t.baseTimeouts(legacyUnackedTimeout))
+	if !c.supportsControlFrames {
+		setUnackedTimeout(c.raw, c.t.timeoutOf(legacyTCPUserTimeoutUnits))
 		return
 	}
 	w := &c.watchdog
@@ -83,23 +83,23 @@ func (c *Conn) tick() {
 // tick.
 func (c *Conn) checkSilence() (dead bool) {
 	t, w := c.t, &c.watchdog
-	interval, slack := c.keepaliveInterval(), t.slack()
+	interval, slack := c.keepaliveInterval(), t.schedulingSlack()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.stopped {
 		return false
 	}
 	if w.received.Swap(false) || !w.reading.Load() {
-		if w.silent, w.steady = 0, w.steady+interval; w.steady >= t.baseTimeouts(maxSilence) {
-			w.steady = 0
+		if w.silentFor, w.healthyFor = 0, w.healthyFor+interval; w.healthyFor >= t.timeoutOf(maxSilenceUnits) {
+			w.healthyFor = 0
 			t.silenceTimeout(c.replica).Shrink()
 		}
 	} else {
-		if w.silent == 0 {
-			w.attempt = t.silenceTimeout(c.replica).Begin(t.baseTimeouts(minSilence))
+		if w.silentFor == 0 {
+			w.silence = t.silenceTimeout(c.replica).Begin(t.timeoutOf(minSilenceUnits))
 		}
-		if w.silent, w.steady = w.silent+interval, 0; w.silent+interval/2 >= w.attempt.Limit+slack {
-			w.attempt.Expire()
+		if w.silentFor, w.healthyFor = w.silentFor+interval, 0; w.silentFor+interval/2 >= w.silence.Limit+slack {
+			w.silence.Expire()
 			return true
 		}
 	}
@@ -112,7 +112,7 @@ func (t *Transport) silenceTimeout(replica uint64) *raft.Timeout {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.silenceTimeouts[replica] == nil {
-		t.silenceTimeouts[replica] = &raft.Timeout{MaxFactor: maxSilence / minSilence}
+		t.silenceTimeouts[replica] = &raft.Timeout{MaxFactor: maxSilenceUnits / minSilenceUnits}
 	}
 	return t.silenceTimeouts[replica]
 }

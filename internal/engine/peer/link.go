@@ -17,14 +17,14 @@ const (
 // replica is contacted before it can start an election. Messages that cannot be sent are dropped. A Link is not safe
 // for concurrent use.
 type Link struct {
-	t          *Transport
-	replica    uint64
-	route      Route
-	conn       *Conn
-	dial       *linkDial // the dial whose result has not been collected, or nil
-	backoff    backoff.Exponential
-	nextDial   time.Time       // earliest time for the next dial
-	backoffCtx context.Context // canceled when the replica restarts after a failed dial; nil if the last dial succeeded
+	t            *Transport
+	replica      uint64
+	route        Route
+	conn         *Conn
+	dial         *linkDial // the dial whose result has not been collected, or nil
+	backoff      backoff.Exponential
+	nextDial     time.Time       // earliest time for the next dial
+	untilRestart context.Context // copied from the last dial if it failed, and nil if it succeeded; its cancellation ends the backoff
 }
 
 // A linkDial is a dial that runs in the background, so that it can outlast the time that Send waits for it.
@@ -68,16 +68,16 @@ func (l *Link) Send(ctx context.Context, kind Kind, payload []byte) bool {
 	return false
 }
 
-// ReadsCompact reports whether the currently connected peer can decode the compact encoding of Raft messages. Releases
-// up to 0652077 cannot.
-func (l *Link) ReadsCompact() bool { return l.conn != nil && l.conn.compact }
+// ReadsCompact reports whether the currently connected peer can decode the compact encoding of Raft messages. Older
+// releases (up to commit 0652077) cannot.
+func (l *Link) ReadsCompact() bool { return l.conn != nil && l.conn.readsCompactEncoding }
 
 // RoundTrip is Transport.RoundTrip for the link's replica.
 func (l *Link) RoundTrip() time.Duration { return l.t.RoundTrip(l.replica) }
 
 // connect starts a dial if the backoff allows, and reports whether the link is connected. It waits only briefly,
-// because the sender's queue fills meanwhile, and a replica that returns over a slow network would have to read all
-// those stale messages first.
+// because messages pile up in the caller's queue while Send blocks. A replica that comes back online over a slow
+// network would have to read all those stale messages first.
 func (l *Link) connect(ctx context.Context) bool {
 	if l.dial != nil && l.collect() {
 		return true
@@ -103,13 +103,13 @@ func (l *Link) connect(ctx context.Context) bool {
 }
 
 // restarted reports whether the replica has restarted and dialed this one since the last dial failed.
-func (l *Link) restarted() bool { return l.backoffCtx != nil && l.backoffCtx.Err() != nil }
+func (l *Link) restarted() bool { return l.untilRestart != nil && l.untilRestart.Err() != nil }
 
 func (l *Link) startDial() {
-	t, failing := l.t, l.backoffCtx != nil && !l.restarted()
+	t, failing := l.t, l.untilRestart != nil && !l.restarted()
 	ctx, cancel := context.WithCancel(t.ctx)
 	d := &linkDial{addr: l.route.Address(l.replica), untilRestart: t.untilRestart(l.replica), cancel: cancel, done: make(chan struct{}),
-		deadline: time.Now().Add(t.baseTimeouts(3)/4 + t.slack())} // at least three times the longest supported round trip
+		deadline: time.Now().Add(t.timeoutOf(3 /* base timeouts */)/4 + t.schedulingSlack())} // three round trips, each under a quarter of a base timeout
 	l.dial = d
 	dial := func() {
 		defer close(d.done)
@@ -135,18 +135,20 @@ func (l *Link) collect() bool {
 		return false
 	}
 	if d.err == nil {
-		l.conn, l.backoffCtx = d.conn, nil
+		l.conn, l.untilRestart = d.conn, nil
 		l.backoff.Reset()
 		l.nextDial = d.ended.Add(minLinkBackoff) // avoid a busy loop if every connection closes immediately
 		return true
 	}
-	if l.backoffCtx = d.untilRestart; !errors.Is(d.err, context.Canceled) {
+	if l.untilRestart = d.untilRestart; !errors.Is(d.err, context.Canceled) {
 		l.route.Failed(l.replica, d.addr)
 	}
 	wait := l.backoff.Next()
-	if rejection := (*Rejection)(nil); errors.As(d.err, &rejection) && rejection.Code != CodeEmpty { // CodeEmpty means that the replica is about to start
-		wait = l.t.baseTimeouts(rejectedBackoff)
-		if f := l.t.cfg.Faults; f != nil {
+	// A rejection gets a longer backoff, unless the peer only has an empty data directory and is about to become a
+	// replica.
+	if rejection := (*Rejection)(nil); errors.As(d.err, &rejection) && rejection.Code != CodeEmpty {
+		wait = l.t.timeoutOf(rejectedBackoffUnits)
+		if f := l.t.cfg.Faults; f != nil { // a test's fault injector may speed up the retry
 			wait = f.Shorten(wait)
 		}
 	}

@@ -240,7 +240,7 @@ func TestGreetingLengths(t *testing.T) {
 	store, err := CreateStore(filepath.Join(t.TempDir(), "peers.json"))
 	require.NoError(t, err)
 	require.NoError(t, store.update(func(records map[uint64]record, removed map[uint64]bool) {
-		for id := uint64(2); len(records) < maxRoster; id++ {
+		for id := uint64(2); len(records) < maxPeers; id++ {
 			records[id] = record{diskID: DiskID{1}, advertisement: advertisement{address: fmt.Sprintf("%0250d:1", id), zone: fmt.Sprintf("%064d", id)}}
 		}
 		for id := range uint64(1000) {
@@ -248,12 +248,12 @@ func TestGreetingLengths(t *testing.T) {
 		}
 	}))
 	bindings := make(map[uint64]DiskID)
-	for id := range uint64(2 * maxRoster) {
+	for id := range uint64(2 * maxPeers) {
 		bindings[id+1] = DiskID{1}
 	}
 	_, err = store.Bind(1, bindings)
 	require.NoError(t, err)
-	h.Groups, h.Cluster, h.Address = 3, string(make([]byte, maxCluster)), string(make([]byte, maxAddress))
+	h.Groups, h.Cluster, h.Address = 3, string(make([]byte, maxClusterNameLen)), string(make([]byte, maxAddressLen))
 	for id := range uint64(maxMemberIDs) {
 		h.Members = append(h.Members, math.MaxUint64-id)
 	}
@@ -263,18 +263,18 @@ func TestGreetingLengths(t *testing.T) {
 	got, _, err := decodeHello(raw)
 	require.NoError(t, err)
 	require.Equal(t, h, got)
-	require.Len(t, got.roster, maxRoster)
+	require.Len(t, got.peerDisks, maxPeers)
 	// More initial members are told in part, and a refusal that names two long lists can be read.
 	h.Members = append(h.Members, 1)
 	got, _, err = decodeHello(h.encode())
 	require.NoError(t, err)
 	require.Equal(t, h.Members[:maxMemberIDs], got.Members)
 	r := Rejection{Code: CodeMembers, By: 1, Text: h.describeMembersMismatch(&Identity{Replica: 2, Members: h.Members[1:]}), Members: h.Members}
-	require.Greater(t, len(r.Text), maxText)
+	require.Greater(t, len(r.Text), maxRejectionTextLen)
 	back, err := decodeRejection(r.encode())
 	require.NoError(t, err)
-	require.Equal(t, r.Text[:maxText], back.Text)
-	require.Len(t, got.bindings, maxRoster)
+	require.Equal(t, r.Text[:maxRejectionTextLen], back.Text)
+	require.Len(t, got.bindings, maxPeers)
 }
 
 // There is never more on record than a greeting may tell.
@@ -282,7 +282,7 @@ func TestBookIsFull(t *testing.T) {
 	store, err := CreateStore(filepath.Join(t.TempDir(), "peers.json"))
 	require.NoError(t, err)
 	require.NoError(t, store.update(func(records map[uint64]record, _ map[uint64]bool) {
-		for id := range uint64(maxRoster) {
+		for id := range uint64(maxPeers) {
 			records[id+2] = record{diskID: DiskID{1}, epoch: 1}
 		}
 	}))

@@ -42,7 +42,8 @@ func (t *Transport) recordHandshakeLocked(h *hello, dialed bool) {
 	if dialed || known && h.Epoch == last.epoch {
 		return
 	}
-	t.failures.recordDial(h.Replica, time.Now(), nil) // any failed dial was to an earlier boot
+	// Any failed dial was to an earlier boot, so clear the failure as a successful dial would.
+	t.failures.recordDial(h.Replica, time.Now(), nil /* err */)
 	if s, ok := t.restarts[h.Replica]; ok {
 		s.cancel()
 		delete(t.restarts, h.Replica)

@@ -136,7 +136,7 @@ func TestMessages(t *testing.T) {
 	b := setup{id: Identity{Replica: 2}}.start(t)
 	c, err := a.dial(t, 2, b)
 	require.NoError(t, err)
-	for _, size := range []int{0, 1, maxCopyLen, maxCopyLen + 1, readAhead, 5 << 20} {
+	for _, size := range []int{0, 1, maxCopyLen, maxCopyLen + 1, minBufferGrowth, 5 << 20} {
 		payload := bytes.Repeat([]byte{'x'}, size)
 		require.NoError(t, c.Send(kindTest, payload))
 		require.True(t, receive(t, b.got) == "1:"+string(payload), "payload of %d bytes", size)
@@ -402,7 +402,7 @@ func TestStrangersAreBounded(t *testing.T) {
 		}
 	}()
 	// The first ones had to make way at once, without a greeting's deadline.
-	require.NoError(t, silent[0].SetReadDeadline(started.Add(BaseTimeout(0)*maxHandshake/2)))
+	require.NoError(t, silent[0].SetReadDeadline(started.Add(BaseTimeout(0)*maxHandshakeUnits/2)))
 	_, err := silent[0].Read(make([]byte, 1))
 	require.Error(t, err)
 	require.NotErrorIs(t, err, os.ErrDeadlineExceeded)
@@ -688,14 +688,14 @@ func TestCloseWhileSending(t *testing.T) {
 }
 
 func FuzzHello(f *testing.F) {
-	h := hello{Identity: Identity{Cluster: "c", Replica: 3, DiskID: DiskID{1}, Address: "a:1"}, to: 4, roster: []rosterEntry{{replica: 1, diskID: DiskID{2}}}}
+	h := hello{Identity: Identity{Cluster: "c", Replica: 3, DiskID: DiskID{1}, Address: "a:1"}, to: 4, peerDisks: []peerDisk{{replica: 1, diskID: DiskID{2}}}}
 	f.Add(h.encode())
 	f.Add([]byte{})
 	h.Zone, h.NoVote, h.removed = "z", true, []uint64{7}
 	h.Members, h.Bootstrapped, h.ElectionTimeout = []uint64{1, 3}, true, time.Second
-	h.gossip = []gossip{{replica: 5, sinceContact: -1, advertisement: advertisement{epoch: 1, overriddenAt: 2, address: "b:1", zone: "y", noVote: true}}}
+	h.addressGossip = []gossip{{replica: 5, sinceContact: -1, advertisement: advertisement{epoch: 1, overriddenAt: 2, address: "b:1", zone: "y", noVote: true}}}
 	f.Add(h.encode())
-	h.Epoch, h.Incarnation, h.roster[0].boot = 4, 44, Boot{3, 33}
+	h.Epoch, h.Incarnation, h.peerDisks[0].boot = 4, 44, Boot{3, 33}
 	h.History = BootHistory{CompleteFrom: 1, Legacy: true}.Next(Boot{1, 11}).Next(h.boot())
 	f.Add(h.encode())
 	f.Fuzz(func(t *testing.T, b []byte) {

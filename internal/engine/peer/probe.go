@@ -15,14 +15,13 @@ const (
 	maxAnnounceBackoff = 2 * time.Second
 )
 
-// announceTimeout bounds one round of Announce, in multiples of BaseTimeout, the unit of all network timeouts.
-const announceTimeout = 3
+// announceUnits bounds one round of Announce. The unit is BaseTimeout, as for all network timeouts.
+const announceUnits = 3
 
 // AnnounceTime returns how long a replica must listen to be sure of a handshake from every running peer that knows it
-// and can reach it. election is the election timeout. That is the longest attempt, the longest backoff, and one more
-// attempt.
-func AnnounceTime(election time.Duration) time.Duration {
-	return 2*announceTimeout*BaseTimeout(election) + maxAnnounceBackoff
+// and can reach it. The result is the sum of two rounds of Announce and the longest backoff between them.
+func AnnounceTime(electionTimeout time.Duration) time.Duration {
+	return 2*announceUnits*BaseTimeout(electionTimeout) + maxAnnounceBackoff
 }
 
 // Probe performs a handshake with all addresses concurrently, and returns when all have finished or ctx is done. It
@@ -32,10 +31,10 @@ func (t *Transport) Probe(ctx context.Context, addresses map[uint64]string) (acc
 	return t.ProbeFunc(ctx, addresses, func(int) {})
 }
 
-// ProbeFunc is like Probe, but also calls welcomed after each successful handshake with the count so far. The calls are
-// serialized.
+// ProbeFunc is like Probe, but also calls onAccepted after each successful handshake with the count so far. The calls
+// are serialized.
 func (t *Transport) ProbeFunc(ctx context.Context, addresses map[uint64]string,
-	welcomed func(n int)) (accepted []uint64, rejections []*Rejection) {
+	onAccepted func(n int)) (accepted []uint64, rejections []*Rejection) {
 	var (
 		mu sync.Mutex
 		wg sync.WaitGroup
@@ -56,7 +55,7 @@ func (t *Transport) ProbeFunc(ctx context.Context, addresses map[uint64]string,
 			case err == nil:
 				conn.Close()
 				accepted = append(accepted, id)
-				welcomed(len(accepted))
+				onAccepted(len(accepted))
 			case errors.As(err, &r):
 				rejections = append(rejections, r)
 			case errors.As(err, &other): // TLS detects the wrong replica before it can send a rejection
@@ -70,10 +69,10 @@ func (t *Transport) ProbeFunc(ctx context.Context, addresses map[uint64]string,
 	return accepted, rejections
 }
 
-// Announce dials the given replicas and all peers in the Store until each has accepted a handshake. Every peer thus
-// records this replica's current boot (process start), and shares the peers that it knows, even if Raft sends it no
-// messages. An inbound handshake does not count, since the dialer may still reject the response. Announce returns
-// immediately, and continues in the background until the Transport is closed.
+// Announce dials the given replicas and all peers in the Store until each has accepted a handshake. Even a peer with
+// which Raft exchanges no messages thus records this replica's epoch (the number of its current process start), and
+// responds with the peers that it knows. An inbound handshake does not count, since the dialer may still reject the
+// response. Announce returns immediately, and continues in the background until the Transport is closed.
 func (t *Transport) Announce(replicas []uint64, route Route) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -84,7 +83,7 @@ func (t *Transport) Announce(replicas []uint64, route Route) {
 		delays := backoff.Exponential{Min: minAnnounceBackoff, Max: maxAnnounceBackoff}
 		for {
 			changed := t.cfg.Store.changeSignal()
-			missing := t.notWelcomedBy(t.cfg.Store.withKnownPeers(replicas))
+			missing := t.notAcceptedBy(t.cfg.Store.withKnownPeers(replicas))
 			var retry <-chan time.Time
 			if len(missing) > 0 {
 				t.announceOnce(missing, route)
@@ -106,28 +105,28 @@ func (t *Transport) announceOnce(missing []uint64, route Route) {
 	for _, id := range missing {
 		addrs[id] = route.Address(id)
 	}
-	ctx, cancel := context.WithTimeout(t.ctx, t.baseTimeouts(announceTimeout)+t.slack())
+	ctx, cancel := context.WithTimeout(t.ctx, t.timeoutOf(announceUnits)+t.schedulingSlack())
 	defer cancel()
 	t.Probe(ctx, addrs)
-	for _, id := range t.notWelcomedBy(missing) {
+	for _, id := range t.notAcceptedBy(missing) {
 		route.Failed(id, addrs[id])
 	}
 }
 
-// notWelcomedBy returns the subset of replicas that have not yet accepted a handshake from this replica.
-func (t *Transport) notWelcomedBy(replicas []uint64) []uint64 {
+// notAcceptedBy returns the subset of replicas that have not yet accepted a handshake from this replica.
+func (t *Transport) notAcceptedBy(replicas []uint64) []uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var missing []uint64
 	for _, id := range replicas {
-		if id != t.cfg.Self.Replica && !t.welcomed[id] {
+		if id != t.cfg.Self.Replica && !t.acceptedBy[id] {
 			missing = append(missing, id)
 		}
 	}
 	return missing
 }
 
-// PeerEpochs returns the latest epoch (boot number) of every peer whose handshake this replica accepted, in either
+// PeerEpochs returns the latest epoch of every peer whose handshake this replica accepted, in either
 // direction.
 func (t *Transport) PeerEpochs() map[uint64]uint64 {
 	t.mu.Lock()

@@ -9,6 +9,10 @@ import (
 // Keepalives measure it as TCP timestamps do: each carries its send time and echoes the timestamp of the last keepalive
 // received.
 
+// sampleWindowUnits is how long a round-trip sample stays valid, in multiples of BaseTimeout. It equals the shortest
+// silence after which a connection is closed, which spans several keepalives.
+const sampleWindowUnits = minSilenceUnits
+
 // keepaliveLen is the length of a keepalive's payload: the sender's timestamp, and the echoed timestamp or 0.
 const keepaliveLen = 16
 
@@ -19,7 +23,7 @@ func (c *Conn) keepalivePayload() []byte {
 	defer w.mu.Unlock()
 	var echo time.Duration
 	if w.peerTimestamp != 0 {
-		echo = w.peerTimestamp + now - w.receivedAt // exclude the time since that keepalive arrived from the round trip
+		echo = w.peerTimestamp + now - w.receivedAt // add the time that the timestamp was held here, so it does not count as latency
 	}
 	binary.BigEndian.PutUint64(w.payload[:], uint64(now))
 	binary.BigEndian.PutUint64(w.payload[8:], uint64(echo))
@@ -35,13 +39,14 @@ func (c *Conn) handleKeepalive(payload []byte) {
 	w.mu.Lock()
 	w.peerTimestamp, w.receivedAt = time.Duration(binary.BigEndian.Uint64(payload)), now
 	w.mu.Unlock()
-	if echo := time.Duration(binary.BigEndian.Uint64(payload[8:])); echo > 0 && !c.bulk.Load() {
+	if echo := time.Duration(binary.BigEndian.Uint64(payload[8:])); echo > 0 && !c.bulkTransfer.Load() {
 		c.t.recordRoundTrip(c, max(now-echo, 0))
 	}
 }
 
-// A latency holds the latest round-trip samples for one replica. There is one per direction, because a request and its
-// response travel on connections dialed by different ends, and a proxy may delay only one of them.
+// A latency holds the latest round-trip samples for one replica. It has one sample for the connections that this
+// replica dialed and one for those that it accepted, because a request and its response travel on connections dialed by
+// different ends, and a proxy may delay only one of them.
 type latency struct {
 	outbound, inbound roundTrip
 	longSince         time.Time // when the mean reached half an election timeout; zero while it is lower
@@ -54,9 +59,9 @@ type roundTrip struct {
 	conn     *Conn
 }
 
-// update keeps the longest sample among the connections in one direction, unless that sample is no newer than cutoff,
-// its connection is closed, or next comes from the same connection. Each connection has its own queue, so an idle one
-// says nothing about the one that carries the messages.
+// update keeps the longest current sample of several connections. next replaces r if it is at least as long or comes
+// from the same connection, or if r is stale: no newer than cutoff, or from a closed connection. Each connection has
+// its own queue, so an idle one says nothing about the one that carries the messages.
 func (r *roundTrip) update(next roundTrip, cutoff time.Time) {
 	if r.conn == next.conn || next.duration >= r.duration || !r.at.After(cutoff) || r.closed() {
 		*r = next
@@ -82,14 +87,14 @@ func (l *latency) mean(after time.Time) roundTrip {
 
 func (t *Transport) recordRoundTrip(c *Conn, took time.Duration) {
 	now := time.Now()
-	cutoff := now.Add(-t.baseTimeouts(minSilence))
+	cutoff := now.Add(-t.timeoutOf(sampleWindowUnits))
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	l := t.latencies[c.replica]
 	if l.mean(cutoff).at.IsZero() { // a gap in the samples ends the series
 		l.longSince = time.Time{}
 	}
-	if c.welcomed { // set only on connections that this replica dialed
+	if c.outboundEstablished {
 		l.outbound.update(roundTrip{took, now, c}, cutoff)
 	} else {
 		l.inbound.update(roundTrip{took, now, c}, cutoff)
@@ -108,8 +113,8 @@ func (t *Transport) LongRoundTrip(replica uint64) time.Duration {
 	t.mu.Lock()
 	l := t.latencies[replica]
 	t.mu.Unlock()
-	last := l.mean(time.Now().Add(-t.baseTimeouts(minSilence)))
-	if l.longSince.IsZero() || last.at.Sub(l.longSince) < t.baseTimeouts(minSilence) {
+	last := l.mean(time.Now().Add(-t.timeoutOf(sampleWindowUnits)))
+	if l.longSince.IsZero() || last.at.Sub(l.longSince) < t.timeoutOf(sampleWindowUnits) {
 		return 0
 	}
 	return last.duration
@@ -128,12 +133,12 @@ func (t *Transport) RoundTrip(replica uint64) time.Duration {
 	if l.inbound.closed() {
 		l.inbound = roundTrip{}
 	}
-	return l.mean(time.Now().Add(-t.baseTimeouts(minSilence))).duration
+	return l.mean(time.Now().Add(-t.timeoutOf(sampleWindowUnits))).duration
 }
 
 // LongestRoundTrip returns the longest of the recent round trips to all replicas, or 0.
 func (t *Transport) LongestRoundTrip() (longest time.Duration) {
-	cutoff := time.Now().Add(-t.baseTimeouts(minSilence))
+	cutoff := time.Now().Add(-t.timeoutOf(sampleWindowUnits))
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for replica, l := range t.latencies {

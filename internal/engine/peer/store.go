@@ -25,17 +25,18 @@ type Store struct {
 	removed map[uint64]bool // replicas that were removed from the cluster; they have no record
 	changed chan struct{}   // closed and replaced when the set of peers or an address changes
 
-	conflicts map[uint64]diskConflict           // replica IDs that were seen with two disks and have no binding yet
-	bindings  atomic.Pointer[map[uint64]DiskID] // disk ID that the Raft log binds to each replica ID; written under mu
-	histories map[uint64]BootHistory            // boots listed in each peer's last hello (handshake message); not persisted
+	conflicts     map[uint64]diskConflict           // replica IDs that were seen with two disks, and that the Raft log has not bound to either yet
+	bindings      atomic.Pointer[map[uint64]DiskID] // disk ID that the Raft log binds to each replica ID; written under mu
+	bootHistories map[uint64]BootHistory            // boots listed in each peer's last hello (handshake message); not persisted
 }
 
-// record holds what is known about one peer.
+// record holds what is known about one peer. A boot is identified by an epoch (a counter of process starts) and a
+// random incarnation. The advertisement has an epoch of its own: the one in which the peer announced its address.
 type record struct {
-	diskID      DiskID        // zero if only the address is known
-	epoch       uint64        // highest boot number seen directly; 0 if known only through gossip
-	incarnation uint64        // random ID of that boot
-	gossiped    gossipedBoots // boots that other replicas have reported since
+	diskID        DiskID        // zero if only the address is known
+	epoch         uint64        // epoch of the latest boot seen directly; 0 if the peer is known only through gossip
+	incarnation   uint64        // random ID of that boot
+	gossipedBoots gossipedBoots // boots that other replicas have reported since
 	advertisement
 }
 
@@ -43,9 +44,10 @@ type record struct {
 var ErrStoreDamaged = errors.New("peer: record of the peers is damaged")
 
 // ErrFull is returned when the Store has reached its limit of peers.
-var ErrFull = fmt.Errorf("peer: %d replicas are recorded already", maxRoster)
+var ErrFull = fmt.Errorf("peer: %d replicas are recorded already", maxPeers)
 
-// storeFile is the JSON format of a Store's file.
+// storeFile is the JSON format of a Store's file. Some keys differ from the field names, and must stay as they are so
+// that existing files can be read.
 type storeFile struct {
 	Format   int             `json:"format"`
 	Peers    []peerRecord    `json:"peers"`
@@ -62,7 +64,7 @@ type peerRecord struct {
 	Zone            string `json:"zone,omitempty"`
 	NoVote          bool   `json:"no_vote,omitempty"`
 	AdvertisedEpoch uint64 `json:"said,omitempty"` // epoch in which the peer advertised its address
-	OverriddenAt    int64  `json:"at,omitempty"`   // when another replica overrode the address, in Unix ms
+	OverriddenAt    int64  `json:"at,omitempty"`   // when another replica supplied or overrode the address, in Unix ms
 
 	GossipedBoots []Boot `json:"told,omitempty"`
 }
@@ -77,7 +79,7 @@ func CreateStore(path string) (*Store, error) {
 
 func newStore(path string) *Store {
 	return &Store{path: path, records: make(map[uint64]record), removed: make(map[uint64]bool), changed: make(chan struct{}),
-		histories: make(map[uint64]BootHistory)}
+		bootHistories: make(map[uint64]BootHistory)}
 }
 
 // OpenStore loads the Store at path. A missing file is an error, because an empty Store would accept any disk under any
@@ -101,9 +103,9 @@ func OpenStore(path string) (*Store, error) {
 	for _, p := range file.Peers {
 		r := record{epoch: p.Epoch, incarnation: p.Incarnation, advertisement: advertisement{epoch: p.AdvertisedEpoch, overriddenAt: p.OverriddenAt, address: p.Address, zone: p.Zone, noVote: p.NoVote}}
 		if r.diskID.UnmarshalText([]byte(p.DiskID)) != nil || p.Replica == 0 {
-			return nil, fmt.Errorf("%w: %s: replica %d, storage %q", ErrStoreDamaged, path, p.Replica, p.DiskID)
+			return nil, fmt.Errorf("%w: %s: invalid record of replica %d with disk ID %q", ErrStoreDamaged, path, p.Replica, p.DiskID)
 		}
-		copy(r.gossiped[:], p.GossipedBoots)
+		copy(r.gossipedBoots[:], p.GossipedBoots)
 		s.records[p.Replica] = r
 	}
 	if err := s.loadBindings(file.Bindings); err != nil {
@@ -197,20 +199,20 @@ func (s *Store) NextID(others ...uint64) uint64 {
 // earlier, regardless of clock skew, but not one that the replica advertised itself. It returns ErrFull if the Store is
 // full.
 func (s *Store) AddAddress(replica uint64, address string, at time.Time) error {
-	return s.setAddress(replica, address, at, false)
+	return s.setAddress(replica, address, at, false /* override */)
 }
 
 // OverrideAddress records a new address for a replica that is unreachable at the one that it advertised. The override
 // takes precedence over what the replica has advertised so far, until it next advertises an address.
 func (s *Store) OverrideAddress(replica uint64, address string, at time.Time) error {
-	return s.setAddress(replica, address, at, true)
+	return s.setAddress(replica, address, at, true /* override */)
 }
 
 func (s *Store) setAddress(replica uint64, address string, at time.Time, override bool) error {
 	full := false
 	err := s.update(func(records map[uint64]record, removed map[uint64]bool) {
 		r, known := records[replica]
-		full = !known && !removed[replica] && len(records) >= maxRoster
+		full = !known && !removed[replica] && len(records) >= maxPeers
 		if full || removed[replica] || r.advertisement.epoch > 0 && !override || r.address == address {
 			return
 		}
@@ -302,15 +304,15 @@ func (s *Store) admit(self uint64, h *hello) (disconnect []uint64, superseded ma
 		rebooted = append(rebooted, s.mergeGossip(records, removed, self, h)...)
 	})
 	if err != nil { // the bindings that superseded those peers are already persisted
-		return nil, superseded, nil, fmt.Errorf("peer: record of replica %d: %w", h.Replica, err)
+		return nil, superseded, nil, fmt.Errorf("peer: cannot save the record of replica %d: %w", h.Replica, err)
 	}
-	s.histories[h.Replica] = h.bootHistory()
+	s.bootHistories[h.Replica] = h.bootHistory()
 	return append(newlyRemoved, rebooted...), superseded, conflicts, nil
 }
 
-// advertisement returns the sender's address and placement, which replace the known ones. If an override
-// (OverrideAddress) was made in the same epoch, the result is ordered after it, so that it also wins on the replicas
-// that received the override through gossip.
+// advertisement returns the sender's address, zone and voting preference, which replace the known ones. If an override
+// (OverrideAddress) was made in the same epoch, the result gets a later overriddenAt than the override. The sender's
+// own address then also wins on the replicas that received the override through gossip.
 func (h *hello) advertisement(known advertisement) advertisement {
 	next := advertisement{epoch: h.Epoch, overriddenAt: known.overriddenAt, address: h.Address, zone: h.Zone, noVote: h.NoVote}
 	switch {
@@ -327,9 +329,9 @@ func (h *hello) advertisement(known advertisement) advertisement {
 func (s *Store) mergeGossip(records map[uint64]record, removed map[uint64]bool, self uint64, h *hello) (rebooted []uint64) {
 	accepts := func(id uint64) bool {
 		_, known := records[id]
-		return id != 0 && id != self && id != h.Replica && !removed[id] && (known || len(records) < maxRoster)
+		return id != 0 && id != self && id != h.Replica && !removed[id] && (known || len(records) < maxPeers)
 	}
-	for _, entry := range h.roster {
+	for _, entry := range h.peerDisks {
 		if !accepts(entry.replica) {
 			continue
 		}
@@ -338,14 +340,14 @@ func (s *Store) mergeGossip(records map[uint64]record, removed map[uint64]bool, 
 			r.diskID = entry.diskID
 		}
 		if r.diskID == entry.diskID {
-			r, isNew = r.withGossipedBoot(entry.boot, s.histories[entry.replica])
+			r, isNew = r.withGossipedBoot(entry.boot, s.bootHistories[entry.replica])
 		}
 		records[entry.replica] = r
 		if isNew {
 			rebooted = append(rebooted, entry.replica)
 		}
 	}
-	for _, g := range h.gossip {
+	for _, g := range h.addressGossip {
 		if r := records[g.replica]; accepts(g.replica) && g.advertisement.newerThan(r.advertisement) && !h.namesOtherDisk(g.replica, r.diskID) {
 			r.advertisement = g.advertisement
 			records[g.replica] = r
@@ -354,8 +356,9 @@ func (s *Store) mergeGossip(records map[uint64]record, removed map[uint64]bool, 
 	return rebooted
 }
 
-// recheck repeats the checks of an admitted hello, since gossip may have invalidated it in the meantime.
-func (s *Store) recheck(self uint64, h *hello) error {
+// checkSender runs the checks of admit without recording anything. It is also used on an admitted hello, which gossip
+// may have invalidated in the meantime.
+func (s *Store) checkSender(self uint64, h *hello) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.checkLocked(self, h)
@@ -371,17 +374,17 @@ func (s *Store) checkLocked(self uint64, h *hello) error {
 		return &Rejection{Code: CodeRemoved, By: self, Text: fmt.Sprintf("replica %d was removed from the cluster", h.Replica)}
 	case bound && boundDisk != h.DiskID:
 		return &Rejection{Code: CodeWiped, By: self, Text: fmt.Sprintf(
-			"replica %d comes with storage %s, but by the log this id belongs to storage %s", h.Replica, h.DiskID, boundDisk)}
+			"replica %d has disk ID %s, but the Raft log binds its id to disk ID %s", h.Replica, h.DiskID, boundDisk)}
 	case h.contradictsOwnBinding(): // recording this disk would block the one that the log binds to the ID
 		return &Rejection{Code: CodeWiped, By: self, Text: fmt.Sprintf(
-			"replica %d comes with storage %s, and says itself that by the log this id belongs to storage %s", h.Replica, h.DiskID, h.bindings[h.Replica])}
-	case !ok && len(s.records) >= maxRoster:
-		return &Rejection{Code: CodeReplica, By: self, Text: fmt.Sprintf("%d replicas are recorded already", maxRoster)}
+			"replica %d has disk ID %s, but itself reports that the Raft log binds its id to disk ID %s", h.Replica, h.DiskID, h.bindings[h.Replica])}
+	case !ok && len(s.records) >= maxPeers: // there is no code for a full store
+		return &Rejection{Code: CodeReplica, By: self, Text: fmt.Sprintf("%d replicas are recorded already", maxPeers)}
 	case !ok, known.diskID == DiskID{}:
 		return nil
 	case known.diskID != h.DiskID:
 		return &Rejection{Code: CodeWiped, By: self, Text: fmt.Sprintf(
-			"replica %d comes with storage %s, but was seen with storage %s before", h.Replica, h.DiskID, known.diskID)}
+			"replica %d has disk ID %s, but was seen with disk ID %s before", h.Replica, h.DiskID, known.diskID)}
 	}
 	return known.checkHistory(self, h)
 }
@@ -395,11 +398,11 @@ func (s *Store) fillHello(h *hello, sinceContact func(replica uint64) time.Durat
 	for _, id := range slices.Backward(slices.Sorted(maps.Keys(s.records))) {
 		r := s.records[id]
 		if r.diskID != (DiskID{}) {
-			h.roster = append(h.roster, rosterEntry{replica: id, diskID: r.diskID, boot: r.bootToGossip()})
+			h.peerDisks = append(h.peerDisks, peerDisk{replica: id, diskID: r.diskID, boot: r.bootToGossip()})
 		}
 		g := gossip{replica: id, sinceContact: sinceContact(id), advertisement: r.advertisement}
 		if size += len(g.append(nil)); size <= maxGossipBytes {
-			h.gossip = append(h.gossip, g)
+			h.addressGossip = append(h.addressGossip, g)
 		}
 	}
 	removed := slices.Sorted(maps.Keys(s.removed))
@@ -412,7 +415,7 @@ func (s *Store) save(records map[uint64]record, removed map[uint64]bool) error {
 	for _, id := range slices.Sorted(maps.Keys(records)) {
 		r := records[id]
 		file.Peers = append(file.Peers, peerRecord{Replica: id, DiskID: r.diskID.String(), Epoch: r.epoch, Incarnation: r.incarnation,
-			Address: r.address, Zone: r.zone, NoVote: r.noVote, AdvertisedEpoch: r.advertisement.epoch, OverriddenAt: r.overriddenAt, GossipedBoots: slices.DeleteFunc(slices.Clone(r.gossiped[:]), func(boot Boot) bool { return boot.Epoch == 0 })})
+			Address: r.address, Zone: r.zone, NoVote: r.noVote, AdvertisedEpoch: r.advertisement.epoch, OverriddenAt: r.overriddenAt, GossipedBoots: slices.DeleteFunc(slices.Clone(r.gossipedBoots[:]), func(boot Boot) bool { return boot.Epoch == 0 })})
 	}
 	raw, err := json.MarshalIndent(file, "", "  ")
 	if err != nil {

@@ -7,7 +7,8 @@ import (
 )
 
 // A Stream carries frames between two replicas in both directions, reliably and in order, until either end closes it.
-// An injected fault ends the stream instead of dropping a frame. Receive must not be called concurrently.
+// Where a test's FaultInjector would drop an ordinary message, it ends a stream instead. Receive must not be called
+// concurrently.
 type Stream struct {
 	c   *Conn
 	in  *bufio.Reader
@@ -20,7 +21,7 @@ func (t *Transport) Stream(ctx context.Context, replica uint64, addr string) (*S
 	if err != nil {
 		return nil, err
 	}
-	c.bulk.Store(true)
+	c.bulkTransfer.Store(true) // excludes the connection from round-trip measurements
 	s := &Stream{c: c, in: bufio.NewReaderSize(c.reader(), readBuffer)}
 	if err := s.Send(nil); err != nil { // the first frame marks the connection as a stream
 		c.Close()
@@ -31,11 +32,12 @@ func (t *Transport) Stream(ctx context.Context, replica uint64, addr string) (*S
 
 // serveStream converts an inbound message connection into a Stream, and runs Config.Stream on it.
 func (t *Transport) serveStream(c *Conn, in *bufio.Reader) error {
+	// This end now sends too, so it is tracked like a dialed connection, which Close and Disconnect also close.
 	if !t.trackOutbound(c) {
 		return ErrClosed
 	}
 	t.removeInbound(c.replica, c.raw)
-	c.bulk.Store(true)
+	c.bulkTransfer.Store(true)
 	t.cfg.Stream(c.replica, &Stream{c: c, in: in})
 	return nil
 }

@@ -10,36 +10,39 @@ import (
 // election timeout asks for fast failover, and does not mean that a busy machine responds sooner.
 func BaseTimeout(election time.Duration) time.Duration { return max(election, time.Second) }
 
-// Timeouts, in multiples of BaseTimeout. Those with a min prefix are adaptive (see raft.Timeout): they start at the min
-// value, and double when they expire.
+// Timeouts, in units of BaseTimeout. Those with a min or initial value are adaptive (see raft.Timeout): they start at
+// that value, and double when they expire.
 const (
-	// minHandshake and maxHandshake bound a dial, including its handshake.
-	minHandshake, maxHandshake = 2, 8
-	// maxConnect bounds the TCP connect. It is low because TCP backs off while a host is down, so a new attempt notices
-	// its return sooner.
-	maxConnect = 2
-	// minLookup bounds a DNS lookup.
-	minLookup = 4
-	// minSilence and maxSilence bound how long a connection may receive nothing before it is closed.
-	minSilence = 2
-	maxSilence = 8
-	// writeTimeout bounds the write of one chunk to a peer that sends keepalives. It is long enough for the slowest
+	// minHandshakeUnits and maxHandshakeUnits bound a dial, including its handshake.
+	minHandshakeUnits, maxHandshakeUnits = 2, 8
+	// maxConnectUnits bounds the TCP connect. It is low because TCP backs off while a host is down, so a new attempt
+	// notices its return sooner.
+	maxConnectUnits = 2
+	// initialLookupUnits bounds a DNS lookup. It can grow to eight times this value.
+	initialLookupUnits = 4
+	// minSilenceUnits and maxSilenceUnits bound how long a connection may receive nothing before it is closed.
+	minSilenceUnits = 2
+	maxSilenceUnits = 8
+	// writeUnits bounds the write of one chunk to a peer that sends keepalives. It is long enough for the slowest
 	// network that can carry a snapshot. Missing keepalives reveal a dead connection sooner.
-	writeTimeout = 64
-	// rejectedBackoff is how long a Link waits before it redials a replica that rejected it.
-	rejectedBackoff = 3
-	// The legacy timeouts apply to connections with releases that send no keepalives.
-	legacyWriteTimeout, legacyUnackedTimeout = 5, 3
+	writeUnits = 64
+	// rejectedBackoffUnits is how long a Link waits before it redials a replica that rejected it.
+	rejectedBackoffUnits = 3
+	// The legacy timeouts apply to connections with releases that send no keepalives. They bound a write, and how long
+	// TCP may leave sent bytes unacknowledged (TCP_USER_TIMEOUT).
+	legacyWriteUnits, legacyTCPUserTimeoutUnits = 5, 3
 )
 
-// baseTimeouts returns n times the BaseTimeout.
-func (t *Transport) baseTimeouts(n time.Duration) time.Duration {
-	return n * BaseTimeout(t.cfg.Self.ElectionTimeout)
+// timeoutOf returns the given number of BaseTimeouts. units is a plain count, typed as a Duration only for the
+// multiplication.
+func (t *Transport) timeoutOf(units time.Duration) time.Duration {
+	return units * BaseTimeout(t.cfg.Self.ElectionTimeout)
 }
 
-// slack returns the extra time that a handshake needs while this process is starved of CPU. Without it, a starved
-// process could not connect to a new leader.
-func (t *Transport) slack() time.Duration {
+// schedulingSlack returns the extra time that a handshake needs while this process is starved of CPU. Without it, a
+// starved process could not connect to a new leader. The slack is one scheduling delay for each goroutine wakeup in a
+// handshake.
+func (t *Transport) schedulingSlack() time.Duration {
 	if t.cfg.Slack == nil {
 		return 0
 	}

@@ -22,9 +22,9 @@ const alpnProtocol = "quorumlock-peer"
 
 var (
 	// errTLSAuth means that one side failed to authenticate to the other.
-	errTLSAuth = errors.New("peer: not proven by TLS")
-	errOnlyTLS = fmt.Errorf("%w: the other side uses TLS, and this replica does not", errTLSAuth)
-	errNoTLS   = fmt.Errorf("%w: the other side does not use TLS, and this replica does", errTLSAuth)
+	errTLSAuth         = errors.New("peer: TLS authentication failed")
+	errPeerRequiresTLS = fmt.Errorf("%w: the other side uses TLS, and this replica does not", errTLSAuth)
+	errPeerLacksTLS    = fmt.Errorf("%w: the other side does not use TLS, and this replica does", errTLSAuth)
 )
 
 // maybeTLS performs the TLS handshake on a new connection, if TLS is configured. A dialer passes the expected replica
@@ -57,7 +57,7 @@ func (t *Transport) tlsHandshake(ctx context.Context, raw net.Conn, verifyServer
 		DynamicRecordSizingDisabled: true,
 		VerifyConnection: func(s tls.ConnectionState) error {
 			if s.NegotiatedProtocol != alpnProtocol {
-				return fmt.Errorf("it is for %q, not %q", s.NegotiatedProtocol, alpnProtocol)
+				return fmt.Errorf("the negotiated ALPN protocol is %q, not %q", s.NegotiatedProtocol, alpnProtocol)
 			}
 			if err := creds.verify(s.PeerCertificates, use); err != nil || verifyServer == nil {
 				return err
@@ -91,25 +91,25 @@ func (t *Transport) verifyCertFor(leaf *x509.Certificate, replica uint64) error 
 // replica URIs is valid for exactly those replicas. Any other certificate must match the host of one of addrs, the
 // locally configured addresses of replica. The address that the peer advertises is never used.
 func verifyCertIdentity(leaf *x509.Certificate, cluster string, replica uint64, addrs []string) error {
-	id, named, other := strconv.FormatUint(replica, 10), false, uint64(0)
+	id, hasReplicaURI, otherReplica := strconv.FormatUint(replica, 10), false, uint64(0)
 	for _, u := range leaf.URIs {
 		if u.Scheme != uriScheme {
 			continue
 		}
-		named = true
+		hasReplicaURI = true
 		if u.Host != cluster {
 			continue
 		}
 		if u.Path == "/"+id {
 			return nil
 		}
-		other, _ = strconv.ParseUint(strings.TrimPrefix(u.Path, "/"), 10, 64)
+		otherReplica, _ = strconv.ParseUint(strings.TrimPrefix(u.Path, "/"), 10, 64)
 	}
 	var hosts []string
 	for _, addr := range addrs {
 		host := hostOf(addr)
 		hosts = append(hosts, host)
-		if !named && leaf.VerifyHostname(host) == nil {
+		if !hasReplicaURI && leaf.VerifyHostname(host) == nil {
 			return nil
 		}
 	}
@@ -118,12 +118,12 @@ func verifyCertIdentity(leaf *x509.Certificate, cluster string, replica uint64, 
 			certNames(leaf), strings.Join(hosts, ", "), uriScheme)
 	}
 	wanted := fmt.Sprintf("%s://%s/%s", uriScheme, cluster, id)
-	if len(hosts) > 0 && !named {
+	if len(hosts) > 0 && !hasReplicaURI {
 		wanted = strings.Join(hosts, ", ") + " or " + wanted
 	}
 	err := fmt.Errorf("the certificate is for %s, but replica %s needs one for %s", certNames(leaf), id, wanted)
-	if other != 0 {
-		return &wrongReplicaError{err, other}
+	if otherReplica != 0 {
+		return &wrongReplicaError{err, otherReplica}
 	}
 	return err
 }
@@ -174,11 +174,11 @@ func classifyTLSError(err error) error {
 	)
 	switch {
 	case errors.As(err, &header):
-		return fmt.Errorf("%w: %w", errNoTLS, err)
+		return fmt.Errorf("%w: %w", errPeerLacksTLS, err)
 	case errors.Is(wrapRemoteAlert(err), errTLSAuth):
 		return wrapRemoteAlert(err)
 	case errors.As(err, &other), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, context.Canceled):
-		return fmt.Errorf("TLS handshake, which the other side may not know: %w", err)
+		return fmt.Errorf("TLS handshake failed, and the other side may not use TLS: %w", err)
 	}
 	return fmt.Errorf("%w: %w", errTLSAuth, err)
 }
@@ -205,7 +205,8 @@ func isAuthFailure(err error) bool {
 }
 
 // isClusterMismatch reports whether err rejects a replica for its cluster, bootstrap configuration or protocol version.
-// Such errors are worth logging, since the rejected replica shows its operator only that it is waiting.
+// Such errors are worth logging, since they may be the operator's only clue: the rejected replica itself reports only
+// that it is waiting for peers.
 func isClusterMismatch(err error) bool {
 	var r *Rejection
 	return errors.As(err, &r) && (r.Code == CodeCluster || r.Code == CodeProtocol || r.Code == CodeMembers || r.Code == CodeGroups)

@@ -132,7 +132,7 @@ func TestTLSMessages(t *testing.T) {
 			c, err := a.dial(t, 2, b)
 			require.NoError(t, err)
 			require.EqualValues(t, tls.VersionTLS13, c.conn.(*tls.Conn).ConnectionState().Version)
-			for _, size := range []int{0, 1, maxCopyLen, maxCopyLen + 1, readAhead, 5 << 20} {
+			for _, size := range []int{0, 1, maxCopyLen, maxCopyLen + 1, minBufferGrowth, 5 << 20} {
 				payload := bytes.Repeat([]byte{'x'}, size)
 				require.NoError(t, c.Send(kindTest, payload))
 				require.True(t, receive(t, b.got) == "1:"+string(payload), "payload of %d bytes", size)
@@ -189,7 +189,7 @@ func TestTLSRefusals(t *testing.T) {
 		{name: "plain dialler", one: nil, two: good("two.test"), refusals: 1,
 			oneSays: "this replica uses TLS, and the other one does not", twoSays: "does not look like a TLS handshake"},
 		{name: "plain dialled one", one: good("one.test"), two: nil,
-			quietOne: true, oneSays: "which the other side may not know", twoSays: "the other side uses TLS, and this replica does not"},
+			quietOne: true, oneSays: "the other side may not use TLS", twoSays: "the other side uses TLS, and this replica does not"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			oneLog, oneLogger := newWarnings()
@@ -269,7 +269,7 @@ func TestTLSStrangers(t *testing.T) {
 	}{
 		{"no certificate", func(c *tls.Config) { c.Certificates = nil }, nil, "didn't provide a certificate"},
 		{"TLS 1.2", func(c *tls.Config) { c.MaxVersion = tls.VersionTLS12 }, nil, "unsupported versions"},
-		{"no protocol", func(c *tls.Config) { c.NextProtos = nil }, nil, "it is for "},
+		{"no protocol", func(c *tls.Config) { c.NextProtos = nil }, nil, "the negotiated ALPN protocol is "},
 		{"another protocol", func(c *tls.Config) { c.NextProtos = []string{"h2"} }, nil, "unsupported application protocols"},
 		{"a long greeting", func(*tls.Config) {}, frameWith(kindHello, maxHandshakeFrame+1, 0, make([]byte, 100)), ""},
 		{"no greeting", func(*tls.Config) {}, []byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n"), ""},

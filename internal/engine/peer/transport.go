@@ -20,7 +20,7 @@ const (
 	// maxHandshaking bounds the inbound connections that have not finished the handshake, and maxInbound the
 	// established ones per replica. At either limit, the oldest connection is closed.
 	maxHandshaking = 64
-	maxInbound     = 16 + 64 // 16, plus the 64 snapshots that releases up to 0652077 send at once
+	maxInbound     = 16 + 64 // 64 are for older versions (up to commit 0652077), which send that many snapshots at once
 
 	minAcceptBackoff = 5 * time.Millisecond
 	maxAcceptBackoff = time.Second
@@ -37,7 +37,7 @@ var ErrClosed = errors.New("peer: closed")
 // Config configures a Transport.
 type Config struct {
 	Self     Identity // with an empty data directory, set only Cluster, Address and ElectionTimeout
-	Store    *Store   // nil with an empty data directory, in which case every hello (handshake message) is rejected
+	Store    *Store   // durable record of the peers; nil with an empty data directory, in which case every hello (handshake message) is rejected
 	Listener net.Listener
 	Network  Network
 
@@ -50,8 +50,9 @@ type Config struct {
 	// of its data directory). It is called for every message. An unauthorized message is dropped, and an inbound one
 	// also closes its connection.
 	Authorized func(replica uint64, diskID DiskID) bool
-	// OnRejected is called whenever a peer rejects this replica. That includes implied rejections: a bootstrap mismatch
-	// is symmetric, so it is reported whichever side detects it. It must not block.
+	// OnRejected is called whenever a peer rejects this replica. It is also called when this replica rejects a peer for
+	// having different initial members or groups, since the peer would reject this replica for the same reason. It must
+	// not block.
 	OnRejected func(*Rejection)
 	// OnDisconnect, if set, is called when all connections with a replica are closed on purpose. Messages from that
 	// replica may still be awaiting delivery. It must not block.
@@ -63,8 +64,9 @@ type Config struct {
 	// OnMemberExpected, if set, is called on a process with an empty data directory when a replica of a running cluster
 	// expects a member at its address. It must not block.
 	OnMemberExpected func()
-	// BeforeHello, if set, is called before every hello is sent, after which peers may know of the current boot
-	// (process start). If it returns an error, the hello is not sent.
+	// BeforeHello, if set, is called before each hello is sent. A hello reveals the current boot (process start) to a
+	// peer, so this is the last chance to record on disk that peers may know of it. If it returns an error, the hello
+	// is not sent.
 	BeforeHello func() error
 	// TLS, if set, enables mutual TLS on all connections.
 	TLS *Certificates
@@ -72,9 +74,9 @@ type Config struct {
 	// the replica advertises. It is required only with TLS.
 	ConfiguredAddresses func(replica uint64) []string
 
-	// Slack, if set, returns the time to add to a timeout while this process is starved of CPU. waits is how often the
-	// operation must wait to be scheduled.
-	Slack func(waits int) time.Duration
+	// Slack, if set, returns the time to add to a timeout while this process is starved of CPU. wakeups is the number
+	// of times that the operation waits for a CPU.
+	Slack func(wakeups int) time.Duration
 
 	Logger *slog.Logger
 	Faults FaultInjector // nil in production
@@ -92,17 +94,17 @@ type Transport struct {
 	handshakeSem chan struct{} // one permit per inbound handshake, including those that were closed but have not returned
 	failures     *failureTracker
 
-	mu          sync.Mutex
-	open        bool
-	closed      bool
-	handshaking []net.Conn // inbound connections in the handshake, oldest first
-	inbound     map[uint64][]net.Conn
-	outbound    map[*Conn]struct{}
-	peers       map[uint64]peerInfo      // peers whose hello was accepted, in either direction
-	welcomed    map[uint64]bool          // peers that accepted a dial, and so have recorded this boot
-	lastContact map[uint64]*atomic.Int64 // last direct or gossiped contact, in nanoseconds since timeOrigin
-	timeOrigin  time.Time                // an hour before New, since gossiped contacts may predate this process
-	levels      map[uint64]byte          // feature level (log format version) of each replica with an inbound connection
+	mu              sync.Mutex
+	messagesAllowed bool // set by Open
+	closed          bool
+	handshaking     []net.Conn // inbound connections in the handshake, oldest first
+	inbound         map[uint64][]net.Conn
+	outbound        map[*Conn]struct{}
+	peers           map[uint64]peerInfo      // peers whose hello was accepted, in either direction
+	acceptedBy      map[uint64]bool          // peers that accepted a dial, and so have recorded this boot
+	lastContact     map[uint64]*atomic.Int64 // last direct or gossiped contact, in nanoseconds since timeOrigin
+	timeOrigin      time.Time                // an hour before New, since gossiped contacts may predate this process
+	levels          map[uint64]byte          // feature level (log format version) of each replica with an inbound connection
 
 	endpoints       map[string]*endpoint // by address
 	silenceTimeouts map[uint64]*raft.Timeout
@@ -120,7 +122,7 @@ func New(cfg Config) *Transport {
 		inbound:      make(map[uint64][]net.Conn),
 		outbound:     make(map[*Conn]struct{}),
 		peers:        make(map[uint64]peerInfo),
-		welcomed:     make(map[uint64]bool),
+		acceptedBy:   make(map[uint64]bool),
 		lastContact:  make(map[uint64]*atomic.Int64),
 		timeOrigin:   time.Now().Add(-time.Hour),
 		levels:       make(map[uint64]byte),
@@ -144,8 +146,8 @@ func New(cfg Config) *Transport {
 func (t *Transport) Open() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !t.open {
-		t.open = true
+	if !t.messagesAllowed {
+		t.messagesAllowed = true
 		close(t.opened)
 	}
 }
@@ -186,8 +188,8 @@ func (t *Transport) spawn(f func()) bool {
 	return !t.closed
 }
 
-// waitOpen blocks until Open or Close is called, and returns true for Open.
-func (t *Transport) waitOpen() bool {
+// waitMessagesAllowed blocks until Open or Close is called, and returns true for Open.
+func (t *Transport) waitMessagesAllowed() bool {
 	select {
 	case <-t.opened:
 		return true
@@ -241,7 +243,7 @@ func (t *Transport) startServing(conn net.Conn) {
 // serve performs the handshake on an inbound connection and then delivers its messages.
 func (t *Transport) serve(raw net.Conn) {
 	defer func() { _ = raw.Close() }()
-	h, conn, err := t.serverHandshake(raw)
+	h, maybeTLSConn, err := t.serverHandshake(raw)
 	from := h.Replica
 	if err != nil {
 		t.logFailedHandshake(raw.RemoteAddr(), err)
@@ -256,12 +258,12 @@ func (t *Transport) serve(raw net.Conn) {
 		return
 	}
 	defer t.removeInbound(from, raw)
-	if t.cfg.Store.recheck(t.cfg.Self.Replica, &h) != nil {
-		return // the store changed during the handshake; see disconnectLocked
+	if t.cfg.Store.checkSender(t.cfg.Self.Replica, &h) != nil {
+		return // the peer was disqualified during the handshake, for example by its removal; see disconnectLocked
 	}
 	c := t.newConn(raw, from)
 	defer c.Close()
-	c.conn = conn
+	c.conn = maybeTLSConn
 	c.applyHello(&h)
 	c.startWatchdog()
 	if err := t.receiveLoop(c); err != nil {
@@ -330,11 +332,13 @@ func (t *Transport) receiveLoop(c *Conn) error {
 		if err != nil {
 			return err
 		}
-		lastContact.Store(int64(time.Since(t.timeOrigin))) // keepalives do not count: a replica with a stuck Raft engine sends them too
+		// receive consumes keepalives, so they do not count as contact. A replica with a stuck Raft engine sends them
+		// too.
+		lastContact.Store(int64(time.Since(t.timeOrigin)))
 		if kind < KindUser && (kind != kindStream || t.cfg.Stream == nil) {
 			return errBadProtocol
 		}
-		if !t.waitOpen() {
+		if !t.waitMessagesAllowed() {
 			return ErrClosed
 		}
 		if !t.authorized(c.replica, c.diskID) {
