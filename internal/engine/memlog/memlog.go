@@ -23,7 +23,7 @@ type Log struct {
 
 	mu      sync.Mutex    // guards the fields below; held while an entry is applied
 	index   uint64        // index of the last entry
-	resumed chan struct{} // closed by Resume; nil unless the log is stopped
+	resumed chan struct{} // closed by Resume; nil unless the log is paused
 }
 
 // New returns a log for the given replica. Start must be called before its first use.
@@ -36,7 +36,7 @@ func (l *Log) Start(m raft.StateMachine, admit func() (retry <-chan struct{}, er
 	l.machine, l.admit = m, admit
 }
 
-// Stop blocks further entries until Resume is called. When Stop returns, no entry is being applied.
+// Pause blocks further entries until Resume is called. When Pause returns, no entry is being applied.
 func (l *Log) Stop() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -45,7 +45,7 @@ func (l *Log) Stop() {
 	}
 }
 
-// Resume undoes Stop.
+// Resume undoes Pause.
 func (l *Log) Resume() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -92,7 +92,7 @@ func (l *Log) Log(int) raft.Log { return l }
 // RoundTrip returns 0, since no entry leaves the process.
 func (l *Log) RoundTrip(int) time.Duration { return 0 }
 
-// Close stops the log.
+// Close pauses the log, which has no resources to release.
 func (l *Log) Close() error {
 	l.Stop()
 	return nil

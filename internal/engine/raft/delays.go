@@ -3,14 +3,15 @@ package raft
 import "time"
 
 // Delays are the latencies that a replica measures locally and reports to its peers, as JSON. They are only hints: they
-// influence which replica gets a Duty, and never whether a lock is granted.
+// influence which replica gets a Duty, and never whether a lock is granted. The JSON keys are fixed for compatibility
+// with other releases.
 type Delays struct {
 	Scheduling  time.Duration `json:"scheduling,omitempty"` // how long a goroutine waits for a processor
 	Sync        time.Duration `json:"sync,omitempty"`       // how long a write to the log takes
 	Stall       time.Duration `json:"stall,omitempty"`      // duration so far of a write that seems to hang
-	ReadStall   time.Duration `json:"read_stall,omitempty"` // time since a CPU-starved replica last served a read
+	ReadStall   time.Duration `json:"read_stall,omitempty"` // how long read barriers have been failing on a CPU-starved replica; otherwise 0
 	CoolingDown bool          `json:"resting,omitempty"`    // the replica recently handed off a duty and declines new ones
-	SlowedBy    Duty          `json:"relieved,omitempty"`   // duties that slowed the replica: it recovered once it handed them off
+	SlowedBy    Duty          `json:"relieved,omitempty"`   // duties found to have caused past slowness, which ended when they were handed off
 }
 
 // Total returns the latency that the replica adds to one round of log replication.
@@ -32,8 +33,8 @@ type DelayReport struct {
 	Age time.Duration `json:"age"`
 }
 
-// ReadWakeups is the maximum number of times that a replica waits for a CPU during one Engine.Barrier. Timeouts allow for
-// that many scheduling delays.
+// ReadWakeups is the maximum number of times that a replica waits for a CPU during one Engine.Barrier. Timeouts allow
+// for that many scheduling delays.
 const ReadWakeups = 6
 
 // HandshakeWakeups is the number of times that a replica waits for a CPU while it dials a peer and shakes hands.

@@ -54,10 +54,10 @@ type Engine interface {
 	// which it receives no updates from the group.
 	Membership(ctx context.Context) (Membership, error)
 
-	// Change applies one membership change, provided that Membership.ConfigChangeID still equals the argument at. It
+	// Change applies one membership change, provided that Membership.ConfigChangeID still equals wantConfigChangeID. It
 	// makes one attempt. Whatever it returns, only Membership shows the outcome, and the change may still be applied
 	// later.
-	Change(ctx context.Context, at uint64, c Change) error
+	Change(ctx context.Context, wantConfigChangeID uint64, c Change) error
 }
 
 // A Host runs the engines of all Raft groups on one replica. They share a directory and a port.
@@ -77,8 +77,8 @@ type Host interface {
 	PeerLists(ctx context.Context) map[uint64][]string
 
 	// PeerReady queries the addresses in Options.Peers, and reports whether Events.Ready is true on another member that
-	// is in contact with a leader. Meanwhile it calls onConflict, possibly concurrently, for each replica of another
-	// cluster that lists this replica's address.
+	// is in contact with a leader. The same queries can reveal a replica of another cluster that has this replica's
+	// address in its own Options.Peers. PeerReady calls onConflict for each, possibly concurrently.
 	PeerReady(ctx context.Context, onConflict func()) bool
 
 	// Zone returns the zone (failure domain) that a replica advertised, or "".
@@ -107,22 +107,24 @@ type Host interface {
 	// the ones that the leader reports.
 	LastContacts(replicas []uint64) map[uint64]Contact
 
-	// RoundTrip returns the measured round trip to a group's leader, or from the leader to a quorum. It is a hint, and 0 if unknown.
+	// RoundTrip returns the measured round trip to a group's leader, or from the leader to a quorum. It is a hint, and
+	// 0 if unknown.
 	RoundTrip(group int) time.Duration
 
 	// Levels returns the highest feature level (version of the log format) that each connected peer supports, or 0 for
 	// a release that does not report one.
 	Levels() map[uint64]byte
 
-	// ReportDelays sends this replica's measured delays to its peers. It does not block. A report may be lost, so the
-	// caller must repeat it periodically.
+	// ReportDelays sends this replica's measured CPU scheduling and disk latencies to its peers. It does not block. A
+	// report may be lost, so the caller must repeat it periodically.
 	ReportDelays(d Delays)
 
 	// Delays returns the latest report of each replica. Replicas of an older release send none.
 	Delays() map[uint64]DelayReport
 
 	// PendingWrite returns how long a write in progress has been waiting for the disk, or 0. It never blocks, and also
-	// works during Close. Writes other than the log's are timed from the first call that observes them.
+	// works during Close. The start of a write to a metadata file is not recorded, so such a write is timed from the
+	// first PendingWrite call that observes it.
 	PendingWrite() time.Duration
 	// CatchingUp reports whether this replica has been waiting for a snapshot for several election timeouts. It never
 	// blocks.
@@ -149,8 +151,8 @@ type Host interface {
 type Contact struct {
 	Ago time.Duration // time since the contact; negative if there was none or it is unknown
 	Err error         // why connections to the replica fail; nil if none has failed
-	// CatchingUp describes a long snapshot transfer to the replica, during which it acknowledges no entries. It is ""
-	// if there is none.
+	// CatchingUp is a text for operators that describes a long snapshot transfer to the replica, during which it
+	// acknowledges no entries. It is "" if there is none.
 	CatchingUp string
 	// RoundTrip is the round-trip time between the replica and the leader, or this replica if there is no leader. It is
 	// 0 unless the time is long enough to disturb elections.

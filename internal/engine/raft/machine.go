@@ -13,8 +13,9 @@ type StateMachine interface {
 	// it returns all bindings. A disk ID is the random identifier of a data directory.
 	TakeIDBindings() map[uint64][16]byte
 
-	// Snapshot captures the current state in constant time and returns a function that writes it. That function returns
-	// ErrStopped once stop is closed. It is called exactly once; with a nil writer it only releases the captured state.
+	// Snapshot captures the current state in constant time and returns a function that writes it. The Engine calls each
+	// such function exactly once. The function returns ErrStopped once stop is closed. With a nil writer, it only
+	// releases the captured state.
 	Snapshot() func(w io.Writer, stop <-chan struct{}) error
 
 	// Restore replaces the whole state with the snapshot in r, which covers the entries up to index. On error the state

@@ -16,7 +16,7 @@ type Member struct {
 	Address   string // dial address; empty if unknown to this replica
 	Zone      string // failure domain that the member advertised
 	Voting    bool   // the member counts toward a quorum
-	NonVoting bool   // the member is configured never to become a voter; not the inverse of Voting
+	NonVoting bool   // the member is configured never to become a voter
 	MaxLevel  int    // highest feature level (log format version) supported at the last handshake; 0 if unknown
 }
 

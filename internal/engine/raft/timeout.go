@@ -18,10 +18,10 @@ type Timeout struct {
 	doublings atomic.Int32
 }
 
-// An Attempt is one use of a Timeout. Its outcome counts only if the Timeout still has the value that the attempt began with,
-// so concurrent attempts that expire double it once.
+// An Attempt is one use of a Timeout. Its outcome counts only if the Timeout still has the value that the attempt began
+// with, so concurrent attempts that expire double it once.
 type Attempt struct {
-	// Limit is how long the attempt may take. The caller may add its scheduling delay.
+	// Limit is how long the attempt may take. A caller that is starved of CPU may allow extra time on top of it.
 	Limit time.Duration
 
 	timeout   *Timeout
