@@ -252,7 +252,7 @@ func bounded(t *testing.T, s *Store, record int64, peak *int64) {
 	t.Helper()
 	var needed, kept int64
 	for _, seg := range s.segments {
-		needed += seg.bytes
+		needed += seg.liveBytes
 		kept += seg.size
 	}
 	*peak = max(*peak, needed)

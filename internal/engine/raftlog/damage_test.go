@@ -63,7 +63,7 @@ func (files image) segments() []string {
 func openStepped(fs vfs.FS, readOnly bool) (*Store, error) {
 	s := newStore(fs, "/d/log", Factory{SegmentSize: steppedSize}, readOnly)
 	s.growthStep = steppedGrowth
-	return s.openOrRelease()
+	return s.openAndCloseOnError()
 }
 
 // A history is a log after each of its writes, and what it held then.

@@ -10,9 +10,10 @@
 // same code (node.apply) builds the in-memory state from records when they are written and when they are replayed at
 // startup.
 //
-// Each segment starts with a checkpoint: a record of the complete state except for the contents of the entries. So only
-// live entries pin an old segment, and a segment without any is recycled. If a few entries pin a lot of space, the
-// entries of the oldest segments are copied to the newest.
+// Each segment starts with a checkpoint: a record of the complete state except for the contents of the entries. So an
+// old segment is needed only for its live entries: those that Raft has neither compacted nor overwritten. A segment
+// without any is recycled. If a few entries pin a lot of space, the entries of the oldest segments are copied to the
+// newest.
 //
 // # What must never be lost
 //
@@ -24,7 +25,7 @@
 // The commit index need not be durable. It says what a quorum is known to have stored, and a replica that forgets it
 // learns it again from the leader, or recomputes it as the leader. (Ongaro's thesis lists it as volatile state: figure
 // 3.1 and section 3.8.) So an update of the commit index alone is kept in memory and not written, and every record
-// includes the latest commit index of the replicas that it covers. The consequences are:
+// includes the latest commit index of each Raft group that it covers. The consequences are:
 //
 //   - Each durable term, vote or entry is stored with the commit index known at that time. A replica restarts as if it
 //     had never received the later messages that only advanced its commit index. Raft tolerates lost messages anyway.
@@ -48,10 +49,10 @@
 // frame, which never follows a torn one. Close appends a record of commit indexes, so after a clean shutdown the last
 // frame holds nothing that was acknowledged.
 //
-// If the end of the log was lost, there is no later frame either. To detect that case, the name of an empty file, the
-// watermark, records a segment, a sequence number and a file size that were durable. The watermark advances when a
-// segment is created or grows, and in Close. Open rejects a log that ends before it. See checkEnd, and
-// docs/design/storage.md for the damage that still looks like a torn write.
+// If the end of the log was lost, there is no later frame either. The watermark detects that case. It is an empty
+// marker file whose name encodes a durable position of the log: a segment number, a sequence number and the size of
+// that segment. The watermark advances when a segment is created or grows, and in Close. Open rejects a log that ends
+// before it. See checkNotTruncated, and docs/design/storage.md for the damage that still looks like a torn write.
 //
 // Stale frames in a recycled file are never mistaken for new ones, because they have lower sequence numbers. The
 // checksum covers the sequence number and a random per-log salt, so even a record that contains the image of a frame

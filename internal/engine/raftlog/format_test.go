@@ -25,10 +25,10 @@ var rewrite = flag.Bool("update", false, "write the golden files of the present 
 // everyPart is changes with each part in them, and numbers that no two fields share.
 func everyPart() []change {
 	return []change{
-		{id: raftio.NodeInfo{ShardID: 1, ReplicaID: 300}, parts: allParts, bootstrap: []byte("boot"), state: state(5, 6, 70_000),
-			snapshot: snapshot{index: 8, raw: []byte("snap")}, extent: extent{9, 10},
-			runs: []run{{first: 9, entries: entries(9, 10, 5, 4)}, {first: 12, raw: [][]byte{[]byte("raw entry")}}}},
-		{id: raftio.NodeInfo{ShardID: math.MaxUint64, ReplicaID: 2}, parts: partRemoved},
+		{id: raftio.NodeInfo{ShardID: 1, ReplicaID: 300}, fields: allFields, bootstrap: []byte("boot"), state: state(5, 6, 70_000),
+			snapshot: snapshot{index: 8, raw: []byte("snap")}, logRange: indexRange{9, 10},
+			entryRuns: []entryRun{{first: 9, entries: entries(9, 10, 5, 4)}, {first: 12, raw: [][]byte{[]byte("raw entry")}}}},
+		{id: raftio.NodeInfo{ShardID: math.MaxUint64, ReplicaID: 2}, fields: fieldDiscard},
 	}
 }
 
@@ -56,13 +56,13 @@ func TestGolden(t *testing.T) {
 	require.Equal(t, 1, recordVersion, "keep the golden files of old versions, and add one")
 	record := appendRecord(nil, kindCheckpoint, everyPart())
 	require.GreaterOrEqual(t, recordSize(everyPart()), len(record))
-	b := header{salt: 0x0123456789abcdef, number: 7, first: 99, oldest: 3}.append(nil)
+	b := header{salt: 0x0123456789abcdef, number: 7, firstSequence: 99, oldestNeeded: 3}.appendHeader(nil)
 	b = append(b, frameSalt(0x0123456789abcdef).encodeFrame(append(make([]byte, frameHeaderLen), record...), 99)...)
 	golden(t, "segment.v1.hex", b)
 
 	h, err := decodeHeader(b)
 	require.NoError(t, err)
-	require.Equal(t, header{salt: 0x0123456789abcdef, number: 7, first: 99, oldest: 3}, h)
+	require.Equal(t, header{salt: 0x0123456789abcdef, number: 7, firstSequence: 99, oldestNeeded: 3}, h)
 	payload, size, ok := h.salt.decodeFrame(b[segmentHeaderLen:], 99)
 	require.True(t, ok)
 	require.Equal(t, len(b)-segmentHeaderLen, size)
@@ -71,15 +71,15 @@ func TestGolden(t *testing.T) {
 	require.EqualValues(t, kindCheckpoint, kind)
 	want := everyPart()
 	require.Equal(t, want[1], changes[1])
-	for _, s := range changes[0].runs[0].spans {
+	for _, s := range changes[0].entryRuns[0].spans {
 		var e raftpb.Entry
-		index := 9 + uint64((s.offset-changes[0].runs[0].spans[0].offset)/(s.length+entryHeaderLen))
+		index := 9 + uint64((s.offset-changes[0].entryRuns[0].spans[0].offset)/(s.length+entryHeaderLen))
 		require.NoError(t, location{length: s.length, sum: s.sum}.decode(payload[s.offset:s.offset+s.length], index, &e))
 		require.Equal(t, entry(index, 5, 4), e)
 	}
-	raw := changes[0].runs[1].spans[0]
+	raw := changes[0].entryRuns[1].spans[0]
 	require.Equal(t, "raw entry", string(payload[raw.offset:raw.offset+raw.length]))
-	changes[0].runs, want[0].runs = nil, nil
+	changes[0].entryRuns, want[0].entryRuns = nil, nil
 	require.Equal(t, want[0], changes[0])
 }
 
@@ -94,15 +94,15 @@ func TestMalformedRecords(t *testing.T) {
 	newer := bytes.Clone(good)
 	newer[0]++
 	_, _, err = decodeRecord(newer)
-	require.ErrorIs(t, err, errNewer)
+	require.ErrorIs(t, err, errNewerVersion)
 	for what, c := range map[string]change{
-		"an unknown part":           {parts: allParts + 1},
-		"a log that begins with 0":  {parts: partExtent, extent: extent{0, 3}},
-		"a log that ends too early": {parts: partExtent, extent: extent{5, 3}},
-		"a log without an end":      {parts: partExtent, extent: extent{5, math.MaxUint64}},
-		"too long a log":            {parts: partExtent, extent: extent{5, 5 + maxEntries}},
-		"entry 0":                   {parts: partRuns, runs: []run{{entries: entries(1, 2, 3, 4)}}},
-		"entries without an end":    {parts: partRuns, runs: []run{{first: math.MaxUint64, entries: entries(1, 2, 3, 4)}}},
+		"an unknown part":           {fields: allFields + 1},
+		"a log that begins with 0":  {fields: fieldLogRange, logRange: indexRange{0, 3}},
+		"a log that ends too early": {fields: fieldLogRange, logRange: indexRange{5, 3}},
+		"a log without an end":      {fields: fieldLogRange, logRange: indexRange{5, math.MaxUint64}},
+		"too long a log":            {fields: fieldLogRange, logRange: indexRange{5, 5 + maxEntries}},
+		"entry 0":                   {fields: fieldEntryRuns, entryRuns: []entryRun{{entries: entries(1, 2, 3, 4)}}},
+		"entries without an end":    {fields: fieldEntryRuns, entryRuns: []entryRun{{first: math.MaxUint64, entries: entries(1, 2, 3, 4)}}},
 	} {
 		_, _, err := decodeRecord(appendRecord(nil, kindUpdate, []change{c}))
 		require.ErrorIs(t, err, errMalformed, what)
@@ -119,16 +119,16 @@ func FuzzDecodeRecord(f *testing.F) {
 			return
 		}
 		for i := range changes {
-			for _, r := range changes[i].runs {
+			for _, r := range changes[i].entryRuns {
 				for _, s := range r.spans {
 					_ = b[s.offset : s.offset+s.length]
 				}
 			}
-			if e := changes[i].extent; e.length() > 1<<10 {
+			if e := changes[i].logRange; e.length() > 1<<10 {
 				return // it is allowed, but takes memory
 			}
 		}
-		x := nodeIndex{}
+		x := nodeTable{}
 		x.apply(kind, changes, 1, 0, &Store{})
 		x.apply(kind, changes, 1, 0, &Store{})
 		for _, n := range x {
@@ -238,7 +238,7 @@ func frames(t *testing.T, b []byte) (at []int) {
 	h, err := decodeHeader(b)
 	require.NoError(t, err)
 	end := segmentHeaderLen
-	for sequence := h.first; ; sequence++ {
+	for sequence := h.firstSequence; ; sequence++ {
 		at = append(at, end)
 		_, size, ok := h.salt.decodeFrame(b[end:], sequence)
 		if !ok {
@@ -330,9 +330,9 @@ func TestMissingSegments(t *testing.T) {
 	files, _ = smallLog(t, true) // a newest one that does not know how much it needs
 	h, err := decodeHeader(files[newest])
 	require.NoError(t, err)
-	h.oldest = h.number
+	h.oldestNeeded = h.number
 	delete(files, older)
-	files[newest] = append(h.append(nil), files[newest][segmentHeaderLen:]...)
+	files[newest] = append(h.appendHeader(nil), files[newest][segmentHeaderLen:]...)
 	_, err = openFiles(t, files)
 	require.ErrorContains(t, err, "entry 1 of shard 1, replica 1 is missing")
 	for _, b := range [][]byte{{}, []byte("x"), files[newest][:segmentHeaderLen], bytes.Repeat([]byte{0}, 600)} {

@@ -67,8 +67,10 @@ func (s frameSalt) decodeFrame(b []byte, sequence uint64) (payload []byte, size 
 func (s frameSalt) findLaterFrame(b []byte, sequence uint64) (at int, found bool) {
 	for at = frameAlign; at+frameHeaderLen <= len(b); at += frameAlign {
 		ahead := binary.LittleEndian.Uint64(b[at+8:]) - sequence
+		// Skip a number that is not later, or is so far ahead that the frames in between cannot fit before this offset.
+		// An earlier number wraps around to a huge value.
 		if ahead == 0 || ahead > uint64(at/frameHeaderLen) {
-			continue // that many frames cannot fit before this offset
+			continue
 		}
 		if _, _, ok := s.decodeFrame(b[at:], sequence+ahead); ok {
 			return at, true

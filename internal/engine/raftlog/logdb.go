@@ -28,7 +28,7 @@ func (s *Store) SaveRaftState(updates []raftpb.Update, _ uint64) error {
 		if err := s.buildChange(&c, u); err != nil {
 			return fmt.Errorf("raftlog: shard %d, replica %d: %w", u.ShardID, u.ReplicaID, err)
 		}
-		if c.parts != 0 {
+		if c.fields != 0 {
 			s.changes = append(s.changes, c)
 		}
 	}
@@ -40,7 +40,8 @@ func (s *Store) SaveRaftState(updates []raftpb.Update, _ uint64) error {
 	return err
 }
 
-// node returns the state of a replica, or an empty state if the replica is unknown.
+// node returns everything that the Store keeps in memory about the local replica of one shard, or an empty node if id
+// is unknown.
 func (s *Store) node(id raftio.NodeInfo) *node {
 	if n := s.nodes[id]; n != nil {
 		return n
@@ -56,33 +57,33 @@ func (s *Store) pendingChange(id raftio.NodeInfo) *change {
 	return nil
 }
 
-// buildChange fills c with the parts of u that must be written. If there are none, it updates the in-memory state
-// directly.
+// buildChange fills c with the parts of u that must be written, and marks each in the bit set c.fields. If there are
+// none, it updates the in-memory state directly.
 func (s *Store) buildChange(c *change, u *raftpb.Update) error {
 	n := s.node(c.id)
 	n.applied.Store(u.LastApplied)
-	last, length := n.log.last, n.log.length()
+	last, length := n.logRange.last, n.logRange.length()
 	if u.Snapshot.Index > n.snapshot.index {
 		if err := c.putSnapshot(&u.Snapshot); err != nil {
 			return err
 		}
 		// A snapshot from the leader replaces the whole log.
-		c.extent = extent{u.Snapshot.Index + 1, u.Snapshot.Index}
-		c.parts |= partExtent
+		c.logRange = indexRange{first: u.Snapshot.Index + 1, last: u.Snapshot.Index} // empty
+		c.fields |= fieldLogRange
 		last, length = u.Snapshot.Index, 0
 	}
 	if e := u.EntriesToSave; len(e) > 0 {
 		if err := checkEntries(e, last, length); err != nil {
 			return err
 		}
-		if c.parts&partSnapshot != 0 && e[len(e)-1].Index < last {
-			return fmt.Errorf("entries up to %d come with a snapshot of %d", e[len(e)-1].Index, last)
+		if c.fields&fieldSnapshot != 0 && e[len(e)-1].Index < last {
+			return fmt.Errorf("the entries end at index %d, before the snapshot at index %d in the same update", e[len(e)-1].Index, last)
 		}
-		c.runs = []run{{first: e[0].Index, entries: e}}
-		c.parts |= partRuns
+		c.entryRuns = []entryRun{{first: e[0].Index, entries: e}}
+		c.fields |= fieldEntryRuns
 	}
 	s.putState(c, n, u.State)
-	if c.parts == 0 {
+	if c.fields == 0 {
 		s.mu.Lock()
 		n.state = c.state
 		s.mu.Unlock()
@@ -102,11 +103,11 @@ func (s *Store) putState(c *change, n *node, state raftpb.State) {
 	}
 	c.state.Commit = max(c.state.Commit, n.snapshot.index, c.snapshot.index)
 	termAndVoteSaved := c.state.Term == n.saved.Term && c.state.Vote == n.saved.Vote && !raftpb.IsEmptyState(n.saved)
-	if c.parts == 0 && termAndVoteSaved {
+	if c.fields == 0 && termAndVoteSaved {
 		return
 	}
 	if c.state != n.saved {
-		c.parts |= partState
+		c.fields |= fieldState
 	}
 }
 
@@ -116,7 +117,7 @@ func (c *change) putSnapshot(ss *raftpb.Snapshot) error {
 		return err
 	}
 	c.snapshot = snapshot{index: ss.Index, raw: raw}
-	c.parts |= partSnapshot
+	c.fields |= fieldSnapshot
 	return nil
 }
 
@@ -130,11 +131,11 @@ func checkEntries(e []raftpb.Entry, last uint64, length int) error {
 	}
 	switch {
 	case e[0].Index == 0:
-		return fmt.Errorf("there is no entry 0")
+		return fmt.Errorf("invalid entry index 0")
 	case last > 0 && e[0].Index > last+1:
 		return fmt.Errorf("entry %d follows entry %d", e[0].Index, last)
 	case length+len(e) > maxEntries:
-		return fmt.Errorf("more than %d entries: it was never compacted", maxEntries)
+		return fmt.Errorf("the log would exceed %d entries: it was never compacted", maxEntries)
 	}
 	return nil
 }
@@ -183,7 +184,7 @@ func (s *Store) SaveBootstrapInfo(shard, replica uint64, info raftpb.Bootstrap) 
 	if err != nil {
 		return err
 	}
-	return s.save(change{id: raftio.NodeInfo{ShardID: shard, ReplicaID: replica}, parts: partBootstrap, bootstrap: raw})
+	return s.save(change{id: raftio.NodeInfo{ShardID: shard, ReplicaID: replica}, fields: fieldBootstrap, bootstrap: raw})
 }
 
 func (s *Store) save(c change) error {
@@ -233,9 +234,9 @@ func (s *Store) ReadRaftState(shard, replica, snapshotIndex uint64) (raftio.Raft
 		return raftio.RaftState{}, raftio.ErrNoSavedLog
 	}
 	state := raftio.RaftState{State: n.state, FirstIndex: snapshotIndex}
-	if n.log.length() > 0 && snapshotIndex < n.log.last {
-		state.FirstIndex = max(snapshotIndex, n.log.first)
-		state.EntryCount = n.log.last - state.FirstIndex + 1
+	if n.logRange.length() > 0 && snapshotIndex < n.logRange.last {
+		state.FirstIndex = max(snapshotIndex, n.logRange.first)
+		state.EntryCount = n.logRange.last - state.FirstIndex + 1
 	}
 	return state, nil
 }
@@ -246,7 +247,7 @@ func (s *Store) Last(shard, replica uint64) (index, term uint64) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	n := s.node(raftio.NodeInfo{ShardID: shard, ReplicaID: replica})
-	return max(n.log.last, n.snapshot.index), n.state.Term
+	return max(n.logRange.last, n.snapshot.index), n.state.Term
 }
 
 // Committed returns a replica's commit index. After a restart it may be lower than before.
@@ -261,16 +262,17 @@ func (s *Store) RemoveEntriesTo(shard, replica, last uint64) error {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
 	id := raftio.NodeInfo{ShardID: shard, ReplicaID: replica}
-	e := s.node(id).log
+	e := s.node(id).logRange
 	if e.length() == 0 || last < e.first {
 		return s.failed
 	}
 	e.first = min(last, e.last) + 1
-	return s.append([]change{{id: id, parts: partExtent, extent: e}})
+	return s.append([]change{{id: id, fields: fieldLogRange, logRange: e}})
 }
 
-// CompactEntriesTo implements raftio.ILogDB. Space is freed in whole segments (log files) when a new segment starts,
-// and this call starts one if that frees enough. It works synchronously, so the returned channel is already closed.
+// CompactEntriesTo implements raftio.ILogDB. Space is freed in whole segments (log files) when a new segment starts.
+// This call starts a new segment early if enough old ones can then be deleted. It works synchronously, so the returned
+// channel is already closed.
 func (s *Store) CompactEntriesTo(uint64, uint64, uint64) (<-chan struct{}, error) {
 	done := make(chan struct{})
 	close(done)
@@ -279,14 +281,14 @@ func (s *Store) CompactEntriesTo(uint64, uint64, uint64) (<-chan struct{}, error
 
 // RemoveNodeData implements raftio.ILogDB.
 func (s *Store) RemoveNodeData(shard, replica uint64) error {
-	return s.save(change{id: raftio.NodeInfo{ShardID: shard, ReplicaID: replica}, parts: partRemoved})
+	return s.save(change{id: raftio.NodeInfo{ShardID: shard, ReplicaID: replica}, fields: fieldDiscard})
 }
 
 // ImportSnapshot implements raftio.ILogDB. It replaces all state of the replica with the snapshot, and marks the
 // replica as one that joined rather than bootstrapped its group.
 func (s *Store) ImportSnapshot(ss raftpb.Snapshot, replica uint64) error {
 	if ss.Type == raftpb.UnknownStateMachine {
-		return fmt.Errorf("raftlog: a snapshot of no known type of state machine")
+		return fmt.Errorf("raftlog: the snapshot's state machine type is unknown")
 	}
 	bootstrap := raftpb.Bootstrap{Join: true, Type: ss.Type}
 	raw, err := bootstrap.Marshal()
@@ -297,12 +299,12 @@ func (s *Store) ImportSnapshot(ss raftpb.Snapshot, replica uint64) error {
 		id:        raftio.NodeInfo{ShardID: ss.ShardID, ReplicaID: replica},
 		bootstrap: raw,
 		state:     raftpb.State{Term: ss.Term, Commit: ss.Index},
-		extent:    extent{ss.Index + 1, ss.Index},
+		logRange:  indexRange{first: ss.Index + 1, last: ss.Index}, // empty
 	}
 	if err := c.putSnapshot(&ss); err != nil {
 		return err
 	}
-	c.parts |= partRemoved | partBootstrap | partState | partExtent
+	c.fields |= fieldDiscard | fieldBootstrap | fieldState | fieldLogRange
 	return s.save(c)
 }
 
@@ -320,26 +322,30 @@ const (
 )
 
 // IterateEntries implements raftio.ILogDB. It appends the entries in [low, high) to ents, and stops at the end of the
-// log or once their size exceeds maxSize. If it stops early because of MaxRead, it still returns a size above maxSize,
-// because the engine accepts a short result only if the size limit was exceeded. The engine then drops the last entry.
-// A maxSize of math.MaxUint64, which the engine never passes, disables the MaxRead limit.
+// log or once their size exceeds maxSize. It may stop earlier because of MaxRead. It then still returns a size above
+// maxSize, because the engine accepts a short result only if the size limit was exceeded. The engine leaves out the
+// entry that seems to cross the limit, and reads it again later. A maxSize of math.MaxUint64, which the engine never
+// passes, disables the MaxRead limit.
 func (s *Store) IterateEntries(ents []raftpb.Entry, size, shard, replica, low, high, maxSize uint64) ([]raftpb.Entry, uint64, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if s.failed != nil {
 		return nil, 0, s.failed
 	}
-	if maxSize > 0 && s.readSkips.Take(shard, low) { // the engine passes 0 to look up a term
+	// Flow control may have asked that this read return nothing, to delay a follower's next batch. The reported size
+	// makes the engine assume that no entry fits. A lookup of a term, for which the engine passes maxSize 0, is never
+	// skipped.
+	if maxSize > 0 && s.readSkips.Take(shard, low) {
 		return ents, maxSize + 1, nil
 	}
 	nd := s.node(raftio.NodeInfo{ShardID: shard, ReplicaID: replica})
-	limit, budget := maxSize, int64(math.MaxInt64)
+	sizeLimit, diskBudget := maxSize, int64(math.MaxInt64)
 	if maxSize < math.MaxUint64 {
-		limit, budget = min(maxSize, size+MaxRead), s.readLimit(nd, low)
+		sizeLimit, diskBudget = min(maxSize, size+MaxRead), s.readBudget(nd, low)
 	}
 	locs := nd.locationsIn(low, high)
 	for len(locs) > 0 {
-		n, length := coalesceReads(locs, min(MaxRead, limit, uint64(budget)))
+		n, length := coalesceReads(locs, min(MaxRead, sizeLimit, uint64(diskBudget)))
 		b := make([]byte, length)
 		if err := s.read(b, locs[0].segment, locs[0].offset); err != nil {
 			return nil, 0, err
@@ -351,8 +357,8 @@ func (s *Store) IterateEntries(ents []raftpb.Entry, size, shard, replica, low, h
 			}
 			ents = append(ents, e)
 			low++
-			budget -= loc.size()
-			if size += uint64(e.SizeUpperLimit()); size > limit || budget < 0 {
+			diskBudget -= loc.size()
+			if size += uint64(e.SizeUpperLimit()); size > sizeLimit || diskBudget < 0 {
 				// ents has capacity for the whole request, up to 4 MB, and the engine would retain that in its queue.
 				return slices.Clone(ents), max(size, maxSize+1), nil
 			}
@@ -362,9 +368,9 @@ func (s *Store) IterateEntries(ents []raftpb.Entry, size, shard, replica, low, h
 	return ents, size, nil
 }
 
-// readLimit returns the number of stored bytes that one call may read from n, starting at index low. A read of
+// readBudget returns the number of stored bytes that one call may read from n, starting at index low. A read of
 // unapplied entries is part of a replay.
-func (s *Store) readLimit(n *node, low uint64) int64 {
+func (s *Store) readBudget(n *node, low uint64) int64 {
 	if low <= n.applied.Load() {
 		return MaxRead
 	}
@@ -388,10 +394,10 @@ func coalesceReads(locs []location, limit uint64) (n int, length uint32) {
 	return n, length
 }
 
-func (s *Store) read(b []byte, number, offset uint32) error {
-	seg := s.segment(number)
+func (s *Store) read(b []byte, segmentNumber, offset uint32) error {
+	seg := s.segment(segmentNumber)
 	if err := readAt(seg.file, b, int64(offset)); err != nil {
-		return fmt.Errorf("raftlog: read %s: %w", s.path(segmentFileName(number)), err)
+		return fmt.Errorf("raftlog: read %s: %w", s.path(segmentFileName(segmentNumber)), err)
 	}
 	return nil
 }
@@ -418,5 +424,5 @@ func (l location) decode(raw []byte, index uint64, e *raftpb.Entry) error {
 }
 
 func (s *Store) wrapEntryError(loc location, err error) error {
-	return fmt.Errorf("raftlog: %s: entry at %d: %w", s.path(segmentFileName(loc.segment)), loc.offset, err)
+	return fmt.Errorf("raftlog: %s: entry at byte offset %d: %w", s.path(segmentFileName(loc.segment)), loc.offset, err)
 }

@@ -10,9 +10,9 @@ import (
 // fits in a message, sends an empty message, and reads again at the next opportunity. This lets the caller choose when
 // a follower receives its next batch.
 type ReadSkips struct {
-	nonEmpty atomic.Bool // whether from has entries; lets readers avoid the lock
-	mu       sync.Mutex
-	from     map[follower]uint64 // first index of the read to skip
+	nonEmpty     atomic.Bool // whether any skip is pending; lets readers avoid the lock
+	mu           sync.Mutex
+	startIndexes map[follower]uint64 // first index of the read to skip
 }
 
 type follower struct{ shard, replica uint64 }
@@ -22,10 +22,10 @@ type follower struct{ shard, replica uint64 }
 func (rs *ReadSkips) Set(shard, replica, index uint64) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	if rs.from == nil {
-		rs.from = make(map[follower]uint64)
+	if rs.startIndexes == nil {
+		rs.startIndexes = make(map[follower]uint64)
 	}
-	rs.from[follower{shard, replica}] = index
+	rs.startIndexes[follower{shard, replica}] = index
 	rs.nonEmpty.Store(true)
 }
 
@@ -36,10 +36,10 @@ func (rs *ReadSkips) Take(shard, index uint64) bool {
 	}
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	for f, from := range rs.from {
+	for f, from := range rs.startIndexes {
 		if f.shard == shard && from == index {
-			delete(rs.from, f)
-			rs.nonEmpty.Store(len(rs.from) > 0)
+			delete(rs.startIndexes, f)
+			rs.nonEmpty.Store(len(rs.startIndexes) > 0)
 			return true
 		}
 	}

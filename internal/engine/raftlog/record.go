@@ -12,8 +12,8 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 )
 
-// A record is one atomic write to the log: an update, or a checkpoint of the complete state, with which each segment
-// (log file) starts. It is encoded as:
+// A record is one atomic write to a segment (a file of the write-ahead log). It is either an update or a checkpoint of
+// the complete state, with which each segment starts. It is encoded as:
 //
 //	version   byte
 //	kind      byte       update or checkpoint
@@ -23,12 +23,12 @@ import (
 //
 //	shard     uvarint          ID of the Raft group
 //	replica   uvarint
-//	parts     uvarint          bit set of the fields that follow, in this order
+//	fields    uvarint          bit set of the fields that follow, in this order
 //	bootstrap bytes            raftpb.Bootstrap
 //	state     3 uvarint        term, vote, commit
 //	snapshot  uvarint, bytes   index, raftpb.Snapshot
-//	extent    2 uvarint        new first and last index of the log
-//	runs      uvarint          number of entry runs that follow
+//	logRange  2 uvarint        new first and last index of the Raft log
+//	entryRuns uvarint          number of runs of consecutive entries that follow
 //
 // A bytes field is prefixed with its length as a uvarint. A run is encoded as:
 //
@@ -36,11 +36,11 @@ import (
 //	count     uvarint
 //	entries             each: length uint32, CRC-32C uint32, raftpb.Entry
 //
-// The entries of an update are appended to the log, and replace any entries from their first index on. The entries of a
-// checkpoint are already in the log, and were relocated from an older segment.
+// The entries of an update are appended to the replica's Raft log, and replace any entries from their first index on.
+// The entries of a checkpoint are not new to the Raft log: they are copies from an older segment.
 //
-// A new part takes the next bit and is encoded last. Increase the version only for a change that older releases would
-// misread.
+// To add a field to a change, give it the next bit and encode it last. Increase the version only for a change that
+// older releases would misread.
 const recordVersion = 1
 
 const (
@@ -48,37 +48,37 @@ const (
 	kindCheckpoint = 2 // covers all replicas; a replica that it omits is deleted
 )
 
-// The bits of change.parts.
+// The bits of change.fields.
 const (
-	partRemoved = 1 << iota // discard the replica's previous state
-	partBootstrap
-	partState
-	partSnapshot
-	partExtent
-	partRuns
-	allParts = 1<<iota - 1
+	fieldDiscard = 1 << iota // discard the replica's previous state
+	fieldBootstrap
+	fieldState
+	fieldSnapshot
+	fieldLogRange
+	fieldEntryRuns
+	allFields = 1<<iota - 1
 )
 
-// maxEntries bounds the length of a log, so that a corrupt number on disk cannot cause an unbounded allocation.
+// maxEntries bounds the length of a Raft log, so that a corrupt number on disk cannot cause an unbounded allocation.
 const maxEntries = 1 << 24
 
 // entryHeaderLen is the size of the length and checksum that precede an entry.
 const entryHeaderLen = 8
 
 var (
-	errMalformed = errors.New("malformed record")
-	errNewer     = errors.New("written by a newer version")
+	errMalformed    = errors.New("malformed record")
+	errNewerVersion = errors.New("written by a newer version")
 )
 
 // A change is the part of a record that concerns one replica.
 type change struct {
 	id        raftio.NodeInfo
-	parts     uint64
+	fields    uint64
 	bootstrap []byte
 	state     raftpb.State
 	snapshot  snapshot
-	extent    extent
-	runs      []run
+	logRange  indexRange
+	entryRuns []entryRun
 }
 
 // A snapshot holds the metadata of a Raft snapshot, not its data. It is kept encoded because the Raft engine modifies
@@ -88,11 +88,11 @@ type snapshot struct {
 	raw   []byte
 }
 
-// An extent is the inclusive index range of a log. For an empty log, last is first-1.
-type extent struct{ first, last uint64 }
+// An indexRange is the inclusive index range of a Raft log. For an empty log, last is first-1.
+type indexRange struct{ first, last uint64 }
 
-// A run is a sequence of consecutive entries. Only one of entries, raw and spans is set.
-type run struct {
+// An entryRun is a sequence of consecutive entries. Only one of entries, raw and spans is set.
+type entryRun struct {
 	first   uint64
 	entries []raftpb.Entry // for encoding: new entries from the Raft engine
 	raw     [][]byte       // for encoding: entries relocated from an older segment
@@ -118,7 +118,7 @@ func recordSize(changes []change) int {
 	for i := range changes {
 		c := &changes[i]
 		size += 12*binary.MaxVarintLen64 + len(c.bootstrap) + len(c.snapshot.raw)
-		for _, r := range c.runs {
+		for _, r := range c.entryRuns {
 			size += 2 * binary.MaxVarintLen64
 			for k := range r.entries {
 				size += entryHeaderLen + r.entries[k].Size()
@@ -132,29 +132,29 @@ func recordSize(changes []change) int {
 }
 
 func (c *change) append(b []byte) []byte {
-	b = appendUvarints(b, c.id.ShardID, c.id.ReplicaID, c.parts)
-	if c.parts&partBootstrap != 0 {
+	b = appendUvarints(b, c.id.ShardID, c.id.ReplicaID, c.fields)
+	if c.fields&fieldBootstrap != 0 {
 		b = appendBytes(b, c.bootstrap)
 	}
-	if c.parts&partState != 0 {
+	if c.fields&fieldState != 0 {
 		b = appendUvarints(b, c.state.Term, c.state.Vote, c.state.Commit)
 	}
-	if c.parts&partSnapshot != 0 {
+	if c.fields&fieldSnapshot != 0 {
 		b = appendBytes(appendUvarints(b, c.snapshot.index), c.snapshot.raw)
 	}
-	if c.parts&partExtent != 0 {
-		b = appendUvarints(b, c.extent.first, c.extent.last)
+	if c.fields&fieldLogRange != 0 {
+		b = appendUvarints(b, c.logRange.first, c.logRange.last)
 	}
-	if c.parts&partRuns != 0 {
-		b = appendUvarints(b, uint64(len(c.runs)))
-		for i := range c.runs {
-			b = c.runs[i].append(b)
+	if c.fields&fieldEntryRuns != 0 {
+		b = appendUvarints(b, uint64(len(c.entryRuns)))
+		for i := range c.entryRuns {
+			b = c.entryRuns[i].append(b)
 		}
 	}
 	return b
 }
 
-func (r *run) append(b []byte) []byte {
+func (r *entryRun) append(b []byte) []byte {
 	b = appendUvarints(b, r.first, uint64(len(r.entries)+len(r.raw)))
 	for i := range r.entries {
 		size := r.entries[i].Size()
@@ -188,10 +188,10 @@ func appendBytes(b, data []byte) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(data))), data...)
 }
 
-// decodeRecord decodes a frame's payload. The result shares no memory with b.
+// decodeRecord decodes a record. The result shares no memory with b.
 func decodeRecord(b []byte) (kind byte, changes []change, err error) {
 	if len(b) > 0 && b[0] > recordVersion {
-		return 0, nil, fmt.Errorf("%w: version %d", errNewer, b[0])
+		return 0, nil, fmt.Errorf("%w: version %d", errNewerVersion, b[0])
 	}
 	if len(b) < 2 || b[0] != recordVersion || b[1] != kindUpdate && b[1] != kindCheckpoint {
 		return 0, nil, errMalformed
@@ -247,34 +247,34 @@ func (r *reader) bytes() []byte {
 
 func (r *reader) change(c *change) {
 	c.id = raftio.NodeInfo{ShardID: r.uvarint(), ReplicaID: r.uvarint()}
-	c.parts = r.uvarint()
-	if c.parts&^allParts != 0 {
+	c.fields = r.uvarint()
+	if c.fields&^allFields != 0 {
 		r.failed = true
 	}
-	if c.parts&partBootstrap != 0 {
+	if c.fields&fieldBootstrap != 0 {
 		c.bootstrap = r.bytes()
 	}
-	if c.parts&partState != 0 {
+	if c.fields&fieldState != 0 {
 		c.state = raftpb.State{Term: r.uvarint(), Vote: r.uvarint(), Commit: r.uvarint()}
 	}
-	if c.parts&partSnapshot != 0 {
+	if c.fields&fieldSnapshot != 0 {
 		c.snapshot = snapshot{index: r.uvarint(), raw: r.bytes()}
 	}
-	if c.parts&partExtent != 0 {
-		c.extent = extent{first: r.uvarint(), last: r.uvarint()}
-		if e := c.extent; e.first == 0 || e.last == math.MaxUint64 || e.first > e.last+1 || e.last+1-e.first > maxEntries {
+	if c.fields&fieldLogRange != 0 {
+		c.logRange = indexRange{first: r.uvarint(), last: r.uvarint()}
+		if e := c.logRange; e.first == 0 || e.last == math.MaxUint64 || e.first > e.last+1 || e.last+1-e.first > maxEntries {
 			r.failed = true
 		}
 	}
-	if c.parts&partRuns != 0 {
-		c.runs = make([]run, r.count(2))
-		for i := range c.runs {
-			r.run(&c.runs[i])
+	if c.fields&fieldEntryRuns != 0 {
+		c.entryRuns = make([]entryRun, r.count(2)) // a run takes at least two bytes
+		for i := range c.entryRuns {
+			r.run(&c.entryRuns[i])
 		}
 	}
 }
 
-func (r *reader) run(run *run) {
+func (r *reader) run(run *entryRun) {
 	run.first = r.uvarint()
 	n := r.count(entryHeaderLen)
 	if run.first == 0 || run.first > math.MaxUint64-uint64(n) || n > maxEntries {

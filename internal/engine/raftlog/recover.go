@@ -14,18 +14,18 @@ import (
 // Open recovers the log in dir, or creates one. It never silently drops acknowledged data: if the log is damaged, it
 // returns an error that names the file, and leaves the log unchanged.
 func Open(fs vfs.FS, dir string, f Factory) (*Store, error) {
-	return newStore(fs, dir, f, false).openOrRelease()
+	return newStore(fs, dir, f, false /* readOnly */).openAndCloseOnError()
 }
 
 // OpenReadOnly opens the log in dir without modifying it, to inspect the data of a stopped process. It assumes the
 // default size of segments (log files). All writes to the returned Store fail.
 func OpenReadOnly(fs vfs.FS, dir string) (*Store, error) {
-	return newStore(fs, dir, Factory{}, true).openOrRelease()
+	return newStore(fs, dir, Factory{}, true /* readOnly */).openAndCloseOnError()
 }
 
 func newStore(fs vfs.FS, dir string, f Factory, readOnly bool) *Store {
 	s := &Store{fs: fs, dir: dir, segSize: f.SegmentSize, readSkips: f.ReadSkips, onSync: f.OnSync, readOnly: readOnly,
-		writeMu: newTimedMutex(), nodes: make(nodeIndex), sequence: 1}
+		writeMu: newTimedMutex(), nodes: make(nodeTable), sequence: 1}
 	if s.segSize <= 0 {
 		s.segSize = DefaultSegmentSize
 	}
@@ -33,8 +33,8 @@ func newStore(fs vfs.FS, dir string, f Factory, readOnly bool) *Store {
 	return s
 }
 
-// openOrRelease opens s. On failure it closes all files and adds the directory to the error.
-func (s *Store) openOrRelease() (*Store, error) {
+// openAndCloseOnError opens s. On failure it closes all files and adds the directory to the error.
+func (s *Store) openAndCloseOnError() (*Store, error) {
 	if err := s.open(); err != nil {
 		_ = s.closeFiles()
 		return nil, fmt.Errorf("raftlog: %s: %w", s.dir, err)
@@ -57,7 +57,7 @@ func (s *Store) open() error {
 		if err := s.removeLeftovers(leftovers); err != nil {
 			return err
 		}
-		return s.roll(nil)
+		return s.roll(nil /* no entries to relocate */)
 	}
 	unneeded, err := s.openSegments(numbers)
 	if err != nil {
@@ -78,8 +78,9 @@ func (s *Store) open() error {
 	if err := s.removeLeftovers(append(leftovers, unneeded...)); err != nil {
 		return err
 	}
-	// The last frame may never have been synced, so rewrite its contents in a new segment that supersedes it.
-	return s.roll(maybeUnsynced.or(s.selectForCompaction()))
+	// The last record may never have been synced, so rewrite its contents in a new segment that supersedes it. Also
+	// copy the entries that keep old, mostly unused segments from being recycled.
+	return s.roll(maybeUnsynced.union(s.selectForRelocation()))
 }
 
 // scanDir returns the sorted segment numbers and the names of obsolete files in the directory. It also sets s.spares
@@ -176,7 +177,7 @@ func (s *Store) openSegments(numbers []uint32) (unneeded []string, err error) {
 	}
 	s.salt = newest.salt
 	for _, number := range numbers[:len(numbers)-1] {
-		if number < newest.oldest {
+		if number < newest.oldestNeeded {
 			unneeded = append(unneeded, segmentFileName(number))
 			continue
 		}
@@ -189,11 +190,11 @@ func (s *Store) openSegments(numbers []uint32) (unneeded []string, err error) {
 	s.segments = append(s.segments, newest)
 	for i, seg := range s.segments {
 		switch {
-		case seg.number != newest.oldest+uint32(i):
-			return nil, fmt.Errorf("%w: %s is missing", errDamaged, segmentFileName(newest.oldest+uint32(i)))
+		case seg.number != newest.oldestNeeded+uint32(i):
+			return nil, fmt.Errorf("%w: %s is missing", errDamaged, segmentFileName(newest.oldestNeeded+uint32(i)))
 		case seg.salt != newest.salt:
-			return nil, fmt.Errorf("%w: %s is of another log than %s", errDamaged, segmentFileName(seg.number), segmentFileName(newest.number))
-		case i > 0 && seg.first < s.segments[i-1].first:
+			return nil, fmt.Errorf("%w: %s and %s belong to different logs", errDamaged, segmentFileName(seg.number), segmentFileName(newest.number))
+		case i > 0 && seg.firstSequence < s.segments[i-1].firstSequence:
 			return nil, fmt.Errorf("%s: %w header", segmentFileName(seg.number), errDamaged)
 		}
 	}
@@ -232,7 +233,7 @@ func (s *Store) replay() (maybeUnsynced entryFilter, err error) {
 		buffer = slices.Grow(buffer[:0], int(seg.size))[:seg.size]
 		until := uint64(math.MaxUint64)
 		if i+1 < len(s.segments) {
-			until = s.segments[i+1].first // the next segment supersedes any records from this number on
+			until = s.segments[i+1].firstSequence // the next segment supersedes any records from this number on
 		}
 		last, err := s.replaySegment(seg, buffer, until)
 		if err != nil {
@@ -250,44 +251,46 @@ func (s *Store) replaySegment(seg *segment, b []byte, until uint64) (last int64,
 		return 0, err
 	}
 	seg.end = segmentHeaderLen
-	sequence := seg.first
+	sequence := seg.firstSequence
 	for ; sequence < until; sequence++ {
 		payload, size, ok := s.salt.decodeFrame(b[seg.end:], sequence)
 		if !ok {
 			if err := s.checkTornTail(seg, b, sequence, until); err != nil {
 				return 0, err
 			}
-			if err := s.checkEnd(seg, b, sequence-1, last); err != nil {
+			// The log must also reach the watermark.
+			if err := s.checkNotTruncated(seg, b, sequence-1, last); err != nil {
 				return 0, err
 			}
 			break
 		}
 		kind, changes, err := decodeRecord(payload)
-		if err == nil && (sequence == seg.first) != (kind == kindCheckpoint) {
+		if err == nil && (sequence == seg.firstSequence) != (kind == kindCheckpoint) {
 			err = errMalformed
 		}
 		if err != nil {
 			return 0, fmt.Errorf("record %d at %d: %w", sequence, seg.end, err)
 		}
-		s.nodes.apply(kind, changes, seg.number, uint32(seg.end)+frameHeaderLen, s)
+		// Update the in-memory state of each Raft group.
+		s.nodes.apply(kind, changes, seg.number, uint32(seg.end)+frameHeaderLen, s /* counts live entries */)
 		last = seg.end
 		seg.end += int64(size)
 	}
-	if sequence > seg.first {
+	if sequence > seg.firstSequence {
 		s.sequence = sequence - 1 // reuse the number of the last record, which will be rewritten
 	}
 	return last, nil
 }
 
-// checkTornTail is called when the frame with the given sequence number is missing or invalid. It returns nil if that
-// can be the end of the log, and an error if it must be corruption.
+// checkTornTail is called when the frame (a record with its length and checksum) that has the given sequence number is
+// missing or invalid. It returns nil if that can be the end of the log, and an error if it must be corruption.
 func (s *Store) checkTornTail(seg *segment, b []byte, sequence, until uint64) error {
 	switch {
 	case until != math.MaxUint64:
 		return fmt.Errorf("%w at %d: the record with number %d is not there, but the next segment begins with %d",
 			errDamaged, seg.end, sequence, until)
-	case sequence == seg.first:
-		return fmt.Errorf("%w at %d: it does not begin with its record %d", errDamaged, seg.end, sequence)
+	case sequence == seg.firstSequence:
+		return fmt.Errorf("%w at %d: the segment does not begin with its checkpoint, record %d", errDamaged, seg.end, sequence)
 	}
 	if at, found := s.salt.findLaterFrame(b[seg.end:], sequence); found {
 		return fmt.Errorf("%w at %d: the record with number %d is not there, but there is a later one at %d",

@@ -17,30 +17,30 @@ type entryFilter func(location) bool
 
 func (f entryFilter) matches(loc location) bool { return f != nil && f(loc) }
 
-func (f entryFilter) or(other entryFilter) entryFilter {
+func (f entryFilter) union(other entryFilter) entryFilter {
 	return func(loc location) bool { return f.matches(loc) || other.matches(loc) }
 }
 
-// selectForCompaction selects the entries of the oldest segments for relocation if the files take more space than a
+// selectForRelocation selects the entries of the oldest segments for relocation if the files take more space than a
 // threshold: twice the size of the live entries, plus four segments. Without relocation, a few entries of an idle group
 // would pin all later segments. Each restart leaves a short segment, which still costs an open file, so every segment
 // counts as at least a quarter of a full one. Above the threshold, segments are on average less than half live, so
-// compaction frees more than it rewrites in the long run. One call selects at most a segment's worth of entries.
-func (s *Store) selectForCompaction() entryFilter {
+// relocation frees more than it rewrites in the long run. One call selects at most a segment's worth of entries.
+func (s *Store) selectForRelocation() entryFilter {
 	var live, allocated int64
 	for _, seg := range s.segments {
-		live += seg.bytes
+		live += seg.liveBytes
 		allocated += max(seg.size, s.segSize/4)
 	}
 	excess := allocated - 2*live - 4*s.segSize
 	var moved int64
 	var last uint32
 	for _, seg := range s.segments[:len(s.segments)-1] {
-		if excess <= 0 || last > 0 && moved+seg.bytes > s.segSize {
+		if excess <= 0 || last > 0 && moved+seg.liveBytes > s.segSize {
 			break
 		}
 		excess -= max(seg.size, s.segSize/4)
-		moved += seg.bytes
+		moved += seg.liveBytes
 		last = seg.number
 	}
 	if last == 0 {
@@ -57,7 +57,7 @@ func (s *Store) roll(relocate entryFilter) error {
 	if err != nil {
 		return fmt.Errorf("begin a segment: %w", err)
 	}
-	seg := &segment{file: file, header: header{salt: s.salt, number: 1, first: s.sequence}}
+	seg := &segment{file: file, header: header{salt: s.salt, number: 1, firstSequence: s.sequence}}
 	if len(s.segments) > 0 {
 		seg.number = s.activeSegment().number + 1
 	}
@@ -69,19 +69,20 @@ func (s *Store) roll(relocate entryFilter) error {
 		_ = file.Close()
 		return err
 	}
-	if err := s.advanceWatermark(seg.first); err != nil {
+	// Record that the new segment is durable, so that Open notices if it goes missing.
+	if err := s.advanceWatermark(seg.firstSequence); err != nil {
 		return err
 	}
-	return s.releaseSegmentsBefore(seg.oldest)
+	return s.releaseSegmentsBefore(seg.oldestNeeded)
 }
 
 // initSegment writes the header and checkpoint of seg, gives the file its final name, and makes seg the active segment.
 func (s *Store) initSegment(seg *segment, changes []change, relocate entryFilter) error {
-	seg.oldest = s.oldestNeeded(seg.number, relocate)
+	seg.oldestNeeded = s.oldestNeeded(seg.number, relocate)
 	payload := appendRecord(make([]byte, frameHeaderLen, frameHeaderLen+recordSize(changes)+frameAlign), kindCheckpoint, changes)
 	kind, decoded, err := decodeRecord(payload[frameHeaderLen:])
 	if err == nil && len(payload) > maxPayload {
-		err = fmt.Errorf("a checkpoint of %d bytes", len(payload))
+		err = fmt.Errorf("the checkpoint is too large: %d bytes", len(payload))
 	}
 	if err != nil {
 		return err
@@ -90,19 +91,20 @@ func (s *Store) initSegment(seg *segment, changes []change, relocate entryFilter
 	if err != nil {
 		return err
 	}
-	// Round the size of a reused file down to a whole step. Otherwise checkEnd could take a partial step for truncation.
+	// Round the size of a reused file down to a multiple of s.growthStep. checkNotTruncated could mistake any other
+	// size for a truncated file.
 	seg.size = info.Size() / s.growthStep * s.growthStep
-	if err := seg.write(append(seg.append(nil), s.salt.encodeFrame(payload, seg.first)...), s.growthStep); err != nil {
+	if err := seg.write(append(seg.appendHeader(nil), s.salt.encodeFrame(payload, seg.firstSequence)...), s.growthStep); err != nil {
 		return err
 	}
-	seg.start = seg.end
+	seg.checkpointEnd = seg.end
 	if err := s.fs.Rename(s.path(tempName), s.path(segmentFileName(seg.number))); err != nil {
 		return err
 	}
 	if err := s.dirFile.Sync(); err != nil {
 		return fmt.Errorf("sync %s: %w", s.dir, err)
 	}
-	s.sequence = seg.first + 1
+	s.sequence = seg.firstSequence + 1
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.segments = append(s.segments, seg)
@@ -153,22 +155,22 @@ func (s *Store) checkpoint(relocate entryFilter) ([]change, error) {
 }
 
 // checkpointChange returns a change that describes the complete state of n.
-func (n *node) checkpointChange(id raftio.NodeInfo, runs []run) change {
-	c := change{id: id, bootstrap: n.bootstrap, state: n.state, snapshot: n.snapshot, extent: n.log, runs: runs}
+func (n *node) checkpointChange(id raftio.NodeInfo, runs []entryRun) change {
+	c := change{id: id, bootstrap: n.bootstrap, state: n.state, snapshot: n.snapshot, logRange: n.logRange, entryRuns: runs}
 	if n.bootstrap != nil {
-		c.parts |= partBootstrap
+		c.fields |= fieldBootstrap
 	}
 	if !raftpb.IsEmptyState(n.state) {
-		c.parts |= partState
+		c.fields |= fieldState
 	}
 	if n.snapshot.index != 0 {
-		c.parts |= partSnapshot
+		c.fields |= fieldSnapshot
 	}
-	if n.log != (extent{}) {
-		c.parts |= partExtent
+	if n.logRange != (indexRange{}) {
+		c.fields |= fieldLogRange
 	}
 	if len(runs) > 0 {
-		c.parts |= partRuns
+		c.fields |= fieldEntryRuns
 	}
 	return c
 }
@@ -178,15 +180,15 @@ func compareNodeInfo(a, b raftio.NodeInfo) int {
 }
 
 // readRelocated reads and verifies the entries of n that relocate selects.
-func (s *Store) readRelocated(n *node, relocate entryFilter) (runs []run, err error) {
+func (s *Store) readRelocated(n *node, relocate entryFilter) (runs []entryRun, err error) {
 	next := uint64(0)
 	for i, loc := range n.locations {
 		if !relocate.matches(loc) {
 			continue
 		}
-		k := n.log.first + uint64(i)
+		k := n.logRange.first + uint64(i)
 		if k != next {
-			runs = append(runs, run{first: k})
+			runs = append(runs, entryRun{first: k})
 		}
 		raw := make([]byte, loc.length)
 		if err := s.read(raw, loc.segment, loc.offset); err != nil {
@@ -202,9 +204,9 @@ func (s *Store) readRelocated(n *node, relocate entryFilter) (runs []run, err er
 	return runs, nil
 }
 
-// oldestNeeded returns the number of the oldest segment that still has live entries after relocation, or the given
-// number if there is none.
-func (s *Store) oldestNeeded(number uint32, relocate entryFilter) uint32 {
+// oldestNeeded returns the number of the oldest segment that still has live entries after relocation, or ifNone if
+// there is none.
+func (s *Store) oldestNeeded(ifNone uint32, relocate entryFilter) uint32 {
 	leaving := make(map[uint32]int)
 	for _, n := range s.nodes {
 		for _, loc := range n.locations {
@@ -214,11 +216,11 @@ func (s *Store) oldestNeeded(number uint32, relocate entryFilter) uint32 {
 		}
 	}
 	for _, seg := range s.segments {
-		if seg.entries > leaving[seg.number] {
+		if seg.liveEntries > leaving[seg.number] {
 			return seg.number
 		}
 	}
-	return number
+	return ifNone
 }
 
 // releaseSegmentsBefore closes and recycles the segments numbered below oldest, which the active segment's header marks

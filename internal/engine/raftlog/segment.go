@@ -13,8 +13,8 @@ import (
 	"github.com/lni/vfs"
 )
 
-// A segment is one file of the log. It holds a header followed by frames (checksummed records), the first of which is a
-// checkpoint of the complete state. The header is:
+// The log consists of segment files. Each holds a header followed by frames (checksummed records), the first of which
+// is a checkpoint of the complete state. The header is:
 //
 //	magic   8 bytes
 //	salt    uint64   checksum salt of the log; see frameSalt
@@ -58,19 +58,19 @@ var errDamaged = errors.New("damaged")
 
 // A header is the decoded header of a segment.
 type header struct {
-	salt   frameSalt
-	number uint32
-	first  uint64
-	oldest uint32
+	salt          frameSalt
+	number        uint32
+	firstSequence uint64
+	oldestNeeded  uint32
 }
 
-func (h header) append(b []byte) []byte {
+func (h header) appendHeader(b []byte) []byte {
 	at := len(b)
 	b = append(b, segmentMagic...)
 	b = binary.LittleEndian.AppendUint64(b, uint64(h.salt))
 	b = binary.LittleEndian.AppendUint64(b, uint64(h.number))
-	b = binary.LittleEndian.AppendUint64(b, h.first)
-	b = binary.LittleEndian.AppendUint64(b, uint64(h.oldest))
+	b = binary.LittleEndian.AppendUint64(b, h.firstSequence)
+	b = binary.LittleEndian.AppendUint64(b, uint64(h.oldestNeeded))
 	b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(b[at:], castagnoli))
 	return append(b, 0, 0, 0, 0)
 }
@@ -80,15 +80,15 @@ func decodeHeader(b []byte) (header, error) {
 		return header{}, fmt.Errorf("%w header", errDamaged)
 	}
 	if string(b[:8]) != segmentMagic {
-		return header{}, fmt.Errorf("%w: its header is %q", errNewer, b[:8])
+		return header{}, fmt.Errorf("%w: its header is %q", errNewerVersion, b[:8])
 	}
 	h := header{
-		salt:   frameSalt(binary.LittleEndian.Uint64(b[8:])),
-		number: uint32(binary.LittleEndian.Uint64(b[16:])),
-		first:  binary.LittleEndian.Uint64(b[24:]),
-		oldest: uint32(binary.LittleEndian.Uint64(b[32:])),
+		salt:          frameSalt(binary.LittleEndian.Uint64(b[8:])),
+		number:        uint32(binary.LittleEndian.Uint64(b[16:])),
+		firstSequence: binary.LittleEndian.Uint64(b[24:]),
+		oldestNeeded:  uint32(binary.LittleEndian.Uint64(b[32:])),
 	}
-	if h.first == 0 || h.oldest == 0 || h.oldest > h.number {
+	if h.firstSequence == 0 || h.oldestNeeded == 0 || h.oldestNeeded > h.number {
 		return header{}, fmt.Errorf("%w header", errDamaged)
 	}
 	return h, nil
@@ -97,13 +97,13 @@ func decodeHeader(b []byte) (header, error) {
 // A segment is an open segment file.
 type segment struct {
 	header
-	file  vfs.File
-	start int64 // offset of the first frame after the checkpoint
-	end   int64 // offset of the next frame
-	size  int64 // file size; the bytes after end are zeros or stale data
+	file          vfs.File
+	checkpointEnd int64 // offset of the first frame after the checkpoint
+	end           int64 // offset of the next frame
+	size          int64 // file size; the bytes after end are zeros or stale data
 
-	entries int   // number of live entries: Raft entries that are still in the log
-	bytes   int64 // total size of the live entries
+	liveEntries int   // number of live entries: Raft entries that are still in the log
+	liveBytes   int64 // total size of the live entries
 }
 
 // maxGrowth is the largest step in which a segment file is extended with zeros. Overwriting allocated blocks spares

@@ -11,7 +11,7 @@ func (s *Store) Size(shard, replica, after, last uint64) (bytes int64) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	n := s.node(raftio.NodeInfo{ShardID: shard, ReplicaID: replica})
-	for _, loc := range n.locationsIn(max(after+1, n.log.first), last+1) {
+	for _, loc := range n.locationsIn(max(after+1, n.logRange.first), last+1) {
 		bytes += loc.size()
 	}
 	return bytes
@@ -24,11 +24,11 @@ func (s *Store) Tail(shard, replica, last uint64, bytes int64) (after uint64) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	n := s.node(raftio.NodeInfo{ShardID: shard, ReplicaID: replica})
-	if last > n.log.last {
+	if last > n.logRange.last {
 		return last
 	}
 	after = last
-	for _, loc := range slices.Backward(n.locationsIn(n.log.first, last+1)) {
+	for _, loc := range slices.Backward(n.locationsIn(n.logRange.first, last+1)) {
 		if bytes -= loc.size(); bytes < 0 {
 			break
 		}
@@ -38,15 +38,16 @@ func (s *Store) Tail(shard, replica, last uint64, bytes int64) (after uint64) {
 }
 
 // reclaim starts a new segment (log file) early if that returns space to the file system. Otherwise a log that goes
-// idle after compaction would keep its files until the active segment fills up.
+// idle after Raft has compacted it would keep its files until the active segment fills up.
 func (s *Store) reclaim() error {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
 	if s.failed != nil || s.readOnly {
 		return s.failed
 	}
-	relocate := s.selectForCompaction()
-	if unused := s.oldestNeeded(s.activeSegment().number, nil) - s.segments[0].number; relocate == nil && unused <= maxSpares {
+	relocate := s.selectForRelocation() // entries to copy to the new segment, so that their old segments can be deleted
+	// unused is the number of leading segments that have no live entries, even without relocation.
+	if unused := s.oldestNeeded(s.activeSegment().number, nil /* relocate */) - s.segments[0].number; relocate == nil && unused <= maxSpares {
 		return nil
 	}
 	// Delete the spares (retired files kept for reuse) instead of reusing one: each has the size of a full segment, and

@@ -34,7 +34,7 @@ const (
 type Factory struct {
 	SegmentSize int64      // size at which a new segment (log file) starts; 0 for DefaultSegmentSize
 	FS          vfs.FS     // file system of the log; nil for that of the engine
-	ReadSkips   *ReadSkips // reads that must return no entries; optional
+	ReadSkips   *ReadSkips // lets flow control delay replication to a follower, by making a read return no entries; optional
 
 	OnSync func(took time.Duration) // called with the duration of each write and its sync; optional
 	OnOpen func(*Store)             // called with each Store that Create opens; optional
@@ -95,7 +95,7 @@ type Store struct {
 
 	// mu guards the fields below for readers. It is not held during a write.
 	mu       sync.RWMutex
-	nodes    nodeIndex
+	nodes    nodeTable  // in-memory state of each Raft group
 	segments []*segment // ordered by number; the last is the active segment
 	failed   error      // why the store is unusable, or nil
 }
@@ -104,7 +104,7 @@ var _ raftio.ILogDB = (*Store)(nil)
 
 var (
 	errClosed   = errors.New("raftlog: closed")
-	errReadOnly = errors.New("raftlog: open to read only")
+	errReadOnly = errors.New("raftlog: the log was opened read-only")
 )
 
 // Name implements raftio.ILogDB.
@@ -131,7 +131,7 @@ func (s *Store) Close() error {
 	var changes []change
 	for id, n := range s.nodes {
 		if n.state != n.saved {
-			changes = append(changes, change{id: id, parts: partState, state: n.state})
+			changes = append(changes, change{id: id, fields: fieldState, state: n.state})
 		}
 	}
 	lastAcked := s.sequence - 1 // the closing record holds nothing that was acknowledged
@@ -186,15 +186,16 @@ func (s *Store) append(changes []change) error {
 	}
 	kind, decoded, err := decodeRecord(b[frameHeaderLen:])
 	if err == nil && len(b) > maxPayload {
-		err = fmt.Errorf("%d bytes in one record", len(b))
+		err = fmt.Errorf("the record is too large: %d bytes", len(b))
 	}
 	if err != nil {
 		return fmt.Errorf("raftlog: nothing was written: %w", err)
 	}
 	seg := s.activeSegment()
-	if seg.end > seg.start && seg.end+int64(len(b)) > s.segSize {
-		// If there is no file descriptor for a new segment, keep appending to the current one.
-		if err := s.roll(s.selectForCompaction()); err != nil && !isOutOfDescriptors(err) {
+	if seg.end > seg.checkpointEnd && seg.end+int64(len(b)) > s.segSize {
+		// Start a new segment, and copy to it the entries that keep old segments from being recycled. If there is no
+		// file descriptor for a new segment, keep appending to the current one.
+		if err := s.roll(s.selectForRelocation()); err != nil && !isOutOfDescriptors(err) {
 			return s.fail(err)
 		}
 		seg = s.activeSegment()
@@ -210,7 +211,7 @@ func (s *Store) append(changes []change) error {
 	if s.onSync != nil {
 		s.onSync(time.Since(started))
 	}
-	if seg.size > s.watermark.size {
+	if seg.size > s.watermark.size { // the file has grown since the watermark recorded its size
 		if err := s.advanceWatermark(s.sequence); err != nil {
 			return s.fail(err)
 		}
@@ -232,11 +233,12 @@ func (s *Store) segment(number uint32) *segment {
 	return s.segments[number-s.segments[0].number]
 }
 
-// addUsage implements usageTracker.
-func (s *Store) addUsage(loc location, n int) {
+// addLiveEntries counts the entry at loc into (delta 1) or out of (delta -1) the live entries of its segment: those
+// that are still in a Raft log.
+func (s *Store) addLiveEntries(loc location, delta int) {
 	if seg := s.segment(loc.segment); seg != nil {
-		seg.entries += n
-		seg.bytes += int64(n) * loc.size()
+		seg.liveEntries += delta
+		seg.liveBytes += int64(delta) * loc.size()
 	}
 }
 

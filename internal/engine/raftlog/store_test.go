@@ -50,7 +50,7 @@ func reopen(t testing.TB, s *Store, clean bool) *Store {
 		return names
 	}
 	before := names()
-	look, err := newStore(s.fs, s.dir, Factory{SegmentSize: s.segSize}, true).openOrRelease()
+	look, err := newStore(s.fs, s.dir, Factory{SegmentSize: s.segSize}, true).openAndCloseOnError()
 	require.NoError(t, err)
 	require.ErrorIs(t, look.SaveRaftState([]raftpb.Update{update(1, state(99, 1, 0))}, 1), errReadOnly)
 	require.ElementsMatch(t, before, names(), "a look has changed something")
@@ -60,7 +60,7 @@ func reopen(t testing.TB, s *Store, clean bool) *Store {
 	for id, n := range again.nodes {
 		require.Equal(t, n.state, look.nodes[id].state)
 		require.Equal(t, n.snapshot, look.nodes[id].snapshot)
-		require.Equal(t, n.log, look.nodes[id].log)
+		require.Equal(t, n.logRange, look.nodes[id].logRange)
 	}
 	return again
 }

@@ -29,7 +29,9 @@ func (m *timedMutex) Unlock() {
 
 // PendingWrite returns how long the current write has been in progress, or 0 if there is none. It never blocks.
 func (s *Store) PendingWrite() time.Duration {
-	now := time.Since(s.writeMu.origin) // read first, so that a pause between the two readings does not count
+	// Read the clock before lockedAt. In the other order, a pause of this goroutine in between would count as write
+	// time.
+	now := time.Since(s.writeMu.origin)
 	if since := s.writeMu.lockedAt.Load(); since != 0 {
 		return max(now-time.Duration(since-1), 0)
 	}

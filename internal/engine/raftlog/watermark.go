@@ -49,30 +49,30 @@ func (s *Store) advanceWatermark(sequence uint64) error {
 	case err == nil:
 		s.watermark = next
 	case !isOutOfDescriptors(err):
-		return fmt.Errorf("mark %s: %w", segmentFileName(seg.number), err)
+		return fmt.Errorf("write the watermark of %s: %w", segmentFileName(seg.number), err)
 	}
 	return nil
 }
 
-// checkEnd returns an error if the newest segment, seg, ends in a way that no crash can explain. b holds its file. The
-// last intact record has the given sequence number and starts at offset last.
-func (s *Store) checkEnd(seg *segment, b []byte, sequence uint64, last int64) error {
-	// A file grows in multiples of s.growthStep, and the step in which a record begins is durable before the record is
-	// written. So no crash leaves the file shorter than minSize.
+// checkNotTruncated returns an error if the newest segment, seg, ends in a way that no crash can explain. b holds its
+// file. The last intact record has the given sequence number and starts at offset last.
+func (s *Store) checkNotTruncated(seg *segment, b []byte, sequence uint64, last int64) error {
+	// A file is extended in chunks of s.growthStep bytes, and the chunk in which a record begins is durable before the
+	// record is written. So no crash leaves the file shorter than minSize.
 	minSize := s.growthStep
 	switch {
 	case s.watermark.segment == seg.number:
 		minSize = s.watermark.size
-	case seg.oldest == 1:
-		// No file has been reused yet. This bound does not hold for a reused file, which older releases take over at
-		// whatever size a crash left it.
+	case seg.oldestNeeded == 1:
+		// The first segment is still needed, so no file has been recycled for a new segment yet. The bound below would
+		// not hold for a recycled file, which older releases reuse at whatever size a crash left it.
 		minSize = roundUp(last, s.growthStep)
 	}
 	if seg.size < minSize && isTruncatedFrame(b[seg.end:], sequence+1) {
 		return fmt.Errorf("%w: it was cut short to %d bytes, from at least %d", errDamaged, seg.size, minSize)
 	}
 	if s.watermark.segment == seg.number && sequence < s.watermark.sequence {
-		return fmt.Errorf("%w, or older than the rest: it ends with record %d, but the log had reached record %d",
+		return fmt.Errorf("the segment is %w, or is an older copy than the other files: it ends with record %d, but the log had reached record %d",
 			errDamaged, sequence, s.watermark.sequence)
 	}
 	return nil
