@@ -13,10 +13,10 @@ import (
 // and the SHA-256 of all preceding bytes. The checksum detects truncation and corruption, and also identifies the
 // backup.
 const (
-	backupMagic   = "quorumlock backup\n"
-	backupVersion = 1
-	maxGroups     = 1 << 16
-	maxCluster    = 1 << 10
+	backupMagic       = "quorumlock backup\n"
+	backupVersion     = 1
+	maxGroups         = 1 << 16
+	maxClusterNameLen = 1 << 10
 )
 
 // A BackupHead is the header of a backup.
@@ -29,7 +29,7 @@ type BackupHead struct {
 // A BackupGroup is the log position of one Raft group in a backup.
 type BackupGroup struct {
 	Index uint64 // index of the last entry
-	Term  uint64 // term of that entry, or of the leader at that time
+	Term  uint64 // a running replica's current term; for a backup of a stopped replica, the term of that entry
 }
 
 // A BackupWriter writes a backup. For each Raft group, call Group and then write a complete snapshot. The first error
@@ -67,7 +67,7 @@ func (b *BackupWriter) Group(g BackupGroup) {
 	})
 }
 
-// Write writes a chunk of the current group's snapshot.
+// Write writes p to the backup and updates the checksum. Callers use it for the current group's snapshot.
 func (b *BackupWriter) Write(p []byte) (int, error) {
 	if b.err != nil {
 		return 0, b.err
@@ -104,7 +104,7 @@ func ReadBackup(src io.Reader) (*BackupReader, BackupHead, error) {
 	version := start[len(backupMagic)]
 	switch {
 	case !bytes.HasPrefix(start, []byte(backupMagic)):
-		return nil, BackupHead{}, malformed("no backup")
+		return nil, BackupHead{}, malformed("not a backup file")
 	case version > backupVersion:
 		return nil, BackupHead{}, &VersionError{version}
 	case version == 0:
@@ -113,7 +113,7 @@ func ReadBackup(src io.Reader) (*BackupReader, BackupHead, error) {
 	var h BackupHead
 	err := b.block(func(r *reader) {
 		r.array(3, "backup head")
-		h.Cluster, h.At = r.text(maxCluster, "cluster"), r.int()
+		h.Cluster, h.At = r.text(maxClusterNameLen, "cluster"), r.int()
 		groups := r.uint()
 		if r.err == nil && (groups == 0 || groups > maxGroups) {
 			r.fail("%d groups", groups)

@@ -19,7 +19,7 @@ func AppendBundle(b []byte, entries [][]byte) []byte {
 		w.array(bundleArity)
 		w.array(len(entries))
 		for _, e := range entries {
-			w.sized(codeBin8, uint64(len(e)))
+			w.codeAndUint(codeBin8, uint64(len(e))) // a msgpack bin header, widened to bin16 or bin32 as needed
 			*w.b = append(*w.b, e...)
 		}
 	})
@@ -46,11 +46,15 @@ func Unbundle(list [][]byte, b []byte) [][]byte {
 	return entries
 }
 
+// binary reads a msgpack bin value: a code, a length of 1, 2 or 4 bytes, and that many bytes. what names the value in
+// errors.
 func (r *reader) binary(what string) []byte {
 	c := r.code(what)
 	if c < codeBin8 || c > codeBin32 {
 		r.fail("%s: code %x", what, c)
 		return nil
 	}
-	return r.next(r.length(r.sized(c-codeBin8), r.remaining(), what), what)
+	log2Width := c - codeBin8
+	n := r.checkLength(r.bigEndian(log2Width), r.remaining(), what)
+	return r.next(n, what)
 }

@@ -23,7 +23,7 @@ func (s *SnapshotReader) claims(limit int, what string) []*queue.Claim {
 }
 
 // claim decodes and validates one claim. A plain claim (exclusive, on one name, without options) has 7 fields, and any
-// other has 15.
+// other has 15. The session ID counts as three fields.
 func (s *SnapshotReader) claim() *queue.Claim {
 	r := &s.r
 	fields := r.arrayLen(15, "claim")
@@ -44,27 +44,27 @@ func (s *SnapshotReader) claim() *queue.Claim {
 		return c
 	}
 	permits := r.uint()
-	n := r.arrayLen(MaxPermits, "slots")
+	n := r.arrayLen(MaxPermits, "permit indexes") // c.Slots lists the semaphore permits that the claim holds
 	for i := 0; i < n && r.err == nil; i++ {
 		c.Slots = append(c.Slots, r.uint32())
 		if c.Slots[i] >= MaxPermits {
-			r.fail("slot %d", c.Slots[i])
+			r.fail("permit index %d is too high", c.Slots[i])
 		}
 	}
 	if permits > MaxPermits || (permits > 0) != (c.Mode == queue.Counted) {
 		r.fail("%d permits in mode %s", permits, c.Mode)
 	}
 	c.Permits = uint32(permits)
-	if terms := (queue.Terms{MaxHold: r.duration(), MinHold: r.duration(), Delay: r.duration()}); terms != (queue.Terms{}) {
-		c.Terms = &terms
+	if limits := (queue.Terms{MaxHold: r.duration(), MinHold: r.duration(), Delay: r.duration()}); limits != (queue.Terms{}) {
+		c.Terms = &limits
 	}
 	c.State = queue.State(r.uint8())
-	if !validState(c.State, termsOf(c)) || s.version < 5 && c.State >= queue.Lingers || s.version < 7 && c.State >= queue.Repeated {
-		r.fail("claim in state %d with terms %v", c.State, termsOf(c))
+	if !validState(c.State, timeLimitsOf(c)) || s.version < 5 && c.State >= queue.Lingers || s.version < 7 && c.State >= queue.Repeated {
+		r.fail("claim in state %d with time limits %v", c.State, timeLimitsOf(c))
 	}
 	s.addPart(c, r.uint())
-	if c.Is(queue.Lingers) && (c.Mode != queue.Exclusive || c.Joint()) {
-		r.fail("a lingering claim in mode %s", c.Mode)
+	if c.Is(queue.Lingers) && (c.Mode != queue.Exclusive || c.Joint()) { // only an exclusive, single-name lock can be cached
+		r.fail("cached claim in mode %s or on several names", c.Mode)
 	}
 	c.Value = r.text(MaxValue, "value")
 	if r.err == nil && c.Plain() {
@@ -73,8 +73,14 @@ func (s *SnapshotReader) claim() *queue.Claim {
 	return c
 }
 
-// validState reports whether a claim with the time limits t can have the state flags s. Leaving (released before
-// MinHold elapsed) excludes Matured (MinHold has elapsed), because a Leaving hold is removed at that moment.
+// validState reports whether a claim with the time limits t can have the state flags s. The flags are:
+//
+//	Started   the timer of MaxHold is running
+//	Matured   MinHold has elapsed
+//	Leaving   released before MinHold elapsed; removed when it elapses, so never Matured too
+//	Lingers   the process may cache the lock and reuse it after a release
+//	Tries     a non-blocking request
+//	Repeated  requested by several calls to the lock service
 func validState(s queue.State, t queue.Terms) bool {
 	is := func(which queue.State) bool { return s&which != 0 }
 	switch {
@@ -96,8 +102,8 @@ func (s *SnapshotReader) addPart(c *queue.Claim, parts uint64) {
 		}
 		return
 	}
-	queue.Join([]*queue.Claim{c}) // make c.Joint true now; the other parts are linked at the end of the snapshot
-	id := claimID{c.Session, c.Seq}
+	queue.Join([]*queue.Claim{c}) // mark c as part of a multi-name request (c.Joint) now; the other parts are linked at the end of the snapshot
+	id := requestKey{c.Session, c.Seq}
 	p := s.parts[id]
 	if p == nil {
 		p = &partialRequest{want: int(parts)}
@@ -112,7 +118,7 @@ func (s *SnapshotReader) addPart(c *queue.Claim, parts uint64) {
 func (r *reader) duration() time.Duration {
 	ms := r.uint()
 	if ms > uint64(MaxDuration/time.Millisecond) {
-		r.fail("a time of %d ms", ms)
+		r.fail("duration of %d ms exceeds the maximum", ms)
 		return 0
 	}
 	return time.Duration(ms) * time.Millisecond

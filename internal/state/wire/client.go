@@ -2,16 +2,20 @@ package wire
 
 import "github.com/quorumlock/quorumlock/sessions"
 
-// ServiceClientEpoch is the epoch of every client of the lock service, which serves clients in other languages. The replicas
-// propose commands on behalf of such a client. A client that proposes its own commands has epoch 1.
+// A client is a process without a replica. Its client number is stored in the Replica field of IDs. There are two
+// kinds, which the Epoch field tells apart. A Go client proposes its own commands, and has epoch 1. A client of the
+// lock service is written in another language, and the replicas propose commands on its behalf.
+
+// ServiceClientEpoch is the fixed epoch that marks a client of the lock service.
 const ServiceClientEpoch = 2
 
-// IsClient reports whether p, which may be nil, was enrolled as a client (a process without a replica). The number
-// alone is not enough: a replica that predates clients may have an ID in the client range.
+// IsClient reports whether p, which may be nil, was enrolled as a client. It is not enough that p.Replica is in the
+// range of client numbers, which is all that package sessions can check from an ID: a replica that predates clients may
+// have an ID in that range.
 func IsClient(p *sessions.Process) bool { return p != nil && p.TTL > 0 }
 
-// IsServiceSession reports whether id has the form of a lock-service session's ID. The result is meaningful only if
-// IsClient is true for the session's process.
+// IsServiceSession reports whether id has the form of a lock-service session's ID. The result is meaningful only if the
+// session's process was enrolled as a client.
 func IsServiceSession(id sessions.ID) bool {
 	return sessions.IsClient(id.Replica) && id.Epoch == ServiceClientEpoch
 }
@@ -25,8 +29,8 @@ type Clients struct {
 // Next returns the number of a new client.
 func (c Clients) Next() uint64 { return max(c.Last+1, sessions.FirstClient) }
 
-// LastClient returns the highest client number allowed at a feature level. Releases below level 8 treat numbers from
-// 2^33 up as replica IDs.
+// LastClient returns the highest client number allowed at a feature level (the format version that the cluster uses).
+// Releases below level 8 treat numbers from 2^33 up as replica IDs.
 func LastClient(level byte) uint64 {
 	if level < 8 {
 		return 1<<33 - 1
@@ -47,38 +51,42 @@ func processFields(p *sessions.Process) int {
 	return replicaFields
 }
 
-// client reads the fields that only a client has. Release cee3eef also wrote them, as zeros and at any level, for a
-// replica with an ID in the client range.
+// client reads the fields that only a client has. An old release (commit cee3eef) also wrote them, as zeros and in any
+// version, for a replica with an ID in the client range.
 func (r *reader) client(p *sessions.Process, version byte) {
 	p.TTL = r.ttl()
 	switch {
-	case p.TTL == 0 && p.Epoch >= ServiceClientEpoch: // release cee3eef dropped that replica's commands in ServiceClientEpoch
+	case p.TTL == 0 && p.Epoch >= ServiceClientEpoch:
+		// While such a replica was in ServiceClientEpoch, that release mistook it for a lock-service client and dropped
+		// its commands.
 		r.fail("release cee3eef wrote this snapshot and may have left out the locks of replica %d, whose id is 2^32 or more: "+
 			"see Upgrade in docs/OPERATIONS.md", p.Replica)
 	case p.TTL == 0:
 		if high, low := r.uint(), r.uint(); high != 0 || low != 0 {
-			r.fail("process %d.%d has a key and no TTL", p.Replica, p.Epoch)
+			r.fail("process %d.%d has a client key but no TTL", p.Replica, p.Epoch)
 		}
 	case version < 6:
 		r.fail("process %d.%d is a client in version %d", p.Replica, p.Epoch, version)
 	default:
-		p.Key = r.key()
+		p.Key = r.nonzeroID128() // the random value that identifies the client
 	}
 }
 
-// serviceCommand writes the fields of an OpenService, OpenServiceNumbered or ForServiceSession command.
+// serviceCommand writes the fields of an OpenService, OpenServiceNumbered or ForServiceSession command. The first two
+// open a lock-service session, and the last runs an operation for one. See Command and Extras for the meaning of the
+// fields.
 func (w writer) serviceCommand(c *Command) {
 	extras := c.Extras
 	if c.Op != ForServiceSession {
 		w.uint(c.Replica)
-		w.key(extras.Key)
+		w.id128(extras.Key)
 		w.uint(c.TTL)
 		w.string(c.Owner)
 		w.uint(extras.Call)
 		return
 	}
 	w.session(extras.Target)
-	w.uint(extras.Call)
+	w.uint(extras.Call) // matches the response to the call
 	w.uint(uint64(extras.Kind))
 	w.string(c.Name)
 	w.uint(c.RequestSeq)
@@ -86,7 +94,7 @@ func (w writer) serviceCommand(c *Command) {
 	w.bool(c.Wait)
 	w.uint(c.MaxWaiters)
 	w.uint(extras.Permits)
-	w.uint(extras.Total)
+	w.uint(extras.Total) // size of the semaphore, of which Permits are requested
 	w.uint(extras.Delay)
 	w.string(extras.Value)
 }
@@ -95,7 +103,7 @@ func (r *reader) serviceCommand(c *Command) {
 	extras := new(Extras)
 	c.Extras = extras
 	if c.Op != ForServiceSession {
-		c.Replica, extras.Key, c.TTL = r.uint(), r.key(), r.uint()
+		c.Replica, extras.Key, c.TTL = r.uint(), r.nonzeroID128(), r.uint()
 		c.Owner, extras.Call = r.text(MaxOwner, "owner"), r.uint()
 		return
 	}

@@ -11,34 +11,37 @@ type DiskBinding struct {
 	DiskID  [16]byte
 }
 
-// key writes a 16-byte value, such as a disk ID or a client key, as two integers.
-func (w writer) key(s [16]byte) {
+// diskBindingFields counts the replica ID and the two halves of the disk ID.
+const diskBindingFields = 3
+
+// id128 writes a 16-byte value, such as a disk ID, as two integers.
+func (w writer) id128(s [16]byte) {
 	w.uint(binary.BigEndian.Uint64(s[:8]))
 	w.uint(binary.BigEndian.Uint64(s[8:]))
 }
 
-// key reads a 16-byte value, which must not be zero.
-func (r *reader) key() (s [16]byte) {
+// nonzeroID128 reads a 16-byte value, which must not be zero.
+func (r *reader) nonzeroID128() (s [16]byte) {
 	binary.BigEndian.PutUint64(s[:8], r.uint())
 	binary.BigEndian.PutUint64(s[8:], r.uint())
 	if r.err == nil && s == [16]byte{} {
-		r.fail("storage 0")
+		r.fail("128-bit ID is zero")
 	}
 	return s
 }
 
 func (w writer) diskBindings(all []DiskBinding) {
-	writeList(w, all, 3, func(b DiskBinding) {
+	writeList(w, all, diskBindingFields, func(b DiskBinding) {
 		w.uint(b.Replica)
-		w.key(b.DiskID)
+		w.id128(b.DiskID)
 	})
 }
 
 func (r *reader) diskBindings() []DiskBinding {
-	return readList(r, MaxDiskBindings, 3, "pair", func(prev *DiskBinding) DiskBinding {
-		b := DiskBinding{Replica: r.uint(), DiskID: r.key()}
+	return readList(r, MaxDiskBindings, diskBindingFields, "disk binding", func(prev *DiskBinding) DiskBinding {
+		b := DiskBinding{Replica: r.uint(), DiskID: r.nonzeroID128()}
 		if b.Replica == 0 || prev != nil && b.Replica <= prev.Replica {
-			r.fail("pair of replica %d out of order", b.Replica)
+			r.fail("disk binding of replica %d: the ID is 0 or out of order", b.Replica)
 		}
 		return b
 	})

@@ -43,7 +43,7 @@ const (
 
 	// Since version 5.
 	AcquireCached Op = 22 // AcquireWithOptions of a lock that the process may cache and reuse after a release
-	WriteBack     Op = 23 // ends the caching: reports the last token used, and releases the lock if it is idle
+	WriteBack     Op = 23 // ends the caching: reports the last token that a local reuse took, and releases the lock if it is idle
 
 	// Since version 6.
 	Enroll Op = 24 // registers a client, which is a process without a replica
@@ -55,7 +55,7 @@ const (
 
 	// Since version 8.
 	Resume        Op = 28 // starts a new incarnation of a client, which keeps its sessions
-	ReserveTokens Op = 29 // reserves a range of fencing tokens for locks that bypass the log
+	ReserveTokens Op = 29 // reserves a range of fencing tokens for the fast tier, whose locks a replica grants from memory
 
 	// Since version 9.
 	AdvanceTokens Op = 30 // raises the token counter to at least the given value
@@ -63,12 +63,13 @@ const (
 	// Since version 10.
 	SetClusterID        Op = 31 // sets the cluster identity if it is unset
 	OpenServiceNumbered Op = 32 // OpenService for a session whose caller chooses the request numbers, so that retries are recognized
-	BindClient          Op = 33 // for locks that bypass the log: records the replica incarnation in which the proposing client runs
+	BindClient          Op = 33 // fast tier: records which replica's process is acting as the proposing client
 
 	lastOp = BindClient
 )
 
-// minVersion returns the format version that introduced op.
+// minVersion returns the format version that introduced op. The version that a cluster has enabled is called its
+// feature level.
 func (op Op) minVersion() byte {
 	switch {
 	case op <= Expire:
@@ -93,10 +94,11 @@ func (op Op) minVersion() byte {
 	return 10
 }
 
-// LevelForAdvanceTokens is the lowest feature level that supports Advance.
+// LevelForAdvanceTokens is the lowest feature level that supports AdvanceTokens.
 const LevelForAdvanceTokens = 9
 
-// String returns the operation's name in lower case.
+// String returns a short label for the operation, for error messages. Some labels are older than the constants' names,
+// and differ from them.
 func (op Op) String() string {
 	names := [...]string{Boot: "boot", Open: "open", Close: "close", Acquire: "acquire",
 		Release: "release", Cancel: "cancel", Expire: "expire", AcquireWithOptions: "take", ConfirmGrant: "start",
@@ -122,8 +124,9 @@ type Entry struct {
 	Commands []Command
 }
 
-// A Command is one operation. The field comments list the operations that use each field. Unused fields are zero and
-// are not encoded.
+// A Command is one operation. The field comments name the basic operations that use each field. Later operations use
+// the fields of the ones that they resemble: AcquireWithOptions those of Acquire, for example. Unused fields are zero
+// and are not encoded.
 type Command struct {
 	Op         Op
 	Mode       uint8   // Acquire: a queue.Mode
@@ -137,7 +140,7 @@ type Command struct {
 	Owner      string  // Open, OpenService
 	Replica    uint64  // Expire, Renew, Resume, BindDisk: target process; Enroll, OpenService: client number, or 0 to assign one
 	Epoch      uint64  // Expire, Renew, Resume
-	Renewal    uint64  // Expire: last renewal that the leader saw; Renew: the new renewal; Resume: base of the batch numbers
+	Renewal    uint64  // Expire: last renewal that the leader saw; Renew: the new renewal; Resume: where the client's renewal and batch numbers restart
 	Extras     *Extras // since version 2
 }
 
@@ -146,23 +149,23 @@ type Command struct {
 type Extras struct {
 	Names    []string         // AcquireWithOptions: in strictly ascending order
 	Permits  uint64           // AcquireWithOptions: permits requested
-	Total    uint64           // AcquireWithOptions, Resize: total permits of the lock; Reserve: number of tokens
+	Total    uint64           // AcquireWithOptions, Resize: total permits of the lock; ReserveTokens: number of tokens
 	MaxWaits uint64           // AcquireWithOptions: maximum number of names that the session may wait for at once
 	MaxHold  uint64           // AcquireWithOptions: milliseconds
 	MinHold  uint64           // AcquireWithOptions: milliseconds
-	Delay    uint64           // AcquireWithOptions: lock delay in milliseconds
+	Delay    uint64           // AcquireWithOptions: lock delay (how long grants are blocked after the hold is lost) in milliseconds
 	Value    string           // AcquireWithOptions, Publish
-	Call     uint64           // operations with a response: call number within the process
-	Token    fencing.Token    // Revoke, WriteBack: token of the hold; Advance: lower bound of the counter
-	Target   sessions.ID      // Evict, ForServiceSession, FireTimer: the session; HandOver: the recipient; Bind: the incarnation
+	Call     uint64           // operations with a response: number that matches the response to the call
+	Token    fencing.Token    // Revoke, WriteBack: token of the hold; AdvanceTokens: lower bound of the counter
+	Target   sessions.ID      // Evict, ForServiceSession, FireTimer: the session; HandOver: the recipient; BindClient: the replica's process
 	Tick     int64            // ClaimTick
 	Kind     uint8            // FireTimer: kind of timer; ForServiceSession: the operation
 	By       string           // Revoke, Evict, RequestYield: the operator
 	Reason   string           // Revoke, Evict, RequestYield: the operator's reason
 	Part     *RestorePart     // since version 3: Restore
-	Key      [16]byte         // since version 4: BindDisk: disk ID; Enroll, OpenService: client key
+	Key      [16]byte         // since version 4: BindDisk: disk ID; Enroll, OpenService: random key that identifies the client
 	Idle     bool             // since version 5: WriteBack: the cached lock is not in use
-	Identity *ClusterIdentity // since version 10: Identify
+	Identity *ClusterIdentity // since version 10: SetClusterID
 }
 
 // arity returns the length of the msgpack array that encodes op, including the operation code.
@@ -200,11 +203,14 @@ func arity(op Op) int {
 	return 0
 }
 
-const entryArity = 6
+const (
+	entryArity      = 6
+	maxCommandArity = 16 // upper bound on the result of arity
+)
 
 // AppendEntry appends the encoding of e to b, in the lowest version that can represent e. The caller must have checked
 // that names and owners are within their limits.
-func AppendEntry(b []byte, e *Entry) []byte { return AppendEntryVersion(1, b, e) }
+func AppendEntry(b []byte, e *Entry) []byte { return AppendEntryVersion(1 /* version */, b, e) }
 
 // AppendEntryVersion is like AppendEntry but uses at least the given version. A replica that does not support that
 // version halts at the entry, whatever it contains.
@@ -258,7 +264,7 @@ func (w writer) command(c *Command) {
 		w.uint(c.TTL)
 	case Enroll:
 		w.uint(c.Replica)
-		w.key(c.Extras.Key)
+		w.id128(c.Extras.Key)
 		w.uint(c.TTL)
 	case Renew, Resume:
 		w.uint(c.Replica)
@@ -317,7 +323,7 @@ func DecodeEntry(b []byte, e *Entry) error {
 }
 
 func (r *reader) command(c *Command, version byte) {
-	n := r.arrayLen(16, "command")
+	n := r.arrayLen(maxCommandArity, "command")
 	op := r.uint()
 	if op == 0 || op > uint64(lastOp) || Op(op).minVersion() > version {
 		r.fail("operation %d", op)
@@ -353,7 +359,7 @@ func (r *reader) command(c *Command, version byte) {
 		c.Renewal = r.uint()
 		c.TTL = r.uint()
 	case Enroll:
-		c.Replica, c.Extras = r.uint(), &Extras{Key: r.key()}
+		c.Replica, c.Extras = r.uint(), &Extras{Key: r.nonzeroID128()}
 		c.TTL = r.uint()
 	case Renew, Resume:
 		c.Replica, c.Epoch, c.Renewal, c.Extras = r.uint(), r.uint(), r.uint(), new(Extras)

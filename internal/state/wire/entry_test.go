@@ -968,7 +968,7 @@ func TestMalformedParts(t *testing.T) {
 		"2 of 1":           {Origin: Origin{Sum: sum, Done: 2, Total: 1}},
 		"empty name":       {Origin: anOrigin(), Ticks: []Tick{{}}},
 		"name: length 513": {Origin: anOrigin(), Delays: []NamedDelay{{strings.Repeat("n", MaxName+1), 1}}},
-		"a time of":        {Origin: anOrigin(), Delays: []NamedDelay{{"n", MaxDuration + time.Millisecond}}},
+		"duration of":      {Origin: anOrigin(), Delays: []NamedDelay{{"n", MaxDuration + time.Millisecond}}},
 	} {
 		b := AppendEntry(nil, &Entry{Replica: 1, Epoch: 1, Commands: []Command{{Op: Restore, Extras: &Extras{Part: &p}}}})
 		if err := DecodeEntry(b, new(Entry)); why != "" {

@@ -7,7 +7,7 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// Format limits added since version 2. The limits of version 1 are in wire.go.
+// Format limits of version 2 and later. The limits of version 1 are in wire.go.
 const (
 	// MaxNames is the maximum number of names in one lock request.
 	MaxNames = 64
@@ -22,19 +22,20 @@ const (
 	// MaxDuration is the maximum duration of a timer of a hold or a lock. Longer durations are clamped to it.
 	MaxDuration = 366 * 24 * time.Hour
 
-	// TokensPerCachedLock is the number of fencing tokens, including the granted one, that a process may use while it caches a
-	// lock and grants it locally.
+	// TokensPerCachedLock is the number of fencing tokens, including the granted one, that a process may use while it
+	// caches a lock and grants it locally.
 	TokensPerCachedLock = 4096
-	// MaxReserve is the maximum number of tokens that one Reserve command takes.
+	// MaxReserve is the maximum number of tokens that one ReserveTokens command takes.
 	MaxReserve = 1 << 20
 )
 
-// extras writes the fields of the operations added since version 2.
+// extras writes the fields of the operations of version 2 and later. Those that have a response carry extras.Call, a
+// number that matches the response to the call.
 func (w writer) extras(c *Command) {
 	extras := c.Extras
 	switch c.Op {
 	case AcquireWithOptions, AcquireCached:
-		w.take(c, extras)
+		w.acquireWithOptions(c, extras)
 	case ConfirmGrant:
 		w.requestID(c)
 	case Downgrade:
@@ -42,7 +43,7 @@ func (w writer) extras(c *Command) {
 		w.uint(extras.Call)
 	case Resize:
 		w.string(c.Name)
-		w.uint(extras.Total)
+		w.uint(extras.Total) // new number of permits
 		w.uint(extras.Call)
 	case Revoke:
 		w.string(c.Name)
@@ -77,8 +78,8 @@ func (w writer) extras(c *Command) {
 		w.restorePart(extras.Part)
 	case BindDisk:
 		w.uint(c.Replica)
-		w.key(extras.Key)
-	case WriteBack:
+		w.id128(extras.Key)
+	case WriteBack: // ends the caching of a lock: the last token used, and whether the lock is unused
 		w.requestID(c)
 		w.uint(uint64(extras.Token))
 		w.bool(extras.Idle)
@@ -86,7 +87,7 @@ func (w writer) extras(c *Command) {
 		w.uint(uint64(extras.Token))
 		w.uint(extras.Call)
 	case ReserveTokens:
-		w.uint(extras.Total)
+		w.uint(extras.Total) // number of tokens
 		w.uint(extras.Call)
 	case SetClusterID:
 		w.identity(*extras.Identity)
@@ -95,7 +96,7 @@ func (w writer) extras(c *Command) {
 	}
 }
 
-func (w writer) take(c *Command, extras *Extras) {
+func (w writer) acquireWithOptions(c *Command, extras *Extras) {
 	w.uint(c.Session)
 	w.uint(c.RequestSeq)
 	w.array(len(extras.Names))
@@ -105,9 +106,9 @@ func (w writer) take(c *Command, extras *Extras) {
 	w.uint(uint64(c.Mode))
 	w.bool(c.Wait)
 	w.uint(c.MaxWaiters)
-	w.uint(extras.MaxWaits)
+	w.uint(extras.MaxWaits) // how many names the session may wait for at once
 	w.uint(extras.Permits)
-	w.uint(extras.Total)
+	w.uint(extras.Total) // size of the semaphore
 	w.uint(extras.MaxHold)
 	w.uint(extras.MinHold)
 	w.uint(extras.Delay)
@@ -140,7 +141,7 @@ func (r *reader) extras(c *Command) {
 	c.Extras = extras
 	switch c.Op {
 	case AcquireWithOptions, AcquireCached:
-		r.take(c, extras)
+		r.acquireWithOptions(c, extras)
 	case ConfirmGrant:
 		r.requestID(c)
 	case Downgrade:
@@ -178,9 +179,9 @@ func (r *reader) extras(c *Command) {
 	case Restore:
 		extras.Part = r.restorePart()
 	case BindDisk:
-		c.Replica, extras.Key = r.uint(), r.key()
+		c.Replica, extras.Key = r.uint(), r.nonzeroID128()
 		if r.err == nil && c.Replica == 0 {
-			r.fail("pair of replica 0")
+			r.fail("disk binding of replica 0")
 		}
 	case WriteBack:
 		r.requestID(c)
@@ -196,7 +197,7 @@ func (r *reader) extras(c *Command) {
 	}
 }
 
-func (r *reader) take(c *Command, extras *Extras) {
+func (r *reader) acquireWithOptions(c *Command, extras *Extras) {
 	c.Session, c.RequestSeq = r.uint(), r.uint()
 	n := r.arrayLen(MaxNames, "names")
 	for i := 0; i < n && r.err == nil; i++ {
@@ -207,7 +208,7 @@ func (r *reader) take(c *Command, extras *Extras) {
 		extras.Names = append(extras.Names, name)
 	}
 	if r.err == nil && n == 0 {
-		r.fail("take without names")
+		r.fail("acquire without names")
 	}
 	c.Mode, c.Wait, c.MaxWaiters = r.uint8(), r.bool(), r.uint()
 	extras.MaxWaits = r.uint()

@@ -43,7 +43,7 @@ func (w writer) uint(v uint64) {
 		*w.b = append(*w.b, byte(v))
 		return
 	}
-	w.sized(codeUint8, v)
+	w.codeAndUint(codeUint8, v)
 }
 
 func (w writer) int(v int64) {
@@ -63,8 +63,8 @@ func (w writer) int(v int64) {
 	}
 }
 
-// sized writes v in 1, 2, 4 or 8 bytes, preceded by the matching format code. code is the code of the 1-byte form.
-func (w writer) sized(code byte, v uint64) {
+// codeAndUint writes v in 1, 2, 4 or 8 bytes, preceded by the matching format code. code is the code of the 1-byte form.
+func (w writer) codeAndUint(code byte, v uint64) {
 	switch {
 	case v <= math.MaxUint8:
 		*w.b = append(*w.b, code, byte(v))
@@ -92,7 +92,7 @@ func (w writer) string(s string) {
 	if len(s) < 32 {
 		*w.b = append(*w.b, codeFixstr|byte(len(s)))
 	} else {
-		w.sized(codeStr8, uint64(len(s)))
+		w.codeAndUint(codeStr8, uint64(len(s)))
 	}
 	*w.b = append(*w.b, s...)
 }
@@ -140,8 +140,8 @@ func (r *reader) fail(format string, args ...any) {
 	}
 }
 
-// fill makes at least n unread bytes available in buf. It returns false if the input is too short.
-func (r *reader) fill(n int) bool {
+// ensureBuffered makes at least n unread bytes available in buf. It returns false if the input is too short.
+func (r *reader) ensureBuffered(n int) bool {
 	if left := len(r.buf) - r.off; n <= left || r.src == nil {
 		return n <= left
 	}
@@ -157,7 +157,7 @@ func (r *reader) fill(n int) bool {
 
 // next returns the next n bytes, or nil after an error. For a stream, they are valid until the next read.
 func (r *reader) next(n int, what string) []byte {
-	if n > len(r.buf)-r.off && !r.fill(n) {
+	if n > len(r.buf)-r.off && !r.ensureBuffered(n) {
 		r.fail("%s: EOF", what)
 		return nil
 	}
@@ -181,9 +181,9 @@ func (r *reader) codeSlow(what string) byte {
 	return codeNil
 }
 
-// sized reads the big-endian number of 1<<log bytes that follows a format code.
-func (r *reader) sized(log byte) (v uint64) {
-	for _, b := range r.next(1<<log, "length") {
+// bigEndian reads the big-endian number of 1<<log2Width bytes that follows a format code.
+func (r *reader) bigEndian(log2Width byte) (v uint64) {
+	for _, b := range r.next(1<<log2Width, "number or length") {
 		v = v<<8 | uint64(b)
 	}
 	return v
@@ -198,9 +198,9 @@ func (r *reader) uint() uint64 {
 		return uint64(int8(c))
 	case c >= codeInt8 && c <= codeInt64:
 		unused := 64 - 8<<(c-codeInt8)
-		return uint64(int64(r.sized(c-codeInt8)<<unused) >> unused)
+		return uint64(int64(r.bigEndian(c-codeInt8)<<unused) >> unused)
 	case c >= codeUint8 && c < codeInt8:
-		return r.sized(c - codeUint8)
+		return r.bigEndian(c - codeUint8)
 	case c != codeNil:
 		r.fail("number: code %x", c)
 	}
@@ -247,16 +247,16 @@ func (r *reader) array(want int, what string) {
 func (r *reader) arrayLen(limit int, what string) int {
 	switch c := r.code(what); {
 	case c&0xf0 == codeFixarray:
-		return r.length(uint64(c&0x0f), limit, what)
+		return r.checkLength(uint64(c&0x0f), limit, what)
 	case c == codeArray16 || c == codeArray32:
-		return r.length(r.sized(c-codeArray16+1), limit, what)
+		return r.checkLength(r.bigEndian(c-codeArray16+1), limit, what)
 	default:
 		r.fail("%s: code %x", what, c)
 		return 0
 	}
 }
 
-func (r *reader) length(n uint64, limit int, what string) int {
+func (r *reader) checkLength(n uint64, limit int, what string) int {
 	if n > uint64(min(limit, r.remaining())) {
 		r.fail("%s: length %d", what, n)
 		return 0
@@ -269,11 +269,11 @@ func (r *reader) text(limit int, what string) string {
 	n := 0
 	switch c := r.code(what); {
 	case c&0xe0 == codeFixstr:
-		n = r.length(uint64(c&0x1f), limit, what)
+		n = r.checkLength(uint64(c&0x1f), limit, what)
 	case c >= codeStr8 && c <= codeStr32:
-		n = r.length(r.sized(c-codeStr8), limit, what)
+		n = r.checkLength(r.bigEndian(c-codeStr8), limit, what)
 	case c >= codeBin8 && c <= codeBin32:
-		n = r.length(r.sized(c-codeBin8), limit, what)
+		n = r.checkLength(r.bigEndian(c-codeBin8), limit, what)
 	default:
 		r.fail("%s: code %x", what, c)
 	}

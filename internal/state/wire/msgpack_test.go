@@ -121,7 +121,7 @@ func TestStreamIsReadPieceByPiece(t *testing.T) {
 		}
 	}
 	require.Equal(t, text, first, "a text is good for longer than what was read")
-	require.False(t, r.fill(1))
+	require.False(t, r.ensureBuffered(1))
 	r.uint()
 	require.ErrorIs(t, r.err, ErrMalformed)
 }

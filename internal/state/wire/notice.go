@@ -18,7 +18,7 @@ type Notice struct {
 	N             uint64        // a number whose meaning depends on Kind, such as a batch or renewal number
 	Token         fencing.Token // fencing token of the hold
 	Name          string        // lock name
-	Note          string        // who forced the action and why, separated by a zero byte
+	Note          string        // for an administrative command, such as a revocation: the operator and the reason, separated by a zero byte
 	PermitIndexes []uint32      // Granted: indexes of the semaphore permits
 	Detail        string        // Refused, Queued: why the lock is not available, as a HeldError in JSON
 }
@@ -41,10 +41,13 @@ func AppendNoticeCount(b []byte, notices int) []byte {
 	return b
 }
 
+// noticeFields is the length of an encoded Notice, in which the session ID counts as three fields.
+const noticeFields = 13
+
 // AppendNotice appends one list element.
 func AppendNotice(b []byte, n *Notice) []byte {
 	w := writer{&b}
-	w.array(13)
+	w.array(noticeFields)
 	w.uint(n.Group)
 	w.uint(uint64(n.Kind))
 	w.uint(uint64(n.Cause))
@@ -73,12 +76,12 @@ func DecodeNoticesInto(notices []Notice, b []byte) ([]Notice, error) {
 	clear(notices)
 	for i := range notices {
 		n := &notices[i]
-		r.array(13, "notice")
+		r.array(noticeFields, "notice")
 		n.Group, n.Kind, n.Cause = r.uint(), r.uint8(), r.uint8()
 		n.Session = r.session()
 		n.RequestSeq, n.N, n.Token = r.uint(), r.uint(), fencing.Token(r.uint())
 		n.Name, n.Note = r.text(MaxName, "name"), r.text(MaxOwner+MaxReason+1, "note")
-		for range r.arrayLen(MaxPermits, "slots") {
+		for range r.arrayLen(MaxPermits, "permit indexes") {
 			n.PermitIndexes = append(n.PermitIndexes, r.uint32())
 		}
 		n.Detail = r.text(maxDetail, "detail")

@@ -63,10 +63,10 @@ func (w writer) restorePart(p *RestorePart) {
 		w.int(t.At)
 	}
 	w.array(len(p.Delays))
-	for _, b := range p.Delays {
+	for _, delay := range p.Delays {
 		w.array(2)
-		w.string(b.Name)
-		w.duration(b.For)
+		w.string(delay.Name)
+		w.duration(delay.For)
 	}
 }
 

@@ -7,17 +7,21 @@ import (
 )
 
 // The lock service serves clients in other languages, which do not run this library. Replicas act for their sessions
-// with ForServiceSession commands, which carry the operation in Extras.Kind. A session is numbered if its caller chooses the
-// number of each claim (lock request). From feature level 10 on, the operations use these fields:
+// with ForServiceSession commands, which carry the operation in Extras.Kind. A session is numbered if its caller
+// chooses the number of each claim (lock request). From format version 10 on, the operations use the following fields,
+// some for a purpose that their names do not suggest:
 //
-//	AcquireWithOptions     Name and the options; RequestSeq is the claim number if the session is numbered
-//	Rejoin   same as AcquireWithOptions
-//	Renew    Name and RequestSeq of a wait, if any; Extras.Delay is a session extension in milliseconds, if any
-//	Release  Name and RequestSeq
-//	Cancel   Name and RequestSeq; MaxWaiters is the canceled call's number; Wait is true on a timeout, false on a disconnect
-//	Close    none
+//	AcquireWithOptions  Name and the options; RequestSeq is the claim number if the session is numbered
+//	Rejoin              same as AcquireWithOptions
+//	Renew               Name and RequestSeq of a wait, if any; Extras.Delay, if set, is the number of milliseconds
+//	                    during which the session must not expire (a session extension)
+//	Release             Name and RequestSeq
+//	Cancel              Name and RequestSeq; MaxWaiters carries the number that the replica gave the canceled RPC
+//	                    (its call number); Wait is true on a timeout, false on a disconnect
+//	Close               none
 
-// Rejoin is an AcquireWithOptions that looks up the session's existing claim and never creates one. It is valid only inside ForServiceSession.
+// Rejoin is an AcquireWithOptions that looks up the session's existing claim and never creates one. It is valid only
+// inside ForServiceSession.
 const Rejoin Op = 128
 
 // MaxLost is the number of lost, unreleased holds at which a lock-service session can no longer request locks.
@@ -52,19 +56,19 @@ type ClaimTimeout struct {
 
 func (w writer) serviceSessions(all []ServiceSession) {
 	w.array(len(all))
-	for _, h := range all {
+	for _, s := range all {
 		w.array(4)
-		w.uint(h.Client)
-		w.window(h.Used)
-		w.array(len(h.Lost))
-		for _, x := range h.Lost {
+		w.uint(s.Client)
+		w.window(s.Used)
+		w.array(len(s.Lost))
+		for _, x := range s.Lost {
 			w.array(3)
 			w.string(x.Name)
 			w.uint(x.RequestSeq)
 			w.uint(uint64(x.Token))
 		}
-		w.array(len(h.Timeouts))
-		for _, x := range h.Timeouts {
+		w.array(len(s.Timeouts))
+		for _, x := range s.Timeouts {
 			w.array(7)
 			w.uint(x.RequestSeq)
 			w.string(x.Name)
@@ -78,20 +82,20 @@ func (w writer) serviceSessions(all []ServiceSession) {
 }
 
 func (r *reader) serviceSessions() (all []ServiceSession) {
-	n := r.arrayLen(1<<30, "hosted sessions")
+	n := r.arrayLen(maxListLen, "service sessions")
 	for i := 0; i < n && r.err == nil; i++ {
-		r.array(4, "hosted session")
-		h := ServiceSession{Client: r.uint(), Used: r.window(), Lost: r.lostHolds(), Timeouts: r.claimTimeouts()}
-		if r.err == nil && i > 0 && h.Client <= all[i-1].Client {
-			r.fail("hosted session %d out of order", h.Client)
+		r.array(4, "service session")
+		s := ServiceSession{Client: r.uint(), Used: r.window(), Lost: r.lostHolds(), Timeouts: r.claimTimeouts()}
+		if r.err == nil && i > 0 && s.Client <= all[i-1].Client {
+			r.fail("service session %d out of order", s.Client)
 		}
-		all = append(all, h)
+		all = append(all, s)
 	}
 	return all
 }
 
 func (r *reader) lostHolds() (all []LostHold) {
-	n := r.arrayLen(1<<30, "lost holds")
+	n := r.arrayLen(maxListLen, "lost holds")
 	for i := 0; i < n && r.err == nil; i++ {
 		r.array(3, "lost hold")
 		all = append(all, LostHold{Name: r.name(), RequestSeq: r.uint(), Token: fencing.Token(r.uint())})
@@ -100,12 +104,12 @@ func (r *reader) lostHolds() (all []LostHold) {
 }
 
 func (r *reader) claimTimeouts() (all []ClaimTimeout) {
-	n := r.arrayLen(1<<30, "lapses")
+	n := r.arrayLen(maxListLen, "claim timeouts")
 	for i := 0; i < n && r.err == nil; i++ {
-		r.array(7, "lapse")
+		r.array(7, "claim timeout")
 		t := ClaimTimeout{RequestSeq: r.uint(), Name: r.text(MaxName, "name"), Renewal: r.uint(), Duration: r.duration(), Replica: r.uint(), Call: r.uint(), Abandoned: r.bool()}
 		if r.err == nil && i > 0 && t.RequestSeq <= all[i-1].RequestSeq {
-			r.fail("lapse of claim %d out of order", t.RequestSeq)
+			r.fail("timeout of claim %d out of order", t.RequestSeq)
 		}
 		all = append(all, t)
 	}

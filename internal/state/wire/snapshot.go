@@ -11,9 +11,9 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// maxHolders bounds the number of holders that are decoded for one queue. The state machine does not limit shared
-// holders, so the bound is larger than any real count.
-const maxHolders = 1 << 30
+// maxListLen bounds the length of a decoded list that the state machine does not limit, such as the shared holders of a
+// lock. It is larger than any real count.
+const maxListLen = 1 << 30
 
 // A Head is the part of a snapshot before the queues. Each queue has one lock's holders and waiters.
 type Head struct {
@@ -31,7 +31,7 @@ type Head struct {
 	// Since version 10. The lists are sorted by client number.
 	Identity        ClusterIdentity
 	ServiceSessions []ServiceSession // sessions of the lock service, which serves clients in other languages
-	Bindings        []ClientBinding  // clients that run inside a replica's process
+	Bindings        []ClientBinding  // which replica's process acts as which client, for locks that bypass the log
 }
 
 // A Job records the last claimed tick (scheduled run) of a job and the call that claimed it.
@@ -65,7 +65,7 @@ func AppendHead(b []byte, h Head) []byte {
 		w.uint(uint64(h.Queues))
 		w.array(len(h.Jobs))
 		for _, j := range h.Jobs {
-			w.array(7)
+			w.array(7) // a session ID takes three fields
 			w.string(j.Name)
 			w.int(j.Tick)
 			w.session(j.By)
@@ -89,7 +89,7 @@ func AppendHead(b []byte, h Head) []byte {
 			w.uint(h.Clients.HighestRemoved)
 		}
 		if h.Level >= 10 {
-			w.array(4)
+			w.array(4) // the identity alone: two IDs of two integers each
 			w.identity(h.Identity)
 			w.serviceSessions(h.ServiceSessions)
 			w.bindings(h.Bindings)
@@ -100,8 +100,8 @@ func AppendHead(b []byte, h Head) []byte {
 // AppendQueue appends the encoding of q, the holders and waiters of one lock, to b.
 func AppendQueue(b []byte, q *queue.Queue) []byte {
 	return encode(b, func(w writer) {
-		plain := q.Limit() == 0 && len(q.Delays()) == 0
-		if plain {
+		shortForm := q.Limit() == 0 && len(q.Delays()) == 0
+		if shortForm {
 			w.array(3)
 		} else {
 			w.array(5)
@@ -115,15 +115,15 @@ func AppendQueue(b []byte, q *queue.Queue) []byte {
 		for c := range q.Waiters() {
 			w.claim(c)
 		}
-		if plain {
+		if shortForm {
 			return
 		}
 		w.uint(uint64(q.Limit()))
 		w.array(len(q.Delays()))
-		for _, b := range q.Delays() {
+		for _, delay := range q.Delays() {
 			w.array(2)
-			w.uint(b.ID)
-			w.duration(b.For)
+			w.uint(delay.ID)
+			w.duration(delay.For)
 		}
 	})
 }
@@ -140,7 +140,7 @@ func (w writer) registry(registry *sessions.Registry) {
 		w.uint(p.Epoch)
 		w.uint(p.Renewal)
 		w.uint(p.Batch)
-		w.uint(p.Claimed)
+		w.uint(p.Claimed) // number of the process's last lock request
 		w.array(p.Len())
 		for s := range p.Sessions() {
 			w.array(4)
@@ -151,13 +151,15 @@ func (w writer) registry(registry *sessions.Registry) {
 		}
 		if IsClient(p) {
 			w.duration(p.TTL)
-			w.key(p.Key)
+			w.id128(p.Key)
 		}
 	}
 }
 
 func (w writer) duration(d time.Duration) { w.uint(uint64(d / time.Millisecond)) }
 
+// claim writes a claim: a lock request, or its part for one name if it has several. A plain claim (exclusive, on one
+// name, without options) has a short form.
 func (w writer) claim(c *queue.Claim) {
 	if c.Plain() {
 		w.array(7)
@@ -175,20 +177,20 @@ func (w writer) claim(c *queue.Claim) {
 		return
 	}
 	w.uint(uint64(c.Permits))
-	w.array(len(c.Slots))
+	w.array(len(c.Slots)) // indexes of the semaphore permits held
 	for _, index := range c.Slots {
 		w.uint(uint64(index))
 	}
-	terms := termsOf(c)
-	w.duration(terms.MaxHold)
-	w.duration(terms.MinHold)
-	w.duration(terms.Delay)
+	limits := timeLimitsOf(c)
+	w.duration(limits.MaxHold)
+	w.duration(limits.MinHold)
+	w.duration(limits.Delay)
 	w.uint(uint64(c.State))
 	w.uint(uint64(len(c.Parts())))
 	w.string(c.Value)
 }
 
-func termsOf(c *queue.Claim) queue.Terms {
+func timeLimitsOf(c *queue.Claim) queue.Terms {
 	if c.Terms == nil {
 		return queue.Terms{}
 	}
@@ -229,12 +231,12 @@ type SnapshotReader struct {
 	version  byte
 	token    fencing.Token // last fencing token granted
 	unread   int           // number of queues not read yet
-	parts    map[claimID]*partialRequest
+	parts    map[requestKey]*partialRequest
 	delayIDs map[uint64]bool // IDs of the lock delays read so far
 }
 
-// A claimID identifies a claim (lock request).
-type claimID struct {
+// A requestKey identifies a lock request, which has one claim for each of its names.
+type requestKey struct {
 	Session sessions.ID
 	Seq     uint64
 }
@@ -258,7 +260,7 @@ func ReadSnapshot(src io.Reader) (*SnapshotReader, Head, error) {
 		return nil, Head{}, malformed("snapshot version 0")
 	}
 	s := &SnapshotReader{blocks: blockReader{r: src}, version: version[0],
-		parts: make(map[claimID]*partialRequest), delayIDs: make(map[uint64]bool)}
+		parts: make(map[requestKey]*partialRequest), delayIDs: make(map[uint64]bool)}
 	s.r = newStreamReader(&s.blocks)
 	h := Head{Registry: new(sessions.Registry), Level: max(s.version, BaseVersion)}
 	fields := headFields(s.version)
@@ -305,10 +307,11 @@ func (s *SnapshotReader) err() error {
 }
 
 // Queue reads the next queue. It returns io.EOF after the last one, provided that the snapshot ends there too. The
-// claims of multi-name requests are joined only at the end, so queue.Queue.Next is not meaningful before io.EOF.
+// claims of multi-name requests are joined only at the end, so the caller must not ask a queue for its next grantable
+// waiter (Next) before io.EOF.
 func (s *SnapshotReader) Queue() (*queue.Queue, error) {
 	if s.r.err == nil && s.unread == 0 {
-		if !s.r.fill(1) && s.blocks.err == io.EOF {
+		if !s.r.ensureBuffered(1) && s.blocks.err == io.EOF {
 			return nil, s.finish()
 		}
 		s.r.fail("snapshot goes on after its last queue")
@@ -325,14 +328,14 @@ func (s *SnapshotReader) Queue() (*queue.Queue, error) {
 func (s *SnapshotReader) finish() error {
 	for id, p := range s.parts {
 		if len(p.claims) != p.want {
-			return malformed("claim %s/%d on %d names has %d parts", id.Session, id.Seq, p.want, len(p.claims))
+			return malformed("request %s/%d on %d names has %d parts", id.Session, id.Seq, p.want, len(p.claims))
 		}
 		slices.SortFunc(p.claims, func(a, b *queue.Claim) int { return strings.Compare(a.Queue().Name, b.Queue().Name) })
 		first := p.claims[0]
 		for i, c := range p.claims {
-			// The parts share one set of timers, so their state and terms must be equal.
-			if c.Mode != queue.Exclusive || c.Holds() != first.Holds() || c.State != first.State || termsOf(c) != termsOf(first) || c.Value != first.Value {
-				return malformed("claim %s/%d on %d names: its parts differ", id.Session, id.Seq, p.want)
+			// The parts share one set of timers, so their state and time limits must be equal.
+			if c.Mode != queue.Exclusive || c.Holds() != first.Holds() || c.State != first.State || timeLimitsOf(c) != timeLimitsOf(first) || c.Value != first.Value {
+				return malformed("request %s/%d on %d names: its parts differ", id.Session, id.Seq, p.want)
 			}
 			if i > 0 && c.Queue().Name == p.claims[i-1].Queue().Name {
 				return malformed("claim %s/%d appears twice in %q", id.Session, id.Seq, c.Queue().Name)
@@ -344,7 +347,7 @@ func (s *SnapshotReader) finish() error {
 }
 
 func (r *reader) registry(registry *sessions.Registry, version byte) {
-	n := r.arrayLen(1<<30, "processes")
+	n := r.arrayLen(maxListLen, "processes")
 	for i := 0; i < n && r.err == nil; i++ {
 		fields := r.arrayLen(clientFields, "process")
 		p := sessions.Process{Replica: r.uint(), Epoch: r.uint(), Renewal: r.uint(), Batch: r.uint(), Claimed: r.uint()}
@@ -371,7 +374,7 @@ func (r *reader) registry(registry *sessions.Registry, version byte) {
 }
 
 func (r *reader) sessions(p *sessions.Process) (list []sessions.Session) {
-	n := r.arrayLen(1<<30, "sessions")
+	n := r.arrayLen(maxListLen, "sessions")
 	for i := 0; i < n && r.err == nil; i++ {
 		r.array(4, "session")
 		s := sessions.Session{ID: sessions.ID{Replica: p.Replica, Epoch: p.Epoch, Seq: r.uint()}}
@@ -390,7 +393,7 @@ func (r *reader) jobs() (jobs []Job) {
 			r.fail("job %q out of order", j.Name)
 		}
 		if r.err == nil && (j.By.Replica == 0 || j.By.Epoch == 0 || j.By.Seq != 0) {
-			r.fail("job %q by %s, which is no process", j.Name, j.By)
+			r.fail("job %q was claimed by %s, which is not a process ID", j.Name, j.By)
 		}
 		jobs = append(jobs, j)
 	}
@@ -414,11 +417,13 @@ func (s *SnapshotReader) readQueue() *queue.Queue {
 		r.fail("queue with %d fields", fields)
 	}
 	q.Name = r.name()
-	holders := s.claims(maxHolders, "holders")
+	holders := s.claims(maxListLen, "holders")
 	waiters := s.claims(MaxWaiters, "waiters")
 	if fields == 5 {
 		s.limitAndDelays(q)
 	}
+	// Tries marks a non-blocking request, Lingers a request to cache the lock, and Repeated a request that several
+	// calls have made. Counted is the mode of a semaphore.
 	for _, c := range holders {
 		if r.err == nil && (!c.Holds() || c.Is(queue.Tries) || !q.Restore(c)) {
 			r.fail("%q: %s/%d cannot hold it", q.Name, c.Session, c.Seq)
@@ -449,17 +454,18 @@ func (s *SnapshotReader) limitAndDelays(q *queue.Queue) {
 		return
 	}
 	q.SetLimit(uint32(limit))
-	n := r.arrayLen(maxHolders, "delays")
+	n := r.arrayLen(maxListLen, "delays")
 	if r.err == nil && limit == 0 && n == 0 {
 		r.fail("%q: plain queue in the long encoding", q.Name)
 	}
 	for i := 0; i < n && r.err == nil; i++ {
 		r.array(2, "delay")
-		b := queue.Delay{ID: r.uint(), For: r.duration()}
-		if r.err == nil && (b.ID == 0 || b.ID > uint64(s.token) || s.delayIDs[b.ID]) {
-			r.fail("%q: delay %d was never set, or appears twice", q.Name, b.ID)
+		delay := queue.Delay{ID: r.uint(), For: r.duration()}
+		// A delay's ID is drawn from the fencing token counter, so it cannot exceed the counter.
+		if r.err == nil && (delay.ID == 0 || delay.ID > uint64(s.token) || s.delayIDs[delay.ID]) {
+			r.fail("%q: delay %d has an ID that was never assigned, or appears twice", q.Name, delay.ID)
 		}
-		s.delayIDs[b.ID] = true
-		q.AddDelay(b)
+		s.delayIDs[delay.ID] = true
+		q.AddDelay(delay)
 	}
 }

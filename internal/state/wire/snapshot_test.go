@@ -938,7 +938,7 @@ func TestMalformedLines(t *testing.T) {
 	holds := func(c *rawClaim) { c.token = 1 }
 	waitFor := func(name string, claims ...rawClaim) rawLine { return rawLine{name: name, waiters: claims} }
 	value := func(value string) func(*rawClaim) { return func(c *rawClaim) { c.value = value } }
-	const hold, wait, mode, over = "cannot hold it", "is a waiter with the state of a holder", "in another mode", "a time of"
+	const hold, wait, mode, over = "cannot hold it", "is a waiter with the state of a holder", "in another mode", "duration of"
 
 	for what, c := range map[string]struct {
 		why   string
@@ -963,7 +963,7 @@ func TestMalformedLines(t *testing.T) {
 		"waiter in a state":          {wait, plain(nil, list{waiter(1, x, 0).with(timed(1, 1, 0, queue.Started))})},
 		"limit too high":             {"permits", limited(MaxPermits+1, nil, nil)},
 		"limit that wraps":           {"permits", limited(1<<32+5, list{holder(1, n, 1)}, nil)},
-		"slot too high":              {"slot", limited(5, list{holder(1, n, 1).with(slots(MaxPermits))}, nil)},
+		"slot too high":              {"permit index", limited(5, list{holder(1, n, 1).with(slots(MaxPermits))}, nil)},
 		"slot that wraps":            {"number", limited(5, list{holder(1, n, 1).with(slots(1 << 32))}, nil)},
 		"slot twice in a claim":      {hold, limited(5, list{holder(1, n, 1).with(slots(1, 1))}, nil)},
 		"slot twice in a line":       {hold, limited(5, list{holder(1, n, 1).with(slots(1, 2)), holder(2, n, 1).with(slots(2, 3))}, nil)},
@@ -1135,10 +1135,10 @@ func TestMalformedJobs(t *testing.T) {
 		"twice":               {`job "a" out of order`, named("a", "a")},
 		"out of order":        {`job "a" out of order`, named("b", "a")},
 		"last out of order":   {`job "aa" out of order`, named("a", "b", "aa")},
-		"by replica 0":        {`job "n" by 0.7.0`, changed(func(j *rawJob) { j.replica = 0 })},
-		"by epoch 0":          {`job "n" by 2.0.0`, changed(func(j *rawJob) { j.epoch = 0 })},
-		"by a session":        {`job "n" by 2.7.1`, changed(func(j *rawJob) { j.session = 1 })},
-		"by nobody":           {`job "n" by 0.0.0`, changed(func(j *rawJob) { j.replica, j.epoch = 0, 0 })},
+		"by replica 0":        {`job "n" was claimed by 0.7.0`, changed(func(j *rawJob) { j.replica = 0 })},
+		"by epoch 0":          {`job "n" was claimed by 2.0.0`, changed(func(j *rawJob) { j.epoch = 0 })},
+		"by a session":        {`job "n" was claimed by 2.7.1`, changed(func(j *rawJob) { j.session = 1 })},
+		"by nobody":           {`job "n" was claimed by 0.0.0`, changed(func(j *rawJob) { j.replica, j.epoch = 0, 0 })},
 		"upper case is lower": {`job "B" out of order`, named("a", "B")},
 	} {
 		err := readSealed(c.body)

@@ -30,8 +30,8 @@ const (
 	MaxTTL = 24 * time.Hour
 )
 
-// Format versions correspond to the cluster's feature levels. No process writes a version above the level that the log
-// has reached.
+// A cluster's feature level is the highest format version that its processes may write. A log entry raises the level
+// once all replicas support the new version.
 const (
 	// Version is the newest version that this package supports.
 	Version = 10
