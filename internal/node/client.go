@@ -21,16 +21,18 @@ type Client struct {
 	fast *fast.Tier
 }
 
-// OpenClient connects to the cluster. It returns once a replica has responded and, if the client resumes earlier
-// sessions, no other process still depends on them.
+// OpenClient connects to the cluster. It returns once a replica has responded. A client that resumes the sessions of
+// its previous run also waits until that run can no longer be using its locks.
 func OpenClient(ctx context.Context, c Config, route link.Route) (*Node, error) {
 	cl, err := client.Connect(ctx, client.Config{Process: c.Process, Quotas: c.Quotas, OnJeopardy: c.OnJeopardy}, route)
 	if err != nil {
 		return nil, err
 	}
-	tier := fast.NewTier(cl.Manager.Manager, cl, cl.SlotDialer)
-	n := newNode(cl.Manager.Manager, tier, tier, c.Tracer, &Client{cl, tier})
-	if err := cl.Start(ctx, tier.ExpireSessions); err != nil {
+	sessionManager := cl.Manager.Manager
+	fastTier := fast.NewTier(sessionManager, cl, cl.SlotDialer)
+	reader := fastTier // it also answers queries about strict locks, through cl
+	n := newNode(sessionManager, fastTier, reader, c.Tracer, &Client{cl, fastTier})
+	if err := cl.Start(ctx, fastTier.ExpireSessions); err != nil {
 		return nil, err
 	}
 	return n, nil
@@ -48,9 +50,9 @@ func (c *Client) Detach(ctx context.Context) error {
 	return errors.Join(c.fast.Leave(ctx), c.Client.Detach(ctx))
 }
 
-// Leader returns the leader of the first group, as last reported to this client.
+// Leader returns the leader of the first Raft group, as last reported to this client.
 func (c *Client) Leader() uint64 {
-	leader, _ := c.Client.Leader(0)
+	leader, _ := c.Client.Leader(firstGroup)
 	return leader
 }
 
@@ -63,6 +65,10 @@ func (c *Client) addStats(s *locktype.Stats) {
 
 // noLockService stands in for the lock service, which serves clients in other languages. It rejects every call, since
 // only a replica can provide that service.
+//
+// It implements link.NumberedHosting. OpenNumbered opens a session whose caller numbers each claim (lock request).
+// Renew, AcquireClaim and ReleaseClaim are the variants of KeepAlive, Acquire and Release that support such sessions.
+// Page lists locks, one page at a time.
 type noLockService struct{}
 
 func (noLockService) Open(context.Context, string, time.Duration) (string, time.Duration, error) {

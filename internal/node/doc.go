@@ -7,14 +7,14 @@
 //
 //   - the Raft engine (raft.Host), which replicates the log;
 //   - local.Replica, the replicated state, with the session.Manager for this process's own locks;
-//   - server.Replica, which serves remote clients, and lockservice.Replica, which backs the lock service for clients
-//     in other languages;
-//   - tenant.Registry, which tracks the quota usage of the callers of both;
+//   - server.Replica, which serves the Go clients described below;
+//   - lockservice.Replica, which backs the lock service, an API for programs in other languages;
+//   - tenant.Registry, which tracks the quota usage of those Go clients and programs;
 //   - members.Roster and members.Monitor, which manage membership and report health;
-//   - fast.Owner, which uses and owns slots of the fast tier.
+//   - fast.Owner, which serves the slots that this replica owns, and acquires this process's fast locks in any slot.
 //
 // A client (client.go) is assembled from:
 //
 //   - client.Client, the connection to a replica, with the session.Manager for this process's locks;
-//   - fast.Tier, which has a further client for each slot in use.
+//   - fast.Tier, which connects to the owner of each slot in which this process uses locks.
 package node

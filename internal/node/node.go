@@ -17,14 +17,17 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
+// firstGroup is the index of the Raft group whose leader and members are reported as the cluster's.
+const firstGroup = 0
+
 // A Node is a replica or a client, reduced to the parts that both have. quorumlock.Node has the same underlying struct,
 // so the fields are unexported and its methods use the accessors below.
 type Node struct {
-	manager *session.Manager
-	tier    *fast.Tier
-	reader  protocol.Reader
-	tracer  Tracer // may be nil
-	role    Role
+	manager  *session.Manager // serves the strict tier, and owns the node's lifetime
+	fastTier *fast.Tier
+	reader   protocol.Reader
+	tracer   Tracer // may be nil
+	role     Role
 }
 
 // A Role is the behavior that a Replica and a Client implement differently.
@@ -36,29 +39,29 @@ type Role interface {
 	// Clients and Members list the cluster's clients and replicas.
 	Clients(ctx context.Context) ([]locktype.ClientInfo, error)
 	Members(ctx context.Context) ([]locktype.Member, error)
-	// Leader returns the leader of the first group, as far as this process knows.
+	// Leader returns the leader of the first of the cluster's Raft groups, as far as this process knows.
 	Leader() uint64
 
 	addStatus(s *locktype.Status)
 	addStats(s *locktype.Stats)
 }
 
-func newNode(m *session.Manager, tier *fast.Tier, rd protocol.Reader, tracer Tracer, r Role) *Node {
-	n := &Node{manager: m, tier: tier, reader: rd, tracer: tracer, role: r}
+func newNode(m *session.Manager, fastTier *fast.Tier, reader protocol.Reader, tracer Tracer, r Role) *Node {
+	n := &Node{manager: m, fastTier: fastTier, reader: reader, tracer: tracer, role: r}
 	m.SetRouter(n)
 	return n
 }
 
-// Manager returns the session manager of the strict tier, whose locks are replicated through Raft.
+// SessionManager returns the session manager of the strict tier, whose locks are replicated through Raft.
 func (n *Node) Manager() *session.Manager { return n.manager }
 
-// Tier returns the node's access to the fast tier, whose locks are served from one replica's memory.
-func (n *Node) Tier() *fast.Tier { return n.tier }
+// FastTier returns the node's access to the fast tier, whose locks are served from one replica's memory.
+func (n *Node) Tier() *fast.Tier { return n.fastTier }
 
 // Reader returns the interface for queries about the locks of both tiers.
 func (n *Node) Reader() protocol.Reader { return n.reader }
 
-// Role returns the node's Replica or Client.
+// ReplicaOrClient returns the node's Replica or Client.
 func (n *Node) Role() Role { return n.role }
 
 // Replica returns the node's Replica. For a client it returns ErrNotReplica, or the reason why the client has failed.
@@ -89,7 +92,7 @@ func (n *Node) Status() locktype.Status {
 		s.Warnings = append(s.Warnings, fmt.Sprintf("this process is starved of CPU: its goroutines wait %v to run", proc.RoundDelay(delay)))
 	}
 	n.manager.AddStatus(&s)
-	n.tier.AddStatus(&s)
+	n.fastTier.AddStatus(&s)
 	fillDeprecated(&s)
 	return s
 }
@@ -114,8 +117,9 @@ func (n *Node) Stats() locktype.Stats {
 	return s
 }
 
-// Hosting returns one caller's view of the lock service, which serves clients in other languages. On a client, all its
-// calls fail with ErrNotReplica.
+// LockService returns one caller's view of the lock service, through which a replica hosts sessions on behalf of
+// programs in other languages. The interface includes numbered sessions, whose callers number their lock requests. On a
+// client node, all its calls fail with ErrNotReplica.
 func (n *Node) Hosting(caller *link.Caller) link.NumberedHosting {
 	if r, err := n.Replica(); err == nil {
 		return r.Service.Hosting(caller)
@@ -130,7 +134,7 @@ type Config struct {
 	OnJeopardy func(s *session.Session, until time.Time) // called when a session's renewals are overdue; may be nil
 	Tracer     Tracer                                    // may be nil
 
-	// Grace is how long a new cluster that is bootstrapped from Options.Peers grants nothing, so that the leases of an
+	// Grace is how long a new cluster that is bootstrapped from Options.Peers grants no locks, so that the leases of an
 	// earlier cluster at the same addresses expire first.
 	Grace time.Duration
 }

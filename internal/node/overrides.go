@@ -17,10 +17,10 @@ type Overrides struct {
 	Jitter          *proc.Jitter         // randomizes delays
 	SchedulingDelay func() time.Duration // replaces the measured scheduling delay
 
-	MaxLevel        byte          // the highest feature level (protocol version) that the node supports
+	MaxLevel        byte          // the highest feature level (log format version) that the node supports
 	SnapshotEntries uint64        // the number of log entries between two snapshots
-	Grace           time.Duration // how long a cluster that is bootstrapped from Peers grants nothing
-	StoredID        uint64        // replaces the replica ID that a node with Peers reads from its directory
+	Grace           time.Duration // how long a new cluster waits for an earlier cluster's leases to expire (Config.Grace)
+	StoredID        uint64        // replaces the replica ID that a node with Options.Peers reads from its directory
 
 	OpenEngine Opener           // starts the Raft engine
 	Platform   replica.Platform // the engine's network and disk

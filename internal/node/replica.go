@@ -28,41 +28,42 @@ import (
 // remote clients, the lock service (which serves clients in other languages), membership management and the fast tier
 // (locks that are served from memory).
 type Replica struct {
-	local   *local.Replica
+	local   *local.Replica // the replicated state and its session manager
 	Server  *server.Replica
 	Service *lockservice.Replica
-	Roster  *members.Roster
-	Monitor *members.Monitor
-	fast    *fast.Owner
+	Roster  *members.Roster  // manages membership and leadership
+	Monitor *members.Monitor // assesses the cluster's health
+	fast    *fast.Owner      // serves this replica's slots (partitions) of the fast tier
 
 	dir            string
 	certificates   *peer.Certificates // nil without TLS
 	healingEnabled bool               // Options.Peers is set, so the replica can heal (rejoin after losing its disk)
-	grace          time.Duration      // see Config.Grace
+	grace          time.Duration      // how long a new cluster waits for an earlier cluster's leases to expire
 	open           Opener
-	listener       listenerGuard
+	listener       listenerCloser      // lets Shutdown close the network listener
 	restore        *backup.Restoration // nil without a backup
 }
 
-// An Opener starts the engine for the state machines of the groups: replica.Open, or a simulated one in tests.
+// An Opener starts the Raft engine for the state machines of the groups. It is replica.Open, or a simulation in tests.
+// It returns the raft.Host, which runs all groups, and the identity that is stored in the data directory.
 type Opener func(c replica.Config, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error)
 
 // OpenReplica assembles a replica, and starts it on the engine that open returns.
-func OpenReplica(c Config, engine replica.Config, open Opener) (*Node, error) {
+func OpenReplica(c Config, engineCfg replica.Config, open Opener) (*Node, error) {
 	var restore *backup.Restoration
-	if engine.Restore != "" {
-		if restore, engine.RestoreErr = backup.Read(engine.Restore, engine.Groups); restore != nil {
-			engine.Backup = restore.Sum()
+	if engineCfg.Restore != "" {
+		if restore, engineCfg.RestoreErr = backup.Read(engineCfg.Restore, engineCfg.Groups); restore != nil {
+			engineCfg.Backup = restore.Checksum()
 		}
 	}
-	r := newReplica(c, &engine)
-	r.open, r.restore, engine.OnListen = open, restore, r.listener.set
+	r := newReplica(c, &engineCfg)
+	r.open, r.restore, engineCfg.OnListen = open, restore, r.listener.set
 	n := newNode(r.local.Manager, r.fast.Tier, r.fast, c.Tracer, r)
 	start := r.openWithID
-	if engine.ReplicaID == 0 {
+	if engineCfg.ReplicaID == 0 {
 		start = r.joinInBackground
 	}
-	if err := start(engine); err != nil {
+	if err := start(engineCfg); err != nil {
 		r.local.Abort()
 		return nil, err
 	}
@@ -70,42 +71,43 @@ func OpenReplica(c Config, engine replica.Config, open Opener) (*Node, error) {
 }
 
 // openWithID starts a replica whose ID is already known.
-func (r *Replica) openWithID(engine replica.Config) error {
-	host, id, err := r.openEngine(engine)
+func (r *Replica) openWithID(engineCfg replica.Config) error {
+	host, identity, err := r.openEngine(engineCfg)
 	if err != nil {
 		return err
 	}
-	r.local.Attach(host, id)
+	r.local.Attach(host, identity)
 	var startup local.Startup
 	if r.healingEnabled {
-		startup = local.Startup{Grace: r.grace, Since: r.local.Uptime(), Probe: r.local.ProbePeers()}
+		// Another cluster may have run at the same addresses. ProbePeers checks for one in the background.
+		startup = local.Startup{Grace: r.grace, GraceStart: r.local.Uptime(), Probe: r.local.ProbePeers()}
 	}
-	r.start(&engine, id, startup)
+	r.start(&engineCfg, identity, startup)
 	return nil
 }
 
 // joinInBackground starts a replica with an empty data directory. A goroutine obtains a replica ID from the peers and
 // then starts the engine.
-func (r *Replica) joinInBackground(engine replica.Config) error {
-	joiner, err := replica.NewJoiner(engine)
+func (r *Replica) joinInBackground(engineCfg replica.Config) error {
+	joiner, err := replica.NewJoiner(engineCfg)
 	if err != nil {
 		return err
 	}
 	lr := r.local
 	join := func() error {
-		engine, err := joiner.Run(lr.Ctx, r.Monitor.SetWaitStatus)
+		engineCfg, err := joiner.Run(lr.Ctx, r.Monitor.SetWaitStatus)
 		if err = errors.Join(err, joiner.Close()); err != nil {
 			return err
 		}
-		emptyFor := joiner.AllEmptyFor()
-		startup := local.Startup{Grace: r.grace, Since: lr.Uptime() - emptyFor}
-		lr.SetReplicaID(engine.ReplicaID)
-		host, id, err := r.openEngine(engine)
+		noEarlierClusterFor := joiner.AllEmptyFor() // how long the peer addresses have hosted no earlier cluster
+		startup := local.Startup{Grace: r.grace, GraceStart: lr.Uptime() - noEarlierClusterFor}
+		lr.SetReplicaID(engineCfg.ReplicaID)
+		host, identity, err := r.openEngine(engineCfg)
 		if err != nil {
 			return err
 		}
-		lr.Attach(host, id)
-		r.start(&engine, id, startup)
+		lr.Attach(host, identity)
+		r.start(&engineCfg, identity, startup)
 		return nil
 	}
 	lr.Goroutines.Go(func() {
@@ -117,26 +119,27 @@ func (r *Replica) joinInBackground(engine replica.Config) error {
 	return nil
 }
 
-func (r *Replica) openEngine(engine replica.Config) (raft.Host, raft.Identity, error) {
-	return r.open(engine, r.local.Machines(), raft.Events{
-		OnLeaderChange: r.onLeader, OnFailure: r.local.Manager.Fail, OnMembershipChange: r.Roster.OnMembers, OnPeerLeft: r.Roster.OnPeerLeft,
+func (r *Replica) openEngine(engineCfg replica.Config) (raft.Host, raft.Identity, error) {
+	return r.open(engineCfg, r.local.Machines(), raft.Events{
+		OnLeaderChange: r.onLeader, OnFailure: r.local.Manager.Fail, OnMembershipChange: r.Roster.OnMembers, OnPeerLeft: r.Roster.OnLeaveNotice,
 		OnStream: r.fast.Accept, OnLogSync: r.onSynced, Admit: r.Roster.Admit, OnNoQuorum: r.Monitor.OnNoQuorum,
 		Ready: r.local.Manager.IsReady,
 	})
 }
 
 // start starts the replica's components. The engine must be running.
-func (r *Replica) start(engine *replica.Config, id raft.Identity, startup local.Startup) {
+func (r *Replica) start(engineCfg *replica.Config, identity raft.Identity, startup local.Startup) {
 	lr := r.local
-	r.fast.SetIncarnation(lr.Manager.ID())
-	startup.FirstToken = id.Backup == "" // a backup brings its own fencing token counter
+	r.fast.SetIncarnation(lr.Manager.ID())        // the replica ID and the epoch of this run
+	startup.SetFirstToken = identity.Backup == "" // a backup brings its own fencing token counter
 	lr.Start(startup)
-	r.Roster.Start(id, engine)
+	r.Roster.Start(identity, engineCfg)
+	// The server tells its clients about outages, and when this replica is much slower than another.
 	r.Monitor.Start(r.Server.BroadcastOutage, r.Server.SetSlow)
-	lr.Goroutines.Go(r.Server.IdentityLoop)
+	lr.Goroutines.Go(r.Server.IdentityLoop) // establishes the cluster's ID and sends it to the clients
 	lr.Goroutines.Go(r.warnIfAlone)
-	if id.Backup != "" && r.restore != nil {
-		lr.Goroutines.Go(func() { r.restore.Run(lr, id.Backup, startup.Grace) })
+	if identity.Backup != "" && r.restore != nil {
+		lr.Goroutines.Go(func() { r.restore.Run(lr, identity.Backup, startup.Grace) })
 	}
 	if r.certificateBlocksHealing() {
 		lr.Log.Warn("certificate", "risk", certificateWarning)
@@ -151,14 +154,15 @@ func (r *Replica) warnIfAlone() {
 	if lr.Manager.Ready(lr.Ctx) != nil {
 		return
 	}
-	voters := lr.Engine(0).Members()
-	if address, votes := voters[lr.ReplicaID()]; votes && len(voters) == 1 {
+	voters := lr.Engine(firstGroup).Members()
+	if address, isVoter := voters[lr.ReplicaID()]; isVoter && len(voters) == 1 {
 		lr.Log.Warn("cluster of one: this replica is the only voter, and other processes that are started like it do not share its locks",
 			"address", address)
 	}
 }
 
-const certificateWarning = "the TLS certificate names a replica id, which a lost disk would end: to heal, it must name the host of Address instead"
+const certificateWarning = "the TLS certificate names a replica id, but a replica that loses its disk rejoins under a new id: " +
+	"for the certificate to stay usable, it must name the host of Address instead"
 
 // certificateBlocksHealing reports whether the TLS certificate names a replica ID, which changes when the replica
 // heals.
@@ -167,25 +171,26 @@ func (r *Replica) certificateBlocksHealing() bool {
 }
 
 // newReplica wires the components together without starting them.
-func newReplica(c Config, engine *replica.Config) *Replica {
+func newReplica(c Config, engineCfg *replica.Config) *Replica {
 	e := proc.New(c.Process)
-	r := &Replica{dir: engine.Dir, certificates: engine.Certificates, healingEnabled: len(engine.Peers) > 0, grace: c.Grace}
+	r := &Replica{dir: engineCfg.Dir, certificates: engineCfg.Certificates, healingEnabled: len(engineCfg.Peers) > 0, grace: c.Grace}
 	r.local = local.NewReplica(e, session.Config{
-		Groups: engine.Groups, Quotas: quota.New(e.Now, c.Quotas), OnJeopardy: c.OnJeopardy,
+		Groups: engineCfg.Groups, Quotas: quota.New(e.Now, c.Quotas), OnJeopardy: c.OnJeopardy,
 		OnReady: func(self sessions.ID) { e.Log.Info("ready", "replica", self.Replica, "epoch", self.Epoch) },
 	}, local.Hooks{
-		NoQuorum:     func() error { return r.Monitor.NoQuorum() },
-		OnLevel:      func(level byte) { r.fast.OnLevelLocked(level) },
-		OnLeaderTick: func(group int) { r.Roster.BindDiskIDs(group) },
+		NoQuorum:       func() error { return r.Monitor.NoQuorum() },
+		OnFeatureLevel: func(level byte) { r.fast.OnLevelLocked(level) }, // the level is the log format version
+		OnExpiryCheck:  func(group int) { r.Roster.BindDiskIDs(group) },  // the leader records each replica's data directory in the log
 	})
-	r.Monitor = members.NewMonitor(r.local, engine)
+	r.Monitor = members.NewMonitor(r.local, engineCfg)
 	r.Roster = members.NewRoster(r.local, r.Monitor)
 	r.fast = fast.NewOwner(r.local, r.Monitor)
-	tenants := tenant.NewRegistry(r.local.State, 1) // 1: a tenant's limits are not divided among fast-tier partitions
+	const limitDivisor = 1 // a tenant's limits apply in full here; only the slots of the fast tier divide them
+	tenants := tenant.NewRegistry(r.local.State, limitDivisor)
 	r.Server = server.NewReplica(r.local.State, tenants, server.ReplicaConfig{
 		Reader: r.fast, Members: r.Roster.List, Quorum: r.Monitor.QuorumContext, Slots: r.fast,
 	})
-	r.Service = lockservice.NewReplica(r.local.State, tenants, r.fast, r.fast)
+	r.Service = lockservice.NewReplica(r.local.State, tenants, r.fast /* reader */, r.fast /* forwards calls to slot owners */)
 	return r
 }
 
@@ -194,7 +199,7 @@ func (r *Replica) onLeader(group int, leader, term uint64) {
 	switch changed := r.local.Groups[group].OnLeader(leader, term); {
 	case changed && leader == 0:
 		r.Monitor.OnLeaderless()
-	case changed && group == 0:
+	case changed && group == firstGroup:
 		r.local.Log.Info("leader", "replica", leader, "term", term)
 	}
 }
@@ -209,7 +214,7 @@ func (r *Replica) Ready(ctx context.Context) error {
 	if err := r.local.Manager.Ready(ctx); err != nil {
 		return err
 	}
-	return r.Roster.AwaitVote(ctx)
+	return r.Roster.AwaitPromotion(ctx)
 }
 
 // Backup writes a backup of the cluster to w.
@@ -225,9 +230,9 @@ func (r *Replica) Clients(ctx context.Context) ([]locktype.ClientInfo, error) {
 // Members lists the cluster's replicas.
 func (r *Replica) Members(ctx context.Context) ([]locktype.Member, error) { return r.Roster.List(ctx) }
 
-// Leader returns the leader of the first group, as far as this replica knows.
+// Leader returns the leader of the first Raft group, as far as this replica knows.
 func (r *Replica) Leader() uint64 {
-	leader, _ := r.local.Engine(0).Leader()
+	leader, _ := r.local.Engine(firstGroup).Leader()
 	return leader
 }
 
@@ -237,7 +242,7 @@ func (r *Replica) addStatus(s *locktype.Status) {
 	s.Groups, s.Warnings = r.local.GroupStatus(), append(s.Warnings, r.local.JobWarnings()...)
 	s.ClusterID = protocol.FormatID(r.local.Identity().ID)
 	if r.certificates != nil {
-		s.Certificate = r.certificates.NotAfter()
+		s.Certificate = r.certificates.NotAfter() // the field is the certificate's expiry time
 	}
 	if r.certificateBlocksHealing() {
 		s.Warnings = append(s.Warnings, certificateWarning)

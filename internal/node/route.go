@@ -42,7 +42,7 @@ func (n *Node) acquire(ctx context.Context, s *session.Session, r session.Acquir
 		}
 	}
 	if r.IsFast() {
-		return n.tier.Acquire(ctx, s, r, wait)
+		return n.fastTier.Acquire(ctx, s, r, wait)
 	}
 	return n.manager.Acquire(ctx, s, r, wait)
 }
@@ -54,5 +54,5 @@ func (n *Node) admit(ctx context.Context, s *session.Session, r *session.Acquire
 		return n.manager.Admit(ctx, r, session.StrictLane, n.manager.HasSession(s))
 	}
 	slot := shard.SlotOf(r.Name)
-	return n.manager.Admit(ctx, r, slot, n.tier.HasSession(slot, s))
+	return n.manager.Admit(ctx, r, slot, n.fastTier.HasSession(slot, s))
 }

@@ -20,10 +20,10 @@ const (
 	stopPollInterval      = 10 * time.Millisecond
 )
 
-// Shutdown releases the replica's locks, hands over its slots (the partitions of in-memory locks that it serves) and its
-// leadership, and stops it. The steps run in a separate goroutine, since any of them may block on the disk.
+// Shutdown releases the replica's locks, hands over its slots (the partitions of in-memory locks that it serves) and
+// its leadership, and stops it. The steps run in a separate goroutine, since any of them may block on the disk.
 func (r *Replica) Shutdown(ctx context.Context) error {
-	lr := r.local
+	lr := r.local // the replicated state, with the session manager, the Raft host and the clock
 	left, stopped := make(chan error, 1), make(chan error, 1)
 	go func() {
 		left <- r.leave(ctx)
@@ -43,6 +43,7 @@ func (r *Replica) Shutdown(ctx context.Context) error {
 	}
 	poll := lr.Clock.Ticker(stopPollInterval)
 	defer poll.Stop()
+	// PendingWrite is how long the current disk write has been pending.
 	for lr.Host().PendingWrite() < stalledWriteThreshold && lr.Uptime()-start < stopGrace {
 		select {
 		case closeErr := <-stopped:
@@ -67,7 +68,9 @@ func tryReceive(c <-chan error) error {
 // slots and a leader, and handing a slot over needs a leader.
 func (r *Replica) leave(ctx context.Context) error {
 	lr := r.local
-	quorumLost, err := lr.Manager.CloseSessions(ctx, r.Roster.AwaitQuorumLoss, r.fast.Leave)
+	// CloseSessions stops waiting for the cluster once AwaitQuorumLossOrExpiry returns true. It calls r.fast.Leave to
+	// give up the slots after the application's sessions are closed.
+	quorumLost, err := lr.Manager.CloseSessions(ctx, r.Roster.AwaitQuorumLossOrExpiry, r.fast.Leave)
 	if quorumLost {
 		lr.Manager.WarnQuorumLost()
 	}
@@ -93,15 +96,15 @@ func (r *Replica) leave(ctx context.Context) error {
 	return err
 }
 
-// abandon makes a replica that is still stopping appear closed to callers and peers at once. The engine keeps the data
-// directory locked until it has stopped, and Close waits for that.
+// abandon makes a replica that is still stopping appear closed to callers and peers at once. The Raft host keeps the
+// data directory locked until it has stopped, and the node's Close waits for that.
 func (r *Replica) abandon(ctx context.Context) error {
 	lr := r.local
 	pending := lr.Host().PendingWrite()
 	lr.Manager.Fail(errs.ErrClosed)
 	r.listener.close()
-	// A component that is blocked on the disk would keep Close from reaching the engine, which might then remain the
-	// leader without expiring sessions.
+	// Close the Raft host separately. Manager.Close closes it only after the other components have stopped, and one of
+	// them may be blocked on the disk. The replica might then remain the leader while it no longer expires sessions.
 	lr.Clock.AfterFunc(leaveNoticeGrace, func() { _ = lr.Host().Close() })
 	cause := "its disk may be stalled"
 	if pending > 0 {
@@ -112,15 +115,15 @@ func (r *Replica) abandon(ctx context.Context) error {
 	return errs.WithContext(err, ctx.Err())
 }
 
-// A listenerGuard tracks the replica's current listener, so that abandon can close it. The listener may belong to the
+// A listenerCloser tracks the replica's current listener, so that abandon can close it. The listener may belong to the
 // join procedure or to an engine that is still starting.
-type listenerGuard struct {
+type listenerCloser struct {
 	mu       sync.Mutex
 	listener io.Closer
 	closed   bool
 }
 
-func (g *listenerGuard) set(l io.Closer) {
+func (g *listenerCloser) set(l io.Closer) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.listener = l; g.closed {
@@ -129,7 +132,7 @@ func (g *listenerGuard) set(l io.Closer) {
 }
 
 // close closes the current listener and any that is set later.
-func (g *listenerGuard) close() {
+func (g *listenerCloser) close() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.closed = true; g.listener != nil {

@@ -21,26 +21,27 @@ func Inspect(r io.Reader) (locktype.BackupInfo, error) {
 // queue (holders and waiters) of each lock. The data passed to the callbacks is verified only once readBackup has
 // returned without an error.
 func readBackup(r io.Reader, onHead func(wire.Head), onQueue func(*queue.Queue)) (locktype.BackupInfo, error) {
-	src, h, err := wire.ReadBackup(r)
+	src, backupHead, err := wire.ReadBackup(r)
 	if err != nil {
 		return locktype.BackupInfo{}, wrapReadError(err)
 	}
-	info := locktype.BackupInfo{Cluster: h.Cluster, At: time.UnixMilli(h.At)}
-	for range h.Groups {
-		at, err := src.Group()
+	info := locktype.BackupInfo{Cluster: backupHead.Cluster, At: time.UnixMilli(backupHead.At)}
+	for range backupHead.Groups {
+		position, err := src.Group() // the log index and term at which the next group's snapshot was taken
 		if err != nil {
 			return locktype.BackupInfo{}, wrapReadError(err)
 		}
-		snapshot, h, err := wire.ReadSnapshot(src)
+		snapshot, head, err := wire.ReadSnapshot(src)
 		if err != nil {
 			return locktype.BackupInfo{}, wrapReadError(err)
 		}
-		g := locktype.BackupGroup{Index: at.Index, Term: at.Term, Token: h.Token, Locks: h.Queues, Jobs: len(h.Jobs)}
-		for p := range h.Registry.Processes() {
-			g.Sessions += p.Len()
+		g := locktype.BackupGroup{Index: position.Index, Term: position.Term, Token: head.Token, Locks: head.Queues, Jobs: len(head.Jobs)}
+		for process := range head.Registry.Processes() {
+			g.Sessions += process.Len() // the number of its sessions
 		}
-		info.Level, info.Groups = max(info.Level, int(h.Level)), append(info.Groups, g)
-		onHead(h)
+		// The backup's feature level (log format version) is the highest of its groups.
+		info.Level, info.Groups = max(info.Level, int(head.Level)), append(info.Groups, g)
+		onHead(head)
 		for {
 			q, err := snapshot.Queue()
 			if errors.Is(err, io.EOF) {
@@ -52,7 +53,7 @@ func readBackup(r io.Reader, onHead func(wire.Head), onQueue func(*queue.Queue))
 			onQueue(q)
 		}
 	}
-	if info.Sum, err = src.Close(); err != nil {
+	if info.Sum, err = src.Close(); err != nil { // Close verifies the checksum and returns it
 		return locktype.BackupInfo{}, wrapReadError(err)
 	}
 	return info, nil

@@ -33,12 +33,12 @@ const (
 // tick (scheduled run) of each job, and the lock delays (how long a lock stays unavailable after its holder is lost).
 // Sessions and held locks are not restored.
 type Restoration struct {
-	info   locktype.BackupInfo
-	parent [16]byte      // ID of the backed-up cluster; zero if it had none
-	token  fencing.Token // the last fencing token granted
-	ticks  []wire.Tick
-	delays []wire.NamedDelay
-	grace  time.Duration // how long a holder in the lost cluster may still consider its lock valid
+	info              locktype.BackupInfo
+	backedUpClusterID [16]byte      // ID of the backed-up cluster; zero if it had none
+	token             fencing.Token // the last fencing token granted
+	ticks             []wire.Tick
+	delays            []wire.NamedDelay
+	longestTTL        time.Duration // of all sessions; bounds how long a holder in the lost cluster may use its lock
 }
 
 // Read reads and verifies the backup at path, and checks that it fits a cluster with the given number of Raft groups.
@@ -61,25 +61,26 @@ func Read(path string, groups int) (*Restoration, error) {
 	return r, nil
 }
 
-// Sum returns the checksum that identifies the backup.
-func (r *Restoration) Sum() string { return r.info.Sum }
+// Checksum returns the checksum that identifies the backup.
+func (r *Restoration) Checksum() string { return r.info.Sum }
 
 // checkCapacity returns an error if the given number of groups cannot hold all ticks and lock delays. Nothing may be
 // dropped: a missing tick could be claimed again, and a lock without its delay could be granted too early. The check
-// fails only if the backup has more groups than the new cluster, or if names were chosen to fill one page of the lock
-// table.
+// fails only if the backup has more groups than the new cluster, or if names were chosen to fill one page (hash
+// partition) of the lock table.
 func (r *Restoration) checkCapacity(groups int) error {
 	jobs := make([]int, groups)
 	for _, t := range r.ticks {
 		g := shard.GroupOf(t.Job, groups)
 		if jobs[g]++; jobs[g] > wire.MaxJobs {
-			return fmt.Errorf("%w: one of %d groups would have more than %d of its %d jobs", errs.ErrBackup, groups, wire.MaxJobs, len(r.ticks))
+			return fmt.Errorf("%w: one of %d groups would exceed the limit of %d jobs (the backup has %d in total)",
+				errs.ErrBackup, groups, wire.MaxJobs, len(r.ticks))
 		}
 	}
 	type pageKey struct{ group, page int }
 	delays := make(map[pageKey]int)
-	for _, b := range r.delays {
-		key := pageKey{shard.GroupOf(b.Name, groups), lockfsm.PageOf(lockfsm.Hash(b.Name))}
+	for _, delay := range r.delays {
+		key := pageKey{shard.GroupOf(delay.Name, groups), lockfsm.PageOf(lockfsm.Hash(delay.Name))}
 		if delays[key]++; delays[key] > lockfsm.MaxSlots {
 			return fmt.Errorf("%w: one of %d groups would have no room for all of the %d names with a lock delay",
 				errs.ErrBackup, groups, len(r.delays))
@@ -91,33 +92,33 @@ func (r *Restoration) checkCapacity(groups int) error {
 // addHead collects the state in a snapshot header that outlives a cluster: its ID, the last token, the claimed ticks
 // and the longest session TTL.
 func (r *Restoration) addHead(h wire.Head) {
-	r.parent = cmp.Or(r.parent, h.Identity.ID)
+	r.backedUpClusterID = cmp.Or(r.backedUpClusterID, h.Identity.ID)
 	r.token = max(r.token, h.Token)
 	for _, j := range h.Jobs {
 		r.ticks = append(r.ticks, wire.Tick{Job: j.Name, Tick: j.Tick, At: j.At})
 	}
-	r.grace = max(r.grace, h.Registry.LongestTTL())
+	r.longestTTL = max(r.longestTTL, h.Registry.LongestTTL())
 }
 
 // addQueue records the lock delay with which a lock is restored, since a restore loses every holder. That is the
 // longest of its running delays, its holders' delays, and their minimum hold times that have not elapsed. Nothing else
 // of the lock is kept.
 func (r *Restoration) addQueue(q *queue.Queue) {
-	var d time.Duration
-	for _, b := range q.Delays() {
-		d = max(d, b.For)
+	var longest time.Duration
+	for _, delay := range q.Delays() {
+		longest = max(longest, delay.For)
 	}
-	for c := range q.Holders() {
-		if c.Terms == nil {
+	for holder := range q.Holders() {
+		if holder.Terms == nil { // the hold has no time limits, and so no lock delay or minimum hold time
 			continue
 		}
-		d = max(d, c.Terms.Delay)
-		if !c.Is(queue.Matured) {
-			d = max(d, c.Terms.MinHold)
+		longest = max(longest, holder.Terms.Delay)
+		if !holder.Is(queue.Matured) { // the minimum hold time has not elapsed
+			longest = max(longest, holder.Terms.MinHold)
 		}
 	}
-	if d > 0 {
-		r.delays = append(r.delays, wire.NamedDelay{Name: q.Name, For: d})
+	if longest > 0 {
+		r.delays = append(r.delays, wire.NamedDelay{Name: q.Name, For: longest})
 	}
 }
 
@@ -125,7 +126,7 @@ func (r *Restoration) addQueue(q *queue.Queue) {
 func (r *Restoration) filter(belongs func(name string) bool) *Restoration {
 	subset := *r
 	subset.ticks = filterSlice(r.ticks, func(t wire.Tick) bool { return belongs(t.Job) })
-	subset.delays = filterSlice(r.delays, func(b wire.NamedDelay) bool { return belongs(b.Name) })
+	subset.delays = filterSlice(r.delays, func(d wire.NamedDelay) bool { return belongs(d.Name) })
 	return &subset
 }
 
@@ -134,7 +135,8 @@ func (r *Restoration) numParts() uint64 {
 	return uint64(max(1, (max(len(r.ticks), len(r.delays))+ItemsPerPart-1)/ItemsPerPart))
 }
 
-// part returns the payload of the i-th restore entry. now is the wall clock time.
+// part returns the payload of the i-th restore entry. now is the wall clock time. The payload's Origin identifies the
+// backup, and says how many parts precede this one.
 func (r *Restoration) part(i uint64, now time.Time) *wire.RestorePart {
 	p := &wire.RestorePart{Origin: wire.Origin{Sum: r.info.Sum, Done: i, Total: r.numParts()}}
 	p.Ticks, p.Delays = slicePart(r.ticks, i), slicePart(r.delays, i)
@@ -145,8 +147,9 @@ func (r *Restoration) part(i uint64, now time.Time) *wire.RestorePart {
 }
 
 // tokenUpperBound returns a token that is at least as large as every token granted before now, including those of
-// earlier restores. Tokens do not outrun the clock in microseconds (see session.TokenAt). The bound adds no margin
-// unless a clock has been wrong: with a margin, a later restore from another backup could produce a lower token.
+// earlier restores. Tokens grow by at most one per microsecond on average (see session.TokenAt), so the wall clock
+// yields such a bound. No margin is added unless a clock has been wrong. A margin would put the tokens ahead of the
+// clock, and a later restore from another backup could then start below them.
 func (r *Restoration) tokenUpperBound(now time.Time) fencing.Token {
 	since := now.Sub(r.info.At)
 	if since <= 0 {
@@ -172,16 +175,17 @@ func slicePart[T any](all []T, i uint64) []T {
 
 // Run restores the backup, one part at a time, in the groups that this replica leads. It first waits until every lease
 // of the lost cluster must have expired, assuming that the lost cluster has committed nothing since this process
-// started. sum identifies the backup that the data directory was bootstrapped with, and grace is the minimum wait.
-func (r *Restoration) Run(lr *local.Replica, sum string, grace time.Duration) {
-	wait := max(r.grace, lr.SessionTTL, grace)
-	lr.AnnounceGrace(wait)
-	lr.Log.Info("backup will be restored after a grace period", "backup", sum, "ttl", wait)
+// started. sum identifies the backup that the data directory was bootstrapped with, and minWait is the shortest grace
+// period.
+func (r *Restoration) Run(lr *local.Replica, sum string, minWait time.Duration) {
+	grace := max(r.longestTTL, lr.SessionTTL, minWait)
+	lr.RecordGracePeriod(grace)
+	lr.Log.Info("backup will be restored after a grace period", "backup", sum, "ttl", grace)
 	perGroup := make([]*Restoration, len(lr.Groups))
 	for i, g := range lr.Groups {
 		perGroup[i] = r.filter(func(name string) bool { return lr.GroupOf(name) == g })
 	}
-	for ok := lr.Sleep(wait); ok && !lr.Manager.IsReady(); ok = lr.Sleep(backoff.DefaultMax) {
+	for ok := lr.Sleep(grace); ok && !lr.Manager.IsReady(); ok = lr.Sleep(backoff.DefaultMax) {
 		for _, g := range lr.Leading() {
 			perGroup[g.Index].proposeParts(g, lr.Clock)
 		}
@@ -193,10 +197,13 @@ func (r *Restoration) proposeParts(g *local.Group, clk clock.Clock) {
 	var last *wire.RestorePart
 	for p := r.nextPart(g, clk); p != nil && (last == nil || p.Done != last.Done); p = r.nextPart(g, clk) {
 		e := wire.Entry{Commands: []wire.Command{{Op: wire.Restore, Extras: &wire.Extras{Part: p}}}}
-		if g.Index == 0 && p.Done == 0 && r.parent != ([16]byte{}) { // set the cluster ID now, or a ready replica may set one with no parent
-			e.Commands = append(e.Commands, local.IdentifyCommand(r.parent))
+		// Give the new cluster its ID now, with the backed-up cluster as its parent. Otherwise the leader may assign an
+		// ID without a parent once the restore is complete.
+		if g.Index == 0 && p.Done == 0 && r.backedUpClusterID != ([16]byte{}) {
+			e.Commands = append(e.Commands, local.IdentifyCommand(r.backedUpClusterID))
 		}
-		g.ProposeAtVersion(byte(r.info.Level), e)
+		formatVersion := byte(r.info.Level) // the log format that the backed-up cluster used
+		g.ProposeAtVersion(formatVersion, e)
 		last = p
 	}
 }
@@ -205,7 +212,7 @@ func (r *Restoration) proposeParts(g *local.Group, clk clock.Clock) {
 func (r *Restoration) nextPart(g *local.Group, clk clock.Clock) (p *wire.RestorePart) {
 	g.Machine.View(func(state lockfsm.View) {
 		if g.RestoringLocked() {
-			p = r.part(state.Origin().Done, clk.Now())
+			p = r.part(state.Origin().Done, clk.Now()) // Done counts the parts that are already applied
 		}
 	})
 	return p

@@ -95,7 +95,8 @@ func WriteStopped(s *replica.Stopped, w io.Writer) error {
 			return err
 		}
 		out.Group(wire.BackupGroup{Index: index, Term: term})
-		if err := m.Snapshot()(out, nil); err != nil {
+		save := m.Snapshot()
+		if err := save(out, nil /* stop channel */); err != nil {
 			return err
 		}
 	}

@@ -19,7 +19,7 @@ func Assess(voters []locktype.ReplicaHealth, ready, leaderless bool, leaderLostA
 	slices.SortStableFunc(lost, func(a, b locktype.ReplicaHealth) int { return a.LastContact.Compare(b.LastContact) })
 	h := locktype.Health{Replicas: voters, Voters: len(voters), Reachable: len(voters) - len(lost)}
 	quorum := min(h.Voters/2+1, h.Voters)
-	h.Spare = max(h.Reachable-quorum, 0)
+	h.Spare = max(h.Reachable-quorum, 0) // how many more voters may fail
 	h.Summary = fmt.Sprintf("%d of %d voters reachable", h.Reachable, h.Voters)
 	suffix := fmt.Sprintf(", the cluster tolerates %d more failures", h.Spare)
 	switch h.Spare {
@@ -64,7 +64,7 @@ func describeLost(r *locktype.ReplicaHealth, now time.Time) string {
 	return text
 }
 
-// A Source is the replica or client whose health Log polls.
+// A Source is the replica or client whose health LogChanges polls.
 type Source interface {
 	// Poll returns the current health.
 	Poll() locktype.Health
@@ -74,26 +74,27 @@ type Source interface {
 	OnQuorum()
 }
 
-// Log polls source until the node stops. It logs each voter that becomes unreachable or recovers, and warns at growing
-// intervals while there is no quorum.
-func Log(e *proc.Env, source Source) {
+// LogChanges polls source until the node stops. It logs each voter that becomes unreachable or recovers, and warns at
+// growing intervals while there is no quorum.
+func LogChanges(e *proc.Env, source Source) {
 	logLoop(e, source, func(d time.Duration) bool { return e.Sleep(d) })
 }
 
-// LogAndSample is like Log, but also samples the scheduling delay at each poll, which saves a client a separate wakeup.
+// LogChangesAndSampleDelay is like LogChanges, but also measures the process's CPU scheduling delay at each poll. A
+// client (a node without a replica) uses it, so that it needs no separate timer for that measurement.
 func LogAndSample(e *proc.Env, source Source) { logLoop(e, source, e.SleepAndSample) }
 
-// logLoop implements Log. sleep waits between polls, and returns false once the node has stopped.
+// logLoop implements LogChanges. sleep waits between polls, and returns false once the node has stopped.
 func logLoop(e *proc.Env, source Source, sleep func(time.Duration) bool) {
-	lossTimeout := e.UnreachableTimeout()
+	unreachableTimeout := e.UnreachableTimeout()
 	lost := make(map[uint64]bool)
-	warnBackoff, nextWarning := backoff.Exponential{Min: lossTimeout, Max: 10 * time.Minute}, time.Duration(0)
-	for before := e.Uptime(); sleep(lossTimeout / 3); before = e.Uptime() {
-		if e.Uptime()-before > lossTimeout && !e.Sleep(e.ElectionTimeout) { // the process was suspended; give the peers time to make contact
+	warnBackoff, nextWarning := backoff.Exponential{Min: unreachableTimeout, Max: 10 * time.Minute}, time.Duration(0)
+	for before := e.Uptime(); sleep(unreachableTimeout / 3); before = e.Uptime() {
+		if e.Uptime()-before > unreachableTimeout && !e.Sleep(e.ElectionTimeout) { // the process was suspended; give the peers time to make contact
 			return
 		}
 		h := source.Poll()
-		if h.Level == locktype.HealthNoMajority || h.Level == locktype.HealthStarting && h.Voters == 0 && e.Uptime() >= lossTimeout {
+		if h.Level == locktype.HealthNoMajority || h.Level == locktype.HealthStarting && h.Voters == 0 && e.Uptime() >= unreachableTimeout {
 			if e.Uptime() >= nextWarning {
 				source.WarnNoQuorum(&h)
 				nextWarning = e.Uptime() + warnBackoff.Next()

@@ -9,35 +9,39 @@ import (
 // applyEffects dispatches the effects (state machine outputs) of one log entry to watchers, observers and the session
 // manager, which completes the calls that wait for them. It runs for every entry on every replica, in log order, in the
 // engine's goroutine and with the state machine's lock held. It must not block.
+//
+// Two mutexes are involved in this file: the state machine's lock and then the node's mutex, g.local.Mu.
 func (g *Group) applyEffects(effects []lockfsm.Effect) {
-	ls := g.local
+	localState := g.local
 	if g.Machine.WatchedLocked() {
 		g.recordChangesLocked(effects)
 	}
-	ls.Mu.Lock()
-	defer ls.Mu.Unlock()
-	if check := ls.hooks.CheckState; check != nil {
+	localState.Mu.Lock()
+	defer localState.Mu.Unlock()
+	if check := localState.hooks.CheckState; check != nil {
 		if err := check(g.Machine.ViewLocked()); err != nil {
-			ls.Manager.FailLocked(err) // no caller or observer sees the entry's effects
+			localState.Manager.FailLocked(err) // no caller or observer sees the entry's effects
 			return
 		}
 	}
-	g.BeginEntryLocked()
+	g.BeginEntryLocked() // timestamps the entry for the session manager's statistics
 	for i := range effects {
 		e := &effects[i]
 		g.trackEffectLocked(e)
-		for _, o := range ls.observers {
+		for _, o := range localState.observers {
 			o.EffectApplied(g.Index, e)
 		}
-		g.ApplyLocked(e)
+		g.ApplyLocked(e) // passes the effect to the session manager
 	}
-	for _, o := range ls.observers {
+	for _, o := range localState.observers {
 		o.EntryApplied(g.Index)
 	}
 }
 
 // trackEffectLocked updates what a replica tracks outside the replicated state: the start times of leases and timers,
-// and its counters. The caller must hold the state machine's lock and Env.Mu.
+// and its counters. The caller must hold the state machine's lock and g.local.Mu.
+//
+// e.Session.Replica is the number of the session's process, which is either a replica or a remote client.
 func (g *Group) trackEffectLocked(e *lockfsm.Effect) {
 	switch e.Kind {
 	case lockfsm.Granted:
@@ -48,20 +52,21 @@ func (g *Group) trackEffectLocked(e *lockfsm.Effect) {
 		g.monitor.Renewed(e.Session.Replica, e.Session.Epoch, e.N, g.local.Clock.Now())
 	case lockfsm.Opened:
 		g.trackNewLeaseLocked(e.Session)
-	case lockfsm.TimerStarted:
+	case lockfsm.TimerStarted: // e.N is the duration in milliseconds
 		g.timers.start(lockfsm.TimerID{Session: e.Session, RequestSeq: e.RequestSeq, Kind: e.Timer}, g.local.Clock.Now().Add(time.Duration(e.N)*time.Millisecond))
 	case lockfsm.TimerStopped:
 		g.timers.stop(lockfsm.TimerID{Session: e.Session, RequestSeq: e.RequestSeq, Kind: e.Timer})
 	case lockfsm.Halted: // the entry needs a feature level (log format version) that this build lacks
-		g.local.Manager.FailLocked(g.Machine.HaltedLocked())
+		haltErr := g.Machine.HaltedLocked()
+		g.local.Manager.FailLocked(haltErr)
 	case lockfsm.LevelRaised:
 		g.notifyLevelLocked()
 		if g.IsReady() { // during replay, the change may be old
 			g.local.Log.Info("feature level raised", "level", e.N)
 		}
 	case lockfsm.Enrolled: // a remote client was registered, or rejected if e.Cause is set
-		if e.Cause == 0 {
-			g.monitor.Renewed(e.Session.Replica, e.Session.Epoch, 0, g.local.Clock.Now())
+		if e.Cause == 0 { // registration starts the client's lease, like a renewal
+			g.monitor.Renewed(e.Session.Replica, e.Session.Epoch, 0 /* renewal number */, g.local.Clock.Now())
 			g.trackNewLeaseLocked(e.Session)
 		}
 	case lockfsm.ClientForgotten:
@@ -69,9 +74,9 @@ func (g *Group) trackEffectLocked(e *lockfsm.Effect) {
 	}
 }
 
-// reconcile resynchronizes watchers, leases, timers, observers and pending calls with the state after a snapshot has
-// replaced entries whose effects this replica never saw. The caller must hold the state machine's lock.
-func (g *Group) reconcile() {
+// resyncAfterSnapshot resynchronizes watchers, leases, timers, observers and pending calls with the state after a
+// snapshot has replaced entries whose effects this replica never saw. The caller must hold the state machine's lock.
+func (g *Group) resyncAfterSnapshot() {
 	g.local.Mu.Lock()
 	defer g.local.Mu.Unlock()
 	g.BeginEntryLocked()
@@ -83,16 +88,16 @@ func (g *Group) reconcile() {
 	for p := range state.Registry().Processes() {
 		g.monitor.Renewed(p.Replica, p.Epoch, p.Renewal, g.local.Clock.Now())
 	}
-	g.lookahead = lookahead{}
+	g.expiryLookahead = expiryLookahead{} // discard the cached time before which no lease expires
 	g.timers.reconcile(state.Timers(), g.local.Clock.Now())
 	for _, o := range g.local.observers {
 		o.StateReplaced(g.Index)
 	}
-	g.ReconcileLocked()
+	g.ReconcileLocked() // updates the session manager's sessions and pending calls
 }
 
 func (g *Group) notifyLevelLocked() {
-	if f := g.local.hooks.OnLevel; f != nil {
+	if f := g.local.hooks.OnFeatureLevel; f != nil {
 		f(g.Machine.ViewLocked().FeatureLevel())
 	}
 }

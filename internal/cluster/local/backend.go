@@ -16,7 +16,7 @@ import (
 // This file implements session.Backend, through which the session manager reaches the logs and the replicated state.
 
 // Propose makes one attempt to append an entry to a group's log; the session manager retries. The timeout is short,
-// because a leader drops a forwarded proposal without any response.
+// because a leader may drop a forwarded proposal without any response.
 func (ls *State) Propose(ctx context.Context, group int, entry []byte) {
 	ctx, cancel := ls.Clock.WithTimeout(ctx, ls.ElectionTimeout/2)
 	defer cancel()
@@ -64,15 +64,16 @@ func (ls *State) Holds(ctx context.Context, c session.RequestRef) (held bool, er
 func (ls *State) Blocker(c session.RequestRef) *locktype.HeldError {
 	var rejection *machine.Rejection
 	m := ls.GroupOf(c.Name).Machine
-	m.Update(func() {
+	m.Update(func() { // RejectionLocked requires the write lock
 		claim := m.ViewLocked().Claim(c.Session, c.Name, c.Seq)
 		rejection = m.RejectionLocked(claim, blockingName(claim, c.Name))
 	})
 	return rejection.HeldError()
 }
 
-// blockingName returns the name that blocks a request for several locks: the first that has a holder, an earlier
-// waiter, or a lock delay (a wait imposed after a holder was lost). In all other cases it returns fallback.
+// blockingName returns the name that blocks a joint claim, which is a request for several locks at once. That is the
+// first name that has a holder, an earlier waiter, or a lock delay (a wait imposed after a holder was lost). In all
+// other cases it returns fallback.
 func blockingName(claim *queue.Claim, fallback string) string {
 	if claim == nil || !claim.Joint() || claim.Holds() {
 		return fallback
@@ -95,5 +96,5 @@ func (ls *State) LastTick(_ context.Context, job string) (info locktype.JobInfo)
 	return info
 }
 
-// Release closes the logs.
+// Release frees the backend's resources when the node stops: it closes the logs.
 func (ls *State) Release() error { return ls.logs.Close() }

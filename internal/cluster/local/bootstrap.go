@@ -19,19 +19,20 @@ import (
 // the log. Every incarnation (one run of a process) records itself with a Boot command before it requests anything, and
 // the first to boot proposes the restore in the same entry.
 
-// emptyOrigin stands in for the backup of a cluster that was bootstrapped without one: a zero checksum, and a single
-// part.
+// emptyOrigin describes the placeholder backup of a cluster that was bootstrapped without a real one. Its checksum
+// (Sum) is all zeros, and its restore takes a single log entry (Total).
 var emptyOrigin = wire.Origin{Sum: strings.Repeat("0", 64), Total: 1}
 
 // Startup configures how an incarnation guards against another cluster that may have run at the same addresses. See
 // docs/design/tokens-and-backup.md, "Another cluster at the same addresses".
 type Startup struct {
-	// FirstToken makes the incarnation set the initial token if the cluster is new.
-	FirstToken bool
+	// SetFirstToken makes the incarnation set the initial token if the cluster is new.
+	SetFirstToken bool
 	// Grace is the longest lease that another cluster is assumed to have granted.
 	Grace time.Duration
-	// Since is the Env.Uptime after which no earlier cluster has renewed a lease. It applies only if the cluster is new.
-	Since time.Duration
+	// GraceStart is the process uptime from which Grace counts: no earlier cluster has renewed a lease since. It
+	// applies only if the cluster is new.
+	GraceStart time.Duration
 	// Probe is set for a replica that restarts with a list of peer addresses. If it is nil, the restart does not raise
 	// the token counter.
 	Probe *PeerProbe
@@ -54,46 +55,48 @@ func (r *Replica) ProbePeers() *PeerProbe {
 	return p
 }
 
-// A bootstrap boots this incarnation in one Raft group.
-type bootstrap struct {
+// A groupBooter boots this incarnation in one Raft group.
+type groupBooter struct {
 	*Group
 	local *Replica
 }
 
 // run records this incarnation in the log. If it is the first, it also initializes the cluster.
-func (b bootstrap) run(s Startup) {
+func (b groupBooter) run(s Startup) {
 	boot := wire.Command{Op: wire.Boot}
 	switch {
-	case s.FirstToken && b.isNewCluster():
-		if b.awaitGrace(s.Since + s.Grace) {
+	case s.SetFirstToken && b.isNewCluster():
+		if b.awaitGrace(s.GraceStart + s.Grace) {
 			part := &wire.RestorePart{Origin: emptyOrigin, Token: b.firstToken(b.local.Clock.Now())}
 			b.Boot([]wire.Command{boot, {Op: wire.Restore, Extras: &wire.Extras{Part: part}}})
 		}
-	case s.Probe != nil && b.awaitConflictingCluster(s.Probe, s.Grace) && b.canAdvance():
-		b.BootAbove(session.TokenAt(b.local.Clock.Now()))
+	case s.Probe != nil && b.waitOutOtherCluster(s.Probe, s.Grace) && b.canAdvanceTokens():
+		tokenFloor := session.TokenAt(b.local.Clock.Now())
+		b.BootAbove(tokenFloor) // boots, and raises the token counter to the floor
 	case b.local.Err() == nil: // if the node has stopped, a check above may be incomplete, and a plain Boot is unsafe
 		b.Boot([]wire.Command{boot})
 	}
 }
 
-// awaitGrace waits until an earlier cluster's leases have expired and the clock has passed its tokens. end is the
-// Env.Uptime at which the leases expire. The wait ends early if another process boots, since that process has already
-// waited. awaitGrace returns false if the node stops first.
-func (b bootstrap) awaitGrace(end time.Duration) bool {
-	ls := b.local
-	if left := end - ls.Uptime(); left > 0 && ls.AnnounceGrace(left) {
-		ls.Log.Info("new cluster: locks are granted after a grace period", "ttl", left.Round(time.Millisecond))
+// awaitGrace waits until an earlier cluster's leases have expired and the clock has passed its tokens, which may be up
+// to session.TokenLead ahead of the clock. end is the process uptime at which the leases expire. The wait ends early if
+// another process boots, since that process has already waited. awaitGrace returns false if the node stops first.
+func (b groupBooter) awaitGrace(end time.Duration) bool {
+	replica := b.local
+	if left := end - replica.Uptime(); left > 0 && replica.RecordGracePeriod(left) {
+		replica.Log.Info("new cluster: locks are granted after a grace period", "ttl", left.Round(time.Millisecond))
 	}
-	for end = max(end, session.TokenLead); ls.Uptime() < end && !b.isBootstrapped(); {
-		if !ls.Sleep(min(end-ls.Uptime().Truncate(time.Millisecond), ls.ElectionTimeout)) {
+	for end = max(end, session.TokenLead); replica.Uptime() < end && !b.isBootstrapped(); {
+		if !replica.Sleep(min(end-replica.Uptime().Truncate(time.Millisecond), replica.ElectionTimeout)) {
 			return false
 		}
 	}
-	return ls.Err() == nil
+	return replica.Err() == nil
 }
 
-// AnnounceGrace records the remaining grace period for Status to show. It reports whether this is the first such call.
-func (r *Replica) AnnounceGrace(left time.Duration) bool {
+// RecordGracePeriod records the remaining grace period for Status to show. It reports whether this is the first such
+// call.
+func (r *Replica) RecordGracePeriod(left time.Duration) bool {
 	return r.graceEnd.Swap(int64(r.Uptime()+left)) == 0
 }
 
@@ -105,26 +108,29 @@ func (r *Replica) GraceLeft() time.Duration {
 	return max(time.Duration(r.graceEnd.Load())-r.Uptime(), 0)
 }
 
-// awaitConflictingCluster reports whether another cluster may have granted tokens since this replica stopped. Before it
-// returns true, it waits until that cluster has lost its quorum and the clock has passed its tokens. If the probe found
-// such a cluster, it also waits for that cluster's leases to expire.
-func (b bootstrap) awaitConflictingCluster(p *PeerProbe, grace time.Duration) bool {
-	ls := b.local
-	if proc.IsClosed(p.memberReady) || b.Barrier(ls.Ctx) != nil || !ls.Sleep(session.TokenLead, p.memberReady) || proc.IsClosed(p.memberReady) {
+// waitOutOtherCluster handles the case that another cluster may have granted tokens since this replica stopped. It
+// waits until any such cluster has lost its quorum and the clock has passed its tokens, and returns true: the token
+// counter must be raised. It returns false if a ready member rules out another cluster, or if the node stops. If the
+// probe has actually found another cluster, it also waits for that cluster's leases to expire.
+func (b groupBooter) waitOutOtherCluster(p *PeerProbe, grace time.Duration) (mustRaiseTokens bool) {
+	replica := b.local
+	if proc.IsClosed(p.memberReady) || b.Barrier(replica.Ctx) != nil || !replica.Sleep(session.TokenLead, p.memberReady) || proc.IsClosed(p.memberReady) {
 		return false
 	}
 	if !p.conflict.Load() {
 		return true
 	}
-	if ls.AnnounceGrace(grace) {
-		ls.Log.Warn("another cluster has run at these addresses: locks are granted after a grace period", "ttl", grace)
+	if replica.RecordGracePeriod(grace) {
+		replica.Log.Warn("another cluster has run at these addresses: locks are granted after a grace period", "ttl", grace)
 	}
-	return ls.Sleep(grace)
+	return replica.Sleep(grace)
 }
 
-// canAdvance reports whether the token counter can be raised to the clock.
-func (b bootstrap) canAdvance() (possible bool) {
-	b.Machine.View(func(state lockfsm.View) { // a zero token means a pending restore, which no batch of commands may precede
+// canAdvanceTokens reports whether the token counter can be raised to the clock. The feature level (log format version)
+// must have a command for that, and the clock must be plausible. The counter must also be nonzero: zero means that a
+// restore is pending, and no batch of commands may precede the restore in the log.
+func (b groupBooter) canAdvanceTokens() (possible bool) {
+	b.Machine.View(func(state lockfsm.View) {
 		possible = state.FeatureLevel() >= wire.LevelForAdvanceTokens && !state.Token().IsZero()
 	})
 	return possible && b.local.Clock.Now().Before(plausibleClockRange[1])
@@ -132,11 +138,11 @@ func (b bootstrap) canAdvance() (possible bool) {
 
 // isNewCluster reports whether no incarnation of any process has booted in the group. The barrier rules out an entry
 // that is committed but not yet applied here.
-func (b bootstrap) isNewCluster() bool {
+func (b groupBooter) isNewCluster() bool {
 	return !b.isBootstrapped() && b.Barrier(b.local.Ctx) == nil && !b.isBootstrapped()
 }
 
-func (b bootstrap) isBootstrapped() (booted bool) {
+func (b groupBooter) isBootstrapped() (booted bool) {
 	b.Machine.View(func(state lockfsm.View) {
 		for range state.Registry().Processes() {
 			booted = true
@@ -150,7 +156,7 @@ func (b bootstrap) isBootstrapped() (booted bool) {
 var plausibleClockRange = [2]time.Time{time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC), time.Date(2255, 1, 1, 0, 0, 0, 0, time.UTC)}
 
 // firstToken returns the token above which a new cluster's tokens start.
-func (b bootstrap) firstToken(now time.Time) fencing.Token {
+func (b groupBooter) firstToken(now time.Time) fencing.Token {
 	token := min(session.TokenAt(now), limits.MaxRestoredToken)
 	if now.Before(plausibleClockRange[0]) || now.After(plausibleClockRange[1]) {
 		b.local.Log.Warn("the wall clock is wrong, and the tokens of this new cluster begin at its time: stores refuse them "+

@@ -39,7 +39,7 @@ func TestTokensOfAllClustersGrowWithTheClock(t *testing.T) {
 	year2255 := time.Date(2255, 1, 1, 0, 0, 0, 0, time.UTC)
 	require.Less(t, session.TokenAt(year2255), fencing.Token(1<<53), "a float64 holds it")
 	require.Zero(t, session.TokenAt(time.Unix(-5, 0)))
-	g := bootstrap{local: &Replica{State: &State{Env: &proc.Env{Config: proc.Config{Log: slog.New(slog.DiscardHandler)}}}}}
+	g := groupBooter{local: &Replica{State: &State{Env: &proc.Env{Config: proc.Config{Log: slog.New(slog.DiscardHandler)}}}}}
 	for _, wrong := range []time.Time{{}, time.Unix(0, 0), time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC), time.Unix(math.MaxInt64/1_000_000, 0)} {
 		require.LessOrEqual(t, g.firstToken(wrong), fencing.Token(math.MaxInt64/2), "a signed column has room for as many again")
 	}

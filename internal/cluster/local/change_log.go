@@ -100,6 +100,7 @@ func (c *changeLog) add(kind locktype.EventKind, e *lockfsm.Effect, permits []in
 	if k := len(s.sessions); k == 0 || s.sessions[k-1] != e.Session {
 		s.sessions = append(s.sessions, e.Session)
 	}
+	// e.N matters only for a resize and for a grant; see changeExtras.effectN.
 	if len(permits) > 0 || value != "" || e.Note != "" || kind == locktype.EventResized || kind == locktype.EventGranted && e.N > 0 {
 		s.extras = append(s.extras, changeExtras{len(s.records), e.N, e.Note, permits, value})
 	}
@@ -118,9 +119,11 @@ func (c *changeLog) invalidate() {
 // end returns the sequence number of the next change.
 func (c *changeLog) end() uint64 { return c.next.Load() }
 
-// read returns one or more events, starting at sequence number next and stopping before end, and the lock table page of
-// each. The slices are shared and must not be modified. missed is true if the changes are no longer retained. read
-// calls fillOwners, which takes the state machine's lock, on newly decoded events.
+// read returns one or more events, starting at sequence number next and stopping before end, and the page (hash
+// partition of the lock table) of each event's lock. A watcher receives its initial snapshot page by page, and skips
+// the events of the pages that it has yet to receive. The slices are shared and must not be modified. missed is true if
+// the changes are no longer retained. read calls fillOwners, which takes the state machine's lock, on newly decoded
+// events.
 func (c *changeLog) read(next, end uint64, fillOwners func([]locktype.Event)) (events []locktype.Event, pages []int32, missed bool) {
 	c.decodeMu.Lock()
 	defer c.decodeMu.Unlock()
@@ -155,14 +158,14 @@ func (c *changeLog) decode(d *decodedSegment, first uint64, fillOwners func([]lo
 		if len(scratch.extras) > 0 && scratch.extras[0].record == from+i {
 			extras, scratch.extras = scratch.extras[0], scratch.extras[1:]
 		}
-		e.Slots, e.Value = extras.permits, extras.value
+		e.Slots, e.Value = extras.permits, extras.value // Slots is the public name for permit indexes
 		switch {
 		case e.Kind == locktype.EventGranted, e.Kind == locktype.EventValue:
-			e.Mode, e.Lingers = rec.mode, e.Kind == locktype.EventGranted && extras.n > 0
-		case e.Kind == locktype.EventLost, e.Kind == locktype.EventLeft && rec.cause != 0:
+			e.Mode, e.Lingers = rec.mode, e.Kind == locktype.EventGranted && extras.effectN > 0
+		case e.Kind == locktype.EventLost, e.Kind == locktype.EventLeft && rec.cause != 0: // a hold or a wait ended with an error
 			e.Cause = machine.EffectError(&lockfsm.Effect{Cause: rec.cause, Note: extras.note})
 		case e.Kind == locktype.EventResized:
-			e.Limit = int(extras.n)
+			e.Limit = int(extras.effectN)
 		}
 		d.events = append(d.events, e)
 		d.pages = append(d.pages, int32(lockfsm.PageOf(lockfsm.Hash(e.Name))))
@@ -209,7 +212,7 @@ type segment struct {
 // A changeRecord is the compact form of one change.
 type changeRecord struct {
 	token      fencing.Token
-	requestSeq uint64 // number of the lock request within its process
+	requestSeq uint64 // number of the lock request within its process; reported as Event.Hold
 	nameEnd    uint32 // end offset in segment.names
 	session    uint16 // index in segment.sessions
 	kind       locktype.EventKind
@@ -220,7 +223,7 @@ type changeRecord struct {
 // changeExtras holds the optional fields that few changes have.
 type changeExtras struct {
 	record  int    // index in segment.records
-	n       uint64 // EventResized: the new number of permits; EventGranted: nonzero if the hold lingers (its process caches it)
+	effectN uint64 // EventResized: the new number of permits; EventGranted: nonzero if the hold lingers (its process caches it)
 	note    string // the operator who ended the hold and the reason; see lockfsm.Effect.Note
 	permits []int
 	value   string

@@ -12,28 +12,31 @@ import (
 )
 
 // leaderLoop periodically checks the groups that this replica leads for expired leases and timers, and proposes their
-// expiry. One loop serves all groups, because every check wakes an otherwise idle leader.
+// expiry. One loop serves all groups, so that an idle process wakes once per interval and not once per group.
+//
+// Leases are renewed per process, and a process is a replica or a remote client. The Replica field of a sessions.Expiry
+// holds the number of either.
 func (ls *State) leaderLoop() {
 	next := CheckInterval(ls.ElectionTimeout, 0)
 	for ls.awaitNextCheck(next) {
 		next = CheckInterval(ls.ElectionTimeout, 0)
 		for _, g := range ls.Leading() {
-			g.maybeScanAhead()
+			g.maybeScanForUpcomingExpiries()
 			due, interval := g.findExpired()
 			next = min(next, interval)
 			if len(due.Sessions)+len(due.Timers) > 0 || due.Level > 0 {
 				ls.goUnlessRunning(&g.expireDone, func() { g.proposeExpiry(due) })
 			}
-			if f := ls.hooks.OnLeaderTick; f != nil {
-				ls.goUnlessRunning(&g.tickDone, func() { f(g.Index) })
+			if f := ls.hooks.OnExpiryCheck; f != nil {
+				ls.goUnlessRunning(&g.expiryHookDone, func() { f(g.Index) })
 			}
 		}
 	}
 }
 
 // goUnlessRunning calls f in a new goroutine, unless the previous call, tracked by *running, has not returned. The
-// leader loop must not block, since sessions.Monitor takes a late check for a stall of this process and restarts every
-// lease.
+// leader loop must not block, since sessions.Monitor would conclude from a late check that this process had stalled,
+// and would restart every lease.
 func (ls *State) goUnlessRunning(running *chan struct{}, f func()) {
 	if *running != nil && !proc.IsClosed(*running) {
 		return
@@ -59,14 +62,17 @@ func (ls *State) awaitNextCheck(d time.Duration) bool {
 	return ls.Ctx.Err() == nil
 }
 
-// Expired lists the leases and timers that the leader has found to be expired in one check.
+// Expired lists the leases and timers that the leader has found to be expired in one check. The leader proposes them in
+// one log entry.
 type Expired struct {
 	Sessions []sessions.Expiry // one for each process that has sessions whose lease has run out
 	Timers   []lockfsm.TimerID // state machine timers that are due
-	// Level is the feature level (log format version) to upgrade to, or 0. Only a slot (a partition of the fast tier)
-	// sets it, when the cluster's level is higher than its own.
+	// Level is the feature level (log format version) to which that entry also upgrades the group, or 0. Only the group
+	// of a slot (a partition of the locks that are served from memory) sets it, when the cluster's level is higher than
+	// its own.
 	Level byte
-	// IdleExpected means that sessions without claims (lock requests) expire routinely, so their expiry is not logged.
+	// LogOnlyIfLocking suppresses the log message for a process that neither holds nor waits for a lock. It is set
+	// where such sessions expire routinely.
 	IdleExpected bool
 }
 
@@ -79,10 +85,11 @@ func (g *Group) findExpired() (due Expired, next time.Duration) {
 		defer g.local.Mu.Unlock()
 		now := g.local.Clock.Now()
 		registry := state.Registry()
-		if now.Add(CheckInterval(g.local.ElectionTimeout, 0)).Before(g.lookahead.noExpiryBefore) {
+		if now.Add(CheckInterval(g.local.ElectionTimeout, 0)).Before(g.expiryLookahead.noExpiryBefore) {
 			registry = &emptyRegistry // skip the scan, but show the monitor that this process is not stalled
 		}
-		due.Sessions = g.monitor.Look(now, registry)
+		due.Sessions = g.monitor.Look(now, registry) // returns the expired leases, and records the time of this check
+		// A process that was given a session extension does not expire until the extension ends.
 		due.Sessions = slices.DeleteFunc(due.Sessions, func(e sessions.Expiry) bool { return state.Extended(e.Replica) })
 		due.Timers = g.timers.expired(now, limits.MaxBatchCommands)
 		next = CheckInterval(g.local.ElectionTimeout, registry.ShortestTTL())
@@ -100,16 +107,19 @@ func (g *Group) Postpone(id lockfsm.TimerID, d time.Duration) {
 	g.timers.postpone(id, g.local.Clock.Now().Add(d))
 }
 
-// PostponeExpiryLocked restarts the lease of a process that was found to be expiring. The caller must hold the state
-// machine's lock and Env.Mu, so that the monitor records the latest renewal.
+// PostponeExpiryLocked restarts the lease of a process whose lease is about to run out. The caller must hold the state
+// machine's lock and g.local.Mu, so that the monitor records the latest renewal.
 func (g *Group) PostponeExpiryLocked(p *sessions.Process) {
 	g.monitor.Renewed(p.Replica, p.Epoch, p.Renewal, g.local.Clock.Now())
 }
 
-// CheckInterval returns the interval between expiry checks, given the shortest TTL of all sessions, or 0 if there are
-// none. The interval is a fortieth of that TTL's lease, so an expiry is detected at most that much late. The lower
-// bound, which suffices for the minimum TTL, limits how often an idle leader wakes. The upper bound keeps a slightly
-// late check from being mistaken for a stall.
+// CheckInterval returns the interval between expiry checks. ttl is the shortest TTL of all sessions, and is 0 if there
+// is no session.
+//
+// The leader expires a session after sessions.Lease(ttl), which is 80% of the TTL. The interval is a fortieth of that
+// time, so an expiry is detected at most that much late. It is at least a tenth of the election timeout, which limits
+// how often an idle leader wakes and is frequent enough for the smallest TTL allowed. It is at most a fifth, so that a
+// slightly late check is not mistaken for a stall.
 func CheckInterval(electionTimeout, ttl time.Duration) time.Duration {
 	if ttl == 0 {
 		return electionTimeout / 5
@@ -140,5 +150,6 @@ func (g *Group) proposeExpiry(due Expired) {
 			Op: wire.FireTimer, RequestSeq: id.RequestSeq, Extras: &wire.Extras{Target: id.Session, Kind: uint8(id.Kind)},
 		})
 	}
-	g.ProposeAtVersion(max(due.Level, 1), e)
+	const oldestFormat = 1
+	g.ProposeAtVersion(max(due.Level, oldestFormat), e) // an entry in a newer format raises the feature level
 }

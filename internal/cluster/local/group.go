@@ -22,14 +22,14 @@ type Group struct {
 	changes        changeLog // recent changes, for watchers
 	grants, queued uint64    // grants and enqueued requests since startup; guarded by the state machine's lock
 
-	// Env.Mu guards these fields. It is acquired after the state machine's lock.
-	monitor   sessions.Monitor
-	timers    timerQueue
-	lookahead lookahead
+	// local.Mu guards these fields. It is acquired after the state machine's lock.
+	monitor         sessions.Monitor // tracks lease renewals
+	timers          timerQueue
+	expiryLookahead expiryLookahead // caches a time before which no lease expires
 
-	// These are closed when the latest call of proposeExpiry or Hooks.OnLeaderTick has returned. Only leaderLoop uses
+	// These are closed when the latest call of proposeExpiry or Hooks.OnExpiryCheck has returned. Only leaderLoop uses
 	// them.
-	expireDone, tickDone chan struct{}
+	expireDone, expiryHookDone chan struct{}
 
 	proposedExpiries map[sessions.Expiry]bool // from the last call of proposeExpiry, which never runs concurrently
 }
@@ -38,7 +38,7 @@ func newLocalGroup(ls *State, sg *session.Group) *Group {
 	g := &Group{Group: sg, local: ls, monitor: sessions.Monitor{Stall: ls.ElectionTimeout / 2}}
 	g.changes.appended, g.changes.retained = &ls.Changed, retainedPerGroup(len(ls.Manager.Groups()))
 	g.Machine.OnApply(g.applyEffects)
-	g.Machine.OnRestore(g.reconcile)
+	g.Machine.OnRestore(g.resyncAfterSnapshot)
 	return g
 }
 
@@ -50,16 +50,17 @@ func (g *Group) RaftLog() raft.Log { return g.local.logs.Log(g.Index) }
 const readRoundTrips = 4
 
 // RetryRead calls read, which must have no side effects, until it succeeds, ctx is done or the node stops. Each attempt
-// has a timeout, since a read can be dropped silently.
+// has a timeout, since a read can be dropped silently. On a process that is starved of CPU, the timeout includes slack
+// for the scheduling delay of each goroutine wakeup in a read.
 func (g *Group) RetryRead(ctx context.Context, read func(context.Context) error) error {
-	ls, start := g.local, g.local.Uptime()
+	localState, start := g.local, g.local.Uptime()
 	timeout := raft.Timeout{MaxFactor: 32} // grows with each expiry, since the round-trip time may be unknown
 	for retry := backoff.Default(); ; {
-		if err := ls.Err(); err != nil {
+		if err := localState.Err(); err != nil {
 			return err
 		}
-		attempt := timeout.Begin(ls.ElectionTimeout/4 + readRoundTrips*ls.RoundTrip(g.Index))
-		attemptCtx, cancel := ls.Clock.WithTimeout(ctx, attempt.Limit+ls.Scheduling.Slack(raft.ReadWakeups))
+		attempt := timeout.Begin(localState.ElectionTimeout/4 + readRoundTrips*localState.RoundTrip(g.Index))
+		attemptCtx, cancel := localState.Clock.WithTimeout(ctx, attempt.Limit+localState.Scheduling.Slack(raft.ReadWakeups))
 		err := read(attemptCtx)
 		if attemptCtx.Err() != nil {
 			attempt.Expire()
@@ -68,11 +69,11 @@ func (g *Group) RetryRead(ctx context.Context, read func(context.Context) error)
 		if err == nil {
 			return nil
 		}
-		ls.Sleep(retry.Next(), ctx.Done())
+		localState.Sleep(retry.Next(), ctx.Done())
 		switch {
 		case ctx.Err() == nil:
-		case ls.Uptime()-start >= ls.ElectionTimeout:
-			return errs.WithContext(ls.NoQuorum(), ctx.Err())
+		case localState.Uptime()-start >= localState.ElectionTimeout:
+			return errs.WithContext(localState.NoQuorum(), ctx.Err())
 		default:
 			return g.NoResponseError(ctx.Err())
 		}
@@ -81,36 +82,36 @@ func (g *Group) RetryRead(ctx context.Context, read func(context.Context) error)
 
 // OnLeader records the group's leader and term, and reports whether they have changed.
 func (g *Group) OnLeader(replica, term uint64) bool {
-	ls := g.local
-	ls.Mu.Lock()
-	defer ls.Mu.Unlock()
+	localState := g.local
+	localState.Mu.Lock()
+	defer localState.Mu.Unlock()
 	if !g.SetLeaderLocked(replica, term) {
 		return false
 	}
 	if replica != 0 {
-		ls.Manager.SetOutage(nil)
+		localState.Manager.SetOutage(nil) // there is a leader, so clear any recorded loss of quorum
 	}
-	for _, o := range ls.observers {
+	for _, o := range localState.observers {
 		o.LeaderChanged(g.Index)
 	}
 	if g.isLeaderLocked() {
-		g.monitor.Lead(ls.Clock.Now())
-		g.lookahead = lookahead{}
-		proc.Signal(ls.becameLeader)
+		g.monitor.Lead(localState.Clock.Now())
+		g.expiryLookahead = expiryLookahead{}
+		proc.Signal(localState.becameLeader)
 	} else {
 		g.monitor.Follow()
 	}
 	return true
 }
 
-// isLeaderLocked reports whether this replica leads the group. The caller must hold Env.Mu.
+// isLeaderLocked reports whether this replica leads the group. The caller must hold g.local.Mu.
 func (g *Group) isLeaderLocked() bool {
 	leader, _ := g.LeaderLocked()
 	return leader != 0 && leader == g.local.ReplicaID()
 }
 
 // RenewedAtLocked returns when this replica applied the last lease renewal of a process, which is identified by its
-// replica ID and epoch (start count). The caller must hold Env.Mu.
+// replica ID and epoch (start count). The caller must hold g.local.Mu.
 func (g *Group) RenewedAtLocked(replica, epoch uint64) (time.Time, bool) {
 	return g.monitor.RenewedAt(replica, epoch)
 }
@@ -124,7 +125,7 @@ func (g *Group) HasSessions(replica, epoch uint64) (has bool) {
 	return has
 }
 
-// HasClaims reports whether a process holds or waits for a lock.
+// HoldsOrAwaitsLock reports whether a process holds or waits for a lock.
 func (g *Group) HasClaims(replica, epoch uint64) (has bool) {
 	g.Machine.View(func(state lockfsm.View) {
 		if p := state.Registry().Process(replica, epoch); p != nil {
@@ -137,7 +138,8 @@ func (g *Group) HasClaims(replica, epoch uint64) (has bool) {
 	return has
 }
 
-// Client returns the ID of the client that is registered under key, or the zero ID.
+// Client returns the process ID of the remote client that registered with the given key, or the zero ID. The ID's
+// Replica field holds the client's number, and only that field and Epoch are set.
 func (g *Group) Client(key [16]byte) (id sessions.ID) {
 	g.Machine.View(func(state lockfsm.View) { id = state.Client(key) })
 	return id

@@ -9,22 +9,25 @@ import (
 type Hooks struct {
 	// NoQuorum returns ErrNoQuorum, annotated with the unreachable replicas.
 	NoQuorum func() error
-	// OnLevel is called with a group's feature level (log format version) whenever that may have changed. The state
-	// machine's lock and Env.Mu are held.
-	OnLevel func(level byte)
-	// OnLeaderTick is called at every expiry check, for each group that this replica leads. It may block.
-	OnLeaderTick func(group int)
+	// OnFeatureLevel is called with a group's feature level (log format version) whenever that may have changed. The
+	// state machine's lock and State.Mu are held.
+	OnFeatureLevel func(level byte)
+	// OnExpiryCheck is called for each group that this replica leads, each time the leader checks it for expired leases
+	// and timers. It may block.
+	OnExpiryCheck func(group int)
 	// CheckState is called after each log entry is applied, before any caller or observer sees its effects (the state
 	// machine's outputs). An error stops the node.
 	CheckState func(state lockfsm.View) error
-	// PostponeExpiring is called with the leases that will expire soon. It may postpone some, and returns the rest.
+	// PostponeExpiring is called with the leases that will expire soon. It may restart some of them, and returns the
+	// others.
 	PostponeExpiring func(expiring []sessions.Expiry) []sessions.Expiry
-	// AdjustExpired may change the leases and timers that a group's leader has found to be expired.
+	// AdjustExpired is called with the leases and timers that a group's leader has found to be expired, before their
+	// expiry is proposed. It may add or remove items, and returns those to propose.
 	AdjustExpired func(g *Group, due Expired) Expired
 }
 
 // An Observer is notified of changes to a State, in order to relay them to other processes. Its methods must not block.
-// They are called with Env.Mu held and, except for LeaderChanged, with the state machine's lock held too.
+// They are called with State.Mu held and, except for LeaderChanged, with the state machine's lock held too.
 type Observer interface {
 	// EffectApplied is called for each effect of an entry, in log order.
 	EffectApplied(group int, e *lockfsm.Effect)

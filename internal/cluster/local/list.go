@@ -14,20 +14,22 @@ import (
 // ListChunk is how many locks ListAfter reads at a time.
 const ListChunk = 100
 
-// ListAfter yields, in name order, the locks in use (held, awaited or delayed) whose names have the prefix and sort
-// after the given name. It reads the names from a shared sorted index (see listIndex).
+// ListAfter yields, in name order, the locks in use whose names have the prefix and sort after the given name. A lock
+// is in use if it is held, is waited for, or has a lock delay (it stays blocked for a while after its holder was lost).
+// It reads the names from a shared sorted index (see listIndex).
 func (ls *State) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[locktype.LockInfo, error] {
 	return func(yield func(locktype.LockInfo, error) bool) {
-		if err := ls.barrierUnlessStale(ctx); err != nil {
+		if err := ls.barrierUnlessStaleAllowed(ctx); err != nil {
 			yield(locktype.LockInfo{}, err)
 			return
 		}
 		if len(prefix) > wire.MaxName { // no name can match, and an index would retain the oversized prefix
 			return
 		}
-		// refreshed identifies the index that this call last refreshed. It points to one of the index's trackers, since
-		// a pointer to the index would keep its names in memory.
-		var refreshed *lockfsm.Tracker
+		// lastRefreshed identifies the index that this call last refreshed. A pointer to the index itself would keep
+		// all its names in memory. So the index's first tracker (its record of newly used names) serves as its
+		// identity.
+		var lastRefreshed *lockfsm.Tracker
 		for start := max(prefix, successor(after)); start != ""; {
 			if ls.Ctx.Err() != nil {
 				yield(locktype.LockInfo{}, ls.Err())
@@ -38,9 +40,11 @@ func (ls *State) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[
 				return
 			}
 			// Refresh each index only once. Otherwise a list might chase new names forever.
-			x := ls.indexes.acquire(ls, prefix)
-			infos, next, err := x.read(ctx, prefix, start, x.trackers[0] != refreshed)
-			ls.indexes.release(x, prefix, err == errIndexOutdated)
+			index := ls.indexes.acquire(ls, prefix)
+			needsRefresh := index.trackers[0] != lastRefreshed
+			infos, next, err := index.read(ctx, prefix, start, needsRefresh)
+			discardIndex := err == errIndexOutdated
+			ls.indexes.release(index, prefix, discardIndex)
 			if err == errIndexOutdated {
 				continue
 			}
@@ -48,7 +52,7 @@ func (ls *State) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[
 				yield(locktype.LockInfo{}, err)
 				return
 			}
-			refreshed, start = x.trackers[0], next
+			lastRefreshed, start = index.trackers[0], next
 			for _, info := range infos {
 				if !yield(info, nil) {
 					return
@@ -75,8 +79,8 @@ func (g *Group) appendLockInfos(infos []locktype.LockInfo, names []string) []loc
 			if g.local.GroupOf(name) != g {
 				continue
 			}
-			if l := state.Queue(name); l != nil {
-				infos = append(infos, g.describeLocked(state, l))
+			if lock := state.Queue(name); lock != nil { // the lock's holders and waiters; nil if it is not in use
+				infos = append(infos, g.describeLocked(state, lock))
 			}
 		}
 	})
@@ -88,7 +92,8 @@ func (ls *State) Names(ctx context.Context, prefix string) ([]string, error) {
 	return new(nameScan).finish(ctx, ls, prefix)
 }
 
-// A nameScan is a resumable scan of the lock tables of all groups.
+// A nameScan is a resumable scan of the lock tables of all groups. Each table is divided into pages by the hash of the
+// name.
 type nameScan struct {
 	pagesRead int // number of table pages read so far
 	names     []string

@@ -13,7 +13,7 @@ import (
 )
 
 // The lock table is ordered by hash. This file implements sorted name indexes that concurrent lists (calls of
-// ListAfter) share, so that a page of results does not cost a scan of the table. See docs/design/queues.md.
+// ListAfter) share, so that a chunk of results does not cost a scan of the table. See docs/design/queues.md.
 
 const (
 	// IndexTTL is how long an index is kept after the last list of its prefix.
@@ -37,7 +37,7 @@ type listIndex struct {
 
 	// guarded by listIndexes.mu
 	readers  int
-	lastUsed time.Duration // Env.Uptime when exactly this prefix was last listed
+	lastUsed time.Duration // process uptime at the last list whose prefix equaled the index's own
 
 	sem        chan struct{} // cancelable mutex; guards the fields below
 	scan       *nameScan     // initial scan; nil once the index is built
@@ -46,7 +46,8 @@ type listIndex struct {
 }
 
 // read takes up to ListChunk names, beginning at start, and describes those that are in use. It returns the start of
-// the next chunk, or "" at the end. If refresh is set, the index first catches up with the state.
+// the next chunk, or "" at the end. If refresh is set, the index first catches up with the state. If the index is not
+// built yet, read builds it and ignores the refresh argument.
 func (x *listIndex) read(ctx context.Context, prefix, start string, refresh bool) (infos []locktype.LockInfo, next string, err error) {
 	select {
 	case x.sem <- struct{}{}:
@@ -55,7 +56,8 @@ func (x *listIndex) read(ctx context.Context, prefix, start string, refresh bool
 		return nil, "", ctx.Err()
 	}
 	if x.scan != nil {
-		refresh = x.scan.pagesRead > 0 // a scan that this call runs from its start is recent enough
+		// A scan that starts now is up to date. Only a scan that an earlier call began needs a refresh.
+		refresh = x.scan.pagesRead > 0
 		err = x.build(ctx)
 	}
 	if err == nil && refresh {
@@ -85,7 +87,7 @@ func (x *listIndex) read(ctx context.Context, prefix, start string, refresh bool
 func successor(name string) string { return name + "\x00" }
 
 // build scans the table. The trackers are already running, so no name is missed. If ctx is done, the next list resumes
-// the scan; otherwise callers with a short deadline would never get a page.
+// the scan; otherwise callers with a short deadline would never get a result.
 func (x *listIndex) build(ctx context.Context) error {
 	names, err := x.scan.finish(ctx, x.local, x.prefix)
 	if err == nil {
@@ -96,11 +98,13 @@ func (x *listIndex) build(ctx context.Context) error {
 
 // refresh adds the names that have come into use since the last refresh and are still in use.
 func (x *listIndex) refresh() error {
-	locks := 0
+	totalLocks := 0
 	for i, g := range x.local.Groups {
-		names, inUse, ok := g.Machine.Drain(x.trackers[i])
-		locks += inUse
-		if !ok {
+		// Drain empties the tracker. It also returns the number of locks in use, and whether the tracker recorded every
+		// name.
+		names, groupLocks, complete := g.Machine.Drain(x.trackers[i])
+		totalLocks += groupLocks
+		if !complete {
 			return errIndexOutdated
 		}
 		for chunk := range slices.Chunk(names, ListChunk) {
@@ -112,7 +116,7 @@ func (x *listIndex) refresh() error {
 			}
 		}
 	}
-	if x.names.len > 2*min(x.initialLen, locks)+IndexSlack { // freed names that no list visits must not accumulate
+	if x.names.len > 2*min(x.initialLen, totalLocks)+IndexSlack { // freed names that no list visits must not accumulate
 		return errIndexOutdated
 	}
 	return nil
@@ -126,7 +130,8 @@ type listIndexes struct {
 	expiring bool // whether expireLoop is running
 }
 
-// acquire returns an index that covers a prefix. The index does not expire before release is called.
+// acquire returns an index that covers a prefix. IndexTTL does not apply to the index until release is called. The
+// index may still be dropped for another reason, which does not affect a read in progress.
 func (s *listIndexes) acquire(ls *State, prefix string) *listIndex {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -150,8 +155,9 @@ func (s *listIndexes) acquire(ls *State, prefix string) *listIndex {
 	return x
 }
 
-// release ends a read of prefix. Only a read of the index's own prefix extends its lifetime; otherwise a program that
-// polls a few locks would keep all names in memory.
+// release ends a read of prefix. It drops the index if outdated is set. Only a read of the index's own prefix extends
+// its lifetime. An index also serves longer prefixes, so a program that polls a few locks would otherwise keep an index
+// of all names in memory forever.
 func (s *listIndexes) release(x *listIndex, prefix string, outdated bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -17,24 +17,34 @@ func (nopHost) AnnounceAddress(context.Context, uint64, string) error { return r
 func (nopHost) Connect(context.Context, uint64) (raft.Stream, error)  { return nil, raft.ErrDropped }
 func (nopHost) Alive(context.Context, []uint64) map[uint64]bool       { return nil }
 func (nopHost) PeerLists(context.Context) map[uint64][]string         { return nil }
-func (nopHost) PeerReady(context.Context, func()) bool                { return false }
 func (nopHost) Zone(uint64) string                                    { return "" }
 func (nopHost) ElectionTimeouts() map[uint64]time.Duration            { return nil }
 func (nopHost) Addresses() map[uint64]string                          { return nil }
-func (nopHost) DiskIDs() (seen, bound map[uint64][16]byte)            { return nil, nil }
 func (nopHost) Warnings() []string                                    { return nil }
 func (nopHost) Unreachable() map[uint64]error                         { return nil }
 func (nopHost) LastContacts([]uint64) map[uint64]raft.Contact         { return nil }
 func (nopHost) RoundTrip(int) time.Duration                           { return 0 }
-func (nopHost) Levels() map[uint64]byte                               { return nil }
 func (nopHost) LeftGracefully() map[uint64]bool                       { return nil }
-func (nopHost) Delays() map[uint64]raft.DelayReport                   { return nil }
-func (nopHost) ReportDelays(raft.Delays)                              {}
 func (nopHost) CatchingUp() bool                                      { return false }
-func (nopHost) PendingWrite() time.Duration                           { return 0 }
 func (nopHost) DeclineLeadership(context.Context)                     {}
 func (nopHost) AnnounceLeave()                                        {}
 func (nopHost) Close() error                                          { return nil }
+
+// PeerReady reports that no other member is known to be serving.
+func (nopHost) PeerReady(_ context.Context, onConflict func()) bool { return false }
+
+// DiskIDs returns no data directory IDs, neither from handshakes nor from the log.
+func (nopHost) DiskIDs() (seen, bound map[uint64][16]byte) { return nil, nil }
+
+// Levels returns no peer's supported feature level (log format version).
+func (nopHost) Levels() map[uint64]byte { return nil }
+
+// Delays and ReportDelays exchange no measurements of CPU scheduling and disk delays.
+func (nopHost) Delays() map[uint64]raft.DelayReport { return nil }
+func (nopHost) ReportDelays(raft.Delays)            {}
+
+// PendingWrite returns 0, since no write is waiting for the disk.
+func (nopHost) PendingWrite() time.Duration { return 0 }
 
 // nopEngine is the raft.Engine of every group of a nopHost. It has no leader and no members.
 type nopEngine struct{}

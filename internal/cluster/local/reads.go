@@ -33,15 +33,16 @@ func (ls *State) ReadBarrier(ctx context.Context) error {
 	return proc.Parallel(ls.Groups, func(g *Group) error { return g.ReadBarrier(ctx) })
 }
 
-// barrierUnlessStale calls ReadBarrier, unless ctx allows a stale read.
-func (ls *State) barrierUnlessStale(ctx context.Context) error {
+// barrierUnlessStaleAllowed calls ReadBarrier, unless ctx allows a stale read, as protocol.IsStale reports.
+func (ls *State) barrierUnlessStaleAllowed(ctx context.Context) error {
 	if err := check.Context(ctx); err != nil || protocol.IsStale(ctx) {
 		return cmp.Or(err, ls.Err())
 	}
 	return ls.ReadBarrier(ctx)
 }
 
-// ReadBarrier is State.ReadBarrier for a single group.
+// ReadBarrier is State.ReadBarrier for a single group. Flush waits for this process's pending commands, and Barrier for
+// the committed entries.
 func (g *Group) ReadBarrier(ctx context.Context) error {
 	if err := g.Flush(ctx); err != nil {
 		return err
@@ -62,8 +63,8 @@ func (ls *State) Describe(ctx context.Context, name string) (locktype.LockInfo, 
 	}
 	info := locktype.LockInfo{Name: name}
 	g.Machine.View(func(state lockfsm.View) {
-		if l := state.Queue(name); l != nil {
-			info = g.describeLocked(state, l)
+		if lock := state.Queue(name); lock != nil {
+			info = g.describeLocked(state, lock)
 		}
 	})
 	return info, nil
@@ -71,7 +72,7 @@ func (ls *State) Describe(ctx context.Context, name string) (locktype.LockInfo, 
 
 // Sessions lists the open sessions of all groups, sorted by ID.
 func (ls *State) Sessions(ctx context.Context) ([]locktype.SessionInfo, error) {
-	if err := ls.barrierUnlessStale(ctx); err != nil {
+	if err := ls.barrierUnlessStaleAllowed(ctx); err != nil {
 		return nil, err
 	}
 	byID := make(map[sessions.ID]locktype.SessionInfo)
@@ -85,7 +86,7 @@ func (ls *State) Sessions(ctx context.Context) ([]locktype.SessionInfo, error) {
 
 // Jobs lists the scheduled jobs whose names have the prefix, sorted by name.
 func (ls *State) Jobs(ctx context.Context, prefix string) ([]locktype.JobInfo, error) {
-	if err := ls.barrierUnlessStale(ctx); err != nil {
+	if err := ls.barrierUnlessStaleAllowed(ctx); err != nil {
 		return nil, err
 	}
 	var infos []locktype.JobInfo
@@ -102,10 +103,10 @@ func (ls *State) Jobs(ctx context.Context, prefix string) ([]locktype.JobInfo, e
 	return infos, nil
 }
 
-// describeLocked describes a lock, with deadlines according to this replica's clock. The caller must hold the state
-// machine's lock.
-func (g *Group) describeLocked(state lockfsm.View, l *queue.Queue) locktype.LockInfo {
-	info := machine.Describe(state, l)
+// describeLocked describes a lock, held or not, with deadlines according to this replica's clock. The caller must hold
+// the state machine's mutex, and must not hold g.local.Mu.
+func (g *Group) describeLocked(state lockfsm.View, lock *queue.Queue) locktype.LockInfo {
+	info := machine.Describe(state, lock)
 	g.local.Mu.Lock()
 	defer g.local.Mu.Unlock()
 	deadline := func(id lockfsm.TimerID) (until time.Time) {
@@ -114,20 +115,21 @@ func (g *Group) describeLocked(state lockfsm.View, l *queue.Queue) locktype.Lock
 		}
 		return time.Time{}
 	}
-	for _, b := range l.Delays() {
-		if until := deadline(lockfsm.TimerID{RequestSeq: b.ID, Kind: lockfsm.LockDelay}); until.After(info.DelayedUntil) {
+	for _, delay := range lock.Delays() { // a lock delay's timer has no session, and is keyed by the delay's ID
+		if until := deadline(lockfsm.TimerID{RequestSeq: delay.ID, Kind: lockfsm.LockDelay}); until.After(info.DelayedUntil) {
 			info.DelayedUntil = until
 		}
 	}
 	i := 0
-	for c := range l.Holders() {
+	for c := range lock.Holders() {
 		h := &info.Holders[i]
 		i++
+		// HeldUntil is the end of the maximum hold time, and KeptUntil is the end of the minimum hold time.
 		h.HeldUntil = deadline(lockfsm.TimerID{Session: c.Session, RequestSeq: c.Seq, Kind: lockfsm.MaxHold})
 		h.KeptUntil = deadline(lockfsm.TimerID{Session: c.Session, RequestSeq: c.Seq, Kind: lockfsm.MinHold})
 		if s := state.Registry().Session(c.Session); s != nil {
 			if renewed, ok := g.monitor.RenewedAt(c.Session.Replica, c.Session.Epoch); ok {
-				h.LeaseUntil = renewed.Add(sessions.Lease(s.TTL)).Round(0)
+				h.LeaseUntil = renewed.Add(sessions.Lease(s.TTL)).Round(0) // the lease is 80% of the TTL
 			}
 		}
 	}
@@ -171,7 +173,7 @@ func (g *Group) describeSessions() (infos []locktype.SessionInfo) {
 }
 
 // JobWarnings returns warnings, for Status, about jobs whose last claimed tick (scheduled run) is too far in the
-// future.
+// future. A tick is a number, which is interpreted here as a Unix timestamp.
 func (ls *State) JobWarnings() (warnings []string) {
 	now, maxWarnings, omitted := ls.Clock.Now(), 3, 0
 	for _, g := range ls.Groups {
@@ -185,7 +187,8 @@ func (ls *State) JobWarnings() (warnings []string) {
 					omitted++
 					continue
 				}
-				warnings = append(warnings, fmt.Sprintf("job %q: tick %d, claimed by %s, reads as %s, which is %v ahead of the clock: "+
+				warnings = append(warnings, fmt.Sprintf("job %q: tick %d (its last run), claimed by %s, is a Unix timestamp that reads as %s, "+
+					"which is %v ahead of the clock: "+
 					"no run can be claimed until then; correct the clocks, then forget the job (Admin.ForgetJob, quorumlock jobs forget)",
 					j.Name, j.Tick, errs.ProcessName(j.By.Replica), now.Add(ahead).UTC().Format(time.RFC3339), ahead.Round(time.Second)))
 			}

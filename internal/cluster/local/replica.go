@@ -11,15 +11,19 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// A Replica is a State whose log is replicated by Raft. It adds access to the engine, and the cluster's bootstrap.
+// A Replica is a State whose log is replicated by Raft. It adds access to the Raft host, which runs one engine per Raft
+// group. It also initializes a new cluster.
 type Replica struct {
 	*State
-	engines  engines
-	graceEnd atomic.Int64 // Env.Uptime at which the wait for an earlier cluster's leases ends; 0 if there is none
+	engines engines
+
+	// graceEnd is the process uptime, in nanoseconds, at which the grace period ends, or 0 if there is none. During
+	// that period no lock is granted, since a cluster that this one replaces may still have valid leases.
+	graceEnd atomic.Int64
 }
 
-// NewReplica returns an empty state. The caller adds observers, starts an engine on Machines, and then calls Attach and
-// Start.
+// NewReplica returns a Replica with an empty state. The caller may add observers with State.Observe. It then starts a
+// Raft host on the state machines that State.Machines returns, and calls Attach and Start.
 func NewReplica(e *proc.Env, cfg session.Config, hooks Hooks) *Replica {
 	r := new(Replica)
 	r.engines.set(nopHost{}, cfg.Groups)
@@ -27,7 +31,7 @@ func NewReplica(e *proc.Env, cfg session.Config, hooks Hooks) *Replica {
 	return r
 }
 
-// Attach connects the engine that drives the state machines. The engine may have applied entries already.
+// Attach connects the Raft host that drives the state machines. The host may have applied entries already.
 func (r *Replica) Attach(host raft.Host, id raft.Identity) {
 	r.engines.set(host, len(r.Groups))
 	r.SetIncarnation(id)
@@ -35,7 +39,9 @@ func (r *Replica) Attach(host raft.Host, id raft.Identity) {
 
 // Start records this incarnation (run of the process) in the log of each group, and starts expiring leases in the
 // groups that this replica leads.
-func (r *Replica) Start(s Startup) { r.start(func(g *Group) { bootstrap{g, r}.run(s) }) }
+func (r *Replica) Start(s Startup) {
+	r.startWith(func(g *Group) { groupBooter{g, r}.run(s) })
+}
 
 // Host returns the host of the Raft engines. The result changes at Attach, so callers must not keep it.
 func (r *Replica) Host() raft.Host { return r.engines.current.Load().host }
@@ -51,7 +57,8 @@ func (r *Replica) GroupStatus() []locktype.GroupStatus {
 		s.Leader, s.Term = r.Engine(i).Leader()
 		s.Snapshot = r.Engine(i).SnapshotIndex()
 		g.Machine.View(func(state lockfsm.View) {
-			s.Applied, s.SnapshotAt = g.Machine.ProgressLocked()
+			s.Applied, s.SnapshotAt = g.Machine.ProgressLocked() // the applied index, and the time of the last snapshot
+			// Waiting is the current number of waiters. Grants and Queued are totals since startup.
 			s.Locks, s.Token, s.Waiting, s.Grants, s.Queued = state.Locks(), state.Token(), state.Waiting(), g.grants, g.queued
 		})
 	}

@@ -12,8 +12,10 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A State is this process's copy of the lock state. On a replica, it holds the strict (Raft-replicated) tier. On the
-// owner of a slot, a partition of the in-memory fast tier, it holds that slot. It is the backend of a session manager.
+// A State is this process's copy of the lock state. It is the backend of a session manager.
+//
+// Each replica has one State for the strict tier, whose locks are replicated through Raft. The locks of the fast tier
+// are served from memory, and are partitioned into slots. A replica has a further State for each slot that it owns.
 type State struct {
 	*proc.Env
 	Manager *session.Manager
@@ -58,7 +60,8 @@ func (ls *State) Machines() []raft.StateMachine {
 	return machines
 }
 
-// SetIncarnation sets the incarnation of this process: the identity that distinguishes this run from earlier ones.
+// SetIncarnation sets the incarnation of this process: its replica ID and the epoch that distinguishes this run from
+// earlier ones. It also passes on id.Backup, the checksum of the backup that the cluster was bootstrapped from, if any.
 func (ls *State) SetIncarnation(id raft.Identity) {
 	ls.Mu.Lock()
 	defer ls.Mu.Unlock()
@@ -67,9 +70,10 @@ func (ls *State) SetIncarnation(id raft.Identity) {
 
 // Start records this incarnation in the log of each group, and starts expiring leases in the groups that this process
 // leads.
-func (ls *State) Start() { ls.start(func(g *Group) { g.Boot([]wire.Command{{Op: wire.Boot}}) }) }
+func (ls *State) Start() { ls.startWith(func(g *Group) { g.Boot([]wire.Command{{Op: wire.Boot}}) }) }
 
-func (ls *State) start(boot func(*Group)) {
+// startWith implements Start. It calls boot for each group, in a new goroutine, to record the incarnation.
+func (ls *State) startWith(boot func(*Group)) {
 	ls.Manager.Start()
 	for _, g := range ls.Groups {
 		ls.Goroutines.Go(func() { boot(g) })
@@ -92,14 +96,15 @@ func (ls *State) Leading() (groups []*Group) {
 	return groups
 }
 
-// Identity returns the cluster's identity as this replica has applied it. The log of the first group holds it.
+// ClusterIdentity returns the cluster's ID and its parent's, as this replica has applied them. The log of the first
+// group holds them.
 func (ls *State) Identity() (id wire.ClusterIdentity) {
 	ls.Groups[0].Machine.View(func(state lockfsm.View) { id = state.Identity() })
 	return id
 }
 
-// IdentifyCommand returns a command that gives the cluster a random ID. parent is the ID of the cluster whose backup it
-// was restored from, or zero.
+// NewClusterIDCommand returns a command that gives the cluster a random ID. parent is the ID of the cluster whose
+// backup it was restored from, or zero.
 func IdentifyCommand(parent [16]byte) wire.Command {
 	id := &wire.ClusterIdentity{Parent: parent}
 	_, _ = rand.Read(id.ID[:]) // it never fails

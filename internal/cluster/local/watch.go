@@ -21,7 +21,7 @@ func (ls *State) Watch(ctx context.Context, prefix string, yield func(locktype.E
 // WatchBuffered is Watch for a consumer that buffers events. Once the snapshot is complete, it calls flush after each
 // round of events, and stops if flush returns false.
 func (ls *State) WatchBuffered(ctx context.Context, prefix string, yield func(locktype.Event, error) bool, flush func() bool) {
-	if err := ls.barrierUnlessStale(ctx); err != nil {
+	if err := ls.barrierUnlessStaleAllowed(ctx); err != nil {
 		yield(locktype.Event{}, err)
 		return
 	}
@@ -40,6 +40,8 @@ func (ls *State) WatchBuffered(ctx context.Context, prefix string, yield func(lo
 func (g *Group) addWatchers(delta int) {
 	g.changes.decodeMu.Lock()
 	defer g.changes.decodeMu.Unlock()
+	// SetWatched runs the callback once, with the state machine's lock held. Its result says whether there are
+	// watchers.
 	g.Machine.SetWatched(func() bool { return g.changes.addWatchers(delta) > 0 })
 }
 
@@ -66,7 +68,7 @@ type watcher struct {
 type groupCursor struct {
 	g    *Group
 	next uint64 // sequence number of the next change to read
-	page int    // next page of the lock table to send; lockfsm.Pages once the snapshot is complete
+	page int    // next page (hash partition) of the lock table to send; lockfsm.Pages once the snapshot is complete
 }
 
 // restart makes the watcher send a new snapshot, and skips the changes recorded so far.
@@ -165,7 +167,7 @@ func (w *watcher) sendSnapshotPage(r *groupCursor) bool {
 	}
 	var locks []locktype.LockInfo
 	var end uint64
-	r.g.Machine.View(func(state lockfsm.View) {
+	r.g.Machine.View(func(state lockfsm.View) { // View holds the state machine's lock
 		end = r.g.changes.end() // no entry is applied meanwhile
 		for _, name := range state.Names(r.page) {
 			if strings.HasPrefix(name, w.prefix) {
@@ -245,14 +247,14 @@ func (g *Group) recordChangesLocked(effects []lockfsm.Effect) {
 func eventKindOf(e *lockfsm.Effect) locktype.EventKind {
 	switch e.Kind {
 	case lockfsm.Refused:
-		if e.N > 0 { // the request was waiting in the queue
+		if e.N > 0 { // N is 1 if the rejected request had been waiting in the queue
 			return locktype.EventLeft
 		}
 	case lockfsm.Granted:
 		return locktype.EventGranted
 	case lockfsm.Released:
 		return locktype.EventReleased
-	case lockfsm.Retained:
+	case lockfsm.Retained: // the lock was released, but stays held until its minimum hold time elapses
 		return locktype.EventKept
 	case lockfsm.Lost:
 		return locktype.EventLost
@@ -264,9 +266,9 @@ func eventKindOf(e *lockfsm.Effect) locktype.EventKind {
 		return locktype.EventDowngraded
 	case lockfsm.Resized:
 		return locktype.EventResized
-	case lockfsm.Published:
+	case lockfsm.Published: // the holder published a new value
 		return locktype.EventValue
-	case lockfsm.Settled:
+	case lockfsm.Settled: // a hold got a new token, since its process stopped caching it or a restarted client resumed it
 		return locktype.EventSettled
 	}
 	return 0

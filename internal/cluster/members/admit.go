@@ -22,9 +22,9 @@ import (
 )
 
 const (
-	// AdmissionBurst and AdmissionInterval limit the admissions per address, because each admission uses up a replica
-	// ID: a burst of AdmissionBurst, then one every AdmissionInterval election timeouts.
-	AdmissionBurst, AdmissionInterval = 3, 30
+	// AdmissionBurst and ElectionTimeoutsPerAdmission limit the rate of admissions per address, because each admission
+	// uses up a replica ID. An address gets a burst of 3 admissions, and then one every 30 election timeouts.
+	AdmissionBurst, ElectionTimeoutsPerAdmission = 3, 30
 	// maxAdmissionWait bounds how long Admit blocks, because earlier releases time out a join request after three
 	// seconds in total. The admission continues in the background, and a later request collects its result.
 	maxAdmissionWait = time.Second
@@ -45,15 +45,16 @@ type pendingAdmission struct {
 }
 
 // Admit handles the join request of a replica that started with an empty data directory and so has no replica ID. It
-// assigns a new ID and adds the replica to every Raft group as a non-voter. A repeated request gets the same ID.
+// assigns a new ID and adds the replica to every Raft group as a non-voter. A repeated request gets the same ID. The
+// joining replica shows the Reason of a rejection to its operator, and retries.
 func (ro *Roster) Admit(req raft.JoinRequest) raft.JoinResponse {
 	if !ro.local.Manager.IsReady() { // a backup may still have to be restored; see memberChange.add
-		return raft.JoinResponse{Reason: "the member is not ready yet"}
+		return raft.JoinResponse{Reason: "the member that handles the join request is not ready yet"}
 	}
 	adm := ro.getOrStartAdmission(req)
 	ro.Sleep(min(ro.ElectionTimeout, maxAdmissionWait), adm.done)
 	if !proc.IsClosed(adm.done) {
-		return raft.JoinResponse{Reason: "the member is still adding this replica"}
+		return raft.JoinResponse{Reason: "the member that handles the join request is still adding the new replica"}
 	}
 	ro.admissions.mu.Lock()
 	defer ro.admissions.mu.Unlock()
@@ -61,31 +62,33 @@ func (ro *Roster) Admit(req raft.JoinRequest) raft.JoinResponse {
 		delete(ro.admissions.pending, req.Address)
 	}
 	if adm.diskID != req.DiskID {
-		return raft.JoinResponse{Reason: "the member was adding an earlier directory at this address"}
+		return raft.JoinResponse{Reason: "the member was still handling an earlier join request from this address, for another data directory"}
 	}
 	return adm.result
 }
 
 // getOrStartAdmission returns the pending admission for the joining replica's address, and starts one if there is none.
 func (ro *Roster) getOrStartAdmission(req raft.JoinRequest) *pendingAdmission {
-	all := &ro.admissions
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	if adm := all.pending[req.Address]; adm != nil {
+	admissions := &ro.admissions
+	admissions.mu.Lock()
+	defer admissions.mu.Unlock()
+	if adm := admissions.pending[req.Address]; adm != nil {
 		return adm
 	}
-	if all.pending == nil {
-		all.pending, all.limiters = make(map[string]*pendingAdmission), make(map[string]*rate.Limiter)
+	if admissions.pending == nil {
+		admissions.pending, admissions.limiters = make(map[string]*pendingAdmission), make(map[string]*rate.Limiter)
 	}
-	if all.limiters[req.Address] == nil {
-		all.limiters[req.Address] = rate.NewLimiter(rate.Every(AdmissionInterval*ro.ElectionTimeout), AdmissionBurst)
+	if admissions.limiters[req.Address] == nil {
+		admissions.limiters[req.Address] = rate.NewLimiter(rate.Every(ElectionTimeoutsPerAdmission*ro.ElectionTimeout), AdmissionBurst)
 	}
-	adm, limiter := &pendingAdmission{diskID: req.DiskID, done: make(chan struct{})}, all.limiters[req.Address]
-	all.pending[req.Address] = adm
+	adm, limiter := &pendingAdmission{diskID: req.DiskID, done: make(chan struct{})}, admissions.limiters[req.Address]
+	admissions.pending[req.Address] = adm
 	ro.Go(func() {
 		defer close(adm.done)
 		steps := 2 + len(ro.groups) // the checks, the ID binding, and one membership change per group
-		err := ro.attempt(ro.Ctx, &ro.timeouts.admission, time.Duration(steps)*ro.UnreachableTimeout(), steps*promotionWakeups, func(ctx context.Context) (err error) {
+		baseTimeout := time.Duration(steps) * ro.UnreachableTimeout()
+		wakeups := steps * promotionWakeups // allow each step as many CPU scheduling delays as a promotion to voter
+		err := ro.attempt(ro.Ctx, &ro.timeouts.admission, baseTimeout, wakeups, func(ctx context.Context) (err error) {
 			adm.result, err = ro.newChange().admit(ctx, req, limiter)
 			return err
 		})
@@ -101,25 +104,26 @@ func (ro *Roster) getOrStartAdmission(req raft.JoinRequest) *pendingAdmission {
 // leaves no orphaned member.
 func (c *memberChange) admit(ctx context.Context, req raft.JoinRequest, limiter *rate.Limiter) (raft.JoinResponse, error) {
 	ro := c.roster
-	all, err := c.readAll(ctx, 0)
+	memberships, err := c.readMemberships(ctx, noRemoval)
 	if err != nil {
 		return raft.JoinResponse{}, err
 	}
 	id := ro.boundID(req.DiskID)
-	if id != 0 && slices.ContainsFunc(all, func(m raft.Membership) bool { return m.Removed[id] || m.Contacted[id] || m.IsVoter(id) }) {
+	if id != 0 && slices.ContainsFunc(memberships, func(m raft.Membership) bool { return m.Removed[id] || m.Contacted[id] || m.IsVoter(id) }) {
 		return raft.JoinResponse{DiskIDUsed: true}, nil
 	}
-	c.admitted, c.replaces = true, slices.DeleteFunc(membersAt(all, req.Address), func(other uint64) bool { return other == id })
-	if err := c.checkAdmit(ctx, all, req); err != nil {
+	c.idAutoAssigned = true
+	c.replaces = slices.DeleteFunc(membersAt(memberships, req.Address), func(other uint64) bool { return other == id })
+	if err := c.checkAdmit(ctx, memberships, req); err != nil {
 		return raft.JoinResponse{}, err
 	}
 	if id == 0 {
-		if id, err = ro.bindNextID(ctx, all, req.DiskID, limiter); err != nil {
+		if id, err = ro.bindNextID(ctx, memberships, req.DiskID, limiter); err != nil {
 			return raft.JoinResponse{}, err
 		}
 	}
 	for _, former := range c.replaces { // remove earlier non-voters at this address, or they would accumulate
-		if slices.ContainsFunc(all, func(m raft.Membership) bool { return m.IsVoter(former) }) {
+		if slices.ContainsFunc(memberships, func(m raft.Membership) bool { return m.IsVoter(former) }) {
 			continue
 		}
 		if err := c.runAll(ctx, removeNonVoter(former)); err != nil {
@@ -134,29 +138,30 @@ func (c *memberChange) admit(ctx context.Context, req raft.JoinRequest, limiter 
 }
 
 // removeNonVoter returns a plan (a step function for memberChange.run) that removes a member, unless the member has
-// become a voter.
+// become a voter. The change is not applied if the plan is done.
 func removeNonVoter(id uint64) plan {
-	return func(_ *memberGroup, m raft.Membership) (*raft.Change, bool, error) {
+	return func(_ *memberGroup, m raft.Membership) (_ *raft.Change, done bool, _ error) {
 		return &raft.Change{Kind: raft.RemoveMember, Replica: id}, m.Removed[id] || m.IsVoter(id), nil
 	}
 }
 
 // checkAdmit returns an error if the replica cannot join now: a group's feature level (log format version) is too low
 // for admissions or too high for the replica, or a member that had the same address is still alive.
-func (c *memberChange) checkAdmit(ctx context.Context, all []raft.Membership, req raft.JoinRequest) error {
+func (c *memberChange) checkAdmit(ctx context.Context, memberships []raft.Membership, req raft.JoinRequest) error {
 	for _, g := range c.roster.groups {
 		switch level := g.FeatureLevel(); {
 		case level < LevelForDiskBindings:
-			return fmt.Errorf("the cluster has feature level %d, and healing needs %d: it rises once all members are connected and upgraded. "+
-				"Run `quorumlock members remove ID` for each lost one; at this address: %v", level, LevelForDiskBindings, c.replaces)
+			return fmt.Errorf("the cluster has feature level %d, and a replica with an empty data directory needs level %d to rejoin. "+
+				"The level rises once all members are connected and upgraded. "+
+				"Run `quorumlock members remove ID` for each lost replica; the members that had this address are %v", level, LevelForDiskBindings, c.replaces)
 		case req.Level < level:
-			return fmt.Errorf("the cluster has feature level %d, and this version speaks %d: upgrade it", level, req.Level)
+			return fmt.Errorf("the cluster has feature level %d, and the joining replica supports only %d: upgrade that replica", level, req.Level)
 		}
 	}
 	if len(c.replaces) == 0 {
 		return nil
 	}
-	alive := c.probeMembers(ctx, all)
+	alive := c.probeMembers(ctx, memberships)
 	if i := slices.IndexFunc(c.replaces, func(id uint64) bool { return alive[id] }); i >= 0 {
 		return c.roster.stillAliveError(c.replaces[i])
 	}
@@ -183,7 +188,7 @@ func membersAt(all []raft.Membership, address string) (ids []uint64) {
 // bindings returns a copy of the first group's map from replica ID to disk ID. The other groups copy their bindings
 // from the first.
 func (ro *Roster) bindings() (bindings map[uint64][16]byte) {
-	ro.groups[0].Machine.View(func(state lockfsm.View) { bindings = state.DiskIDs() })
+	ro.groups[firstGroup].Machine.View(func(state lockfsm.View) { bindings = state.DiskIDs() })
 	return bindings
 }
 
@@ -197,31 +202,31 @@ func (ro *Roster) boundID(diskID [16]byte) (id uint64) {
 	return id
 }
 
-var errNoIDs = fmt.Errorf("%w: the cluster has used up its replica ids, of which it has %d below 2^32: "+
+var errIDsExhausted = fmt.Errorf("%w: the cluster has used up its replica ids (it can have at most %d, and each must be below 2^32): "+
 	"take a backup, and restore it into a new cluster", errs.ErrMember, wire.MaxDiskBindings)
 
 // bindNextID proposes to bind the next unused replica ID to diskID, and returns that ID. It fails if a concurrent
 // admission binds the ID first.
-func (ro *Roster) bindNextID(ctx context.Context, all []raft.Membership, diskID [16]byte, limiter *rate.Limiter) (uint64, error) {
+func (ro *Roster) bindNextID(ctx context.Context, memberships []raft.Membership, diskID [16]byte, limiter *rate.Limiter) (uint64, error) {
 	bindings := ro.bindings()
 	if slices.Contains(slices.Collect(maps.Values(bindings)), diskID) { // bound since admit checked
 		return 0, errors.New("another member has just assigned an id to this directory")
 	}
-	seen, _ := ro.local.Host().DiskIDs() // includes replicas that are waiting for AddReplica
-	used := slices.AppendSeq(slices.Collect(maps.Keys(bindings)), maps.Keys(seen))
-	for _, m := range all {
+	seenInHandshakes, _ := ro.local.Host().DiskIDs() // keyed by replica ID; includes replicas that wait for AddReplica
+	used := slices.AppendSeq(slices.Collect(maps.Keys(bindings)), maps.Keys(seenInHandshakes))
+	for _, m := range memberships {
 		used = slices.AppendSeq(append(used, m.IDs()...), maps.Keys(m.Removed))
 	}
 	id := peer.NextID(used)
 	switch {
-	case len(bindings) >= wire.MaxDiskBindings || id >= sessions.FirstClient:
-		return 0, errNoIDs
+	case len(bindings) >= wire.MaxDiskBindings || id >= sessions.FirstClient: // IDs from 2^32 on belong to clients
+		return 0, errIDsExhausted
 	case limiter.TokensAt(ro.Clock.Now()) < 1:
-		return 0, fmt.Errorf("this address has come with an empty directory too often, and gets one new id in %v: Options.Dir must be on a persistent disk",
-			AdmissionInterval*ro.ElectionTimeout)
+		return 0, fmt.Errorf("this address has joined with an empty data directory too often, and is limited to one new id every %v: "+
+			"Options.Dir must be on a persistent disk", ElectionTimeoutsPerAdmission*ro.ElectionTimeout)
 	}
-	g := ro.groups[0]
-	g.ProposeAtVersion(1, wire.Entry{Commands: []wire.Command{{Op: wire.BindDisk, Replica: id, Extras: &wire.Extras{Key: diskID}}}})
+	g := ro.groups[firstGroup]
+	g.ProposeAtVersion(oldestFormat, wire.Entry{Commands: []wire.Command{{Op: wire.BindDisk, Replica: id, Extras: &wire.Extras{Key: diskID}}}})
 	if err := g.Barrier(ctx); err != nil {
 		return 0, err
 	}

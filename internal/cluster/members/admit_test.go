@@ -21,7 +21,7 @@ import (
 // An address gets a few ids at once, and then one in each pause. Repeated requests and other addresses are not limited.
 func TestAdmissionRate(t *testing.T) {
 	runListed(t, 1, 1, func(t *testing.T, c *listed) {
-		const interval = members.AdmissionInterval * electionTimeout
+		const interval = members.ElectionTimeoutsPerAdmission * electionTimeout
 		m, next := c.machines[5], uint64(6)
 		admitted := func(m *machine) {
 			t.Helper()
@@ -38,7 +38,7 @@ func TestAdmissionRate(t *testing.T) {
 		for range 2 {
 			c.wipe(m)
 			simtest.Elapse(interval - electionTimeout)
-			require.Contains(t, c.ask(1, m).Reason, "too often, and gets one new id in "+interval.String())
+			require.Contains(t, c.ask(1, m).Reason, "too often, and is limited to one new id every "+interval.String())
 			require.NotContains(t, simtest.PairedIn(c.machines[1].node), next)
 			simtest.Elapse(electionTimeout + time.Millisecond)
 			admitted(m)

@@ -7,27 +7,33 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
-// timeouts holds an adaptive timeout for each kind of request that a Roster retries.
-type timeouts struct{ read, change, promotion, admission raft.Timeout }
+// retryTimeouts holds an adaptive timeout for each kind of request that a Roster retries.
+type retryTimeouts struct {
+	read      raft.Timeout // reading the membership
+	change    raft.Timeout // adding or removing a member
+	promotion raft.Timeout // making this replica a voter
+	admission raft.Timeout // handling another replica's request to join
+}
 
-// promotionWakeups is how many times a replica waits for a CPU while it handshakes with the voters and commits its
-// promotion.
+// promotionWakeups estimates the goroutine wakeups in a promotion, which is a handshake with the voters and then a
+// commit. Each wakeup can cost one scheduling delay. A commit counts like a read, since both are a round trip to a
+// quorum.
 const promotionWakeups = raft.HandshakeWakeups + raft.ReadWakeups
 
-// attempt runs request once under the adaptive timeout t, and records the outcome in t. The timeout starts at base and
-// is extended by waits scheduling delays if the process is starved of CPU.
-func (ro *Roster) attempt(ctx context.Context, t *raft.Timeout, base time.Duration, waits int, request func(context.Context) error) error {
-	timeout, start := t.Begin(base), ro.Uptime()
-	timeout.Limit += ro.Scheduling.Slack(waits)
-	ctx, cancel := ro.Clock.WithTimeout(ctx, timeout.Limit)
+// attempt runs request once under an adaptive timeout, and records the outcome in adaptive. The timeout starts at base.
+// If the process is starved of CPU, it is extended by one scheduling delay for each of the request's wakeups.
+func (ro *Roster) attempt(ctx context.Context, adaptive *raft.Timeout, base time.Duration, wakeups int, request func(context.Context) error) error {
+	attempt, start := adaptive.Begin(base), ro.Uptime()
+	attempt.Limit += ro.Scheduling.Slack(wakeups)
+	ctx, cancel := ro.Clock.WithTimeout(ctx, attempt.Limit)
 	defer cancel()
 	err := request(ctx)
-	timeout.End(ro.Uptime()-start, err == nil)
+	attempt.End(ro.Uptime()-start, err == nil)
 	return err
 }
 
-// tryMembership makes one attempt to read the membership.
-func (g *memberGroup) tryMembership(ctx context.Context) (m raft.Membership, err error) {
+// tryReadMembership makes one attempt to read the membership.
+func (g *memberGroup) tryReadMembership(ctx context.Context) (m raft.Membership, err error) {
 	err = g.roster.attempt(ctx, &g.roster.timeouts.read, g.roster.ElectionTimeout, raft.ReadWakeups, func(ctx context.Context) (err error) {
 		m, err = g.engine().Membership(ctx)
 		return err
@@ -40,7 +46,7 @@ func (g *memberGroup) tryMembership(ctx context.Context) (m raft.Membership, err
 func (g *memberGroup) tryChange(ctx context.Context, changeID uint64, c raft.Change) error {
 	ro := g.roster
 	change := func(ctx context.Context) error { return g.engine().Change(ctx, changeID, c) }
-	if c.Kind == raft.PromoteMember { // the preceding handshake takes an election timeout if a voter is down
+	if c.Kind == raft.PromoteMember { // Change first handshakes with the voters, which takes an election timeout if one is down
 		return ro.attempt(ctx, &ro.timeouts.promotion, 2*ro.ElectionTimeout, promotionWakeups, change)
 	}
 	return ro.attempt(ctx, &ro.timeouts.change, ro.ElectionTimeout, raft.ReadWakeups, change)

@@ -22,7 +22,7 @@ import (
 // Check validates the ID and the address of a new replica.
 func Check(id uint64, address string) error {
 	err := check.Collect(func(fault func(string, ...any)) {
-		if id == 0 || id >= sessions.FirstClient {
+		if id == 0 || id >= sessions.FirstClient { // IDs from 2^32 on belong to clients
 			fault("id %d: must be a positive number below 2^32 that was never used", id)
 		}
 		hostport.Check(fault, "address", address)
@@ -79,14 +79,14 @@ func (ro *Roster) ReplaceReplica(ctx context.Context, r locktype.Replacement) er
 // The preconditions are checked in all groups before the first group is changed, so a rejected operation never leaves a
 // replica in only some of the groups. Each group is checked again just before it is changed (see run).
 type memberChange struct {
-	roster     *Roster
-	order      []*memberGroup           // the groups, in the order in which they are changed
-	onStep     func(locktype.Step)      // progress callback; may be nil
-	lastStep   map[uint64]locktype.Step // the last step reported for each replica
-	announced  bool                     // the new replica's address has been sent to the members
-	admitted   bool                     // the log assigned the new replica's ID (see Roster.Admit)
-	replaces   []uint64                 // members whose address the new replica may reuse
-	waitingFor string                   // what the operation is waiting for, for error messages
+	roster         *Roster
+	order          []*memberGroup           // the groups, in the order in which they are changed
+	onStep         func(locktype.Step)      // progress callback; may be nil
+	lastStep       map[uint64]locktype.Step // the last step reported for each replica
+	announced      bool                     // the new replica's address has been sent to the members
+	idAutoAssigned bool                     // Roster.Admit chose the new replica's ID, not the operator
+	replaces       []uint64                 // members whose address the new replica may reuse
+	waitingFor     string                   // what the operation is waiting for, for error messages
 }
 
 func (ro *Roster) newChange() *memberChange {
@@ -117,9 +117,13 @@ func (c *memberChange) membership(ctx context.Context, g *memberGroup) (raft.Mem
 	return m, err
 }
 
-// readAll returns the membership of every group. removing is the replica that is being removed, or 0. If it is this
-// replica, a group that it has already left cannot be read, and the result for that group records only the removal.
-func (c *memberChange) readAll(ctx context.Context, removing uint64) ([]raft.Membership, error) {
+// noRemoval is the argument of readMemberships for an operation that removes no replica.
+const noRemoval = 0
+
+// readMemberships returns the membership of every group. removing is the replica that is being removed, or noRemoval.
+// If it is this replica, a group that it has already left cannot be read, and the result for that group records only
+// the removal.
+func (c *memberChange) readMemberships(ctx context.Context, removing uint64) ([]raft.Membership, error) {
 	all := make([]raft.Membership, len(c.roster.groups))
 	err := proc.Parallel(c.roster.groups, func(g *memberGroup) (err error) {
 		all[g.Index], err = c.membership(ctx, g)
@@ -136,7 +140,7 @@ func (c *memberChange) readAll(ctx context.Context, removing uint64) ([]raft.Mem
 
 // checkAdd returns an error if the replica cannot be added to every group.
 func (c *memberChange) checkAdd(ctx context.Context, id uint64, address string) error {
-	all, err := c.readAll(ctx, 0)
+	all, err := c.readMemberships(ctx, noRemoval)
 	if err != nil {
 		return err
 	}
@@ -145,21 +149,22 @@ func (c *memberChange) checkAdd(ctx context.Context, id uint64, address string) 
 			return err
 		}
 	}
-	return c.checkBindable(all[0], id)
+	return c.checkCanBindDiskID(all[firstGroup], id)
 }
 
-// checkBindable returns an error if the log cannot bind the new replica's ID to the random ID of its data directory.
-// Such a replica would never become ready. first is the membership of the first group.
-func (c *memberChange) checkBindable(first raft.Membership, id uint64) error {
-	if c.admitted || first.Member(id) != nil {
+// checkCanBindDiskID returns an error if the new replica cannot get an entry in the replicated table that binds each
+// replica ID to a disk ID (the random ID of a data directory). That happens if its replica ID is already in the table,
+// or if the table is full. Such a replica would never become ready. first is the membership of the first group.
+func (c *memberChange) checkCanBindDiskID(first raft.Membership, id uint64) error {
+	if c.idAutoAssigned || first.Member(id) != nil {
 		return nil
 	}
 	bindings := c.roster.bindings()
 	if _, bound := bindings[id]; bound {
-		return fmt.Errorf("%w: %d was given to an empty directory", errs.ErrUsedReplica, id)
+		return fmt.Errorf("%w: %d was already assigned to a replica that joined with an empty data directory", errs.ErrUsedReplica, id)
 	}
 	if len(bindings) >= wire.MaxDiskBindings {
-		return errNoIDs
+		return errIDsExhausted
 	}
 	return nil
 }
@@ -180,7 +185,7 @@ func checkAddToGroup(m raft.Membership, id uint64, address string, replaced ...u
 
 // checkReplace returns an error if the dead replica cannot be replaced by the new one.
 func (c *memberChange) checkReplace(ctx context.Context, dead, id uint64, address string) error {
-	all, err := c.readAll(ctx, 0)
+	all, err := c.readMemberships(ctx, noRemoval)
 	if err != nil {
 		return err
 	}
@@ -190,29 +195,30 @@ func (c *memberChange) checkReplace(ctx context.Context, dead, id uint64, addres
 			return err
 		}
 		if m.Member(dead) != nil && m.IsVoter(id) {
-			return fmt.Errorf("%w: %d is a member with a vote: the new one needs an id that was never used", errs.ErrMember, id)
+			return fmt.Errorf("%w: %d is already a voter: the new replica needs an id that was never used", errs.ErrMember, id)
 		}
 		member = member || m.Member(dead) != nil
 	}
-	if err := c.checkBindable(all[0], id); err != nil {
+	if err := c.checkCanBindDiskID(all[firstGroup], id); err != nil {
 		return err
 	}
 	if member && c.probeMembers(ctx, all)[dead] {
-		return fmt.Errorf("%w: %d was heard within the last %v: if it has just ended, call again then; "+
-			"if it works, add %d first and remove %d when that is ready", errs.ErrReplicaAlive, dead, 2*c.roster.ElectionTimeout, id, dead)
+		return fmt.Errorf("%w: %d was heard within the last %v: if it has just stopped, retry once that time has passed; "+
+			"if it is healthy, add replica %d first, and remove replica %d when the new one is ready",
+			errs.ErrReplicaAlive, dead, 2*c.roster.ElectionTimeout, id, dead)
 	}
 	return nil // the removal checks the remaining conditions
 }
 
 // checkRemove returns an error if the replica cannot be removed from every group.
 func (c *memberChange) checkRemove(ctx context.Context, id uint64) error {
-	all, err := c.readAll(ctx, id)
+	all, err := c.readMemberships(ctx, id)
 	if err != nil {
 		return err
 	}
 	known := func(m raft.Membership) bool { return m.Removed[id] || m.Member(id) != nil }
 	if !slices.ContainsFunc(all, known) {
-		return fmt.Errorf("%w: %d, of %v", errs.ErrNotMember, id, all[0].IDs())
+		return fmt.Errorf("%w: %d; the members are %v", errs.ErrNotMember, id, all[firstGroup].IDs())
 	}
 	if !slices.ContainsFunc(all, func(m raft.Membership) bool { return m.IsVoter(id) }) {
 		return nil
@@ -233,7 +239,7 @@ func checkRemoveFromGroup(m raft.Membership, id uint64, alive map[uint64]bool) e
 	case !m.IsVoter(id):
 		return nil
 	case len(rest) == 0:
-		return fmt.Errorf("%w: %d; no other member of %v has a vote: add replicas first, and wait until they have one",
+		return fmt.Errorf("%w: %d; no other member of %v has a vote: add replicas first, and wait until they are voters",
 			errs.ErrLastVoter, id, m.IDs())
 	case !isQuorum(len(up), len(rest)):
 		return fmt.Errorf("%w: without replica %d, only %v of the voters %v could be reached", errs.ErrMajority, id, up, rest)
@@ -303,15 +309,16 @@ func (c *memberChange) reportStep(replica uint64, step locktype.Step) {
 
 // add makes a replica a member of every group.
 func (c *memberChange) add(ctx context.Context, id uint64, address string) error {
-	// Wait until any pending backup is restored (see the session manager's Ready). A joining replica does not know
-	// about the backup, and would be granted locks that a holder in the backed-up cluster may still be using.
+	// If the cluster is being restored from a backup, wait until the restore is complete. A joining replica does not
+	// know about the restore, so it would not wait for the old cluster's leases to expire. Its sessions could then be
+	// granted locks that holders in the old cluster are still using.
 	if err := c.roster.local.Manager.Ready(ctx); err != nil {
 		return err
 	}
 	if err := c.checkAdd(ctx, id, address); err != nil {
 		return err
 	}
-	err := c.runAll(ctx, func(_ *memberGroup, m raft.Membership) (*raft.Change, bool, error) {
+	err := c.runAll(ctx, func(_ *memberGroup, m raft.Membership) (_ *raft.Change, done bool, _ error) {
 		if err := checkAddToGroup(m, id, address, c.replaces...); err != nil {
 			return nil, false, err
 		}
@@ -350,7 +357,7 @@ func (c *memberChange) announce(ctx context.Context, id uint64, address string) 
 // remove removes a replica from every group. Even a group that never had the replica, because its addition was
 // interrupted, records the ID as used.
 func (c *memberChange) remove(ctx context.Context, id uint64) error {
-	planRemoval := func(g *memberGroup, m raft.Membership) (*raft.Change, bool, error) {
+	planRemoval := func(g *memberGroup, m raft.Membership) (_ *raft.Change, done bool, _ error) {
 		if m.Removed[id] {
 			return nil, true, nil
 		}
@@ -377,7 +384,8 @@ func (c *memberChange) remove(ctx context.Context, id uint64) error {
 // prepareVoterRemoval checks that the group keeps a live quorum without the voter id. If that voter is the leader, it
 // tries to transfer leadership to another voter.
 func (c *memberChange) prepareVoterRemoval(ctx context.Context, g *memberGroup, m raft.Membership, id uint64) error {
-	others := slices.DeleteFunc(m.IDs(), func(other uint64) bool { return other == id }) // probing a dead voter would cost a timeout per group
+	// Do not probe the voter that is being removed. It is often dead, and would cost a timeout in each group.
+	others := slices.DeleteFunc(m.IDs(), func(other uint64) bool { return other == id })
 	alive := c.roster.local.Host().Alive(ctx, others)
 	if err := checkRemoveFromGroup(m, id, alive); err != nil {
 		return err
@@ -387,7 +395,8 @@ func (c *memberChange) prepareVoterRemoval(ctx context.Context, g *memberGroup, 
 		if leader, _ := g.engine().Leader(); leader != id {
 			return nil
 		}
-		if err := g.tryTransfer(ctx, to); err != nil { // if the targets decline, an election picks the next leader
+		// A declined transfer is not an error: the removal goes ahead, and an election picks the next leader.
+		if err := g.tryTransfer(ctx, to); err != nil {
 			return err
 		}
 	}
@@ -397,20 +406,20 @@ func (c *memberChange) prepareVoterRemoval(ctx context.Context, g *memberGroup, 
 // awaitPromotion waits until the new replica is a voter in every group that has room for another voter.
 func (c *memberChange) awaitPromotion(ctx context.Context, id uint64) error {
 	c.setWaitingFor(id, "to be started")
-	return c.runAll(ctx, func(g *memberGroup, m raft.Membership) (*raft.Change, bool, error) {
+	return c.runAll(ctx, func(g *memberGroup, m raft.Membership) (_ *raft.Change, done bool, _ error) {
 		member, last := m.Member(id), g.Index == len(c.roster.groups)-1
 		switch {
 		case member == nil:
 			return nil, false, fmt.Errorf("%w: %d, which another call removed meanwhile", errs.ErrNotMember, id)
 		case member.Voting:
 			if last {
-				c.reportStep(id, locktype.StepVotes)
+				c.reportStep(id, locktype.StepVotes) // promoted to voter
 			}
 			return nil, true, nil
 		case len(m.Voters()) >= limits.MaxVoters:
 			return nil, true, nil
-		case member.NonVoting:
-			return nil, false, fmt.Errorf("%w: replica %d is a member, and takes no vote: its Options.NonVoting is set", errs.ErrMember, id)
+		case member.NonVoting: // configured never to become a voter
+			return nil, false, fmt.Errorf("%w: replica %d is a member, but will never become a voter: its Options.NonVoting is set", errs.ErrMember, id)
 		case m.Contacted[id]:
 			c.reportStep(id, locktype.StepStarted)
 			c.setWaitingFor(id, "to catch up")

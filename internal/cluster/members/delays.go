@@ -22,10 +22,10 @@ import (
 const (
 	// slowFactor is the ratio between this replica's delay and a peer's at which this replica counts as much slower.
 	slowFactor = 4
-	// minRest and maxRest bound the rest period, in units of LossTimeout (the silence after which a replica counts as
-	// lost). A replica rests after a handover: other replicas avoid giving it duties. The period doubles with each
-	// handover that closely follows the previous one.
-	minRest, maxRest = 10, 80
+	// minCooldown and maxCooldown bound the cooldown period, in units of UnreachableTimeout (the silence after which a
+	// replica counts as lost). A replica cools down after a handover: other replicas avoid giving it duties. The period
+	// doubles with each handover that closely follows the previous one.
+	minCooldown, maxCooldown = 10, 80
 )
 
 // A DelayMonitor measures this replica's scheduling and disk delays, and compares them with those that its peers
@@ -33,8 +33,8 @@ const (
 type DelayMonitor struct {
 	*proc.Env
 	local *local.Replica
-	dir   string // this replica's data directory
-	probe *readProbe
+	dir   string     // this replica's data directory
+	probe *readProbe // tests whether this replica can complete linearizable reads
 	// SlowSignal is notified after each sample while Slow returns true.
 	SlowSignal proc.Broadcast
 
@@ -46,11 +46,11 @@ type DelayMonitor struct {
 	peers    map[uint64]raft.DelayReport // the peers' recent reports; the map is replaced, never modified
 	slow     proc.Hysteresis             // whether this replica is persistently slower than a peer
 
-	restBackoff     backoff.Exponential // yields the next rest period
-	rest, restUntil time.Duration       // the rest period, and the Env.Uptime at which it ends
-	handedOver      raft.Duty           // duties handed over during this rest period
-	handoverAt      time.Duration       // Env.Uptime of the latest handover
-	relievedOf      raft.Duty           // duties whose handover made this replica fast again
+	cooldownBackoff       backoff.Exponential // yields the next cooldown period
+	cooldown, cooldownEnd time.Duration       // the cooldown period, and the process uptime at which it ends
+	handedOver            raft.Duty           // duties handed over during this cooldown
+	handoverAt            time.Duration       // process uptime at the latest handover
+	slowedBy              raft.Duty           // duties that proved to be the cause: the replica recovered after their handover
 }
 
 // RecordSync is called by the engine with the duration of each write to the log.
@@ -63,17 +63,18 @@ func (d *DelayMonitor) RecordSync(took time.Duration) {
 // run samples the delays and reports them to the peers until the node stops. It calls onChange when the result of Slow
 // changes. It samples infrequently while delays are low, because each sample wakes an idle replica.
 func (d *DelayMonitor) run(onChange func(slow bool)) {
-	var stall time.Duration
+	const reportWakeups = 4 // how many scheduling delays a peer's report may incur before it counts as outdated
+	var diskStall time.Duration
 	for interval := d.UnreachableTimeout() / 6; d.SleepAndSample(interval); {
-		before := stall
-		stall = d.diskStall()
-		d.logStall(before, stall)
-		peers := d.local.Host().Delays()
+		before := diskStall
+		diskStall = d.diskStall()
+		d.logStall(before, diskStall)
+		peers := d.local.Host().Delays() // the peers' latest reports, as the Raft host received them
 		maps.DeleteFunc(peers, func(id uint64, r raft.DelayReport) bool {
-			return id == d.ReplicaID() || r.Age > 2*d.UnreachableTimeout()+d.Scheduling.Slack(4)
+			return id == d.ReplicaID() || r.Age > 2*d.UnreachableTimeout()+d.Scheduling.Slack(reportWakeups)
 		})
 		report, changed := d.observe(d.Scheduling.Delays(), peers, interval, d.Uptime())
-		report.Stall, report.ReadStall = stall, d.probe.stall()
+		report.Stall, report.ReadStall = diskStall, d.probe.starvedFor()
 		d.local.Host().ReportDelays(report)
 		if changed {
 			onChange(d.Slow())
@@ -100,18 +101,20 @@ func (d *DelayMonitor) observe(scheduling *proc.DelayFilter, peers map[uint64]ra
 	}
 	d.medians, d.peers = raft.Delays{Scheduling: scheduling.Median(), Sync: d.syncTime.Median()}, peers
 	slower := len(d.fasterPeersLocked(raft.DutyLeader|raft.DutySlots)) > 0
-	if synced || !slower || d.medians.Scheduling >= proc.StarvationThreshold { // otherwise slower rests only on old write durations
+	// Skip the sample if this replica looks slower only because of old write durations. Otherwise the sample counts
+	// toward SustainTime with the time that it covers, which is the interval plus an allowance for scheduling delay.
+	if synced || !slower || d.medians.Scheduling >= proc.StarvationThreshold {
 		changed = d.slow.Observe(slower, proc.SampleWeight(interval, d.medians.Scheduling), d.SustainTime())
 	}
 	switch {
-	case now >= d.restUntil:
-		d.handedOver, d.relievedOf = 0, 0
+	case now >= d.cooldownEnd:
+		d.handedOver, d.slowedBy = 0, 0
 	case slower:
-		d.restUntil = now + d.rest
+		d.cooldownEnd = now + d.cooldown
 	case now-d.handoverAt <= d.UnreachableTimeout():
-		d.relievedOf = d.handedOver
+		d.slowedBy = d.handedOver
 	}
-	return raft.Delays{Scheduling: scheduling.Upper(), Sync: d.syncTime.Upper(), CoolingDown: now < d.restUntil, SlowedBy: d.relievedOf}, changed
+	return raft.Delays{Scheduling: scheduling.Upper(), Sync: d.syncTime.Upper(), CoolingDown: now < d.cooldownEnd, SlowedBy: d.slowedBy}, changed
 }
 
 // fasterPeersLocked returns the peers that are not starved and would perform one of the duties much faster. Disk delay
@@ -128,7 +131,7 @@ func (d *DelayMonitor) fasterPeersLocked(duties raft.Duty) (ids []uint64) {
 	return ids
 }
 
-// Slow reports whether this replica has been much slower than a peer for at least Env.SustainTime.
+// Slow reports whether this replica has been much slower than a peer for at least d.SustainTime.
 func (d *DelayMonitor) Slow() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -136,8 +139,8 @@ func (d *DelayMonitor) Slow() bool {
 }
 
 // TransferTargets returns the candidates that should take over a duty now. It preserves their order, except that
-// resting replicas come last. It returns nil if this replica is not slow, or if the duty itself recently slowed down
-// another replica, because it would slow down the next replica too.
+// replicas that are cooling down come last. It returns nil if this replica is not slow, or if the duty itself recently
+// slowed down another replica, because it would slow down the next replica too.
 func (d *DelayMonitor) TransferTargets(duty raft.Duty, candidates []uint64) []uint64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -155,30 +158,31 @@ func (d *DelayMonitor) TransferTargets(duty raft.Duty, candidates []uint64) []ui
 	return targets
 }
 
-// RecordHandover records that this replica has handed over a duty because it is slow, and starts or extends its rest.
+// RecordHandover records that this replica has handed over a duty because it is slow, and starts or extends its
+// cooldown.
 func (d *DelayMonitor) RecordHandover(duty raft.Duty) {
 	now := d.Uptime()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	switch {
-	case now < d.restUntil: // still resting: the same slowdown caused another handover
-	case d.rest > 0 && now < d.restUntil+maxRest*d.UnreachableTimeout():
-		d.rest = d.restBackoff.Next()
+	case now < d.cooldownEnd: // still cooling down: the same slowdown caused another handover
+	case d.cooldown > 0 && now < d.cooldownEnd+maxCooldown*d.UnreachableTimeout():
+		d.cooldown = d.cooldownBackoff.Next()
 	default:
-		d.restBackoff = backoff.Exponential{Min: minRest * d.UnreachableTimeout(), Max: maxRest * d.UnreachableTimeout()}
-		d.rest = d.restBackoff.Next()
+		d.cooldownBackoff = backoff.Exponential{Min: minCooldown * d.UnreachableTimeout(), Max: maxCooldown * d.UnreachableTimeout()}
+		d.cooldown = d.cooldownBackoff.Next()
 	}
-	d.restUntil, d.handedOver, d.handoverAt = now+d.rest, d.handedOver|duty, now
+	d.cooldownEnd, d.handedOver, d.handoverAt = now+d.cooldown, d.handedOver|duty, now
 }
 
-// ShouldAvoid reports whether a replica, which may be this one, is starved or resting. It returns false for a replica
-// that has sent no recent report.
+// ShouldAvoid reports whether a replica, which may be this one, is starved or cooling down. It returns false for a
+// replica that has sent no recent report.
 func (d *DelayMonitor) ShouldAvoid(id uint64) bool {
 	now := d.Uptime()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if id == d.ReplicaID() {
-		return d.medians.Scheduling >= proc.StarvationThreshold || now < d.restUntil
+		return d.medians.Scheduling >= proc.StarvationThreshold || now < d.cooldownEnd
 	}
 	return d.peers[id].Scheduling >= proc.StarvationThreshold || d.peers[id].CoolingDown
 }

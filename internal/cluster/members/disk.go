@@ -12,8 +12,8 @@ import (
 // A replica whose disk hangs neither sends nor answers heartbeats, which looks like a network failure from both sides.
 // This file detects the stall, so that logs and health reports name the disk as the cause.
 
-// pendingWrite returns how long the write in progress has waited for the disk. It excludes the time during which the
-// process was not scheduled.
+// pendingWrite returns how long the Raft engine's write in progress has waited for the disk. It excludes the time
+// during which the process was not scheduled.
 func (d *DelayMonitor) pendingWrite() time.Duration {
 	return max(d.local.Host().PendingWrite()-d.Scheduling.MaxDelay(), 0)
 }
@@ -43,8 +43,9 @@ func (m *Monitor) stallMessage(pending time.Duration) string {
 func roundStall(d time.Duration) time.Duration { return d.Round(100 * time.Millisecond) }
 
 // markDiskStalled rewrites h to name a stalled disk as the cause of an outage, and reports whether it did. If h already
-// shows no quorum, a stall of one election timeout suffices. Otherwise the stall must have kept the replica from
-// applying entries for as long as a missing leader is tolerated.
+// shows no quorum, a stall of one election timeout suffices. Otherwise the stall must have lasted two thirds of
+// UnreachableTimeout. A stalled replica applies no entries, so the limit is the same as for a replica that has no
+// leader (see checkQuorum).
 func (m *Monitor) markDiskStalled(h *locktype.Health) bool {
 	pending, limit := m.Delays.pendingWrite(), m.UnreachableTimeout()*2/3
 	if h.Level == locktype.HealthNoMajority {
@@ -58,7 +59,7 @@ func (m *Monitor) markDiskStalled(h *locktype.Health) bool {
 		if r.ID == m.ReplicaID() && r.Reachable { // match what the other replicas report
 			h.Replicas[i].Reachable, h.Replicas[i].Err = false, stallError(raft.Delays{Stall: pending})
 			h.Reachable--
-			h.Spare = max(h.Spare-1, 0)
+			h.Spare = max(h.Spare-1, 0) // how many more voters may fail
 		}
 	}
 	return true

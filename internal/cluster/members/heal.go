@@ -31,16 +31,17 @@ type healer struct {
 	unlistedErr error           // the operator action needed before unlisted voters can be removed, or nil
 }
 
-// AwaitVote waits until this replica is a voter in every group. Without Options.Peers it returns immediately.
-func (ro *Roster) AwaitVote(ctx context.Context) error {
-	if ro.monitor.wait.Load() == nil {
+// AwaitPromotion waits until this replica is a voter in every group and has removed the members that it replaces.
+// Without Options.Peers it returns immediately.
+func (ro *Roster) AwaitPromotion(ctx context.Context) error {
+	if ro.monitor.notReadyReason.Load() == nil {
 		return nil
 	}
 	select {
 	case <-ro.promoted:
 	case <-ro.Ctx.Done():
 	case <-ctx.Done():
-		if w := ro.monitor.wait.Load(); w != nil {
+		if w := ro.monitor.notReadyReason.Load(); w != nil {
 			return errs.WithContext(errors.New("quorumlock: "+w.Reason), ctx.Err())
 		}
 	}
@@ -52,14 +53,14 @@ func (h *healer) run() {
 	if h.local.Manager.Ready(h.Ctx) != nil {
 		return
 	}
-	if h.retry(h.becomeVoter, "a vote") && h.retry(h.removeReplaced, "the removal of its predecessor") {
+	if h.retry(h.becomeVoter, "promotion to voter") && h.retry(h.removeReplaced, "the removal of its predecessor") {
 		h.markReady()
 	}
 }
 
-// markReady clears the wait reason and unblocks AwaitVote.
+// markReady clears the reason for not being ready, and unblocks AwaitPromotion.
 func (h *healer) markReady() {
-	h.monitor.wait.Store(nil)
+	h.monitor.notReadyReason.Store(nil)
 	close(h.promoted)
 }
 
@@ -76,13 +77,14 @@ func (h *healer) retry(step func() error, awaited string) bool {
 	return true
 }
 
-// refresh reads the membership of every group through this replica's own log, and updates h.removing.
+// refresh performs a linearizable read of every group's membership, which also shows that this replica has caught up.
+// It updates h.removing.
 func (h *healer) refresh() ([]raft.Membership, error) {
-	all, err := h.newChange().readAll(h.Ctx, 0)
+	all, err := h.newChange().readMemberships(h.Ctx, noRemoval)
 	if err != nil {
 		return nil, err
 	}
-	h.history.observe(all[0])
+	h.history.observe(all[firstGroup]) // Status reports the membership changes of this group only
 	h.removing = make(map[uint64]bool)
 	for _, m := range all {
 		maps.Copy(h.removing, m.Removed)
@@ -91,7 +93,7 @@ func (h *healer) refresh() ([]raft.Membership, error) {
 }
 
 // becomeVoter makes this replica a voter in every group. It changes nothing until the replica has caught up in all
-// groups and is eligible to vote in each.
+// groups and each group's log has bound its replica ID to its data directory (see checkDiskBinding).
 func (h *healer) becomeVoter() error {
 	all, err := h.refresh()
 	if err != nil {
@@ -103,7 +105,7 @@ func (h *healer) becomeVoter() error {
 	if err := proc.Parallel(h.groups, (*memberGroup).checkDiskBinding); err != nil {
 		return err
 	}
-	h.unlisted, h.unlistedErr = h.list.removableVoters(all[0])
+	h.unlisted, h.unlistedErr = h.list.removableVoters(all[firstGroup])
 	if err := h.newChange().runAll(h.Ctx, h.planPromotion); err != nil {
 		return err
 	}
@@ -112,10 +114,10 @@ func (h *healer) becomeVoter() error {
 }
 
 // planPromotion returns the next change that brings this replica closer to voting in g: its promotion, or first the
-// removal of a lost voter. The bool is true once the replica is a voter.
-func (h *healer) planPromotion(g *memberGroup, m raft.Membership) (*raft.Change, bool, error) {
+// removal of a lost voter. done is true once the replica is a voter.
+func (h *healer) planPromotion(g *memberGroup, m raft.Membership) (_ *raft.Change, done bool, _ error) {
 	id, voters, displaced := h.ReplicaID(), len(m.Voters()), h.displacedVoters(m)
-	if g.Index == 0 {
+	if g.Index == firstGroup {
 		h.history.observe(m)
 	}
 	switch {
@@ -124,13 +126,14 @@ func (h *healer) planPromotion(g *memberGroup, m raft.Membership) (*raft.Change,
 	case m.IsVoter(id):
 		return nil, true, nil
 	}
-	switch free, err := h.canPromoteWithoutRemoval(m, displaced); {
+	switch promotable, err := h.canPromoteWithoutRemoval(m, displaced); {
 	case err != nil:
 		return nil, false, err
-	case free:
+	case promotable:
 		return &raft.Change{Kind: raft.PromoteMember, Replica: id}, false, nil
 	case len(displaced) == 0 || voters > limits.MaxVoters:
-		return nil, false, fmt.Errorf("all votes are taken, by %v: run `quorumlock members remove ID` for the voter that this replica replaces", m.Voters())
+		return nil, false, fmt.Errorf("the cluster has no room for another voter besides %v: "+
+			"run `quorumlock members remove ID` for the voter that this replica replaces", m.Voters())
 	}
 	alive := h.local.Host().Alive(h.Ctx, m.IDs())
 	i := slices.IndexFunc(displaced, func(id uint64) bool { return !alive[id] || h.removing[id] })
@@ -140,8 +143,8 @@ func (h *healer) planPromotion(g *memberGroup, m raft.Membership) (*raft.Change,
 	return h.planRemoval(m, displaced[i], alive)
 }
 
-// canPromoteWithoutRemoval reports whether this replica may become a voter without first removing another voter. An error means
-// that it must wait.
+// canPromoteWithoutRemoval reports whether this replica may become a voter without first removing another voter. An
+// error means that it must wait.
 //
 // Adding a voter to an odd number of voters raises the quorum. That is allowed only if this replica replaces no voter
 // (displaced is empty), Options.Peers has more addresses than there are voters, and all voters are alive. Otherwise the
@@ -157,7 +160,7 @@ func (h *healer) canPromoteWithoutRemoval(m raft.Membership, displaced []uint64)
 	case !raisesQuorum:
 		return true, nil
 	case len(voters) >= len(h.list.peers):
-		return false, cmp.Or(h.unlistedErr, fmt.Errorf("replicas %v vote, and Peers has only %d addresses", voters, len(h.list.peers)))
+		return false, cmp.Or(h.unlistedErr, fmt.Errorf("replicas %v are voters, and Peers has only %d addresses", voters, len(h.list.peers)))
 	}
 	alive := h.local.Host().Alive(h.Ctx, voters)
 	if i := slices.IndexFunc(voters, func(id uint64) bool { return !alive[id] }); i >= 0 {
@@ -185,9 +188,9 @@ func (h *healer) displacedVoters(m raft.Membership) []uint64 {
 	return slices.DeleteFunc(m.Voters(), func(id uint64) bool { return len(votersAt(m.Member(id).Address)) < 2 })
 }
 
-// planRemoval returns the change that removes a member, or an error that says why the removal must wait. The change is
-// conditional on m.
-func (h *healer) planRemoval(m raft.Membership, id uint64, alive map[uint64]bool) (*raft.Change, bool, error) {
+// planRemoval returns the change that removes a member, or an error that says why the removal must wait. The caller
+// applies the change only if the membership is still m.
+func (h *healer) planRemoval(m raft.Membership, id uint64, alive map[uint64]bool) (_ *raft.Change, done bool, _ error) {
 	if alive[id] && !h.removing[id] {
 		return nil, false, h.stillAliveError(id)
 	}
@@ -198,8 +201,8 @@ func (h *healer) planRemoval(m raft.Membership, id uint64, alive map[uint64]bool
 }
 
 // checkZoneBalance returns an error if replacing a lost voter with this replica would make the quorum depend on this
-// replica's zone (failure domain). Only the live voters of the zone count, because the replacement of another lost
-// voter may start in any zone.
+// replica's zone (failure domain). A dead voter of this zone is counted as being elsewhere, because its replacement may
+// start in any zone.
 func (h *healer) checkZoneBalance(m raft.Membership, lost uint64) error {
 	host, self := h.local.Host(), h.ReplicaID()
 	zone, voters := host.Zone(self), m.Voters()
@@ -211,8 +214,8 @@ func (h *healer) checkZoneBalance(m raft.Membership, lost uint64) error {
 	alive := host.Alive(h.Ctx, sameZone)
 	elsewhere := total - len(slices.DeleteFunc(sameZone, func(id uint64) bool { return !alive[id] }))
 	if isQuorum(elsewhere, total) && !isQuorum(elsewhere-1, total) {
-		return fmt.Errorf("with the vote of replica %d, losing zone %q would lose quorum: start this replica in another zone, "+
-			"or run `quorumlock members remove %[1]d`", lost, zone)
+		return fmt.Errorf("if this replica replaced voter %d, losing zone %q would lose quorum: "+
+			"start this replica in another zone, or run `quorumlock members remove %[1]d`", lost, zone)
 	}
 	return nil
 }
@@ -225,7 +228,7 @@ func (h *healer) removeReplaced() error {
 		return err
 	}
 	for _, id := range h.replaces {
-		err := h.newChange().runAll(h.Ctx, func(_ *memberGroup, m raft.Membership) (*raft.Change, bool, error) {
+		err := h.newChange().runAll(h.Ctx, func(_ *memberGroup, m raft.Membership) (_ *raft.Change, done bool, _ error) {
 			at := h.local.Host().Addresses()[id]
 			if moved := at != "" && !hostport.Same(at, h.monitor.address); m.Removed[id] || moved && !h.removing[id] {
 				return nil, true, nil

@@ -61,7 +61,7 @@ func TestHealingWaitsForEveryGroup(t *testing.T) {
 		simtest.Elapse(10 * electionTimeout)
 		require.Equal(t, before, c.votes())
 		require.Empty(t, m.ready)
-		require.Contains(t, m.node.Status().Health.Summary, "waiting for a vote")
+		require.Contains(t, m.node.Status().Health.Summary, "waiting for promotion to voter")
 		c.Alter(func() { c.Unmet = 0 })
 		require.NoError(t, <-m.ready)
 		c.requireVoters(1, 2, 3, 4, 6)

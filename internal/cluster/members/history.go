@@ -14,7 +14,7 @@ import (
 // maxHistory is the number of membership changes that Status reports.
 const maxHistory = 32
 
-// A history records the membership changes of the first Raft group that this replica has observed. With Options.Peers
+// A history records the membership changes that this replica has observed in Raft group 0. With Options.Peers
 // (a list of the intended voters' addresses) the membership changes automatically. Every replica with that option keeps
 // a history, so that an operator sees a change on whichever replica they inspect.
 type history struct {
@@ -24,22 +24,24 @@ type history struct {
 	mu     sync.Mutex
 	last   *raft.Membership // the latest membership observed; nil before the first read
 	recent []locktype.MemberChange
-	counts map[locktype.Step]uint64 // changes per kind; nil until the first call of AddStats
+	counts map[locktype.Step]uint64 // changes per kind (added, promoted, removed); nil until the first call of AddStats
 }
 
 // historyLoop reads the membership after each change. A promotion raises no event, so the loop also polls frequently
 // while a promotion is expected.
 func (ro *Roster) historyLoop() {
-	if ro.local.Manager.Ready(ro.Ctx) != nil {
+	if ro.local.Manager.Ready(ro.Ctx) != nil { // blocks until startup is complete, and fails if the node stops
 		return
 	}
 	for {
-		m, err := ro.groups[0].membership(ro.Ctx)
+		m, err := ro.groups[firstGroup].membership(ro.Ctx)
 		if err != nil {
 			return // the node has stopped or has left the group
 		}
 		ro.history.observe(m)
 		interval := MemberPollInterval
+		// A promotion is expected if there is room for a voter, and a non-voter is not configured to stay one
+		// (NonVoting).
 		if len(m.Voters()) < limits.MaxVoters && slices.ContainsFunc(m.Members, func(x raft.Member) bool { return !x.Voting && !x.NonVoting }) {
 			interval = ro.ElectionTimeout / 4
 		}
@@ -75,7 +77,7 @@ func (h *history) observe(m raft.Membership) {
 	}
 	for _, id := range m.Voters() {
 		if !before.IsVoter(id) {
-			h.recordLocked(m.Member(id), locktype.StepVotes)
+			h.recordLocked(m.Member(id), locktype.StepVotes) // promoted to voter
 		}
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
-// TransferLeadership makes target, a voter, the leader of the groups with the given indexes, or of all groups if there are
-// no indexes.
+// TransferLeadership makes target, a voter, the leader of the groups with the given indexes, or of all groups if there
+// are no indexes.
 func (ro *Roster) TransferLeadership(ctx context.Context, target uint64, indexes []int) error {
 	var chosen []*memberGroup
 	for _, i := range indexes {
@@ -19,17 +19,19 @@ func (ro *Roster) TransferLeadership(ctx context.Context, target uint64, indexes
 	if chosen == nil {
 		chosen = ro.groups
 	}
-	// The read also triggers a round of heartbeats, which carries the commit index to the followers. That matters
-	// because a replica with unapplied entries declines a leadership transfer.
+	// Check with a linearizable read that target is a voter. The read also triggers a round of heartbeats, which
+	// carries the commit index to the followers. That matters because a replica with unapplied entries declines a
+	// leadership transfer.
 	if err := proc.Parallel(chosen, func(g *memberGroup) error {
 		m, err := g.membership(ctx)
 		if err == nil && !m.IsVoter(target) {
-			err = fmt.Errorf("%w with a vote: %d", errs.ErrNotMember, target)
+			err = fmt.Errorf("%w: replica %d is not a voter", errs.ErrNotMember, target)
 		}
 		return err
 	}); err != nil {
 		return err
 	}
+	// If this process is starved of CPU, Slack adds one scheduling delay for each goroutine wakeup in a transfer.
 	transferCtx, cancel := ro.Clock.WithTimeout(ctx, ro.ElectionTimeout+ro.Scheduling.Slack(transferWakeups))
 	defer cancel()
 	err := proc.Parallel(chosen, func(g *memberGroup) error { return g.engine().Transfer(transferCtx, target) })
@@ -60,11 +62,11 @@ func (g *memberGroup) tryTransfer(ctx context.Context, target uint64) error {
 	return nil
 }
 
-// resignLoop gives up leadership if this replica has halted at a feature level (log format version) that it does not
-// support, because as the leader it would never expire a session. The replica continues to vote and store the log until
-// it is closed.
-func (ro *Roster) resignLoop() {
-	<-ro.Ctx.Done()
+// resignIfHaltedLoop gives up leadership if this replica has halted at a feature level (log format version) that it
+// does not support, because as the leader it would never expire a session. The replica continues to vote and store the
+// log until it is closed.
+func (ro *Roster) resignIfHaltedLoop() {
+	<-ro.Ctx.Done() // a halt or a failure cancels Ctx, whereas only Close cancels CloseCtx
 	for errors.Is(ro.Err(), errs.ErrFormat) && ro.CloseCtx.Err() == nil {
 		for _, g := range ro.ledGroups() {
 			g.resign()

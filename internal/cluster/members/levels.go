@@ -43,7 +43,7 @@ func (g *memberGroup) maybeRaiseLevel() {
 // support nothing above the current level. A disconnected member is assumed to support only Roster.minLevel, which
 // every member is known to support, because it may come back without having been upgraded.
 func (g *memberGroup) nextLevel() (next byte, lagging []uint64, err error) {
-	m, err := g.tryMembership(g.roster.Ctx)
+	m, err := g.tryReadMembership(g.roster.Ctx)
 	if err != nil {
 		return 0, nil, err
 	}

@@ -18,6 +18,9 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
+// firstGroup is the index of the Raft group whose membership is reported as the cluster's.
+const firstGroup = 0
+
 // A Roster manages cluster membership on behalf of one replica. It adds, promotes and removes members in every Raft
 // group, transfers leadership, and raises the feature level (the version of the log format that is in use).
 type Roster struct {
@@ -26,21 +29,21 @@ type Roster struct {
 	monitor        *Monitor
 	groups         []*memberGroup
 	membersChanged chan struct{}  // signaled when the membership may have changed
-	peerLeft       chan struct{}  // signaled when another replica has left gracefully
-	transferWake   proc.Broadcast // notified when a replica leaves gracefully or a group's leader changes
+	leaveNotice    chan struct{}  // signaled when another replica has announced its shutdown
+	transferWake   proc.Broadcast // notified when a replica announces its shutdown or a group's leader changes
 	diskID         [16]byte       // identifies this replica's data directory; set by Start
 	minLevel       byte           // a feature level that every member supports, or 0; set by Start
 
-	promoted   chan struct{} // closed once a replica with Options.Peers is a voter in every group
-	reconciled atomic.Bool   // no member was removed from only some groups at the last check; cleared by OnMembers
-	admissions admissions
-	history    history
-	timeouts   timeouts
+	promoted        chan struct{} // closed once a replica with Options.Peers is a voter in every group
+	removalsChecked atomic.Bool   // the last check left no removal half finished across the groups; cleared by OnMembers
+	admissions      admissions    // join requests that this replica is handling
+	history         history       // recent membership changes, for Status
+	timeouts        retryTimeouts // adaptive timeouts of the roster's own requests
 }
 
 // NewRoster returns the roster of a replica. The roster is idle until Start is called.
 func NewRoster(lr *local.Replica, monitor *Monitor) *Roster {
-	ro := &Roster{Env: lr.Env, local: lr, monitor: monitor, membersChanged: make(chan struct{}, 1), peerLeft: make(chan struct{}, 1)}
+	ro := &Roster{Env: lr.Env, local: lr, monitor: monitor, membersChanged: make(chan struct{}, 1), leaveNotice: make(chan struct{}, 1)}
 	ro.promoted, ro.history.Env, ro.history.membersChanged = make(chan struct{}), lr.Env, make(chan struct{}, 1)
 	for _, g := range lr.Groups {
 		ro.groups = append(ro.groups, &memberGroup{Group: g, roster: ro})
@@ -49,38 +52,39 @@ func NewRoster(lr *local.Replica, monitor *Monitor) *Roster {
 }
 
 // Start starts the roster's background goroutines. With Options.Peers (the addresses of all intended voters), these
-// also keep the membership in line with that list.
+// also keep the membership in line with that list. A replica that joined with an empty data directory then runs a
+// healer, which promotes it to voter and removes the members that it replaces.
 func (ro *Roster) Start(id raft.Identity, cfg *replica.Config) {
 	ro.diskID, ro.minLevel = id.DiskID, id.MinLevel
-	wantsVote := len(cfg.Members) == 0 && len(cfg.Peers) == 0 && !cfg.NonVoting
+	wantsPromotion := len(cfg.Members) == 0 && len(cfg.Peers) == 0 && !cfg.NonVoting
 	if len(cfg.Peers) > 0 {
 		list := &peerList{Roster: ro, peers: cfg.Peers}
 		h := &healer{Roster: ro, list: list, replaces: id.Replaces}
 		if id.Initial {
 			h.markReady()
 		} else {
-			ro.monitor.wait.Store(&replica.WaitStatus{Reason: fmt.Sprintf("catching up as replica %d", ro.ReplicaID())})
+			ro.monitor.notReadyReason.Store(&replica.WaitStatus{Reason: fmt.Sprintf("catching up as replica %d", ro.ReplicaID())})
 			ro.Goroutines.Go(h.run)
 		}
 		ro.Goroutines.Go(ro.historyLoop)
 		ro.Goroutines.Go(list.reconcileLoop)
 	}
-	ro.Goroutines.Go(func() { ro.memberLoop(wantsVote) })
+	ro.Goroutines.Go(func() { ro.memberLoop(wantsPromotion) })
 	ro.Goroutines.Go(ro.levelLoop)
-	ro.Goroutines.Go(ro.resignLoop)
-	ro.Goroutines.Go(ro.slowLeaderLoop)
+	ro.Goroutines.Go(ro.resignIfHaltedLoop)
+	ro.Goroutines.Go(ro.transferIfSlowLoop)
 }
 
 // OnMembers is called by the engine when the membership may have changed.
 func (ro *Roster) OnMembers() {
 	proc.Signal(ro.membersChanged)
 	proc.Signal(ro.history.membersChanged)
-	ro.reconciled.Store(false)
+	ro.removalsChecked.Store(false)
 }
 
-// OnPeerLeft is called by the engine when another replica announces that it is shutting down.
-func (ro *Roster) OnPeerLeft() {
-	proc.Signal(ro.peerLeft)
+// OnLeaveNotice is called by the engine when another replica announces that it is shutting down.
+func (ro *Roster) OnLeaveNotice() {
+	proc.Signal(ro.leaveNotice)
 	ro.transferWake.Notify()
 }
 
@@ -97,31 +101,31 @@ func (ro *Roster) ledGroups() (groups []*memberGroup) {
 
 // memberLoop logs each new configuration risk (see Status.Warnings). If wantsVote is set, it also promotes this replica
 // to voter as soon as the cluster has fewer than the maximum number of voters.
-func (ro *Roster) memberLoop(wantsVote bool) {
-	if ro.local.Manager.Ready(ro.Ctx) != nil {
+func (ro *Roster) memberLoop(wantsPromotion bool) {
+	if ro.local.Manager.Ready(ro.Ctx) != nil { // blocks until startup is complete, and fails if the node stops
 		return
 	}
 	var warned []risk
 	logged := "" // the promotion error that was logged last
 	for interval := time.Duration(0); ro.Sleep(interval, ro.membersChanged); {
 		interval = MemberPollInterval
-		risks := ro.monitor.risks(ro.groups[0].engine().Members())
+		risks := ro.monitor.risks(ro.groups[firstGroup].engine().Members())
 		for _, risk := range risks {
 			if !slices.Contains(warned, risk) {
 				ro.Log.Warn(risk.topic, "risk", risk.message)
 			}
 		}
 		warned = risks
-		if wantsVote {
+		if wantsPromotion {
 			done, err := ro.tryPromoteAll()
 			if err != nil {
 				if err.Error() != logged && ro.Err() == nil {
 					logged = err.Error()
-					ro.Log.Info("no vote yet", "err", err)
+					ro.Log.Info("not promoted to voter yet", "err", err)
 				}
 				interval = ro.ElectionTimeout
 			}
-			wantsVote = !done
+			wantsPromotion = !done
 		}
 	}
 }
@@ -137,8 +141,8 @@ func (ro *Roster) List(ctx context.Context) ([]locktype.Member, error) {
 		return nil, err
 	}
 	var m raft.Membership
-	if g := ro.groups[0]; protocol.IsStale(ctx) {
-		for id, address := range g.engine().Members() {
+	if g := ro.groups[firstGroup]; protocol.IsStale(ctx) {
+		for id, address := range g.engine().Members() { // the voters only, from local state
 			m.Members = append(m.Members, raft.Member{ID: id, Address: address, Zone: ro.local.Host().Zone(id), Voting: true})
 		}
 	} else if known, err := g.membership(ctx); err != nil {
@@ -148,6 +152,7 @@ func (ro *Roster) List(ctx context.Context) ([]locktype.Member, error) {
 	}
 	var all []locktype.Member
 	for _, x := range m.Members {
+		// Voting is the member's current role. NonVoting means that it is configured never to become a voter.
 		all = append(all, locktype.Member{
 			ID: x.ID, Address: x.Address, Zone: x.Zone, Voting: x.Voting, NonVoting: x.NonVoting, MaxLevel: x.MaxLevel,
 		})

@@ -33,20 +33,20 @@ type Monitor struct {
 	loggedWaiting map[uint64]bool // replicas that logWaitingReplicas has already handled
 
 	lastHealth      atomic.Pointer[locktype.Health]
-	blockedReadDone atomic.Pointer[chan struct{}] // closed when the last disk-blocked read of currentView returns
+	blockedReadDone atomic.Pointer[chan struct{}] // closed when a status read that hung on a stalled disk returns; see status.go
 
-	wait         atomic.Pointer[replica.WaitStatus] // why a replica with Options.Peers is not a voter yet; otherwise nil
-	warnWaitAt   time.Duration                      // Env.Uptime at which to warn of an unchanged wait, or 0; used only by SetWaitStatus
-	hasPeerList  bool                               // Options.Peers, the list of the intended voters' addresses, is set
-	advice       atomic.Value                       // string: the engine's latest advice on recovering a quorum
-	peersWarning atomic.Value                       // string: how the members differ from Options.Peers, and what to do about it
+	notReadyReason atomic.Pointer[replica.WaitStatus] // why a replica with Options.Peers is not a voter yet; otherwise nil
+	warnWaitAt     time.Duration                      // uptime at which to warn if notReadyReason is unchanged, or 0; used only by SetWaitStatus
+	hasPeerList    bool                               // Options.Peers, the list of the intended voters' addresses, is set
+	advice         atomic.Value                       // string: the engine's latest advice on recovering a quorum
+	peersWarning   atomic.Value                       // string: how the members differ from Options.Peers, and what to do about it
 }
 
 // NewMonitor returns the monitor of a replica with the given configuration.
 func NewMonitor(lr *local.Replica, cfg *replica.Config) *Monitor {
 	m := &Monitor{Env: lr.Env, local: lr, address: cfg.Address, dir: cfg.Dir, loggedWaiting: make(map[uint64]bool), probe: readProbe{local: lr}}
 	if m.hasPeerList = len(cfg.Peers) > 0; m.hasPeerList {
-		m.wait.Store(&replica.WaitStatus{Reason: "asking the listed addresses for a cluster"})
+		m.notReadyReason.Store(&replica.WaitStatus{Reason: "asking the listed addresses for a cluster"})
 	}
 	m.Delays = &DelayMonitor{Env: lr.Env, local: lr, dir: cfg.Dir, probe: &m.probe}
 	m.quorum.leaderless = make(chan struct{}, 1)
@@ -60,13 +60,13 @@ func (m *Monitor) Start(onOutage func(), onSlow func(slow bool)) {
 	m.onOutage = onOutage
 	m.Goroutines.Go(m.quorumLoop)
 	m.Goroutines.Go(func() { m.Delays.run(onSlow) })
-	m.Goroutines.Go(func() { health.Log(m.Env, m) })
+	m.Goroutines.Go(func() { health.LogChanges(m.Env, m) })
 }
 
-// SetWaitStatus records why this replica is not a voter yet, and logs the reason if it has changed. A reason that persists is
-// logged again as a warning, because it may need an operator.
+// SetWaitStatus records why this replica is not a voter yet, and logs the reason if it has changed. A reason that
+// persists is logged again as a warning, because it may need an operator.
 func (m *Monitor) SetWaitStatus(w replica.WaitStatus) {
-	switch before := m.wait.Swap(&w); {
+	switch before := m.notReadyReason.Swap(&w); {
 	case before != nil && *before == w:
 		if m.warnWaitAt != 0 && m.Uptime() >= m.warnWaitAt {
 			m.warnWaitAt = 0
@@ -97,8 +97,8 @@ func (m *Monitor) Poll() locktype.Health {
 // to be added.
 func (m *Monitor) OnQuorum() { m.logWaitingReplicas() }
 
-// Voters returns the health of each voter. A voter is unreachable after Env.UnreachableTimeout without contact, or after an
-// election timeout if connections to it fail. The caller must not hold Env.Mu.
+// Voters returns the health of each voter. A voter is unreachable after UnreachableTimeout without contact, or after an
+// election timeout if connections to it fail. The caller must not hold m.Mu.
 func (m *Monitor) Voters() []locktype.ReplicaHealth {
 	all, _ := m.voterHealth()
 	return all
@@ -107,17 +107,20 @@ func (m *Monitor) Voters() []locktype.ReplicaHealth {
 // voterHealth is like Voters, but also returns the round-trip time between this replica and the leader if that is
 // excessive, and 0 otherwise.
 func (m *Monitor) voterHealth() (all []locktype.ReplicaHealth, roundTrip time.Duration) {
-	voters, now := m.local.Engine(0).Members(), m.Clock.Now().Round(0)
+	voters, now := m.local.Engine(firstGroup).Members(), m.Clock.Now().Round(0)
 	ids := slices.Sorted(maps.Keys(voters))
 	contacts := m.local.Host().LastContacts(ids)
 	for _, id := range ids {
 		c := contacts[id]
 		r := locktype.ReplicaHealth{ID: id, Address: voters[id], Err: c.Err}
 		switch {
-		case c.Ago >= 0:
+		case c.Ago >= 0: // negative if no contact is known
 			r.LastContact = now.Add(-c.Ago)
 			r.Reachable = c.Ago < m.ElectionTimeout || c.Err == nil && c.Ago < m.UnreachableTimeout()
-		case m.local.Manager.IsReady(): // the voter may be slower to start, and a leader of an earlier release reports no contacts
+		case m.local.Manager.IsReady():
+			// This replica has finished startup, but knows of no contact with the voter. It assumes that the voter is
+			// reachable, since the voter may be slower to start, and a leader of an earlier release reports no
+			// contacts.
 			r.Reachable = c.Err == nil || m.Uptime() < m.UnreachableTimeout()
 		default: // a dial that is waiting for name resolution has no error yet
 			r.Reachable = c.Err == nil && m.Uptime() < m.ElectionTimeout
@@ -128,7 +131,7 @@ func (m *Monitor) voterHealth() (all []locktype.ReplicaHealth, roundTrip time.Du
 		all = append(all, r)
 	}
 	if self := slices.Index(ids, m.ReplicaID()); self >= 0 && !m.isIsolated(all) {
-		if err := stallError(raft.Delays{ReadStall: m.probe.stall()}); err != nil {
+		if err := stallError(raft.Delays{ReadStall: m.probe.starvedFor()}); err != nil {
 			all[self].Reachable, all[self].Err = false, err
 		}
 	}
@@ -174,18 +177,18 @@ func inContact(r locktype.ReplicaHealth) bool {
 	return r.Reachable || errors.Is(r.Err, errDistant) || errors.Is(r.Err, errStarved)
 }
 
-// health computes the health that Status reports, and caches it in lastHealth. The caller must not hold Env.Mu.
+// health computes the health that Status reports, and caches it in lastHealth. The caller must not hold m.Mu.
 func (m *Monitor) health() locktype.Health {
-	silence, now := max(m.local.Manager.SinceContact(), m.probe.silence()), m.Clock.Now().Round(0)
+	silence, now := max(m.local.Manager.SinceContact(), m.probe.cutOffFor()), m.Clock.Now().Round(0)
 	voters, roundTrip := m.voterHealth()
-	silence = max(silence, roundTrip) // a response slower than LossTimeout counts as no response
+	silence = max(silence, roundTrip) // a response slower than UnreachableTimeout counts as no response
 	catchingUp, quorumLost := m.local.Host().CatchingUp(), m.QuorumContext().Err() != nil
 	leaderless := silence >= m.UnreachableTimeout() || quorumLost && !catchingUp
 	h := health.Assess(voters, m.local.Manager.IsReady() && !quorumLost, leaderless, now.Add(-silence), now)
 	if h.Level == locktype.HealthNoMajority && !leaderless && quorumInContact(voters) {
 		h.Level = locktype.HealthCritical // locks are slow but work, so the replica stays ready
 	}
-	if !m.markFailed(&h) {
+	if !m.markFailedIfStopped(&h) {
 		m.explain(&h)
 	}
 	last := h
@@ -194,14 +197,14 @@ func (m *Monitor) health() locktype.Health {
 	return h
 }
 
-// markFailed sets h to HealthFailed if the node has stopped, and reports whether it did so.
-func (m *Monitor) markFailed(h *locktype.Health) bool {
+// markFailedIfStopped sets h to HealthFailed if the node has stopped, and reports whether it did so.
+func (m *Monitor) markFailedIfStopped(h *locktype.Health) bool {
 	err := m.Err()
 	if err == nil {
 		return false
 	}
-	h.Level, h.Summary, h.Spare = locktype.HealthFailed, err.Error(), 0
-	h.Replicas = slices.Clone(h.Replicas) // the slice may be shared with lastHealth
+	h.Level, h.Summary, h.Spare = locktype.HealthFailed, err.Error(), 0 // Spare is how many more voters may fail
+	h.Replicas = slices.Clone(h.Replicas)                               // the slice may be shared with lastHealth
 	for i, r := range h.Replicas {
 		if r.Reachable && (r.ID == m.ReplicaID() || r.LastContact.IsZero()) { // a stopped node does not dial, so it sees no errors
 			h.Replicas[i].Reachable = false
@@ -215,7 +218,7 @@ func (m *Monitor) markFailed(h *locktype.Health) bool {
 // have lost their disks.
 func (m *Monitor) explain(h *locktype.Health) {
 	advice, _ := m.advice.Load().(string)
-	switch w, grace := m.wait.Load(), m.local.GraceLeft(); {
+	switch w, grace := m.notReadyReason.Load(), m.local.GraceLeft(); {
 	case m.markDiskStalled(h):
 	case grace > 0 && m.local.Manager.AllGroupsInContact():
 		h.Level, h.Since = locktype.HealthStarting, time.Time{}
@@ -268,10 +271,11 @@ func (m *Monitor) notAddedSummary() string {
 	return text
 }
 
-// NoQuorum returns an ErrNoQuorum that lists the unreachable voters. The caller must not hold Env.Mu.
+// NoQuorum returns an ErrNoQuorum that lists the unreachable voters. The caller must not hold m.Mu.
 func (m *Monitor) NoQuorum() error {
 	now := m.Clock.Now().Round(0)
-	h := health.Assess(m.Voters(), true, true, now.Add(-m.local.Manager.SinceContact()), now)
+	const ready, leaderless = true, true // so that Assess reports a lost quorum, even during startup
+	h := health.Assess(m.Voters(), ready, leaderless, now.Add(-m.local.Manager.SinceContact()), now)
 	m.explain(&h)
 	return &locktype.NoQuorumError{Health: h}
 }
@@ -294,17 +298,17 @@ func (m *Monitor) updateOutage() {
 
 // logWaitingReplicas logs, once each, the replicas that have connected to this replica but are not members.
 func (m *Monitor) logWaitingReplicas() {
-	members, connected := m.local.Engine(0).Members(), m.local.Host().ElectionTimeouts() // has an entry for each peer that has connected
+	voters, connected := m.local.Engine(firstGroup).Members(), m.local.Host().ElectionTimeouts() // has an entry for each peer that has connected
 	maps.DeleteFunc(connected, func(id uint64, _ time.Duration) bool {
-		_, votes := members[id]
-		return votes || m.loggedWaiting[id]
+		_, isVoter := voters[id]
+		return isVoter || m.loggedWaiting[id]
 	})
 	if len(connected) == 0 {
 		return
 	}
 	ctx, cancel := m.Clock.WithTimeout(m.Ctx, m.ElectionTimeout+m.Scheduling.Slack(raft.ReadWakeups))
 	defer cancel()
-	membership, err := m.local.Engine(0).Membership(ctx)
+	membership, err := m.local.Engine(firstGroup).Membership(ctx)
 	if err != nil {
 		return // the next poll retries
 	}
@@ -326,7 +330,7 @@ func (m *Monitor) logWaitingReplicas() {
 func (m *Monitor) WarnNoQuorum(h *locktype.Health) {
 	text := "nothing can be locked"
 	if !m.local.Manager.IsReady() && h.Voters > 0 && !m.hasPeerList && m.Delays.diskStall() == 0 {
-		text += ": start the other replicas; if their addresses changed, set Contacts"
+		text += ": start the other replicas; if their addresses changed, list the new ones in Options.Contacts"
 	}
 	m.Log.Warn(text, "replica", m.ReplicaID(), "health", h.String())
 }

@@ -24,21 +24,22 @@ type peerList struct {
 // polls because no event signals that a replica has gone silent or has a new list. It sends no messages while the
 // members match the list.
 func (l *peerList) reconcileLoop() {
-	if l.local.Manager.Ready(l.Ctx) != nil {
+	if l.local.Manager.Ready(l.Ctx) != nil { // blocks until startup is complete, and fails if the node stops
 		return
 	}
 	for l.Sleep(l.UnreachableTimeout()) {
-		if !l.reconciled.Swap(true) {
+		// A membership change clears the flag. It is set before the check, so that a concurrent change is not missed.
+		if !l.removalsChecked.Swap(true) {
 			if err := l.finishRemovals(); err != nil {
-				l.reconciled.Store(false)
+				l.removalsChecked.Store(false)
 				l.Log.Debug("membership change failed, will retry", "err", err)
 			}
 		}
-		risk := ""
+		warning := ""
 		if err := l.shrink(); err != nil {
-			risk = err.Error()
+			warning = err.Error()
 		}
-		l.monitor.peersWarning.Store(risk)
+		l.monitor.peersWarning.Store(warning)
 	}
 }
 
@@ -55,7 +56,7 @@ func (l *peerList) newRemoval() *memberChange {
 // finishRemovals completes the removal of every member that only some groups have removed. Such a member can never
 // become ready again, but learns of its removal only when all groups have removed it.
 func (l *peerList) finishRemovals() error {
-	all, err := l.newChange().readAll(l.Ctx, 0)
+	all, err := l.newChange().readMemberships(l.Ctx, noRemoval)
 	if err != nil {
 		return err
 	}
@@ -71,10 +72,10 @@ func (l *peerList) finishRemovals() error {
 // has fewer voters than listed addresses, so that the group does not end up two voters short.
 func (l *peerList) finishRemoval(id uint64) error {
 	c, alive := l.newRemoval(), l.local.Host().Alive(l.Ctx, []uint64{id})[id]
-	return c.runAll(l.Ctx, func(g *memberGroup, m raft.Membership) (*raft.Change, bool, error) {
+	return c.runAll(l.Ctx, func(g *memberGroup, m raft.Membership) (_ *raft.Change, done bool, _ error) {
 		if m.IsVoter(id) {
 			if !alive && len(m.Voters()) < len(l.peers) {
-				return nil, false, fmt.Errorf("replica %d is silent, and only %v vote", id, m.Voters())
+				return nil, false, fmt.Errorf("replica %d does not respond, and the only voters are %v", id, m.Voters())
 			}
 			if err := c.prepareVoterRemoval(l.Ctx, g, m, id); err != nil {
 				return nil, false, err
@@ -87,13 +88,15 @@ func (l *peerList) finishRemoval(id uint64) error {
 // shrink removes unlisted voters while there are more voters than listed addresses. Its error describes the action that
 // an operator still has to take.
 func (l *peerList) shrink() error {
-	for first := l.groups[0]; !sameAddresses(l.peers, slices.Collect(maps.Values(first.engine().Members()))); {
+	for first := l.groups[firstGroup]; !sameAddresses(l.peers, slices.Collect(maps.Values(first.engine().Members()))); {
 		m, err := first.membership(l.Ctx)
 		if err != nil {
 			return nil // the node has stopped or has left the group, which Status reports
 		}
 		unlisted, err := l.removableVoters(m)
-		if len(unlisted) == 0 || len(m.Voters()) <= len(l.peers) { // a joining replica removes such a voter, after checking zones
+		// Unless there is a surplus of voters, leave an unlisted voter to the replica that joins in its place. That
+		// replica first checks that the exchange does not make the quorum depend on one zone (failure domain).
+		if len(unlisted) == 0 || len(m.Voters()) <= len(l.peers) {
 			return err
 		}
 		if err := l.newRemoval().remove(l.Ctx, unlisted[0]); err != nil {
@@ -108,8 +111,9 @@ func (l *peerList) shrink() error {
 func (l *peerList) removableVoters(m raft.Membership) ([]uint64, error) {
 	vacant := slices.DeleteFunc(slices.Clone(l.peers), func(address string) bool { return len(membersAt([]raft.Membership{m}, address)) > 0 })
 	if len(vacant) > 0 { // an unlisted voter may be moving there with its disk
-		return nil, fmt.Errorf("no member is at %s, which Peers lists: start a replica there, or shorten the list. If one runs, its health says "+
-			"what it waits for. One of another cluster needs an empty directory", strings.Join(vacant, ", "))
+		return nil, fmt.Errorf("no member is at %s, which Peers lists: start a replica there, or shorten the list. "+
+			"If a replica is running there, its health status shows what it is waiting for. "+
+			"If it belonged to another cluster, it needs an empty data directory", strings.Join(vacant, ", "))
 	}
 	voters := m.Voters()
 	unlisted := slices.DeleteFunc(m.Voters(), func(id uint64) bool {
@@ -127,14 +131,14 @@ func (l *peerList) removableVoters(m raft.Membership) ([]uint64, error) {
 	surplus := fmt.Sprintf("replicas %v vote, but are not in Peers", unlisted)
 	for _, id := range voters {
 		if id != l.ReplicaID() && isRunning(id) && !slices.Contains(unlisted, id) && !sameAddresses(l.peers, lists[id]) {
-			return nil, fmt.Errorf("%s: restart the replica at %s with the same list and version", surplus, peer.Printable(m.Member(id).Address))
+			return nil, fmt.Errorf("%s: restart the replica at %s with the same Peers and release as this replica", surplus, peer.Printable(m.Member(id).Address))
 		}
 	}
 	switch i := slices.IndexFunc(unlisted, isRunning); {
 	case i < 0:
 		return unlisted, nil
 	case !isQuorum(len(voters)-len(unlisted), len(voters)):
-		return nil, fmt.Errorf("%s, and the quorum needs them: run `quorumlock members remove %d` while it runs", surplus, unlisted[i])
+		return nil, fmt.Errorf("%s, and the quorum needs them: run `quorumlock members remove %d` while that replica is still running", surplus, unlisted[i])
 	default:
 		return nil, fmt.Errorf("%s, and replica %d still runs at %s: stop it", surplus, unlisted[i], peer.Printable(m.Member(unlisted[i]).Address))
 	}

@@ -18,7 +18,7 @@ type quorumMonitor struct {
 	leaderless chan struct{} // signaled when a group loses its leader
 
 	mu              sync.Mutex      // guards the fields below; acquired before all other locks
-	leaderlessSince time.Duration   // Env.Uptime of the first check that found no leader; 0 while there is a leader
+	leaderlessSince time.Duration   // uptime when a check first found no leader, or this replica awaiting a snapshot; else 0
 	ctx             context.Context // canceled when the quorum is lost, and replaced when it is restored
 	cancel          context.CancelCauseFunc
 }
@@ -49,12 +49,14 @@ func (m *Monitor) quorumLoop() {
 }
 
 // checkQuorum updates and returns the context that is canceled when the quorum is lost. undecided is true if a leader
-// is missing but the quorum does not count as lost yet. The caller must not hold Env.Mu.
+// is missing but the quorum does not count as lost yet. The caller must not hold m.Mu.
 func (m *Monitor) checkQuorum() (quorum context.Context, undecided bool) {
 	q := &m.quorum
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if m.local.Manager.AllGroupsInContact() && !m.local.Host().CatchingUp() { // a replica that awaits a snapshot cannot serve calls
+	// All is well if every group has a leader that is in contact with a quorum. But a replica that is catching up
+	// (waiting for a snapshot) cannot serve calls, and so counts as having no leader.
+	if m.local.Manager.AllGroupsInContact() && !m.local.Host().CatchingUp() {
 		if q.leaderlessSince = 0; q.ctx.Err() != nil {
 			q.ctx, q.cancel = context.WithCancelCause(context.Background())
 		}
@@ -65,7 +67,8 @@ func (m *Monitor) checkQuorum() (quorum context.Context, undecided bool) {
 	}
 	// Every live voter requests votes within half an election timeout, so by then this replica has heard from it. If
 	// too few have been heard, the quorum is lost. Otherwise the voters may be failing to elect a leader, or following
-	// one that this replica cannot reach, and the longer limit allows for several elections.
+	// one that this replica cannot reach, so the quorum counts as lost only after two thirds of UnreachableTimeout,
+	// which allows for several elections.
 	switch elapsed := m.Uptime() - q.leaderlessSince; {
 	case q.ctx.Err() != nil:
 	case elapsed >= m.UnreachableTimeout()*2/3, elapsed >= m.ElectionTimeout/2 && !m.recentQuorumContact():
@@ -89,7 +92,7 @@ func (m *Monitor) recentQuorumContact() bool {
 }
 
 // QuorumContext returns a context that is canceled once this replica knows that it has no quorum. The caller must not
-// hold Env.Mu.
+// hold m.Mu.
 func (m *Monitor) QuorumContext() context.Context {
 	if !m.local.Manager.Started() { // the replica has no ID yet
 		return noQuorumCtx

@@ -9,20 +9,21 @@ import (
 )
 
 // A readProbe uses linearizable reads to test for a quorum in two cases where contact with a leader proves little.
-// First, leaders that receive responses too late keep stepping down and being reelected, so no single gap is long
-// enough to count as an outage. Second, a replica that is starved of CPU extends its timeouts, and so considers a
-// leader alive for even longer.
+// First, leaders that receive responses too late keep stepping down and being reelected, so no single period without a
+// leader is long enough to count as an outage. Second, a replica that is starved of CPU extends its timeouts, and so
+// considers a leader alive for even longer.
 type readProbe struct {
 	local *local.Replica
 
 	mu        sync.Mutex
 	running   bool
-	startedAt time.Duration // Env.Uptime at the start of the latest series of reads
+	startedAt time.Duration // process uptime at the start of the latest series of reads
 	term      uint64        // Raft term at the start of the series
 	ready     bool          // whether this replica was ready to serve lock calls at the start of the series
 }
 
-// starved reports whether scheduling delays could add half an election timeout to a read.
+// starved reports whether scheduling delays could add half an election timeout to a read. Slack returns one such delay
+// for each goroutine wakeup in the read.
 func (p *readProbe) starved() bool {
 	return p.local.Scheduling.Slack(raft.ReadWakeups) >= p.local.ElectionTimeout/2
 }
@@ -30,11 +31,13 @@ func (p *readProbe) starved() bool {
 // maybeStart starts a series of reads in the background if there has been an election or this process is starved. The
 // series continues until a read succeeds.
 func (p *readProbe) maybeStart() {
-	_, term := p.local.Engine(0).Leader()
+	_, term := p.local.Engine(firstGroup).Leader()
 	ready, starved := p.local.Manager.IsReady(), p.local.Manager.Started() && p.starved()
 	p.mu.Lock()
 	due := !p.running && (starved || ready && term != p.term)
-	if due || p.running && ready != p.ready { // waiting for the first leader does not count as silence
+	// Restart the clock when the replica becomes ready, so that its wait for the first leader does not count as an
+	// outage.
+	if due || p.running && ready != p.ready {
 		p.running, p.startedAt, p.term, p.ready = true, p.local.Uptime(), term, ready
 	}
 	p.mu.Unlock()
@@ -45,18 +48,18 @@ func (p *readProbe) maybeStart() {
 
 func (p *readProbe) run() {
 	lr := p.local
-	for lr.Engine(0).Barrier(lr.Ctx) != nil && lr.Sleep(lr.ElectionTimeout/4) {
+	for lr.Engine(firstGroup).Barrier(lr.Ctx) != nil && lr.Sleep(lr.ElectionTimeout/4) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.running = false
 }
 
-// silence returns how long the reads of a ready replica have been failing, minus the slack for scheduling delay. It
-// returns 0 if the term has not changed and the process is not starved: the replica is then more likely catching up
-// than cut off.
-func (p *readProbe) silence() time.Duration {
-	_, term := p.local.Engine(0).Leader()
+// cutOffFor returns how long this replica seems to have been cut off from a quorum. That is how long the reads of a
+// ready replica have been failing, minus the slack for scheduling delay. It returns 0 if the term has not changed and
+// the process is not starved: the replica is then more likely catching up than cut off.
+func (p *readProbe) cutOffFor() time.Duration {
+	_, term := p.local.Engine(firstGroup).Leader()
 	pending, firstTerm := p.pending()
 	if pending == 0 || !p.local.Manager.IsReady() || !p.starved() && term == firstTerm {
 		return 0
@@ -64,9 +67,9 @@ func (p *readProbe) silence() time.Duration {
 	return pending - p.local.Scheduling.Slack(raft.ReadWakeups)
 }
 
-// stall returns how long reads have been failing, if this process is starved and that time far exceeds the slack for
-// its scheduling delay. Otherwise it returns 0.
-func (p *readProbe) stall() time.Duration {
+// starvedFor returns how long reads have been failing for lack of CPU. It returns 0 unless this process is starved, and
+// the reads have been failing for a third of UnreachableTimeout plus the slack for scheduling delay.
+func (p *readProbe) starvedFor() time.Duration {
 	if pending, _ := p.pending(); p.starved() && pending >= p.local.UnreachableTimeout()/3+p.local.Scheduling.Slack(raft.ReadWakeups) {
 		return pending
 	}

@@ -14,7 +14,7 @@ type risk struct{ topic, message string }
 
 // risks returns the configuration risks that this replica can detect.
 func (m *Monitor) risks(voters map[uint64]string) (all []risk) {
-	peersWarning, _ := m.peersWarning.Load().(string)
+	peersWarning, _ := m.peersWarning.Load().(string) // how the members differ from the addresses in Options.Peers
 	for _, r := range []risk{{"zones", m.zoneRisk(voters)}, {"election timeouts", m.electionRisk()}, {"addresses", m.addressRisk()}, {"peers", peersWarning}} {
 		if r.message != "" {
 			all = append(all, r)

@@ -9,23 +9,24 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
-// AwaitQuorumLoss blocks until a replica that is shutting down can stop waiting for the cluster to close its sessions.
-// It returns true once no quorum remains that could close them, or once sessionsExpired returns true. It returns false
-// if ctx is done or the node stops first.
+// AwaitQuorumLossOrExpiry blocks until a replica that is shutting down can stop waiting for the cluster to close its
+// sessions. It returns true once no quorum remains that could close them, or once sessionsExpired returns true. It
+// returns false if ctx is done or the node stops first.
 //
 // A partitioned replica reaches no peer and has to keep waiting, because the partition may heal at any moment. So a
 // voter counts as stopped in only two cases. Either it sent a leave notice (announced its own shutdown), or it does not
 // respond while the voters that respond or sent a leave notice form a quorum. In the second case the unresponsive
-// voters cannot form a quorum of their own: any quorum would need some of the voters that have left.
-func (ro *Roster) AwaitQuorumLoss(ctx context.Context, sessionsExpired func() bool) bool {
-	silentSince := make(map[uint64]time.Duration) // when each voter became unresponsive, by Env.LeaseClock
+// voters are a minority. Even if they are only partitioned, they cannot form a quorum without voters that this replica
+// can see or that have shut down.
+func (ro *Roster) AwaitQuorumLossOrExpiry(ctx context.Context, sessionsExpired func() bool) bool {
+	silentSince := make(map[uint64]time.Duration) // for each voter, the ro.LeaseClock reading when it stopped responding
 	for ctx.Err() == nil {
 		if sessionsExpired() {
 			return true
 		}
 		stopped := make(map[uint64]bool)
 		left := ro.local.Host().LeftGracefully()
-		voters := slices.Collect(maps.Keys(ro.groups[0].engine().Members()))
+		voters := slices.Collect(maps.Keys(ro.groups[firstGroup].engine().Members()))
 		for _, id := range voters {
 			if since, ok := silentSince[id]; left[id] || ok && ro.LeaseClock()-since >= 2*ro.ElectionTimeout {
 				stopped[id] = true
@@ -34,7 +35,8 @@ func (ro *Roster) AwaitQuorumLoss(ctx context.Context, sessionsExpired func() bo
 		if !isQuorum(len(voters)-len(stopped), len(voters)) {
 			return true
 		}
-		// The timeout of Alive itself grows while no quorum responds, and would delay the checks above.
+		// Bound the probe, because the timeout of Alive itself grows while no quorum responds, and would delay the
+		// checks above. Slack adds the CPU scheduling delays of a handshake.
 		probeCtx, cancel := ro.Clock.WithTimeout(ctx, ro.UnreachableTimeout()/3+ro.Scheduling.Slack(raft.HandshakeWakeups))
 		alive := ro.local.Host().Alive(probeCtx, voters)
 		cancel()
@@ -51,7 +53,7 @@ func (ro *Roster) AwaitQuorumLoss(ctx context.Context, sessionsExpired func() bo
 				silentSince[id] = ro.LeaseClock()
 			}
 		}
-		if !ro.Sleep(ro.ElectionTimeout/4, ctx.Done(), ro.peerLeft) {
+		if !ro.Sleep(ro.ElectionTimeout/4, ctx.Done(), ro.leaveNotice) {
 			return false
 		}
 	}

@@ -6,13 +6,15 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
-// transferWakeups is the number of scheduling delays (waits for a CPU) that a leader incurs between starting a leadership
-// transfer and learning of the new leader.
+// transferWakeups is the number of goroutine wakeups between starting a leadership transfer and learning of the new
+// leader. On a process that is starved of CPU, Scheduling.Slack adds one scheduling delay to a timeout for each wakeup.
 const transferWakeups = 6
 
-// slowLeaderLoop transfers the leadership of this replica's groups to faster replicas whenever this replica is slow.
-func (ro *Roster) slowLeaderLoop() {
-	retry := backoff.Exponential{Min: ro.ElectionTimeout, Max: minRest * ro.UnreachableTimeout()}
+// transferIfSlowLoop transfers the leadership of this replica's groups to faster replicas whenever this replica is
+// slow.
+func (ro *Roster) transferIfSlowLoop() {
+	// The backoff grows at most to the shortest cooldown that follows a successful handover.
+	retry := backoff.Exponential{Min: ro.ElectionTimeout, Max: minCooldown * ro.UnreachableTimeout()}
 	for {
 		select {
 		case <-ro.monitor.Delays.SlowSignal.Wait():
@@ -30,17 +32,19 @@ func (ro *Roster) slowLeaderLoop() {
 }
 
 // transferToFaster makes one attempt to transfer leadership to a much faster replica, if there is one. Unlike
-// tryTransfer it does not start with a read, which would take a starved leader as long as the transfer itself.
+// tryTransfer it does not start with a read barrier. On a leader that is starved of CPU, the barrier would take as long
+// as the transfer itself.
 func (g *memberGroup) transferToFaster() error {
 	ro, delays := g.roster, g.roster.monitor.Delays
-	targets := delays.TransferTargets(raft.DutyLeader, g.engine().TransferTargets())
+	candidates := g.engine().TransferTargets()
+	targets := delays.TransferTargets(raft.DutyLeader, candidates) // the candidates that would lead much faster
 	if len(targets) == 0 {
 		return nil
 	}
-	own := delays.Local()
+	ownDelays := delays.Local()
 	ro.Log.Warn("this replica is much slower than another: handing over leadership", "to", targets[0],
-		"delay", proc.RoundDelay(own.Scheduling), "sync", proc.RoundDelay(own.Sync))
-	ctx, cancel := ro.Clock.WithTimeout(ro.Ctx, ro.ElectionTimeout+ro.Scheduling.Slack(transferWakeups)+transferWakeups*own.Sync)
+		"delay", proc.RoundDelay(ownDelays.Scheduling), "sync", proc.RoundDelay(ownDelays.Sync))
+	ctx, cancel := ro.Clock.WithTimeout(ro.Ctx, ro.ElectionTimeout+ro.Scheduling.Slack(transferWakeups)+transferWakeups*ownDelays.Sync)
 	defer cancel()
 	err := g.engine().Transfer(ctx, targets[0])
 	if g.isLeader() {

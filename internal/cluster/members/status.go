@@ -10,9 +10,10 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// statusWait bounds how long Status waits for the peer store, the engine's on-disk record of the other replicas. A
-// write to that store blocks its readers.
-const statusWait = 50 * time.Millisecond
+// diskStallCheckInterval is how often AddStatus checks for a stalled disk while it waits to read the peer store, the
+// engine's on-disk record of the other replicas. A write to that store blocks its readers, so AddStatus stops waiting
+// if a write is stuck.
+const diskStallCheckInterval = 50 * time.Millisecond
 
 // A clusterView is the part of Status that is read from the peer store.
 type clusterView struct {
@@ -33,11 +34,12 @@ func (m *Monitor) AddStatus(s *locktype.Status) {
 		s.Warnings = append(s.Warnings, risk.message)
 	}
 	s.Warnings = append(s.Warnings, m.local.Host().Warnings()...)
-	switch own, stall := m.Delays.Local(), m.Delays.diskStall(); {
+	switch ownDelays, stall := m.Delays.Local(), m.Delays.diskStall(); {
 	case stall > 0 && s.Health.Level != locktype.HealthNoMajority: // at that level the health summary already warns
 		s.Warnings = append(s.Warnings, m.stallMessage(stall))
-	case m.Delays.Slow() && own.Scheduling < proc.StarvationThreshold && own.Sync >= proc.StarvationThreshold:
-		s.Warnings = append(s.Warnings, fmt.Sprintf("the disk of this replica is much slower than another's: a sync takes %v", proc.RoundDelay(own.Sync)))
+	case m.Delays.Slow() && ownDelays.Scheduling < proc.StarvationThreshold && ownDelays.Sync >= proc.StarvationThreshold:
+		// The disk is the cause, not the CPU. The same threshold applies to both delays.
+		s.Warnings = append(s.Warnings, fmt.Sprintf("the disk of this replica is much slower than another's: a sync takes %v", proc.RoundDelay(ownDelays.Sync)))
 	}
 }
 
@@ -51,10 +53,10 @@ func (m *Monitor) currentView() (clusterView, bool) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		voters := maps.Clone(m.local.Engine(0).Members())
+		voters := maps.Clone(m.local.Engine(firstGroup).Members())
 		v = clusterView{m.health(), voters, m.local.Host().Unreachable(), m.risks(voters)}
 	}()
-	timer := m.Clock.Timer(statusWait)
+	timer := m.Clock.Timer(diskStallCheckInterval)
 	defer timer.Stop()
 	for {
 		select {
@@ -62,15 +64,15 @@ func (m *Monitor) currentView() (clusterView, bool) {
 			return v, true
 		case <-timer.C:
 		}
-		if m.local.Host().PendingWrite() >= statusWait/2 {
+		if m.local.Host().PendingWrite() >= diskStallCheckInterval/2 {
 			m.blockedReadDone.Store(&done)
 			return clusterView{}, false
 		}
-		timer.Reset(statusWait)
+		timer.Reset(diskStallCheckInterval)
 	}
 }
 
-// cachedView builds a view from the last computed health, which the polling in health.Log keeps up to date.
+// cachedView builds a view from the last computed health, which a background loop keeps up to date by calling Poll.
 func (m *Monitor) cachedView() clusterView {
 	v := clusterView{health: locktype.Health{Level: locktype.HealthStarting}, voters: make(map[uint64]string), unreachable: make(map[uint64]error)}
 	if last := m.lastHealth.Load(); last != nil {
@@ -82,7 +84,7 @@ func (m *Monitor) cachedView() clusterView {
 			v.unreachable[r.ID] = r.Err
 		}
 	}
-	if !m.markFailed(&v.health) {
+	if !m.markFailedIfStopped(&v.health) {
 		m.markDiskStalled(&v.health)
 	}
 	return v

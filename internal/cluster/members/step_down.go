@@ -8,11 +8,11 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
-// withStepDownTimeout returns a context for one step of a shutdown. It expires after an election timeout, plus waits
-// scheduling delays if the process is starved of CPU. Waiting longer gains nothing: if the leader simply stopped, the
-// cluster would elect another in that time.
-func (ro *Roster) withStepDownTimeout(ctx context.Context, waits int) (context.Context, context.CancelFunc) {
-	return ro.Clock.WithTimeout(ctx, ro.ElectionTimeout+ro.Scheduling.Slack(waits))
+// withStepDownTimeout returns a context for one step of a shutdown. It expires after an election timeout, plus one
+// scheduling delay for each of the step's goroutine wakeups if the process is starved of CPU. Waiting longer gains
+// nothing: if the leader simply stopped, the cluster would elect another in that time.
+func (ro *Roster) withStepDownTimeout(ctx context.Context, wakeups int) (context.Context, context.CancelFunc) {
+	return ro.Clock.WithTimeout(ctx, ro.ElectionTimeout+ro.Scheduling.Slack(wakeups))
 }
 
 // DeclineLeadership rejects further leadership transfers to this replica. It waits for transfers in progress, so that a
@@ -53,7 +53,9 @@ func (g *memberGroup) stepDown(ctx context.Context) {
 	for to := g.nextTarget(tried); to != 0 && g.isLeader() && ctx.Err() == nil; to = g.nextTarget(tried) {
 		tried[to] = true
 		g.transferTo(ctx, to, timeout)
-		timeout = g.roster.ElectionTimeout // a later target needs a new connection, and skipping it too early splits the vote
+		// Give later targets more time, since they need a new connection first. If this replica gave up on a target too
+		// early, that target and the next would both campaign and split the vote.
+		timeout = g.roster.ElectionTimeout
 	}
 }
 
@@ -64,9 +66,9 @@ func (g *memberGroup) isLeader() bool {
 
 // nextTarget returns the best transfer target that has not been tried and is not shutting down, or 0.
 func (g *memberGroup) nextTarget(tried map[uint64]bool) uint64 {
-	left := g.roster.local.Host().LeftGracefully()
+	shuttingDown := g.roster.local.Host().LeftGracefully() // the replicas that have announced their shutdown
 	for _, id := range g.engine().TransferTargets() {
-		if !tried[id] && !left[id] {
+		if !tried[id] && !shuttingDown[id] {
 			return id
 		}
 	}

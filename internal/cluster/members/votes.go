@@ -25,12 +25,12 @@ func (ro *Roster) tryPromoteAll() (done bool, err error) {
 }
 
 // tryPromote promotes this replica if the group has room for another voter, and reports whether the replica is a voter.
-// The replica is known to be caught up, because it has just read the membership through its own log. Two concurrent
-// promotions cannot together exceed limits.MaxVoters, because each change is conditional on the membership that was
-// read.
+// The replica is known to be caught up, because the read of the membership is linearizable and so waits until this
+// replica has applied the committed entries. Two concurrent promotions cannot together exceed limits.MaxVoters, because
+// each change is conditional on the membership that was read.
 func (g *memberGroup) tryPromote() (done bool, err error) {
 	ro, id := g.roster, g.roster.ReplicaID()
-	m, err := g.tryMembership(ro.Ctx)
+	m, err := g.tryReadMembership(ro.Ctx)
 	if err != nil {
 		return false, err
 	}
@@ -49,49 +49,52 @@ func (g *memberGroup) tryPromote() (done bool, err error) {
 	if err := g.tryChange(ro.Ctx, m.ConfigChangeID, raft.Change{Kind: raft.PromoteMember, Replica: id}); err != nil {
 		return false, err
 	}
-	if g.Index == 0 {
-		ro.Log.Info("membership change", "replica", id, "step", string(locktype.StepVotes))
+	if g.Index == firstGroup {
+		ro.Log.Info("membership change", "replica", id, "step", string(locktype.StepVotes)) // promoted to voter
 	}
 	return true, nil
 }
 
-// checkDiskBinding returns an error if the group's log does not bind this replica's ID to its disk ID. Below
-// LevelForDiskBindings it returns nil. The check precedes a promotion, so any replica that counts this replica's vote has
-// already applied the binding.
+// checkDiskBinding returns an error if the group's log does not bind this replica's ID to its disk ID (the random
+// identifier of its data directory). Below LevelForDiskBindings it returns nil. The check precedes a promotion, so any
+// replica that counts this replica's vote has already applied the binding.
 func (g *memberGroup) checkDiskBinding() (err error) {
 	g.Machine.View(func(state lockfsm.View) {
 		switch diskID, bound := state.DiskIDs()[g.roster.ReplicaID()]; {
 		case state.FeatureLevel() < LevelForDiskBindings:
 		case !bound:
-			err = fmt.Errorf("%w: the log does not name the storage of replica %d yet", raft.ErrDropped, g.roster.ReplicaID())
+			err = fmt.Errorf("%w: the log has not recorded the disk ID of replica %d yet", raft.ErrDropped, g.roster.ReplicaID())
 		case diskID != g.roster.diskID:
-			err = fmt.Errorf("%w: by the log replica id %d belongs to storage %x, and this is storage %x",
+			err = fmt.Errorf("%w: the log binds replica id %d to disk ID %x, but this data directory has disk ID %x",
 				errs.ErrWiped, g.roster.ReplicaID(), diskID, g.roster.diskID)
 		}
 	})
 	return err
 }
 
-// LevelForDiskBindings is the first feature level (log format version) at which the log binds each replica ID to a disk ID, the
-// random identifier of the replica's data directory.
+// LevelForDiskBindings is the first feature level (log format version) at which the log binds each replica ID to a disk
+// ID.
 const LevelForDiskBindings = 4
+
+// oldestFormat is the log format version to pass to ProposeAtVersion when the proposer asks for no particular one.
+const oldestFormat = 1
 
 // missingBindings returns the known ID bindings that the group's log lacks. A non-voter receives no entries until the
 // log has its binding. The first group binds the disk IDs that its leader has seen in handshakes, and the other groups
 // copy those bindings: every group's log needs the binding before a promotion, and two leaders may have seen different
 // disks for one replica ID.
 func (g *memberGroup) missingBindings() (missing []wire.DiskBinding) {
-	seen, bound := g.roster.local.Host().DiskIDs()
-	if g.Index > 0 {
-		seen = bound
+	wanted, boundInAnyGroup := g.roster.local.Host().DiskIDs() // wanted starts as the disk IDs seen in handshakes
+	if g.Index > firstGroup {
+		wanted = boundInAnyGroup // every binding originates in the first group
 	}
 	g.Machine.View(func(state lockfsm.View) {
 		if state.FeatureLevel() < LevelForDiskBindings {
 			return
 		}
-		logged := state.DiskIDs()
-		for id, diskID := range seen {
-			if _, ok := logged[id]; !ok {
+		boundInThisGroup := state.DiskIDs()
+		for id, diskID := range wanted {
+			if _, ok := boundInThisGroup[id]; !ok {
 				missing = append(missing, wire.DiskBinding{Replica: id, DiskID: diskID})
 			}
 		}
@@ -109,7 +112,7 @@ func (g *memberGroup) proposeBindings() {
 	if len(missing) == 0 {
 		return
 	}
-	m, err := g.tryMembership(ro.Ctx)
+	m, err := g.tryReadMembership(ro.Ctx)
 	if err != nil {
 		ro.Log.Debug("members unknown", "err", err)
 		return
@@ -127,6 +130,6 @@ func (g *memberGroup) proposeBindings() {
 		e.Commands = append(e.Commands, wire.Command{Op: wire.BindDisk, Replica: p.Replica, Extras: &wire.Extras{Key: p.DiskID}})
 	}
 	if len(e.Commands) > 0 {
-		g.ProposeAtVersion(1, e)
+		g.ProposeAtVersion(oldestFormat, e)
 	}
 }

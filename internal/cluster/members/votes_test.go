@@ -24,7 +24,7 @@ func TestNoVoteBeforeBinding(t *testing.T) {
 		joined := s.Joins(t, 6, func(*quorumlock.Options) {})
 		defer func() { require.NoError(t, joined.Close()) }()
 		simtest.Elapse(3 * members.MemberPollInterval)
-		require.ErrorContains(t, members.ProbeCheckDiskBinding(probe.Parts(joined).Roster, 0), "does not name the storage of replica 6 yet")
+		require.ErrorContains(t, members.ProbeCheckDiskBinding(probe.Parts(joined).Roster, 0), "has not recorded the disk ID of replica 6 yet")
 		m, err := simtest.Membership(simtest.Soon(t), nodes[1], 0)
 		require.NoError(t, err)
 		require.False(t, m.IsVoter(6))
