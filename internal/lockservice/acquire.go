@@ -25,9 +25,9 @@ import (
 // A claimState describes a claim (lock request) of a session of the lock service, which serves clients in other
 // languages. The claim is granted or waiting. The zero value means that there is no claim.
 type claimState struct {
-	seq           uint64        // the claim's request number
+	seq           uint64        // the claim's sequence number in the state machine
 	token         fencing.Token // 0 while the claim is waiting
-	permitIndexes []int
+	permitIndexes []int         // which permits of a semaphore the claim holds
 
 	shared, isTry bool // isTry marks a non-blocking request
 	abandoned     bool // the claim expires soon, unless a call requests it again (rejoins it)
@@ -43,17 +43,20 @@ func (g *serviceGroup) findClaim(s serviceSession, id link.Claim) (found claimSt
 			c = state.ServiceClaim(s.id, id.Name)
 		}
 		if c != nil {
-			found = claimState{c.Seq, c.Token, machine.PermitIndexes(c.Slots), c.Mode == queue.Shared, c.Is(queue.Tries), state.Abandoned(s.id, c.Seq)}
+			found = claimState{
+				seq: c.Seq, token: c.Token, permitIndexes: machine.PermitIndexes(c.Slots),
+				shared: c.Mode == queue.Shared, isTry: c.Is(queue.Tries), abandoned: state.Abandoned(s.id, c.Seq),
+			}
 		}
 	})
 	return found
 }
 
-// newAcquire validates the arguments of an acquire, and looks up its session.
+// newAcquire validates the arguments of an acquire, and looks up its session. secret is the session's secret ID.
 func (h handler) newAcquire(
 	ctx context.Context, secret string, c link.Claim, wait time.Duration, options []session.AcquireOption,
 ) (ac *acquireCall, err error) {
-	ac = &acquireCall{srv: h.srv, relay: h.relay, number: c.Number, start: h.srv.LeaseClock()}
+	ac = &acquireCall{srv: h.srv, relayActivity: h.relayActivity, number: c.Number, start: h.srv.LeaseClock()}
 	ac.deadline = ac.start + wait
 	if ac.request, err = h.srv.local.Manager.CheckAcquire(ctx, []string{c.Name}, options); err != nil {
 		return nil, err
@@ -64,10 +67,10 @@ func (h handler) newAcquire(
 	return ac, ac.session.checkNumber(c.Number)
 }
 
-// acquire acquires the lock in this service's own state machine. op is wire.AcquireWithOptions, which finds or creates the claim, or
-// wire.Rejoin, which only finds it.
+// acquire acquires the lock in the local state machine, without forwarding the call. op is wire.AcquireWithOptions,
+// which finds or creates the claim, or wire.Rejoin, which only finds it.
 func (h handler) acquire(ctx context.Context, op wire.Op, ac *acquireCall) (link.Grant, error) {
-	if ac.usage = h.trackSession(ac.session, false); ac.usage == nil {
+	if ac.usage = h.trackSession(ac.session, false /* isNew */); ac.usage == nil {
 		return link.Grant{}, errUnknownSession
 	}
 	ac.group = h.srv.groupOf(ac.request.Name)
@@ -76,27 +79,28 @@ func (h handler) acquire(ctx context.Context, op wire.Op, ac *acquireCall) (link
 	return ac.acquire(ctx, op)
 }
 
-// An acquireCall is an in-flight acquire of a lock-service session.
+// An acquireCall is an in-flight acquire of a lock-service session. In a numbered session, the caller chooses the
+// sequence number of each claim. In an unnumbered session, the state machine assigns it.
 type acquireCall struct {
 	srv         *service
 	group       *serviceGroup
 	session     serviceSession
 	usage       *sessionUsage
 	request     session.AcquireArgs
-	number      uint64              // the caller's number for the claim; 0 unless the session is numbered (its caller numbers all claims)
+	number      uint64              // the sequence number that the caller chose; 0 in an unnumbered session
 	wake        chan struct{}       // signaled when the claim may have changed
-	reservation *tenant.Reservation // quota reserved until the claim exists; guarded by Env.Mu
+	reservation *tenant.Reservation // quota reserved until the claim exists; guarded by srv.Mu
 
-	relay      *proc.Broadcast // notified of each log entry from the relay, the replica that forwarded the call; nil if there is none
-	relayAlive <-chan struct{} // closed at the relay's first entry after a renewal became due; nil if none is due
+	relayActivity *proc.Broadcast // notified of each log entry from the relay, the replica that forwarded the call; nil if there is none
+	relayAlive    <-chan struct{} // closed at the relay's first entry after a renewal became due; nil if none is due
 
 	proposed commandResult // the command that created or found the claim
 	timedOut bool          // the call has proposed to cancel its wait
 
-	// These times are read from Env.LeaseClock.
+	// These times are read from srv.LeaseClock, a monotonic clock.
 	start     time.Duration // when the call arrived
 	deadline  time.Duration // when the call stops waiting
-	renewedAt time.Duration // when the last renewal in all groups was sent
+	renewedAt time.Duration // when this call last sent a renewal, which goes to every group
 }
 
 // register arranges for ac.wake to be signaled when the claim changes.
@@ -124,8 +128,9 @@ func (ac *acquireCall) claimID() link.Claim {
 
 func (ac *acquireCall) currentClaim() claimState { return ac.group.findClaim(ac.session, ac.claimID()) }
 
-// acquire requests the lock once, and watches the state machine for the outcome. If the claim ends, the call ends too,
-// because the caller may have received the grant through another replica and already released the lock.
+// acquire requests the lock, and watches the state machine for the outcome. If the claim ends, the call ends too,
+// because the caller may have received the grant through another replica and already released the lock. The lock is
+// requested again only if the cluster is at an old feature level (log format version).
 func (ac *acquireCall) acquire(ctx context.Context, op wire.Op) (link.Grant, error) {
 	if err := ac.reserveQuota(); err != nil {
 		return link.Grant{}, ac.request.RejectionError(err)
@@ -133,8 +138,8 @@ func (ac *acquireCall) acquire(ctx context.Context, op wire.Op) (link.Grant, err
 	err := ac.proposeClaim(ctx, op)
 	if errors.Is(err, errs.ErrSessionExpired) {
 		err = errUnknownSession
-	} else if err == errHeld && op == wire.Rejoin {
-		err = ErrDelayed
+	} else if err == errNotGranted && op == wire.Rejoin {
+		err = ErrDelayed // a resent call found no claim, so the caller may already have acquired and released the lock
 	}
 	for err == nil {
 		claim := ac.currentClaim()
@@ -142,23 +147,25 @@ func (ac *acquireCall) acquire(ctx context.Context, op wire.Op) (link.Grant, err
 		case ctx.Err() != nil: // the caller has hung up
 			err = fmt.Errorf("acquire %q: %w", ac.request.Name, ac.group.NoResponseError(ctx.Err()))
 		case claim.seq != ac.proposed.requestSeq && ac.group.FeatureLevel() < lockfsm.LevelForNumberedRequests && ac.srv.LeaseClock() < ac.deadline:
-			if err = ac.reserveQuota(); err != nil { // below LevelForNumberedRequests, another call's late cancel can end the wait
+			// At this feature level, another call's late cancel can end the claim, so request the lock again.
+			if err = ac.reserveQuota(); err != nil {
 				return link.Grant{}, ac.request.RejectionError(err)
 			}
 			err = ac.proposeClaim(ctx, wire.AcquireWithOptions)
 		case claim.seq != ac.proposed.requestSeq: // do not adopt another claim, since the call that created it may withdraw it
 			return link.Grant{}, ac.claimEndedError()
-		case ac.timedOut && (claim.token == 0 || claim.abandoned): // a later call has taken over the wait
-			return link.Grant{Waiting: ac.session.numbered}, ac.acquireError(errHeld)
+		case ac.timedOut && (claim.token == 0 || claim.abandoned):
+			// The claim has survived this call's cancel, so a later call has taken over the wait.
+			return link.Grant{Waiting: ac.session.numbered}, ac.acquireError(errNotGranted)
 		case claim.abandoned:
 			err = ac.proposeClaim(ctx, wire.Rejoin)
 		case claim.token != 0:
 			var lease time.Duration
-			if lease, err = ac.srv.tier.grantLease(ctx, ac); err == nil {
+			if lease, err = ac.srv.backend.leaseForGrant(ctx, ac); err == nil {
 				return link.Grant{Token: claim.token, Slots: claim.permitIndexes, Lease: lease}, nil
 			}
 		case ac.session.numbered && ac.srv.LeaseClock() >= ac.renewalDue() && (claim.isTry || ac.srv.LeaseClock() < ac.deadline):
-			return link.Grant{Waiting: true}, ac.acquireError(errHeld)
+			return link.Grant{Waiting: true}, ac.acquireError(errNotGranted)
 		default:
 			err = ac.wait(ctx, claim)
 		}
@@ -169,7 +176,8 @@ func (ac *acquireCall) acquire(ctx context.Context, op wire.Op) (link.Grant, err
 	return link.Grant{}, ac.acquireError(err)
 }
 
-var errHeld = &rejectionError{lockfsm.CauseHeld}
+// errNotGranted means that the call ends without a grant. The caller is told that the lock is held.
+var errNotGranted = &rejectionError{lockfsm.CauseHeld}
 
 // proposeClaim creates or finds the claim, and renews the session.
 func (ac *acquireCall) proposeClaim(ctx context.Context, op wire.Op) error {
@@ -183,7 +191,7 @@ func (ac *acquireCall) proposeClaim(ctx context.Context, op wire.Op) error {
 		ac.proposed = result
 	}
 	if rejection, ok := err.(*rejectionError); ok && rejection.cause == lockfsm.CauseNotFound { // there was nothing to rejoin
-		return errHeld
+		return errNotGranted
 	}
 	return err
 }
@@ -193,14 +201,16 @@ func (ac *acquireCall) claimEndedError() error {
 	if _, live := ac.srv.lostHolds(ac.session); !live {
 		return ac.request.RejectionError(errs.ErrSessionExpired)
 	}
-	return ac.acquireError(errHeld)
+	return ac.acquireError(errNotGranted)
 }
 
 // renewalDue returns when the session must next be renewed. A call of a numbered session returns at that time, because
 // only the caller may renew such a session.
 func (ac *acquireCall) renewalDue() time.Duration {
 	every := sessions.RenewEvery(ac.session.ttl)
-	if ac.relay != nil && !ac.session.numbered { // mayRenew waits for the relay's own renewal, so be due well before that arrives
+	if ac.relayActivity != nil && !ac.session.numbered {
+		// A due renewal waits for the relay's next entry (see mayRenew), which may be only the relay's own periodic
+		// renewal. With half the interval, this renewal is due well before that entry arrives.
 		every /= 2
 	}
 	return ac.renewedAt + every
@@ -209,24 +219,28 @@ func (ac *acquireCall) renewalDue() time.Duration {
 // mayRenew reports whether a due renewal may be sent. The connection of a crashed relay stays open until a timeout, so
 // a forwarded wait is renewed only after the relay has sent another entry.
 func (ac *acquireCall) mayRenew() bool {
-	if ac.relay == nil {
+	if ac.relayActivity == nil {
 		return true
 	}
 	if ac.relayAlive == nil {
-		ac.relayAlive = ac.relay.Wait()
+		ac.relayAlive = ac.relayActivity.Wait()
 	}
 	return proc.IsClosed(ac.relayAlive)
 }
 
 // wait performs one step of waiting for a grant. It cancels the wait at the deadline, renews an unnumbered session and
-// its wait when due, or sleeps until the next event. A non-blocking request ignores the deadline: it waits for the
-// reply of a process that may have the lock cached but unused.
+// its wait when due, or sleeps until the next event.
+//
+// A non-blocking request ignores the deadline. It is queued only if another process has kept the lock cached after a
+// release, and it waits for that process to report whether the lock is in use.
 func (ac *acquireCall) wait(ctx context.Context, claim claimState) error {
 	now := ac.srv.LeaseClock()
 	switch {
 	case now >= ac.deadline && !claim.isTry:
 		c := ac.session.cancelCommand(ac.request.Name, ac.proposed)
-		c.Wait = true // keep a grant that races with the cancel, since this call can still report it
+		// On a cancel, Wait means "only if the claim is still waiting". That keeps a grant that races with the cancel,
+		// since this call can still report it.
+		c.Wait = true
 		ac.timedOut = true
 		_, err := ac.group.propose(ctx, c)
 		return err
@@ -253,12 +267,15 @@ func (ac *acquireCall) wait(ctx context.Context, claim claimState) error {
 	return nil
 }
 
-// undoLocked reverts a command that was applied after its caller hung up. The caller must hold Env.Mu.
-func (g *serviceGroup) undoLocked(c *wire.Command, requestSeq uint64) {
+// undoLocked reverts a command that was applied after its caller hung up. The command either opened a session, or ran on
+// behalf of one (wire.ForServiceSession). createdSeq identifies the claim that it created, and is 0 if there is none.
+// The caller must hold srv.Mu.
+func (g *serviceGroup) undoLocked(c *wire.Command, createdSeq uint64) {
+	numbered := c.RequestSeq != 0 // only the caller may end a numbered claim
 	if c.Op != wire.ForServiceSession {
-		g.srv.tier.undoOpenLocked(g, c)
-	} else if requestSeq != 0 && c.RequestSeq == 0 { // only the caller may end a numbered claim
-		g.RevertLocked(serviceSession{id: c.Extras.Target}.cancelCommand(c.Name, commandResult{requestSeq, c.Extras.Call}))
+		g.srv.backend.undoOpenLocked(g, c)
+	} else if createdSeq != 0 && !numbered {
+		g.RevertLocked(serviceSession{id: c.Extras.Target}.cancelCommand(c.Name, commandResult{createdSeq, c.Extras.Call}))
 	}
 }
 

@@ -7,11 +7,11 @@ import (
 	"github.com/quorumlock/quorumlock/internal/protocol"
 )
 
-// This file is used only by a test in internal/fast, the only package that can set up the server of a slot (shard) of
-// the fast tier.
+// This file holds a test hook, which the project marks with the prefix Probe. The hook is exported for a test in
+// internal/fast, the only package that can set up the server of a slot (a shard of the in-memory locks).
 
-// ProbeOpenInSlot opens a session in a slot, as a call forwarded from another replica does when the slot does not know
-// its session.
+// ProbeOpenInSlot opens the session of q in a slot. Outside tests, a slot does this when another replica forwards the
+// first call of a session.
 func ProbeOpenInSlot(ctx context.Context, sl *Slot, q *protocol.ServiceQuery) error {
 	return handler{srv: sl.service, caller: &link.Caller{MaxClients: 1000}}.openInSlot(ctx, q)
 }

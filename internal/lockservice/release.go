@@ -19,8 +19,8 @@ import (
 // connection was closed.
 const hangUpDelay = 5 * time.Millisecond
 
-// newRelease validates the arguments of a release, and looks up its session. arrived is when the request reached the
-// cluster, by Env.LeaseClock.
+// newRelease validates the arguments of a release, and looks up its session. secret is the session's secret ID. arrived
+// is when the request reached the cluster, as a reading of the monotonic srv.LeaseClock.
 func (h handler) newRelease(
 	ctx context.Context, secret string, c link.Claim, token fencing.Token, arrived time.Duration,
 ) (r releaseCall, err error) {
@@ -34,7 +34,7 @@ func (h handler) newRelease(
 	return releaseCall{h.srv.groupOf(c.Name), s, c, token, arrived}, s.checkNumber(c.Number)
 }
 
-// run releases the lock in this service's own state machine.
+// run releases the lock in the local state machine, without forwarding the call.
 func (r *releaseCall) run(ctx context.Context) (err error) {
 	if r.session.numbered {
 		err = r.releaseByNumber(ctx)
@@ -50,11 +50,11 @@ func (r *releaseCall) run(ctx context.Context) (err error) {
 	return fmt.Errorf("release %q, token %s: %w", r.claim.Name, r.token, err)
 }
 
-var errTokenMismatch = fmt.Errorf("%w: the claim with this number has another token, and goes on", errs.ErrNotHeld)
+var errTokenMismatch = fmt.Errorf("%w: the claim with this number has another token, and was not released", errs.ErrNotHeld)
 
 // A releaseCall is an in-flight request to end a claim (a hold on a lock, or a wait for it). It comes through the lock
 // service, which serves clients in other languages. In a numbered session, the caller identifies each claim by a
-// number.
+// number, which is also the claim's sequence number (seq, requestSeq) in the state machine.
 type releaseCall struct {
 	group   *serviceGroup
 	session serviceSession
@@ -84,7 +84,8 @@ func (r *releaseCall) releaseByNumber(ctx context.Context) error {
 
 // releaseByName ends the claim that the session had when the request arrived. This replica may first have to catch up
 // with a call that another replica has just served. Without a token, or with a token that readers share, the request is
-// ambiguous: a claim that is found much later may be the caller's next hold.
+// ambiguous. If it was delayed, the caller may have timed out, retried and acquired the lock again, and the request
+// would then end the new hold. So an ambiguous request fails if it is old, or if its caller has hung up.
 func (r *releaseCall) releaseByName(ctx context.Context) error {
 	g, srv := r.group, r.group.srv
 	for attempt := range 2 {
@@ -114,7 +115,7 @@ func (r *releaseCall) releaseByName(ctx context.Context) error {
 }
 
 // findClaimOrLostHold is like findClaim, but falls back to a hold that was released by force and that the caller has
-// not released yet.
+// not released yet. If there is neither, the result's seq is 0.
 func (g *serviceGroup) findClaimOrLostHold(s serviceSession, c link.Claim) claimState {
 	found := g.findClaim(s, c)
 	if found.seq != 0 {

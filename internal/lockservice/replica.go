@@ -37,57 +37,65 @@ func NewReplica(ls *local.State, tenants *tenant.Registry, reader protocol.Reade
 	return r
 }
 
-// Hosting returns the lock service's API for one caller.
+// Hosting returns the lock service's API for one caller. The API is named for the replica's role as the host of the
+// caller's sessions. It includes numbered sessions, whose callers number their lock requests.
 func (r *Replica) Hosting(caller *link.Caller) link.NumberedHosting {
 	return router{handler{srv: r.service, caller: caller}, r}
 }
 
-// AddStats adds the number of sessions that were opened here.
+// AddStats adds the number of live sessions that were opened here to s.Hosted.
 func (r *Replica) AddStats(s *locktype.Stats) {
 	r.Mu.Lock()
 	defer r.Mu.Unlock()
 	for _, t := range r.tenants.AllLocked() {
-		s.Hosted += t.OpenedSessions
+		s.Hosted += t.SessionsOpenedHere
 	}
 }
 
-func (r *Replica) awaitLevel(ctx context.Context, g *serviceGroup, numbered bool) error {
+// awaitFeatureLevel waits until the cluster has the feature level (log format version) that the kind of session needs.
+func (r *Replica) awaitFeatureLevel(ctx context.Context, g *serviceGroup, numbered bool) error {
 	if numbered {
-		return g.awaitLevel(ctx, lockfsm.LevelForNumberedRequests, "numbered sessions")
+		return g.awaitFeatureLevel(ctx, lockfsm.LevelForNumberedRequests, "numbered sessions")
 	}
-	return g.awaitLevel(ctx, protocol.LevelForClients, "lock-service sessions")
+	return g.awaitFeatureLevel(ctx, protocol.LevelForClients, "lock-service sessions")
 }
 
-func (r *Replica) limitLease(lease, _ time.Duration) time.Duration { return lease }
+// limitLease implements tierBackend. Unlike a slot, the strict tier never shortens a lease.
+func (r *Replica) limitLease(lease, start time.Duration) time.Duration { return lease }
 
-// grantLease returns the lease for a granted acquire, and renews the session once more if necessary. A lease counts
-// from before the request, less an eighth of the wait for clock drift, so little or nothing may remain after a long
-// wait. The renewal then adds an extension, during which the session cannot expire, for the part that the TTL does not
-// cover. A dead caller keeps all its locks during the extension, so it lasts no longer than an unrenewed session with
-// twice the TTL.
+// leaseForGrant returns the lease to report with a granted acquire, and renews the session once more if necessary.
 //
-// sessions.Trust is the caller's usual lease, 0.7 TTL. A numbered session, whose caller numbers its requests and renews
-// while it waits, needs no extension.
-func (r *Replica) grantLease(ctx context.Context, ac *acquireCall) (time.Duration, error) {
+// The caller counts its lease from before it sent the request, so the lease includes the time spent waiting for the
+// lock. Only 7/8 of that time is credited, to allow for clock drift. After a long wait, little or nothing of the lease
+// may therefore remain, and the session is renewed again. If an ordinary renewal would not make up for the loss, it
+// carries an extension: a time during which the session cannot expire. A dead caller keeps all its locks during the
+// extension, so the extension is capped at the time that a session with twice the TTL survives without a renewal.
+//
+// After a renewal, the caller may rely on its session for sessions.Trust (0.7 TTL), and the cluster keeps the session
+// for sessions.Lease (0.8 TTL). A numbered session needs no extension, because its caller renews while it waits.
+func (r *Replica) leaseForGrant(ctx context.Context, ac *acquireCall) (time.Duration, error) {
 	s := ac.session
 	lease, waited, minLease := r.leaseOf(s, ac.start, ac.renewedAt), r.LeaseClock()-ac.start, sessions.Trust(s.ttl)/2
 	if lease-waited >= minLease || s.numbered ||
 		slices.ContainsFunc(r.groups, func(g *serviceGroup) bool { return g.FeatureLevel() < lockfsm.LevelForNumberedRequests }) {
 		return lease, nil
 	}
-	c, covered := s.command(wire.Renew, "", 0), sessions.Trust(s.ttl)
+	c := s.command(wire.Renew, "", 0)
+	guaranteed := sessions.Trust(s.ttl) // how long after this renewal the caller may rely on the session
 	margin := waited - session.DiscountDrift(waited)
 	extension := min((minLease+margin)*8/7+time.Millisecond, sessions.Lease(2*s.ttl)).Truncate(time.Millisecond) // 8/7 offsets DiscountDrift
-	if session.DiscountDrift(extension) > max(covered, margin) {
-		c.Extras.Delay, covered = session.Milliseconds(extension), session.DiscountDrift(extension)
+	if session.DiscountDrift(extension) > max(guaranteed, margin) {
+		// A Renew command carries its extension in Delay.
+		c.Extras.Delay, guaranteed = session.Milliseconds(extension), session.DiscountDrift(extension)
 	}
-	_, err := r.proposeAndRenew(ctx, s, nil, c)
-	return session.DiscountDrift(waited) + covered, err
+	_, err := r.proposeAndRenew(ctx, s, nil /* in every group */, c)
+	return session.DiscountDrift(waited) + guaranteed, err
 }
 
+// undoOpenLocked implements tierBackend. It queues a Close command for the session that open created.
 func (r *Replica) undoOpenLocked(g *serviceGroup, open *wire.Command) {
 	s := serviceSession{id: g.Machine.ViewLocked().Client(open.Extras.Key)}
-	s.id.Seq = 1
+	s.id.Seq = onlySessionSeq
 	g.RevertLocked(s.command(wire.Close, "", 0))
 }
 

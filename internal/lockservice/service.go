@@ -14,10 +14,11 @@ import (
 )
 
 // A service is the core of the lock service, which serves clients in other languages: it manages their sessions in one
-// local.State. It holds what Replica and Slot have in common.
+// local.State, a set of logs and state machines in this process. Two types embed it: Replica serves the locks that Raft
+// replicates, and Slot serves one shard of the in-memory fast tier.
 type service struct {
-	*proc.Env
-	tier        tier
+	*proc.Env   // the node's environment: its mutex Mu, clocks and settings
+	backend     tierBackend
 	local       *local.State
 	tenants     *tenant.Registry
 	groups      []*serviceGroup
@@ -26,15 +27,15 @@ type service struct {
 	usage map[uint64]*sessionUsage // the sessions served here, by client number; guarded by Env.Mu
 }
 
-// A tier is the part of a service that differs between a replica and a slot (one shard of the in-memory fast tier).
-type tier interface {
-	// awaitLevel returns nil once all replicas support lock-service sessions, or, if numbered is set, sessions whose
-	// callers number their lock requests.
-	awaitLevel(ctx context.Context, g *serviceGroup, numbered bool) error
+// A tierBackend is the part of a service that differs between a Replica and a Slot.
+type tierBackend interface {
+	// awaitFeatureLevel waits until the cluster has the feature level (log format version) that a session needs. A
+	// numbered session, whose caller numbers its lock requests, needs a higher level.
+	awaitFeatureLevel(ctx context.Context, g *serviceGroup, numbered bool) error
 	// limitLease shortens a lease to what the tier can guarantee. start is when the lease begins, by Env.LeaseClock.
 	limitLease(lease, start time.Duration) time.Duration
-	// grantLease returns the lease for the response to a granted acquire.
-	grantLease(ctx context.Context, ac *acquireCall) (time.Duration, error)
+	// leaseForGrant returns the duration of the lease to report with a granted acquire.
+	leaseForGrant(ctx context.Context, ac *acquireCall) (time.Duration, error)
 	// undoOpenLocked is called when a session was opened for a caller that has hung up. The caller must hold Env.Mu.
 	undoOpenLocked(g *serviceGroup, open *wire.Command)
 }
@@ -45,12 +46,13 @@ type serviceGroup struct {
 	srv *service
 }
 
-func newService(ls *local.State, tenants *tenant.Registry, t tier) *service {
-	srv := &service{Env: ls.Env, tier: t, local: ls, tenants: tenants, warnLimiter: rate.Sometimes{First: 10, Interval: time.Second}}
+func newService(ls *local.State, tenants *tenant.Registry, t tierBackend) *service {
+	srv := &service{Env: ls.Env, backend: t, local: ls, tenants: tenants, warnLimiter: rate.Sometimes{First: 10, Interval: time.Second}}
 	for _, g := range ls.Groups {
 		srv.groups = append(srv.groups, &serviceGroup{Group: g, srv: srv})
 	}
 	ls.Observe(srv)
+	// Undo each command that is applied after its caller has given up.
 	ls.Manager.OnAbandoned(func(group int, c *wire.Command, requestSeq uint64) { srv.groups[group].undoLocked(c, requestSeq) })
 	return srv
 }

@@ -25,19 +25,29 @@ import (
 // A handler serves one caller of the lock service, the API for clients in other languages. The replica tracks only the
 // quota usage of a session. Each call reads the results of earlier calls from the state machine, whichever replica
 // served them. See docs/design/clients.md for the reasoning.
+//
+// The exported methods are part of the service's API, link.NumberedHosting. Type router embeds handler and adds the
+// rest.
 type handler struct {
 	srv    *service
 	caller *link.Caller
-	relay  *proc.Broadcast // in a slot (shard) of the fast tier, notified of each entry from the replica that forwards the calls; otherwise nil
+
+	// relayActivity is set only if another replica has forwarded the calls. It is notified of each log entry that the
+	// replica sends, which shows that it is still running.
+	relayActivity *proc.Broadcast
 }
 
+// The state machine records each lock-service session as a client of its own, with a single session. In the session's
+// ID and in the command that opens it, the Replica field holds the client number. The ID's Seq is always onlySessionSeq.
+const onlySessionSeq = 1
+
 // Open opens a session, and returns its secret ID and its lease, the time for which the caller may use its locks
-// without a renewal. The exported methods are part of router's implementation of link.NumberedHosting.
+// without a renewal.
 func (h handler) Open(ctx context.Context, owner string, ttl time.Duration) (string, time.Duration, error) {
 	return h.openSession(ctx, wire.OpenService, owner, ttl)
 }
 
-// OpenServiceNumbered is like Open, but the caller numbers each claim (lock request), so that late duplicates are harmless.
+// OpenNumbered is like Open, but the caller numbers each claim (lock request), so that late duplicates are harmless.
 func (h handler) OpenNumbered(ctx context.Context, owner string, ttl time.Duration) (string, time.Duration, error) {
 	return h.openSession(ctx, wire.OpenServiceNumbered, owner, ttl)
 }
@@ -57,10 +67,11 @@ func (h handler) openSession(ctx context.Context, op wire.Op, owner string, ttl 
 	}
 	secret := rand.Text()
 	s, err := h.openInGroups(ctx, wire.Command{Op: op, TTL: session.Milliseconds(ttl), Owner: owner, Extras: &wire.Extras{Key: h.sessionKey(secret)}})
-	if h.trackSession(s, true); err != nil {
+	h.trackSession(s, true /* isNew */) // after a failure, this gives back the capacity that admitSession reserved
+	if err != nil {
 		return "", 0, err
 	}
-	return secret, sessions.Trust(ttl), nil // the lease is 0.7 TTL, so it ends before the session expires
+	return secret, sessions.Trust(ttl), nil // Trust is the caller's lease, 0.7 TTL, which ends before the session expires
 }
 
 // openInGroups opens a session in the first group, which assigns the client number, and then in the other groups in
@@ -78,7 +89,7 @@ func (h handler) openInGroups(ctx context.Context, c wire.Command) (s serviceSes
 	if s.id = groups[0].Client(c.Extras.Key); s.id.IsZero() {
 		return s, errUnknownSession
 	}
-	s.id.Seq, c.Replica = 1, s.id.Replica
+	s.id.Seq, c.Replica = onlySessionSeq, s.id.Replica
 	groupErrs := make([]error, len(groups))
 	err = proc.Parallel(groups[1:], func(g *serviceGroup) error {
 		groupErrs[g.Index] = g.openSession(ctx, c)
@@ -89,7 +100,7 @@ func (h handler) openInGroups(ctx context.Context, c wire.Command) (s serviceSes
 	}
 	for i, g := range groups {
 		if groupErrs[i] == nil {
-			g.Revert(s.command(wire.Close, "", 0))
+			g.Revert(s.command(wire.Close, "", 0)) // undoes the open by proposing a Close in the background
 		}
 	}
 	return serviceSession{}, err
@@ -101,7 +112,8 @@ var errOpenDelayed = fmt.Errorf("%w: opening the session took too long: retry", 
 
 // openSession opens a session in one group, under a new client number if c has none.
 func (g *serviceGroup) openSession(ctx context.Context, c wire.Command) error {
-	if err := g.srv.tier.awaitLevel(ctx, g, c.Op == wire.OpenServiceNumbered); err != nil {
+	numbered := c.Op == wire.OpenServiceNumbered
+	if err := g.srv.backend.awaitFeatureLevel(ctx, g, numbered); err != nil {
 		return err
 	}
 	if c.Replica != 0 {
@@ -121,9 +133,11 @@ func (g *serviceGroup) openSession(ctx context.Context, c wire.Command) error {
 	}
 }
 
-func (g *serviceGroup) nextClient() (next, request uint64) {
-	g.Machine.View(func(state lockfsm.View) { next, request = state.NextClient() })
-	return next, request
+// nextClient returns the next free client number, and the value to put in the command that asks for it. The value 0 lets
+// the state machine assign the number.
+func (g *serviceGroup) nextClient() (next, toPropose uint64) {
+	g.Machine.View(func(state lockfsm.View) { next, toPropose = state.NextClient() })
+	return next, toPropose
 }
 
 // trackSession returns the usage record of a session, creating it if necessary, or nil if the session has ended. isNew
@@ -133,19 +147,19 @@ func (h handler) trackSession(s serviceSession, isNew bool) (u *sessionUsage) {
 	srv.groups[0].Machine.View(func(state lockfsm.View) {
 		srv.Mu.Lock()
 		defer srv.Mu.Unlock()
-		g := srv.tenants.GetLocked(h.caller)
+		callerTenant := srv.tenants.GetLocked(h.caller) // the set of callers with which this one shares its limits
 		u = srv.usage[s.id.Replica]
 		if created = u == nil && state.Registry().Session(s.id) != nil; created {
-			u = &sessionUsage{Usage: g.NewUsage(), openedHere: isNew, calls: make(map[link.Claim][]*acquireCall)}
+			u = &sessionUsage{Usage: callerTenant.NewUsage(), openedHere: isNew, calls: make(map[link.Claim][]*acquireCall)}
 			if srv.usage == nil {
 				srv.usage = make(map[uint64]*sessionUsage)
 			}
 			srv.usage[s.id.Replica] = u
-			g.ServiceSessions++
-			g.AddClientLocked(sessions.ID{Replica: s.id.Replica, Epoch: wire.ServiceClientEpoch})
+			callerTenant.ServiceSessions++
+			callerTenant.AddClientLocked(sessions.ID{Replica: s.id.Replica, Epoch: wire.ServiceClientEpoch})
 		} else if isNew {
-			g.OpenedSessions--
-			srv.tenants.RemoveIfIdleLocked(g)
+			callerTenant.SessionsOpenedHere-- // gives back the reserved capacity
+			srv.tenants.RemoveIfIdleLocked(callerTenant)
 		}
 	})
 	if created && !isNew && u.HasQuotas() {
@@ -160,8 +174,9 @@ func (h handler) trackSession(s serviceSession, isNew bool) (u *sessionUsage) {
 	return u
 }
 
-// awaitLevel returns nil if the group has reached a feature level. This replica may have to catch up first.
-func (g *serviceGroup) awaitLevel(ctx context.Context, level byte, feature string) error {
+// awaitFeatureLevel returns nil if the group has reached a feature level (log format version). This replica may have to
+// catch up first. feature names what needs the level.
+func (g *serviceGroup) awaitFeatureLevel(ctx context.Context, level byte, feature string) error {
 	if g.FeatureLevel() >= level {
 		return nil
 	}
@@ -181,7 +196,7 @@ func (h handler) sessionKey(secret string) [16]byte {
 // A commandResult describes an applied command of a lock-service session.
 type commandResult struct {
 	requestSeq uint64 // number of the claim that the command concerned
-	call       uint64 // the command's number among the calls of this replica
+	call       uint64 // the number that this replica gave the proposal, to match it with its result
 }
 
 // propose proposes a command on behalf of a session, and waits until it is applied.
@@ -189,7 +204,7 @@ func (g *serviceGroup) propose(ctx context.Context, c wire.Command) (commandResu
 	for {
 		extras := *c.Extras
 		c.Extras = &extras
-		outcome, err := g.CallWithReply(ctx, c.Name, c)
+		outcome, err := g.CallWithReply(ctx, c.Name, c) // also sets extras.Call
 		switch {
 		case err != nil:
 			return commandResult{}, err
@@ -198,9 +213,9 @@ func (g *serviceGroup) propose(ctx context.Context, c wire.Command) (commandResu
 		case outcome.Cause != lockfsm.CauseGap:
 			return commandResult{}, &rejectionError{outcome.Cause}
 		}
-		// Here CauseGap means that the command was applied, but a snapshot hid the result, so repeat it. An unnumbered
-		// AcquireWithOptions is repeated as a Rejoin, which finds a claim but never creates one, since a second one could
-		// be applied after the caller's release.
+		// CauseGap means that the command was applied, but this replica skipped its entry by installing a snapshot.
+		// Repeat the command to learn the result. An unnumbered acquire is repeated as a Rejoin, which finds a claim but
+		// never creates one. A second acquire could be applied after the caller's release, and take the lock again.
 		if wire.Op(extras.Kind) == wire.AcquireWithOptions && c.RequestSeq == 0 && g.FeatureLevel() >= lockfsm.LevelForNumberedRequests {
 			c.Extras = new(extras)
 			c.Extras.Kind = uint8(wire.Rejoin)
@@ -222,7 +237,7 @@ func (h handler) findSession(ctx context.Context, secret string) (s serviceSessi
 		return s, check.Invalid("session_id", `""`, "must be that of an open session")
 	}
 	g := h.srv.groups[0]
-	if err := g.srv.tier.awaitLevel(ctx, g, false); err != nil {
+	if err := g.srv.backend.awaitFeatureLevel(ctx, g, false /* numbered */); err != nil {
 		return s, err
 	}
 	for attempt := range 2 {
@@ -233,7 +248,7 @@ func (h handler) findSession(ctx context.Context, secret string) (s serviceSessi
 		}
 		g.Machine.View(func(state lockfsm.View) {
 			id := state.Client(h.sessionKey(secret))
-			id.Seq = 1
+			id.Seq = onlySessionSeq
 			if known := state.Registry().Session(id); known != nil {
 				s = serviceSession{id, known.TTL, known.Owner, state.Numbered(id)}
 			}
@@ -247,8 +262,8 @@ func (h handler) findSession(ctx context.Context, secret string) (s serviceSessi
 
 var errUnknownSession = fmt.Errorf("%w, was closed or never opened: open a new one", errs.ErrSessionExpired)
 
-// ErrDelayed rejects an unnumbered request that may be a late duplicate.
-var ErrDelayed = fmt.Errorf("%w: the request was delayed, and could undo what its caller has done since: repeat it", errs.ErrNoQuorum)
+// ErrPossibleDuplicate rejects an unnumbered request that may be a late duplicate.
+var ErrDelayed = fmt.Errorf("%w: the request was delayed, and could undo a later request of the same caller: retry", errs.ErrNoQuorum)
 
 // KeepAlive is like Renew, but reports holds that were released by force as an error.
 func (h handler) KeepAlive(ctx context.Context, secret string) (time.Duration, error) {
@@ -266,9 +281,9 @@ func (h handler) Renew(ctx context.Context, secret string) (time.Duration, []lin
 	if err != nil {
 		return 0, nil, err
 	}
-	h.srv.Sleep(h.srv.untilRenewalBatch(s.ttl, 0), ctx.Done())
+	h.srv.Sleep(h.srv.untilRenewalBatch(s.ttl, 0 /* minDelay */), ctx.Done())
 	renewedAt := h.srv.LeaseClock()
-	if _, err := h.srv.proposeAndRenew(ctx, s, nil, s.command(wire.Renew, "", 0)); err != nil {
+	if _, err := h.srv.proposeAndRenew(ctx, s, nil /* in every group */, s.command(wire.Renew, "", 0)); err != nil {
 		return 0, nil, err
 	}
 	lost, live := h.srv.lostHolds(s)
@@ -296,13 +311,14 @@ func (sv *service) lostHolds(s serviceSession) (lost []link.Claim, live bool) {
 	return lost, live
 }
 
-// errForcedOut reports a forced release when the response has no field for lost holds.
+// errForcedOut reports a forced release when the response has no field for lost holds. The session's user must
+// acknowledge the loss by calling Release.
 func errForcedOut(lost []link.Claim) error {
 	what := "a lock"
 	if len(lost) > 0 {
 		what = strconv.Quote(lost[0].Name)
 	}
-	return fmt.Errorf("%w: an operator released %s by force: stop using it, and release it, or the session is not renewed",
+	return fmt.Errorf("%w: an operator released %s by force: stop using it and call Release, or the session will not be renewed",
 		errs.ErrNotHeld, what)
 }
 
@@ -338,14 +354,14 @@ func (sv *service) proposeAndRenew(ctx context.Context, s serviceSession, target
 // arrived at start, and this replica sent the last renewal at renewedAt. The time between the two extends the lease,
 // less a margin for clock drift.
 func (sv *service) leaseOf(s serviceSession, start, renewedAt time.Duration) time.Duration {
-	return sv.tier.limitLease(sessions.Trust(s.ttl)+session.DiscountDrift(renewedAt-start), start)
+	return sv.backend.limitLease(sessions.Trust(s.ttl)+session.DiscountDrift(renewedAt-start), start)
 }
 
 // closeSession closes a session in all groups.
 func (h handler) closeSession(ctx context.Context, secret string) error {
 	s, err := h.findSession(ctx, secret)
 	if err == nil {
-		_, err = h.srv.proposeAndRenew(ctx, s, nil, s.command(wire.Close, "", 0))
+		_, err = h.srv.proposeAndRenew(ctx, s, nil /* in every group */, s.command(wire.Close, "", 0))
 	}
 	return err
 }
@@ -355,10 +371,11 @@ type serviceSession struct {
 	id       sessions.ID
 	ttl      time.Duration
 	owner    string
-	numbered bool
+	numbered bool // the caller numbers its claims
 }
 
-// command returns a command that performs op on behalf of the session.
+// command returns a command that performs op on behalf of the session. name and requestSeq identify a claim. They are
+// "" and 0 if op concerns the whole session.
 func (s serviceSession) command(op wire.Op, name string, requestSeq uint64) wire.Command {
 	return wire.Command{Op: wire.ForServiceSession, Name: name, RequestSeq: requestSeq, Extras: &wire.Extras{Target: s.id, Kind: uint8(op)}}
 }
@@ -378,6 +395,6 @@ func (s serviceSession) checkNumber(number uint64) error {
 // cancelCommand returns the command that withdraws the claim that a call has proposed.
 func (s serviceSession) cancelCommand(name string, proposed commandResult) wire.Command {
 	c := s.command(wire.Cancel, name, proposed.requestSeq)
-	c.MaxWaiters = proposed.call // a Cancel carries the call's number in Limit
+	c.MaxWaiters = proposed.call // a Cancel reuses this field to name the proposal whose claim it withdraws
 	return c
 }

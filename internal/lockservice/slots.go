@@ -25,7 +25,8 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// A Forwarder sends calls from a replica to the owners of the slots (shards) of the fast tier.
+// A Forwarder sends calls from a replica to the owners of the slots (shards) of the in-memory fast tier. Each slot is
+// owned by one replica at a time.
 type Forwarder interface {
 	// OwnerOf returns the replica that owns a slot according to the local state, or 0.
 	OwnerOf(slot int) uint64
@@ -39,7 +40,7 @@ type SlotCall struct {
 	srv     *service
 	session serviceSession
 	query   protocol.ServiceQuery
-	arrived time.Duration // when the request arrived, by Env.LeaseClock
+	arrived time.Duration // when the request arrived, by srv.LeaseClock
 	wait    time.Duration // how long after its arrival the call may wait for the lock
 
 	sent         bool                      // the query was sent at least once
@@ -55,14 +56,16 @@ func (c *SlotCall) Next(linked bool) *protocol.Query {
 	}
 	srv, s, q := c.srv, c.session, &c.query
 	// The session may have ended while the slot had no owner. Only numbered sessions (whose callers number their lock
-	// requests) are checked, since the caller of an unnumbered session need not renew it while waiting.
+	// requests) are checked, since the caller of an unnumbered session need not renew it while waiting. The state
+	// machine records each of these sessions as a client of its own, whose number is in s.id.Replica.
 	if c.sessionEnded = q.Op == wire.AcquireWithOptions && s.numbered && !srv.groups[0].HasSessions(s.id.Replica, s.id.Epoch); c.sessionEnded {
 		return nil
 	}
 	q.Age = srv.LeaseClock() - c.arrived
 	q.Wait = max(c.wait-q.Age, 0)
-	// A late resend may only rejoin an existing request, since the caller may have retried and released the lock. A
-	// call that merely runs into a change of owner is resent as is: its caller has had no time to retry it.
+	// If an unnumbered call is old when it is resent, its caller may have retried it and already released the lock. So
+	// the call may only rejoin (attach to) an existing lock request, and must not create one. A recent call is resent as
+	// is, because its caller has had no time to retry it.
 	q.Rejoin = c.sent && q.Number == 0 && q.Age > srv.ElectionTimeout/2
 	c.sent = c.sent || linked
 	return &protocol.Query{Kind: protocol.QueryService, Service: q}
@@ -76,7 +79,7 @@ func (c *SlotCall) HandleResponse(resp protocol.ServiceResponse) bool {
 
 // CallLocal calls an owner in this process, in the calling goroutine. It reports whether the call is complete.
 func (c *SlotCall) CallLocal(ctx context.Context, owner *Slot) bool {
-	if !owner.TrackGoroutine() {
+	if !owner.TrackGoroutine() { // the slot is shutting down
 		return false
 	}
 	defer owner.Goroutines.Done()
@@ -96,7 +99,8 @@ func (rt router) forwardToSlot(
 	ctx context.Context, slot int, s serviceSession, secret string, arrived time.Duration, q protocol.ServiceQuery,
 ) (link.Grant, error) {
 	key := rt.sessionKey(secret)
-	q.Session, q.Owner, q.TTL, q.Tenant = hex.EncodeToString(key[:]), s.owner, s.ttl, rt.caller.Guest()
+	tenantName := rt.caller.Guest()
+	q.Session, q.Owner, q.TTL, q.Tenant = hex.EncodeToString(key[:]), s.owner, s.ttl, tenantName
 	q.Quotas, _ = rt.caller.Quotas.([]locktype.Quota)
 	c := &SlotCall{srv: rt.srv, session: s, query: q, arrived: arrived, wait: q.Wait}
 	err := rt.replica.slots.Forward(ctx, slot, c)
@@ -114,11 +118,13 @@ func (rt router) forwardToSlot(
 		err = resp.Quota
 	case resp.Delayed:
 		err = ErrDelayed
-	case resp.Cause == lockfsm.CauseEnded:
+	case resp.Cause == lockfsm.CauseEnded: // the claim (lock request) with this number was already released or canceled
 		err = errClaimEnded(q.Lock, q.Number)
 	case resp.Cause != 0:
 		err = fmt.Errorf("%s %q: %w", q.Op, q.Lock, machine.ErrorOf(resp.Cause))
-	case q.Op == wire.AcquireWithOptions: // the owner's lease starts at the query, but the caller's starts before its request arrived here
+	case q.Op == wire.AcquireWithOptions:
+		// The slot's owner counts the granted lease from when the query was sent, but the caller counts it from before
+		// its request arrived here. Add the time between the two, less a margin for clock drift.
 		resp.Grant.Lease += session.DiscountDrift(c.query.Age)
 	}
 	return resp.Grant, err
@@ -140,7 +146,7 @@ func (rt router) closeInSlots(ctx context.Context, secret string) error {
 				case err == nil, errors.Is(err, errs.ErrSessionExpired):
 					return nil
 				case !timedOut:
-					return fmt.Errorf("the session is closed, but slot %d of the fast tier may still have locks of it: repeat the call: %w", slot, err)
+					return fmt.Errorf("the session is closed, but slot %d of the fast tier may still hold its locks: retry the call: %w", slot, err)
 				}
 			}
 			return nil
@@ -163,13 +169,14 @@ func NewSlot(ls *local.State, tenants *tenant.Registry, remaining func() time.Du
 	return sl
 }
 
-// awaitLevel does not wait for numbered sessions. The session in the strict tier proves that the cluster has the
-// required feature level, and the log entry that opens the session raises the level of the slot.
-func (sl *Slot) awaitLevel(ctx context.Context, g *serviceGroup, numbered bool) error {
+// awaitFeatureLevel waits until the slot's state machine has the feature level (log format version) that a session
+// needs. For a numbered session it returns at once. That session exists in the strict tier, which proves that the
+// cluster has the required level, and the entry that opens its proxy raises the slot's own level.
+func (sl *Slot) awaitFeatureLevel(ctx context.Context, g *serviceGroup, numbered bool) error {
 	if numbered {
 		return nil
 	}
-	return g.awaitLevel(ctx, protocol.LevelForClients, "lock-service sessions")
+	return g.awaitFeatureLevel(ctx, protocol.LevelForClients, "lock-service sessions")
 }
 
 // limitLease shortens a lease so that it expires before this replica can lose the slot.
@@ -178,7 +185,8 @@ func (sl *Slot) limitLease(lease, start time.Duration) time.Duration {
 	return max(min(lease, session.DiscountDrift(now-start+sl.remaining())), 0)
 }
 
-func (sl *Slot) grantLease(_ context.Context, ac *acquireCall) (time.Duration, error) {
+// leaseForGrant implements tierBackend. A slot reports the lease as it stands, without another renewal.
+func (sl *Slot) leaseForGrant(_ context.Context, ac *acquireCall) (time.Duration, error) {
 	return sl.leaseOf(ac.session, ac.start, ac.renewedAt), nil
 }
 
@@ -186,11 +194,12 @@ func (sl *Slot) grantLease(_ context.Context, ac *acquireCall) (time.Duration, e
 func (sl *Slot) undoOpenLocked(*serviceGroup, *wire.Command) {}
 
 // ServeForwarded serves a forwarded call. It returns false for a failure that is unrelated to the lock, after which the
-// call should be retried at the next owner. relay is notified of each log entry from the forwarding replica, and is nil
-// for a call from this process.
-func (sl *Slot) ServeForwarded(ctx context.Context, q *protocol.ServiceQuery, relay *proc.Broadcast) (resp protocol.ServiceResponse, ok bool) {
+// call should be retried at the next owner. relayActivity is notified of each entry that the forwarding replica sends
+// to the slot, which shows that the replica is still running. It is nil for a call from this process.
+func (sl *Slot) ServeForwarded(ctx context.Context, q *protocol.ServiceQuery, relayActivity *proc.Broadcast) (resp protocol.ServiceResponse, ok bool) {
 	var err error
-	h := handler{sl.service, &link.Caller{Host: "hosted, " + q.Tenant, Quotas: q.Quotas, MaxClients: math.MaxInt}, relay}
+	// Callers without a name are grouped into tenants by host, so the made-up host keeps the tenants apart.
+	h := handler{sl.service, &link.Caller{Host: "hosted, " + q.Tenant, Quotas: q.Quotas, MaxClients: math.MaxInt}, relayActivity}
 	resp.Grant, err = h.serveInSlot(ctx, q)
 	switch {
 	case err == nil, errors.As(err, &resp.Held), errors.As(err, &resp.Mode), errors.As(err, &resp.Quota):
@@ -199,8 +208,10 @@ func (sl *Slot) ServeForwarded(ctx context.Context, q *protocol.ServiceQuery, re
 	case errors.Is(err, link.ErrClaimEnded):
 		resp.Cause = lockfsm.CauseEnded
 	default:
-		for resp.Cause = lockfsm.CauseHeld; !errors.Is(err, machine.ErrorOf(resp.Cause)); resp.Cause++ { // search for the cause that matches err
-			if resp.Cause == lockfsm.CauseNoWaiter {
+		// Search the range of causes for the one that matches err.
+		const firstCause, lastCause = lockfsm.CauseHeld, lockfsm.CauseNoWaiter
+		for resp.Cause = firstCause; !errors.Is(err, machine.ErrorOf(resp.Cause)); resp.Cause++ {
+			if resp.Cause == lastCause {
 				return resp, false
 			}
 		}
@@ -209,7 +220,7 @@ func (sl *Slot) ServeForwarded(ctx context.Context, q *protocol.ServiceQuery, re
 }
 
 // serveInSlot serves a forwarded query with the same code as the strict tier, and opens the proxy session if necessary.
-func (h handler) serveInSlot(ctx context.Context, q *protocol.ServiceQuery) (g link.Grant, err error) {
+func (h handler) serveInSlot(ctx context.Context, q *protocol.ServiceQuery) (grant link.Grant, err error) {
 	arrived, c := h.srv.LeaseClock()-q.Age, link.Claim{Name: q.Lock, Number: q.Number}
 	serve := func() {
 		switch q.Op {
@@ -223,7 +234,7 @@ func (h handler) serveInSlot(ctx context.Context, q *protocol.ServiceQuery) (g l
 				*o = session.AcquireOptions{Mode: q.Mode, Permits: q.Permits, Limit: q.Limit, MaxQueue: q.MaxQueue, Delay: q.Delay, Value: q.Value}
 			}})
 			if err == nil {
-				g, err = h.acquire(ctx, op, ac)
+				grant, err = h.acquire(ctx, op, ac)
 			}
 		case wire.Release:
 			var r releaseCall
@@ -242,15 +253,15 @@ func (h handler) serveInSlot(ctx context.Context, q *protocol.ServiceQuery) (g l
 	}
 	switch {
 	case !errors.Is(err, errs.ErrSessionExpired), q.Op == wire.AcquireWithOptions:
-		return g, err
+		return grant, err
 	case q.Op == wire.Release:
-		return g, errs.ErrNotHeld
+		return grant, errs.ErrNotHeld
 	}
-	return g, nil
+	return grant, nil
 }
 
-// openInSlot opens the slot's proxy for a lock-service session. Its TTL bounds the lease of each lock, and is capped
-// because an owner cannot guarantee more than the TTL of its own session.
+// openInSlot opens the slot's proxy for a lock-service session. Its TTL bounds the lease of each lock, and is capped.
+// The owner holds the slot through a session with the minimum TTL, and cannot guarantee more than that.
 func (h handler) openInSlot(ctx context.Context, q *protocol.ServiceQuery) error {
 	c := wire.Command{Op: wire.OpenService, TTL: session.Milliseconds(min(q.TTL, limits.MinTTLElectionTimeouts*h.srv.ElectionTimeout)), Owner: q.Owner,
 		Extras: &wire.Extras{Key: h.sessionKey(q.Session)}}

@@ -14,8 +14,11 @@ import (
 )
 
 // A sessionUsage tracks the quota usage and in-flight acquires of a session of the lock service, which serves clients
-// in other languages. It exists from the session's first call on this replica until the session ends. Env.Mu guards all
+// in other languages. It exists from the session's first call on this replica until the session ends. srv.Mu guards all
 // fields.
+//
+// The state machine records each such session as a client of its own. In the client's ID, Replica holds the client
+// number, and Epoch is always wire.ServiceClientEpoch.
 type sessionUsage struct {
 	tenant.Usage
 	openedHere bool                          // this replica opened the session
@@ -23,7 +26,7 @@ type sessionUsage struct {
 	calls      map[link.Claim][]*acquireCall // in-flight acquires, by lock name and the caller's request number (0 if none)
 }
 
-// wakeLocked wakes all of the session's calls to recheck the state. The caller must hold Env.Mu.
+// wakeLocked wakes all of the session's calls to recheck the state. The caller must hold srv.Mu.
 func (u *sessionUsage) wakeLocked() {
 	for _, calls := range u.calls {
 		for _, ac := range calls {
@@ -40,55 +43,59 @@ func (h handler) admitSession(ctx context.Context) error {
 	srv.Mu.Lock()
 	callerTenant, free := srv.tenants.GetLocked(h.caller), h.caller.MaxClients
 	for _, t := range srv.tenants.AllLocked() {
-		free -= t.OpenedSessions
+		free -= t.SessionsOpenedHere
 	}
-	full := callerTenant.OpenedSessions >= free
+	full := callerTenant.SessionsOpenedHere >= free
 	if !full {
-		callerTenant.OpenedSessions++
+		callerTenant.SessionsOpenedHere++
 	}
 	srv.Mu.Unlock()
 	if full {
 		srv.warnLimiter.Do(func() { srv.Log.Warn("too many lock-service sessions", "name", h.caller.Name, "host", h.caller.Host) })
-		return fmt.Errorf("%w: too many sessions of this caller are open: close those that it needs no more", errs.ErrBusy)
+		return fmt.Errorf("%w: too many sessions of this caller are open: close the unused ones", errs.ErrBusy)
 	}
 	waitCtx, cancel := context.WithTimeout(ctx, srv.ElectionTimeout)
 	defer cancel()
-	if callerTenant.Enrollments.Wait(waitCtx) == nil {
+	if callerTenant.EnrollmentLimiter.Wait(waitCtx) == nil {
 		return nil
 	}
-	h.trackSession(serviceSession{}, true) // gives back the reserved capacity
+	// With an empty session, trackSession tracks nothing, and gives back the reserved capacity.
+	h.trackSession(serviceSession{}, true /* isNew */)
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	return fmt.Errorf("%w: this caller opens more than %d sessions a second", errs.ErrBusy, tenant.MaxEnrollments)
+	return fmt.Errorf("%w: this caller opens more than %d sessions a second", errs.ErrBusy, tenant.EnrollmentsPerSecond)
 }
 
-// reserveQuota counts the call against its tenant's limit and quotas, unless the session already has this claim (lock
-// request).
+// reserveQuota counts the call against its tenant's quotas, and against the limit on the tenant's total of holds, waits
+// and sessions. It does nothing if the session already has this claim (lock request).
 func (ac *acquireCall) reserveQuota() (err error) {
-	if ac.currentClaim().seq != 0 {
+	if exists := ac.currentClaim().seq != 0; exists {
 		return nil
 	}
-	if err := ac.srv.tenants.Spend(ac.usage.Tenant, 1); err != nil {
+	if err := ac.srv.tenants.Spend(ac.usage.Tenant, 1 /* hold or wait */); err != nil {
 		return err
 	}
 	ac.srv.Mu.Lock()
 	defer ac.srv.Mu.Unlock()
 	if ac.usage.HasQuotas() && ac.reservation == nil {
-		ac.reservation, err = ac.usage.Reserve(ac.request.Name, ac.deadline > ac.start)
+		mayWait := ac.deadline > ac.start
+		ac.reservation, err = ac.usage.Reserve(ac.request.Name, mayWait)
 	}
 	return err
 }
 
 // handleEffectLocked wakes the calls that an effect (a result of an applied entry) concerns, and updates the session's
-// usage. The caller must hold Env.Mu.
+// usage. The caller must hold srv.Mu.
 func (g *serviceGroup) handleEffectLocked(e *lockfsm.Effect) {
 	u := g.srv.usage[e.Session.Replica]
 	if u == nil {
 		return
 	}
 	name := e.Name
-	if e.Kind == lockfsm.TimerStarted && e.Timer == lockfsm.Grace { // the claim is about to expire, unless a call that still waits requests it again
+	if e.Kind == lockfsm.TimerStarted && e.Timer == lockfsm.Grace {
+		// A caller has disconnected, and its claim expires after a grace period. Look up the claim's lock name, so that
+		// any other call that is waiting for the claim wakes up and requests it again.
 		name = g.Machine.ViewLocked().TimeoutName(e.Session.Replica, e.RequestSeq)
 	}
 	for _, number := range [...]uint64{0, e.RequestSeq} {
@@ -106,7 +113,7 @@ func (g *serviceGroup) handleEffectLocked(e *lockfsm.Effect) {
 }
 
 // recountUsageLocked rebuilds a session's usage from the state machine, and wakes its calls. The caller must hold the
-// state machine's lock and Env.Mu.
+// state machine's lock and srv.Mu.
 func (g *serviceGroup) recountUsageLocked(client uint64) {
 	u := g.srv.usage[client]
 	if u == nil {
@@ -118,11 +125,11 @@ func (g *serviceGroup) recountUsageLocked(client uint64) {
 		p = new(sessions.Process)
 	}
 	u.Recount(g.Index, g.Machine.ViewLocked(), p)
-	u.ended = u.ended || g.Index == 0 && p.Len() == 0
+	u.ended = u.ended || g.Index == 0 && p.Len() == 0 // p.Len is the number of the client's sessions
 	g.srv.maybeDropUsageLocked(client)
 }
 
-// maybeDropUsageLocked stops tracking a session that has ended and has no calls in flight. The caller must hold Env.Mu.
+// maybeDropUsageLocked stops tracking a session that has ended and has no calls in flight. The caller must hold srv.Mu.
 func (sv *service) maybeDropUsageLocked(client uint64) {
 	u := sv.usage[client]
 	if u == nil || !u.ended || len(u.calls) > 0 {
@@ -133,7 +140,7 @@ func (sv *service) maybeDropUsageLocked(client uint64) {
 	u.Tenant.RemoveClientLocked(sessions.ID{Replica: client, Epoch: wire.ServiceClientEpoch})
 	u.Tenant.ServiceSessions--
 	if u.openedHere {
-		u.Tenant.OpenedSessions--
+		u.Tenant.SessionsOpenedHere--
 	}
 	sv.tenants.RemoveIfIdleLocked(u.Tenant)
 }

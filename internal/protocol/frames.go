@@ -17,23 +17,23 @@ const (
 	FrameQuery     = 'q' // client: a Query
 	FrameWelcome   = 'w' // replica: a Welcome
 	FrameSnapshot  = 's' // replica: a group index and a snapshot of the client's state in that group
-	FrameNotices   = 'n' // replica: the effects (results of applied entries) that follow that snapshot
-	FrameLeader    = 'l' // replica: a LeaderNotice
+	FrameNotices   = 'n' // replica: notices, the wire form of the effects (results of applied entries) that follow that snapshot
+	FrameLeader    = 'l' // replica: a LeaderNotice, which is unrelated to the notices above
 	FrameResponse  = 'a' // replica: a Response
 	FrameRejection = 'v' // replica: a RequestRejection
-	FrameOffer     = 'o' // replica, as the first frame to another replica: the slot (shard of the fast tier) that it hands over
+	FrameOffer     = 'o' // replica, to another replica: the slot (shard of the in-memory locks) that it hands over; sent again, empty, to confirm
 	FrameSlot      = 'f' // client or relaying replica, as the first frame of a link (connection) to a slot: a SlotHello
 	FrameCluster   = 'c' // replica: a ClusterRef once the cluster has an ID, or a ClusterConfirmation of a SlotHello
-	FrameConfirm   = 'y' // replica, before it resumes a client: no payload; a client that is still waiting echoes it
-	FrameMux       = 't' // client or relaying replica, as the first frame of a connection that has only streams: a SlotHello without a slot
+	FrameConfirm   = 'y' // replica: no payload; a client that still awaits its Welcome echoes it, and may then take over an earlier process's sessions
+	FrameMux       = 't' // client or relaying replica, as the first frame of a multiplexed connection: a SlotHello, used only to identify the client
 	FrameStreams   = 'x' // either end: records of the multiplexed streams; see package mux
 )
 
-// IsStreams reports whether a frame is of type FrameStreams.
+// IsStreamsFrame reports whether a frame is of type FrameStreams.
 func IsStreams(frame []byte) bool { return len(frame) > 0 && frame[0] == FrameStreams }
 
 // ErrMalformed is returned for a frame that violates the protocol. The receiver closes the link.
-var ErrMalformed = errors.New("quorumlock: malformed frame of a client")
+var ErrMalformed = errors.New("quorumlock: malformed frame in the client protocol")
 
 // JSONFrame returns a frame of the given type whose payload is v encoded as JSON.
 func JSONFrame(kind byte, v any) []byte {
@@ -67,7 +67,7 @@ func SplitGroup(frame []byte, groups int) (group int, body []byte, err error) {
 }
 
 // NoticeOf converts a state machine effect to the notice that is sent to a client. The notice shares the effect's
-// strings.
+// strings. N is a number whose meaning depends on Kind.
 func NoticeOf(group int, e *lockfsm.Effect) wire.Notice {
 	return wire.Notice{Group: uint64(group), Kind: uint8(e.Kind), Cause: uint8(e.Cause), Session: e.Session, RequestSeq: e.RequestSeq,
 		N: e.N, Token: e.Token, Name: e.Name, Note: e.Note}
@@ -86,7 +86,7 @@ func ClientMayPropose(client uint64, c *wire.Command) bool {
 	case wire.Open, wire.Close, wire.Acquire, wire.Release, wire.Cancel, wire.AcquireWithOptions, wire.AcquireCached, wire.WriteBack, wire.ConfirmGrant,
 		wire.Downgrade, wire.Publish, wire.HandOver, wire.ClaimTick, wire.RequestYield, wire.Resize, wire.ForgetJob:
 		return true
-	case wire.Evict:
+	case wire.Evict: // a client may end only its own sessions, whose IDs hold its number in Replica
 		return c.Extras.Target.Replica == client
 	}
 	return false
@@ -97,14 +97,14 @@ type LeaderNotice struct {
 	Group   int    `json:"Group"`   // index of the Raft group
 	Replica uint64 `json:"Replica"` // the leader; 0 if there is none
 	Term    uint64 `json:"Term"`
-	Missing string `json:"Missing,omitempty"` // describes the unreachable replicas
-	Slow    bool   `json:"Slow,omitempty"`    // the sending replica is much slower than another
+	Missing string `json:"Missing,omitempty"` // set while there is no quorum: a text that describes the unreachable replicas
+	Slow    bool   `json:"Slow,omitempty"`    // the sender's CPU or disk delays far exceed a peer's, so the client should switch replicas
 }
 
 // RenewalBatchDelay returns how long a replica may batch the renewals of clients with the given TTL. A client renews
 // after a quarter of its TTL, retries after an election timeout without a response, and abandons the link after half
-// its TTL. The delay is short enough for even the retry to succeed in time. The lower bound, four batches per election
-// timeout, is still short enough for the TTL of any well-behaved client.
+// its TTL. The delay is short enough for even the retry to succeed in time. It is at least a quarter of an election
+// timeout, which limits the rate of batches and is still short enough for the TTL of any well-behaved client.
 func RenewalBatchDelay(ttl, election time.Duration) time.Duration {
 	return max(min(ttl/4-election, election*4/5), election/4)
 }

@@ -9,6 +9,8 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
+// Some JSON keys in this file differ from their field names. The keys are the wire format, and cannot change.
+
 // HandshakeTimeout returns how long a client waits for one replica's Welcome. A handshake takes several round trips
 // between replicas, each of which may last a fifth of the election timeout.
 func HandshakeTimeout(election time.Duration) time.Duration { return 2 * max(election, time.Second) }
@@ -17,7 +19,7 @@ func HandshakeTimeout(election time.Duration) time.Duration { return 2 * max(ele
 type Hello struct {
 	Secret []byte        `json:"Secret"` // identifies the client across links
 	TTL    time.Duration `json:"TTL"`    // TTL of the client's sessions
-	Level  byte          `json:"Level"`  // highest feature level that the client supports
+	Level  byte          `json:"Level"`  // highest feature level (log format version) that the client supports
 
 	// ResumeNonce is set by a resumable client, whose sessions a later process can take over. Each such process is an
 	// incarnation of the client. The nonce distinguishes incarnations that start at the same time.
@@ -30,9 +32,11 @@ type Hello struct {
 	// Older versions omit these fields.
 	Attempt           uint64      `json:"Link"`             // number of the connection attempt, from 1
 	Cluster           *ClusterRef `json:"Home,omitempty"`   // cluster that the client expects; nil for any
-	MaxPreviousNumber uint64      `json:"Former,omitempty"` // highest client number in previous clusters
+	MaxPreviousNumber uint64      `json:"Former,omitempty"` // highest number that this client had in clusters that it used before
 
-	Dormancy bool `json:"Dormancy,omitempty"` // to a slot (shard) of the fast tier: the client wants to stop renewing while idle
+	// WantsDormancy asks for permission to stop renewing the lease while the client is idle. It is set only on a link
+	// to a slot (shard) of the in-memory fast tier.
+	Dormancy bool `json:"Dormancy,omitempty"`
 }
 
 // A Welcome is the response to a Hello. It either accepts or rejects the client.
@@ -50,12 +54,12 @@ type Welcome struct {
 	Foreign bool   `json:"Stranger,omitempty"` // the client belongs to another cluster
 	Healthy bool   `json:"Serves,omitempty"`   // the replica would accept the client if it were not foreign
 
-	Streams  bool     `json:"Streams,omitempty"`  // the link can multiplex links to slots of the fast tier
+	Streams  bool     `json:"Streams,omitempty"`  // this connection can also carry links to slots, as multiplexed streams
 	Owners   []uint64 `json:"Owners,omitempty"`   // see ClusterConfirmation.Owners
-	Dormancy bool     `json:"Dormancy,omitempty"` // from a slot: the client does not expire while connected and idle
+	Dormancy bool     `json:"Dormancy,omitempty"` // set by a slot: the client does not expire while connected and idle
 
 	// These fields are set only for a resumable client.
-	FirstBatch     uint64        `json:"First"`     // first batch number of this incarnation
+	FirstBatch     uint64        `json:"First"`     // sequence number of this incarnation's first batch of commands
 	TTL            time.Duration `json:"TTL"`       // TTL with which the cluster registered the client
 	PreviousActive bool          `json:"Relied"`    // a previous incarnation may still be using its holds
 	TakenOver      bool          `json:"TakenOver"` // a later incarnation has started
@@ -110,6 +114,6 @@ func FormatID(id [16]byte) string {
 	return hex.EncodeToString(id[:])
 }
 
-// LevelForClients is the lowest feature level of a release that serves Go clients and the lock service (for clients in
-// other languages). This level also supports resumable clients and bundles (several clients' batches in one log entry).
+// LevelForClients is the feature level that introduced Go clients and the lock service (for clients in other
+// languages). This level also supports resumable clients and bundles (several clients' batches in one log entry).
 const LevelForClients = 8

@@ -2,8 +2,8 @@ package protocol
 
 import "github.com/quorumlock/quorumlock/internal/state/wire"
 
-// An InProcessServer is the server end of a link whose client runs in the same process. It receives log entries
-// directly, without encoding them as frames.
+// An InProcessServer is the server end of a client connection whose client runs in the same process. It receives log
+// entries directly, without encoding them as frames.
 type InProcessServer interface {
 	// ApplyEntry applies an entry. It takes a value, since a pointer would escape to the heap.
 	ApplyEntry(group int, e wire.Entry)

@@ -15,6 +15,8 @@ import (
 	"github.com/quorumlock/quorumlock/queue"
 )
 
+// Some JSON keys and query kinds in this file differ from their Go names. They are the wire format, and cannot change.
+
 const (
 	// StreamWindow is the maximum number of unacknowledged responses to one streaming query.
 	StreamWindow = 4
@@ -33,12 +35,12 @@ type Query struct {
 	Name    string        `json:"Name,omitzero"`    // name of a lock or a job
 	Prefix  string        `json:"Prefix,omitzero"`  // selects the names that start with it
 	After   string        `json:"After,omitzero"`   // last lock name already received
-	Service *ServiceQuery `json:"Hosted,omitempty"` // a call of the lock service, which serves clients in other languages
+	Service *ServiceQuery `json:"Hosted,omitempty"` // a call of the lock service, the HTTP and gRPC API for other languages
 }
 
-// Truncated returns a copy of q with overlong strings cut to a length that yields the same response. This bounds
+// TruncateStrings returns a copy of q with overlong strings cut to a length that yields the same response. This bounds
 // memory, since a query may be retained for a long time.
-func (q Query) Truncated() Query {
+func (q Query) TruncateStrings() Query {
 	for _, text := range []*string{&q.Name, &q.Prefix, &q.After} {
 		*text = strings.Clone((*text)[:min(len(*text), wire.MaxName+1)])
 	}
@@ -58,9 +60,9 @@ const (
 	QueryWatch    = "watch"  // Prefix: a stream of events
 	QueryAck      = "more"   // Number: acknowledges one response of a streaming query
 	QueryCancel   = "end"    // Number: cancels a streaming query
-	QueryService  = "hosted" // Service: a lock-service request that a replica forwards to the owner of a slot (shard of the fast tier)
-	QuerySlot     = "slot"   // no fields: the usage of a slot, from its owner
-	QueryDetach   = "detach" // no fields: the client leaves its holds to the next process that resumes it
+	QueryService  = "hosted" // Service: a lock-service request that a replica forwards to the owner of a slot (shard of the in-memory locks)
+	QuerySlot     = "slot"   // no fields: the numbers of names, holds and waits in the slot that the connection leads to
+	QueryDetach   = "detach" // no fields: the process stops using its locks without releasing them, so that its successor can take over
 )
 
 // A Response is the reply to a Query. A streaming query, such as a watch, has many.
@@ -94,7 +96,7 @@ type SentEvent struct {
 type ServiceQuery struct {
 	Op       wire.Op          `json:"Op"`                // AcquireWithOptions, Release or Close
 	Session  string           `json:"Session"`           // key by which the slot owner identifies the session
-	Owner    string           `json:"Owner,omitzero"`    // owner label of the session
+	Owner    string           `json:"Owner,omitzero"`    // label that describes who uses the session
 	Tenant   string           `json:"Guest,omitzero"`    // tenant (set of clients) whose limits apply
 	Lock     string           `json:"Lock,omitzero"`     // name of the lock
 	Value    string           `json:"Value,omitzero"`    // value to attach to the hold
@@ -110,7 +112,7 @@ type ServiceQuery struct {
 
 	Number uint64        `json:"Number"`          // the caller's number for the lock request; 0 if it does not number them
 	Age    time.Duration `json:"Age"`             // time since the request reached the forwarding replica
-	Rejoin bool          `json:"Rejoin,omitzero"` // a retry that must not create a request, since the caller may have released the lock
+	Rejoin bool          `json:"Rejoin,omitzero"` // only attach to an existing hold or wait: this is a resend, and the caller may have released the lock
 }
 
 // A ServiceResponse is the reply to a ServiceQuery. It carries a grant or the reason for a failure.

@@ -8,7 +8,8 @@ import (
 )
 
 // A Reader serves the read operations of the API, with the semantics that quorumlock.Node documents. A replica reads
-// its own state, a client queries a replica, and the in-memory fast tier wraps either to add its own locks.
+// its own state, and a client queries a replica. A third implementation wraps one of those two, and adds the locks that
+// are kept in memory without replication (the fast tier).
 type Reader interface {
 	Describe(ctx context.Context, name string) (locktype.LockInfo, error)
 	ListAfter(ctx context.Context, prefix, after string) iter.Seq2[locktype.LockInfo, error]
@@ -22,5 +23,5 @@ type staleKey struct{}
 // AllowStale returns a context that lets a Reader on a replica use its local state without confirming it with a quorum.
 func AllowStale(ctx context.Context) context.Context { return context.WithValue(ctx, staleKey{}, true) }
 
-// IsStale reports whether ctx comes from AllowStale.
+// StaleAllowed reports whether ctx comes from AllowStale.
 func IsStale(ctx context.Context) bool { return ctx != nil && ctx.Value(staleKey{}) != nil }

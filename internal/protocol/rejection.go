@@ -54,10 +54,12 @@ func (r *Rejection) Kind() locktype.Refusal {
 }
 
 // A RequestRejection tells a client why a replica removed a request from the batch of commands that the client
-// proposed.
+// proposed. Here and in RequestID, some JSON keys differ from the field names, because the wire format cannot change.
 type RequestRejection struct {
 	RequestID
-	Pending bool `json:"Late"` // authorization is still in progress, and another RequestRejection follows
+	// Pending means that the request was removed only because its authorization is still in progress. A second
+	// RequestRejection follows with the decision. If its Rejection is zero, the client resends the request.
+	Pending bool `json:"Late"`
 	Rejection
 }
 

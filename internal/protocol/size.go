@@ -26,7 +26,7 @@ func lockSize(l *locktype.LockInfo) int {
 	for i := range l.Holders {
 		h := &l.Holders[i]
 		add(h.Owner, h.Value, h.Names)
-		size += len(h.Slots) // permit indexes
+		size += len(h.Slots) // Slots lists the semaphore permits that are held; count one byte for each
 	}
 	for i := range l.Waiters {
 		w := &l.Waiters[i]

@@ -12,10 +12,10 @@ import (
 
 // authorize asks the application whether the client may apply verb to name, and waits for the decision.
 func (cc *clientConn) authorize(ctx context.Context, verb, name string) error {
-	if cc.gate == nil {
+	if cc.authorizer == nil {
 		return nil
 	}
-	return link.Wait(ctx, []*link.Decision{cc.gate.Submit(verb, name)})
+	return link.Wait(ctx, []*link.Decision{cc.authorizer.Submit(verb, name)})
 }
 
 // filterEntry returns a client's log entry, decoded in e, without the commands that are denied, exceed a quota, or
@@ -24,9 +24,9 @@ func (cc *clientConn) authorize(ctx context.Context, verb, name string) error {
 func (cc *clientConn) filterEntry(g *serverGroup, entry []byte, e *wire.Entry) []byte {
 	decisions, all := make([][]*link.Decision, len(e.Commands)), []*link.Decision(nil)
 	for i := range e.Commands {
-		if verb, names := RequiredAccess(&e.Commands[i]); cc.gate != nil {
+		if verb, names := RequiredAccess(&e.Commands[i]); cc.authorizer != nil {
 			for _, name := range names {
-				decisions[i] = append(decisions[i], cc.gate.Submit(verb, name))
+				decisions[i] = append(decisions[i], cc.authorizer.Submit(verb, name))
 			}
 			all = append(all, decisions[i]...)
 		}
@@ -48,7 +48,7 @@ func (cc *clientConn) filterEntry(g *serverGroup, entry []byte, e *wire.Entry) [
 			rejection.RequestID = protocol.RequestID{Group: g.Index, Call: c.Extras.Call}
 		}
 		if !decided {
-			cc.rejectWhenDecided(rejection, decisions[i])
+			cc.reportPendingAuth(rejection, decisions[i])
 			continue
 		}
 		cc.enqueueFrame(protocol.JSONFrame(protocol.FrameRejection, rejection))
@@ -75,9 +75,10 @@ func RequiredAccess(c *wire.Command) (verb string, names []string) {
 	return "", nil
 }
 
-// rejectWhenDecided reports a request as pending, and sends the final decision once the application has made it. If the
-// request is allowed, the final frame carries no error and the client resends the request.
-func (cc *clientConn) rejectWhenDecided(rejection protocol.RequestRejection, decisions []*link.Decision) {
+// reportPendingAuth handles a request that was removed from its entry because it still awaits authorization. It sends
+// the client two rejection frames: one marked as pending now, and one with the application's decision later. If the
+// request is allowed, the second frame carries no error, and the client resends the request.
+func (cc *clientConn) reportPendingAuth(rejection protocol.RequestRejection, decisions []*link.Decision) {
 	select {
 	case cc.pendingAuthSem <- struct{}{}:
 	default: // too many requests are pending
@@ -101,12 +102,12 @@ func (cc *clientConn) reserveQuota(g *serverGroup, batch uint64, cmd *wire.Comma
 	switch {
 	case verb != link.VerbAcquire:
 		return nil
-	case cc.limitErr != nil || !cc.usage.HasQuotas():
-		return cc.limitErr
+	case cc.tenantLimitErr != nil || !cc.usage.HasQuotas(): // checkLimits has already checked the tenant's overall limit
+		return cc.tenantLimitErr
 	}
 	id := protocol.RequestID{Group: g.Index, Session: cmd.Session, RequestSeq: cmd.RequestSeq}
 	if counted[id] {
-		return tenant.ErrNumberReused
+		return tenant.ErrRequestNumberReused
 	}
 	counted[id] = true
 	cloned := make([]string, len(names))

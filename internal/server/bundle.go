@@ -9,32 +9,33 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
-// A proposer proposes the entries and renewals of clients to the Raft log of one group. Env.Mu guards its fields.
+// A proposer proposes the entries and lease renewals of clients to the Raft log of one group. It combines the entries
+// of several clients into one log entry, called a bundle. srv.Mu guards its fields.
 type proposer struct {
-	*serverGroup
-	renewals        map[uint64]wire.Command // the next renewal batch, by client number; nil if no flush is scheduled
-	renewalTimer    *clock.Timer            // flushes the renewal batch
-	renewalDeadline time.Duration           // Env.Uptime at which renewalTimer fires
-	pending         []proposal              // entries that have not been proposed yet
+	*serverGroup                            // provides srv, and Index, the number of the group
+	pendingRenewals map[uint64]wire.Command // lease renewals to propose together, by client number; nil if no flush is scheduled
+	renewalTimer    *clock.Timer            // flushes the renewals
+	renewalDeadline time.Duration           // the uptime at which renewalTimer fires
+	pending         []clientEntry           // client entries that have not been proposed yet
 	senders         int                     // the number of sendLoop goroutines
-	pacer           pacer                   // delays proposals under load, so that more entries share one
+	pacer           pacer                   // delays bundles under load, so that each has more entries
 }
 
-// A proposal is an encoded entry from a client.
-type proposal struct {
+// A clientEntry is an encoded entry from a client.
+type clientEntry struct {
 	conn  *clientConn
 	entry []byte
 }
 
-// enqueue queues a client's entry for proposal. At most limits.MaxInflightBatches log entries are in flight, and the
-// client entries that arrive meanwhile share the next one, called a bundle. So a thousand clients cause no more log
-// entries than one client.
-func (p *proposer) enqueue(prop proposal) {
+// enqueue queues a client's entry for proposal. The client entries that arrive while bundles are in flight share the
+// next bundle. The limit on bundles in flight is the limit on one client's command batches, limits.MaxInflightBatches.
+// So a thousand clients cause no more log entries than one client.
+func (p *proposer) enqueue(queued clientEntry) {
 	p.srv.Mu.Lock()
 	defer p.srv.Mu.Unlock()
-	p.pending = append(p.pending, prop)
+	p.pending = append(p.pending, queued)
 	pacer := &p.pacer
-	pacer.record(p.srv.Uptime(), &prop.conn.activeInterval[p.Index])
+	pacer.record(p.srv.Uptime(), &queued.conn.lastActiveInterval[p.Index])
 	delayed := pacer.shouldDelay(len(p.pending)) && (p.senders > 0 || pacer.delaying)
 	if p.senders < limits.MaxInflightBatches && !delayed {
 		p.startSenderLocked()
@@ -85,14 +86,14 @@ func (p *proposer) sendLoop() {
 		entry := bundle[0].entry
 		if len(bundle) > 1 {
 			entries := make([][]byte, len(bundle))
-			for i, prop := range bundle {
-				entries[i] = prop.entry
+			for i, queued := range bundle {
+				entries[i] = queued.entry
 			}
 			entry = wire.AppendBundle(nil, entries)
 		}
 		p.ProposeEncoded(entry)
-		for _, prop := range bundle {
-			<-prop.conn.proposalSem
+		for _, queued := range bundle {
+			<-queued.conn.proposalSem
 		}
 		if p.maybeDelay() {
 			return
@@ -100,28 +101,28 @@ func (p *proposer) sendLoop() {
 	}
 }
 
-// nextBundle removes and returns the next entries to propose, in arrival order. The first entry may have any size, and
-// the others must fit within the bundle's limits, so small entries do not wait behind all the large ones. If nothing is
-// pending, the calling sender must exit.
-func (p *proposer) nextBundle() (bundle []proposal) {
+// nextBundle removes and returns the next entries to propose, in arrival order. It always takes the first entry, whose
+// size does not count. It skips a later entry that does not fit, and continues with the rest, so that small entries do
+// not wait behind all the large ones. If nothing is pending, the calling sender must exit.
+func (p *proposer) nextBundle() (bundle []clientEntry) {
 	p.srv.Mu.Lock()
 	defer p.srv.Mu.Unlock()
 	remaining, bytes := p.pending[:0], 0
 	var skipped map[*clientConn]bool // clients with a skipped entry, which their later entries must not overtake
-	for _, prop := range p.pending {
+	for _, queued := range p.pending {
 		switch {
 		case len(bundle) == 0:
-		case len(bundle) == wire.MaxBundle, bytes+len(prop.entry) > limits.MaxBatchBytes, skipped[prop.conn]:
+		case len(bundle) == wire.MaxBundle, bytes+len(queued.entry) > limits.MaxBatchBytes, skipped[queued.conn]:
 			if skipped == nil {
 				skipped = make(map[*clientConn]bool)
 			}
-			skipped[prop.conn] = true
-			remaining = append(remaining, prop)
+			skipped[queued.conn] = true
+			remaining = append(remaining, queued)
 			continue
 		default:
-			bytes += len(prop.entry)
+			bytes += len(queued.entry)
 		}
-		bundle = append(bundle, prop)
+		bundle = append(bundle, queued)
 	}
 	clear(p.pending[len(remaining):])
 	if p.pending = remaining; len(bundle) == 0 {

@@ -17,7 +17,7 @@ type clientRoute struct {
 	since   time.Time // when the client connected; zero if that was before this replica learned of the client
 }
 
-// Clients returns the clients that are registered in the cluster, ordered by client number.
+// Clients returns the clients that are registered in the cluster, ordered by ID (client number).
 func (r *Replica) Clients(ctx context.Context) ([]locktype.ClientInfo, error) {
 	live, err := r.reader.Sessions(ctx)
 	if err != nil {
@@ -25,7 +25,8 @@ func (r *Replica) Clients(ctx context.Context) ([]locktype.ClientInfo, error) {
 	}
 	all := r.describeClients()
 	for _, s := range live {
-		i, found := slices.BinarySearchFunc(all, s.Replica, func(c locktype.ClientInfo, id uint64) int { return cmp.Compare(c.ID, id) })
+		client := s.Replica // in a client's session or process record, Replica holds the client number
+		i, found := slices.BinarySearchFunc(all, client, func(c locktype.ClientInfo, id uint64) int { return cmp.Compare(c.ID, id) })
 		if !found {
 			continue
 		}
@@ -36,12 +37,12 @@ func (r *Replica) Clients(ctx context.Context) ([]locktype.ClientInfo, error) {
 	return all, nil
 }
 
-// updateRoutesLocked updates the routes from an effect (a result of an applied log entry). The caller must hold Env.Mu.
+// updateRoutesLocked updates the routes from an effect (a result of an applied log entry). The caller must hold r.Mu.
 func (r *Replica) updateRoutesLocked(e *lockfsm.Effect) {
 	switch {
-	case e.Kind == lockfsm.Enrolled && e.Cause == 0:
-		r.setRouteLocked(e.Session.Replica, 0)
-	case e.Kind == lockfsm.Linked:
+	case e.Kind == lockfsm.Enrolled && e.Cause == 0: // the client was registered without an error
+		r.setRouteLocked(e.Session.Replica, 0 /* unknown replica */)
+	case e.Kind == lockfsm.Linked: // the client has connected to replica e.N
 		r.setRouteLocked(e.Session.Replica, e.N)
 	case e.Kind == lockfsm.ClientForgotten:
 		delete(r.routes, e.Session.Replica)
@@ -49,16 +50,16 @@ func (r *Replica) updateRoutesLocked(e *lockfsm.Effect) {
 }
 
 // setRouteLocked records that a client is connected to a replica, or to an unknown one if replica is 0. The caller must
-// hold Env.Mu.
+// hold r.Mu.
 func (r *Replica) setRouteLocked(client, replica uint64) {
 	if r.routes == nil {
 		r.routes = make(map[uint64]clientRoute)
 	}
-	route, known := r.routes[client]
-	if !known {
-		r.recordKnownClientLocked(client)
+	route, hasRoute := r.routes[client]
+	if !hasRoute {
+		r.addToHistoryLocked(client)
 	}
-	if known && route.replica != replica {
+	if hasRoute && route.replica != replica {
 		route.since = r.Clock.Now().Round(0)
 	}
 	route.replica = replica

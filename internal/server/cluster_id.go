@@ -21,8 +21,9 @@ func (r *Replica) lacksID() bool {
 	return r.groups[0].FeatureLevel() >= LevelForClusterID && r.clusterRef().ID == ""
 }
 
-// ensureClusterID proposes an ID if the cluster lacks one, and retries for up to an election timeout. The node must be
-// ready, because a restore from backup proposes the ID itself, together with the ID of the parent cluster.
+// ensureClusterID proposes an ID if the cluster lacks one, and retries for up to an election timeout. It must not be
+// called before the node is ready, because a restore from backup may be in progress until then. A restore proposes the
+// ID itself, together with the parent ID, which identifies the cluster that the backup came from.
 func (r *Replica) ensureClusterID(ctx context.Context) error {
 	for g, start := r.groups[0], r.Uptime(); r.lacksID(); {
 		switch {
@@ -31,7 +32,8 @@ func (r *Replica) ensureClusterID(ctx context.Context) error {
 		case r.Uptime()-start > r.ElectionTimeout:
 			return r.local.NoQuorum()
 		}
-		g.ProposeCommands(local.IdentifyCommand([16]byte{}))
+		// The command carries a new random ID.
+		g.ProposeCommands(local.IdentifyCommand([16]byte{} /* no parent */))
 		if r.lacksID() { // the proposal was dropped
 			r.Sleep(backoff.DefaultMin, ctx.Done())
 		}
@@ -39,8 +41,8 @@ func (r *Replica) ensureClusterID(ctx context.Context) error {
 	return nil
 }
 
-// IdentityLoop waits until the cluster has an ID, and sends the ID to the clients that connected earlier. The leader
-// proposes the ID.
+// AnnounceClusterID waits until the cluster has an ID, and sends the ID to the clients that connected earlier. The
+// leader proposes the ID.
 func (r *Replica) IdentityLoop() {
 	if r.local.Manager.Ready(r.Ctx) != nil {
 		return

@@ -25,11 +25,11 @@ import (
 // receives responses and notices of the effects (results) of applied entries.
 type clientConn struct {
 	srv             *Server
-	caller          *link.Caller
-	gate            *link.Gate // authorizes requests; nil if everything is allowed
-	id              sessions.ID
+	caller          *link.Caller // caller.Replica is true if the client is itself a replica
+	authorizer      *link.Gate   // asks the application to authorize requests; nil if everything is allowed
+	id              sessions.ID  // id.Replica holds the client number: clients and replicas share one ID space
 	hello           protocol.Hello
-	firstBatch      uint64 // first batch number of this process, if the client is resumable (its sessions outlive a process)
+	firstBatch      uint64 // number of the client process's first command batch; 0 unless a later process can resume its sessions
 	stream          link.Stream
 	nextFrame       chan []byte // receives the frame after the hello; nil unless readAhead is in progress
 	ctx             context.Context
@@ -37,32 +37,32 @@ type clientConn struct {
 	proposalSem     chan struct{}       // bounds in-flight proposals
 	querySem        chan struct{}       // bounds in-flight queries
 	pendingAuthSem  chan struct{}       // bounds requests that await authorization
-	renewalQueuedAt time.Duration       // Env.Uptime when a renewal was last queued; used only by the receive goroutine
+	renewalQueuedAt time.Duration       // the uptime when a renewal was last queued; used only by the receive goroutine
 	listSem         *semaphore.Weighted // held while a list is read, which may wait for a quorum
 	entryReceived   proc.Broadcast      // notified of each entry that the client sends to a slot (shard) of the fast tier
 	wg              sync.WaitGroup
 	noticeBuf       []byte     // reusable encoding buffer; used only by the current writer
-	inProcess       bool       // the client runs in this process
-	multiplexed     bool       // the link is a stream within another connection
+	inProcess       bool       // the client runs in the server's process
+	isMuxStream     bool       // the link is a stream within another connection
 	mux             muxConn    // the streams within this connection; used only by the receive goroutine
 	sendMu          sync.Mutex // serializes sendFrame
 
-	// Env.Mu guards the fields below.
-	outbox          []outboxItem
-	spareOutbox     []outboxItem               // reusable backing array for outbox
-	spareNotices    outboxItem                 // reusable buffers for notices
-	writing         bool                       // a goroutine is draining the outbox
-	outboxBytes     int                        // approximate size of outbox
-	snapshotSent    []bool                     // by group: the snapshot was queued, so later effects are forwarded
-	appliedBatch    []uint64                   // by group: the last batch reported to the client as applied
-	renewals        []renewalProgress          // by group
-	activeInterval  []int64                    // by group: the pacing interval of the client's last entry
-	noopBatches     int                        // consecutive batches that had no effect
-	dormancy        dormancy                   // how long an idle client has gone without renewing
-	responseStreams map[uint64]*responseStream // by query number
-	usage           tenant.Usage               // the client's share of the quotas of its tenant (set of clients)
+	// srv.Mu guards the fields below.
+	outbox             []outboxItem
+	spareOutbox        []outboxItem               // reusable backing array for outbox
+	spareNotices       outboxItem                 // reusable buffers for notices
+	writing            bool                       // a goroutine is draining the outbox
+	outboxBytes        int                        // approximate size of outbox
+	snapshotSent       []bool                     // by group: the snapshot was queued, so later effects are forwarded
+	appliedBatch       []uint64                   // by group: the last batch reported to the client as applied
+	renewalProgress    []renewalProgress          // by group
+	lastActiveInterval []int64                    // by group: the number of the pacer's time interval in which the client last sent an entry
+	noopBatches        int                        // consecutive batches that had no effect
+	dormancy           dormancy                   // records since when an idle client has not renewed its lease
+	responseStreams    map[uint64]*responseStream // by query number
+	usage              tenant.Usage               // the client's share of the quotas of its tenant (set of clients)
 
-	limitErr error // why the current entry's lock requests are rejected, or nil; used only by the entry handler
+	tenantLimitErr error // set if the current entry exceeds the tenant's overall limit; used only by the entry handler
 }
 
 // serve sets up a connection, calls run with its first frame, and cleans up afterward. run must stop handshakeTimer.
@@ -111,15 +111,15 @@ func (s *Server) newClientConn(ctx context.Context, caller *link.Caller, stream 
 		stream = s.meter.Stream(stream)
 	}
 	cc := &clientConn{
-		srv: s, caller: caller, stream: stream, multiplexed: multiplexed,
-		snapshotSent: make([]bool, len(s.groups)), renewals: make([]renewalProgress, len(s.groups)),
+		srv: s, caller: caller, stream: stream, isMuxStream: multiplexed,
+		snapshotSent: make([]bool, len(s.groups)), renewalProgress: make([]renewalProgress, len(s.groups)),
 		proposalSem: make(chan struct{}, 2*limits.MaxInflightBatches*len(s.groups)), querySem: make(chan struct{}, maxQueries),
 		pendingAuthSem: make(chan struct{}, maxPendingAuth), listSem: semaphore.NewWeighted(1), inProcess: caller.Replica && link.IsPipe(stream),
-		responseStreams: make(map[uint64]*responseStream), appliedBatch: make([]uint64, len(s.groups)), activeInterval: make([]int64, len(s.groups)),
+		responseStreams: make(map[uint64]*responseStream), appliedBatch: make([]uint64, len(s.groups)), lastActiveInterval: make([]int64, len(s.groups)),
 	}
 	cc.ctx, cc.cancel = context.WithCancelCause(ctx)
 	if caller.Authorize != nil {
-		cc.gate = link.NewGate(cc.ctx, caller)
+		cc.authorizer = link.NewGate(cc.ctx, caller)
 	}
 	return cc
 }
@@ -134,7 +134,7 @@ func (cc *clientConn) receiveLoop(handleMuxFrame func(cc *clientConn, frame []by
 		case handleMuxFrame != nil && protocol.IsStreams(frame):
 			err = handleMuxFrame(cc, frame)
 		default:
-			if err = cc.handleFrame(frame, true); err == nil && !cc.caller.Replica {
+			if err = cc.handleFrame(frame, true /* mayBlock */); err == nil && !cc.caller.Replica {
 				err = limiter.Wait(cc.ctx)
 			}
 		}
@@ -151,16 +151,16 @@ func (cc *clientConn) handleFrame(frame []byte, mayBlock bool) error {
 			if err != nil {
 				return err
 			}
-			return cc.srv.role.handleEntry(cc, cc.srv.groups[group], entry, mayBlock)
+			return cc.srv.backend.handleEntry(cc, cc.srv.groups[group], entry, mayBlock)
 		case protocol.FrameQuery:
 			var q protocol.Query
 			if err := protocol.ReadJSON(frame, &q); err != nil {
 				return err
 			}
-			return cc.handleQuery(q.Truncated())
+			return cc.handleQuery(q.TruncateStrings())
 		}
 	}
-	return fmt.Errorf("%w: unknown", protocol.ErrMalformed)
+	return fmt.Errorf("%w: unknown frame type", protocol.ErrMalformed)
 }
 
 // decodeEntry decodes a client's entry into e, and checks that the client may propose it. checkCommand rejects commands
@@ -170,18 +170,20 @@ func (cc *clientConn) decodeEntry(g *serverGroup, entry []byte, e *wire.Entry, c
 	case err != nil:
 		return fmt.Errorf("%w: %w", protocol.ErrMalformed, err)
 	case e.Replica != cc.id.Replica || e.Epoch != cc.id.Epoch:
-		return fmt.Errorf("%w: entry under another client ID, %d.%d", protocol.ErrMalformed, e.Replica, e.Epoch)
-	case wire.VersionOf(entry) > g.FeatureLevel():
-		return fmt.Errorf("%w: entry of version %d", protocol.ErrMalformed, wire.VersionOf(entry))
-	case e.At < -1<<45 || e.At >= 1<<47: // years 855 to 6429: readers get the time as JSON, which ends at year 9999
-		return fmt.Errorf("%w: entry with the time %d", protocol.ErrMalformed, e.At)
+		return fmt.Errorf("%w: entry has the ID of another client, %d.%d", protocol.ErrMalformed, e.Replica, e.Epoch)
+	case wire.VersionOf(entry) > g.FeatureLevel(): // the feature level is the highest entry version that the group has enabled
+		return fmt.Errorf("%w: unsupported entry version %d", protocol.ErrMalformed, wire.VersionOf(entry))
+	case e.At < -1<<45 || e.At >= 1<<47:
+		// At is in Unix milliseconds, and must be in the years 855 to 6429. Responses to queries encode it as a JSON
+		// time, which fails after the year 9999.
+		return fmt.Errorf("%w: entry time %d is out of range", protocol.ErrMalformed, e.At)
 	case e.Batch == 0 && len(e.Commands) > 0, len(e.Commands) > limits.MaxBatchCommands, len(entry) > limits.MaxClientEntry:
 		return fmt.Errorf("%w: batch %d of %d commands, %d bytes", protocol.ErrMalformed, e.Batch, len(e.Commands), len(entry))
 	}
 	for i := range e.Commands {
 		c := &e.Commands[i]
 		if !protocol.ClientMayPropose(cc.id.Replica, c) {
-			return fmt.Errorf("%w: no client may %s", protocol.ErrMalformed, c.Op)
+			return fmt.Errorf("%w: a client may not propose the command %s", protocol.ErrMalformed, c.Op)
 		}
 		if err := checkCommand(g, c); err != nil {
 			return err

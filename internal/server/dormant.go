@@ -9,24 +9,24 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// maxDormantElectionTimeouts is the number of election timeouts for which a connected client may send no renewal. A client
-// closes its connection after 2*limits.SlotIdleElectionTimeouts election timeouts without use, so a client that stays longer
-// is frozen or partitioned.
+// maxDormantElectionTimeouts is how long a connected client may send no renewal, in election timeouts. It is three
+// times the idle limit of a connection to a slot. A healthy client closes an unused connection within twice that limit,
+// so a client that stays longer is frozen or partitioned.
 const maxDormantElectionTimeouts = 3 * limits.SlotIdleElectionTimeouts
 
 // A dormancy records when the server began to postpone a client's expiry. A client is dormant if it is connected to a
-// slot (shard) of the fast tier, but holds no lock, waits for none, and sends no renewals.
+// slot (a shard of the in-memory locks), but holds no lock, waits for none, and sends no lease renewals.
 type dormancy struct {
 	renewal uint64        // the number of the client's last renewal
-	since   time.Duration // Env.Uptime at the first postponement after that renewal; 0 if there was none
+	since   time.Duration // the uptime at the first postponement after that renewal; 0 if there was none
 }
 
 // PostponeDormantExpiry takes the clients whose lease expires soon, postpones the expiry of the dormant ones, and
 // returns the rest. A dormant client blocks no other client, and a later expiry is always safe.
 func (sl *Slot) PostponeDormantExpiry(expiring []sessions.Expiry) []sessions.Expiry {
-	g := sl.groups[0]
+	g := sl.groups[slotGroup]
 	return slices.DeleteFunc(expiring, func(e sessions.Expiry) (postponed bool) {
-		client := e.Replica               // clients and replicas share one space of process numbers
+		client := e.Replica               // clients and replicas share one ID space
 		if g.HasClaims(client, e.Epoch) { // the client holds or waits for a lock
 			return false
 		}
@@ -34,7 +34,7 @@ func (sl *Slot) PostponeDormantExpiry(expiring []sessions.Expiry) []sessions.Exp
 			sl.Mu.Lock()
 			defer sl.Mu.Unlock()
 			cc, p := sl.conns[client], state.Registry().Process(client, e.Epoch)
-			if postponed = cc != nil && p != nil && cc.mayStayDormantLocked(p.Renewal); postponed {
+			if postponed = cc != nil && p != nil && cc.extendDormancyLocked(p.Renewal); postponed {
 				g.PostponeExpiryLocked(p)
 			}
 		})
@@ -42,9 +42,9 @@ func (sl *Slot) PostponeDormantExpiry(expiring []sessions.Expiry) []sessions.Exp
 	})
 }
 
-// mayStayDormantLocked reports whether the client's expiry may be postponed, given the number of its last renewal. The
-// caller must hold Env.Mu.
-func (cc *clientConn) mayStayDormantLocked(renewal uint64) bool {
+// extendDormancyLocked starts a new dormancy if the client has none, or has renewed since it began. It reports whether
+// the client's expiry may be postponed. renewal is the number of its last renewal. The caller must hold the Slot's Mu.
+func (cc *clientConn) extendDormancyLocked(renewal uint64) bool {
 	now := cc.srv.Uptime()
 	if cc.dormancy.since == 0 || cc.dormancy.renewal != renewal {
 		cc.dormancy = dormancy{renewal: renewal, since: now}

@@ -17,22 +17,23 @@ import (
 // A foreign client is a client of another cluster. This file contains the replica's checks for foreign clients. Package
 // client has the matching checks for foreign replicas. See docs/design/clients.md for the reasoning.
 
-var errForeignClient = errors.New("quorumlock: this replica is of another cluster than the client")
+var errForeignClient = errors.New("quorumlock: the client and this replica belong to different clusters")
 
 const (
-	// A replica remembers at least the latest maxKnownClients clients, and tracks at most maxGracePeriods grace
-	// periods.
-	maxKnownClients, maxGracePeriods = 1 << 14, 1 << 16
-	// A grace period (see gracePeriod) lasts for at least GracePeriodHellos hellos (connection attempts), and restarts
-	// after GracePeriodGap without a hello.
+	// A replica remembers at least the latest maxKnownClients clients, and tracks at most maxWaitingPeriods waiting
+	// periods (see below).
+	maxKnownClients, maxWaitingPeriods = 1 << 14, 1 << 16
+	// A foreign client of an older release is rejected until it has completed a waiting period. The period lasts for at
+	// least WaitingPeriodHellos hellos (connection attempts), and restarts after WaitingPeriodGap without a hello.
 	GracePeriodHellos, GracePeriodGap = 4, 15 * time.Second
 )
 
-// A clientHistory holds what a replica knows about clients beyond the state machine. Env.Mu guards it.
+// A clientHistory holds what a replica knows about clients beyond the state machine. It identifies a client by its key,
+// a hash of the client's name and secret. Replica.Mu guards it.
 type clientHistory struct {
-	recent, older map[[16]byte]bool // two generations of the keys that the log has enrolled
-	gracePeriods  map[[16]byte]gracePeriod
-	sweptAt       time.Duration // Env.Uptime when stale grace periods were last removed
+	recent, older  map[[16]byte]bool // two generations of the keys of clients that have registered in this cluster
+	waitingPeriods map[[16]byte]waitingPeriod
+	sweptAt        time.Duration // the uptime when stale waiting periods were last removed
 }
 
 // addKnown records the key of a client of this cluster.
@@ -43,47 +44,49 @@ func (h *clientHistory) addKnown(key [16]byte) {
 	h.recent[key] = true
 }
 
-// recordForeignHello reports whether a foreign client's grace period is over, counting the current hello. It is over
-// once the client has found no replica of its own cluster for ttl. A client that finds one stays there, and its grace
+// recordForeignHello reports whether a foreign client's waiting period is over, counting the current hello. It is over
+// once the client has found no replica of its own cluster for ttl. A client that finds one stays there, and its waiting
 // period is discarded.
 func (h *clientHistory) recordForeignHello(key [16]byte, ttl, now time.Duration) bool {
 	if now-h.sweptAt > GracePeriodGap {
 		h.sweptAt = now
-		maps.DeleteFunc(h.gracePeriods, func(_ [16]byte, p gracePeriod) bool { return now-p.last > GracePeriodGap })
+		maps.DeleteFunc(h.waitingPeriods, func(_ [16]byte, p waitingPeriod) bool { return now-p.last > GracePeriodGap })
 	}
-	p, ok := h.gracePeriods[key]
-	if !ok && len(h.gracePeriods) >= maxGracePeriods {
+	p, ok := h.waitingPeriods[key]
+	if !ok && len(h.waitingPeriods) >= maxWaitingPeriods {
 		return false
 	}
 	if !ok || now-p.last > GracePeriodGap {
-		p = gracePeriod{first: now}
+		p = waitingPeriod{first: now}
 	}
 	p.last, p.hellos = now, p.hellos+1
-	if h.gracePeriods == nil {
-		h.gracePeriods = make(map[[16]byte]gracePeriod)
+	if h.waitingPeriods == nil {
+		h.waitingPeriods = make(map[[16]byte]waitingPeriod)
 	}
-	h.gracePeriods[key] = p
+	h.waitingPeriods[key] = p
 	return p.hellos >= GracePeriodHellos && now-p.first >= ttl
 }
 
-// A gracePeriod tracks how long a foreign client of an older release has kept reconnecting. The replica rejects the
+// A waitingPeriod tracks how long a foreign client of an older release has kept reconnecting. The replica rejects the
 // client until the period is over, and then accepts it as a client of this cluster.
-type gracePeriod struct {
+type waitingPeriod struct {
 	first, last time.Duration
 	hellos      int
 }
 
-// recordKnownClientLocked records a client's key, so that the client is recognized after the state machine has dropped
-// it. The caller must hold the state machine's lock and Env.Mu.
-func (r *Replica) recordKnownClientLocked(client uint64) {
+// addToHistoryLocked records a client's key, so that the client is recognized after the state machine has dropped
+// it. The caller must hold the state machine's lock and r.Mu.
+func (r *Replica) addToHistoryLocked(client uint64) {
 	registry := r.groups[0].Machine.ViewLocked().Registry()
+	// Present returns the client's current ID, whose Replica field holds the client number. Clients in other languages,
+	// which use the lock service and have ServiceClientEpoch, are not recorded.
 	if id := registry.Present(client); !id.IsZero() && id.Epoch != wire.ServiceClientEpoch {
 		r.history.addKnown(registry.Process(id.Replica, id.Epoch).Key)
 	}
 }
 
 // isForeign reports whether a client may belong to another cluster. cluster is the cluster that the client expects, or
-// nil. A returning client that knows no cluster ID is foreign unless this log has enrolled its secret.
+// nil. A returning client that knows no cluster ID is foreign unless it has registered in this cluster before.
 func (r *Replica) isForeign(cc *clientConn, cluster *protocol.ClusterRef, secret []byte, returning bool) bool {
 	switch {
 	case cluster != nil && cluster.ID != "":
@@ -102,10 +105,10 @@ func (r *Replica) isForeign(cc *clientConn, cluster *protocol.ClusterRef, secret
 	return !r.history.recent[key] && !r.history.older[key]
 }
 
-// checkHello implements role. It rejects foreign clients, and fills in what a client needs to choose its cluster.
-func (r *Replica) checkHello(cc *clientConn, w *protocol.Welcome, full error) error {
+// checkHello implements tierBackend. It rejects foreign clients, and fills in what a client needs to choose its cluster.
+func (r *Replica) checkHello(cc *clientConn, w *protocol.Welcome, capacityErr error) error {
 	h := &cc.hello
-	allowed, err := cc.checkAdmission(w, full)
+	allowed, err := cc.checkAdmission(w, capacityErr) // allowed can be true despite an error, if this node is not ready
 	if err == nil {
 		err = r.checkQuorum()
 	}
@@ -113,56 +116,59 @@ func (r *Replica) checkHello(cc *clientConn, w *protocol.Welcome, full error) er
 		err = r.ensureClusterID(cc.ctx)
 	}
 	id := r.local.Identity()
-	w.ID, w.Parent = protocol.FormatID(id.ID), protocol.FormatID(id.Parent)
-	if w.Foreign = r.isForeign(cc, h.Cluster, h.Secret, h.Client != 0); !w.Foreign {
+	w.ID, w.Parent = protocol.FormatID(id.ID), protocol.FormatID(id.Parent) // the parent is the cluster whose backup was restored
+	if w.Foreign = r.isForeign(cc, h.Cluster, h.Secret, h.Client != 0 /* returning */); !w.Foreign {
 		return err
 	}
-	if h.Attempt != 0 { // a client of a current release decides whether to switch clusters, and then returns as a new client
+	if h.Attempt != 0 { // older releases do not send Attempt
+		// The client decides for itself whether to switch clusters, and then returns as a new client.
 		w.Healthy = err == nil
 		return cmp.Or(err, errForeignClient)
 	}
 	r.Mu.Lock()
-	graceExpired := allowed && r.history.recordForeignHello(clientKey(cc.caller.Name, h.Secret), min(h.TTL, limits.MaxClientTTL), r.Uptime())
+	waitedEnough := allowed && r.history.recordForeignHello(clientKey(cc.caller.Name, h.Secret), min(h.TTL, limits.MaxClientTTL), r.Uptime())
 	r.Mu.Unlock()
-	if graceExpired && err == nil {
+	if waitedEnough && err == nil {
 		return nil
 	}
 	// An older client switches to any cluster that it sees in a welcome, unless the welcome carries a rejection.
+	// Busy is the kind of rejection that reports a temporary condition.
 	if err = cmp.Or(err, errForeignClient); w.Rejection.Err() == nil {
 		w.Rejection = protocol.Rejection{Busy: err.Error()}
 	}
 	return err
 }
 
-// chooseClientNumber implements role. It returns the number that an Enroll command must request so that the client gets
-// a higher number than it had before, here or in another cluster. With the same number, the client would mistake this
-// cluster's renewals for renewals of its old sessions.
-func (r *Replica) chooseClientNumber(g *serverGroup, previous uint64) (request uint64, err error) {
+// chooseClientNumber implements tierBackend. It returns the number to put in the Enroll command that registers the
+// client, or 0 to let the state machine assign the next one. The client gets a higher number than it had before, here
+// or in another cluster. With the same number, it would mistake this cluster's renewals for those of its old sessions.
+func (r *Replica) chooseClientNumber(g *serverGroup, previous uint64) (toPropose uint64, err error) {
 	g.Machine.View(func(state lockfsm.View) {
 		var next uint64
-		if next, request = state.NextClient(); next > previous {
+		if next, toPropose = state.NextClient(); next > previous {
 			return
 		}
 		// Keep half of the numbers available, whatever previous number a client reports.
+		// LastClient is the highest client number that the cluster's log format (feature level) allows.
 		if limit := sessions.FirstClient + (wire.LastClient(state.FeatureLevel())-sessions.FirstClient)/2; previous > limit {
 			err = fmt.Errorf("%w: former client number %d: must be at most %d", protocol.ErrMalformed, previous, limit)
 			return
 		}
-		for request = previous + 1; !state.Registry().Present(request).IsZero(); request++ {
+		for toPropose = previous + 1; !state.Registry().Present(toPropose).IsZero(); toPropose++ {
 		}
 	})
-	return request, err
+	return toPropose, err
 }
 
-// confirmCluster checks a client that connects to a slot (shard) of the fast tier. It returns errForeignClient if the
-// client is foreign, and otherwise sends it a confirmation.
+// confirmCluster checks a client that connects to a slot (a shard of the in-memory locks). It returns errForeignClient
+// if the client is foreign, and otherwise sends it a confirmation.
 func (r *Replica) confirmCluster(cc *clientConn, h *protocol.SlotHello) error {
 	cluster, secret := h.Cluster, h.Secret
 	h.Cluster, h.Secret = nil, nil // the slot's owner does not need these
 	switch {
 	case cluster == nil: // an older client names no cluster
 		return nil
-	case r.isForeign(cc, cluster, secret, true):
+	case r.isForeign(cc, cluster, secret, true /* returning */):
 		return errForeignClient
 	}
 	v := protocol.ClusterConfirmation{ClusterRef: r.clusterRef(), Replica: r.ReplicaID(), Owners: r.cfg.Slots.LikelyOwners()}

@@ -20,7 +20,7 @@ import (
 // handshake handles the client's hello frame and replies with a welcome. After a successful handshake the client
 // receives notices of the applied log entries that concern it.
 func (cc *clientConn) handshake(frame []byte) (w protocol.Welcome, err error) {
-	fullErr := cc.register()
+	capacityErr := cc.reserveCapacity()
 	if len(frame) == 0 || frame[0] != protocol.FrameHello {
 		return w, fmt.Errorf("%w: no hello", protocol.ErrMalformed)
 	}
@@ -30,9 +30,9 @@ func (cc *clientConn) handshake(frame []byte) (w protocol.Welcome, err error) {
 	srv := cc.srv
 	w = protocol.Welcome{Cluster: srv.Cluster, Replica: srv.ReplicaID(), Groups: len(srv.groups), ElectionTimeout: srv.ElectionTimeout}
 	if cc.hello.ResumeNonce != 0 {
-		cc.readAhead()
+		cc.readAhead() // notices at once if the client hangs up, so that an abandoned attempt resumes nothing
 	}
-	if err = srv.role.checkHello(cc, &w, fullErr); err == nil {
+	if err = srv.backend.checkHello(cc, &w, capacityErr); err == nil {
 		cc.id, err = cc.enroll()
 	}
 	if err == nil && cc.hello.ResumeNonce != 0 { // the client takes over the sessions of an earlier process
@@ -46,7 +46,7 @@ func (cc *clientConn) handshake(frame []byte) (w protocol.Welcome, err error) {
 		return w, errors.Join(err, cc.stream.Send(protocol.JSONFrame(protocol.FrameWelcome, w)))
 	}
 	w.Client = cc.id
-	srv.role.fillWelcome(cc, &w)
+	srv.backend.fillWelcome(cc, &w)
 	if err := cc.stream.Send(protocol.JSONFrame(protocol.FrameWelcome, w)); err != nil {
 		return w, err
 	}
@@ -54,10 +54,10 @@ func (cc *clientConn) handshake(frame []byte) (w protocol.Welcome, err error) {
 }
 
 // checkAdmission checks that the server has capacity for the client, that the application lets it connect, and that the
-// node is ready. full is ErrFull or nil. allowed reports whether the first two checks passed.
-func (cc *clientConn) checkAdmission(w *protocol.Welcome, full error) (allowed bool, err error) {
-	if full != nil {
-		return false, full
+// node is ready. capacityErr is ErrFull or nil. allowed reports whether the first two checks passed.
+func (cc *clientConn) checkAdmission(w *protocol.Welcome, capacityErr error) (allowed bool, err error) {
+	if capacityErr != nil {
+		return false, capacityErr
 	}
 	if err := cc.authorize(cc.ctx, link.VerbConnect, ""); err != nil {
 		w.Rejection = protocol.RejectionFor(err)
@@ -73,11 +73,12 @@ func (cc *clientConn) checkAdmission(w *protocol.Welcome, full error) (allowed b
 // the state that concerns this client).
 func (cc *clientConn) subscribe() error {
 	srv := cc.srv
+	client := cc.id.Replica // in a client's ID, Replica holds the client number
 	srv.Mu.Lock()
-	if prev := srv.conns[cc.id.Replica]; prev != nil {
+	if prev := srv.conns[client]; prev != nil {
 		if prev.isNewerThan(cc) {
 			srv.Mu.Unlock()
-			return errAbandoned
+			return errStaleConnection
 		}
 		prev.cancel(errLinkReplaced)
 		prev.usage.Clear()
@@ -86,7 +87,7 @@ func (cc *clientConn) subscribe() error {
 	if srv.conns == nil {
 		srv.conns = make(map[uint64]*clientConn)
 	}
-	srv.conns[cc.id.Replica] = cc
+	srv.conns[client] = cc
 	cc.usage.Tenant.AddClientLocked(cc.id)
 	for _, g := range srv.groups {
 		cc.enqueueLocked(outboxItem{frame: g.leaderFrameLocked()})
@@ -99,7 +100,8 @@ func (cc *clientConn) subscribe() error {
 }
 
 // enroll returns the client's ID, and first registers the client in each group that does not know it. It retries for up
-// to an election timeout.
+// to an election timeout. The client and the cluster must both have the feature level (log format version) that
+// introduced clients.
 func (cc *clientConn) enroll() (id sessions.ID, err error) {
 	srv, h := cc.srv, &cc.hello
 	if len(h.Secret) != sha256.Size || h.TTL < time.Millisecond || h.Level < protocol.LevelForClients {
@@ -111,9 +113,11 @@ func (cc *clientConn) enroll() (id sessions.ID, err error) {
 	}
 	// Enroll in parallel: with many groups, sequential round trips would exceed the handshake timeout.
 	return id, proc.Parallel(srv.groups[1:], func(g *serverGroup) error {
-		own, err := cc.enrollInGroup(g, id, deadline)
-		if err == nil && own != id { // one group has expired the client, and the other is about to
-			return errForgotten
+		idInGroup, err := cc.enrollInGroup(g, id, deadline)
+		if err == nil && idInGroup != id {
+			// One of the two groups has expired the client and registered it anew. The other still has the old ID, and
+			// is about to expire it.
+			return errClientExpired
 		}
 		return err
 	})
@@ -134,12 +138,12 @@ func (cc *clientConn) enrollInGroup(g *serverGroup, assigned sessions.ID, deadli
 		case srv.Uptime() > deadline:
 			return id, srv.local.NoQuorum()
 		}
-		if err := cc.usage.Tenant.Enrollments.Wait(ctx); err != nil {
+		if err := cc.usage.Tenant.EnrollmentLimiter.Wait(ctx); err != nil {
 			return id, err
 		}
 		number := assigned.Replica
 		if assigned.IsZero() {
-			if number, err = srv.role.chooseClientNumber(g, max(h.Client, h.MaxPreviousNumber)); err != nil {
+			if number, err = srv.backend.chooseClientNumber(g, max(h.Client, h.MaxPreviousNumber)); err != nil {
 				return id, err
 			}
 		}

@@ -22,15 +22,15 @@ const (
 )
 
 var (
-	errLinkReplaced     = errors.New("quorumlock: client has another link")
+	errLinkReplaced     = errors.New("quorumlock: a newer connection of the client has replaced this one")
 	errNotReady         = errors.New("quorumlock: this replica is not ready")
 	errSlowClient       = errors.New("quorumlock: client reads too slowly")
 	errHandshakeTimeout = errors.New("quorumlock: client did not complete its handshake in time")
-	errForgotten        = errors.New("quorumlock: client was forgotten: it was not renewed")
+	errClientExpired    = errors.New("quorumlock: client's registration has expired: its lease was not renewed")
 
 	// ErrNoopBatches closes the connection of a client after more than MaxNoopBatches consecutive batches without
 	// effect.
 	ErrNoopBatches = fmt.Errorf("%w: its batches have no effect", protocol.ErrMalformed)
 	// ErrFull rejects a client for which this replica has no capacity.
-	ErrFull = errors.New("quorumlock: this replica has as many clients as it may have")
+	ErrFull = errors.New("quorumlock: this replica has reached its limit on clients")
 )

@@ -51,7 +51,7 @@ func TestServiceSessionsAreBounded(t *testing.T) {
 		require.NoError(t, err)
 		enrolments := server.ProbeTenants(probe.Parts(n).Server)["greedy"].Enrollments
 		enrolments.ReserveN(time.Now(), tenant.EnrollmentBurst)
-		enrolments.ReserveN(time.Now(), 2*tenant.MaxEnrollments)
+		enrolments.ReserveN(time.Now(), 2*tenant.EnrollmentsPerSecond)
 		_, _, err = greedy.Open(ctx, "", 10*time.Second)
 		require.ErrorIs(t, err, quorumlock.ErrBusy)
 		require.Equal(t, 1, n.Stats().Hosted)

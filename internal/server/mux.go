@@ -10,9 +10,10 @@ import (
 	"github.com/quorumlock/quorumlock/internal/protocol/mux"
 )
 
-// A client reaches the slots (shards) of the fast tier over multiplexed streams. The streams share its existing
-// connections: its main link, which carries its Raft entries, and stream-only connections to other replicas. Each
-// stream is checked and limited like a connection.
+// A client reaches the slots (shards) of the in-memory fast tier over multiplexed streams. The streams share its
+// existing connections: its main link, which carries its Raft entries, and stream-only connections to other replicas.
+// Each stream is checked and limited like a connection. One frame of the connection packs several records, each of
+// which opens, closes or carries data for one stream.
 
 const (
 	// maxMuxStreams limits the streams of one connection. It allows for replaced streams that have not closed yet.
@@ -34,8 +35,8 @@ type muxConn struct {
 func (r *Replica) handleMuxFrame(cc *clientConn, frame []byte) error {
 	if cc.mux.Conn == nil {
 		limiter, idle := rate.NewLimiter(maxRecordsPerSecond, maxRecordsPerSecond), 2*limits.SlotIdleElectionTimeouts*cc.srv.ElectionTimeout
-		if cc.id.Replica != 0 { // the client's main link needs no idle timeout: it closes when the lease expires
-			idle = 0
+		if isMainLink := cc.id.Replica != 0; isMainLink { // the field holds the client number, which only a main link has
+			idle = 0 // no idle timeout is needed, since the link closes when the client's lease expires
 		}
 		cc.mux = muxConn{limiter: limiter, Conn: mux.New(mux.Config{
 			Send: cc.sendFrame, Close: func() { cc.cancel(mux.ErrClosed) }, Go: cc.srv.Go, MaxStreams: maxMuxStreams, MaxUnread: maxUnreadBytes, IdleTimeout: idle,
@@ -61,7 +62,8 @@ func (cc *clientConn) closeMux() {
 	}
 }
 
-// sendFrame sends a frame on the connection, which the outbox and the streams share.
+// sendFrame sends a frame on the underlying connection, cc.stream. The connection's own send queue and the multiplexed
+// streams both call it.
 func (cc *clientConn) sendFrame(frame []byte) error {
 	cc.sendMu.Lock()
 	defer cc.sendMu.Unlock()

@@ -19,8 +19,8 @@ func (s *Server) EffectApplied(group int, e *lockfsm.Effect) {
 	}
 }
 
-// EntryApplied implements local.Observer. It drops the lock holders that were cached for the entry.
-func (s *Server) EntryApplied(group int) { s.groups[group].blockers = nil }
+// EntryApplied implements local.Observer. It clears the cache of heldErrorLocked, which is valid for one entry.
+func (s *Server) EntryApplied(group int) { s.groups[group].heldErrors = nil }
 
 // StateReplaced implements local.Observer. It sends the clients new snapshots after the group's state was replaced.
 func (s *Server) StateReplaced(group int) {
@@ -42,7 +42,8 @@ func (s *Server) BroadcastOutage() {
 	s.groups[0].broadcastLeaderLocked()
 }
 
-// SetSlow notifies all clients whether this replica is much slower than another. If so, clients move away if they can.
+// SetSlow notifies all clients whether this replica is much slower than another. If so, clients switch replicas if
+// they can.
 func (s *Server) SetSlow(slow bool) {
 	s.Mu.Lock()
 	defer s.Mu.Unlock()
@@ -51,12 +52,12 @@ func (s *Server) SetSlow(slow bool) {
 }
 
 // sendSnapshot calls sendSnapshotLocked for a new connection. All clients of a dead replica reconnect at once, and the
-// state machine's lock goes to the longest waiter. snapshotMu lets only one connection wait for that lock, so that an
-// entry with renewals is delayed by at most one snapshot.
+// state machine's lock goes to the longest waiter. snapshotMu lets only one connection wait for that lock, so that a
+// log entry with lease renewals, which are urgent, is delayed by at most one snapshot.
 func (g *serverGroup) sendSnapshot(cc *clientConn) {
 	g.srv.snapshotMu.Lock()
 	defer g.srv.snapshotMu.Unlock()
-	g.Machine.Update(func() {
+	g.Machine.Update(func() { // Update is called only for its write lock
 		g.srv.Mu.Lock()
 		defer g.srv.Mu.Unlock()
 		g.sendSnapshotLocked(cc)
@@ -65,15 +66,16 @@ func (g *serverGroup) sendSnapshot(cc *clientConn) {
 
 // sendSnapshotLocked queues the client snapshot (the part of the group's state that concerns the client), or an empty
 // one if the client is up to date. All later effects are forwarded to the client. The caller must hold the state
-// machine's lock and Env.Mu.
+// machine's lock and srv.Mu.
 func (g *serverGroup) sendSnapshotLocked(cc *clientConn) {
 	state := g.Machine.ViewLocked()
-	p := state.Registry().Process(cc.id.Replica, cc.id.Epoch)
+	p := state.Registry().Process(cc.id.Replica, cc.id.Epoch) // in a client's ID, Replica holds the client number
 	if p == nil {
-		cc.cancel(errForgotten)
+		cc.cancel(errClientExpired)
 		return
 	}
-	if p.Batch/sessions.Numbers != cc.firstBatch/sessions.Numbers { // the quotient is the incarnation: a later process has resumed the client
+	// Each process that resumes the client numbers its command batches from its own range, of size sessions.Numbers.
+	if p.Batch/sessions.Numbers != cc.firstBatch/sessions.Numbers { // a later process has resumed the client
 		cc.cancel(errs.ErrTakenOver)
 		return
 	}
@@ -86,7 +88,9 @@ func (g *serverGroup) sendSnapshotLocked(cc *clientConn) {
 		snapshot, recalls = state.ClientSnapshot(cc.id, cc.hello.Level)
 	}
 	cc.snapshotSent[g.Index] = true
-	if _, limited := cc.srv.role.maxLease(); upToDate || limited { // only a notice can carry the maximum lease
+	// Repeat the notice of the last renewal if the snapshot cannot replace it. An empty snapshot lacks the renewal's
+	// number, and no snapshot carries the maximum lease.
+	if _, leaseCapped := cc.srv.backend.maxLease(); upToDate || leaseCapped {
 		g.notifyLocked(&lockfsm.Effect{Kind: lockfsm.Renewed, Session: cc.id, N: p.Renewal})
 	}
 	cc.enqueueLocked(outboxItem{frame: protocol.GroupFrame(protocol.FrameSnapshot, g.Index, snapshot)})
@@ -97,27 +101,29 @@ func (g *serverGroup) sendSnapshotLocked(cc *clientConn) {
 }
 
 // notifyLocked queues a notice of an effect for its client, if that client is connected to this server. The caller must
-// hold the state machine's lock and Env.Mu.
+// hold the state machine's lock and srv.Mu.
 func (g *serverGroup) notifyLocked(e *lockfsm.Effect) {
 	cc := g.srv.conns[e.Session.Replica]
 	if cc == nil || !cc.snapshotSent[g.Index] || cc.id.Epoch != e.Session.Epoch {
 		return
 	}
 	switch e.Kind {
-	case lockfsm.TimerStarted, lockfsm.TimerStopped, lockfsm.Enrolled, lockfsm.Linked:
+	case lockfsm.TimerStarted, lockfsm.TimerStopped, lockfsm.Enrolled, lockfsm.Linked: // timers, registration and routing concern only replicas
 		return
 	case lockfsm.ClientForgotten:
-		cc.cancel(errForgotten)
+		cc.cancel(errClientExpired)
 		return
-	case lockfsm.Resumed:
-		if e.N%sessions.Numbers != 0 { // otherwise this process is detaching, and gets a response to that query
+	case lockfsm.Resumed: // e.N is the first batch number of the client's next process
+		// An exact multiple means that there is no such process: the client has asked to detach from its sessions, and
+		// needs the connection for the response.
+		if e.N%sessions.Numbers != 0 {
 			cc.cancel(errs.ErrTakenOver)
 		}
 		return
-	case lockfsm.Renewed:
-		cc.renewals[g.Index].applied = e.N
-	case lockfsm.Batch:
-		if e.Cause != 0 {
+	case lockfsm.Renewed: // e.N is the number of the renewal
+		cc.renewalProgress[g.Index].applied = e.N
+	case lockfsm.Batch: // e.N is the number of the batch
+		if skipped := e.Cause != 0; skipped {
 			cc.countNoopBatchLocked()
 		} else {
 			cc.appliedBatch[g.Index], cc.noopBatches = e.N, 0
@@ -126,28 +132,29 @@ func (g *serverGroup) notifyLocked(e *lockfsm.Effect) {
 	cc.usage.ApplyEffect(g.Index, e)
 	notice, held := protocol.NoticeOf(g.Index, e), (*locktype.HeldError)(nil)
 	if e.Kind == lockfsm.Released || e.Kind == lockfsm.Lost || e.Kind == lockfsm.Dequeued || e.Plain && cc.caller.Replica {
-		// Omit the name: the client identifies the request by its number, and the name may not outlive the effect. A
-		// plain grant (exclusive, without options) omits it only if the client is itself a replica, since a replica
-		// that relays for another client counts grants by name.
+		// Omit the name: the client identifies the request by its number, and e.Name might be valid only during this
+		// call. A plain grant (exclusive, without options) omits the name only if the client is itself a replica. Any
+		// other client may be behind a relay, which needs the name to count the grant toward quotas.
 		notice.Name = ""
 	}
 	if e.Kind == lockfsm.Renewed {
-		if lease, limited := g.srv.role.maxLease(); limited {
+		if lease, leaseCapped := g.srv.backend.maxLease(); leaseCapped {
 			notice.RequestSeq = uint64(lease / time.Millisecond) // a renewal has no request number, so the field carries the lease
 		}
 	}
 	switch state := g.Machine.ViewLocked(); {
 	case e.Kind == lockfsm.Granted && !e.Plain:
 		if c := state.Claim(e.Session, e.Name, e.RequestSeq); c != nil {
-			notice.PermitIndexes = c.Slots
+			notice.PermitIndexes = c.Slots // the semaphore permits that the claim (lock request) holds
 		}
 	case e.Kind == lockfsm.Refused && e.Cause != lockfsm.CauseHeld && e.Cause != lockfsm.CauseMode && e.Cause != lockfsm.CauseLimit:
+		// The request was not rejected because of the lock's holders, so the notice does not describe them.
 	case e.Kind == lockfsm.Refused, e.Kind == lockfsm.Queued:
-		held = g.blockerLocked(state, e.Name)
+		held = g.heldErrorLocked(state, e.Name)
 		if e.Kind == lockfsm.Queued {
-			own := *held
-			own.Ahead-- // do not count the request itself
-			held = &own
+			adjusted := *held
+			adjusted.Ahead-- // do not count the request itself
+			held = &adjusted
 		}
 	}
 	if held == nil {
@@ -156,27 +163,28 @@ func (g *serverGroup) notifyLocked(e *lockfsm.Effect) {
 	}
 	cloned := notice
 	cloned.Name, cloned.Note = strings.Clone(notice.Name), strings.Clone(notice.Note)
-	cc.enqueueLocked(outboxItem{notice: &cloned, held: held})
+	cc.enqueueLocked(outboxItem{heldNotice: &cloned, heldErr: held})
 }
 
-// blockerLocked describes the holders of a lock after the current entry. The result is cached for all requests that the
-// entry did not grant. The caller must hold Env.Mu.
-func (g *serverGroup) blockerLocked(state lockfsm.View, name string) *locktype.HeldError {
-	held := g.blockers[name]
+// heldErrorLocked describes the holders of a lock after the current entry. The result is cached for all requests that
+// the entry did not grant. The caller must hold srv.Mu.
+func (g *serverGroup) heldErrorLocked(state lockfsm.View, name string) *locktype.HeldError {
+	held := g.heldErrors[name]
 	if held == nil {
 		held = machine.HeldError(state, name, protocol.MaxHoldersReported)
 		if l := state.Queue(name); l != nil {
 			held.Mode = machine.ModeOf(l)
 		}
-		if g.blockers == nil {
-			g.blockers = make(map[string]*locktype.HeldError)
+		if g.heldErrors == nil {
+			g.heldErrors = make(map[string]*locktype.HeldError)
 		}
-		g.blockers[held.Name] = held
+		g.heldErrors[held.Name] = held
 	}
 	return held
 }
 
-// broadcastLeaderLocked sends the group's leader and this replica's health to all clients. The caller must hold Env.Mu.
+// broadcastLeaderLocked sends all clients the group's leader, and reports any outage (loss of quorum) and whether this
+// replica is slow. The caller must hold srv.Mu.
 func (g *serverGroup) broadcastLeaderLocked() {
 	for _, cc := range g.srv.conns {
 		cc.enqueueLocked(outboxItem{frame: g.leaderFrameLocked()})

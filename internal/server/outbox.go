@@ -15,17 +15,21 @@ import (
 // An outboxItem is queued for sending to a client. It is either a complete frame, or notices (results of applied log
 // entries) that are merged with adjacent notices into one frame.
 type outboxItem struct {
-	frame      []byte
-	notices    []byte              // encoded notices
-	count      int                 // the number of notices in notices or rawNotices
-	rawNotices []wire.Notice       // unencoded notices, for a client in this process
-	notice     *wire.Notice        // a single notice whose Detail is still to be filled in from held
-	held       *locktype.HeldError // the lock's holders, encoded when the notice is sent
-	closeErr   error               // if not nil, closes the connection after the frame is sent
+	frame            []byte
+	encodedNotices   []byte              // encoded notices, for a client in another process
+	count            int                 // the number of notices, encoded or unencoded
+	unencodedNotices []wire.Notice       // unencoded notices, for a client in this process
+	heldNotice       *wire.Notice        // a single notice that the lock is held by others
+	heldErr          *locktype.HeldError // the lock's holders, encoded into that notice's Detail when it is sent
+	closeErr         error               // if not nil, closes the connection after the frame is sent
 }
 
-// maxSpareCap is the capacity of the largest buffer that a connection keeps for reuse.
-const maxSpareCap = 1 << 14
+const (
+	// maxSpareCap is the capacity, in elements, of the largest slice that a connection keeps for reuse.
+	maxSpareCap = 1 << 14
+	// maxSpareNotices replaces maxSpareCap for a slice of unencoded notices, whose elements are far larger than a byte.
+	maxSpareNotices = maxSpareCap / 64
+)
 
 // enqueueFrame queues a frame for the client.
 func (cc *clientConn) enqueueFrame(frame []byte) {
@@ -34,15 +38,15 @@ func (cc *clientConn) enqueueFrame(frame []byte) {
 	cc.enqueueLocked(outboxItem{frame: frame})
 }
 
-// enqueueNoticeLocked queues a copy of a notice for the client. The caller must hold Env.Mu.
+// enqueueNoticeLocked queues a copy of a notice for the client. The caller must hold srv.Mu.
 func (cc *clientConn) enqueueNoticeLocked(notice *wire.Notice) {
 	last := len(cc.outbox) - 1
 	if last < 0 || cc.outbox[last].count == 0 || cc.ctx.Err() != nil || cc.outboxBytes > maxOutboxBytes {
 		o := outboxItem{count: 1}
 		if cc.inProcess {
-			o.rawNotices = append(cc.spareNotices.rawNotices[:0], *notice)
+			o.unencodedNotices = append(cc.spareNotices.unencodedNotices[:0], *notice)
 		} else {
-			o.notices = wire.AppendNotice(cc.spareNotices.notices[:0], notice)
+			o.encodedNotices = wire.AppendNotice(cc.spareNotices.encodedNotices[:0], notice)
 		}
 		cc.spareNotices = outboxItem{}
 		cc.enqueueLocked(o)
@@ -50,28 +54,31 @@ func (cc *clientConn) enqueueNoticeLocked(notice *wire.Notice) {
 	}
 	o := &cc.outbox[last]
 	if o.count++; cc.inProcess { // an in-process client consumes notices at once, so their size is not counted
-		o.rawNotices = append(o.rawNotices, *notice)
+		o.unencodedNotices = append(o.unencodedNotices, *notice)
 		return
 	}
-	before := len(o.notices)
-	o.notices = wire.AppendNotice(o.notices, notice)
-	cc.outboxBytes += len(o.notices) - before
+	before := len(o.encodedNotices)
+	o.encodedNotices = wire.AppendNotice(o.encodedNotices, notice)
+	cc.outboxBytes += len(o.encodedNotices) - before
 }
 
-// enqueueLocked adds an item to the outbox, and starts a writer if none is running. The caller must hold Env.Mu.
+// enqueueLocked adds an item to the outbox, and starts a writer if none is running. The caller must hold srv.Mu.
 func (cc *clientConn) enqueueLocked(o outboxItem) {
 	if cc.outboxBytes > maxOutboxBytes {
 		cc.cancel(errSlowClient)
 	}
-	if cc.ctx.Err() != nil { // send nothing more: an authorization that was canceled would look like a denial
-		cc.outbox = nil // send all notices of a log entry or none: if one is missing, the client assumes that its request was filtered out
+	if cc.ctx.Err() != nil {
+		// Queue nothing more. Closing cancels the pending authorization checks, whose errors would look like denials.
+		// Drop the queued items too, so that the client gets all notices of a log entry or none. If one were missing,
+		// the client would assume that the server had removed its request before proposing the entry.
+		cc.outbox = nil
 		return
 	}
 	if len(o.frame) == 0 || o.frame[0] != protocol.FrameSnapshot {
-		cc.outboxBytes += int(unsafe.Sizeof(o)) + len(o.frame) + len(o.notices)
+		cc.outboxBytes += int(unsafe.Sizeof(o)) + len(o.frame) + len(o.encodedNotices)
 	}
-	if o.held != nil {
-		cc.outboxBytes += len(o.held.Holders) * int(unsafe.Sizeof(locktype.Holder{}))
+	if o.heldErr != nil {
+		cc.outboxBytes += len(o.heldErr.Holders) * int(unsafe.Sizeof(locktype.Holder{}))
 	}
 	if cc.outbox = append(cc.outbox, o); !cc.writing {
 		cc.writing = true
@@ -108,11 +115,11 @@ func (cc *clientConn) drainOutboxRounds(rounds int) {
 	}
 }
 
-// recycleLocked keeps the buffers of sent items for reuse. The caller must hold Env.Mu.
+// recycleLocked keeps the buffers of sent items for reuse. The caller must hold srv.Mu.
 func (cc *clientConn) recycleLocked(sent []outboxItem) {
-	if len(sent) == 1 && cap(sent[0].notices) <= maxSpareCap && cap(sent[0].rawNotices) <= maxSpareCap/64 { // the common case
-		cc.spareNotices = outboxItem{notices: sent[0].notices, rawNotices: sent[0].rawNotices}
-		clear(cc.spareNotices.rawNotices)
+	if len(sent) == 1 && cap(sent[0].encodedNotices) <= maxSpareCap && cap(sent[0].unencodedNotices) <= maxSpareNotices { // the common case
+		cc.spareNotices = outboxItem{encodedNotices: sent[0].encodedNotices, unencodedNotices: sent[0].unencodedNotices}
+		clear(cc.spareNotices.unencodedNotices)
 	}
 	if clear(sent); cap(sent) <= maxSpareCap {
 		cc.spareOutbox = sent
@@ -143,10 +150,10 @@ func (cc *clientConn) sendItems(out []outboxItem) error {
 	}
 	for i := range out {
 		o := &out[i]
-		if o.notice != nil {
-			detail, _ := json.Marshal(o.held) // marshaling a HeldError cannot fail
-			o.notice.Detail = string(detail)
-			o.rawNotices, o.count = []wire.Notice{*o.notice}, 1
+		if o.heldNotice != nil {
+			detail, _ := json.Marshal(o.heldErr) // marshaling a HeldError cannot fail
+			o.heldNotice.Detail = string(detail)
+			o.unencodedNotices, o.count = []wire.Notice{*o.heldNotice}, 1
 		}
 		switch {
 		case o.count == 0:
@@ -157,14 +164,14 @@ func (cc *clientConn) sendItems(out []outboxItem) error {
 				return err
 			}
 		case direct != nil && count == 0:
-			notices, count = o.rawNotices, o.count
+			notices, count = o.unencodedNotices, o.count
 		case direct != nil:
-			notices, count = append(notices, o.rawNotices...), count+o.count
+			notices, count = append(notices, o.unencodedNotices...), count+o.count
 		default:
-			for i := range o.rawNotices {
-				body = wire.AppendNotice(body, &o.rawNotices[i])
+			for i := range o.unencodedNotices {
+				body = wire.AppendNotice(body, &o.unencodedNotices[i])
 			}
-			body, count = append(body, o.notices...), count+o.count
+			body, count = append(body, o.encodedNotices...), count+o.count
 		}
 	}
 	return flush()

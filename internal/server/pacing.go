@@ -20,7 +20,7 @@ const (
 // costs far more than the entries in it, and many independent clients keep rounds running back to back even if each
 // makes few calls. The pacer therefore allows one bundle in flight at a time, followed by a delay. A delay would only
 // slow down callers that wait for each response before their next request, so there is none once half of the active
-// clients are waiting. Env.Mu guards the pacer.
+// clients are waiting. The server's mutex guards the pacer.
 type pacer struct {
 	interval int64 // the number of the current interval, starting at 1
 	current  load  // the load so far in the current interval

@@ -11,18 +11,19 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
-// handleEntry implements role. It validates a client's entry, removes the requests that are not allowed, and queues the
-// rest for proposal. An entry carries a batch of commands and a lease renewal. If the batch is empty or a duplicate,
-// only the renewal is proposed. On a replica, handleEntry always runs in the connection's own goroutine, so it may
-// block.
-func (r *Replica) handleEntry(cc *clientConn, g *serverGroup, entry []byte, _ bool) error {
+// handleEntry implements tierBackend. It validates a client's entry, removes the requests that are not allowed, and
+// queues the rest for proposal. An entry carries a batch of commands and a lease renewal. If the batch is empty or a
+// duplicate, only the renewal is proposed. It ignores mayBlock, because a Replica always calls it in the connection's
+// own goroutine, where it may block.
+func (r *Replica) handleEntry(cc *clientConn, g *serverGroup, entry []byte, mayBlock bool) error {
 	var e wire.Entry
-	if err := cc.decodeEntry(g, entry, &e, checkStrictCommand); err != nil {
+	if err := cc.decodeEntry(g, entry, &e, checkRaftCommand); err != nil {
 		return err
 	}
 	renewalOnly := e.Batch == 0 || cc.checkDuplicate(g, e.Batch)
-	// A busy client renews only through its batches. Propose a separate renewal once per TTL anyway, since that is how
-	// the other replicas learn where the client is connected.
+	// A busy client renews only through its batches. Propose a separate renewal in the first group once per TTL anyway,
+	// since that is how the other replicas learn where the client is connected. e.Renewal is the sequence number of the
+	// renewal, or 0 if there is none.
 	if now := cc.srv.Uptime(); renewalOnly || g.Index == 0 && e.Renewal > 0 && now-cc.renewalQueuedAt > cc.hello.TTL {
 		cc.renewalQueuedAt = now
 		r.proposers[g.Index].enqueueRenewal(cc, e.Renewal)
@@ -33,20 +34,21 @@ func (r *Replica) handleEntry(cc *clientConn, g *serverGroup, entry []byte, _ bo
 	if err := cc.checkLimits(g, &e); err != nil {
 		return err
 	}
-	if cc.gate != nil || cc.usage.HasQuotas() || cc.limitErr != nil {
+	if cc.authorizer != nil || cc.usage.HasQuotas() || cc.tenantLimitErr != nil {
 		entry = cc.filterEntry(g, entry, &e)
 	}
 	select {
 	case cc.proposalSem <- struct{}{}:
-		r.proposers[g.Index].enqueue(proposal{cc, entry})
+		r.proposers[g.Index].enqueue(clientEntry{cc, entry})
 	case <-cc.ctx.Done():
 	}
 	return nil
 }
 
-// checkStrictCommand rejects a command for a name that belongs to another group or to the in-memory fast tier. Such a
-// lock could otherwise get two holders.
-func checkStrictCommand(g *serverGroup, c *wire.Command) error {
+// checkRaftCommand rejects a command for a name that belongs to another Raft group or to the in-memory fast tier. Such
+// a lock could otherwise get two holders. It also rejects an acquire of the internal locks under shard.SlotPrefix, which
+// decide who owns each slot (shard) of the fast tier.
+func checkRaftCommand(g *serverGroup, c *wire.Command) error {
 	verb, names := RequiredAccess(c)
 	if slices.ContainsFunc(names, func(name string) bool {
 		return g.srv.groupOf(name) != g || verb == link.VerbAcquire && (shard.IsFast(name) || strings.HasPrefix(name, shard.SlotPrefix))
@@ -68,7 +70,7 @@ func (cc *clientConn) checkDuplicate(g *serverGroup, batch uint64) bool {
 }
 
 // countNoopBatchLocked counts a batch without effect, and closes the connection after too many in a row. The caller
-// must hold Env.Mu.
+// must hold srv.Mu.
 func (cc *clientConn) countNoopBatchLocked() {
 	if cc.noopBatches++; cc.noopBatches > MaxNoopBatches {
 		cc.cancel(ErrNoopBatches)

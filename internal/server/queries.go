@@ -58,19 +58,19 @@ func (cc *clientConn) replyLast(resp protocol.Response) {
 func (cc *clientConn) runQuery(ctx context.Context, q protocol.Query) protocol.Response {
 	resp := protocol.Response{Number: q.Number}
 	var v any
-	err := cc.authorizeQuery(ctx, q, "")
+	err := cc.authorizeQuery(ctx, q, "" /* rootPrefix: all names */)
 	switch {
-	case ctx.Err() != nil: // an empty response would mean that the lock is free
+	case ctx.Err() != nil: // report a failure, since the client would take an empty response to QueryLock for a free lock
 		err = ctx.Err()
 	case err != nil:
 		resp.Rejection = protocol.RejectionFor(err)
 		return resp
-	case q.Kind == protocol.QueryDetach:
+	case q.Kind == protocol.QueryDetach: // not a read: the client leaves its sessions to a later process
 		err = cc.detach(ctx)
 	default:
 		v, err = cc.read(ctx, q)
 	}
-	if resp.Unknown = errors.Is(err, protocol.ErrMalformed); err != nil {
+	if resp.Unknown = errors.Is(err, protocol.ErrMalformed); err != nil { // ErrMalformed here means an unsupported query
 		resp.Failed = !resp.Unknown
 		return resp
 	}
@@ -85,12 +85,14 @@ func (cc *clientConn) authorizeQuery(ctx context.Context, q protocol.Query, root
 	switch q.Kind {
 	case protocol.QueryLock:
 		return cc.authorize(ctx, link.VerbDescribe, q.Name)
-	case protocol.QueryTick:
+	case protocol.QueryTick: // reading a job's last tick (scheduled run) takes the same permission as claiming a tick
 		return cc.authorize(ctx, link.VerbClaim, q.Name)
 	case protocol.QueryQuorum, protocol.QueryDetach:
 		return nil
 	case protocol.QueryLocks:
-		if q.Prefix == shard.SlotPrefix { // these locks show who owns each slot (shard) of the fast tier, which any client needs in order to list that tier
+		// The locks under SlotPrefix show who owns each slot (shard) of the in-memory fast tier. Every client may list
+		// them, because it needs the owners in order to list that tier.
+		if q.Prefix == shard.SlotPrefix {
 			return nil
 		}
 	case protocol.QueryWatch, protocol.QueryJobs:
@@ -117,7 +119,7 @@ func (cc *clientConn) read(ctx context.Context, q protocol.Query) (any, error) {
 			return nil, srv.groups[q.Group].Barrier(ctx)
 		}
 	}
-	return srv.role.handleRoleQuery(ctx, cc, q)
+	return srv.backend.handleTierQuery(ctx, cc, q)
 }
 
 // handleStreamQuery starts, cancels or acknowledges a response stream. It ignores a cancellation or acknowledgment for
@@ -175,7 +177,7 @@ type responseStream struct {
 
 func (rs *responseStream) run() {
 	defer rs.cancel()
-	err := rs.conn.authorizeQuery(rs.ctx, rs.query, "")
+	err := rs.conn.authorizeQuery(rs.ctx, rs.query, "" /* rootPrefix: all names */)
 	switch {
 	case rs.ctx.Err() != nil:
 	case err != nil:
@@ -216,7 +218,7 @@ func (rs *responseStream) streamLocks() {
 			rs.conn.listSem.Release(1)
 		}
 	}
-	sendUnlocked := func(locks []locktype.LockInfo) bool {
+	sendWithoutSem := func(locks []locktype.LockInfo) bool {
 		release()
 		return rs.send(locks) && acquire()
 	}
@@ -226,7 +228,7 @@ func (rs *responseStream) streamLocks() {
 	defer release()
 	sendChunks := func(locks []locktype.LockInfo) bool {
 		for part := range protocol.Chunks(locks) {
-			if !sendUnlocked(part) {
+			if !sendWithoutSem(part) {
 				return false
 			}
 		}
@@ -247,7 +249,7 @@ func (rs *responseStream) streamLocks() {
 		}
 	}
 	if sendChunks(locks) {
-		sendUnlocked([]locktype.LockInfo{})
+		sendWithoutSem([]locktype.LockInfo{})
 	}
 }
 
@@ -266,9 +268,9 @@ func (rs *responseStream) streamEvents() {
 		if err != nil {
 			return false
 		}
-		x := protocol.SentEvent{Event: e}
-		x.Cause, x.Note = machine.CauseOf(e.Cause)
-		events = append(events, x)
+		sent := protocol.SentEvent{Event: e}
+		sent.Cause, sent.Note = machine.CauseOf(e.Cause) // e.Cause is an error, which is sent as a code and a text
+		events = append(events, sent)
 		count, bytes = count+1+len(e.Locks), bytes+protocol.EventSize(&e)
 		return count < protocol.StreamBatch && bytes < protocol.ChunkSize || flush()
 	}, flush)

@@ -15,14 +15,15 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// A Replica serves the clients of a replica. It combines their entries and proposes them to the Raft log, rejects
-// clients of other clusters, and connects clients to the slots (shards) of the in-memory fast tier.
+// A Replica is the server that each replica runs for Go clients. Clients send their commands as log entries, which it
+// combines and proposes to the Raft log. It also rejects clients of other clusters, and connects clients to the slots
+// (shards) of the in-memory fast tier.
 type Replica struct {
 	*Server
 	cfg       ReplicaConfig
 	proposers []*proposer // by group
 
-	// Env.Mu guards the fields below.
+	// Mu, from the embedded Server, guards the fields below.
 	numSlotLinks int                    // the number of links (connections) to slots that pass through this replica
 	routes       map[uint64]clientRoute // the replica that each client is linked to
 	history      clientHistory          // clients that are no longer in the state
@@ -63,7 +64,7 @@ func NewReplica(ls *local.State, tenants *tenant.Registry, cfg ReplicaConfig) *R
 // Serve serves a client until its link closes or this node stops.
 func (r *Replica) Serve(ctx context.Context, caller *link.Caller, stream link.Stream) error {
 	return r.serve(ctx, caller, stream, func(cc *clientConn, first []byte, handshakeTimer *clock.Timer) error {
-		if cc.multiplexed || len(first) > 0 && (first[0] == protocol.FrameSlot || first[0] == protocol.FrameMux) {
+		if cc.isMuxStream || len(first) > 0 && (first[0] == protocol.FrameSlot || first[0] == protocol.FrameMux) {
 			handshakeTimer.Stop()
 			return r.serveFastTier(cc, first)
 		}
@@ -71,25 +72,27 @@ func (r *Replica) Serve(ctx context.Context, caller *link.Caller, stream link.St
 		if handshakeTimer.Stop(); err != nil {
 			return err
 		}
-		if now := r.clusterRef(); now.ID != w.ID { // IdentityLoop may have missed this link
-			cc.enqueueFrame(protocol.JSONFrame(protocol.FrameCluster, now))
+		// If the cluster got its ID during the handshake, the announcement to all clients may have missed this link.
+		if current := r.clusterRef(); current.ID != w.ID {
+			cc.enqueueFrame(protocol.JSONFrame(protocol.FrameCluster, current))
 		}
-		r.proposers[0].enqueueRenewal(cc, 0) // announces to all replicas where the client is connected
+		// Propose renewal number 0, whose only purpose is to tell all replicas that the client is connected here.
+		r.proposers[0].enqueueRenewal(cc, 0 /* renewal number */)
 		defer r.closeOnQuorumLoss(cc)()
 		return cc.receiveLoop(r.handleMuxFrame)
 	})
 }
 
-// fillWelcome implements role. It advertises multiplexed streams and the likely slot owners.
+// fillWelcome implements tierBackend. It advertises multiplexed streams and the likely slot owners.
 func (r *Replica) fillWelcome(_ *clientConn, w *protocol.Welcome) {
 	w.Streams, w.Owners = true, r.cfg.Slots.LikelyOwners()
 }
 
-// maxLease implements role. A session of the strict tier is limited by its TTL alone.
-func (r *Replica) maxLease() (time.Duration, bool) { return 0, false }
+// maxLease implements tierBackend. A session of the strict (Raft) tier is limited by its TTL alone.
+func (r *Replica) maxLease() (lease time.Duration, capped bool) { return 0, false }
 
-// handleRoleQuery implements role. It lists the cluster's clients or members.
-func (r *Replica) handleRoleQuery(ctx context.Context, _ *clientConn, q protocol.Query) (any, error) {
+// handleTierQuery implements tierBackend. It lists the cluster's clients or members.
+func (r *Replica) handleTierQuery(ctx context.Context, _ *clientConn, q protocol.Query) (any, error) {
 	switch q.Kind {
 	case protocol.QueryClients:
 		return r.Clients(ctx)
@@ -109,7 +112,7 @@ func (r *Replica) EffectApplied(group int, e *lockfsm.Effect) {
 }
 
 // checkQuorum returns an error that names the unreachable replicas if this replica knows that it has no quorum. The
-// caller must not hold Env.Mu.
+// caller must not hold r.Mu.
 func (r *Replica) checkQuorum() error {
 	if r.cfg.Quorum().Err() != nil {
 		return r.local.NoQuorum()
@@ -117,12 +120,12 @@ func (r *Replica) checkQuorum() error {
 	return nil
 }
 
-// closeOnQuorumLoss arranges for the connection to close when this replica loses its quorum, after a notice that names
-// the unreachable replicas.
+// closeOnQuorumLoss arranges for the connection to close when this replica loses its quorum, after a notice that there
+// is no leader. The notice's summary of the outage names the unreachable replicas.
 func (r *Replica) closeOnQuorumLoss(cc *clientConn) (stop func() bool) {
-	quorum := r.cfg.Quorum()
-	return context.AfterFunc(quorum, func() {
-		cause := context.Cause(quorum)
+	quorumCtx := r.cfg.Quorum()
+	return context.AfterFunc(quorumCtx, func() {
+		cause := context.Cause(quorumCtx)
 		outage, _ := errors.AsType[*locktype.NoQuorumError](cause)
 		r.Mu.Lock()
 		defer r.Mu.Unlock()

@@ -17,16 +17,17 @@ import (
 // one process's use of the client's identity, and takes over the sessions of the previous one. The first group chooses
 // the incarnation and sets cc.firstBatch. The other groups only follow that choice, so they run in parallel.
 //
-// Incarnation n numbers its batches and renewals from n*sessions.Numbers. Its first batch number also includes the
-// hello's nonce, which shows which process started it.
+// Each incarnation has its own range of sequence numbers, of size sessions.Numbers. Incarnation n numbers its command
+// batches and renewals from n*sessions.Numbers. Its first batch number is offset by the hello's nonce, which shows which
+// process started it.
 func (cc *clientConn) resume(w *protocol.Welcome) error {
 	groups := cc.srv.groups
-	if cc.hello.Client == cc.id.Replica {
+	if cc.hello.Client == cc.id.Replica { // the client still has the same number, which its ID holds in Replica
 		cc.firstBatch = cc.hello.FirstBatch
 	}
-	processes := make([]sessions.Process, len(groups))
+	records := make([]sessions.Process, len(groups)) // each group's record of the client, which outlives incarnations
 	resumeIn := func(g *serverGroup) (err error) {
-		processes[g.Index], err = cc.resumeInGroup(g)
+		records[g.Index], err = cc.resumeInGroup(g)
 		return err
 	}
 	if err := resumeIn(groups[0]); err != nil {
@@ -35,8 +36,10 @@ func (cc *clientConn) resume(w *protocol.Welcome) error {
 	if err := proc.Parallel(groups[1:], resumeIn); err != nil {
 		return err
 	}
-	for _, p := range processes {
-		w.PreviousActive = w.PreviousActive || p.Renewal%sessions.Numbers != 0 // Renewal is an exact multiple only if no earlier process uses the locks
+	for _, p := range records {
+		// The renewal counter is at the very start of a range only if no earlier process uses the locks, as after a
+		// detach.
+		w.PreviousActive = w.PreviousActive || p.Renewal%sessions.Numbers != 0
 		if w.TTL == 0 || p.TTL < w.TTL {
 			w.TTL = p.TTL
 		}
@@ -49,7 +52,7 @@ func (cc *clientConn) resume(w *protocol.Welcome) error {
 func (cc *clientConn) resumeInGroup(g *serverGroup) (sessions.Process, error) {
 	srv, h := cc.srv, &cc.hello
 	for start, next, confirmed := srv.Uptime(), uint64(0), false; ; {
-		p, err := g.processOf(cc.id)
+		p, err := g.clientRecord(cc.id)
 		incarnation := p.Batch / sessions.Numbers
 		if cc.firstBatch == 0 && incarnation > 0 && p.Batch%sessions.Numbers == h.ResumeNonce { // started by this attempt, or by one whose welcome was lost
 			cc.firstBatch = p.Batch
@@ -62,8 +65,10 @@ func (cc *clientConn) resumeInGroup(g *serverGroup) (sessions.Process, error) {
 		switch {
 		case err != nil:
 			return p, err
-		case cc.firstBatch == 0 && h.Client > cc.id.Replica && incarnation > 0: // this replica has not yet applied the client's expiry
-			return p, errForgotten
+		case cc.firstBatch == 0 && h.Client > cc.id.Replica && incarnation > 0:
+			// The client already has a higher number than this replica knows. So the client has expired and registered
+			// again, and this replica has not applied that yet.
+			return p, errClientExpired
 		case cc.firstBatch != 0 && incarnation > next/sessions.Numbers, cc.firstBatch == 0 && h.FirstBatch != 0 && incarnation > 0:
 			return p, errs.ErrTakenOver
 		case cc.firstBatch == 0 && p.Batch > next-h.ResumeNonce:
@@ -75,6 +80,7 @@ func (cc *clientConn) resumeInGroup(g *serverGroup) (sessions.Process, error) {
 		case srv.Uptime()-start > srv.ElectionTimeout:
 			return p, srv.local.NoQuorum()
 		case cc.firstBatch == 0 && !confirmed:
+			// The hello may be stale, so check that the client is still waiting before taking over its sessions.
 			if err := cc.confirmHello(); err != nil {
 				return p, err
 			}
@@ -97,7 +103,7 @@ func (cc *clientConn) detach(ctx context.Context) error {
 	}
 	detachIn := func(g *serverGroup) error {
 		for incarnation := cc.firstBatch / sessions.Numbers; ; g.proposeResume(cc, (incarnation+1)*sessions.Numbers) {
-			if p, err := g.processOf(cc.id); err != nil || ctx.Err() != nil || p.Batch/sessions.Numbers > incarnation {
+			if p, err := g.clientRecord(cc.id); err != nil || ctx.Err() != nil || p.Batch/sessions.Numbers > incarnation {
 				return errors.Join(err, ctx.Err())
 			}
 		}
@@ -108,22 +114,23 @@ func (cc *clientConn) detach(ctx context.Context) error {
 	return proc.Parallel(cc.srv.groups[1:], detachIn)
 }
 
-// proposeResume makes one attempt to start the client's incarnation whose batches are numbered from firstBatch.
+// proposeResume makes one attempt to start the client's incarnation whose batches are numbered from firstBatch. A
+// Resume command carries that number in its Renewal field.
 func (g *serverGroup) proposeResume(cc *clientConn, firstBatch uint64) {
 	g.ProposeCommands(wire.Command{
 		Op: wire.Resume, Replica: cc.id.Replica, Epoch: cc.id.Epoch, Renewal: firstBatch, Extras: new(wire.Extras)})
-	if p, err := g.processOf(cc.id); err == nil && p.Batch < firstBatch { // the proposal was dropped
+	if p, err := g.clientRecord(cc.id); err == nil && p.Batch < firstBatch { // the proposal was dropped
 		g.srv.Sleep(backoff.DefaultMin, cc.ctx.Done())
 	}
 }
 
-// processOf returns a copy of the state machine's record of a client.
-func (g *serverGroup) processOf(id sessions.ID) (p sessions.Process, err error) {
+// clientRecord returns a copy of the state machine's record of a client.
+func (g *serverGroup) clientRecord(id sessions.ID) (p sessions.Process, err error) {
 	g.Machine.View(func(state lockfsm.View) {
-		if own := state.Registry().Process(id.Replica, id.Epoch); own != nil {
-			p = *own
+		if record := state.Registry().Process(id.Replica, id.Epoch); record != nil {
+			p = *record
 		} else {
-			err = errForgotten
+			err = errClientExpired
 		}
 	})
 	return p, err

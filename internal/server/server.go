@@ -15,12 +15,12 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// A Server serves Go clients from the replicated state in this process. It holds what Replica and Slot have in common:
-// client connections (links), handshakes, queries, and the notices that report effects (results of applied entries) to
-// a client.
+// A Server serves Go clients from the replicated state in this process. It handles client connections (links),
+// handshakes, queries, and the notices that report effects (results of applied entries) to a client. Two types embed
+// it: Replica serves the locks that Raft replicates, and Slot serves one shard of the in-memory fast tier.
 type Server struct {
-	*proc.Env
-	role        role
+	*proc.Env   // the node's environment: its mutex Mu, clocks and settings
+	backend     tierBackend
 	local       *local.State
 	reader      protocol.Reader
 	tenants     *tenant.Registry
@@ -32,25 +32,26 @@ type Server struct {
 	// Env.Mu guards the fields below.
 	conns    map[uint64]*clientConn // established links, by client number
 	numLinks int                    // the number of links, including those in their handshake
-	slow     bool                   // this replica is much slower than another
+	slow     bool                   // this replica's CPU or disk delays far exceed a peer's, so clients should switch
 }
 
-// A role is the part of a server that differs between a replica and a slot (one shard of the in-memory fast tier).
-type role interface {
-	// checkHello returns an error if the client must be rejected, and adds the details of the rejection to w. full is
-	// ErrFull if the server has no capacity for the client, and nil otherwise.
-	checkHello(cc *clientConn, w *protocol.Welcome, full error) error
-	// chooseClientNumber returns the number to request for a new client, given the highest number that it had before.
+// A tierBackend is the part of a server that differs between a Replica and a Slot.
+type tierBackend interface {
+	// checkHello returns an error if the client must be rejected, and adds the details of the rejection to w.
+	// capacityErr is ErrFull if the server has no capacity for the client, and nil otherwise.
+	checkHello(cc *clientConn, w *protocol.Welcome, capacityErr error) error
+	// chooseClientNumber returns the client number to propose in the command that registers a client. previous is the
+	// highest number that the client had in earlier registrations, or 0.
 	chooseClientNumber(g *serverGroup, previous uint64) (uint64, error)
 	// fillWelcome adds the server's capabilities to the welcome of an accepted client.
 	fillWelcome(cc *clientConn, w *protocol.Welcome)
 	// handleEntry makes one attempt to append a client's entry to the log. The client retries until it sees the
-	// effects.
+	// effects. If mayBlock is false, handleEntry must not block the calling goroutine.
 	handleEntry(cc *clientConn, g *serverGroup, entry []byte, mayBlock bool) error
 	// maxLease returns the longest lease that a renewal may grant now, or false if only the session's TTL limits it.
-	maxLease() (time.Duration, bool)
-	// handleRoleQuery answers the queries that are specific to this role. It returns protocol.ErrMalformed for others.
-	handleRoleQuery(ctx context.Context, cc *clientConn, q protocol.Query) (any, error)
+	maxLease() (lease time.Duration, capped bool)
+	// handleTierQuery answers the queries that are specific to this tier. It returns protocol.ErrMalformed for others.
+	handleTierQuery(ctx context.Context, cc *clientConn, q protocol.Query) (any, error)
 }
 
 // A serverGroup is one group (a log and its state machine) of a server.
@@ -58,12 +59,14 @@ type serverGroup struct {
 	*local.Group
 	srv *Server
 
-	blockers map[string]*locktype.HeldError // by lock name: the holders that block requests of the log entry being applied; guarded by Env.Mu
+	// heldErrors caches, by lock name, the error for requests that find the lock held. It is cleared after each applied
+	// log entry. Env.Mu guards it.
+	heldErrors map[string]*locktype.HeldError
 }
 
-func newServer(ls *local.State, tenants *tenant.Registry, reader protocol.Reader, r role) *Server {
+func newServer(ls *local.State, tenants *tenant.Registry, reader protocol.Reader, r tierBackend) *Server {
 	srv := &Server{
-		Env: ls.Env, role: r, local: ls, reader: reader, tenants: tenants, warnLimiter: rate.Sometimes{First: 10, Interval: time.Second},
+		Env: ls.Env, backend: r, local: ls, reader: reader, tenants: tenants, warnLimiter: rate.Sometimes{First: 10, Interval: time.Second},
 	}
 	for _, g := range ls.Groups {
 		srv.groups = append(srv.groups, &serverGroup{Group: g, srv: srv})

@@ -32,7 +32,7 @@ func TestEndOfALinkIsNoDenial(t *testing.T) {
 	srv := newTestServer()
 	cc := srv.newClientConn(t.Context(), caller, nil)
 	cc.writing = true // nobody reads
-	cc.rejectWhenDecided(protocol.RequestRejection{}, []*link.Decision{cc.gate.Submit(link.VerbAcquire, "a")})
+	cc.reportPendingAuth(protocol.RequestRejection{}, []*link.Decision{cc.authorizer.Submit(link.VerbAcquire, "a")})
 	require.Len(t, cc.outbox, 1, "it is late")
 	cc.cancel(errLinkReplaced)
 	cc.wg.Wait()
@@ -92,14 +92,14 @@ func TestLinkThatEndsTellsNoPartOfAnEntry(t *testing.T) {
 func TestLongBatchesLetShortOnesPass(t *testing.T) {
 	g := &proposer{serverGroup: &serverGroup{srv: newTestServer()}}
 	a, b, c := &clientConn{}, &clientConn{}, &clientConn{}
-	add := func(of *clientConn, size int) proposal {
-		r := proposal{of, make([]byte, size)}
+	add := func(of *clientConn, size int) clientEntry {
+		r := clientEntry{of, make([]byte, size)}
 		g.pending = append(g.pending, r)
 		return r
 	}
 	a1, a2, b1, a3, c1, c2 := add(a, limits.MaxClientEntry), add(a, limits.MaxClientEntry), add(b, 10), add(a, 10), add(c, limits.MaxBatchBytes-100), add(c, 100)
-	require.Equal(t, []proposal{a1, b1, c1}, g.nextBundle())
-	require.Equal(t, []proposal{a2, a3, c2}, g.nextBundle(), "in the order in which each client said them")
+	require.Equal(t, []clientEntry{a1, b1, c1}, g.nextBundle())
+	require.Equal(t, []clientEntry{a2, a3, c2}, g.nextBundle(), "in the order in which each client said them")
 	require.Empty(t, g.nextBundle())
 	require.Equal(t, -1, g.senders)
 }

@@ -20,12 +20,15 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// serveFastTier serves a link (client connection) to a slot (shard) of the fast tier, or a multiplexed connection that
-// carries such links. It stops when this replica loses its quorum, since the slot's owner may then be unreachable too.
-// hello is the first frame.
+// The fast tier keeps its locks in memory, without replication. It is divided into slots (shards), each of which one
+// replica owns. A client has a separate link to each slot that it uses. A link is either a connection of its own, or a
+// stream within a multiplexed connection.
+
+// serveFastTier serves a link to a slot, or a multiplexed connection that carries such links. hello is the first frame.
+// It stops when this replica loses its quorum, since the slot's owner may then be unreachable too.
 func (r *Replica) serveFastTier(cc *clientConn, hello []byte) error {
-	if len(hello) == 0 || hello[0] != protocol.FrameSlot && cc.multiplexed {
-		return fmt.Errorf("%w: a stream that leads to no slot", protocol.ErrMalformed)
+	if len(hello) == 0 || hello[0] != protocol.FrameSlot && cc.isMuxStream {
+		return fmt.Errorf("%w: the first frame is not a hello for a slot", protocol.ErrMalformed)
 	}
 	h, err := protocol.ReadSlotHello(hello)
 	if err != nil {
@@ -37,8 +40,8 @@ func (r *Replica) serveFastTier(cc *clientConn, hello []byte) error {
 	if err := r.checkQuorum(); err != nil {
 		return reject(err, protocol.Rejection{})
 	}
-	quorum := r.cfg.Quorum()
-	defer context.AfterFunc(quorum, func() { cc.cancel(context.Cause(quorum)) })()
+	quorumCtx := r.cfg.Quorum() // canceled when the quorum is lost
+	defer context.AfterFunc(quorumCtx, func() { cc.cancel(context.Cause(quorumCtx)) })()
 	defer r.unregisterSlotLink(cc)
 	confirm := func() error {
 		if err := r.confirmCluster(cc, &h); err != nil {
@@ -55,8 +58,11 @@ func (r *Replica) serveFastTier(cc *clientConn, hello []byte) error {
 		}
 		return nil
 	}
-	first, second := confirm, admit    // on a link, the client accepts a rejection only from its own cluster
-	if hello[0] == protocol.FrameMux { // on a multiplexed connection, the client takes the confirmation as acceptance
+	// confirm tells the client that it has reached its own cluster. On a link that comes first, because the client
+	// believes a rejection only from its own cluster. On a multiplexed connection it comes last, because the client
+	// takes the confirmation to mean that it was admitted.
+	first, second := confirm, admit
+	if hello[0] == protocol.FrameMux {
 		first, second = admit, confirm
 	}
 	if err := first(); err != nil {
@@ -69,7 +75,7 @@ func (r *Replica) serveFastTier(cc *clientConn, hello []byte) error {
 	switch slots := r.cfg.Slots; {
 	case hello[0] == protocol.FrameMux:
 		return r.serveMux(cc)
-	case cc.gate == nil && !cc.usage.HasQuotas() && slots.OwnerOf(h.Slot) == r.ReplicaID(): // nothing to filter or relay
+	case cc.authorizer == nil && !cc.usage.HasQuotas() && slots.OwnerOf(h.Slot) == r.ReplicaID(): // nothing to filter or relay
 		slots.Serve(h, cc.stream)
 		return errSlotEnded
 	}
@@ -111,7 +117,8 @@ func (r *Replica) relayToOwner(cc *clientConn, h protocol.SlotHello) error {
 			return err
 		}
 		frame, err := cc.stream.Receive()
-		if err == nil && hasQuotas && len(frame) > 0 && frame[0] == protocol.FrameEntry { // otherwise each new link would get a fresh quota
+		if err == nil && hasQuotas && len(frame) > 0 && frame[0] == protocol.FrameEntry {
+			// Hold the entry until the existing usage is counted. Otherwise each new link would get a fresh quota.
 			select {
 			case <-snapshotCounted:
 			case <-cc.ctx.Done():
@@ -135,18 +142,20 @@ func (cc *clientConn) filterFrame(frame []byte) ([]byte, error) {
 	switch {
 	case len(frame) < 2:
 		return nil, protocol.ErrMalformed
-	case frame[0] == protocol.FrameEntry && (cc.gate != nil || cc.usage.HasQuotas()):
+	case frame[0] == protocol.FrameEntry && (cc.authorizer != nil || cc.usage.HasQuotas()):
 		var e wire.Entry
 		if err := wire.DecodeEntry(frame[2:], &e); err != nil {
 			return nil, fmt.Errorf("%w: %w", protocol.ErrMalformed, err)
 		}
-		return protocol.GroupFrame(protocol.FrameEntry, 0, cc.filterEntry(cc.srv.groups[0], frame[2:], &e)), nil
-	case frame[0] == protocol.FrameHello && cc.usage.HasQuotas(): // drop the state digests, so that the owner sends the full snapshot from which usage is counted
+		// A slot has one group. filterEntry uses only a group's index, so this replica's own group can stand in for it.
+		return protocol.GroupFrame(protocol.FrameEntry, slotGroup, cc.filterEntry(cc.srv.groups[slotGroup], frame[2:], &e)), nil
+	case frame[0] == protocol.FrameHello && cc.usage.HasQuotas():
+		// Drop the state digests, so that the owner sends the full snapshot from which usage is counted.
 		var h map[string]json.RawMessage
 		err := protocol.ReadJSON(frame, &h)
-		delete(h, "Known")
+		delete(h, "Known") // the JSON key of Hello.Digests
 		return protocol.JSONFrame(protocol.FrameHello, h), err
-	case frame[0] == protocol.FrameQuery && cc.gate != nil:
+	case frame[0] == protocol.FrameQuery && cc.authorizer != nil:
 		var q protocol.Query
 		if err := protocol.ReadJSON(frame, &q); err != nil {
 			return nil, err
@@ -154,7 +163,7 @@ func (cc *clientConn) filterFrame(frame []byte) ([]byte, error) {
 		if q.Kind == protocol.QueryAck || q.Kind == protocol.QueryCancel {
 			break
 		}
-		if err := cc.authorizeQuery(cc.ctx, q.Truncated(), shard.FastPrefix); err != nil {
+		if err := cc.authorizeQuery(cc.ctx, q.TruncateStrings(), shard.FastPrefix); err != nil {
 			cc.reply(protocol.Response{Number: q.Number, Rejection: protocol.RejectionFor(err)})
 			return nil, nil
 		}
@@ -170,7 +179,7 @@ func (r *Replica) registerSlotLink(cc *clientConn) error {
 	r.Mu.Lock()
 	defer r.Mu.Unlock()
 	t := r.tenants.GetLocked(cc.caller)
-	if r.numSlotLinks >= capacity || t.SlotLinks >= max(capacity/2, shard.Slots*t.Links) {
+	if r.numSlotLinks >= capacity || t.SlotLinks >= max(capacity/2, shard.Slots*t.Links) { // t.Links counts one main link per client
 		return ErrFull
 	}
 	r.numSlotLinks++
@@ -209,8 +218,8 @@ func (cc *clientConn) trackSlotUsage(client *sessions.ID, frame []byte) error {
 		}
 		cc.srv.Mu.Lock()
 		defer cc.srv.Mu.Unlock()
-		if p := state.View().Registry().Process(client.Replica, client.Epoch); p != nil {
-			cc.usage.Recount(0, state.View(), p)
+		if p := state.View().Registry().Process(client.Replica, client.Epoch); p != nil { // Replica holds the client number
+			cc.usage.Recount(slotGroup, state.View(), p)
 		}
 	case protocol.FrameNotices:
 		notices, err := wire.DecodeNotices(frame[1:])
@@ -221,7 +230,7 @@ func (cc *clientConn) trackSlotUsage(client *sessions.ID, frame []byte) error {
 		defer cc.srv.Mu.Unlock()
 		for i := range notices {
 			e := protocol.EffectOf(&notices[i])
-			cc.usage.ApplyEffect(0, &e)
+			cc.usage.ApplyEffect(slotGroup, &e)
 		}
 	}
 	return nil

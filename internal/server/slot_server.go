@@ -21,8 +21,11 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// A Slot serves the clients of one slot (shard) of the fast tier, on the replica that owns the slot. The slot's log is
-// in memory, so an entry is applied in the goroutine that receives it.
+// slotGroup is the index of a slot's only group (a log and its state machine).
+const slotGroup = 0
+
+// A Slot serves the clients of one slot (shard) of the fast tier, whose locks are not replicated. It runs on the replica
+// that owns the slot. The slot's log is in memory, so an entry is applied in the goroutine that receives it.
 type Slot struct {
 	*Server
 	cfg SlotConfig
@@ -35,15 +38,15 @@ type SlotConfig struct {
 	// Remaining returns how much longer this replica is guaranteed to own the slot.
 	Remaining func() time.Duration
 	// Forwarded serves a call of the lock service (the API for clients in other languages) that another replica has
-	// forwarded. It returns false if that replica should retry at the next owner. alive is notified of each entry from
-	// that replica.
+	// forwarded. It returns false if that replica should retry at the next owner. alive is notified of each entry that
+	// the forwarding replica sends, which shows that it is still running.
 	Forwarded func(ctx context.Context, q *protocol.ServiceQuery, alive *proc.Broadcast) (protocol.ServiceResponse, bool)
 }
 
 // NewSlot returns the server of a slot, and makes it an observer of the slot's state.
 func NewSlot(ls *local.State, tenants *tenant.Registry, cfg SlotConfig) *Slot {
 	sl := &Slot{cfg: cfg}
-	sl.Server = newServer(ls, tenants, ls, sl)
+	sl.Server = newServer(ls, tenants, ls /* reader */, sl /* backend */)
 	ls.Observe(sl)
 	return sl
 }
@@ -61,7 +64,7 @@ func (sl *Slot) Serve(ctx context.Context, caller *link.Caller, stream link.Stre
 		if inner, ok := stream.(*mux.Stream); ok {
 			inner.SetInlineHandler(cc.handleInline)
 		}
-		return cc.receiveLoop(nil)
+		return cc.receiveLoop(nil /* handleMuxFrame */)
 	})
 }
 
@@ -72,7 +75,7 @@ func (cc *clientConn) handleInline(frame []byte) (handled bool) {
 	if len(frame) == 0 || !cc.mayHandleInline(frame[0]) {
 		return false
 	}
-	err := cc.handleFrame(frame, false)
+	err := cc.handleFrame(frame, false /* mayBlock */)
 	if errors.Is(err, memlog.ErrWouldBlock) {
 		return false
 	}
@@ -83,14 +86,15 @@ func (cc *clientConn) handleInline(frame []byte) (handled bool) {
 }
 
 // mayHandleInline reports whether a frame of the given kind is an entry, or a query from another replica. Queries from
-// clients are rate-limited, and queries from this process could outlive the link.
+// clients must pass the rate limit in receiveLoop. A query from this process would start in the sender's goroutine, and
+// could outlive the link.
 func (cc *clientConn) mayHandleInline(kind byte) bool {
-	fromOtherReplica := cc.caller.Replica && cc.multiplexed
+	fromOtherReplica := cc.caller.Replica && cc.isMuxStream // a link within this process is never multiplexed
 	return kind == protocol.FrameEntry || kind == protocol.FrameQuery && fromOtherReplica
 }
 
-// handleEntry implements role. It validates the entry, applies it to the slot, and sends the client notices of the
-// results.
+// handleEntry implements tierBackend. It validates the entry, applies it to the slot, and sends the client notices of
+// the results.
 func (sl *Slot) handleEntry(cc *clientConn, g *serverGroup, entry []byte, mayBlock bool) error {
 	if !cc.caller.Replica { // a replica is trusted
 		var e wire.Entry
@@ -100,8 +104,8 @@ func (sl *Slot) handleEntry(cc *clientConn, g *serverGroup, entry []byte, mayBlo
 		if err := cc.checkLimits(g, &e); err != nil {
 			return err
 		}
-		if cc.limitErr != nil {
-			entry = cc.filterEntry(g, entry, &e)
+		if cc.tenantLimitErr != nil {
+			entry = cc.filterEntry(g, entry, &e) // removes the lock requests, and rejects them with that error
 		}
 	}
 	return cc.applyAndNotify(func() error {
@@ -165,27 +169,31 @@ func (sl *Slot) checkCommand(_ *serverGroup, c *wire.Command) error {
 	return nil
 }
 
-// checkHello implements role. The replica that relays the link has checked the client's cluster.
-func (sl *Slot) checkHello(cc *clientConn, w *protocol.Welcome, full error) error {
-	_, err := cc.checkAdmission(w, full)
+// checkHello implements tierBackend. The replica that relays the link has checked the client's cluster.
+func (sl *Slot) checkHello(cc *clientConn, w *protocol.Welcome, capacityErr error) error {
+	_, err := cc.checkAdmission(w, capacityErr)
 	return err
 }
 
-// chooseClientNumber implements role. It ignores the client's previous number: each lock table of a slot has its own
-// client numbers, which consume fencing tokens.
-func (sl *Slot) chooseClientNumber(g *serverGroup, _ uint64) (request uint64, err error) {
-	g.Machine.View(func(state lockfsm.View) { _, request = state.NextClient() })
-	return request, nil
+// chooseClientNumber implements tierBackend. It returns the number to put in the command that registers the client.
+// It ignores the client's previous number, because each new owner of a slot starts a lock table with its own client
+// numbers. They are taken from the slot's range of fencing tokens, so no number repeats.
+func (sl *Slot) chooseClientNumber(g *serverGroup, _ uint64) (toPropose uint64, err error) {
+	g.Machine.View(func(state lockfsm.View) { _, toPropose = state.NextClient() })
+	return toPropose, nil
 }
 
-// fillWelcome implements role. It grants a client's request to stay connected without renewals while idle (dormancy).
+// fillWelcome implements tierBackend. It grants a client's request to stay connected without renewals while idle
+// (dormancy).
 func (sl *Slot) fillWelcome(cc *clientConn, w *protocol.Welcome) { w.Dormancy = cc.hello.Dormancy }
 
-// maxLease implements role. No client may use a lock for longer than this replica owns the slot.
-func (sl *Slot) maxLease() (time.Duration, bool) { return max(sl.cfg.Remaining(), 0), true }
+// maxLease implements tierBackend. No client may use a lock for longer than this replica owns the slot.
+func (sl *Slot) maxLease() (lease time.Duration, capped bool) {
+	return max(sl.cfg.Remaining(), 0), true
+}
 
-// handleRoleQuery implements role. It returns the slot's statistics, or serves a forwarded lock-service call.
-func (sl *Slot) handleRoleQuery(ctx context.Context, cc *clientConn, q protocol.Query) (any, error) {
+// handleTierQuery implements tierBackend. It returns the slot's statistics, or serves a forwarded lock-service call.
+func (sl *Slot) handleTierQuery(ctx context.Context, cc *clientConn, q protocol.Query) (any, error) {
 	switch q.Kind {
 	case protocol.QuerySlot:
 		return sl.info(), nil
@@ -198,11 +206,11 @@ func (sl *Slot) handleRoleQuery(ctx context.Context, cc *clientConn, q protocol.
 	return nil, protocol.ErrMalformed
 }
 
-var errRetryNextOwner = errors.New("quorumlock: the slot cannot answer")
+var errRetryNextOwner = errors.New("quorumlock: the slot's owner could not serve the call: retry at the next owner")
 
 // info counts the names, holds and waits in the slot.
 func (sl *Slot) info() (s locktype.SlotInfo) {
-	sl.groups[0].Machine.View(func(state lockfsm.View) {
+	sl.groups[slotGroup].Machine.View(func(state lockfsm.View) {
 		s.Names = state.Locks()
 		for p := range state.Registry().Processes() {
 			for session := range p.Sessions() {

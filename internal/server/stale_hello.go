@@ -16,7 +16,7 @@ import (
 // replacing a newer connection of the client, or a newer incarnation (a later process that has resumed the client's
 // sessions).
 
-var errAbandoned = errors.New("quorumlock: client has abandoned this link")
+var errStaleConnection = errors.New("quorumlock: client has abandoned this link")
 
 // hangUpDelay is how long a replica waits to notice a connection close that directly follows the hello.
 const hangUpDelay = 10 * time.Millisecond
@@ -50,9 +50,10 @@ func (cc *clientConn) receive() ([]byte, error) {
 	}
 }
 
-// confirmHello returns nil if the client is still waiting for its welcome. The caller must already have chosen the
-// incarnation number. Any attempt that starts after the client abandons this one gets at least that number, so this
-// attempt cannot supersede it.
+// confirmHello returns nil if the client is still waiting for its welcome.
+//
+// The caller must choose the number of the new incarnation before this call. If the client abandons this attempt after
+// the confirmation, any later attempt gets at least the same number. So this attempt never supersedes a later one.
 func (cc *clientConn) confirmHello() error {
 	if cc.hello.Attempt == 0 { // older clients do not support confirmation
 		cc.srv.Sleep(hangUpDelay, cc.ctx.Done())
@@ -70,5 +71,7 @@ func (cc *clientConn) confirmHello() error {
 
 // isNewerThan reports whether cc is a later connection of the same client than other.
 func (cc *clientConn) isNewerThan(other *clientConn) bool {
-	return cmp.Or(cmp.Compare(cc.firstBatch/sessions.Numbers, other.firstBatch/sessions.Numbers), cmp.Compare(cc.hello.Attempt, other.hello.Attempt)) > 0
+	// Each incarnation numbers its command batches from its own range, of size sessions.Numbers.
+	incarnation, otherIncarnation := cc.firstBatch/sessions.Numbers, other.firstBatch/sessions.Numbers
+	return cmp.Or(cmp.Compare(incarnation, otherIncarnation), cmp.Compare(cc.hello.Attempt, other.hello.Attempt)) > 0
 }

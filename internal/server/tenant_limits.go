@@ -13,22 +13,22 @@ import (
 // limits) has reached its limit.
 const GuaranteedSessions = 16
 
-// register counts a new connection against the server's capacity. If the server is full, it evicts a client of the
-// tenant with the most connections, and that client reconnects to another replica. It returns ErrFull if an eviction
-// would not make the shares fairer.
-func (cc *clientConn) register() error {
+// reserveCapacity counts a new connection against the server's capacity. If the server is full, it evicts a client of
+// the tenant with the most connections, and that client reconnects to another replica. It returns ErrFull if an
+// eviction would not make the shares fairer.
+func (cc *clientConn) reserveCapacity() error {
 	srv := cc.srv
 	srv.Mu.Lock()
 	defer srv.Mu.Unlock()
-	own := srv.tenants.GetLocked(cc.caller)
+	callerTenant := srv.tenants.GetLocked(cc.caller)
 	if srv.numLinks >= cc.caller.MaxClients {
-		largest := own
+		largest := callerTenant
 		for _, other := range srv.tenants.AllLocked() {
 			if other.Links > largest.Links {
 				largest = other
 			}
 		}
-		if largest.Links <= own.Links+1 {
+		if largest.Links <= callerTenant.Links+1 {
 			return ErrFull
 		}
 		for _, other := range srv.conns {
@@ -39,24 +39,25 @@ func (cc *clientConn) register() error {
 		}
 	}
 	srv.numLinks++
-	own.Links++
-	cc.usage = own.NewUsage()
+	callerTenant.Links++
+	cc.usage = callerTenant.NewUsage()
 	return nil
 }
 
 // unregister removes a closed connection from the server and releases its quota usage.
 func (cc *clientConn) unregister() {
 	srv := cc.srv
+	client := cc.id.Replica // in a client's ID, Replica holds the client number
 	for _, g := range srv.groups {
-		if g.HasSessions(cc.id.Replica, cc.id.Epoch) { // a client that shuts down cleanly closes its sessions first
+		if g.HasSessions(client, cc.id.Epoch) { // a client that shuts down cleanly closes its sessions first
 			srv.local.Manager.CountBrokenLink()
 			break
 		}
 	}
 	srv.Mu.Lock()
 	defer srv.Mu.Unlock()
-	if srv.conns[cc.id.Replica] == cc {
-		delete(srv.conns, cc.id.Replica)
+	if srv.conns[client] == cc {
+		delete(srv.conns, client)
 		cc.usage.Tenant.RemoveClientLocked(cc.id)
 	}
 	if cc.usage.Tenant == nil {
@@ -68,8 +69,8 @@ func (cc *clientConn) unregister() {
 	srv.tenants.RemoveIfIdleLocked(cc.usage.Tenant)
 }
 
-// checkLimits checks a client's log entry against the limits of the client and its tenant. It sets cc.limitErr if the
-// entry's lock requests must be rejected, and returns an error if the connection must be closed.
+// checkLimits checks a client's log entry against the limits of the client and its tenant. It sets cc.tenantLimitErr if
+// the entry's lock requests must be rejected, and returns an error if the connection must be closed.
 func (cc *clientConn) checkLimits(g *serverGroup, e *wire.Entry) error {
 	opens, requests := 0, 0
 	for i := range e.Commands {
@@ -82,21 +83,21 @@ func (cc *clientConn) checkLimits(g *serverGroup, e *wire.Entry) error {
 			requests += len(c.Extras.Names)
 		}
 	}
-	if cc.limitErr = nil; opens+requests > 0 {
-		cc.limitErr = cc.srv.tenants.Spend(cc.usage.Tenant, opens+requests)
+	if cc.tenantLimitErr = nil; opens+requests > 0 {
+		cc.tenantLimitErr = cc.srv.tenants.Spend(cc.usage.Tenant, opens+requests)
 	}
 	if opens == 0 {
 		return nil
 	}
 	g.Machine.View(func(state lockfsm.View) {
 		if p := state.Registry().Process(cc.id.Replica, cc.id.Epoch); p != nil {
-			opens += p.Len()
+			opens += p.Len() // the sessions that the client already has
 		}
 	})
 	switch {
 	case opens > 2*limits.MaxClientSessions: // doubled, since this replica may not have applied the client's latest closes
 		return fmt.Errorf("%w: %d sessions", protocol.ErrMalformed, opens)
-	case cc.limitErr != nil && opens > GuaranteedSessions:
+	case cc.tenantLimitErr != nil && opens > GuaranteedSessions:
 		return ErrFull // another replica may have capacity
 	}
 	return nil

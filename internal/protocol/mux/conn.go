@@ -16,11 +16,12 @@ var ErrClosed = errors.New("quorumlock: link closed")
 type Config struct {
 	// Send writes a frame to the link. Calls never overlap. Send must not retain the frame.
 	Send func(frame []byte) error
-	// Contended reports whether another writer is using the link, so that Send could block. It may be nil.
+	// LinkBusy reports whether another writer is using the link, so that Send could block. It may be nil.
 	Contended func() bool
 	// Close closes the link and interrupts any Send in progress.
 	Close func()
-	// Go runs a function in a goroutine that the node waits for. It reports false if the node has stopped.
+	// Go runs a function in a new goroutine. The node (the client or replica that owns the link) waits for that
+	// goroutine at shutdown. Go reports false if the node has stopped.
 	Go func(func()) bool
 
 	// Accept serves an incoming stream, which is closed when Accept returns. It is nil at the dialing end.
@@ -30,8 +31,8 @@ type Config struct {
 	// MaxUnread limits the bytes buffered for the receiver of one stream.
 	MaxUnread int
 
-	// MayYield reports whether yielding the processor is cheap in this process. If so, the writer yields first, so that
-	// concurrent senders share a write. It may be nil.
+	// GoschedIsCheap reports whether runtime.Gosched would return quickly in this process. If so, the writer calls it
+	// first, so that concurrent senders share a write. It may be nil.
 	MayYield func() bool
 	// IdleTimeout closes a link that has had no streams for this long. Zero disables the timeout.
 	IdleTimeout time.Duration
@@ -66,8 +67,8 @@ func New(cfg Config) *Conn {
 
 func (c *Conn) isDialer() bool { return c.cfg.Accept == nil }
 
-// Open opens a stream. The peer learns of the stream when its first frame is sent. With backpressure, the stream's Send
-// blocks while the link is congested. Without backpressure, Send may be called concurrently and from a handler set by
+// Open opens a stream. The peer learns of the stream with the first Stream.Send. With backpressure, Stream.Send blocks
+// while the link is congested. Without backpressure, Stream.Send may be called concurrently and from a handler set by
 // Stream.SetInlineHandler, and the caller must limit the data in flight.
 func (c *Conn) Open(backpressure bool) (*Stream, error) {
 	c.mu.Lock()
@@ -138,7 +139,9 @@ func (c *Conn) Deliver(frame []byte) (records int, err error) {
 		}
 	}
 	c.corked = false
-	if c.isDialer() || c.lastID != prevLastID { // the new stream's first frames may share the write
+	// Flush in the background at the dialing end, which must not block. Do the same if this frame opened a stream, so
+	// that the stream's first replies may share a write with the acknowledgment.
+	if openedStream := c.lastID != prevLastID; c.isDialer() || openedStream {
 		c.flushAsyncLocked()
 	} else {
 		c.flushLocked()
@@ -158,7 +161,7 @@ func (c *Conn) deliverLocked(r record) error {
 		}
 		c.lastID = r.id
 		c.enqueueLocked(record{kind: recordAck})
-		c.acceptLocked(c.addLocked(r.id, true))
+		c.acceptLocked(c.addLocked(r.id, true /* backpressure */))
 	case recordPart, recordLast:
 		if s != nil {
 			s.deliverLocked(r)
@@ -171,7 +174,7 @@ func (c *Conn) deliverLocked(r record) error {
 			s.markClosedLocked()
 		}
 	case recordAck:
-		c.window.ack()
+		c.window.ack() // the peer has read all bytes up to the oldest unacknowledged open or close
 	default:
 		return errBadRecord
 	}

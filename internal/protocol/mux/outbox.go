@@ -13,7 +13,8 @@ const (
 	maxDirectWriteBytes = 16 << 10
 	// maxSpareSize is the capacity of the largest buffer that is kept for reuse.
 	maxSpareSize = 16 << 10
-	// coalesceFrames is the number of frames for which writes are coalesced after sends have overlapped.
+	// coalesceFrames is the number of frames for which writes are coalesced, once a frame has been sent before the peer
+	// responded to earlier data.
 	coalesceFrames = 16
 )
 
@@ -25,7 +26,7 @@ type outbox struct {
 	coalesceLeft  int       // frames left until coalescing stops
 	writing       bool      // a writer is active, and continues until frames is empty
 	window        window    // counts unacknowledged bytes; used only at the dialing end
-	corked        bool      // Deliver is running, and flushes before it returns
+	corked        bool      // writes are held back until Conn.Deliver has handled a received frame
 	writable      sync.Cond // signaled when a frame leaves the queue or a stream closes
 }
 
@@ -41,7 +42,7 @@ func (c *Conn) enqueueLocked(r record) {
 	}
 	c.frames[last] = appendRecord(c.frames[last], r)
 	c.sentSinceRecv += r.approxSize()
-	if c.isDialer() && c.window.add(r) {
+	if c.isDialer() && c.window.add(r) { // enough bytes have been queued to ask for an acknowledgment
 		c.enqueueLocked(ping)
 	}
 }
@@ -50,7 +51,8 @@ func (c *Conn) enqueueLocked(r record) {
 func (c *Conn) congestedLocked() bool { return c.writing && len(c.frames) > 1 }
 
 // shouldCoalesceLocked reports whether the next frame should wait to share a write. It should if a recent frame was
-// sent before the peer had responded to earlier data. Each call counts as one frame.
+// sent before the peer had responded to earlier data, and yielding the processor was cheap at that time. Each call
+// counts as one frame.
 func (c *Conn) shouldCoalesceLocked() bool {
 	if c.coalesceLeft = max(c.coalesceLeft-1, 0); c.sentSinceRecv > 0 && c.cfg.MayYield != nil && c.cfg.MayYield() {
 		c.coalesceLeft = coalesceFrames
@@ -65,9 +67,11 @@ func (c *Conn) flushLocked() {
 	case c.writing || len(c.frames) == 0:
 		return
 	case c.sentSinceRecv > maxDirectWriteBytes, c.isDialer() && c.window.unacked() > maxDirectWriteBytes:
+		// The socket buffer may be full, so leave the write to a goroutine.
 	case c.corked:
 		return
 	case c.cfg.Contended != nil && c.cfg.Contended():
+		// Another writer is using the link, so leave the write to a goroutine.
 	default:
 		c.writing = true
 		c.writeLocked()

@@ -8,23 +8,24 @@ import (
 )
 
 // Record kinds. A frame on the link consists of the byte protocol.FrameStreams followed by records. Each record has a
-// kind byte, the stream ID and the payload length as uvarints, and the payload.
+// kind byte, the stream ID and the payload length as uvarints, and the payload. The data records of a stream carry its
+// messages, each of which is the argument of one Stream.Send.
 const (
 	recordOpen  = iota + 1 // opens a stream; sent by the dialing end, with increasing IDs
-	recordPart             // a fragment of a stream's frame, continued in the stream's next record
-	recordLast             // a whole frame of a stream, or its last fragment
+	recordPart             // a fragment of a message, continued in the stream's next record
+	recordLast             // a whole message, or its last fragment
 	recordClose            // the sender has closed the stream
 	recordAck              // sent by the accepting end for each open and close, to show that the link works
 )
 
 const (
-	// maxPartSize limits the payload of a record, so that a long frame delays other streams only briefly.
+	// maxPartSize limits the payload of a record, so that a long message delays other streams only briefly.
 	maxPartSize = 64 << 10
 	// maxFrameSize is the size at which a frame on the link is full and takes no more records.
 	maxFrameSize = 256 << 10
 )
 
-var errBadRecord = fmt.Errorf("%w: record of a stream", protocol.ErrMalformed)
+var errBadRecord = fmt.Errorf("%w: invalid record in a multiplexed frame", protocol.ErrMalformed)
 
 type record struct {
 	kind    byte

@@ -25,7 +25,7 @@ type Stream struct {
 	inHandler     bool // inlineHandler is running
 }
 
-// SetInlineHandler sets a handler that the link's reader goroutine calls for each frame that arrives while Receive is
+// SetInlineHandler sets a handler that the Conn's reader goroutine calls for each frame that arrives while Receive is
 // blocked. This saves a context switch. The handler must not block, because it delays all streams, and must not retain
 // the frame. Frames that it does not handle are returned by Receive. Receive does not return while the handler runs.
 func (s *Stream) SetInlineHandler(handle func(frame []byte) (handled bool)) {
@@ -53,8 +53,12 @@ func (s *Stream) Send(frame []byte) error {
 		coalesce := c.shouldCoalesceLocked()
 		c.enqueueLocked(record{kind: kind, id: s.id, payload: part})
 		switch {
-		case !s.backpressure && kind == recordPart: // a flush releases the mutex, so another Send could interleave with the fragments
-		case s.inlineHandler == nil, coalesce: // a handshake, a relay or concurrent senders: more data is likely to follow
+		case !s.backpressure && kind == recordPart:
+			// Do not flush before the last fragment. A flush releases the mutex, so a concurrent Send could interleave
+			// its data with the fragments.
+		case s.inlineHandler == nil, coalesce:
+			// More data is likely to follow, so let it share the write. A stream has no inline handler during its
+			// handshake, or if its frames are relayed to another replica. coalesce indicates concurrent senders.
 			c.flushAsyncLocked()
 		default:
 			c.flushLocked()

@@ -18,33 +18,34 @@ import (
 )
 
 const (
-	// MaxEnrollments is how many new clients a tenant may register per second, and EnrollmentBurst how many at once.
-	MaxEnrollments, EnrollmentBurst = 512, 4096
+	// EnrollmentsPerSecond is how many new clients a tenant may enroll (register) per second. EnrollmentBurst is how
+	// many it may enroll at once.
+	EnrollmentsPerSecond, EnrollmentBurst = 512, 4096
 	// defaultLimit is how many holds, waits and sessions the clients of a tenant may have through one replica, unless the tenant
 	// has a quota for all names that allows more.
 	defaultLimit = 1 << 22
 )
 
 // A Tenant is a set of callers that share their limits: Go clients, and sessions of the lock service, which serves
-// clients in other languages. See link.Caller. Env.Mu guards all fields.
+// clients in other languages. See link.Caller. The Registry's Mu guards all fields.
 type Tenant struct {
-	Links           int // connections of the tenant's clients
-	SlotLinks       int // connections of the tenant's clients to slots (shards) of the fast tier
-	ServiceSessions int // live lock-service sessions that this replica has served
-	OpenedSessions  int // the subset of ServiceSessions that was opened here
+	Links              int // connections of the tenant's clients
+	SlotLinks          int // connections of the tenant's clients to slots (shards) of the fast tier
+	ServiceSessions    int // live lock-service sessions that this replica has served
+	SessionsOpenedHere int // live lock-service sessions that this replica has opened or is opening
 
-	Enrollments *rate.Limiter // limits new clients and lock-service sessions
-	Quotas      *quota.Set    // nil if there are none
+	EnrollmentLimiter *rate.Limiter // limits new clients and lock-service sessions
+	Quotas            *quota.Set    // nil if there are none
 
 	name      string
 	clients   map[sessions.ID]struct{} // the clients that count toward limit
 	limit     int                      // the maximum total of holds, waits and sessions
 	budget    int                      // how much the clients may request before the next recount
-	nextCount time.Duration            // the earliest time of the next recount, by Env.LeaseClock
+	nextCount time.Duration            // the earliest time of the next recount, by the Registry's LeaseClock
 }
 
-// AddClientLocked starts to count a client toward the tenant's limit. The caller must hold Env.Mu, as for all methods
-// whose name ends in Locked.
+// AddClientLocked starts to count a client toward the tenant's limit. The caller must hold the Registry's Mu, as for all
+// methods whose name ends in Locked.
 func (t *Tenant) AddClientLocked(id sessions.ID) { t.clients[id] = struct{}{} }
 
 // RemoveClientLocked undoes AddClientLocked.
@@ -53,11 +54,11 @@ func (t *Tenant) RemoveClientLocked(id sessions.ID) { delete(t.clients, id) }
 // SetLimitLocked sets how many holds, waits and sessions the tenant's clients may have in total.
 func (t *Tenant) SetLimitLocked(limit int) { t.limit, t.budget, t.nextCount = limit, 0, 0 }
 
-func (t *Tenant) idle() bool { return t.Links+t.SlotLinks+t.ServiceSessions+t.OpenedSessions == 0 }
+func (t *Tenant) idle() bool { return t.Links+t.SlotLinks+t.ServiceSessions+t.SessionsOpenedHere == 0 }
 
 // A Registry holds the tenants of one replica, or of one slot of the fast tier.
 type Registry struct {
-	*proc.Env
+	*proc.Env    // the node's environment: its mutex Mu and its clocks
 	local        *local.State
 	limitDivisor int
 	tenants      map[string]*Tenant // guarded by Env.Mu
@@ -70,13 +71,13 @@ func NewRegistry(ls *local.State, limitDivisor int) *Registry {
 
 // GetLocked returns the tenant of a caller, and creates it if necessary.
 func (r *Registry) GetLocked(c *link.Caller) *Tenant {
-	name := c.Guest()
+	name := c.Guest() // the tenant's name: the caller's certificate name, or else its host
 	if t := r.tenants[name]; t != nil {
 		return t
 	}
 	quotas, _ := c.Quotas.([]locktype.Quota)
 	t := &Tenant{
-		name: name, Enrollments: rate.NewLimiter(MaxEnrollments, EnrollmentBurst), Quotas: quota.New(r.Now, quotas),
+		name: name, EnrollmentLimiter: rate.NewLimiter(EnrollmentsPerSecond, EnrollmentBurst), Quotas: quota.New(r.Now, quotas),
 		clients: make(map[sessions.ID]struct{}),
 	}
 	limit := defaultLimit / r.limitDivisor
@@ -99,7 +100,7 @@ func (r *Registry) RemoveIfIdleLocked(t *Tenant) {
 	if !t.idle() {
 		return
 	}
-	r.Clock.AfterFunc(EnrollmentBurst/MaxEnrollments*time.Second, func() {
+	r.Clock.AfterFunc(EnrollmentBurst/EnrollmentsPerSecond*time.Second, func() {
 		r.Mu.Lock()
 		defer r.Mu.Unlock()
 		if t.idle() && r.tenants[t.name] == t {
@@ -132,6 +133,7 @@ func (r *Registry) count(clients []sessions.ID) (used int) {
 	for _, g := range r.local.Groups {
 		g.Machine.View(func(state lockfsm.View) {
 			for _, id := range clients {
+				// The state machine records a client as a process, whose Replica field holds the client number.
 				if p := state.Registry().Process(id.Replica, id.Epoch); p != nil {
 					for s := range p.Sessions() {
 						holds, waits := state.Counts(s.ID)

@@ -13,7 +13,7 @@ import (
 )
 
 // A Usage tracks the lock requests of one client that count toward the quotas of its tenant (a set of clients that
-// share limits). The caller of each method must hold Env.Mu.
+// share limits). The caller of each method must hold the mutex that guards the Tenant.
 type Usage struct {
 	Tenant *Tenant // nil in the zero Usage
 
@@ -44,8 +44,8 @@ func (u *Usage) Reserve(name string, wait bool) (*Reservation, error) {
 // Cancel undoes Reserve.
 func (u *Usage) Cancel(r *Reservation) { u.quotas.Release(r.request, r.waiting()) }
 
-// ErrNumberReused is returned by Admit for a second request under the same number.
-var ErrNumberReused = fmt.Errorf("%w: two requests under one number", protocol.ErrMalformed)
+// ErrRequestNumberReused is returned by Admit for a second request with the same request number.
+var ErrRequestNumberReused = fmt.Errorf("%w: two lock requests have the same number", protocol.ErrMalformed)
 
 // A sessionKey identifies a client's session in one group.
 type sessionKey struct {
@@ -61,6 +61,7 @@ func (u *Usage) find(id protocol.RequestID) *Reservation {
 
 // newReservation returns a reservation for the given names. It does not count toward the quotas yet.
 func (u *Usage) newReservation(names []string, wait bool) *Reservation {
+	// Rule caches which quota has the longest matching prefix. It is used only for a request with a single name.
 	return &Reservation{request: quota.Request{Account: u.account, Rule: u.quotas.RuleOf(names[0], names), Names: names}, wait: wait}
 }
 
@@ -72,7 +73,7 @@ func (u *Usage) Admit(id protocol.RequestID, batch uint64, names []string, wait 
 	}
 	if r := u.find(id); r != nil {
 		if reserved := r.request.Names; r.batch != batch || reserved[0] != names[0] || r.wait != wait || len(names) > 1 && !slices.Equal(reserved, names) {
-			return ErrNumberReused
+			return ErrRequestNumberReused
 		}
 		return nil
 	}
@@ -131,13 +132,13 @@ func (u *Usage) ApplyEffect(group int, e *lockfsm.Effect) {
 	switch r := u.find(id); e.Kind {
 	case lockfsm.Granted, lockfsm.Queued:
 		if r == nil { // another replica admitted the request
-			r = u.newReservation([]string{strings.Clone(e.Name)}, true)
+			r = u.newReservation([]string{strings.Clone(e.Name)}, true /* wait */) // a grant turns the waiter into a holder below
 			u.add(id, r)
-			u.quotas.Charge(r.request, true)
+			u.quotas.Charge(r.request, true /* waiting */)
 		} else if e.Name != "" && !slices.Contains(r.request.Names, e.Name) { // another name of a request admitted elsewhere
 			u.quotas.Release(r.request, r.waiting())
 			r.wait, r.state, r.request.Names = true, stateQueued, append(r.request.Names, strings.Clone(e.Name))
-			u.quotas.Charge(r.request, true)
+			u.quotas.Charge(r.request, true /* waiting */)
 		}
 		if e.Kind == lockfsm.Granted {
 			if r.waiting() {
@@ -148,15 +149,18 @@ func (u *Usage) ApplyEffect(group int, e *lockfsm.Effect) {
 			r.state = stateQueued
 		}
 	case lockfsm.Refused:
-		// Any other rejection concerns a duplicate with the same ID, and the original request goes on.
+		// The refusal ends a request that was only proposed, or that had been queued, which e.N flags. In any other case
+		// a duplicate with the same ID was refused, and the original request remains.
 		if wasQueued := e.N == 1; r != nil && (r.state == stateProposed || wasQueued) {
 			u.release(id)
 		}
-	case lockfsm.Released, lockfsm.Lost, lockfsm.Dequeued, lockfsm.Retained: // each of these ends the request
+	case lockfsm.Released, lockfsm.Lost, lockfsm.Dequeued, lockfsm.Retained:
+		// Each of these ends the request. Retained is a release after which the lock stays unavailable until its minimum
+		// hold time has passed.
 		u.release(id)
-	case lockfsm.Ended:
+	case lockfsm.Ended: // the session has ended
 		u.releaseSession(sessionOf(id))
-	case lockfsm.Batch: // the effects of all earlier batches have been seen
+	case lockfsm.Batch: // e.N is the batch's number; the effects of all earlier batches have been seen
 		if e.Cause != 0 { // the batch was not applied
 			return
 		}
@@ -186,25 +190,25 @@ func (u *Usage) Recount(group int, state lockfsm.View, p *sessions.Process) {
 			u.releaseSession(s)
 		}
 	}
-	for own := range p.Sessions() {
-		state.Claims(own.ID, func(x *queue.Claim, name string) {
-			id := protocol.RequestID{Group: group, Session: own.ID.Seq, RequestSeq: x.Seq}
+	for session := range p.Sessions() {
+		state.Claims(session.ID, func(claim *queue.Claim, name string) { // a claim is a lock request, granted or waiting
+			id := protocol.RequestID{Group: group, Session: session.ID.Seq, RequestSeq: claim.Seq}
 			if r := u.find(id); r != nil {
 				r.request.Names = append(r.request.Names, strings.Clone(name))
 				return
 			}
-			r := u.newReservation([]string{strings.Clone(name)}, !x.Holds())
-			if r.state = stateQueued; x.Holds() {
+			r := u.newReservation([]string{strings.Clone(name)}, !claim.Holds())
+			if r.state = stateQueued; claim.Holds() {
 				r.state = stateGranted
 			}
 			u.add(id, r)
 		})
 	}
-	for s, own := range u.reservations {
+	for s, reservations := range u.reservations {
 		if s.group != group {
 			continue
 		}
-		for _, r := range own {
+		for _, r := range reservations {
 			u.quotas.Charge(r.request, r.waiting())
 		}
 	}
