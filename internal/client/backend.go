@@ -13,8 +13,8 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// This file implements the methods of session.Link that Client and SlotClient share. The session manager calls them to
-// reach the log over the link, the connection to a replica.
+// This file implements the shared part of session.Link (session.Backend plus Push) for Client and SlotClient. The
+// session manager calls these methods to reach the Raft log over the link, the connection to a replica.
 
 // frameBuffers pools the buffers in which Push encodes frames. Reuse is safe because Send does not retain a frame.
 var frameBuffers = sync.Pool{New: func() any { return new([]byte) }}
@@ -35,15 +35,16 @@ func (c *Conn) Push(group int, e wire.Entry) {
 	frameBuffers.Put(buf)
 }
 
-// A pushedBatch records the last batch that Push sent to a group.
+// A pushedBatch records the last batch (the commands of one log entry) that Push sent to a Raft group.
 type pushedBatch struct {
 	out    *outbox // the send queue that the batch went through
 	number uint64  // the batch number
 	offset uint64  // bytes sent through out before the batch
 }
 
-// ackPushed records a pushed batch and acknowledges the outbox up to the start of the previous one. A batch is pushed
-// only after all earlier batches of its group were applied, so the peer must have read that far.
+// ackPushed records a pushed batch, and tells the outbox that the peer has read all bytes that preceded the previous
+// batch. The peer must have read them, because a batch is pushed only after all earlier batches of its group were
+// applied.
 func (c *Conn) ackPushed(out *outbox, group int, number uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -79,9 +80,9 @@ func (c *Conn) Leader(group int) (replica, term uint64) {
 // NoQuorum implements session.Backend. It returns the error that describes the current outage, or ErrNoQuorum.
 func (c *Conn) NoQuorum() error { return c.inbox.LastOutage() }
 
-// Reconnected implements session.Backend. It reports whether the link has changed since the given Env.LeaseClock time.
-// A client renews on every new link because that link may be short-lived too, as during a rolling restart or while
-// there is no leader.
+// Reconnected implements session.Backend. It reports whether the link has changed since the given reading of the
+// manager's LeaseClock. If it has, the session manager renews its leases at once. The new link may break soon, as it
+// does during a rolling restart or while there is no leader.
 func (c *Conn) Reconnected(since time.Duration) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -91,6 +92,7 @@ func (c *Conn) Reconnected(since time.Duration) bool {
 // Holds implements session.Backend. It asks the server whether the lock request currently holds its lock.
 func (c *Conn) Holds(ctx context.Context, req session.RequestRef) (bool, error) {
 	info, err := c.Describe(ctx, req.Name)
+	// A hold is identified by its session and by the sequence number of the request that acquired it.
 	return slices.ContainsFunc(info.Holders, func(x locktype.Holder) bool { return x.Session == req.Session && x.Hold == req.Seq }), err
 }
 
@@ -103,6 +105,7 @@ func (c *Conn) Blocker(req session.RequestRef) *locktype.HeldError {
 // LastTick implements session.Backend. It returns the job's last tick (scheduled run), or the zero value on failure.
 // One attempt is enough, because the caller already knows whether it won the tick.
 func (c *Conn) LastTick(ctx context.Context, job string) (info locktype.JobInfo) {
+	// resp.Failed means that the replica timed out, and resp.Err that it rejected the query.
 	if resp, ok := c.queryOnce(ctx, protocol.Query{Kind: protocol.QueryTick, Name: job}); ok && !resp.Failed && resp.Err() == nil {
 		_ = json.Unmarshal(resp.Body, &info)
 	}

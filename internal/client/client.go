@@ -22,44 +22,50 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A Client connects a process without a replica to the cluster. It uses the strict (Raft) tier through a link
-// (connection) to one replica at a time, and fails over to another. It also routes the links to the slots (shards) of
-// the in-memory fast tier.
+// A Client connects a process without a replica to the cluster. It takes locks of the strict (Raft) tier over its main
+// link, a connection to one replica at a time, and fails over when that link breaks.
+//
+// Locks of the fast tier are granted from one replica's memory, and are partitioned into slots. Each slot in use needs
+// a further link. The Client opens these slot links, where possible as streams inside a multiplexed connection.
 type Client struct {
 	*Conn
 	Manager *session.RemoteManager
 
 	first           establishedLink   // the first link, for Start
-	tracker         *clusterTracker   // tracks the cluster that the client belongs to
+	cluster         *clusterTracker   // tracks the cluster that the client belongs to
 	onClusterChange func()            // called when the client switches to another cluster
-	release         func()            // unlocks the identity of a resumable client; may be nil
+	releaseIdentity func()            // unlocks the identity of a resumable client; may be nil
 	meter           link.Meter        // counts the bytes sent and received
 	slowSwitch      slowReplicaSwitch // moves the client off a slow replica
 	detaching       atomic.Bool       // set once Detach sends its request
 
-	router       slotRouter  // chooses the connections for links to slots
-	mainConn     *muxConn    // the current link, multiplexed; nil if its replica cannot multiplex
+	router       slotRouter  // chooses the connection that carries each slot link
+	mainConn     *muxConn    // the main link, multiplexed; nil if its replica cannot multiplex
 	canMultiplex atomic.Bool // whether the replica of the latest link can multiplex
 }
 
-// Config holds the options of a Client. The cluster supplies the client number and the election timeout.
+// Config holds the options of a Client. The first handshake overwrites Process.ReplicaID and Process.ElectionTimeout
+// with values from the cluster.
 type Config struct {
 	Process    proc.Config
 	Quotas     []locktype.Quota
 	OnJeopardy func(s *session.Session, until time.Time) // called when a session is at risk of expiring
 }
 
-// Connect returns a client once a replica has accepted its handshake. The caller must then call Start.
+// Connect returns a client once a replica has accepted its handshake, in which the client sends a hello and the replica
+// returns a welcome. The caller must then call Start.
 func Connect(ctx context.Context, cfg Config, route link.Route) (*Client, error) {
 	c := new(Client)
 	c.Conn = newConn(cfg.Process, c)
 	if id := route.Identity; id != nil {
-		c.hello.Secret, c.hello.ResumeNonce, c.release = id.Secret, 1+mathrand.Uint64N(sessions.Numbers/2), id.Release
+		// The nonce becomes an offset into this process's range of sequence numbers, so it must leave half of the range
+		// free.
+		c.hello.Secret, c.hello.ResumeNonce, c.releaseIdentity = id.Secret, 1+mathrand.Uint64N(sessions.Numbers/2), id.Release
 	}
-	c.tracker, c.router.client = newClusterTracker(route, c.hello.Secret), c
-	l, e, err := c.open(ctx, cfg.Process, cfg.Quotas, handshake{
+	c.cluster, c.router.client = newClusterTracker(route, c.hello.Secret), c
+	l, env, err := c.open(ctx, cfg.Process, cfg.Quotas, handshake{
 		dial: func(ctx context.Context) (link.Stream, error) {
-			c.hello.Cluster = c.tracker.startProbe(0)
+			c.hello.Cluster = c.cluster.startProbe(0 /* never renewed */)
 			return route.Dial(ctx)
 		},
 		verify: c.verifyFirst,
@@ -69,12 +75,13 @@ func Connect(ctx context.Context, cfg Config, route link.Route) (*Client, error)
 	if err != nil {
 		return nil, err
 	}
-	c.first, c.tracker.lastRenewal = c.multiplex(l), e.LeaseClock()
-	c.Manager = session.NewRemote(e, session.Config{
-		Groups: l.welcome.Groups, Quotas: quota.New(e.Now, cfg.Quotas), OnJeopardy: cfg.OnJeopardy,
-		OnReady: func(self sessions.ID) { e.Log.Info("ready", "client", self.Replica, "epoch", self.Epoch) },
+	c.first, c.cluster.leaseStart = c.multiplex(l), env.LeaseClock()
+	// In a client's sessions.ID, the Replica field holds the client number.
+	c.Manager = session.NewRemote(env, session.Config{
+		Groups: l.welcome.Groups, Quotas: quota.New(env.Now, cfg.Quotas), OnJeopardy: cfg.OnJeopardy,
+		OnReady: func(self sessions.ID) { env.Log.Info("ready", "client", self.Replica, "epoch", self.Epoch) },
 	}, c.hello.TTL, c.Resumable(), c)
-	c.attach(c.Manager, c.Manager, &l.welcome)
+	c.attach(c.Manager, c.Manager /* as the inbox */, &l.welcome)
 	return c, nil
 }
 
@@ -84,7 +91,7 @@ func Connect(ctx context.Context, cfg Config, route link.Route) (*Client, error)
 func (c *Client) Start(ctx context.Context, onClusterChange func()) error {
 	c.onClusterChange = onClusterChange
 	c.start(c.first)
-	c.Manager.Goroutines.Go(func() { health.LogAndSample(c.Manager.Env, c) })
+	c.Manager.Goroutines.Go(func() { health.LogAndSample(c.Manager.Env, c) }) // logs changes of health, samples CPU delay
 	if !c.Resumable() {
 		return nil
 	}
@@ -99,14 +106,14 @@ func (c *Client) Resumable() bool { return c.hello.ResumeNonce != 0 }
 
 const noReplicaText = "no replica answers this client"
 
-// reconnect implements role.
+// reconnect implements clientKind. It tries the replicas in turn until one accepts the client.
 func (c *Client) reconnect() (establishedLink, error) {
 	l, err := c.connect(c.Manager.Ctx, handshake{
 		dial: func(ctx context.Context) (link.Stream, error) {
-			c.hello.Cluster = c.tracker.startProbe(c.lastRenewal())
+			c.hello.Cluster = c.cluster.startProbe(c.lastRenewal())
 			return c.redial(ctx, c.dialNext)
 		},
-		verify: c.verifyNext, policy: failoverPolicy{c.Conn, c.starvationSlack}, outage: c.Manager.Outage(),
+		verify: c.verifyNext, policy: failoverPolicy{c.Conn, c.cpuStarvationSlack}, outage: c.Manager.Outage(),
 		unreachableText: noReplicaText,
 	})
 	if err != nil {
@@ -117,8 +124,8 @@ func (c *Client) reconnect() (establishedLink, error) {
 
 // verifyFirst checks the welcome on the first link.
 func (c *Client) verifyFirst(_ link.Stream, w *protocol.Welcome) error {
-	if !c.tracker.recordProbe(w, c.tracker.matches(w)) {
-		if !c.tracker.replacedBy(w) {
+	if isOwn := c.cluster.recordProbe(w, c.cluster.matches(w)); !isOwn {
+		if !c.cluster.replacedBy(w) {
 			return c.skipForeign(w)
 		}
 		c.rebind(w)
@@ -131,10 +138,11 @@ func (c *Client) verifyFirst(_ link.Stream, w *protocol.Welcome) error {
 	return nil
 }
 
-// verifyNext checks the welcome of a reconnect, when the client may have sessions.
+// verifyNext checks the welcome of a reconnect, when the client may have sessions. It identifies the cluster more
+// strictly than verifyFirst, since the client now has a number that its own cluster must know.
 func (c *Client) verifyNext(_ link.Stream, w *protocol.Welcome) error {
-	if !c.tracker.recordProbe(w, c.isOwnCluster(w)) {
-		if c.hasLease() || !c.tracker.replacedBy(w) {
+	if isOwn := c.cluster.recordProbe(w, c.isOwnCluster(w)); !isOwn {
+		if c.hasLease() || !c.cluster.replacedBy(w) {
 			return c.skipForeign(w)
 		}
 		return c.switchCluster(w)
@@ -147,7 +155,7 @@ func (c *Client) verifyNext(_ link.Stream, w *protocol.Welcome) error {
 		c.Manager.Fail(err)
 	}
 	if err == nil {
-		err = c.checkNotBehind(w)
+		err = c.checkKnowsIncarnation(w)
 	}
 	if err == nil {
 		c.accept(w)
@@ -156,19 +164,19 @@ func (c *Client) verifyNext(_ link.Stream, w *protocol.Welcome) error {
 }
 
 // multiplex wraps a new link in an outbox (a send queue) and, if its replica supports multiplexing, makes it available
-// for links to slots.
+// for slot links.
 func (c *Client) multiplex(l establishedLink) establishedLink {
 	out, w := newOutbox(c.meter.Stream(l.stream)), &l.welcome
 	c.canMultiplex.Store(w.Streams)
 	c.router.recordOwners(w.Owners)
 	if c.mainConn = nil; w.Streams {
-		c.mainConn = c.router.add(w.Replica, out, 0)
+		c.mainConn = c.router.add(w.Replica, out, 0 /* no idle timeout */)
 	}
 	l.stream = out
 	return l
 }
 
-// serve implements role.
+// serve implements clientKind. It handles the frames of the main link until that link ends.
 func (c *Client) serve(stream link.Stream, done <-chan struct{}) error {
 	if c.mainConn != nil {
 		defer c.mainConn.Close()
@@ -191,8 +199,8 @@ func (c *Client) handleFrame(frame []byte) error {
 		_, err := c.mainConn.Deliver(frame)
 		return err
 	case protocol.FrameLeader:
-		l, err := c.handleLeader(frame)
-		c.slowSwitch.slow.Store(l.Slow)
+		leader, err := c.handleLeader(frame)
+		c.slowSwitch.slow.Store(leader.Slow)
 		return err
 	case protocol.FrameCluster:
 		var cluster protocol.ClusterRef
@@ -214,9 +222,10 @@ func (c *Client) monitorLink(stream link.Stream, done <-chan struct{}) {
 		}
 		left = math.MaxInt64
 		for _, g := range m.Groups() {
-			// A replica of an older version delays even the first renewal by the full batching delay.
-			l, batching := g.Lease(), protocol.RenewalBatchDelay(c.hello.TTL, m.ElectionTimeout)
-			left = min(left, c.ackTimeLeft(l, l.Renewed, batching)+c.starvationSlack(ackWakeups))
+			// Allow for the time by which a replica may delay a renewal to batch it with others. Older releases delay
+			// even the first renewal on a link that long.
+			lease, batchDelay := g.Lease(), protocol.RenewalBatchDelay(c.hello.TTL, m.ElectionTimeout)
+			left = min(left, c.ackTimeLeft(lease, lease.Renewed, batchDelay)+c.cpuStarvationSlack(ackWakeups))
 		}
 		return left, true
 	}
@@ -253,16 +262,16 @@ func (c *Client) Accepts(self sessions.ID, cmd wire.Command) bool {
 
 // Release implements session.Backend. It unlocks the identity of a resumable client.
 func (c *Client) Release() error {
-	if c.release != nil {
-		c.release()
+	if c.releaseIdentity != nil {
+		c.releaseIdentity()
 	}
 	return nil
 }
 
-// Shutdown closes the sessions, and then the client. leaveTier, if not nil, leaves the fast tier; see
-// session.Manager.CloseSessions.
-func (c *Client) Shutdown(ctx context.Context, leaveTier func(context.Context) error) error {
-	quorumLost, err := c.closeSessions(ctx, leaveTier)
+// Shutdown closes the sessions, and then the client. leaveFastTier, if not nil, releases the locks of the fast tier;
+// see session.Manager.CloseSessions.
+func (c *Client) Shutdown(ctx context.Context, leaveFastTier func(context.Context) error) error {
+	quorumLost, err := c.closeSessions(ctx, leaveFastTier)
 	if quorumLost {
 		c.Manager.WarnQuorumLost()
 	}
@@ -270,7 +279,8 @@ func (c *Client) Shutdown(ctx context.Context, leaveTier func(context.Context) e
 }
 
 // errDetached replaces ErrTakenOver after the client has asked to detach. Detaching starts an incarnation that no
-// process uses, so a replica cannot distinguish it from a takeover.
+// process uses, so a replica cannot distinguish it from a takeover. The error wraps ErrClosed without adding text, so
+// that Detach can tell the two apart.
 var errDetached = fmt.Errorf("%w", errs.ErrClosed)
 
 // Detach closes a resumable client, and leaves its sessions in the cluster for the next incarnation.

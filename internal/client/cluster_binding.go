@@ -16,27 +16,27 @@ import (
 )
 
 const (
-	// defaultAddressCount is the number of addresses to assume if the client's route does not report it.
-	defaultAddressCount = 8
+	// assumedAddressCount is the number of addresses to assume if the client's route does not report it.
+	assumedAddressCount = 8
 	// minProbeWindow is the minimum number of connection attempts to remember, because one address may lead to any of
 	// several replicas.
 	minProbeWindow = 8
 )
 
-var errForeign = errors.New("replica is of another cluster")
+var errForeign = errors.New("replica belongs to another cluster")
 
 // A clusterTracker keeps a client bound to its own cluster, and detects from the results of recent connection attempts
-// (probes) that another cluster has replaced it. Only the goroutine that connects and reads the client's links modifies
-// it.
+// (probes) that another cluster has replaced it. Only the goroutine that connects and reads the client's links
+// (connections to a replica) modifies it.
 type clusterTracker struct {
 	route     link.Route
-	persist   func([]byte) error  // persists the cluster with the identity of a client that a later process can resume; may be nil
+	persist   func([]byte) error  // saves the cluster's name and ID for a later process that resumes this client; may be nil
 	persisted protocol.ClusterRef // the cluster that was last persisted
 	binding   atomic.Pointer[clusterBinding]
 
-	lastRenewal time.Duration // Env.LeaseClock time of the last renewal, as of the latest attempt
-	probes      []probeResult // results of the most recent attempts since lastRenewal
-	warned      bool          // whether a foreign cluster was logged since the last link
+	leaseStart time.Duration // LeaseClock time of the last renewal seen by startProbe, or of joining the cluster
+	probes     []probeResult // results of the most recent attempts since leaseStart
+	warned     bool          // whether a foreign cluster was logged since the last successful handshake
 }
 
 // A clusterBinding is a client's membership in one cluster. It is immutable once published.
@@ -82,18 +82,18 @@ func (t *clusterTracker) bind(cluster protocol.ClusterRef, secret []byte) {
 
 // probeWindow returns the number of probe results to keep, which is enough to try each address twice.
 func (t *clusterTracker) probeWindow() int {
-	addresses := defaultAddressCount
+	addresses := assumedAddressCount
 	if t.route.Addresses != nil {
 		addresses = t.route.Addresses()
 	}
 	return max(2*addresses, minProbeWindow)
 }
 
-// startProbe records the start of a handshake, and returns the cluster to name in its hello, or nil for any. renewed is
-// when the cluster last renewed the client.
-func (t *clusterTracker) startProbe(renewed time.Duration) *protocol.ClusterRef {
-	if renewed > t.lastRenewal {
-		t.lastRenewal, t.probes = renewed, nil
+// startProbe records the start of a handshake, and returns the cluster to name in its hello, or nil for any.
+// lastRenewal is when the cluster last renewed the client.
+func (t *clusterTracker) startProbe(lastRenewal time.Duration) *protocol.ClusterRef {
+	if lastRenewal > t.leaseStart {
+		t.leaseStart, t.probes = lastRenewal, nil
 	}
 	t.probes = append(t.probes, probeResult{})
 	t.probes = t.probes[max(len(t.probes)-t.probeWindow(), 0):]
@@ -109,18 +109,19 @@ func (t *clusterTracker) matches(w *protocol.Welcome) bool {
 	return !w.Foreign && (own.Name == "" || w.Cluster == own.Name) && (own.ID == "" || w.ID == own.ID)
 }
 
-// recordProbe records the result of the current handshake. own tells whether w came from the client's cluster, and is
-// returned unchanged.
-func (t *clusterTracker) recordProbe(w *protocol.Welcome, own bool) bool {
+// recordProbe records the result of the current handshake. It returns isOwnCluster, which tells whether w came from the
+// client's cluster.
+func (t *clusterTracker) recordProbe(w *protocol.Welcome, isOwnCluster bool) bool {
 	probe := &t.probes[len(t.probes)-1]
-	if probe.own = own; !own {
+	if probe.own = isOwnCluster; !isOwnCluster {
 		probe.foreign = w.Cluster
 	}
-	return own
+	return isOwnCluster
 }
 
 // replacedBy reports whether the probe results show that the cluster that sent w has replaced the client's cluster.
 func (t *clusterTracker) replacedBy(w *protocol.Welcome) bool {
+	// A replica that could not serve even its own clients is no evidence of a replacement.
 	if !w.Healthy && w.RejectReason != "" || len(t.probes) < t.probeWindow() || t.route.Cluster != "" && w.Cluster != t.route.Cluster {
 		return false
 	}
@@ -144,7 +145,7 @@ func (t *clusterTracker) replacedBy(w *protocol.Welcome) bool {
 	return 2*responses > len(t.probes) // require a majority of the probes: most clusters have the default name, so a name proves little
 }
 
-// lastRenewal returns the send time of the last renewal that the cluster acknowledged.
+// leaseStart returns the send time of the last renewal that the cluster acknowledged.
 func (c *Client) lastRenewal() (last time.Duration) {
 	for _, g := range c.Manager.Groups() {
 		last = max(last, g.Lease().Renewed)
@@ -155,7 +156,7 @@ func (c *Client) lastRenewal() (last time.Duration) {
 // hasLease reports whether the local lease of the client or of any of its sessions is still valid. A local lease is the
 // time after a renewal for which locks may be used: sessions.Trust, or 0.7 TTL.
 func (c *Client) hasLease() bool {
-	return c.Manager.HasValidLease() || c.Manager.LeaseClock() < c.tracker.lastRenewal+sessions.Trust(c.hello.TTL)
+	return c.Manager.HasValidLease() || c.Manager.LeaseClock() < c.cluster.leaseStart+sessions.Trust(c.hello.TTL)
 }
 
 // isOwnCluster is like clusterTracker.matches, with the further checks that are possible once the client has been
@@ -163,13 +164,14 @@ func (c *Client) hasLease() bool {
 func (c *Client) isOwnCluster(w *protocol.Welcome) bool {
 	m := c.Manager
 	switch {
-	case !c.tracker.matches(w), w.Groups != len(m.Groups()):
+	case !c.cluster.matches(w), w.Groups != len(m.Groups()):
 		return false
-	case c.tracker.binding.Load().cluster.ID != "", c.stateLost, w.RejectReason != "":
+	case c.cluster.binding.Load().cluster.ID != "", c.sessionsLost, w.RejectReason != "": // the ID is proof enough, or there is no client number to compare
 		return true
 	}
-	// A replica of an older version enrolls any client, so check the client number. The client's own cluster never
-	// lowers that number, and does not forget the client while its local lease is valid.
+	// A replica of an older version registers any client, even one of another cluster, so check the client number that
+	// it assigned. A client's ID holds that number in its Replica field. The client's own cluster assigns only
+	// increasing numbers, and keeps the current one while the client's local lease is valid.
 	l, self := m.Groups()[0].Lease(), m.ID()
 	known := l.Acked && m.LeaseClock() < l.Renewed+sessions.Trust(c.hello.TTL)
 	return w.Client == self || w.Client.Replica > self.Replica && !known
@@ -177,13 +179,13 @@ func (c *Client) isOwnCluster(w *protocol.Welcome) bool {
 
 // skipForeign returns the error for a welcome from another cluster. It logs at most one warning per reconnect.
 func (c *Client) skipForeign(w *protocol.Welcome) error {
-	own, other := c.tracker.binding.Load().cluster, protocol.ClusterRef{Name: w.Cluster, ID: w.ID}
+	own, other := c.cluster.binding.Load().cluster, protocol.ClusterRef{Name: w.Cluster, ID: w.ID}
 	err := fmt.Errorf("%w, %s, and this client belongs to %s", errForeign, other, own)
 	if other == own {
-		err = fmt.Errorf("%w of the name %s, or does not know this client", errForeign, own)
+		err = fmt.Errorf("%w that is also named %s, or does not know this client", errForeign, own)
 	}
-	if !c.tracker.warned {
-		c.tracker.warned = true
+	if !c.cluster.warned {
+		c.cluster.warned = true
 		c.log.Warn("an address leads to another cluster: it is skipped", "replica", w.Replica, "err", err)
 	}
 	return err
@@ -193,11 +195,12 @@ func (c *Client) skipForeign(w *protocol.Welcome) error {
 func (c *Client) rebind(w *protocol.Welcome) {
 	other := protocol.ClusterRef{Name: w.Cluster, ID: w.ID}
 	c.log.Warn("this client's cluster was replaced: switching to the new cluster", "err", fmt.Errorf("%w: %s", errForeign, other))
+	// Ask for a new client number, higher than any that this client has had.
 	c.hello.MaxPreviousNumber, c.hello.Client = max(c.hello.MaxPreviousNumber, c.hello.Client), 0
 	if !c.Resumable() {
 		c.hello.Secret = newSecret()
 	}
-	c.tracker.bind(other, c.hello.Secret)
+	c.cluster.bind(other, c.hello.Secret)
 }
 
 // switchCluster rebinds a running client, which loses all its sessions. It returns the error with which the current
@@ -205,11 +208,11 @@ func (c *Client) rebind(w *protocol.Welcome) {
 func (c *Client) switchCluster(w *protocol.Welcome) error {
 	m := c.Manager
 	if w.Groups != len(m.Groups()) { // lock names would map to the wrong groups
-		m.Fail(fmt.Errorf("%w: the cluster has %d now, and had %d: reopen the client", errs.ErrGroups, w.Groups, len(m.Groups())))
+		m.Fail(fmt.Errorf("%w: the new cluster has %d Raft groups, but the previous one had %d: reopen the client", errs.ErrGroups, w.Groups, len(m.Groups())))
 		return errs.ErrGroups
 	}
 	c.rebind(w)
-	c.stateLost, c.tracker.lastRenewal = true, m.LeaseClock()
+	c.sessionsLost, c.cluster.leaseStart = true, m.LeaseClock()
 	c.onClusterChange()
 	m.ExpireAll()
 	return errClusterChanged
@@ -217,14 +220,14 @@ func (c *Client) switchCluster(w *protocol.Welcome) error {
 
 // accept records that the client's own cluster has accepted the handshake.
 func (c *Client) accept(w *protocol.Welcome) {
-	c.tracker.warned = false
+	c.cluster.warned = false
 	c.recordCluster(protocol.ClusterRef{Name: w.Cluster, ID: w.ID})
 }
 
 // recordCluster records the cluster that has accepted the client, or that has been assigned an ID since, and persists
 // it for a resumable client.
 func (c *Client) recordCluster(cluster protocol.ClusterRef) {
-	t := c.tracker
+	t := c.cluster
 	b := *t.binding.Load()
 	if b.cluster.ID == "" {
 		b.cluster = cluster
@@ -236,12 +239,12 @@ func (c *Client) recordCluster(cluster protocol.ClusterRef) {
 	t.persisted = b.cluster
 	text, _ := json.Marshal(b.cluster) // cannot fail for this type
 	if err := t.persist(text); err != nil {
-		c.log.Warn("cannot store the cluster with the identity: the next process will accept any cluster", "err", err)
+		c.log.Warn("cannot save which cluster this client belongs to: the next process will accept any cluster", "err", err)
 	}
 }
 
-// dialSlots dials the next address for a connection to the slots (shards) of the fast tier.
-func (t *clusterTracker) dialSlots(ctx context.Context) (link.Stream, error) {
+// dialForFastTier dials the next address for a connection that serves locks of the in-memory fast tier.
+func (t *clusterTracker) dialForFastTier(ctx context.Context) (link.Stream, error) {
 	if t.route.DialSlot != nil {
 		return t.route.DialSlot(ctx)
 	}

@@ -26,9 +26,10 @@ import (
 )
 
 // A Conn connects a session manager to a log in another process. It keeps one link, a stream of frames to a server, and
-// replaces the link when it breaks. Client and SlotClient are built on it.
+// replaces the link when it breaks. Client, which uses the Raft log, is built on it. So is SlotClient, which uses the
+// in-memory log of one slot (a partition of the unreplicated fast tier).
 type Conn struct {
-	role    role
+	kind    clientKind
 	manager *session.RemoteManager
 	inbox   inbox // receives the server's snapshots and notices for the manager
 
@@ -37,22 +38,22 @@ type Conn struct {
 	log        *slog.Logger // for warnings about handshakes
 
 	// Only the goroutine that connects and reads the links writes these fields.
-	hello     protocol.Hello
-	stateLost bool // the next link leads to a new cluster, or a new lock table of a fast-tier shard, without the sessions
+	hello        protocol.Hello
+	sessionsLost bool // the cluster or the slot's lock table was replaced, so the next server has none of our sessions
 
-	// mu guards the fields below. It is acquired after Env.Mu.
+	// mu guards the fields below. It is acquired after manager.Mu.
 	mu            sync.Mutex
 	stream        atomic.Pointer[link.Stream]       // the current link, or nil; read without mu
 	replica       uint64                            // the replica at its other end
 	handshakeTime time.Duration                     // duration of its handshake
-	linkChangedAt time.Duration                     // Env.LeaseClock time at which a link last started or ended
-	pushed        []pushedBatch                     // last pushed batch, by group
+	linkChangedAt time.Duration                     // manager.LeaseClock time at which a link last started or ended
+	pushed        []pushedBatch                     // by Raft group: the last batch of commands sent to the server
 	lastQuery     uint64                            // number of the last query
 	pending       map[uint64]chan protocol.Response // response channels of the pending queries, by query number
 }
 
-// A role is the part of a connection that differs between a Client and a SlotClient.
-type role interface {
+// A clientKind is the part of a connection that differs between a Client and a SlotClient.
+type clientKind interface {
 	// serve handles the frames of a link until it ends. done is closed afterwards.
 	serve(stream link.Stream, done <-chan struct{}) error
 	// onLinkClosed is called after a link has ended, and reports whether to reconnect.
@@ -73,9 +74,9 @@ type inbox interface {
 	LastOutage() error
 }
 
-func newConn(cfg proc.Config, r role) *Conn {
+func newConn(cfg proc.Config, kind clientKind) *Conn {
 	return &Conn{
-		role: r, jitter: cfg.Jitter, scheduling: cmp.Or(cfg.Scheduling, proc.NewSchedulingMeter(nil)), log: cfg.Log,
+		kind: kind, jitter: cfg.Jitter, scheduling: cmp.Or(cfg.Scheduling, proc.NewSchedulingMeter(nil)), log: cfg.Log,
 		pending: make(map[uint64]chan protocol.Response),
 		hello:   protocol.Hello{Secret: newSecret(), TTL: min(cfg.SessionTTL.Truncate(time.Millisecond), limits.MaxClientTTL), Level: cfg.MaxLevel},
 	}
@@ -101,10 +102,11 @@ func (c *Conn) open(ctx context.Context, cfg proc.Config, quotas []locktype.Quot
 	if l.welcome.TTL > 0 { // the cluster may have registered the client with a shorter TTL
 		c.hello.TTL = min(c.hello.TTL, l.welcome.TTL)
 	}
+	// Clients and replicas share one ID space, so Client.Replica is the client's number.
 	cfg.ReplicaID, cfg.ElectionTimeout = l.welcome.Client.Replica, l.welcome.ElectionTimeout
-	if err := check.Collect(func(fault func(string, ...any)) {
-		check.CommonOptions(fault, cfg.Owner, cfg.SessionTTL, cfg.ElectionTimeout)
-		quota.Check(fault, quotas)
+	if err := check.Collect(func(errorf func(string, ...any)) {
+		check.CommonOptions(errorf, cfg.Owner, cfg.SessionTTL, cfg.ElectionTimeout)
+		quota.Check(errorf, quotas)
 	}); err != nil {
 		l.stream.Close()
 		return l, nil, fmt.Errorf("%w: %w", errs.ErrOptions, err)
@@ -117,7 +119,7 @@ func (c *Conn) attach(m *session.RemoteManager, in inbox, w *protocol.Welcome) {
 	c.manager, c.inbox, c.pushed = m, in, make([]pushedBatch, w.Groups)
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
-	m.SetIncarnationLocked(sessions.ID{Replica: w.Client.Replica, Epoch: w.Client.Epoch}, "")
+	m.SetIncarnationLocked(sessions.ID{Replica: w.Client.Replica, Epoch: w.Client.Epoch}, "" /* no backup checksum */)
 	m.InitSequencesLocked(w.FirstBatch)
 }
 
@@ -133,12 +135,12 @@ func (c *Conn) reconnectLoop(l establishedLink) {
 	m := c.manager
 	for {
 		start := m.Uptime()
-		m.Log.Log(m.Ctx, c.role.logLevel(slog.LevelInfo), "linked to a replica", "replica", l.welcome.Replica)
+		m.Log.Log(m.Ctx, c.kind.logLevel(slog.LevelInfo), "linked to a replica", "replica", l.welcome.Replica)
 		if err := c.serveLink(l); m.Ctx.Err() == nil {
-			m.Log.Log(m.Ctx, c.role.logLevel(slog.LevelInfo), "link to a replica ended", "replica", l.welcome.Replica, "err", err)
+			m.Log.Log(m.Ctx, c.kind.logLevel(slog.LevelInfo), "link to a replica ended", "replica", l.welcome.Replica, "err", err)
 			m.CountBrokenLink()
 		}
-		if !c.role.onLinkClosed(l.stream) {
+		if !c.kind.onLinkClosed(l.stream) {
 			m.Fail(errs.ErrClosed)
 			return
 		}
@@ -146,7 +148,7 @@ func (c *Conn) reconnectLoop(l establishedLink) {
 			m.Sleep(c.jitter.Around(backoff.DefaultMax))
 		}
 		var err error
-		if l, err = c.role.reconnect(); err != nil {
+		if l, err = c.kind.reconnect(); err != nil {
 			return
 		}
 	}
@@ -158,8 +160,8 @@ func (c *Conn) serveLink(l establishedLink) error {
 	m := c.manager
 	defer l.stream.Close()
 	defer context.AfterFunc(m.Ctx, l.stream.Close)()
-	if client := l.welcome.Client; client != m.ID() || c.stateLost {
-		c.stateLost = false
+	if client := l.welcome.Client; client != m.ID() || c.sessionsLost {
+		c.sessionsLost = false
 		c.log.Warn("the cluster has forgotten this client: starting a new incarnation", "client", client.Replica)
 		m.BeginIncarnation(client, c.hello.FirstBatch)
 	}
@@ -167,7 +169,7 @@ func (c *Conn) serveLink(l establishedLink) error {
 	defer c.setLink(nil)
 	done := make(chan struct{})
 	defer close(done)
-	return c.role.serve(l.stream, done)
+	return c.kind.serve(l.stream, done)
 }
 
 // setLink makes stream the current link. A nil stream clears the link and fails the pending queries.
@@ -218,8 +220,9 @@ func sendOrClose(stream link.Stream, frame []byte) {
 }
 
 // closeSessions closes all sessions, and reports whether it gave up because the quorum is lost. A client does not know
-// the voters, so it assumes that the quorum is lost once its sessions have expired.
-func (c *Conn) closeSessions(ctx context.Context, leaveTier func(context.Context) error) (quorumLost bool, err error) {
+// the voters, so it assumes that the quorum is lost once its sessions have expired. leaveFastTier, if not nil, releases
+// the process's locks in the fast tier.
+func (c *Conn) closeSessions(ctx context.Context, leaveFastTier func(context.Context) error) (quorumLost bool, err error) {
 	m := c.manager
 	return m.CloseSessions(ctx, func(ctx context.Context, expired func() bool) bool {
 		for ctx.Err() == nil {
@@ -231,5 +234,5 @@ func (c *Conn) closeSessions(ctx context.Context, leaveTier func(context.Context
 			}
 		}
 		return false
-	}, leaveTier)
+	}, leaveFastTier)
 }

@@ -16,8 +16,9 @@ import (
 // client must get past two faulty replicas before its local lease, the time for which it may use its locks without a
 // renewal, runs out. See docs/design/clients.md.
 
-// MaxFaultyAttempts is the number of consecutive attempts that can hit two faulty replicas: one replica comes last in a
-// pass over the addresses, and both come first in the next pass.
+// MaxFaultyAttempts is the number of consecutive failed attempts that two faulty replicas can cause. It assumes only
+// that each pass tries every address once, in any order. In the worst case, one faulty replica ends a pass, and both
+// start the next pass.
 const MaxFaultyAttempts = 3
 
 // handshakeWakeups is the number of times that a client waits for a CPU during a handshake, and ackWakeups is the number
@@ -50,6 +51,7 @@ func (p firstConnectPolicy) timeout(_, timeouts int) time.Duration {
 
 func (firstConnectPolicy) delay(usual time.Duration, _ int, _ bool) time.Duration { return usual }
 
+// isFatal reports whether access was denied, or another process has taken over this client's identity.
 func (firstConnectPolicy) isFatal(err error) bool {
 	return errors.Is(err, errs.ErrDenied) || err == errs.ErrTakenOver
 }
@@ -61,7 +63,7 @@ func (firstConnectPolicy) reportOutage(string) {}
 // lease is running out.
 type failoverPolicy struct {
 	conn  *Conn
-	slack func(waits int) time.Duration // added to each timeout; see Conn.starvationSlack
+	slack func(wakeups int) time.Duration // added to each timeout; see Conn.cpuStarvationSlack
 }
 
 // timeout starts short, because the next replica may respond faster, and grows in case all replicas are far away.
@@ -73,16 +75,16 @@ func (p failoverPolicy) timeout(attempts, timeouts int) time.Duration {
 	if left := c.leaseLeft(); left > 0 && timeouts < MaxFaultyAttempts {
 		// Allow 1.5 times the last handshake, since the next replica may be as far away. That handshake may have been
 		// slow by chance, so spend at most half of the remaining lease.
-		distant := min(handshakeTime*3/2, left/2)
-		timeout = min(timeout, max(left/5, distant, election/8))
+		distantHandshake := min(handshakeTime*3/2, left/2)
+		timeout = min(timeout, max(left/5, distantHandshake, election/8))
 	}
 	return timeout + p.slack(handshakeWakeups)
 }
 
 func (p failoverPolicy) delay(usual time.Duration, attempts int, noQuorum bool) time.Duration {
 	election := p.conn.manager.ElectionTimeout
-	// Two faulty replicas cannot explain this many failures, so all clients are reconnecting. Back off, because each
-	// attempt costs the few remaining replicas a handshake.
+	// With this failure, which attempts does not count yet, there are too many to blame on two faulty replicas. So all
+	// clients are reconnecting. Back off, because each attempt costs the few remaining replicas a handshake.
 	if noQuorum && attempts >= MaxFaultyAttempts {
 		usual = max(usual, election)
 	}
@@ -115,10 +117,10 @@ func (c *Conn) shortestTTL() time.Duration {
 	return shortest
 }
 
-// starvationSlack returns the extra time to allow, in a CPU-starved process, for an operation that waits to be
+// cpuStarvationSlack returns the extra time to allow, in a CPU-starved process, for an operation that waits to be
 // scheduled the given number of times. Half of the remaining lease is reserved for trying another replica.
-func (c *Conn) starvationSlack(waits int) time.Duration {
-	slack := c.scheduling.Slack(waits)
+func (c *Conn) cpuStarvationSlack(wakeups int) time.Duration {
+	slack := c.scheduling.Slack(wakeups)
 	if slack > 0 {
 		if left := c.leaseLeft(); left > 0 {
 			return min(slack, left/2)
@@ -138,30 +140,32 @@ func (c *Conn) awaitRenewalTimeout(done <-chan struct{}, timeLeft func() (left t
 			break
 		}
 		if left <= 0 {
-			m.Log.Log(m.Ctx, c.role.logLevel(slog.LevelWarn), "no renewal succeeds over this link: trying another replica")
+			m.Log.Log(m.Ctx, c.kind.logLevel(slog.LevelWarn), "no renewal succeeds over this link: trying another replica")
 			return true
 		}
-		wait = min(left, m.ElectionTimeout) // a session opened meanwhile has a TTL of at least five election timeouts
+		// A session with a shorter TTL may be opened meanwhile. A TTL is at least five election timeouts, so checking
+		// once per election timeout notices that session in time.
+		wait = min(left, m.ElectionTimeout)
 	}
 	return false
 }
 
 // ackTimeLeft returns how much longer the client waits for a renewal to be acknowledged over the current link.
-// lastActive is when the client last renewed the lease or stopped being idle, and batching is how long the server may
+// lastActive is when the client last renewed the lease or stopped being idle, and batchDelay is how long the server may
 // delay a renewal.
-func (c *Conn) ackTimeLeft(l session.Lease, lastActive, batching time.Duration) time.Duration {
+func (c *Conn) ackTimeLeft(lease session.Lease, lastActive, batchDelay time.Duration) time.Duration {
 	m := c.manager
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	wait := l.ShortestTTL / 2
-	switch left := l.Expiry - c.linkChangedAt; {
+	wait := lease.ShortestTTL / 2
+	switch leaseAtLinkChange := lease.Expiry - c.linkChangedAt; {
 	case lastActive >= c.linkChangedAt: // this link has worked
 		return lastActive + wait - m.LeaseClock()
-	case left > 0:
+	case leaseAtLinkChange > 0:
 		// This link has not yet proved better than the last, so reserve half of the lease for another attempt. Still
 		// allow enough time for a healthy replica to respond.
-		wait = max(left/2, c.handshakeTime+m.ElectionTimeout/5+batching)
-	default: // no lease is left to save, so allow a full election timeout even if the last lease was very short
+		wait = max(leaseAtLinkChange/2, c.handshakeTime+m.ElectionTimeout/5+batchDelay)
+	default: // the lease ended before this link started, so allow a full election timeout even if the TTL is very short
 		wait = max(wait, m.ElectionTimeout)
 	}
 	return c.linkChangedAt + wait - m.LeaseClock()

@@ -33,12 +33,12 @@ type establishedLink struct {
 
 // connect tries the replicas in turn until a handshake succeeds, an error is fatal or ctx is done.
 func (c *Conn) connect(ctx context.Context, h handshake) (establishedLink, error) {
-	// Keep a no-quorum rejection as the cause for the next few attempts. They go to the unreachable replicas, and their
-	// errors are less informative.
+	// Keep a no-quorum rejection as the cause for about one pass over the addresses. Those attempts go to the
+	// unreachable replicas, and their errors are less informative.
 	var cause error
 	keepCauseUntil := 0
 	if h.outage != "" {
-		cause, keepCauseUntil = noQuorumRejection(h.outage), defaultAddressCount
+		cause, keepCauseUntil = noQuorumRejection(h.outage), assumedAddressCount
 	}
 	timeouts, warned := 0, false
 	retry := backoff.Exponential{Min: backoff.DefaultMin, Max: 4 * backoff.DefaultMax}
@@ -51,11 +51,11 @@ func (c *Conn) connect(ctx context.Context, h handshake) (establishedLink, error
 			timeouts++
 			c.scheduling.Probe() // measure this process's scheduling delay, which may have caused the timeout
 		}
-		missing, noQuorum := errors.AsType[noQuorumRejection](err)
+		rejection, noQuorum := errors.AsType[noQuorumRejection](err)
 		if noQuorum {
-			cause, keepCauseUntil = err, attempts+defaultAddressCount
+			cause, keepCauseUntil = err, attempts+assumedAddressCount
 			timeouts = 0 // this replica responded in time, so those that timed out are faulty, not distant
-			h.policy.reportOutage(string(missing))
+			h.policy.reportOutage(string(rejection))
 		} else if attempts >= keepCauseUntil {
 			if cause == nil || ctx.Err() == nil { // an attempt that ctx cut short reveals no cause
 				cause = err
@@ -97,6 +97,7 @@ func (c *Conn) attempt(ctx context.Context, h handshake, timeout time.Duration) 
 		err = h.verify(l.stream, &l.welcome)
 	}
 	if err == nil {
+		// In a client's ID, the Replica field holds the client number.
 		c.hello.Client, c.hello.FirstBatch = l.welcome.Client.Replica, l.welcome.FirstBatch
 	}
 	if !stop() {
@@ -133,11 +134,12 @@ func (c *Conn) exchangeHello(stream link.Stream) (w protocol.Welcome, err error)
 	return w, protocol.ReadJSON(frame, &w)
 }
 
-// redial is the dial step of a reconnect. It adds checksums of the sessions to the hello, so that a server with the same
-// state can omit the snapshot.
+// redial is the dial step of a reconnect. It adds checksums of the sessions to the hello, so that a server with the
+// same state can omit the snapshot of this client's state. It adds none if the server is known to have lost the
+// sessions.
 func (c *Conn) redial(ctx context.Context, dial link.Dial) (link.Stream, error) {
 	stream, err := dial(ctx)
-	if c.hello.Digests = nil; err == nil && !c.stateLost {
+	if c.hello.Digests = nil; err == nil && !c.sessionsLost {
 		for _, g := range c.manager.Groups() {
 			c.hello.Digests = append(c.hello.Digests, g.Checksum())
 		}
@@ -153,23 +155,24 @@ func (c *Conn) checkWelcome(w *protocol.Welcome) error {
 	case w.TakenOver:
 		return errs.ErrTakenOver
 	case w.RejectReason != "":
-		if missing, ok := strings.CutPrefix(w.RejectReason, errs.ErrNoQuorum.Error()+": "); ok {
-			return noQuorumRejection(missing)
+		if summary, ok := strings.CutPrefix(w.RejectReason, errs.ErrNoQuorum.Error()+": "); ok {
+			return noQuorumRejection(summary)
 		}
 		return errors.New(w.RejectReason)
 	case w.Groups < 1 || w.Groups > limits.MaxGroups:
 		return fmt.Errorf("%w: a welcome with %d groups, must be 1 to %d", protocol.ErrMalformed, w.Groups, limits.MaxGroups)
-	case c.hello.ResumeNonce != 0 && w.FirstBatch == 0:
+	case c.hello.ResumeNonce != 0 && w.FirstBatch == 0: // only a replica that can resume clients sets FirstBatch
 		return errCannotResume
 	}
 	return nil
 }
 
-// checkNotBehind rejects a replica that has not yet applied the client's latest registration (incarnation). If the
-// client went back to its previous client number and then forward again, it would number its batches from 1 a second
-// time, and the cluster would discard them as duplicates.
-func (c *Conn) checkNotBehind(w *protocol.Welcome) error {
-	if !c.stateLost && w.Client.Replica < c.manager.ID().Replica {
+// checkKnowsIncarnation rejects a lagging replica that has not yet applied the client's latest registration. Each
+// registration starts an incarnation, which has a higher client number and counts its batches of commands from 1. If
+// the client returned to its previous number and then to the current one, it would count from 1 again, and the cluster
+// would discard its batches as duplicates.
+func (c *Conn) checkKnowsIncarnation(w *protocol.Welcome) error {
+	if !c.sessionsLost && w.Client.Replica < c.manager.ID().Replica {
 		return errBehind
 	}
 	return nil
@@ -182,11 +185,11 @@ type noQuorumRejection string
 func (r noQuorumRejection) Error() string { return string(r) }
 
 var (
-	errClusterChanged = errors.New("quorumlock: replica is of another cluster than before")
+	errClusterChanged = errors.New("quorumlock: replica belongs to another cluster than the previous one did")
 	errBehind         = errors.New("quorumlock: replica knows only a former incarnation of this client")
 
 	// errCannotResume makes a resumable client, which takes over the sessions of an earlier process, skip a replica of an
 	// older version. That replica would not start a new incarnation, but would show the locks of the previous one,
 	// which may still be using them.
-	errCannotResume = fmt.Errorf("%w: replica is of an older version, which does not support identities: upgrade it", errs.ErrFormat)
+	errCannotResume = fmt.Errorf("%w: replica is of an older version, which cannot resume a client that has an identity: upgrade it", errs.ErrFormat)
 )

@@ -19,9 +19,9 @@ const (
 
 var errLinkClosed = errors.New("quorumlock: link closed")
 
-// An outbox wraps a connection so that Send never blocks and may be called concurrently. Send writes a frame directly
-// if the socket buffer is known to have space, which saves a goroutine switch. Otherwise it queues the frame for a
-// writer goroutine.
+// An outbox wraps a link (a client's connection to a server) so that Send never blocks and may be called concurrently.
+// Send writes a frame directly if the socket buffer is known to have space, which saves a goroutine switch. Otherwise
+// it queues the frame for a writer goroutine.
 //
 // offset, ack and awaitCapacity accept a nil outbox, which stands for a link that does its own queueing.
 type outbox struct {
@@ -40,11 +40,13 @@ type outbox struct {
 
 func newOutbox(s link.Stream) *outbox { return &outbox{Stream: s} }
 
-// outboxOf returns the outbox through which a link sends, or nil for a pipe or a stream between replicas.
+// outboxOf returns the outbox through which a link sends. It returns nil if the link does its own queueing, as an
+// in-process pipe and a stream of a replica-to-replica connection do.
 func outboxOf(stream link.Stream) *outbox {
+	// A slotLink, which leads to one partition of the fast tier, may be a stream inside a shared connection.
 	if l, ok := stream.(*slotLink); ok {
-		if l.conn != nil {
-			return l.conn.out
+		if l.sharedConn != nil {
+			return l.sharedConn.out
 		}
 		stream = l.Stream
 	}
@@ -107,8 +109,8 @@ func (o *outbox) takeLocked() (frames [][]byte) {
 	return frames
 }
 
-// awaitCapacity blocks while the queue is full, so that retries and abandoned reads do not pile up behind a frozen
-// peer. It returns false if ctx is done first.
+// awaitCapacity blocks while the queue is full, so that retries and queries whose callers gave up do not pile up behind
+// a frozen peer. It returns false if ctx is done first.
 func (o *outbox) awaitCapacity(ctx context.Context) bool {
 	if o == nil {
 		return true

@@ -66,15 +66,15 @@ func fetch[T any](ctx context.Context, c *Conn, q protocol.Query, groups ...*ses
 func (c *Conn) query(ctx context.Context, q protocol.Query, v any) error {
 	m, start := c.manager, c.manager.Uptime()
 	for {
-		linked := m.Changed.Wait()
+		linkChanged := m.Changed.Wait() // a channel, closed on the next change
 		resp, ok := c.queryOnce(ctx, q)
 		switch {
 		case ok && resp.Err() != nil:
 			return resp.Err()
-		case ok && !resp.Failed:
+		case ok && !resp.Failed: // Failed means that the server timed out, so a retry may succeed
 			return json.Unmarshal(resp.Body, v)
 		}
-		m.Sleep(backoff.DefaultMax, ctx.Done(), linked)
+		m.Sleep(backoff.DefaultMax, ctx.Done(), linkChanged)
 		switch {
 		case m.Err() != nil:
 			return m.Err()
@@ -88,7 +88,7 @@ func (c *Conn) query(ctx context.Context, q protocol.Query, v any) error {
 
 // queryOnce sends q and waits for the response, without retrying. ok is false if no response arrived.
 func (c *Conn) queryOnce(ctx context.Context, q protocol.Query) (resp protocol.Response, ok bool) {
-	pq := c.startQuery(ctx, q, 1)
+	pq := c.startQuery(ctx, q, 1 /* window */)
 	if pq == nil {
 		return resp, false
 	}
@@ -123,7 +123,7 @@ func (c *Conn) startQuery(ctx context.Context, q protocol.Query, window int) *pe
 	pq.number, q.Number = c.lastQuery, c.lastQuery
 	c.pending[pq.number] = pq.responses
 	c.mu.Unlock()
-	c.role.beforeQuery()
+	c.kind.beforeQuery() // lets an idle SlotClient resume its renewals
 	pq.offset = outboxOf(pq.stream).offset()
 	pq.send(q)
 	return pq
@@ -135,12 +135,12 @@ func (pq *pendingQuery) send(q protocol.Query) {
 	sendOrClose(pq.stream, protocol.JSONFrame(protocol.FrameQuery, q))
 }
 
-// receive returns the next response. ok is false if the link ends, ctx is done or the node closes first.
+// receive returns the next response. ok is false if the link ends, ctx is done or the session manager closes first.
 func (pq *pendingQuery) receive(ctx context.Context) (resp protocol.Response, ok bool) {
 	select {
 	case resp, ok = <-pq.responses:
 		if ok {
-			outboxOf(pq.stream).ack(pq.offset)
+			outboxOf(pq.stream).ack(pq.offset) // a response proves that the server has read all bytes before the query
 		}
 	case <-ctx.Done():
 	case <-pq.conn.manager.Ctx.Done():
@@ -235,7 +235,7 @@ func StreamQuery[T any](ctx context.Context, c *Conn, next func() *protocol.Quer
 		if err = m.Flush(ctx); err != nil {
 			break
 		}
-		q, linked := next(), m.Changed.Wait()
+		q, linkChanged := next(), m.Changed.Wait()
 		if q == nil {
 			return nil
 		}
@@ -254,7 +254,7 @@ func StreamQuery[T any](ctx context.Context, c *Conn, next func() *protocol.Quer
 		case ctx.Err() != nil:
 			err = m.NoResponseError(ctx.Err())
 		default:
-			m.Sleep(backoff.DefaultMax, ctx.Done(), linked)
+			m.Sleep(backoff.DefaultMax, ctx.Done(), linkChanged)
 		}
 	}
 	return err

@@ -23,7 +23,8 @@ func receiveLoop(stream link.Stream, handle func(frame []byte) error) error {
 	}
 }
 
-// handleFrame handles the frames that both replicas and slot owners send.
+// handleFrame handles the frames that both kinds of server send: a replica, and the owner of a slot (a partition of the
+// in-memory fast tier).
 func (c *Conn) handleFrame(frame []byte) error {
 	if len(frame) == 0 {
 		return protocol.ErrMalformed
@@ -57,17 +58,17 @@ func (c *Conn) handleFrame(frame []byte) error {
 	return nil // a newer server may send frames that this version does not know
 }
 
-// handleLeader records the leader of a group, and which replicas the server cannot reach.
-func (c *Conn) handleLeader(frame []byte) (l protocol.LeaderNotice, err error) {
+// handleLeader records the leader of a group, and whether the server has lost its quorum.
+func (c *Conn) handleLeader(frame []byte) (leader protocol.LeaderNotice, err error) {
 	m := c.manager
-	if err := protocol.ReadJSON(frame, &l); err != nil || l.Group < 0 || l.Group >= len(m.Groups()) {
-		return l, errors.Join(err, protocol.ErrMalformed)
+	if err := protocol.ReadJSON(frame, &leader); err != nil || leader.Group < 0 || leader.Group >= len(m.Groups()) {
+		return leader, errors.Join(err, protocol.ErrMalformed)
 	}
-	c.setOutage(l.Missing)
+	c.setOutage(leader.Missing) // a text that names the unreachable replicas; empty while there is a quorum
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
-	m.Groups()[l.Group].SetLeaderLocked(l.Replica, l.Term)
-	return l, nil
+	m.Groups()[leader.Group].SetLeaderLocked(leader.Replica, leader.Term)
+	return leader, nil
 }
 
 // setOutage records why the cluster cannot grant locks. An empty summary clears the outage.
@@ -79,11 +80,12 @@ func (c *Conn) setOutage(summary string) {
 	c.manager.SetOutage(outage)
 }
 
-// noticeBuffers pools the buffers into which notices are decoded. The session manager does not retain notices.
+// noticeBuffers pools the buffers for decoding wire.Notices, the effects of applied log entries. The session manager
+// does not retain them.
 var noticeBuffers = sync.Pool{New: func() any { return new([]wire.Notice) }}
 
-// handleNotices decodes a frame of notices (effects of applied entries) and passes them to the session manager, one run
-// of consecutive notices of the same group at a time.
+// handleNotices decodes a frame of wire.Notices and passes them to the session manager, one run of consecutive notices
+// of the same group at a time.
 func (c *Conn) handleNotices(frame []byte) error {
 	buf := noticeBuffers.Get().(*[]wire.Notice)
 	defer noticeBuffers.Put(buf)

@@ -16,14 +16,14 @@ import (
 )
 
 // A SlotClient is a process's client of one slot of the fast tier. A slot is a partition of that tier's lock names,
-// whose lock table one replica, its owner, keeps in memory. Both replicas and Clients have a SlotClient for each slot
-// that they use.
+// whose lock table one replica, its owner, keeps in memory. Every process, with or without a replica, has one
+// SlotClient for each slot that it uses. The SlotClient reaches the owner over a link (connection).
 type SlotClient struct {
 	*Conn
 	Manager *session.SlotManager
 
 	dial            link.Dial
-	table           string      // name of the slot's lock table; changes when the table is lost
+	tableName       string      // name of the slot's lock table; changes when the table is lost
 	dormancyAllowed atomic.Bool // whether the current owner lets an idle client stop renewing
 }
 
@@ -34,20 +34,22 @@ func OpenSlot(parent *session.Manager, slot int, dial link.Dial, host func() (se
 	cfg.Log = parent.Log.With("slot", slot)
 	c := &SlotClient{dial: dial}
 	c.Conn = newConn(cfg, c)
-	c.hello.Dormancy, c.log = true, slog.New(slog.DiscardHandler) // see logLevel
-	l, e, err := c.open(parent.Ctx, cfg, nil, handshake{
+	// c.log receives only warnings about handshakes. Discard them, since a failed link matters only if a session is
+	// lost.
+	c.hello.Dormancy, c.log = true, slog.New(slog.DiscardHandler)
+	l, env, err := c.open(parent.Ctx, cfg, nil /* quotas */, handshake{
 		dial: dial, verify: c.verifyFirst, policy: firstConnectPolicy{electionTimeout: cfg.ElectionTimeout, scheduling: c.scheduling},
 	})
 	if err != nil {
 		return nil, err
 	}
-	c.Manager = session.NewSlot(e, parent, session.SlotConfig{Slot: slot, ProcessTTL: c.hello.TTL, Host: host}, c)
+	c.Manager = session.NewSlot(env, parent, session.SlotConfig{Slot: slot, ProcessTTL: c.hello.TTL, Host: host}, c)
 	c.attach(c.Manager.RemoteManager, c.Manager, &l.welcome)
 	c.start(c.prepare(l))
 	return c, nil
 }
 
-// reconnect implements role.
+// reconnect implements clientKind. It dials until the slot's current owner accepts the client.
 func (c *SlotClient) reconnect() (establishedLink, error) {
 	l, err := c.connect(c.Manager.Ctx, handshake{
 		dial:   func(ctx context.Context) (link.Stream, error) { return c.redial(ctx, c.dial) },
@@ -62,7 +64,7 @@ func (c *SlotClient) reconnect() (establishedLink, error) {
 
 // checkOwner returns the name of the owner's lock table, and an error if its welcome (handshake reply) is unusable.
 func (c *SlotClient) checkOwner(stream link.Stream, w *protocol.Welcome) (table string, err error) {
-	table = w.Cluster
+	table = w.Cluster // a slot's lock table presents itself as a cluster of its own
 	if l, ok := stream.(*slotLink); ok {
 		if table = l.tableName(table); w.RejectReason == "" {
 			l.router.onWelcome(l, w.Replica)
@@ -75,7 +77,7 @@ func (c *SlotClient) checkOwner(stream link.Stream, w *protocol.Welcome) (table 
 }
 
 func (c *SlotClient) verifyFirst(stream link.Stream, w *protocol.Welcome) (err error) {
-	c.table, err = c.checkOwner(stream, w)
+	c.tableName, err = c.checkOwner(stream, w)
 	return err
 }
 
@@ -86,29 +88,31 @@ func (c *SlotClient) verifyNext(stream link.Stream, w *protocol.Welcome) error {
 	if err != nil {
 		return err
 	}
-	if table != c.table {
-		c.table, c.stateLost, c.hello.Client, c.hello.Secret = table, true, 0, newSecret()
+	if table != c.tableName {
+		c.tableName, c.sessionsLost, c.hello.Client, c.hello.Secret = table, true, 0, newSecret()
 		return errClusterChanged
 	}
-	return c.checkNotBehind(w)
+	return c.checkKnowsIncarnation(w)
 }
 
 // prepare records whether the owner allows dormancy, and wraps the new link in an outbox (a send queue) if its Send
 // could block.
 func (c *SlotClient) prepare(l establishedLink) establishedLink {
 	c.dormancyAllowed.Store(l.welcome.Dormancy)
-	if outboxOf(l.stream) == nil && muxStreamOf(l.stream) == nil && !link.IsPipe(l.stream) { // an owner of an older version
+	// Only a dedicated connection to an owner of an older version, which cannot multiplex, has no send queue yet.
+	if outboxOf(l.stream) == nil && muxStreamOf(l.stream) == nil && !link.IsPipe(l.stream) {
 		l.stream = newOutbox(l.stream)
 	}
 	return l
 }
 
-// serve implements role. Where possible it handles frames in the goroutine that delivers them, which saves a goroutine
-// switch.
+// serve implements clientKind. Where possible it handles frames in the goroutine that delivers them, which saves a
+// goroutine switch.
 func (c *SlotClient) serve(stream link.Stream, done <-chan struct{}) error {
 	l, _ := stream.(*slotLink)
 	inline := func(frame []byte) bool {
-		return (l == nil || l.binding.ctx.Err() == nil) && c.handleFrame(frame) == nil
+		// Decline the frame if the process has switched to another cluster since the link was opened.
+		return (l == nil || l.clusterBinding.ctx.Err() == nil) && c.handleFrame(frame) == nil
 	}
 	if s := muxStreamOf(stream); s != nil {
 		s.SetInlineHandler(inline)
@@ -126,8 +130,8 @@ func (c *SlotClient) monitorLink(stream link.Stream, done <-chan struct{}) {
 		if m.ParkLinkMonitor(func() { c.monitorLink(stream, done) }, done) {
 			return 0, false
 		}
-		l := m.Groups()[0].Lease()
-		return c.ackTimeLeft(l, max(l.Renewed, m.WokeAt()), 0) + c.slack(ackWakeups), true
+		lease := m.Groups()[0].Lease()
+		return c.ackTimeLeft(lease, max(lease.Renewed, m.WokeAt()), 0 /* batchDelay */) + c.slack(ackWakeups), true
 	}
 	if c.awaitRenewalTimeout(done, timeLeft) {
 		if l, ok := stream.(*slotLink); ok {
@@ -137,25 +141,26 @@ func (c *SlotClient) monitorLink(stream link.Stream, done <-chan struct{}) {
 	}
 }
 
-// slack returns the extra time to add to a timeout. It is normally Conn.starvationSlack, but is longer while the
-// cluster is overloaded and the client knows of no hold or queued request of its own. No other link would be faster
-// then, and thousands of handshakes would prolong the overload.
+// slack returns the extra time to add to the timeout of an operation whose goroutines wait for a CPU wakeups times. It
+// is normally Conn.cpuStarvationSlack, but is longer while the cluster is overloaded and the client knows of no hold or
+// queued request of its own. No other link would be faster then, and thousands of handshakes would prolong the
+// overload.
 //
-// The client then waits four round trips in total, of which the usual timeout covers two election timeouts. The only
-// risk of the longer wait is losing grants that the client has not seen yet. The extra time is capped, because a long
-// round trip may have spanned an outage.
-func (c *SlotClient) slack(waits int) time.Duration {
+// The client then waits four round trips in total. The usual timeout already allows two election timeouts, so the extra
+// time is the difference. The only risk of the longer wait is losing grants that the client has not seen yet. The extra
+// time is capped, because a long round trip may have spanned an outage.
+func (c *SlotClient) slack(wakeups int) time.Duration {
 	const trips, usualElectionTimeouts, maxElectionTimeouts = 4, 2, 4
 	m := c.Manager
 	if extra := trips*m.CongestedRoundTrip() - usualElectionTimeouts*m.ElectionTimeout; extra > 0 && !m.HoldsOrWaits() {
-		return c.scheduling.Slack(waits) + min(extra, maxElectionTimeouts*m.ElectionTimeout)
+		return c.scheduling.Slack(wakeups) + min(extra, maxElectionTimeouts*m.ElectionTimeout)
 	}
-	return c.starvationSlack(waits)
+	return c.cpuStarvationSlack(wakeups)
 }
 
-// onLinkClosed retires a dormant client instead of reconnecting, unless the link was closed for a better route.
-// Otherwise thousands of idle clients would keep reconnecting until the slot has an owner again. The next use of the
-// slot opens a new client.
+// onLinkClosed retires a dormant client instead of reconnecting, unless the link was closed for a better route. This
+// keeps thousands of idle clients from redialing until the slot has an owner again. The next use of the slot opens a
+// new client.
 func (c *SlotClient) onLinkClosed(stream link.Stream) (reconnect bool) {
 	l, _ := stream.(*slotLink)
 	if (l == nil || !l.rerouting.Load()) && c.Manager.Dormant() && c.Retire() {
@@ -171,15 +176,16 @@ func (c *SlotClient) beforeQuery() { c.Manager.Wake() }
 // logLevel always returns debug: there are many links to slots, and a broken one matters only if a session is lost.
 func (c *SlotClient) logLevel(slog.Level) slog.Level { return slog.LevelDebug }
 
-// Propose implements session.Backend. It sends the entry without waiting for the outbox, since at most one batch is in
-// flight.
+// Propose implements session.Backend. It sends an encoded entry, and does not block on a full outbox. The outbox cannot
+// grow much, since at most one batch of commands is in flight.
 func (c *SlotClient) Propose(_ context.Context, group int, entry []byte) {
 	if stream := c.Current(); stream != nil {
 		sendOrClose(stream, protocol.GroupFrame(protocol.FrameEntry, group, entry))
 	}
 }
 
-// Push implements session.Link. An owner in this process gets the entry without encoding.
+// Push implements session.Link. Unlike Propose, it takes an unencoded entry, so an owner in this process can apply the
+// entry directly.
 func (c *SlotClient) Push(group int, e wire.Entry) {
 	if owner, ok := link.InProcessPeer(c.Current()).(protocol.InProcessServer); ok {
 		owner.ApplyEntry(group, e)
@@ -188,8 +194,11 @@ func (c *SlotClient) Push(group int, e wire.Entry) {
 	c.Conn.Push(group, e)
 }
 
-// ApplyNotices implements protocol.InProcessClient. It passes the notices to the session manager.
-func (c *SlotClient) ApplyNotices(notices []wire.Notice) { c.Manager.ApplyNotices(0, notices) }
+// ApplyNotices implements protocol.InProcessClient. It passes notices (the effects of applied entries) to the session
+// manager.
+func (c *SlotClient) ApplyNotices(notices []wire.Notice) {
+	c.Manager.ApplyNotices(0 /* the slot's only group */, notices)
+}
 
 // Accepts implements session.Backend. Besides a client's commands it allows Revoke and Evict, because a replica also
 // uses its SlotClient to release locks by force.
@@ -205,7 +214,7 @@ func (c *SlotClient) AllowsDormancy() bool {
 	return c.dormancyAllowed.Load() && c.Current() != nil && len(c.pending) == 0
 }
 
-// Release implements session.Backend. A SlotClient has nothing to release.
+// Release implements session.Backend. A SlotClient has no resources to free on close.
 func (c *SlotClient) Release() error { return nil }
 
 // ActivityCount returns a counter that grows with each lock request and each query.
@@ -227,6 +236,6 @@ func (c *SlotClient) Retire() bool {
 
 // Shutdown closes the sessions, and then the client.
 func (c *SlotClient) Shutdown(ctx context.Context) error {
-	_, err := c.closeSessions(ctx, nil)
+	_, err := c.closeSessions(ctx, nil /* leaveFastTier */)
 	return errors.Join(err, c.Manager.Close())
 }

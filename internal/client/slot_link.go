@@ -23,22 +23,22 @@ func (c *Client) SlotDialer(h protocol.SlotHello) link.Dial {
 // dialSlot opens a link to a slot over the route that the router chooses, and sends the SlotHello.
 func (c *Client) dialSlot(ctx context.Context, hello protocol.SlotHello) (_ link.Stream, err error) {
 	c.router.awaitOwnerConn(ctx, hello.Slot)
-	l := &slotLink{router: &c.router, slot: hello.Slot, conn: c.router.choose(hello.Slot)}
-	if l.conn != nil {
-		l.Stream, err = l.conn.Open(false)
-	} else if l.Stream, err = c.tracker.dialSlots(ctx); err == nil {
-		l.Stream = newOutbox(l.Stream)
+	l := &slotLink{router: &c.router, slot: hello.Slot, sharedConn: c.router.choose(hello.Slot)}
+	if l.sharedConn != nil {
+		l.Stream, err = l.sharedConn.Open(false /* backpressure */)
+	} else if l.Stream, err = c.cluster.dialForFastTier(ctx); err == nil {
+		l.Stream = newOutbox(l.Stream) // the same stream, with a queue so that Send never blocks
 	}
 	if err != nil {
 		return nil, err
 	}
-	l.binding = c.tracker.binding.Load()
-	hello.Cluster, hello.Secret = &l.binding.cluster, l.binding.secret
+	l.clusterBinding = c.cluster.binding.Load()
+	hello.Cluster, hello.Secret = &l.clusterBinding.cluster, l.clusterBinding.secret
 	if err := l.Send(protocol.JSONFrame(protocol.FrameSlot, hello)); err != nil {
 		l.Stream.Close()
 		return nil, err
 	}
-	l.stop = context.AfterFunc(l.binding.ctx, l.Stream.Close)
+	l.stop = context.AfterFunc(l.clusterBinding.ctx, l.Stream.Close)
 	return l, nil
 }
 
@@ -46,13 +46,13 @@ func (c *Client) dialSlot(ctx context.Context, hello protocol.SlotHello) (_ link
 // the client is bound to, and only until the client switches clusters, which ends that binding.
 type slotLink struct {
 	link.Stream
-	binding *clusterBinding // the cluster binding under which the link was opened
-	stop    func() bool     // unregisters the callback that closes the link when the binding ends
-	checked bool            // whether the first frame has been checked for the cluster's identity
+	clusterBinding *clusterBinding // the cluster binding under which the link was opened
+	stop           func() bool     // unregisters the callback that closes the link when the binding ends
+	checked        bool            // whether the first frame has been checked for the cluster's identity
 
 	router       *slotRouter
 	slot         int
-	conn         *muxConn     // the shared connection; nil if the link has its own
+	sharedConn   *muxConn     // the shared connection; nil if the link has its own
 	rerouteTimer *clock.Timer // closes the link in favor of a better route; guarded by router.mu
 	rerouting    atomic.Bool  // set when rerouteTimer fires
 }
@@ -60,7 +60,7 @@ type slotLink struct {
 // Receive implements link.Stream. It verifies from the first frame that the replica belongs to the client's cluster.
 func (l *slotLink) Receive() ([]byte, error) {
 	frame, err := l.Stream.Receive()
-	if err = cmp.Or(err, l.binding.ctx.Err()); err != nil || l.checked {
+	if err = cmp.Or(err, l.clusterBinding.ctx.Err()); err != nil || l.checked {
 		return frame, err
 	}
 	l.checked = true
@@ -72,19 +72,22 @@ func (l *slotLink) Receive() ([]byte, error) {
 		return l.Receive()
 	}
 	// A replica of an older version does not verify the cluster, so the client must. Such a replica cannot belong to a
-	// cluster that has an ID, and the name of a slot starts with the name of its cluster.
+	// cluster that has an ID, and a slot's welcome has "<cluster name>, <slot>, <token>" in its Cluster field.
 	var w protocol.Welcome
-	own := l.binding.cluster
+	own := l.clusterBinding.cluster
 	if len(frame) == 0 || protocol.ReadJSON(frame, &w) != nil ||
 		w.RejectReason == "" && (own.ID != "" || !strings.HasPrefix(w.Cluster, own.Name+", ")) {
-		return nil, fmt.Errorf("%w than %s", errForeign, own)
+		return nil, fmt.Errorf("%w: this client belongs to %s", errForeign, own)
 	}
 	return frame, nil
 }
 
-// tableName qualifies the name of the slot's lock table with the binding's generation. The result differs from that of
-// every table in an earlier cluster, even one with the same name and tokens.
-func (l *slotLink) tableName(name string) string { return fmt.Sprint(name, ", ", l.binding.generation) }
+// tableName appends the binding's generation to the name of the slot's lock table. That name consists of the cluster's
+// name, the slot and a fencing token, all of which a new cluster may repeat. The generation keeps the tables of the two
+// clusters distinct.
+func (l *slotLink) tableName(name string) string {
+	return fmt.Sprint(name, ", ", l.clusterBinding.generation)
+}
 
 func (l *slotLink) Close() {
 	l.stop()

@@ -17,17 +17,20 @@ import (
 	"github.com/quorumlock/quorumlock/internal/protocol/mux"
 )
 
-// retryElectionTimeouts is the minimum interval, in election timeouts, between two discovery rounds (dials of all addresses to
-// find the owner of a slot), or two reroutes of a link (connection) to a slot. A slot is a partition of the in-memory
-// fast tier.
-const retryElectionTimeouts = 10
+// This file routes a client's slot links. A slot is a partition of the in-memory fast tier, served by one replica, its
+// owner. A slot link is the stream of frames between the client and that owner, and normally shares a multiplexed
+// connection with other links. To find the owner's address, the client dials its addresses in a discovery round.
+
+// retryIntervalInTimeouts is the minimum interval between two discovery rounds, and between two reroutes of a slot
+// link. It also bounds a discovery dial. Its unit is the election timeout.
+const retryIntervalInTimeouts = 10
 
 // maxDiscoveryRetries limits the automatic retries of discovery, because the owner may be at none of the client's
 // addresses.
 const maxDiscoveryRetries = 3
 
-// A muxConn is a multiplexed connection to a replica that carries links to slots as streams. It is either the client's
-// main link or a connection dialed for that purpose.
+// A muxConn is a multiplexed connection to a replica that carries slot links as streams. It is either the client's main
+// connection, which also serves the Raft tier, or a connection dialed for the slot links.
 type muxConn struct {
 	*mux.Conn
 	out     *outbox
@@ -40,13 +43,13 @@ type muxConn struct {
 type slotRouter struct {
 	client *Client // the client of the strict (Raft) tier
 
-	mu               sync.Mutex // guards the fields below; acquired before Env.Mu
+	mu               sync.Mutex // guards the fields below; acquired before client.Manager.Mu
 	conns            []*muxConn // newest first
 	routes           [shard.Slots]slotRoute
 	pendingDials     int            // number of discovery dials in flight
 	discoveryRetries int            // consecutive discovery rounds that left a link relayed
 	dialDone         proc.Broadcast // notified when a discovery dial finishes
-	lastDiscovery    time.Duration  // Env.Uptime when the last discovery dial finished; 0 if none has
+	lastDiscovery    time.Duration  // uptime when the last discovery dial finished; 0 if none has
 }
 
 // A slotRoute is the routing state of one slot.
@@ -56,7 +59,7 @@ type slotRoute struct {
 	attempted    bool          // whether a link was ever attempted
 	attempts     int           // attempts since the last successful handshake
 	timedOutConn *muxConn      // connection on which the last link timed out, or nil
-	lastReroute  time.Duration // Env.Uptime of the latest scheduled reroute; 0 if none
+	lastReroute  time.Duration // uptime of the latest scheduled reroute; 0 if none
 }
 
 // add makes a connection available for links to slots. The caller must read from it, and close the returned muxConn
@@ -65,7 +68,7 @@ func (sr *slotRouter) add(replica uint64, out *outbox, idleTimeout time.Duration
 	c := &muxConn{replica: replica, out: out, Conn: mux.New(mux.Config{
 		Send: out.Send, Close: out.Close, IdleTimeout: idleTimeout,
 		Go:        func(f func()) bool { return sr.client.Manager.Go(f) },
-		MaxUnread: math.MaxInt, // a client snapshot can be of any size
+		MaxUnread: math.MaxInt, // the owner sends all of this client's holds in one frame, which can be of any size
 	})}
 	sr.mu.Lock()
 	defer sr.mu.Unlock()
@@ -76,7 +79,8 @@ func (sr *slotRouter) add(replica uint64, out *outbox, idleTimeout time.Duration
 	return c
 }
 
-// usableLocked returns the open, responsive connections, with those to owner first. The caller must hold sr.mu.
+// usableLocked returns the open, responsive connections, with those to owner first. A connection is unresponsive if an
+// acknowledgment has been outstanding for half an election timeout. The caller must hold sr.mu.
 func (sr *slotRouter) usableLocked(owner uint64) (usable []*muxConn) {
 	for _, c := range sr.conns {
 		switch {
@@ -105,22 +109,24 @@ func (sr *slotRouter) choose(slot int) *muxConn {
 	}
 	attempt := r.attempts
 	r.attempted = true
-	if r.attempts++; r.attempts > 2*MaxFaultyAttempts { // the connection timed out too long ago to keep avoiding it
+	// After twice as many attempts as two faulty replicas can foil, the timeout is too old to keep avoiding its
+	// connection.
+	if r.attempts++; r.attempts > 2*MaxFaultyAttempts {
 		r.timedOutConn = nil
 	}
 	return candidates[attempt%len(candidates)]
 }
 
-// addressCount returns the number of addresses that the client can dial, or 1 if its route does not report it.
+// addressCount returns the number of addresses that the client can dial, or 1 if its dialer does not report it.
 func (sr *slotRouter) addressCount() int {
-	if count := sr.client.tracker.route.Addresses; count != nil {
+	if count := sr.client.cluster.route.Addresses; count != nil {
 		return count()
 	}
 	return 1
 }
 
-// recordOwners records the slot owners that a replica reported. It skips slots with a live link, whose welcome is more
-// recent.
+// recordOwners records the slot owners that a replica reported. It skips slots with a live link, because that link's
+// welcome (the owner's handshake reply) is more recent.
 func (sr *slotRouter) recordOwners(owners []uint64) {
 	sr.mu.Lock()
 	defer sr.mu.Unlock()
@@ -145,7 +151,7 @@ func (sr *slotRouter) onWelcome(l *slotLink, owner uint64) {
 func (sr *slotRouter) onTimeout(l *slotLink) {
 	sr.mu.Lock()
 	defer sr.mu.Unlock()
-	sr.routes[l.slot].timedOutConn = l.conn
+	sr.routes[l.slot].timedOutConn = l.sharedConn
 }
 
 // onClose removes l from its route and cancels its pending reroute.
@@ -165,16 +171,16 @@ func (sr *slotRouter) onClose(l *slotLink) {
 func (sr *slotRouter) maybeRerouteLocked(slot int) {
 	r := &sr.routes[slot]
 	l := r.link
-	if l == nil || l.rerouteTimer != nil || l.conn != nil && l.conn.replica == r.owner {
+	if l == nil || l.rerouteTimer != nil || l.sharedConn != nil && l.sharedConn.replica == r.owner {
 		return
 	}
-	if usable := sr.usableLocked(r.owner); len(usable) == 0 || l.conn != nil && usable[0].replica != r.owner {
+	if usable := sr.usableLocked(r.owner); len(usable) == 0 || l.sharedConn != nil && usable[0].replica != r.owner {
 		return
 	}
 	m := sr.client.Manager
 	wait := max(m.ElectionTimeout/4, 2*backoff.DefaultMax) // closing a link sooner would trigger the reconnect backoff
 	if r.lastReroute != 0 {
-		wait = max(wait, r.lastReroute+retryElectionTimeouts*m.ElectionTimeout-m.Uptime())
+		wait = max(wait, r.lastReroute+retryIntervalInTimeouts*m.ElectionTimeout-m.Uptime())
 	}
 	r.lastReroute = m.Uptime() + wait
 	l.rerouteTimer = m.Clock.AfterFunc(wait, func() {
@@ -188,12 +194,13 @@ func (sr *slotRouter) hasConnLocked(replica uint64) bool {
 	return slices.ContainsFunc(sr.usableLocked(replica), func(c *muxConn) bool { return c.replica == replica })
 }
 
-// maybeDiscoverLocked starts a discovery round if there is no connection to replica. It dials all addresses, because
-// only a handshake reveals which replica is at an address, and keeps one connection to each replica found. Connections
-// that no link uses close when they have been idle for long enough. The caller must hold sr.mu.
+// maybeDiscoverLocked starts a discovery round if there is no connection to replica. It dials all addresses (at most
+// assumedAddressCount), because only a handshake reveals which replica is at an address, and keeps one connection to
+// each replica found. Connections that no link uses close when they have been idle for long enough. The caller must
+// hold sr.mu.
 func (sr *slotRouter) maybeDiscoverLocked(replica uint64) {
 	m := sr.client.Manager
-	if sr.pendingDials > 0 || sr.lastDiscovery != 0 && m.Uptime()-sr.lastDiscovery < retryElectionTimeouts*m.ElectionTimeout ||
+	if sr.pendingDials > 0 || sr.lastDiscovery != 0 && m.Uptime()-sr.lastDiscovery < retryIntervalInTimeouts*m.ElectionTimeout ||
 		replica == 0 || !sr.client.canMultiplex.Load() || sr.addressCount() < 2 || sr.hasConnLocked(replica) {
 		return
 	}
@@ -207,10 +214,10 @@ func (sr *slotRouter) maybeDiscoverLocked(replica uint64) {
 		sr.dialDone.Notify()
 		if sr.pendingDials == 0 && sr.discoveryRetries < maxDiscoveryRetries {
 			sr.discoveryRetries++
-			m.Clock.AfterFunc(retryElectionTimeouts*m.ElectionTimeout, sr.retryDiscovery)
+			m.Clock.AfterFunc(retryIntervalInTimeouts*m.ElectionTimeout, sr.retryDiscovery)
 		}
 	}
-	for range min(sr.addressCount(), defaultAddressCount) {
+	for range min(sr.addressCount(), assumedAddressCount) {
 		if m.Go(dialOne) {
 			sr.pendingDials++
 		}
@@ -253,10 +260,11 @@ func (sr *slotRouter) awaitOwnerConn(ctx context.Context, slot int) {
 
 // dial opens a multiplexed connection to the next address, and keeps it unless that replica is already connected.
 func (sr *slotRouter) dial() error {
-	c, m, binding := sr.client, sr.client.Manager, sr.client.tracker.binding.Load()
-	ctx, cancel := context.WithTimeout(m.Ctx, retryElectionTimeouts*m.ElectionTimeout) // generous, since no caller blocks on it
+	// binding names the client's cluster, and its ctx is canceled if the client switches to another.
+	c, m, binding := sr.client, sr.client.Manager, sr.client.cluster.binding.Load()
+	ctx, cancel := context.WithTimeout(m.Ctx, retryIntervalInTimeouts*m.ElectionTimeout) // generous, since no caller blocks on it
 	defer cancel()
-	s, err := c.tracker.dialSlots(ctx)
+	s, err := c.cluster.dialForFastTier(ctx)
 	if err != nil {
 		return err
 	}

@@ -10,8 +10,9 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 )
 
-// maxLeaveElectionTimeouts bounds the backoff between attempts to leave a slow replica, in election timeouts.
-const maxLeaveElectionTimeouts = 64
+// maxSwitchBackoffFactor bounds the backoff between attempts to leave a slow replica, as a multiple of the election
+// timeout.
+const maxSwitchBackoffFactor = 64
 
 // A slowReplicaSwitch holds the state for moving a client off a replica that reports being much slower than another
 // replica.
@@ -21,7 +22,7 @@ type slowReplicaSwitch struct {
 
 	mu          sync.Mutex          // guards the fields below
 	retry       backoff.Exponential // the delays between attempts
-	nextAttempt time.Duration       // Env.Uptime at which the next attempt is due
+	nextAttempt time.Duration       // process uptime at which the next attempt is due
 }
 
 // due reports whether to attempt a switch now and, if so, schedules the next attempt. The delay doubles each time,
@@ -32,8 +33,8 @@ func (s *slowReplicaSwitch) due(now, election time.Duration) bool {
 	if !s.slow.Load() || now < s.nextAttempt {
 		return false
 	}
-	if s.nextAttempt == 0 || now > s.nextAttempt+maxLeaveElectionTimeouts*election {
-		s.retry = backoff.Exponential{Min: election, Max: maxLeaveElectionTimeouts * election}
+	if s.nextAttempt == 0 || now > s.nextAttempt+maxSwitchBackoffFactor*election {
+		s.retry = backoff.Exponential{Min: election, Max: maxSwitchBackoffFactor * election}
 	}
 	s.nextAttempt = now + s.retry.Next()
 	return true
@@ -48,7 +49,7 @@ func (c *Client) maybeLeaveSlowReplica(stream link.Stream) bool {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(m.Ctx, m.ElectionTimeout/4)
-	next, err := c.tracker.route.Dial(ctx)
+	next, err := c.cluster.route.Dial(ctx) // each call dials the next address
 	cancel()
 	if err != nil {
 		return false
@@ -60,7 +61,7 @@ func (c *Client) maybeLeaveSlowReplica(stream link.Stream) bool {
 	m.Log.Info("the replica is much slower than another: trying the next", "replica", c.linkedReplica())
 	stream.Close()
 	m.Sleep(m.ElectionTimeout)
-	if s.next.CompareAndSwap(&next, nil) { // unused: the link had already ended, or the node has closed
+	if s.next.CompareAndSwap(&next, nil) { // unused: the link had already ended, or the client has closed
 		next.Close()
 	}
 	return true
@@ -71,5 +72,5 @@ func (c *Client) dialNext(ctx context.Context) (link.Stream, error) {
 	if next := c.slowSwitch.next.Swap(nil); next != nil {
 		return *next, nil
 	}
-	return c.tracker.route.Dial(ctx)
+	return c.cluster.route.Dial(ctx)
 }

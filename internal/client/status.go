@@ -14,7 +14,7 @@ func (c *Client) AddStatus(s *locktype.Status) {
 	for i := range s.Groups {
 		s.Groups[i].Leader, s.Groups[i].Term = c.Leader(i)
 	}
-	s.Client, s.Link = true, c.linkedReplica()
+	s.Client, s.Link = true, c.linkedReplica() // Link is the ID of the connected replica, or 0
 }
 
 // AddStats fills in the byte counters of the link (the connection to a replica). Counting starts with the first call.
@@ -31,7 +31,8 @@ func (c *Client) AddStats(s *locktype.Stats) {
 func (c *Client) Poll() locktype.Health {
 	m := c.Manager
 	silence, now := m.SinceContact(), m.Clock.Now().Round(0)
-	h := health.Assess(nil, m.IsReady(), silence >= m.UnreachableTimeout(), now.Add(-silence), now)
+	ready, leaderless, lastContact := m.IsReady(), silence >= m.UnreachableTimeout(), now.Add(-silence)
+	h := health.Assess(nil /* voters */, ready, leaderless, lastContact, now)
 	switch err := m.Err(); {
 	case err != nil:
 		h.Level, h.Summary = locktype.HealthFailed, err.Error()
