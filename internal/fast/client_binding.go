@@ -9,13 +9,16 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// levelForClientBindings is the lowest feature level (log format version) that supports wire.BindClient. That command binds the client of
-// a slot (a partition of the fast tier) to the incarnation (current run) of the replica that hosts the client, so that
-// the slot's owner can expire the client as soon as the replica restarts.
+// The fast tier grants locks from memory. Its names are partitioned into slots, and one replica, the owner, serves each
+// slot. Other replicas use the slot as its clients. Such a client is bound to the current incarnation (run) of its
+// replica, so that the owner can expire the client as soon as that replica restarts.
+
+// levelForClientBindings is the lowest feature level (log format version) that supports the wire.BindClient command.
 const levelForClientBindings = 10
 
-// OnLevelLocked binds the slot clients to this incarnation once the cluster reaches levelForClientBindings. The clients cannot check
-// the level themselves, since they must not take the state machine's lock. The caller must hold that lock and Env.Mu.
+// OnLevelLocked is called when the cluster's feature level changes. Once it reaches levelForClientBindings, the method
+// binds the slot clients to this incarnation. The clients cannot check the level themselves, since they must not take
+// the state machine's lock. The caller must hold that lock and ow.local.Mu.
 func (ow *Owner) OnLevelLocked(level byte) {
 	if level < levelForClientBindings || ow.canBind.Swap(true) || ow.local.ErrLocked() != nil {
 		return
@@ -25,20 +28,22 @@ func (ow *Owner) OnLevelLocked(level byte) {
 	}
 }
 
-// restartedClients returns an expiry for each client in the slot's group g whose replica has restarted since it was
-// bound. This is safe because only one process at a time can open a data directory: the earlier process has exited and
-// uses no lock. strict is the Raft group whose log records the restarts.
-func restartedClients(g, strict *local.Group) (expiries []sessions.Expiry) {
+// restartedClients returns an expiry for each client in slotTable whose replica has restarted since it was bound. This
+// is safe because only one process at a time can open a data directory: the earlier process has exited and uses no
+// lock. The log of raftGroup records the restarts.
+func restartedClients(slotTable, raftGroup *local.Group) (expiries []sessions.Expiry) {
 	var bound []wire.ClientBinding
-	g.Machine.View(func(state lockfsm.View) { bound = state.Bindings() })
-	strict.Machine.View(func(state lockfsm.View) {
+	slotTable.Machine.View(func(state lockfsm.View) { bound = state.Bindings() })
+	raftGroup.Machine.View(func(state lockfsm.View) {
 		bound = slices.DeleteFunc(bound, func(b wire.ClientBinding) bool {
-			return state.Registry().Present(b.Parent.Replica).Epoch <= b.Parent.Epoch
+			current := state.Registry().Present(b.Parent.Replica) // Parent is the incarnation that the client is bound to
+			return current.Epoch <= b.Parent.Epoch
 		})
 	})
-	g.Machine.View(func(state lockfsm.View) {
+	slotTable.Machine.View(func(state lockfsm.View) {
 		for _, b := range bound {
 			if p := state.Registry().Process(b.Client, state.Registry().Present(b.Client).Epoch); p != nil {
+				// An expiry ends the sessions whose TTL is at most the given one, so MaxTTL selects them all.
 				expiries = append(expiries, sessions.Expiry{Replica: p.Replica, Epoch: p.Epoch, Renewal: p.Renewal, TTL: wire.MaxTTL})
 			}
 		}

@@ -4,6 +4,7 @@
 // (Raft-replicated) tier. It runs a lock table and a server on top of an in-memory log (owned_slot.go), and every
 // process that uses the slot is a client of that server.
 //
-// A Tier manages a process's slot clients. An Owner is the Tier of a replica: it also owns slots and hands them over to
-// other replicas (handover.go). The safety argument is in docs/design/fast-tier.md.
+// Every process has one value of type Tier, which manages its slot clients. On a replica, type Owner extends Tier: it
+// also acquires and serves slots, and hands them over to other replicas (handover.go). The safety argument is in
+// docs/design/fast-tier.md.
 package fast

@@ -24,7 +24,7 @@ type SlotProbe struct{ o *ownedSlot }
 // Settled waits until it is known whether the replica owns the slot, and returns why it does not.
 func (s SlotProbe) Settled() error {
 	<-s.o.acquireDone
-	return s.o.err
+	return s.o.acquireErr
 }
 
 // Hold is the strict lock of the slot; nil if it was never granted.

@@ -35,8 +35,8 @@ var (
 // does so only if the previous call found the same incarnation (run) of that replica: a replica that has just started
 // may be about to stop again. A replica rebalances one slot at a time.
 func (o *ownedSlot) maybeRebalance() {
-	ow, ls, previous := o.owner, o.owner.local, o.rebalanceTarget
-	ctx, cancel := ls.Clock.WithTimeout(ls.Ctx, ls.ElectionTimeout)
+	ow, replica, previous := o.owner, o.owner.local, o.rebalanceTarget
+	ctx, cancel := replica.Clock.WithTimeout(replica.Ctx, replica.ElectionTimeout)
 	defer cancel()
 	if o.rebalanceTarget = o.preferredTarget(ctx); o.rebalanceTarget.IsZero() || o.rebalanceTarget != previous ||
 		!ow.rebalancing.CompareAndSwap(false, true) {
@@ -44,23 +44,23 @@ func (o *ownedSlot) maybeRebalance() {
 	}
 	defer ow.rebalancing.Store(false)
 	if err := o.handOver(ctx, o.rebalanceTarget.Replica); err != nil {
-		ls.Log.Info("slot of the fast tier not handed back", "slot", o.slot, "to", o.rebalanceTarget.Replica, "err", err)
+		replica.Log.Info("slot of the fast tier not handed over to its preferred owner", "slot", o.slot, "to", o.rebalanceTarget.Replica, "err", err)
 	}
 }
 
 // preferredTarget returns the current incarnation of the slot's most preferred replica that is alive and not slow. It
 // returns the zero ID if no such replica ranks before this one.
 func (o *ownedSlot) preferredTarget(ctx context.Context) (target sessions.ID) {
-	ls := o.owner.local
+	replica := o.owner.local
 	preferred := slices.DeleteFunc(o.owner.candidates(o.slot), func(id uint64) bool {
-		return CompareOwners(o.slot, id, ls.ReplicaID()) >= 0 || o.owner.monitor.Delays.ShouldAvoid(id)
+		return CompareOwners(o.slot, id, replica.ReplicaID()) >= 0 || o.owner.monitor.Delays.ShouldAvoid(id)
 	})
 	if len(preferred) == 0 { // the common case
 		return target
 	}
-	alive := ls.Host().Alive(ctx, preferred)
+	alive := replica.Host().Alive(ctx, preferred)
 	if i := slices.IndexFunc(preferred, func(id uint64) bool { return alive[id] }); i >= 0 {
-		ls.Groups[0].Machine.View(func(state lockfsm.View) { target = state.Registry().Present(preferred[i]) })
+		replica.Groups[0].Machine.View(func(state lockfsm.View) { target = state.Registry().Present(preferred[i]) }) // its current incarnation
 	}
 	return target
 }
@@ -74,10 +74,11 @@ func (o *ownedSlot) preferredTarget(ctx context.Context) (target sessions.ID) {
 //
 // If the handover fails before the target could have the lock, this replica resumes serving the slot.
 func (o *ownedSlot) handOver(ctx context.Context, to uint64) error {
-	ls := o.owner.local
-	// A short timeout leaves time to try another target.
-	connectCtx, cancelConnect := ls.Clock.WithTimeout(ctx, ls.ElectionTimeout/2+ls.Scheduling.Slack(connectWakeups))
-	s, err := ls.Host().Connect(connectCtx, to)
+	replica := o.owner.local
+	// A short timeout leaves time to try another target. Slack extends a timeout in a CPU-starved process, by the
+	// scheduling delay for each goroutine wakeup that the operation takes.
+	connectCtx, cancelConnect := replica.Clock.WithTimeout(ctx, replica.ElectionTimeout/2+replica.Scheduling.Slack(connectWakeups))
+	s, err := replica.Host().Connect(connectCtx, to)
 	cancelConnect()
 	if err != nil {
 		return fmt.Errorf("%w: %w", errUnreachable, err)
@@ -99,11 +100,11 @@ func (o *ownedSlot) handOver(ctx context.Context, to uint64) error {
 	}
 	// This is the point of no return. If the target gets no confirmation, all locks in the slot are lost, so the
 	// timeout lasts as long as any client can depend on the slot.
-	ctx, cancel := ls.Clock.WithTimeout(ls.Ctx, o.hold.Remaining()+ls.Scheduling.Slack(proposalWakeups))
+	ctx, cancel := replica.Clock.WithTimeout(replica.Ctx, o.hold.Remaining()+replica.Scheduling.Slack(proposalWakeups))
 	defer cancel()
 	defer context.AfterFunc(ctx, s.Close)()
 	if err = o.hold.HandOverTo(ctx, target); err == nil {
-		err = s.Send([]byte{protocol.FrameOffer})
+		err = s.Send([]byte{protocol.FrameOffer}) // the confirmation is an offer frame without a body
 	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", errUnconfirmed, err)
@@ -115,8 +116,8 @@ func (o *ownedSlot) handOver(ctx context.Context, to uint64) error {
 // offer offers the slot to the target, and returns the target's session once that is queued for the slot's lock. This
 // takes up to ten round trips, during which the slot is still served.
 func (o *ownedSlot) offer(ctx context.Context, s link.Stream) (target sessions.ID, err error) {
-	ls := o.owner.local
-	ctx, cancel := ls.Clock.WithTimeout(ctx, 2*ls.ElectionTimeout+ls.Scheduling.Slack(handoverWakeups))
+	replica := o.owner.local
+	ctx, cancel := replica.Clock.WithTimeout(ctx, 2*replica.ElectionTimeout+replica.Scheduling.Slack(handoverWakeups))
 	defer cancel()
 	defer context.AfterFunc(ctx, s.Close)()
 	if err := s.Send(binary.AppendUvarint([]byte{protocol.FrameOffer, byte(o.slot)}, uint64(o.lockDelay))); err != nil {
@@ -129,8 +130,8 @@ func (o *ownedSlot) offer(ctx context.Context, s link.Stream) (target sessions.I
 	case bytes.Equal(frame, declineFrame):
 		return target, errDeclined
 	}
-	for err = json.Unmarshal(frame, &target); err == nil && !o.isWaiter(target); err = cmp.Or(ctx.Err(), ls.Ctx.Err()) {
-		ls.Sleep(time.Millisecond, ctx.Done())
+	for err = json.Unmarshal(frame, &target); err == nil && !o.isWaiter(target); err = cmp.Or(ctx.Err(), replica.Ctx.Err()) {
+		replica.Sleep(time.Millisecond, ctx.Done())
 	}
 	return target, err
 }
@@ -139,20 +140,20 @@ func (o *ownedSlot) offer(ctx context.Context, s link.Stream) (target sessions.I
 // election timeout without progress, so that the slot resumes before its clients' leases run out. If it returns nil,
 // the stream is still open.
 func (o *ownedSlot) sendTable(ctx context.Context, s link.Stream) error {
-	ls := o.owner.local
+	replica := o.owner.local
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	timeout := ls.ElectionTimeout + ls.Scheduling.Slack(handoverWakeups)
-	stream := watchdogStream{Stream: s, timeout: timeout, stallTimer: ls.Clock.AfterFunc(timeout, cancel)}
+	timeout := replica.ElectionTimeout + replica.Scheduling.Slack(handoverWakeups)
+	stream := watchdogStream{Stream: s, timeout: timeout, stallTimer: replica.Clock.AfterFunc(timeout, cancel)}
 	defer stream.stallTimer.Stop()
 	cancelClose := context.AfterFunc(ctx, s.Close)
-	if err := stream.Send([]byte(o.table.Cluster)); err != nil {
+	if err := stream.Send([]byte(o.table.Cluster)); err != nil { // the table's name, by which clients recognize it
 		return err
 	}
 	if err := o.table.Groups[0].Machine.Snapshot()(link.Writer{Stream: stream}, ctx.Done()); err != nil {
 		return err
 	}
-	if err := stream.Send(nil); err != nil {
+	if err := stream.Send(nil); err != nil { // an empty frame ends the table
 		return err
 	}
 	if err := o.checkQuorum(ctx); err != nil { // without a quorum, the lock cannot be handed over
@@ -188,19 +189,19 @@ func (o *ownedSlot) isWaiter(target sessions.ID) (found bool) {
 	return found
 }
 
-// acceptHandover is the target's side of handOver: it takes over the slot and its table. delay is the current owner's
-// lock delay: how long the slot's lock stays unavailable if its holder is lost. The new owner's delay is at least as
-// long.
-func (o *ownedSlot) acceptHandover(s link.Stream, delay time.Duration) error {
-	ls := o.owner.local
-	ctx, cancel := ls.Clock.WithTimeout(ls.Ctx, limits.MinTTLElectionTimeouts*ls.ElectionTimeout)
+// acceptHandover is the target's side of handOver: it takes over the slot and its table. lockDelay is the current
+// owner's lock delay: how long the slot's lock stays unavailable if its holder is lost. The new owner's delay is at
+// least as long.
+func (o *ownedSlot) acceptHandover(s link.Stream, lockDelay time.Duration) error {
+	replica := o.owner.local
+	ctx, cancel := replica.Clock.WithTimeout(replica.Ctx, limits.MinTTLElectionTimeouts*replica.ElectionTimeout) // the shortest session TTL
 	defer cancel()
 	defer context.AfterFunc(ctx, s.Close)()
-	if err := o.owner.legacy.prepareHandover(ctx, o.slot); err != nil {
+	if err := o.owner.preUpgradeLocks.prepareHandover(ctx, o.slot); err != nil {
 		return err
 	}
-	o.lockDelay = delay
-	r, err := o.openSession(ctx)
+	o.lockDelay = lockDelay
+	request, err := o.prepareAcquire(ctx)
 	if err != nil {
 		return err
 	}
@@ -210,11 +211,11 @@ func (o *ownedSlot) acceptHandover(s link.Stream, delay time.Duration) error {
 	granted := make(chan error, 1)
 	go func() {
 		var err error
-		o.hold, _, err = o.session.AcquireInGroup(context.Background(), r, true)
+		o.hold, _, err = o.session.AcquireInGroup(context.Background(), request, true /* wait */)
 		granted <- err
 	}()
 	target, _ := json.Marshal(o.session.ID())
-	cluster, table, err := receiveTable(s, target)
+	tableName, snapshot, err := receiveTable(s, target)
 	if err != nil { // leave the queue now: a grant without the table would have to be abandoned, at the cost of a lock delay
 		cancel()
 		<-granted
@@ -223,23 +224,23 @@ func (o *ownedSlot) acceptHandover(s link.Stream, delay time.Duration) error {
 	if err := <-granted; err != nil {
 		return err
 	}
-	return o.open(ctx, cluster, table)
+	return o.open(ctx, tableName, snapshot)
 }
 
 // receiveTable sends the target's session ID and receives the table. It succeeds only after the previous owner has
 // confirmed the handover, because only that replica knows that there was no other owner in between.
-func receiveTable(s link.Stream, target []byte) (cluster string, table *bytes.Buffer, err error) {
+func receiveTable(s link.Stream, target []byte) (tableName string, snapshot *bytes.Buffer, err error) {
 	if err := s.Send(target); err != nil {
 		return "", nil, err
 	}
 	name, err := s.Receive()
-	table = new(bytes.Buffer)
+	snapshot = new(bytes.Buffer)
 	for err == nil {
 		var frame []byte
 		if frame, err = s.Receive(); len(frame) == 0 {
 			break
 		}
-		table.Write(frame)
+		snapshot.Write(frame)
 	}
 	if err == nil {
 		var frame []byte
@@ -247,5 +248,5 @@ func receiveTable(s link.Stream, target []byte) (cluster string, table *bytes.Bu
 			err = errNotOwner
 		}
 	}
-	return string(name), table, err
+	return string(name), snapshot, err
 }

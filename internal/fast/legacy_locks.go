@@ -16,17 +16,18 @@ import (
 )
 
 // legacyLocks protects strict (Raft-replicated) locks on names under shard.FastPrefix, which were ordinary names until
-// the cluster reached the feature level (log format version) LevelForFastTier. A slot (a partition of the fast tier) must not
-// grant such a name until its strict lock has ended, and must then use higher fencing tokens. See
+// the cluster reached the feature level (log format version) LevelForFastTier. A slot (a partition of the fast tier)
+// must not grant such a name until its strict lock has ended, and must then use higher fencing tokens. See
 // docs/design/fast-tier.md, "Names from before the tier".
 type legacyLocks struct {
 	local   *local.Replica
-	sealed  atomic.Bool // this replica has applied every strict grant of a fast name that a holder can have seen
+	sealed  atomic.Bool // seal has succeeded, so this replica knows every strict lock on a fast name that may be in use
 	drained atomic.Bool // none of those strict locks remains
 }
 
-// seal ensures that no holder can see another strict grant of a fast name. It commits and applies a LevelForFastTier entry, a
-// Reserve of zero tokens, in every group. An older replica halts at that entry, so it sees no later grant.
+// seal ensures that no more strict locks on fast names take effect. In every group, it commits and applies a no-op, a
+// reservation of zero tokens, whose command requires LevelForFastTier. A replica of an older release halts at that
+// entry, so it cannot pass a later grant to a holder.
 func (l *legacyLocks) seal(ctx context.Context) error {
 	if l.sealed.Load() {
 		return nil
@@ -41,10 +42,11 @@ func (l *legacyLocks) seal(ctx context.Context) error {
 	return err
 }
 
-// initialTable returns the snapshot from which a slot starts without a handover. It has a lock delay (a timer that
-// blocks grants) on each of the slot's names that is still in use in the strict tier, and is nil if there are none.
-// Tokens that the slot reserves afterwards exceed those of every group.
-func (l *legacyLocks) initialTable(ctx context.Context, slot int) (io.Reader, error) {
+// initialSnapshot returns the snapshot of the lock table with which a slot starts if no previous owner hands a table
+// over. The table has a lock delay (a timer that blocks grants) on each of the slot's names that is still in use in the
+// strict tier. The snapshot is nil if there is no such name. Tokens that the slot reserves afterwards exceed those of
+// every group.
+func (l *legacyLocks) initialSnapshot(ctx context.Context, slot int) (io.Reader, error) {
 	if err := l.seal(ctx); err != nil {
 		return nil, err
 	}
@@ -53,24 +55,24 @@ func (l *legacyLocks) initialTable(ctx context.Context, slot int) (io.Reader, er
 		return nil, err
 	}
 	if len(names) == 0 {
-		return nil, l.advanceTokens(ctx, slot, 0)
+		return nil, l.advanceTokens(ctx, slot, 0 /* margin */)
 	}
 	l.local.Log.Info("fast names are delayed until their strict locks from before the upgrade end", "slot", slot, "locks", len(names))
-	// Leave a margin: a lingering hold (one that its process caches for reuse) uses tokens that the counter does not
-	// show yet, and each delay consumes one.
+	// Leave a margin. A process that caches a lock issues up to TokensPerCachedLock tokens itself, which the counter
+	// does not show yet. Each lock delay also takes its ID from the token counter.
 	if err := l.advanceTokens(ctx, slot, fencing.Token(wire.TokensPerCachedLock+len(names))); err != nil {
 		return nil, err
 	}
 	return bytes.NewReader(lockfsm.DelayedSnapshot(names, l.local.ElectionTimeout)), nil
 }
 
-// prepareHandover is the counterpart of initialTable for a slot that is received in a handover. The received table
+// prepareHandover is the counterpart of initialSnapshot for a slot that is received in a handover. The received table
 // already has the lock delays.
 func (l *legacyLocks) prepareHandover(ctx context.Context, slot int) error {
 	if err := l.seal(ctx); err != nil {
 		return err
 	}
-	return l.advanceTokens(ctx, slot, 0)
+	return l.advanceTokens(ctx, slot, 0 /* margin */)
 }
 
 // namesInUse returns the names of a slot that are in use in the strict tier.
@@ -87,15 +89,15 @@ func (l *legacyLocks) namesInUse(ctx context.Context, slot int) ([]string, error
 
 // advanceTokens raises the token counter from which a slot reserves to at least margin above every group's counter.
 func (l *legacyLocks) advanceTokens(ctx context.Context, slot int, margin fencing.Token) error {
-	if l.local.Groups[0].FeatureLevel() < wire.LevelForAdvanceTokens { // a member would halt at the entry
+	if l.local.Groups[0].FeatureLevel() < wire.LevelForAdvanceTokens { // an older replica would halt at an AdvanceTokens entry
 		return nil
 	}
 	var floor, current fencing.Token
-	slotGroup := l.local.GroupOf(shard.SlotName(slot))
+	ownershipGroup := l.local.GroupOf(shard.SlotName(slot))
 	for _, g := range l.local.Groups {
 		g.Machine.View(func(state lockfsm.View) {
 			floor = max(floor, state.Token()+margin)
-			if g == slotGroup {
+			if g == ownershipGroup {
 				current = state.Token()
 			}
 		})
@@ -103,7 +105,7 @@ func (l *legacyLocks) advanceTokens(ctx context.Context, slot int, margin fencin
 	if current >= floor {
 		return nil
 	}
-	return slotGroup.Call(ctx, shard.SlotName(slot), wire.Command{Op: wire.AdvanceTokens, Extras: &wire.Extras{Token: floor}})
+	return ownershipGroup.Call(ctx, shard.SlotName(slot), wire.Command{Op: wire.AdvanceTokens, Extras: &wire.Extras{Token: floor}})
 }
 
 // inUse reports whether the strict tier has a hold, a waiter or a lock delay on a name.
@@ -112,16 +114,16 @@ func (l *legacyLocks) inUse(name string) (used bool) {
 	return used
 }
 
-// extendDelays takes the due timers of a slot and returns those that may fire. It postpones each lock delay whose name
-// is still in use in the strict tier.
-func (l *legacyLocks) extendDelays(slot *local.Group, due []lockfsm.TimerID) []lockfsm.TimerID {
+// extendDelays takes the due timers of a slot's in-memory table and returns those that may fire. It postpones each lock
+// delay whose name is still in use in the strict tier.
+func (l *legacyLocks) extendDelays(slotTable *local.Group, due []lockfsm.TimerID) []lockfsm.TimerID {
 	return slices.DeleteFunc(due, func(id lockfsm.TimerID) bool {
 		var name string
-		slot.Machine.View(func(state lockfsm.View) { name = state.DelayedName(id) })
+		slotTable.Machine.View(func(state lockfsm.View) { name = state.DelayedName(id) })
 		if name == "" || !l.inUse(name) {
 			return false
 		}
-		slot.Postpone(id, l.local.ElectionTimeout)
+		slotTable.Postpone(id, l.local.ElectionTimeout)
 		return true
 	})
 }

@@ -9,7 +9,7 @@ import (
 // likelyOwners caches the result of LikelyOwners briefly, since thousands of clients may connect at once.
 type likelyOwners struct {
 	bySlot     []uint64
-	computedAt time.Duration // Env.Uptime when bySlot was computed
+	computedAt time.Duration // the replica's uptime when bySlot was computed
 }
 
 // LikelyOwners returns, for each slot (a partition of the fast tier), the replica that clients should connect to: the

@@ -16,12 +16,12 @@ import (
 )
 
 // A muxPool holds a replica's multiplexed connections to the owners of slots (partitions of the fast tier), one for
-// each owner. A connection carries links, each a stream between one client and one slot: the replica's own, and those
-// that it relays for remote clients.
+// each owner. A connection carries links, each a stream between one client and one slot. Some links belong to this
+// replica, and it relays the others for remote clients.
 type muxPool struct {
 	local *local.Replica
 
-	mu    sync.Mutex          // guards conns; acquired before Env.Mu
+	mu    sync.Mutex          // guards conns; acquired before local.Mu
 	conns map[uint64]*muxConn // by replica ID
 }
 
@@ -33,11 +33,12 @@ type muxConn struct {
 }
 
 // errMuxUnsupported means that the peer hung up during the handshake, as an older release does.
-var errMuxUnsupported = errors.New("quorumlock: replica takes no multiplexed links")
+var errMuxUnsupported = errors.New("quorumlock: replica does not support multiplexed connections")
 
 // get returns the connection to a replica, and dials if necessary. It replaces a connection that is closed, or that has
 // waited a quarter of an election timeout for an acknowledgment. The limit is short because a client that redials after
-// a timeout has little of its lease left.
+// a timeout has little of its lease left. In a CPU-starved process, the limit grows by the scheduling delay of four
+// goroutine wakeups.
 func (p *muxPool) get(to uint64) *muxConn {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -47,7 +48,7 @@ func (p *muxPool) get(to uint64) *muxConn {
 	case !proc.IsClosed(c.done):
 		return c
 	case c.err != nil:
-	case !c.conn.Closed() && c.conn.AckWait() < p.local.ElectionTimeout/4+p.local.Scheduling.Slack(4):
+	case !c.conn.Closed() && c.conn.AckWait() < p.local.ElectionTimeout/4+p.local.Scheduling.Slack(4 /* wakeups */):
 		return c
 	default:
 		c.conn.Close()
@@ -64,9 +65,10 @@ func (p *muxPool) get(to uint64) *muxConn {
 	return c
 }
 
-// openStream opens a stream on c, or a dedicated connection if the peer is an older release. A tenant's (remote
-// client's) stream has backpressure, since nothing else bounds what a tenant sends.
-func (p *muxPool) openStream(ctx context.Context, c *muxConn, to uint64, isTenant bool) (link.Stream, error) {
+// openStream opens a stream on c, or a dedicated connection if the peer is an older release. With backpressure, the
+// stream's Send blocks while the connection is congested. A remote client's stream needs that, since nothing else
+// bounds what such a client sends.
+func (p *muxPool) openStream(ctx context.Context, c *muxConn, to uint64, backpressure bool) (link.Stream, error) {
 	select {
 	case <-c.done:
 	case <-ctx.Done():
@@ -78,22 +80,23 @@ func (p *muxPool) openStream(ctx context.Context, c *muxConn, to uint64, isTenan
 	case c.err != nil:
 		return nil, c.err
 	}
-	return c.conn.Open(isTenant)
+	return c.conn.Open(backpressure)
 }
 
 // run dials a replica, publishes the result in c, and then serves the connection until it closes.
 func (p *muxPool) run(c *muxConn, to uint64) {
-	ls := p.local
+	replica := p.local
 	s, err := p.dial(to)
 	if c.err = err; err == nil {
 		c.conn = mux.New(mux.Config{
-			Send: s.Send, Close: s.Close, Go: ls.Go, MaxUnread: math.MaxInt, IdleTimeout: limits.SlotIdleElectionTimeouts * ls.ElectionTimeout,
-			MayYield: func() bool { return ls.Scheduling.Slack(1) == 0 },
+			Send: s.Send, Close: s.Close, Go: replica.Go, MaxUnread: math.MaxInt, IdleTimeout: limits.SlotIdleElectionTimeouts * replica.ElectionTimeout,
+			// The writer may yield the CPU to batch frames, unless the process is starved of CPU.
+			MayYield: func() bool { return replica.Scheduling.Slack(1 /* wakeup */) == 0 },
 		})
 	}
 	close(c.done)
 	if err == nil {
-		c.conn.Serve(ls.Ctx, s.Receive)
+		c.conn.Serve(replica.Ctx, s.Receive)
 	}
 }
 

@@ -30,10 +30,10 @@ import (
 // lock table from memory. If the owner is lost, the lock stays unavailable for a lock delay, so that the leases of the
 // slot's clients run out first.
 type ownedSlot struct {
-	owner       *Owner
+	owner       *Owner // manages all slots of this replica
 	slot        int
 	acquireDone chan struct{} // closed when the attempt to acquire the slot has finished
-	err         error         // why the attempt failed; valid once acquireDone is closed
+	acquireErr  error         // why the attempt failed; valid once acquireDone is closed
 
 	lockDelay time.Duration    // lock delay of the slot's lock; outlasts all leases from this and earlier owners
 	session   *session.Session // strict session that holds the slot's lock
@@ -46,7 +46,7 @@ type ownedSlot struct {
 	pauseSem         chan struct{} // semaphore, held while the slot is paused
 	rebalanceTarget  sessions.ID   // transfer target that the last call of maybeRebalance found
 	handoverFailures int           // failed attempts of maybeHandOverToFaster
-	handoverRetryAt  time.Duration // Env.Uptime before which maybeHandOverToFaster does not retry
+	handoverRetryAt  time.Duration // uptime before which maybeHandOverToFaster does not retry
 
 	tokens tokenReservation
 }
@@ -56,18 +56,18 @@ func (o *ownedSlot) strictGroup() *local.Group { return o.owner.local.GroupOf(sh
 
 // run becomes the owner by calling acquire, keeps the slot for as long as it can, and then cleans up.
 func (o *ownedSlot) run(acquire func(*ownedSlot) error) {
-	ow, ls := o.owner, o.owner.local
-	o.err = acquire(o)
+	ow, replica := o.owner, o.owner.local
+	o.acquireErr = acquire(o)
 	close(o.acquireDone)
-	if o.err == nil {
-		ls.Log.Info("owns a slot of the fast tier", "slot", o.slot)
+	if o.acquireErr == nil {
+		replica.Log.Info("owns a slot of the fast tier", "slot", o.slot)
 		ow.numOwned.Add(1)
 		o.maintain()
 		ow.numOwned.Add(-1)
 		if cause := cmp.Or(o.hold.Err(), o.table.Err()); errors.Is(cause, errs.ErrNotHeld) { // it was handed over or released
-			ls.Log.Info("no longer owns the slot", "slot", o.slot)
+			replica.Log.Info("no longer owns the slot", "slot", o.slot)
 		} else {
-			ls.Log.Info("no longer owns the slot", "slot", o.slot, "err", cause)
+			replica.Log.Info("no longer owns the slot", "slot", o.slot, "err", cause)
 		}
 	}
 	if o.table != nil {
@@ -76,8 +76,8 @@ func (o *ownedSlot) run(acquire func(*ownedSlot) error) {
 	ow.mu.Lock()
 	ow.owned[o.slot] = nil
 	ow.mu.Unlock()
-	if o.session != nil { // a slot that is still held counts as lost, not released: see quorumlock.RemoteClient
-		ctx, cancel := ls.Clock.WithTimeout(ls.Ctx, ls.ElectionTimeout)
+	if o.session != nil { // if the session still holds the slot's lock, closing it starts the lock delay; see prepareAcquire
+		ctx, cancel := replica.Clock.WithTimeout(replica.Ctx, replica.ElectionTimeout)
 		defer cancel()
 		_ = o.session.Close(ctx)
 	}
@@ -86,23 +86,23 @@ func (o *ownedSlot) run(acquire func(*ownedSlot) error) {
 // maintain blocks until this replica stops owning the slot. Meanwhile it releases the slot if it is idle, and hands it
 // over if another replica is a better owner.
 func (o *ownedSlot) maintain() {
-	ls := o.owner.local
-	idleTicker := ls.Clock.Ticker(limits.SlotIdleElectionTimeouts * ls.ElectionTimeout)
+	replica := o.owner.local
+	idleTicker := replica.Clock.Ticker(limits.SlotIdleElectionTimeouts * replica.ElectionTimeout)
 	defer idleTicker.Stop()
 	for {
 		select {
 		case <-o.hold.Done():
 		case <-o.table.Ctx.Done():
-		case <-ls.Ctx.Done():
+		case <-replica.Ctx.Done():
 		case <-o.owner.monitor.Delays.SlowSignal.Wait():
 			o.maybeHandOverToFaster()
 			continue
 		case <-idleTicker.C:
 			if !o.isIdle() {
 				o.maybeRebalance()
-			} else if o.pause(ls.Ctx) {
+			} else if o.pause(replica.Ctx) {
 				if o.isIdle() { // a client may have arrived just before the pause
-					_ = o.hold.Release(ls.Ctx) // safe, since no client depends on the table
+					_ = o.hold.Release(replica.Ctx) // safe, since no client depends on the table
 				}
 				o.resume()
 			}
@@ -145,18 +145,20 @@ func (o *ownedSlot) isIdle() (idle bool) {
 	return idle && o.server.Links() == 0
 }
 
-// openSession opens the strict session that will own the slot, and returns the request for the slot's lock.
-func (o *ownedSlot) openSession(ctx context.Context) (r session.AcquireArgs, err error) {
+// prepareAcquire opens the strict session that will own the slot, and returns the request for the slot's lock.
+func (o *ownedSlot) prepareAcquire(ctx context.Context) (request session.AcquireArgs, err error) {
 	opts := o.owner.local.Manager.SessionDefaults()
+	// Remote makes the lock delay apply even when the session is closed normally, since other processes depend on its
+	// lock. ClosesLast keeps the session open at shutdown until the slot has been handed over.
 	opts.TTL, opts.Remote, opts.ClosesLast = limits.MinTTLElectionTimeouts*o.owner.local.ElectionTimeout, true, true
-	// Open the session in the group of the slot's lock first. Otherwise that group might see the session's end as a
-	// plain close, which frees a granted slot with no lock delay.
+	// Open the session in the Raft group of the slot's lock first. Otherwise that group might receive the session's end
+	// as a normal close instead of a loss, and would free a granted slot with no lock delay.
 	opts.FirstLock = shard.SlotName(o.slot)
 	o.session, err = o.owner.local.Manager.OpenSessionWith(ctx, opts)
 	o.lockDelay = max(o.lockDelay, sessions.Lease(opts.TTL))
-	r = session.AcquireArgs{Name: shard.SlotName(o.slot), Options: session.OptionsOf(nil)}
-	r.Options.Delay = o.lockDelay
-	return r, err
+	request = session.AcquireArgs{Name: shard.SlotName(o.slot), Options: session.OptionsOf(nil /* the defaults */)}
+	request.Options.Delay = o.lockDelay
+	return request, err
 }
 
 // acquireVacant acquires a slot that has no owner, and starts it with a table in which no lock is held.
@@ -168,71 +170,80 @@ func (o *ownedSlot) acquireVacant() (err error) {
 	defer cancel()
 	waitCtx, cancelWait := context.WithCancel(ctx) // a shutdown does not wait for a lock delay
 	defer cancelWait()
-	defer context.AfterFunc(o.owner.leaveCtx, cancelWait)()
-	table, err := o.owner.legacy.initialTable(waitCtx, o.slot)
+	defer context.AfterFunc(o.owner.shutdownCtx, cancelWait)()
+	snapshot, err := o.owner.preUpgradeLocks.initialSnapshot(waitCtx, o.slot)
 	if err != nil {
 		return err
 	}
-	r, err := o.openSession(waitCtx)
+	request, err := o.prepareAcquire(waitCtx)
 	if err != nil {
 		return err
 	}
-	o.hold, _, err = o.session.AcquireInGroup(waitCtx, r, false)
+	o.hold, _, err = o.session.AcquireInGroup(waitCtx, request, false /* wait */)
 	if held := (*locktype.HeldError)(nil); errors.As(err, &held) && len(held.Holders) == 0 {
-		o.hold, _, err = o.session.AcquireInGroup(waitCtx, r, true) // wait out the lock delay: the lost owner's clients may still have leases
+		// The lock has no holder, so it is in its lock delay. Wait that out: the lost owner's clients may still have
+		// leases.
+		o.hold, _, err = o.session.AcquireInGroup(waitCtx, request, true /* wait */)
 	}
 	if err != nil {
 		return err
 	}
-	return o.open(ctx, fmt.Sprintf("%s, %s, %s", o.owner.local.Cluster, r.Name, o.hold.Token()), table)
+	return o.open(ctx, fmt.Sprintf("%s, %s, %s", o.owner.local.Cluster, request.Name, o.hold.Token()), snapshot)
 }
 
-// open starts to serve the slot: it builds the state, its in-memory log and its servers. cluster is the name by which
-// clients recognize this table. table is the snapshot to start from, or nil for an empty table.
-func (o *ownedSlot) open(ctx context.Context, cluster string, table io.Reader) error {
-	if err := o.reserveInitial(ctx); err != nil {
+// open starts to serve the slot: it builds the lock table, its in-memory log and its servers. Clients recognize the
+// table by tableName, which takes the place of a cluster name. snapshot is the table's initial content, or nil for an
+// empty table.
+func (o *ownedSlot) open(ctx context.Context, tableName string, snapshot io.Reader) error {
+	if err := o.reserveInitialTokens(ctx); err != nil {
 		return err
 	}
 	c := o.owner.local.Config
-	c.ReplicaID, c.Cluster, c.Log = o.owner.local.ReplicaID(), cluster, c.Log.With("slot", o.slot)
+	c.ReplicaID, c.Cluster, c.Log = o.owner.local.ReplicaID(), tableName, c.Log.With("slot", o.slot)
 	o.log = memlog.New(c.ReplicaID)
-	state := local.New(proc.New(c), session.Config{Groups: 1}, o.log, local.Hooks{
-		NoQuorum: func() error { return errs.ErrNoQuorum }, CheckState: o.tokens.checkCeiling, AdjustExpired: o.adjustExpired,
+	table := local.New(proc.New(c), session.Config{Groups: 1}, o.log, local.Hooks{
+		NoQuorum: func() error { return errs.ErrNoQuorum }, CheckState: o.tokens.checkWithinReservation, AdjustExpired: o.adjustExpired,
+		// A dormant client is connected but holds nothing, and need not renew its lease.
 		PostponeExpiring: func(expiring []sessions.Expiry) []sessions.Expiry { return o.server.PostponeDormantExpiry(expiring) },
 	})
-	tenants := tenant.NewRegistry(state, shard.Slots)
-	service := lockservice.NewSlot(state, tenants, o.hold.Remaining)
-	srv := server.NewSlot(state, tenants, server.SlotConfig{Slot: o.slot, Log: o.log, Remaining: o.hold.Remaining, Forwarded: service.ServeForwarded})
+	tenants := tenant.NewRegistry(table, shard.Slots)
+	service := lockservice.NewSlot(table, tenants, o.hold.Remaining)
+	srv := server.NewSlot(table, tenants, server.SlotConfig{Slot: o.slot, Log: o.log, Remaining: o.hold.Remaining, Forwarded: service.ServeForwarded})
 	id := raft.Identity{Epoch: uint64(o.hold.Token())}
-	if err := o.openLog(ctx, state.Groups[0], table, id.Epoch); err != nil {
-		state.Abort()
+	if err := o.openLog(ctx, table.Groups[0], snapshot, id.Epoch); err != nil {
+		table.Abort()
 		return err
 	}
-	state.SetIncarnation(id)
-	o.table, o.server, o.service = state, srv, service
-	state.Start()
-	return state.Manager.Ready(ctx)
+	table.SetIncarnation(id)
+	o.table, o.server, o.service = table, srv, service
+	table.Start()
+	return table.Manager.Ready(ctx)
 }
 
 // openLog restores the table and starts this owner's log at the cluster's feature level (log format version).
-func (o *ownedSlot) openLog(ctx context.Context, g *local.Group, table io.Reader, epoch uint64) error {
+func (o *ownedSlot) openLog(ctx context.Context, g *local.Group, snapshot io.Reader, epoch uint64) error {
 	self, fsm, level := o.owner.local.ReplicaID(), g.Machine, o.strictGroup().FeatureLevel()
-	if table != nil {
-		if err := fsm.Restore(0, table, o.owner.local.Ctx.Done()); err != nil {
+	if snapshot != nil {
+		if err := fsm.Restore(0 /* log index */, snapshot, o.owner.local.Ctx.Done()); err != nil {
 			return err
 		}
 	}
 	o.initTokens(fsm)
-	g.OnLeader(self, 1)
+	g.OnLeader(self, 1 /* term */) // an in-memory log has no elections
 	o.log.Start(fsm, func() (<-chan struct{}, error) { return o.admitEntry(fsm) })
-	return o.log.Propose(ctx, wire.AppendEntryVersion(level, nil, &wire.Entry{Replica: self, Epoch: epoch}))
+	// The first entry is empty. Encoding it in the given version sets the table's feature level.
+	return o.log.Propose(ctx, wire.AppendEntryVersion(level, nil /* buffer */, &wire.Entry{Replica: self, Epoch: epoch}))
 }
 
-// adjustExpired adjusts what has expired in the slot with information from the strict tier: strict locks on fast names
-// from before an upgrade, which prolong a lock delay; clients whose replica has restarted; and a higher feature level.
+// adjustExpired amends the slot's due housekeeping with information from the strict tier:
+//
+//   - It prolongs the lock delay on a name that still has a strict lock from before the upgrade to the fast tier.
+//   - It expires the clients whose replica has restarted.
+//   - It raises the slot's feature level to that of the cluster.
 func (o *ownedSlot) adjustExpired(g *local.Group, due local.Expired) local.Expired {
 	strict := o.strictGroup()
-	due.Timers = o.owner.legacy.extendDelays(g, due.Timers)
+	due.Timers = o.owner.preUpgradeLocks.extendDelays(g, due.Timers)
+	// Sessions without locks expire routinely in a slot, so IdleExpected keeps that out of the log.
 	due.Sessions, due.IdleExpected = append(due.Sessions, restartedClients(g, strict)...), true
 	if level := strict.FeatureLevel(); level > g.FeatureLevel() {
 		due.Level = level

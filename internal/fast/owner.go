@@ -29,31 +29,34 @@ import (
 )
 
 // An Owner is a replica's part of the fast tier, which grants locks from memory. Fast lock names are hashed into slots.
-// Each slot is served by the replica that holds the slot's lock in the strict (Raft-replicated) tier. Besides using
-// slots like any Tier, an Owner routes links (client connections) to the replica that owns a slot, and owns slots
-// itself.
+// Each slot is served by the replica that holds the slot's lock in the strict (Raft-replicated) tier. That replica is
+// the slot's owner.
+//
+// Every replica has an Owner, even while it owns no slot. The embedded Tier is the client side, with which the replica
+// takes fast locks. The Owner adds the server side: it acquires and serves slots, and routes links (client connections)
+// to the replica that owns a slot.
 type Owner struct {
 	*Tier
-	local        *local.Replica // state of the strict tier
-	monitor      *members.Monitor
-	self         sessions.ID                // this incarnation (run) of the replica; set by Identify
-	dialAttempts [shard.Slots]atomic.Uint32 // by slot; rotates Dial through the candidates while there is no owner
-	numOwned     atomic.Int32               // number of slots that this replica owns
-	rebalancing  atomic.Bool                // a rebalancing handover is in progress
-	canBind      atomic.Bool                // the cluster supports binding slot clients to self; see levelForClientBindings
-	legacy       legacyLocks
-	muxPool      muxPool
-	likelyCache  atomic.Pointer[likelyOwners]
+	local           *local.Replica // state of the strict tier
+	monitor         *members.Monitor
+	self            sessions.ID                // this incarnation (run) of the replica; see SetIncarnation
+	dialAttempts    [shard.Slots]atomic.Uint32 // by slot; rotates Dial through the candidates while there is no owner
+	numOwned        atomic.Int32               // number of slots that this replica owns
+	rebalancing     atomic.Bool                // a rebalancing handover is in progress
+	canBind         atomic.Bool                // the cluster can tie slot clients to this incarnation, so that they expire when it restarts
+	preUpgradeLocks legacyLocks                // strict locks on fast names, taken before the cluster had a fast tier
+	muxPool         muxPool
+	likelyCache     atomic.Pointer[likelyOwners]
 
-	mu    sync.Mutex // guards owned; acquired before Env.Mu
+	mu    sync.Mutex // guards owned; acquired before local.Mu
 	owned [shard.Slots]*ownedSlot
 }
 
 // NewOwner returns the fast tier of a replica.
-func NewOwner(ls *local.Replica, mon *members.Monitor) *Owner {
-	ow := &Owner{local: ls, monitor: mon, legacy: legacyLocks{local: ls}, muxPool: muxPool{local: ls}}
-	ow.Tier = NewTier(ls.Manager, ls, ow.Dial)
-	ow.binding = func() (sessions.ID, bool) { return ow.self, ow.canBind.Load() }
+func NewOwner(replica *local.Replica, mon *members.Monitor) *Owner {
+	ow := &Owner{local: replica, monitor: mon, preUpgradeLocks: legacyLocks{local: replica}, muxPool: muxPool{local: replica}}
+	ow.Tier = NewTier(replica.Manager, replica, ow.Dial)
+	ow.hostID = func() (sessions.ID, bool) { return ow.self, ow.canBind.Load() }
 	return ow
 }
 
@@ -73,7 +76,7 @@ func (ow *Owner) HandOverAll(ctx context.Context, to uint64) {
 func (ow *Owner) lookupOwned(slot int) *ownedSlot {
 	ow.mu.Lock()
 	defer ow.mu.Unlock()
-	if o := ow.owned[slot]; o != nil && proc.IsClosed(o.acquireDone) && o.err == nil {
+	if o := ow.owned[slot]; o != nil && proc.IsClosed(o.acquireDone) && o.acquireErr == nil {
 		return o
 	}
 	return nil
@@ -85,7 +88,8 @@ func (ow *Owner) AddStats(s *locktype.Stats) {
 	s.SlotsOwned = int(ow.numOwned.Load())
 }
 
-// Describe returns the state of a lock. It rejects a stale read of a fast lock, since replicas keep no copy of those.
+// Describe returns the state of a lock. A stale read, which ctx requests, uses this replica's own copy and needs no
+// quorum. Replicas keep no copy of fast locks, so a stale read of one fails with ErrNoQuorum.
 func (ow *Owner) Describe(ctx context.Context, name string) (locktype.LockInfo, error) {
 	if protocol.IsStale(ctx) && shard.IsFast(name) && check.ContextAndName(ctx, name) == nil {
 		return locktype.LockInfo{}, fmt.Errorf("%q: a replica keeps no copy of the fast tier: %w", name, ow.local.Manager.LastOutage())
@@ -117,6 +121,7 @@ func (ow *Owner) Forward(ctx context.Context, slot int, call *lockservice.SlotCa
 				return c.Manager.NoResponseError(ctx.Err())
 			}
 		}
+		// call.Next builds the query for each attempt, given whether the client is connected.
 		return client.StreamQuery(ctx, c.Conn, func() *protocol.Query { return call.Next(c.Linked()) }, call.HandleResponse)
 	})
 }
@@ -125,21 +130,23 @@ func (ow *Owner) Forward(ctx context.Context, slot int, call *lockservice.SlotCa
 // slot has no owner, successive calls try the candidates in order of preference.
 func (ow *Owner) Dial(h protocol.SlotHello) link.Dial {
 	return func(ctx context.Context) (link.Stream, error) {
-		ls, attempts := ow.local, &ow.dialAttempts[h.Slot]
+		replica, attempts := ow.local, &ow.dialAttempts[h.Slot]
 		to := ow.OwnerOf(h.Slot)
 		if to == 0 {
 			candidates := ow.candidates(h.Slot)
 			if len(candidates) == 0 {
 				return nil, errs.ErrNoQuorum
 			}
-			to = candidates[int(attempts.Add(1)-1)/3%len(candidates)] // three attempts each, since a candidate may be waiting out a lock delay
+			// Give each candidate three attempts. It may be waiting out the lock delay, the time for which the slot's
+			// lock stays unavailable after its owner was lost.
+			to = candidates[int(attempts.Add(1)-1)/3%len(candidates)]
 		} else {
 			attempts.Store(0)
 		}
-		if to == ls.ReplicaID() {
+		if to == replica.ReplicaID() {
 			clientEnd, serverEnd := link.Pipe()
-			if !ls.Go(func() { ow.serve(ls.ReplicaID(), h, serverEnd) }) {
-				return nil, ls.Err()
+			if !replica.Go(func() { ow.serve(replica.ReplicaID(), h, serverEnd) }) {
+				return nil, replica.Err()
 			}
 			return clientEnd, nil
 		}
@@ -155,22 +162,23 @@ func (ow *Owner) Dial(h protocol.SlotHello) link.Dial {
 // connect opens a stream to a replica for a slot. It stops waiting for an unresponsive replica as soon as another
 // replica owns the slot, or the slot has no owner and the replica is reported unreachable.
 func (ow *Owner) connect(ctx context.Context, h protocol.SlotHello, to uint64) (link.Stream, error) {
-	ls, slot, isTenant, conn := ow.local, h.Slot, h.Name+h.Host != "", ow.muxPool.get(to) // a tenant is a remote client
+	// Only the hello of a remote client (a process without a replica) has a name or a host.
+	replica, slot, forRemoteClient, conn := ow.local, h.Slot, h.Name+h.Host != "", ow.muxPool.get(to)
 	if proc.IsClosed(conn.done) && conn.err == nil {
-		return ow.muxPool.openStream(ctx, conn, to, isTenant)
+		return ow.muxPool.openStream(ctx, conn, to, forRemoteClient)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	unreachable := func(r locktype.ReplicaHealth) bool { return r.ID == to && !r.Reachable }
-	ls.Go(func() {
+	replica.Go(func() {
 		defer cancel()
-		for ls.Sleep(ls.ElectionTimeout/8, ctx.Done()) && ctx.Err() == nil {
+		for replica.Sleep(replica.ElectionTimeout/8, ctx.Done()) && ctx.Err() == nil {
 			if owner := ow.OwnerOf(slot); owner != to && (owner != 0 || slices.ContainsFunc(ow.monitor.Voters(), unreachable)) {
 				return
 			}
 		}
 	})
-	return ow.muxPool.openStream(ctx, conn, to, isTenant)
+	return ow.muxPool.openStream(ctx, conn, to, forRemoteClient)
 }
 
 // OwnerOf returns the replica that owns a slot according to this replica's copy of the log, or 0.
@@ -190,7 +198,7 @@ func (ow *Owner) OwnerOf(slot int) (owner uint64) {
 func (ow *Owner) candidates(slot int) []uint64 {
 	left := ow.local.Host().LeftGracefully()
 	var ids []uint64
-	for id := range ow.local.Engine(0).Members() {
+	for id := range ow.local.Engine(0 /* first Raft group */).Members() {
 		if !left[id] {
 			ids = append(ids, id)
 		}
@@ -210,13 +218,13 @@ func CompareOwners(slot int, a, b uint64) int {
 // Accept serves a stream that another replica has opened. The first frame says whether it is a link to a slot, a
 // multiplexed connection or a handover offer.
 func (ow *Owner) Accept(from uint64, s raft.Stream) {
-	ls := ow.local
+	replica := ow.local
 	defer s.Close()
-	if !ls.TrackGoroutine() {
+	if !replica.TrackGoroutine() {
 		return
 	}
-	defer ls.Goroutines.Done()
-	defer context.AfterFunc(ls.Ctx, s.Close)()
+	defer replica.Goroutines.Done()
+	defer context.AfterFunc(replica.Ctx, s.Close)()
 	frame, err := s.Receive()
 	if err != nil || len(frame) < 2 {
 		return
@@ -230,8 +238,8 @@ func (ow *Owner) Accept(from uint64, s raft.Stream) {
 		ow.acceptMux(from, s)
 	case protocol.FrameOffer:
 		if frame[1] < shard.Slots {
-			delay, _ := binary.Uvarint(frame[2:])
-			_, err := ow.ensureOwned(int(frame[1]), func(o *ownedSlot) error { return o.acceptHandover(s, time.Duration(delay)) })
+			lockDelay, _ := binary.Uvarint(frame[2:])
+			_, err := ow.ensureOwned(int(frame[1]), func(o *ownedSlot) error { return o.acceptHandover(s, time.Duration(lockDelay)) })
 			if errors.Is(err, errs.ErrClosed) && s.Send(declineFrame) == nil {
 				_, _ = s.Receive() // keep the stream open until the owner has read the reply
 			}
@@ -261,11 +269,11 @@ func (ow *Owner) serve(from uint64, h protocol.SlotHello, s link.Stream) {
 func (ow *Owner) ensureOwned(slot int, acquire func(*ownedSlot) error) (*ownedSlot, error) {
 	ow.mu.Lock()
 	o := ow.owned[slot]
-	if o == nil && ow.leaveCtx.Err() == nil {
+	if o == nil && ow.shutdownCtx.Err() == nil {
 		o = &ownedSlot{owner: ow, slot: slot, acquireDone: make(chan struct{}), pauseSem: make(chan struct{}, 1)}
 		ow.owned[slot] = o
 		if !ow.local.Go(func() { o.run(acquire) }) {
-			o.err = errs.ErrClosed
+			o.acquireErr = errs.ErrClosed
 			close(o.acquireDone)
 		}
 	}
@@ -274,7 +282,7 @@ func (ow *Owner) ensureOwned(slot int, acquire func(*ownedSlot) error) (*ownedSl
 		return nil, errs.ErrClosed
 	}
 	<-o.acquireDone
-	return o, o.err
+	return o, o.acquireErr
 }
 
 // activeSessions returns the sessions that hold or wait for a fast lock.

@@ -33,7 +33,8 @@ func (t *Tier) Describe(ctx context.Context, name string) (info locktype.LockInf
 	return info, err
 }
 
-// ListAfter lists the locks with a prefix whose names sort after the given one. A stale read omits the fast tier.
+// ListAfter lists the locks with a prefix whose names sort after the given one. If ctx requests a stale
+// (non-linearizable) read, the list omits the fast tier.
 func (t *Tier) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[locktype.LockInfo, error] {
 	if !protocol.IsStale(ctx) && (shard.IsFast(prefix) || strings.HasPrefix(shard.FastPrefix, prefix)) {
 		return t.listMerged(ctx, prefix, after)
@@ -205,7 +206,7 @@ func (t *Tier) watchSlot(ctx context.Context, slot int, prefix string, yield fun
 
 // queryOwner sends a query to the owner of a slot, and waits up to an election timeout for the response.
 func queryOwner[T any](ctx context.Context, t *Tier, slot int, q protocol.Query) (v T, err error) {
-	ctx, cancel := t.manager.Clock.WithTimeout(ctx, t.manager.ElectionTimeout)
+	ctx, cancel := t.strictManager.Clock.WithTimeout(ctx, t.strictManager.ElectionTimeout)
 	defer cancel()
 	err = t.withClient(ctx, slot, func(c *client.SlotClient) (err error) {
 		v, err = client.Query[T](ctx, c.Conn, q)
@@ -234,7 +235,7 @@ func (t *Tier) Slots(ctx context.Context) ([]locktype.SlotInfo, error) {
 	return all, nil
 }
 
-// slotOwners reads the owner of each slot from the strict tier.
+// slotOwners returns the owner of each slot, which is the holder of the strict lock that is named after the slot.
 func (t *Tier) slotOwners(ctx context.Context) ([]locktype.SlotInfo, error) {
 	all := make([]locktype.SlotInfo, shard.Slots)
 	for slot := range all {

@@ -16,13 +16,13 @@ import (
 // Leave releases this process's fast locks at shutdown. It returns nil once each lock is released, or is lost because
 // its slot (a partition of the fast tier, held in one replica's memory) has lost its owner.
 func (t *Tier) Leave(ctx context.Context) error {
-	t.startLeaving()
+	t.startShutdown()
 	return forEachSlot(func(slot int) error { return t.closeClient(ctx, slot) })
 }
 
 // Leave releases this process's fast locks like Tier.Leave, and also hands its slots over to other replicas.
 func (ow *Owner) Leave(ctx context.Context) error {
-	ow.startLeaving() // from here on, ensureOwned acquires no more slots
+	ow.startShutdown() // from here on, ensureOwned acquires no more slots
 	ow.mu.Lock()
 	owned := ow.owned
 	ow.mu.Unlock()
@@ -50,10 +50,10 @@ func forEachSlot(fn func(slot int) error) error {
 	return errors.Join(slotErrs[:]...)
 }
 
-func (t *Tier) startLeaving() {
+func (t *Tier) startShutdown() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.cancelLeaveCtx()
+	t.signalShutdown()
 }
 
 // closeClient releases this process's locks in a slot and closes the slot's client.
@@ -67,14 +67,16 @@ func (t *Tier) closeClient(ctx context.Context, slot int) error {
 		holds, waits := c.Manager.InUse()
 		return holds+waits == 0
 	}
+	// The callback returns true to stop waiting for the owner's confirmation: nothing is left to release, or the locks
+	// are lost anyway.
 	_, err := c.Manager.CloseSessions(ctx, func(ctx context.Context, expired func() bool) bool {
-		for t.manager.Sleep(t.manager.ElectionTimeout, ctx.Done()) && ctx.Err() == nil {
+		for t.strictManager.Sleep(t.strictManager.ElectionTimeout, ctx.Done()) && ctx.Err() == nil {
 			if released() || expired() || t.isVacant(ctx, slot) {
 				return true
 			}
 		}
 		return false
-	}, nil)
+	}, nil /* leaveFastTier */)
 	if released() { // an empty session may be left to expire
 		return nil
 	}
@@ -84,7 +86,7 @@ func (t *Tier) closeClient(ctx context.Context, slot int) error {
 // isVacant reports whether the strict (Raft-replicated) tier shows no owner for a slot. A handover leaves no such gap,
 // so a vacant slot has lost its lock table.
 func (t *Tier) isVacant(ctx context.Context, slot int) bool {
-	ctx, cancel := t.manager.Clock.WithTimeout(ctx, t.manager.ElectionTimeout)
+	ctx, cancel := t.strictManager.Clock.WithTimeout(ctx, t.strictManager.ElectionTimeout)
 	defer cancel()
 	slots, err := t.slotOwners(ctx)
 	return err == nil && slots[slot].Owner == 0
@@ -100,12 +102,14 @@ func (o *ownedSlot) leave(ctx context.Context) error {
 	if !proc.IsClosed(o.acquireDone) {
 		return fmt.Errorf("not handed over: %w", ctx.Err())
 	}
-	if o.err != nil {
+	if o.acquireErr != nil { // this replica never owned the slot
 		return nil
 	}
 	err := o.handOverToAny(ctx)
 	if o.hold.Err() != nil {
-		o.pause(ctx) // fails, but first waits for a concurrent handover to send its confirmation
+		// A concurrent handover may have passed on the slot's lock without having told the new owner yet. It keeps the
+		// slot paused until it has, so pause serves as a barrier here, and then returns false.
+		o.pause(ctx)
 	}
 	locks := 0
 	o.table.Groups[0].Machine.View(func(state lockfsm.View) { locks = state.Locks() })
@@ -119,11 +123,11 @@ func (o *ownedSlot) leave(ctx context.Context) error {
 // Raft may have no leader. It also returns nil without a handover if the slot was lost to a fault, or will be lost
 // anyway because no quorum remains.
 func (o *ownedSlot) handOverToAny(ctx context.Context) (err error) {
-	ls := o.owner.local
-	for start := ls.Uptime(); ; ls.Sleep(ls.ElectionTimeout/8, ctx.Done(), o.hold.Done()) {
-		remaining, reached := 0, false
+	replica := o.owner.local
+	for start := replica.Uptime(); ; replica.Sleep(replica.ElectionTimeout/8, ctx.Done(), o.hold.Done()) {
+		staying, reached := 0, false // how many replicas are not known to be shutting down, and whether any of them responded
 		for _, id := range o.owner.candidates(o.slot) {
-			if id == ls.ReplicaID() {
+			if id == replica.ReplicaID() {
 				continue
 			}
 			switch err = o.handOver(ctx, id); {
@@ -132,16 +136,16 @@ func (o *ownedSlot) handOverToAny(ctx context.Context) (err error) {
 			case err == nil, o.hold.Err() != nil:
 				return nil
 			}
-			ls.Log.Debug("slot not handed over", "slot", o.slot, "to", id, "err", err)
+			replica.Log.Debug("slot not handed over", "slot", o.slot, "to", id, "err", err)
 			if !errors.Is(err, errDeclined) {
-				remaining, reached = remaining+1, reached || !errors.Is(err, errUnreachable)
+				staying, reached = staying+1, reached || !errors.Is(err, errUnreachable)
 			}
 			if err = fmt.Errorf("replica %d: %w", id, err); ctx.Err() != nil {
 				return errs.WithContext(err, ctx.Err())
 			}
 		}
-		hasQuorum := 2*remaining > len(ls.Engine(0).Members())
-		timedOut := ls.Uptime()-start >= 2*limits.MinTTLElectionTimeouts*ls.ElectionTimeout
+		hasQuorum := 2*staying > len(replica.Engine(0 /* first Raft group */).Members())
+		timedOut := replica.Uptime()-start >= 2*limits.MinTTLElectionTimeouts*replica.ElectionTimeout
 		switch {
 		case !hasQuorum && (timedOut || !reached):
 			return nil

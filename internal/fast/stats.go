@@ -29,7 +29,7 @@ func (cs *clientStats) register(c *client.SlotClient, parent *session.Manager) {
 	}
 	cs.clients[c] = struct{}{}
 	if parent.IsCounting() {
-		c.Manager.Stats() // the first call enables collection
+		c.Manager.Stats() // called for its side effect: the first call starts the counting
 	}
 }
 

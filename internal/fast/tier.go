@@ -32,23 +32,23 @@ const LevelForFastTier = 8
 type Tier struct {
 	protocol.Reader // reads the strict tier; Tier overrides the reads that may cover fast names
 
-	manager     *session.Manager // session manager of the strict tier
-	dialer      func(protocol.SlotHello) link.Dial
-	binding     func() (sessions.ID, bool)                     // this replica's incarnation, if the slots' owners should learn it
-	slotClients [shard.Slots]atomic.Pointer[client.SlotClient] // by slot; nil for a slot that is not in use
-	stats       clientStats
+	strictManager *session.Manager // session manager of the strict tier
+	dialer        func(protocol.SlotHello) link.Dial
+	hostID        func() (sessions.ID, bool)                     // ID of this replica's current run, if slot clients are to expire with it
+	slotClients   [shard.Slots]atomic.Pointer[client.SlotClient] // by slot; nil for a slot that is not in use
+	stats         clientStats
 
-	mu           sync.Mutex // guards pendingOpens; acquired before Env.Mu
+	mu           sync.Mutex // guards pendingOpens; acquired before strictManager.Mu
 	pendingOpens [shard.Slots]*pendingOpen
 
-	leaveCtx       context.Context    // canceled, with mu held, when the node starts to shut down
-	cancelLeaveCtx context.CancelFunc // cancels leaveCtx
+	shutdownCtx    context.Context    // canceled, with mu held, when the node starts to shut down
+	signalShutdown context.CancelFunc // cancels shutdownCtx
 }
 
 // NewTier returns a Tier without any slot clients. dialer returns the function that connects to a slot's owner.
 func NewTier(m *session.Manager, strict protocol.Reader, dialer func(protocol.SlotHello) link.Dial) *Tier {
-	t := &Tier{Reader: strict, manager: m, dialer: dialer, binding: func() (sessions.ID, bool) { return sessions.ID{}, false }}
-	t.leaveCtx, t.cancelLeaveCtx = context.WithCancel(m.Ctx)
+	t := &Tier{Reader: strict, strictManager: m, dialer: dialer, hostID: func() (sessions.ID, bool) { return sessions.ID{}, false }}
+	t.shutdownCtx, t.signalShutdown = context.WithCancel(m.Ctx)
 	return t
 }
 
@@ -61,8 +61,9 @@ func (t *Tier) activeClients(yield func(*client.SlotClient) bool) {
 	}
 }
 
-// HasSession reports whether session s is already open in a slot, so that an acquire can be sent at once. A nil s means
-// the node's default session.
+// HasSession reports whether session s already has a child in a slot, so that an acquire can be sent at once. A child
+// is the session that represents a strict-tier session, its parent, in one slot. A nil s means the node's default
+// session.
 func (t *Tier) HasSession(slot int, s *session.Session) bool {
 	c := t.slotClients[slot].Load()
 	return c != nil && c.Manager.HasChildOf(s)
@@ -76,7 +77,8 @@ func (t *Tier) Acquire(ctx context.Context, s *session.Session, r session.Acquir
 			fmt.Sprintf("names that begin with %q must be acquired one by one", shard.FastPrefix))
 	}
 	slot := shard.SlotOf(r.Name)
-	if s, err = t.manager.ParentSession(ctx, s); err != nil {
+	// ParentSession normally returns s. It replaces a nil s with the default session if quotas must count both tiers.
+	if s, err = t.strictManager.ParentSession(ctx, s); err != nil {
 		return nil, false, fmt.Errorf("acquire %s: %w", r.Quoted(), err)
 	}
 	// The session in the slot may expire during the call, for example if the owner fails while the session is dormant
@@ -87,7 +89,7 @@ func (t *Tier) Acquire(ctx context.Context, s *session.Session, r session.Acquir
 		if err == nil || queued || !errors.Is(err, errs.ErrSessionExpired) || s != nil && s.Err() != nil {
 			return h, queued, err
 		}
-		if t.manager.Sleep(retry.Next(), ctx.Done()); ctx.Err() != nil {
+		if t.strictManager.Sleep(retry.Next(), ctx.Done()); ctx.Err() != nil {
 			return nil, false, errs.WithContext(err, ctx.Err())
 		}
 	}
@@ -104,8 +106,8 @@ func (t *Tier) acquireOnce(
 	return t.acquireWithClient(ctx, slot, s, r, wait)
 }
 
-// acquireWithClient is the slow path of acquireOnce. It opens the slot's client, and the counterpart of s in the slot,
-// if necessary.
+// acquireWithClient is the slow path of acquireOnce. It opens the slot's client, and the child of s in the slot, if
+// necessary.
 func (t *Tier) acquireWithClient(
 	ctx context.Context, slot int, s *session.Session, r session.AcquireArgs, wait bool,
 ) (h *session.Hold, queued bool, err error) {
@@ -133,7 +135,7 @@ func (t *Tier) withClient(ctx context.Context, slot int, fn func(c *client.SlotC
 		if err = fn(c); !isClientClosed(err) {
 			return err
 		}
-		switch nodeErr := t.manager.Err(); {
+		switch nodeErr := t.strictManager.Err(); {
 		case nodeErr != nil && !errors.Is(err, nodeErr): // the node's own failure is more informative
 			return fmt.Errorf("slot %d of the fast tier: %w", slot, nodeErr)
 		case nodeErr != nil, c.Manager.Err() == nil && !c.Manager.Retired():
@@ -154,17 +156,18 @@ func (t *Tier) getClient(ctx context.Context, slot int) (*client.SlotClient, err
 		if c := t.slotClients[slot].Load(); c != nil {
 			return c, nil
 		}
-		if err := t.manager.Groups()[0].AwaitLevel(ctx, LevelForFastTier, `names that begin with "`+shard.FastPrefix+`"`); err != nil {
+		const feature = `names that begin with "` + shard.FastPrefix + `"` // quoted in the error if the first Raft group's level is too low
+		if err := t.strictManager.Groups()[0].AwaitLevel(ctx, LevelForFastTier, feature); err != nil {
 			return nil, err
 		}
 		pending := t.startOpen(slot)
 		select {
 		case <-pending.done:
 			if pending.err != nil {
-				return nil, cmp.Or(t.manager.Err(), pending.err)
+				return nil, cmp.Or(t.strictManager.Err(), pending.err)
 			}
 		case <-ctx.Done():
-			return nil, t.manager.NoResponseError(ctx.Err())
+			return nil, t.strictManager.NoResponseError(ctx.Err())
 		}
 	}
 }
@@ -187,12 +190,12 @@ func (t *Tier) startOpen(slot int) *pendingOpen {
 		close(pending.done)
 		return pending
 	}
-	if t.leaveCtx.Err() != nil { // shutting down: a new client's locks would never be released
+	if t.shutdownCtx.Err() != nil { // shutting down: a new client's locks would never be released
 		return &pendingOpen{done: proc.Closed, err: errs.ErrClosed}
 	}
 	t.pendingOpens[slot] = pending
-	if !t.manager.Go(func() { t.runClient(slot, pending) }) {
-		pending.err = t.manager.Err()
+	if !t.strictManager.Go(func() { t.runClient(slot, pending) }) {
+		pending.err = t.strictManager.Err()
 		close(pending.done)
 	}
 	return pending
@@ -200,13 +203,13 @@ func (t *Tier) startOpen(slot int) *pendingOpen {
 
 // runClient opens the client of a slot and keeps it until it is idle, it fails, or the node stops.
 func (t *Tier) runClient(slot int, pending *pendingOpen) {
-	m := t.manager
-	c, err := client.OpenSlot(m, slot, t.dialer(protocol.SlotHello{Slot: slot}), t.binding)
+	m := t.strictManager
+	c, err := client.OpenSlot(m, slot, t.dialer(protocol.SlotHello{Slot: slot}), t.hostID)
 	if pending.err = err; err == nil {
 		t.stats.register(c, m)
 	}
 	t.mu.Lock()
-	if err == nil && t.leaveCtx.Err() == nil { // otherwise Leave has missed the client, so it must not be used
+	if err == nil && t.shutdownCtx.Err() == nil { // otherwise the shutdown would not release this client's locks, so it must not be used
 		t.slotClients[slot].Store(c)
 	}
 	t.pendingOpens[slot] = nil
@@ -216,8 +219,9 @@ func (t *Tier) runClient(slot int, pending *pendingOpen) {
 		return
 	}
 	defer t.stats.unregister(c)
-	for last, now := uint64(0), uint64(1); m.Sleep(limits.SlotIdleElectionTimeouts*m.ElectionTimeout, c.Manager.Ctx.Done()); last = now {
-		if now = c.ActivityCount(); c.Manager.Err() != nil || now == last && c.Retire() {
+	// Retire the client once its count of requests and queries has not changed for a whole idle period.
+	for lastCount, count := uint64(0), uint64(1); m.Sleep(limits.SlotIdleElectionTimeouts*m.ElectionTimeout, c.Manager.Ctx.Done()); lastCount = count {
+		if count = c.ActivityCount(); c.Manager.Err() != nil || count == lastCount && c.Retire() {
 			t.slotClients[slot].CompareAndSwap(c, nil)
 			break
 		}
@@ -228,7 +232,7 @@ func (t *Tier) runClient(slot int, pending *pendingOpen) {
 	_ = c.Shutdown(m.Ctx)
 }
 
-// ExpireSessions expires every session in the fast tier. A remote client calls it when it has left its cluster.
+// ExpireSessions expires every session in the fast tier. A remote client calls it when it switches to another cluster.
 func (t *Tier) ExpireSessions() {
 	for c := range t.activeClients {
 		c.Manager.ExpireAll()
@@ -248,8 +252,8 @@ func (t *Tier) CallAdmin(ctx context.Context, name string, c wire.Command) error
 	return t.withClient(ctx, shard.SlotOf(name), func(sc *client.SlotClient) error { return sc.Manager.GroupOf(name).Call(ctx, name, c) })
 }
 
-// Evict force-closes a session, trying each slot that has an owner. At most one slot matches, because client IDs are
-// unique across all slots and the strict tier.
+// Evict force-closes a session, trying each slot that has an owner. At most one slot matches, because a session's ID
+// contains the ID of its client, which is unique across all slots and the strict tier.
 func (t *Tier) Evict(ctx context.Context, c wire.Command) error {
 	slots, err := t.slotOwners(ctx)
 	if err != nil {

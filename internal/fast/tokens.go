@@ -15,14 +15,18 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
-// The owner of a slot (a partition of the fast tier) holds the slot's lock in a Raft group, the strict group. The
-// slot's fencing tokens continue without gaps from the token of that hold. The owner reserves tokens before it uses
-// them, by raising the strict group's counter to a ceiling, so a later owner's tokens are higher. See
-// docs/design/fast-tier.md, "Tokens".
+// The fast tier grants locks from memory, and its names are partitioned into slots. A replica owns a slot by holding an
+// ownership lock in a group of the strict (Raft-replicated) tier, here called the strict group. The slot's fencing
+// tokens continue without gaps from the token of that hold. The owner reserves tokens before it uses them, by raising
+// the strict group's counter to a ceiling, so a later owner's tokens are higher.
+//
+// Each time also maps to a token (see session.TokenAt). Reservations avoid running ahead of the token for the current
+// time. See docs/design/fast-tier.md, "Tokens".
 const (
 	// EntryTokens bounds the tokens that one log entry needs, besides two for each queued lock request. It allows two
-	// for each command, three blocks for lingering holds that end, and one block for a hold that starts to linger. A
-	// lingering hold is one that its process caches, with a block of tokens for reacquiring it locally.
+	// for each command, and four ranges of TokensPerCachedLock. A process that caches a lock gets such a range, to
+	// reacquire the lock locally. One entry may consume three ranges for cached holds that end, and one for a hold that
+	// becomes cached.
 	EntryTokens = 2*limits.MaxBatchCommands + 4*wire.TokensPerCachedLock
 	// MinTokenBlock is how many tokens an owner reserves initially, and while its tokens are ahead of the clock.
 	MinTokenBlock = 1 << 13
@@ -35,12 +39,13 @@ type tokenReservation struct {
 
 	ceiling  fencing.Token // highest reserved token; guarded by the state machine's lock
 	lowWater fencing.Token // refill when fewer unused tokens remain; guarded by the state machine's lock
-	refilled chan struct{} // closed when the latest refill has finished; guarded by the slot's log
+	refilled chan struct{} // closed when the latest refill has finished; used only by admitEntry, which is serialized
 }
 
-// requiredCeiling returns the ceiling that the next entry needs. The entry may grant every queued request, and each
-// lost hold may start a lock delay (a timer that blocks grants), which consumes a token too. Each client ID assigned
-// counts as a token as well, because the client IDs of a later owner's new table start at the ceiling.
+// requiredCeiling returns the ceiling that the next entry needs. Each queued request may need two tokens: the entry may
+// grant it, and the new hold may be lost at once. The loss starts a lock delay (a timer that blocks grants), whose ID
+// is a token too. Each client ID assigned counts as a token as well, because the client IDs of a later owner's new
+// table start at the ceiling.
 func (r *tokenReservation) requiredCeiling(state lockfsm.View) fencing.Token {
 	used := max(state.Token(), r.base+fencing.Token(state.Clients().Last-r.baseClientID))
 	return used + EntryTokens + 2*fencing.Token(state.Queued())
@@ -48,8 +53,8 @@ func (r *tokenReservation) requiredCeiling(state lockfsm.View) fencing.Token {
 
 var errTokensExhausted = errors.New("quorumlock: one entry of a slot needed more tokens than were reserved")
 
-// checkCeiling returns an error if a grant in the slot could use a token that was not reserved.
-func (r *tokenReservation) checkCeiling(state lockfsm.View) error {
+// checkWithinReservation returns an error if a grant in the slot could use a token that was not reserved.
+func (r *tokenReservation) checkWithinReservation(state lockfsm.View) error {
 	if state.Token()+wire.TokensPerCachedLock > r.ceiling {
 		return errTokensExhausted
 	}
@@ -57,8 +62,8 @@ func (r *tokenReservation) checkCeiling(state lockfsm.View) error {
 }
 
 // blockSize returns how many tokens to reserve beyond needed. now is the current time as a token (see session.TokenAt).
-// The block is at least MinTokenBlock, and larger only as far as it stays behind the clock. If needed is so far ahead
-// that some clock must be wrong, the clock is ignored.
+// The block has between MinTokenBlock and limits.TokenBlock tokens. It exceeds the minimum only as far as needed+block
+// stays at or below now. If needed is so far ahead that some clock must be wrong, the clock is ignored.
 func blockSize(needed, now fencing.Token) fencing.Token {
 	if needed > now+session.TokensIn(session.TokenHorizon) {
 		return limits.TokenBlock
@@ -76,7 +81,7 @@ func (o *ownedSlot) reserve(ctx context.Context, ceiling fencing.Token) error {
 			return nil
 		}
 		c := wire.Command{Op: wire.AdvanceTokens, Extras: &wire.Extras{Token: ceiling}}
-		if g.FeatureLevel() < wire.LevelForAdvanceTokens {
+		if g.FeatureLevel() < wire.LevelForAdvanceTokens { // some replica supports only the older command, which adds to the counter
 			c = wire.Command{Op: wire.ReserveTokens, Extras: &wire.Extras{Total: uint64(min(ceiling-counter, wire.MaxReserve))}}
 		}
 		if _, err := g.CallWithReply(ctx, name, c); err != nil {
@@ -85,8 +90,8 @@ func (o *ownedSlot) reserve(ctx context.Context, ceiling fencing.Token) error {
 	}
 }
 
-// reserveInitial reserves a new owner's first tokens.
-func (o *ownedSlot) reserveInitial(ctx context.Context) error {
+// reserveInitialTokens reserves a new owner's first tokens.
+func (o *ownedSlot) reserveInitialTokens(ctx context.Context) error {
 	o.tokens.base, o.tokens.lowWater = o.hold.Token(), MinTokenBlock/2
 	o.tokens.ceiling = o.tokens.base + EntryTokens + MinTokenBlock
 	return o.reserve(ctx, o.tokens.ceiling)
