@@ -30,11 +30,11 @@ const (
 // Every acquire and release calls Now, and the system call costs up to 2 µs. So for 5 ms after a reading, Now
 // extrapolates from it with the monotonic clock, provided that the wall clock has advanced equally: a suspension
 // advances only the wall clock. The extrapolated value is up to 50 µs ahead. In an expiry check, that error only ends
-// the holder's lease early. In the timestamp of a renewal, it extends the lease by up to 50 µs, a thousandth of the
-// safety margin of the shortest lease.
+// the holder's lease early. In the timestamp of a renewal, it extends the lease by up to 50 µs. That is safe, because a
+// holder's lease ends at least 50 ms before the cluster may expire its session.
 //
 // time.Now does not read its two clocks atomically, so a call that is preempted between them can miss a suspension
-// shorter than maxCacheAge + maxClockDrift. The margin covers that too.
+// shorter than maxCacheAge + maxClockDrift. The 50 ms margin covers that too.
 func Now() time.Duration {
 	now := time.Now()
 	if r := cachedReading.Load(); r != nil {

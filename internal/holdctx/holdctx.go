@@ -15,21 +15,22 @@ import (
 // while it is valid, and afterward why it ended.
 type Hold interface{ Err() error }
 
-// With returns a copy of parent whose Err checks h and the holds of all its ancestors. The caller must call cancel when
-// h ends, so that Done is closed even if Err is never called.
+// With returns a copy of parent whose Err checks h and the holds of all ancestors that can cancel it. The caller must
+// call cancel when h ends, so that Done is closed even if Err is never called.
 func With(parent context.Context, h Hold) (ctx context.Context, cancel context.CancelCauseFunc) {
 	inner, cancel := context.WithCancelCause(parent)
-	return &holdContext{Context: inner, parent: parent, hold: h, cancel: cancel, outer: nearest(parent)}, cancel
+	return &holdContext{Context: inner, parent: parent, hold: h, cancel: cancel, outer: innermostHoldContext(parent)}, cancel
 }
 
 // JoinLoss returns the error for a Do call, which runs a function under a lock, when the lock was lost. ctx is the
 // caller's context, err is the function's result, and lost is the reason for the loss. If the caller has not canceled
-// ctx, a context.Canceled in err was caused by the loss, so the returned error stays retryable.
+// ctx, a context.Canceled in err was caused by the loss. JoinLoss then marks the error, because errs.Retryable would
+// otherwise take it for the caller's own cancellation and rule out a retry.
 func JoinLoss(ctx context.Context, err, lost error) error {
 	if errors.Is(err, lost) { // the function returned its context's cause
 		return err
 	}
-	nearest(ctx).refresh()
+	innermostHoldContext(ctx).refresh()
 	if errors.Is(err, context.Canceled) && !errors.Is(ctx.Err(), context.Canceled) {
 		return errs.CanceledByLoss(err, lost)
 	}
@@ -46,9 +47,9 @@ type holdContext struct {
 
 type key struct{}
 
-// nearest returns the innermost holdContext of ctx, or nil. It uses Value, because the standard library's contexts
-// forward Value to their parents, but not Err.
-func nearest(ctx context.Context) *holdContext {
+// innermostHoldContext returns the innermost holdContext of ctx, or nil. It uses Value, because the standard library's
+// contexts forward Value to their parents, but not Err.
+func innermostHoldContext(ctx context.Context) *holdContext {
 	c, _ := ctx.Value(key{}).(*holdContext)
 	return c
 }
@@ -65,10 +66,13 @@ func (c *holdContext) Err() error {
 		return err
 	}
 	if err := c.hold.Err(); err != nil {
-		go c.cancel(err) // cancel closes Done and then calls the parent, which may be a user-defined type that blocks
+		// Use a goroutine: after closing Done, cancel calls methods of the parent context to detach from it, and a
+		// user-defined parent may block.
+		go c.cancel(err)
 		<-c.Done()
 	} else {
-		// The loss of an outer hold propagates by ordinary cancellation, so context.WithoutCancel still blocks it.
+		// The loss of an outer hold propagates by ordinary cancellation, so a context.WithoutCancel in between still
+		// shields c from it.
 		c.outer.refresh()
 	}
 	return c.Context.Err()

@@ -14,7 +14,7 @@ func IgnoreCause(ctx context.Context, cause error, call func(context.Context) er
 	if ctx.Done() == nil || ctx.Err() != nil {
 		return call(ctx)
 	}
-	c := &ignoreCauseContext{Context: context.WithoutCancel(ctx), done: make(chan struct{})}
+	c := &settableErrContext{Context: context.WithoutCancel(ctx), done: make(chan struct{})}
 	returned := make(chan struct{})
 	defer close(returned)
 	defer context.AfterFunc(ctx, func() {
@@ -33,7 +33,7 @@ func awaitOtherCause(ctx context.Context, cause error, returned <-chan struct{})
 	}
 	for errors.Is(context.Cause(ctx), cause) {
 		var parentDone <-chan struct{}
-		if c := nearest(ctx); c != nil {
+		if c := innermostHoldContext(ctx); c != nil {
 			ctx, parentDone = c.parent, c.parent.Done()
 		}
 		select {
@@ -47,16 +47,16 @@ func awaitOtherCause(ctx context.Context, cause error, returned <-chan struct{})
 	return ctx.Err()
 }
 
-// An ignoreCauseContext is a context whose Err can be set to any error, which package context does not allow.
-type ignoreCauseContext struct {
+// An settableErrContext is a context whose Err can be set to any error, which package context does not allow.
+type settableErrContext struct {
 	context.Context
 	done chan struct{}
 	err  error // set before done is closed
 }
 
-func (c *ignoreCauseContext) Done() <-chan struct{} { return c.done }
+func (c *settableErrContext) Done() <-chan struct{} { return c.done }
 
-func (c *ignoreCauseContext) Err() error {
+func (c *settableErrContext) Err() error {
 	select {
 	case <-c.done:
 		return c.err

@@ -14,26 +14,27 @@ const (
 	VerbAcquire  = "acquire"
 	VerbDescribe = "describe"
 	VerbList     = "list"
-	VerbClaim    = "claim" // claim a tick (one scheduled run) of a job
-	VerbManage   = "manage"
+	VerbClaim    = "claim"  // claim a tick (one scheduled run) of a job
+	VerbManage   = "manage" // ask a lock's holders to yield it, change its number of permits, or forget a job
 )
 
 // A Caller describes a client to the server that it is connected to: its identity, limits and permissions.
 type Caller struct {
 	Name string // name in the client's certificate; "" without one
 	Host string // host that the client connected from
-	// Replica is true if the caller is itself a replica, connected to a slot (shard) of the in-memory fast tier.
+	// Replica is true if the caller is itself a replica. Replicas are clients of each other for the unreplicated
+	// "fast/" locks, each of which one replica grants from its memory.
 	Replica bool
 	// MaxClients is the maximum number of clients that may be connected to the replica.
 	MaxClients int
-	Quotas     any // a []quorumlock.Quota, shared by all clients of the tenant
+	Quotas     any // a []quorumlock.Quota, shared by all clients with the same Guest key
 	// Authorize decides whether the caller may perform an operation. It is application code and may be slow, so it must
 	// be called with no lock held. nil allows everything.
 	Authorize func(ctx context.Context, verb, name string) error
 }
 
-// Guest returns the name of the caller's tenant, the set of clients that share limits. Clients are grouped by
-// certificate name, or by host if they have none.
+// Guest returns the key under which the caller's usage is counted: its certificate name, or its host if it has none.
+// All clients with the same key form a tenant, and share its limits.
 func (c *Caller) Guest() string { return cmp.Or(c.Name, "at "+c.Host) }
 
 // May calls Authorize. It returns nil if Authorize is not set.

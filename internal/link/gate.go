@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// maxDecisionWait bounds how long the requests of a batch wait for the application's decisions. It is short because
-	// the releases queued behind them wait too.
+	// maxDecisionWait bounds how long a client's lock requests wait for the application's decisions. It is short
+	// because the server handles a client's commands in order, so the client's later lock releases wait too.
 	maxDecisionWait = 5 * time.Millisecond
 	// lateDecisionTTL is how long a late decision is cached, so that the client's retry finds it.
 	lateDecisionTTL = 10 * time.Second
@@ -44,7 +44,8 @@ type Decision struct {
 	expiry time.Time     // when the cached result expires; zero unless it is cached
 }
 
-// ErrTooManyPending rejects a request without a decision, because too many of the client's decisions are outstanding.
+// ErrTooManyPending rejects a request without calling Authorize, because too many of the client's decisions are
+// outstanding.
 var ErrTooManyPending = errors.New("too many requests of this client wait for the application's decision")
 
 // NewGate returns a Gate for the caller that works until ctx is done.
@@ -76,7 +77,7 @@ func (g *Gate) Submit(verb, name string) *Decision {
 	return d
 }
 
-// decide calls Authorize with no lock held, and completes d.
+// decide calls Authorize, through Caller.May, with no lock held, and completes d.
 func (g *Gate) decide(a access, d *Decision) {
 	var err error
 	select {

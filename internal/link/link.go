@@ -16,14 +16,16 @@ type Stream interface {
 // Dial connects to a replica. Successive calls go to different replicas where possible.
 type Dial func(ctx context.Context) (Stream, error)
 
-// An Identity is the persistent state of a resumable client, which lets a later process take over its sessions.
+// An Identity makes a client resumable: a later process with the same identity takes over its sessions. It holds the
+// client's stored state, and the callbacks that manage the storage.
 type Identity struct {
 	Secret  []byte // identifies the client; has the length of a SHA-256 sum
-	Release func() // called after the client has closed; may be nil
+	Release func() // unlocks the storage, such as an identity file, after the client has closed; may be nil
 
-	// Cluster is the value last passed to Remember, by this process or an earlier one. It may be nil.
+	// Cluster is an opaque record of which cluster the client belongs to. It is the value that this process or an
+	// earlier one last passed to Remember, and may be nil.
 	Cluster []byte
-	// Remember persists the client's cluster with the identity. It may be nil.
+	// Remember stores a new value of Cluster for later processes. It may be nil.
 	Remember func(cluster []byte) error
 }
 
@@ -33,7 +35,7 @@ type Route struct {
 	// DialSlot is like Dial, for links to slots (shards) of the in-memory fast tier. It rotates through the addresses
 	// separately, so that Dial skips none.
 	DialSlot Dial
-	// Addresses returns the number of Dial calls that it takes to try every address.
+	// Addresses returns the number of addresses, which is how many consecutive Dial calls it takes to try them all.
 	Addresses func() int
 	Cluster   string    // the name that the cluster must have; "" for any
 	Identity  *Identity // nil if the client is not resumable

@@ -8,9 +8,9 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 )
 
-// Hosting is the backend of the lock service, which serves clients in other languages: a replica manages their sessions
-// for them. A session is identified by a secret ID, and each call may go to a different replica. Errors are those of
-// the root package.
+// Hosting is the interface through which a replica hosts (opens and manages) sessions on behalf of RPC callers. It is
+// the backend of the lock service, the RPC API for clients in other languages. A session is identified by a secret ID,
+// and each call may go to a different replica. Errors are those of the root package.
 //
 // A returned lease is how long the caller may use its locks, measured from before it sent the request.
 type Hosting interface {
@@ -29,7 +29,7 @@ type Hosting interface {
 // A Grant describes a lock that a lock-service session holds. Its field names are JSON keys on the wire.
 type Grant struct {
 	Token fencing.Token
-	Slots []int         // permit indexes, if the lock is a semaphore
+	Slots []int         // for a semaphore, the indexes of the granted permits, which the API calls slots
 	Lease time.Duration // how long the caller may use the lock
 
 	Waiting bool // the lock is not granted yet, and the request stays in the queue
@@ -39,13 +39,13 @@ type Grant struct {
 // root package sets it.
 var HostSessions func(node any, caller *Caller) Hosting
 
-// NumberedHosting extends Hosting with numbered sessions, whose callers number each claim (lock request) so that late
-// duplicates are harmless. For any other session, Claim.Number is 0.
+// NumberedHosting extends Hosting with sessions whose caller numbers each claim (lock request), so that late duplicates
+// are harmless. Such a session is called a numbered session. For any other session, Claim.Number is 0.
 type NumberedHosting interface {
 	Hosting
 	OpenNumbered(ctx context.Context, owner string, ttl time.Duration) (id string, lease time.Duration, err error)
-	// Renew is like KeepAlive, but also returns the holds of a numbered session that were released by force and that
-	// the caller has not released yet.
+	// Renew is like KeepAlive, but also returns the holds of a numbered session that were revoked by force. It reports
+	// each hold until the caller acknowledges the loss by releasing it.
 	Renew(ctx context.Context, id string) (lease time.Duration, lost []Claim, err error)
 	// AcquireClaim is like Acquire. If it fails because the lock is held, Grant.Waiting tells whether the claim is
 	// still queued.
@@ -59,13 +59,13 @@ type Claim struct {
 	Number uint64
 }
 
-// ErrClaimEnded is returned by an acquire whose claim number was already used.
-var ErrClaimEnded = errors.New("quorumlock: its claim has ended or is on another name, or 1,024 later numbers have overtaken it: use the next number")
+// ErrClaimEnded is returned by an acquire whose claim number can no longer be used.
+var ErrClaimEnded = errors.New("quorumlock: the claim with this number has ended or is for another lock, or 1,024 higher numbers have been used since: use the next number")
 
 // HostNumbered is like HostSessions, but supports numbered sessions. The root package sets it.
 var HostNumbered func(node any, caller *Caller) NumberedHosting
 
 // WithQuorum derives a context that is also canceled once the replica of node knows that it has no quorum, with a cause
-// that matches quorumlock.ErrNoQuorum. If the replica already knows that, the context is canceled on return. An
+// that matches quorumlock.ErrNoQuorum. If the replica already knows that, the returned context is already canceled. An
 // election does not cancel it. The root package sets WithQuorum.
 var WithQuorum func(ctx context.Context, node any) (context.Context, context.CancelFunc)

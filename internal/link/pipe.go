@@ -8,7 +8,8 @@ import (
 	"sync/atomic"
 )
 
-// maxUnread limits the bytes that a client may queue for a server that has not started to read yet.
+// maxUnread limits the bytes that a client has sent and the server has not read. They pile up while the server has not
+// started to read.
 const maxUnread = 32 << 20
 
 var (
@@ -26,8 +27,9 @@ func Pipe() (client, server Stream) {
 type pipeEnd struct{ in, out *queue }
 
 // SetInlineHandler makes a pipe pass the frames that arrive at s to handler, in the sender's goroutine. It takes effect
-// once all earlier frames have been received. A frame that handler declines is queued for Receive as usual. From then
-// on, InProcessPeer returns receiver at the other end. SetInlineHandler does nothing if s is not a pipe.
+// once all earlier frames have been received. Once it has taken effect, InProcessPeer at the other end of the pipe
+// returns the receiver argument. A frame that handler declines is queued for Receive as usual. SetInlineHandler does
+// nothing if s is not a pipe.
 func SetInlineHandler(s Stream, handler func(frame []byte) (handled bool), receiver any) {
 	if e, ok := asPipeEnd(s); ok {
 		e.in.mu.Lock()

@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// Address is like Value for a single host:port. It also drops a comma left over from copying the address out of a list.
+// Address cleans up a host:port that a person has typed or pasted. Like Value, it trims white space and quotes. It also
+// drops a comma left over from copying the address out of a list.
 func Address(s string) string {
 	if list := List(s); len(list) == 1 {
 		return list[0]

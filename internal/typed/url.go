@@ -6,10 +6,10 @@ import (
 	"strings"
 )
 
-// URL parses the address of an HTTP server, adding defaultScheme if it has no scheme. The scheme and host of the result
-// are in lower case. Errors quote the address with its credentials redacted.
+// URL parses the address of an HTTP server as a person may have typed it, adding defaultScheme if it has no scheme. The
+// scheme and host of the result are in lower case. Errors quote the address with its credentials redacted.
 func URL(s, defaultScheme string) (*url.URL, error) {
-	s = Value(s)
+	s = Value(s) // trims white space and quotes
 	full := s
 	if !strings.Contains(s, "://") {
 		full = defaultScheme + "://" + s

@@ -11,9 +11,9 @@ var (
 	ErrNameTwice    = fmt.Errorf("%w: given twice", ErrName)
 	ErrTooManyNames = fmt.Errorf("%w: too many names", ErrName)
 	ErrDuration     = errors.New("quorumlock: bad duration")
-	ErrReason       = errors.New("quorumlock: who wants it, and why?")
+	ErrReason       = errors.New("quorumlock: an administrative action needs an operator name and a reason")
 	ErrValue        = errors.New("quorumlock: bad value")
 	ErrNilContext   = errors.New("quorumlock: nil context")
-	ErrUpgrade      = fmt.Errorf("%w: a shared hold cannot become exclusive, since two that try would wait for each other: "+
-		"release it and acquire", ErrMode)
+	ErrUpgrade      = fmt.Errorf("%w: a shared hold cannot become exclusive, since two holders that both tried would deadlock: "+
+		"release the lock, and then acquire it exclusively", ErrMode)
 )

@@ -6,13 +6,13 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// ProcessName formats a process ID for error messages, as "client N" or "replica N". Clients, which are processes
-// without a replica, have their own range of IDs.
-func ProcessName(replica uint64) string {
-	if sessions.IsClient(replica) {
-		return fmt.Sprintf("client %d", replica)
+// ProcessName formats the cluster's ID of a process for error messages, as "client N" or "replica N". Clients, which
+// are processes without a replica, have their own range of IDs.
+func ProcessName(id uint64) string {
+	if sessions.IsClient(id) {
+		return fmt.Sprintf("client %d", id)
 	}
-	return fmt.Sprintf("replica %d", replica)
+	return fmt.Sprintf("replica %d", id)
 }
 
 // QuotaScope describes, for error messages, the lock names that a quota applies to.

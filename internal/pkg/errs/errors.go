@@ -12,19 +12,20 @@ var (
 	ErrHeld        = errors.New("quorumlock: lock is held")
 	ErrQueueFull   = errors.New("quorumlock: wait queue is full")
 	ErrNotHeld     = errors.New("quorumlock: not held")
-	ErrMode        = errors.New("quorumlock: in use in another mode")
+	ErrMode        = errors.New("quorumlock: lock is in use in another mode") // the modes are exclusive, shared and counted (semaphore)
 	ErrPermits     = errors.New("quorumlock: the lock has too few permits")
 	ErrNoWaiter    = errors.New("quorumlock: no such waiter")
 	ErrTooManyJobs = errors.New("quorumlock: too many jobs")
 	ErrTickAhead   = errors.New("quorumlock: tick is in the future")
 )
 
-// Losses: a hold (a held lock) or a session ended.
+// Losses: a hold (a held lock) or a session ended. The fast tier grants locks from one replica's memory, and retires
+// (closes) idle sessions automatically.
 var (
 	ErrLost           = errors.New("quorumlock: lock lost")
 	ErrSessionExpired = errors.New("quorumlock: session expired")
 	ErrSessionClosed  = errors.New("quorumlock: session closed")
-	ErrRetired        = fmt.Errorf("%w: it held nothing, and its slot of the fast tier was no longer in use", ErrSessionClosed)
+	ErrRetired        = fmt.Errorf("%w: it held no locks, and its idle connection to the fast tier was closed", ErrSessionClosed)
 	ErrRevoked        = errors.New("quorumlock: revoked")
 	ErrMaxHold        = errors.New("quorumlock: maximum hold time reached")
 )
@@ -35,8 +36,8 @@ var (
 	ErrBusy         = errors.New("quorumlock: busy")
 	ErrQuota        = errors.New("quorumlock: quota exceeded")
 	ErrTransfer     = errors.New("quorumlock: leadership was not transferred")
-	ErrReplicaAlive = errors.New("quorumlock: replica is alive")
-	ErrMajority     = errors.New("quorumlock: no majority would be left")
+	ErrReplicaAlive = errors.New("quorumlock: replica is alive") // so it cannot be replaced
+	ErrMajority     = errors.New("quorumlock: no majority would be left after the membership change")
 	ErrUnfinished   = errors.New("quorumlock: membership change is not complete")
 	ErrClosed       = raft.ErrClosed
 	ErrRemoved      = raft.ErrRemoved
@@ -49,14 +50,14 @@ var (
 	ErrDenied      = errors.New("quorumlock: denied")
 	ErrTakenOver   = errors.New("quorumlock: another process has taken over this client's identity")
 	ErrNotMember   = errors.New("quorumlock: no such member")
-	ErrMember      = errors.New("quorumlock: replica cannot be added")
+	ErrMember      = errors.New("quorumlock: replica cannot be added") // as a member
 	ErrUsedReplica = fmt.Errorf("%w: its id was used before", ErrMember)
-	ErrLastVoter   = errors.New("quorumlock: last voting replica")
+	ErrLastVoter   = errors.New("quorumlock: cannot remove the last voting replica")
 	ErrOptions     = errors.New("quorumlock: invalid options")
 	ErrDirectory   = errors.New("quorumlock: directory cannot be used")
-	ErrWiped       = errors.New("quorumlock: directory was wiped under a used replica id")
-	ErrMembers     = errors.New("quorumlock: members differ")
+	ErrWiped       = errors.New("quorumlock: directory was wiped under a used replica id") // the data is lost, but the ID has run before
+	ErrMembers     = errors.New("quorumlock: members differ")                              // the configured members contradict the data directory or the peers
 	ErrBackup      = errors.New("quorumlock: backup cannot be used")
-	ErrGroups      = errors.New("quorumlock: number of groups differs")
+	ErrGroups      = errors.New("quorumlock: number of Raft groups differs") // from that of the data directory or the peers
 	ErrFormat      = errors.New("quorumlock: unknown or damaged format")
 )

@@ -28,9 +28,9 @@ func Check(errorf func(string, ...any), field, addr string) {
 	case err != nil:
 		checkHostName(errorf, field, addr, host)
 	case strings.ContainsFunc(ip.Zone(), isInvalidRune), strings.ContainsAny(ip.Zone(), templateChars):
-		errorf("%s %q: %q has no name of a network interface behind the %%", field, addr, host)
+		errorf("%s %q: %q has no name of a network interface after the %%", field, addr, host)
 	case ip.Unmap().IsUnspecified():
-		errorf("%s %q: no other machine can dial %s: give the name or the address of the replica's machine, and set its Listen to %q if it is to listen on all of them",
+		errorf("%s %q: no other machine can dial %s: give the name or the address of the replica's machine, and set its Listen to %q to listen on all interfaces",
 			field, addr, host, addr)
 	case ip.Unmap().IsMulticast(), ip.Unmap() == broadcast:
 		errorf("%s %q: %s belongs to no single machine: give the name or the address of one", field, addr, host)
@@ -49,7 +49,7 @@ func CheckListen(errorf func(string, ...any), field, addr string) {
 	case err != nil:
 		checkHostName(errorf, field, addr, host)
 	case strings.ContainsAny(ip.Zone(), templateChars):
-		errorf("%s %q: %q has no name of a network interface behind the %%", field, addr, host)
+		errorf("%s %q: %q has no name of a network interface after the %%", field, addr, host)
 	}
 }
 
@@ -69,7 +69,7 @@ func splitHost(errorf func(string, ...any), field, addr string) (host string, ok
 		return "", false
 	}
 	if n, err := strconv.Atoi(port); err != nil || n < 1 || n > 65535 || strconv.Itoa(n) != port {
-		errorf("%s %q: port must be a number from 1 to 65535, the same at each start, without a sign or leading zeros", field, addr)
+		errorf("%s %q: port must be a number from 1 to 65535, without a sign or leading zeros (port 0 would change at each start)", field, addr)
 		return "", false
 	}
 	return host, true

@@ -1,4 +1,4 @@
-// Package hostport validates, normalizes and compares the host:port addresses of replicas.
+// Package hostport normalizes and compares the host:port addresses of replicas. It also validates them (check.go).
 package hostport
 
 import (
@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// Canonical returns the same string for all spellings of an address.
+// Canonical returns the same string for all spellings of an address. It returns a malformed address unchanged.
 func Canonical(addr string) string {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {

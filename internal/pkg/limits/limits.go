@@ -9,9 +9,9 @@ import (
 )
 
 const (
-	// TokenBlock is the most fencing tokens that a slot owner reserves in advance. (The fast tier grants locks from
-	// memory. Its names are partitioned into slots, each owned by one replica.) Tokens track the clock, so the owner
-	// normally reserves a full block only if the clock is already past the end of that block.
+	// TokenBlock is the most fencing tokens that the owner of a slot reserves in advance. A slot is a partition of the
+	// fast tier, whose locks one replica grants from memory. Each time maps to a token, and tokens should not run ahead
+	// of the token for the current time. So the owner reserves fewer if a full block would pass that token.
 	TokenBlock = 1 << 17
 	// MaxRestoredToken is the highest fencing token that a restore accepts. It leaves half of the int64 range free,
 	// because databases keep tokens in signed columns.
@@ -38,8 +38,8 @@ const (
 	MaxGroups = 64
 	// MaxVoters is the maximum number of replicas that are promoted to voters automatically.
 	MaxVoters = 5
-	// MaxTickAhead is how far the planned time of a scheduled job's run, as passed to ClaimTime, may be ahead of the
-	// caller's clock.
+	// MaxTickAhead is how far the planned time of a job's tick (one scheduled run), as passed to ClaimTime, may be
+	// ahead of the caller's clock.
 	MaxTickAhead = 5 * time.Minute
 )
 
@@ -53,13 +53,13 @@ const (
 )
 
 const (
-	// MinElectionTimeout keeps the election timeout well above the heartbeat interval, the Raft tick and a typical
-	// fsync.
+	// MinElectionTimeout keeps the election timeout well above the heartbeat interval, the period of Raft's timer and a
+	// typical fsync.
 	MinElectionTimeout = 100 * time.Millisecond
 	// MaxTTL bounds how long a crashed process can keep others waiting.
 	MaxTTL = wire.MaxTTL
-	// MinTTLElectionTimeouts is the minimum session TTL in election timeouts. It lets a session outlive a leader change. See
-	// docs/design/sessions.md.
+	// MinTTLElectionTimeouts is the minimum session TTL in election timeouts. It lets a session outlive a leader
+	// change. See docs/design/sessions.md.
 	MinTTLElectionTimeouts = 5
 )
 

@@ -1,8 +1,9 @@
 // Package logqueue provides an asynchronous slog.Logger, so that logging never blocks the caller.
 //
-// A slog.Handler is application code: it may block on a full pipe, or call back into the code that logs. The logging
-// goroutine may hold a lock or be on the critical path, so it never calls the handler. It queues the record instead,
-// and a background goroutine, which runs only while the queue is not empty, passes the records to the handler in order.
+// A slog.Handler is application code: it may block on a full pipe, or call back into the code that logs. The goroutine
+// that emits a record may hold a lock or be on the critical path, so it never calls the handler. It queues the record
+// instead, and a background goroutine, which runs only while the queue is not empty, passes the records to the handler
+// in order.
 package logqueue
 
 import (
@@ -13,8 +14,8 @@ import (
 	"time"
 )
 
-// Depth is the capacity of the queue. Further records are dropped, and a warning with their number precedes the next
-// record that is written.
+// Depth is the capacity of the queue. Further records are dropped. A warning with their number is written in their
+// place, after the records that were queued before them.
 const Depth = 1024
 
 // disabledLevelTTL is how long the logger caches that the application's handler has a level disabled.
@@ -156,8 +157,8 @@ type handler struct {
 	disabledUntil [4]atomic.Int64
 }
 
-// cacheEntry returns the element of disabledUntil for level, or nil if level is not one of slog's standard levels.
-func (h *handler) cacheEntry(level slog.Level) *atomic.Int64 {
+// disabledUntilFor returns the element of disabledUntil for level, or nil if level is not one of slog's standard levels.
+func (h *handler) disabledUntilFor(level slog.Level) *atomic.Int64 {
 	i := int(level-slog.LevelDebug) / 4
 	if level < slog.LevelDebug || level > slog.LevelError || level%4 != 0 {
 		return nil
@@ -167,7 +168,7 @@ func (h *handler) cacheEntry(level slog.Level) *atomic.Int64 {
 
 // cacheEnabled records whether the application's handler has level enabled.
 func (h *handler) cacheEnabled(level slog.Level, enabled bool) {
-	until := h.cacheEntry(level)
+	until := h.disabledUntilFor(level)
 	switch {
 	case until == nil:
 	case enabled:
@@ -189,7 +190,7 @@ func (h *handler) resolveSink() slog.Handler {
 // record is written. For a disabled level it returns true once a second, even while that handler is blocked, so that
 // one record gets through and refreshes the cache.
 func (h *handler) Enabled(_ context.Context, level slog.Level) bool {
-	cached := h.cacheEntry(level)
+	cached := h.disabledUntilFor(level)
 	if cached == nil {
 		return true
 	}

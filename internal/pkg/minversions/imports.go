@@ -2,8 +2,10 @@
 
 package minversions
 
+// Each import keeps its module in go.mod, at a version from after the package in the comment was split out of it. An
+// older version would make imports of that package ambiguous.
 import (
-	_ "cloud.google.com/go/civil"                       // for cloud.google.com/go/compute/metadata, which golang.org/x/oauth2/google imports
-	_ "github.com/ugorji/go"                            // for github.com/ugorji/go/codec, which Gin imports
-	_ "google.golang.org/genproto/googleapis/type/date" // for google.golang.org/genproto/googleapis/rpc, which gRPC imports
+	_ "cloud.google.com/go/civil"                       // cloud.google.com/go/compute/metadata, which golang.org/x/oauth2/google imports
+	_ "github.com/ugorji/go"                            // github.com/ugorji/go/codec, which Gin imports
+	_ "google.golang.org/genproto/googleapis/type/date" // google.golang.org/genproto/googleapis/rpc, which gRPC imports
 )

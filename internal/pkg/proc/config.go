@@ -9,8 +9,12 @@ import (
 
 // A Config holds the options that all components of a node share. It is immutable.
 type Config struct {
-	ReplicaID       uint64 // for a client (a process without a replica), its first ID; 0 for a replica with an empty directory (see Env.ReplicaID)
-	Cluster, Owner  string // the cluster's name, and this process's display name
+	// ReplicaID identifies this process in the cluster. It is 0 for a replica that starts with an empty directory and
+	// learns its ID later (see Env.ReplicaID). A client (a process without a replica) has the number from its first
+	// registration here, even after it has registered again under a new one.
+	ReplicaID uint64
+
+	Cluster, Owner  string // the cluster's name, and the label that shows this process as the owner of its locks
 	SessionTTL      time.Duration
 	ElectionTimeout time.Duration
 	MaxLevel        byte // the highest feature level (version of the log format) that this process supports
@@ -20,7 +24,7 @@ type Config struct {
 	LeaseClock LeaseClock
 	Jitter     *Jitter // source of random delays
 
-	Scheduling *SchedulingMeter // measures the wait for a processor; created by New if nil
+	Scheduling *SchedulingMeter // measures how long goroutines wait for a CPU; created by New if nil
 }
 
 // A LeaseClock measures the local lease, the time for which a lock holder may assume that its session is alive. Only

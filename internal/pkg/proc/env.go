@@ -15,7 +15,7 @@ import (
 type Env struct {
 	Config
 	Ctx        context.Context // canceled when the node fails or closes
-	CloseCtx   context.Context // canceled when Close starts
+	CloseCtx   context.Context // canceled only by Finish, so a failure alone does not cancel it
 	Goroutines sync.WaitGroup  // the goroutines that Close waits for
 	Changed    Broadcast       // notified when a watched lock or the link (a client's connection to a replica) changes
 
@@ -42,7 +42,8 @@ func New(c Config) *Env {
 	if c.Scheduling == nil {
 		c.Scheduling = NewSchedulingMeter(nil)
 	}
-	e := &Env{Config: c, start: c.Clock.Now().Add(-1), closed: make(chan struct{})}
+	// start is backdated so that Uptime is never 0.
+	e := &Env{Config: c, start: c.Clock.Now().Add(-time.Nanosecond), closed: make(chan struct{})}
 	e.Ctx, e.cancel = context.WithCancel(context.Background())
 	e.CloseCtx, e.cancelClose = context.WithCancel(context.Background())
 	return e
@@ -102,8 +103,8 @@ func (e *Env) Err() error {
 // Uptime returns the time since the node was opened. It is never 0.
 func (e *Env) Uptime() time.Duration { return e.Clock.Since(e.start) }
 
-// UnreachableTimeout returns how long a replica must be silent before it is considered lost. The timeout is longer than an
-// election or a process restart takes.
+// UnreachableTimeout returns how long a replica must be silent before it is presumed dead. The timeout is longer than
+// an election or a process restart takes.
 func (e *Env) UnreachableTimeout() time.Duration { return max(3*e.ElectionTimeout, 3*time.Second) }
 
 // Sleep waits until d has passed, one of the given channels (at most three) is ready, or the node stops. It reports

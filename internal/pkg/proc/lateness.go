@@ -21,32 +21,33 @@ const (
 
 // timerLateness sleeps for about d and returns the mean lateness of its timers. ok is false if the node has stopped.
 func (e *Env) timerLateness(d time.Duration) (mean time.Duration, ok bool) {
-	m, start := e.Scheduling, e.Uptime()
-	if m.injected != nil {
+	meter, start := e.Scheduling, e.Uptime()
+	if meter.fakeDelay != nil { // a test supplies the delay, so measure nothing
 		return 0, e.Sleep(d)
 	}
-	interval, timers := m.planSample(d)
+	interval, timers := meter.planSample(d)
 	var sum, peak time.Duration
 	for left := timers - 1; left >= 0; left-- {
 		due := start + interval - time.Duration(left)*denseStep
-		m.mu.Lock()
-		m.sampler, m.due = e, due
-		m.mu.Unlock()
+		meter.mu.Lock()
+		meter.samplerEnv, meter.samplerDue = e, due // lets MaxDelay see how overdue this timer is, on e's clock
+		meter.mu.Unlock()
 		if wait := due - e.Uptime(); wait > 0 && !e.Sleep(wait) {
 			return 0, false
 		}
 		late := max(e.Uptime()-due, 0)
 		sum, peak = sum+late, max(peak, late)
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.peaks.Add(peak)
+	meter.mu.Lock()
+	defer meter.mu.Unlock()
+	meter.recentPeaks.Add(peak)
 	return sum / time.Duration(timers), e.Ctx.Err() == nil
 }
 
 // planSample returns the length of the next sleep, which averages d, and the number of timers at its end. A single
 // timer is cheap for an idle process and suffices to notice throttling, but its lateness is too noisy to decide on. So
-// a sample uses several timers if a timer was late in one of the last three samples.
+// a sample uses several timers if a timer was at least StarvationThreshold late in one of the three samples that
+// m.recentPeaks remembers.
 func (m *SchedulingMeter) planSample(d time.Duration) (interval time.Duration, timers int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -55,7 +56,7 @@ func (m *SchedulingMeter) planSample(d time.Duration) (interval time.Duration, t
 	_, phase := math.Modf(0.5 + float64(m.samples)*math.Phi)
 	m.samples++
 	interval = d + time.Duration((phase-0.5)*float64(min(quotaPeriod, d)))
-	if m.peaks.Max() < StarvationThreshold {
+	if m.recentPeaks.Max() < StarvationThreshold {
 		return interval, 1
 	}
 	return interval, max(int(min(interval, denseWindow)/denseStep), 1)

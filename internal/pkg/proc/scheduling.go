@@ -16,25 +16,25 @@ const StarvationThreshold = 10 * time.Millisecond
 // expire.
 const maxSlack = 2 * time.Second
 
-// A SchedulingMeter measures the scheduling delay: how long the goroutines of this process wait for a processor. All
-// Envs (runtime environments) of a node share one meter. The meter has no goroutine; one of the node's loops calls
-// SleepAndSample. See docs/design/starvation.md.
+// A SchedulingMeter measures the scheduling delay: how long the goroutines of this process wait for a processor. A node
+// has several Envs, one for each of its session managers, and they share one meter. The meter has no goroutine; one of
+// the node's loops calls SleepAndSample. See docs/design/starvation.md.
 type SchedulingMeter struct {
-	injected func() time.Duration // replaces each measurement in tests
-	slack    atomic.Int64         // nanoseconds added to a timeout per scheduling wait; 0 below StarvationThreshold
+	fakeDelay func() time.Duration // replaces each measurement in tests
+	slack     atomic.Int64         // nanoseconds added to a timeout per scheduling wait; 0 below StarvationThreshold
 
-	mu      sync.Mutex    // guards the fields below; no other lock is acquired under it
-	filter  DelayFilter   // recent scheduling delays
-	peaks   DelayFilter   // the highest timer lateness in each sample
-	samples int           // number of samples started
-	starved Hysteresis    // whether the delay has stayed high for SustainTime
-	sampler *Env          // the Env that is taking a sample, or nil
-	due     time.Duration // when the sampler should wake, in terms of sampler.Age
+	mu          sync.Mutex    // guards the fields below; no other lock is acquired under it
+	filter      DelayFilter   // the last three scheduling delays
+	recentPeaks DelayFilter   // for each of the last three samples, the worst lateness among its timers
+	samples     int           // number of samples started
+	starved     Hysteresis    // whether the delay has stayed high for SustainTime
+	samplerEnv  *Env          // the Env that is taking a sample, or nil
+	samplerDue  time.Duration // when the sampler should wake, in terms of samplerEnv.Uptime
 }
 
-// NewSchedulingMeter returns a meter. If injected is not nil, the meter calls it instead of measuring.
-func NewSchedulingMeter(injected func() time.Duration) *SchedulingMeter {
-	return &SchedulingMeter{injected: injected}
+// NewSchedulingMeter returns a meter. If fakeDelay is not nil, the meter calls it instead of measuring.
+func NewSchedulingMeter(fakeDelay func() time.Duration) *SchedulingMeter {
+	return &SchedulingMeter{fakeDelay: fakeDelay}
 }
 
 // SleepAndSample sleeps for about d and takes one sample of the scheduling delay. It reports false if the node has
@@ -58,14 +58,14 @@ func (e *Env) SleepAndSample(d time.Duration) bool {
 	return true
 }
 
-// SustainTime returns how long a delay must persist before the node acts on it or logs a warning. It is 1.2 s, or 1.2
-// election timeouts if that is longer.
+// SustainTime returns how long a delay must persist before the node acts on it or logs a warning. It is two fifths of
+// UnreachableTimeout, which comes to 1.2 s or 1.2 election timeouts, whichever is longer.
 func (e *Env) SustainTime() time.Duration { return e.UnreachableTimeout() * 2 / 5 }
 
 // measureYield yields the processor and returns how long the calling goroutine waited in the global run queue.
 func (m *SchedulingMeter) measureYield() time.Duration {
-	if m.injected != nil {
-		return m.injected()
+	if m.fakeDelay != nil {
+		return m.fakeDelay()
 	}
 	start := time.Now()
 	runtime.Gosched()
@@ -77,7 +77,7 @@ func (m *SchedulingMeter) measureYield() time.Duration {
 func (m *SchedulingMeter) record(late, yield, interval, sustain time.Duration) (delay time.Duration, changed bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.sampler = nil
+	m.samplerEnv = nil
 	m.filter.Add(late + yield)
 	delay = m.filter.Median()
 	m.setSlack(max(delay, yield)) // a single late timer may be due to a suspension, which does not predict the next wait
@@ -99,9 +99,9 @@ func (m *SchedulingMeter) setSlack(wait time.Duration) {
 // sample yet.
 func (m *SchedulingMeter) Probe() { m.setSlack(m.measureYield()) }
 
-// SampleWeight returns the time that a sample taken after sleeping for interval counts toward SustainTime. It adds the
-// median delay twice, because two of the last three samples were delayed at least that long. A long delay is thus
-// confirmed by fewer samples than a short one.
+// SampleWeight returns the time that a sample taken after sleeping for interval counts toward SustainTime. median is
+// the median of the last three samples, so two of them were delayed at least that long. Both delays are time in which
+// the process was starved, so both count. A long delay is thus confirmed by fewer samples than a short one.
 func SampleWeight(interval, median time.Duration) time.Duration { return interval + 2*median }
 
 // Delays returns a copy of the recent samples.
@@ -126,7 +126,7 @@ func (m *SchedulingMeter) Starved() time.Duration {
 // sampler is starved too.
 func (m *SchedulingMeter) MaxDelay() time.Duration {
 	m.mu.Lock()
-	worst, sampler, due := max(m.filter.Max(), m.peaks.Max()), m.sampler, m.due
+	worst, sampler, due := max(m.filter.Max(), m.recentPeaks.Max()), m.samplerEnv, m.samplerDue
 	m.mu.Unlock()
 	if sampler != nil {
 		worst = max(worst, sampler.Uptime()-due)
@@ -135,7 +135,8 @@ func (m *SchedulingMeter) MaxDelay() time.Duration {
 }
 
 // Slack returns the time to add to the timeout of an operation that waits for a processor the given number of times. It
-// is 0 unless the process is starved. It must never be used to extend a lock holder's lease.
+// is 0 while the recent delay is below StarvationThreshold. Unlike SustainedDelay, it does not wait for SustainTime. It
+// must never be used to extend a lock holder's lease.
 func (m *SchedulingMeter) Slack(wakeups int) time.Duration {
 	return time.Duration(wakeups) * time.Duration(m.slack.Load())
 }

@@ -17,7 +17,8 @@ const (
 
 	// Slots is the number of slots of the fast tier. It must not change while a cluster runs.
 	Slots = 8
-	// SlotPrefix is the prefix of the strict-tier locks that determine the owner of each slot.
+	// SlotPrefix is the prefix of the ownership locks: a replica owns a slot by holding the lock named SlotName(slot).
+	// These locks manage the fast tier, but are themselves in the strict tier.
 	SlotPrefix = "fast tier/"
 )
 

@@ -1,4 +1,4 @@
-// Package topk tracks the most frequent keys of a stream in constant memory, using the Space-Saving algorithm of
+// Package topk tracks the most frequent names of a stream in constant memory, using the Space-Saving algorithm of
 // Metwally, Agrawal and El Abbadi (2005).
 package topk
 
@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// Keys is the number of keys (lock names) tracked at once. Any name that accounts for more than 1/Keys of the calls
-	// of Counter.Add is tracked.
+	// MaxNames is the number of lock names tracked at once. Any name that accounts for more than 1/MaxNames of the
+	// calls of Counter.Add is tracked.
 	Keys = 128
 	// halfLife is the number of calls after which all counts are halved.
 	halfLife = 1 << 17
@@ -39,7 +39,7 @@ type Counter struct {
 }
 
 // Add records one call for name, subject to sampling. It retains the string rather than a copy, so it does not allocate
-// once Keys names are tracked.
+// once MaxNames names are tracked.
 func (c *Counter) Add(name string) {
 	if c.calls++; c.calls >= halfLife {
 		c.halve()
