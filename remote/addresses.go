@@ -23,14 +23,14 @@ func parseReplicas(replicas []string, conf *tls.Config) (urls []*url.URL, err er
 	}
 	for _, entry := range replicas {
 		for _, address := range splitAddresses(entry) {
-			u, err := typed.URL(address, scheme)
+			u, err := typed.URL(address, scheme) // lenient, for input that a person has typed
 			if err != nil {
 				return nil, fmt.Errorf("%w: Replicas: %w", quorumlock.ErrOptions, err)
 			}
 			// Reject a list that splitAddresses left unsplit. The credentials of its later URLs would be sent, and
 			// logged, as part of a path.
 			if strings.Contains(u.Host, ",") || strings.Contains(u.Path, "@") && strings.ContainsAny(u.Path, ", \t\r\n") {
-				return nil, fmt.Errorf("%w: Replicas: the entry with %q is a list: give each URL with credentials an entry of its own", quorumlock.ErrOptions, u.Host)
+				return nil, fmt.Errorf("%w: Replicas: the entry with host %q lists several URLs, but credentials make it unsafe to split: give each URL an entry of its own", quorumlock.ErrOptions, u.Host)
 			}
 			u.Path = cmp.Or(u.Path, "/") // otherwise JoinPath would return a path without a leading slash
 			urls = append(urls, u)
@@ -45,12 +45,14 @@ func parseReplicas(replicas []string, conf *tls.Config) (urls []*url.URL, err er
 // splitAddresses splits an entry of Options.Replicas at commas and white space. A comma in a password or in the path of
 // a URL is not a separator.
 func splitAddresses(entry string) []string {
+	// typed.List splits at every separator, and typed.Value only trims white space and quotes.
 	list, whole := typed.List(entry), strings.Trim(typed.Value(entry), ", \t\r\n")
 	_, rest, _ := strings.Cut(whole, "://")
 	host, _, _ := strings.Cut(rest, "/")
-	inPath := host != "" && !strings.Contains(rest, "://") && len(typed.List(host)) == 1
-	inPassword := strings.Contains(whole, "@") && slices.ContainsFunc(list, func(s string) bool { return !strings.Contains(s, "@") })
-	if inPassword || inPath && len(list) > 1 && strings.Count(list[0], "/") > 2 {
+	isSingleURL := host != "" && !strings.Contains(rest, "://") && len(typed.List(host)) == 1
+	splitsPassword := strings.Contains(whole, "@") && slices.ContainsFunc(list, func(s string) bool { return !strings.Contains(s, "@") })
+	// More than the two slashes of "://" mean that the first separator is inside the path.
+	if splitsPassword || isSingleURL && len(list) > 1 && strings.Count(list[0], "/") > 2 {
 		return []string{whole}
 	}
 	return list

@@ -24,16 +24,16 @@ type Options struct {
 	// Empty entries are ignored, as are white space and quotes around an entry. A user and password in a URL are sent
 	// as basic authentication.
 	Replicas []string
-	// Cluster is the required name of the cluster (quorumlock.Options.Cluster). Replicas of other clusters are skipped
-	// as if they were down. By default the client binds to the first cluster that responds, and follows a cluster that
-	// replaces it, whatever the new name. See docs/CLIENTS.md#which-cluster-a-client-belongs-to.
+	// Cluster, if set, is the name that the cluster must have (quorumlock.Options.Cluster). Replicas of other clusters
+	// are skipped as if they were down. By default the client binds to the first cluster that responds, and follows a
+	// cluster that replaces it, whatever the new name. See docs/CLIENTS.md#which-cluster-a-client-belongs-to.
 	Cluster string
 	// TLS configures connections to https URLs. Connect does not modify it. Default: the system's root CAs and no
 	// client certificate.
 	TLS *tls.Config
 	// Token returns the bearer token for the Authorization header. It is called for each new link, so the token can
-	// rotate, and may be called concurrently. It must return when ctx is done, and it may close the client. If it
-	// fails, the client retries. Token cannot be combined with credentials in Replicas. See
+	// rotate, and may be called concurrently. It must return when ctx is done. Closing the client from within Token is
+	// safe. If it fails, the client retries. Token cannot be combined with credentials in Replicas. See
 	// docs/CLIENTS.md#passwords-and-tokens.
 	Token func(ctx context.Context) (string, error)
 
@@ -81,13 +81,15 @@ func Connect(ctx context.Context, o Options) (*quorumlock.Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	// slotDialer opens the extra links to the replicas that grant "fast/" locks, each for its slots (partitions).
+	// Locks whose names begin with "fast/" are partitioned into slots, each served by one replica. slotDialer opens the
+	// extra links to those replicas.
 	linkDialer, slotDialer := newDialer(urls, o.TLS, o.Token), newDialer(urls, o.TLS, o.Token)
-	node, err := id.connect(ctx, func(id *link.Identity) (*quorumlock.Node, error) {
+	// openClient may call the function twice, with two forms of the identity.
+	node, err := id.openClient(ctx, func(candidate *link.Identity) (*quorumlock.Node, error) {
 		linkDialer.rewind()
 		node, err := link.Connect(ctx, &quorumlock.Options{Owner: o.Owner, SessionTTL: o.SessionTTL, Logger: o.Logger,
 			OnJeopardy: o.OnJeopardy, Quotas: o.Quotas, Tracer: o.Tracer},
-			link.Route{Dial: linkDialer.dial, DialSlot: slotDialer.dial, Addresses: linkDialer.cycleLen, Cluster: o.Cluster, Identity: id})
+			link.Route{Dial: linkDialer.dial, DialSlot: slotDialer.dial, Addresses: linkDialer.addressCount, Cluster: o.Cluster, Identity: candidate})
 		if err != nil {
 			return nil, err
 		}

@@ -22,9 +22,9 @@ import (
 	"github.com/quorumlock/quorumlock/internal/typed"
 )
 
-// A dialer opens links (client connections to a replica), trying the replicas round-robin. Each dialer has its own
-// random order, so the clients of a failed replica spread over all the others. The order is fixed, because link.Route
-// requires any cycleLen() consecutive dials to cover every address.
+// A dialer opens links (client connections to a replica), trying the replicas round-robin. Each dialer shuffles the
+// addresses once, so the clients of a failed replica spread over all the others. It then keeps that order, because the
+// client relies on any addressCount() consecutive dials to cover every address.
 type dialer struct {
 	urls        []*url.URL
 	addressSeed maphash.Seed // orders the IP addresses of a host
@@ -47,8 +47,8 @@ func newDialer(urls []*url.URL, conf *tls.Config, token func(context.Context) (s
 	return d
 }
 
-// cycleLen returns the number of dials needed to try every address.
-func (d *dialer) cycleLen() int {
+// addressCount returns the number of dials needed to try every address.
+func (d *dialer) addressCount() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return len(d.urls) * d.maxHostAddrs
@@ -141,7 +141,7 @@ func (d *dialer) upgrade(ctx context.Context) (link.Stream, error) {
 	defer transport.CloseIdleConnections() // after a rejected upgrade, or with a TLS handshake still in progress
 	resp, err := transport.RoundTrip(r)
 	if errors.Is(err, io.EOF) {
-		err = fmt.Errorf("%w: is this the port between the replicas (quorumlock.Options.Address)? Clients need that of an HTTP server", err)
+		err = fmt.Errorf("%w: is this the replica's Raft port (quorumlock.Options.Address)? Clients need the port of the HTTP server that runs remote.NewHandler", err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s at %s: %w", redactURL(replica), address, err)
@@ -166,7 +166,7 @@ func (d *dialer) authenticate(r *http.Request) error {
 	if err != nil {
 		return fmt.Errorf("remote: Token: %w", err)
 	}
-	if token = typed.Value(token); token == "" { // a token read from a file ends in a newline
+	if token = typed.Value(token); token == "" { // trims white space and quotes: a token read from a file ends in a newline
 		return errors.New("remote: Token returned an empty token")
 	}
 	r.Header.Set("Authorization", "Bearer "+token)

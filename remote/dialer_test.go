@@ -44,7 +44,7 @@ func TestDialersSpread(t *testing.T) {
 				require.NoError(t, err)
 				order = append(order, address)
 			}
-			for round := d.cycleLen(); len(order) > round+5; order = order[1:] {
+			for round := d.addressCount(); len(order) > round+5; order = order[1:] {
 				require.Len(t, slices.Compact(slices.Sorted(slices.Values(order[:round]))), 5)
 			}
 			afterA[order[slices.Index(order, "a:http")+1]]++

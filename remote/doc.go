@@ -1,5 +1,5 @@
 // Package remote provides locks to processes that are not replicas: an autoscaled service, a batch job, or any other
-// process beyond the five that store the Raft log. It is a separate module, with its own "go get".
+// process that does not store the Raft log. It is a separate module, with its own "go get".
 //
 // Connect returns a *quorumlock.Node. Its methods, holds and sessions are the same as a replica's and have the same
 // guarantees, so everything built on a node works with it: package election, the adapters, fencing and tracing.

@@ -18,17 +18,18 @@ type HandlerOptions struct {
 	// ctx carries the values of the client's HTTP request, including any that your middleware added. Authorize may be
 	// called concurrently, and may call the node. Default: everything is allowed.
 	Authorize func(ctx context.Context, a Access) error
-	// MaxClients limits the number of clients connected to this replica. Excess clients are sent to other replicas,
-	// starting with the largest group of clients that share a name (see Access.Client) or, without certificates, a
-	// host. The extra connections that a client opens to other replicas for "fast/" locks do not count.
+	// MaxClients limits the number of clients connected to this replica. Excess clients are sent to other replicas. The
+	// first to go are those of the tenant with the most clients. A tenant is the set of clients that share a
+	// certificate name (see Access.Client) or, without certificates, a host. A client also connects directly to the
+	// replicas that grant its locks under quorumlock.FastPrefix, and those connections do not count.
 	//
 	// The same limit applies separately to the sessions that were opened through this replica's lock service, which
-	// serves clients in other languages. One name or host gets at most half of the limit. Default: 16384.
+	// serves clients in other languages. One tenant may have at most half of those sessions. Default: 16384.
 	MaxClients int
-	// Quotas limit what the clients with one name (without certificates, from one host) may acquire through this
-	// replica. A quota applies to those clients together, or to each client separately with PerSession. Once a
-	// lock-service session has acquired anything through this replica, all of its usage counts. Acquire returns a
-	// *quorumlock.QuotaError to a client that exceeds a quota. Default: none.
+	// Quotas limit what each tenant (see MaxClients) may acquire through this replica. A quota applies to the tenant's
+	// clients together, or to each client separately with PerSession. Once a lock-service session has acquired anything
+	// through this replica, all of its usage counts here, including what it acquired through other replicas. Acquire
+	// returns a *quorumlock.QuotaError to a client that exceeds a quota. Default: none.
 	Quotas []quorumlock.Quota
 }
 
@@ -78,20 +79,20 @@ func NewHandler(node *quorumlock.Node, o HandlerOptions) http.Handler {
 	}
 	h := &handler{node: node, options: o, mux: http.NewServeMux()}
 	h.mux.HandleFunc("GET "+linkPath, h.serveLink)
-	h.mount(h.mux)
-	return guardWaits(h)
+	h.registerRPCServices(h.mux)
+	return limitLongLivedCalls(h)
 }
 
 // A handler serves links and the lock service for one replica.
 type handler struct {
-	node    *quorumlock.Node
-	options HandlerOptions
-	mux     *http.ServeMux
-	memory  memoryLimit // bounds the memory of request bodies
+	node          *quorumlock.Node
+	options       HandlerOptions
+	mux           *http.ServeMux
+	requestMemory memoryLimit // bounds the memory of request bodies
 }
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	limited, finish := limitBody(w, r, &h.memory)
+	limited, finish := limitBody(w, r, &h.requestMemory)
 	defer finish()
 	h.mux.ServeHTTP(w, limited)
 	r.Pattern = limited.Pattern // middleware labels its metrics and spans with it

@@ -57,7 +57,7 @@ func (o *Options) loadIdentity() (*identity, error) {
 			id.Release()
 			return nil, fmt.Errorf("remote: IdentityFile: %w", err)
 		}
-		id.Cluster = typed.Text(id.Cluster)
+		id.Cluster = typed.Text(id.Cluster) // undo an editor's byte-order mark or UTF-16
 		id.Remember = func(text []byte) error { return writeFileAtomic(clusterFile, text) }
 	case secret == nil:
 		return nil, nil
@@ -92,7 +92,8 @@ func trimFileSecret(secret []byte) []byte {
 }
 
 // trimLineEnding is the counterpart of trimFileSecret for Options.Identity, and removes at most one line ending. A
-// program may append a number to a shared secret, so distinct secrets of equal length must stay distinct.
+// program may derive identities by appending a binary number to a common prefix, and that number may look like line
+// endings. Trimming more could make two such identities equal.
 func trimLineEnding(secret []byte) []byte {
 	if line, ok := bytes.CutSuffix(secret, []byte("\n")); ok {
 		if line = bytes.TrimSuffix(line, []byte("\r")); len(line) >= minIdentityLen {
@@ -102,11 +103,12 @@ func trimLineEnding(secret []byte) []byte {
 	return secret
 }
 
-// connect calls open to create a client with the identity id, which may be nil.
+// openClient calls open to create a client with the identity id, which may be nil.
 //
-// Only the cluster knows whether a line ending was added recently, or is part of an identity under which an earlier
-// version holds locks. So connect resumes the untrimmed identity first, and keeps that client if it holds any locks.
-func (id *identity) connect(ctx context.Context, open func(*link.Identity) (*quorumlock.Node, error)) (node *quorumlock.Node, err error) {
+// Earlier releases hash the secret with its line ending, and this release hashes it without. A process of an earlier
+// release may have left locks under the untrimmed form, which only the cluster knows. So openClient resumes the
+// untrimmed identity first, and keeps that client if it holds any locks.
+func (id *identity) openClient(ctx context.Context, open func(*link.Identity) (*quorumlock.Node, error)) (node *quorumlock.Node, err error) {
 	if id == nil {
 		return open(nil)
 	}

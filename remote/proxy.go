@@ -23,8 +23,9 @@ import (
 // cluster. The proxy keeps no session state, so any number of processes may run it.
 //
 // A call fails over to another replica if its replica fails, stops responding or has no quorum, and later calls avoid
-// that replica until it recovers. Release and ClaimTick are not idempotent, and are sent only once. A Watch continues
-// with a KIND_MISSED message, which marks the gap, and a new snapshot of the locks. See docs/design/clients.md.
+// that replica until it recovers. Release and ClaimTick (which claims one run of a scheduled job) are not idempotent,
+// and are sent only once. A Watch continues with a KIND_MISSED message, which marks the gap, and a new snapshot of the
+// locks. See docs/design/clients.md.
 //
 // Replicas see the proxy's certificate, not the caller's. They receive the caller's headers, but credentials in a URL
 // replace the caller's Authorization header. NewProxy does not modify conf.
@@ -37,17 +38,17 @@ func NewProxy(replicas []string, conf *tls.Config) (http.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
-	return guardWaits(&proxy{pool: newReplicaPool(urls, conf)}), nil
+	return limitLongLivedCalls(&proxy{pool: newReplicaPool(urls, conf)}), nil
 }
 
 // A proxy is the handler behind NewProxy.
 type proxy struct {
-	pool   *replicaPool
-	memory memoryLimit // bounds the memory of request bodies
+	pool          *replicaPool
+	requestMemory memoryLimit // bounds the memory of request bodies
 }
 
-// procedurePattern matches the paths that handler.mount serves. The proxy forwards no others, since a replica's server
-// may also serve a dashboard, for example.
+// procedurePattern matches the paths that handler.registerRPCServices serves. The proxy forwards no others, since a
+// replica's server may also serve a dashboard, for example.
 var procedurePattern = regexp.MustCompile(`^/?(quorumlock\.v1\.LockService|grpc\.(health|reflection)\.[\w.]+)/\w+$`)
 
 // A callPolicy describes how the proxy forwards the calls of one RPC procedure. docs/design/clients.md gives the
@@ -55,7 +56,7 @@ var procedurePattern = regexp.MustCompile(`^/?(quorumlock\.v1\.LockService|grpc\
 type callPolicy struct {
 	retryable   bool // may be resent even if a replica may have received it
 	hedged      bool // may be resent while an earlier attempt is still in flight
-	probeFirst  bool // is sent after a replica has passed a fresh health probe, or the wait for that has timed out
+	probeFirst  bool // first waits a bounded time for some replica to pass a fresh health probe
 	longLived   bool // may stay open for a long time
 	watch       bool // the response is a stream that can resume on another replica
 	passthrough bool // the request and response are streams, forwarded unbuffered
@@ -87,7 +88,7 @@ func policyOf(path string) callPolicy {
 const deadlineSlack = 250 * time.Millisecond
 
 func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	r, finish := limitBody(w, r, &p.memory)
+	r, finish := limitBody(w, r, &p.requestMemory)
 	defer finish()
 	if !procedurePattern.MatchString(r.URL.Path) {
 		http.NotFound(w, r)

@@ -14,7 +14,10 @@ import (
 )
 
 const (
-	hedgeDelay      = 500 * time.Millisecond // wait before a parallel attempt; by default a KeepAlive takes up to 125 ms plus a commit
+	// hedgeDelay is the wait before a parallel attempt. Only KeepAlive (a session renewal) is hedged. The delay is well
+	// above its usual latency, which by default is up to 125 ms of batching plus a Raft commit.
+	hedgeDelay = 500 * time.Millisecond
+
 	retryWindow     = 3 * time.Second        // how long to retry after the first failure; outlasts an election by default
 	retryDelay      = 200 * time.Millisecond // wait after all replicas have failed
 	maxRetryWindows = 25                     // how many retry windows a long-lived call (such as Acquire or Watch) gets
@@ -27,7 +30,7 @@ type proxyCall struct {
 	pool *replicaPool
 	callPolicy
 	request  *http.Request
-	body     []byte    // buffered request body; nil for a passthrough call, whose body is streamed
+	body     []byte    // buffered request body; nil if callPolicy.passthrough is set, which streams the body instead
 	deadline time.Time // the caller's deadline; zero if there is none
 }
 
@@ -99,7 +102,7 @@ func (f *failover) startNext() bool {
 	if tooLate(0) {
 		return false
 	}
-	u, size := c.pool.pick(c.request.Header, f.tried, f.probeRound)
+	u, poolSize := c.pool.pick(c.request.Header, f.tried, f.probeRound)
 	if u == nil { // all were tried, but there may be a new leader soon
 		f.tried = f.tried[:0]
 		for _, a := range f.inflight {
@@ -117,7 +120,7 @@ func (f *failover) startNext() bool {
 		case <-f.stopped:
 		}
 	}()
-	if c.hedged && len(f.inflight) <= size/2 { // hedge up to a majority, which includes a working replica if there is a quorum
+	if c.hedged && len(f.inflight) <= poolSize/2 { // hedge up to a majority, which includes a working replica if there is a quorum
 		f.nextTimer.Reset(hedgeDelay)
 	}
 	return true
@@ -127,17 +130,17 @@ func (f *failover) startNext() bool {
 func (f *failover) handleResult(a *attempt) bool {
 	c, i := f.call, slices.Index(f.inflight, a)
 	if a.err == nil && !a.unavailable {
-		for _, overtaken := range f.inflight[:i] { // started earlier and still pending, so later calls avoid them
-			c.pool.demote(overtaken.upstream)
+		for _, overtaken := range f.inflight[:i] { // these started earlier and are still pending; make later calls avoid their replicas
+			c.pool.markFailing(overtaken.upstream)
 		}
 		f.inflight = slices.Delete(f.inflight, i, i+1)
 		return true
 	}
 	f.inflight = slices.Delete(f.inflight, i, i+1)
-	if a.cancel(nil); c.request.Context().Err() != nil { // the call was canceled, so do not demote the replica
+	if a.cancel(nil); c.request.Context().Err() != nil { // the call was canceled, so do not blame the replica
 		return false
 	}
-	c.pool.demote(a.upstream)
+	c.pool.markFailing(a.upstream)
 	if !c.retryable && a.connected.Load() {
 		if a.err != nil {
 			a.err = fmt.Errorf("%w; the call may have taken effect", a.err)
@@ -145,8 +148,9 @@ func (f *failover) handleResult(a *attempt) bool {
 		return true
 	}
 	// A long-lived call may outlive several replicas, so a failure can start a new retry window. It does so only if the
-	// replica passed a probe during the attempt, which shows that it was working and not just slow to fail.
-	if f.lastFailure == nil || c.longLived && f.windows < maxRetryWindows && c.pool.succeededSince(a.upstream, a.startedAt.Add(probeInterval)) {
+	// replica passed a probe during the attempt, which shows that it was working and not just slow to fail. Probes in
+	// the first probeInterval do not count, since they may have started before the attempt.
+	if f.lastFailure == nil || c.longLived && f.windows < maxRetryWindows && c.pool.passedProbeSince(a.upstream, a.startedAt.Add(probeInterval)) {
 		f.retryDeadline = time.Now().Add(retryWindow)
 		f.windows++
 	}
@@ -176,7 +180,7 @@ type attempt struct {
 	connected atomic.Bool // a connection was made, so the replica may have received the request
 
 	resp         *http.Response
-	firstMessage envelope // first message of a Watch stream; the rest is in resp.Body
+	firstMessage envelope // first length-prefixed message of a Watch stream; the rest is in resp.Body
 	unavailable  bool     // resp reports that the replica cannot serve the call
 	err          error
 }
@@ -187,7 +191,7 @@ func (c *proxyCall) newAttempt(u *upstream) *attempt {
 	a.ctx, a.cancel = context.WithCancelCause(c.request.Context())
 	transport, unresponsiveCh, release := c.pool.acquireTransport(u, c.longLived)
 	if a.transport = transport; !c.retryable && !c.passthrough {
-		unresponsiveCh = nil // never abort: the replica may just be slow, and no other has the result
+		unresponsiveCh = nil // never abort: the replica may just be slow, and the call cannot be repeated elsewhere
 	}
 	go func() {
 		defer release()
@@ -211,8 +215,8 @@ func (a *attempt) monitor(unresponsiveCh <-chan struct{}) {
 		case <-timer.C:
 		}
 		interval := probeInterval
-		if a.call.longLived && time.Since(a.startedAt) > slowProbeInterval {
-			interval = slowProbeInterval
+		if a.call.longLived && time.Since(a.startedAt) > longProbeInterval {
+			interval = longProbeInterval
 		}
 		a.call.pool.maybeProbe(a.call.request.Header, interval)
 		timer.Reset(max(interval/2, probeInterval))
@@ -247,7 +251,7 @@ func (a *attempt) newRequest() *http.Request {
 		setTimeout(r.Header, time.Until(c.deadline))
 	}
 	if c.watch {
-		r.Header.Del("Accept-Encoding") // the proxy reads the envelopes
+		r.Header.Del("Accept-Encoding") // the proxy parses the stream's envelopes, so the body must not be compressed
 	}
 	switch {
 	case c.passthrough && r.Body != nil:

@@ -41,14 +41,14 @@ type upstream struct {
 	index int // index into the sorted addresses of the URL's host
 
 	// replicaPool.mu guards the remaining fields.
-	shortCalls       *http.Transport // carries probes and short calls
-	streamConns      []*streamConn   // carry long-lived calls
-	state            upstreamState
-	unresponsiveCh   chan struct{} // closed and replaced whenever the upstream is marked unresponsive
-	lastResultRound  uint64        // latest round whose probe got a response or an error
-	lastSuccessRound uint64        // latest round whose probe succeeded
-	demotedRound     uint64        // latest round that had started when a call last failed here
-	lastSuccessAt    time.Time     // time of the last successful probe
+	shortCallTransport *http.Transport // carries probes and short calls
+	streamConns        []*streamConn   // carry long-lived calls
+	state              upstreamState
+	unresponsiveCh     chan struct{} // closed and replaced whenever the upstream is marked unresponsive
+	lastResultRound    uint64        // latest round whose probe got a response or an error
+	lastSuccessRound   uint64        // latest round whose probe succeeded
+	failedCallRound    uint64        // latest round that had started when a call last failed here
+	lastSuccessAt      time.Time     // time of the last successful probe
 }
 
 // An upstreamState is the health of an upstream. Lower values are better.
@@ -82,7 +82,7 @@ func (p *replicaPool) addUpstreams(target *url.URL, numAddrs int) {
 	for i := range numAddrs {
 		if !slices.ContainsFunc(p.upstreams, func(u *upstream) bool { return u.url == target && u.index == i }) {
 			u := &upstream{url: target, index: i, unresponsiveCh: make(chan struct{})}
-			u.shortCalls = p.newTransport(u)
+			u.shortCallTransport = p.newTransport(u)
 			p.upstreams = append(p.upstreams, u)
 		}
 	}
@@ -120,14 +120,15 @@ func newHTTP2Transport(conf *tls.Config) *http.Transport {
 	return transport
 }
 
-// pick returns a random upstream among the healthiest that are not in tried, or nil, along with the size of the pool.
-// If round is not 0, upstreams that passed that probe round or a later one rank highest. An unresponsive upstream is
-// picked only if all are unresponsive. pick may start a probe round, which sends the caller's header.
-func (p *replicaPool) pick(header http.Header, tried []*upstream, round uint64) (best *upstream, size int) {
+// pick returns a random upstream among the healthiest that are not in tried, or nil, along with the size of the pool. A
+// call that has waited for fresh probes passes their round as minRound, and others pass 0. Upstreams that passed
+// minRound or a later round rank highest. An unresponsive upstream is picked only if all are unresponsive. pick may
+// start a probe round, whose probes reuse callerHeader, the header of the proxied request, for its credentials.
+func (p *replicaPool) pick(callerHeader http.Header, tried []*upstream, minRound uint64) (best *upstream, poolSize int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	rank := func(u *upstream) upstreamState {
-		if u.state == stateHealthy && round != 0 && u.lastSuccessRound >= round {
+		if u.state == stateHealthy && minRound != 0 && u.lastSuccessRound >= minRound {
 			return stateVerified
 		}
 		return u.state
@@ -142,9 +143,9 @@ func (p *replicaPool) pick(header http.Header, tried []*upstream, round uint64) 
 	}
 	switch { // use probes, not real calls, to find out whether a replica has recovered
 	case bestState != stateHealthy:
-		p.maybeProbeLocked(header, probeInterval)
+		p.maybeProbeLocked(callerHeader, probeInterval)
 	case worstState != stateHealthy:
-		p.maybeProbeLocked(header, slowProbeInterval)
+		p.maybeProbeLocked(callerHeader, longProbeInterval)
 	}
 	if best != nil && best.state == stateUnresponsive && bestState != stateUnresponsive {
 		best = nil
@@ -158,7 +159,7 @@ func (p *replicaPool) acquireTransport(u *upstream, longLived bool) (t *http.Tra
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !longLived {
-		return u.shortCalls, u.unresponsiveCh, func() {}
+		return u.shortCallTransport, u.unresponsiveCh, func() {}
 	}
 	i := slices.IndexFunc(u.streamConns, func(conn *streamConn) bool { return conn.calls < maxStreamsPerConn })
 	if i < 0 {
@@ -173,9 +174,9 @@ func (p *replicaPool) acquireTransport(u *upstream, longLived bool) (t *http.Tra
 	}
 }
 
-// demote makes calls avoid u until it passes a later probe round.
-func (p *replicaPool) demote(u *upstream) {
+// markFailing makes calls avoid u until it passes a later probe round.
+func (p *replicaPool) markFailing(u *upstream) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	u.state, u.demotedRound = max(u.state, stateFailing), p.round
+	u.state, u.failedCallRound = max(u.state, stateFailing), p.round
 }

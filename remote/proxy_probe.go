@@ -19,8 +19,8 @@ import (
 // Only calls trigger probes, so an idle proxy has no background work and needs no Close method.
 const (
 	probeBody         = `{"session_id":"probe of a proxy"}`
-	probeInterval     = 250 * time.Millisecond // time between rounds while a call is slow
-	slowProbeInterval = time.Second            // the same while long-lived calls are open, or a replica is being avoided
+	probeInterval     = 250 * time.Millisecond // time between rounds while a short call is overdue, or no replica is healthy
+	longProbeInterval = time.Second            // time between rounds while long-lived calls are open, or some replica is unhealthy
 	probeGrace        = 500 * time.Millisecond // how far a replica's response may lag the fastest successful one
 )
 
@@ -82,13 +82,13 @@ func (u *upstream) probe(ctx context.Context, header http.Header) bool {
 	r := (&http.Request{Method: http.MethodPost, URL: u.url.JoinPath(quorumlockv1connect.LockServiceKeepAliveProcedure), Header: header,
 		Body: io.NopCloser(strings.NewReader(probeBody)), ContentLength: int64(len(probeBody))}).WithContext(ctx)
 	setBasicAuth(r)
-	resp, err := u.shortCalls.RoundTrip(r)
+	resp, err := u.shortCallTransport.RoundTrip(r)
 	if err != nil {
 		return false
 	}
 	defer resp.Body.Close()
 	_, err = io.Copy(io.Discard, resp.Body)
-	return err == nil && !isUnavailableResponse(resp, nil)
+	return err == nil && !isUnavailableResponse(resp, nil /* body */)
 }
 
 // recordProbe records the result of a probe. Rounds overlap, so it ignores a result that is older than the one
@@ -103,7 +103,7 @@ func (p *replicaPool) recordProbe(u *upstream, round uint64, ok bool) {
 		u.state = stateFailing
 		return
 	}
-	if u.lastSuccessRound, u.lastSuccessAt = round, time.Now(); round > u.demotedRound {
+	if u.lastSuccessRound, u.lastSuccessAt = round, time.Now(); round > u.failedCallRound {
 		u.state = stateHealthy
 	}
 	close(p.probeSucceeded)
@@ -123,8 +123,8 @@ func (p *replicaPool) markUnresponsive(all []*upstream, round uint64) {
 	}
 }
 
-// waitForHealthy waits until an upstream has passed a current probe round, or until timeout elapses. It returns the
-// number of that round.
+// waitForHealthy starts a probe round unless the latest one is fresh, and returns the number of the new or fresh round.
+// It first waits until an upstream has passed that round or a later one, or until timeout elapses.
 func (p *replicaPool) waitForHealthy(ctx context.Context, header http.Header, timeout time.Duration) (round uint64) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -147,8 +147,8 @@ func (p *replicaPool) waitForHealthy(ctx context.Context, header http.Header, ti
 	}
 }
 
-// succeededSince reports whether u has passed a probe at or after t.
-func (p *replicaPool) succeededSince(u *upstream, t time.Time) bool {
+// passedProbeSince reports whether u has passed a probe at or after t.
+func (p *replicaPool) passedProbeSince(u *upstream, t time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return !u.lastSuccessAt.Before(t)

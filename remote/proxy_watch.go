@@ -64,7 +64,7 @@ func (w *watchRelay) next() []byte {
 func (w *watchRelay) failOver() []byte {
 	ctx, contentType := w.call.request.Context(), w.out.Header.Get("Content-Type")
 	if w.source.cancel(nil); ctx.Err() == nil {
-		w.call.pool.demote(w.source.upstream)
+		w.call.pool.markFailing(w.source.upstream)
 	}
 	w.source = nil
 	select {
@@ -88,5 +88,5 @@ func missedMessage(contentType string) envelope {
 		marshal = func(m proto.Message) ([]byte, error) { return codec.Marshal(m) }
 	}
 	message, _ := marshal(&quorumlockv1.WatchResponse{Kind: quorumlockv1.WatchResponse_KIND_MISSED}) // cannot fail for this message
-	return newEnvelope(0, message)
+	return newEnvelope(0 /* flags */, message)
 }

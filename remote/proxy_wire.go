@@ -41,7 +41,7 @@ func readEnvelope(r io.Reader) (envelope, error) {
 	if n > maxResponse {
 		return nil, fmt.Errorf("message of %d bytes, more than %d", n, maxResponse)
 	}
-	return appendFull(head, r, int(n))
+	return readAndAppend(head, r, int(n))
 }
 
 // isEndOfStream reports whether the envelope carries the final status of its stream instead of a message.
@@ -95,7 +95,7 @@ func unavailableEndOfStream(contentType, message string) (last envelope, trailer
 	return newEnvelope(flagConnectEnd, []byte(`{"error":{"code":"unavailable","message":"`+message+`"}}`)), nil
 }
 
-const connectTimeout, grpcTimeout = "Connect-Timeout-Ms", "Grpc-Timeout"
+const connectTimeoutHeader, grpcTimeoutHeader = "Connect-Timeout-Ms", "Grpc-Timeout"
 
 var grpcUnits = map[byte]time.Duration{'H': time.Hour, 'M': time.Minute, 'S': time.Second, 'm': time.Millisecond, 'u': time.Microsecond, 'n': time.Nanosecond}
 
@@ -103,8 +103,8 @@ var grpcUnits = map[byte]time.Duration{'H': time.Hour, 'M': time.Minute, 'S': ti
 // invalid, or too long for setTimeout. The header is then forwarded unchanged.
 func parseTimeout(h http.Header) (time.Duration, bool) {
 	const maxTimeout = 24 * time.Hour // setTimeout writes milliseconds, and gRPC allows eight digits
-	digits, unit := h.Get(connectTimeout), time.Millisecond
-	if t := h.Get(grpcTimeout); t != "" {
+	digits, unit := h.Get(connectTimeoutHeader), time.Millisecond
+	if t := h.Get(grpcTimeoutHeader); t != "" {
 		digits, unit = t[:len(t)-1], grpcUnits[t[len(t)-1]]
 	}
 	n, err := strconv.ParseUint(digits, 10, 32)
@@ -117,9 +117,9 @@ func parseTimeout(h http.Header) (time.Duration, bool) {
 // setTimeout overwrites the header that parseTimeout read with the remaining time.
 func setTimeout(h http.Header, remaining time.Duration) {
 	ms := strconv.FormatInt(max(remaining.Milliseconds(), 1), 10)
-	if h.Get(grpcTimeout) != "" {
-		h.Set(grpcTimeout, ms+"m")
+	if h.Get(grpcTimeoutHeader) != "" {
+		h.Set(grpcTimeoutHeader, ms+"m")
 	} else {
-		h.Set(connectTimeout, ms)
+		h.Set(connectTimeoutHeader, ms)
 	}
 }

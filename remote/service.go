@@ -22,18 +22,19 @@ import (
 
 //go:generate npx -y @bufbuild/buf@1.76.0 generate proto --template proto/buf.gen.yaml
 
-// mount registers the lock service (quorumlock.v1.LockService), the RPC API for clients in other languages, along with
-// the gRPC health and reflection services.
-func (h *handler) mount(mux *http.ServeMux) {
-	handle := func(path string, next http.Handler) { mux.Handle(path, checkHTTP(next)) }
+// registerRPCServices registers the lock service (quorumlock.v1.LockService), the RPC API for clients in other
+// languages, along with the gRPC health and reflection services.
+func (h *handler) registerRPCServices(mux *http.ServeMux) {
+	handle := func(path string, next http.Handler) { mux.Handle(path, prepareRequests(next)) }
 	path, service := quorumlockv1connect.NewLockServiceHandler(&service{node: h.node},
-		readLimit(maxRequest, &h.memory),
+		boundedDecoding(maxRequest, &h.requestMemory),
 		connect.WithCodec(jsonCodec("json")),
 		connect.WithCodec(jsonCodec("json"+charsetUTF8)), // otherwise connect uses its own codec, with different keys
+		// quorumInterceptor fails calls early once the replica knows that it has no quorum.
 		connect.WithInterceptors(connect.UnaryInterceptorFunc(withDeadline), quorumInterceptor{h.node}),
 	)
 	handle(path, h.withCaller(service))
-	healthLimit := readLimit(maxHealthRequest, &h.memory)
+	healthLimit := boundedDecoding(maxHealthRequest, &h.requestMemory)
 	handle(grpchealth.NewHandler(healthChecker{h.node}, healthLimit))
 	reflector := grpcreflect.NewStaticReflector(quorumlockv1connect.LockServiceName, grpchealth.HealthV1ServiceName)
 	handle(grpcreflect.NewHandlerV1(reflector, healthLimit))
@@ -94,8 +95,9 @@ func (h healthChecker) Check(_ context.Context, r *grpchealth.CheckRequest) (*gr
 // service implements quorumlock.v1.LockService.
 type service struct{ node *quorumlock.Node }
 
-// authorize checks that the caller may apply verb to name, and returns the interface to the caller's sessions. An empty
-// verb skips the check.
+// authorize checks that the caller may apply verb to name, and returns the interface through which this replica manages
+// sessions on the caller's behalf. That interface serves sessions with and without request numbers. An empty verb skips
+// the check.
 func (s *service) authorize(ctx context.Context, verb Verb, name string) (link.NumberedHosting, error) {
 	caller := ctx.Value(callerKey{}).(*link.Caller)
 	if verb != "" {
@@ -109,25 +111,25 @@ func (s *service) authorize(ctx context.Context, verb Verb, name string) (link.N
 // OpenSession opens a session. In a numbered session, the caller numbers each claim (lock request), so that a repeated
 // call can be told from a new one.
 func (s *service) OpenSession(ctx context.Context, r *quorumlockv1.OpenSessionRequest) (*quorumlockv1.OpenSessionResponse, error) {
-	h, err := s.authorize(ctx, VerbConnect, "")
+	sessions, err := s.authorize(ctx, VerbConnect, "")
 	if err != nil {
 		return nil, err
 	}
-	open := h.Open
+	open := sessions.Open
 	if r.Numbered {
-		open = h.OpenNumbered
+		open = sessions.OpenNumbered
 	}
-	id, lease, err := open(ctx, r.Client, fromMillis(r.TtlMs))
+	id, lease, err := open(ctx, r.Client, fromMillis(r.TtlMs)) // r.Client is a display name, shown as the Owner of the session's locks
 	return &quorumlockv1.OpenSessionResponse{SessionId: id, LeaseMs: toMillis(lease), Numbered: r.Numbered}, toConnectError(err)
 }
 
 // KeepAlive renews a session. For a numbered session, it also reports the holds that were released by force.
 func (s *service) KeepAlive(ctx context.Context, r *quorumlockv1.KeepAliveRequest) (*quorumlockv1.KeepAliveResponse, error) {
-	h, err := s.authorize(ctx, "", "")
+	sessions, err := s.authorize(ctx, "", "")
 	if err != nil {
 		return nil, err
 	}
-	lease, lost, err := h.Renew(ctx, r.SessionId)
+	lease, lost, err := sessions.Renew(ctx, r.SessionId)
 	resp := &quorumlockv1.KeepAliveResponse{LeaseMs: toMillis(lease)}
 	for _, c := range lost {
 		resp.Lost = append(resp.Lost, &quorumlockv1.LostHold{Name: c.Name, Number: c.Number})
@@ -136,16 +138,16 @@ func (s *service) KeepAlive(ctx context.Context, r *quorumlockv1.KeepAliveReques
 }
 
 func (s *service) CloseSession(ctx context.Context, r *quorumlockv1.CloseSessionRequest) (*quorumlockv1.CloseSessionResponse, error) {
-	h, err := s.authorize(ctx, "", "")
+	sessions, err := s.authorize(ctx, "", "")
 	if err != nil {
 		return nil, err
 	}
-	return &quorumlockv1.CloseSessionResponse{}, toConnectError(h.Close(ctx, r.SessionId))
+	return &quorumlockv1.CloseSessionResponse{}, toConnectError(sessions.Close(ctx, r.SessionId))
 }
 
 // Acquire requests a lock. A lock that stays held by others is not an error: the response has Granted unset.
 func (s *service) Acquire(ctx context.Context, r *quorumlockv1.AcquireRequest) (*quorumlockv1.AcquireResponse, error) {
-	h, err := s.authorize(ctx, VerbAcquire, r.Name)
+	sessions, err := s.authorize(ctx, VerbAcquire, r.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -159,15 +161,17 @@ func (s *service) Acquire(ctx context.Context, r *quorumlockv1.AcquireRequest) (
 	if r.Mode == quorumlockv1.Mode_MODE_COUNTED || r.Limit > 0 || r.Permits > 0 {
 		options = append(options, quorumlock.Limit(int(r.Limit)), quorumlock.Permits(int(max(r.Permits, 1))))
 	}
-	grant, err := h.AcquireClaim(ctx, r.SessionId, link.Claim{Name: r.Name, Number: r.Number}, fromMillis(r.WaitMs), options)
+	result, err := sessions.AcquireClaim(ctx, r.SessionId, link.Claim{Name: r.Name, Number: r.Number}, fromMillis(r.WaitMs), options)
 	if held := new(quorumlock.HeldError); errors.As(err, &held) {
-		resp := &quorumlockv1.AcquireResponse{Waiters: uint32(held.Ahead), Waiting: grant.Waiting}
+		// Waiters counts the requests ahead of this one, and Waiting tells whether this one is still queued.
+		resp := &quorumlockv1.AcquireResponse{Waiters: uint32(held.Ahead), Waiting: result.Waiting}
 		if len(held.Holders) > 0 {
 			resp.Holder = held.Holders[0].Owner
 		}
 		return resp, nil
 	}
-	return &quorumlockv1.AcquireResponse{Granted: err == nil, Token: uint64(grant.Token), LeaseMs: toMillis(grant.Lease), Slots: toUint32s(grant.Slots)}, toConnectError(err)
+	// Slots are the indexes of the granted permits of a semaphore.
+	return &quorumlockv1.AcquireResponse{Granted: err == nil, Token: uint64(result.Token), LeaseMs: toMillis(result.Lease), Slots: toUint32s(result.Slots)}, toConnectError(err)
 }
 
 // checkMode returns an error if the request's mode is unknown, or conflicts with its limit or permits. For
@@ -203,11 +207,11 @@ func checkTier(tier, name string) error {
 }
 
 func (s *service) Release(ctx context.Context, r *quorumlockv1.ReleaseRequest) (*quorumlockv1.ReleaseResponse, error) {
-	h, err := s.authorize(ctx, "", "")
+	sessions, err := s.authorize(ctx, "", "")
 	if err != nil {
 		return nil, err
 	}
-	return &quorumlockv1.ReleaseResponse{}, toConnectError(h.ReleaseClaim(ctx, r.SessionId, link.Claim{Name: r.Name, Number: r.Number}, fencing.Token(r.Token)))
+	return &quorumlockv1.ReleaseResponse{}, toConnectError(sessions.ReleaseClaim(ctx, r.SessionId, link.Claim{Name: r.Name, Number: r.Number}, fencing.Token(r.Token)))
 }
 
 func (s *service) Describe(ctx context.Context, r *quorumlockv1.DescribeRequest) (*quorumlockv1.DescribeResponse, error) {
@@ -219,11 +223,11 @@ func (s *service) Describe(ctx context.Context, r *quorumlockv1.DescribeRequest)
 }
 
 func (s *service) List(ctx context.Context, r *quorumlockv1.ListRequest) (*quorumlockv1.ListResponse, error) {
-	h, err := s.authorize(ctx, VerbList, r.Prefix)
+	sessions, err := s.authorize(ctx, VerbList, r.Prefix)
 	if err != nil {
 		return nil, err
 	}
-	page, err := h.Page(ctx, r.Prefix, r.After)
+	page, err := sessions.Page(ctx, r.Prefix, r.After)
 	if err != nil {
 		return nil, toConnectError(err)
 	}
@@ -251,7 +255,8 @@ func (s *service) Watch(ctx context.Context, r *quorumlockv1.WatchRequest, out *
 	return nil
 }
 
-// ClaimTick claims one run of a scheduled job, identified by its planned time or its number (tick).
+// ClaimTick takes the right to perform one run of a scheduled job, identified by its planned time or its number (tick).
+// This is unrelated to the claims of Acquire, which are lock requests.
 func (s *service) ClaimTick(ctx context.Context, r *quorumlockv1.ClaimTickRequest) (*quorumlockv1.ClaimTickResponse, error) {
 	if _, err := s.authorize(ctx, VerbClaim, r.Job); err != nil {
 		return nil, err
@@ -289,7 +294,7 @@ var errorMappings = []struct {
 }{
 	{quorumlock.ErrClosed, connect.CodeUnavailable, quorumlockv1.Failure_REASON_CLOSED},
 	{quorumlock.ErrRemoved, connect.CodeUnavailable, quorumlockv1.Failure_REASON_CLOSED},
-	{quorumlock.ErrFormat, connect.CodeUnavailable, quorumlockv1.Failure_REASON_CLOSED},
+	{quorumlock.ErrFormat, connect.CodeUnavailable, quorumlockv1.Failure_REASON_CLOSED}, // the node stopped at a log entry that it cannot read
 	{quorumlock.ErrNoQuorum, connect.CodeUnavailable, quorumlockv1.Failure_REASON_NO_QUORUM},
 	{quorumlock.ErrBusy, connect.CodeResourceExhausted, quorumlockv1.Failure_REASON_BUSY},
 	{quorumlock.ErrQuota, connect.CodeResourceExhausted, quorumlockv1.Failure_REASON_QUOTA},

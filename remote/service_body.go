@@ -26,7 +26,7 @@ type requestBody struct {
 	control *http.ResponseController
 	timeout time.Duration // time allowed for each minProgress bytes
 
-	mu       sync.Mutex       // the proxy may still be reading a stream when its handler returns
+	mu       sync.Mutex       // guards the fields below: a reverse proxy's goroutine may call Read during or after finish
 	memory   reservation      // this request's share of the handler's memory limit
 	progress int              // bytes read since the deadline was last set
 	scanner  *envelopeScanner // finds message boundaries; nil unless the caller may pause between messages
@@ -39,17 +39,19 @@ type requestBody struct {
 // The deadline also covers a body that the handler leaves unread, which net/http drains. If a middleware's ResponseWriter
 // has no Unwrap method, only the server's own ReadTimeout applies.
 func limitBody(w http.ResponseWriter, r *http.Request, memory *memoryLimit) (_ *http.Request, finish func()) {
-	if r.Body == nil || r.ProtoMajor == 1 && r.ContentLength == 0 { // an HTTP/2 stream may stay open whatever its length
+	// A Content-Length of 0 ends the body only in HTTP/1. An HTTP/2 stream may stay open regardless.
+	if r.Body == nil || r.ProtoMajor == 1 && r.ContentLength == 0 {
 		return r, func() {}
 	}
-	b := &requestBody{ReadCloser: r.Body, control: http.NewResponseController(w), timeout: defaultTimeout, memory: reservation{limit: memory}}
+	b := &requestBody{ReadCloser: r.Body, control: http.NewResponseController(w), timeout: defaultTimeout, memory: reservation{shared: memory}}
 	if s, ok := r.Context().Value(http.ServerContextKey).(*http.Server); ok && s.ReadTimeout > 0 {
 		b.timeout = s.ReadTimeout
 	}
 	if r.ProtoMajor > 1 && isReflection(r.URL.Path) {
 		b.scanner = new(envelopeScanner)
 	}
-	b.setDeadline(b.scanner != nil)
+	idle := b.scanner != nil // the caller may also pause before its first message
+	b.setDeadline(idle)
 	limited := *r
 	limited.Body = b
 	return &limited, b.finish

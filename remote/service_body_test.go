@@ -204,6 +204,6 @@ func TestLargeRequestsStarveNoSmallOne(t *testing.T) {
 			require.Equal(t, http.StatusOK, e.post(listPath, strings.NewReader(large)).Code, e.name)
 			require.Equal(t, http.StatusOK, e.post(listPath, strings.NewReader(gzipped(t, large)), "Content-Encoding", "gzip").Code, e.name)
 		}
-		require.Zero(t, g.proxy.memory.reserved.Load())
+		require.Zero(t, g.proxy.requestMemory.reserved.Load())
 	})
 }

@@ -26,7 +26,7 @@ type route struct {
 	allowGet bool // the method is read-only, so GET is allowed
 }
 
-// routes maps URL paths to the methods that handler.mount serves.
+// routes maps URL paths to the methods that handler.registerRPCServices serves.
 var routes = func() map[string]route {
 	all := map[string]route{
 		"/" + grpchealth.HealthV1ServiceName + "/Check":                       {},
@@ -46,20 +46,20 @@ var routes = func() map[string]route {
 // isReflection reports whether path belongs to the reflection service, the only service with streaming requests.
 func isReflection(path string) bool { return strings.HasSuffix(path, "/ServerReflectionInfo") }
 
-// checkHTTP limits the size of a request and normalizes it for the connect library. Where connect would reject a
-// request with an empty response, checkHTTP rejects it with the same status and an explanation.
-func checkHTTP(next http.Handler) http.Handler {
+// prepareRequests limits the size of a request and normalizes it for the connect library. Where connect would reject a
+// request with an empty response, prepareRequests rejects it with the same status and an explanation.
+func prepareRequests(next http.Handler) http.Handler {
 	return http.MaxBytesHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		route, known := routes[r.URL.Path]
-		truncateSettings(r.Header, quotedHeaders) // connect would quote an overlong value in its error
+		truncateValues(r.Header, echoedHeaders) // connect would quote an overlong value in its error
 		ok := true
 		switch {
 		case !known: // next responds with 404
 		case r.Method == http.MethodPost:
-			ok = route.checkPost(w, r)
+			ok = route.preparePost(w, r)
 		case r.Method == http.MethodGet && route.allowGet:
 			w.Header().Set("Cache-Control", "no-store")
-			ok = checkGet(w, r)
+			ok = prepareGet(w, r)
 		case route.allowGet:
 			w.Header().Set("Allow", "GET, POST")
 			ok = rejectRequest(w, http.StatusMethodNotAllowed, "method %.16q: use GET, or %s", r.Method, route.usage())
@@ -88,10 +88,10 @@ var (
 	streamTypes = append([]string{"application/connect+json", "application/connect+proto"}, grpcTypes...)
 )
 
-// checkPost validates the content type of a POST and strips all its parameters but the charset, the only one that
+// preparePost validates the content type of a POST and strips all its parameters but the charset, the only one that
 // connect understands. It reports whether the request may proceed. The content types of HTML forms are rejected
 // whatever the body, because any web page can make a browser send them.
-func (rt route) checkPost(w http.ResponseWriter, r *http.Request) bool {
+func (rt route) preparePost(w http.ResponseWriter, r *http.Request) bool {
 	accepted := unaryTypes
 	if rt.stream {
 		accepted = streamTypes
@@ -103,7 +103,8 @@ func (rt route) checkPost(w http.ResponseWriter, r *http.Request) bool {
 		w.Header().Set("Accept-Post", strings.Join(accepted, ", "))
 		return rejectRequest(w, http.StatusUnsupportedMediaType, "Content-Type %.80q: %s", sent, rt.usage())
 	}
-	// The response gets this type too. A body that is not UTF-8, and has no byte-order mark, fails to decode.
+	// Replace any charset with UTF-8, which the response then declares too. The JSON codec ignores the declared
+	// charset: it recognizes UTF-16 by its byte-order mark, and rejects any other body that is not UTF-8.
 	if strings.HasSuffix(mediaType, "json") && strings.Contains(parameters, "charset") {
 		mediaType += charsetUTF8
 	}
@@ -111,15 +112,15 @@ func (rt route) checkPost(w http.ResponseWriter, r *http.Request) bool {
 	return true
 }
 
-// checkGet converts a query of plain fields, such as ?name=a, into a GET request of the Connect protocol, and reports
+// prepareGet converts a query of plain fields, such as ?name=a, into a GET request of the Connect protocol, and reports
 // whether the request may proceed. It modifies r, which must be a copy.
-func checkGet(w http.ResponseWriter, r *http.Request) bool {
+func prepareGet(w http.ResponseWriter, r *http.Request) bool {
 	query, err := url.ParseQuery(r.URL.RawQuery)
 	switch {
 	case r.ContentLength > 0:
 		return rejectRequest(w, http.StatusUnsupportedMediaType, "a GET has no body: put the fields into the query, or use POST")
 	case query.Has("message") && slices.Contains([]string{"json", "json" + charsetUTF8, "proto"}, query.Get("encoding")):
-		truncateSettings(query, quotedParameters)
+		truncateValues(query, echoedParameters)
 		setQuery(r, query)
 		return true
 	case query.Has("message"):

@@ -27,9 +27,9 @@ func (jsonCodec) Marshal(m any) ([]byte, error) {
 	return protojson.MarshalOptions{UseProtoNames: true, EmitDefaultValues: true}.Marshal(m.(proto.Message))
 }
 
-// Unmarshal ignores unknown fields, unless one looks like a wrong name for a field that the request lacks.
+// Unmarshal ignores unknown fields, unless one looks like a wrong name for a known field that the request leaves unset.
 func (jsonCodec) Unmarshal(b []byte, m any) error {
-	b, request := typed.Text(b), m.(proto.Message)
+	b, request := typed.Text(b), m.(proto.Message) // Text strips a byte-order mark and converts UTF-16
 	if len(bytes.TrimSpace(b)) == 0 {
 		return errors.New("the body is empty: send a JSON object, {} if it has no fields")
 	}
@@ -80,7 +80,7 @@ func isFieldSet(request protoreflect.Message, field protoreflect.FieldDescriptor
 	switch field.Name() {
 	case "token":
 		return request.Has(field)
-	case "planned", "tick":
+	case "planned", "tick": // a oneof: a job's run is identified by its planned time or by its tick
 		chosen := request.WhichOneof(field.ContainingOneof())
 		return chosen != nil && (chosen.Name() == "planned" || request.Get(chosen).Int() != 0)
 	}

@@ -105,13 +105,13 @@ func TestJSONIsReadAsMeant(t *testing.T) {
 	}
 }
 
-// This fails for a new field that mistakenNames lacks.
+// This fails for a new field that fieldNameStems lacks.
 func TestEveryFieldIsMissedInAnotherCase(t *testing.T) {
 	for _, method := range each(lockMethods) {
 		for _, field := range each(method.Input().Fields()) {
 			require.True(t, field.Message() == nil || field.Message().Name() == "Timestamp", "readDiscarded does not descend into %s", field.FullName())
 			name, camel := field.TextName(), field.JSONName()
-			for _, key := range append(mistakenNames[field.Name()], strings.ToUpper(name), strings.ToUpper(camel[:1])+camel[1:]) {
+			for _, key := range append(fieldNameStems[field.Name()], strings.ToUpper(name), strings.ToUpper(camel[:1])+camel[1:]) {
 				if key == name {
 					continue
 				}

@@ -30,9 +30,10 @@ const (
 // A memoryLimit counts the bytes that the requests of one handler have reserved.
 type memoryLimit struct{ reserved atomic.Int64 }
 
-// A reservation is one request's share of a memoryLimit. It grows as bytes arrive, so a Content-Length alone reserves nothing.
+// A reservation is one request's share of a memoryLimit. It grows as bytes arrive, so a Content-Length alone reserves
+// nothing.
 type reservation struct {
-	limit          *memoryLimit
+	shared         *memoryLimit
 	size, reserved int // bytes read so far, and how many of them count against limit
 }
 
@@ -44,8 +45,8 @@ func (r *reservation) grow(n int) error {
 	if extra <= 0 {
 		return nil
 	}
-	if r.limit.reserved.Add(int64(extra)) > maxReserved {
-		r.limit.reserved.Add(int64(-extra))
+	if r.shared.reserved.Add(int64(extra)) > maxReserved {
+		r.shared.reserved.Add(int64(-extra))
 		return newConnectError(connect.CodeResourceExhausted, quorumlockv1.Failure_REASON_BUSY,
 			fmt.Errorf("too many large requests: those of more than %d bytes share %d bytes; retry later", smallRequest, maxReserved))
 	}
@@ -55,18 +56,21 @@ func (r *reservation) grow(n int) error {
 
 func (r *reservation) release() {
 	if r.reserved > 0 {
-		r.limit.reserved.Add(int64(-r.reserved))
+		r.shared.reserved.Add(int64(-r.reserved))
 	}
 	r.size, r.reserved = 0, 0
 }
 
-// readLimit returns an option that bounds the size of each request message, both before and after decompression.
-func readLimit(bytes int, memory *memoryLimit) connect.HandlerOption {
+// boundedDecoding returns an option that bounds the size of each request message, both before and after decompression.
+// It charges decompressed bytes to shared, and installs a protobuf codec that discards unknown fields.
+func boundedDecoding(maxMessageSize int, shared *memoryLimit) connect.HandlerOption {
 	return connect.WithHandlerOptions(
-		connect.WithReadMaxBytes(bytes),
+		connect.WithReadMaxBytes(maxMessageSize),
 		connect.WithCodec(protoCodec{}),
 		connect.WithCompression("gzip",
-			func() connect.Decompressor { return &boundedGzip{limit: bytes, memory: reservation{limit: memory}} },
+			func() connect.Decompressor {
+				return &boundedGzip{maxSize: maxMessageSize, memory: reservation{shared: shared}}
+			},
 			func() connect.Compressor { return gzip.NewWriter(io.Discard) }),
 	)
 }
@@ -74,15 +78,15 @@ func readLimit(bytes int, memory *memoryLimit) connect.HandlerOption {
 // A boundedGzip is a decompressor that stops once a message exceeds the limit. connect would otherwise inflate the
 // rest, up to 4 GB, just to report its size.
 type boundedGzip struct {
-	gzip   gzip.Reader
-	limit  int
-	memory reservation
+	gzip    gzip.Reader
+	maxSize int
+	memory  reservation
 }
 
-var errDecompressLimit = errors.New("the rest was not decompressed")
+var errDecompressLimit = errors.New("the message exceeds the size limit, so decompression was stopped")
 
 func (z *boundedGzip) Read(p []byte) (int, error) {
-	if z.memory.size > z.limit {
+	if z.memory.size > z.maxSize {
 		return 0, errDecompressLimit
 	}
 	n, err := z.gzip.Read(p)

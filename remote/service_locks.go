@@ -11,9 +11,10 @@ import (
 	"github.com/quorumlock/quorumlock/remote/quorumlockv1"
 )
 
-// maxLocksBytes bounds the encoded size of the locks in one message. gRPC clients reject messages over 4 MiB by
-// default. The margin leaves space for the other fields of the message, and for the name and other fields of a lock
-// whose holders and waiters (each a Claim message) use the whole budget.
+// maxLocksBytes bounds the encoded size of the locks in one message. It also bounds the holders and waiters (each a
+// Claim message) of a single lock. It is somewhat below 4 MiB, the largest message that gRPC clients accept by default.
+// That leaves space for the other fields of the message, and for the name and other fields of a lock that has so many
+// holders and waiters.
 const maxLocksBytes = 4<<20 - 2*quorumlock.MaxNameLen
 
 // A sizeBudget is the number of bytes left in a message.

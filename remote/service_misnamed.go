@@ -11,10 +11,11 @@ import (
 	"github.com/quorumlock/quorumlock"
 )
 
-// mistakenNames maps each field of the RPC requests to the names that callers mistakenly use for it, in lower case and
-// without separators or units. A request that has one of these instead of the real field is rejected. The list
-// therefore omits words that callers are likely to send for their own purposes, such as "id" or "metadata".
-var mistakenNames = map[protoreflect.Name][]string{
+// fieldNameStems maps each field of the RPC requests to the names that callers may use for it, in lower case and
+// without separators, plural or units. Only unknown keys are compared with them, so a field's own name is listed to
+// catch its misspellings. A request that has such a key instead of the real field is rejected. The list therefore omits
+// words that callers are likely to send for their own purposes, such as "id" or "metadata".
+var fieldNameStems = map[protoreflect.Name][]string{
 	"after":         {"after", "aftername", "startafter", "cursor", "pagetoken"},
 	"client":        {"client", "clientname", "clientid", "owner"},
 	"job":           {"job", "jobname", "jobid", "name"},
@@ -52,7 +53,7 @@ func intendedField(fields protoreflect.FieldDescriptors, key string) protoreflec
 	}, key)
 	for i := range fields.Len() {
 		field := fields.Get(i)
-		for _, name := range mistakenNames[field.Name()] {
+		for _, name := range fieldNameStems[field.Name()] {
 			rest, ok := strings.CutPrefix(key, name)
 			singular := strings.TrimSuffix(rest, "s")
 			if ok && (singular == "" || isDuration(field) && (slices.Contains(durationUnits, rest) || slices.Contains(durationUnits, singular))) {

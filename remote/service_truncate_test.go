@@ -45,7 +45,7 @@ func (c rawCaller) testErrorsAreShort(t *testing.T) {
 		short(target, c.do(t, "POST", target, body, "Content-Type", "application/json"))
 	}
 	require.Contains(t, c.post(t, 400, "ClaimTick", `{"planned":"9000-01-01T00:00:00Z","job":"j","tick":`+long+`}`)["message"], "tick")
-	for _, header := range []string{connectTimeout, grpcTimeout, "Connect-Protocol-Version", "Content-Encoding", "Grpc-Encoding", "Content-Type"} {
+	for _, header := range []string{connectTimeoutHeader, grpcTimeoutHeader, "Connect-Protocol-Version", "Content-Encoding", "Grpc-Encoding", "Content-Type"} {
 		short(header, c.do(t, "POST", "List", "{}", "Content-Type", "application/json", header, long))
 		short(header, c.do(t, "POST", "List", enveloped(0, ""), "Content-Type", "application/grpc", header, long))
 	}

@@ -63,12 +63,12 @@ func (s *stream) Receive() ([]byte, error) {
 	if n > s.maxFrame {
 		return nil, fmt.Errorf("frame of %d bytes, more than %d", n, s.maxFrame)
 	}
-	return appendFull(nil, s.r, int(n))
+	return readAndAppend(nil, s.r, int(n))
 }
 
-// appendFull appends the next n bytes of r to b. It grows b as the bytes arrive, so a length prefix alone cannot cause
+// readAndAppend appends the next n bytes of r to b. It grows b as the bytes arrive, so a length prefix alone cannot cause
 // a large allocation.
-func appendFull(b []byte, r io.Reader, n int) ([]byte, error) {
+func readAndAppend(b []byte, r io.Reader, n int) ([]byte, error) {
 	for n > 0 {
 		oldLen, chunk := len(b), min(n, max(3*len(b), 64<<10))
 		b = slices.Grow(b, chunk)[:oldLen+chunk]

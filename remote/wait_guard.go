@@ -31,7 +31,8 @@ type waitGuard struct {
 	conns map[connKey]*guardedConn
 }
 
-// A connKey identifies a connection. Peers on a Unix socket have no address, but each connection has its own local net.Addr.
+// A connKey identifies a connection. Peers on a Unix socket have no address, but each connection has its own local
+// net.Addr.
 type connKey struct {
 	local  any
 	remote string
@@ -44,7 +45,7 @@ type guardedConn struct {
 	draining atomic.Bool   // GOAWAY has been triggered
 }
 
-func guardWaits(next http.Handler) http.Handler {
+func limitLongLivedCalls(next http.Handler) http.Handler {
 	return &waitGuard{next: next, conns: make(map[connKey]*guardedConn)}
 }
 
@@ -112,8 +113,8 @@ func (g *waitGuard) serveAndDrain(w http.ResponseWriter, r *http.Request) {
 	header := w.Header()
 	header.Set("Connection", "close")
 	header.Set("Content-Type", r.Header.Get("Content-Type"))
-	// The header is sent before the handler picks a compression. If the request accepts only "identity", the response
-	// uses the same encoding as the request.
+	// The header is sent before the handler picks a compression, so the choice must be predictable. Make the request
+	// accept only "identity": the connect library then compresses the response exactly as the request was compressed.
 	for accept, encoding := range map[string]string{
 		"Accept-Encoding": "Content-Encoding", "Grpc-Accept-Encoding": "Grpc-Encoding", "Connect-Accept-Encoding": "Connect-Content-Encoding",
 	} {

@@ -3,7 +3,7 @@
 //	locks := regions.New(map[string]regions.Cluster{
 //		"eu": regions.Node(node), // this process's own replica
 //		"us": regions.Connect(remote.Options{Replicas: []string{"https://locks.us.example.com"}}),
-//	}, nil)
+//	}, nil) // no home function: the first segment of a name is its region
 //	hold, err := locks.Acquire(ctx, "us/invoice/4711")
 //
 // Each name belongs permanently to one home region: by default, the part of the name before its first slash. A lock has

@@ -21,7 +21,8 @@ import (
 // connectTimeout bounds one attempt to connect to a region. A caller that is still waiting then starts another attempt.
 const connectTimeout = 3 * time.Second
 
-// A Cluster returns a node of one region's cluster. It is called when the region is first needed, and again after an error.
+// A Cluster is a function that connects to one region's cluster and returns the node to use for it. It is called when
+// the region is first needed, and again after an error.
 type Cluster func(ctx context.Context) (*quorumlock.Node, error)
 
 // Node returns a Cluster for a region in which this process already has a node, either a replica or a client.
@@ -29,9 +30,11 @@ func Node(node *quorumlock.Node) Cluster {
 	return func(context.Context) (*quorumlock.Node, error) { return node, nil }
 }
 
-// Connect returns a Cluster that connects to a region as a client. See remote.Connect. If o has an identity, with which
-// a restarted client resumes its locks, the first calls wait until the previous process's lease on those locks has run
-// out. quorumlock.Node.Resumed on the region's node then returns those locks.
+// Connect returns a Cluster that connects to a region as a client. See remote.Connect.
+//
+// If o sets Identity or IdentityFile, the client takes over the locks of its previous process. Calls to the region then
+// wait until that process's lease on the locks has run out. quorumlock.Node.Resumed on the region's node then returns
+// those locks.
 func Connect(o remote.Options) Cluster {
 	return withResumeWait(func(ctx context.Context) (*quorumlock.Node, error) { return remote.Connect(ctx, o) })
 }
@@ -44,8 +47,8 @@ func withResumeWait(connect Cluster) Cluster {
 		lifetime, ok := ctx.Value(lifetimeKey{}).(context.Context)
 		if ok && errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, quorumlock.ErrNoQuorum) {
 			// The region is reachable, and the client is waiting for the lease of its previous process to expire. That
-			// may take hours, and every new attempt renews the old locks and restarts the wait, so retry without a
-			// deadline.
+			// may take hours. Each new attempt would take over the old sessions again, which renews their locks and
+			// restarts the wait. So retry once, without a deadline.
 			return connect(lifetime)
 		}
 		return node, err
@@ -84,9 +87,10 @@ func New(clusters map[string]Cluster, home func(segment string) string) *Regions
 }
 
 // Node returns the node of the names' home region. Use it for anything that Regions has no method for, such as package
-// election, the adapters, OpenSession and Watch. Node waits until the region has been reached once. If ctx is done
-// first, the error matches both ctx's error and quorumlock.ErrNoQuorum. If a name has no known region, or the names
-// belong to different regions, the error matches quorumlock.ErrInvalid.
+// election, the packages under adapters/ (which implement other libraries' lock interfaces), OpenSession and Watch.
+// Node waits until the region has been reached once. If ctx is done first, the error matches both ctx's error and
+// quorumlock.ErrNoQuorum. If a name has no known region, or the names belong to different regions, the error matches
+// quorumlock.ErrInvalid.
 func (r *Regions) Node(ctx context.Context, names ...string) (*quorumlock.Node, error) {
 	if len(names) == 0 {
 		return nil, &quorumlock.InvalidError{What: "names", Value: "no name given", Rule: "must be at least one"}

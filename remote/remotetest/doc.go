@@ -1,3 +1,4 @@
-// Package remotetest runs what is made for a replica on a client of package remote: elections, the adapters, metrics,
-// traces and the command-line tool. It is a module of its own, so that nobody else needs all of them.
+// Package remotetest tests that the features built on a node also work on a client from package remote: elections, the
+// adapters, metrics, traces and the command-line tool. It is a separate module, so that no other module depends on all
+// of them.
 package remotetest
