@@ -29,17 +29,22 @@
 // If a leader claims a planned time and dies before it enqueues the task, no replica enqueues it. A planned time may be
 // lost if no quorum responds within Options.Patience, and is lost if Redis does not accept the task within that time.
 // If a leader's clock is ahead of the next leader's, the next leader waits until its own clock reaches times that are
-// still unclaimed. If a clock jumps far ahead, all planned times up to its reading are lost. PostEnqueueFunc then gets
-// quorumlock.ErrTickAhead for each: correct that clock, then call quorumlock.Admin.ForgetJob. An
-// asynq.PeriodicTaskManager creates its own scheduler, which does not use this package.
+// still unclaimed.
+//
+// If a leader's clock jumps far ahead, that leader claims a planned time in the future, and no earlier time can be
+// claimed afterward. PostEnqueueFunc then gets quorumlock.ErrTickAhead for each lost time (quorumlock calls a planned
+// time a tick). Correct that clock, then call quorumlock.Admin.ForgetJob with the task's name.
+//
+// An asynq.PeriodicTaskManager creates its own scheduler, which does not use this package.
 //
 // # How the planned time is determined
 //
 // asynq's scheduler enqueues the same task each time, with fixed options, and does not pass the planned time. So this
-// package registers a placeholder task with a blank ID, which asynq refuses to enqueue. asynq's PreEnqueueFunc signals
-// that the placeholder is due. The schedule then yields the times that have become due since the last signal, and the
-// real task is enqueued for each, with an ID that contains the time. The clock only decides whether a time has passed.
-// Inspector.SchedulerEntries shows when the placeholders are due. There is no history of enqueued tasks.
+// package registers a placeholder task. Its ID is deliberately blank, so asynq refuses to enqueue it. asynq's
+// PreEnqueueFunc signals that the placeholder is due. This package then computes from the cronspec which times have
+// become due since the last signal, and enqueues the real task for each, with an ID that contains the time. The clock
+// only decides whether a time has passed. Inspector.SchedulerEntries shows when the placeholders are due. There is no
+// history of enqueued tasks.
 //
 // asynq counts "@every" intervals from each scheduler's own start. This package maps them to multiples of the interval
 // since 1970, so there is one task per interval.

@@ -12,8 +12,9 @@ import (
 // retryDelay is the delay before retrying an enqueue that failed.
 const retryDelay = 50 * time.Millisecond
 
-// onDue is asynq's PreEnqueueFunc. It is called when a placeholder is due: a task that asynq schedules in place of the
-// real one, but refuses to enqueue.
+// onDue is asynq's PreEnqueueFunc. It is called when a placeholder is due. This package registers a placeholder with
+// asynq in place of each real task. The placeholder is deliberately invalid, so asynq calls this hook but enqueues
+// nothing.
 func (s *Scheduler) onDue(placeholder *asynq.Task) {
 	s.mu.Lock()
 	e := s.entries[placeholder]
@@ -47,17 +48,17 @@ func (s *Scheduler) trigger(e *entry) {
 	}
 }
 
-// enqueueDue enqueues e's task for each planned time that is due and that this replica claims first in the cluster. If
-// this replica is not the leader, the times stay pending in e.diary, the cursor over e's schedule.
+// enqueueDue enqueues e's task for each planned time (scheduled occurrence) that is due and that this replica is the
+// first in the cluster to claim. If this replica is not the leader, the times stay pending in e.dueTimes.
 func (s *Scheduler) enqueueDue(e *entry) {
 	if s.checkLeader() != nil {
 		return
 	}
-	for _, planned := range e.diary.Due(s.now()) {
+	for _, planned := range e.dueTimes.Due(s.now()) {
 		if s.ctx.Err() != nil {
 			return
 		}
-		won, err := e.claims.Claim(s.ctx, planned)
+		won, err := e.claimer.Claim(s.ctx, planned)
 		var info *asynq.TaskInfo
 		if err == nil && !won {
 			continue

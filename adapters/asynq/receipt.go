@@ -50,8 +50,8 @@ func newReceiptClient(r asynq.RedisConnOpt, timeout time.Duration) receiptClient
 type receiptKey struct{}
 
 // withReceipt returns a context with a new receipt ID, for all attempts to enqueue one task. The ID is random, not
-// derived from the task, so that a planned time can be enqueued again after quorumlock.Admin.ForgetJob has erased the
-// record of its run.
+// derived from the task. Otherwise an old receipt would suppress the task if an operator lets a scheduled run happen
+// again, with quorumlock.Admin.ForgetJob.
 func withReceipt(ctx context.Context) context.Context {
 	return context.WithValue(ctx, receiptKey{}, rand.Text())
 }

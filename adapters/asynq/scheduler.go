@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// DefaultPatience is the default of Options.Patience.
+	// DefaultPatience is the default of Options.Patience, the timeout for claiming a planned time and for enqueuing.
 	DefaultPatience = 10 * time.Second
 	// DefaultCatchUp is the default of Options.CatchUp.
 	DefaultCatchUp = time.Minute
@@ -30,13 +30,12 @@ type Options struct {
 	// Scheduler holds asynq's own options. PostEnqueueFunc is called for each task that this replica enqueues or fails
 	// to enqueue. The other callbacks are not called.
 	Scheduler asynq.SchedulerOpts
-	// Leader is the name of the lock that the leader holds. Default:
-	// "asynq/scheduler".
+	// Leader is the name of the lock that elects the leader, the one replica that enqueues. Default: "asynq/scheduler".
 	Leader string
 	// Clock is the replica's clock. Default: time.Now, which is asynq's.
 	Clock func() time.Time
 	// Patience is the timeout for claiming a planned time (recording in the cluster that this replica handles it), and
-	// for enqueuing the task in Redis. It should be long enough for the election of a new leader. Default: 10 s.
+	// for enqueuing the task in Redis. It should be long enough for the election of a new Raft leader. Default: 10 s.
 	Patience time.Duration
 	// CatchUp is how far back a new leader enqueues missed tasks. Set it above the nodes' SessionTTL. If all missed
 	// times are older, only the latest is enqueued, provided that it became due while this replica was up. Default: 1
@@ -47,12 +46,12 @@ type Options struct {
 // A Scheduler is an asynq.Scheduler that enqueues on only one replica of the cluster.
 // It is safe for concurrent use.
 type Scheduler struct {
-	asynq    *asynq.Scheduler
-	client   *asynq.Client
-	redis    receiptClient // the client's connections
-	register once.Register // records the claims; the node, except in tests
-	opts     Options
-	campaign func(onElected func()) *once.Leader // starts the campaign for leadership
+	asynq      *asynq.Scheduler
+	client     *asynq.Client
+	redis      receiptClient // the Redis connections of client; makes a retried enqueue idempotent
+	claimStore once.Register // stores which planned times are claimed; a *quorumlock.Node, or a fake in tests
+	opts       Options
+	campaign   func(onElected func()) *once.Leader // starts the campaign for leadership
 
 	ctx    context.Context // canceled by Shutdown
 	cancel context.CancelFunc
@@ -68,8 +67,8 @@ type entry struct {
 	name            string
 	task            *asynq.Task
 	opts            []asynq.Option
-	diary           *once.Diary  // yields the planned times as they become due
-	claims          *once.Claims // claims those times in the cluster
+	dueTimes        *once.Diary  // iterator over the planned times, which yields each when it is due
+	claimer         *once.Claims // claims those times in the cluster
 	pendingTriggers atomic.Int64 // calls of trigger that enqueueDue has not served yet
 }
 
@@ -82,7 +81,7 @@ func NewScheduler(node *quorumlock.Node, r asynq.RedisConnOpt, o Options) *Sched
 	return newScheduler(node, r, o, func(onElected func()) *once.Leader { return once.Lead(node, o.Leader, onElected) })
 }
 
-func newScheduler(register once.Register, r asynq.RedisConnOpt, o Options, lead func(onElected func()) *once.Leader) *Scheduler {
+func newScheduler(claimStore once.Register, r asynq.RedisConnOpt, o Options, lead func(onElected func()) *once.Leader) *Scheduler {
 	if o.Clock == nil {
 		o.Clock = time.Now
 	}
@@ -95,7 +94,7 @@ func newScheduler(register once.Register, r asynq.RedisConnOpt, o Options, lead 
 	if o.CatchUp <= 0 {
 		o.CatchUp = DefaultCatchUp
 	}
-	s := &Scheduler{register: register, opts: o, campaign: lead, redis: newReceiptClient(r, o.Patience), entries: make(map[*asynq.Task]*entry)}
+	s := &Scheduler{claimStore: claimStore, opts: o, campaign: lead, redis: newReceiptClient(r, o.Patience), entries: make(map[*asynq.Task]*entry)}
 	s.client = asynq.NewClientFromRedisClient(s.redis)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	// The user's callbacks are omitted, since asynq would call them for the placeholders.
@@ -126,8 +125,8 @@ func (s *Scheduler) Register(name, cronspec string, task *asynq.Task, opts ...as
 	if err != nil {
 		return "", err
 	}
-	e := &entry{name: name, task: task, opts: opts, claims: once.NewClaims(s.register, name, s.opts.Patience),
-		diary: once.NewDiary(times, s.now(), s.opts.CatchUp)}
+	e := &entry{name: name, task: task, opts: opts, claimer: once.NewClaims(s.claimStore, name, s.opts.Patience),
+		dueTimes: once.NewDiary(times, s.now(), s.opts.CatchUp)}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, other := range s.entries {

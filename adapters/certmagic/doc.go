@@ -32,5 +32,6 @@
 // A certmagic.Storage cannot write two files atomically. A reader that loads them between the writes gets an error, as
 // during any renewal. If a replica dies or loses access to the storage between the writes, the files may stay
 // mismatched: delete the site's directory, and certmagic obtains a new certificate. An account may also stay mismatched
-// if the former holder and the next one register it through the same Storage value.
+// if two goroutines of one process register it through the same Storage, one of them after it has lost the lock. A
+// Storage remembers only the latest account file, and may pair it with the wrong key.
 package certmagiclock

@@ -20,8 +20,8 @@ const (
 // maxRewrites bounds how often a pair is rewritten. Once is enough unless the other writer is still active.
 const maxRewrites = 4
 
-// A file is the first half of a pair, kept until certmagic stores the second.
-type file struct {
+// A pendingFile is the first half of a pair. It is kept in memory until certmagic stores the second half.
+type pendingFile struct {
 	key   string
 	value []byte
 }
@@ -34,16 +34,17 @@ func matches(pattern, key string) bool {
 // Store puts value at key. If that completes a pair (a private key and its certificate, or an account and its key),
 // Store reads the first half back, and rewrites both if another writer has replaced it.
 //
-// The other writer is a replica that lost certmagic's lock, or its successor. Checking the lock would not be enough,
-// since a write that passed the check may arrive after the lock is lost. With the read-back, the last write to a pair
-// is always a second half, and its writer has afterward verified its own first half.
+// Two writers can exist after a replica has lost certmagic's lock: that replica, and the next holder of the lock.
+// Checking the lock would not be enough, since a write that passed the check may arrive after the lock is lost. With
+// the read-back, the last write to a pair is always a second half, and its writer has afterward verified its own first
+// half.
 func (s Storage) Store(ctx context.Context, key string, value []byte) error {
-	first, completes := s.takeFirstHalf(key, value)
+	first, completes := s.takePendingFile(key, value)
 	if err := s.Storage.Store(ctx, key, value); err != nil {
 		return err
 	}
 	if !completes {
-		s.recordFirstHalf(key, value)
+		s.recordPendingFile(key, value)
 		return nil
 	}
 	for rewrites := 0; ; rewrites++ {
@@ -63,26 +64,26 @@ func (s Storage) Store(ctx context.Context, key string, value []byte) error {
 	}
 }
 
-// recordFirstHalf remembers a file if it is the first half of a pair. It ignores files stored while no lock is held,
+// recordPendingFile remembers a file if it is the first half of a pair. It ignores files stored while no lock is held,
 // such as imports.
-func (s *Storage) recordFirstHalf(key string, value []byte) {
+func (s *Storage) recordPendingFile(key string, value []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch dir := path.Dir(key); {
 	case len(s.holds) == 0:
 	case matches(siteKey, key):
-		s.firstHalves[dir] = append(s.firstHalves[dir], file{key, bytes.Clone(value)})
-	case matches(account, key): // keep only the latest, since an account does not identify its key
-		s.firstHalves[dir] = []file{{key, bytes.Clone(value)}}
+		s.pendingFiles[dir] = append(s.pendingFiles[dir], pendingFile{key, bytes.Clone(value)})
+	case matches(account, key): // keep only the latest: unlike a certificate, an account cannot be matched to its private key
+		s.pendingFiles[dir] = []pendingFile{{key, bytes.Clone(value)}}
 	}
 }
 
-// takeFirstHalf removes and returns the first half of the pair that a file completes, if any.
-func (s *Storage) takeFirstHalf(key string, value []byte) (file, bool) {
+// takePendingFile removes and returns the first half of the pair that a file completes, if any.
+func (s *Storage) takePendingFile(key string, value []byte) (pendingFile, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	dir := path.Dir(key)
-	i := slices.IndexFunc(s.firstHalves[dir], func(first file) bool {
+	i := slices.IndexFunc(s.pendingFiles[dir], func(first pendingFile) bool {
 		if !matches(siteCert, key) {
 			return matches(accountKey, key)
 		}
@@ -90,11 +91,11 @@ func (s *Storage) takeFirstHalf(key string, value []byte) (file, bool) {
 		return err == nil
 	})
 	if i < 0 {
-		return file{}, false
+		return pendingFile{}, false
 	}
-	first := s.firstHalves[dir][i]
-	if s.firstHalves[dir] = slices.Delete(s.firstHalves[dir], i, i+1); len(s.firstHalves[dir]) == 0 {
-		delete(s.firstHalves, dir)
+	first := s.pendingFiles[dir][i]
+	if s.pendingFiles[dir] = slices.Delete(s.pendingFiles[dir], i, i+1); len(s.pendingFiles[dir]) == 0 {
+		delete(s.pendingFiles, dir)
 	}
 	return first, true
 }

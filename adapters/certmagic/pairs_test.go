@@ -131,7 +131,7 @@ func TestPairsMatchAfterALoss(t *testing.T) {
 				require.NoError(t, <-nextEnded)
 			}
 
-			require.Empty(t, storage.firstHalves)
+			require.Empty(t, storage.pendingFiles)
 			_, err := tls.X509KeyPair(stored(t, shared, cert), stored(t, shared, key))
 			require.NoError(t, err)
 			if strings.HasPrefix(c.former, "acme/") { // the authority refuses an account with another one's key

@@ -32,14 +32,15 @@ type Storage struct {
 	// holds maps certmagic's lock names to holds (acquired cluster locks), oldest first. A name has several holds only
 	// if all but the last were lost and have not been unlocked yet.
 	holds map[string][]*quorumlock.Hold
-	// firstHalves holds, by directory, the first file of each key pair that is only half stored. See Store.
-	firstHalves map[string][]file
+	// certmagic writes a private key and then its certificate, or an account and then its private key. pendingFiles
+	// keeps the first of the two files, by directory, until the second is written. See Store.
+	pendingFiles map[string][]pendingFile
 }
 
 // NewStorage returns a Storage that takes its locks through node and stores its files in certificates, which all
 // replicas must share.
 func NewStorage(node *quorumlock.Node, certificates certmagic.Storage) *Storage {
-	return &Storage{Storage: certificates, node: node, mu: new(sync.Mutex), holds: make(map[string][]*quorumlock.Hold), firstHalves: make(map[string][]file)}
+	return &Storage{Storage: certificates, node: node, mu: new(sync.Mutex), holds: make(map[string][]*quorumlock.Hold), pendingFiles: make(map[string][]pendingFile)}
 }
 
 // Lock takes the named lock, waiting in arrival order until it is free or ctx ends.

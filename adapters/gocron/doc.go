@@ -18,11 +18,14 @@
 //
 // If a replica claims a run and dies, no replica runs it. If no quorum responds within Options.Patience, the replica
 // abandons the run, and it may be lost. gocron plans a job's next run only once the claim for the current one has
-// returned, and skips planned times that pass meanwhile. The election of a new leader takes about a second, so this
-// matters for jobs that run every second. A claim covers all earlier planned times. So if a replica's clock is ahead of
-// the others by more than the time between two runs, the runs before its first claim after a start are lost. If it was
-// ahead by more than five minutes, Options.OnError gets quorumlock.ErrTickAhead for each run: correct that clock, then
-// call quorumlock.Admin.ForgetJob.
+// returned, and skips planned times that pass meanwhile. The election of a new Raft leader takes about a second, so
+// this matters for jobs that run every second.
+//
+// Once a planned time is claimed, no earlier time can be claimed. This matters if a replica's clock is ahead of the
+// others by more than the time between two runs. When that replica starts, its first claim jumps over planned times
+// that the others have not reached yet, and those runs are lost. If the claimed time is more than five minutes ahead,
+// Options.OnError gets quorumlock.ErrTickAhead for each lost run (quorumlock calls a planned time a tick). Correct that
+// clock, then call quorumlock.Admin.ForgetJob.
 //
 // # Singleton jobs
 //
@@ -33,11 +36,14 @@
 // its lease loses the lock while its job keeps running, so the next run may overlap it. A job that cannot tolerate that
 // should take its own lock with quorumlock.Node.Do, and pass the fencing token to the store that it writes.
 //
-// Options.OnError is called when the lock is lost during a run. It is also called when the lock is denied or exceeds a
-// quota. The job then runs without the lock, and may overlap a run on another replica. The lock counts toward quotas
-// like any other. A very long lock name is truncated and gets a hash suffix. If the job's name begins with "fast/" or
-// "fast tier/", the lock's name gets the prefix "singleton-job/", which keeps it out of the fast tier, whose guarantees
-// are weaker.
+// Options.OnError is called when the lock is lost during a run. It is also called when this process is not authorized
+// to take the lock, or the lock would exceed a quota. The job then runs without the lock, and may overlap a run on
+// another replica. The lock counts toward quotas like any other. A very long lock name is truncated and gets a hash
+// suffix.
+//
+// quorumlock reserves two name prefixes for its fast tier, whose locks are not replicated: "fast/" for those locks, and
+// "fast tier/" for internal use. If the job's name begins with either, the lock's name gets the prefix
+// "singleton-job/", so that it is an ordinary replicated lock.
 //
 // # How the planned time is determined
 //
@@ -49,14 +55,13 @@
 //
 // gocron counts the intervals of a gocron.DurationJob and of the crontab "@every" from each scheduler's own start. Such
 // a run claims its planned time rounded down to a multiple of the interval since 1970. A scheduler plans one run in
-// each interval, so there is one run per interval in the cluster. All replicas must use the same interval. Any other
-// schedule of a gocron.WithCronImplementation must give all replicas the same times.
+// each interval, so there is one run per interval in the cluster. All replicas must use the same interval. If you
+// install a custom cron parser with gocron.WithCronImplementation, its schedules other than "@every" must give all
+// replicas the same times.
 //
-// NewJob refuses jobs whose planned times would differ between replicas:
-// gocron.DurationRandomJob, and gocron.DailyJob, WeeklyJob and MonthlyJob with an
-// interval above 1. Unplanned runs, by Job.RunNow or gocron.WithStartImmediately, are
-// skipped, with two exceptions. RunNow may start a planned run that is less than five
-// seconds away, or one that gocron has skipped at a limit. An interval job that starts
-// immediately takes the run of the current interval. Use gocron.NewScheduler for jobs
-// that should run on every replica.
+// NewJob refuses jobs whose planned times would differ between replicas: gocron.DurationRandomJob, and gocron.DailyJob,
+// WeeklyJob and MonthlyJob with an interval above 1. Unplanned runs, by Job.RunNow or gocron.WithStartImmediately, are
+// skipped, with two exceptions. RunNow may start a planned run that is less than five seconds away, or one that gocron
+// has skipped because of a concurrency limit. An interval job that starts immediately takes the run of the current
+// interval. Use gocron.NewScheduler for jobs that should run on every replica.
 package gocronlock

@@ -19,13 +19,13 @@ var _ gocron.Elector = (*Elector)(nil)
 // planned while there is no leader are missed. For one run per planned time, set Options.Elector, or preferably use no
 // Elector: NewScheduler needs no leader.
 type Elector struct {
-	leader *once.Leader
+	leader *once.Leader // campaigns for the lock until Stop
 }
 
 // NewElector campaigns in the background for the named lock. Call Stop before you close the node, so that another
 // replica takes over immediately.
 func NewElector(node *quorumlock.Node, name string) *Elector {
-	return &Elector{leader: once.Lead(node, name, nil)}
+	return &Elector{leader: once.Lead(node, name, nil /* onElected */)}
 }
 
 // IsLeader returns nil if this replica is the leader now. It checks the lease against the local clock, so it returns an

@@ -17,7 +17,7 @@ import (
 )
 
 var (
-	// ErrTaken means that another replica has claimed the run (recorded in the cluster that it runs it), or that a
+	// ErrTaken means that another replica has claimed the run (reserved it for itself in the cluster), or that a
 	// singleton job, whose runs must not overlap, is still running.
 	ErrTaken = errors.New("gocronlock: another replica runs it")
 	// ErrNotPlanned means that no run is planned for this time.
@@ -41,12 +41,12 @@ const (
 // A locker is a scheduler's gocron.Locker. It lets a run proceed only on the replica that claims the run's planned time
 // in the cluster.
 type locker struct {
-	register once.Register    // records the claims; the node, except in tests
-	node     *quorumlock.Node // for the locks of singleton jobs
-	clock    clockwork.Clock
-	timeout  time.Duration // Options.Patience
-	elector  *Elector      // if not nil, only the leader claims runs
-	onError  func(job string, err error)
+	claimStore   once.Register    // stores which runs are claimed; the same as node, or a fake in tests
+	node         *quorumlock.Node // for the locks of singleton jobs
+	clock        clockwork.Clock
+	claimTimeout time.Duration // bounds the wait for the cluster's response to a claim
+	elector      *Elector      // if not nil, only the replica that it elects claims runs
+	onError      func(job string, err error)
 
 	mu      sync.Mutex
 	jobs    map[string]*jobState // by name
@@ -59,10 +59,10 @@ type jobState struct {
 	job      job
 	interval time.Duration // for a gocron.DurationJob or "@every"; otherwise 0
 	oneTime  bool          // whether the job is a gocron.OneTimeJob
-	claims   *once.Claims
+	claimer  *once.Claims
 
-	overlap   overlapPolicy   // what happens to a run while another is in progress
-	singleton *once.Singleton // the cluster lock that enforces overlap
+	overlapPolicy overlapPolicy   // what happens to a run while another is in progress
+	singleton     *once.Singleton // the cluster lock that keeps runs from overlapping
 
 	mu             sync.Mutex
 	lastAttempted  time.Time // the last planned time that this replica tried to claim
@@ -110,7 +110,7 @@ func (l *locker) lock(ctx context.Context, name string) (gocron.Lock, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%q: %w", name, err)
 	}
-	won, err := js.claims.Claim(ctx, planned)
+	won, err := js.claimer.Claim(ctx, planned)
 	if err != nil {
 		return nil, err
 	}
@@ -139,7 +139,7 @@ func (l *locker) setRunning(running bool) {
 
 // dueTime returns the planned time of the run that gocron is starting: the latest time that is due, unless it was
 // already attempted or precedes the scheduler's start. gocron's list may begin with older times, since it keeps those
-// that it skipped while it was stopped or at a limit.
+// that it skipped while it was stopped or because of a concurrency limit.
 func (js *jobState) dueTime(now, started time.Time) (time.Time, error) {
 	js.mu.Lock()
 	defer js.mu.Unlock()
@@ -159,14 +159,14 @@ func (js *jobState) dueTime(now, started time.Time) (time.Time, error) {
 			latestDue = t
 		}
 	}
-	// If the clock was set back, gocron's timer fires before the next planned time. But this call may also be a late
-	// run, or belong to a time that was already claimed early. So choose the next time only if it is much closer than
-	// the previous one.
-	t, last := latestDue, latestDue
-	if last.IsZero() && js.attemptedEarly {
-		last = js.lastAttempted
+	// If the clock was set back, gocron's timer fires before the next planned time. But the timer may also have fired
+	// late for the previous time, which is either due or was attempted ahead of schedule by an earlier call. So choose
+	// the next time only if it is much closer to now than the previous time is.
+	t, previous := latestDue, latestDue
+	if previous.IsZero() && js.attemptedEarly {
+		previous = js.lastAttempted
 	}
-	if wait := next.Sub(now); !next.IsZero() && wait <= maxEarly && wait < now.Sub(last)/earlyRatio {
+	if wait := next.Sub(now); !next.IsZero() && wait <= maxEarly && wait < now.Sub(previous)/earlyRatio {
 		t = next
 	}
 	if t.IsZero() {

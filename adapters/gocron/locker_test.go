@@ -164,7 +164,7 @@ func TestElector(t *testing.T) {
 	}
 	first := one()
 	for i := range electors {
-		l := &locker{register: register{}, clock: clockwork.NewRealClock(), elector: electors[i], jobs: map[string]*jobState{}}
+		l := &locker{claimStore: register{}, clock: clockwork.NewRealClock(), elector: electors[i], jobs: map[string]*jobState{}}
 		_, err := l.Lock(t.Context(), "no such job")
 		require.Equal(t, i == first, errors.Is(err, ErrNotPlanned), "only the leader gets so far")
 	}

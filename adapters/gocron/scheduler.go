@@ -17,15 +17,15 @@ import (
 	"github.com/quorumlock/quorumlock/adapters/internal/once"
 )
 
-// DefaultPatience is the default of Options.Patience.
+// DefaultPatience is the default of Options.Patience, the timeout for claiming a run.
 const DefaultPatience = 10 * time.Second
 
 var (
 	// ErrSchedule is returned by NewJob for a job whose planned times would differ
 	// between replicas.
 	ErrSchedule = errors.New("gocronlock: replicas would not have the same planned times")
-	// ErrSameName is returned by NewJob if another job of the scheduler has the same name. A replica claims each run,
-	// that is, records in the cluster that it runs it, under the job's name.
+	// ErrSameName is returned by NewJob if another job of the scheduler has the same name. Names must be unique,
+	// because the cluster records by job name which runs have been claimed (reserved by one replica).
 	ErrSameName = errors.New("gocronlock: another job has this name")
 )
 
@@ -34,9 +34,10 @@ type Options struct {
 	// Clock is the scheduler's clock. Use it instead of gocron.WithClock. Default: the real clock.
 	Clock clockwork.Clock
 	// Patience is the timeout for claiming a run, after which the run is abandoned. It should be long enough for the
-	// election of a new leader. Default: 10 s.
+	// election of a new Raft leader. Default: 10 s.
 	Patience time.Duration
-	// Elector, if set, lets only the leader claim runs. Runs that are planned while there is no leader are then missed.
+	// Elector, if set, lets only the replica that it elects claim runs. Runs that are planned while no replica is
+	// elected are then missed.
 	Elector *Elector
 	// OnError is called when a run is skipped although no other replica is known to have claimed it, for example
 	// without a quorum. Default: only gocron's own AfterLockError is called.
@@ -59,7 +60,7 @@ func NewScheduler(node *quorumlock.Node, o Options, opts ...gocron.SchedulerOpti
 	return s, nil
 }
 
-func newScheduler(node once.Register, o Options, opts ...gocron.SchedulerOption) (*scheduler, error) {
+func newScheduler(claimStore once.Register, o Options, opts ...gocron.SchedulerOption) (*scheduler, error) {
 	if o.Clock == nil {
 		o.Clock = clockwork.NewRealClock()
 	}
@@ -67,7 +68,7 @@ func newScheduler(node once.Register, o Options, opts ...gocron.SchedulerOption)
 		o.Patience = DefaultPatience
 	}
 	l := &locker{
-		register: node, clock: o.Clock, timeout: o.Patience, elector: o.Elector, onError: o.OnError,
+		claimStore: claimStore, clock: o.Clock, claimTimeout: o.Patience, elector: o.Elector, onError: o.OnError,
 		jobs: make(map[string]*jobState),
 	}
 	opts = append(opts[:len(opts):len(opts)], gocron.WithClock(o.Clock), gocron.WithDistributedLocker(l))
@@ -130,8 +131,8 @@ func (s *scheduler) registerOrRemove(j gocron.Job, o overlapPolicy, err error) (
 
 // addJob checks that j's schedule gives all replicas the same planned times, and creates the job's state.
 func (l *locker) addJob(j gocron.Job, o overlapPolicy) error {
-	js := &jobState{job: j, claims: once.NewClaims(l.register, j.Name(), l.timeout),
-		overlap: o, singleton: once.NewSingleton(l.node, j.Name(), l.timeout, func(err error) { l.report(j.Name(), err) })}
+	js := &jobState{job: j, claimer: once.NewClaims(l.claimStore, j.Name(), l.claimTimeout),
+		overlapPolicy: o, singleton: once.NewSingleton(l.node, j.Name(), l.claimTimeout, func(err error) { l.report(j.Name(), err) })}
 	switch d := j.Schedule().(type) {
 	case gocron.CronJobSchedule:
 		js.interval = intervalOf(d.Crontab)
@@ -154,7 +155,7 @@ func (l *locker) addJob(j gocron.Job, o overlapPolicy) error {
 	default:
 		return fmt.Errorf("%w: %T", ErrSchedule, d)
 	}
-	return l.storeJob(js, j.Name(), 1)
+	return l.storeJob(js, j.Name(), 1 /* calendarStep */)
 }
 
 // intervalOf returns the interval of an "@every" crontab, as gocron's parser rounds
@@ -169,12 +170,12 @@ func intervalOf(crontab string) time.Duration {
 	return every.Delay
 }
 
-// storeJob stores a job's state under its name. interval is the number of days, weeks or months between runs, or 1 for
-// other schedules. Any other value is rejected, because replicas that started on different days would skip different
-// ones.
-func (l *locker) storeJob(js *jobState, name string, interval uint) error {
-	if interval != 1 {
-		return fmt.Errorf("%w: %d days, weeks or months are counted from each replica's own start; use a CronJob", ErrSchedule, interval)
+// storeJob stores a job's state under its name. calendarStep is the N of a job that runs every N days, weeks or months,
+// and callers pass 1 for other schedules. storeJob accepts only 1: each replica counts from its own start, so with a
+// larger step the replicas could plan different dates.
+func (l *locker) storeJob(js *jobState, name string, calendarStep uint) error {
+	if calendarStep != 1 {
+		return fmt.Errorf("%w: %d days, weeks or months are counted from each replica's own start; use a CronJob", ErrSchedule, calendarStep)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -58,21 +58,22 @@ func hasOption[J any](j *J, option func(*J, time.Time) error) bool {
 	return true
 }
 
-// beginRun returns the lock that gocron holds during a run that this replica has won. For a singleton job it acquires a
-// cluster lock.
+// beginRun returns the lock that gocron holds during a run. This process must already have claimed the run, so that the
+// application's other processes skip it. For a singleton job, beginRun acquires a cluster lock.
 func (js *jobState) beginRun(ctx context.Context, name string) (gocron.Lock, error) {
-	if js.overlap == overlapAllowed {
+	if js.overlapPolicy == overlapAllowed {
 		return noopLock{}, nil
 	}
 	begin := js.singleton.TryBegin
-	if js.overlap == overlapWaits {
+	if js.overlapPolicy == overlapWaits {
 		begin = js.singleton.Begin
 	}
 	end, err := begin(ctx)
 	switch {
 	case err == nil:
 		return singletonLock(end), nil
-	case js.overlap == overlapSkips && errors.Is(err, quorumlock.ErrHeld):
+	case js.overlapPolicy == overlapSkips && errors.Is(err, quorumlock.ErrHeld):
+		// An earlier run is still in progress. ErrTaken marks the skipped run as normal, so it is not reported.
 		return nil, fmt.Errorf("%w: %q: %w", ErrTaken, name, err)
 	}
 	return nil, fmt.Errorf("%q: %w", name, err)

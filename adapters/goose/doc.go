@@ -20,8 +20,9 @@
 // # Limitations
 //
 // A migration marked NO TRANSACTION cannot be rolled back, nor can one in MySQL, which commits at each schema change.
-// If the lock is lost during such a migration, it runs to completion without being recorded. For long migrations, call
-// Up on a plain goose.Provider inside quorumlock.Node.Do, whose context cancels the statement in progress.
+// If the lock is lost during such a migration, it runs to completion, but is not recorded in goose's version table.
+// This package's provider does not cancel a running statement. So for long migrations, call Up on a plain
+// goose.Provider inside quorumlock.Node.Do, whose context cancels the statement in progress.
 //
 // With goose.WithDisableVersioning, goose offers no hook before a commit, so a migration in progress when the lock is
 // lost is not rolled back. The provider's connection is closed as soon as the loss is detected, after which no

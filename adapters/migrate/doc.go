@@ -15,9 +15,10 @@
 // # Behind a connection pooler
 //
 // Do takes no advisory lock, so it works behind PgBouncer in transaction mode. But migrate's PostgreSQL drivers take
-// one while they are being opened, which Do cannot prevent. Behind such a pooler that lock may stay held, and the next
-// replica then hangs in Open or WithInstance. Of these drivers, only database/pgx can avoid it, with
-// x-lock-strategy=table. The table lock fails instead of waiting, so open the driver under the cluster lock:
+// one while they are being opened, which Do cannot prevent. Behind such a pooler the advisory lock may stay held, and
+// the next replica then hangs in Open or WithInstance. Of these drivers, only database/pgx can avoid it, with
+// x-lock-strategy=table. That strategy locks by inserting a row into the table schema_lock, and fails instead of
+// waiting if the row exists. So open the driver while you hold the quorumlock lock:
 //
 //	url := "pgx4://billing@pgbouncer:6432/billing?x-lock-strategy=table&prefer_simple_protocol=true"
 //	err = node.Do(ctx, "migrations/billing", func(context.Context, fencing.Token) (err error) {
@@ -46,7 +47,8 @@
 // suspended between that check and setting the dirty flag, for longer than its lease, may repeat a migration that
 // another replica has run meanwhile.
 //
-// Programs that migrate without Do, such as migrate's own command, are not excluded. On a direct connection, fn can
-// call Lock and Unlock on the original driver around its work. That excludes them, and also protects against the
-// suspended process.
+// The lock does not keep out programs that migrate without Do, such as migrate's own command. On a direct connection,
+// the function that you pass to Do can also take the driver's own lock around its work. It must call Lock and Unlock on
+// the driver that was passed to Do, not on the wrapper that it receives. That keeps such programs out, and also
+// protects against the suspended process.
 package migratelock

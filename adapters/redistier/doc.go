@@ -12,9 +12,9 @@
 //		return rebuild(ctx) // ctx ends if the lock is lost
 //	})
 //
-// Code that takes a Locks works with both: *Locker implements it, and FromNode adapts a quorumlock.Node. Both return
-// errors that match quorumlock.ErrHeld, ErrLost, ErrNotHeld, ErrClosed and ErrInvalid. The error matches ErrNoQuorum if
-// Redis does not respond or fails the command.
+// The interface Locks lets the same code use either this package or quorumlock: *Locker implements it, and FromNode
+// adapts a quorumlock.Node. Both return errors that match quorumlock.ErrHeld, ErrLost, ErrNotHeld, ErrClosed and
+// ErrInvalid. The error matches ErrNoQuorum if Redis does not respond or fails the command.
 //
 // # Guarantees
 //
@@ -32,9 +32,10 @@
 // restarts without its data, or evicts the key: set maxmemory-policy noeviction. The first holder detects the loss at
 // its next renewal, within a quarter of the TTL.
 //
-// A token is the time of the grant, in microseconds, by the clock of the Redis machine. So a name's tokens increase,
-// even across a failover, unless a clock is set back or the new primary's clock is behind. A store that has seen tokens
-// from Redis rejects those of a quorumlock cluster that was bootstrapped earlier.
+// A fencing token is the time of the grant, in microseconds, by the clock of the Redis machine. So a name's tokens
+// increase, even across a failover, unless a clock is set back or the new primary's clock is behind. A quorumlock
+// cluster starts its tokens at the time of its bootstrap, so they are lower than later tokens from Redis. A database
+// that checks tokens and has seen one from Redis therefore rejects those of an older cluster.
 //
 // # Permissions
 //

@@ -18,7 +18,7 @@ import (
 type hold struct {
 	shard *shard
 	name  string
-	id    string        // unique request ID: the lock key's value, or the member of its wait queue
+	id    string        // unique request ID; Redis stores it in the wait queue, and in the lock's key once granted
 	wake  chan struct{} // signaled when the waiting request should retry
 
 	token       fencing.Token
@@ -61,18 +61,19 @@ func (h *hold) Release(ctx context.Context) error {
 	if err := h.Err(); errors.Is(err, quorumlock.ErrLost) {
 		return err
 	}
-	first := h.endLocally(quorumlock.ErrNotHeld)
+	wasActive := h.endLocally(quorumlock.ErrNotHeld)
 	if ctx.Err() != nil { // still tell Redis, as for a deferred Release after ctx was canceled
+		const releaseTimeout = quorumlock.DefaultElectionTimeout // as long as quorumlock's own Release waits by default
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), quorumlock.DefaultElectionTimeout)
+		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
 		defer cancel()
 	}
 	freed, err := h.sendRelease(ctx)
 	if err != nil {
-		h.abandon()
+		h.releaseInBackground()
 		return err
 	}
-	if first && !freed {
+	if wasActive && !freed {
 		return h.lostError(errNotInRedis) // a false alarm if the script was resent after a lost reply
 	}
 	return nil
@@ -93,11 +94,11 @@ func (h *hold) endLocally(cause error) bool {
 	s := h.shard
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	_, held := s.holds[h]
+	_, wasActive := s.holds[h]
 	delete(s.holds, h)
 	h.timer.Stop()
 	h.cancel(cause)
-	return held
+	return wasActive
 }
 
 // extendLease sets the local lease to 7/8 of the TTL from sent, the time at which the request was sent. Redis started
@@ -137,10 +138,10 @@ func (h *hold) checkExpiry() {
 
 // An acquireResult is the result of the acquire script.
 type acquireResult struct {
-	token fencing.Token // 0 if the lock was not granted
-	sent  time.Duration // when the request was sent, by boottime.Now
-	left  time.Duration // time until the current holder's lease may expire
-	owner string        // the current holder's Options.Owner
+	token           fencing.Token // 0 if the lock was not granted
+	sent            time.Duration // when the request was sent, by boottime.Now
+	holderLeaseLeft time.Duration // time until the current holder's lease may expire
+	owner           string        // the current holder's Options.Owner
 }
 
 // heldError returns the error for a call that did not get the lock. It matches ErrHeld, and ctxErr if that is not nil.
@@ -162,7 +163,7 @@ type multiError struct {
 func (e *multiError) Error() string   { return e.text }
 func (e *multiError) Unwrap() []error { return e.errs }
 
-// ownerOf extracts the owner from a request ID, which has the form "process.sequence owner".
+// ownerOf extracts the owner from a request ID, which has the form "lockerID.sequence owner".
 func ownerOf(id string) string {
 	_, owner, _ := strings.Cut(id, " ")
 	return owner

@@ -38,7 +38,7 @@ type Locker struct {
 	shards     []*shard        // ordered by name
 	ctx        context.Context // canceled by Shutdown
 	cancel     context.CancelFunc
-	processID  string // random; the prefix of every request ID
+	lockerID   string // random; the prefix of every request ID
 	owner      string
 	requestSeq atomic.Uint64
 }
@@ -63,10 +63,10 @@ func New(shards map[string]rueidis.Client, o Options) (*Locker, error) {
 			return nil, err
 		}
 	}
-	l := &Locker{processID: rand.Text(), owner: o.Owner}
+	l := &Locker{lockerID: rand.Text(), owner: o.Owner}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	for name, client := range shards {
-		l.shards = append(l.shards, newShard(name, client, l.processID, o))
+		l.shards = append(l.shards, newShard(name, client, l.lockerID, o))
 	}
 	slices.SortFunc(l.shards, func(a, b *shard) int { return cmp.Compare(a.name, b.name) })
 	for _, s := range l.shards {
@@ -103,12 +103,12 @@ func (l *Locker) Shutdown(ctx context.Context) error {
 
 // Acquire implements Locks.
 func (l *Locker) Acquire(ctx context.Context, name string) (Hold, error) {
-	return l.acquire(ctx, name, true)
+	return l.acquire(ctx, name, true /* wait */)
 }
 
 // TryAcquire implements Locks.
 func (l *Locker) TryAcquire(ctx context.Context, name string) (Hold, error) {
-	return l.acquire(ctx, name, false)
+	return l.acquire(ctx, name, false /* wait */)
 }
 
 // Do implements Locks.
@@ -136,20 +136,21 @@ func (l *Locker) acquire(ctx context.Context, name string, wait bool) (Hold, err
 			Rule: fmt.Sprintf("must be 1 to %d bytes of UTF-8", quorumlock.MaxNameLen)}
 	}
 	s := l.shardOf(name)
-	h := &hold{shard: s, name: name, id: fmt.Sprintf("%s.%d %s", l.processID, l.requestSeq.Add(1), l.owner)}
+	// The request ID ends with the owner's name, so that other processes can report who holds the lock.
+	h := &hold{shard: s, name: name, id: fmt.Sprintf("%s.%d %s", l.lockerID, l.requestSeq.Add(1), l.owner)}
 	if wait {
 		s.addWaiter(h)
 		defer s.removeWaiter(h)
 	}
 	for {
 		if l.ctx.Err() != nil {
-			h.abandon()
+			h.releaseInBackground()
 			return nil, quorumlock.ErrClosed
 		}
 		res, err := h.sendAcquire(ctx, wait)
 		switch {
 		case err != nil:
-			h.abandon()
+			h.releaseInBackground()
 			return nil, err
 		case res.token > 0:
 			if h.activate(res) {
@@ -157,15 +158,15 @@ func (l *Locker) acquire(ctx context.Context, name string, wait bool) (Hold, err
 			}
 			continue // the reply took longer than the lease, or Shutdown has started
 		case !wait:
-			return nil, res.heldError(name, nil)
+			return nil, res.heldError(name, nil /* ctxErr */)
 		}
-		expiry := time.NewTimer(res.left)
+		expiry := time.NewTimer(res.holderLeaseLeft)
 		select {
 		case <-h.wake:
 		case <-expiry.C: // the holder may have died
 		case <-l.ctx.Done():
 		case <-ctx.Done():
-			h.abandon()
+			h.releaseInBackground()
 			return nil, res.heldError(name, ctx.Err())
 		}
 		expiry.Stop()

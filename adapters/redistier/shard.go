@@ -25,7 +25,7 @@ var (
 	// acquireScript returns the fencing token, which is the time in microseconds, if it grants the lock, and otherwise
 	// the lock's remaining TTL and its holder.
 	acquireScript = rueidis.NewLuaScriptRetryable(luaHelpers + `
-local holder = redis.call('GET', KEYS[1]) or serve()
+local holder = redis.call('GET', KEYS[1]) or grantToNextWaiter()
 if not holder or holder == ARGV[1] then
 	redis.call('SET', KEYS[1], ARGV[1], 'PX', ARGV[2])
 	return now()
@@ -43,7 +43,7 @@ if redis.call('GET', KEYS[1]) ~= ARGV[1] then
 	redis.call('ZREM', KEYS[2], ARGV[1])
 	return 0
 end
-if not serve() then
+if not grantToNextWaiter() then
 	redis.call('DEL', KEYS[1])
 end
 return 1`)
@@ -57,12 +57,13 @@ end
 return held`)
 )
 
-// luaHelpers defines two functions for the scripts. serve grants the lock to the first waiter whose process receives
-// the notification, and drops the waiters before it. The first 26 characters of a request ID are the process ID, which
-// names that process's channel. If the Redis user may not publish, the first waiter gets the lock without a
-// notification, and finds out when the previous lease would have expired. now returns the time in microseconds.
+// luaHelpers defines two functions for the scripts. grantToNextWaiter grants the lock to the first waiter whose process
+// receives the notification, drops the waiters before it, and returns its request ID, or false. The first 26 characters
+// of a request ID are the random ID of the process's Locker, which names that process's channel. If the Redis user may
+// not publish, the first waiter gets the lock without a notification, and finds out when the previous lease would have
+// expired. now returns the time in microseconds.
 const luaHelpers = `
-local function serve()
+local function grantToNextWaiter()
 	while true do
 		local first = redis.call('ZPOPMIN', KEYS[2])[1]
 		if not first then
@@ -84,7 +85,8 @@ const (
 	renewBatchSize = 256 // locks per script call; bounded because a script blocks Redis
 )
 
-// A shard is one Redis primary, with this process's holds and waiters on it.
+// A shard is one Redis primary, with this process's lock requests on it. A *hold represents a request, both while it
+// waits and after it is granted.
 type shard struct {
 	Options
 	name    string
@@ -93,22 +95,22 @@ type shard struct {
 	ttl     string // in milliseconds
 	channel string // the Pub/Sub channel for this process's grant notifications
 
-	attempted     chan struct{} // closed by markAttempted after the first attempt to subscribe
-	markAttempted func()
+	subscribeAttempted     chan struct{} // closed by markSubscribeAttempted after the first attempt to subscribe
+	markSubscribeAttempted func()
 
 	mu           sync.Mutex
-	holds        map[*hold]struct{}
-	waiting      map[string]*hold // by request ID
+	holds        map[*hold]struct{} // granted requests
+	waiting      map[string]*hold   // waiting requests, by request ID
 	closed       bool
 	subscribeErr error // why Redis denied the latest attempt to subscribe, or nil
 	renewErr     error // why the latest renewal failed, or nil
 }
 
-func newShard(name string, client rueidis.Client, process string, o Options) *shard {
+func newShard(name string, client rueidis.Client, lockerID string, o Options) *shard {
 	attempted := make(chan struct{})
 	return &shard{Options: o, name: name, seed: xxhash.Sum64String(name), client: client,
-		ttl: strconv.FormatInt(o.TTL.Milliseconds(), 10), channel: o.Prefix + process,
-		attempted: attempted, markAttempted: sync.OnceFunc(func() { close(attempted) }),
+		ttl: strconv.FormatInt(o.TTL.Milliseconds(), 10), channel: o.Prefix + lockerID,
+		subscribeAttempted: attempted, markSubscribeAttempted: sync.OnceFunc(func() { close(attempted) }),
 		holds: make(map[*hold]struct{}), waiting: make(map[string]*hold)}
 }
 
@@ -125,7 +127,9 @@ func (s *shard) keys(name string) []string {
 	return []string{s.lockKey(name), s.Prefix + "queue:" + name}
 }
 
-func (s *shard) wrapError(err error) error {
+// unavailableError wraps a failure of Redis. It matches ErrNoQuorum, which is quorumlock's error for an unavailable
+// backend.
+func (s *shard) unavailableError(err error) error {
 	return &multiError{fmt.Sprintf("redistier: %s: %v", s.name, err), []error{quorumlock.ErrNoQuorum, err}}
 }
 
@@ -153,7 +157,7 @@ func (h *hold) sendAcquire(ctx context.Context, wait bool) (res acquireResult, e
 	res.sent = boottime.Now()
 	reply, err := acquireScript.Exec(ctx, s.client, s.keys(h.name), args).ToMessage()
 	if err != nil {
-		return res, s.wrapError(err)
+		return res, s.unavailableError(err)
 	}
 	if reply.IsInt64() {
 		token, err := reply.AsUint64()
@@ -162,13 +166,14 @@ func (h *hold) sendAcquire(ctx context.Context, wait bool) (res acquireResult, e
 	}
 	fields, err := reply.ToArray()
 	if err != nil || len(fields) != 2 {
-		return res, s.wrapError(fmt.Errorf("unexpected answer %v", reply))
+		return res, s.unavailableError(fmt.Errorf("unexpected reply %v", reply))
 	}
 	left, _ := fields[0].AsInt64()
 	holder, _ := fields[1].ToString()
 	res.owner = ownerOf(holder)
-	if res.left = time.Duration(left+1) * time.Millisecond; left < 0 { // a key without expiry, which another program wrote
-		res.left = s.TTL
+	// Redis reports whole milliseconds. Add one, so that the retry comes after the expiry.
+	if res.holderLeaseLeft = time.Duration(left+1) * time.Millisecond; left < 0 { // a key without expiry, which another program wrote
+		res.holderLeaseLeft = s.TTL
 	}
 	return res, nil
 }
@@ -179,14 +184,14 @@ func (h *hold) args() []string { return []string{h.id, h.shard.ttl, h.shard.Pref
 func (h *hold) sendRelease(ctx context.Context) (bool, error) {
 	n, err := releaseScript.Exec(ctx, h.shard.client, h.shard.keys(h.name), h.args()).AsInt64()
 	if err != nil {
-		return false, h.shard.wrapError(err)
+		return false, h.shard.unavailableError(err)
 	}
 	return n == 1, nil
 }
 
-// abandon calls sendRelease in the background. It gives up after the TTL, by when the request's state in Redis has
-// expired.
-func (h *hold) abandon() {
+// releaseInBackground calls sendRelease in the background. It gives up after the TTL, by when the request's state in
+// Redis has expired.
+func (h *hold) releaseInBackground() {
 	go func() {
 		ctx, cancel := context.WithTimeout(context.Background(), h.shard.TTL)
 		defer cancel()
@@ -211,10 +216,10 @@ func (s *shard) removeWaiter(h *hold) {
 // listen receives grant notifications until ctx ends, and wakes the granted waiters. Notifications are lost while there
 // is no subscription, so each new subscription makes all waiters retry.
 func (s *shard) listen(ctx context.Context) {
-	hooked := rueidis.WithOnSubscriptionHook(ctx, func(rueidis.PubSubSubscription) { s.onSubscribe(nil) })
+	hooked := rueidis.WithOnSubscriptionHook(ctx, func(rueidis.PubSubSubscription) { s.recordSubscribeResult(nil /* err */) })
 	retry := time.NewTicker(s.TTL / renewalsPerTTL)
 	defer retry.Stop()
-	defer s.markAttempted()
+	defer s.markSubscribeAttempted()
 	for ctx.Err() == nil {
 		err := s.client.Receive(hooked, s.client.B().Subscribe().Channel(s.channel).Build(), func(m rueidis.PubSubMessage) {
 			s.mu.Lock()
@@ -224,9 +229,9 @@ func (s *shard) listen(ctx context.Context) {
 			}
 		})
 		if isDenied(err) {
-			s.onSubscribe(fmt.Errorf("waiting needs SUBSCRIBE, which Redis refused (its user needs &%s* and +@pubsub): %w", s.Prefix, err))
+			s.recordSubscribeResult(fmt.Errorf("waiting needs SUBSCRIBE, which Redis refused (the Redis user needs the ACL rules &%s* and +@pubsub): %w", s.Prefix, err))
 		}
-		s.markAttempted()
+		s.markSubscribeAttempted()
 		select {
 		case <-retry.C:
 		case <-ctx.Done():
@@ -312,7 +317,7 @@ func (s *shard) close(ctx context.Context) error {
 		}
 	}
 	if err := errors.Join(errs...); err != nil {
-		return s.wrapError(err)
+		return s.unavailableError(err)
 	}
 	return nil
 }

@@ -7,13 +7,13 @@ import (
 	"github.com/redis/rueidis"
 )
 
-// onSubscribe records the result of an attempt to subscribe to the channel on which Redis announces grants to this
-// process, and wakes all waiters to retry. err is nil unless Redis denied the subscription.
-func (s *shard) onSubscribe(err error) {
+// recordSubscribeResult records the result of an attempt to subscribe to the channel on which Redis announces grants to
+// this process, and wakes all waiters to retry. err is nil unless Redis denied the subscription.
+func (s *shard) recordSubscribeResult(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.subscribeErr = err
-	s.markAttempted()
+	s.markSubscribeAttempted()
 	for _, h := range s.waiting {
 		h.wakeUp()
 	}
@@ -26,17 +26,18 @@ func isDenied(err error) bool {
 }
 
 // checkSubscribed returns an error if a waiter could not receive its grant notification. It waits for the first attempt
-// to subscribe, because until then a release would skip the waiter. Shutdown ends that attempt.
+// to subscribe, because until then a release would skip the waiter. The wait also ends when the Locker shuts down,
+// which aborts that attempt.
 func (s *shard) checkSubscribed(ctx context.Context) error {
 	select {
-	case <-s.attempted:
+	case <-s.subscribeAttempted:
 	case <-ctx.Done():
-		return s.wrapError(ctx.Err())
+		return s.unavailableError(ctx.Err())
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.subscribeErr != nil {
-		return s.wrapError(s.subscribeErr)
+		return s.unavailableError(s.subscribeErr)
 	}
 	return nil
 }

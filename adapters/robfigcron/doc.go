@@ -16,10 +16,15 @@
 // # Limitations
 //
 // If a replica claims a run and dies, no replica runs it. If no quorum responds within Options.Patience, the replica
-// abandons the run, and it may be lost. A claim covers all earlier planned times. So if a replica's clock is ahead of
-// the others by more than the time between two runs, the runs before its first claim after a start are lost. If it was
-// ahead by more than five minutes, Options.OnError gets quorumlock.ErrTickAhead for each run: correct that clock, then
-// call quorumlock.Admin.ForgetJob. The wrapped job does not receive its planned time.
+// abandons the run, and it may be lost.
+//
+// Once a planned time is claimed, no earlier time can be claimed. This matters if a replica's clock is ahead of the
+// others by more than the time between two runs. When that replica starts, its first claim jumps over planned times
+// that the others have not reached yet, and those runs are lost. If the claimed time is more than five minutes ahead,
+// Options.OnError gets quorumlock.ErrTickAhead for each lost run (quorumlock calls a planned time a tick). Correct that
+// clock, then call quorumlock.Admin.ForgetJob.
+//
+// The wrapped job does not receive its planned time.
 //
 // # Overlapping runs
 //
@@ -30,20 +35,25 @@
 // its job keeps running. A job that cannot tolerate that, or should wait rather than skip, should take its own lock
 // with quorumlock.Node.Do, and pass the fencing token to the store that it writes.
 //
-// Options.OnError is called when the lock is lost during a run, and when a run is skipped because the lock is denied or
-// exceeds a quota. A very long lock name is truncated and gets a hash suffix. If the job's name begins with "fast/" or
-// "fast tier/", the lock's name gets the prefix "singleton-job/", which keeps it out of the fast tier, whose guarantees
-// are weaker.
+// Options.OnError is called when the lock is lost during a run, and when a run is skipped because this process is not
+// authorized to take the lock or the lock would exceed a quota. A very long lock name is truncated and gets a hash
+// suffix.
+//
+// quorumlock reserves two name prefixes for its fast tier, whose locks are not replicated: "fast/" for those locks, and
+// "fast tier/" for internal use. If the job's name begins with either, the lock's name gets the prefix
+// "singleton-job/", so that it is an ordinary replicated lock.
 //
 // # How the planned time is determined
 //
-// A Cron does not pass the planned time to its jobs. So Once takes the schedule too, and at each run computes which
-// times have become due since the previous run. The claimed time comes from the schedule, and the clock only decides
-// whether it has passed. If a Cron fires twice for one time, as it does when its timer is early, or if you run a job
-// manually, no time is due and the job does not run. If a Cron fires so late that the next time is due too, the job
-// runs for both, in order. Times more than two seconds in the past are left to other replicas, except for the latest.
+// A Cron does not pass the planned time to its jobs. So [Once], the job wrapper that [Add] uses, takes the schedule
+// too, and at each run computes which times have become due since the previous run. The claimed time comes from the
+// schedule, and the clock only decides whether it has passed. If a Cron fires twice for one time, as it does when its
+// timer is early, or if you run a job manually, no time is due and the job does not run. If a Cron fires so late that
+// the next time is due too, the job runs for both, in order. Times more than two seconds in the past are left to other
+// replicas, except for the latest.
 //
-// A Cron counts the intervals of cron.Every and "@every" from its own start. Such a run claims the latest multiple of
-// the interval since 1970. A Cron fires once between two consecutive multiples, so there is one run per interval in the
-// cluster. A custom cron.Schedule must give all replicas the same times.
+// A Cron counts the intervals of cron.Every and "@every" from its own start, which differs between replicas. So a run
+// of such a schedule claims the latest multiple of the interval since 1970 instead. A Cron fires once between two
+// consecutive multiples, so there is one run per interval in the cluster. A custom cron.Schedule must give all replicas
+// the same times.
 package robfigcron

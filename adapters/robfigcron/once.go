@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// DefaultPatience is the default of Options.Patience.
+	// DefaultPatience is the default of Options.Patience, the timeout for claiming a run.
 	DefaultPatience = 10 * time.Second
 	// maxLateness is how far in the past a planned time may be and still run when the Cron fires late. The latest due
 	// time always runs.
@@ -27,8 +27,9 @@ type Options struct {
 	// time zone of their own. It must be the same on every replica. Add uses the
 	// Cron's. Default: time.Local, like the Cron's.
 	Location *time.Location
-	// Patience is the timeout for claiming a run (recording in the cluster that this replica runs it), after which the
-	// run is abandoned. It should be long enough for the election of a new leader. Default: 10 s.
+	// Patience is the timeout for claiming a run (reserving it for this replica in the cluster), after which the run is
+	// abandoned. With Singleton, it also bounds acquiring and releasing the run's lock. It should be long enough for
+	// the election of a new Raft leader. Default: 10 s.
 	Patience time.Duration
 	// OnError is called when a run is abandoned although no other replica is known to have claimed it, for example
 	// without a quorum. Default: the run is skipped silently.
@@ -86,8 +87,9 @@ func singletonJob(node *quorumlock.Node, name string, j cron.Job, o Options) cro
 	})
 }
 
-// claimWrapper returns a wrapper that runs a job once for each due planned time that this replica claims.
-func claimWrapper(node once.Register, name string, schedule cron.Schedule, o Options) cron.JobWrapper {
+// claimWrapper returns a wrapper that runs a job once for each due planned time that this replica claims. claimStore
+// records the claims: it is a *quorumlock.Node, or a fake in tests.
+func claimWrapper(claimStore once.Register, name string, schedule cron.Schedule, o Options) cron.JobWrapper {
 	if schedule == nil {
 		panic("robfigcron: nil schedule")
 	}
@@ -108,15 +110,15 @@ func claimWrapper(node once.Register, name string, schedule cron.Schedule, o Opt
 		times = once.Every(every.Delay)
 	}
 	now := func() time.Time { return o.Clock().In(o.Location) }
-	claims := once.NewClaims(node, name, o.Patience)
+	claimer := once.NewClaims(claimStore, name, o.Patience)
 	return func(j cron.Job) cron.Job {
 		if j == nil {
 			panic("robfigcron: nil job")
 		}
-		diary := once.NewDiary(times, now(), maxLateness)
+		dueTimes := once.NewDiary(times, now(), maxLateness)
 		return cron.FuncJob(func() {
-			for _, planned := range diary.Due(now()) {
-				won, err := claims.Claim(context.Background(), planned)
+			for _, planned := range dueTimes.Due(now()) {
+				won, err := claimer.Claim(context.Background(), planned)
 				if err != nil && o.OnError != nil {
 					o.OnError(name, err)
 				}

@@ -6,32 +6,33 @@ import (
 	"time"
 )
 
-// A Register records in the cluster which planned times of a job have been claimed. Only the first caller to claim a
-// time gets true, and runs the job. *quorumlock.Node implements it.
+// A Register is the cluster's record of which planned times (scheduled runs) of a job have been claimed. Only the first
+// caller to claim a time gets true, and runs the job. *quorumlock.Node implements it.
 type Register interface {
 	ClaimTime(ctx context.Context, job string, planned time.Time) (bool, error)
 }
 
-// Claims claims the ticks (planned times) of one job, so that only one replica runs each. It sends one claim at a time:
-// claiming a tick also claims all earlier ticks, so a replica must get the result for one before it claims the next. It
-// is safe for concurrent use.
+// Claims is the claimer for one job: it reserves planned times for this replica, so that only one replica runs each. It
+// sends one claim at a time. Claiming a time also claims all earlier times, so a replica must get the result for one
+// before it claims the next. It is safe for concurrent use.
 type Claims struct {
-	register Register
-	job      string
-	timeout  time.Duration
-	sem      chan struct{} // FIFO semaphore: holds a value while no claim is in flight
+	store   Register
+	job     string
+	timeout time.Duration
+	sem     chan struct{} // FIFO semaphore: holds a value while no claim is in flight
 }
 
 // NewClaims returns the Claims for a job. Each claim is abandoned after timeout.
 func NewClaims(r Register, job string, timeout time.Duration) *Claims {
-	c := &Claims{register: r, job: job, timeout: timeout, sem: make(chan struct{}, 1)}
+	c := &Claims{store: r, job: job, timeout: timeout, sem: make(chan struct{}, 1)}
 	c.sem <- struct{}{}
 	return c
 }
 
 // Claim reports whether the caller won the run planned for the given time. Run the job only if it returns true and no
-// error: after an error the tick may belong to another replica, or be claimed with no replica running it. The error
-// matches quorumlock.ErrTickAhead if a clock is, or was, ahead.
+// error: after an error the run may belong to another replica, or be claimed with no replica running it. The error
+// matches quorumlock.ErrTickAhead if this time, or the last claimed time, is far in the future, which means that the
+// clock of the replica that chose it was wrong.
 func (c *Claims) Claim(ctx context.Context, planned time.Time) (bool, error) {
 	select {
 	case <-c.sem:
@@ -41,6 +42,6 @@ func (c *Claims) Claim(ctx context.Context, planned time.Time) (bool, error) {
 	defer func() { c.sem <- struct{}{} }()
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
-	won, err := c.register.ClaimTime(ctx, c.job, planned)
+	won, err := c.store.ClaimTime(ctx, c.job, planned)
 	return won && err == nil, err
 }

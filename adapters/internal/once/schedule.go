@@ -11,8 +11,9 @@ type Schedule interface {
 	Next(t time.Time) time.Time
 }
 
-// Every is the schedule of all multiples of an interval since 1970. Schedulers count an interval from their own start,
-// which differs between replicas, but each of them still fires once between two consecutive multiples.
+// Every is the schedule of all multiples of an interval since 1970. It replaces the interval schedules of cron
+// libraries, which count from their own start and so differ between replicas. Such a library still fires once between
+// two consecutive multiples, so each firing maps to a time that all replicas share.
 type Every time.Duration
 
 // Next returns the first multiple after t.
@@ -27,9 +28,9 @@ func Floor(t time.Time, d time.Duration) time.Time {
 	return time.Unix(0, t.UnixNano()-rest).In(t.Location())
 }
 
-// A Diary is a cursor over a schedule: it returns each planned time once, when the time is due. The times come from the
-// schedule, and the clock only decides which have passed, so replicas with skewed clocks get the same times. It is safe
-// for concurrent use.
+// A Diary is an iterator over a schedule: it returns each planned time once, when the time is due. The times come from
+// the schedule, and the clock only decides which have passed, so replicas with skewed clocks get the same times. It is
+// safe for concurrent use.
 type Diary struct {
 	schedule Schedule
 	maxAge   time.Duration

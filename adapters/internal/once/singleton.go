@@ -12,8 +12,8 @@ import (
 )
 
 // A Singleton keeps the runs of one job from overlapping in the cluster, by holding a lock during each run. Begin a run
-// only after winning its planned time with Claims.Claim. Otherwise a replica that does not win could hold the lock when
-// the winner needs it.
+// only after Claims.Claim has reserved that run for this replica. Otherwise a replica that will not run the job could
+// hold the lock when the replica that runs it needs the lock.
 type Singleton struct {
 	node    *quorumlock.Node
 	lock    string
@@ -27,13 +27,13 @@ func NewSingleton(node *quorumlock.Node, job string, timeout time.Duration, onLo
 	return &Singleton{node: node, lock: singletonLock(job), timeout: timeout, onLost: onLost}
 }
 
-// singletonLock returns the name of a job's lock. It starts with the job's name, since permissions and quotas apply by
-// prefix. It differs from the job's name, since the job may take a lock of that name itself.
+// singletonLock returns the name of a job's lock. It normally starts with the job's name, since permissions and quotas
+// apply by prefix. It differs from the job's name, since the job may take a lock of that name itself.
 func singletonLock(job string) string {
-	const suffix = "#singleton" // without a slash, which would turn "fast" into "fast/"
+	// The lock must stay out of the fast tier, whose locks are not replicated. That tier reserves the prefixes "fast/"
+	// and "fast tier/". The suffix has no slash, so that a job named "fast" does not produce such a prefix.
+	const suffix = "#singleton"
 	head := job
-	// Keep the lock out of the fast tier, whose guarantees are weaker. The prefix "fast tier/" is also reserved for
-	// that tier.
 	if strings.HasPrefix(job, quorumlock.FastPrefix) || strings.HasPrefix(job, "fast tier/") {
 		head = "singleton-job/" + job
 	} else if len(job+suffix) <= quorumlock.MaxNameLen {
