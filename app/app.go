@@ -5,7 +5,7 @@
 //	node, err := quorumlock.Open(opts)
 //	mux.Handle("GET /live", app.Live(node))
 //	mux.Handle("GET /ready", app.Ready(node))
-//	err = app.Serve(ctx, node, &http.Server{Addr: ":8080", Handler: mux}, export)
+//	err = app.Serve(ctx, node, &http.Server{Addr: ":8080", Handler: mux}, backgroundJob)
 package app
 
 import (
@@ -66,7 +66,7 @@ func Serve(ctx context.Context, node *quorumlock.Node, server *http.Server, jobs
 
 // serveHTTP runs server until ctx ends, and then drains it.
 func serveHTTP(ctx context.Context, server *http.Server) error {
-	if server == nil { // keep running: the other replicas still need this one
+	if server == nil { // block anyway, or Serve would shut down the node, which the other replicas still need
 		<-ctx.Done()
 		return nil
 	}

@@ -58,7 +58,8 @@ var errorStatuses = []struct {
 //   - 504 if the deadline passed, and 499 if the client canceled the request;
 //   - 500 for any other error, and 200 for nil.
 //
-// After 409, 503 and 504, the client may retry if the work is idempotent or the store records what was already done.
+// After 409, 503 and 504, the client may retry if the work is idempotent or the application's database records what was
+// already done.
 func HTTPStatus(err error) int { return statusFor(err).http }
 
 // GRPCCode is like HTTPStatus, but returns a gRPC code: INVALID_ARGUMENT, ABORTED, RESOURCE_EXHAUSTED, UNAVAILABLE,

@@ -33,14 +33,15 @@ import (
 // is taken literally if a non-empty directory has exactly that name. Both cases log a warning to slog.Default, as does
 // an unknown QUORUMLOCK_ variable in the process's environment. Warnings never contain values.
 //
-// To manage the members manually, set these instead of QUORUMLOCK_PEERS. Either one overrides it, with a warning:
+// To manage the members manually, set these lists instead of QUORUMLOCK_PEERS. Here QUORUMLOCK_JOIN has a second form,
+// a list instead of a boolean. Either list overrides QUORUMLOCK_PEERS, with a warning:
 //
 //	QUORUMLOCK_MEMBERS   the initial members, never changed again: 1=app-1:7000,2=app-2:7000,3=app-3:7000,...
 //	QUORUMLOCK_JOIN      replicas that were added later, including replacements for lost ones: 6=app-2:7000
 //
-// The replica's ID is then looked up in these lists by QUORUMLOCK_ADDRESS. Once all replicas have been ready,
-// QUORUMLOCK_JOIN may list the initial members too. Then none of them bootstraps a second cluster, even if it loses its
-// directory: see docs/OPERATIONS.md, "the initial members".
+// The replica's ID is then looked up in these lists by QUORUMLOCK_ADDRESS. After every replica has become ready at
+// least once, QUORUMLOCK_JOIN may list the initial members too. Then none of them bootstraps a second cluster, even if
+// it loses its directory: see docs/OPERATIONS.md, "the initial members".
 //
 // For development, set only QUORUMLOCK_DEV=1 (or true, yes, on) to get [quorumlock.Dev]. That logs a warning, as does a
 // list that names only this replica, because each such process is a separate cluster with its own locks. For the same
@@ -60,7 +61,8 @@ func FromEnv(getenv func(string) string) (quorumlock.Options, error) {
 
 const prefix = "QUORUMLOCK_"
 
-// An environment looks up variables. Its methods take their names without the prefix.
+// An environment looks up variables. Its methods take their names without the prefix. Package typed cleans up the
+// values, which people type or paste.
 type environment func(string) string
 
 // literal returns a variable's value with surrounding white space removed and quotes kept.
@@ -80,7 +82,7 @@ func (env environment) boundName(name string) string {
 
 // options returns all options except TLS.
 func (env environment) options() (o quorumlock.Options, err error) {
-	address := typed.Address(env.literal("ADDRESS"))
+	address := typed.Address(env.literal("ADDRESS")) // like value, but also drops a stray comma
 	if dev := env.value("DEV"); dev != "" {
 		switch on, err := typed.Bool(dev); {
 		case err != nil:
@@ -127,7 +129,7 @@ func (env environment) setPeers(o *quorumlock.Options, address string) error {
 	}
 	for _, entry := range o.Peers {
 		if strings.Contains(entry, "=") {
-			return fmt.Errorf("QUORUMLOCK_PEERS: %q is no address, such as app-1:7000: leave out the ids, which replicas get by themselves", entry)
+			return fmt.Errorf("QUORUMLOCK_PEERS: %q is not an address such as app-1:7000: leave out the ids, which are assigned automatically", entry)
 		}
 		if hostport.Same(entry, address) {
 			o.Address = entry
@@ -163,8 +165,8 @@ func (env environment) unlistedAddressError(address string, peers []string) (err
 // setMembers sets the ID and address of a replica in a manually managed cluster, and whether it bootstraps or joins.
 func (env environment) setMembers(o *quorumlock.Options, address string) error {
 	if env.hasEntries("PEERS") { // only a warning: earlier releases ignored it, and their replicas must still start
-		slog.Warn("quorumlock: QUORUMLOCK_PEERS is ignored, because QUORUMLOCK_MEMBERS or QUORUMLOCK_JOIN is set: " +
-			"unset both, so that a replica with a lost disk heals by itself")
+		slog.Warn("quorumlock: QUORUMLOCK_PEERS is ignored, because QUORUMLOCK_MEMBERS or QUORUMLOCK_JOIN lists replicas: " +
+			"remove those lists, so that a replica that loses its disk rejoins automatically")
 	}
 	members, err := parseReplicas(env.literal("MEMBERS"))
 	if err != nil {
@@ -173,21 +175,21 @@ func (env environment) setMembers(o *quorumlock.Options, address string) error {
 		}
 		return fmt.Errorf("QUORUMLOCK_MEMBERS: %w", err)
 	}
-	joined, err := parseReplicas(env.literal("JOIN"))
+	addedLater, err := parseReplicas(env.literal("JOIN"))
 	if err != nil {
 		return fmt.Errorf("QUORUMLOCK_JOIN: %w", err)
 	}
-	switch o.ReplicaID, o.Join = identify(members, joined, address, o.Dir); {
+	switch o.ReplicaID, o.Join = identify(members, addedLater, address, o.Dir); {
 	case o.ReplicaID == 0:
 		return fmt.Errorf("QUORUMLOCK_ADDRESS %q is neither in QUORUMLOCK_MEMBERS, %q, nor in QUORUMLOCK_JOIN, %q: a replica that was added "+
 			"later needs its id there. Addresses are host:port, without a scheme", address, env.literal("MEMBERS"), env.literal("JOIN"))
 	case o.Join:
-		o.Address, o.Contacts = joined[o.ReplicaID], members // the replicas that receive its join request
+		o.Address, o.Contacts = addedLater[o.ReplicaID], members // the replicas that receive its join request
 		// Omit the initial members whose address a joined replica has taken over.
-		maps.DeleteFunc(o.Contacts, func(_ uint64, addr string) bool { return idAtAddress(joined, addr, hostport.Same) != 0 })
+		maps.DeleteFunc(o.Contacts, func(_ uint64, addr string) bool { return idAtAddress(addedLater, addr, hostport.Same) != 0 })
 	default:
 		o.Address, o.Members = members[o.ReplicaID], members
-		if len(members) == 1 && len(joined) == 0 {
+		if len(members) == 1 && len(addedLater) == 0 {
 			warnSingleReplica("QUORUMLOCK_MEMBERS names only this replica")
 		}
 	}
@@ -204,7 +206,7 @@ func (env environment) directory() (string, error) {
 			return "", fmt.Errorf("QUORUMLOCK_DIR is ambiguous: both %q, its literal reading, and %q hold data: "+
 				"set it to the absolute path of the one that the replica last ran in", literal, expanded)
 		}
-		slog.Warn("quorumlock: QUORUMLOCK_DIR is taken literally, with its quotes, ~ or variable, because a directory of that name holds data: " +
+		slog.Warn("quorumlock: QUORUMLOCK_DIR is taken literally, without removing quotes or expanding ~ or $VAR, because a directory of that name holds data: " +
 			"set it to the absolute path of that directory")
 		return literal, nil
 	}

@@ -10,7 +10,8 @@ import (
 	"github.com/quorumlock/quorumlock"
 )
 
-// unexpandedPath matches a path that needed a shell: it has an unpaired quote, or starts with ~user or a variable.
+// unexpandedPath matches a path that needed a shell: it has a leftover quote at either end, or starts with ~user, $VAR
+// or %VAR%. Callers have already removed a matching pair of enclosing quotes.
 var unexpandedPath = regexp.MustCompile(`^["'“‘~$%]|["”]$`)
 
 // expandPath replaces a leading ~ with the home directory. Env files, Compose and Kubernetes do not expand it.

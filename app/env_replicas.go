@@ -12,7 +12,8 @@ import (
 
 var spacedEquals = regexp.MustCompile(`\s*=\s*`)
 
-// splitEntries splits a list of addresses, with or without IDs.
+// splitEntries splits a list of addresses, with or without IDs, at commas and white space. It first removes any
+// brackets around the list. Package typed cleans up such hand-typed text.
 func splitEntries(list string) []string {
 	return typed.List(spacedEquals.ReplaceAllString(typed.UnwrapList(list), "="))
 }
@@ -22,7 +23,7 @@ func parseReplicas(list string) (map[uint64]string, error) {
 	all := make(map[uint64]string)
 	for _, entry := range splitEntries(list) {
 		id, address, _ := strings.Cut(entry, "=")
-		address = typed.Value(address)
+		address = typed.Value(address) // strips white space and quotes
 		n, err := strconv.ParseUint(typed.Value(id), 10, 64)
 		switch {
 		case err != nil || address == "" || strings.Contains(address, "="):
@@ -37,14 +38,14 @@ func parseReplicas(list string) (map[uint64]string, error) {
 	return all, nil
 }
 
-// identify returns the ID of the replica at address, or 0, and whether it is a joining replica rather than an initial
-// member.
-func identify(members, joined map[uint64]string, address, dir string) (id uint64, join bool) {
+// identify returns the ID of the replica at address, or 0, and whether it joins: it is in addedLater rather than in
+// initialMembers.
+func identify(initialMembers, addedLater map[uint64]string, address, dir string) (id uint64, join bool) {
 	find := func(same func(a, b string) bool) (uint64, bool) {
-		if id := idAtAddress(joined, address, same); id != 0 {
+		if id := idAtAddress(addedLater, address, same); id != 0 {
 			return id, true
 		}
-		return idAtAddress(members, address, same), false
+		return idAtAddress(initialMembers, address, same), false
 	}
 	id, join = find(hostport.Same)
 	// Earlier releases compared addresses more strictly. If dir holds the replica that a stricter comparison selects,

@@ -35,7 +35,8 @@ func warnUnknownVariables(environ []string, getenv func(string) string) {
 		if runtime.GOOS == "windows" { // names are case-insensitive there
 			name = strings.ToUpper(name)
 		}
-		if !strings.HasPrefix(strings.ToUpper(typed.Value(name)), prefix) || getenv(name) == "" {
+		cleanName := typed.Value(name) // without a byte-order mark, white space or quotes
+		if !strings.HasPrefix(strings.ToUpper(cleanName), prefix) || getenv(name) == "" {
 			continue
 		}
 		short, exact := strings.CutPrefix(name, prefix)

@@ -15,7 +15,7 @@ func listenAndServe(server *http.Server) error {
 		return server.ListenAndServe()
 	case len(c.Certificates) > 0 || c.GetCertificate != nil || c.GetConfigForClient != nil:
 		return server.ListenAndServeTLS("", "")
-	case configuredForHTTP2Only(server):
+	case tlsConfigIsHTTP2Default(server):
 		slog.Warn("quorumlock: the server speaks plain text: its TLSConfig has only the defaults of http2.ConfigureServer")
 		return server.ListenAndServe()
 	}
@@ -23,9 +23,9 @@ func listenAndServe(server *http.Server) error {
 		"or leave TLSConfig nil to serve plain text")
 }
 
-// configuredForHTTP2Only reports whether TLSConfig holds only the defaults that http2.ConfigureServer installs on a
+// tlsConfigIsHTTP2Default reports whether TLSConfig holds only the defaults that http2.ConfigureServer installs on a
 // server without a TLSConfig. That is typical of servers for unencrypted HTTP/2.
-func configuredForHTTP2Only(server *http.Server) bool {
+func tlsConfigIsHTTP2Default(server *http.Server) bool {
 	c := server.TLSConfig.Clone()
 	//lint:ignore SA1019 http2.ConfigureServer sets it
 	c.NextProtos, c.PreferServerCipherSuites = nil, false

@@ -25,8 +25,8 @@ func Live(node *quorumlock.Node, checks ...func() error) http.Handler {
 
 // Ready returns the handler for a readiness probe. It responds with 503 while the node cannot acquire locks: until it
 // first reaches a quorum, and while it knows no leader. With Options.Peers, a replica that started with an empty
-// directory also responds with 503 until it is a voter, so a rolling update waits until it has replaced the member that
-// had its address.
+// directory also responds with 503 until it is a voter. Such a replica joins under a new ID and removes its former ID
+// from the cluster, and the probe makes a rolling update wait for that.
 func Ready(node *quorumlock.Node) http.Handler {
 	return probe(func() error {
 		s := node.Status()
