@@ -24,19 +24,19 @@ import (
 func (t *tool) backup() func(context.Context, []string) error {
 	t.addDashboardFlags()
 	dir := t.flags.String("dir", "", "back up the stopped replica in this `directory`")
-	by := t.flags.String("by", defaultActor(), "your `name`, which the application sees")
-	reason := t.flags.String("reason", "backup", "why")
+	by := t.flags.String("by", defaultActor(), "your `name`, for the authorization check of the application that serves the dashboard")
+	reason := t.flags.String("reason", "backup", "the reason for the backup, for the same check as -by")
 	return func(ctx context.Context, args []string) error {
 		name, err := requiredArg(args, "into which file?")
 		if err == nil && *dir == "" {
-			err = t.dashboards.init()
+			err = t.dashboardAPI.init()
 		}
 		if err != nil {
 			return err
 		}
 		write := func(w io.Writer) error { return quorumlock.BackupDirectory(*dir, w) }
 		if *dir == "" {
-			write = func(w io.Writer) error { return t.dashboards.backup(ctx, *by, *reason, w) }
+			write = func(w io.Writer) error { return t.dashboardAPI.backup(ctx, *by, *reason, w) }
 		}
 		doBackup := func() (quorumlock.BackupInfo, error) { return saveBackup(name, write) }
 		if name == "-" {
@@ -100,7 +100,7 @@ func (dc *dashboardClient) backup(ctx context.Context, by, reason string, w io.W
 		ctx, cancel := context.WithCancelCause(ctx)
 		defer cancel(nil)
 		timer := time.AfterFunc(dc.timeout, func() { cancel(fmt.Errorf("%s: no answer in %v", u.Redacted(), dc.timeout)) })
-		resp, err := dc.send(ctx, http.MethodPost, u, "backup", nil, "application/json", bytes.NewReader(body))
+		resp, err := dc.send(ctx, http.MethodPost, u, "backup", nil /* query */, "application/json", bytes.NewReader(body))
 		timer.Stop() // no timeout for the body, since its duration depends on its size
 		if cause := context.Cause(ctx); err != nil && cause != nil {
 			return cause

@@ -18,80 +18,80 @@ import (
 	"github.com/quorumlock/quorumlock/dashboard/api"
 )
 
-// A change describes an administrative action that the tool can request from a dashboard, the HTTP handler of a
+// An adminAction describes an administrative action that the tool can request from a dashboard, the HTTP handler of a
 // replica.
-type change struct {
-	name, action string   // the subcommand, and the dashboard path to POST to
-	params       []string // request fields, in the order of the positional arguments
-	doneMessage  string   // printed on success
+type adminAction struct {
+	name, path  string   // the subcommand, and the dashboard path to POST to
+	params      []string // request fields, in the order of the positional arguments
+	doneMessage string   // printed on success
 }
 
 var (
-	memberChanges = []change{
+	memberActions = []adminAction{
 		{"add", "add-replica", []string{"replica", "address"}, "the replica is a member and can be started with Options.Join"},
 		{"remove", "remove-replica", []string{"replica"}, "the replica was removed"},
 		{"replace", "replace-replica", []string{"dead", "replica", "address"}, "the dead replica was replaced"},
 		{"lead", "transfer", []string{"replica"}, "leadership was transferred"},
 	}
-	forgetJobChange    = change{"forget", "forget-job", []string{"name"}, "any tick of the job can be claimed again"}
-	forceReleaseChange = change{"force-release", "force-release", []string{"name", "token"}, "the hold was force-released"}
-	yieldChange        = change{"yield", "request-yield", []string{"name"}, "the holders were asked to release the lock"}
-	closeSessionChange = change{"close-session", "force-close", []string{"session"}, "the session was closed and its locks were released"}
+	forgetJobAction    = adminAction{"forget", "forget-job", []string{"name"}, "the record of the job's runs was deleted, so any scheduled run can be claimed again"}
+	forceReleaseAction = adminAction{"force-release", "force-release", []string{"name", "token"}, "the hold was force-released"}
+	yieldAction        = adminAction{"yield", "request-yield", []string{"name"}, "the holders were asked to release the lock"}
+	closeSessionAction = adminAction{"close-session", "force-close", []string{"session"}, "the session was closed and its locks were released"}
 )
 
 func (t *tool) forceRelease() func(context.Context, []string) error {
-	do := t.addChangeFlags()
+	runAction := t.prepareAdminAction()
 	return func(ctx context.Context, args []string) error {
 		if len(args) == 1 {
 			return fmt.Errorf("%w: which hold? quorumlock lock %s shows the tokens", errUsage, shellQuote(args[0]))
 		}
-		return do(ctx, forceReleaseChange, args)
+		return runAction(ctx, forceReleaseAction, args)
 	}
 }
 
 func (t *tool) yield() func(context.Context, []string) error {
-	do := t.addChangeFlags()
-	return func(ctx context.Context, args []string) error { return do(ctx, yieldChange, args) }
+	runAction := t.prepareAdminAction()
+	return func(ctx context.Context, args []string) error { return runAction(ctx, yieldAction, args) }
 }
 
 func (t *tool) closeSession() func(context.Context, []string) error {
-	do := t.addChangeFlags()
-	return func(ctx context.Context, args []string) error { return do(ctx, closeSessionChange, args) }
+	runAction := t.prepareAdminAction()
+	return func(ctx context.Context, args []string) error { return runAction(ctx, closeSessionAction, args) }
 }
 
-// addChangeFlags registers the flags shared by the commands that modify the cluster, and returns a function that
-// applies a change.
-func (t *tool) addChangeFlags() func(context.Context, change, []string) error {
+// prepareAdminAction registers the flags shared by the commands that modify the cluster, and returns a function that
+// performs an action with the given positional arguments.
+func (t *tool) prepareAdminAction() func(context.Context, adminAction, []string) error {
 	t.addDashboardFlags()
-	by := t.flags.String("by", defaultActor(), "your `name`, which the application and the affected holder see")
+	by := t.flags.String("by", defaultActor(), "your `name`, shown to the affected holder and to the application that serves the dashboard")
 	reason := t.flags.String("reason", "by quorumlock "+t.flags.Name(), "the reason, which they also see")
-	return func(ctx context.Context, c change, args []string) error {
-		if len(args) != len(c.params) {
-			return fmt.Errorf("%w: %s requires %s", errUsage, c.name, strings.ToUpper(strings.Join(c.params, " ")))
+	return func(ctx context.Context, a adminAction, args []string) error {
+		if len(args) != len(a.params) {
+			return fmt.Errorf("%w: %s requires %s", errUsage, a.name, strings.ToUpper(strings.Join(a.params, " ")))
 		}
 		fields := map[string]string{"by": *by, "reason": *reason}
-		for i, key := range c.params {
+		for i, key := range a.params {
 			fields[key] = args[i]
 		}
-		if err := t.dashboards.init(); err != nil {
+		if err := t.dashboardAPI.init(); err != nil {
 			return err
 		}
-		return t.applyChange(ctx, c, fields)
+		return t.performAction(ctx, a, fields)
 	}
 }
 
 // members implements "quorumlock members", which lists the replicas or changes the membership.
 func (t *tool) members() func(context.Context, []string) error {
-	do := t.addChangeFlags()
+	runAction := t.prepareAdminAction()
 	wait := t.flags.Duration("wait", 10*time.Minute, "wait at most this long for the change to be complete")
 	yes := t.flags.Bool("yes", false, "remove a live replica without asking")
 	return func(ctx context.Context, args []string) error {
 		if len(args) == 0 {
-			return andThen(t.dashboards.init(), func() error { return t.showMembers(ctx) })
+			return ifNoError(t.dashboardAPI.init(), func() error { return t.showMembers(ctx) })
 		}
-		at := slices.IndexFunc(memberChanges, func(c change) bool { return c.name == args[0] })
+		at := slices.IndexFunc(memberActions, func(a adminAction) bool { return a.name == args[0] })
 		if at < 0 {
-			return noArgs(args)
+			return rejectArgs(args) // unknown subcommand
 		}
 		ctx, cancel := context.WithTimeout(ctx, *wait)
 		defer cancel()
@@ -100,7 +100,7 @@ func (t *tool) members() func(context.Context, []string) error {
 				return err
 			}
 		}
-		return do(ctx, memberChanges[at], args[1:])
+		return runAction(ctx, memberActions[at], args[1:])
 	}
 }
 
@@ -108,7 +108,7 @@ func (t *tool) members() func(context.Context, []string) error {
 // a group, or has sessions (those of a dead replica expire soon).
 func (t *tool) confirmRemoveLive(ctx context.Context, id string) error {
 	var c api.Cluster
-	err := andThen(t.dashboards.init(), func() error { return t.readMembers(ctx, &c) })
+	err := ifNoError(t.dashboardAPI.init(), func() error { return t.readMembers(ctx, &c) })
 	at := slices.IndexFunc(c.Members, func(m api.Member) bool {
 		return strconv.FormatUint(m.Replica, 10) == id && (m.Reachable != nil && *m.Reachable || len(m.Leads) > 0 || m.Sessions != nil && *m.Sessions > 0)
 	})
@@ -136,16 +136,16 @@ func (t *tool) confirmRemoveLive(ctx context.Context, id string) error {
 	return errors.New("nothing was changed: answer y, or use -yes")
 }
 
-// applyChange repeats the request for a change until the change is complete, and prints its progress. The dashboard
-// responds within a few seconds, and repeating the request continues the same change.
-func (t *tool) applyChange(ctx context.Context, c change, fields map[string]string) error {
+// performAction repeats the request for an action until the action is complete, and prints its progress. The dashboard
+// responds within a few seconds, and repeating the request continues the same action.
+func (t *tool) performAction(ctx context.Context, a adminAction, fields map[string]string) error {
 	body, err := json.Marshal(fields)
 	if err != nil {
 		return err
 	}
 	for lastProgress := ""; ; {
-		var result api.Done
-		if err := t.dashboards.tryEach(ctx, func(u *url.URL) error { return t.dashboards.postAction(ctx, u, c.action, body, &result) }); err != nil {
+		var result api.Done // has the action's name in Done if it is complete, and its progress in Waiting if not
+		if err := t.dashboardAPI.tryEach(ctx, func(u *url.URL) error { return t.dashboardAPI.postAction(ctx, u, a.path, body, &result) }); err != nil {
 			if lastProgress != "" {
 				err = fmt.Errorf("%w (%s)", err, lastProgress)
 			}
@@ -155,7 +155,7 @@ func (t *tool) applyChange(ctx context.Context, c change, fields map[string]stri
 		case result.Waiting == "" && t.json:
 			return t.printJSON(result)
 		case result.Waiting == "":
-			_, err := fmt.Fprintf(t.out, "done: %s: %s\n", api.Printable(truncate(result.Done)), c.doneMessage)
+			_, err := fmt.Fprintf(t.out, "done: %s: %s\n", api.Printable(truncate(result.Done)), a.doneMessage)
 			return err
 		case progressMessage(result.Waiting) != lastProgress:
 			lastProgress = progressMessage(result.Waiting)
@@ -180,7 +180,7 @@ func progressMessage(waiting string) string {
 func (dc *dashboardClient) postAction(ctx context.Context, base *url.URL, action string, body []byte, into any) error {
 	ctx, cancel := context.WithTimeout(ctx, dc.timeout)
 	defer cancel()
-	resp, err := dc.send(ctx, http.MethodPost, base, action, nil, "application/json", bytes.NewReader(body))
+	resp, err := dc.send(ctx, http.MethodPost, base, action, nil /* query */, "application/json", bytes.NewReader(body))
 	if err != nil {
 		return err
 	}
@@ -189,11 +189,11 @@ func (dc *dashboardClient) postAction(ctx context.Context, base *url.URL, action
 
 // readMembers fetches cluster.json. It fails if the responding replica does not know the members yet.
 func (t *tool) readMembers(ctx context.Context, c *api.Cluster) error {
-	if err := t.dashboards.get(ctx, "cluster.json", nil, c); err != nil {
+	if err := t.dashboardAPI.get(ctx, "cluster.json", nil /* query */, c); err != nil {
 		return err
 	}
 	if lacksID(c) {
-		t.dashboards.stale.Store(false) // no stale data is printed, so suppress the warning
+		t.dashboardAPI.stale.Store(false) // no stale data is printed, so suppress the warning
 		return fmt.Errorf("the replica that answered has no id yet, and knows no members: %s", c.Detail)
 	}
 	normalizeCluster(c)
@@ -215,7 +215,7 @@ func (t *tool) showMembers(ctx context.Context) error {
 	if err := t.printTable("REPLICA\tADDRESS\tZONE\tROLE\tLEVEL\tSESSIONS\tHOLDS\tWAITS\tCLIENTS\tERROR", rows...); err != nil {
 		return err
 	}
-	return t.warn("", c.Warnings)
+	return t.warn("" /* prefix */, c.Warnings)
 }
 
 // formatRole returns a member's role in the same words as the dashboard's cluster page.
@@ -229,7 +229,7 @@ func formatRole(c api.Cluster, m api.Member) string {
 		return "leader"
 	case m.Voting:
 		return "follower"
-	case m.NonVoting:
+	case m.NonVoting: // configured to stay a non-voter, unlike a new replica that is still catching up
 		return "non-voter, never promoted"
 	}
 	return "non-voter"

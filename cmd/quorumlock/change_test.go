@@ -88,12 +88,12 @@ func TestMembersReplaced(t *testing.T) {
 	require.Equal(t, []uint64{1, 2, 3}, ids(members()))
 	for answer, agrees := range map[string]bool{"y\n": true, "Yes": true, "\n": false, "no\n": false} {
 		own, _ := newTool(commands[findCommand("members")], io.Discard, io.Discard)
-		own.in, own.dashboards.urls = strings.NewReader(answer), stringList{first.URL}
+		own.in, own.dashboardAPI.urls = strings.NewReader(answer), stringList{first.URL}
 		require.Equal(t, agrees, own.confirmRemoveLive(soon(t), "2") == nil, "%q", answer)
 	}
 
 	other, _ := newTool(commands[findCommand("members")], io.Discard, io.Discard)
-	other.in, other.dashboards.urls = strings.NewReader(""), stringList{first.URL}
+	other.in, other.dashboardAPI.urls = strings.NewReader(""), stringList{first.URL}
 	require.Error(t, other.confirmRemoveLive(soon(t), "3"), "it is alive, though it has no sessions")
 
 	at := options[2].Address
@@ -209,7 +209,7 @@ func TestFlagsAmongArguments(t *testing.T) {
 		"run -by x -- -name -- ls -by":   {"-name", "--", "ls", "-by"},
 	} {
 		t.Run(args, func(t *testing.T) {
-			words := commandFirst(strings.Fields(args))
+			words := withCommandFirst(strings.Fields(args))
 			own := &tool{flags: flag.NewFlagSet(words[0], flag.ContinueOnError)}
 			by := own.flags.String("by", "", "")
 			others, err := own.parseArgs(words[1:])

@@ -13,9 +13,9 @@ import (
 	"github.com/quorumlock/quorumlock/dashboard/api"
 )
 
-// completeCommand is the hidden subcommand that the shell completion scripts run, followed by the words of the command
-// line.
-const completeCommand = "complete-words"
+// completionHelperCommand is the hidden subcommand that the shell completion scripts run, followed by the words of the
+// command line.
+const completionHelperCommand = "complete-words"
 
 //go:embed completion
 var scripts embed.FS
@@ -48,17 +48,17 @@ func complete(ctx context.Context, words []string, out io.Writer) {
 			fmt.Fprintf(out, "%s\t%s\n", candidate, api.Printable(description))
 		}
 	}
-	before := commandFirst(words[:len(words)-1])
-	if len(before) == 0 || findCommand(before[0]) < 0 {
+	earlierWords := withCommandFirst(words[:len(words)-1]) // moves the subcommand ahead of any flags
+	if len(earlierWords) == 0 || findCommand(earlierWords[0]) < 0 {
 		for _, c := range commands {
 			offer(c.name, c.summary)
 		}
 		return
 	}
-	t, _ := newTool(commands[findCommand(before[0])], io.Discard, io.Discard)
-	args, err := t.parseArgs(before[1:])
+	t, _ := newTool(commands[findCommand(earlierWords[0])], io.Discard, io.Discard)
+	args, err := t.parseArgs(earlierWords[1:])
 	switch {
-	case err != nil, before[0] == "run" && len(args) > 1: // a flag value, or the child command of "run"
+	case err != nil, earlierWords[0] == "run" && len(args) > 1: // a flag value, or the child command of "run"
 	case strings.HasPrefix(word, "-"):
 		dashes := word[:len(word)-len(strings.TrimLeft(word, "-"))]
 		t.flags.VisitAll(func(f *flag.Flag) {
@@ -67,49 +67,50 @@ func complete(ctx context.Context, words []string, out io.Writer) {
 			offer(dashes+f.Name, usage)
 		})
 	default:
-		t.dashboards.timeout = time.Second // the user is waiting after pressing Tab
-		t.completeArgs(ctx, strings.Join(append([]string{before[0]}, args...), " "), word, offer)
+		t.dashboardAPI.timeout = time.Second // the user is waiting after pressing Tab
+		t.completeArgs(ctx, strings.Join(append([]string{earlierWords[0]}, args...), " "), word, offer)
 	}
 }
 
-// completeArgs offers the completions of a positional argument. The parameter before holds the command and its earlier
-// arguments, without flags, and word is the text typed so far. Names and IDs are fetched from the cluster.
-func (t *tool) completeArgs(ctx context.Context, before, word string, offer func(candidate, description string)) {
+// completeArgs offers the completions of a positional argument. commandLine is the subcommand and its earlier
+// arguments, without flags and joined by spaces. word is the part of the argument that has been typed so far. Names and
+// IDs are fetched from the HTTP API of the cluster's dashboard.
+func (t *tool) completeArgs(ctx context.Context, commandLine, word string, offer func(candidate, description string)) {
 	fetch := func(path string, q url.Values, into any) {
-		if t.dashboards.init() == nil {
-			_ = t.dashboards.get(ctx, path, q, into) // on error there are no completions
+		if t.dashboardAPI.init() == nil {
+			_ = t.dashboardAPI.get(ctx, path, q, into) // on error there are no completions
 		}
 	}
-	verb, name, _ := strings.Cut(before, " ")
+	verb, name, _ := strings.Cut(commandLine, " ")
 	switch {
-	case before == "completion":
+	case commandLine == "completion":
 		for _, shell := range []string{"bash", "fish", "zsh"} {
 			offer(shell, "")
 		}
-	case before == "members":
-		for _, c := range memberChanges {
+	case commandLine == "members":
+		for _, c := range memberActions {
 			offer(c.name, strings.ToUpper(strings.Join(c.params, " ")))
 		}
-	case before == "members remove", before == "members lead", before == "members replace":
+	case commandLine == "members remove", commandLine == "members lead", commandLine == "members replace":
 		var c api.Cluster
-		fetch("cluster.json", nil, &c)
+		fetch("cluster.json", nil /* query */, &c)
 		for _, m := range c.Members {
 			offer(fmt.Sprint(m.Replica), m.Address)
 		}
-	case before == "close-session":
+	case commandLine == "close-session":
 		var page api.Sessions
 		fetch("sessions.json", url.Values{"limit": {pageSize}}, &page)
 		for _, s := range page.Sessions {
 			offer(s.ID, s.Owner)
 		}
-	case before == "jobs", before == "jobs forget":
+	case commandLine == "jobs", commandLine == "jobs forget":
 		var page api.Jobs
 		fetch("jobs.json", url.Values{"prefix": {word}, "limit": {pageSize}}, &page)
 		for _, j := range page.Jobs {
 			offer(j.Name, "")
 		}
-		if before == "jobs" {
-			offer(forgetJobChange.name, "NAME")
+		if commandLine == "jobs" {
+			offer(forgetJobAction.name, "NAME")
 		}
 	case verb == "force-release" && name != "":
 		var l api.Lock
@@ -117,7 +118,7 @@ func (t *tool) completeArgs(ctx context.Context, before, word string, offer func
 		for _, h := range l.Holders {
 			offer(h.Token, h.Owner)
 		}
-	case strings.Contains(" locks lock watch yield force-release run elections ", " "+before+" "):
+	case strings.Contains(" locks lock watch yield force-release run elections ", " "+commandLine+" "):
 		var page api.Locks
 		fetch("locks.json", url.Values{"prefix": {word}, "limit": {pageSize}}, &page)
 		for _, l := range page.Locks {

@@ -52,7 +52,7 @@ func TestCompletion(t *testing.T) {
 		"re": "restore", "help re": "restore", "-url x re": "restore", "completion ": "bash fish zsh", "members --ti": "--timeout",
 		"run -ti": "-timeout", "run job ls -ti": "", "backup -dir ": "",
 	} {
-		_, out, _ := tried(t, append([]string{completeCommand}, strings.Split(words, " ")...)...)
+		_, out, _ := tried(t, append([]string{completionHelperCommand}, strings.Split(words, " ")...)...)
 		var offered []string
 		for line := range strings.Lines(out) {
 			word, _, _ := strings.Cut(line, "\t")
@@ -66,7 +66,7 @@ func TestCompletion(t *testing.T) {
 	h, err := c.Node(1).Acquire(soon(t), "invoice/1 a")
 	require.NoError(t, err)
 	own, _ := newTool(commands[findCommand("lock")], io.Discard, io.Discard)
-	own.dashboards.urls = stringList{s.URL}
+	own.dashboardAPI.urls = stringList{s.URL}
 	for before, want := range map[string]string{
 		"lock": h.Name(), "run": h.Name(), "force-release " + h.Name(): h.Token().String(), "members remove": "1", "jobs": "forget", "sessions": "",
 	} {

@@ -60,6 +60,7 @@ func (dc *dashboardClient) init() (err error) {
 	if dc.endpoints, err = dc.parseEndpoints(); err != nil {
 		return err
 	}
+	// typed.Value strips the white space and quotes that hand-typed input may have.
 	if env := typed.Value(os.Getenv(headerVar)); len(dc.headers) == 0 && env != "" {
 		dc.headers = []string{env}
 	}
@@ -140,7 +141,7 @@ func truncate(text string) string {
 func (dc *dashboardClient) getFrom(ctx context.Context, base *url.URL, path string, q url.Values, into any) error {
 	ctx, cancel := context.WithTimeout(ctx, dc.timeout)
 	defer cancel()
-	resp, err := dc.send(ctx, http.MethodGet, base, path, q, "", nil)
+	resp, err := dc.send(ctx, http.MethodGet, base, path, q, "" /* contentType */, nil /* body */)
 	if err != nil {
 		return err
 	}
@@ -151,7 +152,7 @@ func (dc *dashboardClient) decode(base *url.URL, resp *http.Response, into any) 
 	defer func() { _ = resp.Body.Close() }()
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseSize))
 	if err == nil {
-		err = json.Unmarshal(typed.Text(body), into)
+		err = json.Unmarshal(typed.Text(body), into) // Text converts to UTF-8 without a byte-order mark
 	}
 	if err != nil {
 		return fmt.Errorf("%s: not a quorumlock dashboard: %w", base.Redacted(), err)
@@ -189,7 +190,7 @@ const hedgeDelay = time.Second
 
 // get fetches JSON from the first dashboard whose replica has a quorum. If none has, it falls back to a stale response
 // and sets dc.stale. Requests are hedged, so a frozen process does not block the command. get starts with the endpoint
-// that responded last, since otherwise every request of a paginated list would wait hedgeDelay again.
+// that served the previous call, since otherwise every request of a paginated list would wait hedgeDelay again.
 func (dc *dashboardClient) get(ctx context.Context, path string, q url.Values, into any) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -220,7 +221,7 @@ func (dc *dashboardClient) get(ctx context.Context, path string, q url.Values, i
 		case res := <-results:
 			received, next = received+1, time.After(0)
 			switch {
-			case res.err == nil && (dc.stale.Load() || !isStale(res.body)): // after one stale page, waiting for fresh ones gains nothing
+			case res.err == nil && (dc.stale.Load() || !isStale(res.body)): // once part of a paginated list is stale, accept stale parts
 				dc.lastUsed = res.from
 				return json.Unmarshal(res.body, into)
 			case res.err == nil:

@@ -25,7 +25,7 @@ func (dc *dashboardClient) parseEndpoints() (list []*url.URL, err error) {
 		scheme = "https"
 	}
 	for _, s := range splitAddresses(given) {
-		u, err := typed.URL(s, scheme)
+		u, err := typed.URL(s, scheme) // lenient parser for hand-typed URLs; scheme is the default
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w, like http://host:8080/quorumlock/", errUsage, err)
 		}
@@ -40,11 +40,12 @@ func (dc *dashboardClient) parseEndpoints() (list []*url.URL, err error) {
 }
 
 // splitAddresses splits lists of URLs at commas and white space, but allows spaces in a path. An entry stays whole if
-// its first word has a slash and a later word has no colon. Otherwise the rest of the path would be mistaken for a
-// host, which would then receive the credentials.
+// its first word has a slash and a later word has no colon, and so is neither a URL nor a host:port. Without this rule,
+// the rest of the path would be mistaken for a host, which would then receive the credentials.
 func splitAddresses(lists []string) (all []string) {
 	for _, list := range lists {
-		for entry := range strings.FieldsFuncSeq(typed.Value(typed.UnwrapList(list)), func(r rune) bool { return r == ',' || r == '\n' }) {
+		bare := typed.Value(typed.UnwrapList(list)) // without enclosing brackets, quotes and white space
+		for entry := range strings.FieldsFuncSeq(bare, func(r rune) bool { return r == ',' || r == '\n' }) {
 			words := typed.List(entry)
 			if len(words) > 1 && slices.ContainsFunc(words[1:], func(w string) bool { return !strings.Contains(w, ":") }) && strings.Contains(words[0], "/") {
 				words = []string{entry}
@@ -67,7 +68,7 @@ func (dc *dashboardClient) tlsConfig() (*tls.Config, error) {
 			return nil, err
 		}
 		conf.RootCAs = cmp.Or(conf.RootCAs, x509.NewCertPool())
-		if !conf.RootCAs.AppendCertsFromPEM(typed.PEM(pem)) {
+		if !conf.RootCAs.AppendCertsFromPEM(typed.PEM(pem)) { // PEM converts to UTF-8 without byte-order marks
 			return nil, fmt.Errorf("%s contains no certificate", name)
 		}
 	}

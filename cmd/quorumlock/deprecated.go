@@ -11,13 +11,15 @@ import (
 	"github.com/quorumlock/quorumlock/dashboard/api"
 )
 
-// normalizeCluster fills in the fields of cluster.json that the dashboard of an earlier release omits. Release a7f6501
-// sends only the deprecated keys, and release cee3eef only the current ones.
+// normalizeCluster translates between the two forms of cluster.json, so that c has both. The deprecated form describes
+// one Raft group, in Leader, Term, Applied, Locks, Token, Member.Leader and Member.NoVote. The current form has Groups,
+// Member.Leads and Member.NonVoting. Two earlier releases send only one form: release a7f6501 the deprecated form, and
+// the later release cee3eef the current form.
 func normalizeCluster(c *api.Cluster) {
 	if len(c.Groups) == 0 {
 		c.Groups = []api.Group{{
 			Leader: c.Leader, Term: c.Term, Applied: c.Applied, Locks: c.Locks, Token: c.Token,
-			Majority: c.Health == "ok" || c.Health == "starting",
+			Majority: c.Health == "ok" || c.Health == "starting", // no loss of quorum was reported
 		}}
 	} else if c.Token == "" {
 		var largest uint64
@@ -30,13 +32,14 @@ func normalizeCluster(c *api.Cluster) {
 		first := c.Groups[0]
 		c.Leader, c.Term, c.Applied, c.Token = first.Leader, first.Term, first.Applied, strconv.FormatUint(largest, 10)
 	}
+	const firstGroup = 0 // Leads lists the indexes of the groups that a member leads; Leader refers to the first
 	for i := range c.Members {
 		m := &c.Members[i]
 		if m.Leader && len(m.Leads) == 0 {
-			m.Leads = []int{0}
+			m.Leads = []int{firstGroup}
 		}
 		m.NonVoting = m.NonVoting || m.NoVote
-		m.Leader, m.NoVote = slices.Contains(m.Leads, 0), m.NonVoting
+		m.Leader, m.NoVote = slices.Contains(m.Leads, firstGroup), m.NonVoting
 	}
 }
 
@@ -75,7 +78,7 @@ func backupJSON(info quorumlock.BackupInfo) any {
 	return struct {
 		Cluster, Sum string
 		At           time.Time
-		Level        int
+		Level        int // feature level (format version)
 		Groups       []group
 		quorumlock.BackupInfo
 	}{info.Cluster, info.Sum, info.At, info.Level, groups, info}

@@ -15,8 +15,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/boottime"
 )
 
-// A holdConn is a full-duplex HTTP request through which a dashboard holds a lock on behalf of "quorumlock run". Both
-// directions carry one JSON message per line.
+// A holdConn is a full-duplex HTTP request through which a dashboard (the HTTP API of a replica) holds a lock on behalf
+// of "quorumlock run". Both directions carry one JSON message per line.
 type holdConn struct {
 	responses chan api.HoldAnswer  // closed when the connection ends
 	err       error                // why the connection ended; valid once responses is closed
@@ -35,7 +35,7 @@ func (dc *dashboardClient) dialHold(ctx context.Context, u *url.URL, req api.Hol
 	context.AfterFunc(ctx, func() { _ = pw.CloseWithError(errConnLost) }) // unblocks the transport's read of the body
 	timer := time.AfterFunc(dc.timeout, cancel)
 	go func() { _ = json.NewEncoder(pw).Encode(req) }() // fails if the dashboard rejects the request without reading it
-	resp, err := dc.send(ctx, http.MethodPost, u, "hold", nil, api.HoldType, body)
+	resp, err := dc.send(ctx, http.MethodPost, u, "hold", nil /* query */, api.HoldType /* contentType */, body)
 	inTime := timer.Stop()
 	if err == nil && !inTime {
 		_ = resp.Body.Close()
@@ -75,12 +75,12 @@ func (c *holdConn) readLoop(ctx context.Context, r io.ReadCloser) {
 	defer func() { _ = r.Close() }()
 	lines := bufio.NewScanner(r)
 	for lines.Scan() {
-		var a api.HoldAnswer
-		if c.err = json.Unmarshal(lines.Bytes(), &a); c.err != nil {
+		var resp api.HoldAnswer
+		if c.err = json.Unmarshal(lines.Bytes(), &resp); c.err != nil {
 			return
 		}
 		select {
-		case c.responses <- a:
+		case c.responses <- resp:
 		case <-ctx.Done():
 			return
 		}
@@ -146,9 +146,9 @@ func (l *lease) recordResponse(ping uint64) (at time.Duration, ok bool) {
 	return at, ok
 }
 
-// killDeadline returns the time at which the child must be killed. The remaining quarter of the lease allows for clock
-// drift and for the time that the OS needs to kill the process.
-func (l *lease) killDeadline() time.Duration { return l.confirmedAt + l.length*3/4 }
+// sigkillDeadline returns the time at which the child must be killed. The remaining quarter of the lease allows for
+// clock drift and for the time that the OS needs to kill the process.
+func (l *lease) sigkillDeadline() time.Duration { return l.confirmedAt + l.length*3/4 }
 
-// termDeadline returns the time at which the child gets SIGTERM.
-func (l *lease) termDeadline() time.Duration { return l.killDeadline() - l.grace }
+// sigtermDeadline returns the time at which the child gets SIGTERM.
+func (l *lease) sigtermDeadline() time.Duration { return l.sigkillDeadline() - l.grace }

@@ -25,8 +25,8 @@ func opened(t *testing.T, args ...string) *dashboardClient {
 	own, _ := newTool(commands[findCommand("status")], io.Discard, io.Discard)
 	_, err := own.parseArgs(args)
 	require.NoError(t, err)
-	require.NoError(t, own.dashboards.init(), "%q", args)
-	return &own.dashboards
+	require.NoError(t, own.dashboardAPI.init(), "%q", args)
+	return &own.dashboardAPI
 }
 
 func TestAddressesAsTyped(t *testing.T) {

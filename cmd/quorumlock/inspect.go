@@ -40,7 +40,8 @@ func (t *tool) printDirectoryInfo(info quorumlock.DirectoryInfo) error {
 		formatCells("cluster", info.Cluster),
 		formatCells("replica", info.Replica, how),
 		formatCells("host", info.Hostname),
-		formatCells("epoch", info.Epoch)); err != nil {
+		formatCells("epoch", info.Epoch), // the incarnation number of the replica's process
+	); err != nil {
 		return err
 	}
 	var rows []string
@@ -67,7 +68,7 @@ type build struct {
 func (t *tool) version() func(context.Context, []string) error {
 	t.flags.BoolVar(&t.json, "json", false, "print JSON")
 	return func(_ context.Context, args []string) error {
-		if err := noArgs(args); err != nil {
+		if err := rejectArgs(args); err != nil {
 			return err
 		}
 		b := build{Version: "unknown", Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
@@ -89,9 +90,9 @@ func mergeMaps(a, b map[uint64]string) map[uint64]string {
 	return all
 }
 
-// restore implements "quorumlock restore". It only verifies a backup and prints instructions, since the replicas do the
-// restoring.
-func (t *tool) restore() func(context.Context, []string) error {
+// explainRestore implements "quorumlock restore". It only verifies a backup and prints instructions, since the replicas
+// do the restoring.
+func (t *tool) explainRestore() func(context.Context, []string) error {
 	t.flags.BoolVar(&t.json, "json", false, "print JSON")
 	return func(_ context.Context, args []string) error {
 		name, err := requiredArg(args, "which backup?")
@@ -118,9 +119,9 @@ func (t *tool) restore() func(context.Context, []string) error {
 			return err
 		}
 		_, err = fmt.Fprintf(t.out, `
-The backup is valid. To restore it, stop every process of the old cluster. Then start each replica with an
-empty Dir, Peers or all Members, a new Cluster name, and Options.Restore set to the path of a copy of this file
-(the replicas compare checksums). See docs/OPERATIONS.md.
+The backup is valid. To restore it, stop every process of the old cluster. Then start each replica with
+these Options: an empty directory in Dir; either Peers or the complete Members; a new Cluster name; and
+Options.Restore set to the path of a copy of this file (the replicas compare checksums). See docs/OPERATIONS.md.
 `)
 		return err
 	}
@@ -130,7 +131,7 @@ empty Dir, Peers or all Members, a new Cluster name, and Options.Restore set to 
 func (t *tool) printBackupInfo(info quorumlock.BackupInfo) error {
 	if err := t.printTable(formatCells("CLUSTER", info.Cluster),
 		formatCells("written", info.At.Format("2006-01-02 15:04:05 MST")),
-		formatCells("level", info.Level),
+		formatCells("level", info.Level), // feature level (format version)
 		formatCells("checksum", info.Sum)); err != nil {
 		return err
 	}

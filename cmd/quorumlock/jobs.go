@@ -7,22 +7,23 @@ import (
 	"github.com/quorumlock/quorumlock/dashboard/api"
 )
 
-// jobs implements "quorumlock jobs", which lists the scheduled jobs with their last claimed ticks (the latest run that
-// a process has taken), and "quorumlock jobs forget", which deletes the record of a job.
+// jobs implements "quorumlock jobs", which lists the scheduled jobs, and "quorumlock jobs forget", which deletes the
+// record of a job. A tick is the number of one run of a job, usually its planned time. A process claims a tick to
+// reserve that run, and the cluster records the last claimed tick of each job.
 func (t *tool) jobs() func(context.Context, []string) error {
-	do := t.addChangeFlags()
-	show := listCommand(t, "jobs.json", "prefix", "NAME\tLAST TICK\tCLAIMED BY\tAGE\tSTUCK FOR",
+	runAction := t.prepareAdminAction()
+	show := listCommand(t, "jobs.json" /* URL path */, "prefix" /* query parameter */, "NAME\tLAST TICK\tCLAIMED BY\tAGE\tSTUCK FOR",
 		func(p api.Jobs) ([]api.Job, string) { return p.Jobs, p.Next },
 		func(j api.Job) string {
-			stuck := ""
-			if j.Ahead > 0 { // the last tick is in the future, and blocks all runs until then
-				stuck = j.Ahead.Round(time.Second).String()
+			stuckFor := ""   // how much longer the job stays blocked
+			if j.Ahead > 0 { // a wrong clock claimed a tick in the future, which blocks all runs until then
+				stuckFor = j.Ahead.Round(time.Second).String()
 			}
-			return formatCells(shellQuote(j.Name), j.Tick, processName(j.Replica, j.Client), formatAge(j.ClaimedAt), stuck)
+			return formatCells(shellQuote(j.Name), j.Tick, processName(j.Replica, j.Client), formatAge(j.ClaimedAt), stuckFor)
 		})
 	return func(ctx context.Context, args []string) error {
-		if len(args) > 0 && args[0] == forgetJobChange.name {
-			return do(ctx, forgetJobChange, args[1:])
+		if len(args) > 0 && args[0] == forgetJobAction.name {
+			return runAction(ctx, forgetJobAction, args[1:])
 		}
 		return show(ctx, args)
 	}

@@ -7,8 +7,9 @@ import (
 	"io"
 )
 
-// flushThreshold is the number of items that a listing buffers before it prints them. A list within the default -limit
-// is therefore aligned throughout, and is printed either completely or not at all.
+// flushThreshold is the number of items that a listing buffers before it prints them. It equals the default of the
+// -limit flag. So by default a list is printed in one piece: its table columns line up throughout, and an error leaves
+// no partial output.
 const flushThreshold = 1000
 
 // A listing prints a list of any length in bounded memory, as a table or as one JSON array.

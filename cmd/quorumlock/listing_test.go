@@ -29,8 +29,8 @@ func listLocks(t *testing.T, out io.Writer, pages int, before func(page int) err
 	own, do := newTool(commands[findCommand("locks")], out, io.Discard)
 	args, err := own.parseArgs(append(args, "-limit", "0"))
 	require.NoError(t, err)
-	require.NoError(t, own.dashboards.init())
-	own.dashboards.client.Transport = roundTripper(func(r *http.Request) (*http.Response, error) {
+	require.NoError(t, own.dashboardAPI.init())
+	own.dashboardAPI.client.Transport = roundTripper(func(r *http.Request) (*http.Response, error) {
 		if r.URL.Host == "frozen" {
 			<-r.Context().Done()
 			return nil, r.Context().Err()

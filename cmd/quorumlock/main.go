@@ -26,8 +26,8 @@ const (
 	exitDegraded      = 3   // status: locks are granted, but the cluster is not fully healthy
 	exitNotAcquired   = 75  // run: others hold the lock
 	exitLost          = 124 // run: the lock was lost, and the command was terminated
-	exitNotStarted    = 125 // run: no command was started
-	exitCannotExecute = 126 // run: the command cannot be started
+	exitNotStarted    = 125 // run: quorumlock itself failed before it tried to start the command
+	exitCannotExecute = 126 // run: the command exists, but executing it failed
 	exitNotFound      = 127 // run: there is no such command
 )
 
@@ -43,12 +43,12 @@ var errUsage = errors.New("bad arguments")
 
 // A tool holds the streams, flags and dashboard client of one invocation.
 type tool struct {
-	in          io.Reader
-	out, errOut io.Writer
-	flags       *flag.FlagSet
-	helpFooter  string // printed at the end of the command's help
-	json        bool
-	dashboards  dashboardClient
+	in           io.Reader
+	out, errOut  io.Writer
+	flags        *flag.FlagSet
+	helpFooter   string // printed at the end of the command's help
+	json         bool
+	dashboardAPI dashboardClient
 }
 
 // A command is a subcommand, selected by the first argument.
@@ -74,12 +74,12 @@ var commands = []command{
 		`close-session -reason "process hangs" 3.1.2`, (*tool).closeSession},
 	{"clients", "[OWNER]", "the processes without a replica, and the replica that each is connected to", "clients worker", (*tool).clients},
 	{"elections", "[PREFIX]", "the locks whose holder or candidates publish a value, such as an address", "elections leader/", (*tool).elections},
-	{"jobs", "[PREFIX]|[forget NAME]", "the jobs and their last ticks; or forget a job", `jobs forget -reason "clock was ahead" nightly`, (*tool).jobs},
+	{"jobs", "[PREFIX]|[forget NAME]", "the scheduled jobs and the last claimed run of each; or delete a job's record", `jobs forget -reason "clock was ahead" nightly`, (*tool).jobs},
 	{"busiest", "", "the names requested most through each replica in -url", "busiest", (*tool).busiest},
 	{"watch", "[PREFIX]", "stream lock events", "watch -json invoice/", (*tool).watch},
 	{"inspect", "DIR", "inspect the directory of a stopped replica", "inspect /var/lib/app/quorumlock", (*tool).inspect},
 	{"backup", "FILE|-", "write a backup of the cluster, or of a stopped replica", "backup - | gzip >locks.gz", (*tool).backup},
-	{"restore", "FILE|-", "verify a backup, and explain how to start a new cluster from it", "restore locks.backup", (*tool).restore},
+	{"restore", "FILE|-", "verify a backup, and explain how to start a new cluster from it", "restore locks.backup", (*tool).explainRestore},
 	{"run", "NAME -- COMMAND [ARG]...", "run a command while holding a lock",
 		"run -wait 1m backup/nightly -- pg_dump -f /backup/db.sql mydb", (*tool).run},
 	{"completion", "bash|fish|zsh", "print the script that completes command lines in a shell", "completion bash", (*tool).completion},
@@ -91,17 +91,17 @@ func findCommand(name string) int {
 	return slices.IndexFunc(commands, func(c command) bool { return c.name == name })
 }
 
-// commandFirst moves the subcommand in front of any flags that precede it. It recognizes only the flags that most
+// withCommandFirst moves the subcommand in front of any flags that precede it. It recognizes only the flags that most
 // commands share.
-func commandFirst(args []string) []string {
+func withCommandFirst(args []string) []string {
 	moved, _ := moveCommand(args)
 	return moved
 }
 
-// moveCommand is like commandFirst, but also returns an error if one of the leading flags has an invalid value.
+// moveCommand is like withCommandFirst, but also returns an error if one of the leading flags has an invalid value.
 func moveCommand(args []string) ([]string, error) {
 	t := &tool{flags: flag.NewFlagSet("", flag.ContinueOnError)}
-	t.addChangeFlags()
+	t.prepareAdminAction() // only to register the shared flags, such as -url, -json and -reason
 	p := newFlagParser(t.flags, io.Discard)
 	if p.Parse(args) != nil || p.NArg() == 0 {
 		return args, p.badValue
@@ -113,7 +113,7 @@ func moveCommand(args []string) ([]string, error) {
 func main() {
 	// Stay on the main thread, which lives as long as the process. See startChild.
 	runtime.LockOSThread()
-	args := commandFirst(os.Args[1:])
+	args := withCommandFirst(os.Args[1:])
 	ctx, stop := context.Background(), func() {}
 	if len(args) > 0 && args[0] != "run" { // "run" forwards signals to its child instead
 		// Cancel the context on these signals, so that the command can clean up, for example by removing a partial
@@ -145,7 +145,7 @@ func dispatch(ctx context.Context, args []string, out, errs io.Writer) int {
 		args = []string{args[1], "-h"}
 	case "-version", "--version":
 		args = []string{"version"}
-	case completeCommand:
+	case completionHelperCommand: // hidden; the shell completion scripts run it
 		complete(ctx, args[1:], out)
 		return 0
 	}
@@ -178,7 +178,7 @@ func runCommand(ctx context.Context, c command, args []string, out, errs io.Writ
 	if err == nil {
 		err = do(ctx, args)
 	}
-	if t.dashboards.stale.Load() {
+	if t.dashboardAPI.stale.Load() {
 		fmt.Fprintln(errs, "warning: no quorum. Showing the replica's last known state, which may be stale. The fast tier is not shown.")
 	}
 	if err == nil {
@@ -241,8 +241,8 @@ environment: QUORUMLOCK_URL=http://10.0.0.1:8080/quorumlock/,http://10.0.0.2:808
 `)
 }
 
-// noArgs returns a usage error if there are any arguments.
-func noArgs(args []string) error {
+// rejectArgs returns a usage error if there are any arguments.
+func rejectArgs(args []string) error {
 	if len(args) > 0 {
 		return fmt.Errorf("%w: unexpected argument %q", errUsage, args[0])
 	}
@@ -254,7 +254,7 @@ func optionalArg(args []string) (string, error) {
 	if len(args) == 0 {
 		return "", nil
 	}
-	return args[0], noArgs(args[1:])
+	return args[0], rejectArgs(args[1:])
 }
 
 // requiredArg returns the only argument. If it is missing or empty, the usage error shows prompt.

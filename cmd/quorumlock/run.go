@@ -34,8 +34,8 @@ The exit status is that of COMMAND, or 128 plus the number of the signal that en
 126 if it cannot be executed, 127 if it was not found.
 `
 
-// A runner implements "quorumlock run": it acquires a lock through a dashboard and runs a child process while holding
-// the lock.
+// A runner implements "quorumlock run": it acquires a lock through a dashboard (the HTTP API of a replica) and runs a
+// child process while holding the lock.
 type runner struct {
 	t            *tool
 	req          api.HoldRequest
@@ -50,7 +50,7 @@ type runner struct {
 }
 
 func (t *tool) run() func(context.Context, []string) error {
-	t.dashboards.addFlags(t.flags)
+	t.dashboardAPI.addFlags(t.flags)
 	r := &runner{t: t, signals: make(chan os.Signal, 8)}
 	t.flags.DurationVar(&r.wait, "wait", 0, "give up if the lock is not granted in this time; 0 waits indefinitely")
 	t.flags.BoolVar(&r.req.Try, "try", false, "do not wait for the lock")
@@ -84,7 +84,7 @@ func (r *runner) parseArgs(args []string) (command []string, err error) {
 	}
 	switch {
 	case r.req.Name == "" || len(args) == 0:
-		return nil, fmt.Errorf("%w: say NAME -- COMMAND", errUsage)
+		return nil, fmt.Errorf("%w: expected NAME -- COMMAND", errUsage)
 	case r.lease.length < time.Second:
 		return nil, fmt.Errorf("%w: -lease is %v: at least 1s", errUsage, r.lease.length)
 	case r.lease.grace < 0 || r.lease.grace > r.lease.length/4:
@@ -125,7 +125,7 @@ func (r *runner) checkPermitFlags() error {
 // main acquires the lock, runs the child, and returns the exit code.
 func (r *runner) main(ctx context.Context, args []string) (code int, err error) {
 	args, err = r.parseArgs(args)
-	if err := andThen(err, r.t.dashboards.init); err != nil {
+	if err := ifNoError(err, r.t.dashboardAPI.init); err != nil {
 		return exitNotStarted, err
 	}
 	path, err := exec.LookPath(args[0])
@@ -177,11 +177,11 @@ func (r *runner) logf(format string, args ...any) {
 func (r *runner) acquire(ctx context.Context) error {
 	for {
 		connected := false
-		err := r.t.dashboards.tryEach(ctx, func(u *url.URL) error {
+		err := r.t.dashboardAPI.tryEach(ctx, func(u *url.URL) error {
 			if r.waitDeadline != math.MaxInt64 {
 				r.req.Wait = max((r.waitDeadline - boottime.Now()).Milliseconds(), 1)
 			}
-			conn, err := r.t.dashboards.dialHold(ctx, u, r.req)
+			conn, err := r.t.dashboardAPI.dialHold(ctx, u, r.req)
 			if err != nil {
 				return err
 			}
@@ -220,23 +220,23 @@ func (r *runner) waitForGrant() error {
 	r.conn.send(r.lease.nextPing())
 	for {
 		select {
-		case a, ok := <-r.conn.responses:
+		case resp, ok := <-r.conn.responses:
 			if !ok {
 				return r.conn.err
 			}
-			at, known := r.lease.recordResponse(a.Ping)
+			pingSentAt, isKnownPing := r.lease.recordResponse(resp.Ping)
 			switch {
-			case a.State == api.HoldHeld && known:
-				r.lease.confirmedAt, r.token = at, a.Token
-				if boottime.Now() < r.lease.termDeadline() {
+			case resp.State == api.HoldHeld && isKnownPing:
+				r.lease.confirmedAt, r.token = pingSentAt, resp.Token
+				if boottime.Now() < r.lease.sigtermDeadline() {
 					return nil
 				}
-			case a.State == api.HoldRefused && a.Held:
-				return permanentError{&exitError{exitNotAcquired, errors.New(truncate(a.Error))}}
-			case a.State == api.HoldRefused && !a.Again:
-				return permanentError{errors.New(truncate(a.Error))}
-			case a.State == api.HoldRefused, a.State == api.HoldLost:
-				return errors.New(truncate(a.Error))
+			case resp.State == api.HoldRefused && resp.Held: // others hold the lock
+				return permanentError{&exitError{exitNotAcquired, errors.New(truncate(resp.Error))}}
+			case resp.State == api.HoldRefused && !resp.Again: // a retry cannot succeed
+				return permanentError{errors.New(truncate(resp.Error))}
+			case resp.State == api.HoldRefused, resp.State == api.HoldLost:
+				return errors.New(truncate(resp.Error))
 			}
 		case <-r.ticker.C:
 			if boottime.Now() > r.lease.lastResponseAt+r.lease.length {
@@ -259,15 +259,15 @@ func (r *runner) release() {
 	defer timeout.Stop()
 	for {
 		select {
-		case a, ok := <-r.conn.responses:
+		case resp, ok := <-r.conn.responses:
 			switch {
 			case !ok:
 				r.logf("%q was not released, but will be free soon: %v", r.req.Name, r.conn.err)
 				return
-			case a.State == api.HoldLost:
-				r.logf("%q was not released, but will be free soon: %s", r.req.Name, a.Error)
+			case resp.State == api.HoldLost:
+				r.logf("%q was not released, but will be free soon: %s", r.req.Name, resp.Error)
 				return
-			case a.State == api.HoldReleased || a.State == api.HoldRefused:
+			case resp.State == api.HoldReleased || resp.State == api.HoldRefused:
 				return
 			}
 		case <-timeout.C:

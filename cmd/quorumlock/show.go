@@ -16,12 +16,12 @@ func (t *tool) addDashboardFlags() {
 	if t.flags.Lookup("url") != nil {
 		return
 	}
-	t.dashboards.addFlags(t.flags)
+	t.dashboardAPI.addFlags(t.flags)
 	t.flags.BoolVar(&t.json, "json", false, "print JSON: see docs/CLI.md")
 }
 
-// andThen returns err if it is not nil, and otherwise the result of next.
-func andThen(err error, next func() error) error {
+// ifNoError returns err if it is not nil, and otherwise the result of next.
+func ifNoError(err error, next func() error) error {
 	if err != nil {
 		return err
 	}
@@ -41,13 +41,13 @@ func listCommand[P, T any](t *tool, path, searchParam, head string, split func(P
 		if *limit < 0 {
 			err = fmt.Errorf("%w: -limit is %d: must be positive, or 0 for all", errUsage, *limit)
 		}
-		if err := andThen(err, t.dashboards.init); err != nil {
+		if err := ifNoError(err, t.dashboardAPI.init); err != nil {
 			return err
 		}
 		out, more := &listing[T]{t: t, formatRow: formatRow, rows: []string{head}}, true
 		for q := (url.Values{searchParam: {match}, "limit": {pageSize}}); more && (*limit == 0 || out.count < *limit); {
 			var page P
-			if err := t.dashboards.get(ctx, path, q, &page); err != nil {
+			if err := t.dashboardAPI.get(ctx, path, q, &page); err != nil {
 				return out.abort(err)
 			}
 			items, next := split(page)
@@ -102,7 +102,8 @@ func (t *tool) clients() func(context.Context, []string) error {
 			if c.Replica != 0 {
 				replica = fmt.Sprint(c.Replica)
 			}
-			return formatCells(c.Owner, c.Client, replica, formatAge(c.LinkedAt), formatAge(c.RenewedAt), c.Sessions, c.Holds, c.Waits)
+			connectedFor := formatAge(c.LinkedAt)
+			return formatCells(c.Owner, c.Client, replica, connectedFor, formatAge(c.RenewedAt), c.Sessions, c.Holds, c.Waits)
 		})
 }
 
@@ -141,11 +142,11 @@ func (t *tool) lock() func(context.Context, []string) error {
 	t.addDashboardFlags()
 	return func(ctx context.Context, args []string) error {
 		name, err := requiredArg(args, "which lock?")
-		if err := andThen(err, t.dashboards.init); err != nil {
+		if err := ifNoError(err, t.dashboardAPI.init); err != nil {
 			return err
 		}
 		var l api.Lock
-		if err := t.dashboards.get(ctx, "lock.json", url.Values{"name": {name}}, &l); err != nil {
+		if err := t.dashboardAPI.get(ctx, "lock.json", url.Values{"name": {name}}, &l); err != nil {
 			return err
 		}
 		if t.json {
@@ -160,7 +161,7 @@ func (t *tool) lock() func(context.Context, []string) error {
 		}
 		tier := ""
 		if l.Tier == "fast" {
-			tier = ", in the fast tier"
+			tier = ", in the fast tier (not replicated)"
 		}
 		fmt.Fprintf(t.out, "%s is %s, %d waiting%s\n", shellQuote(l.Name), lockState(l), l.WaiterCount, tier)
 		if len(rows) == 0 {
@@ -170,9 +171,10 @@ func (t *tool) lock() func(context.Context, []string) error {
 	}
 }
 
-// processName names the replica or client (a process without a replica) that owns a session or a hold.
-func processName(id uint64, client bool) string {
-	if client {
+// processName names the replica or client (a process without a replica) that owns a session or a hold. The API reports
+// the ID of either kind in a field named Replica, next to a boolean named Client.
+func processName(id uint64, isClient bool) string {
+	if isClient {
 		return fmt.Sprintf("client %d", id)
 	}
 	return fmt.Sprintf("replica %d", id)
@@ -183,7 +185,7 @@ func processName(id uint64, client bool) string {
 func (t *tool) busiest() func(context.Context, []string) error {
 	t.addDashboardFlags()
 	return func(ctx context.Context, args []string) error {
-		if err := andThen(noArgs(args), t.dashboards.init); err != nil {
+		if err := ifNoError(rejectArgs(args), t.dashboardAPI.init); err != nil {
 			return err
 		}
 		type name struct {
@@ -192,9 +194,9 @@ func (t *tool) busiest() func(context.Context, []string) error {
 		}
 		all, names := []api.Busiest{}, []name{}
 		var errs error
-		for _, u := range t.dashboards.endpoints {
+		for _, u := range t.dashboardAPI.endpoints {
 			var b api.Busiest
-			if err := t.dashboards.getFrom(ctx, u, "busiest.json", nil, &b); err != nil {
+			if err := t.dashboardAPI.getFrom(ctx, u, "busiest.json", nil /* query */, &b); err != nil {
 				errs = joinErrors(errs, err)
 				continue
 			}

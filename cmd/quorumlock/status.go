@@ -23,15 +23,15 @@ type replicaStatus struct {
 func (t *tool) status() func(context.Context, []string) error {
 	t.addDashboardFlags()
 	return func(ctx context.Context, args []string) error {
-		if err := andThen(noArgs(args), t.dashboards.init); err != nil {
+		if err := ifNoError(rejectArgs(args), t.dashboardAPI.init); err != nil {
 			return err
 		}
-		all := make([]replicaStatus, len(t.dashboards.endpoints))
+		all := make([]replicaStatus, len(t.dashboardAPI.endpoints))
 		var wg sync.WaitGroup
-		for i, u := range t.dashboards.endpoints {
+		for i, u := range t.dashboardAPI.endpoints {
 			wg.Go(func() { // concurrently, so that a replica that is down delays no other
 				all[i] = replicaStatus{URL: u.Redacted(), Cluster: new(api.Cluster)}
-				if err := t.dashboards.getFrom(ctx, u, "cluster.json", nil, all[i].Cluster); err != nil {
+				if err := t.dashboardAPI.getFrom(ctx, u, "cluster.json", nil /* query */, all[i].Cluster); err != nil {
 					all[i].Cluster, all[i].Error = nil, err.Error()
 					return
 				}
@@ -44,7 +44,7 @@ func (t *tool) status() func(context.Context, []string) error {
 		if t.json {
 			show = func() error { return t.printJSON(all) }
 		}
-		return andThen(show(), func() error { return cmp.Or(checkSingleCluster(all), healthError(all)) })
+		return ifNoError(show(), func() error { return cmp.Or(checkSingleCluster(all), healthError(all)) })
 	}
 }
 
@@ -53,7 +53,7 @@ func (t *tool) status() func(context.Context, []string) error {
 func healthError(all []replicaStatus) error {
 	anyCanLock, allOK := false, true
 	for _, s := range all {
-		anyCanLock = anyCanLock || s.Cluster != nil && canLock(s.Cluster)
+		anyCanLock = anyCanLock || s.Cluster != nil && isReadyWithQuorum(s.Cluster)
 		allOK = allOK && s.Cluster != nil && s.Health == "ok"
 	}
 	switch {
@@ -65,8 +65,8 @@ func healthError(all []replicaStatus) error {
 	return &exitError{exitFailed, nil}
 }
 
-// canLock reports whether a response comes from a process that is ready and has reached a quorum.
-func canLock(c *api.Cluster) bool {
+// isReadyWithQuorum reports whether a response comes from a process that is ready and has reached a quorum.
+func isReadyWithQuorum(c *api.Cluster) bool {
 	return c.Health == "ok" || c.Health == "degraded" || c.Health == "critical"
 }
 
@@ -94,16 +94,16 @@ func (t *tool) showStatus(all []replicaStatus) error {
 	}
 	err := t.printTable("URL\tREPLICA\tHEALTH\tLEADER\tTERM\tAPPLIED\tLOCKS\tTOKEN", rows...)
 	if err == nil {
-		err = andThen(t.warn("different clusters: ", describeDifferences(all)), func() error { return t.printWarnings(all) })
+		err = ifNoError(t.warn("different clusters: ", describeDifferences(all)), func() error { return t.printWarnings(all) })
 	}
 	if err == nil && len(groups) > 0 {
 		err = t.printTable("\nURL\tGROUP\tQUORUM\tLEADER\tTERM\tAPPLIED\tLOCKS\tTOKEN", groups...)
 	}
-	return andThen(err, func() error { return t.printSlots(all) })
+	return ifNoError(err, func() error { return t.printSlots(all) })
 }
 
-// singleGroupCells returns the table cells for a cluster's only Raft group. With several groups it returns
-// placeholders, and a second table shows each group.
+// singleGroupCells returns the table cells for a cluster's only Raft group, the last of which is the latest fencing
+// token that the group granted. With several groups it returns placeholders, and a second table shows each group.
 func singleGroupCells(groups []api.Group) []any {
 	if len(groups) != 1 {
 		return []any{"below", "below", "below", "below", "below"}
@@ -177,8 +177,9 @@ func (t *tool) warn(prefix string, warnings []string) error {
 	return nil
 }
 
-// printSlots prints the slots (partitions) of the fast tier, the names that begin with "fast/", from the first replica
-// that reports any. They are the same on all replicas.
+// printSlots prints the slots of the fast tier. That tier consists of the unreplicated locks, whose names begin with
+// "fast/", and a slot is one partition of those names. All replicas report the same slots, so printSlots uses the first
+// that reports any.
 func (t *tool) printSlots(all []replicaStatus) error {
 	for _, s := range all {
 		if s.Cluster == nil || len(s.Slots) == 0 {

@@ -30,7 +30,7 @@ func differentClusters(a, b *api.Cluster) bool {
 		return false
 	case a.ClusterID != "" && b.ClusterID != "":
 		return a.ClusterID != b.ClusterID
-	case !canLock(a) || !canLock(b) || len(a.Members) == 0 || len(b.Members) == 0:
+	case !isReadyWithQuorum(a) || !isReadyWithQuorum(b) || len(a.Members) == 0 || len(b.Members) == 0:
 		return false
 	}
 	return !slices.ContainsFunc(a.Members, func(m api.Member) bool {
@@ -69,7 +69,8 @@ func describeDifferences(all []replicaStatus) (lines []string) {
 func checkSingleCluster(all []replicaStatus) error {
 	if slices.ContainsFunc(all, func(s replicaStatus) bool { return len(s.OtherClusters) > 0 }) {
 		return errors.New("the addresses lead to different clusters, each of which grants the same locks: " +
-			"check -url, and that all replicas have the same list of peers and no QUORUMLOCK_DEV")
+			"check -url, that all replicas have the same list of peers, and that none has the environment variable " +
+			"QUORUMLOCK_DEV, which makes each process a separate cluster")
 	}
 	return nil
 }

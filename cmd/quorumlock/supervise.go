@@ -16,23 +16,24 @@ type shutdownState struct {
 	killAt  time.Duration // when to send SIGKILL, as a reading of boottime.Now()
 }
 
-// supervise renews the lease and forwards signals until the child exits. It terminates the child if the lock is lost:
-// the dashboard reports the loss, the connection breaks, or no confirmation arrives in time. The child is then killed
-// before the lock can be granted to anyone else.
+// supervise renews the lease and forwards signals until the child exits. A dashboard (the HTTP API of a replica) holds
+// the lock on this process's behalf. supervise terminates the child if the lock is lost: the dashboard reports the
+// loss, the connection breaks, or no confirmation arrives in time. The child is then killed before the lock can be
+// granted to anyone else.
 func (r *runner) supervise(c *child) (code int, err error) {
 	var shutdown shutdownState
 	responses := r.conn.responses
 	for {
 		select {
-		case a, ok := <-responses:
+		case resp, ok := <-responses:
 			switch {
 			case !ok:
 				responses, shutdown.cause = nil, r.conn.err
-			case a.State == api.HoldLost:
-				responses, shutdown.cause = nil, errors.New(truncate(a.Error))
-			case a.State == api.HoldHeld:
-				if at, known := r.lease.recordResponse(a.Ping); known {
-					r.lease.confirmedAt = max(at, r.lease.confirmedAt)
+			case resp.State == api.HoldLost:
+				responses, shutdown.cause = nil, errors.New(truncate(resp.Error))
+			case resp.State == api.HoldHeld:
+				if pingSentAt, isKnownPing := r.lease.recordResponse(resp.Ping); isKnownPing {
+					r.lease.confirmedAt = max(pingSentAt, r.lease.confirmedAt)
 				}
 			}
 		case <-r.ticker.C:
@@ -58,21 +59,21 @@ func (r *runner) supervise(c *child) (code int, err error) {
 // enforceLease sends SIGTERM to the child once the lock is lost or the lease is about to expire, and SIGKILL after the
 // grace period.
 func (r *runner) enforceLease(shutdown *shutdownState, c *child) {
-	at := boottime.Now() // unlike a timer, this clock keeps running during suspension
-	if shutdown.cause == nil && at >= r.lease.termDeadline() {
-		shutdown.cause = fmt.Errorf("no answer in the last %v", (at - r.lease.confirmedAt).Round(time.Millisecond))
+	now := boottime.Now() // unlike a timer, this clock keeps running during suspension
+	if shutdown.cause == nil && now >= r.lease.sigtermDeadline() {
+		shutdown.cause = fmt.Errorf("no answer in the last %v", (now - r.lease.confirmedAt).Round(time.Millisecond))
 	}
 	switch {
 	case shutdown.cause == nil:
 	case !shutdown.started:
-		shutdown.started, shutdown.killAt = true, min(at+r.lease.grace, r.lease.killDeadline())
+		shutdown.started, shutdown.killAt = true, min(now+r.lease.grace, r.lease.sigkillDeadline())
 		r.logf("the lock %q is lost: %v", r.req.Name, shutdown.cause)
-		if at < shutdown.killAt {
+		if now < shutdown.killAt {
 			c.terminate()
 			break
 		}
 		fallthrough // no grace period is left, as after a long suspension
-	case at >= shutdown.killAt:
+	case now >= shutdown.killAt:
 		c.kill()
 	}
 }

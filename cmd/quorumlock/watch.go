@@ -14,8 +14,8 @@ import (
 	"github.com/quorumlock/quorumlock/dashboard/api"
 )
 
-// idleTimeout is how long an event stream may be silent before the dashboard is considered dead. The dashboard sends a
-// line at least every 15 seconds.
+// idleTimeout is how long an event stream may be silent before the dashboard (the HTTP API of a replica) is considered
+// dead. The dashboard sends a line at least every 15 seconds.
 const idleTimeout = 45 * time.Second
 
 var errStreamClosed = errors.New("the dashboard closed the stream")
@@ -29,15 +29,15 @@ func (t *tool) watch() func(context.Context, []string) error {
 	t.addDashboardFlags()
 	return func(ctx context.Context, args []string) error {
 		prefix, err := optionalArg(args)
-		if err := andThen(err, t.dashboards.init); err != nil {
+		if err := ifNoError(err, t.dashboardAPI.init); err != nil {
 			return err
 		}
 		for everConnected := false; ; {
-			err := t.dashboards.tryEach(ctx, func(u *url.URL) error {
+			err := t.dashboardAPI.tryEach(ctx, func(u *url.URL) error {
 				connected, err := t.streamEvents(ctx, u, prefix)
 				if connected && ctx.Err() == nil {
 					everConnected = true
-					fmt.Fprintf(t.errOut, "quorumlock: %s: %s; trying the next replica. Events are missed until it responds.\n", u.Redacted(), api.Printable(err.Error()))
+					fmt.Fprintf(t.errOut, "quorumlock: %s: %s; trying the next dashboard. Events are missed until a new stream is open.\n", u.Redacted(), api.Printable(err.Error()))
 				}
 				return err
 			})
@@ -60,9 +60,9 @@ func (t *tool) watch() func(context.Context, []string) error {
 func (t *tool) streamEvents(ctx context.Context, u *url.URL, prefix string) (connected bool, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	watchdog := time.AfterFunc(t.dashboards.timeout, func() { cancel(fmt.Errorf("%s is not responding", u.Redacted())) })
+	watchdog := time.AfterFunc(t.dashboardAPI.timeout, func() { cancel(fmt.Errorf("%s is not responding", u.Redacted())) })
 	defer watchdog.Stop()
-	resp, err := t.dashboards.send(ctx, http.MethodGet, u, "events", url.Values{"prefix": {prefix}}, "", nil)
+	resp, err := t.dashboardAPI.send(ctx, http.MethodGet, u, "events", url.Values{"prefix": {prefix}}, "" /* contentType */, nil /* body */)
 	if err == nil {
 		connected = true
 		defer func() { _ = resp.Body.Close() }()
