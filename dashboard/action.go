@@ -32,7 +32,7 @@ const (
 	ForceClose   Kind = "force-close"   // Admin.ForceClose of Session
 	RequestYield Kind = "request-yield" // Admin.RequestYield of Name
 	Transfer     Kind = "transfer"      // Admin.TransferLeadership of Groups to Replica
-	Backup       Kind = "backup"        // Admin.Backup, streamed in the response; it has no form
+	Backup       Kind = "backup"        // Admin.Backup, streamed in the response; no page has a button for it
 	ForgetJob    Kind = "forget-job"    // Admin.ForgetJob of Name
 	TakeLock     Kind = "take-lock"     // hold Name for a client outside of this process: see Options.MaxHolds
 
@@ -86,7 +86,7 @@ const (
 // serveAction checks and performs the requested action. Authorize is called last, so it sees only actions that have
 // passed all other checks.
 func (h *handler) serveAction(resp *responder, kind Kind) {
-	resp.json = resp.json || mediaType(resp.r) == "application/json" // a JSON request gets a JSON response, also for errors
+	resp.wantsJSON = resp.wantsJSON || mediaType(resp.r) == "application/json" // a JSON request gets a JSON response, also for errors
 	if h.opts.Authorize == nil {
 		resp.writeError(&httpError{http.StatusForbidden, "Actions are not enabled: the application must set Authorize in dashboard.Options."})
 		return
@@ -117,12 +117,13 @@ func (h *handler) serveAction(resp *responder, kind Kind) {
 	err = h.perform(ctx, a)
 	switch {
 	case kind.changesMembers() && errors.Is(err, quorumlock.ErrUnfinished):
+		// The response is JSON, which needs no page template. Waiting says what the unfinished change waits for.
 		resp.writePage(http.StatusAccepted, page{}, api.Done{Waiting: err.Error()})
 		return
 	case err != nil:
 		resp.writeError(err)
 		return
-	case resp.json:
+	case resp.wantsJSON:
 		resp.writePage(http.StatusOK, page{}, api.Done{Done: string(kind)})
 		return
 	}
@@ -188,7 +189,7 @@ func (h *handler) parseAction(w http.ResponseWriter, r *http.Request, kind Kind)
 		a.Session, err = parseSessionID(fields["session"])
 	case Transfer, AddReplica, RemoveReplica, ReplaceReplica:
 		a.Replica, err = positiveField(fields, "replica")
-		a.Address = typed.Address(fields["address"])
+		a.Address = typed.Address(fields["address"]) // strips the white space, quotes or comma of hand-typed input
 		if err == nil && kind == ReplaceReplica {
 			a.Dead, err = positiveField(fields, "dead")
 		}
@@ -239,7 +240,7 @@ func decodeJSONFields(body io.Reader, fields *map[string]string) error {
 	if err != nil {
 		return badRequest("The body cannot be read: %.256v.", err)
 	}
-	d := json.NewDecoder(bytes.NewReader(typed.Text(raw)))
+	d := json.NewDecoder(bytes.NewReader(typed.Text(raw))) // Text converts to UTF-8 without a byte-order mark
 	if err := d.Decode(fields); err != nil {
 		return badRequest("The body must be a JSON object of strings: %.256v.", err)
 	}

@@ -16,9 +16,11 @@ const (
 
 // A chart is an SVG line chart of the samples of the last hour.
 type chart struct {
-	Title, Now, Max string // Now is the current value and Max the peak, both formatted
-	Unit            string // suffix of Now and Max
-	Line            string // an SVG path
+	Title    string
+	Headline string // the figure shown with the chart, formatted: normally the latest value
+	Max      string // the peak value, formatted
+	Unit     string // suffix of Headline and Max
+	Line     string // an SVG path
 }
 
 // Area returns the SVG path of the area below the line.
@@ -39,17 +41,20 @@ func (h *history) charts() (all []chart, latency latencyChart, start time.Time) 
 			values[i] = value(s)
 		}
 		peak := slices.Max(values)
-		all = append(all, chart{Title: title, Now: formatNumber(values[len(values)-1]), Max: formatNumber(peak), Line: linePath(values, peak)})
+		all = append(all, chart{Title: title, Headline: formatNumber(values[len(values)-1]), Max: formatNumber(peak), Line: linePath(values, peak)})
 		return &all[len(all)-1]
 	}
 	add("Grants/s", func(s sample) float64 { return float64(s.grants) / s.duration.Seconds() })
-	add("Waiters", func(s sample) float64 { return float64(s.waiting) })
-	add("Contention", func(s sample) float64 { return 100 * float64(s.queued) / float64(max(s.grants, s.queued, 1)) }).Unit = "%"
+	add("Waiters", func(s sample) float64 { return float64(s.peakWaiters) })
+	// Contention is the share of a sample's acquires that had to queue. The divisor keeps it at or below 100%.
+	add("Contention", func(s sample) float64 {
+		return 100 * float64(s.queuedAcquires) / float64(max(s.grants, s.queuedAcquires, 1))
+	}).Unit = "%"
 	elections, n := add("Leader changes", func(s sample) float64 { return float64(s.elections) }), 0
 	for _, s := range samples {
 		n += s.elections
 	}
-	elections.Now = strconv.Itoa(n) // this chart shows the total instead of the last sample
+	elections.Headline = strconv.Itoa(n) // this chart shows the total instead of the last sample
 	return all, drawLatency(samples), samples[0].start
 }
 

@@ -32,9 +32,9 @@ type Options struct {
 	// addresses, localhost and the hosts of the voting replicas. Requests for other hosts are refused with status 421,
 	// which prevents DNS rebinding. "*" allows all, for use behind a server that checks the host.
 	AllowedHosts []string
-	// MaxWatchers is the maximum number of open streams of live lock changes, one for each such page. Further ones are
-	// refused with status 503. One client can have at most a quarter of them, and gets status 429 beyond that. Default:
-	// 64.
+	// MaxWatchers is the maximum number of open streams of live lock changes. Each browser tab that shows the Live page
+	// uses one. Further ones are refused with status 503. One client can have at most a quarter of them, and gets
+	// status 429 beyond that. Default: 64.
 	MaxWatchers int
 	// MaxHolds is the maximum number of locks that clients outside this process, such as
 	// "quorumlock run", may hold or wait for through this dashboard at once. Further ones
@@ -46,10 +46,10 @@ type Options struct {
 }
 
 const (
-	readTimeout        = 10 * time.Second // bounds the reads for one page
-	healthTimeout      = 2 * time.Second  // bounds the wait for a quorum on the overview page
-	maxScans           = 2                // concurrent scans of all locks
-	defaultMaxWatchers = 64               // default of Options.MaxWatchers
+	pageLoadTimeout     = 10 * time.Second // bounds the reads for one page
+	overviewStepTimeout = 2 * time.Second  // bounds each of the overview page's two steps: the cluster reads and the lock scan
+	maxScans            = 2                // concurrent scans of all locks
+	defaultMaxWatchers  = 64               // default of Options.MaxWatchers
 )
 
 //go:embed static
@@ -64,12 +64,12 @@ type handler struct {
 	history       *history
 	contention    contentionCache
 	cursors       cursorCache
-	watchers      requestLimiter // open event streams
+	streamLimiter requestLimiter // open event streams
 	servers       sync.Map       // maps each *http.Server to a context that is canceled at its shutdown
-	holds         requestLimiter // requests that hold or wait for a lock
+	holdLimiter   requestLimiter // requests that hold or wait for a lock
 	flushInterval time.Duration  // time between two batches of live events
 	quorumTimeout time.Duration  // bounds the quorum check before a backup
-	bodyTimeout   time.Duration  // bounds reading a request body, or the first line of a hold request
+	bodyTimeout   time.Duration  // bounds reading a request body, or the first line of the streaming body of a POST to "hold"
 }
 
 // New returns the handler of a node's dashboard. Mount it with http.StripPrefix, as in the package's example. The
@@ -89,7 +89,7 @@ func newHandler(node *quorumlock.Node, opts Options) *handler {
 	}
 	return &handler{
 		node: node, opts: opts, crossOrigin: http.NewCrossOriginProtection(), history: startHistory(node),
-		scanSem: make(chan struct{}, maxScans), flushInterval: flushInterval, quorumTimeout: readTimeout, bodyTimeout: requestTimeout,
+		scanSem: make(chan struct{}, maxScans), flushInterval: flushInterval, quorumTimeout: pageLoadTimeout, bodyTimeout: requestTimeout,
 	}
 }
 
@@ -110,7 +110,7 @@ var pages = map[string]page{
 	"busiest":   {"busiest", "Busiest", (*handler).loadBusiest},
 	"elections": {"elections", "Elections", (*handler).loadElections},
 	"jobs":      {"jobs", "Jobs", (*handler).loadJobs},
-	"live":      {"live", "Live", (*handler).loadLive},
+	"live":      {"live", "Live", (*handler).loadLiveEventsPage},
 }
 
 // ServeHTTP sets the security headers, checks the host and routes the request.
@@ -128,7 +128,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		accept := r.Header.Get("Accept")
 		wantsJSON = strings.Contains(accept, "application/json") && !strings.Contains(accept, "text/html")
 	}
-	resp := &responder{h: h, w: w, r: r, json: wantsJSON, pageName: name}
+	resp := &responder{h: h, w: w, r: r, wantsJSON: wantsJSON, pageName: name}
 	if !h.hostAllowed(r.Host) {
 		resp.writeError(&httpError{http.StatusMisdirectedRequest, fmt.Sprintf("The host %.64q is not allowed. "+
 			"To allow it, add it to dashboard.Options.AllowedHosts.", r.Host)})
@@ -149,7 +149,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case !isPage && name != "events" && !isStaticFile(name):
 		resp.writeError(&httpError{http.StatusNotFound, "Page not found."})
 	case !resp.requireMethod(http.MethodGet, http.MethodHead):
-	case !isStaticFile(name) && !pagesWithoutID[name] && lacksID(h.node.Status()):
+	case !isStaticFile(name) && !pagesServedBeforeID[name] && lacksID(h.node.Status()):
 		resp.writeError(&httpError{http.StatusServiceUnavailable, "This replica has no id yet: " + h.node.Status().Health.Summary + "."})
 	case name == "events":
 		h.serveEvents(resp)
@@ -160,12 +160,12 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// pagesWithoutID lists the pages that work before a replica with an empty directory has been assigned its ID.
-var pagesWithoutID = map[string]bool{"cluster": true, "busiest": true}
+// pagesServedBeforeID lists the pages that work before a replica with an empty directory has been assigned its ID.
+var pagesServedBeforeID = map[string]bool{"cluster": true, "busiest": true}
 
 func (h *handler) servePage(resp *responder, p page) {
 	s := h.node.Status()
-	ctx, cancel := context.WithTimeout(resp.r.Context(), readTimeout)
+	ctx, cancel := context.WithTimeout(resp.r.Context(), pageLoadTimeout)
 	defer cancel()
 	if resp.stale = s.Health.Level == quorumlock.HealthNoMajority && !lacksID(s); resp.stale {
 		ctx = context.WithValue(quorumlock.AllowStale(ctx), staleKey{}, true)
@@ -180,9 +180,9 @@ func (h *handler) servePage(resp *responder, p page) {
 
 type staleKey struct{}
 
-// isStale reports whether the page is served from this replica's local, possibly outdated state because there is no
-// quorum.
-func isStale(ctx context.Context) bool { return ctx.Value(staleKey{}) != nil }
+// usesStaleReads reports whether the page is served from this replica's local, possibly outdated state because there is
+// no quorum.
+func usesStaleReads(ctx context.Context) bool { return ctx.Value(staleKey{}) != nil }
 
 // setSecurityHeaders sets the headers of all responses. Only scripts and styles from this handler are allowed, and none
 // inline.
@@ -230,8 +230,9 @@ func statusOf(err error) int {
 	case errors.As(err, &httpErr):
 		return httpErr.status
 	case errors.Is(err, quorumlock.ErrInvalid), errors.Is(err, quorumlock.ErrNotMember),
-		errors.Is(err, quorumlock.ErrMember):
+		errors.Is(err, quorumlock.ErrMember): // the replica cannot be added
 		return http.StatusBadRequest
+	// ErrTransfer is a failed leadership transfer, and ErrMajority rejects a membership change that would lose the quorum.
 	case errors.Is(err, quorumlock.ErrNotHeld), errors.Is(err, quorumlock.ErrTransfer), errors.Is(err, quorumlock.ErrLastVoter),
 		errors.Is(err, quorumlock.ErrMajority), errors.Is(err, quorumlock.ErrReplicaAlive):
 		return http.StatusConflict
@@ -244,11 +245,11 @@ func statusOf(err error) int {
 
 // A responder writes the response to one request, as HTML or as JSON.
 type responder struct {
-	h        *handler
-	w        http.ResponseWriter
-	r        *http.Request
-	json     bool
-	pageName string // name of the requested page
+	h         *handler
+	w         http.ResponseWriter
+	r         *http.Request
+	wantsJSON bool
+	pageName  string // name of the requested page
 
 	stale bool // the data may be out of date
 }
@@ -282,7 +283,7 @@ func (rs *responder) writePage(status int, pg page, data any) {
 	var body bytes.Buffer
 	contentType := "text/html; charset=utf-8"
 	var err error
-	if rs.json {
+	if rs.wantsJSON {
 		contentType = "application/json"
 		encoder := json.NewEncoder(&body)
 		encoder.SetIndent("", "  ")

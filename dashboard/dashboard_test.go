@@ -235,7 +235,7 @@ func TestALongLineIsPaged(t *testing.T) {
 	require.Empty(t, decoded[api.Lock](t, get(h, "/lock.json?name=long+line&from=99")).Waiters)
 	info, err := nodes[0].Describe(t.Context(), "long line")
 	require.NoError(t, err)
-	cut := viewLock(info, 1, 2)
+	cut := toAPILock(info, 1, 2)
 	require.Len(t, cut.Waiters, 2)
 	require.Equal(t, 3, cut.NextFrom)
 }

@@ -5,8 +5,9 @@
 //
 // The first page is an overview for the operator on call: health, members, charts of the last hour, the longest waits,
 // the blocking sessions and recent events. The other pages show locks, searchable by name, owner or session and sorted
-// by name, wait, age or queue length; one lock with its holders, tokens, wait queue and history; sessions; clients,
-// which are processes without a replica; leaders of elections; jobs; the busiest locks; and live events. To try it:
+// by name, wait, age or queue length; one lock with its holders, tokens, wait queue and history; sessions; the
+// processes that lock without running a replica; leaders of elections; jobs; the busiest locks; and, on the Live page,
+// lock events as they happen. To try it:
 //
 //	go run ./examples/dashboard # then open http://127.0.0.1:7680/quorumlock/
 //
@@ -17,50 +18,49 @@
 //
 // # Read access
 //
-// The handler does not authenticate readers. It shows the names of locks and owners to any
-// client that reaches it. Wrap it in the application's own authentication, or listen on a
-// port that only operators reach.
+// The handler does not authenticate readers. It shows the names of locks and owners to any caller that reaches it. Wrap
+// it in the application's own authentication, or listen on a port that only operators reach.
 //
 // The Host header of a request must be an IP address, localhost, the host of a voting replica, or one of
 // Options.AllowedHosts. This prevents DNS rebinding, in which another site resolves its own name to this server's
-// address so that its scripts act with the privileges of the browser's user. If clients use another name, such as that
+// address so that its scripts act with the privileges of the browser's user. If callers use another name, such as that
 // of a load balancer or a Kubernetes Service, add it to AllowedHosts.
 //
-// A client must send the body of a request within 10 s. One client can have at most a
-// quarter of the live pages (Options.MaxWatchers).
+// A caller must send the body of a request within 10 s. Each open Live page uses one event stream. Options.MaxWatchers
+// limits their total number, and one caller can have at most a quarter of them.
 //
 // # Actions
 //
-// HTTP clients can only perform actions that Options.Authorize allows, and none if it is nil. It is called before each
-// forced release, forced session close, yield request, leadership transfer, ForgetJob and backup. With
-// Options.ChangeMembers or MaxHolds it is also called before each membership change and each lock that is acquired for
-// a client.
+// Callers can only perform actions that Options.Authorize allows, and none if it is nil. It is called before each
+// forced release, forced session close, request that a holder release its lock, leadership transfer, deletion of a
+// scheduled job's record, and backup. With Options.ChangeMembers or MaxHolds it is also called before each membership
+// change and each lock that is acquired for a caller.
 //
 // Cross-site requests are rejected by net/http's CrossOriginProtection. Forms must also carry a CSRF token that equals
 // a SameSite=Strict cookie. Both checks are stateless, so they work when several replicas serve the page behind one
 // load balancer. A request of type application/json needs no token: a browser sends one cross-site only after a CORS
 // preflight, which this handler never approves.
 //
-// # Holding a lock for a client
+// # Holding a lock for a caller
 //
-// With Options.MaxHolds, a client outside the process, such as "quorumlock run", can hold a lock for as long as its
-// request to "hold" lasts. The same checks apply. Proxies must forward the request unbuffered and in full duplex.
-// Package api documents the protocol, and docs/design/clients.md explains why it is safe.
+// With Options.MaxHolds, a caller outside the process, such as "quorumlock run", can hold a lock for as long as its
+// request to the endpoint "hold" stays open. The same checks apply. Proxies must forward the request unbuffered and in
+// full duplex. Package api documents the protocol, and docs/design/clients.md explains why it is safe.
 //
 // # Cost
 //
 // Every replica can serve the dashboard. The page of one lock costs one linearizable read. The pages of locks,
-// elections and a session scan all locks, and so does the first page while requests wait. At most two such scans run at
-// once, and none delays the log. A slow page is refreshed less often. Each open page of live changes is one reader of
-// Node.Watch.
+// elections and a session scan all locks, and so does the first page while any lock has waiters. At most two such scans
+// run at once, and none delays the application of Raft entries. A slow page is refreshed less often. Each open Live
+// page is one reader of Node.Watch.
 //
 // From New until the node is closed, the handler records the history of the last hour: it polls Node.Status every 5 s,
 // and reads Node.Watch while there are at most 100,000 locks and 2,000 changes a second. The history needs about 10 MB.
-// On a client (package remote), no history is recorded.
+// On a node without a replica (package remote), no history is recorded.
 //
-// The latency chart shows the median and the 99th percentile of Stats.Waits in each interval: the time from call to
-// grant, including queueing, of this process's acquires, except those in the fast tier (names that begin with "fast/")
-// and those of locks that the process had cached (quorumlock.Linger). Both are estimates from power-of-two buckets,
-// within a factor of two. An interval without grants is a gap. The node starts counting at the first call of
-// Node.Stats, which New makes.
+// The latency chart shows the median and the 99th percentile of Stats.Waits in each interval. That is the time from
+// call to grant, including queueing, of this process's acquires. It omits unreplicated locks (names that begin with
+// "fast/"), and locks that the process had kept after a release for reuse (quorumlock.Linger). The two percentiles are
+// estimates from power-of-two buckets, within a factor of two. An interval without grants is a gap. The node starts
+// counting at the first call of Node.Stats, which New makes.
 package dashboard

@@ -15,7 +15,7 @@ import (
 
 const (
 	flushInterval     = 250 * time.Millisecond
-	maxEventsPerFlush = 50               // events per flush, or four times as many for lost locks; the rest are only counted
+	maxEventsPerFlush = 50               // further events are only counted; EventLost (a holder lost its lock) has four times this limit
 	keepAliveInterval = 15 * time.Second // idle time after which a comment line keeps the connection alive
 	writeTimeout      = 10 * time.Second // bounds a write to a client that does not read
 )
@@ -47,7 +47,7 @@ func (f eventFilter) matches(e *quorumlock.Event) bool {
 
 // Kinds returns the event kinds that the page offers as filters.
 func (f eventFilter) Kinds() (all []string) {
-	for k := quorumlock.EventGranted; k <= quorumlock.EventSettled; k++ { // the kinds that concern one lock
+	for k := quorumlock.EventGranted; k <= quorumlock.EventSettled; k++ { // from the first to the last kind that concerns one lock
 		all = append(all, k.String())
 	}
 	return all
@@ -73,7 +73,7 @@ func (b *eventBuffer) add(e quorumlock.Event) {
 		b.skipped++
 		return
 	}
-	b.changes = append(b.changes, viewChange(e))
+	b.changes = append(b.changes, toAPIChange(e))
 }
 
 // drain empties the buffer. It returns the events, followed by a "skipped" event if any were dropped, and the error
@@ -114,11 +114,13 @@ func (h *handler) serveEvents(resp *responder) {
 		return
 	}
 	client := h.clientKey(resp.r)
-	if err := h.watchers.acquire("open event streams", client, h.opts.MaxWatchers, max(h.opts.MaxWatchers/4, 1)); err != nil {
+	const description = "open event streams" // for the error message
+	maxPerClient := max(h.opts.MaxWatchers/4, 1)
+	if err := h.streamLimiter.acquire(description, client, h.opts.MaxWatchers, maxPerClient); err != nil {
 		resp.writeError(err)
 		return
 	}
-	defer h.watchers.release(client)
+	defer h.streamLimiter.release(client)
 	resp.w.Header().Set("Content-Type", "text/event-stream")
 	resp.w.Header().Set("X-Accel-Buffering", "no") // disables buffering in nginx
 	if resp.r.Method == http.MethodHead {

@@ -85,7 +85,7 @@ func TestLiveChanges(t *testing.T) {
 	require.False(t, ok)
 	server.Close() // waits until the handler has returned
 	http.DefaultClient.CloseIdleConnections()
-	require.Zero(t, h.watchers.active)
+	require.Zero(t, h.streamLimiter.active)
 	require.NoError(t, leaked(before...))
 }
 

@@ -102,5 +102,5 @@ func TestLiveStreamLimitOfOneClient(t *testing.T) {
 	require.Equal(t, http.StatusServiceUnavailable, open("d"), "and an end to it")
 	cancel()
 	server.Close()
-	require.Empty(t, h.watchers.perClient)
+	require.Empty(t, h.streamLimiter.perClient)
 }

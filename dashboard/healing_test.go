@@ -31,7 +31,7 @@ func requireNoID(t *testing.T, h http.Handler, level quorumlock.HealthLevel, tex
 			return strings.Contains(w.Body.String(), text)
 		})
 		want := http.StatusServiceUnavailable
-		if pagesWithoutID[name] {
+		if pagesServedBeforeID[name] {
 			want = http.StatusOK
 		}
 		require.Equal(t, want, w.Code, name)

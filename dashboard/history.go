@@ -54,11 +54,11 @@ func startHistory(node *quorumlock.Node) *history {
 
 // A sample summarizes the activity of the whole cluster in one interval.
 type sample struct {
-	start              time.Time
-	duration           time.Duration
-	grants, queued     uint64  // locks granted, and requests that had to queue
-	waiting, elections int     // peak number of waiters, and leader changes
-	latency            buckets // this process only: the log does not record when other processes called
+	start                  time.Time
+	duration               time.Duration
+	grants, queuedAcquires uint64  // locks granted, and requests that had to queue
+	peakWaiters, elections int     // peak number of waiters, and leader changes
+	latency                buckets // this process only: the log does not record when other processes called
 }
 
 // pollPeriodically polls now, and then every pollInterval until the node stops.
@@ -75,7 +75,7 @@ func (h *history) poll() (ok bool) {
 	if s.Err != nil || s.Client { // a client, which has no replica, has no cluster statistics
 		return false
 	}
-	latencies := h.node.Stats().Waits
+	latencies := h.node.Stats().Waits // histogram of the time from an acquire to its grant
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	rate := 0.0
@@ -85,7 +85,7 @@ func (h *history) poll() (ok bool) {
 		}
 		d := h.sampleLocked(s, now)
 		d.latency = buckets(latencies.Counts).minus(h.lastLatencies.Counts)
-		rate = float64(d.grants+d.queued) / d.duration.Seconds()
+		rate = float64(d.grants+d.queuedAcquires) / d.duration.Seconds()
 		h.addSampleLocked(d)
 	}
 	h.lastStatus, h.lastLatencies, h.lastPoll = s, latencies, now
@@ -103,7 +103,7 @@ func (h *history) sampleLocked(s quorumlock.Status, now time.Time) sample {
 	d := sample{start: h.lastPoll, duration: max(now.Sub(h.lastPoll), time.Millisecond)}
 	for i, g := range s.Groups {
 		prev := h.lastStatus.Groups[i]
-		d.grants, d.queued, d.waiting = d.grants+g.Grants-prev.Grants, d.queued+g.Queued-prev.Queued, d.waiting+g.Waiting
+		d.grants, d.queuedAcquires, d.peakWaiters = d.grants+g.Grants-prev.Grants, d.queuedAcquires+g.Queued-prev.Queued, d.peakWaiters+g.Waiting
 		if g.Leader == 0 || h.terms[i] == g.Term {
 			continue
 		}
@@ -142,15 +142,15 @@ func (h *history) addSampleLocked(d sample) {
 // merge combines a sample with the one that follows it.
 func (s sample) merge(next sample) sample {
 	return sample{
-		start: s.start, duration: s.duration + next.duration, grants: s.grants + next.grants, queued: s.queued + next.queued,
-		waiting: max(s.waiting, next.waiting), elections: s.elections + next.elections, latency: s.latency.plus(next.latency),
+		start: s.start, duration: s.duration + next.duration, grants: s.grants + next.grants, queuedAcquires: s.queuedAcquires + next.queuedAcquires,
+		peakWaiters: max(s.peakWaiters, next.peakWaiters), elections: s.elections + next.elections, latency: s.latency.plus(next.latency),
 	}
 }
 
 // recordEventLocked records a notable event. Locks that one session loses together, as when it expires, are counted as
 // a single event. The caller must hold h.mu.
 func (h *history) recordEventLocked(c api.Change) {
-	if c.Session == "" {
+	if c.Session == "" { // a leader or health change, not a lost lock
 		h.clusterEvents = lastN(append(h.clusterEvents, c), maxEvents)
 		return
 	}
@@ -169,7 +169,7 @@ func lastN[E any](all []E, n int) []E { return all[max(len(all)-n, 0):] }
 // watch records lock changes until the node stops or there are too many locks or changes.
 func (h *history) watch() {
 	locks := 0
-	for e, err := range h.node.Watch(context.Background(), "") {
+	for e, err := range h.node.Watch(context.Background(), "" /* prefix */) {
 		locks += len(e.Locks)
 		if err != nil || locks > maxWatchedLocks || !h.recordChange(e) {
 			break
@@ -194,7 +194,7 @@ func (h *history) recordChange(e quorumlock.Event) (ok bool) {
 	if e.Name == "" {
 		return true
 	}
-	c := viewChange(e)
+	c := toAPIChange(e)
 	if h.changes = append(h.changes, c); len(h.changes) == 2*maxChanges {
 		h.changes = slices.Clone(lastN(h.changes, maxChanges))
 		h.since = h.changes[0].At

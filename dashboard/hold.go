@@ -25,7 +25,7 @@ const (
 // serveHold lets a client outside this process hold a lock for as long as its request lasts. Package api documents the
 // protocol, and docs/design/clients.md explains why it is safe.
 func (h *handler) serveHold(resp *responder) {
-	resp.json = true
+	resp.wantsJSON = true                      // write errors as JSON, not as HTML
 	resp.w.Header().Set("Connection", "close") // the request may end before its body does
 	control := http.NewResponseController(resp.w)
 	// net/http supports both calls, but middleware that wraps its ResponseWriter may not.
@@ -42,11 +42,13 @@ func (h *handler) serveHold(resp *responder) {
 		resp.writeError(err)
 		return
 	}
-	if err := h.holds.acquire("locks held or waited for through this dashboard", "", h.opts.MaxHolds, h.opts.MaxHolds); err != nil {
+	// Limit the number of concurrent hold requests. There is no separate limit per client, so all share one key.
+	const description, anyClient = "locks held or waited for through this dashboard", ""
+	if err := h.holdLimiter.acquire(description, anyClient, h.opts.MaxHolds /* total */, h.opts.MaxHolds /* per client */); err != nil {
 		resp.writeError(err)
 		return
 	}
-	defer h.holds.release("")
+	defer h.holdLimiter.release(anyClient)
 	resp.w.Header().Set("Content-Type", api.HoldType)
 	resp.w.Header().Set("X-Accel-Buffering", "no") // disables buffering in nginx
 	c.serve(ctx)
@@ -67,6 +69,7 @@ func (h *handler) authorizeHold(resp *responder, c *holdConn) error {
 	if !c.lines.Scan() {
 		return badRequest("The first line cannot be read: %.256v.", c.lines.Err())
 	}
+	// typed.Text removes a byte-order mark, which only the first line can have.
 	if err := json.Unmarshal(typed.Text(c.lines.Bytes()), &c.req); err != nil {
 		return badRequest("The first line is not a valid request: %.256v.", err)
 	}
@@ -160,8 +163,8 @@ type acquireResult struct {
 }
 
 // acquire opens a session and acquires the lock. Each client gets its own session, so that it appears under its own
-// name and can be closed separately. With RemoteClient and LockDelay, the lock stays unavailable for one lease if the
-// hold ends other than by a release.
+// name and can be closed separately. LockDelay keeps the lock unavailable for c.lease after the hold is lost.
+// RemoteClient makes closing the session count as a loss, so only an explicit release avoids the delay.
 func (c *holdConn) acquire(ctx context.Context) (res acquireResult) {
 	if c.req.Wait > 0 {
 		var cancel context.CancelFunc
@@ -240,7 +243,8 @@ func (c *holdConn) run(granted chan acquireResult, cancel func()) (final api.Hol
 	}
 }
 
-// refusalResponse returns the final response for a failed acquire.
+// refusalResponse returns the final response for a failed acquire. Its Held field means that someone else holds the
+// lock, and Again means that a retry may succeed.
 func refusalResponse(err error) api.HoldAnswer {
 	retryable := false
 	for _, transient := range []error{quorumlock.ErrNoQuorum, quorumlock.ErrClosed, quorumlock.ErrSessionExpired, quorumlock.ErrBusy, quorumlock.ErrQuota, context.DeadlineExceeded} {

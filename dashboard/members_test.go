@@ -90,7 +90,7 @@ func TestOlderVersionIsShown(t *testing.T) {
 	p := clusterPage{HighestLevel: 4}
 	p.Groups = []api.Group{{Leader: 1}}
 	for id, level := range []int{4, 3, 0} {
-		p.Members = append(p.Members, viewMember(s, quorumlock.Member{ID: uint64(id + 1), Voting: true, MaxLevel: level}))
+		p.Members = append(p.Members, toAPIMember(s, quorumlock.Member{ID: uint64(id + 1), Voting: true, MaxLevel: level}))
 	}
 	w := httptest.NewRecorder()
 	(&responder{h: newHandler(nodes[0], Options{}), w: w, r: httptest.NewRequest(http.MethodGet, "/cluster", nil), pageName: "cluster"}).

@@ -42,11 +42,11 @@ func (v healthView) Heading() string { return healthStyles[v.Level][1] }
 type overviewPage struct {
 	clusterPage
 	api.Overview
-	Condition      healthView   `json:"-"`
-	Charts         []chart      `json:"-"`
-	Latency        latencyChart `json:"-"`
-	Since          time.Time    `json:"-"` // start of the charts
-	WaitersChecked bool         `json:"-"` // false if the replica cannot list locks, so contention is unknown
+	HealthBanner healthView   `json:"-"` // the health, for display at the top of the page
+	Charts       []chart      `json:"-"`
+	Latency      latencyChart `json:"-"`
+	Since        time.Time    `json:"-"` // start of the charts
+	CanListLocks bool         `json:"-"` // false if the replica cannot list locks, so contention is unknown
 }
 
 // loadOverview loads the start page: the state of the cluster, lock contention, recent events and charts.
@@ -57,20 +57,20 @@ func (h *handler) loadOverview(ctx context.Context, r *http.Request) (any, error
 	}
 	s := h.node.Status()
 	v := overviewPage{
-		clusterPage: data.(clusterPage), Condition: healthOf(s),
+		clusterPage: data.(clusterPage), HealthBanner: healthOf(s),
 		Overview: api.Overview{Contended: []api.Lock{}, Blockers: []api.Blocker{}},
 	}
-	v.WaitersChecked = isStale(ctx)
+	v.CanListLocks = usesStaleReads(ctx) // stale reads use local state, and need no quorum
 	switch v.Health {
 	case "ok", "degraded", "critical":
-		v.WaitersChecked = true
-	default: // the quorum check failed
-		v.Condition.Level, v.Condition.Text = v.Health, v.Detail
+		v.CanListLocks = true
+	default: // the quorum check failed, so show its result instead of the locally known health
+		v.HealthBanner.Level, v.HealthBanner.Text = v.Health, v.Detail
 	}
-	if v.WaitersChecked && mayHaveWaiters(s, v.Slots) {
+	if v.CanListLocks && mayHaveWaiters(s, v.Slots) {
 		v.Overview = h.contention.get(ctx, h)
 	}
-	v.News = h.history.recentEvents(maxEventsShown)
+	v.News = h.history.recentEvents(maxEventsShown) // News is the API's name for the recent events
 	v.Charts, v.Latency, v.Since = h.history.charts()
 	return v, nil
 }
@@ -99,12 +99,12 @@ func (c *contentionCache) get(ctx context.Context, h *handler) api.Overview {
 		return c.result
 	}
 	start := time.Now()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), healthTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), overviewStepTimeout)
 	defer cancel()
 	c.result = api.Overview{Contended: []api.Lock{}, Blockers: []api.Blocker{}}
 	waits, blockers := make(map[string]int), make(map[string]*api.Blocker)
 	longest := ranking{limit: overviewRows, key: sortKeys["wait"]}
-	err := h.scanLocks(ctx, "", func(info *quorumlock.LockInfo) {
+	err := h.scanLocks(ctx, "" /* prefix */, func(info *quorumlock.LockInfo) {
 		if len(info.Waiters) == 0 || isElection(info) {
 			return
 		}
@@ -115,9 +115,9 @@ func (c *contentionCache) get(ctx context.Context, h *handler) api.Overview {
 		addBlockers(blockers, info)
 	})
 	if err != nil {
-		c.result.Partial = err.Error()
+		c.result.Partial = err.Error() // the reason why the result is incomplete
 	}
-	c.result.Contended = longest.view(1)
+	c.result.Contended = longest.toAPILocks(1 /* maxWaiters */)
 	for _, b := range blockers {
 		b.SessionWaits = waits[b.Session]
 		c.result.Blockers = append(c.result.Blockers, *b)

@@ -177,7 +177,7 @@ func TestCharts(t *testing.T) {
 	require.Equal(t, begun.Add((5000-3600)*time.Second), since)
 	var now []string
 	for _, c := range all {
-		now = append(now, c.Now)
+		now = append(now, c.Headline)
 	}
 	require.Equal(t, []string{"10", "3", "25", "1"}, now)
 	require.Len(t, p.clusterEvents, 1)

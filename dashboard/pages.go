@@ -95,23 +95,23 @@ func (h *handler) loadCluster(ctx context.Context, r *http.Request) (any, error)
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
+	ctx, cancel := context.WithTimeout(ctx, overviewStepTimeout)
 	defer cancel()
 	quorumErrs := h.checkQuorum(ctx)
 	err = quorumError(quorumErrs)
 	var (
-		live    []quorumlock.SessionInfo
-		clients []quorumlock.ClientInfo
-		members []quorumlock.Member
-		slots   []api.Slot
-		locks   = countLocks(h.node.Status())
+		openSessions []quorumlock.SessionInfo
+		clients      []quorumlock.ClientInfo
+		members      []quorumlock.Member
+		slots        []api.Slot
+		locks        = countLocks(h.node.Status())
 	)
 	if err == nil {
 		// The calls run concurrently, because three of them wait for the replicas that own the slots (partitions) of
 		// the fast tier, and one of those may be unresponsive.
 		var wg sync.WaitGroup
 		var errs [4]error
-		wg.Go(func() { live, errs[0] = h.node.Sessions(ctx) })
+		wg.Go(func() { openSessions, errs[0] = h.node.Sessions(ctx) })
 		wg.Go(func() { clients, errs[1] = h.node.Clients(ctx) })
 		wg.Go(func() { members, errs[2] = h.node.Admin().Members(ctx) })
 		wg.Go(func() { slots, locks, errs[3] = slotUsage(ctx, h.node) })
@@ -122,9 +122,14 @@ func (h *handler) loadCluster(ctx context.Context, r *http.Request) (any, error)
 	v := api.Cluster{
 		Health: string(s.Health.Level), Detail: s.Health.Summary, Replica: s.ReplicaID, Epoch: s.Epoch, Ready: s.Ready,
 		Sessions: s.Sessions, Holds: s.Holds, Waits: s.Waits,
-		Level: s.Level, MaxLevel: s.MaxLevel, Warnings: slices.DeleteFunc(s.Warnings, func(w string) bool { return w == s.Health.String() }), Members: []api.Member{},
-		Clients: len(clients), Client: s.Client, Link: s.Link, Slots: slots, MemberChanges: viewMemberChanges(s),
-		Voters: s.Health.Voters, Reachable: s.Health.Reachable, Spare: s.Health.Spare, Since: s.Health.Since, ClusterID: s.ClusterID,
+		Level: s.Level, MaxLevel: s.MaxLevel, // feature levels (format versions): the active one, and the highest supported
+		Warnings: slices.DeleteFunc(s.Warnings, func(w string) bool { return w == s.Health.String() }), Members: []api.Member{},
+		Clients: len(clients), Client: s.Client,
+		Link:  s.Link, // on a client, the ID of the replica that it is connected to
+		Slots: slots, MemberChanges: toAPIMemberChanges(s),
+		Voters: s.Health.Voters, Reachable: s.Health.Reachable,
+		Spare: s.Health.Spare, // how many more voters may fail before the quorum is lost
+		Since: s.Health.Since, ClusterID: s.ClusterID,
 	}
 	for i, g := range s.Groups {
 		v.Groups = append(v.Groups, api.Group{
@@ -141,14 +146,14 @@ func (h *handler) loadCluster(ctx context.Context, r *http.Request) (any, error)
 	if err != nil { // fall back to the locally known voters
 		members = nil
 		for _, id := range slices.Sorted(maps.Keys(s.Voters)) {
-			v.Members = append(v.Members, viewMember(s, quorumlock.Member{ID: id, Address: s.Voters[id], Voting: true}))
+			v.Members = append(v.Members, toAPIMember(s, quorumlock.Member{ID: id, Address: s.Voters[id], Voting: true}))
 		}
 	}
 	for _, member := range members {
-		v.Members = append(v.Members, withMemberCounts(viewMember(s, member), live, clients))
+		v.Members = append(v.Members, withMemberCounts(toAPIMember(s, member), openSessions, clients))
 	}
 	fillDeprecated(&v, s)
-	p := clusterPage{Cluster: v, Locks: locks, Done: confirmations[q.Get("done")]}
+	p := clusterPage{Cluster: v, Locks: locks, Confirmation: confirmations[q.Get("done")]}
 	for _, m := range v.Members {
 		p.HighestLevel = max(p.HighestLevel, m.MaxLevel)
 	}
@@ -171,9 +176,9 @@ func (h *handler) checkQuorum(ctx context.Context) []error {
 }
 
 // withMemberCounts returns m with its numbers of sessions, holds, waits and clients filled in.
-func withMemberCounts(m api.Member, live []quorumlock.SessionInfo, clients []quorumlock.ClientInfo) api.Member {
+func withMemberCounts(m api.Member, openSessions []quorumlock.SessionInfo, clients []quorumlock.ClientInfo) api.Member {
 	var counts [4]int
-	for _, i := range live {
+	for _, i := range openSessions {
 		if i.Replica == m.Replica {
 			counts[0], counts[1], counts[2] = counts[0]+1, counts[1]+i.Holds, counts[2]+i.Waits
 		}
@@ -209,7 +214,8 @@ func quorumError(quorumErrs []error) error {
 	return err
 }
 
-// loadBusiest lists the names requested most often through this replica.
+// loadBusiest lists the names requested most often through this replica. Each count is an estimate, which may be too
+// high by up to Over.
 func (h *handler) loadBusiest(context.Context, *http.Request) (any, error) {
 	s := h.node.Stats()
 	v := api.Busiest{Replica: h.node.Status().ReplicaID, Since: s.Since, Names: []api.BusyName{}}
@@ -235,7 +241,7 @@ func (h *handler) loadLock(ctx context.Context, r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	from, err := intParam(q, "from", 0, 0, 1<<30)
+	from, err := intParam(q, "from", 0 /* fallback */, 0 /* min */, 1<<30 /* max */)
 	if err != nil {
 		return nil, err
 	}
@@ -243,18 +249,18 @@ func (h *handler) loadLock(ctx context.Context, r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	v := lockPage{Lock: viewLock(info, from, maxWaitersShown), Done: confirmations[q.Get("done")]}
-	v.Stale = isStale(ctx)
+	v := lockPage{Lock: toAPILock(info, from, maxWaitersShown), Confirmation: confirmations[q.Get("done")]}
+	v.Stale = usesStaleReads(ctx)
 	v.Changes, v.ChangesSince = h.history.lockChanges(info.Name, maxChangesShown)
 	if len(v.Holders) == 0 {
 		return v, nil
 	}
-	live, err := h.node.Sessions(ctx)
+	openSessions, err := h.node.Sessions(ctx)
 	if err != nil {
 		return nil, err
 	}
 	waits := make(map[string]int)
-	for _, i := range live {
+	for _, i := range openSessions {
 		waits[i.ID.String()] = i.Waits
 	}
 	for i := range v.Holders {
@@ -274,13 +280,13 @@ func (h *handler) loadSessions(ctx context.Context, r *http.Request) (any, error
 			return nil, err
 		}
 	}
-	live, err := h.node.Sessions(ctx)
+	openSessions, err := h.node.Sessions(ctx)
 	if err != nil {
 		return nil, err
 	}
-	v := api.Sessions{Stale: isStale(ctx), Owner: owner, Limit: limit, After: after, Sessions: []api.Session{}}
+	v := api.Sessions{Stale: usesStaleReads(ctx), Owner: owner, Limit: limit, After: after, Sessions: []api.Session{}}
 	var preceding []string
-	for _, i := range live {
+	for _, i := range openSessions {
 		if !strings.Contains(i.Owner, owner) && i.ID.String() != owner {
 			continue
 		}
@@ -289,7 +295,7 @@ func (h *handler) loadSessions(ctx context.Context, r *http.Request) (any, error
 		case i.ID.Compare(last) <= 0:
 			preceding = append(preceding, i.ID.String())
 		case len(v.Sessions) < limit:
-			v.Sessions = append(v.Sessions, viewSession(i))
+			v.Sessions = append(v.Sessions, toAPISession(i))
 		case v.Next == "":
 			v.Next = v.Sessions[limit-1].ID
 		}
@@ -314,7 +320,7 @@ func (h *handler) loadClients(ctx context.Context, r *http.Request) (any, error)
 	if err != nil {
 		return nil, err
 	}
-	v := api.Clients{Stale: isStale(ctx), Owner: owner, Limit: limit, After: after, Clients: []api.Client{}}
+	v := api.Clients{Stale: usesStaleReads(ctx), Owner: owner, Limit: limit, After: after, Clients: []api.Client{}}
 	var preceding []string
 	for _, c := range all {
 		if !strings.Contains(c.Owner, owner) {
@@ -345,30 +351,30 @@ func (h *handler) loadSession(ctx context.Context, r *http.Request) (any, error)
 	if err != nil {
 		return nil, err
 	}
-	live, err := h.node.Sessions(ctx)
+	openSessions, err := h.node.Sessions(ctx)
 	if err != nil {
 		return nil, err
 	}
-	at := slices.IndexFunc(live, func(i quorumlock.SessionInfo) bool { return i.ID == id })
+	at := slices.IndexFunc(openSessions, func(i quorumlock.SessionInfo) bool { return i.ID == id })
 	if at < 0 {
 		return nil, &httpError{http.StatusNotFound, "Session " + id.String() + " was not found: it has ended, never existed, or no longer holds a fast-tier lock."}
 	}
-	v := sessionPage{OneSession: api.OneSession{Stale: isStale(ctx), Session: viewSession(live[at]), Held: []api.Lock{}, Waited: []api.Lock{}}, Done: confirmations[q.Get("done")]}
+	v := sessionPage{OneSession: api.OneSession{Stale: usesStaleReads(ctx), Session: toAPISession(openSessions[at]), Held: []api.Lock{}, Waited: []api.Lock{}}, Confirmation: confirmations[q.Get("done")]}
 	if v.Holds+v.Waits == 0 {
 		return v, nil
 	}
-	err = h.scanLocks(ctx, "", func(info *quorumlock.LockInfo) {
+	err = h.scanLocks(ctx, "" /* prefix */, func(info *quorumlock.LockInfo) {
 		holds := slices.ContainsFunc(info.Holders, func(h quorumlock.Holder) bool { return h.Session == id })
 		queuePos := slices.IndexFunc(info.Waiters, func(w quorumlock.Waiter) bool { return w.Session == id })
 		if len(v.Held)+len(v.Waited) >= maxSessionLocksShown {
-			v.Cut = v.Cut || holds || queuePos >= 0
+			v.Cut = v.Cut || holds || queuePos >= 0 // Cut means that the lists are truncated
 			return
 		}
 		if holds {
-			v.Held = append(v.Held, viewLock(*info, 0, 1))
+			v.Held = append(v.Held, toAPILock(*info, 0 /* firstWaiter */, 1 /* maxWaiters */))
 		}
 		if queuePos >= 0 {
-			v.Waited = append(v.Waited, viewLock(*info, queuePos, 1))
+			v.Waited = append(v.Waited, toAPILock(*info, queuePos, 1 /* maxWaiters */))
 		}
 	})
 	for _, locks := range [][]api.Lock{v.Held, v.Waited} {
@@ -377,7 +383,8 @@ func (h *handler) loadSession(ctx context.Context, r *http.Request) (any, error)
 	return v, err
 }
 
-// loadJobs lists the scheduled jobs, each with its last claimed tick: the latest run that a process has taken.
+// loadJobs lists the scheduled jobs, each with its last claimed tick: the number, usually a timestamp, of the latest
+// run that a process has reserved.
 func (h *handler) loadJobs(ctx context.Context, r *http.Request) (any, error) {
 	prefix, after, limit, err := parsePaging(r, "prefix")
 	if err != nil {
@@ -387,7 +394,7 @@ func (h *handler) loadJobs(ctx context.Context, r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	v := jobsPage{Jobs: api.Jobs{Stale: isStale(ctx), Prefix: prefix, Limit: limit, After: after, Jobs: []api.Job{}}, Done: confirmations[r.URL.Query().Get("done")]}
+	v := jobsPage{Jobs: api.Jobs{Stale: usesStaleReads(ctx), Prefix: prefix, Limit: limit, After: after, Jobs: []api.Job{}}, Confirmation: confirmations[r.URL.Query().Get("done")]}
 	now := time.Now()
 	var preceding []string
 	for _, i := range infos {
@@ -396,6 +403,7 @@ func (h *handler) loadJobs(ctx context.Context, r *http.Request) (any, error) {
 			preceding = append(preceding, i.Name)
 		case len(v.Jobs.Jobs) < limit:
 			job := api.Job{Name: i.Name, Tick: strconv.FormatInt(i.Tick, 10), Replica: i.Replica, Client: sessions.IsClient(i.Replica), ClaimedAt: i.ClaimedAt}
+			// A tick that is a timestamp far in the future comes from a wrong clock, and blocks the job until then.
 			if ahead := i.Ahead(now); ahead > quorumlock.MaxTickAhead {
 				job.Ahead = ahead
 			}
@@ -408,8 +416,9 @@ func (h *handler) loadJobs(ctx context.Context, r *http.Request) (any, error) {
 	return v, nil
 }
 
-// loadLive returns only the filter of the live page. The browser fetches the events from serveEvents.
-func (h *handler) loadLive(_ context.Context, r *http.Request) (any, error) {
+// loadLiveEventsPage returns only the filter of the page that streams lock events. The browser fetches the events from
+// serveEvents.
+func (h *handler) loadLiveEventsPage(_ context.Context, r *http.Request) (any, error) {
 	f, err := parseEventFilter(r)
 	return f, err
 }

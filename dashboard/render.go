@@ -52,15 +52,15 @@ func hashStaticFiles() string {
 }
 
 var templateFuncs = template.FuncMap{
-	"ago":    func(t time.Time) string { return formatDuration(time.Since(t)) },
-	"until":  func(t time.Time) string { return formatDuration(time.Until(t)) },
-	"show":   displayName,
-	"stamp":  func(t time.Time) string { return t.UTC().Format(time.RFC3339) },
-	"clock":  func(t time.Time) string { return t.UTC().Format(time.TimeOnly) },
-	"digits": digitGroups,
-	"span":   formatDuration,
-	"plus":   func(a, b int) int { return a + b },
-	"lost":   func(reachable *bool) bool { return reachable != nil && !*reachable },
+	"ago":         func(t time.Time) string { return formatDuration(time.Since(t)) },
+	"until":       func(t time.Time) string { return formatDuration(time.Until(t)) },
+	"displayName": displayName,
+	"stamp":       func(t time.Time) string { return t.UTC().Format(time.RFC3339) },
+	"clock":       func(t time.Time) string { return t.UTC().Format(time.TimeOnly) },
+	"digits":      digitGroups,
+	"duration":    formatDuration,
+	"plus":        func(a, b int) int { return a + b },
+	"unreachable": func(reachable *bool) bool { return reachable != nil && !*reachable },
 	"process": func(id uint64) string {
 		if id == 0 {
 			return "a process without an id"
@@ -70,14 +70,13 @@ var templateFuncs = template.FuncMap{
 		}
 		return "replica " + formatUint(id)
 	},
-	// less subtracts. back returns the start of the previous page of waiters. plain strips the library's error prefix.
-	"less":      func(a, b uint64) uint64 { return a - b },
-	"back":      func(from int) int { return max(from-maxWaitersShown, 0) },
-	"plain":     func(cause string) string { return strings.TrimPrefix(cause, "quorumlock: ") },
-	"columns":   columns,
-	"link":      pageURL,
-	"pager":     newPager,
-	"orderings": func() []sortOption { return sortOptions },
+	"minus":                 func(a, b uint64) uint64 { return a - b },
+	"previousWaitersOffset": func(from int) int { return max(from-maxWaitersShown, 0) },
+	"trimErrorPrefix":       func(cause string) string { return strings.TrimPrefix(cause, "quorumlock: ") },
+	"columns":               columns,
+	"link":                  pageURL,
+	"pager":                 newPager,
+	"orderings":             func() []sortOption { return sortOptions },
 }
 
 type column struct {
@@ -113,28 +112,30 @@ func pageURL(page string, pairs ...any) string {
 // A pager holds the links to the previous and next pages. A link is empty if there is no such page.
 type pager struct{ Label, Previous, Next string }
 
-func newPager(label, page, after, previous, next string, pairs ...any) pager {
+// newPager returns the links around the current page. A cursor is the "after" parameter of a page, and is empty for the
+// first page. nextCursor is empty if there is no next page.
+func newPager(label, page, currentCursor, previousCursor, nextCursor string, pairs ...any) pager {
 	p := pager{Label: label}
-	if after != "" {
-		p.Previous = pageURL(page, append(pairs, "after", previous)...)
+	if currentCursor != "" {
+		p.Previous = pageURL(page, append(pairs, "after", previousCursor)...)
 	}
-	if next != "" {
-		p.Next = pageURL(page, append(pairs, "after", next)...)
+	if nextCursor != "" {
+		p.Next = pageURL(page, append(pairs, "after", nextCursor)...)
 	}
 	return p
 }
 
 // layoutData is the input of the layout template, which wraps every page.
 type layoutData struct {
-	Site    string // Options.Title
-	Title   string
-	At      string // name of the current page
-	Replica uint64 // ID of the serving replica
-	JSON    string // URL of the page's JSON form
-	Data    any    // input of the page's own template
-	Now     time.Time
-	Cluster healthView
-	Stale   bool // Data may be out of date
+	Site     string // Options.Title
+	Title    string
+	PageName string
+	Replica  uint64 // ID of the serving replica
+	JSON     string // URL of the page's JSON form
+	Data     any    // input of the page's own template
+	Now      time.Time
+	Cluster  healthView
+	Stale    bool // Data may be out of date
 
 	CanAct  bool   // actions are enabled, so pages show their forms
 	AskUser bool   // forms ask for the user's name
@@ -144,7 +145,7 @@ type layoutData struct {
 func (rs *responder) render(w io.Writer, pg page, data any) error {
 	status := rs.h.node.Status()
 	layout := layoutData{
-		Site: rs.h.opts.Title, Title: pg.title, At: rs.pageName, Data: data, Replica: status.ReplicaID, Now: time.Now(), Cluster: healthOf(status),
+		Site: rs.h.opts.Title, Title: pg.title, PageName: rs.pageName, Data: data, Replica: status.ReplicaID, Now: time.Now(), Cluster: healthOf(status),
 		Stale: rs.stale, CanAct: rs.h.opts.Authorize != nil, AskUser: rs.h.opts.User == nil,
 	}
 	if pg.template != "error" && pg.template != "live" {

@@ -62,12 +62,12 @@ func (r *ranking) trim() {
 	}
 }
 
-// view returns the ranked locks, each with at most the given number of waiters.
-func (r *ranking) view(waiters int) []api.Lock {
+// toAPILocks returns the ranked locks, each with at most the given number of waiters.
+func (r *ranking) toAPILocks(maxWaiters int) []api.Lock {
 	r.trim()
 	all := make([]api.Lock, 0, len(r.locks))
 	for i := range r.locks {
-		all = append(all, viewLock(r.locks[i].info, 0, waiters))
+		all = append(all, toAPILock(r.locks[i].info, 0 /* firstWaiter */, maxWaiters))
 	}
 	return all
 }
@@ -97,25 +97,28 @@ func (h *handler) loadLocks(ctx context.Context, r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	v := api.Locks{Stale: isStale(ctx), Prefix: prefix, Find: find, Order: q.Get("order"), Limit: limit, After: after}
-	key := sortKeys[v.Order]
-	if key == nil && v.Order != "" {
+	v := api.Locks{Stale: usesStaleReads(ctx), Prefix: prefix, Find: find, Order: q.Get("order"), Limit: limit, After: after}
+	sortKey := sortKeys[v.Order]
+	if sortKey == nil && v.Order != "" {
 		return nil, badRequest("order must be wait, age or queue, or omitted to sort by name, not %.64q.", v.Order)
 	}
+	// Only the second result is needed: the total number of locks in use.
 	if _, v.InUse, err = slotUsage(ctx, h.node); err != nil {
 		return nil, err
 	}
-	if key == nil {
-		v.Locks, v.Previous, v.Next, err = h.listByName(ctx, pageKey{prefix, "find " + find, after, limit}, lockMatcher(find))
+	if sortKey == nil {
+		// The filter string only tells listings apart in the cache of page cursors.
+		key := pageKey{prefix: prefix, filter: "find " + find, after: after, limit: limit}
+		v.Locks, v.Previous, v.Next, err = h.listByName(ctx, key, lockMatcher(find))
 		return v, err
 	}
-	matches, top := lockMatcher(find), ranking{limit: limit, key: key}
+	matches, top := lockMatcher(find), ranking{limit: limit, key: sortKey}
 	err = h.scanLocks(ctx, prefix, func(info *quorumlock.LockInfo) {
 		if matches(info) {
 			top.add(info)
 		}
 	})
-	v.Locks, v.More = top.view(maxWaitersShown), top.truncated
+	v.Locks, v.More = top.toAPILocks(maxWaitersShown), top.truncated
 	return v, err
 }
 
@@ -126,8 +129,8 @@ func (h *handler) loadElections(ctx context.Context, r *http.Request) (any, erro
 	if err != nil {
 		return nil, err
 	}
-	v := api.Elections{Stale: isStale(ctx), Prefix: prefix, All: r.URL.Query().Get("all") != "", Limit: limit, After: after}
-	key := pageKey{prefix, "elections " + strconv.FormatBool(v.All), after, limit}
+	v := api.Elections{Stale: usesStaleReads(ctx), Prefix: prefix, All: r.URL.Query().Get("all") != "", Limit: limit, After: after}
+	key := pageKey{prefix: prefix, filter: "elections " + strconv.FormatBool(v.All), after: after, limit: limit}
 	v.Elections, v.Previous, v.Next, err = h.listByName(ctx, key, func(info *quorumlock.LockInfo) bool {
 		return v.All || isElection(info)
 	})
@@ -164,7 +167,7 @@ func (h *handler) listByName(ctx context.Context, key pageKey, matches func(*quo
 			h.cursors.add(key, next)
 			return page, cmp.Or(previous, previousCursor(preceding, key.limit)), next, nil
 		default:
-			page = append(page, viewLock(info, 0, maxWaitersShown))
+			page = append(page, toAPILock(info, 0 /* firstWaiter */, maxWaitersShown))
 		}
 	}
 	return page, cmp.Or(previous, previousCursor(preceding, key.limit)), "", nil
@@ -188,8 +191,9 @@ func (h *handler) scanLocks(ctx context.Context, prefix string, visit func(*quor
 	}
 	defer done()
 	if fast := quorumlock.FastPrefix; strings.HasPrefix(fast, prefix) || strings.HasPrefix(prefix, fast) {
-		// The prefix overlaps the fast tier, the names under FastPrefix. List those, because watching them would make
-		// replicas take ownership of all of the tier's slots (partitions). max picks the longer prefix.
+		// The prefix overlaps the fast tier: the unreplicated locks under FastPrefix. A partition of that tier gets an
+		// owning replica only when it is used, and a watch would use all of them. So list those locks instead. max
+		// picks the longer prefix.
 		for info, err := range h.node.List(ctx, max(prefix, fast)) {
 			if err != nil {
 				return err

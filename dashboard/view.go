@@ -12,12 +12,12 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// Package api defines the data of the pages. This file adds the fields that only the HTML templates use, and converts
-// the library's types to those of package api.
+// This file converts the library's types to those of package api, which are the data of the pages. The page types below
+// add the fields that only the HTML templates use.
 
 type clusterPage struct {
 	api.Cluster
-	Done         string `json:"-"` // confirmation of the action that was just performed
+	Confirmation string `json:"-"` // success message of the action that was just performed
 	Locks        int    `json:"-"` // number of locks in use in all groups
 	HighestLevel int    `json:"-"` // highest feature level that any member supports
 }
@@ -27,17 +27,17 @@ func (p clusterPage) MultiGroup() bool { return len(p.Groups) > 1 }
 
 type lockPage struct {
 	api.Lock
-	Done string `json:"-"`
+	Confirmation string `json:"-"`
 }
 
 type sessionPage struct {
 	api.OneSession
-	Done string `json:"-"`
+	Confirmation string `json:"-"`
 }
 
 type jobsPage struct {
 	api.Jobs
-	Done string `json:"-"`
+	Confirmation string `json:"-"`
 }
 
 // countLocks returns the number of locks in use in all Raft groups.
@@ -48,11 +48,12 @@ func countLocks(s quorumlock.Status) (n int) {
 	return n
 }
 
-// slotUsage returns the slots (partitions) of the fast tier that a replica owns, and the number of locks in use in the
-// Raft groups and those slots together. Without a quorum it returns no slots.
+// slotUsage returns the slots that have an owner, and the number of locks in use in the Raft groups and those slots
+// together. A slot is a partition of the fast tier, whose locks one replica grants from memory, without Raft. Without a
+// quorum it returns no slots.
 func slotUsage(ctx context.Context, n *quorumlock.Node) (used []api.Slot, locks int, err error) {
 	locks = countLocks(n.Status())
-	if isStale(ctx) {
+	if usesStaleReads(ctx) {
 		return nil, locks, nil
 	}
 	slots, err := n.Slots(ctx)
@@ -64,17 +65,19 @@ func slotUsage(ctx context.Context, n *quorumlock.Node) (used []api.Slot, locks 
 		if s.Err != nil {
 			v.Error = s.Err.Error()
 		}
-		used, locks = append(used, v), locks+s.Names
+		used, locks = append(used, v), locks+s.Names // Names is the slot's number of locks
 	}
 	return used, locks, err
 }
 
 func formatToken(t fencing.Token) string { return formatUint(uint64(t)) }
 
-func viewMember(s quorumlock.Status, member quorumlock.Member) api.Member {
+func toAPIMember(s quorumlock.Status, member quorumlock.Member) api.Member {
 	m := api.Member{
-		Replica: member.ID, Address: member.Address, Zone: member.Zone, Voting: member.Voting, NonVoting: member.NonVoting,
-		Self: member.ID == s.ReplicaID, MaxLevel: member.MaxLevel,
+		Replica: member.ID, Address: member.Address, Zone: member.Zone,
+		Voting:    member.Voting,    // is a voter now
+		NonVoting: member.NonVoting, // is configured never to become a voter
+		Self:      member.ID == s.ReplicaID, MaxLevel: member.MaxLevel,
 	}
 	for i, g := range s.Groups {
 		if g.Leader == member.ID {
@@ -95,20 +98,22 @@ func viewMember(s quorumlock.Status, member quorumlock.Member) api.Member {
 	return m
 }
 
-// viewMemberChanges returns the membership changes, newest first.
-func viewMemberChanges(s quorumlock.Status) (all []api.MemberChange) {
+// toAPIMemberChanges returns the membership changes, newest first.
+func toAPIMemberChanges(s quorumlock.Status) (all []api.MemberChange) {
 	for _, c := range slices.Backward(s.MemberChanges) {
 		all = append(all, api.MemberChange{At: c.At, Replica: c.Replica, Address: c.Address, Step: string(c.Step)})
 	}
 	return all
 }
 
-// viewLock converts a lock to its API form, with at most limit waiters starting at queue position from.
-func viewLock(info quorumlock.LockInfo, from, limit int) api.Lock {
+// toAPILock converts a lock to its API form, with at most maxWaiters waiters, starting at queue position firstWaiter.
+func toAPILock(info quorumlock.LockInfo, firstWaiter, maxWaiters int) api.Lock {
 	v := api.Lock{
-		Name: info.Name, Tier: "strict", Limit: info.Limit, Taken: info.Taken, DelayedUntil: info.DelayedUntil,
+		Name:  info.Name,
+		Tier:  "strict", // replicated through Raft, as opposed to "fast"
+		Limit: info.Limit, Taken: info.Taken, DelayedUntil: info.DelayedUntil,
 		Holders: make([]api.Holder, 0, len(info.Holders)), Waiters: []api.Waiter{},
-		WaiterCount: len(info.Waiters), WaitingSince: waitingSince(&info), From: min(from, len(info.Waiters)),
+		WaiterCount: len(info.Waiters), WaitingSince: waitingSince(&info), From: min(firstWaiter, len(info.Waiters)),
 	}
 	if strings.HasPrefix(info.Name, quorumlock.FastPrefix) {
 		v.Tier = "fast"
@@ -121,11 +126,17 @@ func viewLock(info quorumlock.LockInfo, from, limit int) api.Lock {
 		blockers = append(blockers, h.Session.String())
 		v.Holders = append(v.Holders, api.Holder{
 			Session: h.Session.String(), Owner: h.Owner, Replica: h.Replica, Client: sessions.IsClient(h.Replica), Hold: h.Hold, Mode: h.Mode.String(),
-			Token: formatToken(h.Token), Value: h.Value, Slots: h.Slots, Names: h.Names, AcquiredAt: h.AcquiredAt,
-			LeaseUntil: h.LeaseUntil, HeldUntil: h.HeldUntil, KeptUntil: h.KeptUntil, Released: h.Released, Lingers: h.Lingers,
+			Token: formatToken(h.Token), Value: h.Value,
+			Slots: h.Slots, // indexes of semaphore permits, unrelated to the fast tier's slots
+			Names: h.Names, AcquiredAt: h.AcquiredAt,
+			LeaseUntil: h.LeaseUntil,
+			HeldUntil:  h.HeldUntil, // end of the maximum hold time
+			KeptUntil:  h.KeptUntil, // end of the minimum hold time
+			Released:   h.Released,  // released by the holder, but reserved until KeptUntil
+			Lingers:    h.Lingers,   // the holder's process may keep the lock cached while it is idle
 		})
 	}
-	end := min(v.From+limit, len(info.Waiters))
+	end := min(v.From+maxWaiters, len(info.Waiters))
 	for i, w := range info.Waiters[v.From:end] {
 		v.Waiters = append(v.Waiters, api.Waiter{
 			Session: w.Session.String(), Owner: w.Owner, Replica: w.Replica, Client: sessions.IsClient(w.Replica), Hold: w.Hold, Mode: w.Mode.String(),
@@ -138,14 +149,14 @@ func viewLock(info quorumlock.LockInfo, from, limit int) api.Lock {
 	return v
 }
 
-func viewSession(i quorumlock.SessionInfo) api.Session {
+func toAPISession(i quorumlock.SessionInfo) api.Session {
 	return api.Session{
 		ID: i.ID.String(), Owner: i.Owner, Replica: i.Replica, Client: sessions.IsClient(i.Replica), TTL: i.TTL, OpenedAt: i.OpenedAt, RenewedAt: i.RenewedAt,
 		LeaseUntil: i.LeaseUntil, Holds: i.Holds, Waits: i.Waits,
 	}
 }
 
-func viewChange(e quorumlock.Event) api.Change {
+func toAPIChange(e quorumlock.Event) api.Change {
 	c := api.Change{
 		Kind: e.Kind.String(), At: time.Now(), Name: e.Name, Owner: e.Owner, Slots: e.Slots, Limit: e.Limit, Value: e.Value,
 	}

@@ -1,7 +1,7 @@
-// Package api defines the JSON types of package dashboard, and the protocol by which a client holds a lock through the
-// dashboard. Fencing tokens are strings, because they have 64 bits and many JSON parsers keep only 53 bits of a number.
-// The types are stable for programs in any language: within a major version, fields may be added, but are never removed
-// or changed. docs/schema.json describes them.
+// Package api defines the JSON types of package dashboard, and, in hold.go, the protocol by which an HTTP caller holds
+// a lock through the dashboard. Fencing tokens are strings, because they have 64 bits and many JSON parsers keep only
+// 53 bits of a number. The types are stable for programs in any language: within a major version, fields may be added,
+// but are never removed or changed. docs/schema.json describes them.
 package api
 
 import "time"
@@ -27,11 +27,11 @@ type Cluster struct {
 	MaxLevel  int       `json:"maxLevel"`             // the highest feature level that this replica supports
 	Warnings  []string  `json:"warnings,omitempty"`   // problems that do not affect service yet
 	Groups    []Group   `json:"groups"`               // the Raft groups, indexed from 0
-	Slots     []Slot    `json:"slots,omitempty"`      // the partitions of the fast tier that have an owner
+	Slots     []Slot    `json:"slots,omitempty"`      // the partitions of the fast tier (unreplicated locks) that have an owner
 	Members   []Member  `json:"members"`              // without a quorum, only the voters that this replica knows
 	Clients   int       `json:"clients"`              // number of clients: processes without a replica
 	Client    bool      `json:"client,omitempty"`     // whether this process is a client, which knows only the leader and the term of each group
-	Link      uint64    `json:"link,omitempty"`       // the replica that this client is connected to
+	Link      uint64    `json:"link,omitempty"`       // on a client, the ID of the replica that it is connected to
 
 	// The last 32 membership changes that this replica has seen since it started, newest first. Only a replica with
 	// Options.Peers records them.
@@ -63,8 +63,8 @@ type Group struct {
 	Majority bool   `json:"majority"` // whether a quorum responded
 }
 
-// A Slot is a partition of the fast tier, the names that begin with "fast/". One replica, the slot owner, grants its
-// locks.
+// A Slot is a partition of the fast tier: the locks whose names begin with "fast/". One replica, the slot owner, grants
+// the slot's locks from its memory, without Raft.
 type Slot struct {
 	Slot  int       `json:"slot"`
 	Owner uint64    `json:"owner"` // ID of the owning replica
@@ -104,12 +104,12 @@ type MemberChange struct {
 	At      time.Time `json:"at"` // when this replica observed the change
 	Replica uint64    `json:"replica"`
 	Address string    `json:"address"`
-	Step    string    `json:"step"` // added, removed, has vote
+	Step    string    `json:"step"` // the kind of change: "added", "removed", or "has vote" for a promotion to voter
 }
 
-// Done is the response to an action.
+// Done is the response to an action (an administrative POST request), whether or not the action has completed.
 type Done struct {
-	Done    string `json:"done,omitempty"`    // the kind of the action, if it has completed
+	Done    string `json:"done,omitempty"`    // the name of the action, such as "force-release", if it has completed
 	Waiting string `json:"waiting,omitempty"` // with status 202, what the action waits for; repeat the request to continue
 }
 
@@ -118,7 +118,7 @@ type Locks struct {
 	Stale    bool   `json:"stale,omitempty"` // there is no quorum, so the data is the replica's last known state
 	Prefix   string `json:"prefix"`
 	Find     string `json:"find,omitempty"`     // search text: a substring of a lock name or an owner, or a session ID
-	Order    string `json:"order,omitempty"`    // empty to sort by name; wait, age or queue return a single page, longest first
+	Order    string `json:"order,omitempty"`    // empty to sort by name; "wait" (longest wait), "age" (oldest hold) and "queue" (longest queue) return a single page
 	Limit    int    `json:"limit"`              // page size
 	After    string `json:"after,omitempty"`    // cursor: the page starts after this name
 	Previous string `json:"previous,omitempty"` // the "after" cursor of the previous page; empty if that is the first page
@@ -132,9 +132,9 @@ type Locks struct {
 type Lock struct {
 	Stale        bool      `json:"stale,omitempty"` // there is no quorum, so the data is the replica's last known state
 	Name         string    `json:"name"`
-	Tier         string    `json:"tier"`                  // strict, or fast
+	Tier         string    `json:"tier"`                  // "strict" if the lock is replicated through Raft, otherwise "fast"
 	Mode         string    `json:"mode,omitempty"`        // mode of the holders, or else of the first waiter
-	Limit        int       `json:"limit,omitempty"`       // total permits of a counted lock (a semaphore)
+	Limit        int       `json:"limit,omitempty"`       // capacity of a counted lock (a semaphore), in permits
 	Taken        int       `json:"taken,omitempty"`       // permits in use
 	DelayedUntil time.Time `json:"delayedUntil,omitzero"` // end of the lock delay, which blocks grants after a holder has lost the lock
 	Holders      []Holder  `json:"holders"`
@@ -156,7 +156,7 @@ type Holder struct {
 	Owner        string    `json:"owner"`            // the name of the session's owner
 	Replica      uint64    `json:"replica"`          // the replica ID, or the client ID for a client
 	Client       bool      `json:"client,omitempty"` // whether the holder's process is a client, without a replica
-	Hold         uint64    `json:"hold"`             // request number; identifies the hold together with Session
+	Hold         uint64    `json:"hold"`             // ID of the lock request, unique within Session
 	Mode         string    `json:"mode"`
 	Token        string    `json:"token"`
 	Value        string    `json:"value,omitempty"` // the value that the holder publishes, such as its address
@@ -164,8 +164,8 @@ type Holder struct {
 	Names        []string  `json:"names,omitempty"` // all names of the hold, if there are several
 	AcquiredAt   time.Time `json:"acquiredAt,omitzero"`
 	LeaseUntil   time.Time `json:"leaseUntil,omitzero"` // when the session may expire without a renewal
-	HeldUntil    time.Time `json:"heldUntil,omitzero"`  // when the maximum hold time (MaxHold) ends the hold
-	KeptUntil    time.Time `json:"keptUntil,omitzero"`  // when the minimum hold time (MinHold) of a released hold ends
+	HeldUntil    time.Time `json:"heldUntil,omitzero"`  // the latest end of the hold, by its maximum hold time (MaxHold)
+	KeptUntil    time.Time `json:"keptUntil,omitzero"`  // the earliest time at which a released lock is free, by its minimum hold time (MinHold)
 	Released     bool      `json:"released,omitempty"`  // the holder has released the lock, but MinHold retains it
 	Lingers      bool      `json:"lingers,omitempty"`   // the process may keep the lock cached while idle, and releases it when another caller requests it
 	SessionWaits int       `json:"sessionWaits"`        // number of requests that the session has waiting for other locks; set only in lock.json
@@ -177,7 +177,7 @@ type Waiter struct {
 	Owner     string    `json:"owner"`
 	Replica   uint64    `json:"replica"`          // the ID of the replica, or of the client if Client is set
 	Client    bool      `json:"client,omitempty"` // whether the process is a client, without a replica
-	Hold      uint64    `json:"hold"`             // request number; identifies the wait together with Session
+	Hold      uint64    `json:"hold"`             // ID of the lock request, unique within Session
 	Mode      string    `json:"mode"`
 	Permits   int       `json:"permits,omitempty"` // permits requested of a counted lock
 	Value     string    `json:"value,omitempty"`   // the value that the waiter publishes
@@ -247,11 +247,12 @@ type OneSession struct {
 	Cut    bool   `json:"cut,omitempty"` // whether the lists are truncated
 }
 
-// Elections are elections.json: the locks whose holder or a waiter publishes a value.
+// Elections are elections.json: the locks that look like leader elections, because a holder or a waiter publishes a
+// value.
 type Elections struct {
 	Stale     bool   `json:"stale,omitempty"` // there is no quorum, so the data is the replica's last known state
 	Prefix    string `json:"prefix"`
-	All       bool   `json:"all,omitempty"` // whether all locks are listed, since an election need not publish a value
+	All       bool   `json:"all,omitempty"` // whether the filter is off and all locks are listed, to find elections that publish no value
 	Limit     int    `json:"limit"`
 	After     string `json:"after,omitempty"`    // cursor: the page starts after this name
 	Previous  string `json:"previous,omitempty"` // the "after" cursor of the previous page; empty if that is the first page
@@ -270,8 +271,8 @@ type Busiest struct {
 // count for less.
 type BusyName struct {
 	Name  string `json:"name"`
-	Calls uint64 `json:"calls"`
-	Over  uint64 `json:"over"`
+	Calls uint64 `json:"calls"` // the estimated number of requests
+	Over  uint64 `json:"over"`  // the most by which Calls may be too high
 }
 
 // Jobs are jobs.json: a page of the scheduled jobs, by name.
@@ -293,7 +294,7 @@ type Job struct {
 	Replica   uint64        `json:"replica"`                    // the process that claimed the tick
 	Client    bool          `json:"client,omitempty"`           // whether the process is a client, without a replica
 	ClaimedAt time.Time     `json:"claimedAt"`                  // by that process's clock
-	Ahead     time.Duration `json:"aheadNanoseconds,omitempty"` // how far in the future the tick is, read as a time; no tick can be claimed until then
+	Ahead     time.Duration `json:"aheadNanoseconds,omitempty"` // if the tick is a timestamp in the future, the time until then; the job cannot run meanwhile
 }
 
 // A Change is an event in the "events" stream, or in the history that a replica records.

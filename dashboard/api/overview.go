@@ -9,7 +9,7 @@ type Overview struct {
 	Contended []Lock    `json:"contended"`         // the locks with the longest waits, each with its first waiter
 	Blockers  []Blocker `json:"blockers"`          // the sessions that block the most waiters
 	Partial   string    `json:"partial,omitempty"` // why the scan of the locks is incomplete
-	News      []Change  `json:"news"`              // lost locks, new leaders and health changes, newest first
+	News      []Change  `json:"news"`              // the recent events: lost locks, new leaders and health changes, newest first
 }
 
 // A Blocker is a session that holds locks that others wait for.
