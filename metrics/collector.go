@@ -52,7 +52,7 @@ var _ prometheus.Collector = (*Collector)(nil)
 
 // Describe sends the descriptor of each metric.
 func (c *Collector) Describe(out chan<- *prometheus.Desc) {
-	for _, m := range metrics {
+	for _, m := range unlabeledMetrics {
 		out <- m.desc
 	}
 	for _, m := range c.groups {
@@ -69,7 +69,7 @@ func (c *Collector) Describe(out chan<- *prometheus.Desc) {
 // Collect sends the current value of each metric. It reads only local state.
 func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	current := sample{c.node.Stats(), c.node.Status()}
-	for _, m := range metrics {
+	for _, m := range unlabeledMetrics {
 		if !m.replicaOnly || !current.Client {
 			out <- m.read(m.desc, &current)
 		}
@@ -129,12 +129,14 @@ func (c *Collector) collectGroups(out chan<- prometheus.Metric, s *quorumlock.St
 	}
 }
 
+// collectQuota exports the usage, limits and refusals of a quota. The label "bound" names the limited dimension: holds,
+// waiters or rate.
 func collectQuota(out chan<- prometheus.Metric, use *quorumlock.QuotaUse) {
-	emit := func(d *prometheus.Desc, kind prometheus.ValueType, value float64, bound string) {
-		out <- prometheus.MustNewConstMetric(d, kind, value, use.Quota.Prefix, strconv.FormatBool(use.Quota.PerSession), bound)
+	emit := func(d *prometheus.Desc, kind prometheus.ValueType, value float64, dimension string) {
+		out <- prometheus.MustNewConstMetric(d, kind, value, use.Quota.Prefix, strconv.FormatBool(use.Quota.PerSession), dimension)
 	}
-	for bound, n := range use.Refusals {
-		emit(quotaRefusals, prometheus.CounterValue, float64(n), bound)
+	for dimension, n := range use.Refusals {
+		emit(quotaRefusals, prometheus.CounterValue, float64(n), dimension)
 	}
 	if q := use.Quota; q.Holds > 0 {
 		emit(quotaUsed, prometheus.GaugeValue, float64(use.Holds), quorumlock.QuotaHolds)
@@ -162,8 +164,8 @@ type sample struct {
 	quorumlock.Status
 }
 
-// A metric is a metric without labels, and the function that reads it from a sample.
-type metric struct {
+// An unlabeledMetric pairs the descriptor of a single series with the function that reads its value from a sample.
+type unlabeledMetric struct {
 	desc        *prometheus.Desc
 	read        func(*prometheus.Desc, *sample) prometheus.Metric
 	replicaOnly bool // not exported by a client (a node without a replica)
@@ -179,12 +181,12 @@ var (
 
 	lastContact = desc("last_contact_seconds", "Time since this replica or the leader last heard from a voter.", "replica")
 	certificate = desc("certificate_expiry_timestamp_seconds", "Expiry time of this replica's TLS certificate.")
-	build       = desc("build_info", "Always 1, labeled with the version of quorumlock that this process links.", "version")
+	build       = desc("build_info", "Always 1, labeled with the version of quorumlock that this process was built with.", "version")
 
 	memberChanges = desc("member_changes_total", "Membership changes that this replica has seen, by step. Only counted with Options.Peers.", "step")
 
 	quotaUsed     = desc("quota_used", "Usage of a quota; for a per-session quota, the highest usage of any session.", "prefix", "per_session", "bound")
-	quotaLimit    = desc("quota_most", "Limit of a quota.", "prefix", "per_session", "bound")
+	quotaLimit    = desc("quota_most", "Configured maximum of a quota.", "prefix", "per_session", "bound")
 	quotaRefusals = desc("quota_refusals_total", "Acquires that a quota refused.", "prefix", "per_session", "bound")
 )
 
@@ -192,15 +194,15 @@ var (
 // increment that creates a series.
 var stepLabels = map[quorumlock.Step]string{quorumlock.StepAdded: "added", quorumlock.StepRemoved: "removed", quorumlock.StepVotes: "has_vote"}
 
-// metrics lists the metrics without labels. Their help texts use these terms: the fast tier is the unreplicated "fast/"
-// locks, partitioned into slots; a session is in jeopardy when its renewal is overdue; the feature level is the format
-// version of the log; and the lock service serves clients in other languages.
-var metrics = []metric{
+// unlabeledMetrics lists the metrics without labels. Their help texts use these terms: the fast tier is the
+// unreplicated "fast/" locks, partitioned into slots; a link is the connection from a client to a replica; the feature
+// level is the format version of the log; and the lock service serves clients in other languages.
+var unlabeledMetrics = []unlabeledMetric{
 	counter("grants_total", "Acquires of this process that were granted.", func(r *sample) uint64 { return r.Grants }),
-	counter("regrants_total", "Grants of locks that this process had cached: see Linger.", func(r *sample) uint64 { return r.Regrants }),
+	counter("regrants_total", "Grants from memory of locks that this process had kept after a release (quorumlock.Linger).", func(r *sample) uint64 { return r.Regrants }),
 	counter("fast_grants_total", "Grants of locks in the fast tier.", func(r *sample) uint64 { return r.FastGrants }),
 	counter("fast_holds_lost_total", "Lost holds of locks in the fast tier.", func(r *sample) uint64 { return r.FastLost }),
-	counter("late_renewals_total", "Times that a session of this process was in jeopardy.", func(r *sample) uint64 { return r.LateRenewals }),
+	counter("late_renewals_total", "Times that the renewal of a session of this process was overdue.", func(r *sample) uint64 { return r.LateRenewals }),
 	counter("expiries_total", "Sessions of any process that ended because they were not renewed.", func(r *sample) uint64 { return r.Expiries }),
 	counter("leader_changes_total", "Leader changes that this replica has seen.", func(r *sample) uint64 { return r.LeaderChanges }),
 
@@ -212,11 +214,11 @@ var metrics = []metric{
 	sizeHistogram("batch_commands", "Commands in one batch, which is one log entry.", func(r *sample) *quorumlock.Histogram { return &r.Batches }),
 
 	gauge("unsent_acquires", "Acquires that wait in this process to be sent.", func(r *sample) float64 { return float64(r.Unsent) }),
-	gauge("waiting_acquires", "Acquires of this process that wait in the queue.", func(r *sample) float64 { return float64(r.Waiting) }),
+	gauge("waiting_acquires", "Acquires of this process that the cluster has put in a lock's wait queue.", func(r *sample) float64 { return float64(r.Waiting) }),
 	gauge("batches_under_way", "Batches that were sent and not yet applied.", func(r *sample) float64 { return float64(r.UnderWay) }),
 	gauge("holds", "Holds of this process.", func(r *sample) float64 { return float64(r.Status.Holds) }),
-	gauge("lingering", "Locks that this process has cached, in use or idle: see Linger.", func(r *sample) float64 { return float64(r.Lingering) }),
-	gauge("waits", "Pending acquires of this process.", func(r *sample) float64 { return float64(r.Status.Waits) }),
+	gauge("lingering", "Locks that this process keeps for reuse after a release (quorumlock.Linger), in use or idle.", func(r *sample) float64 { return float64(r.Lingering) }),
+	gauge("waits", "All pending acquires of this process, including unsent and queued ones.", func(r *sample) float64 { return float64(r.Status.Waits) }),
 	gauge("sessions", "Sessions of this process.", func(r *sample) float64 { return float64(r.Sessions) }),
 
 	gauge("ready", "1 if this replica can acquire locks: it has started and reaches a quorum.", func(r *sample) float64 { return boolToFloat(r.Ready) }),
@@ -232,12 +234,12 @@ var metrics = []metric{
 
 	gauge("links", "Client connections to this replica; on a client, 1 while it is connected.", func(r *sample) float64 { return float64(r.Links) }),
 	counter("links_broken_total", "Client connections that closed while the client had sessions.", func(r *sample) uint64 { return r.LinksBroken }),
-	counter("renewals_passed_on_total", "Renewals of clients that this replica put into the log.", func(r *sample) uint64 { return r.PassedOn }),
+	counter("renewals_passed_on_total", "Renewals of clients that this replica forwarded to the Raft log.", func(r *sample) uint64 { return r.PassedOn }),
 	counter("link_received_bytes_total", "Bytes received over client connections.", func(r *sample) uint64 { return r.LinkReceived }),
 	counter("link_sent_bytes_total", "Bytes sent over client connections.", func(r *sample) uint64 { return r.LinkSent }),
 	gauge("hosted_sessions", "Lock-service sessions that were opened through this replica.", func(r *sample) float64 { return float64(r.Hosted) }),
 
-	deprecatedClaims,
+	deprecatedHoldsPlusWaits,
 	deprecatedMembers,
 }
 
@@ -255,30 +257,31 @@ func groupMetrics(multiGroup bool) []groupMetric {
 	if multiGroup {
 		labels = []string{"group"}
 	}
+	const onlyOnReplicas, alsoOnClients = true, false // values of replicaOnly
 	return []groupMetric{
 		{desc("locks", "Names that have a holder or a waiter in the cluster.", labels...),
-			func(g *quorumlock.GroupStatus, _ uint64) float64 { return float64(g.Locks) }, true},
+			func(g *quorumlock.GroupStatus, _ uint64) float64 { return float64(g.Locks) }, onlyOnReplicas},
 		{desc("has_leader", "1 if this replica knows a leader.", labels...),
-			func(g *quorumlock.GroupStatus, _ uint64) float64 { return boolToFloat(g.Leader != 0) }, false},
+			func(g *quorumlock.GroupStatus, _ uint64) float64 { return boolToFloat(g.Leader != 0) }, alsoOnClients},
 		{desc("is_leader", "1 if this replica considers itself the leader.", labels...),
 			func(g *quorumlock.GroupStatus, self uint64) float64 {
 				return boolToFloat(self != 0 && g.Leader == self)
-			}, true},
+			}, onlyOnReplicas},
 		{desc("term", "Term of the leader that this replica knows.", labels...),
-			func(g *quorumlock.GroupStatus, _ uint64) float64 { return float64(g.Term) }, false},
+			func(g *quorumlock.GroupStatus, _ uint64) float64 { return float64(g.Term) }, alsoOnClients},
 		{desc("applied_index", "Index of the last log entry applied here.", labels...),
-			func(g *quorumlock.GroupStatus, _ uint64) float64 { return float64(g.Applied) }, true},
+			func(g *quorumlock.GroupStatus, _ uint64) float64 { return float64(g.Applied) }, onlyOnReplicas},
 		{desc("entries_since_snapshot", "Log entries that were applied here after the newest snapshot.", labels...),
 			func(g *quorumlock.GroupStatus, _ uint64) float64 {
 				return float64(g.Applied - min(g.Snapshot, g.Applied))
-			}, true},
+			}, onlyOnReplicas},
 		{desc("snapshot_age_seconds", "Time since this replica wrote or loaded its newest snapshot; 0 while it has none.", labels...),
 			func(g *quorumlock.GroupStatus, _ uint64) float64 {
 				if g.SnapshotAt.IsZero() {
 					return 0
 				}
 				return time.Since(g.SnapshotAt).Seconds()
-			}, true},
+			}, onlyOnReplicas},
 	}
 }
 
@@ -305,46 +308,46 @@ func boolToFloat(b bool) float64 {
 	return 0
 }
 
-func counter(name, help string, value func(*sample) uint64) metric {
-	return metric{desc: desc(name, help), read: func(d *prometheus.Desc, r *sample) prometheus.Metric {
+func counter(name, help string, value func(*sample) uint64) unlabeledMetric {
+	return unlabeledMetric{desc: desc(name, help), read: func(d *prometheus.Desc, r *sample) prometheus.Metric {
 		return prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(value(r)))
 	}}
 }
 
-func replicaOnly(m metric) metric {
+func replicaOnly(m unlabeledMetric) unlabeledMetric {
 	m.replicaOnly = true
 	return m
 }
 
-func gauge(name, help string, value func(*sample) float64) metric {
-	return metric{desc: desc(name, help), read: func(d *prometheus.Desc, r *sample) prometheus.Metric {
+func gauge(name, help string, value func(*sample) float64) unlabeledMetric {
+	return unlabeledMetric{desc: desc(name, help), read: func(d *prometheus.Desc, r *sample) prometheus.Metric {
 		return prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value(r))
 	}}
 }
 
 // durationHistogram exports a histogram of microseconds in seconds, with buckets from 16 µs to 4.8 hours that grow by a
 // factor of 4.
-func durationHistogram(name, help string, value func(*sample) *quorumlock.Histogram) metric {
-	return metric{desc: desc(name, help), read: func(d *prometheus.Desc, r *sample) prometheus.Metric {
-		return histogram(d, value(r), 4, 2, 1e-6)
+func durationHistogram(name, help string, value func(*sample) *quorumlock.Histogram) unlabeledMetric {
+	return unlabeledMetric{desc: desc(name, help), read: func(d *prometheus.Desc, r *sample) prometheus.Metric {
+		return histogram(d, value(r), 4 /* firstBucket */, 2 /* bucketStep */, 1e-6 /* unit */)
 	}}
 }
 
 // sizeHistogram exports a histogram of sizes, with buckets from 1 to 4,096 that grow by a factor of 2.
-func sizeHistogram(name, help string, value func(*sample) *quorumlock.Histogram) metric {
-	return metric{desc: desc(name, help), read: func(d *prometheus.Desc, r *sample) prometheus.Metric {
-		return histogram(d, value(r), 0, 1, 1)
+func sizeHistogram(name, help string, value func(*sample) *quorumlock.Histogram) unlabeledMetric {
+	return unlabeledMetric{desc: desc(name, help), read: func(d *prometheus.Desc, r *sample) prometheus.Metric {
+		return histogram(d, value(r), 0 /* firstBucket */, 1 /* bucketStep */, 1 /* unit */)
 	}}
 }
 
-// histogram converts h, whose bucket i has the bound 2^i, to a Prometheus histogram. It exports the buckets first,
-// first+step, first+2*step and so on, and scales the bounds and the sum by unit.
-func histogram(d *prometheus.Desc, h *quorumlock.Histogram, first, step int, unit float64) prometheus.Metric {
+// histogram converts h, whose bucket i has the bound 2^i, to a Prometheus histogram. It exports every bucketStep-th
+// bucket, starting with firstBucket, and scales the bounds and the sum by unit.
+func histogram(d *prometheus.Desc, h *quorumlock.Histogram, firstBucket, bucketStep int, unit float64) prometheus.Metric {
 	buckets := make(map[float64]uint64)
 	cumulative := uint64(0)
 	for i, n := range h.Counts[:len(h.Counts)-1] { // the last bucket is +Inf
 		cumulative += n
-		if i >= first && (i-first)%step == 0 {
+		if i >= firstBucket && (i-firstBucket)%bucketStep == 0 {
 			buckets[float64(uint64(1)<<i)*unit] = cumulative
 		}
 	}

@@ -104,7 +104,7 @@ func TestCollectorShowsQuotas(t *testing.T) {
 		require.ErrorIs(t, err, want)
 	}
 	require.NoError(t, testutil.GatherAndCompare(r, strings.NewReader(`
-# HELP quorumlock_quota_most Limit of a quota.
+# HELP quorumlock_quota_most Configured maximum of a quota.
 # TYPE quorumlock_quota_most gauge
 quorumlock_quota_most{bound="holds",per_session="false",prefix="team/"} 2
 quorumlock_quota_most{bound="waiters",per_session="true",prefix=""} 5

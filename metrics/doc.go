@@ -13,6 +13,6 @@
 // With several Raft groups (quorumlock.Options.Groups), has_leader, is_leader, term, applied_index,
 // entries_since_snapshot, snapshot_age_seconds and locks have one series per group, with a "group" label that counts
 // from "0" as in quorumlock.Status.Groups. With a single group the label is omitted, and a query "by (group)" works in
-// both cases. The voter counts are those of the first group; the other groups differ only during a membership change.
-// All other metrics cover all groups of the process.
+// both cases. The gauges voters and voters_reachable describe the first group; the other groups differ only during a
+// membership change. All other metrics cover all groups of the process.
 package metrics
