@@ -80,7 +80,7 @@ func (t *tracer) AcquireEnd(ctx context.Context, a quorumlock.AcquireEnd) {
 	if a.Err != nil {
 		reason := refusalFor(a.Err)
 		span.SetAttributes(attribute.String(keyOutcome, reason.String()))
-		if reason != quorumlock.RefusalHeld { // a held lock is a normal result, not a failure
+		if reason != quorumlock.RefusalHeld { // finding the lock held by someone else is a normal result, not a failure
 			span.SetStatus(codes.Error, a.Err.Error())
 		}
 		return
@@ -107,6 +107,7 @@ func (t *tracer) traceHold(ctx context.Context, h *quorumlock.Hold) {
 	context.AfterFunc(held, func() {
 		cancel()
 		result := outcomeReleased
+		// ErrNotHeld is the cause after a normal Release. Any other cause is a loss.
 		if err := context.Cause(held); !errors.Is(err, quorumlock.ErrNotHeld) {
 			result = outcomeLost
 			span.SetStatus(codes.Error, err.Error())
