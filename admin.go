@@ -17,7 +17,8 @@ import (
 )
 
 // An Admin administers the cluster: its membership, leadership and backups, and the locks of other processes.
-// [Node.Admin] returns it. An Admin is safe for concurrent use. Its methods return ErrClosed once the node is closed.
+// [Node.Admin] returns it. An Admin is safe for concurrent use. Its methods return ErrClosed once the node is closed,
+// although a node without a replica may return ErrNotReplica instead.
 //
 // Each call takes effect for the whole cluster, and can be made on any replica. Methods marked "replicas only" return
 // [ErrNotReplica] on a client (a node without a replica). If ctx ends first, a call returns at once with an error that
@@ -30,9 +31,9 @@ type Admin struct{ node *Node }
 // Options.Join and an empty Dir, before or after the call. It begins as a non-voter. When it has caught up, it becomes
 // a voter if there are fewer than MaxVoters voters and its Options.NonVoting is not set.
 //
-// The call waits until this node is ready (see [Node.Ready]), so no replica joins before a backup is restored. It is
-// idempotent: it succeeds if id is already a member. Repeating it can correct the address of a member that has never
-// been reached.
+// The call waits until this node is ready (see [Node.Ready]). So if the cluster was started from a backup, no replica
+// joins before that backup is restored. The call is idempotent: it succeeds if id is already a member. Repeating it can
+// correct the address of a member that has never been reached.
 //
 // If the replica cannot be added, nothing changes and the error matches [ErrMember], and also ErrUsedReplica if id was
 // removed. If ctx ends first, the error matches ctx's error and either ErrUnfinished or ErrNoQuorum, and the change may
@@ -91,7 +92,7 @@ func (a *Admin) ReplaceReplica(ctx context.Context, r Replacement) error {
 		return err
 	}
 	if r.ID == r.Dead {
-		return fmt.Errorf("%w: %d is the one to be replaced: the new one needs an id that was never used", ErrUsedReplica, r.ID)
+		return fmt.Errorf("%w: %d is the one to be replaced: the new replica needs an id that was never used", ErrUsedReplica, r.ID)
 	}
 	local, err := a.node.impl().Replica()
 	if err != nil {
@@ -119,7 +120,7 @@ func (a *Admin) TransferLeadership(ctx context.Context, target uint64, groups ..
 	}
 	for _, i := range groups {
 		if count := len(a.node.impl().Manager().Groups()); i < 0 || i >= count {
-			return fmt.Errorf("%w: no group %d of %d", ErrGroups, i, count)
+			return fmt.Errorf("%w: group %d does not exist: the number of groups is %d", ErrGroups, i, count)
 		}
 	}
 	r, err := a.node.impl().Replica()
@@ -137,9 +138,9 @@ func (a *Admin) TransferLeadership(ctx context.Context, target uint64, groups ..
 // that does not check tokens is unprotected: see [LockDelay].
 //
 // A hold on several names ends as a whole. Shared holds with the same token end together, because no store could
-// distinguish them. A lock that its process caches (see [Linger]) has a block of tokens reserved, and any of them
-// selects it. That process may keep granting the lock from memory until it learns of the loss, with tokens below the
-// next hold's.
+// distinguish them. A process that caches a lock (see [Linger]) reserves a block of tokens for it, and ForceRelease
+// accepts any token of that block. That process may keep granting the lock from memory until it learns of the loss,
+// with tokens below the next hold's.
 //
 // ForceRelease returns [ErrNotHeld] if there is no such hold, or ErrInvalid, ErrBusy or ErrClosed. If ctx ends first,
 // the error matches ctx's error, and the hold may or may not end (see [ErrNoQuorum]).
@@ -151,7 +152,7 @@ func (a *Admin) ForceRelease(ctx context.Context, name string, token fencing.Tok
 //
 // It returns [ErrNotHeld] if there is no such session. Its other errors are those of [Admin.ForceRelease].
 func (a *Admin) ForceClose(ctx context.Context, id sessions.ID, audit Audit) error {
-	return a.override(ctx, "", audit, wire.Command{Op: wire.Evict, Extras: &wire.Extras{Target: id}})
+	return a.override(ctx, "" /* name */, audit, wire.Command{Op: wire.Evict, Extras: &wire.Extras{Target: id}})
 }
 
 // RequestYield asks the holders of the named lock to release it. They receive the request on [Hold.YieldRequests], and
@@ -205,7 +206,8 @@ func (a *Admin) CheckQuorum(ctx context.Context) []error {
 // ForgetJob deletes a job and its last claimed tick (scheduled run), so that any tick can be claimed again, including
 // old ones. Use it for a job that is no longer scheduled, or after a wrong clock has claimed a tick in the future. In
 // the second case, correct the clock, call ForgetJob, and then claim the current time with [Node.ClaimTime], so that no
-// earlier run is claimed twice. The log does not record the caller.
+// earlier run is claimed twice. Unlike ForceRelease, ForgetJob takes no Audit, so the cluster does not record who
+// called it.
 //
 // ForgetJob returns [ErrNotHeld] for an unknown job. A client returns ErrNoQuorum if its link breaks before the
 // response, and the job may or may not be deleted. The other errors are those of [Node.ClaimTick].
@@ -253,7 +255,8 @@ func (a *Admin) override(ctx context.Context, name string, audit Audit, c wire.C
 	if err := check.Audit(audit); err != nil {
 		return err
 	}
-	if _, isClient := a.node.impl().Client(); isClient && c.Op != wire.RequestYield { // a replica that grants fast locks would close the link on this command
+	// Refuse locally: a replica may treat a client's forced release or close as a protocol error, and disconnect it.
+	if _, isClient := a.node.impl().Client(); isClient && c.Op != wire.RequestYield {
 		return fmt.Errorf("%s %q: %w", c.Op, name, ErrNotReplica)
 	}
 	c.Extras.By, c.Extras.Reason = audit.By, audit.Reason
@@ -262,6 +265,7 @@ func (a *Admin) override(ctx context.Context, name string, audit Audit, c wire.C
 	}
 	err := a.node.impl().Manager().Evict(ctx, c)
 	if errors.Is(err, ErrNotHeld) {
+		// No Raft group knows the session. Try the fast tier (the unreplicated "fast/" names), which has its own sessions.
 		if fastErr := a.node.impl().Tier().Evict(ctx, c); !errors.Is(fastErr, ErrNotHeld) {
 			return fastErr
 		}
@@ -269,8 +273,7 @@ func (a *Admin) override(ctx context.Context, name string, audit Audit, c wire.C
 	return err
 }
 
-// callByName sends a command about a lock to the fast tier (the unreplicated "fast/" names) or to the Raft group that
-// serves the name.
+// callByName sends a command about a lock to the fast tier or to the Raft group that serves the name.
 func (a *Admin) callByName(ctx context.Context, name string, c wire.Command) error {
 	if shard.IsFast(name) {
 		return a.node.impl().Tier().CallAdmin(ctx, name, c)

@@ -24,14 +24,14 @@ type DirectoryInfo = replica.DirectoryInfo
 // A GroupInfo describes the log of one Raft group in a directory.
 type GroupInfo = replica.GroupInfo
 
-// InspectDirectory describes the directory of a stopped replica. It verifies the files as [Open] would, and modifies
-// only the lock file. The directory may be read-only.
+// InspectDirectory describes the directory of a stopped replica. It verifies the files as [Open] would. It writes only
+// to the file that locks the directory against other processes, and also works on a read-only directory.
 //
 // It returns an error matching ErrDirectory if dir is not a replica's directory, is in use or is corrupt.
 func InspectDirectory(dir string) (DirectoryInfo, error) { return replica.InspectDirectory(dir) }
 
 // BackupDirectory writes a backup from the directory of a stopped replica. Use it when the cluster has lost its quorum.
-// In the directory, it modifies only the lock file.
+// In the directory, it writes only to the file that locks the directory.
 //
 // The backup contains everything on the replica's disk. It lacks committed entries that only the lost replicas had, and
 // includes entries that this replica received but did not know to be committed. A tick (a scheduled run of a job, see

@@ -33,22 +33,23 @@ func Shared() AcquireOption {
 	return func(o *session.AcquireOptions) { o.SetMode(ModeShared) }
 }
 
-// Limit takes the lock as a counted lock (a semaphore) with the given total number of permits, from 1 to [MaxPermits].
-// The call takes one permit unless [Permits] asks for more. The first call that acquires a free name sets the limit.
-// While the lock has holders or waiters, a call with a different limit is rejected with ErrMode. [Admin.Resize] changes
-// the limit.
-func Limit(permits int) AcquireOption {
+// Limit makes the lock a counted lock (a semaphore), and sets its capacity: the total number of permits, from 1 to
+// [MaxPermits]. The call takes one permit unless [Permits] asks for more. The first call that acquires a free name sets
+// the limit. While the lock has holders or waiters, a call with a different limit is rejected with ErrMode.
+// [Admin.Resize] changes the limit.
+func Limit(capacity int) AcquireOption {
 	return func(o *session.AcquireOptions) {
 		if o.Mode != ModeCounted {
 			o.Permits = 1
 		}
 		o.SetMode(ModeCounted)
-		o.Limit = permits
+		o.Limit = capacity
 	}
 }
 
 // Permits sets how many permits of a counted lock the call takes, from 1 (the default) to the [Limit], which the call
-// must also pass. Permits are numbered from 0, and a grant takes the lowest free numbers: see [Hold.Slots].
+// must also pass. Permits are numbered from 0, and a grant takes the lowest free numbers. [Hold.Slots] returns those
+// numbers.
 func Permits(permits int) AcquireOption {
 	return func(o *session.AcquireOptions) {
 		o.SetMode(ModeCounted)
@@ -63,8 +64,9 @@ func Permits(permits int) AcquireOption {
 func MaxHold(d time.Duration) AcquireOption { return func(o *session.AcquireOptions) { o.MaxHold = d } }
 
 // MinHold prevents the lock from being granted to anyone else until d after the grant, even if it is released earlier.
-// Use it for jobs that are shorter than the skew between the callers' clocks. Release and Session.Close do not wait for
-// d. If the session is lost, the lock is freed without delay.
+// Use it for a short job that every host starts at the same time: without it, a host whose clock is behind could find
+// the lock free and run the job again. Release and Session.Close do not wait for d. If the session is lost, the lock is
+// freed without delay.
 func MinHold(d time.Duration) AcquireOption { return func(o *session.AcquireOptions) { o.MinHold = d } }
 
 // LockDelay prevents the lock from being granted for d after this hold is lost: because its session expired or was
@@ -102,14 +104,14 @@ func Owner(name string) SessionOption {
 }
 
 // MaxWaits limits how many wait-queue entries the session may have at once. Beyond the limit, Acquire returns
-// [ErrQueueFull] at once. A wait for several names counts once for each name. With several groups (Options.Groups), the
-// limit applies to each group. A negative number means no limit, which is the default.
+// [ErrQueueFull] at once. A wait for several names counts once for each name. If names are sharded over several Raft
+// groups (Options.Groups), the limit applies to each group. A negative number means no limit, which is the default.
 func MaxWaits(waits int) SessionOption {
 	return func(o *session.SessionOptions) { o.MaxWaits = waits }
 }
 
-// RemoteClient marks a session that holds locks on behalf of a caller outside this process, which learns of a loss
-// later than this process does. Whenever the session ends, its holds count as lost rather than released, so their
-// [LockDelay] also applies after Session.Close and Node.Shutdown. The delay does not apply after Hold.Release. See
-// docs/design/clients.md.
+// RemoteClient marks a session as a proxy: it holds locks on behalf of a caller outside this process. That caller
+// learns of a lost lock later than this process does. Whenever the session ends, its holds count as lost rather than
+// released, so their [LockDelay] also applies after Session.Close and Node.Shutdown. The delay does not apply after
+// Hold.Release. See docs/design/clients.md.
 func RemoteClient() SessionOption { return func(o *session.SessionOptions) { o.Remote = true } }

@@ -144,14 +144,15 @@ func (n *Node) TransferLeadership(ctx context.Context, to uint64, groups ...int)
 // Deprecated: Use [Admin.Resize].
 func (n *Node) Resize(ctx context.Context, name string, limit int) error {
 	err := n.Admin().Resize(ctx, name, limit)
+	// An *InvalidError matches any other *InvalidError about the same argument.
 	if errors.Is(err, check.InvalidLimit(limit)) {
 		return legacyLimitError{err}
 	}
 	return err
 }
 
-// A legacyLimitError makes an error also match ErrPermits. It omits the text of ErrPermits, which describes a different
-// condition.
+// A legacyLimitError makes the error for an invalid limit also match ErrPermits, which earlier releases returned for
+// it. It omits the text of ErrPermits ("the lock has too few permits"), which would mislead here.
 type legacyLimitError struct{ error }
 
 func (e legacyLimitError) Unwrap() []error { return []error{e.error, ErrPermits} }
@@ -160,7 +161,8 @@ func (e legacyLimitError) Unwrap() []error { return []error{e.error, ErrPermits}
 //
 // Deprecated: Use [Admin.Members].
 func (n *Node) Members(ctx context.Context) ([]Member, error) {
-	// Admin.Members leaves both unset, so that its results stay equal across an election.
+	// Admin.Members sets neither field. Leader would make its results differ after an election although the membership
+	// is the same, and NoVote is only the former name of NonVoting.
 	members, err := n.Admin().Members(ctx)
 	leader := n.impl().Role().Leader()
 	for i := range members {

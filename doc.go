@@ -40,8 +40,9 @@
 //	return pay(held, hold.Token())
 //
 // A lock is exclusive by default. It can also be shared ([Shared]) or counted like a semaphore ([Limit], [Permits]).
-// [Node.AcquireAll] takes several locks at once without deadlock. [MaxHold], [MinHold] and [LockDelay] bound a hold in
-// time. [Node.Describe], [Node.List], [Node.Sessions] and [Node.Watch] report holders and waiters.
+// [Node.AcquireAll] takes several locks at once without deadlock. [MaxHold] and [MinHold] bound a hold in time, and
+// [LockDelay] keeps a lost lock unavailable for a while. [Node.Describe], [Node.List], [Node.Sessions] and [Node.Watch]
+// report holders and waiters.
 //
 // Every lock belongs to a [Session], a lease that the node renews in the background. When a session ends, its locks are
 // released at once. Acquire and Do use the node's default session, and [Node.OpenSession] opens others.
@@ -104,7 +105,8 @@
 // guarantees are weaker:
 //
 //   - If the replica that granted a fast lock dies, the lock is lost, along with its LockDelay and MinHold. The name is
-//     unavailable for about eight election timeouts. A strict lock survives the death of another replica.
+//     unavailable for about eight Raft election timeouts (Options.ElectionTimeout). A strict lock survives the death of
+//     another replica.
 //   - Without a quorum, a fast lock lasts for 3.5 election timeouts, and a strict lock for 0.7 of the session's TTL. A
 //     fast lock is also lost sooner on a slow network or a starved CPU.
 //   - A fast name cannot be acquired together with other names, and a restarted client cannot resume a fast lock.
@@ -115,9 +117,9 @@
 // # Contexts and errors
 //
 // A call whose ctx ends returns at once with an error that matches ctx's error, and leaves no hold or waiter behind.
-// The error also matches [ErrHeld] if the call was waiting in the queue, or [ErrNoQuorum] if a quorum had time to
-// respond and did not. A context error is returned only if the caller's ctx has ended. Match errors with [errors.Is].
-// [Retryable] reports whether a retry may succeed.
+// The error also matches [ErrHeld] if the call was waiting in the queue, or [ErrNoQuorum] if the node has no contact
+// with a quorum or got no response for an election timeout. A context error is returned only if the caller's ctx has
+// ended. Match errors with [errors.Is]. [Retryable] reports whether a retry may succeed.
 //
 // # Testing
 //
@@ -134,7 +136,8 @@
 //
 // # Operations
 //
-// With Options.Peers, a replica that has lost its disk replaces itself when it restarts. [Admin] changes the
-// membership, writes backups and forces locks free. [Node.Status] and [Node.Stats] report on one node, and package
-// [github.com/quorumlock/quorumlock/metrics] exports them. docs/OPERATIONS.md has the procedures.
+// With Options.Peers, a replica that has lost its disk rejoins under a new ID when it restarts, and its old ID is
+// removed. [Admin] changes the membership, writes backups and forces locks free. [Node.Status] and [Node.Stats] report
+// on one node, and package [github.com/quorumlock/quorumlock/metrics] exports them. docs/OPERATIONS.md has the
+// procedures.
 package quorumlock

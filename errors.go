@@ -13,9 +13,9 @@ var (
 	ErrHeld = errs.ErrHeld
 	// ErrQueueFull is returned when the lock's wait queue has reached MaxQueue, or the session has reached MaxWaits.
 	ErrQueueFull = errs.ErrQueueFull
-	// ErrNotHeld is returned when the target of a call does not exist: by Hold.Err after Release, and by Admin methods
-	// for an unknown hold, session or job. Unlike ErrLost, it does not report that a lock was taken from its holder.
-	// Nor is it the result of a failed TryAcquire: that is ErrHeld.
+	// ErrNotHeld is the library's "not found" error. Hold.Err returns it after Release, and Admin methods return it for
+	// an unknown hold, session or job. Unlike ErrLost, it does not report that a lock was taken from its holder. Nor is
+	// it the result of a failed TryAcquire: that is ErrHeld.
 	ErrNotHeld = errs.ErrNotHeld
 	// ErrMode is returned when the name is in use in another mode, or as a counted lock (a semaphore) with another
 	// limit. The error is then a *ModeError, which has both modes. ErrMode is also returned for an operation that the
@@ -28,8 +28,8 @@ var (
 	// ErrTooManyJobs is returned by ClaimTick, which claims a tick (one run of a scheduled job), for a new job when the
 	// cluster already stores MaxJobs jobs. See Admin.ForgetJob.
 	ErrTooManyJobs = errs.ErrTooManyJobs
-	// ErrTickAhead is returned by ClaimTime when the planned time or the last claimed time is more than MaxTickAhead in
-	// the future. The error is a *TickError, which has both times.
+	// ErrTickAhead is returned by ClaimTime, which uses a run's planned time as its tick, when that time or the last
+	// claimed time is more than MaxTickAhead in the future. The error is a *TickError, which has both times.
 	ErrTickAhead = errs.ErrTickAhead
 )
 
@@ -56,12 +56,14 @@ var (
 	// ErrNoQuorum is returned when a quorum (a majority of the voters) does not respond. It reports an outage, whereas
 	// ErrMajority rejects a membership change that would cause one.
 	//
-	// A call whose ctx ends before the response returns an error that matches ctx's error. The error also matches
-	// ErrNoQuorum only if the call had enough time: this replica has no contact with a leader or a quorum, or got no
-	// response within an election timeout. Either way, it is unknown whether the call took effect, but it leaves
-	// nothing behind: a lock that it took is released, and an unsent request is dropped. errors.As finds a
-	// *NoQuorumError, which lists the unreachable replicas and the reasons. On a client (a node without a replica),
-	// that list is available once the replica that serves the client has reported it.
+	// A call whose ctx ends before the response returns an error that matches ctx's error. A short deadline alone is no
+	// sign of an outage. So the error also matches ErrNoQuorum only if this replica has no contact with a leader or a
+	// quorum, or got no response within an election timeout. With or without ErrNoQuorum, it is unknown whether the
+	// call took effect. An acquire is undone, however: if it took the lock, the lock is released. A request that was
+	// not sent yet is dropped.
+	//
+	// errors.As finds a *NoQuorumError, which lists the unreachable replicas and the reasons. On a client (a node
+	// without a replica), that list is available once the replica that serves the client has reported it.
 	//
 	// On a client, ClaimTick, ClaimTime and the Admin methods may return ErrNoQuorum before ctx ends, if the response
 	// was lost and cannot be recovered. It is then unknown whether the call took effect.
@@ -77,9 +79,9 @@ var (
 	ErrTransfer = errs.ErrTransfer
 	// ErrReplicaAlive is returned by Admin.ReplaceReplica when the replica to be replaced has responded recently.
 	ErrReplicaAlive = errs.ErrReplicaAlive
-	// ErrMajority is returned when a membership change is rejected because it would leave the cluster without a
-	// reachable quorum. Nothing was changed. In contrast, ErrNoQuorum means that a quorum did not respond, and that the
-	// outcome is unknown.
+	// ErrMajority means "this change would lose the majority". It rejects a membership change that would leave the
+	// cluster without a reachable quorum. Nothing was changed. In contrast, ErrNoQuorum means that a quorum did not
+	// respond, and that the outcome is unknown.
 	ErrMajority = errs.ErrMajority
 	// ErrUnfinished is returned when ctx ended before a membership change was complete. Repeat the call to resume the
 	// change.
@@ -108,8 +110,8 @@ var (
 	// ErrNotMember is returned by an Admin method that needs an existing member, when the replica ID is not in the
 	// cluster, or is not a voter where a voter is required. For a replica that cannot be added, see ErrMember.
 	ErrNotMember = errs.ErrNotMember
-	// ErrMember is returned when a replica cannot be added to the cluster: its ID is invalid or belongs to a member
-	// with another address; its address is invalid or belongs to another member; or it is already a voter and so cannot
+	// ErrMember means "this replica cannot be added to the cluster": its ID is invalid or belongs to a member with
+	// another address; its address is invalid or belongs to another member; or it is already a voter and so cannot
 	// replace a dead replica. It concerns one new replica, whereas ErrNotMember concerns a missing one, and ErrMembers
 	// concerns Options.Members.
 	ErrMember = errs.ErrMember
@@ -179,8 +181,9 @@ type NoQuorumError = locktype.NoQuorumError
 // of:
 //
 //   - ErrSessionExpired. The error also matches ErrNoQuorum if the session's local lease ran out because renewals
-//     failed. For a fast lock, the replica that granted the lock stands in for the quorum, and the error reports
-//     whether that replica is unreachable.
+//     failed. A fast lock (an unreplicated lock, see [FastPrefix]) is renewed by the one replica that granted it. For
+//     such a lock, ErrNoQuorum means that the granting replica did not respond, and the error reports whether it is
+//     unreachable.
 //   - ErrSessionClosed, ErrMaxHold or ErrRevoked.
 //   - ErrClosed if the node was closed, or else the error that stopped the node, such as ErrRemoved.
 //

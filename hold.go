@@ -30,10 +30,11 @@ func (h *Hold) Token() fencing.Token { return h.impl().Token() }
 
 // Session returns the session that owns the hold.
 //
-// A fast lock (an unreplicated lock, see [FastPrefix]) belongs to a separate session, with its own ID, in the lock's
-// slot (its partition of the fast names). Locks acquired through that slot session belong to the Session or Node that
-// requested the fast lock. When the process has not used the slot for a while, the slot session ends with
-// ErrSessionClosed, but its acquire methods keep working.
+// Fast locks (unreplicated locks, see [FastPrefix]) are an exception. Their names are divided into partitions, and the
+// node opens a separate session, with its own ID, in each partition that it uses. Session returns that partition's
+// session. Its acquire methods forward to the Session or Node that requested the fast lock. So they keep working even
+// after the partition's session has ended with ErrSessionClosed, which happens when the process has not used the
+// partition for a while.
 func (h *Hold) Session() *Session { return (*Session)(h.impl().Session()) }
 
 // Done returns a channel that is closed when the hold is released or lost. If the process was paused, the channel is
@@ -86,8 +87,8 @@ func (h *Hold) TokenFor(name string) fencing.Token { return h.impl().TokenFor(na
 // Mode returns the mode in which the lock is held.
 func (h *Hold) Mode() Mode { return h.impl().Mode() }
 
-// Slots returns the indexes of this hold's permits of a counted lock (a semaphore, see [Limit]), in ascending order. A
-// slot here means a permit, and is unrelated to the fast tier's partitions that [Node.Slots] returns.
+// Slots returns the indexes of this hold's permits of a counted lock (a semaphore, see [Limit]), in ascending order.
+// They are unrelated to [Node.Slots], which returns the partitions of the fast locks.
 //
 // No other holder has the same permits, so each of N workers can own the shard with its permit's index. The tokens of a
 // permit only grow, like those of a name.
@@ -103,8 +104,8 @@ func (h *Hold) YieldRequests() <-chan YieldRequest { return h.impl().YieldReques
 // both waited to write would deadlock.
 //
 // Downgrade returns the [*LostError] if the hold was lost, ErrNotHeld after Release, an error matching ErrMode for a
-// counted lock or several names, or ErrBusy. If ctx ends first, the error matches ctx's error, and the mode may or may
-// not change (see [ErrNoQuorum]).
+// counted lock or several names, or ErrBusy if the node's send queue is full. If ctx ends first, the error matches
+// ctx's error, and the mode may or may not change (see [ErrNoQuorum]).
 func (h *Hold) Downgrade(ctx context.Context) error { return h.impl().Downgrade(ctx) }
 
 // SetValue changes the value that the hold publishes (see [Value]). It returns the errors of [Hold.Downgrade], and
@@ -117,9 +118,9 @@ func (h *Hold) SetValue(ctx context.Context, value string) error {
 // the lock, HandOver returns [ErrNoWaiter] and the hold continues. Otherwise the hold ends immediately in this process,
 // as after Release.
 //
-// If the session stops waiting during the call, the next waiter gets the lock. HandOver then returns ErrNoWaiter
-// although the hold has ended, and the hold's LockDelay applies as after a loss. HandOver also returns the errors of
-// Release, and ErrMode for a hold that is not exclusive or has several names.
+// If the session stops waiting during the call, HandOver returns ErrNoWaiter although the hold has ended. The next
+// waiter then gets the lock, as after a loss: if the hold was acquired with [LockDelay], only after that delay.
+// HandOver also returns the errors of Release, and ErrMode for a hold that is not exclusive or has several names.
 func (h *Hold) HandOver(ctx context.Context, to sessions.ID) error {
 	return h.impl().HandOver(ctx, to)
 }

@@ -30,6 +30,8 @@ func init() {
 		return r.Server.Serve(ctx, c, s)
 	}
 	link.Cluster = func(n any) string { return nodeImpl(n).Manager().Cluster }
+	// The next two hooks return the backend of the lock service, in which a replica keeps sessions on its callers'
+	// behalf. The second has the larger interface, which adds sessions whose requests carry sequence numbers.
 	link.HostSessions = func(n any, caller *link.Caller) link.Hosting { return nodeImpl(n).Hosting(caller) }
 	link.HostNumbered = func(n any, caller *link.Caller) link.NumberedHosting { return nodeImpl(n).Hosting(caller) }
 	link.WithQuorum = func(ctx context.Context, n any) (context.Context, context.CancelFunc) {

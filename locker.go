@@ -28,7 +28,9 @@ func (l *syncLocker) Lock() {
 			l.hold.Store(hold)
 			return
 		}
-		// A running node returns ErrFormat for a "fast/" name until all replicas are upgraded to support such names.
+		// ErrFormat (unsupported format version) is permanent if it has stopped the node. But a running node returns it
+		// for an unreplicated "fast/" lock until all replicas are upgraded to support such locks. Err is nil while the
+		// node runs.
 		upgrading := errors.Is(err, errs.ErrFormat) && l.node.impl().Manager().Err() == nil
 		if !errs.Retryable(err) && !upgrading {
 			<-l.sem

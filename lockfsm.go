@@ -24,10 +24,10 @@ func (n *Node) Describe(ctx context.Context, name string) (LockInfo, error) {
 // List returns an iterator over the locks in use whose names begin with prefix, sorted by name. A lock is in use while
 // it is held, has waiters or is blocked by a LockDelay. An empty prefix matches all names.
 //
-// List never blocks the log, so the result is not a consistent snapshot. Each lock is shown as it was at some moment
-// after the iteration began, if it was still in use then. A lock that is in use throughout is always included, and a
-// lock that is acquired or freed during the iteration may be missing. The iterator may be reused, also concurrently,
-// and each use starts a new listing.
+// List does not pause the application of Raft entries, so the result is not a consistent snapshot. Each lock is shown
+// as it was at some moment after the iteration began, if it was still in use then. A lock that is in use throughout is
+// always included, and a lock that is acquired or freed during the iteration may be missing. The iterator may be
+// reused, also concurrently, and each use starts a new listing.
 //
 // The first listing of a prefix scans the names of all locks and sorts the matches. The replica caches them for about
 // 30 seconds after their last use, so the cost of later listings is proportional to what they yield.
@@ -38,7 +38,7 @@ func (n *Node) Describe(ctx context.Context, name string) (LockInfo, error) {
 //
 // On an error, the iterator yields a zero LockInfo with the error, and stops. The errors are those of [Node.Describe].
 func (n *Node) List(ctx context.Context, prefix string) iter.Seq2[LockInfo, error] {
-	return n.ListAfter(ctx, prefix, "")
+	return n.ListAfter(ctx, prefix, "" /* after */)
 }
 
 // ListAfter is like [Node.List], but yields only names that sort after the given name, which need not be in use. To
@@ -52,16 +52,17 @@ func (n *Node) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[Lo
 // replica applies it. An empty prefix matches all strict (not fast) names. With several Raft groups (Options.Groups),
 // events are ordered within each group, and therefore for each name, but not across groups.
 //
-// Watch starts with a snapshot. EventSnapshot events show the locks in use, a few at a time, each followed by its
-// changes. EventSynced marks the end of the snapshot. The node buffers the last 16,384 changes, shared by all
-// watchers. If a watcher falls further behind, or its replica receives a Raft snapshot, the watcher gets EventMissed
-// and a new snapshot, so no change is skipped silently. The buffer costs nothing while there are no watchers.
+// Watch starts with a snapshot. Each EventSnapshot shows a few of the locks in use. Once a lock has been shown, its
+// changes are reported too, even while the snapshot continues. EventSynced marks the end of the snapshot. The node
+// buffers the last 16,384 changes, shared by all watchers. If a watcher falls further behind, or its replica receives a
+// Raft snapshot, the watcher gets EventMissed and a new snapshot, so no change is skipped silently. The buffer costs
+// nothing while there are no watchers.
 //
 // A client (a node without a replica) watches through the replica that it is connected to. If the connection breaks,
 // Watch continues on another replica, with EventMissed and a new snapshot.
 //
 // Fast locks are reported only if prefix begins with [FastPrefix], because the fast tier may have a hundred times as
-// many changes, and watching it keeps all its slots active.
+// many changes. Also, an unused slot normally has no owner, but a watch makes replicas own and serve all slots.
 //
 // When ctx ends or the node is closed, the iterator yields a zero Event with an error, and stops. The error is
 // ErrClosed or ctx's error, which also matches ErrNoQuorum if the snapshot could not start.
@@ -87,7 +88,8 @@ func (n *Node) Sessions(ctx context.Context) ([]SessionInfo, error) {
 // Clients returns the clients known to the cluster, sorted by client number. It is linearizable, except for the
 // information about links (the clients' connections to replicas). It returns the errors of [Node.Describe].
 func (n *Node) Clients(ctx context.Context) ([]ClientInfo, error) {
-	return n.impl().Role().Clients(ctx)
+	replicaOrClient := n.impl().Role()
+	return replicaOrClient.Clients(ctx)
 }
 
 // Jobs returns the scheduled jobs (see [Node.ClaimTick]) whose names begin with prefix, sorted by name. It is
@@ -96,8 +98,8 @@ func (n *Node) Jobs(ctx context.Context, prefix string) ([]JobInfo, error) {
 	return n.impl().Reader().Jobs(ctx, prefix)
 }
 
-// Slots returns the slots of the fast tier, in order. These partitions of the fast names are unrelated to the permits
-// of a counted lock that [Hold.Slots] returns.
+// Slots returns the slots of the fast tier, in order. A slot is a partition of the fast names. ([Hold.Slots] is
+// unrelated: it returns permits of a semaphore.)
 //
 // The ownership of the slots is linearizable. Each owner has one election timeout to report the contents of its slot.
 // Slots returns the errors of [Node.Describe].

@@ -22,16 +22,18 @@ import (
 // A Node is safe for concurrent use. Stop it with [Node.Shutdown] or [Node.Close].
 type Node node.Node
 
+// impl returns the implementation. Its Role is the part that differs between a replica and a client. Its Manager is the
+// session manager, which also controls the node's lifetime.
 func (n *Node) impl() *node.Node { return (*node.Node)(n) }
 
 // Open starts a replica and returns without waiting for the other replicas. Calls on the node block until the cluster
 // has a quorum. Use [Node.Ready] to wait for the quorum explicitly.
 //
 // If the options are invalid, Open changes nothing and returns an error that matches [ErrOptions] and lists every
-// problem. It returns ErrDirectory, ErrMembers, ErrGroups, ErrWiped or ErrRemoved if Dir does not fit this replica;
-// ErrBackup, ErrFormat or the file system's error if Restore cannot be read; and the network's error if Listen cannot
-// be bound. With Peers, a replica with an empty directory gets its ID after Open has returned, and Ready reports any
-// later failure.
+// problem. It returns ErrDirectory, ErrMembers, ErrGroups, ErrWiped or ErrRemoved if the contents of Options.Dir
+// conflict with this replica's identity or configuration; ErrBackup, ErrFormat or the file system's error if
+// Options.Restore cannot be read; and the network's error if Options.Listen cannot be bound. With Options.Peers, a
+// replica with an empty directory gets its ID after Open has returned, and Ready reports any later failure.
 func Open(opts Options) (*Node, error) {
 	opts, err := opts.complete()
 	if err != nil {
@@ -55,16 +57,16 @@ func (n *Node) Ready(ctx context.Context) error { return n.impl().Role().Ready(c
 // Locks are not reentrant. A caller that acquires a lock that it already holds blocks until ctx ends.
 //
 // A name that begins with "fast/" ([FastPrefix]) selects the fast tier, which has weaker guarantees. A fast lock is not
-// replicated: if the replica that granted it dies, the lock is lost, along with its LockDelay and MinHold. It is also
-// lost sooner without a quorum or on a slow network. If names are built from input, begin them with a fixed prefix so
-// that the input cannot select the tier. The package documentation has the details.
+// replicated: if the replica that granted it dies, the lock is lost, along with its LockDelay and MinHold. Without a
+// quorum or on a slow network, it is also lost sooner than a replicated lock. If names are built from input, begin them
+// with a fixed prefix so that the input cannot select the tier. The package documentation has the details.
 //
 // If ctx ends first, the call leaves no hold or waiter behind, and the error matches ctx's error. If the call was
 // waiting in the queue, the error is a [*HeldError], which names the holders and also matches [ErrHeld]. Otherwise see
 // [ErrNoQuorum]. If the lock is granted just as ctx ends, Acquire returns the hold. Other errors match ErrInvalid,
 // ErrMode, ErrPermits, ErrQueueFull, ErrBusy, ErrQuota, ErrSessionExpired, ErrRevoked or ErrClosed.
 func (n *Node) Acquire(ctx context.Context, name string, opts ...AcquireOption) (*Hold, error) {
-	return n.acquire(ctx, []string{name}, true, opts)
+	return n.acquire(ctx, []string{name}, true /* wait */, opts)
 }
 
 // TryAcquire takes the named lock if it is free and has no waiters. Otherwise it returns a [*HeldError], which matches
@@ -75,7 +77,7 @@ func (n *Node) Acquire(ctx context.Context, name string, opts ...AcquireOption) 
 // waits for its response. If that process has died, TryAcquire waits up to the TTL for its lease to expire. Give ctx a
 // deadline.
 func (n *Node) TryAcquire(ctx context.Context, name string, opts ...AcquireOption) (*Hold, error) {
-	return n.acquire(ctx, []string{name}, false, opts)
+	return n.acquire(ctx, []string{name}, false /* wait */, opts)
 }
 
 // Do acquires the named lock, calls fn, and releases the lock when fn returns or panics. The context passed to fn ends
@@ -83,12 +85,13 @@ func (n *Node) TryAcquire(ctx context.Context, name string, opts ...AcquireOptio
 // wait, its errors and the weaker guarantees of "fast/" names.
 //
 // Do returns fn's error. If the lock was lost before fn returned, the error also matches [ErrLost], even if fn returned
-// nil, because fn's last steps may have run without the lock. [Retryable] then reports true even if fn returned its
-// context's error, unless ctx was canceled or the node has stopped.
+// nil, because fn's last steps may have run without the lock. [Retryable] then reports true, even if fn returned
+// context.Canceled because of the loss. It reports false if the caller canceled the ctx that it passed to Do, or if the
+// node has stopped.
 //
 // If fn is nil, Do returns an error matching ErrInvalid and does not request the lock. An unconfirmed release is not an
 // error: it continues in the background.
-func (n *Node) Do(ctx context.Context, name string, fn func(ctx context.Context, token fencing.Token) error, opts ...AcquireOption) (err error) {
+func (n *Node) Do(ctx context.Context, name string, fn func(holdCtx context.Context, token fencing.Token) error, opts ...AcquireOption) (err error) {
 	if fn == nil {
 		return check.Nil("fn")
 	}
@@ -124,14 +127,14 @@ func (n *Node) Do(ctx context.Context, name string, fn func(ctx context.Context,
 // ErrLost. MaxHold and MinHold count from the grant in each group. A LockDelay applies to the lost names, not to the
 // names released with them.
 func (n *Node) AcquireAll(ctx context.Context, names []string, opts ...AcquireOption) (*Hold, error) {
-	return n.acquire(ctx, names, true, opts)
+	return n.acquire(ctx, names, true /* wait */, opts)
 }
 
 // TryAcquireAll takes all of the named locks if they are all free, and otherwise takes none. Names in different groups
 // are acquired group by group, and released if a later name is not free. See [Node.AcquireAll] and [Node.TryAcquire],
 // and [Node.Acquire] for the weaker guarantees of "fast/" names.
 func (n *Node) TryAcquireAll(ctx context.Context, names []string, opts ...AcquireOption) (*Hold, error) {
-	return n.acquire(ctx, names, false, opts)
+	return n.acquire(ctx, names, false /* wait */, opts)
 }
 
 // acquire validates the arguments and requests the locks for the node's default session.
@@ -140,7 +143,7 @@ func (n *Node) acquire(ctx context.Context, names []string, wait bool, opts []Ac
 	if err != nil {
 		return nil, err
 	}
-	return asHold(n.impl().Route(ctx, nil, r, wait))
+	return asHold(n.impl().Route(ctx, nil /* the default session */, r, wait))
 }
 
 // OpenSession opens a new session, whose locks are independent of the node's default session.
@@ -234,6 +237,7 @@ func (n *Node) Detach(ctx context.Context) error {
 	if ctx == nil {
 		return check.Nil("ctx")
 	}
+	// ctx may be the context of a hold, which this call cancels with the cause ErrClosed. Ignore that cancellation.
 	return holdctx.IgnoreCause(ctx, ErrClosed, func(ctx context.Context) error {
 		c, ok := n.impl().Client()
 		if !ok || !c.Resumable() {
@@ -251,8 +255,9 @@ func (n *Node) Detach(ctx context.Context) error {
 // closed anyway and the error matches ctx's error (see [ErrNoQuorum]). The locks are then freed within the TTL. ctx may
 // be the context of one of this node's holds: the end of that hold does not interrupt Shutdown.
 //
-// While a quorum remains, Shutdown either causes no other process to lose a lock or returns an error. If the node holds
-// a fast lock whose slot owner has died, Shutdown waits about five election timeouts for that owner's lease to expire.
+// Other processes may hold fast locks that this replica granted. If a quorum remains and Shutdown returns nil, the
+// shutdown has cost no other process a lock. If the node holds a fast lock whose slot owner has died, Shutdown waits
+// about five election timeouts for that owner's lease to expire.
 //
 // Shutdown stops waiting, and returns no error, if too many replicas are down or have shut down to form a quorum, or if
 // no quorum has responded for the TTL, after which the locks are free anyway. All replicas can therefore be stopped at
@@ -267,6 +272,7 @@ func (n *Node) Shutdown(ctx context.Context) error {
 	if ctx == nil {
 		return check.Nil("ctx")
 	}
+	// As in Detach, ignore the cancellation of ctx that the shutdown itself causes.
 	return holdctx.IgnoreCause(ctx, ErrClosed, n.impl().Role().Shutdown)
 }
 

@@ -69,8 +69,9 @@ const MaxTickAhead = limits.MaxTickAhead
 // guarantees: see [Node.Acquire].
 const FastPrefix = shard.FastPrefix
 
-// Options configure a replica for [Open]. Peers, Address and Dir are required. To manage the membership manually, set
-// ReplicaID and either Members or Join instead of Peers. For every other field, the zero value selects the default.
+// Options configure a replica for [Open]. Address and Dir are always required, and normally so is Peers. To manage the
+// membership manually, leave Peers empty, and set ReplicaID and either Members or Join. For every other field, the zero
+// value selects the default.
 //
 // The fields are in sections, with the most commonly used first: the required fields, deployment (from Listen), logging
 // and callbacks (from Logger), sessions, timeouts and capacity (from Owner), disaster recovery (Restore), and manual
@@ -121,10 +122,11 @@ type Options struct {
 	// "quorumlock".
 	Cluster string
 
-	// Host identifies the machine that Dir belongs to. Set it in containers whose hostname changes at each start. A
-	// directory is bound to one host name, so that two machines cannot both use a copy of it or a shared disk. Host
-	// must therefore differ between replicas, and move with the directory. For a directory that was used without Host,
-	// see docs/OPERATIONS.md, "hostnames that change". At most 255 bytes of UTF-8. Default: the hostname.
+	// Host is a label for the machine that Dir belongs to, and is unrelated to the host in Address. Set it in
+	// containers whose hostname changes at each start. A directory is bound to one such label, so that two machines
+	// cannot both use a copy of it or a shared disk. Host must therefore differ between replicas, and move with the
+	// directory. For a directory that was used without Host, see docs/OPERATIONS.md, "hostnames that change". At most
+	// 255 bytes of UTF-8. Default: the hostname.
 	Host string
 
 	// Zone is this replica's failure domain, such as a data center. Admin.Members shows it, and Status warns if the
@@ -185,11 +187,12 @@ type Options struct {
 	// Restore is the path of a backup (see Admin.Backup) from which to bootstrap a new cluster. Give each initial
 	// member the same file at its first start. The file may be deleted once Ready has returned.
 	//
-	// A restore preserves claimed ticks, and fencing tokens continue far above any token that was ever granted. A name
-	// whose holder had a LockDelay or an unexpired MinHold is not granted for that time. Sessions, holds and waits are
-	// not restored, because their processes are gone. The cluster grants nothing, and Ready blocks, for the longest TTL
-	// of the backup's sessions, and at least for SessionTTL. Stop the old cluster first, and give the new one a
-	// different Cluster name: see docs/OPERATIONS.md.
+	// A restore preserves the record of which scheduled runs have been claimed (see Node.ClaimTick), and fencing tokens
+	// continue far above any token that was ever granted. If a lock's holder had a LockDelay or an unexpired MinHold,
+	// the lock stays unavailable for that long after the restore. Sessions, holds and waits are not restored, because
+	// their processes are gone. The cluster grants nothing, and Ready blocks, for the longest TTL of the backup's
+	// sessions, and at least for SessionTTL. Stop the old cluster first, and give the new one a different Cluster name:
+	// see docs/OPERATIONS.md.
 	Restore string
 
 	// Manual membership, as an alternative to Peers. None of these fields can be combined with Peers.
@@ -246,8 +249,8 @@ func (o *Options) validate(errorf func(string, ...any)) {
 			"ReplicaID to a positive number that is unique in the cluster. To try a single replica, Open(Dev()) needs no options")
 	}
 	if o.ReplicaID >= sessions.FirstClient && !replica.Exists(o.Dir) {
-		errorf("ReplicaID is %d: must be below 2^32, since the numbers from there on are for clients. "+
-			"Only an existing replica keeps a larger id, and Dir %q holds none", o.ReplicaID, o.Dir)
+		errorf("ReplicaID is %d: must be below 2^32, since IDs from 2^32 up are reserved for clients. "+
+			"Such an ID is accepted only for a replica that already exists, and Dir %q contains no replica", o.ReplicaID, o.Dir)
 	}
 	hostport.Check(errorf, "Address", o.Address)
 	if o.Listen != o.Address {
@@ -343,7 +346,7 @@ func (o *Options) checkContacts(errorf func(string, ...any)) {
 	replica.CheckAddresses(errorf, "Contacts", o.Contacts)
 	for _, id := range slices.Sorted(maps.Keys(o.Contacts)) {
 		if hostport.Same(o.Contacts[id], o.Address) {
-			errorf("Contacts[%d] is %q, the Address of this replica, %d: it must be where replica %d is", id, o.Contacts[id], o.ReplicaID, id)
+			errorf("Contacts[%d] is %q, the Address of this replica (ID %d): it must be the address of replica %d", id, o.Contacts[id], o.ReplicaID, id)
 		}
 	}
 }
@@ -376,6 +379,7 @@ func (o *Options) fillDependencies() {
 	if overrides.OpenEngine == nil {
 		overrides.OpenEngine = replica.Open
 	}
+	// MaxLevel is the highest feature level (version of the Raft log's format) that this replica supports.
 	overrides.MaxLevel = cmp.Or(overrides.MaxLevel, wire.Version)
 	// Grace is how long a cluster bootstrapped from Peers waits for the leases of a previous cluster to expire. Clients
 	// default to DefaultSessionTTL, even if the replicas use a shorter TTL.
@@ -401,10 +405,10 @@ func (o *Options) replicaConfig() replica.Config {
 		ElectionTimeout: o.ElectionTimeout,
 		Logger:          o.Logger,
 		OnFatal:         o.OnFatal,
-		Level:           o.overrides.MaxLevel,
+		Level:           o.overrides.MaxLevel, // feature level
 		SnapshotEntries: o.overrides.SnapshotEntries,
-		SchedulingSlack: o.scheduling.Slack,
-		IsPaced:         wire.IsBundle,
+		SchedulingSlack: o.scheduling.Slack, // extends timeouts while goroutines wait long for a CPU
+		IsPaced:         wire.IsBundle,      // the leader waits longer to batch entries that bundle many clients' commands
 		Certificates:    o.certificates,
 		Restore:         o.Restore,
 		Platform:        o.overrides.Platform,

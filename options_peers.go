@@ -14,11 +14,11 @@ func (o *Options) checkPeers(errorf func(string, ...any)) {
 		set  bool
 	}{{"ReplicaID", o.ReplicaID != 0}, {"Members", len(o.Members) > 0}, {"NonVoting", o.NonVoting}, {"Contacts", len(o.Contacts) > 0}} {
 		if other.set {
-			errorf("Peers and %s are both set: with Peers, replicas find each other and get their ids by themselves. Remove %[1]s", other.name)
+			errorf("Peers and %s are both set: with Peers, replicas find each other and are assigned their IDs automatically. Remove %[1]s", other.name)
 		}
 	}
 	if len(o.Peers) > MaxVoters {
-		errorf("Peers has %d addresses: must be at most %d, one for each voter. Further processes lock as clients: see package remote", len(o.Peers), MaxVoters)
+		errorf("Peers has %d addresses: must be at most %d, one for each voter. Any additional process must connect as a client: see package remote", len(o.Peers), MaxVoters)
 	}
 	for i, address := range o.Peers {
 		hostport.Check(errorf, fmt.Sprintf("Peers[%d]", i), address)

@@ -22,7 +22,8 @@ func (s *Session) ID() sessions.ID { return s.impl().ID() }
 // Owner returns the session's display name. See the [Owner] option.
 func (s *Session) Owner() string { return s.impl().Owner() }
 
-// Acquire is like [Node.Acquire], but the hold belongs to s. See there for the weaker guarantees of "fast/" names.
+// Acquire is like [Node.Acquire], but the hold belongs to s. See there for the weaker guarantees of fast locks, whose
+// names begin with "fast/" and which are not replicated.
 func (s *Session) Acquire(ctx context.Context, name string, opts ...AcquireOption) (*Hold, error) {
 	return asHold(s.impl().Acquire(ctx, name, opts...))
 }
@@ -50,7 +51,8 @@ func (s *Session) Done() <-chan struct{} { return s.impl().Done() }
 
 // Err returns nil while the session is alive. Afterwards it returns the reason why the session ended:
 //
-//   - ErrSessionClosed: Close was called, or the session served only "fast/" names and became idle (see [Hold.Session]).
+//   - ErrSessionClosed: Close was called. The sessions that the node opens automatically for fast locks also end with
+//     this error when they are idle (see [Hold.Session]).
 //   - ErrSessionExpired: the session was not renewed in time. The error also matches ErrNoQuorum if this process
 //     detected the expiry by its own clock.
 //   - A [*RevokedError], which matches ErrRevoked: an operator called [Admin.ForceClose].
@@ -63,6 +65,6 @@ func (s *Session) Err() error { return s.impl().Err() }
 // Close ends the session. In this process the session ends and its holds are lost immediately. Close returns when the
 // cluster has freed the locks for the next waiters. It is idempotent.
 //
-// If ctx ends first or has already ended, the close continues in the background, and the error matches ctx's error (see
-// [ErrNoQuorum]). ctx may be the context of one of the session's holds.
+// If ctx ends first or has already ended, the close continues in the background, and the error matches ctx's error. It
+// also matches [ErrNoQuorum] if the cluster is not responding. ctx may be the context of one of the session's holds.
 func (s *Session) Close(ctx context.Context) error { return s.impl().Close(ctx) }

@@ -53,7 +53,7 @@ type Audit = locktype.Audit
 type YieldRequest = locktype.YieldRequest
 
 // An Event is one change reported by [Node.Watch], or a part of the initial snapshot. The receiver may retain and
-// modify it, except for Slots (permit indexes), which all watchers on a node share.
+// modify it, except for the slice of semaphore permit indexes in Event.Slots, which all watchers on a node share.
 //
 // See [locktype.Event] for its fields.
 type Event = locktype.Event
@@ -68,14 +68,14 @@ const (
 	EventMissed     EventKind = locktype.EventMissed     // the watcher fell behind: discard the snapshot, a new one follows
 	EventGranted    EventKind = locktype.EventGranted    // a lock was granted
 	EventReleased   EventKind = locktype.EventReleased   // a lock was released
-	EventKept       EventKind = locktype.EventKept       // a lock was released, but MinHold still reserves it
+	EventKept       EventKind = locktype.EventKept       // the holder released a lock, but the cluster keeps it unavailable until MinHold ends
 	EventLost       EventKind = locktype.EventLost       // a lock was lost: see Cause
 	EventQueued     EventKind = locktype.EventQueued     // a caller joined the queue
 	EventLeft       EventKind = locktype.EventLeft       // a caller left the queue without the lock
 	EventDowngraded EventKind = locktype.EventDowngraded // an exclusive hold became a shared one
 	EventResized    EventKind = locktype.EventResized    // the number of permits of a counted lock changed: see Limit
 	EventValue      EventKind = locktype.EventValue      // a holder published a new value: see Value
-	EventSettled    EventKind = locktype.EventSettled    // a hold's Token changed: it stopped lingering, or a restarted client resumed it
+	EventSettled    EventKind = locktype.EventSettled    // the cluster recorded a new Token for a hold: a lock stopped lingering, or a restarted client resumed it
 )
 
 // A Status is one node's local view of the cluster and of its own process. See [Node.Status].
@@ -111,8 +111,8 @@ const (
 // See [locktype.ReplicaHealth] for its fields.
 type ReplicaHealth = locktype.ReplicaHealth
 
-// Stats holds a node's counters since the first call to [Node.Stats]. They cover the calls of the node's own process,
-// unless a field says otherwise. All fields except the gauges only increase.
+// Stats holds a node's counters. Counting starts when [Node.Stats] is first called. The counters cover the lock
+// operations of the node's own process, unless a field says otherwise. All fields except the gauges only increase.
 //
 // See [locktype.Stats] for its fields.
 type Stats = locktype.Stats
@@ -145,9 +145,11 @@ const (
 	LossNode    Loss = locktype.LossNode    // "node": this node was closed or has failed
 )
 
-// A NameCount estimates how often a name was requested: at most Calls times, and at least Calls minus Over. After the
-// first 8,192 calls since the counts were last halved (see Stats.Busiest), one call in sixteen is sampled at random,
-// and both numbers become estimates.
+// A NameCount reports how often a name was requested. Calls is the count, and Over is the most by which it may be too
+// high.
+//
+// All counts are halved periodically (see Stats.Busiest). After the first 8,192 calls of each period, only a random one
+// in sixteen calls is counted, so the true count may then fall outside those bounds.
 //
 // See [locktype.NameCount] for its fields.
 type NameCount = locktype.NameCount
@@ -162,9 +164,9 @@ type Histogram = locktype.Histogram
 // [*QuotaError], before it reaches the log, and counts against no quota. Renewals, releases and all other calls are
 // never limited.
 //
-// An acquire of several names counts once for each name that matches a quota. If the names are in several groups, it is
-// admitted group by group. When a later group is rejected, the earlier names are released but still count against Rate.
-// A bound of 0 means no bound, and a quota without any bound is an invalid option.
+// An acquire of several names counts once for each name that matches a quota. If the names are in several Raft groups,
+// it is admitted group by group. When a later group is rejected, the earlier names are released but still count against
+// Rate. A bound of 0 means no bound, and a quota without any bound is an invalid option.
 //
 // See [locktype.Quota] for its fields.
 type Quota = locktype.Quota
@@ -200,7 +202,7 @@ const (
 	StepRemoved Step = locktype.StepRemoved // "removed": the dead replica no longer counts toward a quorum
 	StepAdded   Step = locktype.StepAdded   // "added": the new replica is a non-voting member: start it now, with Options.Join
 	StepStarted Step = locktype.StepStarted // "started": the new replica has made contact and is catching up
-	StepVotes   Step = locktype.StepVotes   // "has vote": the new replica has caught up and is a voter
+	StepVotes   Step = locktype.StepVotes   // "has vote": the new replica has caught up and has become a voter
 )
 
 // A Replacement holds the arguments of [Admin.ReplaceReplica].
