@@ -59,7 +59,7 @@ func TestHostsThatATemplateLeftAreRefused(t *testing.T) {
 		"{{.Peer}}": "cannot contain '{'", "<nil>": "cannot contain '<'", "`hostname`": "cannot contain '`'",
 		`"app-1`: `cannot contain '"'`, "app-1'": `cannot contain '\''`, "“app-1": "cannot contain '“'",
 		"app-1,app-2": "cannot contain ','", "1=app-1": "cannot contain '='", "*.internal": "cannot contain '*'",
-		"[fd00:::1]": "cannot contain ':'", "[fe80::1%${NIC}]": "no name of a network interface",
+		"[fd00:::1]": "cannot contain ':'", "[fe80::1%${NIC}]": "invalid network interface name",
 	} {
 		for field, o := range withHost(host + ":7000") {
 			_, err := o.complete()

@@ -25,7 +25,7 @@ func TestConfigIsComplete(t *testing.T) {
 	cfg, options := reflect.ValueOf(o.replicaConfig()), reflect.ValueOf(o)
 	for i := range cfg.NumField() {
 		name := cfg.Type().Field(i).Name
-		if name == "Backup" || name == "RestoreErr" || name == "OnListen" { // internal/node sets them
+		if name == "BackupChecksum" || name == "RestoreErr" || name == "OnListen" { // internal/node sets them
 			continue
 		}
 		require.False(t, cfg.Field(i).IsZero(), name)

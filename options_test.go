@@ -77,7 +77,7 @@ func TestOptionsFaults(t *testing.T) {
 		"rate without end":   {setQuotas(Quota{Rate: math.Inf(1)}), "Rate is +Inf: must be a positive number"},
 		"negative burst":     {setQuotas(Quota{Rate: 1, Burst: -1}), "Burst is -1: must be positive"},
 		"burst alone":        {setQuotas(Quota{Holds: 1, Burst: 5}), "Burst is 5 without a Rate"},
-		"quota twice":        {setQuotas(Quota{Holds: 1}, Quota{Prefix: "a", Rate: 1}, Quota{Prefix: "a", Holds: 1}), `Quotas[2], for names that begin with "a": Quotas[1] is for the same`},
+		"quota twice":        {setQuotas(Quota{Holds: 1}, Quota{Prefix: "a", Rate: 1}, Quota{Prefix: "a", Holds: 1}), `Quotas[2], for names that begin with "a": Quotas[1] has the same prefix and scope`},
 		"quota per session":  {setQuotas(Quota{PerSession: true}), "Quotas[0], for all names, per session: Rate, Holds"},
 		"quota of no name":   {setQuotas(Quota{Prefix: "\xff", Holds: 1}), "Prefix must be UTF-8 of at most 512 bytes"},
 	} {

@@ -51,7 +51,7 @@
 //   - The network. Connections are in-memory pipes. Faults affect whole messages between replicas, as in a datagram
 //     network. Replicas tolerate lost messages, which TCP would retransmit.
 //   - The disk that holds the log: the terms, votes and entries on which all guarantees depend. It is in memory, and
-//     only synced data survives a Crash. The directory's marker file, the peer records and snapshots (first taken after
+//     only synced data survives a Crash. The directory's identity file, the peer records and snapshots (first taken after
 //     100,000 entries) are in a temporary directory and survive a Crash, synced or not.
 //   - The clock for a holder's local lease. MoveClock advances it, and ClockRate speeds it up, slows it down or stops
 //     it.

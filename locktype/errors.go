@@ -256,8 +256,8 @@ func (e *TickError) Error() string {
 		return fmt.Sprintf("quorumlock: job %q: the run planned for %s is more than %v ahead of this process's clock (%s), so nothing was claimed; "+
 			"correct the clock, or claim the run when it is due", e.Job, planned, limits.MaxTickAhead, now)
 	}
-	return fmt.Sprintf("quorumlock: job %q: the run planned for %s cannot be claimed, since %s has claimed that of %s, %v ahead of "+
-		"this process's clock, %s: one of the two clocks is wrong; set it right, then forget the job (Admin.ForgetJob, quorumlock jobs forget)",
+	return fmt.Sprintf("quorumlock: job %q: the run planned for %s cannot be claimed, because %s has already claimed the run planned for %s. That is %v ahead of "+
+		"this process's clock (%s), so one of the two clocks is wrong; correct it, then forget the job (Admin.ForgetJob, quorumlock jobs forget)",
 		e.Job, planned, errs.ProcessName(e.Last.Replica), time.UnixMilli(e.Last.Tick).UTC().Format(time.RFC3339),
 		e.Last.Ahead(e.Now).Round(time.Second), now)
 }

@@ -27,7 +27,7 @@ var declineFrame = []byte("shutting down")
 
 var (
 	errDeclined    = errors.New("the replica is shutting down too")
-	errUnconfirmed = errors.New("the slot was given up, but its heir was not told")
+	errUnconfirmed = errors.New("the slot was given up, but its new owner got no confirmation")
 	errUnreachable = errors.New("the replica cannot be reached")
 )
 

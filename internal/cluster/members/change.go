@@ -203,7 +203,7 @@ func (c *memberChange) checkReplace(ctx context.Context, dead, id uint64, addres
 		return err
 	}
 	if member && c.probeMembers(ctx, all)[dead] {
-		return fmt.Errorf("%w: %d was heard within the last %v: if it has just stopped, retry once that time has passed; "+
+		return fmt.Errorf("%w: replica %d was in contact within the last %v: if it has just stopped, retry once that time has passed; "+
 			"if it is healthy, add replica %d first, and remove replica %d when the new one is ready",
 			errs.ErrReplicaAlive, dead, 2*c.roster.ElectionTimeout, id, dead)
 	}
@@ -239,7 +239,7 @@ func checkRemoveFromGroup(m raft.Membership, id uint64, alive map[uint64]bool) e
 	case !m.IsVoter(id):
 		return nil
 	case len(rest) == 0:
-		return fmt.Errorf("%w: %d; no other member of %v has a vote: add replicas first, and wait until they are voters",
+		return fmt.Errorf("%w: %d; no other member of %v is a voter: add replicas first, and wait until they are voters",
 			errs.ErrLastVoter, id, m.IDs())
 	case !isQuorum(len(up), len(rest)):
 		return fmt.Errorf("%w: without replica %d, only %v of the voters %v could be reached", errs.ErrMajority, id, up, rest)

@@ -164,7 +164,7 @@ func (h *healer) canPromoteWithoutRemoval(m raft.Membership, displaced []uint64)
 	}
 	alive := h.local.Host().Alive(h.Ctx, voters)
 	if i := slices.IndexFunc(voters, func(id uint64) bool { return !alive[id] }); i >= 0 {
-		return false, fmt.Errorf("another vote would raise the quorum while replica %d is silent: start it, with an empty directory if its disk is lost, "+
+		return false, fmt.Errorf("another voter would raise the quorum while replica %d is unreachable: start it, with an empty directory if its disk is lost, "+
 			"or run `quorumlock members remove %[1]d`", voters[i])
 	}
 	return true, nil

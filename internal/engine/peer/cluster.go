@@ -173,7 +173,7 @@ func (t *Transport) rejectForeign(h *hello) *Rejection {
 	text, named := fmt.Sprintf("this is cluster %q, not %q", self.Cluster, h.Cluster), ", named"
 	if h.Cluster == self.Cluster {
 		named = " that is also named"
-		text = fmt.Sprintf("replica %d at %s and replica %d at %s are of two clusters named %q, which were bootstrapped apart: "+
+		text = fmt.Sprintf("replica %d at %s and replica %d at %s are of two clusters named %q, which were bootstrapped separately: "+
 			"correct the address, or empty the directories of the cluster that is no longer in use", self.Replica, self.Address, h.Replica, h.Address, self.Cluster)
 	}
 	t.failures.recordForeign(foreignPeer{h.Address, Printable(fmt.Sprintf("refused replica %d at %s: it belongs to another cluster%s %q",

@@ -114,7 +114,7 @@ func verifyCertIdentity(leaf *x509.Certificate, cluster string, replica uint64, 
 		}
 	}
 	if replica == 0 {
-		return fmt.Errorf("the certificate is for %s, but an empty directory has no replica id yet, and needs one for %s without a %s URI",
+		return fmt.Errorf("the certificate is for %s, but a process with an empty data directory has no replica id yet, and needs a certificate for %s without a %s URI",
 			certNames(leaf), strings.Join(hosts, ", "), uriScheme)
 	}
 	wanted := fmt.Sprintf("%s://%s/%s", uriScheme, cluster, id)

@@ -280,10 +280,10 @@ func (t *Transport) ShouldLog(message string) bool { return t.failures.shouldLog
 func (t *Transport) logFailedHandshake(remote net.Addr, err error) {
 	host := hostOf(remote.String()) // each attempt uses a different port
 	if (isAuthFailure(err) || isClusterMismatch(err)) && t.failures.shouldLog(host+err.Error()) {
-		t.cfg.Logger.Warn("connection refused", "remote", remote.String(), "err", err)
+		t.cfg.Logger.Warn("inbound handshake failed", "remote", remote.String(), "err", err)
 		return
 	}
-	t.cfg.Logger.Debug("connection refused", "remote", remote.String(), "err", err)
+	t.cfg.Logger.Debug("inbound handshake failed", "remote", remote.String(), "err", err)
 }
 
 // recordContactLocked records a contact with replica at the given time. It returns the replica's entry in

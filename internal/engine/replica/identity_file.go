@@ -196,7 +196,7 @@ func (d *directory) checkOwner(cfg Config) error {
 		if cfg.Host != "" {
 			host = cfg.Host
 		}
-		return fmt.Errorf("%w: %s is used on host %q, this is %q. Give the host (or the container) its old name. "+
+		return fmt.Errorf("%w: %s belongs to host %q, but this host is %q. Give the host (or the container) its old name. "+
 			"Or, if the directory belongs here and no other process has it or a copy of it, set Options.Host to %q. "+
 			"Or abandon this replica and start one under a new replica id", ErrDirectory, d.path, m.Hostname, host, m.Hostname)
 	case m.Executors != execShards || m.LogShards != logShards:

@@ -28,7 +28,7 @@ func Check(errorf func(string, ...any), field, addr string) {
 	case err != nil:
 		checkHostName(errorf, field, addr, host)
 	case strings.ContainsFunc(ip.Zone(), isInvalidRune), strings.ContainsAny(ip.Zone(), templateChars):
-		errorf("%s %q: %q has no name of a network interface after the %%", field, addr, host)
+		errorf("%s %q: %q has an invalid network interface name after the %%", field, addr, host)
 	case ip.Unmap().IsUnspecified():
 		errorf("%s %q: no other machine can dial %s: give the name or the address of the replica's machine, and set its Listen to %q to listen on all interfaces",
 			field, addr, host, addr)
@@ -49,7 +49,7 @@ func CheckListen(errorf func(string, ...any), field, addr string) {
 	case err != nil:
 		checkHostName(errorf, field, addr, host)
 	case strings.ContainsAny(ip.Zone(), templateChars):
-		errorf("%s %q: %q has no name of a network interface after the %%", field, addr, host)
+		errorf("%s %q: %q has an invalid network interface name after the %%", field, addr, host)
 	}
 }
 

@@ -47,7 +47,7 @@ func Check(errorf func(string, ...any), quotas []locktype.Quota) {
 		}
 		key := scope{q.Prefix, q.PerSession}
 		if first, duplicate := seen[key]; duplicate {
-			errorf("%s: Quotas[%d] is for the same: there may be one", what, first)
+			errorf("%s: Quotas[%d] has the same prefix and scope: only one is allowed", what, first)
 		} else {
 			seen[key] = i
 		}

@@ -196,8 +196,8 @@ func testDiskOfFormerCluster(t *testing.T, numbered bool) {
 	present := c.Options[2].Dir
 	c.Options[2].Dir = former
 	c.Open(2)
-	c.AwaitSummary(2, quorumlock.HealthNoMajority, "bootstrapped apart")
-	c.AwaitSummary(0, quorumlock.HealthDegraded, "bootstrapped apart")
+	c.AwaitSummary(2, quorumlock.HealthNoMajority, "bootstrapped separately")
+	c.AwaitSummary(0, quorumlock.HealthDegraded, "bootstrapped separately")
 	c.Close(2)
 	c.Options[2].Dir = present
 	c.Open(2)
@@ -346,7 +346,7 @@ func TestCertificateWithIDCannotHeal(t *testing.T) {
 	o := quorumlock.Options{Peers: []string{address}, Address: address, Dir: t.TempDir(), TLS: &files}
 	_, err = quorumlock.Open(o)
 	require.ErrorIs(t, err, quorumlock.ErrOptions)
-	require.ErrorContains(t, err, "an empty directory has no replica id yet, and needs one for 127.0.0.1")
+	require.ErrorContains(t, err, "an empty data directory has no replica id yet, and needs a certificate for 127.0.0.1")
 
 	require.NoError(t, testcluster.Single(t, quorumlock.Options{Dir: o.Dir}).Close())
 	n, err := quorumlock.Open(o)

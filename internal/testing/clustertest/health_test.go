@@ -180,9 +180,9 @@ func TestStrangersAreNamed(t *testing.T) {
 		err         string
 	}{
 		"another cluster": {func(o *quorumlock.Options) { o.Cluster = "other" },
-			[]string{"a peer refuses this replica", "this is cluster"}, []string{"connection refused", "this is cluster"}, "this is cluster"},
+			[]string{"a peer refuses this replica", "this is cluster"}, []string{"inbound handshake failed", "this is cluster"}, "this is cluster"},
 		"other groups": {func(o *quorumlock.Options) { o.Groups = 3 },
-			nil, []string{"connection refused", "bootstrapped with 1 groups, and replica 3 with 3"}, "bootstrapped with 1 groups"},
+			nil, []string{"inbound handshake failed", "bootstrapped with 1 groups, and replica 3 with 3"}, "bootstrapped with 1 groups"},
 		"not added": {func(o *quorumlock.Options) {
 			o.ReplicaID, o.Contacts, o.Members, o.Join = 4, map[uint64]string{1: o.Members[1], 2: o.Members[2]}, nil, true
 			o.Address = testenv.FreeAddresses(t, 1)[0] // at a member's address it would wait to replace that one

@@ -89,7 +89,7 @@ func TestHostInPlaceOfTheHostname(t *testing.T) {
 	}
 	require.NoError(t, use("pod-a", ""))
 	refused("pod-b", "", `set Options.Host to "pod-a"`)
-	refused("pod-b", "payments-1", `is used on host "pod-a", this is "payments-1"`)
+	refused("pod-b", "payments-1", `belongs to host "pod-a", but this host is "payments-1"`)
 	testenv.Eventually(t, "a snapshot", func() bool { // Close does not wait for one
 		found, err := quorumlock.InspectDirectory(o.Dir)
 		require.NoError(t, err)

@@ -116,7 +116,7 @@ func TestGrowingWaitsForALostVoter(t *testing.T) {
 		lost.wipe()
 		time.Sleep(10 * election)
 		newcomer.start()
-		newcomer.awaitSummary("another vote would raise the quorum while replica 3 is silent")
+		newcomer.awaitSummary("another voter would raise the quorum while replica 3 is unreachable")
 		newcomer.wipe()
 		c.replicas[0].requireLocks(10 * election)
 

@@ -71,7 +71,7 @@ func TestAClockThatWasAheadIsTold(t *testing.T) {
 				require.ErrorAs(t, err, &tick)
 				require.EqualValues(t, 3, tick.Last.Replica)
 				require.InDelta(t, year, tick.Last.Ahead(present()), float64(time.Hour))
-				for _, says := range []string{`"nightly"`, "replica 3 has claimed that of 2002-12-31T", "clocks is wrong", "ForgetJob"} {
+				for _, says := range []string{`"nightly"`, "replica 3 has already claimed the run planned for 2002-12-31T", "clocks is wrong", "ForgetJob"} {
 					require.ErrorContains(t, err, says)
 				}
 				require.Contains(t, strings.Join(nodes[id].Status().Warnings, "\n"), `job "nightly"`)

@@ -45,7 +45,7 @@ func TestMembersChangeRefused(t *testing.T) {
 		refused(quorumlock.ErrNotMember, n.Admin().ReplaceReplica(ctx, quorumlock.Replacement{Dead: 9, ID: 10, Address: "sim:10"}))
 		alive := n.Admin().ReplaceReplica(ctx, quorumlock.Replacement{Dead: 2, ID: 10, Address: "sim:10"})
 		refused(quorumlock.ErrReplicaAlive, alive)
-		require.ErrorContains(t, alive, "2 was heard within the last 2s")
+		require.ErrorContains(t, alive, "2 was in contact within the last 2s")
 		refused(quorumlock.ErrUsedReplica, n.Admin().ReplaceReplica(ctx, quorumlock.Replacement{Dead: 2, ID: 2, Address: "sim:10"}))
 		refused(quorumlock.ErrMember, n.Admin().ReplaceReplica(ctx, quorumlock.Replacement{Dead: 2, ID: 10, Address: "sim:3"}))
 		gone, cancel := context.WithCancel(t.Context())
@@ -79,7 +79,7 @@ func TestMembersChangeRefused(t *testing.T) {
 		}
 		err = n.Admin().RemoveReplica(ctx, 1)
 		refused(quorumlock.ErrLastVoter, err)
-		require.ErrorContains(t, err, "1; no other member of [1] has a vote")
+		require.ErrorContains(t, err, "1; no other member of [1] is a voter")
 		require.ErrorIs(t, nodes[2].Status().Err, quorumlock.ErrRemoved)
 	})
 }

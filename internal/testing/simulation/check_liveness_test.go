@@ -194,7 +194,7 @@ func (k *checker) shutdownSucceeds() {
 		if !k.Plan.has(shutdowns) || l.Exit != byShutdown || l.Clean || l.Kind.hosted() {
 			continue
 		}
-		heirCrashed := strings.Contains(l.Err, "its heir was not told") && slices.ContainsFunc(k.Lives, func(other *Life) bool {
+		heirCrashed := strings.Contains(l.Err, "its new owner got no confirmation") && slices.ContainsFunc(k.Lives, func(other *Life) bool {
 			return other.Kind == kindReplica && other.Exit != byShutdown && l.Ended <= other.Ended && other.Ended <= l.Gone
 		})
 		if !heirCrashed && !k.disturbed(&Claim{Life: l.Name}, l.Ended-k.Plan.TTL, l.Gone, newLeader, stopReplica, outage, moveSlots, breakLink) {
