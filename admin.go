@@ -119,7 +119,7 @@ func (a *Admin) TransferLeadership(ctx context.Context, target uint64, groups ..
 		return err
 	}
 	for _, i := range groups {
-		if count := len(a.node.impl().Manager().Groups()); i < 0 || i >= count {
+		if count := len(a.node.impl().SessionManager().Groups()); i < 0 || i >= count {
 			return fmt.Errorf("%w: group %d does not exist: the number of groups is %d", ErrGroups, i, count)
 		}
 	}
@@ -186,13 +186,13 @@ func (a *Admin) Resize(ctx context.Context, name string, limit int) error {
 //
 // The error matches ErrClosed, or ctx's error if ctx ends first (see [ErrNoQuorum]).
 func (a *Admin) Members(ctx context.Context) ([]Member, error) {
-	return a.node.impl().Role().Members(ctx)
+	return a.node.impl().ReplicaOrClient().Members(ctx)
 }
 
 // CheckQuorum checks in parallel that each Raft group has a responsive quorum. It returns one result per group, in the
 // order of Status.Groups: nil, ErrClosed, or an error matching ctx's error if ctx ended first (see [ErrNoQuorum]).
 func (a *Admin) CheckQuorum(ctx context.Context) []error {
-	groups := a.node.impl().Manager().Groups()
+	groups := a.node.impl().SessionManager().Groups()
 	results := make([]error, len(groups))
 	_ = proc.Parallel(groups, func(g *session.Group) error { // errors are returned per group
 		if results[g.Index] = check.Context(ctx); results[g.Index] == nil {
@@ -215,7 +215,7 @@ func (a *Admin) ForgetJob(ctx context.Context, job string) error {
 	if err := check.ContextAndName(ctx, job); err != nil {
 		return err
 	}
-	return a.node.impl().Manager().GroupOf(job).Call(ctx, job, wire.Command{Op: wire.ForgetJob, Name: job, Extras: &wire.Extras{}})
+	return a.node.impl().SessionManager().GroupOf(job).Call(ctx, job, wire.Command{Op: wire.ForgetJob, Name: job, Extras: &wire.Extras{}})
 }
 
 // Backup writes the state of the running cluster to w. Replicas only.
@@ -263,10 +263,10 @@ func (a *Admin) override(ctx context.Context, name string, audit Audit, c wire.C
 	if c.Op != wire.Evict {
 		return a.callByName(ctx, name, c)
 	}
-	err := a.node.impl().Manager().Evict(ctx, c)
+	err := a.node.impl().SessionManager().Evict(ctx, c)
 	if errors.Is(err, ErrNotHeld) {
 		// No Raft group knows the session. Try the fast tier (the unreplicated "fast/" names), which has its own sessions.
-		if fastErr := a.node.impl().Tier().Evict(ctx, c); !errors.Is(fastErr, ErrNotHeld) {
+		if fastErr := a.node.impl().FastTier().Evict(ctx, c); !errors.Is(fastErr, ErrNotHeld) {
 			return fastErr
 		}
 	}
@@ -276,7 +276,7 @@ func (a *Admin) override(ctx context.Context, name string, audit Audit, c wire.C
 // callByName sends a command about a lock to the fast tier or to the Raft group that serves the name.
 func (a *Admin) callByName(ctx context.Context, name string, c wire.Command) error {
 	if shard.IsFast(name) {
-		return a.node.impl().Tier().CallAdmin(ctx, name, c)
+		return a.node.impl().FastTier().CallAdmin(ctx, name, c)
 	}
-	return a.node.impl().Manager().GroupOf(name).Call(ctx, name, c)
+	return a.node.impl().SessionManager().GroupOf(name).Call(ctx, name, c)
 }

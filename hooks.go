@@ -29,11 +29,11 @@ func init() {
 		}
 		return r.Server.Serve(ctx, c, s)
 	}
-	link.Cluster = func(n any) string { return nodeImpl(n).Manager().Cluster }
+	link.Cluster = func(n any) string { return nodeImpl(n).SessionManager().Cluster }
 	// The next two hooks return the backend of the lock service, in which a replica keeps sessions on its callers'
 	// behalf. The second has the larger interface, which adds sessions whose requests carry sequence numbers.
-	link.HostSessions = func(n any, caller *link.Caller) link.Hosting { return nodeImpl(n).Hosting(caller) }
-	link.HostNumbered = func(n any, caller *link.Caller) link.NumberedHosting { return nodeImpl(n).Hosting(caller) }
+	link.HostSessions = func(n any, caller *link.Caller) link.Hosting { return nodeImpl(n).LockService(caller) }
+	link.HostNumbered = func(n any, caller *link.Caller) link.NumberedHosting { return nodeImpl(n).LockService(caller) }
 	link.WithQuorum = func(ctx context.Context, n any) (context.Context, context.CancelFunc) {
 		if r, err := nodeImpl(n).Replica(); err == nil {
 			return r.Monitor.WithQuorum(ctx)

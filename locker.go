@@ -31,12 +31,12 @@ func (l *syncLocker) Lock() {
 		// ErrFormat (unsupported format version) is permanent if it has stopped the node. But a running node returns it
 		// for an unreplicated "fast/" lock until all replicas are upgraded to support such locks. Err is nil while the
 		// node runs.
-		upgrading := errors.Is(err, errs.ErrFormat) && l.node.impl().Manager().Err() == nil
+		upgrading := errors.Is(err, errs.ErrFormat) && l.node.impl().SessionManager().Err() == nil
 		if !errs.Retryable(err) && !upgrading {
 			<-l.sem
 			panic(err)
 		}
-		l.node.impl().Manager().Sleep(retry.Next())
+		l.node.impl().SessionManager().Sleep(retry.Next())
 	}
 }
 

@@ -88,7 +88,7 @@ func (n *Node) Sessions(ctx context.Context) ([]SessionInfo, error) {
 // Clients returns the clients known to the cluster, sorted by client number. It is linearizable, except for the
 // information about links (the clients' connections to replicas). It returns the errors of [Node.Describe].
 func (n *Node) Clients(ctx context.Context) ([]ClientInfo, error) {
-	replicaOrClient := n.impl().Role()
+	replicaOrClient := n.impl().ReplicaOrClient()
 	return replicaOrClient.Clients(ctx)
 }
 
@@ -103,7 +103,7 @@ func (n *Node) Jobs(ctx context.Context, prefix string) ([]JobInfo, error) {
 //
 // The ownership of the slots is linearizable. Each owner has one election timeout to report the contents of its slot.
 // Slots returns the errors of [Node.Describe].
-func (n *Node) Slots(ctx context.Context) ([]SlotInfo, error) { return n.impl().Tier().Slots(ctx) }
+func (n *Node) Slots(ctx context.Context) ([]SlotInfo, error) { return n.impl().FastTier().Slots(ctx) }
 
 // AllowStale returns a context that lets reads succeed without a quorum. On a replica, Describe, List, Watch, Sessions,
 // Clients, Jobs and Admin.Members then contact no other replica. They return the locally applied state, which may be

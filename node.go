@@ -49,7 +49,7 @@ func Open(opts Options) (*Node, error) {
 //
 // If ctx ends first, the error matches ctx's error (see [ErrNoQuorum]). If the node will never be ready, the error
 // gives the reason: ErrWiped, ErrMembers, ErrGroups, ErrRemoved, ErrFormat, ErrBackup or ErrClosed.
-func (n *Node) Ready(ctx context.Context) error { return n.impl().Role().Ready(ctx) }
+func (n *Node) Ready(ctx context.Context) error { return n.impl().ReplicaOrClient().Ready(ctx) }
 
 // Acquire takes the named lock, waiting in arrival order until it is free. The hold belongs to the node's default
 // session. The caller must release it with [Hold.Release].
@@ -93,7 +93,7 @@ func (n *Node) TryAcquire(ctx context.Context, name string, opts ...AcquireOptio
 // error: it continues in the background.
 func (n *Node) Do(ctx context.Context, name string, fn func(holdCtx context.Context, token fencing.Token) error, opts ...AcquireOption) (err error) {
 	if fn == nil {
-		return check.Nil("fn")
+		return check.NilError("fn")
 	}
 	h, err := n.Acquire(ctx, name, opts...)
 	if err != nil {
@@ -139,7 +139,7 @@ func (n *Node) TryAcquireAll(ctx context.Context, names []string, opts ...Acquir
 
 // acquire validates the arguments and requests the locks for the node's default session.
 func (n *Node) acquire(ctx context.Context, names []string, wait bool, opts []AcquireOption) (*Hold, error) {
-	r, err := n.impl().Manager().CheckAcquire(ctx, names, opts)
+	r, err := n.impl().SessionManager().CheckAcquire(ctx, names, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -151,7 +151,7 @@ func (n *Node) acquire(ctx context.Context, names []string, wait bool, opts []Ac
 // If ctx ends first, no session is left behind, and the error matches ctx's error (see [ErrNoQuorum]). Other errors
 // match ErrOptions (for an invalid TTL or owner), ErrBusy or ErrClosed.
 func (n *Node) OpenSession(ctx context.Context, opts ...SessionOption) (*Session, error) {
-	s, err := n.impl().Manager().OpenSession(ctx, opts...)
+	s, err := n.impl().SessionManager().OpenSession(ctx, opts...)
 	return (*Session)(s), err
 }
 
@@ -165,7 +165,7 @@ func (n *Node) OpenSession(ctx context.Context, opts ...SessionOption) (*Session
 // ctx ends if the response was lost in a long outage, or if its cluster was replaced by another. Other errors match
 // ErrInvalid, ErrTooManyJobs, ErrBusy or ErrClosed.
 func (n *Node) ClaimTick(ctx context.Context, job string, tick int64) (bool, error) {
-	claimed, _, err := n.impl().Manager().ClaimTick(ctx, job, tick)
+	claimed, _, err := n.impl().SessionManager().ClaimTick(ctx, job, tick)
 	return claimed, err
 }
 
@@ -181,15 +181,15 @@ func (n *Node) ClaimTime(ctx context.Context, job string, planned time.Time) (bo
 	if planned.IsZero() {
 		return false, check.Invalid("planned", "the zero time", "must be the planned time of the run")
 	}
-	now := n.impl().Manager().Clock.Now()
+	now := n.impl().SessionManager().Clock.Now()
 	if planned.Sub(now) > limits.MaxTickAhead {
 		return false, &TickError{Job: job, Planned: planned, Now: now}
 	}
-	claimed, last, err := n.impl().Manager().ClaimTick(ctx, job, planned.UnixMilli())
+	claimed, last, err := n.impl().SessionManager().ClaimTick(ctx, job, planned.UnixMilli())
 	if err != nil || claimed {
 		return claimed, err
 	}
-	now = n.impl().Manager().Clock.Now() // other processes may have claimed later runs during the call
+	now = n.impl().SessionManager().Clock.Now() // other processes may have claimed later runs during the call
 	if time.UnixMilli(last.Tick).Sub(now) > limits.MaxTickAhead {
 		return false, &TickError{Job: job, Planned: planned, Now: now, Last: last}
 	}
@@ -235,7 +235,7 @@ func (n *Node) Resumed() []*Hold {
 // this process's lease to expire, as after a crash.
 func (n *Node) Detach(ctx context.Context) error {
 	if ctx == nil {
-		return check.Nil("ctx")
+		return check.NilError("ctx")
 	}
 	// ctx may be the context of a hold, which this call cancels with the cause ErrClosed. Ignore that cancellation.
 	return holdctx.IgnoreCause(ctx, ErrClosed, func(ctx context.Context) error {
@@ -270,10 +270,10 @@ func (n *Node) Detach(ctx context.Context) error {
 // more second after ctx has ended.
 func (n *Node) Shutdown(ctx context.Context) error {
 	if ctx == nil {
-		return check.Nil("ctx")
+		return check.NilError("ctx")
 	}
 	// As in Detach, ignore the cancellation of ctx that the shutdown itself causes.
-	return holdctx.IgnoreCause(ctx, ErrClosed, n.impl().Role().Shutdown)
+	return holdctx.IgnoreCause(ctx, ErrClosed, n.impl().ReplicaOrClient().Shutdown)
 }
 
 // Close stops the node immediately. Its holds are lost, its calls return ErrClosed, and all its goroutines have exited
@@ -283,4 +283,4 @@ func (n *Node) Shutdown(ctx context.Context) error {
 // Close is idempotent, and every call waits until the node has stopped. The node's callbacks may call Close. It does
 // not wait for callbacks, except up to a second for the Logger's handler. It does wait for a disk write in progress,
 // however long the write hangs.
-func (n *Node) Close() error { return n.impl().Manager().Close() }
+func (n *Node) Close() error { return n.impl().SessionManager().Close() }

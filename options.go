@@ -267,8 +267,8 @@ func (o *Options) validate(errorf func(string, ...any)) {
 	if n := len(o.Host); n > maxHostLen || !utf8.ValidString(o.Host) {
 		errorf("Host %q: must be UTF-8 of at most %d bytes", o.Host, maxHostLen)
 	}
-	if n := len(o.Zone); n > peer.MaxZone || !utf8.ValidString(o.Zone) {
-		errorf("Zone %q: must be UTF-8 of at most %d bytes", o.Zone, peer.MaxZone)
+	if n := len(o.Zone); n > peer.MaxZoneLen || !utf8.ValidString(o.Zone) {
+		errorf("Zone %q: must be UTF-8 of at most %d bytes", o.Zone, peer.MaxZoneLen)
 	}
 	if n := len(o.Cluster); n > 128 || !utf8.ValidString(o.Cluster) {
 		errorf("Cluster %q: must be UTF-8 of at most 128 bytes", o.Cluster)

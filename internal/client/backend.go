@@ -78,12 +78,12 @@ func (c *Conn) Leader(group int) (replica, term uint64) {
 }
 
 // NoQuorum implements session.Backend. It returns the error that describes the current outage, or ErrNoQuorum.
-func (c *Conn) NoQuorum() error { return c.inbox.LastOutage() }
+func (c *Conn) NoQuorum() error { return c.inbox.OutageError() }
 
-// Reconnected implements session.Backend. It reports whether the link has changed since the given reading of the
+// ReconnectedSince implements session.Backend. It reports whether the link has changed since the given reading of the
 // manager's LeaseClock. If it has, the session manager renews its leases at once. The new link may break soon, as it
 // does during a rolling restart or while there is no leader.
-func (c *Conn) Reconnected(since time.Duration) bool {
+func (c *Conn) ReconnectedSince(since time.Duration) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.linkChangedAt > since

@@ -91,7 +91,7 @@ func Connect(ctx context.Context, cfg Config, route link.Route) (*Client, error)
 func (c *Client) Start(ctx context.Context, onClusterChange func()) error {
 	c.onClusterChange = onClusterChange
 	c.start(c.first)
-	c.Manager.Goroutines.Go(func() { health.LogAndSample(c.Manager.Env, c) }) // logs changes of health, samples CPU delay
+	c.Manager.Goroutines.Go(func() { health.LogChangesAndSampleDelay(c.Manager.Env, c) }) // logs changes of health, samples CPU delay
 	if !c.Resumable() {
 		return nil
 	}
@@ -113,7 +113,7 @@ func (c *Client) reconnect() (establishedLink, error) {
 			c.hello.Cluster = c.cluster.startProbe(c.lastRenewal())
 			return c.redial(ctx, c.dialNext)
 		},
-		verify: c.verifyNext, policy: failoverPolicy{c.Conn, c.cpuStarvationSlack}, outage: c.Manager.Outage(),
+		verify: c.verifyNext, policy: failoverPolicy{c.Conn, c.cpuStarvationSlack}, outage: c.Manager.OutageSummary(),
 		unreachableText: noReplicaText,
 	})
 	if err != nil {
@@ -167,9 +167,9 @@ func (c *Client) verifyNext(_ link.Stream, w *protocol.Welcome) error {
 // for slot links.
 func (c *Client) multiplex(l establishedLink) establishedLink {
 	out, w := newOutbox(c.meter.Stream(l.stream)), &l.welcome
-	c.canMultiplex.Store(w.Streams)
+	c.canMultiplex.Store(w.SupportsStreams)
 	c.router.recordOwners(w.Owners)
-	if c.mainConn = nil; w.Streams {
+	if c.mainConn = nil; w.SupportsStreams {
 		c.mainConn = c.router.add(w.Replica, out, 0 /* no idle timeout */)
 	}
 	l.stream = out
@@ -255,13 +255,13 @@ func (c *Client) Propose(ctx context.Context, group int, entry []byte) {
 	}
 }
 
-// Accepts implements session.Backend. It reports whether a replica accepts cmd from a client.
-func (c *Client) Accepts(self sessions.ID, cmd wire.Command) bool {
+// MayPropose implements session.Backend. It reports whether a replica accepts cmd from a client.
+func (c *Client) MayPropose(self sessions.ID, cmd wire.Command) bool {
 	return protocol.ClientMayPropose(self.Replica, &cmd)
 }
 
-// Release implements session.Backend. It unlocks the identity of a resumable client.
-func (c *Client) Release() error {
+// FreeResources implements session.Backend. It unlocks the identity of a resumable client.
+func (c *Client) FreeResources() error {
 	if c.releaseIdentity != nil {
 		c.releaseIdentity()
 	}

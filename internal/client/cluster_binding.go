@@ -106,7 +106,7 @@ func (t *clusterTracker) startProbe(lastRenewal time.Duration) *protocol.Cluster
 // matches reports whether a welcome fits what is known of the client's cluster: its name, and its ID if it has one.
 func (t *clusterTracker) matches(w *protocol.Welcome) bool {
 	own := t.binding.Load().cluster
-	return !w.Foreign && (own.Name == "" || w.Cluster == own.Name) && (own.ID == "" || w.ID == own.ID)
+	return !w.Foreign && (own.Name == "" || w.Cluster == own.Name) && (own.ID == "" || w.ClusterID == own.ID)
 }
 
 // recordProbe records the result of the current handshake. It returns isOwnCluster, which tells whether w came from the
@@ -122,7 +122,7 @@ func (t *clusterTracker) recordProbe(w *protocol.Welcome, isOwnCluster bool) boo
 // replacedBy reports whether the probe results show that the cluster that sent w has replaced the client's cluster.
 func (t *clusterTracker) replacedBy(w *protocol.Welcome) bool {
 	// A replica that could not serve even its own clients is no evidence of a replacement.
-	if !w.Healthy && w.RejectReason != "" || len(t.probes) < t.probeWindow() || t.route.Cluster != "" && w.Cluster != t.route.Cluster {
+	if !w.WouldAccept && w.RejectReason != "" || len(t.probes) < t.probeWindow() || t.route.Cluster != "" && w.Cluster != t.route.Cluster {
 		return false
 	}
 	// Require that every address was tried between two responses from that cluster. Otherwise it may merely have been
@@ -130,7 +130,7 @@ func (t *clusterTracker) replacedBy(w *protocol.Welcome) bool {
 	if !slices.Contains(t.probes[:len(t.probes)/2], probeResult{foreign: w.Cluster}) {
 		return false
 	}
-	if w.Parent != "" && w.Parent == t.binding.Load().cluster.ID { // restored from a backup of the client's cluster, of which a minority may still respond
+	if w.ParentClusterID != "" && w.ParentClusterID == t.binding.Load().cluster.ID { // restored from a backup of the client's cluster, of which a minority may still respond
 		return true
 	}
 	responses := 0
@@ -179,7 +179,7 @@ func (c *Client) isOwnCluster(w *protocol.Welcome) bool {
 
 // skipForeign returns the error for a welcome from another cluster. It logs at most one warning per reconnect.
 func (c *Client) skipForeign(w *protocol.Welcome) error {
-	own, other := c.cluster.binding.Load().cluster, protocol.ClusterRef{Name: w.Cluster, ID: w.ID}
+	own, other := c.cluster.binding.Load().cluster, protocol.ClusterRef{Name: w.Cluster, ID: w.ClusterID}
 	err := fmt.Errorf("%w, %s, and this client belongs to %s", errForeign, other, own)
 	if other == own {
 		err = fmt.Errorf("%w that is also named %s, or does not know this client", errForeign, own)
@@ -193,7 +193,7 @@ func (c *Client) skipForeign(w *protocol.Welcome) error {
 
 // rebind binds the client to the cluster that sent w, which has replaced its own. The next hello asks for that cluster.
 func (c *Client) rebind(w *protocol.Welcome) {
-	other := protocol.ClusterRef{Name: w.Cluster, ID: w.ID}
+	other := protocol.ClusterRef{Name: w.Cluster, ID: w.ClusterID}
 	c.log.Warn("this client's cluster was replaced: switching to the new cluster", "err", fmt.Errorf("%w: %s", errForeign, other))
 	// Ask for a new client number, higher than any that this client has had.
 	c.hello.MaxPreviousNumber, c.hello.Client = max(c.hello.MaxPreviousNumber, c.hello.Client), 0
@@ -221,7 +221,7 @@ func (c *Client) switchCluster(w *protocol.Welcome) error {
 // accept records that the client's own cluster has accepted the handshake.
 func (c *Client) accept(w *protocol.Welcome) {
 	c.cluster.warned = false
-	c.recordCluster(protocol.ClusterRef{Name: w.Cluster, ID: w.ID})
+	c.recordCluster(protocol.ClusterRef{Name: w.Cluster, ID: w.ClusterID})
 }
 
 // recordCluster records the cluster that has accepted the client, or that has been assigned an ID since, and persists

@@ -71,7 +71,7 @@ type clientKind interface {
 type inbox interface {
 	ApplySnapshot(group int, snapshot []byte) error
 	ApplyNotices(group int, notices []wire.Notice)
-	LastOutage() error
+	OutageError() error
 }
 
 func newConn(cfg proc.Config, kind clientKind) *Conn {

@@ -64,7 +64,7 @@ func (c *Conn) handleLeader(frame []byte) (leader protocol.LeaderNotice, err err
 	if err := protocol.ReadJSON(frame, &leader); err != nil || leader.Group < 0 || leader.Group >= len(m.Groups()) {
 		return leader, errors.Join(err, protocol.ErrMalformed)
 	}
-	c.setOutage(leader.Missing) // a text that names the unreachable replicas; empty while there is a quorum
+	c.setOutage(leader.Outage) // a text that names the unreachable replicas; empty while there is a quorum
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	m.Groups()[leader.Group].SetLeaderLocked(leader.Replica, leader.Term)

@@ -36,7 +36,7 @@ func OpenSlot(parent *session.Manager, slot int, dial link.Dial, host func() (se
 	c.Conn = newConn(cfg, c)
 	// c.log receives only warnings about handshakes. Discard them, since a failed link matters only if a session is
 	// lost.
-	c.hello.Dormancy, c.log = true, slog.New(slog.DiscardHandler)
+	c.hello.WantsDormancy, c.log = true, slog.New(slog.DiscardHandler)
 	l, env, err := c.open(parent.Ctx, cfg, nil /* quotas */, handshake{
 		dial: dial, verify: c.verifyFirst, policy: firstConnectPolicy{electionTimeout: cfg.ElectionTimeout, scheduling: c.scheduling},
 	})
@@ -53,7 +53,7 @@ func OpenSlot(parent *session.Manager, slot int, dial link.Dial, host func() (se
 func (c *SlotClient) reconnect() (establishedLink, error) {
 	l, err := c.connect(c.Manager.Ctx, handshake{
 		dial:   func(ctx context.Context) (link.Stream, error) { return c.redial(ctx, c.dial) },
-		verify: c.verifyNext, policy: failoverPolicy{c.Conn, c.slack}, outage: c.Manager.Outage(),
+		verify: c.verifyNext, policy: failoverPolicy{c.Conn, c.slack}, outage: c.Manager.OutageSummary(),
 		unreachableText: "the replica that serves this fast name does not answer, and no other has taken over yet",
 	})
 	if err != nil {
@@ -98,7 +98,7 @@ func (c *SlotClient) verifyNext(stream link.Stream, w *protocol.Welcome) error {
 // prepare records whether the owner allows dormancy, and wraps the new link in an outbox (a send queue) if its Send
 // could block.
 func (c *SlotClient) prepare(l establishedLink) establishedLink {
-	c.dormancyAllowed.Store(l.welcome.Dormancy)
+	c.dormancyAllowed.Store(l.welcome.DormancyAllowed)
 	// Only a dedicated connection to an owner of an older version, which cannot multiplex, has no send queue yet.
 	if outboxOf(l.stream) == nil && muxStreamOf(l.stream) == nil && !link.IsPipe(l.stream) {
 		l.stream = newOutbox(l.stream)
@@ -200,9 +200,9 @@ func (c *SlotClient) ApplyNotices(notices []wire.Notice) {
 	c.Manager.ApplyNotices(0 /* the slot's only group */, notices)
 }
 
-// Accepts implements session.Backend. Besides a client's commands it allows Revoke and Evict, because a replica also
+// MayPropose implements session.Backend. Besides a client's commands it allows Revoke and Evict, because a replica also
 // uses its SlotClient to release locks by force.
-func (c *SlotClient) Accepts(self sessions.ID, cmd wire.Command) bool {
+func (c *SlotClient) MayPropose(self sessions.ID, cmd wire.Command) bool {
 	return protocol.ClientMayPropose(self.Replica, &cmd) || cmd.Op == wire.Revoke || cmd.Op == wire.Evict
 }
 
@@ -214,8 +214,8 @@ func (c *SlotClient) AllowsDormancy() bool {
 	return c.dormancyAllowed.Load() && c.Current() != nil && len(c.pending) == 0
 }
 
-// Release implements session.Backend. A SlotClient has no resources to free on close.
-func (c *SlotClient) Release() error { return nil }
+// FreeResources implements session.Backend. A SlotClient has no resources to free on close.
+func (c *SlotClient) FreeResources() error { return nil }
 
 // ActivityCount returns a counter that grows with each lock request and each query.
 func (c *SlotClient) ActivityCount() uint64 {

@@ -39,7 +39,7 @@ func (c *Client) Poll() locktype.Health {
 	case h.Level == locktype.HealthOK:
 		h.Summary = fmt.Sprintf("connected to replica %d", c.linkedReplica())
 	default:
-		h.Summary = cmp.Or(m.Outage(), noReplicaText)
+		h.Summary = cmp.Or(m.OutageSummary(), noReplicaText)
 	}
 	return h
 }

@@ -80,7 +80,7 @@ func TestUnnumberedAcquireAsksASlotOnce(t *testing.T) {
 		require.NoError(s.T, s.At(1).Release(s.Ctx, id, name, s.Grant(id, name, 0).Token))
 		require.Empty(s.T, s.Claims(name))
 		s.Heal()
-		require.ErrorIs(s.T, (<-zombie).Err, lockservice.ErrDelayed)
+		require.ErrorIs(s.T, (<-zombie).Err, lockservice.ErrPossibleDuplicate)
 		require.Empty(s.T, s.Claims(name))
 	})
 }

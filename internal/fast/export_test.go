@@ -55,7 +55,7 @@ func (s SlotProbe) SendTable(to link.Stream) error {
 
 // TransferLock is a step of HandOver: it hands the strict lock over without checking that the target is queued.
 func (s SlotProbe) TransferLock(ctx context.Context, target sessions.ID) error {
-	return s.o.hold.HandOverTo(ctx, target)
+	return s.o.hold.HandOverUnchecked(ctx, target)
 }
 
 // DropSpareTokens lowers the ceiling of the slot's tokens to what the next entry needs.

@@ -103,7 +103,7 @@ func (o *ownedSlot) handOver(ctx context.Context, to uint64) error {
 	ctx, cancel := replica.Clock.WithTimeout(replica.Ctx, o.hold.Remaining()+replica.Scheduling.Slack(proposalWakeups))
 	defer cancel()
 	defer context.AfterFunc(ctx, s.Close)()
-	if err = o.hold.HandOverTo(ctx, target); err == nil {
+	if err = o.hold.HandOverUnchecked(ctx, target); err == nil {
 		err = s.Send([]byte{protocol.FrameOffer}) // the confirmation is an offer frame without a body
 	}
 	if err != nil {

@@ -91,7 +91,7 @@ func (p *muxPool) run(c *muxConn, to uint64) {
 		c.conn = mux.New(mux.Config{
 			Send: s.Send, Close: s.Close, Go: replica.Go, MaxUnread: math.MaxInt, IdleTimeout: limits.SlotIdleElectionTimeouts * replica.ElectionTimeout,
 			// The writer may yield the CPU to batch frames, unless the process is starved of CPU.
-			MayYield: func() bool { return replica.Scheduling.Slack(1 /* wakeup */) == 0 },
+			GoschedIsCheap: func() bool { return replica.Scheduling.Slack(1 /* wakeup */) == 0 },
 		})
 	}
 	close(c.done)

@@ -125,7 +125,7 @@ func (o *ownedSlot) pause(ctx context.Context) bool {
 		<-o.pauseSem
 		return false
 	}
-	o.log.Stop()
+	o.log.Pause()
 	return true
 }
 
@@ -232,7 +232,7 @@ func (o *ownedSlot) openLog(ctx context.Context, g *local.Group, snapshot io.Rea
 	g.OnLeader(self, 1 /* term */) // an in-memory log has no elections
 	o.log.Start(fsm, func() (<-chan struct{}, error) { return o.admitEntry(fsm) })
 	// The first entry is empty. Encoding it in the given version sets the table's feature level.
-	return o.log.Propose(ctx, wire.AppendEntryVersion(level, nil /* buffer */, &wire.Entry{Replica: self, Epoch: epoch}))
+	return o.log.Propose(ctx, wire.AppendEntryAtVersion(level, nil /* buffer */, &wire.Entry{Replica: self, Epoch: epoch}))
 }
 
 // adjustExpired amends the slot's due housekeeping with information from the strict tier:
@@ -244,7 +244,7 @@ func (o *ownedSlot) adjustExpired(g *local.Group, due local.Expired) local.Expir
 	strict := o.strictGroup()
 	due.Timers = o.owner.preUpgradeLocks.extendDelays(g, due.Timers)
 	// Sessions without locks expire routinely in a slot, so IdleExpected keeps that out of the log.
-	due.Sessions, due.IdleExpected = append(due.Sessions, restartedClients(g, strict)...), true
+	due.Sessions, due.LogOnlyIfLocking = append(due.Sessions, restartedClients(g, strict)...), true
 	if level := strict.FeatureLevel(); level > g.FeatureLevel() {
 		due.Level = level
 	}

@@ -91,8 +91,8 @@ func (ow *Owner) AddStats(s *locktype.Stats) {
 // Describe returns the state of a lock. A stale read, which ctx requests, uses this replica's own copy and needs no
 // quorum. Replicas keep no copy of fast locks, so a stale read of one fails with ErrNoQuorum.
 func (ow *Owner) Describe(ctx context.Context, name string) (locktype.LockInfo, error) {
-	if protocol.IsStale(ctx) && shard.IsFast(name) && check.ContextAndName(ctx, name) == nil {
-		return locktype.LockInfo{}, fmt.Errorf("%q: a replica keeps no copy of the fast tier: %w", name, ow.local.Manager.LastOutage())
+	if protocol.StaleAllowed(ctx) && shard.IsFast(name) && check.ContextAndName(ctx, name) == nil {
+		return locktype.LockInfo{}, fmt.Errorf("%q: a replica keeps no copy of the fast tier: %w", name, ow.local.Manager.OutageError())
 	}
 	return ow.Tier.Describe(ctx, name)
 }
@@ -100,7 +100,7 @@ func (ow *Owner) Describe(ctx context.Context, name string) (locktype.LockInfo, 
 // Sessions lists the sessions of the strict tier and, unless the read is stale, those that are active in a slot.
 func (ow *Owner) Sessions(ctx context.Context) ([]locktype.SessionInfo, error) {
 	strict, err := ow.local.Sessions(ctx)
-	if err != nil || protocol.IsStale(ctx) {
+	if err != nil || protocol.StaleAllowed(ctx) {
 		return strict, err
 	}
 	all := append(ow.activeSessions(ctx), strict...)

@@ -36,7 +36,7 @@ func (t *Tier) Describe(ctx context.Context, name string) (info locktype.LockInf
 // ListAfter lists the locks with a prefix whose names sort after the given one. If ctx requests a stale
 // (non-linearizable) read, the list omits the fast tier.
 func (t *Tier) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[locktype.LockInfo, error] {
-	if !protocol.IsStale(ctx) && (shard.IsFast(prefix) || strings.HasPrefix(shard.FastPrefix, prefix)) {
+	if !protocol.StaleAllowed(ctx) && (shard.IsFast(prefix) || strings.HasPrefix(shard.FastPrefix, prefix)) {
 		return t.listMerged(ctx, prefix, after)
 	}
 	return t.Reader.ListAfter(ctx, prefix, after)

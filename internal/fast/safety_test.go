@@ -148,7 +148,7 @@ func (x *fastSim) offer(to uint64) (s link.Stream, target sessions.ID) {
 		})
 		return waits
 	})
-	o.Log().Stop()
+	o.Log().Pause()
 	require.NoError(x.t, o.SendTable(s))
 	return s, target
 }
@@ -328,7 +328,7 @@ func TestFastTokensOutlastABatch(t *testing.T) {
 		require.NoError(t, x.hold.Validate(x.ctx))
 
 		// All that a session holds is waited for when it ends.
-		const many = limits.TokenBlock/2 + 1
+		const many = limits.MaxTokenBlock/2 + 1
 		commands = nil
 		for _, session := range []uint64{1, 2} {
 			for i := range uint64(many) {
@@ -384,7 +384,7 @@ func TestFastHostedSessionIsOpenedTwice(t *testing.T) {
 		var told struct{ Grant link.Grant }
 		require.NoError(t, json.Unmarshal(f.Ask(protocol.Query{Number: 1, Kind: protocol.QueryService, Service: q}).Body, &told))
 		require.Greater(t, told.Grant.Lease, time.Second)
-		o.Log().Stop()
+		o.Log().Pause()
 		gone, cancel := context.WithTimeout(x.ctx, time.Millisecond)
 		defer cancel()
 		require.ErrorIs(t, o.OpenServiceSession(gone, q), context.DeadlineExceeded)

@@ -26,7 +26,7 @@ func (o *ownedSlot) maybeHandOverToFaster() {
 	}
 	to := targets[o.handoverFailures%len(targets)]
 	replica.Log.Warn("this replica is much slower than another: handing over a slot of the fast tier", "slot", o.slot, "to", to,
-		"delay", proc.RoundDelay(delays.Local().Scheduling))
+		"delay", proc.RoundForDisplay(delays.Local().Scheduling))
 	ctx, cancel := replica.Clock.WithTimeout(replica.Ctx, replica.ElectionTimeout+replica.Scheduling.Slack(handoverWakeups))
 	defer cancel()
 	if err := o.handOver(ctx, to); err != nil {

@@ -28,7 +28,7 @@ func (cs *clientStats) register(c *client.SlotClient, parent *session.Manager) {
 		cs.clients = make(map[*client.SlotClient]struct{})
 	}
 	cs.clients[c] = struct{}{}
-	if parent.IsCounting() {
+	if parent.StatsEnabled() {
 		c.Manager.Stats() // called for its side effect: the first call starts the counting
 	}
 }
@@ -52,7 +52,7 @@ func (cs *clientStats) addTo(s *locktype.Stats) {
 		s.Busiest = append(s.Busiest, stats.Busiest...)
 	}
 	slices.SortStableFunc(s.Busiest, func(a, b locktype.NameCount) int { return cmp.Compare(b.Calls, a.Calls) })
-	s.Busiest = s.Busiest[:min(len(s.Busiest), topk.Keys)]
+	s.Busiest = s.Busiest[:min(len(s.Busiest), topk.MaxNames)]
 }
 
 // addSlotStats adds the counters of one slot to s.

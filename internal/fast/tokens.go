@@ -47,7 +47,7 @@ type tokenReservation struct {
 // is a token too. Each client ID assigned counts as a token as well, because the client IDs of a later owner's new
 // table start at the ceiling.
 func (r *tokenReservation) requiredCeiling(state lockfsm.View) fencing.Token {
-	used := max(state.Token(), r.base+fencing.Token(state.Clients().Last-r.baseClientID))
+	used := max(state.Token(), r.base+fencing.Token(state.ClientAllocator().Last-r.baseClientID))
 	return used + EntryTokens + 2*fencing.Token(state.Queued())
 }
 
@@ -62,13 +62,13 @@ func (r *tokenReservation) checkWithinReservation(state lockfsm.View) error {
 }
 
 // blockSize returns how many tokens to reserve beyond needed. now is the current time as a token (see session.TokenAt).
-// The block has between MinTokenBlock and limits.TokenBlock tokens. It exceeds the minimum only as far as needed+block
+// The block has between MinTokenBlock and limits.MaxTokenBlock tokens. It exceeds the minimum only as far as needed+block
 // stays at or below now. If needed is so far ahead that some clock must be wrong, the clock is ignored.
 func blockSize(needed, now fencing.Token) fencing.Token {
 	if needed > now+session.TokensIn(session.TokenHorizon) {
-		return limits.TokenBlock
+		return limits.MaxTokenBlock
 	}
-	return min(max(now, needed+MinTokenBlock)-needed, limits.TokenBlock)
+	return min(max(now, needed+MinTokenBlock)-needed, limits.MaxTokenBlock)
 }
 
 // reserve raises the token counter of the slot's strict group to at least ceiling.
@@ -101,7 +101,7 @@ func (o *ownedSlot) reserveInitialTokens(ctx context.Context) error {
 func (o *ownedSlot) initTokens(fsm *machine.Machine) {
 	fsm.Update(func() {
 		fsm.InitSlotLocked(o.slot, o.tokens.base)
-		o.tokens.baseClientID = fsm.ViewLocked().Clients().Last
+		o.tokens.baseClientID = fsm.ViewLocked().ClientAllocator().Last
 	})
 }
 

@@ -139,7 +139,7 @@ func (ac *acquireCall) acquire(ctx context.Context, op wire.Op) (link.Grant, err
 	if errors.Is(err, errs.ErrSessionExpired) {
 		err = errUnknownSession
 	} else if err == errNotGranted && op == wire.Rejoin {
-		err = ErrDelayed // a resent call found no claim, so the caller may already have acquired and released the lock
+		err = ErrPossibleDuplicate // a resent call found no claim, so the caller may already have acquired and released the lock
 	}
 	for err == nil {
 		claim := ac.currentClaim()
@@ -171,7 +171,7 @@ func (ac *acquireCall) acquire(ctx context.Context, op wire.Op) (link.Grant, err
 		}
 	}
 	if ac.proposed.requestSeq != 0 && !ac.session.numbered {
-		ac.group.Revert(ac.session.cancelCommand(ac.request.Name, ac.proposed))
+		ac.group.EnqueueUndo(ac.session.cancelCommand(ac.request.Name, ac.proposed))
 	}
 	return link.Grant{}, ac.acquireError(err)
 }
@@ -275,7 +275,7 @@ func (g *serviceGroup) undoLocked(c *wire.Command, createdSeq uint64) {
 	if c.Op != wire.ForServiceSession {
 		g.srv.backend.undoOpenLocked(g, c)
 	} else if createdSeq != 0 && !numbered {
-		g.RevertLocked(serviceSession{id: c.Extras.Target}.cancelCommand(c.Name, commandResult{createdSeq, c.Extras.Call}))
+		g.EnqueueUndoLocked(serviceSession{id: c.Extras.Target}.cancelCommand(c.Name, commandResult{createdSeq, c.Extras.Call}))
 	}
 }
 
@@ -289,11 +289,11 @@ func (ac *acquireCall) acquireError(err error) error {
 	err = ac.request.RejectionError(rejection.Unwrap())
 	ac.group.Machine.View(func(state lockfsm.View) {
 		switch rejection.cause {
-		case lockfsm.CauseEnded:
+		case lockfsm.CauseRequestEnded:
 			err = errClaimEnded(name, ac.number)
 		case lockfsm.CauseHeld:
 			err = machine.HeldError(state, name, protocol.MaxHoldersReported)
-		case lockfsm.CauseMode, lockfsm.CauseLimit:
+		case lockfsm.CauseMode, lockfsm.CauseLimitMismatch:
 			if l := state.Queue(name); l != nil {
 				err = &locktype.ModeError{
 					Name: name, Mode: machine.ModeOf(l), Limit: int(l.Limit()),

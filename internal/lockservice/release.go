@@ -100,7 +100,7 @@ func (r *releaseCall) releaseByName(ctx context.Context) error {
 		}
 		if r.token == 0 || found.shared {
 			if srv.LeaseClock()-r.arrived > srv.ElectionTimeout/2 {
-				return ErrDelayed
+				return ErrPossibleDuplicate
 			}
 			srv.Sleep(hangUpDelay, ctx.Done())
 		}

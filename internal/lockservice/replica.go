@@ -96,7 +96,7 @@ func (r *Replica) leaseForGrant(ctx context.Context, ac *acquireCall) (time.Dura
 func (r *Replica) undoOpenLocked(g *serviceGroup, open *wire.Command) {
 	s := serviceSession{id: g.Machine.ViewLocked().Client(open.Extras.Key)}
 	s.id.Seq = onlySessionSeq
-	g.RevertLocked(s.command(wire.Close, "", 0))
+	g.EnqueueUndoLocked(s.command(wire.Close, "", 0))
 }
 
 // A router implements link.NumberedHosting. It routes each call to the tier of its lock name.

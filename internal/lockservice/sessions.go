@@ -100,7 +100,7 @@ func (h handler) openInGroups(ctx context.Context, c wire.Command) (s serviceSes
 	}
 	for i, g := range groups {
 		if groupErrs[i] == nil {
-			g.Revert(s.command(wire.Close, "", 0)) // undoes the open by proposing a Close in the background
+			g.EnqueueUndo(s.command(wire.Close, "", 0)) // undoes the open by proposing a Close in the background
 		}
 	}
 	return serviceSession{}, err
@@ -263,7 +263,7 @@ func (h handler) findSession(ctx context.Context, secret string) (s serviceSessi
 var errUnknownSession = fmt.Errorf("%w, was closed or never opened: open a new one", errs.ErrSessionExpired)
 
 // ErrPossibleDuplicate rejects an unnumbered request that may be a late duplicate.
-var ErrDelayed = fmt.Errorf("%w: the request was delayed, and could undo a later request of the same caller: retry", errs.ErrNoQuorum)
+var ErrPossibleDuplicate = fmt.Errorf("%w: the request was delayed, and could undo a later request of the same caller: retry", errs.ErrNoQuorum)
 
 // KeepAlive is like Renew, but reports holds that were released by force as an error.
 func (h handler) KeepAlive(ctx context.Context, secret string) (time.Duration, error) {

@@ -100,7 +100,7 @@ func (rt router) forwardToSlot(
 ) (link.Grant, error) {
 	key := rt.sessionKey(secret)
 	tenantName := rt.caller.Guest()
-	q.Session, q.Owner, q.TTL, q.Tenant = hex.EncodeToString(key[:]), s.owner, s.ttl, tenantName
+	q.Session, q.SessionOwner, q.TTL, q.Tenant = hex.EncodeToString(key[:]), s.owner, s.ttl, tenantName
 	q.Quotas, _ = rt.caller.Quotas.([]locktype.Quota)
 	c := &SlotCall{srv: rt.srv, session: s, query: q, arrived: arrived, wait: q.Wait}
 	err := rt.replica.slots.Forward(ctx, slot, c)
@@ -110,15 +110,15 @@ func (rt router) forwardToSlot(
 		return link.Grant{}, err
 	case c.sessionEnded:
 		return link.Grant{}, errUnknownSession
-	case resp.Held != nil:
-		err = resp.Held
-	case resp.Mode != nil:
-		err = resp.Mode
-	case resp.Quota != nil:
-		err = resp.Quota
-	case resp.Delayed:
-		err = ErrDelayed
-	case resp.Cause == lockfsm.CauseEnded: // the claim (lock request) with this number was already released or canceled
+	case resp.HeldErr != nil:
+		err = resp.HeldErr
+	case resp.ModeErr != nil:
+		err = resp.ModeErr
+	case resp.QuotaErr != nil:
+		err = resp.QuotaErr
+	case resp.PossibleDuplicate:
+		err = ErrPossibleDuplicate
+	case resp.Cause == lockfsm.CauseRequestEnded: // the claim (lock request) with this number was already released or canceled
 		err = errClaimEnded(q.Lock, q.Number)
 	case resp.Cause != 0:
 		err = fmt.Errorf("%s %q: %w", q.Op, q.Lock, machine.ErrorOf(resp.Cause))
@@ -202,11 +202,11 @@ func (sl *Slot) ServeForwarded(ctx context.Context, q *protocol.ServiceQuery, re
 	h := handler{sl.service, &link.Caller{Host: "hosted, " + q.Tenant, Quotas: q.Quotas, MaxClients: math.MaxInt}, relayActivity}
 	resp.Grant, err = h.serveInSlot(ctx, q)
 	switch {
-	case err == nil, errors.As(err, &resp.Held), errors.As(err, &resp.Mode), errors.As(err, &resp.Quota):
-	case err == ErrDelayed:
-		resp.Delayed, resp.Cause = true, lockfsm.CauseNotFound // older replicas read only Cause
+	case err == nil, errors.As(err, &resp.HeldErr), errors.As(err, &resp.ModeErr), errors.As(err, &resp.QuotaErr):
+	case err == ErrPossibleDuplicate:
+		resp.PossibleDuplicate, resp.Cause = true, lockfsm.CauseNotFound // older replicas read only Cause
 	case errors.Is(err, link.ErrClaimEnded):
-		resp.Cause = lockfsm.CauseEnded
+		resp.Cause = lockfsm.CauseRequestEnded
 	default:
 		// Search the range of causes for the one that matches err.
 		const firstCause, lastCause = lockfsm.CauseHeld, lockfsm.CauseNoWaiter
@@ -263,7 +263,7 @@ func (h handler) serveInSlot(ctx context.Context, q *protocol.ServiceQuery) (gra
 // openInSlot opens the slot's proxy for a lock-service session. Its TTL bounds the lease of each lock, and is capped.
 // The owner holds the slot through a session with the minimum TTL, and cannot guarantee more than that.
 func (h handler) openInSlot(ctx context.Context, q *protocol.ServiceQuery) error {
-	c := wire.Command{Op: wire.OpenService, TTL: session.Milliseconds(min(q.TTL, limits.MinTTLElectionTimeouts*h.srv.ElectionTimeout)), Owner: q.Owner,
+	c := wire.Command{Op: wire.OpenService, TTL: session.Milliseconds(min(q.TTL, limits.MinTTLElectionTimeouts*h.srv.ElectionTimeout)), Owner: q.SessionOwner,
 		Extras: &wire.Extras{Key: h.sessionKey(q.Session)}}
 	if q.Number != 0 {
 		c.Op = wire.OpenServiceNumbered

@@ -93,7 +93,7 @@ func (g *serviceGroup) handleEffectLocked(e *lockfsm.Effect) {
 		return
 	}
 	name := e.Name
-	if e.Kind == lockfsm.TimerStarted && e.Timer == lockfsm.Grace {
+	if e.Kind == lockfsm.TimerStarted && e.Timer == lockfsm.AbandonedTimeout {
 		// A caller has disconnected, and its claim expires after a grace period. Look up the claim's lock name, so that
 		// any other call that is waiting for the claim wakes up and requests it again.
 		name = g.Machine.ViewLocked().TimeoutName(e.Session.Replica, e.RequestSeq)

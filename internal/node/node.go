@@ -53,16 +53,16 @@ func newNode(m *session.Manager, fastTier *fast.Tier, reader protocol.Reader, tr
 }
 
 // SessionManager returns the session manager of the strict tier, whose locks are replicated through Raft.
-func (n *Node) Manager() *session.Manager { return n.manager }
+func (n *Node) SessionManager() *session.Manager { return n.manager }
 
 // FastTier returns the node's access to the fast tier, whose locks are served from one replica's memory.
-func (n *Node) Tier() *fast.Tier { return n.fastTier }
+func (n *Node) FastTier() *fast.Tier { return n.fastTier }
 
 // Reader returns the interface for queries about the locks of both tiers.
 func (n *Node) Reader() protocol.Reader { return n.reader }
 
 // ReplicaOrClient returns the node's Replica or Client.
-func (n *Node) Role() Role { return n.role }
+func (n *Node) ReplicaOrClient() Role { return n.role }
 
 // Replica returns the node's Replica. For a client it returns ErrNotReplica, or the reason why the client has failed.
 func (n *Node) Replica() (*Replica, error) {
@@ -88,8 +88,8 @@ func (n *Node) Status() locktype.Status {
 		s.Warnings = slices.Insert(s.Warnings, 0, s.Health.String())
 	}
 	s.SchedulingDelay = n.manager.Scheduling.Delays().Median()
-	if delay := n.manager.Scheduling.Starved(); delay > 0 {
-		s.Warnings = append(s.Warnings, fmt.Sprintf("this process is starved of CPU: its goroutines wait %v to run", proc.RoundDelay(delay)))
+	if delay := n.manager.Scheduling.SustainedDelay(); delay > 0 {
+		s.Warnings = append(s.Warnings, fmt.Sprintf("this process is starved of CPU: its goroutines wait %v to run", proc.RoundForDisplay(delay)))
 	}
 	n.manager.AddStatus(&s)
 	n.fastTier.AddStatus(&s)
@@ -120,7 +120,7 @@ func (n *Node) Stats() locktype.Stats {
 // LockService returns one caller's view of the lock service, through which a replica hosts sessions on behalf of
 // programs in other languages. The interface includes numbered sessions, whose callers number their lock requests. On a
 // client node, all its calls fail with ErrNotReplica.
-func (n *Node) Hosting(caller *link.Caller) link.NumberedHosting {
+func (n *Node) LockService(caller *link.Caller) link.NumberedHosting {
 	if r, err := n.Replica(); err == nil {
 		return r.Service.Hosting(caller)
 	}

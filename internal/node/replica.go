@@ -53,7 +53,7 @@ func OpenReplica(c Config, engineCfg replica.Config, open Opener) (*Node, error)
 	var restore *backup.Restoration
 	if engineCfg.Restore != "" {
 		if restore, engineCfg.RestoreErr = backup.Read(engineCfg.Restore, engineCfg.Groups); restore != nil {
-			engineCfg.Backup = restore.Checksum()
+			engineCfg.BackupChecksum = restore.Checksum()
 		}
 	}
 	r := newReplica(c, &engineCfg)
@@ -136,7 +136,7 @@ func (r *Replica) start(engineCfg *replica.Config, identity raft.Identity, start
 	r.Roster.Start(identity, engineCfg)
 	// The server tells its clients about outages, and when this replica is much slower than another.
 	r.Monitor.Start(r.Server.BroadcastOutage, r.Server.SetSlow)
-	lr.Goroutines.Go(r.Server.IdentityLoop) // establishes the cluster's ID and sends it to the clients
+	lr.Goroutines.Go(r.Server.AnnounceClusterID) // establishes the cluster's ID and sends it to the clients
 	lr.Goroutines.Go(r.warnIfAlone)
 	if identity.Backup != "" && r.restore != nil {
 		lr.Goroutines.Go(func() { r.restore.Run(lr, identity.Backup, startup.Grace) })
@@ -205,7 +205,7 @@ func (r *Replica) onLeader(group int, leader, term uint64) {
 }
 
 func (r *Replica) onSynced(took time.Duration) {
-	r.local.Manager.CountSync(took)
+	r.local.Manager.RecordLogSync(took)
 	r.Monitor.Delays.RecordSync(took)
 }
 
@@ -240,7 +240,7 @@ func (r *Replica) addStatus(s *locktype.Status) {
 	r.Monitor.AddStatus(s)
 	r.Roster.AddStatus(s)
 	s.Groups, s.Warnings = r.local.GroupStatus(), append(s.Warnings, r.local.JobWarnings()...)
-	s.ClusterID = protocol.FormatID(r.local.Identity().ID)
+	s.ClusterID = protocol.FormatID(r.local.ClusterIdentity().ID)
 	if r.certificates != nil {
 		s.Certificate = r.certificates.NotAfter() // the field is the certificate's expiry time
 	}

@@ -30,7 +30,7 @@ const (
 )
 
 // IsStreamsFrame reports whether a frame is of type FrameStreams.
-func IsStreams(frame []byte) bool { return len(frame) > 0 && frame[0] == FrameStreams }
+func IsStreamsFrame(frame []byte) bool { return len(frame) > 0 && frame[0] == FrameStreams }
 
 // ErrMalformed is returned for a frame that violates the protocol. The receiver closes the link.
 var ErrMalformed = errors.New("quorumlock: malformed frame in the client protocol")
@@ -97,7 +97,7 @@ type LeaderNotice struct {
 	Group   int    `json:"Group"`   // index of the Raft group
 	Replica uint64 `json:"Replica"` // the leader; 0 if there is none
 	Term    uint64 `json:"Term"`
-	Missing string `json:"Missing,omitempty"` // set while there is no quorum: a text that describes the unreachable replicas
+	Outage  string `json:"Missing,omitempty"` // set while there is no quorum: a text that describes the unreachable replicas
 	Slow    bool   `json:"Slow,omitempty"`    // the sender's CPU or disk delays far exceed a peer's, so the client should switch replicas
 }
 

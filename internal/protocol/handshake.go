@@ -36,7 +36,7 @@ type Hello struct {
 
 	// WantsDormancy asks for permission to stop renewing the lease while the client is idle. It is set only on a link
 	// to a slot (shard) of the in-memory fast tier.
-	Dormancy bool `json:"Dormancy,omitempty"`
+	WantsDormancy bool `json:"Dormancy,omitempty"`
 }
 
 // A Welcome is the response to a Hello. It either accepts or rejects the client.
@@ -49,14 +49,14 @@ type Welcome struct {
 	RejectReason    string        `json:"Refused"`         // why the client is rejected; "" if it is accepted
 	Rejection
 
-	ID      string `json:"ID,omitempty"`       // ID of the cluster, if it has one
-	Parent  string `json:"Parent,omitempty"`   // ID of the cluster whose backup this one was restored from, if any
-	Foreign bool   `json:"Stranger,omitempty"` // the client belongs to another cluster
-	Healthy bool   `json:"Serves,omitempty"`   // the replica would accept the client if it were not foreign
+	ClusterID       string `json:"ID,omitempty"`       // ID of the cluster, if it has one
+	ParentClusterID string `json:"Parent,omitempty"`   // ID of the cluster whose backup this one was restored from, if any
+	Foreign         bool   `json:"Stranger,omitempty"` // the client belongs to another cluster
+	WouldAccept     bool   `json:"Serves,omitempty"`   // the replica would accept the client if it were not foreign
 
-	Streams  bool     `json:"Streams,omitempty"`  // this connection can also carry links to slots, as multiplexed streams
-	Owners   []uint64 `json:"Owners,omitempty"`   // see ClusterConfirmation.Owners
-	Dormancy bool     `json:"Dormancy,omitempty"` // set by a slot: the client does not expire while connected and idle
+	SupportsStreams bool     `json:"Streams,omitempty"`  // this connection can also carry links to slots, as multiplexed streams
+	Owners          []uint64 `json:"Owners,omitempty"`   // see ClusterConfirmation.Owners
+	DormancyAllowed bool     `json:"Dormancy,omitempty"` // set by a slot: the client does not expire while connected and idle
 
 	// These fields are set only for a resumable client.
 	FirstBatch     uint64        `json:"First"`     // sequence number of this incarnation's first batch of commands

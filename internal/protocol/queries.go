@@ -67,17 +67,17 @@ const (
 
 // A Response is the reply to a Query. A streaming query, such as a watch, has many.
 type Response struct {
-	Number  uint64 `json:"Number"`           // number of the query
-	Failed  bool   `json:"Failed,omitzero"`  // the replica could not respond in time; another replica may
-	Unknown bool   `json:"Unknown,omitzero"` // the replica does not support this kind of query
-	Last    bool   `json:"Last,omitzero"`    // the replica has dropped the query, so no QueryCancel is needed
+	Number      uint64 `json:"Number"`           // number of the query
+	Failed      bool   `json:"Failed,omitzero"`  // the replica could not respond in time; another replica may
+	Unsupported bool   `json:"Unknown,omitzero"` // the replica does not support this kind of query
+	Last        bool   `json:"Last,omitzero"`    // the replica has dropped the query, so no QueryCancel is needed
 	Rejection
 	Body json.RawMessage `json:"Body"`
 }
 
 // Err returns the response's error if a retry on another replica would not help, and nil otherwise.
 func (r *Response) Err() error {
-	if r.Unknown {
+	if r.Unsupported {
 		return fmt.Errorf("%w: the connected replica is of an older version, which does not support this query: upgrade it", errs.ErrFormat)
 	}
 	return r.Rejection.Err()
@@ -94,21 +94,21 @@ type SentEvent struct {
 // forwards it to the slot's owner, which keeps its own session for the caller. The forwarding replica keeps no state,
 // because the next call may arrive at another replica.
 type ServiceQuery struct {
-	Op       wire.Op          `json:"Op"`                // AcquireWithOptions, Release or Close
-	Session  string           `json:"Session"`           // key by which the slot owner identifies the session
-	Owner    string           `json:"Owner,omitzero"`    // label that describes who uses the session
-	Tenant   string           `json:"Guest,omitzero"`    // tenant (set of clients) whose limits apply
-	Lock     string           `json:"Lock,omitzero"`     // name of the lock
-	Value    string           `json:"Value,omitzero"`    // value to attach to the hold
-	Token    fencing.Token    `json:"Token,omitzero"`    // token of the hold to release
-	TTL      time.Duration    `json:"TTL,omitzero"`      // TTL of the session
-	Wait     time.Duration    `json:"Wait,omitzero"`     // how long the request may wait for the lock
-	Delay    time.Duration    `json:"Delay,omitzero"`    // how long the lock stays unavailable if the hold is lost
-	Mode     queue.Mode       `json:"Mode,omitzero"`     // requested lock mode
-	Permits  int              `json:"Permits,omitzero"`  // number of permits requested
-	Limit    int              `json:"Limit,omitzero"`    // total number of permits of the semaphore
-	MaxQueue uint32           `json:"MaxQueue,omitzero"` // limit on the length of the wait queue
-	Quotas   []locktype.Quota `json:"Quotas,omitzero"`   // enforced by the owner for each slot separately
+	Op           wire.Op          `json:"Op"`                // AcquireWithOptions, Release or Close
+	Session      string           `json:"Session"`           // key by which the slot owner identifies the session
+	SessionOwner string           `json:"Owner,omitzero"`    // label that describes who uses the session
+	Tenant       string           `json:"Guest,omitzero"`    // tenant (set of clients) whose limits apply
+	Lock         string           `json:"Lock,omitzero"`     // name of the lock
+	Value        string           `json:"Value,omitzero"`    // value to attach to the hold
+	Token        fencing.Token    `json:"Token,omitzero"`    // token of the hold to release
+	TTL          time.Duration    `json:"TTL,omitzero"`      // TTL of the session
+	Wait         time.Duration    `json:"Wait,omitzero"`     // how long the request may wait for the lock
+	Delay        time.Duration    `json:"Delay,omitzero"`    // how long the lock stays unavailable if the hold is lost
+	Mode         queue.Mode       `json:"Mode,omitzero"`     // requested lock mode
+	Permits      int              `json:"Permits,omitzero"`  // number of permits requested
+	Limit        int              `json:"Limit,omitzero"`    // total number of permits of the semaphore
+	MaxQueue     uint32           `json:"MaxQueue,omitzero"` // limit on the length of the wait queue
+	Quotas       []locktype.Quota `json:"Quotas,omitzero"`   // enforced by the owner for each slot separately
 
 	Number uint64        `json:"Number"`          // the caller's number for the lock request; 0 if it does not number them
 	Age    time.Duration `json:"Age"`             // time since the request reached the forwarding replica
@@ -117,10 +117,10 @@ type ServiceQuery struct {
 
 // A ServiceResponse is the reply to a ServiceQuery. It carries a grant or the reason for a failure.
 type ServiceResponse struct {
-	Grant   link.Grant           `json:"Grant,omitzero"`
-	Cause   lockfsm.Cause        `json:"Why,omitzero"` // why the call failed, unless a field below says so
-	Held    *locktype.HeldError  `json:"Held,omitempty"`
-	Mode    *locktype.ModeError  `json:"Mode,omitempty"`
-	Quota   *locktype.QuotaError `json:"Quota,omitempty"`
-	Delayed bool                 `json:"Late,omitempty"` // the request was rejected as a possible late duplicate
+	Grant             link.Grant           `json:"Grant,omitzero"`
+	Cause             lockfsm.Cause        `json:"Why,omitzero"` // why the call failed, unless a field below says so
+	HeldErr           *locktype.HeldError  `json:"Held,omitempty"`
+	ModeErr           *locktype.ModeError  `json:"Mode,omitempty"`
+	QuotaErr          *locktype.QuotaError `json:"Quota,omitempty"`
+	PossibleDuplicate bool                 `json:"Late,omitempty"` // the request was rejected as a possible late duplicate
 }

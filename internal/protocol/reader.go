@@ -24,4 +24,4 @@ type staleKey struct{}
 func AllowStale(ctx context.Context) context.Context { return context.WithValue(ctx, staleKey{}, true) }
 
 // StaleAllowed reports whether ctx comes from AllowStale.
-func IsStale(ctx context.Context) bool { return ctx != nil && ctx.Value(staleKey{}) != nil }
+func StaleAllowed(ctx context.Context) bool { return ctx != nil && ctx.Value(staleKey{}) != nil }

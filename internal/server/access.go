@@ -57,7 +57,7 @@ func (cc *clientConn) filterEntry(g *serverGroup, entry []byte, e *wire.Entry) [
 		return entry
 	}
 	e.Commands = admitted
-	return wire.AppendEntryVersion(wire.VersionOf(entry), nil, e)
+	return wire.AppendEntryAtVersion(wire.VersionOf(entry), nil, e)
 }
 
 // RequiredAccess returns the verb and the names that must be authorized for a command.

@@ -42,7 +42,7 @@ func (r *Replica) updateRoutesLocked(e *lockfsm.Effect) {
 	switch {
 	case e.Kind == lockfsm.Enrolled && e.Cause == 0: // the client was registered without an error
 		r.setRouteLocked(e.Session.Replica, 0 /* unknown replica */)
-	case e.Kind == lockfsm.Linked: // the client has connected to replica e.N
+	case e.Kind == lockfsm.ClientConnected: // the client has connected to replica e.N
 		r.setRouteLocked(e.Session.Replica, e.N)
 	case e.Kind == lockfsm.ClientForgotten:
 		delete(r.routes, e.Session.Replica)
@@ -72,7 +72,7 @@ func (r *Replica) describeClients() (all []locktype.ClientInfo) {
 		r.Mu.Lock()
 		defer r.Mu.Unlock()
 		for p := range state.Registry().Processes() {
-			if !wire.IsClient(p) {
+			if !wire.IsEnrolledClient(p) {
 				continue
 			}
 			route := r.routes[p.Replica]

@@ -13,7 +13,7 @@ const LevelForClusterID = 10
 
 // clusterRef returns the name and ID of this replica's cluster.
 func (r *Replica) clusterRef() protocol.ClusterRef {
-	return protocol.ClusterRef{Name: r.Cluster, ID: protocol.FormatID(r.local.Identity().ID)}
+	return protocol.ClusterRef{Name: r.Cluster, ID: protocol.FormatID(r.local.ClusterIdentity().ID)}
 }
 
 // lacksID reports whether the cluster supports an ID but has none yet.
@@ -33,7 +33,7 @@ func (r *Replica) ensureClusterID(ctx context.Context) error {
 			return r.local.NoQuorum()
 		}
 		// The command carries a new random ID.
-		g.ProposeCommands(local.IdentifyCommand([16]byte{} /* no parent */))
+		g.ProposeCommands(local.NewClusterIDCommand([16]byte{} /* no parent */))
 		if r.lacksID() { // the proposal was dropped
 			r.Sleep(backoff.DefaultMin, ctx.Done())
 		}
@@ -43,7 +43,7 @@ func (r *Replica) ensureClusterID(ctx context.Context) error {
 
 // AnnounceClusterID waits until the cluster has an ID, and sends the ID to the clients that connected earlier. The
 // leader proposes the ID.
-func (r *Replica) IdentityLoop() {
+func (r *Replica) AnnounceClusterID() {
 	if r.local.Manager.Ready(r.Ctx) != nil {
 		return
 	}

@@ -131,7 +131,7 @@ func (cc *clientConn) receiveLoop(handleMuxFrame func(cc *clientConn, frame []by
 		var frame []byte
 		switch frame, err = cc.receive(); {
 		case err != nil:
-		case handleMuxFrame != nil && protocol.IsStreams(frame):
+		case handleMuxFrame != nil && protocol.IsStreamsFrame(frame):
 			err = handleMuxFrame(cc, frame)
 		default:
 			if err = cc.handleFrame(frame, true /* mayBlock */); err == nil && !cc.caller.Replica {

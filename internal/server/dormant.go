@@ -26,8 +26,8 @@ type dormancy struct {
 func (sl *Slot) PostponeDormantExpiry(expiring []sessions.Expiry) []sessions.Expiry {
 	g := sl.groups[slotGroup]
 	return slices.DeleteFunc(expiring, func(e sessions.Expiry) (postponed bool) {
-		client := e.Replica               // clients and replicas share one ID space
-		if g.HasClaims(client, e.Epoch) { // the client holds or waits for a lock
+		client := e.Replica                       // clients and replicas share one ID space
+		if g.HoldsOrAwaitsLock(client, e.Epoch) { // the client holds or waits for a lock
 			return false
 		}
 		g.Machine.View(func(state lockfsm.View) {
@@ -49,5 +49,5 @@ func (cc *clientConn) extendDormancyLocked(renewal uint64) bool {
 	if cc.dormancy.since == 0 || cc.dormancy.renewal != renewal {
 		cc.dormancy = dormancy{renewal: renewal, since: now}
 	}
-	return cc.hello.Dormancy && now-cc.dormancy.since <= maxDormantElectionTimeouts*cc.srv.ElectionTimeout
+	return cc.hello.WantsDormancy && now-cc.dormancy.since <= maxDormantElectionTimeouts*cc.srv.ElectionTimeout
 }

@@ -20,7 +20,7 @@ func ProbeTenants(srv *Replica) map[string]TenantUsage {
 	defer srv.Mu.Unlock()
 	all := make(map[string]TenantUsage)
 	for name, g := range srv.tenants.AllLocked() {
-		all[name] = TenantUsage{Links: g.Links, Quotas: quota.ProbeShared(g.Quotas), Enrollments: g.EnrollmentLimiter}
+		all[name] = TenantUsage{Links: g.Links, Quotas: quota.SharedUsageForTest(g.Quotas), Enrollments: g.EnrollmentLimiter}
 	}
 	return all
 }

@@ -25,7 +25,7 @@ const (
 	maxKnownClients, maxWaitingPeriods = 1 << 14, 1 << 16
 	// A foreign client of an older release is rejected until it has completed a waiting period. The period lasts for at
 	// least WaitingPeriodHellos hellos (connection attempts), and restarts after WaitingPeriodGap without a hello.
-	GracePeriodHellos, GracePeriodGap = 4, 15 * time.Second
+	WaitingPeriodHellos, WaitingPeriodGap = 4, 15 * time.Second
 )
 
 // A clientHistory holds what a replica knows about clients beyond the state machine. It identifies a client by its key,
@@ -48,15 +48,15 @@ func (h *clientHistory) addKnown(key [16]byte) {
 // once the client has found no replica of its own cluster for ttl. A client that finds one stays there, and its waiting
 // period is discarded.
 func (h *clientHistory) recordForeignHello(key [16]byte, ttl, now time.Duration) bool {
-	if now-h.sweptAt > GracePeriodGap {
+	if now-h.sweptAt > WaitingPeriodGap {
 		h.sweptAt = now
-		maps.DeleteFunc(h.waitingPeriods, func(_ [16]byte, p waitingPeriod) bool { return now-p.last > GracePeriodGap })
+		maps.DeleteFunc(h.waitingPeriods, func(_ [16]byte, p waitingPeriod) bool { return now-p.last > WaitingPeriodGap })
 	}
 	p, ok := h.waitingPeriods[key]
 	if !ok && len(h.waitingPeriods) >= maxWaitingPeriods {
 		return false
 	}
-	if !ok || now-p.last > GracePeriodGap {
+	if !ok || now-p.last > WaitingPeriodGap {
 		p = waitingPeriod{first: now}
 	}
 	p.last, p.hellos = now, p.hellos+1
@@ -64,7 +64,7 @@ func (h *clientHistory) recordForeignHello(key [16]byte, ttl, now time.Duration)
 		h.waitingPeriods = make(map[[16]byte]waitingPeriod)
 	}
 	h.waitingPeriods[key] = p
-	return p.hellos >= GracePeriodHellos && now-p.first >= ttl
+	return p.hellos >= WaitingPeriodHellos && now-p.first >= ttl
 }
 
 // A waitingPeriod tracks how long a foreign client of an older release has kept reconnecting. The replica rejects the
@@ -115,14 +115,14 @@ func (r *Replica) checkHello(cc *clientConn, w *protocol.Welcome, capacityErr er
 	if err == nil {
 		err = r.ensureClusterID(cc.ctx)
 	}
-	id := r.local.Identity()
-	w.ID, w.Parent = protocol.FormatID(id.ID), protocol.FormatID(id.Parent) // the parent is the cluster whose backup was restored
+	id := r.local.ClusterIdentity()
+	w.ClusterID, w.ParentClusterID = protocol.FormatID(id.ID), protocol.FormatID(id.Parent) // the parent is the cluster whose backup was restored
 	if w.Foreign = r.isForeign(cc, h.Cluster, h.Secret, h.Client != 0 /* returning */); !w.Foreign {
 		return err
 	}
 	if h.Attempt != 0 { // older releases do not send Attempt
 		// The client decides for itself whether to switch clusters, and then returns as a new client.
-		w.Healthy = err == nil
+		w.WouldAccept = err == nil
 		return cmp.Or(err, errForeignClient)
 	}
 	r.Mu.Lock()
@@ -150,7 +150,7 @@ func (r *Replica) chooseClientNumber(g *serverGroup, previous uint64) (toPropose
 		}
 		// Keep half of the numbers available, whatever previous number a client reports.
 		// LastClient is the highest client number that the cluster's log format (feature level) allows.
-		if limit := sessions.FirstClient + (wire.LastClient(state.FeatureLevel())-sessions.FirstClient)/2; previous > limit {
+		if limit := sessions.FirstClient + (wire.MaxClientNumber(state.FeatureLevel())-sessions.FirstClient)/2; previous > limit {
 			err = fmt.Errorf("%w: former client number %d: must be at most %d", protocol.ErrMalformed, previous, limit)
 			return
 		}

@@ -40,7 +40,7 @@ func (r *Replica) handleMuxFrame(cc *clientConn, frame []byte) error {
 		}
 		cc.mux = muxConn{limiter: limiter, Conn: mux.New(mux.Config{
 			Send: cc.sendFrame, Close: func() { cc.cancel(mux.ErrClosed) }, Go: cc.srv.Go, MaxStreams: maxMuxStreams, MaxUnread: maxUnreadBytes, IdleTimeout: idle,
-			Contended: func() bool { return proc.IsLocked(&cc.sendMu) },
+			LinkBusy: func() bool { return proc.IsLocked(&cc.sendMu) },
 			Accept: func(stream *mux.Stream) {
 				if limiter.WaitN(cc.ctx, streamCost) == nil {
 					_ = r.Serve(cc.ctx, cc.caller, stream) // Serve logs the errors that matter
@@ -77,7 +77,7 @@ func (r *Replica) serveMux(cc *clientConn) error {
 	}
 	for {
 		frame, err := cc.stream.Receive()
-		if err == nil && !protocol.IsStreams(frame) {
+		if err == nil && !protocol.IsStreamsFrame(frame) {
 			err = protocol.ErrMalformed
 		}
 		if err == nil {

@@ -108,7 +108,7 @@ func (g *serverGroup) notifyLocked(e *lockfsm.Effect) {
 		return
 	}
 	switch e.Kind {
-	case lockfsm.TimerStarted, lockfsm.TimerStopped, lockfsm.Enrolled, lockfsm.Linked: // timers, registration and routing concern only replicas
+	case lockfsm.TimerStarted, lockfsm.TimerStopped, lockfsm.Enrolled, lockfsm.ClientConnected: // timers, registration and routing concern only replicas
 		return
 	case lockfsm.ClientForgotten:
 		cc.cancel(errClientExpired)
@@ -147,7 +147,7 @@ func (g *serverGroup) notifyLocked(e *lockfsm.Effect) {
 		if c := state.Claim(e.Session, e.Name, e.RequestSeq); c != nil {
 			notice.PermitIndexes = c.Slots // the semaphore permits that the claim (lock request) holds
 		}
-	case e.Kind == lockfsm.Refused && e.Cause != lockfsm.CauseHeld && e.Cause != lockfsm.CauseMode && e.Cause != lockfsm.CauseLimit:
+	case e.Kind == lockfsm.Refused && e.Cause != lockfsm.CauseHeld && e.Cause != lockfsm.CauseMode && e.Cause != lockfsm.CauseLimitMismatch:
 		// The request was not rejected because of the lock's holders, so the notice does not describe them.
 	case e.Kind == lockfsm.Refused, e.Kind == lockfsm.Queued:
 		held = g.heldErrorLocked(state, e.Name)
@@ -194,6 +194,6 @@ func (g *serverGroup) broadcastLeaderLocked() {
 func (g *serverGroup) leaderFrameLocked() []byte {
 	leader, term := g.LeaderLocked()
 	return protocol.JSONFrame(protocol.FrameLeader, protocol.LeaderNotice{
-		Group: g.Index, Replica: leader, Term: term, Missing: g.srv.local.Manager.Outage(), Slow: g.srv.slow,
+		Group: g.Index, Replica: leader, Term: term, Outage: g.srv.local.Manager.OutageSummary(), Slow: g.srv.slow,
 	})
 }

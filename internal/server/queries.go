@@ -70,8 +70,8 @@ func (cc *clientConn) runQuery(ctx context.Context, q protocol.Query) protocol.R
 	default:
 		v, err = cc.read(ctx, q)
 	}
-	if resp.Unknown = errors.Is(err, protocol.ErrMalformed); err != nil { // ErrMalformed here means an unsupported query
-		resp.Failed = !resp.Unknown
+	if resp.Unsupported = errors.Is(err, protocol.ErrMalformed); err != nil { // ErrMalformed here means an unsupported query
+		resp.Failed = !resp.Unsupported
 		return resp
 	}
 	resp.Body, err = json.Marshal(v)
@@ -269,7 +269,7 @@ func (rs *responseStream) streamEvents() {
 			return false
 		}
 		sent := protocol.SentEvent{Event: e}
-		sent.Cause, sent.Note = machine.CauseOf(e.Cause) // e.Cause is an error, which is sent as a code and a text
+		sent.Cause, sent.Note = machine.CauseForError(e.Cause) // e.Cause is an error, which is sent as a code and a text
 		events = append(events, sent)
 		count, bytes = count+1+len(e.Locks), bytes+protocol.EventSize(&e)
 		return count < protocol.StreamBatch && bytes < protocol.ChunkSize || flush()

@@ -73,7 +73,7 @@ func (r *Replica) Serve(ctx context.Context, caller *link.Caller, stream link.St
 			return err
 		}
 		// If the cluster got its ID during the handshake, the announcement to all clients may have missed this link.
-		if current := r.clusterRef(); current.ID != w.ID {
+		if current := r.clusterRef(); current.ID != w.ClusterID {
 			cc.enqueueFrame(protocol.JSONFrame(protocol.FrameCluster, current))
 		}
 		// Propose renewal number 0, whose only purpose is to tell all replicas that the client is connected here.
@@ -85,7 +85,7 @@ func (r *Replica) Serve(ctx context.Context, caller *link.Caller, stream link.St
 
 // fillWelcome implements tierBackend. It advertises multiplexed streams and the likely slot owners.
 func (r *Replica) fillWelcome(_ *clientConn, w *protocol.Welcome) {
-	w.Streams, w.Owners = true, r.cfg.Slots.LikelyOwners()
+	w.SupportsStreams, w.Owners = true, r.cfg.Slots.LikelyOwners()
 }
 
 // maxLease implements tierBackend. A session of the strict (Raft) tier is limited by its TTL alone.
@@ -130,7 +130,7 @@ func (r *Replica) closeOnQuorumLoss(cc *clientConn) (stop func() bool) {
 		r.Mu.Lock()
 		defer r.Mu.Unlock()
 		_, term := r.groups[0].LeaderLocked()
-		notice := protocol.LeaderNotice{Term: term, Missing: outage.Health.Summary}
+		notice := protocol.LeaderNotice{Term: term, Outage: outage.Health.Summary}
 		cc.enqueueLocked(outboxItem{frame: protocol.JSONFrame(protocol.FrameLeader, notice), closeErr: cause})
 	})
 }

@@ -185,7 +185,9 @@ func (sl *Slot) chooseClientNumber(g *serverGroup, _ uint64) (toPropose uint64, 
 
 // fillWelcome implements tierBackend. It grants a client's request to stay connected without renewals while idle
 // (dormancy).
-func (sl *Slot) fillWelcome(cc *clientConn, w *protocol.Welcome) { w.Dormancy = cc.hello.Dormancy }
+func (sl *Slot) fillWelcome(cc *clientConn, w *protocol.Welcome) {
+	w.DormancyAllowed = cc.hello.WantsDormancy
+}
 
 // maxLease implements tierBackend. No client may use a lock for longer than this replica owns the slot.
 func (sl *Slot) maxLease() (lease time.Duration, capped bool) {

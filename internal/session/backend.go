@@ -20,7 +20,7 @@ type Backend interface {
 	Barrier(ctx context.Context, group int) error
 	// MayPropose reports whether this process, whose ID is self, is permitted to propose a command. Some commands are
 	// reserved for replicas. The caller must hold Manager.Mu.
-	Accepts(self sessions.ID, c wire.Command) bool
+	MayPropose(self sessions.ID, c wire.Command) bool
 	// InContact reports whether a group has a leader that is in contact with a quorum, as far as this process knows.
 	InContact(group int) bool
 	// RoundTrip returns the measured round trip to the leader of a group, or from the leader to a quorum. It is 0 if
@@ -30,7 +30,7 @@ type Backend interface {
 	NoQuorum() error
 	// ReconnectedSince reports whether the client's link has changed since the given time, a reading of
 	// Manager.LeaseClock. It is always false on a replica. The caller must hold Manager.Mu.
-	Reconnected(since time.Duration) bool
+	ReconnectedSince(since time.Duration) bool
 
 	// Describe is a linearizable read of a lock.
 	Describe(ctx context.Context, name string) (locktype.LockInfo, error)
@@ -43,7 +43,7 @@ type Backend interface {
 	LastTick(ctx context.Context, job string) locktype.JobInfo
 
 	// FreeResources frees the backend's resources. It is called after all goroutines of the node have exited.
-	Release() error
+	FreeResources() error
 }
 
 // A RequestRef identifies a lock request in the replicated state.

@@ -157,7 +157,7 @@ func (g *Group) enqueueCallLocked(name string, c wire.Command) (*pendingCall, er
 	switch {
 	case g.manager.ErrLocked() != nil:
 		return nil, g.manager.ErrLocked()
-	case !g.manager.backend.Accepts(g.manager.self, c):
+	case !g.manager.backend.MayPropose(g.manager.self, c):
 		return nil, fmt.Errorf("%s %q: %w", c.Op, name, errs.ErrNotReplica)
 	case g.proposer.queuedCalls() >= maxPending && !outlivesCaller:
 		return nil, fmt.Errorf("%s %q: %w", c.Op, name, errs.ErrBusy)
@@ -223,16 +223,16 @@ func (g *Group) callError(name string, c wire.Command, cause lockfsm.Cause) erro
 }
 
 // EnqueueUndo queues c, a command that undoes a call whose caller has given up. It does not wait for the result.
-func (g *Group) Revert(c wire.Command) {
+func (g *Group) EnqueueUndo(c wire.Command) {
 	g.manager.Mu.Lock()
 	defer g.manager.Mu.Unlock()
 	if g.manager.ErrLocked() == nil {
-		g.RevertLocked(c)
+		g.EnqueueUndoLocked(c)
 	}
 }
 
 // EnqueueUndoLocked is like EnqueueUndo. The caller must hold Manager.Mu.
-func (g *Group) RevertLocked(c wire.Command) { g.proposer.enqueueUrgent(c) }
+func (g *Group) EnqueueUndoLocked(c wire.Command) { g.proposer.enqueueUrgent(c) }
 
 // OnAbandoned registers undo, which is called with Manager.Mu held when a command for a lock-service session is applied
 // after its caller has given up. requestSeq is the number of the lock request that the command created, if any.

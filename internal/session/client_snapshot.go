@@ -44,7 +44,7 @@ func (m *RemoteManager) ApplySnapshot(group int, snapshot []byte) error {
 func (g *remoteGroup) reconcileClientSnapshot() {
 	g.manager.Mu.Lock()
 	defer g.manager.Mu.Unlock()
-	g.BeginEntryLocked()
+	g.RecordEntryTimeLocked()
 	state := g.Machine.ViewLocked()
 	if p := state.Registry().Process(g.manager.self.Replica, g.manager.self.Epoch); p != nil {
 		g.reconcileProcessLocked(p)

@@ -22,11 +22,11 @@ import (
 
 // RecordEntryTimeLocked records the current time for the statistics. It must be called before the effects of a log
 // entry, or a snapshot, are applied.
-func (g *Group) BeginEntryLocked() { g.manager.stats.recordEntry() }
+func (g *Group) RecordEntryTimeLocked() { g.manager.stats.recordEntry() }
 
 // HandleEffectLocked handles one effect of a log entry that the local replica has applied. The caller must hold the
 // state machine's lock and Manager.Mu.
-func (g *Group) ApplyLocked(e *lockfsm.Effect) {
+func (g *Group) HandleEffectLocked(e *lockfsm.Effect) {
 	switch e.Kind {
 	case lockfsm.Restored:
 		g.handleRestoredLocked(e)
@@ -81,7 +81,7 @@ func (g *Group) handleOwnEffectLocked(e *lockfsm.Effect, src effectSource) {
 			}
 			req.markDoneLocked()
 		}
-	case lockfsm.Released, lockfsm.NotFound, lockfsm.Retained: // Retained: released, but unavailable until MinHold elapses
+	case lockfsm.Released, lockfsm.NotFound, lockfsm.RetainedForMinHold: // Retained: released, but unavailable until MinHold elapses
 		if req := g.requestLocked(e); req != nil {
 			req.dropFromCacheLocked().markDoneLocked()
 		}
@@ -186,7 +186,7 @@ func (g *Group) rejectLocked(req *lockRequest, name string, cause lockfsm.Cause,
 	switch cause {
 	case lockfsm.CauseHeld:
 		req.rejectLocked(src.heldError(req, name))
-	case lockfsm.CauseMode, lockfsm.CauseLimit:
+	case lockfsm.CauseMode, lockfsm.CauseLimitMismatch:
 		if mode, limit, ok := src.lockMode(name); ok {
 			req.rejectLocked(modeError(req, name, mode, limit))
 		} else {

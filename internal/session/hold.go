@@ -79,7 +79,7 @@ func (h *Hold) Remaining() time.Duration {
 func (h *Hold) Context(parent context.Context) (ctx context.Context, cancel context.CancelFunc) {
 	if parent == nil {
 		ended, end := context.WithCancelCause(context.Background())
-		end(check.Nil("ctx")) // the cause says that ctx must not be nil
+		end(check.NilError("ctx")) // the cause says that ctx must not be nil
 		return ended, func() {}
 	}
 	ctx, end := holdctx.With(parent, h)
@@ -139,7 +139,7 @@ func (h *Hold) Validate(ctx context.Context) error {
 // election timeout.
 func (h *Hold) Release(ctx context.Context) error {
 	if ctx == nil {
-		return check.Nil("ctx")
+		return check.NilError("ctx")
 	}
 	if h.releaseToCache() { // with the Linger option, the lock stays cached in this process
 		return nil
@@ -161,7 +161,7 @@ func (h *Hold) Release(ctx context.Context) error {
 	}
 	bounded, cancel := m.Clock.WithTimeout(context.WithoutCancel(ctx), m.ElectionTimeout)
 	defer cancel()
-	return errs.ReplaceContext(m.awaitFreed(bounded, h, freed), ctx.Err()) // report ctx's error in place of bounded's
+	return errs.ReplaceContextError(m.awaitFreed(bounded, h, freed), ctx.Err()) // report ctx's error in place of bounded's
 }
 
 // ReleaseNoWait is like Release, but does not wait for the cluster.
@@ -307,11 +307,11 @@ func (h *Hold) HandOver(ctx context.Context, to sessions.ID) error {
 	}
 	// ctx may be this hold's own context, which the handover cancels with cause ErrNotHeld. That must not abort the
 	// call.
-	return holdctx.IgnoreCause(ctx, errs.ErrNotHeld, func(ctx context.Context) error { return h.HandOverTo(ctx, to) })
+	return holdctx.IgnoreCause(ctx, errs.ErrNotHeld, func(ctx context.Context) error { return h.HandOverUnchecked(ctx, to) })
 }
 
 // HandOverUnchecked is like HandOver, but does not check that the target session is waiting.
-func (h *Hold) HandOverTo(ctx context.Context, to sessions.ID) error {
+func (h *Hold) HandOverUnchecked(ctx context.Context, to sessions.ID) error {
 	m, g := h.session.manager, h.session.g
 	m.Mu.Lock()
 	m.maybeExpireLocked(h.session.Session)

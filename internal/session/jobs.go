@@ -37,7 +37,7 @@ func (m *Manager) proposeTick(ctx context.Context, job string, tick int64) (bool
 	}
 	g := m.GroupOf(job)
 	cause, err := g.callForResultCode(ctx, job, wire.Command{Op: wire.ClaimTick, Name: job, Extras: &wire.Extras{Tick: tick}})
-	if err != nil || cause == lockfsm.CauseClaimed {
+	if err != nil || cause == lockfsm.CauseTickTaken {
 		return false, err
 	}
 	return cause == causeOK, g.callError(job, wire.Command{Op: wire.ClaimTick}, cause)

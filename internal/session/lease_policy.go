@@ -52,7 +52,7 @@ func (ttlLease) onSnapshotLocked(g *Group, renewal uint64)             { g.renew
 func (ttlLease) beforeSessionOpenLocked(*Group)                        {}
 func (ttlLease) onGrantLocked(*Session)                                {}
 func (ttlLease) stopTimersLocked()                                     {}
-func (ttlLease) expiryCauseLocked(s *Session) error                    { return s.manager.LastOutage() }
+func (ttlLease) expiryCauseLocked(s *Session) error                    { return s.manager.OutageError() }
 
 func (ttlLease) prepareBatchLocked(g *Group, _ *batch) (renewal uint64, at int64) {
 	return g.nextRenewalLocked(), g.manager.Clock.Now().UnixMilli()

@@ -50,7 +50,7 @@ func newTestManager(clk clock.Clock) *Manager {
 // acceptsAll is a backend that is only asked whether a command may be proposed.
 type acceptsAll struct{ Backend }
 
-func (acceptsAll) Accepts(sessions.ID, wire.Command) bool { return true }
+func (acceptsAll) MayPropose(sessions.ID, wire.Command) bool { return true }
 
 // newTestRequest returns a lock request of a process that sends nothing.
 func newTestRequest() (c *lockRequest, wake chan struct{}) {
@@ -169,7 +169,7 @@ func TestHandOverComesBeforeTheEndOfItsSession(t *testing.T) {
 		over = append(over, h.endErr())
 		g.calls.complete(g.proposer.urgent[0].Extras.Call, Reply{})
 	}
-	require.NoError(t, h.HandOverTo(t.Context(), sessions.ID{Replica: 2, Epoch: 1, Seq: 1}))
+	require.NoError(t, h.HandOverUnchecked(t.Context(), sessions.ID{Replica: 2, Epoch: 1, Seq: 1}))
 	require.Equal(t, []error{nil}, over, "it was over before that was said")
 	require.Equal(t, wire.HandOver, g.proposer.urgent[0].Op)
 	require.ErrorIs(t, h.Err(), errs.ErrNotHeld)

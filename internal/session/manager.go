@@ -196,7 +196,7 @@ func (m *Manager) encodeVersion(version byte, e wire.Entry) []byte {
 		e.Replica, e.Epoch = m.self.Replica, m.self.Epoch
 	}
 	e.At = m.Clock.Now().UnixMilli()
-	return wire.AppendEntryVersion(version, nil, &e)
+	return wire.AppendEntryAtVersion(version, nil, &e)
 }
 
 // Fail stops the manager: all holds are lost, and every later call returns err. Only the first error is kept. Fail must

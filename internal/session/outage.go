@@ -68,7 +68,7 @@ func (m *Manager) SinceContact() time.Duration {
 
 // OutageError returns the ErrNoQuorum recorded by SetOutage, which lists the unreachable replicas, or else the plain
 // ErrNoQuorum.
-func (m *Manager) LastOutage() error {
+func (m *Manager) OutageError() error {
 	if outage := m.outage.Load(); outage != nil {
 		return outage
 	}
@@ -81,7 +81,7 @@ func (m *Manager) SetOutage(outage *locktype.NoQuorumError) (before *locktype.No
 }
 
 // OutageSummary returns the summary of the recorded outage, or "".
-func (m *Manager) Outage() string {
+func (m *Manager) OutageSummary() string {
 	if outage := m.outage.Load(); outage != nil {
 		return outage.Health.Summary
 	}

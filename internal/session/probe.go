@@ -6,7 +6,7 @@ import "github.com/quorumlock/quorumlock/internal/session/quota"
 
 // CheckQuotasForTest returns a description of a quota that is miscounted or exceeded, or "" if there is none. It
 // recounts the usage from the lock requests of all sessions, including sessions that the cluster has yet to end.
-func ProbeMiscounted(m *Manager) string {
+func CheckQuotasForTest(m *Manager) string {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	var all []quota.LiveSession

@@ -86,7 +86,7 @@ func (m *Manager) nextRenewals() (wait time.Duration, due []*Group, exitLoop boo
 			continue
 		}
 		left := g.renewals.lastAckedSendTime + m.renewInterval(shortest) - m.LeaseClock()
-		if m.backend.Reconnected(g.renewals.lastAckedSendTime) {
+		if m.backend.ReconnectedSince(g.renewals.lastAckedSendTime) {
 			left = 0
 		}
 		switch {

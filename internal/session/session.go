@@ -240,7 +240,7 @@ func (s *Session) Err() error {
 // Close ends the session, which releases its locks, and waits until the cluster has ended it too.
 func (s *Session) Close(ctx context.Context) error {
 	if ctx == nil {
-		return check.Nil("ctx")
+		return check.NilError("ctx")
 	}
 	// ctx may be the context of one of the session's holds, which this very call cancels with cause ErrSessionClosed.
 	// That must not abort the call.

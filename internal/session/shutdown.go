@@ -101,5 +101,5 @@ func (m *Manager) wouldHaveExpired(remaining []*Session, start time.Duration) bo
 // frees the backend's resources.
 func (m *Manager) Close() error {
 	m.Fail(errs.ErrClosed)
-	return m.Env.Finish(m.backend.Release)
+	return m.Env.Finish(m.backend.FreeResources)
 }

@@ -80,7 +80,7 @@ func (m *SlotManager) expiryCauseLocked(*Session) error {
 	if m.lease.ownerRemaining > m.ElectionTimeout {
 		return ownerUnreachableError{}
 	}
-	return m.LastOutage()
+	return m.OutageError()
 }
 
 // ownerUnreachableError is the ErrNoQuorum of a fast-tier lock, which depends on a single replica: the owner of its

@@ -97,11 +97,11 @@ func (m *SlotManager) ApplySnapshot(group int, snapshot []byte) error {
 
 // OutageError overrides Manager.OutageError. It prefers the parent's outage, since a slot has no owner while the cluster
 // has no quorum.
-func (m *SlotManager) LastOutage() error {
+func (m *SlotManager) OutageError() error {
 	if outage := m.parent.outage.Load(); outage != nil {
 		return outage
 	}
-	return m.Manager.LastOutage()
+	return m.Manager.OutageError()
 }
 
 // ParentSession returns the session on whose behalf a fast-tier lock is acquired. s is the caller's session, or nil if

@@ -31,8 +31,8 @@ func (m *Manager) explainCPUStarvation(cause error, lease time.Duration) error {
 	if worst := m.Scheduling.MaxDelay(); worst >= max(lease/starvationDivisor, proc.StarvationThreshold) {
 		return starvedError{worst, cause}
 	}
-	if delay := m.Scheduling.Starved(); delay > 0 { // the median delay, if it has been high for a while
-		return fmt.Errorf("%w; this process was also starved of CPU: its goroutines waited %v to run", cause, proc.RoundDelay(delay))
+	if delay := m.Scheduling.SustainedDelay(); delay > 0 { // the median delay, if it has been high for a while
+		return fmt.Errorf("%w; this process was also starved of CPU: its goroutines waited %v to run", cause, proc.RoundForDisplay(delay))
 	}
 	return cause
 }
@@ -44,7 +44,7 @@ type starvedError struct {
 }
 
 func (e starvedError) Error() string {
-	return fmt.Sprintf("this process was starved of CPU, or stopped: its goroutines waited up to %v to run", proc.RoundDelay(e.delay))
+	return fmt.Sprintf("this process was starved of CPU, or stopped: its goroutines waited up to %v to run", proc.RoundForDisplay(e.delay))
 }
 
 func (e starvedError) Unwrap() error { return e.cause }

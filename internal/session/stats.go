@@ -176,7 +176,7 @@ func (m *Manager) accountsLocked(yield func(quota.Account) bool) {
 }
 
 // StatsEnabled reports whether statistics are enabled.
-func (m *Manager) IsCounting() bool { return m.statsEnabled.Load() }
+func (m *Manager) StatsEnabled() bool { return m.statsEnabled.Load() }
 
 // enableStatsLocked starts collecting statistics. The caller must hold Manager.Mu.
 func (m *Manager) enableStatsLocked() {
@@ -225,9 +225,9 @@ func refusalOf(c lockfsm.Cause) locktype.Refusal {
 		return locktype.RefusalHeld
 	case lockfsm.CauseQueueFull:
 		return locktype.RefusalQueueFull
-	case lockfsm.CauseMode, lockfsm.CauseLimit:
+	case lockfsm.CauseMode, lockfsm.CauseLimitMismatch:
 		return locktype.RefusalMode
-	case lockfsm.CausePermits:
+	case lockfsm.CauseInvalidPermits:
 		return locktype.RefusalPermits
 	default:
 		return locktype.RefusalSession // any other cause means that the session has ended
@@ -244,7 +244,7 @@ func (m *Manager) CountBrokenLink() {
 }
 
 // RecordLogSync records the duration of a log sync. It runs on the goroutine that writes the log, so it must be quick.
-func (m *Manager) CountSync(d time.Duration) {
+func (m *Manager) RecordLogSync(d time.Duration) {
 	if m.statsEnabled.Load() {
 		m.Mu.Lock()
 		defer m.Mu.Unlock()

@@ -17,11 +17,11 @@ import (
 const (
 	// MaxTokenAhead is the hard bound on how far a token can be ahead of the clock. It covers TokenSlack, the tokens
 	// that a replica reserves in advance for locks that it serves from memory, and a margin for grants in flight.
-	TokenLead = 100 * time.Millisecond
+	MaxTokenAhead = 100 * time.Millisecond
 	// TokenSlack is the soft bound: a process slows down while its tokens are further ahead than this.
 	TokenSlack = 50 * time.Millisecond
 	// MaxTokenWait is the longest that a grant is delayed, whatever the clock shows.
-	MaxTokenWait = TokenLead - TokenSlack
+	MaxTokenWait = MaxTokenAhead - TokenSlack
 	// TokenHorizon is how far ahead a token must be to prove that some clock is or was wrong. Such a grant is not
 	// delayed.
 	TokenHorizon = time.Second
@@ -47,12 +47,12 @@ func (p *tokenPacer) delayFor(token fencing.Token) time.Duration {
 		return 0
 	}
 	now := TokenAt(p.clk.Now())
-	// The clock is checked again after at most limits.TokenBlock more tokens.
+	// The clock is checked again after at most limits.MaxTokenBlock more tokens.
 	switch limit := now + TokensIn(TokenSlack); {
 	case token <= limit:
-		p.checkedThrough.Store(uint64(min(limit, token+limits.TokenBlock))) // no further, in case the clock is ahead for a moment
+		p.checkedThrough.Store(uint64(min(limit, token+limits.MaxTokenBlock))) // no further, in case the clock is ahead for a moment
 	case token > now+TokensIn(TokenHorizon):
-		p.checkedThrough.Store(uint64(token + limits.TokenBlock))
+		p.checkedThrough.Store(uint64(token + limits.MaxTokenBlock))
 	default:
 		return time.Duration(token-limit) * time.Microsecond
 	}

@@ -200,7 +200,7 @@ func (r *Restoration) proposeParts(g *local.Group, clk clock.Clock) {
 		// Give the new cluster its ID now, with the backed-up cluster as its parent. Otherwise the leader may assign an
 		// ID without a parent once the restore is complete.
 		if g.Index == 0 && p.Done == 0 && r.backedUpClusterID != ([16]byte{}) {
-			e.Commands = append(e.Commands, local.IdentifyCommand(r.backedUpClusterID))
+			e.Commands = append(e.Commands, local.NewClusterIDCommand(r.backedUpClusterID))
 		}
 		formatVersion := byte(r.info.Level) // the log format that the backed-up cluster used
 		g.ProposeAtVersion(formatVersion, e)

@@ -51,9 +51,9 @@ func Capture(ctx context.Context, lr *local.Replica, w io.Writer) error {
 		index, save := g.Machine.BeginSnapshot()
 		out.Group(wire.BackupGroup{Index: index, Term: term})
 		switch err := save(out, ctx.Done()); {
-		case errors.Is(err, raft.ErrStopped) && lr.Err() != nil:
+		case errors.Is(err, raft.ErrSnapshotCanceled) && lr.Err() != nil:
 			return lr.Err()
-		case errors.Is(err, raft.ErrStopped):
+		case errors.Is(err, raft.ErrSnapshotCanceled):
 			return canceledError(ctx)
 		case err != nil:
 			return err

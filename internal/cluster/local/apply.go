@@ -24,14 +24,14 @@ func (g *Group) applyEffects(effects []lockfsm.Effect) {
 			return
 		}
 	}
-	g.BeginEntryLocked() // timestamps the entry for the session manager's statistics
+	g.RecordEntryTimeLocked() // timestamps the entry for the session manager's statistics
 	for i := range effects {
 		e := &effects[i]
 		g.trackEffectLocked(e)
 		for _, o := range localState.observers {
 			o.EffectApplied(g.Index, e)
 		}
-		g.ApplyLocked(e) // passes the effect to the session manager
+		g.HandleEffectLocked(e) // passes the effect to the session manager
 	}
 	for _, o := range localState.observers {
 		o.EntryApplied(g.Index)
@@ -79,7 +79,7 @@ func (g *Group) trackEffectLocked(e *lockfsm.Effect) {
 func (g *Group) resyncAfterSnapshot() {
 	g.local.Mu.Lock()
 	defer g.local.Mu.Unlock()
-	g.BeginEntryLocked()
+	g.RecordEntryTimeLocked()
 	g.notifyLevelLocked()
 	state := g.Machine.ViewLocked()
 	if g.Machine.WatchedLocked() {

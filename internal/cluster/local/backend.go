@@ -31,8 +31,8 @@ func (ls *State) Barrier(ctx context.Context, group int) error {
 	return g.RetryRead(ctx, func(ctx context.Context) error { return g.RaftLog().Barrier(ctx) })
 }
 
-// Accepts always returns true, since a replica may propose any command.
-func (ls *State) Accepts(sessions.ID, wire.Command) bool { return true }
+// MayPropose always returns true, since a replica may propose any command.
+func (ls *State) MayPropose(sessions.ID, wire.Command) bool { return true }
 
 // InContact reports whether a group has a leader that is in contact with a quorum, as far as this replica knows.
 func (ls *State) InContact(group int) bool { return ls.Groups[group].RaftLog().InContact() }
@@ -43,8 +43,8 @@ func (ls *State) RoundTrip(group int) time.Duration { return ls.logs.RoundTrip(g
 // NoQuorum returns ErrNoQuorum, annotated with the unreachable replicas.
 func (ls *State) NoQuorum() error { return ls.hooks.NoQuorum() }
 
-// Reconnected always returns false, since the log is in this process and there is no connection to lose.
-func (ls *State) Reconnected(time.Duration) bool { return false }
+// ReconnectedSince always returns false, since the log is in this process and there is no connection to lose.
+func (ls *State) ReconnectedSince(time.Duration) bool { return false }
 
 // Holds reports, with a linearizable read, whether a claim (lock request) holds its lock. The sequence number
 // identifies the request, since it is never reused.
@@ -96,5 +96,5 @@ func (ls *State) LastTick(_ context.Context, job string) (info locktype.JobInfo)
 	return info
 }
 
-// Release frees the backend's resources when the node stops: it closes the logs.
-func (ls *State) Release() error { return ls.logs.Close() }
+// FreeResources frees the backend's resources when the node stops: it closes the logs.
+func (ls *State) FreeResources() error { return ls.logs.Close() }

@@ -79,14 +79,14 @@ func (b groupBooter) run(s Startup) {
 }
 
 // awaitGrace waits until an earlier cluster's leases have expired and the clock has passed its tokens, which may be up
-// to session.TokenLead ahead of the clock. end is the process uptime at which the leases expire. The wait ends early if
+// to session.MaxTokenAhead ahead of the clock. end is the process uptime at which the leases expire. The wait ends early if
 // another process boots, since that process has already waited. awaitGrace returns false if the node stops first.
 func (b groupBooter) awaitGrace(end time.Duration) bool {
 	replica := b.local
 	if left := end - replica.Uptime(); left > 0 && replica.RecordGracePeriod(left) {
 		replica.Log.Info("new cluster: locks are granted after a grace period", "ttl", left.Round(time.Millisecond))
 	}
-	for end = max(end, session.TokenLead); replica.Uptime() < end && !b.isBootstrapped(); {
+	for end = max(end, session.MaxTokenAhead); replica.Uptime() < end && !b.isBootstrapped(); {
 		if !replica.Sleep(min(end-replica.Uptime().Truncate(time.Millisecond), replica.ElectionTimeout)) {
 			return false
 		}
@@ -114,7 +114,7 @@ func (r *Replica) GraceLeft() time.Duration {
 // probe has actually found another cluster, it also waits for that cluster's leases to expire.
 func (b groupBooter) waitOutOtherCluster(p *PeerProbe, grace time.Duration) (mustRaiseTokens bool) {
 	replica := b.local
-	if proc.IsClosed(p.memberReady) || b.Barrier(replica.Ctx) != nil || !replica.Sleep(session.TokenLead, p.memberReady) || proc.IsClosed(p.memberReady) {
+	if proc.IsClosed(p.memberReady) || b.Barrier(replica.Ctx) != nil || !replica.Sleep(session.MaxTokenAhead, p.memberReady) || proc.IsClosed(p.memberReady) {
 		return false
 	}
 	if !p.conflict.Load() {

@@ -73,7 +73,7 @@ type Expired struct {
 	Level byte
 	// LogOnlyIfLocking suppresses the log message for a process that neither holds nor waits for a lock. It is set
 	// where such sessions expire routinely.
-	IdleExpected bool
+	LogOnlyIfLocking bool
 }
 
 var emptyRegistry sessions.Registry
@@ -90,7 +90,7 @@ func (g *Group) findExpired() (due Expired, next time.Duration) {
 		}
 		due.Sessions = g.monitor.Look(now, registry) // returns the expired leases, and records the time of this check
 		// A process that was given a session extension does not expire until the extension ends.
-		due.Sessions = slices.DeleteFunc(due.Sessions, func(e sessions.Expiry) bool { return state.Extended(e.Replica) })
+		due.Sessions = slices.DeleteFunc(due.Sessions, func(e sessions.Expiry) bool { return state.HasSessionExtension(e.Replica) })
 		due.Timers = g.timers.expired(now, limits.MaxBatchCommands)
 		next = CheckInterval(g.local.ElectionTimeout, registry.ShortestTTL())
 	})
@@ -137,7 +137,7 @@ func (g *Group) proposeExpiry(due Expired) {
 	for _, expiry := range due.Sessions[:min(len(due.Sessions), limits.MaxBatchCommands)] {
 		g.proposedExpiries[expiry] = true
 		// A client that has shut down has no sessions, so its removal is not logged.
-		if !alreadyProposed[expiry] && g.HasSessions(expiry.Replica, expiry.Epoch) && (!due.IdleExpected || g.HasClaims(expiry.Replica, expiry.Epoch)) {
+		if !alreadyProposed[expiry] && g.HasSessions(expiry.Replica, expiry.Epoch) && (!due.LogOnlyIfLocking || g.HoldsOrAwaitsLock(expiry.Replica, expiry.Epoch)) {
 			g.local.Log.Info("session lease expired", "replica", expiry.Replica, "epoch", expiry.Epoch, "ttl", expiry.TTL)
 		}
 		e.Commands = append(e.Commands, wire.Command{

@@ -126,7 +126,7 @@ func (g *Group) HasSessions(replica, epoch uint64) (has bool) {
 }
 
 // HoldsOrAwaitsLock reports whether a process holds or waits for a lock.
-func (g *Group) HasClaims(replica, epoch uint64) (has bool) {
+func (g *Group) HoldsOrAwaitsLock(replica, epoch uint64) (has bool) {
 	g.Machine.View(func(state lockfsm.View) {
 		if p := state.Registry().Process(replica, epoch); p != nil {
 			for s := range p.Sessions() {

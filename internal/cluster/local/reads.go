@@ -33,9 +33,9 @@ func (ls *State) ReadBarrier(ctx context.Context) error {
 	return proc.Parallel(ls.Groups, func(g *Group) error { return g.ReadBarrier(ctx) })
 }
 
-// barrierUnlessStaleAllowed calls ReadBarrier, unless ctx allows a stale read, as protocol.IsStale reports.
+// barrierUnlessStaleAllowed calls ReadBarrier, unless ctx allows a stale read, as protocol.StaleAllowed reports.
 func (ls *State) barrierUnlessStaleAllowed(ctx context.Context) error {
-	if err := check.Context(ctx); err != nil || protocol.IsStale(ctx) {
+	if err := check.Context(ctx); err != nil || protocol.StaleAllowed(ctx) {
 		return cmp.Or(err, ls.Err())
 	}
 	return ls.ReadBarrier(ctx)
@@ -56,7 +56,7 @@ func (ls *State) Describe(ctx context.Context, name string) (locktype.LockInfo, 
 		return locktype.LockInfo{}, err
 	}
 	g := ls.GroupOf(name)
-	if !protocol.IsStale(ctx) {
+	if !protocol.StaleAllowed(ctx) {
 		if err := g.ReadBarrier(ctx); err != nil {
 			return locktype.LockInfo{}, err
 		}

@@ -98,14 +98,14 @@ func (ls *State) Leading() (groups []*Group) {
 
 // ClusterIdentity returns the cluster's ID and its parent's, as this replica has applied them. The log of the first
 // group holds them.
-func (ls *State) Identity() (id wire.ClusterIdentity) {
+func (ls *State) ClusterIdentity() (id wire.ClusterIdentity) {
 	ls.Groups[0].Machine.View(func(state lockfsm.View) { id = state.Identity() })
 	return id
 }
 
 // NewClusterIDCommand returns a command that gives the cluster a random ID. parent is the ID of the cluster whose
 // backup it was restored from, or zero.
-func IdentifyCommand(parent [16]byte) wire.Command {
+func NewClusterIDCommand(parent [16]byte) wire.Command {
 	id := &wire.ClusterIdentity{Parent: parent}
 	_, _ = rand.Read(id.ID[:]) // it never fails
 	return wire.Command{Op: wire.SetClusterID, Extras: &wire.Extras{Identity: id}}

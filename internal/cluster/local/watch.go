@@ -254,7 +254,7 @@ func eventKindOf(e *lockfsm.Effect) locktype.EventKind {
 		return locktype.EventGranted
 	case lockfsm.Released:
 		return locktype.EventReleased
-	case lockfsm.Retained: // the lock was released, but stays held until its minimum hold time elapses
+	case lockfsm.RetainedForMinHold: // the lock was released, but stays held until its minimum hold time elapses
 		return locktype.EventKept
 	case lockfsm.Lost:
 		return locktype.EventLost
@@ -268,7 +268,7 @@ func eventKindOf(e *lockfsm.Effect) locktype.EventKind {
 		return locktype.EventResized
 	case lockfsm.Published: // the holder published a new value
 		return locktype.EventValue
-	case lockfsm.Settled: // a hold got a new token, since its process stopped caching it or a restarted client resumed it
+	case lockfsm.TokenChanged: // a hold got a new token, since its process stopped caching it or a restarted client resumed it
 		return locktype.EventSettled
 	}
 	return 0

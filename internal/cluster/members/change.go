@@ -127,7 +127,7 @@ func (c *memberChange) readMemberships(ctx context.Context, removing uint64) ([]
 	all := make([]raft.Membership, len(c.roster.groups))
 	err := proc.Parallel(c.roster.groups, func(g *memberGroup) (err error) {
 		all[g.Index], err = c.membership(ctx, g)
-		if removing == c.roster.ReplicaID() && errors.Is(err, raft.ErrLeft) {
+		if removing == c.roster.ReplicaID() && errors.Is(err, raft.ErrRemovedFromGroup) {
 			all[g.Index], err = raft.Membership{Removed: map[uint64]bool{removing: true}}, nil
 		}
 		return err
@@ -371,7 +371,7 @@ func (c *memberChange) remove(ctx context.Context, id uint64) error {
 	}
 	for _, g := range c.order {
 		switch err := c.run(ctx, g, planRemoval); {
-		case id == c.roster.ReplicaID() && errors.Is(err, raft.ErrLeft):
+		case id == c.roster.ReplicaID() && errors.Is(err, raft.ErrRemovedFromGroup):
 			continue // this replica may still be in the remaining groups
 		case err != nil:
 			return err
@@ -418,7 +418,7 @@ func (c *memberChange) awaitPromotion(ctx context.Context, id uint64) error {
 			return nil, true, nil
 		case len(m.Voters()) >= limits.MaxVoters:
 			return nil, true, nil
-		case member.NonVoting: // configured never to become a voter
+		case member.NeverPromote: // configured never to become a voter
 			return nil, false, fmt.Errorf("%w: replica %d is a member, but will never become a voter: its Options.NonVoting is set", errs.ErrMember, id)
 		case m.Contacted[id]:
 			c.reportStep(id, locktype.StepStarted)

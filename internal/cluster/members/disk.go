@@ -30,7 +30,7 @@ func (d *DelayMonitor) diskStall() time.Duration {
 func (d *DelayMonitor) logStall(before, current time.Duration) {
 	switch {
 	case before == 0 && current > 0:
-		d.Log.Warn("the disk of this replica is stalled: a write has not completed", "dir", d.dir, "pending", proc.RoundDelay(current))
+		d.Log.Warn("the disk of this replica is stalled: a write has not completed", "dir", d.dir, "pending", proc.RoundForDisplay(current))
 	case before > 0 && current == 0:
 		d.Log.Info("the disk of this replica is no longer stalled", "dir", d.dir)
 	}

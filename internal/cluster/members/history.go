@@ -42,7 +42,7 @@ func (ro *Roster) historyLoop() {
 		interval := MemberPollInterval
 		// A promotion is expected if there is room for a voter, and a non-voter is not configured to stay one
 		// (NonVoting).
-		if len(m.Voters()) < limits.MaxVoters && slices.ContainsFunc(m.Members, func(x raft.Member) bool { return !x.Voting && !x.NonVoting }) {
+		if len(m.Voters()) < limits.MaxVoters && slices.ContainsFunc(m.Members, func(x raft.Member) bool { return !x.Voting && !x.NeverPromote }) {
 			interval = ro.ElectionTimeout / 4
 		}
 		if !ro.Sleep(interval, ro.history.membersChanged) {

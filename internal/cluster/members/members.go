@@ -141,7 +141,7 @@ func (ro *Roster) List(ctx context.Context) ([]locktype.Member, error) {
 		return nil, err
 	}
 	var m raft.Membership
-	if g := ro.groups[firstGroup]; protocol.IsStale(ctx) {
+	if g := ro.groups[firstGroup]; protocol.StaleAllowed(ctx) {
 		for id, address := range g.engine().Members() { // the voters only, from local state
 			m.Members = append(m.Members, raft.Member{ID: id, Address: address, Zone: ro.local.Host().Zone(id), Voting: true})
 		}
@@ -154,7 +154,7 @@ func (ro *Roster) List(ctx context.Context) ([]locktype.Member, error) {
 	for _, x := range m.Members {
 		// Voting is the member's current role. NonVoting means that it is configured never to become a voter.
 		all = append(all, locktype.Member{
-			ID: x.ID, Address: x.Address, Zone: x.Zone, Voting: x.Voting, NonVoting: x.NonVoting, MaxLevel: x.MaxLevel,
+			ID: x.ID, Address: x.Address, Zone: x.Zone, Voting: x.Voting, NonVoting: x.NeverPromote, MaxLevel: x.MaxLevel,
 		})
 	}
 	slices.SortFunc(all, func(a, b locktype.Member) int { return cmp.Compare(a.ID, b.ID) })
@@ -170,19 +170,19 @@ type memberGroup struct {
 
 func (g *memberGroup) engine() raft.Engine { return g.roster.local.Engine(g.Index) }
 
-// membership performs a linearizable read of the group's membership, with retries. It returns raft.ErrLeft if this
+// membership performs a linearizable read of the group's membership, with retries. It returns raft.ErrRemovedFromGroup if this
 // replica has been removed from the group.
 func (g *memberGroup) membership(ctx context.Context) (m raft.Membership, err error) {
 	left := false
 	err = g.RetryRead(ctx, func(attemptCtx context.Context) (err error) {
 		m, err = g.engine().Membership(attemptCtx)
-		if left = errors.Is(err, raft.ErrLeft); left {
+		if left = errors.Is(err, raft.ErrRemovedFromGroup); left {
 			return nil
 		}
 		return err
 	})
 	if left {
-		return m, raft.ErrLeft
+		return m, raft.ErrRemovedFromGroup
 	}
 	return m, err
 }

@@ -243,7 +243,7 @@ func (m *Monitor) explain(h *locktype.Health) {
 // hasLostDisk reports whether the process at a voter's address rejects connections because its data directory is empty.
 func hasLostDisk(r locktype.ReplicaHealth) bool {
 	rejection, ok := errors.AsType[*peer.Rejection](r.Err)
-	return ok && rejection.Code == peer.CodeEmpty
+	return ok && rejection.Code == peer.CodeEmptyDirectory
 }
 
 // predecessor returns the highest replica ID other than id that is recorded at address, or 0.

@@ -43,7 +43,7 @@ func (g *memberGroup) transferToFaster() error {
 	}
 	ownDelays := delays.Local()
 	ro.Log.Warn("this replica is much slower than another: handing over leadership", "to", targets[0],
-		"delay", proc.RoundDelay(ownDelays.Scheduling), "sync", proc.RoundDelay(ownDelays.Sync))
+		"delay", proc.RoundForDisplay(ownDelays.Scheduling), "sync", proc.RoundForDisplay(ownDelays.Sync))
 	ctx, cancel := ro.Clock.WithTimeout(ro.Ctx, ro.ElectionTimeout+ro.Scheduling.Slack(transferWakeups)+transferWakeups*ownDelays.Sync)
 	defer cancel()
 	err := g.engine().Transfer(ctx, targets[0])

@@ -39,7 +39,7 @@ func (m *Monitor) AddStatus(s *locktype.Status) {
 		s.Warnings = append(s.Warnings, m.stallMessage(stall))
 	case m.Delays.Slow() && ownDelays.Scheduling < proc.StarvationThreshold && ownDelays.Sync >= proc.StarvationThreshold:
 		// The disk is the cause, not the CPU. The same threshold applies to both delays.
-		s.Warnings = append(s.Warnings, fmt.Sprintf("the disk of this replica is much slower than another's: a sync takes %v", proc.RoundDelay(ownDelays.Sync)))
+		s.Warnings = append(s.Warnings, fmt.Sprintf("the disk of this replica is much slower than another's: a sync takes %v", proc.RoundForDisplay(ownDelays.Sync)))
 	}
 }
 

@@ -37,7 +37,7 @@ func (l *Log) Start(m raft.StateMachine, admit func() (retry <-chan struct{}, er
 }
 
 // Pause blocks further entries until Resume is called. When Pause returns, no entry is being applied.
-func (l *Log) Stop() {
+func (l *Log) Pause() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.resumed == nil {
@@ -94,7 +94,7 @@ func (l *Log) RoundTrip(int) time.Duration { return 0 }
 
 // Close pauses the log, which has no resources to release.
 func (l *Log) Close() error {
-	l.Stop()
+	l.Pause()
 	return nil
 }
 

@@ -152,7 +152,7 @@ func (s *Store) HasConflict(replica uint64) bool {
 func (s *Store) mergeBindingsLocked(self uint64, h *hello) (superseded map[uint64]string, conflicts []diskConflict, err error) {
 	ours := s.Bindings()
 	if id, theirs, conflict := findBindingConflict(ours, h.bindings); conflict {
-		return nil, nil, &Rejection{Code: CodeMembers, By: self, Text: fmt.Sprintf(
+		return nil, nil, &Rejection{Code: CodeBootstrapMismatch, By: self, Text: fmt.Sprintf(
 			"replica id %d is bound to disk ID %s in the log of replica %d, and to disk ID %s in the log of replica %d: "+
 				"the cluster was bootstrapped twice", id, ours[id], self, theirs, h.Replica)}
 	}

@@ -40,7 +40,7 @@ func TestPairOverrules(t *testing.T) {
 			_, _, _, err = b.admit(1, greeting(id, 0xb, "b:1"))
 			var rejection *Rejection
 			require.ErrorAs(t, err, &rejection)
-			require.Equal(t, CodeWiped, rejection.Code)
+			require.Equal(t, CodeWrongOrStaleDisk, rejection.Code)
 			require.ErrorContains(t, err, DiskID{0xb}.String())
 			require.ErrorContains(t, err, b.Bindings()[id].String())
 		}
@@ -121,7 +121,7 @@ func TestPairByHearsay(t *testing.T) {
 	_, _, _, err = one.admit(1, from(three, 3))
 	var rejection *Rejection
 	require.ErrorAs(t, err, &rejection)
-	require.Equal(t, CodeMembers, rejection.Code)
+	require.Equal(t, CodeBootstrapMismatch, rejection.Code)
 }
 
 // Two storages under an id that the log does not name yet are noticed on both sides when those
@@ -164,7 +164,7 @@ func TestDisownedByItsOwnGreeting(t *testing.T) {
 	var rejection *Rejection
 	_, _, _, err = b.admit(1, wrong)
 	require.ErrorAs(t, err, &rejection)
-	require.Equal(t, CodeWiped, rejection.Code)
+	require.Equal(t, CodeWrongOrStaleDisk, rejection.Code)
 	_, _, _, err = b.admit(1, greeting(5, 0xa, "a:1"))
 	require.NoError(t, err, "the storage that the log names is isolated")
 }

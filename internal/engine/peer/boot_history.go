@@ -127,7 +127,7 @@ func (r record) withGossipedBoot(boot Boot, known BootHistory) (record, bool) {
 func (r record) checkHistory(self uint64, h *hello) error {
 	history := h.bootHistory()
 	rolledBack := func(boot Boot, by string) error {
-		return &Rejection{Code: CodeWiped, By: self, Text: fmt.Sprintf(
+		return &Rejection{Code: CodeWrongOrStaleDisk, By: self, Text: fmt.Sprintf(
 			"replica %d runs on an old copy of its data directory (disk ID %s): %s has seen its boot %d, "+
 				"which is missing from the history of this copy, now at boot %d",
 			h.Replica, h.DiskID, by, boot.Epoch, h.Epoch)}
@@ -137,7 +137,7 @@ func (r record) checkHistory(self uint64, h *hello) error {
 		case lacksBoot:
 			return rolledBack(r.boot(), fmt.Sprintf("replica %d", self))
 		case historyTooShort:
-			return &Rejection{Code: CodeUnverifiable, By: self, Text: fmt.Sprintf(
+			return &Rejection{Code: CodeUnverifiableDisk, By: self, Text: fmt.Sprintf(
 				"replica %d was last seen by replica %d at boot %d, but its boot history now begins at boot %d, so a rollback of its directory cannot be ruled out: "+
 					"the refusing replica %d was away for too long, replace it by one with a new id (ReplaceReplica)",
 				h.Replica, self, r.epoch, history.CompleteFrom, self)}

@@ -33,13 +33,13 @@ func copyRefused(t *testing.T, by, back *node) {
 	var r *Rejection
 	_, err := back.dial(t, by.cfg.Self.Replica, by)
 	require.ErrorAs(t, err, &r)
-	require.Equal(t, CodeWiped, r.Code)
+	require.Equal(t, CodeWrongOrStaleDisk, r.Code)
 	require.ErrorContains(t, err, "old copy")
 	require.Equal(t, r, receive(t, back.refused))
 	_, err = by.dial(t, back.cfg.Self.Replica, back)
 	require.ErrorAs(t, err, &r)
-	require.Equal(t, CodeWiped, r.Code)
-	require.Equal(t, CodeWiped, receive(t, back.refused).Code)
+	require.Equal(t, CodeWrongOrStaleDisk, r.Code)
+	require.Equal(t, CodeWrongOrStaleDisk, receive(t, back.refused).Code)
 	require.Empty(t, by.refused, "it is the copy that is refused, and not who refuses it")
 }
 
@@ -268,12 +268,12 @@ func TestTooManyStarts(t *testing.T) {
 	var r *Rejection
 	_, err = now.dial(t, 2, away)
 	require.ErrorAs(t, err, &r)
-	require.Equal(t, CodeUnverifiable, r.Code)
+	require.Equal(t, CodeUnverifiableDisk, r.Code)
 	require.ErrorContains(t, err, "replace it")
 	require.Equal(t, r, receive(t, now.refused))
 	_, err = away.dial(t, 1, now)
 	require.ErrorAs(t, err, &r)
-	require.Equal(t, CodeUnverifiable, r.Code)
+	require.Equal(t, CodeUnverifiableDisk, r.Code)
 	require.Contains(t, said.String(), "away for too long")
 	_, err = now.dial(t, 3, present)
 	require.NoError(t, err, "others go on with both")
@@ -288,7 +288,7 @@ func TestTooManyStarts(t *testing.T) {
 func TestLongestGreeting(t *testing.T) {
 	h := hello{Identity: born(1), to: 2}
 	h.DiskID, h.Groups = DiskID{9}, 1
-	h.Cluster, h.Address, h.Zone = strings.Repeat("c", maxClusterNameLen), strings.Repeat("a", maxAddressLen), strings.Repeat("z", MaxZone)
+	h.Cluster, h.Address, h.Zone = strings.Repeat("c", maxClusterNameLen), strings.Repeat("a", maxAddressLen), strings.Repeat("z", MaxZoneLen)
 	for i := range uint64(MaxBoots) {
 		h.Epoch += 1 << 20 // starts that nobody saw lie between those that are named
 		h.Incarnation = i

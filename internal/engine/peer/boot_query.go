@@ -21,7 +21,7 @@ var errBootQueryAnswered = errors.New("peer: boot query answered")
 //     was running, and lacks whatever the original has acknowledged since. Without the query, this would look like a
 //     normal restart.
 //   - Both histories include the recorded boot, but the sender's lacks the responder's. There is no way to tell which
-//     is the copy, so the rejection has CodeUnverifiable, which stops neither process.
+//     is the copy, so the rejection has CodeUnverifiableDisk, which stops neither process.
 //
 // After a normal restart, the address is either unused or served by the sender. The check costs queryBoot's connect
 // timeout if the host is down, and its full timeout if the process is busy or frozen. Older releases close the
@@ -37,11 +37,11 @@ func (t *Transport) checkNoDuplicate(h *hello) error {
 	case err != nil || responder.boot() == h.boot():
 		return nil
 	case h.bootHistory().search(responder.boot()) == includesBoot:
-		return &Rejection{Code: CodeWiped, By: self, Text: fmt.Sprintf(
+		return &Rejection{Code: CodeWrongOrStaleDisk, By: self, Text: fmt.Sprintf(
 			"replica %d runs on a copy of a data directory (disk ID %s) whose original runs too: the original responds as boot %d at %s, and the copy is at boot %d",
 			h.Replica, h.DiskID, responder.Epoch, addr, h.Epoch)}
 	case len(responder.History.Boots) > 0 && t.cfg.Store.checkSender(self, &hello{Identity: responder}) == nil:
-		return &Rejection{Code: CodeUnverifiable, By: self, Text: fmt.Sprintf(
+		return &Rejection{Code: CodeUnverifiableDisk, By: self, Text: fmt.Sprintf(
 			"two processes run as replica %d, on copies of one data directory (disk ID %s): one sent a handshake as boot %d, and the other responds at %s as boot %d. "+
 				"Replica %d cannot tell which is the original: stop the copy",
 			h.Replica, h.DiskID, h.Epoch, addr, responder.Epoch, self)}

@@ -25,12 +25,12 @@ func besideRefused(t *testing.T, by, beside *node) {
 	var r *Rejection
 	_, err = beside.dial(t, by.cfg.Self.Replica, by)
 	require.ErrorAs(t, err, &r)
-	require.Equal(t, CodeWiped, r.Code)
+	require.Equal(t, CodeWrongOrStaleDisk, r.Code)
 	require.ErrorContains(t, err, "whose original runs")
 	require.Equal(t, r, receive(t, beside.refused))
 	_, err = by.dial(t, 1, beside)
 	require.ErrorAs(t, err, &r)
-	require.Equal(t, CodeWiped, receive(t, beside.refused).Code)
+	require.Equal(t, CodeWrongOrStaleDisk, receive(t, beside.refused).Code)
 	after, err := os.ReadFile(by.book.path)
 	require.NoError(t, err)
 	require.Equal(t, string(before), string(after))
@@ -115,9 +115,9 @@ func TestOlderCopyBesideTheOriginal(t *testing.T) {
 		var r *Rejection
 		_, err = dial()
 		require.ErrorAs(t, err, &r)
-		require.Equal(t, CodeUnverifiable, r.Code, "it may be the original")
+		require.Equal(t, CodeUnverifiableDisk, r.Code, "it may be the original")
 		require.ErrorContains(t, err, "two processes run as replica 1")
-		require.Equal(t, CodeUnverifiable, receive(t, beside.refused).Code)
+		require.Equal(t, CodeUnverifiableDisk, receive(t, beside.refused).Code)
 	}
 	_, err = missed.dial(t, 2, saw)
 	require.NoError(t, err)
@@ -144,9 +144,9 @@ func TestOriginalIsMetAfterItsCopy(t *testing.T) {
 	var r *Rejection
 	_, err = missed.dial(t, 1, original)
 	require.ErrorAs(t, err, &r)
-	require.Equal(t, CodeUnverifiable, r.Code)
+	require.Equal(t, CodeUnverifiableDisk, r.Code)
 	original.Announce([]uint64{1, 2}, route{2: missed.addr})
-	require.Equal(t, CodeUnverifiable, receive(t, original.refused).Code, "as long as the copy runs")
+	require.Equal(t, CodeUnverifiableDisk, receive(t, original.refused).Code, "as long as the copy runs")
 	require.NoError(t, beside.Close())
 	require.Eventually(t, func() bool {
 		missed.book.mu.Lock()

@@ -14,9 +14,9 @@ func (t *Transport) checkBootstrap(h *hello) error {
 	var describe func(one, other *Identity) string
 	switch {
 	case h.MembersHash != 0 && self.MembersHash != 0 && h.MembersHash != self.MembersHash:
-		code, describe = CodeMembers, (*Identity).describeMembersMismatch
+		code, describe = CodeBootstrapMismatch, (*Identity).describeMembersMismatch
 	case h.groups() != self.groups():
-		code, describe = CodeGroups, (*Identity).describeGroupsMismatch
+		code, describe = CodeGroupCountMismatch, (*Identity).describeGroupsMismatch
 	default:
 		return nil
 	}

@@ -121,7 +121,7 @@ func (t *Transport) checkMisdirectedJoin(h *hello) error {
 	if h.relation != misdirected || h.dialedAddr == "" || h.MembersHash != 0 || hostport.Same(t.cfg.Store.Address(h.Replica), h.Address) {
 		return nil
 	}
-	return &Rejection{Code: CodeCluster, By: t.cfg.Self.Replica, Text: fmt.Sprintf(
+	return &Rejection{Code: CodeWrongCluster, By: t.cfg.Self.Replica, Text: fmt.Sprintf(
 		"%s leads to %s, whose cluster has not added replica %d at %s", h.dialedAddr, t.cfg.Self.Address, h.Replica, h.Address)}
 }
 
@@ -163,7 +163,7 @@ func (t *Transport) trustsRejection(r *Rejection, addr string) bool {
 // makeNonFatal turns a rejection that could stop this replica into a harmless one. It is used when the sender has not
 // proved that it belongs to this cluster.
 func (t *Transport) makeNonFatal(r *Rejection) *Rejection {
-	return &Rejection{Code: CodeCluster, By: r.By, Unverified: true, Text: fmt.Sprintf(
+	return &Rejection{Code: CodeWrongCluster, By: r.By, Unverified: true, Text: fmt.Sprintf(
 		"%s (ignored, since the sender may belong to another cluster named %q)", r.Text, t.cfg.Self.Cluster)}
 }
 
@@ -178,5 +178,5 @@ func (t *Transport) rejectForeign(h *hello) *Rejection {
 	}
 	t.failures.recordForeign(foreignPeer{h.Address, Printable(fmt.Sprintf("refused replica %d at %s: it belongs to another cluster%s %q",
 		h.Replica, h.Address, named, h.Cluster))})
-	return &Rejection{Code: CodeCluster, By: self.Replica, Text: text}
+	return &Rejection{Code: CodeWrongCluster, By: self.Replica, Text: text}
 }

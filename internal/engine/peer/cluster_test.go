@@ -75,7 +75,7 @@ func olderRelease(t *testing.T, code Code, diskID DiskID) (addr string) {
 
 func TestOlderReleaseMustProveItsCluster(t *testing.T) {
 	for name, diskID := range map[string]DiskID{"ours": {2}, "foreign": {99}, "cannot say": {}} {
-		for _, code := range []Code{CodeWiped, CodeRemoved, CodeMembers, CodeGroups} {
+		for _, code := range []Code{CodeWrongOrStaleDisk, CodeRemoved, CodeBootstrapMismatch, CodeGroupCountMismatch} {
 			a := member(t, 1, 1, 2, 3)
 			_, err := a.Dial(t.Context(), 2, olderRelease(t, code, diskID))
 			require.Error(t, err)
@@ -88,7 +88,7 @@ func TestOlderReleaseMustProveItsCluster(t *testing.T) {
 
 func TestAnotherRecordDoesNotVouchForAStranger(t *testing.T) {
 	a, b := member(t, 1, 1, 2, 3), member(t, 2, 1, 2, 3)
-	a.pointAlias(olderRelease(t, CodeWiped, DiskID{99}), b.addr)
+	a.pointAlias(olderRelease(t, CodeWrongOrStaleDisk, DiskID{99}), b.addr)
 	_, err := a.Dial(t.Context(), 2, alias)
 	require.NoError(t, err)
 	require.True(t, receive(t, a.refused).Unverified)
@@ -104,7 +104,7 @@ func TestNothingOfAnotherClusterIsRecorded(t *testing.T) {
 		_, err := dial()
 		var rejection *Rejection
 		require.ErrorAs(t, err, &rejection)
-		require.Equal(t, CodeCluster, rejection.Code)
+		require.Equal(t, CodeWrongCluster, rejection.Code)
 	}
 	require.Empty(t, ours.book.Addresses())
 	require.False(t, ours.book.Removed(2))

@@ -53,7 +53,7 @@ func (t *Transport) checkOwnBinding(h *hello) error {
 	if !ok || boundDisk == self.DiskID || !t.cfg.Store.AllowsDisk(self.Replica, boundDisk) {
 		return nil
 	}
-	rejection := &Rejection{Code: CodeWiped, By: h.Replica, Text: fmt.Sprintf(
+	rejection := &Rejection{Code: CodeWrongOrStaleDisk, By: h.Replica, Text: fmt.Sprintf(
 		"replica %d has disk ID %s, but the Raft log binds its id to disk ID %s", self.Replica, self.DiskID, boundDisk)}
 	rejection.NextID = t.cfg.Store.NextID(slices.AppendSeq(slices.Clone(h.removed), maps.Keys(h.bindings))...)
 	t.cfg.OnRejected(rejection)

@@ -173,5 +173,5 @@ func (t *Transport) rejectWhileDirEmpty(h *hello) error {
 	if h.Bootstrapped && t.cfg.OnMemberExpected != nil {
 		t.cfg.OnMemberExpected()
 	}
-	return &Rejection{Code: CodeEmpty, Text: "its directory is empty"}
+	return &Rejection{Code: CodeEmptyDirectory, Text: "its directory is empty"}
 }

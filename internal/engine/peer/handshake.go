@@ -19,7 +19,7 @@ func (t *Transport) serverHandshake(raw net.Conn) (hello, net.Conn, error) {
 	conn, err := t.maybeTLS(ctx, raw, 0 /* dialedID: none on the accepting side */)
 	if err != nil {
 		if errors.Is(err, errPeerLacksTLS) {
-			t.sendRejection(raw, &hello{}, &Rejection{Code: CodeCertificate, By: t.cfg.Self.Replica, Text: "this replica uses TLS, and the other one does not"})
+			t.sendRejection(raw, &hello{}, &Rejection{Code: CodeBadCertificate, By: t.cfg.Self.Replica, Text: "this replica uses TLS, and the other one does not"})
 		}
 		return hello{}, nil, err
 	}
@@ -71,7 +71,7 @@ func (t *Transport) checkHello(conn net.Conn, payload []byte, outbound *Conn, ad
 	h, version, err := decodeHello(payload)
 	switch {
 	case version != protocolVersion:
-		return h, reject(CodeProtocol, "protocol version %d, not %d", version, protocolVersion)
+		return h, reject(CodeProtocolMismatch, "protocol version %d, not %d", version, protocolVersion)
 	case err != nil:
 		return h, err
 	case h.Cluster != self.Cluster:
@@ -83,15 +83,15 @@ func (t *Transport) checkHello(conn net.Conn, payload []byte, outbound *Conn, ad
 	case h.relation == otherCluster:
 		return h, t.rejectForeign(&h)
 	case h.to != self.Replica:
-		return h, reject(CodeReplica, "this is replica %d, not %d", self.Replica, h.to)
+		return h, reject(CodeWrongReplica, "this is replica %d, not %d", self.Replica, h.to)
 	case h.Replica == self.Replica:
-		return h, reject(CodeReplica, "both ends of the connection have replica id %d", self.Replica)
+		return h, reject(CodeWrongReplica, "both ends of the connection have replica id %d", self.Replica)
 	case outbound != nil && h.Replica != outbound.replica:
-		return h, reject(CodeReplica, "replica %d answered in place of %d", h.Replica, outbound.replica)
+		return h, reject(CodeWrongReplica, "replica %d answered in place of %d", h.Replica, outbound.replica)
 	}
 	// Authenticate the peer before anything is recorded under the ID in its hello.
 	if err := t.verifyPeerCert(conn, h.Replica); err != nil {
-		return h, reject(CodeCertificate, "%v", err)
+		return h, reject(CodeBadCertificate, "%v", err)
 	}
 	if err := t.checkMisdirectedJoin(&h); err != nil {
 		return h, err
@@ -188,7 +188,7 @@ func (t *Transport) handleRejection(by uint64, payload []byte, trusted func(*Rej
 	if err != nil {
 		return err
 	}
-	if r.By != by && r.Code != CodeReplica && r.Code != CodeCluster && r.Code != CodeProtocol {
+	if r.By != by && r.Code != CodeWrongReplica && r.Code != CodeWrongCluster && r.Code != CodeProtocolMismatch {
 		return r
 	}
 	if r.Code.mayBeFatal() && !trusted(r) {

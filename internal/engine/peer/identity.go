@@ -19,8 +19,8 @@ const (
 
 	maxBootstrapIDLen = 64 // bytes in a bootstrap ID
 
-	// MaxZone bounds the name of a zone, in bytes.
-	MaxZone = 64
+	// MaxZoneLen bounds the name of a zone, in bytes.
+	MaxZoneLen = 64
 
 	// maxGossipBytes bounds the address gossip in a hello, and maxRemovedIDs the number of removed replicas that it
 	// lists, so that it fits in maxHandshakeFrame.
@@ -115,36 +115,36 @@ func (a advertisement) newerThan(other advertisement) bool {
 type Code uint8
 
 const (
-	// CodeProtocol means that the peer uses a different protocol version.
-	CodeProtocol Code = iota + 1
-	// CodeCluster means that the peer belongs to another cluster.
-	CodeCluster
-	// CodeReplica means that one side does not have the replica ID that the other expected.
-	CodeReplica
-	// CodeMembers means that the peer was bootstrapped with different members, or in a separate bootstrap.
-	CodeMembers
-	// CodeWiped means that the peer's disk is not the one recorded for its replica ID, or is an older copy of it.
-	CodeWiped
-	// CodeCertificate means that the peer's TLS certificate does not match the replica ID in its hello.
-	CodeCertificate
-	// CodeGroups means that the peer was bootstrapped with a different number of groups.
-	CodeGroups
+	// CodeProtocolMismatch means that the peer uses a different protocol version.
+	CodeProtocolMismatch Code = iota + 1
+	// CodeWrongCluster means that the peer belongs to another cluster.
+	CodeWrongCluster
+	// CodeWrongReplica means that one side does not have the replica ID that the other expected.
+	CodeWrongReplica
+	// CodeBootstrapMismatch means that the peer was bootstrapped with different members, or in a separate bootstrap.
+	CodeBootstrapMismatch
+	// CodeWrongOrStaleDisk means that the peer's disk is not the one recorded for its replica ID, or is an older copy of it.
+	CodeWrongOrStaleDisk
+	// CodeBadCertificate means that the peer's TLS certificate does not match the replica ID in its hello.
+	CodeBadCertificate
+	// CodeGroupCountMismatch means that the peer was bootstrapped with a different number of groups.
+	CodeGroupCountMismatch
 	// CodeRemoved means that the peer was removed from the cluster.
 	CodeRemoved
-	// CodeUnverifiable means that the peer's disk may be either the recorded one or an older copy. Its boot history no
+	// CodeUnverifiableDisk means that the peer's disk may be either the recorded one or an older copy. Its boot history no
 	// longer reaches back far enough, or two copies are running.
-	CodeUnverifiable
-	// CodeEmpty means that the rejecting process has an empty data directory and no replica ID yet.
-	CodeEmpty
+	CodeUnverifiableDisk
+	// CodeEmptyDirectory means that the rejecting process has an empty data directory and no replica ID yet.
+	CodeEmptyDirectory
 )
 
 // mayBeFatal reports whether the rejected replica may stop because of c.
 func (c Code) mayBeFatal() bool {
-	return c.needsNewID() || c == CodeMembers || c == CodeGroups || c == CodeReplica
+	return c.needsNewID() || c == CodeBootstrapMismatch || c == CodeGroupCountMismatch || c == CodeWrongReplica
 }
 
 // needsNewID reports whether the rejected replica must be replaced by one with a new ID.
-func (c Code) needsNewID() bool { return c == CodeWiped || c == CodeRemoved }
+func (c Code) needsNewID() bool { return c == CodeWrongOrStaleDisk || c == CodeRemoved }
 
 // A Rejection is the error with which a replica declines a handshake.
 type Rejection struct {
@@ -158,7 +158,7 @@ type Rejection struct {
 	// NextID is an unused ID for a replacement of the rejected replica, or 0 if none was sent.
 	NextID uint64
 	// Unverified is set by the receiver of a fatal rejection if it cannot confirm that the sender belongs to its
-	// cluster. The receiver then also changes Code to CodeCluster, which is not fatal.
+	// cluster. The receiver then also changes Code to CodeWrongCluster, which is not fatal.
 	Unverified bool
 
 	relation relation // whether the rejecting replica sees the rejected one as part of its cluster
@@ -350,11 +350,11 @@ func decodeHello(b []byte) (h hello, version uint16, err error) {
 
 // decodeGossip decodes the zone, voting preference, gossip and removed IDs, which the earliest releases omit.
 func (h *hello) decodeGossip(r *reader) {
-	h.Zone, h.NoVote = r.string(MaxZone), r.bool()
+	h.Zone, h.NoVote = r.string(MaxZoneLen), r.bool()
 	for n := int(r.uint16()); n > 0 && !r.failed; n-- {
 		h.addressGossip = append(h.addressGossip, gossip{
 			replica: r.uint64(), sinceContact: time.Duration(r.uint64()),
-			advertisement: advertisement{epoch: r.uint64(), overriddenAt: int64(r.uint64()), address: r.string(maxAddressLen), zone: r.string(MaxZone), noVote: r.bool()},
+			advertisement: advertisement{epoch: r.uint64(), overriddenAt: int64(r.uint64()), address: r.string(maxAddressLen), zone: r.string(MaxZoneLen), noVote: r.bool()},
 		})
 	}
 	h.removed = r.ids()

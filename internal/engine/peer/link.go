@@ -146,7 +146,7 @@ func (l *Link) collect() bool {
 	wait := l.backoff.Next()
 	// A rejection gets a longer backoff, unless the peer only has an empty data directory and is about to become a
 	// replica.
-	if rejection := (*Rejection)(nil); errors.As(d.err, &rejection) && rejection.Code != CodeEmpty {
+	if rejection := (*Rejection)(nil); errors.As(d.err, &rejection) && rejection.Code != CodeEmptyDirectory {
 		wait = l.t.timeoutOf(rejectedBackoffUnits)
 		if f := l.t.cfg.Faults; f != nil { // a test's fault injector may speed up the retry
 			wait = f.Shorten(wait)

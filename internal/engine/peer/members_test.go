@@ -269,7 +269,7 @@ func TestGreetingLengths(t *testing.T) {
 	got, _, err = decodeHello(h.encode())
 	require.NoError(t, err)
 	require.Equal(t, h.Members[:maxMemberIDs], got.Members)
-	r := Rejection{Code: CodeMembers, By: 1, Text: h.describeMembersMismatch(&Identity{Replica: 2, Members: h.Members[1:]}), Members: h.Members}
+	r := Rejection{Code: CodeBootstrapMismatch, By: 1, Text: h.describeMembersMismatch(&Identity{Replica: 2, Members: h.Members[1:]}), Members: h.Members}
 	require.Greater(t, len(r.Text), maxRejectionTextLen)
 	back, err := decodeRejection(r.encode())
 	require.NoError(t, err)

@@ -166,10 +166,10 @@ func TestRefusals(t *testing.T) {
 		dial uint64
 		code Code
 	}{
-		{"another cluster", Identity{Replica: 1, Cluster: "other"}, 2, CodeCluster},
-		{"another replica dialled", Identity{Replica: 1}, 3, CodeReplica},
-		{"the same replica", Identity{Replica: 2}, 2, CodeReplica},
-		{"other initial members", Identity{Replica: 1, MembersHash: 8}, 2, CodeMembers},
+		{"another cluster", Identity{Replica: 1, Cluster: "other"}, 2, CodeWrongCluster},
+		{"another replica dialled", Identity{Replica: 1}, 3, CodeWrongReplica},
+		{"the same replica", Identity{Replica: 2}, 2, CodeWrongReplica},
+		{"other initial members", Identity{Replica: 1, MembersHash: 8}, 2, CodeBootstrapMismatch},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -221,7 +221,7 @@ func TestAnotherReplicaAnswers(t *testing.T) {
 	_, err = a.Dial(ctx, 2, l.Addr().String())
 	var r *Rejection
 	require.ErrorAs(t, err, &r)
-	require.Equal(t, CodeReplica, r.Code)
+	require.Equal(t, CodeWrongReplica, r.Code)
 	require.EqualValues(t, 1, r.By)
 	require.ErrorContains(t, err, "replica 3 answered in place of 2")
 	require.Empty(t, a.book.withKnownPeers(nil))
@@ -258,13 +258,13 @@ func TestWiped(t *testing.T) {
 	_, err = wiped.dial(t, 2, peer)
 	var r *Rejection
 	require.ErrorAs(t, err, &r)
-	require.Equal(t, CodeWiped, r.Code)
+	require.Equal(t, CodeWrongOrStaleDisk, r.Code)
 	require.Equal(t, r, receive(t, wiped.refused))
 
 	_, err = peer.dial(t, 1, wiped)
 	require.ErrorAs(t, err, &r)
-	require.Equal(t, CodeWiped, r.Code)
-	require.Equal(t, CodeWiped, receive(t, wiped.refused).Code, "the wiped one learns of it when it is dialled, too")
+	require.Equal(t, CodeWrongOrStaleDisk, r.Code)
+	require.Equal(t, CodeWrongOrStaleDisk, receive(t, wiped.refused).Code, "the wiped one learns of it when it is dialled, too")
 	require.Empty(t, peer.refused)
 }
 
@@ -284,7 +284,7 @@ func TestHearsay(t *testing.T) {
 	_, err = wiped.dial(t, 3, never)
 	var r *Rejection
 	require.ErrorAs(t, err, &r)
-	require.Equal(t, CodeWiped, r.Code)
+	require.Equal(t, CodeWrongOrStaleDisk, r.Code)
 }
 
 // The record is on disk before a connection carries anything.
@@ -591,7 +591,7 @@ func TestProbe(t *testing.T) {
 	welcome, rejections := a.Probe(t.Context(), map[uint64]string{1: a.addr, 2: b.addr, 3: c.addr, 4: removed.addr})
 	require.Equal(t, []uint64{2}, welcome)
 	require.Len(t, rejections, 1)
-	require.Equal(t, CodeMembers, rejections[0].Code)
+	require.Equal(t, CodeBootstrapMismatch, rejections[0].Code)
 }
 
 func TestMeet(t *testing.T) {
@@ -710,8 +710,8 @@ func FuzzHello(f *testing.F) {
 }
 
 func FuzzRefusal(f *testing.F) {
-	f.Add((&Rejection{Code: CodeWiped, By: 7, Text: "why"}).encode())
-	f.Add((&Rejection{Code: CodeMembers, By: 7, Text: "why", Members: []uint64{1, 7}, Bootstrapped: true}).encode())
+	f.Add((&Rejection{Code: CodeWrongOrStaleDisk, By: 7, Text: "why"}).encode())
+	f.Add((&Rejection{Code: CodeBootstrapMismatch, By: 7, Text: "why", Members: []uint64{1, 7}, Bootstrapped: true}).encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		r, err := decodeRejection(b)
 		if err != nil {
@@ -795,7 +795,7 @@ func TestGreetingWithoutALevel(t *testing.T) {
 	require.NoError(t, err)
 	require.EqualValues(t, 9, got.Level)
 
-	r := &Rejection{Code: CodeMembers, By: 1, Text: "why"}
+	r := &Rejection{Code: CodeBootstrapMismatch, By: 1, Text: "why"}
 	b = r.encode()
 	for _, b := range [][]byte{b, b[:len(b)-1], b[:len(b)-4], append(b, "of a newer version"...)} {
 		got, err := decodeRejection(b)

@@ -26,7 +26,7 @@ func AnnounceTime(electionTimeout time.Duration) time.Duration {
 
 // Probe performs a handshake with all addresses concurrently, and returns when all have finished or ctx is done. It
 // returns the replicas that accepted this one, and the rejections. A replica found at another's address yields a
-// CodeReplica rejection. Replicas that did not respond are in neither result.
+// CodeWrongReplica rejection. Replicas that did not respond are in neither result.
 func (t *Transport) Probe(ctx context.Context, addresses map[uint64]string) (accepted []uint64, rejections []*Rejection) {
 	return t.ProbeFunc(ctx, addresses, func(int) {})
 }
@@ -59,7 +59,7 @@ func (t *Transport) ProbeFunc(ctx context.Context, addresses map[uint64]string,
 			case errors.As(err, &r):
 				rejections = append(rejections, r)
 			case errors.As(err, &other): // TLS detects the wrong replica before it can send a rejection
-				rejections = append(rejections, &Rejection{Code: CodeReplica, By: other.replica, Text: other.Error()})
+				rejections = append(rejections, &Rejection{Code: CodeWrongReplica, By: other.replica, Text: other.Error()})
 			}
 		})
 	}

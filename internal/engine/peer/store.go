@@ -373,17 +373,17 @@ func (s *Store) checkLocked(self uint64, h *hello) error {
 	case s.removed[h.Replica]:
 		return &Rejection{Code: CodeRemoved, By: self, Text: fmt.Sprintf("replica %d was removed from the cluster", h.Replica)}
 	case bound && boundDisk != h.DiskID:
-		return &Rejection{Code: CodeWiped, By: self, Text: fmt.Sprintf(
+		return &Rejection{Code: CodeWrongOrStaleDisk, By: self, Text: fmt.Sprintf(
 			"replica %d has disk ID %s, but the Raft log binds its id to disk ID %s", h.Replica, h.DiskID, boundDisk)}
 	case h.contradictsOwnBinding(): // recording this disk would block the one that the log binds to the ID
-		return &Rejection{Code: CodeWiped, By: self, Text: fmt.Sprintf(
+		return &Rejection{Code: CodeWrongOrStaleDisk, By: self, Text: fmt.Sprintf(
 			"replica %d has disk ID %s, but itself reports that the Raft log binds its id to disk ID %s", h.Replica, h.DiskID, h.bindings[h.Replica])}
 	case !ok && len(s.records) >= maxPeers: // there is no code for a full store
-		return &Rejection{Code: CodeReplica, By: self, Text: fmt.Sprintf("%d replicas are recorded already", maxPeers)}
+		return &Rejection{Code: CodeWrongReplica, By: self, Text: fmt.Sprintf("%d replicas are recorded already", maxPeers)}
 	case !ok, known.diskID == DiskID{}:
 		return nil
 	case known.diskID != h.DiskID:
-		return &Rejection{Code: CodeWiped, By: self, Text: fmt.Sprintf(
+		return &Rejection{Code: CodeWrongOrStaleDisk, By: self, Text: fmt.Sprintf(
 			"replica %d has disk ID %s, but was seen with disk ID %s before", h.Replica, h.DiskID, known.diskID)}
 	}
 	return known.checkHistory(self, h)

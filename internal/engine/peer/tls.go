@@ -201,7 +201,7 @@ func IsRejected(err error) bool {
 // isAuthFailure reports whether err means that one side did not accept the other's certificate or data directory.
 func isAuthFailure(err error) bool {
 	var r *Rejection
-	return errors.Is(err, errTLSAuth) || errors.As(err, &r) && (r.Code == CodeCertificate || r.Code == CodeWiped || r.Code == CodeUnverifiable)
+	return errors.Is(err, errTLSAuth) || errors.As(err, &r) && (r.Code == CodeBadCertificate || r.Code == CodeWrongOrStaleDisk || r.Code == CodeUnverifiableDisk)
 }
 
 // isClusterMismatch reports whether err rejects a replica for its cluster, bootstrap configuration or protocol version.
@@ -209,7 +209,7 @@ func isAuthFailure(err error) bool {
 // that it is waiting for peers.
 func isClusterMismatch(err error) bool {
 	var r *Rejection
-	return errors.As(err, &r) && (r.Code == CodeCluster || r.Code == CodeProtocol || r.Code == CodeMembers || r.Code == CodeGroups)
+	return errors.As(err, &r) && (r.Code == CodeWrongCluster || r.Code == CodeProtocolMismatch || r.Code == CodeBootstrapMismatch || r.Code == CodeGroupCountMismatch)
 }
 
 // drainBeforeClose half-closes conn and discards its input, so that the peer can read the last response. Closing with

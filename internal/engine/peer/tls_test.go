@@ -206,7 +206,7 @@ func TestTLSRefusals(t *testing.T) {
 			}
 			twoLog.await(t, "remote=127.0.0.1", tt.twoSays)
 			for range 3 * tt.refusals {
-				require.Equal(t, CodeCertificate, receive(t, one.refused).Code)
+				require.Equal(t, CodeBadCertificate, receive(t, one.refused).Code)
 			}
 			require.NoError(t, one.Close())
 			require.NoError(t, two.Close())
@@ -246,7 +246,7 @@ func TestProbeFindsAnotherReplica(t *testing.T) {
 				return
 			}
 			require.Len(t, rejections, 1)
-			require.Equal(t, CodeReplica, rejections[0].Code)
+			require.Equal(t, CodeWrongReplica, rejections[0].Code)
 			require.EqualValues(t, 6, rejections[0].By)
 		})
 	}

@@ -14,7 +14,7 @@ import (
 // StateMachine.Apply, which runs on every replica.
 type Log interface {
 	// Propose submits entry to be appended to the log. It returns nil once the entry has been applied on this replica,
-	// ErrDropped if it will certainly never be applied, and ErrClosed after Close. Any other error (ErrUnknown or ctx's
+	// ErrDropped if it will certainly never be applied, and ErrClosed after Close. Any other error (ErrOutcomeUnknown or ctx's
 	// error) leaves the outcome unknown: the entry may still be applied, much later. The caller must not modify entry
 	// afterwards, even after an error.
 	Propose(ctx context.Context, entry []byte) error
@@ -50,7 +50,7 @@ type Engine interface {
 	Members() map[uint64]string
 
 	// Membership returns the group's membership as of the time of the call or later. Like Barrier it makes one attempt,
-	// but the caller chooses the timeout. It returns ErrLeft once this replica has learned of its own removal, after
+	// but the caller chooses the timeout. It returns ErrRemovedFromGroup once this replica has learned of its own removal, after
 	// which it receives no updates from the group.
 	Membership(ctx context.Context) (Membership, error)
 

@@ -14,7 +14,7 @@ type StateMachine interface {
 	TakeIDBindings() map[uint64][16]byte
 
 	// Snapshot captures the current state in constant time and returns a function that writes it. The Engine calls each
-	// such function exactly once. The function returns ErrStopped once stop is closed. With a nil writer, it only
+	// such function exactly once. The function returns ErrSnapshotCanceled once stop is closed. With a nil writer, it only
 	// releases the captured state.
 	Snapshot() func(w io.Writer, stop <-chan struct{}) error
 

@@ -12,12 +12,12 @@ type Membership struct {
 
 // A Member is a replica of a group.
 type Member struct {
-	ID        uint64
-	Address   string // dial address; empty if unknown to this replica
-	Zone      string // failure domain that the member advertised
-	Voting    bool   // the member counts toward a quorum
-	NonVoting bool   // the member is configured never to become a voter
-	MaxLevel  int    // highest feature level (log format version) supported at the last handshake; 0 if unknown
+	ID           uint64
+	Address      string // dial address; empty if unknown to this replica
+	Zone         string // failure domain that the member advertised
+	Voting       bool   // the member counts toward a quorum
+	NeverPromote bool   // the member is configured never to become a voter
+	MaxLevel     int    // highest feature level (log format version) supported at the last handshake; 0 if unknown
 }
 
 // Member returns the member with the given ID, or nil.

@@ -223,7 +223,7 @@ func (r *Replica) startParticipating() error {
 // bootstrapError returns the error for a replica whose bootstrap configuration conflicts with that of its peers.
 func (r *Replica) bootstrapError(rejection *peer.Rejection, all []*peer.Rejection) error {
 	remedy := "correct the wrong options and restart those replicas; empty the directory of a replica that was started by mistake"
-	if rejection.Code == peer.CodeGroups {
+	if rejection.Code == peer.CodeGroupCountMismatch {
 		return fmt.Errorf("%w: %w. All replicas need the same Options.Groups: %s", ErrGroups, rejection, remedy)
 	}
 	own := sortedIDs(r.dir.identity.InitialMembers)

@@ -47,8 +47,8 @@ type Config struct {
 	// Restore is the path of the backup file from which the cluster is bootstrapped, or "".
 	Restore string
 	// BackupChecksum is the checksum of that file. RestoreErr is set instead if the file could not be read.
-	Backup     string
-	RestoreErr error
+	BackupChecksum string
+	RestoreErr     error
 
 	Platform
 }

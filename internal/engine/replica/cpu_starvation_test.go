@@ -89,7 +89,7 @@ func TestStarvedFollowerProposesWithoutHeartbeats(t *testing.T) {
 		require.Zero(t, leader)
 		require.ErrorIs(t, r.Propose(t.Context(), []byte("dropped")), raft.ErrDropped)
 		c.delay.Store(int64(20 * time.Millisecond))
-		require.ErrorIs(t, r.Propose(t.Context(), []byte("renewal")), raft.ErrUnknown)
+		require.ErrorIs(t, r.Propose(t.Context(), []byte("renewal")), raft.ErrOutcomeUnknown)
 		require.Equal(t, []string{"first", "renewal"}, c.running[c.lead].snapshotOfList())
 	})
 }

@@ -187,7 +187,7 @@ func (s *shard) forward(ctx context.Context, leader uint64, tagged []byte, appli
 		if out.withdraw(p) {
 			return raft.ErrDropped
 		}
-		return raft.ErrUnknown
+		return raft.ErrOutcomeUnknown
 	}
 	return r.awaitApplied(ctx, applied, p.failed, timeoutErr)
 }

@@ -165,7 +165,7 @@ func (f *fsm) applyIDBindings() error {
 }
 
 func (f *fsm) snapshotError(op string, err error) error {
-	if errors.Is(err, raft.ErrStopped) {
+	if errors.Is(err, raft.ErrSnapshotCanceled) {
 		return dragonboat.ErrSnapshotStopped
 	}
 	return fmt.Errorf("%s: %w", op, err)

@@ -56,7 +56,7 @@ func (r *Replica) checkOwnDiskID() error {
 	if r.registry.store.AllowsDisk(r.id, r.self.DiskID) {
 		return nil
 	}
-	return r.lostStateError(&peer.Rejection{Code: peer.CodeWiped, By: r.id, Text: fmt.Sprintf(
+	return r.lostStateError(&peer.Rejection{Code: peer.CodeWrongOrStaleDisk, By: r.id, Text: fmt.Sprintf(
 		"the Raft log binds this replica id to disk ID %s, but %s has disk ID %s", r.registry.store.Bindings()[r.id], r.dir.path, r.self.DiskID)})
 }
 

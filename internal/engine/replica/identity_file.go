@@ -168,7 +168,7 @@ func (d *directory) applyFirstStartOptions(cfg Config) error {
 		return cfg.RestoreErr
 	}
 	d.identity.Joined, d.identity.InitialMembers = cfg.Join, maps.Clone(cfg.Members)
-	d.identity.Groups, d.identity.Backup = 0, cfg.Backup
+	d.identity.Groups, d.identity.Backup = 0, cfg.BackupChecksum
 	if cfg.Groups > 1 {
 		d.identity.Groups = cfg.Groups
 	}
@@ -255,9 +255,9 @@ func (d *directory) checkRestore(cfg Config) error {
 			ErrDirectory, d.path)
 	case cfg.RestoreErr != nil:
 		return cfg.RestoreErr
-	case d.identity.Backup != cfg.Backup:
+	case d.identity.Backup != cfg.BackupChecksum:
 		return fmt.Errorf("%w: %s was bootstrapped from backup %.8s, and %s is backup %.8s",
-			ErrDirectory, d.path, d.identity.Backup, cfg.Restore, cfg.Backup)
+			ErrDirectory, d.path, d.identity.Backup, cfg.Restore, cfg.BackupChecksum)
 	}
 	return nil
 }

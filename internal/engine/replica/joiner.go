@@ -118,7 +118,7 @@ func (j *Joiner) handleDiscovery(peer.Query) peer.QueryResponse {
 	defer j.dir.mu.Unlock()
 	state := &j.dir.discovery
 	resp := j.cfg.discoveryResponse(state.DiskID)
-	resp.Backup, resp.ProposedBootstrap, resp.JoinOnly = j.cfg.Backup, j.proposedBootstrapID, j.cfg.Join
+	resp.Backup, resp.ProposedBootstrap, resp.JoinOnly = j.cfg.BackupChecksum, j.proposedBootstrapID, j.cfg.Join
 	if resp.SawCluster = state.ClusterSeen; len(state.InitialMembers) > 0 {
 		resp.ConfirmedBootstrap = state.BootstrapID
 	}
@@ -178,7 +178,7 @@ func (j *Joiner) config(results []probeResult) Config {
 		return cfg
 	}
 	// A joining replica gets its state from the cluster, so the backup's path and checksum are cleared.
-	cfg.Join, cfg.Restore, cfg.Backup, cfg.RestoreErr = true, "", "", nil
+	cfg.Join, cfg.Restore, cfg.BackupChecksum, cfg.RestoreErr = true, "", "", nil
 	cfg.Contacts = replicaAddresses(results, state.BootstrapID)
 	return cfg
 }

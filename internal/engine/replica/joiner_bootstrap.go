@@ -85,7 +85,7 @@ func (j *Joiner) bootstrapObstacles(results []probeResult) (all []string) {
 			why = "it has Join set, which forbids a bootstrap"
 		case a.Groups != j.cfg.Groups:
 			why = fmt.Sprintf("its Groups are %d, not %d", a.Groups, j.cfg.Groups)
-		case a.Backup != j.cfg.Backup && j.cfg.RestoreErr == nil:
+		case a.Backup != j.cfg.BackupChecksum && j.cfg.RestoreErr == nil:
 			why = "its Options.Restore names a different backup, or only one of the two processes has that option set"
 		default:
 			continue
@@ -106,7 +106,7 @@ func missingAddresses(list, other []string) []string {
 // earlier cluster with the same name.
 func (j *Joiner) bootstrapID(members []initialMember) string {
 	h := sha256.New()
-	_, _ = fmt.Fprintln(h, j.cfg.Groups, j.cfg.Backup) // a hash never fails
+	_, _ = fmt.Fprintln(h, j.cfg.Groups, j.cfg.BackupChecksum) // a hash never fails
 	for _, member := range members {
 		_, _ = fmt.Fprintln(h, hostport.Canonical(member.Address), member.DiskID)
 	}

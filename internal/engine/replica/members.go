@@ -25,10 +25,10 @@ func (s *shard) Membership(ctx context.Context) (raft.Membership, error) {
 	}
 	defer r.endCall()
 	if r.registry.isRemovedFrom(s.id) {
-		return raft.Membership{}, raft.ErrLeft
+		return raft.Membership{}, raft.ErrRemovedFromGroup
 	}
 	if err := ctx.Err(); err != nil {
-		return raft.Membership{}, fmt.Errorf("%w: %w", raft.ErrUnknown, err)
+		return raft.Membership{}, fmt.Errorf("%w: %w", raft.ErrOutcomeUnknown, err)
 	}
 	// Dragonboat rounds a deadline down to ticks. Give it a later deadline, so that the caller can recognize a timeout
 	// from its own ctx.
@@ -44,7 +44,7 @@ func (s *shard) Membership(ctx context.Context) (raft.Membership, error) {
 	}()
 	all, err := r.host.SyncGetShardMembership(read, s.id)
 	if err != nil {
-		return raft.Membership{}, r.closedOr(fmt.Errorf("%w: %w", raft.ErrUnknown, err))
+		return raft.Membership{}, r.closedOr(fmt.Errorf("%w: %w", raft.ErrOutcomeUnknown, err))
 	}
 	m := raft.Membership{Removed: make(map[uint64]bool), Contacted: make(map[uint64]bool), ConfigChangeID: all.ConfigChangeID}
 	for id := range all.Removed {
@@ -54,7 +54,7 @@ func (s *shard) Membership(ctx context.Context) (raft.Membership, error) {
 		for id := range replicas {
 			// Voting is the current role. NonVoting means that the replica is configured never to be promoted.
 			m.Members = append(m.Members, raft.Member{ID: id, Address: r.registry.displayAddress(id), Zone: r.Zone(id),
-				Voting: voting, NonVoting: !r.wantsToBeVoter(id), MaxLevel: r.maxLevel(id)})
+				Voting: voting, NeverPromote: !r.wantsToBeVoter(id), MaxLevel: r.maxLevel(id)})
 			m.Contacted[id] = id == r.id || r.registry.store.EverConnected(id)
 		}
 	}
@@ -100,7 +100,7 @@ func (r *Replica) checkKnownToQuorum(ctx context.Context, replica uint64, voters
 	}
 	accepted, rejections := r.handshake(ctx, slices.Collect(maps.Keys(voters)))
 	for _, rejection := range rejections {
-		if rejection.Code == peer.CodeWiped && rejection.By != r.id { // By is r.id if this replica rejected the voter instead
+		if rejection.Code == peer.CodeWrongOrStaleDisk && rejection.By != r.id { // By is r.id if this replica rejected the voter instead
 			return rejection
 		}
 	}

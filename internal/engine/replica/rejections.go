@@ -33,7 +33,7 @@ func (r *Replica) probeBeforeBootstrap(cfg Config) error {
 		case rejection.By == r.id: // this replica rejected the peer's response
 		case rejection.Code == peer.CodeRemoved:
 			return fmt.Errorf("%w (%w)", r.dir.removedError(), rejection)
-		case rejection.Code == peer.CodeWiped:
+		case rejection.Code == peer.CodeWrongOrStaleDisk:
 			return r.lostStateError(rejection)
 		case r.isWrongReplica(rejection, accepted):
 			wrongReplicas = append(wrongReplicas, rejection)
@@ -70,7 +70,7 @@ func (r *Replica) reprobeInitialMembers() error {
 // cluster, and knows this replica as a member that never started. With Options.Peers any replica may run at any
 // address.
 func (r *Replica) isWrongReplica(rejection *peer.Rejection, accepted []uint64) bool {
-	return !r.dir.hasPeersOption && rejection.Code == peer.CodeReplica && rejection.By != r.id && (len(accepted) == 0 || !r.anyInitialMemberRemoved())
+	return !r.dir.hasPeersOption && rejection.Code == peer.CodeWrongReplica && rejection.By != r.id && (len(accepted) == 0 || !r.anyInitialMemberRemoved())
 }
 
 // anyInitialMemberRemoved reports whether this replica has learned that an initial member was removed. If so, another
@@ -111,7 +111,7 @@ func (r *Replica) lostStateError(rejection *peer.Rejection) error {
 func (r *Replica) handleRejection(rejection *peer.Rejection) {
 	r.mu.Lock()
 	active := r.running && !r.closed
-	if rejection.Code == peer.CodeMembers || rejection.Code == peer.CodeGroups {
+	if rejection.Code == peer.CodeBootstrapMismatch || rejection.Code == peer.CodeGroupCountMismatch {
 		r.recordConflictLocked(rejection)
 	}
 	if rejection.Unverified { // the sender may belong to another cluster, so its rejection only delays a bootstrap
@@ -122,7 +122,7 @@ func (r *Replica) handleRejection(rejection *peer.Rejection) {
 	}
 	r.mu.Unlock()
 	// With Options.Peers, CodeReplica (an unexpected replica responded) only means that the dialed peer was replaced.
-	if !active || rejection.Code == peer.CodeRemoved || rejection.Code == peer.CodeReplica && r.dir.hasPeersOption {
+	if !active || rejection.Code == peer.CodeRemoved || rejection.Code == peer.CodeWrongReplica && r.dir.hasPeersOption {
 		return
 	}
 	notify, err := r.evaluateRejection(rejection)
@@ -155,7 +155,7 @@ func (r *Replica) evaluateRejection(rejection *peer.Rejection) (notify func(erro
 		r.logger.Warn("a peer refuses this replica", "peer", rejection.By, "why", rejection.Text)
 	}
 	switch {
-	case rejection.Code == peer.CodeWiped:
+	case rejection.Code == peer.CodeWrongOrStaleDisk:
 		r.transport.quarantined.Store(true)
 		if !r.failedPermanently {
 			r.failedPermanently = true

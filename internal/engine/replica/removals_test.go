@@ -24,7 +24,7 @@ func TestReplicaLearnsOfAMissedRemoval(t *testing.T) {
 			shards := c.running[3].host.(*Replica).shards
 			testenv.Eventually(t, "it knows that it left the first group", func() bool {
 				_, err := shards[0].Membership(t.Context())
-				return errors.Is(err, raft.ErrLeft)
+				return errors.Is(err, raft.ErrRemovedFromGroup)
 			})
 			testenv.Eventually(t, "it votes in the second group", func() bool {
 				m, err := shards[1].Membership(t.Context())

@@ -490,7 +490,7 @@ func TestReplicaCloseUnderLoad(t *testing.T) {
 					if errors.Is(err, raft.ErrClosed) {
 						return
 					}
-					if err != nil && !errors.Is(err, raft.ErrDropped) && !errors.Is(err, raft.ErrUnknown) {
+					if err != nil && !errors.Is(err, raft.ErrDropped) && !errors.Is(err, raft.ErrOutcomeUnknown) {
 						t.Errorf("unexpected error: %v", err)
 					}
 					if err != nil {

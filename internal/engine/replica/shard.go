@@ -81,7 +81,7 @@ func (s *shard) Propose(ctx context.Context, entry []byte) error {
 		return s.forward(ctx, leader, cmd[encodingHeaderLen:], applied)
 	}
 	s.batcher.add(s.newEntry(cmd))
-	return r.awaitApplied(ctx, applied, nil /* failed */, func() error { return raft.ErrUnknown }) // a timeout leaves the outcome unknown
+	return r.awaitApplied(ctx, applied, nil /* failed */, func() error { return raft.ErrOutcomeUnknown }) // a timeout leaves the outcome unknown
 }
 
 // barrierTimeout returns the timeout of a ReadIndex request. It allows for a follower's round trip to the leader and
@@ -144,11 +144,11 @@ func (r *Replica) awaitResult(ctx context.Context, state *dragonboat.RequestStat
 		case result.Dropped(), result.Rejected():
 			return raft.ErrDropped
 		case result.Terminated():
-			return r.closedOr(raft.ErrUnknown)
+			return r.closedOr(raft.ErrOutcomeUnknown)
 		}
-		return raft.ErrUnknown
+		return raft.ErrOutcomeUnknown
 	case <-ctx.Done():
-		return fmt.Errorf("%w: %w", raft.ErrUnknown, ctx.Err())
+		return fmt.Errorf("%w: %w", raft.ErrOutcomeUnknown, ctx.Err())
 	case <-r.closing:
 		return raft.ErrClosed
 	}

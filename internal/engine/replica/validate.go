@@ -178,7 +178,7 @@ func (t *raftTransport) detectLostEntries(batch raftpb.MessageBatch) *peer.Rejec
 		if m.Commit <= last || m.Term < term { // dragonboat ignores a former leader
 			continue
 		}
-		return &peer.Rejection{Code: peer.CodeWiped, By: m.From, Text: fmt.Sprintf(
+		return &peer.Rejection{Code: peer.CodeWrongOrStaleDisk, By: m.From, Text: fmt.Sprintf(
 			"replica %d runs on an old copy of its directory: it acknowledged entry %d of group %d to replica %d, the leader of term %d, "+
 				"but its log ends at entry %d", t.self, m.Commit, m.ShardID-firstShardID, m.From, m.Term, last)}
 	}

@@ -110,7 +110,7 @@ func testReplicaCopiedTakesNoVote(t *testing.T) {
 	defer cancel()
 	var rejection *peer.Rejection
 	require.ErrorAs(t, c.running[5].Change(ctx, at, raft.Change{Kind: raft.PromoteMember, Replica: 5}), &rejection)
-	require.Equal(t, peer.CodeWiped, rejection.Code)
+	require.Equal(t, peer.CodeWrongOrStaleDisk, rejection.Code)
 	require.Equal(t, knows, rejection.By)
 	require.ErrorIs(t, nextOf(t, c.running[5].refused), ErrWiped)
 	require.False(t, c.membershipSoon(leader).Member(5).Voting)

@@ -21,7 +21,7 @@ import (
 // Context returns an error if ctx is nil or done.
 func Context(ctx context.Context) error {
 	if ctx == nil {
-		return Nil("ctx")
+		return NilError("ctx")
 	}
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("quorumlock: ctx had ended before the call: %w", err)
@@ -102,8 +102,8 @@ func Audit(a locktype.Audit) error {
 	return errors.Join(errs...)
 }
 
-// Nil returns the error for an argument that must not be nil.
-func Nil(what string) error {
+// NilError returns the error for an argument that must not be nil.
+func NilError(what string) error {
 	return &locktype.InvalidError{What: what, Value: "nil", Rule: "must not be nil"}
 }
 

@@ -15,8 +15,8 @@ func (e *ctxError) Error() string { return e.err.Error() + ": " + e.ctxErr.Error
 
 func (e *ctxError) Unwrap() []error { return []error{e.err, e.ctxErr} }
 
-// ReplaceContext replaces the context error in an error from WithContext. It returns any other error unchanged.
-func ReplaceContext(err, ctxErr error) error {
+// ReplaceContextError replaces the context error in an error from WithContext. It returns any other error unchanged.
+func ReplaceContextError(err, ctxErr error) error {
 	if joined, ok := errors.AsType[*ctxError](err); ok {
 		return WithContext(joined.err, ctxErr)
 	}

@@ -9,10 +9,10 @@ import (
 )
 
 const (
-	// TokenBlock is the most fencing tokens that the owner of a slot reserves in advance. A slot is a partition of the
+	// MaxTokenBlock is the most fencing tokens that the owner of a slot reserves in advance. A slot is a partition of the
 	// fast tier, whose locks one replica grants from memory. Each time maps to a token, and tokens should not run ahead
 	// of the token for the current time. So the owner reserves fewer if a full block would pass that token.
-	TokenBlock = 1 << 17
+	MaxTokenBlock = 1 << 17
 	// MaxRestoredToken is the highest fencing token that a restore accepts. It leaves half of the int64 range free,
 	// because databases keep tokens in signed columns.
 	MaxRestoredToken = math.MaxInt64 / 2

@@ -44,7 +44,7 @@ func TestThrottledProcessIsStarved(t *testing.T) {
 					}
 					for range 100 {
 						e.SleepAndSample(interval)
-						require.NotZero(t, e.Scheduling.Starved(), "after %v", e.Uptime())
+						require.NotZero(t, e.Scheduling.SustainedDelay(), "after %v", e.Uptime())
 					}
 				})
 			})
@@ -58,7 +58,7 @@ func TestMildThrottlingIsNotStarvation(t *testing.T) {
 		e, _ := throttledEnv(100*time.Millisecond, 80*time.Millisecond)
 		for range 200 {
 			e.SleepAndSample(500 * time.Millisecond)
-			require.Zero(t, e.Scheduling.Starved())
+			require.Zero(t, e.Scheduling.SustainedDelay())
 		}
 	})
 }
@@ -75,7 +75,7 @@ func TestSamplingIsCheapAgainAfterThrottling(t *testing.T) {
 		sample(20)
 		c.quota = c.period
 		sample(6)
-		require.Zero(t, e.Scheduling.Starved())
+		require.Zero(t, e.Scheduling.SustainedDelay())
 
 		c.timers = 0
 		start := time.Now()

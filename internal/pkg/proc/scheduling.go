@@ -50,10 +50,10 @@ func (e *Env) SleepAndSample(d time.Duration) bool {
 		return false
 	}
 	switch delay, changed := m.record(late, m.measureYield(), d, e.SustainTime()); {
-	case changed && m.Starved() > 0:
-		e.Log.Warn("this process is starved of CPU: bound its busy goroutines, or give it more CPU", "delay", RoundDelay(delay))
+	case changed && m.SustainedDelay() > 0:
+		e.Log.Warn("this process is starved of CPU: bound its busy goroutines, or give it more CPU", "delay", RoundForDisplay(delay))
 	case changed:
-		e.Log.Info("this process is no longer starved of CPU", "delay", RoundDelay(delay))
+		e.Log.Info("this process is no longer starved of CPU", "delay", RoundForDisplay(delay))
 	}
 	return true
 }
@@ -112,8 +112,8 @@ func (m *SchedulingMeter) Delays() *DelayFilter {
 	return &samples
 }
 
-// Starved returns the scheduling delay if it has been high for SustainTime, and 0 otherwise.
-func (m *SchedulingMeter) Starved() time.Duration {
+// SustainedDelay returns the scheduling delay if it has been high for SustainTime, and 0 otherwise.
+func (m *SchedulingMeter) SustainedDelay() time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if !m.starved.On {
@@ -141,5 +141,5 @@ func (m *SchedulingMeter) Slack(wakeups int) time.Duration {
 	return time.Duration(wakeups) * time.Duration(m.slack.Load())
 }
 
-// RoundDelay rounds a delay to milliseconds for display.
-func RoundDelay(d time.Duration) time.Duration { return d.Round(time.Millisecond) }
+// RoundForDisplay rounds a delay to milliseconds for display.
+func RoundForDisplay(d time.Duration) time.Duration { return d.Round(time.Millisecond) }

@@ -46,7 +46,7 @@ func TestStarvationHasHysteresis(t *testing.T) {
 			for delay = d; samples > 0; samples-- {
 				e.SleepAndSample(200 * time.Millisecond)
 			}
-			return e.Scheduling.Starved()
+			return e.Scheduling.SustainedDelay()
 		}
 		require.Zero(t, starvedAfter(1, time.Minute), "one pause")
 		require.Zero(t, starvedAfter(20, 9*time.Millisecond))
@@ -86,6 +86,6 @@ func TestAllowanceIsBounded(t *testing.T) {
 			e.SleepAndSample(time.Second)
 			require.Equal(t, maxSlack, e.Scheduling.Slack(1))
 		}
-		require.Equal(t, time.Hour, e.Scheduling.Starved())
+		require.Equal(t, time.Hour, e.Scheduling.SustainedDelay())
 	})
 }

@@ -11,7 +11,7 @@ import (
 const (
 	// MaxNames is the number of lock names tracked at once. Any name that accounts for more than 1/MaxNames of the
 	// calls of Counter.Add is tracked.
-	Keys = 128
+	MaxNames = 128
 	// halfLife is the number of calls after which all counts are halved.
 	halfLife = 1 << 17
 	// The first exactCalls calls of each half-life are all counted. After that, one call in sampleRate is counted, with
@@ -54,12 +54,12 @@ func (c *Counter) Add(name string) {
 		weight, c.skip = sampleRate, rand.IntN(2*sampleRate-1)
 	}
 	if c.index == nil {
-		c.index = make(map[string]int, Keys)
+		c.index = make(map[string]int, MaxNames)
 	}
 	i, tracked := c.index[name]
 	switch {
 	case tracked:
-	case len(c.counts) < Keys:
+	case len(c.counts) < MaxNames:
 		i = len(c.counts)
 		c.counts = append(c.counts, Count{Name: name})
 		c.heap, c.heapPos = append(c.heap, i), append(c.heapPos, i)

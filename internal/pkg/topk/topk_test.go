@@ -27,7 +27,7 @@ func TestCounterFindsTheFrequent(t *testing.T) {
 		b.Add(name)
 	}
 	list := b.List()
-	require.Len(t, list, Keys)
+	require.Len(t, list, MaxNames)
 	require.True(t, slices.IsSortedFunc(list, func(x, y Count) int { return int(y.Calls) - int(x.Calls) }))
 	chance := func(calls uint64) float64 { return sampleRate + 7*math.Sqrt(sampleRate*float64(calls)) } // seven deviations
 	for _, c := range list {
@@ -36,14 +36,14 @@ func TestCounterFindsTheFrequent(t *testing.T) {
 		require.GreaterOrEqual(t, float64(n), float64(c.Calls-c.Over)-chance(n), c.Name)
 	}
 	for name, n := range real {
-		if float64(n) > calls/Keys+chance(n) {
+		if float64(n) > calls/MaxNames+chance(n) {
 			require.True(t, slices.ContainsFunc(list, func(c Count) bool { return c.Name == name }), "%s: %d calls", name, n)
 		}
 	}
 	b.Add("one more")
 	require.Zero(t, b.calls)
 	require.LessOrEqual(t, b.List()[0].Calls, list[0].Calls/2+1)
-	require.Len(t, b.index, Keys)
+	require.Len(t, b.index, MaxNames)
 }
 
 // While calls are few, each is counted, and what is said of a name is right.
@@ -61,7 +61,7 @@ func TestCounterIsExactWhileCallsAreFew(t *testing.T) {
 		require.GreaterOrEqual(t, real[c.Name], c.Calls-c.Over, c.Name)
 	}
 	for name, n := range real {
-		if n > exactCalls/Keys {
+		if n > exactCalls/MaxNames {
 			require.True(t, slices.ContainsFunc(b.List(), func(c Count) bool { return c.Name == name }), "%s: %d calls", name, n)
 		}
 	}

@@ -17,7 +17,7 @@ type Config struct {
 	// Send writes a frame to the link. Calls never overlap. Send must not retain the frame.
 	Send func(frame []byte) error
 	// LinkBusy reports whether another writer is using the link, so that Send could block. It may be nil.
-	Contended func() bool
+	LinkBusy func() bool
 	// Close closes the link and interrupts any Send in progress.
 	Close func()
 	// Go runs a function in a new goroutine. The node (the client or replica that owns the link) waits for that
@@ -33,7 +33,7 @@ type Config struct {
 
 	// GoschedIsCheap reports whether runtime.Gosched would return quickly in this process. If so, the writer calls it
 	// first, so that concurrent senders share a write. It may be nil.
-	MayYield func() bool
+	GoschedIsCheap func() bool
 	// IdleTimeout closes a link that has had no streams for this long. Zero disables the timeout.
 	IdleTimeout time.Duration
 }
@@ -112,7 +112,7 @@ func (c *Conn) Serve(ctx context.Context, receive func() ([]byte, error)) {
 	defer context.AfterFunc(ctx, c.Close)()
 	for {
 		frame, err := receive()
-		if err != nil || !protocol.IsStreams(frame) {
+		if err != nil || !protocol.IsStreamsFrame(frame) {
 			return
 		}
 		if _, err := c.Deliver(frame); err != nil {

@@ -317,7 +317,7 @@ func TestCallerDoesNotWaitBehindAnotherWriter(t *testing.T) {
 	var free chan struct{}
 	withRig(t, func(dialer, _ *Config) {
 		send := dialer.Send
-		dialer.Contended = stuck.Load
+		dialer.LinkBusy = stuck.Load
 		dialer.Send = func(frame []byte) error {
 			if stuck.Load() {
 				<-free

@@ -54,7 +54,7 @@ func (c *Conn) congestedLocked() bool { return c.writing && len(c.frames) > 1 }
 // sent before the peer had responded to earlier data, and yielding the processor was cheap at that time. Each call
 // counts as one frame.
 func (c *Conn) shouldCoalesceLocked() bool {
-	if c.coalesceLeft = max(c.coalesceLeft-1, 0); c.sentSinceRecv > 0 && c.cfg.MayYield != nil && c.cfg.MayYield() {
+	if c.coalesceLeft = max(c.coalesceLeft-1, 0); c.sentSinceRecv > 0 && c.cfg.GoschedIsCheap != nil && c.cfg.GoschedIsCheap() {
 		c.coalesceLeft = coalesceFrames
 	}
 	return c.coalesceLeft > 0
@@ -70,7 +70,7 @@ func (c *Conn) flushLocked() {
 		// The socket buffer may be full, so leave the write to a goroutine.
 	case c.corked:
 		return
-	case c.cfg.Contended != nil && c.cfg.Contended():
+	case c.cfg.LinkBusy != nil && c.cfg.LinkBusy():
 		// Another writer is using the link, so leave the write to a goroutine.
 	default:
 		c.writing = true

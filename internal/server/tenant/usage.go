@@ -154,7 +154,7 @@ func (u *Usage) ApplyEffect(group int, e *lockfsm.Effect) {
 		if wasQueued := e.N == 1; r != nil && (r.state == stateProposed || wasQueued) {
 			u.release(id)
 		}
-	case lockfsm.Released, lockfsm.Lost, lockfsm.Dequeued, lockfsm.Retained:
+	case lockfsm.Released, lockfsm.Lost, lockfsm.Dequeued, lockfsm.RetainedForMinHold:
 		// Each of these ends the request. Retained is a release after which the lock stays unavailable until its minimum
 		// hold time has passed.
 		u.release(id)

@@ -68,7 +68,7 @@ func (r *quotaRule) describeMismatch(want, got usage) string {
 
 // SharedUsageForTest returns the number of claims (held or waiting lock requests) and of waiters for each quota that is
 // shared by all sessions.
-func ProbeShared(q *Set) (all []struct{ Claims, Waiters int }) {
+func SharedUsageForTest(q *Set) (all []struct{ Claims, Waiters int }) {
 	if q == nil {
 		return nil
 	}

@@ -41,9 +41,9 @@ func validateOptions(c *wire.Command) Cause {
 	case !mode.Valid(), len(opts.Names) > 1 && mode != queue.Exclusive:
 		return CauseMode
 	case mode != queue.Counted && (opts.Permits > 0 || opts.Total > 0):
-		return CausePermits
+		return CauseInvalidPermits
 	case mode == queue.Counted && (opts.Permits == 0 || opts.Permits > opts.Total || opts.Total > wire.MaxPermits):
-		return CausePermits
+		return CauseInvalidPermits
 	case c.Op == wire.AcquireCached && (mode != queue.Exclusive || len(opts.Names) > 1 || opts.MaxHold > 0 || opts.MinHold > 0):
 		return CauseMode
 	}
@@ -136,7 +136,7 @@ func (f *FSM) findConflict(cursors []cursor, request *queue.Claim, c *wire.Comma
 		case pos.inUse() && pos.counted() != (request.Mode == queue.Counted):
 			return i, CauseMode
 		case pos.inUse() && pos.counted() && uint64(pos.queue.Limit()) != c.Extras.Total:
-			return i, CauseLimit
+			return i, CauseLimitMismatch
 		case pos.grantable(request):
 			continue
 		case c.Wait && pos.waiting() >= min(c.MaxWaiters, wire.MaxWaiters):
@@ -187,7 +187,7 @@ func (f *FSM) resize(at int64, c *wire.Command) Cause {
 	pos := f.table.seek(Hash(c.Name), c.Name)
 	switch {
 	case c.Extras.Total == 0 || c.Extras.Total > wire.MaxPermits:
-		return CausePermits
+		return CauseInvalidPermits
 	case !pos.inUse():
 		return CauseNotFound
 	case !pos.counted():
@@ -200,7 +200,7 @@ func (f *FSM) resize(at int64, c *wire.Command) Cause {
 		f.stopClaimTimers(w)
 		f.table.leave(w)
 		f.table.removeFromSession(w)
-		f.emit(Effect{Kind: Refused, Session: w.Session, RequestSeq: w.Seq, Name: q.Name, Cause: CausePermits, N: wasQueued})
+		f.emit(Effect{Kind: Refused, Session: w.Session, RequestSeq: w.Seq, Name: q.Name, Cause: CauseInvalidPermits, N: wasQueued})
 	}
 	f.advanceQueue(q, at)
 	return 0

@@ -346,7 +346,7 @@ func (n *checker) checkTimers(t Reporter, f *FSM) {
 	for id, x := range f.timers {
 		running[id] = x.d
 		switch {
-		case id.Kind == ClaimTimeout, id.Kind == Grace: // see checkServiceSessions
+		case id.Kind == ClaimTimeout, id.Kind == AbandonedTimeout: // see checkServiceSessions
 		case id.Kind == LockDelay && !f.table.has(x.queue):
 			t.Fatalf("%v of %d runs for a queue that is gone", id.Kind, id.RequestSeq)
 		case id.Kind != LockDelay && (!n.inQueue[x.claim] || x.claim.Session != id.Session || x.claim.Seq != id.RequestSeq):

@@ -29,7 +29,7 @@ func (f *FSM) enroll(c *wire.Command, epoch uint64) {
 		number = f.clientAllocator.Next()
 	}
 	e := Effect{Kind: Enrolled, Session: sessions.ID{Replica: number, Epoch: epoch}}
-	if ttlOf(c) == 0 || !sessions.IsClient(number) || number > wire.LastClient(f.level) || number <= f.clientAllocator.HighestRemoved || // without a TTL it would never expire
+	if ttlOf(c) == 0 || !sessions.IsClient(number) || number > wire.MaxClientNumber(f.level) || number <= f.clientAllocator.HighestRemoved || // without a TTL it would never expire
 		!f.registry.Restore(sessions.Process{Replica: number, Epoch: epoch, TTL: ttlOf(c), Key: key}) { // Restore also adds new processes
 		e.Cause = CauseUnknownProcess
 		f.emit(e)
@@ -42,7 +42,7 @@ func (f *FSM) enroll(c *wire.Command, epoch uint64) {
 
 // isLiveClient reports whether id belongs to a client that is in the registry.
 func (f *FSM) isLiveClient(id sessions.ID) bool {
-	return wire.IsClient(f.registry.Process(id.Replica, id.Epoch))
+	return wire.IsEnrolledClient(f.registry.Process(id.Replica, id.Epoch))
 }
 
 // idTakenByClient reports whether a client has this number or may have had it. A replica must not boot with such an ID,
@@ -134,7 +134,7 @@ func (f *FSM) reissueTokens(client *sessions.Process) {
 		if f.watched {
 			f.table.eachClaim(s.ID, func(c *queue.Claim, name string) {
 				if c.Mode != queue.Shared {
-					f.emit(Effect{Kind: Settled, Session: s.ID, RequestSeq: c.Seq, Name: f.copyName(name), Token: f.token})
+					f.emit(Effect{Kind: TokenChanged, Session: s.ID, RequestSeq: c.Seq, Name: f.copyName(name), Token: f.token})
 				}
 			})
 		}
@@ -144,8 +144,8 @@ func (f *FSM) reissueTokens(client *sessions.Process) {
 // emitClientConnected emits an effect that says which replica a client is connected to: the one that forwarded its
 // renewal. It changes no state.
 func (f *FSM) emitClientConnected(c *wire.Command, replica uint64) {
-	if replica != 0 && wire.IsClient(f.registry.Process(c.Replica, c.Epoch)) {
-		f.emit(Effect{Kind: Linked, Session: sessions.ID{Replica: c.Replica, Epoch: c.Epoch}, N: replica})
+	if replica != 0 && wire.IsEnrolledClient(f.registry.Process(c.Replica, c.Epoch)) {
+		f.emit(Effect{Kind: ClientConnected, Session: sessions.ID{Replica: c.Replica, Epoch: c.Epoch}, N: replica})
 	}
 }
 

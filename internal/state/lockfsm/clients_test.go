@@ -72,7 +72,7 @@ func TestClientSnapshot(t *testing.T) {
 		require.Nil(t, f.table.queue("other"))
 		require.Len(t, f.jobs, 1)
 		require.Zero(t, f.View().Outcome(client, wire.Command{Op: wire.ClaimTick, Name: "nightly", Extras: &wire.Extras{Call: 3}}))
-		require.Equal(t, CauseClaimed, f.View().Outcome(client, wire.Command{Op: wire.ClaimTick, Name: "hourly", Extras: &wire.Extras{Call: 3}}))
+		require.Equal(t, CauseTickTaken, f.View().Outcome(client, wire.Command{Op: wire.ClaimTick, Name: "hourly", Extras: &wire.Extras{Call: 3}}))
 	}
 	none, _ := s.fsm.View().ClientSnapshot(sessions.ID{Replica: 4294967297, Epoch: 1}, wire.Version)
 	f, err := RestoreClientSnapshot(bytes.NewReader(none), wire.Version)

@@ -546,7 +546,7 @@ func compareWithNaive(t *testing.T, level byte) {
 	naive := &naiveFSM{level: level, limits: map[string]uint64{}}
 	f, replica := New(wire.Version), New(wire.Version)
 	for _, m := range []*FSM{f, replica} {
-		m.Apply(wire.AppendEntryVersion(level, nil, &wire.Entry{Replica: 1, Epoch: 1}))
+		m.Apply(wire.AppendEntryAtVersion(level, nil, &wire.Entry{Replica: 1, Epoch: 1}))
 	}
 	var snap []*slowSnapshot
 	kinds, causes := map[Kind]int{}, map[Cause]int{}
@@ -558,7 +558,7 @@ func compareWithNaive(t *testing.T, level byte) {
 			}
 		}
 		for k := CauseHeld; k <= CauseNoWaiter; k++ {
-			if k != CauseJobs && causes[k] == 0 { // see TestManyJobs
+			if k != CauseTooManyJobs && causes[k] == 0 { // see TestManyJobs
 				never = append(never, k.String())
 			}
 		}

@@ -37,38 +37,38 @@ const (
 type Kind uint8
 
 const (
-	Renewed         Kind = iota + 1 // renewal N of a process was applied
-	Batch                           // batch N of a process was applied, or skipped if Cause is set
-	Booted                          // an incarnation (one run, numbered by Epoch) of a process started, or was rejected if Cause is set
-	Opened                          // a session was opened
-	Ended                           // a session ended, along with its holds and waits
-	Granted                         // a request was granted; if its process may cache the lock, N is how many tokens it may use
-	Queued                          // a request joined the wait queue
-	Refused                         // a request was rejected and left no state behind; N is wasQueued or 0
-	Released                        // the holder released a hold
-	NotFound                        // the hold or wait to be ended does not exist
-	Dequeued                        // a waiter left the queue without the lock
-	Lost                            // a hold ended without the holder releasing it
-	Retained                        // a released hold is retained until its minimum hold time elapses
-	Downgraded                      // an exclusive hold became shared
-	Resized                         // a counted lock (a semaphore) now has N permits
-	Recalled                        // a process must give up a lock that it caches (a lingering hold), because another request waits
-	Settled                         // a hold has a new token: its process stopped caching the lock, or its client restarted and resumed it
-	YieldRequested                  // a holder is asked to release the lock
-	TimerStarted                    // a timer of N milliseconds started
-	TimerStopped                    // a timer was removed
-	Published                       // the value of a hold changed
-	tickClaimed                     // tick (scheduled run) N of a job was claimed
-	jobForgotten                    // the record of a job was deleted
-	CallCompleted                   // a call finished, or failed if Cause is set; N is its result: the last token reserved, or a new request number
-	Restored                        // N parts of a backup have been restored, or a part was rejected if Cause is set
-	LevelRaised                     // the feature level is now N
-	diskBound                       // replica ID N was bound to a disk, or has another disk if Cause is set
-	Halted                          // this replica stopped at an unsupported version
-	Enrolled                        // a client (a process without a replica) was registered, or rejected if Cause is set
-	ClientForgotten                 // a client was removed from the registry
-	Linked                          // a client is connected through replica N
-	Resumed                         // a client started a new incarnation, whose batch numbers continue from N
+	Renewed            Kind = iota + 1 // renewal N of a process was applied
+	Batch                              // batch N of a process was applied, or skipped if Cause is set
+	Booted                             // an incarnation (one run, numbered by Epoch) of a process started, or was rejected if Cause is set
+	Opened                             // a session was opened
+	Ended                              // a session ended, along with its holds and waits
+	Granted                            // a request was granted; if its process may cache the lock, N is how many tokens it may use
+	Queued                             // a request joined the wait queue
+	Refused                            // a request was rejected and left no state behind; N is wasQueued or 0
+	Released                           // the holder released a hold
+	NotFound                           // the hold or wait to be ended does not exist
+	Dequeued                           // a waiter left the queue without the lock
+	Lost                               // a hold ended without the holder releasing it
+	RetainedForMinHold                 // a released hold is retained until its minimum hold time elapses
+	Downgraded                         // an exclusive hold became shared
+	Resized                            // a counted lock (a semaphore) now has N permits
+	Recalled                           // a process must give up a lock that it caches (a lingering hold), because another request waits
+	TokenChanged                       // a hold has a new token: its process stopped caching the lock, or its client restarted and resumed it
+	YieldRequested                     // a holder is asked to release the lock
+	TimerStarted                       // a timer of N milliseconds started
+	TimerStopped                       // a timer was removed
+	Published                          // the value of a hold changed
+	tickClaimed                        // tick (scheduled run) N of a job was claimed
+	jobForgotten                       // the record of a job was deleted
+	CallCompleted                      // a call finished, or failed if Cause is set; N is its result: the last token reserved, or a new request number
+	Restored                           // N parts of a backup have been restored, or a part was rejected if Cause is set
+	LevelRaised                        // the feature level is now N
+	diskBound                          // replica ID N was bound to a disk, or has another disk if Cause is set
+	Halted                             // this replica stopped at an unsupported version
+	Enrolled                           // a client (a process without a replica) was registered, or rejected if Cause is set
+	ClientForgotten                    // a client was removed from the registry
+	ClientConnected                    // a client is connected through replica N
+	Resumed                            // a client started a new incarnation, whose batch numbers continue from N
 )
 
 // A Cause is the reason for an effect. Zero means success.
@@ -86,17 +86,17 @@ const (
 	causeDuplicateBatch                    // the batch was already applied
 	CauseGap                               // an earlier batch is missing; View.Outcome also returns it when it cannot infer a result
 	CauseUnknownProcess                    // the process incarnation is not, or no longer, registered
-	CauseLimit                             // the semaphore has another total of permits than the request expects
-	CausePermits                           // the requested number of permits is invalid or exceeds the total
+	CauseLimitMismatch                     // the semaphore has another total of permits than the request expects
+	CauseInvalidPermits                    // the requested number of permits is invalid or exceeds the total
 	CauseNotFound                          // the target of the command does not exist
 	CauseRevoked                           // an operator ended the hold or session
 	CauseMaxHold                           // MaxHold elapsed
-	CauseClaimed                           // this tick or a later one was already claimed
-	CauseJobs                              // too many jobs
+	CauseTickTaken                         // this tick or a later one was already claimed
+	CauseTooManyJobs                       // too many jobs
 	CauseNoWaiter                          // the recipient of a handover is not waiting for the lock
 	causeUnexpectedPart                    // the backup part was already restored, or belongs to another backup
 	causeOtherDisk                         // the replica ID is bound to another disk
-	CauseEnded                             // a caller that chooses its own request numbers retried a request that has already ended
+	CauseRequestEnded                      // a caller that chooses its own request numbers retried a request that has already ended
 )
 
 // String returns a short label for k. The golden scripts in testdata/rules depend on these labels and on those of
@@ -104,20 +104,20 @@ const (
 func (k Kind) String() string {
 	names := [...]string{Renewed: "renewed", Batch: "batch", Booted: "booted", Opened: "opened",
 		Ended: "ended", Granted: "granted", Queued: "queued", Refused: "refused",
-		Released: "released", NotFound: "gone", Dequeued: "left", Lost: "lost", Retained: "kept",
-		Downgraded: "downgraded", Resized: "resized", Recalled: "recalled", Settled: "settled", YieldRequested: "asked", TimerStarted: "timed", TimerStopped: "untimed",
+		Released: "released", NotFound: "gone", Dequeued: "left", Lost: "lost", RetainedForMinHold: "kept",
+		Downgraded: "downgraded", Resized: "resized", Recalled: "recalled", TokenChanged: "settled", YieldRequested: "asked", TimerStarted: "timed", TimerStopped: "untimed",
 		Published: "published", tickClaimed: "ticked", jobForgotten: "forgotten", CallCompleted: "answered", Restored: "restored", LevelRaised: "raised",
-		diskBound: "paired", Halted: "halted", Enrolled: "enrolled", ClientForgotten: "dropped", Linked: "linked", Resumed: "resumed"}
+		diskBound: "paired", Halted: "halted", Enrolled: "enrolled", ClientForgotten: "dropped", ClientConnected: "linked", Resumed: "resumed"}
 	return names[k]
 }
 
 func (c Cause) String() string {
 	names := [...]string{0: "", CauseHeld: "held", CauseQueueFull: "queue full", causeNoSession: "no session",
 		CauseMode: "mode", causeRequestSeqReused: "repeated", CauseClosed: "closed", CauseExpired: "expired", causeRestarted: "restarted",
-		causeDuplicateBatch: "duplicate", CauseGap: "gap", CauseUnknownProcess: "stranger", CauseLimit: "limit",
-		CausePermits: "permits", CauseNotFound: "gone", CauseRevoked: "revoked", CauseMaxHold: "max hold",
-		CauseClaimed: "claimed", CauseJobs: "too many jobs", CauseNoWaiter: "no waiter", causeUnexpectedPart: "restored",
-		causeOtherDisk: "paired with another", CauseEnded: "ended"}
+		causeDuplicateBatch: "duplicate", CauseGap: "gap", CauseUnknownProcess: "stranger", CauseLimitMismatch: "limit",
+		CauseInvalidPermits: "permits", CauseNotFound: "gone", CauseRevoked: "revoked", CauseMaxHold: "max hold",
+		CauseTickTaken: "claimed", CauseTooManyJobs: "too many jobs", CauseNoWaiter: "no waiter", causeUnexpectedPart: "restored",
+		causeOtherDisk: "paired with another", CauseRequestEnded: "ended"}
 	return names[c]
 }
 
@@ -129,13 +129,13 @@ func (e Effect) String() string {
 		s = fmt.Sprintf("%s %d.%d #%d", s, e.Session.Replica, e.Session.Epoch, e.N)
 	case Booted, Enrolled, ClientForgotten:
 		s = fmt.Sprintf("%s %d.%d", s, e.Session.Replica, e.Session.Epoch)
-	case Linked:
+	case ClientConnected:
 		s = fmt.Sprintf("%s %d.%d by %d", s, e.Session.Replica, e.Session.Epoch, e.N)
 	case Opened, Ended:
 		s = fmt.Sprintf("%s %s", s, e.Session)
 	case Granted, Queued, Refused:
 		s = fmt.Sprintf("%s %q to %s/%d", s, e.Name, e.Session, e.RequestSeq)
-	case Released, Dequeued, Lost, Retained, Downgraded, Recalled, Settled, YieldRequested, Published:
+	case Released, Dequeued, Lost, RetainedForMinHold, Downgraded, Recalled, TokenChanged, YieldRequested, Published:
 		s = fmt.Sprintf("%s %q by %s/%d", s, e.Name, e.Session, e.RequestSeq)
 	case NotFound:
 		s = fmt.Sprintf("%s %s/%d", s, e.Session, e.RequestSeq)

@@ -14,4 +14,4 @@ func (f *FSM) setClusterID(id wire.ClusterIdentity) {
 func (v View) Identity() wire.ClusterIdentity { return v.f.clusterID }
 
 // ClientAllocator returns the counters that assign a unique number to each client (a process without a replica).
-func (v View) Clients() wire.Clients { return v.f.clientAllocator }
+func (v View) ClientAllocator() wire.Clients { return v.f.clientAllocator }

@@ -17,14 +17,14 @@ func (f *FSM) claimTick(id sessions.ID, at int64, c *wire.Command) Cause {
 	j := f.jobs[c.Name]
 	switch {
 	case j == nil && len(f.jobs) >= wire.MaxJobs:
-		return CauseJobs
+		return CauseTooManyJobs
 	case j == nil:
 		j = &wire.Job{Name: strings.Clone(c.Name)}
 		f.jobs[j.Name] = j
 	case j.Tick == c.Extras.Tick && j.By == by && j.Call == c.Extras.Call:
 		return 0
 	case j.Tick >= c.Extras.Tick:
-		return CauseClaimed
+		return CauseTickTaken
 	}
 	j.Tick, j.By, j.Call, j.At = c.Extras.Tick, by, c.Extras.Call, at
 	f.emit(Effect{Kind: tickClaimed, Session: by, Name: j.Name, N: uint64(j.Tick)})

@@ -20,11 +20,11 @@ func TestARepeatedClaimGetsTheSameAnswer(t *testing.T) {
 	}
 	require.Zero(t, claim(1, 1, 7, 10))
 	require.Zero(t, claim(1, 1, 7, 10), "the same call")
-	require.Equal(t, CauseClaimed, claim(1, 1, 8, 10), "another call of the same process")
-	require.Equal(t, CauseClaimed, claim(1, 2, 7, 10), "of its next life")
-	require.Equal(t, CauseClaimed, claim(2, 1, 7, 10), "of another replica")
+	require.Equal(t, CauseTickTaken, claim(1, 1, 8, 10), "another call of the same process")
+	require.Equal(t, CauseTickTaken, claim(1, 2, 7, 10), "of its next life")
+	require.Equal(t, CauseTickTaken, claim(2, 1, 7, 10), "of another replica")
 	require.Zero(t, claim(1, 1, 7, 10))
 	require.Zero(t, claim(2, 1, 7, 11))
-	require.Equal(t, CauseClaimed, claim(1, 1, 7, 10))
+	require.Equal(t, CauseTickTaken, claim(1, 1, 7, 10))
 	require.Equal(t, int64(11), f.jobs["job"].Tick)
 }

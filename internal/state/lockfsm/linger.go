@@ -72,7 +72,7 @@ func (f *FSM) endCaching(id sessions.ID, at int64, c *wire.Command) {
 	claim.Token = min(max(claim.Token, c.Extras.Token), f.maxUsedToken(claim))
 	claim.State &^= queue.Lingers
 	f.token = max(f.token, claim.Token)
-	f.emit(Effect{Kind: Settled, Session: id, RequestSeq: claim.Seq, Name: q.Name, Token: claim.Token})
+	f.emit(Effect{Kind: TokenChanged, Session: id, RequestSeq: claim.Seq, Name: q.Name, Token: claim.Token})
 	if c.Extras.Idle {
 		f.removeRequest(claim, Released, Dequeued, noCause, noNote, at)
 	} else {

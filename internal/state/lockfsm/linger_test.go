@@ -15,7 +15,7 @@ func TestOneEntryOfASlotSpendsFewBlocks(t *testing.T) {
 	const first, holds = 1000, 100
 	f := New(wire.Version)
 	f.InitSlot(0, first)
-	f.Apply(wire.AppendEntryVersion(wire.Version, nil, &wire.Entry{Replica: 1, Epoch: 1, Commands: []wire.Command{{Op: wire.Boot}}}))
+	f.Apply(wire.AppendEntryAtVersion(wire.Version, nil, &wire.Entry{Replica: 1, Epoch: 1, Commands: []wire.Command{{Op: wire.Boot}}}))
 	e := wire.Entry{Replica: 1, Epoch: 1, Batch: 1}
 	for i := uint64(1); i <= holds; i++ {
 		e.Commands = append(e.Commands,

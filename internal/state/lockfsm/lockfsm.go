@@ -168,7 +168,7 @@ func (f *FSM) applyUnsequenced(e *wire.Entry) {
 		case wire.Boot:
 			f.boot(e)
 		case wire.Expire:
-			if f.View().Extended(c.Replica) { // a lock-service caller has asked to keep its session beyond the TTL
+			if f.View().HasSessionExtension(c.Replica) { // a lock-service caller has asked to keep its session beyond the TTL
 				continue
 			}
 			f.endSessions(f.registry.Expire(c.Replica, c.Epoch, c.Renewal, ttlOf(c)), CauseExpired, noNote, e.At)

@@ -40,7 +40,7 @@ func restore(r io.Reader, maxLevel byte, clientOnly bool) (*FSM, error) {
 		f.jobs[head.Jobs[i].Name] = &head.Jobs[i]
 	}
 	for p := range f.registry.Processes() {
-		if wire.IsClient(p) {
+		if wire.IsEnrolledClient(p) {
 			f.clientNumbers[p.Key] = p.Replica // for a client (a process without a replica), this field is its number
 		}
 		for s := range p.Sessions() {

@@ -129,7 +129,7 @@ func (s *story) tell(script string) string {
 				version = byte(s.number(words[2]))
 			}
 			s.run(func() {
-				s.apply(wire.AppendEntryVersion(version, nil, e), wire.AppendEntryVersion(version, nil, &other))
+				s.apply(wire.AppendEntryAtVersion(version, nil, e), wire.AppendEntryAtVersion(version, nil, &other))
 			})
 		}
 	}
@@ -341,7 +341,7 @@ func (s *story) moreCommand(w []string) (c wire.Command) {
 		default:
 			who, hold, _ := strings.Cut(w[2], "/")
 			m.Target, c.RequestSeq = s.session(who), s.number(hold)
-			m.Kind = map[string]uint8{"max": uint8(MaxHold), "min": uint8(MinHold), "wait": uint8(WaitTimeout), "lapse": uint8(ClaimTimeout), "grace": uint8(Grace), "none": 9}[w[1]]
+			m.Kind = map[string]uint8{"max": uint8(MaxHold), "min": uint8(MinHold), "wait": uint8(WaitTimeout), "lapse": uint8(ClaimTimeout), "grace": uint8(AbandonedTimeout), "none": 9}[w[1]]
 			require.NotZero(s.t, m.Kind, w)
 		}
 	default:

@@ -87,7 +87,7 @@ func (x *serviceCall) findOrCreateClaim(mayCreate bool) (seq uint64, cause Cause
 	case !mayCreate:
 		return 0, CauseNotFound
 	case numbered && !x.state.usedNumbers.Use(x.RequestSeq):
-		return 0, CauseEnded
+		return 0, CauseRequestEnded
 	case len(x.state.revokedHolds) >= wire.MaxLost: // the caller must first release its revoked holds
 		return 0, CauseQueueFull
 	default:

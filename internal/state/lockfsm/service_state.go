@@ -66,7 +66,7 @@ func (f *FSM) recordLostHold(c *queue.Claim) {
 func timeoutID(id sessions.ID, ct wire.ClaimTimeout) TimerID {
 	id.Seq = ct.Renewal
 	if ct.Abandoned {
-		return TimerID{id, ct.RequestSeq, Grace}
+		return TimerID{id, ct.RequestSeq, AbandonedTimeout}
 	}
 	return TimerID{id, ct.RequestSeq, ClaimTimeout}
 }
@@ -189,7 +189,7 @@ func (v View) Lost(id sessions.ID) []wire.LostHold {
 
 // HasSessionExtension reports whether a lock-service client has a running session extension, which prevents expiry
 // however old its last renewal is.
-func (v View) Extended(client uint64) bool {
+func (v View) HasSessionExtension(client uint64) bool {
 	_, runs := v.f.claimTimeout(serviceSessionID(client), extensionSeq)
 	return runs
 }

@@ -32,14 +32,14 @@ const (
 	LockDelay timerKind = 3 // blocks grants after a hold was lost
 
 	// The other kinds belong to the lock service, the API for programs in other languages.
-	WaitTimeout  timerKind = 4 // ends a wait that is not renewed; only in clusters older than LevelForNumberedRequests
-	ClaimTimeout timerKind = 5 // ends a request that is not renewed, or a period in which a session cannot expire: see wire.ClaimTimeout
-	Grace        timerKind = 6 // the ClaimTimeout of a request whose caller has disconnected
+	WaitTimeout      timerKind = 4 // ends a wait that is not renewed; only in clusters older than LevelForNumberedRequests
+	ClaimTimeout     timerKind = 5 // ends a request that is not renewed, or a period in which a session cannot expire: see wire.ClaimTimeout
+	AbandonedTimeout timerKind = 6 // the ClaimTimeout of a request whose caller has disconnected
 )
 
 // String returns a short label for k, which the golden scripts in testdata/rules depend on.
 func (k timerKind) String() string {
-	names := [...]string{MaxHold: "max hold", MinHold: "min hold", LockDelay: "lock delay", WaitTimeout: "wait", ClaimTimeout: "lapse", Grace: "grace"}
+	names := [...]string{MaxHold: "max hold", MinHold: "min hold", LockDelay: "lock delay", WaitTimeout: "wait", ClaimTimeout: "lapse", AbandonedTimeout: "grace"}
 	if int(k) < len(names) {
 		return names[k]
 	}
@@ -90,7 +90,7 @@ func (f *FSM) retainForMinHold(c *queue.Claim) {
 	for _, p := range c.Parts() {
 		f.table.saveQueueForSnapshots(p.Queue())
 		p.State |= queue.Leaving
-		f.emit(Effect{Kind: Retained, Session: p.Session, RequestSeq: p.Seq, Name: p.Queue().Name, Token: p.Token})
+		f.emit(Effect{Kind: RetainedForMinHold, Session: p.Session, RequestSeq: p.Seq, Name: p.Queue().Name, Token: p.Token})
 	}
 }
 
@@ -145,7 +145,7 @@ func (f *FSM) fireTimer(id TimerID, at int64) {
 		f.advanceQueue(t.queue, at)
 	case WaitTimeout:
 		f.removeRequest(c, Lost, Dequeued, CauseExpired, noNote, at)
-	case ClaimTimeout, Grace:
+	case ClaimTimeout, AbandonedTimeout:
 		f.onClaimTimeout(id, at)
 	}
 }

@@ -138,7 +138,7 @@ func (v View) Outcome(self sessions.ID, c wire.Command) Cause {
 		return CauseNotFound // the state does not record which tokens were reserved
 	case wire.ClaimTick: // processes compete for one scheduled run (tick) of a job
 		if j := v.f.jobs[c.Name]; j == nil || j.By != self || j.Call != c.Extras.Call {
-			return CauseClaimed // if this call did get the run, the run is skipped, which preserves at-most-once
+			return CauseTickTaken // if this call did get the run, the run is skipped, which preserves at-most-once
 		}
 	case wire.Downgrade, wire.Publish:
 		self.Seq = c.Session

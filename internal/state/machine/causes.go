@@ -18,15 +18,15 @@ func ErrorOf(cause lockfsm.Cause) error {
 		return errs.ErrHeld
 	case lockfsm.CauseQueueFull:
 		return errs.ErrQueueFull
-	case lockfsm.CauseMode, lockfsm.CauseLimit:
+	case lockfsm.CauseMode, lockfsm.CauseLimitMismatch:
 		return errs.ErrMode
-	case lockfsm.CausePermits:
+	case lockfsm.CauseInvalidPermits:
 		return errs.ErrPermits
 	case lockfsm.CauseNotFound:
 		return errs.ErrNotHeld
 	case lockfsm.CauseMaxHold:
 		return errs.ErrMaxHold
-	case lockfsm.CauseJobs:
+	case lockfsm.CauseTooManyJobs:
 		return errs.ErrTooManyJobs
 	case lockfsm.CauseNoWaiter:
 		return errs.ErrNoWaiter
@@ -34,7 +34,7 @@ func ErrorOf(cause lockfsm.Cause) error {
 		return errs.ErrRevoked
 	case lockfsm.CauseClosed:
 		return errs.ErrSessionClosed
-	case lockfsm.CauseEnded: // a retry of a lock request that has already ended
+	case lockfsm.CauseRequestEnded: // a retry of a lock request that has already ended
 		return link.ErrClaimEnded
 	default:
 		return errs.ErrSessionExpired
@@ -52,7 +52,7 @@ func EffectError(e *lockfsm.Effect) error {
 
 // CauseForError is the inverse of EffectError: it returns a cause and a note that map to err. It returns the zero cause
 // for nil, and CauseNoWaiter for an error that none of the causes it tries maps to.
-func CauseOf(err error) (cause lockfsm.Cause, note string) {
+func CauseForError(err error) (cause lockfsm.Cause, note string) {
 	if r := (*locktype.RevokedError)(nil); errors.As(err, &r) {
 		return lockfsm.CauseRevoked, r.By + "\x00" + r.Reason
 	}

@@ -11,10 +11,10 @@ import (
 // Every cause that a watcher is told comes over a link as it is.
 func TestCausesOverALink(t *testing.T) {
 	for _, err := range []error{errs.ErrSessionExpired, errs.ErrSessionClosed, errs.ErrMaxHold, errs.ErrPermits, errs.ErrQueueFull, errs.ErrNoWaiter} {
-		cause, note := CauseOf(err)
+		cause, note := CauseForError(err)
 		require.Equal(t, err, ErrorOf(cause))
 		require.Empty(t, note)
 	}
-	cause, _ := CauseOf(nil)
+	cause, _ := CauseForError(nil)
 	require.Zero(t, cause)
 }

@@ -131,9 +131,9 @@ func (hl *holderLists) applyEffects(state lockfsm.View, effects []lockfsm.Effect
 				unrecorded = make(map[holdID]bool)
 			}
 			unrecorded[id] = true
-		case e.Kind == lockfsm.Retained && unrecorded[id]: // still a holder, but only a scan of the queue would find it
+		case e.Kind == lockfsm.RetainedForMinHold && unrecorded[id]: // still a holder, but only a scan of the queue would find it
 			hl.drop(list)
-		case e.Kind == lockfsm.Retained:
+		case e.Kind == lockfsm.RetainedForMinHold:
 			hl.record(state, list, holderChange{kind: holdRetained, id: id})
 		case e.Kind == lockfsm.Released, e.Kind == lockfsm.Lost:
 			hl.record(state, list, holderChange{kind: holdEnded, id: id})

@@ -113,7 +113,7 @@ func (m *Machine) BeginSnapshot() (applied uint64, write func(io.Writer, <-chan 
 	defer m.mu.Unlock()
 	if m.HaltedLocked() != nil {
 		// The state of a halted replica differs from that of the others and must not be persisted.
-		return m.applied, func(io.Writer, <-chan struct{}) error { return raft.ErrStopped }
+		return m.applied, func(io.Writer, <-chan struct{}) error { return raft.ErrSnapshotCanceled }
 	}
 	head, c := m.fsm.BeginSnapshot()
 	level := m.fsm.View().FeatureLevel()
@@ -138,7 +138,7 @@ func (m *Machine) write(w *wire.SnapshotWriter, head []byte, c *lockfsm.Capture,
 	y := newYielder()
 	for i := range lockfsm.Pages {
 		if proc.IsClosed(stop) {
-			return raft.ErrStopped
+			return raft.ErrSnapshotCanceled
 		}
 		m.mu.Lock()
 		page = c.AppendPage(page[:0], i)
@@ -271,7 +271,7 @@ func (m *Machine) Untrack(t *lockfsm.Tracker) {
 // for a new owner. All later fencing tokens are larger than floor. The caller must hold m.mu.
 func (m *Machine) InitSlotLocked(slot int, floor fencing.Token) { m.fsm.InitSlot(slot, floor) }
 
-// A stoppableReader is a reader that fails with raft.ErrStopped once stop is closed.
+// A stoppableReader is a reader that fails with raft.ErrSnapshotCanceled once stop is closed.
 type stoppableReader struct {
 	r    io.Reader
 	stop <-chan struct{}
@@ -279,7 +279,7 @@ type stoppableReader struct {
 
 func (s stoppableReader) Read(p []byte) (int, error) {
 	if proc.IsClosed(s.stop) {
-		return 0, raft.ErrStopped
+		return 0, raft.ErrSnapshotCanceled
 	}
 	return s.r.Read(p)
 }

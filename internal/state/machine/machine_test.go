@@ -53,7 +53,7 @@ func TestRestoreRefusesDamage(t *testing.T) {
 
 	stopped := make(chan struct{})
 	close(stopped)
-	require.ErrorIs(t, m.Restore(0, bytes.NewReader(whole), stopped), raft.ErrStopped)
+	require.ErrorIs(t, m.Restore(0, bytes.NewReader(whole), stopped), raft.ErrSnapshotCanceled)
 	require.Same(t, before, m.fsm)
 	require.Equal(t, whole, m.fsm.View().Bytes())
 }
@@ -64,7 +64,7 @@ func TestRestoreOfANewerLevelHalts(t *testing.T) {
 	newer := bytes.Clone(lockfsmtest.SampleState().View().Bytes())
 	newer[0] = wire.Version + 1
 	of3 := lockfsmtest.SampleState()
-	of3.Apply(wire.AppendEntryVersion(3, nil, &wire.Entry{Replica: 1, Epoch: 1}))
+	of3.Apply(wire.AppendEntryAtVersion(3, nil, &wire.Entry{Replica: 1, Epoch: 1}))
 	for snapshot, maxLevel := range map[string]byte{string(newer): wire.Version, string(of3.View().Bytes()): 2} {
 		m := New(maxLevel)
 		var effects []lockfsm.Effect
@@ -76,7 +76,7 @@ func TestRestoreOfANewerLevelHalts(t *testing.T) {
 		require.ErrorIs(t, m.Halted(), errs.ErrFormat)
 		require.ErrorContains(t, m.Halted(), fmt.Sprintf("level %d, and this version supports at most %d", maxLevel+1, maxLevel))
 		require.Same(t, before, m.fsm)
-		require.ErrorIs(t, m.Snapshot()(nil, nil), raft.ErrStopped)
+		require.ErrorIs(t, m.Snapshot()(nil, nil), raft.ErrSnapshotCanceled)
 		m.Apply([]raft.Entry{{Index: 1, Cmd: wire.AppendEntry(nil, &wire.Entry{Replica: 1, Epoch: 1, Commands: []wire.Command{{Op: wire.Boot}}})}})
 		require.Len(t, effects, 1, "it applies nothing more")
 	}
@@ -92,7 +92,7 @@ func TestHaltedMachineWritesNoSnapshot(t *testing.T) {
 	require.Equal(t, []lockfsm.Effect{{Kind: lockfsm.Halted}}, effects, "told once")
 	require.ErrorIs(t, m.Halted(), errs.ErrFormat)
 	var b bytes.Buffer
-	require.ErrorIs(t, m.Snapshot()(&b, nil), raft.ErrStopped)
+	require.ErrorIs(t, m.Snapshot()(&b, nil), raft.ErrSnapshotCanceled)
 	require.Zero(t, b.Len())
 }
 
@@ -118,7 +118,7 @@ func TestMachineSnapshot(t *testing.T) {
 
 	stopped := make(chan struct{})
 	close(stopped)
-	require.ErrorIs(t, m.Snapshot()(io.Discard, stopped), raft.ErrStopped)
+	require.ErrorIs(t, m.Snapshot()(io.Discard, stopped), raft.ErrSnapshotCanceled)
 	require.Zero(t, m.fsm.View().Captures())
 	require.Zero(t, m.saved, "neither was written")
 	require.NoError(t, m.Restore(7, &b, nil))

@@ -9,10 +9,10 @@ import "github.com/quorumlock/quorumlock/sessions"
 // ServiceClientEpoch is the fixed epoch that marks a client of the lock service.
 const ServiceClientEpoch = 2
 
-// IsClient reports whether p, which may be nil, was enrolled as a client. It is not enough that p.Replica is in the
+// IsEnrolledClient reports whether p, which may be nil, was enrolled as a client. It is not enough that p.Replica is in the
 // range of client numbers, which is all that package sessions can check from an ID: a replica that predates clients may
 // have an ID in that range.
-func IsClient(p *sessions.Process) bool { return p != nil && p.TTL > 0 }
+func IsEnrolledClient(p *sessions.Process) bool { return p != nil && p.TTL > 0 }
 
 // IsServiceSession reports whether id has the form of a lock-service session's ID. The result is meaningful only if the
 // session's process was enrolled as a client.
@@ -29,9 +29,9 @@ type Clients struct {
 // Next returns the number of a new client.
 func (c Clients) Next() uint64 { return max(c.Last+1, sessions.FirstClient) }
 
-// LastClient returns the highest client number allowed at a feature level (the format version that the cluster uses).
+// MaxClientNumber returns the highest client number allowed at a feature level (the format version that the cluster uses).
 // Releases below level 8 treat numbers from 2^33 up as replica IDs.
-func LastClient(level byte) uint64 {
+func MaxClientNumber(level byte) uint64 {
 	if level < 8 {
 		return 1<<33 - 1
 	}
@@ -45,7 +45,7 @@ const (
 )
 
 func processFields(p *sessions.Process) int {
-	if IsClient(p) {
+	if IsEnrolledClient(p) {
 		return clientFields
 	}
 	return replicaFields

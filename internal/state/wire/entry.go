@@ -210,11 +210,11 @@ const (
 
 // AppendEntry appends the encoding of e to b, in the lowest version that can represent e. The caller must have checked
 // that names and owners are within their limits.
-func AppendEntry(b []byte, e *Entry) []byte { return AppendEntryVersion(1 /* version */, b, e) }
+func AppendEntry(b []byte, e *Entry) []byte { return AppendEntryAtVersion(1 /* version */, b, e) }
 
-// AppendEntryVersion is like AppendEntry but uses at least the given version. A replica that does not support that
+// AppendEntryAtVersion is like AppendEntry but uses at least the given version. A replica that does not support that
 // version halts at the entry, whatever it contains.
-func AppendEntryVersion(version byte, b []byte, e *Entry) []byte {
+func AppendEntryAtVersion(version byte, b []byte, e *Entry) []byte {
 	size := 64 // estimate that covers most entries
 	for i := range e.Commands {
 		c := &e.Commands[i]

@@ -945,12 +945,12 @@ func TestEntryOfAHigherVersion(t *testing.T) {
 	for _, e := range append(entries(), &Entry{Replica: 1, Epoch: 1}) {
 		lowest := AppendEntry(nil, e)
 		for v := byte(1); v <= Version; v++ {
-			b := AppendEntryVersion(v, nil, e)
+			b := AppendEntryAtVersion(v, nil, e)
 			require.Equal(t, max(v, VersionOf(lowest)), VersionOf(b))
 			require.Equal(t, lowest[1:], b[1:])
 			require.Equal(t, e, decoded(t, b))
 		}
-		err := DecodeEntry(AppendEntryVersion(Version+1, nil, e), new(Entry))
+		err := DecodeEntry(AppendEntryAtVersion(Version+1, nil, e), new(Entry))
 		require.ErrorIs(t, err, ErrVersion)
 		var newer *VersionError
 		require.ErrorAs(t, err, &newer)

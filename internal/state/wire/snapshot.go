@@ -149,7 +149,7 @@ func (w writer) registry(registry *sessions.Registry) {
 			w.string(s.Owner)
 			w.int(s.OpenedAt)
 		}
-		if IsClient(p) {
+		if IsEnrolledClient(p) {
 			w.duration(p.TTL)
 			w.id128(p.Key)
 		}

@@ -179,7 +179,7 @@ func (ck *Checker) checkTick(c *wire.Command, call seenCall, cause lockfsm.Cause
 	}
 	first, claimed := j.winners[tick]
 	switch {
-	case cause == lockfsm.CauseClaimed:
+	case cause == lockfsm.CauseTickTaken:
 		require.LessOrEqual(ck.t, tick, j.last, "job %q: neither tick %d was claimed nor a later one", c.Name, tick)
 		require.False(ck.t, tick == j.last && first == call, "job %q, tick %d: the same call, another answer", c.Name, tick)
 	case claimed:
@@ -217,11 +217,11 @@ func (ck *Checker) checkEffect(e *lockfsm.Effect) {
 		ck.removeClaim(k, e.Name, e.Cause)
 	case lockfsm.Ended:
 		ck.onSessionEnded(e)
-	case lockfsm.Retained:
+	case lockfsm.RetainedForMinHold:
 		ck.applyHandOver(k, e.Name)
 		require.NotEmpty(ck.t, ck.seen[k].held[e.Name])
 		ck.seen[k].kept = true
-	case lockfsm.Settled:
+	case lockfsm.TokenChanged:
 		x := ck.seen[k]
 		require.NotZero(ck.t, x.tokens, "%v lingers no more, and did not", k)
 		ck.recordUsedToken(x, e)

@@ -81,4 +81,4 @@ func MoveSlots(ctx context.Context, n *quorumlock.Node, to uint64) {
 
 // Miscounted tells in which quota more or less is counted than there is: the claims of
 // all sessions of the node, those that the cluster has still to end too.
-func Miscounted(n *quorumlock.Node) string { return session.ProbeMiscounted(Parts(n).Manager) }
+func Miscounted(n *quorumlock.Node) string { return session.CheckQuotasForTest(Parts(n).Manager) }

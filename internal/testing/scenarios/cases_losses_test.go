@@ -132,7 +132,7 @@ func (j jammed) Propose(ctx context.Context, entry []byte) error {
 	}
 	if j.on.Load() && e.Batch > 0 {
 		<-ctx.Done()
-		return raft.ErrUnknown
+		return raft.ErrOutcomeUnknown
 	}
 	return j.Engine.Propose(ctx, entry)
 }

@@ -89,9 +89,9 @@ func FuzzWelcome(f *testing.F) {
 	for _, change := range []func(*protocol.Welcome){
 		func(*protocol.Welcome) {},
 		func(w *protocol.Welcome) {
-			w.Groups, w.ID, w.Parent, w.FirstBatch, w.TTL = 3, "a", "b", 1<<32, time.Minute
+			w.Groups, w.ClusterID, w.ParentClusterID, w.FirstBatch, w.TTL = 3, "a", "b", 1<<32, time.Minute
 		},
-		func(w *protocol.Welcome) { w.RejectReason, w.Foreign, w.Healthy = "no", true, true },
+		func(w *protocol.Welcome) { w.RejectReason, w.Foreign, w.WouldAccept = "no", true, true },
 		func(w *protocol.Welcome) { w.TakenOver = true },
 		func(w *protocol.Welcome) { w.Groups = 0 },
 		func(w *protocol.Welcome) { w.Groups = -1 },
@@ -132,7 +132,7 @@ func FuzzReplicaFrames(f *testing.F) {
 		protocol.JSONFrame(protocol.FrameRejection, map[string]any{"Session": 1, "Hold": 1, "Busy": "no"}),
 		protocol.JSONFrame(protocol.FrameResponse, protocol.Response{Number: 1, Body: body([]quorumlock.LockInfo{{Name: "a", Holders: []quorumlock.Holder{{Session: own}}}})}),
 		protocol.JSONFrame(protocol.FrameResponse, protocol.Response{Number: 2, Body: body([]protocol.SentEvent{{Event: quorumlock.Event{Kind: quorumlock.EventLost}, Cause: lockfsm.CauseExpired}})}),
-		protocol.JSONFrame(protocol.FrameResponse, protocol.Response{Number: 1, Unknown: true}),
+		protocol.JSONFrame(protocol.FrameResponse, protocol.Response{Number: 1, Unsupported: true}),
 		noticesFrame(lockfsm.Effect{Kind: lockfsm.Queued, Session: own, RequestSeq: 1, Name: "a"}),
 		noticesFrame(lockfsm.Effect{Kind: lockfsm.Refused, Session: own, RequestSeq: 1, Name: "a", Cause: lockfsm.CauseHeld}),
 		noticesFrame(lockfsm.Effect{Kind: lockfsm.Ended, Session: own, Cause: lockfsm.CauseExpired}),

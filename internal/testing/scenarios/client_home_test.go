@@ -234,7 +234,7 @@ func TestClusterHasOneID(t *testing.T) {
 		simtest.Elapse(quorumlock.DefaultElectionTimeout / 8) // between two looks of the leader
 		n := nodes[2]
 		raise := wire.Entry{Replica: probe.Self(n).Replica, Epoch: probe.Self(n).Epoch, At: time.Now().UnixMilli()}
-		require.NoError(t, probe.Engine(n, 0).Propose(t.Context(), wire.AppendEntryVersion(server.LevelForClusterID, nil, &raise)))
+		require.NoError(t, probe.Engine(n, 0).Propose(t.Context(), wire.AppendEntryAtVersion(server.LevelForClusterID, nil, &raise)))
 		require.Equal(t, server.LevelForClusterID, n.Status().Level)
 		require.Zero(t, identityIn(n).ID)
 		b.lead(n)
@@ -450,10 +450,10 @@ func TestStrangerOfAnOlderVersion(t *testing.T) {
 	withAddressBook(t, "is never let in if it comes seldom", func(t *testing.T, b *addressBook) {
 		only(b)
 		secret := simtest.RandomSecret()
-		for range 2 * server.GracePeriodHellos {
+		for range 2 * server.WaitingPeriodHellos {
 			w := b.olderHello(secret, sessions.FirstClient)
 			require.ErrorIs(t, (*protocol.Welcome).Err(&w), quorumlock.ErrBusy)
-			simtest.Elapse(2 * server.GracePeriodGap)
+			simtest.Elapse(2 * server.WaitingPeriodGap)
 		}
 	})
 	withAddressBook(t, "cannot use the numbers up", func(t *testing.T, b *addressBook) {

@@ -40,7 +40,7 @@ func TestPrefixOpensNothingElse(t *testing.T) {
 			}
 			a := fast.Ask(protocol.Query{Kind: what, Prefix: quorumlock.FastPrefix})
 			require.NoError(t, a.Rejection.Err())
-			require.Equal(t, what != protocol.QuerySessions, a.Unknown, "a slot has sessions, but only a replica lists %s", what)
+			require.Equal(t, what != protocol.QuerySessions, a.Unsupported, "a slot has sessions, but only a replica lists %s", what)
 		}
 		a := strict.Ask(protocol.Query{Kind: protocol.QueryJobs, Prefix: "mine/"})
 		require.NoError(t, (*protocol.Response).Err(&a))

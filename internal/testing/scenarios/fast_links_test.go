@@ -33,7 +33,7 @@ type watchedStream struct {
 }
 
 func (s watchedStream) Send(frame []byte) error {
-	if protocol.IsStreams(frame) {
+	if protocol.IsStreamsFrame(frame) {
 		s.of.toSlots.Add(1)
 	}
 	return s.Stream.Send(frame)

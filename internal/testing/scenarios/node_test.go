@@ -171,7 +171,7 @@ func TestNewerEntryStopsTheReplica(t *testing.T) {
 			require.ErrorIs(t, err, quorumlock.ErrFormat)
 			require.ErrorIs(t, n.Ready(simtest.Soon(t)), quorumlock.ErrFormat)
 			require.ErrorIs(t, n.Status().Err, quorumlock.ErrFormat)
-			require.ErrorIs(t, machineOf(n).Snapshot()(nil, nil), raft.ErrStopped, "what it has is not kept")
+			require.ErrorIs(t, machineOf(n).Snapshot()(nil, nil), raft.ErrSnapshotCanceled, "what it has is not kept")
 		}
 	})
 }

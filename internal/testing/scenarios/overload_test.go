@@ -92,7 +92,7 @@ type slotStall struct {
 }
 
 func (s slotStall) Send(frame []byte) error {
-	if protocol.IsStreams(frame) {
+	if protocol.IsStreamsFrame(frame) {
 		if s.armed.CompareAndSwap(true, false) {
 			return nil
 		}

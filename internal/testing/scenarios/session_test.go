@@ -440,7 +440,7 @@ func TestClockIsMovedByTheTest(t *testing.T) {
 		n := s.Open(t, o)
 		defer n.Close()
 		synctest.Wait()
-		mock.Add(session.TokenLead)
+		mock.Add(session.MaxTokenAhead)
 		h, err := n.Acquire(simtest.Soon(t), "job")
 		require.NoError(t, err)
 		done := h.Done()

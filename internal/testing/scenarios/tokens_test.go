@@ -155,7 +155,7 @@ func TestTokensStayWithinTheirLead(t *testing.T) {
 				n := openAlone(t, simtest.Unchanged)
 				testenv.Eventually(t, "the level rises", func() bool { return n.Status().Level >= wire.Version })
 				advanceCounter(t, n, session.TokenAt(time.Now()))
-				use(t, n, func() { require.LessOrEqual(t, leadOf(n), session.TokenLead) })
+				use(t, n, func() { require.LessOrEqual(t, leadOf(n), session.MaxTokenAhead) })
 			})
 		})
 	}
@@ -195,7 +195,7 @@ func TestFastTokensAreContiguous(t *testing.T) {
 			}
 			synctest.Wait()
 			require.GreaterOrEqual(t, simtest.CounterOf(n), last[1])
-			require.LessOrEqual(t, simtest.CounterOf(n), last[1]+fast.EntryTokens+2*limits.TokenBlock)
+			require.LessOrEqual(t, simtest.CounterOf(n), last[1]+fast.EntryTokens+2*limits.MaxTokenBlock)
 			require.EqualValues(t, level, n.Status().Level)
 		})
 	}
@@ -211,7 +211,7 @@ func TestTokensAheadOfTheClockCostNoHold(t *testing.T) {
 				advanceCounter(t, n, session.TokenAt(time.Now().Add(ahead)))
 				beside, busy := simtest.Acquired(t, n, nameInSlot(0, 0)), nameInSlot(0, 1)
 				begun, last := time.Now(), fencing.Token(0)
-				const grants = 2 * limits.TokenBlock
+				const grants = 2 * limits.MaxTokenBlock
 				for range grants {
 					asked, token := time.Now(), cycle(t, n, busy, quorumlock.Linger(time.Minute))
 					if took := time.Since(asked); took > session.MaxTokenWait || token <= last {

@@ -137,7 +137,7 @@ func (r *Replica) giveUp(ctx context.Context) error {
 	case <-ctx.Done():
 	case <-r.closed:
 	}
-	return raft.ErrUnknown
+	return raft.ErrOutcomeUnknown
 }
 
 // reach waits until the replica has applied the first n entries.
@@ -152,9 +152,9 @@ func (r *Replica) reach(ctx context.Context, n int) error {
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return raft.ErrUnknown
+			return raft.ErrOutcomeUnknown
 		case <-r.closed:
-			return raft.ErrUnknown
+			return raft.ErrOutcomeUnknown
 		}
 	}
 }
@@ -193,7 +193,7 @@ func (r *Replica) Transfer(_ context.Context, to uint64) error {
 	r.sim.Mu.Lock()
 	defer r.sim.Mu.Unlock()
 	if !r.sim.Replicas[to].Connected() {
-		return raft.ErrUnknown
+		return raft.ErrOutcomeUnknown
 	}
 	r.sim.Leader = to
 	r.sim.term++
@@ -233,7 +233,7 @@ func (r *Replica) Membership(ctx context.Context) (raft.Membership, error) {
 	s.Mu.Lock()
 	defer s.Mu.Unlock()
 	if s.Gone[r.Id] {
-		return raft.Membership{}, raft.ErrLeft
+		return raft.Membership{}, raft.ErrRemovedFromGroup
 	}
 	m := raft.Membership{Removed: maps.Clone(s.Gone), Contacted: make(map[uint64]bool), ConfigChangeID: s.moves}
 	for id, votes := range s.Votes {

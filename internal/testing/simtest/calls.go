@@ -66,7 +66,7 @@ func Membership(ctx context.Context, n *quorumlock.Node, group int) (raft.Member
 		try, cancel := context.WithTimeout(ctx, probe.Options(n).ElectionTimeout)
 		m, err := probe.Engine(n, group).Membership(try)
 		cancel()
-		if err == nil || errors.Is(err, raft.ErrLeft) || probe.Err(n) != nil {
+		if err == nil || errors.Is(err, raft.ErrRemovedFromGroup) || probe.Err(n) != nil {
 			return m, err
 		}
 		select {

@@ -119,7 +119,7 @@ func (s withoutStreams) Receive() ([]byte, error) {
 	frame, err := s.Stream.Receive()
 	var w protocol.Welcome
 	if err == nil && frame[0] == protocol.FrameWelcome && protocol.ReadJSON(frame, &w) == nil {
-		w.Streams = false
+		w.SupportsStreams = false
 		frame = protocol.JSONFrame(protocol.FrameWelcome, w)
 	}
 	return frame, err

@@ -82,7 +82,7 @@ func (s *Sim) opener(cfg replica.Config, m []raft.StateMachine, ev raft.Events) 
 		return nil, raft.Identity{}, cfg.RestoreErr
 	}
 	host, id := s.OpenReplica(cfg.ReplicaID, cfg.Zone, cfg.Level, m, ev)
-	id.Backup = cfg.Backup
+	id.Backup = cfg.BackupChecksum
 	return host, id, nil
 }
 
