@@ -89,9 +89,6 @@ func (g *Group) BootAbove(floor fencing.Token) {
 	_ = g.proposeBatchUntilApplied(b)
 }
 
-// anyVersion is the lowest format version. As a minimum, it lets an entry use the oldest format that can express it.
-const anyVersion = 1
-
 // ProposeAtVersion makes one attempt to append an entry of this process, encoded in at least the given format version.
 // The attempt ends when the leader changes.
 func (g *Group) ProposeAtVersion(version byte, e wire.Entry) {
@@ -100,7 +97,7 @@ func (g *Group) ProposeAtVersion(version byte, e wire.Entry) {
 
 // ProposeCommands is like ProposeAtVersion, for commands that are not part of a batch.
 func (g *Group) ProposeCommands(commands ...wire.Command) {
-	g.ProposeAtVersion(anyVersion, wire.Entry{Commands: commands})
+	g.ProposeAtVersion(wire.AnyVersion, wire.Entry{Commands: commands})
 }
 
 // ProposeEncoded is like ProposeAtVersion, for an entry that is already encoded, such as one from another process.

@@ -188,7 +188,7 @@ func (m *Manager) GroupOf(name string) *Group {
 }
 
 // encode timestamps and encodes a log entry. Its proposer defaults to this incarnation.
-func (m *Manager) encode(e wire.Entry) []byte { return m.encodeVersion(anyVersion, e) }
+func (m *Manager) encode(e wire.Entry) []byte { return m.encodeVersion(wire.AnyVersion, e) }
 
 // encodeVersion is like encode, but uses at least the given format version.
 func (m *Manager) encodeVersion(version byte, e wire.Entry) []byte {

@@ -150,6 +150,5 @@ func (g *Group) proposeExpiry(due Expired) {
 			Op: wire.FireTimer, RequestSeq: id.RequestSeq, Extras: &wire.Extras{Target: id.Session, Kind: uint8(id.Kind)},
 		})
 	}
-	const oldestFormat = 1
-	g.ProposeAtVersion(max(due.Level, oldestFormat), e) // an entry in a newer format raises the feature level
+	g.ProposeAtVersion(max(due.Level, wire.AnyVersion), e) // an entry in a newer format raises the feature level
 }

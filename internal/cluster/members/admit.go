@@ -226,7 +226,7 @@ func (ro *Roster) bindNextID(ctx context.Context, memberships []raft.Membership,
 			"Options.Dir must be on a persistent disk", ElectionTimeoutsPerAdmission*ro.ElectionTimeout)
 	}
 	g := ro.groups[firstGroup]
-	g.ProposeAtVersion(oldestFormat, wire.Entry{Commands: []wire.Command{{Op: wire.BindDisk, Replica: id, Extras: &wire.Extras{Key: diskID}}}})
+	g.ProposeAtVersion(wire.AnyVersion, wire.Entry{Commands: []wire.Command{{Op: wire.BindDisk, Replica: id, Extras: &wire.Extras{Key: diskID}}}})
 	if err := g.Barrier(ctx); err != nil {
 		return 0, err
 	}

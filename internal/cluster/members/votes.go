@@ -76,9 +76,6 @@ func (g *memberGroup) checkDiskBinding() (err error) {
 // ID.
 const LevelForDiskBindings = 4
 
-// oldestFormat is the log format version to pass to ProposeAtVersion when the proposer asks for no particular one.
-const oldestFormat = 1
-
 // missingBindings returns the known ID bindings that the group's log lacks. A non-voter receives no entries until the
 // log has its binding. The first group binds the disk IDs that its leader has seen in handshakes, and the other groups
 // copy those bindings: every group's log needs the binding before a promotion, and two leaders may have seen different
@@ -130,6 +127,6 @@ func (g *memberGroup) proposeBindings() {
 		e.Commands = append(e.Commands, wire.Command{Op: wire.BindDisk, Replica: p.Replica, Extras: &wire.Extras{Key: p.DiskID}})
 	}
 	if len(e.Commands) > 0 {
-		g.ProposeAtVersion(oldestFormat, e)
+		g.ProposeAtVersion(wire.AnyVersion, e)
 	}
 }

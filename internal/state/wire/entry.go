@@ -210,7 +210,7 @@ const (
 
 // AppendEntry appends the encoding of e to b, in the lowest version that can represent e. The caller must have checked
 // that names and owners are within their limits.
-func AppendEntry(b []byte, e *Entry) []byte { return AppendEntryAtVersion(1 /* version */, b, e) }
+func AppendEntry(b []byte, e *Entry) []byte { return AppendEntryAtVersion(AnyVersion, b, e) }
 
 // AppendEntryAtVersion is like AppendEntry but uses at least the given version. A replica that does not support that
 // version halts at the entry, whatever it contains.

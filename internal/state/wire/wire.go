@@ -37,6 +37,8 @@ const (
 	Version = 10
 	// BaseVersion is the feature level of a log before any entry raises it.
 	BaseVersion = 2
+	// AnyVersion, as the minimum version of an entry, selects the oldest format that can represent the entry.
+	AnyVersion = 1
 )
 
 // A VersionError reports data in a version that this package does not support. It matches ErrVersion.
