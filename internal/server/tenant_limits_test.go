@@ -20,6 +20,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/server"
+	"github.com/quorumlock/quorumlock/internal/server/tenant"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
@@ -201,6 +202,29 @@ func TestFullReplicaIsShared(t *testing.T) {
 		}
 		require.Equal(t, 4, l.Nodes[1].Stats().Links)
 		require.Equal(t, 3, server.ProbeTenants(probe.Parts(l.Nodes[1]).Server)["greedy"].Links)
+	})
+}
+
+func TestRejectedTenantIsForgotten(t *testing.T) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+		connect := func(name string) (*quorumlock.Node, error) {
+			own := simtest.NewLinks(l.Nodes)
+			own.Caller = link.Caller{Name: name, MaxClients: 1}
+			own.Way.SetReachable(1)
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			return simtest.OpenClient(ctx, quorumlock.Options{}, own.Dial)
+		}
+		admitted, err := connect("admitted")
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, admitted.Close()) })
+		_, err = connect("rejected")
+		require.ErrorContains(t, err, server.ErrFull.Error())
+
+		simtest.Elapse(2 * tenant.EnrollmentBurst / tenant.EnrollmentsPerSecond * time.Second)
+		tenants := server.ProbeTenants(probe.Parts(l.Nodes[1]).Server)
+		require.Contains(t, tenants, "admitted")
+		require.NotContains(t, tenants, "rejected")
 	})
 }
 

@@ -88,6 +88,7 @@ func (r *Registry) GetLocked(c *link.Caller) *Tenant {
 	}
 	t.SetLimitLocked(limit)
 	r.tenants[name] = t
+	r.RemoveIfIdleLocked(t) // the caller may yet be rejected, and then nothing else would remove the tenant
 	return t
 }
 
