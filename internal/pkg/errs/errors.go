@@ -12,7 +12,7 @@ var (
 	ErrHeld        = errors.New("quorumlock: lock is held")
 	ErrQueueFull   = errors.New("quorumlock: wait queue is full")
 	ErrNotHeld     = errors.New("quorumlock: not held")
-	ErrMode        = errors.New("quorumlock: lock is in use in another mode") // the modes are exclusive, shared and counted (semaphore)
+	ErrMode        = errors.New("quorumlock: in use in another mode") // the modes are exclusive, shared and counted (semaphore)
 	ErrPermits     = errors.New("quorumlock: the lock has too few permits")
 	ErrNoWaiter    = errors.New("quorumlock: no such waiter")
 	ErrTooManyJobs = errors.New("quorumlock: too many jobs")
@@ -36,8 +36,8 @@ var (
 	ErrBusy         = errors.New("quorumlock: busy")
 	ErrQuota        = errors.New("quorumlock: quota exceeded")
 	ErrTransfer     = errors.New("quorumlock: leadership was not transferred")
-	ErrReplicaAlive = errors.New("quorumlock: replica is alive") // so it cannot be replaced
-	ErrMajority     = errors.New("quorumlock: no majority would be left after the membership change")
+	ErrReplicaAlive = errors.New("quorumlock: replica is alive")          // so it cannot be replaced
+	ErrMajority     = errors.New("quorumlock: no majority would be left") // after the membership change
 	ErrUnfinished   = errors.New("quorumlock: membership change is not complete")
 	ErrClosed       = raft.ErrClosed
 	ErrRemoved      = raft.ErrRemoved
@@ -52,12 +52,12 @@ var (
 	ErrNotMember   = errors.New("quorumlock: no such member")
 	ErrMember      = errors.New("quorumlock: replica cannot be added") // as a member
 	ErrUsedReplica = fmt.Errorf("%w: its id was used before", ErrMember)
-	ErrLastVoter   = errors.New("quorumlock: cannot remove the last voting replica")
+	ErrLastVoter   = errors.New("quorumlock: last voting replica") // so it cannot be removed
 	ErrOptions     = errors.New("quorumlock: invalid options")
 	ErrDirectory   = errors.New("quorumlock: directory cannot be used")
 	ErrWiped       = errors.New("quorumlock: directory was wiped under a used replica id") // the data is lost, but the ID has run before
 	ErrMembers     = errors.New("quorumlock: members differ")                              // the configured members contradict the data directory or the peers
 	ErrBackup      = errors.New("quorumlock: backup cannot be used")
-	ErrGroups      = errors.New("quorumlock: number of Raft groups differs") // from that of the data directory or the peers
+	ErrGroups      = errors.New("quorumlock: number of groups differs") // from that of the data directory or the peers
 	ErrFormat      = errors.New("quorumlock: unknown or damaged format")
 )
