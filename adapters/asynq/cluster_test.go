@@ -55,16 +55,28 @@ func TestOneTaskPerPlannedTime(t *testing.T) {
 	startServer(t, redis, ledger)
 	jobs := map[string]time.Duration{"one": time.Second, "two": 2 * time.Second}
 	var led [five.Replicas]atomic.Bool
-	for i, clock := range five.Clocks(speed) {
+	// A new leader catches up only on times after its own Register. So all register at the same reading of their clocks.
+	// Otherwise a leader with a slow clock could leave a time behind that precedes the start of a successor with a fast one.
+	clocks := five.Clocks(speed)
+	registeredAt := clocks[five.Replicas-1].Now()
+	for i, clock := range clocks {
+		var registered atomic.Bool
+		now := func() time.Time {
+			if !registered.Load() {
+				return registeredAt
+			}
+			return clock.Now()
+		}
 		lead := func(onElected func()) *once.Leader {
 			return once.Lead(nodes.Node(i), "scheduler", func() { led[i].Store(true); onElected() })
 		}
-		o := Options{Clock: clock.Now, Scheduler: asynq.SchedulerOpts{LogLevel: asynq.FatalLevel}}
+		o := Options{Clock: now, Scheduler: asynq.SchedulerOpts{LogLevel: asynq.FatalLevel}}
 		s := newScheduler(killer.Register(i), redis, o, lead)
 		for name, interval := range jobs {
 			_, err := s.Register(name, "@every "+interval.String(), asynq.NewTask(name, nil))
 			require.NoError(t, err)
 		}
+		registered.Store(true)
 		require.NoError(t, s.Start())
 		defer func() { _ = s.Shutdown() }()
 	}
