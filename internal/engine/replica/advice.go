@@ -33,24 +33,25 @@ func RecoveryAdvice(backupStep string) string {
 		`see docs/OPERATIONS.md, "restore after losing quorum"`
 }
 
-// recoveryAdvice returns RecoveryAdvice for a process that cannot vote, given the results of probing the addresses in
-// Options.Peers. listed is the number of those addresses. It returns "" if enough voters responded to elect a leader.
+// recoveryAdvice returns RecoveryAdvice for a process that finds no leader, or "" if enough other voters responded to
+// elect one. results come from probing the addresses in Options.Peers, and listed is the number of those addresses.
 func recoveryAdvice(results []probeResult, listed int) string {
-	replicas := slices.DeleteFunc(slices.Clone(results), func(a probeResult) bool { return !a.isReplica() })
-	reporting := slices.DeleteFunc(slices.Clone(replicas), func(a probeResult) bool { return len(a.Voters) == 0 })
-	if len(reporting) == 0 { // an older release (commit 0652077) does not report its voters
+	replicas := slices.DeleteFunc(slices.Clone(results), func(probe probeResult) bool { return !probe.isReplica() })
+	// The candidates for the backup are the replicas that report their voters or, if none does, all replicas.
+	candidates := slices.DeleteFunc(slices.Clone(replicas), func(probe probeResult) bool { return len(probe.Voters) == 0 })
+	if len(candidates) == 0 { // an older release (commit 0652077) does not report its voters
 		if 2*len(replicas) > listed {
 			return ""
 		}
-		reporting = replicas
+		candidates = replicas
 	}
 	backupStep := ""
-	for _, a := range reporting {
-		responding := slices.DeleteFunc(slices.Clone(replicas), func(other probeResult) bool { return !slices.Contains(a.Voters, other.Replica) })
-		if a.HasQuorum || 2*len(responding) > len(a.Voters) {
+	for _, probe := range candidates {
+		responding := slices.DeleteFunc(slices.Clone(replicas), func(other probeResult) bool { return !slices.Contains(probe.Voters, other.Replica) })
+		if probe.HasQuorum || 2*len(responding) > len(probe.Voters) {
 			return ""
 		}
-		backupStep = fmt.Sprintf("`%s` on %s", BackupCommand(a.Dir), a.address)
+		backupStep = fmt.Sprintf("`%s` on %s", BackupCommand(probe.Dir), probe.address)
 	}
 	return RecoveryAdvice(peer.Printable(backupStep))
 }

@@ -29,16 +29,16 @@ type bootHistoryFile struct {
 	Boots        []peer.Boot `json:"starts"`           // oldest first
 	Published    bool        `json:"shown"`            // the latest boot is published
 	CompleteFrom uint64      `json:"from"`             // from this epoch on, Boots lists every published boot
-	Legacy       bool        `json:"former,omitempty"` // earlier boots were not pruned: an older release never recorded them
+	Legacy       bool        `json:"former,omitempty"` // earlier boots are missing because an older release never recorded them
 	Sum          string      `json:"sum"`              // see checksummedFile
 }
 
-// beginIncarnation assigns this boot its epoch and random incarnation, and makes both durable.
+// recordBoot assigns this boot its epoch and random incarnation, and makes both durable.
 //
-// The previous boot is dropped from the history if no peer can know of it. It would only lengthen the list. Also, the
-// directory may have been copied during that boot. Dropping the boot then keeps the copy and the original from having
-// it in common.
-func (d *directory) beginIncarnation() error {
+// The previous boot is dropped from the history if no peer can know of it. It would only lengthen the list. Also, this
+// directory may be a copy made during that boot, which the original then went on to publish. Peers that recorded the
+// boot detect the copy because its history lacks it.
+func (d *directory) recordBoot() error {
 	past, err := d.readBootHistory()
 	if err != nil {
 		return err
@@ -46,11 +46,13 @@ func (d *directory) beginIncarnation() error {
 	boot := peer.Boot{Epoch: d.identity.Epoch + 1, Incarnation: rand.Uint64()}
 	d.bootHistory = past.Next(boot)
 	if d.identity.State == stateBootstrapped {
-		if err := d.writeLastBoot(boot); err != nil {
+		if err := d.writeLogStamp(boot); err != nil {
 			return err
 		}
 	}
-	if d.identity.Epoch > 0 { // the first boot writes the identity file first, since a directory without one must be empty
+	// On the first boot the history is left to markBootPublished, since a directory without an identity file must be
+	// empty.
+	if d.identity.Epoch > 0 {
 		if err := d.writeBootHistory(false /* published */); err != nil {
 			return err
 		}
@@ -82,12 +84,12 @@ func (d *directory) readBootHistory() (peer.BootHistory, error) {
 	case latest == current, latest.Epoch == current.Epoch+1 && !f.Published: // the second case is an interrupted boot
 		f.Boots = f.Boots[:len(f.Boots)-1]
 	case latest.Epoch > current.Epoch: // continuing would reuse an epoch
-		return peer.BootHistory{}, d.damageError(fmt.Errorf("%s was written at boot %d, but %s at boot %d: the first file was restored from an older copy",
+		return peer.BootHistory{}, d.damageError(fmt.Errorf("%s was written at boot %d, but %s at boot %d: %[1]s was restored from an older copy",
 			d.file(identityFileName), current.Epoch, d.file(bootHistoryName), latest.Epoch))
 	default: // a release that does not write this file ran in between
 		return peer.LegacyHistory(current), nil
 	}
-	if err := d.checkLastBoot(current); err != nil {
+	if err := d.checkLogStamp(current); err != nil {
 		return peer.BootHistory{}, err
 	}
 	return peer.BootHistory{Boots: f.Boots, CompleteFrom: f.CompleteFrom, Legacy: f.Legacy}, nil
@@ -126,26 +128,26 @@ func decodeBootHistory(raw []byte) (bootHistoryFile, error) {
 	return f, nil
 }
 
-// lastBootName is a file in dragonboat's directory that records the last boot that used the directory. It is written
-// before the identity file records that boot. If it names an older boot than the identity file does, the log alone was
-// rolled back, which no peer could detect.
-const lastBootName = "START"
+// logStampName is a file in dragonboat's directory that stamps the Raft log with the last boot that used it. It is
+// written before the identity file records that boot. If it names an older boot than the identity file does, the log
+// alone was rolled back, which no peer could detect.
+const logStampName = "START"
 
-func (d *directory) writeLastBoot(s peer.Boot) error {
-	err := peer.ReplaceFile(filepath.Join(d.file(dragonboatDirName), lastBootName), fmt.Appendln(nil, s.Epoch, s.Incarnation))
+func (d *directory) writeLogStamp(boot peer.Boot) error {
+	err := peer.ReplaceFile(filepath.Join(d.file(dragonboatDirName), logStampName), fmt.Appendln(nil, boot.Epoch, boot.Incarnation))
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
 	return nil
 }
 
-// checkLastBoot returns ErrWiped, which covers any loss of acknowledged state, if the log is older than the rest of the
+// checkLogStamp returns ErrWiped, which covers any loss of acknowledged state, if the log is older than the rest of the
 // directory. current is the last boot according to the identity file.
-func (d *directory) checkLastBoot(current peer.Boot) error {
+func (d *directory) checkLogStamp(current peer.Boot) error {
 	if d.identity.State == stateBootstrapping {
 		return nil // nothing has been acknowledged, and the log will be recreated
 	}
-	name := filepath.Join(d.file(dragonboatDirName), lastBootName)
+	name := filepath.Join(d.file(dragonboatDirName), logStampName)
 	raw, err := os.ReadFile(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil // an older release wrote no such file, or the whole log is missing, which is reported elsewhere
@@ -153,16 +155,16 @@ func (d *directory) checkLastBoot(current peer.Boot) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
-	var s peer.Boot
-	if _, err := fmt.Sscanln(string(raw), &s.Epoch, &s.Incarnation); err != nil || !strings.HasSuffix(string(raw), "\n") {
+	var stamp peer.Boot
+	if _, err := fmt.Sscanln(string(raw), &stamp.Epoch, &stamp.Incarnation); err != nil || !strings.HasSuffix(string(raw), "\n") {
 		return fmt.Errorf("%w: %s is damaged. If nothing in %s was restored from a copy, delete that file", ErrDirectory, name, d.file(dragonboatDirName))
 	}
-	if s.Epoch > current.Epoch || s == current {
+	if stamp.Epoch > current.Epoch || stamp == current {
 		return nil
 	}
 	return fmt.Errorf("%w: %s was written at boot %d, but the rest of %s at boot %d: the log was restored from an older copy, and lacks what this replica "+
 		"has acknowledged since. Restore the latest log, or retire replica id %d permanently and replace it with a new id (ReplaceReplica)",
-		ErrWiped, d.file(dragonboatDirName), s.Epoch, d.path, current.Epoch, d.identity.Replica)
+		ErrWiped, d.file(dragonboatDirName), stamp.Epoch, d.path, current.Epoch, d.identity.Replica)
 }
 
 // recordRejection writes a note that a peer rejected the directory as wiped or rolled back. The next boot then fails
@@ -175,8 +177,8 @@ func (d *directory) recordRejection(why error) error {
 	return nil
 }
 
-// checkNoStoredRejection returns an error if an earlier boot left a note with recordRejection.
-func (d *directory) checkNoStoredRejection() error {
+// checkNotRejectedByPeers returns an error if an earlier boot left a note with recordRejection.
+func (d *directory) checkNotRejectedByPeers() error {
 	name := d.file(rejectionName)
 	why, err := os.ReadFile(name)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -16,8 +16,8 @@ import (
 //
 // An initial member starts participating (exchanging Raft messages) once a quorum of the initial members is known to
 // have the same Options.Members, and these outnumber the replicas with a conflicting configuration. Until then its
-// directory counts as empty, and its options can still be corrected. Peers and the identity file call a participating
-// replica "bootstrapped".
+// directory counts as empty, and its options can still be corrected. The fields named Bootstrapped, in handshakes and
+// rejections, say whether a peer participates.
 //
 // While some initial members are missing, the replica also waits until its listener has been open for
 // Replica.bootstrapWait. A cluster with a different member list may already be running. Within that time, each of its
@@ -25,11 +25,11 @@ import (
 type bootstrapState struct {
 	listeningSince        time.Time                    // when this replica started to listen; zero before
 	participating         bool                         // this replica exchanges Raft messages
-	agreeing              map[uint64]bool              // initial members with the same Members; the value says whether one participates
+	sameConfig            map[uint64]bool              // has a key for each initial member with the same Members; true if it participates
 	conflicts             map[uint64]bootstrapConflict // replicas with a different configuration
 	unverifiedRejectionAt time.Time                    // when a rejection last came from a peer not proven to be in this cluster
 	conflictReported      bool                         // the conflicts have been reported as this replica's failure
-	changed               chan struct{}                // signaled when agreeing or conflicts changes
+	changed               chan struct{}                // signaled when sameConfig or conflicts changes
 }
 
 // A bootstrapConflict is a rejection from a peer that has a different bootstrap configuration.
@@ -44,7 +44,7 @@ const minConflictTTL = 30 * time.Second
 func (r *Replica) conflictTTL() time.Duration { return max(minConflictTTL, r.bootstrapWait) }
 
 func newBootstrapState() bootstrapState {
-	return bootstrapState{agreeing: make(map[uint64]bool), conflicts: make(map[uint64]bootstrapConflict), changed: make(chan struct{}, 1)}
+	return bootstrapState{sameConfig: make(map[uint64]bool), conflicts: make(map[uint64]bootstrapConflict), changed: make(chan struct{}, 1)}
 }
 
 // onHandshake is called by the transport after each successful handshake with a peer.
@@ -54,14 +54,14 @@ func (r *Replica) onHandshake(other peer.Identity) {
 	defer r.mu.Unlock()
 	delete(r.bootstrap.conflicts, other.Replica)
 	if other.MembersHash != 0 && other.MembersHash == r.self.MembersHash {
-		r.bootstrap.agreeing[other.Replica] = other.Bootstrapped
+		r.bootstrap.sameConfig[other.Replica] = other.Bootstrapped
 	}
 	proc.Signal(r.bootstrap.changed)
 }
 
 // recordConflictLocked records that a peer has a different configuration. The caller must hold r.mu.
 func (r *Replica) recordConflictLocked(rejection *peer.Rejection) {
-	delete(r.bootstrap.agreeing, rejection.By)
+	delete(r.bootstrap.sameConfig, rejection.By)
 	r.bootstrap.conflicts[rejection.By] = bootstrapConflict{rejection, time.Now()}
 	proc.Signal(r.bootstrap.changed)
 }
@@ -80,8 +80,8 @@ func (r *Replica) otherInitialMembers() (others []uint64) {
 // hold r.mu.
 func (r *Replica) recentConflictsLocked() (rejections []*peer.Rejection) {
 	for _, id := range slices.Sorted(maps.Keys(r.bootstrap.conflicts)) {
-		if d := r.bootstrap.conflicts[id]; time.Since(d.at) < r.conflictTTL() {
-			rejections = append(rejections, d.Rejection)
+		if conflict := r.bootstrap.conflicts[id]; time.Since(conflict.at) < r.conflictTTL() {
+			rejections = append(rejections, conflict.Rejection)
 		}
 	}
 	return rejections
@@ -92,16 +92,17 @@ func (r *Replica) recentConflictsLocked() (rejections []*peer.Rejection) {
 // A minority of conflicting peers that do not participate is not an error, since either side may be the misconfigured
 // one.
 //
-// Until this replica participates, any peer whose Members include it counts too. Afterward such peers are ignored,
+// Until an initial member participates, any peer whose Members include it counts too. Afterward such peers are ignored,
 // because any number of them could be started by mistake.
 func (r *Replica) checkBootstrapConflicts() error {
 	others := r.otherInitialMembers()
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	isInitialMember := r.self.MembersHash != 0
 	var rejections []*peer.Rejection
 	for _, rejection := range r.recentConflictsLocked() {
 		counts := slices.Contains(others, rejection.By)
-		if !counts && !r.bootstrap.participating && r.self.MembersHash != 0 && slices.Contains(rejection.Members, r.id) {
+		if !counts && !r.bootstrap.participating && isInitialMember && slices.Contains(rejection.Members, r.id) {
 			others, counts = append(others, rejection.By), true
 		}
 		if counts {
@@ -130,55 +131,54 @@ func rejectersWithSameReason(target *peer.Rejection, all []*peer.Rejection) (by 
 	return by
 }
 
-// recentlyIgnoredRejection reports whether a rejection was recently ignored because its sender had not proved that it
-// belongs to this cluster. The sender may belong to it after all.
-func (r *Replica) recentlyIgnoredRejection() bool {
+// recentlyRejectedByUnverifiedPeer reports whether a peer that had not proved that it belongs to this cluster recently
+// rejected this replica. Such a rejection is not fatal, but the sender may belong to the cluster after all.
+func (r *Replica) recentlyRejectedByUnverifiedPeer() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return time.Since(r.bootstrap.unverifiedRejectionAt) < r.conflictTTL()
 }
 
-// mayBootstrap reports whether this initial member may start participating. See bootstrapState for the rule.
-func (r *Replica) mayBootstrap() bool {
-	others, ignored := r.otherInitialMembers(), r.recentlyIgnoredRejection()
+// mayParticipate reports whether this initial member may start participating. See bootstrapState for the rule.
+func (r *Replica) mayParticipate() bool {
+	others, unverifiedRejection := r.otherInitialMembers(), r.recentlyRejectedByUnverifiedPeer()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	agree := 1
 	for _, id := range others {
-		bootstrapped, ok := r.bootstrap.agreeing[id]
-		if bootstrapped && !r.bootstrap.conflictReported {
+		participates, agrees := r.bootstrap.sameConfig[id]
+		if participates && !r.bootstrap.conflictReported {
 			return true
 		}
-		if ok {
+		if agrees {
 			agree++
 		}
 	}
 	conflicts := r.recentConflictsLocked()
-	bootstrapped := slices.ContainsFunc(conflicts, func(rejection *peer.Rejection) bool { return rejection.Bootstrapped })
-	complete := agree == 1+len(others)
-	waitOver := !r.bootstrap.listeningSince.IsZero() && time.Since(r.bootstrap.listeningSince) >= r.bootstrapWait && !ignored
-	return !bootstrapped && !r.bootstrap.conflictReported && 2*agree > 1+len(others) && agree > len(conflicts) && (complete || waitOver)
+	conflictParticipates := slices.ContainsFunc(conflicts, func(rejection *peer.Rejection) bool { return rejection.Bootstrapped })
+	allAgree := agree == 1+len(others)
+	waitOver := !r.bootstrap.listeningSince.IsZero() && time.Since(r.bootstrap.listeningSince) >= r.bootstrapWait && !unverifiedRejection
+	return !conflictParticipates && !r.bootstrap.conflictReported && 2*agree > 1+len(others) && agree > len(conflicts) && (allAgree || waitOver)
 }
 
 const maxBootstrapBackoff = 5 * time.Second
 
-// awaitBootstrap makes this initial member participate as soon as mayBootstrap allows it. It probes the other members
-// periodically, to learn when one of them participates. That member may have formed a quorum with members that this
-// replica cannot reach.
-func (r *Replica) awaitBootstrap() {
+// awaitParticipation makes this initial member participate as soon as mayParticipate allows it. It probes the other
+// members periodically, to learn when one of them participates. That member may have formed a quorum with members that
+// this replica cannot reach.
+func (r *Replica) awaitParticipation() {
 	r.mu.Lock()
 	r.bootstrap.listeningSince = time.Now()
 	r.mu.Unlock()
 	waitOver := time.After(r.bootstrapWait)
-	// Only the wait for all members is bounded. The wait for a quorum is not.
-	r.logger.Info("waiting to bootstrap the cluster: first for all initial members, then for a majority",
+	r.logger.Info("waiting to bootstrap the cluster: all initial members are needed until at_most has passed, and then a majority is enough",
 		"at_most", r.bootstrapWait, "members", sortedIDs(r.dir.identity.InitialMembers))
 	var err error
 	delay := probeTimeout(r.electionTimeout)
 	retry := backoff.Exponential{Min: 2 * delay, Max: maxBootstrapBackoff}
 	for err == nil {
-		if r.mayBootstrap() { // the last responses may be seconds old
-			if err = r.reprobeInitialMembers(); err == nil && r.mayBootstrap() {
+		if r.mayParticipate() { // the last responses may be seconds old
+			if err = r.reprobeInitialMembers(); err == nil && r.mayParticipate() {
 				err = r.startParticipating()
 				break
 			}

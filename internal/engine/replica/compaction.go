@@ -19,14 +19,13 @@ const (
 	defaultSnapshotEntries = 100_000
 	// bytesPerEntry converts Config.SnapshotEntries to the byte limit between two snapshots, 64 MB by default.
 	bytesPerEntry = 640
-	// The groups divide the byte limit equally, but each group's share is at least 1/maxShares of it.
-	maxShares = 16
+	// Each group's byte limit is the total divided by the number of groups, but by no more than maxByteLimitDivisor.
+	maxByteLimitDivisor = 16
 	// logToSnapshotRatio raises a group's byte limit to this multiple of the size of its last snapshot, so that a large
 	// state is not rewritten too often.
 	logToSnapshotRatio = 4
-	// checksPerShare is the number of times that a group's log is measured while it grows by its share of the byte
-	// limit.
-	checksPerShare = 64
+	// checksPerSnapshot is the number of times that a group's log is measured while it grows by its byte limit.
+	checksPerSnapshot = 64
 	// silentFollowerTimeouts is the number of election timeouts for which entries are kept for a silent follower.
 	silentFollowerTimeouts = 10
 
@@ -47,7 +46,7 @@ type logGrowth struct {
 
 // snapshotBytes returns the number of log bytes between two snapshots of one group.
 func snapshotBytes(cfg Config, shard uint64) int64 {
-	bytes := cmp.Or(cfg.SnapshotEntries, defaultSnapshotEntries) * bytesPerEntry / uint64(min(cfg.Groups, maxShares))
+	bytes := cmp.Or(cfg.SnapshotEntries, defaultSnapshotEntries) * bytesPerEntry / uint64(min(cfg.Groups, maxByteLimitDivisor))
 	return int64(staggered(bytes, cfg.ReplicaID, shard))
 }
 
@@ -66,7 +65,7 @@ func staggered(interval, replica, shard uint64) uint64 {
 // add records that the entries up to index were applied. The caller must hold fsm.mu.
 func (g *logGrowth) add(index uint64, bytes int) {
 	g.applied.Store(index)
-	if g.uncheckedBytes += int64(bytes); g.uncheckedBytes >= g.snapshotBytes/checksPerShare || index > g.checkedIndex+g.snapshotEntries/checksPerShare {
+	if g.uncheckedBytes += int64(bytes); g.uncheckedBytes >= g.snapshotBytes/checksPerSnapshot || index > g.checkedIndex+g.snapshotEntries/checksPerSnapshot {
 		g.uncheckedBytes, g.checkedIndex = 0, index
 		g.needsCheck.Store(true)
 		proc.Signal(g.wake)
@@ -90,36 +89,37 @@ func (r *Replica) compactLoop() {
 }
 
 // snapshotIfDue takes a snapshot and compacts the log if the log has grown enough. When the byte limit is reached, it
-// keeps the newest quarter of that limit in the log. When the entry limit is reached, it keeps at most a fifth of the
-// entry limit. It ignores errors: a request that dragonboat declines, as it does during another snapshot, is repeated
-// when the log has grown further, and dragonboat stops by itself on a disk failure.
+// keeps the newest entries, up to a quarter of that limit. When the entry limit is reached, it keeps at most a fifth of
+// the entry limit. It ignores errors: a request that dragonboat declines, as it does during another snapshot, is
+// repeated when the log has grown further, and dragonboat stops by itself on a disk failure.
 func (s *shard) snapshotIfDue() {
 	r, log := s.r, s.r.transport.logStore
 	newest, _ := log.GetSnapshot(s.id, r.id)
 	applied := s.fsm.growth.applied.Load()
 	limit := max(s.fsm.growth.snapshotBytes, logToSnapshotRatio*int64(newest.FileSize))
-	keepAfter := applied - min(applied, s.fsm.growth.snapshotEntries/5)
-	// The log positions of the followers that are still catching up after they were sent a snapshot.
-	followers := r.transport.progress.positionsAfterSnapshot(s.id, keepAfter)
+	minCutIndex := applied - min(applied, s.fsm.growth.snapshotEntries/5)
+	// The log positions of the followers to keep entries for. At the entry limit, these are only the followers that are
+	// still catching up after they were sent a snapshot.
+	followers := r.transport.followerProgress.positionsAfterSnapshot(s.id, minCutIndex)
 	switch {
-	case log.Size(s.id, r.id, newest.Index, applied) >= limit:
-		followers, keepAfter = r.transport.progress.positions(s.id), 0
+	case log.Size(s.id, r.id, newest.Index, applied) >= limit: // consider all followers, and bound only the bytes that are kept
+		followers, minCutIndex = r.transport.followerProgress.positions(s.id), 0
 	case applied <= newest.Index+s.fsm.growth.snapshotEntries:
 		return
 	}
-	tail := max(log.Tail(s.id, r.id, applied, limit/4), keepAfter) // the log keeps the entries after this index
-	if state, err := r.host.RequestSnapshot(s.id, s.retention(applied, tail, limit, followers), snapshotTimeout); err == nil {
+	cutIndex := max(log.Tail(s.id, r.id, applied, limit/4), minCutIndex) // the log keeps the entries after this index
+	if state, err := r.host.RequestSnapshot(s.id, s.retention(applied, cutIndex, limit, followers), snapshotTimeout); err == nil {
 		_ = r.awaitResult(context.Background(), state)
 	}
 }
 
-// retention returns the snapshot option that keeps the entries after index tail for lagging followers. A leader also
+// retention returns the snapshot option that keeps the entries after cutIndex for lagging followers. A leader also
 // keeps the older entries that a responsive follower still needs, up to 3*limit bytes in total. Otherwise the follower
 // would need the next snapshot as soon as it had received this one. followers maps each follower to its log position,
 // and limit is the group's byte limit.
-func (s *shard) retention(applied, tail uint64, limit int64, followers map[uint64]uint64) dragonboat.SnapshotOption {
+func (s *shard) retention(applied, cutIndex uint64, limit int64, followers map[uint64]uint64) dragonboat.SnapshotOption {
 	r, log := s.r, s.r.transport.logStore
-	needed := tail
+	needed := cutIndex
 	if leader, _ := s.Leader(); leader == r.id {
 		oldest := log.Tail(s.id, r.id, applied, 3*limit)
 		for follower, index := range followers {
@@ -128,12 +128,13 @@ func (s *shard) retention(applied, tail uint64, limit int64, followers map[uint6
 			}
 		}
 	}
-	if needed < tail {
-		return dragonboat.SnapshotOption{OverrideCompactionOverhead: true, CompactionIndex: max(needed, 1)} // 0 would keep nothing
+	if needed < cutIndex {
+		// Dragonboat treats CompactionIndex 0 as unset, and would then keep no entries.
+		return dragonboat.SnapshotOption{OverrideCompactionOverhead: true, CompactionIndex: max(needed, 1)}
 	}
 	// Use a count instead of an index, because the snapshot also covers the entries that are queued to be applied, and
 	// during a replay there are many.
-	return dragonboat.SnapshotOption{OverrideCompactionOverhead: true, CompactionOverhead: applied - tail}
+	return dragonboat.SnapshotOption{OverrideCompactionOverhead: true, CompactionOverhead: applied - cutIndex}
 }
 
 // dropSnapshottedEntries removes the entries covered by the snapshot that existed at startup. Dragonboat never reads them

@@ -36,9 +36,9 @@ type Config struct {
 	// disk. It may be nil.
 	OnListen func(io.Closer)
 
-	// IsPaced reports whether a log entry comes from a paced proposer: one that bundles the commands of many clients
-	// into an entry, and pauses between entries under load. The leader waits longer to batch such entries (see
-	// pacedRounds). It may be nil.
+	// IsPaced reports whether a log entry comes from a replica that paces its proposals: it bundles the commands of
+	// many clients into one entry, and pauses between entries under load. The leader then waits longer, to replicate
+	// the entries of several such replicas together. It may be nil.
 	IsPaced func(entry []byte) bool
 
 	// Certificates is nil if connections do not use TLS.

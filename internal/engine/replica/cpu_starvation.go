@@ -18,13 +18,15 @@ func (r *Replica) schedulingSlack(wakeups int) time.Duration {
 	return r.slackFunc(wakeups)
 }
 
-// proposalTarget returns the replica to send proposals to, or 0. Normally that is the leader, but a starved replica's
+// presumedLeader returns the replica to send proposals to, or 0. Normally that is the leader, but a starved replica's
 // view lags. Dragonboat forgets a leader whose heartbeats are waiting to be read, and a former leader keeps dropping
 // proposals long after its transfer target has taken over.
-func (s *shard) proposalTarget() uint64 {
+func (s *shard) presumedLeader() uint64 {
 	self := s.r.id
 	leader, term := s.Leader()
-	if leader != 0 && leader != self || s.r.schedulingSlack(1 /* wakeup */) == 0 { // another leader is known, or the process is not starved
+	// Trust dragonboat if it knows another leader, or if there is no slack, which means that the process is not
+	// starved.
+	if leader != 0 && leader != self || s.r.schedulingSlack(1 /* wakeup */) == 0 {
 		return leader
 	}
 	last := s.lastLeader.Load()
@@ -38,17 +40,19 @@ func (s *shard) proposalTarget() uint64 {
 	return leader
 }
 
-// recordForRedelivery inspects an incoming batch before dragonboat receives it. It records the heartbeats and
-// TimeoutNow messages for redelivery.
-func (r *Replica) recordForRedelivery(batch raftpb.MessageBatch) {
+// interceptIncoming runs before dragonboat receives batch. It remembers the heartbeats, which are redelivered locally
+// while starvation delays the next ones, so that no election timeout expires. It also schedules redeliveries of
+// TimeoutNow messages, and may rewrite them in place.
+func (r *Replica) interceptIncoming(batch raftpb.MessageBatch) {
 	r.heartbeatRepeater.record(batch)
 	r.repeatTimeoutNow(batch)
 }
 
 // repeatTimeoutNow schedules redeliveries of each TimeoutNow in batch, as if the network had duplicated it. If this
 // replica declines leadership, it turns the message into a no-op instead. Dragonboat ignores TimeoutNow while committed
-// entries are waiting to be applied, and under load the last commit arrives together with it. The leader accepts no
-// proposals during a transfer, so this replica soon applies all entries, and a redelivery then succeeds.
+// entries are waiting to be applied, and under load the leader's latest commit index arrives in the same batch as
+// TimeoutNow. The leader accepts no proposals during a transfer, so this replica soon applies all entries, and a
+// redelivery then succeeds.
 func (r *Replica) repeatTimeoutNow(batch raftpb.MessageBatch) {
 	for i := range batch.Requests {
 		if batch.Requests[i].Type != raftpb.TimeoutNow {

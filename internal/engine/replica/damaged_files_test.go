@@ -21,7 +21,7 @@ func testEachFileDamaged(t *testing.T) {
 		identityFileName: {missing: true, cut: true, older: true},
 		bootHistoryName:  {cut: true},
 		peerStoreName:    {missing: true, cut: true},
-		lastBootName:     {cut: true, older: true},
+		logStampName:     {cut: true, older: true},
 		hostIDFileName:   {},
 		hostnameFileName: {},
 		lockName:         {},
@@ -40,7 +40,7 @@ func testEachFileDamaged(t *testing.T) {
 		}
 		require.ErrorIs(t, inspected, ErrDirectory, what)
 		_, err := h.tryOpen(1)
-		if path.Base(file) == lastBootName && strings.HasSuffix(what, "older") {
+		if path.Base(file) == logStampName && strings.HasSuffix(what, "older") {
 			require.ErrorIs(t, err, ErrWiped, what)
 			file = dragonboatDirName
 		} else {

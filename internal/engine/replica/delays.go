@@ -36,10 +36,10 @@ type timedDelays struct {
 	at time.Time
 }
 
-// isSignificantChange reports whether a change must be published immediately. Otherwise peers might transfer a duty,
+// isSignificantChange reports whether a change must be published immediately. Otherwise peers might transfer a role,
 // such as leadership, to a replica that has become slow. A change is significant if a latency has more than doubled, or
-// if writes or reads started or stopped stalling. So is a change in whether the replica declines new duties
-// (CoolingDown), or in which duties have slowed it (SlowedBy).
+// if writes or reads started or stopped stalling. Any change of two fields is significant too: CoolingDown (the replica
+// has just handed off a role, and declines new ones) and SlowedBy (the roles that have slowed it in the past).
 func isSignificantChange(before, now raft.Delays) bool {
 	return now.Scheduling >= 2*before.Scheduling+significantDelay || now.Sync >= 2*before.Sync+significantDelay ||
 		(now.Stall > 0) != (before.Stall > 0) || (now.ReadStall > 0) != (before.ReadStall > 0) ||
@@ -88,17 +88,18 @@ func (r *Replica) ReportDelays(d raft.Delays) {
 	r.delays.record(r.id, raft.DelayReport{Delays: d})
 	leader, _ := r.shards[0].Leader()
 	every := r.electionTimeout * 9 / 10
-	if d.Total() < significantDelay && d.Stall == 0 { // an idle leader wakes for each report
+	if d.Total() < significantDelay && d.Stall == 0 { // report less often, since each report wakes an idle leader
 		every *= 3
 	}
-	if r.transport.quarantined.Load() || !r.delays.shouldSend(leader, d, every) {
+	if r.transport.raftDisabled.Load() || !r.delays.shouldSend(leader, d, every) {
 		return
 	}
 	receivers := []uint64{leader}
-	// A CPU-starved replica sends to all voters, because a handshake with a new leader would take too long. So does a
-	// replica with a stalled disk, which would never learn of a new leader.
+	// A CPU-starved replica sends to all voters. That keeps a connection open to any future leader, for which a
+	// handshake would take too long. A replica with a stalled disk does the same, because it would never learn of a new
+	// leader.
 	if r.schedulingSlack(1 /* wakeup */) > r.electionTimeout/10 || d.Stall > 0 {
-		receivers = sortedIDs(r.shards[0].Members())
+		receivers = sortedIDs(r.shards[0].Members()) // only voters
 	}
 	text, _ := json.Marshal(d)
 	for _, id := range receivers {

@@ -249,7 +249,7 @@ func TestReplicaReceivesSnapshotWithFewDescriptors(t *testing.T) {
 	}
 	c.open(1, 2)
 	next, _ := childProcess(t, "few-to-receive", t.TempDir(), c.options[1].Address, c.options[2].Address, c.options[3].Address)
-	const byEngine = "the engine waits for a file descriptor"
+	const byEngine = "the Raft engine waits for a file descriptor"
 	missed := make(map[string]int)
 	for round := 0; round < 3 || missed[byEngine] < 2 && round < 30; round++ {
 		c.propose(1, fmt.Sprint("exhaust ", round))

@@ -41,7 +41,7 @@ type directory struct {
 	mu            sync.Mutex       // guards discovery, identity.State and identity.Removed
 	bootHistory   peer.BootHistory // the boots of this directory, including the current one
 	bootHistoryMu sync.Mutex       // guards bootPublished; held while the boot history is written
-	bootPublished bool             // it is recorded on disk that peers may have learned of this boot
+	bootPublished bool             // the boot history on disk says that peers may know of this boot
 }
 
 // openDirs maps the directories in use by this process to their replica IDs. It keeps the process from opening a
@@ -195,7 +195,7 @@ func (d *directory) recordBootAndOpenStore() (*peer.Store, error) {
 	if err := d.checkStaleBootstrapState(); err != nil {
 		return nil, err
 	}
-	if err := d.beginIncarnation(); err != nil {
+	if err := d.recordBoot(); err != nil {
 		return nil, err
 	}
 	open := peer.OpenStore
@@ -214,7 +214,7 @@ func (d *directory) recordBootAndOpenStore() (*peer.Store, error) {
 		if err := errors.Join(os.RemoveAll(d.file(dragonboatDirName)), peer.MakeDir(d.file(dragonboatDirName), syncDir)); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrDirectory, err)
 		}
-		if err := d.writeLastBoot(peer.Boot{Epoch: d.identity.Epoch, Incarnation: d.identity.Incarnation}); err != nil {
+		if err := d.writeLogStamp(peer.Boot{Epoch: d.identity.Epoch, Incarnation: d.identity.Incarnation}); err != nil {
 			return nil, err
 		}
 	}
@@ -232,7 +232,7 @@ func (d *directory) checkStaleBootstrapState() error {
 		return fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
 	if snapshot != "" {
-		return d.damageError(fmt.Errorf("%s says that the first start never finished, but snapshot %s exists: that file was restored from an older copy", d.file(identityFileName), snapshot))
+		return d.damageError(fmt.Errorf("%s says that the first start never finished, but snapshot %s exists: %[1]s was restored from an older copy", d.file(identityFileName), snapshot))
 	}
 	return nil
 }
@@ -249,7 +249,7 @@ func (d *directory) markBootstrapped() error {
 	return d.save()
 }
 
-// markSelfRemovedFrom durably records that the replica was removed from its cluster.
+// markRemoved durably records that the replica was removed from its cluster.
 func (d *directory) markRemoved() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -274,7 +274,7 @@ func (d *directory) damageError(damage error) error {
 		return fmt.Errorf("%w: %w. Correct its owner or mode", ErrDirectory, damage)
 	}
 	instead := "replace it with a replica with a new id (ReplaceReplica)"
-	if _, err := os.Stat(d.file(discoveryName)); d.hasPeersOption || err == nil { // hasPeersOption is unset during an inspection
+	if _, err := os.Stat(d.file(discoveryName)); d.hasPeersOption || err == nil { // offline tools have no Options, so check the file too
 		instead = "set " + d.path + " aside and restart with an empty directory"
 	}
 	return fmt.Errorf("%w: %w. Restore the files exactly as this replica last wrote them, or abandon the replica: %s. "+

@@ -14,17 +14,18 @@ func (r *Replica) shouldDiscardDirectory() bool {
 	r.mu.Lock()
 	rejected := r.startRejected || r.failedPermanently || r.removed || r.bootstrap.conflictReported
 	r.mu.Unlock()
-	m := &r.dir.identity
-	// A replica that started with Options.Join (m.Joined) leaves stateBootstrapping without waiting for a peer.
-	return rejected && m.Epoch == 1 && (m.State == stateBootstrapping || m.Joined) && r.peers != nil && len(r.peers.PeerEpochs()) == 0
+	identity := &r.dir.identity
+	// Epoch counts the starts, and PeerEpochs has an entry for each peer after a successful handshake. A replica that
+	// started with Options.Join (identity.Joined) leaves stateBootstrapping without waiting for a peer.
+	return rejected && identity.Epoch == 1 && (identity.State == stateBootstrapping || identity.Joined) && r.peers != nil && len(r.peers.PeerEpochs()) == 0
 }
 
 // discardRejected empties the directory after a rejected first start. If the replica ID was obtained from the peers
-// (discovery), the file with the discovery state is reset instead of deleted. It still records that a cluster exists,
-// so that the directory will not bootstrap a second one.
+// (discovery), the file with the discovery state is reset instead of deleted. It still records that a cluster may
+// exist, so that the directory will not bootstrap a second one.
 func (d *directory) discardRejected() error {
-	if state := d.savedDiscoveryState(); state.Replica != 0 {
-		if err := d.writeDiscovery(newDiscoveryState(state.Cluster, state.Address, true /* clusterSeen */)); err != nil {
+	if state := d.discoveryStateIfCurrent(); state.Replica != 0 {
+		if err := d.writeDiscovery(newDiscoveryState(state.Cluster, state.Address, true /* clusterMayExist */)); err != nil {
 			return err
 		}
 	}

@@ -15,7 +15,8 @@ import (
 
 // Discovery is how processes find each other when they know only a list of addresses (Options.Peers) and no replica
 // IDs. This file holds the part that a running replica plays. r.peers is its peer transport, and the first Raft group
-// (r.shards[0]) stands for the whole cluster.
+// (r.shards[0]) stands for the whole cluster. A bootstrap ID tells apart clusters of the same name; it is "" if
+// unknown.
 
 // discoveryResponse returns the fields of a response to a discovery query that a Replica and a Joiner have in common.
 // Level is the highest feature level (version of the log format) that the process supports.
@@ -31,9 +32,10 @@ func (r *Replica) handleDiscovery(cfg *Config, q peer.Query) peer.QueryResponse 
 	running, participating, admit, ready := r.running && !r.closed, r.bootstrap.participating, r.events.Admit, r.events.Ready
 	r.mu.Unlock()
 	resp.Replica, resp.BootstrapID, resp.Dir = r.id, r.self.BootstrapID, r.dir.path
+	// Bootstrapped was fixed at startup, whereas participating is set once this process may exchange Raft messages.
 	resp.AwaitsBootstrap = !participating && !r.self.Bootstrapped && len(cfg.Peers) == 0
 	resp.NoKnownPeers = r.dir.identity.Joined && len(cfg.Peers) == 0 && len(r.registry.store.Addresses()) == 0
-	if !running || r.transport.quarantined.Load() {
+	if !running || r.transport.raftDisabled.Load() {
 		return resp
 	}
 	leader, _ := r.shards[0].Leader()
@@ -53,8 +55,8 @@ func (r *Replica) handleDiscovery(cfg *Config, q peer.Query) peer.QueryResponse 
 }
 
 // verifyJoinRequest dials the requester back and checks its identity. With TLS this also proves that the requester has
-// a certificate for its address. The requester displays the errors after this member's address, so they call this
-// replica "that member".
+// a certificate for its address. The errors are worded for the requester, which displays them, so "that member" means
+// this replica.
 func (r *Replica) verifyJoinRequest(cfg *Config, request *peer.JoinRequest) (raft.JoinRequest, error) {
 	i := slices.IndexFunc(cfg.Peers, func(listed string) bool { return hostport.Same(listed, request.Address) })
 	if i < 0 {
@@ -83,19 +85,19 @@ func (r *Replica) searchPeers(cfg *Config) {
 		case <-r.closing:
 			return
 		}
-		if r.shards[0].InContact() || r.transport.quarantined.Load() {
-			r.reportNoQuorum("") // clears any earlier advice
+		if r.shards[0].InContact() || r.transport.raftDisabled.Load() {
+			r.setRecoveryAdvice("")
 			continue
 		}
 		results := probePeers(context.Background(), r.peers, cfg)
 		if moved := r.registry.setDiscovered(replicaAddresses(results, r.self.BootstrapID)); len(moved) > 0 {
 			r.handshake(context.Background(), moved)
 		}
-		r.reportNoQuorum(recoveryAdvice(results, len(cfg.Peers)))
+		r.setRecoveryAdvice(recoveryAdvice(results, len(cfg.Peers)))
 	}
 }
 
-func (r *Replica) reportNoQuorum(advice string) {
+func (r *Replica) setRecoveryAdvice(advice string) {
 	r.mu.Lock()
 	report := r.events.OnNoQuorum
 	r.mu.Unlock()
@@ -111,17 +113,18 @@ func (r *Replica) PeerLists(ctx context.Context) map[uint64][]string {
 	}
 	defer r.endCall()
 	lists := make(map[uint64][]string)
-	for _, a := range probePeers(ctx, r.peers, &Config{Peers: r.registry.peersOption, Address: r.self.Address, ElectionTimeout: r.electionTimeout}) {
-		if a.isReplica() && !peer.DifferentBootstraps(a.BootstrapID, r.self.BootstrapID) {
-			lists[a.Replica] = a.Peers
+	for _, probe := range probePeers(ctx, r.peers, &Config{Peers: r.registry.peersOption, Address: r.self.Address, ElectionTimeout: r.electionTimeout}) {
+		if probe.isReplica() && !peer.DifferentBootstraps(probe.BootstrapID, r.self.BootstrapID) {
+			lists[probe.Replica] = probe.Peers
 		}
 	}
 	return lists
 }
 
-// PeerReady implements raft.Host. It reports whether another member may grant locks. It identifies members by disk ID
-// (the random identifier of a data directory), because another cluster at these addresses would have the same name and
-// replica IDs. It calls onConflict for each replica of another cluster that lists this replica's address.
+// PeerReady implements raft.Host. It reports whether any other member has a quorum and is ready to grant locks. It
+// identifies members by disk ID (the random identifier of a data directory), because another cluster at these addresses
+// would have the same name and replica IDs. It calls onConflict for each replica of another cluster that lists this
+// replica's address.
 func (r *Replica) PeerReady(ctx context.Context, onConflict func()) bool {
 	if !r.beginCall() {
 		return false
@@ -137,12 +140,12 @@ func (r *Replica) PeerReady(ctx context.Context, onConflict func()) bool {
 			continue
 		}
 		all.Go(func() {
-			switch a := probeAddress(ctx, r.peers, address, peer.Query{}); {
-			case a.Ready && a.HasQuorum && boundDiskIDs[a.Replica] == a.DiskID:
+			switch probe := probeAddress(ctx, r.peers, address, peer.Query{}); {
+			case probe.Ready && probe.HasQuorum && boundDiskIDs[probe.Replica] == probe.DiskID:
 				found.Store(true)
 				cancel()
-			case a.BootstrapID != "" && a.BootstrapID != r.self.BootstrapID &&
-				slices.ContainsFunc(a.Peers, func(listed string) bool { return hostport.Same(listed, r.self.Address) }):
+			case probe.BootstrapID != "" && probe.BootstrapID != r.self.BootstrapID &&
+				slices.ContainsFunc(probe.Peers, func(listed string) bool { return hostport.Same(listed, r.self.Address) }):
 				onConflict()
 			}
 		})
@@ -155,13 +158,13 @@ func (r *Replica) PeerReady(ctx context.Context, onConflict func()) bool {
 // confirmed during discovery. It runs before the first handshake, so the bindings do not depend on the log, and a
 // member that is lost before its first handshake is still known by its address. A replica that joined records only its
 // own binding, which is already in the cluster's log. Handshakes compare bindings, so another cluster that uses the
-// same replica ID cannot then adopt this replica.
+// same replica ID cannot mistake this replica for its own member.
 func (r *Replica) recordInitialDiskIDs(store *peer.Store) error {
 	bindings := make(map[uint64]peer.DiskID)
-	if r.dir.savedDiscoveryState().Replica == r.id {
+	if r.dir.discoveryStateIfCurrent().Replica == r.id {
 		bindings[r.id] = r.dir.identity.diskID()
 	}
-	for i, member := range r.dir.savedDiscoveryState().InitialMembers {
+	for i, member := range r.dir.discoveryStateIfCurrent().InitialMembers {
 		id := uint64(i + 1)
 		if bindings[id] = member.DiskID; id == r.id {
 			continue

@@ -18,10 +18,11 @@ const (
 // A discoveryState is the content of discovery.json: what a Joiner learned and agreed to while it was obtaining a
 // replica ID for this directory. To confirm a bootstrap is to agree to form a new cluster with a given set of
 // directories, each identified by a random disk ID. Each change is durable before a peer can learn of it. The state is
-// kept apart from the identity file, which older releases must be able to read.
+// kept apart from the identity file (d.identity), which names the directory's replica and which older releases must be
+// able to read.
 //
-// Several bootstraps may be confirmed in turn, if a peer's directory is replaced before the cluster forms. A quorum of
-// the directories must be common to all of them, so that only one cluster can result.
+// Several bootstraps may be confirmed in turn, if a peer's directory is replaced before the cluster forms. All these
+// bootstraps must share one quorum of directories, so that only one cluster can result.
 //
 // The JSON keys use older terms, which are kept for compatibility.
 type discoveryState struct {
@@ -30,10 +31,10 @@ type discoveryState struct {
 	Address string      `json:"address"`
 	DiskID  peer.DiskID `json:"storage"`
 
-	ClusterSeen    bool            `json:"heard,omitempty"`    // a cluster exists, so no further bootstrap is confirmed
-	BootstrapID    string          `json:"founding,omitempty"` // identifies the last confirmed bootstrap, or the joined cluster
-	InitialMembers []initialMember `json:"founders,omitempty"` // members of the confirmed bootstrap, in ID order
-	CommonDiskIDs  []peer.DiskID   `json:"kept,omitempty"`     // disk IDs common to all bootstraps ever confirmed
+	ClusterMayExist bool            `json:"heard,omitempty"`    // once set, no further bootstrap is confirmed
+	BootstrapID     string          `json:"founding,omitempty"` // identifies the last confirmed bootstrap, or the joined cluster
+	InitialMembers  []initialMember `json:"founders,omitempty"` // members of the confirmed bootstrap, in ID order
+	CommonDiskIDs   []peer.DiskID   `json:"kept,omitempty"`     // disk IDs common to all bootstraps ever confirmed
 
 	Replica       uint64   `json:"replica,omitempty"`  // assigned replica ID; 0 until decided
 	Replaces      []uint64 `json:"replaces,omitempty"` // former members at this address
@@ -49,8 +50,8 @@ type initialMember struct {
 }
 
 // newDiscoveryState returns a state with a new random disk ID.
-func newDiscoveryState(cluster, address string, clusterSeen bool) discoveryState {
-	f := discoveryState{Format: discoveryFormat, Cluster: cluster, Address: address, ClusterSeen: clusterSeen}
+func newDiscoveryState(cluster, address string, clusterMayExist bool) discoveryState {
+	f := discoveryState{Format: discoveryFormat, Cluster: cluster, Address: address, ClusterMayExist: clusterMayExist}
 	_, _ = rand.Read(f.DiskID[:]) // never fails
 	return f
 }
@@ -96,9 +97,9 @@ func (d *directory) writeDiscovery(f discoveryState) error {
 	return nil
 }
 
-// savedDiscoveryState returns the discovery state if it has the identity file's replica ID and disk ID, and otherwise
-// the zero value.
-func (d *directory) savedDiscoveryState() discoveryState {
+// discoveryStateIfCurrent returns the discovery state, or the zero value if that state is stale: its replica ID or disk
+// ID differs from the identity file's.
+func (d *directory) discoveryStateIfCurrent() discoveryState {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.discovery.Replica != d.identity.Replica || d.discovery.DiskID != d.identity.diskID() {
@@ -110,7 +111,7 @@ func (d *directory) savedDiscoveryState() discoveryState {
 // markReplicaIDUsed durably records that the replica ID obtained by discovery, if any, is about to exchange Raft
 // messages.
 func (d *directory) markReplicaIDUsed() error {
-	f := d.savedDiscoveryState()
+	f := d.discoveryStateIfCurrent()
 	if f.Replica == 0 || f.ReplicaIDUsed {
 		return nil
 	}

@@ -513,7 +513,7 @@ func TestEngineLog(t *testing.T) { synctest.Test(t, testEngineLog) }
 
 func testEngineLog(t *testing.T) {
 	out := withLogger(t, nil)
-	l := &engineLogger{area: "raft"}
+	l := &dragonboatLogger{pkg: "raft"}
 	l.Infof("index %d", 7)
 	for range 1000 {
 		l.Warningf("dropped %d", 1)
@@ -537,7 +537,7 @@ func testEngineLog(t *testing.T) {
 func TestEngineLogPanics(t *testing.T) {
 	var said error
 	withLogger(t, func(err error) { said = err })
-	var l logger.ILogger = &engineLogger{area: "raft"}
+	var l logger.ILogger = &dragonboatLogger{pkg: "raft"}
 	cause := errors.New("disk gone")
 	err := catchPanic("open", func() error { l.Panicf("cannot go on: %v", cause); return nil })
 	require.ErrorContains(t, err, "disk gone")

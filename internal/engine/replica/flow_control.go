@@ -44,7 +44,7 @@ type flowControl struct {
 type catchUpBatch struct {
 	term, prevIndex, lastIndex uint64 // the leader's term; the index before the first entry; the last index
 	sentAt                     time.Time
-	attempt                    raft.Attempt // the batch may be resent after attempt.Limit
+	attempt                    raft.Attempt // one use of the follower's adaptive resend timeout; Limit is its duration
 	acked                      bool         // the acknowledgment has arrived and is scheduled for delivery
 }
 
@@ -110,7 +110,7 @@ func (f *flowControl) filterIncoming(batch raftpb.MessageBatch) raftpb.MessageBa
 		case p == nil || m.Term < p.term:
 		case m.Term > p.term, rejected && m.LogIndex == p.prevIndex:
 			f.forgetLocked(m)
-		case rejected: // rejects a message sent earlier, while the follower seemed up to date
+		case rejected: // passes unchanged: the follower rejected an older message, sent while it seemed up to date
 		case m.Type == raftpb.ReplicateResp && m.LogIndex >= p.lastIndex && !p.acked:
 			p.acked = true
 			p.attempt.End(time.Since(p.sentAt), true /* succeeded */)
@@ -184,10 +184,10 @@ func (f *flowControl) deliverAck(p *catchUpBatch, ack raftpb.MessageBatch) {
 	f.deliver(ack)
 }
 
-// deliver passes delayed or locally generated messages to dragonboat, unless the replica is closed or quarantined
-// (barred from all Raft traffic).
+// deliver passes delayed or locally generated messages to dragonboat, unless the replica is closed or its Raft traffic
+// is disabled.
 func (r *Replica) deliver(batch raftpb.MessageBatch) {
-	if r.transport.quarantined.Load() || !r.beginCall() {
+	if r.transport.raftDisabled.Load() || !r.beginCall() {
 		return
 	}
 	defer r.endCall()

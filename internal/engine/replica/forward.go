@@ -13,9 +13,9 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
-// tagLen is the length of the tag that precedes each proposed entry in the log. The tag is a number by which the
-// proposer recognizes its entry when the entry is applied.
-const tagLen = 8
+// proposalIDLen is the length of the ID that precedes each proposed entry in the log. The proposer recognizes its entry
+// by this ID when the entry is applied.
+const proposalIDLen = 8
 
 // plainEncoding is dragonboat's header byte for an uncompressed command of encoding version 0.
 const plainEncoding = 0
@@ -32,8 +32,8 @@ const maxQueuedFrames = 1024
 // sync to the latency. The caller retries a proposal that is lost.
 type forwarder struct {
 	mu      sync.Mutex
-	lastTag uint64
-	waiting map[uint64]chan struct{} // by tag; closed when the proposal is applied
+	lastID  uint64
+	waiting map[uint64]chan struct{} // by proposal ID; closed when the proposal is applied
 	queues  map[uint64]*sendQueue    // by replica
 }
 
@@ -56,51 +56,51 @@ type queuedFrame struct {
 
 func newForwarder() *forwarder {
 	return &forwarder{
-		lastTag: rand.Uint64(), // avoids reusing the tags of an earlier run of this replica
+		lastID:  rand.Uint64(), // avoids reusing the proposal IDs of an earlier run of this replica
 		waiting: make(map[uint64]chan struct{}),
 		queues:  make(map[uint64]*sendQueue),
 	}
 }
 
-// tag returns entry with dragonboat's header byte and a new tag in front. It also returns that tag, and a channel that
-// is closed when the entry has been applied locally.
-func (f *forwarder) tag(entry []byte) (cmd []byte, tag uint64, applied <-chan struct{}) {
+// register returns entry with dragonboat's header byte and a new proposal ID in front. It also returns that ID, and a
+// channel that is closed when the entry has been applied locally.
+func (f *forwarder) register(entry []byte) (cmd []byte, id uint64, applied <-chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.lastTag++
+	f.lastID++
 	ch := make(chan struct{})
-	f.waiting[f.lastTag] = ch
-	cmd = append(make([]byte, 0, encodingHeaderLen+tagLen+len(entry)), plainEncoding)
-	cmd = binary.BigEndian.AppendUint64(cmd, f.lastTag)
-	return append(cmd, entry...), f.lastTag, ch
+	f.waiting[f.lastID] = ch
+	cmd = append(make([]byte, 0, encodingHeaderLen+proposalIDLen+len(entry)), plainEncoding)
+	cmd = binary.BigEndian.AppendUint64(cmd, f.lastID)
+	return append(cmd, entry...), f.lastID, ch
 }
 
-// forget stops waiting for a tag.
-func (f *forwarder) forget(tag uint64) {
+// forget stops waiting for a proposal.
+func (f *forwarder) forget(id uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	delete(f.waiting, tag)
+	delete(f.waiting, id)
 }
 
-// notifyApplied wakes the proposers that wait for the given tags.
-func (f *forwarder) notifyApplied(tags []uint64) {
+// notifyApplied wakes the proposers that wait for the given proposals.
+func (f *forwarder) notifyApplied(ids []uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for _, n := range tags {
-		if ch := f.waiting[n]; ch != nil {
-			delete(f.waiting, n)
+	for _, id := range ids {
+		if ch := f.waiting[id]; ch != nil {
+			delete(f.waiting, id)
 			close(ch)
 		}
 	}
 }
 
-// untag splits a command into its tag and its entry. A command too short for a tag yields an empty entry, which every
-// replica treats as malformed.
-func untag(cmd []byte) (tag uint64, entry []byte) {
-	if len(cmd) < tagLen {
+// splitProposalID splits a command into its proposal ID and its entry. A command too short for an ID yields an empty
+// entry, which every replica treats as malformed.
+func splitProposalID(cmd []byte) (id uint64, entry []byte) {
+	if len(cmd) < proposalIDLen {
 		return 0, nil
 	}
-	return binary.BigEndian.Uint64(cmd), cmd[tagLen:]
+	return binary.BigEndian.Uint64(cmd), cmd[proposalIDLen:]
 }
 
 // sendAsync queues a frame for a replica. The frame is lost if the queue is full or the replica is unreachable.
@@ -123,13 +123,13 @@ func (r *Replica) sendQueueFor(replica uint64) *sendQueue {
 
 // enqueue adds a frame to the queue, and reports false if the queue is full. It uses spawn to start the sending
 // goroutine, which runs only while the queue is not empty.
-func (q *sendQueue) enqueue(p *queuedFrame, spawn func(func())) bool {
+func (q *sendQueue) enqueue(frame *queuedFrame, spawn func(func())) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if len(q.frames) >= maxQueuedFrames {
 		return false
 	}
-	q.frames = append(q.frames, p)
+	q.frames = append(q.frames, frame)
 	if !q.draining {
 		q.draining = true
 		spawn(q.drain)
@@ -138,10 +138,10 @@ func (q *sendQueue) enqueue(p *queuedFrame, spawn func(func())) bool {
 }
 
 // withdraw removes a frame from the queue. If it reports true, the frame has certainly not been sent.
-func (q *sendQueue) withdraw(p *queuedFrame) bool {
+func (q *sendQueue) withdraw(frame *queuedFrame) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	i := slices.Index(q.frames, p)
+	i := slices.Index(q.frames, frame)
 	if i < 0 {
 		return false
 	}
@@ -152,9 +152,9 @@ func (q *sendQueue) withdraw(p *queuedFrame) bool {
 // drain sends frames until the queue is empty. It needs no context, because the link's dial timeout is short, and
 // closing the transport interrupts both dials and writes.
 func (q *sendQueue) drain() {
-	for p := q.pop(); p != nil; p = q.pop() {
-		if !q.link.Send(context.Background(), p.kind, p.payload) {
-			close(p.failed)
+	for frame := q.pop(); frame != nil; frame = q.pop() {
+		if !q.link.Send(context.Background(), frame.kind, frame.payload) {
+			close(frame.failed)
 		}
 	}
 }
@@ -166,41 +166,41 @@ func (q *sendQueue) pop() *queuedFrame {
 		q.draining = false
 		return nil
 	}
-	p := q.frames[0]
+	frame := q.frames[0]
 	q.frames = slices.Delete(q.frames, 0, 1)
-	return p
+	return frame
 }
 
-// forward sends a tagged entry to the leader and waits until it is applied locally. tagged consists of the tag and the
-// entry, without dragonboat's header byte, which the leader adds again.
-func (s *shard) forward(ctx context.Context, leader uint64, tagged []byte, applied <-chan struct{}) error {
+// forward sends a proposal to the leader and waits until it is applied locally. proposal consists of the proposal ID
+// and the entry, without dragonboat's header byte, which the leader adds again.
+func (s *shard) forward(ctx context.Context, leader uint64, proposal []byte, applied <-chan struct{}) error {
 	r := s.r
-	if r.transport.quarantined.Load() {
-		return fmt.Errorf("%w: %w", raft.ErrDropped, errQuarantined)
+	if r.transport.raftDisabled.Load() {
+		return fmt.Errorf("%w: %w", raft.ErrDropped, errRaftDisabled)
 	}
-	out := r.sendQueueFor(leader)
-	p := s.proposalFrame(tagged)
-	if !out.enqueue(p, r.workers.Go) {
+	queue := r.sendQueueFor(leader)
+	frame := s.proposalFrame(proposal)
+	if !queue.enqueue(frame, r.workers.Go) {
 		return fmt.Errorf("%w: %d proposals are already queued for the leader, replica %d", raft.ErrDropped, maxQueuedFrames, leader)
 	}
 	timeoutErr := func() error {
-		if out.withdraw(p) {
+		if queue.withdraw(frame) {
 			return raft.ErrDropped
 		}
 		return raft.ErrOutcomeUnknown
 	}
-	return r.awaitApplied(ctx, applied, p.failed, timeoutErr)
+	return r.awaitApplied(ctx, applied, frame.failed, timeoutErr)
 }
 
 // awaitApplied waits until a proposal is applied locally or could not be sent. If ctx or r.requestTimeout expires
 // first, timeoutErr supplies the error, which says whether the proposal may still be applied.
-func (r *Replica) awaitApplied(ctx context.Context, applied, failed <-chan struct{}, timeoutErr func() error) error {
+func (r *Replica) awaitApplied(ctx context.Context, applied, sendFailed <-chan struct{}, timeoutErr func() error) error {
 	timeout := time.NewTimer(r.requestTimeout(ctx))
 	defer timeout.Stop()
 	select {
 	case <-applied:
 		return nil
-	case <-failed:
+	case <-sendFailed:
 		return fmt.Errorf("%w: the leader cannot be reached", raft.ErrDropped)
 	case <-timeout.C:
 		return timeoutErr()
@@ -213,17 +213,17 @@ func (r *Replica) awaitApplied(ctx context.Context, applied, failed <-chan struc
 
 // proposalFrame builds the frame for a forwarded proposal. Frames for the first Raft group omit the shard ID
 // (dragonboat's ID of a group), because their format predates multiple groups.
-func (s *shard) proposalFrame(tagged []byte) *queuedFrame {
-	p := &queuedFrame{kind: kindProposal, payload: tagged, failed: make(chan struct{})}
+func (s *shard) proposalFrame(proposal []byte) *queuedFrame {
+	frame := &queuedFrame{kind: kindFirstGroupProposal, payload: proposal, failed: make(chan struct{})}
 	if s.id != firstShardID {
-		p.kind, p.payload = kindGroupProposal, append(binary.BigEndian.AppendUint64(nil, s.id), tagged...)
+		frame.kind, frame.payload = kindOtherGroupProposal, append(binary.BigEndian.AppendUint64(nil, s.id), proposal...)
 	}
-	return p
+	return frame
 }
 
 // handleForwardedProposal proposes an entry that a follower forwarded. If this replica is no longer the leader,
 // dragonboat forwards the entry again or drops it.
-func (r *Replica) handleForwardedProposal(shard uint64, tagged []byte) {
+func (r *Replica) handleForwardedProposal(shard uint64, proposal []byte) {
 	s := r.shard(shard)
-	s.batcher.add(s.newEntry(append(append(make([]byte, 0, encodingHeaderLen+len(tagged)), plainEncoding), tagged...)))
+	s.batcher.add(s.newEntry(append(append(make([]byte, 0, encodingHeaderLen+len(proposal)), plainEncoding), proposal...)))
 }

@@ -21,8 +21,8 @@ import (
 
 func TestTagIsKnownAgain(t *testing.T) {
 	f := newForwarder()
-	cmd, number, applied := f.tag([]byte("entry"))
-	again, entry := untag(cmd[1:])
+	cmd, number, applied := f.register([]byte("entry"))
+	again, entry := splitProposalID(cmd[1:])
 	require.Equal(t, number, again)
 	require.Equal(t, "entry", string(entry))
 
@@ -39,7 +39,7 @@ func TestTagIsKnownAgain(t *testing.T) {
 	require.Empty(t, f.waiting)
 
 	for _, short := range [][]byte{nil, {}, {1, 2, 3, 4, 5, 6, 7}} {
-		_, cmd := untag(short)
+		_, cmd := splitProposalID(short)
 		require.Empty(t, cmd)
 	}
 }

@@ -14,21 +14,21 @@ import (
 // fsm adapts a raft.StateMachine to dragonboat's state machine interface.
 type fsm struct {
 	machine     raft.StateMachine
-	reporter    *reporter
-	onCommitted func(tags []uint64)             // called before Apply with the tags by which proposers recognize entries
-	onApplied   func(tags []uint64)             // called after Apply with the same tags
-	bindIDs     func(map[uint64][16]byte) error // durably ties replica IDs to disk IDs, which identify data directories
+	reporter    *reporter                       // holds the logger and the user's OnFatal callback
+	onCommitted func(proposalIDs []uint64)      // called before Apply with the IDs by which proposers recognize their entries
+	onApplied   func(proposalIDs []uint64)      // called after Apply with the same IDs
+	bindDiskIDs func(map[uint64][16]byte) error // durably records each replica ID's disk ID (the ID of its data directory)
 
 	snapshotIndex func() uint64 // index of the newest snapshot, which dragonboat does not pass in
 
 	growth logGrowth // counts applied entries, to trigger snapshots
 
-	mu       sync.Mutex // held during calls to machine, except while a snapshot is written
-	closed   bool
-	prepared *preparedSnapshot
-	saves    sync.WaitGroup // calls of SaveSnapshot in progress
-	entries  []raft.Entry   // scratch buffer
-	tags     []uint64       // scratch buffer
+	mu          sync.Mutex // held during calls to machine, except while a snapshot is written
+	closed      bool
+	prepared    *preparedSnapshot
+	saves       sync.WaitGroup // calls of SaveSnapshot in progress
+	entries     []raft.Entry   // scratch buffer
+	proposalIDs []uint64       // scratch buffer
 }
 
 // A preparedSnapshot is a captured state that has not been written yet.
@@ -46,36 +46,36 @@ func (f *fsm) Update(entries []dragonboat.Entry) ([]dragonboat.Entry, error) {
 	if f.closed {
 		return entries, nil
 	}
-	f.entries, f.tags = f.entries[:0], f.tags[:0]
+	f.entries, f.proposalIDs = f.entries[:0], f.proposalIDs[:0]
 	last, bytes := uint64(0), 0
 	for _, e := range entries {
 		last, bytes = e.Index, bytes+len(e.Cmd)
-		tag, cmd := untag(e.Cmd)
+		id, cmd := splitProposalID(e.Cmd)
 		f.entries = append(f.entries, raft.Entry{Index: e.Index, Cmd: cmd})
-		f.tags = append(f.tags, tag)
+		f.proposalIDs = append(f.proposalIDs, id)
 	}
-	f.onCommitted(f.tags)
+	f.onCommitted(f.proposalIDs)
 	f.machine.Apply(f.entries)
-	if err := f.applyIDBindings(); err != nil {
+	if err := f.bindNewDiskIDs(); err != nil {
 		panic(err) // as fatal as a failed log write: later entries may depend on the binding
 	}
-	f.onApplied(f.tags)
+	f.onApplied(f.proposalIDs)
 	f.growth.add(last, bytes)
 	clear(f.entries) // dragonboat reuses the command buffers
 	return entries, nil
 }
 
 // reportPanic is deferred around calls to the state machine. The machine panics on input that it cannot interpret, such
-// as a command from a newer release, and the replica must stop rather than diverge. reportPanic reports the error to
-// the logger and the user's OnFatal callback (f.reporter) with no lock held, and then panics again.
+// as a command from a newer release, and the replica must stop rather than diverge. reportPanic passes the error to
+// f.reporter with no lock held, and then panics again.
 func (f *fsm) reportPanic(op string) {
 	if p := recover(); p != nil {
 		err := panicError(op, p)
 		f.mu.Lock()
-		v := f.reporter
+		reporter := f.reporter
 		f.mu.Unlock()
-		if v != nil {
-			reportFatal(err, v)
+		if reporter != nil {
+			reportFatal(err, reporter)
 		}
 		panic(err)
 	}
@@ -111,24 +111,24 @@ func (f *fsm) releasePreparedLocked() {
 func (f *fsm) takePrepared(ctx any) (*preparedSnapshot, bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	m, ok := ctx.(*preparedSnapshot)
-	if !ok || m == nil || f.prepared != m || f.closed {
+	snapshot, ok := ctx.(*preparedSnapshot)
+	if !ok || snapshot == nil || f.prepared != snapshot || f.closed {
 		return nil, false
 	}
 	f.prepared = nil
 	f.saves.Add(1)
-	return m, true
+	return snapshot, true
 }
 
 // SaveSnapshot writes the state that PrepareSnapshot captured. It runs concurrently with Update.
 func (f *fsm) SaveSnapshot(ctx any, w io.Writer, _ dragonboat.ISnapshotFileCollection, stop <-chan struct{}) error {
-	m, ok := f.takePrepared(ctx)
+	snapshot, ok := f.takePrepared(ctx)
 	if !ok {
 		return dragonboat.ErrSnapshotStopped
 	}
 	defer f.saves.Done()
 	defer f.reportPanic("write snapshot")
-	if err := m.write(w, stop); err != nil {
+	if err := snapshot.write(w, stop); err != nil {
 		return f.snapshotError("write snapshot", err)
 	}
 	return nil
@@ -146,7 +146,7 @@ func (f *fsm) RecoverFromSnapshot(r io.Reader, _ []dragonboat.SnapshotFile, stop
 	}
 	err := f.machine.Restore(f.snapshotIndex(), r, stop)
 	if err == nil {
-		err = f.applyIDBindings()
+		err = f.bindNewDiskIDs()
 	}
 	if err != nil {
 		return f.snapshotError("restore snapshot", err)
@@ -154,14 +154,15 @@ func (f *fsm) RecoverFromSnapshot(r io.Reader, _ []dragonboat.SnapshotFile, stop
 	return nil
 }
 
-// applyIDBindings enforces new ID bindings. It must run before dragonboat applies later entries or adopts a snapshot's
-// membership, so that only the data directory bound to a replica ID can act as that member.
-func (f *fsm) applyIDBindings() error {
+// bindNewDiskIDs passes the bindings that the state machine has just learned to bindDiskIDs. It must run before
+// dragonboat applies later entries or adopts a snapshot's membership, so that only the data directory bound to a
+// replica ID can act as that member.
+func (f *fsm) bindNewDiskIDs() error {
 	bindings := f.machine.TakeIDBindings()
 	if len(bindings) == 0 {
 		return nil
 	}
-	return f.bindIDs(bindings)
+	return f.bindDiskIDs(bindings)
 }
 
 func (f *fsm) snapshotError(op string, err error) error {

@@ -73,9 +73,9 @@ func requireFile(t *testing.T, name, want string) {
 
 func TestMarkerGolden(t *testing.T) {
 	d := &directory{path: t.TempDir(), identity: identityFile{
-		Format: 1, State: stateBootstrapped, Cluster: "c", Replica: 2, Hostname: "h", EngineHostname: "first", Path: "/d",
+		Format: 1, State: stateBootstrapped, Cluster: "c", Replica: 2, Hostname: "h", OriginalHostname: "first", Path: "/d",
 		DiskID: peer.DiskID{1}.String(), Epoch: 3, Incarnation: 4, Joined: true, Removed: true,
-		InitialMembers: map[uint64]string{1: "a:1"}, Backup: "b", Groups: 5, Executors: 6, LogShards: 7,
+		InitialMembers: map[uint64]string{1: "a:1"}, Backup: "b", Groups: 5, ExecShards: 6, LogShards: 7,
 	}}
 	require.NoError(t, d.save())
 	requireFile(t, d.file("quorumlock.json"), goldenMarker)
@@ -98,7 +98,7 @@ func TestBootHistoryGolden(t *testing.T) {
 
 func TestDiscoveryGolden(t *testing.T) {
 	want := discoveryState{
-		Format: 1, Cluster: "c", Address: "a:1", DiskID: peer.DiskID{1}, ClusterSeen: true, BootstrapID: "f",
+		Format: 1, Cluster: "c", Address: "a:1", DiskID: peer.DiskID{1}, ClusterMayExist: true, BootstrapID: "f",
 		InitialMembers: []initialMember{{Address: "b:1", DiskID: peer.DiskID{2}}}, CommonDiskIDs: []peer.DiskID{{3}},
 		Replica: 4, Replaces: []uint64{5}, ReplicaIDUsed: true,
 	}

@@ -10,10 +10,12 @@ import (
 )
 
 // minHandshakeTimeout returns the shortest timeout for a handshake. It gives both ends time to write their records of
-// each other to disk, however short the election timeout is. It is half of peer.BaseTimeout, the usual timeout of a
-// network operation such as an attempt to promote a non-voter. That attempt includes a round of handshakes, and must
-// have time left even if a dead host makes the round take its full timeout.
-func minHandshakeTimeout(election time.Duration) time.Duration { return peer.BaseTimeout(election) / 2 }
+// each other to disk, however short the election timeout is. It is only half of peer.BaseTimeout, because the promotion
+// of a non-voter must fit in BaseTimeout and includes a round of handshakes. The promotion needs time left even if a
+// dead host makes that round time out.
+func minHandshakeTimeout(electionTimeout time.Duration) time.Duration {
+	return peer.BaseTimeout(electionTimeout) / 2
+}
 
 // baseHandshakeTimeout returns the initial timeout for a new connection, which takes up to three round trips.
 func (r *Replica) baseHandshakeTimeout() time.Duration {
@@ -34,7 +36,7 @@ func (r *Replica) handshake(ctx context.Context, replicas []uint64) (accepted []
 		needed--
 	}
 	attempt, start := r.timeouts.handshake.Begin(r.baseHandshakeTimeout()), time.Now()
-	attempt.Limit += r.schedulingSlack(raft.HandshakeWakeups) // extra time under CPU starvation
+	attempt.Limit += r.schedulingSlack(raft.HandshakeWakeups) // one CPU scheduling delay per goroutine wakeup of a handshake
 	ctx, cancel := context.WithTimeout(ctx, attempt.Limit)
 	defer cancel()
 	accepted, rejections = r.peers.ProbeFunc(ctx, addresses, func(acceptedSoFar int) {

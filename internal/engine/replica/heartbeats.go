@@ -13,8 +13,8 @@ const (
 	// heartbeatWakeups is the number of goroutine wakeups on the path of a heartbeat and its response. If both ends are
 	// starved, each wakeup costs one scheduling delay.
 	heartbeatWakeups = 4
-	// repeatsScheduledAhead is the number of repeats that are scheduled in advance, one tick apart. Each has its own
-	// timer, because any one of them may be stuck in the run queue.
+	// repeatsScheduledAhead is the number of repeats (local redeliveries of a heartbeat) that are scheduled in advance,
+	// one tick apart. Each has its own timer, because any one of them may be stuck in the run queue.
 	repeatsScheduledAhead = 6
 	// maxProbeWait caps the scheduling delay that probe measures, because the process may have been suspended
 	// meanwhile.
@@ -71,9 +71,9 @@ func (h *heartbeatRepeater) record(batch raftpb.MessageBatch) {
 	}
 }
 
-// inContactWith reports whether a heartbeat or heartbeat response for a shard (Raft group) arrived from a replica
+// hasRecentHeartbeat reports whether a heartbeat or heartbeat response for a shard (Raft group) arrived from a replica
 // within the last election timeout, plus the scheduling delay of two goroutine wakeups.
-func (h *heartbeatRepeater) inContactWith(shard, replica uint64) bool {
+func (h *heartbeatRepeater) hasRecentHeartbeat(shard, replica uint64) bool {
 	h.mu.Lock()
 	last, ok := h.last[raftio.GetNodeInfo(shard, replica)]
 	h.mu.Unlock()
@@ -83,7 +83,7 @@ func (h *heartbeatRepeater) inContactWith(shard, replica uint64) bool {
 // probe schedules repeats, and measures the current scheduling delay by yielding the CPU. The periodic measurement
 // behind schedulingSlack may predate the starvation.
 func (h *heartbeatRepeater) probe() {
-	if !h.r.beginCall() { // the replica is closed; otherwise Close waits for endCall
+	if !h.r.beginCall() { // the replica is closed
 		return
 	}
 	defer h.r.endCall()
@@ -120,6 +120,7 @@ func (h *heartbeatRepeater) repeat() {
 	for _, last := range h.dueHeartbeats(h.r.schedulingSlack(1 /* wakeup */)) {
 		if _, term := h.r.shard(last.message.ShardID).Leader(); term == last.message.Term {
 			last.batch.Requests = []raftpb.Message{last.message}
+			// Flow control rewrites a heartbeat response that would make the leader resend entries still in flight.
 			if batch := h.r.transport.flowControl.filterIncoming(last.batch); len(batch.Requests) > 0 {
 				h.r.deliver(batch)
 			}

@@ -12,14 +12,15 @@ import (
 	"github.com/lni/vfs"
 )
 
-// A hostDirFS keeps dragonboat's files in one place when the hostname changes. Dragonboat puts the hostname in all its
-// paths and offers no way to override it. Options.Host lets a data directory be used under a different hostname at each
-// start, as in a container, and the snapshot paths in the log contain earlier hostnames. hostDirFS therefore replaces
-// the first directory below root with storedHostname.
+// A hostDirFS keeps dragonboat's files in one place when the hostname changes. Dragonboat puts the operating system's
+// hostname in all its paths, and has no setting to prevent that. But with quorumlock's Options.Host, a data directory
+// may be used under a different hostname at each start, as in a container. The snapshot paths in the log then contain
+// earlier hostnames. hostDirFS therefore replaces the first directory below root with originalHostname.
 type hostDirFS struct {
 	vfs.FS
-	root, storedHostname string
-	hostname             string // the current hostname
+	root             string
+	originalHostname string // the hostname at the first start, which names the directory on disk
+	currentHostname  string
 }
 
 // hostnameFileName is the file in root in which dragonboat records its hostname.
@@ -45,10 +46,10 @@ func (h *hostDirFS) mapPath(name string) string {
 		return name
 	}
 	first, rest, deeper := strings.Cut(below, string(filepath.Separator))
-	if !deeper && first != h.hostname { // a file directly in root
+	if !deeper && first != h.currentHostname { // a file directly in root
 		return name
 	}
-	return filepath.Join(h.root, h.storedHostname, rest)
+	return filepath.Join(h.root, h.originalHostname, rest)
 }
 
 // Create implements vfs.FS.

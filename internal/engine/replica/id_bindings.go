@@ -11,9 +11,10 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 )
 
-// bindIDs enforces ID bindings from the log. A binding ties a replica ID to a disk ID, the random identifier of one
-// data directory. When bindIDs returns, the bindings are durable, and peers with a different disk ID are disconnected.
-func (r *Replica) bindIDs(bindings map[uint64][16]byte) error {
+// bindDiskIDs enforces ID bindings from the log. A binding ties a replica ID to a disk ID, the random identifier of one
+// data directory. When bindDiskIDs returns, the bindings are durable, and peers with a different disk ID are
+// disconnected.
+func (r *Replica) bindDiskIDs(bindings map[uint64][16]byte) error {
 	all := make(map[uint64]peer.DiskID, len(bindings))
 	for id, diskID := range bindings {
 		all[id] = diskID
@@ -26,8 +27,8 @@ func (r *Replica) bindIDs(bindings map[uint64][16]byte) error {
 		select {
 		case <-time.After(delay):
 			replaced, err = r.registry.store.Bind(r.id, all)
-		case <-r.closing: // quarantine the replica, so that no message passes without the bindings
-			r.transport.quarantined.Store(true)
+		case <-r.closing: // no message may pass without the bindings
+			r.transport.raftDisabled.Store(true)
 			return nil
 		}
 	}
@@ -43,7 +44,7 @@ func (r *Replica) bindIDs(bindings map[uint64][16]byte) error {
 	if len(replaced) > 0 {
 		r.logger.Warn("replaced recorded disk IDs with the bindings from the log", "replicas", sortedIDs(replaced))
 		r.peers.Disconnect(replaced)
-		r.goUnlessClosed(func() { r.peers.Evict(replaced) }) // dials them, so that they learn of their rejection
+		r.goUnlessClosed(func() { r.peers.Evict(replaced) }) // redials them only to deliver their rejection
 	}
 	if bindingErr := r.checkOwnDiskID(); bindingErr != nil {
 		r.failPermanently(bindingErr)
@@ -68,7 +69,7 @@ func (r *Replica) splitClusterError(err error) error {
 // failPermanently blocks all of this replica's Raft messages and reports err, through Events.OnFailure or, during
 // startup, as the error of Open.
 func (r *Replica) failPermanently(err error) {
-	r.transport.quarantined.Store(true)
+	r.transport.raftDisabled.Store(true)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.failedPermanently || r.closed {
@@ -125,6 +126,7 @@ func (r *Replica) mayExchangeMessages(replica uint64, diskID peer.DiskID) bool {
 	if s, ok := bindings[replica]; ok {
 		return s == diskID
 	}
+	// Before the first binding, a replica is allowed unless it was seen with two disk IDs (HasConflict).
 	return len(bindings) == 0 && !r.registry.store.HasConflict(replica) || r.dir.identity.InitialMembers[replica] != "" || r.isVoter(replica)
 }
 

@@ -173,11 +173,11 @@ func TestPairsCountBeforeWhatFollows(t *testing.T) {
 	bind := func(err error) *fsm {
 		bound = make(map[uint64][16]byte)
 		return &fsm{machine: newListMachine(), reporter: &reporter{logger: testenv.Logger(t)}, onCommitted: func([]uint64) {}, onApplied: func([]uint64) {},
-			bindIDs:       func(bindings map[uint64][16]byte) error { maps.Copy(bound, bindings); return err },
+			bindDiskIDs:   func(bindings map[uint64][16]byte) error { maps.Copy(bound, bindings); return err },
 			snapshotIndex: func() uint64 { return 4 }}
 	}
 	entry := func(index uint64, cmd string) statemachine.Entry {
-		return statemachine.Entry{Index: index, Cmd: append(make([]byte, tagLen), cmd...)}
+		return statemachine.Entry{Index: index, Cmd: append(make([]byte, proposalIDLen), cmd...)}
 	}
 	want := map[uint64][16]byte{5: {0xa}, 6: {0xb}}
 	first := bind(nil)

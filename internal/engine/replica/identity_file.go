@@ -30,24 +30,24 @@ const (
 // directory. It is written before dragonboat creates any file, and checked before dragonboat reads any. Some JSON keys
 // use older terms, which are kept for compatibility.
 type identityFile struct {
-	Format         int               `json:"format"`
-	State          string            `json:"state"`
-	Cluster        string            `json:"cluster"`
-	Replica        uint64            `json:"replica"`
-	Hostname       string            `json:"hostname"`          // the hostname, or Options.Host if set
-	EngineHostname string            `json:"home,omitempty"`    // original hostname, which dragonboat's paths contain; "" until Options.Host is first used
-	Path           string            `json:"path"`              // absolute path of the directory; see checkPath
-	DiskID         string            `json:"storage"`           // random ID of the directory, generated once
-	Epoch          uint64            `json:"epoch"`             // number of times that the replica was started
-	Incarnation    uint64            `json:"life"`              // random ID of the latest start
-	Joined         bool              `json:"joined"`            // the replica was added later, and is not an initial member
-	Removed        bool              `json:"removed,omitempty"` // permanently removed from the cluster
-	InitialMembers map[uint64]string `json:"founders,omitempty"`
-	Backup         string            `json:"backup,omitempty"` // checksum of the backup that the cluster was restored from
-	Groups         int               `json:"groups,omitempty"` // 0 means 1
-	Executors      uint64            `json:"executors"`        // dragonboat's ExecShards, which determines the layout on disk
-	LogShards      uint64            `json:"log_shards"`       // dragonboat's LogDB.Shards, which does too
-	Sum            string            `json:"sum"`              // see checksummedFile
+	Format           int               `json:"format"`
+	State            string            `json:"state"`
+	Cluster          string            `json:"cluster"`
+	Replica          uint64            `json:"replica"`
+	Hostname         string            `json:"hostname"`          // Options.Host if it was set, otherwise the OS hostname
+	OriginalHostname string            `json:"home,omitempty"`    // OS hostname in dragonboat's paths; "" unless Options.Host has overridden Hostname
+	Path             string            `json:"path"`              // absolute path of the directory; see checkAndUpdatePath
+	DiskID           string            `json:"storage"`           // random ID of the directory, generated once
+	Epoch            uint64            `json:"epoch"`             // number of times that the replica was started
+	Incarnation      uint64            `json:"life"`              // random ID of the latest start
+	Joined           bool              `json:"joined"`            // the replica was added later, and is not an initial member
+	Removed          bool              `json:"removed,omitempty"` // permanently removed from the cluster
+	InitialMembers   map[uint64]string `json:"founders,omitempty"`
+	Backup           string            `json:"backup,omitempty"` // checksum of the backup that the cluster was restored from
+	Groups           int               `json:"groups,omitempty"` // 0 means 1
+	ExecShards       uint64            `json:"executors"`        // dragonboat's number of execution workers, which affects the layout on disk
+	LogShards        uint64            `json:"log_shards"`       // dragonboat's number of log partitions, which does too
+	Sum              string            `json:"sum"`              // see checksummedFile
 }
 
 // Exists reports whether dir may hold a replica. It does not read the identity file; Open validates it.
@@ -63,11 +63,11 @@ func readIdentityFile(dir string) (identityFile, error) {
 	if err != nil {
 		return identityFile{}, fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
-	m, err := decodeIdentityFile(raw)
+	identity, err := decodeIdentityFile(raw)
 	if err != nil {
 		return identityFile{}, (&directory{path: dir}).damageError(fmt.Errorf("%s: %w", name, err))
 	}
-	return m, nil
+	return identity, nil
 }
 
 // loadIdentity reads the identity file and validates cfg against it. If there is no identity file, it prepares a new
@@ -79,7 +79,7 @@ func (d *directory) loadIdentity(cfg Config) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := d.checkOwner(cfg); err != nil {
+	if err := d.checkOwnerAndLayout(cfg); err != nil {
 		return err
 	}
 	if d.identity.State == stateBootstrapping {
@@ -87,19 +87,19 @@ func (d *directory) loadIdentity(cfg Config) (err error) {
 		// can still be corrected.
 		return d.applyFirstStartOptions(cfg)
 	}
-	if err := errors.Join(d.checkNoStoredRejection(), d.checkPath()); err != nil {
+	if err := errors.Join(d.checkNotRejectedByPeers(), d.checkAndUpdatePath()); err != nil {
 		return err
 	}
 	if bootstrapped, given := max(d.identity.Groups, 1), max(cfg.Groups, 1); bootstrapped != given {
 		return fmt.Errorf("%w: Options.Groups is %d, but %s was bootstrapped with %d: the number of groups can never change",
 			ErrGroups, given, d.path, bootstrapped)
 	}
-	return errors.Join(d.checkMembers(cfg), d.checkRestore(cfg))
+	return errors.Join(d.checkAndUpdateMembers(cfg), d.checkRestore(cfg))
 }
 
-// checkPath rejects a directory that was moved while it contained snapshots. Dragonboat would look for them at the old
-// path when a peer needs one, and stop the process.
-func (d *directory) checkPath() error {
+// checkAndUpdatePath rejects a directory that was moved while it contained snapshots. Dragonboat would look for them at
+// the old path when a peer needs one, and stop the process. Without snapshots, the new path is recorded.
+func (d *directory) checkAndUpdatePath() error {
 	if d.identity.Path == d.path {
 		return nil
 	}
@@ -134,19 +134,19 @@ func (d *directory) initIdentity(cfg Config) error {
 	}
 	var diskID peer.DiskID
 	_, _ = crand.Read(diskID[:]) // never fails
-	if d.hasPeersOption {        // the IDs were already chosen, and stored in d.discovery, while the peers were contacted
+	if d.hasPeersOption {        // the replica ID and disk ID were already agreed with the peers, and are in d.discovery
 		if diskID = d.discovery.DiskID; d.discovery.Replica != cfg.ReplicaID {
 			return fmt.Errorf("%w: %s has changed while replica %d was starting in it", ErrDirectory, d.path, cfg.ReplicaID)
 		}
 	}
 	d.identity = identityFile{
-		Format:    identityFileFormat,
-		State:     stateBootstrapping,
-		Cluster:   cfg.Cluster,
-		Replica:   cfg.ReplicaID,
-		DiskID:    diskID.String(),
-		Executors: execShards,
-		LogShards: logShards,
+		Format:     identityFileFormat,
+		State:      stateBootstrapping,
+		Cluster:    cfg.Cluster,
+		Replica:    cfg.ReplicaID,
+		DiskID:     diskID.String(),
+		ExecShards: execShards,
+		LogShards:  logShards,
 	}
 	return d.applyFirstStartOptions(cfg)
 }
@@ -156,9 +156,9 @@ func (d *directory) applyFirstStartOptions(cfg Config) error {
 	if err != nil {
 		return fmt.Errorf("%w: hostname: %w", ErrDirectory, err)
 	}
-	d.identity.EngineHostname = ""
+	d.identity.OriginalHostname = ""
 	if cfg.Host != "" {
-		host, d.identity.EngineHostname = cfg.Host, host
+		host, d.identity.OriginalHostname = cfg.Host, host
 	}
 	if len(cfg.Members) == 0 && !cfg.Join {
 		return fmt.Errorf("%w: the first start in %s was not completed: it needs Members, or Join, again", ErrOptions, d.path)
@@ -175,57 +175,57 @@ func (d *directory) applyFirstStartOptions(cfg Config) error {
 	return nil
 }
 
-// checkOwner verifies the properties of the directory that must never change.
-func (d *directory) checkOwner(cfg Config) error {
-	m := d.identity
+// checkOwnerAndLayout verifies that the directory belongs to this cluster, replica and host, that the replica was not
+// removed, and that this release uses the same layout on disk.
+func (d *directory) checkOwnerAndLayout(cfg Config) error {
+	identity := d.identity
 	host, err := hostname()
 	if err != nil {
 		return fmt.Errorf("%w: hostname: %w", ErrDirectory, err)
 	}
 	switch {
-	case m.Cluster != cfg.Cluster && cfg.Restore != "":
+	case identity.Cluster != cfg.Cluster && cfg.Restore != "":
 		return fmt.Errorf("%w: %s belongs to cluster %q, not %q: a backup is restored into empty directories, so set this one aside",
-			ErrDirectory, d.path, m.Cluster, cfg.Cluster)
-	case m.Cluster != cfg.Cluster:
-		return fmt.Errorf("%w: %s belongs to cluster %q, not %q: correct Options.Cluster or Options.Dir", ErrDirectory, d.path, m.Cluster, cfg.Cluster)
-	case m.Replica != cfg.ReplicaID:
-		return fmt.Errorf("%w: %s belongs to replica %d, not %d: correct Options.ReplicaID or Options.Dir", ErrDirectory, d.path, m.Replica, cfg.ReplicaID)
-	case m.Removed:
+			ErrDirectory, d.path, identity.Cluster, cfg.Cluster)
+	case identity.Cluster != cfg.Cluster:
+		return fmt.Errorf("%w: %s belongs to cluster %q, not %q: correct Options.Cluster or Options.Dir", ErrDirectory, d.path, identity.Cluster, cfg.Cluster)
+	case identity.Replica != cfg.ReplicaID:
+		return fmt.Errorf("%w: %s belongs to replica %d, not %d: correct Options.ReplicaID or Options.Dir", ErrDirectory, d.path, identity.Replica, cfg.ReplicaID)
+	case identity.Removed:
 		return d.removedError()
-	case m.State == stateBootstrapped && !d.adoptHost(cfg.Host, host):
+	case identity.State == stateBootstrapped && !d.checkAndUpdateHost(cfg.Host, host):
 		if cfg.Host != "" {
 			host = cfg.Host
 		}
 		return fmt.Errorf("%w: %s belongs to host %q, but this host is %q. Give the host (or the container) its old name. "+
 			"Or, if the directory belongs here and no other process has it or a copy of it, set Options.Host to %q. "+
-			"Or abandon this replica and start one under a new replica id", ErrDirectory, d.path, m.Hostname, host, m.Hostname)
-	case m.Executors != execShards || m.LogShards != logShards:
+			"Or abandon this replica and start one under a new replica id", ErrDirectory, d.path, identity.Hostname, host, identity.Hostname)
+	case identity.ExecShards != execShards || identity.LogShards != logShards:
 		return fmt.Errorf("%w: %s was created with %d execution workers and %d log partitions, but this release uses %d and %d: run the release that created it",
-			ErrDirectory, d.path, m.Executors, m.LogShards, execShards, logShards)
+			ErrDirectory, d.path, identity.ExecShards, identity.LogShards, execShards, logShards)
 	}
 	return nil
 }
 
-// adoptHost reports whether the directory may be used on this host, and records hostOption (Options.Host) as the
-// directory's host name if it is set. The directory may be used if the recorded name equals hostOption. It may also be
-// used if the recorded name equals the actual hostname, unless hostOption would replace a name that an earlier
-// Options.Host recorded (EngineHostname is then set).
-func (d *directory) adoptHost(hostOption, hostname string) bool {
-	m := &d.identity
-	if m.Hostname != hostOption && (m.Hostname != hostname || hostOption != "" && m.EngineHostname != "") {
+// checkAndUpdateHost reports whether the directory may be used on this host: its recorded Hostname must equal
+// hostOption (Options.Host) or the actual hostname. If hostOption is set, it becomes the recorded name. Options.Host
+// can be introduced that way on the original host, but cannot be changed once OriginalHostname is set.
+func (d *directory) checkAndUpdateHost(hostOption, hostname string) bool {
+	identity := &d.identity
+	if identity.Hostname != hostOption && (identity.Hostname != hostname || hostOption != "" && identity.OriginalHostname != "") {
 		return false
 	}
 	if hostOption != "" {
-		if m.EngineHostname == "" {
-			m.EngineHostname = m.Hostname
+		if identity.OriginalHostname == "" {
+			identity.OriginalHostname = identity.Hostname
 		}
-		m.Hostname = hostOption
+		identity.Hostname = hostOption
 	}
 	return true
 }
 
-// checkMembers verifies that the IDs of the initial members are unchanged, and adopts their new addresses.
-func (d *directory) checkMembers(cfg Config) error {
+// checkAndUpdateMembers verifies that the IDs of the initial members are unchanged, and adopts their new addresses.
+func (d *directory) checkAndUpdateMembers(cfg Config) error {
 	if len(cfg.Members) == 0 {
 		return nil
 	}
@@ -248,7 +248,7 @@ func (d *directory) checkRestore(cfg Config) error {
 	switch {
 	case cfg.Restore == "" || errors.Is(cfg.RestoreErr, fs.ErrNotExist) && d.identity.Backup != "":
 		return nil
-	case d.hasPeersOption && d.identity.Joined: // it inherited the options of the initial member that it replaced
+	case d.hasPeersOption && d.identity.Joined: // it replaced a wiped initial member automatically, and still has that member's options
 		return nil
 	case d.identity.Backup == "":
 		return fmt.Errorf("%w: %s holds a replica already: a backup is restored by initial members with empty directories (Options.Restore)",
@@ -263,8 +263,8 @@ func (d *directory) checkRestore(cfg Config) error {
 }
 
 func (d *directory) save() error {
-	m := d.identity // a copy, since encoding writes to the checksum field
-	return writeChecksummed(d.file(identityFileName), &m, indentedJSON)
+	identity := d.identity // a copy, since encoding writes to the checksum field
+	return writeChecksummed(d.file(identityFileName), &identity, indentedJSON)
 }
 
 // diskID returns the directory's disk ID, which is generated once and is never zero.
@@ -284,15 +284,15 @@ func (m *identityFile) formatAndChecksum() (format int, sum *string) { return m.
 var errIdentityChecksum = errors.New("damaged: its checksum is wrong")
 
 func decodeIdentityFile(raw []byte) (identityFile, error) {
-	var m identityFile
-	if err := decodeChecksummed(raw, &m, identityFileFormat, errIdentityChecksum); err != nil {
+	var identity identityFile
+	if err := decodeChecksummed(raw, &identity, identityFileFormat, errIdentityChecksum); err != nil {
 		return identityFile{}, err
 	}
-	_, ok := parseDiskID(m.DiskID)
-	if !ok || m.Replica == 0 || m.State != stateBootstrapping && m.State != stateBootstrapped {
+	_, ok := parseDiskID(identity.DiskID)
+	if !ok || identity.Replica == 0 || identity.State != stateBootstrapping && identity.State != stateBootstrapped {
 		return identityFile{}, errors.New("damaged: fields are missing")
 	}
-	return m, nil
+	return identity, nil
 }
 
 func sortedIDs(members map[uint64]string) []uint64 { return slices.Sorted(maps.Keys(members)) }

@@ -354,9 +354,9 @@ func TestDirectoryNameIsSynced(t *testing.T) {
 // The marker of a directory is read by later versions, and its checksum covers the names and the
 // order of its fields.
 func TestMarkerKeepsItsFormat(t *testing.T) {
-	b, err := json.Marshal(identityFile{Format: 1, State: stateBootstrapped, Cluster: "c", Replica: 2, Hostname: "h", EngineHostname: "o", Path: "/p",
+	b, err := json.Marshal(identityFile{Format: 1, State: stateBootstrapped, Cluster: "c", Replica: 2, Hostname: "h", OriginalHostname: "o", Path: "/p",
 		DiskID: "s", Epoch: 3, Incarnation: 4, Joined: true, Removed: true, InitialMembers: map[uint64]string{1: "a:1"}, Backup: "b", Groups: 5,
-		Executors: 6, LogShards: 7, Sum: "x"})
+		ExecShards: 6, LogShards: 7, Sum: "x"})
 	require.NoError(t, err)
 	require.Equal(t, `{"format":1,"state":"bootstrapped","cluster":"c","replica":2,"hostname":"h","home":"o","path":"/p",`+
 		`"storage":"s","epoch":3,"life":4,"joined":true,"removed":true,"founders":{"1":"a:1"},"backup":"b","groups":5,`+

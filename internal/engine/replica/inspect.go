@@ -38,7 +38,7 @@ type GroupInfo struct {
 }
 
 // InspectDirectory describes the data directory of a stopped replica. It verifies the files as a start would, and
-// modifies only the lock file.
+// modifies only the file that locks the directory.
 //
 // It returns an error matching ErrDirectory if dir does not belong to a replica, is in use, or is damaged.
 func InspectDirectory(dir string) (DirectoryInfo, error) {
@@ -46,10 +46,10 @@ func InspectDirectory(dir string) (DirectoryInfo, error) {
 	if err != nil {
 		return DirectoryInfo{}, err
 	}
-	d, m := s.dir, s.dir.identity
+	d, identity := s.dir, s.dir.identity
 	info := DirectoryInfo{
-		Path: d.path, Cluster: m.Cluster, Replica: m.Replica, Hostname: m.Hostname, Epoch: m.Epoch, Joined: m.Joined,
-		InitialMembers: maps.Clone(m.InitialMembers), Founders: maps.Clone(m.InitialMembers),
+		Path: d.path, Cluster: identity.Cluster, Replica: identity.Replica, Hostname: identity.Hostname, Epoch: identity.Epoch, Joined: identity.Joined,
+		InitialMembers: maps.Clone(identity.InitialMembers), Founders: maps.Clone(identity.InitialMembers),
 	}
 	store, err := peer.OpenStore(d.file(peerStoreName))
 	if err == nil {
@@ -60,7 +60,7 @@ func InspectDirectory(dir string) (DirectoryInfo, error) {
 		err = d.damageError(err)
 	}
 	if err == nil {
-		err = d.readDiscovery()
+		err = d.readDiscovery() // only verifies the file in which peer discovery keeps its state
 	}
 	if err == nil {
 		if _, err = d.readBootHistory(); errors.Is(err, ErrWiped) { // the log was rolled back
@@ -76,9 +76,9 @@ func InspectDirectory(dir string) (DirectoryInfo, error) {
 // groups returns the stored state of each group, in group order. Dragonboat calls a group a shard, and identifies a
 // replica's part in it by a NodeInfo.
 func (s *Stopped) groups() (all []GroupInfo, err error) {
-	for _, node := range s.shards {
+	for _, shard := range s.shards {
 		var g GroupInfo
-		switch state, err := s.log.ReadRaftState(node.ShardID, node.ReplicaID, 0 /* snapshotIndex: the whole log */); {
+		switch state, err := s.log.ReadRaftState(shard.ShardID, shard.ReplicaID, 0 /* snapshotIndex: the whole log */); {
 		case errors.Is(err, raftio.ErrNoSavedLog):
 		case err != nil:
 			return nil, err
@@ -88,7 +88,7 @@ func (s *Stopped) groups() (all []GroupInfo, err error) {
 				g.First, g.Last = state.FirstIndex, state.FirstIndex+state.EntryCount-1
 			}
 		}
-		if g.Snapshot, g.SnapshotFile, err = s.dir.recordedSnapshot(s.log, node); err != nil {
+		if g.Snapshot, g.SnapshotFile, err = s.dir.recordedSnapshot(s.log, shard); err != nil {
 			return nil, err
 		}
 		all = append(all, g)

@@ -34,7 +34,7 @@ func newTransportEnd(t *testing.T, id uint64) *transportEnd {
 	store, err := peer.CreateStore(filepath.Join(t.TempDir(), peerStoreName))
 	require.NoError(t, err)
 	e := &transportEnd{addr: l.Addr().String(), messages: make(chan raftpb.MessageBatch, 10), chunks: make(chan raftpb.Chunk, 10), proposals: make(chan string, 10)}
-	e.raftTransport = &raftTransport{self: id, shardCount: 2, registry: &registry{store: store, configured: make(map[uint64]string), addressIndex: make(map[uint64]int)},
+	e.raftTransport = &raftTransport{self: id, shardCount: 2, registry: &registry{store: store, membersOption: make(map[uint64]string), addressIndex: make(map[uint64]int)},
 		logger: slog.New(slog.DiscardHandler), onProposal: func(_ uint64, tagged []byte) { e.proposals <- string(tagged) }}
 	e.peers = peer.New(peer.Config{
 		Self:  peer.Identity{Cluster: "test", Replica: id, DiskID: peer.DiskID{byte(id)}, Address: e.addr, Epoch: 1, Groups: 2},
@@ -52,7 +52,7 @@ func newTransportEnd(t *testing.T, id uint64) *transportEnd {
 // nor a proposal, over connections that are there or that others make.
 func TestIsolatedReplicaNeitherSendsNorReceives(t *testing.T) {
 	isolated, peer2 := newTransportEnd(t, 1), newTransportEnd(t, 2)
-	isolated.registry.configured[2], peer2.registry.configured[1] = peer2.addr, isolated.addr
+	isolated.registry.membersOption[2], peer2.registry.membersOption[1] = peer2.addr, isolated.addr
 	ctx, cancel := context.WithTimeout(t.Context(), enough)
 	defer cancel()
 	link := func(from *transportEnd, to string) func(term uint64) error {
@@ -100,15 +100,15 @@ func TestIsolatedReplicaNeitherSendsNorReceives(t *testing.T) {
 	propose("before")
 	require.Contains(t, nextOf(t, isolated.proposals), "before")
 
-	isolated.quarantined.Store(true)
+	isolated.raftDisabled.Store(true)
 	require.NoError(t, from(2), "to the engine it is lost")
-	require.ErrorIs(t, partsFrom(2), errQuarantined)
+	require.ErrorIs(t, partsFrom(2), errRaftDisabled)
 	for _, s := range r.shards {
-		require.ErrorIs(t, forward(s, "isolated"), errQuarantined)
+		require.ErrorIs(t, forward(s, "isolated"), errRaftDisabled)
 	}
-	for kind, payload := range map[peer.Kind][]byte{kindBatch: batchOf(t, 2), kindChunk: chunkOf(t, 2), kindProposal: []byte("12345678barred"),
-		kindGroupProposal: append(binary.BigEndian.AppendUint64(nil, shardIDOf(1)), "12345678barred"...)} {
-		require.ErrorIs(t, isolated.receive(2, kind, payload), errQuarantined)
+	for kind, payload := range map[peer.Kind][]byte{kindBatch: batchOf(t, 2), kindChunk: chunkOf(t, 2), kindFirstGroupProposal: []byte("12345678barred"),
+		kindOtherGroupProposal: append(binary.BigEndian.AppendUint64(nil, shardIDOf(1)), "12345678barred"...)} {
+		require.ErrorIs(t, isolated.receive(2, kind, payload), errRaftDisabled)
 	}
 	// What it is sent over the network ends the connection.
 	testenv.Eventually(t, "its peer is cut off", func() bool { return partsTo(2) != nil })
@@ -117,7 +117,7 @@ func TestIsolatedReplicaNeitherSendsNorReceives(t *testing.T) {
 	require.Empty(t, isolated.proposals)
 
 	// Had it sent any of that, it would be there before what it sends over the same connections now.
-	isolated.quarantined.Store(false)
+	isolated.raftDisabled.Store(false)
 	require.NoError(t, from(3))
 	require.EqualValues(t, 3, nextOf(t, peer2.messages).Requests[0].Term)
 	require.NoError(t, partsFrom(3))
@@ -131,7 +131,7 @@ func proposer(ctx context.Context, t *testing.T, from *transportEnd) func(text s
 	l := from.peers.Link(1, from.registry)
 	t.Cleanup(l.Close)
 	connected(t, l)
-	return func(text string) { require.True(t, l.Send(ctx, kindProposal, []byte("12345678"+text))) }
+	return func(text string) { require.True(t, l.Send(ctx, kindFirstGroupProposal, []byte("12345678"+text))) }
 }
 
 func nextOf[T any](t testing.TB, c <-chan T) T {

@@ -18,7 +18,7 @@ import (
 // Options.Peers) until it can bootstrap a new cluster with them or is admitted to their cluster. docs/design/healing.md
 // explains why this is safe.
 //
-// This process is called discovery. Its progress is stored in the directory (dir.discovery), so that it survives a
+// This procedure is called discovery. Its progress is stored in the directory (dir.discovery), so that it survives a
 // restart.
 type Joiner struct {
 	cfg                 Config
@@ -27,7 +27,7 @@ type Joiner struct {
 	proposedBootstrapID string // digest of the would-be initial members in the last round; guarded by dir.mu
 
 	listeningSince  time.Time   // when the Joiner started to listen
-	allEmptySince   time.Time   // since when the same empty directories have responded at all addresses, or zero
+	allEmptySince   time.Time   // since when every address has had the same process with an empty directory, or zero
 	dialedByCluster atomic.Bool // a replica of a running cluster has dialed this address
 }
 
@@ -40,11 +40,11 @@ type WaitStatus struct {
 // StoredID returns the ID of the replica whose data is in dir. It returns 0 unless that replica has participated in a
 // cluster, that is, was allowed to exchange Raft messages.
 func StoredID(dir string) uint64 {
-	m, err := readIdentityFile(dir)
-	if err != nil || m.State != stateBootstrapped && !m.Removed {
+	identity, err := readIdentityFile(dir)
+	if err != nil || identity.State != stateBootstrapped && !identity.Removed {
 		return 0 // NewJoiner reports the read error, if any
 	}
-	return m.Replica
+	return identity.Replica
 }
 
 // NewJoiner locks cfg.Dir, which must not hold a replica that has participated, and listens at cfg.Listen. The caller
@@ -71,7 +71,10 @@ func NewJoiner(cfg Config) (*Joiner, error) {
 	j.peers = peer.New(peer.Config{
 		Self:     peer.Identity{Cluster: cfg.Cluster, Address: cfg.Address, ElectionTimeout: cfg.ElectionTimeout},
 		Listener: listener, Network: cfg.network(), TLS: cfg.Certificates,
-		HandleQuery: j.handleDiscovery, OnMemberExpected: func() { j.dialedByCluster.Store(true) }, Logger: cfg.Logger, Slack: cfg.SchedulingSlack,
+		HandleQuery:      j.handleDiscovery,
+		OnMemberExpected: func() { j.dialedByCluster.Store(true) }, // the dialer expected one of its members here
+		Logger:           cfg.Logger,
+		Slack:            cfg.SchedulingSlack, // extends timeouts under CPU starvation
 	})
 	return j, nil
 }
@@ -94,10 +97,11 @@ func (d *directory) checkUnused(Config) (err error) {
 func (d *directory) startDiscovery(cfg Config) error {
 	state := d.discovery
 	if state.Cluster != cfg.Cluster {
-		state = newDiscoveryState(cfg.Cluster, cfg.Address, false /* clusterSeen */)
+		state = newDiscoveryState(cfg.Cluster, cfg.Address, false /* clusterMayExist */)
 	} else if state.ReplicaIDUsed || !hostport.Same(state.Address, cfg.Address) {
-		// Either the replica has run and its log was lost, or this directory may be a clone. It needs a new disk ID.
-		state = newDiscoveryState(cfg.Cluster, cfg.Address, state.ClusterSeen || state.BootstrapID != "")
+		// The directory needs a new disk ID. If its replica ID was used, the log has since been lost. If its address
+		// has changed, it may be a copy of another process's directory.
+		state = newDiscoveryState(cfg.Cluster, cfg.Address, state.ClusterMayExist || state.BootstrapID != "")
 	}
 	if d.identity.Replica != 0 && d.identity.diskID() != state.DiskID {
 		if err := d.discard(); err != nil {
@@ -113,13 +117,15 @@ func (j *Joiner) Close() error {
 	return j.peers.Close()
 }
 
+// handleDiscovery responds to a peer's probe. A bootstrap has two phases, so the response has two bootstrap IDs: the
+// one that this Joiner proposes, and the one that it has durably confirmed.
 func (j *Joiner) handleDiscovery(peer.Query) peer.QueryResponse {
 	j.dir.mu.Lock()
 	defer j.dir.mu.Unlock()
 	state := &j.dir.discovery
 	resp := j.cfg.discoveryResponse(state.DiskID)
 	resp.Backup, resp.ProposedBootstrap, resp.JoinOnly = j.cfg.BackupChecksum, j.proposedBootstrapID, j.cfg.Join
-	if resp.SawCluster = state.ClusterSeen; len(state.InitialMembers) > 0 {
+	if resp.SawCluster = state.ClusterMayExist; len(state.InitialMembers) > 0 {
 		resp.ConfirmedBootstrap = state.BootstrapID
 	}
 	return resp
@@ -155,12 +161,12 @@ func (j *Joiner) Run(ctx context.Context, onWait func(WaitStatus)) (Config, erro
 func (j *Joiner) advance(ctx context.Context, results []probeResult) (WaitStatus, error) {
 	state := j.dir.discovery
 	switch {
-	case len(state.InitialMembers) > 0 && slices.ContainsFunc(results, func(a probeResult) bool { return a.isReplica() && a.BootstrapID == state.BootstrapID }):
+	case len(state.InitialMembers) > 0 && slices.ContainsFunc(results, func(probe probeResult) bool { return probe.isReplica() && probe.BootstrapID == state.BootstrapID }):
 		return WaitStatus{}, j.assignInitialID()
-	case state.ClusterSeen:
+	case state.ClusterMayExist:
 		return j.requestJoin(ctx, results)
-	case slices.ContainsFunc(results, func(a probeResult) bool { return a.isReplica() || a.err == nil && a.SawCluster }):
-		state.ClusterSeen = true
+	case slices.ContainsFunc(results, func(probe probeResult) bool { return probe.isReplica() || probe.err == nil && probe.SawCluster }):
+		state.ClusterMayExist = true
 		return WaitStatus{}, j.dir.writeDiscovery(state)
 	}
 	return j.tryBootstrap(results)
@@ -236,9 +242,9 @@ func probeAddress(ctx context.Context, peers *peer.Transport, address string, q 
 // the cluster of the first replica to shake hands with it.
 func replicaAddresses(results []probeResult, bootstrapID string) map[uint64]string {
 	found := make(map[uint64]string)
-	for _, a := range results {
-		if a.isReplica() && !a.NoKnownPeers && !peer.DifferentBootstraps(a.BootstrapID, bootstrapID) {
-			found[a.Replica] = a.address
+	for _, probe := range results {
+		if probe.isReplica() && !probe.NoKnownPeers && !peer.DifferentBootstraps(probe.BootstrapID, bootstrapID) {
+			found[probe.Replica] = probe.address
 		}
 	}
 	return found

@@ -36,8 +36,8 @@ func (j *Joiner) tryBootstrap(results []probeResult) (WaitStatus, error) {
 	}
 	state := j.dir.discovery
 	members := []initialMember{{j.cfg.Address, state.DiskID}}
-	for _, a := range results {
-		members = append(members, initialMember{a.address, a.DiskID})
+	for _, probe := range results {
+		members = append(members, initialMember{probe.address, probe.DiskID})
 	}
 	slices.SortFunc(members, func(a, b initialMember) int { return hostport.Compare(a.Address, b.Address) })
 	bootstrapID := j.bootstrapID(members)
@@ -50,11 +50,11 @@ func (j *Joiner) tryBootstrap(results []probeResult) (WaitStatus, error) {
 	switch {
 	case bootstrapID != state.BootstrapID:
 		// A peer may be about to bootstrap with the previous set, and would need this directory for a quorum.
-		if state.BootstrapID != "" && slices.ContainsFunc(results, func(a probeResult) bool { return a.ProposedBootstrap != bootstrapID }) {
+		if state.BootstrapID != "" && slices.ContainsFunc(results, func(probe probeResult) bool { return probe.ProposedBootstrap != bootstrapID }) {
 			return unconfirmed, nil
 		}
 		return WaitStatus{}, j.confirm(bootstrapID, members)
-	case slices.ContainsFunc(results, func(a probeResult) bool { return a.ConfirmedBootstrap != bootstrapID }):
+	case slices.ContainsFunc(results, func(probe probeResult) bool { return probe.ConfirmedBootstrap != bootstrapID }):
 		return unconfirmed, nil
 	}
 	return WaitStatus{}, j.assignInitialID()
@@ -74,23 +74,23 @@ func (j *Joiner) AllEmptyFor() time.Duration {
 
 // bootstrapObstacles describes each address that prevents the bootstrap.
 func (j *Joiner) bootstrapObstacles(results []probeResult) (all []string) {
-	for _, a := range results {
+	for _, probe := range results {
 		why := ""
 		switch {
-		case a.err != nil:
-			why = a.err.Error()
-		case !slices.EqualFunc(a.Peers, j.cfg.Peers, hostport.Same):
-			why = fmt.Sprintf("its Peers have %q in place of %q", missingAddresses(a.Peers, j.cfg.Peers), missingAddresses(j.cfg.Peers, a.Peers))
-		case a.JoinOnly:
+		case probe.err != nil:
+			why = probe.err.Error()
+		case !slices.EqualFunc(probe.Peers, j.cfg.Peers, hostport.Same):
+			why = fmt.Sprintf("its Peers have %q in place of %q", missingAddresses(probe.Peers, j.cfg.Peers), missingAddresses(j.cfg.Peers, probe.Peers))
+		case probe.JoinOnly:
 			why = "it has Join set, which forbids a bootstrap"
-		case a.Groups != j.cfg.Groups:
-			why = fmt.Sprintf("its Groups are %d, not %d", a.Groups, j.cfg.Groups)
-		case a.Backup != j.cfg.BackupChecksum && j.cfg.RestoreErr == nil:
+		case probe.Groups != j.cfg.Groups:
+			why = fmt.Sprintf("its Groups are %d, not %d", probe.Groups, j.cfg.Groups)
+		case probe.Backup != j.cfg.BackupChecksum && j.cfg.RestoreErr == nil:
 			why = "its Options.Restore names a different backup, or only one of the two processes has that option set"
 		default:
 			continue
 		}
-		all = append(all, a.address+": "+peer.Printable(why))
+		all = append(all, probe.address+": "+peer.Printable(why))
 	}
 	return all
 }
@@ -113,10 +113,10 @@ func (j *Joiner) bootstrapID(members []initialMember) string {
 	return fmt.Sprintf("%x", h.Sum(nil)[:16])
 }
 
-// confirm durably agrees to bootstrap with members, unless too many directories have changed. The disk IDs common to
-// members and to every set confirmed earlier must form a quorum of the last confirmed set. Otherwise the directories
-// that have since disappeared may have formed a cluster unnoticed. In that case confirm agrees to nothing, records that
-// a cluster exists, and returns no error.
+// confirm durably agrees to bootstrap with members, provided that enough of them were in every set confirmed earlier:
+// they must form a quorum of the last confirmed set. Otherwise the earlier members, whose directories have since been
+// replaced, may have formed a cluster unnoticed. In that case confirm agrees to nothing, sets ClusterMayExist, and
+// returns no error.
 func (j *Joiner) confirm(bootstrapID string, members []initialMember) error {
 	state := j.dir.discovery
 	var common []peer.DiskID
@@ -128,7 +128,7 @@ func (j *Joiner) confirm(bootstrapID string, members []initialMember) error {
 	if 2*len(common) > len(state.InitialMembers) {
 		state.BootstrapID, state.InitialMembers, state.CommonDiskIDs = bootstrapID, members, common
 	} else {
-		state.ClusterSeen = true
+		state.ClusterMayExist = true
 	}
 	return j.dir.writeDiscovery(state)
 }

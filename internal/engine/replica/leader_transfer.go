@@ -59,7 +59,7 @@ func (r *Replica) DeclineLeadership(ctx context.Context) {
 	}
 	for i, s := range r.shards {
 		for s.takingOver(accepted[i]) {
-			if !r.pollTransfer(ctx) {
+			if !r.sleepPollInterval(ctx) {
 				return
 			}
 		}
@@ -93,11 +93,11 @@ func (s *shard) overridePendingTransfer(ctx context.Context, to uint64) {
 			return
 		}
 		// A target that lacks entries would depose this replica and then lose the vote.
-		if last, _ := r.transport.logStore.Last(s.id, r.id); r.transport.progress.ackedIndex(s.id, to) >= last {
+		if last, _ := r.transport.logStore.Last(s.id, r.id); r.transport.followerProgress.ackedIndex(s.id, to) >= last {
 			s.sendTimeoutNow(to, term)
 			return
 		}
-		if !r.pollTransfer(ctx) {
+		if !r.sleepPollInterval(ctx) {
 			return
 		}
 	}
@@ -110,14 +110,14 @@ func (s *shard) sendTimeoutNow(to, term uint64) {
 		Requests: []raftpb.Message{{Type: raftpb.TimeoutNow, ShardID: s.id, From: r.id, To: to, Term: term}},
 	}
 	payload, err := batch.Marshal()
-	if err != nil || r.transport.quarantined.Load() {
+	if err != nil || r.transport.raftDisabled.Load() {
 		return
 	}
 	r.sendAsync(to, kindBatch, payload)
 }
 
-// pollTransfer sleeps for one polling interval. It reports false if ctx is done or the replica is closing.
-func (r *Replica) pollTransfer(ctx context.Context) bool {
+// sleepPollInterval sleeps for one polling interval. It reports false if ctx is done or the replica is closing.
+func (r *Replica) sleepPollInterval(ctx context.Context) bool {
 	select {
 	case <-time.After(r.electionTimeout / 200):
 		return true

@@ -15,10 +15,10 @@ import (
 const leaveTimeoutFactor = 3
 
 // AnnounceLeave implements raft.Host. It notifies all peers that this process is shutting down. A peer that misses the
-// notice cannot distinguish the shutdown from a network partition. If that peer then shuts down too and finds no quorum
-// to close its own client session, it waits until the session's TTL has expired, a wait that the notice would have
-// saved. The notice therefore also goes to peers that were recently unreachable, but with a shorter timeout, since they
-// are probably down.
+// notice cannot distinguish the shutdown from a network partition. That matters when the peer shuts down too, and finds
+// no quorum to close the session under which it holds locks. After a notice it can give up at once; without one it
+// waits for the session's TTL to expire. The notice therefore also goes to peers that were recently unreachable, but
+// with a shorter timeout, since they are probably down.
 func (r *Replica) AnnounceLeave() {
 	if !r.beginCall() {
 		return
@@ -42,7 +42,7 @@ func (r *Replica) AnnounceLeave() {
 			timeout = leaveTimeoutFactor * peer.BaseTimeout(r.electionTimeout)
 		}
 		all.Go(func() {
-			// The slack is extra time for the handshake if this process is CPU-starved.
+			// Under CPU starvation, allow one scheduling delay for each goroutine wakeup of the handshake.
 			if err := r.sendOnce(id, kindLeaveNotice, epoch, timeout+r.schedulingSlack(raft.HandshakeWakeups)); err != nil {
 				r.logger.Debug("leave notice not sent", "to", id, "err", err)
 			}

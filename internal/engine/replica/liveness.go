@@ -17,18 +17,18 @@ import (
 
 // While there is a leader, followers exchange no messages, so they cannot tell which of them are down. Once per
 // election timeout, the leader therefore builds a liveness report that describes all voters, and sends it to each
-// follower along with the next Raft messages. Only the leader of the first Raft group (r.shards[0]) does so. Older
-// releases neither send nor handle the report.
+// follower along with the next Raft messages. Only the leader of the first Raft group does so (r.shards[0], since
+// dragonboat calls a group a shard). Older releases neither send nor handle the report.
 
 // A livenessReport is a received report on the voters from the leader of the first group.
 type livenessReport struct {
 	leader     leadership // the leader and term when the report arrived
 	receivedAt time.Time
 	voters     map[uint64]voterContact // the leader's last contact with each voter
-	// unheardSince is when the reports started to show that the leader receives nothing from this replica. A single
-	// report may be stale, because it may have been queued while this process was suspended, so unheardByLeader
+	// noContactSince is when the reports started to show that the leader receives nothing from this replica. A single
+	// report may be stale, because it may have been queued while this process was suspended, so leaderReportsNoContact
 	// requires two reports from different times.
-	unheardSince time.Time
+	noContactSince time.Time
 }
 
 // A voterContact is the wire form of a raft.Contact in a liveness report.
@@ -46,7 +46,8 @@ type voterContact struct {
 const maxLivenessReportSize = 64 << 10
 
 // livenessReportLoop periodically rebuilds the liveness report while this replica is the leader. messageConn sends it.
-// On any replica, the loop's ticker also drives the notices to the receivers of slow snapshot transfers.
+// On any replica, the loop's ticker also tells the receivers of slow snapshot transfers that their snapshot is still on
+// its way.
 func (r *Replica) livenessReportLoop() {
 	ticker := time.NewTicker(r.electionTimeout)
 	defer ticker.Stop()
@@ -60,11 +61,11 @@ func (r *Replica) livenessReportLoop() {
 		}
 		s := r.shards[0]
 		if leader, _ := s.Leader(); leader != r.id {
-			r.transport.livenessReport.Store(nil)
-			r.transport.progress.stopMeasuringSilence()
+			r.transport.outgoingLiveness.Store(nil)
+			r.transport.followerProgress.stopTrackingResponseTimes()
 			continue
 		}
-		r.transport.progress.startMeasuringSilence(sortedIDs(s.Members()))
+		r.transport.followerProgress.startTrackingResponseTimes(sortedIDs(s.Members()))
 		all, delayReports := make(map[uint64]voterContact), r.Delays()
 		for id, c := range r.LastContacts(sortedIDs(s.Members())) {
 			entry := voterContact{Ago: c.Ago, CatchingUp: c.CatchingUp, RoundTrip: c.RoundTrip}
@@ -77,7 +78,7 @@ func (r *Replica) livenessReportLoop() {
 			all[id] = entry
 		}
 		if text, err := json.Marshal(all); err == nil {
-			r.transport.livenessReport.Store(&text)
+			r.transport.outgoingLiveness.Store(&text)
 		}
 	}
 }
@@ -90,17 +91,17 @@ func (r *Replica) handleLivenessReport(from uint64, text []byte) error {
 		return errInvalidMessage
 	}
 	if report.voters[r.id].Ago >= r.electionTimeout {
-		report.unheardSince = report.receivedAt
-		if before := r.leaderReport.Load(); before != nil && before.leader == report.leader && !before.unheardSince.IsZero() {
-			report.unheardSince = before.unheardSince
+		report.noContactSince = report.receivedAt
+		if before := r.receivedLiveness.Load(); before != nil && before.leader == report.leader && !before.noContactSince.IsZero() {
+			report.noContactSince = before.noContactSince
 		}
 	}
 	if leader == from {
-		r.leaderReport.Store(report)
+		r.receivedLiveness.Store(report)
 	}
-	// proposalTarget is the presumed leader, which a CPU-starved replica knows even while Leader returns 0.
+	// A CPU-starved replica has a presumed leader even while Leader returns 0.
 	for id, c := range report.voters {
-		if c.Delays != nil && id != r.id && from == r.shards[0].proposalTarget() {
+		if c.Delays != nil && id != r.id && from == r.shards[0].presumedLeader() {
 			r.delays.record(id, *c.Delays)
 		}
 	}
@@ -111,72 +112,75 @@ func (r *Replica) handleLivenessReport(from uint64, text []byte) error {
 // liveness report. Without a leader, the replica combines its own observations with the last report.
 func (r *Replica) LastContacts(replicas []uint64) map[uint64]raft.Contact {
 	leader, term := r.shards[0].Leader()
-	follows := leader != 0 && leader != r.id && r.inContactWith(leader)
+	isFollower := leader != 0 && leader != r.id && r.inContactWith(leader)
 	unreachable, left := r.peers.Unreachable(), r.LeftGracefully()
-	report := r.leaderReport.Load()
+	report := r.receivedLiveness.Load()
 	fromCurrentLeader := report != nil && report.leader == leadership{leader, term}
 	// After an outage of this replica, heartbeats arrive before the next report. The old report would wrongly show the
 	// other voters as silent.
 	tooOld := fromCurrentLeader && time.Since(report.receivedAt) >= 3*r.electionTimeout
-	if follows && report != nil && (!fromCurrentLeader || tooOld) {
+	if isFollower && report != nil && (!fromCurrentLeader || tooOld) {
 		report, fromCurrentLeader = report.onlySilentVoters(r.electionTimeout), false
 	}
 	all := make(map[uint64]raft.Contact, len(replicas))
 	for _, id := range replicas {
 		reported := report.contact(id)
 		own := raft.Contact{Ago: r.peers.SinceContact(id), Err: unreachableReason(unreachable[id])}
-		// The handshake for a leave notice clears any rejection. A recorded rejection is thus newer, and takes
-		// precedence.
+		// A peer announces its shutdown over a new connection, whose handshake clears any rejection recorded for it. A
+		// rejection that is still recorded is thus newer than the shutdown, and takes precedence.
 		if left[id] && !peer.IsRejected(unreachable[id]) {
 			own.Err = errLeftGracefully
 		}
-		// A replica that is catching up may still count a voter that the leader has removed.
+		// A replica that is catching up may still list a voter that the leader has removed, and that the report omits.
+		// The omission counts as a removal if this replica cannot reach the voter, or is missing from the report
+		// itself.
 		removed := fromCurrentLeader && !report.includes(id) && (own.Err != nil || !report.includes(r.id))
 		switch {
-		case id == r.id && !(follows && r.unheardByLeader(leader)):
+		case id == r.id && !(isFollower && r.leaderReportsNoContact(leader)):
 			all[id] = raft.Contact{}
-		case follows && id != leader && !removed && (fromCurrentLeader || own.Err == nil || tooOld && errors.Is(own.Err, errNoAnswer)):
+		case isFollower && id != leader && !removed && (fromCurrentLeader || own.Err == nil || tooOld && errors.Is(own.Err, errNoAnswer)):
 			all[id] = reported
 		default:
 			if reported.Ago >= 0 && (own.Ago < 0 || reported.Ago < own.Ago) {
 				own.Ago = reported.Ago
 			}
 			if leader == r.id && own.Ago >= 0 {
-				own.Ago = max(own.Ago, r.transport.progress.silence(id))
+				own.Ago = max(own.Ago, r.transport.followerProgress.sinceLastResponse(id))
 			}
 			if failing, err := r.peers.Undialable(id); err != nil && own.Ago >= 0 && failing > max(own.Ago, r.electionTimeout) { // it reaches us, but we cannot dial it
 				own.Ago, own.Err = failing, cmp.Or(own.Err, unreachableReason(err))
 			}
+			// BaseTimeout is the unit of network timeouts: the election timeout, but at least a second.
 			if own.Err == nil && own.Ago >= 3*peer.BaseTimeout(r.electionTimeout) && r.peers.OutboundOnly(id) {
 				own.Err = errOutboundOnly
 			}
 			all[id] = own
 		}
 		c := all[id]
-		if c.CatchingUp = r.transport.snapshots.describeSlowTransfers(id, r.electionTimeout); c.CatchingUp == "" && follows && fromCurrentLeader {
+		if c.CatchingUp = r.transport.snapshots.describeSlowTransfers(id, r.electionTimeout); c.CatchingUp == "" && isFollower && fromCurrentLeader {
 			c.CatchingUp = reported.CatchingUp
 		}
-		if c.CatchingUp == "" && id == r.id && r.CatchingUp() { // the snapshot comes from the leader of another group
+		if c.CatchingUp == "" && id == r.id && r.CatchingUp() { // a transfer that the report does not show, from another group's leader
 			c.CatchingUp = "receiving a snapshot"
 		}
 		switch {
-		case follows && id == r.id:
-			c.RoundTrip = r.longRoundTrip(leader, r.electionTimeout)
+		case isFollower && id == r.id:
+			c.RoundTrip = r.roundTripIfAtLeast(leader, r.electionTimeout)
 		case leader == r.id && id != r.id:
-			c.RoundTrip = r.longRoundTrip(id, r.electionTimeout)
-		case !follows && id != r.id: // an election takes two round trips
-			c.RoundTrip = r.longRoundTrip(id, r.electionTimeout/2)
+			c.RoundTrip = r.roundTripIfAtLeast(id, r.electionTimeout)
+		case !isFollower && id != r.id: // an election takes two round trips
+			c.RoundTrip = r.roundTripIfAtLeast(id, r.electionTimeout/2)
 		}
 		all[id] = c
 	}
 	return all
 }
 
-// longRoundTrip returns the round-trip time to a replica if it is at least limit, and otherwise 0. The limit is raised
-// by the scheduling delays at both ends, which slow the keepalives but are not the network's fault. Each end is allowed
-// as many goroutine wakeups as a read takes.
-func (r *Replica) longRoundTrip(id uint64, limit time.Duration) time.Duration {
-	took := r.peers.LongRoundTrip(id)
+// roundTripIfAtLeast returns the round-trip time to a replica if it is at least limit, and otherwise 0. The limit is
+// raised by the scheduling delays at both ends, which slow the keepalives but are not the network's fault. Each end's
+// delay counts ReadWakeups times, which is how often a linearizable read waits for a CPU.
+func (r *Replica) roundTripIfAtLeast(id uint64, limit time.Duration) time.Duration {
+	took := r.peers.LongRoundTrip(id) // 0 if below half an election timeout
 	if took == 0 || took < limit+r.schedulingSlack(raft.ReadWakeups)+raft.ReadWakeups*r.Delays()[id].Scheduling {
 		return 0
 	}
@@ -185,11 +189,12 @@ func (r *Replica) longRoundTrip(id uint64, limit time.Duration) time.Duration {
 
 // onlySilentVoters returns a copy of the report with only the voters that were already silent. When a report is
 // outdated or comes from a former leader, only that part stays valid until the next report: the other voters may have
-// responded again in the meantime.
+// responded again in the meantime. Even that part expires after ten election timeouts, because a leader of an older
+// release never sends a new report.
 func (l *livenessReport) onlySilentVoters(electionTimeout time.Duration) *livenessReport {
 	silent := &livenessReport{receivedAt: l.receivedAt, voters: make(map[uint64]voterContact)}
 	for id, c := range l.voters {
-		if c.Ago >= electionTimeout && time.Since(l.receivedAt) < 10*electionTimeout { // a leader of an older release never replaces the report
+		if c.Ago >= electionTimeout && time.Since(l.receivedAt) < 10*electionTimeout {
 			silent.voters[id] = c
 		}
 	}
@@ -221,13 +226,13 @@ func (l *livenessReport) contact(id uint64) raft.Contact {
 	return c
 }
 
-// unheardByLeader reports whether the given replica is the leader and has received nothing from this one for an
+// leaderReportsNoContact reports whether the given replica is the leader and has received nothing from this one for an
 // election timeout, although its reports arrive here. The connection then works in only one direction, and this
 // replica's proposals are lost.
-func (r *Replica) unheardByLeader(replica uint64) bool {
+func (r *Replica) leaderReportsNoContact(replica uint64) bool {
 	leader, term := r.shards[0].Leader()
-	report := r.leaderReport.Load()
-	return leader == replica && report != nil && report.leader == leadership{leader, term} && !report.unheardSince.IsZero() && report.receivedAt.Sub(report.unheardSince) >= r.electionTimeout/2
+	report := r.receivedLiveness.Load()
+	return leader == replica && report != nil && report.leader == leadership{leader, term} && !report.noContactSince.IsZero() && report.receivedAt.Sub(report.noContactSince) >= r.electionTimeout/2
 }
 
 // inContactWith reports whether a message from a replica arrived within the last election timeout. It adds slack,

@@ -31,7 +31,7 @@ func testFollowersKnowWhomTheLeaderHears(t *testing.T) {
 	require.NoError(t, r.handleLivenessReport(other, []byte(fmt.Sprintf(`{"%d":{"ago":%d}}`, other, time.Hour))))
 	require.ErrorIs(t, r.handleLivenessReport(leader, []byte("{")), errInvalidMessage)
 	testenv.Eventually(t, "the other one is heard again and again", func() bool {
-		told := r.leaderReport.Load()
+		told := r.receivedLiveness.Load()
 		return told != nil && time.Since(told.receivedAt) < r.electionTimeout/2 && r.LastContacts([]uint64{other})[other].Ago < r.electionTimeout
 	})
 	c.close(other)
@@ -41,7 +41,7 @@ func testFollowersKnowWhomTheLeaderHears(t *testing.T) {
 	})
 	require.Zero(t, r.LastContacts([]uint64{follower})[follower])
 
-	told := *r.leaderReport.Load()
+	told := *r.receivedLiveness.Load()
 	told.leader.term--
 	told.receivedAt = time.Now()
 	told.voters = map[uint64]voterContact{other: {Ago: time.Hour}}

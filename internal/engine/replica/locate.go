@@ -18,7 +18,7 @@ func (r *Replica) locateMembers() {
 	retry := backoff.Exponential{Min: 2 * r.electionTimeout, Max: maxLocateBackoff}
 	for delay := r.electionTimeout; ; {
 		var timer <-chan time.Time
-		if located, complete := r.registry.locatedMembers(); !complete {
+		if located, complete := r.registry.membersWithAddress(); !complete {
 			r.handshake(context.Background(), located)
 			timer = time.After(delay)
 			delay = retry.Next()

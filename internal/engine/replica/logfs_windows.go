@@ -12,7 +12,8 @@ import (
 // logFS is the file system of the Raft log.
 var logFS vfs.FS = windowsFS{vfs.Default}
 
-// windowsFS adds the two POSIX behaviors on which the log relies: a directory can be synced, and an open segment renamed.
+// windowsFS adds the two POSIX behaviors on which the log relies: a directory can be synced, and a log file can be
+// renamed while it is open.
 type windowsFS struct{ vfs.FS }
 
 // OpenDir implements vfs.FS. The default returns a directory whose Sync does nothing.

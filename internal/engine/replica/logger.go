@@ -32,9 +32,9 @@ const fatalTimeout = 2 * time.Second
 
 // processReporters routes dragonboat's log output and fatal errors to the open replicas. It is global because
 // dragonboat's loggers are.
-var processReporters = &processState{}
+var processReporters = &reporterRegistry{}
 
-type processState struct {
+type reporterRegistry struct {
 	once sync.Once
 
 	mu        sync.Mutex
@@ -49,40 +49,40 @@ type reporter struct {
 
 // installLoggers sets dragonboat's logger factory once. Dragonboat panics if a factory is already set, so if the
 // program has installed its own, the panic is ignored and that factory stays.
-func (s *processState) installLoggers() {
-	s.once.Do(func() {
+func (r *reporterRegistry) installLoggers() {
+	r.once.Do(func() {
 		defer func() { _ = recover() }()
-		logger.SetLoggerFactory(func(area string) logger.ILogger { return &engineLogger{area: area} })
+		logger.SetLoggerFactory(func(pkg string) logger.ILogger { return &dragonboatLogger{pkg: pkg} })
 	})
 }
 
-func (s *processState) add(v *reporter) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.reporters = append(s.reporters, v)
+func (r *reporterRegistry) add(rep *reporter) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.reporters = append(r.reporters, rep)
 }
 
-func (s *processState) remove(v *reporter) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.reporters = slices.DeleteFunc(slices.Clone(s.reporters), func(other *reporter) bool { return other == v })
+func (r *reporterRegistry) remove(rep *reporter) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.reporters = slices.DeleteFunc(slices.Clone(r.reporters), func(other *reporter) bool { return other == rep })
 }
 
 // logger returns the newest replica's logger, or nil. Dragonboat does not say which replica a log line belongs to.
-func (s *processState) logger() *slog.Logger {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if n := len(s.reporters); n > 0 {
-		return s.reporters[n-1].logger
+func (r *reporterRegistry) logger() *slog.Logger {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if n := len(r.reporters); n > 0 {
+		return r.reporters[n-1].logger
 	}
 	return nil
 }
 
 // fatal reports a fatal error to all open replicas concurrently.
-func (s *processState) fatal(err error) {
-	s.mu.Lock()
-	all := s.reporters
-	s.mu.Unlock()
+func (r *reporterRegistry) fatal(err error) {
+	r.mu.Lock()
+	all := r.reporters
+	r.mu.Unlock()
 	reportFatal(err, all...)
 }
 
@@ -90,15 +90,15 @@ func (s *processState) fatal(err error) {
 // concurrently, so that none can block another.
 func reportFatal(err error, reporters ...*reporter) {
 	var wg sync.WaitGroup
-	for _, v := range reporters {
+	for _, rep := range reporters {
 		wg.Go(func() {
-			v.logger.Error("the replica has failed, the process stops", "err", err)
-			logqueue.Flush(v.logger, fatalTimeout)
+			rep.logger.Error("the replica has failed, the process stops", "err", err)
+			logqueue.Flush(rep.logger, fatalTimeout)
 		})
-		if v.onFatal != nil {
+		if rep.onFatal != nil {
 			wg.Go(func() {
 				defer func() { _ = recover() }() // the process must stop with the original panic
-				v.onFatal(err)
+				rep.onFatal(err)
 			})
 		}
 	}
@@ -113,9 +113,9 @@ func reportFatal(err error, reporters ...*reporter) {
 	}
 }
 
-// engineLogger adapts the log output of one dragonboat package to slog.
-type engineLogger struct {
-	area string
+// dragonboatLogger adapts the log output of one dragonboat package to slog.
+type dragonboatLogger struct {
+	pkg string
 
 	mu     sync.Mutex
 	limits map[string]*logLimit // rate limits for warnings and errors, by format string
@@ -138,18 +138,18 @@ const (
 // All of dragonboat's output is logged at level Debug, since it only helps to debug dragonboat. Quorumlock writes its
 // own log messages for operators, and fatal errors arrive through Panicf.
 
-func (l *engineLogger) SetLevel(logger.LogLevel) {} // the slog.Handler decides
+func (l *dragonboatLogger) SetLevel(logger.LogLevel) {} // the slog.Handler decides
 
-func (l *engineLogger) Debugf(format string, args ...any)   { l.log(0 /* suppressed */, format, args) }
-func (l *engineLogger) Infof(format string, args ...any)    { l.log(0 /* suppressed */, format, args) }
-func (l *engineLogger) Warningf(format string, args ...any) { l.logRateLimited(format, args) }
-func (l *engineLogger) Errorf(format string, args ...any)   { l.logRateLimited(format, args) }
+func (l *dragonboatLogger) Debugf(format string, args ...any)   { l.log(0 /* suppressed */, format, args) }
+func (l *dragonboatLogger) Infof(format string, args ...any)    { l.log(0 /* suppressed */, format, args) }
+func (l *dragonboatLogger) Warningf(format string, args ...any) { l.logRateLimited(format, args) }
+func (l *dragonboatLogger) Errorf(format string, args ...any)   { l.logRateLimited(format, args) }
 
 // Panicf must not return, because dragonboat relies on it to stop at a broken invariant. It panics with an error,
 // because NewNodeHost swallows panics with strings.
-func (l *engineLogger) Panicf(format string, args ...any) {
+func (l *dragonboatLogger) Panicf(format string, args ...any) {
 	format = strings.ReplaceAll(format, "%+v", "%v") // the panic prints its own stack trace
-	err := fmt.Errorf("quorumlock: engine (%s): "+format, append([]any{l.area}, args...)...)
+	err := fmt.Errorf("quorumlock: engine (%s): "+format, append([]any{l.pkg}, args...)...)
 	if insideCatchPanic() { // a caller will turn the panic into an error, so it is not fatal
 		panic(err)
 	}
@@ -157,7 +157,7 @@ func (l *engineLogger) Panicf(format string, args ...any) {
 	panic(fatalPanic{err})
 }
 
-func (l *engineLogger) logRateLimited(format string, args []any) {
+func (l *dragonboatLogger) logRateLimited(format string, args []any) {
 	l.mu.Lock()
 	if l.limits == nil {
 		l.limits = make(map[string]*logLimit)
@@ -182,12 +182,12 @@ func (l *engineLogger) logRateLimited(format string, args []any) {
 	l.log(suppressed, format, args)
 }
 
-func (l *engineLogger) log(suppressed int, format string, args []any) {
+func (l *dragonboatLogger) log(suppressed int, format string, args []any) {
 	out := processReporters.logger()
 	if out == nil || !out.Enabled(context.Background(), slog.LevelDebug) {
 		return
 	}
-	attrs := []any{"engine", l.area}
+	attrs := []any{"engine", l.pkg}
 	if suppressed > 0 {
 		attrs = append(attrs, "repeated", suppressed)
 	}

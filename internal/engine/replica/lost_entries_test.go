@@ -78,7 +78,7 @@ func TestForgot(t *testing.T) {
 	w := &raftTransport{self: 1, shardCount: 2, logStore: store}
 	refused := func(shard, term, commit uint64, kind raftpb.MessageType) bool {
 		m := raftpb.Message{Type: kind, From: 2, To: 1, ShardID: shard, Term: term, Commit: commit, LogIndex: commit}
-		return w.detectLostEntries(raftpb.MessageBatch{Requests: []raftpb.Message{{Type: raftpb.NoOP, ShardID: shard, Commit: 1 << 40}, m}}) != nil
+		return w.detectLogRollback(raftpb.MessageBatch{Requests: []raftpb.Message{{Type: raftpb.NoOP, ShardID: shard, Commit: 1 << 40}, m}}) != nil
 	}
 	require.False(t, refused(shardIDOf(0), 1, 0, raftpb.Heartbeat), "its first start")
 	require.True(t, refused(shardIDOf(0), 1, 1, raftpb.Heartbeat), "it came without its log")

@@ -34,7 +34,7 @@ func (s *shard) Membership(ctx context.Context) (raft.Membership, error) {
 	// from its own ctx.
 	read, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.requestTimeout(ctx))
 	defer cancel()
-	go func() { // Close waits for this call before it closes dragonboat
+	go func() { // cancels the read if the replica closes, since Close waits for Membership to return
 		select {
 		case <-r.closing:
 		case <-ctx.Done():
@@ -52,7 +52,7 @@ func (s *shard) Membership(ctx context.Context) (raft.Membership, error) {
 	}
 	for voting, replicas := range map[bool]map[uint64]string{true: all.Nodes, false: all.NonVotings} {
 		for id := range replicas {
-			// Voting is the current role. NonVoting means that the replica is configured never to be promoted.
+			// Voting is the current role. NeverPromote comes from the replica's configuration.
 			m.Members = append(m.Members, raft.Member{ID: id, Address: r.registry.displayAddress(id), Zone: r.Zone(id),
 				Voting: voting, NeverPromote: !r.wantsToBeVoter(id), MaxLevel: r.maxLevel(id)})
 			m.Contacted[id] = id == r.id || r.registry.store.EverConnected(id)
@@ -70,18 +70,18 @@ func (s *shard) Change(ctx context.Context, configChangeID uint64, c raft.Change
 	}
 	defer r.endCall()
 	var (
-		state  *dragonboat.RequestState
-		err    error
-		target = hostID(r.dir.identity.Cluster, c.Replica)
+		state      *dragonboat.RequestState
+		err        error
+		nodeHostID = hostID(r.dir.identity.Cluster, c.Replica)
 	)
 	switch c.Kind {
 	case raft.AddMember:
-		state, err = r.host.RequestAddNonVoting(s.id, c.Replica, target, configChangeID, r.requestTimeout(ctx))
-	case raft.PromoteMember: // dragonboat requires the target that the member was added with
+		state, err = r.host.RequestAddNonVoting(s.id, c.Replica, nodeHostID, configChangeID, r.requestTimeout(ctx))
+	case raft.PromoteMember: // dragonboat requires the nodeHostID that the member was added with
 		if err := r.checkKnownToQuorum(ctx, c.Replica, s.Members() /* voters */); err != nil {
 			return err
 		}
-		state, err = r.host.RequestAddReplica(s.id, c.Replica, target, configChangeID, r.requestTimeout(ctx))
+		state, err = r.host.RequestAddReplica(s.id, c.Replica, nodeHostID, configChangeID, r.requestTimeout(ctx))
 	case raft.RemoveMember:
 		state, err = r.host.RequestDeleteReplica(s.id, c.Replica, configChangeID, r.requestTimeout(ctx))
 	}
@@ -92,8 +92,8 @@ func (s *shard) Change(ctx context.Context, configChangeID uint64, c raft.Change
 }
 
 // checkKnownToQuorum returns nil if two conditions hold. First, replica must be this one, since a replica may promote
-// only itself. Second, a quorum of the voters must accept its handshake. A voter rejects the handshake with CodeWiped
-// if it has already recorded another copy of this replica.
+// only itself. Second, a quorum of the voters must accept its handshake. A voter rejects the handshake with
+// CodeWrongOrStaleDisk if it has already recorded another copy of this replica.
 func (r *Replica) checkKnownToQuorum(ctx context.Context, replica uint64, voters map[uint64]string) error {
 	if replica != r.id {
 		return fmt.Errorf("%w: only replica %d itself knows whether it is up to date", raft.ErrDropped, replica)
@@ -116,7 +116,7 @@ func (r *Replica) AnnounceAddress(ctx context.Context, replica uint64, address s
 		return raft.ErrClosed
 	}
 	defer r.endCall()
-	members, _ := r.registry.locatedMembers()
+	members, _ := r.registry.membersWithAddress()
 	start := time.Now()
 	responded, _ := r.handshake(ctx, append(members, replica)) // learn what the members know about the replica
 	knownAddress, seen := r.registry.store.Address(replica), r.registry.store.EverConnected(replica)
@@ -136,13 +136,13 @@ func (r *Replica) AnnounceAddress(ctx context.Context, replica uint64, address s
 	}
 	switch err := record(replica, address, time.Now()); {
 	case errors.Is(err, peer.ErrFull):
-		return fmt.Errorf("%w: %w: remove others first", ErrMember, err)
+		return fmt.Errorf("%w: %w: remove other replicas first", ErrMember, err)
 	case err != nil:
 		return fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
 	// Every handshake gossips the address. A member that misses this round asks for the address if it has none (see
 	// locateMembers). Otherwise it learns the address from a later handshake or from the replica itself.
-	members, _ = r.registry.locatedMembers() // the first round may have located more
+	members, _ = r.registry.membersWithAddress() // the first round may have revealed more addresses
 	r.handshake(ctx, append(members, replica))
 	return nil
 }
@@ -281,7 +281,7 @@ func (r *Replica) recordRemovals(removed map[uint64]bool) {
 // handleOwnRemoval blocks all of this replica's Raft messages and reports its removal from the cluster. rejection is
 // the peer's rejection that revealed the removal, or nil if the replica learned of it from its groups.
 func (r *Replica) handleOwnRemoval(rejection *peer.Rejection) {
-	r.transport.quarantined.Store(true)
+	r.transport.raftDisabled.Store(true)
 	r.mu.Lock()
 	notify := r.events.OnFailure
 	if r.removed || r.closed {

@@ -27,6 +27,7 @@ func (r *Replica) probeNonVoters() {
 			return
 		}
 		batch := raftpb.MessageBatch{DeploymentId: r.transport.deploymentID, BinVer: raftio.TransportBinVersion, Requests: r.nonVoterResponses(round)}
+		// Flow control rewrites a response that would make dragonboat resend entries still in flight.
 		if batch = r.transport.flowControl.filterIncoming(batch); len(batch.Requests) > 0 {
 			r.deliver(batch)
 		}
@@ -52,7 +53,7 @@ func (r *Replica) nonVoterResponses(round int) (responses []raftpb.Message) {
 		switch {
 		case r.recentlySeen(id, time.Now()):
 			responses = append(responses, perShard...)
-		case len(perShard) > 0 && !r.transport.snapshots.sendsTo(id):
+		case len(perShard) > 0 && !r.transport.snapshots.hasTransferTo(id):
 			responses = append(responses, perShard[round%len(perShard)])
 		}
 	}

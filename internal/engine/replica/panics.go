@@ -6,7 +6,8 @@ import (
 	"runtime"
 )
 
-// fatalPanic is the panic value for a fatal dragonboat error after OnFatal has been called. It must not be recovered.
+// fatalPanic is the panic value for a fatal dragonboat error after OnFatal has been called. It must not be recovered,
+// and is therefore never raised inside catchPanic.
 type fatalPanic struct{ error }
 
 // recoverMessagePanic runs call, which passes a peer's message to dragonboat, and converts a panic to an error. A

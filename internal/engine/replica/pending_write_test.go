@@ -10,7 +10,7 @@ import (
 
 func TestLockProbeMeasuresWithoutBlocking(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var probe mutexProbe
+		var probe lockWaitTimer
 		released := make(chan struct{})
 		wait := func() { <-released }
 		require.Zero(t, probe.pending(wait))

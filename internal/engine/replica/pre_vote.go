@@ -13,7 +13,7 @@ import (
 // A preVoteTieBreaker makes split votes rare. When the pre-vote requests of two replicas cross, both can win the
 // pre-vote and campaign in the same term. The replica with the lower priority therefore delays the pre-vote grants that
 // it receives, until the other candidate has had time to request votes. See docs/design/engine.md.
-type tieBreaker struct {
+type preVoteTieBreaker struct {
 	deliver func(raftpb.MessageBatch) // passes messages to dragonboat
 
 	mu   sync.Mutex
@@ -34,7 +34,7 @@ func outranks(a, b *raftpb.Message) bool {
 }
 
 // recordOutgoing records the pre-vote requests in an outgoing batch.
-func (t *tieBreaker) recordOutgoing(batch raftpb.MessageBatch) {
+func (t *preVoteTieBreaker) recordOutgoing(batch raftpb.MessageBatch) {
 	for i := range batch.Requests {
 		if m := &batch.Requests[i]; m.Type == raftpb.RequestPreVote {
 			t.record(m)
@@ -42,7 +42,7 @@ func (t *tieBreaker) recordOutgoing(batch raftpb.MessageBatch) {
 	}
 }
 
-func (t *tieBreaker) record(request *raftpb.Message) {
+func (t *preVoteTieBreaker) record(request *raftpb.Message) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.sent == nil {
@@ -59,7 +59,7 @@ func (t *tieBreaker) record(request *raftpb.Message) {
 
 // filterIncoming returns batch without the pre-vote grants that must be delayed, and schedules those for later
 // delivery.
-func (t *tieBreaker) filterIncoming(batch raftpb.MessageBatch) raftpb.MessageBatch {
+func (t *preVoteTieBreaker) filterIncoming(batch raftpb.MessageBatch) raftpb.MessageBatch {
 	batch.Requests = slices.DeleteFunc(batch.Requests, func(m raftpb.Message) bool {
 		switch {
 		case m.Type == raftpb.RequestPreVote:
@@ -73,7 +73,7 @@ func (t *tieBreaker) filterIncoming(batch raftpb.MessageBatch) raftpb.MessageBat
 }
 
 // markOutranked marks this replica's requests that have a lower priority than another candidate's request.
-func (t *tieBreaker) markOutranked(other raftpb.Message) {
+func (t *preVoteTieBreaker) markOutranked(other raftpb.Message) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, own := range t.sent[other.ShardID] {
@@ -85,7 +85,7 @@ func (t *tieBreaker) markOutranked(other raftpb.Message) {
 
 // postpone reports whether a grant responds to an outranked request. If so, it delivers the grant later, as the only
 // message of batch.
-func (t *tieBreaker) postpone(batch raftpb.MessageBatch, grant raftpb.Message) bool {
+func (t *preVoteTieBreaker) postpone(batch raftpb.MessageBatch, grant raftpb.Message) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	own := t.sent[grant.ShardID][grant.From]

@@ -33,7 +33,7 @@ func TestTieBreaker(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				late := make(chan raftpb.MessageBatch, 1)
-				ties := tieBreaker{deliver: func(b raftpb.MessageBatch) { late <- b }}
+				ties := preVoteTieBreaker{deliver: func(b raftpb.MessageBatch) { late <- b }}
 				passes := func(m raftpb.Message) bool { return len(ties.filterIncoming(batch(m)).Requests) == 1 }
 				c.rival.Type, c.rival.To = raftpb.RequestPreVote, self
 

@@ -75,16 +75,16 @@ func (p *progressTracker) positions(shard uint64) map[uint64]uint64 {
 }
 
 // positionsAfterSnapshot is like positions, but includes only followers that were sent a snapshot and are still
-// catching up. It also forgets the snapshots of the followers that have caught up, that is, have acknowledged both the
-// snapshot's index and the index caughtUp.
-func (p *progressTracker) positionsAfterSnapshot(shard, caughtUp uint64) map[uint64]uint64 {
+// catching up. A follower has caught up once it has acknowledged both the snapshot's index and targetIndex, and its
+// snapshot is then forgotten.
+func (p *progressTracker) positionsAfterSnapshot(shard, targetIndex uint64) map[uint64]uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	positions := make(map[uint64]uint64)
 	for key, snapshot := range p.snapshotSent {
 		switch {
 		case key.ShardID != shard:
-		case p.acked[key] >= max(snapshot, caughtUp):
+		case p.acked[key] >= max(snapshot, targetIndex):
 			delete(p.snapshotSent, key)
 		default:
 			positions[key.ReplicaID] = max(snapshot, p.acked[key])
@@ -93,9 +93,9 @@ func (p *progressTracker) positionsAfterSnapshot(shard, caughtUp uint64) map[uin
 	return positions
 }
 
-// startMeasuringSilence starts measuring how long the followers have been silent. stopMeasuringSilence ends the
-// measurement.
-func (p *progressTracker) startMeasuringSilence(followers []uint64) {
+// startTrackingResponseTimes starts recording when each follower last responded. A follower with no record counts as
+// having responded now.
+func (p *progressTracker) startTrackingResponseTimes(followers []uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.lastResponse == nil {
@@ -108,15 +108,15 @@ func (p *progressTracker) startMeasuringSilence(followers []uint64) {
 	}
 }
 
-func (p *progressTracker) stopMeasuringSilence() {
+func (p *progressTracker) stopTrackingResponseTimes() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.lastResponse = nil
 }
 
-// silence returns the time since a follower's last response. Only responses count, because a follower that receives
-// nothing from this replica may still send other messages.
-func (p *progressTracker) silence(follower uint64) time.Duration {
+// sinceLastResponse returns the time since a follower's last response. Only responses count, because a follower that
+// receives nothing from this replica may still send other messages.
+func (p *progressTracker) sinceLastResponse(follower uint64) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if last := p.lastResponse[follower]; !last.IsZero() {
@@ -142,6 +142,6 @@ func (s *shard) TransferTargets() []uint64 {
 		ago := r.peers.SinceContact(id) // negative if there has been no contact
 		return id == r.id || ago < 0 || ago > r.electionTimeout/2
 	})
-	r.transport.progress.sortByProgress(s.id, others)
+	r.transport.followerProgress.sortByProgress(s.id, others)
 	return others
 }

@@ -10,11 +10,12 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 )
 
+// A "paced" proposer pauses before it proposes again. While there are any, the batcher waits longer than these limits.
 const (
-	// baseRoundWait is how long a proposal waits at most for the round in flight to commit, unless pacedRounds extends
-	// the wait.
+	// baseRoundWait is how long a proposal waits at most for the round in flight to commit, unless pacedRoundWait is
+	// longer.
 	baseRoundWait = 2 * time.Millisecond
-	// maxUnpacedBatchDelay bounds the wait for more proposals after a commit, unless pacedRounds extends it.
+	// maxUnpacedBatchDelay bounds the wait for more proposals after a commit, unless pacedBatchDelay is longer.
 	maxUnpacedBatchDelay = time.Millisecond
 )
 
@@ -26,17 +27,17 @@ const (
 type proposalBatcher struct {
 	propose func([]raftpb.Entry) // passes a batch to dragonboat; must not call the batcher
 
-	mu         sync.Mutex
-	pending    []raftpb.Entry
-	roundTag   uint64      // tag (unique ID) of the last proposal of the round in flight; 0 if there is none
-	roundSize  int         // number of proposals in that round
-	roundStart time.Time   // when that round started
-	prevDemand int         // size of the last round plus the proposals that arrived during it
-	expected   int         // between rounds, the number of proposals to wait for
-	deadline   time.Time   // between rounds, when to stop waiting
-	timer      *time.Timer // runs while pending is not empty
+	mu          sync.Mutex
+	pending     []raftpb.Entry
+	roundLastID uint64      // ID of the last proposal of the round in flight; 0 if there is none
+	roundSize   int         // number of proposals in that round
+	roundStart  time.Time   // when that round started
+	prevDemand  int         // size of the last round plus the proposals that arrived during it
+	expected    int         // between rounds, the number of proposals to wait for
+	deadline    time.Time   // between rounds, when to stop waiting
+	timer       *time.Timer // runs while pending is not empty
 
-	pacedRounds // lengthens the waits for "paced" proposers, which pause before they propose again
+	pacedDelays
 }
 
 // add queues a proposal, and starts a round unless there is a reason to wait.
@@ -44,11 +45,12 @@ func (b *proposalBatcher) add(e raftpb.Entry) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.pending = append(b.pending, e)
-	b.detectPacedProposal(e.Cmd[encodingHeaderLen+tagLen:])
+	b.extendDelaysIfPaced(e.Cmd[encodingHeaderLen+proposalIDLen:]) // the payload shows what kind of proposer sent it
 	wait := max(baseRoundWait, b.pacedRoundWait())
-	if b.roundTag == 0 {
+	if b.roundLastID == 0 {
 		if len(b.pending) < b.expected {
-			if batchDelay := b.pacedBatchDelay(); len(b.pending) == 1 && batchDelay > 0 && time.Since(b.deadline) < maxPacedGap {
+			// Paced proposers arrive late but close together, so the first to arrive restarts the delay.
+			if batchDelay := b.pacedBatchDelay(); len(b.pending) == 1 && batchDelay > 0 && time.Since(b.deadline) < pacedGracePeriod {
 				b.deadline = time.Now().Add(batchDelay)
 			}
 			wait = time.Until(b.deadline)
@@ -76,7 +78,7 @@ func (b *proposalBatcher) scheduleFlushLocked(d time.Duration) {
 // flushLocked starts a round with the pending proposals. The caller must hold b.mu.
 func (b *proposalBatcher) flushLocked() {
 	b.roundSize, b.roundStart = len(b.pending), time.Now()
-	b.roundTag = binary.BigEndian.Uint64(b.pending[b.roundSize-1].Cmd[encodingHeaderLen:])
+	b.roundLastID = binary.BigEndian.Uint64(b.pending[b.roundSize-1].Cmd[encodingHeaderLen:])
 	b.propose(b.pending)
 	b.pending = nil // dragonboat now owns the slice
 	if b.timer != nil {
@@ -84,12 +86,12 @@ func (b *proposalBatcher) flushLocked() {
 	}
 }
 
-// onCommitted is called with the tags of committed proposals, in log order. A round is complete when its last proposal
+// onCommitted is called with the IDs of committed proposals, in log order. A round is complete when its last proposal
 // has committed.
-func (b *proposalBatcher) onCommitted(tags []uint64) {
+func (b *proposalBatcher) onCommitted(ids []uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.roundTag == 0 || !slices.Contains(tags, b.roundTag) {
+	if b.roundLastID == 0 || !slices.Contains(ids, b.roundLastID) {
 		return
 	}
 	now := time.Now()
@@ -99,7 +101,7 @@ func (b *proposalBatcher) onCommitted(tags []uint64) {
 	if len(b.pending) < max(demand, b.prevDemand) {
 		batchDelay = max(batchDelay, b.pacedBatchDelay())
 	}
-	b.roundTag, b.expected, b.prevDemand, b.deadline = 0, max(demand, b.prevDemand), demand, now.Add(batchDelay)
+	b.roundLastID, b.expected, b.prevDemand, b.deadline = 0, max(demand, b.prevDemand), demand, now.Add(batchDelay)
 	switch {
 	case len(b.pending) == 0:
 	case batchDelay > 0:

@@ -87,7 +87,7 @@ func TestProposalBatcher(t *testing.T) {
 		r.onCommitted([]uint64{12})
 		time.Sleep(2 * baseRoundWait)
 		synctest.Wait()
-		require.Zero(t, r.roundTag)
+		require.Zero(t, r.roundLastID)
 		require.Empty(t, r.pending)
 	})
 }

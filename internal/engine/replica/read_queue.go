@@ -51,7 +51,7 @@ func (q *readQueue) do(ctx context.Context) error {
 	case <-b.done:
 		return b.err
 	case <-ctx.Done():
-		return fmt.Errorf("%w: %w", raft.ErrOutcomeUnknown, ctx.Err()) // the outcome is unknown
+		return fmt.Errorf("%w: %w", raft.ErrOutcomeUnknown, ctx.Err()) // the general error for an abandoned request
 	}
 }
 

@@ -19,11 +19,11 @@ import (
 // A registry maps replica IDs to network addresses, and serves as dragonboat's node registry. Dragonboat sees only a
 // replica's ID as its address, so that the replica can move.
 type registry struct {
-	configured  map[uint64]string // Options.Members: the configured addresses of the initial members
-	contacts    map[uint64]string // Options.Contacts: current addresses of members, such as a joining replica is given
-	store       *peer.Store       // the peer store, which has the advertised addresses
-	initial     map[uint64]string // the initial members, as stored in the data directory
-	peersOption []string          // Options.Peers: addresses without IDs, at which replicas are discovered by probing
+	membersOption  map[uint64]string // Options.Members: the configured addresses of the initial members
+	contactsOption map[uint64]string // Options.Contacts: current addresses of members, which a joining replica dials first
+	store          *peer.Store       // the peer store, which has the advertised addresses
+	storedMembers  map[uint64]string // the addresses of the initial members that the data directory has saved
+	peersOption    []string          // Options.Peers: addresses without IDs, at which replicas are discovered by probing
 
 	membershipChanged chan struct{} // signaled when the membership may have changed
 	memberAdded       chan struct{} // signaled when a member was added
@@ -101,9 +101,9 @@ func (r *registry) isRemovedFrom(shard uint64) bool {
 	return r.removedFrom[shard]
 }
 
-// locatedMembers returns the members whose address is known, voting or not, across all shards. complete reports whether
-// every member's address is known.
-func (r *registry) locatedMembers() (members []uint64, complete bool) {
+// membersWithAddress returns the members whose address is known, voting or not, across all shards. complete reports
+// whether every member's address is known.
+func (r *registry) membersWithAddress() (members []uint64, complete bool) {
 	r.mu.RLock()
 	all := make(map[uint64]bool)
 	for key := range r.known {
@@ -159,11 +159,11 @@ func (r *registry) Failed(replica uint64, addr string) {
 // candidates returns the addresses at which a replica may be running, in the order in which to try them.
 func (r *registry) candidates(replica uint64) []string {
 	if len(r.peersOption) == 0 {
-		return distinct(r.contacts[replica], r.configured[replica], r.store.Address(replica), r.initial[replica])
+		return distinct(r.contactsOption[replica], r.membersOption[replica], r.store.Address(replica), r.storedMembers[replica])
 	}
 	// Use only the most recent of the recorded addresses. The older ones probably belong to other replicas by now,
 	// whose rejections would delay the next attempt.
-	recorded := cmp.Or(r.store.Address(replica), r.configured[replica], r.initial[replica])
+	recorded := cmp.Or(r.store.Address(replica), r.membersOption[replica], r.storedMembers[replica])
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	return distinct(r.discovered[replica], recorded)
@@ -191,14 +191,14 @@ func (r *registry) clearDiscoveredAddress(replica uint64) {
 	delete(r.discovered, replica)
 }
 
-// trustedAddresses returns the configured addresses of a replica, against which its TLS certificate is verified. They
-// exclude the address that the replica itself advertised; otherwise any certificate holder could impersonate any
-// replica.
+// trustedAddresses returns the addresses that the operator has supplied for a replica, against which its TLS
+// certificate is verified. They exclude the address that the replica itself advertised; otherwise any certificate
+// holder could impersonate any replica.
 func (r *registry) trustedAddresses(replica uint64) []string {
 	if len(r.peersOption) > 0 { // any replica may run at any listed address
 		return r.peersOption
 	}
-	return distinct(r.contacts[replica], r.configured[replica], r.initial[replica])
+	return distinct(r.contactsOption[replica], r.membersOption[replica], r.storedMembers[replica])
 }
 
 func distinct(addrs ...string) []string {

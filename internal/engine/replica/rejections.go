@@ -10,13 +10,13 @@ import (
 )
 
 // probeTimeout bounds the wait for peers that may be down. It allows for the three round trips of a handshake with TLS.
-func probeTimeout(election time.Duration) time.Duration {
-	return max(election*3/4, minHandshakeTimeout(election))
+func probeTimeout(electionTimeout time.Duration) time.Duration {
+	return max(electionTimeout*3/4, minHandshakeTimeout(electionTimeout))
 }
 
-// probeBeforeBootstrap contacts the configured peers before this replica first participates (exchanges Raft messages),
-// and returns an error if their rejections show that it must not start. Peers that do not respond within probeTimeout
-// are ignored.
+// probeBeforeBootstrap contacts the peers in cfg.Members and cfg.Contacts before this replica first participates
+// (exchanges Raft messages), and returns an error if their rejections show that it must not start. Peers that do not
+// respond within probeTimeout are ignored.
 func (r *Replica) probeBeforeBootstrap(cfg Config) error {
 	var (
 		accepted                  []uint64
@@ -30,7 +30,7 @@ func (r *Replica) probeBeforeBootstrap(cfg Config) error {
 	}
 	for _, rejection := range rejections {
 		switch {
-		case rejection.By == r.id: // this replica rejected the peer's response
+		case rejection.By == r.id: // By is the rejecter, and here this replica rejected the peer, not the reverse
 		case rejection.Code == peer.CodeRemoved:
 			return fmt.Errorf("%w (%w)", r.dir.removedError(), rejection)
 		case rejection.Code == peer.CodeWrongOrStaleDisk:
@@ -65,10 +65,10 @@ func (r *Replica) reprobeInitialMembers() error {
 	return nil
 }
 
-// isWrongReplica reports whether an unexpected replica responded at an address, and no removal explains that. accepted
-// lists the peers that accepted the handshake. A removal counts only if there is such a peer: it belongs to the
-// cluster, and knows this replica as a member that never started. With Options.Peers any replica may run at any
-// address.
+// isWrongReplica reports whether an unexpected replica responded at an address, and no removal explains that. The
+// removal of an initial member explains it only if some peer accepted the handshake. Such a peer belongs to the
+// cluster, and knows this replica as a member that never started. It always reports false with Options.Peers, a list of
+// addresses without IDs, where any replica may run at any address.
 func (r *Replica) isWrongReplica(rejection *peer.Rejection, accepted []uint64) bool {
 	return !r.dir.hasPeersOption && rejection.Code == peer.CodeWrongReplica && rejection.By != r.id && (len(accepted) == 0 || !r.anyInitialMemberRemoved())
 }
@@ -89,7 +89,7 @@ func (r *Replica) wrongReplicaError(rejection *peer.Rejection) error {
 	}
 	return fmt.Errorf("%w: %w. A replica that was added later answers at an initial member's address: cluster %q was bootstrapped already, and Members %v "+
 		"is out of date. To join the cluster, call AddReplica on a member with an id that was never used, "+
-		"and then start a replica with that id, Join and an empty directory", ErrMembers, rejection, r.dir.identity.Cluster, sortedIDs(r.dir.identity.InitialMembers))
+		"and then start a replica with that id, Options.Join and an empty directory", ErrMembers, rejection, r.dir.identity.Cluster, sortedIDs(r.dir.identity.InitialMembers))
 }
 
 // lostStateError returns the error, with repair instructions, for a replica whose directory was wiped or rolled back.
@@ -100,7 +100,7 @@ func (r *Replica) lostStateError(rejection *peer.Rejection) error {
 	}
 	id := max(rejection.NextID, r.registry.store.NextID(append(sortedIDs(r.dir.identity.InitialMembers), r.id)...))
 	return fmt.Errorf("%w: %w. If the disk of replica %d is lost, retire that id: start this process with an empty directory, the new id %d and Join "+
-		"(%s), and run `%s` with QUORUMLOCK_URL set to the dashboard of a replica that works (and the dashboard's access token in QUORUMLOCK_HEADER), or call Admin.ReplaceReplica there. "+
+		"(%s), and run `%s` with QUORUMLOCK_URL set to the dashboard of a replica that works (and QUORUMLOCK_HEADER to the HTTP header line that carries the dashboard's access token), or call Admin.ReplaceReplica there. "+
 		"With Options.Peers the replacement is automatic. If the disk is not lost, mount it at %s again, but never an older image of it. If another process runs as "+
 		"replica %[3]d, this one was started by mistake: stop it, or call AddReplica and then start it with Join, an empty directory and an id of its own",
 		ErrWiped, rejection, r.id, id, shellQuote(fmt.Sprintf("QUORUMLOCK_JOIN=%d=%s", id, r.self.Address)), ReplaceCommand(r.id, id, r.self.Address), r.dir.path)
@@ -114,14 +114,16 @@ func (r *Replica) handleRejection(rejection *peer.Rejection) {
 	if rejection.Code == peer.CodeBootstrapMismatch || rejection.Code == peer.CodeGroupCountMismatch {
 		r.recordConflictLocked(rejection)
 	}
-	if rejection.Unverified { // the sender may belong to another cluster, so its rejection only delays a bootstrap
+	// The sender of an unverified rejection may belong to another cluster. Its code is therefore never a fatal one, and
+	// it only delays a bootstrap.
+	if rejection.Unverified {
 		r.bootstrap.unverifiedRejectionAt = time.Now()
 	}
 	if active && rejection.Code == peer.CodeRemoved {
 		r.workers.Go(func() { r.handleOwnRemoval(rejection) })
 	}
 	r.mu.Unlock()
-	// With Options.Peers, CodeReplica (an unexpected replica responded) only means that the dialed peer was replaced.
+	// With Options.Peers, CodeWrongReplica only means that the dialed peer was replaced.
 	if !active || rejection.Code == peer.CodeRemoved || rejection.Code == peer.CodeWrongReplica && r.dir.hasPeersOption {
 		return
 	}
@@ -138,7 +140,7 @@ func (r *Replica) handleRejection(rejection *peer.Rejection) {
 // evaluateRejection returns an error if a rejection is fatal, along with the callback to report it to. It returns each
 // kind of failure only once.
 //
-// One peer that knows this replica under a different disk ID (the identifier of its data directory) is enough. A
+// It is fatal if even one peer knows this replica under a different disk ID (the identifier of its data directory). A
 // conflicting bootstrap configuration is fatal only if more than half of the other initial members report it, so that
 // misconfigured replicas cannot stop the others. Replicas that were added later do not count, since there may be any
 // number of them, and a conflict never stops a replica that joined. The membership in the log is not used, because it
@@ -156,7 +158,7 @@ func (r *Replica) evaluateRejection(rejection *peer.Rejection) (notify func(erro
 	}
 	switch {
 	case rejection.Code == peer.CodeWrongOrStaleDisk:
-		r.transport.quarantined.Store(true)
+		r.transport.raftDisabled.Store(true)
 		if !r.failedPermanently {
 			r.failedPermanently = true
 			err := r.lostStateError(rejection)

@@ -34,7 +34,7 @@ func (r *Replica) readRemovals() (complete map[uint64]bool, partial partialRemov
 // took, and is extended under CPU starvation.
 func (r *Replica) tryMembership(s *shard) (raft.Membership, error) {
 	attempt, start := r.timeouts.readRemovals.Begin(r.electionTimeout), time.Now()
-	attempt.Limit += r.schedulingSlack(raft.ReadWakeups)
+	attempt.Limit += r.schedulingSlack(raft.ReadWakeups) // one CPU scheduling delay per goroutine wakeup of a read
 	ctx, cancel := context.WithTimeout(context.Background(), attempt.Limit)
 	defer cancel()
 	m, err := s.Membership(ctx)

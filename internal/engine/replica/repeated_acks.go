@@ -15,7 +15,7 @@ const repeatWindow = 20 * time.Millisecond
 // Replicate message with the new commit index (a commit notice), and the follower responds by repeating its last
 // acknowledgment. The filter drops that duplicate on the follower, which Raft treats as message loss. It drops only one
 // duplicate, so a leader that retries gets a response.
-type ackFilter struct{ last map[uint64]sentAck } // by shard
+type ackFilter struct{ last map[uint64]sentAck } // by shard (Raft group)
 
 type sentAck struct {
 	term, index uint64

@@ -1,7 +1,8 @@
 // Package replica runs one replica of a cluster. It implements the interfaces of package raft with a data directory, a
 // peer transport and the dragonboat Raft library. It does not interpret log entries.
 //
-// Dragonboat calls a Raft group a shard. In identifiers and messages, "engine" means dragonboat.
+// Dragonboat calls a Raft group a shard. In messages, "engine" means dragonboat, whereas raft.Engine is the interface
+// to one group.
 package replica
 
 import (
@@ -36,7 +37,7 @@ type Replica struct {
 
 	forwarder          *forwarder        // sends proposals to the leader, and tracks them until they are applied
 	delays             delayTracker      // the latencies that the replicas report
-	metadataWriteProbe mutexProbe        // detects stalled writes of metadata files
+	metadataWriteTimer lockWaitTimer     // detects stalled writes of metadata files
 	heartbeatRepeater  heartbeatRepeater // prevents election timeouts under CPU starvation
 
 	slackFunc func(wakeups int) time.Duration // Config.SchedulingSlack: extra time for timeouts under CPU starvation
@@ -47,8 +48,8 @@ type Replica struct {
 	transport *raftTransport
 	registry  *registry
 
-	voterCache   voterCache
-	leaderReport atomic.Pointer[livenessReport] // the latest liveness report; nil before the first
+	voterCache       voterCache
+	receivedLiveness atomic.Pointer[livenessReport] // the leader's latest report of which voters it hears from; nil before the first
 
 	shards  []*shard // by group
 	host    *dragonboat.NodeHost
@@ -62,7 +63,7 @@ type Replica struct {
 	mu                sync.Mutex
 	events            raft.Events
 	closed            bool          // Close was called, so beginCall reports false
-	running           bool          // startup is complete, so rejections are reported
+	running           bool          // startup is complete, so a peer's fatal rejection goes to events.OnFailure
 	closeDone         chan struct{} // closed when Close has finished
 	closeErr          error
 	leaveNoticeEpochs map[uint64]uint64 // by peer, the epoch (count of its boots) at which it last announced a shutdown
@@ -76,24 +77,24 @@ type Replica struct {
 
 var _ raft.Host = (*Replica)(nil)
 
-// Open starts the replica that cfg describes, with one state machine in m for each group. The replica calls m and ev
+// Open starts the replica that cfg describes, with one state machine for each group. The replica calls machines and ev
 // from then on. On failure Open releases everything that it acquired. Its errors match ErrOptions, ErrDirectory,
 // ErrMembers, ErrGroups, ErrWiped, raft.ErrRemoved or cfg.RestoreErr, or are network errors.
-func Open(cfg Config, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {
+func Open(cfg Config, machines []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {
 	processReporters.installLoggers()
 	dir, err := openDirectory(cfg)
 	if err != nil {
 		return nil, raft.Identity{}, err
 	}
-	r := newReplica(cfg, dir, m, ev)
+	r := newReplica(cfg, dir, machines, ev)
 	if err := r.start(cfg); err != nil {
 		_ = r.Close()
 		return nil, raft.Identity{}, err
 	}
 	// Replaces is set only if the replica obtained its ID from its peers (discovery) when it joined.
 	id := raft.Identity{Epoch: r.self.Epoch, DiskID: r.self.DiskID, Backup: dir.identity.Backup,
-		Initial: !dir.identity.Joined, Replaces: dir.savedDiscoveryState().Replaces}
-	if r.self.BootstrapID != "" {
+		Initial: !dir.identity.Joined, Replaces: dir.discoveryStateIfCurrent().Replaces}
+	if r.self.BootstrapID != "" { // the cluster was bootstrapped from Options.Peers
 		id.MinLevel = min(levelForDiscovery, cfg.Level)
 	}
 	return r, id, nil
@@ -103,7 +104,7 @@ func Open(cfg Config, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Id
 // Options.Peers.
 const levelForDiscovery = 10
 
-func newReplica(cfg Config, dir *directory, m []raft.StateMachine, ev raft.Events) *Replica {
+func newReplica(cfg Config, dir *directory, machines []raft.StateMachine, ev raft.Events) *Replica {
 	r := &Replica{
 		id:                cfg.ReplicaID,
 		logger:            cfg.Logger,
@@ -127,12 +128,12 @@ func newReplica(cfg Config, dir *directory, m []raft.StateMachine, ev raft.Event
 	r.forwarder, r.slackFunc = newForwarder(), cfg.SchedulingSlack
 	r.heartbeatRepeater.r = r
 	r.delays.reports, r.delays.changed = make(map[uint64]timedDelays), make(chan struct{}, 1)
-	for i := range m {
+	for i := range machines {
 		s := &shard{r: r, id: shardIDOf(i), leaderChanged: make(chan struct{})}
 		s.leader.Store(&leadership{})
-		s.reads = newReadQueue(len(m), s.readIndex, s.readOverdue)
-		s.batcher.propose, s.batcher.isPaced = s.proposeBatch, cfg.IsPaced // see pacedRounds
-		s.fsm = &fsm{machine: m[i], reporter: r.reporter, onCommitted: s.batcher.onCommitted, onApplied: r.forwarder.notifyApplied, bindIDs: r.bindIDs,
+		s.reads = newReadQueue(len(machines), s.readIndex, s.readOverdue)
+		s.batcher.propose, s.batcher.isPaced = s.proposeBatch, cfg.IsPaced // the batcher waits longer for proposers that pause
+		s.fsm = &fsm{machine: machines[i], reporter: r.reporter, onCommitted: s.batcher.onCommitted, onApplied: r.forwarder.notifyApplied, bindDiskIDs: r.bindDiskIDs,
 			snapshotIndex: s.SnapshotIndex, growth: logGrowth{snapshotBytes: snapshotBytes(cfg, s.id), snapshotEntries: snapshotEntries(cfg, s.id), wake: r.logGrew}}
 		r.shards = append(r.shards, s)
 	}
@@ -175,8 +176,8 @@ func (r *Replica) Connect(ctx context.Context, replica uint64) (raft.Stream, err
 		return nil, raft.ErrClosed
 	}
 	defer r.endCall()
-	if r.transport.quarantined.Load() { // this replica was removed or permanently rejected
-		return nil, errQuarantined
+	if r.transport.raftDisabled.Load() { // set along with r.removed or r.failedPermanently
+		return nil, errRaftDisabled
 	}
 	addr := r.registry.Address(replica)
 	s, err := r.peers.Stream(ctx, replica, addr)
@@ -192,7 +193,7 @@ func (r *Replica) handleStream(from uint64, s *peer.Stream) {
 	r.mu.Lock()
 	f := r.events.OnStream
 	r.mu.Unlock()
-	if f != nil && !r.transport.quarantined.Load() {
+	if f != nil && !r.transport.raftDisabled.Load() {
 		f(from, s)
 	}
 }
@@ -209,9 +210,10 @@ func (r *Replica) onLogSync(took time.Duration) {
 
 func (r *Replica) Unreachable() map[uint64]error { return r.peers.Unreachable() }
 
-// Warnings implements raft.Host.
+// Warnings implements raft.Host. It lists peers from other clusters, and snapshot transfers, which mean that a replica
+// is behind.
 func (r *Replica) Warnings() []string {
-	return append(r.peers.ForeignPeers(), r.transport.snapshots.describe(r.id, r.electionTimeout)...)
+	return append(r.peers.ForeignPeers(), r.transport.snapshots.describeProgress(r.id, r.electionTimeout)...)
 }
 
 func (r *Replica) Levels() map[uint64]byte { return r.peers.Levels() }

@@ -11,7 +11,7 @@ import (
 // follower that has not acknowledged everything, dragonboat sends another Replicate, either empty or with all the
 // unacknowledged entries. A congested connection would therefore get even more traffic. Raft treats the drop as message
 // loss, and a later heartbeat response triggers another resend.
-type resendFilter struct{ last map[uint64]sentReplicate } // by shard
+type resendFilter struct{ last map[uint64]sentReplicate } // by shard (Raft group)
 
 type sentReplicate struct {
 	term, commit         uint64

@@ -16,8 +16,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 )
 
-// engineFS is the file system for dragonboat's files other than the log. Tests replace it.
-var engineFS = vfs.Default
+// dragonboatFS is the file system for the files of dragonboat, the Raft engine, other than the log. Tests replace it.
+var dragonboatFS = vfs.Default
 
 // retryFS wraps the file system that holds dragonboat's snapshots and metadata. Dragonboat stops the process on any
 // error from it, even if the disk is healthy. retryFS therefore retries calls that fail for lack of a file descriptor,
@@ -52,12 +52,12 @@ func (r *retryFS) retry(name string, call func() error) error {
 		switch {
 		case outOfDescriptors(err):
 			delay := retry.Next()
-			r.logger.Warn("the engine waits for a file descriptor", "err", err, "pause", delay)
+			r.logger.Warn("the Raft engine waits for a file descriptor", "err", err, "pause", delay)
 			<-time.After(delay)
 			continue
 		case errors.Is(err, fs.ErrNotExist):
 			if dir := r.missingDir(name); dir != "" {
-				(&engineLogger{area: "files"}).Panicf("%s was removed or unmounted while it was in use: %v", dir, err)
+				(&dragonboatLogger{pkg: "files"}).Panicf("%s was removed or unmounted while it was in use: %v", dir, err)
 			}
 		}
 		return err

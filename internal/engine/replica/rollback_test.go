@@ -192,7 +192,7 @@ func testReplicaLogSetBack(t *testing.T) {
 	c.close(3)
 
 	// A start that was cut short before it was counted.
-	require.NoError(t, os.WriteFile(filepath.Join(log, lastBootName), []byte("4 7\n"), 0o600))
+	require.NoError(t, os.WriteFile(filepath.Join(log, logStampName), []byte("4 7\n"), 0o600))
 	c.open(3)
 	require.EqualValues(t, 4, c.running[3].Epoch)
 }

@@ -70,29 +70,32 @@ func (s *shard) Propose(ctx context.Context, entry []byte) error {
 		return raft.ErrClosed
 	}
 	defer r.endCall()
-	leader := s.proposalTarget()
+	leader := s.presumedLeader() // under CPU starvation, set even while dragonboat knows no leader
 	if leader == 0 {
 		return fmt.Errorf("%w: no leader is known", raft.ErrDropped)
 	}
-	// Every proposal gets a tag, forwarded or not, by which it is recognized when it is applied here.
-	cmd, tag, applied := r.forwarder.tag(entry)
-	defer r.forwarder.forget(tag)
+	// Every proposal gets an ID, forwarded or not, by which it is recognized when it is applied here.
+	cmd, id, applied := r.forwarder.register(entry)
+	defer r.forwarder.forget(id)
 	if leader != r.id {
 		return s.forward(ctx, leader, cmd[encodingHeaderLen:], applied)
 	}
 	s.batcher.add(s.newEntry(cmd))
-	return r.awaitApplied(ctx, applied, nil /* failed */, func() error { return raft.ErrOutcomeUnknown }) // a timeout leaves the outcome unknown
+	timeoutErr := func() error { return raft.ErrOutcomeUnknown }
+	return r.awaitApplied(ctx, applied, nil /* sendFailed */, timeoutErr)
 }
 
 // barrierTimeout returns the timeout of a ReadIndex request. It allows for a follower's round trip to the leader and
-// the leader's round trip to a quorum. It follows the measured round-trip time, up to eight election timeouts. There is
-// no backoff after a read times out, because most such reads were lost, and their retries should not wait longer. To
-// allow for CPU starvation, one scheduling delay is added for each goroutine wakeup of a read, using the larger of the
-// delays here and at the leader.
+// the leader's round trip to a quorum. The timeout grows with the measured round-trip time, up to eight election
+// timeouts. There is no backoff after a read times out, because most such reads were lost, and their retries should not
+// wait longer.
+//
+// To allow for CPU starvation, one scheduling delay is added for each goroutine wakeup of a read, using the larger of
+// the delays here and at the leader.
 func (s *shard) barrierTimeout() time.Duration {
 	r := s.r
 	slack := r.schedulingSlack(raft.ReadWakeups)
-	if leader := s.proposalTarget(); leader != r.id {
+	if leader := s.presumedLeader(); leader != r.id {
 		slack = max(slack, raft.ReadWakeups*min(r.delays.scheduling(leader), r.electionTimeout))
 	}
 	return min(r.electionTimeout+2*r.peers.LongestRoundTrip(), 8*r.electionTimeout) + slack
@@ -272,17 +275,17 @@ func (s *shard) Members() map[uint64]string {
 // On the leader it reports whether a quorum has recently responded.
 func (s *shard) InContact() bool {
 	r := s.r
-	leader := s.proposalTarget()
-	// If leader is only presumed, require a recent heartbeat from it. The check for any message below would be fooled
-	// by a leader that has stepped down, since it keeps its term and sends vote requests.
-	if known, _ := s.Leader(); known == 0 && !r.heartbeatRepeater.inContactWith(s.id, leader) {
+	leader := s.presumedLeader()
+	// If dragonboat knows no leader, require a recent heartbeat from the presumed one. The check for any message below
+	// would be fooled by a leader that has stepped down, since it keeps its term and sends vote requests.
+	if known, _ := s.Leader(); known == 0 && !r.heartbeatRepeater.hasRecentHeartbeat(s.id, leader) {
 		return false
 	}
 	if leader != r.id {
-		// unheardByLeader relies on liveness reports, which only the first group's leader sends. For the other groups,
-		// failing dials reveal that messages do not reach the leader.
+		// Only the first group's leader reports which followers it hears from. For the other groups, failing dials
+		// reveal that messages do not reach the leader.
 		failingFor, dialErr := r.peers.Undialable(leader)
-		return leader != 0 && r.inContactWith(leader) && !r.unheardByLeader(leader) && (dialErr == nil || failingFor <= r.electionTimeout)
+		return leader != 0 && r.inContactWith(leader) && !r.leaderReportsNoContact(leader) && (dialErr == nil || failingFor <= r.electionTimeout)
 	}
 	voters, inContact := s.Members(), 0
 	for id := range voters {
@@ -297,7 +300,7 @@ func (s *shard) InContact() bool {
 // count, since no commit waits for them.
 func (s *shard) roundTrip() time.Duration {
 	r := s.r
-	if leader := s.proposalTarget(); leader != r.id {
+	if leader := s.presumedLeader(); leader != r.id {
 		return r.peers.RoundTrip(leader)
 	}
 	if longest := r.peers.LongestRoundTrip(); longest < r.electionTimeout/100 {

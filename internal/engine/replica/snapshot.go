@@ -64,8 +64,8 @@ func checkSnapshot(name string) (size uint64, sum []byte, err error) {
 	if err != nil {
 		return 0, nil, err
 	}
-	payload := info.Size() - snapshotHeaderSize - snapshotTailSize
-	if payload < 0 {
+	blocksSize := info.Size() - snapshotHeaderSize - snapshotTailSize
+	if blocksSize < 0 {
 		return 0, nil, fmt.Errorf("%w: it has only %d bytes", errSnapshotDamaged, info.Size())
 	}
 	header, err := readSnapshotHeader(f)
@@ -75,14 +75,14 @@ func checkSnapshot(name string) (size uint64, sum []byte, err error) {
 	if header.Version != snapshotVersion || header.ChecksumType != raftpb.CRC32IEEE {
 		return uint64(info.Size()), header.PayloadChecksum, nil // unknown layout: leave it to dragonboat
 	}
-	if sum, err = sumBlocks(io.LimitReader(f, payload)); err != nil {
+	if sum, err = sumBlocks(io.LimitReader(f, blocksSize)); err != nil {
 		return 0, nil, err
 	}
 	tail := make([]byte, snapshotTailSize)
 	if _, err := io.ReadFull(f, tail); err != nil {
 		return 0, nil, err
 	}
-	if binary.LittleEndian.Uint64(tail) != uint64(payload) || !bytes.Equal(sum, header.PayloadChecksum) {
+	if binary.LittleEndian.Uint64(tail) != uint64(blocksSize) || !bytes.Equal(sum, header.PayloadChecksum) {
 		return 0, nil, fmt.Errorf("%w: its length or its content checksum is wrong", errSnapshotDamaged)
 	}
 	return uint64(info.Size()), sum, nil
@@ -98,13 +98,13 @@ func readSnapshotHeader(r io.Reader) (raftpb.SnapshotHeader, error) {
 	if size > snapshotHeaderSize-8 {
 		return header, fmt.Errorf("%w: its header is too long", errSnapshotDamaged)
 	}
-	if err := safeDecode(func() error { return header.Unmarshal(raw[8 : 8+size]) }); err != nil {
+	if err := recoverCodecPanic(func() error { return header.Unmarshal(raw[8 : 8+size]) }); err != nil {
 		return header, fmt.Errorf("%w: its header: %w", errSnapshotDamaged, err)
 	}
 	plain := header
 	plain.HeaderChecksum = nil
 	var b []byte
-	if err := safeDecode(func() (err error) { b, err = plain.Marshal(); return err }); err != nil {
+	if err := recoverCodecPanic(func() (err error) { b, err = plain.Marshal(); return err }); err != nil {
 		return header, fmt.Errorf("%w: its header: %w", errSnapshotDamaged, err)
 	}
 	if !bytes.Equal(crc(b), header.HeaderChecksum) {
@@ -164,7 +164,7 @@ func snapshotIndex(dir string) (uint64, error) {
 	return strconv.ParseUint(strings.TrimPrefix(filepath.Base(dir), "snapshot-"), 16, 64)
 }
 
-// A snapshotBlockReader reads the payload of a snapshot file's blocks. It skips their checksums without verifying them.
+// A snapshotBlockReader reads the data in a snapshot file's blocks. It skips their checksums without verifying them.
 type snapshotBlockReader struct {
 	src  io.Reader
 	rest []byte

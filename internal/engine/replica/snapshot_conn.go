@@ -55,14 +55,14 @@ func (c *snapshotConn) Close() {
 // dragonboat would resend the snapshot a few ticks later, and the follower would discard the chunks that it had
 // received.
 func (c *snapshotConn) SendChunk(chunk raftpb.Chunk) error {
-	if c.transport.quarantined.Load() {
-		return errQuarantined
+	if c.transport.raftDisabled.Load() {
+		return errRaftDisabled
 	}
-	c.transport.progress.recordSnapshot(chunk.ShardID, chunk.ReplicaID, chunk.Index)
+	c.transport.followerProgress.recordSnapshot(chunk.ShardID, chunk.ReplicaID, chunk.Index)
 	if c.transfer.group == nil { // only the first chunk reveals the Raft group
 		// Wait for any other transfer of this group to the follower, which may make this one redundant.
 		var err error
-		if c.needed, err = c.transfer.awaitTurn(c.ctx, &chunk); err != nil {
+		if c.needed, err = c.transfer.awaitTurnAndCheckNeeded(c.ctx, &chunk); err != nil {
 			return err
 		}
 	}
@@ -87,7 +87,7 @@ func (c *snapshotConn) SendChunk(chunk raftpb.Chunk) error {
 		if err := c.conn.AwaitAck(c.ctx); err != nil {
 			return err
 		}
-		c.transfer.addProgress(c.unacked[0] /* done */, 0 /* total */)
+		c.transfer.addProgress(c.unacked[0] /* doneDelta */, 0 /* totalDelta */)
 		c.unacked = c.unacked[1:]
 	}
 	if chunk.IsLastChunk() {

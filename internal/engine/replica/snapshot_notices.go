@@ -15,19 +15,20 @@ type snapshotNotices struct {
 	first, last time.Time
 }
 
-func (n *snapshotNotices) recordArrival(election time.Duration) {
+func (n *snapshotNotices) recordArrival(electionTimeout time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if time.Since(n.last) >= 2*election {
+	if time.Since(n.last) >= 2*electionTimeout {
 		n.first = time.Now()
 	}
 	n.last = time.Now()
 }
 
-// CatchingUp implements raft.Host. It reports whether notices keep arriving. The series must span half an election
-// timeout, and thus two notices, so that a transfer that ends soon after its first notice does not count.
+// CatchingUp implements raft.Host. It reports whether notices keep arriving. A single notice does not count, since its
+// transfer may end soon afterward. The series must span half an election timeout, which takes a second notice, even one
+// that arrives a little early.
 func (r *Replica) CatchingUp() bool {
-	n := &r.transport.notices
+	n := &r.transport.snapshotNotices
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return time.Since(n.last) < 2*r.electionTimeout && n.last.Sub(n.first) >= r.electionTimeout/2
@@ -36,7 +37,7 @@ func (r *Replica) CatchingUp() bool {
 // sendSnapshotNotices sends a notice to each follower whose transfers have lasted for an election timeout.
 func (r *Replica) sendSnapshotNotices() {
 	for _, id := range r.transport.snapshots.receivers() {
-		if r.transport.snapshots.describeSlowTransfers(id, r.electionTimeout) != "" {
+		if isSlow := r.transport.snapshots.describeSlowTransfers(id, r.electionTimeout) != ""; isSlow {
 			r.sendAsync(id, kindSnapshotNotice, nil)
 		}
 	}

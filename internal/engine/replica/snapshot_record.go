@@ -20,34 +20,36 @@ import (
 // a Raft group a shard, and identifies a replica's part in it by a NodeInfo.
 const snapshotPartitions = 512
 
-// hostDir returns the directory in which dragonboat keeps the log and the snapshots.
+// hostDir returns the directory in which dragonboat keeps the log and the snapshots. Its path contains the hostname of
+// the first start, which is in OriginalHostname if Hostname has been overridden.
 func (d *directory) hostDir() string {
-	m := &d.identity
-	return filepath.Join(d.file(dragonboatDirName), cmp.Or(m.EngineHostname, m.Hostname), fmt.Sprintf("%020d", deploymentID(m.Cluster)))
+	identity := &d.identity
+	return filepath.Join(d.file(dragonboatDirName), cmp.Or(identity.OriginalHostname, identity.Hostname), fmt.Sprintf("%020d", deploymentID(identity.Cluster)))
 }
 
 // snapshotsDir returns the directory that holds a subdirectory for each snapshot of a group.
-func (d *directory) snapshotsDir(node raftio.NodeInfo) string {
-	return filepath.Join(d.hostDir(), fmt.Sprintf("snapshot-part-%d", node.ShardID%snapshotPartitions),
-		fmt.Sprintf("snapshot-%d-%d", node.ShardID, node.ReplicaID))
+func (d *directory) snapshotsDir(group raftio.NodeInfo) string {
+	return filepath.Join(d.hostDir(), fmt.Sprintf("snapshot-part-%d", group.ShardID%snapshotPartitions),
+		fmt.Sprintf("snapshot-%d-%d", group.ShardID, group.ReplicaID))
 }
 
-// checkLogAndSnapshots verifies that the log is consistent with each group's snapshots. disk is the file system that
-// holds the log. It runs before a start writes anything, so that a rejected directory can still be repaired.
+// checkLogAndSnapshots verifies that the log, which is on the file system disk, is consistent with each group's
+// snapshots. The check runs before the starting replica writes anything, so that a rejected directory can still be
+// repaired.
 func (d *directory) checkLogAndSnapshots(disk vfs.FS) error {
 	log, err := raftlog.OpenReadOnly(disk, filepath.Join(d.hostDir(), raftlog.Directory))
 	if err != nil {
 		return d.damageError(err)
 	}
 	defer func() { _ = log.Close() }() // opened read-only
-	if _, err := d.listOwnShards(log); err != nil {
+	if _, err := d.checkLogOwner(log); err != nil {
 		return d.damageError(err)
 	}
-	for group := range max(d.identity.Groups, 1) {
-		node := raftio.NodeInfo{ShardID: shardIDOf(group), ReplicaID: d.identity.Replica}
-		_, file, err := d.recordedSnapshot(log, node)
+	for i := range max(d.identity.Groups, 1) {
+		group := raftio.NodeInfo{ShardID: shardIDOf(i), ReplicaID: d.identity.Replica}
+		_, file, err := d.recordedSnapshot(log, group)
 		if err == nil {
-			err = checkWritable(d.snapshotsDir(node))
+			err = checkWritable(d.snapshotsDir(group))
 		}
 		if err == nil && file != "" {
 			err = checkWritable(filepath.Dir(file)) // dragonboat empties it after the next snapshot
@@ -59,26 +61,26 @@ func (d *directory) checkLogAndSnapshots(disk vfs.FS) error {
 	return nil
 }
 
-// listOwnShards returns the groups in a log, or an error if the log belongs to another replica.
-func (d *directory) listOwnShards(log *raftlog.Store) ([]raftio.NodeInfo, error) {
-	shards, err := log.ListNodeInfo()
-	for _, node := range shards {
-		if node.ReplicaID != d.identity.Replica {
-			return nil, fmt.Errorf("the log in %s is that of replica %d, not %d", d.file(dragonboatDirName), node.ReplicaID, d.identity.Replica)
+// checkLogOwner returns an error if the log belongs to another replica, and otherwise the groups in it.
+func (d *directory) checkLogOwner(log *raftlog.Store) ([]raftio.NodeInfo, error) {
+	groups, err := log.ListNodeInfo()
+	for _, group := range groups {
+		if group.ReplicaID != d.identity.Replica {
+			return nil, fmt.Errorf("the log in %s is that of replica %d, not %d", d.file(dragonboatDirName), group.ReplicaID, d.identity.Replica)
 		}
 	}
-	return shards, err
+	return groups, err
 }
 
 // recordedSnapshot verifies and returns the snapshot from which dragonboat would start a group, if any. Dragonboat
 // stops the process if that snapshot is missing or damaged, and deletes all others. See "Log and snapshots" in
 // docs/design/engine.md.
-func (d *directory) recordedSnapshot(log *raftlog.Store, node raftio.NodeInfo) (index uint64, file string, err error) {
-	record, err := log.GetSnapshot(node.ShardID, node.ReplicaID)
+func (d *directory) recordedSnapshot(log *raftlog.Store, group raftio.NodeInfo) (index uint64, file string, err error) {
+	record, err := log.GetSnapshot(group.ShardID, group.ReplicaID)
 	if err != nil {
 		return 0, "", d.damageError(err)
 	}
-	dir := d.snapshotsDir(node)
+	dir := d.snapshotsDir(group)
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return 0, "", d.damageError(err)
@@ -111,7 +113,7 @@ func (d *directory) checkSnapshotDir(dir string, recordedIndex uint64) error {
 	switch raw, err := os.ReadFile(flag); {
 	case err == nil:
 		var pending raftpb.Snapshot
-		if content, ok := parseFlagFile(raw); ok && safeDecode(func() error { return pending.Unmarshal(content) }) == nil && pending.Index == index {
+		if content, ok := parseFlagFile(raw); ok && recoverCodecPanic(func() error { return pending.Unmarshal(content) }) == nil && pending.Index == index {
 			return nil
 		}
 		if index == recordedIndex {

@@ -232,8 +232,8 @@ func (c *crashFS) take(t *testing.T) []image {
 }
 
 func useEngineFS(t *testing.T, files vfs.FS) {
-	engineFS = files
-	t.Cleanup(func() { engineFS = vfs.Default })
+	dragonboatFS = files
+	t.Cleanup(func() { dragonboatFS = vfs.Default })
 }
 
 // A crash while a snapshot is saved, received or removed, and another while the next start cleans up, leave a directory that opens.

@@ -44,7 +44,7 @@ type outgoingSnapshot struct {
 	tracker  *snapshotTransfers
 	follower uint64
 	queue    *snapshotQueue
-	group    *groupTransfers // nil until awaitTurn has succeeded
+	group    *groupTransfers // nil until awaitTurnAndCheckNeeded has succeeded
 }
 
 // An incomingSnapshot is the progress of a transfer to this replica.
@@ -76,17 +76,17 @@ func (s *snapshotTransfers) start(ctx context.Context, follower uint64) (*outgoi
 	}
 }
 
-// sendsTo reports whether a transfer to a follower is running or waiting.
-func (s *snapshotTransfers) sendsTo(follower uint64) bool {
+// hasTransferTo reports whether a transfer to a follower is running or waiting.
+func (s *snapshotTransfers) hasTransferTo(follower uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.followers[follower] != nil
 }
 
-// awaitTurn waits for the group's running transfer to finish, and reports whether the snapshot is still needed.
-// firstChunk identifies the group and the snapshot. Dragonboat may start a transfer while another is running, when the
-// delayed result of an earlier transfer reaches it. Concurrent transfers would make the follower discard both.
-func (o *outgoingSnapshot) awaitTurn(ctx context.Context, firstChunk *raftpb.Chunk) (needed bool, err error) {
+// awaitTurnAndCheckNeeded waits for the group's running transfer to finish, and reports whether the snapshot is still
+// needed. firstChunk identifies the group and the snapshot. Dragonboat may start a transfer while another is running,
+// when the delayed result of an earlier transfer reaches it. Concurrent transfers would make the follower discard both.
+func (o *outgoingSnapshot) awaitTurnAndCheckNeeded(ctx context.Context, firstChunk *raftpb.Chunk) (needed bool, err error) {
 	o.tracker.mu.Lock()
 	if o.queue.groups[firstChunk.ShardID] == nil {
 		o.queue.groups[firstChunk.ShardID] = &groupTransfers{running: make(chan struct{}, 1)}
@@ -99,20 +99,21 @@ func (o *outgoingSnapshot) awaitTurn(ctx context.Context, firstChunk *raftpb.Chu
 		return false, context.Cause(ctx)
 	}
 	if o.group = group; group.confirmed >= firstChunk.Index {
-		group.confirmed = 0 // skip only one repeat, since the follower also acknowledges a snapshot that it discarded
+		// Skip this transfer, but not the next one: the follower also acknowledges a snapshot that it discarded.
+		group.confirmed = 0
 		return false, nil
 	}
-	o.addProgress(0 /* done */, firstChunk.FileSize /* total */)
+	o.addProgress(0 /* doneDelta */, firstChunk.FileSize /* totalDelta */)
 	return true, nil
 }
 
 // confirm records that the follower has acknowledged the snapshot's last chunk.
 func (o *outgoingSnapshot) confirm(index uint64) { o.group.confirmed = index }
 
-func (o *outgoingSnapshot) addProgress(done, total uint64) {
+func (o *outgoingSnapshot) addProgress(doneDelta, totalDelta uint64) {
 	o.tracker.mu.Lock()
 	defer o.tracker.mu.Unlock()
-	o.queue.done, o.queue.total = o.queue.done+done, o.queue.total+total
+	o.queue.done, o.queue.total = o.queue.done+doneDelta, o.queue.total+totalDelta
 }
 
 func (o *outgoingSnapshot) finish() {
@@ -154,15 +155,15 @@ func (s *snapshotTransfers) receivers() []uint64 {
 
 // describeSlowTransfers describes the transfers to a follower if they have lasted for an election timeout, and is ""
 // otherwise.
-func (s *snapshotTransfers) describeSlowTransfers(follower uint64, election time.Duration) string {
+func (s *snapshotTransfers) describeSlowTransfers(follower uint64, electionTimeout time.Duration) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.followers[follower].describe(election)
+	return s.followers[follower].describe(electionTimeout)
 }
 
-func (q *snapshotQueue) describe(election time.Duration) string {
+func (q *snapshotQueue) describe(electionTimeout time.Duration) string {
 	switch {
-	case q == nil || q.total == 0 || time.Since(q.since) < election:
+	case q == nil || q.total == 0 || time.Since(q.since) < electionTimeout:
 		return ""
 	case len(q.groups) == 1:
 		return fmt.Sprintf("receiving a snapshot (%s)", megabytes(q.done, q.total))
@@ -174,17 +175,17 @@ func (q *snapshotQueue) describe(election time.Duration) string {
 // shown. The receiver is not notified when a sender gives up.
 const incomingExpiry = 10
 
-// describe returns a line for each follower that is being sent snapshots, and for each snapshot that arrives.
-func (s *snapshotTransfers) describe(self uint64, election time.Duration) (lines []string) {
+// describeProgress returns a line for each follower that is being sent snapshots, and for each snapshot that arrives.
+func (s *snapshotTransfers) describeProgress(self uint64, electionTimeout time.Duration) (lines []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, id := range slices.Sorted(maps.Keys(s.followers)) {
-		if text := s.followers[id].describe(election); text != "" {
+		if text := s.followers[id].describe(electionTimeout); text != "" {
 			lines = append(lines, fmt.Sprintf("replica %d is %s from replica %d", id, text, self))
 		}
 	}
 	for _, shard := range slices.Sorted(maps.Keys(s.incoming)) {
-		if in := s.incoming[shard]; time.Since(in.at) < incomingExpiry*election {
+		if in := s.incoming[shard]; time.Since(in.at) < incomingExpiry*electionTimeout {
 			lines = append(lines, fmt.Sprintf("replica %d is receiving a snapshot (%s) of group %d from replica %d",
 				self, megabytes(in.done, in.total), shard-firstShardID, in.from))
 		}

@@ -28,7 +28,7 @@ func TestSecondTransferOfAGroupWaitsForTheFirst(t *testing.T) {
 					require.NoError(t, err)
 					result := make(chan bool, 1)
 					go func() {
-						if needed, err := o.awaitTurn(t.Context(), &raftpb.Chunk{ShardID: shard, Index: index}); err == nil {
+						if needed, err := o.awaitTurnAndCheckNeeded(t.Context(), &raftpb.Chunk{ShardID: shard, Index: index}); err == nil {
 							result <- needed
 						}
 					}()
@@ -63,7 +63,7 @@ func TestAcknowledgedSnapshotIsSentAgainIfTheEngineInsists(t *testing.T) {
 	for attempt, want := range []bool{true, false, true} {
 		o, err := all.start(t.Context(), 2)
 		require.NoError(t, err)
-		needed, err := o.awaitTurn(t.Context(), &raftpb.Chunk{ShardID: 1, Index: 7})
+		needed, err := o.awaitTurnAndCheckNeeded(t.Context(), &raftpb.Chunk{ShardID: 1, Index: 7})
 		require.NoError(t, err)
 		require.Equal(t, want, needed, "attempt %d", attempt)
 		if needed {

@@ -80,22 +80,22 @@ func (r *Replica) start(cfg Config) error {
 	if !r.running {
 		return r.failure
 	}
-	// An initial member must wait for its peers to agree, unless they already did while it obtained its ID through
-	// Options.Peers. It also waits if it was recently rejected by a peer that may or may not belong to this cluster.
-	awaitsBootstrap := bootstrapping && !r.dir.identity.Joined && !r.dir.hasPeersOption && (r.recentlyIgnoredRejection() || !r.mayBootstrap())
-	if !awaitsBootstrap {
+	// An initial member must wait until its peers agree on the initial members. With Options.Peers they already did so
+	// when it obtained its ID. It also waits after a recent rejection by a peer that may belong to another cluster.
+	awaitsInitialMembers := bootstrapping && !r.dir.identity.Joined && !r.dir.hasPeersOption && (r.recentlyRejectedByUnverifiedPeer() || !r.mayParticipate())
+	if !awaitsInitialMembers {
 		if err := r.startParticipating(); err != nil {
 			return err
 		}
 	}
 	r.peers.Announce(slices.Concat(sortedIDs(r.dir.identity.InitialMembers), sortedIDs(cfg.Contacts)), r.registry)
-	r.startLoops(&cfg, awaitsBootstrap)
+	r.startLoops(&cfg, awaitsInitialMembers)
 	return nil
 }
 
 // startLoops starts the goroutines that run until the replica is closed. awaitsBootstrap is true if the replica must
-// still wait to bootstrap.
-func (r *Replica) startLoops(cfg *Config, awaitsBootstrap bool) {
+// still wait for its peers to agree on the initial members.
+func (r *Replica) startLoops(cfg *Config, awaitsInitialMembers bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.closed {
@@ -104,8 +104,8 @@ func (r *Replica) startLoops(cfg *Config, awaitsBootstrap bool) {
 		r.workers.Go(r.livenessReportLoop)
 		r.workers.Go(r.probeNonVoters)
 		r.workers.Go(r.compactLoop)
-		if awaitsBootstrap {
-			r.workers.Go(r.awaitBootstrap)
+		if awaitsInitialMembers {
+			r.workers.Go(r.awaitParticipation)
 		}
 		if r.dir.hasPeersOption {
 			r.workers.Go(func() { r.searchPeers(cfg) })
@@ -114,38 +114,39 @@ func (r *Replica) startLoops(cfg *Config, awaitsBootstrap bool) {
 }
 
 func (r *Replica) startTransport(cfg Config, listener net.Listener, store *peer.Store) {
-	m := r.dir.identity
+	identity := r.dir.identity
 	configured := map[uint64]string{r.id: cfg.Address}
 	maps.Copy(configured, cfg.Members)
-	r.registry = &registry{configured: configured, contacts: cfg.Contacts, store: store, initial: m.InitialMembers, known: make(map[raftio.NodeInfo]string), addressIndex: make(map[uint64]int),
+	r.registry = &registry{membersOption: configured, contactsOption: cfg.Contacts, store: store, storedMembers: identity.InitialMembers, known: make(map[raftio.NodeInfo]string), addressIndex: make(map[uint64]int),
 		removedFrom: make(map[uint64]bool), membershipChanged: make(chan struct{}, 1), memberAdded: make(chan struct{}, 1)}
 	if r.dir.hasPeersOption {
-		// With Options.Peers, cfg.Contacts holds the addresses at which replicas were just discovered.
-		r.registry.peersOption, r.registry.contacts, r.registry.discovered = cfg.Peers, nil, maps.Clone(cfg.Contacts)
+		// cfg.Contacts normally holds the operator's addresses for a joining replica to dial. With Options.Peers
+		// (addresses without IDs), it holds the addresses at which replicas were just discovered instead.
+		r.registry.peersOption, r.registry.contactsOption, r.registry.discovered = cfg.Peers, nil, maps.Clone(cfg.Contacts)
 	}
 	r.transport = &raftTransport{self: r.id, shardCount: uint64(len(r.shards)), registry: r.registry, logger: r.logger, onProposal: r.handleForwardedProposal, onLeaveNotice: r.handleLeaveNotice, onLivenessReport: r.handleLivenessReport, onRejection: r.handleRejection}
 	r.transport.flowControl.deliver, r.transport.flowControl.electionTimeout = r.deliver, r.electionTimeout
 	r.transport.preVoteTieBreaker.deliver = r.deliver
-	r.transport.onDelayReport, r.transport.onIncomingBatch = r.handleDelayReport, r.recordForRedelivery
+	r.transport.onDelayReport, r.transport.onIncomingBatch = r.handleDelayReport, r.interceptIncoming
 	r.self = peer.Identity{
-		Cluster:         m.Cluster,
-		Replica:         m.Replica,
-		DiskID:          m.diskID(),
-		MembersHash:     m.membersHash(),
-		Epoch:           m.Epoch,
-		Incarnation:     m.Incarnation,
+		Cluster:         identity.Cluster,
+		Replica:         identity.Replica,
+		DiskID:          identity.diskID(),
+		MembersHash:     identity.membersHash(),
+		Epoch:           identity.Epoch,       // sequence number of this boot (run of the process)
+		Incarnation:     identity.Incarnation, // random ID of this boot
 		History:         r.dir.bootHistory,
 		Address:         cfg.Address,
 		Zone:            cfg.Zone,
 		NoVote:          cfg.NonVoting,
 		Level:           cfg.Level, // highest supported feature level (version of the log format)
-		Groups:          m.Groups,
-		Bootstrapped:    m.State == stateBootstrapped,
+		Groups:          identity.Groups,
+		Bootstrapped:    identity.State == stateBootstrapped,
 		ElectionTimeout: cfg.ElectionTimeout,
-		BootstrapID:     r.dir.savedDiscoveryState().BootstrapID, // set only with Options.Peers
+		BootstrapID:     r.dir.discoveryStateIfCurrent().BootstrapID, // set only with Options.Peers
 	}
-	if !m.Joined {
-		r.self.Members = sortedIDs(m.InitialMembers)
+	if !identity.Joined {
+		r.self.Members = sortedIDs(identity.InitialMembers)
 	}
 	r.peers = peer.New(peer.Config{
 		Self:                r.self,
@@ -218,18 +219,19 @@ func (r *Replica) startHost(cfg Config) error {
 	return nil
 }
 
-// fileSystems returns the file system for dragonboat's files and the factory of its log store. If Options.Host was ever
-// set, both map the current hostname to the stored one, and fileSystems deletes dragonboat's record of the hostname.
+// fileSystems returns the file system for dragonboat's files and the factory of its log store. Dragonboat's paths
+// contain the hostname, which may change once Options.Host has been set. OriginalHostname is then recorded, and both
+// results redirect the paths to it. fileSystems then also deletes dragonboat's record of the hostname.
 func (r *Replica) fileSystems(cfg Config) (vfs.FS, raftlog.Factory, error) {
 	log := r.logStore(cfg)
-	if r.dir.identity.EngineHostname == "" {
-		return engineFS, log, nil
+	if r.dir.identity.OriginalHostname == "" {
+		return dragonboatFS, log, nil
 	}
 	hostname, err := os.Hostname() // the same call that dragonboat makes
 	if err != nil {
 		return nil, log, fmt.Errorf("%w: hostname: %w", ErrDirectory, err)
 	}
-	mapped := hostDirFS{FS: engineFS, root: r.dir.file(dragonboatDirName), storedHostname: r.dir.identity.EngineHostname, hostname: hostname}
+	mapped := hostDirFS{FS: dragonboatFS, root: r.dir.file(dragonboatDirName), originalHostname: r.dir.identity.OriginalHostname, currentHostname: hostname}
 	logFiles := mapped
 	logFiles.FS, log.FS = log.FS, &logFiles
 	return &mapped, log, mapped.removeHostnameFile()
@@ -244,7 +246,8 @@ func logDisk(cfg Config) vfs.FS {
 }
 
 // logStore returns the factory of the log store. The store copes with a lack of file descriptors itself, so its file
-// system must not block and retry as retryFS does.
+// system must not block and retry as retryFS does. Through ReadSkips, flow control makes single log reads return
+// nothing, to hold back the entries for a lagging follower.
 func (r *Replica) logStore(cfg Config) raftlog.Factory {
 	return raftlog.Factory{FS: logDisk(cfg), SegmentSize: cfg.SegmentSize, ReadSkips: &r.transport.flowControl.readSkips, OnSync: r.onLogSync,
 		OnOpen: func(s *raftlog.Store) { r.transport.logStore = s }}
@@ -252,12 +255,12 @@ func (r *Replica) logStore(cfg Config) raftlog.Factory {
 
 func (s *shard) start(cfg Config, bootstrapping bool) error {
 	r := s.r
-	election, heartbeat := ticks(cfg.ElectionTimeout)
+	electionTicks, heartbeatTicks := ticks(cfg.ElectionTimeout)
 	conf := config.Config{
 		ShardID:             s.id,
 		ReplicaID:           r.id,
-		ElectionRTT:         election,
-		HeartbeatRTT:        heartbeat,
+		ElectionRTT:         electionTicks,
+		HeartbeatRTT:        heartbeatTicks,
 		CheckQuorum:         true,
 		PreVote:             true,
 		OrderedConfigChange: true,
@@ -291,17 +294,18 @@ func (s *shard) start(cfg Config, bootstrapping bool) error {
 }
 
 // tickInterval returns dragonboat's tick interval. An idle replica wakes at every tick, so the interval is as long as
-// elections allow. See "Ticks and heartbeats" in docs/design/engine.md.
-func tickInterval(election time.Duration) time.Duration {
-	return min(election/11, 100*time.Millisecond).Truncate(time.Millisecond)
+// elections allow: the timeout must span 11 ticks, for a randomized range of 6 to 11. See "Ticks and heartbeats" in
+// docs/design/engine.md.
+func tickInterval(electionTimeout time.Duration) time.Duration {
+	return min(electionTimeout/11, 100*time.Millisecond).Truncate(time.Millisecond)
 }
 
 // ticks converts timeout (Options.ElectionTimeout) to dragonboat's election timeout and heartbeat interval, in ticks.
-// Dragonboat randomizes each replica's timeout between election and 2*election-1 ticks, that is, between about half of
-// timeout and all of it. This range lets a new leader be elected within 1.5*timeout of the old leader's death, even
+// Dragonboat randomizes each replica's timeout between electionTicks and 2*electionTicks-1, that is, between about half
+// of timeout and all of it. This range lets a new leader be elected within 1.5*timeout of the old leader's death, even
 // after a split vote (see docs/design/engine.md). Heartbeats are at most timeout/5 apart, so a follower can miss one
 // without campaigning.
-func ticks(timeout time.Duration) (election, heartbeat uint64) {
+func ticks(timeout time.Duration) (electionTicks, heartbeatTicks uint64) {
 	all := uint64(timeout / tickInterval(timeout))
 	return (all + 1) / 2, all / 5
 }

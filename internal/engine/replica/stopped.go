@@ -34,8 +34,8 @@ func OpenStopped(dir string) (*Stopped, error) {
 		return nil, err
 	}
 	s := &Stopped{dir: d}
-	if s.log, err = d.stoppedLog(); err == nil {
-		s.shards, err = d.listOwnShards(s.log)
+	if s.log, err = d.openLogReadOnly(); err == nil {
+		s.shards, err = d.checkLogOwner(s.log)
 	}
 	if err != nil {
 		_ = s.Close()
@@ -72,8 +72,8 @@ func (s *Stopped) Replay(group int, m raft.StateMachine) (index, term uint64, er
 	return index, term, nil
 }
 
-func (s *Stopped) replay(node raftio.NodeInfo, m raft.StateMachine) (index, term uint64, err error) {
-	index, file, err := s.dir.recordedSnapshot(s.log, node)
+func (s *Stopped) replay(shard raftio.NodeInfo, m raft.StateMachine) (index, term uint64, err error) {
+	index, file, err := s.dir.recordedSnapshot(s.log, shard)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -82,11 +82,11 @@ func (s *Stopped) replay(node raftio.NodeInfo, m raft.StateMachine) (index, term
 			return 0, 0, fmt.Errorf("snapshot: %w", err)
 		}
 	}
-	ss, err := s.log.GetSnapshot(node.ShardID, node.ReplicaID)
+	ss, err := s.log.GetSnapshot(shard.ShardID, shard.ReplicaID)
 	if err != nil {
 		return 0, 0, err
 	}
-	index, term, err = replayLog(s.log, node, index, m)
+	index, term, err = replayLog(s.log, shard, index, m)
 	return index, max(term, ss.Term), err
 }
 
@@ -123,8 +123,8 @@ func openStoppedDirectory(dir string) (*directory, error) {
 	return d, nil
 }
 
-// stoppedLog finds the log below dragonboat's directory and opens it read-only.
-func (d *directory) stoppedLog() (*raftlog.Store, error) {
+// openLogReadOnly finds the log below dragonboat's directory and opens it read-only.
+func (d *directory) openLogReadOnly() (*raftlog.Store, error) {
 	dragonboatDir := d.file(dragonboatDirName)
 	found, err := findDirectory(dragonboatDir, raftlog.Directory)
 	if err == nil && found == "" {
@@ -149,9 +149,9 @@ func findDirectory(root, name string) (found string, err error) {
 }
 
 // replayLog applies the entries whose index is greater than from, and returns the index and the term of the last entry.
-func replayLog(log *raftlog.Store, node raftio.NodeInfo, from uint64, m raft.StateMachine) (index, term uint64, err error) {
+func replayLog(log *raftlog.Store, shard raftio.NodeInfo, from uint64, m raft.StateMachine) (index, term uint64, err error) {
 	index = from
-	state, err := log.ReadRaftState(node.ShardID, node.ReplicaID, index)
+	state, err := log.ReadRaftState(shard.ShardID, shard.ReplicaID, index)
 	switch {
 	case errors.Is(err, raftio.ErrNoSavedLog):
 		return index, 0, nil
@@ -161,7 +161,7 @@ func replayLog(log *raftlog.Store, node raftio.NodeInfo, from uint64, m raft.Sta
 		return 0, 0, fmt.Errorf("entry %d is missing", index+1)
 	}
 	for {
-		entries, _, err := log.IterateEntries(nil /* entries */, 0 /* size */, node.ShardID, node.ReplicaID, index+1, math.MaxUint64, maxEntrySize)
+		entries, _, err := log.IterateEntries(nil /* entries */, 0 /* size */, shard.ShardID, shard.ReplicaID, index+1, math.MaxUint64, maxEntrySize)
 		if err != nil || len(entries) == 0 {
 			return index, term, err
 		}
@@ -179,8 +179,8 @@ func replayLog(log *raftlog.Store, node raftio.NodeInfo, from uint64, m raft.Sta
 	}
 }
 
-// payloadOf returns the proposed command in e, or nil for dragonboat's internal entries. It strips the tag by which the
-// proposer recognized its entry.
+// payloadOf returns the proposed command in e, or nil for dragonboat's internal entries. It strips the proposal ID by
+// which the proposer recognized its entry.
 func payloadOf(e raftpb.Entry) ([]byte, error) {
 	switch {
 	case e.Type == raftpb.ConfigChangeEntry || e.Type == raftpb.MetadataEntry || len(e.Cmd) == 0:
@@ -188,9 +188,9 @@ func payloadOf(e raftpb.Entry) ([]byte, error) {
 	case e.Type == raftpb.EncodedEntry && e.Cmd[0] != plainEncoding: // the header byte has version, compression and session bits, all 0 here
 		return nil, fmt.Errorf("entry %d has an unknown encoding, %#x", e.Index, e.Cmd[0])
 	case e.Type == raftpb.EncodedEntry:
-		_, cmd := untag(e.Cmd[encodingHeaderLen:])
+		_, cmd := splitProposalID(e.Cmd[encodingHeaderLen:])
 		return cmd, nil
 	}
-	_, cmd := untag(e.Cmd)
+	_, cmd := splitProposalID(e.Cmd)
 	return cmd, nil
 }

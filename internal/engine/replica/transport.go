@@ -18,13 +18,13 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raftlog"
 )
 
-// The kinds of frames that replicas exchange, with their payloads.
+// The kinds of frames that replicas exchange, with their payloads. A shard is dragonboat's term for a Raft group.
 const (
-	kindBatch    = peer.KindUser     // a raftpb.MessageBatch
-	kindChunk    = peer.KindUser + 1 // a raftpb.Chunk of a snapshot
-	kindProposal = peer.KindUser + 2 // a follower's proposal for the first group: a tag (proposal ID), then the entry
+	kindBatch              = peer.KindUser     // a raftpb.MessageBatch
+	kindChunk              = peer.KindUser + 1 // a raftpb.Chunk of a snapshot
+	kindFirstGroupProposal = peer.KindUser + 2 // a follower's proposal for the first group: the proposal ID, then the entry
 
-	kindGroupProposal = peer.KindUser + 3 // a proposal for another group: the shard ID, the tag, then the entry
+	kindOtherGroupProposal = peer.KindUser + 3 // a proposal for another group: its shard ID, the proposal ID, then the entry
 
 	kindLeaveNotice    = peer.KindUser + 4 // the sender is shutting down: its epoch (how many times it has started)
 	kindLivenessReport = peer.KindUser + 5 // the leader's last contact with each voter: see livenessReport
@@ -36,7 +36,7 @@ const (
 )
 
 var (
-	errQuarantined    = errors.New("quarantined: this replica was removed or permanently rejected")
+	errRaftDisabled   = errors.New("no Raft traffic is allowed: this replica was removed or permanently rejected")
 	errInvalidMessage = errors.New("invalid message from a peer")
 )
 
@@ -44,37 +44,37 @@ var (
 // both directions. The Replica owns the peer.Transport, so Start and Close do nothing.
 type raftTransport struct {
 	self              uint64
-	shardCount        uint64 // the IDs of the shards (Raft groups) run from 1 to shardCount
+	shardCount        uint64 // the IDs of the shards run from 1 to shardCount
 	peers             *peer.Transport
 	registry          *registry
 	logger            *slog.Logger
 	shouldLog         func(complaint string) bool // rate-limits a repeated warning
 	flowControl       flowControl
-	progress          progressTracker
-	preVoteTieBreaker tieBreaker // makes split votes rare
+	followerProgress  progressTracker
+	preVoteTieBreaker preVoteTieBreaker // makes split votes rare
 
-	snapshots snapshotTransfers
-	notices   snapshotNotices
+	snapshots       snapshotTransfers
+	snapshotNotices snapshotNotices // arrival times of kindSnapshotNotice frames
 
 	deploymentID uint64 // dragonboat's cluster identifier
 
-	// quarantined blocks all messages. It is set once this replica has been removed, or rejected because its data
+	// raftDisabled blocks all messages. It is set once this replica has been removed, or rejected because its data
 	// directory was wiped or rolled back. Other peers may not know that yet, so the replica must stop itself from
 	// voting and acknowledging.
-	quarantined atomic.Bool
+	raftDisabled atomic.Bool
 
 	logStore    *raftlog.Store // set before peers.Open lets messages pass
 	onRejection func(*peer.Rejection)
 
 	handleBatch      raftio.MessageHandler
 	handleChunk      raftio.ChunkHandler
-	onProposal       func(shard uint64, tagged []byte) // must not block or retain tagged
-	onLeaveNotice    func(replica, epoch uint64)       // must not block
+	onProposal       func(shard uint64, proposal []byte) // must not block or retain proposal
+	onLeaveNotice    func(replica, epoch uint64)         // must not block
 	onLivenessReport func(from uint64, text []byte) error
 	onDelayReport    func(from uint64, text []byte) error
 	onIncomingBatch  func(raftpb.MessageBatch) // sees each incoming batch first; must not retain it; may be nil
 
-	livenessReport atomic.Pointer[[]byte] // encoded report to send to followers; nil unless leading
+	outgoingLiveness atomic.Pointer[[]byte] // encoded report to send to followers; nil unless leading
 }
 
 var (
@@ -101,8 +101,8 @@ func (t *raftTransport) hasShard(shard uint64) bool { return shard >= 1 && shard
 
 // receive handles one frame from a peer. An error closes the connection.
 func (t *raftTransport) receive(from uint64, kind peer.Kind, payload []byte) error {
-	if t.quarantined.Load() {
-		return errQuarantined
+	if t.raftDisabled.Load() {
+		return errRaftDisabled
 	}
 	switch kind {
 	case kindBatch, kindCompactBatch:
@@ -110,25 +110,25 @@ func (t *raftTransport) receive(from uint64, kind peer.Kind, payload []byte) err
 		if err != nil {
 			return err
 		}
-		if rejection := t.detectLostEntries(batch); rejection != nil {
-			t.quarantined.Store(true)
+		if rejection := t.detectLogRollback(batch); rejection != nil {
+			t.raftDisabled.Store(true)
 			t.onRejection(rejection)
-			return errQuarantined
+			return errRaftDisabled
 		}
-		t.progress.recordResponses(batch)
+		t.followerProgress.recordResponses(batch)
 		if t.onIncomingBatch != nil {
 			t.onIncomingBatch(batch)
 		}
 		if batch = t.flowControl.filterIncoming(t.preVoteTieBreaker.filterIncoming(batch)); len(batch.Requests) > 0 {
 			return t.deliverSafely(from, "a batch", func() error { t.handleBatch(batch); return nil })
 		}
-	case kindProposal:
-		if len(payload) <= tagLen || len(payload) > maxEntrySize+tagLen {
+	case kindFirstGroupProposal:
+		if len(payload) <= proposalIDLen || len(payload) > maxEntrySize+proposalIDLen {
 			return errInvalidMessage
 		}
 		t.onProposal(firstShardID, payload)
-	case kindGroupProposal:
-		if len(payload) <= 8+tagLen || len(payload) > 8+maxEntrySize+tagLen || !t.hasShard(binary.BigEndian.Uint64(payload)) {
+	case kindOtherGroupProposal:
+		if len(payload) <= 8+proposalIDLen || len(payload) > 8+maxEntrySize+proposalIDLen || !t.hasShard(binary.BigEndian.Uint64(payload)) {
 			return errInvalidMessage
 		}
 		t.onProposal(binary.BigEndian.Uint64(payload), payload[8:])
@@ -142,12 +142,12 @@ func (t *raftTransport) receive(from uint64, kind peer.Kind, payload []byte) err
 	case kindDelays:
 		return t.onDelayReport(from, payload)
 	case kindSnapshotNotice:
-		t.notices.recordArrival(t.flowControl.electionTimeout)
+		t.snapshotNotices.recordArrival(t.flowControl.electionTimeout)
 	case kindRemoved:
 		return t.handleRemovals(payload)
 	case kindChunk:
 		var chunk raftpb.Chunk
-		if err := safeDecode(func() error { return chunk.Unmarshal(payload) }); err != nil {
+		if err := recoverCodecPanic(func() error { return chunk.Unmarshal(payload) }); err != nil {
 			return err
 		}
 		rule := validateChunk(&chunk)
@@ -182,11 +182,12 @@ func (t *raftTransport) storeChunk(chunk raftpb.Chunk) error {
 // messages or for another replica's.
 func (t *raftTransport) decodeBatch(from uint64, kind peer.Kind, payload []byte) (raftpb.MessageBatch, error) {
 	var batch raftpb.MessageBatch
-	err := safeDecode(func() (err error) {
+	err := recoverCodecPanic(func() (err error) {
 		if kind == kindBatch {
 			return batch.Unmarshal(payload)
 		}
-		// Dragonboat registers a sender only if SourceAddress is set. Any value will do, since the registry ignores it.
+		// Dragonboat adds a sender to t.registry, and can thus reply to it, only if SourceAddress is set. Any value
+		// will do, since the registry uses only the sender's ID.
 		batch = raftpb.MessageBatch{DeploymentId: t.deploymentID, SourceAddress: "peer", BinVer: raftio.TransportBinVersion}
 		batch.Requests, err = unmarshalCompact(payload, from, t.self)
 		return err
@@ -232,14 +233,15 @@ func (t *raftTransport) rejectInvalid(from uint64, what, rule string) error {
 	return fmt.Errorf("%w: %s from %d: %s", errInvalidMessage, what, from, rule)
 }
 
-// safeDecode runs unmarshal and converts a panic to an error, so that malformed input cannot stop the process.
-func safeDecode(unmarshal func() error) (err error) {
+// recoverCodecPanic runs codec, which decodes or encodes a value, and converts a panic to an error, so that malformed
+// input cannot stop the process.
+func recoverCodecPanic(codec func() error) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = panicError("decode", p)
 		}
 	}()
-	return unmarshal()
+	return codec()
 }
 
 // GetConnection implements raftio.ITransport. The returned connection redials by itself, because dragonboat would wait
@@ -276,15 +278,14 @@ func (c *messageConn) Close() { c.link.Close() }
 // SendMessageBatch filters, encodes and sends a batch. It silently drops a batch that cannot be sent, since Raft
 // tolerates message loss.
 func (c *messageConn) SendMessageBatch(batch raftpb.MessageBatch) error {
-	if c.transport.quarantined.Load() {
+	if c.transport.raftDisabled.Load() {
 		return nil
 	}
 	if slices.ContainsFunc(batch.Requests, isRedundant) {
 		batch.Requests = slices.DeleteFunc(slices.Clone(batch.Requests), isRedundant)
 	}
 	c.transport.preVoteTieBreaker.recordOutgoing(batch)
-	// lowerRejectHints lowers the index hint in rejections of entries, so that the leader finds the matching entry
-	// sooner.
+	// A lower index hint in a negative AppendEntries response lets the leader find the matching entry sooner.
 	batch = c.resends.filterOutgoing(c.transport.lowerRejectHints(batch), c.link.RoundTrip)
 	if batch = c.acks.filterOutgoing(c.transport.flowControl.filterOutgoing(batch)); len(batch.Requests) == 0 {
 		return nil
@@ -298,7 +299,7 @@ func (c *messageConn) SendMessageBatch(batch raftpb.MessageBatch) error {
 		return err
 	}
 	c.link.Send(c.ctx, kind, payload)
-	if report := c.transport.livenessReport.Load(); report != nil && report != c.sentReport {
+	if report := c.transport.outgoingLiveness.Load(); report != nil && report != c.sentReport {
 		c.sentReport = report
 		c.link.Send(c.ctx, kindLivenessReport, *report)
 	}

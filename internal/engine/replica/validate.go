@@ -15,9 +15,10 @@ import (
 const minFirstChunkSize = 1024
 
 // validateMessage returns the rule that an incoming Raft message violates, or "" if it is valid. A rule is a
-// requirement in words, which the caller writes to its logger. Dragonboat trusts its peers and panics, often bypassing
-// OnFatal, on messages that it would never send itself. Only rules that depend on the message alone are checked here;
-// docs/design/engine.md lists the remaining risks. The function allocates only for configuration changes.
+// requirement in words, which the caller writes to its logger. Dragonboat trusts its peers and panics on messages that
+// it would never send itself, often without calling the user's OnFatal callback first. Only rules that depend on the
+// message alone are checked here; docs/design/engine.md lists the remaining risks. The function allocates only for
+// configuration changes.
 func validateMessage(m *raftpb.Message) (rule string) {
 	if m.Snapshot.Index != 0 || m.Snapshot.Term != 0 {
 		return "a snapshot must be sent in chunks, not in a message"
@@ -114,7 +115,7 @@ func validateEntries(entries []raftpb.Entry) string {
 			}
 		case raftpb.ConfigChangeEntry:
 			var change raftpb.ConfigChange
-			if safeDecode(func() error { return change.Unmarshal(e.Cmd) }) != nil {
+			if recoverCodecPanic(func() error { return change.Unmarshal(e.Cmd) }) != nil {
 				return "a configuration change must be decodable"
 			}
 			switch change.Type {
@@ -159,16 +160,15 @@ func validateChunk(c *raftpb.Chunk) string {
 	return ""
 }
 
-// detectLostEntries returns a rejection of this replica if a heartbeat in batch proves that its log lacks entries that
-// it has acknowledged. That happens if the directory is rolled back to a copy taken during the same boot (run of the
-// process). Peers compare lists of boots in their handshakes, which cannot reveal such a rollback. CodeWiped covers any
-// loss of acknowledged state.
+// detectLogRollback returns a rejection of this replica if a heartbeat in batch proves that its log lacks entries that
+// it has acknowledged. That happens if the directory is rolled back to a copy that was taken since the process last
+// started. Handshakes detect only older copies, because they compare the directory's list of starts.
 //
 // A heartbeat carries the lower of the commit index and the last index that this replica acknowledged to the leader in
 // its term. That entry is committed and was on disk here before it was acknowledged, and neither truncation nor a
 // snapshot moves the end of the log below it. A leader that knows too little about the follower (a new leader, or one
-// whose flowControl delays acknowledgments) sends a lower index.
-func (t *raftTransport) detectLostEntries(batch raftpb.MessageBatch) *peer.Rejection {
+// whose transport delays the follower's acknowledgments for flow control) sends a lower index.
+func (t *raftTransport) detectLogRollback(batch raftpb.MessageBatch) *peer.Rejection {
 	for i := range batch.Requests {
 		m := &batch.Requests[i]
 		if m.Type != raftpb.Heartbeat || m.Commit == 0 || t.logStore == nil {

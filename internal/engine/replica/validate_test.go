@@ -131,7 +131,7 @@ func testReplicaForgedFrames(t *testing.T) {
 		raw, err := batch.Marshal()
 		require.NoError(t, err)
 		require.NoError(t, conn.Send(kindBatch, raw))
-		require.Eventually(t, func() bool { return conn.Send(kindProposal, nil) != nil }, enough, time.Millisecond, "type %d", kind)
+		require.Eventually(t, func() bool { return conn.Send(kindFirstGroupProposal, nil) != nil }, enough, time.Millisecond, "type %d", kind)
 	}
 	c.propose(1, "still there")
 	logger := c.running[1].host.(*Replica).logger

@@ -13,13 +13,13 @@ const probeName = "snapshot-0-0.generating"
 // checkWritable returns an error if dir exists but dragonboat could not create or remove a snapshot in it. Dragonboat
 // would notice only at the next snapshot, possibly days later, and stop the process.
 func checkWritable(dir string) error {
-	if _, err := engineFS.Stat(dir); errors.Is(err, fs.ErrNotExist) {
+	if _, err := dragonboatFS.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		return nil // dragonboat creates it during Open
 	}
 	probe := filepath.Join(dir, probeName)
-	err := engineFS.MkdirAll(probe, 0o755)
+	err := dragonboatFS.MkdirAll(probe, 0o755)
 	if err == nil {
-		err = engineFS.Remove(probe)
+		err = dragonboatFS.Remove(probe)
 	}
 	if err != nil {
 		return fmt.Errorf("%w: %s is not writable: %w. It needs free space, and this process's user must be allowed to write to it",

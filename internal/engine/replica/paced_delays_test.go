@@ -36,17 +36,17 @@ func TestPacedProposersShareARound(t *testing.T) {
 }
 
 func TestOnlyCongestionDelaysRounds(t *testing.T) {
-	p := pacedRounds{isPaced: func([]byte) bool { return true }}
+	p := pacedDelays{isPaced: func([]byte) bool { return true }}
 	rounds := func(took time.Duration) {
 		for range 50 {
 			p.recordRound(took)
-			p.detectPacedProposal(nil)
+			p.extendDelaysIfPaced(nil)
 		}
 	}
 	rounds(40 * time.Millisecond)
 	require.Zero(t, p.pacedRoundWait(), "distant replicas")
 	rounds(time.Second)
-	require.InDelta(t, 4*maxCongestion, p.pacedRoundWait(), float64(time.Millisecond))
+	require.InDelta(t, 4*maxRoundExcess, p.pacedRoundWait(), float64(time.Millisecond))
 	for range pacedRoundCount {
 		p.recordRound(time.Second)
 	}
