@@ -37,12 +37,12 @@ func Check(ctx context.Context, resource string, t Token) error {
 	case t.IsZero():
 		return fmt.Errorf("%w: zero, for %s; use the token of a granted lock", ErrToken, quoteTruncated(resource))
 	case ctx.Err() != nil:
-		return errNotChecked(ctx, resource, t)
+		return errContextEnded(ctx, resource, t)
 	}
 	return nil
 }
 
-// errNotChecked returns the error for a ctx that ended before the token was checked.
-func errNotChecked(ctx context.Context, resource string, t Token) error {
+// errContextEnded returns the error for a ctx that ended before t was compared with the admitted token.
+func errContextEnded(ctx context.Context, resource string, t Token) error {
 	return fmt.Errorf("fencing: token %d for %s not checked: %w", t, quoteTruncated(resource), ctx.Err())
 }

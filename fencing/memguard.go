@@ -86,7 +86,7 @@ func (g *MemGuard) admitAndLock(ctx context.Context, resource string, t Token) e
 		select {
 		case <-done:
 		case <-ctx.Done():
-			return errNotChecked(ctx, resource, t)
+			return errContextEnded(ctx, resource, t)
 		}
 	}
 }

@@ -14,8 +14,8 @@ const (
 	TokenHeader = "Quorumlock-Fencing-Token"
 	// ResourceHeader carries the resource's name in a request and in a rejection, percent-encoded like a path segment.
 	ResourceHeader = "Quorumlock-Fencing-Resource"
-	// AdmittedHeader carries, in a rejection, the newer token that was admitted, or 0 if the guard does not know it. It
-	// distinguishes a stale token from other failed preconditions.
+	// AdmittedHeader carries, in a rejection, the newer token that was admitted, or 0 if the server's fencing.Guard did
+	// not report it. It distinguishes a stale token from other failed preconditions.
 	AdmittedHeader = "Quorumlock-Fencing-Admitted"
 )
 

@@ -33,16 +33,16 @@ func (d Dialect) String() string {
 // statements holds the SQL statements for one dialect and table. The table stores the highest admitted fencing token of
 // each resource.
 //
-// In MySQL each resource also has a counter row in the same table, under a derived key. Its token column counts the
-// admissions of a token equal to the stored one, so that every admission changes a row. That lets a transaction detect
-// an outdated snapshot: see snapshot.go.
+// In MySQL each resource also has a counter row in the same table, under a derived key. Admitting the same token again
+// leaves the resource's token row unchanged, so it increases the counter instead. Every admission thus changes a row,
+// which lets a transaction detect that its repeatable-read snapshot is outdated: see snapshot.go.
 type statements struct {
 	schema        string
 	selectNothing string // returns no rows; fails if the table is missing
 	upsert        string // stores the token unless the stored one is higher; locks the row either way
 	read          string // reads the current token, under the upsert's row lock
-	lock          string // MySQL: creates or locks a resource's token row and counter row, without changing existing ones
-	state         string // MySQL: reads those rows from the transaction's snapshot
+	lockRows      string // MySQL: creates or locks a resource's token row and counter row, without changing existing ones
+	readRows      string // MySQL: reads those rows from the transaction's snapshot
 	setCounter    string // MySQL: updates the counter row
 }
 
@@ -52,12 +52,12 @@ type statements struct {
 //
 // The conditional upsert of PostgreSQL and SQLite affects one row if the token is admitted, and none if it is rejected.
 // The row is locked in both cases, and PostgreSQL compares with the row's newest version, not with the statement's
-// snapshot. The alias held names the row that the table already has.
+// snapshot.
 const (
-	conditionalPostgreSQL = `INSERT INTO %s AS held (resource, token) VALUES ($1, $2)
-ON CONFLICT (resource) DO UPDATE SET token = EXCLUDED.token WHERE held.token <= EXCLUDED.token`
-	conditionalSQLite = `INSERT INTO %s AS held (resource, token) VALUES (?, ?)
-ON CONFLICT (resource) DO UPDATE SET token = excluded.token WHERE held.token <= excluded.token`
+	conditionalPostgreSQL = `INSERT INTO %s AS existing (resource, token) VALUES ($1, $2)
+ON CONFLICT (resource) DO UPDATE SET token = EXCLUDED.token WHERE existing.token <= EXCLUDED.token`
+	conditionalSQLite = `INSERT INTO %s AS existing (resource, token) VALUES (?, ?)
+ON CONFLICT (resource) DO UPDATE SET token = excluded.token WHERE existing.token <= excluded.token`
 )
 
 // MySQL's upsert has no condition, and its row count is ambiguous: for an equal or rejected token it is 0 or 1,
@@ -68,7 +68,7 @@ ON CONFLICT (resource) DO UPDATE SET token = excluded.token WHERE held.token <= 
 // may hold a token that has since been replaced. The token is passed twice, since MySQL deprecates VALUES(token) and
 // MariaDB lacks the row alias that replaces it.
 const (
-	raiseMySQL = `INSERT INTO %s (resource, token) VALUES (?, ?)
+	upsertMySQL = `INSERT INTO %s (resource, token) VALUES (?, ?)
 ON DUPLICATE KEY UPDATE token = GREATEST(token, ?)`
 	readMySQL = `SELECT token FROM %s WHERE resource = ? FOR UPDATE`
 )
@@ -92,7 +92,7 @@ func (d Dialect) statements(table string) statements {
 	resource VARBINARY(512) NOT NULL PRIMARY KEY,
 	token BIGINT NOT NULL
 ) ENGINE = InnoDB`
-		s.upsert = raiseMySQL
+		s.upsert = upsertMySQL
 		s.read = readMySQL
 	case SQLite:
 		s.schema = `CREATE TABLE IF NOT EXISTS %s (
@@ -106,7 +106,7 @@ func (d Dialect) statements(table string) statements {
 
 	name := quote + strings.ReplaceAll(table, ".", quote+"."+quote) + quote
 	if d == MySQL {
-		s.lock, s.state = fmt.Sprintf(lockMySQL, name), fmt.Sprintf(stateMySQL, name)
+		s.lockRows, s.readRows = fmt.Sprintf(lockRowsMySQL, name), fmt.Sprintf(readRowsMySQL, name)
 		s.setCounter = fmt.Sprintf(setCounterMySQL, name)
 	}
 	for _, text := range []*string{&s.schema, &s.selectNothing, &s.upsert, &s.read} {

@@ -50,17 +50,19 @@
 // can therefore get a conflict on the second Admit, although it has read nothing. Read committed has no such conflicts.
 //
 // In MySQL and MariaDB at repeatable read, the first plain SELECT of tx takes its snapshot. Admit checks for an
-// outdated snapshot with such a SELECT, after it has locked the resource's row. It skips the check if it can prove that
-// tx has no snapshot yet, so the Admit calls at the start of tx take none. The proof uses SHOW SESSION STATUS and a
-// savepoint named quorumlock_sqlfence. It fails, and Admit therefore takes the snapshot, in these cases:
+// outdated snapshot with such a SELECT, after it has locked the resource's row. It skips that SELECT if it can prove
+// that tx has no snapshot yet, so the Admit calls at the start of tx do not create one. For the proof, Admit sets a
+// savepoint named quorumlock_sqlfence, and reads counters with SHOW SESSION STATUS. In these cases the proof fails, so
+// Admit runs the SELECT, which takes the snapshot:
 //
 //   - tx used a table before its first Admit, including by a write or SELECT FOR UPDATE;
 //   - tx ran any statement between two Admit calls;
-//   - the server does not report Handler_savepoint.
+//   - the server does not report the status counter Handler_savepoint.
 //
 // A plain SELECT then misses what was committed after that Admit, even under a row lock that tx takes later, and a
-// further Admit can get a conflict. To avoid that, make all Admit calls first, or take those row locks before Admit, or
-// read with FOR UPDATE, or use read committed. No other goroutine may use tx during Admit.
+// further Admit can get a conflict. To avoid that, make all Admit calls first, or read with FOR UPDATE, or use read
+// committed. If tx must lock rows of its own before Admit, lock all of them there, so that the snapshot is newer than
+// those locks. No other goroutine may use tx during Admit.
 //
 // To avoid deadlocks, transactions that admit tokens for several resources must all use the same order, such as sorted
 // by name. Only the database's timeout and ctx bound the wait. An open transaction makes the next holder wait.
@@ -78,17 +80,18 @@
 // writable nodes, such as Galera, does not lock rows across nodes: send the fenced writes to one node. In MySQL and
 // MariaDB the table must be InnoDB, as [Fence.Schema] makes it.
 //
-// Old releases of this package, up to commit cee3eef, weaken the snapshot check in MySQL and MariaDB. They do not check
-// their own snapshot. They also record nothing when they admit the same token again, so the current Admit cannot detect
-// that its snapshot misses the writes made under that repeated admission. While such a release writes to the database,
-// use read committed, or call Admit exactly once, at the start of each transaction.
+// Old releases of this package, up to commit cee3eef, weaken the snapshot check in MySQL and MariaDB. Their Admit does
+// not check for an outdated snapshot. It also changes no row when it admits the same token again. The current Admit
+// therefore cannot detect that such a transaction has committed since the snapshot. While such a release writes to the
+// database, use read committed, or call Admit exactly once, at the start of each transaction.
 //
 // # The table
 //
 // The table has one small row per resource. In MySQL and MariaDB a second row, named CONCAT('sqlfence:', SHA2(resource,
 // 256)), counts the admissions that did not raise the token. Do not give a resource such a name. The count is kept in
-// the token column, and starts at the token's value instead of at 1. A cleanup that deletes all rows whose token is
-// below some value therefore does not lose the count of a resource that remains.
+// the token column, and each time it changes, it is raised to at least the resource's token. So a cleanup that deletes
+// all rows whose token is below some value loses no count in use: if it spares a resource's token row, it spares the
+// count for that token too.
 //
 // The package never deletes a row. You may delete a resource's rows, and so forget its token, once no transaction for
 // it is open and none with an older token can still arrive.

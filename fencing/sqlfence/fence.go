@@ -104,13 +104,15 @@ func (f *Fence) CreateTable(ctx context.Context, db *sql.DB) error {
 //
 // Roll tx back after any of them.
 func (f *Fence) Admit(ctx context.Context, tx *sql.Tx, resource string, t fencing.Token) error {
-	return f.admit(ctx, tx, resource, t, f.admitWithSnapshotCheck)
+	return f.admit(ctx, tx, resource, t, f.admitMySQLWithSnapshotCheck)
 }
 
 // An admitFunc is a strategy for admitting a token that has already been validated.
 type admitFunc func(ctx context.Context, tx *sql.Tx, resource string, t fencing.Token) error
 
-// admit validates the arguments, admits the token and wraps any error. mysqlAdmit is the strategy to use for MySQL.
+// admit validates the arguments, admits the token and wraps any error. mysqlAdmit is the strategy for MySQL: either
+// admitMySQL, or admitMySQLWithSnapshotCheck, which also checks that tx's repeatable-read snapshot is current. Other
+// dialects ignore it.
 func (f *Fence) admit(ctx context.Context, tx *sql.Tx, resource string, t fencing.Token, mysqlAdmit admitFunc) error {
 	if err := fencing.Check(ctx, resource, t); err != nil {
 		return err
@@ -158,9 +160,9 @@ func (f *Fence) admitByConditionalUpsert(ctx context.Context, tx *sql.Tx, resour
 	return &fencing.StaleError{Resource: resource, Presented: t, Admitted: admitted}
 }
 
-// admitByUpsertAndRead admits t in MySQL. The upsert keeps the higher token, and reading the row back shows whether t
-// was admitted.
-func (f *Fence) admitByUpsertAndRead(ctx context.Context, tx *sql.Tx, resource string, t fencing.Token) error {
+// admitMySQL admits t in MySQL. The upsert keeps the higher token, and reading the row back shows whether t was
+// admitted.
+func (f *Fence) admitMySQL(ctx context.Context, tx *sql.Tx, resource string, t fencing.Token) error {
 	if _, err := tx.ExecContext(ctx, f.sql.upsert, []byte(resource), int64(t), int64(t)); err != nil {
 		return err
 	}

@@ -33,9 +33,9 @@ func (g guard) Admit(ctx context.Context, resource string, t fencing.Token) (err
 	if err != nil {
 		return fmt.Errorf("sqlfence: begin: %w", err)
 	}
-	// The last argument is the strategy for MySQL; other databases ignore it. Unlike the strategy of Fence.Admit, this
-	// one does not check for an outdated snapshot, since this transaction reads and writes nothing but the token.
-	if err := g.fence.admit(ctx, tx, resource, t, g.fence.admitByUpsertAndRead); err != nil {
+	// The last argument is the strategy for MySQL; other databases ignore it. Fence.Admit would also check that MySQL's
+	// repeatable-read view of the data is current. That is unnecessary here, since tx touches nothing but the token.
+	if err := g.fence.admit(ctx, tx, resource, t, g.fence.admitMySQL); err != nil {
 		_ = tx.Rollback() // nothing was written, and err is the more useful error
 		return err
 	}

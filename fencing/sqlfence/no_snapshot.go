@@ -55,12 +55,15 @@ func lockAndTryToProveNoSnapshot(ctx context.Context, tx *sql.Tx, lock func() er
 	if err := lock(); err != nil || after != before {
 		return false, err
 	}
-	if after == 0 {
-		// A zero may mean that the server or proxy does not count, which proves nothing. If it does count, another
-		// savepoint is counted now, since the lock made InnoDB join the transaction.
-		after, err = countAfterSavepoint(ctx, tx)
+	// The savepoint was not counted, so tx had used no table, provided that the server or proxy counts savepoints at
+	// all. A nonzero counter shows that it does.
+	count := after
+	if count == 0 {
+		// Try again: a working counter must rise now, since the lock made InnoDB join the transaction.
+		count, err = countAfterSavepoint(ctx, tx)
 	}
-	return after > 0, err
+	counterWorks := count > 0
+	return counterWorks, err
 }
 
 // rememberNoSnapshot records for the next Admit that tx has no snapshot. The record is valid only if no statement runs

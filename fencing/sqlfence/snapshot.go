@@ -24,16 +24,16 @@ var ErrOutdatedSnapshot = errors.New("the transaction's snapshot is older than t
 // token. Such repeat admissions are therefore counted. The counter is a second row rather than a column, so that
 // existing tables need no migration.
 //
-// lockMySQL creates or locks both rows. It must not change an existing row, since a transaction sees its own changes
-// regardless of its snapshot.
+// lockRowsMySQL creates or locks both rows. It must not change an existing row, since a transaction sees its own
+// changes regardless of its snapshot.
 //
-// stateMySQL reads both rows with a self-join, which does two lookups by primary key. With "WHERE resource IN (?, ?)"
-// instead, the server might scan a small table and lock the rows of other resources.
+// readRowsMySQL reads both rows with a self-join, which does two lookups by primary key. With an IN condition on the
+// two keys instead, the server might scan a small table and lock the rows of other resources.
 const (
-	lockMySQL = `INSERT INTO %s (resource, token) VALUES (?, ?), (?, 0)
+	lockRowsMySQL = `INSERT INTO %s (resource, token) VALUES (?, ?), (?, 0)
 ON DUPLICATE KEY UPDATE token = token`
-	stateMySQL = `SELECT held.token, counter.token FROM %[1]s AS held, %[1]s AS counter
-WHERE held.resource = ? AND counter.resource = ?`
+	readRowsMySQL = `SELECT token_row.token, counter_row.token FROM %[1]s AS token_row, %[1]s AS counter_row
+WHERE token_row.resource = ? AND counter_row.resource = ?`
 	setCounterMySQL = `UPDATE %s SET token = ? WHERE resource = ?`
 )
 
@@ -43,10 +43,10 @@ type state struct {
 	repeats int64 // changes with each admission that does not raise the token
 }
 
-// nextRepeat returns the next value of the repeat counter. The counter is stored in the token column of its row. It is
-// inserted as 0, and a repeat raises it to at least the token's value. A cleanup that deletes all rows below some value
-// therefore does not remove a current count while the resource's token row remains. Near MaxToken the counter wraps,
-// which is still a change.
+// nextRepeat returns the next value of the repeat counter. Only a change of the value matters, so it may jump, and wrap
+// near MaxToken. It starts at 0, and a repeat raises it to at least the token. The reason is that the counter is stored
+// in the token column, and an operator may prune the table with DELETE WHERE token < N. That must not remove a counter
+// in use while the resource's token row remains.
 func (s state) nextRepeat() int64 {
 	if 0 <= s.repeats && s.repeats < s.token {
 		return s.token
@@ -61,19 +61,21 @@ func counterKey(resource string) []byte {
 	return hex.AppendEncode([]byte("sqlfence:"), sum[:])
 }
 
-// admitWithSnapshotCheck admits t in MySQL, but only if tx's plain reads see every transaction that was admitted before
-// it.
-func (f *Fence) admitWithSnapshotCheck(ctx context.Context, tx *sql.Tx, resource string, t fencing.Token) error {
+// admitMySQLWithSnapshotCheck admits t in MySQL, but only if tx's plain reads see every transaction that was admitted
+// before it.
+func (f *Fence) admitMySQLWithSnapshotCheck(ctx context.Context, tx *sql.Tx, resource string, t fencing.Token) error {
 	name, counter := []byte(resource), counterKey(resource)
+	// A transaction takes its snapshot at its first plain read. If tx has provably taken none when it gets the row
+	// lock, its snapshot cannot be outdated, and the check below is skipped.
 	provenNoSnapshot, err := lockAndTryToProveNoSnapshot(ctx, tx, func() error {
-		_, err := tx.ExecContext(ctx, f.sql.lock, name, int64(t), counter)
+		_, err := tx.ExecContext(ctx, f.sql.lockRows, name, int64(t), counter)
 		return err
 	})
 	if err != nil {
 		return err
 	}
 	var newest, seen state
-	if err := tx.QueryRowContext(ctx, f.sql.state+" FOR UPDATE", name, counter).Scan(&newest.token, &newest.repeats); err != nil {
+	if err := tx.QueryRowContext(ctx, f.sql.readRows+" FOR UPDATE", name, counter).Scan(&newest.token, &newest.repeats); err != nil {
 		return err
 	}
 	if admitted := fencing.Token(newest.token); admitted > t {
@@ -81,7 +83,7 @@ func (f *Fence) admitWithSnapshotCheck(ctx context.Context, tx *sql.Tx, resource
 	}
 	if !provenNoSnapshot {
 		// If tx has no snapshot after all, this read takes one, so it must come after the wait for the row lock.
-		err := tx.QueryRowContext(ctx, f.sql.state, name, counter).Scan(&seen.token, &seen.repeats)
+		err := tx.QueryRowContext(ctx, f.sql.readRows, name, counter).Scan(&seen.token, &seen.repeats)
 		switch {
 		case errors.Is(err, sql.ErrNoRows), err == nil && seen != newest:
 			return ErrOutdatedSnapshot
@@ -90,12 +92,12 @@ func (f *Fence) admitWithSnapshotCheck(ctx context.Context, tx *sql.Tx, resource
 		}
 	}
 	if newest.token < int64(t) {
-		err = f.admitByUpsertAndRead(ctx, tx, resource, t)
+		err = f.admitMySQL(ctx, tx, resource, t)
 	} else {
 		_, err = tx.ExecContext(ctx, f.sql.setCounter, newest.nextRepeat(), counter)
 	}
 	if err != nil || !provenNoSnapshot {
 		return err
 	}
-	return rememberNoSnapshot(ctx, tx) // so that the next Admit in tx can skip the plain read too
+	return rememberNoSnapshot(ctx, tx) // lets the next Admit skip the check too, if tx runs no statement in between
 }
