@@ -50,9 +50,9 @@ func LeaderOf(ctx context.Context, node *quorumlock.Node, name string) (Leader, 
 	return l, nil
 }
 
-// leaderFromLock returns the lock's exclusive holder as the leader, and the sequence number of its lock request, which
-// Holder and Event call Hold. A holder that has released the lock is not the leader, even while MinHold keeps the lock
-// from being granted again.
+// leaderFromLock returns the lock's exclusive holder as the leader. requestSeq is the sequence number of its lock
+// request, as in the field quorumlock.Event.Hold. A holder that has released the lock is not the leader, even while
+// MinHold keeps the lock from being granted again.
 func leaderFromLock(info quorumlock.LockInfo) (l Leader, requestSeq uint64) {
 	for _, h := range info.Holders {
 		if h.Mode == quorumlock.ModeExclusive && !h.Released {

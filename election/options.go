@@ -15,7 +15,7 @@ import (
 
 // An Option configures Run or Campaign. Campaign uses only Value. A nil Option is ignored.
 //
-// The options call the function passed to Run the lead function.
+// Below, "the lead function" means the function passed to Run.
 type Option func(*config)
 
 type config struct {
@@ -24,16 +24,16 @@ type config struct {
 	healthCheck    func(context.Context) error
 	healthInterval time.Duration
 	grace          time.Duration
-	onIgnored      func(*Term)
-	stuckTerms     *sync.Map // *Term to election name, for lead functions that outlive the grace period; nil without Watchdog
+	onStuck        func(*Term)
+	stuckTerms     *sync.Map // *Term to election name, for stuck lead functions; nil without Watchdog
 	acceptYield    func(quorumlock.YieldRequest) bool
 	retry          bool
 	maxBackoff     time.Duration // the longest delay before the next campaign
 }
 
 const (
-	// defaultGrace is how long the lead function (the one passed to Run) may keep running after its context has ended
-	// before Run reports it.
+	// defaultGrace is how long the lead function may keep running after its context has ended before Run reports it as
+	// stuck.
 	defaultGrace = 10 * time.Second
 	// minBackoff and defaultMaxBackoff bound the delay before the next campaign.
 	minBackoff        = 50 * time.Millisecond
@@ -82,11 +82,11 @@ func Health(check func(ctx context.Context) error, interval time.Duration) Optio
 // called. Default: 10 s.
 func Grace(grace time.Duration) Option { return func(c *config) { c.grace = grace } }
 
-// OnIgnored sets a callback that reports a stuck lead function: one that has ignored the cancellation of its context,
-// and is still running after the Grace period. The callback runs at most once per term, in its own goroutine, and the
-// event is also logged. Run keeps waiting for the lead function, and no other replica can lead while the session is
-// alive. If that is worse than a crash, the callback may exit the process.
-func OnIgnored(callback func(term *Term)) Option { return func(c *config) { c.onIgnored = callback } }
+// OnIgnored sets a callback that runs when the lead function has ignored the cancellation of its context. Such a
+// function counts as stuck once it has outlived the Grace period. The callback runs at most once per term, in its own
+// goroutine, and the event is also logged. Run keeps waiting for the lead function, and no other replica can lead while
+// the session is alive. If that is worse than a crash, the callback may exit the process.
+func OnIgnored(callback func(term *Term)) Option { return func(c *config) { c.onStuck = callback } }
 
 // Watchdog returns an option for any number of Run calls, and a check for the process's liveness probe, such as the
 // HTTP handler Live of this module's package app. The check returns an error while a lead function is still running

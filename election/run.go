@@ -29,8 +29,9 @@ const releaseTimeout = 5 * time.Second
 // The context given to lead ends with the term: when the leadership is lost, resigned or handed over, when ctx ends, or
 // when the replica is unhealthy. Run releases the lock as soon as lead has returned, and never before. So after a clean
 // stop the next leader does not wait for a lease to expire. Run waits up to 5 s for the cluster to confirm the release,
-// even if ctx has ended, but stops waiting if its replica finds that it has no quorum. The OnIgnored option reports a
-// lead function that ignores its context. If lead panics, the lock is released and the panic continues.
+// even if ctx has ended, but stops waiting if its replica finds that it has no quorum. If lead ignores the cancellation
+// of its context, it counts as stuck, and Run calls the OnIgnored callback. If lead panics, the lock is released and
+// the panic continues.
 //
 // The result of lead decides what happens next:
 //
@@ -49,7 +50,7 @@ func Run(ctx context.Context, node *quorumlock.Node, name string, lead func(ctx 
 	case ctx == nil:
 		return errNil("ctx")
 	case lead == nil:
-		return errNil("fn") // InvalidError.What is "fn" for every function argument
+		return errNil("fn") // this library's errors name every function argument "fn"
 	}
 	r := &runner{node: node, name: name, lead: lead, config: newConfig(opts)}
 	r.backoff = backoff.Exponential{Min: minBackoff, Max: r.maxBackoff}
@@ -210,8 +211,8 @@ func (r *runner) reportIfStuck(t *Term, returned <-chan struct{}) {
 				r.stuckTerms.Delete(t)
 			}()
 		}
-		if r.onIgnored != nil {
-			r.onIgnored(t)
+		if r.onStuck != nil {
+			r.onStuck(t)
 		}
 	}
 }

@@ -59,7 +59,8 @@ func (t *Term) Name() string { return t.hold.Name() }
 // leadership.
 func (t *Term) Token() fencing.Token { return t.hold.Token() }
 
-// Session returns the session that identifies this replica in Leader and Candidate.
+// Session returns the ID of the session that holds the lock. Observers see it in the Session field of the Leader and
+// Candidate structs.
 func (t *Term) Session() sessions.ID { return t.hold.Session().ID() }
 
 // Done returns a channel that is closed when the term ends. If the process was suspended, the channel is closed soon
@@ -83,10 +84,12 @@ func (t *Term) Context(parent context.Context) (ctx context.Context, cancel cont
 	if parent == nil {
 		return t.hold.Context(parent) // returns a context canceled with ErrInvalid
 	}
-	// Canceling a context calls methods of its direct parent, and parent may be a user-defined type that blocks.
-	// endWithoutRelease must not block, so it cancels only ctx, whose direct parent is intermediate. AfterFunc then
-	// cancels intermediate in another goroutine. It passes the cause on, since Node.Shutdown inspects the cause to
-	// recognize a cancellation that it has caused itself.
+	// The chain of contexts is parent, intermediate, ctx. intermediate keeps endWithoutRelease, which cancels ctx, from
+	// blocking: canceling a context calls methods of the previous one in the chain, and parent may be a user-defined
+	// type that blocks.
+	//
+	// AfterFunc cancels intermediate in another goroutine, with the same cause as ctx. The cause matters if the caller
+	// passes ctx to Node.Shutdown, which follows the chain to ignore the cancellations that the shutdown causes.
 	intermediate, cancelIntermediate := context.WithCancelCause(parent)
 	ctx, cancelChild := holdctx.With(intermediate, t) // like WithCancelCause, but ctx.Err also checks t.Err
 	context.AfterFunc(ctx, func() { cancelIntermediate(context.Cause(ctx)) })
@@ -141,9 +144,10 @@ func (t *Term) SetValue(ctx context.Context, value string) error {
 // Resign ends the term and cancels its contexts immediately.
 //
 // For a term from Campaign, Resign then releases the lock, and returns when the cluster has freed it for the next
-// candidate. Like Hold.Release, it works even if ctx has already ended. If it returns an error matching ctx's error
-// (see quorumlock.ErrNoQuorum), the release continues in the background, and another call waits for it. If the term was
-// already lost, it returns the *quorumlock.LostError.
+// candidate. Like Hold.Release, it works even if ctx has already ended. If the cluster does not confirm in time, the
+// error matches ctx's error, and also quorumlock.ErrNoQuorum if the cluster appears to be down. The release then
+// continues in the background, and another call waits for it. If the term was already lost, it returns the
+// *quorumlock.LostError.
 //
 // For a term from Run, Resign returns immediately, and Run releases the lock once the function passed to it has
 // returned.

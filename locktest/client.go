@@ -31,7 +31,8 @@ func (c *Cluster) Client(ctx context.Context, o quorumlock.Options) (*Client, er
 	}
 	client := &Client{replicas: c.Replicas(), clock: lab.NewClock()}
 	client.route = c.clientLinks.NewRoute(client.replicas...)
-	// Make the node measure its leases on the simulated clock. Convert maps real time to that clock.
+	// Inject simulated hardware into the options, through a hook for tests. A client has only a lease clock, given as a
+	// function that maps real time to simulated time.
 	probe.Install(&o, &lab.Hardware{Clock: client.clock.Convert})
 	if o.SessionTTL == 0 {
 		o.SessionTTL = DefaultSessionTTL
@@ -77,7 +78,7 @@ func (c *Client) Swallow() { c.route.SetFaults(lab.Faults{Drop: [2]bool{true, tr
 func (c *Client) Delay(d time.Duration) { c.route.SetFaults(lab.Faults{Delay: [2]time.Duration{d, d}}) }
 
 // Pause holds back all traffic to and from the client, as if its process were suspended. Its clock keeps running.
-// Unlike in a suspended process, its timers and callers keep running too.
+// Unlike in a suspended process, its timers keep running too, and so do the test's goroutines that use it.
 func (c *Client) Pause() { c.route.SetPaused(true) }
 
 // Heal undoes Cut, Swallow, Delay and Pause. Traffic that Pause held back is delivered.

@@ -147,7 +147,7 @@ func (c *Cluster) Close() error {
 		defer close(c.closed)
 		c.Heal() // a replica cannot close while its disk is stalled
 		err := c.closeClients()
-		err = errors.Join(err, forEachReplica(c.Replicas(), func(id uint64) error { return c.hosts[id].stop(false /* crash */) }))
+		err = errors.Join(err, forEachReplica(c.Replicas(), func(id uint64) error { return c.hosts[id].stop(cleanStop) }))
 		c.clientLinks.Serving.Wait()
 		c.closeErr = errors.Join(err, os.RemoveAll(c.dir))
 	})

@@ -82,9 +82,9 @@ func (c *Cluster) Heal() {
 }
 
 // Pause holds back a replica's messages and log writes until Resume, as if its process were suspended. Its clock keeps
-// running, so the replica loses its locks during a long Pause. Unlike in a suspended process, its timers and callers
-// keep running, so a holder learns of the loss in time. The replica's clients receive nothing from it, and fail over to
-// another replica.
+// running, so the replica loses its locks during a long Pause. The process is not really suspended, however: the
+// replica's timers and the test's goroutines keep running, so a holder learns of the loss in time. The replica's
+// clients receive nothing from it, and fail over to another replica.
 func (c *Cluster) Pause(replica uint64) {
 	h := c.mustHost(replica)
 	c.clientLinks.SetPaused(replica, true)
@@ -103,7 +103,7 @@ func (c *Cluster) Resume(replica uint64) {
 // Crash simulates a power loss: the given replicas stop at the same time, and lose the log data that was not synced.
 // Their holds are lost and their calls return ErrClosed. Crash ignores replicas that are down.
 func (c *Cluster) Crash(replicas ...uint64) error {
-	return forEachReplica(replicas, func(id uint64) error { return c.mustHost(id).stop(true /* crash */) })
+	return forEachReplica(replicas, func(id uint64) error { return c.mustHost(id).stop(powerLoss) })
 }
 
 // Restart starts replicas from the data on their disks. It first closes those that are running, without a crash. It

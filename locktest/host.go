@@ -26,6 +26,12 @@ type host struct {
 	stopped  chan struct{} // closed when the current node has stopped
 }
 
+// The values of the crash argument of stop.
+const (
+	cleanStop = false
+	powerLoss = true
+)
+
 func (h *host) isRunning() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -36,7 +42,7 @@ func (h *host) isRunning() bool {
 func (h *host) start() error {
 	h.lifecycleMu.Lock()
 	defer h.lifecycleMu.Unlock()
-	if err := h.stopLocked(false /* crash */); err != nil {
+	if err := h.stopLocked(cleanStop); err != nil {
 		return err
 	}
 	h.disk.PowerOn()
@@ -109,7 +115,7 @@ func (h *host) handleDiskFailure(node *quorumlock.Node) {
 	isCurrent := h.node == node
 	h.mu.Unlock()
 	if isCurrent {
-		_ = h.stopLocked(true /* crash */) // the engine's exit error is irrelevant after a crash
+		_ = h.stopLocked(powerLoss) // the engine's exit error is irrelevant after a crash
 	}
 }
 
