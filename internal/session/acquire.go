@@ -10,26 +10,33 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
+// The values of an acquire's wait argument.
+const (
+	waitIfHeld = true
+	failIfHeld = false
+)
+
 // Acquire waits in the queue of a lock until the lock is granted or ctx ends.
 func (s *Session) Acquire(ctx context.Context, name string, opts ...AcquireOption) (*Hold, error) {
-	return s.routeAcquire(ctx, []string{name}, true, opts)
+	return s.routeAcquire(ctx, []string{name}, waitIfHeld, opts)
 }
 
 // TryAcquire acquires a lock if it is free, and does not join its queue.
 func (s *Session) TryAcquire(ctx context.Context, name string, opts ...AcquireOption) (*Hold, error) {
-	return s.routeAcquire(ctx, []string{name}, false, opts)
+	return s.routeAcquire(ctx, []string{name}, failIfHeld, opts)
 }
 
 // AcquireAll is like Acquire, but acquires several locks as one hold.
 func (s *Session) AcquireAll(ctx context.Context, names []string, opts ...AcquireOption) (*Hold, error) {
-	return s.routeAcquire(ctx, names, true, opts)
+	return s.routeAcquire(ctx, names, waitIfHeld, opts)
 }
 
 // TryAcquireAll is like TryAcquire, but acquires several locks as one hold.
 func (s *Session) TryAcquireAll(ctx context.Context, names []string, opts ...AcquireOption) (*Hold, error) {
-	return s.routeAcquire(ctx, names, false, opts)
+	return s.routeAcquire(ctx, names, failIfHeld, opts)
 }
 
+// routeAcquire validates the arguments, and runs the acquire on the manager that is responsible for the names.
 func (s *Session) routeAcquire(ctx context.Context, names []string, wait bool, opts []AcquireOption) (*Hold, error) {
 	r, err := s.manager.CheckAcquire(ctx, names, opts)
 	if err != nil {
@@ -54,7 +61,8 @@ func (m *Manager) Acquire(ctx context.Context, s *Session, r AcquireArgs, wait b
 	}
 	if len(r.Names) > 0 && len(m.groups) > 1 {
 		if byGroup := m.splitByGroup(r); len(byGroup) > 1 {
-			byGroup[0].Ticket = r.Ticket // only the first part keeps its place in the arrival order
+			// The ticket is the call's place in the queue of admission control. Only the first group's request uses it.
+			byGroup[0].Ticket = r.Ticket
 			return s.acquireSet(ctx, r, byGroup, wait)
 		}
 	}
@@ -70,12 +78,12 @@ func (s *Session) AcquireInGroup(ctx context.Context, r AcquireArgs, wait bool) 
 		return nil, false, m.admissionError(&r, err)
 	}
 	h, wake, unsent, err := m.enqueueRequest(s, r, wait)
-	r.Ticket.MarkEnqueued()
+	r.Ticket.UnblockNext()
 	if err != nil {
 		m.wakePool.Put(wake) // no request refers to it
 		return nil, false, fmt.Errorf("acquire %s: %w", r.Quoted(), err)
 	}
-	h.session.g.sendInline(&unsent)
+	h.session.group.sendInline(&unsent)
 	if ctxDone := ctx.Done(); ctxDone == nil {
 		<-wake
 	} else if !tryReceive(wake) {
@@ -91,8 +99,9 @@ func (s *Session) AcquireInGroup(ctx context.Context, r AcquireArgs, wait bool) 
 	}
 	m.wakePool.Put(wake)
 	queued, rejection := h.result()
-	// Fencing tokens must not outrun the wall clock, so the caller may have to sleep. A hold with a time limit
-	// (MaxHold) is exempt, since the sleep would use up its time.
+	// Fencing tokens must not outrun the wall clock in Unix microseconds, at which the tokens of a future cluster would
+	// start. So the caller may have to sleep. A hold with a time limit (MaxHold) is exempt, since the sleep would use
+	// up its time.
 	if rejection == nil && r.Options.MaxHold == 0 {
 		m.delayIfTokenAhead(h, ctx.Done())
 	}
@@ -117,20 +126,20 @@ func (m *Manager) enqueueRequest(s *Session, r AcquireArgs, wait bool) (h *Hold,
 		// sessions, must find exactly the locks that it held.
 		r.Options.Linger = 0
 	}
-	if r.Options.Linger > 0 && !m.pacer.mayCacheLocks() {
-		r.Options.Linger = 0
+	if r.Options.Linger > 0 && !m.tokenPacer.mayCacheLocks() {
+		r.Options.Linger = 0 // a cached lock reserves a block of tokens, and the tokens are already ahead of the clock
 	}
 	// Allocate before taking the mutex: an allocation may have to assist the garbage collector first.
 	wake = m.newWakeChan()
-	h = &Hold{lockRequest{name: r.Name, mayWait: wait, maxQueue: r.Options.MaxQueue, phaseStart: m.requestTime(), wake: wake,
+	h = &Hold{lockRequest{name: r.Name, mayWait: wait, maxQueue: r.Options.MaxQueue, waitOrHoldStart: m.requestTime(), wake: wake,
 		quotaRule: m.quotas.RuleOf(r.Name, r.Names)}}
-	if !r.Options.isPlainExclusive() || len(r.Names) > 0 || s.maxWaits != unlimited {
+	if !r.Options.isPlainExclusive() || len(r.Names) > 0 || s.maxWaits != unlimitedWaits {
 		h.details.Store(newHoldDetails(r)) // only a request with options or several names needs them
 	}
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	switch {
-	case m.ErrLocked() != nil:
+	case m.ErrLocked() != nil: // the node has stopped
 		return nil, wake, unsent, m.ErrLocked()
 	case s.state == sessionEnded:
 		return nil, wake, unsent, s.cause
@@ -138,23 +147,24 @@ func (m *Manager) enqueueRequest(s *Session, r AcquireArgs, wait bool) (h *Hold,
 		m.stats.recordRefusal(locktype.RefusalBusy)
 		return nil, wake, unsent, errs.ErrBusy
 	}
-	m.cache.releaseIdleLocked(&r) // r must not wait for a lock that lies unused in this process's cache
+	m.cache.writeBackIdleLocked(&r) // r must not wait for a lock that lies unused in this process's cache
 	if err := m.quotas.Admit(quota.Request{Account: s.quota, Rule: h.quotaRule, Names: r.Names}, wait); err != nil {
 		m.stats.recordRefusal(locktype.RefusalQuota)
 		return nil, wake, unsent, err
 	}
 	h.session = s.ensureGroupSessionLocked(g)
 	m.stats.recordAcquire(&r)
-	h.enqueueNoWakeLocked()
+	h.enqueueWithoutSendingLocked()
 	return h, wake, g.prepareSendLocked(), nil
 }
 
 // abandonError returns the error for a caller whose ctx ended, which says what the request was waiting for. queued
 // reports whether it waited in the lock's queue.
 func (m *Manager) abandonError(h *Hold, ctxErr error) (queued bool, err error) {
-	// Both fields are final by now. Even a TryAcquire may have been queued, while another process gave up a cached lock.
+	// wasQueued and mayWait no longer change, so they are read without m.Mu. The cluster briefly queues even a
+	// TryAcquire while another process gives up a cached lock. That does not count as waiting.
 	if !h.wasQueued || !h.mayWait {
-		return false, fmt.Errorf("acquire %q: %w", h.name, h.session.g.NoResponseError(ctxErr))
+		return false, fmt.Errorf("acquire %q: %w", h.name, h.session.group.NoResponseError(ctxErr))
 	}
 	held := h.blockerWhenQueued()
 	if held == nil {

@@ -25,7 +25,7 @@ type AcquireArgs struct {
 	Ticket *admission.Ticket
 }
 
-// Quoted returns the quoted lock names, for error messages.
+// QuotedNames returns the quoted lock names, for error messages.
 func (r *AcquireArgs) Quoted() string {
 	if len(r.Names) == 0 {
 		return strconv.Quote(r.Name)
@@ -53,6 +53,7 @@ func (r *AcquireArgs) IsFast() bool {
 func (m *Manager) CheckAcquire(ctx context.Context, names []string, opts []AcquireOption) (AcquireArgs, error) {
 	if len(names) == 1 {
 		r := AcquireArgs{Name: names[0], Options: OptionsOf(opts)}
+		// Lockable rejects invalid and reserved names. check.Names below applies it to each name.
 		return r, errors.Join(check.Context(ctx), check.Lockable(r.Name), r.Options.validate(m.ElectionTimeout))
 	}
 	o := OptionsOf(opts)

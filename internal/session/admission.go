@@ -45,9 +45,9 @@ func (m *Manager) Admit(ctx context.Context, r *AcquireArgs, lane int, hasSessio
 	return nil
 }
 
-// admissionError returns the error for a call that never passed the gate, and counts the call in the statistics. err is
-// ErrBusy if the gate rejected the call. Otherwise it is the error of the caller's ctx, to which NoResponseError adds
-// whether the cluster appears to be down.
+// admissionError returns the error for a call that never passed the gate, and counts the call in the statistics, where
+// any failed acquire is a refusal. err is ErrBusy if the gate rejected the call. Otherwise it is the error of the
+// caller's ctx, to which NoResponseError adds whether the cluster appears to be down.
 func (m *Manager) admissionError(r *AcquireArgs, err error) error {
 	label := locktype.RefusalBusy
 	if !errors.Is(err, errs.ErrBusy) {

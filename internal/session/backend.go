@@ -12,7 +12,8 @@ import (
 // A Backend gives a Manager access to the replicated log: either the replica in this process, or a link (a client's
 // connection to a replica). It does not return the results of proposals. Instead its implementation passes effects (the
 // state machine's outputs) and snapshots to the manager. A replica calls Group.HandleEffectLocked and
-// Group.ReconcileLocked, and a client calls RemoteManager.ApplyNotices and RemoteManager.ApplySnapshot.
+// Group.ReconcileLocked. A client receives its effects in messages called notices, and calls RemoteManager.ApplyNotices
+// and RemoteManager.ApplySnapshot.
 type Backend interface {
 	// Propose makes one attempt to append an entry to the log of a group.
 	Propose(ctx context.Context, group int, entry []byte)
@@ -28,8 +29,8 @@ type Backend interface {
 	RoundTrip(group int) time.Duration
 	// NoQuorum returns an ErrNoQuorum that lists the unreachable replicas. The caller must not hold Manager.Mu.
 	NoQuorum() error
-	// ReconnectedSince reports whether the client's link has changed since the given time, a reading of
-	// Manager.LeaseClock. It is always false on a replica. The caller must hold Manager.Mu.
+	// ReconnectedSince reports whether the client's link has changed since the given time. That time is an offset on
+	// the monotonic clock Manager.LeaseClock. The result is always false on a replica. The caller must hold Manager.Mu.
 	ReconnectedSince(since time.Duration) bool
 
 	// Describe is a linearizable read of a lock.

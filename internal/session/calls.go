@@ -12,8 +12,9 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
-// A callTable tracks the pending calls of a group. A call is a command that expects a reply and is neither a lock
-// request nor a session's open or close: Revoke, Resize or ClaimTick, for example. Manager.Mu guards the table.
+// A callTable tracks the pending calls of a group. A call is a command that expects a reply, such as Revoke or Resize.
+// This process's own lock requests and sessions are tracked elsewhere. Those that it proposes on behalf of the lock
+// service, which serves clients in other languages, are calls. Manager.Mu guards the table.
 type callTable struct {
 	lastNumber uint64                  // the last call number assigned
 	pending    map[uint64]*pendingCall // by call number
@@ -56,11 +57,11 @@ func (t *callTable) completeApplied(applied uint64, outcome func(wire.Command) l
 	}
 }
 
-// completeForgotten completes all calls of a client that the cluster has forgotten. The cluster applies no more
+// repeatOrFailAll completes all calls of a client that the cluster has forgotten. The cluster applies no more
 // commands of this incarnation (registration) of the client, which must register again. Most calls get errRepeat, so
 // that CallWithReply repeats them. A call whose repetition could undo later changes by other processes fails instead:
 // see docs/design/elections-and-jobs.md.
-func (t *callTable) completeForgotten() {
+func (t *callTable) repeatOrFailAll() {
 	for number, pc := range t.pending {
 		switch op := pc.command.Op; {
 		case op == wire.Downgrade, op == wire.Publish, op == wire.HandOver: // these modify or transfer a hold, which has ended with its session
@@ -110,24 +111,23 @@ const causeOK lockfsm.Cause = 0
 // A Reply is the state machine's result for a call.
 type Reply struct {
 	Cause lockfsm.Cause // why the call failed, or causeOK
-	// Result is set for two kinds of call. For an acquire on behalf of the lock service, which serves clients in other
-	// languages, it is the sequence number of the new lock request. For ReserveTokens, it is the last fencing token of
-	// the reserved range.
+	// Result is set for two kinds of call. For an acquire on behalf of the lock service, it is the sequence number of
+	// the new lock request. For ReserveTokens, it is the last fencing token of the reserved range.
 	Result uint64
 }
 
 // Call proposes a command that concerns name and waits for its result. If ctx ends first, a command that was already
-// sent may still take effect; an unsent one is dropped.
+// sent may still take effect; an unsent one is dropped, unless it is a HandOver.
 func (g *Group) Call(ctx context.Context, name string, c wire.Command) error {
-	cause, err := g.callForResultCode(ctx, name, c)
+	cause, err := g.callForCause(ctx, name, c)
 	if err != nil {
 		return err
 	}
 	return g.callError(name, c, cause)
 }
 
-// callForResultCode is like Call, but returns the reply's Cause instead of converting it to an error.
-func (g *Group) callForResultCode(ctx context.Context, name string, c wire.Command) (lockfsm.Cause, error) {
+// callForCause is like Call, but returns the reply's Cause instead of converting it to an error.
+func (g *Group) callForCause(ctx context.Context, name string, c wire.Command) (lockfsm.Cause, error) {
 	r, err := g.CallWithReply(ctx, name, c)
 	return r.Cause, err
 }
@@ -195,15 +195,15 @@ func (g *Group) withdrawCall(pc *pendingCall) bool {
 	if g.calls.pending[pc.command.Extras.Call] != pc { // compare pointers: a new incarnation may reuse the number
 		return false
 	}
-	// These commands open, or act for, a session of the lock service. Unlike this process's own session opens, they are
-	// calls. Once sent, they will be applied, and undoAbandonedCall then undoes them.
+	// ForServiceSession wraps a command of a lock-service session, and the other two commands open such a session. Once
+	// sent, they will be applied, and undoAbandonedCall then undoes them.
 	if pc.batch != 0 && (pc.command.Op == wire.ForServiceSession || pc.command.Op == wire.OpenService || pc.command.Op == wire.OpenServiceNumbered) {
 		pc.reply = nil
 		return true
 	}
 	delete(g.calls.pending, pc.command.Extras.Call)
 	if pc.batch == 0 && pc.command.Op != wire.HandOver {
-		g.proposer.countWithdrawnCall()
+		g.proposer.recordWithdrawnCall()
 	}
 	return true
 }

@@ -9,15 +9,16 @@ import (
 
 // ApplySnapshot reconciles the pending requests with a client snapshot, the part of the replica's state that concerns
 // this client, and retransmits the requests that were not applied. It is called at the start of each link (connection
-// to a replica). The snapshot is empty if the replica's state matches the client's Checksum.
+// to a replica). The snapshot is empty if the replica's state matches the client's Digest.
 //
 // The new replica may lag behind the previous one, and so report some results a second time. That is harmless: the
 // numbers of requests, calls and sessions are never reused, so a repeated result cannot be mistaken for a newer one.
 func (m *RemoteManager) ApplySnapshot(group int, snapshot []byte) error {
 	g := m.remoteGroups[group]
 	g.manager.Mu.Lock()
-	// The previous replica dropped these commands from their batches, and its final decision on some may be
-	// outstanding. That decision will never arrive now, so the commands of applied batches are enqueued again.
+	// g.rejections lists the commands that the previous replica removed from their batches, some of them only while it
+	// checked their authorization. Its decisions will never arrive now, so each listed command of an applied batch is
+	// enqueued again.
 	previous := g.rejections
 	g.rejections = nil
 	for id := range previous {
@@ -34,7 +35,7 @@ func (m *RemoteManager) ApplySnapshot(group int, snapshot []byte) error {
 	g.manager.Mu.Lock()
 	defer g.manager.Mu.Unlock()
 	g.resendLocked()
-	g.assignSenderLocked()
+	g.maybeStartSenderLocked()
 	proc.Signal(g.manager.renewWake)
 	return nil
 }
@@ -44,7 +45,7 @@ func (m *RemoteManager) ApplySnapshot(group int, snapshot []byte) error {
 func (g *remoteGroup) reconcileClientSnapshot() {
 	g.manager.Mu.Lock()
 	defer g.manager.Mu.Unlock()
-	g.RecordEntryTimeLocked()
+	g.RecordEntryTimeLocked() // for the statistics
 	state := g.Machine.ViewLocked()
 	if p := state.Registry().Process(g.manager.self.Replica, g.manager.self.Epoch); p != nil {
 		g.reconcileProcessLocked(p)
@@ -77,10 +78,10 @@ func (g *remoteGroup) resolveUncertainCallsLocked(state lockfsm.View, applied ui
 	}
 }
 
-// Checksum returns a digest of the client's view of its own state in the group. If the next replica that it connects to
+// Digest returns a digest of the client's view of its own state in the group. If the next replica that it connects to
 // computes the same digest, reconcileClientSnapshot would have nothing to do. The zero Digest, which matches no
 // replica's, means that some results are still unknown.
-func (g *Group) Checksum() (sum lockfsm.Digest) {
+func (g *Group) Checksum() (digest lockfsm.Digest) {
 	level := g.FeatureLevel()
 	g.manager.Mu.Lock()
 	defer g.manager.Mu.Unlock()
@@ -90,17 +91,17 @@ func (g *Group) Checksum() (sum lockfsm.Digest) {
 	}
 	for _, pc := range g.calls.pending {
 		if pc.batch != 0 && pc.batch <= applied {
-			return sum
+			return digest
 		}
 	}
 	if !proc.IsClosed(g.registered) {
-		return sum
+		return digest
 	}
-	sum = lockfsm.NewDigest(level, g.manager.self, applied)
+	digest = lockfsm.NewDigest(level, g.manager.self, applied)
 	for _, gs := range g.sessions {
 		switch {
 		case gs.openedInGroup:
-			sum.Session(gs.id.Seq)
+			digest.Session(gs.id.Seq)
 		case gs.batch != 0 && gs.batch <= applied:
 			return lockfsm.Digest{}
 		}
@@ -110,26 +111,26 @@ func (g *Group) Checksum() (sum lockfsm.Digest) {
 			case req.state() == requestSent:
 				return lockfsm.Digest{}
 			default:
-				req.addToDigestLocked(&sum)
+				req.addToDigestLocked(&digest)
 			}
 		}
 	}
-	return sum
+	return digest
 }
 
 // addToDigestLocked adds one claim, the replicated state's record of a request, for each of the request's names.
-func (lr *lockRequest) addToDigestLocked(sum *lockfsm.Digest) {
+func (lr *lockRequest) addToDigestLocked(digest *lockfsm.Digest) {
 	d := lr.details.Load()
 	if d == nil {
-		sum.Claim(lr.session.id.Seq, lr.seq, queue.Exclusive, lr.token)
+		digest.Claim(lr.session.id.Seq, lr.seq, queue.Exclusive, lr.token)
 		return
 	}
 	for _, token := range d.tokens {
-		// Use the latest token. A single lock may be cached in this process (Linger), and each local grant raises its
-		// token.
+		// Use the latest token. If the request has only one name, this process may cache the lock and grant it again
+		// locally, which raises the token.
 		if len(d.tokens) == 1 {
 			token = lr.token
 		}
-		sum.Claim(lr.session.id.Seq, lr.seq, d.Mode, token)
+		digest.Claim(lr.session.id.Seq, lr.seq, d.Mode, token)
 	}
 }

@@ -20,7 +20,8 @@
 //	                 Manager.Acquire, which creates a lockRequest and blocks.
 //	proposer.go      The group's proposer packs the request into a batch with a sequence number.
 //	send.go          A sender proposes the batch until it is applied.
-//	effects.go       Group.HandleEffectLocked receives the Granted effect. A client gets it through notices.go.
+//	effects.go       Group.HandleEffectLocked receives the Granted effect.
+//	notices.go       A client instead receives the effect in a notice, a message from its replica.
 //	lock_request.go  grantLocked records the fencing token and wakes the caller.
 //	hold.go          The caller uses the Hold. Its release follows the same path.
 //

@@ -14,15 +14,15 @@ import (
 // dormant and runs no timer. Its sessions then outlive their local leases (the time for which they may use locks
 // without a renewal). The safety argument is in docs/design/fast-tier.md, "Dormant clients".
 
-// sporadicWakeInterval separates rarely used clients from busy ones. A client whose last two wake-ups were at least
-// this far apart goes dormant again right after a call. A busier client stays awake, or it would stop and start its
-// timers for each call.
-const sporadicWakeInterval = 20 * time.Millisecond
+// rareWakeInterval separates rarely used clients from busy ones. A client whose last two wake-ups were at least
+// this far apart is rarely used, and SlotManager.ApplyNotices makes it dormant again as soon as a call has its result.
+// A busier client stays awake, or it would stop and start its timers for each call.
+const rareWakeInterval = 20 * time.Millisecond
 
 // dormancy tracks whether a SlotManager is dormant and which of its loops are stopped. Manager.Mu guards it.
 type dormancy struct {
 	dormant      bool
-	sporadic     bool          // the last two wake-ups were at least sporadicWakeInterval apart
+	rarelyUsed   bool          // the last two wake-ups were at least rareWakeInterval apart
 	needsRenewal bool          // no renewal was acknowledged since the last wake-up or the start of the link
 	wokeAt       time.Duration // time of the last wake-up, by m.LeaseClock
 
@@ -80,9 +80,9 @@ func (m *SlotManager) maybeGoDormantLocked() bool {
 	}
 	d.dormant = true
 	m.stopTimersLocked()
-	for _, gs := range m.group.sessions {
-		gs.dormant = true
-		gs.timer.Stop()
+	for _, s := range m.group.sessions {
+		s.dormant = true
+		s.timer.Stop()
 	}
 	return true
 }
@@ -90,11 +90,11 @@ func (m *SlotManager) maybeGoDormantLocked() bool {
 // idleLocked reports whether the client has no lock request and nothing in flight. m.group holds the client's state for
 // the slot, as it would for a Raft group.
 func (m *SlotManager) idleLocked() bool {
-	if len(m.group.proposer.inFlight) > 0 || !m.group.proposer.empty() || len(m.group.calls.pending) > 0 || m.group.renewalAcked != nil || !m.group.IsReady() {
+	if len(m.group.proposer.inFlight) > 0 || !m.group.proposer.empty() || len(m.group.calls.pending) > 0 || m.group.pendingRenewal != nil || !m.group.IsReady() {
 		return false
 	}
-	for _, gs := range m.group.sessions {
-		if gs.state != sessionOpen || gs.requests.len() > 0 {
+	for _, s := range m.group.sessions {
+		if s.state != sessionOpen || s.requests.len() > 0 {
 			return false
 		}
 	}
@@ -116,9 +116,9 @@ func (m *SlotManager) HoldsOrWaits() bool {
 }
 
 func (m *SlotManager) holdsOrWaitsLocked() bool {
-	for _, gs := range m.group.sessions {
-		for req := range gs.requests.all() {
-			if s := req.state(); s == requestGranted || s == requestCachedIdle || s == requestQueued {
+	for _, s := range m.group.sessions {
+		for req := range s.requests.all() {
+			if state := req.state(); state == requestGranted || state == requestCachedIdle || state == requestQueued {
 				return true
 			}
 		}
@@ -139,7 +139,7 @@ func (m *SlotManager) wakeLocked() {
 		return
 	}
 	now := m.LeaseClock()
-	d.dormant, d.needsRenewal, d.sporadic, d.wokeAt = false, true, now-d.wokeAt >= sporadicWakeInterval, now
+	d.dormant, d.needsRenewal, d.rarelyUsed, d.wokeAt = false, true, now-d.wokeAt >= rareWakeInterval, now
 	m.armRestartTimerLocked()
 }
 
@@ -185,16 +185,16 @@ func (m *SlotManager) startMonitorLocked() {
 	}
 }
 
-// resumeSessionsLocked makes the sessions subject to expiry again, once the first renewal after a wake-up has extended
-// their local leases.
-func (m *SlotManager) resumeSessionsLocked() {
+// resumeSessionExpiryLocked makes the sessions subject to expiry again, once the first renewal after a wake-up has
+// extended their local leases.
+func (m *SlotManager) resumeSessionExpiryLocked() {
 	d := &m.dormancy
 	if !d.needsRenewal || d.dormant {
 		return
 	}
 	d.needsRenewal = false
-	for _, gs := range m.group.sessions {
-		gs.resumeExpiryLocked()
+	for _, s := range m.group.sessions {
+		s.resumeExpiryLocked()
 	}
 }
 
@@ -211,7 +211,7 @@ func (s *Session) resumeExpiryLocked() {
 // its own lease left, the local lease is short too, so renewals restart without waiting for restartTimer.
 func (m *SlotManager) onGrantLocked(s *Session) {
 	s.resumeExpiryLocked()
-	if m.dormancy.renewLoopStopped && m.lease.ownerRemaining < m.ElectionTimeout {
+	if m.dormancy.renewLoopStopped && m.lease.slotLeaseLeft < m.ElectionTimeout {
 		m.startLoopsLocked()
 	}
 }

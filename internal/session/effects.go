@@ -18,9 +18,10 @@ import (
 // This file matches effects, the results that the state machine produces for a log entry, with the sessions, lock
 // requests and calls of this process. A call is any other command that expects a reply.
 //
-// The fields N and RequestSeq of an effect are generic: their meaning depends on its Kind.
+// The meaning of an effect's field N depends on its Kind. RequestSeq is the number of a lock request, except for two
+// kinds that reuse the field.
 
-// RecordEntryTimeLocked records the current time for the statistics. It must be called before the effects of a log
+// RecordApplyTimeLocked records the current time for the statistics. It must be called before the effects of a log
 // entry, or a snapshot, are applied.
 func (g *Group) RecordEntryTimeLocked() { g.manager.stats.recordEntry() }
 
@@ -34,25 +35,26 @@ func (g *Group) HandleEffectLocked(e *lockfsm.Effect) {
 		g.manager.stats.recordSessionEnd(e.Cause)
 	}
 	if e.Session.Replica == g.manager.self.Replica && e.Session.Epoch == g.manager.self.Epoch {
-		g.handleOwnEffectLocked(e, stateSource{g.Machine})
+		g.handleOwnEffectLocked(e, machineDetails{g.Machine})
 	}
 }
 
 // handleOwnEffectLocked handles an effect that concerns this process: it updates the session, lock request, batch or
 // call that the effect refers to, and wakes the waiting caller.
-func (g *Group) handleOwnEffectLocked(e *lockfsm.Effect, src effectSource) {
+func (g *Group) handleOwnEffectLocked(e *lockfsm.Effect, src effectDetails) {
 	switch e.Kind {
-	case lockfsm.Booted: // the state machine has processed this process's registration
+	case lockfsm.Booted: // the entry with which this process registered at startup was applied
 		if e.Cause != causeOK { // a process with the same replica ID has registered since
 			g.manager.FailLocked(errReplaced(g.manager.self))
 			return
 		}
 		g.markRegisteredLocked()
 	case lockfsm.Renewed:
-		// N is the renewal's number. If the locks are served from one replica's memory (the fast tier), RequestSeq is
-		// how long that replica may still serve them, in milliseconds.
-		if g.renewals.ack(e.N) {
-			g.manager.leasePolicy.onRenewalLocked(g, time.Duration(e.RequestSeq)*time.Millisecond)
+		// slotLeaseLeft is set if one replica serves the locks from memory (the fast tier). It is how long that replica
+		// may still serve them.
+		renewalNumber, slotLeaseLeft := e.N, time.Duration(e.RequestSeq)*time.Millisecond
+		if g.renewals.ack(renewalNumber) {
+			g.manager.leasePolicy.onRenewalLocked(g, slotLeaseLeft)
 		}
 	case lockfsm.Batch:
 		g.batchAppliedLocked(e)
@@ -75,8 +77,9 @@ func (g *Group) handleOwnEffectLocked(e *lockfsm.Effect, src effectSource) {
 		g.rejectLocked(g.requestLocked(e), e.Name, e.Cause, src)
 	case lockfsm.Lost, lockfsm.Dequeued: // Dequeued: a waiter left the queue without the lock
 		if req := g.requestLocked(e); req != nil {
-			req = req.dropFromCacheLocked() // a cached lock may have passed to a later request of this process
-			if e.Cause != causeOK {         // otherwise the caller has canceled the wait
+			// This process may have granted a cached lock again locally. If so, continue with the latest such request.
+			req = req.dropFromCacheLocked()
+			if e.Cause != causeOK { // otherwise the caller has canceled the wait
 				req.endLocallyLocked(machine.EffectError(e))
 			}
 			req.markDoneLocked()
@@ -100,16 +103,17 @@ func (g *Group) handleOwnEffectLocked(e *lockfsm.Effect, src effectSource) {
 				req.notifyYieldLocked(locktype.YieldRequest{Audit: audit})
 			}
 		}
-	case lockfsm.CallCompleted: // RequestSeq is the call's number, and N its result
-		if pc := g.calls.pending[e.RequestSeq]; pc != nil && pc.reply == nil { // no reply channel: the caller has given up
-			g.manager.undoAbandonedCall(g.Index, &pc.command, e.N)
+	case lockfsm.CallCompleted:
+		callNumber, result := e.RequestSeq, e.N
+		if pc := g.calls.pending[callNumber]; pc != nil && pc.reply == nil { // no reply channel: the caller has given up
+			g.manager.undoAbandonedCall(g.Index, &pc.command, result)
 		}
-		g.calls.complete(e.RequestSeq, Reply{Cause: e.Cause, Result: e.N})
+		g.calls.complete(callNumber, Reply{Cause: e.Cause, Result: result})
 	}
 }
 
-// extendLeasesLocked extends the local lease of all sessions, the time for which this process may use their locks. The
-// caller may skip this step for renewals that follow closely, unless maySkipNext is false.
+// extendLeasesLocked extends the local lease of all sessions, the time for which this process may use their locks. If
+// maySkipNext is true, the caller may skip this step for a renewal that comes soon after this one.
 //
 // A session that awaits takeover was inherited from the previous incarnation (run) of this process, and becomes open
 // only through a renewal. If there was such a session, it may need the next renewal too, so maySkipNext is false.
@@ -144,23 +148,23 @@ func errReplaced(self sessions.ID) error {
 		errs.ErrDirectory, self.Replica, self.Epoch)
 }
 
-// confirmLocked records that this group has opened a session, and starts its local lease. Once the session may be used,
-// it closes openedInCluster.
+// confirmLocked records that this group has opened a session, and starts its local lease. It closes gs.usable once the
+// session may be used.
 func (g *Group) confirmLocked(gs *groupSession) {
 	if gs == nil || gs.openedInGroup || gs.state == sessionEnded {
 		return
 	}
-	// An inherited session must wait until this incarnation has been renewed, and has learned which other groups have
-	// the session.
-	if gs.awaitingTakeover && (g.renewals.lastAckedSendTime == 0 || slices.ContainsFunc(g.manager.groups, func(x *Group) bool { return !x.inheritanceLoaded })) {
+	// An inherited session must wait until a renewal sent by this incarnation is acknowledged, and until it is known
+	// which other groups have the session.
+	if gs.awaitingTakeover && (g.renewals.lastAckedSendTime == 0 || slices.ContainsFunc(g.manager.groups, func(x *Group) bool { return !x.previousSessionsLoaded })) {
 		return
 	}
 	gs.openedInGroup, gs.state = true, sessionOpen
 	g.manager.extendLeaseLocked(gs)
 	// An inherited session already holds locks, so it must not be used until each of its groups has renewed it.
-	if !proc.IsClosed(gs.openedInCluster) &&
+	if !proc.IsClosed(gs.usable) &&
 		(!gs.awaitingTakeover || !slices.ContainsFunc(gs.groupSessions, func(x *groupSession) bool { return x != nil && !x.openedInGroup })) {
-		close(gs.openedInCluster)
+		close(gs.usable)
 	}
 	proc.Signal(g.manager.renewWake)
 }
@@ -174,7 +178,7 @@ func (g *Group) requestLocked(e *lockfsm.Effect) *lockRequest {
 }
 
 // rejectLocked fails a lock request with the error for cause. name is the lock that caused the rejection.
-func (g *Group) rejectLocked(req *lockRequest, name string, cause lockfsm.Cause, src effectSource) {
+func (g *Group) rejectLocked(req *lockRequest, name string, cause lockfsm.Cause, src effectDetails) {
 	if req == nil {
 		return
 	}

@@ -46,7 +46,7 @@ func ProbeRetained(m *Manager, group int) RetainedCounts {
 
 // ProbeFillAcquires fills the queue of unsent acquires of a hold's group to its limit, with entries that are never sent.
 func ProbeFillAcquires(h *Hold) {
-	g := h.session.g
+	g := h.session.group
 	g.manager.Mu.Lock()
 	defer g.manager.Mu.Unlock()
 	for range maxPending {

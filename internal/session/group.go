@@ -26,17 +26,17 @@ type Group struct {
 	ready      chan struct{} // closed once this process may send requests
 
 	// Manager.Mu guards the fields below. It is acquired after the state machine's lock.
-	leader, term      uint64
-	attemptCtx        context.Context // bounds the current attempts to propose; canceled when the leader or connection changes
-	cancelAttempts    context.CancelFunc
-	calls             callTable
-	proposer          proposer
-	sessions          map[uint64]*groupSession // this process's sessions, by sequence number
-	senders           int                      // number of sender goroutines assigned to the group
-	inline            inlineBatch              // the batch that a caller has sent itself, without a sender goroutine
-	renewals          renewalTracker
-	renewalAcked      <-chan struct{} // closed when the renewal in flight is acknowledged; nil if there is none
-	inheritanceLoaded bool            // the sessions of the previous incarnation have been loaded
+	leader, term           uint64
+	attemptCtx             context.Context // bounds the current attempts to propose; canceled when the leader or connection changes
+	cancelAttempts         context.CancelFunc
+	calls                  callTable
+	proposer               proposer
+	sessions               map[uint64]*groupSession // this process's sessions, by sequence number
+	senders                int                      // number of sender goroutines assigned to the group
+	inline                 inlineBatch              // the batch that was sent on a caller's goroutine instead of a sender goroutine
+	renewals               renewalTracker
+	pendingRenewal         <-chan struct{} // closed when the renewal in flight is acknowledged; nil if there is none
+	previousSessionsLoaded bool            // the sessions of the previous incarnation have been loaded
 }
 
 func newGroup(m *Manager, index int) *Group {
@@ -48,7 +48,7 @@ func newGroup(m *Manager, index int) *Group {
 		ready:      make(chan struct{}),
 		sessions:   make(map[uint64]*groupSession),
 	}
-	g.proposer.init(g.assignSenderLocked, g.isAbandonedLocked)
+	g.proposer.init(g.maybeStartSenderLocked, g.isAbandonedLocked)
 	g.proposer.onAck = g.batchAckedLocked
 	g.renewals.nextAck = make(chan struct{})
 	g.attemptCtx, g.cancelAttempts = context.WithCancel(m.Ctx)
@@ -76,10 +76,10 @@ func (g *Group) IsReady() bool { return proc.IsClosed(g.ready) }
 
 // Boot proposes the entry that registers this incarnation, until it is applied or the node closes.
 func (g *Group) Boot(commands []wire.Command) {
-	_ = g.proposeUntilApplied(g.registered, g.manager.sending.entryBackoff, func() []byte { return g.manager.encode(wire.Entry{Commands: commands}) })
+	_ = g.proposeUntilApplied(g.registered, g.manager.sending.nonBatchBackoff, func() []byte { return g.manager.encode(wire.Entry{Commands: commands}) })
 }
 
-// BootAbove is like Boot, but also raises the fencing token counter to floor before the group becomes ready.
+// BootWithTokenFloor is like Boot, but also raises the fencing token counter to floor before the group becomes ready.
 func (g *Group) BootAbove(floor fencing.Token) {
 	g.manager.Mu.Lock()
 	b := g.proposer.singleBatch(wire.Command{Op: wire.AdvanceTokens, Extras: &wire.Extras{Token: floor}})
@@ -154,12 +154,12 @@ func (g *Group) markRegisteredLocked() {
 	g.maybeMarkReadyLocked()
 }
 
-// maybeMarkReadyLocked marks the group ready once this incarnation is registered, the batch of BootAbove is applied,
-// and any backup is fully restored.
+// maybeMarkReadyLocked marks the group ready once this incarnation is registered, the batch of BootWithTokenFloor is
+// applied, and any backup is fully restored.
 func (g *Group) maybeMarkReadyLocked() {
 	if proc.IsClosed(g.registered) && !proc.IsClosed(g.ready) && len(g.proposer.inFlight) == 0 && !g.RestoringLocked() {
 		close(g.ready)
-		g.assignSenderLocked()
+		g.maybeStartSenderLocked()
 		if f := g.manager.cfg.OnReady; f != nil && g.manager.IsReady() {
 			f(g.manager.self)
 		}
@@ -167,10 +167,10 @@ func (g *Group) maybeMarkReadyLocked() {
 }
 
 // RestoringLocked reports whether the group still waits for parts of the backup that the cluster is bootstrapped from.
-// The caller must hold the state machine's lock.
+// The caller must hold the state machine's lock; Manager.Mu is not required.
 func (g *Group) RestoringLocked() bool {
-	o := g.Machine.ViewLocked().Origin()
-	return g.manager.backupSum != "" && (o.Sum != g.manager.backupSum || o.Done < o.Total)
+	backup := g.Machine.ViewLocked().Origin() // the backup's checksum, and how many of its parts are restored
+	return g.manager.backupSum != "" && (backup.Sum != g.manager.backupSum || backup.Done < backup.Total)
 }
 
 // handleRestoredLocked handles the result of restoring one part of a backup. It fails the manager if the cluster was

@@ -25,8 +25,8 @@ type Hold struct{ lockRequest }
 // Name returns the name of the lock, or the first of several.
 func (h *Hold) Name() string { return h.name }
 
-// Token returns the fencing token of the grant. It is 0 for a lock set, a hold that spans several Raft groups and has
-// one part (hold) in each: see TokenFor.
+// Token returns the fencing token of the grant. It is 0 if the hold's names span several Raft groups: see TokenFor.
+// Such a hold is called a lock set, and consists of one inner hold, or part, per group.
 func (h *Hold) Token() fencing.Token { return h.token }
 
 // Session returns the session that owns the hold.
@@ -40,7 +40,7 @@ func (h *Hold) Done() <-chan struct{} {
 	e := h.ensureNotifier()
 	if e.done == nil {
 		e.done = make(chan struct{})
-		if h.endErr() != nil {
+		if h.recordedEndErr() != nil {
 			close(e.done)
 		}
 	}
@@ -60,7 +60,7 @@ func (h *Hold) Err() error {
 	if h.maxHoldExpired() {
 		h.markLostLocked(errs.ErrMaxHold)
 	}
-	return h.endErr()
+	return h.recordedEndErr()
 }
 
 // Remaining returns how long the hold stays valid without another renewal.
@@ -83,15 +83,15 @@ func (h *Hold) Context(parent context.Context) (ctx context.Context, cancel cont
 		return ended, func() {}
 	}
 	ctx, end := holdctx.With(parent, h)
-	hc := &holdContext{end}
-	if err := h.registerContext(hc); err != nil {
+	canceler := &contextCanceler{end}
+	if err := h.registerContext(canceler); err != nil {
 		end(err)
 		return ctx, func() {}
 	}
 	return ctx, func() {
 		m := h.session.manager
 		m.Mu.Lock()
-		delete(h.notifier.contexts, hc)
+		delete(h.notifier.contexts, canceler)
 		m.Mu.Unlock()
 		end(context.Canceled)
 	}
@@ -99,18 +99,18 @@ func (h *Hold) Context(parent context.Context) (ctx context.Context, cancel cont
 
 // registerContext arranges for hc to be canceled when the hold ends. If it has already ended, registerContext returns
 // the reason.
-func (h *Hold) registerContext(hc *holdContext) error {
+func (h *Hold) registerContext(canceler *contextCanceler) error {
 	m := h.session.manager
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	e := h.ensureNotifier()
-	if err := h.endErr(); err != nil {
+	if err := h.recordedEndErr(); err != nil {
 		return err
 	}
 	if e.contexts == nil {
-		e.contexts = make(map[*holdContext]struct{})
+		e.contexts = make(map[*contextCanceler]struct{})
 	}
-	e.contexts[hc] = struct{}{}
+	e.contexts[canceler] = struct{}{}
 	return nil
 }
 
@@ -144,9 +144,9 @@ func (h *Hold) Release(ctx context.Context) error {
 	if h.releaseToCache() { // with the Linger option, the lock stays cached in this process
 		return nil
 	}
-	m, g := h.session.manager, h.session.g
+	m, g := h.session.manager, h.session.group
 	m.Mu.Lock()
-	lost := h.releaseNoWakeLocked()
+	lost := h.releaseWithoutSendingLocked()
 	unsent := g.prepareSendLocked() // a batch for this goroutine to send after Unlock, or empty
 	if lost != nil {
 		m.Mu.Unlock()
@@ -181,7 +181,7 @@ func (m *Manager) awaitFreed(ctx context.Context, h *Hold, freed chan struct{}) 
 		select {
 		case _, pooled = <-freed:
 		case <-ctxDone:
-			return h.detachRelease(ctx.Err())
+			return h.stopAwaitingRelease(ctx.Err())
 		}
 	}
 	if pooled {
@@ -195,7 +195,7 @@ func (m *Manager) awaitFreed(ctx context.Context, h *Hold, freed chan struct{}) 
 	if h.state() == requestDone {
 		return nil
 	}
-	return m.ErrLocked()
+	return m.ErrLocked() // why the node stopped
 }
 
 // tryReceive receives a signal from c if one is ready, which is common if this process itself serves the lock. A
@@ -208,9 +208,9 @@ func tryReceive(c chan struct{}) (received bool) {
 	return received
 }
 
-// detachRelease lets a release continue after its caller's ctx has ended, so that Flush waits for it. It returns the
-// error for the caller.
-func (h *Hold) detachRelease(ctxErr error) error {
+// stopAwaitingRelease is called when the ctx of a Release ends, and returns the error for the caller. The release
+// continues in the background, so later reads in this process are made to wait for it (see Group.Flush).
+func (h *Hold) stopAwaitingRelease(ctxErr error) error {
 	parts := h.lockSetParts()
 	if parts == nil {
 		parts = []*Hold{h}
@@ -218,8 +218,8 @@ func (h *Hold) detachRelease(ctxErr error) error {
 	var groups []*Group
 	h.session.manager.Mu.Lock()
 	for _, p := range parts {
-		p.session.g.proposer.requireFlush()
-		groups = append(groups, p.session.g)
+		p.session.group.proposer.raiseFlushTarget()
+		groups = append(groups, p.session.group)
 	}
 	h.session.manager.Mu.Unlock()
 	return noResponseError(ctxErr, groups)
@@ -312,7 +312,7 @@ func (h *Hold) HandOver(ctx context.Context, to sessions.ID) error {
 
 // HandOverUnchecked is like HandOver, but does not check that the target session is waiting.
 func (h *Hold) HandOverUnchecked(ctx context.Context, to sessions.ID) error {
-	m, g := h.session.manager, h.session.g
+	m, g := h.session.manager, h.session.group
 	m.Mu.Lock()
 	m.maybeExpireLocked(h.session.Session)
 	err := h.prepareUpdateLocked()
@@ -351,7 +351,7 @@ func (h *Hold) update(ctx context.Context, c wire.Command) error {
 	if err != nil {
 		return err
 	}
-	err = h.session.g.Call(ctx, h.name, h.fillCommand(c))
+	err = h.session.group.Call(ctx, h.name, h.fillCommand(c))
 	if lost := h.Err(); lost != nil {
 		return lost
 	}
@@ -389,5 +389,6 @@ func (h *Hold) updateParts(ctx context.Context, c wire.Command) error {
 	return h.Err()
 }
 
-// A holdContext is a context that is canceled when its hold ends.
-type holdContext struct{ cancel context.CancelCauseFunc }
+// A contextCanceler wraps the function that cancels a context when its hold ends. Unlike a function, its address can be
+// a map key.
+type contextCanceler struct{ cancel context.CancelCauseFunc }

@@ -15,16 +15,16 @@ import (
 type holdNotifier struct {
 	done     chan struct{} // closed when the hold ends
 	freed    chan struct{} // closed when the cluster has freed the lock; a second concurrent Release waits on it
-	contexts map[*holdContext]struct{}
+	contexts map[*contextCanceler]struct{}
 	err      error               // why the request was rejected or the hold was lost
 	blocker  *locktype.HeldError // on a client, the lock's holders when the request was queued
 }
 
 // ensureNotifier returns the request's notifier, and allocates it if necessary. The caller must hold Manager.Mu.
-// //
-// // It also marks a cached hold as observed. With the Linger option, this process keeps a released lock for its next
-// caller, and such a release normally skips Manager.Mu. The release of an observed hold must take the mutex, to close
-// done and cancel the contexts.
+//
+// It also affects a hold with the Linger option, whose release returns the lock to this process's cache, normally
+// without Manager.Mu. Once there is a notifier, the release must take the mutex, to close done and cancel the contexts.
+// The state requestCachedObserved records that.
 func (lr *lockRequest) ensureNotifier() *holdNotifier {
 	lr.rawState.CompareAndSwap(uint32(requestCached), uint32(requestCachedObserved))
 	if lr.notifier == nil {
@@ -36,37 +36,37 @@ func (lr *lockRequest) ensureNotifier() *holdNotifier {
 // cancelContextsLocked cancels the contexts derived from the hold, each in its own goroutine. Canceling a context calls
 // into its parent, which may be a user-defined type that blocks, and Manager.Mu is held.
 func (e *holdNotifier) cancelContextsLocked(err error) {
-	for hc := range e.contexts {
-		go hc.cancel(err)
+	for canceler := range e.contexts {
+		go canceler.cancel(err)
 	}
 	e.contexts = nil
 }
 
 // holdDetails holds the options, names and tokens of a lockRequest: state that a plain exclusive lock on one name does
-// not need. The first group of fields does not change once the hold is returned to its caller, except for Mode on a
-// downgrade. Manager.Mu guards Mode and the other fields.
+// not need. The fields up to maxHoldDeadline do not change once the hold is returned to its caller. The exception is
+// AcquireOptions.Mode, which a downgrade changes. Manager.Mu guards Mode and the fields after maxHoldDeadline.
 type holdDetails struct {
-	extended      bool            // the request needs more than a plain Acquire command can express
+	needsExtras   bool            // the request needs more than a plain Acquire command can express
 	names         []string        // all names, sorted
 	tokens        []fencing.Token // by index in names
 	permitIndexes []int           // the permits held in a counted lock (semaphore)
 	AcquireOptions
 	maxHoldDeadline time.Duration // local end of the MaxHold time limit, by Manager.LeaseClock; 0 for none
 
-	ungrantedNames int                        // number of names not granted yet
-	timer          *clock.Timer               // ends the hold at maxHoldDeadline
-	yield          chan locktype.YieldRequest // the latest unread request to give up the lock
+	numUngranted int                        // number of names not granted yet
+	timer        *clock.Timer               // ends the hold at maxHoldDeadline
+	yield        chan locktype.YieldRequest // the latest unread request to give up the lock
 
 	parts     []*Hold      // the per-group holds, if this is a lock set (a hold that spans Raft groups)
 	parentSet *lockRequest // the lock set that this hold is a part of, or nil
 }
 
 func newHoldDetails(r AcquireArgs) *holdDetails {
-	d := &holdDetails{extended: true, names: r.Names, AcquireOptions: r.Options}
+	d := &holdDetails{needsExtras: true, names: r.Names, AcquireOptions: r.Options}
 	if len(d.names) == 0 {
 		d.names = []string{r.Name}
 	}
-	d.tokens, d.ungrantedNames = make([]fencing.Token, len(d.names)), len(d.names)
+	d.tokens, d.numUngranted = make([]fencing.Token, len(d.names)), len(d.names)
 	return d
 }
 

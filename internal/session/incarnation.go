@@ -17,9 +17,9 @@ import (
 
 // errClientForgotten ends the sessions of an incarnation that the cluster has forgotten.
 //
-// An incarnation is one registration of a client with the cluster. A new one begins in two cases. If the cluster has
-// forgotten the client, the client registers again and starts with nothing. If a resumable client restarts, its new
-// process inherits the sessions and holds of the previous one.
+// An incarnation is one life of a client, as the cluster sees it. A new one begins in two cases. If the cluster has
+// forgotten the client, the client registers again and starts with nothing (BeginIncarnation). If a resumable client
+// restarts, its new process inherits the sessions and holds of the previous one (inheritSessionsLocked, TakeOver).
 var errClientForgotten = fmt.Errorf("%w: the cluster has forgotten this client", errs.ErrSessionExpired)
 
 // BeginIncarnation starts a new incarnation with the ID that the cluster assigned. The cluster has forgotten the
@@ -33,13 +33,14 @@ func (m *RemoteManager) BeginIncarnation(client sessions.ID, lastBatch uint64) {
 		s.forEachGroupLocked(func(gs *groupSession) { m.removeGroupSessionLocked(gs, errClientForgotten) })
 	}
 	for _, g := range m.groups {
-		g.calls.completeForgotten()
+		g.calls.repeatOrFailAll()
 		p := &g.proposer
 		for number := range p.inFlight {
 			p.ack(number)
 		}
 		p.spareBatch = nil // a sender may still be using it
-		// Empty the three queues of unsent commands, and restart the batch numbers.
+		// Empty the three queues of unsent commands: urgent ones such as releases, calls (other commands that expect a
+		// reply) and acquires. Reset their counts of canceled commands, and restart the batch numbers.
 		p.urgent, p.calls, p.acquires, p.withdrawnCalls, p.withdrawnAcquires, p.lastBatch = nil, nil, nil, 0, 0, 0
 		p.urgentApplied, p.urgentBatched = p.urgentEnqueued, p.urgentEnqueued
 		if p.progress != nil {
@@ -77,8 +78,8 @@ func (m *RemoteManager) InitSequencesLocked(lastBatch uint64) {
 	m.lastSession, m.lastRequestSeq = start, start
 	for _, g := range m.groups {
 		g.proposer.lastBatch, g.calls.lastNumber = lastBatch, start
-		// Skip renewal start+1, which the replicated state may already have: it is the marker that the sessions are in
-		// use.
+		// Treat renewal number start+1 as used. The cluster may have stored it when this client resumed, to mark that
+		// the previous incarnation may still be using the locks.
 		g.renewals.last, g.renewals.acked = start+1, 0
 	}
 }
@@ -86,17 +87,18 @@ func (m *RemoteManager) InitSequencesLocked(lastBatch uint64) {
 // inheritSessionsLocked adopts the sessions and holds of the previous incarnation, as if this client had sent the
 // requests and not yet seen the grants. The caller must hold Manager.Mu.
 func (g *remoteGroup) inheritSessionsLocked(state lockfsm.View, p *sessions.Process) {
-	m := g.remote
-	if !m.resumable || g.inheritanceLoaded {
+	m := g.remoteManager
+	if !m.resumable || g.previousSessionsLoaded {
 		return
 	}
-	g.inheritanceLoaded = true
+	g.previousSessionsLoaded = true
 	for stored := range p.Sessions() {
 		s := m.sessions[stored.ID.Seq]
 		if s == nil {
-			// The log does not record whether the session held its locks on behalf of yet another process (the Remote
-			// option). Assume so, since the end of such a session keeps the protective delays of its locks.
-			s = m.newSessionLocked(stored.ID.Seq, SessionOptions{TTL: stored.TTL, Owner: stored.Owner, MaxWaits: noWaitLimit, Remote: true})
+			// The Remote option means that the session holds its locks on behalf of yet another process. The log does
+			// not record it, so assume that it was set. That is the safe choice: the LockDelay and MinHold of the locks
+			// then apply even if the session is closed.
+			s = m.newSessionLocked(stored.ID.Seq, SessionOptions{TTL: stored.TTL, Owner: stored.Owner, MaxWaits: unlimitedWaitsOption, Remote: true})
 			s.awaitingTakeover = true
 		}
 		gs := s.addGroupSessionLocked(g.Group)
@@ -144,8 +146,8 @@ func inheritedOptions(claim *queue.Claim) AcquireOptions {
 // is false if that incarnation has given them up.
 //
 // Otherwise the previous incarnation may use the locks until its local lease ends, 0.7 TTL after it sent its last
-// applied renewal. It sent that renewal before this incarnation started. So it is enough to wait from now for
-// sessions.Lease, the 0.8 TTL after which the leader would expire the session. Until then this client must not free any
+// applied renewal. It sent that renewal before this incarnation started. So it is enough to wait from now for the
+// slightly longer lease that the leader enforces, 0.8 TTL (sessions.Lease). Until then this client must not free any
 // lock. See docs/design/clients.md.
 func (m *RemoteManager) TakeOver(ctx context.Context, mayBeInUse bool) error {
 	if err := m.Ready(ctx); err != nil {
@@ -171,7 +173,7 @@ func (m *RemoteManager) TakeOver(ctx context.Context, mayBeInUse bool) error {
 	}
 	for _, s := range resumed {
 		select {
-		case <-s.openedInCluster:
+		case <-s.usable:
 		case <-s.done:
 		case <-m.Ctx.Done():
 			return m.Err()
@@ -200,7 +202,7 @@ func (m *RemoteManager) TakeOver(ctx context.Context, mayBeInUse bool) error {
 	for _, h := range m.inheritedTimedHolds {
 		_ = h.releaseLocked()
 	}
-	m.inheritedHolds = slices.DeleteFunc(m.inheritedHolds, func(h *Hold) bool { return h.endErr() != nil })
+	m.inheritedHolds = slices.DeleteFunc(m.inheritedHolds, func(h *Hold) bool { return h.recordedEndErr() != nil })
 	return nil
 }
 
@@ -222,11 +224,11 @@ func (m *RemoteManager) Detach(ctx context.Context) error {
 				}
 			}
 		})
-		s.awaitingTakeover = true // the next incarnation takes it over, so endSessionLocked must not close it in the cluster
+		s.awaitingTakeover = true // by the next incarnation, so the session must not be closed in the cluster
 	}
 	m.stopSessionsLocked(errs.ErrClosed, func(*Session) bool { return true })
 	for _, g := range m.groups {
-		g.proposer.requireFlush()
+		g.proposer.raiseFlushTarget()
 	}
 	m.Mu.Unlock()
 	return m.Flush(ctx) // earlier releases must still take effect

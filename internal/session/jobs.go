@@ -20,9 +20,10 @@ func (m *Manager) ClaimTick(ctx context.Context, job string, tick int64) (won bo
 	}
 	last = m.backend.LastTick(ctx, job)
 	if last.Tick == tick && last.Replica == self.Replica && m.ID() != self {
-		// Replica identifies this process, even if it is a client, and the rest of the ID changes with each
-		// registration. So this client has registered with the cluster again since the call began, and it won the tick
-		// under its previous registration, through this call or another. Reporting a win could run the tick twice.
+		// This process holds the tick, but its ID has changed during the call. That happens when the cluster forgets a
+		// client, which then registers again and keeps only its client number (stored in the Replica field). The client
+		// won the tick under its old ID, through this call or a concurrent one. Reporting a win could run the tick
+		// twice.
 		return false, last, fmt.Errorf("%s %q: %w", wire.ClaimTick, job, errOutcomeUnknown)
 	}
 	m.warnIfTickAhead(last)
@@ -36,7 +37,7 @@ func (m *Manager) proposeTick(ctx context.Context, job string, tick int64) (bool
 		return false, err
 	}
 	g := m.GroupOf(job)
-	cause, err := g.callForResultCode(ctx, job, wire.Command{Op: wire.ClaimTick, Name: job, Extras: &wire.Extras{Tick: tick}})
+	cause, err := g.callForCause(ctx, job, wire.Command{Op: wire.ClaimTick, Name: job, Extras: &wire.Extras{Tick: tick}})
 	if err != nil || cause == lockfsm.CauseTickTaken {
 		return false, err
 	}
@@ -51,7 +52,7 @@ func (m *Manager) warnIfTickAhead(last locktype.JobInfo) {
 	if ahead <= limits.MaxTickAhead {
 		return
 	}
-	if warned, again := m.warnedTicks.Swap(job, last.Tick); again && warned == last.Tick {
+	if previousTick, ok := m.warnedTicks.Swap(job, last.Tick); ok && previousTick == last.Tick {
 		return
 	}
 	m.Log.Warn("no run of this job can be claimed: its last tick, read as a time, is in the future, so a clock was probably ahead. Correct the clock, then reset the job with Admin.ForgetJob",

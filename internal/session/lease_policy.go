@@ -23,9 +23,9 @@ type leasePolicy interface {
 	// prepareBatchLocked is called before each attempt to send a batch of commands. It returns the sequence number of
 	// the renewal to send with the batch, or 0 for none, and the wall clock in Unix milliseconds.
 	prepareBatchLocked(g *Group, b *batch) (renewal uint64, at int64)
-	// onRenewalLocked extends the local leases after a renewal was acknowledged. ownerRemaining is how long the replica
-	// that serves a fast-tier partition still owns it, which bounds the local leases. ttlLease ignores it.
-	onRenewalLocked(g *Group, ownerRemaining time.Duration)
+	// onRenewalLocked extends the local leases after a renewal was acknowledged. slotLeaseLeft bounds them in the fast
+	// tier: it is how long the serving replica still owns the slot (partition). ttlLease ignores it.
+	onRenewalLocked(g *Group, slotLeaseLeft time.Duration)
 	// onSnapshotLocked is called with the last applied renewal that a snapshot shows.
 	onSnapshotLocked(g *Group, renewal uint64)
 
@@ -66,12 +66,13 @@ const extendIntervalPerSession = 2 * time.Microsecond
 // thousands of sessions would visit all of them for each batch. That only shortens the local lease, by at most a
 // twentieth of an election timeout.
 func (ttlLease) onRenewalLocked(g *Group, _ time.Duration) {
-	h := &g.renewals
-	if h.lastAckedSendTime < h.skipSentBefore {
+	renewals := &g.renewals
+	if renewals.lastAckedSendTime < renewals.skipSentBefore {
 		return
 	}
-	if h.skipSentBefore = h.lastAckedSendTime; g.extendLeasesLocked() {
-		h.skipSentBefore += min(time.Duration(len(g.sessions))*extendIntervalPerSession, g.manager.ElectionTimeout/20)
+	renewals.skipSentBefore = renewals.lastAckedSendTime
+	if maySkipNext := g.extendLeasesLocked(); maySkipNext {
+		renewals.skipSentBefore += min(time.Duration(len(g.sessions))*extendIntervalPerSession, g.manager.ElectionTimeout/20)
 	}
 }
 

@@ -43,7 +43,7 @@ func (m *Manager) maybeExpireLocked(s *Session) {
 // extendLeaseLocked extends a session's local lease in one group, counting from the group's last acknowledged renewal.
 // The caller must hold Manager.Mu.
 func (m *Manager) extendLeaseLocked(gs *groupSession) {
-	until := max(gs.g.renewals.lastAckedSendTime+m.leasePolicy.leaseLengthLocked(gs.ttl), 1) // 0 would never expire: see leaseValid
+	until := max(gs.group.renewals.lastAckedSendTime+m.leasePolicy.leaseLengthLocked(gs.ttl), 1) // 0 would never expire: see leaseValid
 	if !gs.openedInGroup || gs.state != sessionOpen || until <= gs.groupExpiry {
 		return
 	}
@@ -110,7 +110,7 @@ func (m *Manager) notifyJeopardyLocked(s *Session, until time.Time) {
 		return
 	}
 	if s.notifying {
-		s.pendingJeopardyUntil = until
+		s.queuedJeopardyDeadline = until
 		return
 	}
 	s.notifying = true
@@ -126,7 +126,7 @@ func (m *Manager) notifyJeopardyLocked(s *Session, until time.Time) {
 func (m *Manager) nextJeopardyNotice(s *Session) (until time.Time, ok bool) {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
-	until, s.pendingJeopardyUntil = s.pendingJeopardyUntil, time.Time{}
+	until, s.queuedJeopardyDeadline = s.queuedJeopardyDeadline, time.Time{}
 	s.notifying = !until.IsZero() && s.inJeopardy && s.state == sessionOpen
 	return until, s.notifying
 }

@@ -44,7 +44,7 @@ type cachedLock struct {
 	name       string
 	hash       uint32
 	options    AcquireOptions
-	session    *groupSession
+	session    *groupSession // the owning Session's state in the lock's Raft group
 	seq        uint64        // sequence number of the request that the cluster granted
 	quotaRule  uint16        // index of the matching quota rule
 	firstToken fencing.Token // the token that the cluster granted
@@ -58,21 +58,21 @@ type cachedLock struct {
 	idleSince   time.Duration // earliest time at which the lock can have become idle, by Manager.LeaseClock
 }
 
-// dropFromCacheLocked removes the lock from the cache and returns the request that now represents the hold in the log:
-// the current holder's, or a placeholder in state requestReleasing if the lock was idle.
+// dropFromCacheLocked removes the lock from the cache and returns the request that stands for the cluster's grant from
+// now on. That is the current holder's request or, if the lock was idle, a placeholder in state requestReleasing.
 func (cl *cachedLock) dropFromCacheLocked() *lockRequest {
 	m := cl.session.manager
 	req := cl.last.Swap(nil)
 	m.cache.removeLocked(cl)
 	m.cache.pastHits += uint64(req.token - cl.firstToken)
-	if !req.makeOrdinary() {
+	if !req.markUncached() {
 		req = &lockRequest{session: cl.session, name: cl.name, seq: cl.seq, batch: req.batch, quotaRule: cl.quotaRule, token: req.token, released: true}
 		req.setState(requestReleasing)
 		req.releaseQuota() // early, since the caller may be about to request the same name
 		req.quotaRule = 0
 	} else if cl.options.Delay > 0 {
-		// Delay keeps a lost lock unavailable for a while. If the session is lost, endCommand must find it in the
-		// request.
+		// Delay keeps a lost lock unavailable for a while. The command that ends a lost session depends on whether any
+		// request has that option, so copy the options to the request.
 		req.ensureDetailsLocked().AcquireOptions = cl.options
 	}
 	cl.session.requests.replace(req)
@@ -82,7 +82,7 @@ func (cl *cachedLock) dropFromCacheLocked() *lockRequest {
 // writeBackLocked removes the lock from the cache, and reports its last token and whether it is idle to the cluster.
 func (cl *cachedLock) writeBackLocked() *lockRequest {
 	req := cl.dropFromCacheLocked()
-	req.session.g.proposer.enqueueUrgent(req.fillCommand(wire.Command{Op: wire.WriteBack, Extras: &wire.Extras{Token: req.token, Idle: req.state() == requestReleasing}}))
+	req.session.group.proposer.enqueueUrgent(req.fillCommand(wire.Command{Op: wire.WriteBack, Extras: &wire.Extras{Token: req.token, Idle: req.state() == requestReleasing}}))
 	return req
 }
 
@@ -139,9 +139,9 @@ func (lc *lockCache) evictLocked(added *cachedLock) {
 	added.writeBackLocked()
 }
 
-// releaseIdleLocked writes back the idle cached locks among the names in r. It is called before the request for r is
-// sent to the log.
-func (lc *lockCache) releaseIdleLocked(r *AcquireArgs) {
+// writeBackIdleLocked writes back the idle cached locks that args names. It is called before that acquire is sent to
+// the log.
+func (lc *lockCache) writeBackIdleLocked(args *AcquireArgs) {
 	if lc.n == 0 {
 		return
 	}
@@ -152,10 +152,10 @@ func (lc *lockCache) releaseIdleLocked(r *AcquireArgs) {
 			}
 		}
 	}
-	if len(r.Names) == 0 {
-		writeBackIfIdle(r.Name)
+	if len(args.Names) == 0 {
+		writeBackIfIdle(args.Name)
 	}
-	for _, name := range r.Names {
+	for _, name := range args.Names {
 		writeBackIfIdle(name)
 	}
 }
@@ -191,9 +191,9 @@ func (lc *lockCache) hitsLocked() uint64 {
 
 // tryAcquireCached grants a lock from the cache if it is idle and was acquired by this session with the same options.
 // Otherwise it returns nil. If the lock consumes tokens too fast, it also returns the delay before the next attempt.
-func (s *Session) tryAcquireCached(r *AcquireArgs) (h *Hold, delay time.Duration) {
-	cl := s.manager.cache.find(r.Name)
-	if cl == nil || cl.session.Session != s || cl.options != r.Options {
+func (s *Session) tryAcquireCached(args *AcquireArgs) (h *Hold, delay time.Duration) {
+	cl := s.manager.cache.find(args.Name)
+	if cl == nil || cl.session.Session != s || cl.options != args.Options {
 		return nil, 0
 	}
 	last := cl.last.Load()
@@ -221,14 +221,14 @@ func (s *Session) tryAcquireCached(r *AcquireArgs) (h *Hold, delay time.Duration
 
 // acquireCached calls tryAcquireCached for s, or for the default session if s is nil, and waits out the token rate
 // limit.
-func (m *Manager) acquireCached(done <-chan struct{}, s *Session, r *AcquireArgs) *Hold {
+func (m *Manager) acquireCached(done <-chan struct{}, s *Session, args *AcquireArgs) *Hold {
 	if s == nil {
 		if s = m.defaultSession.Load(); s == nil {
 			return nil
 		}
 	}
 	for {
-		h, delay := s.tryAcquireCached(r)
+		h, delay := s.tryAcquireCached(args)
 		if h != nil || delay == 0 || proc.IsClosed(done) {
 			return h
 		}
@@ -288,7 +288,8 @@ func (lr *lockRequest) cacheEntryLocked() *cachedLock {
 	if b == nil {
 		return nil
 	}
-	// Match by sequence number, not by name: after a snapshot, another session may already have cached the same name.
+	// Match by sequence number, not by name. A Raft snapshot may show both that this request has ended and that another
+	// session of this process now has the lock, and the new grant may be handled first.
 	cl := b.Load()
 	for cl != nil && cl.seq != lr.seq {
 		cl = cl.next.Load()
@@ -296,8 +297,9 @@ func (lr *lockRequest) cacheEntryLocked() *cachedLock {
 	return cl
 }
 
-// dropFromCacheLocked returns the request that represents a hold that has ended in the log, or is about to. If the lock
-// is cached, it leaves the cache and the result is the request of its current holder.
+// dropFromCacheLocked removes the lock from the cache, without a write-back. It is called when the cluster has ended
+// the hold, or is about to. It returns the request that stands for the grant from now on, which is lr if the lock was
+// not cached.
 func (lr *lockRequest) dropFromCacheLocked() *lockRequest {
 	if cl := lr.cacheEntryLocked(); cl != nil {
 		return cl.dropFromCacheLocked()
@@ -305,7 +307,8 @@ func (lr *lockRequest) dropFromCacheLocked() *lockRequest {
 	return lr
 }
 
-// stopCachingLocked is like dropFromCacheLocked for a hold that continues in the log, so it also sends a write-back.
+// stopCachingLocked is like dropFromCacheLocked for a hold that continues in the cluster, so it also sends a
+// write-back.
 func (lr *lockRequest) stopCachingLocked() *lockRequest {
 	if cl := lr.cacheEntryLocked(); cl != nil {
 		return cl.writeBackLocked()
@@ -313,9 +316,9 @@ func (lr *lockRequest) stopCachingLocked() *lockRequest {
 	return lr
 }
 
-// makeOrdinary turns a grant from the cache into an ordinary hold, which must be released through the log. It returns
+// markUncached turns a grant from the cache into an ordinary hold, which must be released through the log. It returns
 // false if the lock was already returned to the cache.
-func (lr *lockRequest) makeOrdinary() bool {
+func (lr *lockRequest) markUncached() bool {
 	for {
 		switch state := requestState(lr.rawState.Load()); state {
 		case requestCachedIdle:
@@ -339,7 +342,7 @@ func (h *Hold) prepareUpdateLocked() error {
 			cl.writeBackLocked()
 		}
 	}
-	return h.endErr()
+	return h.recordedEndErr()
 }
 
 // sweepCache writes back the locks that have been idle for their Linger time. Idle times are estimated from the

@@ -20,21 +20,21 @@ import (
 // A lockRequest tracks one acquire by this process, from the call until the cluster has no trace of it. The replicated
 // state calls it a claim (queue.Claim). This file contains its state machine.
 type lockRequest struct {
-	session  *groupSession
+	session  *groupSession // the owning Session's state in the lock's Raft group
 	name     string        // the lock's name, or the first of several
 	seq      uint64        // sequence number, unique within the process
 	rawState atomic.Uint32 // a requestState
 
 	// Manager.Mu guards these fields until the acquiring caller has its result.
-	mayWait    bool          // the request may wait in the lock's queue
-	wasQueued  bool          // the request has waited in the lock's queue
-	quotaRule  uint16        // index of the matching quota rule; 0 for none
-	maxQueue   uint32        // the MaxQueue option
-	released   bool          // the holder has released the lock
-	batch      uint64        // number of the batch that carries the request; 0 until it is sent
-	wake       chan struct{} // carries one signal to the acquiring caller; later replaced by a channel for Release
-	token      fencing.Token // set by the grant; the largest token if there are several names
-	phaseStart time.Duration // for the statistics: when the wait began and, after the grant, when the hold began
+	mayWait         bool          // the request may wait in the lock's queue
+	wasQueued       bool          // the request has waited in the lock's queue
+	quotaRule       uint16        // index of the matching quota rule; 0 for none
+	maxQueue        uint32        // the MaxQueue option
+	released        bool          // the holder has released the lock
+	batch           uint64        // number of the batch that carries the request; 0 until it is sent
+	wake            chan struct{} // wakes the caller blocked in Acquire or, later, in Release; nil if there is none
+	token           fencing.Token // set by the grant; the largest token if there are several names
+	waitOrHoldStart time.Duration // for the statistics
 
 	notifier *holdNotifier               // Done channel, contexts and final error; nil until needed; guarded by Manager.Mu
 	details  atomic.Pointer[holdDetails] // options, names and their tokens; nil for a plain exclusive lock until needed
@@ -52,22 +52,22 @@ type lockRequest struct {
 //	releasing  markDone ► done
 //	abandoned  markDone ► done
 //
-// A request is enqueued in this process, to be sent. It is queued once it waits for the lock in the cluster. A lost
-// hold can be released only if it exceeded its MaxHold time limit. The cluster's deadline is later than the local one,
-// so the cluster still has the lock.
+// "Enqueue" always refers to this process's send buffer, and "queued" and "dequeued" to the lock's wait queue in the
+// cluster. A lost hold can be released only if it exceeded its MaxHold time limit. The cluster's deadline is later than
+// the local one, so the cluster still lists this process as the holder.
 //
 // A lock with the Linger option becomes cached instead of granted. A release returns such a lock to this process's
 // cache, not to the cluster: see lock_cache.go. It becomes cachedObserved when the holder asks for a Done channel or a
 // context, which allocates the notifier. The state method reports cached and cachedObserved as granted, so the other
 // transitions of granted apply to them too.
 //
-//	cached          release, releaseToCache ► cachedIdle   makeOrdinary ► granted   ensureNotifier ► cachedObserved
-//	cachedObserved  release ► cachedIdle                   makeOrdinary ► granted
+//	cached          release, releaseToCache ► cachedIdle   markUncached ► granted   ensureNotifier ► cachedObserved
+//	cachedObserved  release ► cachedIdle                   markUncached ► granted
 //	cachedIdle      none: the next local grant uses a new lockRequest
 //
 // A method does nothing in any other state, except that markDone leads from every state to done, through endLocally.
-// The acquiring caller gets exactly one result: on grant, reject or endLocally. The cluster may still grant an
-// abandoned request; the Cancel command or the close of its session then undoes the grant.
+// Unless it abandons the request, the acquiring caller gets exactly one result: on grant, reject or endLocally. The
+// cluster may still grant an abandoned request; the Cancel command or the close of its session then undoes the grant.
 //
 // Methods whose names end in Locked require Manager.Mu.
 type requestState uint32
@@ -118,7 +118,7 @@ func (lr *lockRequest) inQueue() bool {
 // uses it without the mutex after it was woken: these fields do not change before the acquire returns.
 func (lr *lockRequest) result() (queued bool, rejection error) {
 	if lr.token.IsZero() {
-		rejection = lr.endErr()
+		rejection = lr.recordedEndErr()
 	}
 	if r, ok := rejection.(*machine.Rejection); ok {
 		rejection = r.HeldError() // built here, to keep listing the holders out of the apply loop
@@ -126,17 +126,17 @@ func (lr *lockRequest) result() (queued bool, rejection error) {
 	return lr.wasQueued, rejection
 }
 
-// enqueueLocked assigns the request a new sequence number and queues it for the next batch. It also retries a request
+// enqueueLocked assigns the request a new sequence number and adds it to the send buffer. It also retries a request
 // that was sent, but left neither a result nor any trace in the cluster.
 func (lr *lockRequest) enqueueLocked() {
-	lr.enqueueNoWakeLocked()
-	lr.session.g.proposer.wakeSender()
+	lr.enqueueWithoutSendingLocked()
+	lr.session.group.proposer.wakeSender()
 }
 
-// enqueueNoWakeLocked is like enqueueLocked, but does not wake a sender goroutine. The caller must see that the batch
-// is sent.
-func (lr *lockRequest) enqueueNoWakeLocked() {
-	g := lr.session.g
+// enqueueWithoutSendingLocked is like enqueueLocked, but does not wake a sender goroutine. The caller must see that the
+// batch is sent.
+func (lr *lockRequest) enqueueWithoutSendingLocked() {
+	g := lr.session.group
 	switch lr.state() {
 	case requestNew:
 	case requestSent, requestQueued:
@@ -176,11 +176,11 @@ func (lr *lockRequest) markQueuedLocked() {
 // details of the grant, from the state machine or a replica's message. The caller must also hold the state machine's
 // lock.
 //
-// lingers means that this process may cache the lock, and that the cluster has reserved a block of fencing tokens for
-// its local grants. Tokens must not outrun the wall clock, in microseconds. If the block does, the lock leaves the
-// cache again at once, which tells the cluster that the block is unused.
-func (lr *lockRequest) grantLocked(name string, token fencing.Token, lingers bool, src effectSource) {
-	tokensAhead := lingers && !lr.session.manager.pacer.admitTokenBlock(token)
+// mayCache means that this process may cache the lock, and that the cluster has reserved a range of fencing tokens for
+// its local grants. Token values must not exceed the wall clock in Unix microseconds by much. If that range does, the
+// lock leaves the cache again at once, which tells the cluster that the range is unused.
+func (lr *lockRequest) grantLocked(name string, token fencing.Token, mayCache bool, src effectDetails) {
+	tokensAhead := mayCache && !lr.session.manager.tokenPacer.admitTokenBlock(token)
 	if !lr.awaitingResult() {
 		return
 	}
@@ -197,7 +197,7 @@ func (lr *lockRequest) grantLocked(name string, token fencing.Token, lingers boo
 		m.quotas.Granted(lr.quotaRequest())
 	}
 	lr.setState(requestGranted)
-	if lingers {
+	if mayCache {
 		lr.cacheLocked()
 	}
 	if tokensAhead {
@@ -239,7 +239,7 @@ func (lr *lockRequest) abandon() bool {
 // withdrawLocked removes a request that was never sent, so the cluster has nothing to undo.
 func (lr *lockRequest) withdrawLocked() {
 	lr.removeLocked()
-	lr.session.g.proposer.countWithdrawnAcquire()
+	lr.session.group.proposer.recordWithdrawnAcquire()
 }
 
 // endLocallyLocked ends the request locally, because its session has ended or the cluster has ended the request.
@@ -248,7 +248,7 @@ func (lr *lockRequest) endLocallyLocked(cause error) {
 	case requestGranted:
 		lr.markLostLocked(cause)
 	case requestUnsent, requestSent, requestQueued:
-		lr.session.manager.stats.recordRefusal(locktype.RefusalSession)
+		lr.session.manager.stats.recordRefusal(locktype.RefusalSession) // an acquire failed because its session ended
 		lr.setEndErr(cause)
 		lr.wakeCallerLocked()
 		if s == requestUnsent {
@@ -268,20 +268,20 @@ func (lr *lockRequest) markLostLocked(cause error) {
 	m.stats.recordLoss(cause)
 	lr.endHoldLocked(requestLost, &locktype.LostError{Name: lr.name, Token: lr.token, Cause: cause, At: m.Clock.Now()})
 	if set := lr.parentSetLocked(); set != nil {
-		set.partLostLocked(lr.endErr())
+		set.partLostLocked(lr.recordedEndErr())
 	}
 }
 
 // releaseLocked releases the lock unless it is already released. If the hold was lost, it returns the reason.
 func (lr *lockRequest) releaseLocked() (lost error) {
-	lost = lr.releaseNoWakeLocked()
-	lr.session.g.proposer.wakeSender()
+	lost = lr.releaseWithoutSendingLocked()
+	lr.session.group.proposer.wakeSender()
 	return lost
 }
 
-// releaseNoWakeLocked is like releaseLocked, but does not wake a sender goroutine. The caller must see that the batch
-// is sent.
-func (lr *lockRequest) releaseNoWakeLocked() (lost error) {
+// releaseWithoutSendingLocked is like releaseLocked, but does not wake a sender goroutine. The caller must see that the
+// batch is sent.
+func (lr *lockRequest) releaseWithoutSendingLocked() (lost error) {
 	lr.session.manager.maybeExpireLocked(lr.session.Session)
 	if lr.maxHoldExpired() {
 		lr.markLostLocked(errs.ErrMaxHold)
@@ -294,9 +294,9 @@ func (lr *lockRequest) releaseNoWakeLocked() (lost error) {
 		if lr.lockSetParts() != nil {
 			lr.releasePartsLocked()
 		} else {
-			lr.session.g.proposer.enqueueUrgentNoWake(lr.fillCommand(wire.Command{Op: wire.Release}))
+			lr.session.group.proposer.enqueueUrgentWithoutSending(lr.fillCommand(wire.Command{Op: wire.Release}))
 		}
-	case s == requestLost && lr.maxHoldExpired() && errors.Is(lr.endErr(), errs.ErrMaxHold): // the cluster's MaxHold ends later, so free the lock now
+	case s == requestLost && lr.maxHoldExpired() && errors.Is(lr.recordedEndErr(), errs.ErrMaxHold): // the cluster's MaxHold ends later, so free the lock now
 		lr.setState(requestReleasing)
 		if lr.lockSetParts() == nil {
 			lr.enqueueOpLocked(wire.Release)
@@ -305,7 +305,7 @@ func (lr *lockRequest) releaseNoWakeLocked() (lost error) {
 			_ = p.releaseLocked()
 		}
 	}
-	if cause := lr.endErr(); cause != errs.ErrNotHeld {
+	if cause := lr.recordedEndErr(); cause != errs.ErrNotHeld {
 		return cause
 	}
 	return nil
@@ -318,9 +318,9 @@ func (lr *lockRequest) handOverLocked() {
 	}
 }
 
-// endErr returns why the request was rejected or the hold has ended, or nil. The caller must hold Manager.Mu, or be the
-// acquiring caller after it was woken.
-func (lr *lockRequest) endErr() error {
+// recordedEndErr returns why the request was rejected or the hold has ended, or nil. The caller must hold Manager.Mu,
+// or be the acquiring caller after it was woken.
+func (lr *lockRequest) recordedEndErr() error {
 	switch {
 	case lr.notifier != nil && lr.notifier.err != nil:
 		return lr.notifier.err
@@ -330,7 +330,7 @@ func (lr *lockRequest) endErr() error {
 	return nil
 }
 
-// setEndErr records the error for endErr. It does not allocate for an ordinary release.
+// setEndErr records the error for recordedEndErr. It does not allocate for an ordinary release.
 func (lr *lockRequest) setEndErr(err error) {
 	if err == errs.ErrNotHeld {
 		lr.released = true
@@ -377,7 +377,8 @@ func (lr *lockRequest) removeLocked() {
 	lr.wakeReleasersLocked()
 }
 
-// partLostLocked ends a lock set (a hold that spans several groups) after one of its parts was lost.
+// partLostLocked ends a lock set after one of its parts was lost. A lock set is a hold that spans several Raft groups,
+// with one part (an inner Hold) in each.
 func (lr *lockRequest) partLostLocked(cause error) {
 	if lr.state() == requestGranted {
 		lr.endHoldLocked(requestLost, cause)
@@ -397,7 +398,7 @@ func (lr *lockRequest) releasePartsLocked() {
 			// A lost lock must stay unavailable for its Delay, in case its holder is still working. A Release would
 			// skip the delay; a HandOver without a target does not.
 			p.endHoldLocked(requestReleasing, errs.ErrNotHeld)
-			p.session.g.proposer.enqueueUrgent(p.fillCommand(wire.Command{Op: wire.HandOver, Extras: new(wire.Extras)}))
+			p.session.group.proposer.enqueueUrgent(p.fillCommand(wire.Command{Op: wire.HandOver, Extras: new(wire.Extras)}))
 		default:
 			p.endHoldLocked(requestReleasing, errs.ErrNotHeld)
 			p.enqueueOpLocked(wire.Release)
@@ -417,13 +418,14 @@ func (lr *lockRequest) partFreedLocked() {
 	}
 }
 
-// wakeCallerLocked wakes the one waiting caller.
+// wakeCallerLocked wakes the caller that waits on lr.wake, in Acquire or in Release.
 func (lr *lockRequest) wakeCallerLocked() {
 	lr.wake <- struct{}{} // never blocks: the channel has a buffer of one, and gets only this signal
 	lr.wake = nil
 }
 
-// wakeReleasersLocked wakes all callers that wait in Release. The acquiring caller has already been woken.
+// wakeReleasersLocked wakes all callers that wait in Release. The acquire has its result by now, so lr.wake can only
+// belong to a Release.
 func (lr *lockRequest) wakeReleasersLocked() {
 	if lr.wake != nil {
 		lr.wakeCallerLocked()
@@ -462,17 +464,17 @@ func (lr *lockRequest) maxHoldExpired() bool {
 
 // recordGrantLocked stores the token for one name, and reports whether all names are now granted. One log entry grants
 // all of them. The caller must hold the state machine's lock and Manager.Mu.
-func (lr *lockRequest) recordGrantLocked(d *holdDetails, name string, token fencing.Token, src effectSource) (all bool) {
+func (lr *lockRequest) recordGrantLocked(d *holdDetails, name string, token fencing.Token, src effectDetails) (all bool) {
 	m := lr.session.manager
 	if name == "" { // the state machine's result may omit the name
 		name = lr.name
 	}
 	if i, ok := slices.BinarySearch(d.names, name); ok && d.tokens[i].IsZero() {
 		d.tokens[i] = token
-		d.ungrantedNames--
+		d.numUngranted--
 	}
 	lr.token = max(lr.token, token)
-	if d.ungrantedNames > 0 {
+	if d.numUngranted > 0 {
 		return false
 	}
 	if d.Mode == queue.Counted {
@@ -482,7 +484,7 @@ func (lr *lockRequest) recordGrantLocked(d *holdDetails, name string, token fenc
 		// The leader counts MaxHold from when it applies the ConfirmGrant command below, so its deadline is later than
 		// this one.
 		d.maxHoldDeadline = m.LeaseClock() + DiscountDrift(d.MaxHold)
-		lr.session.g.proposer.enqueueUrgent(lr.fillCommand(wire.Command{Op: wire.ConfirmGrant, Extras: &wire.Extras{}}))
+		lr.session.group.proposer.enqueueUrgent(lr.fillCommand(wire.Command{Op: wire.ConfirmGrant, Extras: &wire.Extras{}}))
 		d.timer = m.Clock.AfterFunc(DiscountDrift(d.MaxHold), func() { lr.checkMaxHold(d) })
 	}
 	return true
@@ -494,7 +496,7 @@ func (lr *lockRequest) checkMaxHold(d *holdDetails) {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	switch {
-	case lr.endErr() != nil:
+	case lr.recordedEndErr() != nil:
 	case lr.maxHoldExpired():
 		lr.markLostLocked(errs.ErrMaxHold)
 	default:
@@ -502,8 +504,8 @@ func (lr *lockRequest) checkMaxHold(d *holdDetails) {
 	}
 }
 
-// findStoredRequest returns the request's record in the replicated state, or nil.
-func (lr *lockRequest) findStoredRequest(state lockfsm.View) *queue.Claim {
+// lookUpInState returns the request's record in the replicated state, or nil.
+func (lr *lockRequest) lookUpInState(state lockfsm.View) *queue.Claim {
 	return state.Claim(lr.session.id, lr.name, lr.seq)
 }
 

@@ -59,7 +59,7 @@ func newTestRequest() (c *lockRequest, wake chan struct{}) {
 	m.groups = []*Group{g}
 	g.proposer.init(func() {}, func(*wire.Command) bool { return false })
 	wake = m.newWakeChan()
-	return &lockRequest{session: &groupSession{Session: &Session{manager: m, state: sessionOpen}, g: g}, name: "job", wake: wake}, wake
+	return &lockRequest{session: &groupSession{Session: &Session{manager: m, state: sessionOpen}, group: g}, name: "job", wake: wake}, wake
 }
 
 // Every method leads from every state to where the diagram says, in walks at random that
@@ -74,7 +74,7 @@ func TestRequestDiagram(t *testing.T) {
 	visits := make(map[visit]int)
 	for len(visits) < int(requestDone+1)*len(requestSteps)-1 || visits[visit{requestDone, 0}] < 100 {
 		c, wake := newTestRequest()
-		stream := &c.session.g.proposer
+		stream := &c.session.group.proposer
 		answered, gaveUp, partQueued := false, false, false
 		var freed chan struct{}
 		for range 30 {
@@ -97,7 +97,7 @@ func TestRequestDiagram(t *testing.T) {
 			require.Equal(t, want != requestNew && want != requestDone, known, about...)
 			require.LessOrEqual(t, c.session.requests.len(), 1, about...)
 			if want > requestGranted && !gaveUp && step.name != "abandon" {
-				require.Error(t, c.endErr(), about...)
+				require.Error(t, c.recordedEndErr(), about...)
 			}
 
 			var say []wire.Op
@@ -153,7 +153,7 @@ func TestRequestReleaseAfterMaxHold(t *testing.T) {
 		require.ErrorIs(t, c.releaseLocked(), cause)
 		require.ErrorIs(t, c.releaseLocked(), cause, "again")
 		require.Equal(t, want, c.state())
-		require.Len(t, c.session.g.proposer.urgent, int(want-requestLost), "released once, or not at all")
+		require.Len(t, c.session.group.proposer.urgent, int(want-requestLost), "released once, or not at all")
 	}
 }
 
@@ -163,10 +163,10 @@ func TestRequestIsSmall(t *testing.T) { require.LessOrEqual(t, unsafe.Sizeof(Hol
 // Whoever hears that the hold is over may close its session. That must not come before the word of who is to have the lock.
 func TestHandOverComesBeforeTheEndOfItsSession(t *testing.T) {
 	h := newTestHold()
-	g := h.session.g
+	g := h.session.group
 	var over []error
 	g.proposer.wakeSender = func() { // the node's mutex is held
-		over = append(over, h.endErr())
+		over = append(over, h.recordedEndErr())
 		g.calls.complete(g.proposer.urgent[0].Extras.Call, Reply{})
 	}
 	require.NoError(t, h.HandOverUnchecked(t.Context(), sessions.ID{Replica: 2, Epoch: 1, Seq: 1}))

@@ -6,10 +6,11 @@ import (
 	"slices"
 )
 
-// A lock set is a hold on names in several Raft groups. It consists of one hold per group, its parts, and is held while
-// all parts are. A set has no fencing token of its own. Groups count tokens independently. If the set used the largest
-// token of its parts, that token would be ahead of the other groups' counters, and a store that had seen it would
-// reject the next holders of their names.
+// A lock set is the result of acquiring several locks whose names belong to different Raft groups. The locks of each
+// group are acquired as a separate Hold, called a part. The set is a Hold too, and is held while all of its parts are.
+// A set has no fencing token of its own. Groups count tokens independently. If the set used the largest token of its
+// parts, that token would be ahead of the other groups' counters, and a store that had seen it would reject the next
+// holders of their names.
 
 // splitByGroup splits the arguments of an acquire by the groups of its names, in group order.
 func (m *Manager) splitByGroup(r AcquireArgs) (byGroup []AcquireArgs) {
@@ -32,7 +33,7 @@ func (m *Manager) splitByGroup(r AcquireArgs) (byGroup []AcquireArgs) {
 
 // acquireSet acquires the parts of a lock set one group at a time, and holds the earlier parts while it waits for the
 // later ones. All callers use the same order, so they cannot deadlock. If a part is lost meanwhile or cannot be
-// acquired, all parts are released.
+// acquired, all parts are released. queued reports whether any part waited in a lock's queue.
 func (s *Session) acquireSet(ctx context.Context, r AcquireArgs, byGroup []AcquireArgs, wait bool) (_ *Hold, queued bool, err error) {
 	var parts []*Hold
 	inner := ctx // also canceled when a part is lost
@@ -69,7 +70,7 @@ func (s *Session) rollBackSet(ctx context.Context, r AcquireArgs, parts []*Hold,
 		_ = p.releaseLocked()
 		// If ctx has ended, the loop below does not wait for the release. Make later reads in this process wait for it
 		// instead.
-		p.session.g.proposer.requireFlush()
+		p.session.group.proposer.raiseFlushTarget()
 	}
 	m.Mu.Unlock()
 	for _, p := range parts {
@@ -86,12 +87,12 @@ func (s *Session) joinSet(r AcquireArgs, parts []*Hold) (*Hold, error) {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	d := newHoldDetails(r)
-	d.ungrantedNames, d.parts = 0, parts
+	d.numUngranted, d.parts = 0, parts
 	h := &Hold{lockRequest{session: parts[0].session, name: r.Name}}
 	h.setState(requestGranted)
 	for _, p := range parts {
-		if p.endErr() != nil {
-			return nil, fmt.Errorf("acquire %s: %w", r.Quoted(), p.endErr())
+		if p.recordedEndErr() != nil {
+			return nil, fmt.Errorf("acquire %s: %w", r.Quoted(), p.recordedEndErr())
 		}
 		pd := p.ensureDetailsLocked()
 		pd.parentSet = &h.lockRequest

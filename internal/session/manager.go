@@ -27,12 +27,12 @@ import (
 type Manager struct {
 	*proc.Env // the node's environment: the mutex Mu, the clocks and the logger
 	roleConfig
-	cfg     Config
-	backend Backend
-	router  Router
-	groups  []*Group
-	quotas  *quota.Set // nil if there are none
-	pacer   tokenPacer // keeps fencing tokens from outrunning the wall clock
+	cfg        Config
+	backend    Backend
+	router     Router
+	groups     []*Group
+	quotas     *quota.Set // nil if there are none
+	tokenPacer tokenPacer // keeps fencing tokens from outrunning the wall clock
 
 	// These fields are read without Env.Mu, most of them on every call.
 	defaultSession atomic.Pointer[Session]                // used by calls that name no session
@@ -42,14 +42,14 @@ type Manager struct {
 	warnedTicks    sync.Map                               // by job name, the tick (scheduled run) that warnIfTickAhead last logged
 	lastContact    atomic.Int64                           // when all groups were last seen to have a quorum, by Env.Uptime
 	outage         atomic.Pointer[locktype.NoQuorumError] // the current loss of quorum, or nil
-	work           chan *Group                            // assigns groups to idle senders
+	work           chan *Group                            // passes groups that have commands to propose to idle sender goroutines
 	started        chan struct{}                          // closed by Start
 	renewWake      chan struct{}                          // makes renewLoop recompute which renewals are due
 
 	// Env.Mu guards the fields below.
 	self                        sessions.ID  // replica ID and epoch of this incarnation; Seq is 0
 	backupSum                   string       // checksum of the backup that the cluster was bootstrapped from, if any
-	draining                    bool         // shutdown has started, so new sessions are rejected
+	rejectNewSessions           bool         // shutdown has started, so new sessions are rejected
 	defaultOpening              *pendingOpen // set while the default session is being opened
 	idleSenders                 int          // number of sender goroutines that wait for work
 	sessions                    map[uint64]*Session
@@ -86,8 +86,8 @@ func New(e *proc.Env, cfg Config, b Backend) *Manager {
 	return newManager(e, cfg, b, roleConfig{
 		leasePolicy: ttlLease{},
 		sending: sendConfig{
-			maxInFlight: limits.MaxInflightBatches, maxIdleSenders: limits.MaxInflightBatches,
-			batchBackoff: backoff.Default(), entryBackoff: backoff.Default(),
+			maxInFlight: limits.MaxInflightBatches, senderPoolSize: limits.MaxInflightBatches,
+			batchBackoff: backoff.Default(), nonBatchBackoff: backoff.Default(),
 		},
 		admissionGate: admission.New(e, shard.Slots),
 	})
@@ -95,12 +95,12 @@ func New(e *proc.Env, cfg Config, b Backend) *Manager {
 
 func newManager(e *proc.Env, cfg Config, b Backend, role roleConfig) *Manager {
 	m := &Manager{
-		Env: e, roleConfig: role, cfg: cfg, backend: b, quotas: cfg.Quotas, pacer: tokenPacer{clk: e.Clock},
+		Env: e, roleConfig: role, cfg: cfg, backend: b, quotas: cfg.Quotas, tokenPacer: tokenPacer{clk: e.Clock},
 		sessions:    make(map[uint64]*Session),
-		work:        make(chan *Group, role.sending.maxIdleSenders),
+		work:        make(chan *Group, role.sending.senderPoolSize),
 		renewWake:   make(chan struct{}, 1),
 		started:     make(chan struct{}),
-		idleSenders: role.sending.maxIdleSenders,
+		idleSenders: role.sending.senderPoolSize,
 	}
 	for i := range cfg.Groups {
 		m.groups = append(m.groups, newGroup(m, i))
@@ -119,12 +119,12 @@ func (m *Manager) SetIncarnationLocked(self sessions.ID, backupSum string) {
 	m.self, m.backupSum = self, backupSum
 }
 
-// Start starts the sender goroutines and the renewal loop.
+// Start starts the renewal loop and the pool of senders, the goroutines that propose batches of commands.
 func (m *Manager) Start() {
 	close(m.started)
 	m.Goroutines.Go(m.renewLoop)
-	for range m.sending.maxIdleSenders {
-		m.Goroutines.Go(func() { m.sendLoop(nil) })
+	for range m.sending.senderPoolSize {
+		m.Goroutines.Go(func() { m.sendLoop(nil /* no group assigned yet */) })
 	}
 }
 
@@ -187,7 +187,8 @@ func (m *Manager) GroupOf(name string) *Group {
 	return m.groups[shard.GroupOf(name, len(m.groups))]
 }
 
-// encode timestamps and encodes a log entry. Its proposer defaults to this incarnation.
+// encode timestamps a log entry and encodes it, with no minimum format version. Its proposer defaults to this
+// incarnation.
 func (m *Manager) encode(e wire.Entry) []byte { return m.encodeVersion(wire.AnyVersion, e) }
 
 // encodeVersion is like encode, but uses at least the given format version.
@@ -219,7 +220,7 @@ func (m *Manager) FailLocked(err error) {
 	for _, s := range m.sessions {
 		m.endSessionLocked(s, err)
 		for _, gs := range s.groupSessions {
-			if gs == nil {
+			if gs == nil { // the session has not used this Raft group
 				continue
 			}
 			for req := range gs.requests.all() {

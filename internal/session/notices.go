@@ -39,7 +39,7 @@ func (m *RemoteManager) ApplyNotices(group int, notices []wire.Notice) {
 // applyNotices implements ApplyNotices. It calls afterLocked last, with Manager.Mu still held.
 func (g *remoteGroup) applyNotices(notices []wire.Notice, afterLocked func()) {
 	var unsent wire.Entry
-	g.Machine.Update(func() { // only for the lock of the client's (almost empty) state machine
+	g.Machine.Update(func() { // changes nothing, but takes the state machine's mutex, which the handlers require
 		m := g.manager
 		m.Mu.Lock()
 		defer m.Mu.Unlock()
@@ -50,14 +50,14 @@ func (g *remoteGroup) applyNotices(notices []wire.Notice, afterLocked func()) {
 			if e.Session.Replica != m.self.Replica || e.Session.Epoch != m.self.Epoch {
 				continue
 			}
-			// In a Batch effect, N is the batch number, and Cause is causeOK if this entry applied the batch.
-			if b := g.proposer.inFlight[e.N]; b != nil && e.Kind == lockfsm.Batch && e.Cause == causeOK {
+			batchNumber := e.N // if this is a Batch effect, whose Cause is set if the batch was skipped
+			if b := g.proposer.inFlight[batchNumber]; b != nil && e.Kind == lockfsm.Batch && e.Cause == causeOK {
 				applied = append(applied, b)
 			}
-			g.applyNoticeLocked(&e, (*noticeSource)(&notices[i]))
+			g.applyNoticeLocked(&e, (*noticeDetails)(&notices[i]))
 		}
 		for _, b := range applied { // all results of b have arrived, so a command without one was dropped
-			g.findDroppedLocked(b)
+			g.handleDroppedCommandsLocked(b)
 		}
 		unsent = g.prepareSendLocked() // the next batch, which this goroutine sends after unlocking; may be empty
 		afterLocked()
@@ -65,7 +65,7 @@ func (g *remoteGroup) applyNotices(notices []wire.Notice, afterLocked func()) {
 	g.sendInline(&unsent)
 }
 
-func (g *remoteGroup) applyNoticeLocked(e *lockfsm.Effect, n *noticeSource) {
+func (g *remoteGroup) applyNoticeLocked(e *lockfsm.Effect, n *noticeDetails) {
 	switch {
 	case e.Kind == lockfsm.Batch && e.Cause == lockfsm.CauseUnknownProcess: // the client registers anew on its next connection
 	case e.Kind == lockfsm.Batch && e.Cause == lockfsm.CauseGap:
@@ -75,14 +75,14 @@ func (g *remoteGroup) applyNoticeLocked(e *lockfsm.Effect, n *noticeSource) {
 	}
 	if e.Kind == lockfsm.Queued {
 		if req := g.requestLocked(e); req != nil {
-			req.ensureNotifier().blocker = n.held()
+			req.ensureNotifier().blocker = n.decodeHolders() // for the error, in case the caller stops waiting
 		}
 	}
 }
 
-// findDroppedLocked handles the commands that a replica removed from an applied batch. They had no effect, and never
-// will under their current numbers. The caller must hold Manager.Mu.
-func (g *remoteGroup) findDroppedLocked(b *batch) {
+// handleDroppedCommandsLocked handles the commands that a replica removed from an applied batch. They had no effect,
+// and a retransmission cannot change that, since each batch is applied only once. The caller must hold Manager.Mu.
+func (g *remoteGroup) handleDroppedCommandsLocked(b *batch) {
 	for i := range b.commands {
 		switch c := &b.commands[i]; {
 		case c.Op == wire.Acquire, c.Op == wire.AcquireWithOptions, c.Op == wire.AcquireCached: // the three forms of a lock request
@@ -163,11 +163,11 @@ func (m *RemoteManager) ApplyRejection(rej *protocol.RequestRejection) {
 	}
 }
 
-// A noticeSource is the effectSource of one notice.
-type noticeSource wire.Notice
+// A noticeDetails reads the details of an effect, such as the lock's holders, from the notice that reported it.
+type noticeDetails wire.Notice
 
-// held decodes what the replica has reported about the lock's holders.
-func (n *noticeSource) held() *locktype.HeldError {
+// decodeHolders decodes what the replica has reported about the lock's holders.
+func (n *noticeDetails) decodeHolders() *locktype.HeldError {
 	e := new(locktype.HeldError)
 	if json.Unmarshal([]byte(n.Detail), e) != nil {
 		e.Name = strings.Clone(n.Name)
@@ -175,11 +175,11 @@ func (n *noticeSource) held() *locktype.HeldError {
 	return e
 }
 
-func (n *noticeSource) heldError(*lockRequest, string) error { return n.held() }
+func (n *noticeDetails) heldError(*lockRequest, string) error { return n.decodeHolders() }
 
-func (n *noticeSource) lockMode(string) (mode queue.Mode, limit int, ok bool) {
-	held := n.held()
+func (n *noticeDetails) lockMode(string) (mode queue.Mode, limit int, ok bool) {
+	held := n.decodeHolders()
 	return held.Mode, held.Limit, true
 }
 
-func (n *noticeSource) permits(*lockRequest) []int { return machine.PermitIndexes(n.PermitIndexes) }
+func (n *noticeDetails) permits(*lockRequest) []int { return machine.PermitIndexes(n.PermitIndexes) }

@@ -131,19 +131,19 @@ type SessionOptions struct {
 	Owner      string // label that identifies the holder to others
 	MaxWaits   int    // most queues that the session may wait in; negative for no limit
 	Remote     bool   // the code that uses its locks runs in another process
-	ClosesLast bool   // close it last at shutdown: it holds this replica's ownership of some in-memory locks, which must move to another replica first
+	ClosesLast bool   // close it last at shutdown: its lock entitles this replica to serve a partition of the unreplicated locks
 	FirstLock  string // a lock name, in whose Raft group the session is opened first; "" for any group
 }
 
-// unlimited is the value of Session.maxWaits that sets no limit.
-const unlimited = math.MaxUint64
+// unlimitedWaits is the value of Session.maxWaits that sets no limit.
+const unlimitedWaits = math.MaxUint64
 
-// noWaitLimit is the value of SessionOptions.MaxWaits that sets no limit.
-const noWaitLimit = -1
+// unlimitedWaitsOption is the value of SessionOptions.MaxWaits that sets no limit.
+const unlimitedWaitsOption = -1
 
 // SessionDefaults returns the default options of a session.
 func (m *Manager) SessionDefaults() SessionOptions {
-	return SessionOptions{TTL: m.SessionTTL, Owner: m.Owner, MaxWaits: noWaitLimit}
+	return SessionOptions{TTL: m.SessionTTL, Owner: m.Owner, MaxWaits: unlimitedWaitsOption}
 }
 
 // DiscountDrift returns seven eighths of d, a duration that another process measures, such as MaxHold or a lease. This

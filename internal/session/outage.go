@@ -57,7 +57,8 @@ func (m *Manager) AllGroupsInContact() bool {
 	return !slices.ContainsFunc(m.groups, func(g *Group) bool { return !m.backend.InContact(g.Index) })
 }
 
-// SinceContact returns the time since a call of this method last found all groups in contact with a quorum.
+// PollSinceContact checks whether all groups are in contact with a quorum, and returns the time since a check last
+// succeeded. The result is accurate only if it is called regularly.
 func (m *Manager) SinceContact() time.Duration {
 	now := m.Uptime()
 	if m.AllGroupsInContact() {

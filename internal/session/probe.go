@@ -9,23 +9,23 @@ import "github.com/quorumlock/quorumlock/internal/session/quota"
 func CheckQuotasForTest(m *Manager) string {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
-	var all []quota.LiveSession
+	var all []quota.ExpectedUsage
 	for _, s := range m.sessions {
-		live := quota.LiveSession{ID: s.id, Account: s.quota}
+		expected := quota.ExpectedUsage{ID: s.id, Account: s.quota}
 		s.forEachGroupLocked(func(gs *groupSession) {
 			for req := range gs.requests.all() {
-				// Skip the placeholder for an idle lock that has left this process's cache. It stops counting at once,
-				// before the cluster frees it. Such a request is releasing, has one name, and has had its quotaRule
-				// cleared.
+				// Count every request except one kind. When this process gives up a released lock that it had kept
+				// cached, a placeholder request tracks the release, and counts against no quota. A placeholder is in
+				// state requestReleasing, has no quotaRule, and has one name.
 				if req.state() != requestReleasing || req.quotaRule != 0 || len(req.names()) > 1 {
-					live.Names = append(live.Names, req.names()...)
+					expected.Names = append(expected.Names, req.names()...)
 					if req.mayWait && !req.wasGranted() {
-						live.Waiting = append(live.Waiting, req.names()...)
+						expected.Waiting = append(expected.Waiting, req.names()...)
 					}
 				}
 			}
 		})
-		all = append(all, live)
+		all = append(all, expected)
 	}
 	return quota.RecountForTest(m.quotas, all)
 }

@@ -10,10 +10,10 @@ import (
 )
 
 const (
-	// maxSpareCommands bounds the capacity of a batch that is kept for reuse. Only an inline batch, which a caller
-	// sends itself without a sender goroutine, is reused.
+	// maxSpareCommands bounds the capacity of a batch that is kept for reuse. Only an inline batch, which is sent on a
+	// caller's goroutine instead of a sender goroutine, is reused.
 	maxSpareCommands = 256
-	// maxPending limits the length of two of a proposer's queues, acquires and calls. A command that finds its queue
+	// maxPending limits the length of the queues proposer.acquires and proposer.calls. A command that finds its queue
 	// full fails with ErrBusy. Releases are never rejected, since the number of grants bounds them.
 	maxPending = 1 << 17
 )
@@ -27,7 +27,7 @@ const (
 // caller stops waiting.
 type proposer struct {
 	urgent     []wire.Command // releases, cancels and the like; they are sent first and never withdrawn
-	calls      []wire.Command // session opens and calls, which are all other commands that expect a reply
+	calls      []wire.Command // request-response commands other than acquires, such as opening a session
 	acquires   []*lockRequest
 	lastBatch  uint64            // number of the last batch created
 	inFlight   map[uint64]*batch // batches in flight, by number
@@ -52,24 +52,25 @@ func (p *proposer) init(wakeSender func(), isWithdrawn func(*wire.Command) bool)
 
 // enqueueUrgent queues a command ahead of calls and acquires. Most such commands are applied after their caller has
 // returned, so enqueueUrgent makes Flush wait for them. Flush need not wait for a Release, whose caller waits itself,
-// nor for a ConfirmGrant, which only starts a hold's MaxHold timer.
+// nor for a ConfirmGrant, with which the holder only tells the cluster to start counting its maximum hold time.
 func (p *proposer) enqueueUrgent(c wire.Command) {
-	p.enqueueUrgentNoWake(c)
+	p.enqueueUrgentWithoutSending(c)
 	p.wakeSender()
 }
 
-// enqueueUrgentNoWake is like enqueueUrgent, but does not call wakeSender. The caller must see that the batch is sent.
-func (p *proposer) enqueueUrgentNoWake(c wire.Command) {
+// enqueueUrgentWithoutSending is like enqueueUrgent, but does not call wakeSender. The caller must see that the batch
+// is sent.
+func (p *proposer) enqueueUrgentWithoutSending(c wire.Command) {
 	p.urgent = append(p.urgent, c)
 	p.urgentEnqueued++
 	if c.Op != wire.Release && c.Op != wire.ConfirmGrant {
-		p.requireFlush()
+		p.raiseFlushTarget()
 	}
 }
 
-// requireFlush makes Flush wait for all urgent commands queued so far. It is called when a caller returns before its
-// commands are applied, so that later reads in this process see them.
-func (p *proposer) requireFlush() { p.flushTarget = p.urgentEnqueued }
+// raiseFlushTarget makes Flush wait for all urgent commands queued so far. It is called when a caller returns before
+// its commands are applied, so that later reads in this process see them.
+func (p *proposer) raiseFlushTarget() { p.flushTarget = p.urgentEnqueued }
 
 // enqueueCall queues a command that its caller may withdraw until it is sent.
 func (p *proposer) enqueueCall(c wire.Command) {
@@ -77,8 +78,8 @@ func (p *proposer) enqueueCall(c wire.Command) {
 	p.wakeSender()
 }
 
-// countWithdrawnCall records that an unsent call or session open was withdrawn.
-func (p *proposer) countWithdrawnCall() {
+// recordWithdrawnCall records that an unsent call or session open was withdrawn.
+func (p *proposer) recordWithdrawnCall() {
 	p.withdrawnCalls++
 	if 2*p.withdrawnCalls > len(p.calls) {
 		p.calls = compactQueue(p.calls, func(c wire.Command) bool { return p.isWithdrawn(&c) })
@@ -86,8 +87,8 @@ func (p *proposer) countWithdrawnCall() {
 	}
 }
 
-// countWithdrawnAcquire records that an unsent lock request was withdrawn.
-func (p *proposer) countWithdrawnAcquire() {
+// recordWithdrawnAcquire records that an unsent lock request was withdrawn.
+func (p *proposer) recordWithdrawnAcquire() {
 	p.withdrawnAcquires++
 	if 2*p.withdrawnAcquires > len(p.acquires) {
 		p.acquires = compactQueue(p.acquires, func(req *lockRequest) bool { return req.state() != requestUnsent })

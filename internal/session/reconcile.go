@@ -13,9 +13,9 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// ReconcileLocked brings this process's sessions, lock requests and calls up to date from the state machine, after a
-// snapshot has replaced log entries whose effects (results) the process never saw. The caller must hold the state
-// machine's lock and Manager.Mu.
+// ReconcileLocked brings this process's sessions, lock requests and calls (other commands that await a reply) up to
+// date from the state machine, after a snapshot has replaced log entries whose effects (results) the process never saw.
+// The caller must hold the state machine's lock and Manager.Mu.
 func (g *Group) ReconcileLocked() {
 	state := g.Machine.ViewLocked()
 	if p := state.Registry().Process(g.manager.self.Replica, g.manager.self.Epoch); p != nil {
@@ -39,6 +39,7 @@ func (g *Group) reconcileRequestsLocked(state lockfsm.View, p *sessions.Process)
 	g.reconcileSessionsLocked(state, p)
 	for _, gs := range g.sessions {
 		for _, req := range slices.SortedFunc(gs.requests.all(), compareSeq) {
+			// req.batch is 0 until the request is sent, and p.Batch is the last batch of this process that was applied.
 			if req.batch != 0 && req.batch <= p.Batch {
 				g.reconcileRequestLocked(state, req)
 			}
@@ -79,28 +80,29 @@ func compareSeq(a, b *lockRequest) int { return cmp.Compare(a.seq, b.seq) }
 //   - If its caller has given up (requestAbandoned), it is done.
 //   - Otherwise it was rejected. The reason is lost, so the request is retried.
 func (g *Group) reconcileRequestLocked(state lockfsm.View, req *lockRequest) {
-	stored := state.Claim(req.session.id, req.name, req.seq) // looks up the state's record of the request, its claim
+	stored := state.Claim(req.session.id, req.name, req.seq) // the state's record of the request, or nil
 	if stored == nil {
 		req = req.dropFromCacheLocked() // a cached lock may have passed to a later request of this process
 	}
 	switch {
 	case stored == nil && req.wasGranted():
+		// The first cause wins: endLocallyLocked does nothing to a hold that is already lost.
 		if req.maxHoldExpired() {
 			req.markLostLocked(errs.ErrMaxHold)
 		}
 		req.endLocallyLocked(&locktype.RevokedError{Audit: locktype.Audit{By: "unknown", Reason: "this replica fell behind and missed the revocation"}})
-		req.markDoneLocked()
+		req.markDoneLocked() // removes the request
 	case stored == nil && req.state() == requestAbandoned:
 		req.markDoneLocked()
 	case stored == nil:
 		req.enqueueLocked()
 	case stored.Holds():
-		for _, p := range stored.Parts() { // one claim per lock name
+		for _, part := range stored.Parts() { // one per lock name
 			name := req.name // an uncontended lock may be stored without a queue, and so without its name
-			if p.Queue() != nil {
-				name = p.Queue().Name
+			if part.Queue() != nil {
+				name = part.Queue().Name
 			}
-			req.grantLocked(name, p.Token, stored.Is(queue.Lingers), stateSource{g.Machine})
+			req.grantLocked(name, part.Token, stored.Is(queue.Lingers), machineDetails{g.Machine})
 		}
 		if stored.Mode != queue.Exclusive {
 			req.ensureDetailsLocked().Mode = stored.Mode // it may have been downgraded

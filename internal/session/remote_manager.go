@@ -12,10 +12,10 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
-// A RemoteManager is the session manager of a process that has no copy of the log. It sends its commands in batches,
-// each of which becomes one log entry, over a link, the connection to a replica. In return it receives notices, which
-// are the effects (results of log entries) that concern it, and a snapshot of its own part of the state at the start of
-// each link.
+// A RemoteManager is the session manager of a process that has no copy of the log. It talks to a replica over a
+// connection, called a link. It sends batches of commands, and each batch becomes one log entry. The replica sends back
+// notices, which report the results of those commands. At the start of each link, the replica also sends a snapshot of
+// the state that concerns this process.
 type RemoteManager struct {
 	*Manager
 	remoteGroups []*remoteGroup
@@ -25,7 +25,7 @@ type RemoteManager struct {
 	inheritedHolds, inheritedTimedHolds []*Hold
 }
 
-// A Link is the Backend of a RemoteManager.
+// A Link carries a RemoteManager's proposals and reads to a replica, over whichever connection is current.
 type Link interface {
 	Backend
 	// Push is like Propose, but does not block. It is called only when all earlier batches of the group are applied.
@@ -36,33 +36,35 @@ type Link interface {
 // Manager.Mu guards it.
 type remoteGroup struct {
 	*Group
-	remote    *RemoteManager
-	resending bool // a retransmission is scheduled
+	remoteManager *RemoteManager
+	resending     bool // a retransmission is scheduled
 	// A replica removes unauthorized and over-quota requests from a batch before it proposes the batch. rejections
 	// holds its reasons.
 	rejections map[protocol.RequestID]*protocol.RequestRejection
 }
 
-// maxInlineCommands is the most commands in a batch that a caller sends itself, without a sender goroutine.
+// maxInlineCommands is the most commands in a batch that is sent on a caller's goroutine instead of a sender goroutine.
 const maxInlineCommands = 2
 
 // NewRemote returns the session manager of a client. The cluster forgets the client if it is not renewed for
 // processTTL. A resumable client takes over the sessions of its previous incarnation.
 func NewRemote(e *proc.Env, cfg Config, processTTL time.Duration, resumable bool, l Link) *RemoteManager {
-	gate := admission.New(e, shard.Slots) // one lane (queue) per partition of the in-memory locks, and StrictLane for replicated locks
+	// The gate holds back acquires while latencies show an overload. It has one lane (queue) for each slot (partition)
+	// of the in-memory locks. This manager uses StrictLane, the lane of the Raft-replicated locks.
+	gate := admission.New(e, shard.Slots)
 	return newRemote(e, cfg, l, roleConfig{
 		leasePolicy: ttlLease{},
 		sending: sendConfig{
-			maxInFlight: limits.MaxInflightBatches, maxIdleSenders: limits.MaxInflightBatches,
-			maxInlineCommands: maxInlineCommands, push: l.Push, batchBackoff: linkBackoff(e), entryBackoff: linkBackoff(e),
+			maxInFlight: limits.MaxInflightBatches, senderPoolSize: limits.MaxInflightBatches,
+			maxInlineCommands: maxInlineCommands, push: l.Push, batchBackoff: linkBackoff(e), nonBatchBackoff: linkBackoff(e),
 		},
 		admissionGate: gate, admissionLane: StrictLane, observeLatency: gate.Observe,
 		processTTL: processTTL, maxSessions: limits.MaxClientSessions, resumable: resumable,
 	})
 }
 
-// linkBackoff returns the delay before an entry is sent again over a link. Propose returns as soon as the entry is sent,
-// so the delay must leave time for its effects to arrive.
+// linkBackoff returns the delay before an entry is sent again over a link. Propose returns as soon as the entry is
+// sent, so the delay must leave time for its results to arrive.
 func linkBackoff(e *proc.Env) backoff.Exponential {
 	return backoff.Exponential{Min: e.ElectionTimeout, Max: e.ElectionTimeout}
 }
@@ -70,7 +72,7 @@ func linkBackoff(e *proc.Env) backoff.Exponential {
 func newRemote(e *proc.Env, cfg Config, l Link, role roleConfig) *RemoteManager {
 	m := &RemoteManager{Manager: newManager(e, cfg, l, role)}
 	for _, g := range m.groups {
-		rg := &remoteGroup{Group: g, remote: m}
+		rg := &remoteGroup{Group: g, remoteManager: m}
 		g.Machine.OnRestore(rg.reconcileClientSnapshot)
 		m.remoteGroups = append(m.remoteGroups, rg)
 	}

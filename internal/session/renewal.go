@@ -18,8 +18,8 @@ type renewalTracker struct {
 	lastAckedSendTime time.Duration // send time of the last acknowledged renewal
 	nextAck           chan struct{} // closed and replaced at each acknowledgement
 
-	// A renewal that was sent before this time does not extend the local leases. That limits how often all sessions are
-	// visited.
+	// A renewal that was sent before this time does not extend the local leases. Extending them loops over all
+	// sessions, so it must not happen too often.
 	skipSentBefore time.Duration
 }
 
@@ -29,14 +29,14 @@ type renewal struct {
 }
 
 // ack records that renewal k was applied. It returns false if k is stale or unknown.
-func (h *renewalTracker) ack(k uint64) bool {
-	r := h.sent[k%uint64(len(h.sent))]
-	if r.number != k || k <= h.acked {
+func (t *renewalTracker) ack(number uint64) bool {
+	r := t.sent[number%uint64(len(t.sent))]
+	if r.number != number || number <= t.acked {
 		return false
 	}
-	h.acked, h.lastAckedSendTime = k, r.at
-	close(h.nextAck)
-	h.nextAck = make(chan struct{})
+	t.acked, t.lastAckedSendTime = number, r.at
+	close(t.nextAck)
+	t.nextAck = make(chan struct{})
 	return true
 }
 
@@ -68,8 +68,8 @@ func (m *Manager) renewLoop() {
 }
 
 // nextRenewals returns the groups in which a renewal is due, and the time until the next one, which is negative if
-// there is none. exitLoop reports that no renewals are needed for now: renewLoop must exit, and the lease policy starts
-// a new one later.
+// there is none. exitLoop reports that no renewals are needed for now: renewLoop must exit. That happens in an idle
+// client, whose m.leasePolicy restarts the loop when it is needed.
 func (m *Manager) nextRenewals() (wait time.Duration, due []*Group, exitLoop bool) {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
@@ -78,7 +78,7 @@ func (m *Manager) nextRenewals() (wait time.Duration, due []*Group, exitLoop boo
 	}
 	wait = -1
 	for _, g := range m.groups {
-		if g.renewalAcked != nil {
+		if g.pendingRenewal != nil {
 			continue // renew signals renewWake when it finishes
 		}
 		shortest := g.shortestTTLLocked()
@@ -91,7 +91,7 @@ func (m *Manager) nextRenewals() (wait time.Duration, due []*Group, exitLoop boo
 		}
 		switch {
 		case left <= 0:
-			g.renewalAcked = g.renewals.nextAck
+			g.pendingRenewal = g.renewals.nextAck
 			due = append(due, g)
 		case wait < 0 || left < wait:
 			wait = left
@@ -115,13 +115,13 @@ func (g *Group) shortestTTLLocked() (shortest time.Duration) {
 
 // renew proposes renewals until one is acknowledged.
 func (g *Group) renew() {
-	_ = g.proposeUntilApplied(g.renewalAcked, g.manager.sending.entryBackoff, func() []byte {
+	_ = g.proposeUntilApplied(g.pendingRenewal, g.manager.sending.nonBatchBackoff, func() []byte {
 		incarnation, k := g.nextRenewal()
 		return g.manager.encode(wire.Entry{Replica: incarnation.Replica, Epoch: incarnation.Epoch, Renewal: k})
 	})
 	g.manager.Mu.Lock()
 	defer g.manager.Mu.Unlock()
-	g.renewalAcked = nil
+	g.pendingRenewal = nil
 	proc.Signal(g.manager.renewWake)
 }
 
@@ -153,6 +153,6 @@ type Lease struct {
 func (g *Group) Lease() Lease {
 	g.manager.Mu.Lock()
 	defer g.manager.Mu.Unlock()
-	h, ttl := &g.renewals, g.shortestTTLLocked()
-	return Lease{Renewed: h.lastAckedSendTime, Acked: h.acked != 0, ShortestTTL: ttl, Expiry: h.lastAckedSendTime + g.manager.leasePolicy.leaseLengthLocked(ttl)}
+	renewals, ttl := &g.renewals, g.shortestTTLLocked()
+	return Lease{Renewed: renewals.lastAckedSendTime, Acked: renewals.acked != 0, ShortestTTL: ttl, Expiry: renewals.lastAckedSendTime + g.manager.leasePolicy.leaseLengthLocked(ttl)}
 }

@@ -14,15 +14,16 @@ func (lr *lockRequest) command() wire.Command {
 	c := wire.Command{Op: wire.Acquire, Session: lr.session.id.Seq, RequestSeq: lr.seq,
 		Name: lr.name, Mode: uint8(queue.Exclusive), Wait: lr.mayWait, MaxWaiters: uint64(lr.maxQueue)}
 	d := lr.details.Load()
-	if d == nil || !d.extended {
+	if d == nil || !d.needsExtras {
 		return c
 	}
 	c.Op, c.Name, c.Mode = wire.AcquireWithOptions, "", uint8(d.Mode)
 	if d.Linger > 0 {
 		c.Op = wire.AcquireCached
 	}
-	// Total is the capacity of a semaphore, and MaxWaits the most queues that the session may wait in. Delay is how
-	// long the lock stays unavailable after the hold is lost.
+	// Total is the capacity of a semaphore. MaxWaits is the most queues that the session may wait in, whereas
+	// MaxWaiters above limits the length of this lock's queue. Delay is how long the lock stays unavailable after the
+	// hold is lost.
 	c.Extras = &wire.Extras{
 		Names: d.names, Permits: uint64(d.Permits), Total: uint64(d.Limit), MaxWaits: lr.session.maxWaits,
 		MaxHold: Milliseconds(d.MaxHold), MinHold: Milliseconds(d.MinHold), Delay: Milliseconds(d.Delay), Value: d.Value,
@@ -44,7 +45,7 @@ func (lr *lockRequest) size() int {
 
 // enqueueOpLocked queues a Cancel or Release command for the request.
 func (lr *lockRequest) enqueueOpLocked(op wire.Op) {
-	lr.session.g.proposer.enqueueUrgent(lr.fillCommand(wire.Command{Op: op}))
+	lr.session.group.proposer.enqueueUrgent(lr.fillCommand(wire.Command{Op: op}))
 }
 
 // fillCommand returns c with the fields that identify the request filled in.

@@ -13,8 +13,8 @@ import (
 )
 
 // This file sends batches to the log. Each batch in flight has a sender goroutine, which proposes it until it is
-// applied. A batch is filled from three queues: urgent commands (such as releases and cancels), calls (session opens
-// and any other command that expects a reply), and acquires.
+// applied. A batch is filled from three queues: urgent commands such as releases and cancels, acquires, and calls. A
+// call is any other command that expects a reply. Session opens share the queue of the calls.
 //
 // There is one shortcut. If the backend can send without blocking and nothing is in flight, the goroutine that has work
 // makes the first attempt itself, which saves two goroutine switches. Such an inline batch gets a sender only if it must
@@ -23,14 +23,14 @@ import (
 // A sendConfig holds the parameters for sending batches.
 type sendConfig struct {
 	maxInFlight    int // how many batches of one group may be in flight
-	maxIdleSenders int // how many sender goroutines may wait for work instead of exiting
+	senderPoolSize int // how many sender goroutines may wait for work instead of exiting
 
 	maxInlineCommands int                           // the most commands in an inline batch; 0 disables the shortcut
 	push              func(group int, e wire.Entry) // sends an inline batch; a pointer argument would escape to the heap
 
 	// The delays before a batch, or any other log entry, is proposed again. A new leader or link (connection to a
 	// replica) cuts them short. With the zero value there is no timer, and only a new leader or link causes a retry.
-	batchBackoff, entryBackoff backoff.Exponential
+	batchBackoff, nonBatchBackoff backoff.Exponential
 }
 
 // An inlineBatch is a batch in flight that has no sender. Manager.Mu guards it.
@@ -50,9 +50,9 @@ func (g *Group) canSendLocked() bool {
 	return !g.proposer.empty() && g.manager.ErrLocked() == nil && g.IsReady()
 }
 
-// assignSenderLocked assigns another sender to the group, if it has queued commands and fewer than maxInFlight batches
-// are in flight.
-func (g *Group) assignSenderLocked() {
+// maybeStartSenderLocked assigns another sender to the group, if it has queued commands and fewer than maxInFlight
+// batches are in flight.
+func (g *Group) maybeStartSenderLocked() {
 	m, busy := g.manager, g.senders
 	if g.inline.batch != nil {
 		busy++
@@ -69,8 +69,8 @@ func (g *Group) assignSenderLocked() {
 	m.Goroutines.Go(func() { m.sendLoop(g) })
 }
 
-// prepareSendLocked is like assignSenderLocked, but may return the next batch for the caller to send. The caller must
-// pass the result to sendInline after it has released Manager.Mu.
+// prepareSendLocked is like maybeStartSenderLocked, but may return the next batch for the caller to send. The caller
+// must pass the result to sendInline after it has released Manager.Mu.
 func (g *Group) prepareSendLocked() (e wire.Entry) {
 	m, p := g.manager, &g.proposer
 	if len(p.inFlight) == 0 && p.queuedCalls()+p.queuedAcquires()+len(p.urgent) <= m.sending.maxInlineCommands && g.canSendLocked() {
@@ -80,7 +80,7 @@ func (g *Group) prepareSendLocked() (e wire.Entry) {
 			g.armRetransmitLocked()
 		}
 	}
-	g.assignSenderLocked()
+	g.maybeStartSenderLocked()
 	return e
 }
 
@@ -121,16 +121,18 @@ func (g *Group) retransmitInlineLocked() {
 	})
 }
 
-// resendLocked retransmits everything that is in flight, without delay.
+// resendLocked retransmits everything that is in flight, without delay. Canceling the current attempts makes each
+// sender retry.
 func (g *Group) resendLocked() {
 	g.cancelAttempts()
 	g.attemptCtx, g.cancelAttempts = context.WithCancel(g.manager.Ctx)
 	g.retransmitInlineLocked()
 }
 
-// batchAckedLocked reports the latency of a batch that is known to be applied, and clears it if it is the inline batch.
-// During startup, the group may become ready with it. An inline batch has no sender that would go on to the next one,
-// so the code that applied it must call assignSenderLocked or prepareSendLocked afterwards.
+// batchAckedLocked is called when a batch is known to be applied. It reports the batch's latency to the overload
+// control, and clears g.inline if that is the batch. If startup was waiting for the batch, the group may now accept
+// requests. An inline batch has no sender that would go on to the next one, so the code that applied it must call
+// maybeStartSenderLocked or prepareSendLocked afterwards.
 func (g *Group) batchAckedLocked(b *batch) {
 	if m := g.manager; m.observeLatency != nil {
 		m.observeLatency(m.admissionLane, m.Uptime()-b.createdAt)
@@ -176,14 +178,14 @@ func (g *Group) nextBatch() (b *batch, stay bool) {
 	}
 	if b == nil {
 		g.senders--
-		if stay = m.idleSenders < m.sending.maxIdleSenders; stay {
+		if stay = m.idleSenders < m.sending.senderPoolSize; stay {
 			m.idleSenders++
 		}
 		return nil, stay
 	}
 	b.applied = make(chan struct{})
 	g.recordBatchLocked(b)
-	g.assignSenderLocked()
+	g.maybeStartSenderLocked()
 	return b, true
 }
 
@@ -213,8 +215,8 @@ func (g *Group) entryLocked(b *batch) wire.Entry {
 		b.commands = slices.DeleteFunc(b.commands, func(c wire.Command) bool { return g.isAbandonedLocked(&c) })
 	}
 	b.attempted = true
-	renewal, at := g.manager.leasePolicy.prepareBatchLocked(g, b)
-	return wire.Entry{Replica: b.incarnation.Replica, Epoch: b.incarnation.Epoch, Renewal: renewal, At: at, Batch: b.number, Commands: b.commands}
+	renewal, unixMilli := g.manager.leasePolicy.prepareBatchLocked(g, b) // a batch may also carry a session renewal
+	return wire.Entry{Replica: b.incarnation.Replica, Epoch: b.incarnation.Epoch, Renewal: renewal, At: unixMilli, Batch: b.number, Commands: b.commands}
 }
 
 // isAbandonedLocked reports whether the caller of a command has stopped waiting for it.
@@ -228,7 +230,7 @@ func (g *Group) isAbandonedLocked(c *wire.Command) bool {
 		}
 		req := gs.requests.get(c.RequestSeq)
 		return req != nil && req.state() == requestAbandoned
-	case c.Op == wire.HandOver: // it releases the lock even if the transfer fails
+	case c.Op == wire.HandOver: // passes a lock to a waiter; it must be sent, since it is also the release
 		return false
 	}
 	return c.Extras != nil && c.Extras.Call != 0 && g.calls.pending[c.Extras.Call] == nil

@@ -33,32 +33,32 @@ type Session struct {
 	ttl     time.Duration
 	owner   string
 
-	maxWaits   uint64   // most queues that the session may wait in
-	remote     bool     // the code that uses its locks runs in another process
-	closesLast bool     // closed last at shutdown, since this replica owns a slot through it
-	parent     *Session // in a SlotManager, the application's session that this one represents; else nil
+	maxWaits       uint64   // most queues that the session may wait in
+	holderIsRemote bool     // the code that uses its locks runs in another process
+	closesLast     bool     // closed last at shutdown, since it holds the lock that makes this replica a slot's owner
+	parent         *Session // in a SlotManager, the application's session that this one represents; else nil
 
-	done            chan struct{} // closed when the session ends in this process
-	openedInCluster chan struct{} // closed once the cluster has opened the session
-	endedInCluster  chan struct{} // closed once the cluster has ended the session
+	done           chan struct{} // closed when the session ends in this process
+	usable         chan struct{} // closed once the cluster has opened the session and it may be used
+	endedInCluster chan struct{} // closed once the cluster has ended the session
 
 	// leaseExpiry is the end of the local lease, the time for which this process may use the session's locks without
 	// another renewal. It is a reading of Manager.LeaseClock: see local_lease.go. It is 0 until the session is open.
 	leaseExpiry atomic.Int64
 
 	// Manager.Mu guards the fields below.
-	state                sessionState
-	groupSessions        []*groupSession       // by group index; nil for a group that the session has not used
-	liveGroups           int                   // number of groups that have not ended the session
-	awaitingTakeover     bool                  // it is passing between two runs of this client, so its locks must not be freed: see TakeOver
-	dormant              bool                  // only in a slot: it holds nothing, so its renewals and expiry are paused
-	cause                error                 // why the session ended
-	timer                *clock.Timer          // runs checkLease
-	inJeopardy           bool                  // half of the local lease has passed since the last renewal
-	notifying            bool                  // a goroutine is calling OnJeopardy
-	pendingJeopardyUntil time.Time             // the lease's end, for that goroutine to pass to its next call; zero for none
-	quota                quota.Account         // usage of the per-session quotas
-	children             map[*Manager]*Session // the sessions that represent this one in slots, by the slot's manager
+	state                  sessionState
+	groupSessions          []*groupSession       // by group index; nil for a group that the session has not used
+	liveGroups             int                   // number of groups that have not ended the session
+	awaitingTakeover       bool                  // it awaits takeover by a restarted client, so its locks must not be freed: see TakeOver
+	dormant                bool                  // only in a slot: it holds nothing, so its renewals and expiry are paused
+	cause                  error                 // why the session ended
+	timer                  *clock.Timer          // runs checkLease
+	inJeopardy             bool                  // half of the local lease has passed since the last renewal
+	notifying              bool                  // a goroutine is calling OnJeopardy
+	queuedJeopardyDeadline time.Time             // the argument of an OnJeopardy call that waits for the running one; zero for none
+	quota                  quota.Account         // usage of the per-session quotas
+	children               map[*Manager]*Session // the sessions that represent this one in slots, by the slot's manager
 }
 
 type sessionState uint8
@@ -107,7 +107,7 @@ func (m *Manager) tryOpen(ctx context.Context, o SessionOptions) (*Session, erro
 		return nil, err
 	}
 	select {
-	case <-s.openedInCluster:
+	case <-s.usable:
 	case <-s.done:
 	case <-ctx.Done():
 		if m.abandonSession(s) {
@@ -135,9 +135,9 @@ func (m *Manager) startSession(o SessionOptions) (*Session, error) {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	switch {
-	case m.ErrLocked() != nil:
+	case m.ErrLocked() != nil: // the node has stopped
 		return nil, m.ErrLocked()
-	case m.draining:
+	case m.rejectNewSessions:
 		return nil, errs.ErrClosed
 	case m.maxSessions > 0 && len(m.sessions) >= m.maxSessions:
 		return nil, fmt.Errorf("%w: a client may have %d sessions", errs.ErrBusy, m.maxSessions)
@@ -153,8 +153,8 @@ func (m *Manager) startSession(o SessionOptions) (*Session, error) {
 	m.lastSession++
 	s := m.newSessionLocked(m.lastSession, o)
 	s.ensureGroupSessionLocked(first)
-	// A group removes a client that has no session in it after processTTL without a renewal, and then all groups reject
-	// the client. So a session with a longer TTL must be open in every group.
+	// A session whose TTL exceeds processTTL must be open in every group. Otherwise a group without the session would
+	// forget this client after processTTL without a renewal, and then all groups would reject the client.
 	if m.processTTL > 0 && s.ttl > m.processTTL {
 		for _, g := range m.groups {
 			s.ensureGroupSessionLocked(g)
@@ -166,13 +166,13 @@ func (m *Manager) startSession(o SessionOptions) (*Session, error) {
 func (m *Manager) newSessionLocked(number uint64, o SessionOptions) *Session {
 	s := &Session{
 		manager: m, ttl: o.TTL.Truncate(time.Millisecond), owner: o.Owner,
-		id:              sessions.ID{Replica: m.self.Replica, Epoch: m.self.Epoch, Seq: number},
-		done:            make(chan struct{}),
-		openedInCluster: make(chan struct{}),
-		endedInCluster:  make(chan struct{}),
-		groupSessions:   make([]*groupSession, len(m.groups)),
+		id:             sessions.ID{Replica: m.self.Replica, Epoch: m.self.Epoch, Seq: number},
+		done:           make(chan struct{}),
+		usable:         make(chan struct{}),
+		endedInCluster: make(chan struct{}),
+		groupSessions:  make([]*groupSession, len(m.groups)),
 
-		maxWaits: unlimited, remote: o.Remote, closesLast: o.ClosesLast,
+		maxWaits: unlimitedWaits, holderIsRemote: o.Remote, closesLast: o.ClosesLast,
 		quota: m.quotas.NewAccount(),
 	}
 	if o.MaxWaits >= 0 {
@@ -195,7 +195,7 @@ func (s *Session) ensureGroupSessionLocked(g *Group) *groupSession {
 
 // addGroupSessionLocked creates the session's state in a group. The caller must hold Manager.Mu.
 func (s *Session) addGroupSessionLocked(g *Group) *groupSession {
-	gs := &groupSession{Session: s, g: g}
+	gs := &groupSession{Session: s, group: g}
 	s.groupSessions[g.Index] = gs
 	s.liveGroups++
 	g.sessions[s.id.Seq] = gs
@@ -275,7 +275,7 @@ func (s *Session) groups() (groups []*Group) {
 	defer s.manager.Mu.Unlock()
 	for _, gs := range s.groupSessions {
 		if gs != nil {
-			groups = append(groups, gs.g)
+			groups = append(groups, gs.group)
 		}
 	}
 	return groups
@@ -295,8 +295,9 @@ func (m *Manager) endSessionLocked(s *Session, cause error) {
 	for _, gs := range s.groupSessions {
 		if gs != nil {
 			for req := range gs.requests.all() {
-				// If the lock is cached in this process, stopCachingLocked returns the request of its current holder.
-				req.stopCachingLocked().endLocallyLocked(cause)
+				// This process may have cached the lock and granted it again locally, under a newer request.
+				newest := req.stopCachingLocked()
+				newest.endLocallyLocked(cause)
 			}
 		}
 	}
@@ -310,11 +311,11 @@ func (m *Manager) endSessionLocked(s *Session, cause error) {
 func (m *Manager) proposeEndLocked(s *Session) {
 	s.forEachGroupLocked(func(gs *groupSession) {
 		if gs.batch == 0 { // neither the Open command nor anything that depends on it was sent
-			gs.g.proposer.countWithdrawnCall()
+			gs.group.proposer.recordWithdrawnCall() // the proposer will skip the queued Open
 			m.removeGroupSessionLocked(gs, s.cause)
 			return
 		}
-		gs.g.proposer.enqueueUrgent(gs.endCommand(s.cause))
+		gs.group.proposer.enqueueUrgent(gs.endCommand(s.cause))
 	})
 }
 
@@ -323,7 +324,7 @@ func (m *Manager) proposeEndLocked(s *Session) {
 func (m *Manager) removeGroupSessionLocked(gs *groupSession, cause error) {
 	gs.removed = true
 	m.endSessionLocked(gs.Session, cause)
-	delete(gs.g.sessions, gs.id.Seq)
+	delete(gs.group.sessions, gs.id.Seq)
 	for req := range gs.requests.all() {
 		req.markDoneLocked()
 	}
@@ -411,7 +412,7 @@ func (m *Manager) openDefaultSession() *pendingOpen {
 // A groupSession is the state of a session in one group. Manager.Mu guards its fields.
 type groupSession struct {
 	*Session
-	g             *Group
+	group         *Group
 	openedInGroup bool          // the group has opened the session
 	removed       bool          // the group has ended the session
 	batch         uint64        // number of the batch that carries the Open command; 0 until it is sent
@@ -426,9 +427,9 @@ type groupSession struct {
 // may still be working too. So the Delay and MinHold options of their locks, which keep a lock unavailable for a while,
 // must apply. Only Evict applies them, so it is used if any request has one.
 //
-// A session that the group has not confirmed is always closed. It may be missing from the log, since a retransmission
-// omits an abandoned Open, and the state machine would then report no result for an Evict, so the wait for the end
-// would hang. Close is safe, since no lock of that group was handed to a caller.
+// If the group has not confirmed the session, the command is always Close. A retransmission omits an abandoned Open, so
+// the group may not know the session. An Evict would then produce no result, and the wait for the end would hang. Close
+// is safe, since no lock of that group was handed to a caller.
 func (gs *groupSession) endCommand(cause error) wire.Command {
 	if !gs.openedInGroup {
 		return wire.Command{Op: wire.Close, Session: gs.id.Seq}
@@ -436,7 +437,7 @@ func (gs *groupSession) endCommand(cause error) wire.Command {
 	if r := (*locktype.RevokedError)(nil); errors.As(cause, &r) {
 		return wire.Command{Op: wire.Evict, Extras: &wire.Extras{Target: gs.id, By: r.By, Reason: r.Reason}}
 	}
-	if gs.remote || errors.Is(cause, errs.ErrSessionExpired) {
+	if gs.holderIsRemote || errors.Is(cause, errs.ErrSessionExpired) {
 		for req := range gs.requests.all() {
 			if d := req.details.Load(); d != nil && d.Delay+d.MinHold > 0 {
 				return wire.Command{Op: wire.Evict, Extras: &wire.Extras{Target: gs.id}}

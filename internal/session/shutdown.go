@@ -17,29 +17,35 @@ import (
 // awaitQuorumLoss returns true once the quorum is lost, and false if its ctx ends first. It receives a function,
 // expired, that reports whether a running cluster would have expired the sessions by now.
 //
-// leaveTier, if not nil, ends this node's part in the fast tier, whose slots (partitions of the lock names) are each
-// served from one replica's memory. It closes the node's sessions in the slots, and hands over the slots that this
-// replica owns. It runs after the application's sessions are closed, so a slow slot delays no lock of the strict
-// (Raft-replicated) tier. The sessions that own slots are closed last.
+// Besides the Raft-replicated locks (the strict tier), there is a fast tier. Its lock names are partitioned into slots,
+// and one replica serves each slot from memory. The sessions end in three steps.
+//
+// First, the application's sessions are closed, so that a slow slot delays no lock of the strict tier. Second,
+// leaveFastTier, if not nil, closes this node's sessions in the slots, and hands over the slots that this replica
+// serves. Last come the internal sessions (closesLast), whose locks entitled this replica to serve those slots.
 func (m *Manager) CloseSessions(
-	ctx context.Context, awaitQuorumLoss func(ctx context.Context, expired func() bool) bool, leaveTier func(context.Context) error,
+	ctx context.Context, awaitQuorumLoss func(ctx context.Context, expired func() bool) bool, leaveFastTier func(context.Context) error,
 ) (quorumLost bool, err error) {
 	remaining := m.stopSessions(func(s *Session) bool { return !s.closesLast }) // all that the cluster has not ended yet
 	waiting, stop := context.WithCancelCause(ctx)
 	var watch sync.WaitGroup
 	defer watch.Wait()
 	defer stop(nil)
-	var tierLeft atomic.Bool // sessions in slots may have a longer TTL, and leaveTier waits for their expiry itself
+	// Report no expiry before leaveFastTier returns: sessions in slots may have a longer TTL, which it waits out
+	// itself.
+	var leaveReturned atomic.Bool
 	watch.Go(func() {
 		start := m.LeaseClock()
-		if awaitQuorumLoss(waiting, func() bool { return (leaveTier == nil || tierLeft.Load()) && m.wouldHaveExpired(remaining, start) }) {
+		if awaitQuorumLoss(waiting, func() bool {
+			return (leaveFastTier == nil || leaveReturned.Load()) && m.wouldHaveExpired(remaining, start)
+		}) {
 			stop(errQuorumLost)
 		}
 	})
 	var tierErr error
-	if leaveTier != nil {
-		tierErr = leaveTier(waiting)
-		tierLeft.Store(true)
+	if leaveFastTier != nil {
+		tierErr = leaveFastTier(waiting)
+		leaveReturned.Store(true)
 	}
 	for _, s := range m.stopSessions(func(*Session) bool { return true }) {
 		if err = m.awaitEnded(waiting, s); err != nil {
@@ -61,7 +67,7 @@ func (m *Manager) stopSessions(match func(*Session) bool) []*Session {
 }
 
 func (m *Manager) stopSessionsLocked(cause error, match func(*Session) bool) {
-	m.draining = true
+	m.rejectNewSessions = true
 	for _, s := range m.sessions {
 		if match(s) {
 			m.endSessionLocked(s, cause)
@@ -87,7 +93,7 @@ func (m *Manager) wouldHaveExpired(remaining []*Session, start time.Duration) bo
 	for _, s := range remaining {
 		s.forEachGroupLocked(func(gs *groupSession) {
 			pending = true
-			since := gs.g.renewals.lastAckedSendTime
+			since := gs.group.renewals.lastAckedSendTime
 			if since == 0 {
 				since = start
 			}
@@ -100,6 +106,6 @@ func (m *Manager) wouldHaveExpired(remaining []*Session, start time.Duration) bo
 // Close stops the whole node, whose components share the manager's Env. It waits for all their goroutines, and then
 // frees the backend's resources.
 func (m *Manager) Close() error {
-	m.Fail(errs.ErrClosed)
+	m.Fail(errs.ErrClosed) // cancels the shared context; later calls return ErrClosed
 	return m.Env.Finish(m.backend.FreeResources)
 }

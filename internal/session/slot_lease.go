@@ -18,9 +18,10 @@ import (
 
 // A chainedLease holds what a SlotManager knows about the owner's lease and about its own last renewal.
 type chainedLease struct {
-	ownerRemaining time.Duration // how long the owner's lease certainly lasts, from the last acknowledged renewal
+	slotLeaseLeft time.Duration // how long the owner's lease certainly lasts, from the last acknowledged renewal
 
-	// When a batch last carried a renewal. The wall clock is slow to read, so batches in between extrapolate it.
+	// The time of the last renewal that was sent along with a batch of commands. The wall clock is slow to read, so the
+	// timestamps of the batches in between are extrapolated from this pair.
 	renewalUptime    time.Duration // as the node's uptime
 	renewalUnixMilli int64         // in Unix milliseconds
 }
@@ -28,15 +29,15 @@ type chainedLease struct {
 // leaseLengthLocked returns the length of the local lease: the usual 0.7 TTL, which sessions.Trust computes, but no
 // more than the owner's remaining lease.
 func (m *SlotManager) leaseLengthLocked(ttl time.Duration) time.Duration {
-	return min(sessions.Trust(ttl), m.lease.ownerRemaining)
+	return min(sessions.Trust(ttl), m.lease.slotLeaseLeft)
 }
 
-// renewalTTLLocked returns the TTL that sets the renewal interval, which must also suit the owner's remaining lease. A
-// Raft leader expires a session after 4/5 of its TTL (sessions.Lease), so 5/4 converts the remaining lease to a
-// comparable TTL.
+// renewalTTLLocked returns the TTL that sets the renewal interval, which must also suit the owner's remaining lease.
+// The interval is designed for a session that the server expires after 4/5 of its TTL. Here the end of the owner's
+// lease takes the place of that expiry, so it corresponds to a TTL of 5/4 of the time left.
 func (m *SlotManager) renewalTTLLocked(shortestTTL time.Duration) time.Duration {
-	if m.lease.ownerRemaining > 0 {
-		return min(shortestTTL, m.lease.ownerRemaining*5/4)
+	if m.lease.slotLeaseLeft > 0 {
+		return min(shortestTTL, m.lease.slotLeaseLeft*5/4)
 	}
 	return shortestTTL
 }
@@ -53,17 +54,18 @@ func (m *SlotManager) prepareBatchLocked(g *Group, b *batch) (renewal uint64, at
 		}
 	}
 	l := &m.lease
-	if b.createdAt-l.renewalUptime >= l.ownerRemaining/8 || l.renewalUnixMilli == 0 || m.dormancy.needsRenewal {
+	if b.createdAt-l.renewalUptime >= l.slotLeaseLeft/8 || l.renewalUnixMilli == 0 || m.dormancy.needsRenewal {
 		l.renewalUptime, l.renewalUnixMilli, renewal = b.createdAt, m.Clock.Now().UnixMilli(), g.nextRenewalLocked()
 	}
 	return renewal, l.renewalUnixMilli + int64((b.createdAt-l.renewalUptime)/time.Millisecond)
 }
 
 // onRenewalLocked records the owner's remaining lease, less a margin for clock drift, and extends the local leases.
-func (m *SlotManager) onRenewalLocked(g *Group, ownerRemaining time.Duration) {
-	m.lease.ownerRemaining = DiscountDrift(ownerRemaining)
+// Sessions that were dormant can then expire again.
+func (m *SlotManager) onRenewalLocked(g *Group, slotLeaseLeft time.Duration) {
+	m.lease.slotLeaseLeft = DiscountDrift(slotLeaseLeft)
 	g.extendLeasesLocked()
-	m.resumeSessionsLocked()
+	m.resumeSessionExpiryLocked()
 }
 
 // onSnapshotLocked ignores the renewal that a snapshot shows, since a snapshot does not say how much of the owner's
@@ -77,7 +79,7 @@ func (m *SlotManager) logJeopardyLocked(*Session, time.Time) {}
 // expiryCauseLocked explains why a local lease has run out. If the owner last reported plenty of its own lease left, it
 // has become unreachable. Otherwise it was about to lose the slot, which points to a cluster without a quorum.
 func (m *SlotManager) expiryCauseLocked(*Session) error {
-	if m.lease.ownerRemaining > m.ElectionTimeout {
+	if m.lease.slotLeaseLeft > m.ElectionTimeout {
 		return ownerUnreachableError{}
 	}
 	return m.OutageError()

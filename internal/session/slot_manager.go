@@ -55,10 +55,11 @@ func NewSlot(e *proc.Env, parent *Manager, cfg SlotConfig, l SlotLink) *SlotMana
 	m.RemoteManager = newRemote(e, Config{Groups: 1, Quotas: parent.quotas, OnJeopardy: parent.cfg.OnJeopardy}, l, roleConfig{
 		leasePolicy: m,
 		// A process may have thousands of these managers, so none keeps an idle sender goroutine. One batch is in
-		// flight at a time, and a caller sends it itself (inline), whatever its size. There is no batchBackoff, so a
-		// batch is never retransmitted on a timer: a link loses nothing until it breaks, and retransmissions would only
-		// add to an overload.
-		sending: sendConfig{maxInFlight: 1, maxInlineCommands: math.MaxInt, push: l.Push, entryBackoff: linkBackoff(e)},
+		// flight at a time, and it is sent on the caller's goroutine (inline), whatever its size. There is no
+		// batchBackoff, so a batch is never retransmitted on a timer: a link loses nothing until it breaks, and
+		// retransmissions would only add to an overload. Entries outside of batches, such as renewals, are still
+		// retried on a timer.
+		sending: sendConfig{maxInFlight: 1, maxInlineCommands: math.MaxInt, push: l.Push, nonBatchBackoff: linkBackoff(e)},
 		// All managers of a node share its overload control, with one lane (queue) for each slot.
 		admissionGate: parent.admissionGate, admissionLane: cfg.Slot, observeLatency: parent.observeLatency,
 		processTTL: cfg.ProcessTTL, maxSessions: limits.MaxClientSessions,
@@ -80,7 +81,7 @@ func (m *SlotManager) Route(ctx context.Context, s *Session, r AcquireArgs, wait
 // ApplyNotices extends RemoteManager.ApplyNotices: a manager that is rarely used becomes dormant right afterwards.
 func (m *SlotManager) ApplyNotices(group int, notices []wire.Notice) {
 	m.remoteGroups[group].applyNotices(notices, func() {
-		if m.dormancy.sporadic {
+		if m.dormancy.rarelyUsed {
 			m.maybeGoDormantLocked()
 		}
 	})
@@ -139,8 +140,8 @@ func (m *SlotManager) ChildOf(ctx context.Context, s *Session) (*Session, error)
 	if child := s.child(m.Manager); child != nil && child.Err() == nil {
 		return child, nil
 	}
-	o := SessionOptions{TTL: s.ttl, Owner: s.owner, MaxWaits: noWaitLimit, Remote: s.remote}
-	if s.maxWaits != unlimited {
+	o := SessionOptions{TTL: s.ttl, Owner: s.owner, MaxWaits: unlimitedWaitsOption, Remote: s.holderIsRemote}
+	if s.maxWaits != unlimitedWaits {
 		o.MaxWaits = int(s.maxWaits)
 	}
 	child, err := m.OpenSessionWith(ctx, o)
@@ -215,11 +216,11 @@ func (m *SlotManager) Retire(busy func() bool) bool {
 	return true
 }
 
-// Retired reports whether new sessions are refused.
+// Retired reports whether the manager rejects new sessions, as it does after Retire.
 func (m *SlotManager) Retired() bool {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
-	return m.draining
+	return m.rejectNewSessions
 }
 
 // LastRequestSeq returns the sequence number of the last lock request.

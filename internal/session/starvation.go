@@ -24,17 +24,17 @@ func (m *Manager) renewInterval(ttl time.Duration) time.Duration {
 	return max(every-m.Scheduling.Slack(cpuWaitsPerRenewal), every/4) // Slack is the expected total delay of that many waits
 }
 
-// explainCPUStarvation returns the error for an expired local lease of the given length: cause, with CPU starvation
-// added if there was any. cause usually says that the quorum is unreachable. A badly starved process cannot know that,
-// since it receives no message in time, so the text of cause is then left out.
-func (m *Manager) explainCPUStarvation(cause error, lease time.Duration) error {
+// explainCPUStarvation returns the error for an expired local lease of the given length. That is err, with a note about
+// CPU starvation if there was any. err usually says that the quorum is unreachable. A badly starved process receives no
+// message in time and cannot know that, so the note then replaces the text of err.
+func (m *Manager) explainCPUStarvation(err error, lease time.Duration) error {
 	if worst := m.Scheduling.MaxDelay(); worst >= max(lease/starvationDivisor, proc.StarvationThreshold) {
-		return starvedError{worst, cause}
+		return starvedError{worst, err}
 	}
 	if delay := m.Scheduling.SustainedDelay(); delay > 0 { // the median delay, if it has been high for a while
-		return fmt.Errorf("%w; this process was also starved of CPU: its goroutines waited %v to run", cause, proc.RoundForDisplay(delay))
+		return fmt.Errorf("%w; this process was also starved of CPU: its goroutines waited %v to run", err, proc.RoundForDisplay(delay))
 	}
-	return cause
+	return err
 }
 
 // A starvedError blames CPU starvation. It wraps the error that would otherwise have been reported.

@@ -63,10 +63,10 @@ func (s *stats) recordGrant(req *lockRequest) {
 		return
 	}
 	s.Grants++
-	if req.phaseStart != 0 {
-		histogram.ObserveTime(&s.Waits, s.entryTime-req.phaseStart)
+	if req.waitOrHoldStart != 0 { // 0 if the request was made before statistics were enabled
+		histogram.ObserveTime(&s.Waits, s.entryTime-req.waitOrHoldStart)
 	}
-	req.phaseStart = s.entryTime
+	req.waitOrHoldStart = s.entryTime
 }
 
 // recordDone records how long a lock was held. It must be called before the request is removed.
@@ -75,11 +75,12 @@ func (s *stats) recordDone(req *lockRequest) {
 		return
 	}
 	s.recordDequeued(req)
-	if req.wasGranted() && req.phaseStart != 0 {
-		histogram.ObserveTime(&s.Holds, s.entryTime-req.phaseStart)
+	if req.wasGranted() && req.waitOrHoldStart != 0 {
+		histogram.ObserveTime(&s.Holds, s.entryTime-req.waitOrHoldStart)
 	}
 }
 
+// recordRefusal counts an acquire that ended without a grant, for any reason.
 func (s *stats) recordRefusal(cause locktype.Refusal) {
 	if s != nil {
 		s.Refusals[cause]++
@@ -184,6 +185,7 @@ func (m *Manager) enableStatsLocked() {
 	m.stats = &stats{Stats: locktype.Stats{Since: now.Round(0)}, manager: m}
 	m.cache.hitsBeforeStats = m.cache.hitsLocked()
 	m.statsEnabled.Store(true)
+	// RefusalBusy counts the acquires shed in an overload, and RefusalGaveUp those whose ctx ended.
 	m.stats.Refusals = map[locktype.Refusal]uint64{
 		locktype.RefusalHeld: 0, locktype.RefusalQueueFull: 0, locktype.RefusalMode: 0, locktype.RefusalPermits: 0,
 		locktype.RefusalBusy: 0, locktype.RefusalQuota: 0, locktype.RefusalDenied: 0, locktype.RefusalGaveUp: 0, locktype.RefusalSession: 0,
@@ -211,7 +213,7 @@ func (m *Manager) requestTime() (at time.Duration) {
 	return at
 }
 
-// CountRenewalsLocked counts client renewals that this replica passes on to the Raft log.
+// CountForwardedRenewalsLocked counts client renewals that this replica passes on to the Raft log.
 func (m *Manager) CountRenewalsLocked(renewals int) {
 	if m.stats != nil {
 		m.stats.PassedOn += uint64(renewals)

@@ -23,7 +23,7 @@ func TestCountingTakesNoMemory(t *testing.T) {
 	i := 0
 	took := testing.AllocsPerRun(1000, func() {
 		r := AcquireArgs{Name: names[i%len(names)]}
-		h.phaseStart, i = m.requestTime(), i+1
+		h.waitOrHoldStart, i = m.requestTime(), i+1
 		m.Mu.Lock()
 		defer m.Mu.Unlock()
 		m.stats.recordAcquire(&r)
@@ -55,7 +55,7 @@ func BenchmarkCounting(b *testing.B) {
 			b.ReportAllocs()
 			for i := 0; b.Loop(); i++ {
 				r := AcquireArgs{Name: names[i%len(names)]}
-				h.phaseStart = m.requestTime()
+				h.waitOrHoldStart = m.requestTime()
 				m.stats.recordAcquire(&r)
 				m.stats.recordGrant(h)
 				m.stats.recordDone(h)

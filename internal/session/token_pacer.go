@@ -12,18 +12,20 @@ import (
 )
 
 // Fencing tokens are tied to the wall clock, at one token per microsecond. The token counter of a group stays below the
-// clock plus MaxTokenAhead, and a new cluster waits for MaxTokenAhead before it takes its first token from the clock.
-// The argument is in docs/design/tokens-and-backup.md, "The counter and the clock".
+// clock plus MaxTokenAhead. A new cluster may replace an earlier one, and must issue higher tokens. So it waits for
+// MaxTokenAhead, and then takes its first token from the clock. The argument is in docs/design/tokens-and-backup.md,
+// "The counter and the clock".
 const (
-	// MaxTokenAhead is the hard bound on how far a token can be ahead of the clock. It covers TokenSlack, the tokens
-	// that a replica reserves in advance for locks that it serves from memory, and a margin for grants in flight.
+	// MaxTokenAhead bounds how far a token can be ahead of the clock, as long as all clocks are correct. It covers
+	// TokenSlack, the tokens that a replica reserves in advance for locks that it serves from memory, and a margin for
+	// grants in flight.
 	MaxTokenAhead = 100 * time.Millisecond
-	// TokenSlack is the soft bound: a process slows down while its tokens are further ahead than this.
+	// TokenSlack enforces that bound: a process slows down while its tokens are further ahead than this.
 	TokenSlack = 50 * time.Millisecond
 	// MaxTokenWait is the longest that a grant is delayed, whatever the clock shows.
 	MaxTokenWait = MaxTokenAhead - TokenSlack
-	// TokenHorizon is how far ahead a token must be to prove that some clock is or was wrong. Such a grant is not
-	// delayed.
+	// MaxPlausibleTokenAhead is the most that a token can plausibly be ahead. A token beyond it proves that some clock
+	// is or was wrong, and its grant is not delayed.
 	TokenHorizon = time.Second
 )
 
@@ -41,18 +43,21 @@ type tokenPacer struct {
 	aheadBlockEnd  atomic.Uint64 // last token of the most recent block that admitTokenBlock rejected
 }
 
-// delayFor returns the time until a token is within TokenSlack of the clock, or 0 if it is beyond TokenHorizon.
+// delayFor returns the time until a token is within TokenSlack of the clock, or 0 if it is beyond
+// MaxPlausibleTokenAhead.
 func (p *tokenPacer) delayFor(token fencing.Token) time.Duration {
 	if uint64(token) <= p.checkedThrough.Load() {
 		return 0
 	}
 	now := TokenAt(p.clk.Now())
-	// The clock is checked again after at most limits.MaxTokenBlock more tokens.
+	// The clock is read again after at most this many tokens, so that a brief forward jump of the clock cannot exempt
+	// many tokens from the check.
+	const recheckAfter = limits.MaxTokenBlock
 	switch limit := now + TokensIn(TokenSlack); {
 	case token <= limit:
-		p.checkedThrough.Store(uint64(min(limit, token+limits.MaxTokenBlock))) // no further, in case the clock is ahead for a moment
+		p.checkedThrough.Store(uint64(min(limit, token+recheckAfter)))
 	case token > now+TokensIn(TokenHorizon):
-		p.checkedThrough.Store(uint64(token + limits.MaxTokenBlock))
+		p.checkedThrough.Store(uint64(token + recheckAfter))
 	default:
 		return time.Duration(token-limit) * time.Microsecond
 	}
@@ -80,7 +85,7 @@ func (p *tokenPacer) mayCacheLocks() bool {
 // delayIfTokenAhead delays the caller of a hold whose token is too far ahead of the clock. The hold is renewed
 // meanwhile, like any other.
 func (m *Manager) delayIfTokenAhead(h *Hold, done <-chan struct{}) {
-	if d := m.pacer.delayFor(h.token); d > 0 {
+	if d := m.tokenPacer.delayFor(h.token); d > 0 {
 		m.Sleep(min(d, MaxTokenWait), done)
 	}
 }

@@ -20,19 +20,19 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
-// A Gate decides when the acquires of one node may be sent. An acquire that may have to wait gets a Ticket from Enter,
-// and releases the ticket when it returns.
+// A Gate decides when the acquires of one client may be sent. An acquire that may have to wait gets a Ticket from
+// Enter, and releases the ticket when it returns.
 type Gate struct {
 	env   *proc.Env
 	lanes []lane
 
 	fast, strict congestion
 
-	mu        sync.Mutex    // guards the lanes and the fields below; no other lock is acquired under it
-	busySince time.Duration // start of the current unbroken run of turns, by env.Uptime
-	current   *turn         // the active turn, or nil
-	waiting   []*turn       // FIFO queue, with at most one turn per lane
-	arrivals  ticketQueues  // the tickets of the calls that have not passed the gate yet
+	mu           sync.Mutex    // guards the lanes and the fields below; no other lock is acquired under it
+	busySince    time.Duration // start of the current unbroken run of turns, by env.Uptime
+	current      *turn         // the active turn, or nil
+	waiting      []*turn       // FIFO queue, with at most one turn per lane
+	ticketQueues ticketQueues  // the tickets of the calls that have not passed the gate yet
 }
 
 // A turn is the period in which one congested lane may send. It ends when a batch of that lane is applied, even if the
@@ -72,7 +72,7 @@ func (g *Gate) Observe(lane int, rtt time.Duration) {
 // IsOpen reports whether an acquire may proceed without a ticket: its lane is not congested, and it cannot overtake a
 // waiting call.
 func (g *Gate) IsOpen(lane int) bool {
-	return !g.lanes[lane].congested() && g.arrivals.length.Load() == 0
+	return !g.lanes[lane].congested() && g.ticketQueues.length.Load() == 0
 }
 
 // RoundTrip returns the longest average round-trip time of any congested lane, or 0 if no lane is congested.
@@ -104,7 +104,7 @@ func (g *Gate) Enter(lane int, lockName string, deadline time.Time) (*Ticket, er
 		}
 		t.turn = g.joinTurnLocked(l)
 	}
-	g.arrivals.push(t)
+	g.ticketQueues.push(t)
 	return t, nil
 }
 
@@ -118,15 +118,16 @@ func (g *Gate) queueIndexLocked(l *lane) int {
 }
 
 // checkDeadlineLocked returns ErrBusy if the turns ahead of l and its own round trip would outlast the deadline. It
-// rejects only while the congestion is current and sustained, because earlier batches may have been slowed by an
-// election or a failover that has since completed. For the same reason, the turns must have been running for as long as
-// the delay that counts as congestion. The caller must hold g.mu.
+// rejects only while the congestion is not easing, because earlier batches may have been slowed by an election or a
+// failover that has since completed. For the same reason, the gate must have been busy for at least the congestion
+// threshold, a fixed fraction of the election timeout. The caller must hold g.mu.
 func (g *Gate) checkDeadlineLocked(l *lane, deadline time.Time) error {
 	now, electionTimeout := g.env.Uptime(), g.env.ElectionTimeout
-	if g.current == nil || deadline.IsZero() || !l.congestion.sustained(electionTimeout) || now-g.busySince < electionTimeout/congestionThresholdDivisor {
+	if g.current == nil || deadline.IsZero() || !l.congestion.notEasing(electionTimeout) || now-g.busySince < electionTimeout/congestionThresholdDivisor {
 		return nil
 	}
-	// The rest of the current turn, this call's own round trip, and the turns in between.
+	// The rest of the current turn, this call's own round trip, and the turns in between. predictedRTT is averageRTT,
+	// or less if the congestion of that lane is easing.
 	need := max(g.current.lane.predictedRTT(electionTimeout)-(now-g.current.start), 0) + l.averageRTT()
 	for _, t := range g.waiting[:g.queueIndexLocked(l)] {
 		need += t.lane.predictedRTT(electionTimeout)

@@ -36,7 +36,7 @@ var congested = []time.Duration{time.Millisecond, trip, trip}
 func enter(ctx context.Context, g *Gate, lane int) <-chan *Ticket {
 	entered := make(chan *Ticket, 1)
 	ticket, _ := g.Enter(lane, "", time.Time{}) // nothing is refused without a deadline
-	ticket.MarkEnqueued()
+	ticket.UnblockNext()
 	go func() {
 		if ticket.AwaitTurn(ctx) != nil {
 			ticket.Release()
@@ -200,7 +200,7 @@ func TestTicketsOfANameKeepTheirOrder(t *testing.T) {
 		last.Release()
 		later := take("job")
 		require.False(t, isFirst(third))
-		first.MarkEnqueued()
+		first.UnblockNext()
 		first.Release()
 		require.True(t, isFirst(third))
 		require.False(t, isFirst(later))
@@ -209,6 +209,6 @@ func TestTicketsOfANameKeepTheirOrder(t *testing.T) {
 		later.Release()
 		other.Release()
 		require.True(t, g.IsOpen(0))
-		require.Empty(t, g.arrivals.tails)
+		require.Empty(t, g.ticketQueues.tails)
 	})
 }

@@ -15,7 +15,7 @@ const staleElectionTimeouts = 4
 
 // A lane is a client's path to the strict (Raft-replicated) tier or to one slot (partition) of the in-memory fast tier.
 // Each lane has its own baseline RTT, because a slow disk or a distant slot owner slows one lane without any overload.
-// Changes require Gate.mu.
+// The Gate that owns the lanes writes their fields only under its mutex.
 type lane struct {
 	congestion  *congestion   // shared by all lanes of the tier
 	minRTT      time.Duration // baseline: the lowest recent RTT
@@ -57,7 +57,7 @@ func (l *lane) averageRTT() time.Duration { return l.minRTT + l.congestion.smoot
 // predictedRTT predicts the duration of the next round trip. It is lower than averageRTT if the latest sample shows
 // that the congestion is easing.
 func (l *lane) predictedRTT(electionTimeout time.Duration) time.Duration {
-	if l.congestion.sustained(electionTimeout) {
+	if l.congestion.notEasing(electionTimeout) {
 		return l.averageRTT()
 	}
 	return l.minRTT + min(l.congestion.lastExcess, l.congestion.smoothedExcess)
@@ -72,7 +72,7 @@ func (c *congestion) reset() {
 	c.active.Store(false)
 }
 
-// sustained reports whether both the latest and the smoothed excess indicate congestion.
-func (c *congestion) sustained(electionTimeout time.Duration) bool {
+// notEasing reports whether both the latest and the smoothed excess indicate congestion.
+func (c *congestion) notEasing(electionTimeout time.Duration) bool {
 	return min(c.lastExcess, c.smoothedExcess) >= electionTimeout/congestionThresholdDivisor
 }

@@ -5,18 +5,19 @@ import (
 	"sync/atomic"
 )
 
-// A Ticket represents an acquire that may have to wait before it is enqueued for sending: for a session, a connection,
-// or a turn. The Gate keeps one lane (queue) of calls per destination, and congested lanes take turns to send. All
-// calls that wait in a lane share its next turn.
+// A Ticket represents an acquire that may have to wait before it is enqueued for sending, because its session or
+// connection is not open yet, or because the cluster is overloaded.
 //
-// Goroutines wake in any order, so the ticket also records the
-// call's position among the calls for the same lock name. The methods accept a nil receiver and must be called from a
-// single goroutine.
+// The Gate keeps one lane (queue) of calls for the Raft log, and one for each partition of the in-memory locks. During
+// an overload, the congested lanes take turns to send. All calls that wait in a lane share its next turn.
+//
+// Goroutines wake in any order, so the ticket also records the call's position among the calls for the same lock name.
+// The methods accept a nil receiver and must be called from a single goroutine.
 type Ticket struct {
 	gate     *Gate
 	lockName string
 	turn     *turn // nil if the lane was not congested
-	removed  bool  // whether the ticket has been removed from gate.arrivals
+	removed  bool  // whether the ticket has been removed from gate.ticketQueues
 
 	// Guarded by gate.mu.
 	prev, next *Ticket
@@ -29,34 +30,34 @@ type ticketQueues struct {
 	length atomic.Int64 // total number of tickets; read without Gate.mu
 }
 
-func (o *ticketQueues) push(t *Ticket) {
-	if t.prev = o.tails[t.lockName]; t.prev != nil {
+func (q *ticketQueues) push(t *Ticket) {
+	if t.prev = q.tails[t.lockName]; t.prev != nil {
 		t.prev.next, t.atHead = t, make(chan struct{})
 	}
-	if o.tails == nil {
-		o.tails = make(map[string]*Ticket)
+	if q.tails == nil {
+		q.tails = make(map[string]*Ticket)
 	}
-	o.tails[t.lockName] = t
-	o.length.Add(1)
+	q.tails[t.lockName] = t
+	q.length.Add(1)
 }
 
-func (o *ticketQueues) remove(t *Ticket) {
+func (q *ticketQueues) remove(t *Ticket) {
 	switch {
 	case t.next != nil:
 		if t.next.prev = t.prev; t.prev == nil {
 			close(t.next.atHead)
 		}
 	case t.prev != nil:
-		o.tails[t.lockName] = t.prev
+		q.tails[t.lockName] = t.prev
 	default:
-		delete(o.tails, t.lockName)
+		delete(q.tails, t.lockName)
 	}
 	if t.prev != nil {
 		t.prev.next = t.next
 	}
 	t.prev, t.next = nil, nil
-	if o.length.Add(-1) == 0 {
-		o.tails = nil // a map never shrinks
+	if q.length.Add(-1) == 0 {
+		q.tails = nil // a map never shrinks
 	}
 }
 
@@ -87,21 +88,22 @@ func (t *Ticket) await(ctx context.Context, c <-chan struct{}) error {
 	return nil
 }
 
-// MarkEnqueued unblocks the next call for the same name. It is idempotent.
-func (t *Ticket) MarkEnqueued() {
+// UnblockNext lets the next call for the same name proceed. It is called once this call is enqueued for sending, or has
+// failed. It is idempotent.
+func (t *Ticket) UnblockNext() {
 	if t == nil || t.removed {
 		return
 	}
 	t.removed = true
 	t.gate.mu.Lock()
 	defer t.gate.mu.Unlock()
-	t.gate.arrivals.remove(t)
+	t.gate.ticketQueues.remove(t)
 }
 
 // Release must be called once, when the acquire returns. A turn normally ends when a batch of its calls is applied. The
 // calls may all return without sending one, so releasing the turn's last ticket ends it too.
 func (t *Ticket) Release() {
-	if t.MarkEnqueued(); t == nil || t.turn == nil {
+	if t.UnblockNext(); t == nil || t.turn == nil {
 		return
 	}
 	g := t.gate

@@ -10,9 +10,8 @@ import (
 
 // This file exposes internal counters to the tests of other packages. Only tests use it.
 
-// A LiveSession is the expected usage of one session: the names that it has requested, and the subset that it waits
-// for.
-type LiveSession struct {
+// An ExpectedUsage lists, for one session, the names that it has requested, and the subset that it waits for.
+type ExpectedUsage struct {
 	ID             sessions.ID
 	Account        Account
 	Names, Waiting []string
@@ -20,7 +19,7 @@ type LiveSession struct {
 
 // RecountForTest returns a description of the first quota that is miscounted or exceeded, or "" if there is none. It
 // recomputes the usage from all sessions and compares it with the counters of q.
-func RecountForTest(q *Set, all []LiveSession) string {
+func RecountForTest(q *Set, all []ExpectedUsage) string {
 	if q == nil {
 		return ""
 	}
@@ -28,8 +27,8 @@ func RecountForTest(q *Set, all []LiveSession) string {
 		r := &q.rules[i]
 		var sum usage
 		for _, s := range all {
-			want := usage{requests: r.countMatching(s.Names), waiters: r.countMatching(s.Waiting)}
-			sum.requests, sum.waiters = sum.requests+want.requests, sum.waiters+want.waiters
+			want := usage{heldOrWaiting: r.countMatching(s.Names), waiting: r.countMatching(s.Waiting)}
+			sum.heldOrWaiting, sum.waiting = sum.heldOrWaiting+want.heldOrWaiting, sum.waiting+want.waiting
 			if r.PerSession {
 				if mismatch := r.describeMismatch(want, s.Account[r.usageIndex]); mismatch != "" {
 					return fmt.Sprintf("session %s: %s", s.ID, mismatch)
@@ -57,23 +56,23 @@ func (r *quotaRule) countMatching(names []string) (n int) {
 func (r *quotaRule) describeMismatch(want, got usage) string {
 	scope := errs.QuotaScope(r.Prefix, r.PerSession)
 	// Compare only the counters, not the state of the rate limiter.
-	if got.limiter, got.prefetchedTokens = nil, 0; got != want {
+	if got.limiter, got.prefetchedRateTokens = nil, 0; got != want {
 		return fmt.Sprintf("quota for %s: the counters are %+v, but a recount gives %+v", scope, got, want)
 	}
-	if r.Holds > 0 && got.requests > r.Holds || r.Waiters > 0 && got.waiters > r.Waiters { // the Holds limit counts waiting requests too
+	if r.Holds > 0 && got.heldOrWaiting > r.Holds || r.Waiters > 0 && got.waiting > r.Waiters { // the Holds limit counts waiting requests too
 		return fmt.Sprintf("quota for %s: the usage %+v exceeds the limit", scope, got)
 	}
 	return ""
 }
 
-// SharedUsageForTest returns the number of claims (held or waiting lock requests) and of waiters for each quota that is
-// shared by all sessions.
+// SharedUsageForTest returns the usage of each quota that is shared by all sessions. Claims is the number of names that
+// are held or waited for.
 func SharedUsageForTest(q *Set) (all []struct{ Claims, Waiters int }) {
 	if q == nil {
 		return nil
 	}
 	for _, u := range q.shared {
-		all = append(all, struct{ Claims, Waiters int }{u.requests, u.waiters})
+		all = append(all, struct{ Claims, Waiters int }{u.heldOrWaiting, u.waiting})
 	}
 	return all
 }

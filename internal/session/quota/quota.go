@@ -122,7 +122,7 @@ func (q *Set) match(account Account, longest int, names []string) []ruleMatch {
 		for i := q.longestMatch(name); i >= 0; i = q.rules[i].parent {
 			r := &q.rules[i]
 			if k := slices.IndexFunc(q.matches, func(x ruleMatch) bool { return x.quotaRule == r }); k >= 0 {
-				q.matches[k].names++
+				q.matches[k].numNames++
 				continue
 			}
 			q.matches = append(q.matches, ruleMatch{r, q.usageOf(account, r), 1})
@@ -131,11 +131,12 @@ func (q *Set) match(account Account, longest int, names []string) []ruleMatch {
 	return q.matches
 }
 
-// RuleOf returns the value for Request.Rule: one plus the index of the longest matching rule, or 0 if no rule matches
-// or the request has several names. Rules are immutable, so callers call it before they acquire the session manager's
-// mutex, which keeps the cache miss on name out of the critical section.
+// RuleOf returns the value for Request.Rule: one plus the index of the longest matching rule, or 0 if no rule matches,
+// the request has several names, or the name is that of an internal lock, which is exempt. Rules are immutable, so
+// callers call it before they acquire the session manager's mutex, which keeps the cache miss on name out of the
+// critical section.
 func (q *Set) RuleOf(name string, names []string) uint16 {
-	if q == nil || len(names) > 1 || strings.HasPrefix(name, shard.SlotPrefix) { // SlotPrefix marks the library's internal locks, which are exempt
+	if q == nil || len(names) > 1 || strings.HasPrefix(name, shard.SlotPrefix) { // the prefix of the internal locks
 		return 0
 	}
 	return uint16(q.longestMatch(name) + 1)
@@ -156,35 +157,34 @@ func (q *Set) Admit(req Request, mayQueue bool) error {
 	matches := q.match(req.Account, int(req.Rule)-1, req.Names)
 	var now time.Time
 	var slowest *ruleMatch // the rate limit with the longest delay
-	var longest time.Duration
+	var longestDelay time.Duration
 	for i := range matches {
-		// m.Holds and m.Waiters are the configured limits, and m.requests and m.waiters the current usage. The Holds
-		// limit counts waiting requests too.
+		// m.Holds and m.Waiters are the configured limits. The Holds limit counts waiting requests too.
 		m := &matches[i]
 		switch {
-		case m.Holds > 0 && m.requests+m.names > m.Holds:
+		case m.Holds > 0 && m.heldOrWaiting+m.numNames > m.Holds:
 			return m.reject(locktype.QuotaHolds, noRetryTime)
-		case mayQueue && m.Waiters > 0 && m.waiters+m.names > m.Waiters:
+		case mayQueue && m.Waiters > 0 && m.waiting+m.numNames > m.Waiters:
 			return m.reject(locktype.QuotaWaiters, noRetryTime)
-		case m.limiter == nil || m.prefetchedTokens >= m.names:
+		case m.limiter == nil || m.prefetchedRateTokens >= m.numNames:
 			continue
-		case m.names > m.burst():
+		case m.numNames > m.burst():
 			return m.reject(locktype.QuotaRate, noRetryTime) // it can never pass
 		case now.IsZero():
 			now = q.now()
 		}
-		if d := m.retryAfter(now); d > longest {
-			slowest, longest = m, d
+		if d := m.retryAfter(now); d > longestDelay {
+			slowest, longestDelay = m, d
 		}
 	}
 	if slowest != nil {
-		return slowest.reject(locktype.QuotaRate, longest)
+		return slowest.reject(locktype.QuotaRate, longestDelay)
 	}
 	for i := range matches {
 		m := &matches[i]
-		m.requests += m.names
+		m.heldOrWaiting += m.numNames
 		if mayQueue {
-			m.waiters += m.names
+			m.waiting += m.numNames
 		}
 		if m.limiter != nil {
 			m.takeTokens(now)
@@ -219,15 +219,15 @@ func (q *Set) add(req Request, requests, waiters int) {
 	defer q.mu.Unlock()
 	if len(req.Names) > 1 {
 		for _, x := range q.match(req.Account, -1 /* unused with several names */, req.Names) {
-			x.requests += requests * x.names
-			x.waiters += waiters * x.names
+			x.heldOrWaiting += requests * x.numNames
+			x.waiting += waiters * x.numNames
 		}
 		return
 	}
 	for i := int(req.Rule) - 1; i >= 0; i = q.rules[i].parent {
 		u := q.usageOf(req.Account, &q.rules[i])
-		u.requests += requests
-		u.waiters += waiters
+		u.heldOrWaiting += requests
+		u.waiting += waiters
 	}
 }
 
@@ -242,12 +242,12 @@ func (q *Set) Usage(accounts iter.Seq[Account]) []locktype.QuotaUse {
 	list := make([]locktype.QuotaUse, len(q.rules))
 	for i := range q.rules {
 		r := &q.rules[i]
-		use := locktype.QuotaUse{Quota: r.Quota, Refusals: maps.Clone(r.rejections)}
+		use := locktype.QuotaUse{Quota: r.Quota, Refusals: maps.Clone(r.rejections)} // use.Quota has the limits
 		if !r.PerSession {
-			use.Holds, use.Waiters = q.shared[r.usageIndex].requests, q.shared[r.usageIndex].waiters
+			use.Holds, use.Waiters = q.shared[r.usageIndex].heldOrWaiting, q.shared[r.usageIndex].waiting
 		} else {
 			for account := range accounts {
-				use.Holds, use.Waiters = max(use.Holds, account[r.usageIndex].requests), max(use.Waiters, account[r.usageIndex].waiters)
+				use.Holds, use.Waiters = max(use.Holds, account[r.usageIndex].heldOrWaiting), max(use.Waiters, account[r.usageIndex].waiting)
 			}
 		}
 		list[r.optionIndex] = use
@@ -266,8 +266,8 @@ type quotaRule struct {
 
 func (r *quotaRule) newUsage() (u usage) {
 	if r.Rate > 0 {
-		u.prefetchedTokens = r.prefetch()
-		u.limiter = rate.NewLimiter(rate.Limit(r.Rate), r.burst()-u.prefetchedTokens)
+		u.prefetchedRateTokens = r.prefetch()
+		u.limiter = rate.NewLimiter(rate.Limit(r.Rate), r.burst()-u.prefetchedRateTokens)
 	}
 	return u
 }
@@ -283,13 +283,13 @@ func (r *quotaRule) burst() int { return limits.QuotaBurst(r.Rate, r.Burst) }
 type ruleMatch struct {
 	*quotaRule
 	*usage
-	names int // number of the request's names that match the rule
+	numNames int // number of the request's names that match the rule
 }
 
 // retryAfter returns the time until the rate limit admits the request, rounded up so that a retry at that time
 // succeeds.
 func (m *ruleMatch) retryAfter(now time.Time) time.Duration {
-	missing := float64(m.names-m.prefetchedTokens) - m.limiter.TokensAt(now)
+	missing := float64(m.numNames-m.prefetchedRateTokens) - m.limiter.TokensAt(now)
 	if missing <= 0 {
 		return 0
 	}
@@ -299,25 +299,25 @@ func (m *ruleMatch) retryAfter(now time.Time) time.Duration {
 // takeTokens consumes the tokens for an admitted request, and prefetches tokens for later calls if enough are
 // available.
 func (m *ruleMatch) takeTokens(now time.Time) {
-	if m.prefetchedTokens -= m.names; m.prefetchedTokens >= 0 {
+	if m.prefetchedRateTokens -= m.numNames; m.prefetchedRateTokens >= 0 {
 		return
 	}
-	if m.limiter.AllowN(now, m.prefetch()-m.prefetchedTokens) {
-		m.prefetchedTokens = m.prefetch()
+	if m.limiter.AllowN(now, m.prefetch()-m.prefetchedRateTokens) {
+		m.prefetchedRateTokens = m.prefetch()
 		return
 	}
-	m.limiter.AllowN(now, -m.prefetchedTokens)
-	m.prefetchedTokens = 0
+	m.limiter.AllowN(now, -m.prefetchedRateTokens)
+	m.prefetchedRateTokens = 0
 }
 
 func (m *ruleMatch) reject(limitKind string, retryAfter time.Duration) error {
 	m.rejections[limitKind]++
-	return &locktype.QuotaError{Quota: m.Quota, Bound: limitKind, Names: m.names, RetryAfter: retryAfter}
+	return &locktype.QuotaError{Quota: m.Quota, Bound: limitKind, Names: m.numNames, RetryAfter: retryAfter}
 }
 
 // usage is the current consumption of one quota.
 type usage struct {
-	requests, waiters int           // requests counts both held and waiting names
-	limiter           *rate.Limiter // nil if the quota has no rate
-	prefetchedTokens  int           // prefetched tokens
+	heldOrWaiting, waiting int           // numbers of lock names
+	limiter                *rate.Limiter // nil if the quota has no rate
+	prefetchedRateTokens   int           // taken from limiter in advance
 }

@@ -46,7 +46,7 @@ func TestQuotasAreFoundByPrefix(t *testing.T) {
 			}
 			for _, h := range q.match(s, q.longestMatch(name), nil) {
 				got = append(got, h.optionIndex)
-				require.Equal(t, 1, h.names)
+				require.Equal(t, 1, h.numNames)
 			}
 			slices.Sort(got)
 			require.Equal(t, want, got, "%q among %v", name, quotas)
