@@ -32,7 +32,7 @@ func (e *InvalidError) deprecatedSentinel() error {
 	case "name":
 		return errs.ErrName
 	case "names":
-		// Only Value distinguishes these cases: another field would break unkeyed literals of InvalidError.
+		// The text of Value selects the sentinel. Adding a field for that would break unkeyed literals of InvalidError.
 		if strings.HasSuffix(e.Value, " twice") {
 			return errs.ErrNameTwice
 		}
@@ -109,9 +109,10 @@ func (e *RevokedError) Unwrap() error { return errs.ErrRevoked }
 // A HeldError reports the holders of a lock that was not granted. With errors.Is it matches ErrHeld, and also the
 // context's error if the context ended the wait.
 //
-// Errors for a lock with more than 64 holders may share Holders: copy it before sorting or changing it. On a client (a
-// node without a replica) and in the fast tier, Holders contains only the first 16 holders, and the error for a
-// canceled wait describes the lock as it was when the call joined the queue. Call Node.Describe for its current state.
+// If a lock has more than 64 holders, several errors may alias one Holders slice: copy it before sorting or changing
+// it. On a client (a node without a replica) and in the fast tier, Holders contains only the first 16 holders, and the
+// error for a canceled wait describes the lock as it was when the call joined the queue. Call Node.Describe for its
+// current state.
 type HeldError struct {
 	Name    string     // name of the lock; with several names, the first that was not free
 	Mode    queue.Mode // mode of the holders; zero if there are none
@@ -149,8 +150,8 @@ func (e *HeldError) Error() string {
 			b.WriteString(" and")
 		}
 		kind := ""
-		// For a client, h.Replica is a number from a reserved range. In the fast tier, replicas hold locks under such
-		// numbers too, so the number does not show which of the two the holder is.
+		// h.Replica identifies the holder's process, and clients have numbers from a reserved range. In the fast tier
+		// every holder has such a number, even a replica, so the label would mislead there.
 		if sessions.IsClient(h.Replica) && !shard.IsFast(e.Name) {
 			kind = "client, "
 		}

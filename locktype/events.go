@@ -7,7 +7,8 @@ import (
 )
 
 // An Event is one change that a watch reports, or a part of its initial snapshot. The receiver may keep and modify it,
-// except for Slots, which all watchers on a node share. A field whose comment names event kinds is set for those kinds.
+// except for the slice Slots, which all watchers on a node share. A field whose comment names event kinds is set for
+// those kinds.
 type Event struct {
 	Kind    EventKind
 	Name    string        // name of the lock
@@ -34,7 +35,7 @@ const (
 	EventMissed                          // the watcher fell behind: discard everything received so far; a new snapshot follows
 	EventGranted                         // a lock was granted
 	EventReleased                        // the holder released the lock
-	EventKept                            // the holder released the lock, but MinHold retains it
+	EventKept                            // the holder released the lock, but it stays held until its minimum hold time (MinHold) has elapsed
 	EventLost                            // the holder lost the lock: see Cause
 	EventQueued                          // a caller joined the queue
 	EventLeft                            // a caller left the queue without the lock
@@ -42,8 +43,9 @@ const (
 	EventResized                         // the number of permits of a counted lock changed: see Limit
 	EventValue                           // a holder published another value: see Value
 
-	// EventSettled reports that a hold has a new Token. Either its process stopped caching the lock and reported the
-	// last token that it granted locally, or a restarted client resumed the hold and got a fresh token.
+	// EventSettled reports that a hold has a new Token. There are two reasons. A process that caches a lock grants it
+	// locally with increasing tokens, and reports the last one when it stops caching. Or a restarted client resumed the
+	// hold and got a fresh token.
 	EventSettled
 )
 

@@ -30,12 +30,12 @@ type Holder struct {
 	Mode       queue.Mode
 	Token      fencing.Token
 	Value      string        // the value that the holder publishes
-	Slots      []int         // which permits of a counted lock the holder has, as ascending indexes; unrelated to SlotInfo
-	Names      []string      // all names of the hold, if there are several
+	Slots      []int         // which permits of a counted lock the holder has, as ascending indexes
+	Names      []string      // if several locks were acquired together, the names of all of them; otherwise nil
 	AcquiredAt time.Time     // time of the grant, on the wall clock of the process whose call caused it
 	LeaseUntil time.Time     // when the session may expire without a renewal, as seen by this replica; zero if unknown
-	MaxHold    time.Duration // the MaxHold option: the longest time that the lock may be held
-	HeldUntil  time.Time     // when MaxHold ends the hold, as seen by this replica; zero without MaxHold, or until the holder confirms the grant, which starts the timer
+	MaxHold    time.Duration // the MaxHold option: the longest time that the lock may be held, from when the holder acknowledges the grant
+	HeldUntil  time.Time     // when MaxHold ends the hold, as seen by this replica; zero without MaxHold, or before its timer starts
 	MinHold    time.Duration // the MinHold option: the shortest time from this grant to the next
 	Released   bool          // the holder released the lock, but MinHold retains it
 	KeptUntil  time.Time     // when MinHold stops retaining a released hold, as seen by this replica; otherwise zero
@@ -52,7 +52,7 @@ type Waiter struct {
 	Mode    queue.Mode
 	Permits int       // permits requested of a counted lock
 	Value   string    // the value that the waiter publishes
-	Names   []string  // all names of the wait, if there are several
+	Names   []string  // if several locks are requested together, the names of all of them; otherwise nil
 	Since   time.Time // start of the wait on the waiter's wall clock; for display
 }
 

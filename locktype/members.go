@@ -2,13 +2,14 @@ package locktype
 
 import "time"
 
-// A Member is a replica of the cluster, as the log records it.
+// A Member is a replica of the cluster, as the log records it. A member that is neither Voting nor NonVoting awaits
+// promotion to voter.
 type Member struct {
 	ID        uint64
 	Address   string // address that the other replicas dial; empty if this replica does not know it
 	Zone      string // its Options.Zone
 	Voting    bool   // it is a voter now, and counts toward the quorum
-	NonVoting bool   // it is configured never to become a voter (Options.NonVoting); if both are false, it awaits promotion
+	NonVoting bool   // it is configured never to become a voter (Options.NonVoting)
 	MaxLevel  int    // highest feature level (format version) that it supported at its last handshake with this replica, or 0 if unknown
 
 	// Deprecated: Use NonVoting. Only Node.Members sets it.

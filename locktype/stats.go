@@ -10,7 +10,7 @@ type Stats struct {
 	Refusals map[Refusal]uint64 // acquires that were rejected, by reason
 	Lost     map[Loss]uint64    // holds that were lost, by reason
 
-	// Batches records sizes. The other five histograms record durations in microseconds.
+	// These histograms record durations in microseconds, except for Batches, which counts commands.
 	Waits     Histogram // time from the call to the grant, for granted acquires
 	Holds     Histogram // time from the grant until this replica saw the lock free again
 	Batches   Histogram // commands in each batch (a log entry that carries this process's calls)
@@ -18,7 +18,7 @@ type Stats struct {
 	Applies   Histogram // time to apply the entries that the Raft engine delivered together
 	Syncs     Histogram // time from a write to this replica's log until it was durable
 
-	LateRenewals  uint64 // times a session went unrenewed for half of the time that its holder may rely on it; see Options.OnJeopardy
+	LateRenewals  uint64 // how often half of a session's usable lease passed without a renewal; see Options.OnJeopardy
 	Expiries      uint64 // expired sessions of any process; with several groups, a session counts once per group
 	LeaderChanges uint64 // times this replica noticed a new leader, in any group
 
@@ -92,9 +92,8 @@ const (
 // String returns the label.
 func (l Loss) String() string { return string(l) }
 
-// A NameCount estimates how often a name was requested. Calls may be too high, by at most Over. After the first 8,192
-// calls since the counts were last halved, only a random one in sixteen calls is counted, and both numbers are
-// estimates.
+// A NameCount estimates how often a name was requested. After the first 8,192 calls since the counts were last halved,
+// only a random one in sixteen calls is counted, and both numbers are estimates.
 type NameCount struct {
 	Name        string
 	Calls, Over uint64 // the estimated count, and its maximum overcount

@@ -34,11 +34,11 @@ type Status struct {
 	Unreachable map[uint64]error
 	// Certificate is when this replica's TLS certificate expires; zero without TLS.
 	Certificate time.Time
-	// Client reports that this process has no replica: see package remote. Link is the ID of the replica that the
-	// client is connected to, or 0 if there is none. On a client, the fields that only a replica knows are zero,
-	// notably Voters and everything in Groups except the leader and its term.
+	// Client reports that this process has no replica: see package remote. On a client, the fields that only a replica
+	// knows are zero, notably Voters and everything in Groups except the leader and its term.
 	Client bool
-	Link   uint64
+	// Link is the ID of the replica that a client is connected to, or 0 if there is none.
+	Link uint64
 	// SchedulingDelay is how long a goroutine of this process waits for a processor: the median of three recent
 	// samples. At 10 ms or more the process counts as starved, and Warnings reports it if that lasts.
 	SchedulingDelay time.Duration
@@ -80,7 +80,7 @@ type GroupStatus struct {
 type Health struct {
 	Level     HealthLevel
 	Summary   string          // one sentence on which replicas are missing, and why
-	Since     time.Time       // when the level was last better than it is now; zero if healthy or unknown
+	Since     time.Time       // when health dropped to this level; zero if healthy or unknown
 	Voters    int             // number of voting replicas
 	Reachable int             // number of reachable voters
 	Spare     int             // number of further voters that can fail without losing the quorum

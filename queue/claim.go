@@ -66,9 +66,9 @@ const (
 	Started  State = 1 << iota // the holder has confirmed the grant, so the MaxHold timer has started
 	Matured                    // MinHold has elapsed
 	Leaving                    // released, but still a holder until MinHold elapses; no longer depends on its session
-	Lingers                    // the process may cache the lock; on a waiter, the process requests that
-	Tries                      // from a try-lock call; queued only until a process that caches the lock reports whether it is idle
-	Repeated                   // a caller in another language retried, so several calls share the claim and any may have reported the grant
+	Lingers                    // the process may cache the lock; a waiter with this flag asks to cache it once granted
+	Tries                      // a try-lock request; it waits only to learn whether a cached lock is idle
+	Repeated                   // an RPC client retried its acquire, so several calls share the claim and any of them may have returned the grant
 )
 
 // Is reports whether all flags of s are set.
@@ -77,8 +77,8 @@ func (c *Claim) Is(s State) bool { return c.State&s == s }
 // Holds reports whether the claim was granted.
 func (c *Claim) Holds() bool { return !c.Token.IsZero() }
 
-// tryCount returns 1 for a try-lock request and 0 otherwise.
-func (c *Claim) tryCount() int32 {
+// tryLockDelta returns 1 for a try-lock request and 0 otherwise.
+func (c *Claim) tryLockDelta() int32 {
 	if c.Is(Tries) {
 		return 1
 	}
@@ -139,7 +139,7 @@ func (c *Claim) Leave() {
 		q.permits.free(c.Slots)
 	} else {
 		q.waiters.remove(c)
-		q.tryLocks -= c.tryCount()
+		q.tryLocks -= c.tryLockDelta()
 	}
 	c.queue = nil
 }

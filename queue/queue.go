@@ -90,7 +90,7 @@ func (q *Queue) Hold(c *Claim, t fencing.Token) {
 func (q *Queue) addHolder(c *Claim, t fencing.Token) {
 	if c.queue != nil {
 		c.queue.waiters.remove(c)
-		q.tryLocks -= c.tryCount()
+		q.tryLocks -= c.tryLockDelta()
 		c.State &^= Tries
 	}
 	c.Token = t
@@ -116,7 +116,7 @@ func (q *Queue) Restore(c *Claim) bool {
 func (q *Queue) Wait(c *Claim) {
 	c.queue = q
 	q.waiters.push(c)
-	q.tryLocks += c.tryCount()
+	q.tryLocks += c.tryLockDelta()
 }
 
 // Prefer moves a waiter to the head of the queue.

@@ -9,7 +9,7 @@
 //     ends the session. Trust is the shorter time for which the holder may trust its session, so that it stops before
 //     the leader grants its lock to another. RenewEvery is the renewal interval.
 //
-// A holder counts its lease from before it sent the renewal, and the leader counts from after it applied the renewal.
-// This follows Gray and Cheriton, "Leases: an efficient fault-tolerant mechanism for distributed file cache
+// The holder counts Trust from before it sent the renewal, and the leader counts Lease from after it applied the
+// renewal. This follows Gray and Cheriton, "Leases: an efficient fault-tolerant mechanism for distributed file cache
 // consistency" (SOSP 1989).
 package sessions

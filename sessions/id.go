@@ -19,7 +19,7 @@ func IsClient(replica uint64) bool { return replica >= FirstClient && replica <=
 
 // An ID identifies a session. It is unique in the cluster and never reused. The zero ID means no session.
 type ID struct {
-	Replica uint64 // the replica whose process owns the session, or a client number: see IsClient
+	Replica uint64 // the process that owns the session: a replica ID or a client number; see IsClient
 	Epoch   uint64 // the incarnation of that process, which increases at each start
 	Seq     uint64 // the session number within that incarnation, starting at 1
 }

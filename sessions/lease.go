@@ -18,7 +18,7 @@ import "time"
 func Lease(ttl time.Duration) time.Duration { return ttl - ttl/5 }
 
 // Trust returns 70% of ttl: how long a holder may trust its session, counted from before it sent the last acknowledged
-// renewal. Other packages call this the local lease.
+// renewal. Other packages call this the local lease, as opposed to the leader's Lease.
 func Trust(ttl time.Duration) time.Duration { return ttl - 3*(ttl/10) }
 
 // RenewEvery returns the renewal interval of a process whose shortest session TTL is ttl. The interval is short enough

@@ -2,9 +2,9 @@ package sessions
 
 import "time"
 
-// A Monitor runs on the leader and finds the sessions that were not renewed for a whole lease. It is not replicated: it
-// measures from when this process applied each renewal, on this process's clock. Every replica records renewals, so
-// that it is ready to become leader.
+// A Monitor runs on the leader and finds the sessions that were not renewed for a whole lease, which is 80% of their
+// TTL: see Lease. The Monitor is not replicated: it measures from when this process applied each renewal, on this
+// process's clock. Every replica records renewals, so that it is ready to become leader.
 //
 // The leader proposes each Expiry that the Monitor returns as a log entry. The entry names the last renewal that the
 // Monitor saw, and Registry.Expire ignores it if there has been a later one.
@@ -12,9 +12,9 @@ import "time"
 // A parameter or field named replica identifies any process: it is a replica ID, or the number of a client (a process
 // without a replica).
 type Monitor struct {
-	// Stall is the threshold for detecting a stall. If more time passes between two calls of Look, the Monitor assumes
-	// that its own process was stalled. Renewals may then be waiting to be applied, so every session gets a full lease,
-	// counted from the late call.
+	// Stall is the threshold for detecting a stall. If more time passes between two scans (calls of Look), the Monitor
+	// assumes that its own process was stalled. Renewals may then be waiting to be applied, so every session gets a
+	// full lease, counted from the late scan.
 	Stall time.Duration
 
 	renewals map[uint64]renewalRecord // last renewal applied, by replica ID or client number
@@ -28,9 +28,9 @@ type renewalRecord struct {
 	at             time.Time
 }
 
-// An Expiry is a proposal to end those sessions of a process whose TTL is at most TTL, because they were not renewed
-// for a whole lease. A client that has no sessions left is removed as well. The proposal takes effect only if Renewal
-// is still the process's last renewal.
+// An Expiry is a proposal to end the sessions of one process that were not renewed for a whole lease: each session s
+// with s.TTL <= Expiry.TTL. A client that has no sessions left is removed as well. The proposal takes effect only if
+// Renewal is still the process's last renewal.
 type Expiry struct {
 	Replica, Epoch, Renewal uint64        // the process, its incarnation, and the number of its last renewal
 	TTL                     time.Duration // longest TTL whose lease has run out
@@ -92,12 +92,12 @@ func (m *Monitor) Look(now time.Time, registry *Registry) []Expiry {
 func longestExpiredTTL(p *Process, idle time.Duration) (longest time.Duration, ok bool) {
 	due := 0
 	for _, s := range p.sessions {
-		if idle >= Lease(s.TTL) { // the lease is 80% of the TTL, which leaves time for an election
+		if idle >= Lease(s.TTL) { // the rest of the TTL leaves time for an election
 			longest = max(longest, s.TTL)
 			due++
 		}
 	}
-	if p.TTL > 0 && due == len(p.sessions) && idle >= Lease(p.TTL) {
+	if isClient := p.TTL > 0; isClient && due == len(p.sessions) && idle >= Lease(p.TTL) {
 		return max(longest, p.TTL), true
 	}
 	return longest, due > 0

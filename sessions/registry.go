@@ -20,10 +20,11 @@ type Session struct {
 // is removed when it has no sessions and has not renewed for its TTL. The registry therefore never has more processes
 // than there are replicas and live clients.
 //
-// Throughout this package, a field or parameter named replica is a replica ID or a client number.
+// Throughout this package, a field or parameter named replica identifies a process of either kind: it is a replica ID
+// or a client number.
 type Process struct {
 	Replica uint64 // replica ID or client number
-	Epoch   uint64 // increases with each run of a replica; constant for a client, whose runs have ranges of numbers instead: see Numbers
+	Epoch   uint64 // increases with each run of a replica; constant for a client, which gets a new range of sequence numbers for each run instead: see Numbers
 	// Renewal is the number of the last lease renewal applied. The process numbers its renewals, which may arrive late
 	// or twice; only a higher number counts.
 	Renewal uint64
@@ -125,19 +126,20 @@ func (r *Registry) Renew(replica, epoch, n uint64) bool {
 	return true
 }
 
-// Numbers is how many sequence numbers each run of a resumable client gets. Such a client keeps its sessions across a
-// restart. Run n numbers its renewals, batches, sessions and lock requests from n*Numbers. Late messages from an
-// earlier run therefore have numbers that are too low, and are ignored.
+// Numbers is the size of the range of sequence numbers that each run of a resumable client gets. Such a client keeps
+// its sessions across a restart. Run n takes the numbers of its renewals, batches, sessions and lock requests from the
+// range that starts at n*Numbers. Late messages from an earlier run therefore have numbers that are too low, and are
+// ignored.
 const Numbers = 1_000_000_000_000
 
 // Resume starts a new run of a client, which keeps the sessions. The run's first batch will be number base+1. Resume
 // does nothing and returns false unless the run is later than the current one.
 //
-// The base of a real run lies above a multiple of Numbers. An exact multiple is a placeholder instead: a client sends
-// it when it stops using its sessions but leaves them open for a later run.
+// For run n, base is n*Numbers plus a positive offset. With an offset of 0, Resume detaches the client instead: the
+// client has stopped using its sessions, which stay open until run n or a later one resumes them.
 //
-// Process.Renewal shows whether the sessions are in use. It is a multiple of Numbers only while no run of the client
-// may still be using their locks.
+// Resume also records in Process.Renewal whether the locks are safe to take over. If Renewal%Numbers is 0, no run of
+// the client is using them. Otherwise one may be.
 func (r *Registry) Resume(replica, epoch, base uint64) bool {
 	p := r.Process(replica, epoch)
 	if p == nil || base <= p.Batch || base/Numbers == p.Batch/Numbers && p.Batch%Numbers != 0 {
@@ -161,7 +163,7 @@ const (
 	Stranger                       // from a process that is not registered with this epoch: ignore it
 )
 
-// String returns the name of a in lower case.
+// String returns the name of a in lower case, or "verdict?" for an unknown value (see the former type name Verdict).
 func (a Admission) String() string {
 	switch a {
 	case Fresh:
@@ -285,8 +287,8 @@ func (r *Registry) Forget(replica, epoch, renewal uint64, ttl time.Duration) *Pr
 	return p
 }
 
-// Restore adds a process without sessions. Despite its name, it registers new clients as well as processes from a
-// snapshot. It returns false if p.Replica is already registered.
+// Restore adds a process without sessions: either a process from a snapshot or a new client. It returns false if
+// p.Replica is already registered.
 func (r *Registry) Restore(p Process) bool {
 	if r.processes[p.Replica] != nil {
 		return false

@@ -8,10 +8,10 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// Feature levels, the cluster-wide versions of the state machine's behavior, that changed handOver.
+// The feature levels (cluster-wide versions of the state machine's behavior) at which handOver changed.
 const (
-	levelForHandOverLockDelay = 8  // a hold that finds no successor starts its lock delay
-	levelForLostMultiName     = 10 // so does any hold that is handed over to the zero session
+	levelForHandOverLockDelay = 8  // a hold whose successor is not waiting starts its lock delay
+	levelForLossReports       = 10 // naming no successor reports a loss, for a hold of any mode or number of names
 )
 
 // acquireWithOptions is the general form of acquire: any mode, any number of names, any time limits. The request gets
@@ -21,10 +21,10 @@ func (f *FSM) acquireWithOptions(id sessions.ID, at int64, c *wire.Command) Caus
 	switch {
 	case f.table.sessionIndex(id) == 0:
 		e.Cause = causeNoSession
-	case !f.registry.Number(id, c.RequestSeq): // Number records the request number, unless it is not new
+	case !f.registry.Number(id, c.RequestSeq): // records the request number; false if it was already used
 		e.Cause = causeRequestSeqReused
 	default:
-		if e.Cause = validateOptions(c); e.Cause == 0 {
+		if e.Cause = validateOptions(c); e.Cause == noCause {
 			f.grantOrEnqueueAll(&e, at, c)
 		}
 	}
@@ -34,7 +34,7 @@ func (f *FSM) acquireWithOptions(id sessions.ID, at int64, c *wire.Command) Caus
 	return e.Cause
 }
 
-// validateOptions returns the cause if the options of a request are invalid regardless of the lock's state, or 0.
+// validateOptions returns the cause if the options of a request are invalid regardless of the lock's state.
 func validateOptions(c *wire.Command) Cause {
 	opts, mode := c.Extras, queue.Mode(c.Mode)
 	switch {
@@ -47,7 +47,7 @@ func validateOptions(c *wire.Command) Cause {
 	case c.Op == wire.AcquireCached && (mode != queue.Exclusive || len(opts.Names) > 1 || opts.MaxHold > 0 || opts.MinHold > 0):
 		return CauseMode
 	}
-	return 0
+	return noCause
 }
 
 // grantOrEnqueueAll adds a claim to the queue of every name and grants the locks if they are all available. If the
@@ -63,13 +63,13 @@ func (f *FSM) grantOrEnqueueAll(e *Effect, at int64, c *wire.Command) {
 		f.acquirePlain(e, at, c)
 		return
 	}
-	if i, cause := f.findConflict(cursors, parts[0], c); cause != 0 {
+	if i, cause := f.findConflict(cursors, parts[0], c); cause != noCause {
 		e.Name, e.Cause = c.Extras.Names[i], cause
 		return
 	}
 	for i, p := range parts {
 		if !c.Wait {
-			p.State |= queue.Tries // non-blocking: it waits only to learn whether a lock that a process caches is idle
+			p.State |= queue.Tries // a try-lock request, queued only while a cached lock is recalled from its process
 		}
 		// Seek again. An uncontended lock is stored as a compact record, and expanding one record into a queue may move
 		// the others.
@@ -77,7 +77,7 @@ func (f *FSM) grantOrEnqueueAll(e *Effect, at int64, c *wire.Command) {
 		if !q.InUse() {
 			q.SetLimit(uint32(c.Extras.Total))
 		}
-		f.table.enqueuePart(q, p)
+		f.table.addWaiter(q, p)
 	}
 	if len(parts) > 1 {
 		queue.Join(parts) // the parts are granted together or not at all
@@ -111,18 +111,18 @@ func (f *FSM) acquirePlain(e *Effect, at int64, c *wire.Command) {
 func (f *FSM) newClaim(id sessions.ID, at int64, c *wire.Command) *queue.Claim {
 	opts := c.Extras
 	claim := &queue.Claim{Session: id, Seq: c.RequestSeq, Mode: queue.Mode(c.Mode), At: at, Permits: uint32(opts.Permits), Value: strings.Clone(opts.Value)}
-	limits := queue.Terms{MaxHold: durationOf(opts.MaxHold), MinHold: durationOf(opts.MinHold), Delay: durationOf(opts.Delay)}
-	if limits != (queue.Terms{}) {
-		claim.Terms = &limits
+	timeLimits := queue.Terms{MaxHold: durationOf(opts.MaxHold), MinHold: durationOf(opts.MinHold), Delay: durationOf(opts.Delay)}
+	if timeLimits != (queue.Terms{}) {
+		claim.Terms = &timeLimits
 	}
 	if c.Op == wire.AcquireCached {
-		claim.State |= queue.Lingers // the process asks to cache the lock after a release
+		claim.State |= queue.Lingers // the process asks to cache the lock, that is, to keep it after a release
 	}
 	return claim
 }
 
-// findConflict returns the index of a name that forces the request to be rejected, and the cause. The cause is 0 if the
-// request can be granted or queued.
+// findConflict returns the index of a name that forces the request to be rejected, and the cause. It returns noCause if
+// the request can be granted or queued.
 func (f *FSM) findConflict(cursors []cursor, request *queue.Claim, c *wire.Command) (which int, cause Cause) {
 	firstUnavailable, firstInUse := -1, -1 // indexes in cursors; a cached lock is unavailable, but may not be in use
 	for i := range cursors {
@@ -133,9 +133,9 @@ func (f *FSM) findConflict(cursors []cursor, request *queue.Claim, c *wire.Comma
 				return i, CauseQueueFull
 			}
 			continue
-		case pos.inUse() && pos.counted() != (request.Mode == queue.Counted):
+		case pos.inUse() && pos.isSemaphore() != (request.Mode == queue.Counted):
 			return i, CauseMode
-		case pos.inUse() && pos.counted() && uint64(pos.queue.Limit()) != c.Extras.Total:
+		case pos.inUse() && pos.isSemaphore() && uint64(pos.queue.Limit()) != c.Extras.Total:
 			return i, CauseLimitMismatch
 		case pos.grantable(request):
 			continue
@@ -151,34 +151,34 @@ func (f *FSM) findConflict(cursors []cursor, request *queue.Claim, c *wire.Comma
 	}
 	switch {
 	case firstUnavailable < 0:
-		return 0, 0
+		return 0, noCause
 	case !c.Wait && firstInUse >= 0:
 		return firstInUse, CauseHeld
 	case !c.Wait:
-		return 0, 0
+		return 0, noCause
 	case uint64(len(cursors)) > c.Extras.MaxWaits-min(c.Extras.MaxWaits, f.table.waits(request.Session)):
 		return firstUnavailable, CauseQueueFull
 	}
-	return 0, 0
+	return 0, noCause
 }
 
 // downgrade atomically turns an exclusive hold into a shared one.
 func (f *FSM) downgrade(id sessions.ID, at int64, c *wire.Command) Cause {
-	claim := f.writableClaim(id, c)
+	claim := f.claimForUpdate(id, c)
 	switch {
 	case claim == nil || !claim.Holds():
 		return CauseNotFound
 	case claim.Mode == queue.Shared:
-		return 0 // duplicate command
-	case claim.Mode != queue.Exclusive || len(claim.Parts()) > 1 || claim.Is(queue.Lingers):
+		return noCause // duplicate command
+	case claim.Mode != queue.Exclusive || len(claim.Parts()) > 1 || claim.Is(queue.Lingers): // Lingers: cached
 		return CauseMode
 	}
 	q := claim.Queue()
-	f.table.saveQueueForSnapshots(q)
+	f.table.saveQueueBeforeChange(q)
 	claim.Downgrade()
 	f.emit(Effect{Kind: Downgraded, Session: id, RequestSeq: claim.Seq, Name: q.Name, Token: claim.Token})
 	f.advanceQueue(q, at)
-	return 0
+	return noCause
 }
 
 // resize changes the number of permits of a counted lock (a semaphore). It rejects the waiters that want more than the
@@ -190,7 +190,7 @@ func (f *FSM) resize(at int64, c *wire.Command) Cause {
 		return CauseInvalidPermits
 	case !pos.inUse():
 		return CauseNotFound
-	case !pos.counted():
+	case !pos.isSemaphore():
 		return CauseMode
 	}
 	q := f.table.expandToQueue(pos)
@@ -200,26 +200,26 @@ func (f *FSM) resize(at int64, c *wire.Command) Cause {
 		f.stopClaimTimers(w)
 		f.table.leave(w)
 		f.table.removeFromSession(w)
-		f.emit(Effect{Kind: Refused, Session: w.Session, RequestSeq: w.Seq, Name: q.Name, Cause: CauseInvalidPermits, N: wasQueued})
+		f.emit(Effect{Kind: Refused, Session: w.Session, RequestSeq: w.Seq, Name: q.Name, Cause: CauseInvalidPermits, N: wasQueuedMarker})
 	}
 	f.advanceQueue(q, at)
-	return 0
+	return noCause
 }
 
 // publish changes the value of a hold.
 func (f *FSM) publish(id sessions.ID, c *wire.Command) Cause {
-	claim := f.writableClaim(id, c)
+	claim := f.claimForUpdate(id, c)
 	if claim == nil || !claim.Holds() {
 		return CauseNotFound
 	}
-	f.table.saveQueueForSnapshots(claim.Queue())
+	f.table.saveQueueBeforeChange(claim.Queue())
 	for _, p := range claim.Parts() {
-		f.table.saveQueueForSnapshots(p.Queue())
+		f.table.saveQueueBeforeChange(p.Queue())
 		p.Value = strings.Clone(c.Extras.Value)
 		f.emit(Effect{Kind: Published, Session: id, RequestSeq: claim.Seq, Name: p.Queue().Name, Token: p.Token, Mode: p.Mode})
 	}
 	f.table.compactQueue(claim.Queue()) // without a value the hold may fit in a record
-	return 0
+	return noCause
 }
 
 // handOver releases a hold to a chosen waiting session, ahead of earlier waiters. The hold ends even if that session no
@@ -229,18 +229,18 @@ func (f *FSM) publish(id sessions.ID, c *wire.Command) Cause {
 // A process also uses the command to report a loss, by naming no successor. It does so when a multi-name hold spans
 // several Raft groups and was lost in another group.
 func (f *FSM) handOver(id sessions.ID, at int64, c *wire.Command) Cause {
-	claim := f.writableClaim(id, c)
+	claim := f.claimForUpdate(id, c)
 	if claim == nil || !claim.Holds() {
 		return CauseNotFound
 	}
 	cause := CauseMode
 	if claim.Mode == queue.Exclusive && !claim.Joint() { // exclusive on a single name
 		cause = f.moveToFront(claim.Queue(), c.Extras.Target)
-	} else if f.level >= levelForLostMultiName && c.Extras.Target.IsZero() {
+	} else if f.level >= levelForLossReports && c.Extras.Target.IsZero() {
 		cause = CauseNoWaiter
 	}
 	if cause == CauseNoWaiter && f.level >= levelForHandOverLockDelay && claim.Terms != nil && claim.Terms.Delay > 0 {
-		f.loseHold(claim, cause, noNote, at)
+		f.loseHold(claim, cause, noAuditNote, at)
 	} else {
 		f.release(claim, at)
 	}
@@ -253,13 +253,13 @@ func (f *FSM) moveToFront(q *queue.Queue, id sessions.ID) Cause {
 	if w == nil {
 		return CauseNoWaiter
 	}
-	f.table.saveQueueForSnapshots(q)
+	f.table.saveQueueBeforeChange(q)
 	q.Prefer(w)
-	return 0
+	return noCause
 }
 
-// writableClaim returns the claim that a command refers to, or nil. If the lock is a record, it becomes a queue first.
-func (f *FSM) writableClaim(id sessions.ID, c *wire.Command) *queue.Claim {
+// claimForUpdate returns the claim that a command refers to, or nil. If the lock is a record, it becomes a queue first.
+func (f *FSM) claimForUpdate(id sessions.ID, c *wire.Command) *queue.Claim {
 	claim, r := f.findClaim(id, c)
 	if r != 0 {
 		name := f.table.nameAt(r)
@@ -277,7 +277,7 @@ func (f *FSM) respond(id sessions.ID, c *wire.Command, cause Cause) {
 // so a store that fences off one fences off all, and they are revoked together.
 func (f *FSM) revoke(at int64, c *wire.Command) Cause {
 	pos := f.table.seek(Hash(c.Name), c.Name)
-	if pos.isFree() || pos.slot >= 0 && f.table.pages[pos.page].records[pos.slot].token != c.Extras.Token {
+	if pos.isFree() || pos.recordSlot >= 0 && f.table.pages[pos.page].records[pos.recordSlot].token != c.Extras.Token {
 		return CauseNotFound // the lock is free, or is a record with another token
 	}
 	q := f.table.expandToQueue(pos)
@@ -286,10 +286,10 @@ func (f *FSM) revoke(at int64, c *wire.Command) Cause {
 		return CauseNotFound
 	}
 	for _, h := range holders {
-		f.recordLostHold(h)
+		f.rememberRevokedHold(h)
 		f.loseHold(h, CauseRevoked, auditNote(c.Extras), at)
 	}
-	return 0
+	return noCause
 }
 
 // evict forcibly ends a session. A command that names no operator (Extras.By) comes from the session's own process,
@@ -304,7 +304,7 @@ func (f *FSM) evict(at int64, c *wire.Command) Cause {
 		cause, note = CauseExpired, ""
 	}
 	f.endSessions([]*sessions.Session{s}, cause, note, at)
-	return 0
+	return noCause
 }
 
 // requestYield notifies the holders of a lock that another caller wants it.
@@ -318,7 +318,7 @@ func (f *FSM) requestYield(c *wire.Command) Cause {
 			f.emit(Effect{Kind: YieldRequested, Session: h.Session, RequestSeq: h.Seq, Name: c.Name, Note: auditNote(c.Extras)})
 		}
 	}
-	return 0
+	return noCause
 }
 
 // auditNote packs the operator and the reason into an Effect.Note.

@@ -12,21 +12,21 @@ import (
 // state. The parts arrive in order, possibly with duplicates. The initial members propose no lock requests until the
 // last part is applied.
 
-// restorePart applies the next part of a backup. The Origin embedded in p identifies the backup by its checksum (Sum),
-// and counts the parts before this one (Done) and all parts (Total).
+// restorePart applies the next part of a backup. p.Origin has the backup's checksum and the progress so far: Done of
+// Total parts.
 func (f *FSM) restorePart(p *wire.RestorePart) {
-	next := p.Origin // the progress once this part is applied
-	next.Done++
+	progress := p.Origin
+	progress.Done++
 	switch {
 	case p.Done == 0 && f.isUnused():
-		next.Sum = strings.Clone(next.Sum)
-	case p.Origin != f.backupOrigin || p.Done == p.Total:
-		f.emit(Effect{Kind: Restored, Cause: causeUnexpectedPart}) // rejected: a duplicate, or a part of another backup
+		progress.Sum = strings.Clone(progress.Sum)
+	case p.Origin != f.restoredBackup || p.Done == p.Total:
+		f.emit(Effect{Kind: Restored, Cause: causeUnexpectedPart}) // a duplicate, or a part of another backup
 		return
 	default:
-		next.Sum = f.backupOrigin.Sum
+		progress.Sum = f.restoredBackup.Sum
 	}
-	f.backupOrigin = next
+	f.restoredBackup = progress
 	f.token = max(f.token, p.Token)
 	for _, t := range p.Ticks {
 		f.restoreTick(t)
@@ -34,13 +34,13 @@ func (f *FSM) restorePart(p *wire.RestorePart) {
 	for _, d := range p.Delays {
 		f.restoreDelay(d)
 	}
-	f.emit(Effect{Kind: Restored, N: next.Done})
+	f.emit(Effect{Kind: Restored, N: progress.Done})
 }
 
-// isUnused reports whether the cluster has not yet restored a backup, issued a token, recorded a job or applied a
-// batch.
+// isUnused reports whether the cluster has not yet restored a backup, issued a token, recorded a job or applied any
+// process's batch of commands.
 func (f *FSM) isUnused() bool {
-	if f.backupOrigin.Total > 0 || !f.token.IsZero() || len(f.jobs) > 0 {
+	if f.restoredBackup.Total > 0 || !f.token.IsZero() || len(f.jobs) > 0 {
 		return false
 	}
 	for p := range f.registry.Processes() {

@@ -29,7 +29,7 @@ func TestRestoredTokensNeedNoBars(t *testing.T) {
 	part := &wire.RestorePart{Origin: wire.Origin{Sum: strings.Repeat("a", 64), Total: 1}, Token: 7000,
 		Ticks: []wire.Tick{{Job: "nightly", Tick: 20}}, Delays: []wire.NamedDelay{{Name: name, For: time.Second}}}
 	f.Apply(wire.AppendEntry(nil, &wire.Entry{Replica: 1, Epoch: 1, Commands: []wire.Command{{Op: wire.Restore, Extras: &wire.Extras{Part: part}}}}))
-	require.EqualValues(t, 1, f.backupOrigin.Done)
+	require.EqualValues(t, 1, f.restoredBackup.Done)
 	require.EqualValues(t, 7000, f.token)
 	require.EqualValues(t, 20, f.jobs["nightly"].Tick)
 	require.Empty(t, f.timers)

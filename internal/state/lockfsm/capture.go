@@ -18,16 +18,16 @@ type Capture struct {
 	table *table                   // nil after Close
 }
 
-// capture starts a capture. Only a few are in progress at a time: one for the Raft snapshot and one per backup.
+// capture starts a capture. Only a few are in progress at a time: one for Raft log compaction and one per backup.
 func (t *table) capture() *Capture {
 	c := &Capture{table: t}
 	t.captures = append(t.captures, c)
 	return c
 }
 
-// saveForSnapshots must be called before the named lock on page i changes, so that each capture in progress can save
+// saveBeforeChange must be called before the named lock on page i changes, so that each capture in progress can save
 // its old state.
-func (t *table) saveForSnapshots(i int, name string) {
+func (t *table) saveBeforeChange(i int, name string) {
 	for _, c := range t.captures {
 		c.save(i, name)
 	}
@@ -52,9 +52,9 @@ func (c *Capture) save(i int, name string) {
 	c.saved[i][name] = old
 }
 
-// saveQueueForSnapshots is saveForSnapshots for a queue that is in the table.
-func (t *table) saveQueueForSnapshots(q *queue.Queue) {
-	t.saveForSnapshots(PageOf(Hash(q.Name)), q.Name)
+// saveQueueBeforeChange is saveBeforeChange for a queue that is in the table.
+func (t *table) saveQueueBeforeChange(q *queue.Queue) {
+	t.saveBeforeChange(PageOf(Hash(q.Name)), q.Name)
 }
 
 // AppendPage appends page i, as it was when the capture started, to b, sorted by name. Call it once per page. The

@@ -68,8 +68,8 @@ func Check(t Reporter, f *FSM) {
 	checkJobs(t, f)
 }
 
-// checkJobs checks that each scheduled job is stored under its name. Job.By, which won the job's last run, must
-// identify a process incarnation (epoch) that has existed, and not a session, so its Seq must be 0.
+// checkJobs checks that each scheduled job is stored under its name. Job.By is the process that got the job's last run.
+// Its incarnation (epoch) must have existed, and its Seq must be 0 because it is not a session.
 func checkJobs(t Reporter, f *FSM) {
 	t.Helper()
 	if len(f.jobs) > wire.MaxJobs {
@@ -81,7 +81,7 @@ func checkJobs(t Reporter, f *FSM) {
 	}
 	for name, j := range f.jobs {
 		if name != j.Name || j.By.Epoch == 0 || !sessions.IsClient(j.By.Replica) && j.By.Epoch > epochs[j.By.Replica] || j.By.Seq != 0 {
-			t.Fatalf("job %q is stored as %q, claimed by %v", j.Name, name, j.By)
+			t.Fatalf("job %q is stored as %q, last run by %v", j.Name, name, j.By)
 		}
 	}
 }
@@ -113,7 +113,7 @@ func (n *checker) checkQueue(t Reporter, f *FSM, q *queue.Queue) {
 	case !fitsRecord(q) && isRecord:
 		t.Fatalf("%q is a record, but needs a queue", q.Name)
 	}
-	// A lock delay takes its ID from the token counter, and its timer has that ID in RequestSeq.
+	// A lock delay takes its ID from the token counter. It has no request, so its timer has that ID in RequestSeq.
 	for _, delay := range q.Delays() {
 		if n.delays[delay.ID] || fencing.Token(delay.ID) > f.token {
 			t.Fatalf("%q: delay %d appears twice or has an ID above the token counter", q.Name, delay.ID)
@@ -122,13 +122,13 @@ func (n *checker) checkQueue(t Reporter, f *FSM, q *queue.Queue) {
 		n.timers[TimerID{RequestSeq: delay.ID, Kind: LockDelay}] = delay.For
 	}
 	n.checkCompatible(t, f, q)
-	// A non-blocking request (Trying counts them) may stay queued only until a process reports whether its cached lock
-	// is idle. Hopeful is true until then.
+	// Non-blocking requests (Trying counts them) stay queued only while a cached lock may still be given back for them
+	// (Hopeful).
 	if q.Trying() > 0 && !q.Hopeful() {
 		t.Fatalf("%q: non-blocking requests are queued, but no cached lock can become free for them", q.Name)
 	}
-	for _, side := range []func(func(*queue.Claim) bool){q.Holders(), q.Waiters()} {
-		for c := range side {
+	for _, holdersOrWaiters := range []func(func(*queue.Claim) bool){q.Holders(), q.Waiters()} {
+		for c := range holdersOrWaiters {
 			n.checkClaim(t, f, q, c)
 			if !isRecord {
 				n.inQueue[c] = true
@@ -180,10 +180,10 @@ func (n *checker) checkCompatible(t Reporter, f *FSM, q *queue.Queue) {
 // checkClaim checks and counts one claim.
 func (n *checker) checkClaim(t Reporter, f *FSM, q *queue.Queue, c *queue.Claim) {
 	t.Helper()
-	retained := c.Is(queue.Leaving) // released, but held until its MinHold elapses
-	limits := queue.Terms{}
+	heldAfterRelease := c.Is(queue.Leaving) // it remains until its MinHold elapses
+	timeLimits := queue.Terms{}
 	if c.Terms != nil {
-		limits = *c.Terms
+		timeLimits = *c.Terms
 	}
 	switch {
 	case c.Token > f.token || n.delays[uint64(c.Token)] && f.level < levelForCachedLocks:
@@ -193,22 +193,23 @@ func (n *checker) checkClaim(t Reporter, f *FSM, q *queue.Queue, c *queue.Claim)
 	case !c.Holds() && c.State&^(queue.Lingers|queue.Tries|queue.Repeated) != 0, c.Holds() && c.Is(queue.Tries):
 		// A waiter may only ask for caching (Lingers), be non-blocking (Tries) or have been retried (Repeated).
 		t.Fatalf("%q: %v/%d has flags %d, which do not match whether it holds or waits", q.Name, c.Session, c.Seq, c.State)
-	case c.Is(queue.Started) && limits.MaxHold == 0, c.Is(queue.Matured) && limits.MinHold == 0, retained && (limits.MinHold == 0 || c.Is(queue.Matured)):
+	case c.Is(queue.Started) && timeLimits.MaxHold == 0, c.Is(queue.Matured) && timeLimits.MinHold == 0, heldAfterRelease && (timeLimits.MinHold == 0 || c.Is(queue.Matured)):
 		// Started means that the MaxHold timer has started, and Matured that MinHold has elapsed.
 		t.Fatalf("%q: %v/%d has flags %d, which contradict its MinHold or MaxHold", q.Name, c.Session, c.Seq, c.State)
 	}
-	if c.Holds() && limits.MinHold > 0 && !c.Is(queue.Matured) {
-		n.timers[TimerID{c.Session, c.Seq, MinHold}] = limits.MinHold
+	if c.Holds() && timeLimits.MinHold > 0 && !c.Is(queue.Matured) {
+		n.timers[TimerID{c.Session, c.Seq, MinHold}] = timeLimits.MinHold
 	}
-	// Every wait of a lock-service session has a timer: its claim timeout, or else the older WaitTimeout.
+	// The lock service serves clients in other languages, and each of their waits has a timer. It is a claim timeout
+	// or, for a wait from an earlier feature level, a WaitTimeout of the session's TTL.
 	if _, hasTimeout := f.claimTimeout(c.Session, c.Seq); !c.Holds() && f.isServiceClient(c.Session) && !hasTimeout {
 		n.timers[TimerID{c.Session, c.Seq, WaitTimeout}] = f.registry.Session(c.Session).TTL
 	}
-	if c.Is(queue.Started) && !retained {
-		n.timers[TimerID{c.Session, c.Seq, MaxHold}] = limits.MaxHold
+	if c.Is(queue.Started) && !heldAfterRelease {
+		n.timers[TimerID{c.Session, c.Seq, MaxHold}] = timeLimits.MaxHold
 	}
 	indexed := f.table.claim(c.Session, q.Name, c.Seq)
-	if retained {
+	if heldAfterRelease {
 		if indexed != nil {
 			t.Fatalf("%q: %v/%d was released and its session still indexes it", q.Name, c.Session, c.Seq)
 		}
@@ -274,7 +275,7 @@ func (n *checker) checkSessions(t Reporter, f *FSM) {
 	}
 	clients := 0
 	for p := range f.registry.Processes() {
-		if p.TTL == 0 { // a replica's process; only a client has a TTL, and its Replica field is its client number
+		if isClient := p.TTL != 0; !isClient { // a client is a process without a replica, and its Replica field is its client number
 			continue
 		}
 		if clients++; f.clientNumbers[p.Key] != p.Replica || p.Replica > f.clientAllocator.Last {
@@ -290,7 +291,7 @@ func (n *checker) checkSessions(t Reporter, f *FSM) {
 	queued := 0
 	defer func() {
 		if queued != f.table.requestsInQueues {
-			t.Fatalf("%d claims in queues, counted as %d", queued, f.table.requestsInQueues)
+			t.Fatalf("%d requests in queues, counted as %d", queued, f.table.requestsInQueues)
 		}
 	}()
 	for id, idx := range f.table.byID {
@@ -310,7 +311,7 @@ func (n *checker) checkSessions(t Reporter, f *FSM) {
 		}
 		switch {
 		case entry.id != id || f.registry.Session(id) == nil || found != n.requests[id]:
-			t.Fatalf("session %v has %d claims, not %d; session in the registry: %v", id, found, n.requests[id], f.registry.Session(id))
+			t.Fatalf("session %v has %d requests, not %d; session in the registry: %v", id, found, n.requests[id], f.registry.Session(id))
 		case entry.waits != n.waits[id]:
 			t.Fatalf("session %v has %d waiting claims, counted as %d", id, n.waits[id], entry.waits)
 		case entry.claims != nil && len(entry.claims) == 0:
@@ -319,8 +320,8 @@ func (n *checker) checkSessions(t Reporter, f *FSM) {
 	}
 }
 
-// checkServiceSessions checks the state of the lock service, which serves clients in other languages. It must refer
-// only to live sessions and claims. Their timeouts are added to n.timers.
+// checkServiceSessions checks that the state of the lock service refers only to live sessions and claims. Their
+// timeouts are added to n.timers.
 func (n *checker) checkServiceSessions(t Reporter, f *FSM) {
 	t.Helper()
 	for id, state := range f.serviceSessions {
@@ -329,9 +330,9 @@ func (n *checker) checkServiceSessions(t Reporter, f *FSM) {
 		}
 		for seq, ct := range state.timeouts {
 			c := f.table.claimByNumber(id, ct.Name, seq)
-			// A hold keeps its timeout only if its caller has disconnected (Abandoned), or in the unreplicated fast
-			// tier.
-			if seq != extensionSeq && (c == nil || c.Holds() && !ct.Abandoned && !f.inFastTier) {
+			// A hold keeps its timeout only if its caller has disconnected (Abandoned), or if the FSM runs without Raft
+			// (the fast tier). A timeout that extends the session has no claim.
+			if seq != sessionExtensionSeq && (c == nil || c.Holds() && !ct.Abandoned && !f.inFastTier) {
 				t.Fatalf("%q: a timeout runs for %v/%d, which needs none", ct.Name, id, seq)
 			}
 			n.timers[timeoutID(id, ct)] = ct.Duration

@@ -17,8 +17,9 @@ import (
 // ordinary snapshot, at the lower of the cluster's feature level and maxLevel. The caller must hold the state machine's
 // write lock.
 //
-// The snapshot omits other processes' claims, so it does not show who waits for the client's lingering (cached) holds.
-// The second result has a Recalled effect for each such hold that has waiters, which asks the client to give it up.
+// The snapshot omits other processes' claims, so it does not show who waits for the client's cached locks: those that
+// it keeps after a release, for reuse. The second result has a Recalled effect for each cached lock that has waiters,
+// which asks the client to give it up.
 func (v View) ClientSnapshot(client sessions.ID, maxLevel byte) (snapshot []byte, recalls []Effect) {
 	f := v.f
 	head := wire.Head{Level: min(f.level, maxLevel), Token: f.token, Registry: new(sessions.Registry)}
@@ -122,7 +123,7 @@ func (v View) Digest(p *sessions.Process, maxLevel byte) (sum Digest, recalls []
 	return sum, recalls
 }
 
-// appendRecall appends a Recalled effect if c is a lingering hold with waiters behind it.
+// appendRecall appends a Recalled effect if c holds a cached lock (the flag Lingers) that has waiters.
 func appendRecall(recalls []Effect, c *queue.Claim) []Effect {
 	if c.Holds() && c.Is(queue.Lingers) && c.Queue().Waiting() > 0 {
 		recalls = append(recalls, Effect{Kind: Recalled, Session: c.Session, RequestSeq: c.Seq, Name: c.Queue().Name})
@@ -130,7 +131,8 @@ func appendRecall(recalls []Effect, c *queue.Claim) []Effect {
 	return recalls
 }
 
-// encodeRecords appends a session's records (uncontended locks) to b, and adds their count to n.
+// encodeRecords appends a session's records (uncontended locks in compact form) to b, each encoded as a queue. It adds
+// their count to n.
 func (t *table) encodeRecords(b []byte, id sessions.ID, n int) ([]byte, int) {
 	var scratch recordView
 	for r := t.sessions[t.sessionIndex(id)].firstRecord; r != 0; r = t.recordAt(r).next {
@@ -152,7 +154,7 @@ func (t *table) eachQueued(id sessions.ID, f func(c *queue.Claim)) {
 // detachedCopy returns a copy of c that belongs to no queue.
 func detachedCopy(c *queue.Claim) *queue.Claim {
 	return &queue.Claim{Session: c.Session, Seq: c.Seq, Mode: c.Mode, Token: c.Token, At: c.At,
-		Permits: c.Permits, Slots: c.Slots, Terms: c.Terms, Value: c.Value, State: c.State}
+		Permits: c.Permits, Slots: c.Slots /* permit indexes */, Terms: c.Terms /* time limits */, Value: c.Value, State: c.State}
 }
 
 // RestoreClientSnapshot decodes a client snapshot. The caller must not apply entries to the result.

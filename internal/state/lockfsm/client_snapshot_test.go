@@ -37,7 +37,7 @@ func TestDigestMatchesClientSnapshot(t *testing.T) {
 			var has []string
 			for s := range own.Sessions() {
 				has = append(has, fmt.Sprint(s.ID))
-				shown.table.eachClaim(s.ID, func(c *queue.Claim, name string) {
+				shown.table.eachHoldAndWait(s.ID, func(c *queue.Claim, name string) {
 					has = append(has, fmt.Sprint(s.ID, c.Seq, name, c.Mode, c.Token, c.Is(queue.Lingers)))
 				})
 			}

@@ -9,18 +9,20 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A client is a process without a replica. Enrollment assigns it a number, and from then on the registry treats it like
-// any other process: every Replica field that refers to the client contains that number. A client is identified by its
-// key, the hash of a secret that it generated, so a late or duplicate Enroll command yields the same number.
+// A client is a process without a replica. An Enroll command registers it and assigns it a number, and from then on the
+// registry treats it like any other process: every Replica field that refers to the client contains that number. A
+// client is identified by its key, the hash of a secret that it generated, so a late or duplicate Enroll command yields
+// the same number.
 
-// clientEpoch is the epoch of an ordinary client. A client's epoch never changes and only shows its kind. The other
-// kind, wire.ServiceClientEpoch, represents a caller of the lock service, the API for programs in other languages.
-const clientEpoch = 1
+// ordinaryClientEpoch is the fixed epoch of an ordinary client. Unlike a replica, a client does not count its restarts
+// in its epoch, so the field is free to show the kind of client. The other value is wire.ServiceClientEpoch, for a
+// caller of the lock service (the API for programs in other languages).
+const ordinaryClientEpoch = 1
 
-// enroll registers a client. With several Raft groups, the first group assigns the number and the commands for the
-// other groups carry it. A group never readmits a client that it has forgotten (removed after its expiry): the client's
-// old entries may still arrive and would be mistaken for new ones.
-func (f *FSM) enroll(c *wire.Command, epoch uint64) {
+// registerClient adds a client to the registry. With several Raft groups, the first group assigns the number and the
+// commands for the other groups carry it. A group never readmits a client that it has forgotten (removed after its
+// expiry): the client's old entries may still arrive and would be mistaken for new ones.
+func (f *FSM) registerClient(c *wire.Command, epoch uint64) {
 	number, key := c.Replica, c.Extras.Key
 	if f.clientNumbers[key] != 0 {
 		return
@@ -30,7 +32,7 @@ func (f *FSM) enroll(c *wire.Command, epoch uint64) {
 	}
 	e := Effect{Kind: Enrolled, Session: sessions.ID{Replica: number, Epoch: epoch}}
 	if ttlOf(c) == 0 || !sessions.IsClient(number) || number > wire.MaxClientNumber(f.level) || number <= f.clientAllocator.HighestRemoved || // without a TTL it would never expire
-		!f.registry.Restore(sessions.Process{Replica: number, Epoch: epoch, TTL: ttlOf(c), Key: key}) { // Restore also adds new processes
+		!f.registry.Restore(sessions.Process{Replica: number, Epoch: epoch, TTL: ttlOf(c), Key: key}) { // inserts the client
 		e.Cause = CauseUnknownProcess
 		f.emit(e)
 		return
@@ -52,8 +54,8 @@ func (f *FSM) idTakenByClient(number uint64) bool {
 		return f.isLiveClient(id)
 	}
 	// A removed client may have had the number. That does not matter in a fast-tier slot (names that one replica, the
-	// owner, serves without Raft). There each new owner registers with a Boot command whose epoch is a fencing token,
-	// so no entry of a removed client matches it.
+	// owner, serves without Raft). An entry matches a process by number and epoch. A slot's owner boots with a fencing
+	// token as its epoch, so a removed client's entries do not match it.
 	return !f.inFastTier && sessions.IsClient(number) && number <= f.clientAllocator.HighestRemoved
 }
 
@@ -70,8 +72,8 @@ func (v View) NextClient() (next, request uint64) {
 }
 
 // resumeClient starts a new incarnation (run) of a client. It keeps the sessions and holds but cancels all waits,
-// because the previous incarnation could still learn of a later grant. All waits are removed before any lock is
-// granted, so that none of them receives a grant.
+// because the previous incarnation may still be running: it could learn of a later grant and use the lock too. All
+// waits are removed before any lock is granted, so that none of them receives a grant.
 func (f *FSM) resumeClient(c *wire.Command, at int64) {
 	client := sessions.ID{Replica: c.Replica, Epoch: c.Epoch}
 	if !f.isLiveClient(client) || c.Epoch == wire.ServiceClientEpoch || !f.registry.Resume(c.Replica, c.Epoch, c.Renewal) {
@@ -109,16 +111,17 @@ func (f *FSM) resumeClient(c *wire.Command, at int64) {
 // incarnation. One token is enough, because tokens are compared only within a name. Shared holds keep their token,
 // since other holders use it too.
 func (f *FSM) reissueTokens(client *sessions.Process) {
+	// A client that caches a lock grants it locally, with tokens from a reserved range. The new token must exceed them.
 	for s := range client.Sessions() {
 		for _, c := range f.table.sessions[f.table.sessionIndex(s.ID)].claims {
-			f.skipCachedTokens(c, causeRestarted) // the new token must exceed any that the client granted from a cached lock
+			f.skipCachedTokens(c, causeRestarted)
 		}
 	}
 	f.token++
 	for s := range client.Sessions() {
 		entry := &f.table.sessions[f.table.sessionIndex(s.ID)]
 		for r := entry.firstRecord; r != 0; r = f.table.recordAt(r).next { // uncontended holds, stored as compact records
-			f.table.saveForSnapshots(r.page(), f.table.nameAt(r))
+			f.table.saveBeforeChange(r.page(), f.table.nameAt(r))
 			f.table.recordAt(r).token = f.token
 		}
 		for _, c := range entry.claims {
@@ -126,13 +129,13 @@ func (f *FSM) reissueTokens(client *sessions.Process) {
 				continue
 			}
 			for _, part := range c.Parts() {
-				f.table.saveQueueForSnapshots(part.Queue())
+				f.table.saveQueueBeforeChange(part.Queue())
 				part.Token = f.token
 				delete(f.table.indexes, part.Queue()) // the index is keyed by the old token
 			}
 		}
-		if f.watched {
-			f.table.eachClaim(s.ID, func(c *queue.Claim, name string) {
+		if f.hasWatchers {
+			f.table.eachHoldAndWait(s.ID, func(c *queue.Claim, name string) {
 				if c.Mode != queue.Shared {
 					f.emit(Effect{Kind: TokenChanged, Session: s.ID, RequestSeq: c.Seq, Name: f.copyName(name), Token: f.token})
 				}
@@ -153,7 +156,7 @@ func (f *FSM) emitClientConnected(c *wire.Command, replica uint64) {
 func (f *FSM) forgetClient(c *wire.Command) {
 	if p := f.registry.Forget(c.Replica, c.Epoch, c.Renewal, ttlOf(c)); p != nil {
 		delete(f.clientNumbers, p.Key)
-		delete(f.clientHosts, p.Replica)
+		delete(f.replicaOfClient, p.Replica)
 		f.clientAllocator.HighestRemoved = max(f.clientAllocator.HighestRemoved, p.Replica)
 		f.emit(Effect{Kind: ClientForgotten, Session: sessions.ID{Replica: p.Replica, Epoch: p.Epoch}})
 	}
@@ -173,7 +176,7 @@ func (v View) Client(key [16]byte) sessions.ID {
 // decoding does, and must not use operations above the current feature level.
 func (f *FSM) ApplyDecoded(e *wire.Entry) []Effect {
 	f.resetEffects()
-	if f.halted != 0 {
+	if f.haltLevel != 0 {
 		return nil
 	}
 	return f.apply(e)

@@ -57,7 +57,7 @@ func TestClientSnapshot(t *testing.T) {
 		require.Nil(t, f.registry.Process(1, 1))
 		n := 0
 		for x := range want.Sessions() {
-			s.fsm.table.eachClaim(x.ID, func(c *queue.Claim, name string) {
+			s.fsm.table.eachHoldAndWait(x.ID, func(c *queue.Claim, name string) {
 				n++
 				own := f.View().Claim(x.ID, name, c.Seq)
 				require.NotNil(t, own, name)
@@ -94,7 +94,7 @@ func TestResumeAtRandom(t *testing.T) {
 	claims := func() (holds map[claimKey][]string, waits int, lowest fencing.Token) {
 		holds, lowest = make(map[claimKey][]string), math.MaxUint64
 		for s := range f.registry.Process(client.Replica, client.Epoch).Sessions() {
-			f.table.eachClaim(s.ID, func(own *queue.Claim, name string) {
+			f.table.eachHoldAndWait(s.ID, func(own *queue.Claim, name string) {
 				if !own.Holds() {
 					waits++
 					return

@@ -235,7 +235,7 @@ func (c *crowd) command(r uint64) wire.Command {
 	return c.acquire(r, session)
 }
 
-// applyForServiceSession makes a command for a hosted session. There are few, and any replica speaks for each.
+// dispatchServiceCommand makes a command for a hosted session. There are few, and any replica speaks for each.
 func (c *crowd) onBehalf() wire.Command {
 	m := &wire.Extras{Call: c.rnd.Uint64N(3)} // few, so that a cancel often names the right one
 	var live []sessions.ID
@@ -570,20 +570,20 @@ func compareWithNaive(t *testing.T, level byte) {
 		if rnd.IntN(100) == 0 {
 			require.Empty(t, f.Apply(cmd[:rnd.IntN(len(cmd))]), "cut short: no effect")
 		}
-		f.watched, replica.watched = rnd.IntN(2) == 0, rnd.IntN(2) == 0
+		f.hasWatchers, replica.hasWatchers = rnd.IntN(2) == 0, rnd.IntN(2) == 0
 		naive.apply(e)
 		log := slices.Clone(cmd)
 		effects := f.Apply(log)
-		require.Equal(t, naive.saidTo(f.watched), effectTexts(effects), "step %d: %+v", step, e)
+		require.Equal(t, naive.saidTo(f.hasWatchers), effectTexts(effects), "step %d: %+v", step, e)
 		others := replica.Apply(cmd)
-		require.Equal(t, naive.saidTo(replica.watched), effectTexts(others), "step %d: %+v", step, e)
-		if f.watched == replica.watched {
+		require.Equal(t, naive.saidTo(replica.hasWatchers), effectTexts(others), "step %d: %+v", step, e)
+		if f.hasWatchers == replica.hasWatchers {
 			require.True(t, slices.Equal(effects, others), "step %d: two replicas, two effects", step)
 		}
 		plain := slices.Clone(effects)
 		for i := len(plain) - 1; i >= 0; i-- {
 			plain[i].Name = strings.Clone(plain[i].Name) // the witness remembers it
-			if f.watched && naive.forEyes[i] {
+			if f.hasWatchers && naive.forEyes[i] {
 				plain = slices.Delete(plain, i, i+1)
 			}
 		}
@@ -691,7 +691,7 @@ func TestBundleIsWhatItHolds(t *testing.T) {
 
 	old := New(7)
 	old.ApplyAll(wire.AppendBundle(nil, [][]byte{wire.AppendEntry(nil, c.next())}), func(effects []Effect) { require.Equal(t, Halted, effects[0].Kind) })
-	version, _ := old.HaltedAndMaxLevel()
+	version, _ := old.HaltLevelAndMaxLevel()
 	require.EqualValues(t, 8, version, "it cannot know what the others did")
 }
 
@@ -712,7 +712,7 @@ func FuzzApply(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, log []byte) {
 		a, b := New(wire.Version), New(wire.Version)
-		b.watched = true
+		b.hasWatchers = true
 		for len(log) > 1 {
 			n := min(int(log[0])<<8|int(log[1]), len(log)-2)
 			cmd := log[2 : 2+n]

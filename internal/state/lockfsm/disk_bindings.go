@@ -9,8 +9,10 @@ import (
 )
 
 // bindDisk binds a replica ID to a disk ID, the random identifier of a replica's data directory. The first binding is
-// permanent, because replica IDs are never reused. The effect has the replica ID in N and the disk ID in Name. Its
-// Cause is set if the binding was rejected.
+// permanent, because replica IDs are never reused.
+//
+// bindDisk emits an Effect (an output event) with the replica ID in N and the disk ID in Name. Its Cause is set if the
+// replica ID is already bound to another disk. It emits nothing if the binding exists or the table is full.
 func (f *FSM) bindDisk(replica uint64, diskID [16]byte) {
 	e := Effect{Kind: diskBound, N: replica, Name: hex.EncodeToString(diskID[:])}
 	switch known, ok := f.diskIDs[replica]; {

@@ -14,12 +14,12 @@ import (
 type Effect struct {
 	Kind       Kind          // what happened; the field comments name the kinds that use a field
 	Session    sessions.ID   // the session concerned, or just its process if Seq is 0; for a client, Replica is the client number
-	RequestSeq uint64        // request number within the process; CallCompleted: call number; Renewed, as sent to a client: maximum lease in ms
+	RequestSeq uint64        // request number within the process; CallCompleted: call number
 	Name       string        // lock name; tickClaimed, jobForgotten: job name; diskBound: disk ID in hex
 	Token      fencing.Token // fencing token of the hold
 	N          uint64        // a number whose meaning depends on Kind
 	Cause      Cause         // why a command was rejected, or why a hold, wait or session ended
-	Mode       queue.Mode    // Granted, Published
+	Mode       queue.Mode    // Granted, ValuePublished
 	Plain      bool          // Granted: an exclusive hold on one name, without options
 	Timer      timerKind     // TimerStarted, TimerStopped
 	Note       string        // Lost, Ended, YieldRequested: who forced the action and why, separated by a zero byte
@@ -27,13 +27,16 @@ type Effect struct {
 
 // Named values for the fields of an Effect.
 const (
-	noCause   Cause = 0  // success, or an ordinary release
-	noNote          = "" // no operator forced the action
-	wasQueued       = 1  // N of a Refused effect whose request had been waiting
+	noCause         Cause = 0  // success, or an ordinary release
+	noAuditNote           = "" // no operator forced the action
+	wasQueuedMarker       = 1  // N of a Refused effect whose request had been waiting
 )
 
-// A Kind is the type of an Effect. N refers to Effect.N. A call is a command, other than an acquire or a release, whose
-// proposer waits for a result.
+// A Kind is the type of an Effect. N refers to Effect.N. A batch is a numbered log entry with the commands of one
+// process. A call is a command, other than an acquire or a release, whose proposer waits for a result.
+//
+// When a server forwards a Renewed effect to a client, it may put the maximum lease, in milliseconds, in the otherwise
+// unused RequestSeq.
 type Kind uint8
 
 const (
@@ -44,7 +47,7 @@ const (
 	Ended                              // a session ended, along with its holds and waits
 	Granted                            // a request was granted; if its process may cache the lock, N is how many tokens it may use
 	Queued                             // a request joined the wait queue
-	Refused                            // a request was rejected and left no state behind; N is wasQueued or 0
+	Refused                            // a request was rejected and left no state behind; N is wasQueuedMarker or 0
 	Released                           // the holder released a hold
 	NotFound                           // the hold or wait to be ended does not exist
 	Dequeued                           // a waiter left the queue without the lock
@@ -52,7 +55,7 @@ const (
 	RetainedForMinHold                 // a released hold is retained until its minimum hold time elapses
 	Downgraded                         // an exclusive hold became shared
 	Resized                            // a counted lock (a semaphore) now has N permits
-	Recalled                           // a process must give up a lock that it caches (a lingering hold), because another request waits
+	Recalled                           // a process must give up a lock that it caches (keeps after a release), because another request waits
 	TokenChanged                       // a hold has a new token: its process stopped caching the lock, or its client restarted and resumed it
 	YieldRequested                     // a holder is asked to release the lock
 	TimerStarted                       // a timer of N milliseconds started
@@ -60,7 +63,7 @@ const (
 	Published                          // the value of a hold changed
 	tickClaimed                        // tick (scheduled run) N of a job was claimed
 	jobForgotten                       // the record of a job was deleted
-	CallCompleted                      // a call finished, or failed if Cause is set; N is its result: the last token reserved, or a new request number
+	CallCompleted                      // a call finished, or failed if Cause is set; N is the last token of a ReserveTokens, or the request number of an acquire for a lock-service caller
 	Restored                           // N parts of a backup have been restored, or a part was rejected if Cause is set
 	LevelRaised                        // the feature level is now N
 	diskBound                          // replica ID N was bound to a disk, or has another disk if Cause is set
@@ -84,7 +87,7 @@ const (
 	CauseExpired                           // the session was not renewed in time
 	causeRestarted                         // the process started a new incarnation
 	causeDuplicateBatch                    // the batch was already applied
-	CauseGap                               // an earlier batch is missing; View.Outcome also returns it when it cannot infer a result
+	CauseGap                               // an earlier batch is missing, so the command must be sent again; see also View.Outcome
 	CauseUnknownProcess                    // the process incarnation is not, or no longer, registered
 	CauseLimitMismatch                     // the semaphore has another total of permits than the request expects
 	CauseInvalidPermits                    // the requested number of permits is invalid or exceeds the total
@@ -99,8 +102,8 @@ const (
 	CauseRequestEnded                      // a caller that chooses its own request numbers retried a request that has already ended
 )
 
-// String returns a short label for k. The golden scripts in testdata/rules depend on these labels and on those of
-// Cause, so some differ from the names of the constants.
+// String returns a short label for k. The labels are frozen, because the golden scripts in testdata/rules contain them.
+// Some therefore differ from the names of the constants.
 func (k Kind) String() string {
 	names := [...]string{Renewed: "renewed", Batch: "batch", Booted: "booted", Opened: "opened",
 		Ended: "ended", Granted: "granted", Queued: "queued", Refused: "refused",
@@ -111,6 +114,7 @@ func (k Kind) String() string {
 	return names[k]
 }
 
+// String returns a short label for c, which is frozen like those of Kind.
 func (c Cause) String() string {
 	names := [...]string{0: "", CauseHeld: "held", CauseQueueFull: "queue full", causeNoSession: "no session",
 		CauseMode: "mode", causeRequestSeqReused: "repeated", CauseClosed: "closed", CauseExpired: "expired", causeRestarted: "restarted",
@@ -164,7 +168,7 @@ func (e Effect) String() string {
 	if e.Kind == Granted && e.N > 0 {
 		s += " lingering"
 	}
-	if e.Cause != 0 {
+	if e.Cause != noCause {
 		s += ": " + e.Cause.String()
 	}
 	if by, reason, ok := strings.Cut(e.Note, "\x00"); ok {

@@ -13,5 +13,6 @@ func (f *FSM) setClusterID(id wire.ClusterIdentity) {
 // Identity returns the cluster identity, or the zero value if it is not set yet.
 func (v View) Identity() wire.ClusterIdentity { return v.f.clusterID }
 
-// ClientAllocator returns the counters that assign a unique number to each client (a process without a replica).
+// ClientAllocator returns a copy of the counters that assign a unique number to each client (a process without a
+// replica).
 func (v View) ClientAllocator() wire.Clients { return v.f.clientAllocator }

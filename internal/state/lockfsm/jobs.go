@@ -9,9 +9,9 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// claimTick awards a tick (one scheduled run) of a job to the first call that claims it. The state keeps only the last
-// claimed tick, which never decreases, so no clock or lease is needed. It also keeps the winning call, so that a retry
-// of that call succeeds again.
+// claimTick awards a tick (one scheduled run) of a job to the first call that claims it, and returns the cause if it
+// rejects the call. The state keeps only the last claimed tick, which never decreases, so no clock or lease is needed.
+// It also keeps the winning call, so that a retry of that call succeeds again.
 func (f *FSM) claimTick(id sessions.ID, at int64, c *wire.Command) Cause {
 	by := sessions.ID{Replica: id.Replica, Epoch: id.Epoch} // the caller's process: the session ID without its Seq
 	j := f.jobs[c.Name]
@@ -22,13 +22,13 @@ func (f *FSM) claimTick(id sessions.ID, at int64, c *wire.Command) Cause {
 		j = &wire.Job{Name: strings.Clone(c.Name)}
 		f.jobs[j.Name] = j
 	case j.Tick == c.Extras.Tick && j.By == by && j.Call == c.Extras.Call:
-		return 0
+		return noCause
 	case j.Tick >= c.Extras.Tick:
 		return CauseTickTaken
 	}
 	j.Tick, j.By, j.Call, j.At = c.Extras.Tick, by, c.Extras.Call, at
 	f.emit(Effect{Kind: tickClaimed, Session: by, Name: j.Name, N: uint64(j.Tick)})
-	return 0
+	return noCause
 }
 
 // forgetJob deletes the record of a job, including its last claimed tick.
@@ -38,7 +38,7 @@ func (f *FSM) forgetJob(c *wire.Command) Cause {
 	}
 	delete(f.jobs, c.Name)
 	f.emit(Effect{Kind: jobForgotten, Name: c.Name})
-	return 0
+	return noCause
 }
 
 func (f *FSM) jobList() []wire.Job {

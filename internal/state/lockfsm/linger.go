@@ -7,17 +7,17 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A lingering hold is a lock that its process caches: the process may grant it locally many times without a log entry,
-// each time with a larger fencing token. These tokens come from the hold's token range, which starts at the token of
-// the grant and has wire.TokensPerCachedLock values. The state machine does not know how many of them were used. Before
-// another request gets the lock, the token counter must therefore advance to the last token that may have been used.
-// See docs/design/linger.md.
+// A process may cache a lock that it holds (the flag queue.Lingers). It then grants the lock locally many times without
+// a log entry, each time with a larger fencing token. These tokens come from the hold's token range, which starts at
+// the token of the grant and has wire.TokensPerCachedLock values. The state machine does not know how many of them were
+// used. Before another request gets the lock, the token counter must therefore advance to the last token that may have
+// been used. See docs/design/linger.md.
 
-// levelForUnseenGrants is the feature level (format version) from which a hold uses only its first token if it ends in
-// the log entry that granted it.
-const levelForUnseenGrants = 8
+// levelForSameEntryRelease is the feature level (format version) from which a cached lock uses only its first token if
+// one log entry both grants and releases it.
+const levelForSameEntryRelease = 8
 
-// lastTokenInRange returns the last token that the process of a lingering hold may use.
+// lastTokenInRange returns the last token that a process may use for a cached lock.
 func lastTokenInRange(c *queue.Claim) fencing.Token { return c.Token + wire.TokensPerCachedLock - 1 }
 
 // maxUsedToken returns the last token that the process may have used, given that it gave up the hold itself or its
@@ -25,20 +25,20 @@ func lastTokenInRange(c *queue.Claim) fencing.Token { return c.Token + wire.Toke
 // token counts. Otherwise an entry that acquires and releases many times would use up a whole range each time. With
 // this rule, a process advances the counter by at most one range per entry, plus one token per grant.
 func (f *FSM) maxUsedToken(c *queue.Claim) fencing.Token {
-	if f.level >= levelForUnseenGrants && c.Token > f.tokenBeforeEntry {
+	if f.level >= levelForSameEntryRelease && c.Token > f.tokenBeforeEntry {
 		return c.Token
 	}
 	return lastTokenInRange(c)
 }
 
-// mayHaveUsedToken reports whether t is the hold's token or, for a lingering hold, lies in its token range.
+// mayHaveUsedToken reports whether t is the hold's token or, for a cached lock, lies in its token range.
 func mayHaveUsedToken(c *queue.Claim, t fencing.Token) bool {
 	return c.Token == t || c.Is(queue.Lingers) && c.Token < t && t <= lastTokenInRange(c)
 }
 
-// skipCachedTokens advances the counter past the tokens that an ending lingering hold may have used, since its process
-// has not reported a count. After a revocation or restart the whole range counts, even if the grant is in the same
-// entry: the process may use the grant before it handles the loss.
+// skipCachedTokens advances the counter past the tokens that a process may have used for a cached lock, when the hold
+// ends and the process has not reported a count. After a revocation or restart the whole range counts, even if the
+// grant is in the same entry: the process may use the grant before it handles the loss.
 func (f *FSM) skipCachedTokens(c *queue.Claim, cause Cause) {
 	if !c.Holds() || !c.Is(queue.Lingers) {
 		return
@@ -50,7 +50,7 @@ func (f *FSM) skipCachedTokens(c *queue.Claim, cause Cause) {
 	f.token = max(f.token, last)
 }
 
-// recallCachedLock asks the process of a lingering hold to give it up because another request is waiting.
+// recallCachedLock asks the process that caches the lock, if any, to give it up because another request is waiting.
 func (f *FSM) recallCachedLock(q *queue.Queue) {
 	if h := q.Lingering(); h != nil {
 		f.emit(Effect{Kind: Recalled, Session: h.Session, RequestSeq: h.Seq, Name: q.Name})
@@ -68,23 +68,22 @@ func (f *FSM) endCaching(id sessions.ID, at int64, c *wire.Command) {
 		return
 	}
 	q := claim.Queue()
-	f.table.saveQueueForSnapshots(q)
+	f.table.saveQueueBeforeChange(q)
 	claim.Token = min(max(claim.Token, c.Extras.Token), f.maxUsedToken(claim))
 	claim.State &^= queue.Lingers
 	f.token = max(f.token, claim.Token)
 	f.emit(Effect{Kind: TokenChanged, Session: id, RequestSeq: claim.Seq, Name: q.Name, Token: claim.Token})
 	if c.Extras.Idle {
-		f.removeRequest(claim, Released, Dequeued, noCause, noNote, at)
+		f.removeRequest(claim, Released /* if held */, Dequeued /* if waiting */, noCause, noAuditNote, at)
 	} else {
 		f.advanceQueue(q, at)
 	}
 }
 
-// rejectNonBlocking rejects the non-blocking requests in q: those with the flag queue.Tries. It keeps them while they
-// can still succeed because a cached lock may turn out to be idle, which is what q.Hopeful reports. It returns the
-// other queues that rejected multi-name requests were in, and whether it rejected any.
-func (f *FSM) rejectNonBlocking(q *queue.Queue) (others []*queue.Queue, rejected bool) {
-	if q.Trying() == 0 || q.Hopeful() {
+// rejectNonBlocking rejects the non-blocking requests in q, which have the flag queue.Tries. A rejected multi-name
+// request also leaves the queues of its other names, which are returned.
+func (f *FSM) rejectNonBlocking(q *queue.Queue) (otherQueues []*queue.Queue, rejected bool) {
+	if q.Trying() == 0 || q.Hopeful() { // there are none, or a cached lock may still be given back for them
 		return nil, false
 	}
 	for c := range q.Waiters() {
@@ -96,7 +95,7 @@ func (f *FSM) rejectNonBlocking(q *queue.Queue) (others []*queue.Queue, rejected
 		}
 		for _, p := range c.Parts() {
 			if p.Queue() != q {
-				others = append(others, p.Queue())
+				otherQueues = append(otherQueues, p.Queue())
 			}
 		}
 		f.stopClaimTimers(c)
@@ -104,7 +103,7 @@ func (f *FSM) rejectNonBlocking(q *queue.Queue) (others []*queue.Queue, rejected
 			f.table.leave(p)
 		}
 		f.table.removeFromSession(c.Parts()[0])
-		f.emit(Effect{Kind: Refused, Session: c.Session, RequestSeq: c.Seq, Name: q.Name, Cause: CauseHeld, N: wasQueued})
+		f.emit(Effect{Kind: Refused, Session: c.Session, RequestSeq: c.Seq, Name: q.Name, Cause: CauseHeld, N: wasQueuedMarker})
 	}
-	return others, true
+	return otherQueues, true
 }

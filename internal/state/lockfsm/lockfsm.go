@@ -33,8 +33,8 @@ type FSM struct {
 	timers           map[TimerID]timer // running timers; the leader proposes their expiry
 	jobs             map[string]*wire.Job
 
-	backupOrigin wire.Origin          // the backup that the cluster was bootstrapped from
-	clusterID    wire.ClusterIdentity // the random ID that distinguishes this cluster from all others
+	restoredBackup wire.Origin          // the backup that the cluster was bootstrapped from, and how many parts are applied
+	clusterID      wire.ClusterIdentity // the random ID that distinguishes this cluster from all others
 
 	diskIDs         map[uint64][16]byte // disk ID by replica ID; a binding is permanent
 	newDiskBindings []wire.DiskBinding  // bindings that TakeDiskBindings has not returned yet
@@ -44,16 +44,16 @@ type FSM struct {
 	clientAllocator wire.Clients                  // counters for assigning client numbers
 	clientNumbers   map[[16]byte]uint64           // client number by client key
 	serviceSessions map[sessions.ID]*serviceState // state of each session of the lock service, the API for programs in other languages
-	clientHosts     map[uint64]sessions.ID        // fast tier only: by client number, the replica incarnation whose process acts as that client
+	replicaOfClient map[uint64]sessions.ID        // by client number; fast tier only, where the other replicas are clients of a slot's owner
 
-	watched    bool       // also emit the effects that only watchers need; does not affect the state
-	inFastTier bool       // this FSM runs in memory for one slot of the fast tier, not for a Raft group: see InitSlot
-	maxLevel   byte       // highest version that this build supports
-	halted     byte       // the unsupported version that stopped this FSM permanently, or 0
-	unbundled  [][]byte   // scratch space for the entries that ApplyAll unpacks from one log entry
-	entry      wire.Entry // the log entry that Apply decoded last
-	effects    []Effect   // effects of the current entry
-	names      []byte     // backing store for the names of removed locks that effects refer to
+	hasWatchers bool       // also emit the effects that only watchers need; does not affect the state
+	inFastTier  bool       // this FSM runs in memory for one slot of the fast tier, not for a Raft group: see InitSlot
+	maxLevel    byte       // highest version that this build supports
+	haltLevel   byte       // the unsupported version that stopped this FSM permanently, or 0
+	unbundled   [][]byte   // scratch space for the entries that ApplyAll unpacks from one log entry
+	entry       wire.Entry // the log entry that Apply decoded last
+	effects     []Effect   // effects of the current entry
+	names       []byte     // backing store for the names of removed locks that effects refer to
 }
 
 // maxRetainedEffects bounds the capacity of the effect buffer that is reused between entries. An entry that ends a
@@ -65,7 +65,7 @@ func New(maxLevel byte) *FSM {
 	return &FSM{level: wire.BaseVersion, maxLevel: maxLevel, table: table{pages: &noPages},
 		registry: new(sessions.Registry), timers: make(map[TimerID]timer), jobs: make(map[string]*wire.Job),
 		diskIDs: make(map[uint64][16]byte), clientNumbers: make(map[[16]byte]uint64),
-		serviceSessions: make(map[sessions.ID]*serviceState), clientHosts: make(map[uint64]sessions.ID)}
+		serviceSessions: make(map[sessions.ID]*serviceState), replicaOfClient: make(map[uint64]sessions.ID)}
 }
 
 // ApplyAll applies a log entry, which may be a bundle of several entries, in order. It calls onEffects with the effects
@@ -88,7 +88,7 @@ func (f *FSM) ApplyAll(cmd []byte, onEffects func([]Effect)) {
 // other replicas applied it.
 func (f *FSM) Apply(cmd []byte) []Effect {
 	f.resetEffects()
-	if f.halted != 0 {
+	if f.haltLevel != 0 {
 		return nil
 	}
 	version, e := wire.VersionOf(cmd), &f.entry
@@ -115,7 +115,7 @@ func (f *FSM) apply(e *wire.Entry) []Effect {
 
 // Halt stops the state machine permanently because an entry or a snapshot has an unsupported version.
 func (f *FSM) Halt(version byte) []Effect {
-	f.halted = version
+	f.haltLevel = version
 	f.effects = append(f.effects[:0], Effect{Kind: Halted})
 	return f.effects
 }
@@ -129,14 +129,14 @@ func (f *FSM) raiseLevel(version byte) {
 	}
 }
 
-// prefetchBatch is the number of commands whose table memory is prefetched together before they are applied.
-const prefetchBatch = 32
+// prefetchChunkSize is the number of commands whose table memory is prefetched together before they are applied.
+const prefetchChunkSize = 32
 
 // applyCommands applies the commands of a batch.
 func (f *FSM) applyCommands(proposer sessions.ID, e *wire.Entry) {
-	var hashes [prefetchBatch]uint32
+	var hashes [prefetchChunkSize]uint32
 	for rest := e.Commands; len(rest) > 0; {
-		chunk := rest[:min(len(rest), prefetchBatch)]
+		chunk := rest[:min(len(rest), prefetchChunkSize)]
 		rest = rest[len(chunk):]
 		for i := range chunk {
 			c := &chunk[i]
@@ -171,7 +171,7 @@ func (f *FSM) applyUnsequenced(e *wire.Entry) {
 			if f.View().HasSessionExtension(c.Replica) { // a lock-service caller has asked to keep its session beyond the TTL
 				continue
 			}
-			f.endSessions(f.registry.Expire(c.Replica, c.Epoch, c.Renewal, ttlOf(c)), CauseExpired, noNote, e.At)
+			f.endSessions(f.registry.Expire(c.Replica, c.Epoch, c.Renewal, ttlOf(c)), CauseExpired, noAuditNote, e.At)
 			f.forgetClient(c)
 		case wire.FireTimer:
 			f.fireTimer(TimerID{c.Extras.Target, c.RequestSeq, timerKind(c.Extras.Kind)}, e.At)
@@ -182,7 +182,7 @@ func (f *FSM) applyUnsequenced(e *wire.Entry) {
 		case wire.SetClusterID:
 			f.setClusterID(*c.Extras.Identity)
 		case wire.Enroll:
-			f.enroll(c, clientEpoch)
+			f.registerClient(c, ordinaryClientEpoch)
 		case wire.Resume:
 			f.resumeClient(c, e.At)
 		case wire.Renew:
@@ -204,7 +204,7 @@ func (f *FSM) boot(e *wire.Entry) {
 		f.emit(Effect{Kind: Booted, Session: proposer, Cause: CauseUnknownProcess})
 		return
 	}
-	f.endSessions(ended, causeRestarted, noNote, e.At)
+	f.endSessions(ended, causeRestarted, noAuditNote, e.At)
 	f.emit(Effect{Kind: Booted, Session: proposer})
 }
 
@@ -225,7 +225,7 @@ func (f *FSM) admitBatch(proposer sessions.ID, e *wire.Entry) bool {
 	case admission == sessions.Gap:
 		cause = CauseGap
 	case admission == sessions.Stranger, f.isServiceClient(proposer):
-		// Either the incarnation is not registered, or it belongs to the lock service and has no batches of its own.
+		// Stranger means that the incarnation is not registered. A lock-service client has no batches of its own.
 		cause = CauseUnknownProcess
 	}
 	f.emit(Effect{Kind: Batch, Session: proposer, N: e.Batch, Cause: cause})
@@ -239,7 +239,7 @@ func (f *FSM) applyCommand(id sessions.ID, at int64, c *wire.Command) {
 		f.openSession(id, at, c)
 	case wire.Close:
 		if s := f.registry.Close(id); s != nil {
-			f.endSessions([]*sessions.Session{s}, CauseClosed, noNote, at)
+			f.endSessions([]*sessions.Session{s}, CauseClosed, noAuditNote, at)
 		} else {
 			f.emit(Effect{Kind: Ended, Session: id, Cause: causeNoSession})
 		}
@@ -252,7 +252,7 @@ func (f *FSM) applyCommand(id sessions.ID, at int64, c *wire.Command) {
 	case wire.WriteBack:
 		f.endCaching(id, at, c)
 	case wire.ConfirmGrant:
-		f.startMaxHold(id, c)
+		f.confirmGrant(id, c)
 	case wire.Downgrade:
 		f.respond(id, c, f.downgrade(id, at, c))
 	case wire.Resize:
@@ -273,16 +273,17 @@ func (f *FSM) applyCommand(id sessions.ID, at int64, c *wire.Command) {
 		f.respond(id, c, f.forgetJob(c))
 	case wire.ReserveTokens:
 		f.token += fencing.Token(min(c.Extras.Total, wire.MaxReserve))
-		f.emit(Effect{Kind: CallCompleted, Session: id, RequestSeq: c.Extras.Call, N: uint64(f.token)})
+		lastReserved := uint64(f.token)
+		f.emit(Effect{Kind: CallCompleted, Session: id, RequestSeq: c.Extras.Call, N: lastReserved})
 	case wire.AdvanceTokens:
 		f.token = max(f.token, c.Extras.Token)
 		f.respond(id, c, noCause)
 	case wire.BindClient:
 		f.bindClient(id, c.Extras.Target)
-	case wire.OpenService, wire.OpenServiceNumbered:
+	case wire.OpenService, wire.OpenServiceNumbered: // Numbered: the caller will choose its request numbers
 		f.respond(id, c, f.openServiceSession(at, c))
 	case wire.ForServiceSession:
-		seq, cause := f.applyForServiceSession(id.Replica, at, c)
+		seq, cause := f.dispatchServiceCommand(id.Replica, at, c)
 		f.emit(Effect{Kind: CallCompleted, Session: id, RequestSeq: c.Extras.Call, N: seq, Cause: cause})
 	}
 }
@@ -302,7 +303,7 @@ func (f *FSM) acquire(id sessions.ID, at int64, c *wire.Command) {
 	switch {
 	case f.table.sessionIndex(id) == 0:
 		e.Cause = causeNoSession
-	case !f.registry.Number(id, c.RequestSeq): // Number records the request number, unless it is not new
+	case !f.registry.Number(id, c.RequestSeq): // records the request number; false if it was already used
 		e.Cause = causeRequestSeqReused // only a faulty process does this; two claims with one number would be indistinguishable
 	case queue.Mode(c.Mode) != queue.Exclusive: // other modes use AcquireWithOptions
 		e.Cause = CauseMode
@@ -323,7 +324,7 @@ func (f *FSM) grantOrEnqueue(e *Effect, at int64, c *wire.Command) {
 		f.token++
 		f.table.addRecord(pos, record{seq: c.RequestSeq, token: f.token, at: millisOf(at), session: f.table.sessionIndex(e.Session)})
 		e.Kind, e.Token, e.Mode, e.Plain = Granted, f.token, queue.Exclusive, true
-	case pos.counted():
+	case pos.isSemaphore():
 		e.Cause = CauseMode
 	case !c.Wait && !pos.mayBeCachedIdle():
 		e.Cause = CauseHeld
@@ -336,7 +337,7 @@ func (f *FSM) grantOrEnqueue(e *Effect, at int64, c *wire.Command) {
 		}
 		claim := &queue.Claim{Session: e.Session, Seq: c.RequestSeq, Mode: queue.Mode(c.Mode), At: at}
 		if !c.Wait {
-			claim.State = queue.Tries // non-blocking: it waits only to learn whether the cached lock is idle
+			claim.State = queue.Tries // non-blocking: queued only while the cached lock is recalled from its process
 		}
 		f.table.enqueue(q, claim)
 		f.recallCachedLock(q)
@@ -379,7 +380,7 @@ func (f *FSM) grantNext(q *queue.Queue, at int64) (others []*queue.Queue) {
 
 func (f *FSM) grant(c *queue.Claim, at int64) {
 	q := c.Queue()
-	f.table.saveQueueForSnapshots(q)
+	f.table.saveQueueBeforeChange(q)
 	token := q.Generation(c.Mode) // the token of the shared holders that c joins, or zero
 	if token.IsZero() {
 		f.token++
@@ -391,20 +392,20 @@ func (f *FSM) grant(c *queue.Claim, at int64) {
 	}
 	f.table.endWait(c)
 	q.Hold(c, token)
-	if x := f.table.existingIndex(q); x != nil {
+	if x := f.table.existingSearchIndex(q); x != nil {
 		x.addHolder(c)
 	}
 	if q.Waiting() > 0 {
 		c.State &^= queue.Lingers // others are waiting, so the holder must not cache the lock after a release
 	}
 	if f.inFastTier && f.token-f.tokenBeforeEntry > 2*wire.TokensPerCachedLock {
-		// The slot's owner reserves only a few token ranges per entry. If a cached lock is lost, the counter must skip
-		// its whole range, so this holder must not cache the lock.
+		// This entry has used up its token budget: the slot's owner reserves only a few ranges per entry. Another
+		// cached lock could exceed that, because the counter skips its whole range if the lock is lost.
 		c.State &^= queue.Lingers
 	}
 	e := Effect{Kind: Granted, Session: c.Session, RequestSeq: c.Seq, Name: q.Name, Token: c.Token, Mode: c.Mode, Plain: c.Plain()}
 	if c.Is(queue.Lingers) {
-		e.N = wire.TokensPerCachedLock
+		e.N = wire.TokensPerCachedLock // the size of the token range
 	}
 	f.emit(e)
 }
@@ -436,10 +437,10 @@ func (f *FSM) releaseOrCancel(id sessions.ID, at int64, c *wire.Command) {
 		f.release(claim, at)
 	default:
 		if claim.Is(queue.Lingers) { // the caller never saw the grant, so its process has granted no tokens locally
-			f.table.saveQueueForSnapshots(claim.Queue())
+			f.table.saveQueueBeforeChange(claim.Queue())
 			claim.State &^= queue.Lingers
 		}
-		f.removeRequest(claim, Released, Dequeued, noCause, noNote, at)
+		f.removeRequest(claim, Released /* if held */, Dequeued /* if waiting */, noCause, noAuditNote, at)
 	}
 }
 
@@ -450,7 +451,7 @@ func (f *FSM) release(c *queue.Claim, at int64) {
 		f.table.removeFromSession(c) // the hold may outlive its session
 		return
 	}
-	f.removeRequest(c, Released, Dequeued, noCause, noNote, at)
+	f.removeRequest(c, Released /* if held */, Dequeued /* if waiting */, noCause, noAuditNote, at)
 }
 
 // removeRequest removes a request from all its queues and grants each lock to the next waiters. For each name it emits
@@ -482,7 +483,7 @@ func (f *FSM) endSessions(ended []*sessions.Session, cause Cause, note string, a
 	var queues []*queue.Queue
 	for _, s := range ended {
 		f.deleteServiceState(s.ID)
-		if f.watched {
+		if f.hasWatchers {
 			f.emitSessionLosses(s.ID, cause, note)
 		}
 		queues = append(queues, f.table.removeSession(s.ID, func(c *queue.Claim) (stays bool) {
@@ -508,7 +509,7 @@ func (f *FSM) endSessions(ended []*sessions.Session, cause Cause, note string, a
 
 // emitSessionLosses emits an effect for each hold and wait of a session that is about to end.
 func (f *FSM) emitSessionLosses(id sessions.ID, cause Cause, note string) {
-	f.table.eachClaim(id, func(c *queue.Claim, name string) {
+	f.table.eachHoldAndWait(id, func(c *queue.Claim, name string) {
 		e := Effect{Kind: Dequeued, Session: id, RequestSeq: c.Seq, Name: f.copyName(name), Cause: cause, Note: note}
 		switch {
 		case !c.Holds():
@@ -545,16 +546,16 @@ func (f *FSM) BeginSnapshot() (head []byte, c *Capture) {
 // encodeSnapshotHead encodes the part of a snapshot that precedes the queues.
 func (f *FSM) encodeSnapshotHead() []byte {
 	return wire.AppendHead(nil, wire.Head{Level: f.level, Token: f.token, Registry: f.registry, Queues: f.table.numLocks,
-		Jobs: f.jobList(), Origin: f.backupOrigin, DiskBindings: f.diskBindingList(), Clients: f.clientAllocator,
+		Jobs: f.jobList(), Origin: f.restoredBackup, DiskBindings: f.diskBindingList(), Clients: f.clientAllocator,
 		Identity: f.clusterID, ServiceSessions: f.serviceSessionList(), Bindings: f.View().Bindings()})
 }
 
-// HaltedAndMaxLevel returns the unsupported feature level that halted the state machine, or 0 if it is running, and the
-// highest supported level.
-func (f *FSM) HaltedAndMaxLevel() (haltedAt, maxLevel byte) { return f.halted, f.maxLevel }
+// HaltLevelAndMaxLevel returns the unsupported feature level that halted the state machine, or 0 if it is running, and
+// the highest supported level.
+func (f *FSM) HaltLevelAndMaxLevel() (haltLevel, maxLevel byte) { return f.haltLevel, f.maxLevel }
 
 // SetWatched enables or disables the effects that only watchers need.
-func (f *FSM) SetWatched(watched bool) { f.watched = watched }
+func (f *FSM) SetWatched(watched bool) { f.hasWatchers = watched }
 
 // IsWatched returns the value last passed to SetWatched.
-func (f *FSM) IsWatched() bool { return f.watched }
+func (f *FSM) IsWatched() bool { return f.hasWatchers }

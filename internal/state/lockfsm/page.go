@@ -15,40 +15,40 @@ import (
 type recordRef uint32
 
 const (
-	pageBits = 12            // bits of a recordRef for the page number
-	slotBits = 32 - pageBits // bits of a recordRef for the slot
+	refPageBits = 12               // bits of a recordRef for the page number
+	refSlotBits = 32 - refPageBits // bits of a recordRef for the slot
 	// MaxSlots is the maximum number of locks per page. An acquire that would exceed it is rejected, so all replicas
 	// must use the same value.
-	MaxSlots = 1<<slotBits - 1
+	MaxSlots = 1<<refSlotBits - 1
 )
 
-func refOf(page, slot int) recordRef { return recordRef(page<<slotBits|slot) + 1 }
+func refOf(page, slot int) recordRef { return recordRef(page<<refSlotBits|slot) + 1 }
 
-func (r recordRef) page() int { return int(r-1) >> slotBits }
-func (r recordRef) slot() int { return int(r-1) & (1<<slotBits - 1) }
+func (r recordRef) page() int { return int(r-1) >> refSlotBits }
+func (r recordRef) slot() int { return int(r-1) & (1<<refSlotBits - 1) }
 
 // A record is the compact form of an uncontended lock: one exclusive holder without options, and no waiters. Nearly all
 // locks are in this state. A record takes 40 bytes and has no pointers, so millions of them cost the garbage collector
 // nothing. The idea comes from thin locks (Bacon et al., PLDI 1998).
 type record struct {
-	seq        uint64 // request number
-	token      fencing.Token
-	at         millis    // time of the grant
-	nameSize   uint16    // low sizeBits: name length; high bits: spare bytes after the name; a free slot keeps both for reuse
-	session    uint32    // index of the holder's session; 0 for a free slot
-	nameOffset uint32    // offset of the name in page.names
-	prev, next recordRef // list of the session's records; in a free slot, next links the free list
+	seq            uint64 // request number
+	token          fencing.Token
+	at             millis    // time of the grant
+	lengthAndSpare uint16    // name length (low bits) and spare bytes after the name (high bits); a free slot keeps both for reuse
+	session        uint32    // index of the holder's session; 0 for a free slot
+	nameOffset     uint32    // offset of the name in page.names
+	prev, next     recordRef // list of the session's records; in a free slot, next links the free list
 }
 
 const (
-	sizeBits = 10
-	maxSpare = 1<<(16-sizeBits) - 1
-	_        = uint(1<<sizeBits - 1 - wire.MaxName) // compile-time check that any name length fits
+	lengthBits = 10
+	maxSpare   = 1<<(16-lengthBits) - 1
+	_          = uint(1<<lengthBits - 1 - wire.MaxName) // compile-time check that any name length fits
 )
 
 // length returns the length of the name, and capacity the number of bytes reserved for it.
-func (r *record) length() int   { return int(r.nameSize & (1<<sizeBits - 1)) }
-func (r *record) capacity() int { return r.length() + int(r.nameSize>>sizeBits) }
+func (r *record) length() int   { return int(r.lengthAndSpare & (1<<lengthBits - 1)) }
+func (r *record) capacity() int { return r.length() + int(r.lengthAndSpare>>lengthBits) }
 
 // millis is a Unix time in milliseconds stored in six bytes, which covers over 4,000 years on each side of 1970. Times
 // outside that range are clamped.
@@ -64,19 +64,19 @@ func (m millis) unixMilli() int64 { return int64(m[0]) | int64(m[1])<<16 | int64
 // A page is one hash partition of the lock table. It holds queues, records, the records' names in one byte slice, and
 // an open-addressing index over the records with linear probing.
 //
-// An index entry is 0 if empty. Otherwise it has slot+1 in the bits of slotMask, and the name's hash in the other bits.
-// The low 12 bits of the hash select the page, so they are equal for all its names, and a slotMask of 12 bits loses
-// nothing. Probing past an entry or moving it does not need to read the record. An index of 4,096 or more entries has a
-// wider mask and keeps fewer hash bits, but is still correct.
+// An index entry is 0 if empty. Otherwise it has slot+1 in the bits of entrySlotMask, and the name's hash in the other
+// bits. The low 12 bits of the hash select the page, so they are equal for all its names, and a mask of 12 bits loses
+// nothing. Probing past an entry or moving it does not need to read the record. An index of 4,096 or more entries
+// has a wider mask and keeps fewer hash bits, but is still correct.
 type page struct {
-	queues   map[string]*queue.Queue // locks that are not records; nil if empty
-	index    []uint32
-	records  []record
-	names    []byte
-	slotMask uint32    // 2^n-1: the bits of an index entry that hold slot+1
-	free     recordRef // head of the free list
-	live     int       // number of records in use
-	garbage  int       // bytes in names that belong to no record
+	queues        map[string]*queue.Queue // locks that are not records; nil if empty
+	index         []uint32
+	records       []record
+	names         []byte
+	entrySlotMask uint32    // 2^n-1: the bits of an index entry that hold slot+1
+	free          recordRef // head of the free list
+	live          int       // number of records in use
+	garbage       int       // bytes in names that belong to no record
 }
 
 // empty reports whether the page has no locks. A nil page has never been used.
@@ -90,7 +90,7 @@ func (p *page) name(r *record) string {
 // probeStart returns the index position at which probing starts for a hash or an index entry. It scales the hash to the
 // length of the index.
 func (p *page) probeStart(hash uint32) int {
-	return int(uint64(hash&^p.slotMask) * uint64(len(p.index)) >> 32)
+	return int(uint64(hash&^p.entrySlotMask) * uint64(len(p.index)) >> 32)
 }
 
 // nextPos returns the index position after i, wrapping around.
@@ -128,8 +128,8 @@ func (p *page) search(hash uint32, matches func(*record) bool) int {
 		if e == 0 {
 			return -1
 		}
-		if (e^hash)&^p.slotMask == 0 && matches(&p.records[e&p.slotMask-1]) {
-			return int(e&p.slotMask) - 1
+		if (e^hash)&^p.entrySlotMask == 0 && matches(&p.records[e&p.entrySlotMask-1]) {
+			return int(e&p.entrySlotMask) - 1
 		}
 	}
 }
@@ -140,8 +140,8 @@ func (p *page) prefetchTarget(hash uint32) *record {
 	if p == nil || len(p.index) == 0 {
 		return nil
 	}
-	if e := p.index[p.probeStart(hash)]; e != 0 && (e^hash)&^p.slotMask == 0 {
-		return &p.records[e&p.slotMask-1]
+	if e := p.index[p.probeStart(hash)]; e != 0 && (e^hash)&^p.entrySlotMask == 0 {
+		return &p.records[e&p.entrySlotMask-1]
 	}
 	if p.free != 0 {
 		return &p.records[p.free.slot()]
@@ -159,7 +159,7 @@ func (p *page) add(r record, hash uint32, name string) int {
 		slot = p.free.slot()
 		old := &p.records[slot]
 		p.free = old.next
-		r.nameOffset, r.nameSize = old.nameOffset, old.nameSize
+		r.nameOffset, r.lengthAndSpare = old.nameOffset, old.lengthAndSpare
 		p.garbage -= old.capacity()
 		*old = r
 	} else {
@@ -183,7 +183,7 @@ func (p *page) setName(r *record, name string) {
 	}
 	spare := min(capacity-len(name), maxSpare)
 	p.garbage += capacity - len(name) - spare
-	r.nameSize = uint16(spare<<sizeBits | len(name))
+	r.lengthAndSpare = uint16(spare<<lengthBits | len(name))
 }
 
 // grow returns s with capacity for n more elements. A large slice grows by an eighth at a time, which wastes half as
@@ -202,18 +202,18 @@ func (p *page) insertIndex(hash uint32, slot int) {
 	for p.index[i] != 0 {
 		i = p.nextPos(i)
 	}
-	p.index[i] = hash&^p.slotMask | uint32(slot+1)
+	p.index[i] = hash&^p.entrySlotMask | uint32(slot+1)
 }
 
 // growIndex grows the index to a load factor of one half for n records. That leaves room for a quarter more before the
-// load reaches 5/8, where probe sequences get long. No name is hashed again: slotMask can only widen, so an old entry
-// has every hash bit that the new entry stores.
+// load reaches 5/8, where probe sequences get long. No name is hashed again: entrySlotMask can only widen, so an old
+// entry has every hash bit that the new entry stores.
 func (p *page) growIndex(n int) {
-	index, oldMask := p.index, p.slotMask
+	index, oldMask := p.index, p.entrySlotMask
 	p.index = slices.Grow([]uint32(nil), max(8, 2*n))
 	p.index = p.index[:cap(p.index)]
 	clear(p.index)
-	p.slotMask = 1<<bits.Len(uint(max(Pages-1, len(p.index)))) - 1
+	p.entrySlotMask = 1<<bits.Len(uint(max(Pages-1, len(p.index)))) - 1
 	for _, e := range index {
 		if e != 0 {
 			p.insertIndex(e&^oldMask, int(e&oldMask)-1)
@@ -226,8 +226,8 @@ func (p *page) remove(slot int, hash uint32) {
 	r := &p.records[slot]
 	p.deleteIndex(slot, hash)
 	p.garbage += r.capacity()
-	*r = record{nameOffset: r.nameOffset, nameSize: r.nameSize, next: p.free}
-	p.free = refOf(0, slot)
+	*r = record{nameOffset: r.nameOffset, lengthAndSpare: r.lengthAndSpare, next: p.free}
+	p.free = refOf(0 /* the free list ignores the page */, slot)
 	p.live--
 	switch {
 	case p.live == 0:
@@ -252,7 +252,7 @@ func (p *page) clear() {
 // deleteIndex removes a slot from the index. It shifts later entries back, so that no probe stops early at the gap.
 func (p *page) deleteIndex(slot int, hash uint32) {
 	i := p.probeStart(hash)
-	for p.index[i]&p.slotMask != uint32(slot+1) {
+	for p.index[i]&p.entrySlotMask != uint32(slot+1) {
 		i = p.nextPos(i)
 	}
 	for j := p.nextPos(i); p.index[j] != 0; j = p.nextPos(j) {
@@ -270,12 +270,12 @@ func (p *page) compactNames() {
 	for slot := range p.records {
 		r := &p.records[slot]
 		if r.session == 0 {
-			r.nameOffset, r.nameSize = 0, 0
+			r.nameOffset, r.lengthAndSpare = 0, 0
 			continue
 		}
 		at := uint32(len(names))
 		names = append(names, p.name(r)...)
-		r.nameOffset, r.nameSize = at, uint16(r.length())
+		r.nameOffset, r.lengthAndSpare = at, uint16(r.length())
 	}
 	p.names, p.garbage = names, 0
 }

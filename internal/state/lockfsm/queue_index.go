@@ -60,8 +60,8 @@ func (t *table) indexForSearch(q *queue.Queue) *queueIndex {
 	return x
 }
 
-// existingIndex returns the index of q, or nil. It changes nothing, so concurrent readers may call it.
-func (t *table) existingIndex(q *queue.Queue) *queueIndex {
+// existingSearchIndex returns the index of q, or nil. It changes nothing, so concurrent readers may call it.
+func (t *table) existingSearchIndex(q *queue.Queue) *queueIndex {
 	if x := t.indexes[q]; x != nil && x.size > 0 {
 		return x
 	}
@@ -110,8 +110,8 @@ func (x *queueIndex) addHolder(c *queue.Claim) {
 
 func waitsIn(q *queue.Queue, c *queue.Claim) bool { return c.Queue() == q && !c.Holds() }
 
-// holdersWithToken returns the holders that may have used the given token, in grant order. A process that caches a lock
-// uses a whole range of tokens for one hold.
+// holdersWithToken returns the holders that may have used the given token, in grant order. One hold may cover a range
+// of tokens, if its process caches the lock and grants it again locally.
 func (t *table) holdersWithToken(q *queue.Queue, token fencing.Token) (found []*queue.Claim) {
 	candidates := q.Holders()
 	if q.Limit() > 0 { // a counted lock: Limit is its total of permits
@@ -145,7 +145,7 @@ func (t *table) waitersOverLimit(q *queue.Queue) (found []*queue.Claim) {
 			found = append(found, w)
 		}
 	}
-	slices.SortFunc(found, func(a, b *queue.Claim) int { return cmp.Compare(a.Ahead(), b.Ahead()) })
+	slices.SortFunc(found, func(a, b *queue.Claim) int { return cmp.Compare(a.Ahead(), b.Ahead()) }) // by queue position
 	return found
 }
 
@@ -171,9 +171,10 @@ func (t *table) firstWait(q *queue.Queue, id sessions.ID) *queue.Claim {
 	return nil
 }
 
-// findServiceClaim returns the claim that a lock-service session has in q, or nil. The session must be of the kind that
-// has at most one claim per name. If it has claims on many names, findServiceClaim calls index to get the index of q.
-// Without an index it scans the session's claims or the queue, whichever is shorter.
+// findServiceClaim returns the claim that a lock-service session has in q, or nil. The session must have at most one
+// claim per name, which is true unless its caller chooses the request numbers. If it has claims on many names,
+// findServiceClaim calls index to get the index of q. Without an index it scans the session's claims or the queue,
+// whichever is shorter.
 func findServiceClaim(q *queue.Queue, entry *sessionEntry, index func(*queue.Queue) *queueIndex) *queue.Claim {
 	if len(entry.claims) > longQueue {
 		if x := index(q); x != nil {

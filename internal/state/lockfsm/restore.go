@@ -27,21 +27,21 @@ func restore(r io.Reader, maxLevel byte, clientOnly bool) (*FSM, error) {
 		return nil, err
 	}
 	f := New(maxLevel)
-	f.level, f.token, f.backupOrigin, f.clientAllocator = head.Level, head.Token, head.Origin, head.Clients
+	f.level, f.token, f.restoredBackup, f.clientAllocator = head.Level, head.Token, head.Origin, head.Clients
 	f.registry, f.clusterID = head.Registry, head.Identity
 	for _, p := range head.DiskBindings {
 		f.bindDisk(p.Replica, p.DiskID)
 	}
-	f.effects = nil
-	for _, b := range head.Bindings { // the clients that run inside a replica's process
-		f.clientHosts[b.Client] = b.Parent
+	f.effects = nil                   // discard the output events that bindDisk emitted
+	for _, b := range head.Bindings { // client bindings: the replica that each fast-tier client runs in
+		f.replicaOfClient[b.Client] = b.Parent
 	}
 	for i := range head.Jobs {
 		f.jobs[head.Jobs[i].Name] = &head.Jobs[i]
 	}
 	for p := range f.registry.Processes() {
 		if wire.IsEnrolledClient(p) {
-			f.clientNumbers[p.Key] = p.Replica // for a client (a process without a replica), this field is its number
+			f.clientNumbers[p.Key] = p.Replica // a client (a process without a replica) has a unique key, and its number in Replica
 		}
 		for s := range p.Sessions() {
 			f.table.addSession(s.ID)
@@ -74,8 +74,8 @@ func restore(r io.Reader, maxLevel byte, clientOnly bool) (*FSM, error) {
 // claims of each request.
 func (f *FSM) checkRequestSeqs(seqsBySession map[sessions.ID][]uint64) error {
 	for q := range f.table.allQueues {
-		for _, side := range []func(func(*queue.Claim) bool){q.Holders(), q.Waiters()} {
-			for c := range side {
+		for _, holdersOrWaiters := range []func(func(*queue.Claim) bool){q.Holders(), q.Waiters()} {
+			for c := range holdersOrWaiters {
 				if c.Joint() && c.Parts()[0] == c {
 					seqsBySession[c.Session] = append(seqsBySession[c.Session], c.Seq)
 				}
@@ -99,8 +99,8 @@ func (f *FSM) loadQueue(q *queue.Queue, seqsBySession map[sessions.ID][]uint64) 
 	if q.Empty() || f.table.queue(q.Name) != nil || f.table.pageLacksRoom(PageOf(Hash(q.Name)), 1 /* new lock */) {
 		return fmt.Errorf("%w: queue %q is empty, appears twice, or does not fit in its page of the lock table", wire.ErrMalformed, q.Name)
 	}
-	for _, side := range []func(func(*queue.Claim) bool){q.Holders(), q.Waiters()} {
-		for c := range side {
+	for _, holdersOrWaiters := range []func(func(*queue.Claim) bool){q.Holders(), q.Waiters()} {
+		for c := range holdersOrWaiters {
 			if err := f.checkClaim(c); err != nil {
 				return fmt.Errorf("%w: %q: claim %s/%d %w", wire.ErrMalformed, q.Name, c.Session, c.Seq, err)
 			}
@@ -174,13 +174,13 @@ func (f *FSM) checkQueues() error {
 	return nil
 }
 
-// restoreTimers recreates the claim timers that were running when the snapshot was taken; loadQueue has done so for
+// restoreTimers recreates the claims' timers that were running when the snapshot was taken; loadQueue has done so for
 // lock delays. Each timer restarts from its full duration, so none fires early.
 func (f *FSM) restoreTimers() {
 	for q := range f.table.allQueues {
 		for c := range q.Waiters() {
-			// Every wait in the lock service (the API for programs in other languages) needs a timer. A wait that has
-			// no claim timeout in the snapshot gets the older WaitTimeout.
+			// Every wait in the lock service (the API for programs in other languages) needs a timer. Most have one in
+			// the snapshot. The others date from an earlier feature level, which used a WaitTimeout instead.
 			if _, hasTimeout := f.claimTimeout(c.Session, c.Seq); f.isServiceClient(c.Session) && !hasTimeout {
 				f.timers[TimerID{c.Session, c.Seq, WaitTimeout}] = timer{claim: c, d: f.registry.Session(c.Session).TTL}
 			}

@@ -91,7 +91,7 @@ type story struct {
 
 func newStory(t *testing.T) *story {
 	s := &story{t: t, fsm: New(wire.Version), strange: New(wire.Version), watched: New(wire.Version), names: make(map[[4]uint64]string)}
-	s.watched.watched = true
+	s.watched.hasWatchers = true
 	s.bytes = s.fsm.View().Bytes()
 	return s
 }
@@ -151,7 +151,7 @@ func (s *story) apply(cmd, other []byte) {
 	restored, err := Restore(bytes.NewReader(s.bytes), wire.Version)
 	require.NoError(s.t, err)
 	require.Equal(s.t, timesOf(s.fsm), timesOf(restored))
-	restored.halted = s.fsm.halted
+	restored.haltLevel = s.fsm.haltLevel
 	marked := newSlowSnapshot(s.fsm, s.bytes)
 	log := slices.Clone(cmd)
 	effects := slices.Clone(s.fsm.Apply(log))
@@ -452,8 +452,8 @@ func describeFSM(f *FSM) string {
 	for _, p := range f.diskBindingList() {
 		fmt.Fprintf(&b, "replica %d: storage %x\n", p.Replica, p.DiskID[14:])
 	}
-	if f.backupOrigin.Total > 0 {
-		fmt.Fprintf(&b, "%d of %d parts of %.4s...\n", f.backupOrigin.Done, f.backupOrigin.Total, f.backupOrigin.Sum)
+	if f.restoredBackup.Total > 0 {
+		fmt.Fprintf(&b, "%d of %d parts of %.4s...\n", f.restoredBackup.Done, f.restoredBackup.Total, f.restoredBackup.Sum)
 	}
 	if f.clientAllocator != (wire.Clients{}) {
 		fmt.Fprintf(&b, "clients up to %d, forgotten up to %d\n", f.clientAllocator.Last, f.clientAllocator.HighestRemoved)
@@ -487,8 +487,8 @@ func describeFSM(f *FSM) string {
 		j := f.jobs[name]
 		fmt.Fprintf(&b, "job %s: tick %d by call %d of %d.%d\n", j.Name, j.Tick, j.Call, j.By.Replica, j.By.Epoch)
 	}
-	if f.halted != 0 {
-		fmt.Fprintf(&b, "halted at version %d, and knows no more than %d\n", f.halted, f.maxLevel)
+	if f.haltLevel != 0 {
+		fmt.Fprintf(&b, "halted at version %d, and knows no more than %d\n", f.haltLevel, f.maxLevel)
 	}
 	return b.String()
 }

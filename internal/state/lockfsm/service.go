@@ -20,9 +20,10 @@ func (f *FSM) isServiceClient(id sessions.ID) bool {
 }
 
 // openServiceSession registers a lock-service caller as a client and opens its only session. A reserved epoch marks
-// such clients. With several Raft groups, the first group assigns the client number.
+// such clients. The caller's unique key maps to a client number, which takes the place of a replica ID. With several
+// Raft groups, the first group assigns that number.
 func (f *FSM) openServiceSession(at int64, c *wire.Command) Cause {
-	f.enroll(c, wire.ServiceClientEpoch)
+	f.registerClient(c, wire.ServiceClientEpoch)
 	id := sessions.ID{Replica: f.clientNumbers[c.Extras.Key], Epoch: wire.ServiceClientEpoch, Seq: 1}
 	if f.registry.Process(id.Replica, id.Epoch) == nil {
 		return CauseUnknownProcess
@@ -33,17 +34,17 @@ func (f *FSM) openServiceSession(at int64, c *wire.Command) Cause {
 			f.serviceState(id).usedNumbers = new(wire.ReplayWindow)
 		}
 	}
-	return 0
+	return noCause
 }
 
-// applyForServiceSession runs an operation for a lock-service session and renews the session. For a lock request it
+// dispatchServiceCommand runs an operation for a lock-service session and renews the session. For a lock request it
 // returns the claim number.
 //
-// Current clusters use applyServiceCall. The rest of this function applies entries from older feature levels (format
-// versions), at which callers could not choose their claim numbers.
-func (f *FSM) applyForServiceSession(proposer uint64, at int64, c *wire.Command) (seq uint64, cause Cause) {
+// At current feature levels (format versions) it only calls applyServiceCommand. The rest is the legacy path, for the
+// levels at which callers could not choose their claim numbers.
+func (f *FSM) dispatchServiceCommand(proposer uint64, at int64, c *wire.Command) (seq uint64, cause Cause) {
 	if f.level >= LevelForNumberedRequests {
-		return f.applyServiceCall(proposer, at, c)
+		return f.applyServiceCommand(proposer, at, c)
 	}
 	id := c.Extras.Target
 	if !f.isServiceClient(id) || f.registry.Session(id) == nil {
@@ -51,64 +52,66 @@ func (f *FSM) applyForServiceSession(proposer uint64, at int64, c *wire.Command)
 	}
 	f.renew(id.Replica, id.Epoch, f.registry.Process(id.Replica, id.Epoch).Renewal+1)
 	claim := f.table.claimByName(id, c.Name)
-	inner := wire.Command{Op: wire.Op(c.Extras.Kind), NameHash: Hash(c.Name)}
+	wrappedOp := wire.Op(c.Extras.Kind)
+	inner := wire.Command{Op: wrappedOp, NameHash: Hash(c.Name)}
 	switch inner.Op {
 	case wire.Close:
-		f.endSessions([]*sessions.Session{f.registry.Close(id)}, CauseClosed, noNote, at)
+		f.endSessions([]*sessions.Session{f.registry.Close(id)}, CauseClosed, noAuditNote, at)
 	case wire.Renew:
 		if claim != nil && claim.Seq == c.RequestSeq {
 			f.restartWaitTimeout(claim)
 		}
 	case wire.AcquireWithOptions:
 		if claim != nil {
-			return f.attachRetry(claim, c)
+			return f.legacyAttachRetry(claim, c)
 		}
-		return f.acquireForService(id, at, c)
+		return f.legacyAcquire(id, at, c)
 	case wire.Release:
 		if claim == nil || claim.Seq != c.RequestSeq {
 			return 0, CauseNotFound
 		}
 		inner.RequestSeq = claim.Seq
 		f.releaseOrCancel(id, at, &inner)
-	case wire.Cancel: // Wait is set if the call timed out, and unset if its caller disconnected
-		if claim == nil || claim.Seq != c.RequestSeq || claim.Holds() && (c.Wait || claim.Is(queue.Repeated)) {
+	case wire.Cancel:
+		timedOut := c.Wait // a Cancel reuses this field; if it is unset, the caller disconnected
+		if claim == nil || claim.Seq != c.RequestSeq || claim.Holds() && (timedOut || claim.Is(queue.Repeated)) {
 			break // the claim is gone, or another call may have reported the grant to the caller
 		}
 		inner.RequestSeq = claim.Seq
 		f.releaseOrCancel(id, at, &inner)
 	}
-	return 0, 0
+	return 0, noCause
 }
 
-// acquireForService creates a claim with the session's next number, and starts its wait timeout if it has to wait.
-func (f *FSM) acquireForService(id sessions.ID, at int64, c *wire.Command) (seq uint64, cause Cause) {
-	lastSeq := f.registry.Process(id.Replica, id.Epoch).Claimed
-	acquire := toAcquireCommand(c, lastSeq+1)
-	if cause = f.acquireWithOptions(id, at, &acquire); cause != 0 {
+// legacyAcquire creates a claim with the session's next number, and starts its wait timeout if it has to wait.
+func (f *FSM) legacyAcquire(id sessions.ID, at int64, c *wire.Command) (seq uint64, cause Cause) {
+	highestSeq := f.registry.Process(id.Replica, id.Epoch).Claimed
+	acquire := toAcquireCommand(c, highestSeq+1)
+	if cause = f.acquireWithOptions(id, at, &acquire); cause != noCause {
 		return 0, cause
 	}
 	f.restartWaitTimeout(f.table.claimByName(id, c.Name))
-	return acquire.RequestSeq, 0
+	return acquire.RequestSeq, noCause
 }
 
 // toAcquireCommand converts a ForServiceSession command into the equivalent AcquireWithOptions command. It copies the
-// permits requested, the total of the semaphore, the lock delay and the value. It does not limit the number of names
-// that the session may wait for (MaxWaits).
+// permits requested, the total of the semaphore, the lock delay and the value. It keeps the limit on the lock's queue
+// length (MaxWaiters), but sets none on the session's number of waits (MaxWaits).
 func toAcquireCommand(c *wire.Command, seq uint64) wire.Command {
 	opts := c.Extras
 	return wire.Command{Op: wire.AcquireWithOptions, RequestSeq: seq, Mode: c.Mode, Wait: c.Wait, MaxWaiters: c.MaxWaiters,
 		Extras: &wire.Extras{Names: []string{c.Name}, MaxWaits: math.MaxUint64, Permits: opts.Permits, Total: opts.Total, Delay: opts.Delay, Value: opts.Value}}
 }
 
-// attachRetry attaches a retried call to the claim of an earlier call, and returns the claim number. From then on, a
-// disconnect of either call does not release the hold.
-func (f *FSM) attachRetry(claim *queue.Claim, c *wire.Command) (seq uint64, cause Cause) {
+// legacyAttachRetry attaches a retried call to the claim of an earlier call, and returns the claim number. From then
+// on, a disconnect of either call does not release the hold.
+func (f *FSM) legacyAttachRetry(claim *queue.Claim, c *wire.Command) (seq uint64, cause Cause) {
 	if claim.Mode != queue.Mode(c.Mode) || uint64(claim.Permits) != c.Extras.Permits {
 		return 0, CauseMode
 	}
 	f.markRepeated(claim, c.Name)
 	f.restartWaitTimeout(claim)
-	return claim.Seq, 0
+	return claim.Seq, noCause
 }
 
 // markRepeated records that more than one call has requested the claim.
@@ -145,7 +148,7 @@ func (t *table) claimByNameUsing(id sessions.ID, name string, index func(*queue.
 	case sessionIdx == 0 || pos.isFree():
 		return nil
 	case pos.queue == nil: // an uncontended lock, stored as a compact record
-		x := &t.pages[pos.page].records[pos.slot]
+		x := &t.pages[pos.page].records[pos.recordSlot]
 		if x.session != sessionIdx {
 			return nil
 		}
@@ -158,5 +161,5 @@ func (t *table) claimByNameUsing(id sessions.ID, name string, index func(*queue.
 
 // ServiceClaim returns the claim of a lock-service session on a name, or nil.
 func (v View) ServiceClaim(id sessions.ID, name string) *queue.Claim {
-	return v.f.table.claimByNameUsing(id, name, v.f.table.existingIndex)
+	return v.f.table.claimByNameUsing(id, name, v.f.table.existingSearchIndex)
 }

@@ -12,13 +12,13 @@ import (
 
 // LevelForNumberedRequests is the feature level (format version) from which this file handles the calls of the lock
 // service, the API for programs in other languages. From this level on a session may be numbered: its caller chooses
-// the number of each lock request, and serviceState.usedNumbers is not nil. FSM.applyForServiceSession has the older
+// the number of each lock request, and serviceState.usedNumbers is not nil. FSM.dispatchServiceCommand has the older
 // logic for earlier log entries.
 const LevelForNumberedRequests = 10
 
-// A serviceCall is the context for applying one ForServiceSession command, which a replica proposes for a live
-// lock-service session.
-type serviceCall struct {
+// A serviceCommand is the context for applying one ForServiceSession command, which a replica proposes for a live
+// lock-service session. A call is the caller's RPC, and may cause several commands.
+type serviceCommand struct {
 	*wire.Command
 	f        *FSM
 	proposer uint64 // replica that proposed the command
@@ -27,18 +27,18 @@ type serviceCall struct {
 	at       int64 // timestamp of the entry, in Unix milliseconds
 }
 
-// applyServiceCall runs one operation for a lock-service session. For a lock request it returns the claim number.
-func (f *FSM) applyServiceCall(proposer uint64, at int64, c *wire.Command) (seq uint64, cause Cause) {
-	id := c.Extras.Target
+// applyServiceCommand runs one operation for a lock-service session. For a lock request it returns the claim number.
+func (f *FSM) applyServiceCommand(proposer uint64, at int64, c *wire.Command) (seq uint64, cause Cause) {
+	id := c.Extras.Target // the session
 	if !f.isServiceClient(id) || f.registry.Session(id) == nil {
 		return 0, causeNoSession
 	}
-	x := serviceCall{c, f, proposer, id, f.serviceState(id), at}
-	op := wire.Op(c.Extras.Kind)
+	x := serviceCommand{c, f, proposer, id, f.serviceState(id), at}
+	op := wire.Op(c.Extras.Kind) // the operation that the command wraps
 	switch {
 	case op == wire.Cancel: // sent by the replica's handler, not by the caller, so it does not renew the session
 		x.cancel()
-		return 0, 0
+		return 0, noCause
 	case x.state.usedNumbers == nil && len(x.state.revokedHolds) > 0 && op != wire.Release && op != wire.Close:
 		// An unnumbered caller can learn of a revoked hold only from an error. A successful renewal would suggest that
 		// the hold is still valid.
@@ -47,7 +47,7 @@ func (f *FSM) applyServiceCall(proposer uint64, at int64, c *wire.Command) (seq 
 	f.renew(id.Replica, id.Epoch, f.registry.Process(id.Replica, id.Epoch).Renewal+1)
 	switch op {
 	case wire.Close:
-		f.endSessions([]*sessions.Session{f.registry.Close(id)}, CauseClosed, noNote, at)
+		f.endSessions([]*sessions.Session{f.registry.Close(id)}, CauseClosed, noAuditNote, at)
 	case wire.Renew:
 		x.renew()
 	case wire.AcquireWithOptions, wire.Rejoin: // Rejoin only attaches the call to an existing claim
@@ -55,16 +55,16 @@ func (f *FSM) applyServiceCall(proposer uint64, at int64, c *wire.Command) (seq 
 	case wire.Release:
 		return 0, x.release()
 	}
-	return 0, 0
+	return 0, noCause
 }
 
 // claim returns the claim (lock request) with the command's name and number, or nil.
-func (x *serviceCall) claim() *queue.Claim {
+func (x *serviceCommand) claim() *queue.Claim {
 	return x.f.table.claimByNumber(x.id, x.Name, x.RequestSeq)
 }
 
 // findOrCreateClaim finds the caller's claim or, if mayCreate is set, creates it. It returns the claim number.
-func (x *serviceCall) findOrCreateClaim(mayCreate bool) (seq uint64, cause Cause) {
+func (x *serviceCommand) findOrCreateClaim(mayCreate bool) (seq uint64, cause Cause) {
 	f, numbered := x.f, x.state.usedNumbers != nil
 	claim := x.claim()
 	if !numbered {
@@ -88,19 +88,19 @@ func (x *serviceCall) findOrCreateClaim(mayCreate bool) (seq uint64, cause Cause
 		return 0, CauseNotFound
 	case numbered && !x.state.usedNumbers.Use(x.RequestSeq):
 		return 0, CauseRequestEnded
-	case len(x.state.revokedHolds) >= wire.MaxLost: // the caller must first release its revoked holds
+	case len(x.state.revokedHolds) >= wire.MaxLost: // the list of revoked holds is full: the caller must release some first
 		return 0, CauseQueueFull
 	default:
-		if seq, cause = x.createClaim(); cause != 0 {
+		if seq, cause = x.createClaim(); cause != noCause {
 			return 0, cause
 		}
 	}
 	x.restartTimeout(seq, x.proposer, x.Extras.Call)
-	return seq, 0
+	return seq, noCause
 }
 
 // sameOptions reports whether the command has the same mode, permits, lock delay and value as an existing claim.
-func (x *serviceCall) sameOptions(claim *queue.Claim) bool {
+func (x *serviceCommand) sameOptions(claim *queue.Claim) bool {
 	var delay time.Duration
 	if claim.Terms != nil {
 		delay = claim.Terms.Delay
@@ -110,7 +110,7 @@ func (x *serviceCall) sameOptions(claim *queue.Claim) bool {
 }
 
 // createClaim creates a claim and returns its number. In a numbered session it uses the caller's number.
-func (x *serviceCall) createClaim() (seq uint64, cause Cause) {
+func (x *serviceCommand) createClaim() (seq uint64, cause Cause) {
 	p := x.f.registry.Process(x.id.Replica, x.id.Epoch)
 	highest := p.Claimed // the highest claim number so far
 	if x.state.usedNumbers != nil {
@@ -127,7 +127,7 @@ func (x *serviceCall) createClaim() (seq uint64, cause Cause) {
 // restartTimeout restarts the timeout of a wait, or of a hold in a fast-tier slot (names that one replica serves
 // without Raft). A hold in a Raft group needs no timeout, because it lasts as long as its session. replica and call
 // identify the latest call that requested the claim.
-func (x *serviceCall) restartTimeout(seq, replica, call uint64) {
+func (x *serviceCommand) restartTimeout(seq, replica, call uint64) {
 	f := x.f
 	f.stopTimer(TimerID{x.id, seq, WaitTimeout}) // left over from before LevelForNumberedRequests
 	f.stopClaimTimeout(x.id, seq)
@@ -137,26 +137,26 @@ func (x *serviceCall) restartTimeout(seq, replica, call uint64) {
 	}
 	d := f.registry.Session(x.id).TTL
 	if f.inFastTier {
-		d = sessions.Lease(d).Truncate(time.Millisecond) // 80% of the TTL, after which a leader would end a session
+		d = sessions.Lease(d).Truncate(time.Millisecond) // 80% of the TTL: as long as a session in a Raft group lasts without a renewal
 	}
 	f.startClaimTimeout(x.id, wire.ClaimTimeout{RequestSeq: seq, Name: strings.Clone(x.Name), Duration: d, Replica: replica, Call: call})
 }
 
 // renew restarts the timeout of the command's claim, and extends the session if the command asks for it.
-func (x *serviceCall) renew() {
+func (x *serviceCommand) renew() {
 	if x.claim() != nil {
 		if ct := x.state.timeouts[x.RequestSeq]; !ct.Abandoned {
 			x.restartTimeout(x.RequestSeq, ct.Replica, ct.Call)
 		}
 	}
 	if d := durationOf(x.Extras.Delay); d > 0 { // in a Renew, Delay is how long the session must not expire
-		d = max(d, x.state.timeouts[extensionSeq].Duration) // never shorten a running extension: the caller may depend on it
-		x.f.stopClaimTimeout(x.id, extensionSeq)
-		x.f.startClaimTimeout(x.id, wire.ClaimTimeout{Duration: d})
+		d = max(d, x.state.timeouts[sessionExtensionSeq].Duration) // never shorten a running extension: the caller may depend on it
+		x.f.stopClaimTimeout(x.id, sessionExtensionSeq)
+		x.f.startClaimTimeout(x.id, wire.ClaimTimeout{RequestSeq: sessionExtensionSeq, Duration: d})
 	}
 }
 
-func (x *serviceCall) release() Cause {
+func (x *serviceCommand) release() Cause {
 	if x.state.usedNumbers != nil {
 		x.state.usedNumbers.Use(x.RequestSeq) // a delayed Acquire with this number may still arrive
 	}
@@ -165,19 +165,20 @@ func (x *serviceCall) release() Cause {
 		return CauseNotFound
 	}
 	x.releaseOrCancel(wire.Release)
-	return 0
+	return noCause
 }
 
-func (x *serviceCall) releaseOrCancel(op wire.Op) {
+func (x *serviceCommand) releaseOrCancel(op wire.Op) {
 	x.f.releaseOrCancel(x.id, x.at, &wire.Command{Op: op, NameHash: Hash(x.Name), RequestSeq: x.RequestSeq})
 }
 
 // cancel withdraws a call's request because the call timed out or its caller disconnected.
-func (x *serviceCall) cancel() {
-	// A Cancel reuses two fields of the command: Wait is set if the call timed out, and MaxWaiters is the call number.
-	claim, disconnected := x.claim(), !x.Wait
+func (x *serviceCommand) cancel() {
+	claim := x.claim()
+	disconnected, call := !x.Wait, x.MaxWaiters // a Cancel reuses these two fields of the command
 	ct := x.state.timeouts[x.RequestSeq]
-	superseded := ct.Call != 0 && (ct.Replica != x.proposer || ct.Call != x.MaxWaiters) // a later call requested the same claim
+	hasTimeout := ct.RequestSeq != 0
+	superseded := ct.Call != 0 && (ct.Replica != x.proposer || ct.Call != call) // a later call requested the same claim
 	switch {
 	case claim == nil, disconnected && x.state.usedNumbers != nil: // a numbered claim survives a disconnect
 	case claim.Holds():
@@ -185,7 +186,7 @@ func (x *serviceCall) cancel() {
 			x.releaseOrCancel(wire.Cancel)
 		}
 	case superseded && (disconnected || x.state.usedNumbers != nil): // the later call keeps the wait
-	case !superseded && (!disconnected || ct.RequestSeq == 0): // the call timed out, or the wait has no claim timeout to shorten
+	case !superseded && (!disconnected || !hasTimeout): // the call timed out, or there is no timeout to turn into a grace period
 		x.releaseOrCancel(wire.Cancel)
 	case !ct.Abandoned:
 		// End the wait after a grace period. Either an unnumbered caller disconnected and may retry, or its superseded

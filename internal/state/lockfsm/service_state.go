@@ -20,12 +20,12 @@ import (
 // extension: a period that the caller requests, during which the session cannot expire.
 type serviceState struct {
 	usedNumbers  *wire.ReplayWindow           // claim numbers already used; nil unless the caller chooses the numbers
-	revokedHolds []wire.LostHold              // revoked holds that the caller has not released yet
-	timeouts     map[uint64]wire.ClaimTimeout // by claim number, or extensionSeq
+	revokedHolds []wire.LostHold              // holds lost by revocation that the caller has not released yet
+	timeouts     map[uint64]wire.ClaimTimeout // by claim number (Claim.Seq, RequestSeq), or sessionExtensionSeq
 }
 
-// extensionSeq takes the place of the claim number in the timeout of a session extension. Claim numbers start at 1.
-const extensionSeq = 0
+// sessionExtensionSeq replaces the claim number in the timeout of a session extension. Claim numbers start at 1.
+const sessionExtensionSeq = 0
 
 // abandonedGrace is how long a wait keeps its queue position after its caller disconnects and so abandons it. A proxy
 // may have cut the call, and the caller may retry.
@@ -49,13 +49,14 @@ func (f *FSM) deleteServiceState(id sessions.ID) {
 	}
 }
 
-// recordLostHold remembers a revoked hold until its caller releases it. A fast-tier slot (names that one replica serves
-// without Raft) does not need this, because the next Acquire reports the loss there.
-func (f *FSM) recordLostHold(c *queue.Claim) {
+// rememberRevokedHold remembers a revoked hold until its caller releases it. It skips an abandoned claim, whose caller
+// never learned of the grant. A fast-tier slot (names that one replica serves without Raft) does not need this, because
+// the next Acquire reports the loss there.
+func (f *FSM) rememberRevokedHold(c *queue.Claim) {
 	if f.level < LevelForNumberedRequests || f.inFastTier || !f.isServiceClient(c.Session) {
 		return
 	}
-	if state := f.serviceState(c.Session); !state.timeouts[c.Seq].Abandoned { // the grant of an abandoned claim was never reported
+	if state := f.serviceState(c.Session); !state.timeouts[c.Seq].Abandoned {
 		state.revokedHolds = append(state.revokedHolds, wire.LostHold{Name: strings.Clone(c.Queue().Name), RequestSeq: c.Seq, Token: c.Token})
 	}
 }
@@ -106,12 +107,12 @@ func (f *FSM) onClaimTimeout(due TimerID, at int64) {
 	ct, _ := f.claimTimeout(id, due.RequestSeq)
 	cancel := wire.Command{Op: wire.Cancel, NameHash: Hash(ct.Name), RequestSeq: ct.RequestSeq}
 	switch {
-	case ct.RequestSeq == extensionSeq:
-		f.stopClaimTimeout(id, extensionSeq)
-	case ct.Abandoned: // no grant was reported, so no lock delay is needed
+	case ct.RequestSeq == sessionExtensionSeq:
+		f.stopClaimTimeout(id, sessionExtensionSeq)
+	case ct.Abandoned: // the caller never learned of a grant, so the lock can pass to the next waiter at once
 		f.releaseOrCancel(id, at, &cancel)
 	default: // here the command only identifies the claim
-		f.loseHold(f.writableClaim(id, &cancel), CauseExpired, noNote, at)
+		f.loseHold(f.claimForUpdate(id, &cancel), CauseExpired, noAuditNote, at)
 	}
 }
 
@@ -147,7 +148,7 @@ func (f *FSM) loadServiceSessions(all []wire.ServiceSession) error {
 		state := f.serviceState(id)
 		state.usedNumbers, state.revokedHolds = x.Used, x.Lost
 		for _, ct := range x.Timeouts {
-			if ct.RequestSeq != extensionSeq && f.table.claimByNumber(id, ct.Name, ct.RequestSeq) == nil {
+			if ct.RequestSeq != sessionExtensionSeq && f.table.claimByNumber(id, ct.Name, ct.RequestSeq) == nil {
 				return fmt.Errorf("%w: %q: timeout for missing claim %s/%d", wire.ErrMalformed, ct.Name, id, ct.RequestSeq)
 			}
 			state.timeouts[ct.RequestSeq] = ct
@@ -179,7 +180,7 @@ func (v View) TimeoutName(client, seq uint64) string {
 	return ct.Name
 }
 
-// Lost returns the holds of a lock-service session that were revoked and not yet released.
+// RevokedHolds returns the holds of a lock-service session that were revoked and not yet released.
 func (v View) Lost(id sessions.ID) []wire.LostHold {
 	if state := v.f.serviceSessions[id]; state != nil {
 		return state.revokedHolds
@@ -190,6 +191,6 @@ func (v View) Lost(id sessions.ID) []wire.LostHold {
 // HasSessionExtension reports whether a lock-service client has a running session extension, which prevents expiry
 // however old its last renewal is.
 func (v View) HasSessionExtension(client uint64) bool {
-	_, runs := v.f.claimTimeout(serviceSessionID(client), extensionSeq)
+	_, runs := v.f.claimTimeout(serviceSessionID(client), sessionExtensionSeq)
 	return runs
 }

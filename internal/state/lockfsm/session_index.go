@@ -61,7 +61,7 @@ func (t *table) removeSession(id sessions.ID, stays func(*queue.Claim) bool) (qu
 		}
 		for _, c := range claims[seq].Parts() {
 			queues = append(queues, c.Queue())
-			t.saveQueueForSnapshots(c.Queue())
+			t.saveQueueBeforeChange(c.Queue())
 			c.Leave()
 		}
 	}
@@ -85,9 +85,9 @@ func (t *table) counts(id sessions.ID) (holds, waits int) {
 	return entry.numRecords + holds, int(entry.waits)
 }
 
-// eachClaim calls f for every claim of a session, once per name of a multi-name request. It goes in request order,
-// which is the same on every replica.
-func (t *table) eachClaim(id sessions.ID, f func(c *queue.Claim, name string)) {
+// eachHoldAndWait calls f for every claim of a session, once per name of a multi-name request, and with a temporary
+// claim for each record. It goes in request order, which is the same on every replica.
+func (t *table) eachHoldAndWait(id sessions.ID, f func(c *queue.Claim, name string)) {
 	idx := t.sessionIndex(id)
 	if idx == 0 {
 		return

@@ -24,7 +24,7 @@ type table struct {
 	numLocks int           // number of locks
 
 	captures []*Capture                   // copy-on-write snapshots in progress
-	trackers []*Tracker                   // each buffers the names that come into use, for a reader that maintains an index of names
+	trackers []*Tracker                   // feeds of the names that come into use, which keep lock listings current
 	tracked  int                          // total names buffered in trackers
 	indexes  map[*queue.Queue]*queueIndex // search indexes of long queues
 
@@ -42,11 +42,11 @@ var noPages [Pages]*page
 
 // A cursor is the position of a name in the table, or the position where it would be inserted.
 type cursor struct {
-	hash  uint32
-	page  int
-	name  string       // aliases the caller's string
-	slot  int          // index in the page's records, or -1
-	queue *queue.Queue // nil unless the lock is a queue
+	hash       uint32
+	page       int
+	name       string       // aliases the caller's string
+	recordSlot int          // index in the page's records, or -1
+	queue      *queue.Queue // nil unless the lock is a queue
 }
 
 var crcTable = crc32.MakeTable(crc32.Castagnoli)
@@ -62,7 +62,7 @@ func PageOf(hash uint32) int { return int(hash % Pages) }
 
 // newCursor returns a cursor for a name without looking it up.
 func newCursor(hash uint32, name string) cursor {
-	return cursor{hash: hash, page: PageOf(hash), name: name, slot: -1}
+	return cursor{hash: hash, page: PageOf(hash), name: name, recordSlot: -1}
 }
 
 // seek looks up a name. hash must be Hash(name).
@@ -74,7 +74,7 @@ func (t *table) seek(hash uint32, name string) cursor {
 	}
 	pos.queue = p.queues[name]
 	if pos.queue == nil {
-		pos.slot = p.find(pos.hash, name)
+		pos.recordSlot = p.find(pos.hash, name)
 	}
 	return pos
 }
@@ -91,7 +91,7 @@ func (t *table) ensurePage(i int) *page {
 }
 
 // isFree reports whether the name has neither a record nor a queue.
-func (pos *cursor) isFree() bool { return pos.queue == nil && pos.slot < 0 }
+func (pos *cursor) isFree() bool { return pos.queue == nil && pos.recordSlot < 0 }
 
 // pageLacksRoom reports whether page i lacks space for that many more locks. A page holds a million locks and the table
 // four billion, so in practice only deliberately colliding names fill a page.
@@ -101,10 +101,10 @@ func (t *table) pageLacksRoom(i, more int) bool {
 }
 
 // inUse reports whether the name has a holder or a waiter.
-func (pos *cursor) inUse() bool { return pos.slot >= 0 || pos.queue != nil && pos.queue.InUse() }
+func (pos *cursor) inUse() bool { return pos.recordSlot >= 0 || pos.queue != nil && pos.queue.InUse() }
 
-// counted reports whether the name is in use as a counted lock (a semaphore).
-func (pos *cursor) counted() bool {
+// isSemaphore reports whether the name is in use as a lock with permits.
+func (pos *cursor) isSemaphore() bool {
 	return pos.queue != nil && pos.queue.InUse() && pos.queue.Limit() > 0
 }
 
@@ -112,9 +112,9 @@ func (pos *cursor) counted() bool {
 // Queue.Free reports whether the lock is free for c.
 func (pos *cursor) grantable(c *queue.Claim) bool { return pos.queue != nil && pos.queue.Free(c) }
 
-// mayBeCachedIdle reports whether the name, which cannot be granted immediately, may only be cached. A process that
-// caches a lock keeps holding it after a release, for reuse. A non-blocking request then waits until that process
-// reports whether one of its callers has the lock. Queue.Hopeful tests for this case.
+// mayBeCachedIdle reports whether a name that cannot be granted immediately might nevertheless be unused
+// (Queue.Hopeful). A process that caches a lock keeps holding it after a release, for reuse. A non-blocking request
+// then waits until that process reports whether one of its callers has the lock.
 func (pos *cursor) mayBeCachedIdle() bool {
 	return pos.queue != nil && pos.queue.Hopeful() && pos.queue.Waiting() < wire.MaxWaiters
 }
@@ -152,15 +152,15 @@ func (t *table) prefetch(hashes []uint32) {
 
 // enqueue appends a claim to a queue and adds it to its session's entry.
 func (t *table) enqueue(q *queue.Queue, c *queue.Claim) {
-	t.enqueuePart(q, c)
+	t.addWaiter(q, c)
 	t.addToSession(c)
 }
 
-// enqueuePart appends a claim to a queue and counts the wait, but does not add the claim to its session's entry. A
+// addWaiter appends a claim to a queue and counts the wait, but does not add the claim to its session's entry. A
 // multi-name request has one claim per name, and the entry lists only the first.
-func (t *table) enqueuePart(q *queue.Queue, c *queue.Claim) {
-	q.Wait(c) // adds a waiter
-	if x := t.existingIndex(q); x != nil {
+func (t *table) addWaiter(q *queue.Queue, c *queue.Claim) {
+	q.Wait(c) // does not block
+	if x := t.existingSearchIndex(q); x != nil {
 		x.add(c)
 	}
 	t.sessions[t.sessionIndex(c.Session)].waits++
@@ -171,7 +171,7 @@ func (t *table) endWait(c *queue.Claim) { t.sessions[t.sessionIndex(c.Session)].
 
 // leave removes a claim from its queue. The caller must then grant the next waiters.
 func (t *table) leave(c *queue.Claim) {
-	t.saveQueueForSnapshots(c.Queue())
+	t.saveQueueBeforeChange(c.Queue())
 	if !c.Holds() {
 		t.endWait(c)
 	}
@@ -181,7 +181,7 @@ func (t *table) leave(c *queue.Claim) {
 // addRecord stores an uncontended lock at a free cursor. x describes the holder; addRecord fills in the name and the
 // links.
 func (t *table) addRecord(pos cursor, x record) {
-	t.saveForSnapshots(pos.page, pos.name)
+	t.saveBeforeChange(pos.page, pos.name)
 	if len(t.trackers) > 0 {
 		t.track(pos.name)
 	}
@@ -212,7 +212,7 @@ func (t *table) findRecord(sessionIdx, hash uint32, seq uint64) recordRef {
 func (t *table) removeRecord(r recordRef, hash uint32) {
 	i := r.page()
 	p := t.pages[i]
-	t.saveForSnapshots(i, t.nameAt(r))
+	t.saveBeforeChange(i, t.nameAt(r))
 	t.unlinkRecord(r)
 	p.remove(r.slot(), hash)
 	if len(p.records) >= 64 && 4*p.live < len(p.records) {
@@ -282,17 +282,17 @@ func (t *table) claimOf(x *record) queue.Claim {
 // expandToQueue returns the queue at a cursor for modification, converting a record into a queue if necessary. The
 // cursor must not be free.
 func (t *table) expandToQueue(pos cursor) *queue.Queue {
-	t.saveForSnapshots(pos.page, pos.name)
+	t.saveBeforeChange(pos.page, pos.name)
 	if pos.queue != nil {
 		return pos.queue
 	}
 	p := t.pages[pos.page]
-	x := p.records[pos.slot]
+	x := p.records[pos.recordSlot]
 	c := t.claimOf(&x)
 	q := &queue.Queue{Name: strings.Clone(p.name(&x))}
 	t.addQueue(pos.page, q)
-	t.unlinkRecord(refOf(pos.page, pos.slot))
-	p.remove(pos.slot, pos.hash)
+	t.unlinkRecord(refOf(pos.page, pos.recordSlot))
+	p.remove(pos.recordSlot, pos.hash)
 	q.Hold(&c, x.token)
 	t.addToSession(&c)
 	return q
@@ -303,7 +303,7 @@ func (t *table) ensureQueue(pos cursor) *queue.Queue {
 	if !pos.isFree() {
 		return t.expandToQueue(pos)
 	}
-	t.saveForSnapshots(pos.page, pos.name)
+	t.saveBeforeChange(pos.page, pos.name)
 	q := &queue.Queue{Name: strings.Clone(pos.name)}
 	t.addQueue(pos.page, q)
 	t.numLocks++
@@ -369,10 +369,10 @@ func (t *table) allQueues(yield func(*queue.Queue) bool) {
 // queue returns a read-only queue for a name, or nil if the name is free.
 func (t *table) queue(name string) *queue.Queue {
 	pos := t.seek(Hash(name), name)
-	if pos.slot < 0 {
+	if pos.recordSlot < 0 {
 		return pos.queue
 	}
-	return new(recordView).asQueue(t, t.pages[pos.page], pos.slot)
+	return new(recordView).asQueue(t, t.pages[pos.page], pos.recordSlot)
 }
 
 // claim returns the claim of a live session with the given number, or nil. The result is read-only.

@@ -13,8 +13,9 @@ import (
 // start. When a timer elapses on the leader, the leader proposes a FireTimer command, which is ignored unless the timer
 // is still running.
 //
-// A timer never fires early, whichever replica proposes the command and however late it arrives. Its duration is
-// guaranteed from the event that started it, such as a grant, and every replica starts counting after that event.
+// A timer never fires early, whichever replica proposes the command and however late it arrives. Its duration is a
+// minimum, measured from the event that started it, such as a grant. Every replica starts counting only after that
+// event.
 
 // A TimerID identifies a timer. For a lock delay, Session is zero and RequestSeq is the ID of the delay.
 type TimerID struct {
@@ -32,12 +33,13 @@ const (
 	LockDelay timerKind = 3 // blocks grants after a hold was lost
 
 	// The other kinds belong to the lock service, the API for programs in other languages.
-	WaitTimeout      timerKind = 4 // ends a wait that is not renewed; only in clusters older than LevelForNumberedRequests
-	ClaimTimeout     timerKind = 5 // ends a request that is not renewed, or a period in which a session cannot expire: see wire.ClaimTimeout
+	WaitTimeout      timerKind = 4 // legacy: ends a wait that is not renewed; ClaimTimeout replaces it from LevelForNumberedRequests on
+	ClaimTimeout     timerKind = 5 // ends a request that is not renewed; also times a session extension: see wire.ClaimTimeout
 	AbandonedTimeout timerKind = 6 // the ClaimTimeout of a request whose caller has disconnected
 )
 
-// String returns a short label for k, which the golden scripts in testdata/rules depend on.
+// String returns a short label for k. The labels are frozen, because the golden scripts in testdata/rules contain them.
+// Some therefore differ from the names of the constants.
 func (k timerKind) String() string {
 	names := [...]string{MaxHold: "max hold", MinHold: "min hold", LockDelay: "lock delay", WaitTimeout: "wait", ClaimTimeout: "lapse", AbandonedTimeout: "grace"}
 	if int(k) < len(names) {
@@ -88,7 +90,7 @@ func (f *FSM) withinMinHold(c *queue.Claim) bool {
 func (f *FSM) retainForMinHold(c *queue.Claim) {
 	f.stopTimer(TimerID{c.Session, c.Seq, MaxHold})
 	for _, p := range c.Parts() {
-		f.table.saveQueueForSnapshots(p.Queue())
+		f.table.saveQueueBeforeChange(p.Queue())
 		p.State |= queue.Leaving
 		f.emit(Effect{Kind: RetainedForMinHold, Session: p.Session, RequestSeq: p.Seq, Name: p.Queue().Name, Token: p.Token})
 	}
@@ -103,13 +105,13 @@ func (f *FSM) startLockDelay(c *queue.Claim) {
 	for _, p := range c.Parts() {
 		f.token++ // the counter also provides unique lock delay IDs
 		delay := queue.Delay{ID: uint64(f.token), For: c.Terms.Delay}
-		f.table.saveQueueForSnapshots(p.Queue())
+		f.table.saveQueueBeforeChange(p.Queue())
 		p.Queue().AddDelay(delay)
 		f.startTimer(TimerID{RequestSeq: delay.ID, Kind: LockDelay}, timer{queue: p.Queue(), d: delay.For})
 	}
 }
 
-// DelayedSnapshot returns the snapshot of a state that contains only a lock delay of d on each name.
+// SnapshotWithLockDelays returns the snapshot of a state that contains only a lock delay of d on each name.
 func DelayedSnapshot(names []string, d time.Duration) []byte {
 	f := New(wire.BaseVersion)
 	for _, name := range names {
@@ -127,24 +129,24 @@ func (f *FSM) fireTimer(id TimerID, at int64) {
 	}
 	switch c := t.claim; id.Kind {
 	case MaxHold:
-		f.loseHold(c, CauseMaxHold, noNote, at)
+		f.loseHold(c, CauseMaxHold, noAuditNote, at)
 	case MinHold:
 		if c.Is(queue.Leaving) {
-			f.removeRequest(c, Released, Dequeued, noCause, noNote, at)
+			f.removeRequest(c, Released /* if held */, Dequeued /* if waiting */, noCause, noAuditNote, at)
 			return
 		}
 		f.stopTimer(id)
 		for _, p := range c.Parts() {
-			f.table.saveQueueForSnapshots(p.Queue())
+			f.table.saveQueueBeforeChange(p.Queue())
 			p.State |= queue.Matured
 		}
 	case LockDelay:
 		f.stopTimer(id)
-		f.table.saveQueueForSnapshots(t.queue)
+		f.table.saveQueueBeforeChange(t.queue)
 		t.queue.EndDelay(id.RequestSeq)
 		f.advanceQueue(t.queue, at)
 	case WaitTimeout:
-		f.removeRequest(c, Lost, Dequeued, CauseExpired, noNote, at)
+		f.removeRequest(c, Lost /* if held */, Dequeued /* if waiting */, CauseExpired, noAuditNote, at)
 	case ClaimTimeout, AbandonedTimeout:
 		f.onClaimTimeout(id, at)
 	}
@@ -153,17 +155,18 @@ func (f *FSM) fireTimer(id TimerID, at int64) {
 // loseHold ends a hold that its holder did not release, and starts its lock delay.
 func (f *FSM) loseHold(c *queue.Claim, cause Cause, note string, at int64) {
 	f.startLockDelay(c)
-	f.removeRequest(c, Lost, Dequeued, cause, note, at)
+	f.removeRequest(c, Lost /* if held */, Dequeued /* if waiting */, cause, note, at)
 }
 
-// startMaxHold starts the MaxHold timer when the holder confirms that it has seen the grant.
-func (f *FSM) startMaxHold(id sessions.ID, c *wire.Command) {
+// confirmGrant handles a holder's confirmation that it has seen the grant. It starts the MaxHold timer and sets the
+// flag Started.
+func (f *FSM) confirmGrant(id sessions.ID, c *wire.Command) {
 	claim, _ := f.findClaim(id, c)
 	if claim == nil || !claim.Holds() || claim.Terms == nil || claim.Terms.MaxHold == 0 || claim.Is(queue.Started) {
 		return
 	}
 	for _, p := range claim.Parts() {
-		f.table.saveQueueForSnapshots(p.Queue())
+		f.table.saveQueueBeforeChange(p.Queue())
 		p.State |= queue.Started
 	}
 	f.startTimer(TimerID{claim.Session, claim.Seq, MaxHold}, timer{claim: claim, d: claim.Terms.MaxHold})

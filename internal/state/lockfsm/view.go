@@ -26,7 +26,7 @@ func (v View) FeatureLevel() byte { return v.f.level }
 func (v View) Token() fencing.Token { return v.f.token }
 
 // Origin returns the backup that the cluster was bootstrapped from.
-func (v View) Origin() wire.Origin { return v.f.backupOrigin }
+func (v View) Origin() wire.Origin { return v.f.restoredBackup }
 
 // Registry returns the processes and their sessions.
 func (v View) Registry() *sessions.Registry { return v.f.registry }
@@ -34,8 +34,9 @@ func (v View) Registry() *sessions.Registry { return v.f.registry }
 // Locks returns the number of names in use.
 func (v View) Locks() int { return v.f.table.numLocks }
 
-// Queued returns the number of requests that live sessions have in queues, waiting or granted. It bounds how many of
-// them a single log entry can grant or end. Uncontended exclusive locks without options have no queue.
+// RequestsInQueues returns the number of requests, waiting or granted, that live sessions have in lock queues. It
+// bounds how many of them a single log entry can grant or end. It omits uncontended exclusive locks without options,
+// which are stored as compact records instead of queues.
 func (v View) Queued() int { return v.f.table.requestsInQueues }
 
 // Waiting returns the total number of waiters. It takes time linear in the number of sessions.
@@ -46,7 +47,8 @@ func (v View) Waiting() (n int) {
 	return n
 }
 
-// Queue returns the holders and waiters of a name, or nil if the name is free.
+// Queue returns the holders and waiters of a name, or nil if the name is free. For a record it builds a temporary
+// queue.
 func (v View) Queue(name string) *queue.Queue { return v.f.table.queue(name) }
 
 // InUse reports whether Queue would return a queue.
@@ -55,7 +57,8 @@ func (v View) InUse(name string) bool {
 	return !pos.isFree()
 }
 
-// Names returns the names in use on one page of the table, in no particular order.
+// Names returns the names in use on one page (hash partition) of the lock table, in no particular order. page must be
+// less than Pages.
 func (v View) Names(page int) []string { return v.f.table.names(page) }
 
 // Claim returns a session's claim (lock request) with number seq on a name, or nil.
@@ -64,7 +67,9 @@ func (v View) Claim(id sessions.ID, name string, seq uint64) *queue.Claim {
 }
 
 // Claims calls f for each hold and wait of a session.
-func (v View) Claims(id sessions.ID, f func(c *queue.Claim, name string)) { v.f.table.eachClaim(id, f) }
+func (v View) Claims(id sessions.ID, f func(c *queue.Claim, name string)) {
+	v.f.table.eachHoldAndWait(id, f)
+}
 
 // Counts returns the number of locks that a session holds and waits for.
 func (v View) Counts(id sessions.ID) (holds, waits int) { return v.f.table.counts(id) }
@@ -112,16 +117,18 @@ func (v View) DelayedName(id TimerID) string {
 	return ""
 }
 
-// Captures returns the number of snapshots in progress: those that BeginSnapshot started and that are not closed yet.
+// SnapshotsInProgress returns the number of snapshots that BeginSnapshot started and that are not closed yet.
 func (v View) Captures() int { return len(v.f.table.captures) }
+
+// outcomeUnknown is what Outcome returns if it cannot infer a result. The command should then be repeated.
+const outcomeUnknown = CauseGap
 
 // Outcome infers the result of an applied command from the current state. The command's proposer, self, needs this if
 // it loaded a snapshot instead of applying the command. If the state shows no sign of failure, the command either
-// succeeded or had nothing to do, and Outcome returns 0. It returns CauseGap if it cannot infer the result, and the
-// command should then be repeated.
+// succeeded or had nothing to do, and Outcome returns noCause.
 func (v View) Outcome(self sessions.ID, c wire.Command) Cause {
 	switch c.Op {
-	case wire.OpenService, wire.OpenServiceNumbered:
+	case wire.OpenService, wire.OpenServiceNumbered: // open a session of the lock service, the API for programs in other languages
 		if v.f.clientNumbers[c.Extras.Key] == 0 {
 			return CauseUnknownProcess
 		}
@@ -130,23 +137,23 @@ func (v View) Outcome(self sessions.ID, c wire.Command) Cause {
 			return causeNoSession
 		}
 		switch wire.Op(c.Extras.Kind) {
-		case wire.AcquireWithOptions, wire.Rejoin, wire.Renew:
+		case wire.AcquireWithOptions, wire.Rejoin, wire.Renew: // Rejoin attaches a call to an existing claim
 			// The state does not show which claim number the command returned, or whether it was rejected.
-			return CauseGap
+			return outcomeUnknown
 		}
 	case wire.ReserveTokens:
-		return CauseNotFound // the state does not record which tokens were reserved
-	case wire.ClaimTick: // processes compete for one scheduled run (tick) of a job
+		return CauseNotFound // counts as failed, because the state does not record which tokens were reserved
+	case wire.ClaimTick: // processes compete for one scheduled run (tick) of a job, which records the winner's call number
 		if j := v.f.jobs[c.Name]; j == nil || j.By != self || j.Call != c.Extras.Call {
 			return CauseTickTaken // if this call did get the run, the run is skipped, which preserves at-most-once
 		}
 	case wire.Downgrade, wire.Publish:
-		self.Seq = c.Session
-		if claim, compactRecord := v.f.findClaim(self, &c); claim == nil && compactRecord == 0 {
+		session := sessions.ID{Replica: self.Replica, Epoch: self.Epoch, Seq: c.Session}
+		if claim, ref := v.f.findClaim(session, &c); claim == nil && ref == 0 { // neither in a queue nor a record
 			return CauseNotFound
 		}
 	}
-	return 0
+	return noCause
 }
 
 // Bytes returns a complete snapshot.

@@ -34,7 +34,7 @@ func ErrorOf(cause lockfsm.Cause) error {
 		return errs.ErrRevoked
 	case lockfsm.CauseClosed:
 		return errs.ErrSessionClosed
-	case lockfsm.CauseRequestEnded: // a retry of a lock request that has already ended
+	case lockfsm.CauseRequestEnded: // a retry of a claim (lock request) that has already ended
 		return link.ErrClaimEnded
 	default:
 		return errs.ErrSessionExpired
@@ -51,7 +51,7 @@ func EffectError(e *lockfsm.Effect) error {
 }
 
 // CauseForError is the inverse of EffectError: it returns a cause and a note that map to err. It returns the zero cause
-// for nil, and CauseNoWaiter for an error that none of the causes it tries maps to.
+// for nil. It searches only the causes up to CauseNoWaiter, so that is also the result for an unknown error.
 func CauseForError(err error) (cause lockfsm.Cause, note string) {
 	if r := (*locktype.RevokedError)(nil); errors.As(err, &r) {
 		return lockfsm.CauseRevoked, r.By + "\x00" + r.Reason

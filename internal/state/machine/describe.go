@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"math"
 	"strings"
 	"time"
 
@@ -13,10 +14,10 @@ import (
 
 // Describe converts a lock's queue into a LockInfo. It leaves the deadlines unset, because the state machine has no
 // clock. In the result, Limit and Taken are the total and the used permits of a semaphore, and Hold is the sequence
-// number of a lock request.
+// number of a lock request, whether it holds or waits.
 func Describe(state lockfsm.View, q *queue.Queue) locktype.LockInfo {
 	info := locktype.LockInfo{
-		Name: strings.Clone(q.Name), Mode: ModeOf(q), Limit: int(q.Limit()), Taken: int(q.Taken()), Holders: holders(state, q, q.Holding() /* all */),
+		Name: strings.Clone(q.Name), Mode: ModeOf(q), Limit: int(q.Limit()), Taken: int(q.Taken()), Holders: holders(state, q, allHolders),
 	}
 	for c := range q.Waiters() {
 		info.Waiters = append(info.Waiters, locktype.Waiter{
@@ -26,6 +27,9 @@ func Describe(state lockfsm.View, q *queue.Queue) locktype.LockInfo {
 	}
 	return info
 }
+
+// allHolders is the value of maxHolders that sets no limit.
+const allHolders = math.MaxInt
 
 // holders returns up to maxHolders holders of q, in grant order.
 func holders(state lockfsm.View, q *queue.Queue, maxHolders int) []locktype.Holder {
@@ -42,16 +46,16 @@ func holders(state lockfsm.View, q *queue.Queue, maxHolders int) []locktype.Hold
 	return list
 }
 
-// holderOf converts a granted claim (lock request). Slots are the indexes of its semaphore permits. Released means that
-// the hold remains only until its MinHold elapses, and Lingers that the process may cache the lock after a release.
+// holderOf converts a granted claim (lock request). Slots are the indexes of its semaphore permits.
 func holderOf(state lockfsm.View, c *queue.Claim) locktype.Holder {
 	h := locktype.Holder{
 		Session: c.Session, Hold: c.Seq, Owner: state.Owner(c.Session), Replica: c.Session.Replica, Mode: c.Mode,
 		Token: c.Token, Value: strings.Clone(c.Value), Slots: PermitIndexes(c.Slots), Names: namesOf(c), AcquiredAt: time.UnixMilli(c.At),
-		Released: c.Is(queue.Leaving), Lingers: c.Is(queue.Lingers),
+		Released: c.Is(queue.Leaving), // the hold remains only until its MinHold elapses
+		Lingers:  c.Is(queue.Lingers), // the process may cache the lock for reuse
 	}
-	if t := c.Terms; t != nil {
-		h.MaxHold, h.MinHold, h.LockDelay = t.MaxHold, t.MinHold, t.Delay
+	if timeLimits := c.Terms; timeLimits != nil {
+		h.MaxHold, h.MinHold, h.LockDelay = timeLimits.MaxHold, timeLimits.MinHold, timeLimits.Delay
 	}
 	return h
 }
@@ -69,7 +73,7 @@ func ModeOf(q *queue.Queue) (m queue.Mode) {
 
 // namesOf returns the names of a multi-name request, or nil for a single name.
 func namesOf(c *queue.Claim) (names []string) {
-	if !c.Joint() {
+	if multiName := c.Joint(); !multiName {
 		return nil
 	}
 	for _, p := range c.Parts() {
@@ -95,7 +99,8 @@ func PermitIndexes(indexes []uint32) (ints []int) {
 	return ints
 }
 
-// JobInfo converts the record of a scheduled job to its API form. Tick is the number of its last claimed run.
+// JobInfo converts the record of a scheduled job to its API form. Tick identifies the last run that a process took on,
+// and ClaimedAt is when it did so.
 func JobInfo(j *wire.Job) locktype.JobInfo {
 	return locktype.JobInfo{Name: j.Name, Tick: j.Tick, Replica: j.By.Replica, ClaimedAt: time.UnixMilli(j.At)}
 }

@@ -32,10 +32,10 @@ type holderLists struct {
 // A holderList is a copy of a lock's holders plus an append-only log of later changes. Neither is ever overwritten, so
 // a version is a prefix of the log.
 type holderList struct {
-	name    string
-	base    []locktype.Holder
-	changes []holderChange
-	version func() []locktype.Holder // builds the latest version, which rejections share; nil until needed
+	name        string
+	base        []locktype.Holder
+	changes     []holderChange
+	buildLatest func() []locktype.Holder // memoized, so that rejections share its result; nil until needed
 }
 
 // A holdID identifies a hold by its session and the sequence number of its request. A Holder has that number in Hold.
@@ -67,7 +67,7 @@ const (
 func (hl *holderLists) lazyHolders(state lockfsm.View, q *queue.Queue) func() []locktype.Holder {
 	list := hl.byName[q.Name]
 	if list == nil {
-		list = &holderList{name: q.Name, base: holders(state, q, q.Holding() /* all */)}
+		list = &holderList{name: q.Name, base: holders(state, q, allHolders)}
 		if hl.byName == nil {
 			hl.byName, hl.bySession = make(map[string]*holderList), make(map[sessions.ID]map[*holderList]bool)
 		}
@@ -77,11 +77,11 @@ func (hl *holderLists) lazyHolders(state lockfsm.View, q *queue.Queue) func() []
 			hl.register(list, list.base[i].Session)
 		}
 	}
-	if list.version == nil {
+	if list.buildLatest == nil {
 		base, changes := list.base, list.changes
-		list.version = sync.OnceValue(func() []locktype.Holder { return replay(base, changes) })
+		list.buildLatest = sync.OnceValue(func() []locktype.Holder { return replay(base, changes) })
 	}
-	return list.version
+	return list.buildLatest
 }
 
 func (hl *holderLists) register(list *holderList, id sessions.ID) {
@@ -174,7 +174,7 @@ func (hl *holderLists) record(state lockfsm.View, list *holderList, change holde
 		hl.drop(list)
 		return
 	}
-	list.changes, list.version = append(list.changes, change), nil
+	list.changes, list.buildLatest = append(list.changes, change), nil
 }
 
 // replay applies the changes to base and returns the holders in a new slice, in grant order.
@@ -202,7 +202,7 @@ func replay(base []locktype.Holder, changes []holderChange) []locktype.Holder {
 		if latest := updated[id]; latest != nil {
 			h = *latest
 		}
-		h.Released = h.Released || retained[id] // Released means released but retained
+		h.Released = h.Released || retained[id] // a Holder with this flag stays listed until its minimum hold time has elapsed
 		if endedSessions[h.Session] {
 			h.Owner = ""
 		}

@@ -29,7 +29,7 @@ type Machine struct {
 	fsm         *lockfsm.FSM
 	applied     uint64      // index of the last entry applied
 	saved       time.Time   // when a snapshot was last written or loaded
-	holderCache holderLists // cached holders, for the errors of rejected requests
+	holderCache holderLists // the error for a rejected request lists the lock's holders, which are cached here
 
 	stopwatch *stopwatch // nil until ApplyTimes is first called
 }
@@ -59,7 +59,8 @@ func (m *Machine) Apply(entries []raft.Entry) {
 	}
 }
 
-// ApplyDecoded is like Apply for an entry from a client in this process, which was never encoded.
+// ApplyDecoded is like Apply for an entry that was never encoded, because it was proposed in this process and the
+// Machine runs without Raft.
 func (m *Machine) ApplyDecoded(index uint64, e *wire.Entry) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -80,7 +81,7 @@ func (m *Machine) dispatch(effects []lockfsm.Effect) {
 }
 
 // TakeIDBindings implements raft.StateMachine. The log permanently binds each replica ID to a disk ID, the random
-// identifier of the replica's data directory. TakeIDBindings returns the bindings added since the last call.
+// identifier of the replica's data directory. TakeIDBindings returns the disk bindings added since the last call.
 func (m *Machine) TakeIDBindings() map[uint64][16]byte {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -158,7 +159,7 @@ func (m *Machine) write(w *wire.SnapshotWriter, head []byte, c *lockfsm.Capture,
 
 // Restore replaces the state with a snapshot. If the snapshot itself is at fault, the error matches errs.ErrFormat.
 func (m *Machine) Restore(index uint64, r io.Reader, stop <-chan struct{}) error {
-	_, maxLevel := m.fsm.HaltedAndMaxLevel()
+	_, maxLevel := m.fsm.HaltLevelAndMaxLevel()
 	fsm, err := lockfsm.Restore(stoppableReader{r, stop}, maxLevel)
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -184,7 +185,7 @@ func (m *Machine) Restore(index uint64, r io.Reader, stop <-chan struct{}) error
 // process, which has no replica) and calls the OnRestore callback, which reconciles in-flight calls with it. Only the
 // feature level is kept afterwards, because a client has no state of its own.
 func (m *Machine) InstallClientSnapshot(snapshot []byte) error {
-	_, maxLevel := m.fsm.HaltedAndMaxLevel()
+	_, maxLevel := m.fsm.HaltLevelAndMaxLevel()
 	fsm, err := lockfsm.RestoreClientSnapshot(bytes.NewReader(snapshot), maxLevel)
 	if err != nil {
 		return err
@@ -206,8 +207,8 @@ func (m *Machine) Halted() error {
 
 // HaltedLocked is like Halted. The caller must hold m.mu.
 func (m *Machine) HaltedLocked() error {
-	if unsupported, maxLevel := m.fsm.HaltedAndMaxLevel(); unsupported != 0 {
-		return errUnsupportedLevel(unsupported, maxLevel)
+	if haltLevel, maxLevel := m.fsm.HaltLevelAndMaxLevel(); haltLevel != 0 {
+		return errUnsupportedLevel(haltLevel, maxLevel)
 	}
 	return nil
 }

@@ -17,7 +17,7 @@ func HeldError(state lockfsm.View, name string, maxHolders int) *locktype.HeldEr
 	e := &locktype.HeldError{Name: strings.Clone(name)}
 	if q := state.Queue(name); q != nil {
 		e.Holders, e.Limit, e.Taken, e.Delayed = holders(state, q, maxHolders), int(q.Limit()), int(q.Taken()), q.Delayed()
-		e.Ahead = q.Waiting()
+		e.Ahead = q.Waiting() // the number of waiters, all of which are ahead of a new request
 		if q.Holding() > 0 {
 			e.Mode = ModeOf(q)
 		}
@@ -46,7 +46,7 @@ func (m *Machine) RejectionLocked(own *queue.Claim, name string) *Rejection {
 		return r
 	}
 	r.held.Ahead = 0
-	for _, p := range own.Parts() {
+	for _, p := range own.Parts() { // one claim per requested name
 		if q := p.Queue(); q != nil && q.Name == name {
 			r.held.Ahead = p.Ahead()
 		}
