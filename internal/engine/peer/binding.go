@@ -9,11 +9,11 @@ import (
 )
 
 // An ID binding ties a replica ID to one disk ID, the random ID of a data directory. Bindings are committed in the Raft
-// log, persisted in the Store and gossiped in hellos (handshake messages). A binding overrides a disk ID that was only
-// observed in a handshake.
+// log, persisted in the Store and gossiped in hellos (handshake messages). The Store also has a record for each peer,
+// with the disk ID that was observed in handshakes. A binding overrides that observation.
 
-// ErrBindingConflict is returned for a binding that contradicts a recorded one. A log binds each ID only once, so the
-// cluster must have two logs.
+// ErrBindingConflict is returned for a binding that contradicts a known one. A Raft log binds each ID only once, so the
+// cluster must have been bootstrapped twice, and has two unrelated log histories.
 var ErrBindingConflict = errors.New("peer: two logs of one cluster")
 
 // A diskConflict describes a replica ID that is not bound yet and has been seen with two different disks.
@@ -44,9 +44,9 @@ func (s *Store) Bindings() map[uint64]DiskID {
 // were recorded with a disk other than the one now bound. If an ID is already bound to another disk, it changes nothing
 // and returns ErrBindingConflict.
 //
-// Bindings that only confirm the existing records take effect even if the write fails, and are persisted by the next
-// write. This is safe because the persisted records already reject any other disk. This replica's own binding takes
-// effect too, since the replica reads it from the log again at its next start.
+// Bindings that only confirm the disk IDs in the peer records take effect even if the write fails, and are persisted by
+// the next write. This is safe because the records on disk already reject any other disk. This replica's own binding
+// takes effect too, since the replica reads it from the log again at its next start.
 func (s *Store) Bind(self uint64, bindings map[uint64]DiskID) (superseded map[uint64]string, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -81,7 +81,7 @@ func (s *Store) bindLocked(self uint64, bindings map[uint64]DiskID) (superseded 
 			r.diskID = disk
 			records[id] = r
 		default: // the record describes a different disk
-			records[id] = record{diskID: disk}
+			records[id] = peerState{diskID: disk}
 			delete(s.bootHistories, id)
 			superseded[id] = r.address
 		}
@@ -181,11 +181,11 @@ func (h *hello) contradictsOwnBinding() bool {
 	return bound && disk != h.DiskID
 }
 
-// namesOtherDisk reports whether the hello lists replica with a disk other than known. The hello's gossip
-// about that replica then describes a different process.
-func (h *hello) namesOtherDisk(replica uint64, known DiskID) bool {
+// disagreesOnDisk reports whether the hello lists replica with a disk that differs from recordedDisk. The hello's
+// gossip about that replica then describes a different process. The result is false if recordedDisk is zero.
+func (h *hello) disagreesOnDisk(replica uint64, recordedDisk DiskID) bool {
 	return slices.ContainsFunc(h.peerDisks, func(entry peerDisk) bool {
-		return entry.replica == replica && entry.diskID != known && known != DiskID{}
+		return entry.replica == replica && entry.diskID != recordedDisk && recordedDisk != DiskID{}
 	})
 }
 

@@ -23,7 +23,7 @@ type Boot struct {
 type BootHistory struct {
 	Boots        []Boot // in epoch order; the last one is the current boot
 	CompleteFrom uint64 // first epoch from which Boots lists every boot that a peer can have seen
-	Legacy       bool   // the boots before CompleteFrom were not trimmed, but ran a software version that kept no history
+	Legacy       bool   // the boots before CompleteFrom are missing because their release kept no history, not because of trimming
 }
 
 // Next returns the history extended by boot b, and trimmed to MaxBoots.
@@ -64,7 +64,7 @@ func (h BootHistory) search(b Boot) bootSearchResult {
 	return historyTooShort
 }
 
-// bootHistoryEndingWith returns the sender's boot history, or a legacy history if it sent none.
+// bootHistory returns the sender's boot history, or a legacy history if it sent none.
 func (h *hello) bootHistory() BootHistory {
 	if len(h.History.Boots) == 0 {
 		return LegacyHistory(h.boot())
@@ -95,21 +95,21 @@ func (g gossipedBoots) with(b Boot) gossipedBoots {
 	return g
 }
 
-func (r record) boot() Boot { return Boot{r.epoch, r.incarnation} }
+func (r peerState) boot() Boot { return Boot{r.epoch, r.incarnation} }
 
 // bootToGossip returns the boot of the peer to report to other replicas. A directly observed boot takes precedence over
 // gossiped ones. Without that rule, a copy of the directory with a higher epoch, seen by another replica, would hide
 // the observed boot from the gossip.
-func (r record) bootToGossip() Boot {
+func (r peerState) bootToGossip() Boot {
 	if r.epoch != 0 {
 		return r.boot()
 	}
 	return slices.MaxFunc(r.gossipedBoots[:], func(a, b Boot) int { return cmp.Compare(a.Epoch, b.Epoch) })
 }
 
-// withGossipedBoot returns the record extended by a boot that another replica has seen, and whether the record changed.
+// withGossipedBoot returns r extended by a boot that another replica has seen, and whether that changed anything.
 // known is the history in the peer's last hello, if any.
-func (r record) withGossipedBoot(boot Boot, known BootHistory) (record, bool) {
+func (r peerState) withGossipedBoot(boot Boot, known BootHistory) (peerState, bool) {
 	if boot.Epoch == 0 || boot == r.boot() || slices.Contains(r.gossipedBoots[:], boot) {
 		return r, false
 	}
@@ -124,7 +124,7 @@ func (r record) withGossipedBoot(boot Boot, known BootHistory) (record, bool) {
 
 // checkHistory rejects a hello from a copy of the directory that was taken before a boot that this or another replica
 // has seen. The copy stays rejected however often it restarts, since its history can never gain the missing boot.
-func (r record) checkHistory(self uint64, h *hello) error {
+func (r peerState) checkHistory(self uint64, h *hello) error {
 	history := h.bootHistory()
 	rolledBack := func(boot Boot, by string) error {
 		return &Rejection{Code: CodeWrongOrStaleDisk, By: self, Text: fmt.Sprintf(
@@ -139,7 +139,7 @@ func (r record) checkHistory(self uint64, h *hello) error {
 		case historyTooShort:
 			return &Rejection{Code: CodeUnverifiableDisk, By: self, Text: fmt.Sprintf(
 				"replica %d was last seen by replica %d at boot %d, but its boot history now begins at boot %d, so a rollback of its directory cannot be ruled out: "+
-					"the refusing replica %d was away for too long, replace it by one with a new id (ReplaceReplica)",
+					"replica %d was away for too long, so replace it by one with a new id (ReplaceReplica)",
 				h.Replica, self, r.epoch, history.CompleteFrom, self)}
 		}
 	}

@@ -297,7 +297,7 @@ func TestLongestGreeting(t *testing.T) {
 	store, err := CreateStore(filepath.Join(t.TempDir(), "peers.json"))
 	require.NoError(t, err)
 	for id := range uint64(maxPeers) {
-		store.records[id+10] = record{diskID: DiskID{1}, epoch: 1 << 40, advertisement: advertisement{epoch: 1 << 40, address: h.Address}}
+		store.records[id+10] = peerState{diskID: DiskID{1}, epoch: 1 << 40, advertisement: advertisement{epoch: 1 << 40, address: h.Address}}
 	}
 	for id := range uint64(2 * maxRemovedIDs) {
 		store.removed[id+1000] = true

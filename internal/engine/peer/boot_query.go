@@ -12,21 +12,21 @@ import (
 // errBootQueryAnswered is the reason for closing a connection after its boot query was answered.
 var errBootQueryAnswered = errors.New("peer: boot query answered")
 
-// checkNoDuplicate detects two processes that run on copies of one data directory. A boot is one process start,
+// checkNoDuplicateProcess detects two processes that run on copies of one data directory. A boot is one process start,
 // identified by a counter (Epoch) and a random ID (Incarnation). A boot history lists the boots of a directory. When a
-// hello (handshake message) shows a boot other than the last one recorded for its sender, checkNoDuplicate queries the
-// sender's recorded address. It rejects the hello in two cases in which a different boot responds there:
+// hello (handshake message) shows a boot other than the last one recorded for its sender, this replica queries the
+// sender's recorded address. It rejects the hello in two cases in which a process with a different boot responds:
 //
 //   - The sender's history includes the responder's boot. The sender is then a copy that was taken while the original
 //     was running, and lacks whatever the original has acknowledged since. Without the query, this would look like a
 //     normal restart.
-//   - Both histories include the recorded boot, but the sender's lacks the responder's. There is no way to tell which
-//     is the copy, so the rejection has CodeUnverifiableDisk, which stops neither process.
+//   - The sender's history does not include the responder's boot, but both processes continue from the recorded boot.
+//     There is no way to tell which is the copy, so the rejection has CodeUnverifiableDisk, which stops neither process.
 //
 // After a normal restart, the address is either unused or served by the sender. The check costs queryBoot's connect
 // timeout if the host is down, and its full timeout if the process is busy or frozen. Older releases close the
 // connection, or respond without a boot history.
-func (t *Transport) checkNoDuplicate(h *hello) error {
+func (t *Transport) checkNoDuplicateProcess(h *hello) error {
 	addr := t.cfg.Store.previousBootAddress(h)
 	if addr == "" || t.injectedDialError(h.Replica) != nil {
 		return nil
@@ -40,6 +40,7 @@ func (t *Transport) checkNoDuplicate(h *hello) error {
 		return &Rejection{Code: CodeWrongOrStaleDisk, By: self, Text: fmt.Sprintf(
 			"replica %d runs on a copy of a data directory (disk ID %s) whose original runs too: the original responds as boot %d at %s, and the copy is at boot %d",
 			h.Replica, h.DiskID, responder.Epoch, addr, h.Epoch)}
+	// The Store would also accept a hello from the responder, so the responder continues from the recorded boot too.
 	case len(responder.History.Boots) > 0 && t.cfg.Store.checkSender(self, &hello{Identity: responder}) == nil:
 		return &Rejection{Code: CodeUnverifiableDisk, By: self, Text: fmt.Sprintf(
 			"two processes run as replica %d, on copies of one data directory (disk ID %s): one sent a handshake as boot %d, and the other responds at %s as boot %d. "+
@@ -49,8 +50,9 @@ func (t *Transport) checkNoDuplicate(h *hello) error {
 	return nil
 }
 
-// previousBootAddress returns the address at which an earlier boot of the sender may still be running, or "". It also
-// returns "" if checkLocked will reject the hello anyway.
+// previousBootAddress returns the address at which an earlier boot of the sender may still be running, or "". It
+// considers the boot that this replica has recorded and those that other replicas have gossiped; epoch 0 means none. It
+// also returns "" if checkLocked will reject the hello anyway.
 func (s *Store) previousBootAddress(h *hello) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -58,14 +60,14 @@ func (s *Store) previousBootAddress(h *hello) string {
 	if r.diskID != h.DiskID || r.boot() == h.boot() {
 		return ""
 	}
-	history, seen := h.bootHistory(), false
+	history, knowsOtherBoot := h.bootHistory(), false
 	for _, boot := range append(r.gossipedBoots[:], r.boot()) {
-		seen = seen || boot.Epoch != 0 && boot != h.boot()
+		knowsOtherBoot = knowsOtherBoot || boot.Epoch != 0 && boot != h.boot()
 		if boot.Epoch != 0 && history.search(boot) != includesBoot {
 			return ""
 		}
 	}
-	if !seen {
+	if !knowsOtherBoot {
 		return ""
 	}
 	return r.address
@@ -75,12 +77,12 @@ func (s *Store) previousBootAddress(h *hello) string {
 // (the ID of its data directory). The peer that caused the query is waiting for its handshake to finish, so the
 // timeouts here fit within the shortest handshake timeout.
 func (t *Transport) queryBoot(replica uint64, diskID DiskID, addr string) (Identity, error) {
-	timeout := t.timeoutOf(3 /* base timeouts */) / 2
-	ctx, cancel := context.WithTimeout(t.ctx, timeout+t.schedulingSlack())
+	timeout := t.baseTimeoutTimes(3) / 2
+	ctx, cancel := context.WithTimeout(t.ctx, timeout+t.cpuStarvationSlack())
 	defer cancel()
 	return dialRace[Identity]{ // tries the DNS records of addr in parallel
 		// The longest supported round trip is a fifth of the election timeout. Allow twice that.
-		connectTimeout: cmp.Or(t.cfg.Self.ElectionTimeout, t.timeoutOf(1 /* base timeout */)) * 2 / 5,
+		connectTimeout: cmp.Or(t.cfg.Self.ElectionTimeout, t.baseTimeoutTimes(1)) * 2 / 5,
 		timeout:        timeout,
 		handshake: func(ctx context.Context, raw net.Conn) (Identity, error) {
 			defer func() { _ = raw.Close() }()

@@ -21,28 +21,29 @@ func (t *Transport) checkBootstrap(h *hello) error {
 		return nil
 	}
 	theirs := &Rejection{Code: code, By: h.Replica, Text: describe(&h.Identity, self), Members: h.Members, Bootstrapped: h.Bootstrapped}
-	if !h.trusted {
-		// Such a rejection can stop this replica, which a peer that may belong to another cluster must not do.
+	if !h.trustedAsMember {
+		// Such a rejection can shut this replica down, but the peer has not proved that it belongs to this cluster.
 		theirs = t.makeNonFatal(theirs)
 	}
 	t.cfg.OnRejected(theirs)
 	return &Rejection{Code: code, By: self.Replica, Text: describe(self, &h.Identity), Members: self.Members, Bootstrapped: t.bootstrapped()}
 }
 
-// bootstrapped reports whether this replica has started to participate in a cluster.
+// bootstrapped reports whether this replica has completed its bootstrap, that is, has started to exchange Raft messages
+// in this run or an earlier one.
 func (t *Transport) bootstrapped() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.messagesAllowed || t.cfg.Self.Bootstrapped
+	return t.raftMessagesAllowed || t.cfg.Self.Bootstrapped
 }
 
 // describeMembersMismatch returns the text of the rejection that i sends to other when the hashes of their initial
 // members differ. The hash also covers the backup that a cluster was restored from.
 func (i *Identity) describeMembersMismatch(other *Identity) string {
 	if len(i.Members) > 0 && slices.Equal(i.Members, other.Members) {
-		return fmt.Sprintf("the refusing replica and replica %d differ in their initial data: one was bootstrapped from another backup, or without a backup", other.Replica)
+		return fmt.Sprintf("replicas %d and %d differ in their initial data: one was bootstrapped from another backup, or without a backup", i.Replica, other.Replica)
 	}
-	return fmt.Sprintf("the refusing replica was bootstrapped with Members %s, and replica %d with %s", formatMembers(i.Members), other.Replica, formatMembers(other.Members))
+	return fmt.Sprintf("replica %d was bootstrapped with Members %s, and replica %d with %s", i.Replica, formatMembers(i.Members), other.Replica, formatMembers(other.Members))
 }
 
 func formatMembers(members []uint64) string {
@@ -53,5 +54,5 @@ func formatMembers(members []uint64) string {
 }
 
 func (i *Identity) describeGroupsMismatch(other *Identity) string {
-	return fmt.Sprintf("the refusing replica was bootstrapped with %d groups, and replica %d with %d", i.groups(), other.Replica, other.groups())
+	return fmt.Sprintf("replica %d was bootstrapped with %d groups, and replica %d with %d", i.Replica, i.groups(), other.Replica, other.groups())
 }

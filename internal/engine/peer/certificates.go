@@ -84,7 +84,7 @@ func (f TLSFiles) read() (c pemContents, err error) {
 // parse parses and validates the PEM contents. It accepts only credentials that peers with the same CAs will accept
 // too. An early error is better than a replica that every peer rejects.
 func (c *Certificates) parse(pems pemContents) (*credentials, error) {
-	// typed.PEM converts a hand-edited file to UTF-8 without byte-order marks.
+	// Package typed cleans up text that a person typed. typed.PEM converts a file to UTF-8 without byte-order marks.
 	own, ownErr := tls.X509KeyPair(typed.PEM([]byte(pems.cert)), typed.PEM([]byte(pems.key)))
 	if ownErr != nil {
 		ownErr = fmt.Errorf("TLS.Cert %q with TLS.Key %q: %w", c.files.Cert, c.files.Key, ownErr)
@@ -227,5 +227,5 @@ func (c *Certificates) warnIfExpiring(creds *credentials, logger *slog.Logger) {
 		return
 	}
 	c.expiryWarned = creds
-	logger.Warn("the TLS certificate of this replica expires soon, and no replica will connect to it then", "until", leaf.NotAfter)
+	logger.Warn("the TLS certificate of this replica expires soon: peers will reject it after its validity ends", "until", leaf.NotAfter)
 }

@@ -11,16 +11,16 @@ import (
 // other. The handshake therefore first determines which cluster a hello (handshake message) comes from, by comparing
 // the disk IDs (random IDs of data directories) that both sides know. See docs/design/membership.md for the reasoning.
 
-// A relation says whether the sender of a hello belongs to the receiver's cluster. It is sent back in a Rejection, so
-// the values are part of the protocol.
-type relation byte
+// A clusterRelation says whether the sender of a hello belongs to the receiver's cluster. It is sent back in a
+// Rejection, so the values are part of the protocol.
+type clusterRelation byte
 
 const (
-	relationUnknown relation = iota // older releases (up to commit 0652077) do not check
-	sameCluster                     // both sides know the same disks
-	otherCluster                    // the two sides belong to different clusters
-	undecided                       // one side does not belong to a cluster yet
-	misdirected                     // like undecided, and the dialed process advertises a different address
+	relationUnknown clusterRelation = iota // older releases do not check
+	sameCluster                            // both sides know the same disks
+	otherCluster                           // the two sides belong to different clusters
+	undecided                              // the cluster cannot be determined, typically because one side has none yet
+	misdirected                            // the cluster cannot be determined, and the dialed address is not the one that the accepting side advertises
 )
 
 // An overlap is the result of comparing the disk IDs in a hello with those in the Store.
@@ -72,8 +72,9 @@ func (h *hello) diskIDs() map[uint64][]DiskID {
 }
 
 // established reports whether this replica belongs to a cluster: it knows ID bindings (the disk that a Raft log assigns
-// to each replica ID), or it has bootstrapped with other replicas. A joining replica (MembersHash 0) counts only once
-// it knows bindings: it skips the bootstrap, so having seen the disks of peers does not show that it was admitted.
+// to each replica ID), or it has bootstrapped with other replicas. A joining replica, which has no initial members and
+// so no MembersHash, is not established until it knows bindings. It skips the bootstrap, so having seen the disks of
+// peers does not show that it was admitted.
 func (t *Transport) established() bool {
 	store := t.cfg.Store
 	return store != nil && (len(store.Bindings()) > 0 || t.cfg.Self.MembersHash != 0 && t.bootstrapped() && len(store.SeenDisks()) > 0)
@@ -90,39 +91,39 @@ func (h *hello) established() bool {
 // differ.
 func DifferentBootstraps(a, b string) bool { return a != "" && b != "" && a != b }
 
-// classifySender determines which cluster a hello comes from, and sets h.relation. It also sets h.trusted, which allows
-// the sender's rejections to stop this replica. dialed is the address that this replica dialed, or "" on an inbound
-// connection.
+// classifySender determines which cluster a hello comes from, and sets h.clusterRelation. It also sets
+// h.trustedAsMember. If a trusted peer rejects this replica's own hello, for example as removed, this replica may shut
+// down. dialed is the address that this replica dialed, or "" on an inbound connection.
 func (t *Transport) classifySender(h *hello, dialed string) {
 	self := &t.cfg.Self
 	o, established, intended := t.cfg.Store.overlap(self, h), t.established(), h.reachedIntendedAddress(self, dialed)
 	bothHaveBindings := len(h.bindings) > 0 && len(t.cfg.Store.Bindings()) > 0
 	switch {
 	case DifferentBootstraps(h.BootstrapID, self.BootstrapID):
-		h.relation = otherCluster
+		h.clusterRelation = otherCluster
 	// Shared disks must outnumber conflicting ones, since an older release may have recorded a disk of another cluster.
 	case h.BootstrapID != "" && h.BootstrapID == self.BootstrapID, o.shared > o.conflicting:
-		h.relation = sameCluster
+		h.clusterRelation = sameCluster
 	case o.disownsReceiver && (established || !intended),
 		established && h.established() && (o.conflicting > 0 || o.removed || bothHaveBindings):
-		h.relation = otherCluster
+		h.clusterRelation = otherCluster
 	case established && !intended:
-		h.relation = misdirected
+		h.clusterRelation = misdirected
 	default:
-		h.relation = undecided
+		h.clusterRelation = undecided
 	}
-	h.trusted = h.relation == sameCluster || !established && intended
+	h.trustedAsMember = h.clusterRelation == sameCluster || !established && intended
 }
 
-// checkMisdirectedJoin rejects a joining replica that meant to reach a different address, unless this cluster has added
-// it at the address that it advertises. Recording it could give one of this cluster's IDs to a replica that is joining
-// another cluster.
+// checkMisdirectedJoin rejects a joining replica that dialed an address other than the one that this replica
+// advertises. The joiner may be meant for another cluster, and accepting its hello could tie one of this cluster's
+// replica IDs to its disk. The exception is a joiner that this cluster has already added, at the address in its hello.
 func (t *Transport) checkMisdirectedJoin(h *hello) error {
-	if h.relation != misdirected || h.dialedAddr == "" || h.MembersHash != 0 || hostport.Same(t.cfg.Store.Address(h.Replica), h.Address) {
+	if h.clusterRelation != misdirected || h.dialedAddr == "" || h.MembersHash != 0 || hostport.Same(t.cfg.Store.Address(h.Replica), h.Address) {
 		return nil
 	}
 	return &Rejection{Code: CodeWrongCluster, By: t.cfg.Self.Replica, Text: fmt.Sprintf(
-		"%s leads to %s, whose cluster has not added replica %d at %s", h.dialedAddr, t.cfg.Self.Address, h.Replica, h.Address)}
+		"the dial to %s reached the process that advertises %s, whose cluster has not added replica %d at %s", h.dialedAddr, t.cfg.Self.Address, h.Replica, h.Address)}
 }
 
 // reachedIntendedAddress reports whether the dialed address is the one that the accepting process advertises. Older
@@ -143,11 +144,11 @@ func (h *hello) reachedIntendedAddress(self *Identity, dialed string) bool {
 // port that sent it, since another DNS record of the same name may lead to the real replica.
 func (t *Transport) trustsRejection(r *Rejection, addr string) bool {
 	switch {
-	case r.relation == sameCluster:
+	case r.clusterRelation == sameCluster:
 		return true
 	case !t.established():
-		return r.relation != misdirected
-	case r.relation != relationUnknown:
+		return r.clusterRelation != misdirected
+	case r.clusterRelation != relationUnknown:
 		return false
 	}
 	// An older release does not state the relation. It may still answer a boot query (a request to identify the running
@@ -160,8 +161,8 @@ func (t *Transport) trustsRejection(r *Rejection, addr string) bool {
 	return err == nil
 }
 
-// makeNonFatal turns a rejection that could stop this replica into a harmless one. It is used when the sender has not
-// proved that it belongs to this cluster.
+// makeNonFatal turns a rejection that could shut this replica down into a harmless one. It is used when the sender has
+// not proved that it belongs to this cluster.
 func (t *Transport) makeNonFatal(r *Rejection) *Rejection {
 	return &Rejection{Code: CodeWrongCluster, By: r.By, Unverified: true, Text: fmt.Sprintf(
 		"%s (ignored, since the sender may belong to another cluster named %q)", r.Text, t.cfg.Self.Cluster)}
@@ -170,13 +171,13 @@ func (t *Transport) makeNonFatal(r *Rejection) *Rejection {
 // rejectForeign returns the rejection for a replica of another cluster, and records that replica for status reports.
 func (t *Transport) rejectForeign(h *hello) *Rejection {
 	self := &t.cfg.Self
-	text, named := fmt.Sprintf("this is cluster %q, not %q", self.Cluster, h.Cluster), ", named"
+	text, nameClause := fmt.Sprintf("this is cluster %q, not %q", self.Cluster, h.Cluster), ", named"
 	if h.Cluster == self.Cluster {
-		named = " that is also named"
+		nameClause = " that is also named"
 		text = fmt.Sprintf("replica %d at %s and replica %d at %s are of two clusters named %q, which were bootstrapped separately: "+
 			"correct the address, or empty the directories of the cluster that is no longer in use", self.Replica, self.Address, h.Replica, h.Address, self.Cluster)
 	}
 	t.failures.recordForeign(foreignPeer{h.Address, Printable(fmt.Sprintf("refused replica %d at %s: it belongs to another cluster%s %q",
-		h.Replica, h.Address, named, h.Cluster))})
+		h.Replica, h.Address, nameClause, h.Cluster))})
 	return &Rejection{Code: CodeWrongCluster, By: self.Replica, Text: text}
 }

@@ -23,13 +23,13 @@ type Conn struct {
 	electionTimeout       time.Duration
 	supportsControlFrames bool // false for older releases
 	readsCompactEncoding  bool // the peer can decode the compact encoding of Raft messages
-	trusted               bool // the peer is known to be in this cluster, so its rejections are trusted
+	trustedAsMember       bool // the peer is known to be in this cluster, so this replica may shut down if the peer rejects it
 
 	outboundEstablished bool // this replica dialed, and the handshake is complete; guarded by t.mu
 
-	// bulkTransfer is set for a Stream, and for a connection that uses acknowledgments, such as a snapshot transfer.
-	// Queuing on such a connection delays no Raft message, so its round-trip time is not recorded.
-	bulkTransfer atomic.Bool
+	// skipRoundTripSamples is set for a Stream, and for a connection that uses acknowledgments, such as a snapshot
+	// transfer. Queuing on such a connection delays no Raft message, so its round-trip time is irrelevant.
+	skipRoundTripSamples atomic.Bool
 
 	writeSem  chan struct{} // write lock; waiting for a sync.Mutex would stop testing/synctest's clock
 	scratch   []byte        // buffer for outgoing frames; guarded by writeSem
@@ -49,7 +49,7 @@ func (t *Transport) newConn(raw net.Conn, replica uint64) *Conn {
 }
 
 func (c *Conn) applyHello(h *hello) {
-	c.diskID, c.electionTimeout, c.supportsControlFrames, c.readsCompactEncoding, c.trusted = h.DiskID, h.ElectionTimeout, h.supportsControlFrames, h.readsCompactEncoding, h.trusted
+	c.diskID, c.electionTimeout, c.supportsControlFrames, c.readsCompactEncoding, c.trustedAsMember = h.DiskID, h.ElectionTimeout, h.supportsControlFrames, h.readsCompactEncoding, h.trustedAsMember
 }
 
 // Close closes the connection immediately, so messages in flight may be lost. It is idempotent.
@@ -107,13 +107,13 @@ func (c *Conn) SendReliable(kind Kind, payload []byte) error {
 }
 
 // RequestAck asks the receiver to confirm that it has handled everything sent so far. A successful write only means
-// that the bytes were buffered. Older releases (up to commit 0652077) do not support acknowledgments, and are treated
-// as having confirmed.
+// that the bytes were buffered. The request is a kindAck frame, which the receiver echoes as its confirmation. Older
+// releases do not support acknowledgments, and are treated as having confirmed.
 func (c *Conn) RequestAck() error {
 	if !c.supportsControlFrames {
 		return nil
 	}
-	c.bulkTransfer.Store(true)
+	c.skipRoundTripSamples.Store(true)
 	return c.writeFrame(kindAck, nil)
 }
 
@@ -165,9 +165,9 @@ func (c *Conn) receive(in io.Reader, buf *[]byte) (Kind, []byte, error) {
 		case err != nil:
 			return 0, nil, err
 		case kind == kindReject:
-			return 0, nil, c.t.handleRejection(c.replica, payload, func(*Rejection) bool { return c.trusted })
-		case kind == kindAck: // the caller has handled all earlier messages
-			c.bulkTransfer.Store(true)
+			return 0, nil, c.t.handleRejection(c.replica, payload, func(*Rejection) bool { return c.trustedAsMember })
+		case kind == kindAck: // a request for an acknowledgment; the caller has handled all earlier messages, so echo it
+			c.skipRoundTripSamples.Store(true)
 			if err := c.writeFrame(kindAck, nil); err != nil {
 				return 0, nil, err
 			}
@@ -184,8 +184,9 @@ func (c *Conn) write(kind Kind, payload []byte) error {
 		return ErrClosed
 	}
 	if !c.t.authorized(c.replica, c.diskID) {
-		// Drop the message silently. An error would cause a redial, which is useless: if the peer becomes authorized,
-		// the handshakes of its own dials will show that.
+		// The peer's data directory is not yet accepted as the owner of its replica ID. Drop the message silently,
+		// since an error would cause a useless redial. If that changes, this replica finds out when the peer next dials
+		// it.
 		return nil
 	}
 	return c.writeFrame(kind, payload)
@@ -211,9 +212,9 @@ func (c *Conn) writeFrameLocked(kind Kind, payload []byte) error {
 type deadlineWriter struct{ c *Conn }
 
 func (w deadlineWriter) Write(b []byte) (int, error) {
-	timeout := w.c.t.timeoutOf(writeUnits)
+	timeout := w.c.t.baseTimeoutTimes(writeTimeoutFactor)
 	if !w.c.supportsControlFrames {
-		timeout = w.c.t.timeoutOf(legacyWriteUnits)
+		timeout = w.c.t.baseTimeoutTimes(legacyWriteTimeoutFactor)
 	}
 	sent := 0
 	for {

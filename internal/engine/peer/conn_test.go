@@ -73,7 +73,7 @@ func TestIdleConnectionOutlivesItsWriteDeadline(t *testing.T) {
 		for range 2 {
 			require.NoError(t, conn.RequestAck())
 			require.NoError(t, conn.AwaitAck(t.Context()))
-			<-time.After(2 * conn.t.timeoutOf(writeUnits))
+			<-time.After(2 * conn.t.baseTimeoutTimes(writeTimeoutFactor))
 		}
 	})
 }

@@ -48,7 +48,8 @@ func (t *Transport) dial(ctx context.Context, replica uint64, addr string) (c *C
 	if addr == "" {
 		return nil, fmt.Errorf("peer: dial replica %d: unknown address", replica)
 	}
-	c, err = dialRace[*Conn]{discard: (*Conn).Close, handshake: func(ctx context.Context, raw net.Conn) (*Conn, error) {
+	// Dial the DNS records of addr in parallel. The first connection to complete its handshake wins.
+	c, err = dialRace[*Conn]{closeLoser: (*Conn).Close, handshake: func(ctx context.Context, raw net.Conn) (*Conn, error) {
 		c := t.newConn(raw, replica)
 		if !t.trackOutbound(c) {
 			return nil, ErrClosed
@@ -70,7 +71,8 @@ func (t *Transport) dial(ctx context.Context, replica uint64, addr string) (c *C
 }
 
 // clientHandshake performs the dialer's side of the handshake: TLS if configured, and then the exchange of hellos
-// (identity messages). The peer's hello is called a welcome.
+// (identity messages). The peer's hello is called a welcome. It also says how long ago the peer last heard from each
+// other replica.
 func (c *Conn) clientHandshake(ctx context.Context, addr string) error {
 	t := c.t
 	conn, err := t.maybeTLS(ctx, c.raw, c.replica)
@@ -101,7 +103,7 @@ func (c *Conn) clientHandshake(ctx context.Context, addr string) error {
 		t.sendRejection(conn, &h, err)
 		return err
 	}
-	t.recordGossipedContactTimes(&h, helloSentAt)
+	t.recordGossipedLastContacts(&h, helloSentAt)
 	c.applyHello(&h)
 	return nil
 }

@@ -21,8 +21,8 @@ type dialRace[T any] struct {
 	// handshake runs on each new connection, and must return when that connection fails. If it returns an error, the
 	// connection is closed.
 	handshake func(ctx context.Context, raw net.Conn) (T, error)
-	// discard, when set, releases the result of an attempt that succeeded after its timeout or after the race ended.
-	discard func(T)
+	// closeLoser, when set, releases the result of an attempt that succeeded after its timeout or after the race ended.
+	closeLoser func(T)
 	// connectTimeout and timeout, when set, replace the adaptive timeouts of the connection and of the whole attempt.
 	connectTimeout, timeout time.Duration
 }
@@ -40,7 +40,7 @@ func (r dialRace[T]) run(ctx context.Context, t *Transport, addr string) (result
 	defer context.AfterFunc(t.ctx, cancel)()
 	e := t.endpoint(addr)
 	resolved, finished := t.resolve(e), make(chan attempt[T])
-	delay := time.NewTimer(t.timeoutOf(1 /* base timeout */) / resolutionDelayDivisor)
+	delay := time.NewTimer(t.baseTimeoutTimes(1) / resolutionDelayDivisor)
 	defer delay.Stop()
 	var tried []string
 	for pending := 0; ctx.Err() == nil; {
@@ -64,7 +64,7 @@ func (r dialRace[T]) run(ctx context.Context, t *Transport, addr string) (result
 				return result, ErrClosed
 			}
 			tried, pending = append(tried, target), pending+1
-			delay.Reset(t.timeoutOf(1 /* base timeout */) / attemptDelayDivisor)
+			delay.Reset(t.baseTimeoutTimes(1) / attemptDelayDivisor)
 		case pending == 0 && (len(tried) > 0 || resolved == nil):
 			return result, cmp.Or(err, lookupErr, ErrClosed)
 		}
@@ -72,7 +72,7 @@ func (r dialRace[T]) run(ctx context.Context, t *Transport, addr string) (result
 	return result, cmp.Or(err, ctx.Err())
 }
 
-// report sends the outcome of an attempt to run, or discards it if the race has ended.
+// report sends the outcome of an attempt on finished. If the race has already ended, it releases the result instead.
 func (r dialRace[T]) report(ctx context.Context, a attempt[T], finished chan<- attempt[T]) {
 	if ctx.Err() == nil { // otherwise the error would only say that the attempt was interrupted
 		select {
@@ -81,17 +81,17 @@ func (r dialRace[T]) report(ctx context.Context, a attempt[T], finished chan<- a
 		case <-ctx.Done():
 		}
 	}
-	if a.err == nil && r.discard != nil {
-		r.discard(a.result)
+	if a.err == nil && r.closeLoser != nil {
+		r.closeLoser(a.result)
 	}
 }
 
 // runAttempt connects to target, performs the handshake, and adapts the endpoint's timeout to the outcome.
 func (r dialRace[T]) runAttempt(ctx context.Context, t *Transport, e *endpoint, target string) (a attempt[T]) {
-	adaptive := e.handshakeTimeout.Begin(t.timeoutOf(minHandshakeUnits))
+	adaptive := e.handshakeTimeout.Begin(t.baseTimeoutTimes(initialHandshakeFactor))
 	timeout := cmp.Or(r.timeout, adaptive.Limit)
-	started, slack := time.Now(), t.schedulingSlack()
-	connectTimeout := cmp.Or(r.connectTimeout, min(timeout/2, t.timeoutOf(maxConnectUnits))+slack)
+	started, slack := time.Now(), t.cpuStarvationSlack()
+	connectTimeout := cmp.Or(r.connectTimeout, min(timeout/2, t.baseTimeoutTimes(connectCapFactor))+slack)
 	attemptCtx, cancel := context.WithTimeout(ctx, timeout+slack)
 	defer cancel()
 	connectCtx, cancelConnect := context.WithTimeout(attemptCtx, connectTimeout)
@@ -118,8 +118,8 @@ func (r dialRace[T]) runHandshake(ctx context.Context, raw net.Conn) (a attempt[
 	setSocketOptions(raw)
 	stop := context.AfterFunc(ctx, func() { _ = raw.SetDeadline(time.Unix(1, 0)) })
 	a.result, a.err = r.handshake(ctx, raw)
-	if !stop() && a.err == nil && r.discard != nil { // the expired deadline has made the connection unusable
-		r.discard(a.result)
+	if !stop() && a.err == nil && r.closeLoser != nil { // the expired deadline has made the connection unusable
+		r.closeLoser(a.result)
 		a.err = ctx.Err()
 	}
 	if a.err != nil {

@@ -12,10 +12,11 @@ func (t *Transport) authorized(replica uint64, diskID DiskID) bool {
 }
 
 // Evict disconnects replicas that the Store lists as removed or whose ID the Raft log binds to another disk. It then
-// dials them, so that they receive the rejection.
+// dials each of them once more, only to tell it why: the evicted replica responds with its hello (handshake message),
+// and this replica answers that with a rejection.
 func (t *Transport) Evict(addresses map[uint64]string) {
 	t.Disconnect(addresses)
-	t.Probe(t.ctx, addresses) // each responds with its hello (handshake message), which this replica rejects
+	t.Probe(t.ctx, addresses)
 }
 
 // Disconnect closes all connections to and from the given replicas.
@@ -27,10 +28,10 @@ func (t *Transport) Disconnect(replicas map[uint64]string) {
 	}
 }
 
-// disconnectLocked closes the connections to and from replica, other than except. It is called after the Store has
+// disconnectLocked closes the connections to and from replica, other than keepOpen. It is called after the Store has
 // recorded a change that may disqualify replica, such as its removal. Connections that are still in the handshake
 // recheck the Store themselves. The caller must hold t.mu.
-func (t *Transport) disconnectLocked(replica uint64, except *Conn) {
+func (t *Transport) disconnectLocked(replica uint64, keepOpen *Conn) {
 	if t.cfg.OnDisconnect != nil {
 		t.cfg.OnDisconnect(replica)
 	}
@@ -38,15 +39,15 @@ func (t *Transport) disconnectLocked(replica uint64, except *Conn) {
 		_ = c.Close()
 	}
 	for c := range t.outbound {
-		if c.replica == replica && c != except {
+		if c.replica == replica && c != keepOpen {
 			_ = c.raw.Close()
 		}
 	}
 }
 
 // checkOwnBinding checks whether a hello shows that the Raft log binds this replica's ID to a different disk. If so, it
-// reports a fatal rejection of this replica to Config.OnRejected, and returns it. The hello's binding is ignored if the
-// local Store binds the ID differently.
+// reports a fatal rejection of this replica to Config.OnRejected, and returns it. The hello's binding is ignored if it
+// contradicts a binding in the local Store.
 func (t *Transport) checkOwnBinding(h *hello) error {
 	self := t.cfg.Self
 	boundDisk, ok := h.bindings[self.Replica]
@@ -55,9 +56,11 @@ func (t *Transport) checkOwnBinding(h *hello) error {
 	}
 	rejection := &Rejection{Code: CodeWrongOrStaleDisk, By: h.Replica, Text: fmt.Sprintf(
 		"replica %d has disk ID %s, but the Raft log binds its id to disk ID %s", self.Replica, self.DiskID, boundDisk)}
+	// Suggest an unused replica ID for the replacement of this replica, above all IDs that either side knows.
 	rejection.NextID = t.cfg.Store.NextID(slices.AppendSeq(slices.Clone(h.removed), maps.Keys(h.bindings))...)
 	t.cfg.OnRejected(rejection)
-	_, _ = t.cfg.Store.Bind(self.Replica, map[uint64]DiskID{self.Replica: boundDisk}) // remember the binding for the next start
+	ownBinding := map[uint64]DiskID{self.Replica: boundDisk}
+	_, _ = t.cfg.Store.Bind(self.Replica, ownBinding) // remember the binding for the next start
 	return rejection
 }
 
@@ -68,6 +71,8 @@ func (t *Transport) evictAsync(addresses map[uint64]string) {
 	}
 }
 
+// logConflicts warns of replica IDs that were seen with two disks. The log key "here" holds the disk ID that this
+// replica has recorded, and "there" the one that the peer reported.
 func (t *Transport) logConflicts(conflicts []diskConflict) {
 	for _, d := range conflicts {
 		if t.failures.shouldLog(d.Error()) {

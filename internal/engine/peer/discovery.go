@@ -41,7 +41,7 @@ type QueryResponse struct {
 	Groups  int    `json:"groups"` // number of Raft groups
 	Level   byte   `json:"level"`  // highest supported feature level (version of the log format)
 
-	Peers []string `json:"peers,omitempty"` // the configured address list; an older release (commit 0652077) omits it
+	Peers []string `json:"peers,omitempty"` // the configured address list; older releases omit it
 
 	// These fields are set by a process with an empty data directory. A bootstrap ID is a digest of the initial
 	// members' disk IDs.
@@ -85,7 +85,7 @@ func (t *Transport) Discover(ctx context.Context, addr string, q Query) (QueryRe
 		return t.discover(ctx, raw, addr, q)
 	}}
 	if q.JoinRequest != nil { // the member is known to be up, and needs time to dial the sender and commit to the log
-		r.timeout = t.timeoutOf(maxHandshakeUnits)
+		r.timeout = t.baseTimeoutTimes(maxHandshakeFactor)
 	}
 	return r.run(ctx, t, addr)
 }
@@ -166,10 +166,10 @@ func namesReplica(leaf *x509.Certificate, cluster string) bool {
 	})
 }
 
-// rejectWhileDirEmpty returns the rejection with which a process that has no replica ID yet responds to every hello. A
-// hello from a bootstrapped replica shows that a running cluster expects a member at this address, which is reported to
-// Config.OnMemberExpected.
-func (t *Transport) rejectWhileDirEmpty(h *hello) error {
+// rejectWithoutReplicaID returns the rejection with which a process that has no replica ID yet responds to every hello.
+// A hello from a bootstrapped replica shows that a running cluster expects a member at this address, which is reported
+// to Config.OnMemberExpected.
+func (t *Transport) rejectWithoutReplicaID(h *hello) error {
 	if h.Bootstrapped && t.cfg.OnMemberExpected != nil {
 		t.cfg.OnMemberExpected()
 	}

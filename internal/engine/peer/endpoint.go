@@ -41,7 +41,7 @@ func (t *Transport) endpoint(addr string) *endpoint {
 				return t.endpoints[a].lastUsed.Compare(t.endpoints[b].lastUsed)
 			}))
 		}
-		e = &endpoint{handshakeTimeout: raft.Timeout{MaxFactor: maxHandshakeUnits / minHandshakeUnits}}
+		e = &endpoint{handshakeTimeout: raft.Timeout{MaxFactor: maxHandshakeFactor / initialHandshakeFactor}}
 		host, port, err := net.SplitHostPort(addr)
 		if _, parseErr := netip.ParseAddr(host); err == nil && parseErr != nil && t.cfg.Network.Lookup != nil {
 			e.host, e.port = host, port
@@ -73,8 +73,8 @@ func (t *Transport) resolve(e *endpoint) <-chan struct{} {
 }
 
 func (t *Transport) lookUp(e *endpoint) {
-	attempt := e.lookupTimeout.Begin(t.timeoutOf(initialLookupUnits))
-	ctx, cancel := context.WithTimeout(t.ctx, attempt.Limit+t.schedulingSlack())
+	attempt := e.lookupTimeout.Begin(t.baseTimeoutTimes(initialLookupFactor))
+	ctx, cancel := context.WithTimeout(t.ctx, attempt.Limit+t.cpuStarvationSlack())
 	defer cancel()
 	started := time.Now()
 	ips, err := t.cfg.Network.Lookup(ctx, e.host)

@@ -58,7 +58,8 @@ func (ft *failureTracker) recordDial(replica uint64, started time.Time, err erro
 	switch last, now := ft.byReplica[replica], time.Now(); {
 	case err == nil:
 		delete(ft.byReplica, replica)
-		maps.DeleteFunc(ft.lastReached, func(_ uint64, at time.Time) bool { return now.Sub(at) >= failureTTL }) // ids are not reused
+		// Drop old entries, or those of removed replicas would accumulate.
+		maps.DeleteFunc(ft.lastReached, func(_ uint64, at time.Time) bool { return now.Sub(at) >= failureTTL })
 		ft.lastReached[replica] = now
 	case errors.Is(err, context.Canceled), started.Before(ft.lastReached[replica]) && !IsRejected(err):
 	case now.Sub(last.lastAt) < failureTTL:
@@ -159,7 +160,7 @@ func (t *Transport) Unreachable() map[uint64]error {
 // being dialed. Messages from an undialable replica may still arrive, since a network can fail in one direction.
 func (t *Transport) Undialable(replica uint64) (time.Duration, error) {
 	failed, ok := t.failures.last(replica)
-	if !ok || time.Since(failed.lastAt) > t.timeoutOf(maxHandshakeUnits+rejectedBackoffUnits) || t.connected(replica) {
+	if !ok || time.Since(failed.lastAt) > t.baseTimeoutTimes(maxHandshakeFactor+rejectedBackoffFactor) || t.connected(replica) {
 		return 0, nil
 	}
 	return failed.lastAt.Sub(failed.firstAt), failed.err

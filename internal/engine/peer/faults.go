@@ -11,7 +11,8 @@ type FaultInjector interface {
 	Send(from, to uint64, payload []byte, write func([]byte) error) error
 	// SendStream returns an error if the next part of a stream is lost.
 	SendStream(from, to uint64) error
-	// Shorten may reduce a wait for an absent peer, which would otherwise dominate a test's running time.
+	// Shorten may reduce a long delay that would dominate a test's running time: the backoff after a peer's rejection,
+	// or the wait for other replicas during a bootstrap.
 	Shorten(wait time.Duration) time.Duration
 }
 

@@ -8,7 +8,7 @@ import (
 	"io"
 )
 
-// A Kind is the type of a frame. Values from KindUser up are reserved for users of this package.
+// A Kind is the type of a frame. Values from FirstApplicationKind up are reserved for users of this package.
 type Kind uint8
 
 const (
@@ -17,13 +17,13 @@ const (
 	kindReject                        // a Rejection
 	kindBootQuery                     // asks which boot (process start) of a replica is running; see boot_query.go
 	kindBootResponse                  // response to kindBootQuery
-	kindStream                        // data of a Stream
-	kindQuery                         // a discovery Query
+	kindStream                        // data on a connection that is used as a two-way Stream
+	kindQuery                         // a Query, with which a process looks for a cluster to join
 	kindQueryResponse                 // response to kindQuery
 	kindKeepalive
 	kindAck // the dialer's request for an acknowledgment, and the response
 
-	// KindUser is the first kind that a caller may send.
+	// FirstApplicationKind is the lowest kind that a user of this package may send.
 	KindUser Kind = 16
 )
 

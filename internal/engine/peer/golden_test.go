@@ -32,7 +32,7 @@ func TestJSONKeysAreStable(t *testing.T) {
 			Format: storeFormat,
 			Peers: []peerRecord{{
 				Replica: 2, DiskID: "s", Epoch: 3, Incarnation: 4, Address: "a:1", Zone: "z",
-				NoVote: true, AdvertisedEpoch: 5, OverriddenAt: 6, GossipedBoots: []Boot{{Epoch: 7, Incarnation: 8}},
+				NoVote: true, AdvertisedEpoch: 5, AddressVersion: 6, GossipedBoots: []Boot{{Epoch: 7, Incarnation: 8}},
 			}},
 			Removed:  []uint64{9},
 			Bindings: []bindingRecord{{Replica: 10, DiskID: "p"}},

@@ -11,7 +11,7 @@ import (
 // serverHandshake performs the accepting side of the handshake. It uses the longest timeout of any dialer, so that the
 // dialer decides when to give up.
 func (t *Transport) serverHandshake(raw net.Conn) (hello, net.Conn, error) {
-	timeout := t.timeoutOf(maxHandshakeUnits) + t.schedulingSlack()
+	timeout := t.baseTimeoutTimes(maxHandshakeFactor) + t.cpuStarvationSlack()
 	ctx, cancel := context.WithTimeout(t.ctx, timeout)
 	defer cancel()
 	_ = raw.SetDeadline(time.Now().Add(timeout))
@@ -76,11 +76,11 @@ func (t *Transport) checkHello(conn net.Conn, payload []byte, outbound *Conn, ad
 		return h, err
 	case h.Cluster != self.Cluster:
 		return h, t.rejectForeign(&h)
-	case self.Replica == 0:
-		return h, t.rejectWhileDirEmpty(&h)
+	case self.Replica == 0: // this process has an empty data directory
+		return h, t.rejectWithoutReplicaID(&h)
 	}
-	switch t.classifySender(&h, addr); { // sets h.relation
-	case h.relation == otherCluster:
+	switch t.classifySender(&h, addr); { // sets h.clusterRelation
+	case h.clusterRelation == otherCluster:
 		return h, t.rejectForeign(&h)
 	case h.to != self.Replica:
 		return h, reject(CodeWrongReplica, "this is replica %d, not %d", self.Replica, h.to)
@@ -103,7 +103,8 @@ func (t *Transport) checkHello(conn net.Conn, payload []byte, outbound *Conn, ad
 	if rejection := t.checkOwnBinding(&h); rejection != nil {
 		return h, rejection
 	}
-	if rejection := t.checkNoDuplicate(&h); rejection != nil {
+	// A second process may be running on a copy of the sender's data directory.
+	if rejection := t.checkNoDuplicateProcess(&h); rejection != nil {
 		return h, rejection
 	}
 	return h, t.admit(&h, outbound)
@@ -113,7 +114,7 @@ func (t *Transport) checkHello(conn net.Conn, payload []byte, outbound *Conn, ad
 // checkHello.
 func (t *Transport) admit(h *hello, outbound *Conn) error {
 	self := &t.cfg.Self
-	disconnect, superseded, conflicts, err := t.cfg.Store.admit(self.Replica, h)
+	mustDisconnect, superseded, diskConflicts, err := t.cfg.Store.admit(self.Replica, h)
 	t.evictAsync(superseded) // peers whose replica ID the Raft log assigns to another disk: disconnect them and tell them why
 	if err != nil {
 		// An error other than a rejection is a local disk failure, which the peer cannot fix.
@@ -124,25 +125,25 @@ func (t *Transport) admit(h *hello, outbound *Conn) error {
 	}
 	t.failures.recordHello(h.Replica)
 	t.failures.forgetForeign(h.Address)
-	t.logConflicts(conflicts)
+	t.logConflicts(diskConflicts)
 	if t.cfg.OnHandshake != nil {
 		t.cfg.OnHandshake(h.Identity)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, id := range disconnect { // they learn the reason when they redial
-		t.disconnectLocked(id, outbound)
+	for _, id := range mustDisconnect { // removed or restarted peers; they learn the reason when they redial
+		t.disconnectLocked(id, outbound /* keepOpen */)
 	}
 	t.recordHandshakeLocked(h, outbound != nil)
 	t.recordContactLocked(h.Replica, time.Now())
 	return nil
 }
 
-// recordGossipedContactTimes records when the sender of a welcome last had contact with other replicas. The reported
+// recordGossipedLastContacts records when the sender of a welcome last had contact with other replicas. The reported
 // ages are subtracted from helloSentAt, which precedes the writing of the welcome. Subtracting them from the arrival
 // time would add the network delay at each exchange, and a dead replica would seem alive for as long as the others keep
 // exchanging hellos. The age of an inbound hello is unknown, so only welcomes are used.
-func (t *Transport) recordGossipedContactTimes(welcome *hello, helloSentAt time.Time) {
+func (t *Transport) recordGossipedLastContacts(welcome *hello, helloSentAt time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, g := range welcome.addressGossip {
@@ -172,7 +173,7 @@ func (t *Transport) sendRejection(conn net.Conn, h *hello, err error) {
 		return
 	}
 	r := *rejection // copy it, since Config.OnRejected may have retained the original
-	if r.relation = h.relation; r.Code.needsNewID() {
+	if r.clusterRelation = h.clusterRelation; r.Code.needsNewID() {
 		r.NextID = t.cfg.Store.NextID(t.cfg.Self.Replica)
 	}
 	if werr := writeFrame(conn, kindReject, r.encode(), new([]byte)); werr != nil {

@@ -68,7 +68,7 @@ type Identity struct {
 type hello struct {
 	Identity
 	to            uint64     // replica ID of the intended receiver
-	peerDisks     []peerDisk // disk IDs learned from handshakes, as opposed to bindings
+	peerDisks     []peerDisk // disk IDs that were observed in handshakes
 	addressGossip []gossip
 	removed       []uint64          // replicas that were removed from the cluster
 	bindings      map[uint64]DiskID // disk ID that the Raft log binds to each replica ID
@@ -78,8 +78,8 @@ type hello struct {
 	readsCompactEncoding  bool   // the sender can decode the compact encoding of Raft messages
 
 	// The receiver sets these fields in Transport.classifySender.
-	relation relation // whether the sender belongs to the receiver's cluster
-	trusted  bool     // the sender counts as a member of this cluster, so its rejections may stop this replica
+	clusterRelation clusterRelation // which cluster the sender is in: the receiver's, another, or undetermined
+	trustedAsMember bool            // a rejection by the sender may shut this replica down
 }
 
 // A peerDisk holds the disk ID and the latest boot that the sender knows for a replica.
@@ -99,16 +99,16 @@ type gossip struct {
 // An advertisement holds a replica's address, zone and voting preference, as announced by the replica itself or
 // supplied when it was added.
 type advertisement struct {
-	epoch        uint64 // epoch of the replica's last announcement; 0 if it has made none
-	overriddenAt int64  // when another replica last supplied or overrode the address, in Unix ms; 0 if none has in this epoch
-	address      string
-	zone         string
-	noVote       bool
+	epoch          uint64 // epoch of the replica's last announcement; 0 if it has made none
+	addressVersion int64  // orders addresses within an epoch: 0, or at least the Unix ms at which another replica supplied one
+	address        string
+	zone           string
+	noVote         bool
 }
 
 // newerThan reports whether a supersedes other.
 func (a advertisement) newerThan(other advertisement) bool {
-	return a.epoch > other.epoch || a.epoch == other.epoch && a.overriddenAt > other.overriddenAt
+	return a.epoch > other.epoch || a.epoch == other.epoch && a.addressVersion > other.addressVersion
 }
 
 // A Code is the reason for a Rejection.
@@ -131,8 +131,8 @@ const (
 	CodeGroupCountMismatch
 	// CodeRemoved means that the peer was removed from the cluster.
 	CodeRemoved
-	// CodeUnverifiableDisk means that the peer's disk may be either the recorded one or an older copy. Its boot history no
-	// longer reaches back far enough, or two copies are running.
+	// CodeUnverifiableDisk means that the peer's disk may be either the recorded one or an older copy. Its boot history
+	// no longer reaches back to the last boot that the rejecting replica saw, or two copies are running.
 	CodeUnverifiableDisk
 	// CodeEmptyDirectory means that the rejecting process has an empty data directory and no replica ID yet.
 	CodeEmptyDirectory
@@ -161,7 +161,7 @@ type Rejection struct {
 	// cluster. The receiver then also changes Code to CodeWrongCluster, which is not fatal.
 	Unverified bool
 
-	relation relation // whether the rejecting replica sees the rejected one as part of its cluster
+	clusterRelation clusterRelation // whether the rejecting replica sees the rejected one as part of its cluster
 }
 
 func (r *Rejection) Error() string {
@@ -214,12 +214,12 @@ func appendIDs(b []byte, ids []uint64) []byte {
 // A hello ends with optional parts, each prefixed with its type and length, so that a release can skip the parts that
 // it does not know.
 const (
-	partBootHistory = 1
-	partPeerBoots   = 2 // the latest boot of each element of peerDisks, in the same order
-	partBootstrapID = 3
-	partDialedAddr  = 4
-	partKeepalive   = 5 // empty
-	partCompact     = 6 // empty
+	partBootHistory           = 1
+	partPeerBoots             = 2 // the latest boot of each element of peerDisks, in the same order
+	partBootstrapID           = 3
+	partDialedAddr            = 4
+	partSupportsControlFrames = 5 // a flag, without content
+	partReadsCompactEncoding  = 6 // a flag, without content
 )
 
 func (h *hello) appendParts(b []byte) []byte {
@@ -246,10 +246,10 @@ func (h *hello) appendParts(b []byte) []byte {
 		part(partDialedAddr, appendString(nil, h.dialedAddr))
 	}
 	if h.supportsControlFrames {
-		part(partKeepalive, nil)
+		part(partSupportsControlFrames, nil)
 	}
 	if h.readsCompactEncoding {
-		part(partCompact, nil)
+		part(partReadsCompactEncoding, nil)
 	}
 	return b
 }
@@ -273,9 +273,9 @@ func (h *hello) decodeParts(r *reader) {
 			h.BootstrapID = part.string(maxBootstrapIDLen)
 		case partDialedAddr:
 			h.dialedAddr = part.string(maxAddressLen)
-		case partKeepalive:
+		case partSupportsControlFrames:
 			h.supportsControlFrames = true
-		case partCompact:
+		case partReadsCompactEncoding:
 			h.readsCompactEncoding = true
 		case partPeerBoots:
 			for i := range h.peerDisks {
@@ -290,7 +290,7 @@ func (g gossip) append(b []byte) []byte {
 	b = binary.BigEndian.AppendUint64(b, g.replica)
 	b = binary.BigEndian.AppendUint64(b, uint64(g.sinceContact))
 	b = binary.BigEndian.AppendUint64(b, g.epoch)
-	b = binary.BigEndian.AppendUint64(b, uint64(g.overriddenAt))
+	b = binary.BigEndian.AppendUint64(b, uint64(g.addressVersion))
 	b = appendString(b, g.address)
 	b = appendString(b, g.zone)
 	return appendBool(b, g.noVote)
@@ -354,7 +354,7 @@ func (h *hello) decodeGossip(r *reader) {
 	for n := int(r.uint16()); n > 0 && !r.failed; n-- {
 		h.addressGossip = append(h.addressGossip, gossip{
 			replica: r.uint64(), sinceContact: time.Duration(r.uint64()),
-			advertisement: advertisement{epoch: r.uint64(), overriddenAt: int64(r.uint64()), address: r.string(maxAddressLen), zone: r.string(MaxZoneLen), noVote: r.bool()},
+			advertisement: advertisement{epoch: r.uint64(), addressVersion: int64(r.uint64()), address: r.string(maxAddressLen), zone: r.string(MaxZoneLen), noVote: r.bool()},
 		})
 	}
 	h.removed = r.ids()
@@ -368,7 +368,7 @@ func (r *Rejection) encode() []byte {
 	if r.Code.needsNewID() {
 		b = binary.BigEndian.AppendUint64(b, r.NextID)
 	}
-	return append(b, byte(r.relation))
+	return append(b, byte(r.clusterRelation))
 }
 
 func decodeRejection(b []byte) (*Rejection, error) {
@@ -382,7 +382,7 @@ func decodeRejection(b []byte) (*Rejection, error) {
 		rejection.NextID = r.uint64()
 	}
 	if len(r.b) > 0 {
-		rejection.relation = relation(r.bytes(1)[0])
+		rejection.clusterRelation = clusterRelation(r.bytes(1)[0])
 	}
 	if r.failed {
 		return nil, errMalformedHello

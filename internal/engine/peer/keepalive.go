@@ -22,9 +22,9 @@ type watchdog struct {
 	mu         sync.Mutex
 	timer      *time.Timer
 	stopped    bool
-	silentFor  time.Duration // how long nothing has arrived
-	silence    raft.Attempt  // the adaptive timeout of the current silence; the connection is closed when silentFor reaches its Limit
-	healthyFor time.Duration // time since the last silent tick; each long healthy period shrinks the timeout
+	idleFor    time.Duration // how long nothing has arrived
+	idleWait   raft.Attempt  // the current run of the adaptive idle timeout; the connection is closed when idleFor reaches its time limit
+	healthyFor time.Duration // time since the last idle tick; each long healthy period shrinks the timeout
 
 	// peerTimestamp is the send time of the last keepalive received, by the peer's clock. receivedAt is its arrival
 	// time, by the local clock.
@@ -33,17 +33,17 @@ type watchdog struct {
 	payload [keepaliveLen]byte // buffer for the outgoing keepalive
 }
 
-// keepaliveInterval returns a third of the shorter of the two ends' silence timeouts. These are multiples of
+// keepaliveInterval returns a third of the shorter of the two ends' idle timeouts. These are multiples of
 // BaseTimeout, which derives from the election timeout, so they differ while a change of that setting is rolled out.
 func (c *Conn) keepaliveInterval() time.Duration {
-	return minSilenceUnits * BaseTimeout(min(c.t.cfg.Self.ElectionTimeout, c.electionTimeout)) / 3
+	return initialIdleFactor * BaseTimeout(min(c.t.cfg.Self.ElectionTimeout, c.electionTimeout)) / 3
 }
 
 // startWatchdog starts sending and expecting keepalives. If the peer does not support them, it sets a TCP timeout
 // instead.
 func (c *Conn) startWatchdog() {
 	if !c.supportsControlFrames {
-		setUnackedTimeout(c.raw, c.t.timeoutOf(legacyTCPUserTimeoutUnits))
+		setUnackedTimeout(c.raw, c.t.baseTimeoutTimes(legacyTCPUserTimeoutFactor))
 		return
 	}
 	w := &c.watchdog
@@ -64,7 +64,7 @@ func (w *watchdog) stop() {
 
 // tick closes the connection if it has timed out, and otherwise sends a keepalive.
 func (c *Conn) tick() {
-	if c.checkSilence() {
+	if c.checkIdle() {
 		c.t.cfg.Logger.Debug("closing a silent connection", "replica", c.replica)
 		c.Close()
 		return
@@ -79,27 +79,26 @@ func (c *Conn) tick() {
 	}
 }
 
-// checkSilence accounts for one tick and reports whether the connection has timed out. If not, it schedules the next
-// tick.
-func (c *Conn) checkSilence() (dead bool) {
+// checkIdle accounts for one tick and reports whether the connection has timed out. If not, it schedules the next tick.
+func (c *Conn) checkIdle() (dead bool) {
 	t, w := c.t, &c.watchdog
-	interval, slack := c.keepaliveInterval(), t.schedulingSlack()
+	interval, slack := c.keepaliveInterval(), t.cpuStarvationSlack()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.stopped {
 		return false
 	}
 	if w.received.Swap(false) || !w.reading.Load() {
-		if w.silentFor, w.healthyFor = 0, w.healthyFor+interval; w.healthyFor >= t.timeoutOf(maxSilenceUnits) {
+		if w.idleFor, w.healthyFor = 0, w.healthyFor+interval; w.healthyFor >= t.baseTimeoutTimes(maxIdleFactor) {
 			w.healthyFor = 0
-			t.silenceTimeout(c.replica).Shrink()
+			t.idleTimeout(c.replica).Shrink()
 		}
 	} else {
-		if w.silentFor == 0 {
-			w.silence = t.silenceTimeout(c.replica).Begin(t.timeoutOf(minSilenceUnits))
+		if w.idleFor == 0 {
+			w.idleWait = t.idleTimeout(c.replica).Begin(t.baseTimeoutTimes(initialIdleFactor))
 		}
-		if w.silentFor, w.healthyFor = w.silentFor+interval, 0; w.silentFor+interval/2 >= w.silence.Limit+slack {
-			w.silence.Expire()
+		if w.idleFor, w.healthyFor = w.idleFor+interval, 0; w.idleFor+interval/2 >= w.idleWait.Limit+slack {
+			w.idleWait.Expire() // lengthens the idle timeout for later connections
 			return true
 		}
 	}
@@ -107,14 +106,14 @@ func (c *Conn) checkSilence() (dead bool) {
 	return false
 }
 
-// silenceTimeout returns the adaptive silence timeout that all connections with a replica share.
-func (t *Transport) silenceTimeout(replica uint64) *raft.Timeout {
+// idleTimeout returns the adaptive idle timeout that all connections with a replica share.
+func (t *Transport) idleTimeout(replica uint64) *raft.Timeout {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.silenceTimeouts[replica] == nil {
-		t.silenceTimeouts[replica] = &raft.Timeout{MaxFactor: maxSilenceUnits / minSilenceUnits}
+	if t.idleTimeouts[replica] == nil {
+		t.idleTimeouts[replica] = &raft.Timeout{MaxFactor: maxIdleFactor / initialIdleFactor}
 	}
-	return t.silenceTimeouts[replica]
+	return t.idleTimeouts[replica]
 }
 
 // reader returns a reader that reports progress to the watchdog. Every byte counts, so a long message on a slow network

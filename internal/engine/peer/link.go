@@ -17,23 +17,26 @@ const (
 // replica is contacted before it can start an election. Messages that cannot be sent are dropped. A Link is not safe
 // for concurrent use.
 type Link struct {
-	t            *Transport
-	replica      uint64
-	route        Route
-	conn         *Conn
-	dial         *linkDial // the dial whose result has not been collected, or nil
-	backoff      backoff.Exponential
-	nextDial     time.Time       // earliest time for the next dial
-	untilRestart context.Context // copied from the last dial if it failed, and nil if it succeeded; its cancellation ends the backoff
+	t        *Transport
+	replica  uint64
+	route    Route
+	conn     *Conn
+	dial     *linkDial // the dial whose result has not been collected, or nil
+	backoff  backoff.Exponential
+	nextDial time.Time // earliest time for the next dial
+
+	// failedDialRestartCtx is nil unless the last dial failed. It is canceled when the peer restarts, which ends the
+	// backoff early.
+	failedDialRestartCtx context.Context
 }
 
 // A linkDial is a dial that runs in the background, so that it can outlast the time that Send waits for it.
 type linkDial struct {
-	addr         string
-	untilRestart context.Context // canceled when the replica restarts after the dial began
-	deadline     time.Time       // when Send stops waiting for this dial
-	cancel       context.CancelFunc
-	done         chan struct{}
+	addr       string
+	restartCtx context.Context // canceled when the peer restarts after the dial began
+	deadline   time.Time       // when Send stops waiting for this dial
+	cancel     context.CancelFunc
+	done       chan struct{}
 
 	// The result is set before done is closed.
 	conn  *Conn
@@ -69,7 +72,7 @@ func (l *Link) Send(ctx context.Context, kind Kind, payload []byte) bool {
 }
 
 // ReadsCompact reports whether the currently connected peer can decode the compact encoding of Raft messages. Older
-// releases (up to commit 0652077) cannot.
+// releases cannot.
 func (l *Link) ReadsCompact() bool { return l.conn != nil && l.conn.readsCompactEncoding }
 
 // RoundTrip is Transport.RoundTrip for the link's replica.
@@ -83,7 +86,7 @@ func (l *Link) connect(ctx context.Context) bool {
 		return true
 	}
 	if l.dial == nil {
-		if time.Now().Before(l.nextDial) && !l.restarted() {
+		if time.Now().Before(l.nextDial) && !l.peerRestarted() {
 			return false
 		}
 		l.startDial()
@@ -102,20 +105,22 @@ func (l *Link) connect(ctx context.Context) bool {
 	return l.collect()
 }
 
-// restarted reports whether the replica has restarted and dialed this one since the last dial failed.
-func (l *Link) restarted() bool { return l.untilRestart != nil && l.untilRestart.Err() != nil }
+// peerRestarted reports whether the peer has restarted and dialed this replica since the last dial failed.
+func (l *Link) peerRestarted() bool {
+	return l.failedDialRestartCtx != nil && l.failedDialRestartCtx.Err() != nil
+}
 
 func (l *Link) startDial() {
-	t, failing := l.t, l.untilRestart != nil && !l.restarted()
+	t, lastDialFailed := l.t, l.failedDialRestartCtx != nil && !l.peerRestarted()
 	ctx, cancel := context.WithCancel(t.ctx)
-	d := &linkDial{addr: l.route.Address(l.replica), untilRestart: t.untilRestart(l.replica), cancel: cancel, done: make(chan struct{}),
-		deadline: time.Now().Add(t.timeoutOf(3 /* base timeouts */)/4 + t.schedulingSlack())} // three round trips, each under a quarter of a base timeout
+	d := &linkDial{addr: l.route.Address(l.replica), restartCtx: t.peerRestartContext(l.replica), cancel: cancel, done: make(chan struct{}),
+		deadline: time.Now().Add(t.baseTimeoutTimes(3)/4 + t.cpuStarvationSlack())} // three round trips, each under a quarter of BaseTimeout
 	l.dial = d
 	dial := func() {
 		defer close(d.done)
 		defer cancel()
-		if failing { // abort on a restart, since the adaptive timeout may have grown long while the replica was down
-			defer context.AfterFunc(d.untilRestart, cancel)()
+		if lastDialFailed { // abort on a restart, since the adaptive timeout may have grown long while the peer was down
+			defer context.AfterFunc(d.restartCtx, cancel)()
 		}
 		d.conn, d.err = t.Dial(ctx, l.replica, d.addr)
 		d.ended = time.Now()
@@ -135,19 +140,19 @@ func (l *Link) collect() bool {
 		return false
 	}
 	if d.err == nil {
-		l.conn, l.untilRestart = d.conn, nil
+		l.conn, l.failedDialRestartCtx = d.conn, nil
 		l.backoff.Reset()
 		l.nextDial = d.ended.Add(minLinkBackoff) // avoid a busy loop if every connection closes immediately
 		return true
 	}
-	if l.untilRestart = d.untilRestart; !errors.Is(d.err, context.Canceled) {
+	if l.failedDialRestartCtx = d.restartCtx; !errors.Is(d.err, context.Canceled) {
 		l.route.Failed(l.replica, d.addr)
 	}
 	wait := l.backoff.Next()
 	// A rejection gets a longer backoff, unless the peer only has an empty data directory and is about to become a
 	// replica.
 	if rejection := (*Rejection)(nil); errors.As(d.err, &rejection) && rejection.Code != CodeEmptyDirectory {
-		wait = l.t.timeoutOf(rejectedBackoffUnits)
+		wait = l.t.baseTimeoutTimes(rejectedBackoffFactor)
 		if f := l.t.cfg.Faults; f != nil { // a test's fault injector may speed up the retry
 			wait = f.Shorten(wait)
 		}

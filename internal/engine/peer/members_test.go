@@ -239,9 +239,9 @@ func TestGreetingLengths(t *testing.T) {
 	h := hello{Identity: Identity{Cluster: "c", Replica: 1, DiskID: DiskID{1}, Address: "a:1"}, to: 2}
 	store, err := CreateStore(filepath.Join(t.TempDir(), "peers.json"))
 	require.NoError(t, err)
-	require.NoError(t, store.update(func(records map[uint64]record, removed map[uint64]bool) {
+	require.NoError(t, store.update(func(records map[uint64]peerState, removed map[uint64]bool) {
 		for id := uint64(2); len(records) < maxPeers; id++ {
-			records[id] = record{diskID: DiskID{1}, advertisement: advertisement{address: fmt.Sprintf("%0250d:1", id), zone: fmt.Sprintf("%064d", id)}}
+			records[id] = peerState{diskID: DiskID{1}, advertisement: advertisement{address: fmt.Sprintf("%0250d:1", id), zone: fmt.Sprintf("%064d", id)}}
 		}
 		for id := range uint64(1000) {
 			removed[10_000+id] = true
@@ -281,9 +281,9 @@ func TestGreetingLengths(t *testing.T) {
 func TestBookIsFull(t *testing.T) {
 	store, err := CreateStore(filepath.Join(t.TempDir(), "peers.json"))
 	require.NoError(t, err)
-	require.NoError(t, store.update(func(records map[uint64]record, _ map[uint64]bool) {
+	require.NoError(t, store.update(func(records map[uint64]peerState, _ map[uint64]bool) {
 		for id := range uint64(maxPeers) {
-			records[id+2] = record{diskID: DiskID{1}, epoch: 1}
+			records[id+2] = peerState{diskID: DiskID{1}, epoch: 1}
 		}
 	}))
 	require.NoError(t, store.AddAddress(2, "known:1", time.Now()))

@@ -19,8 +19,8 @@ type restartSignal struct {
 	cancel context.CancelFunc
 }
 
-// untilRestart returns a context that is canceled when replica dials in for the first time, or after a restart.
-func (t *Transport) untilRestart(replica uint64) context.Context {
+// peerRestartContext returns a context that is canceled when replica dials in for the first time, or after a restart.
+func (t *Transport) peerRestartContext(replica uint64) context.Context {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s, ok := t.restarts[replica]

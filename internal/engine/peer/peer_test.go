@@ -225,7 +225,7 @@ func TestAnotherReplicaAnswers(t *testing.T) {
 	require.EqualValues(t, 1, r.By)
 	require.ErrorContains(t, err, "replica 3 answered in place of 2")
 	require.Empty(t, a.book.withKnownPeers(nil))
-	r.relation = undecided // which is added as it is sent
+	r.clusterRelation = undecided // which is added as it is sent
 	require.Equal(t, r, receive(t, said))
 	require.Empty(t, a.refused, "it is not this one that is refused")
 }
@@ -402,7 +402,7 @@ func TestStrangersAreBounded(t *testing.T) {
 		}
 	}()
 	// The first ones had to make way at once, without a greeting's deadline.
-	require.NoError(t, silent[0].SetReadDeadline(started.Add(BaseTimeout(0)*maxHandshakeUnits/2)))
+	require.NoError(t, silent[0].SetReadDeadline(started.Add(BaseTimeout(0)*maxHandshakeFactor/2)))
 	_, err := silent[0].Read(make([]byte, 1))
 	require.Error(t, err)
 	require.NotErrorIs(t, err, os.ErrDeadlineExceeded)
@@ -693,7 +693,7 @@ func FuzzHello(f *testing.F) {
 	f.Add([]byte{})
 	h.Zone, h.NoVote, h.removed = "z", true, []uint64{7}
 	h.Members, h.Bootstrapped, h.ElectionTimeout = []uint64{1, 3}, true, time.Second
-	h.addressGossip = []gossip{{replica: 5, sinceContact: -1, advertisement: advertisement{epoch: 1, overriddenAt: 2, address: "b:1", zone: "y", noVote: true}}}
+	h.addressGossip = []gossip{{replica: 5, sinceContact: -1, advertisement: advertisement{epoch: 1, addressVersion: 2, address: "b:1", zone: "y", noVote: true}}}
 	f.Add(h.encode())
 	h.Epoch, h.Incarnation, h.peerDisks[0].boot = 4, 44, Boot{3, 33}
 	h.History = BootHistory{CompleteFrom: 1, Legacy: true}.Next(Boot{1, 11}).Next(h.boot())

@@ -15,13 +15,13 @@ const (
 	maxAnnounceBackoff = 2 * time.Second
 )
 
-// announceUnits bounds one round of Announce. The unit is BaseTimeout, as for all network timeouts.
-const announceUnits = 3
+// announceTimeoutFactor is the timeout of one round of Announce, as a multiple of BaseTimeout.
+const announceTimeoutFactor = 3
 
 // AnnounceTime returns how long a replica must listen to be sure of a handshake from every running peer that knows it
 // and can reach it. The result is the sum of two rounds of Announce and the longest backoff between them.
 func AnnounceTime(electionTimeout time.Duration) time.Duration {
-	return 2*announceUnits*BaseTimeout(electionTimeout) + maxAnnounceBackoff
+	return 2*announceTimeoutFactor*BaseTimeout(electionTimeout) + maxAnnounceBackoff
 }
 
 // Probe performs a handshake with all addresses concurrently, and returns when all have finished or ctx is done. It
@@ -73,7 +73,7 @@ func (t *Transport) ProbeFunc(ctx context.Context, addresses map[uint64]string,
 // which Raft exchanges no messages thus records this replica's epoch (the number of its current process start), and
 // responds with the peers that it knows. An inbound handshake does not count, since the dialer may still reject the
 // response. Announce returns immediately, and continues in the background until the Transport is closed.
-func (t *Transport) Announce(replicas []uint64, route Route) {
+func (t *Transport) Announce(replicas []uint64, addressBook Route) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.closed {
@@ -86,7 +86,7 @@ func (t *Transport) Announce(replicas []uint64, route Route) {
 			missing := t.notAcceptedBy(t.cfg.Store.withKnownPeers(replicas))
 			var retry <-chan time.Time
 			if len(missing) > 0 {
-				t.announceOnce(missing, route)
+				t.announceOnce(missing, addressBook)
 				retry = time.After(delays.Next())
 			}
 			select {
@@ -100,16 +100,16 @@ func (t *Transport) Announce(replicas []uint64, route Route) {
 	})
 }
 
-func (t *Transport) announceOnce(missing []uint64, route Route) {
+func (t *Transport) announceOnce(missing []uint64, addressBook Route) {
 	addrs := make(map[uint64]string)
 	for _, id := range missing {
-		addrs[id] = route.Address(id)
+		addrs[id] = addressBook.Address(id)
 	}
-	ctx, cancel := context.WithTimeout(t.ctx, t.timeoutOf(announceUnits)+t.schedulingSlack())
+	ctx, cancel := context.WithTimeout(t.ctx, t.baseTimeoutTimes(announceTimeoutFactor)+t.cpuStarvationSlack())
 	defer cancel()
 	t.Probe(ctx, addrs)
 	for _, id := range t.notAcceptedBy(missing) {
-		route.Failed(id, addrs[id])
+		addressBook.Failed(id, addrs[id])
 	}
 }
 

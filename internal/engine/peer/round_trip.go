@@ -9,9 +9,9 @@ import (
 // Keepalives measure it as TCP timestamps do: each carries its send time and echoes the timestamp of the last keepalive
 // received.
 
-// sampleWindowUnits is how long a round-trip sample stays valid, in multiples of BaseTimeout. It equals the shortest
-// silence after which a connection is closed, which spans several keepalives.
-const sampleWindowUnits = minSilenceUnits
+// sampleWindowFactor is how long a round-trip sample stays valid, as a multiple of BaseTimeout. It equals the initial
+// idle timeout of a connection, which spans several keepalives.
+const sampleWindowFactor = initialIdleFactor
 
 // keepaliveLen is the length of a keepalive's payload: the sender's timestamp, and the echoed timestamp or 0.
 const keepaliveLen = 16
@@ -39,7 +39,7 @@ func (c *Conn) handleKeepalive(payload []byte) {
 	w.mu.Lock()
 	w.peerTimestamp, w.receivedAt = time.Duration(binary.BigEndian.Uint64(payload)), now
 	w.mu.Unlock()
-	if echo := time.Duration(binary.BigEndian.Uint64(payload[8:])); echo > 0 && !c.bulkTransfer.Load() {
+	if echo := time.Duration(binary.BigEndian.Uint64(payload[8:])); echo > 0 && !c.skipRoundTripSamples.Load() {
 		c.t.recordRoundTrip(c, max(now-echo, 0))
 	}
 }
@@ -49,7 +49,7 @@ func (c *Conn) handleKeepalive(payload []byte) {
 // different ends, and a proxy may delay only one of them.
 type latency struct {
 	outbound, inbound roundTrip
-	longSince         time.Time // when the mean reached half an election timeout; zero while it is lower
+	highSince         time.Time // when the mean reached half an election timeout; zero while it is lower
 }
 
 // A roundTrip is one sample: a round-trip time, and when and on which connection it was measured.
@@ -87,12 +87,12 @@ func (l *latency) mean(after time.Time) roundTrip {
 
 func (t *Transport) recordRoundTrip(c *Conn, took time.Duration) {
 	now := time.Now()
-	cutoff := now.Add(-t.timeoutOf(sampleWindowUnits))
+	cutoff := now.Add(-t.baseTimeoutTimes(sampleWindowFactor))
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	l := t.latencies[c.replica]
-	if l.mean(cutoff).at.IsZero() { // a gap in the samples ends the series
-		l.longSince = time.Time{}
+	if l.mean(cutoff).at.IsZero() { // without a recent sample, it is unknown whether the latency stayed high
+		l.highSince = time.Time{}
 	}
 	if c.outboundEstablished {
 		l.outbound.update(roundTrip{took, now, c}, cutoff)
@@ -100,21 +100,22 @@ func (t *Transport) recordRoundTrip(c *Conn, took time.Duration) {
 		l.inbound.update(roundTrip{took, now, c}, cutoff)
 	}
 	if l.mean(cutoff).duration < t.cfg.Self.ElectionTimeout/2 {
-		l.longSince = time.Time{}
-	} else if l.longSince.IsZero() {
-		l.longSince = now
+		l.highSince = time.Time{}
+	} else if l.highSince.IsZero() {
+		l.highSince = now
 	}
 	t.latencies[c.replica] = l
 }
 
-// LongRoundTrip returns the round-trip time to replica if it is at least half an election timeout, and otherwise 0. It
-// requires several slow keepalives in a row, since a pause of either process can delay a single one.
+// SustainedHighRoundTrip returns the round-trip time to replica if it has stayed at or above half an election timeout,
+// and otherwise 0. It requires several slow keepalives in a row, since a pause of either process can delay a single
+// one.
 func (t *Transport) LongRoundTrip(replica uint64) time.Duration {
 	t.mu.Lock()
 	l := t.latencies[replica]
 	t.mu.Unlock()
-	last := l.mean(time.Now().Add(-t.timeoutOf(sampleWindowUnits)))
-	if l.longSince.IsZero() || last.at.Sub(l.longSince) < t.timeoutOf(sampleWindowUnits) {
+	last := l.mean(time.Now().Add(-t.baseTimeoutTimes(sampleWindowFactor)))
+	if l.highSince.IsZero() || last.at.Sub(l.highSince) < t.baseTimeoutTimes(sampleWindowFactor) {
 		return 0
 	}
 	return last.duration
@@ -133,17 +134,17 @@ func (t *Transport) RoundTrip(replica uint64) time.Duration {
 	if l.inbound.closed() {
 		l.inbound = roundTrip{}
 	}
-	return l.mean(time.Now().Add(-t.timeoutOf(sampleWindowUnits))).duration
+	return l.mean(time.Now().Add(-t.baseTimeoutTimes(sampleWindowFactor))).duration
 }
 
 // LongestRoundTrip returns the longest of the recent round trips to all replicas, or 0.
 func (t *Transport) LongestRoundTrip() (longest time.Duration) {
-	cutoff := time.Now().Add(-t.timeoutOf(sampleWindowUnits))
+	cutoff := time.Now().Add(-t.baseTimeoutTimes(sampleWindowFactor))
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for replica, l := range t.latencies {
 		last := l.mean(cutoff)
-		if last.at.IsZero() { // replica IDs are not reused, so stale map entries would accumulate
+		if last.at.IsZero() { // drop stale entries, or those of removed replicas would accumulate
 			delete(t.latencies, replica)
 		}
 		longest = max(longest, last.duration)

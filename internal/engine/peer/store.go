@@ -21,7 +21,7 @@ type Store struct {
 	path string
 
 	mu      sync.Mutex
-	records map[uint64]record
+	records map[uint64]peerState
 	removed map[uint64]bool // replicas that were removed from the cluster; they have no record
 	changed chan struct{}   // closed and replaced when the set of peers or an address changes
 
@@ -30,14 +30,14 @@ type Store struct {
 	bootHistories map[uint64]BootHistory            // boots listed in each peer's last hello (handshake message); not persisted
 }
 
-// record holds what is known about one peer. A boot is identified by an epoch (a counter of process starts) and a
-// random incarnation. The advertisement has an epoch of its own: the one in which the peer announced its address.
-type record struct {
+// peerState is the record of one peer. A boot is identified by an epoch (a counter of process starts) and a random
+// incarnation.
+type peerState struct {
 	diskID        DiskID        // zero if only the address is known
 	epoch         uint64        // epoch of the latest boot seen directly; 0 if the peer is known only through gossip
 	incarnation   uint64        // random ID of that boot
 	gossipedBoots gossipedBoots // boots that other replicas have reported since
-	advertisement
+	advertisement               // announced address, zone and voting preference; its own epoch field says in which boot they were announced
 }
 
 // ErrStoreDamaged is returned when the file of a Store cannot be read or parsed.
@@ -64,7 +64,7 @@ type peerRecord struct {
 	Zone            string `json:"zone,omitempty"`
 	NoVote          bool   `json:"no_vote,omitempty"`
 	AdvertisedEpoch uint64 `json:"said,omitempty"` // epoch in which the peer advertised its address
-	OverriddenAt    int64  `json:"at,omitempty"`   // when another replica supplied or overrode the address, in Unix ms
+	AddressVersion  int64  `json:"at,omitempty"`   // orders addresses within that epoch: 0, or at least the Unix ms at which another replica supplied one
 
 	GossipedBoots []Boot `json:"told,omitempty"`
 }
@@ -78,7 +78,7 @@ func CreateStore(path string) (*Store, error) {
 }
 
 func newStore(path string) *Store {
-	return &Store{path: path, records: make(map[uint64]record), removed: make(map[uint64]bool), changed: make(chan struct{}),
+	return &Store{path: path, records: make(map[uint64]peerState), removed: make(map[uint64]bool), changed: make(chan struct{}),
 		bootHistories: make(map[uint64]BootHistory)}
 }
 
@@ -101,7 +101,7 @@ func OpenStore(path string) (*Store, error) {
 		s.removed[id] = true
 	}
 	for _, p := range file.Peers {
-		r := record{epoch: p.Epoch, incarnation: p.Incarnation, advertisement: advertisement{epoch: p.AdvertisedEpoch, overriddenAt: p.OverriddenAt, address: p.Address, zone: p.Zone, noVote: p.NoVote}}
+		r := peerState{epoch: p.Epoch, incarnation: p.Incarnation, advertisement: advertisement{epoch: p.AdvertisedEpoch, addressVersion: p.AddressVersion, address: p.Address, zone: p.Zone, noVote: p.NoVote}}
 		if r.diskID.UnmarshalText([]byte(p.DiskID)) != nil || p.Replica == 0 {
 			return nil, fmt.Errorf("%w: %s: invalid record of replica %d with disk ID %q", ErrStoreDamaged, path, p.Replica, p.DiskID)
 		}
@@ -210,13 +210,13 @@ func (s *Store) OverrideAddress(replica uint64, address string, at time.Time) er
 
 func (s *Store) setAddress(replica uint64, address string, at time.Time, override bool) error {
 	full := false
-	err := s.update(func(records map[uint64]record, removed map[uint64]bool) {
+	err := s.update(func(records map[uint64]peerState, removed map[uint64]bool) {
 		r, known := records[replica]
 		full = !known && !removed[replica] && len(records) >= maxPeers
 		if full || removed[replica] || r.advertisement.epoch > 0 && !override || r.address == address {
 			return
 		}
-		r.advertisement.overriddenAt, r.advertisement.address = max(at.UnixMilli(), r.overriddenAt+1), address
+		r.advertisement.addressVersion, r.advertisement.address = max(at.UnixMilli(), r.addressVersion+1), address
 		records[replica] = r
 	})
 	if full {
@@ -227,7 +227,7 @@ func (s *Store) setAddress(replica uint64, address string, at time.Time, overrid
 
 // Remove records that replicas were removed from the cluster. Their IDs are rejected from then on.
 func (s *Store) Remove(replicas ...uint64) error {
-	return s.update(func(records map[uint64]record, removed map[uint64]bool) {
+	return s.update(func(records map[uint64]peerState, removed map[uint64]bool) {
 		for _, id := range replicas {
 			removed[id] = true
 			delete(records, id)
@@ -237,13 +237,13 @@ func (s *Store) Remove(replicas ...uint64) error {
 }
 
 // update applies change to a copy of the state, and persists the copy before it takes effect.
-func (s *Store) update(change func(records map[uint64]record, removed map[uint64]bool)) error {
+func (s *Store) update(change func(records map[uint64]peerState, removed map[uint64]bool)) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.updateLocked(change)
 }
 
-func (s *Store) updateLocked(change func(records map[uint64]record, removed map[uint64]bool)) error {
+func (s *Store) updateLocked(change func(records map[uint64]peerState, removed map[uint64]bool)) error {
 	records, removed := maps.Clone(s.records), maps.Clone(s.removed)
 	change(records, removed)
 	if maps.Equal(records, s.records) && maps.Equal(removed, s.removed) {
@@ -252,7 +252,7 @@ func (s *Store) updateLocked(change func(records map[uint64]record, removed map[
 	if err := s.save(records, removed); err != nil {
 		return err
 	}
-	sameAddress := func(a, b record) bool { return a.address == b.address }
+	sameAddress := func(a, b peerState) bool { return a.address == b.address }
 	if !maps.EqualFunc(records, s.records, sameAddress) {
 		close(s.changed)
 		s.changed = make(chan struct{})
@@ -271,7 +271,8 @@ func (s *Store) changeSignal() <-chan struct{} {
 // admit checks a hello against the store and persists the new information in it. It returns:
 //   - disconnect: the peers whose connections must be closed, because they were removed, or because a different boot of
 //     them was seen and they must repeat the handshake.
-//   - superseded: the addresses of peers whose recorded disk is not the one that the Raft log binds to their ID.
+//   - superseded: the peers that have lost their replica ID, because the Raft log binds it to another disk. The caller
+//     must evict them, so the map holds their addresses.
 //   - conflicts: the unbound IDs for which the sender has recorded a different disk.
 //
 // The error is a *Rejection if the sender must be rejected. Any other error means that the store could not be written.
@@ -291,7 +292,7 @@ func (s *Store) admit(self uint64, h *hello) (disconnect []uint64, superseded ma
 			newlyRemoved = append(newlyRemoved, id)
 		}
 	}
-	err = s.updateLocked(func(records map[uint64]record, removed map[uint64]bool) {
+	err = s.updateLocked(func(records map[uint64]peerState, removed map[uint64]bool) {
 		for _, id := range newlyRemoved {
 			removed[id] = true
 			delete(records, id)
@@ -299,8 +300,8 @@ func (s *Store) admit(self uint64, h *hello) (disconnect []uint64, superseded ma
 		if r := records[h.Replica]; r.epoch != 0 && r.boot() != h.boot() {
 			rebooted = append(rebooted, h.Replica) // its previous boot may still be running as another process
 		}
-		records[h.Replica] = record{diskID: h.DiskID, epoch: h.Epoch, incarnation: h.Incarnation,
-			advertisement: h.advertisement(records[h.Replica].advertisement)}
+		records[h.Replica] = peerState{diskID: h.DiskID, epoch: h.Epoch, incarnation: h.Incarnation,
+			advertisement: h.nextAdvertisement(records[h.Replica].advertisement)}
 		rebooted = append(rebooted, s.mergeGossip(records, removed, self, h)...)
 	})
 	if err != nil { // the bindings that superseded those peers are already persisted
@@ -310,23 +311,23 @@ func (s *Store) admit(self uint64, h *hello) (disconnect []uint64, superseded ma
 	return append(newlyRemoved, rebooted...), superseded, conflicts, nil
 }
 
-// advertisement returns the sender's address, zone and voting preference, which replace the known ones. If an override
-// (OverrideAddress) was made in the same epoch, the result gets a later overriddenAt than the override. The sender's
-// own address then also wins on the replicas that received the override through gossip.
-func (h *hello) advertisement(known advertisement) advertisement {
-	next := advertisement{epoch: h.Epoch, overriddenAt: known.overriddenAt, address: h.Address, zone: h.Zone, noVote: h.NoVote}
+// nextAdvertisement returns the sender's address, zone and voting preference, which replace the known ones. If the
+// address was overridden (OverrideAddress) in the same epoch, the result gets a higher addressVersion. The sender's own
+// address then also wins on the replicas that received the override through gossip.
+func (h *hello) nextAdvertisement(known advertisement) advertisement {
+	next := advertisement{epoch: h.Epoch, addressVersion: known.addressVersion, address: h.Address, zone: h.Zone, noVote: h.NoVote}
 	switch {
 	case known.epoch != h.Epoch:
-		next.overriddenAt = 0
-	case known.overriddenAt > 0 && known != next:
-		next.overriddenAt++
+		next.addressVersion = 0
+	case known.addressVersion > 0 && known != next:
+		next.addressVersion++
 	}
 	return next
 }
 
 // mergeGossip merges what a hello reports about third replicas into records. It returns the replicas for which a new
 // boot was reported.
-func (s *Store) mergeGossip(records map[uint64]record, removed map[uint64]bool, self uint64, h *hello) (rebooted []uint64) {
+func (s *Store) mergeGossip(records map[uint64]peerState, removed map[uint64]bool, self uint64, h *hello) (rebooted []uint64) {
 	accepts := func(id uint64) bool {
 		_, known := records[id]
 		return id != 0 && id != self && id != h.Replica && !removed[id] && (known || len(records) < maxPeers)
@@ -348,7 +349,7 @@ func (s *Store) mergeGossip(records map[uint64]record, removed map[uint64]bool, 
 		}
 	}
 	for _, g := range h.addressGossip {
-		if r := records[g.replica]; accepts(g.replica) && g.advertisement.newerThan(r.advertisement) && !h.namesOtherDisk(g.replica, r.diskID) {
+		if r := records[g.replica]; accepts(g.replica) && g.advertisement.newerThan(r.advertisement) && !h.disagreesOnDisk(g.replica, r.diskID) {
 			r.advertisement = g.advertisement
 			records[g.replica] = r
 		}
@@ -378,7 +379,7 @@ func (s *Store) checkLocked(self uint64, h *hello) error {
 	case h.contradictsOwnBinding(): // recording this disk would block the one that the log binds to the ID
 		return &Rejection{Code: CodeWrongOrStaleDisk, By: self, Text: fmt.Sprintf(
 			"replica %d has disk ID %s, but itself reports that the Raft log binds its id to disk ID %s", h.Replica, h.DiskID, h.bindings[h.Replica])}
-	case !ok && len(s.records) >= maxPeers: // there is no code for a full store
+	case !ok && len(s.records) >= maxPeers: // the protocol has no rejection code for a full store, so borrow one
 		return &Rejection{Code: CodeWrongReplica, By: self, Text: fmt.Sprintf("%d replicas are recorded already", maxPeers)}
 	case !ok, known.diskID == DiskID{}:
 		return nil
@@ -410,12 +411,12 @@ func (s *Store) fillHello(h *hello, sinceContact func(replica uint64) time.Durat
 	s.fillBindingsLocked(h)
 }
 
-func (s *Store) save(records map[uint64]record, removed map[uint64]bool) error {
+func (s *Store) save(records map[uint64]peerState, removed map[uint64]bool) error {
 	file := storeFile{Format: storeFormat, Peers: []peerRecord{}, Removed: slices.Sorted(maps.Keys(removed)), Bindings: s.bindingRecords()}
 	for _, id := range slices.Sorted(maps.Keys(records)) {
 		r := records[id]
 		file.Peers = append(file.Peers, peerRecord{Replica: id, DiskID: r.diskID.String(), Epoch: r.epoch, Incarnation: r.incarnation,
-			Address: r.address, Zone: r.zone, NoVote: r.noVote, AdvertisedEpoch: r.advertisement.epoch, OverriddenAt: r.overriddenAt, GossipedBoots: slices.DeleteFunc(slices.Clone(r.gossipedBoots[:]), func(boot Boot) bool { return boot.Epoch == 0 })})
+			Address: r.address, Zone: r.zone, NoVote: r.noVote, AdvertisedEpoch: r.advertisement.epoch, AddressVersion: r.addressVersion, GossipedBoots: slices.DeleteFunc(slices.Clone(r.gossipedBoots[:]), func(boot Boot) bool { return boot.Epoch == 0 })})
 	}
 	raw, err := json.MarshalIndent(file, "", "  ")
 	if err != nil {

@@ -21,7 +21,7 @@ func (t *Transport) Stream(ctx context.Context, replica uint64, addr string) (*S
 	if err != nil {
 		return nil, err
 	}
-	c.bulkTransfer.Store(true) // excludes the connection from round-trip measurements
+	c.skipRoundTripSamples.Store(true)
 	s := &Stream{c: c, in: bufio.NewReaderSize(c.reader(), readBuffer)}
 	if err := s.Send(nil); err != nil { // the first frame marks the connection as a stream
 		c.Close()
@@ -37,7 +37,7 @@ func (t *Transport) serveStream(c *Conn, in *bufio.Reader) error {
 		return ErrClosed
 	}
 	t.removeInbound(c.replica, c.raw)
-	c.bulkTransfer.Store(true)
+	c.skipRoundTripSamples.Store(true)
 	t.cfg.Stream(c.replica, &Stream{c: c, in: in})
 	return nil
 }

@@ -10,39 +10,41 @@ import (
 // election timeout asks for fast failover, and does not mean that a busy machine responds sooner.
 func BaseTimeout(election time.Duration) time.Duration { return max(election, time.Second) }
 
-// Timeouts, in units of BaseTimeout. Those with a min or initial value are adaptive (see raft.Timeout): they start at
-// that value, and double when they expire.
+// Adaptive timeouts (see raft.Timeout), as multiples of BaseTimeout. Each starts at its initial value, and doubles when
+// it expires, up to its maximum.
 const (
-	// minHandshakeUnits and maxHandshakeUnits bound a dial, including its handshake.
-	minHandshakeUnits, maxHandshakeUnits = 2, 8
-	// maxConnectUnits bounds the TCP connect. It is low because TCP backs off while a host is down, so a new attempt
-	// notices its return sooner.
-	maxConnectUnits = 2
-	// initialLookupUnits bounds a DNS lookup. It can grow to eight times this value.
-	initialLookupUnits = 4
-	// minSilenceUnits and maxSilenceUnits bound how long a connection may receive nothing before it is closed.
-	minSilenceUnits = 2
-	maxSilenceUnits = 8
-	// writeUnits bounds the write of one chunk to a peer that sends keepalives. It is long enough for the slowest
-	// network that can carry a snapshot. Missing keepalives reveal a dead connection sooner.
-	writeUnits = 64
-	// rejectedBackoffUnits is how long a Link waits before it redials a replica that rejected it.
-	rejectedBackoffUnits = 3
-	// The legacy timeouts apply to connections with releases that send no keepalives. They bound a write, and how long
-	// TCP may leave sent bytes unacknowledged (TCP_USER_TIMEOUT).
-	legacyWriteUnits, legacyTCPUserTimeoutUnits = 5, 3
+	// The handshake timeout covers a whole dial.
+	initialHandshakeFactor, maxHandshakeFactor = 2, 8
+	// The lookup timeout covers a DNS lookup. Its maximum is eight times the initial value.
+	initialLookupFactor = 4
+	// The idle timeout is how long a connection may receive nothing before it is closed.
+	initialIdleFactor, maxIdleFactor = 2, 8
 )
 
-// timeoutOf returns the given number of BaseTimeouts. units is a plain count, typed as a Duration only for the
-// multiplication.
-func (t *Transport) timeoutOf(units time.Duration) time.Duration {
-	return units * BaseTimeout(t.cfg.Self.ElectionTimeout)
+// Fixed durations, as multiples of BaseTimeout.
+const (
+	// connectCapFactor caps the part of the handshake timeout that the TCP connect may use. It is low because TCP backs
+	// off while a host is down, so a new attempt notices the host's return sooner.
+	connectCapFactor = 2
+	// writeTimeoutFactor bounds the write of one chunk to a peer that sends keepalives. It is long enough for the
+	// slowest network that can carry a snapshot. Missing keepalives reveal a dead connection sooner.
+	writeTimeoutFactor = 64
+	// rejectedBackoffFactor is how long a Link waits before it redials a replica that rejected it.
+	rejectedBackoffFactor = 3
+	// The legacy timeouts apply to connections with releases that send no keepalives. They bound a write, and how long
+	// TCP may leave sent bytes unacknowledged (TCP_USER_TIMEOUT).
+	legacyWriteTimeoutFactor, legacyTCPUserTimeoutFactor = 5, 3
+)
+
+// baseTimeoutTimes returns BaseTimeout multiplied by factor, which is a plain number despite its type.
+func (t *Transport) baseTimeoutTimes(factor time.Duration) time.Duration {
+	return factor * BaseTimeout(t.cfg.Self.ElectionTimeout)
 }
 
-// schedulingSlack returns the extra time that a handshake needs while this process is starved of CPU. Without it, a
-// starved process could not connect to a new leader. The slack is one scheduling delay for each goroutine wakeup in a
-// handshake.
-func (t *Transport) schedulingSlack() time.Duration {
+// cpuStarvationSlack returns the extra time that a handshake needs while this process is starved of CPU: the measured
+// scheduling delay, multiplied by the number of goroutine wakeups in a handshake. Without it, a starved process could
+// not connect to a new leader.
+func (t *Transport) cpuStarvationSlack() time.Duration {
 	if t.cfg.Slack == nil {
 		return 0
 	}

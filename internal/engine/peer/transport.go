@@ -20,7 +20,7 @@ const (
 	// maxHandshaking bounds the inbound connections that have not finished the handshake, and maxInbound the
 	// established ones per replica. At either limit, the oldest connection is closed.
 	maxHandshaking = 64
-	maxInbound     = 16 + 64 // 64 are for older versions (up to commit 0652077), which send that many snapshots at once
+	maxInbound     = 16 + 64 // the 64 are for older releases, which open that many snapshot connections at once
 
 	minAcceptBackoff = 5 * time.Millisecond
 	maxAcceptBackoff = time.Second
@@ -29,7 +29,7 @@ const (
 )
 
 // errUnauthorized is the reason for closing a connection whose messages Config.Authorized does not allow.
-var errUnauthorized = errors.New("peer: the replica ID is not bound to this disk yet")
+var errUnauthorized = errors.New("peer: a data directory is not yet recorded in the Raft log as the owner of its replica ID")
 
 // ErrClosed is returned once the Transport or the Conn is closed.
 var ErrClosed = errors.New("peer: closed")
@@ -59,7 +59,8 @@ type Config struct {
 	OnDisconnect func(replica uint64)
 	// OnHandshake, if set, is called with the identity of each peer whose hello is accepted. It must not block.
 	OnHandshake func(Identity)
-	// HandleQuery, if set, responds to a Query. It may block for a second or two.
+	// HandleQuery, if set, responds to a discovery request from a process that is looking for a cluster. It may block
+	// for a second or two.
 	HandleQuery func(Query) QueryResponse
 	// OnMemberExpected, if set, is called on a process with an empty data directory when a replica of a running cluster
 	// expects a member at its address. It must not block.
@@ -74,8 +75,8 @@ type Config struct {
 	// the replica advertises. It is required only with TLS.
 	ConfiguredAddresses func(replica uint64) []string
 
-	// Slack, if set, returns the time to add to a timeout while this process is starved of CPU. wakeups is the number
-	// of times that the operation waits for a CPU.
+	// CPUStarvationSlack, if set, returns the time to add to a timeout while this process is starved of CPU. wakeups is
+	// the number of times that the operation waits for a CPU.
 	Slack func(wakeups int) time.Duration
 
 	Logger *slog.Logger
@@ -94,22 +95,22 @@ type Transport struct {
 	handshakeSem chan struct{} // one permit per inbound handshake, including those that were closed but have not returned
 	failures     *failureTracker
 
-	mu              sync.Mutex
-	messagesAllowed bool // set by Open
-	closed          bool
-	handshaking     []net.Conn // inbound connections in the handshake, oldest first
-	inbound         map[uint64][]net.Conn
-	outbound        map[*Conn]struct{}
-	peers           map[uint64]peerInfo      // peers whose hello was accepted, in either direction
-	acceptedBy      map[uint64]bool          // peers that accepted a dial, and so have recorded this boot
-	lastContact     map[uint64]*atomic.Int64 // last direct or gossiped contact, in nanoseconds since timeOrigin
-	timeOrigin      time.Time                // an hour before New, since gossiped contacts may predate this process
-	levels          map[uint64]byte          // feature level (log format version) of each replica with an inbound connection
+	mu                  sync.Mutex
+	raftMessagesAllowed bool // set by Open
+	closed              bool
+	handshaking         []net.Conn // inbound connections in the handshake, oldest first
+	inbound             map[uint64][]net.Conn
+	outbound            map[*Conn]struct{}
+	peers               map[uint64]peerInfo      // peers whose hello was accepted, in either direction
+	acceptedBy          map[uint64]bool          // peers that accepted a dial, and so have recorded this boot
+	lastContact         map[uint64]*atomic.Int64 // last direct or gossiped contact, in nanoseconds since timeOrigin
+	timeOrigin          time.Time                // an hour before New, since gossiped contacts may predate this process
+	levels              map[uint64]byte          // feature level (log format version) of each replica with an inbound connection
 
-	endpoints       map[string]*endpoint // by address
-	silenceTimeouts map[uint64]*raft.Timeout
-	latencies       map[uint64]latency
-	restarts        map[uint64]restartSignal
+	endpoints    map[string]*endpoint     // by address
+	idleTimeouts map[uint64]*raft.Timeout // how long a connection with each replica may receive nothing
+	latencies    map[uint64]latency
+	restarts     map[uint64]restartSignal
 }
 
 // New returns a Transport that accepts connections on cfg.Listener. It takes ownership of the listener.
@@ -128,10 +129,10 @@ func New(cfg Config) *Transport {
 		levels:       make(map[uint64]byte),
 		failures:     newFailureTracker(),
 
-		endpoints:       make(map[string]*endpoint),
-		silenceTimeouts: make(map[uint64]*raft.Timeout),
-		latencies:       make(map[uint64]latency),
-		restarts:        make(map[uint64]restartSignal),
+		endpoints:    make(map[string]*endpoint),
+		idleTimeouts: make(map[uint64]*raft.Timeout),
+		latencies:    make(map[uint64]latency),
+		restarts:     make(map[uint64]restartSignal),
 	}
 	t.cfg.Network = cfg.Network.orDefault()
 	t.ctx, t.cancel = context.WithCancel(context.Background())
@@ -146,8 +147,8 @@ func New(cfg Config) *Transport {
 func (t *Transport) Open() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !t.messagesAllowed {
-		t.messagesAllowed = true
+	if !t.raftMessagesAllowed {
+		t.raftMessagesAllowed = true
 		close(t.opened)
 	}
 }
@@ -206,7 +207,9 @@ func (t *Transport) acceptLoop() {
 		conn, err := t.cfg.Listener.Accept()
 		if err == nil {
 			delays.Reset()
-			t.handshakeSem <- struct{}{} // blocks only briefly: at least half of the permits belong to closed connections
+			// This blocks only briefly. The semaphore has 2*maxHandshaking permits, so when it is full, at least half of
+			// them belong to connections that are already closed.
+			t.handshakeSem <- struct{}{}
 			t.startServing(conn)
 			continue
 		}

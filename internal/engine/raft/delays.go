@@ -11,7 +11,7 @@ type Delays struct {
 	Stall       time.Duration `json:"stall,omitempty"`      // duration so far of a write that seems to hang
 	ReadStall   time.Duration `json:"read_stall,omitempty"` // how long read barriers have been failing on a CPU-starved replica; otherwise 0
 	CoolingDown bool          `json:"resting,omitempty"`    // the replica recently handed off a duty and declines new ones
-	SlowedBy    Duty          `json:"relieved,omitempty"`   // duties found to have caused past slowness, which ended when they were handed off
+	SlowedBy    Duty          `json:"relieved,omitempty"`   // duties that made this replica slow: it recovered when it handed them off
 }
 
 // Total returns the latency that the replica adds to one round of log replication.
@@ -33,9 +33,10 @@ type DelayReport struct {
 	Age time.Duration `json:"age"`
 }
 
-// ReadWakeups is the maximum number of times that a replica waits for a CPU during one Engine.Barrier. Timeouts allow
-// for that many scheduling delays.
+// GoroutineWakeupsPerRead is the maximum number of times that a replica waits for a CPU during one Engine.Barrier.
+// Timeouts allow for that many scheduling delays.
 const ReadWakeups = 6
 
-// HandshakeWakeups is the number of times that a replica waits for a CPU while it dials a peer and shakes hands.
+// GoroutineWakeupsPerHandshake is the number of times that a replica waits for a CPU while it dials a peer and shakes
+// hands.
 const HandshakeWakeups = 8

@@ -111,8 +111,8 @@ type Host interface {
 	// 0 if unknown.
 	RoundTrip(group int) time.Duration
 
-	// Levels returns the highest feature level (version of the log format) that each connected peer supports, or 0 for
-	// a release that does not report one.
+	// PeerFeatureLevels returns the highest feature level (version of the log format) that each connected peer
+	// supports, or 0 for a release that does not report one.
 	Levels() map[uint64]byte
 
 	// ReportDelays sends this replica's measured CPU scheduling and disk latencies to its peers. It does not block. A
@@ -126,8 +126,8 @@ type Host interface {
 	// works during Close. The start of a write to a metadata file is not recorded, so such a write is timed from the
 	// first PendingWrite call that observes it.
 	PendingWrite() time.Duration
-	// CatchingUp reports whether this replica has been waiting for a snapshot for several election timeouts. It never
-	// blocks.
+	// AwaitsSnapshot reports whether this replica has been waiting for a snapshot for several election timeouts. It
+	// never blocks.
 	CatchingUp() bool
 
 	// DeclineLeadership makes this replica reject leadership transfers from now on. It returns once the transfers that
@@ -151,15 +151,16 @@ type Host interface {
 type Contact struct {
 	Ago time.Duration // time since the contact; negative if there was none or it is unknown
 	Err error         // why connections to the replica fail; nil if none has failed
-	// CatchingUp is a text for operators that describes a long snapshot transfer to the replica, during which it
-	// acknowledges no entries. It is "" if there is none.
+	// SnapshotStatus describes, for operators, a long snapshot transfer to the replica, during which it acknowledges no
+	// entries. It is "" if there is none.
 	CatchingUp string
 	// RoundTrip is the round-trip time between the replica and the leader, or this replica if there is no leader. It is
 	// 0 unless the time is long enough to disturb elections.
 	RoundTrip time.Duration
 }
 
-// An Identity distinguishes this incarnation of a replica from all others.
+// An Identity describes one run of a replica: Epoch and DiskID distinguish it from all others, and the remaining fields
+// say how the replica entered its cluster.
 type Identity struct {
 	Epoch  uint64   // number of times the directory has been opened, including this time
 	DiskID [16]byte // identifies the directory; changes when it is wiped

@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// Errors returned by an Engine or a Host.
+// Errors returned by an Engine, which runs one Raft group, or by a Host, which runs all the Engines of a replica.
 var (
 	ErrClosed           = errors.New("quorumlock: closed")                      // the Host has been closed
 	ErrDropped          = errors.New("quorumlock: proposal dropped")            // the request will certainly never take effect

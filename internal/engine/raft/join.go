@@ -8,8 +8,8 @@ type JoinRequest struct {
 	Level   byte     // highest feature level (version of the log format) that the process supports
 }
 
-// A JoinResponse is the decision on a JoinRequest. It is sent to the requester as JSON, whose keys are fixed for
-// compatibility with other releases.
+// A JoinResponse is the decision on a JoinRequest. It is sent to the requester as JSON. Some keys differ from the field
+// names, and must stay as they are for compatibility with other releases.
 type JoinResponse struct {
 	Replica    uint64   `json:"replica,omitempty"`  // assigned replica ID, now a member of every group; 0 if the request must be repeated
 	Replaces   []uint64 `json:"replaces,omitempty"` // unresponsive members that had the same address

@@ -21,7 +21,7 @@ type Timeout struct {
 // An Attempt is one use of a Timeout. Its outcome counts only if the Timeout still has the value that the attempt began
 // with, so concurrent attempts that expire double it once.
 type Attempt struct {
-	// Limit is how long the attempt may take. A caller that is starved of CPU may allow extra time on top of it.
+	// TimeLimit is how long the attempt may take. A caller that is starved of CPU may allow extra time on top of it.
 	Limit time.Duration
 
 	timeout   *Timeout
@@ -37,7 +37,7 @@ func (t *Timeout) Begin(base time.Duration) Attempt {
 // Shrink halves the timeout, down to its base.
 func (t *Timeout) Shrink() { t.Begin(0).shrink() }
 
-// End records the outcome. A success within the first quarter of Limit halves the timeout. A failure in the last
+// End records the outcome. A success within the first quarter of TimeLimit halves the timeout. A failure in the last
 // quarter counts as an expiry, because the Raft library rounds deadlines to its ticks. An earlier failure, such as a
 // refused connection, says nothing about the limit.
 func (a Attempt) End(took time.Duration, succeeded bool) {
@@ -49,7 +49,7 @@ func (a Attempt) End(took time.Duration, succeeded bool) {
 	}
 }
 
-// Expire records that the attempt ran out of time.
+// RecordTimeout records that the attempt ran out of time, which doubles the limit for later attempts.
 func (a Attempt) Expire() {
 	if 1<<a.doublings < cmp.Or(a.timeout.MaxFactor, defaultMaxFactor) {
 		a.timeout.doublings.CompareAndSwap(a.doublings, a.doublings+1)

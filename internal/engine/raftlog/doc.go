@@ -7,8 +7,7 @@
 // one record, prefixed with a length, a CRC-32C and a sequence number. Each call that changes durable state writes one
 // record, with one write(2) and one fdatasync, on the caller's goroutine. Frequently read state, such as terms and
 // votes, is kept in memory, along with the location of each entry. The entries themselves are read from the files. The
-// same code (node.apply) builds the in-memory state from records when they are written and when they are replayed at
-// startup.
+// same code builds the in-memory state from records when they are written and when they are replayed at startup.
 //
 // Each segment starts with a checkpoint: a record of the complete state except for the contents of the entries. So an
 // old segment is needed only for its live entries: those that Raft has neither compacted nor overwritten. A segment
@@ -30,9 +29,9 @@
 //   - Each durable term, vote or entry is stored with the commit index known at that time. A replica restarts as if it
 //     had never received the later messages that only advanced its commit index. Raft tolerates lost messages anyway.
 //   - The engine changes membership when it applies a change, not when it appends it. A second change is proposed only
-//     after the first was applied, so the message with the second change also commits the first, and both are written
-//     in one record. A replica that has a configuration entry therefore always restarts knowing that all earlier
-//     membership changes are committed.
+//     after the first was applied, so the message with the second change also carries a commit index that covers the
+//     first. That index is written in the same record as the second change. A replica that has a configuration entry
+//     therefore always restarts knowing that all earlier membership changes are committed.
 //   - The state machine is in memory, and is rebuilt from a snapshot and the entries after it. (An on-disk state
 //     machine could be ahead of the commit index after a restart. The engine allows that, but it is untested with this
 //     log.)

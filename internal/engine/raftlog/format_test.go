@@ -56,13 +56,13 @@ func TestGolden(t *testing.T) {
 	require.Equal(t, 1, recordVersion, "keep the golden files of old versions, and add one")
 	record := appendRecord(nil, kindCheckpoint, everyPart())
 	require.GreaterOrEqual(t, recordSize(everyPart()), len(record))
-	b := header{salt: 0x0123456789abcdef, number: 7, firstSequence: 99, oldestNeeded: 3}.appendHeader(nil)
+	b := header{salt: 0x0123456789abcdef, number: 7, firstSequence: 99, oldestNeededSegment: 3}.appendHeader(nil)
 	b = append(b, frameSalt(0x0123456789abcdef).encodeFrame(append(make([]byte, frameHeaderLen), record...), 99)...)
 	golden(t, "segment.v1.hex", b)
 
 	h, err := decodeHeader(b)
 	require.NoError(t, err)
-	require.Equal(t, header{salt: 0x0123456789abcdef, number: 7, firstSequence: 99, oldestNeeded: 3}, h)
+	require.Equal(t, header{salt: 0x0123456789abcdef, number: 7, firstSequence: 99, oldestNeededSegment: 3}, h)
 	payload, size, ok := h.salt.decodeFrame(b[segmentHeaderLen:], 99)
 	require.True(t, ok)
 	require.Equal(t, len(b)-segmentHeaderLen, size)
@@ -330,7 +330,7 @@ func TestMissingSegments(t *testing.T) {
 	files, _ = smallLog(t, true) // a newest one that does not know how much it needs
 	h, err := decodeHeader(files[newest])
 	require.NoError(t, err)
-	h.oldestNeeded = h.number
+	h.oldestNeededSegment = h.number
 	delete(files, older)
 	files[newest] = append(h.appendHeader(nil), files[newest][segmentHeaderLen:]...)
 	_, err = openFiles(t, files)

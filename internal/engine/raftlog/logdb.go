@@ -102,11 +102,11 @@ func (s *Store) putState(c *change, n *node, state raftpb.State) {
 		return
 	}
 	c.state.Commit = max(c.state.Commit, n.snapshot.index, c.snapshot.index)
-	termAndVoteSaved := c.state.Term == n.saved.Term && c.state.Vote == n.saved.Vote && !raftpb.IsEmptyState(n.saved)
+	termAndVoteSaved := c.state.Term == n.savedState.Term && c.state.Vote == n.savedState.Vote && !raftpb.IsEmptyState(n.savedState)
 	if c.fields == 0 && termAndVoteSaved {
 		return
 	}
-	if c.state != n.saved {
+	if c.state != n.savedState {
 		c.fields |= fieldState
 	}
 }
@@ -262,12 +262,12 @@ func (s *Store) RemoveEntriesTo(shard, replica, last uint64) error {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
 	id := raftio.NodeInfo{ShardID: shard, ReplicaID: replica}
-	e := s.node(id).logRange
-	if e.length() == 0 || last < e.first {
+	kept := s.node(id).logRange
+	if kept.length() == 0 || last < kept.first {
 		return s.failed
 	}
-	e.first = min(last, e.last) + 1
-	return s.append([]change{{id: id, fields: fieldLogRange, logRange: e}})
+	kept.first = min(last, kept.last) + 1
+	return s.append([]change{{id: id, fields: fieldLogRange, logRange: kept}})
 }
 
 // CompactEntriesTo implements raftio.ILogDB. Space is freed in whole segments (log files) when a new segment starts.
@@ -308,24 +308,24 @@ func (s *Store) ImportSnapshot(ss raftpb.Snapshot, replica uint64) error {
 	return s.save(c)
 }
 
-// MaxRead bounds the bytes of entries that one IterateEntries call reads, give or take one entry. The Raft engine asks
-// for up to 64 MB, and reads in its only event loop, where a long read delays commits and heartbeats.
+// MaxReadBytes bounds the size of the entries that one IterateEntries call reads, give or take one entry. The Raft
+// engine asks for up to 64 MB, and reads in its only event loop, where a long read delays commits and heartbeats.
 const MaxRead = 256 << 10
 
 // These limits apply to reads of unapplied entries, as in the replay after a restart. The engine then holds the results
-// of up to 128 reads per group: 64 queued and 64 being applied. To bound that memory, a read is limited to replayRead
-// divided by the number of groups. The limit is at least minReplayRead, because the engine allocates a slice for all
+// of up to 128 reads per group: 64 queued and 64 being applied. To bound that memory, one read gets only its group's
+// share of replayReadTotalBytes. It gets at least minReplayReadBytes, because the engine allocates a slice for all
 // unapplied entries on each read, so many small reads would slow down a restart.
 const (
-	replayRead    = 128 << 10
-	minReplayRead = 32 << 10
+	replayReadTotalBytes = 128 << 10
+	minReplayReadBytes   = 32 << 10
 )
 
 // IterateEntries implements raftio.ILogDB. It appends the entries in [low, high) to ents, and stops at the end of the
-// log or once their size exceeds maxSize. It may stop earlier because of MaxRead. It then still returns a size above
-// maxSize, because the engine accepts a short result only if the size limit was exceeded. The engine leaves out the
-// entry that seems to cross the limit, and reads it again later. A maxSize of math.MaxUint64, which the engine never
-// passes, disables the MaxRead limit.
+// log or once their size exceeds maxSize. It may stop earlier because of MaxReadBytes. It then still returns a size
+// above maxSize, because the engine accepts a short result only if the size limit was exceeded. The engine leaves out
+// the entry that seems to cross the limit, and reads it again later. A maxSize of math.MaxUint64, which the engine
+// never passes, disables the MaxReadBytes limit.
 func (s *Store) IterateEntries(ents []raftpb.Entry, size, shard, replica, low, high, maxSize uint64) ([]raftpb.Entry, uint64, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -335,7 +335,7 @@ func (s *Store) IterateEntries(ents []raftpb.Entry, size, shard, replica, low, h
 	// Flow control may have asked that this read return nothing, to delay a follower's next batch. The reported size
 	// makes the engine assume that no entry fits. A lookup of a term, for which the engine passes maxSize 0, is never
 	// skipped.
-	if maxSize > 0 && s.readSkips.Take(shard, low) {
+	if maxSize > 0 && s.readThrottle.Take(shard, low) {
 		return ents, maxSize + 1, nil
 	}
 	nd := s.node(raftio.NodeInfo{ShardID: shard, ReplicaID: replica})
@@ -359,7 +359,8 @@ func (s *Store) IterateEntries(ents []raftpb.Entry, size, shard, replica, low, h
 			low++
 			diskBudget -= loc.size()
 			if size += uint64(e.SizeUpperLimit()); size > sizeLimit || diskBudget < 0 {
-				// ents has capacity for the whole request, up to 4 MB, and the engine would retain that in its queue.
+				// Copy ents, or the engine's queue would retain its unused capacity. The engine preallocates Entry
+				// structs for the whole index range, up to 4 MB of them.
 				return slices.Clone(ents), max(size, maxSize+1), nil
 			}
 		}
@@ -374,7 +375,7 @@ func (s *Store) readBudget(n *node, low uint64) int64 {
 	if low <= n.applied.Load() {
 		return MaxRead
 	}
-	return int64(max(replayRead/max(len(s.nodes), 1), minReplayRead))
+	return int64(max(replayReadTotalBytes/max(len(s.nodes), 1), minReplayReadBytes))
 }
 
 // coalesceReads returns how many leading entries, at least one, are close enough to fetch with a single read, and the

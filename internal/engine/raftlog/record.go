@@ -17,12 +17,12 @@ import (
 //
 //	version   byte
 //	kind      byte       update or checkpoint
-//	changes   uvarint    number of changes that follow, one per replica
+//	changes   uvarint    number of changes that follow, at most one per Raft group
 //
 // A change is encoded as:
 //
 //	shard     uvarint          ID of the Raft group
-//	replica   uvarint
+//	replica   uvarint          ID of the local replica in that group
 //	fields    uvarint          bit set of the fields that follow, in this order
 //	bootstrap bytes            raftpb.Bootstrap
 //	state     3 uvarint        term, vote, commit
@@ -36,21 +36,21 @@ import (
 //	count     uvarint
 //	entries             each: length uint32, CRC-32C uint32, raftpb.Entry
 //
-// The entries of an update are appended to the replica's Raft log, and replace any entries from their first index on.
+// The entries of an update are appended to the group's Raft log, and replace any entries from their first index on.
 // The entries of a checkpoint are not new to the Raft log: they are copies from an older segment.
 //
-// To add a field to a change, give it the next bit and encode it last. Increase the version only for a change that
-// older releases would misread.
+// To add a field to the change struct, give it the next bit and encode it last. Increase the version only if older
+// releases would misread the new format.
 const recordVersion = 1
 
 const (
 	kindUpdate     = 1
-	kindCheckpoint = 2 // covers all replicas; a replica that it omits is deleted
+	kindCheckpoint = 2 // covers all Raft groups; the state of a group that it omits is deleted
 )
 
 // The bits of change.fields.
 const (
-	fieldDiscard = 1 << iota // discard the replica's previous state
+	fieldDiscard = 1 << iota // discard the group's previous state
 	fieldBootstrap
 	fieldState
 	fieldSnapshot
@@ -62,6 +62,9 @@ const (
 // maxEntries bounds the length of a Raft log, so that a corrupt number on disk cannot cause an unbounded allocation.
 const maxEntries = 1 << 24
 
+// maxChangeUvarints is the maximum number of uvarints in an encoded change, not counting its runs.
+const maxChangeUvarints = 12
+
 // entryHeaderLen is the size of the length and checksum that precede an entry.
 const entryHeaderLen = 8
 
@@ -70,7 +73,7 @@ var (
 	errNewerVersion = errors.New("written by a newer version")
 )
 
-// A change is the part of a record that concerns one replica.
+// A change is the part of a record that concerns the local replica of one Raft group.
 type change struct {
 	id        raftio.NodeInfo
 	fields    uint64
@@ -117,7 +120,7 @@ func recordSize(changes []change) int {
 	size := 2 + binary.MaxVarintLen64
 	for i := range changes {
 		c := &changes[i]
-		size += 12*binary.MaxVarintLen64 + len(c.bootstrap) + len(c.snapshot.raw)
+		size += maxChangeUvarints*binary.MaxVarintLen64 + len(c.bootstrap) + len(c.snapshot.raw)
 		for _, r := range c.entryRuns {
 			size += 2 * binary.MaxVarintLen64
 			for k := range r.entries {

@@ -12,9 +12,9 @@ import (
 )
 
 // Open recovers the log in dir, or creates one. It never silently drops acknowledged data: if the log is damaged, it
-// returns an error that names the file, and leaves the log unchanged.
-func Open(fs vfs.FS, dir string, f Factory) (*Store, error) {
-	return newStore(fs, dir, f, false /* readOnly */).openAndCloseOnError()
+// returns an error that names the file, and leaves the log unchanged. The Factory only supplies settings.
+func Open(fs vfs.FS, dir string, options Factory) (*Store, error) {
+	return newStore(fs, dir, options, false /* readOnly */).openAndCloseOnError()
 }
 
 // OpenReadOnly opens the log in dir without modifying it, to inspect the data of a stopped process. It assumes the
@@ -23,9 +23,9 @@ func OpenReadOnly(fs vfs.FS, dir string) (*Store, error) {
 	return newStore(fs, dir, Factory{}, true /* readOnly */).openAndCloseOnError()
 }
 
-func newStore(fs vfs.FS, dir string, f Factory, readOnly bool) *Store {
-	s := &Store{fs: fs, dir: dir, segSize: f.SegmentSize, readSkips: f.ReadSkips, onSync: f.OnSync, readOnly: readOnly,
-		writeMu: newTimedMutex(), nodes: make(nodeTable), sequence: 1}
+func newStore(fs vfs.FS, dir string, options Factory, readOnly bool) *Store {
+	s := &Store{fs: fs, dir: dir, segSize: options.SegmentSize, readThrottle: options.ReadSkips, onSync: options.OnSync, readOnly: readOnly,
+		writeMu: newHoldTimeMutex(), nodes: make(nodeTable), sequence: 1}
 	if s.segSize <= 0 {
 		s.segSize = DefaultSegmentSize
 	}
@@ -67,7 +67,7 @@ func (s *Store) open() error {
 	if err != nil {
 		return err
 	}
-	for id, n := range s.nodes {
+	for id, n := range s.nodes { // one node per shard, which is dragonboat's term for a Raft group
 		if k, missing := n.firstMissing(); missing {
 			return fmt.Errorf("%w: entry %d of shard %d, replica %d is missing", errDamaged, k, id.ShardID, id.ReplicaID)
 		}
@@ -177,7 +177,7 @@ func (s *Store) openSegments(numbers []uint32) (unneeded []string, err error) {
 	}
 	s.salt = newest.salt
 	for _, number := range numbers[:len(numbers)-1] {
-		if number < newest.oldestNeeded {
+		if number < newest.oldestNeededSegment {
 			unneeded = append(unneeded, segmentFileName(number))
 			continue
 		}
@@ -190,8 +190,8 @@ func (s *Store) openSegments(numbers []uint32) (unneeded []string, err error) {
 	s.segments = append(s.segments, newest)
 	for i, seg := range s.segments {
 		switch {
-		case seg.number != newest.oldestNeeded+uint32(i):
-			return nil, fmt.Errorf("%w: %s is missing", errDamaged, segmentFileName(newest.oldestNeeded+uint32(i)))
+		case seg.number != newest.oldestNeededSegment+uint32(i):
+			return nil, fmt.Errorf("%w: %s is missing", errDamaged, segmentFileName(newest.oldestNeededSegment+uint32(i)))
 		case seg.salt != newest.salt:
 			return nil, fmt.Errorf("%w: %s and %s belong to different logs", errDamaged, segmentFileName(seg.number), segmentFileName(newest.number))
 		case i > 0 && seg.firstSequence < s.segments[i-1].firstSequence:
@@ -235,18 +235,18 @@ func (s *Store) replay() (maybeUnsynced entryFilter, err error) {
 		if i+1 < len(s.segments) {
 			until = s.segments[i+1].firstSequence // the next segment supersedes any records from this number on
 		}
-		last, err := s.replaySegment(seg, buffer, until)
+		lastOffset, err := s.replaySegment(seg, buffer, until)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", segmentFileName(seg.number), err)
 		}
-		maybeUnsynced = func(loc location) bool { return loc.segment == seg.number && int64(loc.offset) >= last }
+		maybeUnsynced = func(loc location) bool { return loc.segment == seg.number && int64(loc.offset) >= lastOffset }
 	}
 	return maybeUnsynced, nil
 }
 
 // replaySegment applies the records of seg with sequence numbers below until, and returns the offset of the last one.
 // It reads the file into b, which must have the file's size.
-func (s *Store) replaySegment(seg *segment, b []byte, until uint64) (last int64, err error) {
+func (s *Store) replaySegment(seg *segment, b []byte, until uint64) (lastOffset int64, err error) {
 	if err := readAt(seg.file, b, 0); err != nil {
 		return 0, err
 	}
@@ -258,8 +258,8 @@ func (s *Store) replaySegment(seg *segment, b []byte, until uint64) (last int64,
 			if err := s.checkTornTail(seg, b, sequence, until); err != nil {
 				return 0, err
 			}
-			// The log must also reach the watermark.
-			if err := s.checkNotTruncated(seg, b, sequence-1, last); err != nil {
+			lastSequence := sequence - 1 // of the last intact record, which must reach s.watermark
+			if err := s.checkNotTruncated(seg, b, lastSequence, lastOffset); err != nil {
 				return 0, err
 			}
 			break
@@ -271,15 +271,16 @@ func (s *Store) replaySegment(seg *segment, b []byte, until uint64) (last int64,
 		if err != nil {
 			return 0, fmt.Errorf("record %d at %d: %w", sequence, seg.end, err)
 		}
-		// Update the in-memory state of each Raft group.
-		s.nodes.apply(kind, changes, seg.number, uint32(seg.end)+frameHeaderLen, s /* counts live entries */)
-		last = seg.end
+		// Update the in-memory state of each Raft group. Pass s, which counts the entries still needed in each segment.
+		payloadOffset := uint32(seg.end) + frameHeaderLen
+		s.nodes.apply(kind, changes, seg.number, payloadOffset, s)
+		lastOffset = seg.end
 		seg.end += int64(size)
 	}
 	if sequence > seg.firstSequence {
 		s.sequence = sequence - 1 // reuse the number of the last record, which will be rewritten
 	}
-	return last, nil
+	return lastOffset, nil
 }
 
 // checkTornTail is called when the frame (a record with its length and checksum) that has the given sequence number is

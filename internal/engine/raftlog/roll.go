@@ -50,8 +50,8 @@ func (s *Store) selectForRelocation() entryFilter {
 }
 
 // roll starts a new segment with a checkpoint (a record of the complete state) and the entries that relocate selects,
-// and then releases the segments that are no longer needed. Sequence numbers continue across segments. The caller must
-// hold s.writeMu, except during Open.
+// and then releases the segments that are no longer needed. Records have consecutive sequence numbers, which continue
+// across segments. The caller must hold s.writeMu, except during Open.
 func (s *Store) roll(relocate entryFilter) error {
 	file, err := s.newFile()
 	if err != nil {
@@ -69,16 +69,17 @@ func (s *Store) roll(relocate entryFilter) error {
 		_ = file.Close()
 		return err
 	}
-	// Record that the new segment is durable, so that Open notices if it goes missing.
+	// Advance the watermark, a marker file that says how far the log is durable, so that Open notices if the new segment
+	// goes missing.
 	if err := s.advanceWatermark(seg.firstSequence); err != nil {
 		return err
 	}
-	return s.releaseSegmentsBefore(seg.oldestNeeded)
+	return s.releaseSegmentsBefore(seg.oldestNeededSegment)
 }
 
 // initSegment writes the header and checkpoint of seg, gives the file its final name, and makes seg the active segment.
 func (s *Store) initSegment(seg *segment, changes []change, relocate entryFilter) error {
-	seg.oldestNeeded = s.oldestNeeded(seg.number, relocate)
+	seg.oldestNeededSegment = s.oldestNeededSegment(seg.number, relocate)
 	payload := appendRecord(make([]byte, frameHeaderLen, frameHeaderLen+recordSize(changes)+frameAlign), kindCheckpoint, changes)
 	kind, decoded, err := decodeRecord(payload[frameHeaderLen:])
 	if err == nil && len(payload) > maxPayload {
@@ -94,6 +95,7 @@ func (s *Store) initSegment(seg *segment, changes []change, relocate entryFilter
 	// Round the size of a reused file down to a multiple of s.growthStep. checkNotTruncated could mistake any other
 	// size for a truncated file.
 	seg.size = info.Size() / s.growthStep * s.growthStep
+	// A frame is a record with its sequence number and a checksum, which is seeded with s.salt.
 	if err := seg.write(append(seg.appendHeader(nil), s.salt.encodeFrame(payload, seg.firstSequence)...), s.growthStep); err != nil {
 		return err
 	}
@@ -108,7 +110,8 @@ func (s *Store) initSegment(seg *segment, changes []change, relocate entryFilter
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.segments = append(s.segments, seg)
-	s.nodes.apply(kind, decoded, seg.number, segmentHeaderLen+frameHeaderLen, s)
+	const payloadOffset = segmentHeaderLen + frameHeaderLen
+	s.nodes.apply(kind, decoded, seg.number, payloadOffset, s) // s counts the live entries of each segment
 	return nil
 }
 
@@ -140,7 +143,8 @@ func (s *Store) create(name string) error {
 	return f.Close()
 }
 
-// checkpoint returns changes that describe the complete state of all replicas, with the entries that relocate selects.
+// checkpoint returns changes that describe the complete local state of every Raft group (s.nodes), with the entries
+// that relocate selects.
 func (s *Store) checkpoint(relocate entryFilter) ([]change, error) {
 	changes := make([]change, 0, len(s.nodes))
 	for id, n := range s.nodes {
@@ -204,19 +208,19 @@ func (s *Store) readRelocated(n *node, relocate entryFilter) (runs []entryRun, e
 	return runs, nil
 }
 
-// oldestNeeded returns the number of the oldest segment that still has live entries after relocation, or ifNone if
-// there is none.
-func (s *Store) oldestNeeded(ifNone uint32, relocate entryFilter) uint32 {
-	leaving := make(map[uint32]int)
+// oldestNeededSegment returns the number of the oldest segment that still has live entries after relocation, or ifNone
+// if there is none.
+func (s *Store) oldestNeededSegment(ifNone uint32, relocate entryFilter) uint32 {
+	relocatedCount := make(map[uint32]int)
 	for _, n := range s.nodes {
 		for _, loc := range n.locations {
 			if relocate.matches(loc) {
-				leaving[loc.segment]++
+				relocatedCount[loc.segment]++
 			}
 		}
 	}
 	for _, seg := range s.segments {
-		if seg.liveEntries > leaving[seg.number] {
+		if seg.liveEntries > relocatedCount[seg.number] {
 			return seg.number
 		}
 	}

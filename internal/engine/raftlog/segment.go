@@ -58,10 +58,10 @@ var errDamaged = errors.New("damaged")
 
 // A header is the decoded header of a segment.
 type header struct {
-	salt          frameSalt
-	number        uint32
-	firstSequence uint64
-	oldestNeeded  uint32
+	salt                frameSalt
+	number              uint32
+	firstSequence       uint64
+	oldestNeededSegment uint32
 }
 
 func (h header) appendHeader(b []byte) []byte {
@@ -70,7 +70,7 @@ func (h header) appendHeader(b []byte) []byte {
 	b = binary.LittleEndian.AppendUint64(b, uint64(h.salt))
 	b = binary.LittleEndian.AppendUint64(b, uint64(h.number))
 	b = binary.LittleEndian.AppendUint64(b, h.firstSequence)
-	b = binary.LittleEndian.AppendUint64(b, uint64(h.oldestNeeded))
+	b = binary.LittleEndian.AppendUint64(b, uint64(h.oldestNeededSegment))
 	b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(b[at:], castagnoli))
 	return append(b, 0, 0, 0, 0)
 }
@@ -83,12 +83,12 @@ func decodeHeader(b []byte) (header, error) {
 		return header{}, fmt.Errorf("%w: its header is %q", errNewerVersion, b[:8])
 	}
 	h := header{
-		salt:          frameSalt(binary.LittleEndian.Uint64(b[8:])),
-		number:        uint32(binary.LittleEndian.Uint64(b[16:])),
-		firstSequence: binary.LittleEndian.Uint64(b[24:]),
-		oldestNeeded:  uint32(binary.LittleEndian.Uint64(b[32:])),
+		salt:                frameSalt(binary.LittleEndian.Uint64(b[8:])),
+		number:              uint32(binary.LittleEndian.Uint64(b[16:])),
+		firstSequence:       binary.LittleEndian.Uint64(b[24:]),
+		oldestNeededSegment: uint32(binary.LittleEndian.Uint64(b[32:])),
 	}
-	if h.firstSequence == 0 || h.oldestNeeded == 0 || h.oldestNeeded > h.number {
+	if h.firstSequence == 0 || h.oldestNeededSegment == 0 || h.oldestNeededSegment > h.number {
 		return header{}, fmt.Errorf("%w header", errDamaged)
 	}
 	return h, nil

@@ -17,10 +17,10 @@ func (s *Store) Size(shard, replica, after, last uint64) (bytes int64) {
 	return bytes
 }
 
-// Tail finds the longest run of stored entries that ends at index last and takes at most the given number of bytes. It
+// IndexBeforeTail finds the longest run of stored entries that ends at index last and takes at most maxBytes. It
 // returns the index just before that run, so the run is (after, last]. If entry last is not in the log, the run is
 // empty.
-func (s *Store) Tail(shard, replica, last uint64, bytes int64) (after uint64) {
+func (s *Store) Tail(shard, replica, last uint64, maxBytes int64) (after uint64) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	n := s.node(raftio.NodeInfo{ShardID: shard, ReplicaID: replica})
@@ -29,7 +29,7 @@ func (s *Store) Tail(shard, replica, last uint64, bytes int64) (after uint64) {
 	}
 	after = last
 	for _, loc := range slices.Backward(n.locationsIn(n.logRange.first, last+1)) {
-		if bytes -= loc.size(); bytes < 0 {
+		if maxBytes -= loc.size(); maxBytes < 0 {
 			break
 		}
 		after--
@@ -46,8 +46,9 @@ func (s *Store) reclaim() error {
 		return s.failed
 	}
 	relocate := s.selectForRelocation() // entries to copy to the new segment, so that their old segments can be deleted
-	// unused is the number of leading segments that have no live entries, even without relocation.
-	if unused := s.oldestNeeded(s.activeSegment().number, nil /* relocate */) - s.segments[0].number; relocate == nil && unused <= maxSpares {
+	var noRelocation entryFilter
+	oldestNeeded := s.oldestNeededSegment(s.activeSegment().number /* ifNone */, noRelocation)
+	if unusedSegments := oldestNeeded - s.segments[0].number; relocate == nil && unusedSegments <= maxSpares {
 		return nil
 	}
 	// Delete the spares (retired files kept for reuse) instead of reusing one: each has the size of a full segment, and

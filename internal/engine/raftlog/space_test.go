@@ -84,7 +84,7 @@ func TestPowerGoesOffDuringCompaction(t *testing.T) {
 // slice that it offers.
 func TestReplayReadsAreSmall(t *testing.T) {
 	const last, most = 400, 64 << 20
-	for groups, limit := range map[uint64]int{1: replayRead, 2: replayRead / 2, 8: minReplayRead} {
+	for groups, limit := range map[uint64]int{1: replayReadTotalBytes, 2: replayReadTotalBytes / 2, 8: minReplayReadBytes} {
 		s := open(t, newFS(t), Factory{})
 		for shard := uint64(1); shard <= groups; shard++ {
 			save(t, s, update(shard, state(1, 1, last), entries(1, last, 1, 1000)...))

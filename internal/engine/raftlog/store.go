@@ -45,11 +45,11 @@ var _ config.LogDBFactory = Factory{}
 // Name implements config.LogDBFactory.
 func (Factory) Name() string { return Name }
 
-// Create implements config.LogDBFactory. It opens the log in the engine's low-latency directory (fast) if there is one,
-// and otherwise in dirs. It ignores the callback for reporting overload, because all writes are synchronous.
-func (f Factory) Create(conf config.NodeHostConfig, _ config.LogDBCallback, dirs, fast []string) (raftio.ILogDB, error) {
-	if len(fast) > 0 {
-		dirs = fast
+// Create implements config.LogDBFactory. It opens the log in walDirs, the engine's low-latency directory, if there is
+// one, and otherwise in dirs. It ignores the callback for reporting overload, because all writes are synchronous.
+func (f Factory) Create(conf config.NodeHostConfig, _ config.LogDBCallback, dirs, walDirs []string) (raftio.ILogDB, error) {
+	if len(walDirs) > 0 {
+		dirs = walDirs
 	}
 	if len(dirs) != 1 {
 		return nil, fmt.Errorf("raftlog: %d directories for one log", len(dirs))
@@ -74,18 +74,18 @@ func (f Factory) Create(conf config.NodeHostConfig, _ config.LogDBCallback, dirs
 // A Store is a write-ahead log that implements raftio.ILogDB. It is safe for concurrent use. After a write fails, all
 // later calls that can fail return that error.
 type Store struct {
-	fs         vfs.FS
-	dir        string
-	dirFile    vfs.File // handle of dir, for syncing its entries
-	segSize    int64
-	growthStep int64 // segment files grow in multiples of this size
-	readOnly   bool  // set by OpenReadOnly
-	readSkips  *ReadSkips
-	onSync     func(time.Duration)
+	fs           vfs.FS
+	dir          string
+	dirFile      vfs.File // handle of dir, for syncing its entries
+	segSize      int64
+	growthStep   int64 // segment files grow in multiples of this size
+	readOnly     bool  // set by OpenReadOnly
+	readThrottle *ReadSkips
+	onSync       func(time.Duration)
 
 	// writeMu is held while a record is built and written. Only its holder modifies the fields below, and it may read
 	// all of them without mu.
-	writeMu   *timedMutex
+	writeMu   *holdTimeMutex
 	buffer    []byte
 	changes   []change
 	salt      frameSalt // mixed into the checksum of each frame (a record on disk)
@@ -130,14 +130,15 @@ func (s *Store) Close() error {
 	}
 	var changes []change
 	for id, n := range s.nodes {
-		if n.state != n.saved {
+		if n.state != n.savedState {
 			changes = append(changes, change{id: id, fields: fieldState, state: n.state})
 		}
 	}
-	lastAcked := s.sequence - 1 // the closing record holds nothing that was acknowledged
+	// The watermark need not cover the closing record: it holds only commit indexes, which no other replica relies on.
+	lastBeforeClose := s.sequence - 1
 	err := s.append(changes)
 	if err == nil {
-		err = s.advanceWatermark(lastAcked)
+		err = s.advanceWatermark(lastBeforeClose)
 	}
 	if err == nil {
 		err = s.dirFile.Sync()
@@ -203,7 +204,7 @@ func (s *Store) append(changes []change) error {
 	if seg.end+int64(len(b))+frameAlign > maxSegmentEnd {
 		return s.fail(fmt.Errorf("%s is full", segmentFileName(seg.number)))
 	}
-	base := uint32(seg.end) + frameHeaderLen
+	payloadOffset := uint32(seg.end) + frameHeaderLen
 	started := time.Now()
 	if err := seg.write(s.salt.encodeFrame(b, s.sequence), s.growthStep); err != nil {
 		return s.fail(err)
@@ -219,7 +220,7 @@ func (s *Store) append(changes []change) error {
 	s.sequence++
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.nodes.apply(kind, decoded, seg.number, base, s)
+	s.nodes.apply(kind, decoded, seg.number, payloadOffset, s) // calls s.addLiveEntries
 	return nil
 }
 

@@ -55,25 +55,26 @@ func (s *Store) advanceWatermark(sequence uint64) error {
 }
 
 // checkNotTruncated returns an error if the newest segment, seg, ends in a way that no crash can explain. b holds its
-// file. The last intact record has the given sequence number and starts at offset last.
-func (s *Store) checkNotTruncated(seg *segment, b []byte, sequence uint64, last int64) error {
+// file, of seg.size bytes. lastSequence and lastOffset identify the last intact record, which ends at seg.end.
+func (s *Store) checkNotTruncated(seg *segment, b []byte, lastSequence uint64, lastOffset int64) error {
 	// A file is extended in chunks of s.growthStep bytes, and the chunk in which a record begins is durable before the
 	// record is written. So no crash leaves the file shorter than minSize.
 	minSize := s.growthStep
 	switch {
 	case s.watermark.segment == seg.number:
 		minSize = s.watermark.size
-	case seg.oldestNeeded == 1:
+	case seg.oldestNeededSegment == 1:
 		// The first segment is still needed, so no file has been recycled for a new segment yet. The bound below would
 		// not hold for a recycled file, which older releases reuse at whatever size a crash left it.
-		minSize = roundUp(last, s.growthStep)
+		minSize = roundUp(lastOffset, s.growthStep)
 	}
-	if seg.size < minSize && isTruncatedFrame(b[seg.end:], sequence+1) {
+	// The file was cut if it is too short and ends within the frame (header and payload) of the next record.
+	if seg.size < minSize && isTruncatedFrame(b[seg.end:], lastSequence+1) {
 		return fmt.Errorf("%w: it was cut short to %d bytes, from at least %d", errDamaged, seg.size, minSize)
 	}
-	if s.watermark.segment == seg.number && sequence < s.watermark.sequence {
+	if s.watermark.segment == seg.number && lastSequence < s.watermark.sequence {
 		return fmt.Errorf("the segment is %w, or is an older copy than the other files: it ends with record %d, but the log had reached record %d",
-			errDamaged, sequence, s.watermark.sequence)
+			errDamaged, lastSequence, s.watermark.sequence)
 	}
 	return nil
 }

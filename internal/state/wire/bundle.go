@@ -1,9 +1,9 @@
 package wire
 
-// A bundle is a Raft log entry that packs several encoded entries, so that the batches of many clients cost only one
-// log entry. It consists of a version byte and an array whose only element is an array of entries, each stored as
-// binary data with its own version byte. Applying a bundle is equivalent to applying its entries in order. Bundles do
-// not nest.
+// Each client encodes a batch of its commands as an Entry. A bundle packs several such entries, so that together they
+// take only one position in the Raft log. It consists of a version byte and an array whose only element is an array of
+// entries, each stored as binary data with its own version byte. Applying a bundle is equivalent to applying its
+// entries in order. Bundles do not nest.
 
 // MaxBundle is the maximum number of entries in a bundle.
 const MaxBundle = 1 << 13

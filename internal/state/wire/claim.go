@@ -7,6 +7,12 @@ import (
 	"github.com/quorumlock/quorumlock/queue"
 )
 
+// The format versions that introduced the state flags queue.Lingers and queue.Repeated. Newer flags have higher bits.
+const (
+	lingersVersion  = 5
+	repeatedVersion = 7
+)
+
 // claims decodes a list of at most limit claims (lock requests): the holders or the waiters of one lock.
 func (s *SnapshotReader) claims(limit int, what string) []*queue.Claim {
 	r := &s.r
@@ -43,8 +49,8 @@ func (s *SnapshotReader) claim() *queue.Claim {
 		}
 		return c
 	}
-	permits := r.uint()
-	n := r.arrayLen(MaxPermits, "permit indexes") // c.Slots lists the semaphore permits that the claim holds
+	permits := r.uint()                           // number of semaphore permits requested
+	n := r.arrayLen(MaxPermits, "permit indexes") // c.Slots holds the index of each permit granted
 	for i := 0; i < n && r.err == nil; i++ {
 		c.Slots = append(c.Slots, r.uint32())
 		if c.Slots[i] >= MaxPermits {
@@ -55,15 +61,18 @@ func (s *SnapshotReader) claim() *queue.Claim {
 		r.fail("%d permits in mode %s", permits, c.Mode)
 	}
 	c.Permits = uint32(permits)
-	if limits := (queue.Terms{MaxHold: r.duration(), MinHold: r.duration(), Delay: r.duration()}); limits != (queue.Terms{}) {
-		c.Terms = &limits
+	// queue.Terms holds the time limits of a hold. Delay is how long grants are blocked after the hold is lost.
+	if timeLimits := (queue.Terms{MaxHold: r.duration(), MinHold: r.duration(), Delay: r.duration()}); timeLimits != (queue.Terms{}) {
+		c.Terms = &timeLimits
 	}
 	c.State = queue.State(r.uint8())
-	if !validState(c.State, timeLimitsOf(c)) || s.version < 5 && c.State >= queue.Lingers || s.version < 7 && c.State >= queue.Repeated {
-		r.fail("claim in state %d with time limits %v", c.State, timeLimitsOf(c))
+	// Also reject flags that are newer than the snapshot's version.
+	if !validState(c.State, timeLimitsOf(c)) || s.version < lingersVersion && c.State >= queue.Lingers ||
+		s.version < repeatedVersion && c.State >= queue.Repeated {
+		r.fail("claim state %d is invalid with time limits %v in version %d", c.State, timeLimitsOf(c), s.version)
 	}
 	s.addPart(c, r.uint())
-	if c.Is(queue.Lingers) && (c.Mode != queue.Exclusive || c.Joint()) { // only an exclusive, single-name lock can be cached
+	if c.Is(queue.Lingers) && (c.Mode != queue.Exclusive || c.Joint()) { // Lingers asks to cache the lock, which must be exclusive and on one name
 		r.fail("cached claim in mode %s or on several names", c.Mode)
 	}
 	c.Value = r.text(MaxValue, "value")
@@ -80,7 +89,7 @@ func (s *SnapshotReader) claim() *queue.Claim {
 //	Leaving   released before MinHold elapsed; removed when it elapses, so never Matured too
 //	Lingers   the process may cache the lock and reuse it after a release
 //	Tries     a non-blocking request
-//	Repeated  requested by several calls to the lock service
+//	Repeated  requested by several RPCs, as when a caller retries
 func validState(s queue.State, t queue.Terms) bool {
 	is := func(which queue.State) bool { return s&which != 0 }
 	switch {

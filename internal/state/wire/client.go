@@ -9,9 +9,9 @@ import "github.com/quorumlock/quorumlock/sessions"
 // ServiceClientEpoch is the fixed epoch that marks a client of the lock service.
 const ServiceClientEpoch = 2
 
-// IsEnrolledClient reports whether p, which may be nil, was enrolled as a client. It is not enough that p.Replica is in the
-// range of client numbers, which is all that package sessions can check from an ID: a replica that predates clients may
-// have an ID in that range.
+// IsEnrolledClient reports whether p, which may be nil, has registered (enrolled) as a client. Only such a process has
+// a TTL of its own. A p.Replica in the range of client numbers is not proof, although package sessions can check no
+// more from an ID: a replica may have chosen such an ID before a release reserved that range.
 func IsEnrolledClient(p *sessions.Process) bool { return p != nil && p.TTL > 0 }
 
 // IsServiceSession reports whether id has the form of a lock-service session's ID. The result is meaningful only if the
@@ -20,7 +20,7 @@ func IsServiceSession(id sessions.ID) bool {
 	return sessions.IsClient(id.Replica) && id.Epoch == ServiceClientEpoch
 }
 
-// Clients tracks the allocation of client numbers. A number is never reused.
+// ClientCounters tracks the allocation of client numbers. A number is never reused.
 type Clients struct {
 	Last           uint64 // last number assigned, or 0
 	HighestRemoved uint64 // highest number of any client that was removed from the registry
@@ -29,8 +29,9 @@ type Clients struct {
 // Next returns the number of a new client.
 func (c Clients) Next() uint64 { return max(c.Last+1, sessions.FirstClient) }
 
-// MaxClientNumber returns the highest client number allowed at a feature level (the format version that the cluster uses).
-// Releases below level 8 treat numbers from 2^33 up as replica IDs.
+// MaxClientNumber returns the highest client number allowed at a feature level (the format version that the cluster
+// uses). Client numbers start at 2^32. Releases below level 8 end that range at 2^33-1, and treat higher numbers as
+// replica IDs.
 func MaxClientNumber(level byte) uint64 {
 	if level < 8 {
 		return 1<<33 - 1
@@ -51,14 +52,14 @@ func processFields(p *sessions.Process) int {
 	return replicaFields
 }
 
-// client reads the fields that only a client has. An old release (commit cee3eef) also wrote them, as zeros and in any
-// version, for a replica with an ID in the client range.
+// client reads the fields that only a client has. An old release (commit cee3eef) also wrote them for a replica with an
+// ID in the client range. It wrote zeros, whatever the format version of the snapshot.
 func (r *reader) client(p *sessions.Process, version byte) {
 	p.TTL = r.ttl()
 	switch {
 	case p.TTL == 0 && p.Epoch >= ServiceClientEpoch:
-		// While such a replica was in ServiceClientEpoch, that release mistook it for a lock-service client and dropped
-		// its commands.
+		// A replica's epoch counts its starts. When it equaled ServiceClientEpoch, that release mistook such a replica
+		// for a lock-service client and dropped its commands. The loss persists in later epochs.
 		r.fail("release cee3eef wrote this snapshot and may have left out the locks of replica %d, whose id is 2^32 or more: "+
 			"see Upgrade in docs/OPERATIONS.md", p.Replica)
 	case p.TTL == 0:
@@ -72,9 +73,9 @@ func (r *reader) client(p *sessions.Process, version byte) {
 	}
 }
 
-// serviceCommand writes the fields of an OpenService, OpenServiceNumbered or ForServiceSession command. The first two
-// open a lock-service session, and the last runs an operation for one. See Command and Extras for the meaning of the
-// fields.
+// serviceCommand writes the fields of a lock-service command. OpenServiceSession opens a session, and
+// OpenNumberedServiceSession opens one whose caller numbers its own requests. ForServiceSession wraps an operation to
+// run for a session. See Command and Extras for the meaning of the fields.
 func (w writer) serviceCommand(c *Command) {
 	extras := c.Extras
 	if c.Op != ForServiceSession {
@@ -86,8 +87,8 @@ func (w writer) serviceCommand(c *Command) {
 		return
 	}
 	w.session(extras.Target)
-	w.uint(extras.Call) // matches the response to the call
-	w.uint(uint64(extras.Kind))
+	w.uint(extras.Call)
+	w.uint(uint64(extras.Kind)) // the wrapped Op
 	w.string(c.Name)
 	w.uint(c.RequestSeq)
 	w.uint(uint64(c.Mode))

@@ -2,25 +2,25 @@ package wire
 
 import "github.com/quorumlock/quorumlock/sessions"
 
-// A ClientBinding links a client to the replica process that hosts it. The fast tier keeps locks in memory instead of
-// the Raft log, and divides their names into slots. A replica's process uses the locks of a slot as a client of that
-// slot's owner.
+// A ClientBinding says that a client runs inside a replica's process. Such clients exist for the fast tier, whose locks
+// one replica grants from memory instead of through the Raft log. To use those locks, a replica's process connects to
+// the granting replica as a client.
 type ClientBinding struct {
 	Client uint64      // client number
-	Parent sessions.ID // replica ID and epoch (run number) of the hosting process
+	Parent sessions.ID // the process that the client runs in: its replica ID and epoch (run number); Seq is unused
 }
 
 // clientBindingFields counts the client number and the three parts of a sessions.ID.
 const clientBindingFields = 4
 
-func (w writer) bindings(all []ClientBinding) {
+func (w writer) clientBindings(all []ClientBinding) {
 	writeList(w, all, clientBindingFields, func(b ClientBinding) {
 		w.uint(b.Client)
 		w.session(b.Parent)
 	})
 }
 
-func (r *reader) bindings() []ClientBinding {
+func (r *reader) clientBindings() []ClientBinding {
 	return readList(r, maxListLen, clientBindingFields, "binding", func(prev *ClientBinding) ClientBinding {
 		b := ClientBinding{Client: r.uint(), Parent: r.session()}
 		if prev != nil && b.Client <= prev.Client {

@@ -43,10 +43,10 @@ const (
 
 	// Since version 5.
 	AcquireCached Op = 22 // AcquireWithOptions of a lock that the process may cache and reuse after a release
-	WriteBack     Op = 23 // ends the caching: reports the last token that a local reuse took, and releases the lock if it is idle
+	WriteBack     Op = 23 // stops caching a lock: reports the last fencing token that the process granted locally, and releases the lock if it is idle
 
 	// Since version 6.
-	Enroll Op = 24 // registers a client, which is a process without a replica
+	Enroll Op = 24 // registers a client: a process that uses a log without being one of its replicas
 	Renew  Op = 25 // renews a client's lease; a replica forwards it
 
 	// Since version 7.
@@ -62,8 +62,8 @@ const (
 
 	// Since version 10.
 	SetClusterID        Op = 31 // sets the cluster identity if it is unset
-	OpenServiceNumbered Op = 32 // OpenService for a session whose caller chooses the request numbers, so that retries are recognized
-	BindClient          Op = 33 // fast tier: records which replica's process is acting as the proposing client
+	OpenServiceNumbered Op = 32 // opens a lock-service session whose caller chooses the request numbers, so that retries are recognized
+	BindClient          Op = 33 // records which replica's process the proposer runs in; replicas use the fast tier as clients
 
 	lastOp = BindClient
 )
@@ -97,16 +97,16 @@ func (op Op) minVersion() byte {
 // LevelForAdvanceTokens is the lowest feature level that supports AdvanceTokens.
 const LevelForAdvanceTokens = 9
 
-// String returns a short label for the operation, for error messages. Some labels are older than the constants' names,
-// and differ from them.
+// String returns a short label for the operation, for error messages.
 func (op Op) String() string {
 	names := [...]string{Boot: "boot", Open: "open", Close: "close", Acquire: "acquire",
-		Release: "release", Cancel: "cancel", Expire: "expire", AcquireWithOptions: "take", ConfirmGrant: "start",
-		Downgrade: "downgrade", Resize: "resize", Revoke: "revoke", Evict: "evict", RequestYield: "ask", FireTimer: "due",
-		Publish: "publish", HandOver: "hand over", ClaimTick: "claim", ForgetJob: "forget", Restore: "restore", BindDisk: "pair",
-		AcquireCached: "linger", WriteBack: "settle", Enroll: "enrol", Renew: "renew",
-		OpenService: "open hosted", ForServiceSession: "on behalf", Resume: "resume", ReserveTokens: "reserve", AdvanceTokens: "advance",
-		SetClusterID: "identify", OpenServiceNumbered: "open numbered", BindClient: "bind"}
+		Release: "release", Cancel: "cancel", Expire: "expire", AcquireWithOptions: "acquire with options", ConfirmGrant: "confirm grant",
+		Downgrade: "downgrade", Resize: "resize", Revoke: "revoke", Evict: "evict", RequestYield: "ask", FireTimer: "fire timer",
+		Publish: "publish", HandOver: "hand over", ClaimTick: "claim tick", ForgetJob: "forget job", Restore: "restore", BindDisk: "bind disk",
+		AcquireCached: "acquire cached", WriteBack: "write back", Enroll: "enroll", Renew: "renew",
+		OpenService: "open service session", ForServiceSession: "service session operation", Resume: "resume",
+		ReserveTokens: "reserve tokens", AdvanceTokens: "advance tokens",
+		SetClusterID: "set cluster ID", OpenServiceNumbered: "open numbered service session", BindClient: "bind client"}
 	if int(op) < len(names) && names[op] != "" {
 		return names[op]
 	}
@@ -136,11 +136,11 @@ type Command struct {
 	RequestSeq uint64  // Acquire, Release, Cancel: request number within the process
 	Name       string  // Acquire
 	MaxWaiters uint64  // Acquire: reject the request if this many are already waiting
-	TTL        uint64  // Open, Expire, Enroll, OpenService: milliseconds
-	Owner      string  // Open, OpenService
-	Replica    uint64  // Expire, Renew, Resume, BindDisk: target process; Enroll, OpenService: client number, or 0 to assign one
+	TTL        uint64  // Open, Expire, Enroll, OpenServiceSession: milliseconds
+	Owner      string  // Open, OpenServiceSession
+	Replica    uint64  // a replica ID or client number. Expire, Renew, Resume, BindDisk: the target; Enroll, OpenServiceSession: the new client, or 0 to assign a number
 	Epoch      uint64  // Expire, Renew, Resume
-	Renewal    uint64  // Expire: last renewal that the leader saw; Renew: the new renewal; Resume: where the client's renewal and batch numbers restart
+	Renewal    uint64  // Expire: last renewal that the leader saw; Renew: the new renewal; Resume: new starting value of both the renewal and the batch counter
 	Extras     *Extras // since version 2
 }
 
@@ -155,7 +155,7 @@ type Extras struct {
 	MinHold  uint64           // AcquireWithOptions: milliseconds
 	Delay    uint64           // AcquireWithOptions: lock delay (how long grants are blocked after the hold is lost) in milliseconds
 	Value    string           // AcquireWithOptions, Publish
-	Call     uint64           // operations with a response: number that matches the response to the call
+	Call     uint64           // operations with a response: correlates the response with its call
 	Token    fencing.Token    // Revoke, WriteBack: token of the hold; AdvanceTokens: lower bound of the counter
 	Target   sessions.ID      // Evict, ForServiceSession, FireTimer: the session; HandOver: the recipient; BindClient: the replica's process
 	Tick     int64            // ClaimTick
@@ -163,7 +163,7 @@ type Extras struct {
 	By       string           // Revoke, Evict, RequestYield: the operator
 	Reason   string           // Revoke, Evict, RequestYield: the operator's reason
 	Part     *RestorePart     // since version 3: Restore
-	Key      [16]byte         // since version 4: BindDisk: disk ID; Enroll, OpenService: random key that identifies the client
+	Key      [16]byte         // since version 4: BindDisk: disk ID; Enroll, OpenServiceSession: random key that identifies the client
 	Idle     bool             // since version 5: WriteBack: the cached lock is not in use
 	Identity *ClusterIdentity // since version 10: SetClusterID
 }
@@ -212,8 +212,8 @@ const (
 // that names and owners are within their limits.
 func AppendEntry(b []byte, e *Entry) []byte { return AppendEntryAtVersion(AnyVersion, b, e) }
 
-// AppendEntryAtVersion is like AppendEntry but uses at least the given version. A replica that does not support that
-// version halts at the entry, whatever it contains.
+// AppendEntryWithMinVersion is like AppendEntry but uses at least the given version. A replica that does not support
+// that version halts at the entry, whatever it contains.
 func AppendEntryAtVersion(version byte, b []byte, e *Entry) []byte {
 	size := 64 // estimate that covers most entries
 	for i := range e.Commands {
@@ -273,7 +273,7 @@ func (w writer) command(c *Command) {
 	case OpenService, OpenServiceNumbered, ForServiceSession:
 		w.serviceCommand(c)
 	default:
-		w.extras(c)
+		w.extendedCommand(c)
 	}
 }
 
@@ -366,7 +366,7 @@ func (r *reader) command(c *Command, version byte) {
 	case OpenService, OpenServiceNumbered, ForServiceSession:
 		r.serviceCommand(c)
 	default:
-		r.extras(c)
+		r.extendedCommand(c)
 	}
 }
 

@@ -592,8 +592,8 @@ func TestMalformedValuesAndJobs(t *testing.T) {
 		why string
 		b   []byte
 	}{
-		"take without value":       {"take with 13 fields", take(13, nothing)},
-		"take of too many fields":  {"take with 15 fields", take(15, numbers(1, is("")))},
+		"take without value":       {"acquire with options with 13 fields", take(13, nothing)},
+		"take of too many fields":  {"acquire with options with 15 fields", take(15, numbers(1, is("")))},
 		"take value missing":       {"value: EOF", take(14, nothing)},
 		"take value too long":      {"value: length 1025", take(14, is(long))},
 		"take value too wide":      {"value: length 1026", take(14, is(wide))},
@@ -613,14 +613,14 @@ func TestMalformedValuesAndJobs(t *testing.T) {
 		"claim of nothing":         {"empty name", named(4, ClaimTick, "", 2)},
 		"claim over-long name":     {"name: length 513", named(4, ClaimTick, longName, 2)},
 		"claim name not UTF-8":     {"name is not UTF-8", named(4, ClaimTick, "\xff", 2)},
-		"claim without call":       {"claim with 3 fields", named(3, ClaimTick, "n", 1)},
-		"claim of too much":        {"claim with 5 fields", named(5, ClaimTick, "n", 3)},
+		"claim without call":       {"claim tick with 3 fields", named(3, ClaimTick, "n", 1)},
+		"claim of too much":        {"claim tick with 5 fields", named(5, ClaimTick, "n", 3)},
 		"claim of a text":          {"number: ", raw(4, ClaimTick, func(w writer) { w.string("n"); w.string("1"); w.uint(1) })},
 		"forget of nothing":        {"empty name", named(3, ForgetJob, "", 1)},
 		"forget over-long name":    {"name: length 513", named(3, ForgetJob, longName, 1)},
 		"forget name not UTF-8":    {"name is not UTF-8", named(3, ForgetJob, "\xff", 1)},
-		"forget without call":      {"forget with 2 fields", named(2, ForgetJob, "n", 0)},
-		"forget a tick":            {"forget with 4 fields", named(4, ForgetJob, "n", 2)},
+		"forget without call":      {"forget job with 2 fields", named(2, ForgetJob, "n", 0)},
+		"forget a tick":            {"forget job with 4 fields", named(4, ForgetJob, "n", 2)},
 	} {
 		err := DecodeEntry(c.b, new(Entry))
 		require.ErrorIs(t, err, ErrMalformed, what)

@@ -29,9 +29,9 @@ const (
 	MaxReserve = 1 << 20
 )
 
-// extras writes the fields of the operations of version 2 and later. Those that have a response carry extras.Call, a
-// number that matches the response to the call.
-func (w writer) extras(c *Command) {
+// extendedCommand writes the fields of an operation that was added in version 2 or later. Most of them are in c.Extras,
+// where some fields have a different meaning for each operation.
+func (w writer) extendedCommand(c *Command) {
 	extras := c.Extras
 	switch c.Op {
 	case AcquireWithOptions, AcquireCached:
@@ -58,7 +58,7 @@ func (w writer) extras(c *Command) {
 	case FireTimer:
 		w.session(extras.Target)
 		w.uint(c.RequestSeq)
-		w.uint(uint64(extras.Kind))
+		w.uint(uint64(extras.Kind)) // which timer has elapsed
 	case Publish:
 		w.requestID(c)
 		w.uint(extras.Call)
@@ -78,7 +78,7 @@ func (w writer) extras(c *Command) {
 		w.restorePart(extras.Part)
 	case BindDisk:
 		w.uint(c.Replica)
-		w.id128(extras.Key)
+		w.id128(extras.Key) // the disk ID (random ID of the data directory)
 	case WriteBack: // ends the caching of a lock: the last token used, and whether the lock is unused
 		w.requestID(c)
 		w.uint(uint64(extras.Token))
@@ -92,7 +92,7 @@ func (w writer) extras(c *Command) {
 	case SetClusterID:
 		w.identity(*extras.Identity)
 	case BindClient:
-		w.session(extras.Target)
+		w.session(extras.Target) // the replica's process in which the proposing client runs
 	}
 }
 
@@ -106,7 +106,7 @@ func (w writer) acquireWithOptions(c *Command, extras *Extras) {
 	w.uint(uint64(c.Mode))
 	w.bool(c.Wait)
 	w.uint(c.MaxWaiters)
-	w.uint(extras.MaxWaits) // how many names the session may wait for at once
+	w.uint(extras.MaxWaits)
 	w.uint(extras.Permits)
 	w.uint(extras.Total) // size of the semaphore
 	w.uint(extras.MaxHold)
@@ -135,8 +135,8 @@ func (w writer) audit(extras *Extras) {
 	w.string(extras.Reason)
 }
 
-// extras reads the fields that writer.extras wrote.
-func (r *reader) extras(c *Command) {
+// extendedCommand reads the fields that writer.extendedCommand wrote. Their meanings are noted there.
+func (r *reader) extendedCommand(c *Command) {
 	extras := new(Extras)
 	c.Extras = extras
 	switch c.Op {

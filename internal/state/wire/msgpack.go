@@ -32,7 +32,7 @@ const (
 // A writer appends msgpack values to a byte slice. It always uses the shortest encoding.
 type writer struct{ b *[]byte }
 
-// encode appends the values that f writes to b.
+// encode calls f with a writer that appends to b, and returns the extended slice.
 func encode(b []byte, f func(writer)) []byte {
 	f(writer{&b})
 	return b

@@ -41,7 +41,7 @@ func AppendNoticeCount(b []byte, notices int) []byte {
 	return b
 }
 
-// noticeFields is the length of an encoded Notice, in which the session ID counts as three fields.
+// noticeFields is the number of array elements in an encoded Notice. The session ID takes three.
 const noticeFields = 13
 
 // AppendNotice appends one list element.

@@ -32,7 +32,7 @@ func (w *ReplayWindow) bit(n uint64) (word *uint64, mask uint64) {
 	return &w.Bits[n%WindowSize/64], 1 << (n % 64)
 }
 
-func (w writer) window(x *ReplayWindow) {
+func (w writer) replayWindow(x *ReplayWindow) {
 	if x == nil {
 		w.array(0)
 		return
@@ -44,12 +44,13 @@ func (w writer) window(x *ReplayWindow) {
 	}
 }
 
-func (r *reader) window() *ReplayWindow {
+func (r *reader) replayWindow() *ReplayWindow {
 	x := new(ReplayWindow)
-	switch n := r.arrayLen(1+len(x.Bits), "window"); n {
+	const maxFields = 1 + len(x.Bits)
+	switch n := r.arrayLen(maxFields, "window" /* label for errors */); n {
 	case 0:
 		return nil
-	case 1 + len(x.Bits):
+	case maxFields:
 	default:
 		r.fail("window with %d fields", n)
 	}

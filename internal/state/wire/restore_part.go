@@ -9,26 +9,26 @@ import (
 // sumLen is the length of a backup's identifier, which is its SHA-256 in hex.
 const sumLen = 64
 
-// An Origin identifies the backup that a cluster was bootstrapped from, and tracks the progress of the restore. It is
-// zero for a cluster that was bootstrapped empty.
+// An Origin describes the restore from which a cluster originates: which backup, and how many of its parts have been
+// applied. It is zero for a cluster that was bootstrapped empty.
 type Origin struct {
-	Sum   string // checksum of the backup
-	Done  uint64 // number of parts restored
-	Total uint64 // total number of parts
+	Sum   string // identifies the backup
+	Done  uint64
+	Total uint64
 }
 
 // A RestorePart is the piece of a backup that one Restore command carries. Parts are applied in order, each once.
 type RestorePart struct {
-	Origin               // Done is the number of parts before this one
+	Origin               // state of the restore before this part is applied
 	Token  fencing.Token // lower bound of the fencing token counter
 	Ticks  []Tick        // job records to restore
 	Delays []NamedDelay  // lock delays to start
 }
 
-// A Tick is the last claimed tick (scheduled run) of a job.
+// A JobRecord holds the latest scheduled run of a job that a process has reserved, so that no run is executed twice.
 type Tick struct {
 	Job  string // job name
-	Tick int64  // number of the run
+	Tick int64  // number of that run
 	At   int64  // Unix milliseconds, for display
 }
 

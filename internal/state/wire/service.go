@@ -13,21 +13,23 @@ import (
 //
 //	AcquireWithOptions  Name and the options; RequestSeq is the claim number if the session is numbered
 //	Rejoin              same as AcquireWithOptions
-//	Renew               Name and RequestSeq of a wait, if any; Extras.Delay, if set, is the number of milliseconds
-//	                    during which the session must not expire (a session extension)
+//	Renew               Name and RequestSeq of a wait, if any
+//	                    Extras.Delay, if set, extends the session: it must not expire for that many milliseconds
 //	Release             Name and RequestSeq
-//	Cancel              Name and RequestSeq; MaxWaiters carries the number that the replica gave the canceled RPC
-//	                    (its call number); Wait is true on a timeout, false on a disconnect
+//	Cancel              Name and RequestSeq
+//	                    MaxWaiters holds the call number, which identifies the canceled RPC within its replica
+//	                    Wait holds the reason: true for a timeout, false for a disconnect
 //	Close               none
 
-// Rejoin is an AcquireWithOptions that looks up the session's existing claim and never creates one. It is valid only
-// inside ForServiceSession.
+// Rejoin attaches a retried call to the session's existing claim. Unlike AcquireWithOptions, it never creates a claim.
+// It is valid only inside ForServiceSession.
 const Rejoin Op = 128
 
 // MaxLost is the number of lost, unreleased holds at which a lock-service session can no longer request locks.
 const MaxLost = 1024
 
-// ServiceSession is the snapshot state of a lock-service session, apart from its registry entry and its claims.
+// ServiceSession is the snapshot state that only a lock-service session has. Its TTL, owner and claims are stored
+// elsewhere in the snapshot, like those of any session.
 type ServiceSession struct {
 	Client   uint64         // client number
 	Used     *ReplayWindow  // claim numbers already used; nil unless the session is numbered
@@ -42,8 +44,9 @@ type LostHold struct {
 	Token      fencing.Token
 }
 
-// A ClaimTimeout ends a claim of a lock-service session unless a call renews the claim first. With RequestSeq 0 it is a
-// session extension instead: the session cannot expire until the timeout has elapsed.
+// A ClaimTimeout is a timer of a lock-service session. Normally it ends a claim, unless a call renews the claim first.
+// The timer with RequestSeq 0 is a special case: it extends the session, which cannot expire until that timer has
+// elapsed.
 type ClaimTimeout struct {
 	RequestSeq uint64 // claim number; 0 for a session extension
 	Name       string
@@ -59,7 +62,7 @@ func (w writer) serviceSessions(all []ServiceSession) {
 	for _, s := range all {
 		w.array(4)
 		w.uint(s.Client)
-		w.window(s.Used)
+		w.replayWindow(s.Used)
 		w.array(len(s.Lost))
 		for _, x := range s.Lost {
 			w.array(3)
@@ -85,7 +88,7 @@ func (r *reader) serviceSessions() (all []ServiceSession) {
 	n := r.arrayLen(maxListLen, "service sessions")
 	for i := 0; i < n && r.err == nil; i++ {
 		r.array(4, "service session")
-		s := ServiceSession{Client: r.uint(), Used: r.window(), Lost: r.lostHolds(), Timeouts: r.claimTimeouts()}
+		s := ServiceSession{Client: r.uint(), Used: r.replayWindow(), Lost: r.lostHolds(), Timeouts: r.claimTimeouts()}
 		if r.err == nil && i > 0 && s.Client <= all[i-1].Client {
 			r.fail("service session %d out of order", s.Client)
 		}

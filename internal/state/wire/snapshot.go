@@ -15,7 +15,7 @@ import (
 // lock. It is larger than any real count.
 const maxListLen = 1 << 30
 
-// A Head is the part of a snapshot before the queues. Each queue has one lock's holders and waiters.
+// A SnapshotHead is the part of a snapshot before the queues. Each queue has one lock's holders and waiters.
 type Head struct {
 	Level    byte          // feature level, which is also the format version of the snapshot
 	Token    fencing.Token // last fencing token granted
@@ -24,14 +24,14 @@ type Head struct {
 	Jobs     []Job // sorted by name
 
 	Origin       Origin        // since version 3; the backup that the cluster was bootstrapped from
-	DiskBindings []DiskBinding // since version 4; sorted by replica ID
+	DiskBindings []DiskBinding // since version 4; the data directory that owns each replica ID, sorted by replica ID
 
-	Clients Clients // since version 6; allocation of numbers to clients (processes without a replica)
+	Clients Clients // since version 6; allocation of numbers to clients (processes that use the log without replicating it)
 
 	// Since version 10. The lists are sorted by client number.
 	Identity        ClusterIdentity
 	ServiceSessions []ServiceSession // sessions of the lock service, which serves clients in other languages
-	Bindings        []ClientBinding  // which replica's process acts as which client, for locks that bypass the log
+	Bindings        []ClientBinding  // the clients that run inside a replica's process, to use the in-memory locks of the fast tier
 }
 
 // A Job records the last claimed tick (scheduled run) of a job and the call that claimed it.
@@ -89,10 +89,10 @@ func AppendHead(b []byte, h Head) []byte {
 			w.uint(h.Clients.HighestRemoved)
 		}
 		if h.Level >= 10 {
-			w.array(4) // the identity alone: two IDs of two integers each
+			w.array(4) // holds only h.Identity: the cluster's ID and that of its parent, as two integers each
 			w.identity(h.Identity)
 			w.serviceSessions(h.ServiceSessions)
-			w.bindings(h.Bindings)
+			w.clientBindings(h.Bindings)
 		}
 	})
 }
@@ -149,7 +149,7 @@ func (w writer) registry(registry *sessions.Registry) {
 			w.string(s.Owner)
 			w.int(s.OpenedAt)
 		}
-		if IsEnrolledClient(p) {
+		if IsEnrolledClient(p) { // a registered client, as opposed to a replica whose ID is in the client range
 			w.duration(p.TTL)
 			w.id128(p.Key)
 		}
@@ -181,10 +181,10 @@ func (w writer) claim(c *queue.Claim) {
 	for _, index := range c.Slots {
 		w.uint(uint64(index))
 	}
-	limits := timeLimitsOf(c)
-	w.duration(limits.MaxHold)
-	w.duration(limits.MinHold)
-	w.duration(limits.Delay)
+	timeLimits := timeLimitsOf(c)
+	w.duration(timeLimits.MaxHold)
+	w.duration(timeLimits.MinHold)
+	w.duration(timeLimits.Delay)
 	w.uint(uint64(c.State))
 	w.uint(uint64(len(c.Parts())))
 	w.string(c.Value)
@@ -197,15 +197,15 @@ func timeLimitsOf(c *queue.Claim) queue.Terms {
 	return *c.Terms
 }
 
-// A SnapshotWriter writes a snapshot. The caller writes the output of AppendHead and then Head.Queues queues, in chunks
-// of any size.
+// A SnapshotWriter writes a snapshot. The caller writes the output of AppendHead and then SnapshotHead.Queues queues,
+// in chunks of any size.
 type SnapshotWriter struct {
 	blocks  blockWriter
 	level   byte
 	started bool
 }
 
-// NewSnapshotWriter returns a SnapshotWriter that writes to w. level must equal Head.Level.
+// NewSnapshotWriter returns a SnapshotWriter that writes to w. level must equal SnapshotHead.Level.
 func NewSnapshotWriter(w io.Writer, level byte) *SnapshotWriter {
 	return &SnapshotWriter{blocks: blockWriter{w: w}, level: level}
 }
@@ -290,7 +290,7 @@ func ReadSnapshot(src io.Reader) (*SnapshotReader, Head, error) {
 	}
 	if fields > 7 {
 		s.r.array(4, "identity")
-		h.Identity, h.ServiceSessions, h.Bindings = s.r.identity(), s.r.serviceSessions(), s.r.bindings()
+		h.Identity, h.ServiceSessions, h.Bindings = s.r.identity(), s.r.serviceSessions(), s.r.clientBindings()
 	}
 	if err := s.err(); err != nil {
 		return nil, Head{}, err
@@ -422,8 +422,9 @@ func (s *SnapshotReader) readQueue() *queue.Queue {
 	if fields == 5 {
 		s.limitAndDelays(q)
 	}
-	// Tries marks a non-blocking request, Lingers a request to cache the lock, and Repeated a request that several
-	// calls have made. Counted is the mode of a semaphore.
+	// Of the state flags, Tries marks a non-blocking request, and Lingers a request to cache the lock. Repeated marks a
+	// request that several RPCs have made, as when a caller retries. c.Slots holds the indexes of granted semaphore
+	// permits, and Counted is the mode of a semaphore.
 	for _, c := range holders {
 		if r.err == nil && (!c.Holds() || c.Is(queue.Tries) || !q.Restore(c)) {
 			r.fail("%q: %s/%d cannot hold it", q.Name, c.Session, c.Seq)

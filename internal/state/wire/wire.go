@@ -20,7 +20,7 @@ import (
 const (
 	// MaxName is the maximum length of a lock name, in bytes.
 	MaxName = 512
-	// MaxOwner is the maximum length of a session's display name, in bytes.
+	// MaxOwner is the maximum length of a session's owner (a display name), in bytes.
 	MaxOwner = 256
 	// MaxCommands is the maximum number of commands in one entry.
 	MaxCommands = 1 << 14
@@ -37,7 +37,7 @@ const (
 	Version = 10
 	// BaseVersion is the feature level of a log before any entry raises it.
 	BaseVersion = 2
-	// AnyVersion, as the minimum version of an entry, selects the oldest format that can represent the entry.
+	// OldestVersion is the first format version. As the minimum version for encoding an entry, it imposes no limit.
 	AnyVersion = 1
 )
 
