@@ -13,7 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// A Client is a node without a replica. It consists of a link (connection) to the cluster and of clients for the slots
+// A Client is a node without a replica. It consists of a connection to the cluster and of clients for the slots
 // (partitions) of the fast tier, whose locks are served from memory. Locks of the strict tier are replicated through
 // Raft.
 type Client struct {
@@ -28,7 +28,7 @@ func OpenClient(ctx context.Context, c Config, route link.Route) (*Node, error) 
 	if err != nil {
 		return nil, err
 	}
-	sessionManager := cl.Manager.Manager
+	sessionManager := cl.Manager.Manager // cl.Manager is a client-side wrapper around it
 	fastTier := fast.NewTier(sessionManager, cl, cl.SlotDialer)
 	reader := fastTier // it also answers queries about strict locks, through cl
 	n := newNode(sessionManager, fastTier, reader, c.Tracer, &Client{cl, fastTier})
@@ -42,9 +42,12 @@ func OpenClient(ctx context.Context, c Config, route link.Route) (*Node, error) 
 func (c *Client) Ready(ctx context.Context) error { return c.Manager.Ready(ctx) }
 
 // Shutdown releases the client's locks in both tiers and closes it.
-func (c *Client) Shutdown(ctx context.Context) error { return c.Client.Shutdown(ctx, c.fast.Leave) }
+func (c *Client) Shutdown(ctx context.Context) error {
+	releaseFastLocks := c.fast.Leave
+	return c.Client.Shutdown(ctx, releaseFastLocks)
+}
 
-// Detach releases the fast locks of a resumable client, and leaves the strict ones for its next run, which takes over
+// Detach releases the fast locks of a resumable client. The strict locks stay held for its next run, which takes over
 // its sessions.
 func (c *Client) Detach(ctx context.Context) error {
 	return errors.Join(c.fast.Leave(ctx), c.Client.Detach(ctx))
@@ -66,9 +69,10 @@ func (c *Client) addStats(s *locktype.Stats) {
 // noLockService stands in for the lock service, which serves clients in other languages. It rejects every call, since
 // only a replica can provide that service.
 //
-// It implements link.NumberedHosting. OpenNumbered opens a session whose caller numbers each claim (lock request).
-// Renew, AcquireClaim and ReleaseClaim are the variants of KeepAlive, Acquire and Release that support such sessions.
-// Page lists locks, one page at a time.
+// It implements link.NumberedHosting, the interface of that service, in which the replica hosts sessions for its
+// callers. OpenNumbered opens a session whose caller numbers each claim (lock request). Renew, AcquireClaim and
+// ReleaseClaim are the variants of KeepAlive, Acquire and Release that support such sessions. Page lists locks, one
+// page at a time.
 type noLockService struct{}
 
 func (noLockService) Open(context.Context, string, time.Duration) (string, time.Duration, error) {

@@ -20,10 +20,10 @@ import (
 // firstGroup is the index of the Raft group whose leader and members are reported as the cluster's.
 const firstGroup = 0
 
-// A Node is a replica or a client, reduced to the parts that both have. quorumlock.Node has the same underlying struct,
-// so the fields are unexported and its methods use the accessors below.
+// A Node is a replica or a client, reduced to the parts that both have. The public type quorumlock.Node is defined from
+// this struct, so an exported field would become public API. The root package uses the accessors below instead.
 type Node struct {
-	manager  *session.Manager // serves the strict tier, and owns the node's lifetime
+	manager  *session.Manager // serves the strict tier (Raft-replicated locks), and owns the node's lifetime
 	fastTier *fast.Tier
 	reader   protocol.Reader
 	tracer   Tracer // may be nil
@@ -52,7 +52,7 @@ func newNode(m *session.Manager, fastTier *fast.Tier, reader protocol.Reader, tr
 	return n
 }
 
-// SessionManager returns the session manager of the strict tier, whose locks are replicated through Raft.
+// SessionManager returns the session manager of the strict tier.
 func (n *Node) SessionManager() *session.Manager { return n.manager }
 
 // FastTier returns the node's access to the fast tier, whose locks are served from one replica's memory.

@@ -19,8 +19,8 @@ type Overrides struct {
 
 	MaxLevel        byte          // the highest feature level (log format version) that the node supports
 	SnapshotEntries uint64        // the number of log entries between two snapshots
-	Grace           time.Duration // how long a new cluster waits for an earlier cluster's leases to expire (Config.Grace)
-	StoredID        uint64        // replaces the replica ID that a node with Options.Peers reads from its directory
+	Grace           time.Duration // how long a new cluster grants no locks, in case it replaces one whose leases still run
+	StoredID        uint64        // replaces the automatically assigned replica ID that the data directory stores
 
 	OpenEngine Opener           // starts the Raft engine
 	Platform   replica.Platform // the engine's network and disk

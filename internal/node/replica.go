@@ -58,7 +58,8 @@ func OpenReplica(c Config, engineCfg replica.Config, open Opener) (*Node, error)
 	}
 	r := newReplica(c, &engineCfg)
 	r.open, r.restore, engineCfg.OnListen = open, restore, r.listener.set
-	n := newNode(r.local.Manager, r.fast.Tier, r.fast, c.Tracer, r)
+	reader := r.fast // it answers queries about the locks of both tiers
+	n := newNode(r.local.Manager, r.fast.Tier, reader, c.Tracer, r)
 	start := r.openWithID
 	if engineCfg.ReplicaID == 0 {
 		start = r.joinInBackground
@@ -79,7 +80,8 @@ func (r *Replica) openWithID(engineCfg replica.Config) error {
 	r.local.Attach(host, identity)
 	var startup local.Startup
 	if r.healingEnabled {
-		// Another cluster may have run at the same addresses. ProbePeers checks for one in the background.
+		// Another cluster may have run at the same addresses. ProbePeers checks for one in the background. Its results
+		// decide whether startup must wait for that cluster and raise the token counter.
 		startup = local.Startup{Grace: r.grace, GraceStart: r.local.Uptime(), Probe: r.local.ProbePeers()}
 	}
 	r.start(&engineCfg, identity, startup)
@@ -130,8 +132,8 @@ func (r *Replica) openEngine(engineCfg replica.Config) (raft.Host, raft.Identity
 // start starts the replica's components. The engine must be running.
 func (r *Replica) start(engineCfg *replica.Config, identity raft.Identity, startup local.Startup) {
 	lr := r.local
-	r.fast.SetIncarnation(lr.Manager.ID())        // the replica ID and the epoch of this run
-	startup.SetFirstToken = identity.Backup == "" // a backup brings its own fencing token counter
+	r.fast.SetIncarnation(lr.Manager.ID())                 // the replica ID and the epoch of this run
+	startup.ShouldInitTokenCounter = identity.Backup == "" // a backup brings its own fencing token counter
 	lr.Start(startup)
 	r.Roster.Start(identity, engineCfg)
 	// The server tells its clients about outages, and when this replica is much slower than another.
@@ -142,7 +144,7 @@ func (r *Replica) start(engineCfg *replica.Config, identity raft.Identity, start
 		lr.Goroutines.Go(func() { r.restore.Run(lr, identity.Backup, startup.Grace) })
 	}
 	if r.certificateBlocksHealing() {
-		lr.Log.Warn("certificate", "risk", certificateWarning)
+		lr.Log.Warn("risky certificate configuration", "risk", certificateWarning)
 	}
 }
 
@@ -179,7 +181,7 @@ func newReplica(c Config, engineCfg *replica.Config) *Replica {
 		OnReady: func(self sessions.ID) { e.Log.Info("ready", "replica", self.Replica, "epoch", self.Epoch) },
 	}, local.Hooks{
 		NoQuorum:       func() error { return r.Monitor.NoQuorum() },
-		OnFeatureLevel: func(level byte) { r.fast.OnLevelLocked(level) }, // the level is the log format version
+		OnFeatureLevel: func(level byte) { r.fast.OnLevelLocked(level) }, // reports the log format version, with the state's mutexes held
 		OnExpiryCheck:  func(group int) { r.Roster.BindDiskIDs(group) },  // the leader records each replica's data directory in the log
 	})
 	r.Monitor = members.NewMonitor(r.local, engineCfg)
@@ -187,6 +189,7 @@ func newReplica(c Config, engineCfg *replica.Config) *Replica {
 	r.fast = fast.NewOwner(r.local, r.Monitor)
 	const limitDivisor = 1 // a tenant's limits apply in full here; only the slots of the fast tier divide them
 	tenants := tenant.NewRegistry(r.local.State, limitDivisor)
+	// QuorumContext returns a context that is canceled when this replica loses the quorum.
 	r.Server = server.NewReplica(r.local.State, tenants, server.ReplicaConfig{
 		Reader: r.fast, Members: r.Roster.List, Quorum: r.Monitor.QuorumContext, Slots: r.fast,
 	})

@@ -34,7 +34,9 @@ func (n *Node) Route(ctx context.Context, s *session.Session, r session.AcquireA
 }
 
 func (n *Node) acquire(ctx context.Context, s *session.Session, r session.AcquireArgs, wait bool) (h *session.Hold, queued bool, err error) {
-	if r.Options.Linger == 0 { // with Linger the lock may come from this process's cache, so admission is skipped here
+	// With Linger, this process caches a released lock for reuse. The request may then be served from that cache, so
+	// admission control is skipped here.
+	if r.Options.Linger == 0 {
 		err := n.admit(ctx, s, &r)
 		defer r.Ticket.Release()
 		if err != nil {
@@ -48,7 +50,9 @@ func (n *Node) acquire(ctx context.Context, s *session.Session, r session.Acquir
 }
 
 // admit applies admission control: it waits until the strict tier, or the name's fast-tier slot (partition), can take
-// the request.
+// the request. Each of them has its own admission queue (lane). A request skips the queue only if there is no overload
+// and its session is already open there. Otherwise admit stores the request's place in the queue in r.Ticket, which the
+// caller must release even after an error.
 func (n *Node) admit(ctx context.Context, s *session.Session, r *session.AcquireArgs) error {
 	if !r.IsFast() {
 		return n.manager.Admit(ctx, r, session.StrictLane, n.manager.HasSession(s))

@@ -23,35 +23,35 @@ const (
 // Shutdown releases the replica's locks, hands over its slots (the partitions of in-memory locks that it serves) and
 // its leadership, and stops it. The steps run in a separate goroutine, since any of them may block on the disk.
 func (r *Replica) Shutdown(ctx context.Context) error {
-	lr := r.local // the replicated state, with the session manager, the Raft host and the clock
-	left, stopped := make(chan error, 1), make(chan error, 1)
+	localReplica := r.local
+	leaveResult, closeResult := make(chan error, 1), make(chan error, 1)
 	go func() {
-		left <- r.leave(ctx)
-		stopped <- lr.Manager.Close()
+		leaveResult <- r.leave(ctx)
+		closeResult <- localReplica.Manager.Close()
 	}()
 	var err error
 	select {
-	case err = <-left:
-		left = nil
+	case err = <-leaveResult:
+		leaveResult = nil
 	case <-ctx.Done():
 	}
-	start := lr.Uptime()
+	start := localReplica.Uptime()
 	select {
-	case closeErr := <-stopped:
-		return errors.Join(err, tryReceive(left), closeErr)
+	case closeErr := <-closeResult:
+		return errors.Join(err, tryReceive(leaveResult), closeErr)
 	case <-ctx.Done():
 	}
-	poll := lr.Clock.Ticker(stopPollInterval)
+	poll := localReplica.Clock.Ticker(stopPollInterval)
 	defer poll.Stop()
 	// PendingWrite is how long the current disk write has been pending.
-	for lr.Host().PendingWrite() < stalledWriteThreshold && lr.Uptime()-start < stopGrace {
+	for localReplica.Host().PendingWrite() < stalledWriteThreshold && localReplica.Uptime()-start < stopGrace {
 		select {
-		case closeErr := <-stopped:
-			return errors.Join(err, tryReceive(left), closeErr)
+		case closeErr := <-closeResult:
+			return errors.Join(err, tryReceive(leaveResult), closeErr)
 		case <-poll.C:
 		}
 	}
-	return errors.Join(err, tryReceive(left), r.abandon(ctx))
+	return errors.Join(err, tryReceive(leaveResult), r.abandon(ctx))
 }
 
 // tryReceive returns the error in c, or nil if none is ready.
@@ -67,26 +67,26 @@ func tryReceive(c <-chan error) error {
 // leave gives up the replica's locks, its fast-tier slots and its leadership, in that order. Releasing a lock needs the
 // slots and a leader, and handing a slot over needs a leader.
 func (r *Replica) leave(ctx context.Context) error {
-	lr := r.local
-	// CloseSessions stops waiting for the cluster once AwaitQuorumLossOrExpiry returns true. It calls r.fast.Leave to
-	// give up the slots after the application's sessions are closed.
-	quorumLost, err := lr.Manager.CloseSessions(ctx, r.Roster.AwaitQuorumLossOrExpiry, r.fast.Leave)
+	localReplica := r.local
+	// CloseSessions stops waiting for the cluster once the quorum is lost or this replica's sessions have expired. It
+	// calls r.fast.Leave to give up the slots after the application's sessions are closed.
+	quorumLost, err := localReplica.Manager.CloseSessions(ctx, r.Roster.AwaitQuorumLossOrSessionExpiry, r.fast.Leave)
 	if quorumLost {
-		lr.Manager.WarnQuorumLost()
+		localReplica.Manager.WarnQuorumLost()
 	}
 	r.Roster.DeclineLeadership(ctx)
 	announced := make(chan struct{})
-	go func() { // announce it now, so that a leader that is transferring to this replica picks another
+	go func() { // announce the shutdown now, so that a leader that is transferring to this replica picks another
 		defer close(announced)
-		lr.Host().AnnounceLeave()
+		localReplica.Host().AnnounceLeave()
 	}()
-	if ctx.Err() == nil && lr.Err() == nil && !quorumLost {
-		r.Roster.TransferAll(ctx)
+	if ctx.Err() == nil && localReplica.Err() == nil && !quorumLost {
+		r.Roster.TransferAllLeadership(ctx)
 	}
 	select {
 	case <-announced:
 	case <-ctx.Done():
-		grace := lr.Clock.Timer(leaveNoticeGrace)
+		grace := localReplica.Clock.Timer(leaveNoticeGrace)
 		defer grace.Stop()
 		select {
 		case <-announced:
@@ -99,19 +99,19 @@ func (r *Replica) leave(ctx context.Context) error {
 // abandon makes a replica that is still stopping appear closed to callers and peers at once. The Raft host keeps the
 // data directory locked until it has stopped, and the node's Close waits for that.
 func (r *Replica) abandon(ctx context.Context) error {
-	lr := r.local
-	pending := lr.Host().PendingWrite()
-	lr.Manager.Fail(errs.ErrClosed)
+	localReplica := r.local
+	pending := localReplica.Host().PendingWrite()
+	localReplica.Manager.Fail(errs.ErrClosed)
 	r.listener.close()
 	// Close the Raft host separately. Manager.Close closes it only after the other components have stopped, and one of
 	// them may be blocked on the disk. The replica might then remain the leader while it no longer expires sessions.
-	lr.Clock.AfterFunc(leaveNoticeGrace, func() { _ = lr.Host().Close() })
+	localReplica.Clock.AfterFunc(leaveNoticeGrace, func() { _ = localReplica.Host().Close() })
 	cause := "its disk may be stalled"
 	if pending > 0 {
 		cause = fmt.Sprintf("a write to its disk has not completed for %v", pending.Round(time.Millisecond))
 	}
 	err := fmt.Errorf("quorumlock: the replica is still stopping, and keeps %s locked until Close returns: %s", r.dir, cause)
-	lr.Log.Warn("shutdown: deadline reached", "err", err)
+	localReplica.Log.Warn("shutdown: deadline reached", "err", err)
 	return errs.WithContext(err, ctx.Err())
 }
 

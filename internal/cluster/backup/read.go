@@ -17,10 +17,10 @@ func Inspect(r io.Reader) (locktype.BackupInfo, error) {
 	return readBackup(r, func(wire.Head) {}, func(*queue.Queue) {})
 }
 
-// readBackup decodes a backup. For each Raft group it calls onHead with the snapshot header, and then onQueue with the
-// queue (holders and waiters) of each lock. The data passed to the callbacks is verified only once readBackup has
-// returned without an error.
-func readBackup(r io.Reader, onHead func(wire.Head), onQueue func(*queue.Queue)) (locktype.BackupInfo, error) {
+// readBackup decodes a backup. For each Raft group it calls onHeader with the snapshot header, and then onLock with the
+// state of each lock, which is a queue of its holders and waiters. The data passed to the callbacks is verified only
+// once readBackup has returned without an error.
+func readBackup(r io.Reader, onHeader func(wire.Head), onLock func(*queue.Queue)) (locktype.BackupInfo, error) {
 	src, backupHead, err := wire.ReadBackup(r)
 	if err != nil {
 		return locktype.BackupInfo{}, wrapReadError(err)
@@ -31,17 +31,18 @@ func readBackup(r io.Reader, onHead func(wire.Head), onQueue func(*queue.Queue))
 		if err != nil {
 			return locktype.BackupInfo{}, wrapReadError(err)
 		}
-		snapshot, head, err := wire.ReadSnapshot(src)
+		snapshot, header, err := wire.ReadSnapshot(src)
 		if err != nil {
 			return locktype.BackupInfo{}, wrapReadError(err)
 		}
-		g := locktype.BackupGroup{Index: position.Index, Term: position.Term, Token: head.Token, Locks: head.Queues, Jobs: len(head.Jobs)}
-		for process := range head.Registry.Processes() {
-			g.Sessions += process.Len() // the number of its sessions
+		numLocks := header.Queues
+		g := locktype.BackupGroup{Index: position.Index, Term: position.Term, Token: header.Token, Locks: numLocks, Jobs: len(header.Jobs)}
+		for process := range header.Registry.Processes() { // the session registry groups sessions by replica or client
+			g.Sessions += process.Len()
 		}
 		// The backup's feature level (log format version) is the highest of its groups.
-		info.Level, info.Groups = max(info.Level, int(head.Level)), append(info.Groups, g)
-		onHead(head)
+		info.Level, info.Groups = max(info.Level, int(header.Level)), append(info.Groups, g)
+		onHeader(header)
 		for {
 			q, err := snapshot.Queue()
 			if errors.Is(err, io.EOF) {
@@ -50,7 +51,7 @@ func readBackup(r io.Reader, onHead func(wire.Head), onQueue func(*queue.Queue))
 			if err != nil {
 				return locktype.BackupInfo{}, wrapReadError(err)
 			}
-			onQueue(q)
+			onLock(q)
 		}
 	}
 	if info.Sum, err = src.Close(); err != nil { // Close verifies the checksum and returns it

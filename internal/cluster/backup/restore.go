@@ -49,7 +49,7 @@ func Read(path string, groups int) (*Restoration, error) {
 	}
 	defer func() { _ = f.Close() }()
 	r := new(Restoration)
-	if r.info, err = readBackup(f, r.addHead, r.addQueue); err != nil {
+	if r.info, err = readBackup(f, r.addSnapshotHeader, r.addLockDelay); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	if r.token > limits.MaxRestoredToken {
@@ -89,9 +89,9 @@ func (r *Restoration) checkCapacity(groups int) error {
 	return nil
 }
 
-// addHead collects the state in a snapshot header that outlives a cluster: its ID, the last token, the claimed ticks
-// and the longest session TTL.
-func (r *Restoration) addHead(h wire.Head) {
+// addSnapshotHeader collects the state in a snapshot header that outlives a cluster: its ID, the last token, the
+// claimed ticks and the longest session TTL.
+func (r *Restoration) addSnapshotHeader(h wire.Head) {
 	r.backedUpClusterID = cmp.Or(r.backedUpClusterID, h.Identity.ID)
 	r.token = max(r.token, h.Token)
 	for _, j := range h.Jobs {
@@ -100,25 +100,26 @@ func (r *Restoration) addHead(h wire.Head) {
 	r.longestTTL = max(r.longestTTL, h.Registry.LongestTTL())
 }
 
-// addQueue records the lock delay with which a lock is restored, since a restore loses every holder. That is the
-// longest of its running delays, its holders' delays, and their minimum hold times that have not elapsed. Nothing else
-// of the lock is kept.
-func (r *Restoration) addQueue(q *queue.Queue) {
+// addLockDelay records how long a lock stays unavailable after the restore, in which all its holders are lost. That
+// time is the longest of the lock's running delays, its holders' delays, and their minimum hold times that have not
+// elapsed. Nothing else of the lock is kept.
+func (r *Restoration) addLockDelay(lock *queue.Queue) {
 	var longest time.Duration
-	for _, delay := range q.Delays() {
+	for _, delay := range lock.Delays() {
 		longest = max(longest, delay.For)
 	}
-	for holder := range q.Holders() {
-		if holder.Terms == nil { // the hold has no time limits, and so no lock delay or minimum hold time
+	for holder := range lock.Holders() {
+		timeLimits := holder.Terms
+		if timeLimits == nil {
 			continue
 		}
-		longest = max(longest, holder.Terms.Delay)
-		if !holder.Is(queue.Matured) { // the minimum hold time has not elapsed
-			longest = max(longest, holder.Terms.MinHold)
+		longest = max(longest, timeLimits.Delay)
+		if minHoldElapsed := holder.Is(queue.Matured); !minHoldElapsed {
+			longest = max(longest, timeLimits.MinHold)
 		}
 	}
 	if longest > 0 {
-		r.delays = append(r.delays, wire.NamedDelay{Name: q.Name, For: longest})
+		r.delays = append(r.delays, wire.NamedDelay{Name: lock.Name, For: longest})
 	}
 }
 
@@ -135,8 +136,8 @@ func (r *Restoration) numParts() uint64 {
 	return uint64(max(1, (max(len(r.ticks), len(r.delays))+ItemsPerPart-1)/ItemsPerPart))
 }
 
-// part returns the payload of the i-th restore entry. now is the wall clock time. The payload's Origin identifies the
-// backup, and says how many parts precede this one.
+// part returns the payload of the i-th restore entry. now is the wall clock time. The payload's Origin holds the
+// backup's checksum, the number of earlier parts (Done) and the total number of parts.
 func (r *Restoration) part(i uint64, now time.Time) *wire.RestorePart {
 	p := &wire.RestorePart{Origin: wire.Origin{Sum: r.info.Sum, Done: i, Total: r.numParts()}}
 	p.Ticks, p.Delays = slicePart(r.ticks, i), slicePart(r.delays, i)
@@ -148,8 +149,9 @@ func (r *Restoration) part(i uint64, now time.Time) *wire.RestorePart {
 
 // tokenUpperBound returns a token that is at least as large as every token granted before now, including those of
 // earlier restores. Tokens grow by at most one per microsecond on average (see session.TokenAt), so the wall clock
-// yields such a bound. No margin is added unless a clock has been wrong. A margin would put the tokens ahead of the
-// clock, and a later restore from another backup could then start below them.
+// yields such a bound. So does the backup's token plus the microseconds since the backup. TokenJump is used only if a
+// clock has been wrong, because it puts the tokens ahead of the clock, and a later restore from another backup could
+// then start below them.
 func (r *Restoration) tokenUpperBound(now time.Time) fencing.Token {
 	since := now.Sub(r.info.At)
 	if since <= 0 {
@@ -210,7 +212,7 @@ func (r *Restoration) proposeParts(g *local.Group, clk clock.Clock) {
 
 // nextPart returns the next part to restore, or nil if the group's restore is complete.
 func (r *Restoration) nextPart(g *local.Group, clk clock.Clock) (p *wire.RestorePart) {
-	g.Machine.View(func(state lockfsm.View) {
+	g.Machine.View(func(state lockfsm.View) { // View holds the state machine's mutex
 		if g.RestoringLocked() {
 			p = r.part(state.Origin().Done, clk.Now()) // Done counts the parts that are already applied
 		}

@@ -91,7 +91,7 @@ func WriteStopped(s *replica.Stopped, w io.Writer) error {
 		if err != nil {
 			return err
 		}
-		if err := m.Halted(); err != nil {
+		if err := m.Halted(); err != nil { // the replay stopped at an entry that this build cannot apply
 			return err
 		}
 		out.Group(wire.BackupGroup{Index: index, Term: term})

@@ -33,7 +33,7 @@ func Assess(voters []locktype.ReplicaHealth, ready, leaderless bool, leaderLostA
 		h.Level, suffix = locktype.HealthStarting, ""
 	case h.Reachable < quorum:
 		h.Level, h.Since, suffix = locktype.HealthNoMajority, lost[h.Voters-quorum].LastContact, ""
-	case leaderless:
+	case leaderless: // no lock can be granted, so this has the same level as a lost quorum
 		h.Level, h.Since, suffix = locktype.HealthNoMajority, leaderLostAt, ", but no leader answers"
 	case len(lost) == 0:
 		h.Level = locktype.HealthOK
@@ -70,7 +70,7 @@ type Source interface {
 	Poll() locktype.Health
 	// WarnNoQuorum logs that no lock can be acquired.
 	WarnNoQuorum(h *locktype.Health)
-	// OnQuorum is called after each poll that found a quorum.
+	// OnQuorum is called after each poll that found a quorum, once this process has finished starting.
 	OnQuorum()
 }
 

@@ -10,7 +10,8 @@ import (
 // manager, which completes the calls that wait for them. It runs for every entry on every replica, in log order, in the
 // engine's goroutine and with the state machine's lock held. It must not block.
 //
-// Two mutexes are involved in this file: the state machine's lock and then the node's mutex, g.local.Mu.
+// The state machine's lock guards g.Machine. g.local.Mu guards the state that is not replicated, which all groups of
+// this process share. The state machine's lock is always acquired first.
 func (g *Group) applyEffects(effects []lockfsm.Effect) {
 	localState := g.local
 	if g.Machine.WatchedLocked() {
@@ -41,7 +42,8 @@ func (g *Group) applyEffects(effects []lockfsm.Effect) {
 // trackEffectLocked updates what a replica tracks outside the replicated state: the start times of leases and timers,
 // and its counters. The caller must hold the state machine's lock and g.local.Mu.
 //
-// e.Session.Replica is the number of the session's process, which is either a replica or a remote client.
+// e.Session identifies the session's process. Its Replica field is the number of a replica or of a remote client, and
+// its Epoch counts the starts of that process.
 func (g *Group) trackEffectLocked(e *lockfsm.Effect) {
 	switch e.Kind {
 	case lockfsm.Granted:
@@ -49,16 +51,16 @@ func (g *Group) trackEffectLocked(e *lockfsm.Effect) {
 	case lockfsm.Queued:
 		g.queued++
 	case lockfsm.Renewed: // e.N is the number of the renewal
-		g.monitor.Renewed(e.Session.Replica, e.Session.Epoch, e.N, g.local.Clock.Now())
+		g.leaseMonitor.Renewed(e.Session.Replica, e.Session.Epoch, e.N, g.local.Clock.Now())
 	case lockfsm.Opened:
-		g.trackNewLeaseLocked(e.Session)
+		g.addLeaseToLookaheadLocked(e.Session)
 	case lockfsm.TimerStarted: // e.N is the duration in milliseconds
 		g.timers.start(lockfsm.TimerID{Session: e.Session, RequestSeq: e.RequestSeq, Kind: e.Timer}, g.local.Clock.Now().Add(time.Duration(e.N)*time.Millisecond))
 	case lockfsm.TimerStopped:
 		g.timers.stop(lockfsm.TimerID{Session: e.Session, RequestSeq: e.RequestSeq, Kind: e.Timer})
 	case lockfsm.Halted: // the entry needs a feature level (log format version) that this build lacks
-		haltErr := g.Machine.HaltedLocked()
-		g.local.Manager.FailLocked(haltErr)
+		reason := g.Machine.HaltedLocked()
+		g.local.Manager.FailLocked(reason)
 	case lockfsm.LevelRaised:
 		g.notifyLevelLocked()
 		if g.IsReady() { // during replay, the change may be old
@@ -66,11 +68,11 @@ func (g *Group) trackEffectLocked(e *lockfsm.Effect) {
 		}
 	case lockfsm.Enrolled: // a remote client was registered, or rejected if e.Cause is set
 		if e.Cause == 0 { // registration starts the client's lease, like a renewal
-			g.monitor.Renewed(e.Session.Replica, e.Session.Epoch, 0 /* renewal number */, g.local.Clock.Now())
-			g.trackNewLeaseLocked(e.Session)
+			g.leaseMonitor.Renewed(e.Session.Replica, e.Session.Epoch, 0 /* renewal number */, g.local.Clock.Now())
+			g.addLeaseToLookaheadLocked(e.Session)
 		}
 	case lockfsm.ClientForgotten:
-		g.monitor.Forgotten(e.Session.Replica)
+		g.leaseMonitor.Forgotten(e.Session.Replica)
 	}
 }
 
@@ -86,7 +88,7 @@ func (g *Group) resyncAfterSnapshot() {
 		g.changes.invalidate()
 	}
 	for p := range state.Registry().Processes() {
-		g.monitor.Renewed(p.Replica, p.Epoch, p.Renewal, g.local.Clock.Now())
+		g.leaseMonitor.Renewed(p.Replica, p.Epoch, p.Renewal, g.local.Clock.Now())
 	}
 	g.expiryLookahead = expiryLookahead{} // discard the cached time before which no lease expires
 	g.timers.reconcile(state.Timers(), g.local.Clock.Now())

@@ -40,7 +40,7 @@ func (ls *State) InContact(group int) bool { return ls.Groups[group].RaftLog().I
 // RoundTrip returns the estimated round-trip time of a group's log.
 func (ls *State) RoundTrip(group int) time.Duration { return ls.logs.RoundTrip(group) }
 
-// NoQuorum returns ErrNoQuorum, annotated with the unreachable replicas.
+// NoQuorum builds the error for a call that found no quorum: ErrNoQuorum, annotated with the unreachable replicas.
 func (ls *State) NoQuorum() error { return ls.hooks.NoQuorum() }
 
 // ReconnectedSince always returns false, since the log is in this process and there is no connection to lose.
@@ -60,15 +60,15 @@ func (ls *State) Holds(ctx context.Context, c session.RequestRef) (held bool, er
 	return held, nil
 }
 
-// Blocker returns an error that describes what blocks a waiting request. It reads only the local state.
+// Blocker returns an error that describes what blocks a waiting request. It does not contact other replicas.
 func (ls *State) Blocker(c session.RequestRef) *locktype.HeldError {
-	var rejection *machine.Rejection
+	var conflict *machine.Rejection
 	m := ls.GroupOf(c.Name).Machine
-	m.Update(func() { // RejectionLocked requires the write lock
+	m.Update(func() { // RejectionLocked describes the lock's holders, and needs the write lock to cache that list
 		claim := m.ViewLocked().Claim(c.Session, c.Name, c.Seq)
-		rejection = m.RejectionLocked(claim, blockingName(claim, c.Name))
+		conflict = m.RejectionLocked(claim, blockingName(claim, c.Name))
 	})
-	return rejection.HeldError()
+	return conflict.HeldError()
 }
 
 // blockingName returns the name that blocks a joint claim, which is a request for several locks at once. That is the

@@ -26,12 +26,12 @@ var emptyOrigin = wire.Origin{Sum: strings.Repeat("0", 64), Total: 1}
 // Startup configures how an incarnation guards against another cluster that may have run at the same addresses. See
 // docs/design/tokens-and-backup.md, "Another cluster at the same addresses".
 type Startup struct {
-	// SetFirstToken makes the incarnation set the initial token if the cluster is new.
-	SetFirstToken bool
+	// ShouldInitTokenCounter makes the incarnation initialize the fencing token counter if the cluster is new.
+	ShouldInitTokenCounter bool
 	// Grace is the longest lease that another cluster is assumed to have granted.
 	Grace time.Duration
-	// GraceStart is the process uptime from which Grace counts: no earlier cluster has renewed a lease since. It
-	// applies only if the cluster is new.
+	// GraceStart is the process uptime from which Grace counts. No earlier cluster can have renewed a lease after that
+	// moment. GraceStart applies only if the cluster is new.
 	GraceStart time.Duration
 	// Probe is set for a replica that restarts with a list of peer addresses. If it is nil, the restart does not raise
 	// the token counter.
@@ -48,24 +48,25 @@ type PeerProbe struct {
 func (r *Replica) ProbePeers() *PeerProbe {
 	p := &PeerProbe{memberReady: make(chan struct{})}
 	r.Goroutines.Go(func() {
-		if r.Host().PeerReady(r.Ctx, func() { p.conflict.Store(true) }) {
+		onOtherCluster := func() { p.conflict.Store(true) }
+		if r.Host().PeerReady(r.Ctx, onOtherCluster) { // blocks while it queries the addresses
 			close(p.memberReady)
 		}
 	})
 	return p
 }
 
-// A groupBooter boots this incarnation in one Raft group.
+// A groupBooter proposes the Boot command of this incarnation in one Raft group.
 type groupBooter struct {
 	*Group
 	local *Replica
 }
 
-// run records this incarnation in the log. If it is the first, it also initializes the cluster.
-func (b groupBooter) run(s Startup) {
+// recordIncarnation records this incarnation in the log. If it is the first, it also initializes the cluster.
+func (b groupBooter) recordIncarnation(s Startup) {
 	boot := wire.Command{Op: wire.Boot}
 	switch {
-	case s.SetFirstToken && b.isNewCluster():
+	case s.ShouldInitTokenCounter && b.isNewCluster():
 		if b.awaitGrace(s.GraceStart + s.Grace) {
 			part := &wire.RestorePart{Origin: emptyOrigin, Token: b.firstToken(b.local.Clock.Now())}
 			b.Boot([]wire.Command{boot, {Op: wire.Restore, Extras: &wire.Extras{Part: part}}})
@@ -108,12 +109,14 @@ func (r *Replica) GraceLeft() time.Duration {
 	return max(time.Duration(r.graceEnd.Load())-r.Uptime(), 0)
 }
 
-// waitOutOtherCluster handles the case that another cluster may have granted tokens since this replica stopped. It
-// waits until any such cluster has lost its quorum and the clock has passed its tokens, and returns true: the token
-// counter must be raised. It returns false if a ready member rules out another cluster, or if the node stops. If the
-// probe has actually found another cluster, it also waits for that cluster's leases to expire.
+// waitOutOtherCluster handles the case that another cluster may have granted tokens since this replica stopped. A
+// successful Barrier shows that this cluster has a quorum, so another cluster at the same addresses can commit nothing
+// more. The method then waits until the clock has passed that cluster's tokens and, if the probe has actually found
+// such a cluster, until its leases have expired. It returns true after that wait, and false if a ready member rules out
+// another cluster, or if the node stops.
 func (b groupBooter) waitOutOtherCluster(p *PeerProbe, grace time.Duration) (mustRaiseTokens bool) {
 	replica := b.local
+	// Sleep ends early if memberReady is closed, and returns false only if the node has stopped.
 	if proc.IsClosed(p.memberReady) || b.Barrier(replica.Ctx) != nil || !replica.Sleep(session.MaxTokenAhead, p.memberReady) || proc.IsClosed(p.memberReady) {
 		return false
 	}
@@ -128,7 +131,7 @@ func (b groupBooter) waitOutOtherCluster(p *PeerProbe, grace time.Duration) (mus
 
 // canAdvanceTokens reports whether the token counter can be raised to the clock. The feature level (log format version)
 // must have a command for that, and the clock must be plausible. The counter must also be nonzero: zero means that a
-// restore is pending, and no batch of commands may precede the restore in the log.
+// restore is pending, and the command that raises the counter must not precede that restore in the log.
 func (b groupBooter) canAdvanceTokens() (possible bool) {
 	b.Machine.View(func(state lockfsm.View) {
 		possible = state.FeatureLevel() >= wire.LevelForAdvanceTokens && !state.Token().IsZero()
@@ -159,8 +162,8 @@ var plausibleClockRange = [2]time.Time{time.Date(2000, 1, 1, 0, 0, 0, 0, time.UT
 func (b groupBooter) firstToken(now time.Time) fencing.Token {
 	token := min(session.TokenAt(now), limits.MaxRestoredToken)
 	if now.Before(plausibleClockRange[0]) || now.After(plausibleClockRange[1]) {
-		b.local.Log.Warn("the wall clock is wrong, and the tokens of this new cluster begin at its time: stores refuse them "+
-			"if they have admitted larger ones. Set the clock and bootstrap the cluster again", "clock", now, "token", token)
+		b.local.Log.Warn("the wall clock is wrong, and this new cluster derives its first token from that clock: stores reject its tokens "+
+			"if they have accepted larger ones. Set the clock and bootstrap the cluster again", "clock", now, "token", token)
 	}
 	return token
 }

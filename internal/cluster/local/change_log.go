@@ -27,10 +27,10 @@ const (
 // that applies entries records each change once, compactly, at a cost that is independent of the number of watchers.
 // The first watcher to read a change converts it to an event that all others share, so an extra watcher costs little.
 type changeLog struct {
-	retained uint64          // number of changes retained, a multiple of SegmentSize
-	appended *proc.Broadcast // notified when changes are appended
-	watchers atomic.Int32
-	next     atomic.Uint64 // sequence number of the next change; written with mu held
+	maxRetained  uint64          // number of changes retained, a multiple of SegmentSize
+	appendSignal *proc.Broadcast // notified when changes are appended
+	watchers     atomic.Int32
+	next         atomic.Uint64 // sequence number of the next change; written with mu held
 
 	mu   sync.Mutex // guards ring and tail; acquired after the state machine's lock
 	ring []segment  // indexed by ringIndex; nil while there are no watchers
@@ -49,7 +49,7 @@ func retainedPerGroup(groups int) uint64 {
 // ringIndex returns the position in the ring of the segment that starts at sequence number first. The ring holds the
 // retained segments plus the tail.
 func (c *changeLog) ringIndex(first uint64) uint64 {
-	return first / SegmentSize % (c.retained/SegmentSize + 1)
+	return first / SegmentSize % (c.maxRetained/SegmentSize + 1)
 }
 
 // addWatchers adjusts the number of watchers by delta and returns the result. The ring is allocated only while there
@@ -61,7 +61,7 @@ func (c *changeLog) addWatchers(delta int) (watchers int32) {
 	if watchers == 0 {
 		c.ring, c.tail, c.decoded, c.scratch = nil, nil, nil, segment{}
 	} else if c.ring == nil {
-		c.ring, c.decoded = make([]segment, c.retained/SegmentSize+1), make([]decodedSegment, c.retained/SegmentSize+1)
+		c.ring, c.decoded = make([]segment, c.maxRetained/SegmentSize+1), make([]decodedSegment, c.maxRetained/SegmentSize+1)
 		c.startSegment(c.next.Load())
 	}
 	return watchers
@@ -86,7 +86,7 @@ func (c *changeLog) beginAppend() { c.mu.Lock() }
 func (c *changeLog) endAppend() {
 	c.next.Store(c.tail.first + uint64(len(c.tail.records)))
 	c.mu.Unlock()
-	c.appended.Notify()
+	c.appendSignal.Notify()
 }
 
 // add records an effect (a state machine output) as a change of the given kind. permits are the indexes of the permits
@@ -100,8 +100,8 @@ func (c *changeLog) add(kind locktype.EventKind, e *lockfsm.Effect, permits []in
 	if k := len(s.sessions); k == 0 || s.sessions[k-1] != e.Session {
 		s.sessions = append(s.sessions, e.Session)
 	}
-	// e.N matters only for a resize and for a grant; see changeExtras.effectN.
-	if len(permits) > 0 || value != "" || e.Note != "" || kind == locktype.EventResized || kind == locktype.EventGranted && e.N > 0 {
+	hasLimitOrLingers := kind == locktype.EventResized || kind == locktype.EventGranted && e.N > 0 // e.N holds that value
+	if len(permits) > 0 || value != "" || e.Note != "" || hasLimitOrLingers {
 		s.extras = append(s.extras, changeExtras{len(s.records), e.N, e.Note, permits, value})
 	}
 	s.names = append(s.names, e.Name...)
@@ -112,7 +112,7 @@ func (c *changeLog) add(kind locktype.EventKind, e *lockfsm.Effect, permits []in
 // snapshot has replaced the state.
 func (c *changeLog) invalidate() {
 	c.mu.Lock()
-	c.startSegment(c.next.Load() + c.retained + 1)
+	c.startSegment(c.next.Load() + c.maxRetained + 1)
 	c.endAppend()
 }
 
@@ -133,7 +133,7 @@ func (c *changeLog) read(next, end uint64, fillOwners func([]locktype.Event)) (e
 	if d.first != first || uint64(len(d.events)) < to {
 		c.decode(d, first, fillOwners)
 	}
-	if c.next.Load()-next > c.retained || d.first != first || uint64(len(d.events)) < to {
+	if c.next.Load()-next > c.maxRetained || d.first != first || uint64(len(d.events)) < to {
 		return nil, nil, true
 	}
 	return d.events[from:to], d.pages[from:to], false
@@ -153,7 +153,8 @@ func (c *changeLog) decode(d *decodedSegment, first uint64, fillOwners func([]lo
 		rec := &scratch.records[i]
 		name := names[:rec.nameEnd-nameEnd]
 		names, nameEnd = names[len(name):], rec.nameEnd
-		e := locktype.Event{Kind: rec.kind, Name: string(name), Session: scratch.sessions[rec.session], Hold: rec.requestSeq, Token: rec.token}
+		holdID := rec.requestSeq // a hold is identified by the number of its lock request
+		e := locktype.Event{Kind: rec.kind, Name: string(name), Session: scratch.sessions[rec.session], Hold: holdID, Token: rec.token}
 		var extras changeExtras
 		if len(scratch.extras) > 0 && scratch.extras[0].record == from+i {
 			extras, scratch.extras = scratch.extras[0], scratch.extras[1:]
@@ -161,11 +162,11 @@ func (c *changeLog) decode(d *decodedSegment, first uint64, fillOwners func([]lo
 		e.Slots, e.Value = extras.permits, extras.value // Slots is the public name for permit indexes
 		switch {
 		case e.Kind == locktype.EventGranted, e.Kind == locktype.EventValue:
-			e.Mode, e.Lingers = rec.mode, e.Kind == locktype.EventGranted && extras.effectN > 0
-		case e.Kind == locktype.EventLost, e.Kind == locktype.EventLeft && rec.cause != 0: // a hold or a wait ended with an error
+			e.Mode, e.Lingers = rec.mode, e.Kind == locktype.EventGranted && extras.limitOrLingers > 0
+		case e.Kind == locktype.EventLost, e.Kind == locktype.EventLeft && rec.cause != 0: // a holder lost the lock, or a waiter left the queue with an error
 			e.Cause = machine.EffectError(&lockfsm.Effect{Cause: rec.cause, Note: extras.note})
 		case e.Kind == locktype.EventResized:
-			e.Limit = int(extras.effectN)
+			e.Limit = int(extras.limitOrLingers)
 		}
 		d.events = append(d.events, e)
 		d.pages = append(d.pages, int32(lockfsm.PageOf(lockfsm.Hash(e.Name))))
@@ -212,7 +213,7 @@ type segment struct {
 // A changeRecord is the compact form of one change.
 type changeRecord struct {
 	token      fencing.Token
-	requestSeq uint64 // number of the lock request within its process; reported as Event.Hold
+	requestSeq uint64 // number of the lock request within its process
 	nameEnd    uint32 // end offset in segment.names
 	session    uint16 // index in segment.sessions
 	kind       locktype.EventKind
@@ -222,11 +223,11 @@ type changeRecord struct {
 
 // changeExtras holds the optional fields that few changes have.
 type changeExtras struct {
-	record  int    // index in segment.records
-	effectN uint64 // EventResized: the new number of permits; EventGranted: nonzero if the hold lingers (its process caches it)
-	note    string // the operator who ended the hold and the reason; see lockfsm.Effect.Note
-	permits []int
-	value   string
+	record         int    // index in segment.records
+	limitOrLingers uint64 // EventResized: the new number of permits; EventGranted: nonzero if the hold lingers (its process caches it)
+	note           string // the operator who ended the hold and the reason; see lockfsm.Effect.Note
+	permits        []int
+	value          string
 }
 
 // A decodedSegment holds the events decoded from a segment. It is append-only, so slices returned to watchers stay
@@ -237,8 +238,8 @@ type decodedSegment struct {
 	pages  []int32 // lock table page of each event
 }
 
-// sessionsOf returns a map with a key for each session in events, for the caller to fill with owner names.
-func sessionsOf(events []locktype.Event) map[sessions.ID]string {
+// newOwnerMap returns a map with a key for each session in events, for the caller to fill with owner names.
+func newOwnerMap(events []locktype.Event) map[sessions.ID]string {
 	owners := make(map[sessions.ID]string)
 	for i := range events {
 		if i == 0 || events[i].Session != events[i-1].Session {

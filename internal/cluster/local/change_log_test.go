@@ -13,7 +13,7 @@ import (
 
 // A reader who is behind by more than is kept is told so; one who is not, is not.
 func TestWhatIsKept(t *testing.T) {
-	c := changeLog{appended: new(proc.Broadcast), retained: RetainedChanges}
+	c := changeLog{appendSignal: new(proc.Broadcast), maxRetained: RetainedChanges}
 	c.addWatchers(+1)
 	own := func([]locktype.Event) {}
 	first := c.end()

@@ -62,17 +62,17 @@ func (ls *State) awaitNextCheck(d time.Duration) bool {
 	return ls.Ctx.Err() == nil
 }
 
-// Expired lists the leases and timers that the leader has found to be expired in one check. The leader proposes them in
-// one log entry.
+// Expired lists the leases and timers that the leader has found to be expired in one check. The leader proposes their
+// expiry in one Raft entry.
 type Expired struct {
 	Sessions []sessions.Expiry // one for each process that has sessions whose lease has run out
 	Timers   []lockfsm.TimerID // state machine timers that are due
-	// Level is the feature level (log format version) to which that entry also upgrades the group, or 0. Only the group
-	// of a slot (a partition of the locks that are served from memory) sets it, when the cluster's level is higher than
-	// its own.
+	// UpgradeToLevel, if not 0, makes that entry also raise the group's feature level, which is the version of its log
+	// format. Hooks.AdjustExpired sets it for a slot (a partition of the locks that are served from memory) whose level
+	// is below the cluster's.
 	Level byte
-	// LogOnlyIfLocking suppresses the log message for a process that neither holds nor waits for a lock. It is set
-	// where such sessions expire routinely.
+	// QuietIfIdle suppresses the "session lease expired" message for a process that neither holds nor waits for a lock.
+	// It is set where such sessions expire routinely.
 	LogOnlyIfLocking bool
 }
 
@@ -88,8 +88,8 @@ func (g *Group) findExpired() (due Expired, next time.Duration) {
 		if now.Add(CheckInterval(g.local.ElectionTimeout, 0)).Before(g.expiryLookahead.noExpiryBefore) {
 			registry = &emptyRegistry // skip the scan, but show the monitor that this process is not stalled
 		}
-		due.Sessions = g.monitor.Look(now, registry) // returns the expired leases, and records the time of this check
-		// A process that was given a session extension does not expire until the extension ends.
+		due.Sessions = g.leaseMonitor.Look(now, registry) // returns the expired leases, and records the time of this check
+		// A session extension is a replicated timer that keeps a process alive without renewals while it runs.
 		due.Sessions = slices.DeleteFunc(due.Sessions, func(e sessions.Expiry) bool { return state.HasSessionExtension(e.Replica) })
 		due.Timers = g.timers.expired(now, limits.MaxBatchCommands)
 		next = CheckInterval(g.local.ElectionTimeout, registry.ShortestTTL())
@@ -110,7 +110,7 @@ func (g *Group) Postpone(id lockfsm.TimerID, d time.Duration) {
 // PostponeExpiryLocked restarts the lease of a process whose lease is about to run out. The caller must hold the state
 // machine's lock and g.local.Mu, so that the monitor records the latest renewal.
 func (g *Group) PostponeExpiryLocked(p *sessions.Process) {
-	g.monitor.Renewed(p.Replica, p.Epoch, p.Renewal, g.local.Clock.Now())
+	g.leaseMonitor.Renewed(p.Replica, p.Epoch, p.Renewal, g.local.Clock.Now())
 }
 
 // CheckInterval returns the interval between expiry checks. ttl is the shortest TTL of all sessions, and is 0 if there
@@ -132,11 +132,11 @@ func CheckInterval(electionTimeout, ttl time.Duration) time.Duration {
 // is harmless.
 func (g *Group) proposeExpiry(due Expired) {
 	var e wire.Entry
-	alreadyProposed := g.proposedExpiries // an expiry is proposed at each check until it is committed, and logged once
+	alreadyProposed := g.proposedExpiries // an expiry is proposed at each check until it is committed, but reported once
 	g.proposedExpiries = make(map[sessions.Expiry]bool)
 	for _, expiry := range due.Sessions[:min(len(due.Sessions), limits.MaxBatchCommands)] {
 		g.proposedExpiries[expiry] = true
-		// A client that has shut down has no sessions, so its removal is not logged.
+		// A client that has shut down has no sessions, so its removal needs no message.
 		if !alreadyProposed[expiry] && g.HasSessions(expiry.Replica, expiry.Epoch) && (!due.LogOnlyIfLocking || g.HoldsOrAwaitsLock(expiry.Replica, expiry.Epoch)) {
 			g.local.Log.Info("session lease expired", "replica", expiry.Replica, "epoch", expiry.Epoch, "ttl", expiry.TTL)
 		}
@@ -150,5 +150,6 @@ func (g *Group) proposeExpiry(due Expired) {
 			Op: wire.FireTimer, RequestSeq: id.RequestSeq, Extras: &wire.Extras{Target: id.Session, Kind: uint8(id.Kind)},
 		})
 	}
-	g.ProposeAtVersion(max(due.Level, wire.AnyVersion), e) // an entry in a newer format raises the feature level
+	minFormatVersion := max(due.Level, wire.AnyVersion) // AnyVersion is the lowest value, and raises no feature level
+	g.ProposeAtVersion(minFormatVersion, e)
 }

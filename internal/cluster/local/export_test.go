@@ -23,7 +23,7 @@ func ProbeTimers(ls *State, group int) (noted, queued int) {
 }
 
 // ProbeKeptChanges is how many changes a group keeps for watchers that lag.
-func ProbeKeptChanges(ls *State, group int) uint64 { return ls.Groups[group].changes.retained }
+func ProbeKeptChanges(ls *State, group int) uint64 { return ls.Groups[group].changes.maxRetained }
 
 // ProbeWatching is the WatchState of a group.
 func ProbeWatching(ls *State, group int) (w WatchState) {

@@ -23,7 +23,7 @@ type Group struct {
 	grants, queued uint64    // grants and enqueued requests since startup; guarded by the state machine's lock
 
 	// local.Mu guards these fields. It is acquired after the state machine's lock.
-	monitor         sessions.Monitor // tracks lease renewals
+	leaseMonitor    sessions.Monitor
 	timers          timerQueue
 	expiryLookahead expiryLookahead // caches a time before which no lease expires
 
@@ -35,8 +35,9 @@ type Group struct {
 }
 
 func newLocalGroup(ls *State, sg *session.Group) *Group {
-	g := &Group{Group: sg, local: ls, monitor: sessions.Monitor{Stall: ls.ElectionTimeout / 2}}
-	g.changes.appended, g.changes.retained = &ls.Changed, retainedPerGroup(len(ls.Manager.Groups()))
+	maxCheckGap := ls.ElectionTimeout / 2 // a longer gap between expiry checks means a stall, and restarts all leases
+	g := &Group{Group: sg, local: ls, leaseMonitor: sessions.Monitor{Stall: maxCheckGap}}
+	g.changes.appendSignal, g.changes.maxRetained = &ls.Changed, retainedPerGroup(len(ls.Manager.Groups()))
 	g.Machine.OnApply(g.applyEffects)
 	g.Machine.OnRestore(g.resyncAfterSnapshot)
 	return g
@@ -50,8 +51,8 @@ func (g *Group) RaftLog() raft.Log { return g.local.logs.Log(g.Index) }
 const readRoundTrips = 4
 
 // RetryRead calls read, which must have no side effects, until it succeeds, ctx is done or the node stops. Each attempt
-// has a timeout, since a read can be dropped silently. On a process that is starved of CPU, the timeout includes slack
-// for the scheduling delay of each goroutine wakeup in a read.
+// has a timeout, since a read can be dropped silently. Scheduling.Slack extends that timeout while this process is
+// starved of CPU.
 func (g *Group) RetryRead(ctx context.Context, read func(context.Context) error) error {
 	localState, start := g.local, g.local.Uptime()
 	timeout := raft.Timeout{MaxFactor: 32} // grows with each expiry, since the round-trip time may be unknown
@@ -95,11 +96,11 @@ func (g *Group) OnLeader(replica, term uint64) bool {
 		o.LeaderChanged(g.Index)
 	}
 	if g.isLeaderLocked() {
-		g.monitor.Lead(localState.Clock.Now())
+		g.leaseMonitor.Lead(localState.Clock.Now())
 		g.expiryLookahead = expiryLookahead{}
 		proc.Signal(localState.becameLeader)
 	} else {
-		g.monitor.Follow()
+		g.leaseMonitor.Follow()
 	}
 	return true
 }
@@ -113,7 +114,7 @@ func (g *Group) isLeaderLocked() bool {
 // RenewedAtLocked returns when this replica applied the last lease renewal of a process, which is identified by its
 // replica ID and epoch (start count). The caller must hold g.local.Mu.
 func (g *Group) RenewedAtLocked(replica, epoch uint64) (time.Time, bool) {
-	return g.monitor.RenewedAt(replica, epoch)
+	return g.leaseMonitor.RenewedAt(replica, epoch)
 }
 
 // HasSessions reports whether a process has open sessions.
@@ -138,8 +139,8 @@ func (g *Group) HoldsOrAwaitsLock(replica, epoch uint64) (has bool) {
 	return has
 }
 
-// Client returns the process ID of the remote client that registered with the given key, or the zero ID. The ID's
-// Replica field holds the client's number, and only that field and Epoch are set.
+// Client identifies the remote client that registered with the given key, or returns the zero ID. Clients and replicas
+// are numbered in one space, so id.Replica is the client's number. Only that field and Epoch are set.
 func (g *Group) Client(key [16]byte) (id sessions.ID) {
 	g.Machine.View(func(state lockfsm.View) { id = state.Client(key) })
 	return id

@@ -18,8 +18,8 @@ type Hooks struct {
 	// CheckState is called after each log entry is applied, before any caller or observer sees its effects (the state
 	// machine's outputs). An error stops the node.
 	CheckState func(state lockfsm.View) error
-	// PostponeExpiring is called with the leases that will expire soon. It may restart some of them, and returns the
-	// others.
+	// PostponeExpiring is called with the leases that will expire soon. It may postpone some of them, as if they had
+	// just been renewed, and returns those that still expire.
 	PostponeExpiring func(expiring []sessions.Expiry) []sessions.Expiry
 	// AdjustExpired is called with the leases and timers that a group's leader has found to be expired, before their
 	// expiry is proposed. It may add or remove items, and returns those to propose.

@@ -26,11 +26,11 @@ func (ls *State) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[
 		if len(prefix) > wire.MaxName { // no name can match, and an index would retain the oversized prefix
 			return
 		}
-		// lastRefreshed identifies the index that this call last refreshed. A pointer to the index itself would keep
-		// all its names in memory. So the index's first tracker (its record of newly used names) serves as its
-		// identity.
+		// An index has one tracker per Raft group, which records newly used names. A refresh adds those names to the
+		// index. lastRefreshed identifies the index that this call last refreshed by the tracker of group 0, because a
+		// pointer to the index itself would keep all its names in memory.
 		var lastRefreshed *lockfsm.Tracker
-		for start := max(prefix, successor(after)); start != ""; {
+		for start := max(prefix, successor(after)); start != ""; { // a successor is never "", which marks the end
 			if ls.Ctx.Err() != nil {
 				yield(locktype.LockInfo{}, ls.Err())
 				return
@@ -39,7 +39,7 @@ func (ls *State) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[
 				yield(locktype.LockInfo{}, ctx.Err())
 				return
 			}
-			// Refresh each index only once. Otherwise a list might chase new names forever.
+			// Refresh each index only once. Otherwise this call might chase new names forever.
 			index := ls.indexes.acquire(ls, prefix)
 			needsRefresh := index.trackers[0] != lastRefreshed
 			infos, next, err := index.read(ctx, prefix, start, needsRefresh)
@@ -80,7 +80,7 @@ func (g *Group) appendLockInfos(infos []locktype.LockInfo, names []string) []loc
 				continue
 			}
 			if lock := state.Queue(name); lock != nil { // the lock's holders and waiters; nil if it is not in use
-				infos = append(infos, g.describeLocked(state, lock))
+				infos = append(infos, g.describeLock(state, lock))
 			}
 		}
 	})

@@ -12,11 +12,11 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// The lock table is ordered by hash. This file implements sorted name indexes that concurrent lists (calls of
-// ListAfter) share, so that a chunk of results does not cost a scan of the table. See docs/design/queues.md.
+// The lock table is ordered by hash. This file implements sorted name indexes that concurrent ListAfter calls share, so
+// that a chunk of results does not cost a scan of the table. See docs/design/queues.md.
 
 const (
-	// IndexTTL is how long an index is kept after the last list of its prefix.
+	// IndexTTL is how long an index is kept after the last ListAfter call for its prefix.
 	IndexTTL = 30 * time.Second
 	// MaxIndexes limits the number of indexes. Beyond the limit, a single index of all names replaces them.
 	MaxIndexes = 32
@@ -29,7 +29,7 @@ const (
 var errIndexOutdated = errors.New("quorumlock: index of names is outdated")
 
 // A listIndex is a sorted index of the lock names with one prefix, across all groups. Every such name that is in use is
-// either in names or in a tracker, which records newly used names. Freed names stay until a list comes across them.
+// either in names or in a tracker, which records newly used names. Freed names stay until a read comes across them.
 type listIndex struct {
 	local    *State
 	prefix   string
@@ -37,7 +37,7 @@ type listIndex struct {
 
 	// guarded by listIndexes.mu
 	readers  int
-	lastUsed time.Duration // process uptime at the last list whose prefix equaled the index's own
+	lastUsed time.Duration // process uptime at the last read of exactly this prefix
 
 	sem        chan struct{} // cancelable mutex; guards the fields below
 	scan       *nameScan     // initial scan; nil once the index is built
@@ -86,7 +86,7 @@ func (x *listIndex) read(ctx context.Context, prefix, start string, refresh bool
 // successor returns the least string that is greater than name.
 func successor(name string) string { return name + "\x00" }
 
-// build scans the table. The trackers are already running, so no name is missed. If ctx is done, the next list resumes
+// build scans the table. The trackers are already running, so no name is missed. If ctx is done, the next read resumes
 // the scan; otherwise callers with a short deadline would never get a result.
 func (x *listIndex) build(ctx context.Context) error {
 	names, err := x.scan.finish(ctx, x.local, x.prefix)
@@ -116,7 +116,7 @@ func (x *listIndex) refresh() error {
 			}
 		}
 	}
-	if x.names.len > 2*min(x.initialLen, totalLocks)+IndexSlack { // freed names that no list visits must not accumulate
+	if x.names.len > 2*min(x.initialLen, totalLocks)+IndexSlack { // freed names that no read visits must not accumulate
 		return errIndexOutdated
 	}
 	return nil

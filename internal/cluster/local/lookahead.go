@@ -12,17 +12,17 @@ import (
 // process always has more time than that left, even on the shortest lease.
 const horizonElectionTimeouts = 2
 
-// An expiryLookahead lets the leader skip most scans of the session registry, each of which keeps entries from being
-// applied for a millisecond per thousand clients. The leader scans as if it were a later time, the horizon. Renewals
-// only postpone an expiry, so if that scan finds no expired lease, none expires before the horizon. The node's mutex,
-// Group.local.Mu, guards the fields.
+// An expiryLookahead makes most of the leader's periodic expiry checks cheap. Such a check (findExpired) normally scans
+// the session registry, which keeps entries from being applied for a millisecond per thousand clients. A less frequent
+// lookahead scan finds the leases that would have expired at a later time, the horizon. Renewals only postpone an
+// expiry, so if it finds none, the checks before the horizon skip the registry. Group.local.Mu guards the fields.
 type expiryLookahead struct {
 	noExpiryBefore time.Time // no lease expires before this time
 	nextScan       time.Time // when the next lookahead scan is due
 }
 
-// maybeScanForUpcomingExpiries updates g.expiryLookahead if a scan is due. If a lease may expire before the horizon,
-// the regular scans are not skipped.
+// maybeScanForUpcomingExpiries updates g.expiryLookahead if a lookahead scan is due. If a lease may expire before the
+// horizon, it clears noExpiryBefore, so that every expiry check scans the registry.
 func (g *Group) maybeScanForUpcomingExpiries() {
 	localState := g.local
 	var expiring []sessions.Expiry
@@ -38,13 +38,13 @@ func (g *Group) maybeScanForUpcomingExpiries() {
 		// Ask a shallow copy of the lease monitor which leases will have expired at the horizon. The copy only reads
 		// the shared renewal times. Its stall threshold is infinite, so that it does not mistake the jump to the
 		// horizon for a stall of this process.
-		monitorCopy := g.monitor
+		monitorCopy := g.leaseMonitor
 		monitorCopy.Stall = math.MaxInt64
 		expiring = monitorCopy.Look(horizon, state.Registry())
 		g.expiryLookahead = expiryLookahead{noExpiryBefore: horizon, nextScan: horizon.Add(-localState.ElectionTimeout / 2)}
 	})
 	if f := localState.hooks.PostponeExpiring; f != nil && len(expiring) > 0 {
-		expiring = f(expiring) // the hook may restart some leases, and returns those that still expire
+		expiring = f(expiring) // the hook may postpone some leases, and returns those that still expire
 	}
 	if len(expiring) > 0 {
 		localState.Mu.Lock()
@@ -53,10 +53,10 @@ func (g *Group) maybeScanForUpcomingExpiries() {
 	}
 }
 
-// trackNewLeaseLocked accounts for a lease that the last lookahead scan did not see. The lease is 80% of the TTL
+// addLeaseToLookaheadLocked accounts for a lease that the last lookahead scan did not see. The lease is 80% of the TTL
 // (sessions.Lease), and counts from the last renewal of its process. The caller must hold the state machine's lock and
 // g.local.Mu.
-func (g *Group) trackNewLeaseLocked(id sessions.ID) {
+func (g *Group) addLeaseToLookaheadLocked(id sessions.ID) {
 	registry := g.Machine.ViewLocked().Registry()
 	ttl := time.Duration(0)
 	if s := registry.Session(id); s != nil {
@@ -64,7 +64,7 @@ func (g *Group) trackNewLeaseLocked(id sessions.ID) {
 	} else if p := registry.Process(id.Replica, id.Epoch); p != nil {
 		ttl = p.TTL
 	}
-	renewed, _ := g.monitor.RenewedAt(id.Replica, id.Epoch)
+	renewed, _ := g.leaseMonitor.RenewedAt(id.Replica, id.Epoch)
 	if end := renewed.Add(sessions.Lease(ttl)); end.Before(g.expiryLookahead.noExpiryBefore) {
 		g.expiryLookahead.noExpiryBefore = end
 	}

@@ -30,11 +30,11 @@ func (nopHost) DeclineLeadership(context.Context)                     {}
 func (nopHost) AnnounceLeave()                                        {}
 func (nopHost) Close() error                                          { return nil }
 
-// PeerReady reports that no other member is known to be serving.
-func (nopHost) PeerReady(_ context.Context, onConflict func()) bool { return false }
+// PeerReady finds neither a ready member nor a replica of another cluster.
+func (nopHost) PeerReady(_ context.Context, onOtherCluster func()) bool { return false }
 
-// DiskIDs returns no data directory IDs, neither from handshakes nor from the log.
-func (nopHost) DiskIDs() (seen, bound map[uint64][16]byte) { return nil, nil }
+// DiskIDs returns no data directory IDs.
+func (nopHost) DiskIDs() (fromHandshakes, fromLog map[uint64][16]byte) { return nil, nil }
 
 // Levels returns no peer's supported feature level (log format version).
 func (nopHost) Levels() map[uint64]byte { return nil }

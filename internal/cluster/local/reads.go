@@ -22,7 +22,8 @@ import (
 )
 
 // ReadBarrier makes a following read linearizable. It waits until this replica has applied all committed entries of
-// every group. It also waits for any commands that are still pending from canceled calls of this process.
+// every group. It first waits for this process's pending commands: those that are still in flight although their caller
+// has returned, for example because its context ended.
 func (ls *State) ReadBarrier(ctx context.Context) error {
 	if err := check.Context(ctx); err != nil {
 		return err
@@ -63,8 +64,8 @@ func (ls *State) Describe(ctx context.Context, name string) (locktype.LockInfo, 
 	}
 	info := locktype.LockInfo{Name: name}
 	g.Machine.View(func(state lockfsm.View) {
-		if lock := state.Queue(name); lock != nil {
-			info = g.describeLocked(state, lock)
+		if lock := state.Queue(name); lock != nil { // the lock's holders and waiters; nil if it is not in use
+			info = g.describeLock(state, lock)
 		}
 	})
 	return info, nil
@@ -103,9 +104,9 @@ func (ls *State) Jobs(ctx context.Context, prefix string) ([]locktype.JobInfo, e
 	return infos, nil
 }
 
-// describeLocked describes a lock, held or not, with deadlines according to this replica's clock. The caller must hold
+// describeLock describes a lock, held or not, with deadlines according to this replica's clock. The caller must hold
 // the state machine's mutex, and must not hold g.local.Mu.
-func (g *Group) describeLocked(state lockfsm.View, lock *queue.Queue) locktype.LockInfo {
+func (g *Group) describeLock(state lockfsm.View, lock *queue.Queue) locktype.LockInfo {
 	info := machine.Describe(state, lock)
 	g.local.Mu.Lock()
 	defer g.local.Mu.Unlock()
@@ -115,7 +116,9 @@ func (g *Group) describeLocked(state lockfsm.View, lock *queue.Queue) locktype.L
 		}
 		return time.Time{}
 	}
-	for _, delay := range lock.Delays() { // a lock delay's timer has no session, and is keyed by the delay's ID
+	// A lock delay blocks grants for a while after a holder was lost. Its timer belongs to no request, so RequestSeq
+	// holds the delay's ID.
+	for _, delay := range lock.Delays() {
 		if until := deadline(lockfsm.TimerID{RequestSeq: delay.ID, Kind: lockfsm.LockDelay}); until.After(info.DelayedUntil) {
 			info.DelayedUntil = until
 		}
@@ -128,7 +131,7 @@ func (g *Group) describeLocked(state lockfsm.View, lock *queue.Queue) locktype.L
 		h.HeldUntil = deadline(lockfsm.TimerID{Session: c.Session, RequestSeq: c.Seq, Kind: lockfsm.MaxHold})
 		h.KeptUntil = deadline(lockfsm.TimerID{Session: c.Session, RequestSeq: c.Seq, Kind: lockfsm.MinHold})
 		if s := state.Registry().Session(c.Session); s != nil {
-			if renewed, ok := g.monitor.RenewedAt(c.Session.Replica, c.Session.Epoch); ok {
+			if renewed, ok := g.leaseMonitor.RenewedAt(c.Session.Replica, c.Session.Epoch); ok {
 				h.LeaseUntil = renewed.Add(sessions.Lease(s.TTL)).Round(0) // the lease is 80% of the TTL
 			}
 		}
@@ -158,7 +161,7 @@ func (g *Group) describeSessions() (infos []locktype.SessionInfo) {
 		g.local.Mu.Lock()
 		defer g.local.Mu.Unlock()
 		for p := range state.Registry().Processes() {
-			renewed, ok := g.monitor.RenewedAt(p.Replica, p.Epoch)
+			renewed, ok := g.leaseMonitor.RenewedAt(p.Replica, p.Epoch)
 			for s := range p.Sessions() {
 				i := locktype.SessionInfo{ID: s.ID, Owner: s.Owner, Replica: s.ID.Replica, TTL: s.TTL, OpenedAt: time.UnixMilli(s.OpenedAt)}
 				if ok {
@@ -187,16 +190,16 @@ func (ls *State) JobWarnings() (warnings []string) {
 					omitted++
 					continue
 				}
-				warnings = append(warnings, fmt.Sprintf("job %q: tick %d (its last run), claimed by %s, is a Unix timestamp that reads as %s, "+
-					"which is %v ahead of the clock: "+
-					"no run can be claimed until then; correct the clocks, then forget the job (Admin.ForgetJob, quorumlock jobs forget)",
+				warnings = append(warnings, fmt.Sprintf("job %q: its last run has tick %d and was claimed by %s. As a Unix timestamp, that tick reads as %s, "+
+					"which is %v ahead of the clock. "+
+					"No run can be claimed until then: correct the clocks, then delete the job's record (Admin.ForgetJob, quorumlock jobs forget)",
 					j.Name, j.Tick, errs.ProcessName(j.By.Replica), now.Add(ahead).UTC().Format(time.RFC3339), ahead.Round(time.Second)))
 			}
 		})
 	}
 	slices.Sort(warnings)
 	if omitted > 0 {
-		warnings = append(warnings, fmt.Sprintf("%d more jobs have such a tick", omitted))
+		warnings = append(warnings, fmt.Sprintf("%d more jobs have their last run in the future", omitted))
 	}
 	return warnings
 }

@@ -40,7 +40,7 @@ func (r *Replica) Attach(host raft.Host, id raft.Identity) {
 // Start records this incarnation (run of the process) in the log of each group, and starts expiring leases in the
 // groups that this replica leads.
 func (r *Replica) Start(s Startup) {
-	r.startWith(func(g *Group) { groupBooter{g, r}.run(s) })
+	r.startWith(func(g *Group) { groupBooter{g, r}.recordIncarnation(s) })
 }
 
 // Host returns the host of the Raft engines. The result changes at Attach, so callers must not keep it.

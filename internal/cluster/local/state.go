@@ -25,7 +25,7 @@ type State struct {
 	hooks        Hooks
 	observers    []Observer
 	becameLeader chan struct{} // signaled when this replica becomes the leader of a group
-	indexes      listIndexes   // sorted name indexes, kept while lists use them
+	indexes      listIndexes   // sorted name indexes, shared by ListAfter calls
 }
 
 // Logs are the logs that drive the state machines of a State.
@@ -68,8 +68,8 @@ func (ls *State) SetIncarnation(id raft.Identity) {
 	ls.Manager.SetIncarnationLocked(sessions.ID{Replica: ls.ReplicaID(), Epoch: id.Epoch}, id.Backup)
 }
 
-// Start records this incarnation in the log of each group, and starts expiring leases in the groups that this process
-// leads.
+// Start records this incarnation in the log of each group by proposing a Boot command, and starts expiring leases in
+// the groups that this process leads.
 func (ls *State) Start() { ls.startWith(func(g *Group) { g.Boot([]wire.Command{{Op: wire.Boot}}) }) }
 
 // startWith implements Start. It calls boot for each group, in a new goroutine, to record the incarnation.

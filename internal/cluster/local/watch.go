@@ -40,9 +40,8 @@ func (ls *State) WatchBuffered(ctx context.Context, prefix string, yield func(lo
 func (g *Group) addWatchers(delta int) {
 	g.changes.decodeMu.Lock()
 	defer g.changes.decodeMu.Unlock()
-	// SetWatched runs the callback once, with the state machine's lock held. Its result says whether there are
-	// watchers.
-	g.Machine.SetWatched(func() bool { return g.changes.addWatchers(delta) > 0 })
+	updateCount := func() (hasWatchers bool) { return g.changes.addWatchers(delta) > 0 }
+	g.Machine.SetWatched(updateCount) // calls updateCount once, with the state machine's lock held
 }
 
 const (
@@ -159,8 +158,8 @@ func (w *watcher) fail(err error) bool {
 	return false
 }
 
-// sendSnapshotPage sends the next page of a group's lock table. The page reflects all earlier changes to its locks.
-// Pending changes to pages that were already sent go out first.
+// sendSnapshotPage sends the next page of a group's lock table. Before that, it sends the pending changes to the pages
+// that the consumer already has. Pending changes to the new page need no events, since the page includes them.
 func (w *watcher) sendSnapshotPage(r *groupCursor) bool {
 	if ok, intact := w.sendChanges(); !ok || !intact {
 		return ok
@@ -171,7 +170,7 @@ func (w *watcher) sendSnapshotPage(r *groupCursor) bool {
 		end = r.g.changes.end() // no entry is applied meanwhile
 		for _, name := range state.Names(r.page) {
 			if strings.HasPrefix(name, w.prefix) {
-				locks = append(locks, r.g.describeLocked(state, state.Queue(name)))
+				locks = append(locks, r.g.describeLock(state, state.Queue(name)))
 			}
 		}
 	})
@@ -212,7 +211,7 @@ func (w *watcher) catchUp(r *groupCursor, end uint64) (ok, intact bool) {
 
 // fillOwners sets the Owner of each event to the display name of its session.
 func (g *Group) fillOwners(events []locktype.Event) {
-	owners := sessionsOf(events)
+	owners := newOwnerMap(events)
 	g.Machine.View(func(state lockfsm.View) {
 		for id := range owners {
 			owners[id] = strings.Clone(state.Owner(id))
@@ -247,7 +246,7 @@ func (g *Group) recordChangesLocked(effects []lockfsm.Effect) {
 func eventKindOf(e *lockfsm.Effect) locktype.EventKind {
 	switch e.Kind {
 	case lockfsm.Refused:
-		if e.N > 0 { // N is 1 if the rejected request had been waiting in the queue
+		if wasQueued := e.N > 0; wasQueued {
 			return locktype.EventLeft
 		}
 	case lockfsm.Granted:
@@ -268,7 +267,9 @@ func eventKindOf(e *lockfsm.Effect) locktype.EventKind {
 		return locktype.EventResized
 	case lockfsm.Published: // the holder published a new value
 		return locktype.EventValue
-	case lockfsm.TokenChanged: // a hold got a new token, since its process stopped caching it or a restarted client resumed it
+	case lockfsm.TokenChanged:
+		// A hold has a new token. Either its process cached the lock and has now reported the last token that it
+		// granted locally, or a restarted client resumed the hold.
 		return locktype.EventSettled
 	}
 	return 0

@@ -48,7 +48,7 @@ type pendingAdmission struct {
 // assigns a new ID and adds the replica to every Raft group as a non-voter. A repeated request gets the same ID. The
 // joining replica shows the Reason of a rejection to its operator, and retries.
 func (ro *Roster) Admit(req raft.JoinRequest) raft.JoinResponse {
-	if !ro.local.Manager.IsReady() { // a backup may still have to be restored; see memberChange.add
+	if !ro.local.Manager.IsReady() { // no member may be added until any restore from a backup is complete
 		return raft.JoinResponse{Reason: "the member that handles the join request is not ready yet"}
 	}
 	adm := ro.getOrStartAdmission(req)
@@ -87,9 +87,9 @@ func (ro *Roster) getOrStartAdmission(req raft.JoinRequest) *pendingAdmission {
 		defer close(adm.done)
 		steps := 2 + len(ro.groups) // the checks, the ID binding, and one membership change per group
 		baseTimeout := time.Duration(steps) * ro.UnreachableTimeout()
-		wakeups := steps * promotionWakeups // allow each step as many CPU scheduling delays as a promotion to voter
-		err := ro.attempt(ro.Ctx, &ro.timeouts.admission, baseTimeout, wakeups, func(ctx context.Context) (err error) {
-			adm.result, err = ro.newChange().admit(ctx, req, limiter)
+		wakeups := steps * promotionWakeups // estimated goroutine wakeups; they extend the timeout under CPU starvation
+		err := ro.tryWithAdaptiveTimeout(ro.Ctx, &ro.timeouts.admission, baseTimeout, wakeups, func(ctx context.Context) (err error) {
+			adm.result, err = ro.newOperation().admit(ctx, req, limiter)
 			return err
 		})
 		if err != nil {
@@ -102,19 +102,20 @@ func (ro *Roster) getOrStartAdmission(req raft.JoinRequest) *pendingAdmission {
 // admit binds a new replica ID to the joining replica's disk ID (the random ID of its data directory) in the log, and
 // then adds the replica. With this order, a repeated request finds its ID in the log, and a crash between the two steps
 // leaves no orphaned member.
-func (c *memberChange) admit(ctx context.Context, req raft.JoinRequest, limiter *rate.Limiter) (raft.JoinResponse, error) {
-	ro := c.roster
-	memberships, err := c.readMemberships(ctx, noRemoval)
+func (op *memberOperation) admit(ctx context.Context, req raft.JoinRequest, limiter *rate.Limiter) (raft.JoinResponse, error) {
+	ro := op.roster
+	memberships, err := op.readMemberships(ctx, mustReadAllGroups)
 	if err != nil {
 		return raft.JoinResponse{}, err
 	}
 	id := ro.boundID(req.DiskID)
-	if id != 0 && slices.ContainsFunc(memberships, func(m raft.Membership) bool { return m.Removed[id] || m.Contacted[id] || m.IsVoter(id) }) {
+	hasTakenPart := func(m raft.Membership) bool { return m.Removed[id] || m.Contacted[id] || m.IsVoter(id) }
+	if id != 0 && slices.ContainsFunc(memberships, hasTakenPart) { // a replica has already run with this disk ID
 		return raft.JoinResponse{DiskIDUsed: true}, nil
 	}
-	c.idAutoAssigned = true
-	c.replaces = slices.DeleteFunc(membersAt(memberships, req.Address), func(other uint64) bool { return other == id })
-	if err := c.checkAdmit(ctx, memberships, req); err != nil {
+	op.idAutoAssigned = true
+	op.replaces = slices.DeleteFunc(membersAt(memberships, req.Address), func(other uint64) bool { return other == id })
+	if err := op.checkAdmit(ctx, memberships, req); err != nil {
 		return raft.JoinResponse{}, err
 	}
 	if id == 0 {
@@ -122,24 +123,24 @@ func (c *memberChange) admit(ctx context.Context, req raft.JoinRequest, limiter 
 			return raft.JoinResponse{}, err
 		}
 	}
-	for _, former := range c.replaces { // remove earlier non-voters at this address, or they would accumulate
+	for _, former := range op.replaces { // remove earlier non-voters at this address, or they would accumulate
 		if slices.ContainsFunc(memberships, func(m raft.Membership) bool { return m.IsVoter(former) }) {
 			continue
 		}
-		if err := c.runAll(ctx, removeNonVoter(former)); err != nil {
+		if err := op.runAll(ctx, removeNonVoter(former)); err != nil {
 			return raft.JoinResponse{}, err
 		}
 	}
-	if err := c.add(ctx, id, req.Address); err != nil {
+	if err := op.add(ctx, id, req.Address); err != nil {
 		return raft.JoinResponse{}, err
 	}
-	ro.Log.Info("empty directory admitted", "replica", id, "address", req.Address, "replaces", c.replaces)
-	return raft.JoinResponse{Replica: id, Replaces: c.replaces}, nil
+	ro.Log.Info("empty directory admitted", "replica", id, "address", req.Address, "replaces", op.replaces)
+	return raft.JoinResponse{Replica: id, Replaces: op.replaces}, nil
 }
 
-// removeNonVoter returns a plan (a step function for memberChange.run) that removes a member, unless the member has
-// become a voter. The change is not applied if the plan is done.
-func removeNonVoter(id uint64) plan {
+// removeNonVoter returns a planner that removes a member, unless the member has become a voter. When a planner returns
+// done, the change that it returns is ignored.
+func removeNonVoter(id uint64) planner {
 	return func(_ *memberGroup, m raft.Membership) (_ *raft.Change, done bool, _ error) {
 		return &raft.Change{Kind: raft.RemoveMember, Replica: id}, m.Removed[id] || m.IsVoter(id), nil
 	}
@@ -147,23 +148,23 @@ func removeNonVoter(id uint64) plan {
 
 // checkAdmit returns an error if the replica cannot join now: a group's feature level (log format version) is too low
 // for admissions or too high for the replica, or a member that had the same address is still alive.
-func (c *memberChange) checkAdmit(ctx context.Context, memberships []raft.Membership, req raft.JoinRequest) error {
-	for _, g := range c.roster.groups {
+func (op *memberOperation) checkAdmit(ctx context.Context, memberships []raft.Membership, req raft.JoinRequest) error {
+	for _, g := range op.roster.groups {
 		switch level := g.FeatureLevel(); {
 		case level < LevelForDiskBindings:
 			return fmt.Errorf("the cluster has feature level %d, and a replica with an empty data directory needs level %d to rejoin. "+
 				"The level rises once all members are connected and upgraded. "+
-				"Run `quorumlock members remove ID` for each lost replica; the members that had this address are %v", level, LevelForDiskBindings, c.replaces)
+				"Run `quorumlock members remove ID` for each lost replica; the members that had this address are %v", level, LevelForDiskBindings, op.replaces)
 		case req.Level < level:
 			return fmt.Errorf("the cluster has feature level %d, and the joining replica supports only %d: upgrade that replica", level, req.Level)
 		}
 	}
-	if len(c.replaces) == 0 {
+	if len(op.replaces) == 0 {
 		return nil
 	}
-	alive := c.probeMembers(ctx, memberships)
-	if i := slices.IndexFunc(c.replaces, func(id uint64) bool { return alive[id] }); i >= 0 {
-		return c.roster.stillAliveError(c.replaces[i])
+	alive := op.probeMembers(ctx, memberships)
+	if i := slices.IndexFunc(op.replaces, func(id uint64) bool { return alive[id] }); i >= 0 {
+		return op.roster.stillAliveError(op.replaces[i])
 	}
 	return nil
 }
@@ -226,7 +227,8 @@ func (ro *Roster) bindNextID(ctx context.Context, memberships []raft.Membership,
 			"Options.Dir must be on a persistent disk", ElectionTimeoutsPerAdmission*ro.ElectionTimeout)
 	}
 	g := ro.groups[firstGroup]
-	g.ProposeAtVersion(wire.AnyVersion, wire.Entry{Commands: []wire.Command{{Op: wire.BindDisk, Replica: id, Extras: &wire.Extras{Key: diskID}}}})
+	bind := wire.Command{Op: wire.BindDisk, Replica: id, Extras: &wire.Extras{Key: diskID}} // Key is a general 16-byte field
+	g.ProposeAtVersion(wire.AnyVersion /* minimum log format */, wire.Entry{Commands: []wire.Command{bind}})
 	if err := g.Barrier(ctx); err != nil {
 		return 0, err
 	}

@@ -20,9 +20,9 @@ type retryTimeouts struct {
 // quorum.
 const promotionWakeups = raft.HandshakeWakeups + raft.ReadWakeups
 
-// attempt runs request once under an adaptive timeout, and records the outcome in adaptive. The timeout starts at base.
-// If the process is starved of CPU, it is extended by one scheduling delay for each of the request's wakeups.
-func (ro *Roster) attempt(ctx context.Context, adaptive *raft.Timeout, base time.Duration, wakeups int, request func(context.Context) error) error {
+// tryWithAdaptiveTimeout runs request once, and records the outcome in adaptive. The timeout starts at base. If the
+// process is starved of CPU, it is extended by one scheduling delay for each of the request's wakeups.
+func (ro *Roster) tryWithAdaptiveTimeout(ctx context.Context, adaptive *raft.Timeout, base time.Duration, wakeups int, request func(context.Context) error) error {
 	attempt, start := adaptive.Begin(base), ro.Uptime()
 	attempt.Limit += ro.Scheduling.Slack(wakeups)
 	ctx, cancel := ro.Clock.WithTimeout(ctx, attempt.Limit)
@@ -34,7 +34,7 @@ func (ro *Roster) attempt(ctx context.Context, adaptive *raft.Timeout, base time
 
 // tryReadMembership makes one attempt to read the membership.
 func (g *memberGroup) tryReadMembership(ctx context.Context) (m raft.Membership, err error) {
-	err = g.roster.attempt(ctx, &g.roster.timeouts.read, g.roster.ElectionTimeout, raft.ReadWakeups, func(ctx context.Context) (err error) {
+	err = g.roster.tryWithAdaptiveTimeout(ctx, &g.roster.timeouts.read, g.roster.ElectionTimeout, raft.ReadWakeups, func(ctx context.Context) (err error) {
 		m, err = g.engine().Membership(ctx)
 		return err
 	})
@@ -47,7 +47,7 @@ func (g *memberGroup) tryChange(ctx context.Context, changeID uint64, c raft.Cha
 	ro := g.roster
 	change := func(ctx context.Context) error { return g.engine().Change(ctx, changeID, c) }
 	if c.Kind == raft.PromoteMember { // Change first handshakes with the voters, which takes an election timeout if one is down
-		return ro.attempt(ctx, &ro.timeouts.promotion, 2*ro.ElectionTimeout, promotionWakeups, change)
+		return ro.tryWithAdaptiveTimeout(ctx, &ro.timeouts.promotion, 2*ro.ElectionTimeout, promotionWakeups, change)
 	}
-	return ro.attempt(ctx, &ro.timeouts.change, ro.ElectionTimeout, raft.ReadWakeups, change)
+	return ro.tryWithAdaptiveTimeout(ctx, &ro.timeouts.change, ro.ElectionTimeout, raft.ReadWakeups, change)
 }

@@ -35,15 +35,15 @@ func Check(id uint64, address string) error {
 
 // AddReplica adds a replica to every group as a non-voter. The arguments must have passed Check.
 func (ro *Roster) AddReplica(ctx context.Context, id uint64, address string) error {
-	return ro.newChange().add(ctx, id, address)
+	return ro.newOperation().add(ctx, id, address)
 }
 
 // RemoveReplica removes a replica from every group. Its ID can never be used again.
 func (ro *Roster) RemoveReplica(ctx context.Context, id uint64) error {
-	c := ro.newChange()
-	err := c.checkRemove(ctx, id)
+	op := ro.newOperation()
+	err := op.checkRemove(ctx, id)
 	if err == nil {
-		err = c.remove(ctx, id)
+		err = op.remove(ctx, id)
 	}
 	if id == ro.ReplicaID() && errors.Is(err, errs.ErrRemoved) {
 		return nil // ErrRemoved is how a replica learns that its own removal succeeded
@@ -54,31 +54,31 @@ func (ro *Roster) RemoveReplica(ctx context.Context, id uint64) error {
 // ReplaceReplica removes a dead replica, adds a new one, and waits until the new replica is a voter. The arguments must
 // have passed Check.
 func (ro *Roster) ReplaceReplica(ctx context.Context, r locktype.Replacement) error {
-	c := ro.newChange()
-	c.onStep = r.OnStep
-	if err := c.checkReplace(ctx, r.Dead, r.ID, r.Address); err != nil {
+	op := ro.newOperation()
+	op.onStep = r.OnStep
+	if err := op.checkReplace(ctx, r.Dead, r.ID, r.Address); err != nil {
 		return err
 	}
-	if err := c.checkRemove(ctx, r.Dead); err != nil {
+	if err := op.checkRemove(ctx, r.Dead); err != nil {
 		return err
 	}
-	if err := c.announce(ctx, r.ID, r.Address); err != nil { // may fail, so it precedes all changes
+	if err := op.announce(ctx, r.ID, r.Address); err != nil { // may fail, so it precedes all changes
 		return err
 	}
-	if err := c.remove(ctx, r.Dead); err != nil {
+	if err := op.remove(ctx, r.Dead); err != nil {
 		return err
 	}
-	if err := c.add(ctx, r.ID, r.Address); err != nil {
+	if err := op.add(ctx, r.ID, r.Address); err != nil {
 		return err
 	}
-	return c.awaitPromotion(ctx, r.ID)
+	return op.awaitPromotion(ctx, r.ID)
 }
 
-// A memberChange holds the state of one operation that changes the membership of every Raft group.
+// A memberOperation holds the state of one operation that reads or changes the membership of every Raft group.
 //
 // The preconditions are checked in all groups before the first group is changed, so a rejected operation never leaves a
 // replica in only some of the groups. Each group is checked again just before it is changed (see run).
-type memberChange struct {
+type memberOperation struct {
 	roster         *Roster
 	order          []*memberGroup           // the groups, in the order in which they are changed
 	onStep         func(locktype.Step)      // progress callback; may be nil
@@ -89,19 +89,19 @@ type memberChange struct {
 	waitingFor     string                   // what the operation is waiting for, for error messages
 }
 
-func (ro *Roster) newChange() *memberChange {
-	return &memberChange{roster: ro, order: ro.groups, lastStep: make(map[uint64]locktype.Step)}
+func (ro *Roster) newOperation() *memberOperation {
+	return &memberOperation{roster: ro, order: ro.groups, lastStep: make(map[uint64]locktype.Step)}
 }
 
-// A plan inspects a group's membership and returns the next change toward a goal. It sets done once the goal is
-// reached, and returns an error if the goal cannot be reached. A plan that returns only zero values is called again
+// A planner inspects a group's membership and returns the next change toward a goal. It sets done once the goal is
+// reached, and returns an error if the goal cannot be reached. A planner that returns only zero values is called again
 // after a delay.
-type plan func(g *memberGroup, m raft.Membership) (next *raft.Change, done bool, err error)
+type planner func(g *memberGroup, m raft.Membership) (next *raft.Change, done bool, err error)
 
-// runAll runs a plan in every group, one group at a time.
-func (c *memberChange) runAll(ctx context.Context, p plan) error {
-	for _, g := range c.order {
-		if err := c.run(ctx, g, p); err != nil {
+// runAll runs a planner in every group, one group at a time.
+func (op *memberOperation) runAll(ctx context.Context, p planner) error {
+	for _, g := range op.order {
+		if err := op.run(ctx, g, p); err != nil {
 			return err
 		}
 	}
@@ -109,26 +109,26 @@ func (c *memberChange) runAll(ctx context.Context, p plan) error {
 }
 
 // membership reads a group's membership. If ctx is done, the error says what the operation was waiting for.
-func (c *memberChange) membership(ctx context.Context, g *memberGroup) (raft.Membership, error) {
+func (op *memberOperation) membership(ctx context.Context, g *memberGroup) (raft.Membership, error) {
 	m, err := g.membership(ctx)
-	if err != nil && c.waitingFor != "" && ctx.Err() != nil {
-		err = fmt.Errorf("%w: waiting for %s: %w", errs.ErrUnfinished, c.waitingFor, err)
+	if err != nil && op.waitingFor != "" && ctx.Err() != nil {
+		err = fmt.Errorf("%w: waiting for %s: %w", errs.ErrUnfinished, op.waitingFor, err)
 	}
 	return m, err
 }
 
-// noRemoval is the argument of readMemberships for an operation that removes no replica.
-const noRemoval = 0
+// mustReadAllGroups makes readMemberships fail if this replica has left any group. It matches no replica ID.
+const mustReadAllGroups = 0
 
-// readMemberships returns the membership of every group. removing is the replica that is being removed, or noRemoval.
-// If it is this replica, a group that it has already left cannot be read, and the result for that group records only
-// the removal.
-func (c *memberChange) readMemberships(ctx context.Context, removing uint64) ([]raft.Membership, error) {
-	all := make([]raft.Membership, len(c.roster.groups))
-	err := proc.Parallel(c.roster.groups, func(g *memberGroup) (err error) {
-		all[g.Index], err = c.membership(ctx, g)
-		if removing == c.roster.ReplicaID() && errors.Is(err, raft.ErrRemovedFromGroup) {
-			all[g.Index], err = raft.Membership{Removed: map[uint64]bool{removing: true}}, nil
+// readMemberships returns the membership of every group. mayHaveLeft is a replica that is being removed, or
+// mustReadAllGroups. A replica cannot read a group that it has left. If mayHaveLeft is this replica, that is not an
+// error, and the result for such a group records only the removal.
+func (op *memberOperation) readMemberships(ctx context.Context, mayHaveLeft uint64) ([]raft.Membership, error) {
+	all := make([]raft.Membership, len(op.roster.groups))
+	err := proc.Parallel(op.roster.groups, func(g *memberGroup) (err error) {
+		all[g.Index], err = op.membership(ctx, g)
+		if mayHaveLeft == op.roster.ReplicaID() && errors.Is(err, raft.ErrRemovedFromGroup) {
+			all[g.Index], err = raft.Membership{Removed: map[uint64]bool{mayHaveLeft: true}}, nil
 		}
 		return err
 	})
@@ -139,27 +139,27 @@ func (c *memberChange) readMemberships(ctx context.Context, removing uint64) ([]
 }
 
 // checkAdd returns an error if the replica cannot be added to every group.
-func (c *memberChange) checkAdd(ctx context.Context, id uint64, address string) error {
-	all, err := c.readMemberships(ctx, noRemoval)
+func (op *memberOperation) checkAdd(ctx context.Context, id uint64, address string) error {
+	all, err := op.readMemberships(ctx, mustReadAllGroups)
 	if err != nil {
 		return err
 	}
 	for _, m := range all {
-		if err := checkAddToGroup(m, id, address, c.replaces...); err != nil {
+		if err := checkAddToGroup(m, id, address, op.replaces...); err != nil {
 			return err
 		}
 	}
-	return c.checkCanBindDiskID(all[firstGroup], id)
+	return op.checkCanBindDiskID(all[firstGroup], id)
 }
 
 // checkCanBindDiskID returns an error if the new replica cannot get an entry in the replicated table that binds each
 // replica ID to a disk ID (the random ID of a data directory). That happens if its replica ID is already in the table,
 // or if the table is full. Such a replica would never become ready. first is the membership of the first group.
-func (c *memberChange) checkCanBindDiskID(first raft.Membership, id uint64) error {
-	if c.idAutoAssigned || first.Member(id) != nil {
+func (op *memberOperation) checkCanBindDiskID(first raft.Membership, id uint64) error {
+	if op.idAutoAssigned || first.Member(id) != nil {
 		return nil
 	}
-	bindings := c.roster.bindings()
+	bindings := op.roster.bindings()
 	if _, bound := bindings[id]; bound {
 		return fmt.Errorf("%w: %d was already assigned to a replica that joined with an empty data directory", errs.ErrUsedReplica, id)
 	}
@@ -184,8 +184,8 @@ func checkAddToGroup(m raft.Membership, id uint64, address string, replaced ...u
 }
 
 // checkReplace returns an error if the dead replica cannot be replaced by the new one.
-func (c *memberChange) checkReplace(ctx context.Context, dead, id uint64, address string) error {
-	all, err := c.readMemberships(ctx, noRemoval)
+func (op *memberOperation) checkReplace(ctx context.Context, dead, id uint64, address string) error {
+	all, err := op.readMemberships(ctx, mustReadAllGroups)
 	if err != nil {
 		return err
 	}
@@ -199,20 +199,20 @@ func (c *memberChange) checkReplace(ctx context.Context, dead, id uint64, addres
 		}
 		member = member || m.Member(dead) != nil
 	}
-	if err := c.checkCanBindDiskID(all[firstGroup], id); err != nil {
+	if err := op.checkCanBindDiskID(all[firstGroup], id); err != nil {
 		return err
 	}
-	if member && c.probeMembers(ctx, all)[dead] {
+	if member && op.probeMembers(ctx, all)[dead] {
 		return fmt.Errorf("%w: replica %d was in contact within the last %v: if it has just stopped, retry once that time has passed; "+
 			"if it is healthy, add replica %d first, and remove replica %d when the new one is ready",
-			errs.ErrReplicaAlive, dead, 2*c.roster.ElectionTimeout, id, dead)
+			errs.ErrReplicaAlive, dead, 2*op.roster.ElectionTimeout, id, dead)
 	}
 	return nil // the removal checks the remaining conditions
 }
 
 // checkRemove returns an error if the replica cannot be removed from every group.
-func (c *memberChange) checkRemove(ctx context.Context, id uint64) error {
-	all, err := c.readMemberships(ctx, id)
+func (op *memberOperation) checkRemove(ctx context.Context, id uint64) error {
+	all, err := op.readMemberships(ctx, id)
 	if err != nil {
 		return err
 	}
@@ -223,7 +223,7 @@ func (c *memberChange) checkRemove(ctx context.Context, id uint64) error {
 	if !slices.ContainsFunc(all, func(m raft.Membership) bool { return m.IsVoter(id) }) {
 		return nil
 	}
-	alive := c.probeMembers(ctx, all)
+	alive := op.probeMembers(ctx, all)
 	for _, m := range all {
 		if err := checkRemoveFromGroup(m, id, alive); err != nil {
 			return err
@@ -241,7 +241,7 @@ func checkRemoveFromGroup(m raft.Membership, id uint64, alive map[uint64]bool) e
 	case len(rest) == 0:
 		return fmt.Errorf("%w: %d; no other member of %v is a voter: add replicas first, and wait until they are voters",
 			errs.ErrLastVoter, id, m.IDs())
-	case !isQuorum(len(up), len(rest)):
+	case !isQuorum(len(up), len(rest)): // ErrMajority means that the change would lose the quorum
 		return fmt.Errorf("%w: without replica %d, only %v of the voters %v could be reached", errs.ErrMajority, id, up, rest)
 	}
 	return nil
@@ -255,8 +255,8 @@ func otherVoters(m raft.Membership, id uint64, alive map[uint64]bool) (rest, up 
 }
 
 // probeMembers probes the members of all groups concurrently, and returns the set of those that are alive.
-func (c *memberChange) probeMembers(ctx context.Context, all []raft.Membership) map[uint64]bool {
-	return c.roster.local.Host().Alive(ctx, memberIDs(all))
+func (op *memberOperation) probeMembers(ctx context.Context, all []raft.Membership) map[uint64]bool {
+	return op.roster.local.Host().Alive(ctx, memberIDs(all))
 }
 
 // memberIDs returns the sorted IDs of the replicas that are a member of any group.
@@ -268,12 +268,12 @@ func memberIDs(all []raft.Membership) (ids []uint64) {
 	return slices.Compact(ids)
 }
 
-// run reads the group's membership and applies the change that the plan returns, repeatedly, until the plan is done.
-// Each change is conditional on the membership that the plan saw.
-func (c *memberChange) run(ctx context.Context, g *memberGroup, p plan) error {
-	ro := c.roster
+// run reads the group's membership and applies the change that the planner returns, repeatedly, until the planner is
+// done. Each change is conditional on the membership that the planner saw.
+func (op *memberOperation) run(ctx context.Context, g *memberGroup, p planner) error {
+	ro := op.roster
 	for retry := backoff.Default(); ; {
-		m, err := c.membership(ctx, g)
+		m, err := op.membership(ctx, g)
 		if err != nil {
 			return err
 		}
@@ -290,103 +290,103 @@ func (c *memberChange) run(ctx context.Context, g *memberGroup, p plan) error {
 		}
 		ro.Sleep(retry.Next(), ctx.Done())
 		if ctx.Err() != nil {
-			return errs.WithContext(fmt.Errorf("%w: waiting for %s", errs.ErrUnfinished, c.waitingFor), ctx.Err())
+			return errs.WithContext(fmt.Errorf("%w: waiting for %s", errs.ErrUnfinished, op.waitingFor), ctx.Err())
 		}
 	}
 }
 
 // reportStep logs a step and passes it to onStep, unless it repeats the previous step of that replica.
-func (c *memberChange) reportStep(replica uint64, step locktype.Step) {
-	if c.lastStep[replica] == step {
+func (op *memberOperation) reportStep(replica uint64, step locktype.Step) {
+	if op.lastStep[replica] == step {
 		return
 	}
-	c.lastStep[replica] = step
-	c.roster.Log.Info("membership change", "replica", replica, "step", string(step))
-	if c.onStep != nil {
-		c.onStep(step)
+	op.lastStep[replica] = step
+	op.roster.Log.Info("membership change", "replica", replica, "step", string(step))
+	if op.onStep != nil {
+		op.onStep(step)
 	}
 }
 
 // add makes a replica a member of every group.
-func (c *memberChange) add(ctx context.Context, id uint64, address string) error {
-	// If the cluster is being restored from a backup, wait until the restore is complete. A joining replica does not
-	// know about the restore, so it would not wait for the old cluster's leases to expire. Its sessions could then be
-	// granted locks that holders in the old cluster are still using.
-	if err := c.roster.local.Manager.Ready(ctx); err != nil {
+func (op *memberOperation) add(ctx context.Context, id uint64, address string) error {
+	// Wait until the session manager is ready, which implies that any restore from a backup is complete. A joining
+	// replica does not know about the restore, so it would not wait for the old cluster's leases to expire. Its
+	// sessions could then be granted locks that holders in the old cluster are still using.
+	if err := op.roster.local.Manager.Ready(ctx); err != nil {
 		return err
 	}
-	if err := c.checkAdd(ctx, id, address); err != nil {
+	if err := op.checkAdd(ctx, id, address); err != nil {
 		return err
 	}
-	err := c.runAll(ctx, func(_ *memberGroup, m raft.Membership) (_ *raft.Change, done bool, _ error) {
-		if err := checkAddToGroup(m, id, address, c.replaces...); err != nil {
+	err := op.runAll(ctx, func(_ *memberGroup, m raft.Membership) (_ *raft.Change, done bool, _ error) {
+		if err := checkAddToGroup(m, id, address, op.replaces...); err != nil {
 			return nil, false, err
 		}
-		if err := c.announce(ctx, id, address); err != nil {
+		if err := op.announce(ctx, id, address); err != nil {
 			return nil, false, err
 		}
-		c.setWaitingFor(id, "to be added")
+		op.setWaitingFor(id, "to be added")
 		return &raft.Change{Kind: raft.AddMember, Replica: id}, m.Member(id) != nil, nil
 	})
 	if err == nil {
-		c.reportStep(id, locktype.StepAdded)
+		op.reportStep(id, locktype.StepAdded)
 	}
 	return err
 }
 
 // setWaitingFor records what the operation is waiting for, along with any connection error for the replica: for
 // example, its address does not respond, or two processes run under its ID.
-func (c *memberChange) setWaitingFor(id uint64, what string) {
-	c.waitingFor = fmt.Sprintf("replica %d %s", id, what)
-	if err := c.roster.local.Host().Unreachable()[id]; err != nil {
-		c.waitingFor += fmt.Sprintf(" (%v)", err)
+func (op *memberOperation) setWaitingFor(id uint64, what string) {
+	op.waitingFor = fmt.Sprintf("replica %d %s", id, what)
+	if err := op.roster.local.Host().Unreachable()[id]; err != nil {
+		op.waitingFor += fmt.Sprintf(" (%v)", err)
 	}
 }
 
 // announce sends the new replica's address to all members, once per operation. It fails if the replica itself has
 // advertised a different address.
-func (c *memberChange) announce(ctx context.Context, id uint64, address string) error {
-	if c.announced {
+func (op *memberOperation) announce(ctx context.Context, id uint64, address string) error {
+	if op.announced {
 		return nil
 	}
-	err := c.roster.local.Host().AnnounceAddress(ctx, id, address)
-	c.announced = err == nil
+	err := op.roster.local.Host().AnnounceAddress(ctx, id, address)
+	op.announced = err == nil
 	return err
 }
 
 // remove removes a replica from every group. Even a group that never had the replica, because its addition was
 // interrupted, records the ID as used.
-func (c *memberChange) remove(ctx context.Context, id uint64) error {
+func (op *memberOperation) remove(ctx context.Context, id uint64) error {
 	planRemoval := func(g *memberGroup, m raft.Membership) (_ *raft.Change, done bool, _ error) {
 		if m.Removed[id] {
 			return nil, true, nil
 		}
 		if m.IsVoter(id) {
-			if err := c.prepareVoterRemoval(ctx, g, m, id); err != nil {
+			if err := op.prepareVoterRemoval(ctx, g, m, id); err != nil {
 				return nil, false, err
 			}
 		}
-		c.waitingFor = fmt.Sprintf("replica %d to be removed", id)
+		op.waitingFor = fmt.Sprintf("replica %d to be removed", id)
 		return &raft.Change{Kind: raft.RemoveMember, Replica: id}, false, nil
 	}
-	for _, g := range c.order {
-		switch err := c.run(ctx, g, planRemoval); {
-		case id == c.roster.ReplicaID() && errors.Is(err, raft.ErrRemovedFromGroup):
+	for _, g := range op.order {
+		switch err := op.run(ctx, g, planRemoval); {
+		case id == op.roster.ReplicaID() && errors.Is(err, raft.ErrRemovedFromGroup):
 			continue // this replica may still be in the remaining groups
 		case err != nil:
 			return err
 		}
 	}
-	c.reportStep(id, locktype.StepRemoved)
+	op.reportStep(id, locktype.StepRemoved)
 	return nil
 }
 
 // prepareVoterRemoval checks that the group keeps a live quorum without the voter id. If that voter is the leader, it
 // tries to transfer leadership to another voter.
-func (c *memberChange) prepareVoterRemoval(ctx context.Context, g *memberGroup, m raft.Membership, id uint64) error {
+func (op *memberOperation) prepareVoterRemoval(ctx context.Context, g *memberGroup, m raft.Membership, id uint64) error {
 	// Do not probe the voter that is being removed. It is often dead, and would cost a timeout in each group.
 	others := slices.DeleteFunc(m.IDs(), func(other uint64) bool { return other == id })
-	alive := c.roster.local.Host().Alive(ctx, others)
+	alive := op.roster.local.Host().Alive(ctx, others)
 	if err := checkRemoveFromGroup(m, id, alive); err != nil {
 		return err
 	}
@@ -404,16 +404,16 @@ func (c *memberChange) prepareVoterRemoval(ctx context.Context, g *memberGroup, 
 }
 
 // awaitPromotion waits until the new replica is a voter in every group that has room for another voter.
-func (c *memberChange) awaitPromotion(ctx context.Context, id uint64) error {
-	c.setWaitingFor(id, "to be started")
-	return c.runAll(ctx, func(g *memberGroup, m raft.Membership) (_ *raft.Change, done bool, _ error) {
-		member, last := m.Member(id), g.Index == len(c.roster.groups)-1
+func (op *memberOperation) awaitPromotion(ctx context.Context, id uint64) error {
+	op.setWaitingFor(id, "to be started")
+	return op.runAll(ctx, func(g *memberGroup, m raft.Membership) (_ *raft.Change, done bool, _ error) {
+		member, last := m.Member(id), g.Index == len(op.roster.groups)-1
 		switch {
 		case member == nil:
 			return nil, false, fmt.Errorf("%w: %d, which another call removed meanwhile", errs.ErrNotMember, id)
 		case member.Voting:
 			if last {
-				c.reportStep(id, locktype.StepVotes) // promoted to voter
+				op.reportStep(id, locktype.StepVotes) // promoted to voter
 			}
 			return nil, true, nil
 		case len(m.Voters()) >= limits.MaxVoters:
@@ -421,10 +421,10 @@ func (c *memberChange) awaitPromotion(ctx context.Context, id uint64) error {
 		case member.NeverPromote: // configured never to become a voter
 			return nil, false, fmt.Errorf("%w: replica %d is a member, but will never become a voter: its Options.NonVoting is set", errs.ErrMember, id)
 		case m.Contacted[id]:
-			c.reportStep(id, locktype.StepStarted)
-			c.setWaitingFor(id, "to catch up")
+			op.reportStep(id, locktype.StepStarted)
+			op.setWaitingFor(id, "to catch up")
 		default:
-			c.setWaitingFor(id, fmt.Sprintf("to be started at %q with Options.Join", member.Address))
+			op.setWaitingFor(id, fmt.Sprintf("to be started at %q with Options.Join", member.Address))
 		}
 		return nil, false, nil
 	})

@@ -22,20 +22,21 @@ import (
 const (
 	// slowFactor is the ratio between this replica's delay and a peer's at which this replica counts as much slower.
 	slowFactor = 4
-	// minCooldown and maxCooldown bound the cooldown period, in units of UnreachableTimeout (the silence after which a
-	// replica counts as lost). A replica cools down after a handover: other replicas avoid giving it duties. The period
-	// doubles with each handover that closely follows the previous one.
-	minCooldown, maxCooldown = 10, 80
+	// minCooldownFactor and maxCooldownFactor bound the cooldown period, in units of UnreachableTimeout (the silence
+	// after which a replica counts as lost). A replica cools down after a handover: other replicas avoid giving it
+	// duties. The period doubles with each handover that closely follows the previous one.
+	minCooldownFactor, maxCooldownFactor = 10, 80
 )
 
 // A DelayMonitor measures this replica's scheduling and disk delays, and compares them with those that its peers
-// report. A replica whose scheduling delay exceeds a fixed threshold is called starved (of CPU).
+// report. A replica whose scheduling delay reaches proc.StarvationThreshold is called starved (of CPU). Any delay below
+// that threshold, including a disk delay, is too small to justify a handover.
 type DelayMonitor struct {
 	*proc.Env
 	local *local.Replica
 	dir   string     // this replica's data directory
 	probe *readProbe // tests whether this replica can complete linearizable reads
-	// SlowSignal is notified after each sample while Slow returns true.
+	// SlowSignal is notified after each sample while SlowerThanPeer returns true.
 	SlowSignal proc.Broadcast
 
 	mu       sync.Mutex                  // guards the fields below; no other lock is taken while it is held
@@ -48,9 +49,9 @@ type DelayMonitor struct {
 
 	cooldownBackoff       backoff.Exponential // yields the next cooldown period
 	cooldown, cooldownEnd time.Duration       // the cooldown period, and the process uptime at which it ends
-	handedOver            raft.Duty           // duties handed over during this cooldown
+	handedOverDuties      raft.Duty           // bit set of the duties handed over during this cooldown
 	handoverAt            time.Duration       // process uptime at the latest handover
-	slowedBy              raft.Duty           // duties that proved to be the cause: the replica recovered after their handover
+	slowdownCauses        raft.Duty           // bit set of the duties that made this replica slow: it recovered after their handover
 }
 
 // RecordSync is called by the engine with the duration of each write to the log.
@@ -60,10 +61,11 @@ func (d *DelayMonitor) RecordSync(took time.Duration) {
 	d.syncSum, d.syncs = d.syncSum+took, d.syncs+1
 }
 
-// run samples the delays and reports them to the peers until the node stops. It calls onChange when the result of Slow
-// changes. It samples infrequently while delays are low, because each sample wakes an idle replica.
+// run samples the delays and reports them to the peers until the node stops. It calls onChange when the result of
+// SlowerThanPeer changes. SleepAndSample measures the scheduling delay as it sleeps. The loop samples infrequently
+// while delays are low, because each sample wakes an idle replica.
 func (d *DelayMonitor) run(onChange func(slow bool)) {
-	const reportWakeups = 4 // how many scheduling delays a peer's report may incur before it counts as outdated
+	const reportWakeups = 4 // goroutine wakeups that deliver a report; under CPU starvation, Slack allows time for each
 	var diskStall time.Duration
 	for interval := d.UnreachableTimeout() / 6; d.SleepAndSample(interval); {
 		before := diskStall
@@ -74,12 +76,13 @@ func (d *DelayMonitor) run(onChange func(slow bool)) {
 			return id == d.ReplicaID() || r.Age > 2*d.UnreachableTimeout()+d.Scheduling.Slack(reportWakeups)
 		})
 		report, changed := d.observe(d.Scheduling.Delays(), peers, interval, d.Uptime())
-		report.Stall, report.ReadStall = diskStall, d.probe.starvedFor()
+		report.Stall = diskStall
+		report.ReadStall = d.probe.timeStarvedOfCPU() // how long linearizable reads have failed for lack of CPU
 		d.local.Host().ReportDelays(report)
 		if changed {
-			onChange(d.Slow())
+			onChange(d.SlowerThanPeer())
 		}
-		if d.Slow() {
+		if d.SlowerThanPeer() {
 			d.SlowSignal.Notify()
 		}
 		if interval = d.UnreachableTimeout() / 6; report.Total() >= proc.StarvationThreshold {
@@ -88,9 +91,9 @@ func (d *DelayMonitor) run(onChange func(slow bool)) {
 	}
 }
 
-// observe records a sample. It returns the report for the peers, and whether the result of Slow has changed. A replica
-// compares its own median delays with the upper estimates that its peers report, so noise on either side discourages a
-// handover.
+// observe records a sample. It returns the report for the peers, and whether the result of SlowerThanPeer has changed.
+// A replica compares its own median delays with the upper estimates that its peers report, so noise on either side
+// discourages a handover.
 func (d *DelayMonitor) observe(scheduling *proc.DelayFilter, peers map[uint64]raft.DelayReport, interval, now time.Duration) (report raft.Delays, changed bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -101,20 +104,21 @@ func (d *DelayMonitor) observe(scheduling *proc.DelayFilter, peers map[uint64]ra
 	}
 	d.medians, d.peers = raft.Delays{Scheduling: scheduling.Median(), Sync: d.syncTime.Median()}, peers
 	slower := len(d.fasterPeersLocked(raft.DutyLeader|raft.DutySlots)) > 0
-	// Skip the sample if this replica looks slower only because of old write durations. Otherwise the sample counts
-	// toward SustainTime with the time that it covers, which is the interval plus an allowance for scheduling delay.
+	// Skip the sample if this replica looks slower only because of old write durations. Otherwise pass it to d.slow,
+	// which changes only after the samples have agreed for SustainTime. Each sample counts as the interval plus an
+	// allowance for scheduling delay.
 	if synced || !slower || d.medians.Scheduling >= proc.StarvationThreshold {
 		changed = d.slow.Observe(slower, proc.SampleWeight(interval, d.medians.Scheduling), d.SustainTime())
 	}
 	switch {
 	case now >= d.cooldownEnd:
-		d.handedOver, d.slowedBy = 0, 0
+		d.handedOverDuties, d.slowdownCauses = 0, 0
 	case slower:
 		d.cooldownEnd = now + d.cooldown
 	case now-d.handoverAt <= d.UnreachableTimeout():
-		d.slowedBy = d.handedOver
+		d.slowdownCauses = d.handedOverDuties
 	}
-	return raft.Delays{Scheduling: scheduling.Upper(), Sync: d.syncTime.Upper(), CoolingDown: now < d.cooldownEnd, SlowedBy: d.slowedBy}, changed
+	return raft.Delays{Scheduling: scheduling.Upper(), Sync: d.syncTime.Upper(), CoolingDown: now < d.cooldownEnd, SlowedBy: d.slowdownCauses}, changed
 }
 
 // fasterPeersLocked returns the peers that are not starved and would perform one of the duties much faster. Disk delay
@@ -122,23 +126,23 @@ func (d *DelayMonitor) observe(scheduling *proc.DelayFilter, peers map[uint64]ra
 func (d *DelayMonitor) fasterPeersLocked(duties raft.Duty) (ids []uint64) {
 	muchSlower := func(own, other time.Duration) bool { return own >= proc.StarvationThreshold && own >= slowFactor*other }
 	for id, r := range d.peers {
-		leads := duties&raft.DutyLeader != 0 && muchSlower(d.medians.Total(), r.Total())
-		owns := duties&raft.DutySlots != 0 && muchSlower(d.medians.Scheduling, r.Scheduling)
-		if r.Scheduling < proc.StarvationThreshold && (leads || owns) {
+		fasterAsLeader := duties&raft.DutyLeader != 0 && muchSlower(d.medians.Total(), r.Total())
+		fasterAsSlotOwner := duties&raft.DutySlots != 0 && muchSlower(d.medians.Scheduling, r.Scheduling)
+		if r.Scheduling < proc.StarvationThreshold && (fasterAsLeader || fasterAsSlotOwner) {
 			ids = append(ids, id)
 		}
 	}
 	return ids
 }
 
-// Slow reports whether this replica has been much slower than a peer for at least d.SustainTime.
-func (d *DelayMonitor) Slow() bool {
+// SlowerThanPeer reports whether this replica has been much slower than a peer for at least d.SustainTime.
+func (d *DelayMonitor) SlowerThanPeer() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.slow.On
 }
 
-// TransferTargets returns the candidates that should take over a duty now. It preserves their order, except that
+// FasterCandidates returns the candidates that should take over a duty now. It preserves their order, except that
 // replicas that are cooling down come last. It returns nil if this replica is not slow, or if the duty itself recently
 // slowed down another replica, because it would slow down the next replica too.
 func (d *DelayMonitor) TransferTargets(duty raft.Duty, candidates []uint64) []uint64 {
@@ -166,13 +170,13 @@ func (d *DelayMonitor) RecordHandover(duty raft.Duty) {
 	defer d.mu.Unlock()
 	switch {
 	case now < d.cooldownEnd: // still cooling down: the same slowdown caused another handover
-	case d.cooldown > 0 && now < d.cooldownEnd+maxCooldown*d.UnreachableTimeout():
+	case d.cooldown > 0 && now < d.cooldownEnd+maxCooldownFactor*d.UnreachableTimeout():
 		d.cooldown = d.cooldownBackoff.Next()
 	default:
-		d.cooldownBackoff = backoff.Exponential{Min: minCooldown * d.UnreachableTimeout(), Max: maxCooldown * d.UnreachableTimeout()}
+		d.cooldownBackoff = backoff.Exponential{Min: minCooldownFactor * d.UnreachableTimeout(), Max: maxCooldownFactor * d.UnreachableTimeout()}
 		d.cooldown = d.cooldownBackoff.Next()
 	}
-	d.cooldownEnd, d.handedOver, d.handoverAt = now+d.cooldown, d.handedOver|duty, now
+	d.cooldownEnd, d.handedOverDuties, d.handoverAt = now+d.cooldown, d.handedOverDuties|duty, now
 }
 
 // ShouldAvoid reports whether a replica, which may be this one, is starved or cooling down. It returns false for a

@@ -12,8 +12,8 @@ import (
 // A replica whose disk hangs neither sends nor answers heartbeats, which looks like a network failure from both sides.
 // This file detects the stall, so that logs and health reports name the disk as the cause.
 
-// pendingWrite returns how long the Raft engine's write in progress has waited for the disk. It excludes the time
-// during which the process was not scheduled.
+// pendingWrite returns how long the Raft engine's write in progress has waited for the disk. It subtracts the longest
+// recent wait for a CPU, so that a starved process does not blame its disk.
 func (d *DelayMonitor) pendingWrite() time.Duration {
 	return max(d.local.Host().PendingWrite()-d.Scheduling.MaxDelay(), 0)
 }
@@ -42,11 +42,11 @@ func (m *Monitor) stallMessage(pending time.Duration) string {
 
 func roundStall(d time.Duration) time.Duration { return d.Round(100 * time.Millisecond) }
 
-// markDiskStalled rewrites h to name a stalled disk as the cause of an outage, and reports whether it did. If h already
-// shows no quorum, a stall of one election timeout suffices. Otherwise the stall must have lasted two thirds of
-// UnreachableTimeout. A stalled replica applies no entries, so the limit is the same as for a replica that has no
-// leader (see checkQuorum).
-func (m *Monitor) markDiskStalled(h *locktype.Health) bool {
+// markIfDiskStalled checks for a stalled disk, and reports whether it found one. If so, it rewrites h to name the disk
+// as the cause, at HealthNoMajority, the level of a replica that cannot serve lock calls. If h already has that level,
+// a stall of one election timeout suffices. Otherwise the stall must have lasted two thirds of UnreachableTimeout.
+// checkQuorum tolerates a missing leader for equally long, and in both cases the replica applies no entries.
+func (m *Monitor) markIfDiskStalled(h *locktype.Health) bool {
 	pending, limit := m.Delays.pendingWrite(), m.UnreachableTimeout()*2/3
 	if h.Level == locktype.HealthNoMajority {
 		limit = m.ElectionTimeout

@@ -40,8 +40,7 @@ func (ro *Roster) historyLoop() {
 		}
 		ro.history.observe(m)
 		interval := MemberPollInterval
-		// A promotion is expected if there is room for a voter, and a non-voter is not configured to stay one
-		// (NonVoting).
+		// A promotion is expected if there is room for a voter, and some non-voter may be promoted.
 		if len(m.Voters()) < limits.MaxVoters && slices.ContainsFunc(m.Members, func(x raft.Member) bool { return !x.Voting && !x.NeverPromote }) {
 			interval = ro.ElectionTimeout / 4
 		}

@@ -31,7 +31,7 @@ func (ro *Roster) TransferLeadership(ctx context.Context, target uint64, indexes
 	}); err != nil {
 		return err
 	}
-	// If this process is starved of CPU, Slack adds one scheduling delay for each goroutine wakeup in a transfer.
+	// Slack extends the timeout while this process is starved of CPU.
 	transferCtx, cancel := ro.Clock.WithTimeout(ctx, ro.ElectionTimeout+ro.Scheduling.Slack(transferWakeups))
 	defer cancel()
 	err := proc.Parallel(chosen, func(g *memberGroup) error { return g.engine().Transfer(transferCtx, target) })
@@ -62,10 +62,10 @@ func (g *memberGroup) tryTransfer(ctx context.Context, target uint64) error {
 	return nil
 }
 
-// resignIfHaltedLoop gives up leadership if this replica has halted at a feature level (log format version) that it
-// does not support, because as the leader it would never expire a session. The replica continues to vote and store the
-// log until it is closed.
-func (ro *Roster) resignIfHaltedLoop() {
+// resignOnUnsupportedLevelLoop gives up leadership if this replica has halted at a feature level (log format version)
+// that it does not support, because as the leader it would never expire a session. The replica continues to vote and
+// store the log until it is closed.
+func (ro *Roster) resignOnUnsupportedLevelLoop() {
 	<-ro.Ctx.Done() // a halt or a failure cancels Ctx, whereas only Close cancels CloseCtx
 	for errors.Is(ro.Err(), errs.ErrFormat) && ro.CloseCtx.Err() == nil {
 		for _, g := range ro.ledGroups() {

@@ -25,20 +25,20 @@ const firstGroup = 0
 // group, transfers leadership, and raises the feature level (the version of the log format that is in use).
 type Roster struct {
 	*proc.Env
-	local          *local.Replica
-	monitor        *Monitor
-	groups         []*memberGroup
-	membersChanged chan struct{}  // signaled when the membership may have changed
-	leaveNotice    chan struct{}  // signaled when another replica has announced its shutdown
-	transferWake   proc.Broadcast // notified when a replica announces its shutdown or a group's leader changes
-	diskID         [16]byte       // identifies this replica's data directory; set by Start
-	minLevel       byte           // a feature level that every member supports, or 0; set by Start
+	local               *local.Replica
+	monitor             *Monitor
+	groups              []*memberGroup
+	membersChanged      chan struct{}  // signaled when the membership may have changed
+	leaveNotice         chan struct{}  // signaled when another replica has announced its shutdown
+	leaderChangeOrLeave proc.Broadcast // notified when a group's leader changes or a replica announces its shutdown
+	diskID              [16]byte       // identifies this replica's data directory; set by Start
+	minLevel            byte           // a feature level that every member supports, or 0; set by Start
 
-	promoted        chan struct{} // closed once a replica with Options.Peers is a voter in every group
-	removalsChecked atomic.Bool   // the last check left no removal half finished across the groups; cleared by OnMembers
-	admissions      admissions    // join requests that this replica is handling
-	history         history       // recent membership changes, for Status
-	timeouts        retryTimeouts // adaptive timeouts of the roster's own requests
+	promoted          chan struct{} // closed once this replica is a voter in every group; used only with a peer list (see Start)
+	noPartialRemovals atomic.Bool   // no member is removed from only some of the groups; false if that needs checking
+	admissions        admissions    // join requests that this replica is handling
+	history           history       // recent membership changes, for Status
+	timeouts          retryTimeouts // adaptive timeouts of the roster's own requests
 }
 
 // NewRoster returns the roster of a replica. The roster is idle until Start is called.
@@ -52,26 +52,26 @@ func NewRoster(lr *local.Replica, monitor *Monitor) *Roster {
 }
 
 // Start starts the roster's background goroutines. With Options.Peers (the addresses of all intended voters), these
-// also keep the membership in line with that list. A replica that joined with an empty data directory then runs a
-// healer, which promotes it to voter and removes the members that it replaces.
+// also keep the membership in line with that list. A replica that joined with an empty data directory then also
+// promotes itself to voter and removes the members that it replaces.
 func (ro *Roster) Start(id raft.Identity, cfg *replica.Config) {
 	ro.diskID, ro.minLevel = id.DiskID, id.MinLevel
 	wantsPromotion := len(cfg.Members) == 0 && len(cfg.Peers) == 0 && !cfg.NonVoting
 	if len(cfg.Peers) > 0 {
 		list := &peerList{Roster: ro, peers: cfg.Peers}
-		h := &healer{Roster: ro, list: list, replaces: id.Replaces}
+		promoter := &selfPromoter{Roster: ro, list: list, replaces: id.Replaces}
 		if id.Initial {
-			h.markReady()
+			promoter.markReady()
 		} else {
 			ro.monitor.notReadyReason.Store(&replica.WaitStatus{Reason: fmt.Sprintf("catching up as replica %d", ro.ReplicaID())})
-			ro.Goroutines.Go(h.run)
+			ro.Goroutines.Go(promoter.run)
 		}
 		ro.Goroutines.Go(ro.historyLoop)
 		ro.Goroutines.Go(list.reconcileLoop)
 	}
 	ro.Goroutines.Go(func() { ro.memberLoop(wantsPromotion) })
 	ro.Goroutines.Go(ro.levelLoop)
-	ro.Goroutines.Go(ro.resignIfHaltedLoop)
+	ro.Goroutines.Go(ro.resignOnUnsupportedLevelLoop)
 	ro.Goroutines.Go(ro.transferIfSlowLoop)
 }
 
@@ -79,17 +79,17 @@ func (ro *Roster) Start(id raft.Identity, cfg *replica.Config) {
 func (ro *Roster) OnMembers() {
 	proc.Signal(ro.membersChanged)
 	proc.Signal(ro.history.membersChanged)
-	ro.removalsChecked.Store(false)
+	ro.noPartialRemovals.Store(false)
 }
 
 // OnLeaveNotice is called by the engine when another replica announces that it is shutting down.
 func (ro *Roster) OnLeaveNotice() {
 	proc.Signal(ro.leaveNotice)
-	ro.transferWake.Notify()
+	ro.leaderChangeOrLeave.Notify()
 }
 
 // OnLeader is called when the leader of a group has changed.
-func (ro *Roster) OnLeader() { ro.transferWake.Notify() }
+func (ro *Roster) OnLeader() { ro.leaderChangeOrLeave.Notify() }
 
 // ledGroups returns the groups that this replica leads.
 func (ro *Roster) ledGroups() (groups []*memberGroup) {
@@ -99,15 +99,15 @@ func (ro *Roster) ledGroups() (groups []*memberGroup) {
 	return groups
 }
 
-// memberLoop logs each new configuration risk (see Status.Warnings). If wantsVote is set, it also promotes this replica
-// to voter as soon as the cluster has fewer than the maximum number of voters.
+// memberLoop logs each new configuration risk (see Status.Warnings). If wantsPromotion is set, it also promotes this
+// replica to voter as soon as the cluster has fewer than the maximum number of voters.
 func (ro *Roster) memberLoop(wantsPromotion bool) {
 	if ro.local.Manager.Ready(ro.Ctx) != nil { // blocks until startup is complete, and fails if the node stops
 		return
 	}
 	var warned []risk
-	logged := "" // the promotion error that was logged last
-	for interval := time.Duration(0); ro.Sleep(interval, ro.membersChanged); {
+	logged := ""                                                               // the promotion error that was logged last
+	for interval := time.Duration(0); ro.Sleep(interval, ro.membersChanged); { // wakes early on a change; false at shutdown
 		interval = MemberPollInterval
 		risks := ro.monitor.risks(ro.groups[firstGroup].engine().Members())
 		for _, risk := range risks {
@@ -142,7 +142,8 @@ func (ro *Roster) List(ctx context.Context) ([]locktype.Member, error) {
 	}
 	var m raft.Membership
 	if g := ro.groups[firstGroup]; protocol.StaleAllowed(ctx) {
-		for id, address := range g.engine().Members() { // the voters only, from local state
+		knownVoters := g.engine().Members()
+		for id, address := range knownVoters {
 			m.Members = append(m.Members, raft.Member{ID: id, Address: address, Zone: ro.local.Host().Zone(id), Voting: true})
 		}
 	} else if known, err := g.membership(ctx); err != nil {
@@ -170,8 +171,8 @@ type memberGroup struct {
 
 func (g *memberGroup) engine() raft.Engine { return g.roster.local.Engine(g.Index) }
 
-// membership performs a linearizable read of the group's membership, with retries. It returns raft.ErrRemovedFromGroup if this
-// replica has been removed from the group.
+// membership performs a linearizable read of the group's membership, with retries. It returns raft.ErrRemovedFromGroup
+// if this replica has been removed from the group.
 func (g *memberGroup) membership(ctx context.Context) (m raft.Membership, err error) {
 	left := false
 	err = g.RetryRead(ctx, func(attemptCtx context.Context) (err error) {

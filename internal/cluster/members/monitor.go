@@ -35,18 +35,18 @@ type Monitor struct {
 	lastHealth      atomic.Pointer[locktype.Health]
 	blockedReadDone atomic.Pointer[chan struct{}] // closed when a status read that hung on a stalled disk returns; see status.go
 
-	notReadyReason atomic.Pointer[replica.WaitStatus] // why a replica with Options.Peers is not a voter yet; otherwise nil
-	warnWaitAt     time.Duration                      // uptime at which to warn if notReadyReason is unchanged, or 0; used only by SetWaitStatus
-	hasPeerList    bool                               // Options.Peers, the list of the intended voters' addresses, is set
-	advice         atomic.Value                       // string: the engine's latest advice on recovering a quorum
-	peersWarning   atomic.Value                       // string: how the members differ from Options.Peers, and what to do about it
+	notReadyReason   atomic.Pointer[replica.WaitStatus] // why a replica with Options.Peers is not a voter yet; otherwise nil
+	warnWaitAt       time.Duration                      // uptime at which to warn if notReadyReason is unchanged, or 0; used only by SetWaitStatus
+	hasPeerList      bool                               // Options.Peers, the list of the intended voters' addresses, is set
+	advice           atomic.Value                       // string: the engine's latest advice on recovering a quorum
+	peerListMismatch atomic.Value                       // string: how the members' addresses differ from Options.Peers, and what to do about it
 }
 
 // NewMonitor returns the monitor of a replica with the given configuration.
 func NewMonitor(lr *local.Replica, cfg *replica.Config) *Monitor {
 	m := &Monitor{Env: lr.Env, local: lr, address: cfg.Address, dir: cfg.Dir, loggedWaiting: make(map[uint64]bool), probe: readProbe{local: lr}}
 	if m.hasPeerList = len(cfg.Peers) > 0; m.hasPeerList {
-		m.notReadyReason.Store(&replica.WaitStatus{Reason: "asking the listed addresses for a cluster"})
+		m.notReadyReason.Store(&replica.WaitStatus{Reason: "looking for a cluster at the listed addresses"})
 	}
 	m.Delays = &DelayMonitor{Env: lr.Env, local: lr, dir: cfg.Dir, probe: &m.probe}
 	m.quorum.leaderless = make(chan struct{}, 1)
@@ -55,7 +55,8 @@ func NewMonitor(lr *local.Replica, cfg *replica.Config) *Monitor {
 }
 
 // Start starts the monitor's background goroutines. onOutage is called, with no lock held, when an outage starts or
-// ends or its set of unreachable voters changes. onSlow is called when the result of DelayMonitor.Slow changes.
+// ends or its set of unreachable voters changes. onSlow is called when the result of DelayMonitor.SlowerThanPeer
+// changes.
 func (m *Monitor) Start(onOutage func(), onSlow func(slow bool)) {
 	m.onOutage = onOutage
 	m.Goroutines.Go(m.quorumLoop)
@@ -93,8 +94,7 @@ func (m *Monitor) Poll() locktype.Health {
 	return m.health()
 }
 
-// OnQuorum implements health.Source. It is called after each poll that found a quorum, and logs the replicas that wait
-// to be added.
+// OnQuorum implements health.Source. It logs the replicas that wait to be added.
 func (m *Monitor) OnQuorum() { m.logWaitingReplicas() }
 
 // Voters returns the health of each voter. A voter is unreachable after UnreachableTimeout without contact, or after an
@@ -130,12 +130,13 @@ func (m *Monitor) voterHealth() (all []locktype.ReplicaHealth, roundTrip time.Du
 		}
 		all = append(all, r)
 	}
+	// This replica counts itself as unreachable if its own reads keep failing for lack of CPU.
 	if self := slices.Index(ids, m.ReplicaID()); self >= 0 && !m.isIsolated(all) {
-		if err := stallError(raft.Delays{ReadStall: m.probe.starvedFor()}); err != nil {
+		if err := stallError(raft.Delays{ReadStall: m.probe.timeStarvedOfCPU()}); err != nil {
 			all[self].Reachable, all[self].Err = false, err
 		}
 	}
-	return all, contacts[m.ReplicaID()].RoundTrip
+	return all, contacts[m.ReplicaID()].RoundTrip // each contact's RoundTrip is between that replica and the leader
 }
 
 // isIsolated reports whether there are other voters and none of them is in contact. In that case this replica's reads
@@ -151,7 +152,7 @@ func (m *Monitor) lagError(id uint64, c raft.Contact, reachable bool) error {
 	switch err := m.Delays.peerStallError(id); {
 	case err != nil || !reachable:
 		return err
-	case c.CatchingUp != "":
+	case c.CatchingUp != "": // the text describes a long snapshot transfer to the voter
 		return errors.New(c.CatchingUp)
 	case c.RoundTrip > 0: // it is set only if it is too long
 		return fmt.Errorf("its round trip of %v is %w of %v", c.RoundTrip.Round(m.ElectionTimeout/10), errDistant, m.ElectionTimeout)
@@ -179,10 +180,11 @@ func inContact(r locktype.ReplicaHealth) bool {
 
 // health computes the health that Status reports, and caches it in lastHealth. The caller must not hold m.Mu.
 func (m *Monitor) health() locktype.Health {
-	silence, now := max(m.local.Manager.SinceContact(), m.probe.cutOffFor()), m.Clock.Now().Round(0)
+	silence, now := max(m.local.Manager.SinceContact(), m.probe.timeWithoutQuorum()), m.Clock.Now().Round(0)
 	voters, roundTrip := m.voterHealth()
 	silence = max(silence, roundTrip) // a response slower than UnreachableTimeout counts as no response
-	catchingUp, quorumLost := m.local.Host().CatchingUp(), m.QuorumContext().Err() != nil
+	catchingUp := m.local.Host().CatchingUp()
+	quorumLost := m.QuorumContext().Err() != nil // the context is canceled while there is no quorum
 	leaderless := silence >= m.UnreachableTimeout() || quorumLost && !catchingUp
 	h := health.Assess(voters, m.local.Manager.IsReady() && !quorumLost, leaderless, now.Add(-silence), now)
 	if h.Level == locktype.HealthNoMajority && !leaderless && quorumInContact(voters) {
@@ -218,13 +220,13 @@ func (m *Monitor) markFailedIfStopped(h *locktype.Health) bool {
 // have lost their disks.
 func (m *Monitor) explain(h *locktype.Health) {
 	advice, _ := m.advice.Load().(string)
-	switch w, grace := m.notReadyReason.Load(), m.local.GraceLeft(); {
-	case m.markDiskStalled(h):
-	case grace > 0 && m.local.Manager.AllGroupsInContact():
+	switch w, graceLeft := m.notReadyReason.Load(), m.local.GraceLeft(); {
+	case m.markIfDiskStalled(h):
+	case graceLeft > 0 && m.local.Manager.AllGroupsInContact():
 		h.Level, h.Since = locktype.HealthStarting, time.Time{}
-		h.Summary = fmt.Sprintf("a new cluster grants no locks for another %v, in case an earlier cluster's leases are still running", grace.Truncate(time.Second)+time.Second)
+		h.Summary = fmt.Sprintf("a new cluster grants no locks for another %v, in case an earlier cluster's leases are still running", graceLeft.Truncate(time.Second)+time.Second)
 	case w != nil && h.Voters == 0 && advice != "":
-		h.Level, h.Summary = locktype.HealthNoMajority, w.Reason+", but too few voters answer. "+advice
+		h.Level, h.Summary = locktype.HealthNoMajority, w.Reason+", but too few voters respond. "+advice
 	case w != nil && h.Voters == 0:
 		if h.Level, h.Summary = locktype.HealthStarting, w.Reason; w.NoQuorum {
 			h.Level = locktype.HealthNoMajority
@@ -284,7 +286,7 @@ func (m *Monitor) NoQuorum() error {
 // clients learn which voters are unreachable.
 func (m *Monitor) updateOutage() {
 	var outage *locktype.NoQuorumError
-	if m.local.Manager.SinceContact() >= m.UnreachableTimeout()/2 { // no leader at two consecutive polls
+	if m.local.Manager.SinceContact() >= m.UnreachableTimeout()/2 { // longer than the poll interval, so two polls have seen no leader
 		errors.As(m.NoQuorum(), &outage)
 	}
 	before := m.local.Manager.SetOutage(outage)
@@ -298,21 +300,23 @@ func (m *Monitor) updateOutage() {
 
 // logWaitingReplicas logs, once each, the replicas that have connected to this replica but are not members.
 func (m *Monitor) logWaitingReplicas() {
-	voters, connected := m.local.Engine(firstGroup).Members(), m.local.Host().ElectionTimeouts() // has an entry for each peer that has connected
-	maps.DeleteFunc(connected, func(id uint64, _ time.Duration) bool {
+	voters := m.local.Engine(firstGroup).Members()
+	connectedPeers := m.local.Host().ElectionTimeouts() // only the keys matter: each peer reports its timeout when it connects
+	maps.DeleteFunc(connectedPeers, func(id uint64, _ time.Duration) bool {
 		_, isVoter := voters[id]
 		return isVoter || m.loggedWaiting[id]
 	})
-	if len(connected) == 0 {
+	if len(connectedPeers) == 0 {
 		return
 	}
-	ctx, cancel := m.Clock.WithTimeout(m.Ctx, m.ElectionTimeout+m.Scheduling.Slack(raft.ReadWakeups))
+	starvationAllowance := m.Scheduling.Slack(raft.ReadWakeups) // 0 unless this process is starved of CPU
+	ctx, cancel := m.Clock.WithTimeout(m.Ctx, m.ElectionTimeout+starvationAllowance)
 	defer cancel()
 	membership, err := m.local.Engine(firstGroup).Membership(ctx)
 	if err != nil {
 		return // the next poll retries
 	}
-	for id := range connected {
+	for id := range connectedPeers {
 		if m.loggedWaiting[id] = true; membership.Member(id) != nil || membership.Removed[id] {
 			continue
 		}
@@ -326,7 +330,8 @@ func (m *Monitor) logWaitingReplicas() {
 	}
 }
 
-// WarnNoQuorum implements health.Source. It logs that no lock can be acquired.
+// WarnNoQuorum implements health.Source. It logs that no lock can be acquired. Its advice names Options.Contacts, which
+// lists additional addresses to dial and does not affect the membership.
 func (m *Monitor) WarnNoQuorum(h *locktype.Health) {
 	text := "nothing can be locked"
 	if !m.local.Manager.IsReady() && h.Voters > 0 && !m.hasPeerList && m.Delays.diskStall() == 0 {

@@ -21,17 +21,18 @@ type peerList struct {
 }
 
 // reconcileLoop periodically completes removals that reached only some Raft groups, and removes unlisted voters. It
-// polls because no event signals that a replica has gone silent or has a new list. It sends no messages while the
-// members match the list.
+// polls because no event signals that a replica has stopped responding or has a new list. It sends no messages while
+// the members match the list.
 func (l *peerList) reconcileLoop() {
 	if l.local.Manager.Ready(l.Ctx) != nil { // blocks until startup is complete, and fails if the node stops
 		return
 	}
 	for l.Sleep(l.UnreachableTimeout()) {
-		// A membership change clears the flag. It is set before the check, so that a concurrent change is not missed.
-		if !l.removalsChecked.Swap(true) {
+		// Every membership change clears noPartialRemovals. Set it before calling finishRemovals, so that a change
+		// during that call is not missed.
+		if !l.noPartialRemovals.Swap(true) {
 			if err := l.finishRemovals(); err != nil {
-				l.removalsChecked.Store(false)
+				l.noPartialRemovals.Store(false)
 				l.Log.Debug("membership change failed, will retry", "err", err)
 			}
 		}
@@ -39,24 +40,24 @@ func (l *peerList) reconcileLoop() {
 		if err := l.shrink(); err != nil {
 			warning = err.Error()
 		}
-		l.monitor.peersWarning.Store(warning)
+		l.monitor.peerListMismatch.Store(warning)
 	}
 }
 
-// newRemoval returns a memberChange that changes the first group last. Status reports that group's voters, and polling
-// Status is the only way to wait for an automatic removal. So the voter must stay in the first group until no other
-// group counts it.
-func (l *peerList) newRemoval() *memberChange {
-	c := l.newChange()
-	c.order = slices.Clone(c.order)
-	slices.Reverse(c.order)
-	return c
+// newRemoval returns a memberOperation that changes the first group last. Status reports that group's voters, and
+// polling Status is the only way to wait for an automatic removal. So the voter must stay in the first group until no
+// other group counts it.
+func (l *peerList) newRemoval() *memberOperation {
+	op := l.newOperation()
+	op.order = slices.Clone(op.order)
+	slices.Reverse(op.order)
+	return op
 }
 
 // finishRemovals completes the removal of every member that only some groups have removed. Such a member can never
 // become ready again, but learns of its removal only when all groups have removed it.
 func (l *peerList) finishRemovals() error {
-	all, err := l.newChange().readMemberships(l.Ctx, noRemoval)
+	all, err := l.newOperation().readMemberships(l.Ctx, mustReadAllGroups)
 	if err != nil {
 		return err
 	}
@@ -68,16 +69,17 @@ func (l *peerList) finishRemovals() error {
 	return err
 }
 
-// finishRemoval removes a member from the groups that still have it. It keeps a silent voter in a group that already
-// has fewer voters than listed addresses, so that the group does not end up two voters short.
+// finishRemoval removes a member from the groups that still have it. The exception is an unresponsive voter in a group
+// that already has fewer voters than listed addresses. It stays until a joining replica has become a voter there, so
+// that the group never lacks two of its intended voters.
 func (l *peerList) finishRemoval(id uint64) error {
-	c, alive := l.newRemoval(), l.local.Host().Alive(l.Ctx, []uint64{id})[id]
-	return c.runAll(l.Ctx, func(g *memberGroup, m raft.Membership) (_ *raft.Change, done bool, _ error) {
+	op, alive := l.newRemoval(), l.local.Host().Alive(l.Ctx, []uint64{id})[id]
+	return op.runAll(l.Ctx, func(g *memberGroup, m raft.Membership) (_ *raft.Change, done bool, _ error) {
 		if m.IsVoter(id) {
 			if !alive && len(m.Voters()) < len(l.peers) {
 				return nil, false, fmt.Errorf("replica %d does not respond, and the only voters are %v", id, m.Voters())
 			}
-			if err := c.prepareVoterRemoval(l.Ctx, g, m, id); err != nil {
+			if err := op.prepareVoterRemoval(l.Ctx, g, m, id); err != nil {
 				return nil, false, err
 			}
 		}
@@ -128,19 +130,19 @@ func (l *peerList) removableVoters(m raft.Membership) ([]uint64, error) {
 		_, answered := lists[id]
 		return answered || alive[id]
 	}
-	surplus := fmt.Sprintf("replicas %v vote, but are not in Peers", unlisted)
+	errPrefix := fmt.Sprintf("replicas %v are voters, but are not in Peers", unlisted)
 	for _, id := range voters {
 		if id != l.ReplicaID() && isRunning(id) && !slices.Contains(unlisted, id) && !sameAddresses(l.peers, lists[id]) {
-			return nil, fmt.Errorf("%s: restart the replica at %s with the same Peers and release as this replica", surplus, peer.Printable(m.Member(id).Address))
+			return nil, fmt.Errorf("%s: restart the replica at %s with the same Peers and software version as this replica", errPrefix, peer.Printable(m.Member(id).Address))
 		}
 	}
 	switch i := slices.IndexFunc(unlisted, isRunning); {
 	case i < 0:
 		return unlisted, nil
 	case !isQuorum(len(voters)-len(unlisted), len(voters)):
-		return nil, fmt.Errorf("%s, and the quorum needs them: run `quorumlock members remove %d` while that replica is still running", surplus, unlisted[i])
+		return nil, fmt.Errorf("%s, and the quorum needs them: run `quorumlock members remove %d` while that replica is still running", errPrefix, unlisted[i])
 	default:
-		return nil, fmt.Errorf("%s, and replica %d still runs at %s: stop it", surplus, unlisted[i], peer.Printable(m.Member(unlisted[i]).Address))
+		return nil, fmt.Errorf("%s, and replica %d still runs at %s: stop it", errPrefix, unlisted[i], peer.Printable(m.Member(unlisted[i]).Address))
 	}
 }
 

@@ -17,10 +17,10 @@ import (
 type quorumMonitor struct {
 	leaderless chan struct{} // signaled when a group loses its leader
 
-	mu              sync.Mutex      // guards the fields below; acquired before all other locks
-	leaderlessSince time.Duration   // uptime when a check first found no leader, or this replica awaiting a snapshot; else 0
-	ctx             context.Context // canceled when the quorum is lost, and replaced when it is restored
-	cancel          context.CancelCauseFunc
+	mu               sync.Mutex      // guards the fields below; acquired before all other locks
+	unavailableSince time.Duration   // process uptime since which this replica has lacked a leader or awaited a snapshot, or 0
+	ctx              context.Context // canceled when the quorum is lost, and replaced when it is restored
+	cancel           context.CancelCauseFunc
 }
 
 // noQuorumCtx is the already canceled quorum context of a replica that has never had a quorum.
@@ -57,19 +57,19 @@ func (m *Monitor) checkQuorum() (quorum context.Context, undecided bool) {
 	// All is well if every group has a leader that is in contact with a quorum. But a replica that is catching up
 	// (waiting for a snapshot) cannot serve calls, and so counts as having no leader.
 	if m.local.Manager.AllGroupsInContact() && !m.local.Host().CatchingUp() {
-		if q.leaderlessSince = 0; q.ctx.Err() != nil {
+		if q.unavailableSince = 0; q.ctx.Err() != nil {
 			q.ctx, q.cancel = context.WithCancelCause(context.Background())
 		}
 		return q.ctx, false
 	}
-	if q.leaderlessSince == 0 {
-		q.leaderlessSince = m.Uptime()
+	if q.unavailableSince == 0 {
+		q.unavailableSince = m.Uptime()
 	}
 	// Every live voter requests votes within half an election timeout, so by then this replica has heard from it. If
 	// too few have been heard, the quorum is lost. Otherwise the voters may be failing to elect a leader, or following
 	// one that this replica cannot reach, so the quorum counts as lost only after two thirds of UnreachableTimeout,
 	// which allows for several elections.
-	switch elapsed := m.Uptime() - q.leaderlessSince; {
+	switch elapsed := m.Uptime() - q.unavailableSince; {
 	case q.ctx.Err() != nil:
 	case elapsed >= m.UnreachableTimeout()*2/3, elapsed >= m.ElectionTimeout/2 && !m.recentQuorumContact():
 		q.cancel(m.NoQuorum())

@@ -9,9 +9,9 @@ import (
 )
 
 // A readProbe uses linearizable reads to test for a quorum in two cases where contact with a leader proves little.
-// First, leaders that receive responses too late keep stepping down and being reelected, so no single period without a
-// leader is long enough to count as an outage. Second, a replica that is starved of CPU extends its timeouts, and so
-// considers a leader alive for even longer.
+// First, if the followers' heartbeat responses arrive too late, leaders keep stepping down and being reelected. No
+// single period without a leader is then long enough to count as an outage. Second, a replica that is starved of CPU
+// extends its timeouts, and so considers a leader alive for even longer.
 type readProbe struct {
 	local *local.Replica
 
@@ -22,8 +22,8 @@ type readProbe struct {
 	ready     bool          // whether this replica was ready to serve lock calls at the start of the series
 }
 
-// starved reports whether scheduling delays could add half an election timeout to a read. Slack returns one such delay
-// for each goroutine wakeup in the read.
+// starved reports whether waiting for a CPU could add half an election timeout to a read. Scheduling.Slack estimates
+// that wait from the number of goroutine wakeups in a read.
 func (p *readProbe) starved() bool {
 	return p.local.Scheduling.Slack(raft.ReadWakeups) >= p.local.ElectionTimeout/2
 }
@@ -32,7 +32,8 @@ func (p *readProbe) starved() bool {
 // series continues until a read succeeds.
 func (p *readProbe) maybeStart() {
 	_, term := p.local.Engine(firstGroup).Leader()
-	ready, starved := p.local.Manager.IsReady(), p.local.Manager.Started() && p.starved()
+	sessionManager := p.local.Manager // it starts with the Raft engine, and is ready once it can serve lock calls
+	ready, starved := sessionManager.IsReady(), sessionManager.Started() && p.starved()
 	p.mu.Lock()
 	due := !p.running && (starved || ready && term != p.term)
 	// Restart the clock when the replica becomes ready, so that its wait for the first leader does not count as an
@@ -55,30 +56,30 @@ func (p *readProbe) run() {
 	p.running = false
 }
 
-// cutOffFor returns how long this replica seems to have been cut off from a quorum. That is how long the reads of a
-// ready replica have been failing, minus the slack for scheduling delay. It returns 0 if the term has not changed and
-// the process is not starved: the replica is then more likely catching up than cut off.
-func (p *readProbe) cutOffFor() time.Duration {
+// timeWithoutQuorum returns how long this replica seems to have been cut off from a quorum. That is how long the reads
+// of a ready replica have been failing, minus the slack for scheduling delay. It returns 0 if the term has not changed
+// and the process is not starved: the replica is then more likely catching up than cut off.
+func (p *readProbe) timeWithoutQuorum() time.Duration {
 	_, term := p.local.Engine(firstGroup).Leader()
-	pending, firstTerm := p.pending()
-	if pending == 0 || !p.local.Manager.IsReady() || !p.starved() && term == firstTerm {
+	failingFor, firstTerm := p.currentSeries()
+	if failingFor == 0 || !p.local.Manager.IsReady() || !p.starved() && term == firstTerm {
 		return 0
 	}
-	return pending - p.local.Scheduling.Slack(raft.ReadWakeups)
+	return failingFor - p.local.Scheduling.Slack(raft.ReadWakeups)
 }
 
-// starvedFor returns how long reads have been failing for lack of CPU. It returns 0 unless this process is starved, and
-// the reads have been failing for a third of UnreachableTimeout plus the slack for scheduling delay.
-func (p *readProbe) starvedFor() time.Duration {
-	if pending, _ := p.pending(); p.starved() && pending >= p.local.UnreachableTimeout()/3+p.local.Scheduling.Slack(raft.ReadWakeups) {
-		return pending
+// timeStarvedOfCPU returns how long reads have been failing for lack of CPU. It returns 0 unless this process is
+// starved, and the reads have been failing for a third of UnreachableTimeout plus the slack for scheduling delay.
+func (p *readProbe) timeStarvedOfCPU() time.Duration {
+	if failingFor, _ := p.currentSeries(); p.starved() && failingFor >= p.local.UnreachableTimeout()/3+p.local.Scheduling.Slack(raft.ReadWakeups) {
+		return failingFor
 	}
 	return 0
 }
 
-// pending returns the duration of the current series of reads and the term in which it started, or zeros if none is
-// running.
-func (p *readProbe) pending() (time.Duration, uint64) {
+// currentSeries returns the duration of the current series of reads and the term in which it started, or zeros if none
+// is running.
+func (p *readProbe) currentSeries() (elapsed time.Duration, firstTerm uint64) {
 	ready := p.local.Manager.IsReady()
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -14,8 +14,8 @@ type risk struct{ topic, message string }
 
 // risks returns the configuration risks that this replica can detect.
 func (m *Monitor) risks(voters map[uint64]string) (all []risk) {
-	peersWarning, _ := m.peersWarning.Load().(string) // how the members differ from the addresses in Options.Peers
-	for _, r := range []risk{{"zones", m.zoneRisk(voters)}, {"election timeouts", m.electionRisk()}, {"addresses", m.addressRisk()}, {"peers", peersWarning}} {
+	peerListMismatch, _ := m.peerListMismatch.Load().(string) // a warning if the members' addresses differ from Options.Peers
+	for _, r := range []risk{{"zones", m.zoneRisk(voters)}, {"election timeouts", m.electionRisk()}, {"addresses", m.addressRisk()}, {"peers", peerListMismatch}} {
 		if r.message != "" {
 			all = append(all, r)
 		}
@@ -51,7 +51,7 @@ func (m *Monitor) addressRisk() string {
 		if replica.IsLoopback(other) {
 			loopback = other
 		}
-		return fmt.Sprintf("replica %d is at %q and replica %d at %q: %q can be dialled on its own machine only",
+		return fmt.Sprintf("replica %d is at %q and replica %d at %q: %q can be dialed only from its own machine",
 			m.ReplicaID(), own, id, other, loopback)
 	}
 	return ""

@@ -9,17 +9,16 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
-// AwaitQuorumLossOrExpiry blocks until a replica that is shutting down can stop waiting for the cluster to close its
-// sessions. It returns true once no quorum remains that could close them, or once sessionsExpired returns true. It
+// AwaitQuorumLossOrSessionExpiry blocks until a replica that is shutting down can stop waiting for the cluster to close
+// its sessions. It returns true once no quorum remains that could close them, or once sessionsExpired returns true. It
 // returns false if ctx is done or the node stops first.
 //
 // A partitioned replica reaches no peer and has to keep waiting, because the partition may heal at any moment. So a
 // voter counts as stopped in only two cases. Either it sent a leave notice (announced its own shutdown), or it does not
 // respond while the voters that respond or sent a leave notice form a quorum. In the second case the unresponsive
-// voters are a minority. Even if they are only partitioned, they cannot form a quorum without voters that this replica
-// can see or that have shut down.
-func (ro *Roster) AwaitQuorumLossOrExpiry(ctx context.Context, sessionsExpired func() bool) bool {
-	silentSince := make(map[uint64]time.Duration) // for each voter, the ro.LeaseClock reading when it stopped responding
+// voters are a minority. So even if they are only partitioned, they cannot close the sessions on their own.
+func (ro *Roster) AwaitQuorumLossOrSessionExpiry(ctx context.Context, sessionsExpired func() bool) bool {
+	silentSince := make(map[uint64]time.Duration) // when each voter stopped responding, on the monotonic ro.LeaseClock
 	for ctx.Err() == nil {
 		if sessionsExpired() {
 			return true
@@ -36,7 +35,8 @@ func (ro *Roster) AwaitQuorumLossOrExpiry(ctx context.Context, sessionsExpired f
 			return true
 		}
 		// Bound the probe, because the timeout of Alive itself grows while no quorum responds, and would delay the
-		// checks above. Slack adds the CPU scheduling delays of a handshake.
+		// checks above. The probe handshakes with each voter, and Slack allows more time for that while this process is
+		// starved of CPU.
 		probeCtx, cancel := ro.Clock.WithTimeout(ctx, ro.UnreachableTimeout()/3+ro.Scheduling.Slack(raft.HandshakeWakeups))
 		alive := ro.local.Host().Alive(probeCtx, voters)
 		cancel()

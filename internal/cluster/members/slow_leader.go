@@ -13,8 +13,9 @@ const transferWakeups = 6
 // transferIfSlowLoop transfers the leadership of this replica's groups to faster replicas whenever this replica is
 // slow.
 func (ro *Roster) transferIfSlowLoop() {
-	// The backoff grows at most to the shortest cooldown that follows a successful handover.
-	retry := backoff.Exponential{Min: ro.ElectionTimeout, Max: minCooldown * ro.UnreachableTimeout()}
+	// After a successful handover, the other replicas avoid giving this one leadership for a cooldown period. The
+	// backoff after a failed handover grows at most to the shortest such period.
+	retry := backoff.Exponential{Min: ro.ElectionTimeout, Max: minCooldownFactor * ro.UnreachableTimeout()}
 	for {
 		select {
 		case <-ro.monitor.Delays.SlowSignal.Wait():
@@ -37,7 +38,7 @@ func (ro *Roster) transferIfSlowLoop() {
 func (g *memberGroup) transferToFaster() error {
 	ro, delays := g.roster, g.roster.monitor.Delays
 	candidates := g.engine().TransferTargets()
-	targets := delays.TransferTargets(raft.DutyLeader, candidates) // the candidates that would lead much faster
+	targets := delays.TransferTargets(raft.DutyLeader, candidates) // those that would be much faster in the leader role
 	if len(targets) == 0 {
 		return nil
 	}

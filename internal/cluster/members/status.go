@@ -37,7 +37,7 @@ func (m *Monitor) AddStatus(s *locktype.Status) {
 	switch ownDelays, stall := m.Delays.Local(), m.Delays.diskStall(); {
 	case stall > 0 && s.Health.Level != locktype.HealthNoMajority: // at that level the health summary already warns
 		s.Warnings = append(s.Warnings, m.stallMessage(stall))
-	case m.Delays.Slow() && ownDelays.Scheduling < proc.StarvationThreshold && ownDelays.Sync >= proc.StarvationThreshold:
+	case m.Delays.SlowerThanPeer() && ownDelays.Scheduling < proc.StarvationThreshold && ownDelays.Sync >= proc.StarvationThreshold:
 		// The disk is the cause, not the CPU. The same threshold applies to both delays.
 		s.Warnings = append(s.Warnings, fmt.Sprintf("the disk of this replica is much slower than another's: a sync takes %v", proc.RoundForDisplay(ownDelays.Sync)))
 	}
@@ -64,7 +64,7 @@ func (m *Monitor) currentView() (clusterView, bool) {
 			return v, true
 		case <-timer.C:
 		}
-		if m.local.Host().PendingWrite() >= diskStallCheckInterval/2 {
+		if writeAge := m.local.Host().PendingWrite(); writeAge >= diskStallCheckInterval/2 {
 			m.blockedReadDone.Store(&done)
 			return clusterView{}, false
 		}
@@ -85,7 +85,7 @@ func (m *Monitor) cachedView() clusterView {
 		}
 	}
 	if !m.markFailedIfStopped(&v.health) {
-		m.markDiskStalled(&v.health)
+		m.markIfDiskStalled(&v.health)
 	}
 	return v
 }

@@ -8,24 +8,24 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
-// withStepDownTimeout returns a context for one step of a shutdown. It expires after an election timeout, plus one
-// scheduling delay for each of the step's goroutine wakeups if the process is starved of CPU. Waiting longer gains
-// nothing: if the leader simply stopped, the cluster would elect another in that time.
+// withStepDownTimeout returns a context for one step of a shutdown. It expires after an election timeout. Waiting
+// longer gains nothing: if the leader simply stopped, the cluster would elect another in that time. wakeups estimates
+// how often the step waits for a CPU, and Slack extends the timeout accordingly while this process is starved.
 func (ro *Roster) withStepDownTimeout(ctx context.Context, wakeups int) (context.Context, context.CancelFunc) {
 	return ro.Clock.WithTimeout(ctx, ro.ElectionTimeout+ro.Scheduling.Slack(wakeups))
 }
 
 // DeclineLeadership rejects further leadership transfers to this replica. It waits for transfers in progress, so that a
-// later TransferAll sees their outcome.
+// later TransferAllLeadership sees their outcome.
 func (ro *Roster) DeclineLeadership(ctx context.Context) {
 	ctx, cancel := ro.withStepDownTimeout(ctx, transferWakeups)
 	defer cancel()
 	ro.local.Host().DeclineLeadership(ctx)
 }
 
-// TransferAll transfers the leadership of every group that this replica leads. It keeps trying further targets for up
-// to two election timeouts.
-func (ro *Roster) TransferAll(ctx context.Context) {
+// TransferAllLeadership transfers the leadership of every group that this replica leads. It keeps trying further
+// targets for up to two election timeouts.
+func (ro *Roster) TransferAllLeadership(ctx context.Context) {
 	ctx, cancel := ro.Clock.WithTimeout(ctx, 2*ro.ElectionTimeout+ro.Scheduling.Slack(raft.ReadWakeups+transferWakeups))
 	defer cancel()
 	var wg sync.WaitGroup
@@ -53,8 +53,9 @@ func (g *memberGroup) stepDown(ctx context.Context) {
 	for to := g.nextTarget(tried); to != 0 && g.isLeader() && ctx.Err() == nil; to = g.nextTarget(tried) {
 		tried[to] = true
 		g.transferTo(ctx, to, timeout)
-		// Give later targets more time, since they need a new connection first. If this replica gave up on a target too
-		// early, that target and the next would both campaign and split the vote.
+		// Give later targets more time, since the request to them bypasses the Raft library and needs a new connection.
+		// If this replica gave up on a target too early, that target and the next would both campaign and split the
+		// vote.
 		timeout = g.roster.ElectionTimeout
 	}
 }
@@ -66,9 +67,9 @@ func (g *memberGroup) isLeader() bool {
 
 // nextTarget returns the best transfer target that has not been tried and is not shutting down, or 0.
 func (g *memberGroup) nextTarget(tried map[uint64]bool) uint64 {
-	shuttingDown := g.roster.local.Host().LeftGracefully() // the replicas that have announced their shutdown
+	announcedShutdown := g.roster.local.Host().LeftGracefully()
 	for _, id := range g.engine().TransferTargets() {
-		if !tried[id] && !shuttingDown[id] {
+		if !tried[id] && !announcedShutdown[id] {
 			return id
 		}
 	}
@@ -91,7 +92,7 @@ func (g *memberGroup) transferTo(ctx context.Context, to uint64, timeout time.Du
 	timer := ro.Clock.Timer(timeout + ro.Scheduling.Slack(transferWakeups))
 	defer timer.Stop()
 	for expired := false; ; {
-		changed := ro.transferWake.Wait()
+		changed := ro.leaderChangeOrLeave.Wait() // does not block: the channel is closed at the next such event
 		switch leader, _ := g.engine().Leader(); {
 		case leader != 0 && leader != ro.ReplicaID():
 			return

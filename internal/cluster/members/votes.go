@@ -62,7 +62,7 @@ func (g *memberGroup) checkDiskBinding() (err error) {
 	g.Machine.View(func(state lockfsm.View) {
 		switch diskID, bound := state.DiskIDs()[g.roster.ReplicaID()]; {
 		case state.FeatureLevel() < LevelForDiskBindings:
-		case !bound:
+		case !bound: // ErrDropped marks a transient failure, which the caller retries
 			err = fmt.Errorf("%w: the log has not recorded the disk ID of replica %d yet", raft.ErrDropped, g.roster.ReplicaID())
 		case diskID != g.roster.diskID:
 			err = fmt.Errorf("%w: the log binds replica id %d to disk ID %x, but this data directory has disk ID %x",
@@ -76,10 +76,10 @@ func (g *memberGroup) checkDiskBinding() (err error) {
 // ID.
 const LevelForDiskBindings = 4
 
-// missingBindings returns the known ID bindings that the group's log lacks. A non-voter receives no entries until the
-// log has its binding. The first group binds the disk IDs that its leader has seen in handshakes, and the other groups
-// copy those bindings: every group's log needs the binding before a promotion, and two leaders may have seen different
-// disks for one replica ID.
+// missingBindings returns the known disk bindings (replica ID to disk ID) that the group's log lacks. A non-voter
+// receives no entries until the log has its binding. The first group binds the disk IDs that its leader has seen in
+// handshakes, and the other groups copy those bindings: every group's log needs the binding before a promotion, and two
+// leaders may have seen different disks for one replica ID.
 func (g *memberGroup) missingBindings() (missing []wire.DiskBinding) {
 	wanted, boundInAnyGroup := g.roster.local.Host().DiskIDs() // wanted starts as the disk IDs seen in handshakes
 	if g.Index > firstGroup {
@@ -99,10 +99,10 @@ func (g *memberGroup) missingBindings() (missing []wire.DiskBinding) {
 	return missing
 }
 
-// BindDiskIDs proposes the missing ID bindings in a group that this replica leads. It may block on the disk.
+// BindDiskIDs proposes the missing disk bindings in a group that this replica leads. It may block on the disk.
 func (ro *Roster) BindDiskIDs(group int) { ro.groups[group].proposeBindings() }
 
-// proposeBindings proposes the members' ID bindings that the log lacks. This replica's binding comes first, because a
+// proposeBindings proposes the members' disk bindings that the log lacks. This replica's binding comes first, because a
 // joining replica ignores replicas for which it has no binding.
 func (g *memberGroup) proposeBindings() {
 	ro, missing := g.roster, g.missingBindings()
@@ -123,10 +123,10 @@ func (g *memberGroup) proposeBindings() {
 	}
 	slices.SortFunc(missing, func(a, b wire.DiskBinding) int { return cmp.Or(rank(a)-rank(b), cmp.Compare(a.Replica, b.Replica)) })
 	var e wire.Entry
-	for _, p := range missing {
+	for _, p := range missing { // Extras.Key is a general 16-byte field
 		e.Commands = append(e.Commands, wire.Command{Op: wire.BindDisk, Replica: p.Replica, Extras: &wire.Extras{Key: p.DiskID}})
 	}
 	if len(e.Commands) > 0 {
-		g.ProposeAtVersion(wire.AnyVersion, e)
+		g.ProposeAtVersion(wire.AnyVersion /* minimum log format */, e)
 	}
 }
