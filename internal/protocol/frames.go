@@ -17,14 +17,14 @@ const (
 	FrameQuery     = 'q' // client: a Query
 	FrameWelcome   = 'w' // replica: a Welcome
 	FrameSnapshot  = 's' // replica: a group index and a snapshot of the client's state in that group
-	FrameNotices   = 'n' // replica: notices, the wire form of the effects (results of applied entries) that follow that snapshot
-	FrameLeader    = 'l' // replica: a LeaderNotice, which is unrelated to the notices above
+	FrameNotices   = 'n' // replica: notices, which report the changes to the client's state since that snapshot
+	FrameLeader    = 'l' // replica: the leader of a group, as a LeaderNotice
 	FrameResponse  = 'a' // replica: a Response
 	FrameRejection = 'v' // replica: a RequestRejection
 	FrameOffer     = 'o' // replica, to another replica: the slot (shard of the in-memory locks) that it hands over; sent again, empty, to confirm
 	FrameSlot      = 'f' // client or relaying replica, as the first frame of a link (connection) to a slot: a SlotHello
-	FrameCluster   = 'c' // replica: a ClusterRef once the cluster has an ID, or a ClusterConfirmation of a SlotHello
-	FrameConfirm   = 'y' // replica: no payload; a client that still awaits its Welcome echoes it, and may then take over an earlier process's sessions
+	FrameCluster   = 'c' // replica: a ClusterRef once the cluster has an ID, or a SlotHelloResponse
+	FrameConfirm   = 'y' // replica, to check that a Hello is not stale: no payload; the client echoes it before it may take over an earlier process's sessions
 	FrameMux       = 't' // client or relaying replica, as the first frame of a multiplexed connection: a SlotHello, used only to identify the client
 	FrameStreams   = 'x' // either end: records of the multiplexed streams; see package mux
 )
@@ -66,8 +66,8 @@ func SplitGroup(frame []byte, groups int) (group int, body []byte, err error) {
 	return int(frame[1]), frame[2:], nil
 }
 
-// NoticeOf converts a state machine effect to the notice that is sent to a client. The notice shares the effect's
-// strings. N is a number whose meaning depends on Kind.
+// NoticeOf converts an effect (a result of an applied entry) to the notice that is sent to a client. The notice shares
+// the effect's strings.
 func NoticeOf(group int, e *lockfsm.Effect) wire.Notice {
 	return wire.Notice{Group: uint64(group), Kind: uint8(e.Kind), Cause: uint8(e.Cause), Session: e.Session, RequestSeq: e.RequestSeq,
 		N: e.N, Token: e.Token, Name: e.Name, Note: e.Note}
@@ -83,11 +83,15 @@ func EffectOf(x *wire.Notice) lockfsm.Effect {
 // of other processes or are reserved for replicas.
 func ClientMayPropose(client uint64, c *wire.Command) bool {
 	switch c.Op {
-	case wire.Open, wire.Close, wire.Acquire, wire.Release, wire.Cancel, wire.AcquireWithOptions, wire.AcquireCached, wire.WriteBack, wire.ConfirmGrant,
-		wire.Downgrade, wire.Publish, wire.HandOver, wire.ClaimTick, wire.RequestYield, wire.Resize, wire.ForgetJob:
+	case wire.Open, wire.Close, // sessions
+		wire.Acquire, wire.Release, wire.Cancel, wire.AcquireWithOptions, // lock requests
+		wire.AcquireCached, wire.WriteBack, // start and end the client's caching of a lock
+		wire.ConfirmGrant, wire.Downgrade, wire.Publish, wire.HandOver, // change one of the client's holds, or its value
+		wire.ClaimTick, wire.RequestYield, wire.Resize, wire.ForgetJob: // claim a scheduled run of a job, and manage locks and jobs
 		return true
-	case wire.Evict: // a client may end only its own sessions, whose IDs hold its number in Replica
-		return c.Extras.Target.Replica == client
+	case wire.Evict: // a client may end only its own sessions
+		sessionOwner := c.Extras.Target.Replica // clients and replicas share one ID space
+		return sessionOwner == client
 	}
 	return false
 }

@@ -15,7 +15,8 @@ import (
 // between replicas, each of which may last a fifth of the election timeout.
 func HandshakeTimeout(election time.Duration) time.Duration { return 2 * max(election, time.Second) }
 
-// A Hello is the first frame that a client sends on a link (its connection to a replica).
+// A Hello is the first frame that a client sends on a link: its connection, or multiplexed stream, to a replica or to a
+// slot (shard) of the in-memory fast tier.
 type Hello struct {
 	Secret []byte        `json:"Secret"` // identifies the client across links
 	TTL    time.Duration `json:"TTL"`    // TTL of the client's sessions
@@ -24,7 +25,7 @@ type Hello struct {
 	// ResumeNonce is set by a resumable client, whose sessions a later process can take over. Each such process is an
 	// incarnation of the client. The nonce distinguishes incarnations that start at the same time.
 	ResumeNonce uint64 `json:"Mark"`
-	Client      uint64 `json:"Client"` // client number from the previous link, or 0
+	Client      uint64 `json:"Client"` // the number that the cluster assigned to the client on its previous link, or 0
 	FirstBatch  uint64 `json:"First"`  // Welcome.FirstBatch from the previous link
 
 	Digests []lockfsm.Digest `json:"Known"` // digest of the state that the client has, by Raft group
@@ -32,22 +33,22 @@ type Hello struct {
 	// Older versions omit these fields.
 	Attempt           uint64      `json:"Link"`             // number of the connection attempt, from 1
 	Cluster           *ClusterRef `json:"Home,omitempty"`   // cluster that the client expects; nil for any
-	MaxPreviousNumber uint64      `json:"Former,omitempty"` // highest number that this client had in clusters that it used before
+	MaxPreviousNumber uint64      `json:"Former,omitempty"` // highest client number that it had before it switched clusters
 
 	// WantsDormancy asks for permission to stop renewing the lease while the client is idle. It is set only on a link
-	// to a slot (shard) of the in-memory fast tier.
+	// to a slot.
 	WantsDormancy bool `json:"Dormancy,omitempty"`
 }
 
 // A Welcome is the response to a Hello. It either accepts or rejects the client.
 type Welcome struct {
-	Client          sessions.ID   `json:"Client"`          // ID assigned to the client
+	Client          sessions.ID   `json:"Client"`          // ID assigned to the client, which contains its client number
 	Cluster         string        `json:"Cluster"`         // name of the cluster
 	Replica         uint64        `json:"Replica"`         // the responding replica
 	Groups          int           `json:"Groups"`          // number of Raft groups
 	ElectionTimeout time.Duration `json:"ElectionTimeout"` // the cluster's election timeout
-	RejectReason    string        `json:"Refused"`         // why the client is rejected; "" if it is accepted
-	Rejection
+	RejectReason    string        `json:"Refused"`         // error text if the client is rejected; "" if it is accepted
+	Rejection                     // the kind of rejection, for those kinds that a client tells apart
 
 	ClusterID       string `json:"ID,omitempty"`       // ID of the cluster, if it has one
 	ParentClusterID string `json:"Parent,omitempty"`   // ID of the cluster whose backup this one was restored from, if any
@@ -55,7 +56,7 @@ type Welcome struct {
 	WouldAccept     bool   `json:"Serves,omitempty"`   // the replica would accept the client if it were not foreign
 
 	SupportsStreams bool     `json:"Streams,omitempty"`  // this connection can also carry links to slots, as multiplexed streams
-	Owners          []uint64 `json:"Owners,omitempty"`   // see ClusterConfirmation.Owners
+	Owners          []uint64 `json:"Owners,omitempty"`   // see SlotHelloResponse.Owners
 	DormancyAllowed bool     `json:"Dormancy,omitempty"` // set by a slot: the client does not expire while connected and idle
 
 	// These fields are set only for a resumable client.
@@ -84,7 +85,7 @@ func ReadSlotHello(frame []byte) (h SlotHello, err error) {
 	return h, err
 }
 
-// A ClusterConfirmation is the response to a SlotHello from a client of the replica's own cluster.
+// A SlotHelloResponse tells the sender of a SlotHello that it has reached its own cluster, and who owns the slots.
 type ClusterConfirmation struct {
 	ClusterRef
 	// Older versions omit these fields.
@@ -114,6 +115,6 @@ func FormatID(id [16]byte) string {
 	return hex.EncodeToString(id[:])
 }
 
-// LevelForClients is the feature level that introduced Go clients and the lock service (for clients in other
-// languages). This level also supports resumable clients and bundles (several clients' batches in one log entry).
+// LevelForClients is the lowest feature level at which a cluster accepts clients, whether in Go or through the HTTP and
+// gRPC API. Resumable clients and bundles (several clients' batches in one log entry) need no higher level.
 const LevelForClients = 8

@@ -15,7 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock/queue"
 )
 
-// Some JSON keys and query kinds in this file differ from their Go names. They are the wire format, and cannot change.
+// Some JSON keys and query kinds in this file are former Go names. They are the wire format, and cannot change.
 
 const (
 	// StreamWindow is the maximum number of unacknowledged responses to one streaming query.
@@ -61,7 +61,7 @@ const (
 	QueryAck      = "more"   // Number: acknowledges one response of a streaming query
 	QueryCancel   = "end"    // Number: cancels a streaming query
 	QueryService  = "hosted" // Service: a lock-service request that a replica forwards to the owner of a slot (shard of the in-memory locks)
-	QuerySlot     = "slot"   // no fields: the numbers of names, holds and waits in the slot that the connection leads to
+	QuerySlot     = "slot"   // no fields: counts the locks in use, holds and waits of a slot; sent on a connection to that slot
 	QueryDetach   = "detach" // no fields: the process stops using its locks without releasing them, so that its successor can take over
 )
 
@@ -70,7 +70,7 @@ type Response struct {
 	Number      uint64 `json:"Number"`           // number of the query
 	Failed      bool   `json:"Failed,omitzero"`  // the replica could not respond in time; another replica may
 	Unsupported bool   `json:"Unknown,omitzero"` // the replica does not support this kind of query
-	Last        bool   `json:"Last,omitzero"`    // the replica has dropped the query, so no QueryCancel is needed
+	Last        bool   `json:"Last,omitzero"`    // this is the final response, so no QueryCancel is needed
 	Rejection
 	Body json.RawMessage `json:"Body"`
 }
@@ -108,11 +108,11 @@ type ServiceQuery struct {
 	Permits      int              `json:"Permits,omitzero"`  // number of permits requested
 	Limit        int              `json:"Limit,omitzero"`    // total number of permits of the semaphore
 	MaxQueue     uint32           `json:"MaxQueue,omitzero"` // limit on the length of the wait queue
-	Quotas       []locktype.Quota `json:"Quotas,omitzero"`   // enforced by the owner for each slot separately
+	Quotas       []locktype.Quota `json:"Quotas,omitzero"`   // the tenant's quotas, which each slot enforces separately
 
 	Number uint64        `json:"Number"`          // the caller's number for the lock request; 0 if it does not number them
 	Age    time.Duration `json:"Age"`             // time since the request reached the forwarding replica
-	Rejoin bool          `json:"Rejoin,omitzero"` // only attach to an existing hold or wait: this is a resend, and the caller may have released the lock
+	Rejoin bool          `json:"Rejoin,omitzero"` // a resend that must not create a lock request, since the caller may have released the lock
 }
 
 // A ServiceResponse is the reply to a ServiceQuery. It carries a grant or the reason for a failure.

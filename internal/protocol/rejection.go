@@ -42,7 +42,7 @@ func (r *Rejection) Err() error {
 	return nil
 }
 
-// Kind returns the category under which the rejection is counted.
+// Kind returns the category under which metrics count the rejection.
 func (r *Rejection) Kind() locktype.Refusal {
 	switch {
 	case r.Denied != "":
@@ -57,17 +57,18 @@ func (r *Rejection) Kind() locktype.Refusal {
 // proposed. Here and in RequestID, some JSON keys differ from the field names, because the wire format cannot change.
 type RequestRejection struct {
 	RequestID
-	// Pending means that the request was removed only because its authorization is still in progress. A second
-	// RequestRejection follows with the decision. If its Rejection is zero, the client resends the request.
+	// Pending means that there is no decision yet: the request was removed because its authorization is still in
+	// progress. A second RequestRejection follows with the decision. A zero Rejection in that one means that the
+	// request is allowed, and the client resends it.
 	Pending bool `json:"Late"`
 	Rejection
 }
 
-// A RequestID identifies a client's request within a Raft group. Session and RequestSeq identify an acquire, and Call
-// identifies any other request.
+// A RequestID identifies a client's request within a Raft group. An acquire sets Session and RequestSeq, and any other
+// request sets Call.
 type RequestID struct {
 	Group      int    `json:"Group"`
-	Session    uint64 `json:"Session"`
-	RequestSeq uint64 `json:"Hold"`
-	Call       uint64 `json:"Call"`
+	Session    uint64 `json:"Session"` // number of the session within the client
+	RequestSeq uint64 `json:"Hold"`    // number of the acquire within the session
+	Call       uint64 `json:"Call"`    // number that matches a command with its response
 }

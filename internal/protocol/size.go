@@ -26,7 +26,8 @@ func lockSize(l *locktype.LockInfo) int {
 	for i := range l.Holders {
 		h := &l.Holders[i]
 		add(h.Owner, h.Value, h.Names)
-		size += len(h.Slots) // Slots lists the semaphore permits that are held; count one byte for each
+		permitIndexes := h.Slots // of a semaphore
+		size += len(permitIndexes)
 	}
 	for i := range l.Waiters {
 		w := &l.Waiters[i]
@@ -37,7 +38,8 @@ func lockSize(l *locktype.LockInfo) int {
 
 // EventSize returns the approximate encoded size of an event in bytes.
 func EventSize(e *locktype.Event) int {
-	size := fixedFieldsSize + len(e.Name) + len(e.Owner) + len(e.Value) + len(e.Slots)
+	permitIndexes := e.Slots
+	size := fixedFieldsSize + len(e.Name) + len(e.Owner) + len(e.Value) + len(permitIndexes)
 	for i := range e.Locks {
 		size += lockSize(&e.Locks[i])
 	}

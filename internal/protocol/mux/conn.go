@@ -16,7 +16,7 @@ var ErrClosed = errors.New("quorumlock: link closed")
 type Config struct {
 	// Send writes a frame to the link. Calls never overlap. Send must not retain the frame.
 	Send func(frame []byte) error
-	// LinkBusy reports whether another writer is using the link, so that Send could block. It may be nil.
+	// LinkBusy reports whether code outside this Conn is writing to the link, so that Send could block. It may be nil.
 	LinkBusy func() bool
 	// Close closes the link and interrupts any Send in progress.
 	Close func()
@@ -47,7 +47,7 @@ type Conn struct {
 	streams      map[uint64]*Stream
 	lastID       uint64
 	serving      int         // number of running Accept calls
-	ackWaitStart time.Time   // when the first open or close since the last received frame was queued; zero if none
+	ackWaitStart time.Time   // when an open or close began to await its ack; zero if none does, or if a frame has arrived since
 	idleTimer    *time.Timer // runs while there is no stream
 	closed       bool
 	outbox
@@ -162,7 +162,7 @@ func (c *Conn) deliverLocked(r record) error {
 		c.lastID = r.id
 		c.enqueueLocked(record{kind: recordAck})
 		c.acceptLocked(c.addLocked(r.id, true /* backpressure */))
-	case recordPart, recordLast:
+	case recordFragment, recordFinalFragment:
 		if s != nil {
 			s.deliverLocked(r)
 		}
@@ -174,7 +174,7 @@ func (c *Conn) deliverLocked(r record) error {
 			s.markClosedLocked()
 		}
 	case recordAck:
-		c.window.ack() // the peer has read all bytes up to the oldest unacknowledged open or close
+		c.sendWindow.ack() // an ack also serves flow control: the peer has read all bytes up to that open or close
 	default:
 		return errBadRecord
 	}

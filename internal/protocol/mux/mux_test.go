@@ -108,7 +108,7 @@ func TestStreamsDeliverWholeFramesInOrder(t *testing.T) {
 			random := testenv.Rand(t, uint64(i))
 			var frames [][]byte
 			for k := range 40 {
-				size := []int{0, 1, 100, maxPartSize - 1, maxPartSize, maxPartSize + 1, 2 * maxFrameSize}[random.IntN(7)]
+				size := []int{0, 1, 100, maxFragmentSize - 1, maxFragmentSize, maxFragmentSize + 1, 2 * maxFrameSize}[random.IntN(7)]
 				frames = append(frames, bytes.Repeat([]byte{byte(40*i + k)}, size))
 			}
 			mine, theirs := r.open(t, false)
@@ -239,7 +239,7 @@ func TestAnswersToOneFrameShareAWrite(t *testing.T) {
 			mine, _ := r.open(t, false)
 			mine.SetInlineHandler(func(frame []byte) bool { return mine.Send(frame) == nil })
 			r.running.Go(func() { _, _ = mine.Receive() })
-			frame = appendRecord(frame, record{kind: recordLast, id: mine.id, payload: []byte("x")})
+			frame = appendRecord(frame, record{kind: recordFinalFragment, id: mine.id, payload: []byte("x")})
 		}
 		synctest.Wait()
 		before := r.writes.Load()
@@ -283,9 +283,9 @@ func deliverTo(records []byte) (accepted []uint64, err error) {
 }
 
 var malformed = map[string][]byte{
-	"no id":            {recordLast},
-	"no length":        {recordLast, 1},
-	"short payload":    {recordLast, 1, 2, 'x'},
+	"no id":            {recordFinalFragment},
+	"no length":        {recordFinalFragment, 1},
+	"short payload":    {recordFinalFragment, 1, 2, 'x'},
 	"unknown kind":     {0, 1, 0},
 	"an id used twice": {recordOpen, 1, 0, recordClose, 1, 0, recordOpen, 1, 0},
 }
@@ -295,7 +295,7 @@ func TestMalformedRecords(t *testing.T) {
 		_, err := deliverTo(records)
 		require.ErrorIs(t, err, protocol.ErrMalformed, name)
 	}
-	accepted, err := deliverTo([]byte{recordLast, 9, 1, 'x', recordOpen, 1, 0})
+	accepted, err := deliverTo([]byte{recordFinalFragment, 9, 1, 'x', recordOpen, 1, 0})
 	require.NoError(t, err, "a record may cross the close of its stream")
 	require.Equal(t, []uint64{1}, accepted)
 }
@@ -304,7 +304,7 @@ func FuzzDeliver(f *testing.F) {
 	for _, records := range malformed {
 		f.Add(records)
 	}
-	f.Add([]byte{recordOpen, 1, 0, recordPart, 1, 1, 'x', recordLast, 1, 0, recordAck, 0, 0})
+	f.Add([]byte{recordOpen, 1, 0, recordFragment, 1, 1, 'x', recordFinalFragment, 1, 0, recordAck, 0, 0})
 	f.Fuzz(func(t *testing.T, records []byte) {
 		if _, err := deliverTo(records); err != nil {
 			require.ErrorIs(t, err, protocol.ErrMalformed)

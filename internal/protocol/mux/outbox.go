@@ -8,14 +8,13 @@ import (
 )
 
 const (
-	// maxDirectWriteBytes is the limit on unacknowledged bytes up to which a sender writes in its own goroutine.
-	// This much fits into a socket buffer, so a sender never blocks on a frozen peer.
-	maxDirectWriteBytes = 16 << 10
+	// maxInlineWriteBytes is the most unacknowledged data at which a sender still writes inline, instead of starting a
+	// goroutine. This much fits into a socket buffer, so a sender never blocks on a frozen peer.
+	maxInlineWriteBytes = 16 << 10
 	// maxSpareSize is the capacity of the largest buffer that is kept for reuse.
 	maxSpareSize = 16 << 10
-	// coalesceFrames is the number of frames for which writes are coalesced, once a frame has been sent before the peer
-	// responded to earlier data.
-	coalesceFrames = 16
+	// coalescedSends is how many sends are coalesced into shared writes after overlapping sends were detected.
+	coalescedSends = 16
 )
 
 // An outbox is the write queue of a Conn. Conn.mu guards it, and must be held to call the methods named Locked.
@@ -23,9 +22,9 @@ type outbox struct {
 	frames        [][]byte
 	spare         []byte    // buffer to reuse for the next frame
 	sentSinceRecv int       // bytes queued since the last frame from the peer
-	coalesceLeft  int       // frames left until coalescing stops
+	coalesceLeft  int       // sends left until coalescing stops
 	writing       bool      // a writer is active, and continues until frames is empty
-	window        window    // counts unacknowledged bytes; used only at the dialing end
+	sendWindow    window    // counts unacknowledged bytes; used only at the dialing end
 	corked        bool      // writes are held back until Conn.Deliver has handled a received frame
 	writable      sync.Cond // signaled when a frame leaves the queue or a stream closes
 }
@@ -42,7 +41,7 @@ func (c *Conn) enqueueLocked(r record) {
 	}
 	c.frames[last] = appendRecord(c.frames[last], r)
 	c.sentSinceRecv += r.approxSize()
-	if c.isDialer() && c.window.add(r) { // enough bytes have been queued to ask for an acknowledgment
+	if c.isDialer() && c.sendWindow.add(r) { // enough bytes have been queued to ask for an acknowledgment
 		c.enqueueLocked(ping)
 	}
 }
@@ -50,12 +49,12 @@ func (c *Conn) enqueueLocked(r record) {
 // congestedLocked reports whether a full frame is queued behind the write in progress.
 func (c *Conn) congestedLocked() bool { return c.writing && len(c.frames) > 1 }
 
-// shouldCoalesceLocked reports whether the next frame should wait to share a write. It should if a recent frame was
-// sent before the peer had responded to earlier data, and yielding the processor was cheap at that time. Each call
-// counts as one frame.
+// shouldCoalesceLocked is called once per send, and reports whether the data should wait to share a write. Coalescing
+// starts when sends overlap: one is made before the peer has responded to earlier data. It works by yielding the
+// processor (see drain), so it starts only if runtime.Gosched would return quickly.
 func (c *Conn) shouldCoalesceLocked() bool {
 	if c.coalesceLeft = max(c.coalesceLeft-1, 0); c.sentSinceRecv > 0 && c.cfg.GoschedIsCheap != nil && c.cfg.GoschedIsCheap() {
-		c.coalesceLeft = coalesceFrames
+		c.coalesceLeft = coalescedSends
 	}
 	return c.coalesceLeft > 0
 }
@@ -66,12 +65,12 @@ func (c *Conn) flushLocked() {
 	switch {
 	case c.writing || len(c.frames) == 0:
 		return
-	case c.sentSinceRecv > maxDirectWriteBytes, c.isDialer() && c.window.unacked() > maxDirectWriteBytes:
+	case c.sentSinceRecv > maxInlineWriteBytes, c.isDialer() && c.sendWindow.unacked() > maxInlineWriteBytes:
 		// The socket buffer may be full, so leave the write to a goroutine.
 	case c.corked:
 		return
 	case c.cfg.LinkBusy != nil && c.cfg.LinkBusy():
-		// Another writer is using the link, so leave the write to a goroutine.
+		// Code outside this Conn is writing to the underlying connection, so leave the write to a goroutine.
 	default:
 		c.writing = true
 		c.writeLocked()
@@ -92,7 +91,7 @@ func (c *Conn) flushAsyncLocked() {
 func (c *Conn) drain() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.coalesceLeft > 0 { // let runnable senders add their frames first
+	if c.coalesceLeft > 0 { // let runnable senders add their records first
 		c.mu.Unlock()
 		runtime.Gosched()
 		c.mu.Lock()

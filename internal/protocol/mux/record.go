@@ -11,16 +11,16 @@ import (
 // kind byte, the stream ID and the payload length as uvarints, and the payload. The data records of a stream carry its
 // messages, each of which is the argument of one Stream.Send.
 const (
-	recordOpen  = iota + 1 // opens a stream; sent by the dialing end, with increasing IDs
-	recordPart             // a fragment of a message, continued in the stream's next record
-	recordLast             // a whole message, or its last fragment
-	recordClose            // the sender has closed the stream
-	recordAck              // sent by the accepting end for each open and close, to show that the link works
+	recordOpen          = iota + 1 // opens a stream; sent by the dialing end, with increasing IDs
+	recordFragment                 // a fragment of a message, continued in the stream's next record
+	recordFinalFragment            // a whole message, or its last fragment
+	recordClose                    // the sender has closed the stream
+	recordAck                      // sent by the accepting end for each open and close, to show that the link works
 )
 
 const (
-	// maxPartSize limits the payload of a record, so that a long message delays other streams only briefly.
-	maxPartSize = 64 << 10
+	// maxFragmentSize limits the payload of a record, so that a long message delays other streams only briefly.
+	maxFragmentSize = 64 << 10
 	// maxFrameSize is the size at which a frame on the link is full and takes no more records.
 	maxFrameSize = 256 << 10
 )

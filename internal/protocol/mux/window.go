@@ -1,9 +1,9 @@
 package mux
 
 // pingBytes is the number of bytes after which the dialing end requests an acknowledgment. It is well below
-// maxDirectWriteBytes, the number of unacknowledged bytes up to which a write cannot block, so that acknowledgments
-// usually arrive before that limit is reached.
-const pingBytes = maxDirectWriteBytes / 4
+// maxInlineWriteBytes, the amount of unacknowledged data at which the socket buffer may be full and senders stop
+// writing inline. So an acknowledgment usually arrives before that limit is reached.
+const pingBytes = maxInlineWriteBytes / 4
 
 // ping is a close record for stream 0, which never exists. A peer of any version acknowledges it and otherwise ignores
 // it.

@@ -34,7 +34,7 @@ func TestCallerWritesOnlyWhatThePeerHasRoomFor(t *testing.T) {
 		_, err := dialer.Deliver([]byte{protocol.FrameStreams})
 		require.NoError(t, err)
 	}
-	require.LessOrEqual(t, direct, maxDirectWriteBytes)
+	require.LessOrEqual(t, direct, maxInlineWriteBytes)
 	require.Len(t, writers, 1)
 
 	writers[0]()
