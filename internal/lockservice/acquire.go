@@ -27,10 +27,11 @@ import (
 type claimState struct {
 	seq           uint64        // the claim's sequence number in the state machine
 	token         fencing.Token // 0 while the claim is waiting
-	permitIndexes []int         // which permits of a semaphore the claim holds
+	permitIndexes []int         // the semaphore permits that the claim holds, which the public API calls slots
 
-	shared, isTry bool // isTry marks a non-blocking request
-	abandoned     bool // the claim expires soon, unless a call requests it again (rejoins it)
+	shared      bool
+	nonBlocking bool // the request only tries to get the lock
+	abandoned   bool // the claim expires soon, unless a call requests it again (rejoins it)
 }
 
 // findClaim looks up a session's claim in the local state machine.
@@ -45,7 +46,7 @@ func (g *serviceGroup) findClaim(s serviceSession, id link.Claim) (found claimSt
 		if c != nil {
 			found = claimState{
 				seq: c.Seq, token: c.Token, permitIndexes: machine.PermitIndexes(c.Slots),
-				shared: c.Mode == queue.Shared, isTry: c.Is(queue.Tries), abandoned: state.Abandoned(s.id, c.Seq),
+				shared: c.Mode == queue.Shared, nonBlocking: c.Is(queue.Tries), abandoned: state.Abandoned(s.id, c.Seq),
 			}
 		}
 	})
@@ -64,13 +65,13 @@ func (h handler) newAcquire(
 	if ac.session, err = h.findSession(ctx, secret); err != nil {
 		return nil, err
 	}
-	return ac, ac.session.checkNumber(c.Number)
+	return ac, ac.session.checkClaimNumber(c.Number)
 }
 
-// acquire acquires the lock in the local state machine, without forwarding the call. op is wire.AcquireWithOptions,
-// which finds or creates the claim, or wire.Rejoin, which only finds it.
+// acquire serves the call on this replica, by proposing a command to the log of the lock's group. op is
+// wire.AcquireWithOptions, which finds or creates the claim, or wire.Rejoin, which only finds it.
 func (h handler) acquire(ctx context.Context, op wire.Op, ac *acquireCall) (link.Grant, error) {
-	if ac.usage = h.trackSession(ac.session, false /* isNew */); ac.usage == nil {
+	if ac.tracked = h.trackSession(ac.session, false /* hasReservation */); ac.tracked == nil { // the session has ended
 		return link.Grant{}, errUnknownSession
 	}
 	ac.group = h.srv.groupOf(ac.request.Name)
@@ -85,14 +86,15 @@ type acquireCall struct {
 	srv         *service
 	group       *serviceGroup
 	session     serviceSession
-	usage       *sessionUsage
+	tracked     *trackedSession
 	request     session.AcquireArgs
 	number      uint64              // the sequence number that the caller chose; 0 in an unnumbered session
 	wake        chan struct{}       // signaled when the claim may have changed
 	reservation *tenant.Reservation // quota reserved until the claim exists; guarded by srv.Mu
 
-	relayActivity *proc.Broadcast // notified of each log entry from the relay, the replica that forwarded the call; nil if there is none
-	relayAlive    <-chan struct{} // closed at the relay's first entry after a renewal became due; nil if none is due
+	// The relay is the replica that forwarded the call. Each log entry that it sends shows that it is still running.
+	relayActivity  *proc.Broadcast // notified of each such entry; nil if the call was not forwarded
+	nextRelayEntry <-chan struct{} // set while a renewal is due, and closed when the relay's next entry arrives
 
 	proposed commandResult // the command that created or found the claim
 	timedOut bool          // the call has proposed to cancel its wait
@@ -108,18 +110,19 @@ func (ac *acquireCall) register() {
 	ac.wake = make(chan struct{}, 1)
 	ac.srv.Mu.Lock()
 	defer ac.srv.Mu.Unlock()
-	ac.usage.calls[ac.claimID()] = append(ac.usage.calls[ac.claimID()], ac)
+	ac.tracked.calls[ac.claimID()] = append(ac.tracked.calls[ac.claimID()], ac)
 }
 
 func (ac *acquireCall) unregister() {
 	ac.srv.Mu.Lock()
 	defer ac.srv.Mu.Unlock()
 	ac.cancelReservationLocked()
-	rest := slices.DeleteFunc(ac.usage.calls[ac.claimID()], func(other *acquireCall) bool { return other == ac })
-	if ac.usage.calls[ac.claimID()] = rest; len(rest) == 0 {
-		delete(ac.usage.calls, ac.claimID())
+	rest := slices.DeleteFunc(ac.tracked.calls[ac.claimID()], func(other *acquireCall) bool { return other == ac })
+	if ac.tracked.calls[ac.claimID()] = rest; len(rest) == 0 {
+		delete(ac.tracked.calls, ac.claimID())
 	}
-	ac.srv.maybeDropUsageLocked(ac.session.id.Replica)
+	clientNumber := ac.session.id.Replica
+	ac.srv.maybeUntrackLocked(clientNumber)
 }
 
 func (ac *acquireCall) claimID() link.Claim {
@@ -128,9 +131,9 @@ func (ac *acquireCall) claimID() link.Claim {
 
 func (ac *acquireCall) currentClaim() claimState { return ac.group.findClaim(ac.session, ac.claimID()) }
 
-// acquire requests the lock, and watches the state machine for the outcome. If the claim ends, the call ends too,
-// because the caller may have received the grant through another replica and already released the lock. The lock is
-// requested again only if the cluster is at an old feature level (log format version).
+// acquire requests the lock, and watches the state machine for the outcome. If the claim ends, the call ends too: the
+// caller may have retried at another replica, received the grant there, and released the lock. A new request would then
+// take the lock a second time. The only exception is a cluster at an old feature level (log format version).
 func (ac *acquireCall) acquire(ctx context.Context, op wire.Op) (link.Grant, error) {
 	if err := ac.reserveQuota(); err != nil {
 		return link.Grant{}, ac.request.RejectionError(err)
@@ -155,7 +158,8 @@ func (ac *acquireCall) acquire(ctx context.Context, op wire.Op) (link.Grant, err
 		case claim.seq != ac.proposed.requestSeq: // do not adopt another claim, since the call that created it may withdraw it
 			return link.Grant{}, ac.claimEndedError()
 		case ac.timedOut && (claim.token == 0 || claim.abandoned):
-			// The claim has survived this call's cancel, so a later call has taken over the wait.
+			// The claim has survived this call's cancel, so a later call has taken over the wait. Waiting tells the
+			// caller of a numbered session that its claim is still queued.
 			return link.Grant{Waiting: ac.session.numbered}, ac.acquireError(errNotGranted)
 		case claim.abandoned:
 			err = ac.proposeClaim(ctx, wire.Rejoin)
@@ -164,7 +168,7 @@ func (ac *acquireCall) acquire(ctx context.Context, op wire.Op) (link.Grant, err
 			if lease, err = ac.srv.backend.leaseForGrant(ctx, ac); err == nil {
 				return link.Grant{Token: claim.token, Slots: claim.permitIndexes, Lease: lease}, nil
 			}
-		case ac.session.numbered && ac.srv.LeaseClock() >= ac.renewalDue() && (claim.isTry || ac.srv.LeaseClock() < ac.deadline):
+		case ac.session.numbered && ac.srv.LeaseClock() >= ac.renewalDue() && (claim.nonBlocking || ac.srv.LeaseClock() < ac.deadline):
 			return link.Grant{Waiting: true}, ac.acquireError(errNotGranted)
 		default:
 			err = ac.wait(ctx, claim)
@@ -184,9 +188,10 @@ func (ac *acquireCall) proposeClaim(ctx context.Context, op wire.Op) error {
 	o := &ac.request.Options
 	c := ac.session.command(op, ac.request.Name, ac.number)
 	c.Mode, c.Wait, c.MaxWaiters = uint8(o.Mode), ac.deadline > ac.start, uint64(o.MaxQueue)
-	c.Extras.Permits, c.Extras.Total, c.Extras.Delay, c.Extras.Value = uint64(o.Permits), uint64(o.Limit), session.Milliseconds(o.Delay), o.Value
-	ac.renewedAt, ac.relayAlive = ac.srv.LeaseClock(), nil
-	result, err := ac.srv.proposeAndRenew(ctx, ac.session, ac.group, c)
+	permits, semaphoreSize := uint64(o.Permits), uint64(o.Limit)
+	c.Extras.Permits, c.Extras.Total, c.Extras.Delay, c.Extras.Value = permits, semaphoreSize, session.Milliseconds(o.Delay), o.Value
+	ac.renewedAt, ac.nextRelayEntry = ac.srv.LeaseClock(), nil
+	result, err := ac.srv.proposeForSession(ctx, ac.session, ac.group, c)
 	if result.requestSeq != 0 { // even if the session has ended in another group, or that group did not respond
 		ac.proposed = result
 	}
@@ -198,7 +203,7 @@ func (ac *acquireCall) proposeClaim(ctx context.Context, op wire.Op) error {
 
 // claimEndedError returns the error for a call whose claim has ended without a grant.
 func (ac *acquireCall) claimEndedError() error {
-	if _, live := ac.srv.lostHolds(ac.session); !live {
+	if _, live := ac.srv.sessionStatus(ac.session); !live {
 		return ac.request.RejectionError(errs.ErrSessionExpired)
 	}
 	return ac.acquireError(errNotGranted)
@@ -209,8 +214,8 @@ func (ac *acquireCall) claimEndedError() error {
 func (ac *acquireCall) renewalDue() time.Duration {
 	every := sessions.RenewEvery(ac.session.ttl)
 	if ac.relayActivity != nil && !ac.session.numbered {
-		// A due renewal waits for the relay's next entry (see mayRenew), which may be only the relay's own periodic
-		// renewal. With half the interval, this renewal is due well before that entry arrives.
+		// A due renewal is sent only after the relay's next entry (see mayRenew), and an idle relay sends entries only
+		// once per renewal interval of its own. Halving the interval makes the renewal due well before that entry.
 		every /= 2
 	}
 	return ac.renewedAt + every
@@ -222,10 +227,10 @@ func (ac *acquireCall) mayRenew() bool {
 	if ac.relayActivity == nil {
 		return true
 	}
-	if ac.relayAlive == nil {
-		ac.relayAlive = ac.relayActivity.Wait()
+	if ac.nextRelayEntry == nil {
+		ac.nextRelayEntry = ac.relayActivity.Wait()
 	}
-	return proc.IsClosed(ac.relayAlive)
+	return proc.IsClosed(ac.nextRelayEntry)
 }
 
 // wait performs one step of waiting for a grant. It cancels the wait at the deadline, renews an unnumbered session and
@@ -236,32 +241,32 @@ func (ac *acquireCall) mayRenew() bool {
 func (ac *acquireCall) wait(ctx context.Context, claim claimState) error {
 	now := ac.srv.LeaseClock()
 	switch {
-	case now >= ac.deadline && !claim.isTry:
+	case now >= ac.deadline && !claim.nonBlocking:
 		c := ac.session.cancelCommand(ac.request.Name, ac.proposed)
-		// On a cancel, Wait means "only if the claim is still waiting". That keeps a grant that races with the cancel,
-		// since this call can still report it.
+		// A cancel reuses the Wait field to mean "only if the claim is still waiting". So a grant that races with the
+		// cancel survives, and this call can still report it.
 		c.Wait = true
 		ac.timedOut = true
 		_, err := ac.group.propose(ctx, c)
 		return err
 	case now >= ac.renewalDue() && !ac.session.numbered && ac.mayRenew():
-		_, err := ac.srv.proposeAndRenew(ctx, ac.session, ac.group, ac.session.command(wire.Renew, ac.request.Name, claim.seq))
+		_, err := ac.srv.proposeForSession(ctx, ac.session, ac.group, ac.session.command(wire.Renew, ac.request.Name, claim.seq))
 		if err == nil {
-			ac.renewedAt, ac.relayAlive = now, nil
+			ac.renewedAt, ac.nextRelayEntry = now, nil
 		}
 		return err
 	}
 	delay := ac.renewalDue() - now
 	switch {
-	case ac.relayAlive != nil:
+	case ac.nextRelayEntry != nil:
 		delay = ac.session.ttl
 	case !ac.session.numbered:
 		delay = ac.srv.untilRenewalBatch(ac.session.ttl, delay)
 	}
-	if !claim.isTry {
+	if !claim.nonBlocking {
 		delay = min(delay, ac.deadline-now)
 	}
-	if !ac.srv.Sleep(delay, ac.wake, ctx.Done(), ac.relayAlive) {
+	if !ac.srv.Sleep(delay, ac.wake, ctx.Done(), ac.nextRelayEntry) {
 		return ac.srv.Err()
 	}
 	return nil
@@ -275,7 +280,7 @@ func (g *serviceGroup) undoLocked(c *wire.Command, createdSeq uint64) {
 	if c.Op != wire.ForServiceSession {
 		g.srv.backend.undoOpenLocked(g, c)
 	} else if createdSeq != 0 && !numbered {
-		g.EnqueueUndoLocked(serviceSession{id: c.Extras.Target}.cancelCommand(c.Name, commandResult{createdSeq, c.Extras.Call}))
+		g.EnqueueUndoLocked(serviceSession{id: c.Extras.Target}.cancelCommand(c.Name, commandResult{requestSeq: createdSeq, proposalID: c.Extras.Call}))
 	}
 }
 

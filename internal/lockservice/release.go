@@ -14,13 +14,14 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
-// hangUpDelay is how long an ambiguous release (see releaseByName) waits for the server to notice that the caller has
-// hung up. A server that resumes after a pause reads the request from its socket first, and only then sees that the
-// connection was closed.
+// hangUpDelay is how long an ambiguous release (see releaseByName) waits for its context to be canceled, which happens
+// if the caller has disconnected. A server that resumes after a pause reads the request from its socket first, and only
+// then sees that the connection was closed.
 const hangUpDelay = 5 * time.Millisecond
 
-// newRelease validates the arguments of a release, and looks up its session. secret is the session's secret ID. arrived
-// is when the request reached the cluster, as a reading of the monotonic srv.LeaseClock.
+// newRelease validates the arguments of a release, and looks up its session. secret is the session's secret ID. c names
+// the lock and, if the caller numbers its lock requests, the request to release. arrived is when the request reached
+// the cluster, as a reading of the monotonic srv.LeaseClock.
 func (h handler) newRelease(
 	ctx context.Context, secret string, c link.Claim, token fencing.Token, arrived time.Duration,
 ) (r releaseCall, err error) {
@@ -31,10 +32,11 @@ func (h handler) newRelease(
 	if err != nil {
 		return r, err
 	}
-	return releaseCall{h.srv.groupOf(c.Name), s, c, token, arrived}, s.checkNumber(c.Number)
+	return releaseCall{h.srv.groupOf(c.Name), s, c, token, arrived}, s.checkClaimNumber(c.Number)
 }
 
-// run releases the lock in the local state machine, without forwarding the call.
+// run serves the call on this replica. It proposes the release to the log of the lock's group, and waits until it is
+// applied.
 func (r *releaseCall) run(ctx context.Context) (err error) {
 	if r.session.numbered {
 		err = r.releaseByNumber(ctx)
@@ -83,9 +85,10 @@ func (r *releaseCall) releaseByNumber(ctx context.Context) error {
 }
 
 // releaseByName ends the claim that the session had when the request arrived. This replica may first have to catch up
-// with a call that another replica has just served. Without a token, or with a token that readers share, the request is
-// ambiguous. If it was delayed, the caller may have timed out, retried and acquired the lock again, and the request
-// would then end the new hold. So an ambiguous request fails if it is old, or if its caller has hung up.
+// with a call that another replica has just served. Without a token, or with the token of a shared lock, which several
+// holders may have, the request is ambiguous. If it was delayed, the caller may have timed out, retried and acquired
+// the lock again, and the request would then end the new hold. So an ambiguous request fails if it is old, or if its
+// caller has disconnected.
 func (r *releaseCall) releaseByName(ctx context.Context) error {
 	g, srv := r.group, r.group.srv
 	for attempt := range 2 {

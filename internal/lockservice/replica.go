@@ -30,15 +30,15 @@ type Replica struct {
 	slots  Forwarder
 }
 
-// NewReplica returns the lock service of a replica, and makes it an observer of the state.
+// NewReplica returns the lock service of a replica. The service subscribes to changes of the state machines in ls.
 func NewReplica(ls *local.State, tenants *tenant.Registry, reader protocol.Reader, slots Forwarder) *Replica {
 	r := &Replica{reader: reader, slots: slots}
 	r.service = newService(ls, tenants, r)
 	return r
 }
 
-// Hosting returns the lock service's API for one caller. The API is named for the replica's role as the host of the
-// caller's sessions. It includes numbered sessions, whose callers number their lock requests.
+// Hosting returns the lock service's API for one caller. The API also supports numbered sessions, whose callers number
+// their lock requests.
 func (r *Replica) Hosting(caller *link.Caller) link.NumberedHosting {
 	return router{handler{srv: r.service, caller: caller}, r}
 }
@@ -52,54 +52,62 @@ func (r *Replica) AddStats(s *locktype.Stats) {
 	}
 }
 
-// awaitFeatureLevel waits until the cluster has the feature level (log format version) that the kind of session needs.
-func (r *Replica) awaitFeatureLevel(ctx context.Context, g *serviceGroup, numbered bool) error {
+// awaitSessionSupport waits until the cluster has the feature level (log format version) that the kind of session
+// needs.
+func (r *Replica) awaitSessionSupport(ctx context.Context, g *serviceGroup, numbered bool) error {
 	if numbered {
-		return g.awaitFeatureLevel(ctx, lockfsm.LevelForNumberedRequests, "numbered sessions")
+		return g.requireFeatureLevel(ctx, lockfsm.LevelForNumberedRequests, "numbered sessions")
 	}
-	return g.awaitFeatureLevel(ctx, protocol.LevelForClients, "lock-service sessions")
+	return g.requireFeatureLevel(ctx, protocol.LevelForClients, "lock-service sessions")
 }
 
-// limitLease implements tierBackend. Unlike a slot, the strict tier never shortens a lease.
-func (r *Replica) limitLease(lease, start time.Duration) time.Duration { return lease }
+// limitLease returns lease unchanged. Unlike a slot, the strict tier never shortens a lease.
+func (r *Replica) limitLease(lease, leaseStart time.Duration) time.Duration { return lease }
+
+// levelForExtensions is the feature level from which a renewal can ask for an extension (see leaseForGrant).
+const levelForExtensions = lockfsm.LevelForNumberedRequests
 
 // leaseForGrant returns the lease to report with a granted acquire, and renews the session once more if necessary.
 //
 // The caller counts its lease from before it sent the request, so the lease includes the time spent waiting for the
 // lock. Only 7/8 of that time is credited, to allow for clock drift. After a long wait, little or nothing of the lease
-// may therefore remain, and the session is renewed again. If an ordinary renewal would not make up for the loss, it
-// carries an extension: a time during which the session cannot expire. A dead caller keeps all its locks during the
-// extension, so the extension is capped at the time that a session with twice the TTL survives without a renewal.
+// may therefore remain, and the session is renewed again. If an ordinary renewal is too short to cover the uncredited
+// time, the renewal asks for an extension: a period during which the session cannot expire. A dead caller keeps all its
+// locks for that period, so it is capped at 1.6 TTL, the lifetime of an unrenewed session with twice the TTL.
 //
-// After a renewal, the caller may rely on its session for sessions.Trust (0.7 TTL), and the cluster keeps the session
-// for sessions.Lease (0.8 TTL). A numbered session needs no extension, because its caller renews while it waits.
+// A numbered session needs no extension, because its caller renews while it waits.
 func (r *Replica) leaseForGrant(ctx context.Context, ac *acquireCall) (time.Duration, error) {
 	s := ac.session
-	lease, waited, minLease := r.leaseOf(s, ac.start, ac.renewedAt), r.LeaseClock()-ac.start, sessions.Trust(s.ttl)/2
+	ordinaryLease := sessions.Trust(s.ttl) // 0.7 TTL: how long the caller may rely on the session after a renewal
+	lease, waited, minLease := r.leaseOf(s, ac.start, ac.renewedAt), r.LeaseClock()-ac.start, ordinaryLease/2
 	if lease-waited >= minLease || s.numbered ||
-		slices.ContainsFunc(r.groups, func(g *serviceGroup) bool { return g.FeatureLevel() < lockfsm.LevelForNumberedRequests }) {
+		slices.ContainsFunc(r.groups, func(g *serviceGroup) bool { return g.FeatureLevel() < levelForExtensions }) {
 		return lease, nil
 	}
-	c := s.command(wire.Renew, "", 0)
-	guaranteed := sessions.Trust(s.ttl) // how long after this renewal the caller may rely on the session
-	margin := waited - session.DiscountDrift(waited)
-	extension := min((minLease+margin)*8/7+time.Millisecond, sessions.Lease(2*s.ttl)).Truncate(time.Millisecond) // 8/7 offsets DiscountDrift
-	if session.DiscountDrift(extension) > max(guaranteed, margin) {
+	c := s.command(wire.Renew, noLockName, noRequestSeq)
+	guaranteed := ordinaryLease
+	uncredited := waited - session.DiscountDrift(waited)
+	maxExtension := sessions.Lease(2 * s.ttl)
+	extension := min((minLease+uncredited)*8/7+time.Millisecond, maxExtension).Truncate(time.Millisecond) // 8/7 offsets DiscountDrift
+	if session.DiscountDrift(extension) > max(guaranteed, uncredited) {
 		// A Renew command carries its extension in Delay.
 		c.Extras.Delay, guaranteed = session.Milliseconds(extension), session.DiscountDrift(extension)
 	}
-	_, err := r.proposeAndRenew(ctx, s, nil /* in every group */, c)
+	_, err := r.proposeForSession(ctx, s, nil /* in every group */, c)
 	return session.DiscountDrift(waited) + guaranteed, err
 }
 
-// undoOpenLocked implements tierBackend. It queues a Close command for the session that open created.
+// undoOpenLocked queues a Close command for the session that open created. The state machine records each session as a
+// client of its own, under the hash of the session's secret (Key).
 func (r *Replica) undoOpenLocked(g *serviceGroup, open *wire.Command) {
 	s := serviceSession{id: g.Machine.ViewLocked().Client(open.Extras.Key)}
 	s.id.Seq = onlySessionSeq
-	g.EnqueueUndoLocked(s.command(wire.Close, "", 0))
+	g.EnqueueUndoLocked(s.command(wire.Close, noLockName, noRequestSeq))
 }
 
-// A router implements link.NumberedHosting. It routes each call to the tier of its lock name.
+// A router implements link.NumberedHosting. It routes each call to the tier of its lock name. In its methods, secret is
+// the secret ID of the caller's session, and a link.Claim is a lock name with the caller's number for the request, or 0
+// if the session is not numbered.
 type router struct {
 	handler
 	replica *Replica

@@ -13,27 +13,29 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
-// A service is the core of the lock service, which serves clients in other languages: it manages their sessions in one
-// local.State, a set of logs and state machines in this process. Two types embed it: Replica serves the locks that Raft
-// replicates, and Slot serves one shard of the in-memory fast tier.
+// A service is the core of the lock service, which serves clients in other languages: it manages their sessions in the
+// logs and state machines of this process. Two types embed it: Replica serves the locks that Raft replicates, and Slot
+// serves one shard of the in-memory fast tier.
 type service struct {
 	*proc.Env   // the node's environment: its mutex Mu, clocks and settings
 	backend     tierBackend
-	local       *local.State
+	local       *local.State // the logs and state machines
 	tenants     *tenant.Registry
 	groups      []*serviceGroup
 	warnLimiter rate.Sometimes // rate-limits warnings about callers
 
-	usage map[uint64]*sessionUsage // the sessions served here, by client number; guarded by Env.Mu
+	// tracked holds the sessions served here. The state machine records each session as a client of its own, whose
+	// number is the key. Env.Mu guards the map.
+	tracked map[uint64]*trackedSession
 }
 
 // A tierBackend is the part of a service that differs between a Replica and a Slot.
 type tierBackend interface {
-	// awaitFeatureLevel waits until the cluster has the feature level (log format version) that a session needs. A
+	// awaitSessionSupport waits until the cluster has the feature level (log format version) that a session needs. A
 	// numbered session, whose caller numbers its lock requests, needs a higher level.
-	awaitFeatureLevel(ctx context.Context, g *serviceGroup, numbered bool) error
-	// limitLease shortens a lease to what the tier can guarantee. start is when the lease begins, by Env.LeaseClock.
-	limitLease(lease, start time.Duration) time.Duration
+	awaitSessionSupport(ctx context.Context, g *serviceGroup, numbered bool) error
+	// limitLease shortens a lease to what the tier can guarantee. leaseStart is a reading of Env.LeaseClock.
+	limitLease(lease, leaseStart time.Duration) time.Duration
 	// leaseForGrant returns the duration of the lease to report with a granted acquire.
 	leaseForGrant(ctx context.Context, ac *acquireCall) (time.Duration, error)
 	// undoOpenLocked is called when a session was opened for a caller that has hung up. The caller must hold Env.Mu.
@@ -46,8 +48,8 @@ type serviceGroup struct {
 	srv *service
 }
 
-func newService(ls *local.State, tenants *tenant.Registry, t tierBackend) *service {
-	srv := &service{Env: ls.Env, backend: t, local: ls, tenants: tenants, warnLimiter: rate.Sometimes{First: 10, Interval: time.Second}}
+func newService(ls *local.State, tenants *tenant.Registry, backend tierBackend) *service {
+	srv := &service{Env: ls.Env, backend: backend, local: ls, tenants: tenants, warnLimiter: rate.Sometimes{First: 10, Interval: time.Second}}
 	for _, g := range ls.Groups {
 		srv.groups = append(srv.groups, &serviceGroup{Group: g, srv: srv})
 	}
@@ -62,16 +64,16 @@ func (sv *service) groupOf(name string) *serviceGroup {
 }
 
 // EffectApplied implements local.Observer. It wakes the calls that an effect (a result of an applied entry) concerns,
-// and updates quota usage.
+// and updates quota usage. Like all observer methods, it is called with Env.Mu held.
 func (sv *service) EffectApplied(group int, e *lockfsm.Effect) {
-	if len(sv.usage) > 0 {
+	if len(sv.tracked) > 0 {
 		sv.groups[group].handleEffectLocked(e)
 	}
 }
 
 // StateReplaced implements local.Observer. It recounts the usage of all sessions after a snapshot was installed.
 func (sv *service) StateReplaced(group int) {
-	for client := range sv.usage {
+	for client := range sv.tracked {
 		sv.groups[group].recountUsageLocked(client)
 	}
 }

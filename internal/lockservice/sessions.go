@@ -22,24 +22,27 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A handler serves one caller of the lock service, the API for clients in other languages. The replica tracks only the
-// quota usage of a session. Each call reads the results of earlier calls from the state machine, whichever replica
-// served them. See docs/design/clients.md for the reasoning.
+// A handler serves one caller of the lock service, the API for clients in other languages. Any replica can serve any
+// call, because each call reads the results of earlier calls from the state machine. A replica itself tracks only the
+// quota usage of a session. See docs/design/clients.md for the reasoning.
 //
-// The exported methods are part of the service's API, link.NumberedHosting. Type router embeds handler and adds the
-// rest.
+// The exported methods are part of the service's API. Type router embeds handler and adds the rest.
 type handler struct {
 	srv    *service
 	caller *link.Caller
 
-	// relayActivity is set only if another replica has forwarded the calls. It is notified of each log entry that the
-	// replica sends, which shows that it is still running.
+	// relayActivity is nil unless the calls were forwarded by another replica, the relay. It is notified of each log
+	// entry from the relay, as a sign that the relay is still running.
 	relayActivity *proc.Broadcast
 }
 
-// The state machine records each lock-service session as a client of its own, with a single session. In the session's
-// ID and in the command that opens it, the Replica field holds the client number. The ID's Seq is always onlySessionSeq.
+// The state machine records each lock-service session as a client of its own, with a single session. Clients and
+// replicas share one ID space, so the client's number is in the Replica field of the session's ID and of the command
+// that opens it. The ID's Seq is always onlySessionSeq.
 const onlySessionSeq = 1
+
+// A command that concerns a whole session has these in place of a lock name and a claim number.
+const noLockName, noRequestSeq = "", 0
 
 // Open opens a session, and returns its secret ID and its lease, the time for which the caller may use its locks
 // without a renewal.
@@ -67,11 +70,12 @@ func (h handler) openSession(ctx context.Context, op wire.Op, owner string, ttl 
 	}
 	secret := rand.Text()
 	s, err := h.openInGroups(ctx, wire.Command{Op: op, TTL: session.Milliseconds(ttl), Owner: owner, Extras: &wire.Extras{Key: h.sessionKey(secret)}})
-	h.trackSession(s, true /* isNew */) // after a failure, this gives back the capacity that admitSession reserved
+	h.trackSession(s, true /* hasReservation */) // after a failure, this gives back the capacity that admitSession reserved
 	if err != nil {
 		return "", 0, err
 	}
-	return secret, sessions.Trust(ttl), nil // Trust is the caller's lease, 0.7 TTL, which ends before the session expires
+	lease := sessions.Trust(ttl) // 0.7 TTL, so the caller's lease ends before the session expires
+	return secret, lease, nil
 }
 
 // openInGroups opens a session in the first group, which assigns the client number, and then in the other groups in
@@ -100,20 +104,21 @@ func (h handler) openInGroups(ctx context.Context, c wire.Command) (s serviceSes
 	}
 	for i, g := range groups {
 		if groupErrs[i] == nil {
-			g.EnqueueUndo(s.command(wire.Close, "", 0)) // undoes the open by proposing a Close in the background
+			g.EnqueueUndo(s.command(wire.Close, noLockName, noRequestSeq)) // undoes the open by proposing a Close in the background
 		}
 	}
 	return serviceSession{}, err
 }
 
 // errOpenDelayed is returned if a new session expired before this replica saw it in a group, or if a group rejects its
-// number because the group has already expired a higher one. The caller has no session yet, so it should retry.
+// client number as too old. A group does that once it has removed a client with a higher number. The caller has no
+// session yet, so it should retry.
 var errOpenDelayed = fmt.Errorf("%w: opening the session took too long: retry", errs.ErrNoQuorum)
 
 // openSession opens a session in one group, under a new client number if c has none.
 func (g *serviceGroup) openSession(ctx context.Context, c wire.Command) error {
 	numbered := c.Op == wire.OpenServiceNumbered
-	if err := g.srv.backend.awaitFeatureLevel(ctx, g, numbered); err != nil {
+	if err := g.srv.backend.awaitSessionSupport(ctx, g, numbered); err != nil {
 		return err
 	}
 	if c.Replica != 0 {
@@ -124,7 +129,8 @@ func (g *serviceGroup) openSession(ctx context.Context, c wire.Command) error {
 		var expected uint64
 		expected, c.Replica = g.nextClient()
 		_, err := g.propose(ctx, c)
-		if rejection, ok := errors.AsType[*rejectionError](err); !ok || rejection.cause != lockfsm.CauseUnknownProcess {
+		const causeNotRegistered = lockfsm.CauseUnknownProcess // the client could not be registered under that number
+		if rejection, ok := errors.AsType[*rejectionError](err); !ok || rejection.cause != causeNotRegistered {
 			return err
 		}
 		if next, _ := g.nextClient(); next == expected { // otherwise another client took the number first, so retry
@@ -140,43 +146,45 @@ func (g *serviceGroup) nextClient() (next, toPropose uint64) {
 	return next, toPropose
 }
 
-// trackSession returns the usage record of a session, creating it if necessary, or nil if the session has ended. isNew
-// means that admitSession has reserved capacity for the session. The capacity is returned if no record is created.
-func (h handler) trackSession(s serviceSession, isNew bool) (u *sessionUsage) {
+// trackSession returns this replica's record of a session, creating it if necessary, or nil if the session has ended.
+// hasReservation means that admitSession has reserved capacity for the session. The capacity is returned if no record
+// is created.
+func (h handler) trackSession(s serviceSession, hasReservation bool) (u *trackedSession) {
 	srv, created := h.srv, false
+	clientNumber := s.id.Replica
 	srv.groups[0].Machine.View(func(state lockfsm.View) {
 		srv.Mu.Lock()
 		defer srv.Mu.Unlock()
 		callerTenant := srv.tenants.GetLocked(h.caller) // the set of callers with which this one shares its limits
-		u = srv.usage[s.id.Replica]
+		u = srv.tracked[clientNumber]
 		if created = u == nil && state.Registry().Session(s.id) != nil; created {
-			u = &sessionUsage{Usage: callerTenant.NewUsage(), openedHere: isNew, calls: make(map[link.Claim][]*acquireCall)}
-			if srv.usage == nil {
-				srv.usage = make(map[uint64]*sessionUsage)
+			u = &trackedSession{Usage: callerTenant.NewUsage(), openedHere: hasReservation, calls: make(map[link.Claim][]*acquireCall)}
+			if srv.tracked == nil {
+				srv.tracked = make(map[uint64]*trackedSession)
 			}
-			srv.usage[s.id.Replica] = u
-			callerTenant.ServiceSessions++
-			callerTenant.AddClientLocked(sessions.ID{Replica: s.id.Replica, Epoch: wire.ServiceClientEpoch})
-		} else if isNew {
+			srv.tracked[clientNumber] = u
+			callerTenant.SessionsServedHere++
+			callerTenant.AddClientLocked(sessions.ID{Replica: clientNumber, Epoch: wire.ServiceClientEpoch}) // a reserved epoch marks such clients
+		} else if hasReservation {
 			callerTenant.SessionsOpenedHere-- // gives back the reserved capacity
 			srv.tenants.RemoveIfIdleLocked(callerTenant)
 		}
 	})
-	if created && !isNew && u.HasQuotas() {
+	if created && !hasReservation && u.HasQuotas() {
 		for _, g := range srv.groups {
-			g.Machine.Update(func() {
+			g.Machine.Update(func() { // takes the write lock of the state machine
 				srv.Mu.Lock()
 				defer srv.Mu.Unlock()
-				g.recountUsageLocked(s.id.Replica)
+				g.recountUsageLocked(clientNumber)
 			})
 		}
 	}
 	return u
 }
 
-// awaitFeatureLevel returns nil if the group has reached a feature level (log format version). This replica may have to
-// catch up first. feature names what needs the level.
-func (g *serviceGroup) awaitFeatureLevel(ctx context.Context, level byte, feature string) error {
+// requireFeatureLevel returns an error if the group is below a feature level (log format version). It first catches up,
+// and waits for the level if the process has only just started. feature names what needs the level.
+func (g *serviceGroup) requireFeatureLevel(ctx context.Context, level byte, feature string) error {
 	if g.FeatureLevel() >= level {
 		return nil
 	}
@@ -196,7 +204,7 @@ func (h handler) sessionKey(secret string) [16]byte {
 // A commandResult describes an applied command of a lock-service session.
 type commandResult struct {
 	requestSeq uint64 // number of the claim that the command concerned
-	call       uint64 // the number that this replica gave the proposal, to match it with its result
+	proposalID uint64 // chosen by this replica to match the proposal with its result; Extras.Call in the command
 }
 
 // propose proposes a command on behalf of a session, and waits until it is applied.
@@ -204,7 +212,7 @@ func (g *serviceGroup) propose(ctx context.Context, c wire.Command) (commandResu
 	for {
 		extras := *c.Extras
 		c.Extras = &extras
-		outcome, err := g.CallWithReply(ctx, c.Name, c) // also sets extras.Call
+		outcome, err := g.CallWithReply(ctx, c.Name, c) // sets extras.Call to the proposal ID
 		switch {
 		case err != nil:
 			return commandResult{}, err
@@ -214,8 +222,9 @@ func (g *serviceGroup) propose(ctx context.Context, c wire.Command) (commandResu
 			return commandResult{}, &rejectionError{outcome.Cause}
 		}
 		// CauseGap means that the command was applied, but this replica skipped its entry by installing a snapshot.
-		// Repeat the command to learn the result. An unnumbered acquire is repeated as a Rejoin, which finds a claim but
-		// never creates one. A second acquire could be applied after the caller's release, and take the lock again.
+		// Repeat the command to learn the result. An unnumbered acquire is repeated as a lookup (wire.Rejoin), which
+		// finds a claim but never creates one. A second acquire could be applied after the caller's release, and take
+		// the lock again.
 		if wire.Op(extras.Kind) == wire.AcquireWithOptions && c.RequestSeq == 0 && g.FeatureLevel() >= lockfsm.LevelForNumberedRequests {
 			c.Extras = new(extras)
 			c.Extras.Kind = uint8(wire.Rejoin)
@@ -237,7 +246,7 @@ func (h handler) findSession(ctx context.Context, secret string) (s serviceSessi
 		return s, check.Invalid("session_id", `""`, "must be that of an open session")
 	}
 	g := h.srv.groups[0]
-	if err := g.srv.backend.awaitFeatureLevel(ctx, g, false /* numbered */); err != nil {
+	if err := g.srv.backend.awaitSessionSupport(ctx, g, false /* numbered */); err != nil {
 		return s, err
 	}
 	for attempt := range 2 {
@@ -265,16 +274,17 @@ var errUnknownSession = fmt.Errorf("%w, was closed or never opened: open a new o
 // ErrPossibleDuplicate rejects an unnumbered request that may be a late duplicate.
 var ErrPossibleDuplicate = fmt.Errorf("%w: the request was delayed, and could undo a later request of the same caller: retry", errs.ErrNoQuorum)
 
-// KeepAlive is like Renew, but reports holds that were released by force as an error.
+// KeepAlive is like Renew, but reports lost holds as an error in a numbered session too.
 func (h handler) KeepAlive(ctx context.Context, secret string) (time.Duration, error) {
 	lease, lost, err := h.Renew(ctx, secret)
 	if len(lost) > 0 {
-		return 0, errForcedOut(lost)
+		return 0, errReleasedByForce(lost)
 	}
 	return lease, err
 }
 
-// Renew renews a session. It returns the new lease, and the holds of a numbered session that were released by force.
+// Renew renews a session. It returns the new lease, and the lost holds: those that an operator has released by force.
+// In an unnumbered session, it reports lost holds as an error instead.
 func (h handler) Renew(ctx context.Context, secret string) (time.Duration, []link.Claim, error) {
 	start := h.srv.LeaseClock()
 	s, err := h.findSession(ctx, secret)
@@ -283,22 +293,22 @@ func (h handler) Renew(ctx context.Context, secret string) (time.Duration, []lin
 	}
 	h.srv.Sleep(h.srv.untilRenewalBatch(s.ttl, 0 /* minDelay */), ctx.Done())
 	renewedAt := h.srv.LeaseClock()
-	if _, err := h.srv.proposeAndRenew(ctx, s, nil /* in every group */, s.command(wire.Renew, "", 0)); err != nil {
+	if _, err := h.srv.proposeForSession(ctx, s, nil /* in every group */, s.command(wire.Renew, noLockName, noRequestSeq)); err != nil {
 		return 0, nil, err
 	}
-	lost, live := h.srv.lostHolds(s)
+	lost, live := h.srv.sessionStatus(s)
 	switch {
 	case !live: // the session has ended since the renewal, and its list of lost holds is gone
 		return 0, nil, errUnknownSession
 	case len(lost) > 0 && !s.numbered:
-		return 0, nil, errForcedOut(lost)
+		return 0, nil, errReleasedByForce(lost)
 	}
 	return h.srv.leaseOf(s, start, renewedAt), lost, nil
 }
 
-// lostHolds returns the holds that were released by force and that the caller has not released yet. It also reports
-// whether the session is live in all groups.
-func (sv *service) lostHolds(s serviceSession) (lost []link.Claim, live bool) {
+// sessionStatus returns the lost holds that the caller has not released yet. It also reports whether the session is
+// live in all groups.
+func (sv *service) sessionStatus(s serviceSession) (lost []link.Claim, live bool) {
 	live = true
 	for _, g := range sv.groups {
 		g.Machine.View(func(state lockfsm.View) {
@@ -311,9 +321,9 @@ func (sv *service) lostHolds(s serviceSession) (lost []link.Claim, live bool) {
 	return lost, live
 }
 
-// errForcedOut reports a forced release when the response has no field for lost holds. The session's user must
-// acknowledge the loss by calling Release.
-func errForcedOut(lost []link.Claim) error {
+// errReleasedByForce reports lost holds when the response has no field for them. The session's user must acknowledge
+// the loss by calling Release.
+func errReleasedByForce(lost []link.Claim) error {
 	what := "a lock"
 	if len(lost) > 0 {
 		what = strconv.Quote(lost[0].Name)
@@ -329,9 +339,9 @@ func (sv *service) untilRenewalBatch(ttl, minDelay time.Duration) time.Duration 
 	return minDelay + interval - (sv.Uptime()+minDelay)%interval
 }
 
-// proposeAndRenew proposes c in the target group and renews the session in all other groups, because the caller has one
-// lease for all its locks. If target is nil, it proposes c in every group.
-func (sv *service) proposeAndRenew(ctx context.Context, s serviceSession, target *serviceGroup, c wire.Command) (result commandResult, err error) {
+// proposeForSession proposes one command in each group. If target is nil, all groups get c. Otherwise target gets c and
+// the others get a renewal, because the caller has one lease for all its locks.
+func (sv *service) proposeForSession(ctx context.Context, s serviceSession, target *serviceGroup, c wire.Command) (result commandResult, err error) {
 	err = proc.Parallel(sv.groups, func(g *serviceGroup) (err error) {
 		switch target {
 		case g:
@@ -339,13 +349,13 @@ func (sv *service) proposeAndRenew(ctx context.Context, s serviceSession, target
 		case nil:
 			_, err = g.propose(ctx, c)
 		default:
-			_, err = g.propose(ctx, s.command(wire.Renew, "", 0))
+			_, err = g.propose(ctx, s.command(wire.Renew, noLockName, noRequestSeq))
 		}
 		return err
 	})
 	if errors.Is(err, errs.ErrRevoked) {
-		lost, _ := sv.lostHolds(s)
-		err = errForcedOut(lost)
+		lost, _ := sv.sessionStatus(s)
+		err = errReleasedByForce(lost)
 	}
 	return result, err
 }
@@ -361,7 +371,7 @@ func (sv *service) leaseOf(s serviceSession, start, renewedAt time.Duration) tim
 func (h handler) closeSession(ctx context.Context, secret string) error {
 	s, err := h.findSession(ctx, secret)
 	if err == nil {
-		_, err = h.srv.proposeAndRenew(ctx, s, nil /* in every group */, s.command(wire.Close, "", 0))
+		_, err = h.srv.proposeForSession(ctx, s, nil /* in every group */, s.command(wire.Close, noLockName, noRequestSeq))
 	}
 	return err
 }
@@ -374,14 +384,13 @@ type serviceSession struct {
 	numbered bool // the caller numbers its claims
 }
 
-// command returns a command that performs op on behalf of the session. name and requestSeq identify a claim. They are
-// "" and 0 if op concerns the whole session.
+// command returns a command that performs op on behalf of the session. name and requestSeq identify a claim.
 func (s serviceSession) command(op wire.Op, name string, requestSeq uint64) wire.Command {
 	return wire.Command{Op: wire.ForServiceSession, Name: name, RequestSeq: requestSeq, Extras: &wire.Extras{Target: s.id, Kind: uint8(op)}}
 }
 
-// checkNumber checks that a call has a claim number if and only if its session is numbered.
-func (s serviceSession) checkNumber(number uint64) error {
+// checkClaimNumber checks that a call has a claim number if and only if its session is numbered.
+func (s serviceSession) checkClaimNumber(number uint64) error {
 	switch {
 	case s.numbered && number == 0:
 		return check.Invalid("number", "0",
@@ -395,6 +404,6 @@ func (s serviceSession) checkNumber(number uint64) error {
 // cancelCommand returns the command that withdraws the claim that a call has proposed.
 func (s serviceSession) cancelCommand(name string, proposed commandResult) wire.Command {
 	c := s.command(wire.Cancel, name, proposed.requestSeq)
-	c.MaxWaiters = proposed.call // a Cancel reuses this field to name the proposal whose claim it withdraws
+	c.MaxWaiters = proposed.proposalID // a Cancel reuses this field to name the proposal whose claim it withdraws
 	return c
 }

@@ -57,8 +57,9 @@ func (c *SlotCall) Next(linked bool) *protocol.Query {
 	srv, s, q := c.srv, c.session, &c.query
 	// The session may have ended while the slot had no owner. Only numbered sessions (whose callers number their lock
 	// requests) are checked, since the caller of an unnumbered session need not renew it while waiting. The state
-	// machine records each of these sessions as a client of its own, whose number is in s.id.Replica.
-	if c.sessionEnded = q.Op == wire.AcquireWithOptions && s.numbered && !srv.groups[0].HasSessions(s.id.Replica, s.id.Epoch); c.sessionEnded {
+	// machine records a session as a client of its own, so the session has ended if that client has none.
+	clientNumber := s.id.Replica
+	if c.sessionEnded = q.Op == wire.AcquireWithOptions && s.numbered && !srv.groups[0].HasSessions(clientNumber, s.id.Epoch); c.sessionEnded {
 		return nil
 	}
 	q.Age = srv.LeaseClock() - c.arrived
@@ -99,7 +100,7 @@ func (rt router) forwardToSlot(
 	ctx context.Context, slot int, s serviceSession, secret string, arrived time.Duration, q protocol.ServiceQuery,
 ) (link.Grant, error) {
 	key := rt.sessionKey(secret)
-	tenantName := rt.caller.Guest()
+	tenantName := rt.caller.Guest() // callers with the same tenant name share their limits
 	q.Session, q.SessionOwner, q.TTL, q.Tenant = hex.EncodeToString(key[:]), s.owner, s.ttl, tenantName
 	q.Quotas, _ = rt.caller.Quotas.([]locktype.Quota)
 	c := &SlotCall{srv: rt.srv, session: s, query: q, arrived: arrived, wait: q.Wait}
@@ -162,30 +163,31 @@ type Slot struct {
 	remaining func() time.Duration // how much longer this replica is guaranteed to own the slot
 }
 
-// NewSlot returns the lock service of a slot, and makes it an observer of the slot's state.
+// NewSlot returns the lock service of a slot, which subscribes to changes of the slot's state machine in ls.
 func NewSlot(ls *local.State, tenants *tenant.Registry, remaining func() time.Duration) *Slot {
 	sl := &Slot{remaining: remaining}
 	sl.service = newService(ls, tenants, sl)
 	return sl
 }
 
-// awaitFeatureLevel waits until the slot's state machine has the feature level (log format version) that a session
+// awaitSessionSupport waits until the slot's state machine has the feature level (log format version) that a session
 // needs. For a numbered session it returns at once. That session exists in the strict tier, which proves that the
 // cluster has the required level, and the entry that opens its proxy raises the slot's own level.
-func (sl *Slot) awaitFeatureLevel(ctx context.Context, g *serviceGroup, numbered bool) error {
+func (sl *Slot) awaitSessionSupport(ctx context.Context, g *serviceGroup, numbered bool) error {
 	if numbered {
 		return nil
 	}
-	return g.awaitFeatureLevel(ctx, protocol.LevelForClients, "lock-service sessions")
+	return g.requireFeatureLevel(ctx, protocol.LevelForClients, "lock-service sessions")
 }
 
-// limitLease shortens a lease so that it expires before this replica can lose the slot.
-func (sl *Slot) limitLease(lease, start time.Duration) time.Duration {
+// limitLease shortens a lease so that it expires before this replica can lose the slot. leaseStart is a reading of
+// sl.LeaseClock.
+func (sl *Slot) limitLease(lease, leaseStart time.Duration) time.Duration {
 	now := sl.LeaseClock()
-	return max(min(lease, session.DiscountDrift(now-start+sl.remaining())), 0)
+	return max(min(lease, session.DiscountDrift(now-leaseStart+sl.remaining())), 0)
 }
 
-// leaseForGrant implements tierBackend. A slot reports the lease as it stands, without another renewal.
+// leaseForGrant returns the lease of a granted lock as it stands, without another renewal.
 func (sl *Slot) leaseForGrant(_ context.Context, ac *acquireCall) (time.Duration, error) {
 	return sl.leaseOf(ac.session, ac.start, ac.renewedAt), nil
 }
@@ -198,8 +200,10 @@ func (sl *Slot) undoOpenLocked(*serviceGroup, *wire.Command) {}
 // to the slot, which shows that the replica is still running. It is nil for a call from this process.
 func (sl *Slot) ServeForwarded(ctx context.Context, q *protocol.ServiceQuery, relayActivity *proc.Broadcast) (resp protocol.ServiceResponse, ok bool) {
 	var err error
-	// Callers without a name are grouped into tenants by host, so the made-up host keeps the tenants apart.
-	h := handler{sl.service, &link.Caller{Host: "hosted, " + q.Tenant, Quotas: q.Quotas, MaxClients: math.MaxInt}, relayActivity}
+	// A caller without a certificate name is assigned to a tenant by its host. So each forwarded tenant gets a
+	// pseudo-host of its own, with a prefix that no real host has.
+	const pseudoHostPrefix = "hosted, "
+	h := handler{sl.service, &link.Caller{Host: pseudoHostPrefix + q.Tenant, Quotas: q.Quotas, MaxClients: math.MaxInt}, relayActivity}
 	resp.Grant, err = h.serveInSlot(ctx, q)
 	switch {
 	case err == nil, errors.As(err, &resp.HeldErr), errors.As(err, &resp.ModeErr), errors.As(err, &resp.QuotaErr):
@@ -260,8 +264,9 @@ func (h handler) serveInSlot(ctx context.Context, q *protocol.ServiceQuery) (gra
 	return grant, nil
 }
 
-// openInSlot opens the slot's proxy for a lock-service session. Its TTL bounds the lease of each lock, and is capped.
-// The owner holds the slot through a session with the minimum TTL, and cannot guarantee more than that.
+// openInSlot opens the slot's proxy for a lock-service session. The proxy's TTL bounds the lease of each lock. It is at
+// most the shortest TTL that the cluster allows, because this replica owns the slot under a lease with that TTL, and
+// cannot guarantee more.
 func (h handler) openInSlot(ctx context.Context, q *protocol.ServiceQuery) error {
 	c := wire.Command{Op: wire.OpenService, TTL: session.Milliseconds(min(q.TTL, limits.MinTTLElectionTimeouts*h.srv.ElectionTimeout)), Owner: q.SessionOwner,
 		Extras: &wire.Extras{Key: h.sessionKey(q.Session)}}

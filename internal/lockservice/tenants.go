@@ -13,13 +13,14 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A sessionUsage tracks the quota usage and in-flight acquires of a session of the lock service, which serves clients
+// A trackedSession tracks the quota usage and in-flight acquires of a session of the lock service, which serves clients
 // in other languages. It exists from the session's first call on this replica until the session ends. srv.Mu guards all
 // fields.
 //
-// The state machine records each such session as a client of its own. In the client's ID, Replica holds the client
-// number, and Epoch is always wire.ServiceClientEpoch.
-type sessionUsage struct {
+// The state machine registers each such session as a client (a sessions.Process) with a single session. Clients and
+// replicas share one ID space, so the client number is in the ID's Replica field. The ID's Epoch is always
+// wire.ServiceClientEpoch.
+type trackedSession struct {
 	tenant.Usage
 	openedHere bool                          // this replica opened the session
 	ended      bool                          // the session has ended
@@ -27,7 +28,7 @@ type sessionUsage struct {
 }
 
 // wakeLocked wakes all of the session's calls to recheck the state. The caller must hold srv.Mu.
-func (u *sessionUsage) wakeLocked() {
+func (u *trackedSession) wakeLocked() {
 	for _, calls := range u.calls {
 		for _, ac := range calls {
 			proc.Signal(ac.wake)
@@ -41,7 +42,8 @@ func (u *sessionUsage) wakeLocked() {
 func (h handler) admitSession(ctx context.Context) error {
 	srv := h.srv
 	srv.Mu.Lock()
-	callerTenant, free := srv.tenants.GetLocked(h.caller), h.caller.MaxClients
+	replicaCapacity := h.caller.MaxClients // a setting of the replica, which each Caller carries
+	callerTenant, free := srv.tenants.GetLocked(h.caller), replicaCapacity
 	for _, t := range srv.tenants.AllLocked() {
 		free -= t.SessionsOpenedHere
 	}
@@ -56,11 +58,11 @@ func (h handler) admitSession(ctx context.Context) error {
 	}
 	waitCtx, cancel := context.WithTimeout(ctx, srv.ElectionTimeout)
 	defer cancel()
-	if callerTenant.EnrollmentLimiter.Wait(waitCtx) == nil {
+	if openLimiter := callerTenant.EnrollmentLimiter; openLimiter.Wait(waitCtx) == nil {
 		return nil
 	}
-	// With an empty session, trackSession tracks nothing, and gives back the reserved capacity.
-	h.trackSession(serviceSession{}, true /* isNew */)
+	// Give back the reserved capacity, which trackSession does for a session that does not exist.
+	h.trackSession(serviceSession{}, true /* hasReservation */)
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -73,14 +75,14 @@ func (ac *acquireCall) reserveQuota() (err error) {
 	if exists := ac.currentClaim().seq != 0; exists {
 		return nil
 	}
-	if err := ac.srv.tenants.Spend(ac.usage.Tenant, 1 /* hold or wait */); err != nil {
+	if err := ac.srv.tenants.CountTowardLimit(ac.tracked.Tenant, 1 /* hold or wait */); err != nil {
 		return err
 	}
 	ac.srv.Mu.Lock()
 	defer ac.srv.Mu.Unlock()
-	if ac.usage.HasQuotas() && ac.reservation == nil {
+	if ac.tracked.HasQuotas() && ac.reservation == nil {
 		mayWait := ac.deadline > ac.start
-		ac.reservation, err = ac.usage.Reserve(ac.request.Name, mayWait)
+		ac.reservation, err = ac.tracked.Reserve(ac.request.Name, mayWait)
 	}
 	return err
 }
@@ -88,15 +90,17 @@ func (ac *acquireCall) reserveQuota() (err error) {
 // handleEffectLocked wakes the calls that an effect (a result of an applied entry) concerns, and updates the session's
 // usage. The caller must hold srv.Mu.
 func (g *serviceGroup) handleEffectLocked(e *lockfsm.Effect) {
-	u := g.srv.usage[e.Session.Replica]
+	client := e.Session.Replica
+	u := g.srv.tracked[client]
 	if u == nil {
 		return
 	}
 	name := e.Name
 	if e.Kind == lockfsm.TimerStarted && e.Timer == lockfsm.AbandonedTimeout {
-		// A caller has disconnected, and its claim expires after a grace period. Look up the claim's lock name, so that
-		// any other call that is waiting for the claim wakes up and requests it again.
-		name = g.Machine.ViewLocked().TimeoutName(e.Session.Replica, e.RequestSeq)
+		// A caller has disconnected and abandoned its claim, which expires after a grace period. The effect has no lock
+		// name, so read it from the claim's timeout. Any other call that waits for the claim then wakes up and requests
+		// it again.
+		name = g.Machine.ViewLocked().TimeoutName(client, e.RequestSeq)
 	}
 	for _, number := range [...]uint64{0, e.RequestSeq} {
 		for _, ac := range u.calls[link.Claim{Name: name, Number: number}] {
@@ -108,37 +112,38 @@ func (g *serviceGroup) handleEffectLocked(e *lockfsm.Effect) {
 	}
 	u.ApplyEffect(g.Index, e)
 	if e.Kind == lockfsm.Ended {
-		g.recountUsageLocked(e.Session.Replica)
+		g.recountUsageLocked(client)
 	}
 }
 
 // recountUsageLocked rebuilds a session's usage from the state machine, and wakes its calls. The caller must hold the
 // state machine's lock and srv.Mu.
 func (g *serviceGroup) recountUsageLocked(client uint64) {
-	u := g.srv.usage[client]
+	u := g.srv.tracked[client]
 	if u == nil {
 		return
 	}
 	u.wakeLocked()
-	p := g.Machine.ViewLocked().Registry().Process(client, wire.ServiceClientEpoch)
-	if p == nil {
-		p = new(sessions.Process)
+	record := g.Machine.ViewLocked().Registry().Process(client, wire.ServiceClientEpoch)
+	if record == nil {
+		record = new(sessions.Process)
 	}
-	u.Recount(g.Index, g.Machine.ViewLocked(), p)
-	u.ended = u.ended || g.Index == 0 && p.Len() == 0 // p.Len is the number of the client's sessions
-	g.srv.maybeDropUsageLocked(client)
+	u.Recount(g.Index, g.Machine.ViewLocked(), record)
+	isFirstGroup, numSessions := g.Index == 0, record.Len()
+	u.ended = u.ended || isFirstGroup && numSessions == 0 // the first group decides whether a session exists
+	g.srv.maybeUntrackLocked(client)
 }
 
-// maybeDropUsageLocked stops tracking a session that has ended and has no calls in flight. The caller must hold srv.Mu.
-func (sv *service) maybeDropUsageLocked(client uint64) {
-	u := sv.usage[client]
+// maybeUntrackLocked stops tracking a session that has ended and has no calls in flight. The caller must hold srv.Mu.
+func (sv *service) maybeUntrackLocked(client uint64) {
+	u := sv.tracked[client]
 	if u == nil || !u.ended || len(u.calls) > 0 {
 		return
 	}
-	delete(sv.usage, client)
+	delete(sv.tracked, client)
 	u.Clear()
 	u.Tenant.RemoveClientLocked(sessions.ID{Replica: client, Epoch: wire.ServiceClientEpoch})
-	u.Tenant.ServiceSessions--
+	u.Tenant.SessionsServedHere--
 	if u.openedHere {
 		u.Tenant.SessionsOpenedHere--
 	}
@@ -147,7 +152,7 @@ func (sv *service) maybeDropUsageLocked(client uint64) {
 
 func (ac *acquireCall) cancelReservationLocked() {
 	if ac.reservation != nil {
-		ac.usage.Cancel(ac.reservation)
+		ac.tracked.Cancel(ac.reservation)
 		ac.reservation = nil
 	}
 }

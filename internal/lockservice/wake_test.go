@@ -19,11 +19,11 @@ func TestEffectWakesOnlyTheCallsOfItsClaim(t *testing.T) {
 	m := machine.New(wire.Version)
 	g := &serviceGroup{srv: &service{Env: new(proc.Env)}, Group: &local.Group{Group: &session.Group{Machine: m}}}
 	id := sessions.ID{Replica: sessions.FirstClient, Epoch: wire.ServiceClientEpoch, Seq: 1}
-	u := &sessionUsage{calls: make(map[link.Claim][]*acquireCall)}
-	g.srv.usage = map[uint64]*sessionUsage{id.Replica: u}
+	u := &trackedSession{calls: make(map[link.Claim][]*acquireCall)}
+	g.srv.tracked = map[uint64]*trackedSession{id.Replica: u}
 	var calls []*acquireCall
 	for number := range uint64(100) {
-		ac := &acquireCall{srv: g.srv, usage: u, request: session.AcquireArgs{Name: "a"}, number: number + 1}
+		ac := &acquireCall{srv: g.srv, tracked: u, request: session.AcquireArgs{Name: "a"}, number: number + 1}
 		ac.register()
 		calls = append(calls, ac)
 	}

@@ -44,7 +44,7 @@ func (cc *clientConn) filterEntry(g *serverGroup, entry []byte, e *wire.Entry) [
 			continue
 		}
 		rejection := protocol.RequestRejection{RequestID: protocol.RequestID{Group: g.Index, Session: c.Session, RequestSeq: c.RequestSeq}, Rejection: protocol.RejectionFor(err)}
-		if c.Extras != nil && c.Extras.Call != 0 {
+		if c.Extras != nil && c.Extras.Call != 0 { // not an acquire: the command is identified by its call number
 			rejection.RequestID = protocol.RequestID{Group: g.Index, Call: c.Extras.Call}
 		}
 		if !decided {
@@ -65,7 +65,7 @@ func RequiredAccess(c *wire.Command) (verb string, names []string) {
 	switch c.Op {
 	case wire.Acquire:
 		return link.VerbAcquire, []string{c.Name}
-	case wire.AcquireWithOptions, wire.AcquireCached: // an acquire with options, and one that the client may cache
+	case wire.AcquireWithOptions, wire.AcquireCached: // acquires that may have several names
 		return link.VerbAcquire, c.Extras.Names
 	case wire.ClaimTick: // claims one scheduled run of a job
 		return link.VerbClaim, []string{c.Name}
@@ -76,8 +76,9 @@ func RequiredAccess(c *wire.Command) (verb string, names []string) {
 }
 
 // reportPendingAuth handles a request that was removed from its entry because it still awaits authorization. It sends
-// the client two rejection frames: one marked as pending now, and one with the application's decision later. If the
-// request is allowed, the second frame carries no error, and the client resends the request.
+// the client two frames, both of type FrameRejection. The first says that the decision is pending, and the second
+// reports the application's decision. If the request is allowed, the second frame carries no error, and the client
+// resends the request.
 func (cc *clientConn) reportPendingAuth(rejection protocol.RequestRejection, decisions []*link.Decision) {
 	select {
 	case cc.pendingAuthSem <- struct{}{}:
@@ -96,13 +97,15 @@ func (cc *clientConn) reportPendingAuth(rejection protocol.RequestRejection, dec
 }
 
 // reserveQuota counts an acquire against the quotas of the client's tenant (the set of clients that share limits), or
-// returns the limit that it exceeds. counted holds the earlier acquires of the same entry.
+// returns the limit that it exceeds. Besides the quotas, which apply to name prefixes, a tenant has one overall limit.
+// checkLimits has already stored the result of that check in cc.tenantLimitErr. counted holds the earlier acquires of
+// the same entry.
 func (cc *clientConn) reserveQuota(g *serverGroup, batch uint64, cmd *wire.Command, counted map[protocol.RequestID]bool) error {
 	verb, names := RequiredAccess(cmd)
 	switch {
 	case verb != link.VerbAcquire:
 		return nil
-	case cc.tenantLimitErr != nil || !cc.usage.HasQuotas(): // checkLimits has already checked the tenant's overall limit
+	case cc.tenantLimitErr != nil || !cc.usage.HasQuotas():
 		return cc.tenantLimitErr
 	}
 	id := protocol.RequestID{Group: g.Index, Session: cmd.Session, RequestSeq: cmd.RequestSeq}

@@ -9,8 +9,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
-// A proposer proposes the entries and lease renewals of clients to the Raft log of one group. It combines the entries
-// of several clients into one log entry, called a bundle. srv.Mu guards its fields.
+// A proposer proposes the entries and lease renewals of clients to the Raft log of one group. It combines several
+// client entries into one Raft log entry, called a bundle. srv.Mu guards its fields.
 type proposer struct {
 	*serverGroup                            // provides srv, and Index, the number of the group
 	pendingRenewals map[uint64]wire.Command // lease renewals to propose together, by client number; nil if no flush is scheduled
@@ -21,21 +21,21 @@ type proposer struct {
 	pacer           pacer                   // delays bundles under load, so that each has more entries
 }
 
-// A clientEntry is an encoded entry from a client.
+// A clientEntry is one encoded batch of commands from a client.
 type clientEntry struct {
 	conn  *clientConn
 	entry []byte
 }
 
 // enqueue queues a client's entry for proposal. The client entries that arrive while bundles are in flight share the
-// next bundle. The limit on bundles in flight is the limit on one client's command batches, limits.MaxInflightBatches.
-// So a thousand clients cause no more log entries than one client.
+// next bundle. The limit on bundles in flight is the same as that on one client's entries in flight,
+// limits.MaxInflightBatches. So a thousand clients cause no more log entries than one client.
 func (p *proposer) enqueue(queued clientEntry) {
 	p.srv.Mu.Lock()
 	defer p.srv.Mu.Unlock()
 	p.pending = append(p.pending, queued)
 	pacer := &p.pacer
-	pacer.record(p.srv.Uptime(), &queued.conn.lastActiveInterval[p.Index])
+	pacer.countEntry(p.srv.Uptime(), &queued.conn.lastIntervalNumber[p.Index]) // also counts each client once per interval
 	delayed := pacer.shouldDelay(len(p.pending)) && (p.senders > 0 || pacer.delaying)
 	if p.senders < limits.MaxInflightBatches && !delayed {
 		p.startSenderLocked()
@@ -47,9 +47,9 @@ func (p *proposer) startSenderLocked() {
 	p.srv.Goroutines.Go(p.sendLoop)
 }
 
-// maybeDelay reports whether the next bundle should wait for more entries. A sender calls it after each bundle, and
-// must exit if it returns true. The last sender to exit starts the delay timer.
-func (p *proposer) maybeDelay() bool {
+// retireSenderIfDelayed is called by a sender after each bundle. If the next bundle should wait for more entries, it
+// decrements p.senders and returns true, and the sender must exit. The last sender to exit starts the delay timer.
+func (p *proposer) retireSenderIfDelayed() bool {
 	p.srv.Mu.Lock()
 	defer p.srv.Mu.Unlock()
 	pacer := &p.pacer
@@ -83,19 +83,19 @@ func (p *proposer) sendLoop() {
 		if len(bundle) == 0 {
 			return
 		}
-		entry := bundle[0].entry
+		proposal := bundle[0].entry
 		if len(bundle) > 1 {
 			entries := make([][]byte, len(bundle))
 			for i, queued := range bundle {
 				entries[i] = queued.entry
 			}
-			entry = wire.AppendBundle(nil, entries)
+			proposal = wire.AppendBundle(nil, entries)
 		}
-		p.ProposeEncoded(entry)
+		p.ProposeEncoded(proposal)
 		for _, queued := range bundle {
-			<-queued.conn.proposalSem
+			<-queued.conn.proposalSem // releases the permit that the client's connection took for this entry
 		}
-		if p.maybeDelay() {
+		if p.retireSenderIfDelayed() {
 			return
 		}
 	}

@@ -11,13 +11,13 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// A clientRoute records the replica to which a client is connected.
-type clientRoute struct {
+// A clientLocation records the replica to which a client is connected.
+type clientLocation struct {
 	replica uint64
 	since   time.Time // when the client connected; zero if that was before this replica learned of the client
 }
 
-// Clients returns the clients that are registered in the cluster, ordered by ID (client number).
+// Clients returns the clients that are enrolled (registered) in the cluster, ordered by ID (client number).
 func (r *Replica) Clients(ctx context.Context) ([]locktype.ClientInfo, error) {
 	live, err := r.reader.Sessions(ctx)
 	if err != nil {
@@ -25,7 +25,7 @@ func (r *Replica) Clients(ctx context.Context) ([]locktype.ClientInfo, error) {
 	}
 	all := r.describeClients()
 	for _, s := range live {
-		client := s.Replica // in a client's session or process record, Replica holds the client number
+		client := s.Replica // clients and replicas share one ID space, so a Replica field can hold a client number
 		i, found := slices.BinarySearchFunc(all, client, func(c locktype.ClientInfo, id uint64) int { return cmp.Compare(c.ID, id) })
 		if !found {
 			continue
@@ -37,33 +37,37 @@ func (r *Replica) Clients(ctx context.Context) ([]locktype.ClientInfo, error) {
 	return all, nil
 }
 
-// updateRoutesLocked updates the routes from an effect (a result of an applied log entry). The caller must hold r.Mu.
-func (r *Replica) updateRoutesLocked(e *lockfsm.Effect) {
+// updateLocationsLocked updates r.locations from an effect (a result of an applied log entry). The caller must hold
+// r.Mu.
+func (r *Replica) updateLocationsLocked(e *lockfsm.Effect) {
+	const success, unknownReplica = 0, 0
+	client := e.Session.Replica
 	switch {
-	case e.Kind == lockfsm.Enrolled && e.Cause == 0: // the client was registered without an error
-		r.setRouteLocked(e.Session.Replica, 0 /* unknown replica */)
-	case e.Kind == lockfsm.ClientConnected: // the client has connected to replica e.N
-		r.setRouteLocked(e.Session.Replica, e.N)
+	case e.Kind == lockfsm.Enrolled && e.Cause == success:
+		r.setLocationLocked(client, unknownReplica)
+	case e.Kind == lockfsm.ClientConnected:
+		replica := e.N
+		r.setLocationLocked(client, replica)
 	case e.Kind == lockfsm.ClientForgotten:
-		delete(r.routes, e.Session.Replica)
+		delete(r.locations, client)
 	}
 }
 
-// setRouteLocked records that a client is connected to a replica, or to an unknown one if replica is 0. The caller must
-// hold r.Mu.
-func (r *Replica) setRouteLocked(client, replica uint64) {
-	if r.routes == nil {
-		r.routes = make(map[uint64]clientRoute)
+// setLocationLocked records that a client is connected to a replica, or to an unknown one if replica is 0. The caller
+// must hold r.Mu.
+func (r *Replica) setLocationLocked(client, replica uint64) {
+	if r.locations == nil {
+		r.locations = make(map[uint64]clientLocation)
 	}
-	route, hasRoute := r.routes[client]
-	if !hasRoute {
-		r.addToHistoryLocked(client)
+	location, known := r.locations[client]
+	if !known {
+		r.rememberClientKeyLocked(client)
 	}
-	if hasRoute && route.replica != replica {
-		route.since = r.Clock.Now().Round(0)
+	if known && location.replica != replica {
+		location.since = r.Clock.Now().Round(0)
 	}
-	route.replica = replica
-	r.routes[client] = route
+	location.replica = replica
+	r.locations[client] = location
 }
 
 // describeClients returns the clients that the first Raft group knows, without the details of their sessions.
@@ -75,12 +79,13 @@ func (r *Replica) describeClients() (all []locktype.ClientInfo) {
 			if !wire.IsEnrolledClient(p) {
 				continue
 			}
-			route := r.routes[p.Replica]
-			if self := r.ReplicaID(); r.conns[p.Replica] != nil && route.replica != self {
-				route = clientRoute{replica: self} // the log does not show the new connection yet
+			client := p.Replica
+			location := r.locations[client]
+			if self := r.ReplicaID(); r.conns[client] != nil && location.replica != self {
+				location = clientLocation{replica: self} // the log does not show the new connection yet
 			}
-			c := locktype.ClientInfo{ID: p.Replica, TTL: p.TTL, Replica: route.replica, LinkedAt: route.since}
-			if renewed, ok := r.groups[0].RenewedAtLocked(p.Replica, p.Epoch); ok {
+			c := locktype.ClientInfo{ID: client, TTL: p.TTL, Replica: location.replica, LinkedAt: location.since}
+			if renewed, ok := r.groups[0].RenewedAtLocked(client, p.Epoch); ok {
 				c.RenewedAt = renewed.Round(0)
 			}
 			all = append(all, c)

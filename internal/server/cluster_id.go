@@ -8,7 +8,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/protocol"
 )
 
-// LevelForClusterID is the lowest feature level at which a cluster has an ID.
+// LevelForClusterID is the lowest feature level (log format version) at which a cluster has an ID. The first Raft group
+// stores the ID.
 const LevelForClusterID = 10
 
 // clusterRef returns the name and ID of this replica's cluster.
@@ -44,14 +45,14 @@ func (r *Replica) ensureClusterID(ctx context.Context) error {
 // AnnounceClusterID waits until the cluster has an ID, and sends the ID to the clients that connected earlier. The
 // leader proposes the ID.
 func (r *Replica) AnnounceClusterID() {
-	if r.local.Manager.Ready(r.Ctx) != nil {
+	if err := r.local.Manager.Ready(r.Ctx); err != nil { // blocks until the node is ready or stops
 		return
 	}
 	for r.clusterRef().ID == "" {
 		if leader, _ := r.groups[0].RaftLog().Leader(); leader == r.ReplicaID() && r.lacksID() && r.ensureClusterID(r.Ctx) == nil {
 			break
 		}
-		if !r.Sleep(r.ElectionTimeout / 4) {
+		if running := r.Sleep(r.ElectionTimeout / 4); !running {
 			return
 		}
 	}

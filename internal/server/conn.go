@@ -29,9 +29,9 @@ type clientConn struct {
 	authorizer      *link.Gate   // asks the application to authorize requests; nil if everything is allowed
 	id              sessions.ID  // id.Replica holds the client number: clients and replicas share one ID space
 	hello           protocol.Hello
-	firstBatch      uint64 // number of the client process's first command batch; 0 unless a later process can resume its sessions
+	firstBatch      uint64 // 0 unless the client is resumable; then each of its processes numbers its batches from another start
 	stream          link.Stream
-	nextFrame       chan []byte // receives the frame after the hello; nil unless readAhead is in progress
+	nextFrame       chan []byte // receives the frame after the hello; nil unless watchForHangUp is in progress
 	ctx             context.Context
 	cancel          context.CancelCauseFunc
 	proposalSem     chan struct{}       // bounds in-flight proposals
@@ -56,10 +56,10 @@ type clientConn struct {
 	snapshotSent       []bool                     // by group: the snapshot was queued, so later effects are forwarded
 	appliedBatch       []uint64                   // by group: the last batch reported to the client as applied
 	renewalProgress    []renewalProgress          // by group
-	lastActiveInterval []int64                    // by group: the number of the pacer's time interval in which the client last sent an entry
+	lastIntervalNumber []int64                    // by group: the load-measuring interval in which the client last sent an entry
 	noopBatches        int                        // consecutive batches that had no effect
-	dormancy           dormancy                   // records since when an idle client has not renewed its lease
-	responseStreams    map[uint64]*responseStream // by query number
+	dormancy           dormancy                   // how long an idle client of a slot has been excused from renewing its lease
+	streamingQueries   map[uint64]*responseStream // watches, lists and forwarded calls in progress, by query number
 	usage              tenant.Usage               // the client's share of the quotas of its tenant (set of clients)
 
 	tenantLimitErr error // set if the current entry exceeds the tenant's overall limit; used only by the entry handler
@@ -115,7 +115,7 @@ func (s *Server) newClientConn(ctx context.Context, caller *link.Caller, stream 
 		snapshotSent: make([]bool, len(s.groups)), renewalProgress: make([]renewalProgress, len(s.groups)),
 		proposalSem: make(chan struct{}, 2*limits.MaxInflightBatches*len(s.groups)), querySem: make(chan struct{}, maxQueries),
 		pendingAuthSem: make(chan struct{}, maxPendingAuth), listSem: semaphore.NewWeighted(1), inProcess: caller.Replica && link.IsPipe(stream),
-		responseStreams: make(map[uint64]*responseStream), appliedBatch: make([]uint64, len(s.groups)), lastActiveInterval: make([]int64, len(s.groups)),
+		streamingQueries: make(map[uint64]*responseStream), appliedBatch: make([]uint64, len(s.groups)), lastIntervalNumber: make([]int64, len(s.groups)),
 	}
 	cc.ctx, cc.cancel = context.WithCancelCause(ctx)
 	if caller.Authorize != nil {
@@ -164,7 +164,7 @@ func (cc *clientConn) handleFrame(frame []byte, mayBlock bool) error {
 }
 
 // decodeEntry decodes a client's entry into e, and checks that the client may propose it. checkCommand rejects commands
-// that belong in another log.
+// that belong in another Raft group or slot.
 func (cc *clientConn) decodeEntry(g *serverGroup, entry []byte, e *wire.Entry, checkCommand func(*serverGroup, *wire.Command) error) error {
 	switch err := wire.DecodeEntry(entry, e); {
 	case err != nil:

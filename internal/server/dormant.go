@@ -9,9 +9,9 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// maxDormantElectionTimeouts is how long a connected client may send no renewal, in election timeouts. It is three
-// times the idle limit of a connection to a slot. A healthy client closes an unused connection within twice that limit,
-// so a client that stays longer is frozen or partitioned.
+// maxDormantElectionTimeouts limits how long a client may stay dormant (see dormancy), in election timeouts. A healthy
+// client checks once per idle timeout whether its connection was used, so it closes an unused one within two idle
+// timeouts. A client that is still dormant after three is frozen or partitioned.
 const maxDormantElectionTimeouts = 3 * limits.SlotIdleElectionTimeouts
 
 // A dormancy records when the server began to postpone a client's expiry. A client is dormant if it is connected to a
@@ -26,25 +26,25 @@ type dormancy struct {
 func (sl *Slot) PostponeDormantExpiry(expiring []sessions.Expiry) []sessions.Expiry {
 	g := sl.groups[slotGroup]
 	return slices.DeleteFunc(expiring, func(e sessions.Expiry) (postponed bool) {
-		client := e.Replica                       // clients and replicas share one ID space
-		if g.HoldsOrAwaitsLock(client, e.Epoch) { // the client holds or waits for a lock
+		client := e.Replica // clients and replicas share one ID space
+		if g.HoldsOrAwaitsLock(client, e.Epoch) {
 			return false
 		}
 		g.Machine.View(func(state lockfsm.View) {
 			sl.Mu.Lock()
 			defer sl.Mu.Unlock()
-			cc, p := sl.conns[client], state.Registry().Process(client, e.Epoch)
-			if postponed = cc != nil && p != nil && cc.extendDormancyLocked(p.Renewal); postponed {
-				g.PostponeExpiryLocked(p)
+			cc, record := sl.conns[client], state.Registry().Process(client, e.Epoch)
+			if postponed = cc != nil && record != nil && cc.trackDormancyLocked(record.Renewal); postponed {
+				g.PostponeExpiryLocked(record)
 			}
 		})
 		return postponed
 	})
 }
 
-// extendDormancyLocked starts a new dormancy if the client has none, or has renewed since it began. It reports whether
+// trackDormancyLocked starts a new dormancy if the client has none, or has renewed since it began. It reports whether
 // the client's expiry may be postponed. renewal is the number of its last renewal. The caller must hold the Slot's Mu.
-func (cc *clientConn) extendDormancyLocked(renewal uint64) bool {
+func (cc *clientConn) trackDormancyLocked(renewal uint64) (mayPostpone bool) {
 	now := cc.srv.Uptime()
 	if cc.dormancy.since == 0 || cc.dormancy.renewal != renewal {
 		cc.dormancy = dormancy{renewal: renewal, since: now}

@@ -20,7 +20,7 @@ func ProbeTenants(srv *Replica) map[string]TenantUsage {
 	defer srv.Mu.Unlock()
 	all := make(map[string]TenantUsage)
 	for name, g := range srv.tenants.AllLocked() {
-		all[name] = TenantUsage{Links: g.Links, Quotas: quota.SharedUsageForTest(g.Quotas), Enrollments: g.EnrollmentLimiter}
+		all[name] = TenantUsage{Links: g.ConnectedClients, Quotas: quota.SharedUsageForTest(g.Quotas), Enrollments: g.EnrollmentLimiter}
 	}
 	return all
 }
@@ -39,7 +39,7 @@ func ProbeOpenQueries(srv *Replica) (kept []protocol.Query) {
 	srv.Mu.Lock()
 	defer srv.Mu.Unlock()
 	for _, cc := range srv.conns {
-		for _, a := range cc.responseStreams {
+		for _, a := range cc.streamingQueries {
 			kept = append(kept, a.query)
 		}
 	}

@@ -74,14 +74,14 @@ type waitingPeriod struct {
 	hellos      int
 }
 
-// addToHistoryLocked records a client's key, so that the client is recognized after the state machine has dropped
+// rememberClientKeyLocked records a client's key, so that the client is recognized after the state machine has dropped
 // it. The caller must hold the state machine's lock and r.Mu.
-func (r *Replica) addToHistoryLocked(client uint64) {
+func (r *Replica) rememberClientKeyLocked(client uint64) {
 	registry := r.groups[0].Machine.ViewLocked().Registry()
-	// Present returns the client's current ID, whose Replica field holds the client number. Clients in other languages,
-	// which use the lock service and have ServiceClientEpoch, are not recorded.
+	// Look up the client's current ID. The sessions of the HTTP and gRPC API are registered as clients too, marked by a
+	// reserved epoch, and are not recorded.
 	if id := registry.Present(client); !id.IsZero() && id.Epoch != wire.ServiceClientEpoch {
-		r.history.addKnown(registry.Process(id.Replica, id.Epoch).Key)
+		r.history.addKnown(registry.Process(id.Replica, id.Epoch).Key) // id.Replica is the client number
 	}
 }
 
@@ -105,10 +105,10 @@ func (r *Replica) isForeign(cc *clientConn, cluster *protocol.ClusterRef, secret
 	return !r.history.recent[key] && !r.history.older[key]
 }
 
-// checkHello implements tierBackend. It rejects foreign clients, and fills in what a client needs to choose its cluster.
+// checkHello rejects foreign clients, and fills in what a client needs to choose its cluster.
 func (r *Replica) checkHello(cc *clientConn, w *protocol.Welcome, capacityErr error) error {
 	h := &cc.hello
-	allowed, err := cc.checkAdmission(w, capacityErr) // allowed can be true despite an error, if this node is not ready
+	authorized, err := cc.checkAdmission(w, capacityErr) // an authorized client still gets an error if this node is not ready
 	if err == nil {
 		err = r.checkQuorum()
 	}
@@ -126,7 +126,7 @@ func (r *Replica) checkHello(cc *clientConn, w *protocol.Welcome, capacityErr er
 		return cmp.Or(err, errForeignClient)
 	}
 	r.Mu.Lock()
-	waitedEnough := allowed && r.history.recordForeignHello(clientKey(cc.caller.Name, h.Secret), min(h.TTL, limits.MaxClientTTL), r.Uptime())
+	waitedEnough := authorized && r.history.recordForeignHello(clientKey(cc.caller.Name, h.Secret), min(h.TTL, limits.MaxClientTTL), r.Uptime())
 	r.Mu.Unlock()
 	if waitedEnough && err == nil {
 		return nil
@@ -139,17 +139,17 @@ func (r *Replica) checkHello(cc *clientConn, w *protocol.Welcome, capacityErr er
 	return err
 }
 
-// chooseClientNumber implements tierBackend. It returns the number to put in the Enroll command that registers the
-// client, or 0 to let the state machine assign the next one. The client gets a higher number than it had before, here
-// or in another cluster. With the same number, it would mistake this cluster's renewals for those of its old sessions.
+// chooseClientNumber returns the number to put in the Enroll command that registers the client, or 0 to let the state
+// machine assign the next one. The client gets a higher number than it had before, here or in another cluster. With the
+// same number, it would mistake this cluster's renewals for those of its old sessions.
 func (r *Replica) chooseClientNumber(g *serverGroup, previous uint64) (toPropose uint64, err error) {
 	g.Machine.View(func(state lockfsm.View) {
 		var next uint64
 		if next, toPropose = state.NextClient(); next > previous {
 			return
 		}
-		// Keep half of the numbers available, whatever previous number a client reports.
-		// LastClient is the highest client number that the cluster's log format (feature level) allows.
+		// Whatever previous number a client reports, leave free the upper half of the numbers that the cluster's log
+		// format (feature level) allows.
 		if limit := sessions.FirstClient + (wire.MaxClientNumber(state.FeatureLevel())-sessions.FirstClient)/2; previous > limit {
 			err = fmt.Errorf("%w: former client number %d: must be at most %d", protocol.ErrMalformed, previous, limit)
 			return

@@ -30,7 +30,7 @@ func (cc *clientConn) handshake(frame []byte) (w protocol.Welcome, err error) {
 	srv := cc.srv
 	w = protocol.Welcome{Cluster: srv.Cluster, Replica: srv.ReplicaID(), Groups: len(srv.groups), ElectionTimeout: srv.ElectionTimeout}
 	if cc.hello.ResumeNonce != 0 {
-		cc.readAhead() // notices at once if the client hangs up, so that an abandoned attempt resumes nothing
+		cc.watchForHangUp() // so that an abandoned attempt resumes nothing
 	}
 	if err = srv.backend.checkHello(cc, &w, capacityErr); err == nil {
 		cc.id, err = cc.enroll()
@@ -42,7 +42,8 @@ func (cc *clientConn) handshake(frame []byte) (w protocol.Welcome, err error) {
 		return w, context.Cause(cc.ctx)
 	}
 	if err != nil {
-		w.RejectReason, w.TakenOver = err.Error(), err == errs.ErrTakenOver
+		superseded := err == errs.ErrTakenOver // an even later process has taken over this client's sessions
+		w.RejectReason, w.TakenOver = err.Error(), superseded
 		return w, errors.Join(err, cc.stream.Send(protocol.JSONFrame(protocol.FrameWelcome, w)))
 	}
 	w.Client = cc.id
@@ -54,13 +55,13 @@ func (cc *clientConn) handshake(frame []byte) (w protocol.Welcome, err error) {
 }
 
 // checkAdmission checks that the server has capacity for the client, that the application lets it connect, and that the
-// node is ready. capacityErr is ErrFull or nil. allowed reports whether the first two checks passed.
-func (cc *clientConn) checkAdmission(w *protocol.Welcome, capacityErr error) (allowed bool, err error) {
+// node is ready. capacityErr is ErrFull or nil. authorized reports whether the first two checks passed.
+func (cc *clientConn) checkAdmission(w *protocol.Welcome, capacityErr error) (authorized bool, err error) {
 	if capacityErr != nil {
 		return false, capacityErr
 	}
 	if err := cc.authorize(cc.ctx, link.VerbConnect, ""); err != nil {
-		w.Rejection = protocol.RejectionFor(err)
+		w.Rejection = protocol.RejectionFor(err) // lets the client tell a denial from other errors
 		return false, err
 	}
 	if !cc.srv.local.Manager.IsReady() { // a backup may have to be restored before anything is granted
@@ -73,14 +74,14 @@ func (cc *clientConn) checkAdmission(w *protocol.Welcome, capacityErr error) (al
 // the state that concerns this client).
 func (cc *clientConn) subscribe() error {
 	srv := cc.srv
-	client := cc.id.Replica // in a client's ID, Replica holds the client number
+	client := cc.id.Replica // clients and replicas share one ID space, so this is the client's number
 	srv.Mu.Lock()
 	if prev := srv.conns[client]; prev != nil {
 		if prev.isNewerThan(cc) {
 			srv.Mu.Unlock()
 			return errStaleConnection
 		}
-		prev.cancel(errLinkReplaced)
+		prev.cancel(errConnReplaced)
 		prev.usage.Clear()
 		prev.usage.Tenant.RemoveClientLocked(prev.id)
 	}
@@ -90,7 +91,7 @@ func (cc *clientConn) subscribe() error {
 	srv.conns[client] = cc
 	cc.usage.Tenant.AddClientLocked(cc.id)
 	for _, g := range srv.groups {
-		cc.enqueueLocked(outboxItem{frame: g.leaderFrameLocked()})
+		cc.enqueueLocked(outboxItem{frame: g.statusFrameLocked()})
 	}
 	srv.Mu.Unlock()
 	for _, g := range srv.groups {
@@ -141,14 +142,15 @@ func (cc *clientConn) enrollInGroup(g *serverGroup, assigned sessions.ID, deadli
 		if err := cc.usage.Tenant.EnrollmentLimiter.Wait(ctx); err != nil {
 			return id, err
 		}
-		number := assigned.Replica
+		clientNumber := assigned.Replica
 		if assigned.IsZero() {
-			if number, err = srv.backend.chooseClientNumber(g, max(h.Client, h.MaxPreviousNumber)); err != nil {
+			highestSoFar := max(h.Client, h.MaxPreviousNumber) // the client's numbers in this cluster and in earlier ones
+			if clientNumber, err = srv.backend.chooseClientNumber(g, highestSoFar); err != nil {
 				return id, err
 			}
 		}
 		g.ProposeCommands(wire.Command{
-			Op: wire.Enroll, Replica: number, TTL: uint64(min(h.TTL, limits.MaxClientTTL) / time.Millisecond), Extras: &wire.Extras{Key: key}})
+			Op: wire.Enroll, Replica: clientNumber, TTL: uint64(min(h.TTL, limits.MaxClientTTL) / time.Millisecond), Extras: &wire.Extras{Key: key}})
 		if g.Client(key).IsZero() { // the proposal was dropped
 			srv.Sleep(backoff.DefaultMin, ctx.Done())
 		}

@@ -16,13 +16,13 @@ const (
 	maxResponseStreams = 1000
 	// maxPendingAuth limits how many requests of a client may wait for the application to authorize them.
 	maxPendingAuth = 1 << 13
-	// maxOutboxBytes limits the bytes queued for a slow client, not counting snapshots. Beyond that limit the
-	// connection is closed, and the client gets a new snapshot when it reconnects.
+	// maxOutboxBytes limits the bytes queued for a slow client. Beyond that limit the connection is closed. The client
+	// then reconnects and gets a fresh snapshot of its sessions and locks, which does not count toward the limit.
 	maxOutboxBytes = 32 << 20
 )
 
 var (
-	errLinkReplaced     = errors.New("quorumlock: a newer connection of the client has replaced this one")
+	errConnReplaced     = errors.New("quorumlock: a newer connection of the client has replaced this one")
 	errNotReady         = errors.New("quorumlock: this replica is not ready")
 	errSlowClient       = errors.New("quorumlock: client reads too slowly")
 	errHandshakeTimeout = errors.New("quorumlock: client did not complete its handshake in time")

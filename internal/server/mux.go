@@ -35,7 +35,8 @@ type muxConn struct {
 func (r *Replica) handleMuxFrame(cc *clientConn, frame []byte) error {
 	if cc.mux.Conn == nil {
 		limiter, idle := rate.NewLimiter(maxRecordsPerSecond, maxRecordsPerSecond), 2*limits.SlotIdleElectionTimeouts*cc.srv.ElectionTimeout
-		if isMainLink := cc.id.Replica != 0; isMainLink { // the field holds the client number, which only a main link has
+		clientNumber := cc.id.Replica // 0 on a stream-only connection, which has no handshake
+		if isMainLink := clientNumber != 0; isMainLink {
 			idle = 0 // no idle timeout is needed, since the link closes when the client's lease expires
 		}
 		cc.mux = muxConn{limiter: limiter, Conn: mux.New(mux.Config{
@@ -72,7 +73,9 @@ func (cc *clientConn) sendFrame(frame []byte) error {
 
 // serveMux serves a connection that carries only multiplexed streams.
 func (r *Replica) serveMux(cc *clientConn) error {
-	if err := r.handleMuxFrame(cc, []byte{protocol.FrameStreams}); err != nil { // starts the idle timeout
+	// Handling an empty frame creates the multiplexer now, which starts its idle timeout.
+	emptyFrame := []byte{protocol.FrameStreams}
+	if err := r.handleMuxFrame(cc, emptyFrame); err != nil {
 		return err
 	}
 	for {

@@ -9,7 +9,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/machine"
 	"github.com/quorumlock/quorumlock/locktype"
-	"github.com/quorumlock/quorumlock/sessions"
 )
 
 // EffectApplied implements local.Observer. It forwards an effect of the state machine to the client that it concerns.
@@ -33,13 +32,13 @@ func (s *Server) StateReplaced(group int) {
 }
 
 // LeaderChanged implements local.Observer. It announces the new leader to all clients.
-func (s *Server) LeaderChanged(group int) { s.groups[group].broadcastLeaderLocked() }
+func (s *Server) LeaderChanged(group int) { s.groups[group].broadcastStatusLocked() }
 
-// BroadcastOutage tells all clients which replicas are currently unreachable.
+// BroadcastOutage tells all clients about the current outage (loss of quorum), and which replicas are unreachable.
 func (s *Server) BroadcastOutage() {
 	s.Mu.Lock()
 	defer s.Mu.Unlock()
-	s.groups[0].broadcastLeaderLocked()
+	s.groups[0].broadcastStatusLocked()
 }
 
 // SetSlow notifies all clients whether this replica is much slower than another. If so, clients switch replicas if
@@ -48,7 +47,7 @@ func (s *Server) SetSlow(slow bool) {
 	s.Mu.Lock()
 	defer s.Mu.Unlock()
 	s.slow = slow
-	s.groups[0].broadcastLeaderLocked()
+	s.groups[0].broadcastStatusLocked()
 }
 
 // sendSnapshot calls sendSnapshotLocked for a new connection. All clients of a dead replica reconnect at once, and the
@@ -74,8 +73,9 @@ func (g *serverGroup) sendSnapshotLocked(cc *clientConn) {
 		cc.cancel(errClientExpired)
 		return
 	}
-	// Each process that resumes the client numbers its command batches from its own range, of size sessions.Numbers.
-	if p.Batch/sessions.Numbers != cc.firstBatch/sessions.Numbers { // a later process has resumed the client
+	// A restarted process can resume the client, which takes over its sessions. Each such incarnation numbers its
+	// command batches from its own range.
+	if p.Batch/numbersPerIncarnation != cc.firstBatch/numbersPerIncarnation { // a later incarnation has started
 		cc.cancel(errs.ErrTakenOver)
 		return
 	}
@@ -88,8 +88,8 @@ func (g *serverGroup) sendSnapshotLocked(cc *clientConn) {
 		snapshot, recalls = state.ClientSnapshot(cc.id, cc.hello.Level)
 	}
 	cc.snapshotSent[g.Index] = true
-	// Repeat the notice of the last renewal if the snapshot cannot replace it. An empty snapshot lacks the renewal's
-	// number, and no snapshot carries the maximum lease.
+	// Repeat the notice of the last renewal in two cases. An empty snapshot lacks the renewal's number. And if the
+	// backend caps leases, only a renewal notice carries the cap.
 	if _, leaseCapped := cc.srv.backend.maxLease(); upToDate || leaseCapped {
 		g.notifyLocked(&lockfsm.Effect{Kind: lockfsm.Renewed, Session: cc.id, N: p.Renewal})
 	}
@@ -113,10 +113,10 @@ func (g *serverGroup) notifyLocked(e *lockfsm.Effect) {
 	case lockfsm.ClientForgotten:
 		cc.cancel(errClientExpired)
 		return
-	case lockfsm.Resumed: // e.N is the first batch number of the client's next process
-		// An exact multiple means that there is no such process: the client has asked to detach from its sessions, and
-		// needs the connection for the response.
-		if e.N%sessions.Numbers != 0 {
+	case lockfsm.Resumed: // e.N is the first batch number of the client's next incarnation
+		// A number at the very start of its range belongs to no process. It means that this client has asked to detach
+		// from its sessions, and it needs the connection for the response.
+		if detached := e.N%numbersPerIncarnation == 0; !detached {
 			cc.cancel(errs.ErrTakenOver)
 		}
 		return
@@ -134,18 +134,19 @@ func (g *serverGroup) notifyLocked(e *lockfsm.Effect) {
 	if e.Kind == lockfsm.Released || e.Kind == lockfsm.Lost || e.Kind == lockfsm.Dequeued || e.Plain && cc.caller.Replica {
 		// Omit the name: the client identifies the request by its number, and e.Name might be valid only during this
 		// call. A plain grant (exclusive, without options) omits the name only if the client is itself a replica. Any
-		// other client may be behind a relay, which needs the name to count the grant toward quotas.
+		// other client may be connected through another replica, which needs the name to count the grant toward quotas.
 		notice.Name = ""
 	}
 	if e.Kind == lockfsm.Renewed {
 		if lease, leaseCapped := g.srv.backend.maxLease(); leaseCapped {
-			notice.RequestSeq = uint64(lease / time.Millisecond) // a renewal has no request number, so the field carries the lease
+			maxLeaseMillis := uint64(lease / time.Millisecond)
+			notice.RequestSeq = maxLeaseMillis // a renewal has no request number, so it reuses the field
 		}
 	}
 	switch state := g.Machine.ViewLocked(); {
 	case e.Kind == lockfsm.Granted && !e.Plain:
-		if c := state.Claim(e.Session, e.Name, e.RequestSeq); c != nil {
-			notice.PermitIndexes = c.Slots // the semaphore permits that the claim (lock request) holds
+		if request := state.Claim(e.Session, e.Name, e.RequestSeq); request != nil {
+			notice.PermitIndexes = request.Slots // the semaphore permits that it holds
 		}
 	case e.Kind == lockfsm.Refused && e.Cause != lockfsm.CauseHeld && e.Cause != lockfsm.CauseMode && e.Cause != lockfsm.CauseLimitMismatch:
 		// The request was not rejected because of the lock's holders, so the notice does not describe them.
@@ -163,7 +164,7 @@ func (g *serverGroup) notifyLocked(e *lockfsm.Effect) {
 	}
 	cloned := notice
 	cloned.Name, cloned.Note = strings.Clone(notice.Name), strings.Clone(notice.Note)
-	cc.enqueueLocked(outboxItem{heldNotice: &cloned, heldErr: held})
+	cc.enqueueLocked(outboxItem{conflictNotice: &cloned, conflictErr: held})
 }
 
 // heldErrorLocked describes the holders of a lock after the current entry. The result is cached for all requests that
@@ -183,15 +184,15 @@ func (g *serverGroup) heldErrorLocked(state lockfsm.View, name string) *locktype
 	return held
 }
 
-// broadcastLeaderLocked sends all clients the group's leader, and reports any outage (loss of quorum) and whether this
-// replica is slow. The caller must hold srv.Mu.
-func (g *serverGroup) broadcastLeaderLocked() {
+// broadcastStatusLocked sends all clients the group's leader, and reports any outage and whether this replica is slow.
+// The caller must hold srv.Mu.
+func (g *serverGroup) broadcastStatusLocked() {
 	for _, cc := range g.srv.conns {
-		cc.enqueueLocked(outboxItem{frame: g.leaderFrameLocked()})
+		cc.enqueueLocked(outboxItem{frame: g.statusFrameLocked()})
 	}
 }
 
-func (g *serverGroup) leaderFrameLocked() []byte {
+func (g *serverGroup) statusFrameLocked() []byte {
 	leader, term := g.LeaderLocked()
 	return protocol.JSONFrame(protocol.FrameLeader, protocol.LeaderNotice{
 		Group: g.Index, Replica: leader, Term: term, Outage: g.srv.local.Manager.OutageSummary(), Slow: g.srv.slow,

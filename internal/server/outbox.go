@@ -19,8 +19,8 @@ type outboxItem struct {
 	encodedNotices   []byte              // encoded notices, for a client in another process
 	count            int                 // the number of notices, encoded or unencoded
 	unencodedNotices []wire.Notice       // unencoded notices, for a client in this process
-	heldNotice       *wire.Notice        // a single notice that the lock is held by others
-	heldErr          *locktype.HeldError // the lock's holders, encoded into that notice's Detail when it is sent
+	conflictNotice   *wire.Notice        // a single notice that a request found its lock held by others
+	conflictErr      *locktype.HeldError // the lock's holders, encoded into that notice's Detail when it is sent
 	closeErr         error               // if not nil, closes the connection after the frame is sent
 }
 
@@ -68,17 +68,18 @@ func (cc *clientConn) enqueueLocked(o outboxItem) {
 		cc.cancel(errSlowClient)
 	}
 	if cc.ctx.Err() != nil {
-		// Queue nothing more. Closing cancels the pending authorization checks, whose errors would look like denials.
-		// Drop the queued items too, so that the client gets all notices of a log entry or none. If one were missing,
-		// the client would assume that the server had removed its request before proposing the entry.
+		// Queue nothing more. Closing also cancels the authorization of pending requests, and the resulting rejections
+		// would look like real denials. Drop the queued items too, so that the client gets all notices of a log entry
+		// or none. The server strips rejected requests from an entry, so the client would take a request without a
+		// notice for a stripped one.
 		cc.outbox = nil
 		return
 	}
 	if len(o.frame) == 0 || o.frame[0] != protocol.FrameSnapshot {
 		cc.outboxBytes += int(unsafe.Sizeof(o)) + len(o.frame) + len(o.encodedNotices)
 	}
-	if o.heldErr != nil {
-		cc.outboxBytes += len(o.heldErr.Holders) * int(unsafe.Sizeof(locktype.Holder{}))
+	if o.conflictErr != nil {
+		cc.outboxBytes += len(o.conflictErr.Holders) * int(unsafe.Sizeof(locktype.Holder{}))
 	}
 	if cc.outbox = append(cc.outbox, o); !cc.writing {
 		cc.writing = true
@@ -150,10 +151,10 @@ func (cc *clientConn) sendItems(out []outboxItem) error {
 	}
 	for i := range out {
 		o := &out[i]
-		if o.heldNotice != nil {
-			detail, _ := json.Marshal(o.heldErr) // marshaling a HeldError cannot fail
-			o.heldNotice.Detail = string(detail)
-			o.unencodedNotices, o.count = []wire.Notice{*o.heldNotice}, 1
+		if o.conflictNotice != nil {
+			detail, _ := json.Marshal(o.conflictErr) // marshaling a HeldError cannot fail
+			o.conflictNotice.Detail = string(detail)
+			o.unencodedNotices, o.count = []wire.Notice{*o.conflictNotice}, 1
 		}
 		switch {
 		case o.count == 0:

@@ -18,9 +18,9 @@ const (
 
 // A pacer makes bundles (log entries that combine the entries of several clients) grow with the load. A Raft round
 // costs far more than the entries in it, and many independent clients keep rounds running back to back even if each
-// makes few calls. The pacer therefore allows one bundle in flight at a time, followed by a delay. A delay would only
-// slow down callers that wait for each response before their next request, so there is none once half of the active
-// clients are waiting. The server's mutex guards the pacer.
+// makes few calls. The pacer therefore allows one bundle in flight at a time, followed by a delay. There is no delay
+// once the queued entries number half of the active clients. If clients await each response before their next request,
+// few more entries can then arrive, and a delay would just slow them down. The server's mutex guards the pacer.
 type pacer struct {
 	interval int64 // the number of the current interval, starting at 1
 	current  load  // the load so far in the current interval
@@ -32,23 +32,24 @@ type pacer struct {
 
 type load struct{ entries, clients int }
 
-// record counts an entry from a client. lastActive is the interval of that client's previous entry, and is updated.
-func (p *pacer) record(now time.Duration, lastActive *int64) {
+// countEntry counts an entry from a client. lastInterval is the interval of that client's previous entry, and is
+// updated.
+func (p *pacer) countEntry(now time.Duration, lastInterval *int64) {
 	if interval := int64(now/pacingInterval) + 1; interval != p.interval {
 		if p.previous = p.current; interval != p.interval+1 {
 			p.previous = load{}
 		}
 		p.interval, p.current = interval, load{}
 	}
-	if p.current.entries++; *lastActive != p.interval {
-		*lastActive = p.interval
+	if p.current.entries++; *lastInterval != p.interval {
+		*lastInterval = p.interval
 		p.current.clients++
 	}
 }
 
-// shouldDelay reports whether to wait for more entries, given the number that are already waiting.
-func (p *pacer) shouldDelay(waiting int) bool {
-	return p.previous.clients >= minPacedClients && 2*waiting < p.previous.clients
+// shouldDelay reports whether to wait for more entries, given the number that are already queued.
+func (p *pacer) shouldDelay(queued int) bool {
+	return p.previous.clients >= minPacedClients && 2*queued < p.previous.clients
 }
 
 // delay returns how long the next bundle waits after the previous bundle was applied.

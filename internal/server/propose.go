@@ -11,16 +11,17 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
-// handleEntry implements tierBackend. It validates a client's entry, removes the requests that are not allowed, and
-// queues the rest for proposal. An entry carries a batch of commands and a lease renewal. If the batch is empty or a
-// duplicate, only the renewal is proposed. It ignores mayBlock, because a Replica always calls it in the connection's
-// own goroutine, where it may block.
+// handleEntry validates a client's entry, removes the requests that are not allowed, and queues the rest for proposal.
+// An entry carries a batch of commands and a lease renewal. If there is no batch, or it is a duplicate, only the
+// renewal is proposed. It ignores mayBlock, because a Replica always calls it in the connection's own goroutine, where
+// it may block.
 func (r *Replica) handleEntry(cc *clientConn, g *serverGroup, entry []byte, mayBlock bool) error {
 	var e wire.Entry
 	if err := cc.decodeEntry(g, entry, &e, checkRaftCommand); err != nil {
 		return err
 	}
-	renewalOnly := e.Batch == 0 || cc.checkDuplicate(g, e.Batch)
+	const noBatch = 0 // e.Batch is a sequence number
+	renewalOnly := e.Batch == noBatch || cc.checkDuplicate(g, e.Batch)
 	// A busy client renews only through its batches. Propose a separate renewal in the first group once per TTL anyway,
 	// since that is how the other replicas learn where the client is connected. e.Renewal is the sequence number of the
 	// renewal, or 0 if there is none.
@@ -45,9 +46,9 @@ func (r *Replica) handleEntry(cc *clientConn, g *serverGroup, entry []byte, mayB
 	return nil
 }
 
-// checkRaftCommand rejects a command for a name that belongs to another Raft group or to the in-memory fast tier. Such
-// a lock could otherwise get two holders. It also rejects an acquire of the internal locks under shard.SlotPrefix, which
-// decide who owns each slot (shard) of the fast tier.
+// checkRaftCommand rejects a command for a name that belongs to another Raft group, and an acquire of a name that
+// belongs to the unreplicated, in-memory fast tier. Such a lock could otherwise get two holders. It also rejects an
+// acquire of the internal locks under shard.SlotPrefix, which decide which replica serves each shard of the fast tier.
 func checkRaftCommand(g *serverGroup, c *wire.Command) error {
 	verb, names := RequiredAccess(c)
 	if slices.ContainsFunc(names, func(name string) bool {

@@ -13,6 +13,9 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
+// allNames is the prefix that matches every lock name.
+const allNames = ""
+
 // handleQuery answers a client's query in another goroutine, so that later frames, especially lease renewals, never
 // wait for it.
 func (cc *clientConn) handleQuery(q protocol.Query) error {
@@ -44,7 +47,7 @@ func (cc *clientConn) replyLast(resp protocol.Response) {
 	resp.Last = true
 	frame := protocol.JSONFrame(protocol.FrameResponse, resp)
 	cc.srv.Mu.Lock()
-	delete(cc.responseStreams, resp.Number)
+	delete(cc.streamingQueries, resp.Number)
 	isWriter := !cc.writing
 	cc.writing = true
 	cc.enqueueLocked(outboxItem{frame: frame})
@@ -58,19 +61,19 @@ func (cc *clientConn) replyLast(resp protocol.Response) {
 func (cc *clientConn) runQuery(ctx context.Context, q protocol.Query) protocol.Response {
 	resp := protocol.Response{Number: q.Number}
 	var v any
-	err := cc.authorizeQuery(ctx, q, "" /* rootPrefix: all names */)
+	err := cc.authorizeQuery(ctx, q, allNames)
 	switch {
 	case ctx.Err() != nil: // report a failure, since the client would take an empty response to QueryLock for a free lock
 		err = ctx.Err()
 	case err != nil:
 		resp.Rejection = protocol.RejectionFor(err)
 		return resp
-	case q.Kind == protocol.QueryDetach: // not a read: the client leaves its sessions to a later process
+	case q.Kind == protocol.QueryDetach: // not a read: the client is exiting, and keeps its sessions open for a restarted process
 		err = cc.detach(ctx)
 	default:
 		v, err = cc.read(ctx, q)
 	}
-	if resp.Unsupported = errors.Is(err, protocol.ErrMalformed); err != nil { // ErrMalformed here means an unsupported query
+	if resp.Unsupported = errors.Is(err, protocol.ErrMalformed); err != nil { // read and detach return it for a query that they do not support
 		resp.Failed = !resp.Unsupported
 		return resp
 	}
@@ -79,9 +82,9 @@ func (cc *clientConn) runQuery(ctx context.Context, q protocol.Query) protocol.R
 	return resp
 }
 
-// authorizeQuery asks the application whether the client may run q. rootPrefix is the prefix of all names that the
-// client can reach over this connection.
-func (cc *clientConn) authorizeQuery(ctx context.Context, q protocol.Query, rootPrefix string) error {
+// authorizeQuery asks the application whether the client may run q. A query that takes neither a name nor a prefix
+// needs permission to list defaultPrefix, which covers all names that this connection can reach.
+func (cc *clientConn) authorizeQuery(ctx context.Context, q protocol.Query, defaultPrefix string) error {
 	switch q.Kind {
 	case protocol.QueryLock:
 		return cc.authorize(ctx, link.VerbDescribe, q.Name)
@@ -96,8 +99,8 @@ func (cc *clientConn) authorizeQuery(ctx context.Context, q protocol.Query, root
 			return nil
 		}
 	case protocol.QueryWatch, protocol.QueryJobs:
-	default: // the response is not restricted to a prefix
-		q.Prefix = rootPrefix
+	default:
+		q.Prefix = defaultPrefix
 	}
 	return cc.authorize(ctx, link.VerbList, q.Prefix)
 }
@@ -119,7 +122,7 @@ func (cc *clientConn) read(ctx context.Context, q protocol.Query) (any, error) {
 			return nil, srv.groups[q.Group].Barrier(ctx)
 		}
 	}
-	return srv.backend.handleTierQuery(ctx, cc, q)
+	return srv.backend.handleBackendQuery(ctx, cc, q)
 }
 
 // handleStreamQuery starts, cancels or acknowledges a response stream. It ignores a cancellation or acknowledgment for
@@ -127,7 +130,7 @@ func (cc *clientConn) read(ctx context.Context, q protocol.Query) (any, error) {
 func (cc *clientConn) handleStreamQuery(q protocol.Query) error {
 	cc.srv.Mu.Lock()
 	defer cc.srv.Mu.Unlock()
-	rs := cc.responseStreams[q.Number]
+	rs := cc.streamingQueries[q.Number]
 	switch q.Kind {
 	case protocol.QueryWatch, protocol.QueryLocks, protocol.QueryService:
 		switch {
@@ -135,7 +138,7 @@ func (cc *clientConn) handleStreamQuery(q protocol.Query) error {
 			return fmt.Errorf("%w: duplicate query number", protocol.ErrMalformed)
 		case q.Kind == protocol.QueryService && q.Service == nil, q.Service != nil && !cc.caller.Replica:
 			return fmt.Errorf("%w: lock-service query without a body or not from a replica", protocol.ErrMalformed)
-		case len(cc.responseStreams) >= maxResponseStreams && !cc.caller.Replica:
+		case len(cc.streamingQueries) >= maxResponseStreams && !cc.caller.Replica:
 			busy := protocol.Response{Number: q.Number, Rejection: protocol.Rejection{Busy: "too many watches and lists at once"}}
 			cc.enqueueLocked(outboxItem{frame: protocol.JSONFrame(protocol.FrameResponse, busy)})
 			return nil
@@ -145,12 +148,12 @@ func (cc *clientConn) handleStreamQuery(q protocol.Query) error {
 			rs.window <- struct{}{}
 		}
 		rs.ctx, rs.cancel = context.WithCancel(cc.ctx)
-		cc.responseStreams[q.Number] = rs
+		cc.streamingQueries[q.Number] = rs
 		cc.wg.Go(rs.run)
 	case protocol.QueryCancel:
 		if rs != nil {
 			rs.cancel()
-			delete(cc.responseStreams, q.Number)
+			delete(cc.streamingQueries, q.Number)
 		}
 	case protocol.QueryAck:
 		if rs == nil {
@@ -165,8 +168,8 @@ func (cc *clientConn) handleStreamQuery(q protocol.Query) error {
 	return nil
 }
 
-// A responseStream sends the flow-controlled responses to a watch or a list, or the response to a forwarded call of the
-// lock service, which serves clients in other languages.
+// A responseStream sends the flow-controlled responses to a watch or a list, or the response to a QueryService: a call
+// of the HTTP and gRPC API that another replica has forwarded to this one.
 type responseStream struct {
 	conn   *clientConn
 	query  protocol.Query
@@ -177,7 +180,7 @@ type responseStream struct {
 
 func (rs *responseStream) run() {
 	defer rs.cancel()
-	err := rs.conn.authorizeQuery(rs.ctx, rs.query, "" /* rootPrefix: all names */)
+	err := rs.conn.authorizeQuery(rs.ctx, rs.query, allNames)
 	switch {
 	case rs.ctx.Err() != nil:
 	case err != nil:
@@ -268,9 +271,9 @@ func (rs *responseStream) streamEvents() {
 		if err != nil {
 			return false
 		}
-		sent := protocol.SentEvent{Event: e}
-		sent.Cause, sent.Note = machine.CauseForError(e.Cause) // e.Cause is an error, which is sent as a code and a text
-		events = append(events, sent)
+		wireEvent := protocol.SentEvent{Event: e}
+		wireEvent.Cause, wireEvent.Note = machine.CauseForError(e.Cause) // e.Cause is an error, which is sent as a code and a text
+		events = append(events, wireEvent)
 		count, bytes = count+1+len(e.Locks), bytes+protocol.EventSize(&e)
 		return count < protocol.StreamBatch && bytes < protocol.ChunkSize || flush()
 	}, flush)

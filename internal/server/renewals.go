@@ -27,7 +27,8 @@ func (p *proposer) enqueueRenewal(cc *clientConn, renewal uint64) {
 	defer srv.Mu.Unlock()
 	minDelay := srv.ElectionTimeout / 20
 	delay := max(protocol.RenewalBatchDelay(cc.hello.TTL, srv.ElectionTimeout)-srv.Scheduling.Slack(schedulerWaitsPerRenewal), minDelay)
-	group, client := p.Index, cc.id.Replica // in a client's ID, Replica holds the client number
+	group := p.Index        // of the Raft group that p proposes to
+	client := cc.id.Replica // clients and replicas share one ID space
 	if last := &cc.renewalProgress[group]; renewal > 0 {
 		if last.queued == 0 || last.applied < last.queued {
 			delay = minDelay

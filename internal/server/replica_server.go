@@ -17,21 +17,21 @@ import (
 
 // A Replica is the server that each replica runs for Go clients. Clients send their commands as log entries, which it
 // combines and proposes to the Raft log. It also rejects clients of other clusters, and connects clients to the slots
-// (shards) of the in-memory fast tier.
+// (shards) of the fast tier, whose locks are in memory and not replicated.
 type Replica struct {
 	*Server
 	cfg       ReplicaConfig
 	proposers []*proposer // by group
 
 	// Mu, from the embedded Server, guards the fields below.
-	numSlotLinks int                    // the number of links (connections) to slots that pass through this replica
-	routes       map[uint64]clientRoute // the replica that each client is linked to
-	history      clientHistory          // clients that are no longer in the state
+	numSlotLinks int                       // the number of links (connections) to slots that pass through this replica
+	locations    map[uint64]clientLocation // where each client is connected, by client number
+	history      clientHistory             // recognizes clients after the state machine has removed them
 }
 
 // A ReplicaConfig holds what a Replica needs from the rest of the node.
 type ReplicaConfig struct {
-	Reader  protocol.Reader // reads the strict (Raft) tier and the fast tier
+	Reader  protocol.Reader // reads both the replicated locks and those of the fast tier
 	Members func(ctx context.Context) ([]locktype.Member, error)
 	Quorum  func() context.Context // returns a context that ends once this replica knows that it has no quorum
 	Slots   Slots
@@ -50,7 +50,7 @@ type Slots interface {
 	LikelyOwners() []uint64
 }
 
-// NewReplica returns the server of a replica, and makes it an observer of the state.
+// NewReplica returns the server of a replica, and subscribes it to changes of the state machines in ls.
 func NewReplica(ls *local.State, tenants *tenant.Registry, cfg ReplicaConfig) *Replica {
 	r := &Replica{cfg: cfg}
 	r.Server = newServer(ls, tenants, cfg.Reader, r)
@@ -76,23 +76,25 @@ func (r *Replica) Serve(ctx context.Context, caller *link.Caller, stream link.St
 		if current := r.clusterRef(); current.ID != w.ClusterID {
 			cc.enqueueFrame(protocol.JSONFrame(protocol.FrameCluster, current))
 		}
-		// Propose renewal number 0, whose only purpose is to tell all replicas that the client is connected here.
-		r.proposers[0].enqueueRenewal(cc, 0 /* renewal number */)
+		// Tell all replicas that the client is connected here, by proposing a lease renewal whose number renews
+		// nothing.
+		const announceOnly = 0
+		r.proposers[0].enqueueRenewal(cc, announceOnly)
 		defer r.closeOnQuorumLoss(cc)()
 		return cc.receiveLoop(r.handleMuxFrame)
 	})
 }
 
-// fillWelcome implements tierBackend. It advertises multiplexed streams and the likely slot owners.
+// fillWelcome advertises multiplexed streams and the likely slot owners.
 func (r *Replica) fillWelcome(_ *clientConn, w *protocol.Welcome) {
 	w.SupportsStreams, w.Owners = true, r.cfg.Slots.LikelyOwners()
 }
 
-// maxLease implements tierBackend. A session of the strict (Raft) tier is limited by its TTL alone.
+// maxLease reports that leases are not capped. A session on a replica is limited by its TTL alone.
 func (r *Replica) maxLease() (lease time.Duration, capped bool) { return 0, false }
 
-// handleTierQuery implements tierBackend. It lists the cluster's clients or members.
-func (r *Replica) handleTierQuery(ctx context.Context, _ *clientConn, q protocol.Query) (any, error) {
+// handleBackendQuery lists the cluster's clients or members.
+func (r *Replica) handleBackendQuery(ctx context.Context, _ *clientConn, q protocol.Query) (any, error) {
 	switch q.Kind {
 	case protocol.QueryClients:
 		return r.Clients(ctx)
@@ -102,11 +104,11 @@ func (r *Replica) handleTierQuery(ctx context.Context, _ *clientConn, q protocol
 	return nil, protocol.ErrMalformed
 }
 
-// EffectApplied implements local.Observer. It tracks where clients are connected, and forwards the effect to its
-// client.
+// EffectApplied implements local.Observer. It tracks where clients are connected, and forwards the effect (a result of
+// an applied entry) to its client. It is called with r.Mu held.
 func (r *Replica) EffectApplied(group int, e *lockfsm.Effect) {
 	if group == 0 { // the first group knows all clients
-		r.updateRoutesLocked(e)
+		r.updateLocationsLocked(e)
 	}
 	r.Server.EffectApplied(group, e)
 }

@@ -13,19 +13,22 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
+// numbersPerIncarnation is the size of the range of sequence numbers that each incarnation of a client gets.
+const numbersPerIncarnation = sessions.Numbers
+
 // resume starts a new incarnation of a resumable client in each group, unless it has already started. An incarnation is
 // one process's use of the client's identity, and takes over the sessions of the previous one. The first group chooses
 // the incarnation and sets cc.firstBatch. The other groups only follow that choice, so they run in parallel.
 //
-// Each incarnation has its own range of sequence numbers, of size sessions.Numbers. Incarnation n numbers its command
-// batches and renewals from n*sessions.Numbers. Its first batch number is offset by the hello's nonce, which shows which
-// process started it.
+// Incarnation n numbers its command batches and renewals from n*numbersPerIncarnation. Its first batch number is offset
+// by the hello's nonce, which shows which process started it.
 func (cc *clientConn) resume(w *protocol.Welcome) error {
 	groups := cc.srv.groups
-	if cc.hello.Client == cc.id.Replica { // the client still has the same number, which its ID holds in Replica
+	clientNumber := cc.id.Replica        // clients and replicas share one ID space
+	if cc.hello.Client == clientNumber { // the client has not been registered anew since its previous connection
 		cc.firstBatch = cc.hello.FirstBatch
 	}
-	records := make([]sessions.Process, len(groups)) // each group's record of the client, which outlives incarnations
+	records := make([]sessions.Process, len(groups)) // each group's record of the client, shared by all its incarnations
 	resumeIn := func(g *serverGroup) (err error) {
 		records[g.Index], err = cc.resumeInGroup(g)
 		return err
@@ -37,9 +40,9 @@ func (cc *clientConn) resume(w *protocol.Welcome) error {
 		return err
 	}
 	for _, p := range records {
-		// The renewal counter is at the very start of a range only if no earlier process uses the locks, as after a
-		// detach.
-		w.PreviousActive = w.PreviousActive || p.Renewal%sessions.Numbers != 0
+		// The state machine leaves the renewal counter at the very start of its range only if no earlier process can
+		// still be using the locks, as after a detach.
+		w.PreviousActive = w.PreviousActive || p.Renewal%numbersPerIncarnation != 0
 		if w.TTL == 0 || p.TTL < w.TTL {
 			w.TTL = p.TTL
 		}
@@ -51,16 +54,16 @@ func (cc *clientConn) resume(w *protocol.Welcome) error {
 // resumeInGroup starts the incarnation in one group if necessary, and returns the group's record of the client.
 func (cc *clientConn) resumeInGroup(g *serverGroup) (sessions.Process, error) {
 	srv, h := cc.srv, &cc.hello
-	for start, next, confirmed := srv.Uptime(), uint64(0), false; ; {
+	for start, targetFirstBatch, confirmed := srv.Uptime(), uint64(0), false; ; {
 		p, err := g.clientRecord(cc.id)
-		incarnation := p.Batch / sessions.Numbers
-		if cc.firstBatch == 0 && incarnation > 0 && p.Batch%sessions.Numbers == h.ResumeNonce { // started by this attempt, or by one whose welcome was lost
+		incarnation := p.Batch / numbersPerIncarnation
+		if cc.firstBatch == 0 && incarnation > 0 && p.Batch%numbersPerIncarnation == h.ResumeNonce { // started by this attempt, or by one whose welcome was lost
 			cc.firstBatch = p.Batch
 		}
 		if cc.firstBatch != 0 {
-			next = cc.firstBatch
-		} else if next == 0 {
-			next = (incarnation+1)*sessions.Numbers + h.ResumeNonce
+			targetFirstBatch = cc.firstBatch
+		} else if targetFirstBatch == 0 {
+			targetFirstBatch = (incarnation+1)*numbersPerIncarnation + h.ResumeNonce
 		}
 		switch {
 		case err != nil:
@@ -69,11 +72,11 @@ func (cc *clientConn) resumeInGroup(g *serverGroup) (sessions.Process, error) {
 			// The client already has a higher number than this replica knows. So the client has expired and registered
 			// again, and this replica has not applied that yet.
 			return p, errClientExpired
-		case cc.firstBatch != 0 && incarnation > next/sessions.Numbers, cc.firstBatch == 0 && h.FirstBatch != 0 && incarnation > 0:
+		case cc.firstBatch != 0 && incarnation > targetFirstBatch/numbersPerIncarnation, cc.firstBatch == 0 && h.FirstBatch != 0 && incarnation > 0:
 			return p, errs.ErrTakenOver
-		case cc.firstBatch == 0 && p.Batch > next-h.ResumeNonce:
+		case cc.firstBatch == 0 && p.Batch > targetFirstBatch-h.ResumeNonce:
 			return p, errConcurrentResume
-		case incarnation == next/sessions.Numbers && p.Batch >= next:
+		case incarnation == targetFirstBatch/numbersPerIncarnation && p.Batch >= targetFirstBatch:
 			return p, nil
 		case cc.ctx.Err() != nil:
 			return p, cc.ctx.Err()
@@ -86,7 +89,7 @@ func (cc *clientConn) resumeInGroup(g *serverGroup) (sessions.Process, error) {
 			}
 			start, confirmed = srv.Uptime(), true
 		default:
-			g.proposeResume(cc, next)
+			g.proposeResume(cc, targetFirstBatch)
 		}
 	}
 }
@@ -102,8 +105,8 @@ func (cc *clientConn) detach(ctx context.Context) error {
 		return protocol.ErrMalformed
 	}
 	detachIn := func(g *serverGroup) error {
-		for incarnation := cc.firstBatch / sessions.Numbers; ; g.proposeResume(cc, (incarnation+1)*sessions.Numbers) {
-			if p, err := g.clientRecord(cc.id); err != nil || ctx.Err() != nil || p.Batch/sessions.Numbers > incarnation {
+		for incarnation := cc.firstBatch / numbersPerIncarnation; ; g.proposeResume(cc, (incarnation+1)*numbersPerIncarnation) {
+			if p, err := g.clientRecord(cc.id); err != nil || ctx.Err() != nil || p.Batch/numbersPerIncarnation > incarnation {
 				return errors.Join(err, ctx.Err())
 			}
 		}

@@ -17,7 +17,8 @@ import (
 
 // A Server serves Go clients from the replicated state in this process. It handles client connections (links),
 // handshakes, queries, and the notices that report effects (results of applied entries) to a client. Two types embed
-// it: Replica serves the locks that Raft replicates, and Slot serves one shard of the in-memory fast tier.
+// it: Replica serves the locks that Raft replicates, and Slot serves one slot, a partition of the locks that are kept
+// only in memory (the fast tier).
 type Server struct {
 	*proc.Env   // the node's environment: its mutex Mu, clocks and settings
 	backend     tierBackend
@@ -30,9 +31,9 @@ type Server struct {
 	snapshotMu  sync.Mutex     // held while a new link gets its snapshot; taken before all other locks
 
 	// Env.Mu guards the fields below.
-	conns    map[uint64]*clientConn // established links, by client number
-	numLinks int                    // the number of links, including those in their handshake
-	slow     bool                   // this replica's CPU or disk delays far exceed a peer's, so clients should switch
+	conns      map[uint64]*clientConn // established links, by the number that the cluster assigned to each client
+	numClients int                    // the number of links, including those in their handshake
+	slow       bool                   // this replica's CPU or disk delays far exceed a peer's, so clients should switch
 }
 
 // A tierBackend is the part of a server that differs between a Replica and a Slot.
@@ -40,8 +41,8 @@ type tierBackend interface {
 	// checkHello returns an error if the client must be rejected, and adds the details of the rejection to w.
 	// capacityErr is ErrFull if the server has no capacity for the client, and nil otherwise.
 	checkHello(cc *clientConn, w *protocol.Welcome, capacityErr error) error
-	// chooseClientNumber returns the client number to propose in the command that registers a client. previous is the
-	// highest number that the client had in earlier registrations, or 0.
+	// chooseClientNumber returns the client number to propose in the command that registers a client. A client that has
+	// expired registers again under a new number. previous is the highest number that it has had, or 0.
 	chooseClientNumber(g *serverGroup, previous uint64) (uint64, error)
 	// fillWelcome adds the server's capabilities to the welcome of an accepted client.
 	fillWelcome(cc *clientConn, w *protocol.Welcome)
@@ -50,8 +51,9 @@ type tierBackend interface {
 	handleEntry(cc *clientConn, g *serverGroup, entry []byte, mayBlock bool) error
 	// maxLease returns the longest lease that a renewal may grant now, or false if only the session's TTL limits it.
 	maxLease() (lease time.Duration, capped bool)
-	// handleTierQuery answers the queries that are specific to this tier. It returns protocol.ErrMalformed for others.
-	handleTierQuery(ctx context.Context, cc *clientConn, q protocol.Query) (any, error)
+	// handleBackendQuery answers the queries that only this backend supports. It returns protocol.ErrMalformed for
+	// others.
+	handleBackendQuery(ctx context.Context, cc *clientConn, q protocol.Query) (any, error)
 }
 
 // A serverGroup is one group (a log and its state machine) of a server.
@@ -64,9 +66,9 @@ type serverGroup struct {
 	heldErrors map[string]*locktype.HeldError
 }
 
-func newServer(ls *local.State, tenants *tenant.Registry, reader protocol.Reader, r tierBackend) *Server {
+func newServer(ls *local.State, tenants *tenant.Registry, reader protocol.Reader, backend tierBackend) *Server {
 	srv := &Server{
-		Env: ls.Env, backend: r, local: ls, reader: reader, tenants: tenants, warnLimiter: rate.Sometimes{First: 10, Interval: time.Second},
+		Env: ls.Env, backend: backend, local: ls, reader: reader, tenants: tenants, warnLimiter: rate.Sometimes{First: 10, Interval: time.Second},
 	}
 	for _, g := range ls.Groups {
 		srv.groups = append(srv.groups, &serverGroup{Group: g, srv: srv})
@@ -82,5 +84,5 @@ func (s *Server) groupOf(name string) *serverGroup {
 func (s *Server) Links() int {
 	s.Mu.Lock()
 	defer s.Mu.Unlock()
-	return s.numLinks
+	return s.numClients
 }

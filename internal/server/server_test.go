@@ -34,7 +34,7 @@ func TestEndOfALinkIsNoDenial(t *testing.T) {
 	cc.writing = true // nobody reads
 	cc.reportPendingAuth(protocol.RequestRejection{}, []*link.Decision{cc.authorizer.Submit(link.VerbAcquire, "a")})
 	require.Len(t, cc.outbox, 1, "it is late")
-	cc.cancel(errLinkReplaced)
+	cc.cancel(errConnReplaced)
 	cc.wg.Wait()
 	require.Empty(t, cc.outbox)
 }
@@ -43,7 +43,7 @@ func TestEndOfALinkIsNoDenial(t *testing.T) {
 func TestQueryOverALinkThatEnds(t *testing.T) {
 	cc := &clientConn{srv: newTestServer(), caller: new(link.Caller), writing: true}
 	cc.ctx, cc.cancel = context.WithCancelCause(t.Context())
-	cc.cancel(errLinkReplaced)
+	cc.cancel(errConnReplaced)
 	for _, q := range []protocol.Query{{Kind: protocol.QueryLock, Name: "a"}, {Kind: protocol.QuerySessions}} {
 		require.True(t, cc.runQuery(cc.ctx, q).Failed)
 	}

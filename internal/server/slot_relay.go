@@ -58,9 +58,9 @@ func (r *Replica) serveFastTier(cc *clientConn, hello []byte) error {
 		}
 		return nil
 	}
-	// confirm tells the client that it has reached its own cluster. On a link that comes first, because the client
-	// believes a rejection only from its own cluster. On a multiplexed connection it comes last, because the client
-	// takes the confirmation to mean that it was admitted.
+	// confirm tells the client that it has reached its own cluster. On a link, confirm runs before admit, because the
+	// client believes a rejection only from its own cluster. On a multiplexed connection, confirm runs last, because
+	// the client takes the confirmation to mean that it was admitted.
 	first, second := confirm, admit
 	if hello[0] == protocol.FrameMux {
 		first, second = admit, confirm
@@ -147,7 +147,8 @@ func (cc *clientConn) filterFrame(frame []byte) ([]byte, error) {
 		if err := wire.DecodeEntry(frame[2:], &e); err != nil {
 			return nil, fmt.Errorf("%w: %w", protocol.ErrMalformed, err)
 		}
-		// A slot has one group. filterEntry uses only a group's index, so this replica's own group can stand in for it.
+		// A slot has a single log, whose index is slotGroup. filterEntry takes a Raft group but reads only its index,
+		// so pass this replica's group with the same index.
 		return protocol.GroupFrame(protocol.FrameEntry, slotGroup, cc.filterEntry(cc.srv.groups[slotGroup], frame[2:], &e)), nil
 	case frame[0] == protocol.FrameHello && cc.usage.HasQuotas():
 		// Drop the state digests, so that the owner sends the full snapshot from which usage is counted.
@@ -179,7 +180,7 @@ func (r *Replica) registerSlotLink(cc *clientConn) error {
 	r.Mu.Lock()
 	defer r.Mu.Unlock()
 	t := r.tenants.GetLocked(cc.caller)
-	if r.numSlotLinks >= capacity || t.SlotLinks >= max(capacity/2, shard.Slots*t.Links) { // t.Links counts one main link per client
+	if r.numSlotLinks >= capacity || t.SlotLinks >= max(capacity/2, shard.Slots*t.ConnectedClients) {
 		return ErrFull
 	}
 	r.numSlotLinks++
@@ -218,8 +219,9 @@ func (cc *clientConn) trackSlotUsage(client *sessions.ID, frame []byte) error {
 		}
 		cc.srv.Mu.Lock()
 		defer cc.srv.Mu.Unlock()
-		if p := state.View().Registry().Process(client.Replica, client.Epoch); p != nil { // Replica holds the client number
-			cc.usage.Recount(slotGroup, state.View(), p)
+		clientNumber := client.Replica // clients and replicas share one ID space
+		if record := state.View().Registry().Process(clientNumber, client.Epoch); record != nil {
+			cc.usage.Recount(slotGroup, state.View(), record)
 		}
 	case protocol.FrameNotices:
 		notices, err := wire.DecodeNotices(frame[1:])

@@ -37,13 +37,13 @@ type SlotConfig struct {
 	Log  *memlog.Log
 	// Remaining returns how much longer this replica is guaranteed to own the slot.
 	Remaining func() time.Duration
-	// Forwarded serves a call of the lock service (the API for clients in other languages) that another replica has
-	// forwarded. It returns false if that replica should retry at the next owner. alive is notified of each entry that
-	// the forwarding replica sends, which shows that it is still running.
+	// ServeForwarded serves a call of the lock service (the HTTP and gRPC API) that another replica has forwarded. It
+	// returns false if that replica should retry at the next owner. alive is notified of each entry that the forwarding
+	// replica sends, which shows that it is still running.
 	Forwarded func(ctx context.Context, q *protocol.ServiceQuery, alive *proc.Broadcast) (protocol.ServiceResponse, bool)
 }
 
-// NewSlot returns the server of a slot, and makes it an observer of the slot's state.
+// NewSlot returns the server of a slot, and subscribes it to changes of the slot's state machine.
 func NewSlot(ls *local.State, tenants *tenant.Registry, cfg SlotConfig) *Slot {
 	sl := &Slot{cfg: cfg}
 	sl.Server = newServer(ls, tenants, ls /* reader */, sl /* backend */)
@@ -69,8 +69,8 @@ func (sl *Slot) Serve(ctx context.Context, caller *link.Caller, stream link.Stre
 }
 
 // handleInline runs handleFrame in the goroutine that delivers the frame, which saves a goroutine switch but must not
-// block. It returns false to leave the frame to receiveLoop, as it does for an entry while the slot is paused or short
-// of fencing tokens.
+// block. It returns false to leave the frame to receiveLoop, as it does for an entry that would block. That happens
+// while the log is paused, or while the slot waits for a new range of fencing tokens.
 func (cc *clientConn) handleInline(frame []byte) (handled bool) {
 	if len(frame) == 0 || !cc.mayHandleInline(frame[0]) {
 		return false
@@ -86,15 +86,14 @@ func (cc *clientConn) handleInline(frame []byte) (handled bool) {
 }
 
 // mayHandleInline reports whether a frame of the given kind is an entry, or a query from another replica. Queries from
-// clients must pass the rate limit in receiveLoop. A query from this process would start in the sender's goroutine, and
-// could outlive the link.
+// clients must pass the rate limit in receiveLoop. Queries from this process go to receiveLoop too. Otherwise the
+// sender's goroutine would start them, possibly after the link has closed and has stopped waiting for its queries.
 func (cc *clientConn) mayHandleInline(kind byte) bool {
 	fromOtherReplica := cc.caller.Replica && cc.isMuxStream // a link within this process is never multiplexed
 	return kind == protocol.FrameEntry || kind == protocol.FrameQuery && fromOtherReplica
 }
 
-// handleEntry implements tierBackend. It validates the entry, applies it to the slot, and sends the client notices of
-// the results.
+// handleEntry validates the entry, applies it to the slot, and sends the client notices of the results.
 func (sl *Slot) handleEntry(cc *clientConn, g *serverGroup, entry []byte, mayBlock bool) error {
 	if !cc.caller.Replica { // a replica is trusted
 		var e wire.Entry
@@ -122,7 +121,7 @@ type inProcessClient struct {
 	conn   *clientConn
 }
 
-// ApplyEntry implements protocol.InProcessServer. It applies a decoded entry and sends the resulting notices.
+// SubmitEntry implements protocol.InProcessServer. It applies a decoded entry and sends the resulting notices.
 func (c inProcessClient) ApplyEntry(group int, e wire.Entry) {
 	sl, cc := c.server, c.conn
 	if err := cc.applyAndNotify(func() error {
@@ -157,7 +156,7 @@ func (sl *Slot) checkCommand(_ *serverGroup, c *wire.Command) error {
 	switch c.Op {
 	case wire.ClaimTick, wire.ForgetJob: // jobs are in the strict (Raft) tier
 		ok = false
-	case wire.AcquireWithOptions, wire.AcquireCached: // an acquire with options, and one that the client may cache
+	case wire.AcquireWithOptions, wire.AcquireCached: // acquires that may have several names
 		name, ok = c.Extras.Names[0], len(c.Extras.Names) == 1
 	case wire.Acquire:
 	default:
@@ -169,33 +168,32 @@ func (sl *Slot) checkCommand(_ *serverGroup, c *wire.Command) error {
 	return nil
 }
 
-// checkHello implements tierBackend. The replica that relays the link has checked the client's cluster.
+// checkHello only checks admission. The replica that relays the link has checked the client's cluster.
 func (sl *Slot) checkHello(cc *clientConn, w *protocol.Welcome, capacityErr error) error {
 	_, err := cc.checkAdmission(w, capacityErr)
 	return err
 }
 
-// chooseClientNumber implements tierBackend. It returns the number to put in the command that registers the client.
-// It ignores the client's previous number, because each new owner of a slot starts a lock table with its own client
-// numbers. They are taken from the slot's range of fencing tokens, so no number repeats.
+// chooseClientNumber returns the number to put in the command that registers the client. It ignores the client's
+// previous number, because each new owner of a slot starts a lock table with its own client numbers. They are taken
+// from the slot's range of fencing tokens, so no number repeats.
 func (sl *Slot) chooseClientNumber(g *serverGroup, _ uint64) (toPropose uint64, err error) {
 	g.Machine.View(func(state lockfsm.View) { _, toPropose = state.NextClient() })
 	return toPropose, nil
 }
 
-// fillWelcome implements tierBackend. It grants a client's request to stay connected without renewals while idle
-// (dormancy).
+// fillWelcome grants a client's request to stay connected without renewals while idle (dormancy).
 func (sl *Slot) fillWelcome(cc *clientConn, w *protocol.Welcome) {
 	w.DormancyAllowed = cc.hello.WantsDormancy
 }
 
-// maxLease implements tierBackend. No client may use a lock for longer than this replica owns the slot.
+// maxLease caps every lease. No client may use a lock for longer than this replica owns the slot.
 func (sl *Slot) maxLease() (lease time.Duration, capped bool) {
 	return max(sl.cfg.Remaining(), 0), true
 }
 
-// handleTierQuery implements tierBackend. It returns the slot's statistics, or serves a forwarded lock-service call.
-func (sl *Slot) handleTierQuery(ctx context.Context, cc *clientConn, q protocol.Query) (any, error) {
+// handleBackendQuery returns the slot's statistics, or serves a forwarded lock-service call.
+func (sl *Slot) handleBackendQuery(ctx context.Context, cc *clientConn, q protocol.Query) (any, error) {
 	switch q.Kind {
 	case protocol.QuerySlot:
 		return sl.info(), nil
@@ -210,10 +208,11 @@ func (sl *Slot) handleTierQuery(ctx context.Context, cc *clientConn, q protocol.
 
 var errRetryNextOwner = errors.New("quorumlock: the slot's owner could not serve the call: retry at the next owner")
 
-// info counts the names, holds and waits in the slot.
+// info counts the locks in use, holds and waits in the slot.
 func (sl *Slot) info() (s locktype.SlotInfo) {
 	sl.groups[slotGroup].Machine.View(func(state lockfsm.View) {
-		s.Names = state.Locks()
+		numLocks := state.Locks()
+		s.Names = numLocks
 		for p := range state.Registry().Processes() {
 			for session := range p.Sessions() {
 				holds, waits := state.Counts(session.ID)

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/protocol"
-	"github.com/quorumlock/quorumlock/sessions"
 )
 
 // A hello (the first frame of a handshake) can be handled long after the client has abandoned that connection attempt,
@@ -16,14 +15,14 @@ import (
 // replacing a newer connection of the client, or a newer incarnation (a later process that has resumed the client's
 // sessions).
 
-var errStaleConnection = errors.New("quorumlock: client has abandoned this link")
+var errStaleConnection = errors.New("quorumlock: client has abandoned this connection")
 
 // hangUpDelay is how long a replica waits to notice a connection close that directly follows the hello.
 const hangUpDelay = 10 * time.Millisecond
 
-// readAhead reads the frame after the hello in the background, so that cc.ctx is canceled as soon as the client hangs
-// up.
-func (cc *clientConn) readAhead() {
+// watchForHangUp reads the frame after the hello in the background, so that cc.ctx is canceled as soon as the client
+// hangs up.
+func (cc *clientConn) watchForHangUp() {
 	next := make(chan []byte, 1)
 	cc.nextFrame = next
 	cc.wg.Go(func() {
@@ -35,7 +34,7 @@ func (cc *clientConn) readAhead() {
 	})
 }
 
-// receive returns the next frame from the client, including a frame that readAhead has read.
+// receive returns the next frame from the client, including a frame that watchForHangUp has read.
 func (cc *clientConn) receive() ([]byte, error) {
 	next := cc.nextFrame
 	if next == nil {
@@ -52,8 +51,9 @@ func (cc *clientConn) receive() ([]byte, error) {
 
 // confirmHello returns nil if the client is still waiting for its welcome.
 //
-// The caller must choose the number of the new incarnation before this call. If the client abandons this attempt after
-// the confirmation, any later attempt gets at least the same number. So this attempt never supersedes a later one.
+// The caller must choose the new incarnation's number before this call. If the client abandons this attempt after
+// confirming it, any later attempt chooses an equal or higher incarnation. Only a higher incarnation can take over from
+// another, so this attempt never supersedes a later one.
 func (cc *clientConn) confirmHello() error {
 	if cc.hello.Attempt == 0 { // older clients do not support confirmation
 		cc.srv.Sleep(hangUpDelay, cc.ctx.Done())
@@ -71,7 +71,7 @@ func (cc *clientConn) confirmHello() error {
 
 // isNewerThan reports whether cc is a later connection of the same client than other.
 func (cc *clientConn) isNewerThan(other *clientConn) bool {
-	// Each incarnation numbers its command batches from its own range, of size sessions.Numbers.
-	incarnation, otherIncarnation := cc.firstBatch/sessions.Numbers, other.firstBatch/sessions.Numbers
+	// Each incarnation numbers its command batches from its own range.
+	incarnation, otherIncarnation := cc.firstBatch/numbersPerIncarnation, other.firstBatch/numbersPerIncarnation
 	return cmp.Or(cmp.Compare(incarnation, otherIncarnation), cmp.Compare(cc.hello.Attempt, other.hello.Attempt)) > 0
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // GuaranteedSessions is the number of sessions that a client may open even if its tenant (the set of clients that share
-// limits) has reached its limit.
+// limits) has reached its limit on the total of sessions, holds and waits.
 const GuaranteedSessions = 16
 
 // reserveCapacity counts a new connection against the server's capacity. If the server is full, it evicts a client of
@@ -21,14 +21,15 @@ func (cc *clientConn) reserveCapacity() error {
 	srv.Mu.Lock()
 	defer srv.Mu.Unlock()
 	callerTenant := srv.tenants.GetLocked(cc.caller)
-	if srv.numLinks >= cc.caller.MaxClients {
+	serverCapacity := cc.caller.MaxClients // a setting of the server, which each Caller carries
+	if srv.numClients >= serverCapacity {
 		largest := callerTenant
 		for _, other := range srv.tenants.AllLocked() {
-			if other.Links > largest.Links {
+			if other.ConnectedClients > largest.ConnectedClients {
 				largest = other
 			}
 		}
-		if largest.Links <= callerTenant.Links+1 {
+		if largest.ConnectedClients <= callerTenant.ConnectedClients+1 {
 			return ErrFull
 		}
 		for _, other := range srv.conns {
@@ -38,8 +39,8 @@ func (cc *clientConn) reserveCapacity() error {
 			}
 		}
 	}
-	srv.numLinks++
-	callerTenant.Links++
+	srv.numClients++
+	callerTenant.ConnectedClients++
 	cc.usage = callerTenant.NewUsage()
 	return nil
 }
@@ -47,7 +48,7 @@ func (cc *clientConn) reserveCapacity() error {
 // unregister removes a closed connection from the server and releases its quota usage.
 func (cc *clientConn) unregister() {
 	srv := cc.srv
-	client := cc.id.Replica // in a client's ID, Replica holds the client number
+	client := cc.id.Replica // clients and replicas share one ID space, so this is the client's number
 	for _, g := range srv.groups {
 		if g.HasSessions(client, cc.id.Epoch) { // a client that shuts down cleanly closes its sessions first
 			srv.local.Manager.CountBrokenLink()
@@ -64,8 +65,8 @@ func (cc *clientConn) unregister() {
 		return
 	}
 	cc.usage.Clear()
-	srv.numLinks--
-	cc.usage.Tenant.Links--
+	srv.numClients--
+	cc.usage.Tenant.ConnectedClients--
 	srv.tenants.RemoveIfIdleLocked(cc.usage.Tenant)
 }
 
@@ -84,14 +85,15 @@ func (cc *clientConn) checkLimits(g *serverGroup, e *wire.Entry) error {
 		}
 	}
 	if cc.tenantLimitErr = nil; opens+requests > 0 {
-		cc.tenantLimitErr = cc.srv.tenants.Spend(cc.usage.Tenant, opens+requests)
+		cc.tenantLimitErr = cc.srv.tenants.CountTowardLimit(cc.usage.Tenant, opens+requests)
 	}
 	if opens == 0 {
 		return nil
 	}
 	g.Machine.View(func(state lockfsm.View) {
-		if p := state.Registry().Process(cc.id.Replica, cc.id.Epoch); p != nil {
-			opens += p.Len() // the sessions that the client already has
+		client := cc.id.Replica
+		if record := state.Registry().Process(client, cc.id.Epoch); record != nil {
+			opens += record.Len() // the sessions that the client already has
 		}
 	})
 	switch {

@@ -21,18 +21,18 @@ const (
 	// EnrollmentsPerSecond is how many new clients a tenant may enroll (register) per second. EnrollmentBurst is how
 	// many it may enroll at once.
 	EnrollmentsPerSecond, EnrollmentBurst = 512, 4096
-	// defaultLimit is how many holds, waits and sessions the clients of a tenant may have through one replica, unless the tenant
-	// has a quota for all names that allows more.
+	// defaultLimit is the total of holds, waits and sessions that a tenant's clients may have through one replica. A
+	// tenant-wide quota with an empty prefix raises the limit, if its Holds is higher.
 	defaultLimit = 1 << 22
 )
 
 // A Tenant is a set of callers that share their limits: Go clients, and sessions of the lock service, which serves
 // clients in other languages. See link.Caller. The Registry's Mu guards all fields.
 type Tenant struct {
-	Links              int // connections of the tenant's clients
+	ConnectedClients   int // connections of the tenant's clients
 	SlotLinks          int // connections of the tenant's clients to slots (shards) of the fast tier
-	ServiceSessions    int // live lock-service sessions that this replica has served
-	SessionsOpenedHere int // live lock-service sessions that this replica has opened or is opening
+	SessionsServedHere int // live lock-service sessions that have made a call here, wherever they were opened
+	SessionsOpenedHere int // those that were opened here, plus those being opened here
 
 	EnrollmentLimiter *rate.Limiter // limits new clients and lock-service sessions
 	Quotas            *quota.Set    // nil if there are none
@@ -54,7 +54,9 @@ func (t *Tenant) RemoveClientLocked(id sessions.ID) { delete(t.clients, id) }
 // SetLimitLocked sets how many holds, waits and sessions the tenant's clients may have in total.
 func (t *Tenant) SetLimitLocked(limit int) { t.limit, t.budget, t.nextCount = limit, 0, 0 }
 
-func (t *Tenant) idle() bool { return t.Links+t.SlotLinks+t.ServiceSessions+t.SessionsOpenedHere == 0 }
+func (t *Tenant) idle() bool {
+	return t.ConnectedClients+t.SlotLinks+t.SessionsServedHere+t.SessionsOpenedHere == 0
+}
 
 // A Registry holds the tenants of one replica, or of one slot of the fast tier.
 type Registry struct {
@@ -71,13 +73,13 @@ func NewRegistry(ls *local.State, limitDivisor int) *Registry {
 
 // GetLocked returns the tenant of a caller, and creates it if necessary.
 func (r *Registry) GetLocked(c *link.Caller) *Tenant {
-	name := c.Guest() // the tenant's name: the caller's certificate name, or else its host
-	if t := r.tenants[name]; t != nil {
+	tenantName := c.Guest() // the caller's certificate name, or else its host
+	if t := r.tenants[tenantName]; t != nil {
 		return t
 	}
 	quotas, _ := c.Quotas.([]locktype.Quota)
 	t := &Tenant{
-		name: name, EnrollmentLimiter: rate.NewLimiter(EnrollmentsPerSecond, EnrollmentBurst), Quotas: quota.New(r.Now, quotas),
+		name: tenantName, EnrollmentLimiter: rate.NewLimiter(EnrollmentsPerSecond, EnrollmentBurst), Quotas: quota.New(r.Now, quotas),
 		clients: make(map[sessions.ID]struct{}),
 	}
 	limit := defaultLimit / r.limitDivisor
@@ -87,7 +89,7 @@ func (r *Registry) GetLocked(c *link.Caller) *Tenant {
 		}
 	}
 	t.SetLimitLocked(limit)
-	r.tenants[name] = t
+	r.tenants[tenantName] = t
 	r.RemoveIfIdleLocked(t) // the caller may yet be rejected, and then nothing else would remove the tenant
 	return t
 }
@@ -110,9 +112,10 @@ func (r *Registry) RemoveIfIdleLocked(t *Tenant) {
 	})
 }
 
-// Spend takes n holds, waits or sessions from the tenant's budget, or returns an error if they would exceed its limit.
-// The state is recounted only when the budget is used up, at most once a second, so an acquire costs almost nothing.
-func (r *Registry) Spend(t *Tenant, n int) error {
+// CountTowardLimit takes n holds, waits or sessions from the tenant's budget, or returns an error if they would exceed
+// its limit. The state is recounted only when the budget is used up, at most once a second, so an acquire costs almost
+// nothing.
+func (r *Registry) CountTowardLimit(t *Tenant, n int) error {
 	r.Mu.Lock()
 	defer r.Mu.Unlock()
 	if now := r.LeaseClock(); t.budget < n && now >= t.nextCount {
@@ -123,6 +126,7 @@ func (r *Registry) Spend(t *Tenant, n int) error {
 		t.budget, t.nextCount = t.limit-used, now+time.Second
 	}
 	if t.budget < n {
+		// Report the limit as a quota on holds: Bound says which kind of limit was hit, and Names how much was requested.
 		return &locktype.QuotaError{Quota: locktype.Quota{Holds: t.limit}, Bound: locktype.QuotaHolds, Names: n}
 	}
 	t.budget -= n
@@ -134,9 +138,9 @@ func (r *Registry) count(clients []sessions.ID) (used int) {
 	for _, g := range r.local.Groups {
 		g.Machine.View(func(state lockfsm.View) {
 			for _, id := range clients {
-				// The state machine records a client as a process, whose Replica field holds the client number.
-				if p := state.Registry().Process(id.Replica, id.Epoch); p != nil {
-					for s := range p.Sessions() {
+				clientNumber := id.Replica // clients and replicas share one ID space
+				if record := state.Registry().Process(clientNumber, id.Epoch); record != nil {
+					for s := range record.Sessions() {
 						holds, waits := state.Counts(s.ID)
 						used += 1 + holds + waits
 					}

@@ -17,11 +17,11 @@ import (
 type Usage struct {
 	Tenant *Tenant // nil in the zero Usage
 
-	quotas       *quota.Set                             // nil if there are none
-	account      quota.Account                          // the usage of per-client quotas
-	reservations map[sessionKey]map[uint64]*Reservation // by session, then request number, so ending a session is cheap
-	unconfirmed  []protocol.RequestID                   // admitted requests with no effect seen yet
-	applied      map[int]uint64                         // by group: the last batch passed to ApplyEffect
+	quotas         *quota.Set                             // nil if there are none
+	account        quota.Account                          // the usage of per-client quotas
+	reservations   map[sessionKey]map[uint64]*Reservation // by session, then request number, so ending a session is cheap
+	awaitingResult []protocol.RequestID                   // admitted requests that the state machine has not reported on yet
+	applied        map[int]uint64                         // by group: the last batch passed to ApplyEffect
 }
 
 // NewUsage returns the empty usage of a new client of the tenant.
@@ -61,8 +61,9 @@ func (u *Usage) find(id protocol.RequestID) *Reservation {
 
 // newReservation returns a reservation for the given names. It does not count toward the quotas yet.
 func (u *Usage) newReservation(names []string, wait bool) *Reservation {
-	// Rule caches which quota has the longest matching prefix. It is used only for a request with a single name.
-	return &Reservation{request: quota.Request{Account: u.account, Rule: u.quotas.RuleOf(names[0], names), Names: names}, wait: wait}
+	// Cache the quota with the longest prefix that matches the first name. Nothing is cached if there are more names.
+	matchingQuota := u.quotas.RuleOf(names[0], names)
+	return &Reservation{request: quota.Request{Account: u.account, Rule: matchingQuota, Names: names}, wait: wait}
 }
 
 // Admit reserves quota for a request. A resent batch is counted only once. The same request number in another batch is
@@ -83,7 +84,7 @@ func (u *Usage) Admit(id protocol.RequestID, batch uint64, names []string, wait 
 	}
 	r.batch = batch
 	u.add(id, r)
-	u.unconfirmed = append(u.unconfirmed, id)
+	u.awaitingResult = append(u.awaitingResult, id)
 	return nil
 }
 
@@ -149,14 +150,15 @@ func (u *Usage) ApplyEffect(group int, e *lockfsm.Effect) {
 			r.state = stateQueued
 		}
 	case lockfsm.Refused:
-		// The refusal ends a request that was only proposed, or that had been queued, which e.N flags. In any other case
-		// a duplicate with the same ID was refused, and the original request remains.
+		// The refusal ends a request that was only proposed. It also ends a request that was waiting in the queue, in
+		// which case e.N is 1. In any other case a duplicate with the same ID was refused, and the original request
+		// remains.
 		if wasQueued := e.N == 1; r != nil && (r.state == stateProposed || wasQueued) {
 			u.release(id)
 		}
 	case lockfsm.Released, lockfsm.Lost, lockfsm.Dequeued, lockfsm.RetainedForMinHold:
-		// Each of these ends the request. Retained is a release after which the lock stays unavailable until its minimum
-		// hold time has passed.
+		// Each of these ends the request. RetainedForMinHold is a release after which the lock stays unavailable until
+		// its minimum hold time has passed.
 		u.release(id)
 	case lockfsm.Ended: // the session has ended
 		u.releaseSession(sessionOf(id))
@@ -165,12 +167,12 @@ func (u *Usage) ApplyEffect(group int, e *lockfsm.Effect) {
 			return
 		}
 		u.applied[group] = e.N
-		u.unconfirmed = slices.DeleteFunc(u.unconfirmed, func(other protocol.RequestID) bool {
+		u.awaitingResult = slices.DeleteFunc(u.awaitingResult, func(other protocol.RequestID) bool {
 			r := u.find(other)
 			switch {
 			case r == nil || r.state != stateProposed:
 				return true
-			case other.Group == group && r.batch < e.N: // the request was omitted from its batch
+			case other.Group == group && r.batch < e.N: // its batch was applied without it
 				u.release(other)
 				return true
 			}
@@ -217,7 +219,7 @@ func (u *Usage) Recount(group int, state lockfsm.View, p *sessions.Process) {
 // A Reservation is the quota that one lock request uses.
 type Reservation struct {
 	request quota.Request // Names is always set, even for a single name
-	batch   uint64        // number of the batch that carried the request
+	batch   uint64        // number of the batch in which the request was admitted
 	wait    bool          // the request may wait for the lock
 	state   reservationState
 }
