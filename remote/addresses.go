@@ -51,7 +51,7 @@ func splitAddresses(entry string) []string {
 	host, _, _ := strings.Cut(rest, "/")
 	isSingleURL := host != "" && !strings.Contains(rest, "://") && len(typed.List(host)) == 1
 	splitsPassword := strings.Contains(whole, "@") && slices.ContainsFunc(list, func(s string) bool { return !strings.Contains(s, "@") })
-	// More than the two slashes of "://" mean that the first separator is inside the path.
+	// If the first piece has a slash besides the two of "://", the path began before the first separator.
 	if splitsPassword || isSingleURL && len(list) > 1 && strings.Count(list[0], "/") > 2 {
 		return []string{whole}
 	}

@@ -31,10 +31,10 @@ type Options struct {
 	// TLS configures connections to https URLs. Connect does not modify it. Default: the system's root CAs and no
 	// client certificate.
 	TLS *tls.Config
-	// Token returns the bearer token for the Authorization header. It is called for each new link, so the token can
-	// rotate, and may be called concurrently. It must return when ctx is done. Closing the client from within Token is
-	// safe. If it fails, the client retries. Token cannot be combined with credentials in Replicas. See
-	// docs/CLIENTS.md#passwords-and-tokens.
+	// Token returns the bearer token for the Authorization header; it is unrelated to fencing tokens. It is called for
+	// each new link, so the token can rotate, and may be called concurrently. It must return when ctx is done. Closing
+	// the client from within Token is safe. If it fails, the client retries. Token cannot be combined with credentials
+	// in Replicas. See docs/CLIENTS.md#passwords-and-tokens.
 	Token func(ctx context.Context) (string, error)
 
 	// IdentityFile makes the client resumable: if its process exits without Shutdown, the next process with the same
@@ -84,12 +84,13 @@ func Connect(ctx context.Context, o Options) (*quorumlock.Node, error) {
 	// Locks whose names begin with "fast/" are partitioned into slots, each served by one replica. slotDialer opens the
 	// extra links to those replicas.
 	linkDialer, slotDialer := newDialer(urls, o.TLS, o.Token), newDialer(urls, o.TLS, o.Token)
-	// openClient may call the function twice, with two forms of the identity.
-	node, err := id.openClient(ctx, func(candidate *link.Identity) (*quorumlock.Node, error) {
-		linkDialer.rewind()
+	// openClient may call the function twice: with the identity's trailing newline, as earlier versions used it, and
+	// without. The second call starts at the address that has just worked.
+	node, err := id.openClient(ctx, func(clientIdentity *link.Identity) (*quorumlock.Node, error) {
+		linkDialer.repeatLastAddress()
 		node, err := link.Connect(ctx, &quorumlock.Options{Owner: o.Owner, SessionTTL: o.SessionTTL, Logger: o.Logger,
 			OnJeopardy: o.OnJeopardy, Quotas: o.Quotas, Tracer: o.Tracer},
-			link.Route{Dial: linkDialer.dial, DialSlot: slotDialer.dial, Addresses: linkDialer.addressCount, Cluster: o.Cluster, Identity: candidate})
+			link.Route{Dial: linkDialer.dial, DialSlot: slotDialer.dial, Addresses: linkDialer.addressCount, Cluster: o.Cluster, Identity: clientIdentity})
 		if err != nil {
 			return nil, err
 		}

@@ -54,8 +54,8 @@ func (d *dialer) addressCount() int {
 	return len(d.urls) * d.maxHostAddrs
 }
 
-// rewind makes the next dial use the same address as the previous dial, if there was one.
-func (d *dialer) rewind() {
+// repeatLastAddress makes the next dial use the same address as the previous dial, if there was one.
+func (d *dialer) repeatLastAddress() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.nextIndex = max(d.nextIndex, 1) - 1
@@ -151,7 +151,7 @@ func (d *dialer) upgrade(ctx context.Context) (link.Stream, error) {
 		defer resp.Body.Close()
 		return nil, fmt.Errorf("%s at %s: %w", redactURL(replica), address, upgradeError(r, resp))
 	}
-	s := newStream(conn, maxResponse)
+	s := newStream(conn, maxResponseBytes)
 	s.socket = rawConn(socket)
 	return s, nil
 }
@@ -166,7 +166,8 @@ func (d *dialer) authenticate(r *http.Request) error {
 	if err != nil {
 		return fmt.Errorf("remote: Token: %w", err)
 	}
-	if token = typed.Value(token); token == "" { // trims white space and quotes: a token read from a file ends in a newline
+	token = typed.Value(token) // trim white space and quotes: a token read from a file ends in a newline
+	if token == "" {
 		return errors.New("remote: Token returned an empty token")
 	}
 	r.Header.Set("Authorization", "Bearer "+token)

@@ -27,9 +27,9 @@ type HandlerOptions struct {
 	// serves clients in other languages. One tenant may have at most half of those sessions. Default: 16384.
 	MaxClients int
 	// Quotas limit what each tenant (see MaxClients) may acquire through this replica. A quota applies to the tenant's
-	// clients together, or to each client separately with PerSession. Once a lock-service session has acquired anything
-	// through this replica, all of its usage counts here, including what it acquired through other replicas. Acquire
-	// returns a *quorumlock.QuotaError to a client that exceeds a quota. Default: none.
+	// clients together. Here, Quota.PerSession makes it apply to each client separately. Once a lock-service session
+	// has acquired anything through this replica, all of its usage counts here, including what it acquired through
+	// other replicas. Acquire returns a *quorumlock.QuotaError to a client that exceeds a quota. Default: none.
 	Quotas []quorumlock.Quota
 }
 
@@ -80,7 +80,7 @@ func NewHandler(node *quorumlock.Node, o HandlerOptions) http.Handler {
 	h := &handler{node: node, options: o, mux: http.NewServeMux()}
 	h.mux.HandleFunc("GET "+linkPath, h.serveLink)
 	h.registerRPCServices(h.mux)
-	return limitLongLivedCalls(h)
+	return limitConcurrentLongLivedCalls(h)
 }
 
 // A handler serves links and the lock service for one replica.
@@ -101,13 +101,14 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // identifyCaller returns the sender of a request. If the client certificate is invalid, it responds with 403 and
 // returns nil.
 func (h *handler) identifyCaller(w http.ResponseWriter, r *http.Request) *link.Caller {
-	name, err := link.NameOf(link.Cluster(h.node), r.TLS)
+	clusterName := link.Cluster(h.node)
+	certName, err := link.NameOf(clusterName, r.TLS) // the client's name in this cluster, from its certificate
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusForbidden)
 		return nil
 	}
 	host, _, _ := net.SplitHostPort(r.RemoteAddr)
-	c := &link.Caller{Name: name, Host: host, MaxClients: h.options.MaxClients, Quotas: h.options.Quotas}
+	c := &link.Caller{Name: certName, Host: host, MaxClients: h.options.MaxClients, Quotas: h.options.Quotas}
 	if authorize := h.options.Authorize; authorize != nil {
 		c.Authorize = func(ctx context.Context, verb, name string) error {
 			return authorize(ctx, Access{Client: c.Name, Verb: Verb(verb), Name: name})
@@ -139,7 +140,7 @@ func (h *handler) serveLink(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	ctx, node := context.WithoutCancel(r.Context()), h.node
-	go link.Serve(ctx, node, caller, newStream(conn, maxRequest)) // the node logs any error that matters
+	go link.Serve(ctx, node, caller, newStream(conn, maxRequestBytes)) // the node logs any error that matters
 }
 
 // Protocols returns the value for http.Server.Protocols on a server that serves clients: HTTP/1.1, and HTTP/2 with and

@@ -58,7 +58,8 @@ func (o *Options) loadIdentity() (*identity, error) {
 			return nil, fmt.Errorf("remote: IdentityFile: %w", err)
 		}
 		id.Cluster = typed.Text(id.Cluster) // undo an editor's byte-order mark or UTF-16
-		id.Remember = func(text []byte) error { return writeFileAtomic(clusterFile, text) }
+		saveCluster := func(record []byte) error { return writeFileAtomic(clusterFile, record) }
+		id.Remember = saveCluster
 	case secret == nil:
 		return nil, nil
 	}
@@ -105,8 +106,8 @@ func trimLineEnding(secret []byte) []byte {
 
 // openClient calls open to create a client with the identity id, which may be nil.
 //
-// Earlier releases hash the secret with its line ending, and this release hashes it without. A process of an earlier
-// release may have left locks under the untrimmed form, which only the cluster knows. So openClient resumes the
+// Earlier versions hash the secret with its line ending, and this version hashes it without. A process of an earlier
+// version may have left locks under the untrimmed form, which only the cluster knows. So openClient resumes the
 // untrimmed identity first, and keeps that client if it holds any locks.
 func (id *identity) openClient(ctx context.Context, open func(*link.Identity) (*quorumlock.Node, error)) (node *quorumlock.Node, err error) {
 	if id == nil {
@@ -130,7 +131,7 @@ func (id *identity) openClient(ctx context.Context, open func(*link.Identity) (*
 				release()
 			}
 		}
-		if node, err = open(&untrimmed); err != nil || len(node.Resumed()) > 0 {
+		if node, err = open(&untrimmed); err != nil || len(node.Resumed()) > 0 { // Resumed lists the holds that it took over
 			return node, err
 		}
 		discarded.Store(true)

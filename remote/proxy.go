@@ -38,7 +38,7 @@ func NewProxy(replicas []string, conf *tls.Config) (http.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
-	return limitLongLivedCalls(&proxy{pool: newReplicaPool(urls, conf)}), nil
+	return limitConcurrentLongLivedCalls(&proxy{pool: newReplicaPool(urls, conf)}), nil
 }
 
 // A proxy is the handler behind NewProxy.
@@ -107,7 +107,7 @@ func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	if !c.passthrough && r.Body != nil {
 		var err error
-		if c.body, err = io.ReadAll(http.MaxBytesReader(w, r.Body, envelopeHeaderLen+maxRequest)); err != nil {
+		if c.body, err = io.ReadAll(http.MaxBytesReader(w, r.Body, envelopeHeaderLen+maxRequestBytes)); err != nil {
 			writeError(w, r, err)
 			return
 		}
@@ -126,7 +126,7 @@ func rewriteRequest(r *httputil.ProxyRequest) {
 // proxyError converts err to the error that the caller receives when there is no replica response to forward.
 func proxyError(err error) error {
 	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return newConnectError(connect.CodeResourceExhausted, quorumlockv1.Failure_REASON_INVALID, fmt.Errorf("the request is larger than %d bytes", maxRequest))
+		return newConnectError(connect.CodeResourceExhausted, quorumlockv1.Failure_REASON_INVALID, fmt.Errorf("the request is larger than %d bytes", maxRequestBytes))
 	}
 	if connectErr, ok := errors.AsType[*connect.Error](err); ok { // returned by requestBody.Read
 		return connectErr

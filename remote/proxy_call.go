@@ -296,12 +296,12 @@ func (a *attempt) readResponse() error {
 		body = first
 	}
 	defer resp.Body.Close()
-	rest, err := io.ReadAll(io.LimitReader(resp.Body, maxResponse+1))
+	rest, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes+1))
 	if err != nil {
 		return err
 	}
-	if len(rest) > maxResponse {
-		return fmt.Errorf("the response is larger than %d bytes", maxResponse)
+	if len(rest) > maxResponseBytes {
+		return fmt.Errorf("the response is larger than %d bytes", maxResponseBytes)
 	}
 	body = append(body, rest...)
 	a.unavailable = isUnavailableResponse(resp, body)

@@ -41,14 +41,14 @@ type upstream struct {
 	index int // index into the sorted addresses of the URL's host
 
 	// replicaPool.mu guards the remaining fields.
-	shortCallTransport *http.Transport // carries probes and short calls
-	streamConns        []*streamConn   // carry long-lived calls
-	state              upstreamState
-	unresponsiveCh     chan struct{} // closed and replaced whenever the upstream is marked unresponsive
-	lastResultRound    uint64        // latest round whose probe got a response or an error
-	lastSuccessRound   uint64        // latest round whose probe succeeded
-	failedCallRound    uint64        // latest round that had started when a call last failed here
-	lastSuccessAt      time.Time     // time of the last successful probe
+	shortCallTransport     *http.Transport // carries probes and short calls
+	streamConns            []*streamConn   // carry long-lived calls
+	state                  upstreamState
+	unresponsiveCh         chan struct{} // closed and replaced whenever the upstream is marked unresponsive
+	lastResultRound        uint64        // latest round whose probe got a response or an error
+	lastSuccessRound       uint64        // latest round whose probe succeeded
+	roundAtLastCallFailure uint64        // latest round that had started when a call last failed here
+	lastSuccessAt          time.Time     // time of the last successful probe
 }
 
 // An upstreamState is the health of an upstream. Lower values are better.
@@ -120,10 +120,10 @@ func newHTTP2Transport(conf *tls.Config) *http.Transport {
 	return transport
 }
 
-// pick returns a random upstream among the healthiest that are not in tried, or nil, along with the size of the pool. A
-// call that has waited for fresh probes passes their round as minRound, and others pass 0. Upstreams that passed
-// minRound or a later round rank highest. An unresponsive upstream is picked only if all are unresponsive. pick may
-// start a probe round, whose probes reuse callerHeader, the header of the proxied request, for its credentials.
+// pick returns a random upstream among the healthiest that are not in tried, or nil, along with the size of the pool.
+// minRound is the probe round that the call has waited for, or 0. Upstreams whose probe succeeded in that round or a
+// later one rank highest. An unresponsive upstream is picked only if all are unresponsive. pick may start a probe
+// round, whose probes reuse callerHeader, the header of the proxied request, for its credentials.
 func (p *replicaPool) pick(callerHeader http.Header, tried []*upstream, minRound uint64) (best *upstream, poolSize int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -178,5 +178,5 @@ func (p *replicaPool) acquireTransport(u *upstream, longLived bool) (t *http.Tra
 func (p *replicaPool) markFailing(u *upstream) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	u.state, u.failedCallRound = max(u.state, stateFailing), p.round
+	u.state, u.roundAtLastCallFailure = max(u.state, stateFailing), p.round
 }

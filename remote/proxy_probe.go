@@ -103,7 +103,8 @@ func (p *replicaPool) recordProbe(u *upstream, round uint64, ok bool) {
 		u.state = stateFailing
 		return
 	}
-	if u.lastSuccessRound, u.lastSuccessAt = round, time.Now(); round > u.failedCallRound {
+	// A success clears a failed call only if the probe's round started after that failure.
+	if u.lastSuccessRound, u.lastSuccessAt = round, time.Now(); round > u.roundAtLastCallFailure {
 		u.state = stateHealthy
 	}
 	close(p.probeSucceeded)

@@ -149,7 +149,7 @@ func newProxyRig(t *testing.T, secure *httptest.Server, replicas ...string) *pro
 	}
 	handler, err := NewProxy(replicas, conf)
 	require.NoError(t, err)
-	g.proxy = handler.(*waitGuard).next.(*proxy)
+	g.proxy = handler.(*longLivedLimiter).next.(*proxy)
 	g.proxy.pool.lookup = func(_ context.Context, host string) ([]string, error) {
 		if host == "all.test" {
 			return slices.Clone(ips), nil

@@ -76,8 +76,8 @@ func TestProxyRefusesAnOversizeBody(t *testing.T) {
 	post := func(size int) *httptest.ResponseRecorder {
 		return answerOf(proxy, httptest.NewRequest(http.MethodPost, quorumlockv1connect.LockServiceListProcedure, bytes.NewReader(make([]byte, size))))
 	}
-	require.Equal(t, envelopeHeaderLen+maxRequest, post(envelopeHeaderLen+maxRequest).Body.Len())
-	refused := post(envelopeHeaderLen + maxRequest + 1)
+	require.Equal(t, envelopeHeaderLen+maxRequestBytes, post(envelopeHeaderLen+maxRequestBytes).Body.Len())
+	refused := post(envelopeHeaderLen + maxRequestBytes + 1)
 	require.Equal(t, http.StatusTooManyRequests, refused.Code)
 	require.Contains(t, refused.Body.String(), "larger than 4194304 bytes")
 }

@@ -38,8 +38,8 @@ func readEnvelope(r io.Reader) (envelope, error) {
 		return nil, err
 	}
 	n := binary.BigEndian.Uint32(head[1:])
-	if n > maxResponse {
-		return nil, fmt.Errorf("message of %d bytes, more than %d", n, maxResponse)
+	if n > maxResponseBytes {
+		return nil, fmt.Errorf("message of %d bytes, more than %d", n, maxResponseBytes)
 	}
 	return readAndAppend(head, r, int(n))
 }

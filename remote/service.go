@@ -27,7 +27,7 @@ import (
 func (h *handler) registerRPCServices(mux *http.ServeMux) {
 	handle := func(path string, next http.Handler) { mux.Handle(path, prepareRequests(next)) }
 	path, service := quorumlockv1connect.NewLockServiceHandler(&service{node: h.node},
-		boundedDecoding(maxRequest, &h.requestMemory),
+		boundedDecoding(maxRequestBytes, &h.requestMemory),
 		connect.WithCodec(jsonCodec("json")),
 		connect.WithCodec(jsonCodec("json"+charsetUTF8)), // otherwise connect uses its own codec, with different keys
 		// quorumInterceptor fails calls early once the replica knows that it has no quorum.
@@ -95,12 +95,14 @@ func (h healthChecker) Check(_ context.Context, r *grpchealth.CheckRequest) (*gr
 // service implements quorumlock.v1.LockService.
 type service struct{ node *quorumlock.Node }
 
-// authorize checks that the caller may apply verb to name, and returns the interface through which this replica manages
-// sessions on the caller's behalf. That interface serves sessions with and without request numbers. An empty verb skips
-// the check.
+// noCheck makes authorize skip the permission check. A caller needs no permission to act on its own session and holds.
+const noCheck Verb = ""
+
+// authorize checks that the caller may apply verb to name. It returns the API through which this replica hosts sessions
+// on the caller's behalf, both plain ones and numbered ones (see OpenSession).
 func (s *service) authorize(ctx context.Context, verb Verb, name string) (link.NumberedHosting, error) {
 	caller := ctx.Value(callerKey{}).(*link.Caller)
-	if verb != "" {
+	if verb != noCheck {
 		if err := caller.May(ctx, string(verb), name); err != nil {
 			return nil, newConnectError(connect.CodePermissionDenied, quorumlockv1.Failure_REASON_DENIED, err)
 		}
@@ -125,7 +127,7 @@ func (s *service) OpenSession(ctx context.Context, r *quorumlockv1.OpenSessionRe
 
 // KeepAlive renews a session. For a numbered session, it also reports the holds that were released by force.
 func (s *service) KeepAlive(ctx context.Context, r *quorumlockv1.KeepAliveRequest) (*quorumlockv1.KeepAliveResponse, error) {
-	sessions, err := s.authorize(ctx, "", "")
+	sessions, err := s.authorize(ctx, noCheck, "")
 	if err != nil {
 		return nil, err
 	}
@@ -138,7 +140,7 @@ func (s *service) KeepAlive(ctx context.Context, r *quorumlockv1.KeepAliveReques
 }
 
 func (s *service) CloseSession(ctx context.Context, r *quorumlockv1.CloseSessionRequest) (*quorumlockv1.CloseSessionResponse, error) {
-	sessions, err := s.authorize(ctx, "", "")
+	sessions, err := s.authorize(ctx, noCheck, "")
 	if err != nil {
 		return nil, err
 	}
@@ -163,8 +165,8 @@ func (s *service) Acquire(ctx context.Context, r *quorumlockv1.AcquireRequest) (
 	}
 	result, err := sessions.AcquireClaim(ctx, r.SessionId, link.Claim{Name: r.Name, Number: r.Number}, fromMillis(r.WaitMs), options)
 	if held := new(quorumlock.HeldError); errors.As(err, &held) {
-		// Waiters counts the requests ahead of this one, and Waiting tells whether this one is still queued.
-		resp := &quorumlockv1.AcquireResponse{Waiters: uint32(held.Ahead), Waiting: result.Waiting}
+		waitersAhead, stillQueued := uint32(held.Ahead), result.Waiting
+		resp := &quorumlockv1.AcquireResponse{Waiters: waitersAhead, Waiting: stillQueued}
 		if len(held.Holders) > 0 {
 			resp.Holder = held.Holders[0].Owner
 		}
@@ -207,7 +209,7 @@ func checkTier(tier, name string) error {
 }
 
 func (s *service) Release(ctx context.Context, r *quorumlockv1.ReleaseRequest) (*quorumlockv1.ReleaseResponse, error) {
-	sessions, err := s.authorize(ctx, "", "")
+	sessions, err := s.authorize(ctx, noCheck, "")
 	if err != nil {
 		return nil, err
 	}
@@ -301,7 +303,7 @@ var errorMappings = []struct {
 	{quorumlock.ErrQueueFull, connect.CodeResourceExhausted, quorumlockv1.Failure_REASON_QUEUE_FULL},
 	{quorumlock.ErrTooManyJobs, connect.CodeResourceExhausted, quorumlockv1.Failure_REASON_JOBS},
 	{quorumlock.ErrNotHeld, connect.CodeFailedPrecondition, quorumlockv1.Failure_REASON_NOT_HELD},
-	{link.ErrClaimEnded, connect.CodeFailedPrecondition, quorumlockv1.Failure_REASON_CLAIM_ENDED},
+	{link.ErrClaimEnded, connect.CodeFailedPrecondition, quorumlockv1.Failure_REASON_CLAIM_ENDED}, // a lock request's number was reused
 	{quorumlock.ErrMode, connect.CodeFailedPrecondition, quorumlockv1.Failure_REASON_MODE},
 	{quorumlock.ErrPermits, connect.CodeFailedPrecondition, quorumlockv1.Failure_REASON_MODE},
 	{quorumlock.ErrTickAhead, connect.CodeFailedPrecondition, quorumlockv1.Failure_REASON_TICK_AHEAD},

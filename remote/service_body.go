@@ -47,7 +47,7 @@ func limitBody(w http.ResponseWriter, r *http.Request, memory *memoryLimit) (_ *
 	if s, ok := r.Context().Value(http.ServerContextKey).(*http.Server); ok && s.ReadTimeout > 0 {
 		b.timeout = s.ReadTimeout
 	}
-	if r.ProtoMajor > 1 && isReflection(r.URL.Path) {
+	if r.ProtoMajor > 1 && isGRPCReflection(r.URL.Path) { // its requests are a stream, whose sender may pause between messages
 		b.scanner = new(envelopeScanner)
 	}
 	idle := b.scanner != nil // the caller may also pause before its first message

@@ -174,7 +174,7 @@ func (e endpoint) post(path string, body io.Reader, header ...string) *httptest.
 func TestLargeRequestsStarveNoSmallOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newProxyRig(t, nil)
-		large := "{}" + strings.Repeat(" ", maxRequest/4)
+		large := "{}" + strings.Repeat(" ", maxRequestBytes/4)
 		for _, e := range g.endpoints() {
 			var stalled sync.WaitGroup
 			rest, hangUp := io.Pipe()

@@ -43,8 +43,8 @@ var routes = func() map[string]route {
 	return all
 }()
 
-// isReflection reports whether path belongs to the reflection service, the only service with streaming requests.
-func isReflection(path string) bool { return strings.HasSuffix(path, "/ServerReflectionInfo") }
+// isGRPCReflection reports whether path belongs to the reflection service, the only service with streaming requests.
+func isGRPCReflection(path string) bool { return strings.HasSuffix(path, "/ServerReflectionInfo") }
 
 // prepareRequests limits the size of a request and normalizes it for the connect library. Where connect would reject a
 // request with an empty response, prepareRequests rejects it with the same status and an explanation.
@@ -113,7 +113,8 @@ func (rt route) preparePost(w http.ResponseWriter, r *http.Request) bool {
 }
 
 // prepareGet converts a query of plain fields, such as ?name=a, into a GET request of the Connect protocol, and reports
-// whether the request may proceed. It modifies r, which must be a copy.
+// whether the request may proceed. It replaces r.URL, so r must not be the server's original request. The
+// http.MaxBytesHandler in prepareRequests passes a shallow copy.
 func prepareGet(w http.ResponseWriter, r *http.Request) bool {
 	query, err := url.ParseQuery(r.URL.RawQuery)
 	switch {

@@ -222,11 +222,11 @@ func gzipped(t *testing.T, s string) string {
 
 func (c rawCaller) testLimits(t *testing.T) {
 	padded := func(size int) string { return "{}" + strings.Repeat(" ", size-2) }
-	bombs := map[int]string{maxHealthRequest: gzipped(t, padded(2*maxHealthRequest)), maxRequest: gzipped(t, padded(2*maxRequest))}
+	bombs := map[int]string{maxHealthRequest: gzipped(t, padded(2*maxHealthRequest)), maxRequestBytes: gzipped(t, padded(2*maxRequestBytes))}
 	for path, route := range routes {
 		limit := maxHealthRequest
 		if strings.HasPrefix(path, quorumlockv1connectPath) {
-			limit = maxRequest
+			limit = maxRequestBytes
 		}
 		var refusal string
 		if route.stream {
@@ -240,7 +240,7 @@ func (c rawCaller) testLimits(t *testing.T) {
 		require.Contains(t, refusal, errDecompressLimit.Error(), path)
 	}
 	for range 2 { // a decompressor is used again
-		objectOf(t, 200, c.do(t, "POST", "List", gzipped(t, padded(maxRequest)), "Content-Type", "application/json", "Content-Encoding", "gzip"))
+		objectOf(t, 200, c.do(t, "POST", "List", gzipped(t, padded(maxRequestBytes)), "Content-Type", "application/json", "Content-Encoding", "gzip"))
 	}
 	c.post(t, 429, "/grpc.health.v1.Health/Check", padded(maxHealthRequest+1))
 }

@@ -73,9 +73,12 @@ func checkDiscarded(object []byte, request protoreflect.Message) error {
 	return nil
 }
 
-// isFieldSet reports whether the request sets field, in which case a similar unknown key is not a mistake. Some
-// serializers write every zero value, so a zero counts as unset where a misreading would do harm: a Release with
-// fencing token 0 releases any hold, and a job whose tick (run number) is always 0 runs only once.
+// isFieldSet reports whether the request sets field. If it does, an unknown key that resembles the field's name is
+// ignored instead of rejected.
+//
+// Some serializers write every zero value, so a zero may be sent while the real value is under a misspelled key. A zero
+// therefore counts as unset for the fields where using it would do harm: a Release with fencing token 0 releases any
+// hold, and a job whose tick (run number) is always 0 runs only once.
 func isFieldSet(request protoreflect.Message, field protoreflect.FieldDescriptor, sent bool) bool {
 	switch field.Name() {
 	case "token":

@@ -18,13 +18,13 @@ const (
 	maxHealthRequest = 64 << 10
 	// maxBody bounds the bytes read from any request body. Without it, connect would read an oversized message to the
 	// end just to report its size.
-	maxBody = 2 * maxRequest
+	maxBody = 2 * maxRequestBytes
 	// smallRequest is the number of bytes that a request may use without counting against maxReserved. A request with
 	// the longest lock name and value fits, even if JSON escapes every byte, so large requests cannot starve session
 	// renewals and lock releases. It is about the memory that a connection costs anyway.
 	smallRequest = 16 << 10
 	// maxReserved bounds the total bytes that all requests of a handler may reserve beyond smallRequest.
-	maxReserved = 4 * maxRequest
+	maxReserved = 4 * maxRequestBytes
 )
 
 // A memoryLimit counts the bytes that the requests of one handler have reserved.
@@ -34,7 +34,7 @@ type memoryLimit struct{ reserved atomic.Int64 }
 // nothing.
 type reservation struct {
 	shared         *memoryLimit
-	size, reserved int // bytes read so far, and how many of them count against limit
+	size, reserved int // bytes read so far, and how many of them count against the shared limit
 }
 
 // grow accounts for n more bytes. If the limit is reached it fails instead of waiting, because an unread HTTP/2 stream

@@ -11,10 +11,10 @@ import (
 	"github.com/quorumlock/quorumlock/remote/quorumlockv1"
 )
 
-// maxLocksBytes bounds the encoded size of the locks in one message. It also bounds the holders and waiters (each a
-// Claim message) of a single lock. It is somewhat below 4 MiB, the largest message that gRPC clients accept by default.
-// That leaves space for the other fields of the message, and for the name and other fields of a lock that has so many
-// holders and waiters.
+// maxLocksBytes bounds the encoded size of the locks in one message. It also bounds the encoded size of one lock's
+// holders and waiters (each a Claim message). It is somewhat below 4 MiB, the largest message that gRPC clients accept
+// by default. The difference leaves space for the other fields of the message, and for a lock's name and other fields
+// if its holders and waiters use up the whole budget.
 const maxLocksBytes = 4<<20 - 2*quorumlock.MaxNameLen
 
 // A sizeBudget is the number of bytes left in a message.
@@ -63,6 +63,8 @@ func lockToProto(info *quorumlock.LockInfo) *quorumlockv1.Lock {
 	return l
 }
 
+// holderToProto converts a holder. Its display label is Owner in the Go API, and Client in the RPC API. Slots are the
+// indexes of the semaphore permits that it holds.
 func holderToProto(h *quorumlock.Holder, now time.Time) *quorumlockv1.Claim {
 	held := max(0, now.Sub(h.AcquiredAt)) // AcquiredAt comes from another machine's clock
 	return &quorumlockv1.Claim{Client: h.Owner, Session: h.Session.String(), Token: uint64(h.Token), Mode: quorumlockv1.Mode(h.Mode),

@@ -11,10 +11,11 @@ import (
 	"github.com/quorumlock/quorumlock"
 )
 
-// fieldNameStems maps each field of the RPC requests to the names that callers may use for it, in lower case and
-// without separators, plural or units. Only unknown keys are compared with them, so a field's own name is listed to
-// catch its misspellings. A request that has such a key instead of the real field is rejected. The list therefore omits
-// words that callers are likely to send for their own purposes, such as "id" or "metadata".
+// fieldNameStems maps each field of the RPC requests to the names that callers might use for it by mistake. The names
+// are in lower case and without separators, plural or units. A field's own name is listed too, which catches variants
+// such as "Session-ID" or "ttl_seconds". A request that has such a key instead of the real field is rejected. The list
+// therefore omits words that callers are likely to send for their own purposes, such as "id" or "metadata". The fields
+// are documented in lock.proto.
 var fieldNameStems = map[protoreflect.Name][]string{
 	"after":         {"after", "aftername", "startafter", "cursor", "pagetoken"},
 	"client":        {"client", "clientname", "clientid", "owner"},

@@ -15,12 +15,14 @@ import (
 const (
 	linkPath     = "/quorumlock.v1.Link"
 	linkProtocol = "quorumlock.v1"
-	// maxRequest bounds the size of a frame from a client, and maxResponse the size of a frame from a replica. The
-	// latter is large because one frame may list every lock that the client holds.
-	maxRequest  = 4 << 20
-	maxResponse = 1 << 30
+	// maxRequestBytes bounds a frame from a client, and maxResponseBytes a frame from a replica. The latter is large
+	// because one frame may list every lock that the client holds.
+	maxRequestBytes  = 4 << 20
+	maxResponseBytes = 1 << 30
 	// readBufferSize is small because a replica has thousands of links. Most frames are shorter than this.
 	readBufferSize = 512
+	// maxReusedWriteBuffer is the size of the largest buffer that Send keeps. It is small for the same reason.
+	maxReusedWriteBuffer = readBufferSize
 )
 
 // A stream is one end of a link. It implements link.Stream.
@@ -48,7 +50,7 @@ func rawConn(conn io.Closer) io.Closer {
 
 func (s *stream) Send(frame []byte) error {
 	b := append(binary.BigEndian.AppendUint32(slices.Grow(s.writeBuf[:0], 4+len(frame)), uint32(len(frame))), frame...)
-	if cap(b) <= readBufferSize {
+	if cap(b) <= maxReusedWriteBuffer {
 		s.writeBuf = b
 	}
 	_, err := s.conn.Write(b)

@@ -24,7 +24,7 @@ func TestClosingALinkDoesNotWaitForAFrozenPeer(t *testing.T) {
 		require.NoError(t, client.Handshake())
 		synctest.Wait()
 		began := time.Now()
-		newStream(client, maxResponse).Close()
+		newStream(client, maxResponseBytes).Close()
 		require.Zero(t, time.Since(began))
 	})
 }

@@ -45,8 +45,8 @@ func FuzzStream(f *testing.F) {
 func TestALengthAloneTakesLittleMemory(t *testing.T) {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	_, err := newStream(bufferConn{bytes.NewBuffer(binary.BigEndian.AppendUint32(nil, maxResponse))}, maxResponse).Receive()
+	_, err := newStream(bufferConn{bytes.NewBuffer(binary.BigEndian.AppendUint32(nil, maxResponseBytes))}, maxResponseBytes).Receive()
 	runtime.ReadMemStats(&after)
 	require.ErrorIs(t, err, io.ErrUnexpectedEOF)
-	require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(maxResponse/2))
+	require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(maxResponseBytes/2))
 }

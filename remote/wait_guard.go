@@ -13,22 +13,22 @@ const (
 	// defaultStreams is net/http's default limit on concurrent streams per HTTP/2 connection.
 	defaultStreams = 250
 	// admissionTimeout is how long a long-lived call waits for a permit. It distinguishes a connection that is full of
-	// waiting calls from one that is only busy.
+	// long-lived calls from one that is only busy.
 	admissionTimeout = 100 * time.Millisecond
 )
 
-// A waitGuard is middleware that keeps long-lived calls, such as Acquire and Watch, from taking every stream of an
-// HTTP/2 connection. A gRPC channel has one connection and queues excess calls, so its session renewals and lock
-// releases would starve behind its waiting calls.
+// A longLivedLimiter is middleware that keeps long-lived calls, such as Acquire and Watch, from taking every stream of
+// an HTTP/2 connection. A gRPC channel has one connection and queues excess calls, so its session renewals and lock
+// releases would starve behind its long-lived calls.
 //
 // Long-lived calls may use four fifths of the streams, which leaves the rest for short calls. If a further long-lived
-// call gets no permit within admissionTimeout, the guard drains the connection with GOAWAY: calls in flight continue,
+// call gets no permit within admissionTimeout, the limiter drains the connection with GOAWAY: calls in flight continue,
 // and the client opens a new connection for new calls. No call is rejected.
-type waitGuard struct {
+type longLivedLimiter struct {
 	next http.Handler
 
 	mu    sync.Mutex
-	conns map[connKey]*guardedConn
+	conns map[connKey]*limitedConn
 }
 
 // A connKey identifies a connection. Peers on a Unix socket have no address, but each connection has its own local
@@ -38,51 +38,51 @@ type connKey struct {
 	remote string
 }
 
-// A guardedConn is the state of a connection that has long-lived calls.
-type guardedConn struct {
-	calls    int           // long-lived calls in flight; guarded by waitGuard.mu
+// A limitedConn is the state of a connection that has long-lived calls.
+type limitedConn struct {
+	calls    int           // long-lived calls in flight; guarded by longLivedLimiter.mu
 	admitted chan struct{} // semaphore with one permit per admitted call
 	draining atomic.Bool   // GOAWAY has been triggered
 }
 
-func limitLongLivedCalls(next http.Handler) http.Handler {
-	return &waitGuard{next: next, conns: make(map[connKey]*guardedConn)}
+func limitConcurrentLongLivedCalls(next http.Handler) http.Handler {
+	return &longLivedLimiter{next: next, conns: make(map[connKey]*limitedConn)}
 }
 
-func (g *waitGuard) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (l *longLivedLimiter) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.ProtoMajor != 2 || !policyOf(r.URL.Path).longLived {
-		g.next.ServeHTTP(w, r)
+		l.next.ServeHTTP(w, r)
 		return
 	}
-	conn, untrack := g.trackConn(r)
+	conn, untrack := l.trackConn(r)
 	defer untrack()
 	if conn.admit(r.Context()) {
 		defer func() { <-conn.admitted }()
 	} else if r.Context().Err() == nil && conn.draining.CompareAndSwap(false, true) {
-		g.serveAndDrain(w, r)
+		l.serveAndDrain(w, r)
 		return
 	}
-	g.next.ServeHTTP(w, r)
+	l.next.ServeHTTP(w, r)
 }
 
 // trackConn returns the state of the request's connection, and counts the call there until untrack is called.
-func (g *waitGuard) trackConn(r *http.Request) (conn *guardedConn, untrack func()) {
+func (l *longLivedLimiter) trackConn(r *http.Request) (conn *limitedConn, untrack func()) {
 	key := connKey{remote: r.RemoteAddr}
 	if local := r.Context().Value(http.LocalAddrContextKey); reflect.ValueOf(local).Comparable() {
 		key.local = local
 	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if conn = g.conns[key]; conn == nil {
-		conn = &guardedConn{admitted: make(chan struct{}, maxStreams(r)/5*4)}
-		g.conns[key] = conn
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if conn = l.conns[key]; conn == nil {
+		conn = &limitedConn{admitted: make(chan struct{}, maxStreams(r)/5*4)}
+		l.conns[key] = conn
 	}
 	conn.calls++
 	return conn, func() {
-		g.mu.Lock()
-		defer g.mu.Unlock()
+		l.mu.Lock()
+		defer l.mu.Unlock()
 		if conn.calls--; conn.calls == 0 {
-			delete(g.conns, key)
+			delete(l.conns, key)
 		}
 	}
 }
@@ -96,7 +96,7 @@ func maxStreams(r *http.Request) int {
 }
 
 // admit waits up to admissionTimeout for a permit, and reports whether it got one.
-func (c *guardedConn) admit(ctx context.Context) bool {
+func (c *limitedConn) admit(ctx context.Context) bool {
 	select {
 	case c.admitted <- struct{}{}:
 		return true
@@ -108,7 +108,7 @@ func (c *guardedConn) admit(ctx context.Context) bool {
 
 // serveAndDrain triggers GOAWAY and then serves the call. net/http sends GOAWAY only for a response header with
 // "Connection: close", and it may be long before any call on this connection responds, so the header is flushed first.
-func (g *waitGuard) serveAndDrain(w http.ResponseWriter, r *http.Request) {
+func (l *longLivedLimiter) serveAndDrain(w http.ResponseWriter, r *http.Request) {
 	r = r.Clone(r.Context())
 	header := w.Header()
 	header.Set("Connection", "close")
@@ -123,9 +123,9 @@ func (g *waitGuard) serveAndDrain(w http.ResponseWriter, r *http.Request) {
 			header.Set(encoding, used)
 		}
 	}
-	_ = http.NewResponseController(w).Flush() // the handler detects a disconnected caller
+	_ = http.NewResponseController(w).Flush() // ignore the error: if the caller has disconnected, the next handler notices
 
-	g.next.ServeHTTP(committedWriter{w}, r)
+	l.next.ServeHTTP(committedWriter{w}, r)
 	for _, key := range []string{"Grpc-Status", "Grpc-Message", "Grpc-Status-Details-Bin"} { // the header is already sent, so use trailers
 		if values, ok := header[key]; ok {
 			header[http.TrailerPrefix+key] = values

@@ -13,8 +13,9 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// This file implements the shared part of session.Link (session.Backend plus Push) for Client and SlotClient. The
-// session manager calls these methods to reach the Raft log over the link, the connection to a replica.
+// This file has the methods of session.Link that Client and SlotClient, the two types built on Conn, have in common. A
+// session manager calls them to submit commands to a server and to query it. In the comments below, "link" means the
+// connection to that server.
 
 // frameBuffers pools the buffers in which Push encodes frames. Reuse is safe because Send does not retain a frame.
 var frameBuffers = sync.Pool{New: func() any { return new([]byte) }}
@@ -27,7 +28,7 @@ func (c *Conn) Push(group int, e wire.Entry) {
 		return
 	}
 	if out := outboxOf(stream); out != nil {
-		c.ackPushed(out, group, e.Batch)
+		c.recordPushAndAckEarlier(out, group, e.Batch)
 	}
 	buf := frameBuffers.Get().(*[]byte)
 	*buf = wire.AppendEntry(append((*buf)[:0], protocol.FrameEntry, byte(group)), &e)
@@ -42,10 +43,10 @@ type pushedBatch struct {
 	offset uint64  // bytes sent through out before the batch
 }
 
-// ackPushed records a pushed batch, and tells the outbox that the peer has read all bytes that preceded the previous
-// batch. The peer must have read them, because a batch is pushed only after all earlier batches of its group were
-// applied.
-func (c *Conn) ackPushed(out *outbox, group int, number uint64) {
+// recordPushAndAckEarlier records the batch that is about to be pushed. A batch is pushed only after all earlier
+// batches of its group were applied, so the server has read the previous one. The method therefore acknowledges to the
+// outbox all bytes up to the start of that previous batch.
+func (c *Conn) recordPushAndAckEarlier(out *outbox, group int, number uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	last := &c.pushed[group]
@@ -78,7 +79,7 @@ func (c *Conn) Leader(group int) (replica, term uint64) {
 }
 
 // NoQuorum implements session.Backend. It returns the error that describes the current outage, or ErrNoQuorum.
-func (c *Conn) NoQuorum() error { return c.inbox.OutageError() }
+func (c *Conn) NoQuorum() error { return c.concreteManager.OutageError() }
 
 // ReconnectedSince implements session.Backend. It reports whether the link has changed since the given reading of the
 // manager's LeaseClock. If it has, the session manager renews its leases at once. The new link may break soon, as it
@@ -92,12 +93,15 @@ func (c *Conn) ReconnectedSince(since time.Duration) bool {
 // Holds implements session.Backend. It asks the server whether the lock request currently holds its lock.
 func (c *Conn) Holds(ctx context.Context, req session.RequestRef) (bool, error) {
 	info, err := c.Describe(ctx, req.Name)
-	// A hold is identified by its session and by the sequence number of the request that acquired it.
-	return slices.ContainsFunc(info.Holders, func(x locktype.Holder) bool { return x.Session == req.Session && x.Hold == req.Seq }), err
+	return slices.ContainsFunc(info.Holders, func(holder locktype.Holder) bool {
+		acquiredBySeq := holder.Hold // the sequence number of the request that acquired the lock
+		return holder.Session == req.Session && acquiredBySeq == req.Seq
+	}), err
 }
 
-// Blocker implements session.Backend. It returns the error for a request that waits behind other holders. The error
-// names only the lock, because a client learns of holders only from the server's replies to its own lock requests.
+// Blocker implements session.Backend. It returns the "lock is held" error for a request that is still waiting. The
+// error names the lock but not its holders, because a client learns of holders only from the replies to its own lock
+// requests.
 func (c *Conn) Blocker(req session.RequestRef) *locktype.HeldError {
 	return &locktype.HeldError{Name: req.Name}
 }
@@ -105,8 +109,8 @@ func (c *Conn) Blocker(req session.RequestRef) *locktype.HeldError {
 // LastTick implements session.Backend. It returns the job's last tick (scheduled run), or the zero value on failure.
 // One attempt is enough, because the caller already knows whether it won the tick.
 func (c *Conn) LastTick(ctx context.Context, job string) (info locktype.JobInfo) {
-	// resp.Failed means that the replica timed out, and resp.Err that it rejected the query.
-	if resp, ok := c.queryOnce(ctx, protocol.Query{Kind: protocol.QueryTick, Name: job}); ok && !resp.Failed && resp.Err() == nil {
+	resp, responded := c.queryOnce(ctx, protocol.Query{Kind: protocol.QueryTick, Name: job})
+	if serverTimedOut := resp.Failed; responded && !serverTimedOut && resp.Err() == nil {
 		_ = json.Unmarshal(resp.Body, &info)
 	}
 	return info

@@ -58,30 +58,33 @@ func Connect(ctx context.Context, cfg Config, route link.Route) (*Client, error)
 	c := new(Client)
 	c.Conn = newConn(cfg.Process, c)
 	if id := route.Identity; id != nil {
-		// The nonce becomes an offset into this process's range of sequence numbers, so it must leave half of the range
-		// free.
+		// Each process that resumes a client gets a range of sessions.Numbers sequence numbers, and starts to count at
+		// offset ResumeNonce in that range. The offset is random, to identify this process. It lies in the lower half,
+		// so that enough numbers remain.
 		c.hello.Secret, c.hello.ResumeNonce, c.releaseIdentity = id.Secret, 1+mathrand.Uint64N(sessions.Numbers/2), id.Release
 	}
 	c.cluster, c.router.client = newClusterTracker(route, c.hello.Secret), c
 	l, env, err := c.open(ctx, cfg.Process, cfg.Quotas, handshake{
 		dial: func(ctx context.Context) (link.Stream, error) {
-			c.hello.Cluster = c.cluster.startProbe(0 /* never renewed */)
+			const neverRenewed = 0
+			c.hello.Cluster = c.cluster.startAttempt(neverRenewed)
 			return route.Dial(ctx)
 		},
 		verify: c.verifyFirst,
-		// The cluster's election timeout may be much longer than the assumed one, and so may its round trips.
+		// The configured election timeout is only a guess until the welcome arrives. The cluster's may be much longer,
+		// and so may its round trips, so the timeout of an attempt may double.
 		policy: firstConnectPolicy{electionTimeout: cfg.Process.ElectionTimeout, maxDoublings: 3, scheduling: c.scheduling},
 	})
 	if err != nil {
 		return nil, err
 	}
-	c.first, c.cluster.leaseStart = c.multiplex(l), env.LeaseClock()
-	// In a client's sessions.ID, the Replica field holds the client number.
+	c.first, c.cluster.renewedOrJoinedAt = c.multiplex(l), env.LeaseClock()
+	// The cluster assigns each client a number, which a sessions.ID keeps in its Replica field.
 	c.Manager = session.NewRemote(env, session.Config{
 		Groups: l.welcome.Groups, Quotas: quota.New(env.Now, cfg.Quotas), OnJeopardy: cfg.OnJeopardy,
 		OnReady: func(self sessions.ID) { env.Log.Info("ready", "client", self.Replica, "epoch", self.Epoch) },
 	}, c.hello.TTL, c.Resumable(), c)
-	c.attach(c.Manager, c.Manager /* as the inbox */, &l.welcome)
+	c.attach(c.Manager, c.Manager /* concrete manager */, &l.welcome)
 	return c, nil
 }
 
@@ -91,7 +94,8 @@ func Connect(ctx context.Context, cfg Config, route link.Route) (*Client, error)
 func (c *Client) Start(ctx context.Context, onClusterChange func()) error {
 	c.onClusterChange = onClusterChange
 	c.start(c.first)
-	c.Manager.Goroutines.Go(func() { health.LogChangesAndSampleDelay(c.Manager.Env, c) }) // logs changes of health, samples CPU delay
+	// Log changes of health, and measure how long goroutines wait to be scheduled.
+	c.Manager.Goroutines.Go(func() { health.LogChangesAndSampleDelay(c.Manager.Env, c) })
 	if !c.Resumable() {
 		return nil
 	}
@@ -106,14 +110,14 @@ func (c *Client) Resumable() bool { return c.hello.ResumeNonce != 0 }
 
 const noReplicaText = "no replica answers this client"
 
-// reconnect implements clientKind. It tries the replicas in turn until one accepts the client.
+// reconnect implements clientHooks. It tries the replicas in turn until one accepts the client.
 func (c *Client) reconnect() (establishedLink, error) {
 	l, err := c.connect(c.Manager.Ctx, handshake{
 		dial: func(ctx context.Context) (link.Stream, error) {
-			c.hello.Cluster = c.cluster.startProbe(c.lastRenewal())
+			c.hello.Cluster = c.cluster.startAttempt(c.lastRenewal())
 			return c.redial(ctx, c.dialNext)
 		},
-		verify: c.verifyNext, policy: failoverPolicy{c.Conn, c.cpuStarvationSlack}, outage: c.Manager.OutageSummary(),
+		verify: c.verifyNext, policy: failoverPolicy{c.Conn, c.cpuStarvationSlack}, priorNoQuorumText: c.Manager.OutageSummary(),
 		unreachableText: noReplicaText,
 	})
 	if err != nil {
@@ -124,11 +128,13 @@ func (c *Client) reconnect() (establishedLink, error) {
 
 // verifyFirst checks the welcome on the first link.
 func (c *Client) verifyFirst(_ link.Stream, w *protocol.Welcome) error {
-	if isOwn := c.cluster.recordProbe(w, c.cluster.matches(w)); !isOwn {
+	isOwn := c.cluster.matches(w)
+	c.cluster.recordAttempt(w, isOwn)
+	if !isOwn {
 		if !c.cluster.replacedBy(w) {
 			return c.skipForeign(w)
 		}
-		c.rebind(w)
+		c.rebindToNewCluster(w)
 		return errClusterChanged
 	}
 	if err := c.checkWelcome(w); err != nil {
@@ -139,13 +145,15 @@ func (c *Client) verifyFirst(_ link.Stream, w *protocol.Welcome) error {
 }
 
 // verifyNext checks the welcome of a reconnect, when the client may have sessions. It identifies the cluster more
-// strictly than verifyFirst, since the client now has a number that its own cluster must know.
+// strictly than verifyFirst, since it can also check the client number that the first handshake assigned.
 func (c *Client) verifyNext(_ link.Stream, w *protocol.Welcome) error {
-	if isOwn := c.cluster.recordProbe(w, c.isOwnCluster(w)); !isOwn {
+	isOwn := c.isOwnCluster(w)
+	c.cluster.recordAttempt(w, isOwn)
+	if !isOwn {
 		if c.hasLease() || !c.cluster.replacedBy(w) {
 			return c.skipForeign(w)
 		}
-		return c.switchCluster(w)
+		return c.rebindAndExpireSessions(w)
 	}
 	err := c.checkWelcome(w)
 	if err == errs.ErrTakenOver {
@@ -176,7 +184,7 @@ func (c *Client) multiplex(l establishedLink) establishedLink {
 	return l
 }
 
-// serve implements clientKind. It handles the frames of the main link until that link ends.
+// serve implements clientHooks. It handles the frames of the main link until that link ends.
 func (c *Client) serve(stream link.Stream, done <-chan struct{}) error {
 	if c.mainConn != nil {
 		defer c.mainConn.Close()
@@ -222,8 +230,9 @@ func (c *Client) monitorLink(stream link.Stream, done <-chan struct{}) {
 		}
 		left = math.MaxInt64
 		for _, g := range m.Groups() {
-			// Allow for the time by which a replica may delay a renewal to batch it with others. Older releases delay
-			// even the first renewal on a link that long.
+			// A replica may delay a renewal by batchDelay, to batch it with others. Allow for that even on a new link,
+			// because older releases make no exception for a link's first renewal. Also allow for the time that this
+			// process needs to get the CPU and handle the renewal's acknowledgment.
 			lease, batchDelay := g.Lease(), protocol.RenewalBatchDelay(c.hello.TTL, m.ElectionTimeout)
 			left = min(left, c.ackTimeLeft(lease, lease.Renewed, batchDelay)+c.cpuStarvationSlack(ackWakeups))
 		}
@@ -238,9 +247,9 @@ func (c *Client) onLinkClosed(link.Stream) (reconnect bool) { return true }
 
 func (c *Client) beforeQuery() {}
 
-// logLevel lowers the level to debug during an outage, when links keep breaking and the health log already reports the
-// cause.
-func (c *Client) logLevel(usual slog.Level) slog.Level {
+// adjustLogLevel lowers the level to debug during an outage, when links keep breaking and the health log already
+// reports the cause.
+func (c *Client) adjustLogLevel(usual slog.Level) slog.Level {
 	if c.Manager.SinceContact() >= c.Manager.UnreachableTimeout() {
 		return slog.LevelDebug
 	}
@@ -278,9 +287,9 @@ func (c *Client) Shutdown(ctx context.Context, leaveFastTier func(context.Contex
 	return errors.Join(err, c.Manager.Close())
 }
 
-// errDetached replaces ErrTakenOver after the client has asked to detach. Detaching starts an incarnation that no
-// process uses, so a replica cannot distinguish it from a takeover. The error wraps ErrClosed without adding text, so
-// that Detach can tell the two apart.
+// errDetached replaces ErrTakenOver after the client has asked to detach. The cluster detaches a client by advancing
+// its incarnation number, just as in a takeover, so a replica reports both as ErrTakenOver. To callers errDetached is
+// ErrClosed, with the same text. It is a separate value so that Detach can distinguish it from a plain ErrClosed.
 var errDetached = fmt.Errorf("%w", errs.ErrClosed)
 
 // Detach closes a resumable client, and leaves its sessions in the cluster for the next incarnation.

@@ -16,27 +16,29 @@ import (
 )
 
 const (
-	// assumedAddressCount is the number of addresses to assume if the client's route does not report it.
+	// assumedAddressCount is the number of addresses to assume if the client's dialer does not report it.
 	assumedAddressCount = 8
-	// minProbeWindow is the minimum number of connection attempts to remember, because one address may lead to any of
+	// minAttemptWindow is the minimum number of connection attempts to remember, because one address may lead to any of
 	// several replicas.
-	minProbeWindow = 8
+	minAttemptWindow = 8
 )
 
 var errForeign = errors.New("replica belongs to another cluster")
 
 // A clusterTracker keeps a client bound to its own cluster, and detects from the results of recent connection attempts
-// (probes) that another cluster has replaced it. Only the goroutine that connects and reads the client's links
-// (connections to a replica) modifies it.
+// that another cluster has replaced it. Only the goroutine that connects and reads the client's links (connections to a
+// replica) modifies it.
 type clusterTracker struct {
-	route     link.Route
+	dialer    link.Route
 	persist   func([]byte) error  // saves the cluster's name and ID for a later process that resumes this client; may be nil
 	persisted protocol.ClusterRef // the cluster that was last persisted
 	binding   atomic.Pointer[clusterBinding]
 
-	leaseStart time.Duration // LeaseClock time of the last renewal seen by startProbe, or of joining the cluster
-	probes     []probeResult // results of the most recent attempts since leaseStart
-	warned     bool          // whether a foreign cluster was logged since the last successful handshake
+	// renewedOrJoinedAt is the time of the last lease renewal that startAttempt saw, or of joining the cluster. Like all
+	// times in this file, it is a reading of Manager.LeaseClock, a monotonic clock.
+	renewedOrJoinedAt time.Duration
+	attempts          []attemptResult // results of the most recent attempts since renewedOrJoinedAt
+	warned            bool            // whether a foreign cluster was logged since the last successful handshake
 }
 
 // A clusterBinding is a client's membership in one cluster. It is immutable once published.
@@ -48,14 +50,14 @@ type clusterBinding struct {
 	cancel     context.CancelFunc
 }
 
-// A probeResult is the outcome of one connection attempt.
-type probeResult struct {
+// An attemptResult is the outcome of one connection attempt.
+type attemptResult struct {
 	own     bool   // the client's own cluster responded
 	foreign string // name of the foreign cluster that responded, or ""
 }
 
 func newClusterTracker(route link.Route, secret []byte) *clusterTracker {
-	t := &clusterTracker{route: route}
+	t := &clusterTracker{dialer: route}
 	cluster := protocol.ClusterRef{Name: route.Cluster}
 	if id := route.Identity; id != nil {
 		t.persist = id.Remember
@@ -68,7 +70,7 @@ func newClusterTracker(route link.Route, secret []byte) *clusterTracker {
 	return t
 }
 
-// bind replaces the current binding with one to cluster, and clears the probe results.
+// bind replaces the current binding with one to cluster, and clears the attempt results.
 func (t *clusterTracker) bind(cluster protocol.ClusterRef, secret []byte) {
 	b := &clusterBinding{cluster: cluster, secret: secret}
 	b.ctx, b.cancel = context.WithCancel(context.Background())
@@ -77,26 +79,26 @@ func (t *clusterTracker) bind(cluster protocol.ClusterRef, secret []byte) {
 		prev.cancel()
 	}
 	t.binding.Store(b)
-	t.probes = nil
+	t.attempts = nil
 }
 
-// probeWindow returns the number of probe results to keep, which is enough to try each address twice.
-func (t *clusterTracker) probeWindow() int {
+// attemptWindow returns the number of attempt results to keep, which is enough to try each address twice.
+func (t *clusterTracker) attemptWindow() int {
 	addresses := assumedAddressCount
-	if t.route.Addresses != nil {
-		addresses = t.route.Addresses()
+	if t.dialer.Addresses != nil {
+		addresses = t.dialer.Addresses()
 	}
-	return max(2*addresses, minProbeWindow)
+	return max(2*addresses, minAttemptWindow)
 }
 
-// startProbe records the start of a handshake, and returns the cluster to name in its hello, or nil for any.
+// startAttempt records the start of a handshake, and returns the cluster to name in its hello, or nil for any.
 // lastRenewal is when the cluster last renewed the client.
-func (t *clusterTracker) startProbe(lastRenewal time.Duration) *protocol.ClusterRef {
-	if lastRenewal > t.leaseStart {
-		t.leaseStart, t.probes = lastRenewal, nil
+func (t *clusterTracker) startAttempt(lastRenewal time.Duration) *protocol.ClusterRef {
+	if lastRenewal > t.renewedOrJoinedAt {
+		t.renewedOrJoinedAt, t.attempts = lastRenewal, nil
 	}
-	t.probes = append(t.probes, probeResult{})
-	t.probes = t.probes[max(len(t.probes)-t.probeWindow(), 0):]
+	t.attempts = append(t.attempts, attemptResult{})
+	t.attempts = t.attempts[max(len(t.attempts)-t.attemptWindow(), 0):]
 	if b := t.binding.Load(); b.cluster.Name != "" {
 		return &b.cluster
 	}
@@ -109,43 +111,45 @@ func (t *clusterTracker) matches(w *protocol.Welcome) bool {
 	return !w.Foreign && (own.Name == "" || w.Cluster == own.Name) && (own.ID == "" || w.ClusterID == own.ID)
 }
 
-// recordProbe records the result of the current handshake. It returns isOwnCluster, which tells whether w came from the
-// client's cluster.
-func (t *clusterTracker) recordProbe(w *protocol.Welcome, isOwnCluster bool) bool {
-	probe := &t.probes[len(t.probes)-1]
-	if probe.own = isOwnCluster; !isOwnCluster {
-		probe.foreign = w.Cluster
+// recordAttempt records the result of the current handshake. isOwnCluster tells whether w came from the client's
+// cluster.
+func (t *clusterTracker) recordAttempt(w *protocol.Welcome, isOwnCluster bool) {
+	result := &t.attempts[len(t.attempts)-1]
+	if result.own = isOwnCluster; !isOwnCluster {
+		result.foreign = w.Cluster
 	}
-	return isOwnCluster
 }
 
-// replacedBy reports whether the probe results show that the cluster that sent w has replaced the client's cluster.
+// replacedBy reports whether the attempt results show that the cluster that sent w has replaced the client's cluster.
 func (t *clusterTracker) replacedBy(w *protocol.Welcome) bool {
-	// A replica that could not serve even its own clients is no evidence of a replacement.
-	if !w.WouldAccept && w.RejectReason != "" || len(t.probes) < t.probeWindow() || t.route.Cluster != "" && w.Cluster != t.route.Cluster {
+	rejectsOwnClients := !w.WouldAccept && w.RejectReason != "" // such a replica is no evidence of a working replacement
+	requiredName := t.dialer.Cluster
+	if rejectsOwnClients || len(t.attempts) < t.attemptWindow() || requiredName != "" && w.Cluster != requiredName {
 		return false
 	}
-	// Require that every address was tried between two responses from that cluster. Otherwise it may merely have been
-	// the first to respond when this host's network recovered.
-	if !slices.Contains(t.probes[:len(t.probes)/2], probeResult{foreign: w.Cluster}) {
+	// That cluster must also have responded in the older half of the window, so that every address was tried since.
+	// Otherwise it may merely have been the first to respond when this host's network recovered.
+	if !slices.Contains(t.attempts[:len(t.attempts)/2], attemptResult{foreign: w.Cluster}) {
 		return false
 	}
-	if w.ParentClusterID != "" && w.ParentClusterID == t.binding.Load().cluster.ID { // restored from a backup of the client's cluster, of which a minority may still respond
+	// A cluster that was restored from a backup of the client's cluster replaces it, even if a minority of the old
+	// replicas still responds.
+	if w.ParentClusterID != "" && w.ParentClusterID == t.binding.Load().cluster.ID {
 		return true
 	}
 	responses := 0
-	for _, probe := range t.probes {
-		if probe.own {
+	for _, result := range t.attempts {
+		if result.own {
 			return false
 		}
-		if probe.foreign == w.Cluster {
+		if result.foreign == w.Cluster {
 			responses++
 		}
 	}
-	return 2*responses > len(t.probes) // require a majority of the probes: most clusters have the default name, so a name proves little
+	return 2*responses > len(t.attempts) // require a majority of the attempts: most clusters have the default name, so a name proves little
 }
 
-// leaseStart returns the send time of the last renewal that the cluster acknowledged.
+// lastRenewal returns the send time of the last renewal that the cluster acknowledged.
 func (c *Client) lastRenewal() (last time.Duration) {
 	for _, g := range c.Manager.Groups() {
 		last = max(last, g.Lease().Renewed)
@@ -154,9 +158,9 @@ func (c *Client) lastRenewal() (last time.Duration) {
 }
 
 // hasLease reports whether the local lease of the client or of any of its sessions is still valid. A local lease is the
-// time after a renewal for which locks may be used: sessions.Trust, or 0.7 TTL.
+// time after a renewal for which locks may be used. sessions.Trust computes it as 0.7 times the TTL.
 func (c *Client) hasLease() bool {
-	return c.Manager.HasValidLease() || c.Manager.LeaseClock() < c.cluster.leaseStart+sessions.Trust(c.hello.TTL)
+	return c.Manager.HasValidLease() || c.Manager.LeaseClock() < c.cluster.renewedOrJoinedAt+sessions.Trust(c.hello.TTL)
 }
 
 // isOwnCluster is like clusterTracker.matches, with the further checks that are possible once the client has been
@@ -166,15 +170,18 @@ func (c *Client) isOwnCluster(w *protocol.Welcome) bool {
 	switch {
 	case !c.cluster.matches(w), w.Groups != len(m.Groups()):
 		return false
-	case c.cluster.binding.Load().cluster.ID != "", c.sessionsLost, w.RejectReason != "": // the ID is proof enough, or there is no client number to compare
+	case c.cluster.binding.Load().cluster.ID != "": // the matching cluster ID is proof enough
+		return true
+	case c.sessionsLost, w.RejectReason != "": // the check below needs a client number on both sides, and one is missing
 		return true
 	}
 	// A replica of an older version registers any client, even one of another cluster, so check the client number that
-	// it assigned. A client's ID holds that number in its Replica field. The client's own cluster assigns only
-	// increasing numbers, and keeps the current one while the client's local lease is valid.
+	// it assigned. The client's own cluster keeps the current number while the client's local lease is valid. After
+	// that it may assign a new one, which is always higher.
 	l, self := m.Groups()[0].Lease(), m.ID()
-	known := l.Acked && m.LeaseClock() < l.Renewed+sessions.Trust(c.hello.TTL)
-	return w.Client == self || w.Client.Replica > self.Replica && !known
+	leaseValid := l.Acked && m.LeaseClock() < l.Renewed+sessions.Trust(c.hello.TTL)
+	assignedNumber, currentNumber := w.Client.Replica, self.Replica // a client's ID has its number in place of a replica ID
+	return w.Client == self || assignedNumber > currentNumber && !leaseValid
 }
 
 // skipForeign returns the error for a welcome from another cluster. It logs at most one warning per reconnect.
@@ -191,8 +198,9 @@ func (c *Client) skipForeign(w *protocol.Welcome) error {
 	return err
 }
 
-// rebind binds the client to the cluster that sent w, which has replaced its own. The next hello asks for that cluster.
-func (c *Client) rebind(w *protocol.Welcome) {
+// rebindToNewCluster binds the client to the cluster that sent w, which has replaced its own. The next hello asks for
+// that cluster.
+func (c *Client) rebindToNewCluster(w *protocol.Welcome) {
 	other := protocol.ClusterRef{Name: w.Cluster, ID: w.ClusterID}
 	c.log.Warn("this client's cluster was replaced: switching to the new cluster", "err", fmt.Errorf("%w: %s", errForeign, other))
 	// Ask for a new client number, higher than any that this client has had.
@@ -203,16 +211,16 @@ func (c *Client) rebind(w *protocol.Welcome) {
 	c.cluster.bind(other, c.hello.Secret)
 }
 
-// switchCluster rebinds a running client, which loses all its sessions. It returns the error with which the current
-// handshake fails.
-func (c *Client) switchCluster(w *protocol.Welcome) error {
+// rebindAndExpireSessions moves a running client to the cluster that sent w. It returns the error with which the
+// current handshake fails.
+func (c *Client) rebindAndExpireSessions(w *protocol.Welcome) error {
 	m := c.Manager
 	if w.Groups != len(m.Groups()) { // lock names would map to the wrong groups
 		m.Fail(fmt.Errorf("%w: the new cluster has %d Raft groups, but the previous one had %d: reopen the client", errs.ErrGroups, w.Groups, len(m.Groups())))
 		return errs.ErrGroups
 	}
-	c.rebind(w)
-	c.sessionsLost, c.cluster.leaseStart = true, m.LeaseClock()
+	c.rebindToNewCluster(w)
+	c.sessionsLost, c.cluster.renewedOrJoinedAt = true, m.LeaseClock()
 	c.onClusterChange()
 	m.ExpireAll()
 	return errClusterChanged
@@ -243,10 +251,11 @@ func (c *Client) recordCluster(cluster protocol.ClusterRef) {
 	}
 }
 
-// dialForFastTier dials the next address for a connection that serves locks of the in-memory fast tier.
+// dialForFastTier dials the next address for a connection to a slot, a partition of the locks that are granted from
+// memory (the fast tier).
 func (t *clusterTracker) dialForFastTier(ctx context.Context) (link.Stream, error) {
-	if t.route.DialSlot != nil {
-		return t.route.DialSlot(ctx)
+	if t.dialer.DialSlot != nil {
+		return t.dialer.DialSlot(ctx)
 	}
-	return t.route.Dial(ctx)
+	return t.dialer.Dial(ctx)
 }

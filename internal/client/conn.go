@@ -25,13 +25,14 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A Conn connects a session manager to a log in another process. It keeps one link, a stream of frames to a server, and
-// replaces the link when it breaks. Client, which uses the Raft log, is built on it. So is SlotClient, which uses the
-// in-memory log of one slot (a partition of the unreplicated fast tier).
+// A Conn connects a session manager to a server, which applies the manager's commands. It keeps one link, a stream of
+// frames to that server, and replaces the link when it breaks. Two types are built on it. The server of a Client is a
+// replica, which commits the commands through Raft. The server of a SlotClient applies them in memory, for one slot (a
+// partition of the unreplicated fast tier).
 type Conn struct {
-	kind    clientKind
-	manager *session.RemoteManager
-	inbox   inbox // receives the server's snapshots and notices for the manager
+	hooks           clientHooks
+	manager         *session.RemoteManager
+	concreteManager concreteManager // manager itself, or the session.SlotManager that embeds it
 
 	jitter     *proc.Jitter
 	scheduling *proc.SchedulingMeter
@@ -52,8 +53,8 @@ type Conn struct {
 	pending       map[uint64]chan protocol.Response // response channels of the pending queries, by query number
 }
 
-// A clientKind is the part of a connection that differs between a Client and a SlotClient.
-type clientKind interface {
+// clientHooks are the methods in which a Client and a SlotClient differ.
+type clientHooks interface {
 	// serve handles the frames of a link until it ends. done is closed afterwards.
 	serve(stream link.Stream, done <-chan struct{}) error
 	// onLinkClosed is called after a link has ended, and reports whether to reconnect.
@@ -62,23 +63,26 @@ type clientKind interface {
 	reconnect() (establishedLink, error)
 	// beforeQuery is called when a query is about to be sent.
 	beforeQuery()
-	// logLevel returns the level at which a change of the link is logged.
-	logLevel(usual slog.Level) slog.Level
+	// adjustLogLevel returns the level at which a change of the link is logged: usual, or a lower one.
+	adjustLogLevel(usual slog.Level) slog.Level
 }
 
-// An inbox is the part of a session manager that receives snapshots of the client's state, and notices (results of
-// applied entries), from the server.
-type inbox interface {
+// A concreteManager has the methods of session.RemoteManager that session.SlotManager overrides. The first two receive
+// what the server sends: snapshots of the client's state, and notices (results of applied entries).
+type concreteManager interface {
 	ApplySnapshot(group int, snapshot []byte) error
 	ApplyNotices(group int, notices []wire.Notice)
 	OutageError() error
 }
 
-func newConn(cfg proc.Config, kind clientKind) *Conn {
+func newConn(cfg proc.Config, hooks clientHooks) *Conn {
 	return &Conn{
-		kind: kind, jitter: cfg.Jitter, scheduling: cmp.Or(cfg.Scheduling, proc.NewSchedulingMeter(nil)), log: cfg.Log,
+		hooks: hooks, jitter: cfg.Jitter, scheduling: cmp.Or(cfg.Scheduling, proc.NewSchedulingMeter(nil)), log: cfg.Log,
 		pending: make(map[uint64]chan protocol.Response),
-		hello:   protocol.Hello{Secret: newSecret(), TTL: min(cfg.SessionTTL.Truncate(time.Millisecond), limits.MaxClientTTL), Level: cfg.MaxLevel},
+		hello: protocol.Hello{
+			Secret: newSecret(), TTL: min(cfg.SessionTTL.Truncate(time.Millisecond), limits.MaxClientTTL),
+			Level: cfg.MaxLevel, // the highest feature level (log format version) that this process supports
+		},
 	}
 }
 
@@ -102,8 +106,8 @@ func (c *Conn) open(ctx context.Context, cfg proc.Config, quotas []locktype.Quot
 	if l.welcome.TTL > 0 { // the cluster may have registered the client with a shorter TTL
 		c.hello.TTL = min(c.hello.TTL, l.welcome.TTL)
 	}
-	// Clients and replicas share one ID space, so Client.Replica is the client's number.
-	cfg.ReplicaID, cfg.ElectionTimeout = l.welcome.Client.Replica, l.welcome.ElectionTimeout
+	clientNumber := l.welcome.Client.Replica // a client's number takes the place of a replica ID: they share one ID space
+	cfg.ReplicaID, cfg.ElectionTimeout = clientNumber, l.welcome.ElectionTimeout
 	if err := check.Collect(func(errorf func(string, ...any)) {
 		check.CommonOptions(errorf, cfg.Owner, cfg.SessionTTL, cfg.ElectionTimeout)
 		quota.Check(errorf, quotas)
@@ -115,8 +119,8 @@ func (c *Conn) open(ctx context.Context, cfg proc.Config, quotas []locktype.Quot
 }
 
 // attach binds the session manager to c, and gives it the client ID and first batch number from the first welcome.
-func (c *Conn) attach(m *session.RemoteManager, in inbox, w *protocol.Welcome) {
-	c.manager, c.inbox, c.pushed = m, in, make([]pushedBatch, w.Groups)
+func (c *Conn) attach(m *session.RemoteManager, concrete concreteManager, w *protocol.Welcome) {
+	c.manager, c.concreteManager, c.pushed = m, concrete, make([]pushedBatch, w.Groups)
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	m.SetIncarnationLocked(sessions.ID{Replica: w.Client.Replica, Epoch: w.Client.Epoch}, "" /* no backup checksum */)
@@ -135,12 +139,12 @@ func (c *Conn) reconnectLoop(l establishedLink) {
 	m := c.manager
 	for {
 		start := m.Uptime()
-		m.Log.Log(m.Ctx, c.kind.logLevel(slog.LevelInfo), "linked to a replica", "replica", l.welcome.Replica)
+		m.Log.Log(m.Ctx, c.hooks.adjustLogLevel(slog.LevelInfo), "linked to a replica", "replica", l.welcome.Replica)
 		if err := c.serveLink(l); m.Ctx.Err() == nil {
-			m.Log.Log(m.Ctx, c.kind.logLevel(slog.LevelInfo), "link to a replica ended", "replica", l.welcome.Replica, "err", err)
+			m.Log.Log(m.Ctx, c.hooks.adjustLogLevel(slog.LevelInfo), "link to a replica ended", "replica", l.welcome.Replica, "err", err)
 			m.CountBrokenLink()
 		}
-		if !c.kind.onLinkClosed(l.stream) {
+		if !c.hooks.onLinkClosed(l.stream) {
 			m.Fail(errs.ErrClosed)
 			return
 		}
@@ -148,7 +152,7 @@ func (c *Conn) reconnectLoop(l establishedLink) {
 			m.Sleep(c.jitter.Around(backoff.DefaultMax))
 		}
 		var err error
-		if l, err = c.kind.reconnect(); err != nil {
+		if l, err = c.hooks.reconnect(); err != nil {
 			return
 		}
 	}
@@ -169,7 +173,7 @@ func (c *Conn) serveLink(l establishedLink) error {
 	defer c.setLink(nil)
 	done := make(chan struct{})
 	defer close(done)
-	return c.kind.serve(l.stream, done)
+	return c.hooks.serve(l.stream, done)
 }
 
 // setLink makes stream the current link. A nil stream clears the link and fails the pending queries.
@@ -211,8 +215,7 @@ func (c *Conn) Current() link.Stream {
 	return nil
 }
 
-// sendOrClose sends a frame, and closes the link if that fails. It does not block, since every kind of link (outbox,
-// multiplexed stream or pipe) queues its frames.
+// sendOrClose sends a frame, and closes the link if that fails. It does not block, since every link has a send queue.
 func sendOrClose(stream link.Stream, frame []byte) {
 	if stream.Send(frame) != nil {
 		stream.Close()

@@ -16,9 +16,9 @@ import (
 // client must get past two faulty replicas before its local lease, the time for which it may use its locks without a
 // renewal, runs out. See docs/design/clients.md.
 
-// MaxFaultyAttempts is the number of consecutive failed attempts that two faulty replicas can cause. It assumes only
-// that each pass tries every address once, in any order. In the worst case, one faulty replica ends a pass, and both
-// start the next pass.
+// MaxFaultyAttempts is the number of consecutive failed attempts that two faulty replicas can cause. The client dials
+// its addresses in rounds, each of which tries every address once, in any order. In the worst case, one faulty replica
+// comes last in a round, and both come first in the next.
 const MaxFaultyAttempts = 3
 
 // handshakeWakeups is the number of times that a client waits for a CPU during a handshake, and ackWakeups is the number
@@ -75,16 +75,17 @@ func (p failoverPolicy) timeout(attempts, timeouts int) time.Duration {
 	if left := c.leaseLeft(); left > 0 && timeouts < MaxFaultyAttempts {
 		// Allow 1.5 times the last handshake, since the next replica may be as far away. That handshake may have been
 		// slow by chance, so spend at most half of the remaining lease.
-		distantHandshake := min(handshakeTime*3/2, left/2)
-		timeout = min(timeout, max(left/5, distantHandshake, election/8))
+		expectedHandshake := min(handshakeTime*3/2, left/2)
+		timeout = min(timeout, max(left/5, expectedHandshake, election/8))
 	}
 	return timeout + p.slack(handshakeWakeups)
 }
 
 func (p failoverPolicy) delay(usual time.Duration, attempts int, noQuorum bool) time.Duration {
 	election := p.conn.manager.ElectionTimeout
-	// With this failure, which attempts does not count yet, there are too many to blame on two faulty replicas. So all
-	// clients are reconnecting. Back off, because each attempt costs the few remaining replicas a handshake.
+	// This failure, which attempts does not count yet, exceeds what two faulty replicas can cause. So the outage
+	// affects the whole cluster, and all its clients are reconnecting. Back off, because each attempt costs the few
+	// remaining replicas a handshake.
 	if noQuorum && attempts >= MaxFaultyAttempts {
 		usual = max(usual, election)
 	}
@@ -129,9 +130,9 @@ func (c *Conn) cpuStarvationSlack(wakeups int) time.Duration {
 	return slack
 }
 
-// awaitRenewalTimeout waits until no renewal has been acknowledged in time over the current link, and then returns true.
-// The replica may be partitioned, or the link may be dropping data. It returns false once done is closed or timeLeft
-// ends the monitoring.
+// awaitRenewalTimeout waits until the acknowledgment of a lease renewal is overdue on the current link, and then
+// returns true. The replica may be partitioned, or the link may be dropping data. It returns false once done is closed
+// or timeLeft ends the monitoring.
 func (c *Conn) awaitRenewalTimeout(done <-chan struct{}, timeLeft func() (left time.Duration, keepMonitoring bool)) bool {
 	m := c.manager
 	for wait := time.Duration(0); m.Sleep(wait, done) && !proc.IsClosed(done); {
@@ -140,7 +141,7 @@ func (c *Conn) awaitRenewalTimeout(done <-chan struct{}, timeLeft func() (left t
 			break
 		}
 		if left <= 0 {
-			m.Log.Log(m.Ctx, c.kind.logLevel(slog.LevelWarn), "no renewal succeeds over this link: trying another replica")
+			m.Log.Log(m.Ctx, c.hooks.adjustLogLevel(slog.LevelWarn), "no renewal succeeds over this link: trying another replica")
 			return true
 		}
 		// A session with a shorter TTL may be opened meanwhile. A TTL is at least five election timeouts, so checking

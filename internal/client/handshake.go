@@ -17,12 +17,12 @@ import (
 // A handshake describes how to establish a link to a server: the client dials, sends a hello, and verifies the server's
 // welcome.
 type handshake struct {
-	dial   link.Dial                                  // also updates Conn.hello
+	dial   link.Dial                                  // may also fill in fields of Conn.hello for this attempt
 	verify func(link.Stream, *protocol.Welcome) error // must call Conn.checkWelcome
 	policy retryPolicy
-	outage string // why the previous link (connection) ended, if its replica had no quorum
 
-	unreachableText string // describes the outage to the user while the attempts get no response
+	priorNoQuorumText string // set if the replica of the previous link (connection) reported that it had no quorum
+	unreachableText   string // describes the outage to the user while the attempts get no response
 }
 
 // An establishedLink is a link that has completed its handshake.
@@ -33,12 +33,13 @@ type establishedLink struct {
 
 // connect tries the replicas in turn until a handshake succeeds, an error is fatal or ctx is done.
 func (c *Conn) connect(ctx context.Context, h handshake) (establishedLink, error) {
-	// Keep a no-quorum rejection as the cause for about one pass over the addresses. Those attempts go to the
-	// unreachable replicas, and their errors are less informative.
+	// After a replica has reported that it has no quorum, keep that as the cause for about one round over the
+	// addresses. The next attempts are likely to dial the very replicas that are missing, and fail with less
+	// informative errors.
 	var cause error
 	keepCauseUntil := 0
-	if h.outage != "" {
-		cause, keepCauseUntil = noQuorumRejection(h.outage), assumedAddressCount
+	if h.priorNoQuorumText != "" {
+		cause, keepCauseUntil = noQuorumRejection(h.priorNoQuorumText), assumedAddressCount
 	}
 	timeouts, warned := 0, false
 	retry := backoff.Exponential{Min: backoff.DefaultMin, Max: 4 * backoff.DefaultMax}
@@ -97,8 +98,8 @@ func (c *Conn) attempt(ctx context.Context, h handshake, timeout time.Duration) 
 		err = h.verify(l.stream, &l.welcome)
 	}
 	if err == nil {
-		// In a client's ID, the Replica field holds the client number.
-		c.hello.Client, c.hello.FirstBatch = l.welcome.Client.Replica, l.welcome.FirstBatch
+		clientNumber := l.welcome.Client.Replica // a client's ID has its number in place of a replica ID
+		c.hello.Client, c.hello.FirstBatch = clientNumber, l.welcome.FirstBatch
 	}
 	if !stop() {
 		err = errors.Join(err, ctx.Err())
@@ -168,11 +169,11 @@ func (c *Conn) checkWelcome(w *protocol.Welcome) error {
 }
 
 // checkKnowsIncarnation rejects a lagging replica that has not yet applied the client's latest registration. Each
-// registration starts an incarnation, which has a higher client number and counts its batches of commands from 1. If
-// the client returned to its previous number and then to the current one, it would count from 1 again, and the cluster
-// would discard its batches as duplicates.
+// registration starts an incarnation with a higher client number, and the lagging replica's welcome still has the old
+// number. The client restarts its count of command batches whenever its number changes. If it accepted the old number
+// and later got the current one back, the cluster would discard its batches as duplicates.
 func (c *Conn) checkKnowsIncarnation(w *protocol.Welcome) error {
-	if !c.sessionsLost && w.Client.Replica < c.manager.ID().Replica {
+	if numberInWelcome := w.Client.Replica; !c.sessionsLost && numberInWelcome < c.manager.ID().Replica {
 		return errBehind
 	}
 	return nil
@@ -188,8 +189,9 @@ var (
 	errClusterChanged = errors.New("quorumlock: replica belongs to another cluster than the previous one did")
 	errBehind         = errors.New("quorumlock: replica knows only a former incarnation of this client")
 
-	// errCannotResume makes a resumable client, which takes over the sessions of an earlier process, skip a replica of an
-	// older version. That replica would not start a new incarnation, but would show the locks of the previous one,
-	// which may still be using them.
+	// errCannotResume makes a resumable client skip a replica of an older version. Such a client has a stored identity,
+	// with which it takes over the sessions of an earlier process. The older replica would not start a new incarnation.
+	// It would report the earlier process's locks to this process as its own, while the earlier process may still be
+	// using them.
 	errCannotResume = fmt.Errorf("%w: replica is of an older version, which cannot resume a client that has an identity: upgrade it", errs.ErrFormat)
 )

@@ -68,10 +68,10 @@ func (c *Conn) query(ctx context.Context, q protocol.Query, v any) error {
 	for {
 		linkChanged := m.Changed.Wait() // a channel, closed on the next change
 		resp, ok := c.queryOnce(ctx, q)
-		switch {
+		switch serverTimedOut := resp.Failed; {
 		case ok && resp.Err() != nil:
 			return resp.Err()
-		case ok && !resp.Failed: // Failed means that the server timed out, so a retry may succeed
+		case ok && !serverTimedOut:
 			return json.Unmarshal(resp.Body, v)
 		}
 		m.Sleep(backoff.DefaultMax, ctx.Done(), linkChanged)
@@ -123,7 +123,7 @@ func (c *Conn) startQuery(ctx context.Context, q protocol.Query, window int) *pe
 	pq.number, q.Number = c.lastQuery, c.lastQuery
 	c.pending[pq.number] = pq.responses
 	c.mu.Unlock()
-	c.kind.beforeQuery() // lets an idle SlotClient resume its renewals
+	c.hooks.beforeQuery() // an idle client may have paused its lease renewals, and must resume them
 	pq.offset = outboxOf(pq.stream).offset()
 	pq.send(q)
 	return pq
@@ -210,7 +210,7 @@ func (c *Conn) Watch(ctx context.Context, prefix string, yield func(locktype.Eve
 		return &protocol.Query{Kind: protocol.QueryWatch, Prefix: prefix}
 	}, func(events []protocol.SentEvent) bool {
 		for _, e := range events {
-			if e.Cause != 0 {
+			if e.Cause != 0 { // an error travels as a numeric code and a note, so rebuild it
 				e.Event.Cause = machine.EffectError(&lockfsm.Effect{Cause: e.Cause, Note: e.Note})
 			}
 			if started, stopped = true, !yield(e.Event, nil); stopped {
@@ -263,12 +263,13 @@ func StreamQuery[T any](ctx context.Context, c *Conn, next func() *protocol.Quer
 // errStopped signals that the consumer wants no more responses.
 var errStopped = errors.New("stopped")
 
-// readResponses passes each response to handle and acknowledges it, until the stream ends or handle returns false.
+// readResponses passes each response to handle and acknowledges it, until the stream ends or handle returns false. It
+// returns nil if the link broke or the server timed out, so that the caller retries.
 func readResponses[T any](ctx context.Context, pq *pendingQuery, handle func(T) bool) error {
 	for {
 		resp, ok := pq.receive(ctx)
 		pq.finished = resp.Last
-		if err := resp.Err(); !ok || resp.Failed || err != nil {
+		if serverTimedOut, err := resp.Failed, resp.Err(); !ok || serverTimedOut || err != nil {
 			return err
 		}
 		var v T

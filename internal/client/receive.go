@@ -36,7 +36,7 @@ func (c *Conn) handleFrame(frame []byte) error {
 		if err != nil {
 			return err
 		}
-		return c.inbox.ApplySnapshot(group, snapshot)
+		return c.concreteManager.ApplySnapshot(group, snapshot)
 	case protocol.FrameNotices:
 		return c.handleNotices(frame)
 	case protocol.FrameLeader:
@@ -102,7 +102,7 @@ func (c *Conn) handleNotices(frame []byte) error {
 		if group >= uint64(len(c.manager.Groups())) {
 			return protocol.ErrMalformed
 		}
-		c.inbox.ApplyNotices(int(group), notices[:n])
+		c.concreteManager.ApplyNotices(int(group), notices[:n])
 		notices = notices[n:]
 	}
 	return nil

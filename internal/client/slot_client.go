@@ -44,16 +44,16 @@ func OpenSlot(parent *session.Manager, slot int, dial link.Dial, host func() (se
 		return nil, err
 	}
 	c.Manager = session.NewSlot(env, parent, session.SlotConfig{Slot: slot, ProcessTTL: c.hello.TTL, Host: host}, c)
-	c.attach(c.Manager.RemoteManager, c.Manager, &l.welcome)
+	c.attach(c.Manager.RemoteManager, c.Manager /* concrete manager */, &l.welcome)
 	c.start(c.prepare(l))
 	return c, nil
 }
 
-// reconnect implements clientKind. It dials until the slot's current owner accepts the client.
+// reconnect implements clientHooks. It dials until the slot's current owner accepts the client.
 func (c *SlotClient) reconnect() (establishedLink, error) {
 	l, err := c.connect(c.Manager.Ctx, handshake{
 		dial:   func(ctx context.Context) (link.Stream, error) { return c.redial(ctx, c.dial) },
-		verify: c.verifyNext, policy: failoverPolicy{c.Conn, c.slack}, outage: c.Manager.OutageSummary(),
+		verify: c.verifyNext, policy: failoverPolicy{c.Conn, c.slack}, priorNoQuorumText: c.Manager.OutageSummary(),
 		unreachableText: "the replica that serves this fast name does not answer, and no other has taken over yet",
 	})
 	if err != nil {
@@ -106,17 +106,19 @@ func (c *SlotClient) prepare(l establishedLink) establishedLink {
 	return l
 }
 
-// serve implements clientKind. Where possible it handles frames in the goroutine that delivers them, which saves a
+// serve implements clientHooks. Where possible it handles frames in the goroutine that delivers them, which saves a
 // goroutine switch.
 func (c *SlotClient) serve(stream link.Stream, done <-chan struct{}) error {
 	l, _ := stream.(*slotLink)
 	inline := func(frame []byte) bool {
-		// Decline the frame if the process has switched to another cluster since the link was opened.
-		return (l == nil || l.clusterBinding.ctx.Err() == nil) && c.handleFrame(frame) == nil
+		// The context is canceled if the process has switched to another cluster since the link was opened.
+		sameCluster := l == nil || l.clusterBinding.ctx.Err() == nil
+		return sameCluster && c.handleFrame(frame) == nil
 	}
 	if s := muxStreamOf(stream); s != nil {
 		s.SetInlineHandler(inline)
 	}
+	// If the link is an in-process pipe, this also lets the owner call c.ApplyNotices directly.
 	link.SetInlineHandler(stream, inline, c)
 	c.Manager.Goroutines.Go(func() { c.monitorLink(stream, done) })
 	return receiveLoop(stream, c.handleFrame)
@@ -127,7 +129,8 @@ func (c *SlotClient) serve(stream link.Stream, done <-chan struct{}) error {
 func (c *SlotClient) monitorLink(stream link.Stream, done <-chan struct{}) {
 	m := c.Manager
 	timeLeft := func() (left time.Duration, keepMonitoring bool) {
-		if m.ParkLinkMonitor(func() { c.monitorLink(stream, done) }, done) {
+		restartOnWake := func() { c.monitorLink(stream, done) }
+		if dormant := m.ParkLinkMonitor(restartOnWake, done); dormant {
 			return 0, false
 		}
 		lease := m.Groups()[0].Lease()
@@ -141,26 +144,27 @@ func (c *SlotClient) monitorLink(stream link.Stream, done <-chan struct{}) {
 	}
 }
 
-// slack returns the extra time to add to the timeout of an operation whose goroutines wait for a CPU wakeups times. It
-// is normally Conn.cpuStarvationSlack, but is longer while the cluster is overloaded and the client knows of no hold or
-// queued request of its own. No other link would be faster then, and thousands of handshakes would prolong the
-// overload.
+// slack returns the extra time to add to the timeout of an operation. wakeups is the number of times that a goroutine
+// must be scheduled to complete the operation. The slack is normally Conn.cpuStarvationSlack. It is longer while the
+// cluster is overloaded and the client knows of no hold or queued request of its own. No other link would be faster
+// then, and thousands of handshakes would prolong the overload.
 //
-// The client then waits four round trips in total. The usual timeout already allows two election timeouts, so the extra
+// The client then waits four round trips in total. The base timeout already allows two election timeouts, so the extra
 // time is the difference. The only risk of the longer wait is losing grants that the client has not seen yet. The extra
 // time is capped, because a long round trip may have spanned an outage.
 func (c *SlotClient) slack(wakeups int) time.Duration {
-	const trips, usualElectionTimeouts, maxElectionTimeouts = 4, 2, 4
+	const roundTrips = 4
+	const baseInElectionTimeouts, maxExtraInElectionTimeouts = 2, 4
 	m := c.Manager
-	if extra := trips*m.CongestedRoundTrip() - usualElectionTimeouts*m.ElectionTimeout; extra > 0 && !m.HoldsOrWaits() {
-		return c.scheduling.Slack(wakeups) + min(extra, maxElectionTimeouts*m.ElectionTimeout)
+	if extra := roundTrips*m.CongestedRoundTrip() - baseInElectionTimeouts*m.ElectionTimeout; extra > 0 && !m.HoldsOrWaits() {
+		return c.scheduling.Slack(wakeups) + min(extra, maxExtraInElectionTimeouts*m.ElectionTimeout)
 	}
 	return c.cpuStarvationSlack(wakeups)
 }
 
-// onLinkClosed retires a dormant client instead of reconnecting, unless the link was closed for a better route. This
-// keeps thousands of idle clients from redialing until the slot has an owner again. The next use of the slot opens a
-// new client.
+// onLinkClosed retires a dormant client instead of reconnecting. This keeps thousands of idle clients from redialing
+// until the slot has an owner again. The next use of the slot opens a new client. The exception is a link that this
+// process closed on purpose, to reroute it over a more direct connection.
 func (c *SlotClient) onLinkClosed(stream link.Stream) (reconnect bool) {
 	l, _ := stream.(*slotLink)
 	if (l == nil || !l.rerouting.Load()) && c.Manager.Dormant() && c.Retire() {
@@ -173,8 +177,9 @@ func (c *SlotClient) onLinkClosed(stream link.Stream) (reconnect bool) {
 // beforeQuery ends dormancy, since only renewals show that the link still works.
 func (c *SlotClient) beforeQuery() { c.Manager.Wake() }
 
-// logLevel always returns debug: there are many links to slots, and a broken one matters only if a session is lost.
-func (c *SlotClient) logLevel(slog.Level) slog.Level { return slog.LevelDebug }
+// adjustLogLevel always returns debug: there are many links to slots, and a broken one matters only if a session is
+// lost.
+func (c *SlotClient) adjustLogLevel(slog.Level) slog.Level { return slog.LevelDebug }
 
 // Propose implements session.Backend. It sends an encoded entry, and does not block on a full outbox. The outbox cannot
 // grow much, since at most one batch of commands is in flight.
@@ -236,6 +241,6 @@ func (c *SlotClient) Retire() bool {
 
 // Shutdown closes the sessions, and then the client.
 func (c *SlotClient) Shutdown(ctx context.Context) error {
-	_, err := c.closeSessions(ctx, nil /* leaveFastTier */)
+	_, err := c.closeSessions(ctx, nil /* only a strict-tier client needs this hook */)
 	return errors.Join(err, c.Manager.Close())
 }

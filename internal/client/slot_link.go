@@ -22,10 +22,11 @@ func (c *Client) SlotDialer(h protocol.SlotHello) link.Dial {
 
 // dialSlot opens a link to a slot over the route that the router chooses, and sends the SlotHello.
 func (c *Client) dialSlot(ctx context.Context, hello protocol.SlotHello) (_ link.Stream, err error) {
-	c.router.awaitOwnerConn(ctx, hello.Slot)
+	c.router.waitBrieflyForDirectConn(ctx, hello.Slot)
 	l := &slotLink{router: &c.router, slot: hello.Slot, sharedConn: c.router.choose(hello.Slot)}
 	if l.sharedConn != nil {
-		l.Stream, err = l.sharedConn.Open(false /* backpressure */)
+		const blockWhenCongested = false // Send queues the frame instead
+		l.Stream, err = l.sharedConn.Open(blockWhenCongested)
 	} else if l.Stream, err = c.cluster.dialForFastTier(ctx); err == nil {
 		l.Stream = newOutbox(l.Stream) // the same stream, with a queue so that Send never blocks
 	}
@@ -72,7 +73,8 @@ func (l *slotLink) Receive() ([]byte, error) {
 		return l.Receive()
 	}
 	// A replica of an older version does not verify the cluster, so the client must. Such a replica cannot belong to a
-	// cluster that has an ID, and a slot's welcome has "<cluster name>, <slot>, <token>" in its Cluster field.
+	// cluster that has an ID. Its first frame is the welcome (handshake reply), whose Cluster field has the name of the
+	// slot's lock table. That name starts with the name of the cluster and a comma.
 	var w protocol.Welcome
 	own := l.clusterBinding.cluster
 	if len(frame) == 0 || protocol.ReadJSON(frame, &w) != nil ||

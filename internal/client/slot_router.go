@@ -21,16 +21,23 @@ import (
 // owner. A slot link is the stream of frames between the client and that owner, and normally shares a multiplexed
 // connection with other links. To find the owner's address, the client dials its addresses in a discovery round.
 
-// retryIntervalInTimeouts is the minimum interval between two discovery rounds, and between two reroutes of a slot
-// link. It also bounds a discovery dial. Its unit is the election timeout.
-const retryIntervalInTimeouts = 10
+// These durations are multiples of the election timeout.
+const (
+	discoveryIntervalFactor = 10 // minimum interval between two discovery rounds
+	dialTimeoutFactor       = 10 // timeout of a discovery dial; generous, since no caller blocks on it
+	rerouteIntervalFactor   = 10 // minimum interval between two reroutes of a slot link
+)
 
-// maxDiscoveryRetries limits the automatic retries of discovery, because the owner may be at none of the client's
-// addresses.
-const maxDiscoveryRetries = 3
+const (
+	// maxDiscoveryDials limits the addresses that one discovery round dials.
+	maxDiscoveryDials = assumedAddressCount
+	// maxDiscoveryRetries limits the automatic retries of discovery, because the owner may be at none of the client's
+	// addresses.
+	maxDiscoveryRetries = 3
+)
 
 // A muxConn is a multiplexed connection to a replica that carries slot links as streams. It is either the client's main
-// connection, which also serves the Raft tier, or a connection dialed for the slot links.
+// connection, which also serves the replicated locks, or a connection dialed for the slot links.
 type muxConn struct {
 	*mux.Conn
 	out     *outbox
@@ -38,10 +45,10 @@ type muxConn struct {
 }
 
 // A slotRouter chooses the connection for each of a client's links to slots. The best route goes directly to the
-// replica that owns the slot; any other replica relays the link. The choice affects only speed, because each link is
-// verified on its own, whatever its route.
+// replica that owns the slot; any other replica relays the link. The choice affects only speed, not safety: on any
+// route, the link's own handshake checks the cluster and the slot's lock table.
 type slotRouter struct {
-	client *Client // the client of the strict (Raft) tier
+	client *Client // the client that has the main connection
 
 	mu               sync.Mutex // guards the fields below; acquired before client.Manager.Mu
 	conns            []*muxConn // newest first
@@ -109,8 +116,8 @@ func (sr *slotRouter) choose(slot int) *muxConn {
 	}
 	attempt := r.attempts
 	r.attempted = true
-	// After twice as many attempts as two faulty replicas can foil, the timeout is too old to keep avoiding its
-	// connection.
+	// MaxFaultyAttempts is how many attempts it can take to get past two faulty replicas. After twice that many, the
+	// timeout no longer says much about its connection, so stop avoiding that connection.
 	if r.attempts++; r.attempts > 2*MaxFaultyAttempts {
 		r.timedOutConn = nil
 	}
@@ -119,7 +126,7 @@ func (sr *slotRouter) choose(slot int) *muxConn {
 
 // addressCount returns the number of addresses that the client can dial, or 1 if its dialer does not report it.
 func (sr *slotRouter) addressCount() int {
-	if count := sr.client.cluster.route.Addresses; count != nil {
+	if count := sr.client.cluster.dialer.Addresses; count != nil {
 		return count()
 	}
 	return 1
@@ -180,7 +187,7 @@ func (sr *slotRouter) maybeRerouteLocked(slot int) {
 	m := sr.client.Manager
 	wait := max(m.ElectionTimeout/4, 2*backoff.DefaultMax) // closing a link sooner would trigger the reconnect backoff
 	if r.lastReroute != 0 {
-		wait = max(wait, r.lastReroute+retryIntervalInTimeouts*m.ElectionTimeout-m.Uptime())
+		wait = max(wait, r.lastReroute+rerouteIntervalFactor*m.ElectionTimeout-m.Uptime())
 	}
 	r.lastReroute = m.Uptime() + wait
 	l.rerouteTimer = m.Clock.AfterFunc(wait, func() {
@@ -195,12 +202,12 @@ func (sr *slotRouter) hasConnLocked(replica uint64) bool {
 }
 
 // maybeDiscoverLocked starts a discovery round if there is no connection to replica. It dials all addresses (at most
-// assumedAddressCount), because only a handshake reveals which replica is at an address, and keeps one connection to
+// maxDiscoveryDials), because only a handshake reveals which replica is at an address, and keeps one connection to
 // each replica found. Connections that no link uses close when they have been idle for long enough. The caller must
 // hold sr.mu.
 func (sr *slotRouter) maybeDiscoverLocked(replica uint64) {
 	m := sr.client.Manager
-	if sr.pendingDials > 0 || sr.lastDiscovery != 0 && m.Uptime()-sr.lastDiscovery < retryIntervalInTimeouts*m.ElectionTimeout ||
+	if sr.pendingDials > 0 || sr.lastDiscovery != 0 && m.Uptime()-sr.lastDiscovery < discoveryIntervalFactor*m.ElectionTimeout ||
 		replica == 0 || !sr.client.canMultiplex.Load() || sr.addressCount() < 2 || sr.hasConnLocked(replica) {
 		return
 	}
@@ -214,10 +221,10 @@ func (sr *slotRouter) maybeDiscoverLocked(replica uint64) {
 		sr.dialDone.Notify()
 		if sr.pendingDials == 0 && sr.discoveryRetries < maxDiscoveryRetries {
 			sr.discoveryRetries++
-			m.Clock.AfterFunc(retryIntervalInTimeouts*m.ElectionTimeout, sr.retryDiscovery)
+			m.Clock.AfterFunc(discoveryIntervalFactor*m.ElectionTimeout, sr.retryDiscovery)
 		}
 	}
-	for range min(sr.addressCount(), assumedAddressCount) {
+	for range min(sr.addressCount(), maxDiscoveryDials) {
 		if m.Go(dialOne) {
 			sr.pendingDials++
 		}
@@ -239,9 +246,9 @@ func (sr *slotRouter) retryDiscovery() {
 	}
 }
 
-// awaitOwnerConn delays the first link to a slot briefly while discovery looks for the owner, because a relayed link
+// waitBrieflyForDirectConn delays the first link to a slot while discovery looks for the owner, because a relayed link
 // would have to be replaced. Later links do not wait, since the client may hold locks in the slot.
-func (sr *slotRouter) awaitOwnerConn(ctx context.Context, slot int) {
+func (sr *slotRouter) waitBrieflyForDirectConn(ctx context.Context, slot int) {
 	m, r := sr.client.Manager, &sr.routes[slot]
 	for until := m.Uptime() + m.ElectionTimeout/2; m.Uptime() < until && ctx.Err() == nil; {
 		dialDone := sr.dialDone.Wait()
@@ -262,7 +269,7 @@ func (sr *slotRouter) awaitOwnerConn(ctx context.Context, slot int) {
 func (sr *slotRouter) dial() error {
 	// binding names the client's cluster, and its ctx is canceled if the client switches to another.
 	c, m, binding := sr.client, sr.client.Manager, sr.client.cluster.binding.Load()
-	ctx, cancel := context.WithTimeout(m.Ctx, retryIntervalInTimeouts*m.ElectionTimeout) // generous, since no caller blocks on it
+	ctx, cancel := context.WithTimeout(m.Ctx, dialTimeoutFactor*m.ElectionTimeout)
 	defer cancel()
 	s, err := c.cluster.dialForFastTier(ctx)
 	if err != nil {

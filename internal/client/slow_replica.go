@@ -49,7 +49,7 @@ func (c *Client) maybeLeaveSlowReplica(stream link.Stream) bool {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(m.Ctx, m.ElectionTimeout/4)
-	next, err := c.cluster.route.Dial(ctx) // each call dials the next address
+	next, err := c.cluster.dialer.Dial(ctx) // each call dials the next address
 	cancel()
 	if err != nil {
 		return false
@@ -72,5 +72,5 @@ func (c *Client) dialNext(ctx context.Context) (link.Stream, error) {
 	if next := c.slowSwitch.next.Swap(nil); next != nil {
 		return *next, nil
 	}
-	return c.cluster.route.Dial(ctx)
+	return c.cluster.dialer.Dial(ctx)
 }

@@ -14,7 +14,8 @@ func (c *Client) AddStatus(s *locktype.Status) {
 	for i := range s.Groups {
 		s.Groups[i].Leader, s.Groups[i].Term = c.Leader(i)
 	}
-	s.Client, s.Link = true, c.linkedReplica() // Link is the ID of the connected replica, or 0
+	connectedReplicaID := c.linkedReplica() // 0 while disconnected
+	s.Client, s.Link = true, connectedReplicaID
 }
 
 // AddStats fills in the byte counters of the link (the connection to a replica). Counting starts with the first call.
@@ -26,8 +27,8 @@ func (c *Client) AddStats(s *locktype.Stats) {
 	}
 }
 
-// Poll implements health.Source. A client does not know the voters, so it derives its health from how long the cluster
-// has been silent.
+// Poll implements health.Source. It returns the current health, computed from local state. A client does not know the
+// voters, so it goes by how long the cluster has been silent.
 func (c *Client) Poll() locktype.Health {
 	m := c.Manager
 	silence, now := m.SinceContact(), m.Clock.Now().Round(0)

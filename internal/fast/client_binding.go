@@ -17,14 +17,14 @@ import (
 const levelForClientBindings = 10
 
 // OnLevelLocked is called when the cluster's feature level changes. Once it reaches levelForClientBindings, the method
-// binds the slot clients to this incarnation. The clients cannot check the level themselves, since they must not take
-// the state machine's lock. The caller must hold that lock and ow.local.Mu.
-func (ow *Owner) OnLevelLocked(level byte) {
-	if level < levelForClientBindings || ow.canBind.Swap(true) || ow.local.ErrLocked() != nil {
+// binds the slot clients to this incarnation, unless the replica has stopped. The clients cannot check the level
+// themselves, since they must not take the state machine's mutex. The caller must hold that mutex and rt.replica.Mu.
+func (rt *Owner) OnLevelLocked(level byte) {
+	if level < levelForClientBindings || rt.clientBindingEnabled.Swap(true) || rt.replica.ErrLocked() != nil {
 		return
 	}
-	for c := range ow.activeClients { // these clients were opened below levelForClientBindings
-		ow.local.Goroutines.Go(c.Manager.Bind)
+	for c := range rt.activeClients { // these clients were opened below levelForClientBindings
+		rt.replica.Goroutines.Go(c.Manager.Bind)
 	}
 }
 
@@ -36,15 +36,17 @@ func restartedClients(slotTable, raftGroup *local.Group) (expiries []sessions.Ex
 	slotTable.Machine.View(func(state lockfsm.View) { bound = state.Bindings() })
 	raftGroup.Machine.View(func(state lockfsm.View) {
 		bound = slices.DeleteFunc(bound, func(b wire.ClientBinding) bool {
-			current := state.Registry().Present(b.Parent.Replica) // Parent is the incarnation that the client is bound to
-			return current.Epoch <= b.Parent.Epoch
+			boundIncarnation := b.Parent
+			currentIncarnation := state.Registry().Present(boundIncarnation.Replica)
+			return currentIncarnation.Epoch <= boundIncarnation.Epoch // each restart raises the epoch
 		})
 	})
 	slotTable.Machine.View(func(state lockfsm.View) {
 		for _, b := range bound {
 			if p := state.Registry().Process(b.Client, state.Registry().Present(b.Client).Epoch); p != nil {
+				clientNumber, lastRenewalSeq := p.Replica, p.Renewal // a client's number takes the place of a replica ID
 				// An expiry ends the sessions whose TTL is at most the given one, so MaxTTL selects them all.
-				expiries = append(expiries, sessions.Expiry{Replica: p.Replica, Epoch: p.Epoch, Renewal: p.Renewal, TTL: wire.MaxTTL})
+				expiries = append(expiries, sessions.Expiry{Replica: clientNumber, Epoch: p.Epoch, Renewal: lastRenewalSeq, TTL: wire.MaxTTL})
 			}
 		}
 	})

@@ -4,7 +4,7 @@
 // (Raft-replicated) tier. It runs a lock table and a server on top of an in-memory log (owned_slot.go), and every
 // process that uses the slot is a client of that server.
 //
-// Every process has one value of type Tier, which manages its slot clients. On a replica, type Owner extends Tier: it
-// also acquires and serves slots, and hands them over to other replicas (handover.go). The safety argument is in
-// docs/design/fast-tier.md.
+// Every process accesses the fast tier through a Tier, which manages its slot clients. A replica has a ReplicaTier,
+// which extends Tier: it also acquires and serves slots, and hands them over to other replicas (handover.go). The
+// safety argument is in docs/design/fast-tier.md.
 package fast

@@ -28,7 +28,7 @@ func (s SlotProbe) Settled() error {
 }
 
 // Hold is the strict lock of the slot; nil if it was never granted.
-func (s SlotProbe) Hold() *session.Hold { return s.o.hold }
+func (s SlotProbe) Hold() *session.Hold { return s.o.ownership }
 
 // Log is the log of the slot's table.
 func (s SlotProbe) Log() *memlog.Log { return s.o.log }
@@ -55,7 +55,7 @@ func (s SlotProbe) SendTable(to link.Stream) error {
 
 // TransferLock is a step of HandOver: it hands the strict lock over without checking that the target is queued.
 func (s SlotProbe) TransferLock(ctx context.Context, target sessions.ID) error {
-	return s.o.hold.HandOverUnchecked(ctx, target)
+	return s.o.ownership.HandOverUnchecked(ctx, target)
 }
 
 // DropSpareTokens lowers the ceiling of the slot's tokens to what the next entry needs.

@@ -25,44 +25,48 @@ import (
 // malformed session ID, and so also move on to the next target.
 var declineFrame = []byte("shutting down")
 
+// frameConfirmHandover is the one-byte frame by which the owner confirms a handover. It reuses an offer's type byte.
+const frameConfirmHandover = protocol.FrameOffer
+
 var (
-	errDeclined    = errors.New("the replica is shutting down too")
-	errUnconfirmed = errors.New("the slot was given up, but its new owner got no confirmation")
-	errUnreachable = errors.New("the replica cannot be reached")
+	errTargetShuttingDown = errors.New("the replica is shutting down too")
+	errUnconfirmed        = errors.New("the slot was given up, but its new owner got no confirmation")
+	errUnreachable        = errors.New("the replica cannot be reached")
 )
 
 // maybeRebalance hands the slot (a partition of the fast tier) over to a replica that ranks higher as its owner. It
 // does so only if the previous call found the same incarnation (run) of that replica: a replica that has just started
 // may be about to stop again. A replica rebalances one slot at a time.
 func (o *ownedSlot) maybeRebalance() {
-	ow, replica, previous := o.owner, o.owner.local, o.rebalanceTarget
+	rt, replica, previous := o.tier, o.tier.replica, o.rebalanceTarget
 	ctx, cancel := replica.Clock.WithTimeout(replica.Ctx, replica.ElectionTimeout)
 	defer cancel()
 	if o.rebalanceTarget = o.preferredTarget(ctx); o.rebalanceTarget.IsZero() || o.rebalanceTarget != previous ||
-		!ow.rebalancing.CompareAndSwap(false, true) {
+		!rt.rebalancing.CompareAndSwap(false, true) {
 		return
 	}
-	defer ow.rebalancing.Store(false)
+	defer rt.rebalancing.Store(false)
 	if err := o.handOver(ctx, o.rebalanceTarget.Replica); err != nil {
 		replica.Log.Info("slot of the fast tier not handed over to its preferred owner", "slot", o.slot, "to", o.rebalanceTarget.Replica, "err", err)
 	}
 }
 
 // preferredTarget returns the current incarnation of the slot's most preferred replica that is alive and not slow. It
-// returns the zero ID if no such replica ranks before this one.
-func (o *ownedSlot) preferredTarget(ctx context.Context) (target sessions.ID) {
-	replica := o.owner.local
-	preferred := slices.DeleteFunc(o.owner.candidates(o.slot), func(id uint64) bool {
-		return CompareOwners(o.slot, id, replica.ReplicaID()) >= 0 || o.owner.monitor.Delays.ShouldAvoid(id)
+// returns the zero ID if no such replica ranks higher than this one.
+func (o *ownedSlot) preferredTarget(ctx context.Context) (currentIncarnation sessions.ID) {
+	replica := o.tier.replica
+	preferred := slices.DeleteFunc(o.tier.candidates(o.slot), func(id uint64) bool {
+		ranksHigher := CompareOwners(o.slot, id, replica.ReplicaID()) < 0
+		return !ranksHigher || o.tier.monitor.Delays.ShouldAvoid(id)
 	})
 	if len(preferred) == 0 { // the common case
-		return target
+		return currentIncarnation
 	}
 	alive := replica.Host().Alive(ctx, preferred)
 	if i := slices.IndexFunc(preferred, func(id uint64) bool { return alive[id] }); i >= 0 {
-		replica.Groups[0].Machine.View(func(state lockfsm.View) { target = state.Registry().Present(preferred[i]) }) // its current incarnation
+		replica.Groups[0].Machine.View(func(state lockfsm.View) { currentIncarnation = state.Registry().Present(preferred[i]) })
 	}
-	return target
+	return currentIncarnation
 }
 
 // handOver transfers the slot and its lock table to another replica, the target. Owning a slot means holding its lock
@@ -74,9 +78,9 @@ func (o *ownedSlot) preferredTarget(ctx context.Context) (target sessions.ID) {
 //
 // If the handover fails before the target could have the lock, this replica resumes serving the slot.
 func (o *ownedSlot) handOver(ctx context.Context, to uint64) error {
-	replica := o.owner.local
-	// A short timeout leaves time to try another target. Slack extends a timeout in a CPU-starved process, by the
-	// scheduling delay for each goroutine wakeup that the operation takes.
+	replica := o.tier.replica
+	// A short timeout leaves time to try another target. Slack(n) is 0 unless the process is starved of CPU. It is then
+	// the time that n goroutine wakeups take.
 	connectCtx, cancelConnect := replica.Clock.WithTimeout(ctx, replica.ElectionTimeout/2+replica.Scheduling.Slack(connectWakeups))
 	s, err := replica.Host().Connect(connectCtx, to)
 	cancelConnect()
@@ -89,7 +93,7 @@ func (o *ownedSlot) handOver(ctx context.Context, to uint64) error {
 		return err
 	}
 	if !o.pause(ctx) {
-		return cmp.Or(o.hold.Err(), ctx.Err())
+		return cmp.Or(o.ownership.Err(), ctx.Err())
 	}
 	defer o.resume()
 	if err := o.sendTable(ctx, s); err != nil {
@@ -100,11 +104,11 @@ func (o *ownedSlot) handOver(ctx context.Context, to uint64) error {
 	}
 	// This is the point of no return. If the target gets no confirmation, all locks in the slot are lost, so the
 	// timeout lasts as long as any client can depend on the slot.
-	ctx, cancel := replica.Clock.WithTimeout(replica.Ctx, o.hold.Remaining()+replica.Scheduling.Slack(proposalWakeups))
+	ctx, cancel := replica.Clock.WithTimeout(replica.Ctx, o.ownership.Remaining()+replica.Scheduling.Slack(proposalWakeups))
 	defer cancel()
 	defer context.AfterFunc(ctx, s.Close)()
-	if err = o.hold.HandOverUnchecked(ctx, target); err == nil {
-		err = s.Send([]byte{protocol.FrameOffer}) // the confirmation is an offer frame without a body
+	if err = o.ownership.HandOverUnchecked(ctx, target); err == nil { // isWaiter has checked that the target is queued
+		err = s.Send([]byte{frameConfirmHandover})
 	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", errUnconfirmed, err)
@@ -116,7 +120,7 @@ func (o *ownedSlot) handOver(ctx context.Context, to uint64) error {
 // offer offers the slot to the target, and returns the target's session once that is queued for the slot's lock. This
 // takes up to ten round trips, during which the slot is still served.
 func (o *ownedSlot) offer(ctx context.Context, s link.Stream) (target sessions.ID, err error) {
-	replica := o.owner.local
+	replica := o.tier.replica
 	ctx, cancel := replica.Clock.WithTimeout(ctx, 2*replica.ElectionTimeout+replica.Scheduling.Slack(handoverWakeups))
 	defer cancel()
 	defer context.AfterFunc(ctx, s.Close)()
@@ -128,7 +132,7 @@ func (o *ownedSlot) offer(ctx context.Context, s link.Stream) (target sessions.I
 	case err != nil:
 		return target, err
 	case bytes.Equal(frame, declineFrame):
-		return target, errDeclined
+		return target, errTargetShuttingDown
 	}
 	for err = json.Unmarshal(frame, &target); err == nil && !o.isWaiter(target); err = cmp.Or(ctx.Err(), replica.Ctx.Err()) {
 		replica.Sleep(time.Millisecond, ctx.Done())
@@ -140,17 +144,19 @@ func (o *ownedSlot) offer(ctx context.Context, s link.Stream) (target sessions.I
 // election timeout without progress, so that the slot resumes before its clients' leases run out. If it returns nil,
 // the stream is still open.
 func (o *ownedSlot) sendTable(ctx context.Context, s link.Stream) error {
-	replica := o.owner.local
+	replica := o.tier.replica
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	timeout := replica.ElectionTimeout + replica.Scheduling.Slack(handoverWakeups)
 	stream := watchdogStream{Stream: s, timeout: timeout, stallTimer: replica.Clock.AfterFunc(timeout, cancel)}
 	defer stream.stallTimer.Stop()
 	cancelClose := context.AfterFunc(ctx, s.Close)
-	if err := stream.Send([]byte(o.table.Cluster)); err != nil { // the table's name, by which clients recognize it
+	tableName := o.table.Cluster // clients recognize a table by this name, as they do a cluster
+	if err := stream.Send([]byte(tableName)); err != nil {
 		return err
 	}
-	if err := o.table.Groups[0].Machine.Snapshot()(link.Writer{Stream: stream}, ctx.Done()); err != nil {
+	writeSnapshot := o.table.Groups[0].Machine.Snapshot()
+	if err := writeSnapshot(link.Writer{Stream: stream}, ctx.Done()); err != nil {
 		return err
 	}
 	if err := stream.Send(nil); err != nil { // an empty frame ends the table
@@ -180,7 +186,7 @@ func (s watchdogStream) Send(frame []byte) error {
 // isWaiter reports whether a session is queued for the slot's lock.
 func (o *ownedSlot) isWaiter(target sessions.ID) (found bool) {
 	o.strictGroup().Machine.View(func(state lockfsm.View) {
-		if l := state.Queue(o.hold.Name()); l != nil {
+		if l := state.Queue(o.ownership.Name()); l != nil {
 			for c := range l.Waiters() {
 				found = found || c.Session == target
 			}
@@ -193,11 +199,12 @@ func (o *ownedSlot) isWaiter(target sessions.ID) (found bool) {
 // owner's lock delay: how long the slot's lock stays unavailable if its holder is lost. The new owner's delay is at
 // least as long.
 func (o *ownedSlot) acceptHandover(s link.Stream, lockDelay time.Duration) error {
-	replica := o.owner.local
+	replica := o.tier.replica
 	ctx, cancel := replica.Clock.WithTimeout(replica.Ctx, limits.MinTTLElectionTimeouts*replica.ElectionTimeout) // the shortest session TTL
 	defer cancel()
 	defer context.AfterFunc(ctx, s.Close)()
-	if err := o.owner.preUpgradeLocks.prepareHandover(ctx, o.slot); err != nil {
+	// The slot's names may have been strict locks before the cluster had a fast tier. New tokens must exceed theirs.
+	if err := o.tier.legacyStrictLocks.prepareHandover(ctx, o.slot); err != nil {
 		return err
 	}
 	o.lockDelay = lockDelay
@@ -211,7 +218,7 @@ func (o *ownedSlot) acceptHandover(s link.Stream, lockDelay time.Duration) error
 	granted := make(chan error, 1)
 	go func() {
 		var err error
-		o.hold, _, err = o.session.AcquireInGroup(context.Background(), request, true /* wait */)
+		o.ownership, _, err = o.session.AcquireInGroup(context.Background(), request, true /* wait */)
 		granted <- err
 	}()
 	target, _ := json.Marshal(o.session.ID())
@@ -244,7 +251,7 @@ func receiveTable(s link.Stream, target []byte) (tableName string, snapshot *byt
 	}
 	if err == nil {
 		var frame []byte
-		if frame, err = s.Receive(); err == nil && !bytes.Equal(frame, []byte{protocol.FrameOffer}) {
+		if frame, err = s.Receive(); err == nil && !bytes.Equal(frame, []byte{frameConfirmHandover}) {
 			err = errNotOwner
 		}
 	}

@@ -20,20 +20,22 @@ import (
 // must not grant such a name until its strict lock has ended, and must then use higher fencing tokens. See
 // docs/design/fast-tier.md, "Names from before the tier".
 type legacyLocks struct {
-	local   *local.Replica
+	replica *local.Replica
 	sealed  atomic.Bool // seal has succeeded, so this replica knows every strict lock on a fast name that may be in use
 	drained atomic.Bool // none of those strict locks remains
 }
 
-// seal ensures that no more strict locks on fast names take effect. In every group, it commits and applies a no-op, a
-// reservation of zero tokens, whose command requires LevelForFastTier. A replica of an older release halts at that
-// entry, so it cannot pass a later grant to a holder.
+// seal ensures that no more strict locks on fast names take effect. In every Raft group, it commits and applies an
+// entry that changes nothing but requires LevelForFastTier. A replica of an older release stops applying the log at
+// that entry, so its callers never learn of a later strict grant.
 func (l *legacyLocks) seal(ctx context.Context) error {
 	if l.sealed.Load() {
 		return nil
 	}
-	err := proc.Parallel(l.local.Groups, func(g *local.Group) error {
-		_, err := g.CallWithReply(ctx, shard.FastPrefix, wire.Command{Op: wire.ReserveTokens, Extras: &wire.Extras{}})
+	err := proc.Parallel(l.replica.Groups, func(g *local.Group) error {
+		const nameInErrors = shard.FastPrefix
+		reserveNoTokens := wire.Command{Op: wire.ReserveTokens, Extras: &wire.Extras{}}
+		_, err := g.CallWithReply(ctx, nameInErrors, reserveNoTokens)
 		return err
 	})
 	if err == nil {
@@ -57,13 +59,14 @@ func (l *legacyLocks) initialSnapshot(ctx context.Context, slot int) (io.Reader,
 	if len(names) == 0 {
 		return nil, l.advanceTokens(ctx, slot, 0 /* margin */)
 	}
-	l.local.Log.Info("fast names are delayed until their strict locks from before the upgrade end", "slot", slot, "locks", len(names))
-	// Leave a margin. A process that caches a lock issues up to TokensPerCachedLock tokens itself, which the counter
-	// does not show yet. Each lock delay also takes its ID from the token counter.
+	l.replica.Log.Info("fast names are delayed until their strict locks from before the upgrade end", "slot", slot, "locks", len(names))
+	// Leave a margin for tokens that the counter does not show yet. A process may cache a lock after releasing it, and
+	// reacquire it locally with up to TokensPerCachedLock tokens. Each lock delay also takes its ID from the token
+	// counter.
 	if err := l.advanceTokens(ctx, slot, fencing.Token(wire.TokensPerCachedLock+len(names))); err != nil {
 		return nil, err
 	}
-	return bytes.NewReader(lockfsm.DelayedSnapshot(names, l.local.ElectionTimeout)), nil
+	return bytes.NewReader(lockfsm.DelayedSnapshot(names, l.replica.ElectionTimeout)), nil
 }
 
 // prepareHandover is the counterpart of initialSnapshot for a slot that is received in a handover. The received table
@@ -80,21 +83,22 @@ func (l *legacyLocks) namesInUse(ctx context.Context, slot int) ([]string, error
 	if l.drained.Load() { // skip the scan, which reads the name of every strict lock
 		return nil, nil
 	}
-	names, err := l.local.Names(ctx, shard.FastPrefix)
+	names, err := l.replica.Names(ctx, shard.FastPrefix)
 	if err == nil && len(names) == 0 {
 		l.drained.Store(true)
 	}
 	return slices.DeleteFunc(names, func(name string) bool { return shard.SlotOf(name) != slot }), err
 }
 
-// advanceTokens raises the token counter from which a slot reserves to at least margin above every group's counter.
+// advanceTokens raises the token counter from which a slot reserves to at least margin above every group's counter. A
+// replica owns a slot by holding the strict lock shard.SlotName(slot), and reserves tokens in that lock's group.
 func (l *legacyLocks) advanceTokens(ctx context.Context, slot int, margin fencing.Token) error {
-	if l.local.Groups[0].FeatureLevel() < wire.LevelForAdvanceTokens { // an older replica would halt at an AdvanceTokens entry
+	if l.replica.Groups[0].FeatureLevel() < wire.LevelForAdvanceTokens { // an older replica would halt at an AdvanceTokens entry
 		return nil
 	}
 	var floor, current fencing.Token
-	ownershipGroup := l.local.GroupOf(shard.SlotName(slot))
-	for _, g := range l.local.Groups {
+	ownershipGroup := l.replica.GroupOf(shard.SlotName(slot))
+	for _, g := range l.replica.Groups {
 		g.Machine.View(func(state lockfsm.View) {
 			floor = max(floor, state.Token()+margin)
 			if g == ownershipGroup {
@@ -110,7 +114,7 @@ func (l *legacyLocks) advanceTokens(ctx context.Context, slot int, margin fencin
 
 // inUse reports whether the strict tier has a hold, a waiter or a lock delay on a name.
 func (l *legacyLocks) inUse(name string) (used bool) {
-	l.local.GroupOf(name).Machine.View(func(state lockfsm.View) { used = state.Queue(name) != nil })
+	l.replica.GroupOf(name).Machine.View(func(state lockfsm.View) { used = state.Queue(name) != nil })
 	return used
 }
 
@@ -123,7 +127,7 @@ func (l *legacyLocks) extendDelays(slotTable *local.Group, due []lockfsm.TimerID
 		if name == "" || !l.inUse(name) {
 			return false
 		}
-		slotTable.Postpone(id, l.local.ElectionTimeout)
+		slotTable.Postpone(id, l.replica.ElectionTimeout)
 		return true
 	})
 }

@@ -14,20 +14,20 @@ type likelyOwners struct {
 
 // LikelyOwners returns, for each slot (a partition of the fast tier), the replica that clients should connect to: the
 // slot's owner or, if it has none, the preferred candidate.
-func (ow *Owner) LikelyOwners() []uint64 {
-	now := ow.local.Uptime()
-	if last := ow.likelyCache.Load(); last != nil && now-last.computedAt < ow.local.ElectionTimeout/10 {
+func (rt *Owner) LikelyOwners() []uint64 {
+	now := rt.replica.Uptime()
+	if last := rt.likelyOwnersCache.Load(); last != nil && now-last.computedAt < rt.replica.ElectionTimeout/10 {
 		return last.bySlot
 	}
 	owners := make([]uint64, shard.Slots)
 	for slot := range owners {
-		if owners[slot] = ow.OwnerOf(slot); owners[slot] != 0 {
+		if owners[slot] = rt.OwnerOf(slot); owners[slot] != 0 {
 			continue
 		}
-		if candidates := ow.candidates(slot); len(candidates) > 0 {
+		if candidates := rt.candidates(slot); len(candidates) > 0 {
 			owners[slot] = candidates[0]
 		}
 	}
-	ow.likelyCache.Store(&likelyOwners{owners, now})
+	rt.likelyOwnersCache.Store(&likelyOwners{owners, now})
 	return owners
 }

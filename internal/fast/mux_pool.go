@@ -15,13 +15,14 @@ import (
 	"github.com/quorumlock/quorumlock/internal/protocol/mux"
 )
 
-// A muxPool holds a replica's multiplexed connections to the owners of slots (partitions of the fast tier), one for
-// each owner. A connection carries links, each a stream between one client and one slot. Some links belong to this
-// replica, and it relays the others for remote clients.
+// A muxPool holds a replica's multiplexed connections to the owners of slots, one for each owner. A slot is a partition
+// of the locks that bypass Raft, and its owner is the replica that grants them from memory. A connection carries links,
+// each a stream between one client and one slot. This replica is itself the client on some links, and relays the others
+// for remote clients.
 type muxPool struct {
-	local *local.Replica
+	replica *local.Replica
 
-	mu    sync.Mutex          // guards conns; acquired before local.Mu
+	mu    sync.Mutex          // guards conns; acquired before replica.Mu
 	conns map[uint64]*muxConn // by replica ID
 }
 
@@ -48,7 +49,7 @@ func (p *muxPool) get(to uint64) *muxConn {
 	case !proc.IsClosed(c.done):
 		return c
 	case c.err != nil:
-	case !c.conn.Closed() && c.conn.AckWait() < p.local.ElectionTimeout/4+p.local.Scheduling.Slack(4 /* wakeups */):
+	case !c.conn.Closed() && c.conn.AckWait() < p.replica.ElectionTimeout/4+p.replica.Scheduling.Slack(4 /* wakeups */):
 		return c
 	default:
 		c.conn.Close()
@@ -58,8 +59,8 @@ func (p *muxPool) get(to uint64) *muxConn {
 		p.conns = make(map[uint64]*muxConn)
 	}
 	p.conns[to] = c
-	if !p.local.Go(func() { p.run(c, to) }) {
-		c.err = p.local.Err()
+	if !p.replica.Go(func() { p.run(c, to) }) {
+		c.err = p.replica.Err()
 		close(c.done)
 	}
 	return c
@@ -76,7 +77,7 @@ func (p *muxPool) openStream(ctx context.Context, c *muxConn, to uint64, backpre
 	}
 	switch {
 	case c.err == errMuxUnsupported:
-		return p.local.Host().Connect(ctx, to)
+		return p.replica.Host().Connect(ctx, to)
 	case c.err != nil:
 		return nil, c.err
 	}
@@ -85,7 +86,7 @@ func (p *muxPool) openStream(ctx context.Context, c *muxConn, to uint64, backpre
 
 // run dials a replica, publishes the result in c, and then serves the connection until it closes.
 func (p *muxPool) run(c *muxConn, to uint64) {
-	replica := p.local
+	replica := p.replica
 	s, err := p.dial(to)
 	if c.err = err; err == nil {
 		c.conn = mux.New(mux.Config{
@@ -101,9 +102,9 @@ func (p *muxPool) run(c *muxConn, to uint64) {
 }
 
 func (p *muxPool) dial(to uint64) (raft.Stream, error) {
-	ctx, cancel := p.local.Clock.WithTimeout(p.local.Ctx, protocol.HandshakeTimeout(p.local.ElectionTimeout))
+	ctx, cancel := p.replica.Clock.WithTimeout(p.replica.Ctx, protocol.HandshakeTimeout(p.replica.ElectionTimeout))
 	defer cancel()
-	s, err := p.local.Host().Connect(ctx, to)
+	s, err := p.replica.Host().Connect(ctx, to)
 	if err != nil {
 		return nil, err
 	}
@@ -124,18 +125,18 @@ func (p *muxPool) dial(to uint64) (raft.Stream, error) {
 // muxHello is the first frame of a multiplexed connection, in both directions.
 var muxHello = protocol.JSONFrame(protocol.FrameMux, struct{}{})
 
-// maxStreamUnread bounds the unread bytes of one stream at an owner. It is large because a replica's own link carries
-// all calls of its lock service, which serves clients in other languages.
+// maxStreamUnread bounds the unread bytes of one stream at an owner. It is large because a replica also serves an RPC
+// API for programs in other languages, and forwards all their calls for a slot over its own link.
 const maxStreamUnread = 32 << 20
 
 // acceptMux serves the owner's end of a multiplexed connection. It sets no stream limit, since the relaying replica
 // bounds the links of its clients.
-func (ow *Owner) acceptMux(from uint64, s raft.Stream) {
+func (rt *Owner) acceptMux(from uint64, s raft.Stream) {
 	if s.Send(muxHello) != nil {
 		return
 	}
 	mux.New(mux.Config{
-		Send: s.Send, Close: s.Close, Go: ow.local.Go, MaxStreams: math.MaxInt, MaxUnread: maxStreamUnread,
-		Accept: func(s *mux.Stream) { ow.Accept(from, s) },
-	}).Serve(ow.local.Ctx, s.Receive)
+		Send: s.Send, Close: s.Close, Go: rt.replica.Go, MaxStreams: math.MaxInt, MaxUnread: maxStreamUnread,
+		Accept: func(s *mux.Stream) { rt.Accept(from, s) },
+	}).Serve(rt.replica.Ctx, s.Receive)
 }

@@ -30,16 +30,16 @@ import (
 // lock table from memory. If the owner is lost, the lock stays unavailable for a lock delay, so that the leases of the
 // slot's clients run out first.
 type ownedSlot struct {
-	owner       *Owner // manages all slots of this replica
+	tier        *Owner // manages all slots of this replica
 	slot        int
 	acquireDone chan struct{} // closed when the attempt to acquire the slot has finished
 	acquireErr  error         // why the attempt failed; valid once acquireDone is closed
 
 	lockDelay time.Duration    // lock delay of the slot's lock; outlasts all leases from this and earlier owners
 	session   *session.Session // strict session that holds the slot's lock
-	hold      *session.Hold    // hold on the slot's lock
+	ownership *session.Hold    // hold on the slot's lock
 	log       *memlog.Log
-	table     *local.State      // the slot's lock table; nil until open has built it
+	table     *local.State      // the slot's lock table, run like a one-replica cluster; nil until open has built it
 	server    *server.Slot      // serves the slot's Go clients
 	service   *lockservice.Slot // handles calls of the lock service, which serves clients in other languages
 
@@ -48,23 +48,23 @@ type ownedSlot struct {
 	handoverFailures int           // failed attempts of maybeHandOverToFaster
 	handoverRetryAt  time.Duration // uptime before which maybeHandOverToFaster does not retry
 
-	tokens tokenReservation
+	tokens tokenReservation // the fencing tokens that this replica has reserved for the slot in the strict tier
 }
 
 // strictGroup returns the Raft group that stores the slot's lock.
-func (o *ownedSlot) strictGroup() *local.Group { return o.owner.local.GroupOf(shard.SlotName(o.slot)) }
+func (o *ownedSlot) strictGroup() *local.Group { return o.tier.replica.GroupOf(shard.SlotName(o.slot)) }
 
 // run becomes the owner by calling acquire, keeps the slot for as long as it can, and then cleans up.
 func (o *ownedSlot) run(acquire func(*ownedSlot) error) {
-	ow, replica := o.owner, o.owner.local
+	rt, replica := o.tier, o.tier.replica
 	o.acquireErr = acquire(o)
 	close(o.acquireDone)
 	if o.acquireErr == nil {
 		replica.Log.Info("owns a slot of the fast tier", "slot", o.slot)
-		ow.numOwned.Add(1)
+		rt.numOwned.Add(1)
 		o.maintain()
-		ow.numOwned.Add(-1)
-		if cause := cmp.Or(o.hold.Err(), o.table.Err()); errors.Is(cause, errs.ErrNotHeld) { // it was handed over or released
+		rt.numOwned.Add(-1)
+		if cause := cmp.Or(o.ownership.Err(), o.table.Err()); errors.Is(cause, errs.ErrNotHeld) { // it was handed over or released
 			replica.Log.Info("no longer owns the slot", "slot", o.slot)
 		} else {
 			replica.Log.Info("no longer owns the slot", "slot", o.slot, "err", cause)
@@ -73,9 +73,9 @@ func (o *ownedSlot) run(acquire func(*ownedSlot) error) {
 	if o.table != nil {
 		_ = o.table.Manager.Close()
 	}
-	ow.mu.Lock()
-	ow.owned[o.slot] = nil
-	ow.mu.Unlock()
+	rt.mu.Lock()
+	rt.owned[o.slot] = nil
+	rt.mu.Unlock()
 	if o.session != nil { // if the session still holds the slot's lock, closing it starts the lock delay; see prepareAcquire
 		ctx, cancel := replica.Clock.WithTimeout(replica.Ctx, replica.ElectionTimeout)
 		defer cancel()
@@ -86,15 +86,15 @@ func (o *ownedSlot) run(acquire func(*ownedSlot) error) {
 // maintain blocks until this replica stops owning the slot. Meanwhile it releases the slot if it is idle, and hands it
 // over if another replica is a better owner.
 func (o *ownedSlot) maintain() {
-	replica := o.owner.local
+	replica := o.tier.replica
 	idleTicker := replica.Clock.Ticker(limits.SlotIdleElectionTimeouts * replica.ElectionTimeout)
 	defer idleTicker.Stop()
 	for {
 		select {
-		case <-o.hold.Done():
+		case <-o.ownership.Done():
 		case <-o.table.Ctx.Done():
 		case <-replica.Ctx.Done():
-		case <-o.owner.monitor.Delays.SlowSignal.Wait():
+		case <-o.tier.monitor.Delays.SlowSignal.Wait(): // this replica is much slower than another
 			o.maybeHandOverToFaster()
 			continue
 		case <-idleTicker.C:
@@ -102,7 +102,7 @@ func (o *ownedSlot) maintain() {
 				o.maybeRebalance()
 			} else if o.pause(replica.Ctx) {
 				if o.isIdle() { // a client may have arrived just before the pause
-					_ = o.hold.Release(replica.Ctx) // safe, since no client depends on the table
+					_ = o.ownership.Release(replica.Ctx) // safe, since no client depends on the table
 				}
 				o.resume()
 			}
@@ -121,7 +121,7 @@ func (o *ownedSlot) pause(ctx context.Context) bool {
 	case <-ctx.Done():
 		return false
 	}
-	if o.hold.Err() != nil {
+	if o.ownership.Err() != nil {
 		<-o.pauseSem
 		return false
 	}
@@ -131,7 +131,7 @@ func (o *ownedSlot) pause(ctx context.Context) bool {
 
 // resume undoes pause. If this replica no longer owns the slot, it shuts the table down instead.
 func (o *ownedSlot) resume() {
-	if o.hold.Err() == nil {
+	if o.ownership.Err() == nil {
 		o.log.Resume()
 	} else {
 		o.table.Manager.Fail(errs.ErrClosed)
@@ -147,14 +147,15 @@ func (o *ownedSlot) isIdle() (idle bool) {
 
 // prepareAcquire opens the strict session that will own the slot, and returns the request for the slot's lock.
 func (o *ownedSlot) prepareAcquire(ctx context.Context) (request session.AcquireArgs, err error) {
-	opts := o.owner.local.Manager.SessionDefaults()
-	// Remote makes the lock delay apply even when the session is closed normally, since other processes depend on its
-	// lock. ClosesLast keeps the session open at shutdown until the slot has been handed over.
-	opts.TTL, opts.Remote, opts.ClosesLast = limits.MinTTLElectionTimeouts*o.owner.local.ElectionTimeout, true, true
-	// Open the session in the Raft group of the slot's lock first. Otherwise that group might receive the session's end
-	// as a normal close instead of a loss, and would free a granted slot with no lock delay.
+	opts := o.tier.replica.Manager.SessionDefaults()
+	// Remote declares that other processes depend on the session's lock, so the lock delay applies even if the session
+	// is closed normally. ClosesLast keeps the session open at shutdown until the slot has been handed over.
+	opts.TTL, opts.Remote, opts.ClosesLast = limits.MinTTLElectionTimeouts*o.tier.replica.ElectionTimeout, true, true
+	// A session opens in one Raft group at first, and in others on demand. Make the first one the group of the slot's
+	// lock. Otherwise that group might receive the session's end as a normal close instead of a loss, despite Remote,
+	// and would free a granted slot with no lock delay.
 	opts.FirstLock = shard.SlotName(o.slot)
-	o.session, err = o.owner.local.Manager.OpenSessionWith(ctx, opts)
+	o.session, err = o.tier.replica.Manager.OpenSessionWith(ctx, opts)
 	o.lockDelay = max(o.lockDelay, sessions.Lease(opts.TTL))
 	request = session.AcquireArgs{Name: shard.SlotName(o.slot), Options: session.OptionsOf(nil /* the defaults */)}
 	request.Options.Delay = o.lockDelay
@@ -163,15 +164,15 @@ func (o *ownedSlot) prepareAcquire(ctx context.Context) (request session.Acquire
 
 // acquireVacant acquires a slot that has no owner, and starts it with a table in which no lock is held.
 func (o *ownedSlot) acquireVacant() (err error) {
-	if o.owner.OwnerOf(o.slot) != 0 {
+	if o.tier.OwnerOf(o.slot) != 0 {
 		return errNotOwner
 	}
-	ctx, cancel := o.owner.local.Clock.WithTimeout(o.owner.local.Ctx, 2*limits.MinTTLElectionTimeouts*o.owner.local.ElectionTimeout)
+	ctx, cancel := o.tier.replica.Clock.WithTimeout(o.tier.replica.Ctx, 2*limits.MinTTLElectionTimeouts*o.tier.replica.ElectionTimeout)
 	defer cancel()
 	waitCtx, cancelWait := context.WithCancel(ctx) // a shutdown does not wait for a lock delay
 	defer cancelWait()
-	defer context.AfterFunc(o.owner.shutdownCtx, cancelWait)()
-	snapshot, err := o.owner.preUpgradeLocks.initialSnapshot(waitCtx, o.slot)
+	defer context.AfterFunc(o.tier.shutdownCtx, cancelWait)()
+	snapshot, err := o.tier.legacyStrictLocks.initialSnapshot(waitCtx, o.slot)
 	if err != nil {
 		return err
 	}
@@ -179,16 +180,16 @@ func (o *ownedSlot) acquireVacant() (err error) {
 	if err != nil {
 		return err
 	}
-	o.hold, _, err = o.session.AcquireInGroup(waitCtx, request, false /* wait */)
+	o.ownership, _, err = o.session.AcquireInGroup(waitCtx, request, false /* wait */)
 	if held := (*locktype.HeldError)(nil); errors.As(err, &held) && len(held.Holders) == 0 {
 		// The lock has no holder, so it is in its lock delay. Wait that out: the lost owner's clients may still have
 		// leases.
-		o.hold, _, err = o.session.AcquireInGroup(waitCtx, request, true /* wait */)
+		o.ownership, _, err = o.session.AcquireInGroup(waitCtx, request, true /* wait */)
 	}
 	if err != nil {
 		return err
 	}
-	return o.open(ctx, fmt.Sprintf("%s, %s, %s", o.owner.local.Cluster, request.Name, o.hold.Token()), snapshot)
+	return o.open(ctx, fmt.Sprintf("%s, %s, %s", o.tier.replica.Cluster, request.Name, o.ownership.Token()), snapshot)
 }
 
 // open starts to serve the slot: it builds the lock table, its in-memory log and its servers. Clients recognize the
@@ -198,18 +199,18 @@ func (o *ownedSlot) open(ctx context.Context, tableName string, snapshot io.Read
 	if err := o.reserveInitialTokens(ctx); err != nil {
 		return err
 	}
-	c := o.owner.local.Config
-	c.ReplicaID, c.Cluster, c.Log = o.owner.local.ReplicaID(), tableName, c.Log.With("slot", o.slot)
+	c := o.tier.replica.Config
+	c.ReplicaID, c.Cluster, c.Log = o.tier.replica.ReplicaID(), tableName, c.Log.With("slot", o.slot)
 	o.log = memlog.New(c.ReplicaID)
 	table := local.New(proc.New(c), session.Config{Groups: 1}, o.log, local.Hooks{
 		NoQuorum: func() error { return errs.ErrNoQuorum }, CheckState: o.tokens.checkWithinReservation, AdjustExpired: o.adjustExpired,
 		// A dormant client is connected but holds nothing, and need not renew its lease.
 		PostponeExpiring: func(expiring []sessions.Expiry) []sessions.Expiry { return o.server.PostponeDormantExpiry(expiring) },
 	})
-	tenants := tenant.NewRegistry(table, shard.Slots)
-	service := lockservice.NewSlot(table, tenants, o.hold.Remaining)
-	srv := server.NewSlot(table, tenants, server.SlotConfig{Slot: o.slot, Log: o.log, Remaining: o.hold.Remaining, Forwarded: service.ServeForwarded})
-	id := raft.Identity{Epoch: uint64(o.hold.Token())}
+	tenants := tenant.NewRegistry(table, shard.Slots) // the limits of each tenant (group of clients) are divided among the slots
+	service := lockservice.NewSlot(table, tenants, o.ownership.Remaining)
+	srv := server.NewSlot(table, tenants, server.SlotConfig{Slot: o.slot, Log: o.log, Remaining: o.ownership.Remaining, Forwarded: service.ServeForwarded})
+	id := raft.Identity{Epoch: uint64(o.ownership.Token())}
 	if err := o.openLog(ctx, table.Groups[0], snapshot, id.Epoch); err != nil {
 		table.Abort()
 		return err
@@ -222,28 +223,29 @@ func (o *ownedSlot) open(ctx context.Context, tableName string, snapshot io.Read
 
 // openLog restores the table and starts this owner's log at the cluster's feature level (log format version).
 func (o *ownedSlot) openLog(ctx context.Context, g *local.Group, snapshot io.Reader, epoch uint64) error {
-	self, fsm, level := o.owner.local.ReplicaID(), g.Machine, o.strictGroup().FeatureLevel()
+	self, fsm, level := o.tier.replica.ReplicaID(), g.Machine, o.strictGroup().FeatureLevel()
 	if snapshot != nil {
-		if err := fsm.Restore(0 /* log index */, snapshot, o.owner.local.Ctx.Done()); err != nil {
+		if err := fsm.Restore(0 /* log index */, snapshot, o.tier.replica.Ctx.Done()); err != nil {
 			return err
 		}
 	}
 	o.initTokens(fsm)
 	g.OnLeader(self, 1 /* term */) // an in-memory log has no elections
-	o.log.Start(fsm, func() (<-chan struct{}, error) { return o.admitEntry(fsm) })
+	o.log.Start(fsm, func() (<-chan struct{}, error) { return o.ensureTokensForEntry(fsm) })
 	// The first entry is empty. Encoding it in the given version sets the table's feature level.
 	return o.log.Propose(ctx, wire.AppendEntryAtVersion(level, nil /* buffer */, &wire.Entry{Replica: self, Epoch: epoch}))
 }
 
-// adjustExpired amends the slot's due housekeeping with information from the strict tier:
+// adjustExpired is called before the table proposes its due timers and session expiries. It amends them with
+// information from the strict tier:
 //
 //   - It prolongs the lock delay on a name that still has a strict lock from before the upgrade to the fast tier.
 //   - It expires the clients whose replica has restarted.
 //   - It raises the slot's feature level to that of the cluster.
 func (o *ownedSlot) adjustExpired(g *local.Group, due local.Expired) local.Expired {
 	strict := o.strictGroup()
-	due.Timers = o.owner.preUpgradeLocks.extendDelays(g, due.Timers)
-	// Sessions without locks expire routinely in a slot, so IdleExpected keeps that out of the log.
+	due.Timers = o.tier.legacyStrictLocks.extendDelays(g, due.Timers)
+	// Sessions without locks expire routinely in a slot, so LogOnlyIfLocking suppresses the log message for them.
 	due.Sessions, due.LogOnlyIfLocking = append(due.Sessions, restartedClients(g, strict)...), true
 	if level := strict.FeatureLevel(); level > g.FeatureLevel() {
 		due.Level = level

@@ -26,14 +26,14 @@ func (t *Tier) Describe(ctx context.Context, name string) (info locktype.LockInf
 	if !shard.IsFast(name) {
 		return t.Reader.Describe(ctx, name)
 	}
-	err = t.withClient(ctx, shard.SlotOf(name), func(c *client.SlotClient) error {
+	err = t.withClientRetrying(ctx, shard.SlotOf(name), func(c *client.SlotClient) error {
 		info, err = c.Describe(ctx, name)
 		return err
 	})
 	return info, err
 }
 
-// ListAfter lists the locks with a prefix whose names sort after the given one. If ctx requests a stale
+// ListAfter lists the locks whose names start with prefix and sort later than the name after. If ctx requests a stale
 // (non-linearizable) read, the list omits the fast tier.
 func (t *Tier) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[locktype.LockInfo, error] {
 	if !protocol.StaleAllowed(ctx) && (shard.IsFast(prefix) || strings.HasPrefix(shard.FastPrefix, prefix)) {
@@ -81,7 +81,7 @@ func (t *Tier) listMerged(ctx context.Context, prefix, after string) iter.Seq2[l
 func (t *Tier) listSlot(ctx context.Context, slot int, prefix, after string) iter.Seq2[locktype.LockInfo, error] {
 	return func(yield func(locktype.LockInfo, error) bool) {
 		last := after
-		err := t.withClient(ctx, slot, func(c *client.SlotClient) error {
+		err := t.withClientRetrying(ctx, slot, func(c *client.SlotClient) error {
 			for l, err := range c.ListAfter(ctx, prefix, last) {
 				if err != nil || !yield(l, nil) {
 					return err
@@ -185,11 +185,11 @@ func (t *Tier) watchAllSlots(ctx context.Context, prefix string, yield func(lock
 	}
 }
 
-// watchSlot implements Watch for one slot. A long outage closes the slot's client; the watch then reports EventMissed
-// and continues on a new client.
+// watchSlot implements Watch for one slot. A long outage closes the slot's client. withClientRetrying then calls the
+// function again with a new client, and the watch reports EventMissed and continues.
 func (t *Tier) watchSlot(ctx context.Context, slot int, prefix string, yield func(locktype.Event, error) bool) {
 	started := false
-	err := t.withClient(ctx, slot, func(c *client.SlotClient) (watchErr error) {
+	err := t.withClientRetrying(ctx, slot, func(c *client.SlotClient) (watchErr error) {
 		if started && !yield(locktype.Event{Kind: locktype.EventMissed}, nil) {
 			return nil
 		}
@@ -208,7 +208,7 @@ func (t *Tier) watchSlot(ctx context.Context, slot int, prefix string, yield fun
 func queryOwner[T any](ctx context.Context, t *Tier, slot int, q protocol.Query) (v T, err error) {
 	ctx, cancel := t.strictManager.Clock.WithTimeout(ctx, t.strictManager.ElectionTimeout)
 	defer cancel()
-	err = t.withClient(ctx, slot, func(c *client.SlotClient) (err error) {
+	err = t.withClientRetrying(ctx, slot, func(c *client.SlotClient) (err error) {
 		v, err = client.Query[T](ctx, c.Conn, q)
 		return err
 	})
@@ -235,7 +235,8 @@ func (t *Tier) Slots(ctx context.Context) ([]locktype.SlotInfo, error) {
 	return all, nil
 }
 
-// slotOwners returns the owner of each slot, which is the holder of the strict lock that is named after the slot.
+// slotOwners returns the owner of each slot. A replica owns a slot by holding a Raft-replicated lock whose name is a
+// fixed prefix followed by the slot's number.
 func (t *Tier) slotOwners(ctx context.Context) ([]locktype.SlotInfo, error) {
 	all := make([]locktype.SlotInfo, shard.Slots)
 	for slot := range all {

@@ -13,23 +13,23 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 )
 
-// Leave releases this process's fast locks at shutdown. It returns nil once each lock is released, or is lost because
+// Shutdown releases this process's fast locks. It returns nil once each lock is released, or is lost because
 // its slot (a partition of the fast tier, held in one replica's memory) has lost its owner.
 func (t *Tier) Leave(ctx context.Context) error {
 	t.startShutdown()
 	return forEachSlot(func(slot int) error { return t.closeClient(ctx, slot) })
 }
 
-// Leave releases this process's fast locks like Tier.Leave, and also hands its slots over to other replicas.
-func (ow *Owner) Leave(ctx context.Context) error {
-	ow.startShutdown() // from here on, ensureOwned acquires no more slots
-	ow.mu.Lock()
-	owned := ow.owned
-	ow.mu.Unlock()
+// Shutdown releases this process's fast locks like Tier.Shutdown, and also hands its slots over to other replicas.
+func (rt *Owner) Leave(ctx context.Context) error {
+	rt.startShutdown() // from here on, ensureOwned acquires no more slots
+	rt.mu.Lock()
+	owned := rt.owned
+	rt.mu.Unlock()
 	return forEachSlot(func(slot int) error {
-		err := ow.closeClient(ctx, slot)
+		err := rt.closeClient(ctx, slot)
 		if o := owned[slot]; o != nil {
-			err = errors.Join(err, o.leave(ctx))
+			err = errors.Join(err, o.handOverAtShutdown(ctx))
 		}
 		return err
 	})
@@ -69,14 +69,14 @@ func (t *Tier) closeClient(ctx context.Context, slot int) error {
 	}
 	// The callback returns true to stop waiting for the owner's confirmation: nothing is left to release, or the locks
 	// are lost anyway.
-	_, err := c.Manager.CloseSessions(ctx, func(ctx context.Context, expired func() bool) bool {
+	_, err := c.Manager.CloseSessions(ctx, func(ctx context.Context, sessionsExpired func() bool) bool {
 		for t.strictManager.Sleep(t.strictManager.ElectionTimeout, ctx.Done()) && ctx.Err() == nil {
-			if released() || expired() || t.isVacant(ctx, slot) {
+			if released() || sessionsExpired() || t.isVacant(ctx, slot) {
 				return true
 			}
 		}
 		return false
-	}, nil /* leaveFastTier */)
+	}, nil /* only the strict tier needs this hook */)
 	if released() { // an empty session may be left to expire
 		return nil
 	}
@@ -92,9 +92,9 @@ func (t *Tier) isVacant(ctx context.Context, slot int) bool {
 	return err == nil && slots[slot].Owner == 0
 }
 
-// leave hands the slot over at shutdown. It returns an error only if the handover fails and other processes lose locks
-// that they would otherwise have kept.
-func (o *ownedSlot) leave(ctx context.Context) error {
+// handOverAtShutdown tries to pass the slot to another replica. It returns an error only if the handover fails and
+// other processes lose locks that they would otherwise have kept.
+func (o *ownedSlot) handOverAtShutdown(ctx context.Context) error {
 	select {
 	case <-o.acquireDone: // this replica may still be acquiring the slot
 	case <-ctx.Done():
@@ -106,9 +106,10 @@ func (o *ownedSlot) leave(ctx context.Context) error {
 		return nil
 	}
 	err := o.handOverToAny(ctx)
-	if o.hold.Err() != nil {
-		// A concurrent handover may have passed on the slot's lock without having told the new owner yet. It keeps the
-		// slot paused until it has, so pause serves as a barrier here, and then returns false.
+	if o.ownership.Err() != nil {
+		// This replica no longer holds the lock that confers ownership. A concurrent handover may have passed it on,
+		// but not yet sent the confirmation to the new owner. Wait for that: the handover keeps the slot paused until
+		// it is done, and pause blocks meanwhile. pause then fails, so no resume is needed.
 		o.pause(ctx)
 	}
 	locks := 0
@@ -123,21 +124,21 @@ func (o *ownedSlot) leave(ctx context.Context) error {
 // Raft may have no leader. It also returns nil without a handover if the slot was lost to a fault, or will be lost
 // anyway because no quorum remains.
 func (o *ownedSlot) handOverToAny(ctx context.Context) (err error) {
-	replica := o.owner.local
-	for start := replica.Uptime(); ; replica.Sleep(replica.ElectionTimeout/8, ctx.Done(), o.hold.Done()) {
+	replica := o.tier.replica
+	for start := replica.Uptime(); ; replica.Sleep(replica.ElectionTimeout/8, ctx.Done(), o.ownership.Done()) {
 		staying, reached := 0, false // how many replicas are not known to be shutting down, and whether any of them responded
-		for _, id := range o.owner.candidates(o.slot) {
+		for _, id := range o.tier.candidates(o.slot) {
 			if id == replica.ReplicaID() {
 				continue
 			}
 			switch err = o.handOver(ctx, id); {
-			case errors.Is(err, errUnconfirmed) && o.hold.Err() != nil:
+			case errors.Is(err, errUnconfirmed) && o.ownership.Err() != nil:
 				return fmt.Errorf("replica %d: %w", id, err)
-			case err == nil, o.hold.Err() != nil:
+			case err == nil, o.ownership.Err() != nil:
 				return nil
 			}
 			replica.Log.Debug("slot not handed over", "slot", o.slot, "to", id, "err", err)
-			if !errors.Is(err, errDeclined) {
+			if !errors.Is(err, errTargetShuttingDown) {
 				staying, reached = staying+1, reached || !errors.Is(err, errUnreachable)
 			}
 			if err = fmt.Errorf("replica %d: %w", id, err); ctx.Err() != nil {
@@ -145,7 +146,8 @@ func (o *ownedSlot) handOverToAny(ctx context.Context) (err error) {
 			}
 		}
 		hasQuorum := 2*staying > len(replica.Engine(0 /* first Raft group */).Members())
-		timedOut := replica.Uptime()-start >= 2*limits.MinTTLElectionTimeouts*replica.ElectionTimeout
+		minSessionTTL := limits.MinTTLElectionTimeouts * replica.ElectionTimeout
+		timedOut := replica.Uptime()-start >= 2*minSessionTTL
 		switch {
 		case !hasQuorum && (timedOut || !reached):
 			return nil

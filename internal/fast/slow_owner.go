@@ -15,18 +15,19 @@ const connectWakeups, proposalWakeups, handoverWakeups = 4, 8, 24
 // maybeHandOverToFaster hands the slot (a partition of the fast tier) over to a replica with a much shorter scheduling
 // delay, if there is one. A starved owner hands all its slots over concurrently, since a handover mostly waits.
 func (o *ownedSlot) maybeHandOverToFaster() {
-	replica, delays := o.owner.local, o.owner.monitor.Delays
+	replica, delayTracker := o.tier.replica, o.tier.monitor.Delays
 	if replica.Uptime() < o.handoverRetryAt {
 		return
 	}
-	// DutySlots selects slot ownership, as opposed to Raft leadership, as the work to move.
-	targets := delays.TransferTargets(raft.DutySlots, o.owner.candidates(o.slot))
+	// A slow replica can shed two duties, slot ownership and Raft leadership. Ask for the replicas that should take
+	// over the first.
+	targets := delayTracker.TransferTargets(raft.DutySlots, o.tier.candidates(o.slot))
 	if len(targets) == 0 {
 		return
 	}
 	to := targets[o.handoverFailures%len(targets)]
 	replica.Log.Warn("this replica is much slower than another: handing over a slot of the fast tier", "slot", o.slot, "to", to,
-		"delay", proc.RoundForDisplay(delays.Local().Scheduling))
+		"delay", proc.RoundForDisplay(delayTracker.Local().Scheduling))
 	ctx, cancel := replica.Clock.WithTimeout(replica.Ctx, replica.ElectionTimeout+replica.Scheduling.Slack(handoverWakeups))
 	defer cancel()
 	if err := o.handOver(ctx, to); err != nil {
@@ -35,16 +36,16 @@ func (o *ownedSlot) maybeHandOverToFaster() {
 		o.handoverFailures++
 		return
 	}
-	delays.RecordHandover(raft.DutySlots)
+	delayTracker.RecordHandover(raft.DutySlots)
 }
 
 // checkQuorum is a step of a handover. It returns an error if a read barrier in the strict (Raft-replicated) tier
 // fails. A badly starved owner skips the check, because its barrier is slow and the slot is paused meanwhile.
 //
-// Skipping is acceptable because ownership of a slot is a strict lock, for which the target of the handover has just
-// queued. The owner has applied that request, which proves a quorum about as recently as the barrier would.
+// Skipping is acceptable because the handover has just shown a quorum anyway. Ownership of a slot is a strict lock. The
+// target has requested that lock a moment ago, and the owner has seen the request commit.
 func (o *ownedSlot) checkQuorum(ctx context.Context) error {
-	if replica := o.owner.local; replica.Scheduling.Slack(raft.ReadWakeups) > replica.ElectionTimeout {
+	if replica := o.tier.replica; replica.Scheduling.Slack(raft.ReadWakeups) > replica.ElectionTimeout {
 		return nil
 	}
 	return o.strictGroup().ReadBarrier(ctx)

@@ -32,11 +32,11 @@ const LevelForFastTier = 8
 type Tier struct {
 	protocol.Reader // reads the strict tier; Tier overrides the reads that may cover fast names
 
-	strictManager *session.Manager // session manager of the strict tier
-	dialer        func(protocol.SlotHello) link.Dial
-	hostID        func() (sessions.ID, bool)                     // ID of this replica's current run, if slot clients are to expire with it
-	slotClients   [shard.Slots]atomic.Pointer[client.SlotClient] // by slot; nil for a slot that is not in use
-	stats         clientStats
+	strictManager      *session.Manager // session manager of the strict tier
+	dialer             func(protocol.SlotHello) link.Dial
+	replicaIncarnation func() (sessions.ID, bool)                     // the replica's current run, and whether to bind slot clients to it; false on a client
+	slotClients        [shard.Slots]atomic.Pointer[client.SlotClient] // by slot; nil for a slot that is not in use
+	stats              clientStats
 
 	mu           sync.Mutex // guards pendingOpens; acquired before strictManager.Mu
 	pendingOpens [shard.Slots]*pendingOpen
@@ -47,7 +47,7 @@ type Tier struct {
 
 // NewTier returns a Tier without any slot clients. dialer returns the function that connects to a slot's owner.
 func NewTier(m *session.Manager, strict protocol.Reader, dialer func(protocol.SlotHello) link.Dial) *Tier {
-	t := &Tier{Reader: strict, strictManager: m, dialer: dialer, hostID: func() (sessions.ID, bool) { return sessions.ID{}, false }}
+	t := &Tier{Reader: strict, strictManager: m, dialer: dialer, replicaIncarnation: func() (sessions.ID, bool) { return sessions.ID{}, false }}
 	t.shutdownCtx, t.signalShutdown = context.WithCancel(m.Ctx)
 	return t
 }
@@ -72,12 +72,14 @@ func (t *Tier) HasSession(slot int, s *session.Session) bool {
 // Acquire acquires a fast lock for session s, or for the node's default session if s is nil. queued reports whether the
 // request had to wait in the lock's queue.
 func (t *Tier) Acquire(ctx context.Context, s *session.Session, r session.AcquireArgs, wait bool) (h *session.Hold, queued bool, err error) {
-	if len(r.Names) > 0 {
+	if len(r.Names) > 0 { // Names is set only in a request for several locks; any other request has Name
 		return nil, false, check.Invalid("names", fmt.Sprintf("%d names", len(r.Names)),
 			fmt.Sprintf("names that begin with %q must be acquired one by one", shard.FastPrefix))
 	}
 	slot := shard.SlotOf(r.Name)
-	// ParentSession normally returns s. It replaces a nil s with the default session if quotas must count both tiers.
+	// s is normally left as it is, and for a nil s each slot uses a default session of its own. With per-session
+	// quotas, one session must count the locks of both tiers, so ParentSession replaces nil with the strict tier's
+	// default session.
 	if s, err = t.strictManager.ParentSession(ctx, s); err != nil {
 		return nil, false, fmt.Errorf("acquire %s: %w", r.Quoted(), err)
 	}
@@ -111,7 +113,7 @@ func (t *Tier) acquireOnce(
 func (t *Tier) acquireWithClient(
 	ctx context.Context, slot int, s *session.Session, r session.AcquireArgs, wait bool,
 ) (h *session.Hold, queued bool, err error) {
-	err = t.withClient(ctx, slot, func(c *client.SlotClient) (err error) {
+	err = t.withClientRetrying(ctx, slot, func(c *client.SlotClient) (err error) {
 		var child *session.Session
 		if s != nil {
 			if child, err = c.Manager.ChildOf(ctx, s); err != nil {
@@ -124,9 +126,9 @@ func (t *Tier) acquireWithClient(
 	return h, queued, err
 }
 
-// withClient calls fn with this process's client of a slot. It retries with a new client if that one was closed for
-// idleness in the meantime.
-func (t *Tier) withClient(ctx context.Context, slot int, fn func(c *client.SlotClient) error) error {
+// withClientRetrying calls fn with this process's client of a slot. It calls fn again with a new client if that one was
+// closed for idleness in the meantime.
+func (t *Tier) withClientRetrying(ctx context.Context, slot int, fn func(c *client.SlotClient) error) error {
 	for {
 		c, err := t.getClient(ctx, slot)
 		if err != nil {
@@ -156,8 +158,8 @@ func (t *Tier) getClient(ctx context.Context, slot int) (*client.SlotClient, err
 		if c := t.slotClients[slot].Load(); c != nil {
 			return c, nil
 		}
-		const feature = `names that begin with "` + shard.FastPrefix + `"` // quoted in the error if the first Raft group's level is too low
-		if err := t.strictManager.Groups()[0].AwaitLevel(ctx, LevelForFastTier, feature); err != nil {
+		const featureDescription = `names that begin with "` + shard.FastPrefix + `"` // for the error if the feature level is too low
+		if err := t.strictManager.Groups()[0].AwaitLevel(ctx, LevelForFastTier, featureDescription); err != nil {
 			return nil, err
 		}
 		pending := t.startOpen(slot)
@@ -204,7 +206,7 @@ func (t *Tier) startOpen(slot int) *pendingOpen {
 // runClient opens the client of a slot and keeps it until it is idle, it fails, or the node stops.
 func (t *Tier) runClient(slot int, pending *pendingOpen) {
 	m := t.strictManager
-	c, err := client.OpenSlot(m, slot, t.dialer(protocol.SlotHello{Slot: slot}), t.hostID)
+	c, err := client.OpenSlot(m, slot, t.dialer(protocol.SlotHello{Slot: slot}), t.replicaIncarnation)
 	if pending.err = err; err == nil {
 		t.stats.register(c, m)
 	}
@@ -249,7 +251,7 @@ func (t *Tier) AddStatus(s *locktype.Status) {
 
 // CallAdmin sends an operator's command about a fast lock to the owner of the lock's slot.
 func (t *Tier) CallAdmin(ctx context.Context, name string, c wire.Command) error {
-	return t.withClient(ctx, shard.SlotOf(name), func(sc *client.SlotClient) error { return sc.Manager.GroupOf(name).Call(ctx, name, c) })
+	return t.withClientRetrying(ctx, shard.SlotOf(name), func(sc *client.SlotClient) error { return sc.Manager.GroupOf(name).Call(ctx, name, c) })
 }
 
 // Evict force-closes a session, trying each slot that has an owner. At most one slot matches, because a session's ID
@@ -263,7 +265,7 @@ func (t *Tier) Evict(ctx context.Context, c wire.Command) error {
 		if s.Owner == 0 {
 			continue
 		}
-		if err := t.withClient(ctx, s.Slot, func(sc *client.SlotClient) error { return sc.Manager.Evict(ctx, c) }); !errors.Is(err, errs.ErrNotHeld) {
+		if err := t.withClientRetrying(ctx, s.Slot, func(sc *client.SlotClient) error { return sc.Manager.Evict(ctx, c) }); !errors.Is(err, errs.ErrNotHeld) {
 			return err
 		}
 	}

@@ -20,13 +20,13 @@ import (
 // tokens continue without gaps from the token of that hold. The owner reserves tokens before it uses them, by raising
 // the strict group's counter to a ceiling, so a later owner's tokens are higher.
 //
-// Each time also maps to a token (see session.TokenAt). Reservations avoid running ahead of the token for the current
-// time. See docs/design/fast-tier.md, "Tokens".
+// Tokens are also tied to the wall clock: session.TokenAt converts a time to a token. Reservations avoid running ahead
+// of the token for the current time. See docs/design/fast-tier.md, "Tokens".
 const (
-	// EntryTokens bounds the tokens that one log entry needs, besides two for each queued lock request. It allows two
-	// for each command, and four ranges of TokensPerCachedLock. A process that caches a lock gets such a range, to
-	// reacquire the lock locally. One entry may consume three ranges for cached holds that end, and one for a hold that
-	// becomes cached.
+	// EntryTokens bounds the tokens that the commands of one log entry need. Each command may need two. Cached locks
+	// need more: a process that caches a lock gets a range of TokensPerCachedLock tokens, with which it reacquires the
+	// lock locally. If such a hold is lost, the counter skips its whole range. The state machine limits an entry to
+	// skipping three ranges, and a hold that becomes cached needs a fourth.
 	EntryTokens = 2*limits.MaxBatchCommands + 4*wire.TokensPerCachedLock
 	// MinTokenBlock is how many tokens an owner reserves initially, and while its tokens are ahead of the clock.
 	MinTokenBlock = 1 << 13
@@ -39,13 +39,15 @@ type tokenReservation struct {
 
 	ceiling  fencing.Token // highest reserved token; guarded by the state machine's lock
 	lowWater fencing.Token // refill when fewer unused tokens remain; guarded by the state machine's lock
-	refilled chan struct{} // closed when the latest refill has finished; used only by admitEntry, which is serialized
+	refilled chan struct{} // closed when the latest refill has finished; used only by ensureTokensForEntry, which is serialized
 }
 
-// requiredCeiling returns the ceiling that the next entry needs. Each queued request may need two tokens: the entry may
-// grant it, and the new hold may be lost at once. The loss starts a lock delay (a timer that blocks grants), whose ID
-// is a token too. Each client ID assigned counts as a token as well, because the client IDs of a later owner's new
-// table start at the ceiling.
+// requiredCeiling returns the ceiling that the next entry needs. Beyond EntryTokens, each queued request may need two
+// tokens: the entry may grant it, and the new hold may be lost at once. The loss starts a lock delay (a timer that
+// blocks grants), whose ID is a token too.
+//
+// The ceiling must also cover the IDs that the slot has assigned to its clients. An owner that starts with an empty
+// lock table assigns client IDs from the ceiling upward, and must not repeat one.
 func (r *tokenReservation) requiredCeiling(state lockfsm.View) fencing.Token {
 	used := max(state.Token(), r.base+fencing.Token(state.ClientAllocator().Last-r.baseClientID))
 	return used + EntryTokens + 2*fencing.Token(state.Queued())
@@ -65,7 +67,8 @@ func (r *tokenReservation) checkWithinReservation(state lockfsm.View) error {
 // The block has between MinTokenBlock and limits.MaxTokenBlock tokens. It exceeds the minimum only as far as needed+block
 // stays at or below now. If needed is so far ahead that some clock must be wrong, the clock is ignored.
 func blockSize(needed, now fencing.Token) fencing.Token {
-	if needed > now+session.TokensIn(session.TokenHorizon) {
+	const maxPlausibleLead = session.TokenHorizon // a duration
+	if needed > now+session.TokensIn(maxPlausibleLead) {
 		return limits.MaxTokenBlock
 	}
 	return min(max(now, needed+MinTokenBlock)-needed, limits.MaxTokenBlock)
@@ -74,7 +77,7 @@ func blockSize(needed, now fencing.Token) fencing.Token {
 // reserve raises the token counter of the slot's strict group to at least ceiling.
 func (o *ownedSlot) reserve(ctx context.Context, ceiling fencing.Token) error {
 	name := shard.SlotName(o.slot)
-	g := o.owner.local.GroupOf(name)
+	g := o.tier.replica.GroupOf(name)
 	for {
 		var counter fencing.Token
 		if g.Machine.View(func(state lockfsm.View) { counter = state.Token() }); counter >= ceiling {
@@ -82,7 +85,8 @@ func (o *ownedSlot) reserve(ctx context.Context, ceiling fencing.Token) error {
 		}
 		c := wire.Command{Op: wire.AdvanceTokens, Extras: &wire.Extras{Token: ceiling}}
 		if g.FeatureLevel() < wire.LevelForAdvanceTokens { // some replica supports only the older command, which adds to the counter
-			c = wire.Command{Op: wire.ReserveTokens, Extras: &wire.Extras{Total: uint64(min(ceiling-counter, wire.MaxReserve))}}
+			increment := uint64(min(ceiling-counter, wire.MaxReserve))
+			c = wire.Command{Op: wire.ReserveTokens, Extras: &wire.Extras{Total: increment}}
 		}
 		if _, err := g.CallWithReply(ctx, name, c); err != nil {
 			return err
@@ -92,7 +96,7 @@ func (o *ownedSlot) reserve(ctx context.Context, ceiling fencing.Token) error {
 
 // reserveInitialTokens reserves a new owner's first tokens.
 func (o *ownedSlot) reserveInitialTokens(ctx context.Context) error {
-	o.tokens.base, o.tokens.lowWater = o.hold.Token(), MinTokenBlock/2
+	o.tokens.base, o.tokens.lowWater = o.ownership.Token(), MinTokenBlock/2
 	o.tokens.ceiling = o.tokens.base + EntryTokens + MinTokenBlock
 	return o.reserve(ctx, o.tokens.ceiling)
 }
@@ -105,11 +109,11 @@ func (o *ownedSlot) initTokens(fsm *machine.Machine) {
 	})
 }
 
-// admitEntry is called before each entry is applied, never concurrently. It returns an error if no entry may be
-// applied, or a channel to wait on if the entry needs more tokens. That wait is for a strict-tier entry and never for
-// the clock, which would stall renewals too.
-func (o *ownedSlot) admitEntry(fsm *machine.Machine) (wait <-chan struct{}, err error) {
-	if o.hold.Err() != nil {
+// ensureTokensForEntry is called before each entry is applied, never concurrently. It returns an error if no entry may
+// be applied, or a channel to wait on if the entry needs more tokens. That wait is for a strict-tier entry and never
+// for the clock, which would stall renewals too.
+func (o *ownedSlot) ensureTokensForEntry(fsm *machine.Machine) (wait <-chan struct{}, err error) {
+	if o.ownership.Err() != nil {
 		return nil, errNotOwner
 	}
 	r := &o.tokens
@@ -119,7 +123,7 @@ func (o *ownedSlot) admitEntry(fsm *machine.Machine) (wait <-chan struct{}, err 
 	})
 	if needed+low > ceiling && (r.refilled == nil || proc.IsClosed(r.refilled)) {
 		refilled := make(chan struct{})
-		if r.refilled = refilled; !o.owner.local.Go(func() {
+		if r.refilled = refilled; !o.tier.replica.Go(func() {
 			defer close(refilled)
 			o.refill(fsm)
 		}) {
@@ -134,11 +138,11 @@ func (o *ownedSlot) admitEntry(fsm *machine.Machine) (wait <-chan struct{}, err 
 
 // refill raises the ceiling to one block beyond what the next entry needs.
 func (o *ownedSlot) refill(fsm *machine.Machine) {
-	ctx, cancel := o.hold.Context(o.owner.local.Ctx)
+	ctx, cancel := o.ownership.Context(o.tier.replica.Ctx)
 	defer cancel()
 	var needed fencing.Token
 	fsm.View(func(state lockfsm.View) { needed = o.tokens.requiredCeiling(state) })
-	block := blockSize(needed, session.TokenAt(o.owner.local.Clock.Now()))
+	block := blockSize(needed, session.TokenAt(o.tier.replica.Clock.Now()))
 	if o.reserve(ctx, needed+block) == nil {
 		fsm.Update(func() { o.tokens.ceiling, o.tokens.lowWater = max(o.tokens.ceiling, needed+block), block/2 })
 	}

@@ -22,15 +22,15 @@ func With(parent context.Context, h Hold) (ctx context.Context, cancel context.C
 	return &holdContext{Context: inner, parent: parent, hold: h, cancel: cancel, outer: innermostHoldContext(parent)}, cancel
 }
 
-// JoinLoss returns the error for a Do call, which runs a function under a lock, when the lock was lost. ctx is the
-// caller's context, err is the function's result, and lost is the reason for the loss. If the caller has not canceled
-// ctx, a context.Canceled in err was caused by the loss. JoinLoss then marks the error, because errs.Retryable would
-// otherwise take it for the caller's own cancellation and rule out a retry.
+// JoinLoss joins two errors, as errors.Join does, for a Do call whose lock was lost. Do runs a function under a lock.
+// ctx is the caller's context, err is the function's result, and lost is the reason for the loss. If the caller has not
+// canceled ctx, a context.Canceled in err was caused by the loss. JoinLoss then marks the error, because errs.Retryable
+// would otherwise take it for the caller's own cancellation and rule out a retry.
 func JoinLoss(ctx context.Context, err, lost error) error {
 	if errors.Is(err, lost) { // the function returned its context's cause
 		return err
 	}
-	innermostHoldContext(ctx).refresh()
+	innermostHoldContext(ctx).cancelIfHoldEnded()
 	if errors.Is(err, context.Canceled) && !errors.Is(ctx.Err(), context.Canceled) {
 		return errs.CanceledByLoss(err, lost)
 	}
@@ -73,16 +73,16 @@ func (c *holdContext) Err() error {
 	} else {
 		// The loss of an outer hold propagates by ordinary cancellation, so a context.WithoutCancel in between still
 		// shields c from it.
-		c.outer.refresh()
+		c.outer.cancelIfHoldEnded()
 	}
 	return c.Context.Err()
 }
 
-// refresh cancels c and its descendants if its hold, or an outer one, has ended. c may be nil.
-func (c *holdContext) refresh() {
+// cancelIfHoldEnded cancels c and its descendants if its hold, or an outer one, has ended. c may be nil.
+func (c *holdContext) cancelIfHoldEnded() {
 	if c != nil {
-		// Cause calls Err. Unlike Err, it also takes the mutex that a cancellation holds until it has reached all
-		// descendants.
+		// Cause calls c.Err, which does the check. Cause then also waits for the context's mutex, and thus until a
+		// cancellation in progress has reached all descendants.
 		_ = context.Cause(c)
 	}
 }

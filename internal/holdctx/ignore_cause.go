@@ -47,7 +47,8 @@ func awaitOtherCause(ctx context.Context, cause error, returned <-chan struct{})
 	return ctx.Err()
 }
 
-// An settableErrContext is a context whose Err can be set to any error, which package context does not allow.
+// A settableErrContext is a context that is ended by hand, with an Err of the caller's choice. A cancel function from
+// package context could report only Canceled, never DeadlineExceeded.
 type settableErrContext struct {
 	context.Context
 	done chan struct{}

@@ -25,16 +25,16 @@ type Caller struct {
 	// Replica is true if the caller is itself a replica. Replicas are clients of each other for the unreplicated
 	// "fast/" locks, each of which one replica grants from its memory.
 	Replica bool
-	// MaxClients is the maximum number of clients that may be connected to the replica.
+	// MaxClients is the serving replica's limit on all its connected clients. It is passed along with each caller.
 	MaxClients int
-	Quotas     any // a []quorumlock.Quota, shared by all clients with the same Guest key
+	Quotas     any // a []quorumlock.Quota, shared by all clients of one tenant; see Guest
 	// Authorize decides whether the caller may perform an operation. It is application code and may be slow, so it must
 	// be called with no lock held. nil allows everything.
 	Authorize func(ctx context.Context, verb, name string) error
 }
 
-// Guest returns the key under which the caller's usage is counted: its certificate name, or its host if it has none.
-// All clients with the same key form a tenant, and share its limits.
+// Guest returns the caller's tenant key: its certificate name, or its host if it has none. Every caller has one. All
+// clients with the same key form a tenant, and share its limits.
 func (c *Caller) Guest() string { return cmp.Or(c.Name, "at "+c.Host) }
 
 // May calls Authorize. It returns nil if Authorize is not set.

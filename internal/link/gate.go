@@ -48,7 +48,7 @@ type Decision struct {
 // outstanding.
 var ErrTooManyPending = errors.New("too many requests of this client wait for the application's decision")
 
-// NewGate returns a Gate for the caller that works until ctx is done.
+// NewGate returns a Gate for the client c. The Gate works until ctx is done.
 func NewGate(ctx context.Context, c *Caller) *Gate {
 	return &Gate{ctx: ctx, caller: c, sem: make(chan struct{}, maxConcurrentDecisions), decisions: make(map[access]*Decision)}
 }

@@ -41,11 +41,11 @@ type Route struct {
 	Identity  *Identity // nil if the client is not resumable
 }
 
-// Connect is like Open, but takes a Route.
+// Connect creates a client, a *quorumlock.Node without a replica, and returns it once a replica has responded. options
+// is a *quorumlock.Options, whose settings for a replica or for the cluster are ignored.
 var Connect func(ctx context.Context, options any, r Route) (node any, err error)
 
-// Open opens a client, a *quorumlock.Node without a replica, and returns once a replica has responded. options is a
-// *quorumlock.Options, of which only the per-process settings are used. If id is nil, the client cannot be resumed.
+// Open is a shorthand for Connect with a Route that has only an Identity, which may be nil, and a Dial.
 var Open func(ctx context.Context, options any, id *Identity, dial Dial) (node any, err error)
 
 // Serve serves a client over s through the replica of node, a *quorumlock.Node, and returns the reason why the link

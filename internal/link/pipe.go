@@ -19,7 +19,8 @@ var (
 
 // Pipe returns the two ends of an in-memory Stream.
 func Pipe() (client, server Stream) {
-	up, down := newQueue(maxUnread), newQueue(math.MaxInt) // a snapshot of the client's state can be of any size
+	// The queue to the client is unbounded, because the server may send all of the client's locks in one frame.
+	up, down := newQueue(maxUnread), newQueue(math.MaxInt)
 	return &pipeEnd{in: down, out: up}, &pipeEnd{in: up, out: down}
 }
 
@@ -27,24 +28,23 @@ func Pipe() (client, server Stream) {
 type pipeEnd struct{ in, out *queue }
 
 // SetInlineHandler makes a pipe pass the frames that arrive at s to handler, in the sender's goroutine. It takes effect
-// once all earlier frames have been received. Once it has taken effect, InProcessPeer at the other end of the pipe
-// returns the receiver argument. A frame that handler declines is queued for Receive as usual. SetInlineHandler does
-// nothing if s is not a pipe.
-func SetInlineHandler(s Stream, handler func(frame []byte) (handled bool), receiver any) {
+// once all earlier frames have been received. A frame that handler declines is queued for Receive as usual. peer is any
+// object that the other end may call directly; see InProcessPeer. SetInlineHandler does nothing if s is not a pipe.
+func SetInlineHandler(s Stream, handler func(frame []byte) (handled bool), peer any) {
 	if e, ok := asPipeEnd(s); ok {
 		e.in.mu.Lock()
 		defer e.in.mu.Unlock()
-		e.in.handler, e.in.receiver = handler, receiver
+		e.in.handler, e.in.peer = handler, peer
 		e.in.signal()
 	}
 }
 
-// InProcessPeer returns the receiver that the other end of a pipe registered with SetInlineHandler, so that the sender
+// InProcessPeer returns the object that the other end of a pipe registered with SetInlineHandler, so that the sender
 // can call it directly instead of encoding frames. It returns nil if s is not a pipe, before the handler takes effect,
 // and after the pipe is closed.
 func InProcessPeer(s Stream) any {
 	if e, ok := asPipeEnd(s); ok {
-		if peer := e.out.activeReceiver.Load(); peer != nil {
+		if peer := e.out.activePeer.Load(); peer != nil {
 			return *peer
 		}
 	}
@@ -74,15 +74,15 @@ func (e *pipeEnd) Close() {
 
 // A queue buffers the frames of one direction of a pipe.
 type queue struct {
-	mu             sync.Mutex
-	wake           chan struct{} // signals take that the state may have changed
-	frames         [][]byte
-	free           int // remaining capacity in bytes
-	closed         bool
-	handler        func(frame []byte) bool // inline handler, or nil
-	inline         bool                    // handler is in effect: all earlier frames were received
-	receiver       any                     // the object behind handler
-	activeReceiver atomic.Pointer[any]     // receiver, while inline is set; read without mu
+	mu         sync.Mutex
+	wake       chan struct{} // signals take that the state may have changed
+	frames     [][]byte
+	free       int // remaining capacity in bytes
+	closed     bool
+	handler    func(frame []byte) bool // inline handler, or nil
+	inline     bool                    // handler is in effect: all earlier frames were received
+	peer       any                     // the object that InProcessPeer returns
+	activePeer atomic.Pointer[any]     // peer, while inline is set; read without mu
 }
 
 func newQueue(capacity int) *queue { return &queue{wake: make(chan struct{}, 1), free: capacity} }
@@ -123,7 +123,7 @@ func (q *queue) take() ([]byte, bool) {
 		}
 		if q.handler != nil && !q.inline {
 			q.inline = true
-			q.activeReceiver.Store(&q.receiver)
+			q.activePeer.Store(&q.peer)
 		}
 		q.mu.Unlock()
 		<-q.wake
@@ -134,7 +134,7 @@ func (q *queue) close() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.closed = true
-	q.activeReceiver.Store(nil)
+	q.activePeer.Store(nil)
 	q.signal()
 }
 

@@ -6,10 +6,10 @@ import (
 	"strings"
 )
 
-// Address cleans up a host:port that a person has typed or pasted. Like Value, it trims white space and quotes. It also
-// drops a comma left over from copying the address out of a list.
+// Address cleans up a host:port that a person has typed or pasted. It trims white space and quotes, as Value does. It
+// also drops a comma left over from copying the address out of a list.
 func Address(s string) string {
-	if list := List(s); len(list) == 1 {
+	if list := List(s); len(list) == 1 { // List splits at commas and white space, and drops empty items
 		return list[0]
 	}
 	return Value(s)

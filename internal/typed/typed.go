@@ -1,5 +1,6 @@
-// Package typed normalizes input that people type, paste or save. It tolerates quotes that no shell removed, Windows
-// line endings and byte-order marks, and URLs without a scheme.
+// Package typed cleans up hand-typed input: text that people type, paste or save. The name has nothing to do with Go
+// types. The package tolerates quotes that no shell removed, Windows line endings and byte-order marks, and URLs
+// without a scheme.
 //
 // Package remote, which is released as a separate module, imports it, so it must stay backward compatible.
 package typed

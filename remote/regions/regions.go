@@ -47,8 +47,8 @@ func withResumeWait(connect Cluster) Cluster {
 		lifetime, ok := ctx.Value(lifetimeKey{}).(context.Context)
 		if ok && errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, quorumlock.ErrNoQuorum) {
 			// The region is reachable, and the client is waiting for the lease of its previous process to expire. That
-			// may take hours. Each new attempt would take over the old sessions again, which renews their locks and
-			// restarts the wait. So retry once, without a deadline.
+			// may take hours, and every new attempt renews the old locks and restarts the wait. Attempts with a
+			// deadline would therefore never finish. Restart the wait one last time, without a deadline.
 			return connect(lifetime)
 		}
 		return node, err
@@ -305,7 +305,9 @@ func (r *Regions) shutdown(ctx context.Context, region string) error {
 	}
 	done := make(chan error, 1)
 	go func() {
-		n, err := r.node(context.WithoutCancel(ctx), region) // any new attempt gets a canceled context
+		// Wait for an attempt in progress even if ctx is done. A new attempt would get r.lifetime, which Shutdown has
+		// already canceled.
+		n, err := r.node(context.WithoutCancel(ctx), region)
 		if err != nil {
 			done <- nil // the region was never connected
 			return

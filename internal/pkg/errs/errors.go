@@ -19,8 +19,8 @@ var (
 	ErrTickAhead   = errors.New("quorumlock: tick is in the future")
 )
 
-// Losses: a hold (a held lock) or a session ended. The fast tier grants locks from one replica's memory, and retires
-// (closes) idle sessions automatically.
+// Losses: a hold (a held lock) or a session ended. The fast tier grants locks from one replica's memory, and closes
+// idle sessions automatically.
 var (
 	ErrLost           = errors.New("quorumlock: lock lost")
 	ErrSessionExpired = errors.New("quorumlock: session expired")
@@ -36,11 +36,15 @@ var (
 	ErrBusy         = errors.New("quorumlock: busy")
 	ErrQuota        = errors.New("quorumlock: quota exceeded")
 	ErrTransfer     = errors.New("quorumlock: leadership was not transferred")
-	ErrReplicaAlive = errors.New("quorumlock: replica is alive")          // so it cannot be replaced
-	ErrMajority     = errors.New("quorumlock: no majority would be left") // after the membership change
+	ErrReplicaAlive = errors.New("quorumlock: replica is alive")          // a live replica cannot be replaced
+	ErrMajority     = errors.New("quorumlock: no majority would be left") // a membership change would cost the cluster its quorum
 	ErrUnfinished   = errors.New("quorumlock: membership change is not complete")
-	ErrClosed       = raft.ErrClosed
-	ErrRemoved      = raft.ErrRemoved
+)
+
+// This node has stopped: a retry can succeed only on another node.
+var (
+	ErrClosed  = raft.ErrClosed
+	ErrRemoved = raft.ErrRemoved // this replica was removed from the cluster
 )
 
 // Usage and configuration errors: a retry cannot succeed.
@@ -50,14 +54,14 @@ var (
 	ErrDenied      = errors.New("quorumlock: denied")
 	ErrTakenOver   = errors.New("quorumlock: another process has taken over this client's identity")
 	ErrNotMember   = errors.New("quorumlock: no such member")
-	ErrMember      = errors.New("quorumlock: replica cannot be added") // as a member
+	ErrMember      = errors.New("quorumlock: replica cannot be added") // adding this replica as a member was rejected
 	ErrUsedReplica = fmt.Errorf("%w: its id was used before", ErrMember)
-	ErrLastVoter   = errors.New("quorumlock: last voting replica") // so it cannot be removed
+	ErrLastVoter   = errors.New("quorumlock: last voting replica") // the last voter cannot be removed
 	ErrOptions     = errors.New("quorumlock: invalid options")
 	ErrDirectory   = errors.New("quorumlock: directory cannot be used")
-	ErrWiped       = errors.New("quorumlock: directory was wiped under a used replica id") // the data is lost, but the ID has run before
+	ErrWiped       = errors.New("quorumlock: directory was wiped under a used replica id") // a replica that its peers know has restarted with an empty directory
 	ErrMembers     = errors.New("quorumlock: members differ")                              // the configured members contradict the data directory or the peers
 	ErrBackup      = errors.New("quorumlock: backup cannot be used")
-	ErrGroups      = errors.New("quorumlock: number of groups differs") // from that of the data directory or the peers
+	ErrGroups      = errors.New("quorumlock: number of groups differs") // the configured number contradicts the data directory or the peers
 	ErrFormat      = errors.New("quorumlock: unknown or damaged format")
 )

@@ -17,12 +17,19 @@ func Retryable(err error) bool {
 
 var (
 	// permanentErrors rule out a retry, even if the error also matches one of transientErrors.
-	permanentErrors = []error{ErrClosed, ErrTakenOver, ErrRemoved, ErrWiped, ErrFormat, ErrDirectory}
+	permanentErrors = []error{
+		ErrClosed,
+		ErrTakenOver,                      // another process has resumed this client
+		ErrRemoved,                        // this replica was removed from the cluster
+		ErrWiped, ErrFormat, ErrDirectory, // the data is erased or unreadable, or its directory is unusable
+	}
 
 	// transientErrors may clear without intervention, so a retry can succeed.
 	transientErrors = []error{
 		ErrNoQuorum, ErrBusy, ErrQuota, ErrHeld, ErrQueueFull,
-		ErrTransfer, ErrReplicaAlive, ErrMajority, ErrUnfinished, ErrTickAhead,
+		ErrTransfer,                                 // a transfer of Raft leadership failed
+		ErrReplicaAlive, ErrMajority, ErrUnfinished, // a membership change is not safe yet, or not complete yet
+		ErrTickAhead, // a run of a scheduled job was claimed too early
 		ErrLost, ErrMaxHold, ErrRevoked, ErrSessionExpired, ErrSessionClosed,
 		context.DeadlineExceeded,
 	}

@@ -9,9 +9,9 @@ import (
 )
 
 const (
-	// MaxTokenBlock is the most fencing tokens that the owner of a slot reserves in advance. A slot is a partition of the
-	// fast tier, whose locks one replica grants from memory. Each time maps to a token, and tokens should not run ahead
-	// of the token for the current time. So the owner reserves fewer if a full block would pass that token.
+	// MaxTokenBlock is the most fencing tokens that the owner of a slot reserves in advance. A slot is a partition of
+	// the fast tier, whose locks one replica grants from memory. Tokens should not exceed the wall clock, in
+	// microseconds since 1970, so the owner reserves fewer if a full block would.
 	MaxTokenBlock = 1 << 17
 	// MaxRestoredToken is the highest fencing token that a restore accepts. It leaves half of the int64 range free,
 	// because databases keep tokens in signed columns.
@@ -19,14 +19,17 @@ const (
 )
 
 const (
-	// MaxClientTTL is the longest time for which the cluster remembers a client (a process without a replica) that has
-	// no sessions.
+	// MaxClientTTL caps the TTL of the registration of a client (a process without a replica), not that of its
+	// sessions. It is thus the longest time for which the cluster remembers a client that has no sessions.
 	MaxClientTTL = time.Minute
 	// MaxClientSessions is the maximum number of sessions per client.
 	MaxClientSessions = 1 << 16
 	// MaxClientEntry is the maximum size in bytes of a client's log entry. It exceeds MaxBatchBytes because a batch
-	// (the commands of one process in one log entry) is closed only after it has reached that size.
-	MaxClientEntry = MaxBatchBytes + MaxBatchCommands*64 + wire.MaxNames*(wire.MaxName+64)
+	// (the commands of one process in one log entry) is closed only after it has reached that size. Its last command
+	// may have wire.MaxNames lock names of wire.MaxName bytes each.
+	MaxClientEntry = MaxBatchBytes + MaxBatchCommands*encodingOverhead + wire.MaxNames*(wire.MaxName+encodingOverhead)
+	// encodingOverhead is the number of bytes allowed for encoding one command or one name.
+	encodingOverhead = 64
 )
 
 // SlotIdleElectionTimeouts is the idle timeout of the fast tier, in election timeouts. After that time a process closes its
@@ -38,8 +41,8 @@ const (
 	MaxGroups = 64
 	// MaxVoters is the maximum number of replicas that are promoted to voters automatically.
 	MaxVoters = 5
-	// MaxTickAhead is how far the planned time of a job's tick (one scheduled run), as passed to ClaimTime, may be
-	// ahead of the caller's clock.
+	// MaxTickAhead is how far ahead of its own clock a process may claim a tick, one scheduled run of a job. See
+	// quorumlock.Node.ClaimTime.
 	MaxTickAhead = 5 * time.Minute
 )
 
@@ -53,8 +56,8 @@ const (
 )
 
 const (
-	// MinElectionTimeout keeps the election timeout well above the heartbeat interval, the period of Raft's timer and a
-	// typical fsync.
+	// MinElectionTimeout keeps the election timeout well above three durations: the heartbeat interval, the Raft tick
+	// interval, and a typical fsync.
 	MinElectionTimeout = 100 * time.Millisecond
 	// MaxTTL bounds how long a crashed process can keep others waiting.
 	MaxTTL = wire.MaxTTL

@@ -153,7 +153,7 @@ type handler struct {
 	wrap   func(slog.Handler) slog.Handler // applies this handler's attributes or group to the parent's sink
 	sink   slog.Handler                    // set by resolveSink; used only by the writer goroutine
 	// disabledUntil holds, for each of slog's four standard levels, the time since queue.start until which the level is
-	// cached as disabled. It is 0 if the level is enabled or unknown.
+	// cached as disabled. It is 0 if the level is enabled, or if the application's handler has not been asked yet.
 	disabledUntil [4]atomic.Int64
 }
 

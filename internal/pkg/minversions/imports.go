@@ -2,8 +2,9 @@
 
 package minversions
 
-// Each import keeps its module in go.mod, at a version from after the package in the comment was split out of it. An
-// older version would make imports of that package ambiguous.
+// Each import keeps a minimum version of its module in go.mod. Older versions of that module still contain the package
+// named in the trailing comment, which is now in a module of its own. With such a version, an import of that package
+// would be ambiguous.
 import (
 	_ "cloud.google.com/go/civil"                       // cloud.google.com/go/compute/metadata, which golang.org/x/oauth2/google imports
 	_ "github.com/ugorji/go"                            // github.com/ugorji/go/codec, which Gin imports

@@ -10,8 +10,8 @@ import (
 // A Config holds the options that all components of a node share. It is immutable.
 type Config struct {
 	// ReplicaID identifies this process in the cluster. It is 0 for a replica that starts with an empty directory and
-	// learns its ID later (see Env.ReplicaID). A client (a process without a replica) has the number from its first
-	// registration here, even after it has registered again under a new one.
+	// learns its ID later (see Env.ReplicaID). For a client (a process without a replica), it is the first client
+	// number that the cluster assigned. It is not updated if the client later gets a new number.
 	ReplicaID uint64
 
 	Cluster, Owner  string // the cluster's name, and the label that shows this process as the owner of its locks

@@ -16,7 +16,7 @@ func (f *DelayFilter) Median() time.Duration {
 	return max(min(a, b), min(max(a, b), c))
 }
 
-// Upper returns the median or the latest sample, whichever is higher.
+// MaxOfMedianAndLatest returns an estimate that rises with the first high sample, but ignores a single low one.
 func (f *DelayFilter) Upper() time.Duration { return max(f.Median(), f.samples[0]) }
 
 // Max returns the highest of the last three samples.

@@ -29,8 +29,10 @@ func (e *Env) timerLateness(d time.Duration) (mean time.Duration, ok bool) {
 	var sum, peak time.Duration
 	for left := timers - 1; left >= 0; left-- {
 		due := start + interval - time.Duration(left)*denseStep
+		// Publish the due time, so that SchedulingMeter.MaxDelay can tell how overdue the timer is before it fires.
+		// Several Envs share the meter, and due is an uptime of this one.
 		meter.mu.Lock()
-		meter.samplerEnv, meter.samplerDue = e, due // lets MaxDelay see how overdue this timer is, on e's clock
+		meter.samplerEnv, meter.samplerDue = e, due
 		meter.mu.Unlock()
 		if wait := due - e.Uptime(); wait > 0 && !e.Sleep(wait) {
 			return 0, false

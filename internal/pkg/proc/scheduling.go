@@ -8,7 +8,7 @@ import (
 )
 
 // StarvationThreshold is the scheduling delay at which a process is considered starved of CPU. It equals the time slice
-// of Go's scheduler, the delay that one goroutine that never blocks causes on its processor.
+// of Go's scheduler, which is how long one CPU-bound goroutine makes the others on its processor wait.
 const StarvationThreshold = 10 * time.Millisecond
 
 // maxSlack bounds the slack: the time that is added to a timeout for each wait for a processor. If the process is
@@ -25,7 +25,7 @@ type SchedulingMeter struct {
 
 	mu          sync.Mutex    // guards the fields below; no other lock is acquired under it
 	filter      DelayFilter   // the last three scheduling delays
-	recentPeaks DelayFilter   // for each of the last three samples, the worst lateness among its timers
+	recentPeaks DelayFilter   // the worst timer lateness in each of the last three samples; a sample may use several timers
 	samples     int           // number of samples started
 	starved     Hysteresis    // whether the delay has stayed high for SustainTime
 	samplerEnv  *Env          // the Env that is taking a sample, or nil
@@ -58,8 +58,8 @@ func (e *Env) SleepAndSample(d time.Duration) bool {
 	return true
 }
 
-// SustainTime returns how long a delay must persist before the node acts on it or logs a warning. It is two fifths of
-// UnreachableTimeout, which comes to 1.2 s or 1.2 election timeouts, whichever is longer.
+// SustainTime returns how long a delay must persist before the node acts on it or logs a warning. The result is 1.2 s
+// or 1.2 election timeouts, whichever is longer.
 func (e *Env) SustainTime() time.Duration { return e.UnreachableTimeout() * 2 / 5 }
 
 // measureYield yields the processor and returns how long the calling goroutine waited in the global run queue.
@@ -99,9 +99,9 @@ func (m *SchedulingMeter) setSlack(wait time.Duration) {
 // sample yet.
 func (m *SchedulingMeter) Probe() { m.setSlack(m.measureYield()) }
 
-// SampleWeight returns the time that a sample taken after sleeping for interval counts toward SustainTime. median is
-// the median of the last three samples, so two of them were delayed at least that long. Both delays are time in which
-// the process was starved, so both count. A long delay is thus confirmed by fewer samples than a short one.
+// SampleWeight returns how much time one sample counts toward SustainTime: the interval slept, plus twice median, the
+// median delay of the last three samples. The median shows that two samples were delayed at least that long, hence the
+// factor. A long delay is thus confirmed by fewer samples than a short one.
 func SampleWeight(interval, median time.Duration) time.Duration { return interval + 2*median }
 
 // Delays returns a copy of the recent samples.

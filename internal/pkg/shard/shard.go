@@ -17,8 +17,7 @@ const (
 
 	// Slots is the number of slots of the fast tier. It must not change while a cluster runs.
 	Slots = 8
-	// SlotPrefix is the prefix of the ownership locks: a replica owns a slot by holding the lock named SlotName(slot).
-	// These locks manage the fast tier, but are themselves in the strict tier.
+	// OwnershipLockPrefix starts the names of the strict locks that record who owns each slot. See SlotName.
 	SlotPrefix = "fast tier/"
 )
 
@@ -26,8 +25,10 @@ const (
 func IsFast(name string) bool { return strings.HasPrefix(name, FastPrefix) }
 
 // GroupOf returns the index of the Raft group that a name belongs to, out of the given number of groups. The result
-// must never change. The hash is mixed again because a group's lock table uses its low bits to select a page and its
-// high bits to index within the page, and those bits must stay evenly distributed within each group.
+// must never change.
+//
+// Each group's hash table of locks also uses lockfsm.Hash, both its low and its high bits. GroupOf scrambles the hash
+// first, so that those bits stay evenly distributed among the names of one group.
 func GroupOf(name string, groups int) int {
 	mixed := lockfsm.Hash(name) * 0x9e3779b1 // 2^32 divided by the golden ratio
 	return int(uint64(mixed) * uint64(groups) >> 32)

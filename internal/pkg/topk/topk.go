@@ -20,7 +20,8 @@ const (
 	sampleRate = 16
 )
 
-// A Count is the estimated frequency of a name: at most Calls, and at least Calls minus Over.
+// A Count is the estimated frequency of a name. The true number of calls lies between Calls-Over and Calls. The fields
+// must match those of the public locktype.NameCount.
 type Count struct {
 	Name  string
 	Calls uint64 // estimated number of calls of Add with Name
