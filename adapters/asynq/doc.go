@@ -12,9 +12,9 @@
 //
 // At most one task is ever enqueued for each name and planned time, even with clock skew, if the leader dies at that
 // moment, and across restarts. This is enforced by claiming the planned time in the cluster
-// (quorumlock.Node.ClaimTime). Leadership only saves the other replicas the work. No planned time is missed as long as
-// a quorum of replicas is up, a new leader takes over within Options.CatchUp, Redis accepts the task, and the leader
-// does not die between claiming and enqueuing.
+// (quorumlock.Node.ClaimTime). The guarantee does not depend on leadership, which only spares the other replicas from
+// attempting each claim. No planned time is missed as long as a quorum of replicas is up, a new leader takes over
+// within Options.CatchUp, Redis accepts the task, and the leader does not die between claiming and enqueuing.
 //
 // A request whose reply is lost is retried. The script that enqueues the task also stores a receipt in Redis, so the
 // retry enqueues nothing, even if the task has been processed meanwhile. A receipt is a small key,
@@ -43,8 +43,8 @@
 // package registers a placeholder task. Its ID is deliberately blank, so asynq refuses to enqueue it. asynq's
 // PreEnqueueFunc signals that the placeholder is due. This package then computes from the cronspec which times have
 // become due since the last signal, and enqueues the real task for each, with an ID that contains the time. The clock
-// only decides whether a time has passed. Inspector.SchedulerEntries shows when the placeholders are due. There is no
-// history of enqueued tasks.
+// only decides whether a time has passed. Inspector.SchedulerEntries shows when the placeholders are due. asynq's
+// history of each entry's enqueued tasks stays empty, because placeholders are never enqueued.
 //
 // asynq counts "@every" intervals from each scheduler's own start. This package maps them to multiples of the interval
 // since 1970, so there is one task per interval.

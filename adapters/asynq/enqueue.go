@@ -37,13 +37,13 @@ func (s *Scheduler) catchUp() {
 	}
 }
 
-// trigger runs enqueueDue for e. Concurrent calls are coalesced: the first caller loops until no trigger is pending.
+// trigger runs enqueueDue for e. Concurrent calls are coalesced: the first caller loops until no wakeup is pending.
 func (s *Scheduler) trigger(e *entry) {
-	if e.pendingTriggers.Add(1) > 1 {
+	if e.pendingWakeups.Add(1) > 1 {
 		return // the goroutine that is already running will loop again
 	}
-	for seen := int64(1); seen > 0; seen = e.pendingTriggers.Add(-seen) {
-		seen = e.pendingTriggers.Load()
+	for seen := int64(1); seen > 0; seen = e.pendingWakeups.Add(-seen) {
+		seen = e.pendingWakeups.Load()
 		s.enqueueDue(e)
 	}
 }

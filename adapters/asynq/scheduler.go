@@ -48,8 +48,8 @@ type Options struct {
 type Scheduler struct {
 	asynq      *asynq.Scheduler
 	client     *asynq.Client
-	redis      receiptClient // the Redis connections of client; makes a retried enqueue idempotent
-	claimStore once.Register // stores which planned times are claimed; a *quorumlock.Node, or a fake in tests
+	redis      idempotentRedis // the Redis connections of client; a retried enqueue creates no duplicate
+	claimStore once.Register   // the cluster's record of claimed planned times; a *quorumlock.Node, or a fake in tests
 	opts       Options
 	campaign   func(onElected func()) *once.Leader // starts the campaign for leadership
 
@@ -63,13 +63,13 @@ type Scheduler struct {
 
 // An entry is a registered task and its schedule.
 type entry struct {
-	id              string // asynq's entry ID
-	name            string
-	task            *asynq.Task
-	opts            []asynq.Option
-	dueTimes        *once.Diary  // iterator over the planned times, which yields each when it is due
-	claimer         *once.Claims // claims those times in the cluster
-	pendingTriggers atomic.Int64 // calls of trigger that enqueueDue has not served yet
+	id             string // asynq's entry ID
+	name           string
+	task           *asynq.Task
+	opts           []asynq.Option
+	dueTimes       *once.Diary  // iterator over the planned times, which yields each when it is due
+	claimer        *once.Claims // claims those times in the cluster
+	pendingWakeups atomic.Int64 // unhandled signals that a time may be due; one goroutine handles them together
 }
 
 // NewScheduler returns a scheduler that enqueues in the Redis of r. Call Shutdown
@@ -94,7 +94,7 @@ func newScheduler(claimStore once.Register, r asynq.RedisConnOpt, o Options, lea
 	if o.CatchUp <= 0 {
 		o.CatchUp = DefaultCatchUp
 	}
-	s := &Scheduler{claimStore: claimStore, opts: o, campaign: lead, redis: newReceiptClient(r, o.Patience), entries: make(map[*asynq.Task]*entry)}
+	s := &Scheduler{claimStore: claimStore, opts: o, campaign: lead, redis: newIdempotentRedis(r, o.Patience), entries: make(map[*asynq.Task]*entry)}
 	s.client = asynq.NewClientFromRedisClient(s.redis)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	// The user's callbacks are omitted, since asynq would call them for the placeholders.

@@ -1,7 +1,7 @@
 // Package certmagiclock lets all replicas of an application manage the same certificates with
 // github.com/caddyserver/certmagic, and obtain each of them once.
 //
-//	certmagic.Default.Storage = certmagiclock.NewStorage(node, shared) // set this first: renewals use the default
+//	certmagic.Default.Storage = certmagiclock.NewStorage(node, shared) // set first: certificate renewals use Default
 //	config := certmagic.NewDefault()
 //	err := config.ManageAsync(ctx, []string{"app.example.com"})
 //
@@ -9,7 +9,7 @@
 // system. This package replaces only the locks, so that storage needs no working locks of its own.
 //
 // A replica that finds no certificate waits for the lock, and then finds the certificate that another replica has
-// obtained. Renewals work the same way.
+// obtained. Certificate renewals work the same way.
 //
 // # Failure handling
 //
@@ -23,15 +23,16 @@
 // # Keys and certificates match
 //
 // certmagic stores a private key and its certificate as two files, and likewise an ACME account and its key. After a
-// lock is lost, the writes of two replicas may interleave. So each replica reads its first file back after writing the
-// second, and writes both again if the first was replaced. Once both replicas have finished, the files match. This
-// needs no quorum, only a storage whose Load returns the latest Store, as certmagic requires.
+// lock is lost, the writes of two replicas may interleave. So after a replica has written the second file of a pair, it
+// reads the first file back. If another replica has replaced that file, it writes the pair again. Once the replicas
+// have finished, the files match. This needs no quorum, only a storage whose Load returns the latest Store, as
+// certmagic requires.
 //
 // # Limitations
 //
 // A certmagic.Storage cannot write two files atomically. A reader that loads them between the writes gets an error, as
-// during any renewal. If a replica dies or loses access to the storage between the writes, the files may stay
-// mismatched: delete the site's directory, and certmagic obtains a new certificate. An account may also stay mismatched
-// if two goroutines of one process register it through the same Storage, one of them after it has lost the lock. A
-// Storage remembers only the latest account file, and may pair it with the wrong key.
+// during any certificate renewal. If a replica dies or loses access to the storage between the writes, the files may
+// stay mismatched: delete the site's directory, and certmagic obtains a new certificate. An account may also stay
+// mismatched if two goroutines of one process register it through the same Storage, one of them after it has lost the
+// lock. A Storage remembers only the latest account file, and may pair it with the wrong key.
 package certmagiclock

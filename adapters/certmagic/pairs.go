@@ -35,9 +35,9 @@ func matches(pattern, key string) bool {
 // Store reads the first half back, and rewrites both if another writer has replaced it.
 //
 // Two writers can exist after a replica has lost certmagic's lock: that replica, and the next holder of the lock.
-// Checking the lock would not be enough, since a write that passed the check may arrive after the lock is lost. With
-// the read-back, the last write to a pair is always a second half, and its writer has afterward verified its own first
-// half.
+// Checking the lock would not be enough, since a write that passed the check may arrive after the lock is lost. The
+// read-back ensures that both halves end up coming from the same writer: the last write to a pair is always a second
+// half, and its writer then finds its own first half in the storage.
 func (s Storage) Store(ctx context.Context, key string, value []byte) error {
 	first, completes := s.takePendingFile(key, value)
 	if err := s.Storage.Store(ctx, key, value); err != nil {

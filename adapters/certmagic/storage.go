@@ -28,7 +28,8 @@ type Storage struct {
 	certmagic.Storage // stores the certificates
 	node              *quorumlock.Node
 
-	mu *sync.Mutex // a pointer, because Store must keep its value receiver for compatibility
+	// mu is a pointer because the method Store, in pairs.go, has a value receiver, which existing callers rely on.
+	mu *sync.Mutex
 	// holds maps certmagic's lock names to holds (acquired cluster locks), oldest first. A name has several holds only
 	// if all but the last were lost and have not been unlocked yet.
 	holds map[string][]*quorumlock.Hold

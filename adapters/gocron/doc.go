@@ -62,6 +62,6 @@
 // NewJob refuses jobs whose planned times would differ between replicas: gocron.DurationRandomJob, and gocron.DailyJob,
 // WeeklyJob and MonthlyJob with an interval above 1. Unplanned runs, by Job.RunNow or gocron.WithStartImmediately, are
 // skipped, with two exceptions. RunNow may start a planned run that is less than five seconds away, or one that gocron
-// has skipped because of a concurrency limit. An interval job that starts immediately takes the run of the current
-// interval. Use gocron.NewScheduler for jobs that should run on every replica.
+// has skipped because of a concurrency limit. The immediate start of a DurationJob or an "@every" job claims the one
+// run of the current interval. Use gocron.NewScheduler for jobs that should run on every replica.
 package gocronlock

@@ -41,7 +41,7 @@ const (
 // A locker is a scheduler's gocron.Locker. It lets a run proceed only on the replica that claims the run's planned time
 // in the cluster.
 type locker struct {
-	claimStore   once.Register    // stores which runs are claimed; the same as node, or a fake in tests
+	claimStore   once.Register    // the cluster's record of claimed runs; the same as node, or a fake in tests
 	node         *quorumlock.Node // for the locks of singleton jobs
 	clock        clockwork.Clock
 	claimTimeout time.Duration // bounds the wait for the cluster's response to a claim
@@ -59,7 +59,7 @@ type jobState struct {
 	job      job
 	interval time.Duration // for a gocron.DurationJob or "@every"; otherwise 0
 	oneTime  bool          // whether the job is a gocron.OneTimeJob
-	claimer  *once.Claims
+	claimer  *once.Claims  // claims the job's runs
 
 	overlapPolicy overlapPolicy   // what happens to a run while another is in progress
 	singleton     *once.Singleton // the cluster lock that keeps runs from overlapping
@@ -176,9 +176,10 @@ func (js *jobState) dueTime(now, started time.Time) (time.Time, error) {
 	switch {
 	case js.interval > 0: // replicas start at different times, so round down to a time that they share
 		return once.Floor(t, js.interval), nil
-	case js.oneTime || t.Nanosecond() == 0: // calendar schedules plan whole seconds, unlike an immediate start
+	case js.oneTime || t.Nanosecond() == 0: // calendar schedules plan whole seconds
 		return t, nil
 	}
+	// A fraction of a second reveals an unplanned run, started by gocron.WithStartImmediately.
 	return time.Time{}, ErrNotPlanned
 }
 

@@ -60,6 +60,7 @@ func NewScheduler(node *quorumlock.Node, o Options, opts ...gocron.SchedulerOpti
 	return s, nil
 }
 
+// newScheduler implements NewScheduler. claimStore is the cluster's record of claimed runs: a node, or a fake in tests.
 func newScheduler(claimStore once.Register, o Options, opts ...gocron.SchedulerOption) (*scheduler, error) {
 	if o.Clock == nil {
 		o.Clock = clockwork.NewRealClock()

@@ -73,7 +73,8 @@ func (js *jobState) beginRun(ctx context.Context, name string) (gocron.Lock, err
 	case err == nil:
 		return singletonLock(end), nil
 	case js.overlapPolicy == overlapSkips && errors.Is(err, quorumlock.ErrHeld):
-		// An earlier run is still in progress. ErrTaken marks the skipped run as normal, so it is not reported.
+		// An earlier run still holds the lock, so this run is skipped. That is normal: wrapping ErrTaken keeps the
+		// error from being passed to Options.OnError.
 		return nil, fmt.Errorf("%w: %q: %w", ErrTaken, name, err)
 	}
 	return nil, fmt.Errorf("%q: %w", name, err)

@@ -21,13 +21,15 @@
 //
 // A migration marked NO TRANSACTION cannot be rolled back, nor can one in MySQL, which commits at each schema change.
 // If the lock is lost during such a migration, it runs to completion, but is not recorded in goose's version table.
-// This package's provider does not cancel a running statement. So for long migrations, call Up on a plain
-// goose.Provider inside quorumlock.Node.Do, whose context cancels the statement in progress.
 //
-// With goose.WithDisableVersioning, goose offers no hook before a commit, so a migration in progress when the lock is
-// lost is not rolled back. The provider's connection is closed as soon as the loss is detected, after which no
-// transaction or SQL statement starts on it, and the error matches quorumlock.ErrLost. Go migrations without a
-// transaction do not use that connection, and still run. For a rollback, use a plain goose.Provider inside
+// When the lock is lost, this package's provider does not cancel the running statement of any migration. So for long
+// migrations, call Up on a plain goose.Provider inside quorumlock.Node.Do, whose context cancels the statement in
+// progress.
+//
+// With goose.WithDisableVersioning, goose offers no hook before a commit, so a transaction in progress when the lock is
+// lost still commits. Once the loss is detected, the provider closes its connection, which waits for that transaction.
+// No further transaction or SQL statement starts on it, and the error matches quorumlock.ErrLost. Go migrations without
+// a transaction do not use that connection, and still run. For a rollback, use a plain goose.Provider inside
 // quorumlock.Node.Do.
 //
 // The lock is checked just before a migration is committed, and the database does not check a fencing token. A process

@@ -82,7 +82,8 @@ func closeOnLoss(hold *quorumlock.Hold, conn *sql.Conn) {
 }
 
 // SessionUnlock releases the cluster lock. It reports a lost lock only if versioning is disabled, since otherwise
-// guardedStore has already rejected every later migration. An unconfirmed release continues in the background.
+// guardedStore has already failed any migration that tried to record its version after the loss. An unconfirmed release
+// continues in the background.
 func (l *locker) SessionUnlock(ctx context.Context, _ *sql.Conn) error {
 	defer l.mu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, unlockTimeout)

@@ -48,7 +48,7 @@
 // another replica has run meanwhile.
 //
 // The lock does not keep out programs that migrate without Do, such as migrate's own command. On a direct connection,
-// the function that you pass to Do can also take the driver's own lock around its work. It must call Lock and Unlock on
-// the driver that was passed to Do, not on the wrapper that it receives. That keeps such programs out, and also
-// protects against the suspended process.
+// the function that you pass to Do can also take the driver's own lock around its work. Do gives that function a
+// wrapper of the driver, whose Lock and Unlock do not reach the database. So call Lock and Unlock on the original
+// driver, the argument of Do. That keeps such programs out, and also protects against the suspended process.
 package migratelock

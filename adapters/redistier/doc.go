@@ -19,8 +19,8 @@
 // # Guarantees
 //
 //   - One holder at a time, as long as Redis keeps its data.
-//   - A holder detects a loss by its own clock, without a message, before Redis grants the lock to anyone else. Its
-//     clock may run up to one eighth slower than the clock of Redis.
+//   - A holder detects the expiry of its lease by its own clock, without a message, before the lock expires in Redis.
+//     Its clock may run up to one eighth slower than the clock of Redis.
 //   - Waiters are served in arrival order, across all processes. A release passes the lock directly to the next waiter
 //     and notifies it. A waiter whose connection breaks may lose its place.
 //   - If a process dies, its locks are free within the TTL.
@@ -29,13 +29,15 @@
 //
 // A primary acknowledges a lock before its replicas have it. If it then dies, or is partitioned from the replica that
 // is promoted, the new primary grants the lock again while the first holder still has it. The same happens when Redis
-// restarts without its data, or evicts the key: set maxmemory-policy noeviction. The first holder detects the loss at
-// its next renewal, within a quarter of the TTL.
+// restarts without its data, or evicts the key: set maxmemory-policy noeviction. The first holder then learns that it
+// has lost the lock only at its next renewal, within a quarter of the TTL.
 //
 // A fencing token is the time of the grant, in microseconds, by the clock of the Redis machine. So a name's tokens
-// increase, even across a failover, unless a clock is set back or the new primary's clock is behind. A quorumlock
-// cluster starts its tokens at the time of its bootstrap, so they are lower than later tokens from Redis. A database
-// that checks tokens and has seen one from Redis therefore rejects those of an older cluster.
+// increase, even across a failover, unless a clock is set back or the new primary's clock is behind.
+//
+// Take care when you move a lock from Redis to a quorumlock cluster. A cluster's tokens start at the time of its
+// bootstrap. If Redis granted the lock after that bootstrap, its token is higher than the cluster's. A database that
+// has seen that token then rejects the cluster's tokens as stale.
 //
 // # Permissions
 //

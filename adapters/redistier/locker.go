@@ -25,7 +25,8 @@ const minTTL = 100 * time.Millisecond
 
 // Options configure a Locker. The zero value selects the defaults. All processes must use the same TTL and Prefix.
 type Options struct {
-	// TTL bounds how long a lock stays held after its holder has died. At least 100 ms. Default: 10 s.
+	// TTL is the length of a lock's lease. It bounds how long a lock stays held after its holder has died. At least 100
+	// ms. Default: 10 s.
 	TTL time.Duration
 	// Prefix is the prefix of all keys and channels in Redis. Default: "quorumlock:".
 	Prefix string
@@ -153,10 +154,10 @@ func (l *Locker) acquire(ctx context.Context, name string, wait bool) (Hold, err
 			h.releaseInBackground()
 			return nil, err
 		case res.token > 0:
-			if h.activate(res) {
+			if h.activate(res) { // marks the lock as held, and starts renewing it
 				return h, nil
 			}
-			continue // the reply took longer than the lease, or Shutdown has started
+			continue // the reply took so long that the lock may have expired, or Shutdown has started
 		case !wait:
 			return nil, res.heldError(name, nil /* ctxErr */)
 		}

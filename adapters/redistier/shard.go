@@ -18,9 +18,9 @@ import (
 	"github.com/quorumlock/quorumlock/internal/boottime"
 )
 
-// The Lua scripts. KEYS are the lock, an expiring key that holds the holder's request ID, and its wait queue, a set
-// sorted by arrival time. ARGV are the request ID, the TTL in milliseconds, the Prefix and, for an acquire that may
-// queue, "wait". Each script is safe to resend if its reply was lost.
+// The Lua scripts. KEYS[1] is the lock: an expiring key that holds the holder's request ID. KEYS[2] is its wait queue:
+// a set sorted by arrival time. ARGV are the request ID, the TTL in milliseconds, the Prefix and, for an acquire that
+// may queue, "wait". Each script is safe to resend if its reply was lost.
 var (
 	// acquireScript returns the fencing token, which is the time in microseconds, if it grants the lock, and otherwise
 	// the lock's remaining TTL and its holder.
@@ -57,11 +57,12 @@ end
 return held`)
 )
 
-// luaHelpers defines two functions for the scripts. grantToNextWaiter grants the lock to the first waiter whose process
-// receives the notification, drops the waiters before it, and returns its request ID, or false. The first 26 characters
-// of a request ID are the random ID of the process's Locker, which names that process's channel. If the Redis user may
-// not publish, the first waiter gets the lock without a notification, and finds out when the previous lease would have
-// expired. now returns the time in microseconds.
+// luaHelpers defines two functions for the scripts. grantToNextWaiter pops waiters from the queue until it finds one
+// whose process is subscribed, and so receives the notification. It grants the lock to that waiter and returns its
+// request ID, or false if the queue runs out. The first 26 characters of a request ID are the random ID of the
+// process's Locker, which names that process's channel. If the Redis user may not publish, the first waiter gets the
+// lock without a notification, and finds out when the previous lease would have expired. now returns the time in
+// microseconds.
 const luaHelpers = `
 local function grantToNextWaiter()
 	while true do
@@ -216,7 +217,7 @@ func (s *shard) removeWaiter(h *hold) {
 // listen receives grant notifications until ctx ends, and wakes the granted waiters. Notifications are lost while there
 // is no subscription, so each new subscription makes all waiters retry.
 func (s *shard) listen(ctx context.Context) {
-	hooked := rueidis.WithOnSubscriptionHook(ctx, func(rueidis.PubSubSubscription) { s.recordSubscribeResult(nil /* err */) })
+	hooked := rueidis.WithOnSubscriptionHook(ctx, func(rueidis.PubSubSubscription) { s.recordSubscribeAndWakeWaiters(nil /* err */) })
 	retry := time.NewTicker(s.TTL / renewalsPerTTL)
 	defer retry.Stop()
 	defer s.markSubscribeAttempted()
@@ -229,7 +230,7 @@ func (s *shard) listen(ctx context.Context) {
 			}
 		})
 		if isDenied(err) {
-			s.recordSubscribeResult(fmt.Errorf("waiting needs SUBSCRIBE, which Redis refused (the Redis user needs the ACL rules &%s* and +@pubsub): %w", s.Prefix, err))
+			s.recordSubscribeAndWakeWaiters(fmt.Errorf("waiting needs SUBSCRIBE, which Redis refused (the Redis user needs the ACL rules &%s* and +@pubsub): %w", s.Prefix, err))
 		}
 		s.markSubscribeAttempted()
 		select {

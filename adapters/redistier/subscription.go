@@ -7,9 +7,10 @@ import (
 	"github.com/redis/rueidis"
 )
 
-// recordSubscribeResult records the result of an attempt to subscribe to the channel on which Redis announces grants to
-// this process, and wakes all waiters to retry. err is nil unless Redis denied the subscription.
-func (s *shard) recordSubscribeResult(err error) {
+// recordSubscribeAndWakeWaiters records the result of an attempt to subscribe, and wakes all waiters to retry. The
+// subscription is to the channel on which the shard (one Redis primary) announces grants to this process. err is nil
+// unless Redis denied the subscription.
+func (s *shard) recordSubscribeAndWakeWaiters(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.subscribeErr = err
@@ -25,9 +26,9 @@ func isDenied(err error) bool {
 	return ok && (strings.HasPrefix(reply.Error(), "NOPERM") || strings.Contains(reply.Error(), "unknown command"))
 }
 
-// checkSubscribed returns an error if a waiter could not receive its grant notification. It waits for the first attempt
-// to subscribe, because until then a release would skip the waiter. The wait also ends when the Locker shuts down,
-// which aborts that attempt.
+// checkSubscribed returns an error if Redis has denied the subscription, since a waiter would then never be notified of
+// its grant. It waits for the first attempt to subscribe, because until then a release would skip the waiter. The wait
+// also ends when the Locker shuts down, which aborts that attempt.
 func (s *shard) checkSubscribed(ctx context.Context) error {
 	select {
 	case <-s.subscribeAttempted:

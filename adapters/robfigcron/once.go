@@ -87,8 +87,8 @@ func singletonJob(node *quorumlock.Node, name string, j cron.Job, o Options) cro
 	})
 }
 
-// claimWrapper returns a wrapper that runs a job once for each due planned time that this replica claims. claimStore
-// records the claims: it is a *quorumlock.Node, or a fake in tests.
+// claimWrapper returns a wrapper that runs a job once for each due planned time that this replica claims. claimStore is
+// the cluster's record of claimed runs: a *quorumlock.Node, or a fake in tests.
 func claimWrapper(claimStore once.Register, name string, schedule cron.Schedule, o Options) cron.JobWrapper {
 	if schedule == nil {
 		panic("robfigcron: nil schedule")
@@ -115,7 +115,7 @@ func claimWrapper(claimStore once.Register, name string, schedule cron.Schedule,
 		if j == nil {
 			panic("robfigcron: nil job")
 		}
-		dueTimes := once.NewDiary(times, now(), maxLateness)
+		dueTimes := once.NewDiary(times, now(), maxLateness) // yields each planned time once, when it is due
 		return cron.FuncJob(func() {
 			for _, planned := range dueTimes.Due(now()) {
 				won, err := claimer.Claim(context.Background(), planned)

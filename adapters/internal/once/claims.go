@@ -12,9 +12,9 @@ type Register interface {
 	ClaimTime(ctx context.Context, job string, planned time.Time) (bool, error)
 }
 
-// Claims is the claimer for one job: it reserves planned times for this replica, so that only one replica runs each. It
-// sends one claim at a time. Claiming a time also claims all earlier times, so a replica must get the result for one
-// before it claims the next. It is safe for concurrent use.
+// Claims sends the claims for one job, one at a time. A claim reserves a planned time for this replica, so that no
+// other replica runs it. Claiming a time also claims all earlier times, so a replica must get the result for one before
+// it claims the next. It is safe for concurrent use.
 type Claims struct {
 	store   Register
 	job     string
@@ -31,8 +31,8 @@ func NewClaims(r Register, job string, timeout time.Duration) *Claims {
 
 // Claim reports whether the caller won the run planned for the given time. Run the job only if it returns true and no
 // error: after an error the run may belong to another replica, or be claimed with no replica running it. The error
-// matches quorumlock.ErrTickAhead if this time, or the last claimed time, is far in the future, which means that the
-// clock of the replica that chose it was wrong.
+// matches quorumlock.ErrTickAhead (quorumlock calls a planned time a tick) if this time, or the last claimed time, is
+// far in the future. The replica that chose that time had a wrong clock.
 func (c *Claims) Claim(ctx context.Context, planned time.Time) (bool, error) {
 	select {
 	case <-c.sem:

@@ -30,8 +30,9 @@ func NewSingleton(node *quorumlock.Node, job string, timeout time.Duration, onLo
 // singletonLock returns the name of a job's lock. It normally starts with the job's name, since permissions and quotas
 // apply by prefix. It differs from the job's name, since the job may take a lock of that name itself.
 func singletonLock(job string) string {
-	// The lock must stay out of the fast tier, whose locks are not replicated. That tier reserves the prefixes "fast/"
-	// and "fast tier/". The suffix has no slash, so that a job named "fast" does not produce such a prefix.
+	// The lock must stay out of the fast tier, whose locks are not replicated. That tier reserves two prefixes:
+	// FastPrefix ("fast/") for its locks, and "fast tier/" for internal use. The suffix has no slash, so that a job
+	// named "fast" does not produce such a prefix.
 	const suffix = "#singleton"
 	head := job
 	if strings.HasPrefix(job, quorumlock.FastPrefix) || strings.HasPrefix(job, "fast tier/") {
