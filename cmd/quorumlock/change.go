@@ -40,7 +40,7 @@ var (
 )
 
 func (t *tool) forceRelease() func(context.Context, []string) error {
-	runAction := t.prepareAdminAction()
+	runAction := t.addAdminFlags()
 	return func(ctx context.Context, args []string) error {
 		if len(args) == 1 {
 			return fmt.Errorf("%w: which hold? quorumlock lock %s shows the tokens", errUsage, shellQuote(args[0]))
@@ -50,21 +50,21 @@ func (t *tool) forceRelease() func(context.Context, []string) error {
 }
 
 func (t *tool) yield() func(context.Context, []string) error {
-	runAction := t.prepareAdminAction()
+	runAction := t.addAdminFlags()
 	return func(ctx context.Context, args []string) error { return runAction(ctx, yieldAction, args) }
 }
 
 func (t *tool) closeSession() func(context.Context, []string) error {
-	runAction := t.prepareAdminAction()
+	runAction := t.addAdminFlags()
 	return func(ctx context.Context, args []string) error { return runAction(ctx, closeSessionAction, args) }
 }
 
-// prepareAdminAction registers the flags shared by the commands that modify the cluster, and returns a function that
+// addAdminFlags registers the flags shared by the commands that modify the cluster, and returns a function that
 // performs an action with the given positional arguments.
-func (t *tool) prepareAdminAction() func(context.Context, adminAction, []string) error {
+func (t *tool) addAdminFlags() func(context.Context, adminAction, []string) error {
 	t.addDashboardFlags()
 	by := t.flags.String("by", defaultActor(), "your `name`, shown to the affected holder and to the application that serves the dashboard")
-	reason := t.flags.String("reason", "by quorumlock "+t.flags.Name(), "the reason, which they also see")
+	reason := t.flags.String("reason", "by quorumlock "+t.flags.Name(), "the reason, shown to the affected holder and to the application that serves the dashboard")
 	return func(ctx context.Context, a adminAction, args []string) error {
 		if len(args) != len(a.params) {
 			return fmt.Errorf("%w: %s requires %s", errUsage, a.name, strings.ToUpper(strings.Join(a.params, " ")))
@@ -82,12 +82,12 @@ func (t *tool) prepareAdminAction() func(context.Context, adminAction, []string)
 
 // members implements "quorumlock members", which lists the replicas or changes the membership.
 func (t *tool) members() func(context.Context, []string) error {
-	runAction := t.prepareAdminAction()
+	runAction := t.addAdminFlags()
 	wait := t.flags.Duration("wait", 10*time.Minute, "wait at most this long for the change to be complete")
 	yes := t.flags.Bool("yes", false, "remove a live replica without asking")
 	return func(ctx context.Context, args []string) error {
 		if len(args) == 0 {
-			return ifNoError(t.dashboardAPI.init(), func() error { return t.showMembers(ctx) })
+			return firstError(t.dashboardAPI.init(), func() error { return t.showMembers(ctx) })
 		}
 		at := slices.IndexFunc(memberActions, func(a adminAction) bool { return a.name == args[0] })
 		if at < 0 {
@@ -108,7 +108,7 @@ func (t *tool) members() func(context.Context, []string) error {
 // a group, or has sessions (those of a dead replica expire soon).
 func (t *tool) confirmRemoveLive(ctx context.Context, id string) error {
 	var c api.Cluster
-	err := ifNoError(t.dashboardAPI.init(), func() error { return t.readMembers(ctx, &c) })
+	err := firstError(t.dashboardAPI.init(), func() error { return t.readMembers(ctx, &c) })
 	at := slices.IndexFunc(c.Members, func(m api.Member) bool {
 		return strconv.FormatUint(m.Replica, 10) == id && (m.Reachable != nil && *m.Reachable || len(m.Leads) > 0 || m.Sessions != nil && *m.Sessions > 0)
 	})
@@ -116,7 +116,7 @@ func (t *tool) confirmRemoveLive(ctx context.Context, id string) error {
 		return err
 	}
 	m := c.Members[at]
-	fmt.Fprintf(t.errOut, "Replica %s is alive (%s, %s holds). If you remove it, its process loses its holds, and cannot come back under this id.\nRemove it? [y/N] ",
+	fmt.Fprintf(t.errOut, "Replica %s is alive (%s, %s holds). If you remove it, its process loses its holds, and cannot rejoin under this id.\nRemove it? [y/N] ",
 		id, formatRole(c, m), formatCount(m.Holds))
 	answer := make(chan string, 1)
 	go func() {
@@ -144,7 +144,8 @@ func (t *tool) performAction(ctx context.Context, a adminAction, fields map[stri
 		return err
 	}
 	for lastProgress := ""; ; {
-		var result api.Done // has the action's name in Done if it is complete, and its progress in Waiting if not
+		// The dashboard sets either result.Done, to the name of the completed action, or result.Waiting, to its progress.
+		var result api.Done
 		if err := t.dashboardAPI.tryEach(ctx, func(u *url.URL) error { return t.dashboardAPI.postAction(ctx, u, a.path, body, &result) }); err != nil {
 			if lastProgress != "" {
 				err = fmt.Errorf("%w (%s)", err, lastProgress)
@@ -210,7 +211,8 @@ func (t *tool) showMembers(ctx context.Context) error {
 	}
 	var rows []string
 	for _, m := range c.Members {
-		rows = append(rows, formatCells(m.Replica, m.Address, m.Zone, formatRole(c, m), formatLevel(m), formatCount(m.Sessions), formatCount(m.Holds), formatCount(m.Waits), formatCount(m.Clients), m.Trouble))
+		connError := m.Trouble
+		rows = append(rows, formatCells(m.Replica, m.Address, m.Zone, formatRole(c, m), formatLevel(m), formatCount(m.Sessions), formatCount(m.Holds), formatCount(m.Waits), formatCount(m.Clients), connError))
 	}
 	if err := t.printTable("REPLICA\tADDRESS\tZONE\tROLE\tLEVEL\tSESSIONS\tHOLDS\tWAITS\tCLIENTS\tERROR", rows...); err != nil {
 		return err

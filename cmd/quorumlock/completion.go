@@ -55,10 +55,13 @@ func complete(ctx context.Context, words []string, out io.Writer) {
 		}
 		return
 	}
+	// Set up an invocation of the subcommand only to parse its flags, without output and without running it.
 	t, _ := newTool(commands[findCommand(earlierWords[0])], io.Discard, io.Discard)
 	args, err := t.parseArgs(earlierWords[1:])
 	switch {
-	case err != nil, earlierWords[0] == "run" && len(args) > 1: // a flag value, or the child command of "run"
+	case err != nil, earlierWords[0] == "run" && len(args) > 1:
+		// Leave the word to the shell. Parsing fails if the last flag lacks its value, and then word is that value.
+		// After the lock name of "run", word belongs to the child command.
 	case strings.HasPrefix(word, "-"):
 		dashes := word[:len(word)-len(strings.TrimLeft(word, "-"))]
 		t.flags.VisitAll(func(f *flag.Flag) {

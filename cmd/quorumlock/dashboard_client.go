@@ -60,7 +60,7 @@ func (dc *dashboardClient) init() (err error) {
 	if dc.endpoints, err = dc.parseEndpoints(); err != nil {
 		return err
 	}
-	// typed.Value strips the white space and quotes that hand-typed input may have.
+	// Headers are typed by hand, so strip stray white space and quotes.
 	if env := typed.Value(os.Getenv(headerVar)); len(dc.headers) == 0 && env != "" {
 		dc.headers = []string{env}
 	}
@@ -152,7 +152,7 @@ func (dc *dashboardClient) decode(base *url.URL, resp *http.Response, into any) 
 	defer func() { _ = resp.Body.Close() }()
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseSize))
 	if err == nil {
-		err = json.Unmarshal(typed.Text(body), into) // Text converts to UTF-8 without a byte-order mark
+		err = json.Unmarshal(typed.Text(body), into) // tolerates a byte-order mark and UTF-16
 	}
 	if err != nil {
 		return fmt.Errorf("%s: not a quorumlock dashboard: %w", base.Redacted(), err)

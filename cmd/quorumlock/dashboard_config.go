@@ -14,7 +14,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/typed"
 )
 
-// parseEndpoints returns the dashboard URLs from the -url flags or, if there are none, from the environment.
+// parseEndpoints returns the dashboard URLs from the -url flags or, if there are none, from the environment. Package
+// typed cleans up input that a person has typed or edited.
 func (dc *dashboardClient) parseEndpoints() (list []*url.URL, err error) {
 	given := dc.urls
 	if strings.Join(given, "") == "" {
@@ -25,7 +26,7 @@ func (dc *dashboardClient) parseEndpoints() (list []*url.URL, err error) {
 		scheme = "https"
 	}
 	for _, s := range splitAddresses(given) {
-		u, err := typed.URL(s, scheme) // lenient parser for hand-typed URLs; scheme is the default
+		u, err := typed.URL(s, scheme) // scheme is the default
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w, like http://host:8080/quorumlock/", errUsage, err)
 		}
@@ -39,14 +40,15 @@ func (dc *dashboardClient) parseEndpoints() (list []*url.URL, err error) {
 	return list, nil
 }
 
-// splitAddresses splits lists of URLs at commas and white space, but allows spaces in a path. An entry stays whole if
-// its first word has a slash and a later word has no colon, and so is neither a URL nor a host:port. Without this rule,
-// the rest of the path would be mistaken for a host, which would then receive the credentials.
+// splitAddresses splits lists of URLs into entries at commas and newlines, and then each entry into words at white
+// space. An entry is not split if it looks like one URL with a space in its path: its first word has a slash, and some
+// later word has no colon, which any URL or host:port would have. Without this rule, the rest of the path would be
+// mistaken for a host, which would then receive the credentials.
 func splitAddresses(lists []string) (all []string) {
 	for _, list := range lists {
 		bare := typed.Value(typed.UnwrapList(list)) // without enclosing brackets, quotes and white space
 		for entry := range strings.FieldsFuncSeq(bare, func(r rune) bool { return r == ',' || r == '\n' }) {
-			words := typed.List(entry)
+			words := typed.List(entry) // splits at white space
 			if len(words) > 1 && slices.ContainsFunc(words[1:], func(w string) bool { return !strings.Contains(w, ":") }) && strings.Contains(words[0], "/") {
 				words = []string{entry}
 			}

@@ -13,7 +13,7 @@ import (
 
 // normalizeCluster translates between the two forms of cluster.json, so that c has both. The deprecated form describes
 // one Raft group, in Leader, Term, Applied, Locks, Token, Member.Leader and Member.NoVote. The current form has Groups,
-// Member.Leads and Member.NeverPromote. Two earlier releases send only one form: release a7f6501 the deprecated form, and
+// Member.Leads and Member.NonVoting. Two earlier releases send only one form: release a7f6501 the deprecated form, and
 // the later release cee3eef the current form.
 func normalizeCluster(c *api.Cluster) {
 	if len(c.Groups) == 0 {

@@ -133,17 +133,17 @@ func (l *lease) nextPing() api.HoldMessage {
 // pingDue reports whether to send another ping. Ten are sent per lease.
 func (l *lease) pingDue() bool { return boottime.Now() >= l.lastPingAt+l.length/10 }
 
-// recordResponse records a response to a ping and returns the time at which the ping was sent. The latest ping may get
-// two responses: one while waiting, and one when the lock is granted.
-func (l *lease) recordResponse(ping uint64) (at time.Duration, ok bool) {
+// ackPing records a response to a ping, forgets earlier pings, and returns the time at which the ping was sent. The
+// latest ping may get two responses: one while waiting, and one when the lock is granted.
+func (l *lease) ackPing(ping uint64) (sentAt time.Duration, ok bool) {
 	l.lastResponseAt = boottime.Now()
-	at, ok = l.sentAt[ping]
+	sentAt, ok = l.sentAt[ping]
 	for n := range l.sentAt {
 		if n < ping {
 			delete(l.sentAt, n)
 		}
 	}
-	return at, ok
+	return sentAt, ok
 }
 
 // sigkillDeadline returns the time at which the child must be killed. The remaining quarter of the lease allows for

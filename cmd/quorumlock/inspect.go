@@ -120,7 +120,7 @@ func (t *tool) explainRestore() func(context.Context, []string) error {
 		}
 		_, err = fmt.Fprintf(t.out, `
 The backup is valid. To restore it, stop every process of the old cluster. Then start each replica with
-these Options: an empty directory in Dir; either Peers or the complete Members; a new Cluster name; and
+these Options: an empty directory in Dir; all replicas listed in Peers or in Members; a new Cluster name; and
 Options.Restore set to the path of a copy of this file (the replicas compare checksums). See docs/OPERATIONS.md.
 `)
 		return err

@@ -11,15 +11,16 @@ import (
 // record of a job. A tick is the number of one run of a job, usually its planned time. A process claims a tick to
 // reserve that run, and the cluster records the last claimed tick of each job.
 func (t *tool) jobs() func(context.Context, []string) error {
-	runAction := t.prepareAdminAction()
+	runAction := t.addAdminFlags()
 	show := listCommand(t, "jobs.json" /* URL path */, "prefix" /* query parameter */, "NAME\tLAST TICK\tCLAIMED BY\tAGE\tSTUCK FOR",
 		func(p api.Jobs) ([]api.Job, string) { return p.Jobs, p.Next },
 		func(j api.Job) string {
-			stuckFor := ""   // how much longer the job stays blocked
-			if j.Ahead > 0 { // a wrong clock claimed a tick in the future, which blocks all runs until then
-				stuckFor = j.Ahead.Round(time.Second).String()
+			timeUntilUnblocked := "" // the column STUCK FOR
+			// Ahead is how far in the future the claimed tick is. A wrong clock causes that, and blocks all runs until then.
+			if j.Ahead > 0 {
+				timeUntilUnblocked = j.Ahead.Round(time.Second).String()
 			}
-			return formatCells(shellQuote(j.Name), j.Tick, processName(j.Replica, j.Client), formatAge(j.ClaimedAt), stuckFor)
+			return formatCells(shellQuote(j.Name), j.Tick, processName(j.Replica, j.Client), formatAge(j.ClaimedAt), timeUntilUnblocked)
 		})
 	return func(ctx context.Context, args []string) error {
 		if len(args) > 0 && args[0] == forgetJobAction.name {

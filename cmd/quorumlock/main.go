@@ -81,7 +81,7 @@ var commands = []command{
 	{"backup", "FILE|-", "write a backup of the cluster, or of a stopped replica", "backup - | gzip >locks.gz", (*tool).backup},
 	{"restore", "FILE|-", "verify a backup, and explain how to start a new cluster from it", "restore locks.backup", (*tool).explainRestore},
 	{"run", "NAME -- COMMAND [ARG]...", "run a command while holding a lock",
-		"run -wait 1m backup/nightly -- pg_dump -f /backup/db.sql mydb", (*tool).run},
+		"run -wait 1m backup/nightly -- pg_dump -f /backup/db.sql mydb", (*tool).prepareRun},
 	{"completion", "bash|fish|zsh", "print the script that completes command lines in a shell", "completion bash", (*tool).completion},
 	{"version", "", "the version of this tool", "version", (*tool).version},
 }
@@ -101,7 +101,7 @@ func withCommandFirst(args []string) []string {
 // moveCommand is like withCommandFirst, but also returns an error if one of the leading flags has an invalid value.
 func moveCommand(args []string) ([]string, error) {
 	t := &tool{flags: flag.NewFlagSet("", flag.ContinueOnError)}
-	t.prepareAdminAction() // only to register the shared flags, such as -url, -json and -reason
+	t.addAdminFlags() // the shared flags, such as -url, -json and -reason
 	p := newFlagParser(t.flags, io.Discard)
 	if p.Parse(args) != nil || p.NArg() == 0 {
 		return args, p.badValue
@@ -111,7 +111,8 @@ func moveCommand(args []string) ([]string, error) {
 }
 
 func main() {
-	// Stay on the main thread, which lives as long as the process. See startChild.
+	// Stay on the main thread, which lives as long as the process. On Linux, the child of "run" is killed when the
+	// thread that started it exits.
 	runtime.LockOSThread()
 	args := withCommandFirst(os.Args[1:])
 	ctx, stop := context.Background(), func() {}
@@ -179,7 +180,7 @@ func runCommand(ctx context.Context, c command, args []string, out, errs io.Writ
 		err = do(ctx, args)
 	}
 	if t.dashboardAPI.stale.Load() {
-		fmt.Fprintln(errs, "warning: no quorum. Showing the replica's last known state, which may be stale. The fast tier is not shown.")
+		fmt.Fprintln(errs, "warning: no quorum. Showing the replica's last known state, which may be stale. Unreplicated locks (fast/...) are not shown.")
 	}
 	if err == nil {
 		return 0

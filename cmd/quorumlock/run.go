@@ -49,7 +49,8 @@ type runner struct {
 	ticker       *time.Ticker // drives pings and lease checks
 }
 
-func (t *tool) run() func(context.Context, []string) error {
+// prepareRun registers the flags of "quorumlock run", and returns the function that runs it.
+func (t *tool) prepareRun() func(context.Context, []string) error {
 	t.dashboardAPI.addFlags(t.flags)
 	r := &runner{t: t, signals: make(chan os.Signal, 8)}
 	t.flags.DurationVar(&r.wait, "wait", 0, "give up if the lock is not granted in this time; 0 waits indefinitely")
@@ -125,7 +126,7 @@ func (r *runner) checkPermitFlags() error {
 // main acquires the lock, runs the child, and returns the exit code.
 func (r *runner) main(ctx context.Context, args []string) (code int, err error) {
 	args, err = r.parseArgs(args)
-	if err := ifNoError(err, r.t.dashboardAPI.init); err != nil {
+	if err := firstError(err, r.t.dashboardAPI.init); err != nil {
 		return exitNotStarted, err
 	}
 	path, err := exec.LookPath(args[0])
@@ -224,16 +225,17 @@ func (r *runner) waitForGrant() error {
 			if !ok {
 				return r.conn.err
 			}
-			pingSentAt, isKnownPing := r.lease.recordResponse(resp.Ping)
+			pingSentAt, isKnownPing := r.lease.ackPing(resp.Ping)
+			heldByOthers, retryable := resp.Held, resp.Again
 			switch {
 			case resp.State == api.HoldHeld && isKnownPing:
 				r.lease.confirmedAt, r.token = pingSentAt, resp.Token
 				if boottime.Now() < r.lease.sigtermDeadline() {
 					return nil
 				}
-			case resp.State == api.HoldRefused && resp.Held: // others hold the lock
+			case resp.State == api.HoldRefused && heldByOthers:
 				return permanentError{&exitError{exitNotAcquired, errors.New(truncate(resp.Error))}}
-			case resp.State == api.HoldRefused && !resp.Again: // a retry cannot succeed
+			case resp.State == api.HoldRefused && !retryable:
 				return permanentError{errors.New(truncate(resp.Error))}
 			case resp.State == api.HoldRefused, resp.State == api.HoldLost:
 				return errors.New(truncate(resp.Error))

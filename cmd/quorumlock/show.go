@@ -20,8 +20,8 @@ func (t *tool) addDashboardFlags() {
 	t.flags.BoolVar(&t.json, "json", false, "print JSON: see docs/CLI.md")
 }
 
-// ifNoError returns err if it is not nil, and otherwise the result of next.
-func ifNoError(err error, next func() error) error {
+// firstError returns err if it is not nil, and otherwise the result of next.
+func firstError(err error, next func() error) error {
 	if err != nil {
 		return err
 	}
@@ -41,7 +41,7 @@ func listCommand[P, T any](t *tool, path, searchParam, head string, split func(P
 		if *limit < 0 {
 			err = fmt.Errorf("%w: -limit is %d: must be positive, or 0 for all", errUsage, *limit)
 		}
-		if err := ifNoError(err, t.dashboardAPI.init); err != nil {
+		if err := firstError(err, t.dashboardAPI.init); err != nil {
 			return err
 		}
 		out, more := &listing[T]{t: t, formatRow: formatRow, rows: []string{head}}, true
@@ -98,12 +98,12 @@ func (t *tool) clients() func(context.Context, []string) error {
 	return listCommand(t, "clients.json", "owner", "OWNER\tCLIENT\tREPLICA\tCONNECTED FOR\tRENEWED\tSESSIONS\tHOLDS\tWAITS",
 		func(p api.Clients) ([]api.Client, string) { return p.Clients, p.Next },
 		func(c api.Client) string {
-			replica := ""
+			clientID, replica := c.Client, "" // replica is the one that the client is connected to
 			if c.Replica != 0 {
 				replica = fmt.Sprint(c.Replica)
 			}
 			connectedFor := formatAge(c.LinkedAt)
-			return formatCells(c.Owner, c.Client, replica, connectedFor, formatAge(c.RenewedAt), c.Sessions, c.Holds, c.Waits)
+			return formatCells(c.Owner, clientID, replica, connectedFor, formatAge(c.RenewedAt), c.Sessions, c.Holds, c.Waits)
 		})
 }
 
@@ -142,7 +142,7 @@ func (t *tool) lock() func(context.Context, []string) error {
 	t.addDashboardFlags()
 	return func(ctx context.Context, args []string) error {
 		name, err := requiredArg(args, "which lock?")
-		if err := ifNoError(err, t.dashboardAPI.init); err != nil {
+		if err := firstError(err, t.dashboardAPI.init); err != nil {
 			return err
 		}
 		var l api.Lock
@@ -171,8 +171,8 @@ func (t *tool) lock() func(context.Context, []string) error {
 	}
 }
 
-// processName names the replica or client (a process without a replica) that owns a session or a hold. The API reports
-// the ID of either kind in a field named Replica, next to a boolean named Client.
+// processName names the replica or client (a process without a replica) that owns a session or a hold. For these, the
+// API reports the ID of either kind in a field named Replica, next to a boolean named Client.
 func processName(id uint64, isClient bool) string {
 	if isClient {
 		return fmt.Sprintf("client %d", id)
@@ -185,7 +185,7 @@ func processName(id uint64, isClient bool) string {
 func (t *tool) busiest() func(context.Context, []string) error {
 	t.addDashboardFlags()
 	return func(ctx context.Context, args []string) error {
-		if err := ifNoError(rejectArgs(args), t.dashboardAPI.init); err != nil {
+		if err := firstError(rejectArgs(args), t.dashboardAPI.init); err != nil {
 			return err
 		}
 		type name struct {

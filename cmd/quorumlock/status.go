@@ -23,7 +23,7 @@ type replicaStatus struct {
 func (t *tool) status() func(context.Context, []string) error {
 	t.addDashboardFlags()
 	return func(ctx context.Context, args []string) error {
-		if err := ifNoError(rejectArgs(args), t.dashboardAPI.init); err != nil {
+		if err := firstError(rejectArgs(args), t.dashboardAPI.init); err != nil {
 			return err
 		}
 		all := make([]replicaStatus, len(t.dashboardAPI.endpoints))
@@ -39,12 +39,12 @@ func (t *tool) status() func(context.Context, []string) error {
 			})
 		}
 		wg.Wait()
-		compareClusters(all)
+		fillOtherClusters(all)
 		show := func() error { return t.showStatus(all) }
 		if t.json {
 			show = func() error { return t.printJSON(all) }
 		}
-		return ifNoError(show(), func() error { return cmp.Or(checkSingleCluster(all), healthError(all)) })
+		return firstError(show(), func() error { return cmp.Or(checkSingleCluster(all), healthError(all)) })
 	}
 }
 
@@ -94,12 +94,12 @@ func (t *tool) showStatus(all []replicaStatus) error {
 	}
 	err := t.printTable("URL\tREPLICA\tHEALTH\tLEADER\tTERM\tAPPLIED\tLOCKS\tTOKEN", rows...)
 	if err == nil {
-		err = ifNoError(t.warn("different clusters: ", describeDifferences(all)), func() error { return t.printWarnings(all) })
+		err = firstError(t.warn("different clusters: ", otherClusterWarnings(all)), func() error { return t.printWarnings(all) })
 	}
 	if err == nil && len(groups) > 0 {
 		err = t.printTable("\nURL\tGROUP\tQUORUM\tLEADER\tTERM\tAPPLIED\tLOCKS\tTOKEN", groups...)
 	}
-	return ifNoError(err, func() error { return t.printSlots(all) })
+	return firstError(err, func() error { return t.printSlots(all) })
 }
 
 // singleGroupCells returns the table cells for a cluster's only Raft group, the last of which is the latest fencing

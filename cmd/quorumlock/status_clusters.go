@@ -9,8 +9,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
 
-// compareClusters fills each status's OtherClusters with the URLs that belong to a different cluster.
-func compareClusters(all []replicaStatus) {
+// fillOtherClusters fills each status's OtherClusters with the URLs that belong to a different cluster.
+func fillOtherClusters(all []replicaStatus) {
 	for i := range all {
 		s := &all[i]
 		for _, other := range all {
@@ -44,9 +44,9 @@ func maybeSameMember(m, n api.Member) bool {
 	return m.Replica == n.Replica && (m.Address == "" || n.Address == "" || hostport.Same(m.Address, n.Address))
 }
 
-// describeDifferences returns warnings that name the URLs of different clusters. URLs with the same OtherClusters share
+// otherClusterWarnings returns warnings that name the URLs of different clusters. URLs with the same OtherClusters share
 // a line.
-func describeDifferences(all []replicaStatus) (lines []string) {
+func otherClusterWarnings(all []replicaStatus) (lines []string) {
 	var order []string
 	urls := make(map[string][]string)
 	for _, s := range all {

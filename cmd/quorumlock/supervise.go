@@ -32,7 +32,7 @@ func (r *runner) supervise(c *child) (code int, err error) {
 			case resp.State == api.HoldLost:
 				responses, shutdown.cause = nil, errors.New(truncate(resp.Error))
 			case resp.State == api.HoldHeld:
-				if pingSentAt, isKnownPing := r.lease.recordResponse(resp.Ping); isKnownPing {
+				if pingSentAt, isKnownPing := r.lease.ackPing(resp.Ping); isKnownPing {
 					r.lease.confirmedAt = max(pingSentAt, r.lease.confirmedAt)
 				}
 			}

@@ -29,7 +29,7 @@ func (t *tool) watch() func(context.Context, []string) error {
 	t.addDashboardFlags()
 	return func(ctx context.Context, args []string) error {
 		prefix, err := optionalArg(args)
-		if err := ifNoError(err, t.dashboardAPI.init); err != nil {
+		if err := firstError(err, t.dashboardAPI.init); err != nil {
 			return err
 		}
 		for everConnected := false; ; {
@@ -110,8 +110,8 @@ func (t *tool) printEvent(body string) error {
 			parts = append(parts, p.what+api.Printable(p.value))
 		}
 	}
-	if c.Count > 0 {
-		parts = append(parts, fmt.Sprintf("%d events skipped", c.Count))
+	if skipped := c.Count; skipped > 0 { // the dashboard dropped events, because they came too fast
+		parts = append(parts, fmt.Sprintf("%d events skipped", skipped))
 	}
 	_, err := fmt.Fprintln(t.out, strings.Join(parts, "  "))
 	return err
