@@ -33,8 +33,8 @@ const (
 	RequestYield Kind = "request-yield" // Admin.RequestYield of Name
 	Transfer     Kind = "transfer"      // Admin.TransferLeadership of Groups to Replica
 	Backup       Kind = "backup"        // Admin.Backup, streamed in the response; no page has a button for it
-	ForgetJob    Kind = "forget-job"    // Admin.ForgetJob of Name
-	TakeLock     Kind = "take-lock"     // hold Name for a client outside of this process: see Options.MaxHolds
+	ForgetJob    Kind = "forget-job"    // Admin.ForgetJob of Name: deletes the record of a scheduled job's runs
+	TakeLock     Kind = "take-lock"     // acquires the lock Name for an HTTP client; enabled by Options.MaxHolds
 
 	// These need Options.ChangeMembers, and are available as JSON only. If a change takes longer than a few seconds,
 	// the response has status 202. Repeat the request to continue the change.
@@ -52,13 +52,13 @@ func (k Kind) changesMembers() bool {
 	return k == AddReplica || k == RemoveReplica || k == ReplaceReplica
 }
 
-// confirmations maps the "done" parameter of the redirect after an action to the message that the page shows.
-var confirmations = map[string]string{
+// successMessages maps the "done" parameter of the redirect after an action to the message that the page shows.
+var successMessages = map[string]string{
 	string(ForceRelease): "The hold was force-released.",
 	string(ForceClose):   "The session was closed.",
 	string(RequestYield): "The holders were asked to release the lock.",
 	string(Transfer):     "Leadership was transferred.",
-	string(ForgetJob):    "The job was forgotten.",
+	string(ForgetJob):    "The record of the job was deleted.",
 }
 
 // An Action is a change that a client requests.
@@ -117,7 +117,7 @@ func (h *handler) serveAction(resp *responder, kind Kind) {
 	err = h.perform(ctx, a)
 	switch {
 	case kind.changesMembers() && errors.Is(err, quorumlock.ErrUnfinished):
-		// The response is JSON, which needs no page template. Waiting says what the unfinished change waits for.
+		// api.Done is also the response to an unfinished action. It is sent as JSON, which needs no page template.
 		resp.writePage(http.StatusAccepted, page{}, api.Done{Waiting: err.Error()})
 		return
 	case err != nil:

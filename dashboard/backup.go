@@ -12,14 +12,14 @@ import (
 // serveBackup streams a backup of the cluster. If the backup fails partway, the response is aborted, and
 // quorumlock.InspectBackup rejects the truncated data.
 func (h *handler) serveBackup(resp *responder) {
-	ctx, cancel := context.WithTimeout(resp.r.Context(), pageLoadTimeout) // bounds only the wait in startScan
-	done, err := h.startScan(ctx)                                         // a backup counts toward the limit on concurrent scans of all locks
+	ctx, cancel := context.WithTimeout(resp.r.Context(), pageLoadTimeout) // bounds only the wait in acquireScanPermit
+	release, err := h.acquireScanPermit(ctx)                              // a backup counts toward the limit on concurrent scans of all locks
 	cancel()
 	if err != nil {
 		resp.writeError(err)
 		return
 	}
-	defer done()
+	defer release()
 	// The quorum check has a timeout, but the backup as a whole has none. Its duration depends on the state size, the
 	// disk and the client.
 	ctx, cancel = context.WithTimeout(resp.r.Context(), h.quorumTimeout)

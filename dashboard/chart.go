@@ -50,11 +50,12 @@ func (h *history) charts() (all []chart, latency latencyChart, start time.Time) 
 	add("Contention", func(s sample) float64 {
 		return 100 * float64(s.queuedAcquires) / float64(max(s.grants, s.queuedAcquires, 1))
 	}).Unit = "%"
-	elections, n := add("Leader changes", func(s sample) float64 { return float64(s.elections) }), 0
+	leaderChart := add("Leader changes", func(s sample) float64 { return float64(s.leaderChanges) })
+	totalChanges := 0
 	for _, s := range samples {
-		n += s.elections
+		totalChanges += s.leaderChanges
 	}
-	elections.Headline = strconv.Itoa(n) // this chart shows the total instead of the last sample
+	leaderChart.Headline = strconv.Itoa(totalChanges) // this chart shows the total instead of the last sample
 	return all, drawLatency(samples), samples[0].start
 }
 

@@ -46,10 +46,10 @@ type Options struct {
 }
 
 const (
-	pageLoadTimeout     = 10 * time.Second // bounds the reads for one page
-	overviewStepTimeout = 2 * time.Second  // bounds each of the overview page's two steps: the cluster reads and the lock scan
-	maxScans            = 2                // concurrent scans of all locks
-	defaultMaxWatchers  = 64               // default of Options.MaxWatchers
+	pageLoadTimeout      = 10 * time.Second // bounds the reads for one page
+	overviewQueryTimeout = 2 * time.Second  // bounds each of the overview page's two queries: the cluster's state and the lock scan
+	maxScans             = 2                // concurrent scans of all locks
+	defaultMaxWatchers   = 64               // default of Options.MaxWatchers
 )
 
 //go:embed static
@@ -69,7 +69,7 @@ type handler struct {
 	holdLimiter   requestLimiter // requests that hold or wait for a lock
 	flushInterval time.Duration  // time between two batches of live events
 	quorumTimeout time.Duration  // bounds the quorum check before a backup
-	bodyTimeout   time.Duration  // bounds reading a request body, or the first line of the streaming body of a POST to "hold"
+	bodyTimeout   time.Duration  // bounds reading a request body; for a streaming request that holds a lock, only its first line
 }
 
 // New returns the handler of a node's dashboard. Mount it with http.StripPrefix, as in the package's example. The
@@ -160,7 +160,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// pagesServedBeforeID lists the pages that work before a replica with an empty directory has been assigned its ID.
+// pagesServedBeforeID lists the pages that work before a replica with an empty data directory has been assigned its ID.
 var pagesServedBeforeID = map[string]bool{"cluster": true, "busiest": true}
 
 func (h *handler) servePage(resp *responder, p page) {
@@ -230,13 +230,13 @@ func statusOf(err error) int {
 	case errors.As(err, &httpErr):
 		return httpErr.status
 	case errors.Is(err, quorumlock.ErrInvalid), errors.Is(err, quorumlock.ErrNotMember),
-		errors.Is(err, quorumlock.ErrMember): // the replica cannot be added
+		errors.Is(err, quorumlock.ErrMember): // the new replica has an invalid or conflicting ID or address
 		return http.StatusBadRequest
 	// ErrTransfer is a failed leadership transfer, and ErrMajority rejects a membership change that would lose the quorum.
 	case errors.Is(err, quorumlock.ErrNotHeld), errors.Is(err, quorumlock.ErrTransfer), errors.Is(err, quorumlock.ErrLastVoter),
 		errors.Is(err, quorumlock.ErrMajority), errors.Is(err, quorumlock.ErrReplicaAlive):
 		return http.StatusConflict
-	case errors.Is(err, quorumlock.ErrNotReplica):
+	case errors.Is(err, quorumlock.ErrNotReplica): // the action needs a replica, and this node runs none
 		return http.StatusNotImplemented
 	default:
 		return http.StatusServiceUnavailable

@@ -6,8 +6,8 @@
 // The first page is an overview for the operator on call: health, members, charts of the last hour, the longest waits,
 // the blocking sessions and recent events. The other pages show locks, searchable by name, owner or session and sorted
 // by name, wait, age or queue length; one lock with its holders, tokens, wait queue and history; sessions; the
-// processes that lock without running a replica; leaders of elections; jobs; the busiest locks; and, on the Live page,
-// lock events as they happen. To try it:
+// processes that lock without running a replica; the application's leader elections, which are built on locks; jobs;
+// the busiest locks; and, on the Live page, lock events as they happen. To try it:
 //
 //	go run ./examples/dashboard # then open http://127.0.0.1:7680/quorumlock/
 //
@@ -33,8 +33,9 @@
 //
 // Callers can only perform actions that Options.Authorize allows, and none if it is nil. It is called before each
 // forced release, forced session close, request that a holder release its lock, leadership transfer, deletion of a
-// scheduled job's record, and backup. With Options.ChangeMembers or MaxHolds it is also called before each membership
-// change and each lock that is acquired for a caller.
+// scheduled job's record, and backup. Two further actions must also be enabled, and are then authorized in the same
+// way. Options.ChangeMembers enables membership changes. A positive Options.MaxHolds enables holding a lock for a
+// caller, as described below.
 //
 // Cross-site requests are rejected by net/http's CrossOriginProtection. Forms must also carry a CSRF token that equals
 // a SameSite=Strict cookie. Both checks are stateless, so they work when several replicas serve the page behind one
@@ -60,7 +61,7 @@
 //
 // The latency chart shows the median and the 99th percentile of Stats.Waits in each interval. That is the time from
 // call to grant, including queueing, of this process's acquires. It omits unreplicated locks (names that begin with
-// "fast/"), and locks that the process had kept after a release for reuse (quorumlock.Linger). The two percentiles are
-// estimates from power-of-two buckets, within a factor of two. An interval without grants is a gap. The node starts
-// counting at the first call of Node.Stats, which New makes.
+// "fast/"), and acquires of a lock that the process still had cached after releasing it (quorumlock.Linger). The two
+// percentiles are estimates from power-of-two buckets, within a factor of two. An interval without grants is a gap. The
+// node starts counting at the first call of Node.Stats, which New makes.
 package dashboard

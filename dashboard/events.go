@@ -40,14 +40,16 @@ func parseEventFilter(r *http.Request) (f eventFilter, err error) {
 	return f, err
 }
 
-// matches reports whether e passes the filter. Events that are not about a lock always pass.
-func (f eventFilter) matches(e *quorumlock.Event) bool {
+// matchesOwnerAndKind reports whether e passes the filter, apart from Prefix, which Node.Watch applies. Events that are
+// not about a lock always pass.
+func (f eventFilter) matchesOwnerAndKind(e *quorumlock.Event) bool {
 	return e.Name == "" || strings.Contains(e.Owner, f.Owner) && (f.Kind == "" || f.Kind == e.Kind.String())
 }
 
 // Kinds returns the event kinds that the page offers as filters.
 func (f eventFilter) Kinds() (all []string) {
-	for k := quorumlock.EventGranted; k <= quorumlock.EventSettled; k++ { // from the first to the last kind that concerns one lock
+	const firstLockKind, lastLockKind = quorumlock.EventGranted, quorumlock.EventSettled // the kinds that concern one lock
+	for k := firstLockKind; k <= lastLockKind; k++ {
 		all = append(all, k.String())
 	}
 	return all
@@ -100,7 +102,7 @@ func (b *eventBuffer) watch(ctx context.Context, h *handler, filter eventFilter)
 			return
 		}
 		owners.fillOwner(&e)
-		if filter.matches(&e) {
+		if filter.matchesOwnerAndKind(&e) {
 			b.add(e)
 		}
 	}

@@ -39,7 +39,7 @@ type history struct {
 	clusterEvents []api.Change  // leader and health changes
 	losses        []api.Change  // lost locks
 	changes       []api.Change  // all lock changes
-	since         time.Time     // time from which no lock change is missing; zero while not watching
+	completeSince time.Time     // time from which no lock change is missing; zero unless a watch is running and in sync
 	owners        ownerCache
 	watching      bool
 	changeBudget  int // how many more changes may be recorded before the next poll; the watch stops at 0
@@ -54,11 +54,11 @@ func startHistory(node *quorumlock.Node) *history {
 
 // A sample summarizes the activity of the whole cluster in one interval.
 type sample struct {
-	start                  time.Time
-	duration               time.Duration
-	grants, queuedAcquires uint64  // locks granted, and requests that had to queue
-	peakWaiters, elections int     // peak number of waiters, and leader changes
-	latency                buckets // this process only: the log does not record when other processes called
+	start                      time.Time
+	duration                   time.Duration
+	grants, queuedAcquires     uint64  // locks granted, and requests that had to queue
+	peakWaiters, leaderChanges int     // peak number of waiters, and leader changes
+	latency                    buckets // of this process's acquires only: the Raft log does not record when others started theirs
 }
 
 // pollPeriodically polls now, and then every pollInterval until the node stops.
@@ -81,7 +81,7 @@ func (h *history) poll() (ok bool) {
 	rate := 0.0
 	if h.lastStatus.Ready { // a replica that is not ready may be replaying old changes from the log
 		if prev, cur := healthOf(h.lastStatus), healthOf(s); prev.Level != cur.Level {
-			h.recordEventLocked(api.Change{Kind: cur.Level, At: now, Cause: cur.Text})
+			h.recordNotableLocked(api.Change{Kind: cur.Level, At: now, Cause: cur.Text})
 		}
 		d := h.sampleLocked(s, now)
 		d.latency = buckets(latencies.Counts).minus(h.lastLatencies.Counts)
@@ -108,12 +108,12 @@ func (h *history) sampleLocked(s quorumlock.Status, now time.Time) sample {
 			continue
 		}
 		if h.terms[i] != 0 {
-			d.elections++
+			d.leaderChanges++
 			c := api.Change{Kind: "leader", At: now, Cause: fmt.Sprintf("replica %d became leader", g.Leader)}
 			if len(s.Groups) > 1 {
 				c.Cause += fmt.Sprintf(" of group %d", i)
 			}
-			h.recordEventLocked(c)
+			h.recordNotableLocked(c)
 		}
 		h.terms[i] = g.Term
 	}
@@ -143,13 +143,13 @@ func (h *history) addSampleLocked(d sample) {
 func (s sample) merge(next sample) sample {
 	return sample{
 		start: s.start, duration: s.duration + next.duration, grants: s.grants + next.grants, queuedAcquires: s.queuedAcquires + next.queuedAcquires,
-		peakWaiters: max(s.peakWaiters, next.peakWaiters), elections: s.elections + next.elections, latency: s.latency.plus(next.latency),
+		peakWaiters: max(s.peakWaiters, next.peakWaiters), leaderChanges: s.leaderChanges + next.leaderChanges, latency: s.latency.plus(next.latency),
 	}
 }
 
-// recordEventLocked records a notable event. Locks that one session loses together, as when it expires, are counted as
+// recordNotableLocked records a notable event. Locks that one session loses together, as when it expires, are counted as
 // a single event. The caller must hold h.mu.
-func (h *history) recordEventLocked(c api.Change) {
+func (h *history) recordNotableLocked(c api.Change) {
 	if c.Session == "" { // a leader or health change, not a lost lock
 		h.clusterEvents = lastN(append(h.clusterEvents, c), maxEvents)
 		return
@@ -177,7 +177,7 @@ func (h *history) watch() {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.watching, h.changes, h.since = false, nil, time.Time{}
+	h.watching, h.changes, h.completeSince = false, nil, time.Time{}
 }
 
 // recordChange records an event of the watch, and reports whether the watch should continue.
@@ -186,21 +186,21 @@ func (h *history) recordChange(e quorumlock.Event) (ok bool) {
 	defer h.mu.Unlock()
 	switch e.Kind {
 	case quorumlock.EventSynced:
-		h.since = time.Now()
+		h.completeSince = time.Now()
 	case quorumlock.EventMissed:
-		h.changes, h.since = nil, time.Time{}
+		h.changes, h.completeSince = nil, time.Time{}
 	}
 	h.owners.fillOwner(&e)
-	if e.Name == "" {
+	if e.Name == "" { // a snapshot, synced or missed event, which concerns no single lock
 		return true
 	}
 	c := toAPIChange(e)
 	if h.changes = append(h.changes, c); len(h.changes) == 2*maxChanges {
 		h.changes = slices.Clone(lastN(h.changes, maxChanges))
-		h.since = h.changes[0].At
+		h.completeSince = h.changes[0].At
 	}
 	if e.Kind == quorumlock.EventLost {
-		h.recordEventLocked(c)
+		h.recordNotableLocked(c)
 	}
 	h.changeBudget--
 	return h.changeBudget > 0
@@ -221,7 +221,7 @@ func (o ownerCache) fillOwner(e *quorumlock.Event) {
 		}
 	}
 	switch {
-	case e.Name == "":
+	case e.Name == "": // concerns no single lock, so it has no owner
 	case e.Owner != "":
 		o[e.Session] = e.Owner
 	default:
@@ -254,5 +254,5 @@ func (h *history) lockChanges(name string, limit int) (changes []api.Change, sin
 		}
 		changes = append(changes, c)
 	}
-	return changes, h.since
+	return changes, h.completeSince
 }

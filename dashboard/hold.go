@@ -69,7 +69,7 @@ func (h *handler) authorizeHold(resp *responder, c *holdConn) error {
 	if !c.lines.Scan() {
 		return badRequest("The first line cannot be read: %.256v.", c.lines.Err())
 	}
-	// typed.Text removes a byte-order mark, which only the first line can have.
+	// Strip the byte-order mark that text from an editor or a shell may have. Only the first line can have one.
 	if err := json.Unmarshal(typed.Text(c.lines.Bytes()), &c.req); err != nil {
 		return badRequest("The first line is not a valid request: %.256v.", err)
 	}

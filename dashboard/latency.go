@@ -25,7 +25,8 @@ func (b buckets) minus(earlier buckets) buckets {
 	return b
 }
 
-// plus merges two intervals. Samples keep their buckets because percentiles cannot be merged.
+// plus returns the sum of two histograms. It merges adjacent time intervals, which could not be done with their
+// percentiles.
 func (b buckets) plus(other buckets) buckets {
 	for i, n := range other {
 		b[i] += n

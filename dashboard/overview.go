@@ -61,10 +61,10 @@ func (h *handler) loadOverview(ctx context.Context, r *http.Request) (any, error
 		Overview: api.Overview{Contended: []api.Lock{}, Blockers: []api.Blocker{}},
 	}
 	v.CanListLocks = usesStaleReads(ctx) // stale reads use local state, and need no quorum
-	switch v.Health {
+	switch v.Health {                    // set by loadCluster, which also checks for a quorum
 	case "ok", "degraded", "critical":
 		v.CanListLocks = true
-	default: // the quorum check failed, so show its result instead of the locally known health
+	default: // no quorum is confirmed, so show that result instead of the locally known health
 		v.HealthBanner.Level, v.HealthBanner.Text = v.Health, v.Detail
 	}
 	if v.CanListLocks && mayHaveWaiters(s, v.Slots) {
@@ -99,7 +99,7 @@ func (c *contentionCache) get(ctx context.Context, h *handler) api.Overview {
 		return c.result
 	}
 	start := time.Now()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), overviewStepTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), overviewQueryTimeout)
 	defer cancel()
 	c.result = api.Overview{Contended: []api.Lock{}, Blockers: []api.Blocker{}}
 	waits, blockers := make(map[string]int), make(map[string]*api.Blocker)

@@ -183,7 +183,7 @@ func TestCharts(t *testing.T) {
 	require.Len(t, p.clusterEvents, 1)
 	require.Equal(t, "replica 2 became leader", p.clusterEvents[0].Cause)
 	for i := range 2 * maxEventsShown {
-		p.recordEventLocked(api.Change{Kind: "lost", Session: formatUint(uint64(i)), At: begun.Add(time.Duration(1000+i) * pollInterval)})
+		p.recordNotableLocked(api.Change{Kind: "lost", Session: formatUint(uint64(i)), At: begun.Add(time.Duration(1000+i) * pollInterval)})
 	}
 	news := p.recentEvents(maxEventsShown)
 	require.Len(t, news, maxEventsShown)

@@ -95,7 +95,7 @@ func (h *handler) loadCluster(ctx context.Context, r *http.Request) (any, error)
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, overviewStepTimeout)
+	ctx, cancel := context.WithTimeout(ctx, overviewQueryTimeout)
 	defer cancel()
 	quorumErrs := h.checkQuorum(ctx)
 	err = quorumError(quorumErrs)
@@ -114,14 +114,15 @@ func (h *handler) loadCluster(ctx context.Context, r *http.Request) (any, error)
 		wg.Go(func() { openSessions, errs[0] = h.node.Sessions(ctx) })
 		wg.Go(func() { clients, errs[1] = h.node.Clients(ctx) })
 		wg.Go(func() { members, errs[2] = h.node.Admin().Members(ctx) })
-		wg.Go(func() { slots, locks, errs[3] = slotUsage(ctx, h.node) })
+		wg.Go(func() { slots, locks, errs[3] = slotsAndLockCount(ctx, h.node) })
 		wg.Wait()
 		err = cmp.Or(errs[:]...)
 	}
 	s := h.node.Status()
 	v := api.Cluster{
-		Health: string(s.Health.Level), Detail: s.Health.Summary, Replica: s.ReplicaID, Epoch: s.Epoch, Ready: s.Ready,
-		Sessions: s.Sessions, Holds: s.Holds, Waits: s.Waits,
+		Health: string(s.Health.Level), Detail: s.Health.Summary, Replica: s.ReplicaID,
+		Epoch: s.Epoch, // increases at each start of the process
+		Ready: s.Ready, Sessions: s.Sessions, Holds: s.Holds, Waits: s.Waits,
 		Level: s.Level, MaxLevel: s.MaxLevel, // feature levels (format versions): the active one, and the highest supported
 		Warnings: slices.DeleteFunc(s.Warnings, func(w string) bool { return w == s.Health.String() }), Members: []api.Member{},
 		Clients: len(clients), Client: s.Client,
@@ -132,8 +133,9 @@ func (h *handler) loadCluster(ctx context.Context, r *http.Request) (any, error)
 		Since: s.Health.Since, ClusterID: s.ClusterID,
 	}
 	for i, g := range s.Groups {
+		lastFencingToken, hasQuorum := formatToken(g.Token), quorumErrs[i] == nil
 		v.Groups = append(v.Groups, api.Group{
-			Leader: g.Leader, Term: g.Term, Applied: g.Applied, Locks: g.Locks, Token: formatToken(g.Token), Majority: quorumErrs[i] == nil,
+			Leader: g.Leader, Term: g.Term, Applied: g.Applied, Locks: g.Locks, Token: lastFencingToken, Majority: hasQuorum,
 		})
 	}
 	switch {
@@ -153,18 +155,19 @@ func (h *handler) loadCluster(ctx context.Context, r *http.Request) (any, error)
 		v.Members = append(v.Members, withMemberCounts(toAPIMember(s, member), openSessions, clients))
 	}
 	fillDeprecated(&v, s)
-	p := clusterPage{Cluster: v, Locks: locks, Confirmation: confirmations[q.Get("done")]}
+	// The redirect after an admin action names that action in the parameter "done".
+	p := clusterPage{Cluster: v, Locks: locks, SuccessMessage: successMessages[q.Get("done")]}
 	for _, m := range v.Members {
 		p.HighestLevel = max(p.HighestLevel, m.MaxLevel)
 	}
 	return p, nil
 }
 
-// errNoID is the result of the quorum check for each group while a replica with an empty directory waits for its ID.
+// errNoID is each group's result of the quorum check while a replica with an empty data directory waits for its ID.
 var errNoID = errors.New("no replica id yet")
 
-// lacksID reports whether the node is a replica with an empty directory that still waits for its ID. Such a replica
-// knows no locks, and its calls would block.
+// lacksID reports whether the node is a replica with an empty data directory that still waits for its ID. Such a
+// replica knows no locks, and its calls would block.
 func lacksID(s quorumlock.Status) bool { return s.ReplicaID == 0 && !s.Client && s.Err == nil }
 
 // checkQuorum returns one result per Raft group: nil if a quorum of that group responded.
@@ -214,8 +217,8 @@ func quorumError(quorumErrs []error) error {
 	return err
 }
 
-// loadBusiest lists the names requested most often through this replica. Each count is an estimate, which may be too
-// high by up to Over.
+// loadBusiest lists the names requested most often through this replica. Each count (Calls) is an estimate and is
+// reported with its maximum overcount (Over).
 func (h *handler) loadBusiest(context.Context, *http.Request) (any, error) {
 	s := h.node.Stats()
 	v := api.Busiest{Replica: h.node.Status().ReplicaID, Since: s.Since, Names: []api.BusyName{}}
@@ -225,8 +228,8 @@ func (h *handler) loadBusiest(context.Context, *http.Request) (any, error) {
 	return v, nil
 }
 
-// startScan waits until fewer than maxScans scans of all locks are running. The caller must call done after its scan.
-func (h *handler) startScan(ctx context.Context) (done func(), err error) {
+// acquireScanPermit waits until fewer than maxScans scans of all locks are running. Call release after the scan.
+func (h *handler) acquireScanPermit(ctx context.Context) (release func(), err error) {
 	select {
 	case h.scanSem <- struct{}{}:
 		return func() { <-h.scanSem }, nil
@@ -249,7 +252,7 @@ func (h *handler) loadLock(ctx context.Context, r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	v := lockPage{Lock: toAPILock(info, from, maxWaitersShown), Confirmation: confirmations[q.Get("done")]}
+	v := lockPage{Lock: toAPILock(info, from, maxWaitersShown), SuccessMessage: successMessages[q.Get("done")]}
 	v.Stale = usesStaleReads(ctx)
 	v.Changes, v.ChangesSince = h.history.lockChanges(info.Name, maxChangesShown)
 	if len(v.Holders) == 0 {
@@ -357,9 +360,9 @@ func (h *handler) loadSession(ctx context.Context, r *http.Request) (any, error)
 	}
 	at := slices.IndexFunc(openSessions, func(i quorumlock.SessionInfo) bool { return i.ID == id })
 	if at < 0 {
-		return nil, &httpError{http.StatusNotFound, "Session " + id.String() + " was not found: it has ended, never existed, or no longer holds a fast-tier lock."}
+		return nil, &httpError{http.StatusNotFound, "Session " + id.String() + " was not found: it has ended or never existed. A session for unreplicated locks (fast/...) is listed only while it holds or waits for one."}
 	}
-	v := sessionPage{OneSession: api.OneSession{Stale: usesStaleReads(ctx), Session: toAPISession(openSessions[at]), Held: []api.Lock{}, Waited: []api.Lock{}}, Confirmation: confirmations[q.Get("done")]}
+	v := sessionPage{OneSession: api.OneSession{Stale: usesStaleReads(ctx), Session: toAPISession(openSessions[at]), Held: []api.Lock{}, Waited: []api.Lock{}}, SuccessMessage: successMessages[q.Get("done")]}
 	if v.Holds+v.Waits == 0 {
 		return v, nil
 	}
@@ -394,7 +397,7 @@ func (h *handler) loadJobs(ctx context.Context, r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	v := jobsPage{Jobs: api.Jobs{Stale: usesStaleReads(ctx), Prefix: prefix, Limit: limit, After: after, Jobs: []api.Job{}}, Confirmation: confirmations[r.URL.Query().Get("done")]}
+	v := jobsPage{Jobs: api.Jobs{Stale: usesStaleReads(ctx), Prefix: prefix, Limit: limit, After: after, Jobs: []api.Job{}}, SuccessMessage: successMessages[r.URL.Query().Get("done")]}
 	now := time.Now()
 	var preceding []string
 	for _, i := range infos {
@@ -402,7 +405,8 @@ func (h *handler) loadJobs(ctx context.Context, r *http.Request) (any, error) {
 		case i.Name <= after:
 			preceding = append(preceding, i.Name)
 		case len(v.Jobs.Jobs) < limit:
-			job := api.Job{Name: i.Name, Tick: strconv.FormatInt(i.Tick, 10), Replica: i.Replica, Client: sessions.IsClient(i.Replica), ClaimedAt: i.ClaimedAt}
+			processID := i.Replica // of a replica or a client
+			job := api.Job{Name: i.Name, Tick: strconv.FormatInt(i.Tick, 10), Replica: processID, Client: sessions.IsClient(processID), ClaimedAt: i.ClaimedAt}
 			// A tick that is a timestamp far in the future comes from a wrong clock, and blocks the job until then.
 			if ahead := i.Ahead(now); ahead > quorumlock.MaxTickAhead {
 				job.Ahead = ahead

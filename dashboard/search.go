@@ -102,8 +102,8 @@ func (h *handler) loadLocks(ctx context.Context, r *http.Request) (any, error) {
 	if sortKey == nil && v.Order != "" {
 		return nil, badRequest("order must be wait, age or queue, or omitted to sort by name, not %.64q.", v.Order)
 	}
-	// Only the second result is needed: the total number of locks in use.
-	if _, v.InUse, err = slotUsage(ctx, h.node); err != nil {
+	// Only the total number of locks in use is needed, not the slots (partitions of the unreplicated locks).
+	if _, v.InUse, err = slotsAndLockCount(ctx, h.node); err != nil {
 		return nil, err
 	}
 	if sortKey == nil {
@@ -122,8 +122,9 @@ func (h *handler) loadLocks(ctx context.Context, r *http.Request) (any, error) {
 	return v, err
 }
 
-// loadElections lists the locks for which a holder or a waiter publishes a value. An election without values is
-// indistinguishable from any other lock, so it appears only with the "all" parameter.
+// loadElections lists the locks that are used for leader election. It recognizes them by the value, such as an address,
+// that the holder (the leader) or a waiter (a candidate) publishes. An election without values is indistinguishable
+// from any other lock, so it appears only with the "all" parameter.
 func (h *handler) loadElections(ctx context.Context, r *http.Request) (any, error) {
 	prefix, after, limit, err := parsePaging(r, "prefix")
 	if err != nil {
@@ -141,11 +142,11 @@ func (h *handler) loadElections(ctx context.Context, r *http.Request) (any, erro
 // pages.
 func (h *handler) listByName(ctx context.Context, key pageKey, matches func(*quorumlock.LockInfo) bool,
 ) (page []api.Lock, previous, next string, err error) {
-	done, err := h.startScan(ctx)
+	release, err := h.acquireScanPermit(ctx)
 	if err != nil {
 		return nil, "", "", err
 	}
-	defer done()
+	defer release()
 	from := "" // unless the previous cursor is cached, finding it requires scanning from the start
 	previous, known := h.cursors.previous(key)
 	if known {
@@ -185,15 +186,15 @@ func previousCursor(preceding []string, limit int) string {
 // scanLocks calls visit once for every lock with the prefix, in no particular order. It reads the initial snapshot of a
 // watch, which unlike List needs only one pass over the lock table and no copy of the whole table.
 func (h *handler) scanLocks(ctx context.Context, prefix string, visit func(*quorumlock.LockInfo)) error {
-	done, err := h.startScan(ctx)
+	release, err := h.acquireScanPermit(ctx)
 	if err != nil {
 		return err
 	}
-	defer done()
+	defer release()
 	if fast := quorumlock.FastPrefix; strings.HasPrefix(fast, prefix) || strings.HasPrefix(prefix, fast) {
-		// The prefix overlaps the fast tier: the unreplicated locks under FastPrefix. A partition of that tier gets an
-		// owning replica only when it is used, and a watch would use all of them. So list those locks instead. max
-		// picks the longer prefix.
+		// The prefix overlaps the fast tier: the unreplicated locks under FastPrefix. Read those locks with List, which
+		// skips idle partitions of that tier. A watch would force the replicas to take ownership of every partition.
+		// max picks the longer prefix.
 		for info, err := range h.node.List(ctx, max(prefix, fast)) {
 			if err != nil {
 				return err

@@ -17,9 +17,9 @@ import (
 
 type clusterPage struct {
 	api.Cluster
-	Confirmation string `json:"-"` // success message of the action that was just performed
-	Locks        int    `json:"-"` // number of locks in use in all groups
-	HighestLevel int    `json:"-"` // highest feature level that any member supports
+	SuccessMessage string `json:"-"` // confirms the action that was just performed
+	Locks          int    `json:"-"` // number of locks in use in all groups
+	HighestLevel   int    `json:"-"` // highest feature level that any member supports
 }
 
 // MultiGroup reports whether the cluster has several Raft groups. The page shows the table of groups only then.
@@ -27,17 +27,17 @@ func (p clusterPage) MultiGroup() bool { return len(p.Groups) > 1 }
 
 type lockPage struct {
 	api.Lock
-	Confirmation string `json:"-"`
+	SuccessMessage string `json:"-"`
 }
 
 type sessionPage struct {
 	api.OneSession
-	Confirmation string `json:"-"`
+	SuccessMessage string `json:"-"`
 }
 
 type jobsPage struct {
 	api.Jobs
-	Confirmation string `json:"-"`
+	SuccessMessage string `json:"-"`
 }
 
 // countLocks returns the number of locks in use in all Raft groups.
@@ -48,10 +48,10 @@ func countLocks(s quorumlock.Status) (n int) {
 	return n
 }
 
-// slotUsage returns the slots that have an owner, and the number of locks in use in the Raft groups and those slots
-// together. A slot is a partition of the fast tier, whose locks one replica grants from memory, without Raft. Without a
-// quorum it returns no slots.
-func slotUsage(ctx context.Context, n *quorumlock.Node) (used []api.Slot, locks int, err error) {
+// slotsAndLockCount returns the slots that have an owner, and the number of locks in use in the Raft groups and those
+// slots together. A slot is a partition of the fast tier, whose locks one replica grants from memory, without Raft. It
+// returns no slots if ctx asks for stale reads, as it does when the quorum is lost.
+func slotsAndLockCount(ctx context.Context, n *quorumlock.Node) (used []api.Slot, locks int, err error) {
 	locks = countLocks(n.Status())
 	if usesStaleReads(ctx) {
 		return nil, locks, nil
@@ -65,7 +65,8 @@ func slotUsage(ctx context.Context, n *quorumlock.Node) (used []api.Slot, locks 
 		if s.Err != nil {
 			v.Error = s.Err.Error()
 		}
-		used, locks = append(used, v), locks+s.Names // Names is the slot's number of locks
+		slotLocks := s.Names
+		used, locks = append(used, v), locks+slotLocks
 	}
 	return used, locks, err
 }
@@ -107,12 +108,15 @@ func toAPIMemberChanges(s quorumlock.Status) (all []api.MemberChange) {
 }
 
 // toAPILock converts a lock to its API form, with at most maxWaiters waiters, starting at queue position firstWaiter.
+// In a holder or a waiter, Hold is the ID of the lock request, and Replica is the ID of its process, which may be a
+// client (a process without a replica).
 func toAPILock(info quorumlock.LockInfo, firstWaiter, maxWaiters int) api.Lock {
 	v := api.Lock{
 		Name:  info.Name,
-		Tier:  "strict", // replicated through Raft, as opposed to "fast"
-		Limit: info.Limit, Taken: info.Taken, DelayedUntil: info.DelayedUntil,
-		Holders: make([]api.Holder, 0, len(info.Holders)), Waiters: []api.Waiter{},
+		Tier:  "strict",                      // replicated through Raft, as opposed to "fast"
+		Limit: info.Limit, Taken: info.Taken, // a semaphore's permits: in total, and in use
+		DelayedUntil: info.DelayedUntil, // grants are blocked until then, after a holder lost the lock
+		Holders:      make([]api.Holder, 0, len(info.Holders)), Waiters: []api.Waiter{},
 		WaiterCount: len(info.Waiters), WaitingSince: waitingSince(&info), From: min(firstWaiter, len(info.Waiters)),
 	}
 	if strings.HasPrefix(info.Name, quorumlock.FastPrefix) {
@@ -133,7 +137,7 @@ func toAPILock(info quorumlock.LockInfo, firstWaiter, maxWaiters int) api.Lock {
 			HeldUntil:  h.HeldUntil, // end of the maximum hold time
 			KeptUntil:  h.KeptUntil, // end of the minimum hold time
 			Released:   h.Released,  // released by the holder, but reserved until KeptUntil
-			Lingers:    h.Lingers,   // the holder's process may keep the lock cached while it is idle
+			Lingers:    h.Lingers,   // the holder's process may keep the lock after a release, to reuse it quickly
 		})
 	}
 	end := min(v.From+maxWaiters, len(info.Waiters))
@@ -158,7 +162,9 @@ func toAPISession(i quorumlock.SessionInfo) api.Session {
 
 func toAPIChange(e quorumlock.Event) api.Change {
 	c := api.Change{
-		Kind: e.Kind.String(), At: time.Now(), Name: e.Name, Owner: e.Owner, Slots: e.Slots, Limit: e.Limit, Value: e.Value,
+		Kind: e.Kind.String(), At: time.Now(), Name: e.Name, Owner: e.Owner,
+		Slots: e.Slots, // indexes of semaphore permits
+		Limit: e.Limit, Value: e.Value,
 	}
 	if !e.Session.IsZero() {
 		c.Session = e.Session.String()

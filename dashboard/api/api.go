@@ -17,7 +17,7 @@ type Cluster struct {
 	Voters    int       `json:"voters"`               // number of voting replicas
 	Reachable int       `json:"reachable"`            // number of reachable voters
 	Spare     int       `json:"spare"`                // number of further voters that can fail before quorum is lost
-	Replica   uint64    `json:"replica"`              // ID of the serving replica; 0 while a replica with an empty directory waits for its ID
+	Replica   uint64    `json:"replica"`              // ID of the serving replica; 0 while a new replica with an empty data directory waits for its ID
 	Epoch     uint64    `json:"epoch"`                // number of this incarnation of the replica's process
 	Ready     bool      `json:"ready"`                // whether the replica can serve locks
 	Sessions  int       `json:"sessions"`             // sessions of this process
@@ -81,7 +81,7 @@ type Member struct {
 	Address     string    `json:"address"`
 	Zone        string    `json:"zone,omitempty"`       // absent if unset, or without a quorum
 	Voting      bool      `json:"voting"`               // whether the replica counts toward the quorum
-	NonVoting   bool      `json:"nonVoting,omitempty"`  // whether the replica is never promoted to voter
+	NonVoting   bool      `json:"nonVoting,omitempty"`  // whether the replica is configured never to vote; a new replica that is catching up has neither flag
 	Leads       []int     `json:"leads,omitempty"`      // indexes of the groups that the replica leads
 	MaxLevel    int       `json:"maxLevel,omitempty"`   // the highest feature level that the replica supports; absent if unknown
 	Self        bool      `json:"self"`                 // whether this is the serving replica
@@ -153,7 +153,7 @@ type Lock struct {
 // A Holder holds a lock.
 type Holder struct {
 	Session      string    `json:"session"`
-	Owner        string    `json:"owner"`            // the name of the session's owner
+	Owner        string    `json:"owner"`            // the session's display name, by default hostname/pid
 	Replica      uint64    `json:"replica"`          // the replica ID, or the client ID for a client
 	Client       bool      `json:"client,omitempty"` // whether the holder's process is a client, without a replica
 	Hold         uint64    `json:"hold"`             // ID of the lock request, unique within Session
@@ -164,8 +164,8 @@ type Holder struct {
 	Names        []string  `json:"names,omitempty"` // all names of the hold, if there are several
 	AcquiredAt   time.Time `json:"acquiredAt,omitzero"`
 	LeaseUntil   time.Time `json:"leaseUntil,omitzero"` // when the session may expire without a renewal
-	HeldUntil    time.Time `json:"heldUntil,omitzero"`  // the latest end of the hold, by its maximum hold time (MaxHold)
-	KeptUntil    time.Time `json:"keptUntil,omitzero"`  // the earliest time at which a released lock is free, by its minimum hold time (MinHold)
+	HeldUntil    time.Time `json:"heldUntil,omitzero"`  // end of the maximum hold time (MaxHold): the lock is freed then, even if not released
+	KeptUntil    time.Time `json:"keptUntil,omitzero"`  // end of the minimum hold time (MinHold): the lock is not freed earlier, even if released
 	Released     bool      `json:"released,omitempty"`  // the holder has released the lock, but MinHold retains it
 	Lingers      bool      `json:"lingers,omitempty"`   // the process may keep the lock cached while idle, and releases it when another caller requests it
 	SessionWaits int       `json:"sessionWaits"`        // number of requests that the session has waiting for other locks; set only in lock.json
@@ -243,7 +243,7 @@ type OneSession struct {
 	Session
 	Stale  bool   `json:"stale,omitempty"` // there is no quorum, so the data is the replica's last known state
 	Held   []Lock `json:"held"`
-	Waited []Lock `json:"waited"`
+	Waited []Lock `json:"waited"`        // the locks that the session is waiting for now
 	Cut    bool   `json:"cut,omitempty"` // whether the lists are truncated
 }
 
@@ -267,12 +267,11 @@ type Busiest struct {
 	Names   []BusyName `json:"names"`
 }
 
-// A BusyName is a lock name with an estimate of its requests: at most Calls, and at least Calls - Over. Older requests
-// count for less.
+// A BusyName is a lock name with an estimate of its requests. Older requests count for less.
 type BusyName struct {
 	Name  string `json:"name"`
 	Calls uint64 `json:"calls"` // the estimated number of requests
-	Over  uint64 `json:"over"`  // the most by which Calls may be too high
+	Over  uint64 `json:"over"`  // the maximum overcount: the true number is between Calls - Over and Calls
 }
 
 // Jobs are jobs.json: a page of the scheduled jobs, by name.
@@ -286,8 +285,8 @@ type Jobs struct {
 	Jobs     []Job  `json:"jobs"`
 }
 
-// A Job is a scheduled job with its last claimed tick. A tick numbers one run, usually by its planned time, and the
-// process that claims it first runs the job.
+// A Job is a scheduled job with its last claimed tick. A tick is the ID of one run, usually its planned time. The first
+// process to claim a tick runs the job.
 type Job struct {
 	Name      string        `json:"name"`
 	Tick      string        `json:"tick"`
@@ -310,5 +309,5 @@ type Change struct {
 	Limit   int       `json:"limit,omitempty"` // for "resized", the new number of permits
 	Value   string    `json:"value,omitempty"` // the value that the holder publishes
 	Cause   string    `json:"cause,omitempty"` // why a hold or a wait ended, or a description of a cluster event
-	Count   int       `json:"count,omitempty"` // for "skipped", the number of omitted events; for "lost", the number of locks if several had the same cause
+	Count   int       `json:"count,omitempty"` // if Kind is "skipped", the number of omitted events; if it is "lost", the number of locks when several losses were merged into this Change
 }

@@ -2,13 +2,13 @@ package api
 
 import "time"
 
-// An Overview is the part of cluster.json besides the Cluster: lock contention and recent events, for troubleshooting.
-// Locks that are used for leader election are omitted, because candidates normally wait for as long as there is a
-// leader.
+// An Overview shows lock contention and recent events, for troubleshooting. The HTTP endpoint cluster.json returns its
+// fields together with those of type Cluster. Locks that are used for leader election are omitted, because candidates
+// normally wait for as long as there is a leader.
 type Overview struct {
 	Contended []Lock    `json:"contended"`         // the locks with the longest waits, each with its first waiter
 	Blockers  []Blocker `json:"blockers"`          // the sessions that block the most waiters
-	Partial   string    `json:"partial,omitempty"` // why the scan of the locks is incomplete
+	Partial   string    `json:"partial,omitempty"` // why the scan of the locks is incomplete; empty if it is complete
 	News      []Change  `json:"news"`              // the recent events: lost locks, new leaders and health changes, newest first
 }
 
