@@ -53,7 +53,7 @@ func Serve(ctx context.Context, node *quorumlock.Node, server *http.Server, jobs
 			return nil // the job finished or was canceled
 		})
 	}
-	run(node.Ready)
+	run(node.Ready) // blocks until the node is ready, and fails if it never can be
 	run(func(ctx context.Context) error { return serveHTTP(ctx, server) })
 	for _, job := range jobs {
 		run(job)

@@ -53,7 +53,7 @@ var errorStatuses = []struct {
 //
 //   - 400 for an invalid argument, such as a lock name that is too long;
 //   - 409 if another holder has the lock, or took it over during the work;
-//   - 429 if there are too many requests for a quota, a wait queue or this process;
+//   - 429 if a quota is exceeded, a wait queue is full or this process is overloaded;
 //   - 503 without a quorum, or while this process shuts down;
 //   - 504 if the deadline passed, and 499 if the client canceled the request;
 //   - 500 for any other error, and 200 for nil.

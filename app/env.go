@@ -61,8 +61,8 @@ func FromEnv(getenv func(string) string) (quorumlock.Options, error) {
 
 const prefix = "QUORUMLOCK_"
 
-// An environment looks up variables. Its methods take their names without the prefix. Package typed cleans up the
-// values, which people type or paste.
+// An environment looks up variables. Its methods take their names without the prefix. People type or paste the values
+// by hand, so package typed cleans them up.
 type environment func(string) string
 
 // literal returns a variable's value with surrounding white space removed and quotes kept.
@@ -155,8 +155,9 @@ func warnSingleReplica(cause string) {
 func (env environment) unlistedAddressError(address string, peers []string) (err error) {
 	fail := func(format string, args ...any) { err = cmp.Or(err, fmt.Errorf(format, args...)) }
 	hostport.Check(fail, "QUORUMLOCK_ADDRESS", address)
+	const messagePrefix = "QUORUMLOCK_PEERS has" // followed by the quoted entry
 	for _, entry := range peers {
-		hostport.Check(fail, "QUORUMLOCK_PEERS has", entry)
+		hostport.Check(fail, messagePrefix, entry)
 	}
 	fail("QUORUMLOCK_ADDRESS %q is not in QUORUMLOCK_PEERS, %q: the list has all replicas, this one included", address, env.literal("PEERS"))
 	return err
@@ -179,7 +180,8 @@ func (env environment) setMembers(o *quorumlock.Options, address string) error {
 	if err != nil {
 		return fmt.Errorf("QUORUMLOCK_JOIN: %w", err)
 	}
-	switch o.ReplicaID, o.Join = identify(members, addedLater, address, o.Dir); {
+	// If the address matches several entries, the ID that is stored in Dir may decide between them.
+	switch o.ReplicaID, o.Join = lookUpReplicaID(members, addedLater, address, o.Dir); {
 	case o.ReplicaID == 0:
 		return fmt.Errorf("QUORUMLOCK_ADDRESS %q is neither in QUORUMLOCK_MEMBERS, %q, nor in QUORUMLOCK_JOIN, %q: a replica that was added "+
 			"later needs its id there. Addresses are host:port, without a scheme", address, env.literal("MEMBERS"), env.literal("JOIN"))

@@ -13,7 +13,7 @@ import (
 var spacedEquals = regexp.MustCompile(`\s*=\s*`)
 
 // splitEntries splits a list of addresses, with or without IDs, at commas and white space. It first removes any
-// brackets around the list. Package typed cleans up such hand-typed text.
+// brackets around the list. The list was written by hand; package typed cleans up such text.
 func splitEntries(list string) []string {
 	return typed.List(spacedEquals.ReplaceAllString(typed.UnwrapList(list), "="))
 }
@@ -38,9 +38,9 @@ func parseReplicas(list string) (map[uint64]string, error) {
 	return all, nil
 }
 
-// identify returns the ID of the replica at address, or 0, and whether it joins: it is in addedLater rather than in
-// initialMembers.
-func identify(initialMembers, addedLater map[uint64]string, address, dir string) (id uint64, join bool) {
+// lookUpReplicaID returns the ID of the replica at address, or 0 if it is not listed. join is true if the replica is in
+// addedLater, and so joins an existing cluster instead of bootstrapping one.
+func lookUpReplicaID(initialMembers, addedLater map[uint64]string, address, dir string) (id uint64, join bool) {
 	find := func(same func(a, b string) bool) (uint64, bool) {
 		if id := idAtAddress(addedLater, address, same); id != 0 {
 			return id, true
@@ -49,7 +49,7 @@ func identify(initialMembers, addedLater map[uint64]string, address, dir string)
 	}
 	id, join = find(hostport.Same)
 	// Earlier releases compared addresses more strictly. If dir holds the replica that a stricter comparison selects,
-	// that replica keeps its ID and role.
+	// return the result of that comparison, so that neither id nor join changes after an upgrade.
 	for _, same := range []func(a, b string) bool{func(a, b string) bool { return a == b }, strings.EqualFold} {
 		if former, formerJoin := find(same); former != 0 && (former != id || formerJoin != join) && replicaIDInDir(dir) == former {
 			return former, formerJoin

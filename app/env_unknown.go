@@ -20,7 +20,7 @@ var knownVariables = []string{
 var readByOthers = regexp.MustCompile(`^(` +
 	`URL|HEADER|TOKEN|NAME|` + // the command-line tool
 	`(CRON|PAYOUTS|SINGLETON|TORTURE)_(MAIN|WORKER)|` + // the examples
-	`TEST_.+|BENCH_.+|SEEDS?|SOAK|HISTORY|WITHOUT|HARMED` + // the tests
+	`TEST_.+|BENCH_.+|SEEDS?|SOAK|HISTORY|WITHOUT|HARMED` + // the tests; WITHOUT turns features off, HARMED is for fault injection
 	`)$`)
 
 // kubernetesServiceVar matches the NAME=value entries that Kubernetes injects for a Service named quorumlock or quorumlock-*.
@@ -35,7 +35,7 @@ func warnUnknownVariables(environ []string, getenv func(string) string) {
 		if runtime.GOOS == "windows" { // names are case-insensitive there
 			name = strings.ToUpper(name)
 		}
-		cleanName := typed.Value(name) // without a byte-order mark, white space or quotes
+		cleanName := typed.Value(name) // strips what hand-typed text may have: a byte-order mark, white space or quotes
 		if !strings.HasPrefix(strings.ToUpper(cleanName), prefix) || getenv(name) == "" {
 			continue
 		}

@@ -129,8 +129,8 @@ func (c *Collector) collectGroups(out chan<- prometheus.Metric, s *quorumlock.St
 	}
 }
 
-// collectQuota exports the usage, limits and refusals of a quota. The label "bound" names the limited dimension: holds,
-// waiters or rate.
+// collectQuota exports the usage, limits and refusals of a quota. The value of the label "bound" is what the quota
+// limits: holds, waiters or rate.
 func collectQuota(out chan<- prometheus.Metric, use *quorumlock.QuotaUse) {
 	emit := func(d *prometheus.Desc, kind prometheus.ValueType, value float64, dimension string) {
 		out <- prometheus.MustNewConstMetric(d, kind, value, use.Quota.Prefix, strconv.FormatBool(use.Quota.PerSession), dimension)
@@ -183,20 +183,19 @@ var (
 	certificate = desc("certificate_expiry_timestamp_seconds", "Expiry time of this replica's TLS certificate.")
 	build       = desc("build_info", "Always 1, labeled with the version of quorumlock that this process was built with.", "version")
 
-	memberChanges = desc("member_changes_total", "Membership changes that this replica has seen, by step. Only counted with Options.Peers.", "step")
+	memberChanges = desc("member_changes_total", "Membership changes that this replica has seen, by kind: added, removed or has_vote (promoted to voter). Only counted with Options.Peers.", "step")
 
 	quotaUsed     = desc("quota_used", "Usage of a quota; for a per-session quota, the highest usage of any session.", "prefix", "per_session", "bound")
 	quotaLimit    = desc("quota_most", "Configured maximum of a quota.", "prefix", "per_session", "bound")
 	quotaRefusals = desc("quota_refusals_total", "Acquires that a quota refused.", "prefix", "per_session", "bound")
 )
 
-// stepLabels maps membership change steps to label values. All are exported from zero, because increase() misses the
-// increment that creates a series.
+// stepLabels maps the kinds of membership changes to label values. All are exported from zero, because increase()
+// misses the increment that creates a series.
 var stepLabels = map[quorumlock.Step]string{quorumlock.StepAdded: "added", quorumlock.StepRemoved: "removed", quorumlock.StepVotes: "has_vote"}
 
 // unlabeledMetrics lists the metrics without labels. Their help texts use these terms: the fast tier is the
-// unreplicated "fast/" locks, partitioned into slots; a link is the connection from a client to a replica; the feature
-// level is the format version of the log; and the lock service serves clients in other languages.
+// unreplicated "fast/" locks, partitioned into slots, and a link is the connection from a client to a replica.
 var unlabeledMetrics = []unlabeledMetric{
 	counter("grants_total", "Acquires of this process that were granted.", func(r *sample) uint64 { return r.Grants }),
 	counter("regrants_total", "Grants from memory of locks that this process had kept after a release (quorumlock.Linger).", func(r *sample) uint64 { return r.Regrants }),
@@ -204,13 +203,13 @@ var unlabeledMetrics = []unlabeledMetric{
 	counter("fast_holds_lost_total", "Lost holds of locks in the fast tier.", func(r *sample) uint64 { return r.FastLost }),
 	counter("late_renewals_total", "Times that the renewal of a session of this process was overdue.", func(r *sample) uint64 { return r.LateRenewals }),
 	counter("expiries_total", "Sessions of any process that ended because they were not renewed.", func(r *sample) uint64 { return r.Expiries }),
-	counter("leader_changes_total", "Leader changes that this replica has seen.", func(r *sample) uint64 { return r.LeaderChanges }),
+	counter("leader_changes_total", "Leader changes that this node has seen.", func(r *sample) uint64 { return r.LeaderChanges }),
 
 	durationHistogram("wait_seconds", "Time from an acquire of this process to its grant.", func(r *sample) *quorumlock.Histogram { return &r.Stats.Waits }),
 	durationHistogram("hold_seconds", "Time from a grant to this process until the lock was free again.", func(r *sample) *quorumlock.Histogram { return &r.Stats.Holds }),
 	durationHistogram("proposal_seconds", "Time from proposing a batch until it was applied here.", func(r *sample) *quorumlock.Histogram { return &r.Proposals }),
 	durationHistogram("apply_seconds", "Time to apply the entries that the Raft engine delivered together.", func(r *sample) *quorumlock.Histogram { return &r.Applies }),
-	replicaOnly(durationHistogram("log_sync_seconds", "Time from a write to the log on this replica's disk until it was durable.", func(r *sample) *quorumlock.Histogram { return &r.Syncs })),
+	omitOnClients(durationHistogram("log_sync_seconds", "Time from a write to the log on this replica's disk until it was durable.", func(r *sample) *quorumlock.Histogram { return &r.Syncs })),
 	sizeHistogram("batch_commands", "Commands in one batch, which is one log entry.", func(r *sample) *quorumlock.Histogram { return &r.Batches }),
 
 	gauge("unsent_acquires", "Acquires that wait in this process to be sent.", func(r *sample) float64 { return float64(r.Unsent) }),
@@ -221,23 +220,23 @@ var unlabeledMetrics = []unlabeledMetric{
 	gauge("waits", "All pending acquires of this process, including unsent and queued ones.", func(r *sample) float64 { return float64(r.Status.Waits) }),
 	gauge("sessions", "Sessions of this process.", func(r *sample) float64 { return float64(r.Sessions) }),
 
-	gauge("ready", "1 if this replica can acquire locks: it has started and reaches a quorum.", func(r *sample) float64 { return boolToFloat(r.Ready) }),
+	gauge("ready", "1 if this node can acquire locks: it has started and reaches a quorum.", func(r *sample) float64 { return boolToFloat(r.Ready) }),
 	gauge("scheduling_delay_seconds", "How long a goroutine of this process waits for a processor.", func(r *sample) float64 { return r.SchedulingDelay.Seconds() }),
 	gauge("failed", "1 if this node has stopped permanently.", func(r *sample) float64 { return boolToFloat(r.Err != nil) }),
-	replicaOnly(gauge("voters", "Voting replicas; with several groups, those of the first.", func(r *sample) float64 { return float64(r.Health.Voters) })),
-	replicaOnly(gauge("voters_reachable", "Voting replicas that are reachable.", func(r *sample) float64 { return float64(r.Health.Reachable) })),
+	omitOnClients(gauge("voters", "Voting replicas; with several groups, those of the first.", func(r *sample) float64 { return float64(r.Health.Voters) })),
+	omitOnClients(gauge("voters_reachable", "Voting replicas that are reachable.", func(r *sample) float64 { return float64(r.Health.Reachable) })),
 
-	gauge("level", "Feature level in force.", func(r *sample) float64 { return float64(r.Level) }),
+	gauge("level", "Feature level (format version of the Raft log) that the cluster uses.", func(r *sample) float64 { return float64(r.Level) }),
 	gauge("max_level", "Highest feature level that this version supports.", func(r *sample) float64 { return float64(r.MaxLevel) }),
 
-	replicaOnly(gauge("slots_owned", "Slots of the fast tier that this replica owns.", func(r *sample) float64 { return float64(r.SlotsOwned) })),
+	omitOnClients(gauge("slots_owned", "Slots of the fast tier that this replica owns.", func(r *sample) float64 { return float64(r.SlotsOwned) })),
 
 	gauge("links", "Client connections to this replica; on a client, 1 while it is connected.", func(r *sample) float64 { return float64(r.Links) }),
 	counter("links_broken_total", "Client connections that closed while the client had sessions.", func(r *sample) uint64 { return r.LinksBroken }),
 	counter("renewals_passed_on_total", "Renewals of clients that this replica forwarded to the Raft log.", func(r *sample) uint64 { return r.PassedOn }),
 	counter("link_received_bytes_total", "Bytes received over client connections.", func(r *sample) uint64 { return r.LinkReceived }),
 	counter("link_sent_bytes_total", "Bytes sent over client connections.", func(r *sample) uint64 { return r.LinkSent }),
-	gauge("hosted_sessions", "Lock-service sessions that were opened through this replica.", func(r *sample) float64 { return float64(r.Hosted) }),
+	gauge("hosted_sessions", "Sessions that this replica hosts for clients in other languages, and that were opened through it.", func(r *sample) float64 { return float64(r.Hosted) }),
 
 	deprecatedHoldsPlusWaits,
 	deprecatedMembers,
@@ -261,13 +260,13 @@ func groupMetrics(multiGroup bool) []groupMetric {
 	return []groupMetric{
 		{desc("locks", "Names that have a holder or a waiter in the cluster.", labels...),
 			func(g *quorumlock.GroupStatus, _ uint64) float64 { return float64(g.Locks) }, onlyOnReplicas},
-		{desc("has_leader", "1 if this replica knows a leader.", labels...),
+		{desc("has_leader", "1 if this node knows a leader.", labels...),
 			func(g *quorumlock.GroupStatus, _ uint64) float64 { return boolToFloat(g.Leader != 0) }, alsoOnClients},
 		{desc("is_leader", "1 if this replica considers itself the leader.", labels...),
 			func(g *quorumlock.GroupStatus, self uint64) float64 {
 				return boolToFloat(self != 0 && g.Leader == self)
 			}, onlyOnReplicas},
-		{desc("term", "Term of the leader that this replica knows.", labels...),
+		{desc("term", "Term of the leader that this node knows.", labels...),
 			func(g *quorumlock.GroupStatus, _ uint64) float64 { return float64(g.Term) }, alsoOnClients},
 		{desc("applied_index", "Index of the last log entry applied here.", labels...),
 			func(g *quorumlock.GroupStatus, _ uint64) float64 { return float64(g.Applied) }, onlyOnReplicas},
@@ -314,7 +313,7 @@ func counter(name, help string, value func(*sample) uint64) unlabeledMetric {
 	}}
 }
 
-func replicaOnly(m unlabeledMetric) unlabeledMetric {
+func omitOnClients(m unlabeledMetric) unlabeledMetric {
 	m.replicaOnly = true
 	return m
 }

@@ -133,7 +133,7 @@ func TestCollectorShowsEachGroup(t *testing.T) {
 		require.NoError(t, err)
 	}
 	require.NoError(t, testutil.GatherAndCompare(r, strings.NewReader(`
-# HELP quorumlock_has_leader 1 if this replica knows a leader.
+# HELP quorumlock_has_leader 1 if this node knows a leader.
 # TYPE quorumlock_has_leader gauge
 quorumlock_has_leader{group="0"} 1
 quorumlock_has_leader{group="1"} 1
@@ -185,7 +185,7 @@ func TestClosedNodeLeadsNothing(t *testing.T) {
 # HELP quorumlock_failed 1 if this node has stopped permanently.
 # TYPE quorumlock_failed gauge
 quorumlock_failed 1
-# HELP quorumlock_has_leader 1 if this replica knows a leader.
+# HELP quorumlock_has_leader 1 if this node knows a leader.
 # TYPE quorumlock_has_leader gauge
 quorumlock_has_leader 0
 # HELP quorumlock_is_leader 1 if this replica considers itself the leader.

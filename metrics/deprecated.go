@@ -9,6 +9,6 @@ func WithNames() Option { return ByName() }
 var (
 	deprecatedHoldsPlusWaits = gauge("claims", "Deprecated: use quorumlock_holds + quorumlock_waits.",
 		func(r *sample) float64 { return float64(r.Status.Holds + r.Status.Waits) })
-	deprecatedMembers = replicaOnly(gauge("members", "Deprecated: use quorumlock_voters.",
+	deprecatedMembers = omitOnClients(gauge("members", "Deprecated: use quorumlock_voters.",
 		func(r *sample) float64 { return float64(r.Health.Voters) }))
 )

@@ -117,7 +117,8 @@ func (t *tracer) traceHold(ctx context.Context, h *quorumlock.Hold) {
 	})
 }
 
-// refusals maps the errors of failed acquires to the reasons that quorumlock.Stats uses.
+// refusals maps the errors of failed acquires to the failure reasons that quorumlock.Stats uses. A refusal is any
+// failure to acquire, even if the caller gave up.
 var refusals = []struct {
 	err    error
 	reason quorumlock.Refusal
@@ -133,7 +134,8 @@ var refusals = []struct {
 	{quorumlock.ErrDenied, quorumlock.RefusalDenied},
 }
 
-// refusalFor returns the reason for a failed acquire. An error that is not in refusals counts as an ended session.
+// refusalFor returns the reason for a failed acquire. For any error that is not in refusals, the reason is
+// RefusalSession: the caller's session has ended.
 func refusalFor(err error) quorumlock.Refusal {
 	for _, o := range refusals {
 		if errors.Is(err, o.err) {
