@@ -107,8 +107,8 @@ func (a *Admin) ReplaceReplica(ctx context.Context, r Replacement) error {
 // It returns when this replica has learned of the new leader, and does nothing if the target already leads. Groups are
 // numbered from 0, as in Status.Groups. The transfer ends no session or hold.
 //
-// Once a quorum has responded, the call takes at most one election timeout, regardless of ctx. The leader accepts no
-// entries for up to half of that time, which is too short for a session to expire.
+// Once a quorum has responded, the call waits at most one more election timeout, even if ctx allows longer. The leader
+// accepts no entries for up to half of that time, which is too short for a session to expire.
 //
 // The error matches ErrNotMember if the target is not a voter, ErrGroups if a group does not exist, or ErrClosed. It
 // matches [ErrTransfer] if the target did not become leader in time because it is down or behind, and also ctx's error
@@ -145,21 +145,21 @@ func (a *Admin) TransferLeadership(ctx context.Context, target uint64, groups ..
 // ForceRelease returns [ErrNotHeld] if there is no such hold, or ErrInvalid, ErrBusy or ErrClosed. If ctx ends first,
 // the error matches ctx's error, and the hold may or may not end (see [ErrNoQuorum]).
 func (a *Admin) ForceRelease(ctx context.Context, name string, token fencing.Token, audit Audit) error {
-	return a.override(ctx, name, audit, wire.Command{Op: wire.Revoke, Name: name, Extras: &wire.Extras{Token: token}})
+	return a.sendAuditedCommand(ctx, name, audit, wire.Command{Op: wire.Revoke, Name: name, Extras: &wire.Extras{Token: token}})
 }
 
 // ForceClose ends a session, with all its holds and waits, without its owner's consent. Replicas only.
 //
 // It returns [ErrNotHeld] if there is no such session. Its other errors are those of [Admin.ForceRelease].
 func (a *Admin) ForceClose(ctx context.Context, id sessions.ID, audit Audit) error {
-	return a.override(ctx, "" /* name */, audit, wire.Command{Op: wire.Evict, Extras: &wire.Extras{Target: id}})
+	return a.sendAuditedCommand(ctx, "" /* name */, audit, wire.Command{Op: wire.Evict, Extras: &wire.Extras{Target: id}})
 }
 
 // RequestYield asks the holders of the named lock to release it. They receive the request on [Hold.YieldRequests], and
 // may ignore it. RequestYield returns [ErrNotHeld] if the lock has no holder. Its other errors are those of
 // [Admin.ForceRelease].
 func (a *Admin) RequestYield(ctx context.Context, name string, audit Audit) error {
-	return a.override(ctx, name, audit, wire.Command{Op: wire.RequestYield, Name: name, Extras: &wire.Extras{}})
+	return a.sendAuditedCommand(ctx, name, audit, wire.Command{Op: wire.RequestYield, Name: name, Extras: &wire.Extras{}})
 }
 
 // Resize changes the number of permits of a counted lock (a semaphore) that is in use. Added permits are granted to
@@ -236,14 +236,14 @@ func (a *Admin) Backup(ctx context.Context, w io.Writer) error {
 	}
 	r, err := a.node.impl().Replica()
 	if err != nil {
-		return ErrNotReplica // even if the client is closed
+		return ErrNotReplica // the node is a client; err is dropped because it would be ErrClosed on a closed one
 	}
 	return r.Backup(ctx, w)
 }
 
-// override validates and sends an operator's command against a holder: a forced release, a forced close or a yield
-// request.
-func (a *Admin) override(ctx context.Context, name string, audit Audit, c wire.Command) error {
+// sendAuditedCommand validates and sends an operator's command, with audit attached: a forced release, a forced close
+// or a yield request.
+func (a *Admin) sendAuditedCommand(ctx context.Context, name string, audit Audit, c wire.Command) error {
 	if err := check.Context(ctx); err != nil {
 		return err
 	}

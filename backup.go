@@ -34,9 +34,9 @@ func InspectDirectory(dir string) (DirectoryInfo, error) { return replica.Inspec
 // In the directory, it writes only to the file that locks the directory.
 //
 // The backup contains everything on the replica's disk. It lacks committed entries that only the lost replicas had, and
-// includes entries that this replica received but did not know to be committed. A tick (a scheduled run of a job, see
-// [Node.ClaimTick]) that never ran may therefore count as claimed, but no tick runs twice. Given backups of two
-// replicas, choose the one with the higher term, then the higher index (see [BackupGroup]).
+// includes entries that this replica received but did not know to be committed. So a tick (a scheduled run of a job,
+// see [Node.ClaimTick]) whose claim is missing can be claimed again, and a tick that never ran may count as claimed.
+// Given backups of two replicas, choose the one with the higher term, then the higher index (see [BackupGroup]).
 //
 // It returns an error matching ErrDirectory if dir is not a replica's directory, is in use or is corrupt; ErrFormat if
 // a newer version wrote it; or the error of w.

@@ -59,8 +59,8 @@ func Permits(permits int) AcquireOption {
 
 // MaxHold bounds how long the lock is held: the cluster frees it after d even if its session is alive. The holder loses
 // the hold earlier, with [ErrMaxHold], after seven eighths of d on its own clock, which leaves a margin for clock
-// drift. That time counts from when the holder received the grant, not from the call. A Release after that loss still
-// passes the lock to the next waiter before d has elapsed.
+// drift. That time counts from when the holder received the grant, not from the call. The cluster counts the lock as
+// held for all of d, so a Release after the loss is still useful: it frees the lock early.
 func MaxHold(d time.Duration) AcquireOption { return func(o *session.AcquireOptions) { o.MaxHold = d } }
 
 // MinHold prevents the lock from being granted to anyone else until d after the grant, even if it is released earlier.
@@ -71,8 +71,8 @@ func MinHold(d time.Duration) AcquireOption { return func(o *session.AcquireOpti
 
 // LockDelay prevents the lock from being granted for d after this hold is lost: because its session expired or was
 // forced to close, its process restarted, or it exceeded MaxHold. Use it for stores that cannot check fencing tokens.
-// Release and Close cause no delay, except Close of a [RemoteClient] session. The idea comes from Chubby (Burrows, OSDI
-// 2006).
+// Hold.Release causes no delay. Nor does Session.Close, unless the session has the option [RemoteClient]. The idea
+// comes from Chubby (Burrows, OSDI 2006).
 func LockDelay(d time.Duration) AcquireOption { return func(o *session.AcquireOptions) { o.Delay = d } }
 
 // Linger lets this process cache the lock for up to d after a release. If the same session acquires the lock again with
@@ -110,7 +110,7 @@ func MaxWaits(waits int) SessionOption {
 	return func(o *session.SessionOptions) { o.MaxWaits = waits }
 }
 
-// RemoteClient marks a session as a proxy: it holds locks on behalf of a caller outside this process. That caller
+// RemoteClient is an option for a session that holds locks on behalf of a client outside this process. That client
 // learns of a lost lock later than this process does. Whenever the session ends, its holds count as lost rather than
 // released, so their [LockDelay] also applies after Session.Close and Node.Shutdown. The delay does not apply after
 // Hold.Release. See docs/design/clients.md.

@@ -101,12 +101,12 @@
 //
 // The name of a lock selects its tier. A name that begins with "fast/" ([FastPrefix]) is granted from the memory of one
 // replica, without a log entry or an fsync. The name determines which replica, not the caller. All other names are
-// strict: a quorum stores each grant. Fast locks still exclude each other and their tokens only grow, but their
-// guarantees are weaker:
+// strict: a quorum stores each grant. A fast lock still has one exclusive holder at a time, and its tokens only grow,
+// but its other guarantees are weaker:
 //
 //   - If the replica that granted a fast lock dies, the lock is lost, along with its LockDelay and MinHold. The name is
 //     unavailable for about eight Raft election timeouts (Options.ElectionTimeout). A strict lock survives the death of
-//     another replica.
+//     any replica but the holder's own, as long as a quorum remains.
 //   - Without a quorum, a fast lock lasts for 3.5 election timeouts, and a strict lock for 0.7 of the session's TTL. A
 //     fast lock is also lost sooner on a slow network or a starved CPU.
 //   - A fast name cannot be acquired together with other names, and a restarted client cannot resume a fast lock.

@@ -31,10 +31,10 @@ func (h *Hold) Token() fencing.Token { return h.impl().Token() }
 // Session returns the session that owns the hold.
 //
 // Fast locks (unreplicated locks, see [FastPrefix]) are an exception. Their names are divided into partitions, and the
-// node opens a separate session, with its own ID, in each partition that it uses. Session returns that partition's
-// session. Its acquire methods forward to the Session or Node that requested the fast lock. So they keep working even
-// after the partition's session has ended with ErrSessionClosed, which happens when the process has not used the
-// partition for a while.
+// node opens a separate session, with its own ID, in each partition that it uses. For a fast lock, the result is that
+// per-partition session. It ends with ErrSessionClosed when the process has not used the partition for a while.
+// Acquiring through it works even then, because such calls are redirected to the Session or Node through which the fast
+// lock was acquired.
 func (h *Hold) Session() *Session { return (*Session)(h.impl().Session()) }
 
 // Done returns a channel that is closed when the hold is released or lost. If the process was paused, the channel is
@@ -108,8 +108,8 @@ func (h *Hold) YieldRequests() <-chan YieldRequest { return h.impl().YieldReques
 // ctx's error, and the mode may or may not change (see [ErrNoQuorum]).
 func (h *Hold) Downgrade(ctx context.Context) error { return h.impl().Downgrade(ctx) }
 
-// SetValue changes the value that the hold publishes (see [Value]). It returns the errors of [Hold.Downgrade], and
-// ErrInvalid.
+// SetValue changes the value that the hold publishes (see [Value]). It works for a hold in any mode, and on several
+// names. It returns ErrInvalid for an invalid value, and the errors of [Hold.Downgrade] other than ErrMode.
 func (h *Hold) SetValue(ctx context.Context, value string) error {
 	return h.impl().SetValue(ctx, value)
 }

@@ -13,6 +13,7 @@ import (
 // package link, which documents each hook. The hooks open a client (a node without a replica), serve clients on a
 // replica, and back the lock service, which serves clients in other languages.
 func init() {
+	// Open is Connect with a Route that has only a dial function and an identity.
 	link.Open = func(ctx context.Context, options any, id *link.Identity, dial link.Dial) (any, error) {
 		return link.Connect(ctx, options, link.Route{Dial: dial, Identity: id})
 	}
@@ -29,9 +30,9 @@ func init() {
 		}
 		return r.Server.Serve(ctx, c, s)
 	}
-	link.Cluster = func(n any) string { return nodeImpl(n).SessionManager().Cluster }
-	// The next two hooks return the backend of the lock service, in which a replica keeps sessions on its callers'
-	// behalf. The second has the larger interface, which adds sessions whose requests carry sequence numbers.
+	link.Cluster = func(n any) string { return nodeImpl(n).SessionManager().Cluster } // the cluster's name
+	// In the lock service, a replica hosts sessions: it keeps them on its callers' behalf. The next two hooks return
+	// the same object, which does that. NumberedHosting extends Hosting with sessions whose requests are numbered.
 	link.HostSessions = func(n any, caller *link.Caller) link.Hosting { return nodeImpl(n).LockService(caller) }
 	link.HostNumbered = func(n any, caller *link.Caller) link.NumberedHosting { return nodeImpl(n).LockService(caller) }
 	link.WithQuorum = func(ctx context.Context, n any) (context.Context, context.CancelFunc) {

@@ -29,9 +29,8 @@ func (l *syncLocker) Lock() {
 			return
 		}
 		// ErrFormat (unsupported format version) is permanent if it has stopped the node. But a running node returns it
-		// for an unreplicated "fast/" lock until all replicas are upgraded to support such locks. Err is nil while the
-		// node runs.
-		upgrading := errors.Is(err, errs.ErrFormat) && l.node.impl().SessionManager().Err() == nil
+		// for an unreplicated "fast/" lock until all replicas are upgraded to support such locks.
+		upgrading := errors.Is(err, errs.ErrFormat) && l.node.impl().SessionManager().Err() == nil // the node is running
 		if !errs.Retryable(err) && !upgrading {
 			<-l.sem
 			panic(err)

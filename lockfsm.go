@@ -22,7 +22,8 @@ func (n *Node) Describe(ctx context.Context, name string) (LockInfo, error) {
 }
 
 // List returns an iterator over the locks in use whose names begin with prefix, sorted by name. A lock is in use while
-// it is held, has waiters or is blocked by a LockDelay. An empty prefix matches all names.
+// it is held, has waiters, or is unavailable for a while after a loss (see [LockDelay]). An empty prefix matches all
+// names.
 //
 // List does not pause the application of Raft entries, so the result is not a consistent snapshot. Each lock is shown
 // as it was at some moment after the iteration began, if it was still in use then. A lock that is in use throughout is
@@ -32,9 +33,9 @@ func (n *Node) Describe(ctx context.Context, name string) (LockInfo, error) {
 // The first listing of a prefix scans the names of all locks and sorts the matches. The replica caches them for about
 // 30 seconds after their last use, so the cost of later listings is proportional to what they yield.
 //
-// Fast names (see [FastPrefix]) are not replicated: they are partitioned into slots, each owned by one replica. A
-// listing that may include fast names waits for those owners. If an owner has died, that takes up to eight election
-// timeouts.
+// The names of the fast tier (see [FastPrefix]) are not replicated: they are partitioned into slots, each owned by one
+// replica. A listing that may include fast names waits for those owners. If an owner has died, that takes up to eight
+// election timeouts.
 //
 // On an error, the iterator yields a zero LockInfo with the error, and stops. The errors are those of [Node.Describe].
 func (n *Node) List(ctx context.Context, prefix string) iter.Seq2[LockInfo, error] {
@@ -61,8 +62,9 @@ func (n *Node) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[Lo
 // A client (a node without a replica) watches through the replica that it is connected to. If the connection breaks,
 // Watch continues on another replica, with EventMissed and a new snapshot.
 //
-// Fast locks are reported only if prefix begins with [FastPrefix], because the fast tier may have a hundred times as
-// many changes. Also, an unused slot normally has no owner, but a watch makes replicas own and serve all slots.
+// Fast locks are reported only if prefix begins with [FastPrefix], because watching them is costly in two ways. They
+// may have a hundred times as many changes. And such a watch makes the replicas own and serve every slot, whereas an
+// unused slot normally has no owner.
 //
 // When ctx ends or the node is closed, the iterator yields a zero Event with an error, and stops. The error is
 // ErrClosed or ctx's error, which also matches ErrNoQuorum if the snapshot could not start.
@@ -77,7 +79,7 @@ func (n *Node) Watch(ctx context.Context, prefix string) iter.Seq2[Event, error]
 }
 
 // Sessions returns the live sessions, sorted by ID. It is linearizable, and returns the errors of [Node.Describe]. A
-// hold that MinHold keeps after its session has ended belongs to no session.
+// lock with a [MinHold] can stay reserved after its session has ended, and is then not counted in any session.
 //
 // A process has a separate session in each fast-tier slot that it uses (see [Node.Slots]). Sessions includes those that
 // have a hold or a wait, unless the slot's owner does not respond within an election timeout.

@@ -22,8 +22,8 @@ import (
 // A Node is safe for concurrent use. Stop it with [Node.Shutdown] or [Node.Close].
 type Node node.Node
 
-// impl returns the implementation. Its Role is the part that differs between a replica and a client. Its Manager is the
-// session manager, which also controls the node's lifetime.
+// impl returns the implementation. Its ReplicaOrClient method returns the part that differs between the two kinds of
+// node. Its SessionManager also controls the node's lifetime.
 func (n *Node) impl() *node.Node { return (*node.Node)(n) }
 
 // Open starts a replica and returns without waiting for the other replicas. Calls on the node block until the cluster
@@ -143,6 +143,7 @@ func (n *Node) acquire(ctx context.Context, names []string, wait bool, opts []Ac
 	if err != nil {
 		return nil, err
 	}
+	// Route takes the locks in the tier that their names select: fast or replicated.
 	return asHold(n.impl().Route(ctx, nil /* the default session */, r, wait))
 }
 
@@ -255,9 +256,9 @@ func (n *Node) Detach(ctx context.Context) error {
 // closed anyway and the error matches ctx's error (see [ErrNoQuorum]). The locks are then freed within the TTL. ctx may
 // be the context of one of this node's holds: the end of that hold does not interrupt Shutdown.
 //
-// Other processes may hold fast locks that this replica granted. If a quorum remains and Shutdown returns nil, the
-// shutdown has cost no other process a lock. If the node holds a fast lock whose slot owner has died, Shutdown waits
-// about five election timeouts for that owner's lease to expire.
+// Other processes may hold fast locks that this replica granted. If a quorum remains and Shutdown returns nil, those
+// processes keep their locks. If the node holds a fast lock whose slot owner has died, Shutdown waits about five
+// election timeouts for that owner's lease to expire.
 //
 // Shutdown stops waiting, and returns no error, if too many replicas are down or have shut down to form a quorum, or if
 // no quorum has responded for the TTL, after which the locks are free anyway. All replicas can therefore be stopped at

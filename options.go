@@ -37,7 +37,7 @@ const (
 	MaxOwnerLen = wire.MaxOwner
 	// MaxReasonLen is the maximum length of Audit.By and Audit.Reason, in bytes.
 	MaxReasonLen = wire.MaxReason
-	// MaxNames is the maximum number of names in one hold.
+	// MaxNames is the maximum number of locks that Node.AcquireAll takes together, as one Hold.
 	MaxNames = wire.MaxNames
 	// MaxValueLen is the maximum length of the value that a hold publishes, in bytes.
 	MaxValueLen = wire.MaxValue
@@ -228,8 +228,8 @@ type Options struct {
 	overrides  node.Overrides        // dependencies and settings that tests and Dev replace
 }
 
-// complete returns a copy of o with all defaults filled in, or an error that lists every invalid option. It has no side
-// effects.
+// complete returns a copy of o with all defaults filled in, or an error that lists every invalid option. It reads Dir
+// and the TLS files, but writes nothing.
 func (o Options) complete() (Options, error) {
 	o.fillDefaults()
 	if err := check.Collect(o.validate); err != nil {
@@ -326,7 +326,7 @@ func (o *Options) checkMembers(errorf func(string, ...any)) {
 		errorf("Join is set and Members has %d entries: a replica either bootstraps the cluster or joins it", len(o.Members))
 	}
 	if o.NonVoting && len(o.Members) > 0 {
-		errorf("NonVoting is set and Members has %d entries: initial members have a vote", len(o.Members))
+		errorf("NonVoting is set and Members has %d entries: initial members are always voters", len(o.Members))
 	}
 	if len(o.Members) == 0 {
 		return // valid or not depending on the contents of Dir, which the engine checks
@@ -408,7 +408,7 @@ func (o *Options) replicaConfig() replica.Config {
 		Level:           o.overrides.MaxLevel, // feature level
 		SnapshotEntries: o.overrides.SnapshotEntries,
 		SchedulingSlack: o.scheduling.Slack, // extends timeouts while goroutines wait long for a CPU
-		IsPaced:         wire.IsBundle,      // the leader waits longer to batch entries that bundle many clients' commands
+		IsPaced:         wire.IsBundle,      // selects the entries that the leader may delay for batching: those with many clients' commands
 		Certificates:    o.certificates,
 		Restore:         o.Restore,
 		Platform:        o.overrides.Platform,

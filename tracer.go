@@ -30,7 +30,8 @@ type AcquireEnd struct {
 	Err    error // the error returned to the caller
 }
 
-// A tracerAdapter adapts a Tracer to the tracer interface of package node, which uses internal types.
+// A tracerAdapter adapts a Tracer to the interface Tracer of internal/node, which has the internal session.Hold in
+// place of Hold.
 type tracerAdapter struct{ Tracer Tracer }
 
 func (t tracerAdapter) AcquireStart(ctx context.Context, names []string, mode Mode, try bool) context.Context {

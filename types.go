@@ -75,7 +75,7 @@ const (
 	EventDowngraded EventKind = locktype.EventDowngraded // an exclusive hold became a shared one
 	EventResized    EventKind = locktype.EventResized    // the number of permits of a counted lock changed: see Limit
 	EventValue      EventKind = locktype.EventValue      // a holder published a new value: see Value
-	EventSettled    EventKind = locktype.EventSettled    // the cluster recorded a new Token for a hold: a lock stopped lingering, or a restarted client resumed it
+	EventSettled    EventKind = locktype.EventSettled    // a hold has a new Token: its process stopped caching the lock and reported its last local token, or a restarted client resumed it
 )
 
 // A Status is one node's local view of the cluster and of its own process. See [Node.Status].
@@ -145,8 +145,8 @@ const (
 	LossNode    Loss = locktype.LossNode    // "node": this node was closed or has failed
 )
 
-// A NameCount reports how often a name was requested. Calls is the count, and Over is the most by which it may be too
-// high.
+// A NameCount reports how often a name was requested. Calls is an estimate and Over is its maximum overcount, so the
+// true count is between Calls - Over and Calls.
 //
 // All counts are halved periodically (see Stats.Busiest). After the first 8,192 calls of each period, only a random one
 // in sixteen calls is counted, so the true count may then fall outside those bounds.
