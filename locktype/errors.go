@@ -131,7 +131,7 @@ func (e *HeldError) Error() string {
 	case len(e.Holders) == 0 && e.Delayed:
 		b.WriteString("delayed by a lock delay")
 	case len(e.Holders) == 0:
-		b.WriteString("waited for")
+		b.WriteString("reserved for a waiter")
 	default:
 		b.WriteString("held")
 	}
@@ -231,7 +231,7 @@ func (e *QuotaError) Error() string {
 	text := fmt.Sprintf("%v: %s for %s", errs.ErrQuota, limitText, errs.QuotaScope(e.Quota.Prefix, e.Quota.PerSession))
 	switch {
 	case e.Names > maxNames:
-		return fmt.Sprintf("%s: %d names in one call are never allowed, at most %d", text, e.Names, maxNames)
+		return fmt.Sprintf("%s: %d names in one call are never allowed; the limit is %d", text, e.Names, maxNames)
 	case e.RetryAfter > 0:
 		return fmt.Sprintf("%s: allowed in %v", text, e.RetryAfter)
 	}

@@ -29,7 +29,7 @@
 // If a leader claims a planned time and dies before it enqueues the task, no replica enqueues it. A planned time may be
 // lost if no quorum responds within Options.Patience, and is lost if Redis does not accept the task within that time.
 // If a leader's clock is ahead of the next leader's, the next leader waits until its own clock reaches times that are
-// still unclaimed.
+// still unclaimed. A new leader does not catch up on times before its own call of Register, by its own clock.
 //
 // If a leader's clock jumps far ahead, that leader claims a planned time in the future, and no earlier time can be
 // claimed afterward. PostEnqueueFunc then gets quorumlock.ErrTickAhead for each lost time (quorumlock calls a planned

@@ -161,7 +161,7 @@ type Holder struct {
 	Token        string    `json:"token"`
 	Value        string    `json:"value,omitempty"` // the value that the holder publishes, such as its address
 	Slots        []int     `json:"slots,omitempty"` // permit indexes of a counted lock; unrelated to the slots of the fast tier
-	Names        []string  `json:"names,omitempty"` // all names of the hold, if there are several
+	Names        []string  `json:"names,omitempty"` // if several locks were acquired together, the names of all of them
 	AcquiredAt   time.Time `json:"acquiredAt,omitzero"`
 	LeaseUntil   time.Time `json:"leaseUntil,omitzero"` // when the session may expire without a renewal
 	HeldUntil    time.Time `json:"heldUntil,omitzero"`  // end of the maximum hold time (MaxHold): the lock is freed then, even if not released
@@ -181,7 +181,7 @@ type Waiter struct {
 	Mode      string    `json:"mode"`
 	Permits   int       `json:"permits,omitempty"` // permits requested of a counted lock
 	Value     string    `json:"value,omitempty"`   // the value that the waiter publishes
-	Names     []string  `json:"names,omitempty"`   // all names of the request, if there are several
+	Names     []string  `json:"names,omitempty"`   // if several locks are requested together, the names of all of them
 	Since     time.Time `json:"since,omitzero"`
 	Ahead     int       `json:"ahead"`     // number of waiters ahead in the queue
 	BlockedBy []string  `json:"blockedBy"` // the sessions that hold the lock

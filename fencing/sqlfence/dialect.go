@@ -52,12 +52,12 @@ type statements struct {
 //
 // The conditional upsert of PostgreSQL and SQLite affects one row if the token is admitted, and none if it is rejected.
 // The row is locked in both cases, and PostgreSQL compares with the row's newest version, not with the statement's
-// snapshot.
+// snapshot. The alias held names the row that the table already has.
 const (
-	conditionalPostgreSQL = `INSERT INTO %s AS existing (resource, token) VALUES ($1, $2)
-ON CONFLICT (resource) DO UPDATE SET token = EXCLUDED.token WHERE existing.token <= EXCLUDED.token`
-	conditionalSQLite = `INSERT INTO %s AS existing (resource, token) VALUES (?, ?)
-ON CONFLICT (resource) DO UPDATE SET token = excluded.token WHERE existing.token <= excluded.token`
+	conditionalPostgreSQL = `INSERT INTO %s AS held (resource, token) VALUES ($1, $2)
+ON CONFLICT (resource) DO UPDATE SET token = EXCLUDED.token WHERE held.token <= EXCLUDED.token`
+	conditionalSQLite = `INSERT INTO %s AS held (resource, token) VALUES (?, ?)
+ON CONFLICT (resource) DO UPDATE SET token = excluded.token WHERE held.token <= excluded.token`
 )
 
 // MySQL's upsert has no condition, and its row count is ambiguous: for an equal or rejected token it is 0 or 1,

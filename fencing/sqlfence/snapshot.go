@@ -28,12 +28,13 @@ var ErrOutdatedSnapshot = errors.New("the transaction's snapshot is older than t
 // changes regardless of its snapshot.
 //
 // readRowsMySQL reads both rows with a self-join, which does two lookups by primary key. With an IN condition on the
-// two keys instead, the server might scan a small table and lock the rows of other resources.
+// two keys instead, the server might scan a small table and lock the rows of other resources. The alias held names the
+// token's row.
 const (
 	lockRowsMySQL = `INSERT INTO %s (resource, token) VALUES (?, ?), (?, 0)
 ON DUPLICATE KEY UPDATE token = token`
-	readRowsMySQL = `SELECT token_row.token, counter_row.token FROM %[1]s AS token_row, %[1]s AS counter_row
-WHERE token_row.resource = ? AND counter_row.resource = ?`
+	readRowsMySQL = `SELECT held.token, counter.token FROM %[1]s AS held, %[1]s AS counter
+WHERE held.resource = ? AND counter.resource = ?`
 	setCounterMySQL = `UPDATE %s SET token = ? WHERE resource = ?`
 )
 

@@ -250,7 +250,7 @@ func (c *Client) beforeQuery() {}
 // adjustLogLevel lowers the level to debug during an outage, when links keep breaking and the health log already
 // reports the cause.
 func (c *Client) adjustLogLevel(usual slog.Level) slog.Level {
-	if c.Manager.SinceContact() >= c.Manager.UnreachableTimeout() {
+	if c.Manager.PollSinceContact() >= c.Manager.UnreachableTimeout() {
 		return slog.LevelDebug
 	}
 	return usual

@@ -121,8 +121,8 @@ func (c *Conn) exchangeHello(stream link.Stream) (w protocol.Welcome, err error)
 		return w, err
 	}
 	frame, err := stream.Receive()
-	if err == nil && len(frame) > 0 && frame[0] == protocol.FrameConfirm {
-		if err = stream.Send([]byte{protocol.FrameConfirm}); err == nil {
+	if err == nil && len(frame) > 0 && frame[0] == protocol.FrameConfirmHello {
+		if err = stream.Send([]byte{protocol.FrameConfirmHello}); err == nil {
 			frame, err = stream.Receive()
 		}
 	}
@@ -142,7 +142,7 @@ func (c *Conn) redial(ctx context.Context, dial link.Dial) (link.Stream, error) 
 	stream, err := dial(ctx)
 	if c.hello.Digests = nil; err == nil && !c.sessionsLost {
 		for _, g := range c.manager.Groups() {
-			c.hello.Digests = append(c.hello.Digests, g.Checksum())
+			c.hello.Digests = append(c.hello.Digests, g.Digest())
 		}
 	}
 	return stream, err

@@ -193,7 +193,7 @@ func (c *SlotClient) Propose(_ context.Context, group int, entry []byte) {
 // entry directly.
 func (c *SlotClient) Push(group int, e wire.Entry) {
 	if owner, ok := link.InProcessPeer(c.Current()).(protocol.InProcessServer); ok {
-		owner.ApplyEntry(group, e)
+		owner.SubmitEntry(group, e)
 		return
 	}
 	c.Conn.Push(group, e)

@@ -66,7 +66,7 @@ func (l *slotLink) Receive() ([]byte, error) {
 	}
 	l.checked = true
 	if len(frame) > 0 && frame[0] == protocol.FrameCluster { // the replica has verified the cluster
-		var confirmation protocol.ClusterConfirmation
+		var confirmation protocol.SlotHelloResponse
 		if protocol.ReadJSON(frame, &confirmation) == nil {
 			l.router.recordOwners(confirmation.Owners)
 		}

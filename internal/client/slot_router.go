@@ -295,8 +295,8 @@ func (sr *slotRouter) dial() error {
 }
 
 // muxHandshake asks a replica to carry links to slots over s. It fails for a replica of an older version or of another
-// cluster, which sends no ClusterConfirmation.
-func muxHandshake(s link.Stream, binding *clusterBinding) (confirmation protocol.ClusterConfirmation, err error) {
+// cluster, which sends no SlotHelloResponse.
+func muxHandshake(s link.Stream, binding *clusterBinding) (confirmation protocol.SlotHelloResponse, err error) {
 	if err := s.Send(protocol.JSONFrame(protocol.FrameMux, protocol.SlotHello{Cluster: &binding.cluster, Secret: binding.secret})); err != nil {
 		return confirmation, err
 	}

@@ -31,7 +31,7 @@ func (c *Client) AddStats(s *locktype.Stats) {
 // voters, so it goes by how long the cluster has been silent.
 func (c *Client) Poll() locktype.Health {
 	m := c.Manager
-	silence, now := m.SinceContact(), m.Clock.Now().Round(0)
+	silence, now := m.PollSinceContact(), m.Clock.Now().Round(0)
 	ready, leaderless, lastContact := m.IsReady(), silence >= m.UnreachableTimeout(), now.Add(-silence)
 	h := health.Assess(nil /* voters */, ready, leaderless, lastContact, now)
 	switch err := m.Err(); {

@@ -19,7 +19,7 @@ const levelForClientBindings = 10
 // OnLevelLocked is called when the cluster's feature level changes. Once it reaches levelForClientBindings, the method
 // binds the slot clients to this incarnation, unless the replica has stopped. The clients cannot check the level
 // themselves, since they must not take the state machine's mutex. The caller must hold that mutex and rt.replica.Mu.
-func (rt *Owner) OnLevelLocked(level byte) {
+func (rt *ReplicaTier) OnLevelLocked(level byte) {
 	if level < levelForClientBindings || rt.clientBindingEnabled.Swap(true) || rt.replica.ErrLocked() != nil {
 		return
 	}
@@ -33,10 +33,10 @@ func (rt *Owner) OnLevelLocked(level byte) {
 // lock. The log of raftGroup records the restarts.
 func restartedClients(slotTable, raftGroup *local.Group) (expiries []sessions.Expiry) {
 	var bound []wire.ClientBinding
-	slotTable.Machine.View(func(state lockfsm.View) { bound = state.Bindings() })
+	slotTable.Machine.View(func(state lockfsm.View) { bound = state.ClientBindings() })
 	raftGroup.Machine.View(func(state lockfsm.View) {
 		bound = slices.DeleteFunc(bound, func(b wire.ClientBinding) bool {
-			boundIncarnation := b.Parent
+			boundIncarnation := b.HostProcess
 			currentIncarnation := state.Registry().Present(boundIncarnation.Replica)
 			return currentIncarnation.Epoch <= boundIncarnation.Epoch // each restart raises the epoch
 		})

@@ -38,13 +38,13 @@ func TestClientsKeepToTheirSlot(t *testing.T) {
 			"a strict name":   {Op: wire.Acquire, Name: "job"},
 			"another slot":    {Op: wire.Acquire, Name: other},
 			"several names":   {Op: wire.AcquireWithOptions, Extras: &wire.Extras{Names: []string{"fast/job", "fast/job2"}}},
-			"a scheduled job": {Op: wire.ClaimTick, Name: "fast/job", Extras: &wire.Extras{Call: 1}},
+			"a scheduled job": {Op: wire.ClaimTick, Name: "fast/job", Extras: &wire.Extras{CallID: 1}},
 		} {
 			command.Session, command.RequestSeq, command.Mode = own.Seq, 1000, uint8(queue.Exclusive)
 			require.NoError(t, h.Validate(ctx)) // over the last link
 			synctest.Wait()
 			var batch uint64
-			fast.ProbeSlotAt(probe.Parts(l.Nodes[simtest.SlotOwner(l.Nodes[1], slot)]).Owner, slot).View(func(state lockfsm.View) {
+			fast.ProbeSlotAt(probe.Parts(l.Nodes[simtest.SlotOwner(l.Nodes[1], slot)]).SlotOwner, slot).View(func(state lockfsm.View) {
 				batch = state.Registry().Process(own.Replica, own.Epoch).Batch + 1
 			})
 			l.Mu.Lock()
@@ -73,7 +73,7 @@ func TestUnnumberedAcquireAsksASlotOnce(t *testing.T) {
 		zombie, _ := s.Aside(via, id, name, 0, time.Minute)
 		simtest.Elapse(time.Second)
 		require.Equal(s.T, []string{"owner-1", "worker"}, s.Claims(name))
-		fast.ProbeBreakSlotLink(probe.Parts(s.Nodes[via]).Tier, shard.SlotOf(name))
+		fast.ProbeBreakSlotLink(probe.Parts(s.Nodes[via]).FastTier, shard.SlotOf(name))
 		s.Cut(via)
 		simtest.Elapse(time.Millisecond)
 		require.NoError(s.T, h.Release(s.Ctx))
@@ -97,7 +97,7 @@ func TestPausedSlotDelaysNoOtherStream(t *testing.T) {
 		h, err := c.Acquire(ctx, "fast/job")
 		require.NoError(t, err)
 		synctest.Wait()
-		paused := fast.ProbeSlotAt(probe.Parts(l.Nodes[owner]).Owner, slot)
+		paused := fast.ProbeSlotAt(probe.Parts(l.Nodes[owner]).SlotOwner, slot)
 		require.True(t, paused.Pause(ctx))
 		released := make(chan error, 1)
 		go func() { released <- h.Release(ctx) }()

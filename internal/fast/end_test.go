@@ -53,7 +53,7 @@ func TestFastHostedLockEndsWithCloseSession(t *testing.T) {
 		id := s.Session("worker", true)
 		s.Grant(id, "fast/job", 1)
 		via, owner := s.Bystander("fast/job")
-		slot := fast.ProbeSlotAt(probe.Parts(s.Nodes[owner]).Owner, shard.SlotOf("fast/job"))
+		slot := fast.ProbeSlotAt(probe.Parts(s.Nodes[owner]).SlotOwner, shard.SlotOf("fast/job"))
 		require.True(s.T, slot.Pause(s.Ctx))
 		short, cancel := context.WithTimeout(s.Ctx, 2*time.Second)
 		defer cancel()
@@ -73,7 +73,7 @@ func TestFastLocksAreFreeAfterARestart(t *testing.T) {
 				if owner == target {
 					target = 5
 				}
-				require.NoError(s.T, fast.ProbeSlotAt(probe.Parts(s.Nodes[owner]).Owner, shard.SlotOf("fast/job")).HandOver(s.Ctx, target))
+				require.NoError(s.T, fast.ProbeSlotAt(probe.Parts(s.Nodes[owner]).SlotOwner, shard.SlotOf("fast/job")).HandOver(s.Ctx, target))
 			}
 			require.NoError(s.T, s.Nodes[holder].Close())
 			simtest.Elapse(time.Second)

@@ -70,7 +70,7 @@ func (s SlotProbe) OpenServiceSession(ctx context.Context, q *protocol.ServiceQu
 }
 
 // ProbeSlotAt returns a slot of a replica, which must own it or try to.
-func ProbeSlotAt(t *Owner, slot int) SlotProbe {
+func ProbeSlotAt(t *ReplicaTier, slot int) SlotProbe {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return SlotProbe{t.owned[slot]}

@@ -26,7 +26,7 @@ import (
 var declineFrame = []byte("shutting down")
 
 // frameConfirmHandover is the one-byte frame by which the owner confirms a handover. It reuses an offer's type byte.
-const frameConfirmHandover = protocol.FrameOffer
+const frameConfirmHandover = protocol.FrameHandover
 
 var (
 	errTargetShuttingDown = errors.New("the replica is shutting down too")
@@ -124,7 +124,7 @@ func (o *ownedSlot) offer(ctx context.Context, s link.Stream) (target sessions.I
 	ctx, cancel := replica.Clock.WithTimeout(ctx, 2*replica.ElectionTimeout+replica.Scheduling.Slack(handoverWakeups))
 	defer cancel()
 	defer context.AfterFunc(ctx, s.Close)()
-	if err := s.Send(binary.AppendUvarint([]byte{protocol.FrameOffer, byte(o.slot)}, uint64(o.lockDelay))); err != nil {
+	if err := s.Send(binary.AppendUvarint([]byte{protocol.FrameHandover, byte(o.slot)}, uint64(o.lockDelay))); err != nil {
 		return target, err
 	}
 	frame, err := s.Receive()

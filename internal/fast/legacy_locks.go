@@ -66,7 +66,7 @@ func (l *legacyLocks) initialSnapshot(ctx context.Context, slot int) (io.Reader,
 	if err := l.advanceTokens(ctx, slot, fencing.Token(wire.TokensPerCachedLock+len(names))); err != nil {
 		return nil, err
 	}
-	return bytes.NewReader(lockfsm.DelayedSnapshot(names, l.replica.ElectionTimeout)), nil
+	return bytes.NewReader(lockfsm.SnapshotWithLockDelays(names, l.replica.ElectionTimeout)), nil
 }
 
 // prepareHandover is the counterpart of initialSnapshot for a slot that is received in a handover. The received table

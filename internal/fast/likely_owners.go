@@ -14,7 +14,7 @@ type likelyOwners struct {
 
 // LikelyOwners returns, for each slot (a partition of the fast tier), the replica that clients should connect to: the
 // slot's owner or, if it has none, the preferred candidate.
-func (rt *Owner) LikelyOwners() []uint64 {
+func (rt *ReplicaTier) LikelyOwners() []uint64 {
 	now := rt.replica.Uptime()
 	if last := rt.likelyOwnersCache.Load(); last != nil && now-last.computedAt < rt.replica.ElectionTimeout/10 {
 		return last.bySlot

@@ -131,7 +131,7 @@ const maxStreamUnread = 32 << 20
 
 // acceptMux serves the owner's end of a multiplexed connection. It sets no stream limit, since the relaying replica
 // bounds the links of its clients.
-func (rt *Owner) acceptMux(from uint64, s raft.Stream) {
+func (rt *ReplicaTier) acceptMux(from uint64, s raft.Stream) {
 	if s.Send(muxHello) != nil {
 		return
 	}

@@ -30,7 +30,7 @@ import (
 // lock table from memory. If the owner is lost, the lock stays unavailable for a lock delay, so that the leases of the
 // slot's clients run out first.
 type ownedSlot struct {
-	tier        *Owner // manages all slots of this replica
+	tier        *ReplicaTier // manages all slots of this replica
 	slot        int
 	acquireDone chan struct{} // closed when the attempt to acquire the slot has finished
 	acquireErr  error         // why the attempt failed; valid once acquireDone is closed
@@ -209,7 +209,7 @@ func (o *ownedSlot) open(ctx context.Context, tableName string, snapshot io.Read
 	})
 	tenants := tenant.NewRegistry(table, shard.Slots) // the limits of each tenant (group of clients) are divided among the slots
 	service := lockservice.NewSlot(table, tenants, o.ownership.Remaining)
-	srv := server.NewSlot(table, tenants, server.SlotConfig{Slot: o.slot, Log: o.log, Remaining: o.ownership.Remaining, Forwarded: service.ServeForwarded})
+	srv := server.NewSlot(table, tenants, server.SlotConfig{Slot: o.slot, Log: o.log, Remaining: o.ownership.Remaining, ServeForwarded: service.ServeForwarded})
 	id := raft.Identity{Epoch: uint64(o.ownership.Token())}
 	if err := o.openLog(ctx, table.Groups[0], snapshot, id.Epoch); err != nil {
 		table.Abort()
@@ -233,7 +233,7 @@ func (o *ownedSlot) openLog(ctx context.Context, g *local.Group, snapshot io.Rea
 	g.OnLeader(self, 1 /* term */) // an in-memory log has no elections
 	o.log.Start(fsm, func() (<-chan struct{}, error) { return o.ensureTokensForEntry(fsm) })
 	// The first entry is empty. Encoding it in the given version sets the table's feature level.
-	return o.log.Propose(ctx, wire.AppendEntryAtVersion(level, nil /* buffer */, &wire.Entry{Replica: self, Epoch: epoch}))
+	return o.log.Propose(ctx, wire.AppendEntryWithMinVersion(level, nil /* buffer */, &wire.Entry{Replica: self, Epoch: epoch}))
 }
 
 // adjustExpired is called before the table proposes its due timers and session expiries. It amends them with
@@ -246,9 +246,9 @@ func (o *ownedSlot) adjustExpired(g *local.Group, due local.Expired) local.Expir
 	strict := o.strictGroup()
 	due.Timers = o.tier.legacyStrictLocks.extendDelays(g, due.Timers)
 	// Sessions without locks expire routinely in a slot, so LogOnlyIfLocking suppresses the log message for them.
-	due.Sessions, due.LogOnlyIfLocking = append(due.Sessions, restartedClients(g, strict)...), true
+	due.Sessions, due.QuietIfIdle = append(due.Sessions, restartedClients(g, strict)...), true
 	if level := strict.FeatureLevel(); level > g.FeatureLevel() {
-		due.Level = level
+		due.UpgradeToLevel = level
 	}
 	return due
 }

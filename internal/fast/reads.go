@@ -242,11 +242,11 @@ func (t *Tier) slotOwners(ctx context.Context) ([]locktype.SlotInfo, error) {
 	for slot := range all {
 		all[slot].Slot = slot
 	}
-	for l, err := range t.Reader.ListAfter(ctx, shard.SlotPrefix, "") {
+	for l, err := range t.Reader.ListAfter(ctx, shard.OwnershipLockPrefix, "") {
 		if err != nil {
 			return nil, err
 		}
-		slot, err := strconv.Atoi(strings.TrimPrefix(l.Name, shard.SlotPrefix))
+		slot, err := strconv.Atoi(strings.TrimPrefix(l.Name, shard.OwnershipLockPrefix))
 		if err == nil && slot >= 0 && slot < shard.Slots && len(l.Holders) > 0 {
 			all[slot].Owner, all[slot].Since = l.Holders[0].Replica, l.Holders[0].AcquiredAt
 		}

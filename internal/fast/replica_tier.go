@@ -34,7 +34,7 @@ import (
 // The embedded Tier is the client side: it has a client for each slot in which the replica takes fast locks.
 // ReplicaTier adds the server side: it acquires and serves slots, and routes links (client connections) to a slot's
 // owner.
-type Owner struct {
+type ReplicaTier struct {
 	*Tier
 	replica              *local.Replica // state of the strict tier
 	monitor              *members.Monitor
@@ -52,18 +52,18 @@ type Owner struct {
 }
 
 // NewReplicaTier returns the fast tier of a replica.
-func NewOwner(replica *local.Replica, mon *members.Monitor) *Owner {
-	rt := &Owner{replica: replica, monitor: mon, legacyStrictLocks: legacyLocks{replica: replica}, muxPool: muxPool{replica: replica}}
+func NewReplicaTier(replica *local.Replica, mon *members.Monitor) *ReplicaTier {
+	rt := &ReplicaTier{replica: replica, monitor: mon, legacyStrictLocks: legacyLocks{replica: replica}, muxPool: muxPool{replica: replica}}
 	rt.Tier = NewTier(replica.Manager, replica, rt.Dial)
 	rt.replicaIncarnation = func() (sessions.ID, bool) { return rt.self, rt.clientBindingEnabled.Load() }
 	return rt
 }
 
 // SetIncarnation sets the replica's incarnation. It must be called before any slot is used.
-func (rt *Owner) SetIncarnation(self sessions.ID) { rt.self = self }
+func (rt *ReplicaTier) SetIncarnation(self sessions.ID) { rt.self = self }
 
 // HandOverAll tries to hand every slot that this replica owns over to the given replica.
-func (rt *Owner) HandOverAll(ctx context.Context, to uint64) {
+func (rt *ReplicaTier) HandOverAll(ctx context.Context, to uint64) {
 	for slot := range shard.Slots {
 		if o := rt.lookupOwned(slot); o != nil {
 			_ = o.handOver(ctx, to)
@@ -72,7 +72,7 @@ func (rt *Owner) HandOverAll(ctx context.Context, to uint64) {
 }
 
 // lookupOwned returns the slot if this replica owns it, and nil otherwise.
-func (rt *Owner) lookupOwned(slot int) *ownedSlot {
+func (rt *ReplicaTier) lookupOwned(slot int) *ownedSlot {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
 	if o := rt.owned[slot]; o != nil && proc.IsClosed(o.acquireDone) && o.acquireErr == nil {
@@ -82,14 +82,14 @@ func (rt *Owner) lookupOwned(slot int) *ownedSlot {
 }
 
 // AddStats adds the fast tier's counters to s.
-func (rt *Owner) AddStats(s *locktype.Stats) {
+func (rt *ReplicaTier) AddStats(s *locktype.Stats) {
 	rt.Tier.AddStats(s)
 	s.SlotsOwned = int(rt.numOwned.Load())
 }
 
 // Describe returns the state of a lock. A stale read, which ctx requests, uses this replica's own copy and needs no
 // quorum. Replicas keep no copy of fast locks, so a stale read of one fails with ErrNoQuorum.
-func (rt *Owner) Describe(ctx context.Context, name string) (locktype.LockInfo, error) {
+func (rt *ReplicaTier) Describe(ctx context.Context, name string) (locktype.LockInfo, error) {
 	if protocol.StaleAllowed(ctx) && shard.IsFast(name) && check.ContextAndName(ctx, name) == nil {
 		return locktype.LockInfo{}, fmt.Errorf("%q: a replica keeps no copy of the fast tier: %w", name, rt.replica.Manager.OutageError())
 	}
@@ -97,7 +97,7 @@ func (rt *Owner) Describe(ctx context.Context, name string) (locktype.LockInfo, 
 }
 
 // Sessions lists the sessions of the strict tier and, unless the read is stale, those that are active in a slot.
-func (rt *Owner) Sessions(ctx context.Context) ([]locktype.SessionInfo, error) {
+func (rt *ReplicaTier) Sessions(ctx context.Context) ([]locktype.SessionInfo, error) {
 	strict, err := rt.replica.Sessions(ctx)
 	if err != nil || protocol.StaleAllowed(ctx) {
 		return strict, err
@@ -110,7 +110,7 @@ func (rt *Owner) Sessions(ctx context.Context) ([]locktype.SessionInfo, error) {
 // Forward passes a call of the lock service, which serves clients in other languages, to the owner of a slot. It opens
 // the slot's client even if this replica is the owner, because the client's link keeps the slot from being released as
 // idle.
-func (rt *Owner) Forward(ctx context.Context, slot int, call *lockservice.SlotCall) error {
+func (rt *ReplicaTier) Forward(ctx context.Context, slot int, call *lockservice.SlotCall) error {
 	return rt.withClientRetrying(ctx, slot, func(c *client.SlotClient) error {
 		if o := rt.lookupOwned(slot); o != nil {
 			if call.CallLocal(ctx, o.service) {
@@ -127,7 +127,7 @@ func (rt *Owner) Forward(ctx context.Context, slot int, call *lockservice.SlotCa
 
 // Dial returns a function that connects to the owner of a slot, according to this replica's copy of the log. While the
 // slot has no owner, successive calls try the candidates in order of preference.
-func (rt *Owner) Dial(h protocol.SlotHello) link.Dial {
+func (rt *ReplicaTier) Dial(h protocol.SlotHello) link.Dial {
 	return func(ctx context.Context) (link.Stream, error) {
 		replica, attempts := rt.replica, &rt.dialAttempts[h.Slot]
 		to := rt.OwnerOf(h.Slot)
@@ -160,7 +160,7 @@ func (rt *Owner) Dial(h protocol.SlotHello) link.Dial {
 
 // connect opens a stream to a replica for a slot. It stops waiting for an unresponsive replica as soon as another
 // replica owns the slot, or the slot has no owner and the replica is reported unreachable.
-func (rt *Owner) connect(ctx context.Context, h protocol.SlotHello, to uint64) (link.Stream, error) {
+func (rt *ReplicaTier) connect(ctx context.Context, h protocol.SlotHello, to uint64) (link.Stream, error) {
 	// Only the hello of a remote client (a process without a replica) has a certificate name or a host address.
 	replica, slot, forRemoteClient, conn := rt.replica, h.Slot, h.Name != "" || h.Host != "", rt.muxPool.get(to)
 	if proc.IsClosed(conn.done) && conn.err == nil {
@@ -181,7 +181,7 @@ func (rt *Owner) connect(ctx context.Context, h protocol.SlotHello, to uint64) (
 }
 
 // OwnerOf returns the replica that owns a slot according to this replica's copy of the log, or 0.
-func (rt *Owner) OwnerOf(slot int) (owner uint64) {
+func (rt *ReplicaTier) OwnerOf(slot int) (owner uint64) {
 	name := shard.SlotName(slot)
 	rt.replica.GroupOf(name).Machine.View(func(state lockfsm.View) {
 		if l := state.Queue(name); l != nil {
@@ -194,7 +194,7 @@ func (rt *Owner) OwnerOf(slot int) (owner uint64) {
 }
 
 // candidates returns the replicas that could own a slot, most preferred first.
-func (rt *Owner) candidates(slot int) []uint64 {
+func (rt *ReplicaTier) candidates(slot int) []uint64 {
 	left := rt.replica.Host().LeftGracefully()
 	var ids []uint64
 	for id := range rt.replica.Engine(0 /* first Raft group */).Members() {
@@ -216,7 +216,7 @@ func CompareOwners(slot int, a, b uint64) int {
 
 // Accept serves a stream that another replica has opened. The first frame says whether it is a link to a slot, a
 // multiplexed connection or a handover offer.
-func (rt *Owner) Accept(from uint64, s raft.Stream) {
+func (rt *ReplicaTier) Accept(from uint64, s raft.Stream) {
 	replica := rt.replica
 	defer s.Close()
 	if !replica.TrackGoroutine() {
@@ -235,7 +235,7 @@ func (rt *Owner) Accept(from uint64, s raft.Stream) {
 		}
 	case protocol.FrameMux:
 		rt.acceptMux(from, s)
-	case protocol.FrameOffer:
+	case protocol.FrameHandover:
 		if frame[1] < shard.Slots {
 			lockDelay, _ := binary.Uvarint(frame[2:])
 			_, err := rt.ensureOwned(int(frame[1]), func(o *ownedSlot) error { return o.acceptHandover(s, time.Duration(lockDelay)) })
@@ -247,10 +247,12 @@ func (rt *Owner) Accept(from uint64, s raft.Stream) {
 }
 
 // Serve serves a link to a slot from a client that is connected to this replica.
-func (rt *Owner) Serve(h protocol.SlotHello, s link.Stream) { rt.serve(rt.replica.ReplicaID(), h, s) }
+func (rt *ReplicaTier) Serve(h protocol.SlotHello, s link.Stream) {
+	rt.serve(rt.replica.ReplicaID(), h, s)
+}
 
 // serve serves a client of a slot, if this replica owns the slot or can acquire it.
-func (rt *Owner) serve(from uint64, h protocol.SlotHello, s link.Stream) {
+func (rt *ReplicaTier) serve(from uint64, h protocol.SlotHello, s link.Stream) {
 	defer s.Close()
 	c := &link.Caller{Name: h.Name, Host: h.Host, MaxClients: math.MaxInt}
 	if c.Replica = c.Name == "" && c.Host == ""; c.Replica { // a remote client would have a certificate name or a host address
@@ -265,7 +267,7 @@ func (rt *Owner) serve(from uint64, h protocol.SlotHello, s link.Stream) {
 
 // ensureOwned returns the slot once this replica owns it, or an error if it cannot. If the replica neither owns the
 // slot nor is already acquiring it, ensureOwned starts an attempt that calls acquire.
-func (rt *Owner) ensureOwned(slot int, acquire func(*ownedSlot) error) (*ownedSlot, error) {
+func (rt *ReplicaTier) ensureOwned(slot int, acquire func(*ownedSlot) error) (*ownedSlot, error) {
 	rt.mu.Lock()
 	o := rt.owned[slot]
 	if o == nil && rt.shutdownCtx.Err() == nil {
@@ -285,7 +287,7 @@ func (rt *Owner) ensureOwned(slot int, acquire func(*ownedSlot) error) (*ownedSl
 }
 
 // activeSessions returns the sessions that hold or wait for a fast lock.
-func (rt *Owner) activeSessions(ctx context.Context) (active []locktype.SessionInfo) {
+func (rt *ReplicaTier) activeSessions(ctx context.Context) (active []locktype.SessionInfo) {
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	for slot := range shard.Slots {

@@ -64,7 +64,7 @@ func inFastSim(t *testing.T, set func(o *quorumlock.Options), test func(x *fastS
 }
 
 func (x *fastSim) slotAt(id uint64) fast.SlotProbe {
-	return fast.ProbeSlotAt(probe.Parts(x.nodes[id]).Owner, x.slot)
+	return fast.ProbeSlotAt(probe.Parts(x.nodes[id]).SlotOwner, x.slot)
 }
 
 // restart has a replica die and start again at once, which ends all that it had.
@@ -136,7 +136,7 @@ func (x *fastSim) offer(to uint64) (s link.Stream, target sessions.ID) {
 	delay := sessions.Lease(limits.MinTTLElectionTimeouts * probe.Options(x.nodes[1]).ElectionTimeout)
 	s, err := probe.Host(x.nodes[1]).Connect(x.ctx, to)
 	require.NoError(x.t, err)
-	require.NoError(x.t, s.Send(binary.AppendUvarint([]byte{protocol.FrameOffer, byte(x.slot)}, uint64(delay))))
+	require.NoError(x.t, s.Send(binary.AppendUvarint([]byte{protocol.FrameHandover, byte(x.slot)}, uint64(delay))))
 	frame, err := s.Receive()
 	require.NoError(x.t, err)
 	require.NoError(x.t, json.Unmarshal(frame, &target))
@@ -288,7 +288,7 @@ func TestFastOwnerGetsASnapshot(t *testing.T) {
 		simtest.Elapse(10 * time.Millisecond)
 		x.CatchUp(1)
 		require.NoError(t, <-handed)
-		require.NoError(t, s.Send([]byte{protocol.FrameOffer}))
+		require.NoError(t, s.Send([]byte{protocol.FrameHandover}))
 		require.NoError(t, next.Settled())
 		require.ErrorIs(t, x.hold.Err(), quorumlock.ErrLost)
 		x.taken()
@@ -399,7 +399,7 @@ func TestFastHostedSessionIsOpenedTwice(t *testing.T) {
 func TestFastSlotHasOneClient(t *testing.T) {
 	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
 		t := x.t
-		fast.ProbeOpenSlotClient(probe.Parts(x.nodes[4]).Tier, x.slot)
+		fast.ProbeOpenSlotClient(probe.Parts(x.nodes[4]).FastTier, x.slot)
 		require.NoError(t, x.nodes[4].Shutdown(x.ctx))
 		_, err := x.nodes[5].TryAcquire(x.ctx, x.hold.Name())
 		require.NoError(t, err)
@@ -445,9 +445,9 @@ func TestFastIsReleasedAfterMaxHold(t *testing.T) {
 
 // leaveFastTier takes the first step of Shutdown.
 func leaveFastTier(ctx context.Context, n *quorumlock.Node) {
-	if p := probe.Parts(n); p.Owner != nil {
-		_ = p.Owner.Leave(ctx)
+	if p := probe.Parts(n); p.SlotOwner != nil {
+		_ = p.SlotOwner.Shutdown(ctx)
 	} else {
-		_ = p.Tier.Leave(ctx)
+		_ = p.FastTier.Shutdown(ctx)
 	}
 }

@@ -15,13 +15,13 @@ import (
 
 // Shutdown releases this process's fast locks. It returns nil once each lock is released, or is lost because
 // its slot (a partition of the fast tier, held in one replica's memory) has lost its owner.
-func (t *Tier) Leave(ctx context.Context) error {
+func (t *Tier) Shutdown(ctx context.Context) error {
 	t.startShutdown()
 	return forEachSlot(func(slot int) error { return t.closeClient(ctx, slot) })
 }
 
 // Shutdown releases this process's fast locks like Tier.Shutdown, and also hands its slots over to other replicas.
-func (rt *Owner) Leave(ctx context.Context) error {
+func (rt *ReplicaTier) Shutdown(ctx context.Context) error {
 	rt.startShutdown() // from here on, ensureOwned acquires no more slots
 	rt.mu.Lock()
 	owned := rt.owned

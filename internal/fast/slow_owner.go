@@ -21,7 +21,7 @@ func (o *ownedSlot) maybeHandOverToFaster() {
 	}
 	// A slow replica can shed two duties, slot ownership and Raft leadership. Ask for the replicas that should take
 	// over the first.
-	targets := delayTracker.TransferTargets(raft.DutySlots, o.tier.candidates(o.slot))
+	targets := delayTracker.FasterCandidates(raft.DutySlots, o.tier.candidates(o.slot))
 	if len(targets) == 0 {
 		return
 	}
@@ -45,7 +45,7 @@ func (o *ownedSlot) maybeHandOverToFaster() {
 // Skipping is acceptable because the handover has just shown a quorum anyway. Ownership of a slot is a strict lock. The
 // target has requested that lock a moment ago, and the owner has seen the request commit.
 func (o *ownedSlot) checkQuorum(ctx context.Context) error {
-	if replica := o.tier.replica; replica.Scheduling.Slack(raft.ReadWakeups) > replica.ElectionTimeout {
+	if replica := o.tier.replica; replica.Scheduling.Slack(raft.GoroutineWakeupsPerRead) > replica.ElectionTimeout {
 		return nil
 	}
 	return o.strictGroup().ReadBarrier(ctx)

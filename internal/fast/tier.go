@@ -81,7 +81,7 @@ func (t *Tier) Acquire(ctx context.Context, s *session.Session, r session.Acquir
 	// quotas, one session must count the locks of both tiers, so ParentSession replaces nil with the strict tier's
 	// default session.
 	if s, err = t.strictManager.ParentSession(ctx, s); err != nil {
-		return nil, false, fmt.Errorf("acquire %s: %w", r.Quoted(), err)
+		return nil, false, fmt.Errorf("acquire %s: %w", r.QuotedNames(), err)
 	}
 	// The session in the slot may expire during the call, for example if the owner fails while the session is dormant
 	// (idle and not renewing). A call that was never reported as queued has no place in a queue to lose. So it retries
@@ -117,7 +117,7 @@ func (t *Tier) acquireWithClient(
 		var child *session.Session
 		if s != nil {
 			if child, err = c.Manager.ChildOf(ctx, s); err != nil {
-				return fmt.Errorf("acquire %s: %w", r.Quoted(), err)
+				return fmt.Errorf("acquire %s: %w", r.QuotedNames(), err)
 			}
 		}
 		h, queued, err = c.Manager.Acquire(ctx, child, r, wait)
@@ -149,7 +149,7 @@ func (t *Tier) withClientRetrying(ctx context.Context, slot int, fn func(c *clie
 
 // isClientClosed reports whether err may mean that a slot's client was closed. The node may still be running.
 func isClientClosed(err error) bool {
-	return err != nil && (errors.Is(err, errs.ErrClosed) || errors.Is(err, errs.ErrRetired))
+	return err != nil && (errors.Is(err, errs.ErrClosed) || errors.Is(err, errs.ErrIdleSessionClosed))
 }
 
 // getClient returns this process's client of a slot, and opens one if necessary.

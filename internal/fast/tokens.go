@@ -50,7 +50,7 @@ type tokenReservation struct {
 // lock table assigns client IDs from the ceiling upward, and must not repeat one.
 func (r *tokenReservation) requiredCeiling(state lockfsm.View) fencing.Token {
 	used := max(state.Token(), r.base+fencing.Token(state.ClientAllocator().Last-r.baseClientID))
-	return used + EntryTokens + 2*fencing.Token(state.Queued())
+	return used + EntryTokens + 2*fencing.Token(state.RequestsInQueues())
 }
 
 var errTokensExhausted = errors.New("quorumlock: one entry of a slot needed more tokens than were reserved")
@@ -67,7 +67,7 @@ func (r *tokenReservation) checkWithinReservation(state lockfsm.View) error {
 // The block has between MinTokenBlock and limits.MaxTokenBlock tokens. It exceeds the minimum only as far as needed+block
 // stays at or below now. If needed is so far ahead that some clock must be wrong, the clock is ignored.
 func blockSize(needed, now fencing.Token) fencing.Token {
-	const maxPlausibleLead = session.TokenHorizon // a duration
+	const maxPlausibleLead = session.MaxPlausibleTokenAhead // a duration
 	if needed > now+session.TokensIn(maxPlausibleLead) {
 		return limits.MaxTokenBlock
 	}

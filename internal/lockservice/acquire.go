@@ -280,7 +280,7 @@ func (g *serviceGroup) undoLocked(c *wire.Command, createdSeq uint64) {
 	if c.Op != wire.ForServiceSession {
 		g.srv.backend.undoOpenLocked(g, c)
 	} else if createdSeq != 0 && !numbered {
-		g.EnqueueUndoLocked(serviceSession{id: c.Extras.Target}.cancelCommand(c.Name, commandResult{requestSeq: createdSeq, proposalID: c.Extras.Call}))
+		g.EnqueueUndoLocked(serviceSession{id: c.Extras.Target}.cancelCommand(c.Name, commandResult{requestSeq: createdSeq, proposalID: c.Extras.CallID}))
 	}
 }
 
@@ -298,7 +298,7 @@ func (ac *acquireCall) acquireError(err error) error {
 			err = errClaimEnded(name, ac.number)
 		case lockfsm.CauseHeld:
 			err = machine.HeldError(state, name, protocol.MaxHoldersReported)
-		case lockfsm.CauseMode, lockfsm.CauseLimitMismatch:
+		case lockfsm.CauseModeConflict, lockfsm.CauseLimitMismatch:
 			if l := state.Queue(name); l != nil {
 				err = &locktype.ModeError{
 					Name: name, Mode: machine.ModeOf(l), Limit: int(l.Limit()),

@@ -125,7 +125,7 @@ func (g *serviceGroup) findClaimOrLostHold(s serviceSession, c link.Claim) claim
 		return found
 	}
 	g.Machine.View(func(state lockfsm.View) {
-		for _, l := range state.Lost(s.id) {
+		for _, l := range state.RevokedHolds(s.id) {
 			if l.Name == c.Name && (!s.numbered || l.RequestSeq == c.Number) {
 				found = claimState{seq: l.RequestSeq, token: l.Token}
 			}

@@ -47,12 +47,12 @@ const noLockName, noRequestSeq = "", 0
 // Open opens a session, and returns its secret ID and its lease, the time for which the caller may use its locks
 // without a renewal.
 func (h handler) Open(ctx context.Context, owner string, ttl time.Duration) (string, time.Duration, error) {
-	return h.openSession(ctx, wire.OpenService, owner, ttl)
+	return h.openSession(ctx, wire.OpenServiceSession, owner, ttl)
 }
 
 // OpenNumbered is like Open, but the caller numbers each claim (lock request), so that late duplicates are harmless.
 func (h handler) OpenNumbered(ctx context.Context, owner string, ttl time.Duration) (string, time.Duration, error) {
-	return h.openSession(ctx, wire.OpenServiceNumbered, owner, ttl)
+	return h.openSession(ctx, wire.OpenNumberedServiceSession, owner, ttl)
 }
 
 func (h handler) openSession(ctx context.Context, op wire.Op, owner string, ttl time.Duration) (string, time.Duration, error) {
@@ -117,7 +117,7 @@ var errOpenDelayed = fmt.Errorf("%w: opening the session took too long: retry", 
 
 // openSession opens a session in one group, under a new client number if c has none.
 func (g *serviceGroup) openSession(ctx context.Context, c wire.Command) error {
-	numbered := c.Op == wire.OpenServiceNumbered
+	numbered := c.Op == wire.OpenNumberedServiceSession
 	if err := g.srv.backend.awaitSessionSupport(ctx, g, numbered); err != nil {
 		return err
 	}
@@ -204,7 +204,7 @@ func (h handler) sessionKey(secret string) [16]byte {
 // A commandResult describes an applied command of a lock-service session.
 type commandResult struct {
 	requestSeq uint64 // number of the claim that the command concerned
-	proposalID uint64 // chosen by this replica to match the proposal with its result; Extras.Call in the command
+	proposalID uint64 // chosen by this replica to match the proposal with its result; Extras.CallID in the command
 }
 
 // propose proposes a command on behalf of a session, and waits until it is applied.
@@ -217,7 +217,7 @@ func (g *serviceGroup) propose(ctx context.Context, c wire.Command) (commandResu
 		case err != nil:
 			return commandResult{}, err
 		case outcome.Cause == 0:
-			return commandResult{outcome.Result, extras.Call}, nil
+			return commandResult{outcome.Result, extras.CallID}, nil
 		case outcome.Cause != lockfsm.CauseGap:
 			return commandResult{}, &rejectionError{outcome.Cause}
 		}
@@ -313,7 +313,7 @@ func (sv *service) sessionStatus(s serviceSession) (lost []link.Claim, live bool
 	for _, g := range sv.groups {
 		g.Machine.View(func(state lockfsm.View) {
 			live = live && state.Registry().Session(s.id) != nil
-			for _, l := range state.Lost(s.id) {
+			for _, l := range state.RevokedHolds(s.id) {
 				lost = append(lost, link.Claim{Name: l.Name, Number: l.RequestSeq})
 			}
 		})

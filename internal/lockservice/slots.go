@@ -268,10 +268,10 @@ func (h handler) serveInSlot(ctx context.Context, q *protocol.ServiceQuery) (gra
 // most the shortest TTL that the cluster allows, because this replica owns the slot under a lease with that TTL, and
 // cannot guarantee more.
 func (h handler) openInSlot(ctx context.Context, q *protocol.ServiceQuery) error {
-	c := wire.Command{Op: wire.OpenService, TTL: session.Milliseconds(min(q.TTL, limits.MinTTLElectionTimeouts*h.srv.ElectionTimeout)), Owner: q.SessionOwner,
+	c := wire.Command{Op: wire.OpenServiceSession, TTL: session.Milliseconds(min(q.TTL, limits.MinTTLElectionTimeouts*h.srv.ElectionTimeout)), Owner: q.SessionOwner,
 		Extras: &wire.Extras{Key: h.sessionKey(q.Session)}}
 	if q.Number != 0 {
-		c.Op = wire.OpenServiceNumbered
+		c.Op = wire.OpenNumberedServiceSession
 	}
 	_, err := h.openInGroups(ctx, c)
 	return err

@@ -43,14 +43,14 @@ func (c *Client) Ready(ctx context.Context) error { return c.Manager.Ready(ctx) 
 
 // Shutdown releases the client's locks in both tiers and closes it.
 func (c *Client) Shutdown(ctx context.Context) error {
-	releaseFastLocks := c.fast.Leave
+	releaseFastLocks := c.fast.Shutdown
 	return c.Client.Shutdown(ctx, releaseFastLocks)
 }
 
 // Detach releases the fast locks of a resumable client. The strict locks stay held for its next run, which takes over
 // its sessions.
 func (c *Client) Detach(ctx context.Context) error {
-	return errors.Join(c.fast.Leave(ctx), c.Client.Detach(ctx))
+	return errors.Join(c.fast.Shutdown(ctx), c.Client.Detach(ctx))
 }
 
 // Leader returns the leader of the first Raft group, as last reported to this client.

@@ -11,7 +11,7 @@
 //   - lockservice.Replica, which backs the lock service, an API for programs in other languages;
 //   - tenant.Registry, which tracks the quota usage of those Go clients and programs;
 //   - members.Roster and members.Monitor, which manage membership and report health;
-//   - fast.Owner, which serves the slots that this replica owns, and acquires this process's fast locks in any slot.
+//   - fast.ReplicaTier, which serves the slots that this replica owns, and acquires this process's fast locks in any slot.
 //
 // A client (client.go) is assembled from:
 //

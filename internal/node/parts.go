@@ -11,23 +11,23 @@ import (
 
 // Parts exposes the components of a node to tests.
 type Parts struct {
-	Manager *session.Manager // this process's sessions and its Raft-replicated locks
-	Tier    *fast.Tier       // access to the fast tier, whose locks are served from one replica's memory
+	Manager  *session.Manager // this process's sessions and its Raft-replicated locks
+	FastTier *fast.Tier       // access to the fast tier, whose locks are served from one replica's memory
 
 	// The remaining fields are set only for a replica.
-	Local        *local.Replica  // this process's copy of the replicated state
-	Server       *server.Replica // serves remote clients
-	Owner        *fast.Owner     // serves this replica's slots (partitions) of the fast tier
-	Roster       *members.Roster // manages membership and leadership
-	Dir          string          // the data directory
+	Local        *local.Replica    // this process's copy of the replicated state
+	Server       *server.Replica   // serves remote clients
+	SlotOwner    *fast.ReplicaTier // serves this replica's slots (partitions) of the fast tier
+	Roster       *members.Roster   // manages membership and leadership
+	Dir          string            // the data directory
 	Certificates *peer.Certificates
 }
 
 // Parts returns the node's components.
 func (n *Node) Parts() Parts {
-	p := Parts{Manager: n.manager, Tier: n.fastTier}
+	p := Parts{Manager: n.manager, FastTier: n.fastTier}
 	if r, ok := n.role.(*Replica); ok {
-		p.Local, p.Server, p.Owner, p.Roster, p.Dir, p.Certificates = r.local, r.Server, r.fast, r.Roster, r.dir, r.certificates
+		p.Local, p.Server, p.SlotOwner, p.Roster, p.Dir, p.Certificates = r.local, r.Server, r.fast, r.Roster, r.dir, r.certificates
 	}
 	return p
 }

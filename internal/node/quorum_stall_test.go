@@ -22,11 +22,11 @@ type stalledContacts struct {
 	checks *atomic.Int32 // of the quorum, during the stall
 }
 
-func (h stalledContacts) CatchingUp() bool {
+func (h stalledContacts) AwaitsSnapshot() bool {
 	if h.since.Load() != nil {
 		h.checks.Add(1)
 	}
-	return h.Host.CatchingUp()
+	return h.Host.AwaitsSnapshot()
 }
 
 func (h stalledContacts) LastContacts(ids []uint64) map[uint64]raft.Contact {

@@ -31,9 +31,9 @@ type Replica struct {
 	local   *local.Replica // the replicated state and its session manager
 	Server  *server.Replica
 	Service *lockservice.Replica
-	Roster  *members.Roster  // manages membership and leadership
-	Monitor *members.Monitor // assesses the cluster's health
-	fast    *fast.Owner      // serves this replica's slots (partitions) of the fast tier
+	Roster  *members.Roster   // manages membership and leadership
+	Monitor *members.Monitor  // assesses the cluster's health
+	fast    *fast.ReplicaTier // serves this replica's slots (partitions) of the fast tier
 
 	dir            string
 	certificates   *peer.Certificates // nil without TLS
@@ -186,7 +186,7 @@ func newReplica(c Config, engineCfg *replica.Config) *Replica {
 	})
 	r.Monitor = members.NewMonitor(r.local, engineCfg)
 	r.Roster = members.NewRoster(r.local, r.Monitor)
-	r.fast = fast.NewOwner(r.local, r.Monitor)
+	r.fast = fast.NewReplicaTier(r.local, r.Monitor)
 	const limitDivisor = 1 // a tenant's limits apply in full here; only the slots of the fast tier divide them
 	tenants := tenant.NewRegistry(r.local.State, limitDivisor)
 	// QuorumContext returns a context that is canceled when this replica loses the quorum.

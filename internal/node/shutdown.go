@@ -69,8 +69,8 @@ func tryReceive(c <-chan error) error {
 func (r *Replica) leave(ctx context.Context) error {
 	localReplica := r.local
 	// CloseSessions stops waiting for the cluster once the quorum is lost or this replica's sessions have expired. It
-	// calls r.fast.Leave to give up the slots after the application's sessions are closed.
-	quorumLost, err := localReplica.Manager.CloseSessions(ctx, r.Roster.AwaitQuorumLossOrSessionExpiry, r.fast.Leave)
+	// calls r.fast.Shutdown to give up the slots after the application's sessions are closed.
+	quorumLost, err := localReplica.Manager.CloseSessions(ctx, r.Roster.AwaitQuorumLossOrSessionExpiry, r.fast.Shutdown)
 	if quorumLost {
 		localReplica.Manager.WarnQuorumLost()
 	}

@@ -12,21 +12,21 @@ import (
 
 // Frame types. The first byte of a frame is its type. Each comment gives the sender and the payload.
 const (
-	FrameHello     = 'h' // client: a Hello
-	FrameEntry     = 'e' // client: the index of a Raft group and an entry for its log
-	FrameQuery     = 'q' // client: a Query
-	FrameWelcome   = 'w' // replica: a Welcome
-	FrameSnapshot  = 's' // replica: a group index and a snapshot of the client's state in that group
-	FrameNotices   = 'n' // replica: notices, which report the changes to the client's state since that snapshot
-	FrameLeader    = 'l' // replica: the leader of a group, as a LeaderNotice
-	FrameResponse  = 'a' // replica: a Response
-	FrameRejection = 'v' // replica: a RequestRejection
-	FrameOffer     = 'o' // replica, to another replica: the slot (shard of the in-memory locks) that it hands over; sent again, empty, to confirm
-	FrameSlot      = 'f' // client or relaying replica, as the first frame of a link (connection) to a slot: a SlotHello
-	FrameCluster   = 'c' // replica: a ClusterRef once the cluster has an ID, or a SlotHelloResponse
-	FrameConfirm   = 'y' // replica, to check that a Hello is not stale: no payload; the client echoes it before it may take over an earlier process's sessions
-	FrameMux       = 't' // client or relaying replica, as the first frame of a multiplexed connection: a SlotHello, used only to identify the client
-	FrameStreams   = 'x' // either end: records of the multiplexed streams; see package mux
+	FrameHello        = 'h' // client: a Hello
+	FrameEntry        = 'e' // client: the index of a Raft group and an entry for its log
+	FrameQuery        = 'q' // client: a Query
+	FrameWelcome      = 'w' // replica: a Welcome
+	FrameSnapshot     = 's' // replica: a group index and a snapshot of the client's state in that group
+	FrameNotices      = 'n' // replica: notices, which report the changes to the client's state since that snapshot
+	FrameLeader       = 'l' // replica: the leader of a group, as a LeaderNotice
+	FrameResponse     = 'a' // replica: a Response
+	FrameRejection    = 'v' // replica: a RequestRejection
+	FrameHandover     = 'o' // replica, to another replica: the slot (shard of the in-memory locks) that it hands over; sent again, empty, to confirm
+	FrameSlot         = 'f' // client or relaying replica, as the first frame of a link (connection) to a slot: a SlotHello
+	FrameCluster      = 'c' // replica: a ClusterRef once the cluster has an ID, or a SlotHelloResponse
+	FrameConfirmHello = 'y' // replica, to check that a Hello is not stale: no payload; the client echoes it before it may take over an earlier process's sessions
+	FrameMux          = 't' // client or relaying replica, as the first frame of a multiplexed connection: a SlotHello, used only to identify the client
+	FrameStreams      = 'x' // either end: records of the multiplexed streams; see package mux
 )
 
 // IsStreamsFrame reports whether a frame is of type FrameStreams.

@@ -86,7 +86,7 @@ func ReadSlotHello(frame []byte) (h SlotHello, err error) {
 }
 
 // A SlotHelloResponse tells the sender of a SlotHello that it has reached its own cluster, and who owns the slots.
-type ClusterConfirmation struct {
+type SlotHelloResponse struct {
 	ClusterRef
 	// Older versions omit these fields.
 	Replica uint64   `json:"Replica"` // the responding replica

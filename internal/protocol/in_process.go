@@ -7,7 +7,7 @@ import "github.com/quorumlock/quorumlock/internal/state/wire"
 type InProcessServer interface {
 	// SubmitEntry appends a client's entry to the server's in-memory log, which applies it at once. It takes a value,
 	// since a pointer would escape to the heap.
-	ApplyEntry(group int, e wire.Entry)
+	SubmitEntry(group int, e wire.Entry)
 }
 
 // An InProcessClient is the client of an InProcessServer. It receives notices (effects of applied entries) directly,

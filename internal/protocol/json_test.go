@@ -19,7 +19,7 @@ var update = flag.Bool("update", false, "rewrite testdata/frames.json")
 func TestFramesKeepTheirKeys(t *testing.T) {
 	var got strings.Builder
 	for _, v := range []any{
-		new(Hello), new(Welcome), new(SlotHello), new(ClusterConfirmation), new(LeaderNotice), new(RequestRejection), new(Query), new(Response),
+		new(Hello), new(Welcome), new(SlotHello), new(SlotHelloResponse), new(LeaderNotice), new(RequestRejection), new(Query), new(Response),
 		new(ServiceResponse), new(SentEvent), new(locktype.SessionInfo), new(locktype.ClientInfo), new(locktype.Member),
 		new(locktype.JobInfo), new(locktype.SlotInfo),
 	} {

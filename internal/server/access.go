@@ -44,8 +44,8 @@ func (cc *clientConn) filterEntry(g *serverGroup, entry []byte, e *wire.Entry) [
 			continue
 		}
 		rejection := protocol.RequestRejection{RequestID: protocol.RequestID{Group: g.Index, Session: c.Session, RequestSeq: c.RequestSeq}, Rejection: protocol.RejectionFor(err)}
-		if c.Extras != nil && c.Extras.Call != 0 { // not an acquire: the command is identified by its call number
-			rejection.RequestID = protocol.RequestID{Group: g.Index, Call: c.Extras.Call}
+		if c.Extras != nil && c.Extras.CallID != 0 { // not an acquire: the command is identified by its call number
+			rejection.RequestID = protocol.RequestID{Group: g.Index, Call: c.Extras.CallID}
 		}
 		if !decided {
 			cc.reportPendingAuth(rejection, decisions[i])
@@ -57,7 +57,7 @@ func (cc *clientConn) filterEntry(g *serverGroup, entry []byte, e *wire.Entry) [
 		return entry
 	}
 	e.Commands = admitted
-	return wire.AppendEntryAtVersion(wire.VersionOf(entry), nil, e)
+	return wire.AppendEntryWithMinVersion(wire.VersionOf(entry), nil, e)
 }
 
 // RequiredAccess returns the verb and the names that must be authorized for a command.

@@ -43,7 +43,7 @@ func (r *Replica) updateLocationsLocked(e *lockfsm.Effect) {
 	const success, unknownReplica = 0, 0
 	client := e.Session.Replica
 	switch {
-	case e.Kind == lockfsm.Enrolled && e.Cause == success:
+	case e.Kind == lockfsm.ClientRegistered && e.Cause == success:
 		r.setLocationLocked(client, unknownReplica)
 	case e.Kind == lockfsm.ClientConnected:
 		replica := e.N

@@ -171,6 +171,6 @@ func (r *Replica) confirmCluster(cc *clientConn, h *protocol.SlotHello) error {
 	case r.isForeign(cc, cluster, secret, true /* returning */):
 		return errForeignClient
 	}
-	v := protocol.ClusterConfirmation{ClusterRef: r.clusterRef(), Replica: r.ReplicaID(), Owners: r.cfg.Slots.LikelyOwners()}
+	v := protocol.SlotHelloResponse{ClusterRef: r.clusterRef(), Replica: r.ReplicaID(), Owners: r.cfg.Slots.LikelyOwners()}
 	return cc.stream.Send(protocol.JSONFrame(protocol.FrameCluster, v))
 }

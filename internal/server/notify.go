@@ -108,7 +108,7 @@ func (g *serverGroup) notifyLocked(e *lockfsm.Effect) {
 		return
 	}
 	switch e.Kind {
-	case lockfsm.TimerStarted, lockfsm.TimerStopped, lockfsm.Enrolled, lockfsm.ClientConnected: // timers, registration and routing concern only replicas
+	case lockfsm.TimerStarted, lockfsm.TimerStopped, lockfsm.ClientRegistered, lockfsm.ClientConnected: // timers, registration and routing concern only replicas
 		return
 	case lockfsm.ClientForgotten:
 		cc.cancel(errClientExpired)
@@ -122,7 +122,7 @@ func (g *serverGroup) notifyLocked(e *lockfsm.Effect) {
 		return
 	case lockfsm.Renewed: // e.N is the number of the renewal
 		cc.renewalProgress[g.Index].applied = e.N
-	case lockfsm.Batch: // e.N is the number of the batch
+	case lockfsm.BatchApplied: // e.N is the number of the batch
 		if skipped := e.Cause != 0; skipped {
 			cc.countNoopBatchLocked()
 		} else {
@@ -148,7 +148,7 @@ func (g *serverGroup) notifyLocked(e *lockfsm.Effect) {
 		if request := state.Claim(e.Session, e.Name, e.RequestSeq); request != nil {
 			notice.PermitIndexes = request.Slots // the semaphore permits that it holds
 		}
-	case e.Kind == lockfsm.Refused && e.Cause != lockfsm.CauseHeld && e.Cause != lockfsm.CauseMode && e.Cause != lockfsm.CauseLimitMismatch:
+	case e.Kind == lockfsm.Refused && e.Cause != lockfsm.CauseHeld && e.Cause != lockfsm.CauseModeConflict && e.Cause != lockfsm.CauseLimitMismatch:
 		// The request was not rejected because of the lock's holders, so the notice does not describe them.
 	case e.Kind == lockfsm.Refused, e.Kind == lockfsm.Queued:
 		held = g.heldErrorLocked(state, e.Name)

@@ -48,11 +48,11 @@ func (r *Replica) handleEntry(cc *clientConn, g *serverGroup, entry []byte, mayB
 
 // checkRaftCommand rejects a command for a name that belongs to another Raft group, and an acquire of a name that
 // belongs to the unreplicated, in-memory fast tier. Such a lock could otherwise get two holders. It also rejects an
-// acquire of the internal locks under shard.SlotPrefix, which decide which replica serves each shard of the fast tier.
+// acquire of the internal locks under shard.OwnershipLockPrefix, which decide which replica serves each shard of the fast tier.
 func checkRaftCommand(g *serverGroup, c *wire.Command) error {
 	verb, names := RequiredAccess(c)
 	if slices.ContainsFunc(names, func(name string) bool {
-		return g.srv.groupOf(name) != g || verb == link.VerbAcquire && (shard.IsFast(name) || strings.HasPrefix(name, shard.SlotPrefix))
+		return g.srv.groupOf(name) != g || verb == link.VerbAcquire && (shard.IsFast(name) || strings.HasPrefix(name, shard.OwnershipLockPrefix))
 	}) {
 		return fmt.Errorf("%w: %s of a name that does not belong in group %d", protocol.ErrMalformed, c.Op, g.Index)
 	}

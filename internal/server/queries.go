@@ -95,7 +95,7 @@ func (cc *clientConn) authorizeQuery(ctx context.Context, q protocol.Query, defa
 	case protocol.QueryLocks:
 		// The locks under SlotPrefix show who owns each slot (shard) of the in-memory fast tier. Every client may list
 		// them, because it needs the owners in order to list that tier.
-		if q.Prefix == shard.SlotPrefix {
+		if q.Prefix == shard.OwnershipLockPrefix {
 			return nil
 		}
 	case protocol.QueryWatch, protocol.QueryJobs:

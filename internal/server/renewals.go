@@ -52,7 +52,7 @@ func (p *proposer) flushRenewals() {
 	srv.Mu.Lock()
 	renewals := slices.Collect(maps.Values(p.pendingRenewals))
 	p.pendingRenewals = nil
-	srv.local.Manager.CountRenewalsLocked(len(renewals))
+	srv.local.Manager.CountForwardedRenewalsLocked(len(renewals))
 	srv.Mu.Unlock()
 	if !srv.TrackGoroutine() {
 		return

@@ -78,7 +78,7 @@ func TestLinkThatEndsTellsNoPartOfAnEntry(t *testing.T) {
 		srv, to := newTestServer(), new(recordingStream)
 		cc := srv.newClientConn(t.Context(), new(link.Caller), to)
 		srv.Mu.Lock()
-		cc.enqueueNoticeLocked(&wire.Notice{Kind: uint8(lockfsm.Batch), N: 1})
+		cc.enqueueNoticeLocked(&wire.Notice{Kind: uint8(lockfsm.BatchApplied), N: 1})
 		if ends {
 			cc.cancel(errs.ErrClosed)
 		}

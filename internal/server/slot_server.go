@@ -40,7 +40,7 @@ type SlotConfig struct {
 	// ServeForwarded serves a call of the lock service (the HTTP and gRPC API) that another replica has forwarded. It
 	// returns false if that replica should retry at the next owner. alive is notified of each entry that the forwarding
 	// replica sends, which shows that it is still running.
-	Forwarded func(ctx context.Context, q *protocol.ServiceQuery, alive *proc.Broadcast) (protocol.ServiceResponse, bool)
+	ServeForwarded func(ctx context.Context, q *protocol.ServiceQuery, alive *proc.Broadcast) (protocol.ServiceResponse, bool)
 }
 
 // NewSlot returns the server of a slot, and subscribes it to changes of the slot's state machine.
@@ -122,7 +122,7 @@ type inProcessClient struct {
 }
 
 // SubmitEntry implements protocol.InProcessServer. It applies a decoded entry and sends the resulting notices.
-func (c inProcessClient) ApplyEntry(group int, e wire.Entry) {
+func (c inProcessClient) SubmitEntry(group int, e wire.Entry) {
 	sl, cc := c.server, c.conn
 	if err := cc.applyAndNotify(func() error {
 		return sl.cfg.Log.Apply(cc.ctx, func(index uint64) { sl.groups[group].Machine.ApplyDecoded(index, &e) })
@@ -198,7 +198,7 @@ func (sl *Slot) handleBackendQuery(ctx context.Context, cc *clientConn, q protoc
 	case protocol.QuerySlot:
 		return sl.info(), nil
 	case protocol.QueryService:
-		if a, ok := sl.cfg.Forwarded(ctx, q.Service, &cc.entryReceived); ok {
+		if a, ok := sl.cfg.ServeForwarded(ctx, q.Service, &cc.entryReceived); ok {
 			return a, nil
 		}
 		return nil, errRetryNextOwner

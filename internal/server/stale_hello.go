@@ -59,11 +59,11 @@ func (cc *clientConn) confirmHello() error {
 		cc.srv.Sleep(hangUpDelay, cc.ctx.Done())
 		return cc.ctx.Err()
 	}
-	if err := cc.stream.Send([]byte{protocol.FrameConfirm}); err != nil {
+	if err := cc.stream.Send([]byte{protocol.FrameConfirmHello}); err != nil {
 		return err
 	}
 	frame, err := cc.receive()
-	if err == nil && (len(frame) == 0 || frame[0] != protocol.FrameConfirm) {
+	if err == nil && (len(frame) == 0 || frame[0] != protocol.FrameConfirmHello) {
 		return fmt.Errorf("%w: no confirmation", protocol.ErrMalformed)
 	}
 	return err

@@ -56,7 +56,7 @@ func (m *Manager) Acquire(ctx context.Context, s *Session, r AcquireArgs, wait b
 	}
 	if s == nil {
 		if s, err = m.ensureDefaultSession(ctx); err != nil {
-			return nil, false, fmt.Errorf("acquire %s: %w", r.Quoted(), err)
+			return nil, false, fmt.Errorf("acquire %s: %w", r.QuotedNames(), err)
 		}
 	}
 	if len(r.Names) > 0 && len(m.groups) > 1 {
@@ -81,7 +81,7 @@ func (s *Session) AcquireInGroup(ctx context.Context, r AcquireArgs, wait bool) 
 	r.Ticket.UnblockNext()
 	if err != nil {
 		m.wakePool.Put(wake) // no request refers to it
-		return nil, false, fmt.Errorf("acquire %s: %w", r.Quoted(), err)
+		return nil, false, fmt.Errorf("acquire %s: %w", r.QuotedNames(), err)
 	}
 	h.session.group.sendInline(&unsent)
 	if ctxDone := ctx.Done(); ctxDone == nil {
@@ -108,7 +108,7 @@ func (s *Session) AcquireInGroup(ctx context.Context, r AcquireArgs, wait bool) 
 	// The session may have expired at the moment of the grant. The hold is not returned then, and the end of the
 	// session releases it.
 	if err := s.Err(); err != nil {
-		return nil, queued, fmt.Errorf("acquire %s: %w", r.Quoted(), err)
+		return nil, queued, fmt.Errorf("acquire %s: %w", r.QuotedNames(), err)
 	}
 	if rejection != nil {
 		return nil, queued, r.RejectionError(rejection)

@@ -26,7 +26,7 @@ type AcquireArgs struct {
 }
 
 // QuotedNames returns the quoted lock names, for error messages.
-func (r *AcquireArgs) Quoted() string {
+func (r *AcquireArgs) QuotedNames() string {
 	if len(r.Names) == 0 {
 		return strconv.Quote(r.Name)
 	}
@@ -41,7 +41,7 @@ func (r *AcquireArgs) RejectionError(cause error) error {
 			return cause
 		}
 	}
-	return fmt.Errorf("acquire %s: %w", r.Quoted(), cause)
+	return fmt.Errorf("acquire %s: %w", r.QuotedNames(), cause)
 }
 
 // IsFast reports whether any of the names belongs to the fast tier, whose locks one replica serves from memory.

@@ -56,7 +56,7 @@ func (m *Manager) admissionError(r *AcquireArgs, err error) error {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	m.stats.recordRefusal(label)
-	return fmt.Errorf("acquire %s: %w", r.Quoted(), err)
+	return fmt.Errorf("acquire %s: %w", r.QuotedNames(), err)
 }
 
 // CongestedRoundTrip returns the round-trip time of this node's commands while the cluster is overloaded, and otherwise

@@ -15,9 +15,9 @@ import (
 func TestBatchIsNotTooLongForAReplica(t *testing.T) {
 	long := strings.Repeat("n", wire.MaxName)
 	for _, c := range []wire.Command{
-		{Op: wire.ClaimTick, Name: long, Extras: &wire.Extras{Tick: 1 << 62, Call: 1 << 62}},
+		{Op: wire.ClaimTick, Name: long, Extras: &wire.Extras{Tick: 1 << 62, CallID: 1 << 62}},
 		{Op: wire.Open, Session: 1 << 62, TTL: 1 << 62, Owner: long[:wire.MaxOwner]},
-		{Op: wire.RequestYield, Name: long, Extras: &wire.Extras{Call: 1 << 62, By: long[:wire.MaxOwner], Reason: long[:wire.MaxReason]}},
+		{Op: wire.RequestYield, Name: long, Extras: &wire.Extras{CallID: 1 << 62, By: long[:wire.MaxOwner], Reason: long[:wire.MaxReason]}},
 	} {
 		p := new(proposer)
 		p.init(func() {}, func(*wire.Command) bool { return false })

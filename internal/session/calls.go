@@ -25,7 +25,7 @@ func (t *callTable) add(command wire.Command) *pendingCall {
 		t.pending = make(map[uint64]*pendingCall)
 	}
 	t.lastNumber++
-	command.Extras.Call = t.lastNumber
+	command.Extras.CallID = t.lastNumber
 	pc := &pendingCall{command: command, reply: make(chan Reply, 1)}
 	t.pending[t.lastNumber] = pc
 	return pc
@@ -84,7 +84,7 @@ func (t *callTable) failAll() {
 
 func (t *callTable) fail(pc *pendingCall, cause error) {
 	pc.err = cause
-	t.complete(pc.command.Extras.Call, Reply{})
+	t.complete(pc.command.Extras.CallID, Reply{})
 }
 
 // errRepeat makes CallWithReply repeat a call. No caller sees it.
@@ -192,16 +192,16 @@ func (g *Group) awaitReply(ctx context.Context, name string, pc *pendingCall) (r
 func (g *Group) withdrawCall(pc *pendingCall) bool {
 	g.manager.Mu.Lock()
 	defer g.manager.Mu.Unlock()
-	if g.calls.pending[pc.command.Extras.Call] != pc { // compare pointers: a new incarnation may reuse the number
+	if g.calls.pending[pc.command.Extras.CallID] != pc { // compare pointers: a new incarnation may reuse the number
 		return false
 	}
 	// ForServiceSession wraps a command of a lock-service session, and the other two commands open such a session. Once
 	// sent, they will be applied, and undoAbandonedCall then undoes them.
-	if pc.batch != 0 && (pc.command.Op == wire.ForServiceSession || pc.command.Op == wire.OpenService || pc.command.Op == wire.OpenServiceNumbered) {
+	if pc.batch != 0 && (pc.command.Op == wire.ForServiceSession || pc.command.Op == wire.OpenServiceSession || pc.command.Op == wire.OpenNumberedServiceSession) {
 		pc.reply = nil
 		return true
 	}
-	delete(g.calls.pending, pc.command.Extras.Call)
+	delete(g.calls.pending, pc.command.Extras.CallID)
 	if pc.batch == 0 && pc.command.Op != wire.HandOver {
 		g.proposer.recordWithdrawnCall()
 	}

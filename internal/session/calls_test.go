@@ -15,12 +15,15 @@ func TestCalls(t *testing.T) {
 	var c callTable
 	command := func() (x *pendingCall) { return c.add(wire.Command{Op: wire.RequestYield, Extras: &wire.Extras{}}) }
 	a, b, unsent := command(), command(), command()
-	require.Equal(t, []uint64{1, 2, 3}, []uint64{a.command.Extras.Call, b.command.Extras.Call, unsent.command.Extras.Call})
+	require.Equal(t, []uint64{1, 2, 3}, []uint64{a.command.Extras.CallID, b.command.Extras.CallID, unsent.command.Extras.CallID})
 	c.markSent(1, 7)
 	c.markSent(2, 8)
 	c.markSent(99, 8) // of another life, or a start
 	var asked []uint64
-	outcome := func(x wire.Command) lockfsm.Cause { asked = append(asked, x.Extras.Call); return lockfsm.CauseNotFound }
+	outcome := func(x wire.Command) lockfsm.Cause {
+		asked = append(asked, x.Extras.CallID)
+		return lockfsm.CauseNotFound
+	}
 	c.completeApplied(6, outcome)
 	require.Empty(t, asked)
 	c.completeApplied(7, outcome)

@@ -45,7 +45,7 @@ func (m *RemoteManager) ApplySnapshot(group int, snapshot []byte) error {
 func (g *remoteGroup) reconcileClientSnapshot() {
 	g.manager.Mu.Lock()
 	defer g.manager.Mu.Unlock()
-	g.RecordEntryTimeLocked() // for the statistics
+	g.RecordApplyTimeLocked() // for the statistics
 	state := g.Machine.ViewLocked()
 	if p := state.Registry().Process(g.manager.self.Replica, g.manager.self.Epoch); p != nil {
 		g.reconcileProcessLocked(p)
@@ -81,7 +81,7 @@ func (g *remoteGroup) resolveUncertainCallsLocked(state lockfsm.View, applied ui
 // Digest returns a digest of the client's view of its own state in the group. If the next replica that it connects to
 // computes the same digest, reconcileClientSnapshot would have nothing to do. The zero Digest, which matches no
 // replica's, means that some results are still unknown.
-func (g *Group) Checksum() (digest lockfsm.Digest) {
+func (g *Group) Digest() (digest lockfsm.Digest) {
 	level := g.FeatureLevel()
 	g.manager.Mu.Lock()
 	defer g.manager.Mu.Unlock()

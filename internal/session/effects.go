@@ -23,13 +23,13 @@ import (
 
 // RecordApplyTimeLocked records the current time for the statistics. It must be called before the effects of a log
 // entry, or a snapshot, are applied.
-func (g *Group) RecordEntryTimeLocked() { g.manager.stats.recordEntry() }
+func (g *Group) RecordApplyTimeLocked() { g.manager.stats.recordEntry() }
 
 // HandleEffectLocked handles one effect of a log entry that the local replica has applied. The caller must hold the
 // state machine's lock and Manager.Mu.
 func (g *Group) HandleEffectLocked(e *lockfsm.Effect) {
 	switch e.Kind {
-	case lockfsm.Restored:
+	case lockfsm.RestoreResult:
 		g.handleRestoredLocked(e)
 	case lockfsm.Ended:
 		g.manager.stats.recordSessionEnd(e.Cause)
@@ -56,7 +56,7 @@ func (g *Group) handleOwnEffectLocked(e *lockfsm.Effect, src effectDetails) {
 		if g.renewals.ack(renewalNumber) {
 			g.manager.leasePolicy.onRenewalLocked(g, slotLeaseLeft)
 		}
-	case lockfsm.Batch:
+	case lockfsm.BatchApplied:
 		g.batchAppliedLocked(e)
 	case lockfsm.Opened:
 		g.confirmLocked(g.sessions[e.Session.Seq])
@@ -190,7 +190,7 @@ func (g *Group) rejectLocked(req *lockRequest, name string, cause lockfsm.Cause,
 	switch cause {
 	case lockfsm.CauseHeld:
 		req.rejectLocked(src.heldError(req, name))
-	case lockfsm.CauseMode, lockfsm.CauseLimitMismatch:
+	case lockfsm.CauseModeConflict, lockfsm.CauseLimitMismatch:
 		if mode, limit, ok := src.lockMode(name); ok {
 			req.rejectLocked(modeError(req, name, mode, limit))
 		} else {

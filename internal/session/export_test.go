@@ -59,7 +59,7 @@ func ProbeFillCalls(m *Manager) {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	for range maxPending {
-		m.groups[0].proposer.calls = append(m.groups[0].proposer.calls, wire.Command{Op: wire.ClaimTick, Extras: &wire.Extras{Call: 1 << 60}})
+		m.groups[0].proposer.calls = append(m.groups[0].proposer.calls, wire.Command{Op: wire.ClaimTick, Extras: &wire.Extras{CallID: 1 << 60}})
 	}
 }
 
@@ -67,7 +67,7 @@ func ProbeFillCalls(m *Manager) {
 // and claims, as far as a client snapshot can change them.
 func ProbeOwnState(m *Manager, group int) (known lockfsm.Digest, has []string) {
 	g := m.groups[group]
-	known = g.Checksum()
+	known = g.Digest()
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	for _, p := range g.sessions {

@@ -80,7 +80,7 @@ func (g *Group) Boot(commands []wire.Command) {
 }
 
 // BootWithTokenFloor is like Boot, but also raises the fencing token counter to floor before the group becomes ready.
-func (g *Group) BootAbove(floor fencing.Token) {
+func (g *Group) BootWithTokenFloor(floor fencing.Token) {
 	g.manager.Mu.Lock()
 	b := g.proposer.singleBatch(wire.Command{Op: wire.AdvanceTokens, Extras: &wire.Extras{Token: floor}})
 	g.recordBatchLocked(b)
@@ -97,7 +97,7 @@ func (g *Group) ProposeAtVersion(version byte, e wire.Entry) {
 
 // ProposeCommands is like ProposeAtVersion, for commands that are not part of a batch.
 func (g *Group) ProposeCommands(commands ...wire.Command) {
-	g.ProposeAtVersion(wire.AnyVersion, wire.Entry{Commands: commands})
+	g.ProposeAtVersion(wire.OldestVersion, wire.Entry{Commands: commands})
 }
 
 // ProposeEncoded is like ProposeAtVersion, for an entry that is already encoded, such as one from another process.
@@ -170,13 +170,13 @@ func (g *Group) maybeMarkReadyLocked() {
 // The caller must hold the state machine's lock; Manager.Mu is not required.
 func (g *Group) RestoringLocked() bool {
 	backup := g.Machine.ViewLocked().Origin() // the backup's checksum, and how many of its parts are restored
-	return g.manager.backupSum != "" && (backup.Sum != g.manager.backupSum || backup.Done < backup.Total)
+	return g.manager.backupSum != "" && (backup.Checksum != g.manager.backupSum || backup.PartsDone < backup.PartsTotal)
 }
 
 // handleRestoredLocked handles the result of restoring one part of a backup. It fails the manager if the cluster was
 // bootstrapped without this replica's backup.
 func (g *Group) handleRestoredLocked(e *lockfsm.Effect) {
-	if e.Cause != causeOK && g.manager.backupSum != "" && g.Machine.ViewLocked().Origin().Sum != g.manager.backupSum {
+	if e.Cause != causeOK && g.manager.backupSum != "" && g.Machine.ViewLocked().Origin().Checksum != g.manager.backupSum {
 		g.manager.FailLocked(fmt.Errorf("%w: this cluster was bootstrapped without backup %.8s", errs.ErrBackup, g.manager.backupSum))
 		return
 	}

@@ -167,7 +167,7 @@ func TestHandOverComesBeforeTheEndOfItsSession(t *testing.T) {
 	var over []error
 	g.proposer.wakeSender = func() { // the node's mutex is held
 		over = append(over, h.recordedEndErr())
-		g.calls.complete(g.proposer.urgent[0].Extras.Call, Reply{})
+		g.calls.complete(g.proposer.urgent[0].Extras.CallID, Reply{})
 	}
 	require.NoError(t, h.HandOverUnchecked(t.Context(), sessions.ID{Replica: 2, Epoch: 1, Seq: 1}))
 	require.Equal(t, []error{nil}, over, "it was over before that was said")

@@ -61,7 +61,7 @@ func (s *Session) rollBackSet(ctx context.Context, r AcquireArgs, parts []*Hold,
 	m := s.manager
 	for _, p := range parts {
 		if err := p.Err(); err != nil {
-			cause = fmt.Errorf("acquire %s: %w", r.Quoted(), err)
+			cause = fmt.Errorf("acquire %s: %w", r.QuotedNames(), err)
 			break
 		}
 	}
@@ -92,7 +92,7 @@ func (s *Session) joinSet(r AcquireArgs, parts []*Hold) (*Hold, error) {
 	h.setState(requestGranted)
 	for _, p := range parts {
 		if p.recordedEndErr() != nil {
-			return nil, fmt.Errorf("acquire %s: %w", r.Quoted(), p.recordedEndErr())
+			return nil, fmt.Errorf("acquire %s: %w", r.QuotedNames(), p.recordedEndErr())
 		}
 		pd := p.ensureDetailsLocked()
 		pd.parentSet = &h.lockRequest

@@ -189,7 +189,7 @@ func (m *Manager) GroupOf(name string) *Group {
 
 // encode timestamps a log entry and encodes it, with no minimum format version. Its proposer defaults to this
 // incarnation.
-func (m *Manager) encode(e wire.Entry) []byte { return m.encodeVersion(wire.AnyVersion, e) }
+func (m *Manager) encode(e wire.Entry) []byte { return m.encodeVersion(wire.OldestVersion, e) }
 
 // encodeVersion is like encode, but uses at least the given format version.
 func (m *Manager) encodeVersion(version byte, e wire.Entry) []byte {
@@ -197,7 +197,7 @@ func (m *Manager) encodeVersion(version byte, e wire.Entry) []byte {
 		e.Replica, e.Epoch = m.self.Replica, m.self.Epoch
 	}
 	e.At = m.Clock.Now().UnixMilli()
-	return wire.AppendEntryAtVersion(version, nil, &e)
+	return wire.AppendEntryWithMinVersion(version, nil, &e)
 }
 
 // Fail stops the manager: all holds are lost, and every later call returns err. Only the first error is kept. Fail must

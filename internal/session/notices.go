@@ -51,7 +51,7 @@ func (g *remoteGroup) applyNotices(notices []wire.Notice, afterLocked func()) {
 				continue
 			}
 			batchNumber := e.N // if this is a Batch effect, whose Cause is set if the batch was skipped
-			if b := g.proposer.inFlight[batchNumber]; b != nil && e.Kind == lockfsm.Batch && e.Cause == causeOK {
+			if b := g.proposer.inFlight[batchNumber]; b != nil && e.Kind == lockfsm.BatchApplied && e.Cause == causeOK {
 				applied = append(applied, b)
 			}
 			g.applyNoticeLocked(&e, (*noticeDetails)(&notices[i]))
@@ -67,8 +67,8 @@ func (g *remoteGroup) applyNotices(notices []wire.Notice, afterLocked func()) {
 
 func (g *remoteGroup) applyNoticeLocked(e *lockfsm.Effect, n *noticeDetails) {
 	switch {
-	case e.Kind == lockfsm.Batch && e.Cause == lockfsm.CauseUnknownProcess: // the client registers anew on its next connection
-	case e.Kind == lockfsm.Batch && e.Cause == lockfsm.CauseGap:
+	case e.Kind == lockfsm.BatchApplied && e.Cause == lockfsm.CauseUnknownProcess: // the client registers anew on its next connection
+	case e.Kind == lockfsm.BatchApplied && e.Cause == lockfsm.CauseGap:
 		g.resendSoonLocked()
 	default:
 		g.handleOwnEffectLocked(e, n)
@@ -89,8 +89,8 @@ func (g *remoteGroup) handleDroppedCommandsLocked(b *batch) {
 			if id := (protocol.RequestID{Group: g.Index, Session: c.Session, RequestSeq: c.RequestSeq}); len(g.rejections) > 0 || g.sentRequest(id) != nil {
 				g.handleDroppedLocked(id)
 			}
-		case c.Extras != nil && c.Extras.Call != 0: // a call: any other command that expects a reply
-			g.handleDroppedLocked(protocol.RequestID{Group: g.Index, Call: c.Extras.Call})
+		case c.Extras != nil && c.Extras.CallID != 0: // a call: any other command that expects a reply
+			g.handleDroppedLocked(protocol.RequestID{Group: g.Index, Call: c.Extras.CallID})
 		}
 	}
 }

@@ -59,7 +59,7 @@ func (m *Manager) AllGroupsInContact() bool {
 
 // PollSinceContact checks whether all groups are in contact with a quorum, and returns the time since a check last
 // succeeded. The result is accurate only if it is called regularly.
-func (m *Manager) SinceContact() time.Duration {
+func (m *Manager) PollSinceContact() time.Duration {
 	now := m.Uptime()
 	if m.AllGroupsInContact() {
 		m.lastContact.Store(int64(now))

@@ -25,7 +25,7 @@ func (lr *lockRequest) command() wire.Command {
 	// MaxWaiters above limits the length of this lock's queue. Delay is how long the lock stays unavailable after the
 	// hold is lost.
 	c.Extras = &wire.Extras{
-		Names: d.names, Permits: uint64(d.Permits), Total: uint64(d.Limit), MaxWaits: lr.session.maxWaits,
+		Names: d.names, Permits: uint64(d.Permits), Total: uint64(d.Limit), MaxWaitsPerSession: lr.session.maxWaits,
 		MaxHold: Milliseconds(d.MaxHold), MinHold: Milliseconds(d.MinHold), Delay: Milliseconds(d.Delay), Value: d.Value,
 	}
 	return c

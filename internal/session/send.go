@@ -199,7 +199,7 @@ func (g *Group) recordBatchLocked(b *batch) {
 		case c.Op == wire.Open && g.sessions[c.Session] != nil:
 			g.sessions[c.Session].batch = b.number
 		case c.Extras != nil:
-			g.calls.markSent(c.Extras.Call, b.number)
+			g.calls.markSent(c.Extras.CallID, b.number)
 		}
 	}
 }
@@ -233,7 +233,7 @@ func (g *Group) isAbandonedLocked(c *wire.Command) bool {
 	case c.Op == wire.HandOver: // passes a lock to a waiter; it must be sent, since it is also the release
 		return false
 	}
-	return c.Extras != nil && c.Extras.Call != 0 && g.calls.pending[c.Extras.Call] == nil
+	return c.Extras != nil && c.Extras.CallID != 0 && g.calls.pending[c.Extras.CallID] == nil
 }
 
 // proposeBatchUntilApplied proposes a batch until it is applied.

@@ -90,7 +90,7 @@ func (m *SlotManager) expiryCauseLocked(*Session) error {
 type ownerUnreachableError struct{}
 
 func (ownerUnreachableError) Error() string {
-	return "the replica that granted it was lost or cannot be reached, and a fast lock is lost with it: acquire it again, " +
+	return "the replica that granted this fast lock is down or unreachable, and a fast lock is not replicated: acquire the lock again, " +
 		"or use a name without \"" + shard.FastPrefix + "\" if the lock must outlast a replica"
 }
 

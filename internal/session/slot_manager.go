@@ -72,7 +72,7 @@ func NewSlot(e *proc.Env, parent *Manager, cfg SlotConfig, l SlotLink) *SlotMana
 // Route implements Router. The application can get a child session from Hold.Session and acquire any name with it, so
 // the request goes through the parent.
 func (m *SlotManager) Route(ctx context.Context, s *Session, r AcquireArgs, wait bool) (*Hold, error) {
-	if err := s.Err(); err != nil && err != errs.ErrRetired {
+	if err := s.Err(); err != nil && err != errs.ErrIdleSessionClosed {
 		return nil, r.RejectionError(err)
 	}
 	return m.parent.router.Route(ctx, s.parent, r, wait)
@@ -212,7 +212,7 @@ func (m *SlotManager) Retire(busy func() bool) bool {
 	if holds, waits := m.countRequestsLocked(); busy() || holds+waits > 0 {
 		return false
 	}
-	m.stopSessionsLocked(errs.ErrRetired, func(*Session) bool { return true })
+	m.stopSessionsLocked(errs.ErrIdleSessionClosed, func(*Session) bool { return true })
 	return true
 }
 

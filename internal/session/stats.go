@@ -214,7 +214,7 @@ func (m *Manager) requestTime() (at time.Duration) {
 }
 
 // CountForwardedRenewalsLocked counts client renewals that this replica passes on to the Raft log.
-func (m *Manager) CountRenewalsLocked(renewals int) {
+func (m *Manager) CountForwardedRenewalsLocked(renewals int) {
 	if m.stats != nil {
 		m.stats.PassedOn += uint64(renewals)
 	}
@@ -227,7 +227,7 @@ func refusalOf(c lockfsm.Cause) locktype.Refusal {
 		return locktype.RefusalHeld
 	case lockfsm.CauseQueueFull:
 		return locktype.RefusalQueueFull
-	case lockfsm.CauseMode, lockfsm.CauseLimitMismatch:
+	case lockfsm.CauseModeConflict, lockfsm.CauseLimitMismatch:
 		return locktype.RefusalMode
 	case lockfsm.CauseInvalidPermits:
 		return locktype.RefusalPermits

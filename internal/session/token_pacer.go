@@ -26,7 +26,7 @@ const (
 	MaxTokenWait = MaxTokenAhead - TokenSlack
 	// MaxPlausibleTokenAhead is the most that a token can plausibly be ahead. A token beyond it proves that some clock
 	// is or was wrong, and its grant is not delayed.
-	TokenHorizon = time.Second
+	MaxPlausibleTokenAhead = time.Second
 )
 
 // TokenAt returns the token for a time: the microseconds since 1970, which a float64 represents exactly until the year
@@ -56,7 +56,7 @@ func (p *tokenPacer) delayFor(token fencing.Token) time.Duration {
 	switch limit := now + TokensIn(TokenSlack); {
 	case token <= limit:
 		p.checkedThrough.Store(uint64(min(limit, token+recheckAfter)))
-	case token > now+TokensIn(TokenHorizon):
+	case token > now+TokensIn(MaxPlausibleTokenAhead):
 		p.checkedThrough.Store(uint64(token + recheckAfter))
 	default:
 		return time.Duration(token-limit) * time.Microsecond

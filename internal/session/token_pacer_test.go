@@ -18,7 +18,7 @@ func TestTokenPacer(t *testing.T) {
 	at := func(d time.Duration) fencing.Token { return TokenAt(begin.Add(d)) }
 	for ahead, want := range map[time.Duration]time.Duration{
 		-time.Hour: 0, TokenSlack: 0, TokenSlack + time.Microsecond: time.Microsecond,
-		TokenHorizon: TokenHorizon - TokenSlack, TokenHorizon + time.Microsecond: 0,
+		MaxPlausibleTokenAhead: MaxPlausibleTokenAhead - TokenSlack, MaxPlausibleTokenAhead + time.Microsecond: 0,
 	} {
 		require.Equal(t, want, (&tokenPacer{clk: mock}).delayFor(at(ahead)), "%v ahead", ahead)
 	}
@@ -35,5 +35,5 @@ func TestTokenPacer(t *testing.T) {
 	mock.Set(end)
 	require.Zero(t, p.delayFor(at(0)))
 	mock.Set(begin)
-	require.Positive(t, p.delayFor(at(TokenHorizon/2)), "a clock that was ahead for a moment does not end the pacing")
+	require.Positive(t, p.delayFor(at(MaxPlausibleTokenAhead/2)), "a clock that was ahead for a moment does not end the pacing")
 }

@@ -14,13 +14,13 @@ import (
 
 // Inspect reads and verifies a whole backup, and returns a description of it.
 func Inspect(r io.Reader) (locktype.BackupInfo, error) {
-	return readBackup(r, func(wire.Head) {}, func(*queue.Queue) {})
+	return readBackup(r, func(wire.SnapshotHead) {}, func(*queue.Queue) {})
 }
 
 // readBackup decodes a backup. For each Raft group it calls onHeader with the snapshot header, and then onLock with the
 // state of each lock, which is a queue of its holders and waiters. The data passed to the callbacks is verified only
 // once readBackup has returned without an error.
-func readBackup(r io.Reader, onHeader func(wire.Head), onLock func(*queue.Queue)) (locktype.BackupInfo, error) {
+func readBackup(r io.Reader, onHeader func(wire.SnapshotHead), onLock func(*queue.Queue)) (locktype.BackupInfo, error) {
 	src, backupHead, err := wire.ReadBackup(r)
 	if err != nil {
 		return locktype.BackupInfo{}, wrapReadError(err)

@@ -80,7 +80,7 @@ func FuzzBackupFile(f *testing.F) {
 			rules.Apply(wire.AppendEntry(nil, &wire.Entry{Replica: 1, Epoch: 1, Commands: []wire.Command{{Op: wire.Restore, Extras: &wire.Extras{Part: part}}}}))
 		}
 		state := rules.View()
-		require.Equal(t, wire.Origin{Sum: info.Sum, Done: r.numParts(), Total: r.numParts()}, state.Origin(), "the restore would never end")
+		require.Equal(t, wire.Origin{Checksum: info.Sum, PartsDone: r.numParts(), PartsTotal: r.numParts()}, state.Origin(), "the restore would never end")
 		require.Greater(t, state.Token(), info.Groups[0].Token)
 		for _, tick := range r.ticks {
 			require.GreaterOrEqual(t, state.Job(tick.Job).Tick, tick.Tick)

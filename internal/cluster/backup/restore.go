@@ -36,7 +36,7 @@ type Restoration struct {
 	info              locktype.BackupInfo
 	backedUpClusterID [16]byte      // ID of the backed-up cluster; zero if it had none
 	token             fencing.Token // the last fencing token granted
-	ticks             []wire.Tick
+	ticks             []wire.JobRecord
 	delays            []wire.NamedDelay
 	longestTTL        time.Duration // of all sessions; bounds how long a holder in the lost cluster may use its lock
 }
@@ -91,11 +91,11 @@ func (r *Restoration) checkCapacity(groups int) error {
 
 // addSnapshotHeader collects the state in a snapshot header that outlives a cluster: its ID, the last token, the
 // claimed ticks and the longest session TTL.
-func (r *Restoration) addSnapshotHeader(h wire.Head) {
+func (r *Restoration) addSnapshotHeader(h wire.SnapshotHead) {
 	r.backedUpClusterID = cmp.Or(r.backedUpClusterID, h.Identity.ID)
 	r.token = max(r.token, h.Token)
 	for _, j := range h.Jobs {
-		r.ticks = append(r.ticks, wire.Tick{Job: j.Name, Tick: j.Tick, At: j.At})
+		r.ticks = append(r.ticks, wire.JobRecord{Job: j.Name, Tick: j.Tick, At: j.At})
 	}
 	r.longestTTL = max(r.longestTTL, h.Registry.LongestTTL())
 }
@@ -126,7 +126,7 @@ func (r *Restoration) addLockDelay(lock *queue.Queue) {
 // filter returns a copy of r with only the ticks and lock delays of one group. Every group gets the same token.
 func (r *Restoration) filter(belongs func(name string) bool) *Restoration {
 	subset := *r
-	subset.ticks = filterSlice(r.ticks, func(t wire.Tick) bool { return belongs(t.Job) })
+	subset.ticks = filterSlice(r.ticks, func(t wire.JobRecord) bool { return belongs(t.Job) })
 	subset.delays = filterSlice(r.delays, func(d wire.NamedDelay) bool { return belongs(d.Name) })
 	return &subset
 }
@@ -139,7 +139,7 @@ func (r *Restoration) numParts() uint64 {
 // part returns the payload of the i-th restore entry. now is the wall clock time. The payload's Origin holds the
 // backup's checksum, the number of earlier parts (Done) and the total number of parts.
 func (r *Restoration) part(i uint64, now time.Time) *wire.RestorePart {
-	p := &wire.RestorePart{Origin: wire.Origin{Sum: r.info.Sum, Done: i, Total: r.numParts()}}
+	p := &wire.RestorePart{Origin: wire.Origin{Checksum: r.info.Sum, PartsDone: i, PartsTotal: r.numParts()}}
 	p.Ticks, p.Delays = slicePart(r.ticks, i), slicePart(r.delays, i)
 	if i == 0 {
 		p.Token = r.tokenUpperBound(now)
@@ -197,11 +197,11 @@ func (r *Restoration) Run(lr *local.Replica, sum string, minWait time.Duration) 
 // proposeParts proposes the remaining parts, until all are applied or a proposal makes no progress.
 func (r *Restoration) proposeParts(g *local.Group, clk clock.Clock) {
 	var last *wire.RestorePart
-	for p := r.nextPart(g, clk); p != nil && (last == nil || p.Done != last.Done); p = r.nextPart(g, clk) {
+	for p := r.nextPart(g, clk); p != nil && (last == nil || p.PartsDone != last.PartsDone); p = r.nextPart(g, clk) {
 		e := wire.Entry{Commands: []wire.Command{{Op: wire.Restore, Extras: &wire.Extras{Part: p}}}}
 		// Give the new cluster its ID now, with the backed-up cluster as its parent. Otherwise the leader may assign an
 		// ID without a parent once the restore is complete.
-		if g.Index == 0 && p.Done == 0 && r.backedUpClusterID != ([16]byte{}) {
+		if g.Index == 0 && p.PartsDone == 0 && r.backedUpClusterID != ([16]byte{}) {
 			e.Commands = append(e.Commands, local.NewClusterIDCommand(r.backedUpClusterID))
 		}
 		formatVersion := byte(r.info.Level) // the log format that the backed-up cluster used
@@ -214,7 +214,7 @@ func (r *Restoration) proposeParts(g *local.Group, clk clock.Clock) {
 func (r *Restoration) nextPart(g *local.Group, clk clock.Clock) (p *wire.RestorePart) {
 	g.Machine.View(func(state lockfsm.View) { // View holds the state machine's mutex
 		if g.RestoringLocked() {
-			p = r.part(state.Origin().Done, clk.Now()) // Done counts the parts that are already applied
+			p = r.part(state.Origin().PartsDone, clk.Now()) // Done counts the parts that are already applied
 		}
 	})
 	return p

@@ -62,7 +62,7 @@ func TestRestoredTokensExceedAll(t *testing.T) {
 func TestRestoreOfTooManyJobs(t *testing.T) {
 	r := new(Restoration)
 	for i := range wire.MaxJobs + 1 {
-		r.ticks = append(r.ticks, wire.Tick{Job: fmt.Sprint("job ", i)})
+		r.ticks = append(r.ticks, wire.JobRecord{Job: fmt.Sprint("job ", i)})
 	}
 	require.ErrorIs(t, r.checkCapacity(1), errs.ErrBackup)
 	require.NoError(t, r.checkCapacity(2))

@@ -102,7 +102,7 @@ func logLoop(e *proc.Env, source Source, sleep func(time.Duration) bool) {
 			continue
 		}
 		if nextWarning > 0 && h.Level != locktype.HealthStarting {
-			e.Log.Info("a majority answers again")
+			e.Log.Info("a quorum is reachable again")
 			nextWarning = 0
 			warnBackoff.Reset()
 		}

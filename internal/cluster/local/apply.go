@@ -25,7 +25,7 @@ func (g *Group) applyEffects(effects []lockfsm.Effect) {
 			return
 		}
 	}
-	g.RecordEntryTimeLocked() // timestamps the entry for the session manager's statistics
+	g.RecordApplyTimeLocked() // timestamps the entry for the session manager's statistics
 	for i := range effects {
 		e := &effects[i]
 		g.trackEffectLocked(e)
@@ -66,7 +66,7 @@ func (g *Group) trackEffectLocked(e *lockfsm.Effect) {
 		if g.IsReady() { // during replay, the change may be old
 			g.local.Log.Info("feature level raised", "level", e.N)
 		}
-	case lockfsm.Enrolled: // a remote client was registered, or rejected if e.Cause is set
+	case lockfsm.ClientRegistered: // a remote client was registered, or rejected if e.Cause is set
 		if e.Cause == 0 { // registration starts the client's lease, like a renewal
 			g.leaseMonitor.Renewed(e.Session.Replica, e.Session.Epoch, 0 /* renewal number */, g.local.Clock.Now())
 			g.addLeaseToLookaheadLocked(e.Session)
@@ -81,7 +81,7 @@ func (g *Group) trackEffectLocked(e *lockfsm.Effect) {
 func (g *Group) resyncAfterSnapshot() {
 	g.local.Mu.Lock()
 	defer g.local.Mu.Unlock()
-	g.RecordEntryTimeLocked()
+	g.RecordApplyTimeLocked()
 	g.notifyLevelLocked()
 	state := g.Machine.ViewLocked()
 	if g.Machine.WatchedLocked() {

@@ -21,7 +21,7 @@ import (
 
 // emptyOrigin describes the placeholder backup of a cluster that was bootstrapped without a real one. Its checksum
 // (Sum) is all zeros, and its restore takes a single log entry (Total).
-var emptyOrigin = wire.Origin{Sum: strings.Repeat("0", 64), Total: 1}
+var emptyOrigin = wire.Origin{Checksum: strings.Repeat("0", 64), PartsTotal: 1}
 
 // Startup configures how an incarnation guards against another cluster that may have run at the same addresses. See
 // docs/design/tokens-and-backup.md, "Another cluster at the same addresses".
@@ -73,7 +73,7 @@ func (b groupBooter) recordIncarnation(s Startup) {
 		}
 	case s.Probe != nil && b.waitOutOtherCluster(s.Probe, s.Grace) && b.canAdvanceTokens():
 		tokenFloor := session.TokenAt(b.local.Clock.Now())
-		b.BootAbove(tokenFloor) // boots, and raises the token counter to the floor
+		b.BootWithTokenFloor(tokenFloor) // boots, and raises the token counter to the floor
 	case b.local.Err() == nil: // if the node has stopped, a check above may be incomplete, and a plain Boot is unsafe
 		b.Boot([]wire.Command{boot})
 	}

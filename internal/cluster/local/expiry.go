@@ -24,7 +24,7 @@ func (ls *State) leaderLoop() {
 			g.maybeScanForUpcomingExpiries()
 			due, interval := g.findExpired()
 			next = min(next, interval)
-			if len(due.Sessions)+len(due.Timers) > 0 || due.Level > 0 {
+			if len(due.Sessions)+len(due.Timers) > 0 || due.UpgradeToLevel > 0 {
 				ls.goUnlessRunning(&g.expireDone, func() { g.proposeExpiry(due) })
 			}
 			if f := ls.hooks.OnExpiryCheck; f != nil {
@@ -70,10 +70,10 @@ type Expired struct {
 	// UpgradeToLevel, if not 0, makes that entry also raise the group's feature level, which is the version of its log
 	// format. Hooks.AdjustExpired sets it for a slot (a partition of the locks that are served from memory) whose level
 	// is below the cluster's.
-	Level byte
+	UpgradeToLevel byte
 	// QuietIfIdle suppresses the "session lease expired" message for a process that neither holds nor waits for a lock.
 	// It is set where such sessions expire routinely.
-	LogOnlyIfLocking bool
+	QuietIfIdle bool
 }
 
 var emptyRegistry sessions.Registry
@@ -137,7 +137,7 @@ func (g *Group) proposeExpiry(due Expired) {
 	for _, expiry := range due.Sessions[:min(len(due.Sessions), limits.MaxBatchCommands)] {
 		g.proposedExpiries[expiry] = true
 		// A client that has shut down has no sessions, so its removal needs no message.
-		if !alreadyProposed[expiry] && g.HasSessions(expiry.Replica, expiry.Epoch) && (!due.LogOnlyIfLocking || g.HoldsOrAwaitsLock(expiry.Replica, expiry.Epoch)) {
+		if !alreadyProposed[expiry] && g.HasSessions(expiry.Replica, expiry.Epoch) && (!due.QuietIfIdle || g.HoldsOrAwaitsLock(expiry.Replica, expiry.Epoch)) {
 			g.local.Log.Info("session lease expired", "replica", expiry.Replica, "epoch", expiry.Epoch, "ttl", expiry.TTL)
 		}
 		e.Commands = append(e.Commands, wire.Command{
@@ -150,6 +150,6 @@ func (g *Group) proposeExpiry(due Expired) {
 			Op: wire.FireTimer, RequestSeq: id.RequestSeq, Extras: &wire.Extras{Target: id.Session, Kind: uint8(id.Kind)},
 		})
 	}
-	minFormatVersion := max(due.Level, wire.AnyVersion) // AnyVersion is the lowest value, and raises no feature level
+	minFormatVersion := max(due.UpgradeToLevel, wire.OldestVersion) // AnyVersion is the lowest value, and raises no feature level
 	g.ProposeAtVersion(minFormatVersion, e)
 }

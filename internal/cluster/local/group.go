@@ -61,10 +61,10 @@ func (g *Group) RetryRead(ctx context.Context, read func(context.Context) error)
 			return err
 		}
 		attempt := timeout.Begin(localState.ElectionTimeout/4 + readRoundTrips*localState.RoundTrip(g.Index))
-		attemptCtx, cancel := localState.Clock.WithTimeout(ctx, attempt.Limit+localState.Scheduling.Slack(raft.ReadWakeups))
+		attemptCtx, cancel := localState.Clock.WithTimeout(ctx, attempt.TimeLimit+localState.Scheduling.Slack(raft.GoroutineWakeupsPerRead))
 		err := read(attemptCtx)
 		if attemptCtx.Err() != nil {
-			attempt.Expire()
+			attempt.RecordTimeout()
 		}
 		cancel()
 		if err == nil {

@@ -78,7 +78,7 @@ func TestPagesAgainstModel(t *testing.T) {
 					return !strings.HasPrefix(name, prefix) || name <= after
 				})
 				got := slices.DeleteFunc(namesAfter(t, listers[rng.IntN(len(listers))], prefix, after, -1), func(name string) bool {
-					return strings.HasPrefix(name, shard.SlotPrefix)
+					return strings.HasPrefix(name, shard.OwnershipLockPrefix)
 				})
 				require.Equal(t, want, got, "step %d, prefix %q, after %q", step, prefix, after)
 			}

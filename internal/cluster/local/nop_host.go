@@ -25,7 +25,7 @@ func (nopHost) Unreachable() map[uint64]error                         { return n
 func (nopHost) LastContacts([]uint64) map[uint64]raft.Contact         { return nil }
 func (nopHost) RoundTrip(int) time.Duration                           { return 0 }
 func (nopHost) LeftGracefully() map[uint64]bool                       { return nil }
-func (nopHost) CatchingUp() bool                                      { return false }
+func (nopHost) AwaitsSnapshot() bool                                  { return false }
 func (nopHost) DeclineLeadership(context.Context)                     {}
 func (nopHost) AnnounceLeave()                                        {}
 func (nopHost) Close() error                                          { return nil }
@@ -36,8 +36,8 @@ func (nopHost) PeerReady(_ context.Context, onOtherCluster func()) bool { return
 // DiskIDs returns no data directory IDs.
 func (nopHost) DiskIDs() (fromHandshakes, fromLog map[uint64][16]byte) { return nil, nil }
 
-// Levels returns no peer's supported feature level (log format version).
-func (nopHost) Levels() map[uint64]byte { return nil }
+// PeerFeatureLevels returns no peer's supported feature level (log format version).
+func (nopHost) PeerFeatureLevels() map[uint64]byte { return nil }
 
 // Delays and ReportDelays exchange no measurements of CPU scheduling and disk delays.
 func (nopHost) Delays() map[uint64]raft.DelayReport { return nil }

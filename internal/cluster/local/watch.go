@@ -265,7 +265,7 @@ func eventKindOf(e *lockfsm.Effect) locktype.EventKind {
 		return locktype.EventDowngraded
 	case lockfsm.Resized:
 		return locktype.EventResized
-	case lockfsm.Published: // the holder published a new value
+	case lockfsm.ValuePublished: // the holder published a new value
 		return locktype.EventValue
 	case lockfsm.TokenChanged:
 		// A hold has a new token. Either its process cached the lock and has now reported the last token that it

@@ -134,7 +134,7 @@ func (op *memberOperation) admit(ctx context.Context, req raft.JoinRequest, limi
 	if err := op.add(ctx, id, req.Address); err != nil {
 		return raft.JoinResponse{}, err
 	}
-	ro.Log.Info("empty directory admitted", "replica", id, "address", req.Address, "replaces", op.replaces)
+	ro.Log.Info("admitted a replica with an empty data directory", "replica", id, "address", req.Address, "replaces", op.replaces)
 	return raft.JoinResponse{Replica: id, Replaces: op.replaces}, nil
 }
 
@@ -228,7 +228,7 @@ func (ro *Roster) bindNextID(ctx context.Context, memberships []raft.Membership,
 	}
 	g := ro.groups[firstGroup]
 	bind := wire.Command{Op: wire.BindDisk, Replica: id, Extras: &wire.Extras{Key: diskID}} // Key is a general 16-byte field
-	g.ProposeAtVersion(wire.AnyVersion /* minimum log format */, wire.Entry{Commands: []wire.Command{bind}})
+	g.ProposeAtVersion(wire.OldestVersion /* minimum log format */, wire.Entry{Commands: []wire.Command{bind}})
 	if err := g.Barrier(ctx); err != nil {
 		return 0, err
 	}

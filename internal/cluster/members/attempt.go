@@ -18,14 +18,14 @@ type retryTimeouts struct {
 // promotionWakeups estimates the goroutine wakeups in a promotion, which is a handshake with the voters and then a
 // commit. Each wakeup can cost one scheduling delay. A commit counts like a read, since both are a round trip to a
 // quorum.
-const promotionWakeups = raft.HandshakeWakeups + raft.ReadWakeups
+const promotionWakeups = raft.GoroutineWakeupsPerHandshake + raft.GoroutineWakeupsPerRead
 
 // tryWithAdaptiveTimeout runs request once, and records the outcome in adaptive. The timeout starts at base. If the
 // process is starved of CPU, it is extended by one scheduling delay for each of the request's wakeups.
 func (ro *Roster) tryWithAdaptiveTimeout(ctx context.Context, adaptive *raft.Timeout, base time.Duration, wakeups int, request func(context.Context) error) error {
 	attempt, start := adaptive.Begin(base), ro.Uptime()
-	attempt.Limit += ro.Scheduling.Slack(wakeups)
-	ctx, cancel := ro.Clock.WithTimeout(ctx, attempt.Limit)
+	attempt.TimeLimit += ro.Scheduling.Slack(wakeups)
+	ctx, cancel := ro.Clock.WithTimeout(ctx, attempt.TimeLimit)
 	defer cancel()
 	err := request(ctx)
 	attempt.End(ro.Uptime()-start, err == nil)
@@ -34,7 +34,7 @@ func (ro *Roster) tryWithAdaptiveTimeout(ctx context.Context, adaptive *raft.Tim
 
 // tryReadMembership makes one attempt to read the membership.
 func (g *memberGroup) tryReadMembership(ctx context.Context) (m raft.Membership, err error) {
-	err = g.roster.tryWithAdaptiveTimeout(ctx, &g.roster.timeouts.read, g.roster.ElectionTimeout, raft.ReadWakeups, func(ctx context.Context) (err error) {
+	err = g.roster.tryWithAdaptiveTimeout(ctx, &g.roster.timeouts.read, g.roster.ElectionTimeout, raft.GoroutineWakeupsPerRead, func(ctx context.Context) (err error) {
 		m, err = g.engine().Membership(ctx)
 		return err
 	})
@@ -49,5 +49,5 @@ func (g *memberGroup) tryChange(ctx context.Context, changeID uint64, c raft.Cha
 	if c.Kind == raft.PromoteMember { // Change first handshakes with the voters, which takes an election timeout if one is down
 		return ro.tryWithAdaptiveTimeout(ctx, &ro.timeouts.promotion, 2*ro.ElectionTimeout, promotionWakeups, change)
 	}
-	return ro.tryWithAdaptiveTimeout(ctx, &ro.timeouts.change, ro.ElectionTimeout, raft.ReadWakeups, change)
+	return ro.tryWithAdaptiveTimeout(ctx, &ro.timeouts.change, ro.ElectionTimeout, raft.GoroutineWakeupsPerRead, change)
 }

@@ -118,7 +118,7 @@ func (d *DelayMonitor) observe(scheduling *proc.DelayFilter, peers map[uint64]ra
 	case now-d.handoverAt <= d.UnreachableTimeout():
 		d.slowdownCauses = d.handedOverDuties
 	}
-	return raft.Delays{Scheduling: scheduling.Upper(), Sync: d.syncTime.Upper(), CoolingDown: now < d.cooldownEnd, SlowedBy: d.slowdownCauses}, changed
+	return raft.Delays{Scheduling: scheduling.MaxOfMedianAndLatest(), Sync: d.syncTime.MaxOfMedianAndLatest(), CoolingDown: now < d.cooldownEnd, PreviouslySlowedBy: d.slowdownCauses}, changed
 }
 
 // fasterPeersLocked returns the peers that are not starved and would perform one of the duties much faster. Disk delay
@@ -145,14 +145,14 @@ func (d *DelayMonitor) SlowerThanPeer() bool {
 // FasterCandidates returns the candidates that should take over a duty now. It preserves their order, except that
 // replicas that are cooling down come last. It returns nil if this replica is not slow, or if the duty itself recently
 // slowed down another replica, because it would slow down the next replica too.
-func (d *DelayMonitor) TransferTargets(duty raft.Duty, candidates []uint64) []uint64 {
+func (d *DelayMonitor) FasterCandidates(duty raft.Duty, candidates []uint64) []uint64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if !d.slow.On {
 		return nil
 	}
 	for _, r := range d.peers {
-		if r.SlowedBy&duty != 0 {
+		if r.PreviouslySlowedBy&duty != 0 {
 			return nil
 		}
 	}

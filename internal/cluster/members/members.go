@@ -55,7 +55,7 @@ func NewRoster(lr *local.Replica, monitor *Monitor) *Roster {
 // also keep the membership in line with that list. A replica that joined with an empty data directory then also
 // promotes itself to voter and removes the members that it replaces.
 func (ro *Roster) Start(id raft.Identity, cfg *replica.Config) {
-	ro.diskID, ro.minLevel = id.DiskID, id.MinLevel
+	ro.diskID, ro.minLevel = id.DiskID, id.CommonFeatureLevel
 	wantsPromotion := len(cfg.Members) == 0 && len(cfg.Peers) == 0 && !cfg.NonVoting
 	if len(cfg.Peers) > 0 {
 		list := &peerList{Roster: ro, peers: cfg.Peers}

@@ -152,8 +152,8 @@ func (m *Monitor) lagError(id uint64, c raft.Contact, reachable bool) error {
 	switch err := m.Delays.peerStallError(id); {
 	case err != nil || !reachable:
 		return err
-	case c.CatchingUp != "": // the text describes a long snapshot transfer to the voter
-		return errors.New(c.CatchingUp)
+	case c.SnapshotStatus != "": // the text describes a long snapshot transfer to the voter
+		return errors.New(c.SnapshotStatus)
 	case c.RoundTrip > 0: // it is set only if it is too long
 		return fmt.Errorf("its round trip of %v is %w of %v", c.RoundTrip.Round(m.ElectionTimeout/10), errDistant, m.ElectionTimeout)
 	}
@@ -180,10 +180,10 @@ func inContact(r locktype.ReplicaHealth) bool {
 
 // health computes the health that Status reports, and caches it in lastHealth. The caller must not hold m.Mu.
 func (m *Monitor) health() locktype.Health {
-	silence, now := max(m.local.Manager.SinceContact(), m.probe.timeWithoutQuorum()), m.Clock.Now().Round(0)
+	silence, now := max(m.local.Manager.PollSinceContact(), m.probe.timeWithoutQuorum()), m.Clock.Now().Round(0)
 	voters, roundTrip := m.voterHealth()
 	silence = max(silence, roundTrip) // a response slower than UnreachableTimeout counts as no response
-	catchingUp := m.local.Host().CatchingUp()
+	catchingUp := m.local.Host().AwaitsSnapshot()
 	quorumLost := m.QuorumContext().Err() != nil // the context is canceled while there is no quorum
 	leaderless := silence >= m.UnreachableTimeout() || quorumLost && !catchingUp
 	h := health.Assess(voters, m.local.Manager.IsReady() && !quorumLost, leaderless, now.Add(-silence), now)
@@ -277,7 +277,7 @@ func (m *Monitor) notAddedSummary() string {
 func (m *Monitor) NoQuorum() error {
 	now := m.Clock.Now().Round(0)
 	const ready, leaderless = true, true // so that Assess reports a lost quorum, even during startup
-	h := health.Assess(m.Voters(), ready, leaderless, now.Add(-m.local.Manager.SinceContact()), now)
+	h := health.Assess(m.Voters(), ready, leaderless, now.Add(-m.local.Manager.PollSinceContact()), now)
 	m.explain(&h)
 	return &locktype.NoQuorumError{Health: h}
 }
@@ -286,7 +286,7 @@ func (m *Monitor) NoQuorum() error {
 // clients learn which voters are unreachable.
 func (m *Monitor) updateOutage() {
 	var outage *locktype.NoQuorumError
-	if m.local.Manager.SinceContact() >= m.UnreachableTimeout()/2 { // longer than the poll interval, so two polls have seen no leader
+	if m.local.Manager.PollSinceContact() >= m.UnreachableTimeout()/2 { // longer than the poll interval, so two polls have seen no leader
 		errors.As(m.NoQuorum(), &outage)
 	}
 	before := m.local.Manager.SetOutage(outage)
@@ -309,7 +309,7 @@ func (m *Monitor) logWaitingReplicas() {
 	if len(connectedPeers) == 0 {
 		return
 	}
-	starvationAllowance := m.Scheduling.Slack(raft.ReadWakeups) // 0 unless this process is starved of CPU
+	starvationAllowance := m.Scheduling.Slack(raft.GoroutineWakeupsPerRead) // 0 unless this process is starved of CPU
 	ctx, cancel := m.Clock.WithTimeout(m.Ctx, m.ElectionTimeout+starvationAllowance)
 	defer cancel()
 	membership, err := m.local.Engine(firstGroup).Membership(ctx)

@@ -25,7 +25,7 @@ type readProbe struct {
 // starved reports whether waiting for a CPU could add half an election timeout to a read. Scheduling.Slack estimates
 // that wait from the number of goroutine wakeups in a read.
 func (p *readProbe) starved() bool {
-	return p.local.Scheduling.Slack(raft.ReadWakeups) >= p.local.ElectionTimeout/2
+	return p.local.Scheduling.Slack(raft.GoroutineWakeupsPerRead) >= p.local.ElectionTimeout/2
 }
 
 // maybeStart starts a series of reads in the background if there has been an election or this process is starved. The
@@ -65,13 +65,13 @@ func (p *readProbe) timeWithoutQuorum() time.Duration {
 	if failingFor == 0 || !p.local.Manager.IsReady() || !p.starved() && term == firstTerm {
 		return 0
 	}
-	return failingFor - p.local.Scheduling.Slack(raft.ReadWakeups)
+	return failingFor - p.local.Scheduling.Slack(raft.GoroutineWakeupsPerRead)
 }
 
 // timeStarvedOfCPU returns how long reads have been failing for lack of CPU. It returns 0 unless this process is
 // starved, and the reads have been failing for a third of UnreachableTimeout plus the slack for scheduling delay.
 func (p *readProbe) timeStarvedOfCPU() time.Duration {
-	if failingFor, _ := p.currentSeries(); p.starved() && failingFor >= p.local.UnreachableTimeout()/3+p.local.Scheduling.Slack(raft.ReadWakeups) {
+	if failingFor, _ := p.currentSeries(); p.starved() && failingFor >= p.local.UnreachableTimeout()/3+p.local.Scheduling.Slack(raft.GoroutineWakeupsPerRead) {
 		return failingFor
 	}
 	return 0

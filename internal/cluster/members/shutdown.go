@@ -37,7 +37,7 @@ func (ro *Roster) AwaitQuorumLossOrSessionExpiry(ctx context.Context, sessionsEx
 		// Bound the probe, because the timeout of Alive itself grows while no quorum responds, and would delay the
 		// checks above. The probe handshakes with each voter, and Slack allows more time for that while this process is
 		// starved of CPU.
-		probeCtx, cancel := ro.Clock.WithTimeout(ctx, ro.UnreachableTimeout()/3+ro.Scheduling.Slack(raft.HandshakeWakeups))
+		probeCtx, cancel := ro.Clock.WithTimeout(ctx, ro.UnreachableTimeout()/3+ro.Scheduling.Slack(raft.GoroutineWakeupsPerHandshake))
 		alive := ro.local.Host().Alive(probeCtx, voters)
 		cancel()
 		accountedFor := 0

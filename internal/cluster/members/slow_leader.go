@@ -38,7 +38,7 @@ func (ro *Roster) transferIfSlowLoop() {
 func (g *memberGroup) transferToFaster() error {
 	ro, delays := g.roster, g.roster.monitor.Delays
 	candidates := g.engine().TransferTargets()
-	targets := delays.TransferTargets(raft.DutyLeader, candidates) // those that would be much faster in the leader role
+	targets := delays.FasterCandidates(raft.DutyLeader, candidates) // those that would be much faster in the leader role
 	if len(targets) == 0 {
 		return nil
 	}

@@ -26,7 +26,7 @@ func (ro *Roster) DeclineLeadership(ctx context.Context) {
 // TransferAllLeadership transfers the leadership of every group that this replica leads. It keeps trying further
 // targets for up to two election timeouts.
 func (ro *Roster) TransferAllLeadership(ctx context.Context) {
-	ctx, cancel := ro.Clock.WithTimeout(ctx, 2*ro.ElectionTimeout+ro.Scheduling.Slack(raft.ReadWakeups+transferWakeups))
+	ctx, cancel := ro.Clock.WithTimeout(ctx, 2*ro.ElectionTimeout+ro.Scheduling.Slack(raft.GoroutineWakeupsPerRead+transferWakeups))
 	defer cancel()
 	var wg sync.WaitGroup
 	for _, g := range ro.groups {
@@ -44,7 +44,7 @@ func (g *memberGroup) stepDown(ctx context.Context) {
 	}
 	// The barrier triggers a round of heartbeats. Followers learn the commit index, and a newly elected leader learns
 	// which followers respond.
-	readCtx, cancel := g.roster.withStepDownTimeout(ctx, raft.ReadWakeups)
+	readCtx, cancel := g.roster.withStepDownTimeout(ctx, raft.GoroutineWakeupsPerRead)
 	defer cancel()
 	if g.Barrier(readCtx) != nil {
 		return

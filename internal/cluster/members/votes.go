@@ -127,6 +127,6 @@ func (g *memberGroup) proposeBindings() {
 		e.Commands = append(e.Commands, wire.Command{Op: wire.BindDisk, Replica: p.Replica, Extras: &wire.Extras{Key: p.DiskID}})
 	}
 	if len(e.Commands) > 0 {
-		g.ProposeAtVersion(wire.AnyVersion /* minimum log format */, e)
+		g.ProposeAtVersion(wire.OldestVersion /* minimum log format */, e)
 	}
 }

@@ -89,7 +89,7 @@ func (r dialRace[T]) report(ctx context.Context, a attempt[T], finished chan<- a
 // runAttempt connects to target, performs the handshake, and adapts the endpoint's timeout to the outcome.
 func (r dialRace[T]) runAttempt(ctx context.Context, t *Transport, e *endpoint, target string) (a attempt[T]) {
 	adaptive := e.handshakeTimeout.Begin(t.baseTimeoutTimes(initialHandshakeFactor))
-	timeout := cmp.Or(r.timeout, adaptive.Limit)
+	timeout := cmp.Or(r.timeout, adaptive.TimeLimit)
 	started, slack := time.Now(), t.cpuStarvationSlack()
 	connectTimeout := cmp.Or(r.connectTimeout, min(timeout/2, t.baseTimeoutTimes(connectCapFactor))+slack)
 	attemptCtx, cancel := context.WithTimeout(ctx, timeout+slack)
@@ -106,7 +106,7 @@ func (r dialRace[T]) runAttempt(ctx context.Context, t *Transport, e *endpoint, 
 	switch {
 	case r.timeout != 0 || ctx.Err() != nil:
 	case isTimeout(a.err): // includes the connect timeout, which grows with the handshake timeout
-		adaptive.Expire()
+		adaptive.RecordTimeout()
 	default:
 		adaptive.End(time.Since(started), a.err == nil)
 	}

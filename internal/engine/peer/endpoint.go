@@ -74,7 +74,7 @@ func (t *Transport) resolve(e *endpoint) <-chan struct{} {
 
 func (t *Transport) lookUp(e *endpoint) {
 	attempt := e.lookupTimeout.Begin(t.baseTimeoutTimes(initialLookupFactor))
-	ctx, cancel := context.WithTimeout(t.ctx, attempt.Limit+t.cpuStarvationSlack())
+	ctx, cancel := context.WithTimeout(t.ctx, attempt.TimeLimit+t.cpuStarvationSlack())
 	defer cancel()
 	started := time.Now()
 	ips, err := t.cfg.Network.Lookup(ctx, e.host)

@@ -24,7 +24,7 @@ const (
 	kindAck // the dialer's request for an acknowledgment, and the response
 
 	// FirstApplicationKind is the lowest kind that a user of this package may send.
-	KindUser Kind = 16
+	FirstApplicationKind Kind = 16
 )
 
 const (

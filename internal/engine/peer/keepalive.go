@@ -97,8 +97,8 @@ func (c *Conn) checkIdle() (dead bool) {
 		if w.idleFor == 0 {
 			w.idleWait = t.idleTimeout(c.replica).Begin(t.baseTimeoutTimes(initialIdleFactor))
 		}
-		if w.idleFor, w.healthyFor = w.idleFor+interval, 0; w.idleFor+interval/2 >= w.idleWait.Limit+slack {
-			w.idleWait.Expire() // lengthens the idle timeout for later connections
+		if w.idleFor, w.healthyFor = w.idleFor+interval, 0; w.idleFor+interval/2 >= w.idleWait.TimeLimit+slack {
+			w.idleWait.RecordTimeout() // lengthens the idle timeout for later connections
 			return true
 		}
 	}

@@ -26,7 +26,7 @@ import (
 
 const enough = testenv.Patience
 
-const kindTest = KindUser + 3
+const kindTest = FirstApplicationKind + 3
 
 // node is one end of the tests' connections.
 type node struct {

@@ -110,7 +110,7 @@ func (t *Transport) recordRoundTrip(c *Conn, took time.Duration) {
 // SustainedHighRoundTrip returns the round-trip time to replica if it has stayed at or above half an election timeout,
 // and otherwise 0. It requires several slow keepalives in a row, since a pause of either process can delay a single
 // one.
-func (t *Transport) LongRoundTrip(replica uint64) time.Duration {
+func (t *Transport) SustainedHighRoundTrip(replica uint64) time.Duration {
 	t.mu.Lock()
 	l := t.latencies[replica]
 	t.mu.Unlock()

@@ -45,8 +45,8 @@ func (t *Transport) baseTimeoutTimes(factor time.Duration) time.Duration {
 // scheduling delay, multiplied by the number of goroutine wakeups in a handshake. Without it, a starved process could
 // not connect to a new leader.
 func (t *Transport) cpuStarvationSlack() time.Duration {
-	if t.cfg.Slack == nil {
+	if t.cfg.CPUStarvationSlack == nil {
 		return 0
 	}
-	return t.cfg.Slack(raft.HandshakeWakeups)
+	return t.cfg.CPUStarvationSlack(raft.GoroutineWakeupsPerHandshake)
 }

@@ -77,7 +77,7 @@ type Config struct {
 
 	// CPUStarvationSlack, if set, returns the time to add to a timeout while this process is starved of CPU. wakeups is
 	// the number of times that the operation waits for a CPU.
-	Slack func(wakeups int) time.Duration
+	CPUStarvationSlack func(wakeups int) time.Duration
 
 	Logger *slog.Logger
 	Faults FaultInjector // nil in production
@@ -338,7 +338,7 @@ func (t *Transport) receiveLoop(c *Conn) error {
 		// receive consumes keepalives, so they do not count as contact. A replica with a stuck Raft engine sends them
 		// too.
 		lastContact.Store(int64(time.Since(t.timeOrigin)))
-		if kind < KindUser && (kind != kindStream || t.cfg.Stream == nil) {
+		if kind < FirstApplicationKind && (kind != kindStream || t.cfg.Stream == nil) {
 			return errBadProtocol
 		}
 		if !t.waitMessagesAllowed() {

@@ -6,12 +6,12 @@ import "time"
 // influence which replica gets a Duty, and never whether a lock is granted. The JSON keys are fixed for compatibility
 // with other releases.
 type Delays struct {
-	Scheduling  time.Duration `json:"scheduling,omitempty"` // how long a goroutine waits for a processor
-	Sync        time.Duration `json:"sync,omitempty"`       // how long a write to the log takes
-	Stall       time.Duration `json:"stall,omitempty"`      // duration so far of a write that seems to hang
-	ReadStall   time.Duration `json:"read_stall,omitempty"` // how long read barriers have been failing on a CPU-starved replica; otherwise 0
-	CoolingDown bool          `json:"resting,omitempty"`    // the replica recently handed off a duty and declines new ones
-	SlowedBy    Duty          `json:"relieved,omitempty"`   // duties that made this replica slow: it recovered when it handed them off
+	Scheduling         time.Duration `json:"scheduling,omitempty"` // how long a goroutine waits for a processor
+	Sync               time.Duration `json:"sync,omitempty"`       // how long a write to the log takes
+	Stall              time.Duration `json:"stall,omitempty"`      // duration so far of a write that seems to hang
+	ReadStall          time.Duration `json:"read_stall,omitempty"` // how long read barriers have been failing on a CPU-starved replica; otherwise 0
+	CoolingDown        bool          `json:"resting,omitempty"`    // the replica recently handed off a duty and declines new ones
+	PreviouslySlowedBy Duty          `json:"relieved,omitempty"`   // duties that made this replica slow: it recovered when it handed them off
 }
 
 // Total returns the latency that the replica adds to one round of log replication.
@@ -35,8 +35,8 @@ type DelayReport struct {
 
 // GoroutineWakeupsPerRead is the maximum number of times that a replica waits for a CPU during one Engine.Barrier.
 // Timeouts allow for that many scheduling delays.
-const ReadWakeups = 6
+const GoroutineWakeupsPerRead = 6
 
 // GoroutineWakeupsPerHandshake is the number of times that a replica waits for a CPU while it dials a peer and shakes
 // hands.
-const HandshakeWakeups = 8
+const GoroutineWakeupsPerHandshake = 8

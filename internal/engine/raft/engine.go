@@ -113,7 +113,7 @@ type Host interface {
 
 	// PeerFeatureLevels returns the highest feature level (version of the log format) that each connected peer
 	// supports, or 0 for a release that does not report one.
-	Levels() map[uint64]byte
+	PeerFeatureLevels() map[uint64]byte
 
 	// ReportDelays sends this replica's measured CPU scheduling and disk latencies to its peers. It does not block. A
 	// report may be lost, so the caller must repeat it periodically.
@@ -128,7 +128,7 @@ type Host interface {
 	PendingWrite() time.Duration
 	// AwaitsSnapshot reports whether this replica has been waiting for a snapshot for several election timeouts. It
 	// never blocks.
-	CatchingUp() bool
+	AwaitsSnapshot() bool
 
 	// DeclineLeadership makes this replica reject leadership transfers from now on. It returns once the transfers that
 	// it has already accepted have succeeded or failed, or ctx is done.
@@ -153,7 +153,7 @@ type Contact struct {
 	Err error         // why connections to the replica fail; nil if none has failed
 	// SnapshotStatus describes, for operators, a long snapshot transfer to the replica, during which it acknowledges no
 	// entries. It is "" if there is none.
-	CatchingUp string
+	SnapshotStatus string
 	// RoundTrip is the round-trip time between the replica and the leader, or this replica if there is no leader. It is
 	// 0 unless the time is long enough to disturb elections.
 	RoundTrip time.Duration
@@ -166,9 +166,9 @@ type Identity struct {
 	DiskID [16]byte // identifies the directory; changes when it is wiped
 	Backup string   // checksum of the backup from which the cluster was bootstrapped, or ""
 
-	Initial  bool     // the replica is an initial member, which votes from the start
-	Replaces []uint64 // the members that had this replica's address when it joined
-	MinLevel byte     // a feature level that every member supports, connected or not; 0 if unknown
+	Initial            bool     // the replica is an initial member, which votes from the start
+	Replaces           []uint64 // the members that had this replica's address when it joined
+	CommonFeatureLevel byte     // a feature level that every member supports, connected or not; 0 if unknown
 }
 
 // Events holds the callbacks of a Host. They run on the Host's goroutines and, unless noted otherwise, must not block

@@ -22,7 +22,7 @@ type Timeout struct {
 // with, so concurrent attempts that expire double it once.
 type Attempt struct {
 	// TimeLimit is how long the attempt may take. A caller that is starved of CPU may allow extra time on top of it.
-	Limit time.Duration
+	TimeLimit time.Duration
 
 	timeout   *Timeout
 	doublings int32
@@ -31,7 +31,7 @@ type Attempt struct {
 // Begin starts an attempt. base is its limit if the timeout has not grown.
 func (t *Timeout) Begin(base time.Duration) Attempt {
 	n := t.doublings.Load()
-	return Attempt{Limit: base << n, timeout: t, doublings: n}
+	return Attempt{TimeLimit: base << n, timeout: t, doublings: n}
 }
 
 // Shrink halves the timeout, down to its base.
@@ -42,15 +42,15 @@ func (t *Timeout) Shrink() { t.Begin(0).shrink() }
 // refused connection, says nothing about the limit.
 func (a Attempt) End(took time.Duration, succeeded bool) {
 	switch {
-	case !succeeded && took >= a.Limit-a.Limit/4:
-		a.Expire()
-	case succeeded && took < a.Limit/4:
+	case !succeeded && took >= a.TimeLimit-a.TimeLimit/4:
+		a.RecordTimeout()
+	case succeeded && took < a.TimeLimit/4:
 		a.shrink()
 	}
 }
 
 // RecordTimeout records that the attempt ran out of time, which doubles the limit for later attempts.
-func (a Attempt) Expire() {
+func (a Attempt) RecordTimeout() {
 	if 1<<a.doublings < cmp.Or(a.timeout.MaxFactor, defaultMaxFactor) {
 		a.timeout.doublings.CompareAndSwap(a.doublings, a.doublings+1)
 	}

@@ -310,7 +310,7 @@ func (s *Store) ImportSnapshot(ss raftpb.Snapshot, replica uint64) error {
 
 // MaxReadBytes bounds the size of the entries that one IterateEntries call reads, give or take one entry. The Raft
 // engine asks for up to 64 MB, and reads in its only event loop, where a long read delays commits and heartbeats.
-const MaxRead = 256 << 10
+const MaxReadBytes = 256 << 10
 
 // These limits apply to reads of unapplied entries, as in the replay after a restart. The engine then holds the results
 // of up to 128 reads per group: 64 queued and 64 being applied. To bound that memory, one read gets only its group's
@@ -335,17 +335,17 @@ func (s *Store) IterateEntries(ents []raftpb.Entry, size, shard, replica, low, h
 	// Flow control may have asked that this read return nothing, to delay a follower's next batch. The reported size
 	// makes the engine assume that no entry fits. A lookup of a term, for which the engine passes maxSize 0, is never
 	// skipped.
-	if maxSize > 0 && s.readThrottle.Take(shard, low) {
+	if maxSize > 0 && s.readThrottle.ConsumeSkip(shard, low) {
 		return ents, maxSize + 1, nil
 	}
 	nd := s.node(raftio.NodeInfo{ShardID: shard, ReplicaID: replica})
 	sizeLimit, diskBudget := maxSize, int64(math.MaxInt64)
 	if maxSize < math.MaxUint64 {
-		sizeLimit, diskBudget = min(maxSize, size+MaxRead), s.readBudget(nd, low)
+		sizeLimit, diskBudget = min(maxSize, size+MaxReadBytes), s.readBudget(nd, low)
 	}
 	locs := nd.locationsIn(low, high)
 	for len(locs) > 0 {
-		n, length := coalesceReads(locs, min(MaxRead, sizeLimit, uint64(diskBudget)))
+		n, length := coalesceReads(locs, min(MaxReadBytes, sizeLimit, uint64(diskBudget)))
 		b := make([]byte, length)
 		if err := s.read(b, locs[0].segment, locs[0].offset); err != nil {
 			return nil, 0, err
@@ -373,7 +373,7 @@ func (s *Store) IterateEntries(ents []raftpb.Entry, size, shard, replica, low, h
 // unapplied entries is part of a replay.
 func (s *Store) readBudget(n *node, low uint64) int64 {
 	if low <= n.applied.Load() {
-		return MaxRead
+		return MaxReadBytes
 	}
 	return int64(max(replayReadTotalBytes/max(len(s.nodes), 1), minReplayReadBytes))
 }

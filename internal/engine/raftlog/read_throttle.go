@@ -9,7 +9,7 @@ import (
 // A Raft leader reads the next entries as soon as a follower responds. If the read is skipped, the Raft engine assumes
 // that no entry fits in a message, sends an empty message, and reads again at the next opportunity. This lets the
 // caller choose when a follower receives its next batch.
-type ReadSkips struct {
+type ReadThrottle struct {
 	nonEmpty     atomic.Bool // whether any skip is pending; lets readers avoid the lock
 	mu           sync.Mutex
 	startIndexes map[follower]uint64 // first index of the read to skip
@@ -19,7 +19,7 @@ type follower struct{ shard, replica uint64 }
 
 // SkipNext makes the log skip the next read that starts at index in the given shard (Raft group). replica is the
 // follower that the read is for. SkipNext replaces any pending skip for that follower.
-func (t *ReadSkips) Set(shard, replica, index uint64) {
+func (t *ReadThrottle) SkipNext(shard, replica, index uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.startIndexes == nil {
@@ -30,7 +30,7 @@ func (t *ReadSkips) Set(shard, replica, index uint64) {
 }
 
 // ConsumeSkip reports whether a read of shard's entries that starts at index must be skipped, and consumes the skip.
-func (t *ReadSkips) Take(shard, index uint64) bool {
+func (t *ReadThrottle) ConsumeSkip(shard, index uint64) bool {
 	if t == nil || !t.nonEmpty.Load() {
 		return false
 	}

@@ -24,7 +24,7 @@ func OpenReadOnly(fs vfs.FS, dir string) (*Store, error) {
 }
 
 func newStore(fs vfs.FS, dir string, options Factory, readOnly bool) *Store {
-	s := &Store{fs: fs, dir: dir, segSize: options.SegmentSize, readThrottle: options.ReadSkips, onSync: options.OnSync, readOnly: readOnly,
+	s := &Store{fs: fs, dir: dir, segSize: options.SegmentSize, readThrottle: options.ReadThrottle, onSync: options.OnSync, readOnly: readOnly,
 		writeMu: newHoldTimeMutex(), nodes: make(nodeTable), sequence: 1}
 	if s.segSize <= 0 {
 		s.segSize = DefaultSegmentSize

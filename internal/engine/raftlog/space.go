@@ -20,7 +20,7 @@ func (s *Store) Size(shard, replica, after, last uint64) (bytes int64) {
 // IndexBeforeTail finds the longest run of stored entries that ends at index last and takes at most maxBytes. It
 // returns the index just before that run, so the run is (after, last]. If entry last is not in the log, the run is
 // empty.
-func (s *Store) Tail(shard, replica, last uint64, maxBytes int64) (after uint64) {
+func (s *Store) IndexBeforeTail(shard, replica, last uint64, maxBytes int64) (after uint64) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	n := s.node(raftio.NodeInfo{ShardID: shard, ReplicaID: replica})

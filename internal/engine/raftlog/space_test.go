@@ -23,12 +23,12 @@ func TestSizeAndTail(t *testing.T) {
 	require.Zero(t, s.Size(1, 1, 7, 4))
 	require.Zero(t, s.Size(3, 1, 0, 99))
 
-	require.EqualValues(t, 7, s.Tail(1, 1, 9, 2*each))
-	require.EqualValues(t, 8, s.Tail(1, 1, 9, 2*each-1))
-	require.EqualValues(t, 9, s.Tail(1, 1, 9, 0))
-	require.EqualValues(t, 2, s.Tail(1, 1, 9, 99*each), "only what is in the log")
-	require.EqualValues(t, 1, s.Tail(1, 1, 1, 99*each))
-	require.EqualValues(t, 11, s.Tail(1, 1, 11, 99*each))
+	require.EqualValues(t, 7, s.IndexBeforeTail(1, 1, 9, 2*each))
+	require.EqualValues(t, 8, s.IndexBeforeTail(1, 1, 9, 2*each-1))
+	require.EqualValues(t, 9, s.IndexBeforeTail(1, 1, 9, 0))
+	require.EqualValues(t, 2, s.IndexBeforeTail(1, 1, 9, 99*each), "only what is in the log")
+	require.EqualValues(t, 1, s.IndexBeforeTail(1, 1, 1, 99*each))
+	require.EqualValues(t, 11, s.IndexBeforeTail(1, 1, 11, 99*each))
 }
 
 // longLog writes 200 entries of group 1 into some 30 segments, and a few of an idle group 2 before them.
@@ -98,7 +98,7 @@ func TestReplayReadsAreSmall(t *testing.T) {
 		}
 		require.InDelta(t, limit, s.Size(1, 1, 0, uint64(len(read()))), 1200, "%d groups", groups)
 		save(t, s, raftpb.Update{ShardID: 1, ReplicaID: 1, LastApplied: last})
-		require.InDelta(t, MaxRead, raftpb.GetEntrySliceSize(read()), 1200, "a portion for a follower")
+		require.InDelta(t, MaxReadBytes, raftpb.GetEntrySliceSize(read()), 1200, "a portion for a follower")
 		require.NoError(t, s.Close())
 	}
 }

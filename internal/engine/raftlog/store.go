@@ -32,9 +32,9 @@ const (
 
 // A Factory creates the Store for the Raft engine (dragonboat).
 type Factory struct {
-	SegmentSize int64      // size at which a new segment (log file) starts; 0 for DefaultSegmentSize
-	FS          vfs.FS     // file system of the log; nil for that of the engine
-	ReadSkips   *ReadSkips // lets flow control delay replication to a follower, by making a read return no entries; optional
+	SegmentSize  int64         // size at which a new segment (log file) starts; 0 for DefaultSegmentSize
+	FS           vfs.FS        // file system of the log; nil for that of the engine
+	ReadThrottle *ReadThrottle // lets flow control delay replication to a follower, by making a read return no entries; optional
 
 	OnSync func(took time.Duration) // called with the duration of each write and its sync; optional
 	OnOpen func(*Store)             // called with each Store that Create opens; optional
@@ -80,7 +80,7 @@ type Store struct {
 	segSize      int64
 	growthStep   int64 // segment files grow in multiples of this size
 	readOnly     bool  // set by OpenReadOnly
-	readThrottle *ReadSkips
+	readThrottle *ReadThrottle
 	onSync       func(time.Duration)
 
 	// writeMu is held while a record is built and written. Only its holder modifies the fields below, and it may read

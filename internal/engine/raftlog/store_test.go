@@ -232,7 +232,7 @@ func TestOneReadIsSmall(t *testing.T) {
 		e, size, err := s.IterateEntries(nil, 0, 1, 1, low, last+1, most)
 		require.NoError(t, err)
 		require.NotEmpty(t, e)
-		require.LessOrEqual(t, raftpb.GetEntrySliceSize(e[:len(e)-1]), uint64(MaxRead))
+		require.LessOrEqual(t, raftpb.GetEntrySliceSize(e[:len(e)-1]), uint64(MaxReadBytes))
 		if e[len(e)-1].Index < last {
 			require.Greater(t, size, uint64(most), "the engine takes fewer only if no more fit")
 			e = e[:len(e)-1] // and drops the one that does not
@@ -241,9 +241,9 @@ func TestOneReadIsSmall(t *testing.T) {
 		low += uint64(len(e))
 		reads++
 	}
-	require.GreaterOrEqual(t, reads, last*500/MaxRead)
+	require.GreaterOrEqual(t, reads, last*500/MaxReadBytes)
 
-	save(t, s, update(2, state(1, 1, 10), entries(1, 3, 1, 2*MaxRead)...))
+	save(t, s, update(2, state(1, 1, 10), entries(1, 3, 1, 2*MaxReadBytes)...))
 	e, size, err := s.IterateEntries(nil, 0, 2, 1, 2, 4, most)
 	require.NoError(t, err)
 	require.Len(t, e, 1, "one at least, however large")
@@ -251,8 +251,8 @@ func TestOneReadIsSmall(t *testing.T) {
 }
 
 func TestAPassIsTakenOnce(t *testing.T) {
-	var passes ReadSkips
-	s := open(t, newFS(t), Factory{ReadSkips: &passes})
+	var passes ReadThrottle
+	s := open(t, newFS(t), Factory{ReadThrottle: &passes})
 	save(t, s, update(1, state(1, 1, 10), entries(1, 9, 1, 50)...), update(2, state(1, 1, 10), entries(1, 9, 1, 50)...))
 	asked := func(shard, low, most uint64) int {
 		e, size, err := s.IterateEntries(nil, 0, shard, 1, low, low+1, most)
@@ -260,15 +260,15 @@ func TestAPassIsTakenOnce(t *testing.T) {
 		require.True(t, len(e) > 0 || size > most, "no answer is one that does not fit")
 		return len(e)
 	}
-	passes.Set(1, 7, 5)
+	passes.SkipNext(1, 7, 5)
 	require.Equal(t, 1, asked(1, 4, 1000))
 	require.Equal(t, 1, asked(2, 5, 1000), "another group's")
 	require.Equal(t, 1, asked(1, 5, 0), "that is for the term")
 	require.Equal(t, 0, asked(1, 5, 1000))
 	require.Equal(t, 1, asked(1, 5, 1000))
-	passes.Set(1, 7, 5)
-	passes.Set(1, 8, 5)
-	passes.Set(1, 7, 6) // in place of the former
+	passes.SkipNext(1, 7, 5)
+	passes.SkipNext(1, 8, 5)
+	passes.SkipNext(1, 7, 6) // in place of the former
 	require.Equal(t, 0, asked(1, 5, 1000))
 	require.Equal(t, 1, asked(1, 5, 1000))
 	require.Equal(t, 0, asked(1, 6, 1000))

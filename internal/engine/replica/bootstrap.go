@@ -245,7 +245,7 @@ func compareMembers(by, own, other []uint64) string {
 		text += fmt.Sprintf("; %v are only in their list", lacks)
 	}
 	if extra := without(own, other); len(extra) > 0 {
-		text += fmt.Sprintf("; %v are only in its own list", extra)
+		text += fmt.Sprintf("; %v are only in this replica's list", extra)
 	}
 	return text
 }

@@ -107,7 +107,7 @@ func (s *shard) snapshotIfDue() {
 	case applied <= newest.Index+s.fsm.growth.snapshotEntries:
 		return
 	}
-	cutIndex := max(log.Tail(s.id, r.id, applied, limit/4), minCutIndex) // the log keeps the entries after this index
+	cutIndex := max(log.IndexBeforeTail(s.id, r.id, applied, limit/4), minCutIndex) // the log keeps the entries after this index
 	if state, err := r.host.RequestSnapshot(s.id, s.retention(applied, cutIndex, limit, followers), snapshotTimeout); err == nil {
 		_ = r.awaitResult(context.Background(), state)
 	}
@@ -121,7 +121,7 @@ func (s *shard) retention(applied, cutIndex uint64, limit int64, followers map[u
 	r, log := s.r, s.r.transport.logStore
 	needed := cutIndex
 	if leader, _ := s.Leader(); leader == r.id {
-		oldest := log.Tail(s.id, r.id, applied, 3*limit)
+		oldest := log.IndexBeforeTail(s.id, r.id, applied, 3*limit)
 		for follower, index := range followers {
 			if ago := r.peers.SinceContact(follower); index >= oldest && ago >= 0 && ago < silentFollowerTimeouts*r.electionTimeout {
 				needed = min(needed, index)

@@ -42,7 +42,7 @@ func inStarvedReplicas(t *testing.T, test func(t *testing.T, c *starvedReplicas)
 func TestDelaysReachAllReplicas(t *testing.T) {
 	inStarvedReplicas(t, func(t *testing.T, c *starvedReplicas) {
 		of := func(id uint64) raft.Delays {
-			return raft.Delays{Scheduling: time.Duration(id) * time.Second, Sync: time.Millisecond, CoolingDown: true, SlowedBy: raft.DutySlots}
+			return raft.Delays{Scheduling: time.Duration(id) * time.Second, Sync: time.Millisecond, CoolingDown: true, PreviouslySlowedBy: raft.DutySlots}
 		}
 		for id, r := range c.running {
 			r.host.ReportDelays(of(id))

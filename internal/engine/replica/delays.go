@@ -43,7 +43,7 @@ type timedDelays struct {
 func isSignificantChange(before, now raft.Delays) bool {
 	return now.Scheduling >= 2*before.Scheduling+significantDelay || now.Sync >= 2*before.Sync+significantDelay ||
 		(now.Stall > 0) != (before.Stall > 0) || (now.ReadStall > 0) != (before.ReadStall > 0) ||
-		now.CoolingDown != before.CoolingDown || now.SlowedBy != before.SlowedBy
+		now.CoolingDown != before.CoolingDown || now.PreviouslySlowedBy != before.PreviouslySlowedBy
 }
 
 // record stores a delay report unless a more recent one is known.

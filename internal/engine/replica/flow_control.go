@@ -30,7 +30,7 @@ const catchUpInterval = 5 * time.Millisecond
 // acknowledgment covers only committed entries, so delaying it blocks no proposal.
 type flowControl struct {
 	electionTimeout time.Duration
-	readSkips       raftlog.ReadSkips         // log reads that return nothing, so that dragonboat sends no entries
+	readSkips       raftlog.ReadThrottle      // log reads that return nothing, so that dragonboat sends no entries
 	deliver         func(raftpb.MessageBatch) // passes messages to dragonboat; must not be called with mu held
 
 	active       atomic.Bool // tracked is not empty; while false, incoming messages need not lock mu
@@ -50,7 +50,9 @@ type catchUpBatch struct {
 
 // blocksResend reports whether the batch must not be sent again: its acknowledgment is about to be delivered, or may
 // still arrive.
-func (p *catchUpBatch) blocksResend() bool { return p.acked || time.Since(p.sentAt) < p.attempt.Limit }
+func (p *catchUpBatch) blocksResend() bool {
+	return p.acked || time.Since(p.sentAt) < p.attempt.TimeLimit
+}
 
 // isCatchUpBatch reports whether m carries only entries below its commit index.
 func isCatchUpBatch(m raftpb.Message) bool {
@@ -87,7 +89,7 @@ func (f *flowControl) trackOrDrop(m raftpb.Message) bool {
 		if p.blocksResend() {
 			return true
 		}
-		p.attempt.Expire()
+		p.attempt.RecordTimeout()
 	}
 	attempt := f.timeouts[m.To].Begin(peer.BaseTimeout(f.electionTimeout))
 	f.tracked[key] = &catchUpBatch{term: m.Term, prevIndex: m.LogIndex, lastIndex: last, sentAt: time.Now(), attempt: attempt}
@@ -177,7 +179,7 @@ func (f *flowControl) deliverAck(p *catchUpBatch, ack raftpb.MessageBatch) {
 	}
 	f.forgetLocked(m)
 	f.mu.Unlock()
-	f.readSkips.Set(m.ShardID, m.From, m.LogIndex+1)
+	f.readSkips.SkipNext(m.ShardID, m.From, m.LogIndex+1)
 	unreachable := raftpb.Message{Type: raftpb.Unreachable, ShardID: m.ShardID, From: m.From, To: m.To}
 	heartbeatResp := raftpb.Message{Type: raftpb.HeartbeatResp, ShardID: m.ShardID, From: m.From, To: m.To, Term: m.Term}
 	ack.Requests = append(ack.Requests, unreachable, heartbeatResp)

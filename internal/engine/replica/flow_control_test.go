@@ -158,8 +158,8 @@ func testReplicaReturnsByPortions(t *testing.T) {
 		sent += n
 	}
 	t.Logf("%d messages with %d bytes of entries, the largest with %d", len(way.portions), sent, slices.Max(way.portions))
-	require.LessOrEqual(t, slices.Max(way.portions), raftlog.MaxRead)
-	require.Greater(t, len(way.portions), count*size/raftlog.MaxRead)
+	require.LessOrEqual(t, slices.Max(way.portions), raftlog.MaxReadBytes)
+	require.Greater(t, len(way.portions), count*size/raftlog.MaxReadBytes)
 	require.Less(t, sent, 2*len(want)*(size+100), "portions were sent again and again")
 	fed := func(r *testReplica) bool {
 		f := &r.host.(*Replica).transport.flowControl
@@ -239,8 +239,8 @@ func TestFlowControl(t *testing.T) {
 		require.Equal(t, confirms(1, 2, 20), m[0])
 		require.Equal(t, raftpb.Unreachable, m[1].Type)
 		require.Equal(t, beats(1, 2, 0), m[2])
-		require.True(t, e.readSkips.Take(1, 21), "the first question is not answered")
-		require.False(t, e.readSkips.Take(1, 21), "the second is")
+		require.True(t, e.readSkips.ConsumeSkip(1, 21), "the first question is not answered")
+		require.False(t, e.readSkips.ConsumeSkip(1, 21), "the second is")
 		require.Equal(t, []raftpb.Message{confirms(1, 2, 20)}, e.hears(confirms(1, 2, 20)), "nothing is under way")
 	})
 	alone("pauses between the portions of all", func(t *testing.T, e *engineSide) {

@@ -112,7 +112,7 @@ func TestDiscoveryGolden(t *testing.T) {
 }
 
 func TestFramesGolden(t *testing.T) {
-	delays := raft.Delays{Scheduling: 1, Sync: 2, Stall: 3, ReadStall: 4, CoolingDown: true, SlowedBy: raft.DutySlots}
+	delays := raft.Delays{Scheduling: 1, Sync: 2, Stall: 3, ReadStall: 4, CoolingDown: true, PreviouslySlowedBy: raft.DutySlots}
 	const fields = `"scheduling":1,"sync":2,"stall":3,"read_stall":4,"resting":true,"relieved":2`
 	raw, err := json.Marshal(delays)
 	require.NoError(t, err)

@@ -36,8 +36,8 @@ func (r *Replica) handshake(ctx context.Context, replicas []uint64) (accepted []
 		needed--
 	}
 	attempt, start := r.timeouts.handshake.Begin(r.baseHandshakeTimeout()), time.Now()
-	attempt.Limit += r.schedulingSlack(raft.HandshakeWakeups) // one CPU scheduling delay per goroutine wakeup of a handshake
-	ctx, cancel := context.WithTimeout(ctx, attempt.Limit)
+	attempt.TimeLimit += r.schedulingSlack(raft.GoroutineWakeupsPerHandshake) // one CPU scheduling delay per goroutine wakeup of a handshake
+	ctx, cancel := context.WithTimeout(ctx, attempt.TimeLimit)
 	defer cancel()
 	accepted, rejections = r.peers.ProbeFunc(ctx, addresses, func(acceptedSoFar int) {
 		if acceptedSoFar == needed {

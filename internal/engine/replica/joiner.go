@@ -71,10 +71,10 @@ func NewJoiner(cfg Config) (*Joiner, error) {
 	j.peers = peer.New(peer.Config{
 		Self:     peer.Identity{Cluster: cfg.Cluster, Address: cfg.Address, ElectionTimeout: cfg.ElectionTimeout},
 		Listener: listener, Network: cfg.network(), TLS: cfg.Certificates,
-		HandleQuery:      j.handleDiscovery,
-		OnMemberExpected: func() { j.dialedByCluster.Store(true) }, // the dialer expected one of its members here
-		Logger:           cfg.Logger,
-		Slack:            cfg.SchedulingSlack, // extends timeouts under CPU starvation
+		HandleQuery:        j.handleDiscovery,
+		OnMemberExpected:   func() { j.dialedByCluster.Store(true) }, // the dialer expected one of its members here
+		Logger:             cfg.Logger,
+		CPUStarvationSlack: cfg.SchedulingSlack, // extends timeouts under CPU starvation
 	})
 	return j, nil
 }

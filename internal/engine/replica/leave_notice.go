@@ -43,7 +43,7 @@ func (r *Replica) AnnounceLeave() {
 		}
 		all.Go(func() {
 			// Under CPU starvation, allow one scheduling delay for each goroutine wakeup of the handshake.
-			if err := r.sendOnce(id, kindLeaveNotice, epoch, timeout+r.schedulingSlack(raft.HandshakeWakeups)); err != nil {
+			if err := r.sendOnce(id, kindLeaveNotice, epoch, timeout+r.schedulingSlack(raft.GoroutineWakeupsPerHandshake)); err != nil {
 				r.logger.Debug("leave notice not sent", "to", id, "err", err)
 			}
 		})

@@ -68,7 +68,7 @@ func (r *Replica) livenessReportLoop() {
 		r.transport.followerProgress.startTrackingResponseTimes(sortedIDs(s.Members()))
 		all, delayReports := make(map[uint64]voterContact), r.Delays()
 		for id, c := range r.LastContacts(sortedIDs(s.Members())) {
-			entry := voterContact{Ago: c.Ago, CatchingUp: c.CatchingUp, RoundTrip: c.RoundTrip}
+			entry := voterContact{Ago: c.Ago, CatchingUp: c.SnapshotStatus, RoundTrip: c.RoundTrip}
 			if c.Err != nil {
 				entry.Err = c.Err.Error()
 			}
@@ -157,11 +157,11 @@ func (r *Replica) LastContacts(replicas []uint64) map[uint64]raft.Contact {
 			all[id] = own
 		}
 		c := all[id]
-		if c.CatchingUp = r.transport.snapshots.describeSlowTransfers(id, r.electionTimeout); c.CatchingUp == "" && isFollower && fromCurrentLeader {
-			c.CatchingUp = reported.CatchingUp
+		if c.SnapshotStatus = r.transport.snapshots.describeSlowTransfers(id, r.electionTimeout); c.SnapshotStatus == "" && isFollower && fromCurrentLeader {
+			c.SnapshotStatus = reported.SnapshotStatus
 		}
-		if c.CatchingUp == "" && id == r.id && r.CatchingUp() { // a transfer that the report does not show, from another group's leader
-			c.CatchingUp = "receiving a snapshot"
+		if c.SnapshotStatus == "" && id == r.id && r.AwaitsSnapshot() { // a transfer that the report does not show, from another group's leader
+			c.SnapshotStatus = "receiving a snapshot"
 		}
 		switch {
 		case isFollower && id == r.id:
@@ -180,8 +180,8 @@ func (r *Replica) LastContacts(replicas []uint64) map[uint64]raft.Contact {
 // raised by the scheduling delays at both ends, which slow the keepalives but are not the network's fault. Each end's
 // delay counts ReadWakeups times, which is how often a linearizable read waits for a CPU.
 func (r *Replica) roundTripIfAtLeast(id uint64, limit time.Duration) time.Duration {
-	took := r.peers.LongRoundTrip(id) // 0 if below half an election timeout
-	if took == 0 || took < limit+r.schedulingSlack(raft.ReadWakeups)+raft.ReadWakeups*r.Delays()[id].Scheduling {
+	took := r.peers.SustainedHighRoundTrip(id) // 0 if below half an election timeout
+	if took == 0 || took < limit+r.schedulingSlack(raft.GoroutineWakeupsPerRead)+raft.GoroutineWakeupsPerRead*r.Delays()[id].Scheduling {
 		return 0
 	}
 	return took
@@ -216,7 +216,7 @@ func (l *livenessReport) contact(id uint64) raft.Contact {
 	if !ok {
 		return raft.Contact{Ago: -1}
 	}
-	c := raft.Contact{Ago: reported.Ago, CatchingUp: peer.Printable(reported.CatchingUp), RoundTrip: reported.RoundTrip}
+	c := raft.Contact{Ago: reported.Ago, SnapshotStatus: peer.Printable(reported.CatchingUp), RoundTrip: reported.RoundTrip}
 	if c.Ago >= 0 {
 		c.Ago += time.Since(l.receivedAt)
 	}

@@ -34,8 +34,8 @@ func (r *Replica) readRemovals() (complete map[uint64]bool, partial partialRemov
 // took, and is extended under CPU starvation.
 func (r *Replica) tryMembership(s *shard) (raft.Membership, error) {
 	attempt, start := r.timeouts.readRemovals.Begin(r.electionTimeout), time.Now()
-	attempt.Limit += r.schedulingSlack(raft.ReadWakeups) // one CPU scheduling delay per goroutine wakeup of a read
-	ctx, cancel := context.WithTimeout(context.Background(), attempt.Limit)
+	attempt.TimeLimit += r.schedulingSlack(raft.GoroutineWakeupsPerRead) // one CPU scheduling delay per goroutine wakeup of a read
+	ctx, cancel := context.WithTimeout(context.Background(), attempt.TimeLimit)
 	defer cancel()
 	m, err := s.Membership(ctx)
 	attempt.End(time.Since(start), err == nil)

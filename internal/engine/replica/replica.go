@@ -95,7 +95,7 @@ func Open(cfg Config, machines []raft.StateMachine, ev raft.Events) (raft.Host, 
 	id := raft.Identity{Epoch: r.self.Epoch, DiskID: r.self.DiskID, Backup: dir.identity.Backup,
 		Initial: !dir.identity.Joined, Replaces: dir.discoveryStateIfCurrent().Replaces}
 	if r.self.BootstrapID != "" { // the cluster was bootstrapped from Options.Peers
-		id.MinLevel = min(levelForDiscovery, cfg.Level)
+		id.CommonFeatureLevel = min(levelForDiscovery, cfg.Level)
 	}
 	return r, id, nil
 }
@@ -216,7 +216,7 @@ func (r *Replica) Warnings() []string {
 	return append(r.peers.ForeignPeers(), r.transport.snapshots.describeProgress(r.id, r.electionTimeout)...)
 }
 
-func (r *Replica) Levels() map[uint64]byte { return r.peers.Levels() }
+func (r *Replica) PeerFeatureLevels() map[uint64]byte { return r.peers.Levels() }
 
 func (r *Replica) Close() error {
 	r.mu.Lock()

@@ -94,9 +94,9 @@ func (s *shard) Propose(ctx context.Context, entry []byte) error {
 // the delays here and at the leader.
 func (s *shard) barrierTimeout() time.Duration {
 	r := s.r
-	slack := r.schedulingSlack(raft.ReadWakeups)
+	slack := r.schedulingSlack(raft.GoroutineWakeupsPerRead)
 	if leader := s.presumedLeader(); leader != r.id {
-		slack = max(slack, raft.ReadWakeups*min(r.delays.scheduling(leader), r.electionTimeout))
+		slack = max(slack, raft.GoroutineWakeupsPerRead*min(r.delays.scheduling(leader), r.electionTimeout))
 	}
 	return min(r.electionTimeout+2*r.peers.LongestRoundTrip(), 8*r.electionTimeout) + slack
 }

@@ -24,10 +24,10 @@ func (n *snapshotNotices) recordArrival(electionTimeout time.Duration) {
 	n.last = time.Now()
 }
 
-// CatchingUp implements raft.Host. It reports whether notices keep arriving. A single notice does not count, since its
+// AwaitsSnapshot implements raft.Host. It reports whether notices keep arriving. A single notice does not count, since its
 // transfer may end soon afterward. The series must span half an election timeout, which takes a second notice, even one
 // that arrives a little early.
-func (r *Replica) CatchingUp() bool {
+func (r *Replica) AwaitsSnapshot() bool {
 	n := &r.transport.snapshotNotices
 	n.mu.Lock()
 	defer n.mu.Unlock()

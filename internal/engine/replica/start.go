@@ -165,8 +165,8 @@ func (r *Replica) startTransport(cfg Config, listener net.Listener, store *peer.
 		Logger:              r.logger,
 		Faults:              cfg.Faults,
 
-		Slack:       cfg.SchedulingSlack,
-		HandleQuery: func(q peer.Query) peer.QueryResponse { return r.handleDiscovery(&cfg, q) },
+		CPUStarvationSlack: cfg.SchedulingSlack,
+		HandleQuery:        func(q peer.Query) peer.QueryResponse { return r.handleDiscovery(&cfg, q) },
 	})
 	r.transport.peers, r.transport.shouldLog = r.peers, r.peers.ShouldLog
 }
@@ -249,7 +249,7 @@ func logDisk(cfg Config) vfs.FS {
 // system must not block and retry as retryFS does. Through ReadSkips, flow control makes single log reads return
 // nothing, to hold back the entries for a lagging follower.
 func (r *Replica) logStore(cfg Config) raftlog.Factory {
-	return raftlog.Factory{FS: logDisk(cfg), SegmentSize: cfg.SegmentSize, ReadSkips: &r.transport.flowControl.readSkips, OnSync: r.onLogSync,
+	return raftlog.Factory{FS: logDisk(cfg), SegmentSize: cfg.SegmentSize, ReadThrottle: &r.transport.flowControl.readSkips, OnSync: r.onLogSync,
 		OnOpen: func(s *raftlog.Store) { r.transport.logStore = s }}
 }
 

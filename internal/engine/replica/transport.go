@@ -20,19 +20,19 @@ import (
 
 // The kinds of frames that replicas exchange, with their payloads. A shard is dragonboat's term for a Raft group.
 const (
-	kindBatch              = peer.KindUser     // a raftpb.MessageBatch
-	kindChunk              = peer.KindUser + 1 // a raftpb.Chunk of a snapshot
-	kindFirstGroupProposal = peer.KindUser + 2 // a follower's proposal for the first group: the proposal ID, then the entry
+	kindBatch              = peer.FirstApplicationKind     // a raftpb.MessageBatch
+	kindChunk              = peer.FirstApplicationKind + 1 // a raftpb.Chunk of a snapshot
+	kindFirstGroupProposal = peer.FirstApplicationKind + 2 // a follower's proposal for the first group: the proposal ID, then the entry
 
-	kindOtherGroupProposal = peer.KindUser + 3 // a proposal for another group: its shard ID, the proposal ID, then the entry
+	kindOtherGroupProposal = peer.FirstApplicationKind + 3 // a proposal for another group: its shard ID, the proposal ID, then the entry
 
-	kindLeaveNotice    = peer.KindUser + 4 // the sender is shutting down: its epoch (how many times it has started)
-	kindLivenessReport = peer.KindUser + 5 // the leader's last contact with each voter: see livenessReport
-	kindRemoved        = peer.KindUser + 6 // the IDs of the shards that the receiver was removed from
-	kindDelays         = peer.KindUser + 7 // the sender's CPU and disk latencies: raft.Delays as JSON
+	kindLeaveNotice    = peer.FirstApplicationKind + 4 // the sender is shutting down: its epoch (how many times it has started)
+	kindLivenessReport = peer.FirstApplicationKind + 5 // the leader's last contact with each voter: see livenessReport
+	kindRemoved        = peer.FirstApplicationKind + 6 // the IDs of the shards that the receiver was removed from
+	kindDelays         = peer.FirstApplicationKind + 7 // the sender's CPU and disk latencies: raft.Delays as JSON
 
-	kindSnapshotNotice = peer.KindUser + 8 // the sender is still transferring a snapshot to the receiver: empty
-	kindCompactBatch   = peer.KindUser + 9 // the messages of a batch: see marshalCompact
+	kindSnapshotNotice = peer.FirstApplicationKind + 8 // the sender is still transferring a snapshot to the receiver: empty
+	kindCompactBatch   = peer.FirstApplicationKind + 9 // the messages of a batch: see marshalCompact
 )
 
 var (

@@ -46,8 +46,8 @@ func Name(name string) error {
 // replica owns a slot (partition) of that tier by holding a lock with a reserved name. A caller that held such a lock
 // would block that slot.
 func Lockable(name string) error {
-	if strings.HasPrefix(name, shard.SlotPrefix) {
-		return Invalid("name", Quote(name), fmt.Sprintf("must not begin with %q: replicas lock these names for the fast tier", shard.SlotPrefix))
+	if strings.HasPrefix(name, shard.OwnershipLockPrefix) {
+		return Invalid("name", Quote(name), fmt.Sprintf("must not begin with %q: replicas lock these names for the fast tier", shard.OwnershipLockPrefix))
 	}
 	return Name(name)
 }

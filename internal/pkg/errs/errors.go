@@ -22,12 +22,12 @@ var (
 // Losses: a hold (a held lock) or a session ended. The fast tier grants locks from one replica's memory, and closes
 // idle sessions automatically.
 var (
-	ErrLost           = errors.New("quorumlock: lock lost")
-	ErrSessionExpired = errors.New("quorumlock: session expired")
-	ErrSessionClosed  = errors.New("quorumlock: session closed")
-	ErrRetired        = fmt.Errorf("%w: it held no locks, and its idle connection to the fast tier was closed", ErrSessionClosed)
-	ErrRevoked        = errors.New("quorumlock: revoked")
-	ErrMaxHold        = errors.New("quorumlock: maximum hold time reached")
+	ErrLost              = errors.New("quorumlock: lock lost")
+	ErrSessionExpired    = errors.New("quorumlock: session expired")
+	ErrSessionClosed     = errors.New("quorumlock: session closed")
+	ErrIdleSessionClosed = fmt.Errorf("%w: it held no locks, and its idle connection to the fast tier was closed", ErrSessionClosed)
+	ErrRevoked           = errors.New("quorumlock: revoked")
+	ErrMaxHold           = errors.New("quorumlock: maximum hold time reached")
 )
 
 // Transient conditions of the cluster or of this process: a retry may succeed.

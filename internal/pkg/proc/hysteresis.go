@@ -17,7 +17,7 @@ func (f *DelayFilter) Median() time.Duration {
 }
 
 // MaxOfMedianAndLatest returns an estimate that rises with the first high sample, but ignores a single low one.
-func (f *DelayFilter) Upper() time.Duration { return max(f.Median(), f.samples[0]) }
+func (f *DelayFilter) MaxOfMedianAndLatest() time.Duration { return max(f.Median(), f.samples[0]) }
 
 // Max returns the highest of the last three samples.
 func (f *DelayFilter) Max() time.Duration { return max(f.samples[0], f.samples[1], f.samples[2]) }

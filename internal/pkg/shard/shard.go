@@ -18,7 +18,7 @@ const (
 	// Slots is the number of slots of the fast tier. It must not change while a cluster runs.
 	Slots = 8
 	// OwnershipLockPrefix starts the names of the strict locks that record who owns each slot. See SlotName.
-	SlotPrefix = "fast tier/"
+	OwnershipLockPrefix = "fast tier/"
 )
 
 // IsFast reports whether a name belongs to the fast tier.
@@ -38,4 +38,4 @@ func GroupOf(name string, groups int) int {
 func SlotOf(name string) int { return GroupOf(name, Slots) }
 
 // SlotName returns the name of the strict lock that the owner of a slot holds.
-func SlotName(slot int) string { return fmt.Sprint(SlotPrefix, slot) }
+func SlotName(slot int) string { return fmt.Sprint(OwnershipLockPrefix, slot) }

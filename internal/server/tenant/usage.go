@@ -162,7 +162,7 @@ func (u *Usage) ApplyEffect(group int, e *lockfsm.Effect) {
 		u.release(id)
 	case lockfsm.Ended: // the session has ended
 		u.releaseSession(sessionOf(id))
-	case lockfsm.Batch: // e.N is the batch's number; the effects of all earlier batches have been seen
+	case lockfsm.BatchApplied: // e.N is the batch's number; the effects of all earlier batches have been seen
 		if e.Cause != 0 { // the batch was not applied
 			return
 		}

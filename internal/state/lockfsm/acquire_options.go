@@ -39,13 +39,13 @@ func validateOptions(c *wire.Command) Cause {
 	opts, mode := c.Extras, queue.Mode(c.Mode)
 	switch {
 	case !mode.Valid(), len(opts.Names) > 1 && mode != queue.Exclusive:
-		return CauseMode
+		return CauseModeConflict
 	case mode != queue.Counted && (opts.Permits > 0 || opts.Total > 0):
 		return CauseInvalidPermits
 	case mode == queue.Counted && (opts.Permits == 0 || opts.Permits > opts.Total || opts.Total > wire.MaxPermits):
 		return CauseInvalidPermits
 	case c.Op == wire.AcquireCached && (mode != queue.Exclusive || len(opts.Names) > 1 || opts.MaxHold > 0 || opts.MinHold > 0):
-		return CauseMode
+		return CauseModeConflict
 	}
 	return noCause
 }
@@ -102,7 +102,7 @@ func (f *FSM) acquirePlain(e *Effect, at int64, c *wire.Command) {
 	plain := *c
 	plain.Name = c.Extras.Names[0]
 	plain.NameHash = Hash(plain.Name)
-	if f.table.waits(e.Session) >= c.Extras.MaxWaits {
+	if f.table.waits(e.Session) >= c.Extras.MaxWaitsPerSession {
 		plain.MaxWaiters = 0 // the session has too many waits, so this request must not wait
 	}
 	f.grantOrEnqueue(e, at, &plain)
@@ -134,7 +134,7 @@ func (f *FSM) findConflict(cursors []cursor, request *queue.Claim, c *wire.Comma
 			}
 			continue
 		case pos.inUse() && pos.isSemaphore() != (request.Mode == queue.Counted):
-			return i, CauseMode
+			return i, CauseModeConflict
 		case pos.inUse() && pos.isSemaphore() && uint64(pos.queue.Limit()) != c.Extras.Total:
 			return i, CauseLimitMismatch
 		case pos.grantable(request):
@@ -156,7 +156,7 @@ func (f *FSM) findConflict(cursors []cursor, request *queue.Claim, c *wire.Comma
 		return firstInUse, CauseHeld
 	case !c.Wait:
 		return 0, noCause
-	case uint64(len(cursors)) > c.Extras.MaxWaits-min(c.Extras.MaxWaits, f.table.waits(request.Session)):
+	case uint64(len(cursors)) > c.Extras.MaxWaitsPerSession-min(c.Extras.MaxWaitsPerSession, f.table.waits(request.Session)):
 		return firstUnavailable, CauseQueueFull
 	}
 	return 0, noCause
@@ -171,7 +171,7 @@ func (f *FSM) downgrade(id sessions.ID, at int64, c *wire.Command) Cause {
 	case claim.Mode == queue.Shared:
 		return noCause // duplicate command
 	case claim.Mode != queue.Exclusive || len(claim.Parts()) > 1 || claim.Is(queue.Lingers): // Lingers: cached
-		return CauseMode
+		return CauseModeConflict
 	}
 	q := claim.Queue()
 	f.table.saveQueueBeforeChange(q)
@@ -191,7 +191,7 @@ func (f *FSM) resize(at int64, c *wire.Command) Cause {
 	case !pos.inUse():
 		return CauseNotFound
 	case !pos.isSemaphore():
-		return CauseMode
+		return CauseModeConflict
 	}
 	q := f.table.expandToQueue(pos)
 	q.SetLimit(uint32(c.Extras.Total))
@@ -216,7 +216,7 @@ func (f *FSM) publish(id sessions.ID, c *wire.Command) Cause {
 	for _, p := range claim.Parts() {
 		f.table.saveQueueBeforeChange(p.Queue())
 		p.Value = strings.Clone(c.Extras.Value)
-		f.emit(Effect{Kind: Published, Session: id, RequestSeq: claim.Seq, Name: p.Queue().Name, Token: p.Token, Mode: p.Mode})
+		f.emit(Effect{Kind: ValuePublished, Session: id, RequestSeq: claim.Seq, Name: p.Queue().Name, Token: p.Token, Mode: p.Mode})
 	}
 	f.table.compactQueue(claim.Queue()) // without a value the hold may fit in a record
 	return noCause
@@ -233,7 +233,7 @@ func (f *FSM) handOver(id sessions.ID, at int64, c *wire.Command) Cause {
 	if claim == nil || !claim.Holds() {
 		return CauseNotFound
 	}
-	cause := CauseMode
+	cause := CauseModeConflict
 	if claim.Mode == queue.Exclusive && !claim.Joint() { // exclusive on a single name
 		cause = f.moveToFront(claim.Queue(), c.Extras.Target)
 	} else if f.level >= levelForLossReports && c.Extras.Target.IsZero() {
@@ -270,7 +270,7 @@ func (f *FSM) claimForUpdate(id sessions.ID, c *wire.Command) *queue.Claim {
 
 // respond emits the outcome of a call for the proposing process.
 func (f *FSM) respond(id sessions.ID, c *wire.Command, cause Cause) {
-	f.emit(Effect{Kind: CallCompleted, Session: id, RequestSeq: c.Extras.Call, Cause: cause})
+	f.emit(Effect{Kind: CallCompleted, Session: id, RequestSeq: c.Extras.CallID, Cause: cause})
 }
 
 // revoke forcibly ends the holds on a name that have the given token. Overlapping shared holders have the same token,

@@ -16,15 +16,15 @@ import (
 // Total parts.
 func (f *FSM) restorePart(p *wire.RestorePart) {
 	progress := p.Origin
-	progress.Done++
+	progress.PartsDone++
 	switch {
-	case p.Done == 0 && f.isUnused():
-		progress.Sum = strings.Clone(progress.Sum)
-	case p.Origin != f.restoredBackup || p.Done == p.Total:
-		f.emit(Effect{Kind: Restored, Cause: causeUnexpectedPart}) // a duplicate, or a part of another backup
+	case p.PartsDone == 0 && f.isUnused():
+		progress.Checksum = strings.Clone(progress.Checksum)
+	case p.Origin != f.restoredBackup || p.PartsDone == p.PartsTotal:
+		f.emit(Effect{Kind: RestoreResult, Cause: causeUnexpectedPart}) // a duplicate, or a part of another backup
 		return
 	default:
-		progress.Sum = f.restoredBackup.Sum
+		progress.Checksum = f.restoredBackup.Checksum
 	}
 	f.restoredBackup = progress
 	f.token = max(f.token, p.Token)
@@ -34,13 +34,13 @@ func (f *FSM) restorePart(p *wire.RestorePart) {
 	for _, d := range p.Delays {
 		f.restoreDelay(d)
 	}
-	f.emit(Effect{Kind: Restored, N: progress.Done})
+	f.emit(Effect{Kind: RestoreResult, N: progress.PartsDone})
 }
 
 // isUnused reports whether the cluster has not yet restored a backup, issued a token, recorded a job or applied any
 // process's batch of commands.
 func (f *FSM) isUnused() bool {
-	if f.restoredBackup.Total > 0 || !f.token.IsZero() || len(f.jobs) > 0 {
+	if f.restoredBackup.PartsTotal > 0 || !f.token.IsZero() || len(f.jobs) > 0 {
 		return false
 	}
 	for p := range f.registry.Processes() {
@@ -53,7 +53,7 @@ func (f *FSM) isUnused() bool {
 
 // restoreTick records the last claimed tick (scheduled run) of a job. It leaves Job.Call at 0, so that no later call is
 // mistaken for a retry of the call that claimed the tick.
-func (f *FSM) restoreTick(t wire.Tick) {
+func (f *FSM) restoreTick(t wire.JobRecord) {
 	if len(f.jobs) >= wire.MaxJobs {
 		return // the initial members reject a backup that does not fit: see backup.Restoration.checkCapacity
 	}

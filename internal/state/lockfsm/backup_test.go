@@ -26,10 +26,10 @@ func TestRestoredTokensNeedNoBars(t *testing.T) {
 	f.table.addRecord(f.table.seek(Hash("a"), "a"), record{seq: 1, token: 1, session: f.table.sessionIndex(elder)})
 	f.table.pages[full].live += MaxSlots - 1 // as if there were so many
 	f.Apply(wire.AppendEntry(nil, &wire.Entry{Replica: 1, Epoch: 1, Commands: []wire.Command{{Op: wire.Boot}}}))
-	part := &wire.RestorePart{Origin: wire.Origin{Sum: strings.Repeat("a", 64), Total: 1}, Token: 7000,
-		Ticks: []wire.Tick{{Job: "nightly", Tick: 20}}, Delays: []wire.NamedDelay{{Name: name, For: time.Second}}}
+	part := &wire.RestorePart{Origin: wire.Origin{Checksum: strings.Repeat("a", 64), PartsTotal: 1}, Token: 7000,
+		Ticks: []wire.JobRecord{{Job: "nightly", Tick: 20}}, Delays: []wire.NamedDelay{{Name: name, For: time.Second}}}
 	f.Apply(wire.AppendEntry(nil, &wire.Entry{Replica: 1, Epoch: 1, Commands: []wire.Command{{Op: wire.Restore, Extras: &wire.Extras{Part: part}}}}))
-	require.EqualValues(t, 1, f.restoredBackup.Done)
+	require.EqualValues(t, 1, f.restoredBackup.PartsDone)
 	require.EqualValues(t, 7000, f.token)
 	require.EqualValues(t, 20, f.jobs["nightly"].Tick)
 	require.Empty(t, f.timers)

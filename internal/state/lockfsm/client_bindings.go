@@ -20,9 +20,9 @@ func (f *FSM) bindClient(client, replica sessions.ID) {
 }
 
 // ClientBindings returns what bindClient has recorded, sorted by client number.
-func (v View) Bindings() (all []wire.ClientBinding) {
+func (v View) ClientBindings() (all []wire.ClientBinding) {
 	for _, client := range slices.Sorted(maps.Keys(v.f.replicaOfClient)) {
-		all = append(all, wire.ClientBinding{Client: client, Parent: v.f.replicaOfClient[client]})
+		all = append(all, wire.ClientBinding{Client: client, HostProcess: v.f.replicaOfClient[client]})
 	}
 	return all
 }

@@ -22,7 +22,7 @@ import (
 // which asks the client to give it up.
 func (v View) ClientSnapshot(client sessions.ID, maxLevel byte) (snapshot []byte, recalls []Effect) {
 	f := v.f
-	head := wire.Head{Level: min(f.level, maxLevel), Token: f.token, Registry: new(sessions.Registry)}
+	head := wire.SnapshotHead{Level: min(f.level, maxLevel), Token: f.token, Registry: new(sessions.Registry)}
 	queues := make(map[string]*queue.Queue)
 	var records []byte // encoded directly, because a client may hold thousands of uncontended locks
 	numRecords := 0    // each record is encoded as a queue with one holder

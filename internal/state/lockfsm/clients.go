@@ -30,7 +30,7 @@ func (f *FSM) registerClient(c *wire.Command, epoch uint64) {
 	if number == 0 {
 		number = f.clientAllocator.Next()
 	}
-	e := Effect{Kind: Enrolled, Session: sessions.ID{Replica: number, Epoch: epoch}}
+	e := Effect{Kind: ClientRegistered, Session: sessions.ID{Replica: number, Epoch: epoch}}
 	if ttlOf(c) == 0 || !sessions.IsClient(number) || number > wire.MaxClientNumber(f.level) || number <= f.clientAllocator.HighestRemoved || // without a TTL it would never expire
 		!f.registry.Restore(sessions.Process{Replica: number, Epoch: epoch, TTL: ttlOf(c), Key: key}) { // inserts the client
 		e.Cause = CauseUnknownProcess

@@ -71,8 +71,8 @@ func TestClientSnapshot(t *testing.T) {
 		require.Equal(t, 10, n)
 		require.Nil(t, f.table.queue("other"))
 		require.Len(t, f.jobs, 1)
-		require.Zero(t, f.View().Outcome(client, wire.Command{Op: wire.ClaimTick, Name: "nightly", Extras: &wire.Extras{Call: 3}}))
-		require.Equal(t, CauseTickTaken, f.View().Outcome(client, wire.Command{Op: wire.ClaimTick, Name: "hourly", Extras: &wire.Extras{Call: 3}}))
+		require.Zero(t, f.View().Outcome(client, wire.Command{Op: wire.ClaimTick, Name: "nightly", Extras: &wire.Extras{CallID: 3}}))
+		require.Equal(t, CauseTickTaken, f.View().Outcome(client, wire.Command{Op: wire.ClaimTick, Name: "hourly", Extras: &wire.Extras{CallID: 3}}))
 	}
 	none, _ := s.fsm.View().ClientSnapshot(sessions.ID{Replica: 4294967297, Epoch: 1}, wire.Version)
 	f, err := RestoreClientSnapshot(bytes.NewReader(none), wire.Version)
@@ -211,7 +211,7 @@ func TestResumeInACrowd(t *testing.T) {
 		for i := range effects {
 			x := &effects[i]
 			switch {
-			case x.Kind == Enrolled && x.Session.Epoch == 1:
+			case x.Kind == ClientRegistered && x.Session.Epoch == 1:
 				client = x.Session.Replica
 				begin(0)
 			case x.Kind == ClientForgotten && x.Session.Replica == client:

@@ -78,7 +78,7 @@ func (c *crowd) watch(effects []Effect) {
 			c.asked[[3]uint64{e.Session.Replica, e.Session.Epoch, e.RequestSeq}] = askedFor{e.Session.Seq, e.Name}
 		}
 		switch e.Kind {
-		case Enrolled, Renewed:
+		case ClientRegistered, Renewed:
 			if sessions.IsClient(e.Session.Replica) {
 				c.hosted[e.Session.Replica] = e.N
 			}
@@ -237,7 +237,7 @@ func (c *crowd) command(r uint64) wire.Command {
 
 // dispatchServiceCommand makes a command for a hosted session. There are few, and any replica speaks for each.
 func (c *crowd) onBehalf() wire.Command {
-	m := &wire.Extras{Call: c.rnd.Uint64N(3)} // few, so that a cancel often names the right one
+	m := &wire.Extras{CallID: c.rnd.Uint64N(3)} // few, so that a cancel often names the right one
 	var live []sessions.ID
 	for _, id := range c.live {
 		if wire.IsServiceSession(id) {
@@ -246,9 +246,9 @@ func (c *crowd) onBehalf() wire.Command {
 	}
 	if len(live) < 2 || c.chance(20) {
 		m.Key[0] = byte(1 + c.rnd.IntN(4))
-		op := wire.OpenService
+		op := wire.OpenServiceSession
 		if c.level >= LevelForNumberedRequests && m.Key[0]%2 == 0 {
-			op = wire.OpenServiceNumbered
+			op = wire.OpenNumberedServiceSession
 		}
 		return wire.Command{Op: op, TTL: 1000 * (1 + c.rnd.Uint64N(3)), Owner: "hosted", Extras: m}
 	}
@@ -316,16 +316,16 @@ func (c *crowd) own(r uint64, op wire.Op) wire.Command {
 	}
 	switch op {
 	case wire.Downgrade:
-		d.Extras = &wire.Extras{Call: c.rnd.Uint64N(100)}
+		d.Extras = &wire.Extras{CallID: c.rnd.Uint64N(100)}
 	case wire.Publish:
-		d.Extras = &wire.Extras{Call: c.rnd.Uint64N(100), Value: c.value(2)}
+		d.Extras = &wire.Extras{CallID: c.rnd.Uint64N(100), Value: c.value(2)}
 	case wire.WriteBack:
 		d.Extras = &wire.Extras{Token: c.last - min(c.last, fencing.Token(c.rnd.Uint64N(10))), Idle: c.chance(2)}
 		if c.chance(3) {
 			d.Extras.Token += fencing.Token(c.rnd.Uint64N(2 * wire.TokensPerCachedLock))
 		}
 	case wire.HandOver:
-		d.Extras = &wire.Extras{Call: c.rnd.Uint64N(100), Target: c.heir(asked.name)}
+		d.Extras = &wire.Extras{CallID: c.rnd.Uint64N(100), Target: c.heir(asked.name)}
 		if c.chance(8) {
 			d.Extras.Target = sessions.ID{}
 		}
@@ -360,7 +360,7 @@ func (c *crowd) heir(name string) sessions.ID {
 // last, and by few calls, so that one comes twice. Now and then a job is forgotten.
 func (c *crowd) tick() wire.Command {
 	job := []string{"job", "a"}[c.rnd.IntN(2)] // one has the name of a lock
-	d := wire.Command{Op: wire.ClaimTick, Name: job, Extras: &wire.Extras{Call: c.rnd.Uint64N(3)}}
+	d := wire.Command{Op: wire.ClaimTick, Name: job, Extras: &wire.Extras{CallID: c.rnd.Uint64N(3)}}
 	if c.chance(10) {
 		d.Op = wire.ForgetJob
 		return d
@@ -379,7 +379,7 @@ func (c *crowd) name() string { return crowdNames[c.rnd.IntN(len(crowdNames))] }
 
 // puttingRight makes a command about locks and sessions of anybody's.
 func (c *crowd) puttingRight(r uint64) wire.Command {
-	m := &wire.Extras{Call: c.rnd.Uint64N(100), By: fmt.Sprint("ops ", c.rnd.IntN(3)), Reason: "because"}
+	m := &wire.Extras{CallID: c.rnd.Uint64N(100), By: fmt.Sprint("ops ", c.rnd.IntN(3)), Reason: "because"}
 	d := wire.Command{Name: c.name(), Extras: m}
 	switch k := c.rnd.IntN(10); {
 	case k < 3:
@@ -433,7 +433,7 @@ func (c *crowd) acquire(r, session uint64) wire.Command {
 
 // take makes a take of an acquire.
 func (c *crowd) take(a *wire.Command) {
-	m := &wire.Extras{Names: []string{a.Name}, MaxWaits: c.rnd.Uint64N(20)}
+	m := &wire.Extras{Names: []string{a.Name}, MaxWaitsPerSession: c.rnd.Uint64N(20)}
 	if c.chance(4) {
 		m.Value = c.value(9)
 	}
@@ -546,13 +546,13 @@ func compareWithNaive(t *testing.T, level byte) {
 	naive := &naiveFSM{level: level, limits: map[string]uint64{}}
 	f, replica := New(wire.Version), New(wire.Version)
 	for _, m := range []*FSM{f, replica} {
-		m.Apply(wire.AppendEntryAtVersion(level, nil, &wire.Entry{Replica: 1, Epoch: 1}))
+		m.Apply(wire.AppendEntryWithMinVersion(level, nil, &wire.Entry{Replica: 1, Epoch: 1}))
 	}
 	var snap []*slowSnapshot
 	kinds, causes := map[Kind]int{}, map[Cause]int{}
 	snaps := 0
 	missing := func() (never []string) {
-		for k := Renewed; k < Restored; k++ { // of those from there on see the scripts
+		for k := Renewed; k < RestoreResult; k++ { // of those from there on see the scripts
 			if kinds[k] == 0 {
 				never = append(never, k.String())
 			}

@@ -41,7 +41,7 @@ type Kind uint8
 
 const (
 	Renewed            Kind = iota + 1 // renewal N of a process was applied
-	Batch                              // batch N of a process was applied, or skipped if Cause is set
+	BatchApplied                       // batch N of a process was applied, or skipped if Cause is set
 	Booted                             // an incarnation (one run, numbered by Epoch) of a process started, or was rejected if Cause is set
 	Opened                             // a session was opened
 	Ended                              // a session ended, along with its holds and waits
@@ -60,15 +60,15 @@ const (
 	YieldRequested                     // a holder is asked to release the lock
 	TimerStarted                       // a timer of N milliseconds started
 	TimerStopped                       // a timer was removed
-	Published                          // the value of a hold changed
+	ValuePublished                     // the value of a hold changed
 	tickClaimed                        // tick (scheduled run) N of a job was claimed
 	jobForgotten                       // the record of a job was deleted
 	CallCompleted                      // a call finished, or failed if Cause is set; N is the last token of a ReserveTokens, or the request number of an acquire for a lock-service caller
-	Restored                           // N parts of a backup have been restored, or a part was rejected if Cause is set
+	RestoreResult                      // N parts of a backup have been restored, or a part was rejected if Cause is set
 	LevelRaised                        // the feature level is now N
 	diskBound                          // replica ID N was bound to a disk, or has another disk if Cause is set
 	Halted                             // this replica stopped at an unsupported version
-	Enrolled                           // a client (a process without a replica) was registered, or rejected if Cause is set
+	ClientRegistered                   // a client (a process without a replica) was registered, or rejected if Cause is set
 	ClientForgotten                    // a client was removed from the registry
 	ClientConnected                    // a client is connected through replica N
 	Resumed                            // a client started a new incarnation, whose batch numbers continue from N
@@ -81,7 +81,7 @@ const (
 	CauseHeld             Cause = iota + 1 // another session holds the lock
 	CauseQueueFull                         // too many waiters
 	causeNoSession                         // no such session
-	CauseMode                              // the mode is invalid or conflicts with the lock's mode
+	CauseModeConflict                      // the mode is invalid or conflicts with the lock's mode
 	causeRequestSeqReused                  // the request number was already used
 	CauseClosed                            // the owner closed the session
 	CauseExpired                           // the session was not renewed in time
@@ -105,19 +105,19 @@ const (
 // String returns a short label for k. The labels are frozen, because the golden scripts in testdata/rules contain them.
 // Some therefore differ from the names of the constants.
 func (k Kind) String() string {
-	names := [...]string{Renewed: "renewed", Batch: "batch", Booted: "booted", Opened: "opened",
+	names := [...]string{Renewed: "renewed", BatchApplied: "batch", Booted: "booted", Opened: "opened",
 		Ended: "ended", Granted: "granted", Queued: "queued", Refused: "refused",
 		Released: "released", NotFound: "gone", Dequeued: "left", Lost: "lost", RetainedForMinHold: "kept",
 		Downgraded: "downgraded", Resized: "resized", Recalled: "recalled", TokenChanged: "settled", YieldRequested: "asked", TimerStarted: "timed", TimerStopped: "untimed",
-		Published: "published", tickClaimed: "ticked", jobForgotten: "forgotten", CallCompleted: "answered", Restored: "restored", LevelRaised: "raised",
-		diskBound: "paired", Halted: "halted", Enrolled: "enrolled", ClientForgotten: "dropped", ClientConnected: "linked", Resumed: "resumed"}
+		ValuePublished: "published", tickClaimed: "ticked", jobForgotten: "forgotten", CallCompleted: "answered", RestoreResult: "restored", LevelRaised: "raised",
+		diskBound: "paired", Halted: "halted", ClientRegistered: "enrolled", ClientForgotten: "dropped", ClientConnected: "linked", Resumed: "resumed"}
 	return names[k]
 }
 
 // String returns a short label for c, which is frozen like those of Kind.
 func (c Cause) String() string {
 	names := [...]string{0: "", CauseHeld: "held", CauseQueueFull: "queue full", causeNoSession: "no session",
-		CauseMode: "mode", causeRequestSeqReused: "repeated", CauseClosed: "closed", CauseExpired: "expired", causeRestarted: "restarted",
+		CauseModeConflict: "mode", causeRequestSeqReused: "repeated", CauseClosed: "closed", CauseExpired: "expired", causeRestarted: "restarted",
 		causeDuplicateBatch: "duplicate", CauseGap: "gap", CauseUnknownProcess: "stranger", CauseLimitMismatch: "limit",
 		CauseInvalidPermits: "permits", CauseNotFound: "gone", CauseRevoked: "revoked", CauseMaxHold: "max hold",
 		CauseTickTaken: "claimed", CauseTooManyJobs: "too many jobs", CauseNoWaiter: "no waiter", causeUnexpectedPart: "restored",
@@ -129,9 +129,9 @@ func (c Cause) String() string {
 func (e Effect) String() string {
 	s := e.Kind.String()
 	switch e.Kind {
-	case Renewed, Batch, Resumed:
+	case Renewed, BatchApplied, Resumed:
 		s = fmt.Sprintf("%s %d.%d #%d", s, e.Session.Replica, e.Session.Epoch, e.N)
-	case Booted, Enrolled, ClientForgotten:
+	case Booted, ClientRegistered, ClientForgotten:
 		s = fmt.Sprintf("%s %d.%d", s, e.Session.Replica, e.Session.Epoch)
 	case ClientConnected:
 		s = fmt.Sprintf("%s %d.%d by %d", s, e.Session.Replica, e.Session.Epoch, e.N)
@@ -139,7 +139,7 @@ func (e Effect) String() string {
 		s = fmt.Sprintf("%s %s", s, e.Session)
 	case Granted, Queued, Refused:
 		s = fmt.Sprintf("%s %q to %s/%d", s, e.Name, e.Session, e.RequestSeq)
-	case Released, Dequeued, Lost, RetainedForMinHold, Downgraded, Recalled, TokenChanged, YieldRequested, Published:
+	case Released, Dequeued, Lost, RetainedForMinHold, Downgraded, Recalled, TokenChanged, YieldRequested, ValuePublished:
 		s = fmt.Sprintf("%s %q by %s/%d", s, e.Name, e.Session, e.RequestSeq)
 	case NotFound:
 		s = fmt.Sprintf("%s %s/%d", s, e.Session, e.RequestSeq)
@@ -147,7 +147,7 @@ func (e Effect) String() string {
 		s = fmt.Sprintf("%s %q to %d", s, e.Name, e.N)
 	case tickClaimed:
 		s = fmt.Sprintf("%s %q tick %d by %d.%d", s, e.Name, int64(e.N), e.Session.Replica, e.Session.Epoch)
-	case Restored:
+	case RestoreResult:
 		s = fmt.Sprintf("%s %d parts", s, e.N)
 	case LevelRaised:
 		s = fmt.Sprintf("%s to level %d", s, e.N)

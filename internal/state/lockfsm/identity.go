@@ -15,4 +15,4 @@ func (v View) Identity() wire.ClusterIdentity { return v.f.clusterID }
 
 // ClientAllocator returns a copy of the counters that assign a unique number to each client (a process without a
 // replica).
-func (v View) ClientAllocator() wire.Clients { return v.f.clientAllocator }
+func (v View) ClientAllocator() wire.ClientCounters { return v.f.clientAllocator }

@@ -21,12 +21,12 @@ func (f *FSM) claimTick(id sessions.ID, at int64, c *wire.Command) Cause {
 	case j == nil:
 		j = &wire.Job{Name: strings.Clone(c.Name)}
 		f.jobs[j.Name] = j
-	case j.Tick == c.Extras.Tick && j.By == by && j.Call == c.Extras.Call:
+	case j.Tick == c.Extras.Tick && j.By == by && j.Call == c.Extras.CallID:
 		return noCause
 	case j.Tick >= c.Extras.Tick:
 		return CauseTickTaken
 	}
-	j.Tick, j.By, j.Call, j.At = c.Extras.Tick, by, c.Extras.Call, at
+	j.Tick, j.By, j.Call, j.At = c.Extras.Tick, by, c.Extras.CallID, at
 	f.emit(Effect{Kind: tickClaimed, Session: by, Name: j.Name, N: uint64(j.Tick)})
 	return noCause
 }

@@ -15,7 +15,7 @@ import (
 func TestARepeatedClaimGetsTheSameAnswer(t *testing.T) {
 	f := New(wire.Version)
 	claim := func(replica, epoch, call uint64, tick int64) Cause {
-		c := &wire.Command{Op: wire.ClaimTick, Name: "job", Extras: &wire.Extras{Tick: tick, Call: call}}
+		c := &wire.Command{Op: wire.ClaimTick, Name: "job", Extras: &wire.Extras{Tick: tick, CallID: call}}
 		return f.claimTick(sessions.ID{Replica: replica, Epoch: epoch}, 0, c)
 	}
 	require.Zero(t, claim(1, 1, 7, 10))

@@ -41,7 +41,7 @@ type FSM struct {
 
 	// A client is a process without a replica. Its number comes from the same space as replica IDs, and is stored in
 	// the same Replica fields.
-	clientAllocator wire.Clients                  // counters for assigning client numbers
+	clientAllocator wire.ClientCounters           // counters for assigning client numbers
 	clientNumbers   map[[16]byte]uint64           // client number by client key
 	serviceSessions map[sessions.ID]*serviceState // state of each session of the lock service, the API for programs in other languages
 	replicaOfClient map[uint64]sessions.ID        // by client number; fast tier only, where the other replicas are clients of a slot's owner
@@ -228,7 +228,7 @@ func (f *FSM) admitBatch(proposer sessions.ID, e *wire.Entry) bool {
 		// Stranger means that the incarnation is not registered. A lock-service client has no batches of its own.
 		cause = CauseUnknownProcess
 	}
-	f.emit(Effect{Kind: Batch, Session: proposer, N: e.Batch, Cause: cause})
+	f.emit(Effect{Kind: BatchApplied, Session: proposer, N: e.Batch, Cause: cause})
 	return cause == noCause
 }
 
@@ -274,17 +274,17 @@ func (f *FSM) applyCommand(id sessions.ID, at int64, c *wire.Command) {
 	case wire.ReserveTokens:
 		f.token += fencing.Token(min(c.Extras.Total, wire.MaxReserve))
 		lastReserved := uint64(f.token)
-		f.emit(Effect{Kind: CallCompleted, Session: id, RequestSeq: c.Extras.Call, N: lastReserved})
+		f.emit(Effect{Kind: CallCompleted, Session: id, RequestSeq: c.Extras.CallID, N: lastReserved})
 	case wire.AdvanceTokens:
 		f.token = max(f.token, c.Extras.Token)
 		f.respond(id, c, noCause)
 	case wire.BindClient:
 		f.bindClient(id, c.Extras.Target)
-	case wire.OpenService, wire.OpenServiceNumbered: // Numbered: the caller will choose its request numbers
+	case wire.OpenServiceSession, wire.OpenNumberedServiceSession: // Numbered: the caller will choose its request numbers
 		f.respond(id, c, f.openServiceSession(at, c))
 	case wire.ForServiceSession:
 		seq, cause := f.dispatchServiceCommand(id.Replica, at, c)
-		f.emit(Effect{Kind: CallCompleted, Session: id, RequestSeq: c.Extras.Call, N: seq, Cause: cause})
+		f.emit(Effect{Kind: CallCompleted, Session: id, RequestSeq: c.Extras.CallID, N: seq, Cause: cause})
 	}
 }
 
@@ -306,7 +306,7 @@ func (f *FSM) acquire(id sessions.ID, at int64, c *wire.Command) {
 	case !f.registry.Number(id, c.RequestSeq): // records the request number; false if it was already used
 		e.Cause = causeRequestSeqReused // only a faulty process does this; two claims with one number would be indistinguishable
 	case queue.Mode(c.Mode) != queue.Exclusive: // other modes use AcquireWithOptions
-		e.Cause = CauseMode
+		e.Cause = CauseModeConflict
 	default:
 		f.grantOrEnqueue(&e, at, c)
 	}
@@ -325,7 +325,7 @@ func (f *FSM) grantOrEnqueue(e *Effect, at int64, c *wire.Command) {
 		f.table.addRecord(pos, record{seq: c.RequestSeq, token: f.token, at: millisOf(at), session: f.table.sessionIndex(e.Session)})
 		e.Kind, e.Token, e.Mode, e.Plain = Granted, f.token, queue.Exclusive, true
 	case pos.isSemaphore():
-		e.Cause = CauseMode
+		e.Cause = CauseModeConflict
 	case !c.Wait && !pos.mayBeCachedIdle():
 		e.Cause = CauseHeld
 	case c.Wait && pos.waiting() >= min(c.MaxWaiters, wire.MaxWaiters):
@@ -545,9 +545,9 @@ func (f *FSM) BeginSnapshot() (head []byte, c *Capture) {
 
 // encodeSnapshotHead encodes the part of a snapshot that precedes the queues.
 func (f *FSM) encodeSnapshotHead() []byte {
-	return wire.AppendHead(nil, wire.Head{Level: f.level, Token: f.token, Registry: f.registry, Queues: f.table.numLocks,
+	return wire.AppendHead(nil, wire.SnapshotHead{Level: f.level, Token: f.token, Registry: f.registry, Queues: f.table.numLocks,
 		Jobs: f.jobList(), Origin: f.restoredBackup, DiskBindings: f.diskBindingList(), Clients: f.clientAllocator,
-		Identity: f.clusterID, ServiceSessions: f.serviceSessionList(), Bindings: f.View().Bindings()})
+		Identity: f.clusterID, ServiceSessions: f.serviceSessionList(), ClientBindings: f.View().ClientBindings()})
 }
 
 // HaltLevelAndMaxLevel returns the unsupported feature level that halted the state machine, or 0 if it is running, and

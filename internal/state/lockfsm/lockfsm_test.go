@@ -79,7 +79,7 @@ func TestRestoreRefusesWhatCannotBe(t *testing.T) {
 		registry.Number(id, 2)
 		var b bytes.Buffer
 		w := wire.NewSnapshotWriter(&b, wire.BaseVersion)
-		_, _ = w.Write(wire.AppendHead(nil, wire.Head{Token: 10, Registry: registry, Queues: len(ls)}))
+		_, _ = w.Write(wire.AppendHead(nil, wire.SnapshotHead{Token: 10, Registry: registry, Queues: len(ls)}))
 		for _, q := range ls {
 			_, _ = w.Write(wire.AppendQueue(nil, q))
 		}

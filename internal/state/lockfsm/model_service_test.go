@@ -111,7 +111,7 @@ func (n *naiveFSM) takeHosted(own *naiveClaim, proposer uint64, c wire.Command, 
 			n.hosted.used, l.claimed = append(n.hosted.used, claimKey{id, c.RequestSeq}), c.RequestSeq-1
 		}
 		n.take(id, wire.Command{Op: wire.AcquireWithOptions, RequestSeq: l.claimed + 1, Mode: c.Mode, Wait: c.Wait, MaxWaiters: c.MaxWaiters,
-			Extras: &wire.Extras{Names: []string{c.Name}, MaxWaits: math.MaxUint64, Permits: m.Permits, Total: m.Total, Delay: m.Delay, Value: m.Value}}, false)
+			Extras: &wire.Extras{Names: []string{c.Name}, MaxWaitsPerSession: math.MaxUint64, Permits: m.Permits, Total: m.Total, Delay: m.Delay, Value: m.Value}}, false)
 		if l.claimed = max(l.claimed, highest); len(n.claims) == before {
 			refusal := n.said[len(n.said)-1]
 			return refusal[strings.LastIndex(refusal, ": "):]
@@ -119,7 +119,7 @@ func (n *naiveFSM) takeHosted(own *naiveClaim, proposer uint64, c wire.Command, 
 		own = n.claims[before]
 	}
 	if n.unlapse(id, own.hold); !own.holds() {
-		n.lapse(naiveLapse{claimKey: claimKey{id, own.hold}, ms: n.ttl(id), replica: proposer, call: m.Call})
+		n.lapse(naiveLapse{claimKey: claimKey{id, own.hold}, ms: n.ttl(id), replica: proposer, call: m.CallID})
 	}
 	return ""
 }

@@ -194,7 +194,7 @@ func (n *naiveFSM) command(id sessions.ID, c wire.Command) {
 		return
 	case wire.Acquire:
 		n.take(id, wire.Command{RequestSeq: c.RequestSeq, Mode: c.Mode, Wait: c.Wait, MaxWaiters: c.MaxWaiters,
-			Extras: &wire.Extras{Names: []string{c.Name}, MaxWaits: math.MaxUint64}}, c.Mode != 1)
+			Extras: &wire.Extras{Names: []string{c.Name}, MaxWaitsPerSession: math.MaxUint64}}, c.Mode != 1)
 		return
 	case wire.AcquireWithOptions, wire.AcquireCached:
 		n.take(id, c, false)
@@ -243,7 +243,7 @@ func (n *naiveFSM) command(id sessions.ID, c wire.Command) {
 	case wire.HandOver:
 		cause = n.handOver(n.own(id, c), c.Extras.Target)
 	case wire.ClaimTick:
-		cause = n.claimTick(naiveTick{c.Name, c.Extras.Tick, id.Replica, id.Epoch, c.Extras.Call})
+		cause = n.claimTick(naiveTick{c.Name, c.Extras.Tick, id.Replica, id.Epoch, c.Extras.CallID})
 	case wire.ForgetJob:
 		before := len(n.ticks)
 		n.ticks = slices.DeleteFunc(n.ticks, func(x naiveTick) bool { return x.job == c.Name })
@@ -251,7 +251,7 @@ func (n *naiveFSM) command(id sessions.ID, c wire.Command) {
 			cause = ""
 			n.say("forgotten %q", c.Name)
 		}
-	case wire.OpenService, wire.OpenServiceNumbered:
+	case wire.OpenServiceSession, wire.OpenNumberedServiceSession:
 		cause = n.openHosted(c)
 	case wire.ForServiceSession:
 		if n.level >= LevelForNumberedRequests {
@@ -262,7 +262,7 @@ func (n *naiveFSM) command(id sessions.ID, c wire.Command) {
 	default:
 		return
 	}
-	n.say("answered call %d of %d.%d%s", c.Extras.Call, id.Replica, id.Epoch, cause)
+	n.say("answered call %d of %d.%d%s", c.Extras.CallID, id.Replica, id.Epoch, cause)
 }
 
 func (n *naiveFSM) openHosted(c wire.Command) string {
@@ -277,7 +277,7 @@ func (n *naiveFSM) openHosted(c wire.Command) string {
 	if !n.alive(id) {
 		n.sessions = append(n.sessions, naiveSession{id, c.TTL})
 		n.say("opened %v", id)
-		if c.Op == wire.OpenServiceNumbered {
+		if c.Op == wire.OpenNumberedServiceSession {
 			n.hosted.used = append(n.hosted.used, claimKey{id, 0})
 		}
 	}
@@ -316,7 +316,7 @@ func (n *naiveFSM) onBehalf(c wire.Command) string {
 		}
 		before := len(n.claims)
 		n.take(id, wire.Command{Op: wire.AcquireWithOptions, RequestSeq: l.claimed + 1, Mode: c.Mode, Wait: c.Wait, MaxWaiters: c.MaxWaiters,
-			Extras: &wire.Extras{Names: []string{c.Name}, MaxWaits: math.MaxUint64, Permits: m.Permits, Total: m.Total, Delay: m.Delay, Value: m.Value}}, false)
+			Extras: &wire.Extras{Names: []string{c.Name}, MaxWaitsPerSession: math.MaxUint64, Permits: m.Permits, Total: m.Total, Delay: m.Delay, Value: m.Value}}, false)
 		if len(n.claims) == before {
 			refusal := n.said[len(n.said)-1]
 			return refusal[strings.LastIndex(refusal, ": "):]
@@ -565,7 +565,7 @@ func (n *naiveFSM) obstacle(x *naiveClaim, c wire.Command) (name, cause string) 
 	case !c.Wait && held != "":
 		return held, "held"
 	case !c.Wait:
-	case inTheWay != "" && uint64(waits+len(x.names)) > c.Extras.MaxWaits:
+	case inTheWay != "" && uint64(waits+len(x.names)) > c.Extras.MaxWaitsPerSession:
 		return inTheWay, "queue full"
 	}
 	return "", ""

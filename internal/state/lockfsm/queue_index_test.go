@@ -33,7 +33,7 @@ func newTwins(t *testing.T, scanned *FSM) *twins {
 	}
 	for i := range byte(2) {
 		key := [16]byte{i + 1}
-		w.say(wire.Command{Op: wire.OpenService, TTL: 10_000, Extras: &wire.Extras{Key: key}})
+		w.say(wire.Command{Op: wire.OpenServiceSession, TTL: 10_000, Extras: &wire.Extras{Key: key}})
 		w.hosted = append(w.hosted, serviceSessionID(w.indexed.View().Client(key).Replica))
 	}
 	return w
@@ -58,7 +58,7 @@ func (w *twins) say(c wire.Command) []Effect {
 func (w *twins) take(session uint64, mode queue.Mode, permits, of uint64, names ...string) {
 	w.hold++
 	w.say(wire.Command{Op: wire.AcquireWithOptions, Session: session, RequestSeq: w.hold, Mode: uint8(mode), Wait: true, MaxWaiters: wire.MaxWaiters,
-		Extras: &wire.Extras{Names: names, MaxWaits: wire.MaxWaiters, Permits: permits, Total: of}})
+		Extras: &wire.Extras{Names: names, MaxWaitsPerSession: wire.MaxWaiters, Permits: permits, Total: of}})
 }
 
 func (w *twins) takeHosted(id sessions.ID, mode queue.Mode, name string) []Effect {

@@ -32,9 +32,9 @@ func restore(r io.Reader, maxLevel byte, clientOnly bool) (*FSM, error) {
 	for _, p := range head.DiskBindings {
 		f.bindDisk(p.Replica, p.DiskID)
 	}
-	f.effects = nil                   // discard the output events that bindDisk emitted
-	for _, b := range head.Bindings { // client bindings: the replica that each fast-tier client runs in
-		f.replicaOfClient[b.Client] = b.Parent
+	f.effects = nil                         // discard the output events that bindDisk emitted
+	for _, b := range head.ClientBindings { // client bindings: the replica that each fast-tier client runs in
+		f.replicaOfClient[b.Client] = b.HostProcess
 	}
 	for i := range head.Jobs {
 		f.jobs[head.Jobs[i].Name] = &head.Jobs[i]

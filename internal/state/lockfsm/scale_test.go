@@ -358,7 +358,7 @@ func TestManyJobs(t *testing.T) {
 	f := lockfsm.New(wire.Version)
 	s := lockfsmtest.NewProposer(t, f, 1)
 	claim := func(job int, tick int64, call uint64) {
-		s.Add(wire.Command{Op: wire.ClaimTick, Name: fmt.Sprintf("job/%05d", job), Extras: &wire.Extras{Tick: tick, Call: call}})
+		s.Add(wire.Command{Op: wire.ClaimTick, Name: fmt.Sprintf("job/%05d", job), Extras: &wire.Extras{Tick: tick, CallID: call}})
 	}
 	before := testenv.HeapInUse()
 	for i := range n {
@@ -383,7 +383,7 @@ func TestManyJobs(t *testing.T) {
 	require.True(t, bytes.Equal(full, restored.View().Bytes()))
 
 	claim(0, 1, n+1)
-	s.Add(wire.Command{Op: wire.ForgetJob, Name: "job/00001", Extras: &wire.Extras{Call: n + 2}})
+	s.Add(wire.Command{Op: wire.ForgetJob, Name: "job/00001", Extras: &wire.Extras{CallID: n + 2}})
 	claim(n, 1, n+3)
 	claim(1, 1, n+4)
 	require.Equal(t, []string{"batch 1.1 #19", `ticked "job/00000" tick 1 by 1.1`, "answered call 65537 of 1.1",
@@ -474,5 +474,5 @@ func TestEndedCaptureGivesNothing(t *testing.T) {
 	second.AppendPage(nil, 2)
 	second.Close()
 	require.Panics(t, func() { second.AppendPage(nil, 3) })
-	require.Zero(t, f.View().Captures())
+	require.Zero(t, f.View().SnapshotsInProgress())
 }

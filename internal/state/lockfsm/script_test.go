@@ -120,7 +120,7 @@ func (s *story) tell(script string) string {
 			other.At = -e.At - 1
 			other.Commands = append([]wire.Command{}, e.Commands...)
 			for i := range other.Commands {
-				if c := &other.Commands[i]; c.Op == wire.Open || c.Op == wire.OpenService || c.Op == wire.OpenServiceNumbered {
+				if c := &other.Commands[i]; c.Op == wire.Open || c.Op == wire.OpenServiceSession || c.Op == wire.OpenNumberedServiceSession {
 					c.Owner = "somebody else"
 				}
 			}
@@ -129,7 +129,7 @@ func (s *story) tell(script string) string {
 				version = byte(s.number(words[2]))
 			}
 			s.run(func() {
-				s.apply(wire.AppendEntryAtVersion(version, nil, e), wire.AppendEntryAtVersion(version, nil, &other))
+				s.apply(wire.AppendEntryWithMinVersion(version, nil, e), wire.AppendEntryWithMinVersion(version, nil, &other))
 			})
 		}
 	}
@@ -255,7 +255,7 @@ func (s *story) command(w []string) (c wire.Command) {
 			c.Op = wire.AcquireCached
 		}
 		c.Session, c.RequestSeq = s.pair(w[1], "/")
-		c.Extras = &wire.Extras{Names: strings.Split(w[2], "+"), MaxWaits: 100}
+		c.Extras = &wire.Extras{Names: strings.Split(w[2], "+"), MaxWaitsPerSession: 100}
 		s.options(&c, w[3:])
 		return c
 	}
@@ -264,7 +264,7 @@ func (s *story) command(w []string) (c wire.Command) {
 
 // moreCommand reads what there is since version 2, other than takes.
 func (s *story) moreCommand(w []string) (c wire.Command) {
-	m := &wire.Extras{Call: 1, By: "ops", Reason: "stuck"}
+	m := &wire.Extras{CallID: 1, By: "ops", Reason: "stuck"}
 	c.Extras = m
 	switch w[0] {
 	case "start":
@@ -311,14 +311,14 @@ func (s *story) moreCommand(w []string) (c wire.Command) {
 		}
 		return c
 	case "host", "numbered": // a key, and a number in a group that is not the first
-		c := wire.Command{Op: map[string]wire.Op{"host": wire.OpenService, "numbered": wire.OpenServiceNumbered}[w[0]], TTL: s.millis(w[2]), Owner: "owner", Extras: &wire.Extras{Call: 1}}
+		c := wire.Command{Op: map[string]wire.Op{"host": wire.OpenServiceSession, "numbered": wire.OpenNumberedServiceSession}[w[0]], TTL: s.millis(w[2]), Owner: "owner", Extras: &wire.Extras{CallID: 1}}
 		c.Extras.Key[15] = byte(s.number(w[1]))
 		if len(w) > 3 {
 			c.Replica = s.number(w[3])
 		}
 		return c
 	case "for": // SESSION-ID take|release|... NAME [hold=N] [token=N] [try] and what a take has
-		c := wire.Command{Op: wire.ForServiceSession, Mode: uint8(queue.Exclusive), Wait: true, MaxWaiters: 100, Extras: &wire.Extras{Call: 1, Target: s.session(w[1])}}
+		c := wire.Command{Op: wire.ForServiceSession, Mode: uint8(queue.Exclusive), Wait: true, MaxWaiters: 100, Extras: &wire.Extras{CallID: 1, Target: s.session(w[1])}}
 		c.Extras.Kind = uint8(map[string]wire.Op{"take": wire.AcquireWithOptions, "release": wire.Release, "cancel": wire.Cancel, "renew": wire.Renew, "close": wire.Close, "rejoin": wire.Rejoin}[w[2]])
 		if len(w) > 3 {
 			c.Name = w[3]
@@ -350,7 +350,7 @@ func (s *story) moreCommand(w []string) (c wire.Command) {
 	for _, option := range w[2:] {
 		switch key, value, _ := strings.Cut(option, "="); key {
 		case "call":
-			m.Call = s.number(value)
+			m.CallID = s.number(value)
 		case "value":
 			m.Value = value
 		case "token":
@@ -364,8 +364,8 @@ func (s *story) moreCommand(w []string) (c wire.Command) {
 
 // part reads a part of a backup.
 func (s *story) part(w []string) *wire.RestorePart {
-	p := &wire.RestorePart{Origin: wire.Origin{Sum: strings.Repeat(w[1], 64)}}
-	p.Done, p.Total = s.pair(w[2], "/")
+	p := &wire.RestorePart{Origin: wire.Origin{Checksum: strings.Repeat(w[1], 64)}}
+	p.PartsDone, p.PartsTotal = s.pair(w[2], "/")
 	for _, option := range w[3:] {
 		key, value, _ := strings.Cut(option, "=")
 		name, of, _ := strings.Cut(value, ":")
@@ -373,7 +373,7 @@ func (s *story) part(w []string) *wire.RestorePart {
 		case "token":
 			p.Token = fencing.Token(s.number(value))
 		case "tick":
-			p.Ticks = append(p.Ticks, wire.Tick{Job: name, Tick: int64(s.number(of))})
+			p.Ticks = append(p.Ticks, wire.JobRecord{Job: name, Tick: int64(s.number(of))})
 		case "bar":
 			p.Delays = append(p.Delays, wire.NamedDelay{Name: name, For: time.Duration(s.millis(of)) * time.Millisecond})
 		default:
@@ -405,7 +405,7 @@ func (s *story) options(c *wire.Command, words []string) {
 		case "delay":
 			c.Extras.Delay = s.millis(value)
 		case "waits":
-			c.Extras.MaxWaits = s.number(value)
+			c.Extras.MaxWaitsPerSession = s.number(value)
 		case "value":
 			c.Extras.Value = value
 		case "hold":
@@ -452,10 +452,10 @@ func describeFSM(f *FSM) string {
 	for _, p := range f.diskBindingList() {
 		fmt.Fprintf(&b, "replica %d: storage %x\n", p.Replica, p.DiskID[14:])
 	}
-	if f.restoredBackup.Total > 0 {
-		fmt.Fprintf(&b, "%d of %d parts of %.4s...\n", f.restoredBackup.Done, f.restoredBackup.Total, f.restoredBackup.Sum)
+	if f.restoredBackup.PartsTotal > 0 {
+		fmt.Fprintf(&b, "%d of %d parts of %.4s...\n", f.restoredBackup.PartsDone, f.restoredBackup.PartsTotal, f.restoredBackup.Checksum)
 	}
-	if f.clientAllocator != (wire.Clients{}) {
+	if f.clientAllocator != (wire.ClientCounters{}) {
 		fmt.Fprintf(&b, "clients up to %d, forgotten up to %d\n", f.clientAllocator.Last, f.clientAllocator.HighestRemoved)
 	}
 	for p := range f.registry.Processes() {

@@ -30,7 +30,7 @@ func (f *FSM) openServiceSession(at int64, c *wire.Command) Cause {
 	}
 	if f.registry.Session(id) == nil {
 		f.openSession(id, at, c)
-		if c.Op == wire.OpenServiceNumbered { // the caller chooses its claim numbers, and the window detects their reuse
+		if c.Op == wire.OpenNumberedServiceSession { // the caller chooses its claim numbers, and the window detects their reuse
 			f.serviceState(id).usedNumbers = new(wire.ReplayWindow)
 		}
 	}
@@ -100,14 +100,14 @@ func (f *FSM) legacyAcquire(id sessions.ID, at int64, c *wire.Command) (seq uint
 func toAcquireCommand(c *wire.Command, seq uint64) wire.Command {
 	opts := c.Extras
 	return wire.Command{Op: wire.AcquireWithOptions, RequestSeq: seq, Mode: c.Mode, Wait: c.Wait, MaxWaiters: c.MaxWaiters,
-		Extras: &wire.Extras{Names: []string{c.Name}, MaxWaits: math.MaxUint64, Permits: opts.Permits, Total: opts.Total, Delay: opts.Delay, Value: opts.Value}}
+		Extras: &wire.Extras{Names: []string{c.Name}, MaxWaitsPerSession: math.MaxUint64, Permits: opts.Permits, Total: opts.Total, Delay: opts.Delay, Value: opts.Value}}
 }
 
 // legacyAttachRetry attaches a retried call to the claim of an earlier call, and returns the claim number. From then
 // on, a disconnect of either call does not release the hold.
 func (f *FSM) legacyAttachRetry(claim *queue.Claim, c *wire.Command) (seq uint64, cause Cause) {
 	if claim.Mode != queue.Mode(c.Mode) || uint64(claim.Permits) != c.Extras.Permits {
-		return 0, CauseMode
+		return 0, CauseModeConflict
 	}
 	f.markRepeated(claim, c.Name)
 	f.restartWaitTimeout(claim)

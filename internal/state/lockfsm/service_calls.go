@@ -78,7 +78,7 @@ func (x *serviceCommand) findOrCreateClaim(mayCreate bool) (seq uint64, cause Ca
 	}
 	switch {
 	case claim != nil && (claim.Mode != queue.Mode(x.Mode) || uint64(claim.Permits) != x.Extras.Permits):
-		return 0, CauseMode
+		return 0, CauseModeConflict
 	case claim != nil:
 		if !numbered {
 			f.markRepeated(claim, x.Name) // more than one call has now requested the claim
@@ -95,7 +95,7 @@ func (x *serviceCommand) findOrCreateClaim(mayCreate bool) (seq uint64, cause Ca
 			return 0, cause
 		}
 	}
-	x.restartTimeout(seq, x.proposer, x.Extras.Call)
+	x.restartTimeout(seq, x.proposer, x.Extras.CallID)
 	return seq, noCause
 }
 

@@ -181,7 +181,7 @@ func (v View) TimeoutName(client, seq uint64) string {
 }
 
 // RevokedHolds returns the holds of a lock-service session that were revoked and not yet released.
-func (v View) Lost(id sessions.ID) []wire.LostHold {
+func (v View) RevokedHolds(id sessions.ID) []wire.LostHold {
 	if state := v.f.serviceSessions[id]; state != nil {
 		return state.revokedHolds
 	}

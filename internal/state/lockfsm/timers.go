@@ -112,7 +112,7 @@ func (f *FSM) startLockDelay(c *queue.Claim) {
 }
 
 // SnapshotWithLockDelays returns the snapshot of a state that contains only a lock delay of d on each name.
-func DelayedSnapshot(names []string, d time.Duration) []byte {
+func SnapshotWithLockDelays(names []string, d time.Duration) []byte {
 	f := New(wire.BaseVersion)
 	for _, name := range names {
 		f.restoreDelay(wire.NamedDelay{Name: name, For: d})

@@ -37,7 +37,7 @@ func (v View) Locks() int { return v.f.table.numLocks }
 // RequestsInQueues returns the number of requests, waiting or granted, that live sessions have in lock queues. It
 // bounds how many of them a single log entry can grant or end. It omits uncontended exclusive locks without options,
 // which are stored as compact records instead of queues.
-func (v View) Queued() int { return v.f.table.requestsInQueues }
+func (v View) RequestsInQueues() int { return v.f.table.requestsInQueues }
 
 // Waiting returns the total number of waiters. It takes time linear in the number of sessions.
 func (v View) Waiting() (n int) {
@@ -118,7 +118,7 @@ func (v View) DelayedName(id TimerID) string {
 }
 
 // SnapshotsInProgress returns the number of snapshots that BeginSnapshot started and that are not closed yet.
-func (v View) Captures() int { return len(v.f.table.captures) }
+func (v View) SnapshotsInProgress() int { return len(v.f.table.captures) }
 
 // outcomeUnknown is what Outcome returns if it cannot infer a result. The command should then be repeated.
 const outcomeUnknown = CauseGap
@@ -128,7 +128,7 @@ const outcomeUnknown = CauseGap
 // succeeded or had nothing to do, and Outcome returns noCause.
 func (v View) Outcome(self sessions.ID, c wire.Command) Cause {
 	switch c.Op {
-	case wire.OpenService, wire.OpenServiceNumbered: // open a session of the lock service, the API for programs in other languages
+	case wire.OpenServiceSession, wire.OpenNumberedServiceSession: // open a session of the lock service, the API for programs in other languages
 		if v.f.clientNumbers[c.Extras.Key] == 0 {
 			return CauseUnknownProcess
 		}
@@ -144,7 +144,7 @@ func (v View) Outcome(self sessions.ID, c wire.Command) Cause {
 	case wire.ReserveTokens:
 		return CauseNotFound // counts as failed, because the state does not record which tokens were reserved
 	case wire.ClaimTick: // processes compete for one scheduled run (tick) of a job, which records the winner's call number
-		if j := v.f.jobs[c.Name]; j == nil || j.By != self || j.Call != c.Extras.Call {
+		if j := v.f.jobs[c.Name]; j == nil || j.By != self || j.Call != c.Extras.CallID {
 			return CauseTickTaken // if this call did get the run, the run is skipped, which preserves at-most-once
 		}
 	case wire.Downgrade, wire.Publish:

@@ -18,7 +18,7 @@ func ErrorOf(cause lockfsm.Cause) error {
 		return errs.ErrHeld
 	case lockfsm.CauseQueueFull:
 		return errs.ErrQueueFull
-	case lockfsm.CauseMode, lockfsm.CauseLimitMismatch:
+	case lockfsm.CauseModeConflict, lockfsm.CauseLimitMismatch:
 		return errs.ErrMode
 	case lockfsm.CauseInvalidPermits:
 		return errs.ErrPermits

@@ -117,7 +117,7 @@ func (hl *holderLists) applyEffects(state lockfsm.View, effects []lockfsm.Effect
 		case e.Kind == lockfsm.Resumed:
 			hl.recordResume(state, e.Session)
 		case list == nil:
-		case e.Kind == lockfsm.Granted, e.Kind == lockfsm.Published:
+		case e.Kind == lockfsm.Granted, e.Kind == lockfsm.ValuePublished:
 			kind := holdUpdated
 			if e.Kind == lockfsm.Granted {
 				kind = holdGranted

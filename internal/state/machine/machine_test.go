@@ -64,7 +64,7 @@ func TestRestoreOfANewerLevelHalts(t *testing.T) {
 	newer := bytes.Clone(lockfsmtest.SampleState().View().Bytes())
 	newer[0] = wire.Version + 1
 	of3 := lockfsmtest.SampleState()
-	of3.Apply(wire.AppendEntryAtVersion(3, nil, &wire.Entry{Replica: 1, Epoch: 1}))
+	of3.Apply(wire.AppendEntryWithMinVersion(3, nil, &wire.Entry{Replica: 1, Epoch: 1}))
 	for snapshot, maxLevel := range map[string]byte{string(newer): wire.Version, string(of3.View().Bytes()): 2} {
 		m := New(maxLevel)
 		var effects []lockfsm.Effect
@@ -108,18 +108,18 @@ func TestMachineSnapshot(t *testing.T) {
 	m.Apply([]raft.Entry{{Index: 1, Cmd: wire.AppendEntry(nil, &release)}})
 	require.NoError(t, save(&b, nil))
 	require.Equal(t, want, b.Bytes(), "the state at the mark, and not that of the moment it is written")
-	require.Zero(t, m.fsm.View().Captures())
+	require.Zero(t, m.fsm.View().SnapshotsInProgress())
 
 	require.NotZero(t, m.saved)
 	m.saved = time.Time{}
 
 	require.NoError(t, m.Snapshot()(nil, nil))
-	require.Zero(t, m.fsm.View().Captures(), "what the mark holds is given back")
+	require.Zero(t, m.fsm.View().SnapshotsInProgress(), "what the mark holds is given back")
 
 	stopped := make(chan struct{})
 	close(stopped)
 	require.ErrorIs(t, m.Snapshot()(io.Discard, stopped), raft.ErrSnapshotCanceled)
-	require.Zero(t, m.fsm.View().Captures())
+	require.Zero(t, m.fsm.View().SnapshotsInProgress())
 	require.Zero(t, m.saved, "neither was written")
 	require.NoError(t, m.Restore(7, &b, nil))
 	require.NotZero(t, m.saved)
@@ -128,5 +128,5 @@ func TestMachineSnapshot(t *testing.T) {
 
 	broken := errors.New("no space left on device")
 	require.ErrorIs(t, m.Snapshot()(testenv.BrokenWriter{Err: broken}, nil), broken)
-	require.Zero(t, m.fsm.View().Captures())
+	require.Zero(t, m.fsm.View().SnapshotsInProgress())
 }

@@ -58,7 +58,7 @@ func (p *pool) open() wire.Command {
 func (p *pool) take(session, limit, minHold uint64) wire.Command {
 	p.hold++
 	return wire.Command{Op: wire.AcquireWithOptions, Session: session, RequestSeq: p.hold, Mode: uint8(queue.Counted), Wait: true, MaxWaiters: wire.MaxWaiters,
-		Extras: &wire.Extras{Names: []string{"pool"}, MaxWaits: wire.MaxWaiters, Permits: 1, Total: limit, MinHold: minHold}}
+		Extras: &wire.Extras{Names: []string{"pool"}, MaxWaitsPerSession: wire.MaxWaiters, Permits: 1, Total: limit, MinHold: minHold}}
 }
 
 func about(op wire.Op, session, hold uint64, more wire.Extras) wire.Command {

@@ -21,13 +21,13 @@ func IsServiceSession(id sessions.ID) bool {
 }
 
 // ClientCounters tracks the allocation of client numbers. A number is never reused.
-type Clients struct {
+type ClientCounters struct {
 	Last           uint64 // last number assigned, or 0
 	HighestRemoved uint64 // highest number of any client that was removed from the registry
 }
 
 // Next returns the number of a new client.
-func (c Clients) Next() uint64 { return max(c.Last+1, sessions.FirstClient) }
+func (c ClientCounters) Next() uint64 { return max(c.Last+1, sessions.FirstClient) }
 
 // MaxClientNumber returns the highest client number allowed at a feature level (the format version that the cluster
 // uses). Client numbers start at 2^32. Releases below level 8 end that range at 2^33-1, and treat higher numbers as
@@ -83,11 +83,11 @@ func (w writer) serviceCommand(c *Command) {
 		w.id128(extras.Key)
 		w.uint(c.TTL)
 		w.string(c.Owner)
-		w.uint(extras.Call)
+		w.uint(extras.CallID)
 		return
 	}
 	w.session(extras.Target)
-	w.uint(extras.Call)
+	w.uint(extras.CallID)
 	w.uint(uint64(extras.Kind)) // the wrapped Op
 	w.string(c.Name)
 	w.uint(c.RequestSeq)
@@ -105,10 +105,10 @@ func (r *reader) serviceCommand(c *Command) {
 	c.Extras = extras
 	if c.Op != ForServiceSession {
 		c.Replica, extras.Key, c.TTL = r.uint(), r.nonzeroID128(), r.uint()
-		c.Owner, extras.Call = r.text(MaxOwner, "owner"), r.uint()
+		c.Owner, extras.CallID = r.text(MaxOwner, "owner"), r.uint()
 		return
 	}
-	extras.Target, extras.Call, extras.Kind = r.session(), r.uint(), r.uint8()
+	extras.Target, extras.CallID, extras.Kind = r.session(), r.uint(), r.uint8()
 	c.Name = r.text(MaxName, "name")
 	if r.err == nil && c.Name == "" && Op(extras.Kind) == AcquireWithOptions {
 		r.fail("empty name")

@@ -6,8 +6,8 @@ import "github.com/quorumlock/quorumlock/sessions"
 // one replica grants from memory instead of through the Raft log. To use those locks, a replica's process connects to
 // the granting replica as a client.
 type ClientBinding struct {
-	Client uint64      // client number
-	Parent sessions.ID // the process that the client runs in: its replica ID and epoch (run number); Seq is unused
+	Client      uint64      // client number
+	HostProcess sessions.ID // the process that the client runs in: its replica ID and epoch (run number); Seq is unused
 }
 
 // clientBindingFields counts the client number and the three parts of a sessions.ID.
@@ -16,13 +16,13 @@ const clientBindingFields = 4
 func (w writer) clientBindings(all []ClientBinding) {
 	writeList(w, all, clientBindingFields, func(b ClientBinding) {
 		w.uint(b.Client)
-		w.session(b.Parent)
+		w.session(b.HostProcess)
 	})
 }
 
 func (r *reader) clientBindings() []ClientBinding {
 	return readList(r, maxListLen, clientBindingFields, "binding", func(prev *ClientBinding) ClientBinding {
-		b := ClientBinding{Client: r.uint(), Parent: r.session()}
+		b := ClientBinding{Client: r.uint(), HostProcess: r.session()}
 		if prev != nil && b.Client <= prev.Client {
 			r.fail("binding of client %d out of order", b.Client)
 		}

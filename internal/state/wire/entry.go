@@ -50,8 +50,8 @@ const (
 	Renew  Op = 25 // renews a client's lease; a replica forwards it
 
 	// Since version 7.
-	OpenService       Op = 26 // opens a session of the lock service, which serves clients in other languages
-	ForServiceSession Op = 27 // runs an operation that a replica proposes for a lock-service session
+	OpenServiceSession Op = 26 // opens a session of the lock service, which serves clients in other languages
+	ForServiceSession  Op = 27 // runs an operation that a replica proposes for a lock-service session
 
 	// Since version 8.
 	Resume        Op = 28 // starts a new incarnation of a client, which keeps its sessions
@@ -61,9 +61,9 @@ const (
 	AdvanceTokens Op = 30 // raises the token counter to at least the given value
 
 	// Since version 10.
-	SetClusterID        Op = 31 // sets the cluster identity if it is unset
-	OpenServiceNumbered Op = 32 // opens a lock-service session whose caller chooses the request numbers, so that retries are recognized
-	BindClient          Op = 33 // records which replica's process the proposer runs in; replicas use the fast tier as clients
+	SetClusterID               Op = 31 // sets the cluster identity if it is unset
+	OpenNumberedServiceSession Op = 32 // opens a lock-service session whose caller chooses the request numbers, so that retries are recognized
+	BindClient                 Op = 33 // records which replica's process the proposer runs in; replicas use the fast tier as clients
 
 	lastOp = BindClient
 )
@@ -101,12 +101,12 @@ const LevelForAdvanceTokens = 9
 func (op Op) String() string {
 	names := [...]string{Boot: "boot", Open: "open", Close: "close", Acquire: "acquire",
 		Release: "release", Cancel: "cancel", Expire: "expire", AcquireWithOptions: "acquire with options", ConfirmGrant: "confirm grant",
-		Downgrade: "downgrade", Resize: "resize", Revoke: "revoke", Evict: "evict", RequestYield: "ask", FireTimer: "fire timer",
+		Downgrade: "downgrade", Resize: "resize", Revoke: "revoke", Evict: "evict", RequestYield: "request yield", FireTimer: "fire timer",
 		Publish: "publish", HandOver: "hand over", ClaimTick: "claim tick", ForgetJob: "forget job", Restore: "restore", BindDisk: "bind disk",
 		AcquireCached: "acquire cached", WriteBack: "write back", Enroll: "enroll", Renew: "renew",
-		OpenService: "open service session", ForServiceSession: "service session operation", Resume: "resume",
+		OpenServiceSession: "open service session", ForServiceSession: "service session operation", Resume: "resume",
 		ReserveTokens: "reserve tokens", AdvanceTokens: "advance tokens",
-		SetClusterID: "set cluster ID", OpenServiceNumbered: "open numbered service session", BindClient: "bind client"}
+		SetClusterID: "set cluster ID", OpenNumberedServiceSession: "open numbered service session", BindClient: "bind client"}
 	if int(op) < len(names) && names[op] != "" {
 		return names[op]
 	}
@@ -147,25 +147,25 @@ type Command struct {
 // Extras holds the fields of the operations added since version 2. It is a separate struct to keep the common commands
 // small.
 type Extras struct {
-	Names    []string         // AcquireWithOptions: in strictly ascending order
-	Permits  uint64           // AcquireWithOptions: permits requested
-	Total    uint64           // AcquireWithOptions, Resize: total permits of the lock; ReserveTokens: number of tokens
-	MaxWaits uint64           // AcquireWithOptions: maximum number of names that the session may wait for at once
-	MaxHold  uint64           // AcquireWithOptions: milliseconds
-	MinHold  uint64           // AcquireWithOptions: milliseconds
-	Delay    uint64           // AcquireWithOptions: lock delay (how long grants are blocked after the hold is lost) in milliseconds
-	Value    string           // AcquireWithOptions, Publish
-	Call     uint64           // operations with a response: correlates the response with its call
-	Token    fencing.Token    // Revoke, WriteBack: token of the hold; AdvanceTokens: lower bound of the counter
-	Target   sessions.ID      // Evict, ForServiceSession, FireTimer: the session; HandOver: the recipient; BindClient: the replica's process
-	Tick     int64            // ClaimTick
-	Kind     uint8            // FireTimer: kind of timer; ForServiceSession: the operation
-	By       string           // Revoke, Evict, RequestYield: the operator
-	Reason   string           // Revoke, Evict, RequestYield: the operator's reason
-	Part     *RestorePart     // since version 3: Restore
-	Key      [16]byte         // since version 4: BindDisk: disk ID; Enroll, OpenServiceSession: random key that identifies the client
-	Idle     bool             // since version 5: WriteBack: the cached lock is not in use
-	Identity *ClusterIdentity // since version 10: SetClusterID
+	Names              []string         // AcquireWithOptions: in strictly ascending order
+	Permits            uint64           // AcquireWithOptions: permits requested
+	Total              uint64           // AcquireWithOptions, Resize: total permits of the lock; ReserveTokens: number of tokens
+	MaxWaitsPerSession uint64           // AcquireWithOptions: maximum number of names that the session may wait for at once
+	MaxHold            uint64           // AcquireWithOptions: milliseconds
+	MinHold            uint64           // AcquireWithOptions: milliseconds
+	Delay              uint64           // AcquireWithOptions: lock delay (how long grants are blocked after the hold is lost) in milliseconds
+	Value              string           // AcquireWithOptions, Publish
+	CallID             uint64           // operations with a response: correlates the response with its call
+	Token              fencing.Token    // Revoke, WriteBack: token of the hold; AdvanceTokens: lower bound of the counter
+	Target             sessions.ID      // Evict, ForServiceSession, FireTimer: the session; HandOver: the recipient; BindClient: the replica's process
+	Tick               int64            // ClaimTick
+	Kind               uint8            // FireTimer: kind of timer; ForServiceSession: the operation
+	By                 string           // Revoke, Evict, RequestYield: the operator
+	Reason             string           // Revoke, Evict, RequestYield: the operator's reason
+	Part               *RestorePart     // since version 3: Restore
+	Key                [16]byte         // since version 4: BindDisk: disk ID; Enroll, OpenServiceSession: random key that identifies the client
+	Idle               bool             // since version 5: WriteBack: the cached lock is not in use
+	Identity           *ClusterIdentity // since version 10: SetClusterID
 }
 
 // arity returns the length of the msgpack array that encodes op, including the operation code.
@@ -191,7 +191,7 @@ func arity(op Op) int {
 		return 5
 	case Revoke, FireTimer, Publish, WriteBack:
 		return 6
-	case Evict, Restore, OpenService, OpenServiceNumbered:
+	case Evict, Restore, OpenServiceSession, OpenNumberedServiceSession:
 		return 7
 	case HandOver:
 		return 8
@@ -210,11 +210,11 @@ const (
 
 // AppendEntry appends the encoding of e to b, in the lowest version that can represent e. The caller must have checked
 // that names and owners are within their limits.
-func AppendEntry(b []byte, e *Entry) []byte { return AppendEntryAtVersion(AnyVersion, b, e) }
+func AppendEntry(b []byte, e *Entry) []byte { return AppendEntryWithMinVersion(OldestVersion, b, e) }
 
 // AppendEntryWithMinVersion is like AppendEntry but uses at least the given version. A replica that does not support
 // that version halts at the entry, whatever it contains.
-func AppendEntryAtVersion(version byte, b []byte, e *Entry) []byte {
+func AppendEntryWithMinVersion(version byte, b []byte, e *Entry) []byte {
 	size := 64 // estimate that covers most entries
 	for i := range e.Commands {
 		c := &e.Commands[i]
@@ -270,7 +270,7 @@ func (w writer) command(c *Command) {
 		w.uint(c.Replica)
 		w.uint(c.Epoch)
 		w.uint(c.Renewal)
-	case OpenService, OpenServiceNumbered, ForServiceSession:
+	case OpenServiceSession, OpenNumberedServiceSession, ForServiceSession:
 		w.serviceCommand(c)
 	default:
 		w.extendedCommand(c)
@@ -363,7 +363,7 @@ func (r *reader) command(c *Command, version byte) {
 		c.TTL = r.uint()
 	case Renew, Resume:
 		c.Replica, c.Epoch, c.Renewal, c.Extras = r.uint(), r.uint(), r.uint(), new(Extras)
-	case OpenService, OpenServiceNumbered, ForServiceSession:
+	case OpenServiceSession, OpenNumberedServiceSession, ForServiceSession:
 		r.serviceCommand(c)
 	default:
 		r.extendedCommand(c)

@@ -49,19 +49,19 @@ func entryV2() *Entry {
 	return &Entry{Replica: 4, Epoch: 70_001, Renewal: 130, Batch: 5_000_000_001, At: 1_767_225_600_124,
 		Commands: []Command{
 			{Op: AcquireWithOptions, Session: 11, RequestSeq: 51, Mode: 3, Wait: true, MaxWaiters: 100_001, Extras: &Extras{
-				Names: []string{"Größe/€", "account/17", "account/4"}, MaxWaits: 2_001, Permits: 5, Total: 64_001,
+				Names: []string{"Größe/€", "account/17", "account/4"}, MaxWaitsPerSession: 2_001, Permits: 5, Total: 64_001,
 				MaxHold: 60_001, MinHold: 5_001, Delay: 15_001, Value: "leader at 10.0.0.11:7000"}},
 			{Op: ConfirmGrant, Session: 12, RequestSeq: 52, NameHash: 4_000_000_012, Extras: &Extras{}},
-			{Op: Downgrade, Session: 13, RequestSeq: 53, NameHash: 4_000_000_013, Extras: &Extras{Call: 61}},
-			{Op: Resize, Name: "pool/14", Extras: &Extras{Total: 24, Call: 62}},
-			{Op: Revoke, Name: "report/15", Extras: &Extras{Token: 9_000_000_015, Call: 63, By: "anna", Reason: "it hangs"}},
-			{Op: Evict, Extras: &Extras{Target: sessions.ID{Replica: 6, Epoch: 300, Seq: 76}, Call: 64, By: "berta", Reason: "its host burns"}},
-			{Op: RequestYield, Name: "nightly/17", Extras: &Extras{Call: 65, By: "carla", Reason: "urgent"}},
+			{Op: Downgrade, Session: 13, RequestSeq: 53, NameHash: 4_000_000_013, Extras: &Extras{CallID: 61}},
+			{Op: Resize, Name: "pool/14", Extras: &Extras{Total: 24, CallID: 62}},
+			{Op: Revoke, Name: "report/15", Extras: &Extras{Token: 9_000_000_015, CallID: 63, By: "anna", Reason: "it hangs"}},
+			{Op: Evict, Extras: &Extras{Target: sessions.ID{Replica: 6, Epoch: 300, Seq: 76}, CallID: 64, By: "berta", Reason: "its host burns"}},
+			{Op: RequestYield, Name: "nightly/17", Extras: &Extras{CallID: 65, By: "carla", Reason: "urgent"}},
 			{Op: FireTimer, RequestSeq: 58, Extras: &Extras{Target: sessions.ID{Replica: 8, Epoch: 400, Seq: 78}, Kind: 2}},
-			{Op: Publish, Session: 21, RequestSeq: 59, NameHash: 4_000_000_016, Extras: &Extras{Call: 66, Value: "größer als €"}},
-			{Op: HandOver, Session: 22, RequestSeq: 60, NameHash: 4_000_000_017, Extras: &Extras{Call: 67, Target: sessions.ID{Replica: 9, Epoch: 500, Seq: 79}}},
-			{Op: ClaimTick, Name: "backup/18", Extras: &Extras{Tick: -1_767_225_600, Call: 68}},
-			{Op: ForgetJob, Name: "rotate/19", Extras: &Extras{Call: 69}},
+			{Op: Publish, Session: 21, RequestSeq: 59, NameHash: 4_000_000_016, Extras: &Extras{CallID: 66, Value: "größer als €"}},
+			{Op: HandOver, Session: 22, RequestSeq: 60, NameHash: 4_000_000_017, Extras: &Extras{CallID: 67, Target: sessions.ID{Replica: 9, Epoch: 500, Seq: 79}}},
+			{Op: ClaimTick, Name: "backup/18", Extras: &Extras{Tick: -1_767_225_600, CallID: 68}},
+			{Op: ForgetJob, Name: "rotate/19", Extras: &Extras{CallID: 69}},
 		}}
 }
 
@@ -70,9 +70,9 @@ func entryV3() *Entry {
 	return &Entry{Replica: 5, Epoch: 70_002, Renewal: 131, Batch: 5_000_000_002, At: 1_767_225_600_125,
 		Commands: []Command{
 			{Op: Restore, Extras: &Extras{Part: &RestorePart{
-				Origin: Origin{Sum: strings.Repeat("7e", 32), Done: 71, Total: 91},
+				Origin: Origin{Checksum: strings.Repeat("7e", 32), PartsDone: 71, PartsTotal: 91},
 				Token:  9_000_000_020,
-				Ticks:  []Tick{{"nightly/€", -1_767_225_601, 1_767_225_600_126}, {"rotate", 1_767_225_602, 1_767_225_600_127}},
+				Ticks:  []JobRecord{{"nightly/€", -1_767_225_601, 1_767_225_600_126}, {"rotate", 1_767_225_602, 1_767_225_600_127}},
 				Delays: []NamedDelay{{"account/21", 15_002 * time.Millisecond}, {"account/22", MaxDuration}},
 			}}},
 		}}
@@ -89,7 +89,7 @@ func entryV5() *Entry {
 	return &Entry{Replica: 7, Epoch: 70_004, Renewal: 133, Batch: 5_000_000_003, At: 1_767_225_600_127,
 		Commands: []Command{
 			{Op: AcquireCached, Session: 23, RequestSeq: 81, Mode: 1, MaxWaiters: 100_002, Extras: &Extras{
-				Names: []string{"account/23"}, MaxWaits: 2_002, Delay: 15_003, Value: "at home in zone €"}},
+				Names: []string{"account/23"}, MaxWaitsPerSession: 2_002, Delay: 15_003, Value: "at home in zone €"}},
 			{Op: WriteBack, Session: 24, RequestSeq: 82, NameHash: 4_000_000_018, Extras: &Extras{Token: 9_000_000_021, Idle: true}},
 			{Op: WriteBack, Session: 25, RequestSeq: 83, NameHash: 4_000_000_019, Extras: &Extras{Token: 9_000_000_022}},
 		}}
@@ -108,9 +108,9 @@ func entryV6() *Entry {
 func entryV7() *Entry {
 	return &Entry{Replica: 9, Epoch: 70_006, Renewal: 136, Batch: 5_000_000_004, At: 1_767_225_600_129,
 		Commands: []Command{
-			{Op: OpenService, Replica: sessions.FirstClient + 9, TTL: 10_002, Owner: "worker.py", Extras: &Extras{Key: aStorage(), Call: 70}},
+			{Op: OpenServiceSession, Replica: sessions.FirstClient + 9, TTL: 10_002, Owner: "worker.py", Extras: &Extras{Key: aStorage(), CallID: 70}},
 			{Op: ForServiceSession, Name: "invoice/€", RequestSeq: 84, Mode: 3, Wait: true, MaxWaiters: 100_003, Extras: &Extras{
-				Target: sessions.ID{Replica: sessions.FirstClient + 10, Epoch: ServiceClientEpoch, Seq: 1}, Call: 71, Kind: uint8(AcquireWithOptions),
+				Target: sessions.ID{Replica: sessions.FirstClient + 10, Epoch: ServiceClientEpoch, Seq: 1}, CallID: 71, Kind: uint8(AcquireWithOptions),
 				Permits: 6, Total: 25, Delay: 15_004, Value: "in Python"}},
 		}}
 }
@@ -120,13 +120,13 @@ func entryV8() *Entry {
 	return &Entry{Replica: 10, Epoch: 70_007, Renewal: 137, Batch: 5_000_000_005, At: 1_767_225_600_130,
 		Commands: []Command{
 			{Op: Resume, Replica: sessions.FirstClient + 11, Epoch: 3, Renewal: 2_000_000_000_001, Extras: &Extras{}},
-			{Op: ReserveTokens, Extras: &Extras{Total: 65_001, Call: 72}}}}
+			{Op: ReserveTokens, Extras: &Extras{Total: 65_001, CallID: 72}}}}
 }
 
 // entryV9 is an entry with each operation of version 9 in it.
 func entryV9() *Entry {
 	return &Entry{Replica: 11, Epoch: 70_008, Renewal: 138, Batch: 5_000_000_006, At: 1_767_225_600_131,
-		Commands: []Command{{Op: AdvanceTokens, Extras: &Extras{Token: 1_767_225_600_131_001, Call: 73}}}}
+		Commands: []Command{{Op: AdvanceTokens, Extras: &Extras{Token: 1_767_225_600_131_001, CallID: 73}}}}
 }
 
 // entryV10 is an entry with each operation of version 10 in it.
@@ -134,7 +134,7 @@ func entryV10() *Entry {
 	return &Entry{Replica: 12, Epoch: 70_009, Renewal: 139, Batch: 5_000_000_007, At: 1_767_225_600_132,
 		Commands: []Command{
 			{Op: SetClusterID, Extras: &Extras{Identity: anIdentity()}},
-			{Op: OpenServiceNumbered, Replica: sessions.FirstClient + 12, TTL: 10_001, Owner: "worker.py", Extras: &Extras{Key: aStorage(), Call: 74}},
+			{Op: OpenNumberedServiceSession, Replica: sessions.FirstClient + 12, TTL: 10_001, Owner: "worker.py", Extras: &Extras{Key: aStorage(), CallID: 74}},
 			{Op: BindClient, Extras: &Extras{Target: sessions.ID{Replica: 3, Epoch: 70_010}}}}}
 }
 
@@ -253,33 +253,33 @@ var fieldsOf = map[Op]string{
 	Release:            "Session RequestSeq NameHash",
 	Cancel:             "Session RequestSeq NameHash",
 	Expire:             "Replica Epoch Renewal TTL",
-	AcquireWithOptions: "Session RequestSeq Names Mode Wait MaxWaiters MaxWaits Permits Total MaxHold MinHold Delay Value",
-	AcquireCached:      "Session RequestSeq Names Mode Wait MaxWaiters MaxWaits Permits Total MaxHold MinHold Delay Value",
+	AcquireWithOptions: "Session RequestSeq Names Mode Wait MaxWaiters MaxWaitsPerSession Permits Total MaxHold MinHold Delay Value",
+	AcquireCached:      "Session RequestSeq Names Mode Wait MaxWaiters MaxWaitsPerSession Permits Total MaxHold MinHold Delay Value",
 	WriteBack:          "Session RequestSeq NameHash Token Idle",
 	ConfirmGrant:       "Session RequestSeq NameHash",
-	Downgrade:          "Session RequestSeq NameHash Call",
-	Resize:             "Name Total Call",
-	Revoke:             "Name Token Call By Reason",
-	Evict:              "Target Call By Reason",
-	RequestYield:       "Name Call By Reason",
+	Downgrade:          "Session RequestSeq NameHash CallID",
+	Resize:             "Name Total CallID",
+	Revoke:             "Name Token CallID By Reason",
+	Evict:              "Target CallID By Reason",
+	RequestYield:       "Name CallID By Reason",
 	FireTimer:          "Target RequestSeq Kind",
-	Publish:            "Session RequestSeq NameHash Call Value",
-	HandOver:           "Session RequestSeq NameHash Call Target",
-	ClaimTick:          "Name Tick Call",
-	ForgetJob:          "Name Call",
+	Publish:            "Session RequestSeq NameHash CallID Value",
+	HandOver:           "Session RequestSeq NameHash CallID Target",
+	ClaimTick:          "Name Tick CallID",
+	ForgetJob:          "Name CallID",
 	Restore:            "Part",
 	BindDisk:           "Replica Key",
 	Enroll:             "Replica Key TTL",
 	Renew:              "Replica Epoch Renewal",
 	Resume:             "Replica Epoch Renewal",
-	OpenService:        "Replica Key TTL Owner Call",
-	ForServiceSession:  "Target Call Kind Name RequestSeq Mode Wait MaxWaiters Permits Total Delay Value",
-	ReserveTokens:      "Total Call",
-	AdvanceTokens:      "Token Call",
+	OpenServiceSession: "Replica Key TTL Owner CallID",
+	ForServiceSession:  "Target CallID Kind Name RequestSeq Mode Wait MaxWaiters Permits Total Delay Value",
+	ReserveTokens:      "Total CallID",
+	AdvanceTokens:      "Token CallID",
 
-	SetClusterID:        "Identity",
-	OpenServiceNumbered: "Replica Key TTL Owner Call",
-	BindClient:          "Target",
+	SetClusterID:               "Identity",
+	OpenNumberedServiceSession: "Replica Key TTL Owner CallID",
+	BindClient:                 "Target",
 }
 
 // A command with every field filled comes back with those that its operation has,
@@ -287,11 +287,11 @@ var fieldsOf = map[Op]string{
 func TestFieldsOfEachOp(t *testing.T) {
 	full := Command{Mode: 201, Wait: true, NameHash: 1_000_001, Session: 1_000_002, RequestSeq: 1_000_003, Name: "name",
 		MaxWaiters: 1_000_004, TTL: 1_000_005, Owner: "owner", Replica: 1_000_006, Epoch: 1_000_007, Renewal: 1_000_008}
-	more := Extras{Names: []string{"a", "b"}, Permits: 1_000_009, Total: 1_000_010, MaxWaits: 1_000_011,
-		MaxHold: 1_000_012, MinHold: 1_000_013, Delay: 1_000_014, Call: 1_000_015, Token: 1_000_016,
+	more := Extras{Names: []string{"a", "b"}, Permits: 1_000_009, Total: 1_000_010, MaxWaitsPerSession: 1_000_011,
+		MaxHold: 1_000_012, MinHold: 1_000_013, Delay: 1_000_014, CallID: 1_000_015, Token: 1_000_016,
 		Target: sessions.ID{Replica: 1_000_017, Epoch: 1_000_018, Seq: 1_000_019}, Kind: 202, By: "by", Reason: "reason",
 		Value: "value", Tick: -1_000_020, Key: aStorage(), Idle: true, Identity: anIdentity(),
-		Part: &RestorePart{Origin: anOrigin(), Token: 1_000_021, Ticks: []Tick{{"job", 1, 2}}, Delays: []NamedDelay{{"name", time.Second}}}}
+		Part: &RestorePart{Origin: anOrigin(), Token: 1_000_021, Ticks: []JobRecord{{"job", 1, 2}}, Delays: []NamedDelay{{"name", time.Second}}}}
 	// pick copies the fields of these names.
 	pick := func(to, from reflect.Value, names []string) (n int) {
 		for i := range to.NumField() {
@@ -410,17 +410,17 @@ func TestEntryAtItsLimits(t *testing.T) {
 		Command{Op: Open, TTL: math.MaxUint64, Owner: strings.Repeat("o", MaxOwner)},
 		Command{Op: Acquire, Name: strings.Repeat("€", MaxName/3), Mode: math.MaxUint8, MaxWaiters: math.MaxUint64},
 		Command{Op: AcquireWithOptions, Session: most, RequestSeq: most, Mode: math.MaxUint8, MaxWaiters: most, Extras: &Extras{Names: names,
-			MaxWaits: most, Permits: most, Total: most, MaxHold: most, MinHold: most, Delay: most, Value: value}},
-		Command{Op: Downgrade, Session: most, RequestSeq: most, NameHash: math.MaxUint32, Extras: &Extras{Call: most}},
-		Command{Op: Resize, Name: names[0], Extras: &Extras{Total: most, Call: most}},
-		Command{Op: Revoke, Name: names[1], Extras: &Extras{Token: most, Call: most, By: by, Reason: reason}},
+			MaxWaitsPerSession: most, Permits: most, Total: most, MaxHold: most, MinHold: most, Delay: most, Value: value}},
+		Command{Op: Downgrade, Session: most, RequestSeq: most, NameHash: math.MaxUint32, Extras: &Extras{CallID: most}},
+		Command{Op: Resize, Name: names[0], Extras: &Extras{Total: most, CallID: most}},
+		Command{Op: Revoke, Name: names[1], Extras: &Extras{Token: most, CallID: most, By: by, Reason: reason}},
 		Command{Op: Evict, Extras: &Extras{Target: sessions.ID{Replica: most, Epoch: most, Seq: most}, By: by, Reason: reason}},
 		Command{Op: FireTimer, RequestSeq: most, Extras: &Extras{Target: sessions.ID{Replica: most, Epoch: most, Seq: most}, Kind: math.MaxUint8}},
-		Command{Op: Publish, Session: most, RequestSeq: most, NameHash: math.MaxUint32, Extras: &Extras{Call: most, Value: value}},
-		Command{Op: HandOver, Session: most, RequestSeq: most, NameHash: math.MaxUint32, Extras: &Extras{Call: most, Target: sessions.ID{Replica: most, Epoch: most, Seq: most}}},
-		Command{Op: ClaimTick, Name: names[2], Extras: &Extras{Tick: math.MinInt64, Call: most}},
+		Command{Op: Publish, Session: most, RequestSeq: most, NameHash: math.MaxUint32, Extras: &Extras{CallID: most, Value: value}},
+		Command{Op: HandOver, Session: most, RequestSeq: most, NameHash: math.MaxUint32, Extras: &Extras{CallID: most, Target: sessions.ID{Replica: most, Epoch: most, Seq: most}}},
+		Command{Op: ClaimTick, Name: names[2], Extras: &Extras{Tick: math.MinInt64, CallID: most}},
 		Command{Op: ClaimTick, Name: names[3], Extras: &Extras{Tick: math.MaxInt64}},
-		Command{Op: ForgetJob, Name: names[4], Extras: &Extras{Call: most}})
+		Command{Op: ForgetJob, Name: names[4], Extras: &Extras{CallID: most}})
 	require.Len(t, e.Commands, MaxCommands)
 	require.Equal(t, e, decoded(t, AppendEntry(nil, e)))
 
@@ -759,16 +759,16 @@ func randomEntry(rnd *rand.Rand) *Entry {
 func randomMore(rnd *rand.Rand, c *Command, number func() uint64, text func(least, most int) string) {
 	m := c.Extras
 	who := func() sessions.ID { return sessions.ID{Replica: number(), Epoch: number(), Seq: number()} }
-	because := func() { m.Call, m.By, m.Reason = number(), text(0, MaxOwner), text(0, MaxReason) }
+	because := func() { m.CallID, m.By, m.Reason = number(), text(0, MaxOwner), text(0, MaxReason) }
 	switch c.Op {
 	case SetClusterID:
 		m.Identity = &ClusterIdentity{ID: [16]byte{7: byte(number())}, Parent: [16]byte{8: byte(number())}}
 	case BindClient:
 		m.Target = who()
 	case AdvanceTokens:
-		m.Token, m.Call = fencing.Token(number()), number()
+		m.Token, m.CallID = fencing.Token(number()), number()
 	case ReserveTokens:
-		m.Total, m.Call = number(), number()
+		m.Total, m.CallID = number(), number()
 	case WriteBack:
 		c.Session, c.RequestSeq, c.NameHash = number(), number(), rnd.Uint32()
 		m.Token, m.Idle = fencing.Token(number()), rnd.IntN(2) == 0
@@ -780,16 +780,16 @@ func randomMore(rnd *rand.Rand, c *Command, number func() uint64, text func(leas
 		}
 		slices.Sort(m.Names)
 		m.Names = slices.Compact(m.Names)
-		m.MaxWaits, m.Permits, m.Total = number(), number(), number()
+		m.MaxWaitsPerSession, m.Permits, m.Total = number(), number(), number()
 		m.MaxHold, m.MinHold, m.Delay = number(), number(), number()
 		m.Value = text(0, rnd.IntN(2)*MaxValue)
 	case ConfirmGrant:
 		c.Session, c.RequestSeq, c.NameHash = number(), number(), rnd.Uint32()
 	case Downgrade:
 		c.Session, c.RequestSeq, c.NameHash = number(), number(), rnd.Uint32()
-		m.Call = number()
+		m.CallID = number()
 	case Resize:
-		c.Name, m.Total, m.Call = text(1, MaxName), number(), number()
+		c.Name, m.Total, m.CallID = text(1, MaxName), number(), number()
 	case Revoke:
 		c.Name, m.Token = text(1, MaxName), fencing.Token(number())
 		because()
@@ -803,14 +803,14 @@ func randomMore(rnd *rand.Rand, c *Command, number func() uint64, text func(leas
 		m.Target, c.RequestSeq, m.Kind = who(), number(), uint8(rnd.IntN(256))
 	case Publish:
 		c.Session, c.RequestSeq, c.NameHash = number(), number(), rnd.Uint32()
-		m.Call, m.Value = number(), text(0, rnd.IntN(2)*MaxValue)
+		m.CallID, m.Value = number(), text(0, rnd.IntN(2)*MaxValue)
 	case HandOver:
 		c.Session, c.RequestSeq, c.NameHash = number(), number(), rnd.Uint32()
-		m.Call, m.Target = number(), who()
+		m.CallID, m.Target = number(), who()
 	case ClaimTick:
-		c.Name, m.Tick, m.Call = text(1, MaxName), int64(number())*int64(1-2*rnd.IntN(2)), number()
+		c.Name, m.Tick, m.CallID = text(1, MaxName), int64(number())*int64(1-2*rnd.IntN(2)), number()
 	case ForgetJob:
-		c.Name, m.Call = text(1, MaxName), number()
+		c.Name, m.CallID = text(1, MaxName), number()
 	case BindDisk:
 		c.Replica, m.Key = 1+number()>>1, aStorage()
 		m.Key[rnd.IntN(16)] = byte(rnd.Uint32())
@@ -818,16 +818,16 @@ func randomMore(rnd *rand.Rand, c *Command, number func() uint64, text func(leas
 		c.Replica, m.Key, c.TTL = number(), aStorage(), number()
 	case Renew, Resume:
 		c.Replica, c.Epoch, c.Renewal = number(), number(), number()
-	case OpenService, OpenServiceNumbered:
-		c.Replica, m.Key, c.TTL, c.Owner, m.Call = number(), aStorage(), number(), text(0, MaxOwner), number()
+	case OpenServiceSession, OpenNumberedServiceSession:
+		c.Replica, m.Key, c.TTL, c.Owner, m.CallID = number(), aStorage(), number(), text(0, MaxOwner), number()
 	case ForServiceSession:
-		m.Target, m.Call, m.Kind, c.Name = who(), number(), uint8(rnd.IntN(256)), text(1, MaxName)
+		m.Target, m.CallID, m.Kind, c.Name = who(), number(), uint8(rnd.IntN(256)), text(1, MaxName)
 		c.RequestSeq, c.Mode, c.Wait, c.MaxWaiters = number(), uint8(rnd.IntN(256)), rnd.IntN(2) == 0, number()
 		m.Permits, m.Total, m.Delay, m.Value = number(), number(), number(), text(0, rnd.IntN(2)*MaxValue)
 	case Restore:
 		m.Part = &RestorePart{Origin: anOrigin(), Token: fencing.Token(number())}
 		for range rnd.IntN(5) {
-			m.Part.Ticks = append(m.Part.Ticks, Tick{text(1, MaxName), int64(number()), -int64(number())})
+			m.Part.Ticks = append(m.Part.Ticks, JobRecord{text(1, MaxName), int64(number()), -int64(number())})
 			m.Part.Delays = append(m.Part.Delays, NamedDelay{text(1, MaxName), time.Duration(rnd.IntN(1<<30)) * time.Millisecond})
 		}
 	}
@@ -945,12 +945,12 @@ func TestEntryOfAHigherVersion(t *testing.T) {
 	for _, e := range append(entries(), &Entry{Replica: 1, Epoch: 1}) {
 		lowest := AppendEntry(nil, e)
 		for v := byte(1); v <= Version; v++ {
-			b := AppendEntryAtVersion(v, nil, e)
+			b := AppendEntryWithMinVersion(v, nil, e)
 			require.Equal(t, max(v, VersionOf(lowest)), VersionOf(b))
 			require.Equal(t, lowest[1:], b[1:])
 			require.Equal(t, e, decoded(t, b))
 		}
-		err := DecodeEntry(AppendEntryAtVersion(Version+1, nil, e), new(Entry))
+		err := DecodeEntry(AppendEntryWithMinVersion(Version+1, nil, e), new(Entry))
 		require.ErrorIs(t, err, ErrVersion)
 		var newer *VersionError
 		require.ErrorAs(t, err, &newer)
@@ -959,14 +959,14 @@ func TestEntryOfAHigherVersion(t *testing.T) {
 }
 
 func TestMalformedParts(t *testing.T) {
-	sum := anOrigin().Sum
+	sum := anOrigin().Checksum
 	for why, p := range map[string]RestorePart{
 		"":                 {Origin: anOrigin()},
-		"origin":           {Origin: Origin{Sum: sum[:63], Total: 1}},
-		"sum: length 65":   {Origin: Origin{Sum: sum + "0", Total: 1}},
-		"0 of 0":           {Origin: Origin{Sum: sum}},
-		"2 of 1":           {Origin: Origin{Sum: sum, Done: 2, Total: 1}},
-		"empty name":       {Origin: anOrigin(), Ticks: []Tick{{}}},
+		"origin":           {Origin: Origin{Checksum: sum[:63], PartsTotal: 1}},
+		"sum: length 65":   {Origin: Origin{Checksum: sum + "0", PartsTotal: 1}},
+		"0 of 0":           {Origin: Origin{Checksum: sum}},
+		"2 of 1":           {Origin: Origin{Checksum: sum, PartsDone: 2, PartsTotal: 1}},
+		"empty name":       {Origin: anOrigin(), Ticks: []JobRecord{{}}},
 		"name: length 513": {Origin: anOrigin(), Delays: []NamedDelay{{strings.Repeat("n", MaxName+1), 1}}},
 		"duration of":      {Origin: anOrigin(), Delays: []NamedDelay{{"n", MaxDuration + time.Millisecond}}},
 	} {

@@ -40,11 +40,11 @@ func (w writer) extendedCommand(c *Command) {
 		w.requestID(c)
 	case Downgrade:
 		w.requestID(c)
-		w.uint(extras.Call)
+		w.uint(extras.CallID)
 	case Resize:
 		w.string(c.Name)
 		w.uint(extras.Total) // new number of permits
-		w.uint(extras.Call)
+		w.uint(extras.CallID)
 	case Revoke:
 		w.string(c.Name)
 		w.uint(uint64(extras.Token))
@@ -61,19 +61,19 @@ func (w writer) extendedCommand(c *Command) {
 		w.uint(uint64(extras.Kind)) // which timer has elapsed
 	case Publish:
 		w.requestID(c)
-		w.uint(extras.Call)
+		w.uint(extras.CallID)
 		w.string(extras.Value)
 	case HandOver:
 		w.requestID(c)
-		w.uint(extras.Call)
+		w.uint(extras.CallID)
 		w.session(extras.Target)
 	case ClaimTick:
 		w.string(c.Name)
 		w.int(extras.Tick)
-		w.uint(extras.Call)
+		w.uint(extras.CallID)
 	case ForgetJob:
 		w.string(c.Name)
-		w.uint(extras.Call)
+		w.uint(extras.CallID)
 	case Restore:
 		w.restorePart(extras.Part)
 	case BindDisk:
@@ -85,10 +85,10 @@ func (w writer) extendedCommand(c *Command) {
 		w.bool(extras.Idle)
 	case AdvanceTokens:
 		w.uint(uint64(extras.Token))
-		w.uint(extras.Call)
+		w.uint(extras.CallID)
 	case ReserveTokens:
 		w.uint(extras.Total) // number of tokens
-		w.uint(extras.Call)
+		w.uint(extras.CallID)
 	case SetClusterID:
 		w.identity(*extras.Identity)
 	case BindClient:
@@ -106,7 +106,7 @@ func (w writer) acquireWithOptions(c *Command, extras *Extras) {
 	w.uint(uint64(c.Mode))
 	w.bool(c.Wait)
 	w.uint(c.MaxWaiters)
-	w.uint(extras.MaxWaits)
+	w.uint(extras.MaxWaitsPerSession)
 	w.uint(extras.Permits)
 	w.uint(extras.Total) // size of the semaphore
 	w.uint(extras.MaxHold)
@@ -130,7 +130,7 @@ func (w writer) session(id sessions.ID) {
 
 // audit writes the call number, the operator and the reason of an administrative command.
 func (w writer) audit(extras *Extras) {
-	w.uint(extras.Call)
+	w.uint(extras.CallID)
 	w.string(extras.By)
 	w.string(extras.Reason)
 }
@@ -146,10 +146,10 @@ func (r *reader) extendedCommand(c *Command) {
 		r.requestID(c)
 	case Downgrade:
 		r.requestID(c)
-		extras.Call = r.uint()
+		extras.CallID = r.uint()
 	case Resize:
 		c.Name = r.name()
-		extras.Total, extras.Call = r.uint(), r.uint()
+		extras.Total, extras.CallID = r.uint(), r.uint()
 	case Revoke:
 		c.Name = r.name()
 		extras.Token = fencing.Token(r.uint())
@@ -166,16 +166,16 @@ func (r *reader) extendedCommand(c *Command) {
 		extras.Kind = r.uint8()
 	case Publish:
 		r.requestID(c)
-		extras.Call, extras.Value = r.uint(), r.text(MaxValue, "value")
+		extras.CallID, extras.Value = r.uint(), r.text(MaxValue, "value")
 	case HandOver:
 		r.requestID(c)
-		extras.Call, extras.Target = r.uint(), r.session()
+		extras.CallID, extras.Target = r.uint(), r.session()
 	case ClaimTick:
 		c.Name = r.name()
-		extras.Tick, extras.Call = r.int(), r.uint()
+		extras.Tick, extras.CallID = r.int(), r.uint()
 	case ForgetJob:
 		c.Name = r.name()
-		extras.Call = r.uint()
+		extras.CallID = r.uint()
 	case Restore:
 		extras.Part = r.restorePart()
 	case BindDisk:
@@ -187,9 +187,9 @@ func (r *reader) extendedCommand(c *Command) {
 		r.requestID(c)
 		extras.Token, extras.Idle = fencing.Token(r.uint()), r.bool()
 	case AdvanceTokens:
-		extras.Token, extras.Call = fencing.Token(r.uint()), r.uint()
+		extras.Token, extras.CallID = fencing.Token(r.uint()), r.uint()
 	case ReserveTokens:
-		extras.Total, extras.Call = r.uint(), r.uint()
+		extras.Total, extras.CallID = r.uint(), r.uint()
 	case SetClusterID:
 		extras.Identity = new(r.identity())
 	case BindClient:
@@ -211,7 +211,7 @@ func (r *reader) acquireWithOptions(c *Command, extras *Extras) {
 		r.fail("acquire without names")
 	}
 	c.Mode, c.Wait, c.MaxWaiters = r.uint8(), r.bool(), r.uint()
-	extras.MaxWaits = r.uint()
+	extras.MaxWaitsPerSession = r.uint()
 	extras.Permits, extras.Total = r.uint(), r.uint()
 	extras.MaxHold, extras.MinHold, extras.Delay = r.uint(), r.uint(), r.uint()
 	extras.Value = r.text(MaxValue, "value")
@@ -234,7 +234,7 @@ func (r *reader) session() sessions.ID {
 }
 
 func (r *reader) audit(extras *Extras) {
-	extras.Call = r.uint()
+	extras.CallID = r.uint()
 	extras.By = r.text(MaxOwner, "by")
 	extras.Reason = r.text(MaxReason, "reason")
 }

@@ -12,21 +12,21 @@ const sumLen = 64
 // An Origin describes the restore from which a cluster originates: which backup, and how many of its parts have been
 // applied. It is zero for a cluster that was bootstrapped empty.
 type Origin struct {
-	Sum   string // identifies the backup
-	Done  uint64
-	Total uint64
+	Checksum   string // identifies the backup
+	PartsDone  uint64
+	PartsTotal uint64
 }
 
 // A RestorePart is the piece of a backup that one Restore command carries. Parts are applied in order, each once.
 type RestorePart struct {
 	Origin               // state of the restore before this part is applied
 	Token  fencing.Token // lower bound of the fencing token counter
-	Ticks  []Tick        // job records to restore
+	Ticks  []JobRecord   // job records to restore
 	Delays []NamedDelay  // lock delays to start
 }
 
 // A JobRecord holds the latest scheduled run of a job that a process has reserved, so that no run is executed twice.
-type Tick struct {
+type JobRecord struct {
 	Job  string // job name
 	Tick int64  // number of that run
 	At   int64  // Unix milliseconds, for display
@@ -39,15 +39,15 @@ type NamedDelay struct {
 }
 
 func (w writer) origin(o Origin) {
-	w.string(o.Sum)
-	w.uint(o.Done)
-	w.uint(o.Total)
+	w.string(o.Checksum)
+	w.uint(o.PartsDone)
+	w.uint(o.PartsTotal)
 }
 
 func (r *reader) origin() Origin {
-	o := Origin{Sum: r.text(sumLen, "sum"), Done: r.uint(), Total: r.uint()}
-	if r.err == nil && (len(o.Sum) != sumLen || o.Done > o.Total || o.Total == 0) {
-		r.fail("origin %q, %d of %d", o.Sum, o.Done, o.Total)
+	o := Origin{Checksum: r.text(sumLen, "sum"), PartsDone: r.uint(), PartsTotal: r.uint()}
+	if r.err == nil && (len(o.Checksum) != sumLen || o.PartsDone > o.PartsTotal || o.PartsTotal == 0) {
+		r.fail("origin %q, %d of %d", o.Checksum, o.PartsDone, o.PartsTotal)
 	}
 	return o
 }
@@ -75,7 +75,7 @@ func (r *reader) restorePart() *RestorePart {
 	n := r.arrayLen(MaxJobs, "ticks")
 	for i := 0; i < n && r.err == nil; i++ {
 		r.array(3, "tick")
-		p.Ticks = append(p.Ticks, Tick{r.name(), r.int(), r.int()})
+		p.Ticks = append(p.Ticks, JobRecord{r.name(), r.int(), r.int()})
 	}
 	n = r.arrayLen(MaxCommands, "delays")
 	for i := 0; i < n && r.err == nil; i++ {

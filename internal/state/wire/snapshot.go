@@ -16,7 +16,7 @@ import (
 const maxListLen = 1 << 30
 
 // A SnapshotHead is the part of a snapshot before the queues. Each queue has one lock's holders and waiters.
-type Head struct {
+type SnapshotHead struct {
 	Level    byte          // feature level, which is also the format version of the snapshot
 	Token    fencing.Token // last fencing token granted
 	Registry *sessions.Registry
@@ -26,12 +26,12 @@ type Head struct {
 	Origin       Origin        // since version 3; the backup that the cluster was bootstrapped from
 	DiskBindings []DiskBinding // since version 4; the data directory that owns each replica ID, sorted by replica ID
 
-	Clients Clients // since version 6; allocation of numbers to clients (processes that use the log without replicating it)
+	Clients ClientCounters // since version 6; allocation of numbers to clients (processes that use the log without replicating it)
 
 	// Since version 10. The lists are sorted by client number.
 	Identity        ClusterIdentity
 	ServiceSessions []ServiceSession // sessions of the lock service, which serves clients in other languages
-	Bindings        []ClientBinding  // the clients that run inside a replica's process, to use the in-memory locks of the fast tier
+	ClientBindings  []ClientBinding  // the clients that run inside a replica's process, to use the in-memory locks of the fast tier
 }
 
 // A Job records the last claimed tick (scheduled run) of a job and the call that claimed it.
@@ -57,7 +57,7 @@ func headFields(version byte) int {
 }
 
 // AppendHead appends the encoding of h to b.
-func AppendHead(b []byte, h Head) []byte {
+func AppendHead(b []byte, h SnapshotHead) []byte {
 	return encode(b, func(w writer) {
 		w.array(headFields(max(h.Level, BaseVersion)))
 		w.uint(uint64(h.Token))
@@ -92,7 +92,7 @@ func AppendHead(b []byte, h Head) []byte {
 			w.array(4) // holds only h.Identity: the cluster's ID and that of its parent, as two integers each
 			w.identity(h.Identity)
 			w.serviceSessions(h.ServiceSessions)
-			w.clientBindings(h.Bindings)
+			w.clientBindings(h.ClientBindings)
 		}
 	})
 }
@@ -248,21 +248,21 @@ type partialRequest struct {
 }
 
 // ReadSnapshot reads the head of a snapshot. Call Queue on the returned reader to read the queues.
-func ReadSnapshot(src io.Reader) (*SnapshotReader, Head, error) {
+func ReadSnapshot(src io.Reader) (*SnapshotReader, SnapshotHead, error) {
 	var version [1]byte
 	if err := readFull(src, version[:]); err != nil {
-		return nil, Head{}, err
+		return nil, SnapshotHead{}, err
 	}
 	switch {
 	case version[0] > Version:
-		return nil, Head{}, &VersionError{version[0]}
+		return nil, SnapshotHead{}, &VersionError{version[0]}
 	case version[0] == 0:
-		return nil, Head{}, malformed("snapshot version 0")
+		return nil, SnapshotHead{}, malformed("snapshot version 0")
 	}
 	s := &SnapshotReader{blocks: blockReader{r: src}, version: version[0],
 		parts: make(map[requestKey]*partialRequest), delayIDs: make(map[uint64]bool)}
 	s.r = newStreamReader(&s.blocks)
-	h := Head{Registry: new(sessions.Registry), Level: max(s.version, BaseVersion)}
+	h := SnapshotHead{Registry: new(sessions.Registry), Level: max(s.version, BaseVersion)}
 	fields := headFields(s.version)
 	s.r.array(fields, "snapshot head")
 	h.Token = fencing.Token(s.r.uint())
@@ -286,14 +286,14 @@ func ReadSnapshot(src io.Reader) (*SnapshotReader, Head, error) {
 	}
 	if fields > 6 {
 		s.r.array(2, "clients")
-		h.Clients = Clients{Last: s.r.uint(), HighestRemoved: s.r.uint()}
+		h.Clients = ClientCounters{Last: s.r.uint(), HighestRemoved: s.r.uint()}
 	}
 	if fields > 7 {
 		s.r.array(4, "identity")
-		h.Identity, h.ServiceSessions, h.Bindings = s.r.identity(), s.r.serviceSessions(), s.r.clientBindings()
+		h.Identity, h.ServiceSessions, h.ClientBindings = s.r.identity(), s.r.serviceSessions(), s.r.clientBindings()
 	}
 	if err := s.err(); err != nil {
-		return nil, Head{}, err
+		return nil, SnapshotHead{}, err
 	}
 	return s, h, nil
 }

@@ -26,7 +26,7 @@ import (
 
 // stateV1 is a small state with everything in it that a snapshot of version 1 can
 // hold.
-func stateV1() (Head, []*queue.Queue) {
+func stateV1() (SnapshotHead, []*queue.Queue) {
 	registry := new(sessions.Registry)
 	registry.Boot(2, 70_000)
 	registry.Renew(2, 70_000, 129)
@@ -45,14 +45,14 @@ func stateV1() (Head, []*queue.Queue) {
 	id.Seq = 2
 	line.Wait(&queue.Claim{Session: id, Seq: 44, Mode: queue.Exclusive, At: 1_767_225_600_400})
 	line.Wait(&queue.Claim{Session: id, Seq: 43, Mode: queue.Exclusive, At: 1_767_225_600_500})
-	return Head{Token: math.MaxUint64, Registry: registry, Queues: 2}, []*queue.Queue{held, line}
+	return SnapshotHead{Token: math.MaxUint64, Registry: registry, Queues: 2}, []*queue.Queue{held, line}
 }
 
 // aState is a small state with everything in it that a snapshot can hold: that of
 // version 1, and each mode, time and state, permits with gaps between them and more
 // of them than there are, a lock that is barred, acquisitions of several names, values,
 // and jobs.
-func aState() (Head, []*queue.Queue) {
+func aState() (SnapshotHead, []*queue.Queue) {
 	h, lines := stateV1()
 	h.Registry.Number(sessions.ID{Replica: 2, Epoch: 70_000, Seq: 1}, 90)
 	seq, at := uint64(50), int64(1_767_225_700_000)
@@ -167,7 +167,7 @@ func aState() (Head, []*queue.Queue) {
 	return h, lines
 }
 
-func written(t testing.TB, h Head, lines []*queue.Queue) []byte {
+func written(t testing.TB, h SnapshotHead, lines []*queue.Queue) []byte {
 	t.Helper()
 	var b bytes.Buffer
 	w := NewSnapshotWriter(&b, max(h.Level, BaseVersion))
@@ -182,7 +182,7 @@ func written(t testing.TB, h Head, lines []*queue.Queue) []byte {
 }
 
 // readAll reads a snapshot to its end.
-func readAll(src io.Reader) (Head, []*queue.Queue, error) {
+func readAll(src io.Reader) (SnapshotHead, []*queue.Queue, error) {
 	r, h, err := ReadSnapshot(src)
 	if err != nil {
 		return h, nil, err
@@ -201,11 +201,11 @@ func readAll(src io.Reader) (Head, []*queue.Queue, error) {
 }
 
 // tell writes a state for a person, so that two can be compared.
-func tell(h Head, lines []*queue.Queue) string {
+func tell(h SnapshotHead, lines []*queue.Queue) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "token %d, %d lines\n", h.Token, h.Queues)
 	if h.Origin != (Origin{}) {
-		fmt.Fprintf(&b, "from %s, %d of %d parts\n", h.Origin.Sum, h.Origin.Done, h.Origin.Total)
+		fmt.Fprintf(&b, "from %s, %d of %d parts\n", h.Origin.Checksum, h.Origin.PartsDone, h.Origin.PartsTotal)
 	}
 	for p := range h.Registry.Processes() {
 		fmt.Fprintf(&b, "process %d.%d renewal %d batch %d claimed %d\n", p.Replica, p.Epoch, p.Renewal, p.Batch, p.Claimed)
@@ -219,7 +219,7 @@ func tell(h Head, lines []*queue.Queue) string {
 	for _, j := range h.Jobs {
 		fmt.Fprintf(&b, "job %q tick %d by %v call %d at %d\n", j.Name, j.Tick, j.By, j.Call, j.At)
 	}
-	if h.Clients != (Clients{}) {
+	if h.Clients != (ClientCounters{}) {
 		fmt.Fprintf(&b, "clients %+v\n", h.Clients)
 	}
 	if h.Identity != (ClusterIdentity{}) {
@@ -228,8 +228,8 @@ func tell(h Head, lines []*queue.Queue) string {
 	for _, x := range h.ServiceSessions {
 		fmt.Fprintf(&b, "hosted %d used %v lost %v lapses %v\n", x.Client, x.Used, x.Lost, x.Timeouts)
 	}
-	for _, x := range h.Bindings {
-		fmt.Fprintf(&b, "client %d lives in %v\n", x.Client, x.Parent)
+	for _, x := range h.ClientBindings {
+		fmt.Fprintf(&b, "client %d lives in %v\n", x.Client, x.HostProcess)
 	}
 	for _, p := range h.DiskBindings {
 		fmt.Fprintf(&b, "replica %d with storage %x\n", p.Replica, p.DiskID)
@@ -294,13 +294,13 @@ func TestSnapshotGolden(t *testing.T) {
 			h.Queues++
 		}
 		if level >= 6 {
-			h.Clients = Clients{Last: sessions.FirstClient + 9, HighestRemoved: sessions.FirstClient + 5}
+			h.Clients = ClientCounters{Last: sessions.FirstClient + 9, HighestRemoved: sessions.FirstClient + 5}
 			require.True(t, h.Registry.Restore(sessions.Process{Replica: sessions.FirstClient + 8, Epoch: 1, Renewal: 130, Batch: 4, Claimed: 91, TTL: 10 * time.Second, Key: aStorage()}))
 			h.Registry.Open(sessions.Session{ID: sessions.ID{Replica: sessions.FirstClient + 8, Epoch: 1, Seq: 3}, TTL: 11 * time.Second, Owner: "worker", OpenedAt: 1_767_225_600_600})
 		}
 		if level >= 10 {
 			h.Identity = *anIdentity()
-			h.Bindings = []ClientBinding{{Client: sessions.FirstClient + 8, Parent: sessions.ID{Replica: 2, Epoch: 70_000}}}
+			h.ClientBindings = []ClientBinding{{Client: sessions.FirstClient + 8, HostProcess: sessions.ID{Replica: 2, Epoch: 70_000}}}
 			h.ServiceSessions = []ServiceSession{{Client: sessions.FirstClient + 9, Used: &ReplayWindow{Highest: 701, Bits: [16]uint64{10: 3 << 60}},
 				Lost: []LostHold{{Name: "forced", RequestSeq: 699, Token: 398}},
 				Timeouts: []ClaimTimeout{{Renewal: 130, Duration: 14 * time.Second},
@@ -372,7 +372,7 @@ func somePairs() []DiskBinding {
 func TestDiskBindingsOfASnapshot(t *testing.T) {
 	h, lines := aState()
 	h.Level = 4
-	read := func(pairs ...DiskBinding) (Head, error) {
+	read := func(pairs ...DiskBinding) (SnapshotHead, error) {
 		h.DiskBindings = pairs
 		got, _, err := readAll(bytes.NewReader(written(t, h, lines)))
 		return got, err
@@ -398,7 +398,9 @@ func TestDiskBindingsOfASnapshot(t *testing.T) {
 	require.ErrorIs(t, err, ErrMalformed)
 }
 
-func anOrigin() Origin { return Origin{Sum: strings.Repeat("6f", 32), Done: 3, Total: 17} }
+func anOrigin() Origin {
+	return Origin{Checksum: strings.Repeat("6f", 32), PartsDone: 3, PartsTotal: 17}
+}
 
 // A cluster that was bootstrapped empty has no origin, and what no cluster can have is
 // malformed.
@@ -407,11 +409,11 @@ func TestOrigins(t *testing.T) {
 	for o, ok := range map[Origin]bool{
 		{}:         true,
 		anOrigin(): true,
-		{Sum: anOrigin().Sum, Done: 17, Total: 17}:    true,
-		{Sum: anOrigin().Sum, Done: 18, Total: 17}:    false,
-		{Sum: anOrigin().Sum}:                         false,
-		{Sum: anOrigin().Sum[1:], Done: 1, Total: 17}: false,
-		{Sum: "", Done: 1, Total: 17}:                 false,
+		{Checksum: anOrigin().Checksum, PartsDone: 17, PartsTotal: 17}:    true,
+		{Checksum: anOrigin().Checksum, PartsDone: 18, PartsTotal: 17}:    false,
+		{Checksum: anOrigin().Checksum}:                                   false,
+		{Checksum: anOrigin().Checksum[1:], PartsDone: 1, PartsTotal: 17}: false,
+		{Checksum: "", PartsDone: 1, PartsTotal: 17}:                      false,
 	} {
 		h.Level, h.Origin = 3, o
 		got, _, err := readAll(bytes.NewReader(written(t, h, lines)))
@@ -502,7 +504,7 @@ func blocksOf(t *testing.T, b []byte) (blocks [][]byte) {
 }
 
 func TestEmptySnapshot(t *testing.T) {
-	b := written(t, Head{Registry: new(sessions.Registry)}, nil)
+	b := written(t, SnapshotHead{Registry: new(sessions.Registry)}, nil)
 	h, lines, err := readAll(bytes.NewReader(b))
 	require.NoError(t, err)
 	require.Empty(t, lines)
@@ -594,7 +596,7 @@ func TestSnapshotWithAFlippedBitUnderItsChecksum(t *testing.T) {
 	}
 }
 
-func snapshotBody(h Head, lines []*queue.Queue) []byte {
+func snapshotBody(h SnapshotHead, lines []*queue.Queue) []byte {
 	b := AppendHead(nil, h)
 	for _, q := range lines {
 		b = AppendQueue(b, q)
@@ -756,7 +758,7 @@ func (q rawLine) write(w writer) {
 
 // rawLines is the body of a snapshot of these lines. The last token is 1,000.
 func rawLines(lines ...rawLine) []byte {
-	return behind(AppendHead(nil, Head{Token: 1_000, Registry: new(sessions.Registry), Queues: len(lines)}), lines...)
+	return behind(AppendHead(nil, SnapshotHead{Token: 1_000, Registry: new(sessions.Registry), Queues: len(lines)}), lines...)
 }
 
 // behind appends lines to a head.
@@ -900,7 +902,7 @@ func TestHonestLines(t *testing.T) {
 func TestMoreMayHoldThanMayWait(t *testing.T) {
 	more := func(w writer) { w.array(MaxWaiters + 1) }
 	read := func(rest ...func(writer)) error {
-		return readSealed(encode(AppendHead(nil, Head{Registry: new(sessions.Registry), Queues: 1}), func(w writer) {
+		return readSealed(encode(AppendHead(nil, SnapshotHead{Registry: new(sessions.Registry), Queues: 1}), func(w writer) {
 			w.array(5)
 			w.string("n")
 			for _, f := range rest {
@@ -1174,7 +1176,7 @@ func TestMalformedSnapshots(t *testing.T) {
 	}
 	// ofFields is a line or a claim with so many fields.
 	ofFields := func(line, claim int) []byte {
-		return encode(AppendHead(nil, Head{Registry: new(sessions.Registry), Queues: 1}), func(w writer) {
+		return encode(AppendHead(nil, SnapshotHead{Registry: new(sessions.Registry), Queues: 1}), func(w writer) {
 			w.array(line)
 			w.string("n")
 			w.array(1)
@@ -1186,7 +1188,7 @@ func TestMalformedSnapshots(t *testing.T) {
 	}
 	// barOf is a bar with so many fields.
 	barOf := func(fields int) []byte {
-		return encode(AppendHead(nil, Head{Token: 9, Registry: new(sessions.Registry), Queues: 1}), func(w writer) {
+		return encode(AppendHead(nil, SnapshotHead{Token: 9, Registry: new(sessions.Registry), Queues: 1}), func(w writer) {
 			w.array(5)
 			w.string("n")
 			w.array(0)
@@ -1209,7 +1211,7 @@ func TestMalformedSnapshots(t *testing.T) {
 	}{
 		"nothing":                 {"snapshot head", nil},
 		"head too short":          {"head with 2 fields", encode(nil, func(w writer) { w.array(2) })},
-		"a line is missing":       {"queue", AppendHead(nil, Head{Registry: new(sessions.Registry), Queues: 1})},
+		"a line is missing":       {"queue", AppendHead(nil, SnapshotHead{Registry: new(sessions.Registry), Queues: 1})},
 		"goes on after its lines": {"goes on", append(rawLines(good), 0xc0)},
 		"line without name":       {"empty name", named("")},
 		"over-long name":          {"name: length", named(strings.Repeat("n", MaxName+1))},
@@ -1246,7 +1248,7 @@ func readSealed(body []byte) error {
 // Whatever is nested behind the last line, nobody follows it down: a stack that
 // overflows cannot be recovered from.
 func TestDeepNestingIsNotFollowed(t *testing.T) {
-	body := AppendHead(nil, Head{Registry: new(sessions.Registry)})
+	body := AppendHead(nil, SnapshotHead{Registry: new(sessions.Registry)})
 	body = append(body, bytes.Repeat([]byte{0x91}, 16<<20)...)
 	require.ErrorIs(t, readSealed(body), ErrMalformed)
 }
@@ -1264,7 +1266,7 @@ func TestHostileBlockLength(t *testing.T) {
 
 // The end must be a block of length 0 with the checksum of nothing.
 func TestSnapshotEnd(t *testing.T) {
-	whole := sealed(AppendHead(nil, Head{Registry: new(sessions.Registry)}))
+	whole := sealed(AppendHead(nil, SnapshotHead{Registry: new(sessions.Registry)}))
 	require.Equal(t, make([]byte, 8), whole[len(whole)-8:])
 	require.Zero(t, crc32.Checksum(nil, castagnoli))
 	require.NoError(t, func() error {
@@ -1277,7 +1279,7 @@ func TestSnapshotEnd(t *testing.T) {
 // length nobody knows.
 func TestHostileLengthsInASnapshot(t *testing.T) {
 	array := func(n uint32) []byte { return binary.BigEndian.AppendUint32([]byte{0xdd}, n) }
-	head := AppendHead(nil, Head{Token: 9, Registry: new(sessions.Registry), Queues: 1})
+	head := AppendHead(nil, SnapshotHead{Token: 9, Registry: new(sessions.Registry), Queues: 1})
 	after := func(begin []byte, more ...byte) func(uint32) []byte {
 		return func(n uint32) []byte { return slices.Concat(begin, more, array(n)) }
 	}
@@ -1314,12 +1316,12 @@ func TestHostileLengthsInASnapshot(t *testing.T) {
 }
 
 // randomState returns what a machine of locks might come to hold.
-func randomState(rnd *rand.Rand) (Head, []*queue.Queue) {
+func randomState(rnd *rand.Rand) (SnapshotHead, []*queue.Queue) {
 	number := func() uint64 { return rnd.Uint64() >> rnd.IntN(64) }
 	term := func() time.Duration {
 		return time.Duration(rnd.Uint64N(maxTerm+1)>>rnd.IntN(35)) * time.Millisecond * time.Duration(rnd.IntN(2))
 	}
-	h := Head{Token: fencing.Token(1_000_000 + number()>>1), Registry: new(sessions.Registry)}
+	h := SnapshotHead{Token: fencing.Token(1_000_000 + number()>>1), Registry: new(sessions.Registry)}
 	var ids []sessions.ID
 	for replica := range uint64(1 + rnd.IntN(4)) {
 		p := sessions.Process{Replica: 1 + replica, Epoch: 1 + number()>>1, Renewal: number(), Batch: number(), Claimed: number()}
@@ -1487,7 +1489,7 @@ func FuzzReadSnapshot(f *testing.F) {
 	h, lines := aState()
 	f.Add(snapshotBody(h, lines), false)
 	f.Add(snapshotBody(stateV1()), false)
-	f.Add(AppendHead(nil, Head{Registry: new(sessions.Registry)}), false)
+	f.Add(AppendHead(nil, SnapshotHead{Registry: new(sessions.Registry)}), false)
 	f.Add(written(f, h, lines), true)
 	f.Add(fromHex(f, "snapshot.v1.hex"), true)
 	f.Add([]byte{Version + 1}, true)

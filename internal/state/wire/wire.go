@@ -38,7 +38,7 @@ const (
 	// BaseVersion is the feature level of a log before any entry raises it.
 	BaseVersion = 2
 	// OldestVersion is the first format version. As the minimum version for encoding an entry, it imposes no limit.
-	AnyVersion = 1
+	OldestVersion = 1
 )
 
 // A VersionError reports data in a version that this package does not support. It matches ErrVersion.

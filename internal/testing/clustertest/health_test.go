@@ -136,11 +136,11 @@ func TestHealth(t *testing.T) {
 	c.OpenNodes(lost...)
 	all(quorumlock.HealthOK, 5, 2)
 	testenv.Eventually(t, "the client is well again", func() bool { return client.Status().Health.Level == quorumlock.HealthOK })
-	testenv.Eventually(t, "and says so", func() bool { return told.Has("a majority answers again") })
+	testenv.Eventually(t, "and says so", func() bool { return told.Has("a quorum is reachable again") })
 	require.LessOrEqual(t, told.Count(), 12, "%s", told)
 	for _, id := range up {
 		testenv.Eventually(t, "they are back", func() bool { return missed(id) == 0 }) // the third too, if it came late
-		testenv.Eventually(t, "the recovery is in the log", func() bool { return logs[id].Has("a majority answers again") })
+		testenv.Eventually(t, "the recovery is in the log", func() bool { return logs[id].Has("a quorum is reachable again") })
 		require.Zero(t, logs[id].Count("engine="), "an operator can do nothing with it")
 	}
 }

@@ -255,7 +255,7 @@ func TestInitialMemberListThatGrew(t *testing.T) {
 			return strings.Contains(fmt.Sprint(f.refused[id]), "[1 2 3] have")
 		})
 		require.ErrorIs(t, f.refused[id], quorumlock.ErrMembers)
-		for _, says := range []string{"[1 2 3] have [1 2 3]", "has Members [1 2 3 4 5]", "[4 5] are only in its own", "AddReplica", "Join in place of Members"} {
+		for _, says := range []string{"[1 2 3] have [1 2 3]", "has Members [1 2 3 4 5]", "[4 5] are only in this replica's list", "AddReplica", "Join in place of Members"} {
 			require.ErrorContains(t, f.refused[id], says)
 		}
 	}

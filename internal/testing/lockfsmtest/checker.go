@@ -121,9 +121,9 @@ func (ck *Checker) eachResponse(e *wire.Entry, effects []lockfsm.Effect, f func(
 	for i := range e.Commands {
 		switch c := &e.Commands[i]; c.Op {
 		case wire.Downgrade, wire.Resize, wire.Revoke, wire.Evict, wire.RequestYield, wire.Publish, wire.HandOver, wire.ClaimTick, wire.ForgetJob,
-			wire.OpenService, wire.OpenServiceNumbered, wire.ForServiceSession, wire.ReserveTokens, wire.AdvanceTokens:
+			wire.OpenServiceSession, wire.OpenNumberedServiceSession, wire.ForServiceSession, wire.ReserveTokens, wire.AdvanceTokens:
 			require.NotEmpty(ck.t, responses, "%v has no answer", c.Op)
-			require.Equal(ck.t, c.Extras.Call, responses[0].RequestSeq)
+			require.Equal(ck.t, c.Extras.CallID, responses[0].RequestSeq)
 			f(c, responses[0])
 			responses = responses[1:]
 		}
@@ -161,7 +161,7 @@ func (ck *Checker) afterEffects(e *wire.Entry, effects []lockfsm.Effect) {
 				x.value = c.Extras.Value
 			}
 		case wire.ClaimTick:
-			ck.checkTick(c, seenCall{e.Replica, e.Epoch, c.Extras.Call}, cause)
+			ck.checkTick(c, seenCall{e.Replica, e.Epoch, c.Extras.CallID}, cause)
 		case wire.ForgetJob:
 			require.Equal(ck.t, ck.jobs[c.Name] == nil, cause == lockfsm.CauseNotFound, "job %q", c.Name)
 			delete(ck.jobs, c.Name)

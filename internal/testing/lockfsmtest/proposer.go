@@ -66,7 +66,7 @@ func (p *Proposer) Release(session, hold uint64, name string) {
 // Take adds a blocking request in any mode.
 func (p *Proposer) Take(session, hold uint64, name string, mode queue.Mode, permits, of uint64) {
 	p.Add(wire.Command{Op: wire.AcquireWithOptions, Session: session, RequestSeq: hold, Mode: uint8(mode), Wait: true, MaxWaiters: wire.MaxWaiters,
-		Extras: &wire.Extras{Names: []string{name}, MaxWaits: wire.MaxWaiters, Permits: permits, Total: of}})
+		Extras: &wire.Extras{Names: []string{name}, MaxWaitsPerSession: wire.MaxWaiters, Permits: permits, Total: of}})
 }
 
 // AcquireReleaseEntries returns encoded entries that each acquire and release 32 locks. The names are spread over the

@@ -18,7 +18,7 @@ func SampleState() *lockfsm.FSM {
 			Name: fmt.Sprintf("lock/%d", i/2), Mode: 1, Wait: true, MaxWaiters: 10})
 	}
 	commands = append(commands, wire.Command{Op: wire.Publish, Session: 1, RequestSeq: 1, NameHash: lockfsm.Hash("lock/0"), Extras: &wire.Extras{Value: "v"}},
-		wire.Command{Op: wire.ClaimTick, Name: "job", Extras: &wire.Extras{Tick: 7, Call: 2}})
+		wire.Command{Op: wire.ClaimTick, Name: "job", Extras: &wire.Extras{Tick: 7, CallID: 2}})
 	apply(f, wire.Entry{Batch: 1, At: 1_700_000_000_000}, commands...)
 	return f
 }

@@ -76,7 +76,7 @@ func Look(n *quorumlock.Node) Insides {
 
 // MoveSlots makes a replica try to hand all its slots of the fast tier to another one.
 func MoveSlots(ctx context.Context, n *quorumlock.Node, to uint64) {
-	Parts(n).Owner.HandOverAll(ctx, to)
+	Parts(n).SlotOwner.HandOverAll(ctx, to)
 }
 
 // Miscounted tells in which quota more or less is counted than there is: the claims of

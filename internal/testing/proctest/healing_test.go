@@ -21,7 +21,7 @@ import (
 // Log lines that mark steps. Those with a %d are of the process at that place.
 const (
 	lineFounds   = `bootstrapping a new cluster`
-	lineAdmits   = `empty directory admitted`
+	lineAdmits   = `admitted a replica with an empty data directory`
 	lineGivenID  = `joining under a new id.* place=%d `
 	lineCaughtUp = `members changed.* place=%d .*step=added`
 	lineRemoved  = `members changed.* place=%d .*step=removed` // in the first group, as the next

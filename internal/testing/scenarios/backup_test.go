@@ -101,7 +101,7 @@ func TestBackupUnderLoad(t *testing.T) {
 		}
 		close(stop)
 		<-done
-		probe.View(nodes[2], 0, func(state lockfsm.View) { require.Zero(t, state.Captures()) })
+		probe.View(nodes[2], 0, func(state lockfsm.View) { require.Zero(t, state.SnapshotsInProgress()) })
 	})
 }
 
@@ -123,7 +123,7 @@ func TestBackupKeepsNothingForASlowWriter(t *testing.T) {
 				require.NoError(t, err)
 				require.Empty(t, left)
 				for group := range 2 {
-					probe.View(n, group, func(state lockfsm.View) { require.Zero(t, state.Captures()) })
+					probe.View(n, group, func(state lockfsm.View) { require.Zero(t, state.SnapshotsInProgress()) })
 				}
 				for i := range 50 {
 					h, err := n.Acquire(simtest.Soon(t), fmt.Sprint("meanwhile/", writes, "/", i))
@@ -184,7 +184,7 @@ func TestBackupThatIsGivenUp(t *testing.T) {
 		}
 		//lint:ignore SA1012 that is what is tested
 		require.ErrorIs(t, nodes[1].Admin().Backup(nil, &w), invalid("ctx"))
-		probe.View(nodes[1], 0, func(state lockfsm.View) { require.Zero(t, state.Captures()) })
+		probe.View(nodes[1], 0, func(state lockfsm.View) { require.Zero(t, state.SnapshotsInProgress()) })
 		require.NoError(t, nodes[2].Close())
 		require.ErrorIs(t, nodes[2].Admin().Backup(simtest.Soon(t), &w), quorumlock.ErrClosed)
 	})
@@ -448,7 +448,7 @@ func TestRestoreGoesOnAfterRestarts(t *testing.T) {
 		reopen(leader, testenv.InFile(t, backup))
 		for id := uint64(1); id <= 4; id++ {
 			require.NoError(t, nodes[id].Ready(simtest.Soon(t)))
-			probe.View(nodes[id], 0, func(state lockfsm.View) { require.EqualValues(t, 2, state.Origin().Done) })
+			probe.View(nodes[id], 0, func(state lockfsm.View) { require.EqualValues(t, 2, state.Origin().PartsDone) })
 		}
 		require.False(t, nodes[5].Status().Ready)
 		s.Heal()

@@ -191,7 +191,7 @@ func TestBadInputIsTheSameOnEveryReplica(t *testing.T) {
 			}, quorumlock.ErrNotHeld, `session`},
 			{func(n *quorumlock.Node) error {
 				return n.Admin().RequestYield(simtest.Soon(t), "free", quorumlock.Audit{By: "ops", Reason: "x"})
-			}, quorumlock.ErrNotHeld, `ask "free"`},
+			}, quorumlock.ErrNotHeld, `request yield "free"`},
 			{func(n *quorumlock.Node) error { return n.Admin().Resize(simtest.Soon(t), "free", 3) }, quorumlock.ErrNotHeld, `resize "free"`},
 			{func(n *quorumlock.Node) error { return n.Admin().Resize(simtest.Soon(t), "doc", 3) }, quorumlock.ErrMode, `resize "doc"`},
 			{func(n *quorumlock.Node) error { return n.Admin().Resize(simtest.Soon(t), "job", 3) }, quorumlock.ErrMode, `resize "job"`},

@@ -104,7 +104,7 @@ func FuzzWelcome(f *testing.F) {
 		f.Add(scriptedWelcome(change))
 	}
 	f.Add([]byte{})
-	f.Add([]byte{protocol.FrameConfirm})
+	f.Add([]byte{protocol.FrameConfirmHello})
 	f.Add([]byte("wnull"))
 	f.Fuzz(func(t *testing.T, frame []byte) {
 		withScriptedReplica(t, [][]byte{frame}, func(ctx context.Context, c *quorumlock.Node) {
@@ -121,7 +121,7 @@ func FuzzReplicaFrames(f *testing.F) {
 	state := protocol.GroupFrame(protocol.FrameSnapshot, 0, lockfsm.NewAtLevel(wire.Version, wire.Version).View().Bytes())
 	booted := noticesFrame(lockfsm.Effect{Kind: lockfsm.Booted, Session: scriptedClient})
 	opened := noticesFrame(lockfsm.Effect{Kind: lockfsm.Renewed, Session: scriptedClient, N: 1},
-		lockfsm.Effect{Kind: lockfsm.Batch, Session: scriptedClient, N: 1}, lockfsm.Effect{Kind: lockfsm.Opened, Session: own})
+		lockfsm.Effect{Kind: lockfsm.BatchApplied, Session: scriptedClient, N: 1}, lockfsm.Effect{Kind: lockfsm.Opened, Session: own})
 	leader := protocol.JSONFrame(protocol.FrameLeader, protocol.LeaderNotice{Replica: 1, Term: 1})
 	granted := noticesFrame(lockfsm.Effect{Kind: lockfsm.Granted, Session: own, RequestSeq: 1, Name: "a", Token: 7})
 	body := func(v any) json.RawMessage { return protocol.JSONFrame(0, v)[1:] }

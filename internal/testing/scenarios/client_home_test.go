@@ -234,7 +234,7 @@ func TestClusterHasOneID(t *testing.T) {
 		simtest.Elapse(quorumlock.DefaultElectionTimeout / 8) // between two looks of the leader
 		n := nodes[2]
 		raise := wire.Entry{Replica: probe.Self(n).Replica, Epoch: probe.Self(n).Epoch, At: time.Now().UnixMilli()}
-		require.NoError(t, probe.Engine(n, 0).Propose(t.Context(), wire.AppendEntryAtVersion(server.LevelForClusterID, nil, &raise)))
+		require.NoError(t, probe.Engine(n, 0).Propose(t.Context(), wire.AppendEntryWithMinVersion(server.LevelForClusterID, nil, &raise)))
 		require.Equal(t, server.LevelForClusterID, n.Status().Level)
 		require.Zero(t, identityIn(n).ID)
 		b.lead(n)

@@ -338,7 +338,7 @@ func TestLyingClientIsCutOff(t *testing.T) {
 			},
 			"a newer version": func(liar sessions.ID) []byte {
 				e := self(liar)
-				return protocol.GroupFrame(protocol.FrameEntry, 0, wire.AppendEntryAtVersion(wire.Version+1, nil, &e))
+				return protocol.GroupFrame(protocol.FrameEntry, 0, wire.AppendEntryWithMinVersion(wire.Version+1, nil, &e))
 			},
 		} {
 			liar := client()

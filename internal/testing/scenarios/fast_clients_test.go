@@ -139,8 +139,8 @@ func TestFastLossHasItsCause(t *testing.T) {
 		synctest.Wait() // the log has come to all
 		require.Equal(t, owner, simtest.SlotOwner(l.Nodes[other], shard.SlotOf("fast/a")))
 		s.Cut(owner)
-		require.Contains(t, lost(holds[0]), "the replica that granted it was lost")
-		require.Contains(t, lost(holds[1]), "the replica that granted it was lost")
+		require.Contains(t, lost(holds[0]), "the replica that granted this fast lock is down")
+		require.Contains(t, lost(holds[1]), "the replica that granted this fast lock is down")
 		require.Contains(t, lost(holds[2]), "no quorum")
 	})
 }
@@ -216,7 +216,7 @@ func TestListsOfBothTiers(t *testing.T) {
 			seen = append(seen, info.Name)
 		}
 		require.Equal(t, names[:3], seen)
-		for _, prefix := range []string{"", "job", shard.SlotPrefix + "1"} {
+		for _, prefix := range []string{"", "job", shard.OwnershipLockPrefix + "1"} {
 			for _, err := range c.List(ctx, prefix) {
 				require.ErrorIs(t, err, quorumlock.ErrDenied, prefix)
 			}

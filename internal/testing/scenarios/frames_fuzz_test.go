@@ -34,7 +34,7 @@ func FuzzFrames(f *testing.F) {
 		entry(0, 2, wire.Command{Op: wire.Open, Session: 2, TTL: 1000, Owner: "a"}), acquire,
 		entry(0, 2, wire.Command{Op: wire.Acquire, Session: 1, RequestSeq: 2, Name: "secret", Mode: 1}),
 		entry(0, 2, wire.Command{Op: wire.AcquireWithOptions, Session: 1, RequestSeq: 3, Mode: 1, Extras: &wire.Extras{Names: []string{"a", "secret"}}}),
-		entry(0, 2, wire.Command{Op: wire.ClaimTick, Name: "a", Extras: &wire.Extras{Tick: 1, Call: 1}}), entry(0, 2, wire.Command{Op: wire.Boot}),
+		entry(0, 2, wire.Command{Op: wire.ClaimTick, Name: "a", Extras: &wire.Extras{Tick: 1, CallID: 1}}), entry(0, 2, wire.Command{Op: wire.Boot}),
 	} {
 		f.Add(frame)
 	}

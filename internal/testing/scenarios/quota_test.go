@@ -160,10 +160,10 @@ func TestQuotaOfSeveralNames(t *testing.T) {
 		n := nodes[2]
 		_, err := n.AcquireAll(simtest.Soon(t), []string{"a1", "a2", "a3", "a4"})
 		require.Equal(t, 4, simtest.QuotaError(t, err, quorumlock.QuotaHolds).Names)
-		require.ErrorContains(t, err, "4 names in one call are never allowed, at most 3")
+		require.ErrorContains(t, err, "4 names in one call are never allowed; the limit is 3")
 		_, err = n.TryAcquireAll(simtest.Soon(t), []string{"b1", "b2", "b3"})
 		require.Equal(t, 3, simtest.QuotaError(t, err, quorumlock.QuotaRate).Names)
-		require.ErrorContains(t, err, "3 names in one call are never allowed, at most 2")
+		require.ErrorContains(t, err, "3 names in one call are never allowed; the limit is 2")
 		_, err = n.AcquireAll(simtest.Soon(t), []string{"a1", "a2", "a3"})
 		require.Equal(t, 3, simtest.QuotaError(t, err, quorumlock.QuotaWaiters).Names)
 		h, err := n.AcquireAll(simtest.Soon(t), []string{"a1", "b1", "a2", "c"})

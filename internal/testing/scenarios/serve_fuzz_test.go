@@ -33,10 +33,10 @@ func FuzzHellos(f *testing.F) {
 	for _, frames := range [][3][]byte{
 		{},
 		{plain, ask, plain},
-		{greeting(func(h *protocol.Hello) { h.ResumeNonce = 5 }), {protocol.FrameConfirm}, ask},
+		{greeting(func(h *protocol.Hello) { h.ResumeNonce = 5 }), {protocol.FrameConfirmHello}, ask},
 		{greeting(func(h *protocol.Hello) {
 			h.ResumeNonce, h.Client, h.FirstBatch, h.MaxPreviousNumber = 1<<63, 1<<63, 1<<63, 1<<63
-		}), {protocol.FrameConfirm}},
+		}), {protocol.FrameConfirmHello}},
 		{greeting(func(h *protocol.Hello) {
 			h.Digests, h.Cluster = make([]lockfsm.Digest, 3), &protocol.ClusterRef{Name: "other", ID: "id"}
 		})},

@@ -69,7 +69,7 @@ func advanceCounter(t *testing.T, n *quorumlock.Node, to fencing.Token) {
 		say(wire.Command{Op: wire.Boot})
 	}
 	e.Batch++
-	say(wire.Command{Op: wire.AdvanceTokens, Extras: &wire.Extras{Token: to, Call: e.Batch}})
+	say(wire.Command{Op: wire.AdvanceTokens, Extras: &wire.Extras{Token: to, CallID: e.Batch}})
 	require.GreaterOrEqual(t, simtest.CounterOf(n), to)
 }
 
@@ -203,7 +203,7 @@ func TestFastTokensAreContiguous(t *testing.T) {
 
 // However far the counter is ahead, a busy name costs no other its hold, and no grant takes long.
 func TestTokensAheadOfTheClockCostNoHold(t *testing.T) {
-	for _, ahead := range []time.Duration{0, session.TokenHorizon / 2, session.TokenHorizon + session.TokenSlack, time.Hour, backup.TokenJump * time.Microsecond} {
+	for _, ahead := range []time.Duration{0, session.MaxPlausibleTokenAhead / 2, session.MaxPlausibleTokenAhead + session.TokenSlack, time.Hour, backup.TokenJump * time.Microsecond} {
 		t.Run(ahead.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := openAlone(t, func(o *quorumlock.Options) { o.ElectionTimeout = limits.MinElectionTimeout })
@@ -220,7 +220,7 @@ func TestTokensAheadOfTheClockCostNoHold(t *testing.T) {
 					last = token
 				}
 				require.NoError(t, beside.Err())
-				require.Less(t, time.Since(begun), grants*session.MinTokenInterval+session.TokenHorizon)
+				require.Less(t, time.Since(begun), grants*session.MinTokenInterval+session.MaxPlausibleTokenAhead)
 			})
 		})
 	}

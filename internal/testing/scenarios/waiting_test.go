@@ -303,7 +303,7 @@ func TestHeldErrorOfSeveralNames(t *testing.T) {
 		require.ErrorAs(t, err, &held, "nobody overtakes who waits for several")
 		require.Empty(t, held.Holders)
 		require.Equal(t, 1, held.Ahead)
-		require.ErrorContains(t, err, `"a" is waited for`)
+		require.ErrorContains(t, err, `"a" is reserved for a waiter`)
 		info, err := nodes[4].Describe(simtest.Soon(t), "c")
 		require.NoError(t, err)
 		require.Equal(t, []string{"a", "b", "c"}, info.Waiters[0].Names)

@@ -71,7 +71,7 @@ func (p *peers) Removed(id uint64) (yes bool) {
 
 func (h host) RoundTrip(int) time.Duration { return 0 }
 func (h host) PendingWrite() time.Duration { return 0 }
-func (h host) CatchingUp() bool            { return false }
+func (h host) AwaitsSnapshot() bool        { return false }
 
 // DeclineLeadership has nothing to wait for: a transfer takes no time.
 func (h host) DeclineLeadership(context.Context) {}
@@ -135,7 +135,7 @@ func (h host) LastContacts(replicas []uint64) map[uint64]raft.Contact {
 
 var errCutOff = errors.New("cut off")
 
-func (h host) Levels() map[uint64]byte {
+func (h host) PeerFeatureLevels() map[uint64]byte {
 	r := h[0]
 	r.sim.Mu.Lock()
 	defer r.sim.Mu.Unlock()
