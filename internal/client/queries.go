@@ -68,10 +68,10 @@ func (c *Conn) query(ctx context.Context, q protocol.Query, v any) error {
 	for {
 		linkChanged := m.Changed.Wait() // a channel, closed on the next change
 		resp, ok := c.queryOnce(ctx, q)
-		switch serverTimedOut := resp.Failed; {
+		switch {
 		case ok && resp.Err() != nil:
 			return resp.Err()
-		case ok && !serverTimedOut:
+		case ok && !resp.ServerTimedOut:
 			return json.Unmarshal(resp.Body, v)
 		}
 		m.Sleep(backoff.DefaultMax, ctx.Done(), linkChanged)
@@ -269,7 +269,7 @@ func readResponses[T any](ctx context.Context, pq *pendingQuery, handle func(T) 
 	for {
 		resp, ok := pq.receive(ctx)
 		pq.finished = resp.Last
-		if serverTimedOut, err := resp.Failed, resp.Err(); !ok || serverTimedOut || err != nil {
+		if err := resp.Err(); !ok || resp.ServerTimedOut || err != nil {
 			return err
 		}
 		var v T

@@ -32,7 +32,7 @@ func (cc *clientConn) handleQuery(q protocol.Query) error {
 			cc.reply(cc.runQuery(ctx, q))
 		})
 	default:
-		cc.reply(protocol.Response{Number: q.Number, Failed: true})
+		cc.reply(protocol.Response{Number: q.Number, ServerTimedOut: true})
 	}
 	return nil
 }
@@ -74,11 +74,11 @@ func (cc *clientConn) runQuery(ctx context.Context, q protocol.Query) protocol.R
 		v, err = cc.read(ctx, q)
 	}
 	if resp.Unsupported = errors.Is(err, protocol.ErrMalformed); err != nil { // read and detach return it for a query that they do not support
-		resp.Failed = !resp.Unsupported
+		resp.ServerTimedOut = !resp.Unsupported
 		return resp
 	}
 	resp.Body, err = json.Marshal(v)
-	resp.Failed = err != nil
+	resp.ServerTimedOut = err != nil
 	return resp
 }
 
@@ -202,7 +202,7 @@ func (rs *responseStream) send(v any) bool {
 		return false
 	}
 	body, err := json.Marshal(v)
-	rs.conn.reply(protocol.Response{Number: rs.query.Number, Failed: err != nil, Body: body})
+	rs.conn.reply(protocol.Response{Number: rs.query.Number, ServerTimedOut: err != nil, Body: body})
 	return err == nil
 }
 
