@@ -44,9 +44,10 @@ func (s *Store) Bindings() map[uint64]DiskID {
 // were recorded with a disk other than the one now bound. If an ID is already bound to another disk, it changes nothing
 // and returns ErrBindingConflict.
 //
-// Bindings that only confirm the disk IDs in the peer records take effect even if the write fails, and are persisted by
-// the next write. This is safe because the records on disk already reject any other disk. This replica's own binding
-// takes effect too, since the replica reads it from the log again at its next start.
+// If the store's file cannot be written, Bind normally changes nothing and returns the error. It ignores the failure if
+// every new binding is of one of two kinds, and the next write then persists them. The first kind repeats the disk ID
+// in the peer's record, which is already on disk and rejects any other disk. The second is this replica's own binding,
+// which the replica reads from the log again at its next start.
 func (s *Store) Bind(self uint64, bindings map[uint64]DiskID) (superseded map[uint64]string, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

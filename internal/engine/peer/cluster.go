@@ -140,8 +140,9 @@ func (h *hello) reachedIntendedAddress(self *Identity, dialed string) bool {
 	return true
 }
 
-// trustsRejection reports whether to trust a rejection that was received instead of a hello. addr is the IP address and
-// port that sent it, since another DNS record of the same name may lead to the real replica.
+// trustsRejection reports whether to trust a rejection that was received instead of a hello. It may query the sender at
+// addr, which must be the sender's IP address and port. A host name would not do: it could resolve to the real replica,
+// whose response would then vouch for another process's rejection.
 func (t *Transport) trustsRejection(r *Rejection, addr string) bool {
 	switch {
 	case r.clusterRelation == sameCluster:

@@ -185,8 +185,8 @@ func (c *Conn) write(kind Kind, payload []byte) error {
 	}
 	if !c.t.authorized(c.replica, c.diskID) {
 		// The peer's data directory is not yet accepted as the owner of its replica ID. Drop the message silently,
-		// since an error would cause a useless redial. If that changes, this replica finds out when the peer next dials
-		// it.
+		// since an error would cause a useless redial. If the directory is accepted later, this replica finds out when
+		// the peer next dials it.
 		return nil
 	}
 	return c.writeFrame(kind, payload)

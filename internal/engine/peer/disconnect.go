@@ -59,8 +59,7 @@ func (t *Transport) checkOwnBinding(h *hello) error {
 	// Suggest an unused replica ID for the replacement of this replica, above all IDs that either side knows.
 	rejection.NextID = t.cfg.Store.NextID(slices.AppendSeq(slices.Clone(h.removed), maps.Keys(h.bindings))...)
 	t.cfg.OnRejected(rejection)
-	ownBinding := map[uint64]DiskID{self.Replica: boundDisk}
-	_, _ = t.cfg.Store.Bind(self.Replica, ownBinding) // remember the binding for the next start
+	_, _ = t.cfg.Store.Bind(self.Replica, map[uint64]DiskID{self.Replica: boundDisk}) // remember the binding for the next start
 	return rejection
 }
 

@@ -181,15 +181,15 @@ func (t *Transport) sendRejection(conn net.Conn, h *hello, err error) {
 	}
 }
 
-// handleRejection decodes a rejection from replica by, passes it to Config.OnRejected and returns it. If the rejection
-// names a different sender, Config.OnRejected is skipped, unless the reason is a wrong replica, cluster or protocol
-// version. A rejection that could stop this replica is made non-fatal unless trusted returns true for it.
-func (t *Transport) handleRejection(by uint64, payload []byte, trusted func(*Rejection) bool) error {
+// handleRejection decodes a rejection, passes it to Config.OnRejected and returns it. If the sender that the rejection
+// names (By) is not expectedSender, Config.OnRejected is skipped, unless the reason is a wrong replica, cluster or
+// protocol version. A rejection that could stop this replica is made non-fatal unless trusted returns true for it.
+func (t *Transport) handleRejection(expectedSender uint64, payload []byte, trusted func(*Rejection) bool) error {
 	r, err := decodeRejection(payload)
 	if err != nil {
 		return err
 	}
-	if r.By != by && r.Code != CodeWrongReplica && r.Code != CodeWrongCluster && r.Code != CodeProtocolMismatch {
+	if r.By != expectedSender && r.Code != CodeWrongReplica && r.Code != CodeWrongCluster && r.Code != CodeProtocolMismatch {
 		return r
 	}
 	if r.Code.mayBeFatal() && !trusted(r) {

@@ -25,9 +25,9 @@ type Link struct {
 	backoff  backoff.Exponential
 	nextDial time.Time // earliest time for the next dial
 
-	// failedDialRestartCtx is nil unless the last dial failed. It is canceled when the peer restarts, which ends the
-	// backoff early.
-	failedDialRestartCtx context.Context
+	// backoffCtx is non-nil only if the last dial failed, and is then that dial's restartCtx. It is canceled when the
+	// peer restarts, which ends the backoff early.
+	backoffCtx context.Context
 }
 
 // A linkDial is a dial that runs in the background, so that it can outlast the time that Send waits for it.
@@ -107,11 +107,11 @@ func (l *Link) connect(ctx context.Context) bool {
 
 // peerRestarted reports whether the peer has restarted and dialed this replica since the last dial failed.
 func (l *Link) peerRestarted() bool {
-	return l.failedDialRestartCtx != nil && l.failedDialRestartCtx.Err() != nil
+	return l.backoffCtx != nil && l.backoffCtx.Err() != nil
 }
 
 func (l *Link) startDial() {
-	t, lastDialFailed := l.t, l.failedDialRestartCtx != nil && !l.peerRestarted()
+	t, lastDialFailed := l.t, l.backoffCtx != nil && !l.peerRestarted()
 	ctx, cancel := context.WithCancel(t.ctx)
 	d := &linkDial{addr: l.route.Address(l.replica), restartCtx: t.peerRestartContext(l.replica), cancel: cancel, done: make(chan struct{}),
 		deadline: time.Now().Add(t.baseTimeoutTimes(3)/4 + t.cpuStarvationSlack())} // three round trips, each under a quarter of BaseTimeout
@@ -140,12 +140,12 @@ func (l *Link) collect() bool {
 		return false
 	}
 	if d.err == nil {
-		l.conn, l.failedDialRestartCtx = d.conn, nil
+		l.conn, l.backoffCtx = d.conn, nil
 		l.backoff.Reset()
 		l.nextDial = d.ended.Add(minLinkBackoff) // avoid a busy loop if every connection closes immediately
 		return true
 	}
-	if l.failedDialRestartCtx = d.restartCtx; !errors.Is(d.err, context.Canceled) {
+	if l.backoffCtx = d.restartCtx; !errors.Is(d.err, context.Canceled) {
 		l.route.Failed(l.replica, d.addr)
 	}
 	wait := l.backoff.Next()

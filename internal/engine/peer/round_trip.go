@@ -94,7 +94,7 @@ func (t *Transport) recordRoundTrip(c *Conn, took time.Duration) {
 	if l.mean(cutoff).at.IsZero() { // without a recent sample, it is unknown whether the latency stayed high
 		l.highSince = time.Time{}
 	}
-	if c.outboundEstablished {
+	if c.outboundEstablished { // this replica dialed c
 		l.outbound.update(roundTrip{took, now, c}, cutoff)
 	} else {
 		l.inbound.update(roundTrip{took, now, c}, cutoff)

@@ -64,7 +64,11 @@ type peerRecord struct {
 	Zone            string `json:"zone,omitempty"`
 	NoVote          bool   `json:"no_vote,omitempty"`
 	AdvertisedEpoch uint64 `json:"said,omitempty"` // epoch in which the peer advertised its address
-	AddressVersion  int64  `json:"at,omitempty"`   // orders addresses within that epoch: 0, or at least the Unix ms at which another replica supplied one
+
+	// AddressVersion orders addresses within AdvertisedEpoch. It is 0 until another replica supplies an address for the
+	// peer. It then becomes the current time in Unix milliseconds. Every later change in that epoch raises it by at
+	// least 1.
+	AddressVersion int64 `json:"at,omitempty"`
 
 	GossipedBoots []Boot `json:"told,omitempty"`
 }

@@ -77,8 +77,10 @@ type Host interface {
 	PeerLists(ctx context.Context) map[uint64][]string
 
 	// PeerReady queries the addresses in Options.Peers, and reports whether Events.Ready is true on another member that
-	// is in contact with a leader. The same queries can reveal a replica of another cluster that has this replica's
-	// address in its own Options.Peers. PeerReady calls onConflict for each, possibly concurrently.
+	// is in contact with a leader.
+	//
+	// The responses also serve a second purpose. PeerReady calls onConflict once for each responder that belongs to
+	// another cluster, yet lists this replica's address in its own Options.Peers. These calls may be concurrent.
 	PeerReady(ctx context.Context, onConflict func()) bool
 
 	// Zone returns the zone (failure domain) that a replica advertised, or "".

@@ -258,8 +258,8 @@ func (s *Store) replaySegment(seg *segment, b []byte, until uint64) (lastOffset 
 			if err := s.checkTornTail(seg, b, sequence, until); err != nil {
 				return 0, err
 			}
-			lastSequence := sequence - 1 // of the last intact record, which must reach s.watermark
-			if err := s.checkNotTruncated(seg, b, lastSequence, lastOffset); err != nil {
+			// The last intact record is number sequence-1. Check that the log is not known to have been longer.
+			if err := s.checkNotTruncated(seg, b, sequence-1, lastOffset); err != nil {
 				return 0, err
 			}
 			break

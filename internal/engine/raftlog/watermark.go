@@ -64,8 +64,10 @@ func (s *Store) checkNotTruncated(seg *segment, b []byte, lastSequence uint64, l
 	case s.watermark.segment == seg.number:
 		minSize = s.watermark.size
 	case seg.oldestNeededSegment == 1:
-		// The first segment is still needed, so no file has been recycled for a new segment yet. The bound below would
-		// not hold for a recycled file, which older releases reuse at whatever size a crash left it.
+		// Without a watermark for seg, assume that the chunk in which the last record begins is complete. That holds
+		// only for a new file, and not for the recycled file of an obsolete segment: older releases reuse such a file
+		// even if a crash left it with a partial chunk. Here segment 1 is still needed, so no file has been recycled
+		// yet.
 		minSize = roundUp(lastOffset, s.growthStep)
 	}
 	// The file was cut if it is too short and ends within the frame (header and payload) of the next record.

@@ -39,7 +39,7 @@ func recoveryAdvice(results []probeResult, listed int) string {
 	replicas := slices.DeleteFunc(slices.Clone(results), func(probe probeResult) bool { return !probe.isReplica() })
 	// The candidates for the backup are the replicas that report their voters or, if none does, all replicas.
 	candidates := slices.DeleteFunc(slices.Clone(replicas), func(probe probeResult) bool { return len(probe.Voters) == 0 })
-	if len(candidates) == 0 { // an older release (commit 0652077) does not report its voters
+	if len(candidates) == 0 { // older releases, up to and including release 0652077, do not report their voters
 		if 2*len(replicas) > listed {
 			return ""
 		}

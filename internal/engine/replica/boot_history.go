@@ -35,9 +35,9 @@ type bootHistoryFile struct {
 
 // recordBoot assigns this boot its epoch and random incarnation, and makes both durable.
 //
-// The previous boot is dropped from the history if no peer can know of it. It would only lengthen the list. Also, this
-// directory may be a copy made during that boot, which the original then went on to publish. Peers that recorded the
-// boot detect the copy because its history lacks it.
+// readBootHistory leaves out the previous boot if this directory shows it as unpublished. That keeps the list short,
+// and it also exposes a copy. Suppose that this directory was copied during that boot, and the original published the
+// boot afterward. The peers have then recorded a boot that is missing from the history of the copy.
 func (d *directory) recordBoot() error {
 	past, err := d.readBootHistory()
 	if err != nil {

@@ -97,6 +97,8 @@ func (s *shard) snapshotIfDue() {
 	newest, _ := log.GetSnapshot(s.id, r.id)
 	applied := s.fsm.growth.applied.Load()
 	limit := max(s.fsm.growth.snapshotBytes, logToSnapshotRatio*int64(newest.FileSize))
+	// Compaction cuts the log at an index, and keeps the entries after it. Cutting at minCutIndex keeps a fifth of the
+	// entry limit. A follower that has reached this index counts as caught up.
 	minCutIndex := applied - min(applied, s.fsm.growth.snapshotEntries/5)
 	// The log positions of the followers to keep entries for. At the entry limit, these are only the followers that are
 	// still catching up after they were sent a snapshot.
@@ -107,7 +109,7 @@ func (s *shard) snapshotIfDue() {
 	case applied <= newest.Index+s.fsm.growth.snapshotEntries:
 		return
 	}
-	cutIndex := max(log.IndexBeforeTail(s.id, r.id, applied, limit/4), minCutIndex) // the log keeps the entries after this index
+	cutIndex := max(log.IndexBeforeTail(s.id, r.id, applied, limit/4), minCutIndex)
 	if state, err := r.host.RequestSnapshot(s.id, s.retention(applied, cutIndex, limit, followers), snapshotTimeout); err == nil {
 		_ = r.awaitResult(context.Background(), state)
 	}

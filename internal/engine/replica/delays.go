@@ -39,7 +39,8 @@ type timedDelays struct {
 // isSignificantChange reports whether a change must be published immediately. Otherwise peers might transfer a role,
 // such as leadership, to a replica that has become slow. A change is significant if a latency has more than doubled, or
 // if writes or reads started or stopped stalling. Any change of two fields is significant too: CoolingDown (the replica
-// has just handed off a role, and declines new ones) and SlowedBy (the roles that have slowed it in the past).
+// has just handed off a role, and declines new ones) and PreviouslySlowedBy (the roles whose load made the replica
+// slow, as shown by its recovery once it handed them off).
 func isSignificantChange(before, now raft.Delays) bool {
 	return now.Scheduling >= 2*before.Scheduling+significantDelay || now.Sync >= 2*before.Sync+significantDelay ||
 		(now.Stall > 0) != (before.Stall > 0) || (now.ReadStall > 0) != (before.ReadStall > 0) ||

@@ -214,6 +214,7 @@ func (d *directory) recordBootAndOpenStore() (*peer.Store, error) {
 		if err := errors.Join(os.RemoveAll(d.file(dragonboatDirName)), peer.MakeDir(d.file(dragonboatDirName), syncDir)); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrDirectory, err)
 		}
+		// Record beside the new Raft log which boot uses it, so that a later start can detect a rolled-back log.
 		if err := d.writeLogStamp(peer.Boot{Epoch: d.identity.Epoch, Incarnation: d.identity.Incarnation}); err != nil {
 			return nil, err
 		}

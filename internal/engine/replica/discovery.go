@@ -32,7 +32,8 @@ func (r *Replica) handleDiscovery(cfg *Config, q peer.Query) peer.QueryResponse 
 	running, participating, admit, ready := r.running && !r.closed, r.bootstrap.participating, r.events.Admit, r.events.Ready
 	r.mu.Unlock()
 	resp.Replica, resp.BootstrapID, resp.Dir = r.id, r.self.BootstrapID, r.dir.path
-	// Bootstrapped was fixed at startup, whereas participating is set once this process may exchange Raft messages.
+	// Bootstrapped means that the replica had completed its bootstrap before this process started, and never changes. A
+	// bootstrap since then shows in participating, which is set once this process may exchange Raft messages.
 	resp.AwaitsBootstrap = !participating && !r.self.Bootstrapped && len(cfg.Peers) == 0
 	resp.NoKnownPeers = r.dir.identity.Joined && len(cfg.Peers) == 0 && len(r.registry.store.Addresses()) == 0
 	if !running || r.transport.raftDisabled.Load() {
@@ -161,6 +162,7 @@ func (r *Replica) PeerReady(ctx context.Context, onConflict func()) bool {
 // same replica ID cannot mistake this replica for its own member.
 func (r *Replica) recordInitialDiskIDs(store *peer.Store) error {
 	bindings := make(map[uint64]peer.DiskID)
+	// The saved discovery state reads as empty if it belongs to an earlier replica ID or disk ID of this directory.
 	if r.dir.discoveryStateIfCurrent().Replica == r.id {
 		bindings[r.id] = r.dir.identity.diskID()
 	}

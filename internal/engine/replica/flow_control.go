@@ -44,7 +44,7 @@ type flowControl struct {
 type catchUpBatch struct {
 	term, prevIndex, lastIndex uint64 // the leader's term; the index before the first entry; the last index
 	sentAt                     time.Time
-	attempt                    raft.Attempt // one use of the follower's adaptive resend timeout; Limit is its duration
+	attempt                    raft.Attempt // from the follower's adaptive timeout; its TimeLimit is the wait before a resend
 	acked                      bool         // the acknowledgment has arrived and is scheduled for delivery
 }
 

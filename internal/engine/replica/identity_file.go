@@ -208,8 +208,9 @@ func (d *directory) checkOwnerAndLayout(cfg Config) error {
 }
 
 // checkAndUpdateHost reports whether the directory may be used on this host: its recorded Hostname must equal
-// hostOption (Options.Host) or the actual hostname. If hostOption is set, it becomes the recorded name. Options.Host
-// can be introduced that way on the original host, but cannot be changed once OriginalHostname is set.
+// hostOption (Options.Host) or the actual hostname. If hostOption is set, it replaces the recorded Hostname, and
+// OriginalHostname keeps the first one. Options.Host may therefore be set to any value the first time, as long as the
+// actual hostname still matches. It cannot be changed to another value afterward.
 func (d *directory) checkAndUpdateHost(hostOption, hostname string) bool {
 	identity := &d.identity
 	if identity.Hostname != hostOption && (identity.Hostname != hostname || hostOption != "" && identity.OriginalHostname != "") {

@@ -99,8 +99,9 @@ func (d *directory) startDiscovery(cfg Config) error {
 	if state.Cluster != cfg.Cluster {
 		state = newDiscoveryState(cfg.Cluster, cfg.Address, false /* clusterMayExist */)
 	} else if state.ReplicaIDUsed || !hostport.Same(state.Address, cfg.Address) {
-		// The directory needs a new disk ID. If its replica ID was used, the log has since been lost. If its address
-		// has changed, it may be a copy of another process's directory.
+		// The directory needs a new disk ID, the random identifier by which peers recognize it. There are two possible
+		// reasons. Either it has already run as a replica, and has since lost its log. Or its address has changed, so
+		// it may be a copy of another process's directory.
 		state = newDiscoveryState(cfg.Cluster, cfg.Address, state.ClusterMayExist || state.BootstrapID != "")
 	}
 	if d.identity.Replica != 0 && d.identity.diskID() != state.DiskID {

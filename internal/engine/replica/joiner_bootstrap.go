@@ -113,10 +113,10 @@ func (j *Joiner) bootstrapID(members []initialMember) string {
 	return fmt.Sprintf("%x", h.Sum(nil)[:16])
 }
 
-// confirm durably agrees to bootstrap with members, provided that enough of them were in every set confirmed earlier:
-// they must form a quorum of the last confirmed set. Otherwise the earlier members, whose directories have since been
-// replaced, may have formed a cluster unnoticed. In that case confirm agrees to nothing, sets ClusterMayExist, and
-// returns no error.
+// confirm durably agrees to bootstrap with members. If this directory has confirmed other member sets before, there is
+// one condition: the members common to all sets, including the new one, must form a quorum of the previous set.
+// Otherwise the earlier members, whose directories have since been replaced, may have formed a cluster unnoticed. In
+// that case confirm agrees to nothing, sets ClusterMayExist, and returns no error.
 func (j *Joiner) confirm(bootstrapID string, members []initialMember) error {
 	state := j.dir.discovery
 	var common []peer.DiskID

@@ -31,8 +31,8 @@ func (j *Joiner) requestJoin(ctx context.Context, results []probeResult) (WaitSt
 		return WaitStatus{Reason: "waiting to join: this directory is a copy of one that a member has used; retrying with a new disk ID"},
 			j.dir.writeDiscovery(newDiscoveryState(state.Cluster, state.Address, true /* clusterMayExist */))
 	case probe.JoinResponse.Replica != 0 && probe.JoinResponse.Replica <= math.MaxUint32:
-		// Take the assigned ID and the running cluster's bootstrap ID. Forget the members of any bootstrap that this
-		// directory had agreed to.
+		// Take the assigned ID and the running cluster's bootstrap ID. Forget any bootstraps that this directory had
+		// agreed to: the members of the last one, and the disk IDs common to all of them.
 		state.Replica, state.Replaces, state.BootstrapID = probe.JoinResponse.Replica, probe.JoinResponse.Replaces, probe.BootstrapID
 		state.InitialMembers, state.CommonDiskIDs = nil, nil
 		j.cfg.Logger.Info("joining under a new id: the directory was empty", "replica", state.Replica, "replaces", state.Replaces)

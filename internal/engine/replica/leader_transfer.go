@@ -9,7 +9,9 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 )
 
-// This file keeps leadership from being transferred to a replica that is shutting down. See docs/design/sessions.md.
+// This file keeps a replica that is shutting down from disrupting a leadership transfer. Such a replica declines
+// transfers to itself (DeclineLeadership). A leader whose transfer was ignored can then redirect it to another target
+// without waiting for a timeout (overridePendingTransfer). See docs/design/sessions.md.
 
 // leaderTransfers tracks the latest leadership transfers from and to this replica in one shard (Raft group).
 type leaderTransfers struct {
@@ -70,7 +72,9 @@ func (r *Replica) DeclineLeadership(ctx context.Context) {
 func (s *shard) takingOver(t leaderTransfer) bool {
 	leader, term := s.Leader()
 	if term <= t.term {
-		return time.Since(t.at) < s.r.timeoutNowRedeliveryWindow() // no campaign yet, but a redelivery may start one
+		// No campaign has started yet, but one still may. Dragonboat can ignore a TimeoutNow, so this replica passes
+		// the accepted message to it a few more times (see repeatTimeoutNow).
+		return time.Since(t.at) < s.r.timeoutNowRedeliveryWindow()
 	}
 	return leader == 0 && time.Since(t.at) < s.r.electionTimeout
 }

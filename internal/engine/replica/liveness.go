@@ -99,7 +99,8 @@ func (r *Replica) handleLivenessReport(from uint64, text []byte) error {
 	if leader == from {
 		r.receivedLiveness.Store(report)
 	}
-	// A CPU-starved replica has a presumed leader even while Leader returns 0.
+	// Take the other voters' delays only from the leader. On a CPU-starved replica, Leader may return 0 merely because
+	// heartbeats are waiting to be read. presumedLeader then falls back to the last known leader.
 	for id, c := range report.voters {
 		if c.Delays != nil && id != r.id && from == r.shards[0].presumedLeader() {
 			r.delays.record(id, *c.Delays)
@@ -178,7 +179,7 @@ func (r *Replica) LastContacts(replicas []uint64) map[uint64]raft.Contact {
 
 // roundTripIfAtLeast returns the round-trip time to a replica if it is at least limit, and otherwise 0. The limit is
 // raised by the scheduling delays at both ends, which slow the keepalives but are not the network's fault. Each end's
-// delay counts ReadWakeups times, which is how often a linearizable read waits for a CPU.
+// delay is multiplied by raft.GoroutineWakeupsPerRead, the number of times that a linearizable read waits for a CPU.
 func (r *Replica) roundTripIfAtLeast(id uint64, limit time.Duration) time.Duration {
 	took := r.peers.SustainedHighRoundTrip(id) // 0 if below half an election timeout
 	if took == 0 || took < limit+r.schedulingSlack(raft.GoroutineWakeupsPerRead)+raft.GoroutineWakeupsPerRead*r.Delays()[id].Scheduling {
@@ -187,10 +188,10 @@ func (r *Replica) roundTripIfAtLeast(id uint64, limit time.Duration) time.Durati
 	return took
 }
 
-// onlySilentVoters returns a copy of the report with only the voters that were already silent. When a report is
-// outdated or comes from a former leader, only that part stays valid until the next report: the other voters may have
-// responded again in the meantime. Even that part expires after ten election timeouts, because a leader of an older
-// release never sends a new report.
+// onlySilentVoters returns a copy of the report with only the voters that were already silent. It is used when a report
+// is outdated or comes from a former leader. A silent voter still counts as silent until the next report. The entry of
+// a healthy voter is dropped: it would age and look silent, although the voter has probably kept responding. Even the
+// silent entries expire after ten election timeouts, because a leader of an older release never sends a new report.
 func (l *livenessReport) onlySilentVoters(electionTimeout time.Duration) *livenessReport {
 	silent := &livenessReport{receivedAt: l.receivedAt, voters: make(map[uint64]voterContact)}
 	for id, c := range l.voters {

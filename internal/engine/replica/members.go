@@ -91,9 +91,10 @@ func (s *shard) Change(ctx context.Context, configChangeID uint64, c raft.Change
 	return r.awaitResult(ctx, state)
 }
 
-// checkKnownToQuorum returns nil if two conditions hold. First, replica must be this one, since a replica may promote
-// only itself. Second, a quorum of the voters must accept its handshake. A voter rejects the handshake with
-// CodeWrongOrStaleDisk if it has already recorded another copy of this replica.
+// checkKnownToQuorum returns nil if two conditions hold. First, replica must be this one, since only a replica itself
+// knows whether its log has caught up enough for a promotion to voter. Second, a quorum of the voters must accept its
+// handshake. A voter rejects the handshake with CodeWrongOrStaleDisk if it has already recorded another copy of this
+// replica.
 func (r *Replica) checkKnownToQuorum(ctx context.Context, replica uint64, voters map[uint64]string) error {
 	if replica != r.id {
 		return fmt.Errorf("%w: only replica %d itself knows whether it is up to date", raft.ErrDropped, replica)

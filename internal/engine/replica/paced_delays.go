@@ -7,7 +7,8 @@ const (
 	pacedRoundCount = 4
 	// minPacedDelay is the minimum batching delay for paced proposers.
 	minPacedDelay = 2 * time.Millisecond
-	// pacedGracePeriod is how long after the batching delay has expired a first proposal still restarts that delay.
+	// pacedGracePeriod applies when the batching delay expires with the batch still empty. The first proposal to arrive
+	// within this period starts the delay again, so that others can join its batch.
 	pacedGracePeriod = 5 * time.Millisecond
 	// maxRoundExcess caps one round's contribution to avgExcess, since the round may span an election.
 	maxRoundExcess = 12 * time.Millisecond

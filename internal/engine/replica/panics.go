@@ -6,8 +6,9 @@ import (
 	"runtime"
 )
 
-// fatalPanic is the panic value for a fatal dragonboat error after OnFatal has been called. It must not be recovered,
-// and is therefore never raised inside catchPanic.
+// fatalPanic is the panic value for a dragonboat error that must stop the process, so it must not be recovered. It is
+// raised after OnFatal, the application's hook for fatal errors, has been called. Under catchPanic, which recovers
+// everything, the same error is raised as an ordinary panic and OnFatal is not called (see insideCatchPanic).
 type fatalPanic struct{ error }
 
 // recoverMessagePanic runs call, which passes a peer's message to dragonboat, and converts a panic to an error. A

@@ -10,7 +10,8 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 )
 
-// A "paced" proposer pauses before it proposes again. While there are any, the batcher waits longer than these limits.
+// These are the normal limits on the batcher's waits. They can be extended after a proposal from a "paced" proposer: a
+// replica that bundles the commands of many clients, and deliberately pauses after each commit to collect more.
 const (
 	// baseRoundWait is how long a proposal waits at most for the round in flight to commit, unless pacedRoundWait is
 	// longer.

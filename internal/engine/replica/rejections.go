@@ -65,10 +65,13 @@ func (r *Replica) reprobeInitialMembers() error {
 	return nil
 }
 
-// isWrongReplica reports whether an unexpected replica responded at an address, and no removal explains that. The
-// removal of an initial member explains it only if some peer accepted the handshake. Such a peer belongs to the
-// cluster, and knows this replica as a member that never started. It always reports false with Options.Peers, a list of
-// addresses without IDs, where any replica may run at any address.
+// isWrongReplica reports whether an unexpected replica responded at an address, and no removal explains that. Another
+// replica may reuse the address of a removed initial member. That explanation counts only if some peer accepted the
+// handshake, which proves that the running cluster still expects this replica's first start. This replica is then
+// merely late, and is not about to bootstrap a second cluster.
+//
+// isWrongReplica always reports false with Options.Peers, a list of addresses without IDs, where any replica may run at
+// any address.
 func (r *Replica) isWrongReplica(rejection *peer.Rejection, accepted []uint64) bool {
 	return !r.dir.hasPeersOption && rejection.Code == peer.CodeWrongReplica && rejection.By != r.id && (len(accepted) == 0 || !r.anyInitialMemberRemoved())
 }

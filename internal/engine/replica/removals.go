@@ -34,7 +34,8 @@ func (r *Replica) readRemovals() (complete map[uint64]bool, partial partialRemov
 // took, and is extended under CPU starvation.
 func (r *Replica) tryMembership(s *shard) (raft.Membership, error) {
 	attempt, start := r.timeouts.readRemovals.Begin(r.electionTimeout), time.Now()
-	attempt.TimeLimit += r.schedulingSlack(raft.GoroutineWakeupsPerRead) // one CPU scheduling delay per goroutine wakeup of a read
+	// A read wakes several goroutines in turn, and each may have to wait for a CPU.
+	attempt.TimeLimit += r.schedulingSlack(raft.GoroutineWakeupsPerRead)
 	ctx, cancel := context.WithTimeout(context.Background(), attempt.TimeLimit)
 	defer cancel()
 	m, err := s.Membership(ctx)
@@ -43,8 +44,8 @@ func (r *Replica) tryMembership(s *shard) (raft.Membership, error) {
 }
 
 // announceRemovals notifies partially removed replicas of the shards that they were removed from. A leader stops
-// replicating to a replica once it applies the removal, so the replica may never see that entry commit. Peers start to
-// reject the replica only after it has left all shards.
+// replicating to a replica once it applies the removal, so the replica may never see that entry commit. Nor would it
+// learn of the removal from a rejected handshake, because peers reject it only after it has left all shards.
 func (r *Replica) announceRemovals(partial partialRemovals) {
 	for id, shards := range partial {
 		var payload []byte

@@ -37,7 +37,7 @@ type Replica struct {
 
 	forwarder          *forwarder        // sends proposals to the leader, and tracks them until they are applied
 	delays             delayTracker      // the latencies that the replicas report
-	metadataWriteTimer lockWaitTimer     // detects stalled writes of metadata files
+	metadataWriteTimer lockWaitTimer     // detects a stalled write of a metadata file by waiting for the writer's mutex
 	heartbeatRepeater  heartbeatRepeater // prevents election timeouts under CPU starvation
 
 	slackFunc func(wakeups int) time.Duration // Config.SchedulingSlack: extra time for timeouts under CPU starvation
@@ -91,7 +91,8 @@ func Open(cfg Config, machines []raft.StateMachine, ev raft.Events) (raft.Host, 
 		_ = r.Close()
 		return nil, raft.Identity{}, err
 	}
-	// Replaces is set only if the replica obtained its ID from its peers (discovery) when it joined.
+	// Replaces lists the former members at this replica's address. It is set only if the replica obtained its ID from
+	// its peers (discovery) when it joined. Discovery state left by an earlier identity of the directory is ignored.
 	id := raft.Identity{Epoch: r.self.Epoch, DiskID: r.self.DiskID, Backup: dir.identity.Backup,
 		Initial: !dir.identity.Joined, Replaces: dir.discoveryStateIfCurrent().Replaces}
 	if r.self.BootstrapID != "" { // the cluster was bootstrapped from Options.Peers

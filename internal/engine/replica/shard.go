@@ -81,8 +81,7 @@ func (s *shard) Propose(ctx context.Context, entry []byte) error {
 		return s.forward(ctx, leader, cmd[encodingHeaderLen:], applied)
 	}
 	s.batcher.add(s.newEntry(cmd))
-	timeoutErr := func() error { return raft.ErrOutcomeUnknown }
-	return r.awaitApplied(ctx, applied, nil /* sendFailed */, timeoutErr)
+	return r.awaitApplied(ctx, applied, nil /* sendFailed */, func() error { return raft.ErrOutcomeUnknown } /* timeoutErr */)
 }
 
 // barrierTimeout returns the timeout of a ReadIndex request. It allows for a follower's round trip to the leader and

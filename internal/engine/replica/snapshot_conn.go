@@ -51,9 +51,9 @@ func (c *snapshotConn) Close() {
 	c.transfer.finish()
 }
 
-// SendChunk sends one chunk. For the last chunk it blocks until the follower has acknowledged all of them. Otherwise
-// dragonboat would resend the snapshot a few ticks later, and the follower would discard the chunks that it had
-// received.
+// SendChunk sends one chunk. For the last chunk it blocks until the follower has acknowledged all of them. If it
+// returned earlier, dragonboat would resend the snapshot a few ticks later, and the follower would discard the chunks
+// that it had received.
 func (c *snapshotConn) SendChunk(chunk raftpb.Chunk) error {
 	if c.transport.raftDisabled.Load() {
 		return errRaftDisabled

@@ -99,7 +99,8 @@ func (o *outgoingSnapshot) awaitTurnAndCheckNeeded(ctx context.Context, firstChu
 		return false, context.Cause(ctx)
 	}
 	if o.group = group; group.confirmed >= firstChunk.Index {
-		// Skip this transfer, but not the next one: the follower also acknowledges a snapshot that it discarded.
+		// The follower has already acknowledged a snapshot at least this new, so skip this transfer. Skip only once,
+		// because the follower may have acknowledged that snapshot and yet discarded it.
 		group.confirmed = 0
 		return false, nil
 	}

@@ -93,8 +93,8 @@ func (r *Replica) start(cfg Config) error {
 	return nil
 }
 
-// startLoops starts the goroutines that run until the replica is closed. awaitsBootstrap is true if the replica must
-// still wait for its peers to agree on the initial members.
+// startLoops starts the goroutines that run until the replica is closed. awaitsInitialMembers is true if the replica
+// must still wait for its peers to agree on the initial members.
 func (r *Replica) startLoops(cfg *Config, awaitsInitialMembers bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -220,8 +220,9 @@ func (r *Replica) startHost(cfg Config) error {
 }
 
 // fileSystems returns the file system for dragonboat's files and the factory of its log store. Dragonboat's paths
-// contain the hostname, which may change once Options.Host has been set. OriginalHostname is then recorded, and both
-// results redirect the paths to it. fileSystems then also deletes dragonboat's record of the hostname.
+// contain the hostname, but with Options.Host a directory may be used under a different hostname. The identity file
+// therefore records the first one as OriginalHostname. If that field is set, the returned file system and factory map
+// the current hostname in paths to the original, and fileSystems deletes dragonboat's record of the hostname.
 func (r *Replica) fileSystems(cfg Config) (vfs.FS, raftlog.Factory, error) {
 	log := r.logStore(cfg)
 	if r.dir.identity.OriginalHostname == "" {
@@ -246,8 +247,8 @@ func logDisk(cfg Config) vfs.FS {
 }
 
 // logStore returns the factory of the log store. The store copes with a lack of file descriptors itself, so its file
-// system must not block and retry as retryFS does. Through ReadSkips, flow control makes single log reads return
-// nothing, to hold back the entries for a lagging follower.
+// system must not block and retry as retryFS does. Flow control holds back the entries for a lagging follower through
+// ReadThrottle: it marks selected log reads, and the store returns no entries for them.
 func (r *Replica) logStore(cfg Config) raftlog.Factory {
 	return raftlog.Factory{FS: logDisk(cfg), SegmentSize: cfg.SegmentSize, ReadThrottle: &r.transport.flowControl.readSkips, OnSync: r.onLogSync,
 		OnOpen: func(s *raftlog.Store) { r.transport.logStore = s }}

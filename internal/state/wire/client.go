@@ -10,8 +10,8 @@ import "github.com/quorumlock/quorumlock/sessions"
 const ServiceClientEpoch = 2
 
 // IsEnrolledClient reports whether p, which may be nil, has registered (enrolled) as a client. Only such a process has
-// a TTL of its own. A p.Replica in the range of client numbers is not proof, although package sessions can check no
-// more from an ID: a replica may have chosen such an ID before a release reserved that range.
+// a TTL of its own. It is not enough that p.Replica lies in the range of client numbers, which is all that
+// sessions.IsClient tests. Older software versions did not reserve that range, so a replica may have an ID in it.
 func IsEnrolledClient(p *sessions.Process) bool { return p != nil && p.TTL > 0 }
 
 // IsServiceSession reports whether id has the form of a lock-service session's ID. The result is meaningful only if the
@@ -58,8 +58,9 @@ func (r *reader) client(p *sessions.Process, version byte) {
 	p.TTL = r.ttl()
 	switch {
 	case p.TTL == 0 && p.Epoch >= ServiceClientEpoch:
-		// A replica's epoch counts its starts. When it equaled ServiceClientEpoch, that release mistook such a replica
-		// for a lock-service client and dropped its commands. The loss persists in later epochs.
+		// This is a replica with an ID in the client range, and its epoch counts its starts. During its second run, the
+		// epoch equaled ServiceClientEpoch, so release cee3eef mistook it for a lock-service client and dropped its
+		// commands. The locks from those commands may be missing from the snapshots of all later epochs too.
 		r.fail("release cee3eef wrote this snapshot and may have left out the locks of replica %d, whose id is 2^32 or more: "+
 			"see Upgrade in docs/OPERATIONS.md", p.Replica)
 	case p.TTL == 0:

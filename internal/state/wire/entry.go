@@ -63,7 +63,7 @@ const (
 	// Since version 10.
 	SetClusterID               Op = 31 // sets the cluster identity if it is unset
 	OpenNumberedServiceSession Op = 32 // opens a lock-service session whose caller chooses the request numbers, so that retries are recognized
-	BindClient                 Op = 33 // records which replica's process the proposer runs in; replicas use the fast tier as clients
+	BindClient                 Op = 33 // ties the proposing client to the replica whose process it runs in; a replica enrolls such a client to use another replica's fast-tier log
 
 	lastOp = BindClient
 )

@@ -92,7 +92,9 @@ func (w writer) extendedCommand(c *Command) {
 	case SetClusterID:
 		w.identity(*extras.Identity)
 	case BindClient:
-		w.session(extras.Target) // the replica's process in which the proposing client runs
+		// A replica runs a client of its own to use the locks that another replica grants from memory (the fast tier).
+		// Target identifies the current run of the client's replica. The client can be expired once that run ends.
+		w.session(extras.Target)
 	}
 }
 

@@ -50,7 +50,7 @@ type LostHold struct {
 type ClaimTimeout struct {
 	RequestSeq uint64 // claim number; 0 for a session extension
 	Name       string
-	Renewal    uint64 // the session's renewal number when the timeout started
+	Renewal    uint64 // how often the session's lease had been renewed when the timer started; tells a restarted timer from the old one
 	Duration   time.Duration
 
 	Replica, Call uint64 // replica ID and call number of the latest call that requested the claim
