@@ -19,7 +19,7 @@ type Leader struct {
 	Session sessions.ID   // the session that holds the lock
 	Owner   string        // the session's display name; empty if the session had ended
 	Replica uint64        // identifies its process: a Raft replica ID or, without a replica, the number assigned to the client
-	Token   fencing.Token // the term's fencing token
+	Token   fencing.Token // the fencing token that the leader got with the lock
 	Value   string        // the value that the leader publishes
 }
 

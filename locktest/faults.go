@@ -134,7 +134,8 @@ func (c *Cluster) Followers(ctx context.Context) ([]uint64, error) {
 }
 
 // SlowDisk adds a delay to each sync of a replica's log, including syncs in progress. A delay of 0 removes it. As in
-// production, a leader loses its followers if the delay exceeds a third of the election timeout.
+// production, heartbeats wait behind syncs. So if a leader's delay exceeds a third of the election timeout, its
+// followers may elect another leader.
 func (c *Cluster) SlowDisk(replica uint64, delay time.Duration) {
 	c.mustHost(replica).disk.SetSyncDelay(delay)
 }

@@ -18,11 +18,11 @@ type Stats struct {
 	Applies   Histogram // time to apply the entries that the Raft engine delivered together
 	Syncs     Histogram // time from a write to this replica's log until it was durable
 
-	LateRenewals  uint64 // how often half of a session's usable lease passed without a renewal; see Options.OnJeopardy
+	LateRenewals  uint64 // how often a session went unrenewed for half of its local lease (0.7 TTL, in which it may use its locks); see Options.OnJeopardy
 	Expiries      uint64 // expired sessions of any process; with several groups, a session counts once per group
 	LeaderChanges uint64 // times this replica noticed a new leader, in any group
 
-	MemberChanges map[Step]uint64 // number of membership changes by kind: added, removed or promoted; see Status.MemberChanges
+	MemberChanges map[Step]uint64 // number of membership changes by Step: a replica was added, removed or promoted; see Status.MemberChanges
 
 	// Regrants counts the Grants that needed no log entry, because this process had kept the lock cached after its last
 	// release. The option Linger enables this caching.
@@ -96,7 +96,7 @@ func (l Loss) String() string { return string(l) }
 // only a random one in sixteen calls is counted, and both numbers are estimates.
 type NameCount struct {
 	Name        string
-	Calls, Over uint64 // the estimated count, and its maximum overcount
+	Calls, Over uint64 // Calls is the estimated count; Over is its error bound, the most by which Calls may be too high
 }
 
 // A Histogram counts values in power-of-two buckets.

@@ -32,7 +32,7 @@ type Status struct {
 	// host that is down or a wrong certificate. It omits replicas that were not dialed in that time. It also lists a
 	// replica ID that two processes use at once, until the log binds the ID to the data directory of one of them.
 	Unreachable map[uint64]error
-	// Certificate is when this replica's TLS certificate expires; zero without TLS.
+	// Certificate is the expiry time of this replica's TLS certificate; zero without TLS.
 	Certificate time.Time
 	// Client reports that this process has no replica: see package remote. On a client, the fields that only a replica
 	// knows are zero, notably Voters and everything in Groups except the leader and its term.

@@ -24,7 +24,7 @@ type Session struct {
 // or a client number.
 type Process struct {
 	Replica uint64 // replica ID or client number
-	Epoch   uint64 // increases with each run of a replica; constant for a client, which gets a new range of sequence numbers for each run instead: see Numbers
+	Epoch   uint64 // increases with each run of a replica; constant for a client, which gets a new range of sequence numbers for each run instead; the constant Numbers is the size of that range
 	// Renewal is the number of the last lease renewal applied. The process numbers its renewals, which may arrive late
 	// or twice; only a higher number counts.
 	Renewal uint64
@@ -135,8 +135,9 @@ const Numbers = 1_000_000_000_000
 // Resume starts a new run of a client, which keeps the sessions. The run's first batch will be number base+1. Resume
 // does nothing and returns false unless the run is later than the current one.
 //
-// For run n, base is n*Numbers plus a positive offset. With an offset of 0, Resume detaches the client instead: the
-// client has stopped using its sessions, which stay open until run n or a later one resumes them.
+// For run n, base is n*Numbers plus an offset. The offset is normally a positive random number that identifies the
+// resuming process. The special offset 0 starts no run, and detaches the client instead: the client has stopped using
+// its sessions, which stay open until run n or a later one resumes them.
 //
 // Resume also records in Process.Renewal whether the locks are safe to take over. If Renewal%Numbers is 0, no run of
 // the client is using them. Otherwise one may be.
@@ -163,7 +164,7 @@ const (
 	Stranger                       // from a process that is not registered with this epoch: ignore it
 )
 
-// String returns the name of a in lower case, or "verdict?" for an unknown value (see the former type name Verdict).
+// String returns the name of a in lower case, or "verdict?" for an unknown value.
 func (a Admission) String() string {
 	switch a {
 	case Fresh:
@@ -195,8 +196,9 @@ func (r *Registry) Admit(replica, epoch, n uint64) Admission {
 	return Fresh
 }
 
-// Number records n as the latest lock request number of the process of session id. It does nothing and returns false if
-// the process has already used n or a higher number, or if the epoch is not current.
+// Number guards against the reuse of lock request numbers: it records n in Process.Claimed as the highest number that
+// the process of session id has used. It does nothing and returns false if the process has already used n or a higher
+// number, or if the epoch is not current.
 func (r *Registry) Number(id ID, n uint64) bool {
 	p := r.Process(id.Replica, id.Epoch)
 	if p == nil || n <= p.Claimed {
@@ -287,8 +289,8 @@ func (r *Registry) Forget(replica, epoch, renewal uint64, ttl time.Duration) *Pr
 	return p
 }
 
-// Restore adds a process without sessions: either a process from a snapshot or a new client. It returns false if
-// p.Replica is already registered.
+// Restore registers p, without its sessions. It serves both to load a process from a snapshot and to add a new client.
+// It returns false if p.Replica is already registered.
 func (r *Registry) Restore(p Process) bool {
 	if r.processes[p.Replica] != nil {
 		return false

@@ -61,8 +61,8 @@
 //
 // A plain SELECT then misses what was committed after that Admit, even under a row lock that tx takes later, and a
 // further Admit can get a conflict. To avoid that, make all Admit calls first, or read with FOR UPDATE, or use read
-// committed. If tx must lock rows of its own before Admit, lock all of them there, so that the snapshot is newer than
-// those locks. No other goroutine may use tx during Admit.
+// committed. If tx must lock some of your application's rows before Admit, take all such row locks before Admit and
+// none after it, so that the snapshot is newer than those locks. No other goroutine may use tx during Admit.
 //
 // To avoid deadlocks, transactions that admit tokens for several resources must all use the same order, such as sorted
 // by name. Only the database's timeout and ctx bound the wait. An open transaction makes the next holder wait.
@@ -88,10 +88,10 @@
 // # The table
 //
 // The table has one small row per resource. In MySQL and MariaDB a second row, named CONCAT('sqlfence:', SHA2(resource,
-// 256)), counts the admissions that did not raise the token. Do not give a resource such a name. The count is kept in
-// the token column, and each time it changes, it is raised to at least the resource's token. So a cleanup that deletes
-// all rows whose token is below some value loses no count in use: if it spares a resource's token row, it spares the
-// count for that token too.
+// 256)), holds a change marker. Do not give a resource such a name. The marker changes with each admission that does
+// not raise the token, so that Admit can detect an outdated snapshot. It is stored in the token column, and each change
+// raises it to at least the resource's token. A cleanup may therefore delete all rows whose token is below some value:
+// if it keeps a resource's token row, it also keeps a marker that was written for that token.
 //
 // The package never deletes a row. You may delete a resource's rows, and so forget its token, once no transaction for
 // it is open and none with an older token can still arrive.

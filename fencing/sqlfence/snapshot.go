@@ -44,10 +44,12 @@ type state struct {
 	repeats int64 // changes with each admission that does not raise the token
 }
 
-// nextRepeat returns the next value of the repeat counter. Only a change of the value matters, so it may jump, and wrap
-// near MaxToken. It starts at 0, and a repeat raises it to at least the token. The reason is that the counter is stored
-// in the token column, and an operator may prune the table with DELETE WHERE token < N. That must not remove a counter
-// in use while the resource's token row remains.
+// nextRepeat returns the next value of the repeat counter. Only a change of the value matters. So the counter may jump,
+// and with a token near the int64 limit it may harmlessly overflow to a negative number.
+//
+// The counter starts at 0, and a repeat raises it to at least the token. The reason is that the counter is stored in
+// the token column, and an operator may prune the table with DELETE WHERE token < N. If that keeps the resource's token
+// row, it must also keep the counter for that token.
 func (s state) nextRepeat() int64 {
 	if 0 <= s.repeats && s.repeats < s.token {
 		return s.token

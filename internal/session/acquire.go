@@ -99,9 +99,9 @@ func (s *Session) AcquireInGroup(ctx context.Context, r AcquireArgs, wait bool) 
 	}
 	m.wakePool.Put(wake)
 	queued, rejection := h.result()
-	// Fencing tokens must not outrun the wall clock in Unix microseconds, at which the tokens of a future cluster would
-	// start. So the caller may have to sleep. A hold with a time limit (MaxHold) is exempt, since the sleep would use
-	// up its time.
+	// Sleep if the fencing token is too far ahead of the wall clock in Unix microseconds. A cluster that replaces this
+	// one takes its first token from the clock, and that token must exceed all earlier ones. A hold with a time limit
+	// (MaxHold) is exempt, since the sleep would use up its time.
 	if rejection == nil && r.Options.MaxHold == 0 {
 		m.delayIfTokenAhead(h, ctx.Done())
 	}
@@ -147,7 +147,9 @@ func (m *Manager) enqueueRequest(s *Session, r AcquireArgs, wait bool) (h *Hold,
 		m.stats.recordRefusal(locktype.RefusalBusy)
 		return nil, wake, unsent, errs.ErrBusy
 	}
-	m.cache.writeBackIdleLocked(&r) // r must not wait for a lock that lies unused in this process's cache
+	// This process may still hold one of r's locks, unused, in its cache. Release it to the cluster, or r would wait
+	// for it.
+	m.cache.writeBackIdleLocked(&r)
 	if err := m.quotas.Admit(quota.Request{Account: s.quota, Rule: h.quotaRule, Names: r.Names}, wait); err != nil {
 		m.stats.recordRefusal(locktype.RefusalQuota)
 		return nil, wake, unsent, err

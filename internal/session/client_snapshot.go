@@ -16,9 +16,9 @@ import (
 func (m *RemoteManager) ApplySnapshot(group int, snapshot []byte) error {
 	g := m.remoteGroups[group]
 	g.manager.Mu.Lock()
-	// g.rejections lists the commands that the previous replica removed from their batches, some of them only while it
-	// checked their authorization. Its decisions will never arrive now, so each listed command of an applied batch is
-	// enqueued again.
+	// g.rejections lists the commands that the previous replica removed from their batches before it proposed them. It
+	// had rejected them, or was still checking their authorization. Its decisions will never arrive now, so forget the
+	// list. If the rest of a command's batch has been applied, handleDroppedLocked enqueues the command again.
 	previous := g.rejections
 	g.rejections = nil
 	for id := range previous {
@@ -58,8 +58,9 @@ func (g *remoteGroup) reconcileClientSnapshot() {
 
 // resolveUncertainCallsLocked handles the pending calls (commands that expect a reply) in applied batches. A replica
 // may have dropped such a call from its batch, and the rejection may have been lost with the previous link. The state
-// shows which job ticks (scheduled runs) this client has claimed, and repeating a ClaimTick or a RequestYield is
-// harmless. Other calls are not repeated, since that could undo later changes by other processes.
+// shows which job ticks (scheduled runs) this client has claimed, so a ClaimTick is repeated unless it has succeeded. A
+// RequestYield, which asks a lock's holder to release it, is always repeated. Both repeats are harmless. Other calls
+// are not repeated, since that could undo later changes by other processes.
 func (g *remoteGroup) resolveUncertainCallsLocked(state lockfsm.View, applied uint64) {
 	for number, pc := range g.calls.pending {
 		if pc.batch == 0 || pc.batch > applied {
@@ -67,7 +68,7 @@ func (g *remoteGroup) resolveUncertainCallsLocked(state lockfsm.View, applied ui
 		}
 		switch pc.command.Op {
 		case wire.ClaimTick, wire.RequestYield:
-			if pc.command.Op == wire.RequestYield || state.Outcome(g.manager.self, pc.command) != causeOK { // causeOK: this client has claimed the tick
+			if pc.command.Op == wire.RequestYield || state.Outcome(g.manager.self, pc.command) != causeOK { // or the tick is not ours yet
 				pc.batch = 0
 				g.proposer.enqueueCall(pc.command)
 			}

@@ -11,8 +11,9 @@ import (
 // This file lets a SlotManager, the client of one slot (partition) of the fast tier, stop renewing while no lock
 // depends on its sessions. If the client only waits for the results of its commands, it sends no separate renewals,
 // which would add to an overload: its batches of commands carry renewals too. If it has no requests at all, it becomes
-// dormant and runs no timer. Its sessions then outlive their local leases (the time for which they may use locks
-// without a renewal). The safety argument is in docs/design/fast-tier.md, "Dormant clients".
+// dormant and runs no timer. Its sessions hold no locks then, so they stay open even when their local leases run out.
+// (A local lease is the time for which a session may use locks without a renewal.) The safety argument is in
+// docs/design/fast-tier.md, "Dormant clients".
 
 // rareWakeInterval separates rarely used clients from busy ones. A client whose last two wake-ups were at least
 // this far apart is rarely used, and SlotManager.ApplyNotices makes it dormant again as soon as a call has its result.

@@ -112,11 +112,13 @@ func (g *Group) handleOwnEffectLocked(e *lockfsm.Effect, src effectDetails) {
 	}
 }
 
-// extendLeasesLocked extends the local lease of all sessions, the time for which this process may use their locks. If
-// maySkipNext is true, the caller may skip this step for a renewal that comes soon after this one.
+// extendLeasesLocked extends the local lease of all sessions, the time for which this process may use their locks. The
+// loop is costly with many sessions, so if maySkipNext is true, the caller need not call it again for a renewal that
+// closely follows this one.
 //
 // A session that awaits takeover was inherited from the previous incarnation (run) of this process, and becomes open
-// only through a renewal. If there was such a session, it may need the next renewal too, so maySkipNext is false.
+// only through a renewal. If there is such a session, maySkipNext is false: confirmLocked may be unable to open it yet,
+// and must then try again at the next renewal.
 func (g *Group) extendLeasesLocked() (maySkipNext bool) {
 	maySkipNext = true
 	for _, gs := range g.sessions {

@@ -97,8 +97,8 @@ func (h *Hold) Context(parent context.Context) (ctx context.Context, cancel cont
 	}
 }
 
-// registerContext arranges for hc to be canceled when the hold ends. If it has already ended, registerContext returns
-// the reason.
+// registerContext arranges for canceler to cancel its context when the hold ends. If the hold has already ended,
+// registerContext returns the reason.
 func (h *Hold) registerContext(canceler *contextCanceler) error {
 	m := h.session.manager
 	m.Mu.Lock()

@@ -22,9 +22,9 @@ type holdNotifier struct {
 
 // ensureNotifier returns the request's notifier, and allocates it if necessary. The caller must hold Manager.Mu.
 //
-// It also affects a hold with the Linger option, whose release returns the lock to this process's cache, normally
-// without Manager.Mu. Once there is a notifier, the release must take the mutex, to close done and cancel the contexts.
-// The state requestCachedObserved records that.
+// It also turns off the mutex-free release of a hold with the Linger option. Such a release returns the lock to this
+// process's cache, normally without Manager.Mu. With a notifier it needs the mutex, to close done and cancel the
+// contexts. So the state changes from requestCached to requestCachedObserved, which means cached and with a notifier.
 func (lr *lockRequest) ensureNotifier() *holdNotifier {
 	lr.rawState.CompareAndSwap(uint32(requestCached), uint32(requestCachedObserved))
 	if lr.notifier == nil {

@@ -78,8 +78,8 @@ func (m *RemoteManager) InitSequencesLocked(lastBatch uint64) {
 	m.lastSession, m.lastRequestSeq = start, start
 	for _, g := range m.groups {
 		g.proposer.lastBatch, g.calls.lastNumber = lastBatch, start
-		// Treat renewal number start+1 as used. The cluster may have stored it when this client resumed, to mark that
-		// the previous incarnation may still be using the locks.
+		// Real renewals must be numbered above start+1. When a client resumes, the cluster sets its last renewal number
+		// to start or start+1, as a flag: start+1 means that the previous incarnation may still be using the locks.
 		g.renewals.last, g.renewals.acked = start+1, 0
 	}
 }

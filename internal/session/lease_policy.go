@@ -9,8 +9,8 @@ import (
 // A leasePolicy decides how long the local lease of a session lasts, and when it is renewed. The local lease is the time
 // for which this process may use its locks without another renewal. The caller of each method must hold Manager.Mu.
 //
-// ttlLease is the policy for Raft-replicated locks. A SlotManager, the client of one partition of the in-memory fast
-// tier, is its own policy.
+// ttlLease is the policy for Raft-replicated locks. A SlotManager, the client of one slot (a shard of the in-memory
+// fast tier), is its own policy.
 type leasePolicy interface {
 	// leaseLengthLocked returns the length of the local lease, counted from the last acknowledged renewal.
 	leaseLengthLocked(ttl time.Duration) time.Duration
@@ -71,7 +71,7 @@ func (ttlLease) onRenewalLocked(g *Group, _ time.Duration) {
 		return
 	}
 	renewals.skipSentBefore = renewals.lastAckedSendTime
-	if maySkipNext := g.extendLeasesLocked(); maySkipNext {
+	if g.extendLeasesLocked() { // the next renewal may be skipped
 		renewals.skipSentBefore += min(time.Duration(len(g.sessions))*extendIntervalPerSession, g.manager.ElectionTimeout/20)
 	}
 }

@@ -68,11 +68,11 @@ func (cl *cachedLock) dropFromCacheLocked() *lockRequest {
 	if !req.markUncached() {
 		req = &lockRequest{session: cl.session, name: cl.name, seq: cl.seq, batch: req.batch, quotaRule: cl.quotaRule, token: req.token, released: true}
 		req.setState(requestReleasing)
-		req.releaseQuota() // early, since the caller may be about to request the same name
+		req.releaseQuota() // before the cluster confirms the release: an acquire of the same name may be about to need the quota
 		req.quotaRule = 0
 	} else if cl.options.Delay > 0 {
-		// Delay keeps a lost lock unavailable for a while. The command that ends a lost session depends on whether any
-		// request has that option, so copy the options to the request.
+		// Delay keeps a lost lock unavailable for a while. An expired session is ended with Evict, which applies the
+		// delay, instead of Close only if one of its requests has such an option. So copy the options to the request.
 		req.ensureDetailsLocked().AcquireOptions = cl.options
 	}
 	cl.session.requests.replace(req)

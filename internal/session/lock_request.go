@@ -177,8 +177,9 @@ func (lr *lockRequest) markQueuedLocked() {
 // lock.
 //
 // mayCache means that this process may cache the lock, and that the cluster has reserved a range of fencing tokens for
-// its local grants. Token values must not exceed the wall clock in Unix microseconds by much. If that range does, the
-// lock leaves the cache again at once, which tells the cluster that the range is unused.
+// its local grants. A new cluster takes its first token from the wall clock in Unix microseconds, so tokens must not
+// run far ahead of that clock. If the reserved range is too far ahead, the lock leaves the cache again at once, which
+// tells the cluster that the range is unused.
 func (lr *lockRequest) grantLocked(name string, token fencing.Token, mayCache bool, src effectDetails) {
 	tokensAhead := mayCache && !lr.session.manager.tokenPacer.admitTokenBlock(token)
 	if !lr.awaitingResult() {

@@ -69,7 +69,7 @@ func (s *Session) rollBackSet(ctx context.Context, r AcquireArgs, parts []*Hold,
 	for _, p := range parts {
 		_ = p.releaseLocked()
 		// If ctx has ended, the loop below does not wait for the release. Make later reads in this process wait for it
-		// instead.
+		// instead: a read first waits until the queued commands up to the flush target are applied.
 		p.session.group.proposer.raiseFlushTarget()
 	}
 	m.Mu.Unlock()

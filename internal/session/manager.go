@@ -67,7 +67,7 @@ type Config struct {
 }
 
 // A roleConfig holds the parameters in which the three kinds of manager differ: that of a replica, that of a client,
-// and that for one slot (partition) of the locks that are served from memory.
+// and that for one slot (a shard of the in-memory fast tier).
 type roleConfig struct {
 	leasePolicy leasePolicy
 	sending     sendConfig

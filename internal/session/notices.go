@@ -50,8 +50,8 @@ func (g *remoteGroup) applyNotices(notices []wire.Notice, afterLocked func()) {
 			if e.Session.Replica != m.self.Replica || e.Session.Epoch != m.self.Epoch {
 				continue
 			}
-			batchNumber := e.N // if this is a Batch effect, whose Cause is set if the batch was skipped
-			if b := g.proposer.inFlight[batchNumber]; b != nil && e.Kind == lockfsm.BatchApplied && e.Cause == causeOK {
+			// In a BatchApplied effect, N is the batch number. A Cause other than causeOK means that the batch was skipped.
+			if b := g.proposer.inFlight[e.N]; b != nil && e.Kind == lockfsm.BatchApplied && e.Cause == causeOK {
 				applied = append(applied, b)
 			}
 			g.applyNoticeLocked(&e, (*noticeDetails)(&notices[i]))
@@ -75,7 +75,9 @@ func (g *remoteGroup) applyNoticeLocked(e *lockfsm.Effect, n *noticeDetails) {
 	}
 	if e.Kind == lockfsm.Queued {
 		if req := g.requestLocked(e); req != nil {
-			req.ensureNotifier().blocker = n.decodeHolders() // for the error, in case the caller stops waiting
+			// Keep the lock's holders for the error, in case the caller stops waiting. The notifier is the part of a
+			// request that is allocated on demand, and holds what is reported when the request ends.
+			req.ensureNotifier().blocker = n.decodeHolders()
 		}
 	}
 }

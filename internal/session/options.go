@@ -32,7 +32,7 @@ type AcquireOptions struct {
 func OptionsOf(opts []AcquireOption) AcquireOptions {
 	o := AcquireOptions{MaxQueue: math.MaxUint32, Mode: queue.Exclusive}
 	if len(opts) > 0 {
-		return o.with(opts) // a separate function, since applying options moves them to the heap
+		return o.with(opts) // a separate function, so that o does not escape to the heap when there are no options
 	}
 	return o
 }
@@ -131,7 +131,7 @@ type SessionOptions struct {
 	Owner      string // label that identifies the holder to others
 	MaxWaits   int    // most queues that the session may wait in; negative for no limit
 	Remote     bool   // the code that uses its locks runs in another process
-	ClosesLast bool   // close it last at shutdown: its lock entitles this replica to serve a partition of the unreplicated locks
+	ClosesLast bool   // close it last at shutdown: its lock entitles this replica to serve a slot (a shard of the in-memory fast tier)
 	FirstLock  string // a lock name, in whose Raft group the session is opened first; "" for any group
 }
 

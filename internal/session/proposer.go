@@ -50,9 +50,12 @@ func (p *proposer) init(wakeSender func(), isWithdrawn func(*wire.Command) bool)
 	p.wakeSender, p.isWithdrawn = wakeSender, isWithdrawn
 }
 
-// enqueueUrgent queues a command ahead of calls and acquires. Most such commands are applied after their caller has
-// returned, so enqueueUrgent makes Flush wait for them. Flush need not wait for a Release, whose caller waits itself,
-// nor for a ConfirmGrant, with which the holder only tells the cluster to start counting its maximum hold time.
+// enqueueUrgent queues a command ahead of calls and acquires. The caller of a command such as a Cancel returns before
+// it is applied, yet later reads in this process must see its result. Reads call Flush first, so enqueueUrgent makes
+// Flush wait for the command.
+//
+// There are two exceptions. The caller of a Release waits for the result itself. A ConfirmGrant only tells the cluster
+// to start counting the maximum hold time.
 func (p *proposer) enqueueUrgent(c wire.Command) {
 	p.enqueueUrgentWithoutSending(c)
 	p.wakeSender()

@@ -82,7 +82,9 @@ func compareSeq(a, b *lockRequest) int { return cmp.Compare(a.seq, b.seq) }
 func (g *Group) reconcileRequestLocked(state lockfsm.View, req *lockRequest) {
 	stored := state.Claim(req.session.id, req.name, req.seq) // the state's record of the request, or nil
 	if stored == nil {
-		req = req.dropFromCacheLocked() // a cached lock may have passed to a later request of this process
+		// This process may have cached the lock: kept it after a release, to grant it again locally. Stop that, and
+		// continue with the request that got the lock last. If the lock is not cached, req stays the same.
+		req = req.dropFromCacheLocked()
 	}
 	switch {
 	case stored == nil && req.wasGranted():

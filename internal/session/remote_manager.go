@@ -49,8 +49,8 @@ const maxInlineCommands = 2
 // NewRemote returns the session manager of a client. The cluster forgets the client if it is not renewed for
 // processTTL. A resumable client takes over the sessions of its previous incarnation.
 func NewRemote(e *proc.Env, cfg Config, processTTL time.Duration, resumable bool, l Link) *RemoteManager {
-	// The gate holds back acquires while latencies show an overload. It has one lane (queue) for each slot (partition)
-	// of the in-memory locks. This manager uses StrictLane, the lane of the Raft-replicated locks.
+	// The gate holds back acquires while latencies show an overload. It has one lane (queue) for each slot (a shard of
+	// the in-memory fast tier). This manager uses StrictLane, the lane of the Raft-replicated locks.
 	gate := admission.New(e, shard.Slots)
 	return newRemote(e, cfg, l, roleConfig{
 		leasePolicy: ttlLease{},

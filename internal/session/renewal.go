@@ -28,7 +28,7 @@ type renewal struct {
 	at     time.Duration // time just before sending, by Manager.LeaseClock
 }
 
-// ack records that renewal k was applied. It returns false if k is stale or unknown.
+// ack records that the renewal with the given number was applied. It returns false if the number is stale or unknown.
 func (t *renewalTracker) ack(number uint64) bool {
 	r := t.sent[number%uint64(len(t.sent))]
 	if r.number != number || number <= t.acked {

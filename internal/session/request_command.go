@@ -21,7 +21,7 @@ func (lr *lockRequest) command() wire.Command {
 	if d.Linger > 0 {
 		c.Op = wire.AcquireCached
 	}
-	// Total is the capacity of a semaphore. MaxWaits is the most queues that the session may wait in, whereas
+	// Total is the capacity of a semaphore. MaxWaitsPerSession is the most queues that the session may wait in, whereas
 	// MaxWaiters above limits the length of this lock's queue. Delay is how long the lock stays unavailable after the
 	// hold is lost.
 	c.Extras = &wire.Extras{

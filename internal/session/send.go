@@ -130,9 +130,9 @@ func (g *Group) resendLocked() {
 }
 
 // batchAckedLocked is called when a batch is known to be applied. It reports the batch's latency to the overload
-// control, and clears g.inline if that is the batch. If startup was waiting for the batch, the group may now accept
-// requests. An inline batch has no sender that would go on to the next one, so the code that applied it must call
-// maybeStartSenderLocked or prepareSendLocked afterwards.
+// control, which keeps one lane (a queue of acquires) for each destination. It clears g.inline if that is the batch. If
+// startup was waiting for the batch, the group may now accept requests. An inline batch has no sender that would go on
+// to the next one, so the code that applied it must call maybeStartSenderLocked or prepareSendLocked afterwards.
 func (g *Group) batchAckedLocked(b *batch) {
 	if m := g.manager; m.observeLatency != nil {
 		m.observeLatency(m.admissionLane, m.Uptime()-b.createdAt)

@@ -51,7 +51,7 @@ type Session struct {
 	groupSessions          []*groupSession       // by group index; nil for a group that the session has not used
 	liveGroups             int                   // number of groups that have not ended the session
 	awaitingTakeover       bool                  // it awaits takeover by a restarted client, so its locks must not be freed: see TakeOver
-	dormant                bool                  // only in a slot: it holds nothing, so its renewals and expiry are paused
+	dormant                bool                  // the session holds no locks, so its renewals and expiry are paused; set only by a SlotManager
 	cause                  error                 // why the session ended
 	timer                  *clock.Timer          // runs checkLease
 	inJeopardy             bool                  // half of the local lease has passed since the last renewal
@@ -153,8 +153,9 @@ func (m *Manager) startSession(o SessionOptions) (*Session, error) {
 	m.lastSession++
 	s := m.newSessionLocked(m.lastSession, o)
 	s.ensureGroupSessionLocked(first)
-	// A session whose TTL exceeds processTTL must be open in every group. Otherwise a group without the session would
-	// forget this client after processTTL without a renewal, and then all groups would reject the client.
+	// processTTL is set if this process is a client, which has no replica. A group in which the client has no session
+	// forgets it after that long without a renewal, and then all groups reject it. So a session with a longer TTL must
+	// be open in every group.
 	if m.processTTL > 0 && s.ttl > m.processTTL {
 		for _, g := range m.groups {
 			s.ensureGroupSessionLocked(g)
@@ -295,9 +296,9 @@ func (m *Manager) endSessionLocked(s *Session, cause error) {
 	for _, gs := range s.groupSessions {
 		if gs != nil {
 			for req := range gs.requests.all() {
-				// This process may have cached the lock and granted it again locally, under a newer request.
-				newest := req.stopCachingLocked()
-				newest.endLocallyLocked(cause)
+				// This process may have cached the lock: kept it after a release, and granted it again locally to a
+				// newer request. stopCachingLocked returns the request that got the lock last, which is the one to end.
+				req.stopCachingLocked().endLocallyLocked(cause)
 			}
 		}
 	}

@@ -31,8 +31,8 @@ func (m *Manager) CloseSessions(
 	var watch sync.WaitGroup
 	defer watch.Wait()
 	defer stop(nil)
-	// Report no expiry before leaveFastTier returns: sessions in slots may have a longer TTL, which it waits out
-	// itself.
+	// The expired callback returns false until leaveFastTier has returned. The sessions in slots may have a longer TTL
+	// than those in remaining, and leaveFastTier does its own waiting for them.
 	var leaveReturned atomic.Bool
 	watch.Go(func() {
 		start := m.LeaseClock()

@@ -33,8 +33,9 @@ func (m *SlotManager) leaseLengthLocked(ttl time.Duration) time.Duration {
 }
 
 // renewalTTLLocked returns the TTL that sets the renewal interval, which must also suit the owner's remaining lease.
-// The interval is designed for a session that the server expires after 4/5 of its TTL. Here the end of the owner's
-// lease takes the place of that expiry, so it corresponds to a TTL of 5/4 of the time left.
+// The formula for the interval assumes that the cluster expires a session after 4/5 of its TTL, a little after the
+// local lease has ended. In a slot, the end of the owner's lease is such a deadline too. So the TTL is capped at 5/4 of
+// the time left, which puts the 4/5 point at the end of that lease.
 func (m *SlotManager) renewalTTLLocked(shortestTTL time.Duration) time.Duration {
 	if m.lease.slotLeaseLeft > 0 {
 		return min(shortestTTL, m.lease.slotLeaseLeft*5/4)

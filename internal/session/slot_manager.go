@@ -27,7 +27,7 @@ type SlotManager struct {
 	localReplica func() (sessions.ID, bool) // see SlotConfig.Host
 
 	// Manager.Mu guards these.
-	lease    chainedLease
+	lease    chainedLease // what is known of the owner's lease on the slot, which caps the sessions' leases
 	dormancy dormancy
 }
 
@@ -43,9 +43,9 @@ type SlotLink interface {
 type SlotConfig struct {
 	Slot       int           // slot number
 	ProcessTTL time.Duration // the owner drops this process's registration after this long without a renewal
-	// Host returns the ID of the replica that hosts this client, that is, runs in the same process. The ID identifies
-	// the replica's current run, and the slot's owner ends the client's sessions when that run ends. Host returns false
-	// if no replica should be reported to the owner.
+	// Host returns the ID of the local replica, which runs in the same process as the SlotManager. The ID identifies
+	// the replica's current run, and the slot's owner ends the SlotManager's sessions when that run ends. Host returns
+	// false if no replica should be reported to the owner.
 	Host func() (sessions.ID, bool)
 }
 

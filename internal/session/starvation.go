@@ -25,8 +25,9 @@ func (m *Manager) renewInterval(ttl time.Duration) time.Duration {
 }
 
 // explainCPUStarvation returns the error for an expired local lease of the given length. That is err, with a note about
-// CPU starvation if there was any. err usually says that the quorum is unreachable. A badly starved process receives no
-// message in time and cannot know that, so the note then replaces the text of err.
+// CPU starvation if there was any. err usually says that the quorum is unreachable. But a badly starved process
+// receives no message in time, so it cannot tell whether the quorum is reachable. In that case the note replaces the
+// text of err.
 func (m *Manager) explainCPUStarvation(err error, lease time.Duration) error {
 	if worst := m.Scheduling.MaxDelay(); worst >= max(lease/starvationDivisor, proc.StarvationThreshold) {
 		return starvedError{worst, err}

@@ -17,8 +17,8 @@ import (
 // "The counter and the clock".
 const (
 	// MaxTokenAhead bounds how far a token can be ahead of the clock, as long as all clocks are correct. It covers
-	// TokenSlack, the tokens that a replica reserves in advance for locks that it serves from memory, and a margin for
-	// grants in flight.
+	// three amounts: (1) TokenSlack; (2) the tokens that a replica reserves in advance for the in-memory fast tier; (3)
+	// a margin for grants in flight.
 	MaxTokenAhead = 100 * time.Millisecond
 	// TokenSlack enforces that bound: a process slows down while its tokens are further ahead than this.
 	TokenSlack = 50 * time.Millisecond
@@ -76,8 +76,10 @@ func (p *tokenPacer) admitTokenBlock(first fencing.Token) bool {
 	return false
 }
 
-// mayCacheLocks reports whether a request may use the Linger option. A cached lock that is lost advances the counter by
-// a whole block, even if its caller never saw the grant.
+// mayCacheLocks reports whether a request may use the Linger option. It may not while the last rejected block is still
+// ahead of the clock. When a cached lock is lost, the cluster skips its whole block, since any of those tokens may have
+// been used. That happens even if no caller saw the grant, so delaying callers would not keep the counter from running
+// further ahead.
 func (p *tokenPacer) mayCacheLocks() bool {
 	return p.delayFor(fencing.Token(p.aheadBlockEnd.Load())) == 0
 }

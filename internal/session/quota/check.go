@@ -10,7 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// maxQuotas is the maximum number of quotas. A Hold stores the index of its rule in a uint16.
+// maxQuotas is the maximum number of quotas. A Hold (a granted lock) stores the index of its quota in a uint16.
 const maxQuotas = math.MaxUint16 - 1
 
 // Check validates quotas, and calls errorf for each one that is invalid, duplicated or sets no limit.

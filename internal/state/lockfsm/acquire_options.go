@@ -8,10 +8,12 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// The feature levels (cluster-wide versions of the state machine's behavior) at which handOver changed.
+// The feature levels (cluster-wide versions of the state machine's behavior) at which handOver changed. A handover
+// passes a hold to a successor, a waiting session that the holder names. A lock delay keeps a lock from being granted
+// for a while after its hold was lost.
 const (
-	levelForHandOverLockDelay = 8  // a hold whose successor is not waiting starts its lock delay
-	levelForLossReports       = 10 // naming no successor reports a loss, for a hold of any mode or number of names
+	levelForHandOverLockDelay = 8  // if the successor is not waiting, the hold counts as lost and its lock delay starts
+	levelForLossReports       = 10 // a handover with a zero Target means that the hold was lost, whatever its mode or number of names
 )
 
 // acquireWithOptions is the general form of acquire: any mode, any number of names, any time limits. The request gets

@@ -12,8 +12,8 @@ import (
 // state. The parts arrive in order, possibly with duplicates. The initial members propose no lock requests until the
 // last part is applied.
 
-// restorePart applies the next part of a backup. p.Origin has the backup's checksum and the progress so far: Done of
-// Total parts.
+// restorePart applies the next part of a backup. p.Origin has the backup's checksum, its number of parts (PartsTotal),
+// and how many of them precede p (PartsDone).
 func (f *FSM) restorePart(p *wire.RestorePart) {
 	progress := p.Origin
 	progress.PartsDone++

@@ -122,8 +122,8 @@ func (n *checker) checkQueue(t Reporter, f *FSM, q *queue.Queue) {
 		n.timers[TimerID{RequestSeq: delay.ID, Kind: LockDelay}] = delay.For
 	}
 	n.checkCompatible(t, f, q)
-	// Non-blocking requests (Trying counts them) stay queued only while a cached lock may still be given back for them
-	// (Hopeful).
+	// A process may cache a lock, that is, keep it after a release. Non-blocking requests, which Trying counts, stay
+	// queued only until that process reports whether the lock is idle. Hopeful reports that such an answer is pending.
 	if q.Trying() > 0 && !q.Hopeful() {
 		t.Fatalf("%q: non-blocking requests are queued, but no cached lock can become free for them", q.Name)
 	}
@@ -185,23 +185,25 @@ func (n *checker) checkClaim(t Reporter, f *FSM, q *queue.Queue, c *queue.Claim)
 	if c.Terms != nil {
 		timeLimits = *c.Terms
 	}
+	// A waiter may have only the flags Lingers (asks to cache the lock), Tries (non-blocking) and Repeated (its acquire
+	// was retried). A holder may also have Started (the MaxHold timer runs) and Matured (MinHold has elapsed), but not
+	// Tries.
 	switch {
 	case c.Token > f.token || n.delays[uint64(c.Token)] && f.level < levelForCachedLocks:
 		t.Fatalf("%q: token %d was never granted", q.Name, c.Token)
 	case !wire.ValidText(c.Value, wire.MaxValue):
 		t.Fatalf("%q: %v/%d has a value of %d bytes", q.Name, c.Session, c.Seq, len(c.Value))
 	case !c.Holds() && c.State&^(queue.Lingers|queue.Tries|queue.Repeated) != 0, c.Holds() && c.Is(queue.Tries):
-		// A waiter may only ask for caching (Lingers), be non-blocking (Tries) or have been retried (Repeated).
 		t.Fatalf("%q: %v/%d has flags %d, which do not match whether it holds or waits", q.Name, c.Session, c.Seq, c.State)
 	case c.Is(queue.Started) && timeLimits.MaxHold == 0, c.Is(queue.Matured) && timeLimits.MinHold == 0, heldAfterRelease && (timeLimits.MinHold == 0 || c.Is(queue.Matured)):
-		// Started means that the MaxHold timer has started, and Matured that MinHold has elapsed.
 		t.Fatalf("%q: %v/%d has flags %d, which contradict its MinHold or MaxHold", q.Name, c.Session, c.Seq, c.State)
 	}
 	if c.Holds() && timeLimits.MinHold > 0 && !c.Is(queue.Matured) {
 		n.timers[TimerID{c.Session, c.Seq, MinHold}] = timeLimits.MinHold
 	}
-	// The lock service serves clients in other languages, and each of their waits has a timer. It is a claim timeout
-	// or, for a wait from an earlier feature level, a WaitTimeout of the session's TTL.
+	// The lock service serves clients in other languages, and each of their waits has a timer. Normally that is a
+	// ClaimTimeout, which is stored with the session. A wait that began before the cluster was upgraded to such
+	// timeouts has the legacy WaitTimeout instead, which lasts the session's TTL.
 	if _, hasTimeout := f.claimTimeout(c.Session, c.Seq); !c.Holds() && f.isServiceClient(c.Session) && !hasTimeout {
 		n.timers[TimerID{c.Session, c.Seq, WaitTimeout}] = f.registry.Session(c.Session).TTL
 	}
@@ -331,7 +333,8 @@ func (n *checker) checkServiceSessions(t Reporter, f *FSM) {
 		for seq, ct := range state.timeouts {
 			c := f.table.claimByNumber(id, ct.Name, seq)
 			// A hold keeps its timeout only if its caller has disconnected (Abandoned), or if the FSM runs without Raft
-			// (the fast tier). A timeout that extends the session has no claim.
+			// (the fast tier). The entry under sessionExtensionSeq belongs to no claim: it times a period during which
+			// the session cannot expire.
 			if seq != sessionExtensionSeq && (c == nil || c.Holds() && !ct.Abandoned && !f.inFastTier) {
 				t.Fatalf("%q: a timeout runs for %v/%d, which needs none", ct.Name, id, seq)
 			}

@@ -34,7 +34,7 @@ func (v View) ClientSnapshot(client sessions.ID, maxLevel byte) (snapshot []byte
 			multiName := make(map[uint64][]*queue.Claim) // the parts of each multi-name request, by request number
 			f.table.eachQueued(s.ID, func(c *queue.Claim) {
 				name, clone := c.Queue().Name, detachedCopy(c)
-				if c.Joint() {
+				if c.Joint() { // c is one part of a request for several names
 					multiName[c.Seq] = append(multiName[c.Seq], clone)
 				}
 				q := queues[name]
@@ -151,10 +151,11 @@ func (t *table) eachQueued(id sessions.ID, f func(c *queue.Claim)) {
 	}
 }
 
-// detachedCopy returns a copy of c that belongs to no queue.
+// detachedCopy returns a copy of c that belongs to no queue. Permits is the number of a semaphore's permits that c
+// requests, and Slots lists the indexes of those that it holds. Terms are the time limits of the hold.
 func detachedCopy(c *queue.Claim) *queue.Claim {
 	return &queue.Claim{Session: c.Session, Seq: c.Seq, Mode: c.Mode, Token: c.Token, At: c.At,
-		Permits: c.Permits, Slots: c.Slots /* permit indexes */, Terms: c.Terms /* time limits */, Value: c.Value, State: c.State}
+		Permits: c.Permits, Slots: c.Slots, Terms: c.Terms, Value: c.Value, State: c.State}
 }
 
 // RestoreClientSnapshot decodes a client snapshot. The caller must not apply entries to the result.

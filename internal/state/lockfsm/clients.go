@@ -53,9 +53,10 @@ func (f *FSM) idTakenByClient(number uint64) bool {
 	if id := f.registry.Present(number); !id.IsZero() { // the registered process with this number
 		return f.isLiveClient(id)
 	}
-	// A removed client may have had the number. That does not matter in a fast-tier slot (names that one replica, the
-	// owner, serves without Raft). An entry matches a process by number and epoch. A slot's owner boots with a fencing
-	// token as its epoch, so a removed client's entries do not match it.
+	// A removed client may have had the number. That is harmless if this FSM serves a slot (a shard of the in-memory
+	// fast tier). There the replica that owns the slot registers with a fencing token as its epoch, which differs from
+	// a client's epoch. An entry must match a process in both number and epoch, so the removed client's entries cannot
+	// be mistaken for the owner's.
 	return !f.inFastTier && sessions.IsClient(number) && number <= f.clientAllocator.HighestRemoved
 }
 
@@ -121,7 +122,7 @@ func (f *FSM) reissueTokens(client *sessions.Process) {
 	for s := range client.Sessions() {
 		entry := &f.table.sessions[f.table.sessionIndex(s.ID)]
 		for r := entry.firstRecord; r != 0; r = f.table.recordAt(r).next { // uncontended holds, stored as compact records
-			f.table.saveBeforeChange(r.page(), f.table.nameAt(r))
+			f.table.saveBeforeChange(r.page(), f.table.nameAt(r)) // copy-on-write for snapshots in progress
 			f.table.recordAt(r).token = f.token
 		}
 		for _, c := range entry.claims {
@@ -176,7 +177,7 @@ func (v View) Client(key [16]byte) sessions.ID {
 // decoding does, and must not use operations above the current feature level.
 func (f *FSM) ApplyDecoded(e *wire.Entry) []Effect {
 	f.resetEffects()
-	if f.haltLevel != 0 {
+	if f.haltLevel != 0 { // the FSM has stopped permanently at a feature level that this build does not support
 		return nil
 	}
 	return f.apply(e)

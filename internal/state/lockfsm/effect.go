@@ -33,7 +33,8 @@ const (
 )
 
 // A Kind is the type of an Effect. N refers to Effect.N. A batch is a numbered log entry with the commands of one
-// process. A call is a command, other than an acquire or a release, whose proposer waits for a result.
+// process. A call is a command, other than an acquire or a release, whose proposer waits for a result. The lock service
+// is the API for programs in other languages. All its commands are calls, even its acquires.
 //
 // When a server forwards a Renewed effect to a client, it may put the maximum lease, in milliseconds, in the otherwise
 // unused RequestSeq.
@@ -63,7 +64,7 @@ const (
 	ValuePublished                     // the value of a hold changed
 	tickClaimed                        // tick (scheduled run) N of a job was claimed
 	jobForgotten                       // the record of a job was deleted
-	CallCompleted                      // a call finished, or failed if Cause is set; N is the last token of a ReserveTokens, or the request number of an acquire for a lock-service caller
+	CallCompleted                      // a call finished, or failed if Cause is set; N is the last token of a ReserveTokens, or the request number of a lock-service acquire
 	RestoreResult                      // N parts of a backup have been restored, or a part was rejected if Cause is set
 	LevelRaised                        // the feature level is now N
 	diskBound                          // replica ID N was bound to a disk, or has another disk if Cause is set
@@ -87,7 +88,7 @@ const (
 	CauseExpired                           // the session was not renewed in time
 	causeRestarted                         // the process started a new incarnation
 	causeDuplicateBatch                    // the batch was already applied
-	CauseGap                               // an earlier batch is missing, so the command must be sent again; see also View.Outcome
+	CauseGap                               // an earlier batch is missing, so the command must be sent again; View.Outcome also returns it for an unknown result
 	CauseUnknownProcess                    // the process incarnation is not, or no longer, registered
 	CauseLimitMismatch                     // the semaphore has another total of permits than the request expects
 	CauseInvalidPermits                    // the requested number of permits is invalid or exceeds the total

@@ -83,7 +83,9 @@ func (f *FSM) endCaching(id sessions.ID, at int64, c *wire.Command) {
 // rejectNonBlocking rejects the non-blocking requests in q, which have the flag queue.Tries. A rejected multi-name
 // request also leaves the queues of its other names, which are returned.
 func (f *FSM) rejectNonBlocking(q *queue.Queue) (otherQueues []*queue.Queue, rejected bool) {
-	if q.Trying() == 0 || q.Hopeful() { // there are none, or a cached lock may still be given back for them
+	// Trying counts the non-blocking requests. Hopeful reports that they may yet succeed, because they wait for a
+	// cached lock that may turn out to be idle.
+	if q.Trying() == 0 || q.Hopeful() {
 		return nil, false
 	}
 	for c := range q.Waiters() {
@@ -103,6 +105,7 @@ func (f *FSM) rejectNonBlocking(q *queue.Queue) (otherQueues []*queue.Queue, rej
 			f.table.leave(p)
 		}
 		f.table.removeFromSession(c.Parts()[0])
+		// N tells the receiver that the request had been queued, rather than rejected on arrival.
 		f.emit(Effect{Kind: Refused, Session: c.Session, RequestSeq: c.Seq, Name: q.Name, Cause: CauseHeld, N: wasQueuedMarker})
 	}
 	return otherQueues, true

@@ -44,7 +44,9 @@ type FSM struct {
 	clientAllocator wire.ClientCounters           // counters for assigning client numbers
 	clientNumbers   map[[16]byte]uint64           // client number by client key
 	serviceSessions map[sessions.ID]*serviceState // state of each session of the lock service, the API for programs in other languages
-	replicaOfClient map[uint64]sessions.ID        // by client number; fast tier only, where the other replicas are clients of a slot's owner
+	// replicaOfClient is used only in a slot (a shard of the in-memory fast tier). One replica owns the slot, and the
+	// other replicas' processes use it as clients. The map gives the replica's process ID for such a client's number.
+	replicaOfClient map[uint64]sessions.ID
 
 	hasWatchers bool       // also emit the effects that only watchers need; does not affect the state
 	inFastTier  bool       // this FSM runs in memory for one slot of the fast tier, not for a Raft group: see InitSlot
@@ -273,8 +275,7 @@ func (f *FSM) applyCommand(id sessions.ID, at int64, c *wire.Command) {
 		f.respond(id, c, f.forgetJob(c))
 	case wire.ReserveTokens:
 		f.token += fencing.Token(min(c.Extras.Total, wire.MaxReserve))
-		lastReserved := uint64(f.token)
-		f.emit(Effect{Kind: CallCompleted, Session: id, RequestSeq: c.Extras.CallID, N: lastReserved})
+		f.emit(Effect{Kind: CallCompleted, Session: id, RequestSeq: c.Extras.CallID, N: uint64(f.token)}) // N is the last reserved token
 	case wire.AdvanceTokens:
 		f.token = max(f.token, c.Extras.Token)
 		f.respond(id, c, noCause)
@@ -326,7 +327,7 @@ func (f *FSM) grantOrEnqueue(e *Effect, at int64, c *wire.Command) {
 		e.Kind, e.Token, e.Mode, e.Plain = Granted, f.token, queue.Exclusive, true
 	case pos.isSemaphore():
 		e.Cause = CauseModeConflict
-	case !c.Wait && !pos.mayBeCachedIdle():
+	case !c.Wait && !pos.mayBeCachedIdle(): // the lock is certainly in use, not just cached by a process after a release
 		e.Cause = CauseHeld
 	case c.Wait && pos.waiting() >= min(c.MaxWaiters, wire.MaxWaiters):
 		e.Cause = CauseQueueFull
@@ -399,8 +400,9 @@ func (f *FSM) grant(c *queue.Claim, at int64) {
 		c.State &^= queue.Lingers // others are waiting, so the holder must not cache the lock after a release
 	}
 	if f.inFastTier && f.token-f.tokenBeforeEntry > 2*wire.TokensPerCachedLock {
-		// This entry has used up its token budget: the slot's owner reserves only a few ranges per entry. Another
-		// cached lock could exceed that, because the counter skips its whole range if the lock is lost.
+		// Do not cache the lock, because this entry has used up its token budget. Each cached lock gets a range of
+		// TokensPerCachedLock tokens. If the lock is lost, which can happen within this same entry, the counter skips
+		// that whole range. The slot's owner reserves only enough tokens for a few ranges per entry.
 		c.State &^= queue.Lingers
 	}
 	e := Effect{Kind: Granted, Session: c.Session, RequestSeq: c.Seq, Name: q.Name, Token: c.Token, Mode: c.Mode, Plain: c.Plain()}

@@ -32,8 +32,10 @@ func restore(r io.Reader, maxLevel byte, clientOnly bool) (*FSM, error) {
 	for _, p := range head.DiskBindings {
 		f.bindDisk(p.Replica, p.DiskID)
 	}
-	f.effects = nil                         // discard the output events that bindDisk emitted
-	for _, b := range head.ClientBindings { // client bindings: the replica that each fast-tier client runs in
+	f.effects = nil // discard the output events that bindDisk emitted
+	// One replica owns each slot (a shard of the in-memory fast tier), and the other replicas' processes use the slot
+	// as its clients. A binding records which replica's process such a client is.
+	for _, b := range head.ClientBindings {
 		f.replicaOfClient[b.Client] = b.HostProcess
 	}
 	for i := range head.Jobs {
@@ -179,8 +181,9 @@ func (f *FSM) checkQueues() error {
 func (f *FSM) restoreTimers() {
 	for q := range f.table.allQueues {
 		for c := range q.Waiters() {
-			// Every wait in the lock service (the API for programs in other languages) needs a timer. Most have one in
-			// the snapshot. The others date from an earlier feature level, which used a WaitTimeout instead.
+			// Every wait in the lock service (the API for programs in other languages) needs a timer. Normally that is
+			// a ClaimTimeout, which the snapshot stores. A wait that began before the cluster was upgraded to such
+			// timeouts has none, and gets the legacy WaitTimeout of the session's TTL.
 			if _, hasTimeout := f.claimTimeout(c.Session, c.Seq); f.isServiceClient(c.Session) && !hasTimeout {
 				f.timers[TimerID{c.Session, c.Seq, WaitTimeout}] = timer{claim: c, d: f.registry.Session(c.Session).TTL}
 			}

@@ -8,11 +8,12 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// The lock service serves clients in other languages, which do not run this library. Any replica may act for such a
-// client's session, even several at once, so the session has no batches of its own: its commands travel in the
-// replicas' batches. Unless the caller chooses the numbers of its claims (lock requests), the session has at most one
-// claim per name. A caller that does not know the outcome of a call retries it and finds its existing hold or queue
-// position. See docs/design/clients.md.
+// The lock service serves clients in other languages, which do not run this library. A process that does run it
+// proposes its commands in consecutively numbered batches, which requires a single sender. But any replica may act for
+// a lock-service session, even several at once, so that session's commands travel in the replicas' batches. Unless the
+// caller chooses the numbers of its claims (lock requests), the session has at most one claim per name. A caller that
+// does not know the outcome of a call retries it and finds its existing hold or queue position. See
+// docs/design/clients.md.
 
 // isServiceClient reports whether id belongs to a live lock-service client.
 func (f *FSM) isServiceClient(id sessions.ID) bool {

@@ -88,8 +88,8 @@ func (x *serviceCommand) findOrCreateClaim(mayCreate bool) (seq uint64, cause Ca
 		return 0, CauseNotFound
 	case numbered && !x.state.usedNumbers.Use(x.RequestSeq):
 		return 0, CauseRequestEnded
-	case len(x.state.revokedHolds) >= wire.MaxLost: // the list of revoked holds is full: the caller must release some first
-		return 0, CauseQueueFull
+	case len(x.state.revokedHolds) >= wire.MaxLost: // too many holds were lost to revocation: the caller must release some first
+		return 0, CauseQueueFull // reused for this limit; no wait queue is involved
 	default:
 		if seq, cause = x.createClaim(); cause != noCause {
 			return 0, cause
@@ -137,7 +137,7 @@ func (x *serviceCommand) restartTimeout(seq, replica, call uint64) {
 	}
 	d := f.registry.Session(x.id).TTL
 	if f.inFastTier {
-		d = sessions.Lease(d).Truncate(time.Millisecond) // 80% of the TTL: as long as a session in a Raft group lasts without a renewal
+		d = sessions.Lease(d).Truncate(time.Millisecond) // 80% of the TTL, the time after which a Raft group expires an unrenewed session
 	}
 	f.startClaimTimeout(x.id, wire.ClaimTimeout{RequestSeq: seq, Name: strings.Clone(x.Name), Duration: d, Replica: replica, Call: call})
 }
@@ -175,7 +175,9 @@ func (x *serviceCommand) releaseOrCancel(op wire.Op) {
 // cancel withdraws a call's request because the call timed out or its caller disconnected.
 func (x *serviceCommand) cancel() {
 	claim := x.claim()
-	disconnected, call := !x.Wait, x.MaxWaiters // a Cancel reuses these two fields of the command
+	// A Cancel reuses two fields of the command. Wait is set if the call timed out, and unset if its caller
+	// disconnected. MaxWaiters carries the CallID of the acquire that is being canceled.
+	disconnected, call := !x.Wait, x.MaxWaiters
 	ct := x.state.timeouts[x.RequestSeq]
 	hasTimeout := ct.RequestSeq != 0
 	superseded := ct.Call != 0 && (ct.Replica != x.proposer || ct.Call != call) // a later call requested the same claim

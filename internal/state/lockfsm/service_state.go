@@ -61,9 +61,10 @@ func (f *FSM) rememberRevokedHold(c *queue.Claim) {
 	}
 }
 
-// timeoutID returns the timer ID of a claim timeout. The ID changes with each renewal of the session, so that a
-// FireTimer command that is proposed before a renewal and applied after it matches no running timer. The renewal number
-// goes in the Seq field of the session ID, which is otherwise always 1 for the lock service.
+// timeoutID returns the timer ID of a claim timeout. The ID contains the session's renewal number from the time when
+// the timeout was last started. Renewing a claim also renews the session and restarts the timeout, which changes the
+// ID. So a FireTimer command that is proposed before that renewal and applied after it matches no running timer. The
+// renewal number goes in the Seq field of the session ID, which is otherwise always 1 for the lock service.
 func timeoutID(id sessions.ID, ct wire.ClaimTimeout) TimerID {
 	id.Seq = ct.Renewal
 	if ct.Abandoned {

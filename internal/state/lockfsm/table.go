@@ -37,7 +37,7 @@ type table struct {
 }
 
 // noPages is the shared, read-only page array of all tables that have never had a lock. A client (a process without a
-// replica) has one such table for each partition of the names.
+// replica) has one such table for each Raft group, and for each slot (a shard of the in-memory fast tier) that it uses.
 var noPages [Pages]*page
 
 // A cursor is the position of a name in the table, or the position where it would be inserted.
@@ -93,8 +93,9 @@ func (t *table) ensurePage(i int) *page {
 // isFree reports whether the name has neither a record nor a queue.
 func (pos *cursor) isFree() bool { return pos.queue == nil && pos.recordSlot < 0 }
 
-// pageLacksRoom reports whether page i lacks space for that many more locks. A page holds a million locks and the table
-// four billion, so in practice only deliberately colliding names fill a page.
+// pageLacksRoom reports whether page i lacks space for that many more locks. A page holds a million locks (MaxSlots,
+// which counts both records and queues) and the table four billion, so in practice only deliberately colliding names
+// fill a page.
 func (t *table) pageLacksRoom(i, more int) bool {
 	p := t.pages[i]
 	return p != nil && p.live+len(p.queues)+more > MaxSlots
@@ -112,9 +113,9 @@ func (pos *cursor) isSemaphore() bool {
 // Queue.Free reports whether the lock is free for c.
 func (pos *cursor) grantable(c *queue.Claim) bool { return pos.queue != nil && pos.queue.Free(c) }
 
-// mayBeCachedIdle reports whether a name that cannot be granted immediately might nevertheless be unused
-// (Queue.Hopeful). A process that caches a lock keeps holding it after a release, for reuse. A non-blocking request
-// then waits until that process reports whether one of its callers has the lock.
+// mayBeCachedIdle reports whether a name that cannot be granted immediately might nevertheless be unused. A process
+// that caches a lock keeps holding it after a release, for reuse. A non-blocking request then waits until that process
+// reports whether one of its callers has the lock. Queue.Hopeful reports whether such a wait could succeed.
 func (pos *cursor) mayBeCachedIdle() bool {
 	return pos.queue != nil && pos.queue.Hopeful() && pos.queue.Waiting() < wire.MaxWaiters
 }

@@ -47,8 +47,8 @@ func (v View) Waiting() (n int) {
 	return n
 }
 
-// Queue returns the holders and waiters of a name, or nil if the name is free. For a record it builds a temporary
-// queue.
+// Queue returns the holders and waiters of a name, or nil if the name is free. The table stores an uncontended
+// exclusive lock as a compact record instead of a queue. For such a lock, Queue builds a temporary queue.
 func (v View) Queue(name string) *queue.Queue { return v.f.table.queue(name) }
 
 // InUse reports whether Queue would return a queue.
@@ -120,7 +120,8 @@ func (v View) DelayedName(id TimerID) string {
 // SnapshotsInProgress returns the number of snapshots that BeginSnapshot started and that are not closed yet.
 func (v View) SnapshotsInProgress() int { return len(v.f.table.captures) }
 
-// outcomeUnknown is what Outcome returns if it cannot infer a result. The command should then be repeated.
+// outcomeUnknown is what Outcome returns if it cannot infer a result. The command should then be repeated. It borrows
+// CauseGap (an earlier batch of commands is missing), which also calls for a repeat.
 const outcomeUnknown = CauseGap
 
 // Outcome infers the result of an applied command from the current state. The command's proposer, self, needs this if

@@ -51,7 +51,7 @@ func EffectError(e *lockfsm.Effect) error {
 }
 
 // CauseForError is the inverse of EffectError: it returns a cause and a note that map to err. It returns the zero cause
-// for nil. It searches only the causes up to CauseNoWaiter, so that is also the result for an unknown error.
+// for nil. The search stops at CauseNoWaiter, and an unknown error yields CauseNoWaiter too.
 func CauseForError(err error) (cause lockfsm.Cause, note string) {
 	if r := (*locktype.RevokedError)(nil); errors.As(err, &r) {
 		return lockfsm.CauseRevoked, r.By + "\x00" + r.Reason

@@ -73,7 +73,7 @@ func ModeOf(q *queue.Queue) (m queue.Mode) {
 
 // namesOf returns the names of a multi-name request, or nil for a single name.
 func namesOf(c *queue.Claim) (names []string) {
-	if multiName := c.Joint(); !multiName {
+	if !c.Joint() { // a single name
 		return nil
 	}
 	for _, p := range c.Parts() {
