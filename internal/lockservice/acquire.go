@@ -158,8 +158,8 @@ func (ac *acquireCall) acquire(ctx context.Context, op wire.Op) (link.Grant, err
 		case claim.seq != ac.proposed.requestSeq: // do not adopt another claim, since the call that created it may withdraw it
 			return link.Grant{}, ac.claimEndedError()
 		case ac.timedOut && (claim.token == 0 || claim.abandoned):
-			// The claim has survived this call's cancel, so a later call has taken over the wait. Waiting tells the
-			// caller of a numbered session that its claim is still queued.
+			// The claim has survived this call's cancel, so a later call has taken over the wait. For a numbered
+			// session, set Grant.Waiting to tell the caller that its claim is still queued.
 			return link.Grant{Waiting: ac.session.numbered}, ac.acquireError(errNotGranted)
 		case claim.abandoned:
 			err = ac.proposeClaim(ctx, wire.Rejoin)
@@ -192,7 +192,9 @@ func (ac *acquireCall) proposeClaim(ctx context.Context, op wire.Op) error {
 	c.Extras.Permits, c.Extras.Total, c.Extras.Delay, c.Extras.Value = permits, semaphoreSize, session.Milliseconds(o.Delay), o.Value
 	ac.renewedAt, ac.nextRelayEntry = ac.srv.LeaseClock(), nil
 	result, err := ac.srv.proposeForSession(ctx, ac.session, ac.group, c)
-	if result.requestSeq != 0 { // even if the session has ended in another group, or that group did not respond
+	// proposeForSession also renews the session in the other groups, and fails if the session has ended in one of them
+	// or a group does not respond. The claim may exist all the same, so record it regardless of err.
+	if result.requestSeq != 0 {
 		ac.proposed = result
 	}
 	if rejection, ok := err.(*rejectionError); ok && rejection.cause == lockfsm.CauseNotFound { // there was nothing to rejoin

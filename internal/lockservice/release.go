@@ -14,10 +14,10 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
-// hangUpDelay is how long an ambiguous release (see releaseByName) waits for its context to be canceled, which happens
-// if the caller has disconnected. A server that resumes after a pause reads the request from its socket first, and only
-// then sees that the connection was closed.
-const hangUpDelay = 5 * time.Millisecond
+// hangUpCheckWait is how long an ambiguous release (see releaseByName) waits to learn whether its caller has already
+// disconnected, which cancels its context. The wait is needed because a server that resumes after a pause reads the
+// request from its socket first, and only then sees that the connection was closed.
+const hangUpCheckWait = 5 * time.Millisecond
 
 // newRelease validates the arguments of a release, and looks up its session. secret is the session's secret ID. c names
 // the lock and, if the caller numbers its lock requests, the request to release. arrived is when the request reached
@@ -105,7 +105,7 @@ func (r *releaseCall) releaseByName(ctx context.Context) error {
 			if srv.LeaseClock()-r.arrived > srv.ElectionTimeout/2 {
 				return ErrPossibleDuplicate
 			}
-			srv.Sleep(hangUpDelay, ctx.Done())
+			srv.Sleep(hangUpCheckWait, ctx.Done())
 		}
 		if ctx.Err() != nil {
 			return fmt.Errorf("release %q: %w", r.claim.Name, g.NoResponseError(ctx.Err()))

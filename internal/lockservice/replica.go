@@ -37,8 +37,8 @@ func NewReplica(ls *local.State, tenants *tenant.Registry, reader protocol.Reade
 	return r
 }
 
-// Hosting returns the lock service's API for one caller. The API also supports numbered sessions, whose callers number
-// their lock requests.
+// Hosting returns the lock service's API for one caller, whose sessions the cluster hosts (keeps on its behalf). The
+// API also supports numbered sessions, whose callers number their lock requests.
 func (r *Replica) Hosting(caller *link.Caller) link.NumberedHosting {
 	return router{handler{srv: r.service, caller: caller}, r}
 }
@@ -69,11 +69,12 @@ const levelForExtensions = lockfsm.LevelForNumberedRequests
 
 // leaseForGrant returns the lease to report with a granted acquire, and renews the session once more if necessary.
 //
-// The caller counts its lease from before it sent the request, so the lease includes the time spent waiting for the
-// lock. Only 7/8 of that time is credited, to allow for clock drift. After a long wait, little or nothing of the lease
-// may therefore remain, and the session is renewed again. If an ordinary renewal is too short to cover the uncredited
-// time, the renewal asks for an extension: a period during which the session cannot expire. A dead caller keeps all its
-// locks for that period, so it is capped at 1.6 TTL, the lifetime of an unrenewed session with twice the TTL.
+// The caller counts its lease from before it sent the request, so the time spent waiting for the lock is added to the
+// reported lease. Only 7/8 of that time is added, to allow for clock drift. The other 1/8, the uncredited time, comes
+// out of what remains of the lease. After a long wait little or nothing may remain, so the session is renewed again. If
+// an ordinary renewal is too short to cover the uncredited time, the renewal asks for an extension: a period during
+// which the session cannot expire. A dead caller keeps all its locks for that period, so it is capped at 1.6 TTL. That
+// is twice the 0.8 TTL after which the cluster expires an unrenewed session (sessions.Lease).
 //
 // A numbered session needs no extension, because its caller renews while it waits.
 func (r *Replica) leaseForGrant(ctx context.Context, ac *acquireCall) (time.Duration, error) {

@@ -15,7 +15,7 @@ import (
 
 // A service is the core of the lock service, which serves clients in other languages: it manages their sessions in the
 // logs and state machines of this process. Two types embed it: Replica serves the locks that Raft replicates, and Slot
-// serves one shard of the in-memory fast tier.
+// serves one slot (a shard of the in-memory fast tier).
 type service struct {
 	*proc.Env   // the node's environment: its mutex Mu, clocks and settings
 	backend     tierBackend

@@ -212,7 +212,7 @@ func (g *serviceGroup) propose(ctx context.Context, c wire.Command) (commandResu
 	for {
 		extras := *c.Extras
 		c.Extras = &extras
-		outcome, err := g.CallWithReply(ctx, c.Name, c) // sets extras.Call to the proposal ID
+		outcome, err := g.CallWithReply(ctx, c.Name, c) // sets extras.CallID to the proposal ID
 		switch {
 		case err != nil:
 			return commandResult{}, err

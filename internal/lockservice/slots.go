@@ -57,7 +57,8 @@ func (c *SlotCall) Next(linked bool) *protocol.Query {
 	srv, s, q := c.srv, c.session, &c.query
 	// The session may have ended while the slot had no owner. Only numbered sessions (whose callers number their lock
 	// requests) are checked, since the caller of an unnumbered session need not renew it while waiting. The state
-	// machine records a session as a client of its own, so the session has ended if that client has none.
+	// machine registers a separate client for each lock-service session, so the session has ended if that client has no
+	// sessions left.
 	clientNumber := s.id.Replica
 	if c.sessionEnded = q.Op == wire.AcquireWithOptions && s.numbered && !srv.groups[0].HasSessions(clientNumber, s.id.Epoch); c.sessionEnded {
 		return nil
@@ -100,7 +101,7 @@ func (rt router) forwardToSlot(
 	ctx context.Context, slot int, s serviceSession, secret string, arrived time.Duration, q protocol.ServiceQuery,
 ) (link.Grant, error) {
 	key := rt.sessionKey(secret)
-	tenantName := rt.caller.Guest() // callers with the same tenant name share their limits
+	tenantName := rt.caller.Guest() // "guest" means tenant: a set of callers that share limits
 	q.Session, q.SessionOwner, q.TTL, q.Tenant = hex.EncodeToString(key[:]), s.owner, s.ttl, tenantName
 	q.Quotas, _ = rt.caller.Quotas.([]locktype.Quota)
 	c := &SlotCall{srv: rt.srv, session: s, query: q, arrived: arrived, wait: q.Wait}
@@ -192,7 +193,8 @@ func (sl *Slot) leaseForGrant(_ context.Context, ac *acquireCall) (time.Duration
 	return sl.leaseOf(ac.session, ac.start, ac.renewedAt), nil
 }
 
-// undoOpenLocked leaves the session to expire, since another call may have opened the same one.
+// undoOpenLocked is called when a session was opened for a caller that has hung up. A slot deliberately does nothing
+// and lets the session expire, since another call may have opened the same session.
 func (sl *Slot) undoOpenLocked(*serviceGroup, *wire.Command) {}
 
 // ServeForwarded serves a forwarded call. It returns false for a failure that is unrelated to the lock, after which the

@@ -58,10 +58,12 @@ func (h handler) admitSession(ctx context.Context) error {
 	}
 	waitCtx, cancel := context.WithTimeout(ctx, srv.ElectionTimeout)
 	defer cancel()
-	if openLimiter := callerTenant.EnrollmentLimiter; openLimiter.Wait(waitCtx) == nil {
+	// An enrollment is the registration of a new client. Each lock-service session is registered as a client.
+	if callerTenant.EnrollmentLimiter.Wait(waitCtx) == nil {
 		return nil
 	}
-	// Give back the reserved capacity, which trackSession does for a session that does not exist.
+	// No session will be opened, so give back the reserved capacity. When trackSession is passed an empty session, it
+	// tracks nothing and only releases the reservation.
 	h.trackSession(serviceSession{}, true /* hasReservation */)
 	if err := ctx.Err(); err != nil {
 		return err

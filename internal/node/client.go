@@ -14,8 +14,7 @@ import (
 )
 
 // A Client is a node without a replica. It consists of a connection to the cluster and of clients for the slots
-// (partitions) of the fast tier, whose locks are served from memory. Locks of the strict tier are replicated through
-// Raft.
+// (shards) of the fast tier, whose locks are served from memory. Locks of the strict tier are replicated through Raft.
 type Client struct {
 	*client.Client
 	fast *fast.Tier
@@ -43,8 +42,7 @@ func (c *Client) Ready(ctx context.Context) error { return c.Manager.Ready(ctx) 
 
 // Shutdown releases the client's locks in both tiers and closes it.
 func (c *Client) Shutdown(ctx context.Context) error {
-	releaseFastLocks := c.fast.Shutdown
-	return c.Client.Shutdown(ctx, releaseFastLocks)
+	return c.Client.Shutdown(ctx, c.fast.Shutdown)
 }
 
 // Detach releases the fast locks of a resumable client. The strict locks stay held for its next run, which takes over

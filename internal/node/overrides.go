@@ -26,6 +26,6 @@ type Overrides struct {
 	Platform   replica.Platform // the engine's network and disk
 }
 
-// OverridesOf returns the unexported Overrides field of a *quorumlock.Options. The root package sets it, because this
-// package cannot import the root.
+// OverridesOf returns the unexported Overrides field of a *quorumlock.Options. The root package assigns this variable,
+// because this package cannot import the root.
 var OverridesOf func(options any) *Overrides

@@ -17,7 +17,7 @@ type Parts struct {
 	// The remaining fields are set only for a replica.
 	Local        *local.Replica    // this process's copy of the replicated state
 	Server       *server.Replica   // serves remote clients
-	SlotOwner    *fast.ReplicaTier // serves this replica's slots (partitions) of the fast tier
+	SlotOwner    *fast.ReplicaTier // serves this replica's slots (shards) of the fast tier
 	Roster       *members.Roster   // manages membership and leadership
 	Dir          string            // the data directory
 	Certificates *peer.Certificates

@@ -33,7 +33,7 @@ type Replica struct {
 	Service *lockservice.Replica
 	Roster  *members.Roster   // manages membership and leadership
 	Monitor *members.Monitor  // assesses the cluster's health
-	fast    *fast.ReplicaTier // serves this replica's slots (partitions) of the fast tier
+	fast    *fast.ReplicaTier // serves this replica's slots (shards) of the fast tier
 
 	dir            string
 	certificates   *peer.Certificates // nil without TLS
@@ -81,7 +81,8 @@ func (r *Replica) openWithID(engineCfg replica.Config) error {
 	var startup local.Startup
 	if r.healingEnabled {
 		// Another cluster may have run at the same addresses. ProbePeers checks for one in the background. Its results
-		// decide whether startup must wait for that cluster and raise the token counter.
+		// decide whether startup must wait for that cluster's leases to expire, and raise the fencing token counter
+		// above any token that it may have granted.
 		startup = local.Startup{Grace: r.grace, GraceStart: r.local.Uptime(), Probe: r.local.ProbePeers()}
 	}
 	r.start(&engineCfg, identity, startup)
@@ -182,12 +183,16 @@ func newReplica(c Config, engineCfg *replica.Config) *Replica {
 	}, local.Hooks{
 		NoQuorum:       func() error { return r.Monitor.NoQuorum() },
 		OnFeatureLevel: func(level byte) { r.fast.OnLevelLocked(level) }, // reports the log format version, with the state's mutexes held
-		OnExpiryCheck:  func(group int) { r.Roster.BindDiskIDs(group) },  // the leader records each replica's data directory in the log
+		// The leader's periodic check for expired leases also serves as a timer for another job: recording in the log
+		// each member's disk ID (the random ID of its data directory).
+		OnExpiryCheck: func(group int) { r.Roster.BindDiskIDs(group) },
 	})
 	r.Monitor = members.NewMonitor(r.local, engineCfg)
 	r.Roster = members.NewRoster(r.local, r.Monitor)
 	r.fast = fast.NewReplicaTier(r.local, r.Monitor)
-	const limitDivisor = 1 // a tenant's limits apply in full here; only the slots of the fast tier divide them
+	// A tenant is a set of clients that share a limit on their sessions, holds and waits. Each slot enforces a fraction
+	// of that limit, but this registry enforces all of it.
+	const limitDivisor = 1
 	tenants := tenant.NewRegistry(r.local.State, limitDivisor)
 	// QuorumContext returns a context that is canceled when this replica loses the quorum.
 	r.Server = server.NewReplica(r.local.State, tenants, server.ReplicaConfig{

@@ -49,7 +49,7 @@ func (n *Node) acquire(ctx context.Context, s *session.Session, r session.Acquir
 	return n.manager.Acquire(ctx, s, r, wait)
 }
 
-// admit applies admission control: it waits until the strict tier, or the name's fast-tier slot (partition), can take
+// admit applies admission control: it waits until the strict tier, or the name's fast-tier slot (shard), can take
 // the request. Each of them has its own admission queue (lane). A request skips the queue only if there is no overload
 // and its session is already open there. Otherwise admit stores the request's place in the queue in r.Ticket, which the
 // caller must release even after an error.

@@ -20,8 +20,8 @@ const (
 	stopPollInterval      = 10 * time.Millisecond
 )
 
-// Shutdown releases the replica's locks, hands over its slots (the partitions of in-memory locks that it serves) and
-// its leadership, and stops it. The steps run in a separate goroutine, since any of them may block on the disk.
+// Shutdown releases the replica's locks, hands over its slots (shards of the in-memory fast tier) and its leadership,
+// and stops it. The steps run in a separate goroutine, since any of them may block on the disk.
 func (r *Replica) Shutdown(ctx context.Context) error {
 	localReplica := r.local
 	leaveResult, closeResult := make(chan error, 1), make(chan error, 1)

@@ -21,7 +21,7 @@ const (
 	FrameLeader       = 'l' // replica: the leader of a group, as a LeaderNotice
 	FrameResponse     = 'a' // replica: a Response
 	FrameRejection    = 'v' // replica: a RequestRejection
-	FrameHandover     = 'o' // replica, to another replica: the slot (shard of the in-memory locks) that it hands over; sent again, empty, to confirm
+	FrameHandover     = 'o' // owner of a slot (a shard of the in-memory fast tier), to another replica: an offer of the slot; the owner sends a second, empty frame once it has given the slot up
 	FrameSlot         = 'f' // client or relaying replica, as the first frame of a link (connection) to a slot: a SlotHello
 	FrameCluster      = 'c' // replica: a ClusterRef once the cluster has an ID, or a SlotHelloResponse
 	FrameConfirmHello = 'y' // replica, to check that a Hello is not stale: no payload; the client echoes it before it may take over an earlier process's sessions

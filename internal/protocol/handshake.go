@@ -28,7 +28,9 @@ type Hello struct {
 	Client      uint64 `json:"Client"` // the number that the cluster assigned to the client on its previous link, or 0
 	FirstBatch  uint64 `json:"First"`  // Welcome.FirstBatch from the previous link
 
-	Digests []lockfsm.Digest `json:"Known"` // digest of the state that the client has, by Raft group
+	// Digests summarizes the client's view of its own sessions, holds and waits, by Raft group. The replica need not
+	// send a snapshot of that state if its own digest matches.
+	Digests []lockfsm.Digest `json:"Known"`
 
 	// Older versions omit these fields.
 	Attempt           uint64      `json:"Link"`             // number of the connection attempt, from 1

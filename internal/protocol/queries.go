@@ -60,7 +60,7 @@ const (
 	QueryWatch    = "watch"  // Prefix: a stream of events
 	QueryAck      = "more"   // Number: acknowledges one response of a streaming query
 	QueryCancel   = "end"    // Number: cancels a streaming query
-	QueryService  = "hosted" // Service: a lock-service request that a replica forwards to the owner of a slot (shard of the in-memory locks)
+	QueryService  = "hosted" // Service: a lock-service request that a replica forwards to the owner of a slot (a shard of the in-memory fast tier)
 	QuerySlot     = "slot"   // no fields: counts the locks in use, holds and waits of a slot; sent on a connection to that slot
 	QueryDetach   = "detach" // no fields: the process stops using its locks without releasing them, so that its successor can take over
 )

@@ -70,6 +70,7 @@ func RequiredAccess(c *wire.Command) (verb string, names []string) {
 	case wire.ClaimTick: // claims one scheduled run of a job
 		return link.VerbClaim, []string{c.Name}
 	case wire.RequestYield, wire.Resize, wire.ForgetJob:
+		// These ask a lock's holders to release it, change a semaphore's number of permits, and delete a job's record.
 		return link.VerbManage, []string{c.Name}
 	}
 	return "", nil

@@ -52,7 +52,7 @@ func (r *Replica) AnnounceClusterID() {
 		if leader, _ := r.groups[0].RaftLog().Leader(); leader == r.ReplicaID() && r.lacksID() && r.ensureClusterID(r.Ctx) == nil {
 			break
 		}
-		if running := r.Sleep(r.ElectionTimeout / 4); !running {
+		if !r.Sleep(r.ElectionTimeout / 4) { // the node has stopped
 			return
 		}
 	}

@@ -29,7 +29,7 @@ type clientConn struct {
 	authorizer      *link.Gate   // asks the application to authorize requests; nil if everything is allowed
 	id              sessions.ID  // id.Replica holds the client number: clients and replicas share one ID space
 	hello           protocol.Hello
-	firstBatch      uint64 // 0 unless the client is resumable; then each of its processes numbers its batches from another start
+	firstBatch      uint64 // where this client process's batch numbers start, if a later process may resume its sessions; else 0
 	stream          link.Stream
 	nextFrame       chan []byte // receives the frame after the hello; nil unless watchForHangUp is in progress
 	ctx             context.Context
@@ -58,7 +58,7 @@ type clientConn struct {
 	renewalProgress    []renewalProgress          // by group
 	lastIntervalNumber []int64                    // by group: the load-measuring interval in which the client last sent an entry
 	noopBatches        int                        // consecutive batches that had no effect
-	dormancy           dormancy                   // how long an idle client of a slot has been excused from renewing its lease
+	dormancy           dormancy                   // in a slot: records since when the expiry of this client has been postponed because it is idle
 	streamingQueries   map[uint64]*responseStream // watches, lists and forwarded calls in progress, by query number
 	usage              tenant.Usage               // the client's share of the quotas of its tenant (set of clients)
 

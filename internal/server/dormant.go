@@ -15,7 +15,7 @@ import (
 const maxDormantElectionTimeouts = 3 * limits.SlotIdleElectionTimeouts
 
 // A dormancy records when the server began to postpone a client's expiry. A client is dormant if it is connected to a
-// slot (a shard of the in-memory locks), but holds no lock, waits for none, and sends no lease renewals.
+// slot (a shard of the in-memory fast tier), but holds no lock, waits for none, and sends no lease renewals.
 type dormancy struct {
 	renewal uint64        // the number of the client's last renewal
 	since   time.Duration // the uptime at the first postponement after that renewal; 0 if there was none

@@ -45,8 +45,9 @@ func (h *clientHistory) addKnown(key [16]byte) {
 }
 
 // recordForeignHello reports whether a foreign client's waiting period is over, counting the current hello. It is over
-// once the client has found no replica of its own cluster for ttl. A client that finds one stays there, and its waiting
-// period is discarded.
+// once the client has sent at least WaitingPeriodHellos hellos, over at least ttl. These hellos show that the client
+// has found no replica of its own cluster, since it would have stayed there. If they stop for longer than
+// WaitingPeriodGap, the waiting period is discarded.
 func (h *clientHistory) recordForeignHello(key [16]byte, ttl, now time.Duration) bool {
 	if now-h.sweptAt > WaitingPeriodGap {
 		h.sweptAt = now
@@ -144,6 +145,8 @@ func (r *Replica) checkHello(cc *clientConn, w *protocol.Welcome, capacityErr er
 // same number, it would mistake this cluster's renewals for those of its old sessions.
 func (r *Replica) chooseClientNumber(g *serverGroup, previous uint64) (toPropose uint64, err error) {
 	g.Machine.View(func(state lockfsm.View) {
+		// next is the next free number. toPropose is 0 if the state machine would assign that number anyway, and equals
+		// next otherwise.
 		var next uint64
 		if next, toPropose = state.NextClient(); next > previous {
 			return
@@ -160,8 +163,8 @@ func (r *Replica) chooseClientNumber(g *serverGroup, previous uint64) (toPropose
 	return toPropose, err
 }
 
-// confirmCluster checks a client that connects to a slot (a shard of the in-memory locks). It returns errForeignClient
-// if the client is foreign, and otherwise sends it a confirmation.
+// confirmCluster checks a client that connects to a slot (a shard of the in-memory fast tier). It returns
+// errForeignClient if the client is foreign, and otherwise sends it a confirmation.
 func (r *Replica) confirmCluster(cc *clientConn, h *protocol.SlotHello) error {
 	cluster, secret := h.Cluster, h.Secret
 	h.Cluster, h.Secret = nil, nil // the slot's owner does not need these

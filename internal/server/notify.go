@@ -113,9 +113,10 @@ func (g *serverGroup) notifyLocked(e *lockfsm.Effect) {
 	case lockfsm.ClientForgotten:
 		cc.cancel(errClientExpired)
 		return
-	case lockfsm.Resumed: // e.N is the first batch number of the client's next incarnation
-		// A number at the very start of its range belongs to no process. It means that this client has asked to detach
-		// from its sessions, and it needs the connection for the response.
+	case lockfsm.Resumed: // e.N is where the client's batch numbers continue
+		// A process that takes over the sessions always starts at a nonzero offset in its range of numbers. An offset
+		// of 0 means that this client has asked to detach, which leaves its sessions open for a later process. It then
+		// still needs the connection for the response.
 		if detached := e.N%numbersPerIncarnation == 0; !detached {
 			cc.cancel(errs.ErrTakenOver)
 		}

@@ -70,8 +70,8 @@ func (cc *clientConn) enqueueLocked(o outboxItem) {
 	if cc.ctx.Err() != nil {
 		// Queue nothing more. Closing also cancels the authorization of pending requests, and the resulting rejections
 		// would look like real denials. Drop the queued items too, so that the client gets all notices of a log entry
-		// or none. The server strips rejected requests from an entry, so the client would take a request without a
-		// notice for a stripped one.
+		// or none. If it got only some, it would wrongly conclude that the server had rejected the other requests and
+		// removed them from the entry.
 		cc.outbox = nil
 		return
 	}

@@ -23,8 +23,8 @@ func (r *Replica) handleEntry(cc *clientConn, g *serverGroup, entry []byte, mayB
 	const noBatch = 0 // e.Batch is a sequence number
 	renewalOnly := e.Batch == noBatch || cc.checkDuplicate(g, e.Batch)
 	// A busy client renews only through its batches. Propose a separate renewal in the first group once per TTL anyway,
-	// since that is how the other replicas learn where the client is connected. e.Renewal is the sequence number of the
-	// renewal, or 0 if there is none.
+	// so that the other replicas learn where the client is connected. Unlike a batch, a separate renewal is proposed
+	// under this replica's ID. e.Renewal is the sequence number of the renewal, or 0 if there is none.
 	if now := cc.srv.Uptime(); renewalOnly || g.Index == 0 && e.Renewal > 0 && now-cc.renewalQueuedAt > cc.hello.TTL {
 		cc.renewalQueuedAt = now
 		r.proposers[g.Index].enqueueRenewal(cc, e.Renewal)
@@ -48,7 +48,8 @@ func (r *Replica) handleEntry(cc *clientConn, g *serverGroup, entry []byte, mayB
 
 // checkRaftCommand rejects a command for a name that belongs to another Raft group, and an acquire of a name that
 // belongs to the unreplicated, in-memory fast tier. Such a lock could otherwise get two holders. It also rejects an
-// acquire of the internal locks under shard.OwnershipLockPrefix, which decide which replica serves each shard of the fast tier.
+// acquire of the internal locks under shard.OwnershipLockPrefix, which decide which replica serves each slot (shard) of
+// the fast tier.
 func checkRaftCommand(g *serverGroup, c *wire.Command) error {
 	verb, names := RequiredAccess(c)
 	if slices.ContainsFunc(names, func(name string) bool {

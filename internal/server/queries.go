@@ -32,6 +32,8 @@ func (cc *clientConn) handleQuery(q protocol.Query) error {
 			cc.reply(cc.runQuery(ctx, q))
 		})
 	default:
+		// Too many queries are in flight. ServerTimedOut is not only for timeouts: it reports any failure of this replica
+		// to answer, after which the client may try another replica.
 		cc.reply(protocol.Response{Number: q.Number, ServerTimedOut: true})
 	}
 	return nil
@@ -93,8 +95,8 @@ func (cc *clientConn) authorizeQuery(ctx context.Context, q protocol.Query, defa
 	case protocol.QueryQuorum, protocol.QueryDetach:
 		return nil
 	case protocol.QueryLocks:
-		// The locks under SlotPrefix show who owns each slot (shard) of the in-memory fast tier. Every client may list
-		// them, because it needs the owners in order to list that tier.
+		// The locks under OwnershipLockPrefix show who owns each slot (shard) of the in-memory fast tier. Every client
+		// may list them, because it needs the owners in order to list that tier.
 		if q.Prefix == shard.OwnershipLockPrefix {
 			return nil
 		}

@@ -13,7 +13,8 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// numbersPerIncarnation is the size of the range of sequence numbers that each incarnation of a client gets.
+// numbersPerIncarnation is the size of the range of batch and renewal sequence numbers that each incarnation of a
+// client gets. These are unrelated to the client number, which is the ID that a client gets when it registers.
 const numbersPerIncarnation = sessions.Numbers
 
 // resume starts a new incarnation of a resumable client in each group, unless it has already started. An incarnation is
@@ -40,8 +41,9 @@ func (cc *clientConn) resume(w *protocol.Welcome) error {
 		return err
 	}
 	for _, p := range records {
-		// The state machine leaves the renewal counter at the very start of its range only if no earlier process can
-		// still be using the locks, as after a detach.
+		// The renewal counter doubles as a flag. On a resume, the state machine sets it to one past the start of its
+		// range if an earlier process may still be using the locks. Otherwise, as after a detach, it sets it to the
+		// start.
 		w.PreviousActive = w.PreviousActive || p.Renewal%numbersPerIncarnation != 0
 		if w.TTL == 0 || p.TTL < w.TTL {
 			w.TTL = p.TTL
@@ -69,8 +71,9 @@ func (cc *clientConn) resumeInGroup(g *serverGroup) (sessions.Process, error) {
 		case err != nil:
 			return p, err
 		case cc.firstBatch == 0 && h.Client > cc.id.Replica && incarnation > 0:
-			// The client already has a higher number than this replica knows. So the client has expired and registered
-			// again, and this replica has not applied that yet.
+			// The hello has a higher client number than this replica has on record (in cc.id.Replica), and each
+			// registration assigns a higher one. So the client has expired and registered again, and this replica has
+			// not applied that yet.
 			return p, errClientExpired
 		case cc.firstBatch != 0 && incarnation > targetFirstBatch/numbersPerIncarnation, cc.firstBatch == 0 && h.FirstBatch != 0 && incarnation > 0:
 			return p, errs.ErrTakenOver

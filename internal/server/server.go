@@ -17,8 +17,7 @@ import (
 
 // A Server serves Go clients from the replicated state in this process. It handles client connections (links),
 // handshakes, queries, and the notices that report effects (results of applied entries) to a client. Two types embed
-// it: Replica serves the locks that Raft replicates, and Slot serves one slot, a partition of the locks that are kept
-// only in memory (the fast tier).
+// it: Replica serves the locks that Raft replicates, and Slot serves one slot (a shard of the in-memory fast tier).
 type Server struct {
 	*proc.Env   // the node's environment: its mutex Mu, clocks and settings
 	backend     tierBackend

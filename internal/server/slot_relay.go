@@ -58,9 +58,10 @@ func (r *Replica) serveFastTier(cc *clientConn, hello []byte) error {
 		}
 		return nil
 	}
-	// confirm tells the client that it has reached its own cluster. On a link, confirm runs before admit, because the
-	// client believes a rejection only from its own cluster. On a multiplexed connection, confirm runs last, because
-	// the client takes the confirmation to mean that it was admitted.
+	// confirm tells the client that this is the cluster that it expects. The order of the two steps depends on the
+	// hello. If the hello opens a link to one slot, confirm runs first, because the client believes a rejection only
+	// from the expected cluster. If the hello opens the multiplexed connection itself, confirm runs last, because the
+	// client takes the confirmation to mean that it was admitted.
 	first, second := confirm, admit
 	if hello[0] == protocol.FrameMux {
 		first, second = admit, confirm

@@ -168,15 +168,16 @@ func (sl *Slot) checkCommand(_ *serverGroup, c *wire.Command) error {
 	return nil
 }
 
-// checkHello only checks admission. The replica that relays the link has checked the client's cluster.
+// checkHello checks that the server has capacity, that the client may connect, and that the node is ready. It does not
+// check the client's cluster, because the replica that relays the link has done so.
 func (sl *Slot) checkHello(cc *clientConn, w *protocol.Welcome, capacityErr error) error {
 	_, err := cc.checkAdmission(w, capacityErr)
 	return err
 }
 
-// chooseClientNumber returns the number to put in the command that registers the client. It ignores the client's
-// previous number, because each new owner of a slot starts a lock table with its own client numbers. They are taken
-// from the slot's range of fencing tokens, so no number repeats.
+// chooseClientNumber returns the client number (the client's ID) to put in the command that registers the client. It
+// ignores the client's previous number, because each new owner of a slot starts a lock table with its own client
+// numbers. The table's counter of client numbers starts in the slot's range of fencing tokens, so no number repeats.
 func (sl *Slot) chooseClientNumber(g *serverGroup, _ uint64) (toPropose uint64, err error) {
 	g.Machine.View(func(state lockfsm.View) { _, toPropose = state.NextClient() })
 	return toPropose, nil
@@ -211,8 +212,7 @@ var errRetryNextOwner = errors.New("quorumlock: the slot's owner could not serve
 // info counts the locks in use, holds and waits in the slot.
 func (sl *Slot) info() (s locktype.SlotInfo) {
 	sl.groups[slotGroup].Machine.View(func(state lockfsm.View) {
-		numLocks := state.Locks()
-		s.Names = numLocks
+		s.Names = state.Locks()
 		for p := range state.Registry().Processes() {
 			for session := range p.Sessions() {
 				holds, waits := state.Counts(session.ID)

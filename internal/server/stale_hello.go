@@ -51,9 +51,9 @@ func (cc *clientConn) receive() ([]byte, error) {
 
 // confirmHello returns nil if the client is still waiting for its welcome.
 //
-// The caller must choose the new incarnation's number before this call. If the client abandons this attempt after
-// confirming it, any later attempt chooses an equal or higher incarnation. Only a higher incarnation can take over from
-// another, so this attempt never supersedes a later one.
+// The server must choose the new incarnation's number before it calls confirmHello. The confirmation then proves that
+// the client had not started another connection attempt when the number was chosen. So any later attempt gets an equal
+// or higher number. Only a higher number can take over the sessions, so this attempt never supersedes a later one.
 func (cc *clientConn) confirmHello() error {
 	if cc.hello.Attempt == 0 { // older clients do not support confirmation
 		cc.srv.Sleep(hangUpDelay, cc.ctx.Done())

@@ -91,8 +91,8 @@ func (cc *clientConn) checkLimits(g *serverGroup, e *wire.Entry) error {
 		return nil
 	}
 	g.Machine.View(func(state lockfsm.View) {
-		client := cc.id.Replica
-		if record := state.Registry().Process(client, cc.id.Epoch); record != nil {
+		clientNumber := cc.id.Replica // clients and replicas share one ID space
+		if record := state.Registry().Process(clientNumber, cc.id.Epoch); record != nil {
 			opens += record.Len() // the sessions that the client already has
 		}
 	})

@@ -35,8 +35,8 @@ func readBackup(r io.Reader, onHeader func(wire.SnapshotHead), onLock func(*queu
 		if err != nil {
 			return locktype.BackupInfo{}, wrapReadError(err)
 		}
-		numLocks := header.Queues
-		g := locktype.BackupGroup{Index: position.Index, Term: position.Term, Token: header.Token, Locks: numLocks, Jobs: len(header.Jobs)}
+		// The snapshot stores one queue for each lock.
+		g := locktype.BackupGroup{Index: position.Index, Term: position.Term, Token: header.Token, Locks: header.Queues, Jobs: len(header.Jobs)}
 		for process := range header.Registry.Processes() { // the session registry groups sessions by replica or client
 			g.Sessions += process.Len()
 		}

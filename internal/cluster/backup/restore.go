@@ -81,7 +81,7 @@ func (r *Restoration) checkCapacity(groups int) error {
 	delays := make(map[pageKey]int)
 	for _, delay := range r.delays {
 		key := pageKey{shard.GroupOf(delay.Name, groups), lockfsm.PageOf(lockfsm.Hash(delay.Name))}
-		if delays[key]++; delays[key] > lockfsm.MaxSlots {
+		if delays[key]++; delays[key] > lockfsm.MaxSlots { // the most locks that one page can store
 			return fmt.Errorf("%w: one of %d groups would have no room for all of the %d names with a lock delay",
 				errs.ErrBackup, groups, len(r.delays))
 		}
@@ -137,7 +137,7 @@ func (r *Restoration) numParts() uint64 {
 }
 
 // part returns the payload of the i-th restore entry. now is the wall clock time. The payload's Origin holds the
-// backup's checksum, the number of earlier parts (Done) and the total number of parts.
+// backup's checksum, the number of earlier parts and the total number of parts.
 func (r *Restoration) part(i uint64, now time.Time) *wire.RestorePart {
 	p := &wire.RestorePart{Origin: wire.Origin{Checksum: r.info.Sum, PartsDone: i, PartsTotal: r.numParts()}}
 	p.Ticks, p.Delays = slicePart(r.ticks, i), slicePart(r.delays, i)
@@ -214,7 +214,7 @@ func (r *Restoration) proposeParts(g *local.Group, clk clock.Clock) {
 func (r *Restoration) nextPart(g *local.Group, clk clock.Clock) (p *wire.RestorePart) {
 	g.Machine.View(func(state lockfsm.View) { // View holds the state machine's mutex
 		if g.RestoringLocked() {
-			p = r.part(state.Origin().PartsDone, clk.Now()) // Done counts the parts that are already applied
+			p = r.part(state.Origin().PartsDone, clk.Now()) // PartsDone counts the parts that are already applied
 		}
 	})
 	return p

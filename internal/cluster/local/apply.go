@@ -53,6 +53,7 @@ func (g *Group) trackEffectLocked(e *lockfsm.Effect) {
 	case lockfsm.Renewed: // e.N is the number of the renewal
 		g.leaseMonitor.Renewed(e.Session.Replica, e.Session.Epoch, e.N, g.local.Clock.Now())
 	case lockfsm.Opened:
+		// The lookahead caches a time before which no lease expires. The new session's lease may end sooner.
 		g.addLeaseToLookaheadLocked(e.Session)
 	case lockfsm.TimerStarted: // e.N is the duration in milliseconds
 		g.timers.start(lockfsm.TimerID{Session: e.Session, RequestSeq: e.RequestSeq, Kind: e.Timer}, g.local.Clock.Now().Add(time.Duration(e.N)*time.Millisecond))

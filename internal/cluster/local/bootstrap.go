@@ -20,7 +20,7 @@ import (
 // the first to boot proposes the restore in the same entry.
 
 // emptyOrigin describes the placeholder backup of a cluster that was bootstrapped without a real one. Its checksum
-// (Sum) is all zeros, and its restore takes a single log entry (Total).
+// is all zeros, and its restore has a single part (log entry).
 var emptyOrigin = wire.Origin{Checksum: strings.Repeat("0", 64), PartsTotal: 1}
 
 // Startup configures how an incarnation guards against another cluster that may have run at the same addresses. See

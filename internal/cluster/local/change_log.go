@@ -100,7 +100,9 @@ func (c *changeLog) add(kind locktype.EventKind, e *lockfsm.Effect, permits []in
 	if k := len(s.sessions); k == 0 || s.sessions[k-1] != e.Session {
 		s.sessions = append(s.sessions, e.Session)
 	}
-	hasLimitOrLingers := kind == locktype.EventResized || kind == locktype.EventGranted && e.N > 0 // e.N holds that value
+	// For a resize, e.N is the new limit on permits. For a grant, e.N is nonzero if the hold lingers, which means that
+	// its process caches the lock.
+	hasLimitOrLingers := kind == locktype.EventResized || kind == locktype.EventGranted && e.N > 0
 	if len(permits) > 0 || value != "" || e.Note != "" || hasLimitOrLingers {
 		s.extras = append(s.extras, changeExtras{len(s.records), e.N, e.Note, permits, value})
 	}

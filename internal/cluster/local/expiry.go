@@ -68,8 +68,8 @@ type Expired struct {
 	Sessions []sessions.Expiry // one for each process that has sessions whose lease has run out
 	Timers   []lockfsm.TimerID // state machine timers that are due
 	// UpgradeToLevel, if not 0, makes that entry also raise the group's feature level, which is the version of its log
-	// format. Hooks.AdjustExpired sets it for a slot (a partition of the locks that are served from memory) whose level
-	// is below the cluster's.
+	// format. Each slot (a shard of the in-memory fast tier) has a Group of its own. Hooks.AdjustExpired sets this
+	// field if that group's level is below the cluster's.
 	UpgradeToLevel byte
 	// QuietIfIdle suppresses the "session lease expired" message for a process that neither holds nor waits for a lock.
 	// It is set where such sessions expire routinely.
@@ -150,6 +150,6 @@ func (g *Group) proposeExpiry(due Expired) {
 			Op: wire.FireTimer, RequestSeq: id.RequestSeq, Extras: &wire.Extras{Target: id.Session, Kind: uint8(id.Kind)},
 		})
 	}
-	minFormatVersion := max(due.UpgradeToLevel, wire.OldestVersion) // AnyVersion is the lowest value, and raises no feature level
+	minFormatVersion := max(due.UpgradeToLevel, wire.OldestVersion) // OldestVersion never raises the feature level
 	g.ProposeAtVersion(minFormatVersion, e)
 }

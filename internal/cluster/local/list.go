@@ -27,8 +27,8 @@ func (ls *State) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[
 			return
 		}
 		// An index has one tracker per Raft group, which records newly used names. A refresh adds those names to the
-		// index. lastRefreshed identifies the index that this call last refreshed by the tracker of group 0, because a
-		// pointer to the index itself would keep all its names in memory.
+		// index. lastRefreshed identifies the index that this call last refreshed. It points to that index's first
+		// tracker, because a pointer to the index itself would keep all its names in memory.
 		var lastRefreshed *lockfsm.Tracker
 		for start := max(prefix, successor(after)); start != ""; { // a successor is never "", which marks the end
 			if ls.Ctx.Err() != nil {

@@ -13,9 +13,10 @@ import (
 const horizonElectionTimeouts = 2
 
 // An expiryLookahead makes most of the leader's periodic expiry checks cheap. Such a check (findExpired) normally scans
-// the session registry, which keeps entries from being applied for a millisecond per thousand clients. A less frequent
-// lookahead scan finds the leases that would have expired at a later time, the horizon. Renewals only postpone an
-// expiry, so if it finds none, the checks before the horizon skip the registry. Group.local.Mu guards the fields.
+// the session registry. That takes a millisecond per thousand clients, and no Raft entry can be applied meanwhile. A
+// less frequent lookahead scan finds the leases that would have expired at a later time, the horizon. Renewals only
+// postpone an expiry, so if it finds none, the checks before the horizon skip the registry. Group.local.Mu guards the
+// fields.
 type expiryLookahead struct {
 	noExpiryBefore time.Time // no lease expires before this time
 	nextScan       time.Time // when the next lookahead scan is due

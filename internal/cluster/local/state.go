@@ -15,7 +15,8 @@ import (
 // A State is this process's copy of the lock state. It is the backend of a session manager.
 //
 // Each replica has one State for the strict tier, whose locks are replicated through Raft. The locks of the fast tier
-// are served from memory, and are partitioned into slots. A replica has a further State for each slot that it owns.
+// are served from memory, and are divided into slots (shards). A replica has a further State for each slot that it
+// owns.
 type State struct {
 	*proc.Env
 	Manager *session.Manager

@@ -269,7 +269,7 @@ func eventKindOf(e *lockfsm.Effect) locktype.EventKind {
 		return locktype.EventValue
 	case lockfsm.TokenChanged:
 		// A hold has a new token. Either its process cached the lock and has now reported the last token that it
-		// granted locally, or a restarted client resumed the hold.
+		// granted locally, or a restarted client resumed the hold. The public API reports both cases as EventSettled.
 		return locktype.EventSettled
 	}
 	return 0

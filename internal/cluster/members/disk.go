@@ -45,7 +45,8 @@ func roundStall(d time.Duration) time.Duration { return d.Round(100 * time.Milli
 // markIfDiskStalled checks for a stalled disk, and reports whether it found one. If so, it rewrites h to name the disk
 // as the cause, at HealthNoMajority, the level of a replica that cannot serve lock calls. If h already has that level,
 // a stall of one election timeout suffices. Otherwise the stall must have lasted two thirds of UnreachableTimeout.
-// checkQuorum tolerates a missing leader for equally long, and in both cases the replica applies no entries.
+// That is also how long checkQuorum tolerates a missing leader, which has the same effect as a stalled disk: the
+// replica applies no entries.
 func (m *Monitor) markIfDiskStalled(h *locktype.Health) bool {
 	pending, limit := m.Delays.pendingWrite(), m.UnreachableTimeout()*2/3
 	if h.Level == locktype.HealthNoMajority {

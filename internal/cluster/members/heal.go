@@ -201,8 +201,8 @@ func (sp *selfPromoter) planRemoval(m raft.Membership, id uint64, alive map[uint
 }
 
 // checkZoneBalance returns an error if replacing a lost voter with this replica would make the quorum depend on this
-// replica's zone (failure domain). The replacement moves one vote into this zone. Only live voters count toward the
-// zone, because the replacement of a dead voter may start in any zone.
+// replica's zone (failure domain). Taking the lost voter's place moves one vote into this zone. A dead voter of this
+// zone counts as being outside it, because its own successor may start in any zone.
 func (sp *selfPromoter) checkZoneBalance(m raft.Membership, lost uint64) error {
 	host, self := sp.local.Host(), sp.ReplicaID()
 	zone, voters := host.Zone(self), m.Voters()

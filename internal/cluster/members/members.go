@@ -34,11 +34,11 @@ type Roster struct {
 	diskID              [16]byte       // identifies this replica's data directory; set by Start
 	minLevel            byte           // a feature level that every member supports, or 0; set by Start
 
-	promoted          chan struct{} // closed once this replica is a voter in every group; used only with a peer list (see Start)
-	noPartialRemovals atomic.Bool   // no member is removed from only some of the groups; false if that needs checking
-	admissions        admissions    // join requests that this replica is handling
-	history           history       // recent membership changes, for Status
-	timeouts          retryTimeouts // adaptive timeouts of the roster's own requests
+	promoted        chan struct{} // closed once this replica is a voter in every group; used only with a peer list (see Start)
+	removalsChecked atomic.Bool   // half-finished removals were looked for and completed since the last membership change
+	admissions      admissions    // join requests that this replica is handling
+	history         history       // recent membership changes, for Status
+	timeouts        retryTimeouts // adaptive timeouts of the roster's own requests
 }
 
 // NewRoster returns the roster of a replica. The roster is idle until Start is called.
@@ -79,7 +79,7 @@ func (ro *Roster) Start(id raft.Identity, cfg *replica.Config) {
 func (ro *Roster) OnMembers() {
 	proc.Signal(ro.membersChanged)
 	proc.Signal(ro.history.membersChanged)
-	ro.noPartialRemovals.Store(false)
+	ro.removalsChecked.Store(false)
 }
 
 // OnLeaveNotice is called by the engine when another replica announces that it is shutting down.
@@ -142,7 +142,7 @@ func (ro *Roster) List(ctx context.Context) ([]locktype.Member, error) {
 	}
 	var m raft.Membership
 	if g := ro.groups[firstGroup]; protocol.StaleAllowed(ctx) {
-		knownVoters := g.engine().Members()
+		knownVoters := g.engine().Members() // the addresses of the voters only, from the locally applied configuration
 		for id, address := range knownVoters {
 			m.Members = append(m.Members, raft.Member{ID: id, Address: address, Zone: ro.local.Host().Zone(id), Voting: true})
 		}

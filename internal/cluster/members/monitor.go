@@ -180,6 +180,8 @@ func inContact(r locktype.ReplicaHealth) bool {
 
 // health computes the health that Status reports, and caches it in lastHealth. The caller must not hold m.Mu.
 func (m *Monitor) health() locktype.Health {
+	// silence is the time since this replica was last in contact with a quorum. PollSinceContact checks that contact in
+	// every group, and returns the time since such a check last succeeded.
 	silence, now := max(m.local.Manager.PollSinceContact(), m.probe.timeWithoutQuorum()), m.Clock.Now().Round(0)
 	voters, roundTrip := m.voterHealth()
 	silence = max(silence, roundTrip) // a response slower than UnreachableTimeout counts as no response

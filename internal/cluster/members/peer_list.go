@@ -28,11 +28,11 @@ func (l *peerList) reconcileLoop() {
 		return
 	}
 	for l.Sleep(l.UnreachableTimeout()) {
-		// Every membership change clears noPartialRemovals. Set it before calling finishRemovals, so that a change
+		// Every membership change clears removalsChecked. Set it before calling finishRemovals, so that a change
 		// during that call is not missed.
-		if !l.noPartialRemovals.Swap(true) {
+		if !l.removalsChecked.Swap(true) {
 			if err := l.finishRemovals(); err != nil {
-				l.noPartialRemovals.Store(false)
+				l.removalsChecked.Store(false)
 				l.Log.Debug("membership change failed, will retry", "err", err)
 			}
 		}

@@ -174,7 +174,7 @@ func (c *Conn) deliverLocked(r record) error {
 			s.markClosedLocked()
 		}
 	case recordAck:
-		c.sendWindow.ack() // an ack also serves flow control: the peer has read all bytes up to that open or close
+		c.sentBytes.ack() // an ack also shows that the peer has read all bytes up to that open or close
 	default:
 		return errBadRecord
 	}

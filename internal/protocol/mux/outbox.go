@@ -24,7 +24,7 @@ type outbox struct {
 	sentSinceRecv int       // bytes queued since the last frame from the peer
 	coalesceLeft  int       // sends left until coalescing stops
 	writing       bool      // a writer is active, and continues until frames is empty
-	sendWindow    window    // counts unacknowledged bytes; used only at the dialing end
+	sentBytes     window    // tells whether a write might block on unacknowledged bytes; used only at the dialing end
 	corked        bool      // writes are held back until Conn.Deliver has handled a received frame
 	writable      sync.Cond // signaled when a frame leaves the queue or a stream closes
 }
@@ -41,7 +41,7 @@ func (c *Conn) enqueueLocked(r record) {
 	}
 	c.frames[last] = appendRecord(c.frames[last], r)
 	c.sentSinceRecv += r.approxSize()
-	if c.isDialer() && c.sendWindow.add(r) { // enough bytes have been queued to ask for an acknowledgment
+	if c.isDialer() && c.sentBytes.add(r) { // enough bytes have been queued to ask for an acknowledgment
 		c.enqueueLocked(ping)
 	}
 }
@@ -65,7 +65,7 @@ func (c *Conn) flushLocked() {
 	switch {
 	case c.writing || len(c.frames) == 0:
 		return
-	case c.sentSinceRecv > maxInlineWriteBytes, c.isDialer() && c.sendWindow.unacked() > maxInlineWriteBytes:
+	case c.sentSinceRecv > maxInlineWriteBytes, c.isDialer() && c.sentBytes.unacked() > maxInlineWriteBytes:
 		// The socket buffer may be full, so leave the write to a goroutine.
 	case c.corked:
 		return

@@ -1,8 +1,9 @@
 package mux
 
 // pingBytes is the number of bytes after which the dialing end requests an acknowledgment. It is well below
-// maxInlineWriteBytes, the amount of unacknowledged data at which the socket buffer may be full and senders stop
-// writing inline. So an acknowledgment usually arrives before that limit is reached.
+// maxInlineWriteBytes, the amount of unacknowledged data at which the socket buffer may be full. So an acknowledgment
+// usually arrives before that limit is reached. Beyond the limit, a sender no longer writes inline (in its own
+// goroutine), but leaves the write to a background goroutine.
 const pingBytes = maxInlineWriteBytes / 4
 
 // ping is a close record for stream 0, which never exists. A peer of any version acknowledges it and otherwise ignores

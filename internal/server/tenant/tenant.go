@@ -73,7 +73,7 @@ func NewRegistry(ls *local.State, limitDivisor int) *Registry {
 
 // GetLocked returns the tenant of a caller, and creates it if necessary.
 func (r *Registry) GetLocked(c *link.Caller) *Tenant {
-	tenantName := c.Guest() // the caller's certificate name, or else its host
+	tenantName := c.Guest() // "guest" means tenant; this is the caller's certificate name, or else its host
 	if t := r.tenants[tenantName]; t != nil {
 		return t
 	}

@@ -61,9 +61,9 @@ func (u *Usage) find(id protocol.RequestID) *Reservation {
 
 // newReservation returns a reservation for the given names. It does not count toward the quotas yet.
 func (u *Usage) newReservation(names []string, wait bool) *Reservation {
-	// Cache the quota with the longest prefix that matches the first name. Nothing is cached if there are more names.
-	matchingQuota := u.quotas.RuleOf(names[0], names)
-	return &Reservation{request: quota.Request{Account: u.account, Rule: matchingQuota, Names: names}, wait: wait}
+	// A rule is the quota for one name prefix. Request.Rule saves a later lookup: it identifies the rule with the
+	// longest prefix that matches the name. It is 0 if no rule matches or the request has several names.
+	return &Reservation{request: quota.Request{Account: u.account, Rule: u.quotas.RuleOf(names[0], names), Names: names}, wait: wait}
 }
 
 // Admit reserves quota for a request. A resent batch is counted only once. The same request number in another batch is
