@@ -13,9 +13,9 @@ var (
 	ErrHeld = errs.ErrHeld
 	// ErrQueueFull is returned when the lock's wait queue has reached MaxQueue, or the session has reached MaxWaits.
 	ErrQueueFull = errs.ErrQueueFull
-	// ErrNotHeld is the library's "not found" error. Hold.Err returns it after Release, and Admin methods return it for
-	// an unknown hold, session or job. Unlike ErrLost, it does not report that a lock was taken from its holder. Nor is
-	// it the result of a failed TryAcquire: that is ErrHeld.
+	// ErrNotHeld is returned when the hold, session or job in question does not exist. Hold.Err returns it after
+	// Release, and Admin methods return it as their general "not found" error. A lock that was taken from its holder
+	// yields ErrLost instead, and a failed TryAcquire yields ErrHeld.
 	ErrNotHeld = errs.ErrNotHeld
 	// ErrMode is returned when the name is in use in another mode, or as a counted lock (a semaphore) with another
 	// limit. The error is then a *ModeError, which has both modes. ErrMode is also returned for an operation that the
@@ -110,10 +110,10 @@ var (
 	// ErrNotMember is returned by an Admin method that needs an existing member, when the replica ID is not in the
 	// cluster, or is not a voter where a voter is required. For a replica that cannot be added, see ErrMember.
 	ErrNotMember = errs.ErrNotMember
-	// ErrMember means "this replica cannot be added to the cluster": its ID is invalid or belongs to a member with
-	// another address; its address is invalid or belongs to another member; or it is already a voter and so cannot
-	// replace a dead replica. It concerns one new replica, whereas ErrNotMember concerns a missing one, and ErrMembers
-	// concerns Options.Members.
+	// ErrMember is returned when a request to add a replica to the cluster is rejected. The replica's ID is invalid or
+	// belongs to a member with another address; its address is invalid or belongs to another member; or it is already a
+	// voter and so cannot replace a dead replica. The similarly named ErrNotMember is for an unknown replica, and
+	// ErrMembers for a conflict over Options.Members.
 	ErrMember = errs.ErrMember
 	// ErrUsedReplica is returned for an attempt to reuse the ID of a removed replica. It matches ErrMember.
 	ErrUsedReplica = errs.ErrUsedReplica

@@ -30,11 +30,11 @@ func (h *Hold) Token() fencing.Token { return h.impl().Token() }
 
 // Session returns the session that owns the hold.
 //
-// Fast locks (unreplicated locks, see [FastPrefix]) are an exception. Their names are divided into partitions, and the
-// node opens a separate session, with its own ID, in each partition that it uses. For a fast lock, the result is that
-// per-partition session. It ends with ErrSessionClosed when the process has not used the partition for a while.
-// Acquiring through it works even then, because such calls are redirected to the Session or Node through which the fast
-// lock was acquired.
+// Fast locks (unreplicated locks, see [FastPrefix]) are an exception. Their names are divided into slots (shards of the
+// in-memory fast tier), and the node opens a separate session, with its own ID, in each slot that it uses. For a fast
+// lock, Session returns that slot session, which ends with ErrSessionClosed when the process has not used the slot for
+// a while. You can still acquire locks through a slot session that has ended: it forwards the calls to the Session or
+// Node on which you acquired the fast lock.
 func (h *Hold) Session() *Session { return (*Session)(h.impl().Session()) }
 
 // Done returns a channel that is closed when the hold is released or lost. If the process was paused, the channel is
@@ -88,7 +88,7 @@ func (h *Hold) TokenFor(name string) fencing.Token { return h.impl().TokenFor(na
 func (h *Hold) Mode() Mode { return h.impl().Mode() }
 
 // Slots returns the indexes of this hold's permits of a counted lock (a semaphore, see [Limit]), in ascending order.
-// They are unrelated to [Node.Slots], which returns the partitions of the fast locks.
+// They are unrelated to [Node.Slots], which returns the slots (shards) of the fast tier.
 //
 // No other holder has the same permits, so each of N workers can own the shard with its permit's index. The tokens of a
 // permit only grow, like those of a name.

@@ -73,9 +73,9 @@ func (n *Node) Acquire(ctx context.Context, name string, opts ...AcquireOption) 
 // [ErrHeld]. It waits only for the cluster's response. See [Node.Acquire] for ctx, the other errors and the weaker
 // guarantees of "fast/" names.
 //
-// If another process caches the lock (see [Linger]), only that process knows whether the lock is idle, so TryAcquire
-// waits for its response. If that process has died, TryAcquire waits up to the TTL for its lease to expire. Give ctx a
-// deadline.
+// With [Linger], a process caches a lock: it keeps the lock in the cluster after a release, to reacquire it locally. If
+// another process caches the lock, only that process knows whether the lock is idle, so TryAcquire waits for its
+// response. If that process has died, TryAcquire waits up to the TTL for its lease to expire. Give ctx a deadline.
 func (n *Node) TryAcquire(ctx context.Context, name string, opts ...AcquireOption) (*Hold, error) {
 	return n.acquire(ctx, []string{name}, false /* wait */, opts)
 }
@@ -176,8 +176,9 @@ func (n *Node) ClaimTick(ctx context.Context, job string, tick int64) (bool, err
 //
 // ClaimTime is [Node.ClaimTick] with the Unix time in milliseconds as the tick, and has the same guarantee and errors.
 // It also detects a wrong clock, and then returns a [*TickError], which matches ErrTickAhead. If the planned time is
-// more than [MaxTickAhead] ahead of this process's wall clock, nothing is claimed. If the last claimed time is that far
-// ahead, every claim would fail until that time: correct the clock, then call [Admin.ForgetJob].
+// more than [MaxTickAhead] ahead of this process's wall clock, nothing is claimed. ClaimTime also returns the error if
+// the job's last claimed time is that far ahead, because that claim blocks all runs until its time. To recover, correct
+// the clock, then call [Admin.ForgetJob].
 func (n *Node) ClaimTime(ctx context.Context, job string, planned time.Time) (bool, error) {
 	if planned.IsZero() {
 		return false, check.Invalid("planned", "the zero time", "must be the planned time of the run")

@@ -75,7 +75,11 @@ const (
 	EventDowngraded EventKind = locktype.EventDowngraded // an exclusive hold became a shared one
 	EventResized    EventKind = locktype.EventResized    // the number of permits of a counted lock changed: see Limit
 	EventValue      EventKind = locktype.EventValue      // a holder published a new value: see Value
-	EventSettled    EventKind = locktype.EventSettled    // a hold has a new Token: its process stopped caching the lock and reported its last local token, or a restarted client resumed it
+
+	// EventSettled reports that an existing hold has a new Token. A process that caches a lock (see [Linger]) issues
+	// tokens itself, and the cluster learns the last of them when the caching stops. A hold also gets a new token when
+	// a restarted client resumes it.
+	EventSettled EventKind = locktype.EventSettled
 )
 
 // A Status is one node's local view of the cluster and of its own process. See [Node.Status].

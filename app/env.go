@@ -40,8 +40,9 @@ import (
 //	QUORUMLOCK_JOIN      replicas that were added later, including replacements for lost ones: 6=app-2:7000
 //
 // The replica's ID is then looked up in these lists by QUORUMLOCK_ADDRESS. After every replica has become ready at
-// least once, QUORUMLOCK_JOIN may list the initial members too. Then none of them bootstraps a second cluster, even if
-// it loses its directory: see docs/OPERATIONS.md, "the initial members".
+// least once, you may copy the initial members into the QUORUMLOCK_JOIN list as well. A replica in both lists joins
+// instead of bootstrapping. So none of them bootstraps a second cluster, even if it loses its directory: see
+// docs/OPERATIONS.md, "the initial members".
 //
 // For development, set only QUORUMLOCK_DEV=1 (or true, yes, on) to get [quorumlock.Dev]. That logs a warning, as does a
 // list that names only this replica, because each such process is a separate cluster with its own locks. For the same

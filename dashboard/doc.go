@@ -60,8 +60,8 @@
 // On a node without a replica (package remote), no history is recorded.
 //
 // The latency chart shows the median and the 99th percentile of Stats.Waits in each interval. That is the time from
-// call to grant, including queueing, of this process's acquires. It omits unreplicated locks (names that begin with
-// "fast/"), and acquires of a lock that the process still had cached after releasing it (quorumlock.Linger). The two
-// percentiles are estimates from power-of-two buckets, within a factor of two. An interval without grants is a gap. The
-// node starts counting at the first call of Node.Stats, which New makes.
+// call to grant, including queueing, of this process's acquires. It omits the fast tier (unreplicated locks, whose
+// names begin with "fast/"), and acquires of a lock that the process still had cached after releasing it
+// (quorumlock.Linger). The two percentiles are estimates from power-of-two buckets, within a factor of two. An interval
+// without grants is a gap. The node starts counting at the first call of Node.Stats, which New makes.
 package dashboard

@@ -48,7 +48,8 @@ func (f eventFilter) matchesOwnerAndKind(e *quorumlock.Event) bool {
 
 // Kinds returns the event kinds that the page offers as filters.
 func (f eventFilter) Kinds() (all []string) {
-	const firstLockKind, lastLockKind = quorumlock.EventGranted, quorumlock.EventSettled // the kinds that concern one lock
+	// The kinds that concern one lock are consecutive. The last, EventSettled, reports that a hold has a new token.
+	const firstLockKind, lastLockKind = quorumlock.EventGranted, quorumlock.EventSettled
 	for k := firstLockKind; k <= lastLockKind; k++ {
 		all = append(all, k.String())
 	}

@@ -69,7 +69,8 @@ func (h *handler) authorizeHold(resp *responder, c *holdConn) error {
 	if !c.lines.Scan() {
 		return badRequest("The first line cannot be read: %.256v.", c.lines.Err())
 	}
-	// Strip the byte-order mark that text from an editor or a shell may have. Only the first line can have one.
+	// The line may come from an editor or a shell, so typed.Text, a helper for text that a person typed, strips any
+	// byte-order mark. Only the first line can have one.
 	if err := json.Unmarshal(typed.Text(c.lines.Bytes()), &c.req); err != nil {
 		return badRequest("The first line is not a valid request: %.256v.", err)
 	}

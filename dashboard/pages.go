@@ -133,10 +133,8 @@ func (h *handler) loadCluster(ctx context.Context, r *http.Request) (any, error)
 		Since: s.Health.Since, ClusterID: s.ClusterID,
 	}
 	for i, g := range s.Groups {
-		lastFencingToken, hasQuorum := formatToken(g.Token), quorumErrs[i] == nil
-		v.Groups = append(v.Groups, api.Group{
-			Leader: g.Leader, Term: g.Term, Applied: g.Applied, Locks: g.Locks, Token: lastFencingToken, Majority: hasQuorum,
-		})
+		v.Groups = append(v.Groups, api.Group{Leader: g.Leader, Term: g.Term, Applied: g.Applied, Locks: g.Locks,
+			Token: formatToken(g.Token), Majority: quorumErrs[i] == nil})
 	}
 	switch {
 	case errors.Is(err, errNoID): // the health summary already explains the wait

@@ -102,7 +102,7 @@ func (h *handler) loadLocks(ctx context.Context, r *http.Request) (any, error) {
 	if sortKey == nil && v.Order != "" {
 		return nil, badRequest("order must be wait, age or queue, or omitted to sort by name, not %.64q.", v.Order)
 	}
-	// Only the total number of locks in use is needed, not the slots (partitions of the unreplicated locks).
+	// Only the total number of locks in use is needed, not the slots (shards of the in-memory fast tier).
 	if _, v.InUse, err = slotsAndLockCount(ctx, h.node); err != nil {
 		return nil, err
 	}
@@ -193,8 +193,8 @@ func (h *handler) scanLocks(ctx context.Context, prefix string, visit func(*quor
 	defer release()
 	if fast := quorumlock.FastPrefix; strings.HasPrefix(fast, prefix) || strings.HasPrefix(prefix, fast) {
 		// The prefix overlaps the fast tier: the unreplicated locks under FastPrefix. Read those locks with List, which
-		// skips idle partitions of that tier. A watch would force the replicas to take ownership of every partition.
-		// max picks the longer prefix.
+		// skips idle slots (shards of that tier). A watch would force the replicas to take ownership of every slot. max
+		// picks the longer prefix.
 		for info, err := range h.node.List(ctx, max(prefix, fast)) {
 			if err != nil {
 				return err

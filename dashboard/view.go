@@ -61,12 +61,12 @@ func slotsAndLockCount(ctx context.Context, n *quorumlock.Node) (used []api.Slot
 		if s.Owner == 0 {
 			continue
 		}
+		// Names, Holds and Waits are counts. Names is the number of locks in use in the slot.
 		v := api.Slot{Slot: s.Slot, Owner: s.Owner, Since: s.Since, Names: s.Names, Holds: s.Holds, Waits: s.Waits}
 		if s.Err != nil {
 			v.Error = s.Err.Error()
 		}
-		slotLocks := s.Names
-		used, locks = append(used, v), locks+slotLocks
+		used, locks = append(used, v), locks+s.Names
 	}
 	return used, locks, err
 }

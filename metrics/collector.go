@@ -185,6 +185,7 @@ var (
 
 	memberChanges = desc("member_changes_total", "Membership changes that this replica has seen, by kind: added, removed or has_vote (promoted to voter). Only counted with Options.Peers.", "step")
 
+	// quota_most is the configured limit, not a peak of usage.
 	quotaUsed     = desc("quota_used", "Usage of a quota; for a per-session quota, the highest usage of any session.", "prefix", "per_session", "bound")
 	quotaLimit    = desc("quota_most", "Configured maximum of a quota.", "prefix", "per_session", "bound")
 	quotaRefusals = desc("quota_refusals_total", "Acquires that a quota refused.", "prefix", "per_session", "bound")

@@ -84,8 +84,9 @@ func Connect(ctx context.Context, o Options) (*quorumlock.Node, error) {
 	// Locks whose names begin with "fast/" are partitioned into slots, each served by one replica. slotDialer opens the
 	// extra links to those replicas.
 	linkDialer, slotDialer := newDialer(urls, o.TLS, o.Token), newDialer(urls, o.TLS, o.Token)
-	// openClient may call the function twice: with the identity's trailing newline, as earlier versions used it, and
-	// without. The second call starts at the address that has just worked.
+	// openClient may call the function twice. Earlier versions treated a trailing newline as part of the identity, so
+	// the first call keeps the newline, to resume their locks. If there are none to resume, a second call connects
+	// without the newline, starting at the address that has just worked.
 	node, err := id.openClient(ctx, func(clientIdentity *link.Identity) (*quorumlock.Node, error) {
 		linkDialer.repeatLastAddress()
 		node, err := link.Connect(ctx, &quorumlock.Options{Owner: o.Owner, SessionTTL: o.SessionTTL, Logger: o.Logger,

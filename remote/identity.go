@@ -58,8 +58,7 @@ func (o *Options) loadIdentity() (*identity, error) {
 			return nil, fmt.Errorf("remote: IdentityFile: %w", err)
 		}
 		id.Cluster = typed.Text(id.Cluster) // undo an editor's byte-order mark or UTF-16
-		saveCluster := func(record []byte) error { return writeFileAtomic(clusterFile, record) }
-		id.Remember = saveCluster
+		id.Remember = func(record []byte) error { return writeFileAtomic(clusterFile, record) }
 	case secret == nil:
 		return nil, nil
 	}

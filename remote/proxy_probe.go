@@ -124,8 +124,8 @@ func (p *replicaPool) markUnresponsive(all []*upstream, round uint64) {
 	}
 }
 
-// waitForHealthy starts a probe round unless the latest one is fresh, and returns the number of the new or fresh round.
-// It first waits until an upstream has passed that round or a later one, or until timeout elapses.
+// waitForHealthy starts a probe round, or reuses the latest one if that is recent enough. It then waits until an
+// upstream has passed that round or a later one, or until timeout elapses. It returns the round's number.
 func (p *replicaPool) waitForHealthy(ctx context.Context, header http.Header, timeout time.Duration) (round uint64) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

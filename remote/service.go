@@ -165,8 +165,7 @@ func (s *service) Acquire(ctx context.Context, r *quorumlockv1.AcquireRequest) (
 	}
 	result, err := sessions.AcquireClaim(ctx, r.SessionId, link.Claim{Name: r.Name, Number: r.Number}, fromMillis(r.WaitMs), options)
 	if held := new(quorumlock.HeldError); errors.As(err, &held) {
-		waitersAhead, stillQueued := uint32(held.Ahead), result.Waiting
-		resp := &quorumlockv1.AcquireResponse{Waiters: waitersAhead, Waiting: stillQueued}
+		resp := &quorumlockv1.AcquireResponse{Waiters: uint32(held.Ahead), Waiting: result.Waiting} // Waiting: the request is still queued
 		if len(held.Holders) > 0 {
 			resp.Holder = held.Holders[0].Owner
 		}

@@ -48,10 +48,10 @@
 // # How the planned time is determined
 //
 // gocron passes only the job's name to its Locker. So the scheduler that NewScheduler returns tracks its jobs, and its
-// Locker gets the planned times from gocron.Job.NextRuns. A run claims the latest planned time that is due. The clock
-// only selects that time, and its reading is never part of the claim. Times that pass while a scheduler is stopped are
-// left to the other replicas. Runs of one job that have queued up on a replica under gocron.LimitModeWait are merged
-// into one.
+// Locker gets the planned times from gocron.Job.NextRuns. A run claims the latest planned time that is due. The current
+// time only decides which planned time is due. The claim records the planned time, never the current time. Times that
+// pass while a scheduler is stopped are left to the other replicas. Runs of one job that have queued up on a replica
+// under gocron.LimitModeWait are merged into one.
 //
 // gocron counts the intervals of a gocron.DurationJob and of the crontab "@every" from each scheduler's own start. Such
 // a run claims its planned time rounded down to a multiple of the interval since 1970. A scheduler plans one run in

@@ -14,8 +14,8 @@ import (
 const (
 	// DefaultPatience is the default of Options.Patience, the timeout for claiming a run.
 	DefaultPatience = 10 * time.Second
-	// maxLateness is how far in the past a planned time may be and still run when the Cron fires late. The latest due
-	// time always runs.
+	// maxLateness limits catching up when the Cron fires late and several planned times are due. The most recent of
+	// them runs however late it is. The earlier ones run only if they are less than maxLateness in the past.
 	maxLateness = 2 * time.Second
 )
 

@@ -46,7 +46,8 @@ func (dc *dashboardClient) parseEndpoints() (list []*url.URL, err error) {
 // mistaken for a host, which would then receive the credentials.
 func splitAddresses(lists []string) (all []string) {
 	for _, list := range lists {
-		bare := typed.Value(typed.UnwrapList(list)) // without enclosing brackets, quotes and white space
+		// Package typed cleans up text that a person typed. Here it strips enclosing brackets, quotes and white space.
+		bare := typed.Value(typed.UnwrapList(list))
 		for entry := range strings.FieldsFuncSeq(bare, func(r rune) bool { return r == ',' || r == '\n' }) {
 			words := typed.List(entry) // splits at white space
 			if len(words) > 1 && slices.ContainsFunc(words[1:], func(w string) bool { return !strings.Contains(w, ":") }) && strings.Contains(words[0], "/") {

@@ -117,7 +117,7 @@ type lease struct {
 	confirmedAt    time.Duration            // send time of the latest ping that confirmed the hold
 }
 
-// reset discards the pings of a previous connection.
+// reset starts an unconfirmed lease for a new connection. It discards the previous connection's pings and confirmation.
 func (l *lease) reset() {
 	*l = lease{length: l.length, grace: l.grace, sentAt: make(map[uint64]time.Duration), lastResponseAt: boottime.Now()}
 }

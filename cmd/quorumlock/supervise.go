@@ -16,10 +16,10 @@ type shutdownState struct {
 	killAt  time.Duration // when to send SIGKILL, as a reading of boottime.Now()
 }
 
-// supervise renews the lease and forwards signals until the child exits. A dashboard (the HTTP API of a replica) holds
-// the lock on this process's behalf. supervise terminates the child if the lock is lost: the dashboard reports the
-// loss, the connection breaks, or no confirmation arrives in time. The child is then killed before the lock can be
-// granted to anyone else.
+// supervise renews the lease and forwards signals until the child exits. A replica holds the lock on this process's
+// behalf, through the HTTP API of its dashboard. supervise terminates the child if the lock is lost: the dashboard
+// reports the loss, the connection breaks, or no confirmation arrives in time. The child is then killed before the lock
+// can be granted to anyone else.
 func (r *runner) supervise(c *child) (code int, err error) {
 	var shutdown shutdownState
 	responses := r.conn.responses

@@ -1,10 +1,10 @@
 package api
 
 // This file defines the protocol of the HTTP endpoint "hold", through which a client holds a lock. Each side sends one
-// JSON object per line. A "held" response to a ping means that the client held the lock at some moment after it sent
-// that ping. Unless the client releases the lock, the lock is not granted to anyone else for one Lease from that
-// moment. The client measures the Lease on its own clock, starting before it sent the ping, and must stop using the
-// lock after three quarters of it, to allow for clock drift. See docs/design/clients.md.
+// JSON object per line. A response to a ping whose State is "held" means that the client held the lock at some moment
+// after it sent that ping. Unless the client releases the lock, the lock is not granted to anyone else for one Lease
+// from that moment. The client measures the Lease on its own clock, starting before it sent the ping, and must stop
+// using the lock after three quarters of it, to allow for clock drift. See docs/design/clients.md.
 
 // HoldType is the Content-Type of the request and of its response.
 const HoldType = "application/x-ndjson"
@@ -34,7 +34,7 @@ type HoldAnswer struct {
 	State string `json:"state"`           // one of the states below
 	Ping  uint64 `json:"ping,omitempty"`  // the latest ping received, in the states waiting and held
 	Token string `json:"token,omitempty"` // the fencing token, in the state held
-	Held  bool   `json:"held,omitempty"`  // in the state refused, whether the reason is that someone else holds the lock
+	Held  bool   `json:"held,omitempty"`  // in the state refused, whether someone else holds the lock; unrelated to the state held
 	Again bool   `json:"again,omitempty"` // in the state refused, whether a retry may succeed, later or on another replica
 	Error string `json:"error,omitempty"` // the cause, in the states refused and lost
 }

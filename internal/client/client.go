@@ -58,9 +58,10 @@ func Connect(ctx context.Context, cfg Config, route link.Route) (*Client, error)
 	c := new(Client)
 	c.Conn = newConn(cfg.Process, c)
 	if id := route.Identity; id != nil {
-		// Each process that resumes a client gets a range of sessions.Numbers sequence numbers, and starts to count at
-		// offset ResumeNonce in that range. The offset is random, to identify this process. It lies in the lower half,
-		// so that enough numbers remain.
+		// Each process that resumes a client numbers its renewals, batches, sessions and requests from a range of its
+		// own, whose size is sessions.Numbers. ResumeNonce is a random value with two uses: it identifies this process,
+		// and it is the offset in that range at which the process starts to count. It lies in the lower half of the
+		// range, so that enough numbers remain.
 		c.hello.Secret, c.hello.ResumeNonce, c.releaseIdentity = id.Secret, 1+mathrand.Uint64N(sessions.Numbers/2), id.Release
 	}
 	c.cluster, c.router.client = newClusterTracker(route, c.hello.Secret), c
@@ -84,7 +85,8 @@ func Connect(ctx context.Context, cfg Config, route link.Route) (*Client, error)
 		Groups: l.welcome.Groups, Quotas: quota.New(env.Now, cfg.Quotas), OnJeopardy: cfg.OnJeopardy,
 		OnReady: func(self sessions.ID) { env.Log.Info("ready", "client", self.Replica, "epoch", self.Epoch) },
 	}, c.hello.TTL, c.Resumable(), c)
-	c.attach(c.Manager, c.Manager /* concrete manager */, &l.welcome)
+	// The second argument supplies the methods that a slot's session manager overrides. Here none is overridden.
+	c.attach(c.Manager, c.Manager, &l.welcome)
 	return c, nil
 }
 

@@ -172,7 +172,9 @@ func (c *Client) isOwnCluster(w *protocol.Welcome) bool {
 		return false
 	case c.cluster.binding.Load().cluster.ID != "": // the matching cluster ID is proof enough
 		return true
-	case c.sessionsLost, w.RejectReason != "": // the check below needs a client number on both sides, and one is missing
+	case c.sessionsLost, w.RejectReason != "":
+		// The check below compares the client's number, which the cluster assigns, with the number in the welcome. A
+		// client that lost its sessions has no valid number, and a rejection carries none.
 		return true
 	}
 	// A replica of an older version registers any client, even one of another cluster, so check the client number that
@@ -251,8 +253,7 @@ func (c *Client) recordCluster(cluster protocol.ClusterRef) {
 	}
 }
 
-// dialForFastTier dials the next address for a connection to a slot, a partition of the locks that are granted from
-// memory (the fast tier).
+// dialForFastTier dials the next address for a connection to a slot (a shard of the in-memory fast tier).
 func (t *clusterTracker) dialForFastTier(ctx context.Context) (link.Stream, error) {
 	if t.dialer.DialSlot != nil {
 		return t.dialer.DialSlot(ctx)

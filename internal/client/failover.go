@@ -83,9 +83,9 @@ func (p failoverPolicy) timeout(attempts, timeouts int) time.Duration {
 
 func (p failoverPolicy) delay(usual time.Duration, attempts int, noQuorum bool) time.Duration {
 	election := p.conn.manager.ElectionTimeout
-	// This failure, which attempts does not count yet, exceeds what two faulty replicas can cause. So the outage
-	// affects the whole cluster, and all its clients are reconnecting. Back off, because each attempt costs the few
-	// remaining replicas a handshake.
+	// The attempts parameter counts the failures before this one. Once it reaches MaxFaultyAttempts, there have been
+	// more failures than two faulty replicas can cause. The outage then affects the whole cluster, and all its clients
+	// are reconnecting. Back off, because each attempt costs the few remaining replicas a handshake.
 	if noQuorum && attempts >= MaxFaultyAttempts {
 		usual = max(usual, election)
 	}

@@ -55,7 +55,9 @@ func (c *Conn) connect(ctx context.Context, h handshake) (establishedLink, error
 		rejection, noQuorum := errors.AsType[noQuorumRejection](err)
 		if noQuorum {
 			cause, keepCauseUntil = err, attempts+assumedAddressCount
-			timeouts = 0 // this replica responded in time, so those that timed out are faulty, not distant
+			// Repeated timeouts make the policy allow more time, in case the network is slow. This replica responded in
+			// time, so the network is fast enough, and the count starts again.
+			timeouts = 0
 			h.policy.reportOutage(string(rejection))
 		} else if attempts >= keepCauseUntil {
 			if cause == nil || ctx.Err() == nil { // an attempt that ctx cut short reveals no cause
@@ -98,6 +100,8 @@ func (c *Conn) attempt(ctx context.Context, h handshake, timeout time.Duration) 
 		err = h.verify(l.stream, &l.welcome)
 	}
 	if err == nil {
+		// The next hello repeats the client's number and FirstBatch. For a resumable client, FirstBatch is the sequence
+		// number of this process's first batch of commands.
 		clientNumber := l.welcome.Client.Replica // a client's ID has its number in place of a replica ID
 		c.hello.Client, c.hello.FirstBatch = clientNumber, l.welcome.FirstBatch
 	}

@@ -43,7 +43,7 @@ func newOutbox(s link.Stream) *outbox { return &outbox{Stream: s} }
 // outboxOf returns the outbox through which a link sends. It returns nil if the link does its own queueing, as an
 // in-process pipe and a stream of a replica-to-replica connection do.
 func outboxOf(stream link.Stream) *outbox {
-	// A slotLink leads to the replica that serves one slot (shard) of the unreplicated locks. It may be a stream inside
+	// A slotLink leads to the replica that serves one slot (a shard of the fast tier). It may be a stream inside
 	// a shared connection.
 	if l, ok := stream.(*slotLink); ok {
 		if l.sharedConn != nil {

@@ -198,7 +198,8 @@ func (c *Conn) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[lo
 }
 
 // Watch implements protocol.Reader. It yields the events of the locks with a prefix. If the link breaks, Watch yields
-// EventMissed and restarts on the next replica, which has by then applied everything that the previous one reported.
+// EventMissed and restarts on the next replica. That replica starts the watch only after it has applied everything that
+// the previous one reported, so events never go back in time.
 func (c *Conn) Watch(ctx context.Context, prefix string, yield func(locktype.Event, error) bool) {
 	started, stopped := false, false
 	err := StreamQuery(ctx, c, func() *protocol.Query {

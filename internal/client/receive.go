@@ -36,6 +36,8 @@ func (c *Conn) handleFrame(frame []byte) error {
 		if err != nil {
 			return err
 		}
+		// c.concreteManager is the same session manager as c.manager. It is used for the methods that a slot's manager
+		// overrides.
 		return c.concreteManager.ApplySnapshot(group, snapshot)
 	case protocol.FrameNotices:
 		return c.handleNotices(frame)

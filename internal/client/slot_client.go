@@ -146,12 +146,14 @@ func (c *SlotClient) monitorLink(stream link.Stream, done <-chan struct{}) {
 
 // slack returns the extra time to add to the timeout of an operation. wakeups is the number of times that a goroutine
 // must be scheduled to complete the operation. The slack is normally Conn.cpuStarvationSlack. It is longer while the
-// cluster is overloaded and the client knows of no hold or queued request of its own. No other link would be faster
-// then, and thousands of handshakes would prolong the overload.
+// cluster is overloaded and the client knows of no hold or queued request of its own. A timeout closes the link and
+// dials a new one. Under overload the new link would be no faster, and thousands of handshakes would prolong the
+// overload.
 //
 // The client then waits four round trips in total. The base timeout already allows two election timeouts, so the extra
-// time is the difference. The only risk of the longer wait is losing grants that the client has not seen yet. The extra
-// time is capped, because a long round trip may have spanned an outage.
+// time is the difference. The longer wait puts no known hold at risk. At worst, the client loses a lock that the owner
+// has granted but not yet reported to it. The extra time is capped, because a long round trip may have spanned an
+// outage.
 func (c *SlotClient) slack(wakeups int) time.Duration {
 	const roundTrips = 4
 	const baseInElectionTimeouts, maxExtraInElectionTimeouts = 2, 4

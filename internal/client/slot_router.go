@@ -29,7 +29,8 @@ const (
 )
 
 const (
-	// maxDiscoveryDials limits the addresses that one discovery round dials.
+	// maxDiscoveryDials limits the addresses that one discovery round dials. It reuses the client's general estimate of
+	// how many addresses a cluster has.
 	maxDiscoveryDials = assumedAddressCount
 	// maxDiscoveryRetries limits the automatic retries of discovery, because the owner may be at none of the client's
 	// addresses.
@@ -116,8 +117,8 @@ func (sr *slotRouter) choose(slot int) *muxConn {
 	}
 	attempt := r.attempts
 	r.attempted = true
-	// MaxFaultyAttempts is how many attempts it can take to get past two faulty replicas. After twice that many, the
-	// timeout no longer says much about its connection, so stop avoiding that connection.
+	// Two faulty replicas can cause up to MaxFaultyAttempts failures in a row. After twice that many attempts, the
+	// earlier timeout on r.timedOutConn is stale evidence, so stop avoiding that connection.
 	if r.attempts++; r.attempts > 2*MaxFaultyAttempts {
 		r.timedOutConn = nil
 	}

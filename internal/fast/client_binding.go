@@ -37,6 +37,7 @@ func restartedClients(slotTable, raftGroup *local.Group) (expiries []sessions.Ex
 	raftGroup.Machine.View(func(state lockfsm.View) {
 		bound = slices.DeleteFunc(bound, func(b wire.ClientBinding) bool {
 			boundIncarnation := b.HostProcess
+			// Present returns the ID of the process that is now registered under a replica ID or client number.
 			currentIncarnation := state.Registry().Present(boundIncarnation.Replica)
 			return currentIncarnation.Epoch <= boundIncarnation.Epoch // each restart raises the epoch
 		})

@@ -151,7 +151,8 @@ func (o *ownedSlot) sendTable(ctx context.Context, s link.Stream) error {
 	stream := watchdogStream{Stream: s, timeout: timeout, stallTimer: replica.Clock.AfterFunc(timeout, cancel)}
 	defer stream.stallTimer.Stop()
 	cancelClose := context.AfterFunc(ctx, s.Close)
-	tableName := o.table.Cluster // clients recognize a table by this name, as they do a cluster
+	// A lock table runs as a one-group cluster of its own. Its cluster name identifies the table to the slot's clients.
+	tableName := o.table.Cluster
 	if err := stream.Send([]byte(tableName)); err != nil {
 		return err
 	}

@@ -152,8 +152,8 @@ func (o *ownedSlot) prepareAcquire(ctx context.Context) (request session.Acquire
 	// is closed normally. ClosesLast keeps the session open at shutdown until the slot has been handed over.
 	opts.TTL, opts.Remote, opts.ClosesLast = limits.MinTTLElectionTimeouts*o.tier.replica.ElectionTimeout, true, true
 	// A session opens in one Raft group at first, and in others on demand. Make the first one the group of the slot's
-	// lock. Otherwise that group might receive the session's end as a normal close instead of a loss, despite Remote,
-	// and would free a granted slot with no lock delay.
+	// lock. Remote takes effect only in a group that has confirmed the session. If the session ended while it was still
+	// opening in the lock's group, that group could free a slot that it had just granted, with no lock delay.
 	opts.FirstLock = shard.SlotName(o.slot)
 	o.session, err = o.tier.replica.Manager.OpenSessionWith(ctx, opts)
 	o.lockDelay = max(o.lockDelay, sessions.Lease(opts.TTL))
@@ -245,7 +245,8 @@ func (o *ownedSlot) openLog(ctx context.Context, g *local.Group, snapshot io.Rea
 func (o *ownedSlot) adjustExpired(g *local.Group, due local.Expired) local.Expired {
 	strict := o.strictGroup()
 	due.Timers = o.tier.legacyStrictLocks.extendDelays(g, due.Timers)
-	// Sessions without locks expire routinely in a slot, so LogOnlyIfLocking suppresses the log message for them.
+	// Sessions without locks expire routinely in a slot, so QuietIfIdle suppresses the log message for those that
+	// neither hold nor wait for a lock.
 	due.Sessions, due.QuietIfIdle = append(due.Sessions, restartedClients(g, strict)...), true
 	if level := strict.FeatureLevel(); level > g.FeatureLevel() {
 		due.UpgradeToLevel = level

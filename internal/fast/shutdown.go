@@ -76,7 +76,7 @@ func (t *Tier) closeClient(ctx context.Context, slot int) error {
 			}
 		}
 		return false
-	}, nil /* only the strict tier needs this hook */)
+	}, nil /* leaveFastTier: a slot's manager has no slots of its own to leave */)
 	if released() { // an empty session may be left to expire
 		return nil
 	}

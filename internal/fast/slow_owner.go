@@ -19,8 +19,8 @@ func (o *ownedSlot) maybeHandOverToFaster() {
 	if replica.Uptime() < o.handoverRetryAt {
 		return
 	}
-	// A slow replica can shed two duties, slot ownership and Raft leadership. Ask for the replicas that should take
-	// over the first.
+	// A slow replica can shed two duties, slot ownership and Raft leadership. Ask which replicas should take over slot
+	// ownership.
 	targets := delayTracker.FasterCandidates(raft.DutySlots, o.tier.candidates(o.slot))
 	if len(targets) == 0 {
 		return

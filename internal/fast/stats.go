@@ -11,8 +11,8 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// clientStats sums the counters of a process's slot clients (one for each fast-tier partition in use), both open and
-// closed.
+// clientStats sums the counters of a process's slot clients (one for each slot, or shard of the fast tier, in use),
+// both open and closed.
 type clientStats struct {
 	mu           sync.Mutex // acquired with no other lock held, and before any lock of a client
 	clients      map[*client.SlotClient]struct{}

@@ -77,9 +77,9 @@ func (t *Tier) Acquire(ctx context.Context, s *session.Session, r session.Acquir
 			fmt.Sprintf("names that begin with %q must be acquired one by one", shard.FastPrefix))
 	}
 	slot := shard.SlotOf(r.Name)
-	// s is normally left as it is, and for a nil s each slot uses a default session of its own. With per-session
-	// quotas, one session must count the locks of both tiers, so ParentSession replaces nil with the strict tier's
-	// default session.
+	// ParentSession returns s unchanged, with one exception. With per-session quotas, one session must count the locks
+	// of both tiers, so it replaces a nil s with the strict tier's default session. If s stays nil, each slot uses a
+	// default session of its own.
 	if s, err = t.strictManager.ParentSession(ctx, s); err != nil {
 		return nil, false, fmt.Errorf("acquire %s: %w", r.QuotedNames(), err)
 	}
@@ -254,8 +254,9 @@ func (t *Tier) CallAdmin(ctx context.Context, name string, c wire.Command) error
 	return t.withClientRetrying(ctx, shard.SlotOf(name), func(sc *client.SlotClient) error { return sc.Manager.GroupOf(name).Call(ctx, name, c) })
 }
 
-// Evict force-closes a session, trying each slot that has an owner. At most one slot matches, because a session's ID
-// contains the ID of its client, which is unique across all slots and the strict tier.
+// Evict force-closes a session. c is the operator's command, which names that session. Evict sends it to each slot that
+// has an owner, until one knows the session. At most one slot matches, because a session's ID contains the ID of its
+// client, which is unique across all slots and the strict tier.
 func (t *Tier) Evict(ctx context.Context, c wire.Command) error {
 	slots, err := t.slotOwners(ctx)
 	if err != nil {

@@ -17,16 +17,17 @@ import (
 
 // The fast tier grants locks from memory, and its names are partitioned into slots. A replica owns a slot by holding an
 // ownership lock in a group of the strict (Raft-replicated) tier, here called the strict group. The slot's fencing
-// tokens continue without gaps from the token of that hold. The owner reserves tokens before it uses them, by raising
-// the strict group's counter to a ceiling, so a later owner's tokens are higher.
+// tokens start right after the token with which the ownership lock was granted. The owner reserves tokens before it
+// uses them, by raising the strict group's counter to a ceiling, so a later owner's tokens are higher.
 //
 // Tokens are also tied to the wall clock: session.TokenAt converts a time to a token. Reservations avoid running ahead
 // of the token for the current time. See docs/design/fast-tier.md, "Tokens".
 const (
 	// EntryTokens bounds the tokens that the commands of one log entry need. Each command may need two. Cached locks
-	// need more: a process that caches a lock gets a range of TokensPerCachedLock tokens, with which it reacquires the
-	// lock locally. If such a hold is lost, the counter skips its whole range. The state machine limits an entry to
-	// skipping three ranges, and a hold that becomes cached needs a fourth.
+	// need more. A process that caches a lock keeps it after a release, and reacquires it locally with tokens from a
+	// range of TokensPerCachedLock. If the process loses the lock, the slot's token counter skips that whole range. The
+	// state machine lets one entry skip at most three ranges. A fourth range is for a cached lock that the entry
+	// grants.
 	EntryTokens = 2*limits.MaxBatchCommands + 4*wire.TokensPerCachedLock
 	// MinTokenBlock is how many tokens an owner reserves initially, and while its tokens are ahead of the clock.
 	MinTokenBlock = 1 << 13
@@ -46,8 +47,9 @@ type tokenReservation struct {
 // tokens: the entry may grant it, and the new hold may be lost at once. The loss starts a lock delay (a timer that
 // blocks grants), whose ID is a token too.
 //
-// The ceiling must also cover the IDs that the slot has assigned to its clients. An owner that starts with an empty
-// lock table assigns client IDs from the ceiling upward, and must not repeat one.
+// The ceiling must also cover the IDs that the slot has assigned to its clients. A later owner that starts with an
+// empty lock table derives its client IDs from its own base token, which lies above this owner's ceiling. So counting
+// each client ID as one token ensures that no ID is repeated.
 func (r *tokenReservation) requiredCeiling(state lockfsm.View) fencing.Token {
 	used := max(state.Token(), r.base+fencing.Token(state.ClientAllocator().Last-r.baseClientID))
 	return used + EntryTokens + 2*fencing.Token(state.RequestsInQueues())

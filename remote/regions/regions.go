@@ -305,8 +305,9 @@ func (r *Regions) shutdown(ctx context.Context, region string) error {
 	}
 	done := make(chan error, 1)
 	go func() {
-		// Wait for an attempt in progress even if ctx is done. A new attempt would get r.lifetime, which Shutdown has
-		// already canceled.
+		// This goroutine waits for a connection attempt in progress even if ctx is done and shutdown has returned, so
+		// that the resulting node is still shut down. r.node may instead start a new attempt. That is harmless, because
+		// its context, r.lifetime, is already canceled.
 		n, err := r.node(context.WithoutCancel(ctx), region)
 		if err != nil {
 			done <- nil // the region was never connected

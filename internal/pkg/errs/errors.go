@@ -54,7 +54,7 @@ var (
 	ErrDenied      = errors.New("quorumlock: denied")
 	ErrTakenOver   = errors.New("quorumlock: another process has taken over this client's identity")
 	ErrNotMember   = errors.New("quorumlock: no such member")
-	ErrMember      = errors.New("quorumlock: replica cannot be added") // adding this replica as a member was rejected
+	ErrMember      = errors.New("quorumlock: replica cannot be added") // a request to add a member was rejected; unrelated to ErrNotMember and ErrMembers
 	ErrUsedReplica = fmt.Errorf("%w: its id was used before", ErrMember)
 	ErrLastVoter   = errors.New("quorumlock: last voting replica") // the last voter cannot be removed
 	ErrOptions     = errors.New("quorumlock: invalid options")

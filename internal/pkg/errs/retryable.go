@@ -19,7 +19,7 @@ var (
 	// permanentErrors rule out a retry, even if the error also matches one of transientErrors.
 	permanentErrors = []error{
 		ErrClosed,
-		ErrTakenOver,                      // another process has resumed this client
+		ErrTakenOver,                      // another process has connected with this client's identity
 		ErrRemoved,                        // this replica was removed from the cluster
 		ErrWiped, ErrFormat, ErrDirectory, // the data is erased or unreadable, or its directory is unusable
 	}

@@ -100,8 +100,9 @@ func (m *SchedulingMeter) setSlack(wait time.Duration) {
 func (m *SchedulingMeter) Probe() { m.setSlack(m.measureYield()) }
 
 // SampleWeight returns how much time one sample counts toward SustainTime: the interval slept, plus twice median, the
-// median delay of the last three samples. The median shows that two samples were delayed at least that long, hence the
-// factor. A long delay is thus confirmed by fewer samples than a short one.
+// median delay of the last three samples. Two of those three samples were delayed by at least the median, so twice the
+// median is a lower bound on the time that they waited for a CPU. A long delay is thus confirmed by fewer samples than
+// a short one.
 func SampleWeight(interval, median time.Duration) time.Duration { return interval + 2*median }
 
 // Delays returns a copy of the recent samples.
