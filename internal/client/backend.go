@@ -110,7 +110,7 @@ func (c *Conn) Blocker(req session.RequestRef) *locktype.HeldError {
 // One attempt is enough, because the caller already knows whether it won the tick.
 func (c *Conn) LastTick(ctx context.Context, job string) (info locktype.JobInfo) {
 	resp, responded := c.queryOnce(ctx, protocol.Query{Kind: protocol.QueryTick, Name: job})
-	if responded && !resp.ServerTimedOut && resp.Err() == nil {
+	if responded && !resp.ServerFailed && resp.Err() == nil {
 		_ = json.Unmarshal(resp.Body, &info)
 	}
 	return info

@@ -71,7 +71,7 @@ func (c *Conn) query(ctx context.Context, q protocol.Query, v any) error {
 		switch {
 		case ok && resp.Err() != nil:
 			return resp.Err()
-		case ok && !resp.ServerTimedOut:
+		case ok && !resp.ServerFailed:
 			return json.Unmarshal(resp.Body, v)
 		}
 		m.Sleep(backoff.DefaultMax, ctx.Done(), linkChanged)
@@ -270,7 +270,7 @@ func readResponses[T any](ctx context.Context, pq *pendingQuery, handle func(T) 
 	for {
 		resp, ok := pq.receive(ctx)
 		pq.finished = resp.Last
-		if err := resp.Err(); !ok || resp.ServerTimedOut || err != nil {
+		if err := resp.Err(); !ok || resp.ServerFailed || err != nil {
 			return err
 		}
 		var v T

@@ -32,9 +32,9 @@ func (cc *clientConn) handleQuery(q protocol.Query) error {
 			cc.reply(cc.runQuery(ctx, q))
 		})
 	default:
-		// Too many queries are in flight. ServerTimedOut is not only for timeouts: it reports any failure of this replica
+		// Too many queries are in flight. ServerFailed is not only for timeouts: it reports any failure of this replica
 		// to answer, after which the client may try another replica.
-		cc.reply(protocol.Response{Number: q.Number, ServerTimedOut: true})
+		cc.reply(protocol.Response{Number: q.Number, ServerFailed: true})
 	}
 	return nil
 }
@@ -76,11 +76,11 @@ func (cc *clientConn) runQuery(ctx context.Context, q protocol.Query) protocol.R
 		v, err = cc.read(ctx, q)
 	}
 	if resp.Unsupported = errors.Is(err, protocol.ErrMalformed); err != nil { // read and detach return it for a query that they do not support
-		resp.ServerTimedOut = !resp.Unsupported
+		resp.ServerFailed = !resp.Unsupported
 		return resp
 	}
 	resp.Body, err = json.Marshal(v)
-	resp.ServerTimedOut = err != nil
+	resp.ServerFailed = err != nil
 	return resp
 }
 
@@ -204,7 +204,7 @@ func (rs *responseStream) send(v any) bool {
 		return false
 	}
 	body, err := json.Marshal(v)
-	rs.conn.reply(protocol.Response{Number: rs.query.Number, ServerTimedOut: err != nil, Body: body})
+	rs.conn.reply(protocol.Response{Number: rs.query.Number, ServerFailed: err != nil, Body: body})
 	return err == nil
 }
 

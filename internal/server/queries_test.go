@@ -24,7 +24,7 @@ func TestOwnerForgetsAnAnsweredQuery(t *testing.T) {
 		q := &protocol.ServiceQuery{Op: wire.AcquireWithOptions, Session: "worker", TTL: 10 * time.Second, Lock: name, Mode: quorumlock.ModeExclusive}
 		for range 2 {
 			a := f.Ask(protocol.Query{Number: 1, Kind: protocol.QueryService, Service: q})
-			require.False(s.T, a.ServerTimedOut)
+			require.False(s.T, a.ServerFailed)
 			require.True(s.T, a.Last)
 		}
 	})

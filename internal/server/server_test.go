@@ -45,7 +45,7 @@ func TestQueryOverALinkThatEnds(t *testing.T) {
 	cc.ctx, cc.cancel = context.WithCancelCause(t.Context())
 	cc.cancel(errConnReplaced)
 	for _, q := range []protocol.Query{{Kind: protocol.QueryLock, Name: "a"}, {Kind: protocol.QuerySessions}} {
-		require.True(t, cc.runQuery(cc.ctx, q).ServerTimedOut)
+		require.True(t, cc.runQuery(cc.ctx, q).ServerFailed)
 	}
 }
 

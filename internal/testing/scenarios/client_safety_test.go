@@ -73,7 +73,7 @@ func TestTimeOfAClientSpoilsNoRead(t *testing.T) {
 			f.Entry.At = at
 			f.Say(0, simtest.ForgedOpen, simtest.ForgedAcquire(1, "job"))
 			for _, what := range []string{protocol.QuerySessions, protocol.QueryLock, protocol.QueryLocks} {
-				require.False(t, simtest.Forge(l, t).Ask(protocol.Query{Kind: what, Name: "job"}).ServerTimedOut, what)
+				require.False(t, simtest.Forge(l, t).Ask(protocol.Query{Kind: what, Name: "job"}).ServerFailed, what)
 			}
 		}
 	})
