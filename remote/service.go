@@ -98,8 +98,8 @@ type service struct{ node *quorumlock.Node }
 // noCheck makes authorize skip the permission check. A caller needs no permission to act on its own session and holds.
 const noCheck Verb = ""
 
-// authorize checks that the caller may apply verb to name. It returns the API through which this replica hosts sessions
-// on the caller's behalf, both plain ones and numbered ones (see OpenSession).
+// authorize returns the replica's lock API for this caller. Unless verb is noCheck, it first checks that the caller may
+// apply verb to name. The API is called numbered because a caller may number its requests, which makes retries safe.
 func (s *service) authorize(ctx context.Context, verb Verb, name string) (link.NumberedHosting, error) {
 	caller := ctx.Value(callerKey{}).(*link.Caller)
 	if verb != noCheck {

@@ -36,8 +36,8 @@ func (c *Conn) handleFrame(frame []byte) error {
 		if err != nil {
 			return err
 		}
-		// c.concreteManager is the same session manager as c.manager. It is used for the methods that a slot's manager
-		// overrides.
+		// A slot's session manager overrides some methods of the c.manager that it embeds, so they are called through
+		// an interface.
 		return c.concreteManager.ApplySnapshot(group, snapshot)
 	case protocol.FrameNotices:
 		return c.handleNotices(frame)

@@ -152,8 +152,8 @@ func (o *ownedSlot) prepareAcquire(ctx context.Context) (request session.Acquire
 	// is closed normally. ClosesLast keeps the session open at shutdown until the slot has been handed over.
 	opts.TTL, opts.Remote, opts.ClosesLast = limits.MinTTLElectionTimeouts*o.tier.replica.ElectionTimeout, true, true
 	// A session opens in one Raft group at first, and in others on demand. Make the first one the group of the slot's
-	// lock. Remote takes effect only in a group that has confirmed the session. If the session ended while it was still
-	// opening in the lock's group, that group could free a slot that it had just granted, with no lock delay.
+	// lock. Otherwise the lock could be granted before this process has seen the session open in the lock's group.
+	// Remote takes effect only after that, so a session that ended in between would free the slot with no lock delay.
 	opts.FirstLock = shard.SlotName(o.slot)
 	o.session, err = o.tier.replica.Manager.OpenSessionWith(ctx, opts)
 	o.lockDelay = max(o.lockDelay, sessions.Lease(opts.TTL))
@@ -240,7 +240,7 @@ func (o *ownedSlot) openLog(ctx context.Context, g *local.Group, snapshot io.Rea
 // information from the strict tier:
 //
 //   - It prolongs the lock delay on a name that still has a strict lock from before the upgrade to the fast tier.
-//   - It expires the clients whose replica has restarted.
+//   - It expires the clients that ran in a replica's process, once that replica has restarted.
 //   - It raises the slot's feature level to that of the cluster.
 func (o *ownedSlot) adjustExpired(g *local.Group, due local.Expired) local.Expired {
 	strict := o.strictGroup()

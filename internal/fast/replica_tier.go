@@ -42,7 +42,7 @@ type ReplicaTier struct {
 	dialAttempts         [shard.Slots]atomic.Uint32 // by slot; rotates Dial through the candidates while there is no owner
 	numOwned             atomic.Int32               // number of slots that this replica owns
 	rebalancing          atomic.Bool                // a rebalancing handover is in progress
-	clientBindingEnabled atomic.Bool                // the feature level allows this replica's slot clients to expire when it restarts
+	clientBindingEnabled atomic.Bool                // the feature level allows tying this process's slot clients to its current run, so that a restart expires them
 	legacyStrictLocks    legacyLocks                // strict locks on fast names, taken before the cluster had a fast tier
 	muxPool              muxPool
 	likelyOwnersCache    atomic.Pointer[likelyOwners]

@@ -36,9 +36,9 @@ type handler struct {
 	relayActivity *proc.Broadcast
 }
 
-// The state machine records each lock-service session as a client of its own, with a single session. Clients and
-// replicas share one ID space, so the client's number is in the Replica field of the session's ID and of the command
-// that opens it. The ID's Seq is always onlySessionSeq.
+// The state machine registers a new client for each lock-service session, so that client never has a second session.
+// Clients and replicas share one ID space, so the client's number is in the Replica field of the session's ID and of
+// the command that opens it. The ID's Seq is always onlySessionSeq.
 const onlySessionSeq = 1
 
 // A command that concerns a whole session has these in place of a lock name and a claim number.

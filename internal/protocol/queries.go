@@ -68,7 +68,7 @@ const (
 // A Response is the reply to a Query. A streaming query, such as a watch, has many.
 type Response struct {
 	Number       uint64 `json:"Number"`           // number of the query
-	ServerFailed bool   `json:"Failed,omitzero"`  // the replica could not respond in time; another replica may
+	ServerFailed bool   `json:"Failed,omitzero"`  // the replica could not answer; another replica may
 	Unsupported  bool   `json:"Unknown,omitzero"` // the replica does not support this kind of query
 	Last         bool   `json:"Last,omitzero"`    // this is the final response, so no QueryCancel is needed
 	Rejection

@@ -68,10 +68,10 @@ func (cc *clientConn) enqueueLocked(o outboxItem) {
 		cc.cancel(errSlowClient)
 	}
 	if cc.ctx.Err() != nil {
-		// Queue nothing more. Closing also cancels the authorization of pending requests, and the resulting rejections
-		// would look like real denials. Drop the queued items too, so that the client gets all notices of a log entry
-		// or none. If it got only some, it would wrongly conclude that the server had rejected the other requests and
-		// removed them from the entry.
+		// Queue nothing more. Closing aborts the permission checks in progress, and their failures would reach the
+		// client as denials. Drop the queued items too, so that the client gets all notices of a log entry or none. If
+		// it got only some, it would wrongly conclude that the server had rejected the other requests and removed them
+		// from the entry.
 		cc.outbox = nil
 		return
 	}

@@ -32,8 +32,7 @@ func (cc *clientConn) handleQuery(q protocol.Query) error {
 			cc.reply(cc.runQuery(ctx, q))
 		})
 	default:
-		// Too many queries are in flight. ServerFailed is not only for timeouts: it reports any failure of this replica
-		// to answer, after which the client may try another replica.
+		// Too many queries are in flight. The client may try another replica.
 		cc.reply(protocol.Response{Number: q.Number, ServerFailed: true})
 	}
 	return nil

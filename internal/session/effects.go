@@ -16,10 +16,11 @@ import (
 )
 
 // This file matches effects, the results that the state machine produces for a log entry, with the sessions, lock
-// requests and calls of this process. A call is any other command that expects a reply.
+// requests and calls of this process. A call is a command that expects a reply, other than a lock request or the
+// opening or closing of a session.
 //
-// The meaning of an effect's field N depends on its Kind. RequestSeq is the number of a lock request, except for two
-// kinds that reuse the field.
+// The meaning of an effect's field N depends on its Kind. RequestSeq is the number of a lock request, except in Renewed
+// and CallCompleted, which reuse the field.
 
 // RecordApplyTimeLocked records the current time for the statistics. It must be called before the effects of a log
 // entry, or a snapshot, are applied.
@@ -50,8 +51,8 @@ func (g *Group) handleOwnEffectLocked(e *lockfsm.Effect, src effectDetails) {
 		}
 		g.markRegisteredLocked()
 	case lockfsm.Renewed:
-		// slotLeaseLeft is set if one replica serves the locks from memory (the fast tier). It is how long that replica
-		// may still serve them.
+		// In the in-memory fast tier, one replica serves each slot (shard) under a lease. RequestSeq carries the
+		// milliseconds left of that lease.
 		renewalNumber, slotLeaseLeft := e.N, time.Duration(e.RequestSeq)*time.Millisecond
 		if g.renewals.ack(renewalNumber) {
 			g.manager.leasePolicy.onRenewalLocked(g, slotLeaseLeft)
@@ -77,7 +78,8 @@ func (g *Group) handleOwnEffectLocked(e *lockfsm.Effect, src effectDetails) {
 		g.rejectLocked(g.requestLocked(e), e.Name, e.Cause, src)
 	case lockfsm.Lost, lockfsm.Dequeued: // Dequeued: a waiter left the queue without the lock
 		if req := g.requestLocked(e); req != nil {
-			// This process may have granted a cached lock again locally. If so, continue with the latest such request.
+			// If the lock was cached, it may have passed to a later caller in this process. Continue with that caller's
+			// request.
 			req = req.dropFromCacheLocked()
 			if e.Cause != causeOK { // otherwise the caller has canceled the wait
 				req.endLocallyLocked(machine.EffectError(e))

@@ -16,9 +16,9 @@ import (
 // A SlotManager is the session manager of a process in one slot of the fast tier. A slot is a partition of the fast
 // tier's lock names, which one replica owns and serves from memory.
 //
-// Each session here is the child of a session in the parent manager, and ends with it. The SlotManager is its own
-// leasePolicy: a session's lease never outlasts the owner's lease on the slot (slot_lease.go), and an idle manager
-// becomes dormant, which stops its renewals (dormancy.go).
+// Each session here, except the slot's own default session, is the child of a session in the parent manager, and ends
+// with it. The SlotManager is its own leasePolicy: a session's lease never outlasts the owner's lease on the slot
+// (slot_lease.go), and an idle manager becomes dormant, which stops its renewals (dormancy.go).
 type SlotManager struct {
 	*RemoteManager
 	parent       *Manager // the process's manager in the strict (Raft-replicated) tier
@@ -175,7 +175,8 @@ func (s *Session) followParent() {
 	parent := s.parent
 	select {
 	case <-parent.done:
-		if err := parent.manager.Err(); err != nil { // a node that stops releases nothing: its holders may still be working
+		if err := parent.manager.Err(); err != nil {
+			// The node has stopped, but its holders may still be working. Unlike End, Fail does not release their locks.
 			s.manager.Fail(err)
 			return
 		}

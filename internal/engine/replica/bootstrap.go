@@ -92,8 +92,8 @@ func (r *Replica) recentConflictsLocked() (rejections []*peer.Rejection) {
 // A minority of conflicting peers that do not participate is not an error, since either side may be the misconfigured
 // one.
 //
-// Until an initial member participates, any peer whose Members include it counts too. Afterward such peers are ignored,
-// because any number of them could be started by mistake.
+// While this replica is an initial member that does not participate yet, any peer whose Members include it also counts
+// as an initial member. Afterward such peers are ignored, because any number of them could be started by mistake.
 func (r *Replica) checkBootstrapConflicts() error {
 	others := r.otherInitialMembers()
 	r.mu.Lock()

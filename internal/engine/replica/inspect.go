@@ -63,7 +63,8 @@ func InspectDirectory(dir string) (DirectoryInfo, error) {
 		err = d.readDiscovery() // only verifies the file in which peer discovery keeps its state
 	}
 	if err == nil {
-		if _, err = d.readBootHistory(); errors.Is(err, ErrWiped) { // the log was rolled back
+		// ErrWiped also covers an older copy of the log, which the directory's record of its starts reveals.
+		if _, err = d.readBootHistory(); errors.Is(err, ErrWiped) {
 			err = fmt.Errorf("%w: %w", ErrDirectory, err)
 		}
 	}

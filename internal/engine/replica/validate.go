@@ -161,8 +161,9 @@ func validateChunk(c *raftpb.Chunk) string {
 }
 
 // detectLogRollback returns a rejection of this replica if a heartbeat in batch proves that its log lacks entries that
-// it has acknowledged. That happens if the directory is rolled back to a copy that was taken since the process last
-// started. Handshakes detect only older copies, because they compare the directory's list of starts.
+// it has acknowledged. That happens if the directory is restored from a copy that was taken during the process's
+// previous run. A handshake detects only copies from earlier runs: the directory records each run, and peers notice if
+// one that they have seen is missing.
 //
 // A heartbeat carries the lower of the commit index and the last index that this replica acknowledged to the leader in
 // its term. That entry is committed and was on disk here before it was acknowledged, and neither truncation nor a

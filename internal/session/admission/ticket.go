@@ -8,8 +8,8 @@ import (
 // A Ticket represents an acquire that may have to wait before it is enqueued for sending, because its session or
 // connection is not open yet, or because the cluster is overloaded.
 //
-// The Gate keeps one lane (queue) of calls for the Raft log, and one for each slot (a shard of the in-memory fast
-// tier). During an overload, the congested lanes take turns to send. All calls that wait in a lane share its next turn.
+// A lane is the path to one destination of calls: the Raft log, or one slot (a shard of the in-memory fast tier).
+// During an overload, the congested lanes take turns to send. All calls that wait in a lane share its next turn.
 //
 // Goroutines wake in any order, so the ticket also records the call's position among the calls for the same lock name.
 // The methods accept a nil receiver and must be called from a single goroutine.

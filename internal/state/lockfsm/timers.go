@@ -33,8 +33,8 @@ const (
 	LockDelay timerKind = 3 // blocks grants after a hold was lost
 
 	// The other kinds belong to the lock service, the API for programs in other languages.
-	WaitTimeout      timerKind = 4 // legacy: ends a wait that is not renewed; ClaimTimeout replaces it from LevelForNumberedRequests on
-	ClaimTimeout     timerKind = 5 // ends a request that is not renewed; also times a session extension: see wire.ClaimTimeout
+	WaitTimeout      timerKind = 4 // ends a wait that is not renewed; newer versions of the log format use ClaimTimeout instead
+	ClaimTimeout     timerKind = 5 // ends a request that is not renewed; also ends the extra time for which a session is kept from expiring
 	AbandonedTimeout timerKind = 6 // the ClaimTimeout of a request whose caller has disconnected
 )
 
