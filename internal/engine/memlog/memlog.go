@@ -1,6 +1,6 @@
 // Package memlog implements an in-memory log for a group with a single replica. An entry is applied as soon as it is
 // proposed, and the state is lost when the process exits. The fast tier, whose locks live in one replica's memory
-// instead of the Raft log, has such a log for each of its slots (partitions).
+// instead of the Raft log, has such a log for each of its slots (shards).
 package memlog
 
 import (

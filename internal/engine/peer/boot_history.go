@@ -23,7 +23,7 @@ type Boot struct {
 type BootHistory struct {
 	Boots        []Boot // in epoch order; the last one is the current boot
 	CompleteFrom uint64 // first epoch from which Boots lists every boot that a peer can have seen
-	Legacy       bool   // the boots before CompleteFrom are missing because their release kept no history, not because of trimming
+	Legacy       bool   // the boots before CompleteFrom were not trimmed, but ran an older software version that kept no history
 }
 
 // Next returns the history extended by boot b, and trimmed to MaxBoots.

@@ -19,9 +19,10 @@ var errBootQueryAnswered = errors.New("peer: boot query answered")
 //
 //   - The sender's history includes the responder's boot. The sender is then a copy that was taken while the original
 //     was running, and lacks whatever the original has acknowledged since. Without the query, this would look like a
-//     normal restart.
+//     normal restart. The rejection has CodeWrongOrStaleDisk, which is fatal: it shuts the sender's replica down.
 //   - The sender's history does not include the responder's boot, but both processes continue from the recorded boot.
-//     There is no way to tell which is the copy, so the rejection has CodeUnverifiableDisk, which stops neither process.
+//     There is no way to tell which is the copy, so the rejection has CodeUnverifiableDisk, which is not fatal.
+//     Both processes keep running.
 //
 // After a normal restart, the address is either unused or served by the sender. The check costs queryBoot's connect
 // timeout if the host is down, and its full timeout if the process is busy or frozen. Older releases close the

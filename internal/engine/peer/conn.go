@@ -184,9 +184,9 @@ func (c *Conn) write(kind Kind, payload []byte) error {
 		return ErrClosed
 	}
 	if !c.t.authorized(c.replica, c.diskID) {
-		// The peer's data directory is not yet accepted as the owner of its replica ID. Drop the message silently,
-		// since an error would cause a useless redial. If the directory is accepted later, this replica finds out when
-		// the peer next dials it.
+		// This replica does not yet know that the peer's data directory owns the peer's replica ID. Drop the message
+		// silently, since an error would cause a useless redial. The cluster may later bind the ID to that directory.
+		// The peer's handshake then reports the binding, the next time that the peer dials this replica.
 		return nil
 	}
 	return c.writeFrame(kind, payload)

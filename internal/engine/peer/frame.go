@@ -39,7 +39,8 @@ const (
 	// doubles each time it fills up, so a header alone cannot force a huge allocation.
 	minBufferGrowth = 256 << 10
 
-	// maxRetainedBuffer is the size of the largest buffer that a connection keeps between messages.
+	// maxRetainedBuffer bounds the buffer that a connection keeps for small messages. A larger buffer is dropped as
+	// soon as a message of at most this size arrives.
 	maxRetainedBuffer = 1 << 20
 
 	// maxCopyLen is the payload size up to which a copy is cheaper than a second system call. writeChunkLen is the

@@ -23,7 +23,7 @@ type watchdog struct {
 	timer      *time.Timer
 	stopped    bool
 	idleFor    time.Duration // how long nothing has arrived
-	idleWait   raft.Attempt  // the current run of the adaptive idle timeout; the connection is closed when idleFor reaches its time limit
+	idleWait   raft.Attempt  // holds the time limit for the current silence; the connection is closed when idleFor reaches that limit
 	healthyFor time.Duration // time since the last idle tick; each long healthy period shrinks the timeout
 
 	// peerTimestamp is the send time of the last keepalive received, by the peer's clock. receivedAt is its arrival

@@ -276,7 +276,7 @@ func (s *Store) changeSignal() <-chan struct{} {
 //   - disconnect: the peers whose connections must be closed, because they were removed, or because a different boot of
 //     them was seen and they must repeat the handshake.
 //   - superseded: the peers that have lost their replica ID, because the Raft log binds it to another disk. The caller
-//     must evict them, so the map holds their addresses.
+//     must disconnect each of them, and then dial it once to tell it why. The map holds the addresses to dial.
 //   - conflicts: the unbound IDs for which the sender has recorded a different disk.
 //
 // The error is a *Rejection if the sender must be rejected. Any other error means that the store could not be written.

@@ -65,9 +65,9 @@ type Config struct {
 	// OnMemberExpected, if set, is called on a process with an empty data directory when a replica of a running cluster
 	// expects a member at its address. It must not block.
 	OnMemberExpected func()
-	// BeforeHello, if set, is called before each hello is sent. A hello reveals the current boot (process start) to a
-	// peer, so this is the last chance to record on disk that peers may know of it. If it returns an error, the hello
-	// is not sent.
+	// BeforeHello, if set, is called before each hello is sent. A hello tells a peer about the current boot (process
+	// start). BeforeHello is thus the last chance to record on disk that peers may know this boot. If BeforeHello
+	// returns an error, the hello is not sent.
 	BeforeHello func() error
 	// TLS, if set, enables mutual TLS on all connections.
 	TLS *Certificates

@@ -20,7 +20,7 @@ func (d Delays) Total() time.Duration { return d.Scheduling + d.Sync }
 // A Duty is a bit set of roles that one replica performs for the whole cluster.
 type Duty uint8
 
-// The duties: leading a Raft group, and owning slots (partitions) of the fast tier, whose locks live in one replica's
+// The duties: leading a Raft group, and owning slots (shards) of the fast tier, whose locks live in one replica's
 // memory instead of the Raft log.
 const (
 	DutyLeader Duty = 1 << iota

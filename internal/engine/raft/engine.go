@@ -46,7 +46,7 @@ type Engine interface {
 	// SnapshotIndex returns the index of the newest snapshot on disk, or 0 if there is none.
 	SnapshotIndex() uint64
 
-	// Members returns the voting replicas and the addresses at which they are dialed.
+	// Members returns only the voters, and the addresses at which they are dialed. Membership includes the non-voters.
 	Members() map[uint64]string
 
 	// Membership returns the group's membership as of the time of the call or later. Like Barrier it makes one attempt,

@@ -193,6 +193,8 @@ func (s *Store) append(changes []change) error {
 		return fmt.Errorf("raftlog: nothing was written: %w", err)
 	}
 	seg := s.activeSegment()
+	// Every segment starts with a checkpoint, a record of the store's complete state. A segment that holds only its
+	// checkpoint takes the new record, however large that is.
 	if seg.end > seg.checkpointEnd && seg.end+int64(len(b)) > s.segSize {
 		// Start a new segment, and copy to it the entries that keep old segments from being recycled. If there is no
 		// file descriptor for a new segment, keep appending to the current one.

@@ -88,10 +88,13 @@ func (r *Replica) compactLoop() {
 	}
 }
 
-// snapshotIfDue takes a snapshot and compacts the log if the log has grown enough. When the byte limit is reached, it
-// keeps the newest entries, up to a quarter of that limit. When the entry limit is reached, it keeps at most a fifth of
-// the entry limit. It ignores errors: a request that dragonboat declines, as it does during another snapshot, is
-// repeated when the log has grown further, and dragonboat stops by itself on a disk failure.
+// snapshotIfDue takes a snapshot and compacts the log if the log has reached its byte limit or its entry limit. As a
+// baseline it keeps the newest entries, up to a quarter of the byte limit. If only the entry limit was reached, the
+// baseline is also capped at a fifth of the entry limit. A leader may keep more than the baseline for lagging
+// followers: see retention.
+//
+// snapshotIfDue ignores errors. Dragonboat may decline the request, as it does during another snapshot, but the request
+// is repeated when the log has grown further. On a disk failure, dragonboat stops by itself.
 func (s *shard) snapshotIfDue() {
 	r, log := s.r, s.r.transport.logStore
 	newest, _ := log.GetSnapshot(s.id, r.id)
@@ -134,8 +137,9 @@ func (s *shard) retention(applied, cutIndex uint64, limit int64, followers map[u
 		// Dragonboat treats CompactionIndex 0 as unset, and would then keep no entries.
 		return dragonboat.SnapshotOption{OverrideCompactionOverhead: true, CompactionIndex: max(needed, 1)}
 	}
-	// Use a count instead of an index, because the snapshot also covers the entries that are queued to be applied, and
-	// during a replay there are many.
+	// No follower needs older entries, so give the number of entries to keep, which dragonboat counts back from the
+	// snapshot's index. That index can be far past applied: the snapshot also covers the entries that are queued to be
+	// applied, and during a replay there are many. Cutting at cutIndex would keep all of those too.
 	return dragonboat.SnapshotOption{OverrideCompactionOverhead: true, CompactionOverhead: applied - cutIndex}
 }
 

@@ -96,9 +96,9 @@ func (r *Replica) ReportDelays(d raft.Delays) {
 		return
 	}
 	receivers := []uint64{leader}
-	// A CPU-starved replica sends to all voters. That keeps a connection open to any future leader, for which a
-	// handshake would take too long. A replica with a stalled disk does the same, because it would never learn of a new
-	// leader.
+	// A CPU-starved replica sends to all voters, to keep a connection open to any future leader. The starved replica
+	// would be too slow to complete the handshake of a new connection. A replica with a stalled disk also sends to all
+	// voters: Raft is blocked on the disk, so the replica would never learn of a new leader.
 	if r.schedulingSlack(1 /* wakeup */) > r.electionTimeout/10 || d.Stall > 0 {
 		receivers = sortedIDs(r.shards[0].Members()) // only voters
 	}

@@ -32,8 +32,9 @@ func (r *Replica) handleDiscovery(cfg *Config, q peer.Query) peer.QueryResponse 
 	running, participating, admit, ready := r.running && !r.closed, r.bootstrap.participating, r.events.Admit, r.events.Ready
 	r.mu.Unlock()
 	resp.Replica, resp.BootstrapID, resp.Dir = r.id, r.self.BootstrapID, r.dir.path
-	// Bootstrapped means that the replica had completed its bootstrap before this process started, and never changes. A
-	// bootstrap since then shows in participating, which is set once this process may exchange Raft messages.
+	// r.self.Bootstrapped is true only if the replica completed its bootstrap before this process started. If this
+	// process completes the bootstrap, it sets r.bootstrap.participating instead, which allows it to exchange Raft
+	// messages.
 	resp.AwaitsBootstrap = !participating && !r.self.Bootstrapped && len(cfg.Peers) == 0
 	resp.NoKnownPeers = r.dir.identity.Joined && len(cfg.Peers) == 0 && len(r.registry.store.Addresses()) == 0
 	if !running || r.transport.raftDisabled.Load() {
@@ -87,18 +88,20 @@ func (r *Replica) searchPeers(cfg *Config) {
 			return
 		}
 		if r.shards[0].InContact() || r.transport.raftDisabled.Load() {
-			r.setRecoveryAdvice("")
+			r.reportRecoveryAdvice("")
 			continue
 		}
 		results := probePeers(context.Background(), r.peers, cfg)
 		if moved := r.registry.setDiscovered(replicaAddresses(results, r.self.BootstrapID)); len(moved) > 0 {
 			r.handshake(context.Background(), moved)
 		}
-		r.setRecoveryAdvice(recoveryAdvice(results, len(cfg.Peers)))
+		r.reportRecoveryAdvice(recoveryAdvice(results, len(cfg.Peers)))
 	}
 }
 
-func (r *Replica) setRecoveryAdvice(advice string) {
+// reportRecoveryAdvice passes advice for the operator to the OnNoQuorum callback. An empty string withdraws the earlier
+// advice.
+func (r *Replica) reportRecoveryAdvice(advice string) {
 	r.mu.Lock()
 	report := r.events.OnNoQuorum
 	r.mu.Unlock()

@@ -30,7 +30,7 @@ const catchUpInterval = 5 * time.Millisecond
 // acknowledgment covers only committed entries, so delaying it blocks no proposal.
 type flowControl struct {
 	electionTimeout time.Duration
-	readSkips       raftlog.ReadThrottle      // log reads that return nothing, so that dragonboat sends no entries
+	readThrottle    raftlog.ReadThrottle      // log reads that return nothing, so that dragonboat sends no entries
 	deliver         func(raftpb.MessageBatch) // passes messages to dragonboat; must not be called with mu held
 
 	active       atomic.Bool // tracked is not empty; while false, incoming messages need not lock mu
@@ -179,7 +179,7 @@ func (f *flowControl) deliverAck(p *catchUpBatch, ack raftpb.MessageBatch) {
 	}
 	f.forgetLocked(m)
 	f.mu.Unlock()
-	f.readSkips.SkipNext(m.ShardID, m.From, m.LogIndex+1)
+	f.readThrottle.SkipNext(m.ShardID, m.From, m.LogIndex+1)
 	unreachable := raftpb.Message{Type: raftpb.Unreachable, ShardID: m.ShardID, From: m.From, To: m.To}
 	heartbeatResp := raftpb.Message{Type: raftpb.HeartbeatResp, ShardID: m.ShardID, From: m.From, To: m.To, Term: m.Term}
 	ack.Requests = append(ack.Requests, unreachable, heartbeatResp)

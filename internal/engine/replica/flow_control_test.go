@@ -239,8 +239,8 @@ func TestFlowControl(t *testing.T) {
 		require.Equal(t, confirms(1, 2, 20), m[0])
 		require.Equal(t, raftpb.Unreachable, m[1].Type)
 		require.Equal(t, beats(1, 2, 0), m[2])
-		require.True(t, e.readSkips.ConsumeSkip(1, 21), "the first question is not answered")
-		require.False(t, e.readSkips.ConsumeSkip(1, 21), "the second is")
+		require.True(t, e.readThrottle.ConsumeSkip(1, 21), "the first question is not answered")
+		require.False(t, e.readThrottle.ConsumeSkip(1, 21), "the second is")
 		require.Equal(t, []raftpb.Message{confirms(1, 2, 20)}, e.hears(confirms(1, 2, 20)), "nothing is under way")
 	})
 	alone("pauses between the portions of all", func(t *testing.T, e *engineSide) {

@@ -44,7 +44,9 @@ func (r *Replica) bindDiskIDs(bindings map[uint64][16]byte) error {
 	if len(replaced) > 0 {
 		r.logger.Warn("replaced recorded disk IDs with the bindings from the log", "replicas", sortedIDs(replaced))
 		r.peers.Disconnect(replaced)
-		r.goUnlessClosed(func() { r.peers.Evict(replaced) }) // redials them only to deliver their rejection
+		// Evict dials each of these peers once more, only to tell the peer that its replica ID is bound to another
+		// disk.
+		r.goUnlessClosed(func() { r.peers.Evict(replaced) })
 	}
 	if bindingErr := r.checkOwnDiskID(); bindingErr != nil {
 		r.failPermanently(bindingErr)

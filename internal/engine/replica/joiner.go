@@ -26,8 +26,12 @@ type Joiner struct {
 	peers               *peer.Transport
 	proposedBootstrapID string // digest of the would-be initial members in the last round; guarded by dir.mu
 
-	listeningSince  time.Time   // when the Joiner started to listen
-	allEmptySince   time.Time   // since when every address has had the same process with an empty directory, or zero
+	listeningSince time.Time // when the Joiner started to listen
+
+	// allEmptySince is when the Joiner first found an empty directory at every address. It is reset when the directory
+	// at any address changes, and is zero while any address prevents the bootstrap.
+	allEmptySince time.Time
+
 	dialedByCluster atomic.Bool // a replica of a running cluster has dialed this address
 }
 

@@ -36,7 +36,7 @@ type voterContact struct {
 	Ago time.Duration `json:"ago"` // time since the last contact; negative if there was none
 	Err string        `json:"err,omitempty"`
 
-	CatchingUp string        `json:"catching_up,omitempty"`
+	CatchingUp string        `json:"catching_up,omitempty"` // raft.Contact.SnapshotStatus: text that describes a snapshot transfer to the voter
 	RoundTrip  time.Duration `json:"round_trip,omitempty"`
 
 	Delays *raft.DelayReport `json:"delays,omitempty"` // the voter's CPU and disk latencies; nil if it has reported none
@@ -133,8 +133,8 @@ func (r *Replica) LastContacts(replicas []uint64) map[uint64]raft.Contact {
 			own.Err = errLeftGracefully
 		}
 		// A replica that is catching up may still list a voter that the leader has removed, and that the report omits.
-		// The omission counts as a removal if this replica cannot reach the voter, or is missing from the report
-		// itself.
+		// The omission counts as a removal in two cases: this replica cannot reach the voter, or the report omits this
+		// replica too.
 		removed := fromCurrentLeader && !report.includes(id) && (own.Err != nil || !report.includes(r.id))
 		switch {
 		case id == r.id && !(isFollower && r.leaderReportsNoContact(leader)):
@@ -178,8 +178,9 @@ func (r *Replica) LastContacts(replicas []uint64) map[uint64]raft.Contact {
 }
 
 // roundTripIfAtLeast returns the round-trip time to a replica if it is at least limit, and otherwise 0. The limit is
-// raised by the scheduling delays at both ends, which slow the keepalives but are not the network's fault. Each end's
-// delay is multiplied by raft.GoroutineWakeupsPerRead, the number of times that a linearizable read waits for a CPU.
+// raised by the scheduling delays at both ends, which slow the keepalives but are not the network's fault. A keepalive
+// may wait for a CPU several times at each end. The count for a linearizable read, raft.GoroutineWakeupsPerRead, serves
+// as the estimate of how many times.
 func (r *Replica) roundTripIfAtLeast(id uint64, limit time.Duration) time.Duration {
 	took := r.peers.SustainedHighRoundTrip(id) // 0 if below half an election timeout
 	if took == 0 || took < limit+r.schedulingSlack(raft.GoroutineWakeupsPerRead)+raft.GoroutineWakeupsPerRead*r.Delays()[id].Scheduling {

@@ -172,7 +172,9 @@ func (r *Replica) Alive(ctx context.Context, replicas []uint64) map[uint64]bool 
 // earlier than two election timeouts before start. The window is measured from the start of a round of handshakes,
 // because the round itself may take longer than two election timeouts.
 func (r *Replica) recentlySeen(replica uint64, start time.Time) bool {
-	window := 2*r.electionTimeout + time.Since(start) // computed first, so that a process pause cannot widen it
+	// Compute window before ago. In the other order, a process pause between the two lines would increase window but
+	// not ago, and an old contact could count as recent.
+	window := 2*r.electionTimeout + time.Since(start)
 	ago := r.peers.SinceContact(replica)
 	return ago >= 0 && ago < window
 }

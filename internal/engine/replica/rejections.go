@@ -65,10 +65,13 @@ func (r *Replica) reprobeInitialMembers() error {
 	return nil
 }
 
-// isWrongReplica reports whether an unexpected replica responded at an address, and no removal explains that. Another
-// replica may reuse the address of a removed initial member. That explanation counts only if some peer accepted the
-// handshake, which proves that the running cluster still expects this replica's first start. This replica is then
-// merely late, and is not about to bootstrap a second cluster.
+// isWrongReplica reports whether an unexpected replica responded at an address, and no removal explains that. accepted
+// lists the other peers, which accepted this replica's handshake.
+//
+// An initial member may start for the first time long after the others have bootstrapped the cluster. By then another
+// initial member may have been removed, and a new replica may use its address. That explanation counts only if accepted
+// is not empty, which proves that the running cluster still expects this replica. Without that proof, this replica
+// might be about to bootstrap a second cluster.
 //
 // isWrongReplica always reports false with Options.Peers, a list of addresses without IDs, where any replica may run at
 // any address.
@@ -117,8 +120,8 @@ func (r *Replica) handleRejection(rejection *peer.Rejection) {
 	if rejection.Code == peer.CodeBootstrapMismatch || rejection.Code == peer.CodeGroupCountMismatch {
 		r.recordConflictLocked(rejection)
 	}
-	// The sender of an unverified rejection may belong to another cluster. Its code is therefore never a fatal one, and
-	// it only delays a bootstrap.
+	// An unverified rejection may come from another cluster. The transport has already replaced its code with one that
+	// is not fatal, so such a rejection only delays a bootstrap.
 	if rejection.Unverified {
 		r.bootstrap.unverifiedRejectionAt = time.Now()
 	}

@@ -92,7 +92,8 @@ func Open(cfg Config, machines []raft.StateMachine, ev raft.Events) (raft.Host, 
 		return nil, raft.Identity{}, err
 	}
 	// Replaces lists the former members at this replica's address. It is set only if the replica obtained its ID from
-	// its peers (discovery) when it joined. Discovery state left by an earlier identity of the directory is ignored.
+	// its peers (discovery) when it joined. The stored discovery state is ignored if it names another replica ID or
+	// disk ID than the directory has now.
 	id := raft.Identity{Epoch: r.self.Epoch, DiskID: r.self.DiskID, Backup: dir.identity.Backup,
 		Initial: !dir.identity.Joined, Replaces: dir.discoveryStateIfCurrent().Replaces}
 	if r.self.BootstrapID != "" { // the cluster was bootstrapped from Options.Peers
@@ -102,7 +103,7 @@ func Open(cfg Config, machines []raft.StateMachine, ev raft.Events) (raft.Host, 
 }
 
 // levelForDiscovery is the feature level (version of the log format) of the first release that can bootstrap from
-// Options.Peers.
+// Options.Peers. Every member of a cluster that was bootstrapped in that way therefore supports this level.
 const levelForDiscovery = 10
 
 func newReplica(cfg Config, dir *directory, machines []raft.StateMachine, ev raft.Events) *Replica {
@@ -133,7 +134,9 @@ func newReplica(cfg Config, dir *directory, machines []raft.StateMachine, ev raf
 		s := &shard{r: r, id: shardIDOf(i), leaderChanged: make(chan struct{})}
 		s.leader.Store(&leadership{})
 		s.reads = newReadQueue(len(machines), s.readIndex, s.readOverdue)
-		s.batcher.propose, s.batcher.isPaced = s.proposeBatch, cfg.IsPaced // the batcher waits longer for proposers that pause
+		// A paced proposer is a replica that bundles its clients' commands and pauses after each replication round. The
+		// batcher waits longer for such proposers, so that their proposals share one round.
+		s.batcher.propose, s.batcher.isPaced = s.proposeBatch, cfg.IsPaced
 		s.fsm = &fsm{machine: machines[i], reporter: r.reporter, onCommitted: s.batcher.onCommitted, onApplied: r.forwarder.notifyApplied, bindDiskIDs: r.bindDiskIDs,
 			snapshotIndex: s.SnapshotIndex, growth: logGrowth{snapshotBytes: snapshotBytes(cfg, s.id), snapshotEntries: snapshotEntries(cfg, s.id), wake: r.logGrew}}
 		r.shards = append(r.shards, s)

@@ -70,7 +70,9 @@ func (s *shard) Propose(ctx context.Context, entry []byte) error {
 		return raft.ErrClosed
 	}
 	defer r.endCall()
-	leader := s.presumedLeader() // under CPU starvation, set even while dragonboat knows no leader
+	// Under CPU starvation, dragonboat may forget a leader whose heartbeats are still waiting to be read.
+	// presumedLeader then returns that last known leader.
+	leader := s.presumedLeader()
 	if leader == 0 {
 		return fmt.Errorf("%w: no leader is known", raft.ErrDropped)
 	}
@@ -275,8 +277,9 @@ func (s *shard) Members() map[uint64]string {
 func (s *shard) InContact() bool {
 	r := s.r
 	leader := s.presumedLeader()
-	// If dragonboat knows no leader, require a recent heartbeat from the presumed one. The check for any message below
-	// would be fooled by a leader that has stepped down, since it keeps its term and sends vote requests.
+	// If dragonboat knows no leader, require a recent heartbeat from the presumed leader. r.inContactWith is not
+	// enough, because it counts messages of any kind. A leader that has stepped down keeps its term and still sends
+	// vote requests.
 	if known, _ := s.Leader(); known == 0 && !r.heartbeatRepeater.hasRecentHeartbeat(s.id, leader) {
 		return false
 	}

@@ -24,9 +24,9 @@ func (n *snapshotNotices) recordArrival(electionTimeout time.Duration) {
 	n.last = time.Now()
 }
 
-// AwaitsSnapshot implements raft.Host. It reports whether notices keep arriving. A single notice does not count, since its
-// transfer may end soon afterward. The series must span half an election timeout, which takes a second notice, even one
-// that arrives a little early.
+// AwaitsSnapshot implements raft.Host. It reports whether notices keep arriving. It requires at least two notices,
+// since the transfer may end soon after the first. Notices are sent one election timeout apart, but the series needs to
+// span only half of that time, in case a notice arrives a little early.
 func (r *Replica) AwaitsSnapshot() bool {
 	n := &r.transport.snapshotNotices
 	n.mu.Lock()

@@ -33,9 +33,9 @@ func (d *directory) snapshotsDir(group raftio.NodeInfo) string {
 		fmt.Sprintf("snapshot-%d-%d", group.ShardID, group.ReplicaID))
 }
 
-// checkLogAndSnapshots verifies that the log, which is on the file system disk, is consistent with each group's
-// snapshots. The check runs before the starting replica writes anything, so that a rejected directory can still be
-// repaired.
+// checkLogAndSnapshots verifies that the log is consistent with each group's snapshots. The disk argument is the file
+// system that holds the log. The check runs before the starting replica writes anything, so that a rejected directory
+// can still be repaired.
 func (d *directory) checkLogAndSnapshots(disk vfs.FS) error {
 	log, err := raftlog.OpenReadOnly(disk, filepath.Join(d.hostDir(), raftlog.Directory))
 	if err != nil {

@@ -162,10 +162,12 @@ func (t *raftTransport) receive(from uint64, kind peer.Kind, payload []byte) err
 	return nil // ignore unknown kinds, which a newer release may send
 }
 
-// storeChunk passes a snapshot chunk to dragonboat. An error closes the connection, and the sender then repeats the
-// snapshot. The last chunk is therefore acknowledged even if dragonboat declines it, as it does when it already has
-// that snapshot. After the acknowledgment the leader probes the follower's log, and learns whether the snapshot is
-// still needed.
+// storeChunk passes a snapshot chunk to dragonboat. Returning nil acknowledges the chunk. Returning an error closes the
+// connection, and the sender then repeats the whole snapshot.
+//
+// Dragonboat declines the last chunk if, for example, it already has that snapshot. Repeating the snapshot would then
+// be futile, so storeChunk returns nil for a declined last chunk. After the acknowledgment the leader probes the
+// follower's log, and learns whether the snapshot is still needed.
 func (t *raftTransport) storeChunk(chunk raftpb.Chunk) error {
 	switch stored := t.handleChunk(chunk); {
 	case stored:

@@ -7,7 +7,9 @@ import (
 	"github.com/quorumlock/quorumlock/queue"
 )
 
-// The format versions that introduced the state flags queue.Lingers and queue.Repeated. Newer flags have higher bits.
+// The format versions that introduced two state flags of a lock request. queue.Lingers means that the process may cache
+// the lock: it keeps the lock after a local unlock, to reuse it. queue.Repeated means that several RPCs made the
+// request. Newer flags have higher bits.
 const (
 	lingersVersion  = 5
 	repeatedVersion = 7

@@ -63,7 +63,9 @@ const (
 	// Since version 10.
 	SetClusterID               Op = 31 // sets the cluster identity if it is unset
 	OpenNumberedServiceSession Op = 32 // opens a lock-service session whose caller chooses the request numbers, so that retries are recognized
-	BindClient                 Op = 33 // ties the proposing client to the replica whose process it runs in; a replica enrolls such a client to use another replica's fast-tier log
+	BindClient                 Op = 33 // records which replica's process the proposing client runs in, so that the client can be expired when that process ends
+	// BindClient serves the fast tier. Each slot (a shard of that tier) has an in-memory log whose only replica is the
+	// slot's owner. The other replicas of the cluster use that log as clients.
 
 	lastOp = BindClient
 )

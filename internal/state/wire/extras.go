@@ -92,8 +92,9 @@ func (w writer) extendedCommand(c *Command) {
 	case SetClusterID:
 		w.identity(*extras.Identity)
 	case BindClient:
-		// A replica runs a client of its own to use the locks that another replica grants from memory (the fast tier).
-		// Target identifies the current run of the client's replica. The client can be expired once that run ends.
+		// The proposing client is part of a replica's process, which uses it to reach the fast tier (locks that another
+		// replica grants from memory). Target names that process by its replica ID and epoch, in the form of a session
+		// ID. The client can be expired once that process has ended.
 		w.session(extras.Target)
 	}
 }
@@ -151,7 +152,7 @@ func (r *reader) extendedCommand(c *Command) {
 		extras.CallID = r.uint()
 	case Resize:
 		c.Name = r.name()
-		extras.Total, extras.CallID = r.uint(), r.uint()
+		extras.Total, extras.CallID = r.uint(), r.uint() // Total is the new number of permits
 	case Revoke:
 		c.Name = r.name()
 		extras.Token = fencing.Token(r.uint())
@@ -181,7 +182,7 @@ func (r *reader) extendedCommand(c *Command) {
 	case Restore:
 		extras.Part = r.restorePart()
 	case BindDisk:
-		c.Replica, extras.Key = r.uint(), r.nonzeroID128()
+		c.Replica, extras.Key = r.uint(), r.nonzeroID128() // Key is the disk ID
 		if r.err == nil && c.Replica == 0 {
 			r.fail("disk binding of replica 0")
 		}
@@ -191,7 +192,7 @@ func (r *reader) extendedCommand(c *Command) {
 	case AdvanceTokens:
 		extras.Token, extras.CallID = fencing.Token(r.uint()), r.uint()
 	case ReserveTokens:
-		extras.Total, extras.CallID = r.uint(), r.uint()
+		extras.Total, extras.CallID = r.uint(), r.uint() // Total is the number of tokens
 	case SetClusterID:
 		extras.Identity = new(r.identity())
 	case BindClient:
@@ -214,7 +215,7 @@ func (r *reader) acquireWithOptions(c *Command, extras *Extras) {
 	}
 	c.Mode, c.Wait, c.MaxWaiters = r.uint8(), r.bool(), r.uint()
 	extras.MaxWaitsPerSession = r.uint()
-	extras.Permits, extras.Total = r.uint(), r.uint()
+	extras.Permits, extras.Total = r.uint(), r.uint() // Total is the size of the semaphore
 	extras.MaxHold, extras.MinHold, extras.Delay = r.uint(), r.uint(), r.uint()
 	extras.Value = r.text(MaxValue, "value")
 }

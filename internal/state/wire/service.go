@@ -47,10 +47,13 @@ type LostHold struct {
 // A ClaimTimeout is a timer of a lock-service session. Normally it ends a claim, unless a call renews the claim first.
 // The timer with RequestSeq 0 is a special case: it extends the session, which cannot expire until that timer has
 // elapsed.
+//
+// A call that renews a claim restarts the timer and also renews the session's lease. The restarted timer therefore has
+// a higher Renewal, which tells it from the old timer.
 type ClaimTimeout struct {
 	RequestSeq uint64 // claim number; 0 for a session extension
 	Name       string
-	Renewal    uint64 // how often the session's lease had been renewed when the timer started; tells a restarted timer from the old one
+	Renewal    uint64 // the session's count of lease renewals when the timer started
 	Duration   time.Duration
 
 	Replica, Call uint64 // replica ID and call number of the latest call that requested the claim

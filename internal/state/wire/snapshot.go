@@ -149,7 +149,9 @@ func (w writer) registry(registry *sessions.Registry) {
 			w.string(s.Owner)
 			w.int(s.OpenedAt)
 		}
-		if IsEnrolledClient(p) { // a registered client, as opposed to a replica whose ID is in the client range
+		// Only a client has these fields. The ID alone does not show that p is a client: older software versions let an
+		// ordinary replica have an ID in the range of client numbers.
+		if IsEnrolledClient(p) {
 			w.duration(p.TTL)
 			w.id128(p.Key)
 		}
@@ -422,9 +424,9 @@ func (s *SnapshotReader) readQueue() *queue.Queue {
 	if fields == 5 {
 		s.limitAndDelays(q)
 	}
-	// Of the state flags, Tries marks a non-blocking request, and Lingers a request to cache the lock. Repeated marks a
-	// request that several RPCs have made, as when a caller retries. c.Slots holds the indexes of granted semaphore
-	// permits, and Counted is the mode of a semaphore.
+	// The state flag Tries marks a non-blocking request. The flag Lingers lets the process keep the lock after a local
+	// unlock, to reuse it. The flag Repeated marks a request that several RPCs have made, as when a caller retries.
+	// c.Slots holds the indexes of granted semaphore permits, and Counted is the mode of a semaphore.
 	for _, c := range holders {
 		if r.err == nil && (!c.Holds() || c.Is(queue.Tries) || !q.Restore(c)) {
 			r.fail("%q: %s/%d cannot hold it", q.Name, c.Session, c.Seq)

@@ -1,9 +1,10 @@
 // Package wire defines the stored format of Raft log entries, snapshots and backups.
 //
 // Entries and snapshots live as long as the cluster, and replicas of two releases may read them during an upgrade. Each
-// therefore starts with a version byte. Within a version, every array has a fixed length; where a short and a long form
-// exist, the short form must be used if it can represent the value. A new field or operation raises the version, is
-// appended, and never reuses a number. The format has no maps, because their order would differ between replicas.
+// therefore starts with a version byte. A record is an array of fields, whose number is fixed within a version. Some
+// records have a short form, without their optional fields, and a long form. The short form must be used if it can
+// represent the value. A new field or operation raises the version, is appended, and never reuses a number. The format
+// has no maps, because their order would differ between replicas.
 //
 // The encoding is msgpack, written and read field by field without reflection. Every length is checked before memory is
 // allocated for it.
@@ -37,7 +38,8 @@ const (
 	Version = 10
 	// BaseVersion is the feature level of a log before any entry raises it.
 	BaseVersion = 2
-	// OldestVersion is the first format version. As the minimum version for encoding an entry, it imposes no limit.
+	// OldestVersion is the first format version. Passing it to AppendEntryWithMinVersion lets the encoder use the
+	// lowest version that can represent the entry.
 	OldestVersion = 1
 )
 
