@@ -18,7 +18,7 @@ import (
 type Leader struct {
 	Session sessions.ID   // the session that holds the lock
 	Owner   string        // the session's display name; empty if the session had ended
-	Replica uint64        // identifies its process: a Raft replica ID or, without a replica, the number assigned to the client
+	Replica uint64        // its process: a Raft replica ID, or a client number if the process runs no replica; sessions.IsClient tells which
 	Token   fencing.Token // the fencing token that the leader got with the lock
 	Value   string        // the value that the leader publishes
 }

@@ -59,7 +59,8 @@ func Value(value string) Option { return func(c *config) { c.value = value } }
 
 // Logger sets the logger for the start and end of terms and for errors that Run handles. As with
 // quorumlock.Options.Logger, the handler runs in its own goroutine: if it blocks, log lines are dropped, but neither a
-// term nor OnIgnored is delayed. By default, or if log is nil, nothing is logged.
+// term nor the callback for a stuck lead function (OnIgnored) is delayed. By default, or if log is nil, nothing is
+// logged.
 func Logger(log *slog.Logger) Option {
 	return func(c *config) {
 		if log != nil {
@@ -78,8 +79,8 @@ func Health(check func(ctx context.Context) error, interval time.Duration) Optio
 	return func(c *config) { c.healthCheck, c.healthInterval = check, max(interval, time.Millisecond) }
 }
 
-// Grace sets how long the lead function may run after its context has ended before OnIgnored is
-// called. Default: 10 s.
+// Grace sets how long the lead function may run after its context has ended. After that time the function counts as
+// stuck, and the OnIgnored callback runs. Default: 10 s.
 func Grace(grace time.Duration) Option { return func(c *config) { c.grace = grace } }
 
 // OnIgnored sets a callback that runs when the lead function has ignored the cancellation of its context. Such a

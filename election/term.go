@@ -90,8 +90,8 @@ func (t *Term) Context(parent context.Context) (ctx context.Context, cancel cont
 	//
 	// AfterFunc cancels intermediate in another goroutine, with the same cause as ctx. The cause matters if the caller
 	// passes ctx to Node.Shutdown, which ends the term and so cancels ctx. Shutdown recognizes that cancellation by its
-	// cause, ignores it, and watches intermediate instead (holdctx records a context's parent). If intermediate then
-	// ended with another cause, Shutdown would give up early.
+	// cause and ignores it. It then watches intermediate (holdctx records a context's parent), and ignores that
+	// cancellation too if the cause is the same. With another cause, Shutdown would give up early.
 	intermediate, cancelIntermediate := context.WithCancelCause(parent)
 	ctx, cancelChild := holdctx.With(intermediate, t) // like WithCancelCause, but ctx.Err also checks t.Err
 	context.AfterFunc(ctx, func() { cancelIntermediate(context.Cause(ctx)) })

@@ -150,8 +150,8 @@ func (e *HeldError) Error() string {
 			b.WriteString(" and")
 		}
 		kind := ""
-		// h.Replica identifies the holder's process, and clients have numbers from a reserved range. In the fast tier
-		// every holder has such a number, even a replica, so the label would mislead there.
+		// Say "client" if the holder runs no replica. h.Replica then holds a client number, from a reserved range,
+		// instead of a replica ID. Omit the word in the fast tier, where replicas have client numbers too.
 		if sessions.IsClient(h.Replica) && !shard.IsFast(e.Name) {
 			kind = "client, "
 		}

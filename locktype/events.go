@@ -7,8 +7,8 @@ import (
 )
 
 // An Event is one change that a watch reports, or a part of its initial snapshot. The receiver may keep and modify it,
-// except for the slice Slots, which all watchers on a node share. A field whose comment names event kinds is set for
-// those kinds.
+// except for the slice of permit indexes (Slots), which all watchers on a node share. A field whose comment names event
+// kinds is set for those kinds.
 type Event struct {
 	Kind    EventKind
 	Name    string        // name of the lock
@@ -43,9 +43,9 @@ const (
 	EventResized                         // the number of permits of a counted lock changed: see Limit
 	EventValue                           // a holder published another value: see Value
 
-	// EventSettled reports that a hold has a new Token. There are two reasons. A process that caches a lock grants it
-	// locally with increasing tokens, and reports the last one when it stops caching. Or a restarted client resumed the
-	// hold and got a fresh token.
+	// EventSettled reports that the Token of a hold has changed, while the hold continues. This happens in two cases. A
+	// process that caches a lock grants it locally with increasing tokens, and reports the last one when it stops
+	// caching. A restarted client that resumes a hold gets a fresh token.
 	EventSettled
 )
 

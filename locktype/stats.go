@@ -18,7 +18,7 @@ type Stats struct {
 	Applies   Histogram // time to apply the entries that the Raft engine delivered together
 	Syncs     Histogram // time from a write to this replica's log until it was durable
 
-	LateRenewals  uint64 // how often a session went unrenewed for half of its local lease (0.7 TTL, in which it may use its locks); see Options.OnJeopardy
+	LateRenewals  uint64 // how often a session went unrenewed for 0.35 TTL, half of the time for which a renewal lets it use its locks; see Options.OnJeopardy
 	Expiries      uint64 // expired sessions of any process; with several groups, a session counts once per group
 	LeaderChanges uint64 // times this replica noticed a new leader, in any group
 

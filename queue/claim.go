@@ -68,7 +68,7 @@ const (
 	Leaving                    // released, but still a holder until MinHold elapses; no longer depends on its session
 	Lingers                    // the process may cache the lock; a waiter with this flag asks to cache it once granted
 	Tries                      // a try-lock (non-blocking) request; queued only until the process that caches the lock reports whether it is idle
-	Repeated                   // an RPC client retried its acquire, so several calls share the claim and any of them may have returned the grant
+	Repeated                   // an RPC client retried its acquire, so several calls share the claim; any of them may have reported the grant to the client
 )
 
 // Is reports whether all flags of s are set.

@@ -32,7 +32,7 @@ type renewalRecord struct {
 // with s.TTL <= Expiry.TTL. A client that has no sessions left is removed as well. The proposal takes effect only if
 // Renewal is still the process's last renewal.
 type Expiry struct {
-	Replica, Epoch, Renewal uint64        // the process, its incarnation, and the number of its last renewal
+	Replica, Epoch, Renewal uint64        // the process (replica ID or client number), its incarnation, and the number of its last renewal
 	TTL                     time.Duration // longest TTL whose lease has run out
 }
 
@@ -63,7 +63,7 @@ func (m *Monitor) Lead(now time.Time) {
 func (m *Monitor) Follow() { m.leading = false }
 
 // Look scans the registry for sessions whose lease has run out at time now. It returns an Expiry for each process that
-// has any, sorted by replica ID. Call it at intervals shorter than Stall.
+// has any, sorted by replica ID or client number. Call it at intervals shorter than Stall.
 func (m *Monitor) Look(now time.Time, registry *Registry) []Expiry {
 	if !m.leading {
 		return nil

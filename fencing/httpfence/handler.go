@@ -42,8 +42,8 @@ func Handler(guard fencing.Guard, resource func(*http.Request) string, next http
 	})
 }
 
-// Refuse responds with the status that [Handler] uses for a guard's error. Use it in a handler that admits the token
-// itself, together with its write.
+// Refuse responds with the status that [Handler] uses for a guard's error. Use Refuse in a handler that admits the
+// token itself, for example in the same transaction that changes the resource.
 func Refuse(w http.ResponseWriter, err error) {
 	status := http.StatusServiceUnavailable
 	switch {

@@ -59,10 +59,11 @@
 //   - tx ran any statement between two Admit calls;
 //   - the server does not report the status counter Handler_savepoint.
 //
-// A plain SELECT then misses what was committed after that Admit, even under a row lock that tx takes later, and a
-// further Admit can get a conflict. To avoid that, make all Admit calls first, or read with FOR UPDATE, or use read
-// committed. If tx must lock some of your application's rows before Admit, take all such row locks before Admit and
-// none after it, so that the snapshot is newer than those locks. No other goroutine may use tx during Admit.
+// Once Admit has taken the snapshot, a plain SELECT misses all later commits, even under a row lock that tx takes
+// afterward. A further Admit can also get a conflict. To avoid both problems, make all Admit calls first, or read with
+// FOR UPDATE, or use read committed. If tx must lock any of your application's rows before Admit, lock every row that
+// tx needs before Admit, and none after it. The snapshot is then newer than all of those locks. No other goroutine may
+// use tx during Admit.
 //
 // To avoid deadlocks, transactions that admit tokens for several resources must all use the same order, such as sorted
 // by name. Only the database's timeout and ctx bound the wait. An open transaction makes the next holder wait.
@@ -82,8 +83,9 @@
 //
 // Old releases of this package, up to commit cee3eef, weaken the snapshot check in MySQL and MariaDB. Their Admit does
 // not check for an outdated snapshot. It also changes no row when it admits the same token again. The current Admit
-// therefore cannot detect that such a transaction has committed since the snapshot. While such a release writes to the
-// database, use read committed, or call Admit exactly once, at the start of each transaction.
+// detects an outdated snapshot by a changed row (see "The table"), so it misses a transaction in which an old release
+// admitted the same token again. While an old release writes to the database, use read committed, or call Admit exactly
+// once, at the start of each transaction.
 //
 // # The table
 //

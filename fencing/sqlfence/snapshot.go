@@ -28,8 +28,8 @@ var ErrOutdatedSnapshot = errors.New("the transaction's snapshot is older than t
 // changes regardless of its snapshot.
 //
 // readRowsMySQL reads both rows with a self-join, which does two lookups by primary key. With an IN condition on the
-// two keys instead, the server might scan a small table and lock the rows of other resources. The alias held names the
-// token's row.
+// two keys instead, the server might scan a small table and lock the rows of other resources. In the query, "held" is
+// the alias of the token's row.
 const (
 	lockRowsMySQL = `INSERT INTO %s (resource, token) VALUES (?, ?), (?, 0)
 ON DUPLICATE KEY UPDATE token = token`

@@ -48,6 +48,9 @@ func (s *Session) routeAcquire(ctx context.Context, names []string, wait bool, o
 // Acquire acquires the locks in r for s, or for the node's default session if s is nil. If wait is false, the request
 // does not join a lock's queue. queued reports whether the request waited in a lock's queue. With the Linger option, a
 // released lock stays cached in this process, and Acquire tries that cache first.
+//
+// r.Name is the only lock name, or the first of several. r.Names lists all names if there are several, and is empty for
+// a single lock.
 func (m *Manager) Acquire(ctx context.Context, s *Session, r AcquireArgs, wait bool) (h *Hold, queued bool, err error) {
 	if r.Options.Linger > 0 {
 		if h := m.acquireCached(ctx.Done(), s, &r); h != nil {

@@ -68,7 +68,8 @@ func (g *remoteGroup) resolveUncertainCallsLocked(state lockfsm.View, applied ui
 		}
 		switch pc.command.Op {
 		case wire.ClaimTick, wire.RequestYield:
-			if pc.command.Op == wire.RequestYield || state.Outcome(g.manager.self, pc.command) != causeOK { // or the tick is not ours yet
+			// For a ClaimTick, Outcome returns causeOK if the state shows that this client has claimed the tick.
+			if pc.command.Op == wire.RequestYield || state.Outcome(g.manager.self, pc.command) != causeOK {
 				pc.batch = 0
 				g.proposer.enqueueCall(pc.command)
 			}

@@ -22,8 +22,8 @@ type machineDetails struct{ machine *machine.Machine }
 
 // heldError returns an error that describes the lock's current holders.
 func (s machineDetails) heldError(req *lockRequest, name string) error {
-	ownRecord := req.lookUpInState(s.machine.ViewLocked()) // nil if the rejection left no state behind
-	return s.machine.RejectionLocked(ownRecord, name)
+	ownClaim := req.lookUpInState(s.machine.ViewLocked()) // req's place in the lock's queue, or nil if it has none
+	return s.machine.RejectionLocked(ownClaim, name)
 }
 
 func (s machineDetails) lockMode(name string) (mode queue.Mode, limit int, ok bool) {

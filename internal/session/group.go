@@ -105,8 +105,8 @@ func (g *Group) ProposeEncoded(entry []byte) {
 	g.manager.backend.Propose(g.attemptContext(), g.Index, entry)
 }
 
-// FeatureLevel returns the group's feature level (the protocol version that its replicas have agreed on), as far as this
-// replica has applied the log.
+// FeatureLevel returns the group's feature level (the version of the log format that its replicas have agreed on), as
+// far as this replica has applied the log.
 func (g *Group) FeatureLevel() (level byte) {
 	g.Machine.View(func(state lockfsm.View) { level = state.FeatureLevel() })
 	return level

@@ -22,9 +22,10 @@ type holdNotifier struct {
 
 // ensureNotifier returns the request's notifier, and allocates it if necessary. The caller must hold Manager.Mu.
 //
-// It also turns off the mutex-free release of a hold with the Linger option. Such a release returns the lock to this
-// process's cache, normally without Manager.Mu. With a notifier it needs the mutex, to close done and cancel the
-// contexts. So the state changes from requestCached to requestCachedObserved, which means cached and with a notifier.
+// A hold with the Linger option may be in state requestCached: it is still held, and its release will return the lock
+// to this process's cache without taking Manager.Mu. Once the hold has a notifier, the release needs the mutex to close
+// done and cancel the contexts. So ensureNotifier changes the state to requestCachedObserved, which makes the release
+// take the mutex.
 func (lr *lockRequest) ensureNotifier() *holdNotifier {
 	lr.rawState.CompareAndSwap(uint32(requestCached), uint32(requestCachedObserved))
 	if lr.notifier == nil {
@@ -46,7 +47,7 @@ func (e *holdNotifier) cancelContextsLocked(err error) {
 // not need. The fields up to maxHoldDeadline do not change once the hold is returned to its caller. The exception is
 // AcquireOptions.Mode, which a downgrade changes. Manager.Mu guards Mode and the fields after maxHoldDeadline.
 type holdDetails struct {
-	needsExtras   bool            // the request needs more than a plain Acquire command can express
+	needsExtras   bool            // the request is sent as an extended command with options; false if a plain Acquire got its details later
 	names         []string        // all names, sorted
 	tokens        []fencing.Token // by index in names
 	permitIndexes []int           // the permits held in a counted lock (semaphore)

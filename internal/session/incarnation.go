@@ -33,7 +33,7 @@ func (m *RemoteManager) BeginIncarnation(client sessions.ID, lastBatch uint64) {
 		s.forEachGroupLocked(func(gs *groupSession) { m.removeGroupSessionLocked(gs, errClientForgotten) })
 	}
 	for _, g := range m.groups {
-		g.calls.repeatOrFailAll()
+		g.calls.repeatOrFailAll() // a call is repeated unless its hold has ended or a repeat could undo later changes
 		p := &g.proposer
 		for number := range p.inFlight {
 			p.ack(number)
@@ -224,7 +224,8 @@ func (m *RemoteManager) Detach(ctx context.Context) error {
 				}
 			}
 		})
-		s.awaitingTakeover = true // by the next incarnation, so the session must not be closed in the cluster
+		// The next incarnation will take the session over, so the session must not be closed in the cluster.
+		s.awaitingTakeover = true
 	}
 	m.stopSessionsLocked(errs.ErrClosed, func(*Session) bool { return true })
 	for _, g := range m.groups {

@@ -21,7 +21,7 @@ const (
 	maxEvictionScan = 64
 	// cacheBuckets is the number of hash buckets in a lockCache.
 	cacheBuckets = 1 << 13
-	// LevelForLockCache is the lowest feature level (cluster-wide protocol version) that supports the Linger option.
+	// LevelForLockCache is the lowest feature level (version of the log format) that supports the Linger option.
 	LevelForLockCache = 5
 	// minLinger is the smallest valid Linger option.
 	minLinger = 50 * time.Millisecond
@@ -71,8 +71,9 @@ func (cl *cachedLock) dropFromCacheLocked() *lockRequest {
 		req.releaseQuota() // before the cluster confirms the release: an acquire of the same name may be about to need the quota
 		req.quotaRule = 0
 	} else if cl.options.Delay > 0 {
-		// Delay keeps a lost lock unavailable for a while. An expired session is ended with Evict, which applies the
-		// delay, instead of Close only if one of its requests has such an option. So copy the options to the request.
+		// Delay keeps a lost lock unavailable for a while. Only an Evict command applies the delay; Close does not.
+		// When a session expires, this process chooses Evict only if it finds such an option on one of the session's
+		// requests. So copy the options to the request.
 		req.ensureDetailsLocked().AcquireOptions = cl.options
 	}
 	cl.session.requests.replace(req)

@@ -129,7 +129,8 @@ func (m *Manager) Start() {
 }
 
 // awaitStart waits for Start, which is called once this incarnation has an ID. A replica with an empty directory gets
-// its ID only after quorumlock.Open has returned, so the application may call earlier.
+// its ID only after quorumlock.Open has returned, so the application may request a lock or a session before Start has
+// run.
 func (m *Manager) awaitStart(ctx context.Context) error {
 	if m.Started() {
 		return nil
@@ -253,7 +254,8 @@ func (m *Manager) countRequestsLocked() (holds, waits int) {
 	return holds, waits
 }
 
-// AddStatus fills in the feature level (the cluster's protocol version) and the fields of s that describe this process.
+// AddStatus fills in the feature level (the version of the log format in force) and the fields of s that describe this
+// process.
 func (m *Manager) AddStatus(s *locktype.Status) {
 	s.MaxLevel, s.Level = int(m.MaxLevel), math.MaxInt
 	for _, g := range m.groups {

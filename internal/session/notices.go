@@ -75,8 +75,8 @@ func (g *remoteGroup) applyNoticeLocked(e *lockfsm.Effect, n *noticeDetails) {
 	}
 	if e.Kind == lockfsm.Queued {
 		if req := g.requestLocked(e); req != nil {
-			// Keep the lock's holders for the error, in case the caller stops waiting. The notifier is the part of a
-			// request that is allocated on demand, and holds what is reported when the request ends.
+			// If the caller stops waiting, its error must name the lock's holders. Store them in the notifier, the
+			// lazily allocated struct for a request's Done channel and errors.
 			req.ensureNotifier().blocker = n.decodeHolders()
 		}
 	}

@@ -14,9 +14,10 @@ func CheckQuotasForTest(m *Manager) string {
 		expected := quota.ExpectedUsage{ID: s.id, Account: s.quota}
 		s.forEachGroupLocked(func(gs *groupSession) {
 			for req := range gs.requests.all() {
-				// Count every request except one kind. When this process gives up a released lock that it had kept
-				// cached, a placeholder request tracks the release, and counts against no quota. A placeholder is in
-				// state requestReleasing, has no quotaRule, and has one name.
+				// Count every request except one kind. This process may keep a lock cached after the application has
+				// unlocked it. When the process later returns the lock to the cluster, a placeholder request waits for
+				// the confirmation, and counts against no quota. A placeholder is in state requestReleasing, has no
+				// quotaRule, and has one name.
 				if req.state() != requestReleasing || req.quotaRule != 0 || len(req.names()) > 1 {
 					expected.Names = append(expected.Names, req.names()...)
 					if req.mayWait && !req.wasGranted() {

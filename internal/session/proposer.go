@@ -215,9 +215,9 @@ func compactQueue[E any](queue []E, unwanted func(E) bool) []E {
 	return queue
 }
 
-// dropFront removes the first n elements of a queue and clears them for the garbage collector. An emptied queue keeps
-// its capacity only if that is at most one batch. For that reason the tail of a long queue is copied to a new, small
-// slice.
+// dropFront removes the first n elements of a queue and clears them for the garbage collector. A short queue must not
+// pin a large array. So an emptied queue keeps its array only if the capacity is at most one batch. A remainder of at
+// most one batch is copied to a new slice, because a reslice could report a small capacity and still pin a large array.
 func dropFront[E any](queue []E, n int) []E {
 	clear(queue[:n])
 	switch left := queue[n:]; {

@@ -82,8 +82,9 @@ func compareSeq(a, b *lockRequest) int { return cmp.Compare(a.seq, b.seq) }
 func (g *Group) reconcileRequestLocked(state lockfsm.View, req *lockRequest) {
 	stored := state.Claim(req.session.id, req.name, req.seq) // the state's record of the request, or nil
 	if stored == nil {
-		// This process may have cached the lock: kept it after a release, to grant it again locally. Stop that, and
-		// continue with the request that got the lock last. If the lock is not cached, req stays the same.
+		// This process may have cached the lock: kept it after a release, to grant it again locally. Each local grant
+		// has its own lockRequest. Remove the lock from the cache, and replace req with the request that stands for the
+		// latest grant. If the lock is not cached, req stays the same.
 		req = req.dropFromCacheLocked()
 	}
 	switch {

@@ -49,8 +49,9 @@ const maxInlineCommands = 2
 // NewRemote returns the session manager of a client. The cluster forgets the client if it is not renewed for
 // processTTL. A resumable client takes over the sessions of its previous incarnation.
 func NewRemote(e *proc.Env, cfg Config, processTTL time.Duration, resumable bool, l Link) *RemoteManager {
-	// The gate holds back acquires while latencies show an overload. It has one lane (queue) for each slot (a shard of
-	// the in-memory fast tier). This manager uses StrictLane, the lane of the Raft-replicated locks.
+	// The gate holds back acquires while latencies show an overload. This manager serves the Raft-replicated locks,
+	// whose lane (queue) in the gate is StrictLane. The gate has shard.Slots further lanes, which other managers use:
+	// one for each slot (a shard of the in-memory fast tier).
 	gate := admission.New(e, shard.Slots)
 	return newRemote(e, cfg, l, roleConfig{
 		leasePolicy: ttlLease{},

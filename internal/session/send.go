@@ -129,10 +129,12 @@ func (g *Group) resendLocked() {
 	g.retransmitInlineLocked()
 }
 
-// batchAckedLocked is called when a batch is known to be applied. It reports the batch's latency to the overload
-// control, which keeps one lane (a queue of acquires) for each destination. It clears g.inline if that is the batch. If
-// startup was waiting for the batch, the group may now accept requests. An inline batch has no sender that would go on
-// to the next one, so the code that applied it must call maybeStartSenderLocked or prepareSendLocked afterwards.
+// batchAckedLocked is called when a batch is known to be applied. It reports the batch's latency to admission control,
+// which holds acquires back in lanes (queues) during an overload. All groups of a manager share one lane.
+//
+// batchAckedLocked also clears g.inline if that is the batch. If startup was waiting for the batch, the group may now
+// accept requests. An inline batch has no sender that would go on to the next one, so the code that applied it must
+// call maybeStartSenderLocked or prepareSendLocked afterwards.
 func (g *Group) batchAckedLocked(b *batch) {
 	if m := g.manager; m.observeLatency != nil {
 		m.observeLatency(m.admissionLane, m.Uptime()-b.createdAt)

@@ -154,8 +154,8 @@ func (m *Manager) startSession(o SessionOptions) (*Session, error) {
 	s := m.newSessionLocked(m.lastSession, o)
 	s.ensureGroupSessionLocked(first)
 	// processTTL is set if this process is a client, which has no replica. A group in which the client has no session
-	// forgets it after that long without a renewal, and then all groups reject it. So a session with a longer TTL must
-	// be open in every group.
+	// forgets the client after processTTL without a renewal. All groups then reject the client. So a session whose TTL
+	// exceeds processTTL must be open in every group.
 	if m.processTTL > 0 && s.ttl > m.processTTL {
 		for _, g := range m.groups {
 			s.ensureGroupSessionLocked(g)
@@ -424,9 +424,10 @@ type groupSession struct {
 // endCommand returns the command that ends the session in the group. That is normally Close, and Evict for a session
 // that an operator has revoked.
 //
-// The holders of a session that was lost, in this group or another, had no chance to finish. Those of a remote session
-// may still be working too. So the Delay and MinHold options of their locks, which keep a lock unavailable for a while,
-// must apply. Only Evict applies them, so it is used if any request has one.
+// The holders of a session that was lost, in this group or another, had no chance to finish. Holders that run in
+// another process (holderIsRemote) may also still be working, however the session ends. So the Delay and MinHold
+// options of their locks, which keep a lock unavailable for a while, must apply. Only Evict applies them, so it is used
+// if any request has one.
 //
 // If the group has not confirmed the session, the command is always Close. A retransmission omits an abandoned Open, so
 // the group may not know the session. An Evict would then produce no result, and the wait for the end would hang. Close

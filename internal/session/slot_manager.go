@@ -60,7 +60,7 @@ func NewSlot(e *proc.Env, parent *Manager, cfg SlotConfig, l SlotLink) *SlotMana
 		// retransmissions would only add to an overload. Entries outside of batches, such as renewals, are still
 		// retried on a timer.
 		sending: sendConfig{maxInFlight: 1, maxInlineCommands: math.MaxInt, push: l.Push, nonBatchBackoff: linkBackoff(e)},
-		// All managers of a node share its overload control, with one lane (queue) for each slot.
+		// All managers of a node share its admission control, with one lane (queue) for each slot.
 		admissionGate: parent.admissionGate, admissionLane: cfg.Slot, observeLatency: parent.observeLatency,
 		processTTL: cfg.ProcessTTL, maxSessions: limits.MaxClientSessions,
 	})

@@ -71,7 +71,9 @@ func (f *FSM) grantOrEnqueueAll(e *Effect, at int64, c *wire.Command) {
 	}
 	for i, p := range parts {
 		if !c.Wait {
-			p.State |= queue.Tries // a try-lock request, queued only while a cached lock is recalled from its process
+			// Tries marks a try-lock request. It is queued only while a process that has cached the lock (kept it after
+			// a release) is being asked to give the lock up.
+			p.State |= queue.Tries
 		}
 		// Seek again. An uncontended lock is stored as a compact record, and expanding one record into a queue may move
 		// the others.
@@ -113,6 +115,7 @@ func (f *FSM) acquirePlain(e *Effect, at int64, c *wire.Command) {
 func (f *FSM) newClaim(id sessions.ID, at int64, c *wire.Command) *queue.Claim {
 	opts := c.Extras
 	claim := &queue.Claim{Session: id, Seq: c.RequestSeq, Mode: queue.Mode(c.Mode), At: at, Permits: uint32(opts.Permits), Value: strings.Clone(opts.Value)}
+	// A claim's Terms are the conditions of its hold, and have nothing to do with Raft terms.
 	timeLimits := queue.Terms{MaxHold: durationOf(opts.MaxHold), MinHold: durationOf(opts.MinHold), Delay: durationOf(opts.Delay)}
 	if timeLimits != (queue.Terms{}) {
 		claim.Terms = &timeLimits
@@ -126,7 +129,9 @@ func (f *FSM) newClaim(id sessions.ID, at int64, c *wire.Command) *queue.Claim {
 // findConflict returns the index of a name that forces the request to be rejected, and the cause. It returns noCause if
 // the request can be granted or queued.
 func (f *FSM) findConflict(cursors []cursor, request *queue.Claim, c *wire.Command) (which int, cause Cause) {
-	firstUnavailable, firstInUse := -1, -1 // indexes in cursors; a cached lock is unavailable, but may not be in use
+	// Both are indexes in cursors. firstUnavailable is the first lock that cannot be granted now. firstBusy is the first
+	// such lock that is certainly busy, which excludes a cached lock that might be idle.
+	firstUnavailable, firstBusy := -1, -1
 	for i := range cursors {
 		pos := &cursors[i]
 		switch {
@@ -147,15 +152,15 @@ func (f *FSM) findConflict(cursors []cursor, request *queue.Claim, c *wire.Comma
 		if firstUnavailable < 0 {
 			firstUnavailable = i
 		}
-		if firstInUse < 0 && !pos.mayBeCachedIdle() {
-			firstInUse = i
+		if firstBusy < 0 && !pos.mayBeCachedIdle() {
+			firstBusy = i
 		}
 	}
 	switch {
 	case firstUnavailable < 0:
 		return 0, noCause
-	case !c.Wait && firstInUse >= 0:
-		return firstInUse, CauseHeld
+	case !c.Wait && firstBusy >= 0:
+		return firstBusy, CauseHeld
 	case !c.Wait:
 		return 0, noCause
 	case uint64(len(cursors)) > c.Extras.MaxWaitsPerSession-min(c.Extras.MaxWaitsPerSession, f.table.waits(request.Session)):
@@ -172,7 +177,7 @@ func (f *FSM) downgrade(id sessions.ID, at int64, c *wire.Command) Cause {
 		return CauseNotFound
 	case claim.Mode == queue.Shared:
 		return noCause // duplicate command
-	case claim.Mode != queue.Exclusive || len(claim.Parts()) > 1 || claim.Is(queue.Lingers): // Lingers: cached
+	case claim.Mode != queue.Exclusive || len(claim.Parts()) > 1 || claim.Is(queue.Lingers): // a cached lock (Lingers) cannot be downgraded
 		return CauseModeConflict
 	}
 	q := claim.Queue()
@@ -202,6 +207,7 @@ func (f *FSM) resize(at int64, c *wire.Command) Cause {
 		f.stopClaimTimers(w)
 		f.table.leave(w)
 		f.table.removeFromSession(w)
+		// Here N is not a count. It tells the receiver that the request had been queued, not rejected on arrival.
 		f.emit(Effect{Kind: Refused, Session: w.Session, RequestSeq: w.Seq, Name: q.Name, Cause: CauseInvalidPermits, N: wasQueuedMarker})
 	}
 	f.advanceQueue(q, at)
@@ -265,7 +271,7 @@ func (f *FSM) claimForUpdate(id sessions.ID, c *wire.Command) *queue.Claim {
 	claim, r := f.findClaim(id, c)
 	if r != 0 {
 		name := f.table.nameAt(r)
-		claim = f.table.expandToQueue(f.table.seek(Hash(name), name)).Alone() // its only claim
+		claim = f.table.expandToQueue(f.table.seek(Hash(name), name)).Alone() // Alone returns the queue's only claim
 	}
 	return claim
 }

@@ -79,6 +79,7 @@ func checkJobs(t Reporter, f *FSM) {
 	for p := range f.registry.Processes() {
 		epochs[p.Replica] = p.Epoch
 	}
+	// j.By.Replica is a replica ID, or the number of a client (a process that runs no replica).
 	for name, j := range f.jobs {
 		if name != j.Name || j.By.Epoch == 0 || !sessions.IsClient(j.By.Replica) && j.By.Epoch > epochs[j.By.Replica] || j.By.Seq != 0 {
 			t.Fatalf("job %q is stored as %q, last run by %v", j.Name, name, j.By)
@@ -122,8 +123,8 @@ func (n *checker) checkQueue(t Reporter, f *FSM, q *queue.Queue) {
 		n.timers[TimerID{RequestSeq: delay.ID, Kind: LockDelay}] = delay.For
 	}
 	n.checkCompatible(t, f, q)
-	// A process may cache a lock, that is, keep it after a release. Non-blocking requests, which Trying counts, stay
-	// queued only until that process reports whether the lock is idle. Hopeful reports that such an answer is pending.
+	// A process may cache a lock, that is, keep it after a release. Trying counts the queued non-blocking requests.
+	// They may stay queued only while Hopeful is true: they wait for a cached lock that may turn out to be idle.
 	if q.Trying() > 0 && !q.Hopeful() {
 		t.Fatalf("%q: non-blocking requests are queued, but no cached lock can become free for them", q.Name)
 	}
@@ -277,9 +278,10 @@ func (n *checker) checkSessions(t Reporter, f *FSM) {
 	}
 	clients := 0
 	for p := range f.registry.Processes() {
-		if isClient := p.TTL != 0; !isClient { // a client is a process without a replica, and its Replica field is its client number
+		if isClient := p.TTL != 0; !isClient {
 			continue
 		}
+		// p is a client, so p.Replica holds its client number instead of a replica ID.
 		if clients++; f.clientNumbers[p.Key] != p.Replica || p.Replica > f.clientAllocator.Last {
 			t.Fatalf("client %d is not found by its key, or its number was never assigned", p.Replica)
 		}
@@ -332,9 +334,9 @@ func (n *checker) checkServiceSessions(t Reporter, f *FSM) {
 		}
 		for seq, ct := range state.timeouts {
 			c := f.table.claimByNumber(id, ct.Name, seq)
-			// A hold keeps its timeout only if its caller has disconnected (Abandoned), or if the FSM runs without Raft
-			// (the fast tier). The entry under sessionExtensionSeq belongs to no claim: it times a period during which
-			// the session cannot expire.
+			// A hold keeps its timeout only if its caller has disconnected (Abandoned), or if the FSM serves a slot (a
+			// shard of the in-memory fast tier), where the timeout is the hold's lease. The entry under
+			// sessionExtensionSeq belongs to no claim: it times a period during which the session cannot expire.
 			if seq != sessionExtensionSeq && (c == nil || c.Holds() && !ct.Abandoned && !f.inFastTier) {
 				t.Fatalf("%q: a timeout runs for %v/%d, which needs none", ct.Name, id, seq)
 			}

@@ -8,14 +8,15 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// bindClient records which replica a client of this fast-tier slot runs in. The replica's ID includes its incarnation
-// (run), so the client's sessions can be ended as soon as the replica restarts.
+// bindClient records that a client of this fast-tier slot runs in the process host. host consists of a replica ID and
+// an epoch, which identifies one run of that replica. So the client's sessions can be ended as soon as the replica
+// restarts. client.Replica holds the client number, not a replica ID.
 //
 // A slot is a partition of the lock names. One replica, its owner, serves it from an in-memory FSM instead of through
 // Raft. Every process that uses the slot is a client of the owner, even if it runs a replica itself.
-func (f *FSM) bindClient(client, replica sessions.ID) {
+func (f *FSM) bindClient(client, host sessions.ID) {
 	if f.isLiveClient(client) {
-		f.replicaOfClient[client.Replica] = replica // in the ID of a client, Replica is the client number
+		f.replicaOfClient[client.Replica] = host
 	}
 }
 

@@ -13,9 +13,10 @@ import (
 )
 
 // ClientSnapshot encodes the part of the state that concerns one client (a process without a replica): its registry
-// entry, sessions and claims (lock requests), and the scheduled jobs whose last run it won. The format is that of an
-// ordinary snapshot, at the lower of the cluster's feature level and maxLevel. The caller must hold the state machine's
-// write lock.
+// entry, sessions and claims, and the scheduled jobs whose last run it won. A claim is a lock request's place in the
+// queue of one lock. client.Replica holds the client's number, not a replica ID. The format is that of an ordinary
+// snapshot, at the lower of the cluster's feature level and maxLevel. The caller must hold the state machine's write
+// lock.
 //
 // The snapshot omits other processes' claims, so it does not show who waits for the client's cached locks: those that
 // it keeps after a release, for reuse. The second result has a Recalled effect for each cached lock that has waiters,

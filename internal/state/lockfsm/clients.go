@@ -20,8 +20,9 @@ import (
 const ordinaryClientEpoch = 1
 
 // registerClient adds a client to the registry. With several Raft groups, the first group assigns the number and the
-// commands for the other groups carry it. A group never readmits a client that it has forgotten (removed after its
-// expiry): the client's old entries may still arrive and would be mistaken for new ones.
+// commands for the other groups carry it. A group never again accepts the number of a client that it has forgotten
+// (removed after its expiry). Old entries with that number may still arrive, and would be mistaken for new ones. The
+// client may register again under a new number.
 func (f *FSM) registerClient(c *wire.Command, epoch uint64) {
 	number, key := c.Replica, c.Extras.Key
 	if f.clientNumbers[key] != 0 {
@@ -61,8 +62,9 @@ func (f *FSM) idTakenByClient(number uint64) bool {
 }
 
 // NextClient returns the next free client number, and the number to put in an Enroll command to get it. The latter is
-// 0, meaning "assign the next one", unless the next number in sequence is a replica's ID. The proposer skips such IDs,
-// not the state machine, so that all versions of this library apply the command identically.
+// 0, meaning "assign the next one", unless the next number in sequence is a replica's ID. The state machine does not
+// skip such IDs itself, because all versions of this library must apply the command identically. The proposer skips
+// them instead.
 func (v View) NextClient() (next, request uint64) {
 	next = v.f.clientAllocator.Next()
 	for !v.f.registry.Present(next).IsZero() {

@@ -46,7 +46,7 @@ const (
 	Booted                             // an incarnation (one run, numbered by Epoch) of a process started, or was rejected if Cause is set
 	Opened                             // a session was opened
 	Ended                              // a session ended, along with its holds and waits
-	Granted                            // a request was granted; if its process may cache the lock, N is how many tokens it may use
+	Granted                            // a request was granted; if its process may cache the lock (see Recalled), N tokens are reserved for local grants
 	Queued                             // a request joined the wait queue
 	Refused                            // a request was rejected and left no state behind; N is wasQueuedMarker or 0
 	Released                           // the holder released a hold
@@ -167,7 +167,7 @@ func (e Effect) String() string {
 		s += " token " + e.Token.String()
 	}
 	if e.Kind == Granted && e.N > 0 {
-		s += " lingering"
+		s += " lingering" // the process may cache the lock
 	}
 	if e.Cause != noCause {
 		s += ": " + e.Cause.String()

@@ -7,11 +7,12 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A process may cache a lock that it holds (the flag queue.Lingers). It then grants the lock locally many times without
-// a log entry, each time with a larger fencing token. These tokens come from the hold's token range, which starts at
-// the token of the grant and has wire.TokensPerCachedLock values. The state machine does not know how many of them were
-// used. Before another request gets the lock, the token counter must therefore advance to the last token that may have
-// been used. See docs/design/linger.md.
+// A process may cache a lock that it holds. The public API calls this lingering, and the claim has the flag
+// queue.Lingers. The process then grants the lock locally many times without a log entry, each time with a larger
+// fencing token. These tokens come from the hold's token range, which starts at the token of the grant and has
+// wire.TokensPerCachedLock values. The state machine does not know how many of them were used. Before another request
+// gets the lock, the token counter must therefore advance to the last token that may have been used. See
+// docs/design/linger.md.
 
 // levelForSameEntryRelease is the feature level (format version) from which a cached lock uses only its first token if
 // one log entry both grants and releases it.
@@ -22,8 +23,8 @@ func lastTokenInRange(c *queue.Claim) fencing.Token { return c.Token + wire.Toke
 
 // maxUsedToken returns the last token that the process may have used, given that it gave up the hold itself or its
 // local lease has expired. If the current log entry made the grant, the process cannot have seen it, so only the first
-// token counts. Otherwise an entry that acquires and releases many times would use up a whole range each time. With
-// this rule, a process advances the counter by at most one range per entry, plus one token per grant.
+// token counts. Without this rule, an entry that acquires and releases many times would use up a whole range each time.
+// With it, a process advances the counter by at most one range per entry, plus one token per grant.
 func (f *FSM) maxUsedToken(c *queue.Claim) fencing.Token {
 	if f.level >= levelForSameEntryRelease && c.Token > f.tokenBeforeEntry {
 		return c.Token

@@ -44,8 +44,9 @@ type FSM struct {
 	clientAllocator wire.ClientCounters           // counters for assigning client numbers
 	clientNumbers   map[[16]byte]uint64           // client number by client key
 	serviceSessions map[sessions.ID]*serviceState // state of each session of the lock service, the API for programs in other languages
-	// replicaOfClient is used only in a slot (a shard of the in-memory fast tier). One replica owns the slot, and the
-	// other replicas' processes use it as clients. The map gives the replica's process ID for such a client's number.
+	// replicaOfClient is used only in a slot (a shard of the in-memory fast tier). A slot registers every process that
+	// uses it as a client, even a process that runs a replica. For such a process, the map goes from its client number
+	// to its own replica ID and epoch.
 	replicaOfClient map[uint64]sessions.ID
 
 	hasWatchers bool       // also emit the effects that only watchers need; does not affect the state
@@ -251,7 +252,7 @@ func (f *FSM) applyCommand(id sessions.ID, at int64, c *wire.Command) {
 		f.releaseOrCancel(id, at, c)
 	case wire.AcquireWithOptions, wire.AcquireCached:
 		f.acquireWithOptions(id, at, c)
-	case wire.WriteBack:
+	case wire.WriteBack: // a process stops caching a lock, and reports the last token that it granted locally
 		f.endCaching(id, at, c)
 	case wire.ConfirmGrant:
 		f.confirmGrant(id, c)
@@ -518,7 +519,7 @@ func (f *FSM) emitSessionLosses(id sessions.ID, cause Cause, note string) {
 		case cause != CauseClosed:
 			e.Kind, e.Token = Lost, c.Token
 		case f.withinMinHold(c):
-			return // endSessions retains the hold, which has its own effect
+			return // endSessions keeps the hold until its MinHold elapses, and emits RetainedForMinHold for it
 		default:
 			e.Kind, e.Token = Released, c.Token
 		}

@@ -65,9 +65,10 @@ func (m millis) unixMilli() int64 { return int64(m[0]) | int64(m[1])<<16 | int64
 // an open-addressing index over the records with linear probing.
 //
 // An index entry is 0 if empty. Otherwise it has slot+1 in the bits of entrySlotMask, and the name's hash in the other
-// bits. So slot+1 normally overwrites the low 12 bits of the hash. No information is lost: those bits select the page,
-// and are equal for all its names. Probing past an entry or moving it does not need to read the record. An index of
-// 4,096 or more entries has a wider mask and keeps fewer hash bits, but is still correct.
+// bits. The mask normally covers the low 12 bits (refPageBits). Overwriting those bits of the hash loses no
+// information: they select the page, and are equal for all its names. Probing past an entry or moving it does not need
+// to read the record. An index of 4,096 or more entries has a wider mask and keeps fewer hash bits, but is still
+// correct.
 type page struct {
 	queues        map[string]*queue.Queue // locks that are not records; nil if empty
 	index         []uint32

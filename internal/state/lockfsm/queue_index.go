@@ -172,7 +172,8 @@ func (t *table) firstWait(q *queue.Queue, id sessions.ID) *queue.Claim {
 }
 
 // findServiceClaim returns the claim that a lock-service session has in q, or nil. The session must have at most one
-// claim per name, which is true unless its caller chooses the request numbers. If it has claims on many names,
+// claim per name. That is true if the remote program that uses the session does not number its requests, because a
+// second acquire of a name then counts as a retry of the first. If the session has claims on many names,
 // findServiceClaim calls index to get the index of q. Without an index it scans the session's claims or the queue,
 // whichever is shorter.
 func findServiceClaim(q *queue.Queue, entry *sessionEntry, index func(*queue.Queue) *queueIndex) *queue.Claim {

@@ -27,14 +27,16 @@ func restore(r io.Reader, maxLevel byte, clientOnly bool) (*FSM, error) {
 		return nil, err
 	}
 	f := New(maxLevel)
+	// head.Origin identifies the backup, if any, that the cluster was bootstrapped from.
 	f.level, f.token, f.restoredBackup, f.clientAllocator = head.Level, head.Token, head.Origin, head.Clients
 	f.registry, f.clusterID = head.Registry, head.Identity
 	for _, p := range head.DiskBindings {
 		f.bindDisk(p.Replica, p.DiskID)
 	}
 	f.effects = nil // discard the output events that bindDisk emitted
-	// One replica owns each slot (a shard of the in-memory fast tier), and the other replicas' processes use the slot
-	// as its clients. A binding records which replica's process such a client is.
+	// There are client bindings only if the snapshot is of a slot (a shard of the in-memory fast tier). A slot gives a
+	// client number to every process that uses it, even to a process that runs a replica. A binding maps that number to
+	// the process's own replica ID and epoch.
 	for _, b := range head.ClientBindings {
 		f.replicaOfClient[b.Client] = b.HostProcess
 	}

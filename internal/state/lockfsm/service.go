@@ -9,11 +9,11 @@ import (
 )
 
 // The lock service serves clients in other languages, which do not run this library. A process that does run it
-// proposes its commands in consecutively numbered batches, which requires a single sender. But any replica may act for
-// a lock-service session, even several at once, so that session's commands travel in the replicas' batches. Unless the
-// caller chooses the numbers of its claims (lock requests), the session has at most one claim per name. A caller that
-// does not know the outcome of a call retries it and finds its existing hold or queue position. See
-// docs/design/clients.md.
+// proposes its commands in consecutively numbered batches, which requires a single sender. A lock-service session has
+// no single sender: any replica may act for it, and several replicas may do so at once. The session's commands
+// therefore travel in the batches of those replicas. Unless the caller chooses the numbers of its claims (lock
+// requests), the session has at most one claim per name. A caller that does not know the outcome of a call retries it
+// and finds its existing hold or queue position. See docs/design/clients.md.
 
 // isServiceClient reports whether id belongs to a live lock-service client.
 func (f *FSM) isServiceClient(id sessions.ID) bool {
@@ -97,7 +97,7 @@ func (f *FSM) legacyAcquire(id sessions.ID, at int64, c *wire.Command) (seq uint
 
 // toAcquireCommand converts a ForServiceSession command into the equivalent AcquireWithOptions command. It copies the
 // permits requested, the total of the semaphore, the lock delay and the value. It keeps the limit on the lock's queue
-// length (MaxWaiters), but sets none on the session's number of waits (MaxWaits).
+// length (MaxWaiters), but sets none on the session's number of waits (MaxWaitsPerSession).
 func toAcquireCommand(c *wire.Command, seq uint64) wire.Command {
 	opts := c.Extras
 	return wire.Command{Op: wire.AcquireWithOptions, RequestSeq: seq, Mode: c.Mode, Wait: c.Wait, MaxWaiters: c.MaxWaiters,

@@ -124,9 +124,9 @@ func (x *serviceCommand) createClaim() (seq uint64, cause Cause) {
 	return acquire.RequestSeq, cause
 }
 
-// restartTimeout restarts the timeout of a wait, or of a hold in a fast-tier slot (names that one replica serves
-// without Raft). A hold in a Raft group needs no timeout, because it lasts as long as its session. replica and call
-// identify the latest call that requested the claim.
+// restartTimeout restarts the timeout of a wait, or of a hold in a slot (a shard of the in-memory fast tier). A hold in
+// a Raft group needs no timeout, because it lasts as long as its session. replica and call identify the latest call
+// that requested the claim.
 func (x *serviceCommand) restartTimeout(seq, replica, call uint64) {
 	f := x.f
 	f.stopTimer(TimerID{x.id, seq, WaitTimeout}) // left over from before LevelForNumberedRequests
@@ -137,7 +137,8 @@ func (x *serviceCommand) restartTimeout(seq, replica, call uint64) {
 	}
 	d := f.registry.Session(x.id).TTL
 	if f.inFastTier {
-		d = sessions.Lease(d).Truncate(time.Millisecond) // 80% of the TTL, the time after which a Raft group expires an unrenewed session
+		// A Raft group expires an unrenewed session after 80% of its TTL. Use the same duration here.
+		d = sessions.Lease(d).Truncate(time.Millisecond)
 	}
 	f.startClaimTimeout(x.id, wire.ClaimTimeout{RequestSeq: seq, Name: strings.Clone(x.Name), Duration: d, Replica: replica, Call: call})
 }

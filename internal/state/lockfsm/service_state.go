@@ -50,8 +50,8 @@ func (f *FSM) deleteServiceState(id sessions.ID) {
 }
 
 // rememberRevokedHold remembers a revoked hold until its caller releases it. It skips an abandoned claim, whose caller
-// never learned of the grant. A fast-tier slot (names that one replica serves without Raft) does not need this, because
-// the next Acquire reports the loss there.
+// never learned of the grant. A slot (a shard of the in-memory fast tier) does not need this, because the next Acquire
+// reports the loss there.
 func (f *FSM) rememberRevokedHold(c *queue.Claim) {
 	if f.level < LevelForNumberedRequests || f.inFastTier || !f.isServiceClient(c.Session) {
 		return
@@ -63,8 +63,11 @@ func (f *FSM) rememberRevokedHold(c *queue.Claim) {
 
 // timeoutID returns the timer ID of a claim timeout. The ID contains the session's renewal number from the time when
 // the timeout was last started. Renewing a claim also renews the session and restarts the timeout, which changes the
-// ID. So a FireTimer command that is proposed before that renewal and applied after it matches no running timer. The
-// renewal number goes in the Seq field of the session ID, which is otherwise always 1 for the lock service.
+// ID. So a FireTimer command that is proposed before that renewal and applied after it matches no running timer.
+//
+// A TimerID has no field for the renewal number, so the number overwrites the session number (id.Seq, not a claim
+// number). Nothing is lost, because a lock-service client has only session 1. onClaimTimeout rebuilds the real session
+// ID.
 func timeoutID(id sessions.ID, ct wire.ClaimTimeout) TimerID {
 	id.Seq = ct.Renewal
 	if ct.Abandoned {
@@ -104,7 +107,7 @@ func (f *FSM) onServiceGrant(c *queue.Claim) {
 
 // onClaimTimeout handles the expiry of a running claim timeout or session extension.
 func (f *FSM) onClaimTimeout(due TimerID, at int64) {
-	id := serviceSessionID(due.Session.Replica)
+	id := serviceSessionID(due.Session.Replica) // the Replica field holds the client number
 	ct, _ := f.claimTimeout(id, due.RequestSeq)
 	cancel := wire.Command{Op: wire.Cancel, NameHash: Hash(ct.Name), RequestSeq: ct.RequestSeq}
 	switch {

@@ -51,7 +51,11 @@ func EffectError(e *lockfsm.Effect) error {
 }
 
 // CauseForError is the inverse of EffectError: it returns a cause and a note that map to err. It returns the zero cause
-// for nil. The search stops at CauseNoWaiter, and an unknown error yields CauseNoWaiter too.
+// for nil.
+//
+// It tries the causes from CauseHeld to CauseNoWaiter in numeric order, and returns the first that matches. Later
+// causes, such as CauseRequestEnded, are never returned. An error that matches none yields CauseNoWaiter, only because
+// that is the last cause tried.
 func CauseForError(err error) (cause lockfsm.Cause, note string) {
 	if r := (*locktype.RevokedError)(nil); errors.As(err, &r) {
 		return lockfsm.CauseRevoked, r.By + "\x00" + r.Reason

@@ -104,7 +104,9 @@ func (hl *holderLists) applyEffects(state lockfsm.View, effects []lockfsm.Effect
 		*hl = holderLists{}
 		return
 	}
-	var unrecorded map[holdID]bool // holds that the entry granted or updated and then released, so a lookup by session misses them
+	// unrecorded has the holds that the entry granted or updated and then released. state.Claim does not find them,
+	// because a released hold no longer belongs to its session.
+	var unrecorded map[holdID]bool
 	for i := range effects {
 		e := &effects[i]
 		id, list := holdID{e.Session, e.RequestSeq}, hl.byName[e.Name]
@@ -131,7 +133,9 @@ func (hl *holderLists) applyEffects(state lockfsm.View, effects []lockfsm.Effect
 				unrecorded = make(map[holdID]bool)
 			}
 			unrecorded[id] = true
-		case e.Kind == lockfsm.RetainedForMinHold && unrecorded[id]: // still a holder, but only a scan of the queue would find it
+		case e.Kind == lockfsm.RetainedForMinHold && unrecorded[id]:
+			// The released hold keeps the lock until its MinHold elapses, so the list must show it. Its details could
+			// be found only by scanning all holders of the lock, so drop the list instead.
 			hl.drop(list)
 		case e.Kind == lockfsm.RetainedForMinHold:
 			hl.record(state, list, holderChange{kind: holdRetained, id: id})

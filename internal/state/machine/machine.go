@@ -268,8 +268,8 @@ func (m *Machine) Untrack(t *lockfsm.Tracker) {
 	m.fsm.Untrack(t)
 }
 
-// InitSlotLocked prepares the state of a fast-tier slot (a partition of the names that one replica serves without Raft)
-// for a new owner. All later fencing tokens are larger than floor. The caller must hold m.mu.
+// InitSlotLocked prepares the state of a slot (a shard of the in-memory fast tier) for a new owner. All later fencing
+// tokens are larger than floor. The caller must hold m.mu.
 func (m *Machine) InitSlotLocked(slot int, floor fencing.Token) { m.fsm.InitSlot(slot, floor) }
 
 // A stoppableReader is a reader that fails with raft.ErrSnapshotCanceled once stop is closed.

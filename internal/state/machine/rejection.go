@@ -33,8 +33,9 @@ type Rejection struct {
 	granted holdID                   // the caller's own request, if it is among the holders
 }
 
-// RejectionLocked captures why a local caller cannot get the named lock. own is the caller's claim (lock request), or
-// nil if the state has none. The caller must hold m.mu for writing.
+// RejectionLocked captures why a local caller cannot get the named lock. A lock request has one claim (place in a
+// lock's queue) for each of its names. own is a claim of the caller's request, or nil if the state has none. The caller
+// must hold m.mu for writing.
 func (m *Machine) RejectionLocked(own *queue.Claim, name string) *Rejection {
 	state, r := m.ViewLocked(), new(Rejection)
 	if q := state.Queue(name); q != nil && q.Holding() > fewHolders {
@@ -46,7 +47,7 @@ func (m *Machine) RejectionLocked(own *queue.Claim, name string) *Rejection {
 		return r
 	}
 	r.held.Ahead = 0
-	for _, p := range own.Parts() { // one claim per requested name
+	for _, p := range own.Parts() { // all claims of the request
 		if q := p.Queue(); q != nil && q.Name == name {
 			r.held.Ahead = p.Ahead()
 		}
