@@ -92,7 +92,9 @@ type acquireCall struct {
 	wake        chan struct{}       // signaled when the claim may have changed
 	reservation *tenant.Reservation // quota reserved until the claim exists; guarded by srv.Mu
 
-	// The relay is the replica that forwarded the call. Each log entry that it sends shows that it is still running.
+	// The relay is the replica that forwarded the call to this owner of a slot (a shard of the in-memory fast tier).
+	// The relay is also a client of the slot, and submits entries such as its own lease renewals to the slot's log.
+	// Each such entry shows that the relay is still running.
 	relayActivity  *proc.Broadcast // notified of each such entry; nil if the call was not forwarded
 	nextRelayEntry <-chan struct{} // set while a renewal is due, and closed when the relay's next entry arrives
 
@@ -216,8 +218,9 @@ func (ac *acquireCall) claimEndedError() error {
 func (ac *acquireCall) renewalDue() time.Duration {
 	every := sessions.RenewEvery(ac.session.ttl)
 	if ac.relayActivity != nil && !ac.session.numbered {
-		// A due renewal is sent only after the relay's next entry (see mayRenew), and an idle relay sends entries only
-		// once per renewal interval of its own. Halving the interval makes the renewal due well before that entry.
+		// A due renewal is sent only after the relay's next entry (see mayRenew). An idle relay sends an entry only
+		// when it renews its own lease in the slot. So halve this session's interval, to make its renewal due well
+		// before that entry arrives.
 		every /= 2
 	}
 	return ac.renewedAt + every

@@ -69,17 +69,18 @@ const levelForExtensions = lockfsm.LevelForNumberedRequests
 
 // leaseForGrant returns the lease to report with a granted acquire, and renews the session once more if necessary.
 //
-// The caller counts its lease from before it sent the request, so the time spent waiting for the lock is added to the
-// reported lease. Only 7/8 of that time is added, to allow for clock drift. The other 1/8, the uncredited time, comes
-// out of what remains of the lease. After a long wait little or nothing may remain, so the session is renewed again. If
-// an ordinary renewal is too short to cover the uncredited time, the renewal asks for an extension: a period during
-// which the session cannot expire. A dead caller keeps all its locks for that period, so it is capped at 1.6 TTL. That
-// is twice the 0.8 TTL after which the cluster expires an unrenewed session (sessions.Lease).
+// The caller counts the reported lease from before it sent the request, so the time spent waiting for the lock is added
+// to that lease. Only 7/8 of the wait is added, to allow for clock drift. The other 1/8 is the uncredited time: because
+// it is not added, the caller has that much less time left when the grant arrives. After a long wait little or no time
+// may be left, so the session is renewed again. If an ordinary renewal is too short to cover the uncredited time, the
+// renewal asks for an extension: a period during which the session cannot expire. A dead caller keeps all its locks for
+// that period, so it is capped at 1.6 TTL. That is twice the 0.8 TTL after which the cluster expires an unrenewed
+// session (sessions.Lease).
 //
 // A numbered session needs no extension, because its caller renews while it waits.
 func (r *Replica) leaseForGrant(ctx context.Context, ac *acquireCall) (time.Duration, error) {
 	s := ac.session
-	ordinaryLease := sessions.Trust(s.ttl) // 0.7 TTL: how long the caller may rely on the session after a renewal
+	ordinaryLease := sessions.Trust(s.ttl) // Trust returns 0.7 TTL: how long the caller may rely on the session after a renewal
 	lease, waited, minLease := r.leaseOf(s, ac.start, ac.renewedAt), r.LeaseClock()-ac.start, ordinaryLease/2
 	if lease-waited >= minLease || s.numbered ||
 		slices.ContainsFunc(r.groups, func(g *serviceGroup) bool { return g.FeatureLevel() < levelForExtensions }) {

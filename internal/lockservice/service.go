@@ -24,8 +24,8 @@ type service struct {
 	groups      []*serviceGroup
 	warnLimiter rate.Sometimes // rate-limits warnings about callers
 
-	// tracked holds the sessions served here. The state machine records each session as a client of its own, whose
-	// number is the key. Env.Mu guards the map.
+	// tracked holds the sessions served here. The state machine keeps a separate client record for each session, and
+	// that record's ID is the map key. Env.Mu guards the map.
 	tracked map[uint64]*trackedSession
 }
 
@@ -38,7 +38,7 @@ type tierBackend interface {
 	limitLease(lease, leaseStart time.Duration) time.Duration
 	// leaseForGrant returns the duration of the lease to report with a granted acquire.
 	leaseForGrant(ctx context.Context, ac *acquireCall) (time.Duration, error)
-	// undoOpenLocked is called when a session was opened for a caller that has hung up. The caller must hold Env.Mu.
+	// undoOpenLocked is called when a session was opened for a program that has hung up. Env.Mu must be held.
 	undoOpenLocked(g *serviceGroup, open *wire.Command)
 }
 

@@ -56,11 +56,12 @@ func (c *SlotCall) Next(linked bool) *protocol.Query {
 	}
 	srv, s, q := c.srv, c.session, &c.query
 	// The session may have ended while the slot had no owner. Only numbered sessions (whose callers number their lock
-	// requests) are checked, since the caller of an unnumbered session need not renew it while waiting. The state
-	// machine registers a separate client for each lock-service session, so the session has ended if that client has no
-	// sessions left.
-	clientNumber := s.id.Replica
-	if c.sessionEnded = q.Op == wire.AcquireWithOptions && s.numbered && !srv.groups[0].HasSessions(clientNumber, s.id.Epoch); c.sessionEnded {
+	// requests) are checked, since the caller of an unnumbered session need not renew it while waiting.
+	//
+	// The state machine keeps a separate client record for each lock-service session, so the session has ended if that
+	// record has no sessions left. Clients and replicas share one ID space, so the Replica field holds the record's ID.
+	clientID := s.id.Replica
+	if c.sessionEnded = q.Op == wire.AcquireWithOptions && s.numbered && !srv.groups[0].HasSessions(clientID, s.id.Epoch); c.sessionEnded {
 		return nil
 	}
 	q.Age = srv.LeaseClock() - c.arrived
@@ -101,7 +102,7 @@ func (rt router) forwardToSlot(
 	ctx context.Context, slot int, s serviceSession, secret string, arrived time.Duration, q protocol.ServiceQuery,
 ) (link.Grant, error) {
 	key := rt.sessionKey(secret)
-	tenantName := rt.caller.Guest() // "guest" means tenant: a set of callers that share limits
+	tenantName := rt.caller.Guest() // Guest returns the name of the caller's tenant (a set of callers that share limits)
 	q.Session, q.SessionOwner, q.TTL, q.Tenant = hex.EncodeToString(key[:]), s.owner, s.ttl, tenantName
 	q.Quotas, _ = rt.caller.Quotas.([]locktype.Quota)
 	c := &SlotCall{srv: rt.srv, session: s, query: q, arrived: arrived, wait: q.Wait}
@@ -202,8 +203,8 @@ func (sl *Slot) undoOpenLocked(*serviceGroup, *wire.Command) {}
 // to the slot, which shows that the replica is still running. It is nil for a call from this process.
 func (sl *Slot) ServeForwarded(ctx context.Context, q *protocol.ServiceQuery, relayActivity *proc.Broadcast) (resp protocol.ServiceResponse, ok bool) {
 	var err error
-	// A caller without a certificate name is assigned to a tenant by its host. So each forwarded tenant gets a
-	// pseudo-host of its own, with a prefix that no real host has.
+	// The Caller built here has no certificate name, so its Host determines its tenant. Each forwarded tenant therefore
+	// gets a pseudo-host of its own. The text of the prefix matters only in that no real host starts with it.
 	const pseudoHostPrefix = "hosted, "
 	h := handler{sl.service, &link.Caller{Host: pseudoHostPrefix + q.Tenant, Quotas: q.Quotas, MaxClients: math.MaxInt}, relayActivity}
 	resp.Grant, err = h.serveInSlot(ctx, q)

@@ -99,9 +99,10 @@ func (g *serviceGroup) handleEffectLocked(e *lockfsm.Effect) {
 	}
 	name := e.Name
 	if e.Kind == lockfsm.TimerStarted && e.Timer == lockfsm.AbandonedTimeout {
-		// A caller has disconnected and abandoned its claim, which expires after a grace period. The effect has no lock
-		// name, so read it from the claim's timeout. Any other call that waits for the claim then wakes up and requests
-		// it again.
+		// A caller has disconnected and abandoned its claim, which expires after a grace period. Another call of the
+		// same session, such as a retry, may be waiting for that claim. Wake that call, which then requests the claim
+		// again to keep it alive. The effect has no lock name, so TimeoutName reads the name from the stored record of
+		// the claim's timer.
 		name = g.Machine.ViewLocked().TimeoutName(client, e.RequestSeq)
 	}
 	for _, number := range [...]uint64{0, e.RequestSeq} {

@@ -118,7 +118,8 @@ func (n *Node) Stats() locktype.Stats {
 }
 
 // LockService returns one caller's view of the lock service, through which a replica hosts sessions on behalf of
-// programs in other languages. The interface includes numbered sessions, whose callers number their lock requests. On a
+// programs in other languages. The returned interface, link.NumberedHosting, is that service's API. It includes
+// numbered sessions, in which the caller gives each lock request a sequence number to make retries idempotent. On a
 // client node, all its calls fail with ErrNotReplica.
 func (n *Node) LockService(caller *link.Caller) link.NumberedHosting {
 	if r, err := n.Replica(); err == nil {

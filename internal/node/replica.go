@@ -250,7 +250,7 @@ func (r *Replica) addStatus(s *locktype.Status) {
 	s.Groups, s.Warnings = r.local.GroupStatus(), append(s.Warnings, r.local.JobWarnings()...)
 	s.ClusterID = protocol.FormatID(r.local.ClusterIdentity().ID)
 	if r.certificates != nil {
-		s.Certificate = r.certificates.NotAfter() // the field is the certificate's expiry time
+		s.Certificate = r.certificates.NotAfter() // Status.Certificate holds the time at which the certificate expires
 	}
 	if r.certificateBlocksHealing() {
 		s.Warnings = append(s.Warnings, certificateWarning)

@@ -108,7 +108,8 @@ type LeaderNotice struct {
 // RenewalBatchDelay returns how long a replica may batch the renewals of clients with the given TTL. A client renews
 // after a quarter of its TTL, retries after an election timeout without a response, and abandons the link after half
 // its TTL. The delay is short enough for even the retry to succeed in time. It is at least a quarter of an election
-// timeout, which limits the rate of batches and is still short enough for the TTL of any well-behaved client.
+// timeout, which limits the rate of batches and is still short enough for the smallest TTL allowed, five election
+// timeouts.
 func RenewalBatchDelay(ttl, election time.Duration) time.Duration {
 	return max(min(ttl/4-election, election*4/5), election/4)
 }

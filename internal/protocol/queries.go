@@ -61,7 +61,7 @@ const (
 	QueryAck      = "more"   // Number: acknowledges one response of a streaming query
 	QueryCancel   = "end"    // Number: cancels a streaming query
 	QueryService  = "hosted" // Service: a lock-service request that a replica forwards to the owner of a slot (a shard of the in-memory fast tier)
-	QuerySlot     = "slot"   // no fields: counts the locks in use, holds and waits of a slot; sent on a connection to that slot
+	QuerySlot     = "slot"   // no fields: returns a slot's numbers of locks in use, of holds and of waits; sent on a connection to that slot
 	QueryDetach   = "detach" // no fields: the process stops using its locks without releasing them, so that its successor can take over
 )
 
@@ -110,9 +110,11 @@ type ServiceQuery struct {
 	MaxQueue     uint32           `json:"MaxQueue,omitzero"` // limit on the length of the wait queue
 	Quotas       []locktype.Quota `json:"Quotas,omitzero"`   // the tenant's quotas, which each slot enforces separately
 
-	Number uint64        `json:"Number"`          // the caller's number for the lock request; 0 if it does not number them
-	Age    time.Duration `json:"Age"`             // time since the request reached the forwarding replica
-	Rejoin bool          `json:"Rejoin,omitzero"` // a resend that must not create a lock request, since the caller may have released the lock
+	Number uint64        `json:"Number"` // the caller's number for the lock request; 0 if it does not number them
+	Age    time.Duration `json:"Age"`    // time since the request reached the forwarding replica
+	// Rejoin marks a resent query that may only attach to a wait or hold that the slot's owner already has. It must not
+	// acquire the lock anew, since the caller may have released the lock meanwhile.
+	Rejoin bool `json:"Rejoin,omitzero"`
 }
 
 // A ServiceResponse is the reply to a ServiceQuery. It carries a grant or the reason for a failure.

@@ -22,14 +22,18 @@ import (
 )
 
 // A clientConn is the server's end of a link: the connection over which a Go client sends log entries and queries, and
-// receives responses and notices of the effects (results) of applied entries.
+// receives responses and notices of the effects (results) of applied entries. The server is either a replica or the
+// owner of a slot (a shard of the fast tier, whose locks are in memory and bypass Raft).
+//
+// A client is resumable if its sessions can pass from one process to the next. Each of these processes numbers its
+// command batches from its own range.
 type clientConn struct {
 	srv             *Server
 	caller          *link.Caller // caller.Replica is true if the client is itself a replica
 	authorizer      *link.Gate   // asks the application to authorize requests; nil if everything is allowed
 	id              sessions.ID  // id.Replica holds the client number: clients and replicas share one ID space
 	hello           protocol.Hello
-	firstBatch      uint64 // where this client process's batch numbers start, if a later process may resume its sessions; else 0
+	firstBatch      uint64 // start of this process's batch numbers; 0 unless the client is resumable (see above)
 	stream          link.Stream
 	nextFrame       chan []byte // receives the frame after the hello; nil unless watchForHangUp is in progress
 	ctx             context.Context
@@ -39,7 +43,7 @@ type clientConn struct {
 	pendingAuthSem  chan struct{}       // bounds requests that await authorization
 	renewalQueuedAt time.Duration       // the uptime when a renewal was last queued; used only by the receive goroutine
 	listSem         *semaphore.Weighted // held while a list is read, which may wait for a quorum
-	entryReceived   proc.Broadcast      // notified of each entry that the client sends to a slot (shard) of the fast tier
+	entryReceived   proc.Broadcast      // notified of each entry that the client sends to a slot
 	wg              sync.WaitGroup
 	noticeBuf       []byte     // reusable encoding buffer; used only by the current writer
 	inProcess       bool       // the client runs in the server's process
@@ -58,7 +62,7 @@ type clientConn struct {
 	renewalProgress    []renewalProgress          // by group
 	lastIntervalNumber []int64                    // by group: the load-measuring interval in which the client last sent an entry
 	noopBatches        int                        // consecutive batches that had no effect
-	dormancy           dormancy                   // in a slot: records since when the expiry of this client has been postponed because it is idle
+	dormancy           dormancy                   // used only by a slot, which lets a client without locks skip lease renewals; records when that began
 	streamingQueries   map[uint64]*responseStream // watches, lists and forwarded calls in progress, by query number
 	usage              tenant.Usage               // the client's share of the quotas of its tenant (set of clients)
 

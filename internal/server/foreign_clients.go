@@ -141,12 +141,12 @@ func (r *Replica) checkHello(cc *clientConn, w *protocol.Welcome, capacityErr er
 }
 
 // chooseClientNumber returns the number to put in the Enroll command that registers the client, or 0 to let the state
-// machine assign the next one. The client gets a higher number than it had before, here or in another cluster. With the
-// same number, it would mistake this cluster's renewals for those of its old sessions.
+// machine take the number from its counter. The client gets a higher number than it had before, here or in another
+// cluster. With the same number, it would mistake this cluster's renewals for those of its old sessions.
 func (r *Replica) chooseClientNumber(g *serverGroup, previous uint64) (toPropose uint64, err error) {
 	g.Machine.View(func(state lockfsm.View) {
-		// next is the next free number. toPropose is 0 if the state machine would assign that number anyway, and equals
-		// next otherwise.
+		// NextClient starts at the state machine's counter and skips the numbers that are in use. next is the first
+		// free number. Its second result is 0 if it skipped none, and equals next otherwise.
 		var next uint64
 		if next, toPropose = state.NextClient(); next > previous {
 			return

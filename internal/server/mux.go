@@ -35,7 +35,9 @@ type muxConn struct {
 func (r *Replica) handleMuxFrame(cc *clientConn, frame []byte) error {
 	if cc.mux.Conn == nil {
 		limiter, idle := rate.NewLimiter(maxRecordsPerSecond, maxRecordsPerSecond), 2*limits.SlotIdleElectionTimeouts*cc.srv.ElectionTimeout
-		clientNumber := cc.id.Replica // 0 on a stream-only connection, which has no handshake
+		// Clients and replicas share one ID space, so the Replica field holds the client's own number. It is 0 on a
+		// stream-only connection, which has no handshake.
+		clientNumber := cc.id.Replica
 		if isMainLink := clientNumber != 0; isMainLink {
 			idle = 0 // no idle timeout is needed, since the link closes when the client's lease expires
 		}

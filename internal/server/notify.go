@@ -73,8 +73,8 @@ func (g *serverGroup) sendSnapshotLocked(cc *clientConn) {
 		cc.cancel(errClientExpired)
 		return
 	}
-	// A restarted process can resume the client, which takes over its sessions. Each such incarnation numbers its
-	// command batches from its own range.
+	// A client is a registered identity that can outlive its process: a restarted process can resume that identity and
+	// take over the sessions. Each such incarnation numbers its command batches from its own range.
 	if p.Batch/numbersPerIncarnation != cc.firstBatch/numbersPerIncarnation { // a later incarnation has started
 		cc.cancel(errs.ErrTakenOver)
 		return
@@ -134,8 +134,9 @@ func (g *serverGroup) notifyLocked(e *lockfsm.Effect) {
 	notice, held := protocol.NoticeOf(g.Index, e), (*locktype.HeldError)(nil)
 	if e.Kind == lockfsm.Released || e.Kind == lockfsm.Lost || e.Kind == lockfsm.Dequeued || e.Plain && cc.caller.Replica {
 		// Omit the name: the client identifies the request by its number, and e.Name might be valid only during this
-		// call. A plain grant (exclusive, without options) omits the name only if the client is itself a replica. Any
-		// other client may be connected through another replica, which needs the name to count the grant toward quotas.
+		// call. A plain grant (exclusive, without options) omits the name only if the lock was requested by a replica's
+		// own process. For any other client, a second replica may be relaying this connection. That replica reads the
+		// notices, and needs the name to count the grant toward quotas.
 		notice.Name = ""
 	}
 	if e.Kind == lockfsm.Renewed {

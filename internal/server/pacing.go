@@ -18,9 +18,10 @@ const (
 
 // A pacer makes bundles (log entries that combine the entries of several clients) grow with the load. A Raft round
 // costs far more than the entries in it, and many independent clients keep rounds running back to back even if each
-// makes few calls. The pacer therefore allows one bundle in flight at a time, followed by a delay. There is no delay
-// once the queued entries number half of the active clients. If clients await each response before their next request,
-// few more entries can then arrive, and a delay would just slow them down. The server's mutex guards the pacer.
+// makes few calls. The pacer therefore allows one bundle in flight at a time, followed by a delay. The delay is skipped
+// when the queue holds at least half as many entries as there are active clients. Clients typically await each response
+// before their next request, so at least half of them are then blocked. Waiting for the rest could at most double the
+// bundle, and would slow down the blocked clients. The server's mutex guards the pacer.
 type pacer struct {
 	interval int64 // the number of the current interval, starting at 1
 	current  load  // the load so far in the current interval

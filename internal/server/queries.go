@@ -74,7 +74,8 @@ func (cc *clientConn) runQuery(ctx context.Context, q protocol.Query) protocol.R
 	default:
 		v, err = cc.read(ctx, q)
 	}
-	if resp.Unsupported = errors.Is(err, protocol.ErrMalformed); err != nil { // read and detach return it for a query that they do not support
+	// cc.read and cc.detach return ErrMalformed for a query that they do not support.
+	if resp.Unsupported = errors.Is(err, protocol.ErrMalformed); err != nil {
 		resp.ServerFailed = !resp.Unsupported
 		return resp
 	}

@@ -76,8 +76,8 @@ func (r *Replica) Serve(ctx context.Context, caller *link.Caller, stream link.St
 		if current := r.clusterRef(); current.ID != w.ClusterID {
 			cc.enqueueFrame(protocol.JSONFrame(protocol.FrameCluster, current))
 		}
-		// Tell all replicas that the client is connected here, by proposing a lease renewal whose number renews
-		// nothing.
+		// Tell all replicas that the client is connected here, by proposing a lease renewal with sequence number 0.
+		// Such a renewal records the client's location but does not extend its lease.
 		const announceOnly = 0
 		r.proposers[0].enqueueRenewal(cc, announceOnly)
 		defer r.closeOnQuorumLoss(cc)()

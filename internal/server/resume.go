@@ -29,7 +29,8 @@ func (cc *clientConn) resume(w *protocol.Welcome) error {
 	if cc.hello.Client == clientNumber { // the client has not been registered anew since its previous connection
 		cc.firstBatch = cc.hello.FirstBatch
 	}
-	records := make([]sessions.Process, len(groups)) // each group's record of the client, shared by all its incarnations
+	// Each group keeps one record of the client. Despite its type's name, the record spans all incarnations.
+	records := make([]sessions.Process, len(groups))
 	resumeIn := func(g *serverGroup) (err error) {
 		records[g.Index], err = cc.resumeInGroup(g)
 		return err

@@ -148,8 +148,8 @@ func (cc *clientConn) filterFrame(frame []byte) ([]byte, error) {
 		if err := wire.DecodeEntry(frame[2:], &e); err != nil {
 			return nil, fmt.Errorf("%w: %w", protocol.ErrMalformed, err)
 		}
-		// A slot has a single log, whose index is slotGroup. filterEntry takes a Raft group but reads only its index,
-		// so pass this replica's group with the same index.
+		// A slot has a single group, whose number is slotGroup. filterEntry takes a Raft group but reads only the
+		// group's number, so pass this replica's Raft group with that number as a stand-in.
 		return protocol.GroupFrame(protocol.FrameEntry, slotGroup, cc.filterEntry(cc.srv.groups[slotGroup], frame[2:], &e)), nil
 	case frame[0] == protocol.FrameHello && cc.usage.HasQuotas():
 		// Drop the state digests, so that the owner sends the full snapshot from which usage is counted.

@@ -87,7 +87,8 @@ func (cc *clientConn) handleInline(frame []byte) (handled bool) {
 
 // mayHandleInline reports whether a frame of the given kind is an entry, or a query from another replica. Queries from
 // clients must pass the rate limit in receiveLoop. Queries from this process go to receiveLoop too. Otherwise the
-// sender's goroutine would start them, possibly after the link has closed and has stopped waiting for its queries.
+// sender's goroutine would start their handlers, possibly after the link has closed and has already waited for its
+// running handlers to finish.
 func (cc *clientConn) mayHandleInline(kind byte) bool {
 	fromOtherReplica := cc.caller.Replica && cc.isMuxStream // a link within this process is never multiplexed
 	return kind == protocol.FrameEntry || kind == protocol.FrameQuery && fromOtherReplica
@@ -177,7 +178,8 @@ func (sl *Slot) checkHello(cc *clientConn, w *protocol.Welcome, capacityErr erro
 
 // chooseClientNumber returns the client number (the client's ID) to put in the command that registers the client. It
 // ignores the client's previous number, because each new owner of a slot starts a lock table with its own client
-// numbers. The table's counter of client numbers starts in the slot's range of fencing tokens, so no number repeats.
+// numbers. Each new owner gets a higher range of fencing tokens, and derives the start of its counter of client numbers
+// from that range. So no owner repeats a number of an earlier owner.
 func (sl *Slot) chooseClientNumber(g *serverGroup, _ uint64) (toPropose uint64, err error) {
 	g.Machine.View(func(state lockfsm.View) { _, toPropose = state.NextClient() })
 	return toPropose, nil

@@ -51,9 +51,11 @@ func (cc *clientConn) receive() ([]byte, error) {
 
 // confirmHello returns nil if the client is still waiting for its welcome.
 //
-// The server must choose the new incarnation's number before it calls confirmHello. The confirmation then proves that
-// the client had not started another connection attempt when the number was chosen. So any later attempt gets an equal
-// or higher number. Only a higher number can take over the sessions, so this attempt never supersedes a later one.
+// The server must choose the new incarnation's number, which is one more than the last in the log, before it calls
+// confirmHello. The confirmation then proves that the client had not started another connection attempt when the number
+// was chosen. A later attempt therefore chooses the same incarnation number or, if the log has recorded a takeover
+// meanwhile, a higher one. Only a higher incarnation number can take over the sessions, so this attempt never
+// supersedes a later one.
 func (cc *clientConn) confirmHello() error {
 	if cc.hello.Attempt == 0 { // older clients do not support confirmation
 		cc.srv.Sleep(hangUpDelay, cc.ctx.Done())

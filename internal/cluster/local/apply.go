@@ -30,7 +30,7 @@ func (g *Group) applyEffects(effects []lockfsm.Effect) {
 		e := &effects[i]
 		g.trackEffectLocked(e)
 		for _, o := range localState.observers {
-			o.EffectApplied(g.Index, e)
+			o.EffectApplied(g.Index, e) // g.Index is the group's number, not a log index
 		}
 		g.HandleEffectLocked(e) // passes the effect to the session manager
 	}

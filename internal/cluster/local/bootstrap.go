@@ -40,8 +40,10 @@ type Startup struct {
 
 // A PeerProbe holds the results so far of probing the listed peer addresses.
 type PeerProbe struct {
-	memberReady chan struct{} // closed if a member is ready, so the cluster was not replaced while this replica was down
-	conflict    atomic.Bool   // a replica of another cluster responded
+	// memberReady is closed if another member of this cluster is ready: it has a quorum, has finished its own startup
+	// and may grant locks. That shows that the cluster was not replaced while this replica was down.
+	memberReady chan struct{}
+	conflict    atomic.Bool // a replica of another cluster responded
 }
 
 // ProbePeers probes the listed addresses in the background, so that a dead address does not delay startup.
@@ -112,8 +114,8 @@ func (r *Replica) GraceLeft() time.Duration {
 // waitOutOtherCluster handles the case that another cluster may have granted tokens since this replica stopped. A
 // successful Barrier shows that this cluster has a quorum, so another cluster at the same addresses can commit nothing
 // more. The method then waits until the clock has passed that cluster's tokens and, if the probe has actually found
-// such a cluster, until its leases have expired. It returns true after that wait, and false if a ready member rules out
-// another cluster, or if the node stops.
+// such a cluster, until its leases have expired. It returns true after that wait, and false if the node stops or if
+// p.memberReady is closed, which rules out another cluster.
 func (b groupBooter) waitOutOtherCluster(p *PeerProbe, grace time.Duration) (mustRaiseTokens bool) {
 	replica := b.local
 	// Sleep ends early if memberReady is closed, and returns false only if the node has stopped.

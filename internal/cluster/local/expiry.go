@@ -68,8 +68,8 @@ type Expired struct {
 	Sessions []sessions.Expiry // one for each process that has sessions whose lease has run out
 	Timers   []lockfsm.TimerID // state machine timers that are due
 	// UpgradeToLevel, if not 0, makes that entry also raise the group's feature level, which is the version of its log
-	// format. Each slot (a shard of the in-memory fast tier) has a Group of its own. Hooks.AdjustExpired sets this
-	// field if that group's level is below the cluster's.
+	// format. It is set only for a Group that serves a slot (a shard of the in-memory fast tier): Hooks.AdjustExpired
+	// sets it if the slot's level is below the cluster's.
 	UpgradeToLevel byte
 	// QuietIfIdle suppresses the "session lease expired" message for a process that neither holds nor waits for a lock.
 	// It is set where such sessions expire routinely.
@@ -116,10 +116,10 @@ func (g *Group) PostponeExpiryLocked(p *sessions.Process) {
 // CheckInterval returns the interval between expiry checks. ttl is the shortest TTL of all sessions, and is 0 if there
 // is no session.
 //
-// The leader expires a session after sessions.Lease(ttl), which is 80% of the TTL. The interval is a fortieth of that
-// time, so an expiry is detected at most that much late. It is at least a tenth of the election timeout, which limits
-// how often an idle leader wakes and is frequent enough for the smallest TTL allowed. It is at most a fifth, so that a
-// slightly late check is not mistaken for a stall.
+// The leader expires a session after sessions.Lease(ttl), which is 80% of the TTL. It detects an expiry up to one
+// interval late. The interval is sessions.Lease(ttl)/40, clamped to between a tenth and a fifth of the election
+// timeout. The lower bound limits how often an idle leader wakes, and is short enough for the smallest TTL allowed. The
+// upper bound keeps a slightly late check from being mistaken for a stall.
 func CheckInterval(electionTimeout, ttl time.Duration) time.Duration {
 	if ttl == 0 {
 		return electionTimeout / 5

@@ -158,8 +158,8 @@ func (w *watcher) fail(err error) bool {
 	return false
 }
 
-// sendSnapshotPage sends the next page of a group's lock table. Before that, it sends the pending changes to the pages
-// that the consumer already has. Pending changes to the new page need no events, since the page includes them.
+// sendSnapshotPage sends the next page of a group's lock table. Before that, it sends the pending changes that affect
+// pages the consumer already has. Pending changes to the new page need no events, since the page includes them.
 func (w *watcher) sendSnapshotPage(r *groupCursor) bool {
 	if ok, intact := w.sendChanges(); !ok || !intact {
 		return ok

@@ -87,7 +87,9 @@ func (ro *Roster) getOrStartAdmission(req raft.JoinRequest) *pendingAdmission {
 		defer close(adm.done)
 		steps := 2 + len(ro.groups) // the checks, the ID binding, and one membership change per group
 		baseTimeout := time.Duration(steps) * ro.UnreachableTimeout()
-		wakeups := steps * wakeupsPerStep // estimated goroutine wakeups; they extend the timeout under CPU starvation
+		// Assume that each step takes as many goroutine wakeups as a promotion. They extend the timeout under CPU
+		// starvation.
+		wakeups := steps * wakeupsPerPromotion
 		err := ro.tryWithAdaptiveTimeout(ro.Ctx, &ro.timeouts.admission, baseTimeout, wakeups, func(ctx context.Context) (err error) {
 			adm.result, err = ro.newOperation().admit(ctx, req, limiter)
 			return err

@@ -15,10 +15,10 @@ type retryTimeouts struct {
 	admission raft.Timeout // handling another replica's request to join
 }
 
-// wakeupsPerStep estimates the goroutine wakeups in one step of a membership change. It is modeled on a promotion,
-// which is a handshake with the voters and then a commit. Each wakeup can cost one scheduling delay. A commit counts
-// like a read, since both are a round trip to a quorum.
-const wakeupsPerStep = raft.GoroutineWakeupsPerHandshake + raft.GoroutineWakeupsPerRead
+// wakeupsPerPromotion estimates the goroutine wakeups in a promotion, which is a handshake with the voters and then a
+// commit. Each wakeup can cost one scheduling delay. A commit counts like a read, since both are a round trip to a
+// quorum.
+const wakeupsPerPromotion = raft.GoroutineWakeupsPerHandshake + raft.GoroutineWakeupsPerRead
 
 // tryWithAdaptiveTimeout runs request once, and records the outcome in adaptive. The timeout starts at base. If the
 // process is starved of CPU, it is extended by one scheduling delay for each of the request's wakeups.
@@ -47,7 +47,7 @@ func (g *memberGroup) tryChange(ctx context.Context, changeID uint64, c raft.Cha
 	ro := g.roster
 	change := func(ctx context.Context) error { return g.engine().Change(ctx, changeID, c) }
 	if c.Kind == raft.PromoteMember { // Change first handshakes with the voters, which takes an election timeout if one is down
-		return ro.tryWithAdaptiveTimeout(ctx, &ro.timeouts.promotion, 2*ro.ElectionTimeout, wakeupsPerStep, change)
+		return ro.tryWithAdaptiveTimeout(ctx, &ro.timeouts.promotion, 2*ro.ElectionTimeout, wakeupsPerPromotion, change)
 	}
 	return ro.tryWithAdaptiveTimeout(ctx, &ro.timeouts.change, ro.ElectionTimeout, raft.GoroutineWakeupsPerRead, change)
 }

@@ -146,9 +146,11 @@ func (sp *selfPromoter) planPromotion(g *memberGroup, m raft.Membership) (_ *raf
 // canPromoteWithoutRemoval reports whether this replica may become a voter without first removing another voter. An
 // error means that it must wait.
 //
-// Adding a voter to an odd number of voters raises the quorum. That is allowed only if this replica replaces no voter
-// (displaced is empty), Options.Peers has more addresses than there are voters, and all voters are alive. Otherwise the
-// quorum would depend on this replica, either immediately or when the voter that it replaces stops.
+// Adding a voter to an odd number of voters raises the quorum. That is allowed only if all of these conditions hold:
+//   - This replica replaces no voter (displaced is empty). Otherwise the quorum would depend on this replica once the
+//     replaced voter has stopped.
+//   - Options.Peers has more addresses than there are voters, so the cluster is meant to have another voter.
+//   - All voters are alive. Otherwise the quorum could depend on this replica immediately.
 func (sp *selfPromoter) canPromoteWithoutRemoval(m raft.Membership, displaced []uint64) (bool, error) {
 	voters := m.Voters()
 	switch raisesQuorum := len(voters)%2 == 1; {
@@ -174,7 +176,8 @@ func (sp *selfPromoter) canPromoteWithoutRemoval(m raft.Membership, displaced []
 //   - the voters at this replica's address;
 //   - the voters that another group has removed, or whose address is no longer in Options.Peers;
 //   - the voters that share an address with another voter. This happens when a replica has moved to the address of a
-//     lost replica, or when this replica removed a voter and another joining replica was promoted in its place.
+//     lost replica. It also happens when this replica removed a voter and another joining replica took the vacancy
+//     without removing its own predecessor, which remains a voter at the same address.
 func (sp *selfPromoter) displacedVoters(m raft.Membership) []uint64 {
 	votersAt := func(address string) []uint64 {
 		return slices.DeleteFunc(membersAt([]raft.Membership{m}, address), func(id uint64) bool { return address == "" || !m.IsVoter(id) })
@@ -201,8 +204,8 @@ func (sp *selfPromoter) planRemoval(m raft.Membership, id uint64, alive map[uint
 }
 
 // checkZoneBalance returns an error if replacing a lost voter with this replica would make the quorum depend on this
-// replica's zone (failure domain). Taking the lost voter's place moves one vote into this zone. A dead voter of this
-// zone counts as being outside it, because its own successor may start in any zone.
+// replica's zone (failure domain). Taking the lost voter's place moves one vote into this zone. Any other voter of this
+// zone that is unreachable counts as being outside the zone, because its replacement may start in any zone.
 func (sp *selfPromoter) checkZoneBalance(m raft.Membership, lost uint64) error {
 	host, self := sp.local.Host(), sp.ReplicaID()
 	zone, voters := host.Zone(self), m.Voters()

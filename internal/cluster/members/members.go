@@ -153,7 +153,8 @@ func (ro *Roster) List(ctx context.Context) ([]locktype.Member, error) {
 	}
 	var all []locktype.Member
 	for _, x := range m.Members {
-		// Voting is the member's current role. NonVoting means that it is configured never to become a voter.
+		// NonVoting is not the negation of Voting. Voting is the member's current role, and NonVoting means that it is
+		// configured never to become a voter. Both are false for a member that awaits its promotion.
 		all = append(all, locktype.Member{
 			ID: x.ID, Address: x.Address, Zone: x.Zone, Voting: x.Voting, NonVoting: x.NeverPromote, MaxLevel: x.MaxLevel,
 		})

@@ -65,8 +65,9 @@ func (m *Monitor) checkQuorum() (quorum context.Context, undecided bool) {
 	if q.unavailableSince == 0 {
 		q.unavailableSince = m.Uptime()
 	}
-	// Every live voter requests votes within half an election timeout, so by then this replica has heard from it. If
-	// too few have been heard, the quorum is lost. Otherwise the voters may be failing to elect a leader, or following
+	// Raft's randomized timers run for between half of ElectionTimeout and all of it. So within half an ElectionTimeout
+	// after this replica has lost its leader, every live voter has requested votes too. If this replica has heard from
+	// too few voters by then, the quorum is lost. Otherwise the voters may be failing to elect a leader, or following
 	// one that this replica cannot reach, so the quorum counts as lost only after two thirds of UnreachableTimeout,
 	// which allows for several elections.
 	switch elapsed := m.Uptime() - q.unavailableSince; {

@@ -53,9 +53,10 @@ func (g *memberGroup) stepDown(ctx context.Context) {
 	for to := g.nextTarget(tried); to != 0 && g.isLeader() && ctx.Err() == nil; to = g.nextTarget(tried) {
 		tried[to] = true
 		g.transferTo(ctx, to, timeout)
-		// Give later targets more time. The Raft library ignores a new target while it waits for an earlier one, so the
-		// engine has to contact a later target directly, over a new connection. If this replica gave up on a target too
-		// early, that target and the next would both campaign and split the vote.
+		// Give later targets more time, because reaching them takes longer. The Raft library (dragonboat) ignores a new
+		// target while it waits for an earlier one. The engine, which wraps the library, then sends TimeoutNow to the
+		// new target itself, and has to open a connection for that. If this replica gave up on that target too early,
+		// the target and the next one would both campaign and split the vote.
 		timeout = g.roster.ElectionTimeout
 	}
 }

@@ -50,7 +50,8 @@ func (g *memberGroup) tryPromote() (done bool, err error) {
 		return false, err
 	}
 	if g.Index == firstGroup {
-		ro.Log.Info("membership change", "replica", id, "step", string(locktype.StepVotes)) // promoted to voter
+		// StepVotes is the step at which a replica becomes a voter.
+		ro.Log.Info("membership change", "replica", id, "step", string(locktype.StepVotes))
 	}
 	return true, nil
 }
@@ -77,9 +78,11 @@ func (g *memberGroup) checkDiskBinding() (err error) {
 const LevelForDiskBindings = 4
 
 // missingBindings returns the known disk bindings (replica ID to disk ID) that the group's log lacks. A non-voter
-// receives no entries until the log has its binding. The first group binds the disk IDs that its leader has seen in
-// handshakes, and the other groups copy those bindings: every group's log needs the binding before a promotion, and two
-// leaders may have seen different disks for one replica ID.
+// receives no entries until the log has its binding. Every group's log needs the binding before a promotion.
+//
+// The first group binds the disk IDs that its leader has seen in handshakes. The other groups copy those bindings. If
+// they used their own leaders' handshakes, the groups could disagree, because two leaders may have seen different disks
+// for one replica ID.
 func (g *memberGroup) missingBindings() (missing []wire.DiskBinding) {
 	wanted, boundInAnyGroup := g.roster.local.Host().DiskIDs() // wanted starts as the disk IDs seen in handshakes
 	if g.Index > firstGroup {

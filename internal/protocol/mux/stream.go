@@ -12,7 +12,7 @@ const messageOverhead = 32
 type Stream struct {
 	conn         *Conn
 	id           uint64
-	backpressure bool // Send blocks while the connection is congested
+	backpressure bool // Send blocks while the connection is congested, and must not be called concurrently
 
 	// Guarded by conn.mu.
 	messages      [][]byte // complete messages that Receive has not returned yet
@@ -55,8 +55,8 @@ func (s *Stream) Send(msg []byte) error {
 		c.enqueueLocked(record{kind: kind, id: s.id, payload: fragment})
 		switch {
 		case !s.backpressure && kind == recordFragment:
-			// Do not flush before the last fragment. A flush releases the mutex, so a concurrent Send could interleave
-			// its data with the fragments.
+			// Without backpressure, Send may be called concurrently, so do not flush before the last fragment. A flush
+			// releases the mutex, and another Send could then interleave its data with the fragments.
 		case s.inlineHandler == nil, coalesce:
 			// More data is likely to follow, so let it share the write. coalesce indicates concurrent senders. The lack
 			// of a handler marks a stream that is still being set up, or that is relayed to another replica.

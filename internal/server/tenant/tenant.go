@@ -73,7 +73,7 @@ func NewRegistry(ls *local.State, limitDivisor int) *Registry {
 
 // GetLocked returns the tenant of a caller, and creates it if necessary.
 func (r *Registry) GetLocked(c *link.Caller) *Tenant {
-	tenantName := c.Guest() // "guest" means tenant; this is the caller's certificate name, or else its host
+	tenantName := c.Guest() // Guest returns the tenant's name: the caller's certificate name, or else its host
 	if t := r.tenants[tenantName]; t != nil {
 		return t
 	}
@@ -138,7 +138,7 @@ func (r *Registry) count(clients []sessions.ID) (used int) {
 	for _, g := range r.local.Groups {
 		g.Machine.View(func(state lockfsm.View) {
 			for _, id := range clients {
-				clientNumber := id.Replica // clients and replicas share one ID space
+				clientNumber := id.Replica // the field holds a client's number here: clients and replicas share one ID space
 				if record := state.Registry().Process(clientNumber, id.Epoch); record != nil {
 					for s := range record.Sessions() {
 						holds, waits := state.Counts(s.ID)
