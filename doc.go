@@ -100,9 +100,9 @@
 // # The fast tier
 //
 // The name of a lock selects its tier. A name that begins with "fast/" ([FastPrefix]) is granted from the memory of one
-// replica, without a log entry or an fsync. The name determines which replica, not the caller. All other names are
-// strict: a quorum stores each grant. A fast lock still has one exclusive holder at a time, and its tokens only grow,
-// but its other guarantees are weaker:
+// replica, without a log entry or an fsync. The lock's name determines which replica grants it; the caller cannot
+// choose. All other names are strict: a quorum stores each grant. A fast lock still has one exclusive holder at a time,
+// and its tokens only grow, but its other guarantees are weaker:
 //
 //   - If the replica that granted a fast lock dies, the lock is lost, along with its LockDelay and MinHold. The name is
 //     unavailable for about eight Raft election timeouts (Options.ElectionTimeout). A strict lock survives the death of

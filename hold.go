@@ -90,8 +90,8 @@ func (h *Hold) Mode() Mode { return h.impl().Mode() }
 // Slots returns the indexes of this hold's permits of a counted lock (a semaphore, see [Limit]), in ascending order.
 // They are unrelated to [Node.Slots], which returns the slots (shards) of the fast tier.
 //
-// No other holder has the same permits, so each of N workers can own the shard with its permit's index. The tokens of a
-// permit only grow, like those of a name.
+// No other holder has the same permits, so each of N workers can use its permit's index to pick its own share of the
+// work. The tokens of a permit only grow, like those of a name.
 func (h *Hold) Slots() []int { return h.impl().Slots() }
 
 // YieldRequests returns a channel that delivers requests to release the lock (see [Admin.RequestYield]). The channel

@@ -29,7 +29,8 @@ func (l *syncLocker) Lock() {
 			return
 		}
 		// ErrFormat (unsupported format version) is permanent if it has stopped the node. But a running node returns it
-		// for an unreplicated "fast/" lock until all replicas are upgraded to support such locks.
+		// for a lock of the fast tier (the in-memory "fast/" locks) until all replicas are upgraded to support such
+		// locks.
 		upgrading := errors.Is(err, errs.ErrFormat) && l.node.impl().SessionManager().Err() == nil // the node is running
 		if !errs.Retryable(err) && !upgrading {
 			<-l.sem

@@ -88,8 +88,9 @@ type Options struct {
 	// and at least 10 s.
 	//
 	// A replica that starts with an empty directory while a quorum is running joins under a new ID, and replaces the
-	// replica that had its address. Without a quorum it waits, and Status reports why. With TLS, certificates must name
-	// hosts. See docs/OPERATIONS.md, "a lost disk".
+	// replica that had its address. Without a quorum it waits, and Status reports why. With TLS, this needs
+	// certificates that identify replicas by host name or IP address, not by replica ID (see TLSFiles). See
+	// docs/OPERATIONS.md, "a lost disk".
 	Peers []string
 
 	// Address is the host:port at which the other replicas dial this one. The host is a name or an IP address of this

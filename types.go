@@ -53,7 +53,8 @@ type Audit = locktype.Audit
 type YieldRequest = locktype.YieldRequest
 
 // An Event is one change reported by [Node.Watch], or a part of the initial snapshot. The receiver may retain and
-// modify it, except for the slice of semaphore permit indexes in Event.Slots, which all watchers on a node share.
+// modify it, except for the slice Event.Slots, which all watchers on a node share. That slice holds the indexes of a
+// semaphore's permits, and is unrelated to the slots of the fast tier.
 //
 // See [locktype.Event] for its fields.
 type Event = locktype.Event
@@ -76,9 +77,9 @@ const (
 	EventResized    EventKind = locktype.EventResized    // the number of permits of a counted lock changed: see Limit
 	EventValue      EventKind = locktype.EventValue      // a holder published a new value: see Value
 
-	// EventSettled reports that an existing hold has a new Token. A process that caches a lock (see [Linger]) issues
-	// tokens itself, and the cluster learns the last of them when the caching stops. A hold also gets a new token when
-	// a restarted client resumes it.
+	// EventSettled reports that an existing hold has a new Token. The name comes from the usual case: a process that
+	// caches a lock (see [Linger]) issues tokens itself, and settles up with the cluster by reporting the last of them
+	// when the caching stops. A hold also gets a new token when a restarted client resumes it.
 	EventSettled EventKind = locktype.EventSettled
 )
 

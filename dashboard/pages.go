@@ -107,8 +107,8 @@ func (h *handler) loadCluster(ctx context.Context, r *http.Request) (any, error)
 		locks        = countLocks(h.node.Status())
 	)
 	if err == nil {
-		// The calls run concurrently, because three of them wait for the replicas that own the slots (partitions) of
-		// the fast tier, and one of those may be unresponsive.
+		// The calls run concurrently, because three of them wait for the owners of the slots (shards of the fast tier,
+		// which grants the "fast/" locks from memory), and one of those replicas may be unresponsive.
 		var wg sync.WaitGroup
 		var errs [4]error
 		wg.Go(func() { openSessions, errs[0] = h.node.Sessions(ctx) })

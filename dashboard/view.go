@@ -108,8 +108,9 @@ func toAPIMemberChanges(s quorumlock.Status) (all []api.MemberChange) {
 }
 
 // toAPILock converts a lock to its API form, with at most maxWaiters waiters, starting at queue position firstWaiter.
-// In a holder or a waiter, Hold is the ID of the lock request, and Replica is the ID of its process, which may be a
-// client (a process without a replica).
+// In a holder or a waiter, Hold is the ID of the lock request, and Names lists all locks of a request for several. The
+// field Replica identifies the requesting process. It holds a replica ID, or a client number if the process runs no
+// replica.
 func toAPILock(info quorumlock.LockInfo, firstWaiter, maxWaiters int) api.Lock {
 	v := api.Lock{
 		Name:  info.Name,

@@ -191,8 +191,9 @@ var (
 	quotaRefusals = desc("quota_refusals_total", "Acquires that a quota refused.", "prefix", "per_session", "bound")
 )
 
-// stepLabels maps the kinds of membership changes to label values. All are exported from zero, because increase()
-// misses the increment that creates a series.
+// stepLabels maps each kind of membership change (a Step) to its label value. StepVotes, labeled has_vote, means that a
+// replica was promoted to voter. All values are exported from zero, because increase() misses the increment that
+// creates a series.
 var stepLabels = map[quorumlock.Step]string{quorumlock.StepAdded: "added", quorumlock.StepRemoved: "removed", quorumlock.StepVotes: "has_vote"}
 
 // unlabeledMetrics lists the metrics without labels. Their help texts use these terms: the fast tier is the

@@ -27,10 +27,10 @@ type HandlerOptions struct {
 	// serves clients in other languages. One tenant may have at most half of those sessions. Default: 16384.
 	MaxClients int
 	// Quotas limit what each tenant (see MaxClients) may acquire through this replica. A quota applies to the tenant's
-	// clients together, or, if Quota.PerSession is set, to each client (not each session) separately. Once a
-	// lock-service session has acquired anything through this replica, this replica's quotas count all of its usage,
-	// including what it acquired through other replicas. Acquire returns a *quorumlock.QuotaError to a client that
-	// exceeds a quota. Default: none.
+	// clients together. If Quota.PerSession is set, it applies to each client separately: all sessions of a Go client
+	// count as one, and each lock-service session counts as a client of its own. Once a lock-service session has
+	// acquired anything through this replica, this replica's quotas count all of its usage, including what it acquired
+	// through other replicas. Acquire returns a *quorumlock.QuotaError to a client that exceeds a quota. Default: none.
 	Quotas []quorumlock.Quota
 }
 

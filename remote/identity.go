@@ -106,8 +106,8 @@ func trimLineEnding(secret []byte) []byte {
 // openClient calls open to create a client with the identity id, which may be nil.
 //
 // Earlier versions hash the secret with its line ending, and this version hashes it without. A process of an earlier
-// version may have left locks under the untrimmed form, which only the cluster knows. So openClient resumes the
-// untrimmed identity first, and keeps that client if it holds any locks.
+// version may have left locks under the untrimmed form. Only the cluster knows whether such locks exist. So openClient
+// resumes the untrimmed identity first, and keeps that client if it holds any locks.
 func (id *identity) openClient(ctx context.Context, open func(*link.Identity) (*quorumlock.Node, error)) (node *quorumlock.Node, err error) {
 	if id == nil {
 		return open(nil)

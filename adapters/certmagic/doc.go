@@ -33,6 +33,7 @@
 // A certmagic.Storage cannot write two files atomically. A reader that loads them between the writes gets an error, as
 // during any certificate renewal. If a replica dies or loses access to the storage between the writes, the files may
 // stay mismatched: delete the site's directory, and certmagic obtains a new certificate. An account may also stay
-// mismatched if two goroutines of one process register it through the same Storage, one of them after it has lost the
-// lock. A Storage remembers only the latest account file, and may pair it with the wrong key.
+// mismatched if two goroutines of one process register it through the same [Storage] of this package, one of them after
+// it has lost the lock. To write a pair again, that wrapper keeps a copy of the pair's first file in memory. It keeps
+// only the latest account file, and so may pair that file with the other goroutine's key.
 package certmagiclock

@@ -159,9 +159,10 @@ func (js *jobState) dueTime(now, started time.Time) (time.Time, error) {
 			latestDue = t
 		}
 	}
-	// If the clock was set back, gocron's timer fires before the next planned time. But the timer may also have fired
-	// late for the previous time, which is either due or was attempted ahead of schedule by an earlier call. So choose
-	// the next time only if it is much closer to now than the previous time is.
+	// If the clock was set back, gocron's timer fires before the next planned time. But this call may instead be a late
+	// firing for the preceding planned time. That time is normally the latest due one. If none is due, it is the time
+	// that an earlier call chose ahead of schedule, whose own firing may arrive only now. So choose the next planned
+	// time only if it is much closer to now than the preceding one is.
 	t, previous := latestDue, latestDue
 	if previous.IsZero() && js.attemptedEarly {
 		previous = js.lastAttempted

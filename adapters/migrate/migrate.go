@@ -28,8 +28,8 @@ func Do(ctx context.Context, node *quorumlock.Node, name string, driver database
 	})
 }
 
-// A guardedDriver checks that the cluster lock is still held in Lock, before each migration and before Drop. Its other
-// methods do not check.
+// A guardedDriver checks that the cluster lock is still held. It checks at three points: in its Lock method, before
+// each migration, and before Drop. Its other methods do not check.
 type guardedDriver struct {
 	database.Driver
 	holdCtx context.Context // canceled when the cluster lock is lost or Do's ctx ends

@@ -86,8 +86,8 @@ const (
 	renewBatchSize = 256 // locks per script call; bounded because a script blocks Redis
 )
 
-// A shard is one Redis primary, with this process's lock requests on it. A *hold represents a request, both while it
-// waits and after it is granted.
+// A shard is one Redis primary, with this process's lock requests on it. A request is a *hold from the start: the same
+// value waits for the lock, and holds the lock once it is granted.
 type shard struct {
 	Options
 	name    string
@@ -100,7 +100,7 @@ type shard struct {
 	markSubscribeAttempted func()
 
 	mu           sync.Mutex
-	holds        map[*hold]struct{} // granted requests
+	holds        map[*hold]struct{} // only the requests that were granted
 	waiting      map[string]*hold   // waiting requests, by request ID
 	closed       bool
 	subscribeErr error // why Redis denied the latest attempt to subscribe, or nil

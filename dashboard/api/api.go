@@ -107,7 +107,8 @@ type MemberChange struct {
 	Step    string    `json:"step"` // the kind of change: "added", "removed", or "has vote" for a promotion to voter
 }
 
-// Done is the response to an action (an administrative POST request), whether or not the action has completed.
+// Done is the response to an action (an administrative POST request). Despite the name, it is also the response to an
+// action that is still in progress: Waiting is then set instead of the field Done.
 type Done struct {
 	Done    string `json:"done,omitempty"`    // the name of the action, such as "force-release", if it has completed
 	Waiting string `json:"waiting,omitempty"` // with status 202, what the action waits for; repeat the request to continue
@@ -156,7 +157,7 @@ type Holder struct {
 	Owner        string    `json:"owner"`            // the session's display name, by default hostname/pid
 	Replica      uint64    `json:"replica"`          // the replica ID, or the client ID for a client
 	Client       bool      `json:"client,omitempty"` // whether the holder's process is a client, without a replica
-	Hold         uint64    `json:"hold"`             // ID of the lock request, unique within Session
+	Hold         uint64    `json:"hold"`             // ID of this holder's lock request, unique within Session
 	Mode         string    `json:"mode"`
 	Token        string    `json:"token"`
 	Value        string    `json:"value,omitempty"` // the value that the holder publishes, such as its address
@@ -177,7 +178,7 @@ type Waiter struct {
 	Owner     string    `json:"owner"`
 	Replica   uint64    `json:"replica"`          // the ID of the replica, or of the client if Client is set
 	Client    bool      `json:"client,omitempty"` // whether the process is a client, without a replica
-	Hold      uint64    `json:"hold"`             // ID of the lock request, unique within Session
+	Hold      uint64    `json:"hold"`             // ID of this waiter's own lock request, unique within Session
 	Mode      string    `json:"mode"`
 	Permits   int       `json:"permits,omitempty"` // permits requested of a counted lock
 	Value     string    `json:"value,omitempty"`   // the value that the waiter publishes

@@ -1,10 +1,10 @@
 package api
 
 // This file defines the protocol of the HTTP endpoint "hold", through which a client holds a lock. Each side sends one
-// JSON object per line. A response to a ping whose State is "held" means that the client held the lock at some moment
-// after it sent that ping. Unless the client releases the lock, the lock is not granted to anyone else for one Lease
-// from that moment. The client measures the Lease on its own clock, starting before it sent the ping, and must stop
-// using the lock after three quarters of it, to allow for clock drift. See docs/design/clients.md.
+// JSON object per line. The server responds to each ping. If the response has the State "held", the client held the
+// lock at some moment after it sent that ping. Unless the client releases the lock, the lock is not granted to anyone
+// else for one Lease from that moment. The client measures the Lease on its own clock, starting before it sent the
+// ping, and must stop using the lock after three quarters of it, to allow for clock drift. See docs/design/clients.md.
 
 // HoldType is the Content-Type of the request and of its response.
 const HoldType = "application/x-ndjson"

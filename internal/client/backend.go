@@ -13,9 +13,9 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// This file has the methods of session.Link that Client and SlotClient, the two types built on Conn, have in common. A
-// session manager calls them to submit commands to a server and to query it. In the comments below, "link" means the
-// connection to that server.
+// This file has the methods that a session manager calls to submit commands to a server and to query it. Client and
+// SlotClient, the two types built on Conn, share them. They belong to the interface session.Link, which is
+// session.Backend plus Push. In lower case, "link" means the connection to the server.
 
 // frameBuffers pools the buffers in which Push encodes frames. Reuse is safe because Send does not retain a frame.
 var frameBuffers = sync.Pool{New: func() any { return new([]byte) }}
@@ -79,11 +79,11 @@ func (c *Conn) Leader(group int) (replica, term uint64) {
 }
 
 // NoQuorum implements session.Backend. It returns the error that describes the current outage, or ErrNoQuorum.
-func (c *Conn) NoQuorum() error { return c.concreteManager.OutageError() }
+func (c *Conn) NoQuorum() error { return c.overridable.OutageError() }
 
 // ReconnectedSince implements session.Backend. It reports whether the link has changed since the given reading of the
-// manager's LeaseClock. If it has, the session manager renews its leases at once. The new link may break soon, as it
-// does during a rolling restart or while there is no leader.
+// manager's LeaseClock. If it has, the session manager renews its leases at once, while it has a link. Waiting is risky
+// because the new link may break soon too, as happens during a rolling restart or while there is no leader.
 func (c *Conn) ReconnectedSince(since time.Duration) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -107,7 +107,8 @@ func (c *Conn) Blocker(req session.RequestRef) *locktype.HeldError {
 }
 
 // LastTick implements session.Backend. It returns the job's last tick (scheduled run), or the zero value on failure.
-// One attempt is enough, because the caller already knows whether it won the tick.
+// Processes compete to claim each tick, and the caller already knows whether its own claim succeeded. The result only
+// adds detail, so a failed query is not retried.
 func (c *Conn) LastTick(ctx context.Context, job string) (info locktype.JobInfo) {
 	resp, responded := c.queryOnce(ctx, protocol.Query{Kind: protocol.QueryTick, Name: job})
 	if responded && !resp.ServerFailed && resp.Err() == nil {

@@ -85,7 +85,8 @@ func Connect(ctx context.Context, cfg Config, route link.Route) (*Client, error)
 		Groups: l.welcome.Groups, Quotas: quota.New(env.Now, cfg.Quotas), OnJeopardy: cfg.OnJeopardy,
 		OnReady: func(self sessions.ID) { env.Log.Info("ready", "client", self.Replica, "epoch", self.Epoch) },
 	}, c.hello.TTL, c.Resumable(), c)
-	// The second argument supplies the methods that a slot's session manager overrides. Here none is overridden.
+	// The second argument receives the server's snapshots and notices. For a Client, that is the session manager
+	// itself.
 	c.attach(c.Manager, c.Manager, &l.welcome)
 	return c, nil
 }
@@ -119,7 +120,7 @@ func (c *Client) reconnect() (establishedLink, error) {
 			c.hello.Cluster = c.cluster.startAttempt(c.lastRenewal())
 			return c.redial(ctx, c.dialNext)
 		},
-		verify: c.verifyNext, policy: failoverPolicy{c.Conn, c.cpuStarvationSlack}, priorNoQuorumText: c.Manager.OutageSummary(),
+		verify: c.verifyNext, policy: failoverPolicy{c.Conn, c.cpuStarvationSlack}, previousLinkOutage: c.Manager.OutageSummary(),
 		unreachableText: noReplicaText,
 	})
 	if err != nil {
@@ -252,6 +253,7 @@ func (c *Client) beforeQuery() {}
 // adjustLogLevel lowers the level to debug during an outage, when links keep breaking and the health log already
 // reports the cause.
 func (c *Client) adjustLogLevel(usual slog.Level) slog.Level {
+	// PollSinceContact checks for contact with a quorum now, and returns the time since such a check last succeeded.
 	if c.Manager.PollSinceContact() >= c.Manager.UnreachableTimeout() {
 		return slog.LevelDebug
 	}

@@ -122,9 +122,11 @@ func (t *clusterTracker) recordAttempt(w *protocol.Welcome, isOwnCluster bool) {
 
 // replacedBy reports whether the attempt results show that the cluster that sent w has replaced the client's cluster.
 func (t *clusterTracker) replacedBy(w *protocol.Welcome) bool {
-	rejectsOwnClients := !w.WouldAccept && w.RejectReason != "" // such a replica is no evidence of a working replacement
+	// WouldAccept means that the replica would accept this client if the client belonged to the replica's cluster. A
+	// replica that would reject the client even then is no evidence of a working replacement.
+	rejectsRegardless := !w.WouldAccept && w.RejectReason != ""
 	requiredName := t.dialer.Cluster
-	if rejectsOwnClients || len(t.attempts) < t.attemptWindow() || requiredName != "" && w.Cluster != requiredName {
+	if rejectsRegardless || len(t.attempts) < t.attemptWindow() || requiredName != "" && w.Cluster != requiredName {
 		return false
 	}
 	// That cluster must also have responded in the older half of the window, so that every address was tried since.

@@ -28,11 +28,11 @@ import (
 // A Conn connects a session manager to a server, which applies the manager's commands. It keeps one link, a stream of
 // frames to that server, and replaces the link when it breaks. Two types are built on it. The server of a Client is a
 // replica, which commits the commands through Raft. The server of a SlotClient applies them in memory, for one slot (a
-// partition of the unreplicated fast tier).
+// shard of the in-memory fast tier).
 type Conn struct {
-	hooks           clientHooks
-	manager         *session.RemoteManager
-	concreteManager concreteManager // manager itself, or the session.SlotManager that embeds it
+	hooks       clientHooks
+	manager     *session.RemoteManager
+	overridable overridableMethods // implemented by manager itself, or by the session.SlotManager that embeds it
 
 	jitter     *proc.Jitter
 	scheduling *proc.SchedulingMeter
@@ -67,9 +67,9 @@ type clientHooks interface {
 	adjustLogLevel(usual slog.Level) slog.Level
 }
 
-// A concreteManager has the methods of session.RemoteManager that session.SlotManager overrides. The first two receive
+// overridableMethods are the methods of session.RemoteManager that session.SlotManager overrides. The first two receive
 // what the server sends: snapshots of the client's state, and notices (results of applied entries).
-type concreteManager interface {
+type overridableMethods interface {
 	ApplySnapshot(group int, snapshot []byte) error
 	ApplyNotices(group int, notices []wire.Notice)
 	OutageError() error
@@ -119,10 +119,11 @@ func (c *Conn) open(ctx context.Context, cfg proc.Config, quotas []locktype.Quot
 }
 
 // attach binds the session manager to c, and gives it the client ID and first batch number from the first welcome.
-func (c *Conn) attach(m *session.RemoteManager, concrete concreteManager, w *protocol.Welcome) {
-	c.manager, c.concreteManager, c.pushed = m, concrete, make([]pushedBatch, w.Groups)
+func (c *Conn) attach(m *session.RemoteManager, overridable overridableMethods, w *protocol.Welcome) {
+	c.manager, c.overridable, c.pushed = m, overridable, make([]pushedBatch, w.Groups)
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
+	// The second argument is only for a replica: it names the backup from which its cluster is restored.
 	m.SetIncarnationLocked(sessions.ID{Replica: w.Client.Replica, Epoch: w.Client.Epoch}, "" /* no backup checksum */)
 	m.InitSequencesLocked(w.FirstBatch)
 }

@@ -21,8 +21,8 @@ type handshake struct {
 	verify func(link.Stream, *protocol.Welcome) error // must call Conn.checkWelcome
 	policy retryPolicy
 
-	priorNoQuorumText string // set if the replica of the previous link (connection) reported that it had no quorum
-	unreachableText   string // describes the outage to the user while the attempts get no response
+	previousLinkOutage string // the "no quorum" message that the replica of the previous link (connection) sent, if any
+	unreachableText    string // describes the outage to the user while the attempts get no response
 }
 
 // An establishedLink is a link that has completed its handshake.
@@ -38,8 +38,8 @@ func (c *Conn) connect(ctx context.Context, h handshake) (establishedLink, error
 	// informative errors.
 	var cause error
 	keepCauseUntil := 0
-	if h.priorNoQuorumText != "" {
-		cause, keepCauseUntil = noQuorumRejection(h.priorNoQuorumText), assumedAddressCount
+	if h.previousLinkOutage != "" {
+		cause, keepCauseUntil = noQuorumRejection(h.previousLinkOutage), assumedAddressCount
 	}
 	timeouts, warned := 0, false
 	retry := backoff.Exponential{Min: backoff.DefaultMin, Max: 4 * backoff.DefaultMax}

@@ -265,7 +265,8 @@ func StreamQuery[T any](ctx context.Context, c *Conn, next func() *protocol.Quer
 var errStopped = errors.New("stopped")
 
 // readResponses passes each response to handle and acknowledges it, until the stream ends or handle returns false. It
-// returns nil if the link broke or the server timed out, so that the caller retries.
+// returns nil if the link broke or this server could not answer (ServerFailed), and the caller then retries. An error
+// in the response is the result of the query, and is returned.
 func readResponses[T any](ctx context.Context, pq *pendingQuery, handle func(T) bool) error {
 	for {
 		resp, ok := pq.receive(ctx)

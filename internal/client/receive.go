@@ -38,7 +38,7 @@ func (c *Conn) handleFrame(frame []byte) error {
 		}
 		// A slot's session manager overrides some methods of the c.manager that it embeds, so they are called through
 		// an interface.
-		return c.concreteManager.ApplySnapshot(group, snapshot)
+		return c.overridable.ApplySnapshot(group, snapshot)
 	case protocol.FrameNotices:
 		return c.handleNotices(frame)
 	case protocol.FrameLeader:
@@ -104,7 +104,7 @@ func (c *Conn) handleNotices(frame []byte) error {
 		if group >= uint64(len(c.manager.Groups())) {
 			return protocol.ErrMalformed
 		}
-		c.concreteManager.ApplyNotices(int(group), notices[:n])
+		c.overridable.ApplyNotices(int(group), notices[:n])
 		notices = notices[n:]
 	}
 	return nil

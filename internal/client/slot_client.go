@@ -44,7 +44,7 @@ func OpenSlot(parent *session.Manager, slot int, dial link.Dial, host func() (se
 		return nil, err
 	}
 	c.Manager = session.NewSlot(env, parent, session.SlotConfig{Slot: slot, ProcessTTL: c.hello.TTL, Host: host}, c)
-	c.attach(c.Manager.RemoteManager, c.Manager /* concrete manager */, &l.welcome)
+	c.attach(c.Manager.RemoteManager, c.Manager /* overrides some methods of RemoteManager */, &l.welcome)
 	c.start(c.prepare(l))
 	return c, nil
 }
@@ -53,7 +53,7 @@ func OpenSlot(parent *session.Manager, slot int, dial link.Dial, host func() (se
 func (c *SlotClient) reconnect() (establishedLink, error) {
 	l, err := c.connect(c.Manager.Ctx, handshake{
 		dial:   func(ctx context.Context) (link.Stream, error) { return c.redial(ctx, c.dial) },
-		verify: c.verifyNext, policy: failoverPolicy{c.Conn, c.slack}, priorNoQuorumText: c.Manager.OutageSummary(),
+		verify: c.verifyNext, policy: failoverPolicy{c.Conn, c.slack}, previousLinkOutage: c.Manager.OutageSummary(),
 		unreachableText: "the replica that serves this fast name does not answer, and no other has taken over yet",
 	})
 	if err != nil {
@@ -81,8 +81,9 @@ func (c *SlotClient) verifyFirst(stream link.Stream, w *protocol.Welcome) (err e
 	return err
 }
 
-// verifyNext checks the welcome of a reconnect. If the slot has lost its table, the client starts over with a new
-// secret, because client numbers in the new table are unrelated to those in the old one.
+// verifyNext checks the welcome of a reconnect. If the slot has lost its table, the client starts over as a new client.
+// It forgets the client number that the old table assigned, because numbers in the new table are unrelated. It also
+// picks a new secret, the random value by which an owner recognizes a returning client.
 func (c *SlotClient) verifyNext(stream link.Stream, w *protocol.Welcome) error {
 	table, err := c.checkOwner(stream, w)
 	if err != nil {
@@ -150,10 +151,10 @@ func (c *SlotClient) monitorLink(stream link.Stream, done <-chan struct{}) {
 // dials a new one. Under overload the new link would be no faster, and thousands of handshakes would prolong the
 // overload.
 //
-// The client then waits four round trips in total. The base timeout already allows two election timeouts, so the extra
-// time is the difference. The longer wait puts no known hold at risk. At worst, the client loses a lock that the owner
-// has granted but not yet reported to it. The extra time is capped, because a long round trip may have spanned an
-// outage.
+// With the longer slack, the whole timeout is four round trips. The base timeout already allows two election timeouts,
+// so the extra time is the difference. The longer wait puts no known hold at risk. At worst, the client loses a lock
+// that the owner has granted but not yet reported to it. The extra time is capped, because a long round trip may have
+// spanned an outage.
 func (c *SlotClient) slack(wakeups int) time.Duration {
 	const roundTrips = 4
 	const baseInElectionTimeouts, maxExtraInElectionTimeouts = 2, 4

@@ -117,8 +117,9 @@ func (sr *slotRouter) choose(slot int) *muxConn {
 	}
 	attempt := r.attempts
 	r.attempted = true
-	// Two faulty replicas can cause up to MaxFaultyAttempts failures in a row. After twice that many attempts, the
-	// earlier timeout on r.timedOutConn is stale evidence, so stop avoiding that connection.
+	// MaxFaultyAttempts is the most consecutive attempts that can land on faulty replicas, if at most two replicas are
+	// faulty. Well past that number, the earlier timeout on r.timedOutConn no longer explains the failures, so stop
+	// avoiding that connection.
 	if r.attempts++; r.attempts > 2*MaxFaultyAttempts {
 		r.timedOutConn = nil
 	}

@@ -76,7 +76,7 @@ func (t *Tier) closeClient(ctx context.Context, slot int) error {
 			}
 		}
 		return false
-	}, nil /* leaveFastTier: a slot's manager has no slots of its own to leave */)
+	}, nil /* the hook with which the strict tier's session manager shuts down the fast tier; not needed here */)
 	if released() { // an empty session may be left to expire
 		return nil
 	}
@@ -108,8 +108,9 @@ func (o *ownedSlot) handOverAtShutdown(ctx context.Context) error {
 	err := o.handOverToAny(ctx)
 	if o.ownership.Err() != nil {
 		// This replica no longer holds the lock that confers ownership. A concurrent handover may have passed it on,
-		// but not yet sent the confirmation to the new owner. Wait for that: the handover keeps the slot paused until
-		// it is done, and pause blocks meanwhile. pause then fails, so no resume is needed.
+		// but not yet sent the confirmation to the new owner. Call o.pause only to wait for that handover: the call
+		// blocks until the handover is done. The call always fails once ownership is lost, so it needs no matching
+		// o.resume.
 		o.pause(ctx)
 	}
 	locks := 0

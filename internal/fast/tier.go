@@ -32,11 +32,16 @@ const LevelForFastTier = 8
 type Tier struct {
 	protocol.Reader // reads the strict tier; Tier overrides the reads that may cover fast names
 
-	strictManager      *session.Manager // session manager of the strict tier
-	dialer             func(protocol.SlotHello) link.Dial
-	replicaIncarnation func() (sessions.ID, bool)                     // the replica's current run, and whether to bind slot clients to it; false on a client
-	slotClients        [shard.Slots]atomic.Pointer[client.SlotClient] // by slot; nil for a slot that is not in use
-	stats              clientStats
+	strictManager *session.Manager // session manager of the strict tier
+	dialer        func(protocol.SlotHello) link.Dial
+
+	// replicaIncarnation returns the ID of the current run of this process's replica. A slot's owner that is given this
+	// ID ends this process's sessions in the slot when that run ends. The boolean reports whether to give owners the
+	// ID. It is always false in a process without a replica.
+	replicaIncarnation func() (sessions.ID, bool)
+
+	slotClients [shard.Slots]atomic.Pointer[client.SlotClient] // by slot; nil for a slot that is not in use
+	stats       clientStats
 
 	mu           sync.Mutex // guards pendingOpens; acquired before strictManager.Mu
 	pendingOpens [shard.Slots]*pendingOpen

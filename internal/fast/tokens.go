@@ -23,11 +23,11 @@ import (
 // Tokens are also tied to the wall clock: session.TokenAt converts a time to a token. Reservations avoid running ahead
 // of the token for the current time. See docs/design/fast-tier.md, "Tokens".
 const (
-	// EntryTokens bounds the tokens that the commands of one log entry need. Each command may need two. Cached locks
-	// need more. A process that caches a lock keeps it after a release, and reacquires it locally with tokens from a
-	// range of TokensPerCachedLock. If the process loses the lock, the slot's token counter skips that whole range. The
-	// state machine lets one entry skip at most three ranges. A fourth range is for a cached lock that the entry
-	// grants.
+	// EntryTokens bounds the tokens that the commands of one entry in the slot's own in-memory log need. Each command
+	// may need two. Cached locks need more. A process that caches a lock keeps it after a release, and reacquires it
+	// locally with tokens from a range of TokensPerCachedLock. If the process loses the lock, the slot's token counter
+	// skips that whole range. The state machine lets one entry skip at most three ranges. A fourth range is for a
+	// cached lock that the entry grants.
 	EntryTokens = 2*limits.MaxBatchCommands + 4*wire.TokensPerCachedLock
 	// MinTokenBlock is how many tokens an owner reserves initially, and while its tokens are ahead of the clock.
 	MinTokenBlock = 1 << 13
@@ -112,8 +112,9 @@ func (o *ownedSlot) initTokens(fsm *machine.Machine) {
 }
 
 // ensureTokensForEntry is called before each entry is applied, never concurrently. It returns an error if no entry may
-// be applied, or a channel to wait on if the entry needs more tokens. That wait is for a strict-tier entry and never
-// for the clock, which would stall renewals too.
+// be applied, or a channel to wait on if the entry needs more tokens. The wait lasts until the strict group has
+// committed a new reservation. It never waits for the wall clock to catch up with the tokens, because a waiting entry
+// also blocks the lease renewals of the slot's clients.
 func (o *ownedSlot) ensureTokensForEntry(fsm *machine.Machine) (wait <-chan struct{}, err error) {
 	if o.ownership.Err() != nil {
 		return nil, errNotOwner

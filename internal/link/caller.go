@@ -22,19 +22,19 @@ const (
 type Caller struct {
 	Name string // name in the client's certificate; "" without one
 	Host string // host that the client connected from
-	// Replica is true if the caller is itself a replica. Replicas are clients of each other for the unreplicated
-	// "fast/" locks, each of which one replica grants from its memory.
+	// Replica is true if the caller is itself a replica. Replicas are clients of each other in the fast tier (the
+	// "fast/" locks, each of which one replica grants from its memory).
 	Replica bool
 	// MaxClients is the serving replica's limit on all its connected clients. It is passed along with each caller.
 	MaxClients int
-	Quotas     any // a []quorumlock.Quota, shared by all clients of one tenant; see Guest
+	Quotas     any // a []quorumlock.Quota, shared by all clients of one tenant; the method Guest returns the tenant's key
 	// Authorize decides whether the caller may perform an operation. It is application code and may be slow, so it must
 	// be called with no lock held. nil allows everything.
 	Authorize func(ctx context.Context, verb, name string) error
 }
 
-// Guest returns the caller's tenant key: its certificate name, or its host if it has none. Every caller has one. All
-// clients with the same key form a tenant, and share its limits.
+// Guest returns the caller's tenant key: its certificate name, or its host if it has none. Despite the method's name,
+// every caller has such a key, authenticated or not. All clients with the same key form a tenant, and share its limits.
 func (c *Caller) Guest() string { return cmp.Or(c.Name, "at "+c.Host) }
 
 // May calls Authorize. It returns nil if Authorize is not set.

@@ -26,7 +26,8 @@ type Hosting interface {
 	Page(ctx context.Context, prefix, after string) (locks any, err error)
 }
 
-// A Grant describes a lock that a lock-service session holds. Its field names are JSON keys on the wire.
+// A Grant is the result of an acquire by a lock-service session. It describes the granted lock or, if the acquire
+// failed, tells whether the request is still waiting. Its field names are JSON keys on the wire.
 type Grant struct {
 	Token fencing.Token
 	Slots []int         // for a semaphore, the indexes of the granted permits, which the API calls slots

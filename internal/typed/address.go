@@ -6,6 +6,8 @@ import (
 	"strings"
 )
 
+// This file cleans up addresses. The package is named for input that a person has typed, not for Go types.
+
 // Address cleans up a host:port that a person has typed or pasted. It trims white space and quotes, as Value does. It
 // also drops a comma left over from copying the address out of a list.
 func Address(s string) string {

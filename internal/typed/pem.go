@@ -2,6 +2,8 @@ package typed
 
 import "bytes"
 
+// This file cleans up PEM files. The package is named for input that a person has typed, not for Go types.
+
 // PEM cleans up a PEM file that a person has saved from an editor or a shell. Like Text, it converts the file to UTF-8
 // without a leading byte-order mark. It also drops the byte-order marks inside a bundle that was concatenated from
 // several files, because encoding/pem would silently skip the block after each mark.

@@ -6,6 +6,8 @@ import (
 	"strings"
 )
 
+// This file cleans up URLs. The package is named for input that a person has typed, not for Go types.
+
 // URL parses the address of an HTTP server as a person may have typed it, adding defaultScheme if it has no scheme. The
 // scheme and host of the result are in lower case. Errors quote the address with its credentials redacted.
 func URL(s, defaultScheme string) (*url.URL, error) {

@@ -11,8 +11,9 @@ import (
 const (
 	// MaxTokenBlock is the most fencing tokens that the owner of a slot reserves in advance. A slot is a partition of
 	// the fast tier, whose locks one replica grants from memory. A new cluster starts its tokens at the Unix time in
-	// microseconds, so as to be above those of an earlier cluster. Tokens should therefore stay below that time, and
-	// the owner reserves a smaller block if a full one would pass it.
+	// microseconds, so as to be above those of an earlier cluster. Tokens should therefore stay below the current Unix
+	// time in microseconds, or a future cluster could start below them. The owner reserves a smaller block if a full
+	// one would run ahead of the clock.
 	MaxTokenBlock = 1 << 17
 	// MaxRestoredToken is the highest fencing token that a restore accepts. It leaves half of the int64 range free,
 	// because databases keep tokens in signed columns.

@@ -99,10 +99,10 @@ func (m *SchedulingMeter) setSlack(wait time.Duration) {
 // sample yet.
 func (m *SchedulingMeter) Probe() { m.setSlack(m.measureYield()) }
 
-// SampleWeight returns how much time one sample counts toward SustainTime: the interval slept, plus twice median, the
-// median delay of the last three samples. Two of those three samples were delayed by at least the median, so twice the
-// median is a lower bound on the time that they waited for a CPU. A long delay is thus confirmed by fewer samples than
-// a short one.
+// SampleWeight returns how much time the latest sample counts toward SustainTime. interval is the time slept before the
+// sample, and median is the median delay of the last three samples. The weight includes the delay, so a long delay is
+// confirmed by fewer samples than a short one. The median counts twice, because two of the three samples waited at
+// least that long for a CPU.
 func SampleWeight(interval, median time.Duration) time.Duration { return interval + 2*median }
 
 // Delays returns a copy of the recent samples.
