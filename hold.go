@@ -88,7 +88,7 @@ func (h *Hold) TokenFor(name string) fencing.Token { return h.impl().TokenFor(na
 func (h *Hold) Mode() Mode { return h.impl().Mode() }
 
 // Slots returns the indexes of this hold's permits of a counted lock (a semaphore, see [Limit]), in ascending order.
-// They are unrelated to [Node.Slots], which returns the slots (shards) of the fast tier.
+// Here a slot is one of the semaphore's numbered permits. For the slots (shards) of the fast tier, see [Node.Slots].
 //
 // No other holder has the same permits, so each of N workers can use its permit's index to pick its own share of the
 // work. The tokens of a permit only grow, like those of a name.

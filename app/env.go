@@ -45,8 +45,8 @@ import (
 // docs/OPERATIONS.md, "the initial members".
 //
 // For development, set only QUORUMLOCK_DEV=1 (or true, yes, on) to get [quorumlock.Dev]. That logs a warning, as does a
-// list that names only this replica, because each such process is a separate cluster with its own locks. For the same
-// reason, it is an error if no variable is set. Errors match quorumlock.ErrOptions.
+// list that names only this replica, because each such process is a separate cluster with its own locks. Development
+// mode is therefore never the default: it is an error if no variable is set. Errors match quorumlock.ErrOptions.
 func FromEnv(getenv func(string) string) (quorumlock.Options, error) {
 	warnUnknownVariables(os.Environ(), getenv)
 	env := environment(getenv)
@@ -62,8 +62,8 @@ func FromEnv(getenv func(string) string) (quorumlock.Options, error) {
 
 const prefix = "QUORUMLOCK_"
 
-// An environment looks up variables. Its methods take their names without the prefix. People type or paste the values
-// by hand, so package typed cleans them up.
+// An environment looks up variables. Its methods take their names without the prefix. They clean up the values with
+// package typed, which parses text that a person has typed or pasted.
 type environment func(string) string
 
 // literal returns a variable's value with surrounding white space removed and quotes kept.

@@ -89,9 +89,10 @@ func (t *Term) Context(parent context.Context) (ctx context.Context, cancel cont
 	// type that blocks.
 	//
 	// AfterFunc cancels intermediate in another goroutine, with the same cause as ctx. The cause matters if the caller
-	// passes ctx to Node.Shutdown, which ends the term and so cancels ctx. Shutdown recognizes that cancellation by its
-	// cause and ignores it. It then watches intermediate (holdctx records a context's parent), and ignores that
-	// cancellation too if the cause is the same. With another cause, Shutdown would give up early.
+	// passes ctx to Node.Shutdown, which ends the term and so cancels ctx. Shutdown ignores a cancellation with the
+	// cause that it produced itself. So that the caller can still cancel it, Shutdown then watches intermediate, which
+	// holdctx records as the parent of ctx. If intermediate had a different cause, Shutdown would conclude that the
+	// caller had canceled, and would stop waiting for the graceful shutdown.
 	intermediate, cancelIntermediate := context.WithCancelCause(parent)
 	ctx, cancelChild := holdctx.With(intermediate, t) // like WithCancelCause, but ctx.Err also checks t.Err
 	context.AfterFunc(ctx, func() { cancelIntermediate(context.Cause(ctx)) })

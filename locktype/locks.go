@@ -30,7 +30,7 @@ type Holder struct {
 	Mode       queue.Mode
 	Token      fencing.Token
 	Value      string        // the value that the holder publishes
-	Slots      []int         // which permits of a counted lock the holder has, as ascending indexes
+	Slots      []int         // ascending indexes of the holder's permits of a counted lock; unrelated to SlotInfo
 	Names      []string      // if several locks were acquired together, the names of all of them; otherwise nil
 	AcquiredAt time.Time     // time of the grant, on the wall clock of the process whose call caused it
 	LeaseUntil time.Time     // when the session may expire without a renewal, as seen by this replica; zero if unknown
@@ -87,7 +87,7 @@ type ClientInfo struct {
 type SlotInfo struct {
 	Slot  int       // index of the slot
 	Owner uint64    // ID of the replica that owns the slot; 0 if the slot is unused or its owner was lost
-	Since time.Time // when the owner got the slot, on the wall clock of the process whose call caused that; zero without an owner
+	Since time.Time // when the owner acquired the slot's ownership lock (see Holder.AcquiredAt); zero without an owner
 	Names int       // names held or waited for, as reported by the owner
 	Holds int       // holds, as reported by the owner
 	Waits int       // waiters, as reported by the owner

@@ -181,8 +181,8 @@ func (q *Queue) Waiting() int { return q.waiters.n }
 // Trying returns the number of waiters that are try-lock requests: those with the Tries flag.
 func (q *Queue) Trying() int { return int(q.tryLocks) }
 
-// Lingering returns the holder that has the Lingers flag, or nil. The process of such a holder keeps the lock cached
-// after a release, so the lock may be idle.
+// Lingering returns the holder whose process caches the lock, or nil. To linger is to keep a lock cached after a
+// release, and the Lingers flag marks such a holder. Its lock may be idle.
 func (q *Queue) Lingering() *Claim {
 	if c := q.holders.head; c != nil && c.Is(Lingers) {
 		return c
@@ -190,9 +190,9 @@ func (q *Queue) Lingering() *Claim {
 	return nil
 }
 
-// Hopeful reports whether try-lock requests should wait in this queue rather than fail now. They should if the holder
-// caches the lock, which may be idle. They also should if there is no holder and the first waiter is a try-lock request
-// itself: that request is waiting for a cached lock on another of its names.
+// Hopeful reports whether a try-lock request still has a chance of a grant, and so should wait in this queue rather
+// than fail now. It has one if the holder caches the lock, which may be idle. It also has one if there is no holder and
+// the first waiter is a try-lock request too: that waiter is waiting for a cached lock on another of its names.
 func (q *Queue) Hopeful() bool {
 	switch {
 	case q.Delayed():

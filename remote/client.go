@@ -26,8 +26,9 @@ type Options struct {
 	Replicas []string
 	// Cluster, if set, is the name that the cluster must have (quorumlock.Options.Cluster). Replicas of other clusters
 	// are skipped as if they were down. By default the client stays with the first cluster that responds, and skips
-	// replicas of other clusters. It switches only if its cluster is recreated or restored from a backup at its
-	// addresses, and then accepts any name. See docs/CLIENTS.md#which-cluster-a-client-belongs-to.
+	// replicas of other clusters. It switches only if a recreated or restored cluster has replaced its own at the
+	// addresses in Replicas. If Cluster is empty, the replacement may have any name. See
+	// docs/CLIENTS.md#which-cluster-a-client-belongs-to.
 	Cluster string
 	// TLS configures connections to https URLs. Connect does not modify it. Default: the system's root CAs and no
 	// client certificate.

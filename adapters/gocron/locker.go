@@ -159,10 +159,12 @@ func (js *jobState) dueTime(now, started time.Time) (time.Time, error) {
 			latestDue = t
 		}
 	}
-	// If the clock was set back, gocron's timer fires before the next planned time. But this call may instead be a late
-	// firing for the preceding planned time. That time is normally the latest due one. If none is due, it is the time
-	// that an earlier call chose ahead of schedule, whose own firing may arrive only now. So choose the next planned
-	// time only if it is much closer to now than the preceding one is.
+	// This call may be early or late. It is an early firing for the next planned time if the clock was set back. Or it
+	// is a late firing for the previous planned time. So choose next only if it is much closer to now than previous.
+	//
+	// Normally previous is the latest due time. But the last call may have been judged early, and have taken a time
+	// that was still in the future (attemptedEarly). This call may be the real firing for that time, so that time
+	// serves as previous if no time is due.
 	t, previous := latestDue, latestDue
 	if previous.IsZero() && js.attemptedEarly {
 		previous = js.lastAttempted

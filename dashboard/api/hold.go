@@ -34,7 +34,7 @@ type HoldAnswer struct {
 	State string `json:"state"`           // one of the states below
 	Ping  uint64 `json:"ping,omitempty"`  // the latest ping received, in the states waiting and held
 	Token string `json:"token,omitempty"` // the fencing token, in the state held
-	Held  bool   `json:"held,omitempty"`  // in the state refused, whether someone else holds the lock; unrelated to the state held
+	Held  bool   `json:"held,omitempty"`  // in the state refused, whether the reason is that someone else holds the lock
 	Again bool   `json:"again,omitempty"` // in the state refused, whether a retry may succeed, later or on another replica
 	Error string `json:"error,omitempty"` // the cause, in the states refused and lost
 }

@@ -52,7 +52,7 @@ type statements struct {
 //
 // The conditional upsert of PostgreSQL and SQLite affects one row if the token is admitted, and none if it is rejected.
 // The row is locked in both cases, and PostgreSQL compares with the row's newest version, not with the statement's
-// snapshot. The alias held names the row that the table already has.
+// snapshot. In the SQL below, "held" is an alias for the row that the table already has.
 const (
 	conditionalPostgreSQL = `INSERT INTO %s AS held (resource, token) VALUES ($1, $2)
 ON CONFLICT (resource) DO UPDATE SET token = EXCLUDED.token WHERE held.token <= EXCLUDED.token`

@@ -78,7 +78,9 @@ func (c *Conn) Leader(group int) (replica, term uint64) {
 	return c.manager.Groups()[group].LeaderLocked()
 }
 
-// NoQuorum implements session.Backend. It returns the error that describes the current outage, or ErrNoQuorum.
+// NoQuorum implements session.Backend. It returns the error that describes the current outage, or ErrNoQuorum. The
+// session manager records that error. c.overridable is that manager, or the session.SlotManager that embeds it and
+// overrides OutageError.
 func (c *Conn) NoQuorum() error { return c.overridable.OutageError() }
 
 // ReconnectedSince implements session.Backend. It reports whether the link has changed since the given reading of the

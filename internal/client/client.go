@@ -58,10 +58,13 @@ func Connect(ctx context.Context, cfg Config, route link.Route) (*Client, error)
 	c := new(Client)
 	c.Conn = newConn(cfg.Process, c)
 	if id := route.Identity; id != nil {
-		// Each process that resumes a client numbers its renewals, batches, sessions and requests from a range of its
-		// own, whose size is sessions.Numbers. ResumeNonce is a random value with two uses: it identifies this process,
-		// and it is the offset in that range at which the process starts to count. It lies in the lower half of the
-		// range, so that enough numbers remain.
+		// Renewals, batches, sessions and requests carry sequence numbers. Each process that resumes a client gets a
+		// new range of them, which keeps it apart from earlier processes. The constant sessions.Numbers is the size of
+		// a range.
+		//
+		// ResumeNonce is a random value with two uses: it identifies this process, and it is the offset in the range at
+		// which the process starts to count. It lies in the lower half of the range, so that enough sequence numbers
+		// remain.
 		c.hello.Secret, c.hello.ResumeNonce, c.releaseIdentity = id.Secret, 1+mathrand.Uint64N(sessions.Numbers/2), id.Release
 	}
 	c.cluster, c.router.client = newClusterTracker(route, c.hello.Secret), c
@@ -233,9 +236,9 @@ func (c *Client) monitorLink(stream link.Stream, done <-chan struct{}) {
 		}
 		left = math.MaxInt64
 		for _, g := range m.Groups() {
-			// A replica may delay a renewal by batchDelay, to batch it with others. Allow for that even on a new link,
-			// because older releases make no exception for a link's first renewal. Also allow for the time that this
-			// process needs to get the CPU and handle the renewal's acknowledgment.
+			// A replica may delay a renewal by batchDelay, to batch it with others. Allow for that even on a new link:
+			// current replicas shorten the delay of a link's first renewal, but older versions do not. Also allow for
+			// CPU starvation: this process waits for a CPU ackWakeups times to handle the acknowledgment.
 			lease, batchDelay := g.Lease(), protocol.RenewalBatchDelay(c.hello.TTL, m.ElectionTimeout)
 			left = min(left, c.ackTimeLeft(lease, lease.Renewed, batchDelay)+c.cpuStarvationSlack(ackWakeups))
 		}

@@ -10,7 +10,7 @@ import (
 )
 
 // The fast tier grants locks from memory. Its names are partitioned into slots, and one replica, the owner, serves each
-// slot. Other replicas use the slot as its clients. Such a client is bound to the current incarnation (run) of its
+// slot. The other replicas are clients of the slot. Such a client is bound to the current incarnation (run) of its
 // replica, so that the owner can expire the client as soon as that replica restarts.
 
 // levelForClientBindings is the lowest feature level (log format version) that supports the wire.BindClient command.
@@ -28,9 +28,9 @@ func (rt *ReplicaTier) OnLevelLocked(level byte) {
 	}
 }
 
-// restartedClients returns an expiry for each client in slotTable whose replica has restarted since it was bound. This
-// is safe because only one process at a time can open a data directory: the earlier process has exited and uses no
-// lock. The log of raftGroup records the restarts.
+// restartedClients returns an expiry for each client of a slot whose replica has restarted since the client was bound.
+// This is safe because only one process at a time can open a data directory: the earlier process has exited and uses no
+// lock. slotTable is the in-memory lock table of that one slot. The log of raftGroup records the restarts.
 func restartedClients(slotTable, raftGroup *local.Group) (expiries []sessions.Expiry) {
 	var bound []wire.ClientBinding
 	slotTable.Machine.View(func(state lockfsm.View) { bound = state.ClientBindings() })

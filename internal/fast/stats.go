@@ -11,8 +11,8 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// clientStats sums the counters of a process's slot clients (one for each slot, or shard of the fast tier, in use),
-// both open and closed.
+// clientStats sums the counters of a process's slot clients, both open and closed. A slot is a shard of the fast tier,
+// which grants locks from memory without replicating them. The process has one client for each slot that it uses.
 type clientStats struct {
 	mu           sync.Mutex // acquired with no other lock held, and before any lock of a client
 	clients      map[*client.SlotClient]struct{}

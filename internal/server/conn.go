@@ -60,9 +60,9 @@ type clientConn struct {
 	snapshotSent       []bool                     // by group: the snapshot was queued, so later effects are forwarded
 	appliedBatch       []uint64                   // by group: the last batch reported to the client as applied
 	renewalProgress    []renewalProgress          // by group
-	lastIntervalNumber []int64                    // by group: the load-measuring interval in which the client last sent an entry
+	lastIntervalNumber []int64                    // by group: the time window of the client's last entry; used to count active clients per window
 	noopBatches        int                        // consecutive batches that had no effect
-	dormancy           dormancy                   // used only by a slot, which lets a client without locks skip lease renewals; records when that began
+	dormancy           dormancy                   // since when the client has been dormant (idle, and not renewing its lease); only a slot allows dormancy
 	streamingQueries   map[uint64]*responseStream // watches, lists and forwarded calls in progress, by query number
 	usage              tenant.Usage               // the client's share of the quotas of its tenant (set of clients)
 

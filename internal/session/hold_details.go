@@ -47,7 +47,7 @@ func (e *holdNotifier) cancelContextsLocked(err error) {
 // not need. The fields up to maxHoldDeadline do not change once the hold is returned to its caller. The exception is
 // AcquireOptions.Mode, which a downgrade changes. Manager.Mu guards Mode and the fields after maxHoldDeadline.
 type holdDetails struct {
-	needsExtras   bool            // the request is sent as an extended command with options; false if a plain Acquire got its details later
+	needsExtras   bool            // the request's command must carry the options; false if ensureDetailsLocked allocated this struct
 	names         []string        // all names, sorted
 	tokens        []fencing.Token // by index in names
 	permitIndexes []int           // the permits held in a counted lock (semaphore)

@@ -32,10 +32,10 @@ func (m *SlotManager) leaseLengthLocked(ttl time.Duration) time.Duration {
 	return min(sessions.Trust(ttl), m.lease.slotLeaseLeft)
 }
 
-// renewalTTLLocked returns the TTL that sets the renewal interval, which must also suit the owner's remaining lease.
-// The formula for the interval assumes that the cluster expires a session after 4/5 of its TTL, a little after the
-// local lease has ended. In a slot, the end of the owner's lease is such a deadline too. So the TTL is capped at 5/4 of
-// the time left, which puts the 4/5 point at the end of that lease.
+// renewalTTLLocked returns the TTL from which the caller computes the renewal interval. The cluster expires a session
+// 4/5 of a TTL after its last renewal (sessions.Lease), and the interval is chosen to meet that deadline. In a slot,
+// renewals must also arrive before the owner's lease ends. So the result is capped at an artificial TTL, 5/4 of the
+// owner's remaining lease, whose deadline falls exactly at the end of that lease.
 func (m *SlotManager) renewalTTLLocked(shortestTTL time.Duration) time.Duration {
 	if m.lease.slotLeaseLeft > 0 {
 		return min(shortestTTL, m.lease.slotLeaseLeft*5/4)

@@ -72,7 +72,7 @@ func (g *Group) trackEffectLocked(e *lockfsm.Effect) {
 			g.leaseMonitor.Renewed(e.Session.Replica, e.Session.Epoch, 0 /* renewal number */, g.local.Clock.Now())
 			g.addLeaseToLookaheadLocked(e.Session)
 		}
-	case lockfsm.ClientForgotten:
+	case lockfsm.ClientForgotten: // a remote client was removed; e.Session.Replica is that client's number
 		g.leaseMonitor.Forgotten(e.Session.Replica)
 	}
 }

@@ -147,10 +147,10 @@ func (sp *selfPromoter) planPromotion(g *memberGroup, m raft.Membership) (_ *raf
 // error means that it must wait.
 //
 // Adding a voter to an odd number of voters raises the quorum. That is allowed only if all of these conditions hold:
-//   - This replica replaces no voter (displaced is empty). Otherwise the quorum would depend on this replica once the
-//     replaced voter has stopped.
+//   - This replica replaces no voter (displaced is empty). Otherwise the quorum would rise, but the number of live
+//     voters would not once the replaced voter has stopped. The group would then tolerate fewer failures.
 //   - Options.Peers has more addresses than there are voters, so the cluster is meant to have another voter.
-//   - All voters are alive. Otherwise the quorum could depend on this replica immediately.
+//   - All voters are alive. Otherwise the higher quorum could require every live voter, including this new one.
 func (sp *selfPromoter) canPromoteWithoutRemoval(m raft.Membership, displaced []uint64) (bool, error) {
 	voters := m.Voters()
 	switch raisesQuorum := len(voters)%2 == 1; {
@@ -176,8 +176,8 @@ func (sp *selfPromoter) canPromoteWithoutRemoval(m raft.Membership, displaced []
 //   - the voters at this replica's address;
 //   - the voters that another group has removed, or whose address is no longer in Options.Peers;
 //   - the voters that share an address with another voter. This happens when a replica has moved to the address of a
-//     lost replica. It also happens when this replica removed a voter and another joining replica took the vacancy
-//     without removing its own predecessor, which remains a voter at the same address.
+//     lost replica. It also happens when another joining replica, J, takes a vacancy that this replica created. J then
+//     need not remove the voter that it replaces, so both are voters at J's address.
 func (sp *selfPromoter) displacedVoters(m raft.Membership) []uint64 {
 	votersAt := func(address string) []uint64 {
 		return slices.DeleteFunc(membersAt([]raft.Membership{m}, address), func(id uint64) bool { return address == "" || !m.IsVoter(id) })

@@ -105,8 +105,9 @@ func (g *memberGroup) missingBindings() (missing []wire.DiskBinding) {
 // BindDiskIDs proposes the missing disk bindings in a group that this replica leads. It may block on the disk.
 func (ro *Roster) BindDiskIDs(group int) { ro.groups[group].proposeBindings() }
 
-// proposeBindings proposes the members' disk bindings that the log lacks. This replica's binding comes first, because a
-// joining replica ignores replicas for which it has no binding.
+// proposeBindings proposes the members' disk bindings that the log lacks. It runs on the leader, and puts the leader's
+// own binding first. Once a replica knows any binding, it ignores each unbound peer that it does not know as a voter or
+// an initial member. A joining replica that had only other bindings could therefore ignore the leader.
 func (g *memberGroup) proposeBindings() {
 	ro, missing := g.roster, g.missingBindings()
 	if len(missing) == 0 {

@@ -99,8 +99,9 @@ type gossip struct {
 // An advertisement holds a replica's address, zone and voting preference, as announced by the replica itself or
 // supplied when it was added.
 //
-// addressVersion is 0 in each epoch until another replica supplies an address. It then becomes the current time in Unix
-// milliseconds. Every later change in that epoch raises it by at least 1.
+// addressVersion is 0 for the address that the replica announces at the start of an epoch. Another member may supply an
+// address for the replica: when it adds the replica, or later to override an unreachable address. addressVersion then
+// becomes the current time in Unix milliseconds. Every later change in that epoch raises it by at least 1.
 type advertisement struct {
 	epoch          uint64 // epoch of the replica's last announcement; 0 if it has made none
 	addressVersion int64  // orders addresses within an epoch

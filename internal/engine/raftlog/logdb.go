@@ -241,8 +241,9 @@ func (s *Store) ReadRaftState(shard, replica, snapshotIndex uint64) (raftio.Raft
 	return state, nil
 }
 
-// Last returns a replica's last log index, counting its snapshot, and its current term. The Raft engine acknowledges an
-// entry only after SaveRaftState returns, so the index covers every acknowledged entry.
+// Last returns a replica's last log index, counting its snapshot, and the current term from its hard state. That term
+// may be higher than the term of the last entry. The Raft engine acknowledges an entry only after SaveRaftState
+// returns, so the index covers every acknowledged entry.
 func (s *Store) Last(shard, replica uint64) (index, term uint64) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

@@ -15,9 +15,9 @@ import (
 // by Replica.mu.
 //
 // An initial member starts participating (exchanging Raft messages) once a quorum of the initial members is known to
-// have the same Options.Members, and these outnumber the replicas with a conflicting configuration. Until then its
-// directory counts as empty, and its options can still be corrected. The fields named Bootstrapped, in handshakes and
-// rejections, say whether a peer participates.
+// have the same Options.Members, and these outnumber the replicas with a conflicting configuration. Until then a
+// restart treats its data directory as empty, so its options can still be corrected. The fields named Bootstrapped, in
+// handshakes and rejections, say whether a peer participates.
 //
 // While some initial members are missing, the replica also waits until its listener has been open for
 // Replica.bootstrapWait. A cluster with a different member list may already be running. Within that time, each of its

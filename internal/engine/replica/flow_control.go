@@ -30,7 +30,7 @@ const catchUpInterval = 5 * time.Millisecond
 // acknowledgment covers only committed entries, so delaying it blocks no proposal.
 type flowControl struct {
 	electionTimeout time.Duration
-	readThrottle    raftlog.ReadThrottle      // log reads that return nothing, so that dragonboat sends no entries
+	readThrottle    raftlog.ReadThrottle      // makes a chosen log read return nothing, so that dragonboat sends no entries
 	deliver         func(raftpb.MessageBatch) // passes messages to dragonboat; must not be called with mu held
 
 	active       atomic.Bool // tracked is not empty; while false, incoming messages need not lock mu

@@ -91,9 +91,9 @@ func Open(cfg Config, machines []raft.StateMachine, ev raft.Events) (raft.Host, 
 		_ = r.Close()
 		return nil, raft.Identity{}, err
 	}
-	// Replaces lists the former members at this replica's address. It is set only if the replica obtained its ID from
-	// its peers (discovery) when it joined. The stored discovery state is ignored if it names another replica ID or
-	// disk ID than the directory has now.
+	// Replaces lists the former members at this replica's address. It is set only if the replica joined by discovery,
+	// that is, obtained its ID from the replicas at the addresses in Options.Peers. The stored discovery state is
+	// ignored if it names another replica ID or disk ID than the directory has now.
 	id := raft.Identity{Epoch: r.self.Epoch, DiskID: r.self.DiskID, Backup: dir.identity.Backup,
 		Initial: !dir.identity.Joined, Replaces: dir.discoveryStateIfCurrent().Replaces}
 	if r.self.BootstrapID != "" { // the cluster was bootstrapped from Options.Peers
@@ -102,8 +102,9 @@ func Open(cfg Config, machines []raft.StateMachine, ev raft.Events) (raft.Host, 
 	return r, id, nil
 }
 
-// levelForDiscovery is the feature level (version of the log format) of the first release that can bootstrap from
-// Options.Peers. Every member of a cluster that was bootstrapped in that way therefore supports this level.
+// levelForDiscovery is the feature level (version of the log format) of the first release with discovery, by which
+// replicas bootstrap or join a cluster from Options.Peers. Every member of a cluster that was bootstrapped by discovery
+// therefore supports this level.
 const levelForDiscovery = 10
 
 func newReplica(cfg Config, dir *directory, machines []raft.StateMachine, ev raft.Events) *Replica {
@@ -262,8 +263,8 @@ func (r *Replica) shutdown() error {
 		failures = append(failures, r.dir.discardRejected())
 	}
 	r.dir.release()
-	// Dragonboat's global metrics keep the first replica of the process reachable forever. Drop the references that
-	// would also keep the node and its locks alive.
+	// Dragonboat's global metrics keep the first replica of the process reachable forever. Drop the callbacks, which
+	// would also keep the quorumlock.Node that owns this replica, and all its lock state, in memory.
 	r.mu.Lock()
 	r.events, r.reporter = raft.Events{}, nil
 	r.mu.Unlock()

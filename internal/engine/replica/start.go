@@ -80,8 +80,9 @@ func (r *Replica) start(cfg Config) error {
 	if !r.running {
 		return r.failure
 	}
-	// An initial member must wait until its peers agree on the initial members. With Options.Peers they already did so
-	// when it obtained its ID. It also waits after a recent rejection by a peer that may belong to another cluster.
+	// An initial member must wait until the other replicas agree on the initial members. It also waits after a recent
+	// rejection by a replica that may belong to another cluster. Neither applies with Options.Peers (a list of
+	// addresses without IDs), because the replicas already agreed when this one obtained its ID.
 	awaitsInitialMembers := bootstrapping && !r.dir.identity.Joined && !r.dir.hasPeersOption && (r.recentlyRejectedByUnverifiedPeer() || !r.mayParticipate())
 	if !awaitsInitialMembers {
 		if err := r.startParticipating(); err != nil {

@@ -32,7 +32,8 @@ func (f *FSM) registerClient(c *wire.Command, epoch uint64) {
 		number = f.clientAllocator.Next()
 	}
 	e := Effect{Kind: ClientRegistered, Session: sessions.ID{Replica: number, Epoch: epoch}}
-	if ttlOf(c) == 0 || !sessions.IsClient(number) || number > wire.MaxClientNumber(f.level) || number <= f.clientAllocator.HighestRemoved || // without a TTL it would never expire
+	// A TTL is required, because a client without one would never expire.
+	if ttlOf(c) == 0 || !sessions.IsClient(number) || number > wire.MaxClientNumber(f.level) || number <= f.clientAllocator.HighestRemoved ||
 		!f.registry.Restore(sessions.Process{Replica: number, Epoch: epoch, TTL: ttlOf(c), Key: key}) { // inserts the client
 		e.Cause = CauseUnknownProcess
 		f.emit(e)
@@ -83,7 +84,7 @@ func (f *FSM) resumeClient(c *wire.Command, at int64) {
 		return
 	}
 	p := f.registry.Process(c.Replica, c.Epoch)
-	f.emit(Effect{Kind: Resumed, Session: client, N: p.Batch}) // the client numbers its next batch of commands after this one
+	f.emit(Effect{Kind: Resumed, Session: client, N: p.Batch}) // the client's batches of commands continue after number p.Batch
 	f.emit(Effect{Kind: Renewed, Session: client, N: p.Renewal})
 	var affected []*queue.Queue
 	for s := range p.Sessions() {

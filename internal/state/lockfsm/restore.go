@@ -113,7 +113,8 @@ func (f *FSM) loadQueue(q *queue.Queue, seqsBySession map[sessions.ID][]uint64) 
 			}
 		}
 	}
-	// A lock delay takes its ID from the token counter, and its timer has that ID in RequestSeq.
+	// A lock delay takes its ID from the token counter. Its timer belongs to no request, so the timer's RequestSeq
+	// field is reused for the delay's ID.
 	for _, delay := range q.Delays() {
 		id := TimerID{RequestSeq: delay.ID, Kind: LockDelay}
 		if _, twice := f.timers[id]; twice || delay.ID > uint64(f.token) {
@@ -159,10 +160,10 @@ func (f *FSM) checkClaim(c *queue.Claim) error {
 	case c.Token > f.token:
 		return fmt.Errorf("has token %s, which was never granted", c.Token)
 	case c.Is(queue.Leaving) && c.Holds():
-		return nil // a released hold that remains for its MinHold may outlive its session
+		return nil // Leaving marks a released hold that remains for its MinHold; it may outlive its session
 	case f.table.sessionIndex(c.Session) == 0:
 		return errors.New("belongs to a session that is not in the registry")
-	case c.Seq > p.Claimed: // Claimed is the number of the process's last request
+	case c.Seq > p.Claimed: // the sequence number of the process's last claim (lock request)
 		return errors.New("has a higher number than the last request of its process")
 	}
 	return nil
@@ -194,10 +195,10 @@ func (f *FSM) restoreTimers() {
 			if c.Terms == nil { // no time limits
 				continue
 			}
-			if c.Terms.MinHold > 0 && !c.Is(queue.Matured) { // MinHold has not elapsed yet
+			if c.Terms.MinHold > 0 && !c.Is(queue.Matured) { // Matured is set once MinHold has elapsed
 				f.timers[TimerID{c.Session, c.Seq, MinHold}] = timer{claim: c, d: c.Terms.MinHold}
 			}
-			if c.Is(queue.Started) && !c.Is(queue.Leaving) && c.Terms.MaxHold > 0 { // the MaxHold timer was running
+			if c.Is(queue.Started) && !c.Is(queue.Leaving) && c.Terms.MaxHold > 0 { // Started is set once the MaxHold timer runs
 				f.timers[TimerID{c.Session, c.Seq, MaxHold}] = timer{claim: c, d: c.Terms.MaxHold}
 			}
 		}

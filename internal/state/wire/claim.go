@@ -43,7 +43,7 @@ func (s *SnapshotReader) claim() *queue.Claim {
 		Seq:     r.uint(),
 		Mode:    queue.Mode(r.uint8()),
 		Token:   fencing.Token(r.uint()),
-		At:      r.int(),
+		At:      r.int(), // Unix milliseconds: when a waiter started to wait, or when a holder was granted the lock
 	}
 	if fields == 7 {
 		if r.err == nil && c.Mode != queue.Exclusive {

@@ -21,14 +21,14 @@ type Origin struct {
 type RestorePart struct {
 	Origin               // state of the restore before this part is applied
 	Token  fencing.Token // lower bound of the fencing token counter
-	Ticks  []JobRecord   // job records to restore
+	Ticks  []JobRecord   // the latest tick (numbered run) of each job
 	Delays []NamedDelay  // lock delays to start
 }
 
 // A JobRecord holds the latest scheduled run of a job that a process has reserved, so that no run is executed twice.
 type JobRecord struct {
 	Job  string // job name
-	Tick int64  // number of that run
+	Tick int64  // number of that run; the caller chooses it, and may derive it from the planned time
 	At   int64  // Unix milliseconds, for display
 }
 
