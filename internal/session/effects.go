@@ -78,8 +78,7 @@ func (g *Group) handleOwnEffectLocked(e *lockfsm.Effect, src effectDetails) {
 		g.rejectLocked(g.requestLocked(e), e.Name, e.Cause, src)
 	case lockfsm.Lost, lockfsm.Dequeued: // Dequeued: a waiter left the queue without the lock
 		if req := g.requestLocked(e); req != nil {
-			// If the lock was cached, it may have passed to a later caller in this process. Continue with that caller's
-			// request.
+			// A cached lock may have passed to a later caller in this process. Continue with that caller's request.
 			req = req.dropFromCacheLocked()
 			if e.Cause != causeOK { // otherwise the caller has canceled the wait
 				req.endLocallyLocked(machine.EffectError(e))
