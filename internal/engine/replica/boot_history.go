@@ -13,15 +13,15 @@ import (
 )
 
 // bootHistoryName is the file that holds the boot history, where a boot is one run of the replica's process. It is
-// separate from the identity file, which names the directory's replica and its latest boot. Older releases verify a
-// checksum over all fields of the identity file, and must be able to read it during an upgrade.
+// separate from the manifest, which names the directory's replica and its latest boot. Older releases verify a
+// checksum over all fields of the manifest, and must be able to read it during an upgrade.
 const bootHistoryName = "lives.json"
 
 const bootHistoryFormat = 1
 
 // A bootHistoryFile lists the boots of a data directory, each with its epoch (sequence number) and incarnation (random
 // ID). A boot is "published" once a peer may know of it. Peers compare boot histories to detect a directory that was
-// copied or rolled back. The file is written before the identity file records a new boot.
+// copied or rolled back. The file is written before the manifest records a new boot.
 //
 // The file's name and JSON keys use older terms, which are kept for compatibility.
 type bootHistoryFile struct {
@@ -50,7 +50,7 @@ func (d *directory) recordBoot() error {
 			return err
 		}
 	}
-	// On the first boot the history is left to markBootPublished, since a directory without an identity file must be
+	// On the first boot the history is left to markBootPublished, since a directory without a manifest must be
 	// empty.
 	if d.identity.Epoch > 0 {
 		if err := d.writeBootHistory(false /* published */); err != nil {
@@ -61,7 +61,7 @@ func (d *directory) recordBoot() error {
 	return d.save()
 }
 
-// readBootHistory returns the boots that peers may have seen, up to the one that the identity file records.
+// readBootHistory returns the boots that peers may have seen, up to the one that the manifest records.
 func (d *directory) readBootHistory() (peer.BootHistory, error) {
 	if d.identity.Epoch == 0 {
 		return peer.BootHistory{}, nil
@@ -85,7 +85,7 @@ func (d *directory) readBootHistory() (peer.BootHistory, error) {
 		f.Boots = f.Boots[:len(f.Boots)-1]
 	case latest.Epoch > current.Epoch: // continuing would reuse an epoch
 		return peer.BootHistory{}, d.damageError(fmt.Errorf("%s was written at boot %d, but %s at boot %d: %[1]s was restored from an older copy",
-			d.file(identityFileName), current.Epoch, d.file(bootHistoryName), latest.Epoch))
+			d.file(manifestName), current.Epoch, d.file(bootHistoryName), latest.Epoch))
 	default: // a release that does not write this file ran in between
 		return peer.LegacyHistory(current), nil
 	}
@@ -129,7 +129,7 @@ func decodeBootHistory(raw []byte) (bootHistoryFile, error) {
 }
 
 // logStampName is a file in dragonboat's directory that stamps the Raft log with the last boot that used it. It is
-// written before the identity file records that boot. If it names an older boot than the identity file does, the log
+// written before the manifest records that boot. If it names an older boot than the manifest does, the log
 // alone was rolled back, which no peer could detect.
 const logStampName = "START"
 
@@ -142,7 +142,7 @@ func (d *directory) writeLogStamp(boot peer.Boot) error {
 }
 
 // checkLogStamp returns ErrWiped, which covers any loss of acknowledged state, if the log is older than the rest of the
-// directory. current is the last boot according to the identity file.
+// directory. current is the last boot according to the manifest.
 func (d *directory) checkLogStamp(current peer.Boot) error {
 	if d.identity.State == stateBootstrapping {
 		return nil // nothing has been acknowledged, and the log will be recreated

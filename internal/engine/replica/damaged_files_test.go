@@ -18,7 +18,7 @@ func TestEachFileDamaged(t *testing.T) { synctest.Test(t, testEachFileDamaged) }
 func testEachFileDamaged(t *testing.T) {
 	type refused struct{ missing, cut, older bool }
 	files := map[string]refused{
-		identityFileName: {missing: true, cut: true, older: true},
+		manifestName:     {missing: true, cut: true, older: true},
 		bootHistoryName:  {cut: true},
 		peerStoreName:    {missing: true, cut: true},
 		logStampName:     {cut: true, older: true},
@@ -75,10 +75,10 @@ func testEachFileDamaged(t *testing.T) {
 	}
 
 	// A start that takes itself for the first would delete the engine's files.
-	m, err := decodeIdentityFile([]byte(h.latest[identityFileName]))
+	m, err := decodeManifest([]byte(h.latest[manifestName]))
 	require.NoError(t, err)
 	m.State = stateBootstrapping
 	unfinished, err := encodeMarker(m)
 	require.NoError(t, err)
-	try("unfinished", identityFileName, h.latest.with(identityFileName, image{identityFileName: string(unfinished)}), true)
+	try("unfinished", manifestName, h.latest.with(manifestName, image{manifestName: string(unfinished)}), true)
 }

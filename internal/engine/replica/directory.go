@@ -16,7 +16,7 @@ import (
 
 // Names of the files in Options.Dir.
 const (
-	identityFileName  = "quorumlock.json" // identifies the replica that owns the directory
+	manifestName      = "quorumlock.json" // identifies the replica that owns the directory
 	lockName          = "LOCK"            // locked while a process uses the directory
 	peerStoreName     = "peers.json"      // the peer store: what is known about the other replicas
 	dragonboatDirName = "engine"          // dragonboat's files: the log and the snapshots
@@ -33,7 +33,7 @@ var hostname = os.Hostname
 type directory struct {
 	path     string // absolute, with symbolic links resolved
 	lock     *os.File
-	identity identityFile
+	identity manifestFile
 
 	discovery      discoveryState // zero if there is no discovery file; guarded by mu
 	hasPeersOption bool           // Options.Peers is set, so an empty directory rejoins automatically
@@ -97,7 +97,7 @@ func checkFirstStartOptions(cfg Config) error {
 	if len(cfg.Members) > 0 || cfg.Join {
 		return nil
 	}
-	if _, err := os.Stat(filepath.Join(cfg.Dir, identityFileName)); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(filepath.Join(cfg.Dir, manifestName)); !errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if entries, err := os.ReadDir(cfg.Dir); err == nil && len(dataFileNames(entries)) > 0 {
@@ -188,8 +188,8 @@ func dataFileNames(entries []fs.DirEntry) []string {
 	return names
 }
 
-// recordBootAndOpenStore durably records a new boot of the replica and opens the peer store. Afterward the identity
-// file holds the boot's epoch (sequence number) and incarnation (random ID), and the disk ID (the directory's random
+// recordBootAndOpenStore durably records a new boot of the replica and opens the peer store. Afterward the manifest
+// holds the boot's epoch (sequence number) and incarnation (random ID), and the disk ID (the directory's random
 // identifier).
 func (d *directory) recordBootAndOpenStore() (*peer.Store, error) {
 	if err := d.checkStaleBootstrapState(); err != nil {
@@ -222,7 +222,7 @@ func (d *directory) recordBootAndOpenStore() (*peer.Store, error) {
 	return store, nil
 }
 
-// checkStaleBootstrapState returns an error if the identity file shows an unfinished first start although a snapshot
+// checkStaleBootstrapState returns an error if the manifest shows an unfinished first start although a snapshot
 // exists. recordBootAndOpenStore would delete that snapshot along with the log.
 func (d *directory) checkStaleBootstrapState() error {
 	if d.identity.State != stateBootstrapping {
@@ -233,7 +233,7 @@ func (d *directory) checkStaleBootstrapState() error {
 		return fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
 	if snapshot != "" {
-		return d.damageError(fmt.Errorf("%s says that the first start never finished, but snapshot %s exists: %[1]s was restored from an older copy", d.file(identityFileName), snapshot))
+		return d.damageError(fmt.Errorf("%s says that the first start never finished, but snapshot %s exists: %[1]s was restored from an older copy", d.file(manifestName), snapshot))
 	}
 	return nil
 }

@@ -32,18 +32,18 @@ func (d *directory) discardRejected() error {
 	return d.discard()
 }
 
-// discard deletes the files of a first start that exchanged no message. It resets the identity file first and deletes
-// it last, so that after a crash the identity file shows that the other files may be missing.
+// discard deletes the files of a first start that exchanged no message. It resets the manifest first and deletes
+// it last, so that after a crash the manifest shows that the other files may be missing.
 func (d *directory) discard() error {
 	d.identity.State, d.identity.Removed = stateBootstrapping, false
 	if err := d.save(); err != nil {
 		return err
 	}
-	for _, name := range []string{dragonboatDirName, peerStoreName, bootHistoryName, rejectionName, identityFileName} {
+	for _, name := range []string{dragonboatDirName, peerStoreName, bootHistoryName, rejectionName, manifestName} {
 		if err := errors.Join(os.RemoveAll(d.file(name)), syncDir(d.path)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("%w: %w", ErrDirectory, err)
 		}
 	}
-	d.identity = identityFile{}
+	d.identity = manifestFile{}
 	return nil
 }

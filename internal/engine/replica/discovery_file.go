@@ -18,7 +18,7 @@ const (
 // A discoveryState is the content of discovery.json: what a Joiner learned and agreed to while it was obtaining a
 // replica ID for this directory. To confirm a bootstrap is to agree to form a new cluster with a given set of
 // directories, each identified by a random disk ID. Each change is durable before a peer can learn of it. The state is
-// kept apart from the identity file (d.identity), which names the directory's replica and which older releases must be
+// kept apart from the manifest (d.identity), which names the directory's replica and which older releases must be
 // able to read.
 //
 // Several bootstraps may be confirmed in turn, if a peer's directory is replaced before the cluster forms. All these
@@ -98,7 +98,7 @@ func (d *directory) writeDiscovery(f discoveryState) error {
 }
 
 // discoveryStateIfCurrent returns the discovery state, or the zero value if that state is stale: its replica ID or disk
-// ID differs from the identity file's.
+// ID differs from the manifest's.
 func (d *directory) discoveryStateIfCurrent() discoveryState {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -10,25 +10,25 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 )
 
-func encodeMarker(m identityFile) ([]byte, error) { return encodeChecksummed(&m, indentedJSON) }
+func encodeMarker(m manifestFile) ([]byte, error) { return encodeChecksummed(&m, indentedJSON) }
 
 // A marker is refused, or it is read the same after it was written again. Each input is also tried with a correct checksum.
 func FuzzMarker(f *testing.F) {
 	for _, digits := range []int{32, 0, 31, 34} {
-		raw, err := encodeMarker(identityFile{Format: identityFileFormat, State: stateBootstrapped, Cluster: "c", Replica: 1, Epoch: 2, Groups: 3,
+		raw, err := encodeMarker(manifestFile{Format: manifestFormat, State: stateBootstrapped, Cluster: "c", Replica: 1, Epoch: 2, Groups: 3,
 			DiskID: strings.Repeat("a", digits), InitialMembers: map[uint64]string{1: "a:1"}})
 		require.NoError(f, err)
 		f.Add(raw)
 	}
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		_, _ = decodeIdentityFile(raw)
-		var m identityFile
+		_, _ = decodeManifest(raw)
+		var m manifestFile
 		if json.Unmarshal(raw, &m) != nil {
 			return
 		}
 		sealed, err := encodeMarker(m)
 		require.NoError(t, err)
-		if m, err = decodeIdentityFile(sealed); err != nil {
+		if m, err = decodeManifest(sealed); err != nil {
 			return
 		}
 		require.NotZero(t, m.diskID())

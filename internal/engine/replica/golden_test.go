@@ -72,7 +72,7 @@ func requireFile(t *testing.T, name, want string) {
 }
 
 func TestMarkerGolden(t *testing.T) {
-	d := &directory{path: t.TempDir(), identity: identityFile{
+	d := &directory{path: t.TempDir(), identity: manifestFile{
 		Format: 1, State: stateBootstrapped, Cluster: "c", Replica: 2, Hostname: "h", OriginalHostname: "first", Path: "/d",
 		DiskID: peer.DiskID{1}.String(), Epoch: 3, Incarnation: 4, Joined: true, Removed: true,
 		InitialMembers: map[uint64]string{1: "a:1"}, Backup: "b", Groups: 5, ExecShards: 6, LogShards: 7,
@@ -80,7 +80,7 @@ func TestMarkerGolden(t *testing.T) {
 	require.NoError(t, d.save())
 	requireFile(t, d.file("quorumlock.json"), goldenMarker)
 
-	got, err := decodeIdentityFile([]byte(goldenMarker))
+	got, err := decodeManifest([]byte(goldenMarker))
 	require.NoError(t, err)
 	require.Equal(t, d.identity, got)
 }

@@ -44,7 +44,7 @@ type WaitStatus struct {
 // StoredID returns the ID of the replica whose data is in dir. It returns 0 unless that replica has participated in a
 // cluster, that is, was allowed to exchange Raft messages.
 func StoredID(dir string) uint64 {
-	identity, err := readIdentityFile(dir)
+	identity, err := readManifest(dir)
 	if err != nil || identity.State != stateBootstrapped && !identity.Removed {
 		return 0 // NewJoiner reports the read error, if any
 	}
@@ -86,7 +86,7 @@ func NewJoiner(cfg Config) (*Joiner, error) {
 // checkUnused returns an error unless the directory is empty or holds only the files of an aborted first start that
 // exchanged no message.
 func (d *directory) checkUnused(Config) (err error) {
-	switch d.identity, err = readIdentityFile(d.path); {
+	switch d.identity, err = readManifest(d.path); {
 	case errors.Is(err, fs.ErrNotExist):
 		return d.checkEmpty()
 	case err != nil:

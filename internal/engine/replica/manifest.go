@@ -17,7 +17,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 )
 
-const identityFileFormat = 1
+const manifestFormat = 1
 
 // The states of a data directory. Until stateBootstrapped is durable the replica has exchanged no message, so
 // dragonboat's files may be discarded.
@@ -26,10 +26,10 @@ const (
 	stateBootstrapped  = "bootstrapped"
 )
 
-// An identityFile is the content of quorumlock.json, which identifies the cluster and the replica that own a data
+// A manifestFile is the content of quorumlock.json, which identifies the cluster and the replica that own a data
 // directory. It is written before dragonboat creates any file, and checked before dragonboat reads any. Some JSON keys
 // use older terms, which are kept for compatibility.
-type identityFile struct {
+type manifestFile struct {
 	Format           int               `json:"format"`
 	State            string            `json:"state"`
 	Cluster          string            `json:"cluster"`
@@ -50,30 +50,30 @@ type identityFile struct {
 	Sum              string            `json:"sum"`              // see checksummedFile
 }
 
-// Exists reports whether dir may hold a replica. It does not read the identity file; Open validates it.
+// Exists reports whether dir may hold a replica. It does not read the manifest; Open validates it.
 func Exists(dir string) bool {
-	_, err := os.Stat(filepath.Join(dir, identityFileName))
+	_, err := os.Stat(filepath.Join(dir, manifestName))
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// readIdentityFile reads the identity file in dir. It returns an error matching fs.ErrNotExist if there is none.
-func readIdentityFile(dir string) (identityFile, error) {
-	name := filepath.Join(dir, identityFileName)
+// readManifest reads the manifest in dir. It returns an error matching fs.ErrNotExist if there is none.
+func readManifest(dir string) (manifestFile, error) {
+	name := filepath.Join(dir, manifestName)
 	raw, err := os.ReadFile(name)
 	if err != nil {
-		return identityFile{}, fmt.Errorf("%w: %w", ErrDirectory, err)
+		return manifestFile{}, fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
-	identity, err := decodeIdentityFile(raw)
+	identity, err := decodeManifest(raw)
 	if err != nil {
-		return identityFile{}, (&directory{path: dir}).damageError(fmt.Errorf("%s: %w", name, err))
+		return manifestFile{}, (&directory{path: dir}).damageError(fmt.Errorf("%s: %w", name, err))
 	}
 	return identity, nil
 }
 
-// loadIdentity reads the identity file and validates cfg against it. If there is no identity file, it prepares a new
+// loadIdentity reads the manifest and validates cfg against it. If there is no manifest, it prepares a new
 // one in memory.
 func (d *directory) loadIdentity(cfg Config) (err error) {
-	if d.identity, err = readIdentityFile(d.path); errors.Is(err, fs.ErrNotExist) {
+	if d.identity, err = readManifest(d.path); errors.Is(err, fs.ErrNotExist) {
 		return d.initIdentity(cfg)
 	}
 	if err != nil {
@@ -114,7 +114,7 @@ func (d *directory) checkAndUpdatePath() error {
 	return nil
 }
 
-// checkEmpty returns an error if the directory, which has no identity file, contains data.
+// checkEmpty returns an error if the directory, which has no manifest, contains data.
 func (d *directory) checkEmpty() error {
 	entries, err := os.ReadDir(d.path)
 	if err != nil {
@@ -122,12 +122,12 @@ func (d *directory) checkEmpty() error {
 	}
 	if names := dataFileNames(entries); len(names) > 0 {
 		return fmt.Errorf("%w: %s has no %s but holds %s: if it is a replica's, restore that file; "+
-			"if not, use an empty directory", ErrDirectory, d.path, identityFileName, strings.Join(names, ", "))
+			"if not, use an empty directory", ErrDirectory, d.path, manifestName, strings.Join(names, ", "))
 	}
 	return nil
 }
 
-// initIdentity prepares the identity file for an empty directory.
+// initIdentity prepares the manifest for an empty directory.
 func (d *directory) initIdentity(cfg Config) error {
 	if err := d.checkEmpty(); err != nil {
 		return err
@@ -139,8 +139,8 @@ func (d *directory) initIdentity(cfg Config) error {
 			return fmt.Errorf("%w: %s has changed while replica %d was starting in it", ErrDirectory, d.path, cfg.ReplicaID)
 		}
 	}
-	d.identity = identityFile{
-		Format:     identityFileFormat,
+	d.identity = manifestFile{
+		Format:     manifestFormat,
 		State:      stateBootstrapping,
 		Cluster:    cfg.Cluster,
 		Replica:    cfg.ReplicaID,
@@ -265,12 +265,12 @@ func (d *directory) checkRestore(cfg Config) error {
 
 func (d *directory) save() error {
 	identity := d.identity // a copy, since encoding writes to the checksum field
-	return writeChecksummed(d.file(identityFileName), &identity, indentedJSON)
+	return writeChecksummed(d.file(manifestName), &identity, indentedJSON)
 }
 
 // diskID returns the directory's disk ID, which is generated once and is never zero.
-func (m identityFile) diskID() peer.DiskID {
-	s, _ := parseDiskID(m.DiskID) // validated by decodeIdentityFile
+func (m manifestFile) diskID() peer.DiskID {
+	s, _ := parseDiskID(m.DiskID) // validated by decodeManifest
 	return s
 }
 
@@ -280,18 +280,18 @@ func parseDiskID(s string) (diskID peer.DiskID, ok bool) {
 	return diskID, err == nil && len(raw) == len(diskID) && diskID != peer.DiskID{}
 }
 
-func (m *identityFile) formatAndChecksum() (format int, sum *string) { return m.Format, &m.Sum }
+func (m *manifestFile) formatAndChecksum() (format int, sum *string) { return m.Format, &m.Sum }
 
 var errIdentityChecksum = errors.New("damaged: its checksum is wrong")
 
-func decodeIdentityFile(raw []byte) (identityFile, error) {
-	var identity identityFile
-	if err := decodeChecksummed(raw, &identity, identityFileFormat, errIdentityChecksum); err != nil {
-		return identityFile{}, err
+func decodeManifest(raw []byte) (manifestFile, error) {
+	var identity manifestFile
+	if err := decodeChecksummed(raw, &identity, manifestFormat, errIdentityChecksum); err != nil {
+		return manifestFile{}, err
 	}
 	_, ok := parseDiskID(identity.DiskID)
 	if !ok || identity.Replica == 0 || identity.State != stateBootstrapping && identity.State != stateBootstrapped {
-		return identityFile{}, errors.New("damaged: fields are missing")
+		return manifestFile{}, errors.New("damaged: fields are missing")
 	}
 	return identity, nil
 }
@@ -300,7 +300,7 @@ func sortedIDs(members map[uint64]string) []uint64 { return slices.Sorted(maps.K
 
 // membersHash returns a hash that distinguishes clusters that were bootstrapped with different replica IDs or from
 // different backups. It excludes the addresses, which may change. It is 0 for a replica that joined later.
-func (m identityFile) membersHash() uint64 {
+func (m manifestFile) membersHash() uint64 {
 	if m.Joined {
 		return 0
 	}

@@ -77,14 +77,14 @@ func TestMarkerRefuses(t *testing.T) {
 		{"a newer marker", func(t *testing.T, o *Config) {
 			edit(t, o, func(s string) string { return strings.Replace(s, `"format": 1`, `"format": 2`, 1) })
 		}, ErrDirectory, []string{"format 2"}},
-		{"a lost marker", func(t *testing.T, o *Config) { require.NoError(t, os.Remove(filepath.Join(o.Dir, identityFileName))) }, ErrDirectory, []string{peerStoreName, "restore that file"}},
+		{"a lost marker", func(t *testing.T, o *Config) { require.NoError(t, os.Remove(filepath.Join(o.Dir, manifestName))) }, ErrDirectory, []string{peerStoreName, "restore that file"}},
 		{"a lost marker, no members", func(t *testing.T, o *Config) {
-			require.NoError(t, os.Remove(filepath.Join(o.Dir, identityFileName)))
+			require.NoError(t, os.Remove(filepath.Join(o.Dir, manifestName)))
 			o.Members = nil
 		}, ErrDirectory, []string{peerStoreName}},
 		{"a marker that cannot be read", func(t *testing.T, o *Config) {
-			require.NoError(t, os.Remove(filepath.Join(o.Dir, identityFileName)))
-			require.NoError(t, os.Mkdir(filepath.Join(o.Dir, identityFileName), 0o700))
+			require.NoError(t, os.Remove(filepath.Join(o.Dir, manifestName)))
+			require.NoError(t, os.Mkdir(filepath.Join(o.Dir, manifestName), 0o700))
 		}, ErrDirectory, nil},
 		{"a file in place of the directory", func(t *testing.T, o *Config) {
 			o.Dir = filepath.Join(o.Dir, peerStoreName)
@@ -110,7 +110,7 @@ func TestMarkerRefuses(t *testing.T) {
 
 func edit(t *testing.T, o *Config, change func(string) string) {
 	t.Helper()
-	name := filepath.Join(o.Dir, identityFileName)
+	name := filepath.Join(o.Dir, manifestName)
 	raw, err := os.ReadFile(name)
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(name, []byte(change(string(raw))), 0o600))
@@ -354,7 +354,7 @@ func TestDirectoryNameIsSynced(t *testing.T) {
 // The marker of a directory is read by later versions, and its checksum covers the names and the
 // order of its fields.
 func TestMarkerKeepsItsFormat(t *testing.T) {
-	b, err := json.Marshal(identityFile{Format: 1, State: stateBootstrapped, Cluster: "c", Replica: 2, Hostname: "h", OriginalHostname: "o", Path: "/p",
+	b, err := json.Marshal(manifestFile{Format: 1, State: stateBootstrapped, Cluster: "c", Replica: 2, Hostname: "h", OriginalHostname: "o", Path: "/p",
 		DiskID: "s", Epoch: 3, Incarnation: 4, Joined: true, Removed: true, InitialMembers: map[uint64]string{1: "a:1"}, Backup: "b", Groups: 5,
 		ExecShards: 6, LogShards: 7, Sum: "x"})
 	require.NoError(t, err)

@@ -15,7 +15,7 @@ func (r *Replica) PendingWrite() time.Duration {
 // results of the two calls are unused: each is made only because it takes such a mutex.
 func (r *Replica) awaitMetadataWrites() {
 	r.registry.store.Removed(r.id)  // takes the store's mutex, held while the peer store is written
-	r.dir.discoveryStateIfCurrent() // takes r.dir.mu, held while the identity file is written
+	r.dir.discoveryStateIfCurrent() // takes r.dir.mu, held while the manifest is written
 	r.dir.bootHistoryMu.Lock()      // held while the boot history is written
 	defer r.dir.bootHistoryMu.Unlock()
 }

@@ -761,7 +761,7 @@ func TestReplicaPortInUse(t *testing.T) {
 	require.NoError(t, err)
 	_, err = c.tryOpen(1)
 	require.ErrorContains(t, err, c.options[1].Address)
-	require.NoFileExists(t, c.options[1].Dir+"/"+identityFileName)
+	require.NoFileExists(t, c.options[1].Dir+"/"+manifestName)
 	require.NoError(t, l.Close())
 	c.open(1)
 	_, err = c.tryOpen(1)

@@ -233,7 +233,7 @@ func TestMarkerLives(t *testing.T) {
 	require.False(t, eighth.Legacy)
 
 	// Cut short between the list and the marker.
-	name := filepath.Join(o.Dir, identityFileName)
+	name := filepath.Join(o.Dir, manifestName)
 	raw, err := os.ReadFile(name)
 	require.NoError(t, err)
 	begin(false)
@@ -244,7 +244,7 @@ func TestMarkerLives(t *testing.T) {
 	// A version that does not know of the list was run in between.
 	raw, err = os.ReadFile(name)
 	require.NoError(t, err)
-	m, err := decodeIdentityFile(raw)
+	m, err := decodeManifest(raw)
 	require.NoError(t, err)
 	m.Epoch, m.Incarnation = m.Epoch+3, 77
 	raw, err = encodeMarker(m)

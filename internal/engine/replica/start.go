@@ -32,7 +32,7 @@ const (
 )
 
 // start brings up the replica: the listener, the directory, the transport, dragonboat and the background loops. It
-// opens the listener before it writes anything. No Raft message passes until the directory's identity file records that
+// opens the listener before it writes anything. No Raft message passes until the directory's manifest records that
 // dragonboat's files are initialized.
 func (r *Replica) start(cfg Config) error {
 	if r.dir.identity.State == stateBootstrapped {
@@ -221,7 +221,7 @@ func (r *Replica) startHost(cfg Config) error {
 }
 
 // fileSystems returns the file system for dragonboat's files and the factory of its log store. Dragonboat's paths
-// contain the hostname, but with Options.Host a directory may be used under a different hostname. The identity file
+// contain the hostname, but with Options.Host a directory may be used under a different hostname. The manifest
 // therefore records the first one as OriginalHostname. If that field is set, the returned file system and factory map
 // the current hostname in paths to the original, and fileSystems deletes dragonboat's record of the hostname.
 func (r *Replica) fileSystems(cfg Config) (vfs.FS, raftlog.Factory, error) {

@@ -90,19 +90,19 @@ func (s *Stopped) replay(shard raftio.NodeInfo, m raft.StateMachine) (index, ter
 	return index, max(term, ss.Term), err
 }
 
-// openStoppedDirectory locks the directory of a replica that is not running, and reads its identity file.
+// openStoppedDirectory locks the directory of a replica that is not running, and reads its manifest.
 func openStoppedDirectory(dir string) (*directory, error) {
 	path, err := resolvePath(dir)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
 	d := &directory{path: path}
-	raw, err := os.ReadFile(d.file(identityFileName))
+	raw, err := os.ReadFile(d.file(manifestName))
 	if err != nil {
 		return nil, fmt.Errorf("%w: %s is not the directory of a replica: %w", ErrDirectory, path, err)
 	}
-	if d.identity, err = decodeIdentityFile(raw); err != nil {
-		return nil, d.damageError(fmt.Errorf("%s: %w", d.file(identityFileName), err))
+	if d.identity, err = decodeManifest(raw); err != nil {
+		return nil, d.damageError(fmt.Errorf("%s: %w", d.file(manifestName), err))
 	}
 	if d.identity.State != stateBootstrapped {
 		return nil, fmt.Errorf("%w: replica %d in %s has never been part of a cluster", ErrDirectory, d.identity.Replica, path)
