@@ -25,8 +25,8 @@ import (
 // malformed session ID, and so also move on to the next target.
 var declineFrame = []byte("shutting down")
 
-// frameConfirmHandover is the one-byte frame by which the owner confirms a handover. It reuses an offer's type byte.
-const frameConfirmHandover = protocol.FrameHandover
+// confirmFrame is the frame by which the owner confirms a handover. It reuses an offer's type byte.
+var confirmFrame = []byte{protocol.FrameHandover}
 
 var (
 	errTargetShuttingDown = errors.New("the replica is shutting down too")
@@ -108,7 +108,7 @@ func (o *ownedSlot) handOver(ctx context.Context, to uint64) error {
 	defer cancel()
 	defer context.AfterFunc(ctx, s.Close)()
 	if err = o.ownership.HandOverUnchecked(ctx, target); err == nil { // isWaiter has checked that the target is queued
-		err = s.Send([]byte{frameConfirmHandover})
+		err = s.Send(confirmFrame)
 	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", errUnconfirmed, err)
@@ -252,7 +252,7 @@ func receiveTable(s link.Stream, target []byte) (tableName string, snapshot *byt
 	}
 	if err == nil {
 		var frame []byte
-		if frame, err = s.Receive(); err == nil && !bytes.Equal(frame, []byte{frameConfirmHandover}) {
+		if frame, err = s.Receive(); err == nil && !bytes.Equal(frame, confirmFrame) {
 			err = errNotOwner
 		}
 	}

@@ -197,7 +197,7 @@ func (rt *ReplicaTier) OwnerOf(slot int) (owner uint64) {
 func (rt *ReplicaTier) candidates(slot int) []uint64 {
 	left := rt.replica.Host().LeftGracefully()
 	var ids []uint64
-	for id := range rt.replica.Engine(0 /* first Raft group */).Members() {
+	for id := range rt.replica.Engine(shard.FirstGroup).Members() {
 		if !left[id] {
 			ids = append(ids, id)
 		}

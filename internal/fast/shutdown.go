@@ -146,7 +146,7 @@ func (o *ownedSlot) handOverToAny(ctx context.Context) (err error) {
 				return errs.WithContext(err, ctx.Err())
 			}
 		}
-		hasQuorum := 2*staying > len(replica.Engine(0 /* first Raft group */).Members())
+		hasQuorum := 2*staying > len(replica.Engine(shard.FirstGroup).Members())
 		minSessionTTL := limits.MinTTLElectionTimeouts * replica.ElectionTimeout
 		timedOut := replica.Uptime()-start >= 2*minSessionTTL
 		switch {

@@ -69,8 +69,7 @@ func (r *tokenReservation) checkWithinReservation(state lockfsm.View) error {
 // The block has between MinTokenBlock and limits.MaxTokenBlock tokens. It exceeds the minimum only as far as needed+block
 // stays at or below now. If needed is so far ahead that some clock must be wrong, the clock is ignored.
 func blockSize(needed, now fencing.Token) fencing.Token {
-	const maxPlausibleLead = session.MaxPlausibleTokenAhead // a duration
-	if needed > now+session.TokensIn(maxPlausibleLead) {
+	if needed > now+session.TokensIn(session.MaxPlausibleTokenAhead) {
 		return limits.MaxTokenBlock
 	}
 	return min(max(now, needed+MinTokenBlock)-needed, limits.MaxTokenBlock)

@@ -64,9 +64,6 @@ func (r *Replica) awaitSessionSupport(ctx context.Context, g *serviceGroup, numb
 // limitLease returns lease unchanged. Unlike a slot, the strict tier never shortens a lease.
 func (r *Replica) limitLease(lease, leaseStart time.Duration) time.Duration { return lease }
 
-// levelForExtensions is the feature level from which a renewal can ask for an extension (see leaseForGrant).
-const levelForExtensions = lockfsm.LevelForNumberedRequests
-
 // leaseForGrant returns the lease to report with a granted acquire, and renews the session once more if necessary.
 //
 // The caller counts the reported lease from before it sent the request, so the time spent waiting for the lock is added
@@ -82,8 +79,9 @@ func (r *Replica) leaseForGrant(ctx context.Context, ac *acquireCall) (time.Dura
 	s := ac.session
 	ordinaryLease := sessions.Trust(s.ttl) // Trust returns 0.7 TTL: how long the caller may rely on the session after a renewal
 	lease, waited, minLease := r.leaseOf(s, ac.start, ac.renewedAt), r.LeaseClock()-ac.start, ordinaryLease/2
+	// Extensions came with the same feature level as numbered requests.
 	if lease-waited >= minLease || s.numbered ||
-		slices.ContainsFunc(r.groups, func(g *serviceGroup) bool { return g.FeatureLevel() < levelForExtensions }) {
+		slices.ContainsFunc(r.groups, func(g *serviceGroup) bool { return g.FeatureLevel() < lockfsm.LevelForNumberedRequests }) {
 		return lease, nil
 	}
 	c := s.command(wire.Renew, noLockName, noRequestSeq)

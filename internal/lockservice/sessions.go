@@ -129,8 +129,8 @@ func (g *serviceGroup) openSession(ctx context.Context, c wire.Command) error {
 		var expected uint64
 		expected, c.Replica = g.nextClient()
 		_, err := g.propose(ctx, c)
-		const causeNotRegistered = lockfsm.CauseUnknownProcess // the client could not be registered under that number
-		if rejection, ok := errors.AsType[*rejectionError](err); !ok || rejection.cause != causeNotRegistered {
+		// CauseUnknownProcess means that the client could not be registered under that number.
+		if rejection, ok := errors.AsType[*rejectionError](err); !ok || rejection.cause != lockfsm.CauseUnknownProcess {
 			return err
 		}
 		if next, _ := g.nextClient(); next == expected { // otherwise another client took the number first, so retry

@@ -10,6 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/fast"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
@@ -53,7 +54,7 @@ func (c *Client) Detach(ctx context.Context) error {
 
 // Leader returns the leader of the first Raft group, as last reported to this client.
 func (c *Client) Leader() uint64 {
-	leader, _ := c.Client.Leader(firstGroup)
+	leader, _ := c.Client.Leader(shard.FirstGroup)
 	return leader
 }
 

@@ -17,9 +17,6 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// firstGroup is the index of the Raft group whose leader and members are reported as the cluster's.
-const firstGroup = 0
-
 // A Node is a replica or a client, reduced to the parts that both have. The public type quorumlock.Node is defined from
 // this struct, so an exported field would become public API. The root package uses the accessors below instead.
 type Node struct {

@@ -15,6 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/fast"
 	"github.com/quorumlock/quorumlock/internal/lockservice"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/server"
 	"github.com/quorumlock/quorumlock/internal/server/tenant"
@@ -157,7 +158,7 @@ func (r *Replica) warnIfAlone() {
 	if lr.Manager.Ready(lr.Ctx) != nil {
 		return
 	}
-	voters := lr.Engine(firstGroup).Members()
+	voters := lr.Engine(shard.FirstGroup).Members()
 	if address, isVoter := voters[lr.ReplicaID()]; isVoter && len(voters) == 1 {
 		lr.Log.Warn("cluster of one: this replica is the only voter, and other processes that are started like it do not share its locks",
 			"address", address)
@@ -207,7 +208,7 @@ func (r *Replica) onLeader(group int, leader, term uint64) {
 	switch changed := r.local.Groups[group].OnLeader(leader, term); {
 	case changed && leader == 0:
 		r.Monitor.OnLeaderless()
-	case changed && group == firstGroup:
+	case changed && group == shard.FirstGroup:
 		r.local.Log.Info("leader", "replica", leader, "term", term)
 	}
 }
@@ -240,7 +241,7 @@ func (r *Replica) Members(ctx context.Context) ([]locktype.Member, error) { retu
 
 // Leader returns the leader of the first Raft group, as far as this replica knows.
 func (r *Replica) Leader() uint64 {
-	leader, _ := r.local.Engine(firstGroup).Leader()
+	leader, _ := r.local.Engine(shard.FirstGroup).Leader()
 	return leader
 }
 

@@ -40,10 +40,10 @@ func (r *Replica) Clients(ctx context.Context) ([]locktype.ClientInfo, error) {
 // updateLocationsLocked updates r.locations from an effect (a result of an applied log entry). The caller must hold
 // r.Mu.
 func (r *Replica) updateLocationsLocked(e *lockfsm.Effect) {
-	const success, unknownReplica = 0, 0
+	const unknownReplica = 0
 	client := e.Session.Replica
 	switch {
-	case e.Kind == lockfsm.ClientRegistered && e.Cause == success:
+	case e.Kind == lockfsm.ClientRegistered && e.Cause == lockfsm.NoCause:
 		r.setLocationLocked(client, unknownReplica)
 	case e.Kind == lockfsm.ClientConnected:
 		replica := e.N

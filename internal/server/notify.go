@@ -9,6 +9,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/machine"
 	"github.com/quorumlock/quorumlock/locktype"
+	"github.com/quorumlock/quorumlock/sessions"
 )
 
 // EffectApplied implements local.Observer. It forwards an effect of the state machine to the client that it concerns.
@@ -75,7 +76,7 @@ func (g *serverGroup) sendSnapshotLocked(cc *clientConn) {
 	}
 	// A client is a registered identity that can outlive its process: a restarted process can resume that identity and
 	// take over the sessions. Each such incarnation numbers its command batches from its own range.
-	if p.Batch/numbersPerIncarnation != cc.firstBatch/numbersPerIncarnation { // a later incarnation has started
+	if p.Batch/sessions.Numbers != cc.firstBatch/sessions.Numbers { // a later incarnation has started
 		cc.cancel(errs.ErrTakenOver)
 		return
 	}
@@ -117,7 +118,7 @@ func (g *serverGroup) notifyLocked(e *lockfsm.Effect) {
 		// A process that takes over the sessions always starts at a nonzero offset in its range of numbers. An offset
 		// of 0 means that this client has asked to detach, which leaves its sessions open for a later process. It then
 		// still needs the connection for the response.
-		if detached := e.N%numbersPerIncarnation == 0; !detached {
+		if detached := e.N%sessions.Numbers == 0; !detached {
 			cc.cancel(errs.ErrTakenOver)
 		}
 		return

@@ -13,15 +13,11 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// numbersPerIncarnation is the size of the range of batch and renewal sequence numbers that each incarnation of a
-// client gets. These are unrelated to the client number, which is the ID that a client gets when it registers.
-const numbersPerIncarnation = sessions.Numbers
-
 // resume starts a new incarnation of a resumable client in each group, unless it has already started. An incarnation is
 // one process's use of the client's identity, and takes over the sessions of the previous one. The first group chooses
 // the incarnation and sets cc.firstBatch. The other groups only follow that choice, so they run in parallel.
 //
-// Incarnation n numbers its command batches and renewals from n*numbersPerIncarnation. Its first batch number is offset
+// Incarnation n numbers its command batches and renewals from n*sessions.Numbers. Its first batch number is offset
 // by the hello's nonce, which shows which process started it.
 func (cc *clientConn) resume(w *protocol.Welcome) error {
 	groups := cc.srv.groups
@@ -45,7 +41,7 @@ func (cc *clientConn) resume(w *protocol.Welcome) error {
 		// The renewal counter doubles as a flag. On a resume, the state machine sets it to one past the start of its
 		// range if an earlier process may still be using the locks. Otherwise, as after a detach, it sets it to the
 		// start.
-		w.PreviousActive = w.PreviousActive || p.Renewal%numbersPerIncarnation != 0
+		w.PreviousActive = w.PreviousActive || p.Renewal%sessions.Numbers != 0
 		if w.TTL == 0 || p.TTL < w.TTL {
 			w.TTL = p.TTL
 		}
@@ -59,14 +55,14 @@ func (cc *clientConn) resumeInGroup(g *serverGroup) (sessions.Process, error) {
 	srv, h := cc.srv, &cc.hello
 	for start, targetFirstBatch, confirmed := srv.Uptime(), uint64(0), false; ; {
 		p, err := g.clientRecord(cc.id)
-		incarnation := p.Batch / numbersPerIncarnation
-		if cc.firstBatch == 0 && incarnation > 0 && p.Batch%numbersPerIncarnation == h.ResumeNonce { // started by this attempt, or by one whose welcome was lost
+		incarnation := p.Batch / sessions.Numbers
+		if cc.firstBatch == 0 && incarnation > 0 && p.Batch%sessions.Numbers == h.ResumeNonce { // started by this attempt, or by one whose welcome was lost
 			cc.firstBatch = p.Batch
 		}
 		if cc.firstBatch != 0 {
 			targetFirstBatch = cc.firstBatch
 		} else if targetFirstBatch == 0 {
-			targetFirstBatch = (incarnation+1)*numbersPerIncarnation + h.ResumeNonce
+			targetFirstBatch = (incarnation+1)*sessions.Numbers + h.ResumeNonce
 		}
 		switch {
 		case err != nil:
@@ -76,11 +72,11 @@ func (cc *clientConn) resumeInGroup(g *serverGroup) (sessions.Process, error) {
 			// registration assigns a higher one. So the client has expired and registered again, and this replica has
 			// not applied that yet.
 			return p, errClientExpired
-		case cc.firstBatch != 0 && incarnation > targetFirstBatch/numbersPerIncarnation, cc.firstBatch == 0 && h.FirstBatch != 0 && incarnation > 0:
+		case cc.firstBatch != 0 && incarnation > targetFirstBatch/sessions.Numbers, cc.firstBatch == 0 && h.FirstBatch != 0 && incarnation > 0:
 			return p, errs.ErrTakenOver
 		case cc.firstBatch == 0 && p.Batch > targetFirstBatch-h.ResumeNonce:
 			return p, errConcurrentResume
-		case incarnation == targetFirstBatch/numbersPerIncarnation && p.Batch >= targetFirstBatch:
+		case incarnation == targetFirstBatch/sessions.Numbers && p.Batch >= targetFirstBatch:
 			return p, nil
 		case cc.ctx.Err() != nil:
 			return p, cc.ctx.Err()
@@ -109,8 +105,8 @@ func (cc *clientConn) detach(ctx context.Context) error {
 		return protocol.ErrMalformed
 	}
 	detachIn := func(g *serverGroup) error {
-		for incarnation := cc.firstBatch / numbersPerIncarnation; ; g.proposeResume(cc, (incarnation+1)*numbersPerIncarnation) {
-			if p, err := g.clientRecord(cc.id); err != nil || ctx.Err() != nil || p.Batch/numbersPerIncarnation > incarnation {
+		for incarnation := cc.firstBatch / sessions.Numbers; ; g.proposeResume(cc, (incarnation+1)*sessions.Numbers) {
+			if p, err := g.clientRecord(cc.id); err != nil || ctx.Err() != nil || p.Batch/sessions.Numbers > incarnation {
 				return errors.Join(err, ctx.Err())
 			}
 		}

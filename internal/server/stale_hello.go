@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/sessions"
 )
 
 // A hello (the first frame of a handshake) can be handled long after the client has abandoned that connection attempt,
@@ -74,6 +75,6 @@ func (cc *clientConn) confirmHello() error {
 // isNewerThan reports whether cc is a later connection of the same client than other.
 func (cc *clientConn) isNewerThan(other *clientConn) bool {
 	// Each incarnation numbers its command batches from its own range.
-	incarnation, otherIncarnation := cc.firstBatch/numbersPerIncarnation, other.firstBatch/numbersPerIncarnation
+	incarnation, otherIncarnation := cc.firstBatch/sessions.Numbers, other.firstBatch/sessions.Numbers
 	return cmp.Or(cmp.Compare(incarnation, otherIncarnation), cmp.Compare(cc.hello.Attempt, other.hello.Attempt)) > 0
 }

@@ -105,12 +105,9 @@ func (pc *pendingCall) result(r Reply, name string) (Reply, error) {
 	return r, nil
 }
 
-// causeOK is the Cause of an effect or reply that reports no failure.
-const causeOK lockfsm.Cause = 0
-
 // A Reply is the state machine's result for a call.
 type Reply struct {
-	Cause lockfsm.Cause // why the call failed, or causeOK
+	Cause lockfsm.Cause // why the call failed, or lockfsm.NoCause
 	// Result is set for two kinds of call. For an acquire on behalf of the lock service, it is the sequence number of
 	// the new lock request. For ReserveTokens, it is the last fencing token of the reserved range.
 	Result uint64
@@ -210,7 +207,7 @@ func (g *Group) withdrawCall(pc *pendingCall) bool {
 
 // callError converts the cause in a reply to an error, or to nil on success.
 func (g *Group) callError(name string, c wire.Command, cause lockfsm.Cause) error {
-	if cause == causeOK {
+	if cause == lockfsm.NoCause {
 		return nil
 	}
 	switch c.Op {

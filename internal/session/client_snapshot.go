@@ -68,8 +68,8 @@ func (g *remoteGroup) resolveUncertainCallsLocked(state lockfsm.View, applied ui
 		}
 		switch pc.command.Op {
 		case wire.ClaimTick, wire.RequestYield:
-			// For a ClaimTick, Outcome returns causeOK if the state shows that this client has claimed the tick.
-			if pc.command.Op == wire.RequestYield || state.Outcome(g.manager.self, pc.command) != causeOK {
+			// For a ClaimTick, Outcome returns lockfsm.NoCause if the state shows that this client has claimed the tick.
+			if pc.command.Op == wire.RequestYield || state.Outcome(g.manager.self, pc.command) != lockfsm.NoCause {
 				pc.batch = 0
 				g.proposer.enqueueCall(pc.command)
 			}

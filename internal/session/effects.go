@@ -45,7 +45,7 @@ func (g *Group) HandleEffectLocked(e *lockfsm.Effect) {
 func (g *Group) handleOwnEffectLocked(e *lockfsm.Effect, src effectDetails) {
 	switch e.Kind {
 	case lockfsm.Booted: // the entry with which this process registered at startup was applied
-		if e.Cause != causeOK { // a process with the same replica ID has registered since
+		if e.Cause != lockfsm.NoCause { // a process with the same replica ID has registered since
 			g.manager.FailLocked(errReplaced(g.manager.self))
 			return
 		}
@@ -80,7 +80,7 @@ func (g *Group) handleOwnEffectLocked(e *lockfsm.Effect, src effectDetails) {
 		if req := g.requestLocked(e); req != nil {
 			// A cached lock may have passed to a later caller in this process. Continue with that caller's request.
 			req = req.dropFromCacheLocked()
-			if e.Cause != causeOK { // otherwise the caller has canceled the wait
+			if e.Cause != lockfsm.NoCause { // otherwise the caller has canceled the wait
 				req.endLocallyLocked(machine.EffectError(e))
 			}
 			req.markDoneLocked()

@@ -176,7 +176,7 @@ func (g *Group) RestoringLocked() bool {
 // handleRestoredLocked handles the result of restoring one part of a backup. It fails the manager if the cluster was
 // bootstrapped without this replica's backup.
 func (g *Group) handleRestoredLocked(e *lockfsm.Effect) {
-	if e.Cause != causeOK && g.manager.backupSum != "" && g.Machine.ViewLocked().Origin().Checksum != g.manager.backupSum {
+	if e.Cause != lockfsm.NoCause && g.manager.backupSum != "" && g.Machine.ViewLocked().Origin().Checksum != g.manager.backupSum {
 		g.manager.FailLocked(fmt.Errorf("%w: this cluster was bootstrapped without backup %.8s", errs.ErrBackup, g.manager.backupSum))
 		return
 	}

@@ -41,7 +41,7 @@ func (m *Manager) proposeTick(ctx context.Context, job string, tick int64) (bool
 	if err != nil || cause == lockfsm.CauseTickTaken {
 		return false, err
 	}
-	return cause == causeOK, g.callError(job, wire.Command{Op: wire.ClaimTick}, cause)
+	return cause == lockfsm.NoCause, g.callError(job, wire.Command{Op: wire.ClaimTick}, cause)
 }
 
 // warnIfTickAhead logs a warning, once for each tick, if a job's last tick is so far in the future that a clock must

@@ -50,8 +50,8 @@ func (g *remoteGroup) applyNotices(notices []wire.Notice, afterLocked func()) {
 			if e.Session.Replica != m.self.Replica || e.Session.Epoch != m.self.Epoch {
 				continue
 			}
-			// In a BatchApplied effect, N is the batch number. A Cause other than causeOK means that the batch was skipped.
-			if b := g.proposer.inFlight[e.N]; b != nil && e.Kind == lockfsm.BatchApplied && e.Cause == causeOK {
+			// In a BatchApplied effect, N is the batch number. A Cause other than lockfsm.NoCause means that the batch was skipped.
+			if b := g.proposer.inFlight[e.N]; b != nil && e.Kind == lockfsm.BatchApplied && e.Cause == lockfsm.NoCause {
 				applied = append(applied, b)
 			}
 			g.applyNoticeLocked(&e, (*noticeDetails)(&notices[i]))

@@ -50,14 +50,13 @@ func (p *tokenPacer) delayFor(token fencing.Token) time.Duration {
 		return 0
 	}
 	now := TokenAt(p.clk.Now())
-	// The clock is read again after at most this many tokens, so that a brief forward jump of the clock cannot exempt
-	// many tokens from the check.
-	const recheckAfter = limits.MaxTokenBlock
+	// The clock is read again after at most one block of tokens, so that a brief forward jump of the clock cannot
+	// exempt many tokens from the check.
 	switch limit := now + TokensIn(TokenSlack); {
 	case token <= limit:
-		p.checkedThrough.Store(uint64(min(limit, token+recheckAfter)))
+		p.checkedThrough.Store(uint64(min(limit, token+limits.MaxTokenBlock)))
 	case token > now+TokensIn(MaxPlausibleTokenAhead):
-		p.checkedThrough.Store(uint64(token + recheckAfter))
+		p.checkedThrough.Store(uint64(token + limits.MaxTokenBlock))
 	default:
 		return time.Duration(token-limit) * time.Microsecond
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -191,7 +192,7 @@ func membersAt(all []raft.Membership, address string) (ids []uint64) {
 // bindings returns a copy of the first group's map from replica ID to disk ID. The other groups copy their bindings
 // from the first.
 func (ro *Roster) bindings() (bindings map[uint64][16]byte) {
-	ro.groups[firstGroup].Machine.View(func(state lockfsm.View) { bindings = state.DiskIDs() })
+	ro.groups[shard.FirstGroup].Machine.View(func(state lockfsm.View) { bindings = state.DiskIDs() })
 	return bindings
 }
 
@@ -228,7 +229,7 @@ func (ro *Roster) bindNextID(ctx context.Context, memberships []raft.Membership,
 		return 0, fmt.Errorf("this address has joined with an empty data directory too often, and is limited to one new id every %v: "+
 			"Options.Dir must be on a persistent disk", ElectionTimeoutsPerAdmission*ro.ElectionTimeout)
 	}
-	g := ro.groups[firstGroup]
+	g := ro.groups[shard.FirstGroup]
 	bind := wire.Command{Op: wire.BindDisk, Replica: id, Extras: &wire.Extras{Key: diskID}} // Key is a general 16-byte field
 	g.ProposeAtVersion(wire.OldestVersion /* minimum log format */, wire.Entry{Commands: []wire.Command{bind}})
 	if err := g.Barrier(ctx); err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/locktype"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -149,7 +150,7 @@ func (op *memberOperation) checkAdd(ctx context.Context, id uint64, address stri
 			return err
 		}
 	}
-	return op.checkCanBindDiskID(all[firstGroup], id)
+	return op.checkCanBindDiskID(all[shard.FirstGroup], id)
 }
 
 // checkCanBindDiskID returns an error if the new replica cannot get an entry in the replicated table that binds each
@@ -199,7 +200,7 @@ func (op *memberOperation) checkReplace(ctx context.Context, dead, id uint64, ad
 		}
 		member = member || m.Member(dead) != nil
 	}
-	if err := op.checkCanBindDiskID(all[firstGroup], id); err != nil {
+	if err := op.checkCanBindDiskID(all[shard.FirstGroup], id); err != nil {
 		return err
 	}
 	if member && op.probeMembers(ctx, all)[dead] {
@@ -218,7 +219,7 @@ func (op *memberOperation) checkRemove(ctx context.Context, id uint64) error {
 	}
 	known := func(m raft.Membership) bool { return m.Removed[id] || m.Member(id) != nil }
 	if !slices.ContainsFunc(all, known) {
-		return fmt.Errorf("%w: %d; the members are %v", errs.ErrNotMember, id, all[firstGroup].IDs())
+		return fmt.Errorf("%w: %d; the members are %v", errs.ErrNotMember, id, all[shard.FirstGroup].IDs())
 	}
 	if !slices.ContainsFunc(all, func(m raft.Membership) bool { return m.IsVoter(id) }) {
 		return nil

@@ -14,6 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 )
 
 // A selfPromoter runs on a replica that has Options.Peers (the addresses of all intended voters) and joined with an
@@ -84,7 +85,7 @@ func (sp *selfPromoter) refresh() ([]raft.Membership, error) {
 	if err != nil {
 		return nil, err
 	}
-	sp.history.observe(all[firstGroup]) // Status reports the membership changes of this group only
+	sp.history.observe(all[shard.FirstGroup]) // Status reports the membership changes of this group only
 	sp.removedFromAnyGroup = make(map[uint64]bool)
 	for _, m := range all {
 		maps.Copy(sp.removedFromAnyGroup, m.Removed)
@@ -105,7 +106,7 @@ func (sp *selfPromoter) becomeVoter() error {
 	if err := proc.Parallel(sp.groups, (*memberGroup).checkDiskBinding); err != nil {
 		return err
 	}
-	sp.unlisted, sp.unlistedErr = sp.list.removableVoters(all[firstGroup])
+	sp.unlisted, sp.unlistedErr = sp.list.removableVoters(all[shard.FirstGroup])
 	if err := sp.newOperation().runAll(sp.Ctx, sp.planPromotion); err != nil {
 		return err
 	}
@@ -117,7 +118,7 @@ func (sp *selfPromoter) becomeVoter() error {
 // removal of a lost voter. done is true once the replica is a voter.
 func (sp *selfPromoter) planPromotion(g *memberGroup, m raft.Membership) (_ *raft.Change, done bool, _ error) {
 	id, voters, displaced := sp.ReplicaID(), len(m.Voters()), sp.displacedVoters(m)
-	if g.Index == firstGroup {
+	if g.Index == shard.FirstGroup {
 		sp.history.observe(m)
 	}
 	switch {

@@ -8,6 +8,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
@@ -34,7 +35,7 @@ func (ro *Roster) historyLoop() {
 		return
 	}
 	for {
-		m, err := ro.groups[firstGroup].membership(ro.Ctx)
+		m, err := ro.groups[shard.FirstGroup].membership(ro.Ctx)
 		if err != nil {
 			return // the node has stopped or has left the group
 		}

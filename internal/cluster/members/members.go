@@ -14,12 +14,10 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/locktype"
 )
-
-// firstGroup is the index of the Raft group whose membership is reported as the cluster's.
-const firstGroup = 0
 
 // A Roster manages cluster membership on behalf of one replica. It adds, promotes and removes members in every Raft
 // group, transfers leadership, and raises the feature level (the version of the log format that is in use).
@@ -109,7 +107,7 @@ func (ro *Roster) memberLoop(wantsPromotion bool) {
 	logged := ""                                                               // the promotion error that was logged last
 	for interval := time.Duration(0); ro.Sleep(interval, ro.membersChanged); { // wakes early on a change; false at shutdown
 		interval = MemberPollInterval
-		risks := ro.monitor.risks(ro.groups[firstGroup].engine().Members())
+		risks := ro.monitor.risks(ro.groups[shard.FirstGroup].engine().Members())
 		for _, risk := range risks {
 			if !slices.Contains(warned, risk) {
 				ro.Log.Warn(risk.topic, "risk", risk.message)
@@ -141,7 +139,7 @@ func (ro *Roster) List(ctx context.Context) ([]locktype.Member, error) {
 		return nil, err
 	}
 	var m raft.Membership
-	if g := ro.groups[firstGroup]; protocol.StaleAllowed(ctx) {
+	if g := ro.groups[shard.FirstGroup]; protocol.StaleAllowed(ctx) {
 		knownVoters := g.engine().Members() // the addresses of the voters only, from the locally applied configuration
 		for id, address := range knownVoters {
 			m.Members = append(m.Members, raft.Member{ID: id, Address: address, Zone: ro.local.Host().Zone(id), Voting: true})

@@ -16,6 +16,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
@@ -107,7 +108,7 @@ func (m *Monitor) Voters() []locktype.ReplicaHealth {
 // voterHealth is like Voters, but also returns the round-trip time between this replica and the leader if that is
 // excessive, and 0 otherwise.
 func (m *Monitor) voterHealth() (all []locktype.ReplicaHealth, roundTrip time.Duration) {
-	voters, now := m.local.Engine(firstGroup).Members(), m.Clock.Now().Round(0)
+	voters, now := m.local.Engine(shard.FirstGroup).Members(), m.Clock.Now().Round(0)
 	ids := slices.Sorted(maps.Keys(voters))
 	contacts := m.local.Host().LastContacts(ids)
 	for _, id := range ids {
@@ -302,7 +303,7 @@ func (m *Monitor) updateOutage() {
 
 // logWaitingReplicas logs, once each, the replicas that have connected to this replica but are not members.
 func (m *Monitor) logWaitingReplicas() {
-	voters := m.local.Engine(firstGroup).Members()
+	voters := m.local.Engine(shard.FirstGroup).Members()
 	connectedPeers := m.local.Host().ElectionTimeouts() // only the keys matter: each peer reports its timeout when it connects
 	maps.DeleteFunc(connectedPeers, func(id uint64, _ time.Duration) bool {
 		_, isVoter := voters[id]
@@ -314,7 +315,7 @@ func (m *Monitor) logWaitingReplicas() {
 	starvationAllowance := m.Scheduling.Slack(raft.GoroutineWakeupsPerRead) // 0 unless this process is starved of CPU
 	ctx, cancel := m.Clock.WithTimeout(m.Ctx, m.ElectionTimeout+starvationAllowance)
 	defer cancel()
-	membership, err := m.local.Engine(firstGroup).Membership(ctx)
+	membership, err := m.local.Engine(shard.FirstGroup).Membership(ctx)
 	if err != nil {
 		return // the next poll retries
 	}

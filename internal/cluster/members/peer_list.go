@@ -10,6 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 )
 
 // A peerList reconciles the Raft membership with Options.Peers, the list of the intended voters' addresses. Every
@@ -90,7 +91,7 @@ func (l *peerList) finishRemoval(id uint64) error {
 // shrink removes unlisted voters while there are more voters than listed addresses. Its error describes the action that
 // an operator still has to take.
 func (l *peerList) shrink() error {
-	for first := l.groups[firstGroup]; !sameAddresses(l.peers, slices.Collect(maps.Values(first.engine().Members()))); {
+	for first := l.groups[shard.FirstGroup]; !sameAddresses(l.peers, slices.Collect(maps.Values(first.engine().Members()))); {
 		m, err := first.membership(l.Ctx)
 		if err != nil {
 			return nil // the node has stopped or has left the group, which Status reports

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 )
 
 // AwaitQuorumLossOrSessionExpiry blocks until a replica that is shutting down can stop waiting for the cluster to close
@@ -25,7 +26,7 @@ func (ro *Roster) AwaitQuorumLossOrSessionExpiry(ctx context.Context, sessionsEx
 		}
 		stopped := make(map[uint64]bool)
 		left := ro.local.Host().LeftGracefully()
-		voters := slices.Collect(maps.Keys(ro.groups[firstGroup].engine().Members()))
+		voters := slices.Collect(maps.Keys(ro.groups[shard.FirstGroup].engine().Members()))
 		for _, id := range voters {
 			if since, ok := silentSince[id]; left[id] || ok && ro.LeaseClock()-since >= 2*ro.ElectionTimeout {
 				stopped[id] = true

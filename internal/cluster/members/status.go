@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
@@ -53,7 +54,7 @@ func (m *Monitor) currentView() (clusterView, bool) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		voters := maps.Clone(m.local.Engine(firstGroup).Members())
+		voters := maps.Clone(m.local.Engine(shard.FirstGroup).Members())
 		v = clusterView{m.health(), voters, m.local.Host().Unreachable(), m.risks(voters)}
 	}()
 	timer := m.Clock.Timer(diskStallCheckInterval)

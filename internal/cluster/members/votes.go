@@ -8,6 +8,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/locktype"
@@ -49,7 +50,7 @@ func (g *memberGroup) tryPromote() (done bool, err error) {
 	if err := g.tryChange(ro.Ctx, m.ConfigChangeID, raft.Change{Kind: raft.PromoteMember, Replica: id}); err != nil {
 		return false, err
 	}
-	if g.Index == firstGroup {
+	if g.Index == shard.FirstGroup {
 		// StepVotes is the step at which a replica becomes a voter.
 		ro.Log.Info("membership change", "replica", id, "step", string(locktype.StepVotes))
 	}
@@ -85,7 +86,7 @@ const LevelForDiskBindings = 4
 // for one replica ID.
 func (g *memberGroup) missingBindings() (missing []wire.DiskBinding) {
 	wanted, boundInAnyGroup := g.roster.local.Host().DiskIDs() // wanted starts as the disk IDs seen in handshakes
-	if g.Index > firstGroup {
+	if g.Index > shard.FirstGroup {
 		wanted = boundInAnyGroup // every binding originates in the first group
 	}
 	g.Machine.View(func(state lockfsm.View) {

@@ -12,6 +12,9 @@ import (
 )
 
 const (
+	// FirstGroup is the index of the Raft group whose leader and members are reported as the cluster's.
+	FirstGroup = 0
+
 	// FastPrefix is the prefix of all lock names in the fast tier.
 	FastPrefix = "fast/"
 

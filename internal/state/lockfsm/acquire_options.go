@@ -26,7 +26,7 @@ func (f *FSM) acquireWithOptions(id sessions.ID, at int64, c *wire.Command) Caus
 	case !f.registry.Number(id, c.RequestSeq): // records the request number; false if it was already used
 		e.Cause = causeRequestSeqReused
 	default:
-		if e.Cause = validateOptions(c); e.Cause == noCause {
+		if e.Cause = validateOptions(c); e.Cause == NoCause {
 			f.grantOrEnqueueAll(&e, at, c)
 		}
 	}
@@ -49,7 +49,7 @@ func validateOptions(c *wire.Command) Cause {
 	case c.Op == wire.AcquireCached && (mode != queue.Exclusive || len(opts.Names) > 1 || opts.MaxHold > 0 || opts.MinHold > 0):
 		return CauseModeConflict
 	}
-	return noCause
+	return NoCause
 }
 
 // grantOrEnqueueAll adds a claim to the queue of every name and grants the locks if they are all available. If the
@@ -65,7 +65,7 @@ func (f *FSM) grantOrEnqueueAll(e *Effect, at int64, c *wire.Command) {
 		f.acquirePlain(e, at, c)
 		return
 	}
-	if i, cause := f.findConflict(cursors, parts[0], c); cause != noCause {
+	if i, cause := f.findConflict(cursors, parts[0], c); cause != NoCause {
 		e.Name, e.Cause = c.Extras.Names[i], cause
 		return
 	}
@@ -126,7 +126,7 @@ func (f *FSM) newClaim(id sessions.ID, at int64, c *wire.Command) *queue.Claim {
 	return claim
 }
 
-// findConflict returns the index of a name that forces the request to be rejected, and the cause. It returns noCause if
+// findConflict returns the index of a name that forces the request to be rejected, and the cause. It returns NoCause if
 // the request can be granted or queued.
 func (f *FSM) findConflict(cursors []cursor, request *queue.Claim, c *wire.Command) (which int, cause Cause) {
 	// Both are indexes in cursors. firstUnavailable is the first lock that cannot be granted now. firstBusy is the first
@@ -158,15 +158,15 @@ func (f *FSM) findConflict(cursors []cursor, request *queue.Claim, c *wire.Comma
 	}
 	switch {
 	case firstUnavailable < 0:
-		return 0, noCause
+		return 0, NoCause
 	case !c.Wait && firstBusy >= 0:
 		return firstBusy, CauseHeld
 	case !c.Wait:
-		return 0, noCause
+		return 0, NoCause
 	case uint64(len(cursors)) > c.Extras.MaxWaitsPerSession-min(c.Extras.MaxWaitsPerSession, f.table.waits(request.Session)):
 		return firstUnavailable, CauseQueueFull
 	}
-	return 0, noCause
+	return 0, NoCause
 }
 
 // downgrade atomically turns an exclusive hold into a shared one.
@@ -176,7 +176,7 @@ func (f *FSM) downgrade(id sessions.ID, at int64, c *wire.Command) Cause {
 	case claim == nil || !claim.Holds():
 		return CauseNotFound
 	case claim.Mode == queue.Shared:
-		return noCause // duplicate command
+		return NoCause // duplicate command
 	case claim.Mode != queue.Exclusive || len(claim.Parts()) > 1 || claim.Is(queue.Lingers): // a cached lock (Lingers) cannot be downgraded
 		return CauseModeConflict
 	}
@@ -185,7 +185,7 @@ func (f *FSM) downgrade(id sessions.ID, at int64, c *wire.Command) Cause {
 	claim.Downgrade()
 	f.emit(Effect{Kind: Downgraded, Session: id, RequestSeq: claim.Seq, Name: q.Name, Token: claim.Token})
 	f.advanceQueue(q, at)
-	return noCause
+	return NoCause
 }
 
 // resize changes the number of permits of a counted lock (a semaphore). It rejects the waiters that want more than the
@@ -211,7 +211,7 @@ func (f *FSM) resize(at int64, c *wire.Command) Cause {
 		f.emit(Effect{Kind: Refused, Session: w.Session, RequestSeq: w.Seq, Name: q.Name, Cause: CauseInvalidPermits, N: wasQueuedMarker})
 	}
 	f.advanceQueue(q, at)
-	return noCause
+	return NoCause
 }
 
 // publish changes the value of a hold.
@@ -227,7 +227,7 @@ func (f *FSM) publish(id sessions.ID, c *wire.Command) Cause {
 		f.emit(Effect{Kind: ValuePublished, Session: id, RequestSeq: claim.Seq, Name: p.Queue().Name, Token: p.Token, Mode: p.Mode})
 	}
 	f.table.compactQueue(claim.Queue()) // without a value the hold may fit in a record
-	return noCause
+	return NoCause
 }
 
 // handOver releases a hold to a chosen waiting session, ahead of earlier waiters. The hold ends even if that session no
@@ -263,7 +263,7 @@ func (f *FSM) moveToFront(q *queue.Queue, id sessions.ID) Cause {
 	}
 	f.table.saveQueueBeforeChange(q)
 	q.Prefer(w)
-	return noCause
+	return NoCause
 }
 
 // claimForUpdate returns the claim that a command refers to, or nil. If the lock is a record, it becomes a queue first.
@@ -297,7 +297,7 @@ func (f *FSM) revoke(at int64, c *wire.Command) Cause {
 		f.rememberRevokedHold(h)
 		f.loseHold(h, CauseRevoked, auditNote(c.Extras), at)
 	}
-	return noCause
+	return NoCause
 }
 
 // evict forcibly ends a session. A command that names no operator (Extras.By) comes from the session's own process,
@@ -312,7 +312,7 @@ func (f *FSM) evict(at int64, c *wire.Command) Cause {
 		cause, note = CauseExpired, ""
 	}
 	f.endSessions([]*sessions.Session{s}, cause, note, at)
-	return noCause
+	return NoCause
 }
 
 // requestYield notifies the holders of a lock that another caller wants it.
@@ -326,7 +326,7 @@ func (f *FSM) requestYield(c *wire.Command) Cause {
 			f.emit(Effect{Kind: YieldRequested, Session: h.Session, RequestSeq: h.Seq, Name: c.Name, Note: auditNote(c.Extras)})
 		}
 	}
-	return noCause
+	return NoCause
 }
 
 // auditNote packs the operator and the reason into an Effect.Note.

@@ -25,11 +25,13 @@ type Effect struct {
 	Note       string        // Lost, Ended, YieldRequested: who forced the action and why, separated by a zero byte
 }
 
+// NoCause is the Cause of a success, or of an ordinary release.
+const NoCause Cause = 0
+
 // Named values for the fields of an Effect.
 const (
-	noCause         Cause = 0  // success, or an ordinary release
-	noAuditNote           = "" // no operator forced the action
-	wasQueuedMarker       = 1  // N of a Refused effect whose request had been waiting
+	noAuditNote     = "" // no operator forced the action
+	wasQueuedMarker = 1  // N of a Refused effect whose request had been waiting
 )
 
 // A Kind is the type of an Effect. N refers to Effect.N. A batch is a numbered log entry with the commands of one
@@ -169,7 +171,7 @@ func (e Effect) String() string {
 	if e.Kind == Granted && e.N > 0 {
 		s += " lingering" // the process may cache the lock
 	}
-	if e.Cause != noCause {
+	if e.Cause != NoCause {
 		s += ": " + e.Cause.String()
 	}
 	if by, reason, ok := strings.Cut(e.Note, "\x00"); ok {

@@ -22,13 +22,13 @@ func (f *FSM) claimTick(id sessions.ID, at int64, c *wire.Command) Cause {
 		j = &wire.Job{Name: strings.Clone(c.Name)}
 		f.jobs[j.Name] = j
 	case j.Tick == c.Extras.Tick && j.By == by && j.Call == c.Extras.CallID:
-		return noCause
+		return NoCause
 	case j.Tick >= c.Extras.Tick:
 		return CauseTickTaken
 	}
 	j.Tick, j.By, j.Call, j.At = c.Extras.Tick, by, c.Extras.CallID, at
 	f.emit(Effect{Kind: tickClaimed, Session: by, Name: j.Name, N: uint64(j.Tick)})
-	return noCause
+	return NoCause
 }
 
 // forgetJob deletes the record of a job, including its last claimed tick.
@@ -38,7 +38,7 @@ func (f *FSM) forgetJob(c *wire.Command) Cause {
 	}
 	delete(f.jobs, c.Name)
 	f.emit(Effect{Kind: jobForgotten, Name: c.Name})
-	return noCause
+	return NoCause
 }
 
 func (f *FSM) jobList() []wire.Job {

@@ -232,7 +232,7 @@ func (f *FSM) admitBatch(proposer sessions.ID, e *wire.Entry) bool {
 		cause = CauseUnknownProcess
 	}
 	f.emit(Effect{Kind: BatchApplied, Session: proposer, N: e.Batch, Cause: cause})
-	return cause == noCause
+	return cause == NoCause
 }
 
 func (f *FSM) applyCommand(id sessions.ID, at int64, c *wire.Command) {
@@ -279,7 +279,7 @@ func (f *FSM) applyCommand(id sessions.ID, at int64, c *wire.Command) {
 		f.emit(Effect{Kind: CallCompleted, Session: id, RequestSeq: c.Extras.CallID, N: uint64(f.token)}) // N is the last reserved token
 	case wire.AdvanceTokens:
 		f.token = max(f.token, c.Extras.Token)
-		f.respond(id, c, noCause)
+		f.respond(id, c, NoCause)
 	case wire.BindClient:
 		f.bindClient(id, c.Extras.Target)
 	case wire.OpenServiceSession, wire.OpenNumberedServiceSession: // Numbered: the caller will choose its request numbers
@@ -443,7 +443,7 @@ func (f *FSM) releaseOrCancel(id sessions.ID, at int64, c *wire.Command) {
 			f.table.saveQueueBeforeChange(claim.Queue())
 			claim.State &^= queue.Lingers
 		}
-		f.removeRequest(claim, Released /* if held */, Dequeued /* if waiting */, noCause, noAuditNote, at)
+		f.removeRequest(claim, Released /* if held */, Dequeued /* if waiting */, NoCause, noAuditNote, at)
 	}
 }
 
@@ -454,7 +454,7 @@ func (f *FSM) release(c *queue.Claim, at int64) {
 		f.table.removeFromSession(c) // the hold may outlive its session
 		return
 	}
-	f.removeRequest(c, Released /* if held */, Dequeued /* if waiting */, noCause, noAuditNote, at)
+	f.removeRequest(c, Released /* if held */, Dequeued /* if waiting */, NoCause, noAuditNote, at)
 }
 
 // removeRequest removes a request from all its queues and grants each lock to the next waiters. For each name it emits

@@ -35,7 +35,7 @@ func (f *FSM) openServiceSession(at int64, c *wire.Command) Cause {
 			f.serviceState(id).usedNumbers = new(wire.ReplayWindow)
 		}
 	}
-	return noCause
+	return NoCause
 }
 
 // dispatchServiceCommand runs an operation for a lock-service session and renews the session. For a lock request it
@@ -81,18 +81,18 @@ func (f *FSM) dispatchServiceCommand(proposer uint64, at int64, c *wire.Command)
 		inner.RequestSeq = claim.Seq
 		f.releaseOrCancel(id, at, &inner)
 	}
-	return 0, noCause
+	return 0, NoCause
 }
 
 // legacyAcquire creates a claim with the session's next number, and starts its wait timeout if it has to wait.
 func (f *FSM) legacyAcquire(id sessions.ID, at int64, c *wire.Command) (seq uint64, cause Cause) {
 	highestSeq := f.registry.Process(id.Replica, id.Epoch).Claimed
 	acquire := toAcquireCommand(c, highestSeq+1)
-	if cause = f.acquireWithOptions(id, at, &acquire); cause != noCause {
+	if cause = f.acquireWithOptions(id, at, &acquire); cause != NoCause {
 		return 0, cause
 	}
 	f.restartWaitTimeout(f.table.claimByName(id, c.Name))
-	return acquire.RequestSeq, noCause
+	return acquire.RequestSeq, NoCause
 }
 
 // toAcquireCommand converts a ForServiceSession command into the equivalent AcquireWithOptions command. It copies the
@@ -112,7 +112,7 @@ func (f *FSM) legacyAttachRetry(claim *queue.Claim, c *wire.Command) (seq uint64
 	}
 	f.markRepeated(claim, c.Name)
 	f.restartWaitTimeout(claim)
-	return claim.Seq, noCause
+	return claim.Seq, NoCause
 }
 
 // markRepeated records that more than one call has requested the claim.

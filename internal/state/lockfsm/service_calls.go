@@ -38,7 +38,7 @@ func (f *FSM) applyServiceCommand(proposer uint64, at int64, c *wire.Command) (s
 	switch {
 	case op == wire.Cancel: // sent by the replica's handler, not by the caller, so it does not renew the session
 		x.cancel()
-		return 0, noCause
+		return 0, NoCause
 	case x.state.usedNumbers == nil && len(x.state.revokedHolds) > 0 && op != wire.Release && op != wire.Close:
 		// An unnumbered caller can learn of a revoked hold only from an error. A successful renewal would suggest that
 		// the hold is still valid.
@@ -55,7 +55,7 @@ func (f *FSM) applyServiceCommand(proposer uint64, at int64, c *wire.Command) (s
 	case wire.Release:
 		return 0, x.release()
 	}
-	return 0, noCause
+	return 0, NoCause
 }
 
 // claim returns the claim (lock request) with the command's name and number, or nil.
@@ -91,12 +91,12 @@ func (x *serviceCommand) findOrCreateClaim(mayCreate bool) (seq uint64, cause Ca
 	case len(x.state.revokedHolds) >= wire.MaxLost: // too many holds were lost to revocation: the caller must release some first
 		return 0, CauseQueueFull // reused for this limit; no wait queue is involved
 	default:
-		if seq, cause = x.createClaim(); cause != noCause {
+		if seq, cause = x.createClaim(); cause != NoCause {
 			return 0, cause
 		}
 	}
 	x.restartTimeout(seq, x.proposer, x.Extras.CallID)
-	return seq, noCause
+	return seq, NoCause
 }
 
 // sameOptions reports whether the command has the same mode, permits, lock delay and value as an existing claim.
@@ -166,7 +166,7 @@ func (x *serviceCommand) release() Cause {
 		return CauseNotFound
 	}
 	x.releaseOrCancel(wire.Release)
-	return noCause
+	return NoCause
 }
 
 func (x *serviceCommand) releaseOrCancel(op wire.Op) {

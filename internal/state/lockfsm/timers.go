@@ -132,7 +132,7 @@ func (f *FSM) fireTimer(id TimerID, at int64) {
 		f.loseHold(c, CauseMaxHold, noAuditNote, at)
 	case MinHold:
 		if c.Is(queue.Leaving) {
-			f.removeRequest(c, Released /* if held */, Dequeued /* if waiting */, noCause, noAuditNote, at)
+			f.removeRequest(c, Released /* if held */, Dequeued /* if waiting */, NoCause, noAuditNote, at)
 			return
 		}
 		f.stopTimer(id)

@@ -126,7 +126,7 @@ const outcomeUnknown = CauseGap
 
 // Outcome infers the result of an applied command from the current state. The command's proposer, self, needs this if
 // it loaded a snapshot instead of applying the command. If the state shows no sign of failure, the command either
-// succeeded or had nothing to do, and Outcome returns noCause.
+// succeeded or had nothing to do, and Outcome returns NoCause.
 func (v View) Outcome(self sessions.ID, c wire.Command) Cause {
 	switch c.Op {
 	case wire.OpenServiceSession, wire.OpenNumberedServiceSession: // open a session of the lock service, the API for programs in other languages
@@ -154,7 +154,7 @@ func (v View) Outcome(self sessions.ID, c wire.Command) Cause {
 			return CauseNotFound
 		}
 	}
-	return noCause
+	return NoCause
 }
 
 // Bytes returns a complete snapshot.
