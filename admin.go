@@ -1,16 +1,16 @@
 package quorumlock
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/cluster/members"
+	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
-	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -21,7 +21,8 @@ import (
 // although a node without a replica may return ErrNotReplica instead.
 //
 // Each call takes effect for the whole cluster, and can be made on any replica. Methods marked "replicas only" return
-// [ErrNotReplica] on a client (a node without a replica). If ctx ends first, a call returns at once with an error that
+// [ErrNotReplica] on a client (a node without a replica). They work on every instance with Options.Discover, which
+// forwards them to the leader, except that AddReplica and ReplaceReplica return [ErrMember] there. If ctx ends first, a call returns at once with an error that
 // matches ctx's error. The change may still take effect shortly afterwards, and it is safe to repeat the call.
 type Admin struct{ node *Node }
 
@@ -45,11 +46,11 @@ func (a *Admin) AddReplica(ctx context.Context, id uint64, address string) error
 	if err := members.Check(id, address); err != nil {
 		return err
 	}
-	r, err := a.node.impl().Replica()
+	operator, err := a.node.impl().Operator()
 	if err != nil {
 		return err
 	}
-	return r.Roster.AddReplica(ctx, id, address)
+	return operator.AddReplica(ctx, id, address)
 }
 
 // RemoveReplica permanently removes a replica, dead or alive, and returns once it is no longer a member. Replicas only.
@@ -68,11 +69,11 @@ func (a *Admin) RemoveReplica(ctx context.Context, id uint64) error {
 	if err := check.Context(ctx); err != nil {
 		return err
 	}
-	r, err := a.node.impl().Replica()
+	operator, err := a.node.impl().Operator()
 	if err != nil {
 		return err
 	}
-	return r.Roster.RemoveReplica(ctx, id)
+	return operator.RemoveReplica(ctx, id)
 }
 
 // ReplaceReplica replaces a dead replica with a new one. Replicas only.
@@ -94,11 +95,11 @@ func (a *Admin) ReplaceReplica(ctx context.Context, r Replacement) error {
 	if r.ID == r.Dead {
 		return fmt.Errorf("%w: %d is the one to be replaced: the new replica needs an id that was never used", ErrUsedReplica, r.ID)
 	}
-	local, err := a.node.impl().Replica()
+	operator, err := a.node.impl().Operator()
 	if err != nil {
 		return err
 	}
-	return local.Roster.ReplaceReplica(ctx, r)
+	return operator.ReplaceReplica(ctx, r)
 }
 
 // TransferLeadership makes the target replica the leader of the given Raft groups, or of all groups if none is given.
@@ -123,11 +124,11 @@ func (a *Admin) TransferLeadership(ctx context.Context, target uint64, groups ..
 			return fmt.Errorf("%w: group %d does not exist: the number of groups is %d", ErrGroups, i, count)
 		}
 	}
-	r, err := a.node.impl().Replica()
+	operator, err := a.node.impl().Operator()
 	if err != nil {
 		return err
 	}
-	return r.Roster.TransferLeadership(ctx, target, groups)
+	return operator.TransferLeadership(ctx, target, groups)
 }
 
 // ForceRelease ends the hold (granted lock) with the given name and fencing token, without the holder's consent.
@@ -145,21 +146,38 @@ func (a *Admin) TransferLeadership(ctx context.Context, target uint64, groups ..
 // ForceRelease returns [ErrNotHeld] if there is no such hold, or ErrInvalid, ErrBusy or ErrClosed. If ctx ends first,
 // the error matches ctx's error, and the hold may or may not end (see [ErrNoQuorum]).
 func (a *Admin) ForceRelease(ctx context.Context, name string, token fencing.Token, audit Audit) error {
-	return a.sendAuditedCommand(ctx, name, audit, wire.Command{Op: wire.Revoke, Name: name, Extras: &wire.Extras{Token: token}})
+	if err := check.ContextAndName(ctx, name); err != nil {
+		return err
+	}
+	operator, err := a.forcingOperator(wire.Revoke, name, audit)
+	if err != nil {
+		return err
+	}
+	return operator.ForceRelease(ctx, name, token, audit)
 }
 
 // ForceClose ends a session, with all its holds and waits, without its owner's consent. Replicas only.
 //
 // It returns [ErrNotHeld] if there is no such session. Its other errors are those of [Admin.ForceRelease].
 func (a *Admin) ForceClose(ctx context.Context, id sessions.ID, audit Audit) error {
-	return a.sendAuditedCommand(ctx, "" /* name */, audit, wire.Command{Op: wire.Evict, Extras: &wire.Extras{Target: id}})
+	if err := check.Context(ctx); err != nil {
+		return err
+	}
+	operator, err := a.forcingOperator(wire.Evict, "" /* name */, audit)
+	if err != nil {
+		return err
+	}
+	return operator.ForceClose(ctx, id, audit)
 }
 
 // RequestYield asks the holders of the named lock to release it. They receive the request on [Hold.YieldRequests], and
 // may ignore it. RequestYield returns [ErrNotHeld] if the lock has no holder. Its other errors are those of
 // [Admin.ForceRelease].
 func (a *Admin) RequestYield(ctx context.Context, name string, audit Audit) error {
-	return a.sendAuditedCommand(ctx, name, audit, wire.Command{Op: wire.RequestYield, Name: name, Extras: &wire.Extras{}})
+	if err := cmp.Or(check.ContextAndName(ctx, name), check.Audit(audit)); err != nil {
+		return err
+	}
+	return a.node.impl().CallByName(ctx, name, wire.Command{Op: wire.RequestYield, Name: name, Extras: &wire.Extras{By: audit.By, Reason: audit.Reason}})
 }
 
 // Resize changes the number of permits of a counted lock (a semaphore) that is in use. Added permits are granted to
@@ -177,7 +195,7 @@ func (a *Admin) Resize(ctx context.Context, name string, limit int) error {
 	if limit < 1 || limit > wire.MaxPermits {
 		return check.InvalidLimit(limit)
 	}
-	return a.callByName(ctx, name, wire.Command{Op: wire.Resize, Name: name, Extras: &wire.Extras{Total: uint64(limit)}})
+	return a.node.impl().CallByName(ctx, name, wire.Command{Op: wire.Resize, Name: name, Extras: &wire.Extras{Total: uint64(limit)}})
 }
 
 // Members returns the replicas of the cluster, sorted by ID. It is linearizable: it reflects every membership change
@@ -234,49 +252,23 @@ func (a *Admin) Backup(ctx context.Context, w io.Writer) error {
 	if w == nil {
 		return fmt.Errorf("%w: nil writer", ErrBackup)
 	}
-	r, err := a.node.impl().Replica()
+	if _, isClient := a.node.impl().Client(); isClient {
+		return ErrNotReplica // even if the client is closed
+	}
+	operator, err := a.node.impl().Operator()
 	if err != nil {
-		return ErrNotReplica // the node is a client; err is dropped because it would be ErrClosed on a closed one
-	}
-	return r.Backup(ctx, w)
-}
-
-// sendAuditedCommand validates and sends an operator's command, with audit attached: a forced release, a forced close
-// or a yield request.
-func (a *Admin) sendAuditedCommand(ctx context.Context, name string, audit Audit, c wire.Command) error {
-	if err := check.Context(ctx); err != nil {
 		return err
 	}
-	if c.Op != wire.Evict {
-		if err := check.Name(name); err != nil {
-			return err
-		}
-	}
+	return operator.Backup(ctx, w)
+}
+
+// forcingOperator validates audit, and returns the operator for a forced release or close.
+func (a *Admin) forcingOperator(op wire.Op, name string, audit Audit) (node.Operator, error) {
 	if err := check.Audit(audit); err != nil {
-		return err
+		return nil, err
 	}
-	// Refuse locally: a replica may treat a client's forced release or close as a protocol error, and disconnect it.
-	if _, isClient := a.node.impl().Client(); isClient && c.Op != wire.RequestYield {
-		return fmt.Errorf("%s %q: %w", c.Op, name, ErrNotReplica)
+	if _, isClient := a.node.impl().Client(); isClient {
+		return nil, fmt.Errorf("%s %q: %w", op, name, ErrNotReplica)
 	}
-	c.Extras.By, c.Extras.Reason = audit.By, audit.Reason
-	if c.Op != wire.Evict {
-		return a.callByName(ctx, name, c)
-	}
-	err := a.node.impl().SessionManager().Evict(ctx, c)
-	if errors.Is(err, ErrNotHeld) {
-		// No Raft group knows the session. Try the fast tier (the unreplicated "fast/" names), which has its own sessions.
-		if fastErr := a.node.impl().FastTier().Evict(ctx, c); !errors.Is(fastErr, ErrNotHeld) {
-			return fastErr
-		}
-	}
-	return err
-}
-
-// callByName sends a command about a lock to the fast tier or to the Raft group that serves the name.
-func (a *Admin) callByName(ctx context.Context, name string, c wire.Command) error {
-	if shard.IsFast(name) {
-		return a.node.impl().FastTier().CallAdmin(ctx, name, c)
-	}
-	return a.node.impl().SessionManager().GroupOf(name).Call(ctx, name, c)
+	return a.node.impl().Operator()
 }

@@ -12,21 +12,23 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 )
 
-// A Node is a process's handle on the cluster and its locks. It is either a replica or a client. A replica, returned by
-// [Open], stores the Raft log. A client, returned by Connect of package [github.com/quorumlock/quorumlock/remote], has
-// no address or directory, and takes locks over a link (its connection to a replica).
+// A Node is a process's handle on the cluster and its locks. It is a replica, a client or an instance. A replica,
+// returned by [Open], stores the Raft log. A client, returned by Connect of package
+// [github.com/quorumlock/quorumlock/remote], has no address or directory, and takes locks over a link (its connection to
+// a replica). An instance, returned by Open with Options.Discover, takes locks like a client, and at times also hosts a
+// replica.
 //
-// Both kinds have the same locking methods and guarantees. [Node.Detach] and [Node.Resumed] are only for clients. Some
-// methods of [Admin] are only for replicas, and return [ErrNotReplica] on a client.
+// All kinds have the same locking methods and guarantees. [Node.Detach] and [Node.Resumed] are only for clients. Some
+// methods of [Admin] are only for replicas and instances, and return [ErrNotReplica] on a client.
 //
 // A Node is safe for concurrent use. Stop it with [Node.Shutdown] or [Node.Close].
 type Node node.Node
 
-// impl returns the implementation. Its ReplicaOrClient method returns the part that differs between the two kinds of
+// impl returns the implementation. Its ReplicaOrClient method returns the part that differs between the kinds of
 // node. Its SessionManager also controls the node's lifetime.
 func (n *Node) impl() *node.Node { return (*node.Node)(n) }
 
-// Open starts a replica and returns without waiting for the other replicas. Calls on the node block until the cluster
+// Open starts a replica or an instance, and returns without waiting for the others. Calls on the node block until the cluster
 // has a quorum. Use [Node.Ready] to wait for the quorum explicitly.
 //
 // If the options are invalid, Open changes nothing and returns an error that matches [ErrOptions] and lists every
@@ -39,13 +41,17 @@ func Open(opts Options) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
+	if opts.Discover != nil {
+		n, err := node.OpenInstance(opts.nodeConfig(), opts.Discover, opts.replicaConfig(), opts.overrides.OpenEngine)
+		return (*Node)(n), err
+	}
 	n, err := node.OpenReplica(opts.nodeConfig(), opts.replicaConfig(), opts.overrides.OpenEngine)
 	return (*Node)(n), err
 }
 
 // Ready waits until the node can take locks: a quorum responds, the locks that the process held before its restart are
 // free, and the backup in Options.Restore, if any, is restored. A replica with Options.Peers also waits until it is a
-// voter.
+// voter, and an instance with Options.Discover until it is one or five others are.
 //
 // If ctx ends first, the error matches ctx's error (see [ErrNoQuorum]). If the node will never be ready, the error
 // gives the reason: ErrWiped, ErrMembers, ErrGroups, ErrRemoved, ErrFormat, ErrBackup or ErrClosed.
@@ -165,6 +171,9 @@ func (n *Node) OpenSession(ctx context.Context, opts ...SessionOption) (*Session
 // error or [ErrNoQuorum], the tick may be claimed although no call returned true. A client returns ErrNoQuorum before
 // ctx ends if the response was lost in a long outage, or if its cluster was replaced by another. Other errors match
 // ErrInvalid, ErrTooManyJobs, ErrBusy or ErrClosed.
+//
+// With Options.Discover, a newly founded cluster knows only the ticks that surviving replicas knew, so a tick can be
+// claimed again after a majority was lost. ClaimTime has no such exception.
 func (n *Node) ClaimTick(ctx context.Context, job string, tick int64) (bool, error) {
 	claimed, _, err := n.impl().SessionManager().ClaimTick(ctx, job, tick)
 	return claimed, err
@@ -179,6 +188,10 @@ func (n *Node) ClaimTick(ctx context.Context, job string, tick int64) (bool, err
 // more than [MaxTickAhead] ahead of this process's wall clock, nothing is claimed. ClaimTime also returns the error if
 // the job's last claimed time is that far ahead, because that claim blocks all runs until its time. To recover, correct
 // the clock, then call [Admin.ForgetJob].
+//
+// A cluster with Options.Discover may have replaced another, and cannot know all that was claimed there. So ClaimTime
+// returns false for a time before the cluster began to grant locks, and logs that. For the same reason it waits until
+// the planned time, if that is still to come.
 func (n *Node) ClaimTime(ctx context.Context, job string, planned time.Time) (bool, error) {
 	if planned.IsZero() {
 		return false, check.Invalid("planned", "the zero time", "must be the planned time of the run")
@@ -187,7 +200,7 @@ func (n *Node) ClaimTime(ctx context.Context, job string, planned time.Time) (bo
 	if planned.Sub(now) > limits.MaxTickAhead {
 		return false, &TickError{Job: job, Planned: planned, Now: now}
 	}
-	claimed, last, err := n.impl().SessionManager().ClaimTick(ctx, job, planned.UnixMilli())
+	claimed, last, err := n.impl().ClaimTime(ctx, job, planned)
 	if err != nil || claimed {
 		return claimed, err
 	}
@@ -261,6 +274,9 @@ func (n *Node) Detach(ctx context.Context) error {
 // processes keep their locks. If the node holds a fast lock whose slot owner has died, Shutdown waits about five
 // election timeouts for that owner's lease to expire.
 //
+// An instance with Options.Discover then has its replica removed, if it hosts one, after another instance has caught up
+// to take its vote. All instances may shut down at once.
+//
 // Shutdown stops waiting, and returns no error, if too many replicas are down or have shut down to form a quorum, or if
 // no quorum has responded for the TTL, after which the locks are free anyway. All replicas can therefore be stopped at
 // the same time. Their locks are freed when they restart, or after the TTL at the latest. A client cannot distinguish
@@ -285,4 +301,4 @@ func (n *Node) Shutdown(ctx context.Context) error {
 // Close is idempotent, and every call waits until the node has stopped. The node's callbacks may call Close. It does
 // not wait for callbacks, except up to a second for the Logger's handler. It does wait for a disk write in progress,
 // however long the write hangs.
-func (n *Node) Close() error { return n.impl().SessionManager().Close() }
+func (n *Node) Close() error { return n.impl().ReplicaOrClient().Close() }

@@ -2,6 +2,7 @@ package quorumlock
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -69,15 +70,25 @@ const MaxTickAhead = limits.MaxTickAhead
 // guarantees: see [Node.Acquire].
 const FastPrefix = shard.FastPrefix
 
-// Options configure a replica for [Open]. Address and Dir are always required, and normally so is Peers. To manage the
-// membership manually, leave Peers empty, and set ReplicaID and either Members or Join. For every other field, the zero
-// value selects the default.
+// Options configure a node for [Open]. There are three ways to deploy. Identical instances without volumes need only
+// Discover. Replicas with stable addresses and disks need Peers, Address and Dir. To manage the membership manually, set
+// ReplicaID and either Members or Join in place of Peers. For every other field, the zero value selects the default.
 //
-// The fields are in sections, with the most commonly used first: the required fields, deployment (from Listen), logging
+// The fields are in sections, with the most commonly used first: finding each other, deployment (from Listen), logging
 // and callbacks (from Logger), sessions, timeouts and capacity (from Owner), disaster recovery (Restore), and manual
 // membership (from ReplicaID).
 type Options struct {
-	// Required fields.
+	// Finding each other.
+
+	// Discover returns the addresses (host:port) of all instances of the application, this one included. See [DNS]. Any
+	// number of instances may run, and come and go. Up to five of them host a replica, which they choose and replace
+	// themselves. If most of those are lost at once, the instances found a new cluster, and all locks are lost. A new
+	// cluster grants nothing for SessionTTL, and at least 10 s.
+	//
+	// The list must name every instance from before it starts until its process has ended. Otherwise two clusters can
+	// result. An answer may be out of date, name instances that have ended, or fail. Discover is called about every two
+	// seconds, one call at a time, and should return when its context ends. See docs/DISCOVERY.md.
+	Discover func(context.Context) ([]string, error)
 
 	// Peers lists the addresses of all replicas, including this one. Every replica must have the same list, in any
 	// order. Use five replicas, so that any two may fail. Peers replaces ReplicaID and Members, and an existing cluster
@@ -94,12 +105,13 @@ type Options struct {
 	Peers []string
 
 	// Address is the host:port at which the other replicas dial this one. The host is a name or an IP address of this
-	// machine. It may change at a restart: see docs/OPERATIONS.md, "move".
+	// machine. It may change at a restart: see docs/OPERATIONS.md, "move". With Discover, the default is the first
+	// listed address that is this machine's and is free, or that matches Listen.
 	Address string
 
 	// Dir is the directory for the log and the snapshots. Only one process at a time may use it, always with the same
 	// ReplicaID, Cluster and Host. If Dir is deleted while the replica runs, the process is stopped when the next
-	// snapshot is due.
+	// snapshot is due. With Discover, nothing in it has to last, and the default is a temporary directory.
 	Dir string
 
 	// Deployment.
@@ -193,7 +205,8 @@ type Options struct {
 	// the lock stays unavailable for that long after the restore. Sessions, holds and waits are not restored, because
 	// their processes are gone. The cluster grants nothing, and Ready blocks, for the longest TTL of the backup's
 	// sessions, and at least for SessionTTL. Stop the old cluster first, and give the new one a different Cluster name:
-	// see docs/OPERATIONS.md.
+	// see docs/OPERATIONS.md. With Discover, the backup counts for a cluster that is founded before this instance has
+	// seen one run.
 	Restore string
 
 	// Manual membership, as an alternative to Peers. None of these fields can be combined with Peers.
@@ -242,28 +255,10 @@ func (o Options) complete() (Options, error) {
 // validate calls errorf for each invalid option. It also sets the fields that come from files: the stored replica ID if
 // Peers is set, and the TLS certificates.
 func (o *Options) validate(errorf func(string, ...any)) {
-	if len(o.Peers) > 0 {
-		o.checkPeers(errorf)
-		o.ReplicaID = cmp.Or(o.overrides.StoredID, replica.StoredID(o.Dir))
-	} else if o.ReplicaID == 0 {
-		errorf("Peers is empty and ReplicaID is 0: set Peers to the addresses of all replicas or, to manage the members yourself, " +
-			"ReplicaID to a positive number that is unique in the cluster. To try a single replica, Open(Dev()) needs no options")
-	}
-	if o.ReplicaID >= sessions.FirstClient && !replica.Exists(o.Dir) {
-		errorf("ReplicaID is %d: must be below 2^32, since IDs from 2^32 up are reserved for clients. "+
-			"Such an ID is accepted only for a replica that already exists, and Dir %q contains no replica", o.ReplicaID, o.Dir)
-	}
-	hostport.Check(errorf, "Address", o.Address)
-	if o.Listen != o.Address {
-		hostport.CheckListen(errorf, "Listen", o.Listen)
-	}
-	o.checkMembers(errorf)
-	o.checkContacts(errorf)
-	if o.Restore != "" && o.Join {
-		errorf("Restore and Join are both set: only initial members restore a backup")
-	}
-	if o.Dir == "" {
-		errorf("Dir is empty: a replica needs a directory for its log")
+	if o.Discover != nil {
+		o.checkDiscover(errorf)
+	} else {
+		o.checkReplica(errorf)
 	}
 	if n := len(o.Host); n > maxHostLen || !utf8.ValidString(o.Host) {
 		errorf("Host %q: must be UTF-8 of at most %d bytes", o.Host, maxHostLen)
@@ -281,6 +276,34 @@ func (o *Options) validate(errorf func(string, ...any)) {
 	quota.Check(errorf, o.Quotas)
 	if err := o.loadTLS(); err != nil {
 		errorf("%w", err)
+	}
+}
+
+// checkReplica validates the options that identify a replica, and sets the stored replica ID if Peers is set.
+func (o *Options) checkReplica(errorf func(string, ...any)) {
+	if len(o.Peers) > 0 {
+		o.checkPeers(errorf)
+		o.ReplicaID = cmp.Or(o.overrides.StoredID, replica.StoredID(o.Dir))
+	} else if o.ReplicaID == 0 {
+		errorf("Peers is empty and ReplicaID is 0: set Peers to the addresses of all replicas or, to manage the members yourself, " +
+			"ReplicaID to a positive number that is unique in the cluster. Identical instances need only Discover. " +
+			"To try a single replica, Open(Dev()) needs no options")
+	}
+	if o.ReplicaID >= sessions.FirstClient && !replica.Exists(o.Dir) {
+		errorf("ReplicaID is %d: must be below 2^32, since IDs from 2^32 up are reserved for clients. "+
+			"Such an ID is accepted only for a replica that already exists, and Dir %q contains no replica", o.ReplicaID, o.Dir)
+	}
+	hostport.Check(errorf, "Address", o.Address)
+	if o.Listen != o.Address {
+		hostport.CheckListen(errorf, "Listen", o.Listen)
+	}
+	o.checkMembers(errorf)
+	o.checkContacts(errorf)
+	if o.Restore != "" && o.Join {
+		errorf("Restore and Join are both set: only initial members restore a backup")
+	}
+	if o.Dir == "" {
+		errorf("Dir is empty: a replica needs a directory for its log")
 	}
 }
 
@@ -360,6 +383,10 @@ func (o *Options) loadTLS() (err error) {
 	}
 	files := *o.TLS
 	o.TLS = &files // the caller may modify the original
+	if o.Discover != nil {
+		o.certificates, err = peer.LoadSharedCertificates(peer.TLSFiles(files))
+		return err
+	}
 	identity := peer.Identity{Cluster: o.Cluster, Replica: o.ReplicaID, Address: o.Address}
 	if o.Join && len(o.Peers) == 0 {
 		identity.Address = "" // a joining replica's address is not in any replica's Members
@@ -444,6 +471,9 @@ func (o *Options) nodeConfig() node.Config {
 // replica ID. It is then valid only for those replicas, at any address, and its hosts are ignored. Without Peers, all
 // replicas need such URIs once a replica joins, because the new replica is not in any Members map. With Peers, a
 // replica with such a URI cannot heal (replace itself after losing its disk).
+//
+// With Discover, all instances can use one certificate for the discovered name. An instance accepts a certificate that
+// has a DNS name or URI in common with its own, other than localhost.
 //
 // To rotate the authority, put both the old and the new one in CA on all replicas, then replace the certificates, then
 // remove the old authority.

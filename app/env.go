@@ -14,8 +14,12 @@ import (
 	"github.com/quorumlock/quorumlock/internal/typed"
 )
 
-// FromEnv builds a replica's options from environment variables. getenv is usually os.Getenv. All replicas use the same
-// values, except for their own address:
+// FromEnv builds a node's options from environment variables. getenv is usually os.Getenv. Identical instances need one:
+//
+//	QUORUMLOCK_DISCOVER  a name that has the addresses of all instances, and a port, for [quorumlock.DNS]: app-peers:7000
+//
+// Replicas with stable addresses and disks use the following instead. All have the same values, except for their own
+// address. Apart from QUORUMLOCK_PEERS and QUORUMLOCK_JOIN, these are optional with QUORUMLOCK_DISCOVER:
 //
 //	QUORUMLOCK_PEERS     Options.Peers, the addresses of all five replicas: app-1:7000,app-2:7000,app-3:7000,...
 //	QUORUMLOCK_ADDRESS   this replica's entry in that list, which the others dial: app-2:7000
@@ -84,28 +88,34 @@ func (env environment) boundName(name string) string {
 // options returns all options except TLS.
 func (env environment) options() (o quorumlock.Options, err error) {
 	address := typed.Address(env.literal("ADDRESS")) // like value, but also drops a stray comma
+	discover := typed.Address(env.literal("DISCOVER"))
 	if dev := env.value("DEV"); dev != "" {
 		switch on, err := typed.Bool(dev); {
 		case err != nil:
 			return o, fmt.Errorf("QUORUMLOCK_DEV: %w", err)
 		case on && address != "":
 			return o, errors.New("QUORUMLOCK_DEV and QUORUMLOCK_ADDRESS are both set: a replica cannot be both standalone and part of a cluster")
+		case on && discover != "":
+			return o, errors.New("QUORUMLOCK_DEV and QUORUMLOCK_DISCOVER are both set: a process cannot be both standalone and part of a cluster")
 		case on:
 			warnSingleReplica("QUORUMLOCK_DEV is set")
 			return quorumlock.Dev(), nil
 		}
 	}
-	if address == "" {
-		return o, errors.New("QUORUMLOCK_ADDRESS is not set: set it, QUORUMLOCK_PEERS and QUORUMLOCK_DIR, or QUORUMLOCK_DEV=1 to try " +
-			"a single replica on this machine. See docs/FIRST-HOUR.md")
+	o = quorumlock.Options{
+		Listen: typed.Address(env.literal("LISTEN")), Zone: env.value("ZONE"), Owner: env.value("OWNER"),
+		Host: env.boundName("HOST"), Cluster: env.boundName("CLUSTER"),
 	}
-	dir, err := env.directory()
-	if err != nil {
+	if discover != "" {
+		err = env.setDiscover(&o, discover, address)
 		return o, err
 	}
-	o = quorumlock.Options{
-		Dir: dir, Listen: typed.Address(env.literal("LISTEN")), Zone: env.value("ZONE"), Owner: env.value("OWNER"),
-		Host: env.boundName("HOST"), Cluster: env.boundName("CLUSTER"),
+	if address == "" {
+		return o, errors.New("QUORUMLOCK_ADDRESS is not set: set it, QUORUMLOCK_PEERS and QUORUMLOCK_DIR, or QUORUMLOCK_DISCOVER for identical instances, " +
+			"or QUORUMLOCK_DEV=1 to try a single replica on this machine. See docs/FIRST-HOUR.md")
+	}
+	if o.Dir, err = env.directory(); err != nil {
+		return o, err
 	}
 	if join, boolErr := typed.Bool(env.value("JOIN")); env.hasEntries("MEMBERS") || env.hasEntries("JOIN") && boolErr != nil {
 		err = env.setMembers(&o, address)
@@ -116,6 +126,24 @@ func (env environment) options() (o quorumlock.Options, err error) {
 		o.Restore, err = env.path("RESTORE")
 	}
 	return o, err
+}
+
+// setDiscover sets the options of an instance that looks up name.
+func (env environment) setDiscover(o *quorumlock.Options, name, address string) (err error) {
+	hostport.Check(func(format string, args ...any) { err = cmp.Or(err, fmt.Errorf(format, args...)) }, "QUORUMLOCK_DISCOVER", name)
+	if err != nil {
+		return fmt.Errorf("%w. It is one name that has the addresses of all instances, and their port, as in app-peers:7000", err)
+	}
+	for _, other := range []string{"PEERS", "MEMBERS", "JOIN"} {
+		if on, boolErr := typed.Bool(env.value(other)); env.hasEntries(other) && (on || boolErr != nil) {
+			return fmt.Errorf("QUORUMLOCK_DISCOVER and %s%s are both set: the instances choose their replicas themselves, so remove one of the two", prefix, other)
+		}
+	}
+	o.Discover, o.Address = quorumlock.DNS(name), address
+	if o.Dir, err = env.path("DIR"); err == nil {
+		o.Restore, err = env.path("RESTORE")
+	}
+	return err
 }
 
 // hasEntries reports whether a list variable has at least one entry.

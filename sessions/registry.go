@@ -289,6 +289,16 @@ func (r *Registry) Forget(replica, epoch, renewal uint64, ttl time.Duration) *Pr
 	return p
 }
 
+// ForgetReplica removes the process of a replica that has left the cluster, if it is registered. It does nothing and
+// returns false if the process has a session, or if the ID is in the range of the clients.
+func (r *Registry) ForgetReplica(replica uint64) bool {
+	if p := r.processes[replica]; replica >= FirstClient || p != nil && len(p.sessions) > 0 {
+		return false
+	}
+	delete(r.processes, replica)
+	return true
+}
+
 // Restore registers p, without its sessions. It serves both to load a process from a snapshot and to add a new client.
 // It returns false if p.Replica is already registered.
 func (r *Registry) Restore(p Process) bool {

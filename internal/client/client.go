@@ -39,6 +39,10 @@ type Client struct {
 	slowSwitch      slowReplicaSwitch // moves the client off a slow replica
 	detaching       atomic.Bool       // set once Detach sends its request
 
+	// checkReplaced returns an error unless the cluster that sent a welcome has replaced the client's.
+	checkReplaced func(*protocol.Welcome) error
+	claimsFrom    atomic.Int64 // the highest Welcome.ClaimsFrom so far
+
 	router       slotRouter  // chooses the connection that carries each slot link
 	mainConn     *muxConn    // the main link, multiplexed; nil if its replica cannot multiplex
 	canMultiplex atomic.Bool // whether the replica of the latest link can multiplex
@@ -55,8 +59,19 @@ type Config struct {
 // Connect returns a client once a replica has accepted its handshake, in which the client sends a hello and the replica
 // returns a welcome. The caller must then call Start.
 func Connect(ctx context.Context, cfg Config, route link.Route) (*Client, error) {
+	c := newClient(cfg, route)
+	l, env, err := c.open(ctx, cfg.Process, cfg.Quotas, c.firstHandshake(cfg))
+	if err != nil {
+		return nil, err
+	}
+	c.newManager(env, cfg, l.welcome.Groups)
+	c.useFirstLink(l)
+	return c, nil
+}
+
+func newClient(cfg Config, route link.Route) *Client {
 	c := new(Client)
-	c.Conn = newConn(cfg.Process, c)
+	c.Conn, c.checkReplaced = newConn(cfg.Process, c), c.checkReplacedByAttempts
 	if id := route.Identity; id != nil {
 		// Renewals, batches, sessions and requests carry sequence numbers. Each process that resumes a client gets a
 		// new range of them, which keeps it apart from earlier processes. The constant sessions.Numbers is the size of
@@ -68,30 +83,38 @@ func Connect(ctx context.Context, cfg Config, route link.Route) (*Client, error)
 		c.hello.Secret, c.hello.ResumeNonce, c.releaseIdentity = id.Secret, 1+mathrand.Uint64N(sessions.Numbers/2), id.Release
 	}
 	c.cluster, c.router.client = newClusterTracker(route, c.hello.Secret), c
-	l, env, err := c.open(ctx, cfg.Process, cfg.Quotas, handshake{
+	return c
+}
+
+// firstHandshake returns the handshake for the client's first link.
+func (c *Client) firstHandshake(cfg Config) handshake {
+	return handshake{
 		dial: func(ctx context.Context) (link.Stream, error) {
 			const neverRenewed = 0
 			c.hello.Cluster = c.cluster.startAttempt(neverRenewed)
-			return route.Dial(ctx)
+			return c.cluster.dialer.Dial(ctx)
 		},
 		verify: c.verifyFirst,
 		// The configured election timeout is only a guess until the welcome arrives. The cluster's may be much longer,
 		// and so may its round trips, so the timeout of an attempt may double.
 		policy: firstConnectPolicy{electionTimeout: cfg.Process.ElectionTimeout, maxDoublings: 3, scheduling: c.scheduling},
-	})
-	if err != nil {
-		return nil, err
 	}
-	c.first, c.cluster.renewedOrJoinedAt = c.multiplex(l), env.LeaseClock()
+}
+
+func (c *Client) newManager(env *proc.Env, cfg Config, groups int) {
 	// The cluster assigns each client a number, which a sessions.ID keeps in its Replica field.
 	c.Manager = session.NewRemote(env, session.Config{
-		Groups: l.welcome.Groups, Quotas: quota.New(env.Now, cfg.Quotas), OnJeopardy: cfg.OnJeopardy,
+		Groups: groups, Quotas: quota.New(env.Now, cfg.Quotas), OnJeopardy: cfg.OnJeopardy,
 		OnReady: func(self sessions.ID) { env.Log.Info("ready", "client", self.Replica, "epoch", self.Epoch) },
 	}, c.hello.TTL, c.Resumable(), c)
 	// The second argument receives the server's snapshots and notices. For a Client, that is the session manager
 	// itself.
-	c.attach(c.Manager, c.Manager, &l.welcome)
-	return c, nil
+	c.attach(c.Manager, c.Manager)
+}
+
+func (c *Client) useFirstLink(l establishedLink) {
+	c.first, c.cluster.renewedOrJoinedAt = c.multiplex(l), c.Manager.LeaseClock()
+	c.setIncarnation(&l.welcome)
 }
 
 // Start runs the client, which reconnects whenever its link breaks. For a resumable client, Start blocks until the
@@ -99,9 +122,7 @@ func Connect(ctx context.Context, cfg Config, route link.Route) (*Client, error)
 // called when the client switches to another cluster. If Start fails, the client is closed.
 func (c *Client) Start(ctx context.Context, onClusterChange func()) error {
 	c.onClusterChange = onClusterChange
-	c.start(c.first)
-	// Log changes of health, and measure how long goroutines wait to be scheduled.
-	c.Manager.Goroutines.Go(func() { health.LogChangesAndSampleDelay(c.Manager.Env, c) })
+	c.run()
 	if !c.Resumable() {
 		return nil
 	}
@@ -109,6 +130,12 @@ func (c *Client) Start(ctx context.Context, onClusterChange func()) error {
 		return errors.Join(err, c.Manager.Close())
 	}
 	return nil
+}
+
+func (c *Client) run() {
+	c.start(c.first)
+	// Log changes of health, and measure how long goroutines wait to be scheduled.
+	c.Manager.Goroutines.Go(func() { health.LogChangesAndSampleDelay(c.Manager.Env, c) })
 }
 
 // Resumable reports whether a later process can take over the client's identity and sessions.
@@ -156,8 +183,8 @@ func (c *Client) verifyNext(_ link.Stream, w *protocol.Welcome) error {
 	isOwn := c.isOwnCluster(w)
 	c.cluster.recordAttempt(w, isOwn)
 	if !isOwn {
-		if c.hasLease() || !c.cluster.replacedBy(w) {
-			return c.skipForeign(w)
+		if err := c.checkReplaced(w); err != nil {
+			return err
 		}
 		return c.rebindAndExpireSessions(w)
 	}

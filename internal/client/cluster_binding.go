@@ -165,6 +165,15 @@ func (c *Client) hasLease() bool {
 	return c.Manager.HasValidLease() || c.Manager.LeaseClock() < c.cluster.renewedOrJoinedAt+sessions.Trust(c.hello.TTL)
 }
 
+// checkReplacedByAttempts returns an error unless the client's leases have ended and its attempts show that the cluster
+// that sent w has replaced its own.
+func (c *Client) checkReplacedByAttempts(w *protocol.Welcome) error {
+	if c.hasLease() || !c.cluster.replacedBy(w) {
+		return c.skipForeign(w)
+	}
+	return nil
+}
+
 // isOwnCluster is like clusterTracker.matches, with the further checks that are possible once the client has been
 // connected.
 func (c *Client) isOwnCluster(w *protocol.Welcome) bool {
@@ -233,6 +242,7 @@ func (c *Client) rebindAndExpireSessions(w *protocol.Welcome) error {
 // accept records that the client's own cluster has accepted the handshake.
 func (c *Client) accept(w *protocol.Welcome) {
 	c.cluster.warned = false
+	c.claimsFrom.Store(max(c.claimsFrom.Load(), w.ClaimsFrom))
 	c.recordCluster(protocol.ClusterRef{Name: w.Cluster, ID: w.ClusterID})
 }
 

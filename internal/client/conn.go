@@ -118,9 +118,14 @@ func (c *Conn) open(ctx context.Context, cfg proc.Config, quotas []locktype.Quot
 	return l, proc.New(cfg), nil
 }
 
-// attach binds the session manager to c, and gives it the client ID and first batch number from the first welcome.
-func (c *Conn) attach(m *session.RemoteManager, overridable overridableMethods, w *protocol.Welcome) {
-	c.manager, c.overridable, c.pushed = m, overridable, make([]pushedBatch, w.Groups)
+// attach binds the session manager to c.
+func (c *Conn) attach(m *session.RemoteManager, overridable overridableMethods) {
+	c.manager, c.overridable, c.pushed = m, overridable, make([]pushedBatch, len(m.Groups()))
+}
+
+// setIncarnation gives the session manager the client ID and the first batch number from the first welcome.
+func (c *Conn) setIncarnation(w *protocol.Welcome) {
+	m := c.manager
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	// The second argument is only for a replica: it names the backup from which its cluster is restored.

@@ -44,7 +44,8 @@ func OpenSlot(parent *session.Manager, slot int, dial link.Dial, host func() (se
 		return nil, err
 	}
 	c.Manager = session.NewSlot(env, parent, session.SlotConfig{Slot: slot, ProcessTTL: c.hello.TTL, Host: host}, c)
-	c.attach(c.Manager.RemoteManager, c.Manager /* overrides some methods of RemoteManager */, &l.welcome)
+	c.attach(c.Manager.RemoteManager, c.Manager /* overrides some methods of RemoteManager */)
+	c.setIncarnation(&l.welcome)
 	c.start(c.prepare(l))
 	return c, nil
 }

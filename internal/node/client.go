@@ -9,7 +9,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/client"
 	"github.com/quorumlock/quorumlock/internal/fast"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/locktype"
 )
@@ -46,6 +45,9 @@ func (c *Client) Shutdown(ctx context.Context) error {
 	return c.Client.Shutdown(ctx, c.fast.Shutdown)
 }
 
+// Close stops the client at once.
+func (c *Client) Close() error { return c.Manager.Close() }
+
 // Detach releases the fast locks of a resumable client. The strict locks stay held for its next run, which takes over
 // its sessions.
 func (c *Client) Detach(ctx context.Context) error {
@@ -72,42 +74,42 @@ func (c *Client) addStats(s *locktype.Stats) {
 // callers. OpenNumbered opens a session whose caller numbers each claim (lock request). Renew, AcquireClaim and
 // ReleaseClaim are the variants of KeepAlive, Acquire and Release that support such sessions. Page lists locks, one
 // page at a time.
-type noLockService struct{}
+type noLockService struct{ err error }
 
-func (noLockService) Open(context.Context, string, time.Duration) (string, time.Duration, error) {
-	return "", 0, errs.ErrNotReplica
+func (s noLockService) Open(context.Context, string, time.Duration) (string, time.Duration, error) {
+	return "", 0, s.err
 }
 
-func (noLockService) OpenNumbered(context.Context, string, time.Duration) (string, time.Duration, error) {
-	return "", 0, errs.ErrNotReplica
+func (s noLockService) OpenNumbered(context.Context, string, time.Duration) (string, time.Duration, error) {
+	return "", 0, s.err
 }
 
-func (noLockService) KeepAlive(context.Context, string) (time.Duration, error) {
-	return 0, errs.ErrNotReplica
+func (s noLockService) KeepAlive(context.Context, string) (time.Duration, error) {
+	return 0, s.err
 }
 
-func (noLockService) Renew(context.Context, string) (time.Duration, []link.Claim, error) {
-	return 0, nil, errs.ErrNotReplica
+func (s noLockService) Renew(context.Context, string) (time.Duration, []link.Claim, error) {
+	return 0, nil, s.err
 }
 
-func (noLockService) Acquire(context.Context, string, string, time.Duration, any) (link.Grant, error) {
-	return link.Grant{}, errs.ErrNotReplica
+func (s noLockService) Acquire(context.Context, string, string, time.Duration, any) (link.Grant, error) {
+	return link.Grant{}, s.err
 }
 
-func (noLockService) AcquireClaim(context.Context, string, link.Claim, time.Duration, any) (link.Grant, error) {
-	return link.Grant{}, errs.ErrNotReplica
+func (s noLockService) AcquireClaim(context.Context, string, link.Claim, time.Duration, any) (link.Grant, error) {
+	return link.Grant{}, s.err
 }
 
-func (noLockService) Release(context.Context, string, string, fencing.Token) error {
-	return errs.ErrNotReplica
+func (s noLockService) Release(context.Context, string, string, fencing.Token) error {
+	return s.err
 }
 
-func (noLockService) ReleaseClaim(context.Context, string, link.Claim, fencing.Token) error {
-	return errs.ErrNotReplica
+func (s noLockService) ReleaseClaim(context.Context, string, link.Claim, fencing.Token) error {
+	return s.err
 }
 
-func (noLockService) Close(context.Context, string) error { return errs.ErrNotReplica }
+func (s noLockService) Close(context.Context, string) error { return s.err }
 
-func (noLockService) Page(context.Context, string, string) (any, error) {
-	return nil, errs.ErrNotReplica
+func (s noLockService) Page(context.Context, string, string) (any, error) {
+	return nil, s.err
 }

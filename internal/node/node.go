@@ -17,7 +17,7 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// A Node is a replica or a client, reduced to the parts that both have. The public type quorumlock.Node is defined from
+// A Node is a replica, a client or an instance, reduced to the parts that all have. The public type quorumlock.Node is defined from
 // this struct, so an exported field would become public API. The root package uses the accessors below instead.
 type Node struct {
 	manager  *session.Manager // serves the strict tier (Raft-replicated locks), and owns the node's lifetime
@@ -27,12 +27,14 @@ type Node struct {
 	role     Role
 }
 
-// A Role is the behavior that a Replica and a Client implement differently.
+// A Role is the behavior that a Replica, a Client and an Instance implement differently.
 type Role interface {
 	// Ready waits until the node can grant locks.
 	Ready(ctx context.Context) error
 	// Shutdown releases the node's locks and closes it.
 	Shutdown(ctx context.Context) error
+	// Close stops the node at once.
+	Close() error
 	// Clients and Members list the cluster's clients and replicas.
 	Clients(ctx context.Context) ([]locktype.ClientInfo, error)
 	Members(ctx context.Context) ([]locktype.Member, error)
@@ -61,15 +63,25 @@ func (n *Node) Reader() protocol.Reader { return n.reader }
 // ReplicaOrClient returns the node's Replica or Client.
 func (n *Node) ReplicaOrClient() Role { return n.role }
 
-// Replica returns the node's Replica. For a client it returns ErrNotReplica, or the reason why the client has failed.
+// Replica returns the Replica that serves remote callers: the node's own, or the one that an instance hosts. For a client
+// it returns ErrNotReplica, or the reason why the client has failed.
 func (n *Node) Replica() (*Replica, error) {
-	if r, ok := n.role.(*Replica); ok {
-		return r, nil
+	switch role := n.role.(type) {
+	case *Replica:
+		return role, nil
+	case *Instance:
+		if h := role.hosted(); h != nil {
+			return h.Replica, nil
+		}
+		return nil, cmp.Or(n.manager.Err(), errHostsNoReplica)
 	}
 	return nil, cmp.Or(n.manager.Err(), errs.ErrNotReplica)
 }
 
-// Client returns the node's Client, or false for a replica.
+// errHostsNoReplica matches ErrNoQuorum, which makes a remote caller try another address.
+var errHostsNoReplica = fmt.Errorf("%w: this instance hosts no replica at present", errs.ErrNoQuorum)
+
+// Client returns the node's Client, or false for a replica or an instance.
 func (n *Node) Client() (*Client, bool) {
 	c, ok := n.role.(*Client)
 	return c, ok
@@ -78,6 +90,7 @@ func (n *Node) Client() (*Client, bool) {
 // Status collects the status of all parts.
 func (n *Node) Status() locktype.Status {
 	var s locktype.Status
+	n.manager.AddStatus(&s)
 	n.role.addStatus(&s)
 	cannotLock := []locktype.HealthLevel{locktype.HealthStarting, locktype.HealthNoMajority, locktype.HealthFailed}
 	s.Ready = n.manager.IsReady() && !slices.Contains(cannotLock, s.Health.Level)
@@ -88,7 +101,6 @@ func (n *Node) Status() locktype.Status {
 	if delay := n.manager.Scheduling.SustainedDelay(); delay > 0 {
 		s.Warnings = append(s.Warnings, fmt.Sprintf("this process is starved of CPU: its goroutines wait %v to run", proc.RoundForDisplay(delay)))
 	}
-	n.manager.AddStatus(&s)
 	n.fastTier.AddStatus(&s)
 	fillDeprecated(&s)
 	return s
@@ -119,10 +131,14 @@ func (n *Node) Stats() locktype.Stats {
 // numbered sessions, in which the caller gives each lock request a sequence number to make retries idempotent. On a
 // client node, all its calls fail with ErrNotReplica.
 func (n *Node) LockService(caller *link.Caller) link.NumberedHosting {
-	if r, err := n.Replica(); err == nil {
-		return r.Service.Hosting(caller)
+	r, err := n.Replica()
+	switch _, isClient := n.Client(); {
+	case isClient:
+		return noLockService{errs.ErrNotReplica}
+	case err != nil:
+		return noLockService{err}
 	}
-	return noLockService{}
+	return r.Service.Hosting(caller)
 }
 
 // A Config has the options that replicas and clients share, with their defaults filled in.
@@ -135,4 +151,6 @@ type Config struct {
 	// Grace is how long a new cluster that is bootstrapped from Options.Peers grants no locks, so that the leases of an
 	// earlier cluster at the same addresses expire first.
 	Grace time.Duration
+
+	claimsFrom int64 // set for a hosted replica; see protocol.Welcome
 }

@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"errors"
-	"io"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
@@ -53,9 +52,19 @@ type Opener func(c replica.Config, m []raft.StateMachine, ev raft.Events) (raft.
 func OpenReplica(c Config, engineCfg replica.Config, open Opener) (*Node, error) {
 	var restore *backup.Restoration
 	if engineCfg.Restore != "" {
-		if restore, engineCfg.RestoreErr = backup.Read(engineCfg.Restore, engineCfg.Groups); restore != nil {
-			engineCfg.BackupChecksum = restore.Checksum()
-		}
+		restore, engineCfg.RestoreErr = backup.Read(engineCfg.Restore, engineCfg.Groups)
+	}
+	n, r, err := startReplica(c, engineCfg, open, restore)
+	if err == nil {
+		r.local.Go(r.warnIfAlone)
+	}
+	return n, err
+}
+
+// startReplica is OpenReplica for a backup that is already read. restore may be nil.
+func startReplica(c Config, engineCfg replica.Config, open Opener, restore *backup.Restoration) (*Node, *Replica, error) {
+	if restore != nil {
+		engineCfg.BackupChecksum = restore.Checksum()
 	}
 	r := newReplica(c, &engineCfg)
 	r.open, r.restore, engineCfg.OnListen = open, restore, r.listener.set
@@ -67,9 +76,9 @@ func OpenReplica(c Config, engineCfg replica.Config, open Opener) (*Node, error)
 	}
 	if err := start(engineCfg); err != nil {
 		r.local.Abort()
-		return nil, err
+		return nil, nil, err
 	}
-	return n, nil
+	return n, r, nil
 }
 
 // openWithID starts a replica whose ID is already known.
@@ -141,7 +150,6 @@ func (r *Replica) start(engineCfg *replica.Config, identity raft.Identity, start
 	// The server tells its clients about outages, and when this replica is much slower than another.
 	r.Monitor.Start(r.Server.BroadcastOutage, r.Server.SetSlow)
 	lr.Goroutines.Go(r.Server.AnnounceClusterID) // establishes the cluster's ID and sends it to the clients
-	lr.Goroutines.Go(r.warnIfAlone)
 	if identity.Backup != "" && r.restore != nil {
 		lr.Goroutines.Go(func() { r.restore.Run(lr, identity.Backup, startup.Grace) })
 	}
@@ -197,7 +205,7 @@ func newReplica(c Config, engineCfg *replica.Config) *Replica {
 	tenants := tenant.NewRegistry(r.local.State, limitDivisor)
 	// QuorumContext returns a context that is canceled when this replica loses the quorum.
 	r.Server = server.NewReplica(r.local.State, tenants, server.ReplicaConfig{
-		Reader: r.fast, Members: r.Roster.List, Quorum: r.Monitor.QuorumContext, Slots: r.fast,
+		Reader: r.fast, Members: r.Roster.List, Quorum: r.Monitor.QuorumContext, Slots: r.fast, ClaimsFrom: c.claimsFrom,
 	})
 	r.Service = lockservice.NewReplica(r.local.State, tenants, r.fast /* reader */, r.fast /* forwards calls to slot owners */)
 	return r
@@ -226,10 +234,8 @@ func (r *Replica) Ready(ctx context.Context) error {
 	return r.Roster.AwaitPromotion(ctx)
 }
 
-// Backup writes a backup of the cluster to w.
-func (r *Replica) Backup(ctx context.Context, w io.Writer) error {
-	return backup.Write(ctx, r.local, r.dir, w)
-}
+// Close stops the replica at once.
+func (r *Replica) Close() error { return r.local.Manager.Close() }
 
 // Clients lists the cluster's remote clients.
 func (r *Replica) Clients(ctx context.Context) ([]locktype.ClientInfo, error) {

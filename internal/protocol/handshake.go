@@ -57,6 +57,10 @@ type Welcome struct {
 	Foreign         bool   `json:"Stranger,omitempty"` // the client belongs to another cluster
 	WouldAccept     bool   `json:"Serves,omitempty"`   // the replica would accept the client if it were not foreign
 
+	// ClaimsFrom is set by a cluster that may have replaced another without knowing its claimed runs. Only runs that are
+	// planned for this time or later, in Unix milliseconds, may be claimed.
+	ClaimsFrom int64 `json:"ClaimsFrom,omitempty"`
+
 	SupportsStreams bool     `json:"Streams,omitempty"`  // this connection can also carry links to slots, as multiplexed streams
 	Owners          []uint64 `json:"Owners,omitempty"`   // see SlotHelloResponse.Owners
 	DormancyAllowed bool     `json:"Dormancy,omitempty"` // set by a slot: the client does not expire while connected and idle

@@ -35,6 +35,8 @@ type ReplicaConfig struct {
 	Members func(ctx context.Context) ([]locktype.Member, error)
 	Quorum  func() context.Context // returns a context that ends once this replica knows that it has no quorum
 	Slots   Slots
+
+	ClaimsFrom int64 // see protocol.Welcome
 }
 
 // Slots connects a replica to the owners of the slots (shards) of the fast tier.
@@ -85,9 +87,9 @@ func (r *Replica) Serve(ctx context.Context, caller *link.Caller, stream link.St
 	})
 }
 
-// fillWelcome advertises multiplexed streams and the likely slot owners.
+// fillWelcome advertises multiplexed streams, the likely slot owners, and the first run that may be claimed.
 func (r *Replica) fillWelcome(_ *clientConn, w *protocol.Welcome) {
-	w.SupportsStreams, w.Owners = true, r.cfg.Slots.LikelyOwners()
+	w.SupportsStreams, w.Owners, w.ClaimsFrom = true, r.cfg.Slots.LikelyOwners(), r.cfg.ClaimsFrom
 }
 
 // maxLease reports that leases are not capped. A session on a replica is limited by its TTL alone.

@@ -100,11 +100,16 @@ func (r *Restoration) addSnapshotHeader(h wire.SnapshotHead) {
 	r.longestTTL = max(r.longestTTL, h.Registry.LongestTTL())
 }
 
-// addLockDelay records how long a lock stays unavailable after the restore, in which all its holders are lost. That
-// time is the longest of the lock's running delays, its holders' delays, and their minimum hold times that have not
-// elapsed. Nothing else of the lock is kept.
+// addLockDelay records the lock's delay. Nothing else of the lock is kept.
 func (r *Restoration) addLockDelay(lock *queue.Queue) {
-	var longest time.Duration
+	if delay := lockDelay(lock); delay > 0 {
+		r.delays = append(r.delays, wire.NamedDelay{Name: lock.Name, For: delay})
+	}
+}
+
+// lockDelay returns how long a lock stays unavailable after a restore, in which all its holders are lost. That time is
+// the longest of the lock's running delays, its holders' delays, and their minimum hold times that have not elapsed.
+func lockDelay(lock *queue.Queue) (longest time.Duration) {
 	for _, delay := range lock.Delays() {
 		longest = max(longest, delay.For)
 	}
@@ -118,9 +123,7 @@ func (r *Restoration) addLockDelay(lock *queue.Queue) {
 			longest = max(longest, timeLimits.MinHold)
 		}
 	}
-	if longest > 0 {
-		r.delays = append(r.delays, wire.NamedDelay{Name: lock.Name, For: longest})
-	}
+	return longest
 }
 
 // filter returns a copy of r with only the ticks and lock delays of one group. Every group gets the same token.

@@ -28,6 +28,9 @@ type history struct {
 	counts map[locktype.Step]uint64 // changes per kind (added, promoted, removed); nil until the first call of AddStats
 }
 
+// RecordHistory starts to record the membership changes, for a cluster that makes them automatically.
+func (ro *Roster) RecordHistory() { ro.Go(ro.historyLoop) }
+
 // historyLoop reads the membership after each change. A promotion raises no event, so the loop also polls frequently
 // while a promotion is expected.
 func (ro *Roster) historyLoop() {

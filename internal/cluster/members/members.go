@@ -64,7 +64,7 @@ func (ro *Roster) Start(id raft.Identity, cfg *replica.Config) {
 			ro.monitor.notReadyReason.Store(&replica.WaitStatus{Reason: fmt.Sprintf("catching up as replica %d", ro.ReplicaID())})
 			ro.Goroutines.Go(promoter.run)
 		}
-		ro.Goroutines.Go(ro.historyLoop)
+		ro.RecordHistory()
 		ro.Goroutines.Go(list.reconcileLoop)
 	}
 	ro.Goroutines.Go(func() { ro.memberLoop(wantsPromotion) })

@@ -27,7 +27,7 @@ type TLSFiles struct {
 // valid contents.
 type Certificates struct {
 	files    TLSFiles
-	identity Identity // the replica that the certificate must identify
+	identity *Identity // the replica that the certificate must identify; nil if all peers share a name instead
 
 	current atomic.Pointer[credentials]
 
@@ -49,6 +49,16 @@ type pemContents struct{ cert, key, ca string }
 // LoadCertificates reads and validates the files. The certificate must contain either a URI with self.Cluster and
 // self.Replica, or the host of self.Address (see verifyCertIdentity). The error lists every problem found.
 func LoadCertificates(files TLSFiles, self Identity) (*Certificates, error) {
+	return loadCertificates(files, &self)
+}
+
+// LoadSharedCertificates is LoadCertificates for identical instances, whose certificates share a name (see
+// verifySharedName).
+func LoadSharedCertificates(files TLSFiles) (*Certificates, error) {
+	return loadCertificates(files, nil)
+}
+
+func loadCertificates(files TLSFiles, self *Identity) (*Certificates, error) {
 	c := &Certificates{files: files, identity: self}
 	pems, err := files.read()
 	if err != nil {
@@ -117,6 +127,12 @@ func (c *Certificates) check(creds *credentials) error {
 			return fmt.Errorf("it must be for server and client authentication, and signed by an authority in TLS.CA %q: %w", c.files.CA, err)
 		}
 	}
+	if c.identity == nil {
+		if len(serviceNames(creds.cert.Leaf)) == 0 {
+			return errors.New("it has no subject alternative name: it must be for the name under which the instances are discovered")
+		}
+		return nil
+	}
 	var addrs []string
 	if c.identity.Address != "" {
 		addrs = append(addrs, c.identity.Address)
@@ -171,7 +187,7 @@ func (c *Certificates) NotAfter() time.Time { return c.current.Load().cert.Leaf.
 // NamesReplica reports whether the current certificate names a replica ID. A replacement replica, which has a new ID,
 // cannot use such a certificate.
 func (c *Certificates) NamesReplica() bool {
-	return namesReplica(c.current.Load().cert.Leaf, c.identity.Cluster)
+	return c.identity != nil && namesReplica(c.current.Load().cert.Leaf, c.identity.Cluster)
 }
 
 // UsesCert reports whether cert, in PEM, is the current certificate.

@@ -21,7 +21,8 @@ const (
 	kindQuery                         // a Query, with which a process looks for a cluster to join
 	kindQueryResponse                 // response to kindQuery
 	kindKeepalive
-	kindAck // the dialer's request for an acknowledgment, and the response
+	kindAck           // the dialer's request for an acknowledgment, and the response
+	kindInstanceHello // starts a Stream between two instances, and accepts it; see instance.go
 
 	// FirstApplicationKind is the lowest kind that a user of this package may send.
 	FirstApplicationKind Kind = 16

@@ -8,39 +8,39 @@ import (
 	"time"
 )
 
-// serverHandshake performs the accepting side of the handshake. It uses the longest timeout of any dialer, so that the
-// dialer decides when to give up.
-func (t *Transport) serverHandshake(raw net.Conn) (hello, net.Conn, error) {
+// A firstFrame is the frame with which an inbound connection begins.
+type firstFrame struct {
+	conn    net.Conn // the connection, or the TLS connection over it
+	kind    Kind
+	payload []byte
+}
+
+// readFirstFrame starts the accepting side of the handshake, and sets the deadline for all of it. It uses the longest
+// timeout of any dialer, so that the dialer decides when to give up.
+func (t *Transport) readFirstFrame(raw net.Conn) (first firstFrame, err error) {
+	if c, ok := raw.(*sharedConn); ok {
+		return c.first, nil
+	}
 	timeout := t.baseTimeoutTimes(maxHandshakeFactor) + t.cpuStarvationSlack()
 	ctx, cancel := context.WithTimeout(t.ctx, timeout)
 	defer cancel()
 	_ = raw.SetDeadline(time.Now().Add(timeout))
 	setSocketOptions(raw)
-	conn, err := t.maybeTLS(ctx, raw, 0 /* dialedID: none on the accepting side */)
-	if err != nil {
+	if first.conn, err = t.maybeTLS(ctx, raw, 0 /* dialedID: none on the accepting side */); err != nil {
 		if errors.Is(err, errPeerLacksTLS) {
 			t.sendRejection(raw, &hello{}, &Rejection{Code: CodeBadCertificate, By: t.cfg.Self.Replica, Text: "this replica uses TLS, and the other one does not"})
 		}
-		return hello{}, nil, err
+		return first, err
 	}
-	h, err := t.handleFirstFrame(conn)
-	if err != nil {
-		return hello{}, nil, err
-	}
-	_ = raw.SetDeadline(time.Time{})
-	return h, conn, nil
+	first.kind, first.payload, err = readFrame(first.conn, maxHandshakeFrame, new([]byte))
+	return first, err
 }
 
-// handleFirstFrame reads the first frame of an inbound connection. It responds to a hello (the dialer's identity) with
-// a welcome (this replica's own hello) or a rejection. For a query, it sends the response and returns an error, which
-// closes the connection.
-func (t *Transport) handleFirstFrame(conn net.Conn) (hello, error) {
-	var buf []byte
-	kind, payload, err := readFrame(conn, maxHandshakeFrame, &buf)
-	if err != nil {
-		return hello{}, err
-	}
-	switch kind {
+// handleFirstFrame responds to a hello (the dialer's identity) with a welcome (this replica's own hello) or a rejection.
+// For a query, it sends the response and returns an error, which closes the connection.
+func (t *Transport) handleFirstFrame(first firstFrame) (hello, error) {
+	conn, payload := first.conn, first.payload
+	switch first.kind {
 	case kindBootQuery: // asks which run of this replica's process is at this address
 		return hello{}, t.handleBootQuery(conn, payload)
 	case kindQuery: // discovery, by a process that looks for a cluster
@@ -58,7 +58,7 @@ func (t *Transport) handleFirstFrame(conn net.Conn) (hello, error) {
 	if err != nil {
 		return hello{}, err
 	}
-	return h, writeFrame(conn, kindWelcome, welcome, &buf)
+	return h, writeFrame(conn, kindWelcome, welcome, new([]byte))
 }
 
 // checkHello decodes a hello received on conn, runs all identity checks, and records the sender if they pass. If this

@@ -13,7 +13,8 @@ type Network struct {
 	Lookup func(ctx context.Context, host string) ([]netip.Addr, error)
 }
 
-func (n Network) orDefault() Network {
+// OrDefault returns n or, if it is the zero value, the operating system's network.
+func (n Network) OrDefault() Network {
 	if n.Dial != nil {
 		return n
 	}

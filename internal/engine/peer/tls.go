@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -84,6 +85,9 @@ func (t *Transport) verifyPeerCert(conn net.Conn, replica uint64) error {
 }
 
 func (t *Transport) verifyCertFor(leaf *x509.Certificate, replica uint64) error {
+	if c := t.cfg.TLS; c.identity == nil {
+		return verifySharedName(c.current.Load().cert.Leaf, leaf)
+	}
 	return verifyCertIdentity(leaf, t.cfg.Self.Cluster, replica, t.cfg.ConfiguredAddresses(replica))
 }
 
@@ -126,6 +130,38 @@ func verifyCertIdentity(leaf *x509.Certificate, cluster string, replica uint64, 
 		return &wrongReplicaError{err, otherReplica}
 	}
 	return err
+}
+
+// verifySharedName checks that leaf, whose chain is already verified, has a name in common with own. Identical instances
+// have no addresses or IDs that a certificate could name, but other services may have certificates of the same authority.
+func verifySharedName(own, leaf *x509.Certificate) error {
+	if names := serviceNames(own); !slices.ContainsFunc(serviceNames(leaf), func(name string) bool { return slices.Contains(names, name) }) {
+		return fmt.Errorf("the certificate is for %s, but an instance needs one for %s", certNames(leaf), Printable(strings.Join(names, " or ")))
+	}
+	return nil
+}
+
+// serviceNames returns the DNS names and URIs of a certificate. Certificates of unrelated services often name localhost
+// or the same IP address, so those count only if there is nothing else.
+func serviceNames(leaf *x509.Certificate) []string {
+	var names, weak []string
+	for _, name := range leaf.DNSNames {
+		if name = strings.ToLower(name); name == "localhost" {
+			weak = append(weak, name)
+		} else {
+			names = append(names, name)
+		}
+	}
+	for _, u := range leaf.URIs {
+		names = append(names, u.String())
+	}
+	for _, ip := range leaf.IPAddresses {
+		weak = append(weak, ip.String())
+	}
+	if len(names) == 0 {
+		return weak
+	}
+	return names
 }
 
 // wrongReplicaError is the error for a certificate that belongs to another replica of the cluster.

@@ -46,11 +46,14 @@ type Config struct {
 	Receive func(from uint64, kind Kind, payload []byte) error
 	// Stream, if set, serves each Stream that a peer opens. The stream is closed when it returns.
 	Stream func(from uint64, s *Stream)
+	// InstanceStream, if set, serves each Stream that a process opens with DialInstance. The stream is closed when it
+	// returns.
+	InstanceStream func(s *Stream)
 	// Authorized, if set, reports whether messages may be exchanged with a replica that has the given disk ID (the ID
 	// of its data directory). It is called for every message. An unauthorized message is dropped, and an inbound one
 	// also closes its connection.
 	Authorized func(replica uint64, diskID DiskID) bool
-	// OnRejected is called whenever a peer rejects this replica. It is also called when this replica rejects a peer for
+	// OnRejected, if set, is called whenever a peer rejects this replica. It is also called when this replica rejects a peer for
 	// having different initial members or groups, since the peer would reject this replica for the same reason. It must
 	// not block.
 	OnRejected func(*Rejection)
@@ -94,6 +97,7 @@ type Transport struct {
 	workers      sync.WaitGroup
 	handshakeSem chan struct{} // one permit per inbound handshake, including those that were closed but have not returned
 	failures     *failureTracker
+	shared       atomic.Pointer[sharedListener] // receives the connections of replicas; see Share
 
 	mu                  sync.Mutex
 	raftMessagesAllowed bool // set by Open
@@ -134,10 +138,13 @@ func New(cfg Config) *Transport {
 		latencies:    make(map[uint64]latency),
 		restarts:     make(map[uint64]restartSignal),
 	}
-	t.cfg.Network = cfg.Network.orDefault()
+	t.cfg.Network = cfg.Network.OrDefault()
+	if cfg.OnRejected == nil {
+		t.cfg.OnRejected = func(*Rejection) {}
+	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.workers.Go(t.acceptLoop)
-	if cfg.TLS != nil {
+	if cfg.TLS != nil && !isShared(cfg.Listener) { // the owner of a shared listener reloads the files
 		t.workers.Go(func() { cfg.TLS.watch(t.stop, cfg.Logger) })
 	}
 	return t
@@ -243,20 +250,42 @@ func (t *Transport) startServing(conn net.Conn) {
 	t.workers.Go(func() { t.serve(conn) })
 }
 
-// serve performs the handshake on an inbound connection and then delivers its messages.
+// serve reads the first frame of an inbound connection, and passes the connection on accordingly.
 func (t *Transport) serve(raw net.Conn) {
-	defer func() { _ = raw.Close() }()
-	h, maybeTLSConn, err := t.serverHandshake(raw)
-	from := h.Replica
+	first, err := t.readFirstFrame(raw)
+	switch {
+	case err != nil:
+		t.endHandshake(raw, err)
+	case t.cfg.InstanceStream == nil:
+		t.serveReplica(raw, first)
+	case first.kind == kindInstanceHello:
+		t.serveInstance(raw, first)
+	default:
+		if t.endHandshake(raw, nil); t.shared.Load().offer(raw, first) {
+			return
+		}
+	}
+	_ = raw.Close()
+}
+
+// endHandshake frees the capacity that an inbound handshake took, and logs its error, if any.
+func (t *Transport) endHandshake(raw net.Conn, err error) {
 	if err != nil {
 		t.logFailedHandshake(raw.RemoteAddr(), err)
 		drainBeforeClose(raw)
 	}
 	t.removeHandshaking(raw)
 	<-t.handshakeSem
-	if err != nil {
+}
+
+// serveReplica completes the handshake with a replica and then delivers its messages.
+func (t *Transport) serveReplica(raw net.Conn, first firstFrame) {
+	h, err := t.handleFirstFrame(first)
+	from := h.Replica
+	if t.endHandshake(raw, err); err != nil {
 		return
 	}
+	_ = raw.SetDeadline(time.Time{})
 	if !t.addInbound(&h, raw) {
 		return
 	}
@@ -266,7 +295,7 @@ func (t *Transport) serve(raw net.Conn) {
 	}
 	c := t.newConn(raw, from)
 	defer c.Close()
-	c.conn = maybeTLSConn
+	c.conn = first.conn
 	c.applyHello(&h)
 	c.startWatchdog()
 	if err := t.receiveLoop(c); err != nil {

@@ -28,6 +28,12 @@ type Config struct {
 	Level           byte   // highest feature level (version of the log format) that this process supports
 	SnapshotEntries uint64 // entries between two snapshots (see also bytesPerEntry); 0 for the default
 
+	// DiskID is the disk ID for an empty directory, if the log has already bound one to ReplicaID. Zero means a random one.
+	DiskID peer.DiskID
+	// MaxRemoved, if not 0, is the number of removed replica IDs that a follower gets with a snapshot: the highest ones.
+	// It may be set only if something else prevents the reuse of an ID.
+	MaxRemoved int
+
 	// SchedulingSlack returns the time to add to the timeout of an operation, to allow for CPU starvation. wakeups is
 	// the number of goroutine wakeups on the operation's path, each of which may wait for a CPU. It may be nil.
 	SchedulingSlack func(wakeups int) time.Duration
@@ -53,9 +59,12 @@ type Config struct {
 	Platform
 }
 
-func (c *Config) listen() (l net.Listener, err error) {
+// Bind opens the listener at c.Listen. Its error names the option.
+func (c *Config) Bind() (l net.Listener, err error) {
 	defer func() {
-		if err == nil && c.OnListen != nil {
+		if err != nil {
+			err = fmt.Errorf("quorumlock: cannot listen at %q (Options.Listen, by default Address): %w", c.Listen, err)
+		} else if c.OnListen != nil {
 			c.OnListen(l)
 		}
 	}()
@@ -65,8 +74,5 @@ func (c *Config) listen() (l net.Listener, err error) {
 	return net.Listen("tcp", c.Listen)
 }
 
-func listenError(cfg Config, err error) error {
-	return fmt.Errorf("quorumlock: cannot listen at %q (Options.Listen, by default Address): %w", cfg.Listen, err)
-}
-
-func (c *Config) network() peer.Network { return peer.Network{Dial: c.Dial, Lookup: c.Lookup} }
+// Network returns the network on which the replica dials.
+func (c *Config) Network() peer.Network { return peer.Network{Dial: c.Dial, Lookup: c.Lookup} }

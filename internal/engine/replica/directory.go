@@ -140,6 +140,15 @@ func lockDirectory(path string, flag int) (*os.File, error) {
 	return f, nil
 }
 
+// Lock locks an existing directory against other processes and other calls, as Open does.
+func Lock(dir string) (unlock func(), err error) {
+	f, err := lockDirectory(dir, os.O_RDWR|os.O_CREATE)
+	if err != nil {
+		return nil, err
+	}
+	return func() { unlockFile(f) }, nil
+}
+
 // release unlocks the directory. It is idempotent.
 func (d *directory) release() {
 	openDirs.Lock()

@@ -61,10 +61,10 @@ func NewJoiner(cfg Config) (*Joiner, error) {
 	if err != nil {
 		return nil, err
 	}
-	listener, err := cfg.listen()
+	listener, err := cfg.Bind()
 	if err != nil {
 		dir.release()
-		return nil, listenError(cfg, err)
+		return nil, err
 	}
 	if err := dir.startDiscovery(cfg); err != nil {
 		_ = listener.Close()
@@ -74,7 +74,7 @@ func NewJoiner(cfg Config) (*Joiner, error) {
 	j := &Joiner{cfg: cfg, dir: dir, listeningSince: time.Now()}
 	j.peers = peer.New(peer.Config{
 		Self:     peer.Identity{Cluster: cfg.Cluster, Address: cfg.Address, ElectionTimeout: cfg.ElectionTimeout},
-		Listener: listener, Network: cfg.network(), TLS: cfg.Certificates,
+		Listener: listener, Network: cfg.Network(), TLS: cfg.Certificates,
 		HandleQuery:        j.handleDiscovery,
 		OnMemberExpected:   func() { j.dialedByCluster.Store(true) }, // the dialer expected one of its members here
 		Logger:             cfg.Logger,

@@ -132,9 +132,11 @@ func (d *directory) initIdentity(cfg Config) error {
 	if err := d.checkEmpty(); err != nil {
 		return err
 	}
-	var diskID peer.DiskID
-	_, _ = crand.Read(diskID[:]) // never fails
-	if d.hasPeersOption {        // the replica ID and disk ID were already agreed with the peers, and are in d.discovery
+	diskID := cfg.DiskID
+	if diskID == (peer.DiskID{}) {
+		_, _ = crand.Read(diskID[:]) // never fails
+	}
+	if d.hasPeersOption { // the replica ID and disk ID were already agreed with the peers, and are in d.discovery
 		if diskID = d.discovery.DiskID; d.discovery.Replica != cfg.ReplicaID {
 			return fmt.Errorf("%w: %s has changed while replica %d was starting in it", ErrDirectory, d.path, cfg.ReplicaID)
 		}

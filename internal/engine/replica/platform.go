@@ -13,10 +13,11 @@ import (
 // A Platform provides the network and the disk that a replica runs on. A zero field selects the operating system's
 // implementation, so production uses the zero value and tests substitute simulated parts.
 type Platform struct {
-	NetListen func(address string) (net.Listener, error)                   // opens the replica's listener
-	Dial      func(ctx context.Context, address string) (net.Conn, error)  // see peer.Network
-	Lookup    func(ctx context.Context, host string) ([]netip.Addr, error) // resolves a host name
-	Faults    peer.FaultInjector                                           // injects network faults in tests
+	NetListen      func(address string) (net.Listener, error)                   // opens the replica's listener
+	Dial           func(ctx context.Context, address string) (net.Conn, error)  // see peer.Network
+	Lookup         func(ctx context.Context, host string) ([]netip.Addr, error) // resolves a host name
+	InterfaceAddrs func() ([]net.Addr, error)                                   // lists the addresses of this machine
+	Faults         peer.FaultInjector                                           // injects network faults in tests
 
 	Disk        vfs.FS              // holds the log
 	SegmentSize int64               // size of a log segment in bytes

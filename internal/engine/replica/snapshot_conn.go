@@ -2,6 +2,8 @@ package replica
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/lni/dragonboat/v4/raftio"
@@ -69,6 +71,7 @@ func (c *snapshotConn) SendChunk(chunk raftpb.Chunk) error {
 	if !c.needed {
 		return nil
 	}
+	chunk.Membership.Removed = highest(chunk.Membership.Removed, c.transport.maxRemoved)
 	payload, err := marshal(&c.buf, chunk.Size(), chunk.MarshalTo)
 	if err != nil {
 		return err
@@ -94,6 +97,18 @@ func (c *snapshotConn) SendChunk(chunk raftpb.Chunk) error {
 		c.transfer.confirm(chunk.Index)
 	}
 	return nil
+}
+
+// highest returns the n highest IDs of a set, or all if n is 0. It does not modify the set, which dragonboat owns.
+func highest(ids map[uint64]bool, n int) map[uint64]bool {
+	if n == 0 || len(ids) <= n {
+		return ids
+	}
+	kept := make(map[uint64]bool, n)
+	for _, id := range slices.Sorted(maps.Keys(ids))[len(ids)-n:] {
+		kept[id] = true
+	}
+	return kept
 }
 
 // A rateLimiter limits a transfer to snapshotRate, to leave network, disk and CPU capacity for latency-sensitive work.

@@ -40,9 +40,9 @@ func (r *Replica) start(cfg Config) error {
 			return err
 		}
 	}
-	listener, err := cfg.listen()
+	listener, err := cfg.Bind()
 	if err != nil {
-		return listenError(cfg, err)
+		return err
 	}
 	store, err := r.dir.recordBootAndOpenStore() // the store holds what is known about the peers
 	if err == nil && r.dir.identity.State == stateBootstrapping {
@@ -127,7 +127,7 @@ func (r *Replica) startTransport(cfg Config, listener net.Listener, store *peer.
 	}
 	r.transport = &raftTransport{self: r.id, shardCount: uint64(len(r.shards)), registry: r.registry, logger: r.logger, onProposal: r.handleForwardedProposal, onLeaveNotice: r.handleLeaveNotice, onLivenessReport: r.handleLivenessReport, onRejection: r.handleRejection}
 	r.transport.flowControl.deliver, r.transport.flowControl.electionTimeout = r.deliver, r.electionTimeout
-	r.transport.preVoteTieBreaker.deliver = r.deliver
+	r.transport.preVoteTieBreaker.deliver, r.transport.maxRemoved = r.deliver, cfg.MaxRemoved
 	r.transport.onDelayReport, r.transport.onIncomingBatch = r.handleDelayReport, r.interceptIncoming
 	r.self = peer.Identity{
 		Cluster:         identity.Cluster,
@@ -153,7 +153,7 @@ func (r *Replica) startTransport(cfg Config, listener net.Listener, store *peer.
 		Self:                r.self,
 		Store:               store,
 		Listener:            listener,
-		Network:             cfg.network(),
+		Network:             cfg.Network(),
 		TLS:                 cfg.Certificates,
 		ConfiguredAddresses: r.registry.trustedAddresses,
 		Receive:             r.transport.receive,

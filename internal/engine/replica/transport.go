@@ -54,6 +54,7 @@ type raftTransport struct {
 	preVoteTieBreaker preVoteTieBreaker // makes split votes rare
 
 	snapshots       snapshotTransfers
+	maxRemoved      int             // see Config.MaxRemoved
 	snapshotNotices snapshotNotices // arrival times of kindSnapshotNotice frames
 
 	deploymentID uint64 // dragonboat's cluster identifier

@@ -37,6 +37,9 @@ func NewSchedulingMeter(fakeDelay func() time.Duration) *SchedulingMeter {
 	return &SchedulingMeter{fakeDelay: fakeDelay}
 }
 
+// Fresh returns another meter that measures in the same way.
+func (m *SchedulingMeter) Fresh() *SchedulingMeter { return NewSchedulingMeter(m.fakeDelay) }
+
 // SleepAndSample sleeps for about d and takes one sample of the scheduling delay. It reports false if the node has
 // stopped.
 //

@@ -9,7 +9,7 @@ import (
 )
 
 // bindDisk binds a replica ID to a disk ID, the random identifier of a replica's data directory. The first binding is
-// permanent, because replica IDs are never reused.
+// final, because replica IDs are never reused.
 //
 // bindDisk emits an Effect (an output event) with the replica ID in N and the disk ID in Name. Its Cause is set if the
 // replica ID is already bound to another disk. It emits nothing if the binding exists or the table is full.
@@ -25,6 +25,14 @@ func (f *FSM) bindDisk(replica uint64, diskID [16]byte) {
 		f.newDiskBindings = append(f.newDiskBindings, wire.DiskBinding{Replica: replica, DiskID: diskID})
 	}
 	f.emit(e)
+}
+
+// forgetReplica deletes the disk binding and the process record of a replica that has left the cluster. It does nothing
+// while the replica has a session, whose locks must expire as usual.
+func (f *FSM) forgetReplica(replica uint64) {
+	if f.registry.ForgetReplica(replica) {
+		delete(f.diskIDs, replica)
+	}
 }
 
 // TakeDiskBindings returns the bindings added since the last call.

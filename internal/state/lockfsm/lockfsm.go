@@ -36,7 +36,7 @@ type FSM struct {
 	restoredBackup wire.Origin          // the backup that the cluster was bootstrapped from, and how many parts are applied
 	clusterID      wire.ClusterIdentity // the random ID that distinguishes this cluster from all others
 
-	diskIDs         map[uint64][16]byte // disk ID by replica ID; a binding is permanent
+	diskIDs         map[uint64][16]byte // disk ID by replica ID; a binding never changes
 	newDiskBindings []wire.DiskBinding  // bindings that TakeDiskBindings has not returned yet
 
 	// A client is a process without a replica. Its number comes from the same space as replica IDs, and is stored in
@@ -182,6 +182,8 @@ func (f *FSM) applyUnsequenced(e *wire.Entry) {
 			f.restorePart(c.Extras.Part)
 		case wire.BindDisk:
 			f.bindDisk(c.Replica, c.Extras.Key)
+		case wire.ForgetReplica:
+			f.forgetReplica(c.Replica)
 		case wire.SetClusterID:
 			f.setClusterID(*c.Extras.Identity)
 		case wire.Enroll:

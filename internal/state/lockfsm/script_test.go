@@ -329,6 +329,8 @@ func (s *story) moreCommand(w []string) (c wire.Command) {
 		c := wire.Command{Op: map[string]wire.Op{"pass": wire.Renew, "resume": wire.Resume}[w[0]], Renewal: s.number(w[2]), Extras: &wire.Extras{}}
 		c.Replica, c.Epoch = s.pair(w[1], ".")
 		return c
+	case "forgetreplica":
+		return wire.Command{Op: wire.ForgetReplica, Replica: s.number(w[1]), Extras: &wire.Extras{}}
 	case "pair":
 		c := wire.Command{Op: wire.BindDisk, Replica: s.number(w[1]), Extras: &wire.Extras{}}
 		c.Extras.Key[15] = byte(s.number(w[2]))

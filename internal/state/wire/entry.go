@@ -67,7 +67,10 @@ const (
 	// BindClient serves the fast tier. Each slot (a shard of that tier) has an in-memory log whose only replica is the
 	// slot's owner. The other replicas of the cluster use that log as clients.
 
-	lastOp = BindClient
+	// Since version 11.
+	ForgetReplica Op = 34 // deletes the disk binding and the process record of a replica that was removed
+
+	lastOp = ForgetReplica
 )
 
 // minVersion returns the format version that introduced op. The version that a cluster has enabled is called its
@@ -92,9 +95,14 @@ func (op Op) minVersion() byte {
 		return 8
 	case op <= AdvanceTokens:
 		return LevelForAdvanceTokens
+	case op <= BindClient:
+		return 10
 	}
-	return 10
+	return LevelForForgetReplica
 }
+
+// LevelForForgetReplica is the lowest feature level that supports ForgetReplica.
+const LevelForForgetReplica = 11
 
 // LevelForAdvanceTokens is the lowest feature level that supports AdvanceTokens.
 const LevelForAdvanceTokens = 9
@@ -108,7 +116,8 @@ func (op Op) String() string {
 		AcquireCached: "acquire cached", WriteBack: "write back", Enroll: "enroll", Renew: "renew",
 		OpenServiceSession: "open service session", ForServiceSession: "service session operation", Resume: "resume",
 		ReserveTokens: "reserve tokens", AdvanceTokens: "advance tokens",
-		SetClusterID: "set cluster ID", OpenNumberedServiceSession: "open numbered service session", BindClient: "bind client"}
+		SetClusterID: "set cluster ID", OpenNumberedServiceSession: "open numbered service session", BindClient: "bind client",
+		ForgetReplica: "forget replica"}
 	if int(op) < len(names) && names[op] != "" {
 		return names[op]
 	}
@@ -140,7 +149,7 @@ type Command struct {
 	MaxWaiters uint64  // Acquire: reject the request if this many are already waiting
 	TTL        uint64  // Open, Expire, Enroll, OpenServiceSession: milliseconds
 	Owner      string  // Open, OpenServiceSession
-	Replica    uint64  // a replica ID or client number. Expire, Renew, Resume, BindDisk: the target; Enroll, OpenServiceSession: the new client, or 0 to assign a number
+	Replica    uint64  // a replica ID or client number. Expire, Renew, Resume, BindDisk, ForgetReplica: the target; Enroll, OpenServiceSession: the new client, or 0 to assign a number
 	Epoch      uint64  // Expire, Renew, Resume
 	Renewal    uint64  // Expire: last renewal that the leader saw; Renew: the new renewal; Resume: new starting value of both the renewal and the batch counter
 	Extras     *Extras // since version 2
@@ -177,7 +186,7 @@ func arity(op Op) int {
 		return 1
 	case Open:
 		return 4
-	case Close:
+	case Close, ForgetReplica:
 		return 2
 	case Acquire:
 		return 7

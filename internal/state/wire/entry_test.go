@@ -138,6 +138,11 @@ func entryV10() *Entry {
 			{Op: BindClient, Extras: &Extras{Target: sessions.ID{Replica: 3, Epoch: 70_010}}}}}
 }
 
+// entryV11 is an entry with each operation of version 11 in it.
+func entryV11() *Entry {
+	return &Entry{Replica: 13, Epoch: 70_011, Renewal: 140, At: 1_767_225_600_133, Commands: []Command{{Op: ForgetReplica, Replica: 70_012, Extras: &Extras{}}}}
+}
+
 func anIdentity() *ClusterIdentity {
 	return &ClusterIdentity{ID: aStorage(), Parent: [16]byte{0: 0x82, 15: 17}}
 }
@@ -145,7 +150,7 @@ func anIdentity() *ClusterIdentity {
 func aStorage() [16]byte { return [16]byte{0x81, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16} }
 
 func entries() []*Entry {
-	return []*Entry{entryV1(), entryV2(), entryV3(), entryV4(), entryV5(), entryV6(), entryV7(), entryV8(), entryV9(), entryV10()}
+	return []*Entry{entryV1(), entryV2(), entryV3(), entryV4(), entryV5(), entryV6(), entryV7(), entryV8(), entryV9(), entryV10(), entryV11()}
 }
 
 func decoded(t testing.TB, b []byte) *Entry {
@@ -280,6 +285,7 @@ var fieldsOf = map[Op]string{
 	SetClusterID:               "Identity",
 	OpenNumberedServiceSession: "Replica Key TTL Owner CallID",
 	BindClient:                 "Target",
+	ForgetReplica:              "Replica",
 }
 
 // A command with every field filled comes back with those that its operation has,
@@ -765,6 +771,8 @@ func randomMore(rnd *rand.Rand, c *Command, number func() uint64, text func(leas
 		m.Identity = &ClusterIdentity{ID: [16]byte{7: byte(number())}, Parent: [16]byte{8: byte(number())}}
 	case BindClient:
 		m.Target = who()
+	case ForgetReplica:
+		c.Replica = number()
 	case AdvanceTokens:
 		m.Token, m.CallID = fencing.Token(number()), number()
 	case ReserveTokens:

@@ -96,6 +96,8 @@ func (w writer) extendedCommand(c *Command) {
 		// replica grants from memory). Target names that process by its replica ID and epoch, in the form of a session
 		// ID. The client can be expired once that process has ended.
 		w.session(extras.Target)
+	case ForgetReplica:
+		w.uint(c.Replica)
 	}
 }
 
@@ -197,6 +199,8 @@ func (r *reader) extendedCommand(c *Command) {
 		extras.Identity = new(r.identity())
 	case BindClient:
 		extras.Target = r.session()
+	case ForgetReplica:
+		c.Replica = r.uint()
 	}
 }
 

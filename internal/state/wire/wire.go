@@ -35,7 +35,7 @@ const (
 // once all replicas support the new version.
 const (
 	// Version is the newest version that this package supports.
-	Version = 10
+	Version = 11
 	// BaseVersion is the feature level of a log before any entry raises it.
 	BaseVersion = 2
 	// OldestVersion is the first format version. Passing it to AppendEntryWithMinVersion lets the encoder use the

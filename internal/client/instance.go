@@ -1,0 +1,63 @@
+package client
+
+import (
+	"errors"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+)
+
+// An InstanceClient is the Client of an instance, a process with Options.Discover. It exists before there is a cluster,
+// and leaves the choice of the cluster to its route, which reaches only the one that the instance follows.
+type InstanceClient struct {
+	*Client
+	firstHandshake handshake
+}
+
+// NewInstanceClient returns a client for a cluster with the given number of Raft groups. Its calls wait until it has a
+// link. The caller must then call Start.
+func NewInstanceClient(cfg Config, groups int, route link.Route) *InstanceClient {
+	c := newClient(cfg, route)
+	c.checkReplaced = func(w *protocol.Welcome) error {
+		if !w.WouldAccept {
+			return errors.New(w.RejectReason)
+		}
+		return nil
+	}
+	c.newManager(proc.New(cfg.Process), cfg, groups)
+	return &InstanceClient{c, c.firstHandshake(cfg)}
+}
+
+// Start connects in the background, and then runs the client like Client.Start.
+func (c *InstanceClient) Start(onClusterChange func()) {
+	m := c.Manager
+	c.onClusterChange = onClusterChange
+	m.Goroutines.Go(func() {
+		l, err := c.connect(m.Ctx, c.firstHandshake)
+		if err != nil {
+			m.Fail(err)
+			return
+		}
+		m.SetReplicaID(l.welcome.Client.Replica)
+		c.useFirstLink(l)
+		c.run()
+	})
+}
+
+// ExpireSessions ends the sessions of both tiers and fails the pending calls, because the instance has given up its
+// cluster.
+func (c *InstanceClient) ExpireSessions() {
+	c.onClusterChange()
+	c.Manager.ExpireAll()
+}
+
+// ClaimsFrom returns the planned time before which no run may be claimed, because an earlier cluster may have granted
+// that claim. It is zero unless the client has been connected to a cluster of instances.
+func (c *Client) ClaimsFrom() time.Time {
+	if ms := c.claimsFrom.Load(); ms != 0 {
+		return time.UnixMilli(ms)
+	}
+	return time.Time{}
+}

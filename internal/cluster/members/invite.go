@@ -1,0 +1,82 @@
+package members
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+
+	"golang.org/x/time/rate"
+
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/state/wire"
+)
+
+// This file has the operations with which a leader keeps the members of a cluster of identical instances
+// (Options.Discover). Such a cluster replaces replicas without end, and so forgets the removed ones. See
+// docs/design/discovery.md, "Bounded state".
+
+// RememberedIDs is the number of latest replica IDs that such a cluster remembers.
+const RememberedIDs = 128
+
+// Memberships returns the membership of every group, from linearizable reads.
+func (ro *Roster) Memberships(ctx context.Context) ([]raft.Membership, error) {
+	return ro.newOperation().readMemberships(ctx, mustReadAllGroups)
+}
+
+// AddUnderNewID binds a new replica ID to diskID, and adds the replica at address to every group as a non-voter.
+//
+// The groups may have forgotten that an ID was removed, so they cannot refuse its reuse. Instead the addition is
+// conditional on memberships that were read before the ID was chosen. Their highest ID is never forgotten, so the new
+// one was not a member until then. The call fails if another change comes first.
+func (ro *Roster) AddUnderNewID(ctx context.Context, address string, diskID [16]byte) (id uint64, err error) {
+	op := ro.newOperation()
+	before, err := op.readMemberships(ctx, mustReadAllGroups)
+	if err != nil {
+		return 0, err
+	}
+	if id, err = ro.bindNextID(ctx, before, diskID, rate.NewLimiter(rate.Inf, 1)); err != nil {
+		return 0, err
+	}
+	if err := op.announce(ctx, id, address); err != nil {
+		return 0, err
+	}
+	return id, op.runAll(ctx, func(g *memberGroup, m raft.Membership) (_ *raft.Change, done bool, _ error) {
+		if m.Member(id) == nil && m.ConfigChangeID != before[g.Index].ConfigChangeID {
+			return nil, false, errors.New("the members have changed meanwhile")
+		}
+		op.setWaitingFor(id, "to be added")
+		return &raft.Change{Kind: raft.AddMember, Replica: id}, m.Member(id) != nil, nil
+	})
+}
+
+// ForgetRemoved makes the state machines forget the replicas that are no members and are not among the latest
+// RememberedIDs. It makes one attempt.
+func (ro *Roster) ForgetRemoved(memberships []raft.Membership) {
+	members := memberIDs(memberships)
+	highest := slices.Max(members)
+	for _, g := range ro.groups {
+		known := make(map[uint64]bool)
+		g.Machine.View(func(state lockfsm.View) {
+			if state.FeatureLevel() < wire.LevelForForgetReplica {
+				return
+			}
+			for id := range state.DiskIDs() {
+				known[id] = true
+			}
+			for p := range state.Registry().Processes() { // a late entry can register a replica again
+				known[p.Replica] = true
+			}
+		})
+		var commands []wire.Command
+		for _, id := range slices.Sorted(maps.Keys(known)) {
+			if id+RememberedIDs < highest && !slices.Contains(members, id) && len(commands) < wire.MaxCommands {
+				commands = append(commands, wire.Command{Op: wire.ForgetReplica, Replica: id, Extras: &wire.Extras{}})
+			}
+		}
+		if len(commands) > 0 {
+			g.ProposeCommands(commands...)
+		}
+	}
+}

@@ -1,0 +1,192 @@
+package discovery
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+)
+
+// A contact is what this instance knows of another address. Instance.mu guards it, and its times are uptimes.
+type contact struct {
+	report   *report // the latest one; nil before the first
+	listsUs  bool    // message.ListsYou of that report
+	heardAt  time.Duration
+	err      error // why the latest exchange has failed, unless a report has arrived since
+	failedAt time.Duration
+
+	stream   *peer.Stream // for the periodic exchanges; nil if there is none, or while one uses it
+	busy     bool         // such an exchange is in progress
+	calledAt time.Duration
+}
+
+func (in *Instance) contactLocked(address string) *contact {
+	c := in.contacts[address]
+	if c == nil {
+		c = new(contact)
+		in.contacts[address] = c
+	}
+	return c
+}
+
+// silenceLimit returns the time after which a silent instance or replica counts as unreachable.
+func (in *Instance) silenceLimit() time.Duration {
+	return in.UnreachableTimeout() + in.Scheduling.Slack(raft.GoroutineWakeupsPerHandshake)
+}
+
+// reportFromLocked returns the current report of the instance at address, which may be this one, or nil if it does not
+// answer.
+func (in *Instance) reportFromLocked(address string) *report {
+	if address == in.address {
+		return in.reportLocked()
+	}
+	if c := in.contacts[address]; c != nil && c.err == nil && in.Uptime()-c.heardAt < in.silenceLimit() {
+		return c.report
+	}
+	return nil
+}
+
+// describeSilenceLocked says why there is no report from address.
+func (in *Instance) describeSilenceLocked(address string) string {
+	if c := in.contacts[address]; c != nil && c.err != nil {
+		return peer.Printable(fmt.Sprintf("%s: %v", address, c.err))
+	}
+	return address + ": no answer yet"
+}
+
+// forgetContactsLocked closes idle streams, and drops the contacts that have been idle for as long.
+func (in *Instance) forgetContactsLocked() {
+	idleSince := in.Uptime() - 2*in.UnreachableTimeout()
+	for address, c := range in.contacts {
+		if c.busy || c.calledAt > idleSince {
+			continue
+		}
+		if c.stream != nil {
+			c.stream.Close()
+			c.stream = nil
+		}
+		if c.heardAt <= idleSince {
+			delete(in.contacts, address)
+		}
+	}
+}
+
+// dial opens a stream to the instance at address.
+func (in *Instance) dial(ctx context.Context, address string) (*peer.Stream, error) {
+	t := in.transport.Load()
+	if t == nil {
+		return nil, errs.ErrNoQuorum
+	}
+	return t.DialInstance(ctx, address)
+}
+
+// call sends one request over a new stream, and returns the response. A refusal is an error.
+func (in *Instance) call(ctx context.Context, address string, request message) (message, error) {
+	response, s, err := in.exchange(ctx, address, nil, request)
+	if err != nil {
+		return response, err
+	}
+	if s.Close(); response.Refusal != "" {
+		return response, errors.New(peer.Printable(response.Refusal))
+	}
+	return response, nil
+}
+
+// exchange sends request with this instance's report over s, or over a new stream if s is nil, and takes in the report
+// of the response. It returns the stream unless it fails. It needs no timeout, since a stream closes when its other end
+// falls silent.
+func (in *Instance) exchange(ctx context.Context, address string, s *peer.Stream, request message) (response message, _ *peer.Stream, err error) {
+	if s == nil {
+		s, err = in.dial(ctx, address)
+	}
+	if err == nil {
+		defer context.AfterFunc(ctx, s.Close)()
+		if err = send(s, in.withReport(request, address)); err == nil {
+			response, err = receive(s)
+		}
+	}
+	switch {
+	case err != nil:
+	case response.Report == nil:
+		err = errors.New("the process there is no instance")
+	case response.Report.Address == "":
+		err = errors.New("the instance there has not found itself in its list")
+	case response.Report.Address != address:
+		err = fmt.Errorf("the instance there has the address %q: each must be listed once, under its Address", response.Report.Address)
+	default:
+		in.observe(&response)
+		return response, s, nil
+	}
+	if s != nil {
+		s.Close()
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	c := in.contactLocked(address)
+	c.err, c.failedAt, c.calledAt = err, in.Uptime(), in.Uptime()
+	return response, nil, err
+}
+
+// withReport adds this instance's report to a message for the instance at address.
+func (in *Instance) withReport(m message, address string) message {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	m.Report, m.ListsYou = in.reportLocked(), in.list.has(address)
+	return m
+}
+
+// serve handles the requests that another instance sends over a stream.
+func (in *Instance) serve(s *peer.Stream) {
+	for {
+		request, err := receive(s)
+		switch {
+		case err != nil:
+			return
+		case request.Link != nil:
+			in.serveLink(request.Link, s)
+			return
+		case request.Call != nil:
+			in.serveCall(request.Call, s)
+			return
+		case request.Report == nil:
+			return
+		}
+		in.observe(&request)
+		var response message
+		switch {
+		case request.Proposal != nil:
+			response.Carryover, err = in.accept(in.Ctx, request.Proposal)
+		case request.Invitation != nil:
+			err = in.acceptInvitation(request.Invitation, request.Report)
+		case request.Retire != 0:
+			in.retire(request.Report.Cluster, request.Retire)
+		}
+		if err != nil {
+			response.Refusal = err.Error()
+		}
+		if send(s, in.withReport(response, request.Report.Address)) != nil {
+			return
+		}
+	}
+}
+
+func send(s *peer.Stream, v any) error {
+	frame, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	return s.Send(frame)
+}
+
+func receive(s *peer.Stream) (m message, err error) {
+	frame, err := s.Receive()
+	if err == nil {
+		err = json.Unmarshal(frame, &m)
+	}
+	return m, err
+}

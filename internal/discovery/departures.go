@@ -1,0 +1,134 @@
+package discovery
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/engine/peer"
+)
+
+// A member that the list lacks may have ended, or may be newer than the answer. This file tells the two apart. See
+// docs/design/discovery.md, "When a member has left the list".
+
+// maxAnswerAge is how long an answer of Discover may be out of date. It is how long Kubernetes caches DNS records.
+const maxAnswerAge = 30 * time.Second
+
+// A memberKey identifies a member among those of all clusters.
+type memberKey struct {
+	cluster string
+	replica uint64
+}
+
+// A sighting is what an instance knows about the time since which a member has been listed.
+type sighting struct {
+	cluster *cluster
+	address string
+	since   time.Duration // an uptime of this instance at which the member's process had started; may be negative
+	digest  string        // of the latest answer that the member itself is known to have got
+	answer  []string      // the first such answer that this instance has got too, or nil
+}
+
+// A sightingReport passes on a sighting.
+type sightingReport struct {
+	Age  time.Duration `json:"age"`
+	List string        `json:"list,omitempty"`
+}
+
+// hasDeparted reports whether l, which lacks the member, was made after the member was first listed. The member has
+// then ended, and l names whatever has succeeded it.
+func (s *sighting) hasDeparted(l *list) bool {
+	isNewer := func(listed string) bool { return !slices.Contains(s.answer, listed) }
+	return l.askedAt-s.since >= maxAnswerAge || s.answer != nil && slices.ContainsFunc(l.addresses, isNewer)
+}
+
+// sightings has the members of each cluster that an instance has followed, until it sees a later cluster run. Forgetting
+// one sooner would let the instance agree to a second cluster after its own proposal, or a delayed report, has moved it on.
+type sightings map[memberKey]*sighting
+
+// setMembers records the present members of c, given as addresses by replica ID.
+func (all sightings) setMembers(c *cluster, members map[uint64]string, now time.Duration) {
+	maps.DeleteFunc(all, func(key memberKey, s *sighting) bool {
+		_, isMember := members[key.replica]
+		// A founder that makes another proposal reports what became of its earlier ones.
+		isSuperseded := s.cluster.Version == 0 && c.Version == 0 && s.address == members[founderID]
+		return key.cluster == c.ID && !isMember || key.cluster != c.ID && isSuperseded
+	})
+	for id, address := range members {
+		key := memberKey{c.ID, id}
+		if all[key] == nil {
+			all[key] = &sighting{since: now}
+		}
+		all[key].cluster, all[key].address = c, cmp.Or(address, all[key].address)
+	}
+}
+
+// forgetBefore drops the members of the clusters that were founded before c, which is running.
+func (all sightings) forgetBefore(c *cluster) {
+	maps.DeleteFunc(all, func(_ memberKey, s *sighting) bool { return c.newerThan(s.cluster) })
+}
+
+// learn takes in what r says about the members of its cluster. own is this instance's list.
+func (all sightings) learn(r *report, own *list, now time.Duration) {
+	for id, reported := range r.Sightings {
+		s := all[memberKey{r.Cluster.ID, id}]
+		if s == nil {
+			continue
+		}
+		s.since = min(s.since, now-reported.Age)
+		if s.digest == "" || r.hosts(r.Cluster, id) {
+			s.digest = reported.List
+		}
+		if s.answer == nil && reported.List == own.digest && own.has(s.address) {
+			s.answer = own.addresses
+		}
+	}
+}
+
+// report returns the sightings of the members of c.
+func (all sightings) report(c *cluster, now time.Duration) map[uint64]sightingReport {
+	reports := make(map[uint64]sightingReport)
+	for key, s := range all {
+		if key.cluster == c.ID {
+			reports[key.replica] = sightingReport{now - s.since, s.digest}
+		}
+	}
+	return reports
+}
+
+// knows reports whether c, which may be nil, is one of the clusters.
+func (all sightings) knows(c *cluster) bool {
+	for key := range all {
+		if c != nil && key.cluster == c.ID {
+			return true
+		}
+	}
+	return false
+}
+
+// addresses returns the distinct addresses of the members, sorted.
+func (all sightings) addresses() (addresses []string) {
+	for _, s := range all {
+		addresses = append(addresses, s.address)
+	}
+	slices.Sort(addresses)
+	return slices.Compact(addresses)
+}
+
+// obstacle names a member that l lacks although it may be running, or returns "".
+func (all sightings) obstacle(l *list) string {
+	var unaccounted []string
+	for _, s := range all {
+		if !l.has(s.address) && !s.hasDeparted(l) {
+			unaccounted = append(unaccounted, peer.Printable(s.address))
+		}
+	}
+	if len(unaccounted) == 0 {
+		return ""
+	}
+	slices.Sort(unaccounted)
+	return fmt.Sprintf("the replicas at %s are not listed, but may be newer than a cached answer of Discover. That is ruled out %v after their start",
+		abbreviate(slices.Compact(unaccounted)), maxAnswerAge)
+}

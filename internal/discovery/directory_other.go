@@ -1,0 +1,8 @@
+//go:build !unix
+
+package discovery
+
+import "io/fs"
+
+// isOwn reports true, since each user has a separate temporary directory.
+func isOwn(fs.FileInfo) bool { return true }

@@ -1,0 +1,6 @@
+// Package discovery keeps a Raft group alive among identical instances, the processes with Options.Discover. It reads
+// the list of instances, exchanges reports with them, founds a cluster when there is none, and decides which instances
+// host a replica. The program's locks go through a client, for which this package supplies the route.
+//
+// docs/design/discovery.md has the rules, and explains why they give only one cluster.
+package discovery

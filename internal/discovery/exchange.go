@@ -1,0 +1,146 @@
+package discovery
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+)
+
+// searchFanout is the number of further listed addresses that an instance without a leader tries in each round.
+const searchFanout = 3
+
+// exchangeLoop exchanges reports until the instance stops, and founds a cluster when that is due.
+func (in *Instance) exchangeLoop() {
+	const minPauseDivisor = 100 // keeps reports that contradict each other from causing a busy loop
+	var log waitLog
+	for interval := in.unit() / 4; in.Sleep(in.unit()/minPauseDivisor) && in.Sleep(interval, in.wake); {
+		in.mu.Lock()
+		for _, address := range in.targetsLocked() {
+			in.startExchangeLocked(address)
+		}
+		in.forgetContactsLocked()
+		in.maybeFoundLocked()
+		if interval = in.unit() / 4; in.isSteadyLocked() {
+			interval = in.unit()
+		}
+		reason := in.waitReasonLocked()
+		in.mu.Unlock()
+		log.update(in.Env, reason)
+	}
+}
+
+// signalLocked makes the loops and the waiting dials act on a change.
+func (in *Instance) signalLocked() {
+	proc.Signal(in.wake)
+	proc.Signal(in.replan)
+	in.Changed.Notify()
+}
+
+// isSteadyLocked reports whether the instance has its place in a running cluster, and so needs to do little.
+func (in *Instance) isSteadyLocked() bool {
+	return in.hasLeaderLocked() && in.following.ran && proc.IsClosed(in.joined) && !in.leaving
+}
+
+// targetsLocked returns the addresses with which to exchange reports in this round. The table in
+// docs/design/discovery.md gives the rule. Only a founder talks to everybody, so the traffic is linear in their number.
+func (in *Instance) targetsLocked() (targets []string) {
+	f, listed := &in.following, in.list.addresses
+	if in.address == "" || f.cluster == nil && !in.list.has(in.address) {
+		return nil
+	}
+	if in.hasLeaderLocked() && f.leader != in.address {
+		return []string{f.leader}
+	}
+	if f.cluster != nil {
+		for _, m := range f.cluster.Members {
+			targets = append(targets, m.Address)
+		}
+	}
+	if in.hasLeaderLocked() {
+		for _, address := range listed {
+			if c := in.contacts[address]; c == nil || in.Uptime()-c.heardAt > in.unit()*3/2 {
+				targets = append(targets, address)
+			}
+		}
+		return targets
+	}
+	targets = append(targets, in.sightings.addresses()...)
+	for address := range in.list.lastNamed {
+		if !in.list.has(address) || in.address == listed[0] {
+			targets = append(targets, address) // an unlisted one that still answers shows that the list is incomplete
+		}
+	}
+	for range min(searchFanout, len(listed)) {
+		in.turn++
+		own, _ := slices.BinarySearch(listed, in.address) // so that the instances try different addresses
+		targets = append(targets, listed[0], listed[(own+in.turn)%len(listed)])
+	}
+	return targets
+}
+
+// startExchangeLocked exchanges reports with address in the background, unless an exchange is in progress.
+func (in *Instance) startExchangeLocked(address string) {
+	if address == "" || address == in.address {
+		return
+	}
+	c := in.contactLocked(address)
+	if c.busy {
+		return
+	}
+	stream := c.stream
+	c.busy, c.stream, c.calledAt = true, nil, in.Uptime()
+	in.Go(func() {
+		_, stream, _ = in.exchange(in.Ctx, address, stream, message{}) // it records the error
+		in.mu.Lock()
+		defer in.mu.Unlock()
+		c.busy, c.stream = false, stream
+	})
+}
+
+// reportLocked returns this instance's report.
+func (in *Instance) reportLocked() *report {
+	in.seq++
+	r := &report{
+		Instance: in.id, Seq: in.seq, Revision: in.revision,
+		Address: in.address, Zone: in.cfg.Engine.Zone, Uptime: in.Uptime(), Groups: in.cfg.Engine.Groups, Level: in.MaxLevel,
+		Leaving: in.leaving, Available: in.isAvailableLocked(),
+		Cluster: in.following.cluster, Replica: in.replicaStateLocked(),
+		List: in.list.digest, ListSize: len(in.list.addresses), Quiet: in.Uptime() - in.following.quorumAt,
+		Obstacle: in.obstacleLocked(), Waiting: in.waiting,
+	}
+	if r.Replica != nil {
+		r.Sightings = in.sightings.report(r.Cluster, r.Uptime)
+		r.Sightings[r.Replica.ID] = sightingReport{r.Uptime, r.List}
+	}
+	return r
+}
+
+// observe takes in the report of a message.
+func (in *Instance) observe(m *message) {
+	r := m.Report
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if r.Address == "" || r.Address == in.address {
+		return
+	}
+	c := in.contactLocked(r.Address)
+	before := in.reportFromLocked(r.Address)
+	if c.report != nil && c.report.Instance == r.Instance && c.report.Seq > r.Seq {
+		return // it was overtaken on another stream
+	}
+	c.report, c.listsUs, c.heardAt, c.err = r, m.ListsYou, in.Uptime(), nil
+	if before == nil || affectsPlan(before, r) {
+		proc.Signal(in.replan)
+	}
+	in.learnLocked(r, m.ListsYou)
+}
+
+// affectsPlan reports whether the leader might act differently on one of two reports from an address.
+func affectsPlan(a, b *report) bool {
+	stage := func(r *report) [6]bool {
+		s := cmp.Or(r.Replica, new(replicaState))
+		return [6]bool{r.Leaving, r.Available, r.Cluster != nil, s.ID != 0, s.Ready, s.Drained}
+	}
+	return a.Instance != b.Instance || stage(a) != stage(b)
+}

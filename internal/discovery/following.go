@@ -1,0 +1,135 @@
+package discovery
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/cluster/backup"
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/pkg/limits"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+)
+
+// following is an instance's relation to the cluster that it follows. Its times are uptimes.
+type following struct {
+	cluster *cluster        // nil before the first
+	ctx     context.Context // ends when the instance gives the cluster up
+	cancel  context.CancelFunc
+	ran     bool // the instance has learned that the cluster grants locks
+
+	leader   string        // its address, or ""
+	quorumAt time.Duration // when a replica last reported a quorum
+}
+
+// hasLeaderLocked reports whether the instance is in contact with a leader, through its replica or through reports.
+func (in *Instance) hasLeaderLocked() bool {
+	f := &in.following
+	if f.leader == "" || in.Uptime()-f.quorumAt > in.unit()*3/2+in.Scheduling.Slack(raft.GoroutineWakeupsPerRead) {
+		return false
+	}
+	c := in.contacts[f.leader]
+	return c == nil || c.err == nil || c.failedAt < f.quorumAt
+}
+
+// learnLocked updates what the instance knows of its cluster from a report, which may be its own. listsUs tells whether
+// the sender's list names this instance.
+func (in *Instance) learnLocked(r *report, listsUs bool) {
+	f := &in.following
+	if !r.follows(f.cluster) && !in.maybeAdoptLocked(r, listsUs) {
+		return
+	}
+	if r.Cluster.Version > f.cluster.Version {
+		in.setClusterLocked(r.Cluster)
+	}
+	in.sightings.learn(r, &in.list, in.Uptime())
+	if r.hasQuorum() {
+		in.revision++
+		if leader := r.Replica.Voters[r.Replica.Leader]; leader != f.leader {
+			f.leader = leader
+			in.signalLocked()
+		}
+		f.quorumAt = in.Uptime()
+		in.observed.record(r.Replica, in.Uptime())
+	} else if r.Address == f.leader {
+		f.leader = ""
+		in.signalLocked()
+	}
+	if r.running() && !f.ran {
+		f.ran, in.carryover = true, backup.Carryover{}
+		in.sightings.forgetBefore(f.cluster)
+		in.Go(in.dir.removeUnusedReplica)
+		in.signalLocked()
+	}
+	voters := f.cluster.voters()
+	isVoter := in.hosted != nil && voters[in.hosted.id] == in.address
+	isSubstitute := len(voters) >= limits.MaxVoters && r.Address == f.leader && listsUs
+	if f.ran && (isVoter || isSubstitute) && !proc.IsClosed(in.joined) {
+		close(in.joined)
+	}
+}
+
+// maybeAdoptLocked follows the cluster in r if that takes precedence over the instance's own, and reports whether it did.
+func (in *Instance) maybeAdoptLocked(r *report, listsUs bool) bool {
+	f := &in.following
+	if !r.hasQuorum() || !listsUs {
+		return false
+	}
+	if r.running() && !f.ran && (in.founding || in.hosted != nil) { // the list was not complete after all
+		in.Log.Warn("another cluster is running: giving up the new one", "address", r.Address)
+		in.stopFoundingLocked()
+	}
+	switch {
+	case !in.list.has(r.Address), r.Groups != in.cfg.Engine.Groups:
+		return false
+	case f.cluster == nil:
+	case !r.running():
+		return false
+	case f.ran && !r.Cluster.newerThan(f.cluster) && in.Uptime()-f.quorumAt < stuckFactor*in.unit():
+		return false
+	case f.ran:
+		in.Log.Warn("another cluster has replaced this instance's: giving up its locks", "address", r.Address)
+	}
+	in.followLocked(r.Cluster)
+	return true
+}
+
+// followLocked gives up the present cluster, if any, and follows c. The program's sessions have ended when it returns,
+// but the hosted replica may still be stopping.
+func (in *Instance) followLocked(c *cluster) {
+	f := &in.following
+	if f.cluster != nil {
+		f.cancel()
+		in.cfg.OnClusterAbandoned()
+	}
+	*f = following{quorumAt: f.quorumAt}
+	f.ctx, f.cancel = context.WithCancel(in.Ctx)
+	in.founding, in.waiting, in.observed.summary = false, "", nil
+	in.setClusterLocked(c)
+}
+
+// setClusterLocked records the members of the cluster that the instance follows.
+func (in *Instance) setClusterLocked(c *cluster) {
+	in.following.cluster = c
+	in.numVoters.Store(int32(len(c.voters())))
+	if h := in.hosted; h != nil && h.cluster.ID == c.ID && !c.hasMember(h.id) {
+		h.stop(errs.ErrRemoved)
+	}
+	in.membersChangedLocked()
+}
+
+// membersChangedLocked acts on new members, from the leader or from the log of the hosted replica. Either may be ahead.
+func (in *Instance) membersChangedLocked() {
+	c, members := in.following.cluster, make(map[uint64]string)
+	if own := in.replicaStateLocked(); own != nil && own.Voters[own.ID] != "" { // until it votes, its log may be far behind
+		maps.Copy(members, own.Voters)
+	}
+	for _, m := range c.Members {
+		members[m.ID] = cmp.Or(m.Address, members[m.ID])
+	}
+	in.sightings.setMembers(c, members, in.Uptime())
+	in.revision++
+	in.signalLocked()
+}

@@ -1,0 +1,142 @@
+package discovery
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+)
+
+// The response to a forwarded call is a series of frames, each of which begins with one of these bytes.
+const (
+	frameOutput = 'o' // a part of the call's output
+	frameResult = 'r' // a callResult, which ends the response
+)
+
+// forwardedErrors are the errors that a forwarded call keeps matching, by their names on the wire.
+var forwardedErrors = map[string]error{
+	"not_held": errs.ErrNotHeld, "invalid": errs.ErrInvalid, "busy": errs.ErrBusy, "no_quorum": errs.ErrNoQuorum, "format": errs.ErrFormat,
+	"transfer": errs.ErrTransfer, "not_member": errs.ErrNotMember, "last_voter": errs.ErrLastVoter, "majority": errs.ErrMajority,
+	"unfinished": errs.ErrUnfinished, "backup": errs.ErrBackup,
+}
+
+// A callResult is the outcome of a forwarded call. It is an error unless Text is empty.
+type callResult struct {
+	Text    string   `json:"text,omitempty"`
+	Matches []string `json:"matches,omitempty"` // keys of forwardedErrors
+}
+
+func (r *callResult) Error() string { return r.Text }
+
+func (r *callResult) Unwrap() (all []error) {
+	for _, name := range r.Matches {
+		if err := forwardedErrors[name]; err != nil {
+			all = append(all, err)
+		}
+	}
+	return all
+}
+
+var errCallInterrupted = fmt.Errorf("%w: the replica that was asked has stopped or is unreachable, so the call may or may not have taken effect", errs.ErrNoQuorum)
+
+// Forward has the leader's replica carry out an administrative call, and copies its output to out. It waits for a
+// leader, but sends the call only once.
+func (in *Instance) Forward(ctx context.Context, call json.RawMessage, out io.Writer) error {
+	for {
+		in.mu.Lock()
+		leader, own, reason := in.following.leader, in.address, in.waitReasonLocked()
+		found := in.hasLeaderLocked() && in.following.ran
+		in.mu.Unlock()
+		if found && leader == own {
+			return in.callHosted(ctx, call, out)
+		}
+		if found {
+			s, err := in.dial(ctx, leader)
+			if err == nil {
+				return forward(ctx, s, call, out)
+			}
+			reason = err.Error()
+		}
+		if !in.Sleep(in.unit()/4, ctx.Done()) {
+			return in.Err()
+		}
+		if ctx.Err() != nil {
+			return errs.WithContext(fmt.Errorf("%w: %s", errs.ErrNoQuorum, reason), ctx.Err())
+		}
+	}
+}
+
+func forward(ctx context.Context, s *peer.Stream, call json.RawMessage, out io.Writer) error {
+	defer s.Close()
+	defer context.AfterFunc(ctx, s.Close)()
+	for err := send(s, message{Call: call}); err == nil; {
+		var frame []byte
+		if frame, err = s.Receive(); err != nil || len(frame) == 0 {
+			break
+		}
+		if frame[0] == frameOutput {
+			if _, err := out.Write(frame[1:]); err != nil {
+				return err
+			}
+			continue
+		}
+		result := new(callResult)
+		if err = json.Unmarshal(frame[1:], result); err == nil && result.Text != "" {
+			return result
+		} else if err == nil {
+			return nil
+		}
+	}
+	if ctx.Err() != nil {
+		return errs.WithContext(errCallInterrupted, ctx.Err())
+	}
+	return errCallInterrupted
+}
+
+// callHosted has the hosted replica carry out a call.
+func (in *Instance) callHosted(ctx context.Context, call json.RawMessage, out io.Writer) error {
+	r := in.Hosted()
+	if r == nil {
+		return errCallInterrupted
+	}
+	err := r.Call(ctx, call, out)
+	if errors.Is(err, errs.ErrClosed) || errors.Is(err, errs.ErrRemoved) { // they would mean that the caller's node has stopped
+		return errCallInterrupted
+	}
+	return err
+}
+
+// serveCall carries out a call that another instance has forwarded. The call is canceled when the stream closes.
+func (in *Instance) serveCall(call json.RawMessage, s *peer.Stream) {
+	ctx, cancel := context.WithCancel(in.Ctx)
+	hungUp := make(chan struct{})
+	go func() {
+		defer close(hungUp)
+		defer cancel()
+		_, _ = s.Receive()
+	}()
+	var result callResult
+	if err := in.callHosted(ctx, call, outputWriter{s}); err != nil {
+		result.Text = err.Error()
+		for name, target := range forwardedErrors {
+			if errors.Is(err, target) {
+				result.Matches = append(result.Matches, name)
+			}
+		}
+	}
+	text, _ := json.Marshal(result) // cannot fail for this type
+	if s.Send(append([]byte{frameResult}, text...)) != nil {
+		s.Close()
+	}
+	<-hungUp // closing first could discard the result
+}
+
+type outputWriter struct{ s *peer.Stream }
+
+func (w outputWriter) Write(p []byte) (int, error) {
+	return len(p), w.s.Send(append([]byte{frameOutput}, p...))
+}

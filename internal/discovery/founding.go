@@ -1,0 +1,193 @@
+package discovery
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"os"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/quorumlock/quorumlock/internal/cluster/backup"
+	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/engine/replica"
+)
+
+// This file founds a cluster. Its safety rests on each condition here and in judge.go: see docs/design/discovery.md,
+// "Founding", and the model in internal/testing/spin.
+
+// founderID is the replica ID of a cluster's first voter.
+const founderID = 1
+
+// obstacleLocked says why this instance would not agree to a new cluster, or "" if it would.
+func (in *Instance) obstacleLocked() string {
+	l, f, settle := &in.list, &in.following, settleFactor*in.unit()
+	switch {
+	case in.leaving:
+		return "it is shutting down"
+	case in.founding:
+		return "it is founding a cluster"
+	case f.quorumAt != 0 && in.Uptime()-f.quorumAt < settle:
+		return "it was in contact with a quorum a moment ago"
+	case l.problem(in.address) != "":
+		return l.problem(in.address)
+	case l.changes > sampleChanges:
+		return "the list of Discover keeps changing. It must name all instances in each answer, not a sample"
+	case !l.settled(settle):
+		return fmt.Sprintf("the list of Discover must stay the same for %v", settle)
+	}
+	for address, c := range in.contacts {
+		if l.has(address) || address == in.address {
+			continue
+		}
+		// An address may have passed to an instance of another deployment, which does not count.
+		if r := in.reportFromLocked(address); r != nil && (c.listsUs || in.sightings.knows(r.Cluster) || l.recentlyNamed(address)) {
+			return fmt.Sprintf("the list of Discover lacks the instance at %s, which is running. A cached answer should expire soon. "+
+				"Otherwise the list must name all instances until they have ended, not a sample", peer.Printable(address))
+		}
+	}
+	return in.sightings.obstacle(l)
+}
+
+// maybeFoundLocked starts to found a cluster if that falls to this instance and nothing forbids it.
+func (in *Instance) maybeFoundLocked() {
+	if in.waiting = ""; in.hasLeaderLocked() || in.founding || !in.list.has(in.address) || in.list.addresses[0] != in.address {
+		return
+	}
+	var reports []*report
+	var silent []string
+	for _, address := range in.list.addresses {
+		if r := in.reportFromLocked(address); r != nil {
+			reports = append(reports, r)
+		} else {
+			silent = append(silent, in.describeSilenceLocked(address))
+		}
+	}
+	switch own := reports[0]; {
+	case len(silent) > 0 && (own.Obstacle == "" || in.list.changes <= sampleChanges):
+		in.waiting = fmt.Sprintf("every listed address must answer or leave the list, but %d of %d do not: %s", len(silent), len(in.list.addresses), silent[0])
+	case in.Uptime() < in.hostAfter:
+		in.waiting = fmt.Sprintf("%s cannot host a replica: %v", in.address, in.hostErr)
+	default:
+		in.waiting = judge(reports, stuckFactor*in.unit())
+	}
+	if in.waiting != "" {
+		return
+	}
+	c := &cluster{ID: rand.Text(), Start: in.Clock.Now().Add(in.cfg.Grace).UnixMilli(), Members: []member{{founderID, in.address, true}}}
+	in.Log.Info("founding a cluster", "instances", len(reports), "replaces", in.following.cluster != nil)
+	in.followLocked(c)
+	in.founding = true
+	ctx := in.following.ctx
+	in.Go(func() { in.found(ctx, c, reports[1:]) })
+}
+
+// found proposes c to the other instances, and starts its first replica if all accept. ctx ends if this instance gives
+// c up.
+func (in *Instance) found(ctx context.Context, c *cluster, others []*report) {
+	proposing, cancel := in.Clock.WithTimeout(ctx, stuckFactor*in.unit())
+	defer cancel()
+	carryovers := make([]*backup.Carryover, 1+len(others))
+	var all errgroup.Group
+	all.Go(func() (err error) {
+		carryovers[0], err = in.collectCarryover(proposing)
+		return err
+	})
+	for i, r := range others {
+		all.Go(func() error {
+			response, err := in.call(proposing, r.Address, message{Proposal: &proposal{Cluster: c, Instance: r.Instance, Revision: r.Revision}})
+			if carryovers[1+i] = response.Carryover; err == nil && response.Carryover == nil {
+				err = errors.New("it has not accepted")
+			}
+			if err != nil {
+				return fmt.Errorf("%s: %w", r.Address, err)
+			}
+			return nil
+		})
+	}
+	err := all.Wait()
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if ctx.Err() != nil || !in.founding {
+		return
+	}
+	if in.stopFoundingLocked(); err != nil || in.leaving {
+		in.Log.Info("not all instances have agreed to the new cluster: trying again", "err", err)
+		return
+	}
+	for _, carryover := range carryovers {
+		in.carryover.Merge(carryover)
+	}
+	in.hostLocked(founderID, func(cfg *ReplicaConfig) {
+		cfg.Engine.Members = map[uint64]string{founderID: in.address}
+		cfg.Restore = in.carryover.Restoration(in.MaxLevel, in.Clock.Now())
+	})
+}
+
+// stopFoundingLocked ends this instance's part as the first voter of a cluster that has not run. Its next report shows
+// that the voter is gone.
+func (in *Instance) stopFoundingLocked() {
+	if in.hosted != nil {
+		in.hosted.stop(errAbandoned)
+	}
+	in.founding = false
+	in.revision++
+}
+
+// accept agrees to a proposal, unless something has changed since the founder's judgment. When it returns without an
+// error, the program's sessions have ended, and the hosted replica has stopped for good.
+func (in *Instance) accept(ctx context.Context, p *proposal) (*backup.Carryover, error) {
+	in.mu.Lock()
+	refusal := in.obstacleLocked()
+	if refusal == "" && (p.Cluster == nil || p.Instance != in.id || p.Revision != in.revision) {
+		refusal = "it has changed since its last report"
+	}
+	if refusal == "" {
+		if in.following.ran {
+			in.Log.Warn("the cluster has lost its quorum for good: giving up its locks for a new cluster")
+		}
+		in.followLocked(p.Cluster)
+	}
+	in.mu.Unlock()
+	if refusal != "" {
+		return nil, errors.New(refusal)
+	}
+	return in.collectCarryover(ctx)
+}
+
+// collectCarryover waits until the hosted replica has stopped, and returns what this instance has of earlier clusters.
+func (in *Instance) collectCarryover(ctx context.Context) (*backup.Carryover, error) {
+	c := new(backup.Carryover)
+	err := in.dir.use(ctx, func(path string) error {
+		if replica.StoredID(path) == 0 {
+			return nil
+		}
+		if err := c.AddDirectory(path, in.cfg.Grace); err != nil { // no guarantee depends on it
+			in.Log.Warn("the new cluster does not take over the state of the former replica", "err", err)
+		}
+		return nil
+	})
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	c.Merge(&in.carryover)
+	c.Token = max(c.Token, in.observed.tokenBound(in.Uptime()))
+	return c, err
+}
+
+// readBackup reads Options.Restore, if it is set, for a cluster that is founded before this instance has seen one run.
+func (in *Instance) readBackup() error {
+	path := in.cfg.Engine.Restore
+	if path == "" {
+		return nil
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return fmt.Errorf("quorumlock: backup cannot be read: %w", err)
+	}
+	defer func() { _ = f.Close() }()
+	if err := in.carryover.AddBackup(f, in.cfg.Grace); err != nil {
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	return nil
+}

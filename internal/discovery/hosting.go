@@ -1,0 +1,259 @@
+package discovery
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"log/slog"
+	"maps"
+	"net"
+	"os"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/cluster/backup"
+	"github.com/quorumlock/quorumlock/internal/cluster/members"
+	"github.com/quorumlock/quorumlock/internal/engine/replica"
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/locktype"
+)
+
+// hostBackoffFactor is how long an instance hosts no replica after one has failed, in units of peer.BaseTimeout.
+const hostBackoffFactor = 5
+
+var errAbandoned = errors.New("quorumlock: the cluster was given up")
+
+// A Replica is the node that runs a hosted replica.
+type Replica interface {
+	RaftState() RaftState
+	Status() locktype.Status
+	// Voters returns the health of each voter.
+	Voters() []locktype.ReplicaHealth
+	Roster() *members.Roster
+
+	// Serve serves a client's link until it ends.
+	Serve(ctx context.Context, caller *link.Caller, s link.Stream) error
+	// Call carries out an administrative call that was passed to Instance.Forward.
+	Call(ctx context.Context, call json.RawMessage, out io.Writer) error
+
+	// Drain hands over the fast-tier slots and the leadership. The replica keeps voting.
+	Drain(ctx context.Context) error
+	// Stopped returns a channel that is closed when the replica has failed or is closed. Err then says why.
+	Stopped() <-chan struct{}
+	Err() error
+	Close() error
+}
+
+// A ReplicaConfig describes a replica to host.
+type ReplicaConfig struct {
+	Engine     replica.Config
+	Restore    *backup.Restoration // set for the founder
+	ClaimsFrom int64               // see protocol.Welcome
+}
+
+// A hosted is the replica that an instance hosts, from its invitation until its directory is free again.
+type hosted struct {
+	id      uint64
+	cluster *cluster // as it was at the invitation
+
+	ctx       context.Context // ends when the replica must stop
+	stop      context.CancelCauseFunc
+	links     context.Context // ends when the replica serves no more clients
+	stopLinks context.CancelFunc
+	retire    chan struct{} // signaled when the replica must hand over its duties
+	done      chan struct{} // closed when it has stopped
+	muted     atomic.Bool   // its end is expected, so its log would only alarm
+
+	// Instance.mu guards the fields below.
+	replica  Replica // nil while it starts
+	state    replicaState
+	stateAt  time.Duration // uptime
+	drainErr error
+	isLast   bool // the instance is shutting down, and no other can take the only vote
+}
+
+// Hosted returns the replica that this instance hosts, or nil.
+func (in *Instance) Hosted() Replica {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if h := in.hosted; h != nil && h.links.Err() == nil {
+		return h.replica
+	}
+	return nil
+}
+
+// replicaStateLocked describes the replica that this instance hosts in the cluster that it follows, or returns nil.
+func (in *Instance) replicaStateLocked() *replicaState {
+	h := in.hosted
+	switch {
+	case in.founding:
+		return &replicaState{ID: founderID}
+	case h == nil || h.cluster.ID != in.following.cluster.ID:
+		return nil
+	}
+	state := h.state
+	if h.ctx.Err() != nil || in.Uptime()-h.stateAt > in.silenceLimit() { // a stalled disk can block the updates
+		state.Quorum = false
+	}
+	return &state
+}
+
+func (in *Instance) isAvailableLocked() bool {
+	return in.hosted == nil && !in.leaving && in.Uptime() >= in.hostAfter
+}
+
+// acceptInvitation starts the replica that the leader, whose report is from, has added for this instance.
+func (in *Instance) acceptInvitation(inv *invitation, from *report) error {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	switch c := in.following.cluster; {
+	case !from.follows(c) || from.Replica == nil || !c.hasMember(inv.Replica):
+		return errors.New("it follows another cluster")
+	case !in.isAvailableLocked():
+		return errors.New("it cannot host a replica now")
+	}
+	in.hostLocked(inv.Replica, func(cfg *ReplicaConfig) {
+		cfg.Engine.Join, cfg.Engine.DiskID, cfg.Engine.Contacts = true, inv.DiskID, map[uint64]string{from.Replica.ID: from.Address}
+	})
+	return nil
+}
+
+// hostLocked starts a replica of the cluster that the instance follows. configure says how it enters that cluster.
+func (in *Instance) hostLocked(id uint64, configure func(*ReplicaConfig)) {
+	c := in.following.cluster
+	h := &hosted{id: id, cluster: c, retire: make(chan struct{}, 1), done: make(chan struct{}), state: replicaState{ID: id}}
+	h.ctx, h.stop = context.WithCancelCause(in.following.ctx)
+	h.links, h.stopLinks = context.WithCancel(h.ctx)
+	cfg := ReplicaConfig{Engine: in.cfg.Engine, ClaimsFrom: c.Start}
+	e := &cfg.Engine
+	e.Cluster += "/" + c.ID // replicas of different foundings reject each other
+	e.ReplicaID, e.Address, e.Dir, e.Restore, e.MaxRemoved = id, in.address, in.dir.replicaPath(), "", members.RememberedIDs
+	e.NetListen = func(string) (net.Listener, error) { return in.transport.Load().Share(), nil }
+	e.Logger = slog.New(mutableHandler{in.Log.Handler(), &h.muted})
+	configure(&cfg)
+	in.hosted = h
+	in.revision++
+	if !in.Go(func() { in.host(h, cfg) }) {
+		close(h.done)
+	}
+}
+
+// host runs a replica until it stops.
+func (in *Instance) host(h *hosted, cfg ReplicaConfig) {
+	defer close(h.done)
+	err := in.dir.use(h.ctx, func(path string) error {
+		if err := os.RemoveAll(path); err != nil { // a replica never runs twice
+			return err
+		}
+		r, err := in.cfg.OpenReplica(cfg)
+		if err != nil {
+			return err
+		}
+		in.Log.Info("hosting a replica", "replica", h.id)
+		err = in.watch(h, r)
+		h.muted.Store(true)
+		if closeErr := r.Close(); closeErr != nil {
+			in.Log.Warn("the hosted replica has not stopped cleanly", "err", closeErr)
+		}
+		if errors.Is(err, errs.ErrRemoved) { // otherwise the next cluster may take over its state
+			_ = os.RemoveAll(path) // the next replica reports the error
+		}
+		return err
+	})
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if h.ctx.Err() != nil || errors.Is(err, errs.ErrRemoved) {
+		in.Log.Info("no longer hosting a replica", "replica", h.id)
+	} else {
+		in.Log.Warn("the hosted replica has failed", "replica", h.id, "err", err)
+		in.hostErr, in.hostAfter = err, in.Uptime()+hostBackoffFactor*in.unit()
+	}
+	h.stop(err)
+	if in.hosted == h {
+		in.hosted = nil
+	}
+	if f := &in.following; f.leader == in.address {
+		f.leader = ""
+	}
+	in.revision++
+	in.signalLocked()
+}
+
+// watch keeps h.state up to date until the replica must stop or has failed, and returns the cause.
+func (in *Instance) watch(h *hosted, r Replica) error {
+	var drain sync.WaitGroup
+	defer drain.Wait()
+	draining, cancel := context.WithCancel(h.ctx)
+	defer cancel()
+	drain.Go(func() { in.drainOnRequest(draining, h, r) })
+	var led *summary
+	for summaryAt := time.Duration(0); ; {
+		state := r.RaftState()
+		if !state.Quorum || state.Leader != h.id {
+			led = nil
+		} else if led == nil || in.Uptime()-summaryAt >= in.unit()/2 {
+			led, summaryAt = summarize(r.Status()), in.Uptime()
+		}
+		in.updateState(h, r, state, led)
+		if in.Sleep(in.unit()/8, h.ctx.Done(), r.Stopped()); h.ctx.Err() != nil {
+			return context.Cause(h.ctx)
+		}
+		if err := r.Err(); err != nil {
+			return err
+		}
+	}
+}
+
+func (in *Instance) updateState(h *hosted, r Replica, state RaftState, led *summary) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	before := h.state.RaftState
+	h.replica, h.state.RaftState, h.state.Summary, h.stateAt = r, state, led, in.Uptime()
+	if state.Ready {
+		in.hostErr = nil
+	}
+	if before.Ready != state.Ready || before.Quorum != state.Quorum || before.Leader != state.Leader || !maps.Equal(before.Voters, state.Voters) {
+		in.membersChangedLocked()
+	}
+	in.learnLocked(&report{Address: in.address, Cluster: in.following.cluster, Replica: in.replicaStateLocked()}, true /* listsUs */)
+}
+
+// retire makes the given replica of c hand over its duties, if this instance hosts it.
+func (in *Instance) retire(c *cluster, id uint64) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if h := in.hosted; h != nil && c != nil && h.cluster.ID == c.ID && h.id == id {
+		h.state.Retiring = true
+		proc.Signal(h.retire)
+	}
+}
+
+// drainOnRequest hands over the replica's duties once it is told to retire, and then sends its clients elsewhere.
+func (in *Instance) drainOnRequest(ctx context.Context, h *hosted, r Replica) {
+	select {
+	case <-h.retire:
+	case <-ctx.Done():
+		return
+	}
+	err := r.Drain(ctx)
+	h.muted.Store(true)
+	h.stopLinks()
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	h.state.Drained, h.drainErr = true, err
+	in.signalLocked()
+}
+
+// A mutableHandler drops all records once muted is set.
+type mutableHandler struct {
+	slog.Handler
+	muted *atomic.Bool
+}
+
+func (h mutableHandler) Enabled(ctx context.Context, level slog.Level) bool {
+	return !h.muted.Load() && h.Handler.Enabled(ctx, level)
+}

@@ -1,0 +1,128 @@
+package discovery
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/cluster/backup"
+	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/engine/replica"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+)
+
+// Durations, as multiples of peer.BaseTimeout.
+const (
+	// settleFactor is how long the list must be unchanged, and no quorum reported, before a cluster is founded.
+	settleFactor = 2
+	// stuckFactor is how long to wait for something that should take a moment: for voters that all answer to elect a
+	// leader, for the answers to a proposal, and for a vote to be handed over.
+	stuckFactor = 30
+)
+
+// Config configures an Instance.
+type Config struct {
+	Process  proc.Config
+	Discover func(context.Context) ([]string, error)
+	Grace    time.Duration // how long a new cluster grants nothing
+
+	// Engine is the template for the hosted replicas. Its Address, Listen and Dir are empty if they are left to the
+	// Instance.
+	Engine replica.Config
+	// OpenReplica starts a hosted replica.
+	OpenReplica func(ReplicaConfig) (Replica, error)
+	// OnClusterAbandoned ends the program's sessions. It must not call the Instance.
+	OnClusterAbandoned func()
+}
+
+// An Instance is one process's part in discovery.
+type Instance struct {
+	*proc.Env
+	cfg       Config
+	id        string
+	dir       *directory
+	transport atomic.Pointer[peer.Transport] // nil until the instance has an address
+	numVoters atomic.Int32                   // of the cluster that it follows; lets the client count them without mu
+	wake      chan struct{}                  // makes the instance exchange reports now
+	replan    chan struct{}                  // makes a leader plan the members now
+	joined    chan struct{}                  // closed once the instance votes, or enough others do
+
+	mu       sync.Mutex // guards the fields below; acquired before the mutexes of the client
+	address  string     // "" until it is found in the list
+	bindErr  error      // why there is no address
+	list     list
+	contacts map[string]*contact // the other instances, by address
+	turn     int                 // position in the list of the next address to try in a search
+	seq      uint64              // see report
+	revision uint64              // see report
+	leaving  bool                // Shutdown was called
+
+	following following
+	sightings sightings
+	hosted    *hosted
+	hostErr   error         // why the last replica has failed
+	hostAfter time.Duration // the uptime until which it hosts no other
+
+	founding  bool             // this instance has proposed the cluster that it follows, and awaits the answers
+	waiting   string           // see report
+	carryover backup.Carryover // kept until a cluster runs
+	observed  observed
+}
+
+// New checks the directory and, if the address is known, listens. The caller must then call Start or Close.
+func New(cfg Config) (*Instance, error) {
+	in := &Instance{
+		Env: proc.New(cfg.Process), cfg: cfg, id: rand.Text(), contacts: make(map[string]*contact), sightings: make(sightings),
+		wake: make(chan struct{}, 1), replan: make(chan struct{}, 1), joined: make(chan struct{}),
+	}
+	err := in.readBackup()
+	if err == nil {
+		in.dir, err = openDirectory(cfg.Engine.Dir)
+	}
+	if err == nil {
+		if err = in.listenAsConfigured(); err != nil {
+			err = errors.Join(err, in.dir.close())
+		}
+	}
+	if err != nil {
+		in.Abort()
+		return nil, err
+	}
+	return in, nil
+}
+
+// Start starts the background goroutines.
+func (in *Instance) Start() {
+	in.Goroutines.Go(in.listLoop)
+	in.Goroutines.Go(in.exchangeLoop)
+	in.Goroutines.Go(in.planLoop)
+}
+
+// unit returns the duration from which the instance derives its intervals and timeouts.
+func (in *Instance) unit() time.Duration { return peer.BaseTimeout(in.ElectionTimeout) }
+
+// Joined returns a channel that is closed once this instance votes, or the cluster has all its voters and could invite
+// this instance. A rolling update that waits for that always leaves a substitute for the next voter.
+func (in *Instance) Joined() <-chan struct{} { return in.joined }
+
+// Close stops the instance and its replica at once. It is idempotent, and waits until both have stopped.
+func (in *Instance) Close() error {
+	in.Mu.Lock()
+	in.StopLocked(errs.ErrClosed)
+	in.Mu.Unlock()
+	in.closeTransport() // first, since the replica may be blocked on its disk
+	return in.Finish(func() error {
+		in.closeTransport() // the instance may have found its address meanwhile
+		return in.dir.close()
+	})
+}
+
+func (in *Instance) closeTransport() {
+	if t := in.transport.Load(); t != nil {
+		_ = t.Close() // it never fails
+	}
+}

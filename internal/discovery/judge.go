@@ -1,0 +1,41 @@
+package discovery
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/engine/peer"
+)
+
+// judge says why no cluster may be founded, or "" if one may. reports has one report for each listed address, the
+// founder's first. stuck is how long a quorum of voters that all answer gets to elect a leader.
+func judge(reports []*report, stuck time.Duration) string {
+	own := reports[0]
+	for _, r := range reports {
+		switch {
+		case r.Obstacle != "":
+			return r.Address + ": " + peer.Printable(r.Obstacle)
+		case r.Groups != own.Groups:
+			return fmt.Sprintf("Options.Groups is %d at %s and %d at %s: it must be the same", own.Groups, own.Address, r.Groups, r.Address)
+		case r.List != own.List:
+			return fmt.Sprintf("the lists of Discover differ: %s has %d addresses, and %s has %d. A cached answer should expire soon. "+
+				"Otherwise the list must name all instances, not a sample", own.Address, own.ListSize, r.Address, r.ListSize)
+		}
+	}
+	for _, r := range reports {
+		if r.Replica == nil || r.Quiet >= stuck {
+			continue
+		}
+		answering := 0
+		for id := range r.Replica.Voters {
+			if slices.ContainsFunc(reports, func(host *report) bool { return host.hosts(r.Cluster, id) }) {
+				answering++
+			}
+		}
+		if 2*answering > len(r.Replica.Voters) {
+			return fmt.Sprintf("%d of %d voters answer, and have %v to elect a leader", answering, len(r.Replica.Voters), stuck)
+		}
+	}
+	return ""
+}

@@ -1,0 +1,225 @@
+package discovery
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/locktype"
+)
+
+// A leadership carries out the plan for the members while the hosted replica leads the first group. Its times are
+// uptimes.
+type leadership struct {
+	in           *Instance
+	hosted       *hosted
+	replica      Replica
+	since        time.Duration
+	leavingSince map[uint64]time.Duration // by member
+	timeout      raft.Timeout             // of one round
+}
+
+// planLoop changes the members whenever this instance's replica leads.
+func (in *Instance) planLoop() {
+	var l *leadership
+	for interval := in.unit(); in.Sleep(interval, in.replan); {
+		in.mu.Lock()
+		h, state := in.hosted, in.replicaStateLocked()
+		switch {
+		case state == nil || !state.Ready || !state.Quorum || state.Leader != state.ID:
+			l = nil
+		case l == nil || l.hosted != h:
+			l = &leadership{in: in, hosted: h, replica: h.replica, since: in.Uptime()}
+		}
+		in.mu.Unlock()
+		if interval = in.unit(); l != nil {
+			interval = l.round()
+		}
+	}
+}
+
+// round reads and announces the members, takes one step if any is due, and returns the time until the next round.
+func (l *leadership) round() time.Duration {
+	in := l.in
+	attempt, start := l.timeout.Begin(2*in.UnreachableTimeout()), in.Uptime()
+	ctx, cancel := in.Clock.WithTimeout(l.hosted.ctx, attempt.TimeLimit+in.Scheduling.Slack(raft.GoroutineWakeupsPerHandshake))
+	defer cancel()
+	memberships, err := l.announceMembers(ctx)
+	if err != nil {
+		return in.unit() / 4
+	}
+	s := l.situation(memberships, l.replica.Voters())
+	for _, step := range plan(s) {
+		err = l.take(ctx, step)
+		if attempt.End(in.Uptime()-start, err == nil); err == nil {
+			l.replica.Roster().ForgetRemoved(memberships)
+			return in.unit() / 100
+		}
+		in.Log.Info("a change of the members has failed: trying again", "replica", step.id, "address", step.address, "err", err)
+	}
+	switch {
+	case err != nil:
+		return in.unit() / 4
+	case slices.ContainsFunc(s.members, func(m memberInfo) bool { return !m.voting || m.leaving || m.retiring }):
+		return in.unit() / 20 // a promotion raises no event
+	case slices.ContainsFunc(s.members, func(m memberInfo) bool { return m.silent }):
+		return in.unit() / 4
+	}
+	return in.unit()
+}
+
+// announceMembers reads the members of all groups, and puts them into this instance's reports.
+func (l *leadership) announceMembers(ctx context.Context) ([]raft.Membership, error) {
+	memberships, err := l.replica.Roster().Memberships(ctx)
+	if err != nil {
+		return nil, err
+	}
+	c := &cluster{ID: l.hosted.cluster.ID, Start: l.hosted.cluster.Start}
+	for _, m := range memberships {
+		c.Version += m.ConfigChangeID
+		for _, x := range m.Members {
+			if !c.hasMember(x.ID) {
+				voting := !slices.ContainsFunc(memberships, func(other raft.Membership) bool { return !other.IsVoter(x.ID) })
+				c.Members = append(c.Members, member{x.ID, x.Address, voting})
+			}
+		}
+	}
+	slices.SortFunc(c.Members, func(a, b member) int { return cmp.Compare(a.ID, b.ID) })
+	in := l.in
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	known := in.following.cluster
+	if known.ID != c.ID {
+		return nil, errAbandoned
+	}
+	for i, m := range c.Members { // gossip may not have brought the address of a new member yet
+		if j := slices.IndexFunc(known.Members, func(other member) bool { return other.ID == m.ID }); m.Address == "" && j >= 0 {
+			c.Members[i].Address = known.Members[j].Address
+		}
+	}
+	if c.Version > known.Version || c.Version == known.Version && !slices.Equal(c.Members, known.Members) {
+		in.setClusterLocked(c)
+	}
+	return memberships, nil
+}
+
+// situation collects what the leader knows of the members and of the other instances.
+func (l *leadership) situation(memberships []raft.Membership, health []locktype.ReplicaHealth) situation {
+	in := l.in
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	c, s := in.following.cluster, situation{self: l.hosted.id}
+	leavingSince := make(map[uint64]time.Duration)
+	for _, m := range c.Members {
+		info := l.describeLocked(m, health)
+		info.ended = info.ended || slices.ContainsFunc(memberships, func(group raft.Membership) bool { return group.Removed[m.ID] })
+		if info.leaving {
+			leavingSince[m.ID] = cmp.Or(l.leavingSince[m.ID], in.Uptime())
+			info.overdue = in.Uptime()-leavingSince[m.ID] > 2*in.UnreachableTimeout()
+		}
+		s.members = append(s.members, info)
+	}
+	l.leavingSince = leavingSince
+	level := byte(0)
+	if summary := l.hosted.state.Summary; summary != nil {
+		level = summary.Level
+	}
+	for _, address := range in.list.addresses {
+		switch r, contact := in.reportFromLocked(address), in.contacts[address]; {
+		case slices.ContainsFunc(c.Members, func(m member) bool { return m.Address == address }):
+		case r == nil:
+			s.unasked = s.unasked || contact == nil || contact.err == nil
+		case r.follows(c) && r.Available && r.Level >= level:
+			s.candidates = append(s.candidates, candidate{address, r.Zone, in.uptimeOfLocked(r)})
+		}
+	}
+	return s
+}
+
+// uptimeOfLocked returns the present uptime of the instance that sent r, its latest report.
+func (in *Instance) uptimeOfLocked(r *report) time.Duration {
+	if c := in.contacts[r.Address]; c != nil {
+		return r.Uptime + in.Uptime() - c.heardAt
+	}
+	return r.Uptime
+}
+
+// describeLocked assesses a member from its instance's report and, for a voter, from its Raft messages. A new leader
+// may not have heard from a healthy member yet, so silence counts only from the start of the leadership.
+func (l *leadership) describeLocked(m member, health []locktype.ReplicaHealth) memberInfo {
+	in := l.in
+	info := memberInfo{id: m.ID, candidate: candidate{address: m.Address}, voting: m.Voting, caughtUp: m.Voting}
+	r := in.reportFromLocked(m.Address)
+	isHosted := r != nil && r.hosts(in.following.cluster, m.ID)
+	if isHosted {
+		info.zone, info.uptime, info.leaving = r.Zone, in.uptimeOfLocked(r), r.Leaving
+		info.caughtUp, info.retiring, info.drained = info.caughtUp || r.Replica.Ready, r.Replica.Retiring, r.Replica.Drained
+	}
+	silence := in.Uptime() - l.since
+	switch i := slices.IndexFunc(health, func(h locktype.ReplicaHealth) bool { return h.ID == m.ID }); {
+	case m.ID == l.hosted.id:
+		return info
+	case i < 0: // a non-voter
+		if c := in.contacts[m.Address]; c != nil && c.heardAt != 0 {
+			silence = min(silence, in.Uptime()-c.heardAt)
+		}
+		info.ended = r != nil && !isHosted
+	default:
+		if last := health[i].LastContact; !last.IsZero() {
+			silence = min(silence, in.Clock.Since(last))
+		}
+		info.ended = silence >= in.ElectionTimeout && !isHosted && (r != nil || !in.list.has(m.Address))
+	}
+	info.silent = silence >= in.silenceLimit()
+	return info
+}
+
+// take carries out a step.
+func (l *leadership) take(ctx context.Context, s step) error {
+	in := l.in
+	switch s.kind {
+	case stepRemove:
+		in.Log.Info("removing a member", "replica", s.id, "address", s.address, "reason", s.reason)
+		return l.replica.Roster().RemoveReplica(ctx, s.id)
+	case stepInvite:
+		return l.invite(ctx, s.address)
+	case stepRetire:
+		in.Log.Info("retiring a voter", "replica", s.id, "address", s.address, "reason", s.reason)
+		if s.id == l.hosted.id {
+			in.retire(l.hosted.cluster, s.id)
+			return nil
+		}
+		_, err := in.call(ctx, s.address, message{Retire: s.id})
+		return err
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	l.hosted.isLast = true
+	return nil
+}
+
+// invite adds a member for the instance at address, and asks that instance to host it. If it does not, the next plan
+// removes the member.
+func (l *leadership) invite(ctx context.Context, address string) error {
+	switch response, err := l.in.call(ctx, address, message{}); { // its last report may be seconds old
+	case err != nil:
+		return err
+	case !response.Report.Available:
+		return errors.New("it is no longer available")
+	}
+	inv := new(invitation)
+	_, _ = rand.Read(inv.DiskID[:]) // it never fails
+	var err error
+	if inv.Replica, err = l.replica.Roster().AddUnderNewID(ctx, address, inv.DiskID); err != nil {
+		return err
+	}
+	if _, err := l.announceMembers(ctx); err != nil {
+		return err
+	}
+	_, err = l.in.call(ctx, address, message{Invitation: inv})
+	return err
+}

@@ -1,0 +1,119 @@
+package discovery
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"hash/maphash"
+	"maps"
+	"math"
+	"slices"
+
+	"github.com/quorumlock/quorumlock/internal/link"
+)
+
+// maxClients is the limit on the clients of a hosted replica. It must not be reached, but a replica multiplies it.
+const maxClients = math.MaxInt32
+
+// Route returns the route of this instance's client. It leads only to voters of the cluster that the instance follows,
+// and its links close when the instance gives that cluster up.
+func (in *Instance) Route() link.Route {
+	return link.Route{Dial: newLinkDialer(in).dial, DialSlot: newLinkDialer(in).dial, Addresses: func() int { return max(int(in.numVoters.Load()), 1) }}
+}
+
+// A linkDialer dials the voters in turn. Instance.mu guards it.
+type linkDialer struct {
+	in       *Instance
+	seed     maphash.Seed // gives each instance its own order
+	dials    uint64
+	lastDial map[string]uint64 // by address
+}
+
+func newLinkDialer(in *Instance) *linkDialer {
+	return &linkDialer{in: in, seed: maphash.MakeSeed(), lastDial: make(map[string]uint64)}
+}
+
+// nextLocked returns the voter that was dialed longest ago. Among those never dialed, the instance's own comes first.
+func (d *linkDialer) nextLocked(voters []string) string {
+	maps.DeleteFunc(d.lastDial, func(address string, _ uint64) bool { return !slices.Contains(voters, address) })
+	rank := func(address string) uint64 {
+		if address == d.in.address {
+			return 0
+		}
+		return maphash.String(d.seed, address)
+	}
+	next := slices.MinFunc(voters, func(a, b string) int {
+		return cmp.Or(cmp.Compare(d.lastDial[a], d.lastDial[b]), cmp.Compare(rank(a), rank(b)))
+	})
+	d.dials++
+	d.lastDial[next] = d.dials
+	return next
+}
+
+// dial implements link.Dial. It waits until the instance follows a cluster that has run.
+func (d *linkDialer) dial(ctx context.Context) (link.Stream, error) {
+	in := d.in
+	for {
+		changed := in.Changed.Wait()
+		in.mu.Lock()
+		f, request, target := in.following, linkRequest{Address: in.address}, ""
+		if voters := f.cluster.voters(); f.ran && len(voters) > 0 {
+			request.Cluster, target = f.cluster.ID, d.nextLocked(slices.Collect(maps.Values(voters)))
+		}
+		reason := in.waitReasonLocked()
+		in.mu.Unlock()
+		if target != "" {
+			return in.openLink(ctx, f.ctx, target, &request)
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return nil, errors.New(reason)
+		}
+	}
+}
+
+// openLink opens a link to the replica at address, which lasts at most until lifetime ends.
+func (in *Instance) openLink(ctx, lifetime context.Context, address string, request *linkRequest) (link.Stream, error) {
+	if address == request.Address {
+		clientEnd, serverEnd := link.Pipe()
+		if !in.Go(func() { in.serveLink(request, serverEnd) }) {
+			return nil, in.Err()
+		}
+		return clientEnd, nil
+	}
+	s, err := in.dial(ctx, address)
+	if err != nil {
+		return nil, err
+	}
+	if err := send(s, message{Link: request}); err != nil {
+		s.Close()
+		return nil, err
+	}
+	return boundLink{s, context.AfterFunc(lifetime, s.Close)}, nil
+}
+
+// A boundLink is a link that a context may close.
+type boundLink struct {
+	link.Stream
+	unbind func() bool
+}
+
+func (l boundLink) Close() {
+	l.unbind()
+	l.Stream.Close()
+}
+
+// serveLink connects a client's link to the hosted replica, or closes it if there is none in the requested cluster.
+func (in *Instance) serveLink(request *linkRequest, s link.Stream) {
+	defer s.Close()
+	in.mu.Lock()
+	h, r := in.hosted, Replica(nil)
+	if h != nil && h.cluster.ID == request.Cluster && h.links.Err() == nil {
+		r = h.replica
+	}
+	in.mu.Unlock()
+	if r != nil { // each instance is a tenant of its own, even if several share a machine
+		_ = r.Serve(h.links, &link.Caller{Host: cmp.Or(request.Address, "unknown"), MaxClients: maxClients}, s) // Serve logs the errors that matter
+	}
+}

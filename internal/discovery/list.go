@@ -1,0 +1,176 @@
+package discovery
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
+)
+
+const (
+	// listMemory is how long an address is remembered after it has left the list.
+	listMemory = 10 * time.Second
+	// sampleChanges is the number of changes without a pause from which a list looks like a sample.
+	sampleChanges = 3
+)
+
+// A list is the last usable answer of Options.Discover, and what the earlier ones have shown. Its times are uptimes.
+type list struct {
+	addresses []string // canonical and sorted; never modified
+	digest    string
+	err       error // why the last answer was not usable
+
+	// When the first and the last of the consecutive answers with these addresses were requested. since is 0 after an error.
+	since, askedAt time.Duration
+	changes        int                      // since the list was last settled
+	lastNamed      map[string]time.Duration // by address, for listMemory
+}
+
+func (l *list) has(address string) bool {
+	_, found := slices.BinarySearch(l.addresses, address)
+	return found
+}
+
+// record takes in an answer that was requested at askedAt, and reports whether the addresses have changed. After an
+// error, the addresses stay, so that a running cluster outlives its name server.
+func (l *list) record(addresses []string, err error, askedAt, settle time.Duration) (changed bool) {
+	if l.err = err; err != nil {
+		l.since = 0
+		return false
+	}
+	if l.lastNamed == nil {
+		l.lastNamed = make(map[string]time.Duration)
+	}
+	for _, address := range addresses {
+		l.lastNamed[address] = askedAt
+	}
+	maps.DeleteFunc(l.lastNamed, func(_ string, at time.Duration) bool { return askedAt-at > listMemory })
+	if changed = !slices.Equal(addresses, l.addresses); changed {
+		l.addresses, l.digest = addresses, fmt.Sprintf("%.12x", sha256.Sum256([]byte(strings.Join(addresses, " "))))
+		l.changes++
+	}
+	if l.askedAt = askedAt; changed || l.since == 0 {
+		l.since = askedAt
+	}
+	if l.settled(settle) {
+		l.changes = 0
+	}
+	return changed
+}
+
+func (l *list) settled(settle time.Duration) bool { return l.since != 0 && l.askedAt-l.since >= settle }
+
+// recentlyNamed reports whether an answer has named address within listMemory.
+func (l *list) recentlyNamed(address string) bool {
+	_, ok := l.lastNamed[address]
+	return ok
+}
+
+// problem says what is wrong with the list of the instance at address, or "" if nothing is. address is "" if the
+// instance has found none.
+func (l *list) problem(address string) string {
+	switch {
+	case l.err != nil:
+		return peer.Printable(l.err.Error())
+	case l.addresses == nil:
+		return "Discover has not returned yet"
+	case !l.has(address):
+		return fmt.Sprintf("the list of Discover, %s, lacks %s. It must name every instance from before it starts: "+
+			"in Kubernetes, use a headless Service (clusterIP: None) with publishNotReadyAddresses: true", abbreviate(l.addresses), cmp.Or(address, "this machine"))
+	}
+	return ""
+}
+
+// abbreviate formats addresses for a message.
+func abbreviate(addresses []string) string {
+	const shown = 5
+	if len(addresses) > shown {
+		return fmt.Sprintf("[%s and %d more]", strings.Join(addresses[:shown], " "), len(addresses)-shown)
+	}
+	return fmt.Sprint(addresses)
+}
+
+// normalize validates an answer, and returns its distinct addresses in canonical form, sorted.
+func normalize(answer []string) (addresses []string, err error) {
+	if len(answer) == 0 {
+		return nil, errors.New("the list of Discover is empty: it must name every instance, this one included")
+	}
+	for _, address := range answer {
+		hostport.Check(func(format string, args ...any) { err = cmp.Or(err, fmt.Errorf(format, args...)) }, "Discover has returned", address)
+		addresses = append(addresses, hostport.Canonical(address))
+	}
+	if err != nil {
+		return nil, err
+	}
+	slices.Sort(addresses)
+	return slices.Compact(addresses), nil
+}
+
+// listLoop calls Discover until the instance stops: every two seconds or, while there is no leader, more often.
+func (in *Instance) listLoop() {
+	var timeout raft.Timeout
+	for {
+		askedAt := in.Uptime()
+		addresses, err := in.discover(&timeout)
+		if err == nil {
+			in.findAddress(addresses)
+		}
+		in.recordAnswer(addresses, err, askedAt)
+		for start, due := in.Uptime(), false; !due; {
+			if !in.Sleep(in.unit() / 2) {
+				return
+			}
+			in.mu.Lock()
+			due = !in.isSteadyLocked() || in.Uptime()-start >= 2*in.unit()
+			in.mu.Unlock()
+		}
+	}
+}
+
+func (in *Instance) recordAnswer(addresses []string, err error, askedAt time.Duration) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if in.list.record(addresses, err, askedAt, settleFactor*in.unit()) {
+		in.revision++
+		in.signalLocked()
+	}
+}
+
+// discover calls Discover once. The call runs in a goroutine that Close does not wait for, since it is the program's
+// code. If it outlasts its context, the list counts as failing until it returns.
+func (in *Instance) discover(timeout *raft.Timeout) ([]string, error) {
+	const initialTimeoutFactor = 4
+	attempt, start := timeout.Begin(initialTimeoutFactor*in.unit()), in.Uptime()
+	ctx, cancel := in.Clock.WithTimeout(in.Ctx, attempt.TimeLimit)
+	defer cancel()
+	var answer []string
+	returned := make(chan error, 1)
+	go func() {
+		var err error
+		answer, err = in.cfg.Discover(ctx)
+		returned <- err
+	}()
+	var err error
+	select {
+	case err = <-returned:
+	case <-ctx.Done():
+		in.recordAnswer(nil, fmt.Errorf("the call of Discover has not returned for %v", attempt.TimeLimit), start)
+		select {
+		case err = <-returned:
+		case <-in.Ctx.Done():
+			return nil, in.Err()
+		}
+	}
+	if attempt.End(in.Uptime()-start, err == nil); err != nil {
+		return nil, fmt.Errorf("the call of Discover fails: %w", err)
+	}
+	return normalize(answer)
+}

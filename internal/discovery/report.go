@@ -1,0 +1,145 @@
+package discovery
+
+import (
+	"encoding/json"
+	"slices"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/cluster/backup"
+	"github.com/quorumlock/quorumlock/internal/engine/peer"
+)
+
+// This file defines the messages between instances. They travel as JSON between different releases, so their keys must
+// not change.
+
+// A message is a request or its response. At most one of the fields of a request is set.
+type message struct {
+	Report   *report `json:"report,omitempty"`    // describes the sender; absent from a request with Link or Call
+	ListsYou bool    `json:"lists_you,omitempty"` // the sender's list names the receiver
+
+	// The fields of a request.
+	Proposal   *proposal       `json:"proposal,omitempty"`
+	Invitation *invitation     `json:"invitation,omitempty"`
+	Retire     uint64          `json:"retire,omitempty"` // the replica that must hand over its duties
+	Link       *linkRequest    `json:"link,omitempty"`   // turns the stream into a client's link
+	Call       json.RawMessage `json:"call,omitempty"`   // an administrative call for the receiver's replica
+
+	// The fields of a response.
+	Refusal   string            `json:"refusal,omitempty"`   // why the request was not carried out
+	Carryover *backup.Carryover `json:"carryover,omitempty"` // answers an accepted proposal
+}
+
+// A report describes an instance. It is immutable.
+type report struct {
+	Instance string `json:"instance"` // random ID of the process
+	Seq      uint64 `json:"seq"`      // orders the reports of one process
+	Revision uint64 `json:"revision"` // changes with everything that a founder's judgment depends on
+
+	Address string        `json:"address"`
+	Zone    string        `json:"zone,omitempty"`
+	Uptime  time.Duration `json:"uptime"`
+	Groups  int           `json:"groups"`
+	Level   byte          `json:"level"` // the highest supported feature level
+
+	Leaving   bool `json:"leaving,omitempty"`   // the instance is shutting down
+	Available bool `json:"available,omitempty"` // it would accept an invitation
+
+	Cluster   *cluster                  `json:"cluster,omitempty"`   // the cluster that it follows
+	Replica   *replicaState             `json:"replica,omitempty"`   // its replica in that cluster
+	Sightings map[uint64]sightingReport `json:"sightings,omitempty"` // of the members of that cluster, if it hosts one
+
+	// These fields concern founding.
+	List     string        `json:"list"`               // digest of its list
+	ListSize int           `json:"list_size"`          // number of addresses in that list
+	Quiet    time.Duration `json:"quiet"`              // time since it last learned of a quorum
+	Obstacle string        `json:"obstacle,omitempty"` // why it would refuse a proposal
+	Waiting  string        `json:"waiting,omitempty"`  // why it has not founded a cluster, if that falls to it
+}
+
+// follows reports whether the instance follows c, which may be nil.
+func (r *report) follows(c *cluster) bool {
+	return c != nil && r.Cluster != nil && r.Cluster.ID == c.ID
+}
+
+// hosts reports whether the instance hosts the given replica of c.
+func (r *report) hosts(c *cluster, replica uint64) bool {
+	return r.follows(c) && r.Replica != nil && r.Replica.ID == replica
+}
+
+func (r *report) hasQuorum() bool { return r.Cluster != nil && r.Replica != nil && r.Replica.Quorum }
+
+// running reports whether the instance's replica can grant locks.
+func (r *report) running() bool { return r.hasQuorum() && r.Replica.Ready }
+
+// A cluster is the result of one founding, with its members as a leader has read them. It is immutable.
+type cluster struct {
+	ID      string   `json:"id"`      // random
+	Start   int64    `json:"start"`   // end of the grace period, in Unix milliseconds on the founder's clock
+	Version uint64   `json:"version"` // grows with each change of the members
+	Members []member `json:"members"` // of any Raft group, sorted by ID
+}
+
+// A member is a replica of a cluster.
+type member struct {
+	ID      uint64 `json:"id"`
+	Address string `json:"address"`
+	Voting  bool   `json:"voting,omitempty"` // it votes in every Raft group
+}
+
+// voters returns the addresses of the voters by replica ID. c may be nil.
+func (c *cluster) voters() map[uint64]string {
+	voters := make(map[uint64]string)
+	if c != nil {
+		for _, m := range c.Members {
+			if m.Voting {
+				voters[m.ID] = m.Address
+			}
+		}
+	}
+	return voters
+}
+
+func (c *cluster) hasMember(id uint64) bool {
+	return slices.ContainsFunc(c.Members, func(m member) bool { return m.ID == id })
+}
+
+// newerThan reports whether c was founded after other. The ID breaks a tie.
+func (c *cluster) newerThan(other *cluster) bool {
+	return c.Start > other.Start || c.Start == other.Start && c.ID > other.ID
+}
+
+// A replicaState describes a hosted replica.
+type replicaState struct {
+	ID uint64 `json:"id"`
+	RaftState
+	Retiring bool     `json:"retiring,omitempty"` // it is handing over its duties, or has done so
+	Drained  bool     `json:"drained,omitempty"`  // it has handed them over, and waits for its removal
+	Summary  *summary `json:"summary,omitempty"`  // set by the leader
+}
+
+// A RaftState is a replica's own view of its cluster.
+type RaftState struct {
+	Ready  bool              `json:"ready,omitempty"`  // it has caught up, and the cluster's grace period is over
+	Quorum bool              `json:"quorum,omitempty"` // every group has a leader that it is in contact with
+	Leader uint64            `json:"leader,omitempty"` // of the first group
+	Voters map[uint64]string `json:"voters,omitempty"` // of the first group, with their addresses
+}
+
+// A proposal asks an instance to give up its cluster for a new one.
+type proposal struct {
+	Cluster  *cluster `json:"cluster"`
+	Instance string   `json:"instance"` // Instance and Revision identify the report that the founder has judged
+	Revision uint64   `json:"revision"`
+}
+
+// An invitation asks an instance to host a replica that was just added to the cluster in the sender's report.
+type invitation struct {
+	Replica uint64      `json:"replica"`
+	DiskID  peer.DiskID `json:"disk"` // the log has bound it to the replica ID
+}
+
+// A linkRequest asks for a client's link to the receiver's replica.
+type linkRequest struct {
+	Cluster string `json:"cluster"` // ID of the cluster that the sender follows
+	Address string `json:"address"` // of the sender
+}

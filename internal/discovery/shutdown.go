@@ -1,0 +1,65 @@
+package discovery
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+)
+
+// closeGrace bounds how long Shutdown waits for Close after its ctx has ended. Only a stalled disk takes longer.
+const closeGrace = time.Second
+
+// Shutdown has the leader remove this instance's replica, after finding a substitute if there is one, and then closes the
+// instance.
+func (in *Instance) Shutdown(ctx context.Context) error {
+	err := in.handOverVote(ctx)
+	closed := make(chan error, 1)
+	go func() { closed <- in.Close() }()
+	select {
+	case closeErr := <-closed:
+		return errors.Join(err, closeErr)
+	case <-ctx.Done():
+	}
+	grace := in.Clock.Timer(closeGrace)
+	defer grace.Stop()
+	select {
+	case closeErr := <-closed:
+		return errors.Join(err, closeErr)
+	case <-grace.C:
+		return errs.WithContext(errors.New("quorumlock: the hosted replica is still stopping: its disk may be stalled"), ctx.Err())
+	}
+}
+
+// handOverVote waits until the hosted replica, if any, is removed or cannot be. A replica that does not vote yet waits
+// too, since it might be promoted just as it stops.
+func (in *Instance) handOverVote(ctx context.Context) error {
+	in.mu.Lock()
+	h := in.hosted
+	in.leaving = true
+	in.signalLocked()
+	in.mu.Unlock()
+	for start := in.Uptime(); h != nil; {
+		in.mu.Lock()
+		f := &in.following
+		drainErr, isPointless := h.drainErr, h.isLast || !f.ran || in.Uptime()-f.quorumAt > in.silenceLimit()
+		in.mu.Unlock()
+		switch {
+		case proc.IsClosed(h.done), h.ctx.Err() != nil:
+			return drainErr
+		case isPointless:
+			return nil
+		case ctx.Err() != nil:
+			return errs.WithContext(errVoteKept, ctx.Err())
+		case in.Uptime()-start > stuckFactor*in.unit():
+			return errVoteKept
+		}
+		in.Sleep(in.unit()/20, h.done, ctx.Done())
+	}
+	return nil
+}
+
+var errVoteKept = fmt.Errorf("%w: this instance stops before its vote is handed over", errs.ErrUnfinished)

@@ -1,0 +1,149 @@
+package discovery
+
+import (
+	"cmp"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/locktype"
+)
+
+// AddStatus adds the cluster's state to s, which has the status of this instance's client.
+func (in *Instance) AddStatus(s *locktype.Status) {
+	var own locktype.Status
+	if r := in.Hosted(); r != nil {
+		own = r.Status()
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	health, groups := s.Health, []locktype.GroupStatus(nil)
+	s.Voters, s.Unreachable = in.following.cluster.voters(), make(map[uint64]error)
+	if c := in.cfg.Engine.Certificates; c != nil {
+		s.Certificate = c.NotAfter()
+	}
+	if led := in.observed.summary; own.Err == nil && own.Voters[own.ReplicaID] != "" {
+		s.Client, s.ReplicaID, s.Epoch, s.ClusterID, s.MemberChanges = false, own.ReplicaID, own.Epoch, own.ClusterID, own.MemberChanges
+		s.Unreachable, health, groups = own.Unreachable, own.Health, own.Groups
+		s.Warnings = slices.DeleteFunc(own.Warnings, func(w string) bool { return w == own.Health.String() })
+	} else if led != nil {
+		s.ClusterID, health, groups = led.ClusterID, led.health(), led.Groups
+	}
+	for i := range min(len(groups), len(s.Groups)) {
+		g := groups[i]
+		if s.Client {
+			g.Leader, g.Term = s.Groups[i].Leader, s.Groups[i].Term // the client's are more recent
+		}
+		g.Grants, g.Queued = in.observed.grants[i], in.observed.queued[i]
+		s.Groups[i] = g
+	}
+	s.Health = in.combineHealthLocked(s.Health, health)
+	if problem := in.listProblemLocked(); problem != "" && in.hasLeaderLocked() {
+		s.Warnings = append(s.Warnings, "no instance can be added, and no lost cluster replaced: "+problem)
+	}
+	if in.hostErr != nil {
+		s.Warnings = append(s.Warnings, peer.Printable("this instance's last replica has failed: "+in.hostErr.Error()))
+	}
+}
+
+// combineHealthLocked returns the health of this instance, given that of its client and the last known of its cluster.
+func (in *Instance) combineHealthLocked(client, cluster locktype.Health) locktype.Health {
+	h, reason := cluster, in.waitReasonLocked()
+	switch isDown := client.Level == locktype.HealthNoMajority || in.Uptime()-in.following.quorumAt >= in.silenceLimit(); {
+	case client.Level == locktype.HealthFailed:
+		h.Level, h.Summary, h.Spare = client.Level, client.Summary, 0
+	case client.Level == locktype.HealthStarting || !proc.IsClosed(in.joined):
+		h.Level, h.Summary, h.Since = locktype.HealthStarting, cmp.Or(reason, "connecting to a voter"), time.Time{}
+	case isDown || !in.following.ran:
+		h.Level, h.Summary, h.Spare = locktype.HealthNoMajority, cmp.Or(reason, client.Summary), 0
+		h.Since = in.Clock.Now().Round(0).Add(in.following.quorumAt - in.Uptime())
+	}
+	return h
+}
+
+// listProblemLocked says what keeps this instance from finding itself in the list, or "".
+func (in *Instance) listProblemLocked() string {
+	if in.bindErr != nil && in.list.err == nil {
+		return in.bindErr.Error()
+	}
+	return in.list.problem(in.address)
+}
+
+// WaitReason says what this instance waits for before it can take locks, or "" if it waits for nothing.
+func (in *Instance) WaitReason() string {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.waitReasonLocked()
+}
+
+func (in *Instance) waitReasonLocked() string {
+	f := &in.following
+	switch {
+	case !in.hasLeaderLocked() && f.ran:
+		return "no leader answers, and no new cluster can be founded yet: " + in.foundingReasonLocked()
+	case !in.hasLeaderLocked():
+		return "looking for a cluster, and none can be founded yet: " + in.foundingReasonLocked()
+	case !f.ran:
+		return fmt.Sprintf("a new cluster grants no locks for its first %v, in case an earlier cluster's leases are still running", in.cfg.Grace)
+	case proc.IsClosed(in.joined):
+		return ""
+	case in.hosted != nil:
+		return fmt.Sprintf("catching up as replica %d", in.hosted.id)
+	case in.hostErr != nil:
+		return peer.Printable("this instance is needed as a voter, but its replica has failed: " + in.hostErr.Error())
+	}
+	return fmt.Sprintf("waiting for the leader at %s, whose list must name this instance", peer.Printable(f.leader))
+}
+
+// foundingReasonLocked says what the founding of a cluster waits for, as far as this instance knows.
+func (in *Instance) foundingReasonLocked() string {
+	if problem := in.listProblemLocked(); problem != "" {
+		return problem
+	}
+	for _, address := range in.list.addresses {
+		switch r := in.reportFromLocked(address); {
+		case r == nil || !r.running() || r.follows(in.following.cluster):
+		case r.Groups != in.cfg.Engine.Groups:
+			return fmt.Sprintf("the cluster at %s has %d groups, and Options.Groups is %d: it must be the same", address, r.Groups, in.cfg.Engine.Groups)
+		default:
+			return fmt.Sprintf("a cluster is running at %s, whose list lacks this instance. A cached answer should expire soon. "+
+				"Otherwise the list must name all instances, not a sample", address)
+		}
+	}
+	founder := in.list.addresses[0]
+	switch r := in.reportFromLocked(founder); {
+	case in.list.changes > sampleChanges:
+		return in.obstacleLocked()
+	case r == nil:
+		return "every listed address must answer or leave the list, but this one does not: " + in.describeSilenceLocked(founder)
+	default:
+		return peer.Printable(cmp.Or(r.Waiting, in.obstacleLocked(), "the instances are agreeing on it"))
+	}
+}
+
+// A waitLog logs what an instance waits for. It skips short waits, and repeats itself at growing intervals.
+type waitLog struct {
+	since, next time.Duration // uptimes; since is 0 while the instance does not wait
+	repeat      backoff.Exponential
+}
+
+func (l *waitLog) update(e *proc.Env, reason string) {
+	switch now := e.Uptime(); {
+	case reason == "":
+		l.since = 0
+	case l.since == 0:
+		l.since, l.next = now, now+e.UnreachableTimeout()
+		l.repeat = backoff.Exponential{Min: 5 * e.UnreachableTimeout(), Max: 10 * time.Minute}
+	case now >= l.next:
+		level := slog.LevelInfo
+		if now-l.since > l.repeat.Min { // longer than a founding takes
+			level = slog.LevelWarn
+		}
+		e.Log.Log(e.Ctx, level, "not ready", "health", reason)
+		l.next = now + l.repeat.Next()
+	}
+}

@@ -1,0 +1,82 @@
+package discovery
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/pkg/limits"
+	"github.com/quorumlock/quorumlock/locktype"
+)
+
+// A summary is the part of the leader's Status that the other instances show. It is immutable.
+type summary struct {
+	ClusterID string                 `json:"cluster_id"`
+	Level     byte                   `json:"level"`
+	Health    locktype.Health        `json:"health"` // without the errors of its replicas
+	Errors    map[uint64]string      `json:"errors,omitempty"`
+	Groups    []locktype.GroupStatus `json:"groups"`
+}
+
+func summarize(s locktype.Status) *summary {
+	sum := &summary{ClusterID: s.ClusterID, Level: byte(s.Level), Health: s.Health, Errors: make(map[uint64]string), Groups: s.Groups}
+	for i, r := range s.Health.Replicas {
+		if r.Err != nil {
+			sum.Errors[r.ID], sum.Health.Replicas[i].Err = r.Err.Error(), nil
+		}
+	}
+	return sum
+}
+
+// health returns a copy of the health, with its errors.
+func (s *summary) health() locktype.Health {
+	h := s.Health
+	h.Summary, h.Replicas = peer.Printable(h.Summary), slices.Clone(h.Replicas)
+	for i, r := range h.Replicas {
+		if text, ok := s.Errors[r.ID]; ok {
+			h.Replicas[i].Err = errors.New(peer.Printable(text))
+		}
+	}
+	return h
+}
+
+// observed is what an instance has learned from the summaries of successive leaders.
+type observed struct {
+	summary *summary // the latest of the cluster that the instance follows, or nil
+	source  uint64   // the replica that made it
+
+	// The sums of the counters of GroupStatus, by group. They only grow, whereas each replica counts from its own start.
+	grants, queued [limits.MaxGroups]uint64
+
+	token   fencing.Token // the highest in any summary
+	tokenAt time.Duration // the uptime at which it was last reported
+}
+
+// record takes in the summary of a replica, if it has one.
+func (o *observed) record(r *replicaState, now time.Duration) {
+	s := r.Summary
+	if s == nil || len(s.Groups) > limits.MaxGroups {
+		return
+	}
+	for i, g := range s.Groups {
+		if before := o.summary; before != nil && o.source == r.ID && i < len(before.Groups) {
+			o.grants[i] += g.Grants - min(before.Groups[i].Grants, g.Grants)
+			o.queued[i] += g.Queued - min(before.Groups[i].Queued, g.Queued)
+		}
+		if g.Token >= o.token {
+			o.token, o.tokenAt = g.Token, now
+		}
+	}
+	o.summary, o.source = s, r.ID
+}
+
+// tokenBound returns a token above those granted since the last summary, since tokens grow by at most one per
+// microsecond. It needs no wall clock.
+func (o *observed) tokenBound(now time.Duration) fencing.Token {
+	if o.token.IsZero() {
+		return 0
+	}
+	return o.token + fencing.Token((now - o.tokenAt).Microseconds())
+}

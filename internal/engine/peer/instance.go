@@ -1,0 +1,98 @@
+package peer
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net"
+	"time"
+)
+
+// An instance is a process with Options.Discover. It may or may not host a replica, so instances connect to each other
+// by address, without replica IDs or disk IDs.
+
+// An instanceHello is the handshake message of both ends of a Stream between instances.
+type instanceHello struct {
+	Cluster         string        `json:"cluster"`
+	ElectionTimeout time.Duration `json:"election_timeout"` // determines the interval of keepalives
+}
+
+// DialInstance opens a stream to the instance at addr, whose Config.InstanceStream receives the other end.
+func (t *Transport) DialInstance(ctx context.Context, addr string) (*Stream, error) {
+	return dialRace[*Stream]{closeLoser: (*Stream).Close, handshake: func(ctx context.Context, raw net.Conn) (*Stream, error) {
+		const anyReplica = ^uint64(0) // a shared certificate names no replica
+		conn, err := t.maybeTLS(ctx, raw, anyReplica)
+		if err != nil {
+			return nil, err
+		}
+		writeErr := t.sendInstanceHello(conn)
+		kind, payload, err := readFrame(conn, maxHandshakeFrame, new([]byte))
+		switch {
+		case err != nil: // a TLS alert explains more than the failed write
+			return nil, wrapRemoteAlert(err)
+		case writeErr != nil:
+			return nil, writeErr
+		case kind == kindReject:
+			if rejection, err := decodeRejection(payload); err == nil {
+				return nil, rejection
+			}
+		case kind == kindInstanceHello:
+			h, err := t.checkInstanceHello(conn, payload)
+			if err != nil {
+				return nil, err
+			}
+			return t.newInstanceStream(raw, conn, h)
+		}
+		return nil, errBadProtocol
+	}}.run(ctx, t, addr)
+}
+
+// serveInstance completes the handshake with an instance, and runs Config.InstanceStream.
+func (t *Transport) serveInstance(raw net.Conn, first firstFrame) {
+	h, err := t.checkInstanceHello(first.conn, first.payload)
+	if err == nil {
+		err = t.sendInstanceHello(first.conn)
+	} else {
+		t.sendRejection(first.conn, &hello{}, err)
+	}
+	if t.endHandshake(raw, err); err != nil {
+		return
+	}
+	_ = raw.SetDeadline(time.Time{})
+	if s, err := t.newInstanceStream(raw, first.conn, h); err == nil {
+		defer s.Close()
+		t.cfg.InstanceStream(s)
+	}
+}
+
+func (t *Transport) sendInstanceHello(conn net.Conn) error {
+	payload, _ := json.Marshal(instanceHello{t.cfg.Self.Cluster, t.cfg.Self.ElectionTimeout}) // cannot fail for this type
+	return writeFrame(conn, kindInstanceHello, payload, new([]byte))
+}
+
+// checkInstanceHello decodes a hello, and checks its cluster name and the sender's certificate.
+func (t *Transport) checkInstanceHello(conn net.Conn, payload []byte) (h instanceHello, err error) {
+	if json.Unmarshal(payload, &h) != nil {
+		return h, errBadProtocol
+	}
+	if err := t.verifyPeerCert(conn, 0 /* replica */); err != nil {
+		return h, &Rejection{Code: CodeBadCertificate, Text: err.Error()}
+	}
+	if h.Cluster != t.cfg.Self.Cluster {
+		return h, &Rejection{Code: CodeWrongCluster, Text: fmt.Sprintf("Options.Cluster is %q at one end and %.128q at the other", t.cfg.Self.Cluster, h.Cluster)}
+	}
+	return h, nil
+}
+
+// newInstanceStream wraps a connection whose handshake is complete.
+func (t *Transport) newInstanceStream(raw, conn net.Conn, h instanceHello) (*Stream, error) {
+	c := t.newConn(raw, 0 /* replica */)
+	c.conn, c.electionTimeout, c.supportsControlFrames = conn, h.ElectionTimeout, true
+	c.skipRoundTripSamples.Store(true)
+	if !t.trackOutbound(c) {
+		return nil, ErrClosed
+	}
+	c.startWatchdog()
+	return &Stream{c: c, in: bufio.NewReader(c.reader())}, nil
+}

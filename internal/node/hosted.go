@@ -1,0 +1,46 @@
+package node
+
+import (
+	"context"
+	"maps"
+
+	"github.com/quorumlock/quorumlock/internal/cluster/members"
+	"github.com/quorumlock/quorumlock/internal/discovery"
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
+	"github.com/quorumlock/quorumlock/locktype"
+)
+
+// A hostedReplica is the replica inside an Instance. It takes no locks for the program. It implements discovery.Replica.
+type hostedReplica struct {
+	*Replica
+	node *Node
+}
+
+// openHosted starts a replica for an instance with the configuration c.
+func openHosted(c Config, cfg discovery.ReplicaConfig, open Opener) (discovery.Replica, error) {
+	own := Config{Process: c.Process, Grace: c.Grace, claimsFrom: cfg.ClaimsFrom}
+	own.Process.ReplicaID, own.Process.Log, own.Process.Scheduling = cfg.Engine.ReplicaID, cfg.Engine.Logger, c.Process.Scheduling.Fresh()
+	n, r, err := startReplica(own, cfg.Engine, open, cfg.Restore)
+	if err != nil {
+		return nil, err
+	}
+	r.Roster.RecordHistory()
+	return &hostedReplica{r, n}, nil
+}
+
+func (h *hostedReplica) RaftState() discovery.RaftState {
+	m := h.local.Manager
+	return discovery.RaftState{Ready: m.IsReady(), Quorum: m.AllGroupsInContact(), Leader: h.Leader(), Voters: maps.Clone(h.local.Engine(shard.FirstGroup).Members())}
+}
+
+func (h *hostedReplica) Status() locktype.Status          { return h.node.Status() }
+func (h *hostedReplica) Voters() []locktype.ReplicaHealth { return h.Monitor.Voters() }
+func (h *hostedReplica) Roster() *members.Roster          { return h.Replica.Roster }
+func (h *hostedReplica) Drain(ctx context.Context) error  { return h.leave(ctx) }
+func (h *hostedReplica) Stopped() <-chan struct{}         { return h.local.Ctx.Done() }
+func (h *hostedReplica) Err() error                       { return h.local.Err() }
+
+func (h *hostedReplica) Serve(ctx context.Context, caller *link.Caller, s link.Stream) error {
+	return h.Server.Serve(ctx, caller, s)
+}
