@@ -163,6 +163,8 @@ func (in *Instance) serve(s *peer.Stream) {
 			response.Carryover, err = in.accept(in.Ctx, request.Proposal)
 		case request.Invitation != nil:
 			err = in.acceptInvitation(request.Invitation, request.Report)
+		case request.Promote != 0:
+			err = in.promote(request.Report.Cluster, request.Promote)
 		case request.Retire != 0:
 			in.retire(request.Report.Cluster, request.Retire)
 		}

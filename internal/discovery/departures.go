@@ -29,19 +29,21 @@ type sighting struct {
 	since   time.Duration // an uptime of this instance at which the member's process had started; may be negative
 	digest  string        // of the latest answer that the member itself is known to have got
 	answer  []string      // the first such answer that this instance has got too, or nil
+	endedIn string        // digest of an answer that another instance knows to be from after the member's end
 }
 
 // A sightingReport passes on a sighting.
 type sightingReport struct {
-	Age  time.Duration `json:"age"`
-	List string        `json:"list,omitempty"`
+	Age   time.Duration `json:"age"`
+	List  string        `json:"list,omitempty"`
+	Ended bool          `json:"ended,omitempty"` // the sender's list shows that the member has ended
 }
 
 // hasDeparted reports whether l, which lacks the member, was made after the member was first listed. The member has
 // then ended, and l names whatever has succeeded it.
 func (s *sighting) hasDeparted(l *list) bool {
 	isNewer := func(listed string) bool { return !slices.Contains(s.answer, listed) }
-	return l.askedAt-s.since >= maxAnswerAge || s.answer != nil && slices.ContainsFunc(l.addresses, isNewer)
+	return s.endedIn == l.digest || l.askedAt-s.since >= maxAnswerAge || s.answer != nil && slices.ContainsFunc(l.addresses, isNewer)
 }
 
 // sightings has the members of each cluster that an instance has followed, until it sees a later cluster run. Forgetting
@@ -81,6 +83,9 @@ func (all sightings) learn(r *report, own *list, now time.Duration) {
 		if s.digest == "" || r.hosts(r.Cluster, id) {
 			s.digest = reported.List
 		}
+		if reported.Ended {
+			s.endedIn = r.List
+		}
 		if s.answer == nil && reported.List == own.digest && own.has(s.address) {
 			s.answer = own.addresses
 		}
@@ -88,11 +93,11 @@ func (all sightings) learn(r *report, own *list, now time.Duration) {
 }
 
 // report returns the sightings of the members of c.
-func (all sightings) report(c *cluster, now time.Duration) map[uint64]sightingReport {
+func (all sightings) report(c *cluster, own *list, now time.Duration) map[uint64]sightingReport {
 	reports := make(map[uint64]sightingReport)
 	for key, s := range all {
 		if key.cluster == c.ID {
-			reports[key.replica] = sightingReport{now - s.since, s.digest}
+			reports[key.replica] = sightingReport{Age: now - s.since, List: s.digest, Ended: !own.has(s.address) && s.hasDeparted(own)}
 		}
 	}
 	return reports

@@ -106,12 +106,14 @@ func (in *Instance) reportLocked() *report {
 		Address: in.address, Zone: in.cfg.Engine.Zone, Uptime: in.Uptime(), Groups: in.cfg.Engine.Groups, Level: in.MaxLevel,
 		Leaving: in.leaving, Available: in.isAvailableLocked(),
 		Cluster: in.following.cluster, Replica: in.replicaStateLocked(),
-		List: in.list.digest, ListSize: len(in.list.addresses), Quiet: in.Uptime() - in.following.quorumAt,
+		List: in.list.digest, ListSize: len(in.list.addresses), Quiet: in.following.quiet(in.Uptime()),
 		Obstacle: in.obstacleLocked(), Waiting: in.waiting,
 	}
+	if r.Replica != nil || r.Cluster != nil && !in.hasLeaderLocked() {
+		r.Sightings = in.sightings.report(r.Cluster, &in.list, r.Uptime)
+	}
 	if r.Replica != nil {
-		r.Sightings = in.sightings.report(r.Cluster, r.Uptime)
-		r.Sightings[r.Replica.ID] = sightingReport{r.Uptime, r.List}
+		r.Sightings[r.Replica.ID] = sightingReport{Age: r.Uptime, List: r.List}
 	}
 	return r
 }

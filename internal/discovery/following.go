@@ -22,7 +22,11 @@ type following struct {
 
 	leader   string        // its address, or ""
 	quorumAt time.Duration // when a replica last reported a quorum
+	since    time.Duration // when the instance began to follow the cluster
 }
+
+// quiet returns for how long the cluster has had its chance to report a quorum, and has not.
+func (f *following) quiet(now time.Duration) time.Duration { return now - max(f.quorumAt, f.since) }
 
 // hasLeaderLocked reports whether the instance is in contact with a leader, through its replica or through reports.
 func (in *Instance) hasLeaderLocked() bool {
@@ -87,7 +91,7 @@ func (in *Instance) maybeAdoptLocked(r *report, listsUs bool) bool {
 	case f.cluster == nil:
 	case !r.running():
 		return false
-	case f.ran && !r.Cluster.newerThan(f.cluster) && in.Uptime()-f.quorumAt < stuckFactor*in.unit():
+	case f.ran && !r.Cluster.newerThan(f.cluster) && f.quiet(in.Uptime()) < stuckFactor*in.unit():
 		return false
 	case f.ran:
 		in.Log.Warn("another cluster has replaced this instance's: giving up its locks", "address", r.Address)
@@ -104,7 +108,7 @@ func (in *Instance) followLocked(c *cluster) {
 		f.cancel()
 		in.cfg.OnClusterAbandoned()
 	}
-	*f = following{quorumAt: f.quorumAt}
+	*f = following{quorumAt: f.quorumAt, since: in.Uptime()}
 	f.ctx, f.cancel = context.WithCancel(in.Ctx)
 	in.founding, in.waiting, in.observed.summary = false, "", nil
 	in.setClusterLocked(c)

@@ -28,8 +28,8 @@ func (in *Instance) obstacleLocked() string {
 		return "it is shutting down"
 	case in.founding:
 		return "it is founding a cluster"
-	case f.quorumAt != 0 && in.Uptime()-f.quorumAt < settle:
-		return "it was in contact with a quorum a moment ago"
+	case f.cluster != nil && f.quiet(in.Uptime()) < settle:
+		return fmt.Sprintf("its cluster must be without a quorum for %v", settle)
 	case l.problem(in.address) != "":
 		return l.problem(in.address)
 	case l.changes > sampleChanges:

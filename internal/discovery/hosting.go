@@ -69,7 +69,7 @@ type hosted struct {
 	muted     atomic.Bool   // its end is expected, so its log would only alarm
 
 	// Instance.mu guards the fields below.
-	replica  Replica // nil while it starts
+	replica  Replica // nil while it starts, and then constant
 	state    replicaState
 	stateAt  time.Duration // uptime
 	drainErr error
@@ -117,7 +117,8 @@ func (in *Instance) acceptInvitation(inv *invitation, from *report) error {
 		return errors.New("it cannot host a replica now")
 	}
 	in.hostLocked(inv.Replica, func(cfg *ReplicaConfig) {
-		cfg.Engine.Join, cfg.Engine.DiskID, cfg.Engine.Contacts = true, inv.DiskID, map[uint64]string{from.Replica.ID: from.Address}
+		cfg.Engine.Join, cfg.Engine.PromoteOnRequest = true, true
+		cfg.Engine.DiskID, cfg.Engine.Contacts = inv.DiskID, map[uint64]string{from.Replica.ID: from.Address}
 	})
 	return nil
 }
@@ -154,6 +155,9 @@ func (in *Instance) host(h *hosted, cfg ReplicaConfig) {
 			return err
 		}
 		in.Log.Info("hosting a replica", "replica", h.id)
+		in.mu.Lock()
+		h.replica = r
+		in.mu.Unlock()
 		err = in.watch(h, r)
 		h.muted.Store(true)
 		if closeErr := r.Close(); closeErr != nil {
@@ -198,8 +202,12 @@ func (in *Instance) watch(h *hosted, r Replica) error {
 		} else if led == nil || in.Uptime()-summaryAt >= in.unit()/2 {
 			led, summaryAt = summarize(r.Status()), in.Uptime()
 		}
-		in.updateState(h, r, state, led)
-		if in.Sleep(in.unit()/8, h.ctx.Done(), r.Stopped()); h.ctx.Err() != nil {
+		in.updateState(h, state, led)
+		interval := in.unit() / 8
+		if !state.Ready && h.id != founderID { // the leader waits for it
+			interval /= 4
+		}
+		if in.Sleep(interval, h.ctx.Done(), r.Stopped()); h.ctx.Err() != nil {
 			return context.Cause(h.ctx)
 		}
 		if err := r.Err(); err != nil {
@@ -208,11 +216,11 @@ func (in *Instance) watch(h *hosted, r Replica) error {
 	}
 }
 
-func (in *Instance) updateState(h *hosted, r Replica, state RaftState, led *summary) {
+func (in *Instance) updateState(h *hosted, state RaftState, led *summary) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	before := h.state.RaftState
-	h.replica, h.state.RaftState, h.state.Summary, h.stateAt = r, state, led, in.Uptime()
+	h.state.RaftState, h.state.Summary, h.stateAt = state, led, in.Uptime()
 	if state.Ready {
 		in.hostErr = nil
 	}
@@ -222,11 +230,31 @@ func (in *Instance) updateState(h *hosted, r Replica, state RaftState, led *summ
 	in.learnLocked(&report{Address: in.address, Cluster: in.following.cluster, Replica: in.replicaStateLocked()}, true /* listsUs */)
 }
 
+// hostedLocked returns the given replica of c if this instance hosts it, and otherwise nil. c may be nil.
+func (in *Instance) hostedLocked(c *cluster, id uint64) *hosted {
+	if h := in.hosted; h != nil && h.replica != nil && c != nil && h.cluster.ID == c.ID && h.id == id {
+		return h
+	}
+	return nil
+}
+
+// promote makes the given replica of c a voter. Only the replica itself can do that, since it alone knows that it has
+// caught up.
+func (in *Instance) promote(c *cluster, id uint64) error {
+	in.mu.Lock()
+	h := in.hostedLocked(c, id)
+	in.mu.Unlock()
+	if h == nil {
+		return errors.New("it does not host that replica")
+	}
+	return h.replica.Roster().Promote()
+}
+
 // retire makes the given replica of c hand over its duties, if this instance hosts it.
 func (in *Instance) retire(c *cluster, id uint64) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if h := in.hosted; h != nil && c != nil && h.cluster.ID == c.ID && h.id == id {
+	if h := in.hostedLocked(c, id); h != nil {
 		h.state.Retiring = true
 		proc.Signal(h.retire)
 	}

@@ -27,14 +27,17 @@ func judge(reports []*report, stuck time.Duration) string {
 		if r.Replica == nil || r.Quiet >= stuck {
 			continue
 		}
-		answering := 0
-		for id := range r.Replica.Voters {
+		answering, voters := 0, r.Replica.Voters
+		if len(voters) == 0 { // the replica is starting
+			voters = r.Cluster.voters()
+		}
+		for id := range voters {
 			if slices.ContainsFunc(reports, func(host *report) bool { return host.hosts(r.Cluster, id) }) {
 				answering++
 			}
 		}
-		if 2*answering > len(r.Replica.Voters) {
-			return fmt.Sprintf("%d of %d voters answer, and have %v to elect a leader", answering, len(r.Replica.Voters), stuck)
+		if 2*answering > len(voters) {
+			return fmt.Sprintf("%d of %d voters answer, and have %v to elect a leader", answering, len(voters), stuck)
 		}
 	}
 	return ""

@@ -65,7 +65,7 @@ func (l *leadership) round() time.Duration {
 	case err != nil:
 		return in.unit() / 4
 	case slices.ContainsFunc(s.members, func(m memberInfo) bool { return !m.voting || m.leaving || m.retiring }):
-		return in.unit() / 20 // a promotion raises no event
+		return in.unit() / 20
 	case slices.ContainsFunc(s.members, func(m memberInfo) bool { return m.silent }):
 		return in.unit() / 4
 	}
@@ -187,6 +187,9 @@ func (l *leadership) take(ctx context.Context, s step) error {
 		return l.replica.Roster().RemoveReplica(ctx, s.id)
 	case stepInvite:
 		return l.invite(ctx, s.address)
+	case stepPromote:
+		_, err := in.call(ctx, s.address, message{Promote: s.id})
+		return err
 	case stepRetire:
 		in.Log.Info("retiring a voter", "replica", s.id, "address", s.address, "reason", s.reason)
 		if s.id == l.hosted.id {

@@ -46,10 +46,11 @@ func (m memberInfo) stays() bool { return !m.silent && !m.ended && !m.leaving &&
 type stepKind int
 
 const (
-	stepRemove stepKind = iota + 1 // remove the member
-	stepInvite                     // add a replica for the candidate at address
-	stepRetire                     // tell the member to hand over its duties
-	stepStop                       // stop the leader's own replica, the last one
+	stepRemove  stepKind = iota + 1 // remove the member
+	stepInvite                      // add a replica for the candidate at address
+	stepPromote                     // make the member a voter
+	stepRetire                      // tell the member to hand over its duties
+	stepStop                        // stop the leader's own replica, the last one
 )
 
 // A step is one change of the members.
@@ -70,6 +71,10 @@ func plan(s situation) (steps []step) {
 		case m.ended, !m.voting && (m.silent || m.leaving):
 			steps = append(steps, step{stepRemove, m.id, m.address, "it has stopped"})
 		}
+	}
+	hasVacancy := len(s.filter(func(m memberInfo) bool { return m.voting })) < limits.MaxVoters
+	for _, m := range s.filter(func(m memberInfo) bool { return hasVacancy && !m.voting && m.caughtUp && m.stays() }) {
+		steps = append(steps, step{kind: stepPromote, id: m.id, address: m.address})
 	}
 	if c, ok := s.bestCandidate(); ok {
 		steps = append(steps, step{kind: stepInvite, address: c.address})
@@ -121,7 +126,7 @@ func (s situation) replaceVoters() []step {
 	silent := s.filter(func(m memberInfo) bool { return m.voting && m.silent && !m.ended })
 	leaving := s.filter(func(m memberInfo) bool { return m.voting && !m.silent && !m.ended && (m.leaving || m.retiring) })
 	substitutes := s.filter(func(m memberInfo) bool { return !m.voting && m.stays() })
-	// With a vacancy, a substitute promotes itself. Without one, it waits for a voter to go.
+	// With a vacancy, a substitute is promoted first. Without one, it waits for a voter to go.
 	substituteWaits := len(voters) >= limits.MaxVoters && slices.ContainsFunc(substitutes, func(m memberInfo) bool { return m.caughtUp })
 	noSubstitute := len(substitutes) == 0 && len(s.candidates) == 0 && !s.unasked
 	isDue := substituteWaits || len(leaving) > 0 && (noSubstitute || slices.ContainsFunc(leaving, func(m memberInfo) bool { return m.overdue }))

@@ -20,9 +20,10 @@ type message struct {
 	// The fields of a request.
 	Proposal   *proposal       `json:"proposal,omitempty"`
 	Invitation *invitation     `json:"invitation,omitempty"`
-	Retire     uint64          `json:"retire,omitempty"` // the replica that must hand over its duties
-	Link       *linkRequest    `json:"link,omitempty"`   // turns the stream into a client's link
-	Call       json.RawMessage `json:"call,omitempty"`   // an administrative call for the receiver's replica
+	Retire     uint64          `json:"retire,omitempty"`  // the replica that must hand over its duties
+	Promote    uint64          `json:"promote,omitempty"` // the replica that must become a voter
+	Link       *linkRequest    `json:"link,omitempty"`    // turns the stream into a client's link
+	Call       json.RawMessage `json:"call,omitempty"`    // an administrative call for the receiver's replica
 
 	// The fields of a response.
 	Refusal   string            `json:"refusal,omitempty"`   // why the request was not carried out
@@ -46,12 +47,12 @@ type report struct {
 
 	Cluster   *cluster                  `json:"cluster,omitempty"`   // the cluster that it follows
 	Replica   *replicaState             `json:"replica,omitempty"`   // its replica in that cluster
-	Sightings map[uint64]sightingReport `json:"sightings,omitempty"` // of the members of that cluster, if it hosts one
+	Sightings map[uint64]sightingReport `json:"sightings,omitempty"` // of the members of that cluster
 
 	// These fields concern founding.
 	List     string        `json:"list"`               // digest of its list
 	ListSize int           `json:"list_size"`          // number of addresses in that list
-	Quiet    time.Duration `json:"quiet"`              // time since it last learned of a quorum
+	Quiet    time.Duration `json:"quiet"`              // time since it last learned of a quorum, or began to follow its cluster
 	Obstacle string        `json:"obstacle,omitempty"` // why it would refuse a proposal
 	Waiting  string        `json:"waiting,omitempty"`  // why it has not founded a cluster, if that falls to it
 }

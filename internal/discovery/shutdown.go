@@ -35,7 +35,7 @@ func (in *Instance) Shutdown(ctx context.Context) error {
 }
 
 // handOverVote waits until the hosted replica, if any, is removed or cannot be. A replica that does not vote yet waits
-// too, since it might be promoted just as it stops.
+// too, since its promotion may be in progress.
 func (in *Instance) handOverVote(ctx context.Context) error {
 	in.mu.Lock()
 	h := in.hosted

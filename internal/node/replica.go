@@ -151,7 +151,7 @@ func (r *Replica) start(engineCfg *replica.Config, identity raft.Identity, start
 	r.Monitor.Start(r.Server.BroadcastOutage, r.Server.SetSlow)
 	lr.Goroutines.Go(r.Server.AnnounceClusterID) // establishes the cluster's ID and sends it to the clients
 	if identity.Backup != "" && r.restore != nil {
-		lr.Goroutines.Go(func() { r.restore.Run(lr, identity.Backup, startup.Grace) })
+		lr.Goroutines.Go(func() { r.restore.Run(lr, startup.Grace) })
 	}
 	if r.certificateBlocksHealing() {
 		lr.Log.Warn("risky certificate configuration", "risk", certificateWarning)

@@ -101,6 +101,7 @@ func (c *Carryover) addDelay(name string, delay time.Duration) {
 func (c *Carryover) Restoration(level byte, now time.Time) *Restoration {
 	const checksumLen = 64 // only one replica restores a Carryover, so the checksum need not identify it
 	r := &Restoration{info: locktype.BackupInfo{Sum: strings.Repeat("c", checksumLen), At: now, Level: int(level)}, token: min(c.Token, limits.MaxRestoredToken)}
+	r.graceMessage = "new cluster: locks are granted after a grace period"
 	for _, job := range slices.Sorted(maps.Keys(c.Ticks)) {
 		r.ticks = append(r.ticks, c.Ticks[job])
 	}

@@ -39,6 +39,9 @@ type Restoration struct {
 	ticks             []wire.JobRecord
 	delays            []wire.NamedDelay
 	longestTTL        time.Duration // of all sessions; bounds how long a holder in the lost cluster may use its lock
+
+	graceMessage string // logged with logAttrs when the grace period begins
+	logAttrs     []any
 }
 
 // Read reads and verifies the backup at path, and checks that it fits a cluster with the given number of Raft groups.
@@ -52,6 +55,7 @@ func Read(path string, groups int) (*Restoration, error) {
 	if r.info, err = readBackup(f, r.addSnapshotHeader, r.addLockDelay); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
+	r.graceMessage, r.logAttrs = "backup will be restored after a grace period", []any{"backup", r.info.Sum}
 	if r.token > limits.MaxRestoredToken {
 		return nil, fmt.Errorf("%w: %s: token %s is so large that there is no room for larger ones", errs.ErrBackup, path, r.token)
 	}
@@ -180,12 +184,11 @@ func slicePart[T any](all []T, i uint64) []T {
 
 // Run restores the backup, one part at a time, in the groups that this replica leads. It first waits until every lease
 // of the lost cluster must have expired, assuming that the lost cluster has committed nothing since this process
-// started. sum identifies the backup that the data directory was bootstrapped with, and minWait is the shortest grace
-// period.
-func (r *Restoration) Run(lr *local.Replica, sum string, minWait time.Duration) {
+// started. minWait is the shortest grace period.
+func (r *Restoration) Run(lr *local.Replica, minWait time.Duration) {
 	grace := max(r.longestTTL, lr.SessionTTL, minWait)
 	lr.RecordGracePeriod(grace)
-	lr.Log.Info("backup will be restored after a grace period", "backup", sum, "ttl", grace)
+	lr.Log.Info(r.graceMessage, append(r.logAttrs, "ttl", grace)...)
 	perGroup := make([]*Restoration, len(lr.Groups))
 	for i, g := range lr.Groups {
 		perGroup[i] = r.filter(func(name string) bool { return lr.GroupOf(name) == g })

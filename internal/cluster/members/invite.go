@@ -51,6 +51,16 @@ func (ro *Roster) AddUnderNewID(ctx context.Context, address string, diskID [16]
 	})
 }
 
+// Promote makes one attempt to make this replica a voter in every group. The leader requests one promotion at a time,
+// because of two concurrent changes one waits for its timeout.
+func (ro *Roster) Promote() error {
+	done, err := ro.tryPromoteAll()
+	if err == nil && !done {
+		return errors.New("the cluster has no room for another voter")
+	}
+	return err
+}
+
 // ForgetRemoved makes the state machines forget the replicas that are no members and are not among the latest
 // RememberedIDs. It makes one attempt.
 func (ro *Roster) ForgetRemoved(memberships []raft.Membership) {

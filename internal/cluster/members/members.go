@@ -54,7 +54,7 @@ func NewRoster(lr *local.Replica, monitor *Monitor) *Roster {
 // promotes itself to voter and removes the members that it replaces.
 func (ro *Roster) Start(id raft.Identity, cfg *replica.Config) {
 	ro.diskID, ro.minLevel = id.DiskID, id.CommonFeatureLevel
-	wantsPromotion := len(cfg.Members) == 0 && len(cfg.Peers) == 0 && !cfg.NonVoting
+	wantsPromotion := len(cfg.Members) == 0 && len(cfg.Peers) == 0 && !cfg.NonVoting && !cfg.PromoteOnRequest
 	if len(cfg.Peers) > 0 {
 		list := &peerList{Roster: ro, peers: cfg.Peers}
 		promoter := &selfPromoter{Roster: ro, list: list, replaces: id.Replaces}

@@ -30,6 +30,8 @@ type Config struct {
 
 	// DiskID is the disk ID for an empty directory, if the log has already bound one to ReplicaID. Zero means a random one.
 	DiskID peer.DiskID
+	// PromoteOnRequest keeps a joining replica from becoming a voter as soon as it can.
+	PromoteOnRequest bool
 	// MaxRemoved, if not 0, is the number of removed replica IDs that a follower gets with a snapshot: the highest ones.
 	// It may be set only if something else prevents the reuse of an ID.
 	MaxRemoved int

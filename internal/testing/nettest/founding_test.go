@@ -165,11 +165,9 @@ func TestDirectoryThatComesBackDoesNotServe(t *testing.T) {
 
 		back := d.schedule()
 		back.dir = former.dir
-		heal := d.net.Partition(back.host, d.instances[0].host)
-		heal2 := d.partition(back)
+		heal := d.partition(back)
 		back.start().requireWaits("every listed address must answer")
 		heal()
-		heal2()
 		d.awaitHealthy(15 * time.Second)
 		_, err := back.TryAcquire(within(t, time.Minute), "name")
 		require.ErrorIs(t, err, quorumlock.ErrHeld)
