@@ -132,6 +132,9 @@ func (in *Instance) observe(m *message) {
 		return // it was overtaken on another stream
 	}
 	c.report, c.listsUs, c.heardAt, c.err = r, m.ListsYou, in.Uptime(), nil
+	if m.ListsYou && !in.list.has(r.Address) {
+		in.list.mayBeBehind = true
+	}
 	if before == nil || affectsPlan(before, r) {
 		proc.Signal(in.replan)
 	}

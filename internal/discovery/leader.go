@@ -133,7 +133,7 @@ func (l *leadership) situation(memberships []raft.Membership, health []locktype.
 		case slices.ContainsFunc(c.Members, func(m member) bool { return m.Address == address }):
 		case r == nil:
 			s.unasked = s.unasked || contact == nil || contact.err == nil
-		case r.follows(c) && r.Available && r.Level >= level:
+		case r.Available && r.Level >= level && r.Groups == in.cfg.Engine.Groups && (r.follows(c) || r.Cluster == nil && contact.listsUs):
 			s.candidates = append(s.candidates, candidate{address, r.Zone, in.uptimeOfLocked(r)})
 		}
 	}
@@ -211,7 +211,7 @@ func (l *leadership) invite(ctx context.Context, address string) error {
 	switch response, err := l.in.call(ctx, address, message{}); { // its last report may be seconds old
 	case err != nil:
 		return err
-	case !response.Report.Available:
+	case !response.Report.Available || !response.Report.follows(l.hosted.cluster):
 		return errors.New("it is no longer available")
 	}
 	inv := new(invitation)

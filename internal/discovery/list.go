@@ -24,9 +24,10 @@ const (
 
 // A list is the last usable answer of Options.Discover, and what the earlier ones have shown. Its times are uptimes.
 type list struct {
-	addresses []string // canonical and sorted; never modified
-	digest    string
-	err       error // why the last answer was not usable
+	addresses   []string // canonical and sorted; never modified
+	digest      string
+	err         error // why the last answer was not usable
+	mayBeBehind bool  // an instance that the answer lacks has reported since
 
 	// When the first and the last of the consecutive answers with these addresses were requested. since is 0 after an error.
 	since, askedAt time.Duration
@@ -42,7 +43,7 @@ func (l *list) has(address string) bool {
 // record takes in an answer that was requested at askedAt, and reports whether the addresses have changed. After an
 // error, the addresses stay, so that a running cluster outlives its name server.
 func (l *list) record(addresses []string, err error, askedAt, settle time.Duration) (changed bool) {
-	if l.err = err; err != nil {
+	if l.err, l.mayBeBehind = err, false; err != nil {
 		l.since = 0
 		return false
 	}
@@ -114,7 +115,7 @@ func normalize(answer []string) (addresses []string, err error) {
 	return slices.Compact(addresses), nil
 }
 
-// listLoop calls Discover until the instance stops: every two seconds or, while there is no leader, more often.
+// listLoop calls Discover until the instance stops: every two seconds or, while instances wait for it, twice a second.
 func (in *Instance) listLoop() {
 	var timeout raft.Timeout
 	for {
@@ -129,7 +130,7 @@ func (in *Instance) listLoop() {
 				return
 			}
 			in.mu.Lock()
-			due = !in.isSteadyLocked() || in.Uptime()-start >= 2*in.unit()
+			due = !in.isSteadyLocked() || in.list.mayBeBehind || in.Uptime()-start >= 2*in.unit()
 			in.mu.Unlock()
 		}
 	}

@@ -67,9 +67,11 @@ func (e *pipeEnd) Receive() ([]byte, error) {
 	return frame, nil
 }
 
+// Close lets the other end receive the frames that were already sent, such as the rejection of its handshake.
 func (e *pipeEnd) Close() {
-	e.in.close()
 	e.out.close()
+	e.in.close()
+	e.in.discard()
 }
 
 // A queue buffers the frames of one direction of a pipe.
@@ -111,15 +113,15 @@ func (q *queue) put(frame []byte) error {
 func (q *queue) take() ([]byte, bool) {
 	for {
 		q.mu.Lock()
-		if q.closed {
-			q.mu.Unlock()
-			return nil, false
-		}
 		if len(q.frames) > 0 {
 			frame := q.frames[0]
 			q.frames, q.free = q.frames[1:], q.free+len(frame)
 			q.mu.Unlock()
 			return frame, true
+		}
+		if q.closed {
+			q.mu.Unlock()
+			return nil, false
 		}
 		if q.handler != nil && !q.inline {
 			q.inline = true
@@ -136,6 +138,12 @@ func (q *queue) close() {
 	q.closed = true
 	q.activePeer.Store(nil)
 	q.signal()
+}
+
+func (q *queue) discard() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.frames = nil
 }
 
 // signal wakes the goroutine that is blocked in take. There is at most one.

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -31,6 +32,7 @@ type deployment struct {
 	instances []*instance // those that run, oldest first
 	configure func(*quorumlock.Options)
 	started   int
+	dir       string // has the directories of the instances
 
 	mu      sync.Mutex
 	history []listing                            // of the list, oldest first
@@ -53,7 +55,7 @@ type instance struct {
 }
 
 func newDeployment(t *testing.T, net *simnet.Network) *deployment {
-	d := &deployment{t: t, net: net, history: []listing{{at: time.Now()}}}
+	d := &deployment{t: t, net: net, dir: t.TempDir(), history: []listing{{at: time.Now()}}}
 	t.Cleanup(func() { d.kill(slices.Clone(d.instances)...) })
 	return d
 }
@@ -96,7 +98,8 @@ func (in *instance) discover(context.Context) ([]string, error) {
 // schedule lists a new instance, and does not start it yet.
 func (d *deployment) schedule() *instance {
 	d.started++
-	in := &instance{d: d, name: fmt.Sprint("app-", d.started), host: d.net.NewHost(""), dir: d.t.TempDir()}
+	in := &instance{d: d, name: fmt.Sprint("app-", d.started), host: d.net.NewHost("")}
+	in.dir = filepath.Join(d.dir, in.name)
 	in.address = netip.AddrPortFrom(in.host.IP(), 7000).String()
 	d.changeList(func(list []string) []string { return append(list, in.address) })
 	return in
