@@ -188,7 +188,7 @@ func fromHex(t testing.TB, name string) []byte {
 }
 
 func TestEntryGolden(t *testing.T) {
-	require.Equal(t, 10, Version, "keep the golden files of old versions, and add one")
+	require.Equal(t, 11, Version, "keep the golden files of old versions, and add one")
 	for i, e := range entries() {
 		b := golden(t, fmt.Sprintf("entry.v%d.hex", i+1), AppendEntry(nil, e))
 		require.EqualValues(t, i+1, b[0])

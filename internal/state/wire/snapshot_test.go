@@ -280,7 +280,7 @@ func tellClaim(b *strings.Builder, how string, q *queue.Queue, c *queue.Claim) {
 }
 
 func TestSnapshotGolden(t *testing.T) {
-	require.Equal(t, 10, Version, "keep the golden files of old versions, and add one")
+	require.Equal(t, 11, Version, "keep the golden files of old versions, and add one")
 	for level := byte(2); level <= Version; level++ {
 		h, lines := aState()
 		if h.Level = level; level >= 3 {
