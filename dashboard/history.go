@@ -72,7 +72,7 @@ func (h *history) pollPeriodically() {
 // polling should continue.
 func (h *history) poll() (ok bool) {
 	s, now := h.node.Status(), time.Now()
-	if s.Err != nil || s.Client { // a client, which has no replica, has no cluster statistics
+	if s.Err != nil || !hasClusterStats(s) {
 		return false
 	}
 	latencies := h.node.Stats().Waits // histogram of the time from an acquire to its grant
@@ -97,6 +97,10 @@ func (h *history) poll() (ok bool) {
 	}
 	return true
 }
+
+// hasClusterStats reports whether s has the counters of the Raft groups. A remote client has none. An instance that hosts
+// no replica is a client too, but gets them from the leader, along with the voters.
+func hasClusterStats(s quorumlock.Status) bool { return !s.Client || s.Voters != nil }
 
 // sampleLocked returns the activity since the last poll, and records leader changes. The caller must hold h.mu.
 func (h *history) sampleLocked(s quorumlock.Status, now time.Time) sample {

@@ -78,7 +78,7 @@ func (h *handler) loadOverview(ctx context.Context, r *http.Request) (any, error
 // mayHaveWaiters reports whether any lock may have waiters, so that a contention scan is worthwhile. slots are the
 // partitions of the fast tier, whose waiters the Raft groups do not count.
 func mayHaveWaiters(s quorumlock.Status, slots []api.Slot) bool {
-	return s.Client || // a client, which has no replica, has no waiter counts
+	return s.Client || // a client has no waiter counts, or none that are current
 		slices.ContainsFunc(s.Groups, func(g quorumlock.GroupStatus) bool { return g.Waiting > 0 }) ||
 		slices.ContainsFunc(slots, func(s api.Slot) bool { return s.Waits > 0 })
 }

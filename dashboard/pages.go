@@ -164,9 +164,9 @@ func (h *handler) loadCluster(ctx context.Context, r *http.Request) (any, error)
 // errNoID is each group's result of the quorum check while a replica with an empty data directory waits for its ID.
 var errNoID = errors.New("no replica id yet")
 
-// lacksID reports whether the node is a replica with an empty data directory that still waits for its ID. Such a
-// replica knows no locks, and its calls would block.
-func lacksID(s quorumlock.Status) bool { return s.ReplicaID == 0 && !s.Client && s.Err == nil }
+// lacksID reports whether the node is a replica with an empty data directory, or an instance, that still waits for its
+// ID. Such a node knows no locks, and its calls would block.
+func lacksID(s quorumlock.Status) bool { return s.ReplicaID == 0 && s.Err == nil }
 
 // checkQuorum returns one result per Raft group: nil if a quorum of that group responded.
 func (h *handler) checkQuorum(ctx context.Context) []error {

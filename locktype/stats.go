@@ -3,7 +3,8 @@ package locktype
 import "time"
 
 // Stats are the counters and gauges of this replica. They cover the calls of its own process unless a field says
-// otherwise. Fields not marked as gauges only increase.
+// otherwise. Fields not marked as gauges only increase. On an instance (Options.Discover), the counters that only a
+// replica has start from zero with each replica that it hosts.
 type Stats struct {
 	Since    time.Time          // when counting started
 	Grants   uint64             // acquires that were granted

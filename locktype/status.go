@@ -38,6 +38,10 @@ type Status struct {
 	Certificate time.Time
 	// Client reports that this process has no replica: see package remote. On a client, the fields that only a replica
 	// knows are zero, notably Voters and everything in Groups except the leader and its term.
+	//
+	// On an instance (Options.Discover), Client is false while it hosts a voter, whose ID ReplicaID then is. Otherwise
+	// Voters, Health, ClusterID and Groups are those that the leader last reported, about a second ago. The locks of an
+	// instance always belong to a client number.
 	Client bool
 	// Link is the ID of the replica that a client is connected to, or 0 if there is none.
 	Link uint64
@@ -45,10 +49,10 @@ type Status struct {
 	// samples. At 10 ms or more the process counts as starved, and Warnings reports it if that lasts.
 	SchedulingDelay time.Duration
 	// MemberChanges lists the latest 32 membership changes, automatic or not, that this replica has observed since it
-	// started, oldest first. Only a replica with Options.Peers records them.
+	// started, oldest first. Only a replica with Options.Peers or Options.Discover records them.
 	MemberChanges []MemberChange
 	// ClusterID distinguishes this cluster from all others, including those with the same name and those restored from
-	// its backups. It is always empty on a client. On a replica it is empty until the replica has applied it from the
+	// its backups. It is always empty on a remote client. On a replica it is empty until the replica has applied it from the
 	// log. A cluster has no ID while some of its replicas run a release that is too old.
 	ClusterID string
 
