@@ -49,7 +49,7 @@ func (l *leadership) round() time.Duration {
 	ctx, cancel := in.Clock.WithTimeout(l.hosted.ctx, attempt.TimeLimit+in.Scheduling.Slack(raft.GoroutineWakeupsPerHandshake))
 	defer cancel()
 	memberships, err := l.announceMembers(ctx)
-	if err != nil {
+	if err != nil || l.replica.RaftState().Leader != l.hosted.id { // it may just have handed over the leadership
 		return in.unit() / 4
 	}
 	s := l.situation(memberships, l.replica.Voters())
@@ -164,10 +164,9 @@ func (l *leadership) describeLocked(m member, health []locktype.ReplicaHealth) m
 	case m.ID == l.hosted.id:
 		return info
 	case i < 0: // a non-voter
-		if c := in.contacts[m.Address]; c != nil && c.heardAt != 0 {
-			silence = min(silence, in.Uptime()-c.heardAt)
+		if c := in.contacts[m.Address]; c != nil && c.heardAt >= l.since { // an earlier report may predate the invitation
+			silence, info.ended = in.Uptime()-c.heardAt, r != nil && !isHosted
 		}
-		info.ended = r != nil && !isHosted
 	default:
 		if last := health[i].LastContact; !last.IsZero() {
 			silence = min(silence, in.Clock.Since(last))
