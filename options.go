@@ -86,8 +86,9 @@ type Options struct {
 	// cluster grants nothing for SessionTTL, and at least 10 s.
 	//
 	// The list must name every instance from before it starts until its process has ended. Otherwise two clusters can
-	// result. An answer may be out of date, name instances that have ended, or fail. Discover is called about every two
-	// seconds, one call at a time, and should return when its context ends. See docs/DISCOVERY.md.
+	// result. An answer may name instances that have ended, and may come from a cache that is up to 30 s old. Return an
+	// error rather than an older answer. Discover is called about every two seconds, one call at a time, and should
+	// return when its context ends. See docs/DISCOVERY.md.
 	Discover func(context.Context) ([]string, error)
 
 	// Peers lists the addresses of all replicas, including this one. Every replica must have the same list, in any
@@ -473,7 +474,7 @@ func (o *Options) nodeConfig() node.Config {
 // replica with such a URI cannot heal (replace itself after losing its disk).
 //
 // With Discover, all instances can use one certificate for the discovered name. An instance accepts a certificate that
-// has a DNS name or URI in common with its own, other than localhost.
+// has a DNS name or URI in common with its own, other than localhost or a wildcard.
 //
 // To rotate the authority, put both the old and the new one in CA on all replicas, then replace the certificates, then
 // remove the old authority.

@@ -1,6 +1,7 @@
 package app_test
 
 import (
+	"maps"
 	"strings"
 	"testing"
 
@@ -100,5 +101,36 @@ func TestFromEnvWarnsOfAClusterOfOne(t *testing.T) {
 		} else {
 			require.Contains(t, log.String(), "WARN quorumlock: "+c.cause+": each process that is started like this is a cluster of one")
 		}
+	}
+}
+
+func TestFromEnvWithDiscover(t *testing.T) {
+	instance := func(changes vars) (quorumlock.Options, error) {
+		env := vars{"DISCOVER": "127.0.0.2:7000", "MEMBERS": "", "ADDRESS": "", "DIR": "", "LISTEN": ""}
+		maps.Copy(env, changes)
+		return fromEnv(env)
+	}
+	o, err := instance(vars{"JOIN": "false"})
+	require.NoError(t, err)
+	require.Empty(t, o.Address+o.Dir+o.Listen)
+	listed, err := o.Discover(t.Context())
+	require.NoError(t, err)
+	require.Equal(t, []string{"127.0.0.2:7000"}, listed)
+
+	o, err = instance(vars{"ADDRESS": "10.0.0.1:7000", "DIR": "/scratch"})
+	require.NoError(t, err)
+	require.Equal(t, []string{"10.0.0.1:7000", "/scratch"}, []string{o.Address, o.Dir})
+
+	for says, changes := range map[string]vars{
+		`QUORUMLOCK_DISCOVER "app-peers": must be host:port`:      {"DISCOVER": "app-peers"},
+		"It is one name that has the addresses of all instances":  {"DISCOVER": "app-1:7000,app-2:7000"},
+		"QUORUMLOCK_DISCOVER and QUORUMLOCK_PEERS are both set":   {"PEERS": "app-1:7000"},
+		"QUORUMLOCK_DISCOVER and QUORUMLOCK_MEMBERS are both set": {"MEMBERS": "1=app-1:7000"},
+		"QUORUMLOCK_DISCOVER and QUORUMLOCK_JOIN are both set":    {"JOIN": "true"},
+		"QUORUMLOCK_DEV and QUORUMLOCK_DISCOVER are both set":     {"DEV": "1"},
+	} {
+		_, err := instance(changes)
+		require.ErrorIs(t, err, quorumlock.ErrOptions)
+		require.ErrorContains(t, err, says)
 	}
 }

@@ -154,7 +154,7 @@ func (h *handler) loadCluster(ctx context.Context, r *http.Request) (any, error)
 	}
 	fillDeprecated(&v, s)
 	// The redirect after an admin action names that action in the parameter "done".
-	p := clusterPage{Cluster: v, Locks: locks, SuccessMessage: successMessages[q.Get("done")]}
+	p := clusterPage{Cluster: v, Locks: locks, HasGroupStats: hasClusterStats(s), SuccessMessage: successMessages[q.Get("done")]}
 	for _, m := range v.Members {
 		p.HighestLevel = max(p.HighestLevel, m.MaxLevel)
 	}

@@ -20,6 +20,7 @@ type clusterPage struct {
 	SuccessMessage string `json:"-"` // confirms the action that was just performed
 	Locks          int    `json:"-"` // number of locks in use in all groups
 	HighestLevel   int    `json:"-"` // highest feature level that any member supports
+	HasGroupStats  bool   `json:"-"` // the node knows more of each group than its leader and term
 }
 
 // MultiGroup reports whether the cluster has several Raft groups. The page shows the table of groups only then.

@@ -30,7 +30,7 @@ type Cluster struct {
 	Slots     []Slot    `json:"slots,omitempty"`      // the partitions of the fast tier (unreplicated locks) that have an owner
 	Members   []Member  `json:"members"`              // without a quorum, only the voters that this replica knows
 	Clients   int       `json:"clients"`              // number of clients: processes without a replica
-	Client    bool      `json:"client,omitempty"`     // whether this process is a client, which knows only the leader and the term of each group
+	Client    bool      `json:"client,omitempty"`     // whether this process hosts no voter; unless it is an instance, it knows only the leader and the term of each group
 	Link      uint64    `json:"link,omitempty"`       // on a client, the ID of the replica that it is connected to
 
 	// The last 32 membership changes that this replica has seen since it started, newest first. Only a replica with

@@ -114,6 +114,7 @@ func (c *Client) newManager(env *proc.Env, cfg Config, groups int) {
 
 func (c *Client) useFirstLink(l establishedLink) {
 	c.first, c.cluster.renewedOrJoinedAt = c.multiplex(l), c.Manager.LeaseClock()
+	c.Manager.LimitTTL(l.welcome.MaxTTL)
 	c.setIncarnation(&l.welcome)
 }
 

@@ -234,6 +234,7 @@ func (c *Client) rebindAndExpireSessions(w *protocol.Welcome) error {
 	}
 	c.rebindToNewCluster(w)
 	c.sessionsLost, c.cluster.renewedOrJoinedAt = true, m.LeaseClock()
+	m.LimitTTL(w.MaxTTL)
 	c.onClusterChange()
 	m.ExpireAll()
 	return errClusterChanged

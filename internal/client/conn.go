@@ -110,6 +110,9 @@ func (c *Conn) open(ctx context.Context, cfg proc.Config, quotas []locktype.Quot
 	cfg.ReplicaID, cfg.ElectionTimeout = clientNumber, l.welcome.ElectionTimeout
 	if err := check.Collect(func(errorf func(string, ...any)) {
 		check.CommonOptions(errorf, cfg.Owner, cfg.SessionTTL, cfg.ElectionTimeout)
+		if err := check.RemoteTTL(cfg.SessionTTL, l.welcome.MaxTTL); err != nil {
+			errorf("SessionTTL is %v", err)
+		}
 		quota.Check(errorf, quotas)
 	}); err != nil {
 		l.stream.Close()

@@ -66,15 +66,20 @@ func (in *Instance) targetsLocked() (targets []string) {
 		return targets
 	}
 	targets = append(targets, in.sightings.addresses()...)
+	if len(listed) == 0 {
+		return targets
+	}
+	founder := in.founderLocked()
 	for address := range in.list.lastNamed {
-		if !in.list.has(address) || in.address == listed[0] {
-			targets = append(targets, address) // an unlisted one that still answers shows that the list is incomplete
+		// An unlisted instance that still answers shows that the list is incomplete. Those before the founder may recover.
+		if !in.list.has(address) || in.address == founder || address <= founder {
+			targets = append(targets, address)
 		}
 	}
 	for range min(searchFanout, len(listed)) {
 		in.turn++
 		own, _ := slices.BinarySearch(listed, in.address) // so that the instances try different addresses
-		targets = append(targets, listed[0], listed[(own+in.turn)%len(listed)])
+		targets = append(targets, listed[(own+in.turn)%len(listed)])
 	}
 	return targets
 }
@@ -104,7 +109,7 @@ func (in *Instance) reportLocked() *report {
 	r := &report{
 		Instance: in.id, Seq: in.seq, Revision: in.revision,
 		Address: in.address, Zone: in.cfg.Engine.Zone, Uptime: in.Uptime(), Groups: in.cfg.Engine.Groups, Level: in.MaxLevel,
-		Leaving: in.leaving, Available: in.isAvailableLocked(),
+		Leaving: in.leaving, Available: in.isAvailableLocked(), CannotHost: in.Uptime() < in.hostAfter,
 		Cluster: in.following.cluster, Replica: in.replicaStateLocked(),
 		List: in.list.digest, ListSize: len(in.list.addresses), Quiet: in.following.quiet(in.Uptime()),
 		Obstacle: in.obstacleLocked(), Waiting: in.waiting,
@@ -123,7 +128,7 @@ func (in *Instance) observe(m *message) {
 	r := m.Report
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if r.Address == "" || r.Address == in.address {
+	if r.Address == "" || r.Address == in.address || r.Cluster != nil && len(r.Cluster.Members) == 0 {
 		return
 	}
 	c := in.contactLocked(r.Address)

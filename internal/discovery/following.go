@@ -70,7 +70,8 @@ func (in *Instance) learnLocked(r *report, listsUs bool) {
 	voters := f.cluster.voters()
 	isVoter := in.hosted != nil && voters[in.hosted.id] == in.address
 	isSubstitute := len(voters) >= limits.MaxVoters && r.Address == f.leader && listsUs
-	if f.ran && (isVoter || isSubstitute) && !proc.IsClosed(in.joined) {
+	cannotVote := in.observed.level() > in.MaxLevel // waiting for a vote would block the rollback of a release
+	if f.ran && (isVoter || isSubstitute || cannotVote) && !proc.IsClosed(in.joined) {
 		close(in.joined)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -19,6 +20,20 @@ import (
 
 // founderID is the replica ID of a cluster's first voter.
 const founderID = 1
+
+// shortestGrace is the least that any founder waits, whatever its options.
+const shortestGrace = 10 * time.Second
+
+// founderLocked returns the address of the instance that should found a cluster: the lowest listed one that is not known
+// to be unable to host a replica. Instances may disagree on it, which only delays a founding. The list must not be empty.
+func (in *Instance) founderLocked() string {
+	for _, address := range in.list.addresses {
+		if r := in.reportFromLocked(address); r == nil || !r.CannotHost {
+			return address
+		}
+	}
+	return in.list.addresses[0]
+}
 
 // obstacleLocked says why this instance would not agree to a new cluster, or "" if it would.
 func (in *Instance) obstacleLocked() string {
@@ -52,22 +67,23 @@ func (in *Instance) obstacleLocked() string {
 
 // maybeFoundLocked starts to found a cluster if that falls to this instance and nothing forbids it.
 func (in *Instance) maybeFoundLocked() {
-	if in.waiting = ""; in.hasLeaderLocked() || in.founding || !in.list.has(in.address) || in.list.addresses[0] != in.address {
+	if in.waiting = ""; in.hasLeaderLocked() || in.founding || !in.list.has(in.address) || in.founderLocked() != in.address {
 		return
 	}
-	var reports []*report
+	own := in.reportLocked()
+	reports := []*report{own}
 	var silent []string
 	for _, address := range in.list.addresses {
-		if r := in.reportFromLocked(address); r != nil {
-			reports = append(reports, r)
-		} else {
+		if r := in.reportFromLocked(address); r == nil {
 			silent = append(silent, in.describeSilenceLocked(address))
+		} else if address != in.address {
+			reports = append(reports, r)
 		}
 	}
-	switch own := reports[0]; {
+	switch {
 	case len(silent) > 0 && (own.Obstacle == "" || in.list.changes <= sampleChanges):
 		in.waiting = fmt.Sprintf("every listed address must answer or leave the list, but %d of %d do not: %s", len(silent), len(in.list.addresses), silent[0])
-	case in.Uptime() < in.hostAfter:
+	case own.CannotHost:
 		in.waiting = fmt.Sprintf("%s cannot host a replica: %v", in.address, in.hostErr)
 	default:
 		in.waiting = judge(reports, stuckFactor*in.unit())
@@ -91,12 +107,12 @@ func (in *Instance) found(ctx context.Context, c *cluster, others []*report) {
 	carryovers := make([]*backup.Carryover, 1+len(others))
 	var all errgroup.Group
 	all.Go(func() (err error) {
-		carryovers[0], err = in.collectCarryover(proposing)
+		carryovers[0], err = in.collectCarryover(proposing, in.cfg.Grace)
 		return err
 	})
 	for i, r := range others {
 		all.Go(func() error {
-			response, err := in.call(proposing, r.Address, message{Proposal: &proposal{Cluster: c, Instance: r.Instance, Revision: r.Revision}})
+			response, err := in.call(proposing, r.Address, message{Proposal: &proposal{Cluster: c, Instance: r.Instance, Revision: r.Revision, Grace: in.cfg.Grace}})
 			if carryovers[1+i] = response.Carryover; err == nil && response.Carryover == nil {
 				err = errors.New("it has not accepted")
 			}
@@ -121,7 +137,7 @@ func (in *Instance) found(ctx context.Context, c *cluster, others []*report) {
 	}
 	in.hostLocked(founderID, func(cfg *ReplicaConfig) {
 		cfg.Engine.Members = map[uint64]string{founderID: in.address}
-		cfg.Restore = in.carryover.Restoration(in.MaxLevel, in.Clock.Now())
+		cfg.Restore = in.carryover.Restoration(in.MaxLevel, in.cfg.Grace, in.Clock.Now())
 	})
 }
 
@@ -153,17 +169,18 @@ func (in *Instance) accept(ctx context.Context, p *proposal) (*backup.Carryover,
 	if refusal != "" {
 		return nil, errors.New(refusal)
 	}
-	return in.collectCarryover(ctx)
+	return in.collectCarryover(ctx, p.Grace)
 }
 
 // collectCarryover waits until the hosted replica has stopped, and returns what this instance has of earlier clusters.
-func (in *Instance) collectCarryover(ctx context.Context) (*backup.Carryover, error) {
+// grace is that of the new cluster.
+func (in *Instance) collectCarryover(ctx context.Context, grace time.Duration) (*backup.Carryover, error) {
 	c := new(backup.Carryover)
 	err := in.dir.use(ctx, func(path string) error {
 		if replica.StoredID(path) == 0 {
 			return nil
 		}
-		if err := c.AddDirectory(path, in.cfg.Grace); err != nil { // no guarantee depends on it
+		if err := c.AddDirectory(path, grace); err != nil { // no guarantee depends on it
 			in.Log.Warn("the new cluster does not take over the state of the former replica", "err", err)
 		}
 		return nil
@@ -186,7 +203,7 @@ func (in *Instance) readBackup() error {
 		return fmt.Errorf("quorumlock: backup cannot be read: %w", err)
 	}
 	defer func() { _ = f.Close() }()
-	if err := in.carryover.AddBackup(f, in.cfg.Grace); err != nil {
+	if err := in.carryover.AddBackup(f, min(in.cfg.Grace, shortestGrace)); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	return nil

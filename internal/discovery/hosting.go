@@ -22,8 +22,11 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// hostBackoffFactor is how long an instance hosts no replica after one has failed, in units of peer.BaseTimeout.
-const hostBackoffFactor = 5
+// How long an instance hosts no replica after one has failed, in units of peer.BaseTimeout. Each attempt uses up an ID.
+const (
+	minHostBackoffFactor = 5
+	maxHostBackoffFactor = 300
+)
 
 var errAbandoned = errors.New("quorumlock: the cluster was given up")
 
@@ -174,7 +177,7 @@ func (in *Instance) host(h *hosted, cfg ReplicaConfig) {
 		in.Log.Info("no longer hosting a replica", "replica", h.id)
 	} else {
 		in.Log.Warn("the hosted replica has failed", "replica", h.id, "err", err)
-		in.hostErr, in.hostAfter = err, in.Uptime()+hostBackoffFactor*in.unit()
+		in.hostErr, in.hostAfter = err, in.Uptime()+in.hostBackoff.Next()
 	}
 	h.stop(err)
 	if in.hosted == h {
@@ -223,6 +226,7 @@ func (in *Instance) updateState(h *hosted, state RaftState, led *summary) {
 	h.state.RaftState, h.state.Summary, h.stateAt = state, led, in.Uptime()
 	if state.Ready {
 		in.hostErr = nil
+		in.hostBackoff.Reset()
 	}
 	if before.Ready != state.Ready || before.Quorum != state.Quorum || before.Leader != state.Leader || !maps.Equal(before.Voters, state.Voters) {
 		in.membersChangedLocked()

@@ -11,6 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
+	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
@@ -61,11 +62,12 @@ type Instance struct {
 	revision uint64              // see report
 	leaving  bool                // Shutdown was called
 
-	following following
-	sightings sightings
-	hosted    *hosted
-	hostErr   error         // why the last replica has failed
-	hostAfter time.Duration // the uptime until which it hosts no other
+	following   following
+	sightings   sightings
+	hosted      *hosted
+	hostErr     error         // why the last replica has failed
+	hostAfter   time.Duration // the uptime until which it hosts no other
+	hostBackoff backoff.Exponential
 
 	founding  bool             // this instance has proposed the cluster that it follows, and awaits the answers
 	waiting   string           // see report
@@ -79,6 +81,7 @@ func New(cfg Config) (*Instance, error) {
 		Env: proc.New(cfg.Process), cfg: cfg, id: rand.Text(), contacts: make(map[string]*contact), sightings: make(sightings),
 		wake: make(chan struct{}, 1), replan: make(chan struct{}, 1), joined: make(chan struct{}),
 	}
+	in.hostBackoff = backoff.Exponential{Min: minHostBackoffFactor * in.unit(), Max: maxHostBackoffFactor * in.unit()}
 	err := in.readBackup()
 	if err == nil {
 		in.dir, err = openDirectory(cfg.Engine.Dir)

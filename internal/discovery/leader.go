@@ -123,11 +123,11 @@ func (l *leadership) situation(memberships []raft.Membership, health []locktype.
 		}
 		s.members = append(s.members, info)
 	}
-	l.leavingSince = leavingSince
-	level := byte(0)
-	if summary := l.hosted.state.Summary; summary != nil {
-		level = summary.Level
+	l.leavingSince, s.highestID = leavingSince, c.Members[len(c.Members)-1].ID
+	for id := range memberships[0].Removed {
+		s.highestID = max(s.highestID, id)
 	}
+	level := in.observed.level()
 	for _, address := range in.list.addresses {
 		switch r, contact := in.reportFromLocked(address), in.contacts[address]; {
 		case slices.ContainsFunc(c.Members, func(m member) bool { return m.Address == address }):

@@ -18,6 +18,7 @@ const retirementAge = members.RememberedIDs / 2
 // A situation is what the leader knows when it plans.
 type situation struct {
 	self       uint64
+	highestID  uint64       // of any member, present or removed
 	members    []memberInfo // sorted by ID
 	candidates []candidate  // the instances that could host a replica
 	unasked    bool         // a listed address has neither answered nor failed yet, and may be another candidate
@@ -88,8 +89,8 @@ func (s situation) filter(match func(memberInfo) bool) []memberInfo {
 
 // markOldestVoter treats the voter with the lowest ID as leaving if it has reached retirementAge, and all is well.
 func (s *situation) markOldestVoter() {
-	oldest, newest := s.members[0], s.members[len(s.members)-1]
-	if oldest.voting && oldest.id+retirementAge < newest.id && len(s.filter(memberInfo.stays)) == len(s.members) {
+	oldest := s.members[0]
+	if oldest.voting && oldest.id+retirementAge < s.highestID && len(s.members) > 1 && len(s.filter(memberInfo.stays)) == len(s.members) {
 		s.members = slices.Clone(s.members)
 		s.members[0].leaving = true
 	}

@@ -42,8 +42,9 @@ type report struct {
 	Groups  int           `json:"groups"`
 	Level   byte          `json:"level"` // the highest supported feature level
 
-	Leaving   bool `json:"leaving,omitempty"`   // the instance is shutting down
-	Available bool `json:"available,omitempty"` // it would accept an invitation
+	Leaving    bool `json:"leaving,omitempty"`     // the instance is shutting down
+	Available  bool `json:"available,omitempty"`   // it would accept an invitation
+	CannotHost bool `json:"cannot_host,omitempty"` // its last replica has failed, and it is backing off
 
 	Cluster   *cluster                  `json:"cluster,omitempty"`   // the cluster that it follows
 	Replica   *replicaState             `json:"replica,omitempty"`   // its replica in that cluster
@@ -128,9 +129,10 @@ type RaftState struct {
 
 // A proposal asks an instance to give up its cluster for a new one.
 type proposal struct {
-	Cluster  *cluster `json:"cluster"`
-	Instance string   `json:"instance"` // Instance and Revision identify the report that the founder has judged
-	Revision uint64   `json:"revision"`
+	Cluster  *cluster      `json:"cluster"`
+	Instance string        `json:"instance"` // Instance and Revision identify the report that the founder has judged
+	Revision uint64        `json:"revision"`
+	Grace    time.Duration `json:"grace"` // the founder's
 }
 
 // An invitation asks an instance to host a replica that was just added to the cluster in the sender's report.

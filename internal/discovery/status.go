@@ -45,6 +45,9 @@ func (in *Instance) AddStatus(s *locktype.Status) {
 	if problem := in.listProblemLocked(); problem != "" && in.hasLeaderLocked() {
 		s.Warnings = append(s.Warnings, "no instance can be added, and no lost cluster replaced: "+problem)
 	}
+	if level := in.observed.level(); level > in.MaxLevel {
+		s.Warnings = append(s.Warnings, fmt.Sprintf("this instance cannot host a replica: its release supports feature level %d, and the cluster has %d", in.MaxLevel, level))
+	}
 	if in.hostErr != nil {
 		s.Warnings = append(s.Warnings, peer.Printable("this instance's last replica has failed: "+in.hostErr.Error()))
 	}
@@ -83,6 +86,8 @@ func (in *Instance) WaitReason() string {
 func (in *Instance) waitReasonLocked() string {
 	f := &in.following
 	switch {
+	case !in.hasLeaderLocked() && f.cluster != nil && !f.ran && f.quiet(in.Uptime()) < settleFactor*in.unit():
+		return "a new cluster is starting"
 	case !in.hasLeaderLocked() && f.ran:
 		return "no leader answers, and no new cluster can be founded yet: " + in.foundingReasonLocked()
 	case !in.hasLeaderLocked():
@@ -114,7 +119,7 @@ func (in *Instance) foundingReasonLocked() string {
 				"Otherwise the list must name all instances, not a sample", address)
 		}
 	}
-	founder := in.list.addresses[0]
+	founder := in.founderLocked()
 	switch r := in.reportFromLocked(founder); {
 	case in.list.changes > sampleChanges:
 		return in.obstacleLocked()

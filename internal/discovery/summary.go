@@ -72,6 +72,14 @@ func (o *observed) record(r *replicaState, now time.Duration) {
 	o.summary, o.source = s, r.ID
 }
 
+// level returns the cluster's feature level, or 0 if it is unknown.
+func (o *observed) level() byte {
+	if o.summary == nil {
+		return 0
+	}
+	return o.summary.Level
+}
+
 // tokenBound returns a token above those granted since the last summary, since tokens grow by at most one per
 // microsecond. It needs no wall clock.
 func (o *observed) tokenBound(now time.Duration) fencing.Token {

@@ -25,6 +25,8 @@ type Caller struct {
 	// Replica is true if the caller is itself a replica. Replicas are clients of each other in the fast tier (the
 	// "fast/" locks, each of which one replica grants from its memory).
 	Replica bool
+	// Instance is true if the caller is an instance of this cluster (Options.Discover), and so takes part in a founding.
+	Instance bool
 	// MaxClients is the serving replica's limit on all its connected clients. It is passed along with each caller.
 	MaxClients int
 	Quotas     any // a []quorumlock.Quota, shared by all clients of one tenant; the method Guest returns the tenant's key

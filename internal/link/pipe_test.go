@@ -23,3 +23,18 @@ func TestPipeIsBounded(t *testing.T) {
 		require.NoError(t, server.Send(frame))
 	}
 }
+
+func TestPipeDeliversWhatPrecedesItsClose(t *testing.T) {
+	client, server := Pipe()
+	require.NoError(t, client.Send([]byte("hello")))
+	require.NoError(t, server.Send([]byte("rejected")))
+	server.Close()
+
+	frame, err := client.Receive()
+	require.NoError(t, err)
+	require.Equal(t, "rejected", string(frame))
+	_, err = client.Receive()
+	require.ErrorIs(t, err, errClosed)
+	_, err = server.Receive()
+	require.ErrorIs(t, err, errClosed)
+}

@@ -31,9 +31,11 @@ type Replica struct {
 }
 
 // NewReplica returns the lock service of a replica. The service subscribes to changes of the state machines in ls.
-func NewReplica(ls *local.State, tenants *tenant.Registry, reader protocol.Reader, slots Forwarder) *Replica {
+// maxTTL is that of protocol.Welcome.
+func NewReplica(ls *local.State, tenants *tenant.Registry, reader protocol.Reader, slots Forwarder, maxTTL time.Duration) *Replica {
 	r := &Replica{reader: reader, slots: slots}
 	r.service = newService(ls, tenants, r)
+	r.maxTTL = maxTTL
 	return r
 }
 

@@ -22,6 +22,7 @@ type service struct {
 	local       *local.State // the logs and state machines
 	tenants     *tenant.Registry
 	groups      []*serviceGroup
+	maxTTL      time.Duration  // 0 if only the usual limit applies
 	warnLimiter rate.Sometimes // rate-limits warnings about callers
 
 	// tracked holds the sessions served here. The state machine keeps a separate client record for each session, and

@@ -58,7 +58,7 @@ func (h handler) OpenNumbered(ctx context.Context, owner string, ttl time.Durati
 func (h handler) openSession(ctx context.Context, op wire.Op, owner string, ttl time.Duration) (string, time.Duration, error) {
 	srv := h.srv
 	ttl = cmp.Or(ttl, srv.SessionTTL).Truncate(time.Millisecond)
-	if err := check.TTL(ttl, srv.ElectionTimeout); err != nil {
+	if err := cmp.Or(check.TTL(ttl, srv.ElectionTimeout), check.RemoteTTL(ttl, srv.maxTTL)); err != nil {
 		value, rule, _ := strings.Cut(err.Error(), ": ")
 		return "", 0, check.Invalid("TTL", value, rule)
 	}

@@ -19,7 +19,7 @@ type hostedReplica struct {
 
 // openHosted starts a replica for an instance with the configuration c.
 func openHosted(c Config, cfg discovery.ReplicaConfig, open Opener) (discovery.Replica, error) {
-	own := Config{Process: c.Process, Grace: c.Grace, claimsFrom: cfg.ClaimsFrom}
+	own := Config{Process: c.Process, Grace: c.Grace, claimsFrom: cfg.ClaimsFrom, maxRemoteTTL: max(c.Grace, c.Process.SessionTTL)}
 	own.Process.ReplicaID, own.Process.Log, own.Process.Scheduling = cfg.Engine.ReplicaID, cfg.Engine.Logger, c.Process.Scheduling.Fresh()
 	n, r, err := startReplica(own, cfg.Engine, open, cfg.Restore)
 	if err != nil {

@@ -152,5 +152,7 @@ type Config struct {
 	// earlier cluster at the same addresses expire first.
 	Grace time.Duration
 
-	claimsFrom int64 // set for a hosted replica; see protocol.Welcome
+	// These fields are set for a hosted replica. See protocol.Welcome.
+	claimsFrom   int64
+	maxRemoteTTL time.Duration
 }

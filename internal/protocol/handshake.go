@@ -60,6 +60,9 @@ type Welcome struct {
 	// ClaimsFrom is set by a cluster that may have replaced another without knowing its claimed runs. Only runs that are
 	// planned for this time or later, in Unix milliseconds, may be claimed.
 	ClaimsFrom int64 `json:"ClaimsFrom,omitempty"`
+	// MaxTTL limits the client's sessions, if it is not 0. The cluster's successor may not know of the client, and waits
+	// only that long for its leases.
+	MaxTTL time.Duration `json:"MaxTTL,omitempty"`
 
 	SupportsStreams bool     `json:"Streams,omitempty"`  // this connection can also carry links to slots, as multiplexed streams
 	Owners          []uint64 `json:"Owners,omitempty"`   // see SlotHelloResponse.Owners
@@ -124,3 +127,6 @@ func FormatID(id [16]byte) string {
 // LevelForClients is the lowest feature level at which a cluster accepts clients, whether in Go or through the HTTP and
 // gRPC API. Resumable clients and bundles (several clients' batches in one log entry) need no higher level.
 const LevelForClients = 8
+
+// LevelForInstances is the lowest feature level of a client that obeys Welcome.ClaimsFrom and Welcome.MaxTTL.
+const LevelForInstances = 11

@@ -111,6 +111,9 @@ func (r *Replica) checkHello(cc *clientConn, w *protocol.Welcome, capacityErr er
 	h := &cc.hello
 	authorized, err := cc.checkAdmission(w, capacityErr) // an authorized client still gets an error if this node is not ready
 	if err == nil {
+		err = r.limitRemoteClient(cc, w)
+	}
+	if err == nil {
 		err = r.checkQuorum()
 	}
 	if err == nil {

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/benbjohnson/clock"
@@ -36,7 +37,9 @@ type ReplicaConfig struct {
 	Quorum  func() context.Context // returns a context that ends once this replica knows that it has no quorum
 	Slots   Slots
 
-	ClaimsFrom int64 // see protocol.Welcome
+	// These fields are set in a cluster of instances. See protocol.Welcome.
+	ClaimsFrom int64
+	MaxTTL     time.Duration
 }
 
 // Slots connects a replica to the owners of the slots (shards) of the fast tier.
@@ -90,6 +93,21 @@ func (r *Replica) Serve(ctx context.Context, caller *link.Caller, stream link.St
 // fillWelcome advertises multiplexed streams, the likely slot owners, and the first run that may be claimed.
 func (r *Replica) fillWelcome(_ *clientConn, w *protocol.Welcome) {
 	w.SupportsStreams, w.Owners, w.ClaimsFrom = true, r.cfg.Slots.LikelyOwners(), r.cfg.ClaimsFrom
+}
+
+// limitRemoteClient tells a client that is no instance the limit on its TTL, if the cluster has one. It rejects a client
+// that would ignore the limit and ClaimsFrom.
+func (r *Replica) limitRemoteClient(cc *clientConn, w *protocol.Welcome) error {
+	if r.cfg.MaxTTL == 0 || cc.caller.Instance {
+		return nil
+	}
+	w.MaxTTL = r.cfg.MaxTTL
+	if cc.hello.Level >= protocol.LevelForInstances {
+		return nil
+	}
+	err := fmt.Errorf("the client has feature level %d, and a cluster with Options.Discover needs %d: upgrade the client", cc.hello.Level, protocol.LevelForInstances)
+	w.Rejection = protocol.RejectionFor(err)
+	return err
 }
 
 // maxLease reports that leases are not capped. A session on a replica is limited by its TTL alone.

@@ -89,8 +89,14 @@ func (m *Manager) OpenSession(ctx context.Context, opts ...SessionOption) (*Sess
 	return m.OpenSessionWith(ctx, o)
 }
 
+// LimitTTL makes the manager refuse new sessions with a longer TTL, because its cluster demands that. 0 lifts the limit.
+func (m *Manager) LimitTTL(limit time.Duration) { m.maxTTL.Store(int64(limit)) }
+
 // OpenSessionWith opens a session with options that are already validated.
 func (m *Manager) OpenSessionWith(ctx context.Context, o SessionOptions) (s *Session, err error) {
+	if err := check.RemoteTTL(o.TTL, time.Duration(m.maxTTL.Load())); err != nil {
+		return nil, fmt.Errorf("%w: TTL is %w", errs.ErrOptions, err)
+	}
 	if err := m.awaitStart(ctx); err != nil {
 		return nil, err
 	}

@@ -96,12 +96,12 @@ func (c *Carryover) addDelay(name string, delay time.Duration) {
 	}
 }
 
-// Restoration returns the Restoration that puts c into a new cluster with the given feature level. now is the wall
-// clock time.
-func (c *Carryover) Restoration(level byte, now time.Time) *Restoration {
+// Restoration returns the Restoration that puts c into a new cluster with the given feature level and grace period.
+// now is the wall clock time.
+func (c *Carryover) Restoration(level byte, grace time.Duration, now time.Time) *Restoration {
 	const checksumLen = 64 // only one replica restores a Carryover, so the checksum need not identify it
 	r := &Restoration{info: locktype.BackupInfo{Sum: strings.Repeat("c", checksumLen), At: now, Level: int(level)}, token: min(c.Token, limits.MaxRestoredToken)}
-	r.graceMessage = "new cluster: locks are granted after a grace period"
+	r.longestTTL, r.graceMessage = grace, "new cluster: locks are granted after a grace period"
 	for _, job := range slices.Sorted(maps.Keys(c.Ticks)) {
 		r.ticks = append(r.ticks, c.Ticks[job])
 	}

@@ -141,12 +141,12 @@ func verifySharedName(own, leaf *x509.Certificate) error {
 	return nil
 }
 
-// serviceNames returns the DNS names and URIs of a certificate. Certificates of unrelated services often name localhost
-// or the same IP address, so those count only if there is nothing else.
+// serviceNames returns the DNS names and URIs of a certificate. Certificates of unrelated services often name localhost,
+// the same wildcard or the same IP address, so those count only if there is nothing else.
 func serviceNames(leaf *x509.Certificate) []string {
 	var names, weak []string
 	for _, name := range leaf.DNSNames {
-		if name = strings.ToLower(name); name == "localhost" {
+		if name = strings.ToLower(name); name == "localhost" || strings.HasPrefix(name, "localhost.") || strings.HasPrefix(name, "*.") {
 			weak = append(weak, name)
 		} else {
 			names = append(names, name)

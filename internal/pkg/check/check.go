@@ -77,6 +77,16 @@ func Names(names []string) ([]string, error) {
 	return sorted, nil
 }
 
+// RemoteTTL checks the TTL of a process that is no instance against the limit of a cluster of instances. limit is 0 for
+// any other cluster.
+func RemoteTTL(ttl, limit time.Duration) error {
+	if limit > 0 && ttl > limit {
+		return fmt.Errorf("%v: must be at most %v, the grace period of a cluster that the instances found anew. "+
+			"To allow more, raise SessionTTL at the instances", ttl, limit)
+	}
+	return nil
+}
+
 // TTL returns an error if a session TTL is too short to outlive a leader change, or exceeds limits.MaxTTL. election is
 // the election timeout.
 func TTL(ttl, election time.Duration) error {

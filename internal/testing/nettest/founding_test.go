@@ -4,15 +4,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	singleton "github.com/quorumlock/quorumlock/election"
+	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 func (in *instance) claim(job string, planned time.Time) bool {
@@ -300,4 +305,84 @@ func TestSecondClusterHasHigherTokensAndPrevails(t *testing.T) {
 		require.ErrorIs(t, older.Err(), quorumlock.ErrLost)
 		require.NoError(t, newer.Validate(within(t, time.Second)))
 	})
+}
+
+func TestLongOutageEndsWithOneFounding(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, log := newDeployment(t, newNetwork()).up(5), new(testenv.Lines)
+		old, lost := d.instances[0].Status().ClusterID, d.instances[:3]
+		d.crash(lost...)
+		time.Sleep(5 * time.Second)
+		d.instances[0].requireWaits("every listed address must answer")
+
+		d.configure = func(o *quorumlock.Options) { o.Logger = slog.New(slog.NewTextHandler(log, nil)) }
+		lost[0].start() // it has the lowest address, and so founds
+		d.delete(lost[1:]...)
+		d.awaitNewCluster(old, foundingTime)
+		require.Equal(t, 1, log.Count("founding a cluster"))
+	})
+}
+
+func TestElectionGoesOnInTheNextCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newDeployment(t, newNetwork()).up(7)
+		ctx, cancel := context.WithCancel(t.Context())
+		var candidates sync.WaitGroup
+		defer candidates.Wait()
+		defer cancel()
+		var leaders atomic.Int32
+		terms := make(chan fencing.Token, 8)
+		for _, in := range d.except(d.voters()...) {
+			candidates.Go(func() {
+				assert.ErrorIs(t, singleton.Run(ctx, in.Node, "singleton", func(ctx context.Context, term *singleton.Term) error {
+					assert.EqualValues(t, 1, leaders.Add(1))
+					defer leaders.Add(-1)
+					terms <- term.Token()
+					<-ctx.Done()
+					return ctx.Err()
+				}), context.Canceled)
+			})
+		}
+		first := <-terms
+		d.kill(d.voters()...)
+		time.Sleep(30 * time.Second)
+		require.Len(t, terms, 1)
+		require.Greater(t, <-terms, first)
+		require.EqualValues(t, 1, leaders.Load())
+	})
+}
+
+func TestLingerEndsAtAFounding(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, ctx := newDeployment(t, newNetwork()), within(t, time.Hour)
+		d.configure = func(o *quorumlock.Options) { o.SessionTTL = 2 * time.Minute }
+		d.add(7)
+		d.awaitHealthy(5 * time.Minute)
+		a, b := d.except(d.voters()...)[0], d.except(d.voters()...)[1]
+		old := a.Status().ClusterID
+		for _, name := range []string{"name", "fast/name"} {
+			require.NoError(t, a.hold(name, quorumlock.Linger(time.Minute)).Release(ctx))
+		}
+		d.kill(d.voters()...)
+		d.awaitNewCluster(old, 5*time.Minute)
+		for _, name := range []string{"name", "fast/name"} {
+			b.hold(name)
+			_, err := a.TryAcquire(ctx, name, quorumlock.Linger(time.Minute))
+			require.ErrorIs(t, err, quorumlock.ErrHeld)
+		}
+	})
+}
+
+func TestShutdownDuringAFounding(t *testing.T) {
+	for _, after := range []time.Duration{0, time.Second, 2300 * time.Millisecond, 3 * time.Second, 8 * time.Second, 12600 * time.Millisecond, 13 * time.Second} {
+		t.Run(after.String(), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				d := newDeployment(t, newNetwork())
+				d.add(3)
+				time.Sleep(after)
+				require.Less(t, d.stop(d.instances[0]), 5*time.Second)
+				d.awaitHealthy(time.Minute)
+			})
+		})
+	}
 }

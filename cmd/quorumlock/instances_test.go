@@ -1,0 +1,73 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
+)
+
+func TestEveryInstanceServesTheDashboard(t *testing.T) {
+	voters, other := testcluster.OpenInstances(t)
+	session, err := voters[0].OpenSession(soon(t), quorumlock.TTL(time.Hour), quorumlock.Owner("the holder"))
+	require.NoError(t, err)
+	for _, n := range []*quorumlock.Node{other, voters[1]} {
+		url := serve(t, n).URL
+		hold, err := session.Acquire(soon(t), "invoice")
+		require.NoError(t, err)
+		for _, c := range []struct {
+			command []string
+			says    string
+		}{
+			{[]string{"status"}, "ok"},
+			{[]string{"members"}, "leader"},
+			{[]string{"locks"}, "invoice"},
+			{[]string{"lock", "invoice"}, "the holder"},
+			{[]string{"sessions"}, "the holder"},
+			{[]string{"clients"}, "the holder"},
+			{[]string{"run", "cron", "--", "true"}, ""},
+			{[]string{"force-release", "-reason", "test", "invoice", fmt.Sprint(hold.Token())}, ""},
+		} {
+			code, out, errs := tried(t, append([]string{c.command[0], "-url", url}, c.command[1:]...)...)
+			require.Zero(t, code, "%v: %s", c.command, errs)
+			require.Contains(t, out, c.says, c.command)
+		}
+		<-hold.Done()
+		require.ErrorIs(t, hold.Err(), quorumlock.ErrRevoked)
+		code, _, errs := tried(t, "backup", "-url", url, filepath.Join(t.TempDir(), "backup"))
+		require.Zero(t, code, errs)
+
+		for page, says := range map[string]string{"": "Last token", "sessions": "the holder", "locks": "Locks"} {
+			response, err := http.Get(url + page)
+			require.NoError(t, err)
+			body, err := io.ReadAll(response.Body)
+			require.NoError(t, err)
+			require.NoError(t, response.Body.Close())
+			require.Equal(t, http.StatusOK, response.StatusCode, page)
+			require.Contains(t, string(body), says, page)
+		}
+	}
+}
+
+func TestStatusSaysWhatAnInstanceWaitsFor(t *testing.T) {
+	n, err := quorumlock.Open(quorumlock.Options{Dir: t.TempDir(), Discover: func(context.Context) ([]string, error) { return nil, nil }})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, n.Close()) }()
+	url := serve(t, n).URL
+	testenv.Eventually(t, "Discover has returned", func() bool { return strings.Contains(n.Status().Health.Summary, "is empty") })
+	for _, command := range []string{"status", "members", "locks"} {
+		code, out, errs := tried(t, command, "-url", url)
+		require.Equal(t, exitFailed, code, command)
+		require.Contains(t, out+errs, "the list of Discover is empty", command)
+	}
+}

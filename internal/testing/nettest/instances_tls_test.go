@@ -1,0 +1,53 @@
+package nettest
+
+import (
+	"path/filepath"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/testing/testca"
+)
+
+func TestInstancesShareOneCertificate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ca, err := testca.New("own")
+		require.NoError(t, err)
+		otherCA, err := testca.New("other")
+		require.NoError(t, err)
+		certify := func(signer *testca.Authority, hosts ...string) func(*quorumlock.Options) {
+			dir := t.TempDir()
+			cert, key, err := signer.Sign(testca.Hosts(hosts...))
+			require.NoError(t, err)
+			require.NoError(t, testca.Write(dir, cert, key, signer.PEM))
+			files := quorumlock.TLSFiles{Cert: filepath.Join(dir, testca.Cert), Key: filepath.Join(dir, testca.Key), CA: filepath.Join(dir, testca.CA)}
+			return func(o *quorumlock.Options) { o.TLS = &files }
+		}
+		d := newDeployment(t, newNetwork())
+		d.configure = certify(ca, "app-peers", "localhost")
+		client := d.up(6).except(d.voters()...)[0]
+		requireHeld := client.holdBoth()
+		d.stop(d.voters()[0])
+		d.awaitHealthy(5 * time.Second)
+		requireHeld()
+		require.False(t, client.Status().Certificate.IsZero())
+
+		for _, stranger := range []struct {
+			configure func(*quorumlock.Options)
+			says      string
+		}{
+			{certify(ca, "another-service", "localhost"), "an instance needs one for another-service"},
+			{certify(otherCA, "app-peers"), "unknown authority"},
+			{nil, "TLS"},
+		} {
+			d.configure = stranger.configure
+			in := d.add(1)[0]
+			in.requireWaits(stranger.says)
+			d.kill(in)
+		}
+		requireHeld()
+	})
+}

@@ -1,0 +1,116 @@
+package nettest
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
+)
+
+func remoteCaller() *link.Caller { return &link.Caller{Host: "remote", MaxClients: 10} }
+
+// connect opens a Go client that is no instance, with a link to in.
+func (in *instance) connect(o quorumlock.Options) (*quorumlock.Node, error) {
+	t, started := in.d.t, time.Now()
+	probe.SetLeaseClock(&o, func() time.Duration { return time.Hour + time.Since(started) })
+	opened, err := link.Open(within(t, time.Minute), &o, nil, func(context.Context) (link.Stream, error) {
+		clientEnd, serverEnd := link.Pipe()
+		go func() {
+			defer serverEnd.Close()
+			_ = link.Serve(context.Background(), in.Node, remoteCaller(), serverEnd)
+		}()
+		return clientEnd, nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	n := opened.(*quorumlock.Node)
+	t.Cleanup(func() { require.NoError(t, n.Close()) })
+	return n, nil
+}
+
+// Nothing tells a remote holder that all instances were replaced, so its lease must end within the grace period.
+func TestRemoteLeasesEndBeforeTheNextClusterGrants(t *testing.T) {
+	for _, limit := range []time.Duration{quorumlock.DefaultSessionTTL, 30 * time.Second} {
+		t.Run(limit.String(), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				d, ctx := newDeployment(t, newNetwork()), within(t, time.Hour)
+				d.configure = func(o *quorumlock.Options) { o.SessionTTL = limit }
+				in, rule := d.up(3).instances[0], "must be at most "+limit.String()
+				service := link.HostSessions(in.Node, remoteCaller())
+				client, err := in.connect(quorumlock.Options{SessionTTL: limit})
+				require.NoError(t, err)
+
+				_, err = in.connect(quorumlock.Options{SessionTTL: limit + time.Second})
+				require.ErrorIs(t, err, quorumlock.ErrOptions)
+				require.ErrorContains(t, err, rule)
+				_, err = client.OpenSession(ctx, quorumlock.TTL(limit+time.Second))
+				require.ErrorIs(t, err, quorumlock.ErrOptions)
+				require.ErrorContains(t, err, rule)
+				_, _, err = service.Open(ctx, "python", limit+time.Second)
+				require.ErrorContains(t, err, rule)
+
+				hold, err := client.Acquire(ctx, "go")
+				require.NoError(t, err)
+				id, _, err := service.Open(ctx, "python", limit)
+				require.NoError(t, err)
+				sent := time.Now()
+				grant, err := service.Acquire(ctx, id, "python", time.Second, []quorumlock.AcquireOption(nil))
+				require.NoError(t, err)
+				d.stop(d.instances...)
+				d.add(3)[0].hold("go")
+				require.ErrorIs(t, hold.Err(), quorumlock.ErrLost)
+				require.Greater(t, time.Since(sent), grant.Lease)
+			})
+		})
+	}
+}
+
+func TestInstancesRejectAClientOfAnEarlierRelease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var o quorumlock.Options
+		probe.Tune(&o, protocol.LevelForInstances-1, 0)
+		_, err := newDeployment(t, newNetwork()).up(1).instances[0].connect(o)
+		require.ErrorIs(t, err, quorumlock.ErrDenied)
+		require.ErrorContains(t, err, "upgrade the client")
+	})
+}
+
+func TestSurvivorCoversALeaseThatOutlastsTheFoundersGrace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newDeployment(t, newNetwork()).up(1)
+		d.configure = func(o *quorumlock.Options) { o.SessionTTL = time.Minute }
+		founder := d.instances[0]
+		others := d.up(4).except(founder)
+		heal := d.partition(founder) // so that only the other survivor knows the lock
+		time.Sleep(4 * time.Second)
+		client, err := others[0].connect(quorumlock.Options{SessionTTL: time.Minute})
+		require.NoError(t, err)
+		hold, err := client.Acquire(within(t, time.Minute), "name")
+		require.NoError(t, err)
+		time.Sleep(time.Second)
+		d.kill(others[:3]...)
+		time.Sleep(5 * time.Second)
+		heal()
+		_, err = founder.Acquire(within(t, time.Hour), "name")
+		require.NoError(t, err)
+		require.ErrorIs(t, hold.Err(), quorumlock.ErrLost)
+	})
+}
+
+// A remote client has the default TTL, whatever that of the instances is.
+func TestShortTTLDoesNotShortenTheGracePeriod(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, start := newDeployment(t, newNetwork()), time.Now()
+		d.configure = func(o *quorumlock.Options) { o.SessionTTL = 5 * time.Second }
+		d.add(1)[0].hold("name")
+		require.Greater(t, time.Since(start), quorumlock.DefaultSessionTTL+2*time.Second)
+	})
+}

@@ -1,0 +1,86 @@
+package nettest
+
+import (
+	"flag"
+	"maps"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/cluster/members"
+	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
+)
+
+var replacements = flag.Int("replacements", members.RememberedIDs+40, "how many voters TestReplacementsLeaveNothingBehind replaces")
+
+// A footprint counts what a replica remembers of other processes.
+type footprint struct{ disks, processes, removed, peerStoreBytes int }
+
+func (in *instance) footprint() (f footprint) {
+	t, parts := in.d.t, probe.Parts(in.Node)
+	parts.Local.Manager.Groups()[0].Machine.View(func(state lockfsm.View) {
+		f.disks, f.processes = len(state.DiskIDs()), len(slices.Collect(state.Registry().Processes()))
+	})
+	memberships, err := parts.Roster.Memberships(within(t, time.Minute))
+	require.NoError(t, err)
+	f.removed = len(memberships[0].Removed)
+	info, err := os.Stat(filepath.Join(parts.Dir, "peers.json"))
+	require.NoError(t, err)
+	f.peerStoreBytes = int(info.Size())
+	return f
+}
+
+// One instance lives through all replacements, and holds a lock. Every eighth voter is killed, and the others shut down.
+func TestReplacementsLeaveNothingBehind(t *testing.T) {
+	testenv.SkipSlow(t)
+	synctest.Test(t, func(t *testing.T) {
+		d, random := newDeployment(t, newNetwork()), testenv.Rand(t, 0)
+		d.configure = func(o *quorumlock.Options) { probe.Tune(o, 0, 200 /* snapshotEntries */) }
+		veteran := d.up(5).instances[0]
+		hold, id, goroutines := veteran.hold("held"), veteran.Status().ClusterID, runtime.NumGoroutine()
+		var token fencing.Token
+		for i := range *replacements {
+			old := d.except(veteran)[random.IntN(quorumlock.MaxVoters-1)]
+			if i%8 == 7 {
+				d.kill(old)
+				d.add(1)
+			} else {
+				require.NoError(t, d.add(1)[0].Ready(within(t, time.Minute)))
+				d.stop(old)
+			}
+			require.NoError(t, os.RemoveAll(old.dir))
+			d.awaitHealthy(time.Minute)
+
+			turn := d.instances[len(d.instances)-1].hold("turn")
+			require.Greater(t, turn.Token(), token)
+			token = turn.Token()
+			require.NoError(t, turn.Release(within(t, time.Minute)))
+			require.NoError(t, hold.Err(), "replacement %d", i)
+		}
+		time.Sleep(30 * time.Second) // the sessions of the killed expire
+		d.awaitHealthy(time.Minute)
+
+		s := veteran.Status()
+		require.Equal(t, id, s.ClusterID)
+		require.Less(t, int(slices.Max(slices.Collect(maps.Keys(s.Voters)))), *replacements*11/10+quorumlock.MaxVoters)
+		require.Less(t, runtime.NumGoroutine(), goroutines*11/10)
+		for _, in := range d.instances {
+			f := in.footprint()
+			t.Logf("%s: %+v", in.name, f)
+			require.LessOrEqual(t, f.disks, members.RememberedIDs+quorumlock.MaxVoters)
+			require.LessOrEqual(t, f.processes, members.RememberedIDs+2*quorumlock.MaxVoters)
+			require.LessOrEqual(t, f.removed, 2*members.RememberedIDs)
+			require.LessOrEqual(t, f.peerStoreBytes, 32<<10)
+		}
+	})
+}

@@ -1,0 +1,44 @@
+package remote
+
+import (
+	"context"
+	"net/http/httptest"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
+)
+
+func TestClientOfInstances(t *testing.T) {
+	beforeFounding := time.Now()
+	voters, other := testcluster.OpenInstances(t)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
+	defer cancel()
+	var urls []string
+	for _, n := range []*quorumlock.Node{other, other, other, voters[0]} {
+		server := httptest.NewServer(NewHandler(n, HandlerOptions{}))
+		defer server.Close()
+		urls = append(urls, server.URL)
+	}
+	client, err := Connect(ctx, Options{Replicas: urls})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, client.Close()) }()
+
+	session, err := other.OpenSession(ctx, quorumlock.TTL(time.Hour))
+	require.NoError(t, err)
+	_, err = session.Acquire(ctx, "name")
+	require.NoError(t, err)
+	_, err = client.TryAcquire(ctx, "name")
+	require.ErrorIs(t, err, quorumlock.ErrHeld)
+
+	won, err := client.ClaimTime(ctx, "job", beforeFounding)
+	require.NoError(t, err)
+	require.False(t, won, "an earlier cluster may have given that run away")
+	won, err = client.ClaimTime(ctx, "job", time.Now())
+	require.NoError(t, err)
+	require.True(t, won)
+}
