@@ -5,8 +5,9 @@
 //	})
 //
 // Every replica calls Run. One replica becomes the leader and runs its function. The others wait in arrival order, and
-// the first of them takes over when the leader resigns, stops or dies. Campaign is the lower-level form, for programs
-// that manage terms themselves. Observe, LeaderOf and Candidates report the leader and the candidates.
+// the first of them takes over when the leader resigns, stops or dies. With PreferNewest, a leader that stops hands over
+// to the newest instead, which suits rolling updates. Campaign is the lower-level form, for programs that manage terms
+// themselves. Observe, LeaderOf and Candidates report the leader and the candidates.
 //
 // # Guarantees
 //

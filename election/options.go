@@ -27,6 +27,7 @@ type config struct {
 	onStuck        func(*Term)
 	stuckTerms     *sync.Map // *Term to election name, for stuck lead functions; nil without Watchdog
 	acceptYield    func(quorumlock.YieldRequest) bool
+	preferNewest   bool
 	retry          bool
 	maxBackoff     time.Duration // the longest delay before the next campaign
 }
@@ -113,6 +114,15 @@ func Yield(agree func(request quorumlock.YieldRequest) bool) Option {
 	}
 	return func(c *config) { c.acceptYield = agree }
 }
+
+// PreferNewest makes a leader hand over to the newest candidate when the ctx of Run ends, instead of the candidate that
+// has waited longest. In a rolling update the newest candidate has usually been replaced already, so the leadership
+// moves at most twice. That requires a new process to campaign before the next old one stops.
+//
+// The newest candidate is the one whose session was opened last, by its own wall clock. A process keeps its session
+// when it campaigns again, unless the session was lost. A term that ends for another reason, or with Term.HandOver, is
+// not affected. If the handover fails, or cannot begin within a second, Run releases the lock as usual.
+func PreferNewest() Option { return func(c *config) { c.preferNewest = true } }
 
 // Retry makes Run campaign again when the lead function returns an error, instead of returning the error. The delay
 // before the next campaign doubles with each error, up to maxBackoff, and is reset by a term that lasts longer than

@@ -139,7 +139,12 @@ func (r *runner) runTerm(ctx context.Context, t *Term) (action, error) {
 		defer cancel()
 		detached, stop := link.WithQuorum(detached, r.node) // do not wait for the release once the quorum is lost
 		defer stop()
-		err := t.releaseLock(detached)
+		if r.preferNewest && ctx.Err() != nil {
+			if err := t.handOverToNewest(detached); err != nil {
+				r.log.Warn("handover to the newest candidate failed", "err", err)
+			}
+		}
+		err := t.releaseLock(detached) // after a handover, this only waits for the cluster to confirm it
 		r.log.Info("term ended", "token", t.Token(), "cause", context.Cause(t.ctx), "release", err)
 		watchers.Wait()
 	}()
