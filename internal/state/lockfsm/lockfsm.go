@@ -36,7 +36,7 @@ type FSM struct {
 	restoredBackup wire.Origin          // the backup that the cluster was bootstrapped from, and how many parts are applied
 	clusterID      wire.ClusterIdentity // the random ID that distinguishes this cluster from all others
 
-	diskIDs         map[uint64][16]byte // disk ID by replica ID; a binding is permanent
+	diskIDs         map[uint64][16]byte // disk ID by replica ID; a binding never changes
 	newDiskBindings []wire.DiskBinding  // bindings that TakeDiskBindings has not returned yet
 
 	// A client is a process without a replica. Its number comes from the same space as replica IDs, and is stored in
@@ -182,6 +182,8 @@ func (f *FSM) applyUnsequenced(e *wire.Entry) {
 			f.restorePart(c.Extras.Part)
 		case wire.BindDisk:
 			f.bindDisk(c.Replica, c.Extras.Key)
+		case wire.ForgetReplica:
+			f.forgetReplica(c.Replica)
 		case wire.SetClusterID:
 			f.setClusterID(*c.Extras.Identity)
 		case wire.Enroll:
@@ -232,7 +234,7 @@ func (f *FSM) admitBatch(proposer sessions.ID, e *wire.Entry) bool {
 		cause = CauseUnknownProcess
 	}
 	f.emit(Effect{Kind: BatchApplied, Session: proposer, N: e.Batch, Cause: cause})
-	return cause == noCause
+	return cause == NoCause
 }
 
 func (f *FSM) applyCommand(id sessions.ID, at int64, c *wire.Command) {
@@ -279,7 +281,7 @@ func (f *FSM) applyCommand(id sessions.ID, at int64, c *wire.Command) {
 		f.emit(Effect{Kind: CallCompleted, Session: id, RequestSeq: c.Extras.CallID, N: uint64(f.token)}) // N is the last reserved token
 	case wire.AdvanceTokens:
 		f.token = max(f.token, c.Extras.Token)
-		f.respond(id, c, noCause)
+		f.respond(id, c, NoCause)
 	case wire.BindClient:
 		f.bindClient(id, c.Extras.Target)
 	case wire.OpenServiceSession, wire.OpenNumberedServiceSession: // Numbered: the caller will choose its request numbers
@@ -443,7 +445,7 @@ func (f *FSM) releaseOrCancel(id sessions.ID, at int64, c *wire.Command) {
 			f.table.saveQueueBeforeChange(claim.Queue())
 			claim.State &^= queue.Lingers
 		}
-		f.removeRequest(claim, Released /* if held */, Dequeued /* if waiting */, noCause, noAuditNote, at)
+		f.removeRequest(claim, Released /* if held */, Dequeued /* if waiting */, NoCause, noAuditNote, at)
 	}
 }
 
@@ -454,7 +456,7 @@ func (f *FSM) release(c *queue.Claim, at int64) {
 		f.table.removeFromSession(c) // the hold may outlive its session
 		return
 	}
-	f.removeRequest(c, Released /* if held */, Dequeued /* if waiting */, noCause, noAuditNote, at)
+	f.removeRequest(c, Released /* if held */, Dequeued /* if waiting */, NoCause, noAuditNote, at)
 }
 
 // removeRequest removes a request from all its queues and grants each lock to the next waiters. For each name it emits
