@@ -67,7 +67,7 @@ func (c *client) pick(most int) (name string, kind lockKind, ok bool) {
 
 // locks takes locks of all kinds at random, under the names of the round.
 func (c *client) locks(ctx context.Context) {
-	for ctx.Err() == nil {
+	for ; ctx.Err() == nil; c.w.rest(ctx) {
 		name, kind, ok := c.pick(callsPerName)
 		if !ok {
 			pause(ctx, 20*time.Millisecond)
@@ -168,7 +168,7 @@ func (c *client) giveBack(op uint64, hold *quorumlock.Hold) {
 // A worker that is stopped in the pause does not look at its lock before it writes, as
 // no program can that is stopped after its last look.
 func (c *client) sets(ctx context.Context, kind lockKind) {
-	for n := 0; ctx.Err() == nil; n++ {
+	for ; ctx.Err() == nil; c.w.rest(ctx) {
 		name := c.name(kind, c.w.now())
 		op, hold := c.take(ctx, name, false, true, []quorumlock.AcquireOption{lingers}[:c.rng.IntN(2)])
 		if hold == nil {

@@ -57,6 +57,10 @@ type director struct {
 	healings []time.Duration    // for each replacement, from the start on an empty directory until readiness
 	unlisted []uint64           // the workers that a resize has taken off the list
 
+	list         listing  // with -instances: what Discover answers
+	settledHosts []uint64 // the instances that voted when the fault began
+	mayFound     bool     // the present fault ends a majority of the voters
+
 	mu    sync.Mutex // guards what follows
 	seen  map[uint64]sight
 	idle  map[uint64]bool
@@ -90,22 +94,23 @@ func (d *director) run(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, d.leave()) }()
-	for id := uint64(1); id <= workers; id++ {
-		if err := d.start(id); err != nil {
-			return err
-		}
+	if err := d.startAgain(d.allWorkers()...); err != nil {
+		return err
 	}
-	if !d.until(ctx, startLimit, func() bool { return d.granted(0) == workers }) {
-		return errors.Join(fmt.Errorf("only %d of %d workers were granted a lock within %v", d.granted(0), workers, startLimit), ctx.Err())
+	if !d.until(ctx, startLimit, func() bool { return d.granted(0) == d.size() }) {
+		return errors.Join(fmt.Errorf("only %d of %d workers were granted a lock within %v", d.granted(0), d.size(), startLimit), ctx.Err())
 	}
-	d.tell("all %d workers are granted locks; the torture begins", workers)
+	d.tell("all %d workers are granted locks; the torture begins", d.size())
 	judging, stop := context.WithCancel(ctx)
 	var judge sync.WaitGroup
 	judge.Go(func() { d.judge(judging) })
-	if d.listed() {
+	switch {
+	case d.instances > 0:
+		err = d.hurtInstances(ctx)
+	case d.listed():
 		err = d.hurtListed(ctx)
-	} else {
-		err = d.hurt(ctx)
+	default:
+		err = d.hurt(ctx, d.harm)
 	}
 	stop()
 	judge.Wait()
@@ -117,6 +122,10 @@ func (d *director) run(ctx context.Context) (err error) {
 
 // place makes the directories, and the network and the disks if they can be made here.
 func (d *director) place() error {
+	if d.instances > 0 {
+		d.members = make(map[uint64]string)
+		return d.enlist(d.allWorkers()...)
+	}
 	for id := 1; id <= replicas; id++ {
 		home := filepath.Join(d.dir, fmt.Sprintf("replica-%d", id))
 		if err := os.Mkdir(home, 0o700); err != nil {
@@ -179,11 +188,13 @@ func (d *director) start(id uint64) error {
 	if d.listed() {
 		cfg.Peers = d.peers()
 	}
-	if d.replacements > 0 {
+	if d.listed() && d.replacements > 0 {
 		cfg.ElectionTimeout = replacingTimeout
 	}
 	start := func() error {
-		if id <= replicas {
+		if d.instances > 0 {
+			cfg.Instances, cfg.List, cfg.Dir = d.instances, d.listFile(), d.instanceDir(id)
+		} else if id <= replicas {
 			cfg.Dir = d.dataOf(id)
 			if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
 				return err
@@ -211,6 +222,9 @@ func (d *director) hear(id uint64, life int, r report) {
 		return
 	case reportLate:
 		d.history.lateRequest()
+		return
+	case reportRun:
+		d.history.run(id, r.At)
 		return
 	case reportWrong:
 		d.history.wrong("worker %d: %s", id, r.Text)
@@ -349,7 +363,7 @@ func (d *director) finish(ctx context.Context) error {
 	running := 0
 	for _, p := range d.crew {
 		if p.Doomed && p.Exited() {
-			continue // a resize that failed has left it stopped
+			continue // a fault that failed has left it stopped
 		}
 		if err := p.Tell(order{Do: orderEnd}); err != nil {
 			return err

@@ -131,7 +131,8 @@ func TestOutputGone(t *testing.T) {
 
 func TestUsage(t *testing.T) {
 	for _, args := range [][]string{{"-x"}, {"now"}, {"-for", "0s"}, {"-faults", "rain"}, {"-groups", "0"}, {"-groups", "10"}, {"-loopback", "-faults", "loss"},
-		{"-faults", "wipe"}, {"-faults", "resize"}, {"-replacements", "-1"}, {"-replacements", "1", "-wipe"}} {
+		{"-faults", "wipe"}, {"-faults", "resize"}, {"-replacements", "-1"}, {"-replacements", "1", "-wipe"},
+		{"-instances", "4"}, {"-instances", "-1"}, {"-instances", "201"}, {"-instances", "5", "-wipe"}, {"-instances", "5", "-faults", "loss"}, {"-faults", "roll"}} {
 		var stdout, stderr bytes.Buffer
 		if status := run(args, &stdout, &stderr); status != exitUsage || stdout.Len() > 0 || stderr.Len() == 0 {
 			t.Errorf("%v: status %d, output %q, error %q", args, status, stdout.String(), stderr.String())

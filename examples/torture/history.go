@@ -80,7 +80,7 @@ func (a *attempt) operations() (ops []porcupine.Operation) {
 // A tally is what the table says of a history.
 type tally struct {
 	Asked, Granted, Refused, Unknown, Lost int
-	Names, Late                            int
+	Names, Late, Runs                      int
 	Wrong                                  []string
 	Service                                serviceTally
 }
@@ -99,12 +99,13 @@ type history struct {
 	names    map[string][]*attempt
 	asked    map[string]int64 // when a name was last asked for
 	probes   map[uint64][]fencing.Token
+	runs     map[int64]uint64 // planned Unix time to the worker that claimed it
 	tally    tally
 }
 
 func newHistory() *history {
 	return &history{attempts: make(map[owner]*attempt), names: make(map[string][]*attempt),
-		asked: make(map[string]int64), probes: make(map[uint64][]fencing.Token)}
+		asked: make(map[string]int64), probes: make(map[uint64][]fencing.Token), runs: make(map[int64]uint64)}
 }
 
 // add takes an event of a worker's client.
@@ -174,6 +175,17 @@ func (h *history) probe(worker uint64, tokens []fencing.Token) {
 		}
 	}
 	h.probes[worker] = tokens
+}
+
+// run takes a worker's claim of a planned run, which must be the only one.
+func (h *history) run(worker uint64, planned int64) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if other, ok := h.runs[planned]; ok {
+		h.tally.Wrong = append(h.tally.Wrong, fmt.Sprintf("workers %d and %d both claimed the run of %s", other, worker, time.Unix(planned, 0).Format(time.TimeOnly)))
+	}
+	h.runs[planned] = worker
+	h.tally.Runs++
 }
 
 // wrong notes a violation.

@@ -8,6 +8,7 @@
 //	go run ./examples/torture -groups 3     the names are spread over three Raft groups
 //	go run ./examples/torture -wipe         disks are lost and the list changes too
 //	go run ./examples/torture -replacements 300
+//	go run ./examples/torture -instances 30 -for 30m
 //
 // With -wipe or -replacements the replicas have Options.Peers, so their ids change, and a worker's number is only
 // its place. -replacements loses one disk after the other, each once the last has healed, and does no other harm.
@@ -17,7 +18,11 @@
 // a rolling restart, before or after two processes stop or start on empty directories. Some restarts lose the disk
 // too, if the quorum survives that. After each half the voters must be exactly the listed addresses.
 //
-// Each worker is a process of its own. Five have a replica, and two are clients without one, over package
+// With -instances the workers are so many identical instances with Options.Discover, on the loopback, and have faults
+// of their own: see instance_faults.go. They also claim planned runs, and do not call the lock service. With
+// -replacements, one voter after the other is replaced by an instance at a new address.
+//
+// Otherwise each worker is a process of its own. Five have a replica, and two are clients without one, over package
 // remote. Each also calls the lock service as a program in another language would. As root on
 // Linux each also has a network namespace and a small disk of its own, so that packets
 // can be lost, late or cut off in one direction, and a disk can be full; they have no
@@ -69,6 +74,7 @@ type options struct {
 
 	wipe         bool // disks are lost and the list changes too
 	replacements int  // so many disks are lost in a row, in place of the faults
+	instances    int  // so many identical instances run, in place of the replicas and clients
 }
 
 func main() {
@@ -88,10 +94,12 @@ func run(args []string, stdout, stderr io.Writer) int {
 	flags.DurationVar(&o.length, "for", 30*time.Second, "how long to hurt them")
 	flags.Uint64Var(&o.seed, "seed", 0, "of the faults; 0 for a new one")
 	flags.IntVar(&o.groups, "groups", 1, fmt.Sprintf("of Raft, over which the names are spread: 1 to %d", maxGroups))
-	list := flags.String("faults", "", "which faults, with commas between: "+strings.Join(faultNames(), ", ")+"; default: all that can be done here")
+	list := flags.String("faults", "", "which faults, with commas between: "+strings.Join(faultNames(allFaults), ", ")+
+		"; with -instances: "+strings.Join(faultNames(instanceFaults), ", ")+"; default: all that can be done here")
 	loopback := flags.Bool("loopback", false, "make no network namespaces and disks, even as root on Linux")
 	flags.BoolVar(&o.wipe, "wipe", false, "run the replicas with Options.Peers, and also lose disks and change the list")
 	flags.IntVar(&o.replacements, "replacements", 0, "replace so many disks in a row and end, in place of the faults and of -for")
+	flags.IntVar(&o.instances, "instances", 0, fmt.Sprintf("run so many identical instances with Options.Discover: %d to %d", minInstances, maxInstances))
 	flags.BoolVar(&o.verbose, "v", false, "show the log lines of the library")
 	if status, ok := crew.ParseFlags(flags, args); !ok {
 		return status
@@ -108,8 +116,16 @@ func run(args []string, stdout, stderr io.Writer) int {
 		fmt.Fprintf(stderr, "torture: -replacements %d: must be positive, and without -wipe and -faults\n", o.replacements)
 		return exitUsage
 	}
+	all := allFaults
+	if o.instances != 0 {
+		if o.instances < minInstances || o.instances > maxInstances || o.wipe {
+			fmt.Fprintf(stderr, "torture: -instances %d: must be %d to %d, and without -wipe\n", o.instances, minInstances, maxInstances)
+			return exitUsage
+		}
+		all, *loopback = instanceFaults, true
+	}
 	o.isolated = !*loopback && runtime.GOOS == "linux" && os.Geteuid() == 0
-	faults, err := chooseFaults(*list, o.isolated, o.wipe)
+	faults, err := chooseFaults(all, *list, o.isolated, o.wipe)
 	if err != nil {
 		fmt.Fprintln(stderr, "torture:", err)
 		return exitUsage
@@ -158,7 +174,7 @@ func torture(ctx context.Context, o options, faults []fault, dir string, stdout,
 	if o.replacements > 0 {
 		length, faults = fmt.Sprintf("%d replacements", o.replacements), []fault{replacement}
 	}
-	fmt.Fprintf(stdout, "torture: seed %d, %d processes, %s, for %s\n", o.seed, workers, where, length)
+	fmt.Fprintf(stdout, "torture: seed %d, %d processes, %s, for %s\n", o.seed, o.size(), where, length)
 	d := &director{options: o, dir: dir, out: stdout, rng: rand.New(rand.NewPCG(o.seed, 0)), begin: machineTime(),
 		faults: faults, results: make(map[string]*result), history: newHistory(), crew: make(map[uint64]*crew.Process),
 		rates: make(map[uint64]float64), seen: make(map[uint64]sight), idle: make(map[uint64]bool), words: make(map[uint64]string), news: make(chan struct{}, 1),

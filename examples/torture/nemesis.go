@@ -53,18 +53,18 @@ var allFaults = []fault{
 // replacement is the only row of the table with -replacements: see replaceInTurn.
 var replacement = fault{name: "replacement"}
 
-func faultNames() (names []string) {
-	for _, f := range allFaults {
+func faultNames(faults []fault) (names []string) {
+	for _, f := range faults {
 		names = append(names, f.name)
 	}
 	return names
 }
 
-// chooseFaults returns those named, or all that can be done here.
-func chooseFaults(list string, isolated, wipe bool) (chosen []fault, err error) {
+// chooseFaults returns those of all that are named, or those that can be done here.
+func chooseFaults(all []fault, list string, isolated, wipe bool) (chosen []fault, err error) {
 	can := func(f fault) bool { return (isolated || !f.isolated) && (crew.CanPause || !f.freezes) && !f.cannot }
 	if list == "" {
-		for _, f := range allFaults {
+		for _, f := range all {
 			if can(f) && (wipe || !f.wipes) {
 				chosen = append(chosen, f)
 			}
@@ -72,16 +72,16 @@ func chooseFaults(list string, isolated, wipe bool) (chosen []fault, err error) 
 		return chosen, nil
 	}
 	for _, name := range strings.Split(list, ",") {
-		i := slices.IndexFunc(allFaults, func(f fault) bool { return f.name == name })
+		i := slices.IndexFunc(all, func(f fault) bool { return f.name == name })
 		switch {
 		case i < 0:
-			return nil, fmt.Errorf("no fault %q: there are %s", name, strings.Join(faultNames(), ", "))
-		case allFaults[i].wipes && !wipe:
+			return nil, fmt.Errorf("no fault %q: there are %s", name, strings.Join(faultNames(all), ", "))
+		case all[i].wipes && !wipe:
 			return nil, fmt.Errorf("%s needs -wipe", name)
-		case !can(allFaults[i]):
+		case !can(all[i]):
 			return nil, fmt.Errorf("%s cannot be done here: it needs Linux, root and network namespaces, or SIGSTOP, or clocks that are read as on amd64", name)
 		}
-		chosen = append(chosen, allFaults[i])
+		chosen = append(chosen, all[i])
 	}
 	return chosen, nil
 }
@@ -103,14 +103,14 @@ func (d *director) result(name string) *result {
 
 // hurt does one harm after the other until the time is over. Each kind has its turn
 // before one comes again.
-func (d *director) hurt(ctx context.Context) error {
+func (d *director) hurt(ctx context.Context, harm func(context.Context, fault) error) error {
 	end := d.now() + int64(d.length)
 	for {
 		for _, i := range d.rng.Perm(len(d.faults)) {
 			if d.now() >= end || ctx.Err() != nil {
 				return ctx.Err()
 			}
-			if err := d.harm(ctx, d.faults[i]); err != nil {
+			if err := harm(ctx, d.faults[i]); err != nil {
 				return fmt.Errorf("%s: %w", d.faults[i].name, err)
 			}
 			d.pass(ctx, d.span(300*time.Millisecond, 1500*time.Millisecond))
@@ -130,7 +130,7 @@ func (d *director) harm(ctx context.Context, f fault) error {
 	d.tell("%-12s %s", f.name, what)
 	goesOn := int64(0)
 	d.until(ctx, d.span(f.least, f.most), func() bool {
-		if goesOn == 0 && d.granted(began) > workers/2 {
+		if goesOn == 0 && d.granted(began) > d.size()/2 {
 			goesOn = d.now()
 		}
 		return false
@@ -142,7 +142,7 @@ func (d *director) harm(ctx context.Context, f fault) error {
 		return err
 	}
 	mended := d.now()
-	if d.until(ctx, recoverLimit, func() bool { return d.granted(mended) == workers }) {
+	if d.until(ctx, recoverLimit, func() bool { return d.granted(mended) == d.size() }) {
 		r.recovered = append(r.recovered, time.Duration(d.now()-mended))
 	} else if ctx.Err() == nil {
 		d.history.wrong("%s (%s): only %d workers were granted a lock within %v of its end", f.name, what, d.granted(mended), recoverLimit)
@@ -215,7 +215,10 @@ func (d *director) restartAll() (string, func(context.Context) error, error) {
 }
 
 func (d *director) stop() (string, func(context.Context) error, error) {
-	ids := d.victims(1+d.rng.IntN(2), workers)
+	return d.freeze(d.victims(1+d.rng.IntN(2), workers))
+}
+
+func (d *director) freeze(ids []uint64) (string, func(context.Context) error, error) {
 	each := func(do func(*crew.Process) error) error {
 		var errs []error
 		for _, id := range ids {

@@ -30,6 +30,9 @@ type workerConfig struct {
 
 	Peers           map[uint64]string // worker to address, for Options.Peers; nil for a replica with a fixed id
 	ElectionTimeout time.Duration
+
+	Instances int    // how many identical instances run; 0 without -instances
+	List      string // with Instances: the file that has the listing
 }
 
 type order struct {
@@ -42,6 +45,7 @@ type order struct {
 
 const (
 	orderEnd       = "end"        // begin no more calls, say so, and wait
+	orderShutDown  = "shut down"  // begin no more calls, call Shutdown, and exit
 	orderFailFsync = "fail fsync" // have each one fail from now on
 	orderBlockLog  = "block log"  // let no log line be written, as a pipe that nobody reads
 	orderFreeLog   = "free log"   // let them be written again
@@ -59,7 +63,8 @@ const (
 	reportLate   reportKind = "late"   // the lock service has answered a request after its retry
 	reportWrong  reportKind = "wrong"  // the lock service has given an answer that its contract rules out
 
-	reportStanding reportKind = "standing" // of a replica with Options.Peers, when it has changed
+	reportStanding reportKind = "standing" // of a replica with Options.Peers or an instance, when it has changed
+	reportRun      reportKind = "run"      // it has claimed a planned run
 )
 
 // An eventKind is one thing that a client saw of one acquisition.
@@ -93,7 +98,7 @@ type event struct {
 type report struct {
 	What    reportKind
 	Event   *event          `json:",omitempty"`
-	At      int64           `json:",omitempty"` // probe: when they were asked for
+	At      int64           `json:",omitempty"` // probe: when they were asked for; run: the planned Unix time
 	Tokens  []fencing.Token `json:",omitempty"` // probe: of each
 	Leaders []uint64        `json:",omitempty"` // probe: who leads each group, as far as the worker knows
 	Text    string          `json:",omitempty"` // broken, wrong
@@ -101,7 +106,7 @@ type report struct {
 	Standing *standing `json:",omitempty"`
 }
 
-// A standing is what a replica with Options.Peers knows of its membership.
+// A standing is what a replica with Options.Peers, or an instance, knows of its membership.
 type standing struct {
 	Life     int
 	Replica  uint64 // its id; 0 while it has none
@@ -110,4 +115,6 @@ type standing struct {
 	Voters   map[uint64]string
 	Warnings []string
 	Err      string
+	Hosts    bool   // an instance hosts a replica
+	Cluster  string // the ID of an instance's cluster
 }

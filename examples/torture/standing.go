@@ -14,8 +14,15 @@ import (
 // How often a replica looks at its status: often until it is ready, so that a fault can meet a step of the healing.
 const watchHealing, watchReady = 10 * time.Millisecond, 100 * time.Millisecond
 
-// open opens the replica: under the worker's number, or with the list of addresses.
+// open opens the replica: under the worker's number, with the list of addresses, or as an instance.
 func (w *worker) open(o quorumlock.Options) (err error) {
+	if w.cfg.Instances > 0 {
+		o.Discover = w.discover
+		if w.node, err = quorumlock.Open(o); err == nil {
+			go w.watchInstance()
+		}
+		return err
+	}
 	if w.cfg.Peers == nil {
 		o.ReplicaID, o.Members = w.cfg.ID, w.cfg.Members
 		w.node, err = quorumlock.Open(o)
@@ -34,7 +41,7 @@ func (w *worker) open(o quorumlock.Options) (err error) {
 func (w *worker) watch() {
 	result := make(chan error, 1)
 	go func() { result <- w.node.Ready(context.Background()) }()
-	s, told, every := standing{Life: w.cfg.Life}, standing{}, watchHealing
+	s, every := standing{Life: w.cfg.Life}, watchHealing
 	for {
 		select {
 		case err := <-result:
@@ -46,9 +53,14 @@ func (w *worker) watch() {
 		if status.Err != nil {
 			s.Ready, s.Err = false, status.Err.Error()
 		}
-		if !reflect.DeepEqual(s, told) {
-			told = s
-			w.tell(report{What: reportStanding, Standing: &s})
-		}
+		w.tellStanding(s)
+	}
+}
+
+// tellStanding reports s if it has changed.
+func (w *worker) tellStanding(s standing) {
+	if !reflect.DeepEqual(s, w.told) {
+		w.told = s
+		w.tell(report{What: reportStanding, Standing: &s})
 	}
 }

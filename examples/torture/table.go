@@ -38,8 +38,12 @@ func (d *director) table(w io.Writer) {
 	fmt.Fprintf(w, "\nprocesses started %d, names used %d\n", d.lives, h.Names)
 	fmt.Fprintf(w, "acquires %d: granted %d, refused %d, with unknown outcome %d; holds whose release had no answer or that were lost %d\n",
 		h.Asked, h.Granted, h.Refused, h.Unknown, h.Lost)
-	fmt.Fprintf(w, "of these through the lock service %d: %d granted, %d of them fast; requests delivered after their retry %d\n",
-		h.Service.Asked, h.Service.Granted, h.Service.Fast, h.Service.Late)
+	if d.instances > 0 {
+		fmt.Fprintf(w, "planned runs claimed %d\n", h.Runs)
+	} else {
+		fmt.Fprintf(w, "of these through the lock service %d: %d granted, %d of them fast; requests delivered after their retry %d\n",
+			h.Service.Asked, h.Service.Granted, h.Service.Fast, h.Service.Late)
+	}
 	if d.listed() {
 		fmt.Fprintf(w, "replacements %d: ready after p50 %s, max %s\n", len(d.healings), quantile(d.healings, 0.5), quantile(d.healings, 1))
 	}
@@ -69,10 +73,10 @@ func (d *director) verdict(w io.Writer) int {
 	case len(h.Wrong) > 0:
 		fmt.Fprintf(w, "\nThe check FAILS. The faults come again with -seed %d.\n", d.seed)
 		return exitFailed
-	case h.Granted == 0 || d.store.result().Written[fencedSetKind] == 0:
+	case h.Granted == 0 || d.store.result().Written[fencedSetKind] == 0 || d.instances > 0 && h.Runs == 0:
 		fmt.Fprintln(w, "\nThe check FAILS: nothing was done, so it shows nothing.")
 		return exitFailed
-	case h.Service.Granted == 0:
+	case d.instances == 0 && h.Service.Granted == 0:
 		fmt.Fprintln(w, "\nThe check FAILS: no lock was granted through the lock service, so it shows nothing about that.")
 		return exitFailed
 	}

@@ -25,7 +25,7 @@ const (
 var errUnhealed = errors.New("the cluster has not healed")
 
 // listed reports whether the replicas run with Options.Peers. A worker's number is then only its place.
-func (o options) listed() bool { return o.wipe || o.replacements > 0 }
+func (o options) listed() bool { return o.instances == 0 && (o.wipe || o.replacements > 0) }
 
 func (d *director) dataOf(id uint64) string { return filepath.Join(d.homes[id-1], "data") }
 
@@ -237,7 +237,7 @@ func (d *director) replaceInTurn(ctx context.Context) error {
 
 // hurtListed is hurt for replicas with Options.Peers, of which five must vote before and after.
 func (d *director) hurtListed(ctx context.Context) error {
-	hurt := d.hurt
+	hurt := func(ctx context.Context) error { return d.hurt(ctx, d.harm) }
 	if d.replacements > 0 {
 		hurt = d.replaceInTurn
 	}

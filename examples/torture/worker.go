@@ -48,6 +48,9 @@ type worker struct {
 	lines sink
 	keeps atomic.Bool // its clients hold each lock for longer than a lease
 
+	leaving atomic.Bool // it shuts down once its calls have ended
+	told    standing    // the last that its watching goroutine has reported
+
 	computing atomic.Uint64 // busy goroutines end when it changes
 
 	mu  sync.Mutex // guards out
@@ -81,7 +84,8 @@ func workerMain() int {
 	defer end()
 	go func() {
 		for o := (order{}); in.Decode(&o) == nil; o = (order{}) { // else a field that is left out would keep its last value
-			if o.Do == orderEnd {
+			if o.Do == orderEnd || o.Do == orderShutDown {
+				w.leaving.Store(o.Do == orderShutDown)
 				end()
 				continue
 			}
@@ -95,6 +99,9 @@ func workerMain() int {
 	if err := w.run(ctx); err != nil {
 		w.tell(report{What: reportBroken, Text: err.Error()})
 		return exitFailed
+	}
+	if w.leaving.Load() {
+		return w.shutDown()
 	}
 	w.tell(report{What: reportIdle})
 	select {} // until the director has heard it from all
@@ -156,7 +163,7 @@ func (w *worker) run(ctx context.Context) error {
 			SessionTTL: sessionTTL, ElectionTimeout: w.cfg.ElectionTimeout, Logger: log,
 			OnFatal: func(err error) { log.Error("fatal", "err", err) },
 		})
-		if err == nil {
+		if err == nil && w.cfg.Instances == 0 {
 			err = w.serve()
 		}
 	}
@@ -174,7 +181,11 @@ func (w *worker) run(ctx context.Context) error {
 			clients.Go(func() { c.sets(ctx, []lockKind{lockSetKind, fencedSetKind}[i%2]) })
 		}
 	}
-	clients.Go(func() { w.useService(ctx) })
+	if w.cfg.Instances > 0 {
+		clients.Go(func() { w.claimRuns(ctx) })
+	} else {
+		clients.Go(func() { w.useService(ctx) })
+	}
 	clients.Wait()
 	return nil // the node lives on: the others may still need it
 }
@@ -214,6 +225,7 @@ func (w *worker) probe(ctx context.Context) {
 			_ = hold.Release(ctx) // if not now, then in the background
 		}
 		pause(ctx, probeEvery)
+		w.rest(ctx)
 	}
 }
 
