@@ -13,13 +13,13 @@ import (
 // names an instance from before it starts until it has ended. No address is reused while answers are out of date.
 var instanceFaults = []fault{
 	{name: "kill", most: 2 * time.Second, begin: (*director).killInstances},
-	{name: "replace", most: 2 * sessionTTL, begin: (*director).replaceInstances},
+	{name: "replace", most: instanceTTL, begin: (*director).replaceInstances},
 	{name: "shutdown", most: time.Millisecond, begin: (*director).shutDownSome},
 	{name: "roll", most: time.Millisecond, begin: (*director).rollInstances},
 	{name: "scale", most: time.Millisecond, begin: (*director).scale},
-	{name: "stop", freezes: true, least: sessionTTL / 4, most: 2 * sessionTTL, begin: (*director).freezeSome},
-	{name: "stop-majority", freezes: true, least: sessionTTL, most: 8 * sessionTTL, begin: (*director).freezeMajority},
-	{name: "lose-majority", most: 2 * sessionTTL, begin: (*director).loseMajority},
+	{name: "stop", freezes: true, least: instanceTTL / 4, most: 2 * instanceTTL, begin: (*director).freezeSome},
+	{name: "stop-majority", freezes: true, least: instanceTTL, most: 3 * instanceTTL, begin: (*director).freezeMajority},
+	{name: "lose-majority", most: instanceTTL, begin: (*director).loseMajority},
 	{name: "lose-all", most: time.Second, begin: (*director).loseAll},
 	{name: "recreate", most: time.Millisecond, begin: (*director).recreate},
 	listFault(listStale), listFault(listFlapping), listFault(listFailing), listFault(listEmpty),
@@ -166,7 +166,7 @@ func (d *director) freezeMajority() (string, mend, error) { return d.freeze(d.ma
 // listFault harms the answers of all instances, or of half of them. The cluster must go on. Then a minority or a
 // majority of the voters is replaced, some time before the answers are right again.
 func listFault(how listHarm) fault {
-	return fault{name: string(how) + "-list", least: sessionTTL, most: 2 * sessionTTL, begin: func(d *director) (string, mend, error) {
+	return fault{name: string(how) + "-list", least: instanceTTL / 2, most: instanceTTL, begin: func(d *director) (string, mend, error) {
 		d.list.Harm, d.list.Old = how, slices.Clone(d.list.Current)
 		whom := "all"
 		if d.rng.IntN(2) == 0 {
@@ -176,7 +176,7 @@ func listFault(how listHarm) fault {
 		if d.mayFound = d.rng.IntN(2) == 0; d.mayFound {
 			ids = d.majority()
 		}
-		rest := d.span(sessionTTL, 6*sessionTTL)
+		rest := d.span(instanceTTL, 3*instanceTTL)
 		return fmt.Sprintf("for %s; then %v are killed and replaced", whom, ids), func(ctx context.Context) error {
 			if err := d.awaitGrants(ctx, d.running()); err != nil {
 				return err

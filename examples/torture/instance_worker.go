@@ -15,9 +15,12 @@ import (
 // This file has what a worker does differently as one of the identical instances.
 
 const (
+	// Dozens of processes that share a core need longer timeouts than seven. The lease stays shorter than a round.
+	instanceElectionTimeout = time.Second
+	instanceTTL             = 5 * time.Second
 	// restPerInstance is how long a caller rests between two calls, for each instance of the run. So the total load
 	// does not grow with their number.
-	restPerInstance = 15 * time.Millisecond
+	restPerInstance = 60 * time.Millisecond
 	// shutdownLimit is how long a graceful stop may take.
 	shutdownLimit = 20 * time.Second
 	// claimsReachBack is how old a claimed run can be. It is longer than the loss of a cluster lasts, so that the next
@@ -78,7 +81,7 @@ func (w *worker) rest(ctx context.Context) {
 
 // watchInstance reports each change of the instance's standing, as long as the process lives.
 func (w *worker) watchInstance() {
-	for ; ; time.Sleep(2 * watchReady) {
+	for ; ; time.Sleep(5 * watchReady) {
 		status := w.node.Status()
 		w.tellStanding(standing{Life: w.cfg.Life, Ready: status.Ready, Hosts: !status.Client, Cluster: status.ClusterID,
 			Voters: status.Voters, Warnings: status.Warnings})

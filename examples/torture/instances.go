@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/testing/ports"
 )
 
@@ -202,6 +203,9 @@ func (d *director) harmInstances(ctx context.Context, f fault) error {
 
 // hurtInstances is hurt for identical instances.
 func (d *director) hurtInstances(ctx context.Context) error {
+	if began := time.Duration(d.now()); began < quorumlock.DefaultSessionTTL {
+		d.history.wrong("the first cluster granted locks after %v, before its grace period was over", began)
+	}
 	var err error
 	if d.replacements == 0 {
 		err = d.hurt(ctx, d.harmInstances)

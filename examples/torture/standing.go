@@ -17,7 +17,7 @@ const watchHealing, watchReady = 10 * time.Millisecond, 100 * time.Millisecond
 // open opens the replica: under the worker's number, with the list of addresses, or as an instance.
 func (w *worker) open(o quorumlock.Options) (err error) {
 	if w.cfg.Instances > 0 {
-		o.Discover = w.discover
+		o.Discover, o.ElectionTimeout, o.SessionTTL = w.discover, instanceElectionTimeout, instanceTTL
 		if w.node, err = quorumlock.Open(o); err == nil {
 			go w.watchInstance()
 		}
