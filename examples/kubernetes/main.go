@@ -1,7 +1,7 @@
-// Command kubernetes is an application as a StatefulSet runs it: a replica that takes who
-// it is from its environment, a page, and an answer for each probe. With REPLICAS it is a
-// worker of a Deployment: a client, which locks through the replicas. quorumlock.yaml
-// beside it is the manifest, and docs/KUBERNETES.md explains both.
+// Command kubernetes is an application with a singleton, a scheduled job, the dashboard and probes. It takes its
+// configuration from the environment, so one image serves both manifests beside it. In deployment.yaml, all pods are
+// identical. In quorumlock.yaml, a StatefulSet runs the replicas, and the pods with REPLICAS are workers that lock
+// through them. docs/KUBERNETES.md explains both.
 package main
 
 import (
@@ -9,7 +9,6 @@ import (
 	"crypto/subtle"
 	"errors"
 	"fmt"
-	"log"
 	"log/slog"
 	"math/rand/v2"
 	"net"
@@ -31,8 +30,10 @@ import (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
+	slog.SetDefault(slog.New(slog.NewJSONHandler(os.Stderr, nil)))
 	if err := run(ctx, os.Getenv); err != nil {
-		log.Fatal(err)
+		slog.Error("the application failed", "error", err)
+		os.Exit(1)
 	}
 }
 
@@ -56,7 +57,7 @@ func pageOptions(token string) dashboard.Options {
 }
 
 func run(ctx context.Context, getenv func(string) string) error {
-	node, job, err := join(ctx, getenv)
+	node, jobs, err := join(ctx, getenv)
 	if err != nil {
 		return err
 	}
@@ -77,34 +78,58 @@ func run(ctx context.Context, getenv func(string) string) error {
 	mux.Handle("GET /live", app.Live(node))
 	mux.Handle("GET /ready", app.Ready(node))
 	mux.Handle("/quorumlock/", http.StripPrefix("/quorumlock", dashboard.New(node, pageOptions(getenv("OPERATOR_TOKEN")))))
-	return app.Serve(ctx, node, &http.Server{Addr: getenv("HTTP"), Handler: mux, ReadHeaderTimeout: 5 * time.Second},
-		func(ctx context.Context) error { return job(ctx, node) })
+	return app.Serve(ctx, node, &http.Server{Addr: getenv("HTTP"), Handler: mux, ReadHeaderTimeout: 5 * time.Second}, jobs...)
 }
 
-// join opens this pod's replica, or, in a Deployment, a client, and says what it is there for. The name in REPLICAS has the
+// A job runs in the background until its context ends.
+type job = func(context.Context) error
+
+// join opens this pod's node, or connects a worker to the replicas, and returns the pod's jobs. The name in REPLICAS has the
 // addresses of all replicas.
-func join(ctx context.Context, getenv func(string) string) (*quorumlock.Node, func(context.Context, *quorumlock.Node) error, error) {
-	log := slog.New(slog.NewJSONHandler(os.Stderr, nil))
+func join(ctx context.Context, getenv func(string) string) (*quorumlock.Node, []job, error) {
 	if replicas := getenv("REPLICAS"); replicas != "" {
-		node, err := remote.Connect(ctx, remote.Options{Replicas: strings.Split(replicas, ","), Owner: getenv("POD_NAME"), Logger: log})
-		return node, work, err
+		node, err := remote.Connect(ctx, remote.Options{Replicas: strings.Split(replicas, ","), Owner: getenv("POD_NAME"), Logger: slog.Default()})
+		return node, []job{func(ctx context.Context) error { return work(ctx, node) }}, err
 	}
 	opts, err := app.FromEnv(getenv)
 	if err != nil {
 		return nil, nil, err
 	}
-	opts.Logger = log
+	opts.Logger = slog.Default()
 	node, err := quorumlock.Open(opts)
-	return node, lead, err
+	return node, []job{
+		func(ctx context.Context) error { return export(ctx, node) },
+		func(ctx context.Context) error { return report(ctx, node) },
+	}, err
 }
 
-// lead is what the replicas are there for: here, a job that runs on one of them.
-func lead(ctx context.Context, node *quorumlock.Node) error {
+// export is a singleton: it runs in one pod at a time. It passes to the newest pod, which a rolling update will not stop again.
+func export(ctx context.Context, node *quorumlock.Node) error {
 	return election.Run(ctx, node, "exporter", func(ctx context.Context, term *election.Term) error {
-		slog.Info("this pod exports", "token", term.Token())
-		<-ctx.Done()
+		slog.Info("the exporter starts", "token", uint64(term.Token()))
+		defer slog.Info("the exporter stops", "token", uint64(term.Token()))
+		<-ctx.Done() // an application would export until then, and send the token with each write
 		return nil
-	}, election.Value(os.Getenv("POD_NAME")))
+	}, election.PreferNewest())
+}
+
+// report is a scheduled job: every pod has the schedule, and at most one of them gets each run.
+func report(ctx context.Context, node *quorumlock.Node) error {
+	const period = time.Second
+	for {
+		planned := time.Now().Truncate(period).Add(period)
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(time.Until(planned)):
+		}
+		switch claimed, err := node.ClaimTime(ctx, "report", planned); {
+		case claimed:
+			slog.Info("the report runs", "planned", planned)
+		case err != nil && ctx.Err() == nil:
+			slog.Warn("the report could not be claimed", "planned", planned, "error", err)
+		}
+	}
 }
 
 // work is what the workers are there for: here, invoices, each of them in one worker at a time.

@@ -2,201 +2,221 @@ package manifesttest
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
-	"maps"
+	"net"
+	"net/http"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	core "k8s.io/api/core/v1"
 
+	"github.com/quorumlock/quorumlock/dashboard/api"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
-// A cluster is what cluster.sh has started.
+// boot.sh sets these addresses up, in its own network namespace.
+const (
+	apiProxy       = "http://127.0.0.1:8001"
+	nameServerHost = "10.99.0.1"
+)
+
+// patience bounds each wait. It allows for several answers that a name server caches, one after the other.
+const patience = 3 * time.Minute
+
+// A cluster is the Kubernetes in which sandbox.sh runs the test.
 type cluster struct {
 	*testing.T
-	dir string
+	dir        string // has the directories "state" and "logs"
+	nameServer *exec.Cmd
 }
 
-func start(t *testing.T) cluster {
-	if os.Getenv("QUORUMLOCK_TEST_KUBERNETES") == "" {
-		t.Skip("QUORUMLOCK_TEST_KUBERNETES is not set: it compiles and starts a Kubernetes")
-	}
-	testenv.Exclusive(t)
-	c := cluster{T: t, dir: os.Getenv("KQ")}
+// connect starts a name server that caches nothing, and begins to keep the pods' logs.
+func connect(t *testing.T) *cluster {
+	c := &cluster{T: t, dir: os.Getenv("QUORUMLOCK_TEST_KUBERNETES")}
 	if c.dir == "" {
-		c.dir = "/var/tmp/quorumlock-kubernetes"
+		t.Skip("needs the Kubernetes that `.ci/run kubernetes` starts")
 	}
-	c.script("build")
-	c.script("down") // what an interrupted run has left
-	t.Cleanup(func() { c.script("down") })
-	c.script("up")
+	// Anywhere else, kubectl would change the cluster of whoever runs the test.
+	require.Equal(t, filepath.Join(c.dir, "state", "kubeconfig"), os.Getenv("KUBECONFIG"), "only sandbox.sh may set QUORUMLOCK_TEST_KUBERNETES")
+	testenv.Exclusive(t)
+	t.Cleanup(c.stopNameServer)
+	c.startNameServer(0)
+	c.keepLogs()
 	return c
 }
 
-func (c cluster) script(what string) {
-	cmd := exec.Command("bash", "cluster.sh", what)
-	cmd.Env = append(os.Environ(), "KQ="+c.dir)
-	cmd.Stderr = os.Stderr
-	require.NoError(c, cmd.Run(), "cluster.sh %s", what)
-}
-
-func (c cluster) try(stdin string, args ...string) (string, error) {
-	cmd := exec.Command(c.dir+"/kubectl", args...)
-	var complaint bytes.Buffer
-	cmd.Stdin, cmd.Stderr = strings.NewReader(stdin), &complaint
-	out, err := cmd.Output()
-	if err != nil {
-		err = fmt.Errorf("kubectl %s: %w: %s", strings.Join(args, " "), err, &complaint)
+// startNameServer replaces the name server with one that caches each answer for the given time. Its cache begins empty.
+func (c *cluster) startNameServer(cache time.Duration) {
+	c.Helper()
+	c.stopNameServer()
+	plugins := fmt.Sprintf("bind %s\nerrors\nloadbalance\nkubernetes cluster.local {\nkubeconfig %s test\nttl 30\n}\n", nameServerHost, os.Getenv("KUBECONFIG"))
+	if cache > 0 {
+		plugins += fmt.Sprintf("cache %.0f\n", cache.Seconds())
 	}
-	return string(out), err
-}
-
-func (c cluster) kubectl(args ...string) string {
-	c.Helper()
-	out, err := c.try("", args...)
+	config := filepath.Join(c.dir, "state", "Corefile")
+	require.NoError(c, os.WriteFile(config, []byte(".:53 {\n"+plugins+"}\n"), 0o600))
+	log, err := os.OpenFile(filepath.Join(c.dir, "logs", "coredns.log"), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	require.NoError(c, err)
-	return out
+	defer log.Close()
+	server := exec.Command("coredns", "-conf", config)
+	server.Stdout, server.Stderr = log, log
+	require.NoError(c, server.Start())
+	c.nameServer = server
+	c.await("the name server answers", func() bool { return len(c.lookUp("kubernetes")) > 0 })
 }
 
-func (c cluster) read(into any, args ...string) {
-	c.Helper()
-	require.NoError(c, json.Unmarshal([]byte(c.kubectl(args...)), into))
+func (c *cluster) stopNameServer() {
+	if c.nameServer != nil {
+		_ = c.nameServer.Process.Kill()
+		_ = c.nameServer.Wait()
+		c.nameServer = nil
+	}
 }
 
-// settle waits until all is as it should be. An update must not begin before: see
-// docs/KUBERNETES.md.
-func (c cluster) settle() {
-	c.Helper()
-	c.await("five pods are ready", func() bool { _, missing := c.pods(); return missing == 0 })
-	c.kubectl("rollout", "status", "statefulset/app", "--timeout=3m")
+// lookUp returns the addresses of a Service as the pods get them, or none if the lookup fails.
+func (c *cluster) lookUp(service string) []string {
+	addresses, _ := net.DefaultResolver.LookupHost(c.Context(), service+".default.svc.cluster.local.")
+	return addresses
 }
 
-func (c cluster) evict(pod string) error {
-	_, err := c.try(fmt.Sprintf(`{"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": %q}}`, pod),
-		"create", "--raw", "/api/v1/namespaces/default/pods/"+pod+"/eviction", "-f", "-")
-	return err
-}
-
-// pods returns those of the manifest, and how many of them are not ready.
-func (c cluster) pods() (map[string]core.Pod, int) {
-	var list core.PodList
-	c.read(&list, "get", "pods", "-l", "app=app", "-o", "json")
-	pods, ready := make(map[string]core.Pod), 0
-	for _, p := range list.Items {
-		pods[p.Name] = p
-		for _, is := range p.Status.Conditions {
-			if is.Type == core.PodReady && is.Status == core.ConditionTrue && p.DeletionTimestamp == nil {
-				ready++
+// keepLogs links the log of each container into logs/pods, since the kubelet deletes it with the pod.
+func (c *cluster) keepLogs() {
+	require.NoError(c, os.MkdirAll(c.podLogs(), 0o700))
+	t := c.T // subtests replace c.T
+	ctx, stop := context.WithCancel(context.Background())
+	stopped := make(chan struct{})
+	t.Cleanup(func() { stop(); <-stopped })
+	go func() {
+		defer close(stopped)
+		for tick := time.Tick(50 * time.Millisecond); ctx.Err() == nil; <-tick {
+			// The path ends in NODE/NAMESPACE_POD_UID/CONTAINER/RESTARTS.log.
+			files, _ := filepath.Glob(filepath.Join(c.dir, "state", "podlogs", "*", "*", "*", "*.log"))
+			for _, file := range files {
+				pod := strings.TrimPrefix(filepath.Base(filepath.Dir(filepath.Dir(file))), "default_")
+				if err := os.Link(file, filepath.Join(c.podLogs(), pod+"_"+filepath.Base(file))); err != nil && !os.IsExist(err) && !os.IsNotExist(err) {
+					t.Error(err)
+					return
+				}
 			}
 		}
-	}
-	return pods, 5 - ready
+	}()
 }
 
-// members returns the replicas and their zones, as the page of a pod shows them.
-func (c cluster) members(pod string) map[uint64]string {
-	var page struct {
-		Members []struct {
-			Replica uint64
-			Zone    string
+func (c *cluster) podLogs() string { return filepath.Join(c.dir, "logs", "pods") }
+
+// processName names a process of the pod as keepLogs names its log.
+func processName(p core.Pod, restarts int32) string {
+	return fmt.Sprintf("%s_%s_%d", p.Name, p.UID, restarts)
+}
+
+func currentProcessName(p core.Pod) string {
+	return processName(p, p.Status.ContainerStatuses[0].RestartCount)
+}
+
+func (c *cluster) try(stdin string, args ...string) error {
+	cmd := exec.CommandContext(c.Context(), "kubectl", args...)
+	cmd.Stdin = strings.NewReader(stdin)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("kubectl %s: %w: %s", strings.Join(args, " "), err, out)
+	}
+	return nil
+}
+
+func (c *cluster) kubectl(args ...string) {
+	c.Helper()
+	require.NoError(c, c.try("", args...))
+}
+
+var client = &http.Client{Timeout: 15 * time.Second}
+
+func getJSON(url string, into any) error {
+	r, err := client.Get(url)
+	if err != nil {
+		return err
+	}
+	defer r.Body.Close()
+	if r.StatusCode != http.StatusOK {
+		return fmt.Errorf("%s: %s", url, r.Status)
+	}
+	return json.NewDecoder(r.Body).Decode(into)
+}
+
+// pods returns the pods with the label app=app by name, and how many of them are ready and not terminating.
+func (c *cluster) pods() (pods map[string]core.Pod, ready int) {
+	c.Helper()
+	var list core.PodList
+	require.NoError(c, getJSON(apiProxy+"/api/v1/namespaces/default/pods?labelSelector=app%3Dapp", &list))
+	pods = make(map[string]core.Pod)
+	for _, p := range list.Items {
+		pods[p.Name] = p
+		if p.DeletionTimestamp == nil && slices.ContainsFunc(p.Status.Conditions, func(is core.PodCondition) bool {
+			return is.Type == core.PodReady && is.Status == core.ConditionTrue
+		}) {
+			ready++
 		}
 	}
-	c.read(&page, "get", "--raw", "/api/v1/namespaces/default/pods/"+pod+":8080/proxy/quorumlock/cluster.json")
-	zones := make(map[uint64]string)
-	for _, m := range page.Members {
-		zones[m.Replica] = m.Zone
-	}
-	return zones
+	return pods, ready
 }
 
-// The manifest in a Kubernetes with six nodes in three zones: what docs/KUBERNETES.md says
-// becomes of the pods when they start, are evicted, and are updated well and badly.
-func TestInKubernetes(t *testing.T) {
-	c := start(t)
-	c.kubectl("apply", "--validate=strict", "-f", "../quorumlock.yaml")
-	c.settle()
-	c.spread()
-
-	require.NoError(t, c.evict("app-0"))
-	require.ErrorContains(t, c.evict("app-1"), "disruption budget", "one is gone already")
-	c.settle()
-
-	before, _ := c.pods()
-	c.kubectl("set", "image", "statefulset/app", "app=registry.example/app:2")
-	c.update("registry.example/app:2")
-	for name, p := range before {
-		now, _ := c.pods()
-		require.NotEqual(t, p.Status.PodIP, now[name].Status.PodIP, "another address, and nobody minds")
-		require.Zero(t, now[name].Status.ContainerStatuses[0].RestartCount)
+// members returns the replicas as the pod's dashboard shows them, or none if it does not answer.
+func members(p core.Pod) []api.Member {
+	var page api.Cluster
+	if getJSON("http://"+net.JoinHostPort(p.Status.PodIP, "8080")+"/quorumlock/cluster.json", &page) != nil {
+		return nil
 	}
-	c.spread()
-
-	c.kubectl("set", "image", "statefulset/app", "app=registry.example/app:none")
-	c.await("the update stops at a pod that cannot start", func() bool {
-		pods, missing := c.pods()
-		return missing == 1 && pods["app-4"].Spec.Containers[0].Image == "registry.example/app:none"
-	})
-	c.kubectl("rollout", "undo", "statefulset/app")
-	c.update("registry.example/app:2")
-	pods, _ := c.pods()
-	require.Zero(t, pods["app-0"].Status.ContainerStatuses[0].RestartCount)
+	return page.Members
 }
 
-// spread wants two, two and one pod in the zones, no two on one node, and each replica to
-// know where it is.
-func (c cluster) spread() {
+// process finds the process of the pod's container. Only those of the sandbox's PID namespace are in /proc.
+func (c *cluster) process(p core.Pod) *os.Process {
 	c.Helper()
-	var nodes core.NodeList
-	c.read(&nodes, "get", "nodes", "-o", "json")
-	zoneOf := make(map[string]string)
-	for _, n := range nodes.Items {
-		zoneOf[n.Name] = n.Labels[core.LabelTopologyZone]
-	}
-	pods, _ := c.pods()
-	used, count, zones := make(map[string]bool), make(map[string]int), make(map[uint64]string)
-	for i := range 5 {
-		p := pods[fmt.Sprintf("app-%d", i)]
-		used[p.Spec.NodeName] = true
-		zones[uint64(i)+1] = zoneOf[p.Spec.NodeName]
-		count[zoneOf[p.Spec.NodeName]]++
-	}
-	require.Len(c, used, 5)
-	require.Equal(c, []int{1, 2, 2}, slices.Sorted(maps.Values(count)))
-	c.await("the page knows the zones", func() bool { return maps.Equal(zones, c.members("app-0")) })
-}
-
-// update waits until all pods are ready with an image, and sees that never more than one
-// is not.
-func (c cluster) update(image string) {
-	c.Helper()
-	c.await("all pods have "+image, func() bool {
-		pods, missing := c.pods()
-		require.LessOrEqual(c, missing, 1, "one at a time")
-		done := missing == 0
-		for _, p := range pods {
-			done = done && p.Spec.Containers[0].Image == image
+	_, container, _ := strings.Cut(p.Status.ContainerStatuses[0].ContainerID, "://")
+	require.NotEmpty(c, container)
+	files, err := filepath.Glob("/proc/[0-9]*/cgroup")
+	require.NoError(c, err)
+	for _, file := range files {
+		if cgroups, _ := os.ReadFile(file); bytes.Contains(cgroups, []byte(container)) {
+			pid, err := strconv.Atoi(filepath.Base(filepath.Dir(file)))
+			require.NoError(c, err)
+			process, err := os.FindProcess(pid)
+			require.NoError(c, err)
+			return process
 		}
-		return done
-	})
-	c.settle()
+	}
+	c.Fatal("no process runs in ", p.Name)
+	return nil
 }
 
-func (c cluster) await(what string, is func() bool) {
+// kill sends SIGKILL, and returns a time at which the process had ended.
+func (c *cluster) kill(process *os.Process) time.Time {
 	c.Helper()
-	tick := time.NewTicker(100 * time.Millisecond)
+	if err := process.Kill(); !errors.Is(err, os.ErrProcessDone) { // the kubelet kills a deleted pod too
+		require.NoError(c, err)
+	}
+	c.await("the process has ended", func() bool { return process.Signal(syscall.Signal(0)) != nil })
+	return time.Now()
+}
+
+func (c *cluster) await(what string, is func() bool) {
+	c.Helper()
+	tick := time.NewTicker(200 * time.Millisecond)
 	defer tick.Stop()
-	for limit := time.After(5 * time.Minute); !is(); {
+	for limit := time.After(patience); !is(); {
 		select {
 		case <-tick.C:
 		case <-limit:
-			c.Fatal("it does not come to pass: ", what)
+			c.Fatalf("waited %v in vain until %s", patience, what)
 		}
 	}
 }

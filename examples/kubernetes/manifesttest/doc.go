@@ -1,4 +1,4 @@
-// Package manifesttest holds the manifest of examples/kubernetes against what Kubernetes
-// knows and what the example does, and, when it is asked to, runs it in a Kubernetes. It is
-// a module of its own, so that nobody else needs Kubernetes' types.
+// Package manifesttest checks the manifests of examples/kubernetes against Kubernetes' types and against the example.
+// Under `.ci/run kubernetes` it also runs them in a real Kubernetes. It is a module of its own, so that nobody else needs
+// those types.
 package manifesttest

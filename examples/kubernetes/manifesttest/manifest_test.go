@@ -35,13 +35,18 @@ type manifest struct {
 }
 
 func read(t *testing.T) (m manifest) {
-	raw, err := os.ReadFile("../quorumlock.yaml")
+	decode(t, "../quorumlock.yaml", &m.headless, &m.locks, &m.web, &m.budget, &m.wall, &m.set, &m.workers)
+	return m
+}
+
+// decode reads the documents of a file, in their order.
+func decode(t *testing.T, file string, into ...any) {
+	raw, err := os.ReadFile(file)
 	require.NoError(t, err)
 	scheme := runtime.NewScheme()
 	for _, add := range []func(*runtime.Scheme) error{apps.AddToScheme, core.AddToScheme, networking.AddToScheme, policy.AddToScheme} {
 		require.NoError(t, add(scheme))
 	}
-	into := []any{&m.headless, &m.locks, &m.web, &m.budget, &m.wall, &m.set, &m.workers}
 	documents := bytes.Split(raw, []byte("\n---\n"))
 	require.Len(t, documents, len(into))
 	for i, d := range documents {
@@ -52,7 +57,40 @@ func read(t *testing.T) (m manifest) {
 		require.NoError(t, err)
 		require.Contains(t, known, kind)
 	}
-	return m
+}
+
+// The Service lists every pod of the Deployment under the name that the pods look up, and only they reach its port.
+func TestDeploymentHoldsTogether(t *testing.T) {
+	var (
+		peers      core.Service
+		wall       networking.NetworkPolicy
+		budget     policy.PodDisruptionBudget
+		deployment apps.Deployment
+	)
+	decode(t, "../deployment.yaml", &peers, &wall, &budget, &deployment)
+	labels, pod := deployment.Spec.Template.Labels, deployment.Spec.Template.Spec
+	app, port := pod.Containers[0], peers.Spec.Ports[0]
+	require.Equal(t, labels, deployment.Spec.Selector.MatchLabels)
+	require.Equal(t, labels, peers.Spec.Selector)
+	require.Equal(t, labels, budget.Spec.Selector.MatchLabels)
+	require.Equal(t, core.ClusterIPNone, peers.Spec.ClusterIP)
+	require.True(t, peers.Spec.PublishNotReadyAddresses)
+	require.Equal(t, fmt.Sprintf("%s:%d", peers.Name, port.Port), environment(app)["QUORUMLOCK_DISCOVER"])
+	require.Contains(t, app.Ports, core.ContainerPort{Name: port.TargetPort.StrVal, ContainerPort: port.Port})
+	require.Greater(t, *pod.TerminationGracePeriodSeconds, int64(25), "app.Serve")
+	for _, c := range pod.TopologySpreadConstraints {
+		require.Equal(t, labels, c.LabelSelector.MatchLabels)
+	}
+
+	require.Equal(t, labels, wall.Spec.PodSelector.MatchLabels)
+	var admitted []networking.NetworkPolicyPeer
+	for _, rule := range wall.Spec.Ingress {
+		require.Len(t, rule.Ports, 1, "a rule without ports opens all")
+		if *rule.Ports[0].Port == port.TargetPort {
+			admitted = append(admitted, rule.From...)
+		}
+	}
+	require.Equal(t, []networking.NetworkPolicyPeer{{PodSelector: deployment.Spec.Selector}}, admitted)
 }
 
 // What belongs together says so, and what is needed for a majority is there.

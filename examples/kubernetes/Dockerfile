@@ -1,0 +1,13 @@
+# Build from the root of the repository. In your own, name your main package in place of ./examples/kubernetes.
+#
+#   docker build -f examples/kubernetes/Dockerfile -t registry.example/app:1 .
+FROM golang:1.26 AS build
+WORKDIR /src
+COPY . .
+RUN CGO_ENABLED=0 go build -trimpath -o /app ./examples/kubernetes
+
+FROM scratch
+COPY --from=build /app /app
+# With a numeric user, Kubernetes can verify runAsNonRoot.
+USER 10001:10001
+ENTRYPOINT ["/app"]

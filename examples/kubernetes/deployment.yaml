@@ -1,0 +1,102 @@
+# Any number of identical pods that lock through each other, with no volumes to keep. docs/KUBERNETES.md
+# explains each choice. Change the image, the resources and the name "app", also in QUORUMLOCK_DISCOVER.
+apiVersion: v1
+kind: Service
+metadata:
+  name: app-peers
+  labels: {app: app}
+spec:
+  clusterIP: None # headless: the name resolves to the addresses of all pods
+  publishNotReadyAddresses: true # also to those that start or stop; safety depends on this
+  selector: {app: app} # must match these pods and no others
+  ports:
+    - {name: peers, port: 7000, targetPort: peers}
+---
+# Without TLS, whoever reaches the peers' port can take any lock.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: app-peers
+spec:
+  podSelector:
+    matchLabels: {app: app}
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels: {app: app}
+      ports:
+        - {port: peers}
+    - from: # the pods of this namespace; add your ingress controller, and your application's other ports
+        - podSelector: {}
+      ports:
+        - {port: http}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: app
+spec:
+  maxUnavailable: 1 # a drain takes one pod at a time
+  selector:
+    matchLabels: {app: app}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: app
+spec:
+  replicas: 5 # any number; five tolerate two crashes at once
+  selector:
+    matchLabels: {app: app}
+  template:
+    metadata:
+      labels: {app: app}
+    spec:
+      terminationGracePeriodSeconds: 30 # app.Serve takes up to 25
+      automountServiceAccountToken: false # discovery needs only DNS
+      topologySpreadConstraints: # preferences, so that one node is enough
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {app: app}
+        - topologyKey: kubernetes.io/hostname
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {app: app}
+      securityContext: # with the container's, this meets the Pod Security Standard "restricted"
+        runAsNonRoot: true
+        seccompProfile: {type: RuntimeDefault}
+      containers:
+        - name: app
+          image: registry.example/app:1
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          env:
+            - {name: QUORUMLOCK_DISCOVER, value: "app-peers:7000"}
+            - name: QUORUMLOCK_ZONE # optional; empty before Kubernetes 1.35, where pods have no such label
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+            - {name: HTTP, value: ":8080"}
+          ports:
+            - {name: peers, containerPort: 7000}
+            - {name: http, containerPort: 8080}
+          livenessProbe: # does not fail for lack of a quorum
+            httpGet: {path: /live, port: http}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe: # a rolling update waits for it
+            httpGet: {path: /ready, port: http}
+            periodSeconds: 2
+            timeoutSeconds: 2
+          resources:
+            requests: {cpu: 100m, memory: 128Mi}
+            limits: {memory: 1Gi} # no CPU limit: a throttled process renews late and loses its locks
+          volumeMounts:
+            - {name: tmp, mountPath: /tmp} # a voter keeps its log here
+      volumes:
+        - {name: tmp, emptyDir: {}}

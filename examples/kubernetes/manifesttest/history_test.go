@@ -1,0 +1,186 @@
+package manifesttest
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"strings"
+	"testing"
+	"testing/fstest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// A term is the time for which the example's singleton ran in one process. All pods share the kernel's clock.
+type term struct {
+	process    string
+	token      uint64
+	start, end time.Time // end is zero while it runs
+}
+
+// A run is one run of the example's scheduled job.
+type run struct {
+	process     string
+	planned, at time.Time
+}
+
+// A history is what all processes have logged, in the order of time.
+type history struct {
+	terms []term
+	runs  []run
+}
+
+// readHistory reads one PROCESS.log for each process, in the format of the container runtime. A process that was killed
+// could not log the end of its term, so killed says when it had ended.
+func readHistory(logs fs.FS, killed map[string]time.Time) (history, error) {
+	var h history
+	files, err := fs.Glob(logs, "*.log")
+	if err != nil {
+		return h, err
+	}
+	for _, file := range files {
+		text, err := fs.ReadFile(logs, file)
+		if err != nil {
+			return h, err
+		}
+		process := strings.TrimSuffix(file, ".log")
+		for line := range strings.Lines(string(text)) {
+			if err := h.add(process, line); err != nil {
+				return h, fmt.Errorf("%s: %w: %s", file, err, line)
+			}
+		}
+	}
+	for i, t := range h.terms {
+		if t.end.IsZero() {
+			h.terms[i].end = killed[t.process]
+		}
+	}
+	slices.SortFunc(h.terms, func(a, b term) int { return a.start.Compare(b.start) })
+	slices.SortFunc(h.runs, func(a, b run) int { return a.at.Compare(b.at) })
+	return h, nil
+}
+
+// add records a line of the form "TIME STREAM FLAG TEXT", if it is about the singleton or the job. It returns an error if the line
+// shows that the process failed, which no scenario excuses.
+func (h *history) add(process, line string) error {
+	fields := strings.SplitN(line, " ", 4)
+	if !strings.HasSuffix(line, "\n") || len(fields) < 4 {
+		return nil // it is still being written
+	}
+	if strings.HasPrefix(fields[3], "panic: ") || strings.HasPrefix(fields[3], "fatal error: ") || strings.Contains(line, `"msg":"the application failed"`) {
+		return errors.New("the process failed")
+	}
+	if !strings.Contains(line, `"msg":"the exporter `) && !strings.Contains(line, `"msg":"the report runs"`) {
+		return nil
+	}
+	var entry struct {
+		Time, Planned time.Time
+		Msg           string
+		Token         uint64
+	}
+	if err := json.Unmarshal([]byte(fields[3]), &entry); err != nil {
+		return err
+	}
+	switch entry.Msg {
+	case "the exporter starts":
+		h.terms = append(h.terms, term{process: process, token: entry.Token, start: entry.Time})
+	case "the exporter stops":
+		last := len(h.terms) - 1
+		if last < 0 || h.terms[last].process != process || h.terms[last].token != entry.Token {
+			return errors.New("a term ends that has not begun")
+		}
+		h.terms[last].end = entry.Time
+	case "the report runs":
+		h.runs = append(h.runs, run{process: process, planned: entry.Planned.UTC(), at: entry.Time})
+	}
+	return nil
+}
+
+// audit returns the violations: terms that overlap, tokens that do not grow, and planned runs that repeat.
+func (h history) audit() error {
+	var violations []error
+	for i := 1; i < len(h.terms); i++ {
+		earlier, later := h.terms[i-1], h.terms[i]
+		if earlier.end.IsZero() || earlier.end.After(later.start) {
+			violations = append(violations, fmt.Errorf("the singleton ran twice: it started in %s at %v, and had not stopped in %s", later.process, later.start, earlier.process))
+		}
+		if later.token <= earlier.token {
+			violations = append(violations, fmt.Errorf("the token did not grow: %d in %s, then %d in %s", earlier.token, earlier.process, later.token, later.process))
+		}
+	}
+	ranIn := make(map[time.Time]string)
+	for _, r := range h.runs {
+		if first, ran := ranIn[r.planned]; ran {
+			violations = append(violations, fmt.Errorf("a run repeated: that of %v, in %s and in %s", r.planned, first, r.process))
+		}
+		ranIn[r.planned] = r.process
+	}
+	return errors.Join(violations...)
+}
+
+// running returns the latest term, if it has not ended.
+func (h history) running() (term, bool) {
+	if len(h.terms) == 0 {
+		return term{}, false
+	}
+	last := h.terms[len(h.terms)-1]
+	return last, last.end.IsZero()
+}
+
+// pauses returns, for each term that began after a time, for how long no singleton had run before it.
+func (h history) pauses(after time.Time) (pauses []time.Duration) {
+	for i := 1; i < len(h.terms); i++ {
+		if h.terms[i].start.After(after) {
+			pauses = append(pauses, h.terms[i].start.Sub(h.terms[i-1].end).Round(time.Millisecond))
+		}
+	}
+	return pauses
+}
+
+// The audit passes a correct history, and names the violation in each wrong one.
+func TestAuditFindsViolations(t *testing.T) {
+	at := func(second int) time.Time { return time.Date(2026, 1, 1, 0, 0, second, 0, time.UTC) }
+	line := func(second int, rest string) string {
+		return fmt.Sprintf(`%[1]s stderr F {"time":%[1]q,"level":"INFO",%s}`+"\n", at(second).Format(time.RFC3339), rest)
+	}
+	starts := func(second, token int) string {
+		return line(second, fmt.Sprintf(`"msg":"the exporter starts","token":%d`, token))
+	}
+	stops := func(second, token int) string {
+		return line(second, fmt.Sprintf(`"msg":"the exporter stops","token":%d`, token))
+	}
+	runs := func(second, planned int) string {
+		return line(second, fmt.Sprintf(`"msg":"the report runs","planned":%q`, at(planned).Format(time.RFC3339)))
+	}
+	cases := map[string]struct {
+		a, b   string // the logs of two processes
+		killed map[string]time.Time
+		pause  time.Duration
+		want   string
+	}{
+		"a handover":           {a: starts(1, 7) + runs(2, 2) + stops(3, 7), b: runs(3, 3) + starts(5, 8), pause: 2 * time.Second},
+		"a killed holder":      {a: starts(1, 7), b: starts(5, 8), killed: map[string]time.Time{"a": at(4)}, pause: time.Second},
+		"an overlap":           {a: starts(1, 7) + stops(5, 7), b: starts(4, 8), want: "the singleton ran twice"},
+		"a term within a term": {a: starts(2, 8) + stops(3, 8), b: starts(1, 7) + stops(5, 7), want: "the singleton ran twice"},
+		"a term without end":   {a: starts(1, 7), b: starts(4, 8), want: "the singleton ran twice"},
+		"a kill too late":      {a: starts(1, 7), b: starts(4, 8), killed: map[string]time.Time{"a": at(5)}, want: "the singleton ran twice"},
+		"an equal token":       {a: starts(1, 7) + stops(2, 7), b: starts(3, 7), want: "the token did not grow"},
+		"a lower token":        {a: starts(1, 7) + stops(2, 7), b: starts(3, 6), want: "the token did not grow"},
+		"a repeated run":       {a: runs(2, 2) + runs(3, 3), b: runs(9, 2), want: "a run repeated"},
+	}
+	for name, c := range cases {
+		t.Run(name, func(t *testing.T) {
+			h, err := readHistory(fstest.MapFS{"a.log": {Data: []byte(c.a)}, "b.log": {Data: []byte(c.b)}}, c.killed)
+			require.NoError(t, err)
+			if c.want != "" {
+				require.ErrorContains(t, h.audit(), c.want)
+				return
+			}
+			require.NoError(t, h.audit())
+			require.Equal(t, []time.Duration{c.pause}, h.pauses(at(0)))
+		})
+	}
+}

@@ -1,0 +1,52 @@
+#!/usr/bin/env bash
+# Runs a command beside a new Kubernetes, and removes that afterwards. Both are in network, mount and PID namespaces of their
+# own, with no route to the outside. It needs root, and the programs that `.ci/run kubernetes` installs on the PATH.
+#
+#   sandbox.sh IMAGES NODES COMMAND...
+#
+# IMAGES is the directory that images.sh has filled. If the command fails, the logs of Kubernetes and of all pods are kept.
+set -euo pipefail
+limit=20m
+images=$(realpath "$1") nodes=$2
+shift 2
+dir=$(mktemp -d -t quorumlock-kubernetes.XXXXXX)
+cgroup=${dir##*/}
+mapfile -t hierarchies < <(awk '$3 ~ /^cgroup2?$/ {print $2}' /proc/mounts)
+
+# The kernel ends the processes of a PID namespace after its first one, so their cgroups take a moment to empty.
+remove_cgroups() {
+	local hierarchy deadline=$((SECONDS + 60))
+	for hierarchy in "${hierarchies[@]}"; do
+		while [ -d "$hierarchy/$cgroup" ] && ! find "$hierarchy/$cgroup" -depth -type d -delete 2>/dev/null; do
+			[ $SECONDS -lt $deadline ] || { echo "$hierarchy/$cgroup is still in use" >&2; return 1; }
+			sleep 0.1
+		done
+	done
+}
+
+clean_up() {
+	local status=$? job
+	for job in $(jobs -pr); do kill -KILL -- "-$job" || true; done # timeout leads a process group
+	remove_cgroups || status=1
+	rm -rf --one-file-system "$dir/state"
+	if [ "$status" -eq 0 ]; then rm -rf "$dir"; else echo "the logs are in $dir/logs" >&2; fi
+	exit "$status"
+}
+trap clean_up EXIT
+trap 'exit 1' HUP INT TERM
+
+mkdir "$dir"/{state,logs}
+for hierarchy in "${hierarchies[@]}"; do
+	for child in "" /daemons $(seq -f /node%g "$nodes"); do
+		path=$hierarchy/$cgroup$child
+		mkdir "$path"
+		# With cgroup v1, a new cpuset has no processors.
+		[ ! -f "$hierarchy/cpuset.mems" ] || for file in cpuset.cpus cpuset.mems; do cat "$hierarchy/$file" >"$path/$file"; done
+	done
+	[ ! -f "$hierarchy/memory.limit_in_bytes" ] || echo 6G >"$hierarchy/$cgroup/memory.limit_in_bytes"
+done
+
+# In the background, since bash runs a trap only between commands or during wait.
+timeout --signal KILL $limit unshare --net --mount --pid --mount-proc --fork --kill-child \
+	bash "$(dirname "$0")/boot.sh" "$dir" "$cgroup" "$images" "$nodes" "$@" &
+wait $!
