@@ -8,6 +8,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
@@ -27,6 +28,9 @@ type history struct {
 	counts map[locktype.Step]uint64 // changes per kind (added, promoted, removed); nil until the first call of AddStats
 }
 
+// RecordHistory starts to record the membership changes, for a cluster that makes them automatically.
+func (ro *Roster) RecordHistory() { ro.Go(ro.historyLoop) }
+
 // historyLoop reads the membership after each change. A promotion raises no event, so the loop also polls frequently
 // while a promotion is expected.
 func (ro *Roster) historyLoop() {
@@ -34,7 +38,7 @@ func (ro *Roster) historyLoop() {
 		return
 	}
 	for {
-		m, err := ro.groups[firstGroup].membership(ro.Ctx)
+		m, err := ro.groups[shard.FirstGroup].membership(ro.Ctx)
 		if err != nil {
 			return // the node has stopped or has left the group
 		}
