@@ -65,7 +65,7 @@ func (l *leadership) round() time.Duration {
 	case err != nil:
 		return in.unit() / 4
 	case slices.ContainsFunc(s.members, func(m memberInfo) bool { return !m.voting || m.leaving || m.retiring }):
-		return in.unit() / 20 // a promotion raises no event
+		return in.unit() / 20
 	case slices.ContainsFunc(s.members, func(m memberInfo) bool { return m.silent }):
 		return in.unit() / 4
 	}
@@ -133,7 +133,7 @@ func (l *leadership) situation(memberships []raft.Membership, health []locktype.
 		case slices.ContainsFunc(c.Members, func(m member) bool { return m.Address == address }):
 		case r == nil:
 			s.unasked = s.unasked || contact == nil || contact.err == nil
-		case r.follows(c) && r.Available && r.Level >= level:
+		case r.Available && r.Level >= level && r.Groups == in.cfg.Engine.Groups && (r.follows(c) || r.Cluster == nil && contact.listsUs):
 			s.candidates = append(s.candidates, candidate{address, r.Zone, in.uptimeOfLocked(r)})
 		}
 	}
@@ -187,6 +187,9 @@ func (l *leadership) take(ctx context.Context, s step) error {
 		return l.replica.Roster().RemoveReplica(ctx, s.id)
 	case stepInvite:
 		return l.invite(ctx, s.address)
+	case stepPromote:
+		_, err := in.call(ctx, s.address, message{Promote: s.id})
+		return err
 	case stepRetire:
 		in.Log.Info("retiring a voter", "replica", s.id, "address", s.address, "reason", s.reason)
 		if s.id == l.hosted.id {
@@ -208,7 +211,7 @@ func (l *leadership) invite(ctx context.Context, address string) error {
 	switch response, err := l.in.call(ctx, address, message{}); { // its last report may be seconds old
 	case err != nil:
 		return err
-	case !response.Report.Available:
+	case !response.Report.Available || !response.Report.follows(l.hosted.cluster):
 		return errors.New("it is no longer available")
 	}
 	inv := new(invitation)
