@@ -160,13 +160,17 @@ func (c *cluster) pods() (pods map[string]core.Pod, ready int) {
 	pods = make(map[string]core.Pod)
 	for _, p := range list.Items {
 		pods[p.Name] = p
-		if p.DeletionTimestamp == nil && slices.ContainsFunc(p.Status.Conditions, func(is core.PodCondition) bool {
-			return is.Type == core.PodReady && is.Status == core.ConditionTrue
-		}) {
+		if isReady(p) {
 			ready++
 		}
 	}
 	return pods, ready
+}
+
+func isReady(p core.Pod) bool {
+	return p.DeletionTimestamp == nil && slices.ContainsFunc(p.Status.Conditions, func(is core.PodCondition) bool {
+		return is.Type == core.PodReady && is.Status == core.ConditionTrue
+	})
 }
 
 // members returns the replicas as the pod's dashboard shows them, or none if it does not answer.
