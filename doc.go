@@ -1,24 +1,31 @@
-// Package quorumlock provides distributed locks with no server to run. Five replicas of an application link the
-// library, and a Raft group inside their processes decides who holds each lock. Any two of the five may fail.
+// Package quorumlock provides distributed locks with no server to run. The instances of an application link the
+// library, and a Raft group inside their processes decides who holds each lock. Up to five vote, and any two of the five
+// may fail.
 //
 // # Opening a node
 //
-// Each of the five processes calls [Open] with its own address, a persistent directory and the same list of peers:
+// Any number of identical instances call [Open] with a DNS name that resolves to all of them. They need no volumes:
+//
+//	node, err := quorumlock.Open(quorumlock.Options{Discover: quorumlock.DNS("app-peers:7000")})
+//	if err != nil {
+//		return err
+//	}
+//	defer node.Shutdown(context.Background()) // releases all locks
+//
+// The instances choose their voters, and found a new cluster if most of those are lost. See docs/DISCOVERY.md.
+//
+// Alternatively, five replicas each have a stable address, a persistent directory and the same list of peers. Their first
+// start needs all five, and later starts need a quorum (a majority):
 //
 //	node, err := quorumlock.Open(quorumlock.Options{
 //		Peers:   []string{"app-1:7000", "app-2:7000", "app-3:7000", "app-4:7000", "app-5:7000"},
 //		Address: "app-3:7000",
 //		Dir:     "/var/lib/app/quorumlock",
 //	})
-//	if err != nil {
-//		return err
-//	}
-//	defer node.Shutdown(context.Background()) // releases all locks
 //
-// The first start needs all five replicas, and later starts need a quorum (a majority). A new cluster grants nothing
-// for its first 10 s, or Options.SessionTTL if that is longer, in case an earlier cluster's leases are still running.
-// [Node.Ready] waits until the node can take locks. To try the library with a single replica, pass the result of [Dev]
-// to Open.
+// A new cluster grants nothing for its first 10 s, or Options.SessionTTL if that is longer, in case an earlier cluster's
+// leases are still running. [Node.Ready] waits until the node can take locks. To try the library with a single replica,
+// pass the result of [Dev] to Open.
 //
 // # Taking a lock
 //
@@ -54,6 +61,9 @@
 //   - A holder learns of a loss from its own clock before anyone else can be granted the lock, unless an operator
 //     forced the release.
 //   - Nothing leaks. A canceled wait leaves no waiter, a dead session leaves no hold, and an idle name costs nothing.
+//
+// With Options.Discover, these rest on one assumption: the list names every instance from before it starts until its
+// process has ended, and no answer is over 30 s old. Otherwise a partition can give a second cluster, with higher tokens.
 //
 // Names that begin with "fast/" have weaker guarantees: see "The fast tier" below. docs/REFERENCE.md lists all
 // exceptions.
