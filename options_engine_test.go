@@ -28,6 +28,9 @@ func TestConfigIsComplete(t *testing.T) {
 		if name == "BackupChecksum" || name == "RestoreErr" || name == "OnListen" { // internal/node sets them
 			continue
 		}
+		if name == "DiskID" || name == "MaxRemoved" || name == "PromoteOnRequest" { // internal/discovery sets them
+			continue
+		}
 		require.False(t, cfg.Field(i).IsZero(), name)
 		if own := options.FieldByName(name); own.IsValid() && own.Kind() != reflect.Func {
 			require.Equal(t, own.Interface(), cfg.Field(i).Interface(), name)

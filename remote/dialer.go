@@ -194,6 +194,9 @@ func (d *dialer) fetchToken(ctx context.Context) (string, error) {
 
 // upgradeError returns the error for a response that did not upgrade the connection.
 func upgradeError(r *http.Request, resp *http.Response) error {
+	if resp.Header.Get(noReplicaHeader) != "" {
+		return link.ErrNoReplica
+	}
 	detail := fmt.Sprint(resp.StatusCode, " ", http.StatusText(resp.StatusCode))
 	if r.Header.Get("Authorization") == "" { // otherwise the body might echo the credentials
 		body, _ := io.ReadAll(io.LimitReader(resp.Body, 200))

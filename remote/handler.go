@@ -118,6 +118,9 @@ func (h *handler) identifyCaller(w http.ResponseWriter, r *http.Request) *link.C
 	return c
 }
 
+// noReplicaHeader marks a response that stands for link.ErrNoReplica.
+const noReplicaHeader = "Quorumlock-No-Replica"
+
 // serveLink hijacks the connection, as a WebSocket does, and serves a Go client on it until the link closes. A replica
 // may have thousands of links, so serveLink continues in a new goroutine and returns, which frees the server's
 // per-request state.
@@ -128,6 +131,11 @@ func (h *handler) serveLink(w http.ResponseWriter, r *http.Request) {
 	}
 	caller := h.identifyCaller(w, r)
 	if caller == nil {
+		return
+	}
+	if err := link.CheckServing(h.node); err != nil {
+		w.Header().Set(noReplicaHeader, "1")
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return
 	}
 	conn, _, err := http.NewResponseController(w).Hijack() // nothing is buffered: the client waits for the response

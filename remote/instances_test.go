@@ -24,6 +24,8 @@ func TestClientOfInstances(t *testing.T) {
 		defer server.Close()
 		urls = append(urls, server.URL)
 	}
+	_, err := Connect(testenv.Shortly(t, time.Second), Options{Replicas: urls[:1]})
+	require.ErrorContains(t, err, "this instance hosts no replica")
 	client, err := Connect(ctx, Options{Replicas: urls})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, client.Close()) }()

@@ -92,7 +92,7 @@ func (c *Client) firstHandshake(cfg Config) handshake {
 		dial: func(ctx context.Context) (link.Stream, error) {
 			const neverRenewed = 0
 			c.hello.Cluster = c.cluster.startAttempt(neverRenewed)
-			return c.cluster.dialer.Dial(ctx)
+			return c.cluster.recordDial(c.cluster.dialer.Dial(ctx))
 		},
 		verify: c.verifyFirst,
 		// The configured election timeout is only a guess until the welcome arrives. The cluster's may be much longer,
@@ -149,7 +149,7 @@ func (c *Client) reconnect() (establishedLink, error) {
 	l, err := c.connect(c.Manager.Ctx, handshake{
 		dial: func(ctx context.Context) (link.Stream, error) {
 			c.hello.Cluster = c.cluster.startAttempt(c.lastRenewal())
-			return c.redial(ctx, c.dialNext)
+			return c.cluster.recordDial(c.redial(ctx, c.dialNext))
 		},
 		verify: c.verifyNext, policy: failoverPolicy{c.Conn, c.cpuStarvationSlack}, previousLinkOutage: c.Manager.OutageSummary(),
 		unreachableText: noReplicaText,

@@ -52,8 +52,9 @@ type clusterBinding struct {
 
 // An attemptResult is the outcome of one connection attempt.
 type attemptResult struct {
-	own     bool   // the client's own cluster responded
-	foreign string // name of the foreign cluster that responded, or ""
+	own       bool   // the client's own cluster responded
+	foreign   string // name of the foreign cluster that responded, or ""
+	noReplica bool   // the dial failed with link.ErrNoReplica, which counts neither for nor against a cluster
 }
 
 func newClusterTracker(route link.Route, secret []byte) *clusterTracker {
@@ -105,6 +106,12 @@ func (t *clusterTracker) startAttempt(lastRenewal time.Duration) *protocol.Clust
 	return nil
 }
 
+// recordDial records the error of the current attempt's dial, and returns its arguments.
+func (t *clusterTracker) recordDial(s link.Stream, err error) (link.Stream, error) {
+	t.attempts[len(t.attempts)-1].noReplica = errors.Is(err, link.ErrNoReplica)
+	return s, err
+}
+
 // matches reports whether a welcome fits what is known of the client's cluster: its name, and its ID if it has one.
 func (t *clusterTracker) matches(w *protocol.Welcome) bool {
 	own := t.binding.Load().cluster
@@ -139,7 +146,7 @@ func (t *clusterTracker) replacedBy(w *protocol.Welcome) bool {
 	if w.ParentClusterID != "" && w.ParentClusterID == t.binding.Load().cluster.ID {
 		return true
 	}
-	responses := 0
+	responses, counted := 0, 0
 	for _, result := range t.attempts {
 		if result.own {
 			return false
@@ -147,8 +154,11 @@ func (t *clusterTracker) replacedBy(w *protocol.Welcome) bool {
 		if result.foreign == w.Cluster {
 			responses++
 		}
+		if !result.noReplica {
+			counted++
+		}
 	}
-	return 2*responses > len(t.attempts) // require a majority of the attempts: most clusters have the default name, so a name proves little
+	return 2*responses > counted // require a majority of the attempts: most clusters have the default name, so a name proves little
 }
 
 // lastRenewal returns the send time of the last renewal that the cluster acknowledged.

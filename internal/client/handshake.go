@@ -44,7 +44,7 @@ func (c *Conn) connect(ctx context.Context, h handshake) (establishedLink, error
 	timeouts, warned := 0, false
 	retry := backoff.Exponential{Min: backoff.DefaultMin, Max: 4 * backoff.DefaultMax}
 	for attempts := 0; ; attempts++ {
-		l, err := c.attempt(ctx, h, h.policy.timeout(attempts, timeouts))
+		l, err := c.attemptUntilReplica(ctx, h, h.policy.timeout(attempts, timeouts))
 		if err == nil || h.policy.isFatal(err) {
 			return l, err
 		}
@@ -81,6 +81,18 @@ func (c *Conn) connect(ctx context.Context, h handshake) (establishedLink, error
 			return establishedLink{}, errs.WithContext(fmt.Errorf("%w: %w", errs.ErrNoQuorum, cause), ctx.Err())
 		}
 	}
+}
+
+// attemptUntilReplica repeats attempt without a pause while it reaches instances that host no replica. Most of a large
+// deployment are such, and a backoff after each would outlast the client's lease.
+func (c *Conn) attemptUntilReplica(ctx context.Context, h handshake, timeout time.Duration) (l establishedLink, err error) {
+	const maxAttempts = 100
+	for range maxAttempts {
+		if l, err = c.attempt(ctx, h, timeout); !errors.Is(err, link.ErrNoReplica) || ctx.Err() != nil {
+			break
+		}
+	}
+	return l, err
 }
 
 // attempt dials once and runs the handshake.

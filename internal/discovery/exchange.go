@@ -3,17 +3,15 @@ package discovery
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
-// searchFanout is the number of further listed addresses that an instance without a leader tries in each round.
-const searchFanout = 3
-
 // exchangeLoop exchanges reports until the instance stops, and founds a cluster when that is due.
 func (in *Instance) exchangeLoop() {
 	const minPauseDivisor = 100 // keeps reports that contradict each other from causing a busy loop
-	var log waitLog
+	var waiting, listProblem waitLog
 	for interval := in.unit() / 4; in.Sleep(in.unit()/minPauseDivisor) && in.Sleep(interval, in.wake); {
 		in.mu.Lock()
 		for _, address := range in.targetsLocked() {
@@ -21,13 +19,27 @@ func (in *Instance) exchangeLoop() {
 		}
 		in.forgetContactsLocked()
 		in.maybeFoundLocked()
-		if interval = in.unit() / 4; in.isSteadyLocked() {
-			interval = in.unit()
+		interval = in.exchangeIntervalLocked()
+		reason, outage := in.waitReasonLocked(), ""
+		if !in.hasLeaderLocked() || !in.following.ran {
+			outage = reason
 		}
-		reason := in.waitReasonLocked()
+		listWarning := in.listWarningLocked()
 		in.mu.Unlock()
-		log.update(in.Env, reason)
+		in.cfg.OnOutage(outage)
+		waiting.update(in.Env, "not ready", reason)
+		listProblem.update(in.Env, "the list of instances is unusable", listWarning)
 	}
+}
+
+// exchangeIntervalLocked returns the time until the next round of exchanges. During a long wait only the founder and the
+// replicas keep the short one, so that many instances do not load the few that could end it.
+func (in *Instance) exchangeIntervalLocked() time.Duration {
+	isBystander := in.hosted == nil && in.list.has(in.address) && in.founderLocked() != in.address
+	if in.isSteadyLocked() || isBystander && in.following.quiet(in.Uptime()) > settleFactor*in.unit() {
+		return in.unit()
+	}
+	return in.unit() / 4
 }
 
 // signalLocked makes the loops and the waiting dials act on a change.
@@ -76,10 +88,18 @@ func (in *Instance) targetsLocked() (targets []string) {
 			targets = append(targets, address)
 		}
 	}
-	for range min(searchFanout, len(listed)) {
-		in.turn++
+	switch r := in.reportFromLocked(founder); {
+	case r == nil && in.Uptime() >= in.searchAfter: // seldom, since each search opens a connection
 		own, _ := slices.BinarySearch(listed, in.address) // so that the instances try different addresses
+		in.turn++
+		in.searchAfter = in.Uptime() + in.unit()
 		targets = append(targets, listed[(own+in.turn)%len(listed)])
+	case r != nil && !r.follows(f.cluster):
+		for _, address := range r.Cluster.voters() {
+			if in.list.has(address) {
+				targets = append(targets, address)
+			}
+		}
 	}
 	return targets
 }

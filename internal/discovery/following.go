@@ -51,7 +51,7 @@ func (in *Instance) learnLocked(r *report, listsUs bool) {
 	in.sightings.learn(r, &in.list, in.Uptime())
 	if r.hasQuorum() {
 		in.revision++
-		if leader := r.Replica.Voters[r.Replica.Leader]; leader != f.leader {
+		if leader := r.Replica.Voters[r.Replica.Leader]; leader != f.leader && !in.deniesQuorumLocked(leader, r) {
 			f.leader = leader
 			in.signalLocked()
 		}
@@ -74,6 +74,17 @@ func (in *Instance) learnLocked(r *report, listsUs bool) {
 	if f.ran && (isVoter || isSubstitute || cannotVote) && !proc.IsClosed(in.joined) {
 		close(in.joined)
 	}
+}
+
+// deniesQuorumLocked reports whether the leader that r names has itself reported that it has no quorum. Its followers
+// notice that later, and believing each in turn would start a round of exchanges for every report.
+func (in *Instance) deniesQuorumLocked(leader string, r *report) bool {
+	if leader == in.address && r.Address != leader {
+		own := in.replicaStateLocked()
+		return own == nil || !own.Quorum
+	}
+	c := in.contacts[leader]
+	return r.Address != leader && c != nil && c.report != nil && !c.report.hasQuorum() && in.Uptime()-c.heardAt < in.unit()/2
 }
 
 // maybeAdoptLocked follows the cluster in r if that takes precedence over the instance's own, and reports whether it did.

@@ -21,6 +21,8 @@ import (
 // founderID is the replica ID of a cluster's first voter.
 const founderID = 1
 
+const replacingCluster = "a new cluster replaces the one that has lost its quorum: giving up its locks"
+
 // shortestGrace is the least that any founder waits, whatever its options.
 const shortestGrace = 10 * time.Second
 
@@ -91,8 +93,11 @@ func (in *Instance) maybeFoundLocked() {
 	if in.waiting != "" {
 		return
 	}
+	if in.following.ran {
+		in.Log.Warn(replacingCluster)
+	}
 	c := &cluster{ID: rand.Text(), Start: in.Clock.Now().Add(in.cfg.Grace).UnixMilli(), Members: []member{{founderID, in.address, true}}}
-	in.Log.Info("founding a cluster", "instances", len(reports), "replaces", in.following.cluster != nil)
+	in.Log.Info("founding a cluster", "instances", len(reports))
 	in.followLocked(c)
 	in.founding = true
 	ctx := in.following.ctx
@@ -161,7 +166,7 @@ func (in *Instance) accept(ctx context.Context, p *proposal) (*backup.Carryover,
 	}
 	if refusal == "" {
 		if in.following.ran {
-			in.Log.Warn("the cluster has lost its quorum for good: giving up its locks for a new cluster")
+			in.Log.Warn(replacingCluster)
 		}
 		in.followLocked(p.Cluster)
 	}

@@ -137,7 +137,7 @@ func (in *Instance) hostLocked(id uint64, configure func(*ReplicaConfig)) {
 	e.Cluster += "/" + c.ID // replicas of different foundings reject each other
 	e.ReplicaID, e.Address, e.Dir, e.Restore, e.MaxRemoved = id, in.address, in.dir.replicaPath(), "", members.RememberedIDs
 	e.NetListen = func(string) (net.Listener, error) { return in.transport.Load().Share(), nil }
-	e.Logger = slog.New(mutableHandler{in.Log.Handler(), &h.muted})
+	e.Logger = slog.New(replicaLogHandler{in.Log.Handler(), &h.muted})
 	configure(&cfg)
 	in.hosted = h
 	in.revision++
@@ -278,14 +278,4 @@ func (in *Instance) drainOnRequest(ctx context.Context, h *hosted, r Replica) {
 	defer in.mu.Unlock()
 	h.state.Drained, h.drainErr = true, err
 	in.signalLocked()
-}
-
-// A mutableHandler drops all records once muted is set.
-type mutableHandler struct {
-	slog.Handler
-	muted *atomic.Bool
-}
-
-func (h mutableHandler) Enabled(ctx context.Context, level slog.Level) bool {
-	return !h.muted.Load() && h.Handler.Enabled(ctx, level)
 }

@@ -38,6 +38,8 @@ type Config struct {
 	OpenReplica func(ReplicaConfig) (Replica, error)
 	// OnClusterAbandoned ends the program's sessions. It must not call the Instance.
 	OnClusterAbandoned func()
+	// OnOutage is called regularly with the reason why the instance has no running cluster, or "" if it has one.
+	OnOutage func(reason string)
 }
 
 // An Instance is one process's part in discovery.
@@ -52,15 +54,16 @@ type Instance struct {
 	replan    chan struct{}                  // makes a leader plan the members now
 	joined    chan struct{}                  // closed once the instance votes, or enough others do
 
-	mu       sync.Mutex // guards the fields below; acquired before the mutexes of the client
-	address  string     // "" until it is found in the list
-	bindErr  error      // why there is no address
-	list     list
-	contacts map[string]*contact // the other instances, by address
-	turn     int                 // position in the list of the next address to try in a search
-	seq      uint64              // see report
-	revision uint64              // see report
-	leaving  bool                // Shutdown was called
+	mu          sync.Mutex // guards the fields below; acquired before the mutexes of the client
+	address     string     // "" until it is found in the list
+	bindErr     error      // why there is no address
+	list        list
+	contacts    map[string]*contact // the other instances, by address
+	turn        int                 // position in the list of the next address to try in a search
+	searchAfter time.Duration       // the uptime at which that one is due
+	seq         uint64              // see report
+	revision    uint64              // see report
+	leaving     bool                // Shutdown was called
 
 	following   following
 	sightings   sightings

@@ -182,7 +182,7 @@ func (l *leadership) take(ctx context.Context, s step) error {
 	in := l.in
 	switch s.kind {
 	case stepRemove:
-		in.Log.Info("removing a member", "replica", s.id, "address", s.address, "reason", s.reason)
+		in.Log.Info("removing a member", "replica", s.id, "address", s.address, "why", s.reason)
 		return l.replica.Roster().RemoveReplica(ctx, s.id)
 	case stepInvite:
 		return l.invite(ctx, s.address)
@@ -190,7 +190,7 @@ func (l *leadership) take(ctx context.Context, s step) error {
 		_, err := in.call(ctx, s.address, message{Promote: s.id})
 		return err
 	case stepRetire:
-		in.Log.Info("retiring a voter", "replica", s.id, "address", s.address, "reason", s.reason)
+		in.Log.Info("retiring a voter", "replica", s.id, "address", s.address, "why", s.reason)
 		if s.id == l.hosted.id {
 			in.retire(l.hosted.cluster, s.id)
 			return nil

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
@@ -29,7 +30,9 @@ func (in *Instance) AddStatus(s *locktype.Status) {
 	if led := in.observed.summary; own.Err == nil && own.Voters[own.ReplicaID] != "" {
 		s.Client, s.ReplicaID, s.Epoch, s.ClusterID, s.MemberChanges = false, own.ReplicaID, own.Epoch, own.ClusterID, own.MemberChanges
 		s.Unreachable, health, groups = own.Unreachable, own.Health, own.Groups
-		s.Warnings = slices.DeleteFunc(own.Warnings, func(w string) bool { return w == own.Health.String() })
+		s.Warnings = slices.DeleteFunc(own.Warnings, func(w string) bool { // the instance's node adds these two itself
+			return w == own.Health.String() || strings.HasPrefix(w, "this process is starved of CPU")
+		})
 	} else if led != nil {
 		s.ClusterID, health, groups = led.ClusterID, led.health(), led.Groups
 	}
@@ -42,8 +45,8 @@ func (in *Instance) AddStatus(s *locktype.Status) {
 		s.Groups[i] = g
 	}
 	s.Health = in.combineHealthLocked(s.Health, health)
-	if problem := in.listProblemLocked(); problem != "" && in.hasLeaderLocked() {
-		s.Warnings = append(s.Warnings, "no instance can be added, and no lost cluster replaced: "+problem)
+	if warning := in.listWarningLocked(); warning != "" {
+		s.Warnings = append(s.Warnings, warning)
 	}
 	if level := in.observed.level(); level > in.MaxLevel {
 		s.Warnings = append(s.Warnings, fmt.Sprintf("this instance cannot host a replica: its release supports feature level %d, and the cluster has %d", in.MaxLevel, level))
@@ -74,6 +77,14 @@ func (in *Instance) listProblemLocked() string {
 		return in.bindErr.Error()
 	}
 	return in.list.problem(in.address)
+}
+
+// listWarningLocked says what a problem with the list means for a running cluster, or "".
+func (in *Instance) listWarningLocked() string {
+	if problem := in.listProblemLocked(); problem != "" && in.hasLeaderLocked() {
+		return "no instance can be added, and no lost cluster replaced: " + problem
+	}
+	return ""
 }
 
 // WaitReason says what this instance waits for before it can take locks, or "" if it waits for nothing.
@@ -124,7 +135,7 @@ func (in *Instance) foundingReasonLocked() string {
 	case in.list.changes > sampleChanges:
 		return in.obstacleLocked()
 	case r == nil:
-		return "every listed address must answer or leave the list, but this one does not: " + in.describeSilenceLocked(founder)
+		return "every listed address must answer or leave the list, but at least this one does not: " + in.describeSilenceLocked(founder)
 	default:
 		return peer.Printable(cmp.Or(r.Waiting, in.obstacleLocked(), "the instances are agreeing on it"))
 	}
@@ -136,7 +147,7 @@ type waitLog struct {
 	repeat      backoff.Exponential
 }
 
-func (l *waitLog) update(e *proc.Env, reason string) {
+func (l *waitLog) update(e *proc.Env, message, reason string) {
 	switch now := e.Uptime(); {
 	case reason == "":
 		l.since = 0
@@ -148,7 +159,7 @@ func (l *waitLog) update(e *proc.Env, reason string) {
 		if now-l.since > l.repeat.Min { // longer than a founding takes
 			level = slog.LevelWarn
 		}
-		e.Log.Log(e.Ctx, level, "not ready", "health", reason)
+		e.Log.Log(e.Ctx, level, message, "health", reason)
 		l.next = now + l.repeat.Next()
 	}
 }

@@ -3,7 +3,10 @@
 // package is not part of the public API.
 package link
 
-import "context"
+import (
+	"context"
+	"errors"
+)
 
 // A Stream carries frames between a client and a replica, whole and in order. At most one Send and one Receive may be
 // in progress at a time. The caller owns the slice that Receive returns.
@@ -51,6 +54,13 @@ var Open func(ctx context.Context, options any, id *Identity, dial Dial) (node a
 // Serve serves a client over s through the replica of node, a *quorumlock.Node, and returns the reason why the link
 // ended.
 var Serve func(ctx context.Context, node any, c *Caller, s Stream) error
+
+// ErrNoReplica is the error of a Dial that has reached an instance (Options.Discover) which hosts no replica, although
+// its cluster is running. The next address is likely to do.
+var ErrNoReplica = errors.New("this instance hosts no replica: at most five do")
+
+// CheckServing returns ErrNoReplica if that is why node, a *quorumlock.Node, cannot serve a client, and otherwise nil.
+var CheckServing func(node any) error
 
 // CheckQuotas validates a []quorumlock.Quota.
 var CheckQuotas func(quotas any) error

@@ -32,7 +32,7 @@ func (n *Node) ClaimTime(ctx context.Context, job string, planned time.Time) (wo
 	won, last, err = m.ClaimTick(ctx, job, planned.UnixMilli())
 	// The cluster may have been replaced during the call, so its start is read afterwards.
 	if from, _ := n.claimsFrom(); won && planned.Before(from) {
-		m.Log.Warn("skipping a run that was planned before this cluster began: an earlier cluster may have granted it", "job", job, "planned", planned, "began", from)
+		m.Log.Warn("skipping a run that was planned before this cluster began: an earlier cluster may have granted it", "job", job, "planned", planned)
 		return false, last, nil
 	}
 	return won, last, err

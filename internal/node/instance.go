@@ -26,20 +26,20 @@ type Instance struct {
 // OpenInstance assembles an instance, and returns without waiting for a cluster. engineCfg is the template for the
 // replicas that it hosts.
 func OpenInstance(c Config, discover func(context.Context) ([]string, error), engineCfg replica.Config, open Opener) (*Node, error) {
-	var abandonCluster func()
+	var cl *client.InstanceClient
 	d, err := discovery.New(discovery.Config{
 		Process: c.Process, Discover: discover, Grace: c.Grace, Engine: engineCfg,
 		OpenReplica:        func(cfg discovery.ReplicaConfig) (discovery.Replica, error) { return openHosted(c, cfg, open) },
-		OnClusterAbandoned: func() { abandonCluster() },
+		OnClusterAbandoned: func() { cl.ExpireSessions() },
+		OnOutage:           func(reason string) { cl.ExplainOutage(reason) },
 	})
 	if err != nil {
 		return nil, err
 	}
-	cl := client.NewInstanceClient(client.Config{Process: c.Process, Quotas: c.Quotas, OnJeopardy: c.OnJeopardy}, engineCfg.Groups, d.Route())
+	cl = client.NewInstanceClient(client.Config{Process: c.Process, Quotas: c.Quotas, OnJeopardy: c.OnJeopardy}, engineCfg.Groups, d.Route())
 	fastTier := fast.NewTier(cl.Manager.Manager, cl, cl.SlotDialer)
 	in := &Instance{&Client{cl.Client, fastTier}, d}
 	n := newNode(cl.Manager.Manager, fastTier, staleReader{fastTier, in}, c.Tracer, in)
-	abandonCluster = cl.ExpireSessions
 	cl.Start(fastTier.ExpireSessions)
 	d.Start()
 	return n, nil

@@ -27,7 +27,8 @@ type TLSFiles struct {
 // valid contents.
 type Certificates struct {
 	files    TLSFiles
-	identity *Identity // the replica that the certificate must identify; nil if all peers share a name instead
+	identity Identity // the replica that the certificate must identify, unless shared is set
+	shared   bool     // the certificates of all peers share a name instead
 
 	current atomic.Pointer[credentials]
 
@@ -49,17 +50,17 @@ type pemContents struct{ cert, key, ca string }
 // LoadCertificates reads and validates the files. The certificate must contain either a URI with self.Cluster and
 // self.Replica, or the host of self.Address (see verifyCertIdentity). The error lists every problem found.
 func LoadCertificates(files TLSFiles, self Identity) (*Certificates, error) {
-	return loadCertificates(files, &self)
+	return loadCertificates(&Certificates{files: files, identity: self})
 }
 
 // LoadSharedCertificates is LoadCertificates for identical instances, whose certificates share a name (see
 // verifySharedName).
 func LoadSharedCertificates(files TLSFiles) (*Certificates, error) {
-	return loadCertificates(files, nil)
+	return loadCertificates(&Certificates{files: files, shared: true})
 }
 
-func loadCertificates(files TLSFiles, self *Identity) (*Certificates, error) {
-	c := &Certificates{files: files, identity: self}
+func loadCertificates(c *Certificates) (*Certificates, error) {
+	files := c.files
 	pems, err := files.read()
 	if err != nil {
 		return nil, err
@@ -127,7 +128,7 @@ func (c *Certificates) check(creds *credentials) error {
 			return fmt.Errorf("it must be for server and client authentication, and signed by an authority in TLS.CA %q: %w", c.files.CA, err)
 		}
 	}
-	if c.identity == nil {
+	if c.shared {
 		if len(serviceNames(creds.cert.Leaf)) == 0 {
 			return errors.New("it has no subject alternative name: it must be for the name under which the instances are discovered")
 		}
@@ -187,7 +188,7 @@ func (c *Certificates) NotAfter() time.Time { return c.current.Load().cert.Leaf.
 // NamesReplica reports whether the current certificate names a replica ID. A replacement replica, which has a new ID,
 // cannot use such a certificate.
 func (c *Certificates) NamesReplica() bool {
-	return c.identity != nil && namesReplica(c.current.Load().cert.Leaf, c.identity.Cluster)
+	return !c.shared && namesReplica(c.current.Load().cert.Leaf, c.identity.Cluster)
 }
 
 // UsesCert reports whether cert, in PEM, is the current certificate.

@@ -85,7 +85,7 @@ func (t *Transport) verifyPeerCert(conn net.Conn, replica uint64) error {
 }
 
 func (t *Transport) verifyCertFor(leaf *x509.Certificate, replica uint64) error {
-	if c := t.cfg.TLS; c.identity == nil {
+	if c := t.cfg.TLS; c.shared {
 		return verifySharedName(c.current.Load().cert.Leaf, leaf)
 	}
 	return verifyCertIdentity(leaf, t.cfg.Self.Cluster, replica, t.cfg.ConfiguredAddresses(replica))

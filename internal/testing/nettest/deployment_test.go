@@ -263,7 +263,7 @@ func (in *instance) holdBoth() (requireHeld func()) {
 	}
 }
 
-// requireWaits checks that for a minute the instance grants nothing, and that its status then contains text.
+// requireWaits checks that for a minute the instance grants nothing, and that its status and errors then contain text.
 func (in *instance) requireWaits(text string) {
 	in.d.t.Helper()
 	_, err := in.Acquire(within(in.d.t, time.Minute), "never")
@@ -272,6 +272,9 @@ func (in *instance) requireWaits(text string) {
 	await(in.d.t, 5*time.Second, func() error {
 		if h := in.Status().Health; !strings.Contains(h.Summary, text) {
 			return fmt.Errorf("%s: %v", in.address, h)
+		}
+		if _, err := in.Acquire(within(in.d.t, time.Millisecond), "never"); !strings.Contains(err.Error(), text) {
+			return err
 		}
 		return nil
 	})

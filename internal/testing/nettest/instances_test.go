@@ -219,3 +219,20 @@ func TestAdminWorksAtAnyInstance(t *testing.T) {
 		require.NotContains(t, follower.Status().Voters, removed)
 	})
 }
+
+func TestOutageOpensNoFullMesh(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		received := func(size int) int {
+			d := newDeployment(t, newNetwork()).up(size)
+			defer func() { d.kill(d.instances...) }()
+			founder := slices.MinFunc(d.instances, func(a, b *instance) int { return strings.Compare(a.address, b.address) })
+			host := d.except(d.voters()...)[0].host
+			d.crash(slices.DeleteFunc(d.voters(), func(in *instance) bool { return in == founder })[:3]...)
+			time.Sleep(10 * time.Second)
+			before := host.Stats().Received
+			time.Sleep(10 * time.Second)
+			return host.Stats().Received - before
+		}
+		require.InEpsilon(t, received(6), received(20), 0.25)
+	})
+}

@@ -2,6 +2,7 @@ package nettest
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,18 +17,28 @@ import (
 
 func remoteCaller() *link.Caller { return &link.Caller{Host: "remote", MaxClients: 10} }
 
+// dialLink does what the dialer and the handler of package remote do.
+func (in *instance) dialLink(context.Context) (link.Stream, error) {
+	if err := link.CheckServing(in.Node); err != nil {
+		return nil, err
+	}
+	clientEnd, serverEnd := link.Pipe()
+	go func() {
+		defer serverEnd.Close()
+		_ = link.Serve(context.Background(), in.Node, remoteCaller(), serverEnd)
+	}()
+	return clientEnd, nil
+}
+
 // connect opens a Go client that is no instance, with a link to in.
 func (in *instance) connect(o quorumlock.Options) (*quorumlock.Node, error) {
-	t, started := in.d.t, time.Now()
+	return connectRemote(in.d.t, o, in.dialLink)
+}
+
+func connectRemote(t *testing.T, o quorumlock.Options, dial link.Dial) (*quorumlock.Node, error) {
+	started := time.Now()
 	probe.SetLeaseClock(&o, func() time.Duration { return time.Hour + time.Since(started) })
-	opened, err := link.Open(within(t, time.Minute), &o, nil, func(context.Context) (link.Stream, error) {
-		clientEnd, serverEnd := link.Pipe()
-		go func() {
-			defer serverEnd.Close()
-			_ = link.Serve(context.Background(), in.Node, remoteCaller(), serverEnd)
-		}()
-		return clientEnd, nil
-	})
+	opened, err := link.Open(within(t, time.Minute), &o, nil, dial)
 	if err != nil {
 		return nil, err
 	}
@@ -112,5 +123,28 @@ func TestShortTTLDoesNotShortenTheGracePeriod(t *testing.T) {
 		d.configure = func(o *quorumlock.Options) { o.SessionTTL = 5 * time.Second }
 		d.add(1)[0].hold("name")
 		require.Greater(t, time.Since(start), quorumlock.DefaultSessionTTL+2*time.Second)
+	})
+}
+
+func TestRemoteClientFindsTheVotersAmongManyInstances(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newDeployment(t, newNetwork()).up(16)
+		var listed atomic.Pointer[[]*instance]
+		var dials atomic.Int64
+		listed.Store(new(d.except()))
+		client, err := connectRemote(t, quorumlock.Options{}, func(ctx context.Context) (link.Stream, error) {
+			all := *listed.Load()
+			return all[int(dials.Add(1))*3%len(all)].dialLink(ctx)
+		})
+		require.NoError(t, err)
+		before, err := client.Acquire(within(t, time.Second), "name")
+		require.NoError(t, err)
+
+		d.kill(d.voters()[:3]...)
+		listed.Store(new(d.except()))
+		<-before.Done()
+		after, err := client.Acquire(within(t, 40*time.Second), "name")
+		require.NoError(t, err)
+		require.Greater(t, after.Token(), before.Token())
 	})
 }
