@@ -11,11 +11,13 @@ type violation struct{ check, text string }
 
 func (v violation) String() string { return v.check + ": " + v.text }
 
-// checks are the guarantees. exceptions_test.go has the cases in which the documentation does not give them.
-var checks = []struct {
+type namedCheck struct {
 	name string
 	run  func(*checker)
-}{
+}
+
+// checks are the guarantees. exceptions_test.go has the cases in which the documentation does not give them.
+var checks = []namedCheck{
 	{"exclusion", (*checker).exclusion},
 	{"holder knows first", (*checker).holderKnowsFirst},
 	{"forced holder is told", (*checker).forcedHolderIsTold},
@@ -66,8 +68,12 @@ func check(h *History) []violation {
 	for _, r := range h.Requests {
 		k.requests[r.Life] = append(k.requests[r.Life], r)
 	}
-	k.findDues()
-	for _, c := range checks {
+	applicable := instanceChecks
+	if !h.Plan.has(discovery) {
+		applicable = checks
+		k.findDues()
+	}
+	for _, c := range applicable {
 		k.running = c.name
 		c.run(k)
 	}

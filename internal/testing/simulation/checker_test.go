@@ -289,8 +289,25 @@ var badHistories = []struct {
 		return func() { a.Until = at(2) }
 	}},
 	{"ticks", "claimed twice", func(s sketch) func() {
-		s.Ticks = []Tick{{0, 1}, {0, 1}}
+		s.Ticks = []Tick{{Tick: 1}, {Tick: 1}}
 		return func() { s.Ticks[1].Tick = 2 }
+	}},
+	{"graceful changes cost no lock", "lost in a rolling update", func(s sketch) func() {
+		s.Plan.Features = []feature{discovery}
+		s.hold(kindClient, "a", 1, 1, 5).Outcome = lost
+		s.fault(rollingUpdate, 2, 6)
+		return func() { s.fault(crashSome, 2, 3) }
+	}},
+	{"graceful changes cost no lock", "lost long after a crash", func(s sketch) func() {
+		s.Plan.Features, s.Polls = []feature{discovery}, []*Poll{{From: at(10), To: at(40)}}
+		s.hold(kindClient, "a", 1, 1, 30).Outcome = lost
+		s.fault(crashSome, 2, 3)
+		return func() { s.Polls[0].From = at(25) }
+	}},
+	{"instances recover", "no cluster after a crash", func(s sketch) func() {
+		s.Plan.Features, s.Polls = []feature{discovery}, []*Poll{{From: at(2), To: at(70), Problem: "no leader"}}
+		s.fault(crashAll, 2, 3)
+		return func() { s.fault(badList, 30, 31) }
 	}},
 	{"freed in time", "not within the TTL", func(s sketch) func() {
 		a := s.hold(kindClient, "a", 1, 1, 2)
@@ -429,7 +446,7 @@ func TestChecksBite(t *testing.T) {
 			require.Empty(t, check(s.History))
 		})
 	}
-	for _, c := range checks {
+	for _, c := range slices.Concat(checks, instanceChecks) {
 		require.True(t, tested[c.name], "no bad history for %q", c.name)
 	}
 }

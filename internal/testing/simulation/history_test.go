@@ -31,6 +31,7 @@ type History struct {
 	LogHolds  []*LogHold
 	Ticks     []Tick
 	Runs      []*Run   `json:",omitempty"`
+	Polls     []*Poll  `json:",omitempty"`
 	Log       []string `json:",omitempty"` // of the real replicas, for whoever reads a saved history
 	Surprises []string // errors that no fault explains, and what the auditor of a log objects to
 }
@@ -44,6 +45,7 @@ const (
 	kindIdentity   kind = "identity"
 	kindNumbered   kind = "numbered"
 	kindUnnumbered kind = "unnumbered"
+	kindInstance   kind = "instance"
 )
 
 func (k kind) hosted() bool { return k == kindNumbered || k == kindUnnumbered }
@@ -202,7 +204,8 @@ type LogHold struct {
 
 // A Tick is a run of a job that a caller was told to be its own.
 type Tick struct {
-	Cluster int
+	Cluster int    // 0 for instances, whose runs are claimed once in all clusters
+	Job     string `json:",omitempty"`
 	Tick    int64
 }
 
@@ -228,6 +231,12 @@ type Report struct {
 	Summary   string // at From
 	Stopped   string `json:",omitempty"` // why it has stopped, or will not start again
 	Foreign   string `json:",omitempty"` // what it has recorded of another cluster
+}
+
+// A Poll is a span in which all instances were healthy at each look, or at none.
+type Poll struct {
+	From, To moment
+	Problem  string `json:",omitempty"` // at To
 }
 
 // save writes the history to a file that outlasts the test, one record on a line, and returns its path.

@@ -91,7 +91,7 @@ func (w *world) operate(d dice) {
 		all.Go(func() {
 			pause(ctx, after)
 			if mine, _ := l.node.ClaimTick(ctx, "job", tick); mine {
-				w.note(func() { w.history.Ticks = append(w.history.Ticks, Tick{l.replica.cluster.number, tick}) })
+				w.note(func() { w.history.Ticks = append(w.history.Ticks, Tick{Cluster: l.replica.cluster.number, Tick: tick}) })
 			}
 		})
 	}

@@ -18,14 +18,18 @@ const historyVar = "QUORUMLOCK_HISTORY"
 const withoutVar = "QUORUMLOCK_WITHOUT"
 
 func TestSimulation(t *testing.T) {
-	simulate(t, testenv.Sized(40, 10), newLogPlatform, newPlan)
+	simulate(t, testenv.Sized(40, 10), play, newPlan)
 }
 
 func TestRealReplicas(t *testing.T) {
-	simulate(t, testenv.Sized(12, 3), newRealPlatform, newRealPlan)
+	simulate(t, testenv.Sized(12, 3), func(t *testing.T, p *Plan) *History { return playOn(t, newRealPlatform, p) }, newRealPlan)
 }
 
-func simulate(t *testing.T, seeds int, newPlatform func(*world) platform, newPlan func(seed uint64) *Plan) {
+func TestInstances(t *testing.T) {
+	simulate(t, testenv.Sized(6, 2), playInstances, newInstancesPlan)
+}
+
+func simulate(t *testing.T, seeds int, play func(*testing.T, *Plan) *History, newPlan func(seed uint64) *Plan) {
 	if path := os.Getenv(historyVar); path != "" {
 		h, err := loadHistory(path)
 		if err != nil {
@@ -38,13 +42,13 @@ func simulate(t *testing.T, seeds int, newPlatform func(*world) platform, newPla
 	}
 	var off []feature
 	for name := range strings.FieldsFuncSeq(os.Getenv(withoutVar), func(r rune) bool { return r == ',' }) {
-		if !slices.ContainsFunc(slices.Concat(odds, realOdds), func(o featureOdds) bool { return o.feature == feature(name) }) {
-			t.Fatalf("%s has %q: must be a feature of plan_test.go or real_plan_test.go", withoutVar, name)
+		if !slices.ContainsFunc(slices.Concat(odds, realOdds, instanceOdds), func(o featureOdds) bool { return o.feature == feature(name) }) {
+			t.Fatalf("%s has %q: must be a feature of plan_test.go, real_plan_test.go or instances_plan_test.go", withoutVar, name)
 		}
 		off = append(off, feature(name))
 	}
 	simlog.PlaySeeds(t, seeds, 12*time.Second, func(t *testing.T, seed uint64) (steps int) {
-		h := playOn(t, newPlatform, newPlan(seed).without(off...))
+		h := play(t, newPlan(seed).without(off...))
 		found := check(h)
 		for _, v := range found {
 			t.Error(v)

@@ -1,10 +1,11 @@
 // Command soak plays internal/testing/simulation from fresh seeds, one process for each core, for as
-// long as it is told to: over the simulated log, or with real replicas. It can also set back
+// long as it is told to: over the simulated log, with real replicas, or with identical instances. It can also set back
 // the directories of a cluster in real time. It stops at the first violation, and shows the
 // seed and where its history was saved.
 //
 //	go run ./internal/testing/soak -for 1h
 //	go run ./internal/testing/soak -for 1h -of real
+//	go run ./internal/testing/soak -for 1h -of instances
 //	go run ./internal/testing/soak -for 30m -of setback
 package main
 
@@ -28,13 +29,13 @@ func main() {
 	span := flag.Duration("for", time.Minute, "how long")
 	seed := flag.Uint64("seed", uint64(time.Now().UnixNano())>>20<<20, "the first seed")
 	jobs := flag.Int("jobs", runtime.NumCPU(), "processes beside each other")
-	of := flag.String("of", "simulation", "what is played: simulation, real, setback, or the name of another test of internal/testing/clustertest that plays seeds")
+	of := flag.String("of", "simulation", "what is played: simulation, real, instances, setback, or the name of another test of internal/testing/clustertest that plays seeds")
 	flag.Parse()
-	test, ok := map[string]string{"simulation": "TestSimulation", "real": "TestRealReplicas", "setback": "TestSetBackAtRandom"}[*of]
+	test, ok := map[string]string{"simulation": "TestSimulation", "real": "TestRealReplicas", "instances": "TestInstances", "setback": "TestSetBackAtRandom"}[*of]
 	if strings.HasPrefix(*of, "Test") {
 		test = *of
 	} else if !ok {
-		fmt.Fprintf(os.Stderr, "soak: -of %q: must be simulation, real, setback or the name of a test\n", *of)
+		fmt.Fprintf(os.Stderr, "soak: -of %q: must be simulation, real, instances, setback or the name of a test\n", *of)
 		os.Exit(2)
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -77,7 +78,7 @@ func soak(ctx context.Context, test string, span time.Duration, seed uint64, job
 	defer os.RemoveAll(dir)
 	binary := filepath.Join(dir, "quorumlock.test")
 	pkg := "github.com/quorumlock/quorumlock/internal/testing/clustertest"
-	if test == "TestSimulation" || test == "TestRealReplicas" {
+	if test == "TestSimulation" || test == "TestRealReplicas" || test == "TestInstances" {
 		pkg = "github.com/quorumlock/quorumlock/internal/testing/simulation"
 	}
 	build := exec.CommandContext(ctx, "go", "test", "-c", "-o", binary, pkg)

@@ -1,0 +1,48 @@
+package simulation
+
+import "slices"
+
+// instanceChecks are the guarantees of identical instances. The other checks need the log of one cluster, or its fixed replicas.
+var instanceChecks = []namedCheck{
+	{"exclusion", (*checker).exclusion},
+	{"token order", (*checker).tokenOrder},
+	{"ticks", (*checker).ticksOnce},
+	{"graceful changes cost no lock", (*checker).gracefulChangesCostNoLock},
+	{"instances recover", (*checker).instancesRecover},
+	{"progress", (*checker).progress},
+	{"surprise", (*checker).noSurprises},
+}
+
+// detectionTime is for how many election timeouts instances may look healthy after a fault.
+const detectionTime = 5
+
+// healthyAfter returns the first moment, from some moment on, at which all instances were healthy.
+func (k *checker) healthyAfter(from moment) moment {
+	for _, p := range k.Polls {
+		if p.Problem == "" && p.To >= from {
+			return max(p.From, from)
+		}
+	}
+	return never
+}
+
+// gracefulChangesCostNoLock: a hold is lost only between a crash, cut or freeze and one TTL after the recovery from it.
+func (k *checker) gracefulChangesCostNoLock() {
+	for _, c := range k.Claims {
+		if c.Outcome == lost && !slices.ContainsFunc(k.Faults, func(f *Fault) bool {
+			return slices.Contains(instanceFaults, f.Kind) && f.From <= c.Until+k.Plan.Election/4 && // a term is polled
+				c.Until <= k.healthyAfter(f.To+detectionTime*k.Plan.Election)+k.Plan.atMost(k.Plan.TTL)
+		}) {
+			k.report("%v", c)
+		}
+	}
+}
+
+// instancesRecover: whenever nothing happens for long enough, all instances are healthy in one cluster.
+func (k *checker) instancesRecover() {
+	for _, p := range k.Polls {
+		if due := k.calmFor(nil, p.From, k.Plan.instancesRecoveryTime()); p.Problem != "" && p.To > due {
+			k.report("not healthy from %v to %v, which was due at %v: %s", p.From, p.To, due, p.Problem)
+		}
+	}
+}

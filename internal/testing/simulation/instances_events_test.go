@@ -1,0 +1,185 @@
+package simulation
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// happen plays one event from its beginning to its end. Events overlap, but only one at a time stops or freezes a pod.
+func (w *fleet) happen(e Event) {
+	d := newDice(e.Seed, "event")
+	f, pods := w.begin(e.Kind, "", ""), w.running(d)
+	defer w.finish(f, 0)
+	some := pods[:min(len(pods), 1+d.IntN(len(pods)/2+1))]
+	switch e.Kind {
+	case scale:
+		w.scaleTo(d, 1+d.IntN(maxInstances))
+	case scaleToZero:
+		w.scaleTo(d, 0)
+		time.Sleep(pick(d, 0, e.For))
+		w.scaleTo(d, 1+d.IntN(maxInstances))
+	case rollingUpdate:
+		w.rollOut(d, pods)
+	case badList:
+		t := &listTrouble{pods: pick(d, nil, some), how: pick(d, listFails, listEmpty, listHangs, listJumps, listPinned), at: w.now() - d.upTo(maxAnswerAge)}
+		w.note(func() { f.Note = fmt.Sprint(t.how, " at ", namesOf(t.pods)) })
+		defer w.spoilList(t)()
+		time.Sleep(e.For)
+	case crashSome:
+		w.crash(e, d, w.take(pods, 1+d.IntN(2)))
+	case crashVoters:
+		w.crashVoters(e, d, pods)
+	case crashAll:
+		w.crash(e, d, w.take(pods, len(pods)))
+	case growThenCut:
+		w.growThenCut(d)
+	case cut:
+		w.cutOff(d, some, e.For)
+	case freeze:
+		inParallel(d, w.take(some, len(some)), func(d dice, p *pod) { w.freezePod(d, p, e.For) })
+	}
+	if len(w.running(d)) == 0 { // overlapping events may have removed all between them
+		w.add(d, 1)
+	}
+}
+
+func namesOf(pods []*pod) (names []string) {
+	for _, p := range pods {
+		names = append(names, p.name)
+	}
+	return names
+}
+
+func (w *fleet) scaleTo(d dice, size int) {
+	pods := w.running(d)
+	w.add(d, max(size-len(pods), 0))
+	w.retire(d, w.take(pods, len(pods)-size))
+}
+
+// retire shuts pods down, all at once or within two seconds.
+func (w *fleet) retire(d dice, pods []*pod) {
+	spread := pick(d, time.Microsecond, 2*time.Second)
+	inParallel(d, pods, func(d dice, p *pod) {
+		time.Sleep(d.upTo(spread))
+		w.stopInstance(d, p, byShutdown)
+		w.unlist(d, p)
+	})
+}
+
+// rollOut replaces pods, a few at a time, and stops each batch once its replacements are ready. It gives up if they are not.
+func (w *fleet) rollOut(d dice, old []*pod) {
+	for batch := range slices.Chunk(old, pick(d, 1, 2, 3, maxInstances)) {
+		if w.over() || !w.awaitReady(w.add(d, len(batch))) {
+			return
+		}
+		w.retire(d, w.take(batch, len(batch)))
+	}
+}
+
+func (w *fleet) awaitReady(pods []*pod) bool {
+	ctx, cancel := context.WithTimeout(w.ctx, 2*maxAnswerAge)
+	defer cancel()
+	return !slices.ContainsFunc(pods, func(p *pod) bool {
+		l := read(w.world, &p.life)
+		return l == nil || l.node.Ready(ctx) != nil
+	})
+}
+
+// crash kills the processes of pods at once. Each restarts at its address, is replaced, or is only unlisted.
+func (w *fleet) crash(e Event, d dice, pods []*pod) {
+	const (
+		restarts = iota
+		restartsEmpty
+		movesDirectory
+		isReplaced
+		isDeleted
+		fates
+	)
+	inParallel(d, pods, func(d dice, p *pod) { w.stopInstance(d, p, byCrash) })
+	common, mixed, delay := d.IntN(fates), d.chance(.4), pick(d, time.Millisecond, 2*time.Second, e.For)
+	inParallel(d, pods, func(d dice, p *pod) {
+		fate := common
+		if mixed {
+			fate = d.IntN(fates)
+		}
+		time.Sleep(d.upTo(delay))
+		switch fate {
+		case restartsEmpty:
+			p.dir += "+"
+			fallthrough
+		case restarts:
+			w.startInstance(p)
+			w.giveBack(p)
+		case movesDirectory:
+			w.unlist(d, p)
+			time.Sleep(pick(d, 0, e.For)) // the others may have founded a cluster by then
+			next := w.schedule(d)
+			next.dir = p.dir
+			w.startInstance(next)
+			w.giveBack(next)
+		case isReplaced:
+			w.unlist(d, p)
+			w.add(d, 1)
+		case isDeleted:
+			w.unlist(d, p)
+		}
+	})
+}
+
+// crashVoters kills a majority of the voters, or all. It may then cut a survivor off at about the time of the next
+// founding, so that this one does not hear from the new cluster that its sessions are over.
+func (w *fleet) crashVoters(e Event, d dice, pods []*pod) {
+	voters := slices.DeleteFunc(slices.Clone(pods), func(p *pod) bool {
+		l := read(w.world, &p.life)
+		return l == nil || l.node.Status().Client
+	})
+	lost := w.take(voters, pick(d, len(voters)/2+1, len(voters)))
+	w.crash(e, d, lost)
+	if survivors := without(pods, lost...); len(survivors) > 0 && d.chance(.6) {
+		time.Sleep(3*time.Second + d.upTo(w.TTL))
+		w.cutOff(d, survivors[:1], 3*w.TTL)
+	}
+}
+
+// growThenCut gives one or two instances a list that names only themselves, while newer ones have a quorum without them.
+func (w *fleet) growThenCut(d dice) {
+	w.scaleTo(d, 1+d.IntN(2))
+	old := w.running(d)
+	w.awaitReady(old)
+	before := w.now() - 1
+	w.awaitReady(w.add(d, 3+d.IntN(2)))
+	time.Sleep(d.upTo(3 * time.Second))
+	defer w.spoilList(&listTrouble{pods: old, how: listPinned, at: before})()
+	w.cutOff(d, old, maxAnswerAge+d.upTo(w.TTL))
+}
+
+// cutOff partitions some pods from the others, mostly in both directions, and mostly from later pods too.
+func (w *fleet) cutOff(d dice, side []*pod, span time.Duration) {
+	f := w.begin(cut, "", fmt.Sprint(namesOf(side)))
+	defer w.finish(f, 0)
+	others := pick(d, nil, read(w.world, &w.spare), read(w.world, &w.spare))
+	others = slices.Clone(others)
+	for _, p := range without(read(w.world, &w.pods), side...) {
+		others = append(others, p.host)
+	}
+	sever := pick(d, w.net.Partition, w.net.Partition, w.net.Partition, w.net.Cut)
+	for _, p := range side {
+		for _, other := range others {
+			defer sever(p.host, other)()
+		}
+	}
+	time.Sleep(span)
+}
+
+func (w *fleet) freezePod(d dice, p *pod, span time.Duration) {
+	defer w.finish(w.begin(freeze, "", p.name), 0)
+	p.clock.Freeze()
+	p.host.Freeze(true)
+	time.Sleep(span)
+	p.clock.Thaw()
+	time.Sleep(d.upTo(5 * time.Millisecond)) // it acts before it hears what became of the others
+	p.host.Freeze(false)
+	w.giveBack(p)
+}

@@ -1,0 +1,111 @@
+package simulation
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+)
+
+// A listing is the true list from some moment on.
+type listing struct {
+	from moment
+	pods []*pod
+}
+
+// A listTrouble spoils the answers that some pods get.
+type listTrouble struct {
+	pods []*pod // nil for all
+	how  listFault
+	at   moment // of the answer, for listPinned
+}
+
+type listFault string
+
+const (
+	listFails  listFault = "fails"
+	listEmpty  listFault = "is empty"
+	listHangs  listFault = "hangs"
+	listJumps  listFault = "jumps" // each answer has another age, as from several caches
+	listPinned listFault = "is pinned"
+)
+
+// setPods changes the list. The world's mutex is held.
+func (w *fleet) setPods(pods []*pod) {
+	w.pods, w.listings = pods, append(w.listings, listing{w.now(), pods})
+}
+
+// answerAt returns the list of some moment, or the oldest later one that keeps the assumption of discovery: an answer is
+// at most maxAnswerAge old, and no older than a running process that it names.
+func (w *fleet) answerAt(at moment) (addresses []string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	at = max(at, w.now()-w.atLeast(maxAnswerAge), 0) // instances count the age by their own clocks
+	for {
+		i := len(w.listings) - 1
+		for w.listings[i].from > at {
+			i--
+		}
+		latest := at
+		for _, p := range w.listings[i].pods {
+			addresses, latest = append(addresses, p.address), max(latest, p.started)
+		}
+		if latest == at {
+			return addresses
+		}
+		addresses, at = nil, latest
+	}
+}
+
+// discoverFor returns Options.Discover for one life of a pod.
+func (w *fleet) discoverFor(p *pod, d dice) func(context.Context) ([]string, error) {
+	var lag, cacheTTL time.Duration
+	if w.has(laggingLists) {
+		if age := pick(d, d.upTo(5*time.Second), d.upTo(maxAnswerAge), maxAnswerAge); d.chance(.5) {
+			lag = age
+		} else {
+			cacheTTL = age
+		}
+	}
+	cachedAt := w.now() - d.upTo(cacheTTL+1)
+	return func(ctx context.Context) ([]string, error) {
+		p.clock.Awake()
+		if w.now()-cachedAt >= cacheTTL {
+			cachedAt = w.now()
+		}
+		trouble := w.troubleOf(p)
+		switch trouble.how {
+		case listFails:
+			return nil, errors.New("no name server")
+		case listEmpty:
+			return nil, nil
+		case listHangs:
+			<-ctx.Done()
+			return nil, ctx.Err()
+		case listJumps:
+			return w.answerAt(w.now() - pick(d, 0, d.upTo(maxAnswerAge), maxAnswerAge)), nil
+		case listPinned:
+			return w.answerAt(trouble.at), nil
+		}
+		return w.answerAt(cachedAt - lag), nil
+	}
+}
+
+// troubleOf returns the latest trouble that concerns a pod, or the zero value.
+func (w *fleet) troubleOf(p *pod) listTrouble {
+	for _, t := range slices.Backward(read(w.world, &w.troubles)) {
+		if t.pods == nil || slices.Contains(t.pods, p) {
+			return *t
+		}
+	}
+	return listTrouble{}
+}
+
+func (w *fleet) spoilList(t *listTrouble) (mend func()) {
+	w.note(func() { w.troubles = append(slices.Clone(w.troubles), t) })
+	return func() {
+		w.note(func() {
+			w.troubles = slices.DeleteFunc(slices.Clone(w.troubles), func(other *listTrouble) bool { return other == t })
+		})
+	}
+}

@@ -1,0 +1,87 @@
+package simulation
+
+import (
+	"slices"
+	"time"
+)
+
+// Features of a deployment of identical instances.
+const (
+	discovery    feature = "discovery" // is on in every plan of instances, and selects their checks
+	laggingLists feature = "lagging lists"
+	deadListed   feature = "dead stay listed"
+	zones        feature = "zones"
+)
+
+// Graceful changes and faults of the list. None of them may cost another instance a lock.
+const (
+	scale         feature = "scale"
+	scaleToZero   feature = "scale to zero"
+	rollingUpdate feature = "rolling update"
+	badList       feature = "bad list"
+)
+
+// Faults of processes and of the network. So are cut and freeze.
+const (
+	crashSome   feature = "crash"
+	crashVoters feature = "crash voters" // a majority of them, or all
+	crashAll    feature = "crash all"
+	growThenCut feature = "grow and cut" // the older instances are cut off, and get answers from before the newer ones
+)
+
+var instanceFaults = []feature{crashSome, crashVoters, crashAll, growThenCut, cut, freeze}
+
+var instanceOdds = []featureOdds{
+	{discovery, 1, 0}, {strictTier, .9, 0}, {fastTier, .7, 0}, {longHolds, .8, 0}, {ownSessions, .7, 0}, {groups, .15, 0}, {clockRates, .3, 0},
+	{laggingLists, .4, 0}, {deadListed, .4, 0}, {zones, .2, 0},
+
+	{scale, .6, 3}, {scaleToZero, .2, 1}, {rollingUpdate, .35, 1}, {badList, .4, 2},
+	{crashSome, .4, 2}, {crashVoters, .5, 2}, {crashAll, .25, 1}, {growThenCut, .3, 1}, {cut, .4, 2}, {freeze, .25, 2},
+}
+
+const (
+	maxInstances = 9
+	// maxAnswerAge is how far an answer of Discover may lag.
+	maxAnswerAge = 30 * time.Second
+)
+
+// newInstancesPlan keeps the default timeouts, since the age of an answer and the grace period do not shrink with them.
+// Replicas is the number of instances at the start.
+func newInstancesPlan(seed uint64) *Plan {
+	d := newDice(seed, "plan of instances")
+	p := &Plan{Seed: seed, Replicas: pick(d, 1, 2, 3, 5, 6, 7, 8), Groups: 1, Election: time.Second, TTL: 10 * time.Second}
+	graceful := d.chance(.25) // a fault would excuse the loss of a lock
+	var kinds []feature
+	for _, o := range instanceOdds {
+		if !d.chance(o.chance) || graceful && slices.Contains(instanceFaults, o.feature) {
+			continue
+		}
+		if p.Features = append(p.Features, o.feature); o.most > 0 {
+			kinds = append(kinds, slices.Repeat([]feature{o.feature}, 1+d.IntN(o.most))...)
+		}
+	}
+	p.needOne(d, strictTier, fastTier)
+	if p.has(groups) {
+		p.Groups = 2
+	}
+	p.chooseNames(d)
+	d.Shuffle(len(kinds), func(i, j int) { kinds[i], kinds[j] = kinds[j], kinds[i] })
+	next := pick(d, d.upTo(15*time.Second), 20*time.Second, 20*time.Second, 35*time.Second) // the first is during the founding
+	p.Span = next
+	for _, kind := range kinds {
+		e := Event{Kind: kind, At: next, For: d.upTo(pick(d, 5*time.Second, 45*time.Second, 45*time.Second)), Seed: d.Uint64()}
+		p.Events, p.Span = append(p.Events, e), max(p.Span, e.At+e.For)
+		next += pick(d, d.upTo(time.Second), d.upTo(15*time.Second), e.For+d.upTo(30*time.Second))
+	}
+	p.Span += 35 * time.Second // callers meet the cluster that follows the last fault
+	return p
+}
+
+// instancesRecoveryTime bounds how long undisturbed instances take to be healthy. At worst they wait 30 s for a voter that
+// may be running, and then found a cluster.
+func (p *Plan) instancesRecoveryTime() time.Duration {
+	if p.has(laggingLists) {
+		return time.Minute + maxAnswerAge
+	}
+	return time.Minute
+}

@@ -1,0 +1,93 @@
+package simulation
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/election"
+)
+
+// startProgram starts what every instance runs: workers, a candidate of an election, and two scheduled jobs.
+func (w *fleet) startProgram(l *life) {
+	w.busy.Go(w.newWorker(l, l.dice.fork()).run)
+	if w.has(ownSessions) && l.dice.chance(.7) {
+		k := w.newWorker(l, l.dice.fork())
+		k.own, k.owner, k.ttl = true, l.Name+"/long", 6*w.TTL // outlasts a founding with its grace period
+		w.busy.Go(k.run)
+	}
+	w.background.Go(w.newWorker(l, l.dice.fork()).campaign)
+	for _, period := range []time.Duration{5 * time.Second, time.Minute} {
+		k := w.newWorker(l, l.dice.fork())
+		w.background.Go(func() { k.runJob(period) })
+	}
+}
+
+// campaign records each term of an election as a claim.
+func (k *worker) campaign() {
+	asked := k.now()
+	err := election.Run(k.life.ctx, k.life.node, "leader", func(ctx context.Context, term *election.Term) error {
+		c := k.ask(k.life, k.owner, k.ttl, term.Name(), Terms{Mode: quorumlock.ModeExclusive})
+		granted, until := k.now(), k.now()
+		// The context of a frozen process does not end, but Err reads the clock.
+		for end := granted + k.dice.upTo(6*k.TTL); term.Err() == nil && ctx.Err() == nil && until < end; pause(ctx, k.Election/4) {
+			until = k.now()
+		}
+		err := term.Err()
+		k.note(func() {
+			c.Asked, c.Granted, c.Until, c.Token, c.LastToken, c.Outcome = asked, granted, until, term.Token(), term.Token(), released
+			if k.life.Ended != 0 {
+				c.Outcome = withLife
+			} else if err != nil {
+				c.Outcome, c.Err = lost, err.Error()
+			}
+		})
+		asked = k.now()
+		return nil
+	})
+	if k.life.ctx.Err() == nil && read(k.world, &k.life.Ended) == 0 {
+		k.surprise("%s: election.Run has returned %v", k.life.Name, err)
+	}
+}
+
+// runJob claims each run of a schedule, early or late. It begins with the last run before its start, as a scheduler that
+// catches up does.
+func (k *worker) runJob(period time.Duration) {
+	job := fmt.Sprint("every ", period)
+	for planned := time.Now().Truncate(period); k.life.ctx.Err() == nil; {
+		k.life.process.clock.Awake()
+		won, err := k.life.node.ClaimTime(k.life.ctx, job, planned)
+		if won {
+			k.note(func() { k.history.Ticks = append(k.history.Ticks, Tick{Job: job, Tick: planned.UnixMilli()}) })
+		}
+		if err != nil {
+			if !errors.Is(err, quorumlock.ErrNoQuorum) { // the outcome is unknown, as when the link ends during the call
+				k.expect(err)
+			}
+			pause(k.life.ctx, k.Election)
+			continue
+		}
+		if planned = planned.Add(period); time.Since(planned) > period {
+			planned = time.Now().Truncate(period)
+		}
+		pause(k.life.ctx, time.Until(planned)+pick(k.dice, 0, -k.dice.upTo(period), k.dice.upTo(period)))
+	}
+}
+
+// probeInstances has each instance take a lock of each tier. The names are new, since a crashed holder with a long TTL may
+// still have the others.
+func (w *fleet) probeInstances() {
+	var all sync.WaitGroup
+	for _, l := range w.living(kindInstance) {
+		k := w.newWorker(l, newDice(w.Seed, "probe of "+l.Name))
+		all.Go(func() {
+			for _, name := range []string{l.Name, quorumlock.FastPrefix + l.Name} {
+				k.lock([]string{name}, Terms{Mode: quorumlock.ModeExclusive, Wait: 2 * w.TTL, Probe: true}, time.Millisecond)
+			}
+		})
+	}
+	all.Wait()
+}

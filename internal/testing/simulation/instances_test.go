@@ -1,0 +1,258 @@
+package simulation
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net"
+	"net/netip"
+	"path/filepath"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
+	"github.com/quorumlock/quorumlock/internal/testing/simnet"
+)
+
+// A fleet runs identical instances with Options.Discover. It is no platform, because a world has a fixed set of replicas
+// and audits one log, while instances choose their replicas and found new clusters. The world's mutex guards its fields,
+// and those of its pods.
+type fleet struct {
+	*world
+	net      *simnet.Network
+	spare    []*simnet.Host // for later pods
+	pods     []*pod         // those that are listed, oldest first
+	created  int
+	listings []listing // oldest first
+	troubles []*listTrouble
+}
+
+// A pod is a listed address, at which one life of an instance runs after the other.
+type pod struct {
+	*process
+	host    *simnet.Host
+	address string
+	dir     string
+	zone    string
+	started moment // of its latest process
+	taken   bool   // an event has it to itself
+}
+
+// playInstances plays a plan of instances in a bubble of its own.
+func playInstances(t *testing.T, p *Plan) *History {
+	h := &History{Plan: p}
+	dir := t.TempDir()
+	synctest.Test(t, func(*testing.T) {
+		ctx, cancel := context.WithCancel(context.Background())
+		w := &fleet{world: &world{Plan: p, dir: dir, start: time.Now().Add(-1), ctx: ctx, history: h}, listings: []listing{{}}}
+		w.net = simnet.New(simnet.Config{UserTimeout: 3 * p.Election, KeepAlive: 19 * time.Second}) // as the transport sets them
+		h.Start = w.start.UTC()
+		w.background.Go(w.pollHealth)
+		w.busy.Go(func() {
+			f := w.begin(scale, "", "the first instances")
+			w.add(newDice(p.Seed, "first instances"), p.Replicas)
+			w.finish(f, 0)
+		})
+		for _, e := range p.Events {
+			w.busy.Go(func() {
+				time.Sleep(e.At - w.now())
+				w.happen(e)
+			})
+		}
+		w.busy.Wait()
+		time.Sleep(detectionTime * p.Election)
+		for end := w.now() + p.instancesRecoveryTime() + 2*p.Election; w.healthProblem() != "" && w.now() < end; {
+			time.Sleep(p.Election)
+		}
+		w.probeInstances()
+		for _, l := range w.living(kindInstance) {
+			w.endLife(l, byClose)
+			l.stop()
+			_ = l.node.Close()
+		}
+		cancel()
+		w.background.Wait()
+	})
+	return h
+}
+
+// schedule lists a new pod, which is the caller's until it is given back.
+func (w *fleet) schedule(d dice) *pod {
+	p := &pod{taken: true}
+	var id int
+	w.note(func() {
+		for len(w.spare) < 2*maxInstances { // drawn at random, so that any instance may have the lowest address
+			w.spare = append(w.spare, w.net.NewHost(""))
+		}
+		i := d.IntN(len(w.spare))
+		p.host, w.spare = w.spare[i], slices.Delete(slices.Clone(w.spare), i, i+1)
+		w.created++
+		id = w.created
+	})
+	p.process = w.addProcess(kindInstance, uint64(id))
+	p.address, p.dir = netip.AddrPortFrom(p.host.IP(), 7000).String(), filepath.Join(w.dir, p.name)
+	if p.host.SetRoundTrip(d.upTo(pick(d, time.Millisecond, 20*time.Millisecond))); w.has(zones) {
+		p.zone = pick(d, "a", "b", "c")
+	}
+	w.note(func() { w.setPods(append(slices.Clone(w.pods), p)) })
+	return p
+}
+
+// add starts n new pods.
+func (w *fleet) add(d dice, n int) (added []*pod) {
+	for range n {
+		added = append(added, w.schedule(d))
+	}
+	inParallel(d, added, func(d dice, p *pod) {
+		time.Sleep(d.upTo(pick(d, 10*time.Millisecond, 2*time.Second)))
+		w.startInstance(p)
+		w.giveBack(p)
+	})
+	return added
+}
+
+func inParallel(d dice, pods []*pod, do func(dice, *pod)) {
+	var all sync.WaitGroup
+	for _, p := range pods {
+		own := d.fork()
+		all.Go(func() { do(own, p) })
+	}
+	all.Wait()
+}
+
+func (w *fleet) startInstance(p *pod) {
+	l := w.newLife(p.process)
+	o := quorumlock.Options{Discover: w.discoverFor(p, l.dice.fork()), Dir: p.dir, Owner: l.Name, Zone: p.zone, Groups: w.Groups,
+		ElectionTimeout: w.Election, SessionTTL: w.TTL}
+	o.Logger = slog.New(slog.NewTextHandler(logWriter{w.world, l.Name + " " + p.address}, &slog.HandlerOptions{Level: logLevel(), ReplaceAttr: withoutTime}))
+	probe.Install(&o, &lab.Hardware{Listen: p.host.Listen, Dial: p.host.Dial, Lookup: p.host.Lookup, Disk: lab.MachineDisk})
+	probe.InstallClock(&o, p.clock, p.clock.Trust)
+	probe.Seed(&o, l.dice.Uint64())
+	probe.Overrides(&o).Platform.InterfaceAddrs = func() ([]net.Addr, error) {
+		return []net.Addr{&net.IPNet{IP: p.host.IP().AsSlice(), Mask: net.CIDRMask(16, 32)}}, nil
+	}
+	p.host.Boot()
+	w.note(func() { p.started = w.now() })
+	node, err := quorumlock.Open(o)
+	if err != nil {
+		w.surprise("%s does not open: %v", l.Name, err)
+		return
+	}
+	w.note(func() { l.node, l.Disk, p.life = node, filepath.Base(p.dir), l })
+	w.startProgram(l)
+}
+
+// stopInstance ends the process of a pod, which stays listed. Its host then either refuses connections or is silent.
+func (w *fleet) stopInstance(d dice, p *pod, how exit) {
+	l := read(w.world, &p.life)
+	if l == nil {
+		return
+	}
+	w.endLife(l, how)
+	var err error
+	if how == byShutdown {
+		l.stop()
+		ctx, cancel := context.WithTimeout(w.ctx, 4*w.TTL)
+		defer cancel()
+		err = l.node.Shutdown(ctx)
+		time.Sleep(50 * time.Millisecond) // the kernel delivers the last bytes
+	}
+	p.host.Crash()
+	l.stop()
+	_ = l.node.Close()
+	if d.chance(.5) {
+		p.host.Boot()
+	}
+	w.note(func() {
+		if l.Gone, l.Clean = w.now(), how == byShutdown && err == nil; err != nil {
+			l.Err = err.Error()
+		}
+	})
+}
+
+// unlist removes a pod whose process has ended, with deadListed up to 40 s later.
+func (w *fleet) unlist(d dice, p *pod) {
+	remove := func() {
+		p.host.Crash()
+		w.note(func() { w.setPods(without(w.pods, p)) })
+	}
+	if !w.has(deadListed) || d.chance(.5) {
+		remove()
+		return
+	}
+	f, delay := w.begin(deadListed, "", p.name), d.upTo(pick(d, 5*time.Second, 40*time.Second))
+	w.busy.Go(func() {
+		time.Sleep(delay)
+		remove()
+		w.finish(f, 0)
+	})
+}
+
+func without(pods []*pod, these ...*pod) []*pod {
+	return slices.DeleteFunc(slices.Clone(pods), func(p *pod) bool { return slices.Contains(these, p) })
+}
+
+// running returns the pods that have a process, in random order.
+func (w *fleet) running(d dice) (pods []*pod) {
+	w.note(func() { pods = slices.DeleteFunc(slices.Clone(w.pods), func(p *pod) bool { return p.life == nil }) })
+	d.fork().Shuffle(len(pods), func(i, j int) { pods[i], pods[j] = pods[j], pods[i] })
+	return pods
+}
+
+// take reserves up to n of the pods that no other event has.
+func (w *fleet) take(pods []*pod, n int) (taken []*pod) {
+	w.note(func() {
+		for _, p := range pods {
+			if !p.taken && len(taken) < n {
+				p.taken, taken = true, append(taken, p)
+			}
+		}
+	})
+	return taken
+}
+
+func (w *fleet) giveBack(p *pod) { w.note(func() { p.taken = false }) }
+
+func (w *fleet) pollHealth() {
+	for pause(w.ctx, w.Election) {
+		problem := w.healthProblem()
+		w.note(func() {
+			polls := &w.history.Polls
+			if n := len(*polls); n == 0 || ((*polls)[n-1].Problem == "") != (problem == "") {
+				*polls = append(*polls, &Poll{From: w.now()})
+			}
+			last := (*polls)[len(*polls)-1]
+			last.To, last.Problem = w.now(), problem
+		})
+	}
+}
+
+// healthProblem returns "" if all instances are ready in one cluster, whose voters are as many of them as may vote.
+func (w *fleet) healthProblem() string {
+	lives := w.living(kindInstance)
+	if len(lives) == 0 {
+		return "no instance runs"
+	}
+	first, voting := lives[0].node.Status(), 0
+	for _, l := range lives {
+		s := l.node.Status()
+		switch {
+		case !s.Ready || s.Health.Level != quorumlock.HealthOK:
+			return fmt.Sprintf("%s: %v", l.Name, s.Health)
+		case s.ClusterID == "" || s.ClusterID != first.ClusterID || !maps.Equal(s.Voters, first.Voters):
+			return fmt.Sprintf("%s follows %q with %v, and %s follows %q with %v", l.Name, s.ClusterID, s.Voters, lives[0].Name, first.ClusterID, first.Voters)
+		case !s.Client:
+			voting++
+		}
+	}
+	if voting != len(first.Voters) || voting != min(len(lives), quorumlock.MaxVoters) {
+		return fmt.Sprintf("%d instances have the voters %v, of which %d run", len(lives), first.Voters, voting)
+	}
+	return ""
+}
