@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/quorumlock/quorumlock"
 )
 
 // happen plays one event from its beginning to its end. Events overlap, but only one at a time stops or freezes a pod.
@@ -30,7 +32,10 @@ func (w *fleet) happen(e Event) {
 	case crashSome:
 		w.crash(e, d, w.take(pods, 1+d.IntN(2)))
 	case crashVoters:
-		w.crashVoters(e, d, pods)
+		voters := w.voters(pods)
+		w.crash(e, d, w.take(voters, pick(d, len(voters)/2+1, len(voters))))
+	case strandHolder:
+		w.strandHolder(e, d)
 	case crashAll:
 		w.crash(e, d, w.take(pods, len(pods)))
 	case growThenCut:
@@ -128,19 +133,45 @@ func (w *fleet) crash(e Event, d dice, pods []*pod) {
 	})
 }
 
-// crashVoters kills a majority of the voters, or all. It may then cut a survivor off at about the time of the next
-// founding, so that this one does not hear from the new cluster that its sessions are over.
-func (w *fleet) crashVoters(e Event, d dice, pods []*pod) {
-	voters := slices.DeleteFunc(slices.Clone(pods), func(p *pod) bool {
+// voters returns those of the pods that host a voter.
+func (w *fleet) voters(pods []*pod) []*pod {
+	return slices.DeleteFunc(slices.Clone(pods), func(p *pod) bool {
 		l := read(w.world, &p.life)
 		return l == nil || l.node.Status().Client
 	})
-	lost := w.take(voters, pick(d, len(voters)/2+1, len(voters)))
-	w.crash(e, d, lost)
-	if survivors := without(pods, lost...); len(survivors) > 0 && d.chance(.6) {
-		time.Sleep(3*time.Second + d.upTo(w.TTL))
-		w.cutOff(d, survivors[:1], 3*w.TTL)
+}
+
+// strandHolder kills all voters, and cuts a holder with a long TTL off once it has accepted the next cluster. No replica
+// remembers its lock, and none can tell it that its session is over.
+func (w *fleet) strandHolder(e Event, d dice) {
+	w.scaleTo(d, quorumlock.MaxVoters+2)
+	pods := w.running(d)
+	w.awaitReady(pods)
+	voters := w.voters(pods)
+	others := w.take(without(pods, voters...), 2)
+	for _, p := range others {
+		defer w.giveBack(p)
 	}
+	if len(others) < 2 || others[0].life == nil || others[1].life == nil {
+		return
+	}
+	name := pick(d, w.Names...) + "/stranded"
+	for _, p := range others { // the first holds, and the second waits
+		k := w.newLongWorker(p.life, d.fork())
+		w.busy.Go(func() {
+			for end := w.now() + k.ttl; w.now() < end && pause(k.life.ctx, w.Election/8); {
+				k.lock([]string{name}, Terms{Mode: quorumlock.ModeExclusive, Wait: end - w.now() + 1}, end-w.now())
+			}
+		})
+		time.Sleep(w.Election)
+	}
+	e.For = w.Election
+	w.crash(e, d, w.take(voters, len(voters)))
+	for end := w.now() + maxAnswerAge; w.now() < end && len(others[0].life.node.Status().Voters) != 1; {
+		time.Sleep(w.Election / 4)
+	}
+	time.Sleep(d.upTo(w.TTL / 2))
+	w.cutOff(d, others[:1], 2*w.TTL)
 }
 
 // growThenCut gives one or two instances a list that names only themselves, while newer ones have a quorum without them.

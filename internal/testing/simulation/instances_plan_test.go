@@ -23,13 +23,14 @@ const (
 
 // Faults of processes and of the network. So are cut and freeze.
 const (
-	crashSome   feature = "crash"
-	crashVoters feature = "crash voters" // a majority of them, or all
-	crashAll    feature = "crash all"
-	growThenCut feature = "grow and cut" // the older instances are cut off, and get answers from before the newer ones
+	crashSome    feature = "crash"
+	crashVoters  feature = "crash voters" // a majority of them, or all
+	crashAll     feature = "crash all"
+	strandHolder feature = "strand a holder" // it is cut off during a founding
+	growThenCut  feature = "grow and cut"    // the older instances are cut off, and get answers from before the newer ones
 )
 
-var instanceFaults = []feature{crashSome, crashVoters, crashAll, growThenCut, cut, freeze}
+var instanceFaults = []feature{crashSome, crashVoters, crashAll, strandHolder, growThenCut, cut, freeze}
 
 var instanceOdds = []featureOdds{
 	{discovery, 1, 0}, {strictTier, .9, 0}, {fastTier, .7, 0}, {longHolds, .8, 0}, {ownSessions, .7, 0}, {groups, .15, 0}, {clockRates, .3, 0},
@@ -37,6 +38,7 @@ var instanceOdds = []featureOdds{
 
 	{scale, .6, 3}, {scaleToZero, .2, 1}, {rollingUpdate, .35, 1}, {badList, .4, 2},
 	{crashSome, .4, 2}, {crashVoters, .5, 2}, {crashAll, .25, 1}, {growThenCut, .3, 1}, {cut, .4, 2}, {freeze, .25, 2},
+	{strandHolder, .25, 1},
 }
 
 const (

@@ -15,15 +15,20 @@ import (
 func (w *fleet) startProgram(l *life) {
 	w.busy.Go(w.newWorker(l, l.dice.fork()).run)
 	if w.has(ownSessions) && l.dice.chance(.7) {
-		k := w.newWorker(l, l.dice.fork())
-		k.own, k.owner, k.ttl = true, l.Name+"/long", 6*w.TTL // outlasts a founding with its grace period
-		w.busy.Go(k.run)
+		w.busy.Go(w.newLongWorker(l, l.dice.fork()).run)
 	}
 	w.background.Go(w.newWorker(l, l.dice.fork()).campaign)
 	for _, period := range []time.Duration{5 * time.Second, time.Minute} {
 		k := w.newWorker(l, l.dice.fork())
 		w.background.Go(func() { k.runJob(period) })
 	}
+}
+
+// newLongWorker returns a worker whose sessions would outlast a founding with its grace period.
+func (w *fleet) newLongWorker(l *life, d dice) *worker {
+	k := w.newWorker(l, d)
+	k.own, k.owner, k.ttl = true, l.Name+"/long", 6*w.TTL
+	return k
 }
 
 // campaign records each term of an election as a claim.
