@@ -141,8 +141,8 @@ func (w *fleet) voters(pods []*pod) []*pod {
 	})
 }
 
-// strandHolder kills all voters, and cuts a holder with a long TTL off once it has accepted the next cluster. No replica
-// remembers its lock, and none can tell it that its session is over.
+// strandHolder restarts all voters on empty directories, and cuts a holder with a long TTL off once it has accepted
+// the next cluster. No replica remembers its lock, and none can tell it that its session is over.
 func (w *fleet) strandHolder(e Event, d dice) {
 	w.scaleTo(d, quorumlock.MaxVoters+2)
 	pods := w.running(d)
@@ -155,7 +155,7 @@ func (w *fleet) strandHolder(e Event, d dice) {
 	if len(others) < 2 || others[0].life == nil || others[1].life == nil {
 		return
 	}
-	name := pick(d, w.Names...) + "/stranded"
+	name := fmt.Sprint("stranded-", e.At)
 	for _, p := range others { // the first holds, and the second waits
 		k := w.newLongWorker(p.life, d.fork())
 		w.busy.Go(func() {
@@ -165,8 +165,13 @@ func (w *fleet) strandHolder(e Event, d dice) {
 		})
 		time.Sleep(w.Election)
 	}
-	e.For = w.Election
-	w.crash(e, d, w.take(voters, len(voters)))
+	lost := w.take(voters, len(voters))
+	inParallel(d, lost, func(d dice, p *pod) { w.stopInstance(d, p, byCrash) })
+	inParallel(d, lost, func(_ dice, p *pod) {
+		p.dir += "+"
+		w.startInstance(p)
+		w.giveBack(p)
+	})
 	for end := w.now() + maxAnswerAge; w.now() < end && len(others[0].life.node.Status().Voters) != 1; {
 		time.Sleep(w.Election / 4)
 	}
