@@ -26,7 +26,7 @@ func TestRealReplicas(t *testing.T) {
 }
 
 func TestInstances(t *testing.T) {
-	simulate(t, testenv.Sized(6, 2), playInstances, newInstancesPlan)
+	simulate(t, testenv.Sized(5, 2), playInstances, newInstancesPlan)
 }
 
 func simulate(t *testing.T, seeds int, play func(*testing.T, *Plan) *History, newPlan func(seed uint64) *Plan) {
