@@ -20,7 +20,7 @@ func (w *fleet) happen(e Event) {
 		w.scaleTo(d, 1+d.IntN(maxInstances))
 	case scaleToZero:
 		w.scaleTo(d, 0)
-		time.Sleep(pick(d, 0, e.For))
+		pause(w.ctx, pick(d, 0, e.For))
 		w.scaleTo(d, 1+d.IntN(maxInstances))
 	case rollingUpdate:
 		w.rollOut(d, pods)
@@ -28,7 +28,7 @@ func (w *fleet) happen(e Event) {
 		t := &listTrouble{pods: pick(d, nil, some), how: pick(d, listFails, listEmpty, listHangs, listJumps, listPinned), at: w.now() - d.upTo(maxAnswerAge)}
 		w.note(func() { f.Note = fmt.Sprint(t.how, " at ", namesOf(t.pods)) })
 		defer w.spoilList(t)()
-		time.Sleep(e.For)
+		pause(w.ctx, e.For)
 	case crashSome:
 		w.crash(e, d, w.take(pods, 1+d.IntN(2)))
 	case crashVoters:
@@ -67,7 +67,7 @@ func (w *fleet) scaleTo(d dice, size int) {
 func (w *fleet) retire(d dice, pods []*pod) {
 	spread := pick(d, time.Microsecond, 2*time.Second)
 	inParallel(d, pods, func(d dice, p *pod) {
-		time.Sleep(d.upTo(spread))
+		pause(w.ctx, d.upTo(spread))
 		w.stopInstance(d, p, byShutdown)
 		w.unlist(d, p)
 	})
@@ -109,7 +109,7 @@ func (w *fleet) crash(e Event, d dice, pods []*pod) {
 		if mixed {
 			fate = d.IntN(fates)
 		}
-		time.Sleep(d.upTo(delay))
+		pause(w.ctx, d.upTo(delay))
 		switch fate {
 		case restartsEmpty:
 			p.dir += "+"
@@ -119,7 +119,7 @@ func (w *fleet) crash(e Event, d dice, pods []*pod) {
 			w.giveBack(p)
 		case movesDirectory:
 			w.unlist(d, p)
-			time.Sleep(pick(d, 0, e.For)) // the others may have founded a cluster by then
+			pause(w.ctx, pick(d, 0, e.For)) // the others may have founded a cluster by then
 			next := w.schedule(d)
 			next.dir = p.dir
 			w.startInstance(next)
@@ -163,7 +163,7 @@ func (w *fleet) strandHolder(e Event, d dice) {
 				k.lock([]string{name}, Terms{Mode: quorumlock.ModeExclusive, Wait: end - w.now() + 1}, end-w.now())
 			}
 		})
-		time.Sleep(w.Election)
+		pause(w.ctx, w.Election)
 	}
 	lost := w.take(voters, len(voters))
 	inParallel(d, lost, func(d dice, p *pod) { w.stopInstance(d, p, byCrash) })
@@ -173,9 +173,9 @@ func (w *fleet) strandHolder(e Event, d dice) {
 		w.giveBack(p)
 	})
 	for end := w.now() + maxAnswerAge; w.now() < end && len(others[0].life.node.Status().Voters) != 1; {
-		time.Sleep(w.Election / 4)
+		pause(w.ctx, w.Election/4)
 	}
-	time.Sleep(d.upTo(w.TTL / 2))
+	pause(w.ctx, d.upTo(w.TTL/2))
 	w.cutOff(d, others[:1], 2*w.TTL)
 }
 
@@ -186,7 +186,7 @@ func (w *fleet) growThenCut(d dice) {
 	w.awaitReady(old)
 	before := w.now() - 1
 	w.awaitReady(w.add(d, 3+d.IntN(2)))
-	time.Sleep(d.upTo(3 * time.Second))
+	pause(w.ctx, d.upTo(3*time.Second))
 	defer w.spoilList(&listTrouble{pods: old, how: listPinned, at: before})()
 	w.cutOff(d, old, maxAnswerAge+d.upTo(w.TTL))
 }
@@ -206,16 +206,16 @@ func (w *fleet) cutOff(d dice, side []*pod, span time.Duration) {
 			defer sever(p.host, other)()
 		}
 	}
-	time.Sleep(span)
+	pause(w.ctx, span)
 }
 
 func (w *fleet) freezePod(d dice, p *pod, span time.Duration) {
 	defer w.finish(w.begin(freeze, "", p.name), 0)
 	p.clock.Freeze()
 	p.host.Freeze(true)
-	time.Sleep(span)
+	pause(w.ctx, span)
 	p.clock.Thaw()
-	time.Sleep(d.upTo(5 * time.Millisecond)) // it acts before it hears what became of the others
+	pause(w.ctx, d.upTo(5*time.Millisecond)) // it acts before it hears what became of the others
 	p.host.Freeze(false)
 	w.giveBack(p)
 }

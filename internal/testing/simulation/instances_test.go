@@ -61,14 +61,14 @@ func playInstances(t *testing.T, p *Plan) *History {
 		})
 		for _, e := range p.Events {
 			w.busy.Go(func() {
-				time.Sleep(e.At - w.now())
+				pause(w.ctx, e.At-w.now())
 				w.happen(e)
 			})
 		}
 		w.busy.Wait()
-		time.Sleep(detectionTime * p.Election)
+		pause(w.ctx, detectionTime*p.Election)
 		for end := w.now() + p.instancesRecoveryTime() + 2*p.Election; w.healthProblem() != "" && w.now() < end; {
-			time.Sleep(p.Election)
+			pause(w.ctx, p.Election)
 		}
 		w.probeInstances()
 		for _, l := range w.living(kindInstance) {
@@ -110,7 +110,7 @@ func (w *fleet) add(d dice, n int) (added []*pod) {
 		added = append(added, w.schedule(d))
 	}
 	inParallel(d, added, func(d dice, p *pod) {
-		time.Sleep(d.upTo(pick(d, 10*time.Millisecond, 2*time.Second)))
+		pause(w.ctx, d.upTo(pick(d, 10*time.Millisecond, 2*time.Second)))
 		w.startInstance(p)
 		w.giveBack(p)
 	})
@@ -161,7 +161,7 @@ func (w *fleet) stopInstance(d dice, p *pod, how exit) {
 		ctx, cancel := context.WithTimeout(w.ctx, 4*w.TTL)
 		defer cancel()
 		err = l.node.Shutdown(ctx)
-		time.Sleep(50 * time.Millisecond) // the kernel delivers the last bytes
+		pause(w.ctx, 50*time.Millisecond) // the kernel delivers the last bytes
 	}
 	p.host.Crash()
 	l.stop()
@@ -188,7 +188,7 @@ func (w *fleet) unlist(d dice, p *pod) {
 	}
 	f, delay := w.begin(deadListed, "", p.name), d.upTo(pick(d, 5*time.Second, 40*time.Second))
 	w.busy.Go(func() {
-		time.Sleep(delay)
+		pause(w.ctx, delay)
 		remove()
 		w.finish(f, 0)
 	})
