@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"crypto/sha256"
 	"errors"
 	"io"
 	"maps"
@@ -16,6 +17,9 @@ import (
 	"github.com/quorumlock/quorumlock/queue"
 	"github.com/quorumlock/quorumlock/sessions"
 )
+
+// carryoverChecksum stands for a backup's checksum. Only one replica restores a Carryover, so nothing has to identify it.
+var carryoverChecksum = strings.Repeat("c", 2*sha256.Size)
 
 // A Carryover is the state that a newly founded cluster takes over from the survivors of earlier ones. It has what a
 // Restoration has, but several can be merged. Instances send it to each other as JSON. The zero value is empty.
@@ -99,9 +103,8 @@ func (c *Carryover) addDelay(name string, delay time.Duration) {
 // Restoration returns the Restoration that puts c into a new cluster with the given feature level and grace period.
 // now is the wall clock time.
 func (c *Carryover) Restoration(level byte, grace time.Duration, now time.Time) *Restoration {
-	const checksumLen = 64 // only one replica restores a Carryover, so the checksum need not identify it
-	r := &Restoration{info: locktype.BackupInfo{Sum: strings.Repeat("c", checksumLen), At: now, Level: int(level)}, token: min(c.Token, limits.MaxRestoredToken)}
-	r.longestTTL, r.graceMessage = grace, "new cluster: locks are granted after a grace period"
+	r := &Restoration{info: locktype.BackupInfo{Sum: carryoverChecksum, At: now, Level: int(level)}, token: min(c.Token, limits.MaxRestoredToken)}
+	r.longestTTL = grace
 	for _, job := range slices.Sorted(maps.Keys(c.Ticks)) {
 		r.ticks = append(r.ticks, c.Ticks[job])
 	}

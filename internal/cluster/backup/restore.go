@@ -39,9 +39,6 @@ type Restoration struct {
 	ticks             []wire.JobRecord
 	delays            []wire.NamedDelay
 	longestTTL        time.Duration // of all sessions; bounds how long a holder in the lost cluster may use its lock
-
-	graceMessage string // logged with logAttrs when the grace period begins
-	logAttrs     []any
 }
 
 // Read reads and verifies the backup at path, and checks that it fits a cluster with the given number of Raft groups.
@@ -55,7 +52,6 @@ func Read(path string, groups int) (*Restoration, error) {
 	if r.info, err = readBackup(f, r.addSnapshotHeader, r.addLockDelay); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
-	r.graceMessage, r.logAttrs = "backup will be restored after a grace period", []any{"backup", r.info.Sum}
 	if r.token > limits.MaxRestoredToken {
 		return nil, fmt.Errorf("%w: %s: token %s is so large that there is no room for larger ones", errs.ErrBackup, path, r.token)
 	}
@@ -188,7 +184,11 @@ func slicePart[T any](all []T, i uint64) []T {
 func (r *Restoration) Run(lr *local.Replica, minWait time.Duration) {
 	grace := max(r.longestTTL, lr.SessionTTL, minWait)
 	lr.RecordGracePeriod(grace)
-	lr.Log.Info(r.graceMessage, append(r.logAttrs, "ttl", grace)...)
+	if r.info.Sum == carryoverChecksum {
+		lr.Log.Info("new cluster: locks are granted after a grace period", "ttl", grace)
+	} else {
+		lr.Log.Info("backup will be restored after a grace period", "backup", r.info.Sum, "ttl", grace)
+	}
 	perGroup := make([]*Restoration, len(lr.Groups))
 	for i, g := range lr.Groups {
 		perGroup[i] = r.filter(func(name string) bool { return lr.GroupOf(name) == g })
