@@ -35,6 +35,9 @@ func (in *Instance) AddStatus(s *locktype.Status) {
 		})
 	} else if led != nil {
 		s.ClusterID, health, groups = led.ClusterID, led.health(), led.Groups
+		if !in.hasLeaderLocked() {
+			in.reassessVotersLocked(&health)
+		}
 	}
 	for i := range min(len(groups), len(s.Groups)) {
 		g := groups[i]
@@ -53,6 +56,20 @@ func (in *Instance) AddStatus(s *locktype.Status) {
 	}
 	if in.hostErr != nil {
 		s.Warnings = append(s.Warnings, peer.Printable("this instance's last replica has failed: "+in.hostErr.Error()))
+	}
+}
+
+// reassessVotersLocked replaces what the last leader reported of the voters with this instance's own contact to them.
+func (in *Instance) reassessVotersLocked(h *locktype.Health) {
+	h.Reachable = 0
+	for i := range h.Replicas {
+		voter := &h.Replicas[i]
+		r := in.reportFromLocked(voter.Address)
+		if voter.Reachable, voter.Err = r != nil && r.hosts(in.following.cluster, voter.ID), nil; voter.Reachable {
+			h.Reachable++
+		} else if c := in.contacts[voter.Address]; c != nil {
+			voter.Err = c.err
+		}
 	}
 }
 

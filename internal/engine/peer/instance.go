@@ -35,7 +35,7 @@ func (t *Transport) DialInstance(ctx context.Context, addr string) (*Stream, err
 			return nil, writeErr
 		case kind == kindReject:
 			if rejection, err := decodeRejection(payload); err == nil {
-				return nil, rejection
+				return nil, fmt.Errorf("it refuses: %w", rejection)
 			}
 		case kind == kindInstanceHello:
 			h, err := t.checkInstanceHello(conn, payload)

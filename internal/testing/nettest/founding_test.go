@@ -311,9 +311,13 @@ func TestLongOutageEndsWithOneFounding(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d, log := newDeployment(t, newNetwork()).up(5), new(testenv.Lines)
 		old, lost := d.instances[0].Status().ClusterID, d.instances[:3]
-		d.crash(lost...)
+		d.up(1).crash(lost...)
 		time.Sleep(5 * time.Second)
-		d.instances[0].requireWaits("every listed address must answer")
+		for _, in := range d.instances[1:] { // a voter, and an instance that hosts no replica
+			in.requireWaits("every listed address must answer")
+			require.Equal(t, 2, in.Status().Health.Reachable)
+			require.ErrorContains(t, in.Admin().CheckQuorum(within(t, time.Second))[0], "every listed address must answer")
+		}
 
 		d.configure = func(o *quorumlock.Options) { o.Logger = slog.New(slog.NewTextHandler(log, nil)) }
 		lost[0].start() // it has the lowest address, and so founds
