@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // foundingTime bounds how long instances that all answer take to get a cluster: the list settles, and the grace period passes.
@@ -234,5 +235,29 @@ func TestOutageOpensNoFullMesh(t *testing.T) {
 			return host.Stats().Received - before
 		}
 		require.InEpsilon(t, received(6), received(20), 0.25)
+	})
+}
+
+func TestLockCostsTheSameAmongManyInstances(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const pairs = 200
+		bytesPerPair := func(size int) (bytes int) {
+			d := newDeployment(t, newNetwork()).up(size)
+			defer func() { d.kill(d.instances...) }()
+			caller := d.voters()[0]
+			require.NoError(t, caller.hold("name").Release(within(t, time.Second)))
+			for _, in := range d.instances {
+				bytes -= in.host.Stats().Received
+			}
+			for range pairs {
+				require.NoError(t, caller.hold("name").Release(within(t, time.Second)))
+			}
+			for _, in := range d.instances {
+				bytes += in.host.Stats().Received
+			}
+			t.Logf("%d instances: %d bytes", size, bytes/pairs)
+			return bytes / pairs
+		}
+		require.InEpsilon(t, bytesPerPair(5), bytesPerPair(testenv.Sized(100, 15)), 0.25)
 	})
 }
