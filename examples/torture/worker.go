@@ -225,7 +225,7 @@ func (w *worker) probe(ctx context.Context) {
 			_ = hold.Release(ctx) // if not now, then in the background
 		}
 		pause(ctx, probeEvery)
-		pause(ctx, time.Duration(w.cfg.Instances)*probeEvery/2) // many instances probe less often
+		pause(ctx, time.Duration(w.cfg.Instances)*probeEvery) // many instances probe less often
 	}
 }
 
