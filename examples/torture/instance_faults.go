@@ -124,9 +124,10 @@ func (d *director) replaceVoter() (string, mend, error) {
 	return fmt.Sprintf("of %v, which shuts down", ids), d.replaceGracefully(ids), nil
 }
 
-// rollInstances replaces all instances, a batch at a time. The next batch waits only until the new ones are granted locks.
+// rollInstances replaces all instances, in four to eight batches. The next batch waits only until the new ones are
+// granted locks.
 func (d *director) rollInstances() (string, mend, error) {
-	ids, batch := d.pick(d.instances, d.running()), 1+d.rng.IntN(d.instances/4)
+	ids, batch := d.pick(d.instances, d.running()), 1+d.instances/8+d.rng.IntN(max(1, d.instances/8))
 	return fmt.Sprintf("all are replaced, %d at a time", batch), func(ctx context.Context) error {
 		for some := range slices.Chunk(ids, batch) {
 			if err := d.replaceGracefully(some)(ctx); err != nil {
