@@ -211,9 +211,13 @@ func (w *worker) serve() error {
 // can be granted a lock of every group.
 func (w *worker) probe(ctx context.Context) {
 	names := probeNames(w.cfg.ID, w.cfg.Groups)
+	timeout := probeTimeout
+	if w.cfg.Instances > 0 {
+		timeout = instanceElectionTimeout // their other timeouts are longer too
+	}
 	for ctx.Err() == nil {
 		at := w.now()
-		try, cancel := context.WithTimeout(ctx, time.Duration(w.cfg.Groups)*probeTimeout)
+		try, cancel := context.WithTimeout(ctx, time.Duration(w.cfg.Groups)*timeout)
 		hold, err := w.node.AcquireAll(try, names)
 		cancel()
 		if err == nil {
@@ -223,9 +227,10 @@ func (w *worker) probe(ctx context.Context) {
 			}
 			w.tell(r)
 			_ = hold.Release(ctx) // if not now, then in the background
+			// Many instances probe less often, but not after a failure, which would add to the time of recovery.
+			pause(ctx, time.Duration(w.cfg.Instances)*probeEvery)
 		}
 		pause(ctx, probeEvery)
-		pause(ctx, time.Duration(w.cfg.Instances)*probeEvery) // many instances probe less often
 	}
 }
 
