@@ -67,7 +67,7 @@ func TestReplacementsLeaveNothingBehind(t *testing.T) {
 			require.NoError(t, turn.Release(within(t, time.Minute)))
 			require.NoError(t, hold.Err(), "replacement %d", i)
 		}
-		time.Sleep(30 * time.Second) // the sessions of the killed expire
+		time.Sleep(90 * time.Second) // the engine keeps a goroutine for a minute after its last message to a peer
 		d.awaitHealthy(time.Minute)
 
 		s := veteran.Status()

@@ -30,7 +30,10 @@ func TestRollingUpgrade(t *testing.T) {
 func upgradeUnderLoad(t *testing.T, c cluster, old *release) {
 	strict := []string{"a", "b"}
 	all := append([]string{"fast/a"}, strict...)
-	c.awaitMaxLevel()
+	level := c[0].levels().Max // of the old release; another replica may already be current
+	for _, r := range c {
+		testenv.Eventually(t, "the feature level rises on "+r.name, func() bool { return r.levels().InForce == level })
+	}
 	load := newCallers(t)
 	progress := func(names []string) {
 		since := time.Now()
@@ -42,7 +45,6 @@ func upgradeUnderLoad(t *testing.T, c cluster, old *release) {
 		load.start(r.process, all...)
 	}
 	progress(all)
-	level := c[0].levels().InForce
 
 	restart := func(i int, version *release) {
 		r, other := c[i], c[(i+1)%len(c)]
