@@ -22,8 +22,9 @@ import (
 //
 // Each call takes effect for the whole cluster, and can be made on any replica. Methods marked "replicas only" return
 // [ErrNotReplica] on a client (a node without a replica). They work on every instance with Options.Discover, which
-// forwards them to the leader, except that AddReplica and ReplaceReplica return [ErrMember] there. If ctx ends first, a call returns at once with an error that
-// matches ctx's error. The change may still take effect shortly afterwards, and it is safe to repeat the call.
+// forwards them to the leader, except that AddReplica and ReplaceReplica return [ErrMember] there. If ctx ends first,
+// a call returns at once with an error that matches ctx's error. The change may still take effect shortly afterwards,
+// and it is safe to repeat the call.
 type Admin struct{ node *Node }
 
 // AddReplica adds a new replica to the cluster, and returns once it is a member. Replicas only.

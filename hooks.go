@@ -44,10 +44,7 @@ func init() {
 	link.HostSessions = func(n any, caller *link.Caller) link.Hosting { return nodeImpl(n).LockService(caller) }
 	link.HostNumbered = func(n any, caller *link.Caller) link.NumberedHosting { return nodeImpl(n).LockService(caller) }
 	link.WithQuorum = func(ctx context.Context, n any) (context.Context, context.CancelFunc) {
-		if r, err := nodeImpl(n).Replica(); err == nil {
-			return r.Monitor.WithQuorum(ctx)
-		}
-		return context.WithCancel(ctx)
+		return nodeImpl(n).WithQuorum(ctx)
 	}
 	link.CheckQuotas = func(quotas any) error {
 		return check.Collect(func(errorf func(string, ...any)) { quota.Check(errorf, quotas.([]Quota)) })

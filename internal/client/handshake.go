@@ -86,7 +86,7 @@ func (c *Conn) connect(ctx context.Context, h handshake) (establishedLink, error
 // attemptUntilReplica repeats attempt without a pause while it reaches instances that host no replica. Most of a large
 // deployment are such, and a backoff after each would outlast the client's lease.
 func (c *Conn) attemptUntilReplica(ctx context.Context, h handshake, timeout time.Duration) (l establishedLink, err error) {
-	const maxAttempts = 100
+	const maxAttempts = 16
 	for range maxAttempts {
 		if l, err = c.attempt(ctx, h, timeout); !errors.Is(err, link.ErrNoReplica) || ctx.Err() != nil {
 			break

@@ -24,7 +24,7 @@ type forwardedCall struct {
 	Method  string        `json:"method"`
 	Replica uint64        `json:"replica,omitempty"`
 	Groups  []int         `json:"groups,omitempty"`
-	Name    []byte        `json:"name,omitempty"` // a lock name need not be UTF-8
+	Name    string        `json:"name,omitempty"`
 	Token   fencing.Token `json:"token,omitempty"`
 	Session [3]uint64     `json:"session,omitzero"`
 	By      string        `json:"by,omitempty"`
@@ -58,7 +58,7 @@ func (o forwardingOperator) TransferLeadership(ctx context.Context, target uint6
 }
 
 func (o forwardingOperator) ForceRelease(ctx context.Context, name string, token fencing.Token, audit locktype.Audit) error {
-	return o.forward(ctx, forwardedCall{Method: methodRelease, Name: []byte(name), Token: token, By: audit.By, Reason: audit.Reason}, io.Discard)
+	return o.forward(ctx, forwardedCall{Method: methodRelease, Name: name, Token: token, By: audit.By, Reason: audit.Reason}, io.Discard)
 }
 
 func (o forwardingOperator) ForceClose(ctx context.Context, id sessions.ID, audit locktype.Audit) error {
@@ -91,10 +91,10 @@ func (h *hostedReplica) Call(ctx context.Context, call json.RawMessage, out io.W
 		}
 		return o.TransferLeadership(ctx, c.Replica, c.Groups)
 	case methodRelease:
-		if err := errors.Join(check.Name(string(c.Name)), check.Audit(audit)); err != nil {
+		if err := errors.Join(check.Name(c.Name), check.Audit(audit)); err != nil {
 			return err
 		}
-		return o.ForceRelease(ctx, string(c.Name), c.Token, audit)
+		return o.ForceRelease(ctx, c.Name, c.Token, audit)
 	case methodClose:
 		if err := check.Audit(audit); err != nil {
 			return err

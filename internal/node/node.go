@@ -17,8 +17,8 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// A Node is a replica, a client or an instance, reduced to the parts that all have. The public type quorumlock.Node is defined from
-// this struct, so an exported field would become public API. The root package uses the accessors below instead.
+// A Node is a replica, a client or an instance, reduced to the parts that all have. The public type quorumlock.Node is
+// defined from this struct, so an exported field would become public API. The root package uses the accessors below.
 type Node struct {
 	manager  *session.Manager // serves the strict tier (Raft-replicated locks), and owns the node's lifetime
 	fastTier *fast.Tier
@@ -60,7 +60,7 @@ func (n *Node) FastTier() *fast.Tier { return n.fastTier }
 // Reader returns the interface for queries about the locks of both tiers.
 func (n *Node) Reader() protocol.Reader { return n.reader }
 
-// ReplicaOrClient returns the node's Replica or Client.
+// ReplicaOrClient returns the node's Replica, Client or Instance.
 func (n *Node) ReplicaOrClient() Role { return n.role }
 
 // Replica returns the Replica that serves remote callers: the node's own, or the one that an instance hosts. For a client
@@ -80,6 +80,16 @@ func (n *Node) Replica() (*Replica, error) {
 
 // errHostsNoReplica matches ErrNoQuorum, which makes a remote caller try another address.
 var errHostsNoReplica = fmt.Errorf("%w: this instance hosts no replica at present", errs.ErrNoQuorum)
+
+// WithQuorum derives a context that is also canceled when the node's replica knows that it has no quorum. A hosted
+// replica counts only once it has caught up, since its instance takes locks through other replicas until then.
+func (n *Node) WithQuorum(ctx context.Context) (context.Context, context.CancelFunc) {
+	_, isInstance := n.role.(*Instance)
+	if r, err := n.Replica(); err == nil && (!isInstance || r.local.Manager.IsReady()) {
+		return r.Monitor.WithQuorum(ctx)
+	}
+	return context.WithCancel(ctx)
+}
 
 // Client returns the node's Client, or false for a replica or an instance.
 func (n *Node) Client() (*Client, bool) {

@@ -53,9 +53,9 @@ type Config struct {
 	// of its data directory). It is called for every message. An unauthorized message is dropped, and an inbound one
 	// also closes its connection.
 	Authorized func(replica uint64, diskID DiskID) bool
-	// OnRejected, if set, is called whenever a peer rejects this replica. It is also called when this replica rejects a peer for
-	// having different initial members or groups, since the peer would reject this replica for the same reason. It must
-	// not block.
+	// OnRejected, if set, is called whenever a peer rejects this replica. It is also called when this replica rejects a
+	// peer for having different initial members or groups, since the peer would reject this replica for the same reason.
+	// It must not block.
 	OnRejected func(*Rejection)
 	// OnDisconnect, if set, is called when all connections with a replica are closed on purpose. Messages from that
 	// replica may still be awaiting delivery. It must not block.

@@ -148,3 +148,16 @@ func TestRemoteClientFindsTheVotersAmongManyInstances(t *testing.T) {
 		require.Greater(t, after.Token(), before.Token())
 	})
 }
+
+// The lock service relies on this to send its callers elsewhere.
+func TestCallAtACutOffVoterIsCanceled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newDeployment(t, newNetwork()).up(3)
+		ctx, cancel := link.WithQuorum(within(t, 10*time.Second), d.instances[1].Node)
+		defer cancel()
+		require.NoError(t, ctx.Err())
+		d.partition(d.instances[1])
+		<-ctx.Done()
+		require.ErrorIs(t, context.Cause(ctx), quorumlock.ErrNoQuorum)
+	})
+}
