@@ -155,7 +155,7 @@ func (k *worker) expect(err error) {
 	if k.has(sets) && k.has(groups) { // a part of a set may be lost while the next is waited for
 		usual = append(usual, quorumlock.ErrLost)
 	}
-	isClient := k.life.client != nil || k.has(discovery) // every instance locks as a client
+	isClient := k.life.client != nil || k.has(discovery)               // every instance locks as a client
 	if isClient && (k.has(longPaths) || k.faultSince(k.now()-k.TTL)) { // its round trips were slow
 		usual = append(usual, quorumlock.ErrBusy)
 	}
