@@ -219,8 +219,19 @@ func (s *Store) fillBindingsLocked(h *hello) {
 	bindings := s.Bindings()
 	ids := slices.DeleteFunc(slices.Sorted(maps.Keys(bindings)), func(id uint64) bool { return s.removed[id] })
 	for _, id := range ids[max(len(ids)-maxPeers, 0):] {
-		h.addBinding(id, bindings[id])
+		_, isPeer := s.records[id]
+		if isOld := s.latestIDs > 0 && id+s.latestIDs < ids[len(ids)-1]; !isOld || isPeer || id == h.Replica {
+			h.addBinding(id, bindings[id])
+		}
 	}
+}
+
+// GossipOnlyLatest limits the bindings in a hello to those of present peers and of the latest n replica IDs, unless n is
+// 0. In a cluster that forgets removals, replicas would otherwise pass on the binding of a removed replica forever.
+func (s *Store) GossipOnlyLatest(n int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.latestIDs = uint64(n)
 }
 
 // bindingRecord is the JSON format of a binding in a Store's file. The keys are fixed by the file format.

@@ -28,6 +28,7 @@ type Store struct {
 	conflicts     map[uint64]diskConflict           // replica IDs that were seen with two disks, and that the Raft log has not bound to either yet
 	bindings      atomic.Pointer[map[uint64]DiskID] // disk ID that the Raft log binds to each replica ID; written under mu
 	bootHistories map[uint64]BootHistory            // boots listed in each peer's last hello (handshake message); not persisted
+	latestIDs     uint64                            // see GossipOnlyLatest
 }
 
 // peerState is the record of one peer. A boot is identified by an epoch (a counter of process starts) and a random

@@ -33,7 +33,7 @@ type Config struct {
 	// PromoteOnRequest keeps a joining replica from becoming a voter as soon as it can.
 	PromoteOnRequest bool
 	// MaxRemoved, if not 0, is the number of removed replica IDs that a follower gets with a snapshot: the highest ones.
-	// It may be set only if something else prevents the reuse of an ID.
+	// Older IDs are not gossiped either. It may be set only if something else prevents the reuse of an ID.
 	MaxRemoved int
 
 	// SchedulingSlack returns the time to add to the timeout of an operation, to allow for CPU starvation. wakeups is

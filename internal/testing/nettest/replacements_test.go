@@ -1,6 +1,7 @@
 package nettest
 
 import (
+	"encoding/json"
 	"flag"
 	"maps"
 	"os"
@@ -24,7 +25,7 @@ import (
 var replacements = flag.Int("replacements", members.RememberedIDs+40, "how many voters TestReplacementsLeaveNothingBehind replaces")
 
 // A footprint counts what a replica remembers of other processes.
-type footprint struct{ disks, processes, removed, peerStoreBytes int }
+type footprint struct{ disks, processes, removed, peerStoreBytes, oldestBinding int }
 
 func (in *instance) footprint() (f footprint) {
 	t, parts := in.d.t, probe.Parts(in.Node)
@@ -34,9 +35,11 @@ func (in *instance) footprint() (f footprint) {
 	memberships, err := parts.Roster.Memberships(within(t, time.Minute))
 	require.NoError(t, err)
 	f.removed = len(memberships[0].Removed)
-	info, err := os.Stat(filepath.Join(parts.Dir, "peers.json"))
+	data, err := os.ReadFile(filepath.Join(parts.Dir, "peers.json"))
 	require.NoError(t, err)
-	f.peerStoreBytes = int(info.Size())
+	var store struct{ Pairs []struct{ Replica int } }
+	require.NoError(t, json.Unmarshal(data, &store))
+	f.peerStoreBytes, f.oldestBinding = len(data), store.Pairs[0].Replica
 	return f
 }
 
@@ -81,6 +84,8 @@ func TestReplacementsLeaveNothingBehind(t *testing.T) {
 			require.LessOrEqual(t, f.processes, members.RememberedIDs+2*quorumlock.MaxVoters)
 			require.LessOrEqual(t, f.removed, 2*members.RememberedIDs)
 			require.LessOrEqual(t, f.peerStoreBytes, 32<<10)
+			const snapshotLag = 32 // replacements
+			require.Greater(t, f.oldestBinding, int(in.Status().ReplicaID)-members.RememberedIDs-snapshotLag)
 		}
 	})
 }
