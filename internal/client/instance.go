@@ -7,7 +7,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
-	"github.com/quorumlock/quorumlock/locktype"
 )
 
 // An InstanceClient is the Client of an instance, a process with Options.Discover. It exists before there is a cluster,
@@ -15,7 +14,6 @@ import (
 type InstanceClient struct {
 	*Client
 	firstHandshake handshake
-	explaining     bool // the manager's outage is from ExplainOutage
 }
 
 // NewInstanceClient returns a client for a cluster with the given number of Raft groups. Its calls wait until it has a
@@ -29,7 +27,7 @@ func NewInstanceClient(cfg Config, groups int, route link.Route) *InstanceClient
 		return nil
 	}
 	c.newManager(proc.New(cfg.Process), cfg, groups)
-	return &InstanceClient{Client: c, firstHandshake: c.firstHandshake(cfg)}
+	return &InstanceClient{c, c.firstHandshake(cfg)}
 }
 
 // Start connects in the background, and then runs the client like Client.Start.
@@ -53,17 +51,6 @@ func (c *InstanceClient) Start(onClusterChange func()) {
 func (c *InstanceClient) ExpireSessions() {
 	c.onClusterChange()
 	c.Manager.ExpireAll()
-}
-
-// ExplainOutage makes calls that fail with ErrNoQuorum give the reason, until it is called with "". The calls must not
-// be concurrent.
-func (c *InstanceClient) ExplainOutage(reason string) {
-	if reason != "" {
-		c.Manager.SetOutage(&locktype.NoQuorumError{Health: locktype.Health{Level: locktype.HealthNoMajority, Summary: reason}})
-	} else if c.explaining {
-		c.Manager.SetOutage(nil)
-	}
-	c.explaining = reason != ""
 }
 
 // ClaimsFrom returns the planned time before which no run may be claimed, because an earlier cluster may have granted

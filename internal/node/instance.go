@@ -31,7 +31,7 @@ func OpenInstance(c Config, discover func(context.Context) ([]string, error), en
 		Process: c.Process, Discover: discover, Grace: c.Grace, Engine: engineCfg,
 		OpenReplica:        func(cfg discovery.ReplicaConfig) (discovery.Replica, error) { return openHosted(c, cfg, open) },
 		OnClusterAbandoned: func() { cl.ExpireSessions() },
-		OnOutage:           func(reason string) { cl.ExplainOutage(reason) },
+		OnOutage:           func(reason string) { cl.Manager.ExplainOutage(reason) },
 	})
 	if err != nil {
 		return nil, err

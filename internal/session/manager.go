@@ -42,6 +42,7 @@ type Manager struct {
 	warnedTicks    sync.Map                               // by job name, the tick (scheduled run) that warnIfTickAhead last logged
 	lastContact    atomic.Int64                           // when all groups were last seen to have a quorum, by Env.Uptime
 	outage         atomic.Pointer[locktype.NoQuorumError] // the current loss of quorum, or nil
+	explanation    atomic.Pointer[locktype.NoQuorumError] // see ExplainOutage
 	maxTTL         atomic.Int64                           // see LimitTTL
 	work           chan *Group                            // passes groups that have commands to propose to idle sender goroutines
 	started        chan struct{}                          // closed by Start

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"time"
@@ -67,10 +68,9 @@ func (m *Manager) PollSinceContact() time.Duration {
 	return now - time.Duration(m.lastContact.Load())
 }
 
-// OutageError returns the ErrNoQuorum recorded by SetOutage, which lists the unreachable replicas, or else the plain
-// ErrNoQuorum.
+// OutageError returns the ErrNoQuorum recorded by ExplainOutage or SetOutage, or else the plain ErrNoQuorum.
 func (m *Manager) OutageError() error {
-	if outage := m.outage.Load(); outage != nil {
+	if outage := cmp.Or(m.explanation.Load(), m.outage.Load()); outage != nil {
 		return outage
 	}
 	return errs.ErrNoQuorum
@@ -79,6 +79,16 @@ func (m *Manager) OutageError() error {
 // SetOutage records the current outage, or nil if there is none, and returns the previous value.
 func (m *Manager) SetOutage(outage *locktype.NoQuorumError) (before *locktype.NoQuorumError) {
 	return m.outage.Swap(outage)
+}
+
+// ExplainOutage records why an instance has no running cluster, or "" if it has one. That takes precedence over a
+// replica's report of the outage, since it says what to do.
+func (m *Manager) ExplainOutage(reason string) {
+	var outage *locktype.NoQuorumError
+	if reason != "" {
+		outage = &locktype.NoQuorumError{Health: locktype.Health{Level: locktype.HealthNoMajority, Summary: reason}}
+	}
+	m.explanation.Store(outage)
 }
 
 // OutageSummary returns the summary of the recorded outage, or "".
