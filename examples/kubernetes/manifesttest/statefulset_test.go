@@ -3,8 +3,6 @@ package manifesttest
 import (
 	"fmt"
 	"maps"
-	"net"
-	"net/http"
 	"slices"
 	"testing"
 
@@ -96,9 +94,7 @@ func (s statefulSet) update(image string) {
 	s.Helper()
 	s.await("all pods have "+image, func() bool {
 		pods, ready := s.pods()
-		if ready < 4 {
-			require.GreaterOrEqual(s, ready+s.misreported(pods), 4, "one at a time")
-		}
+		require.GreaterOrEqual(s, ready, 4, "one at a time")
 		done := ready == 5
 		for _, p := range pods {
 			done = done && p.Spec.Containers[0].Image == image
@@ -106,25 +102,4 @@ func (s statefulSet) update(image string) {
 		return done
 	})
 	s.settle()
-}
-
-// misreported counts the pods that pass their readiness probe although their status says otherwise. The status is the
-// kubelet's report, and may be out of date on a busy machine.
-func (s statefulSet) misreported(pods map[string]core.Pod) (count int) {
-	for _, p := range pods {
-		if isReady(p) || p.DeletionTimestamp != nil || p.Status.PodIP == "" {
-			continue
-		}
-		r, err := client.Get("http://" + net.JoinHostPort(p.Status.PodIP, "8080") + "/ready")
-		if err != nil {
-			s.Logf("%s is not ready: %v", p.Name, err)
-			continue
-		}
-		_ = r.Body.Close()
-		s.Logf("%s answers its probe with %s, and has the conditions %v", p.Name, r.Status, p.Status.Conditions)
-		if r.StatusCode == http.StatusOK {
-			count++
-		}
-	}
-	return count
 }
