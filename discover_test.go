@@ -66,7 +66,7 @@ func TestDiscoverLeavesTheDirectoryOfAReplicaAlone(t *testing.T) {
 		n, err := Open(replica)
 		require.NoError(t, err)
 		defer func() { require.NoError(t, n.Close()) }()
-		require.NoError(t, n.Ready(testenv.Shortly(t, testenv.Patience)))
+		testenv.Eventually(t, "the cluster has an ID", func() bool { return n.Status().ClusterID != "" })
 		return n.Status().ClusterID
 	}
 	id := run()
