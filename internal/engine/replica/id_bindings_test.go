@@ -108,7 +108,7 @@ func testReplicaPairedWithAnother(t *testing.T, way string) {
 	c := newSimulatedReplicas(t, 4, snapshotEvery(50))
 	c.openAll()
 	leader := c.leader()
-	victim := leader // which applies the entry first, and not after others refuse it
+	victim := leader // a follower might be refused before it has the entry
 	if way == "snapshot" {
 		victim = leader%4 + 1
 		c.close(victim)
@@ -147,7 +147,8 @@ func testReplicaPairedWithAnother(t *testing.T, way string) {
 	if way == "entry" {
 		_, err := c.tryOpen(victim)
 		require.ErrorIs(t, err, ErrWiped, "alone")
-		require.ErrorContains(t, err, "binds this replica id to disk ID 010203")
+		// The first reason is recorded. It is a peer's if that peer has applied the entry before the leader.
+		require.Regexp(t, "the Raft log binds (this replica|its) id to disk ID 010203", err.Error())
 	}
 }
 
@@ -164,6 +165,7 @@ func testReplicaAlonePairedWithAnother(t *testing.T) {
 	c.close(1)
 	_, err := c.tryOpen(1)
 	require.ErrorIs(t, err, ErrWiped)
+	require.ErrorContains(t, err, "binds this replica id to disk ID 010203")
 }
 
 // The engine is not told that entries were applied, or a snapshot was taken over, before the
