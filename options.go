@@ -50,8 +50,8 @@ const (
 	// MaxGroups is the maximum number of Raft groups in a cluster: 64.
 	MaxGroups = limits.MaxGroups
 
-	// DefaultSessionTTL is the default of Options.SessionTTL.
-	DefaultSessionTTL = 10 * time.Second
+	// DefaultSessionTTL is the default of Options.SessionTTL: 10 seconds.
+	DefaultSessionTTL = limits.DefaultSessionTTL
 	// DefaultElectionTimeout is the default of Options.ElectionTimeout.
 	DefaultElectionTimeout = time.Second
 

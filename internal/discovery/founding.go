@@ -13,6 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
+	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 )
 
 // This file founds a cluster. Its safety rests on each condition here and in judge.go: see docs/design/discovery.md,
@@ -22,9 +23,6 @@ import (
 const founderID = 1
 
 const replacingCluster = "a new cluster replaces the one that has lost its quorum: giving up its locks"
-
-// shortestGrace is the least that any founder waits, whatever its options.
-const shortestGrace = 10 * time.Second
 
 // founderLocked returns the address of the instance that should found a cluster: the lowest listed one that is not known
 // to be unable to host a replica. Instances may disagree on it, which only delays a founding. The list must not be empty.
@@ -208,7 +206,7 @@ func (in *Instance) readBackup() error {
 		return fmt.Errorf("quorumlock: backup cannot be read: %w", err)
 	}
 	defer func() { _ = f.Close() }()
-	if err := in.carryover.AddBackup(f, min(in.cfg.Grace, shortestGrace)); err != nil {
+	if err := in.carryover.AddBackup(f, min(in.cfg.Grace, limits.DefaultSessionTTL)); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	return nil

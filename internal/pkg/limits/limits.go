@@ -61,6 +61,9 @@ const (
 	// MinElectionTimeout keeps the election timeout well above three durations: the heartbeat interval, the Raft tick
 	// interval, and a typical fsync.
 	MinElectionTimeout = 100 * time.Millisecond
+	// DefaultSessionTTL is the default TTL of a session. It is also the shortest grace period of a new cluster, since the
+	// clients of an earlier cluster may use it whatever the replicas' options are.
+	DefaultSessionTTL = 10 * time.Second
 	// MaxTTL bounds how long a crashed process can keep others waiting.
 	MaxTTL = wire.MaxTTL
 	// MinTTLElectionTimeouts is the minimum session TTL in election timeouts. It lets a session outlive a leader
