@@ -2,7 +2,6 @@ package quorumlock
 
 import (
 	"context"
-	"errors"
 
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/node"
@@ -31,13 +30,7 @@ func init() {
 		}
 		return r.Server.Serve(ctx, c, s)
 	}
-	link.CheckServing = func(n any) error {
-		impl := nodeImpl(n)
-		if _, err := impl.Replica(); errors.Is(err, ErrNoQuorum) && impl.SessionManager().AllGroupsInContact() {
-			return link.ErrNoReplica
-		}
-		return nil
-	}
+	link.CheckServing = func(n any) error { return nodeImpl(n).CheckServing() }
 	link.Cluster = func(n any) string { return nodeImpl(n).SessionManager().Cluster } // the cluster's name
 	// In the lock service, a replica hosts sessions: it keeps them on its callers' behalf. The next two hooks return
 	// the same object, which does that. NumberedHosting extends Hosting with sessions whose requests are numbered.

@@ -3,6 +3,7 @@ package node
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -80,6 +81,15 @@ func (n *Node) Replica() (*Replica, error) {
 
 // errHostsNoReplica matches ErrNoQuorum, which makes a remote caller try another address.
 var errHostsNoReplica = fmt.Errorf("%w: this instance hosts no replica at present", errs.ErrNoQuorum)
+
+// CheckServing implements link.CheckServing. Unlike errHostsNoReplica, link.ErrNoReplica also states that the cluster is
+// running, so a client does not count the address as unreachable when it decides whether to follow a new cluster.
+func (n *Node) CheckServing() error {
+	if _, err := n.Replica(); errors.Is(err, errHostsNoReplica) && n.manager.AllGroupsInContact() {
+		return link.ErrNoReplica
+	}
+	return nil
+}
 
 // WithQuorum derives a context that is also canceled when the node's replica knows that it has no quorum. A hosted
 // replica counts only once it has caught up, since its instance takes locks through other replicas until then.
