@@ -33,6 +33,7 @@ var errAbandoned = errors.New("quorumlock: the cluster was given up")
 // A Replica is the node that runs a hosted replica.
 type Replica interface {
 	RaftState() RaftState
+	// Status leaves out the warnings about health and CPU starvation, which the instance's own node adds.
 	Status() locktype.Status
 	// Voters returns the health of each voter.
 	Voters() []locktype.ReplicaHealth

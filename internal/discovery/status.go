@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"log/slog"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
@@ -29,10 +27,7 @@ func (in *Instance) AddStatus(s *locktype.Status) {
 	}
 	if led := in.observed.summary; own.Err == nil && own.Voters[own.ReplicaID] != "" {
 		s.Client, s.ReplicaID, s.Epoch, s.ClusterID, s.MemberChanges = false, own.ReplicaID, own.Epoch, own.ClusterID, own.MemberChanges
-		s.Unreachable, health, groups = own.Unreachable, own.Health, own.Groups
-		s.Warnings = slices.DeleteFunc(own.Warnings, func(w string) bool { // the instance's node adds these two itself
-			return w == own.Health.String() || strings.HasPrefix(w, "this process is starved of CPU")
-		})
+		s.Unreachable, s.Warnings, health, groups = own.Unreachable, own.Warnings, own.Health, own.Groups
 	} else if led != nil {
 		s.ClusterID, health, groups = led.ClusterID, led.health(), led.Groups
 		if !in.hasLeaderLocked() {

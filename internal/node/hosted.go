@@ -34,7 +34,7 @@ func (h *hostedReplica) RaftState() discovery.RaftState {
 	return discovery.RaftState{Ready: m.IsReady(), Quorum: m.AllGroupsInContact(), Leader: h.Leader(), Voters: maps.Clone(h.local.Engine(shard.FirstGroup).Members())}
 }
 
-func (h *hostedReplica) Status() locktype.Status          { return h.node.Status() }
+func (h *hostedReplica) Status() locktype.Status          { return h.node.roleStatus() }
 func (h *hostedReplica) Voters() []locktype.ReplicaHealth { return h.Monitor.Voters() }
 func (h *hostedReplica) Roster() *members.Roster          { return h.Replica.Roster }
 func (h *hostedReplica) Drain(ctx context.Context) error  { return h.leave(ctx) }

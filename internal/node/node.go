@@ -109,9 +109,7 @@ func (n *Node) Client() (*Client, bool) {
 
 // Status collects the status of all parts.
 func (n *Node) Status() locktype.Status {
-	var s locktype.Status
-	n.manager.AddStatus(&s)
-	n.role.addStatus(&s)
+	s := n.roleStatus()
 	cannotLock := []locktype.HealthLevel{locktype.HealthStarting, locktype.HealthNoMajority, locktype.HealthFailed}
 	s.Ready = n.manager.IsReady() && !slices.Contains(cannotLock, s.Health.Level)
 	if slices.Contains([]locktype.HealthLevel{locktype.HealthDegraded, locktype.HealthCritical, locktype.HealthNoMajority}, s.Health.Level) {
@@ -123,6 +121,15 @@ func (n *Node) Status() locktype.Status {
 	}
 	n.fastTier.AddStatus(&s)
 	fillDeprecated(&s)
+	return s
+}
+
+// roleStatus returns the status of the session manager and the role, without what Status derives from it or says of the
+// whole process.
+func (n *Node) roleStatus() locktype.Status {
+	var s locktype.Status
+	n.manager.AddStatus(&s)
+	n.role.addStatus(&s)
 	return s
 }
 
