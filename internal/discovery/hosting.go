@@ -136,7 +136,7 @@ func (in *Instance) hostLocked(id uint64, configure func(*ReplicaConfig)) {
 	cfg := ReplicaConfig{Engine: in.cfg.Engine, ClaimsFrom: c.Start}
 	e := &cfg.Engine
 	e.Cluster += "/" + c.ID // replicas of different foundings reject each other
-	e.ReplicaID, e.Address, e.Dir, e.Restore, e.MaxRemoved = id, in.address, in.dir.replicaPath(), "", members.RememberedIDs
+	e.ReplicaID, e.Address, e.Dir, e.Restore, e.RememberedIDs = id, in.address, in.dir.replicaPath(), "", members.RememberedIDs
 	e.NetListen = func(string) (net.Listener, error) { return in.transport.Load().Share(), nil }
 	e.Logger = slog.New(replicaLogHandler{in.Log.Handler(), &h.muted})
 	configure(&cfg)

@@ -32,9 +32,9 @@ type Config struct {
 	DiskID peer.DiskID
 	// PromoteOnRequest keeps a joining replica from becoming a voter as soon as it can.
 	PromoteOnRequest bool
-	// MaxRemoved, if not 0, is the number of removed replica IDs that a follower gets with a snapshot: the highest ones.
-	// Older IDs are not gossiped either. It may be set only if something else prevents the reuse of an ID.
-	MaxRemoved int
+	// RememberedIDs, if not 0, limits what is passed on about removed replicas to that many of the latest IDs: their
+	// removals in a snapshot, and their bindings in gossip. It may be set only if something else prevents the reuse of an ID.
+	RememberedIDs int
 
 	// SchedulingSlack returns the time to add to the timeout of an operation, to allow for CPU starvation. wakeups is
 	// the number of goroutine wakeups on the operation's path, each of which may wait for a CPU. It may be nil.

@@ -71,7 +71,7 @@ func (c *snapshotConn) SendChunk(chunk raftpb.Chunk) error {
 	if !c.needed {
 		return nil
 	}
-	chunk.Membership.Removed = highest(chunk.Membership.Removed, c.transport.maxRemoved)
+	chunk.Membership.Removed = highest(chunk.Membership.Removed, c.transport.rememberedIDs)
 	payload, err := marshal(&c.buf, chunk.Size(), chunk.MarshalTo)
 	if err != nil {
 		return err

@@ -125,10 +125,10 @@ func (r *Replica) startTransport(cfg Config, listener net.Listener, store *peer.
 		// (addresses without IDs), it holds the addresses at which replicas were just discovered instead.
 		r.registry.peersOption, r.registry.contactsOption, r.registry.discovered = cfg.Peers, nil, maps.Clone(cfg.Contacts)
 	}
-	store.GossipOnlyLatest(cfg.MaxRemoved)
+	store.GossipOnlyLatest(cfg.RememberedIDs)
 	r.transport = &raftTransport{self: r.id, shardCount: uint64(len(r.shards)), registry: r.registry, logger: r.logger, onProposal: r.handleForwardedProposal, onLeaveNotice: r.handleLeaveNotice, onLivenessReport: r.handleLivenessReport, onRejection: r.handleRejection}
 	r.transport.flowControl.deliver, r.transport.flowControl.electionTimeout = r.deliver, r.electionTimeout
-	r.transport.preVoteTieBreaker.deliver, r.transport.maxRemoved = r.deliver, cfg.MaxRemoved
+	r.transport.preVoteTieBreaker.deliver, r.transport.rememberedIDs = r.deliver, cfg.RememberedIDs
 	r.transport.onDelayReport, r.transport.onIncomingBatch = r.handleDelayReport, r.interceptIncoming
 	r.self = peer.Identity{
 		Cluster:         identity.Cluster,

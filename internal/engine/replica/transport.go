@@ -54,7 +54,7 @@ type raftTransport struct {
 	preVoteTieBreaker preVoteTieBreaker // makes split votes rare
 
 	snapshots       snapshotTransfers
-	maxRemoved      int             // see Config.MaxRemoved
+	rememberedIDs   int             // see Config.RememberedIDs
 	snapshotNotices snapshotNotices // arrival times of kindSnapshotNotice frames
 
 	deploymentID uint64 // dragonboat's cluster identifier
