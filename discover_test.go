@@ -1,11 +1,14 @@
 package quorumlock
 
 import (
+	"bytes"
 	"context"
-	"errors"
+	"encoding/binary"
 	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -14,12 +17,56 @@ import (
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
-func TestDNS(t *testing.T) {
+// useNameServer replaces the default resolver until the test ends. Every name has the given records.
+func useNameServer(t *testing.T, records ...string) {
 	system := net.DefaultResolver
-	defer func() { net.DefaultResolver = system }()
+	t.Cleanup(func() { net.DefaultResolver = system })
 	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
-		return nil, errors.New("no name server")
+		client, server := net.Pipe()
+		go func() {
+			defer func() { _ = server.Close() }()
+			query := make([]byte, 512)
+			if n, err := server.Read(query); err == nil { // as over TCP, a message follows its length
+				response := dnsResponse(query[2:n], records)
+				_, _ = server.Write(append(binary.BigEndian.AppendUint16(nil, uint16(len(response))), response...))
+			}
+		}()
+		return client, nil
 	}}
+}
+
+// dnsResponse answers a query for A or AAAA records (RFC 1035, section 4.1).
+func dnsResponse(query []byte, records []string) []byte {
+	const headerSize, typeA = 12, 1
+	nameEnd := headerSize + bytes.IndexByte(query[headerSize:], 0) + 1
+	typeAndClass := query[nameEnd : nameEnd+4]
+	response := slices.Concat(query[:2], []byte{0x81, 0x80, 0, 1, 0, 0, 0, 0, 0, 0}, query[headerSize:nameEnd], typeAndClass)
+	for _, record := range records {
+		if ip := netip.MustParseAddr(record); ip.Is4() == (typeAndClass[1] == typeA) {
+			sameName, ttl, size := []byte{0xc0, headerSize}, []byte{0, 0, 0, 0}, []byte{0, byte(ip.BitLen() / 8)}
+			response = slices.Concat(response, sameName, typeAndClass, ttl, size, ip.AsSlice())
+			response[7]++ // the number of answers
+		}
+	}
+	return response
+}
+
+// An instance with two addresses must be listed once.
+func TestDNSPrefersIPv4(t *testing.T) {
+	for _, c := range []struct{ records, want []string }{
+		{[]string{"127.0.0.2", "127.0.0.3"}, []string{"127.0.0.2:7000", "127.0.0.3:7000"}},
+		{[]string{"::1", "127.0.0.2", "127.0.0.3"}, []string{"127.0.0.2:7000", "127.0.0.3:7000"}},
+		{[]string{"::1"}, []string{"[::1]:7000"}},
+	} {
+		useNameServer(t, c.records...)
+		listed, err := DNS("app-peers.test:7000")(t.Context())
+		require.NoError(t, err)
+		require.ElementsMatch(t, c.want, listed)
+	}
+}
+
+func TestDNS(t *testing.T) {
+	useNameServer(t)
 	for _, address := range []string{"127.0.0.2:7000", "[fd00::1]:7000"} {
 		listed, err := DNS(address)(t.Context())
 		require.NoError(t, err)
