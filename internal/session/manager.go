@@ -43,17 +43,17 @@ type Manager struct {
 	lastContact    atomic.Int64                           // when all groups were last seen to have a quorum, by Env.Uptime
 	outage         atomic.Pointer[locktype.NoQuorumError] // the current loss of quorum, or nil
 	explanation    atomic.Pointer[locktype.NoQuorumError] // see ExplainOutage
-	maxTTL         atomic.Int64                           // see LimitTTL
 	work           chan *Group                            // passes groups that have commands to propose to idle sender goroutines
 	started        chan struct{}                          // closed by Start
 	renewWake      chan struct{}                          // makes renewLoop recompute which renewals are due
 
 	// Env.Mu guards the fields below.
-	self                        sessions.ID  // replica ID and epoch of this incarnation; Seq is 0
-	backupSum                   string       // checksum of the backup that the cluster was bootstrapped from, if any
-	rejectNewSessions           bool         // shutdown has started, so new sessions are rejected
-	defaultOpening              *pendingOpen // set while the default session is being opened
-	idleSenders                 int          // number of sender goroutines that wait for work
+	self                        sessions.ID   // replica ID and epoch of this incarnation; Seq is 0
+	backupSum                   string        // checksum of the backup that the cluster was bootstrapped from, if any
+	rejectNewSessions           bool          // shutdown has started, so new sessions are rejected
+	maxTTL                      time.Duration // see LimitTTL
+	defaultOpening              *pendingOpen  // set while the default session is being opened
+	idleSenders                 int           // number of sender goroutines that wait for work
 	sessions                    map[uint64]*Session
 	lastSession, lastRequestSeq uint64                                              // last sequence numbers assigned to a session and to a lock request
 	stats                       *stats                                              // nil until the first call of Stats

@@ -90,13 +90,14 @@ func (m *Manager) OpenSession(ctx context.Context, opts ...SessionOption) (*Sess
 }
 
 // LimitTTL makes the manager refuse new sessions with a longer TTL, because its cluster demands that. 0 lifts the limit.
-func (m *Manager) LimitTTL(limit time.Duration) { m.maxTTL.Store(int64(limit)) }
+func (m *Manager) LimitTTL(limit time.Duration) {
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	m.maxTTL = limit
+}
 
 // OpenSessionWith opens a session with options that are already validated.
 func (m *Manager) OpenSessionWith(ctx context.Context, o SessionOptions) (s *Session, err error) {
-	if err := check.RemoteTTL(o.TTL, time.Duration(m.maxTTL.Load())); err != nil {
-		return nil, fmt.Errorf("%w: TTL is %w", errs.ErrOptions, err)
-	}
 	if err := m.awaitStart(ctx); err != nil {
 		return nil, err
 	}
@@ -140,11 +141,14 @@ func (m *Manager) abandonSession(s *Session) bool {
 func (m *Manager) startSession(o SessionOptions) (*Session, error) {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
-	switch {
+	// Each attempt checks the limit, since the client may have switched to another cluster since the last one.
+	switch ttlErr := check.RemoteTTL(o.TTL, m.maxTTL); {
 	case m.ErrLocked() != nil: // the node has stopped
 		return nil, m.ErrLocked()
 	case m.rejectNewSessions:
 		return nil, errs.ErrClosed
+	case ttlErr != nil:
+		return nil, fmt.Errorf("%w: TTL is %w", errs.ErrOptions, ttlErr)
 	case m.maxSessions > 0 && len(m.sessions) >= m.maxSessions:
 		return nil, fmt.Errorf("%w: a client may have %d sessions", errs.ErrBusy, m.maxSessions)
 	}
