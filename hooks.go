@@ -30,7 +30,7 @@ func init() {
 		}
 		return r.Server.Serve(ctx, c, s)
 	}
-	link.CheckServing = func(n any) error { return nodeImpl(n).CheckServing() }
+	link.CheckServing = func(n any) *link.NoReplicaError { return nodeImpl(n).CheckServing() }
 	link.Cluster = func(n any) string { return nodeImpl(n).SessionManager().Cluster } // the cluster's name
 	// In the lock service, a replica hosts sessions: it keeps them on its callers' behalf. The next two hooks return
 	// the same object, which does that. NumberedHosting extends Hosting with sessions whose requests are numbered.

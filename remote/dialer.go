@@ -194,8 +194,8 @@ func (d *dialer) fetchToken(ctx context.Context) (string, error) {
 
 // upgradeError returns the error for a response that did not upgrade the connection.
 func upgradeError(r *http.Request, resp *http.Response) error {
-	if resp.Header.Get(noReplicaHeader) != "" {
-		return link.ErrNoReplica
+	if fields, err := url.ParseQuery(resp.Header.Get(noReplicaHeader)); err == nil && fields.Has("id") {
+		return &link.NoReplicaError{Cluster: fields.Get("cluster"), ClusterID: fields.Get("id")}
 	}
 	detail := fmt.Sprint(resp.StatusCode, " ", http.StatusText(resp.StatusCode))
 	if r.Header.Get("Authorization") == "" { // otherwise the body might echo the credentials

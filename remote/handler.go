@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/url"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
@@ -118,7 +119,7 @@ func (h *handler) identifyCaller(w http.ResponseWriter, r *http.Request) *link.C
 	return c
 }
 
-// noReplicaHeader marks a response that stands for link.ErrNoReplica.
+// noReplicaHeader marks a response that stands for a link.NoReplicaError. It has the error's fields, encoded as a URL query.
 const noReplicaHeader = "Quorumlock-No-Replica"
 
 // serveLink hijacks the connection, as a WebSocket does, and serves a Go client on it until the link closes. A replica
@@ -134,7 +135,7 @@ func (h *handler) serveLink(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if err := link.CheckServing(h.node); err != nil {
-		w.Header().Set(noReplicaHeader, "1")
+		w.Header().Set(noReplicaHeader, url.Values{"cluster": {err.Cluster}, "id": {err.ClusterID}}.Encode())
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return
 	}

@@ -2,6 +2,7 @@ package remote
 
 import (
 	"context"
+	"errors"
 	"net/http/httptest"
 	"testing"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
@@ -24,8 +26,12 @@ func TestClientOfInstances(t *testing.T) {
 		defer server.Close()
 		urls = append(urls, server.URL)
 	}
-	_, err := Connect(testenv.Shortly(t, time.Second), Options{Replicas: urls[:1]})
-	require.ErrorContains(t, err, "this instance hosts no replica")
+	var noReplica *link.NoReplicaError
+	testenv.Eventually(t, "the instance without a replica names its cluster", func() bool {
+		_, err := Connect(testenv.Shortly(t, time.Second), Options{Replicas: urls[:1]})
+		return errors.As(err, &noReplica)
+	})
+	require.Equal(t, link.NoReplicaError{Cluster: link.Cluster(voters[0]), ClusterID: voters[0].Status().ClusterID}, *noReplica)
 	client, err := Connect(ctx, Options{Replicas: urls})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, client.Close()) }()

@@ -52,9 +52,8 @@ type clusterBinding struct {
 
 // An attemptResult is the outcome of one connection attempt.
 type attemptResult struct {
-	own       bool   // the client's own cluster responded
-	foreign   string // name of the foreign cluster that responded, or ""
-	noReplica bool   // the dial failed with link.ErrNoReplica, which counts neither for nor against a cluster
+	own     bool   // the client's own cluster responded
+	foreign string // name of the foreign cluster that responded, or ""
 }
 
 func newClusterTracker(route link.Route, secret []byte) *clusterTracker {
@@ -106,9 +105,12 @@ func (t *clusterTracker) startAttempt(lastRenewal time.Duration) *protocol.Clust
 	return nil
 }
 
-// recordDial records the error of the current attempt's dial, and returns its arguments.
+// recordDial records the cluster of an instance that the current attempt has reached and that hosts no replica. It
+// returns its arguments.
 func (t *clusterTracker) recordDial(s link.Stream, err error) (link.Stream, error) {
-	t.attempts[len(t.attempts)-1].noReplica = errors.Is(err, link.ErrNoReplica)
+	if e := new(link.NoReplicaError); errors.As(err, &e) {
+		t.recordAttempt(e.Cluster, t.binding.Load().cluster == protocol.ClusterRef{Name: e.Cluster, ID: e.ClusterID})
+	}
 	return s, err
 }
 
@@ -118,12 +120,11 @@ func (t *clusterTracker) matches(w *protocol.Welcome) bool {
 	return !w.Foreign && (own.Name == "" || w.Cluster == own.Name) && (own.ID == "" || w.ClusterID == own.ID)
 }
 
-// recordAttempt records the result of the current handshake. isOwnCluster tells whether w came from the client's
-// cluster.
-func (t *clusterTracker) recordAttempt(w *protocol.Welcome, isOwnCluster bool) {
+// recordAttempt records the name of the cluster that the current attempt has reached, and whether it is the client's.
+func (t *clusterTracker) recordAttempt(cluster string, isOwnCluster bool) {
 	result := &t.attempts[len(t.attempts)-1]
 	if result.own = isOwnCluster; !isOwnCluster {
-		result.foreign = w.Cluster
+		result.foreign = cluster
 	}
 }
 
@@ -146,7 +147,7 @@ func (t *clusterTracker) replacedBy(w *protocol.Welcome) bool {
 	if w.ParentClusterID != "" && w.ParentClusterID == t.binding.Load().cluster.ID {
 		return true
 	}
-	responses, counted := 0, 0
+	responses := 0
 	for _, result := range t.attempts {
 		if result.own {
 			return false
@@ -154,12 +155,12 @@ func (t *clusterTracker) replacedBy(w *protocol.Welcome) bool {
 		if result.foreign == w.Cluster {
 			responses++
 		}
-		if !result.noReplica {
-			counted++
-		}
 	}
-	return 2*responses > counted // require a majority of the attempts: most clusters have the default name, so a name proves little
+	return 2*responses > len(t.attempts) // require a majority of the attempts: most clusters have the default name, so a name proves little
 }
+
+// BoundCluster returns the cluster that the client belongs to.
+func (c *Client) BoundCluster() protocol.ClusterRef { return c.cluster.binding.Load().cluster }
 
 // lastRenewal returns the send time of the last renewal that the cluster acknowledged.
 func (c *Client) lastRenewal() (last time.Duration) {

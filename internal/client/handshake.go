@@ -88,7 +88,7 @@ func (c *Conn) connect(ctx context.Context, h handshake) (establishedLink, error
 func (c *Conn) attemptUntilReplica(ctx context.Context, h handshake, timeout time.Duration) (l establishedLink, err error) {
 	const maxAttempts = 16
 	for range maxAttempts {
-		if l, err = c.attempt(ctx, h, timeout); !errors.Is(err, link.ErrNoReplica) || ctx.Err() != nil {
+		if l, err = c.attempt(ctx, h, timeout); !errors.As(err, new(*link.NoReplicaError)) || ctx.Err() != nil {
 			break
 		}
 	}

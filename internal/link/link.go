@@ -5,7 +5,6 @@ package link
 
 import (
 	"context"
-	"errors"
 )
 
 // A Stream carries frames between a client and a replica, whole and in order. At most one Send and one Receive may be
@@ -55,12 +54,17 @@ var Open func(ctx context.Context, options any, id *Identity, dial Dial) (node a
 // ended.
 var Serve func(ctx context.Context, node any, c *Caller, s Stream) error
 
-// ErrNoReplica is the error of a Dial that has reached an instance (Options.Discover) which hosts no replica, although
-// its cluster is running. The next address is likely to do.
-var ErrNoReplica = errors.New("this instance hosts no replica: at most five do")
+// A NoReplicaError is the error of a Dial that has reached an instance (Options.Discover) which hosts no replica, although
+// its cluster is running. Like a welcome, it tells the client which cluster the address leads to.
+type NoReplicaError struct {
+	Cluster   string // name
+	ClusterID string // in hex
+}
 
-// CheckServing returns ErrNoReplica if that is why node, a *quorumlock.Node, cannot serve a client, and otherwise nil.
-var CheckServing func(node any) error
+func (e *NoReplicaError) Error() string { return "this instance hosts no replica: at most five do" }
+
+// CheckServing returns nil unless node, a *quorumlock.Node, is an instance of a running cluster that hosts no replica.
+var CheckServing func(node any) *NoReplicaError
 
 // CheckQuotas validates a []quorumlock.Quota.
 var CheckQuotas func(quotas any) error

@@ -3,7 +3,6 @@ package node
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -82,13 +81,17 @@ func (n *Node) Replica() (*Replica, error) {
 // errHostsNoReplica matches ErrNoQuorum, which makes a remote caller try another address.
 var errHostsNoReplica = fmt.Errorf("%w: this instance hosts no replica at present", errs.ErrNoQuorum)
 
-// CheckServing implements link.CheckServing. Unlike errHostsNoReplica, link.ErrNoReplica also states that the cluster is
-// running, so a client does not count the address as unreachable when it decides whether to follow a new cluster.
-func (n *Node) CheckServing() error {
-	if _, err := n.Replica(); errors.Is(err, errHostsNoReplica) && n.manager.AllGroupsInContact() {
-		return link.ErrNoReplica
+// CheckServing implements link.CheckServing. Unlike errHostsNoReplica, its error also states that the cluster is running.
+func (n *Node) CheckServing() *link.NoReplicaError {
+	in, ok := n.role.(*Instance)
+	if !ok || in.hosted() != nil || n.manager.Err() != nil || !n.manager.AllGroupsInContact() {
+		return nil
 	}
-	return nil
+	cluster := in.BoundCluster()
+	if cluster.ID == "" { // a client of this cluster would take it for another one
+		return nil
+	}
+	return &link.NoReplicaError{Cluster: cluster.Name, ClusterID: cluster.ID}
 }
 
 // WithQuorum derives a context that is also canceled when the node's replica knows that it has no quorum. A hosted
