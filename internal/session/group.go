@@ -121,6 +121,8 @@ func (g *Group) AwaitLevel(ctx context.Context, need byte, feature string) error
 		return err
 	}
 	for {
+		// A client learns the level as it becomes ready, so a level that was read before that would be stale.
+		hasStarted := m.IsReady() && m.Uptime() > 2*limits.MinTTLElectionTimeouts*m.ElectionTimeout
 		switch level := g.FeatureLevel(); {
 		case level >= need:
 			return nil
@@ -128,7 +130,7 @@ func (g *Group) AwaitLevel(ctx context.Context, need byte, feature string) error
 			return m.Err()
 		case ctx.Err() != nil:
 			return m.NoResponseError(ctx.Err())
-		case m.IsReady() && m.Uptime() > 2*limits.MinTTLElectionTimeouts*m.ElectionTimeout:
+		case hasStarted:
 			return fmt.Errorf("%w: the cluster has feature level %d, and %s need %d: upgrade all replicas, and start those that are down",
 				errs.ErrFormat, level, feature, need)
 		}
