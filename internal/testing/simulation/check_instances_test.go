@@ -27,10 +27,12 @@ func (k *checker) healthyAfter(from moment) moment {
 }
 
 // gracefulChangesCostNoLock: a hold is lost only between a crash, cut or freeze and one TTL after the recovery from it.
+// A remote client also loses its holds when the last instance shuts down.
 func (k *checker) gracefulChangesCostNoLock() {
 	for _, c := range k.Claims {
 		if c.Outcome == lost && !slices.ContainsFunc(k.Faults, func(f *Fault) bool {
-			return slices.Contains(instanceFaults, f.Kind) && f.From <= c.Until+k.Plan.Election/4 && // a term is polled
+			isExcuse := slices.Contains(instanceFaults, f.Kind) || f.Kind == lastShutdown && k.kind(c) == kindClient
+			return isExcuse && f.From <= c.Until+k.Plan.Election/4 && // a term is polled
 				c.Until <= k.healthyAfter(f.To+detectionTime*k.Plan.Election)+k.Plan.atMost(k.Plan.TTL)
 		}) {
 			k.report("%v", c)

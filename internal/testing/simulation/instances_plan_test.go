@@ -30,6 +30,9 @@ const (
 	growThenCut  feature = "grow and cut"    // the older instances are cut off, and get answers from before the newer ones
 )
 
+// lastShutdown records that the last ready instance shuts down. The cluster ends with it, and so do the remote clients' locks.
+const lastShutdown feature = "last shutdown"
+
 var instanceFaults = []feature{crashSome, crashVoters, crashAll, strandHolder, growThenCut, cut, freeze}
 
 var instanceOdds = []featureOdds{
@@ -39,6 +42,8 @@ var instanceOdds = []featureOdds{
 	{scale, .6, 3}, {scaleToZero, .2, 1}, {rollingUpdate, .35, 1}, {badList, .4, 2},
 	{crashSome, .4, 2}, {crashVoters, .5, 2}, {crashAll, .25, 1}, {growThenCut, .3, 1}, {cut, .4, 2}, {freeze, .25, 2},
 	{strandHolder, .25, 1},
+
+	{clients, .5, 0},
 }
 
 const (

@@ -11,7 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/election"
 )
 
-// startProgram starts what every instance runs: workers, a candidate of an election, and two scheduled jobs.
+// startProgram starts what every instance and remote client runs: workers, a candidate of an election, and two scheduled jobs.
 func (w *fleet) startProgram(l *life) {
 	w.busy.Go(w.newWorker(l, l.dice.fork()).run)
 	if w.has(ownSessions) && l.dice.chance(.7) {
@@ -82,11 +82,11 @@ func (k *worker) runJob(period time.Duration) {
 	}
 }
 
-// probeInstances has each instance take a lock of each tier. The names are new, since a crashed holder with a long TTL may
+// probeInstances has each instance and remote client take a lock of each tier. The names are new, since a crashed holder with a long TTL may
 // still have the others.
 func (w *fleet) probeInstances() {
 	var all sync.WaitGroup
-	for _, l := range w.living(kindInstance) {
+	for _, l := range w.living(kindInstance, kindClient) {
 		k := w.newWorker(l, newDice(w.Seed, "probe of "+l.Name))
 		all.Go(func() {
 			for _, name := range []string{l.Name, quorumlock.FastPrefix + l.Name} {

@@ -59,6 +59,12 @@ func playInstances(t *testing.T, p *Plan) *History {
 			w.add(newDice(p.Seed, "first instances"), p.Replicas)
 			w.finish(f, 0)
 		})
+		if p.has(clients) {
+			for id := range uint64(numRemoteClients) {
+				client := w.addProcess(kindClient, id+1)
+				w.busy.Go(func() { w.runRemoteClient(client) })
+			}
+		}
 		for _, e := range p.Events {
 			w.busy.Go(func() {
 				pause(w.ctx, e.At-w.now())
@@ -71,7 +77,7 @@ func playInstances(t *testing.T, p *Plan) *History {
 			pause(w.ctx, p.Election)
 		}
 		w.probeInstances()
-		for _, l := range w.living(kindInstance) {
+		for _, l := range w.living(kindClient, kindInstance) {
 			w.endLife(l, byClose)
 			l.stop()
 			_ = l.node.Close()
@@ -157,6 +163,9 @@ func (w *fleet) stopInstance(d dice, p *pod, how exit) {
 	w.endLife(l, how)
 	var err error
 	if how == byShutdown {
+		if !slices.ContainsFunc(w.living(kindInstance), func(other *life) bool { return other.node.Status().Ready }) {
+			defer w.finish(w.begin(lastShutdown, "", p.name), 0)
+		}
 		l.stop()
 		ctx, cancel := context.WithTimeout(w.ctx, 4*w.TTL)
 		defer cancel()

@@ -159,6 +159,9 @@ func (k *worker) expect(err error) {
 	if isClient && (k.has(longPaths) || k.faultSince(k.now()-k.TTL)) { // its round trips were slow
 		usual = append(usual, quorumlock.ErrBusy)
 	}
+	if k.has(discovery) && k.life.Kind == kindClient && k.ttl > k.TTL { // longer than the grace period
+		usual = append(usual, quorumlock.ErrOptions)
+	}
 	if k.has(quotas) {
 		usual = append(usual, quorumlock.ErrQuota)
 	}
