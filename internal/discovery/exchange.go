@@ -128,7 +128,7 @@ func (in *Instance) reportLocked() *report {
 	in.seq++
 	r := &report{
 		Instance: in.id, Seq: in.seq, Revision: in.revision,
-		Address: in.address, Zone: in.cfg.Engine.Zone, Uptime: in.Uptime(), Groups: in.cfg.Engine.Groups, Level: in.MaxLevel, Grace: in.cfg.Grace,
+		Address: in.address, Zone: in.cfg.Engine.Zone, Uptime: in.Uptime(), Groups: in.cfg.Engine.Groups, Level: in.MaxLevel,
 		Leaving: in.leaving, Available: in.isAvailableLocked(), CannotHost: in.Uptime() < in.hostAfter,
 		Cluster: in.following.cluster, Replica: in.replicaStateLocked(),
 		List: in.list.digest, ListSize: len(in.list.addresses), Quiet: in.following.quiet(in.Uptime()),

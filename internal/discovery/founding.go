@@ -94,11 +94,7 @@ func (in *Instance) maybeFoundLocked() {
 	if in.following.ran {
 		in.Log.Warn(replacingCluster)
 	}
-	c := &cluster{ID: rand.Text(), Members: []member{{founderID, in.address, true}}}
-	for _, r := range reports { // they differ during a rolling update of SessionTTL
-		c.Grace = max(c.Grace, r.Grace)
-	}
-	c.Start = in.Clock.Now().Add(c.Grace).UnixMilli()
+	c := &cluster{ID: rand.Text(), Start: in.Clock.Now().Add(in.cfg.Grace).UnixMilli(), Members: []member{{founderID, in.address, true}}}
 	in.Log.Info("founding a cluster", "instances", len(reports))
 	in.followLocked(c)
 	in.founding = true
@@ -114,12 +110,12 @@ func (in *Instance) found(ctx context.Context, c *cluster, others []*report) {
 	carryovers := make([]*backup.Carryover, 1+len(others))
 	var all errgroup.Group
 	all.Go(func() (err error) {
-		carryovers[0], err = in.collectCarryover(proposing, c.Grace)
+		carryovers[0], err = in.collectCarryover(proposing, in.cfg.Grace)
 		return err
 	})
 	for i, r := range others {
 		all.Go(func() error {
-			response, err := in.call(proposing, r.Address, message{Proposal: &proposal{Cluster: c, Instance: r.Instance, Revision: r.Revision}})
+			response, err := in.call(proposing, r.Address, message{Proposal: &proposal{Cluster: c, Instance: r.Instance, Revision: r.Revision, Grace: in.cfg.Grace}})
 			if carryovers[1+i] = response.Carryover; err == nil && response.Carryover == nil {
 				err = errors.New("it has not accepted")
 			}
@@ -144,7 +140,7 @@ func (in *Instance) found(ctx context.Context, c *cluster, others []*report) {
 	}
 	in.hostLocked(founderID, func(cfg *ReplicaConfig) {
 		cfg.Engine.Members = map[uint64]string{founderID: in.address}
-		cfg.Restore = in.carryover.Restoration(in.MaxLevel, c.Grace, in.Clock.Now())
+		cfg.Restore = in.carryover.Restoration(in.MaxLevel, in.cfg.Grace, in.Clock.Now())
 	})
 }
 
@@ -176,7 +172,7 @@ func (in *Instance) accept(ctx context.Context, p *proposal) (*backup.Carryover,
 	if refusal != "" {
 		return nil, errors.New(refusal)
 	}
-	return in.collectCarryover(ctx, p.Cluster.Grace)
+	return in.collectCarryover(ctx, p.Grace)
 }
 
 // collectCarryover waits until the hosted replica has stopped, and returns what this instance has of earlier clusters.

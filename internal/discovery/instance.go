@@ -29,7 +29,7 @@ const (
 type Config struct {
 	Process  proc.Config
 	Discover func(context.Context) ([]string, error)
-	Grace    time.Duration // how long a new cluster grants nothing, unless another instance needs longer
+	Grace    time.Duration // how long a new cluster grants nothing
 
 	// Engine is the template for the hosted replicas. Its Address, Listen and Dir are empty if they are left to the
 	// Instance.

@@ -78,7 +78,7 @@ func (l *leadership) announceMembers(ctx context.Context) ([]raft.Membership, er
 	if err != nil {
 		return nil, err
 	}
-	c := &cluster{ID: l.hosted.cluster.ID, Grace: l.hosted.cluster.Grace, Start: l.hosted.cluster.Start}
+	c := &cluster{ID: l.hosted.cluster.ID, Start: l.hosted.cluster.Start}
 	for _, m := range memberships {
 		c.Version += m.ConfigChangeID
 		for _, x := range m.Members {

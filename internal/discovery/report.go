@@ -41,7 +41,6 @@ type report struct {
 	Uptime  time.Duration `json:"uptime"`
 	Groups  int           `json:"groups"`
 	Level   byte          `json:"level"` // the highest supported feature level
-	Grace   time.Duration `json:"grace"` // its Config.Grace, which is also the longest TTL that it allows remote clients
 
 	Leaving    bool `json:"leaving,omitempty"`     // the instance is shutting down
 	Available  bool `json:"available,omitempty"`   // it would accept an invitation
@@ -76,11 +75,10 @@ func (r *report) running() bool { return r.hasQuorum() && r.Replica.Ready }
 
 // A cluster is the result of one founding, with its members as a leader has read them. It is immutable.
 type cluster struct {
-	ID      string        `json:"id"`      // random
-	Grace   time.Duration `json:"grace"`   // how long it granted nothing after its founding
-	Start   int64         `json:"start"`   // end of the grace period, in Unix milliseconds on the founder's clock
-	Version uint64        `json:"version"` // grows with each change of the members
-	Members []member      `json:"members"` // of any Raft group, sorted by ID
+	ID      string   `json:"id"`      // random
+	Start   int64    `json:"start"`   // end of the grace period, in Unix milliseconds on the founder's clock
+	Version uint64   `json:"version"` // grows with each change of the members
+	Members []member `json:"members"` // of any Raft group, sorted by ID
 }
 
 // A member is a replica of a cluster.
@@ -131,9 +129,10 @@ type RaftState struct {
 
 // A proposal asks an instance to give up its cluster for a new one.
 type proposal struct {
-	Cluster  *cluster `json:"cluster"`
-	Instance string   `json:"instance"` // Instance and Revision identify the report that the founder has judged
-	Revision uint64   `json:"revision"`
+	Cluster  *cluster      `json:"cluster"`
+	Instance string        `json:"instance"` // Instance and Revision identify the report that the founder has judged
+	Revision uint64        `json:"revision"`
+	Grace    time.Duration `json:"grace"` // the founder's
 }
 
 // An invitation asks an instance to host a replica that was just added to the cluster in the sender's report.

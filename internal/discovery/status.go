@@ -116,7 +116,7 @@ func (in *Instance) waitReasonLocked() string {
 	case !in.hasLeaderLocked():
 		return "looking for a cluster, and none can be founded yet: " + in.foundingReasonLocked()
 	case !f.ran:
-		return fmt.Sprintf("a new cluster grants no locks for its first %v, in case an earlier cluster's leases are still running", f.cluster.Grace)
+		return fmt.Sprintf("a new cluster grants no locks for its first %v, in case an earlier cluster's leases are still running", in.cfg.Grace)
 	case proc.IsClosed(in.joined):
 		return ""
 	case in.hosted != nil:

@@ -14,6 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
@@ -57,7 +58,7 @@ func (h handler) OpenNumbered(ctx context.Context, owner string, ttl time.Durati
 
 func (h handler) openSession(ctx context.Context, op wire.Op, owner string, ttl time.Duration) (string, time.Duration, error) {
 	srv := h.srv
-	ttl = cmp.Or(ttl, srv.SessionTTL).Truncate(time.Millisecond)
+	ttl = cmp.Or(ttl, min(srv.SessionTTL, cmp.Or(srv.maxTTL, limits.MaxTTL))).Truncate(time.Millisecond)
 	if err := cmp.Or(check.TTL(ttl, srv.ElectionTimeout), check.RemoteTTL(ttl, srv.maxTTL)); err != nil {
 		value, rule, _ := strings.Cut(err.Error(), ": ")
 		return "", 0, check.Invalid("TTL", value, rule)

@@ -81,8 +81,8 @@ func Names(names []string) ([]string, error) {
 // any other cluster.
 func RemoteTTL(ttl, limit time.Duration) error {
 	if limit > 0 && ttl > limit {
-		return fmt.Errorf("%v: must be at most %v, the grace period of a cluster that the instances found anew. "+
-			"To allow more, raise SessionTTL at the instances", ttl, limit)
+		return fmt.Errorf("%v: must be at most %v for a remote client of instances (Options.Discover), "+
+			"since a cluster that they found anew may wait no longer for its locks", ttl, limit)
 	}
 	return nil
 }

@@ -49,11 +49,15 @@ func connectRemote(t *testing.T, o quorumlock.Options, dial link.Dial) (*quoruml
 
 // Nothing tells a remote holder that all instances were replaced, so its lease must end within the grace period.
 func TestRemoteLeasesEndBeforeTheNextClusterGrants(t *testing.T) {
-	for _, limit := range []time.Duration{quorumlock.DefaultSessionTTL, 30 * time.Second} {
-		t.Run(limit.String(), func(t *testing.T) {
+	for name, c := range map[string]struct{ ttl, election, limit time.Duration }{
+		"defaults":              {0, 0, 10 * time.Second},
+		"long TTL":              {30 * time.Second, 0, 10 * time.Second},
+		"long election timeout": {30 * time.Second, 3 * time.Second, 15 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				d, ctx := newDeployment(t, newNetwork()), within(t, time.Hour)
-				d.configure = func(o *quorumlock.Options) { o.SessionTTL = limit }
+				d, ctx, limit := newDeployment(t, newNetwork()), within(t, time.Hour), c.limit
+				d.configure = func(o *quorumlock.Options) { o.SessionTTL, o.ElectionTimeout = c.ttl, c.election }
 				in, rule := d.up(3).instances[0], "must be at most "+limit.String()
 				service := link.HostSessions(in.Node, remoteCaller())
 				client, err := in.connect(quorumlock.Options{SessionTTL: limit})
@@ -70,12 +74,13 @@ func TestRemoteLeasesEndBeforeTheNextClusterGrants(t *testing.T) {
 
 				hold, err := client.Acquire(ctx, "go")
 				require.NoError(t, err)
-				id, _, err := service.Open(ctx, "python", limit)
+				id, _, err := service.Open(ctx, "python", 0)
 				require.NoError(t, err)
 				sent := time.Now()
 				grant, err := service.Acquire(ctx, id, "python", time.Second, []quorumlock.AcquireOption(nil))
 				require.NoError(t, err)
 				d.stop(d.instances...)
+				d.configure = func(o *quorumlock.Options) { o.SessionTTL, o.ElectionTimeout = limit, c.election }
 				d.add(3)[0].hold("go")
 				require.ErrorIs(t, hold.Err(), quorumlock.ErrLost)
 				require.Greater(t, time.Since(sent), grant.Lease)
@@ -102,17 +107,15 @@ func TestSurvivorCoversALeaseThatOutlastsTheFoundersGrace(t *testing.T) {
 		others := d.up(4).except(founder)
 		heal := d.partition(founder) // so that only the other survivor knows the lock
 		time.Sleep(4 * time.Second)
-		client, err := others[0].connect(quorumlock.Options{SessionTTL: time.Minute})
-		require.NoError(t, err)
-		hold, err := client.Acquire(within(t, time.Minute), "name")
-		require.NoError(t, err)
+		hold := others[0].hold("name")
 		time.Sleep(time.Second)
+		leaseEnd := time.Now().Add(hold.Remaining())
 		d.kill(others[:3]...)
 		time.Sleep(5 * time.Second)
 		heal()
-		_, err = founder.Acquire(within(t, time.Hour), "name")
+		_, err := founder.Acquire(within(t, time.Hour), "name")
 		require.NoError(t, err)
-		require.ErrorIs(t, hold.Err(), quorumlock.ErrLost)
+		require.Negative(t, time.Until(leaseEnd))
 	})
 }
 

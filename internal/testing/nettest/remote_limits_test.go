@@ -1,6 +1,7 @@
 package nettest
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -19,8 +20,9 @@ import (
 
 // A balancer dials its present targets in turn.
 type balancer struct {
-	targets atomic.Pointer[[]*instance]
-	dials   atomic.Int64
+	targets  atomic.Pointer[[]*instance]
+	dials    atomic.Int64
+	identity *link.Identity // of the clients that connect, or nil
 }
 
 func (b *balancer) set(targets ...*instance) { b.targets.Store(&targets) }
@@ -37,7 +39,7 @@ func (b *balancer) dial(ctx context.Context) (link.Stream, error) {
 func (b *balancer) connect(t *testing.T, o quorumlock.Options, addresses int) *quorumlock.Node {
 	started := time.Now()
 	probe.SetLeaseClock(&o, func() time.Duration { return time.Hour + time.Since(started) })
-	opened, err := link.Connect(within(t, time.Minute), &o, link.Route{Dial: b.dial, Addresses: func() int { return addresses }})
+	opened, err := link.Connect(within(t, time.Minute), &o, link.Route{Dial: b.dial, Addresses: func() int { return addresses }, Identity: b.identity})
 	require.NoError(t, err)
 	n := opened.(*quorumlock.Node)
 	t.Cleanup(func() { require.NoError(t, n.Close()) })
@@ -91,56 +93,50 @@ func TestWaitingAcquireObeysTheTTLLimitOfTheNextCluster(t *testing.T) {
 func TestConnectedClientObeysTheTTLLimitOfItsPresentReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d, b := newDeployment(t, newNetwork()), new(balancer)
-		d.configure = func(o *quorumlock.Options) { o.SessionTTL = time.Minute }
-		old := d.add(1)[0]
-		d.awaitHealthy(2 * time.Minute)
+		d.configure = func(o *quorumlock.Options) { o.SessionTTL, o.ElectionTimeout = 20*time.Second, 3*time.Second }
+		old := d.up(1).instances[0]
 		b.set(old)
-		client := b.connect(t, quorumlock.Options{}, 1)
-		s, err := client.OpenSession(within(t, time.Minute), quorumlock.TTL(time.Minute))
+		client := b.connect(t, quorumlock.Options{SessionTTL: 15 * time.Second}, 1)
+		s, err := client.OpenSession(within(t, time.Minute))
 		require.NoError(t, err)
 		require.NoError(t, s.Close(within(t, time.Minute)))
 
-		d.configure = nil
+		d.configure = func(o *quorumlock.Options) { o.ElectionTimeout = 2 * time.Second }
 		b.set(d.add(3)...)
 		d.awaitHealthy(time.Minute)
 		d.stop(old)
-		_, err = client.Acquire(within(t, time.Minute), "name")
+		_, err = client.Members(within(t, time.Minute))
 		require.NoError(t, err)
-		_, err = client.OpenSession(within(t, time.Minute), quorumlock.TTL(time.Minute))
+		_, err = client.OpenSession(within(t, time.Minute))
 		require.ErrorIs(t, err, quorumlock.ErrOptions)
 	})
 }
 
-// A rolling update raises SessionTTL, and an instance that still has the lower one founds the next cluster.
-func TestFounderWaitsForTheLongestSessionTTLOfTheSurvivors(t *testing.T) {
-	for _, name := range []string{"name", quorumlock.FastPrefix + "name"} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				d := newDeployment(t, newNetwork())
-				late := d.schedule() // has the lowest address
-				d.changeList(func([]string) []string { return nil })
-				d.configure = func(o *quorumlock.Options) { o.SessionTTL = time.Minute }
-				d.add(6)
-				d.awaitHealthy(2 * time.Minute)
-				d.configure = nil
-				d.changeList(func(list []string) []string { return append(list, late.address) })
-				late.start()
-				d.awaitHealthy(time.Minute)
-				time.Sleep(time.Minute)
-				voters := d.voters()
-				require.NotContains(t, voters, late)
-				client, err := voters[0].connect(quorumlock.Options{SessionTTL: time.Minute})
-				require.NoError(t, err)
-				hold, err := client.Acquire(within(t, time.Minute), name)
-				require.NoError(t, err)
+// A rolling update raises SessionTTL. The updated instances are the voters, and only an earlier one survives.
+func TestServiceSessionOutlastsNoGraceWhileSessionTTLRises(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, ctx := newDeployment(t, newNetwork()).up(6), within(t, time.Hour)
+		survivor, old := d.except(d.voters()...)[0], d.voters()
+		d.configure = func(o *quorumlock.Options) { o.SessionTTL = time.Minute }
+		for _, in := range old {
+			d.up(1).stop(in)
+			d.awaitHealthy(time.Minute)
+		}
+		voters := d.voters()
+		require.NotContains(t, voters, survivor)
+		time.Sleep(time.Minute)
+		service := link.HostSessions(voters[0].Node, remoteCaller())
+		id, _, err := service.Open(ctx, "python", 0)
+		require.NoError(t, err)
+		sent := time.Now()
+		grant, err := service.Acquire(ctx, id, "name", time.Second, []quorumlock.AcquireOption(nil))
+		require.NoError(t, err)
 
-				d.kill(voters...)
-				next, err := late.Acquire(within(t, time.Hour), name)
-				require.NoError(t, err)
-				requireLost(t, hold, next)
-			})
-		})
-	}
+		d.kill(voters...)
+		_, err = survivor.Acquire(ctx, "name")
+		require.NoError(t, err)
+		require.Negative(t, time.Until(sent.Add(grant.Lease)), "two holders")
+	})
 }
 
 // The client has one address, that of a load balancer.
@@ -190,4 +186,38 @@ func TestOneAddressOfAnotherDeploymentDoesNotCaptureAClient(t *testing.T) {
 		_, err = client.TryAcquire(within(t, time.Minute), "name")
 		require.ErrorIs(t, err, quorumlock.ErrHeld)
 	})
+}
+
+func TestResumableClientFollowsAFoundingThroughABalancer(t *testing.T) {
+	for _, mode := range []string{"running", "restarted"} {
+		t.Run(mode, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				d, b := newDeployment(t, newNetwork()).up(12), new(balancer)
+				id := &link.Identity{Secret: bytes.Repeat([]byte{7}, 32)}
+				id.Remember = func(cluster []byte) error { id.Cluster = cluster; return nil }
+				b.identity = id
+				b.set(d.instances...)
+				client := b.connect(t, quorumlock.Options{}, 1)
+				hold, err := client.Acquire(within(t, time.Minute), "name")
+				require.NoError(t, err)
+				if mode == "restarted" {
+					require.NoError(t, client.Detach(within(t, time.Minute)))
+				}
+				old := d.instances[0].Status().ClusterID
+				b.set()
+				d.kill(d.voters()[:3]...)
+				d.awaitNewCluster(old, 2*time.Minute)
+				b.set(d.instances...)
+				if mode == "restarted" {
+					client = b.connect(t, quorumlock.Options{}, 1)
+					require.Empty(t, client.Resumed())
+				}
+				next, err := client.Acquire(within(t, time.Minute), "name")
+				require.NoError(t, err)
+				requireLost(t, hold, next)
+				require.Greater(t, next.Token(), hold.Token())
+				require.Contains(t, string(id.Cluster), d.instances[0].Status().ClusterID)
+			})
+		})
+	}
 }
