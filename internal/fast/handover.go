@@ -17,6 +17,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -104,10 +105,15 @@ func (o *ownedSlot) handOver(ctx context.Context, to uint64) error {
 	}
 	// This is the point of no return. If the target gets no confirmation, all locks in the slot are lost, so the
 	// timeout lasts as long as any client can depend on the slot.
-	ctx, cancel := replica.Clock.WithTimeout(replica.Ctx, o.ownership.Remaining()+replica.Scheduling.Slack(proposalWakeups))
+	transferCtx, cancel := replica.Clock.WithTimeout(replica.Ctx, o.ownership.Remaining()+replica.Scheduling.Slack(proposalWakeups))
 	defer cancel()
-	defer context.AfterFunc(ctx, s.Close)()
-	if err = o.ownership.HandOverUnchecked(ctx, target); err == nil { // isWaiter has checked that the target is queued
+	defer context.AfterFunc(ctx, func() {
+		if context.Cause(ctx) == session.ErrQuorumLost { // the locks are lost with the quorum anyway
+			cancel()
+		}
+	})()
+	defer context.AfterFunc(transferCtx, s.Close)()
+	if err = o.ownership.HandOverUnchecked(transferCtx, target); err == nil { // isWaiter has checked that the target is queued
 		err = s.Send(confirmFrame)
 	}
 	if err != nil {

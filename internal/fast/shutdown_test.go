@@ -129,6 +129,30 @@ func TestShutdownOfAllOwners(t *testing.T) {
 	})
 }
 
+// The quorum leaves while the owner waits for the log entry of its handover.
+func TestShutdownAbandonsAHandoverWithoutAQuorum(t *testing.T) {
+	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
+		require.NoError(t, x.hold.Release(x.ctx))
+		o, target := x.slotAt(1), simtest.SlotOrder(x.nodes[1], x.slot)[1]
+		require.True(t, o.Pause(x.ctx))
+		result := x.shutDown(1)
+		simtest.Elapse(electionTimeout / 7) // the target waits for the table, and no periodic entry is due at this instant
+		x.Alter(func() { x.Replicas[1].Paused = true })
+		o.Resume()
+		simtest.Elapse(electionTimeout / 10)
+		require.Equal(t, target, simtest.SlotOwner(x.nodes[target], x.slot), "the handover is committed")
+
+		begun := time.Now()
+		for id := uint64(2); id <= 5; id++ {
+			if id != target {
+				require.NoError(t, x.nodes[id].Shutdown(x.ctx))
+			}
+		}
+		require.NoError(t, <-result)
+		require.Less(t, time.Since(begun), 2*electionTimeout)
+	})
+}
+
 func TestShutdownOfAClientReleasesFastLocksOrSaysSo(t *testing.T) {
 	for _, timeout := range []time.Duration{time.Minute, 3 * electionTimeout / 2} {
 		simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {

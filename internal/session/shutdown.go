@@ -39,7 +39,7 @@ func (m *Manager) CloseSessions(
 		if awaitQuorumLoss(waiting, func() bool {
 			return (leaveFastTier == nil || leaveReturned.Load()) && m.wouldHaveExpired(remaining, start)
 		}) {
-			stop(errQuorumLost)
+			stop(ErrQuorumLost)
 		}
 	})
 	var tierErr error
@@ -52,7 +52,7 @@ func (m *Manager) CloseSessions(
 			break
 		}
 	}
-	if err = errors.Join(err, tierErr); err == nil || context.Cause(waiting) != errQuorumLost {
+	if err = errors.Join(err, tierErr); err == nil || context.Cause(waiting) != ErrQuorumLost {
 		return false, err
 	}
 	return true, nil
@@ -81,7 +81,8 @@ func (m *Manager) WarnQuorumLost() {
 		"they will be freed within one session TTL after the quorum returns")
 }
 
-var errQuorumLost = errors.New("quorumlock: no quorum is left")
+// ErrQuorumLost is the cause with which CloseSessions cancels leaveFastTier once no quorum is left.
+var ErrQuorumLost = errors.New("quorumlock: no quorum is left")
 
 // wouldHaveExpired reports whether a running cluster would have expired all the given sessions by now, because no
 // renewal was acknowledged for longer than their TTL. If a group has never acknowledged a renewal, the time counts from
