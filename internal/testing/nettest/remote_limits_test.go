@@ -105,7 +105,7 @@ func TestConnectedClientObeysTheTTLLimitOfItsPresentReplica(t *testing.T) {
 		b.set(d.add(3)...)
 		d.awaitHealthy(time.Minute)
 		d.stop(old)
-		_, err = client.Members(within(t, time.Minute))
+		_, err = client.Admin().Members(within(t, time.Minute))
 		require.NoError(t, err)
 		_, err = client.OpenSession(within(t, time.Minute))
 		require.ErrorIs(t, err, quorumlock.ErrOptions)
@@ -113,7 +113,7 @@ func TestConnectedClientObeysTheTTLLimitOfItsPresentReplica(t *testing.T) {
 }
 
 // A rolling update raises SessionTTL. The updated instances are the voters, and only an earlier one survives.
-func TestServiceSessionOutlastsNoGraceWhileSessionTTLRises(t *testing.T) {
+func TestServiceLeaseEndsInTimeWhileSessionTTLRises(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d, ctx := newDeployment(t, newNetwork()).up(6), within(t, time.Hour)
 		survivor, old := d.except(d.voters()...)[0], d.voters()
