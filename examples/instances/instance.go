@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/election"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/fencing/httpfence"
 )
@@ -45,6 +46,7 @@ type report struct {
 	Voters  []string  `json:",omitempty"` // with Reached: the addresses of the voters, sorted
 	Hosts   bool      `json:",omitempty"` // with Reached: the instance hosts a replica
 	Cluster string    `json:",omitempty"` // with Reached
+	Queued  bool      `json:",omitempty"` // with Reached: the instance is a candidate for the singleton
 }
 
 // An instance is one process of the service.
@@ -126,17 +128,24 @@ func (in *instance) write(ctx context.Context, name string, token fencing.Token)
 	return fmt.Errorf("the store answered %s", resp.Status)
 }
 
-// reportStatus keeps telling the parent that this instance reaches a quorum, and who votes. A real service does not
-// need it.
+// reportStatus keeps telling the parent that this instance reaches a quorum, who votes, and whether it campaigns. A real
+// service does not need it.
 func (in *instance) reportStatus(ctx context.Context, node *quorumlock.Node) error {
 	for sleep(ctx, 250*time.Millisecond) {
 		began := time.Now()
-		if _, err := node.Describe(ctx, exporter); err != nil {
+		candidates, err := election.Candidates(ctx, node, exporter)
+		if err != nil {
 			in.log.Info("no quorum answered", "err", err)
 			continue
 		}
 		s := node.Status()
-		in.tell(report{Reached: began, Voters: slices.Sorted(maps.Values(s.Voters)), Hosts: !s.Client, Cluster: s.ClusterID})
+		in.tell(report{
+			Reached: began,
+			Voters:  slices.Sorted(maps.Values(s.Voters)),
+			Hosts:   !s.Client,
+			Cluster: s.ClusterID,
+			Queued:  slices.ContainsFunc(candidates, func(c election.Candidate) bool { return c.Owner == in.Address }),
+		})
 	}
 	return ctx.Err()
 }

@@ -17,9 +17,15 @@ import (
 //
 //	quorumlock.Options{Discover: quorumlock.DNS("app-peers:7000")}
 //
-// Here the instances share a machine, so each is also given its address and a directory.
+// Here the instances share a machine, so each is also given its address, a directory and a display name.
 func (in *instance) serve(ctx context.Context) error {
-	node, err := quorumlock.Open(quorumlock.Options{Discover: in.discover, Address: in.Address, Dir: in.Dir, Logger: in.log})
+	node, err := quorumlock.Open(quorumlock.Options{
+		Discover: in.discover,
+		Address:  in.Address,
+		Dir:      in.Dir,
+		Owner:    in.Address,
+		Logger:   in.log,
+	})
 	if err != nil {
 		return err
 	}

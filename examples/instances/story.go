@@ -44,15 +44,16 @@ func scaleTo(n int) step {
 	}}
 }
 
-// roll replaces one instance after the other, with a surge of one: an old instance stops once the new one works.
+// roll replaces one instance after the other, with a surge of one: an old instance stops once the new one campaigns,
+// which election.PreferNewest requires.
 func roll(ctx context.Context, d *deployment) error {
 	for _, old := range slices.Clone(d.pods) {
 		if err := d.start(1); err != nil {
 			return err
 		}
 		added := d.pods[len(d.pods)-1]
-		works := func() bool { return !d.history.latestHold(inbox(added.ID)).token.IsZero() }
-		if err := d.await(ctx, "the new instance gets a lock", works); err != nil {
+		campaigns := func() bool { return d.statusOf(added).Queued || d.history.latestHold(exporter).instance == added.ID }
+		if err := d.await(ctx, "the new instance campaigns", campaigns); err != nil {
 			return err
 		}
 		if err := d.stop(ctx, old); err != nil {
