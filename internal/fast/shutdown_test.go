@@ -136,7 +136,8 @@ func TestShutdownAbandonsAHandoverWithoutAQuorum(t *testing.T) {
 		o, target := x.slotAt(1), simtest.SlotOrder(x.nodes[1], x.slot)[1]
 		require.True(t, o.Pause(x.ctx))
 		result := x.shutDown(1)
-		simtest.Elapse(electionTimeout / 7) // the target waits for the table, and no periodic entry is due at this instant
+		simtest.Elapse(electionTimeout / 10) // the target waits for the table
+		synctest.Wait()                      // until the owner has applied its entries, since the handover would queue behind them
 		x.Alter(func() { x.Replicas[1].Paused = true })
 		o.Resume()
 		simtest.Elapse(electionTimeout / 10)
