@@ -26,11 +26,13 @@ func TestClientOfInstances(t *testing.T) {
 		defer server.Close()
 		urls = append(urls, server.URL)
 	}
+	var refusal error
 	var noReplica *link.NoReplicaError
 	testenv.Eventually(t, "the instance without a replica names its cluster", func() bool {
-		_, err := Connect(testenv.Shortly(t, time.Second), Options{Replicas: urls[:1]})
-		return errors.As(err, &noReplica)
+		_, refusal = Connect(testenv.Shortly(t, time.Second), Options{Replicas: urls[:1]})
+		return errors.As(refusal, &noReplica)
 	})
+	require.ErrorContains(t, refusal, "this instance hosts no replica")
 	require.Equal(t, link.NoReplicaError{Cluster: link.Cluster(voters[0]), ClusterID: voters[0].Status().ClusterID}, *noReplica)
 	client, err := Connect(ctx, Options{Replicas: urls})
 	require.NoError(t, err)

@@ -2,6 +2,7 @@ package nettest
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -13,38 +14,27 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
+	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
 
 func remoteCaller() *link.Caller { return &link.Caller{Host: "remote", MaxClients: 10} }
 
-// dialLink does what the dialer and the handler of package remote do.
+// dialLink is a link.Dial to in.
 func (in *instance) dialLink(context.Context) (link.Stream, error) {
-	if err := link.CheckServing(in.Node); err != nil {
-		return nil, err
-	}
-	clientEnd, serverEnd := link.Pipe()
-	go func() {
-		defer serverEnd.Close()
-		_ = link.Serve(context.Background(), in.Node, remoteCaller(), serverEnd)
-	}()
-	return clientEnd, nil
+	return simtest.DialRemote(context.Background(), in.Node, remoteCaller(), new(sync.WaitGroup))
 }
 
 // connect opens a Go client that is no instance, with a link to in.
 func (in *instance) connect(o quorumlock.Options) (*quorumlock.Node, error) {
-	return connectRemote(in.d.t, o, in.dialLink)
+	return connectRemote(in.d.t, o, link.Route{Dial: in.dialLink})
 }
 
-func connectRemote(t *testing.T, o quorumlock.Options, dial link.Dial) (*quorumlock.Node, error) {
-	started := time.Now()
-	probe.SetLeaseClock(&o, func() time.Duration { return time.Hour + time.Since(started) })
-	opened, err := link.Open(within(t, time.Minute), &o, nil, dial)
-	if err != nil {
-		return nil, err
+func connectRemote(t *testing.T, o quorumlock.Options, route link.Route) (*quorumlock.Node, error) {
+	n, err := simtest.ConnectClient(within(t, time.Minute), o, route)
+	if err == nil {
+		t.Cleanup(func() { require.NoError(t, n.Close()) })
 	}
-	n := opened.(*quorumlock.Node)
-	t.Cleanup(func() { require.NoError(t, n.Close()) })
-	return n, nil
+	return n, err
 }
 
 // Nothing tells a remote holder that all instances were replaced, so its lease must end within the grace period.
@@ -74,16 +64,22 @@ func TestRemoteLeasesEndBeforeTheNextClusterGrants(t *testing.T) {
 
 				hold, err := client.Acquire(ctx, "go")
 				require.NoError(t, err)
-				id, _, err := service.Open(ctx, "python", 0)
-				require.NoError(t, err)
-				sent := time.Now()
-				grant, err := service.Acquire(ctx, id, "python", time.Second, []quorumlock.AcquireOption(nil))
-				require.NoError(t, err)
+				var leaseEnds []time.Time
+				for _, ttl := range []time.Duration{0, limit} { // 0 is the default
+					id, _, err := service.Open(ctx, "python", ttl)
+					require.NoError(t, err)
+					sent := time.Now()
+					grant, err := service.Acquire(ctx, id, "python/"+ttl.String(), time.Second, []quorumlock.AcquireOption(nil))
+					require.NoError(t, err)
+					leaseEnds = append(leaseEnds, sent.Add(grant.Lease))
+				}
 				d.stop(d.instances...)
 				d.configure = func(o *quorumlock.Options) { o.SessionTTL, o.ElectionTimeout = limit, c.election }
 				d.add(3)[0].hold("go")
 				require.ErrorIs(t, hold.Err(), quorumlock.ErrLost)
-				require.Greater(t, time.Since(sent), grant.Lease)
+				for _, end := range leaseEnds {
+					require.Negative(t, time.Until(end))
+				}
 			})
 		})
 	}
@@ -135,10 +131,10 @@ func TestRemoteClientFindsTheVotersAmongManyInstances(t *testing.T) {
 		var listed atomic.Pointer[[]*instance]
 		var dials atomic.Int64
 		listed.Store(new(d.except()))
-		client, err := connectRemote(t, quorumlock.Options{}, func(ctx context.Context) (link.Stream, error) {
+		client, err := connectRemote(t, quorumlock.Options{}, link.Route{Dial: func(ctx context.Context) (link.Stream, error) {
 			all := *listed.Load()
 			return all[int(dials.Add(1))*3%len(all)].dialLink(ctx)
-		})
+		}})
 		require.NoError(t, err)
 		before, err := client.Acquire(within(t, time.Second), "name")
 		require.NoError(t, err)

@@ -15,7 +15,6 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/testing/probe"
 )
 
 // A balancer dials its present targets in turn.
@@ -37,12 +36,8 @@ func (b *balancer) dial(ctx context.Context) (link.Stream, error) {
 
 // connect opens a Go client whose dialer knows of the given number of addresses.
 func (b *balancer) connect(t *testing.T, o quorumlock.Options, addresses int) *quorumlock.Node {
-	started := time.Now()
-	probe.SetLeaseClock(&o, func() time.Duration { return time.Hour + time.Since(started) })
-	opened, err := link.Connect(within(t, time.Minute), &o, link.Route{Dial: b.dial, Addresses: func() int { return addresses }, Identity: b.identity})
+	n, err := connectRemote(t, o, link.Route{Dial: b.dial, Addresses: func() int { return addresses }, Identity: b.identity})
 	require.NoError(t, err)
-	n := opened.(*quorumlock.Node)
-	t.Cleanup(func() { require.NoError(t, n.Close()) })
 	return n
 }
 

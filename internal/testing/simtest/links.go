@@ -81,6 +81,20 @@ func ConnectClient(ctx context.Context, o quorumlock.Options, r link.Route) (*qu
 	return n.(*quorumlock.Node), nil
 }
 
+// DialRemote does in memory what the dialer and the handler of package remote do. A goroutine of serving serves the link
+// until it ends or ctx does.
+func DialRemote(ctx context.Context, n *quorumlock.Node, caller *link.Caller, serving *sync.WaitGroup) (link.Stream, error) {
+	if err := link.CheckServing(n); err != nil {
+		return nil, err
+	}
+	clientEnd, serverEnd := link.Pipe()
+	serving.Go(func() {
+		defer serverEnd.Close()
+		_ = link.Serve(ctx, n, caller, serverEnd) // the client sees why the link ended
+	})
+	return clientEnd, nil
+}
+
 // WhyEnded joins the reasons for which links have ended.
 func (l *Links) WhyEnded() error {
 	l.Mu.Lock()

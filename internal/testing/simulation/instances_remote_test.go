@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
 
 // numRemoteClients is the number of Go clients that lock through the instances without being listed.
@@ -46,8 +47,7 @@ func (w *fleet) runRemoteClient(p *process) {
 	}
 }
 
-// dialInstance does what the dialer and the handler of package remote do, for the nth listed pod. The link is in memory,
-// so no partition affects it.
+// dialInstance dials the nth listed pod. The link is in memory, so no partition affects it.
 func (w *fleet) dialInstance(ctx context.Context, n uint64) (link.Stream, error) {
 	pause(ctx, time.Millisecond)
 	var target *life
@@ -57,13 +57,5 @@ func (w *fleet) dialInstance(ctx context.Context, n uint64) (link.Stream, error)
 	if target == nil {
 		return nil, errors.New("connection refused")
 	}
-	if err := link.CheckServing(target.node); err != nil {
-		return nil, err
-	}
-	clientEnd, serverEnd := link.Pipe()
-	w.background.Go(func() {
-		defer serverEnd.Close()
-		_ = link.Serve(w.ctx, target.node, &link.Caller{Host: "remote", MaxClients: 100}, serverEnd)
-	})
-	return clientEnd, nil
+	return simtest.DialRemote(w.ctx, target.node, &link.Caller{Host: "remote", MaxClients: 100}, &w.background)
 }
