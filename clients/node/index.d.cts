@@ -5,7 +5,10 @@ import type { ConnectionOptions } from "node:tls";
 export interface ClientOptions {
   /** What others see of a holder. Default: hostname/pid. */
   name?: string | undefined;
-  /** The time within which the locks of a crashed process are free. Default: that of the replicas. */
+  /**
+   * The time within which the locks of a crashed process are free. Default: that of the replicas.
+   * Instances (Options.Discover) limit both, normally to 10 s.
+   */
   ttl?: number | undefined;
   /** A function is called for each request, and must return at once. */
   bearerToken?: string | (() => string) | undefined;

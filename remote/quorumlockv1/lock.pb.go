@@ -284,7 +284,8 @@ type OpenSessionRequest struct {
 	// The name that others see, such as "payouts-worker-17". At most 256 bytes.
 	Client string `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
 	// The time within which the locks are free after a crash: at least 5 election timeouts of the replicas (1 s each
-	// by default), at most 24 hours. 0: that of the replicas, 10 s by default.
+	// by default), at most 24 hours. 0: that of the replicas, 10 s by default. Instances (Options.Discover) allow at
+	// most 10 s, or 5 election timeouts if that is longer, and shorten the default to that.
 	TtlMs uint32 `protobuf:"varint,2,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
 	// Whether Acquire and Release carry the number of their claim. Set it.
 	Numbered      bool `protobuf:"varint,3,opt,name=numbered,proto3" json:"numbered,omitempty"`

@@ -24,6 +24,7 @@ class Client:
 
     replicas are the URLs of the lock service: give all of them, or that of a balancer. name is what others see of a holder.
     ttl is the time within which the locks of a crashed process are free; the default is that of the replicas.
+    Instances (Options.Discover) limit both, normally to 10 s.
     A bearer_token function is called for each request, from any thread, and must not block.
     """
 
