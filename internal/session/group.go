@@ -3,6 +3,7 @@ package session
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
@@ -24,6 +25,7 @@ type Group struct {
 	manager    *Manager
 	registered chan struct{} // closed once the Boot entry of this incarnation (run of the process) is applied
 	ready      chan struct{} // closed once this process may send requests
+	readyAt    time.Duration // the manager's uptime when ready was closed; read it only after that
 
 	// Manager.Mu guards the fields below. It is acquired after the state machine's lock.
 	leader, term           uint64
@@ -113,8 +115,7 @@ func (g *Group) FeatureLevel() (level byte) {
 }
 
 // AwaitLevel returns an error if the group is below level need, which the named feature requires. A new cluster reaches
-// its level soon, so AwaitLevel waits instead while the process is starting: until it is ready and has run for twice
-// the shortest allowed session TTL.
+// its level soon, so AwaitLevel waits instead while the process is starting.
 func (g *Group) AwaitLevel(ctx context.Context, need byte, feature string) error {
 	m := g.manager
 	if err := m.awaitStart(ctx); err != nil {
@@ -122,7 +123,7 @@ func (g *Group) AwaitLevel(ctx context.Context, need byte, feature string) error
 	}
 	for {
 		// A client learns the level as it becomes ready, so a level that was read before that would be stale.
-		hasStarted := m.IsReady() && m.Uptime() > 2*limits.MinTTLElectionTimeouts*m.ElectionTimeout
+		hasStarted := g.hasStarted()
 		switch level := g.FeatureLevel(); {
 		case level >= need:
 			return nil
@@ -136,6 +137,13 @@ func (g *Group) AwaitLevel(ctx context.Context, need byte, feature string) error
 		}
 		m.Sleep(m.ElectionTimeout/10, ctx.Done())
 	}
+}
+
+// hasStarted reports whether a new cluster has had time to raise its feature level. Its replicas may start some time
+// apart, and its leader checks the level only once per election timeout, however late the group became ready.
+func (g *Group) hasStarted() bool {
+	m := g.manager
+	return m.IsReady() && m.Uptime() > max(2*limits.MinTTLElectionTimeouts*m.ElectionTimeout, g.readyAt+3*m.ElectionTimeout)
 }
 
 // Barrier waits until the local replica, or the replica that a client is connected to, has applied everything that was
@@ -160,6 +168,7 @@ func (g *Group) markRegisteredLocked() {
 // applied, and any backup is fully restored.
 func (g *Group) maybeMarkReadyLocked() {
 	if proc.IsClosed(g.registered) && !proc.IsClosed(g.ready) && len(g.proposer.inFlight) == 0 && !g.RestoringLocked() {
+		g.readyAt = g.manager.Uptime()
 		close(g.ready)
 		g.maybeStartSenderLocked()
 		if f := g.manager.cfg.OnReady; f != nil && g.manager.IsReady() {

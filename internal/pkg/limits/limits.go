@@ -71,8 +71,9 @@ const (
 	MinTTLElectionTimeouts = 5
 )
 
-// MaxRemoteTTL returns the longest TTL of a process that locks through a cluster of instances without being one. Every
-// founder's grace period covers it. It must not depend on SessionTTL, which a rolling update may change.
+// MaxRemoteTTL returns the longest TTL of a process that locks through a cluster of instances without being one. The
+// grace period of every founder with the same election timeout covers it. It must not depend on SessionTTL, which a
+// rolling update may change.
 func MaxRemoteTTL(electionTimeout time.Duration) time.Duration {
 	return max(DefaultSessionTTL, MinTTLElectionTimeouts*electionTimeout)
 }
