@@ -45,6 +45,28 @@ func (c *replicas) logBytes(id uint64, group int) int64 {
 	return log.Size(shardIDOf(group), id, 0, last)
 }
 
+// proposeUntilCompacted proposes until no running replica keeps the entry that follows the current end of the log, so
+// that a replica which is away now needs a snapshot. It returns the number of proposals. Counting snapshots would not
+// do, since a leader may keep the entries for a follower that it last caught up with a snapshot.
+func (c *replicas) proposeUntilCompacted(proposer uint64) (proposals int) {
+	c.t.Helper()
+	var next uint64
+	for id, r := range c.running {
+		last, _ := r.host.(*Replica).transport.logStore.Last(firstShardID, id)
+		next = max(next, last+1)
+	}
+	deadline := time.Now().Add(enough)
+	for id, r := range c.running {
+		log := r.host.(*Replica).transport.logStore
+		for last := uint64(0); last < next || log.Size(firstShardID, id, 0, next) > 0; last, _ = log.Last(firstShardID, id) {
+			require.True(c.t, time.Now().Before(deadline), "replica %d still keeps entry %d", id, next)
+			c.propose(proposer, "x")
+			proposals++
+		}
+	}
+	return proposals
+}
+
 func (c *replicas) segments(id uint64) (n int) {
 	require.NoError(c.t, filepath.WalkDir(c.options[id].Dir, func(path string, _ fs.DirEntry, err error) error {
 		if filepath.Base(filepath.Dir(path)) == raftlog.Directory && filepath.Ext(path) == ".log" {

@@ -255,10 +255,7 @@ func TestReplicaReceivesSnapshotWithFewDescriptors(t *testing.T) {
 		c.propose(1, fmt.Sprint("exhaust ", round))
 		require.Equal(t, "exhausted", next())
 		network.Isolate(3)
-		before := c.running[1].saves() + c.running[2].saves()
-		for i := 0; i < 120 || c.running[1].saves()+c.running[2].saves() < before+2; i++ { // a busy disk writes fewer of them meanwhile
-			c.propose(1, "x")
-		}
+		c.proposeUntilCompacted(1)
 		network.Reconnect()
 		line := next()
 		for ; strings.Contains(line, "cannot accept") || strings.Contains(line, "waits for"); line = next() {

@@ -119,10 +119,7 @@ func testReplicaPairedWithAnother(t *testing.T, way string) {
 		c.pairAway(victim, other)
 	} else {
 		c.propose(leader, pairOf(victim, other))
-		saves := c.running[leader].saves()
-		for i := 0; i < 120 || c.running[leader].saves() < saves+2; i++ {
-			c.propose(leader, "x")
-		}
+		c.proposeUntilCompacted(leader)
 		err := error(nil)
 		if c.running[victim], err = c.tryOpen(victim); err != nil { // refused by a peer's greeting
 			require.ErrorIs(t, err, ErrWiped)

@@ -58,9 +58,7 @@ func testReplicaJoins(t *testing.T) {
 		}
 		n = len(c.converge(n))
 	}
-	for leader.saves() < 2 {
-		fill(c.leader())
-	}
+	n = len(c.converge(c.proposeUntilCompacted(c.leader())))
 
 	ctx, cancel := context.WithTimeout(t.Context(), enough)
 	defer cancel()
@@ -88,7 +86,7 @@ func testReplicaJoins(t *testing.T) {
 	restart()
 	require.False(t, c.membershipSoon(4).Member(4).Voting)
 	c.close(4)
-	fill(c.leader())
+	n = len(c.converge(n + c.proposeUntilCompacted(c.leader())))
 	c.open(4)
 	lagged := c.running[4]
 	lagged.await(t, "a snapshot in which it has no vote", func() bool { return lagged.restored > 0 })

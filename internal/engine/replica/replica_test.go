@@ -443,15 +443,7 @@ func testReplicaSnapshot(t *testing.T) {
 		}
 	}
 	c.close(lagging)
-	ctx, cancel := context.WithTimeout(t.Context(), enough)
-	defer cancel()
-	leader := c.running[c.leader()]
-	// A slow disk writes fewer of them meanwhile, and either of the two may lead when the third comes back.
-	few := func(r *testReplica) bool { return r.saves() < 3 }
-	for i := 0; i < 500 || slices.ContainsFunc(slices.Collect(maps.Values(c.running)), few); i++ {
-		require.NoError(t, testenv.ProposeAgain(ctx, leader, fmt.Sprint(i)))
-	}
-	n := len(c.converge(564))
+	n := len(c.converge(64 + c.proposeUntilCompacted(c.leader())))
 
 	c.open(lagging)
 	r := c.running[lagging]
