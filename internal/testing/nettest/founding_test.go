@@ -94,25 +94,29 @@ func TestRunIsNotClaimedAheadOfItsTime(t *testing.T) {
 }
 
 func TestLongSessionEndsBeforeTheNextClusterGrants(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		d := newDeployment(t, newNetwork()).up(7)
-		holder, other := d.except(d.voters()...)[0], d.except(d.voters()...)[1]
-		session, err := holder.OpenSession(within(t, time.Minute), quorumlock.TTL(time.Hour))
-		require.NoError(t, err)
-		hold, err := session.Acquire(within(t, time.Minute), "name")
-		require.NoError(t, err)
+	for _, name := range []string{"name", quorumlock.FastPrefix + "name"} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				d := newDeployment(t, newNetwork()).up(7)
+				holder, other := d.except(d.voters()...)[0], d.except(d.voters()...)[1]
+				session, err := holder.OpenSession(within(t, time.Minute), quorumlock.TTL(time.Hour))
+				require.NoError(t, err)
+				hold, err := session.Acquire(within(t, time.Minute), name)
+				require.NoError(t, err)
 
-		d.kill(d.voters()...)
-		await(t, time.Minute, func() error {
-			if hold.Err() == nil {
-				return errors.New("still held")
-			}
-			return nil
+				d.kill(d.voters()...)
+				await(t, time.Minute, func() error {
+					if hold.Err() == nil {
+						return errors.New("still held")
+					}
+					return nil
+				})
+				lostAt := time.Now()
+				other.hold(name)
+				require.GreaterOrEqual(t, time.Since(lostAt), 9*time.Second)
+			})
 		})
-		lostAt := time.Now()
-		other.hold("name")
-		require.GreaterOrEqual(t, time.Since(lostAt), 9*time.Second)
-	})
+	}
 }
 
 func TestSurvivorsCarryStateOver(t *testing.T) {
