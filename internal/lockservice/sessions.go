@@ -59,7 +59,8 @@ func (h handler) OpenNumbered(ctx context.Context, owner string, ttl time.Durati
 func (h handler) openSession(ctx context.Context, op wire.Op, owner string, ttl time.Duration) (string, time.Duration, error) {
 	srv := h.srv
 	ttl = cmp.Or(ttl, min(srv.SessionTTL, cmp.Or(srv.maxTTL, limits.MaxTTL))).Truncate(time.Millisecond)
-	if err := cmp.Or(check.TTL(ttl, srv.ElectionTimeout), check.RemoteTTL(ttl, srv.maxTTL)); err != nil {
+	// The TTL was truncated, so its minimum must be too. Otherwise no TTL might lie between the minimum and maxTTL.
+	if err := cmp.Or(check.TTL(ttl, srv.ElectionTimeout.Truncate(time.Millisecond)), check.RemoteTTL(ttl, srv.maxTTL)); err != nil {
 		value, rule, _ := strings.Cut(err.Error(), ": ")
 		return "", 0, check.Invalid("TTL", value, rule)
 	}

@@ -134,6 +134,26 @@ func TestServiceLeaseEndsInTimeWhileSessionTTLRises(t *testing.T) {
 	})
 }
 
+// The shortest and the longest TTL are both five election timeouts here, which is no whole number of milliseconds.
+func TestServiceSessionOpensWithAFractionalElectionTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, ctx := newDeployment(t, newNetwork()), within(t, time.Hour)
+		d.configure = func(o *quorumlock.Options) {
+			o.ElectionTimeout = 7 * time.Second / 3
+			o.SessionTTL = 5 * o.ElectionTimeout
+		}
+		service := link.HostSessions(d.up(1).instances[0].Node, remoteCaller())
+		for _, ttl := range []time.Duration{0, 11666 * time.Millisecond} {
+			_, _, err := service.Open(ctx, "python", ttl)
+			require.NoError(t, err, ttl)
+		}
+		_, _, err := service.Open(ctx, "python", 11667*time.Millisecond)
+		require.ErrorContains(t, err, "must be at most")
+		_, _, err = service.Open(ctx, "python", 11660*time.Millisecond)
+		require.ErrorContains(t, err, "must be at least")
+	})
+}
+
 // The client has one address, that of a load balancer.
 func TestRemoteClientFollowsAFoundingThroughARoundRobinBalancer(t *testing.T) {
 	for _, size := range []int{5, 20} {
