@@ -40,6 +40,7 @@ type order struct {
 	For     time.Duration     `json:",omitempty"`
 	TTL     time.Duration     `json:",omitempty"`
 	Profile string            `json:",omitempty"`
+	Delay   time.Duration     `json:",omitempty"` // the round trip between two members of a cluster
 
 	At       time.Time     `json:",omitzero"`  // when Warm begins, so that processes measure the same window
 	Deadline time.Duration `json:",omitempty"` // of each acquire of an offer
@@ -63,6 +64,7 @@ type reply struct {
 
 	Refused   []time.Duration `json:",omitempty"` // what each refusal with ErrBusy took
 	Intervals []interval      `json:",omitempty"`
+	Seconds   []second        `json:",omitempty"`
 }
 
 // A child is a process in which one system, or one replica, runs. Each system has

@@ -17,8 +17,9 @@ import (
 
 // A clientSystem is a process full of clients: each has a link of its own to a replica in another process.
 type clientSystem struct {
-	nodes []*quorumlock.Node
-	kept  []*quorumlock.Hold // one of each that was to keep some
+	nodes    []*quorumlock.Node
+	kept     []*quorumlock.Hold // one of each that was to keep some
+	keptFast []*quorumlock.Hold // the same, of the fast tier
 }
 
 // startClients connects o.Callers clients to the replicas at o.Members, some at a time.
@@ -85,12 +86,30 @@ func keepTurn(ctx context.Context, s system, o order, values map[string]float64)
 	return err
 }
 
+// keepFastTurn has each client take a lock of the fast tier, and keep it.
+func keepFastTurn(ctx context.Context, s system, o order, _ map[string]float64) error {
+	clients := s.(*clientSystem)
+	for _, n := range clients.nodes {
+		h, err := n.Acquire(ctx, newName(o.ID, true))
+		if err != nil {
+			return err
+		}
+		clients.keptFast = append(clients.keptFast, h)
+	}
+	return nil
+}
+
 // sessionsTurn counts the clients that lost what they keep since it last counted.
 func sessionsTurn(_ context.Context, s system, _ order, values map[string]float64) error {
+	dropLost := func(holds *[]*quorumlock.Hold) float64 {
+		before := len(*holds)
+		*holds = slices.DeleteFunc(*holds, func(h *quorumlock.Hold) bool { return h.Err() != nil })
+		return float64(before - len(*holds))
+	}
 	clients := s.(*clientSystem)
-	before := len(clients.kept)
-	clients.kept = slices.DeleteFunc(clients.kept, func(h *quorumlock.Hold) bool { return h.Err() != nil })
-	values["sessions_lost"] = float64(before - len(clients.kept))
+	if values["sessions_lost"] = dropLost(&clients.kept); clients.keptFast != nil {
+		values["fast_locks_lost"] = dropLost(&clients.keptFast)
+	}
 	return nil
 }
 
@@ -204,6 +223,11 @@ func (all crowd) ask(ctx context.Context, o order) (sum reply, err error) {
 			sum.Refused = append(sum.Refused, r.Refused...)
 			for i, counts := range r.Intervals {
 				sum.Intervals = addInterval(sum.Intervals, i, counts)
+			}
+			sum.Seconds = append(sum.Seconds, make([]second, max(0, len(r.Seconds)-len(sum.Seconds)))...)
+			for i, s := range r.Seconds {
+				sum.Seconds[i].Due += s.Due
+				sum.Seconds[i].Done += s.Done
 			}
 			sum.Text = cmp.Or(sum.Text, r.Text)
 			for name := range maps.Keys(r.Values) {

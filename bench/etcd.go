@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/version"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -37,10 +38,10 @@ func startEtcd(ctx context.Context, o order) (system, error) {
 	runtime.GOMAXPROCS(procs())
 	grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, io.Discard))
 	s := &etcdSystem{sessions: make([][]*concurrency.Session, replicas)}
-	return s, s.start(ctx, o.Dir)
+	return s, s.start(ctx, o.Dir, o.Delay)
 }
 
-func (s *etcdSystem) start(ctx context.Context, dir string) error {
+func (s *etcdSystem) start(ctx context.Context, dir string, delay time.Duration) error {
 	addresses, err := freeAddresses(2 * replicas)
 	if err != nil {
 		return err
@@ -55,7 +56,11 @@ func (s *etcdSystem) start(ctx context.Context, dir string) error {
 		cfg.Name = fmt.Sprintf("m%d", i)
 		cfg.Dir = filepath.Join(dir, cfg.Name)
 		cfg.ZapLoggerBuilder = embed.NewZapLoggerBuilder(zap.NewNop())
-		cfg.ListenPeerUrls, cfg.AdvertisePeerUrls = urls(peers[i]), urls(peers[i])
+		listen, err := delayBehind(peers[i], delay)
+		if err != nil {
+			return err
+		}
+		cfg.ListenPeerUrls, cfg.AdvertisePeerUrls = urls(listen), urls(peers[i])
 		cfg.ListenClientUrls, cfg.AdvertiseClientUrls = urls(clients[i]), urls(clients[i])
 		cfg.InitialCluster = strings.Join(cluster, ",")
 		m, err := embed.StartEtcd(cfg)

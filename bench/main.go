@@ -5,6 +5,7 @@
 //	go run ./bench -short     what the goals need, in at most three minutes
 //	go run ./bench -json      an object a row, and the ratios at the end
 //	go run ./bench -job mix -rates 9000,18000 -held 100000   many clients, for tuning
+//	go run ./bench -job cold,surge,zones   clients that start together, overload, and replicas 10 ms apart
 //	go run ./bench -job thin      one caller in Python and one in Node, beside redis-py
 //	go run ./bench -job healing   replicas lose their disks and heal, in about two minutes
 //	go run ./bench -job busy-hold   busy holders keep their locks for ten minutes; only if named
@@ -20,7 +21,7 @@
 // Where to read: plan.go says how much is measured; quorumlock.go, etcd.go and
 // redis.go are the systems; pairs.go, latency.go, contended.go, linger.go, fast.go, kinds.go, overload.go,
 // cost.go, groups.go, memory.go, listing.go, idle.go, slots.go, thin.go, returns.go, service.go,
-// deaths.go, healing.go, busy.go and pieces.go are the jobs.
+// cold.go, surge.go, zones.go, deaths.go, healing.go, busy.go and pieces.go are the jobs.
 package main
 
 import (

@@ -63,7 +63,7 @@ func TestACallersFastNamesSpreadOverAllSlots(t *testing.T) {
 	testenv.Exclusive(t)
 	members, err := initialMembers(1)
 	require.NoError(t, err)
-	node, err := openNode(t.TempDir(), withNothing, 1, members, 1)
+	node, err := quorumlock.Open(nodeOptions(t.TempDir(), withNothing, 1, members, 1))
 	require.NoError(t, err)
 	defer node.Close()
 	require.NoError(t, node.Ready(t.Context()))

@@ -1,10 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorumlock/quorumlock"
@@ -16,6 +18,7 @@ import (
 type offer struct {
 	order
 	lockers   []locker
+	seconds   []secondCounter
 	from, end time.Time // the measured window
 	last      time.Time // the end of the tail
 }
@@ -29,6 +32,12 @@ type tail struct {
 
 // An interval counts the acquires that were due in one step of an offer with a tail.
 type interval struct{ Due, Slow int }
+
+// A second counts the operations that were due in one whole second of the measured window, and those completed in it.
+type second struct{ Due, Done int }
+
+// A secondCounter is a second that all workers count in.
+type secondCounter struct{ due, done atomic.Int64 }
 
 // step is the length of an interval.
 func (t tail) step() time.Duration { return t.For / 32 }
@@ -55,12 +64,13 @@ type offerTally struct {
 	timedOut, errors      int
 	lastErr               error
 	intervals             []interval
+	seconds               []second // only in the sum of all workers
 }
 
 // runOffer offers o.Rate operations a second from o.At on: for o.Warm, for the measured o.For, and then o.Tail.
 func runOffer(ctx context.Context, lockers []locker, o order) (sum offerTally) {
 	f := &offer{order: o, lockers: lockers, from: o.start().Add(o.Warm)}
-	f.end = f.from.Add(o.For)
+	f.end, f.seconds = f.from.Add(o.For), make([]secondCounter, o.For/time.Second)
 	f.last = f.end.Add(o.Tail.For)
 	ctx, cancel := context.WithCancel(ctx) // a deadline would be passed on with each call by some clients
 	defer cancel()
@@ -92,6 +102,9 @@ func runOffer(ctx context.Context, lockers []locker, o order) (sum offerTally) {
 	workers.Wait()
 	for _, t := range tallies {
 		sum.add(t)
+	}
+	for i := range f.seconds {
+		sum.seconds = append(sum.seconds, second{int(f.seconds[i].due.Load()), int(f.seconds[i].done.Load())})
 	}
 	return sum
 }
@@ -127,17 +140,17 @@ func (f *offer) pair(ctx context.Context, a arrival, t *offerTally) {
 	refused := f.Deadline > 0 && errors.Is(err, quorumlock.ErrBusy)
 	timedOut := f.Deadline > 0 && err != nil && took >= f.Deadline
 	if err == nil {
-		if f.measured(a.at.Add(took)) {
-			t.done++
-		}
-		if err = unlock(ctx); err == nil && f.measured(time.Now()) {
-			t.done++
+		f.countDone(t, a.at.Add(took))
+		if err = unlock(ctx); err == nil {
+			f.countDone(t, time.Now())
 		}
 	}
 	if !f.measured(a.at) {
 		return
 	}
-	t.due += 2
+	if t.due += 2; f.secondOf(a.at) < len(f.seconds) {
+		f.seconds[f.secondOf(a.at)].due.Add(2)
+	}
 	switch {
 	case refused:
 		t.refused = append(t.refused, took)
@@ -170,6 +183,17 @@ func (f *offer) acquire(ctx context.Context, a arrival) (unlock func(context.Con
 
 func (f *offer) measured(at time.Time) bool { return at.After(f.from) && !at.After(f.end) }
 
+func (f *offer) secondOf(at time.Time) int { return int(at.Sub(f.from) / time.Second) }
+
+func (f *offer) countDone(t *offerTally, at time.Time) {
+	if !f.measured(at) {
+		return
+	}
+	if t.done++; f.secondOf(at) < len(f.seconds) {
+		f.seconds[f.secondOf(at)].done.Add(1)
+	}
+}
+
 func (t *offerTally) add(other *offerTally) {
 	t.strict, t.fast, t.refused = append(t.strict, other.strict...), append(t.fast, other.fast...), append(t.refused, other.refused...)
 	t.due, t.done = t.due+other.due, t.done+other.done
@@ -191,7 +215,7 @@ func addInterval(all []interval, i int, counts interval) []interval {
 
 // offerTurn offers a load from all lockers of this process, and tells of each acquire how long it took.
 func offerTurn(ctx context.Context, s system, o order, r *reply) error {
-	lockers, err := s.lockers(ctx, o.Callers, everywhere, true)
+	lockers, err := s.lockers(ctx, o.Callers, cmp.Or(o.Where, everywhere), true)
 	if err != nil {
 		return err
 	}
@@ -205,7 +229,7 @@ func offerTurn(ctx context.Context, s system, o order, r *reply) error {
 	metering.Go(func() { o.meter(ctx, s, r.Values) })
 	t := runOffer(ctx, lockers, o)
 	metering.Wait()
-	r.Times, r.Fast, r.Refused, r.Intervals = t.strict, t.fast, t.refused, t.intervals
+	r.Times, r.Fast, r.Refused, r.Intervals, r.Seconds = t.strict, t.fast, t.refused, t.intervals, t.seconds
 	r.Values["operations_per_s"], r.Values["due_per_s"] = float64(t.done)/o.For.Seconds(), float64(t.due)/o.For.Seconds()
 	r.Values["errors"] = float64(t.errors)
 	if o.Deadline > 0 {

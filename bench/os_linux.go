@@ -82,3 +82,11 @@ func openDescriptors() (float64, bool) {
 	entries, err := os.ReadDir("/proc/self/fd")
 	return float64(len(entries)), err == nil
 }
+
+// sleepUntil blocks the thread. Go's timers would be up to a millisecond late in an idle process.
+func sleepUntil(due time.Time) {
+	for left := time.Until(due); left > 0; left = time.Until(due) {
+		ts := unix.NsecToTimespec(int64(left))
+		_ = unix.Nanosleep(&ts, nil) // the loop handles an interruption
+	}
+}

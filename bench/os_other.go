@@ -20,3 +20,5 @@ func fileSystem(string) (name string, disk bool) { return "unknown", true }
 func processorTimeOf(int) (time.Duration, bool) { return 0, false }
 
 func openDescriptors() (float64, bool) { return 0, false }
+
+func sleepUntil(due time.Time) { time.Sleep(time.Until(due)) }

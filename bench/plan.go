@@ -46,6 +46,10 @@ type plan struct {
 	mixOffer     time.Duration // the same, in the mix job
 	recovery     time.Duration // how long the sustained rate follows an overload
 	death        time.Duration // how long a rate is offered while a replica dies
+	coldRate     float64       // operations a second with which clients begin to use the fast tier
+	surgeClients int
+	surgeRates   []float64 // those through which their load rises to its peak
+	zoneRate     float64   // acquires a second while the replicas are apart
 	busy         busyPlan
 	healing      healingPlan
 	applies      string
@@ -65,6 +69,7 @@ func fullPlan() plan {
 		clients: wantClients, moreClients: 10_000, crowds: 4, kept: wantLocks, keptInDeaths: 100_000,
 		rate: wantOperations, rates: []float64{500, 2000, 4500, 9000, 13_500, wantOperations, 24_000, 32_000},
 		offer: 5 * time.Second, mixOffer: 2 * time.Second, recovery: 7 * time.Second, death: 12 * time.Second,
+		coldRate: 4500, surgeClients: 300, surgeRates: []float64{9000, 13_500, 18_000, 24_000, 32_000, 42_000, 56_000, 75_000}, zoneRate: 2700,
 		busy:    fullBusyPlan(),
 		healing: fullHealingPlan(),
 		applies: "1s", watched: "1000000x", once: "2x", listed: []int{20_000, 200_000, wantLocks},
@@ -82,6 +87,7 @@ func shortPlan() plan {
 		clients: 60, moreClients: 120, crowds: 2, kept: 6000, keptInDeaths: 6000,
 		rate: 1200, rates: []float64{1200},
 		offer: 400 * time.Millisecond, mixOffer: 400 * time.Millisecond, recovery: 600 * time.Millisecond, death: 1500 * time.Millisecond,
+		coldRate: 1200, surgeClients: 20, surgeRates: []float64{1200}, zoneRate: 300,
 		busy:    shortBusyPlan(),
 		healing: shortHealingPlan(),
 		applies: "200000x", watched: "100000x", once: "1x", listed: []int{2000, 20_000},

@@ -50,7 +50,7 @@ func (b *bench) startCluster(ctx context.Context, name string, web map[uint64]st
 	return b.startClusterWith(ctx, name, "", web)
 }
 
-// startClusterWith is startCluster for replicas that are opened with something: see openNode.
+// startClusterWith is startCluster for replicas that are opened with something: see nodeOptions.
 func (b *bench) startClusterWith(ctx context.Context, name, with string, web map[uint64]string) (*cluster, error) {
 	members, err := initialMembers(cmp.Or(len(web), replicas))
 	if err != nil {

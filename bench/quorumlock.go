@@ -18,7 +18,7 @@ type quorumlockSystem struct {
 	nodes []*quorumlock.Node
 }
 
-func startQuorumlock(ctx context.Context, dir, with string, groups int) (*quorumlockSystem, error) {
+func startQuorumlock(ctx context.Context, o order) (*quorumlockSystem, error) {
 	runtime.GOMAXPROCS(procs())
 	members, err := initialMembers(replicas)
 	if err != nil {
@@ -26,7 +26,11 @@ func startQuorumlock(ctx context.Context, dir, with string, groups int) (*quorum
 	}
 	s := &quorumlockSystem{}
 	for id := range uint64(replicas) {
-		n, err := openNode(dir, with, id+1, members, groups)
+		options := nodeOptions(o.Dir, o.With, id+1, members, o.Groups)
+		if options.Listen, err = delayBehind(options.Address, o.Delay); err != nil {
+			return nil, err
+		}
+		n, err := quorumlock.Open(options)
 		if err != nil {
 			return nil, err
 		}
@@ -36,14 +40,14 @@ func startQuorumlock(ctx context.Context, dir, with string, groups int) (*quorum
 		if err := n.Ready(ctx); err != nil {
 			return nil, err
 		}
-		if with == withCounts || with == withBoth {
+		if o.With == withCounts || o.With == withBoth {
 			n.Stats()
 		}
 	}
 	return s, nil
 }
 
-func openNode(dir, with string, id uint64, members map[uint64]string, groups int) (*quorumlock.Node, error) {
+func nodeOptions(dir, with string, id uint64, members map[uint64]string, groups int) quorumlock.Options {
 	o := quorumlock.Options{
 		ReplicaID: id,
 		Address:   members[id],
@@ -56,7 +60,7 @@ func openNode(dir, with string, id uint64, members map[uint64]string, groups int
 	if with == withSlowDisk {
 		slowDisk = probe.InstallSlowDisk(&o)
 	}
-	return quorumlock.Open(o)
+	return o
 }
 
 func (s *quorumlockSystem) about() string {

@@ -116,6 +116,7 @@ var systemOrders = map[string]func(ctx context.Context, s system, o order, value
 	"rest":      restTurn,
 
 	"keep":          keepTurn,
+	"keep fast":     keepFastTurn,
 	"sessions":      sessionsTurn,
 	"weigh clients": weighTurn,
 }

@@ -29,6 +29,8 @@ const (
 	wantClients    = 1200
 	wantP99        = 15 // ms
 	wantFastP99    = 3
+	// wantVacancyMs is how long a fast name may be unavailable after its slot's owner was killed.
+	wantVacancyMs = 5000
 	// wantDone is the share of a load that must be done in its window. Calls in flight at either end blur it.
 	wantDone = 0.99
 	// sustainedShare is the same for a rate to count as sustained.
@@ -57,7 +59,7 @@ const (
 )
 
 func (b *bench) service(ctx context.Context) {
-	b.redisConnections(ctx) // first: the other rows are compared with it
+	b.redisConnections(ctx, serviceJob, amount{rate: b.plan.rate}, b.plan.strictPart()) // first: the other rows are compared with it
 	for _, name := range b.systems {
 		if name == quorumlockName {
 			continue
@@ -77,9 +79,9 @@ func (b *bench) service(ctx context.Context) {
 	if err := b.bareTrips(ctx); err != nil {
 		b.miss(serviceJob, tripsName, err)
 	}
-	b.servicePhase(ctx, "rates", func(ctx context.Context, c *cluster) error { return b.serviceRates(ctx, c, true) })
-	b.servicePhase(ctx, "deaths", b.serviceDeaths)
-	b.servicePhase(ctx, "idle", func(ctx context.Context, c *cluster) error {
+	b.servicePhase(ctx, serviceJob, "rates", func(ctx context.Context, c *cluster) error { return b.serviceRates(ctx, c, true) })
+	b.servicePhase(ctx, serviceJob, "deaths", b.serviceDeaths)
+	b.servicePhase(ctx, serviceJob, "idle", func(ctx context.Context, c *cluster) error {
 		clients, _, err := b.idleClients(ctx, c, b.plan.moreClients)
 		clients.end()
 		return err
@@ -89,14 +91,14 @@ func (b *bench) service(ctx context.Context) {
 func (b *bench) mix(ctx context.Context) {
 	defer func(p plan) { b.plan = p }(b.plan)
 	b.plan.offer, b.plan.idle = b.plan.mixOffer, min(b.plan.idle, 2*time.Second)
-	b.redisConnections(ctx)
+	b.redisConnections(ctx, serviceJob, amount{rate: b.plan.rate}, b.plan.strictPart())
 	if b.has(quorumlockName) {
-		b.servicePhase(ctx, "rates", func(ctx context.Context, c *cluster) error { return b.serviceRates(ctx, c, false) })
+		b.servicePhase(ctx, serviceJob, "rates", func(ctx context.Context, c *cluster) error { return b.serviceRates(ctx, c, false) })
 	}
 }
 
-// redisConnections offers the whole load and its strict part to one Redis with a connection for each client.
-func (b *bench) redisConnections(ctx context.Context) {
+// redisConnections offers each load in turn to one Redis with a connection for each client.
+func (b *bench) redisConnections(ctx context.Context, job string, loads ...amount) {
 	if !b.has(rueidisName) && !b.has(goredisName) {
 		return
 	}
@@ -111,15 +113,16 @@ func (b *bench) redisConnections(ctx context.Context) {
 			return err
 		}
 		defer clients.end()
-		s := stage{c, clients, row{System: connectionsName, Callers: b.plan.clients}}
-		if _, err := b.steady(ctx, s, amount{rate: b.plan.rate}); err != nil {
-			return err
+		s := stage{c, clients, row{Job: job, System: connectionsName, Callers: b.plan.clients}}
+		for _, a := range loads {
+			if _, err := b.steady(ctx, s, a); err != nil {
+				return err
+			}
 		}
-		_, err = b.steady(ctx, s, b.plan.strictPart())
-		return err
+		return nil
 	}
 	if err := measure(); err != nil {
-		b.miss(serviceJob, connectionsName, err)
+		b.miss(job, connectionsName, err)
 	}
 }
 
@@ -145,19 +148,19 @@ func (b *bench) startServingCluster(ctx context.Context, name string) (*cluster,
 	return b.startCluster(ctx, name, web)
 }
 
-// servicePhase runs a part of the job on a new cluster. A used one may have collapsed, and frees the locks of its
+// servicePhase runs a part of a job on a new cluster. A used one may have collapsed, and frees the locks of its
 // former clients between a baseline and the next reading, which makes costs negative.
-func (b *bench) servicePhase(ctx context.Context, name string, run func(context.Context, *cluster) error) {
+func (b *bench) servicePhase(ctx context.Context, job, name string, run func(context.Context, *cluster) error) {
 	const limit = 5 * time.Minute
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("not done within %s", limit))
 	defer cancel()
-	c, err := b.startServingCluster(ctx, serviceJob+"-"+name)
+	c, err := b.startServingCluster(ctx, job+"-"+name)
 	if err == nil {
 		defer c.end()
 		err = run(ctx, c)
 	}
 	if err != nil {
-		b.miss(serviceJob, quorumlockName, fmt.Errorf("%s: %w", name, err))
+		b.miss(job, quorumlockName, fmt.Errorf("%s: %w", name, err))
 	}
 }
 
@@ -279,20 +282,28 @@ func (b *bench) idleClients(ctx context.Context, c *cluster, n int) (crowd, map[
 	b.note(row{Job: serviceJob, System: quorumlockName, Callers: n, Where: clientsAtRest, Values: map[string]float64{
 		"cpu_percent":              growth(before, after, "cpu_percent"),
 		"entries_per_s":            growth(before, after, "entries_per_s") / replicas, // all count the same
-		"bytes_per_client":         (growth(before, after, "heap_bytes") + growth(before, after, "stack_bytes")) / float64(n),
+		"bytes_per_client":         memoryGrowth(before, after) / float64(n),
 		"bytes_in_its_own_process": own.Values["bytes"] / float64(n),
 		"links":                    growth(before, after, "links"),
 	}}, err)
 	return clients, before, err
 }
 
-// sum gives every replica an order, and adds up what they say.
+// memoryGrowth returns by how many bytes heaps and stacks grew between two readings.
+func memoryGrowth(before, after map[string]float64) float64 {
+	return growth(before, after, "heap_bytes") + growth(before, after, "stack_bytes")
+}
+
+// sum gives every replica an order, and adds up what they say. It also reports the processor time of the busiest.
 func (c *cluster) sum(ctx context.Context, o order) (map[string]float64, error) {
 	got, err := c.askAll(ctx, func(id uint64) order { return o.profiled(id) })
 	sum := make(map[string]float64)
 	for _, values := range got {
 		for name, v := range values {
 			sum[name] += v
+		}
+		if percent, ok := values["cpu_percent"]; ok {
+			sum["busiest_cpu_percent"] = max(sum["busiest_cpu_percent"], percent)
 		}
 	}
 	return sum, err

@@ -31,9 +31,9 @@ func (rs *rows) serviceFigures() (fs []figure) {
 			add("", "time, ", "s", "all_s", nil)
 			add("", "errors, ", "", "errors", most(0))
 		case strings.HasSuffix(r.Where, overloadedTwice):
-			fs = rs.stressFigures(fs, r, "service_overload", what)
+			fs = rs.stressFigures(fs, r, "service_overload", what, least(0.9))
 		case strings.HasSuffix(r.Where, moreConnect):
-			fs = rs.stressFigures(fs, r, "service_connect", what)
+			fs = rs.stressFigures(fs, r, "service_connect", what, least(0.9))
 		default:
 			fs = rs.loadFigures(fs, r, what)
 		}
@@ -48,8 +48,8 @@ func (rs *rows) loadFigures(fs []figure, r *row, what string) []figure {
 		return rs.plain(fs, "", "processor time an operation, all processes, "+what, "µs", r.key(), "us_per_operation", nil)
 	}
 	where, fast := strings.CutPrefix(r.Where, ofFast)
-	var rate float64
-	_, _ = fmt.Sscan(where, &rate) // it begins with its amount
+	a, _, _ := parseWhere(where)
+	rate := a.rate
 	if rate > wantOperations {
 		return fs
 	}
@@ -59,6 +59,9 @@ func (rs *rows) loadFigures(fs []figure, r *row, what string) []figure {
 			return key
 		}
 		return ""
+	}
+	if fast && strings.HasSuffix(where, " dies") {
+		return rs.plain(fs, "", "longest acquire, "+what, "ms", r.key(), "max_ms", most(wantVacancyMs))
 	}
 	if fast {
 		return rs.plain(fs, name("service_mix_fast_p99_ms"), "acquire p99, "+what, "ms", r.key(), "p99_ms", most(wantFastP99))
@@ -80,13 +83,14 @@ func (rs *rows) loadFigures(fs []figure, r *row, what string) []figure {
 }
 
 // stressFigures are those of a load that the service is to survive, whatever the latency.
-func (rs *rows) stressFigures(fs []figure, r *row, name, what string) []figure {
+func (rs *rows) stressFigures(fs []figure, r *row, name, what string, ofPeak *goal) []figure {
 	if strings.HasPrefix(r.Where, ofFast) {
 		return fs
 	}
-	peak := key{serviceJob, r.System, r.Callers, r.Locks, highestRates}
-	rs.over(&fs, name+"_vs_peak", "goodput to the peak, "+what, r.key(), "operations_per_s", peak, "peak_per_s", least(0.9))
+	peak := key{r.Job, r.System, r.Callers, r.Locks, highestRates}
+	rs.over(&fs, name+"_vs_peak", "goodput to the peak, "+what, r.key(), "operations_per_s", peak, "peak_per_s", ofPeak)
 	fs = rs.plain(fs, name+"_sessions_lost", "sessions lost, "+what, "sessions", r.key(), "sessions_lost", most(0))
+	fs = rs.plain(fs, name+"_fast_locks_lost", "fast locks lost, "+what, "locks", r.key(), "fast_locks_lost", most(0))
 	fs = rs.plain(fs, name+"_refused_p99_ms", "p99 of a refusal, "+what, "ms", r.key(), "refused_p99_ms", nil)
 	fs = rs.plain(fs, name+"_timed_out", "acquires that timed out, "+what, "", r.key(), "timed_out", nil)
 	fs = rs.plain(fs, name+"_errors", "clients that could not connect, "+what, "", r.key(), "connect_errors", most(0))

@@ -1,9 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -26,6 +28,14 @@ func (a amount) String() string {
 
 // during is the Where of the row of a load during an event.
 func (a amount) during(event string) string { return fmt.Sprintf("%v, %s", a, event) }
+
+// parseWhere undoes during. It reports false for any other text, including the Where of a row of the fast tier.
+func parseWhere(where string) (a amount, event string, ok bool) {
+	load, event, _ := strings.Cut(where, ", ")
+	n, _ := fmt.Sscanf(load, "%f operations/s with %f %%", &a.rate, &a.fast)
+	a.fast /= 100
+	return a, event, n > 0
+}
 
 // ofFast begins where a row has only the operations of the fast tier.
 const ofFast = "the fast ones of "
@@ -76,7 +86,7 @@ func (b *bench) offered(ctx context.Context, s stage, t trial) (outcome, error) 
 	o := order{Do: "offer", Callers: s.row.Callers, Rate: t.rate, Fast: t.fast, Deadline: t.deadline, Tail: t.tail,
 		At: soon(), Warm: min(t.length/4, time.Second), For: t.length, Profile: b.profile(s.row.System, "clients", t.amount, t.event)}
 	r := s.row
-	r.Job, r.Where, r.Values = serviceJob, t.during(t.event), make(map[string]float64)
+	r.Job, r.Where, r.Values = cmp.Or(r.Job, serviceJob), t.during(t.event), make(map[string]float64)
 	var spent map[string]float64
 	var spentErr, disturbErr error
 	var beside sync.WaitGroup
@@ -100,6 +110,9 @@ func (b *bench) offered(ctx context.Context, s stage, t trial) (outcome, error) 
 		r.Values[name] += v
 	}
 	b.addCosts(r, spent, t.disturb == nil)
+	if len(got.Seconds) > 0 {
+		r.Values["slowest_second_share"] = slowestSecond(got.Seconds)
+	}
 	if t.tail.For > 0 {
 		addRecovery(r.Values, got.Intervals, t.tail.step(), disturbed)
 	}
@@ -108,7 +121,7 @@ func (b *bench) offered(ctx context.Context, s stage, t trial) (outcome, error) 
 		if err != nil {
 			return outcome{}, err
 		}
-		r.Values["sessions_lost"] = lost.Values["sessions_lost"]
+		maps.Copy(r.Values, lost.Values)
 	}
 	return b.noteOffer(r, got), nil
 }
@@ -129,6 +142,7 @@ func (b *bench) addCosts(r row, spent map[string]float64, complete bool) {
 	r.Values["clients_us_per_operation"] = all
 	if spent != nil {
 		r.Values["replicas_us_per_operation"] = reading(spent, "cpu_percent") / 100 * 1e6 / done
+		r.Values["busiest_us_per_operation"] = reading(spent, "busiest_cpu_percent") / 100 * 1e6 / done
 		all += r.Values["replicas_us_per_operation"]
 	}
 	if !complete {
@@ -139,6 +153,17 @@ func (b *bench) addCosts(r row, spent map[string]float64, complete bool) {
 	if v, ok := ratio(all, reference, ok); ok {
 		r.Values["cpu_vs_redis_connections"] = v
 	}
+}
+
+// slowestSecond returns the lowest share of one second's operations that were done in it, and at most 1.
+func slowestSecond(seconds []second) float64 {
+	share := 1.0
+	for _, s := range seconds {
+		if s.Due > 0 {
+			share = min(share, float64(s.Done)/float64(s.Due))
+		}
+	}
+	return share
 }
 
 // addRecovery finds the first four intervals in a row after a disturbance in each of which nine acquires in ten were normal.

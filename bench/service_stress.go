@@ -13,30 +13,40 @@ const acquireDeadline = time.Second
 
 // stress offers twice the highest sustained rate, and then has as many clients again connect under that rate.
 func (b *bench) stress(ctx context.Context, s stage, sustained amount) error {
-	before := s.row
-	before.Job, before.Where = serviceJob, sustained.during(undisturbed)
-	p99, _ := b.rows.value(before.key(), "p99_ms")
-	after := tail{Rate: sustained.rate, For: b.plan.recovery, Normal: time.Duration(max(2*p99, wantP99) * float64(time.Millisecond))}
+	after := b.recoveryTail(s, sustained)
 	_, err := b.offered(ctx, s, trial{amount: amount{2 * sustained.rate, sustained.fast}, event: overloadedTwice,
 		length: b.plan.offer, deadline: acquireDeadline, tail: after})
 	if err != nil {
 		return err
 	}
+	return b.connectAmid(ctx, s, trial{amount: sustained, event: moreConnect, length: b.plan.offer, tail: after})
+}
+
+// recoveryTail returns a tail of a load that was offered before. An acquire is normal up to twice the p99 of that offer.
+func (b *bench) recoveryTail(s stage, a amount) tail {
+	before := s.row
+	before.Where = a.during(undisturbed)
+	p99, _ := b.rows.value(before.key(), "p99_ms")
+	return tail{Rate: a.rate, For: b.plan.recovery, Normal: time.Duration(max(2*p99, wantP99) * float64(time.Millisecond))}
+}
+
+// connectAmid has the plan's number of clients connect at once, from new processes, at the start of a trial.
+func (b *bench) connectAmid(ctx context.Context, s stage, t trial) error {
 	more, err := b.gather(ctx, s.servers, clientsName, "clients-more-", 0)
 	if err != nil {
 		return err
 	}
 	defer more.end()
-	_, err = b.offered(ctx, s, trial{amount: sustained, event: moreConnect, length: b.plan.offer, tail: after,
-		disturb: func(values map[string]float64) (time.Duration, error) {
-			got, err := more.ask(ctx, order{Do: "connect", Members: s.servers.web, Callers: s.row.Callers})
-			if err != nil {
-				return 0, err
-			}
-			took := slices.Max(got.Times)
-			values["connect_s"], values["connect_errors"] = took.Seconds(), got.Values["errors"]
-			return took, nil
-		}})
+	t.disturb = func(values map[string]float64) (time.Duration, error) {
+		got, err := more.ask(ctx, order{Do: "connect", Members: s.servers.web, Callers: b.plan.clients})
+		if err != nil {
+			return 0, err
+		}
+		took := slices.Max(got.Times)
+		values["connect_s"], values["connect_errors"] = took.Seconds(), got.Values["errors"]
+		return took, nil
+	}
+	_, err = b.offered(ctx, s, t)
 	return err
 }
 

@@ -58,7 +58,7 @@ func startSystem(ctx context.Context, o order) (system, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	if o.System == quorumlockName {
-		return startQuorumlock(ctx, o.Dir, o.With, o.Groups)
+		return startQuorumlock(ctx, o)
 	}
 	if o.System == clientsName {
 		return startClients(ctx, o)

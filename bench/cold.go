@@ -1,0 +1,88 @@
+package main
+
+import (
+	"context"
+	"fmt"
+)
+
+// coldJob measures clients after a deploy: they are connected and hold a strict lock each, but have never used a fast
+// name when they begin the mix. It then measures what they cost once they use all slots.
+const coldJob = "cold"
+
+const (
+	coldStart = "from a cold start"
+	allSlots  = "each has used all slots"
+)
+
+func (b *bench) cold(ctx context.Context) {
+	b.redisConnections(ctx, coldJob, amount{rate: b.plan.coldRate})
+	if b.has(quorumlockName) {
+		b.servicePhase(ctx, coldJob, "start", b.coldClients)
+	}
+}
+
+func (b *bench) coldClients(ctx context.Context, c *cluster) error {
+	if err := c.settle(ctx); err != nil {
+		return err
+	}
+	empty, err := c.sum(ctx, order{Do: "weigh"})
+	if err != nil {
+		return err
+	}
+	clients, err := b.gather(ctx, c, clientsName, "clients-cold-", b.plan.clients)
+	if err != nil {
+		return err
+	}
+	defer clients.end()
+	s := stage{c, clients, row{Job: coldJob, System: quorumlockName, Callers: b.plan.clients, Locks: b.plan.clients}}
+	if _, err := clients.ask(ctx, order{Do: "keep", Locks: s.row.Locks}); err != nil {
+		return err
+	}
+	// The measured window of an offer begins after one second.
+	mix := amount{b.plan.coldRate, fastShare}
+	if _, err := b.offered(ctx, s, trial{amount: mix, event: coldStart, length: 2 * b.plan.offer}); err != nil {
+		return err
+	}
+	if _, err := b.steady(ctx, s, mix); err != nil {
+		return err
+	}
+	if _, err := clients.ask(ctx, order{Do: "first use", Callers: s.row.Callers}); err != nil {
+		return err
+	}
+	full, err := c.sum(ctx, order{Do: "weigh"})
+	if err != nil {
+		return err
+	}
+	own, err := clients.ask(ctx, order{Do: "weigh clients"})
+	r := s.row
+	r.Where, r.Values = allSlots, map[string]float64{
+		"bytes_per_client":         memoryGrowth(empty, full) / float64(r.Callers),
+		"bytes_in_its_own_process": own.Values["bytes"] / float64(r.Callers),
+	}
+	b.note(r, err)
+	return nil
+}
+
+func (rs *rows) coldFigures() (fs []figure) {
+	for _, r := range rs.of(coldJob) {
+		what := fmt.Sprintf("%d clients, %s", r.Callers, r.Where)
+		a, event, isLoad := parseWhere(r.Where)
+		switch {
+		case r.System != quorumlockName:
+		case r.Where == allSlots:
+			fs = rs.plain(fs, "cold_bytes_per_client", "memory of the replicas for each of "+what, "bytes", r.key(), "bytes_per_client", most(100_000))
+		case isLoad && event == coldStart:
+			fs = rs.plain(fs, "cold_slowest_second_share", "share of the load done in the slowest second after the first, "+what, "",
+				r.key(), "slowest_second_share", least(sustainedShare))
+			fs = rs.plain(fs, "cold_p99_ms", "acquire p99 after the first second, "+what, "ms", r.key(), "p99_ms", nil)
+			fs = rs.plain(fs, "cold_sessions_lost", "sessions lost, "+what, "sessions", r.key(), "sessions_lost", most(0))
+		case isLoad:
+			redis := key{coldJob, connectionsName, r.Callers, 0, amount{rate: a.rate}.during(undisturbed)}
+			rs.over(&fs, "cold_busiest_cpu_vs_redis", "processor time an operation, busiest replica, to Redis's server, "+what,
+				r.key(), "busiest_us_per_operation", redis, "busiest_us_per_operation", most(1))
+			rs.over(&fs, "cold_cpu_vs_redis", "processor time an operation, all processes, to "+connectionsName+", "+what,
+				r.key(), "us_per_operation", redis, "us_per_operation", most(2))
+		}
+	}
+	return fs
+}
