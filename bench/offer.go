@@ -44,10 +44,8 @@ func (t tail) step() time.Duration { return t.For / 32 }
 
 const (
 	// drainLimit is how long after the end of an offer its calls are cancelled, so that a collapsed system cannot hang
-	// the run. It exceeds the 8 s for which the death of its owner blocks a fast-tier slot.
+	// the run. It exceeds the time for which the death of its owner blocks a fast-tier slot.
 	drainLimit = 15 * time.Second
-	// maxInFlight bounds the pairs in flight in one process. Further ones wait, and are charged for it.
-	maxInFlight = 8192
 )
 
 // An arrival is one pair of an offer.
@@ -75,34 +73,11 @@ func runOffer(ctx context.Context, lockers []locker, o order) (sum offerTally) {
 	ctx, cancel := context.WithCancel(ctx) // a deadline would be passed on with each call by some clients
 	defer cancel()
 	defer time.AfterFunc(time.Until(f.last)+drainLimit, cancel).Stop()
-	var tallies []*offerTally
-	var workers sync.WaitGroup
-	workers.Go(func() { // the goroutine that carries out orders has a thread of its own, which costs at each pause
-		idle := make(chan arrival)
-		defer close(idle)
-		f.schedule(ctx, func(a arrival) {
-			select {
-			case idle <- a:
-				return
-			default:
-			}
-			if len(tallies) == maxInFlight {
-				idle <- a
-				return
-			}
-			t := &offerTally{}
-			tallies = append(tallies, t)
-			workers.Go(func() {
-				for next, ok := a, true; ok; next, ok = <-idle {
-					f.pair(ctx, next, t)
-				}
-			})
-		})
-	})
-	workers.Wait()
-	for _, t := range tallies {
-		sum.add(t)
-	}
+	pool := newWorkerPool(func(a arrival, t *offerTally) { f.pair(ctx, a, t) })
+	var scheduling sync.WaitGroup // the goroutine that carries out orders has a thread of its own, which costs at each pause
+	scheduling.Go(func() { f.schedule(ctx, pool.dispatch) })
+	scheduling.Wait()
+	sum = pool.close()
 	for i := range f.seconds {
 		sum.seconds = append(sum.seconds, second{int(f.seconds[i].due.Load()), int(f.seconds[i].done.Load())})
 	}
@@ -175,7 +150,7 @@ func (f *offer) acquire(ctx context.Context, a arrival) (unlock func(context.Con
 	}
 	if f.Deadline > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadline(ctx, a.at.Add(f.Deadline))
+		ctx, cancel = context.WithDeadline(context.Background(), a.at.Add(f.Deadline)) // all calls would share the mutex of ctx
 		defer cancel()
 	}
 	return a.locker.lock(ctx, newName(f.ID, a.fast))

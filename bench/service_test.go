@@ -89,3 +89,18 @@ func TestAnOverloadCountsRefusalsTimeoutsAndTheRecovery(t *testing.T) {
 		require.Zero(t, got.Values["recovered"])
 	})
 }
+
+func TestSlowestSecondIsNotHiddenByACatchUp(t *testing.T) {
+	require.Equal(t, 0.5, slowestSecond([]second{{Due: 100, Done: 50}, {Due: 100, Done: 150}, {}}))
+}
+
+func TestWhereOfALoadIsParsedBack(t *testing.T) {
+	for _, want := range []amount{{rate: 5400}, {4500, fastShare}} {
+		got, event, ok := parseWhere(want.during(coldStart))
+		require.True(t, ok)
+		require.Equal(t, want, got)
+		require.Equal(t, coldStart, event)
+	}
+	_, _, ok := parseWhere(ofFast + amount{4500, fastShare}.during(coldStart))
+	require.False(t, ok)
+}

@@ -220,3 +220,19 @@ func TestRedisConnectionsSmoke(t *testing.T) {
 		require.Positive(t, r.Values["p99_ms"])
 	}
 }
+
+func TestScaleSmoke(t *testing.T) {
+	b := tiny(t, []string{quorumlockName}, coldJob, surgeJob, zonesJob)
+	b.plan.clients, b.plan.surgeClients, b.plan.offer, b.plan.mixOffer, b.plan.recovery = 10, 4, 500*time.Millisecond, 500*time.Millisecond, 200*time.Millisecond
+	b.plan.coldRate, b.plan.surgeRates, b.plan.zoneRate = 200, []float64{200}, 100
+	var err error
+	b.built.lean.path, err = os.Executable()
+	require.NoError(t, err)
+	b.run(t.Context())
+	require.Empty(t, b.missing)
+	figures := b.rows.figures()
+	for _, name := range []string{"cold_slowest_second_share", "cold_sessions_lost", "surge_6x_vs_peak", "surge_6x_fast_locks_lost", "surge_connect_errors"} {
+		require.NotNil(t, figureOf(figures, name), name)
+	}
+	require.GreaterOrEqual(t, figureOf(figures, "zones_p50_leader_quorumlock").value, 1.0, "an acquire crosses the delay")
+}
