@@ -89,6 +89,7 @@ func (x *fastSim) taken() {
 // An owner that starts again knows nothing of what it has granted, and the log ends what it had at once.
 func TestFastOwnerRestarts(t *testing.T) {
 	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
+		simtest.Elapse(10 * electionTimeout) // so that the holder relies on a later renewal than the grant of the slot
 		x.Cut(4)
 		x.restart(1)
 		x.taken()
@@ -98,6 +99,7 @@ func TestFastOwnerRestarts(t *testing.T) {
 // An owner that was forced out does not know it, and goes on to answer whoever is in its process.
 func TestFastOwnerIsCutOffWithItsHolder(t *testing.T) {
 	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
+		simtest.Elapse(10 * electionTimeout)
 		require.NoError(t, x.hold.Release(x.ctx))
 		own, err := x.nodes[1].TryAcquire(x.ctx, x.hold.Name())
 		require.NoError(t, err)

@@ -48,6 +48,7 @@ func (g *Group) trackEffectLocked(e *lockfsm.Effect) {
 	switch e.Kind {
 	case lockfsm.Granted:
 		g.grants++
+		g.recordGrantLocked(e.Name, e.Session)
 	case lockfsm.Queued:
 		g.queued++
 	case lockfsm.Renewed: // e.N is the number of the renewal
@@ -56,7 +57,8 @@ func (g *Group) trackEffectLocked(e *lockfsm.Effect) {
 		// The lookahead caches a time before which no lease expires. The new session's lease may end sooner.
 		g.addLeaseToLookaheadLocked(e.Session)
 	case lockfsm.TimerStarted: // e.N is the duration in milliseconds
-		g.timers.start(lockfsm.TimerID{Session: e.Session, RequestSeq: e.RequestSeq, Kind: e.Timer}, g.local.Clock.Now().Add(time.Duration(e.N)*time.Millisecond))
+		id := lockfsm.TimerID{Session: e.Session, RequestSeq: e.RequestSeq, Kind: e.Timer}
+		g.timers.start(id, g.timerStartLocked(id).Add(time.Duration(e.N)*time.Millisecond))
 	case lockfsm.TimerStopped:
 		g.timers.stop(lockfsm.TimerID{Session: e.Session, RequestSeq: e.RequestSeq, Kind: e.Timer})
 	case lockfsm.Halted: // the entry needs a feature level (log format version) that this build lacks
@@ -92,6 +94,7 @@ func (g *Group) resyncAfterSnapshot() {
 		g.leaseMonitor.Renewed(p.Replica, p.Epoch, p.Renewal, g.local.Clock.Now())
 	}
 	g.expiryLookahead = expiryLookahead{} // discard the cached time before which no lease expires
+	g.reloadSlotGrantsLocked(state)
 	g.timers.reconcile(state.Timers(), g.local.Clock.Now())
 	for _, o := range g.local.observers {
 		o.StateReplaced(g.Index)

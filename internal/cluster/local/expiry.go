@@ -89,6 +89,7 @@ func (g *Group) findExpired() (due Expired, next time.Duration) {
 			registry = &emptyRegistry // skip the scan, but show the monitor that this process is not stalled
 		}
 		due.Sessions = g.leaseMonitor.Look(now, registry) // returns the expired leases, and records the time of this check
+		due.Sessions = g.appendExpiredOwnersLocked(due.Sessions, state.Registry(), now)
 		// A session extension is a replicated timer that keeps a process alive without renewals while it runs.
 		due.Sessions = slices.DeleteFunc(due.Sessions, func(e sessions.Expiry) bool { return state.HasSessionExtension(e.Replica) })
 		due.Timers = g.timers.expired(now, limits.MaxBatchCommands)

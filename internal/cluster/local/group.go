@@ -8,6 +8,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -25,7 +26,8 @@ type Group struct {
 	// local.Mu guards these fields. It is acquired after the state machine's lock.
 	leaseMonitor    sessions.Monitor
 	timers          timerQueue
-	expiryLookahead expiryLookahead // caches a time before which no lease expires
+	slotGrants      [shard.Slots]slotGrant // for the slots whose lock is in this group
+	expiryLookahead expiryLookahead        // caches a time before which no lease expires
 
 	// These are closed when the latest call of proposeExpiry or Hooks.OnExpiryCheck has returned. Only leaderLoop uses
 	// them.

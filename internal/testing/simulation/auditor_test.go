@@ -26,19 +26,21 @@ import (
 type auditor struct {
 	w *world
 
-	mu      sync.Mutex // taken before the world's
-	index   int
-	broken  bool
-	fsm     *lockfsm.FSM
-	witness *lockfsmtest.Checker
-	holds   map[string]map[lockfsmtest.ClaimKey]*LogHold // by name
-	shown   map[string][]shownAt                         // what Describe may show of each name, and from when on
-	sums    map[int]uint64                               // of snapshots, by index
-	hash    maphash.Seed
-	latest  []byte // snapshot that a replica made
-	at      int    // its index
-	slots   [len(slotNames)]slotState
-	leads   map[uint64]moment
+	mu         sync.Mutex // taken before the world's
+	index      int
+	broken     bool
+	fsm        *lockfsm.FSM
+	witness    *lockfsmtest.Checker
+	holds      map[string]map[lockfsmtest.ClaimKey]*LogHold // by name
+	shown      map[string][]shownAt                         // what Describe may show of each name, and from when on
+	sums       map[int]uint64                               // of snapshots, by index
+	hash       maphash.Seed
+	latest     []byte // snapshot that a replica made
+	at         int    // its index
+	slots      [len(slotNames)]slotState
+	leads      map[uint64]moment
+	renewals   map[sessions.ID]renewalAt // by process
+	slotOwners map[sessions.ID]bool      // the processes that have ever owned a slot
 
 	// What the real engine must keep, and the simulated log does by construction.
 	entries map[uint64]uint64 // hashes, by the engine's index
@@ -57,7 +59,7 @@ const snapshotEvery = 48
 func (w *world) newAuditor(restored bool) *auditor {
 	a := &auditor{w: w, fsm: lockfsm.New(wire.Version), witness: lockfsmtest.NewChecker(objector{}), hash: maphash.MakeSeed(),
 		holds: map[string]map[lockfsmtest.ClaimKey]*LogHold{}, shown: map[string][]shownAt{}, sums: map[int]uint64{}, leads: map[uint64]moment{},
-		entries: map[uint64]uint64{}, leaders: map[uint64]uint64{}}
+		entries: map[uint64]uint64{}, leaders: map[uint64]uint64{}, renewals: map[sessions.ID]renewalAt{}, slotOwners: map[sessions.ID]bool{}}
 	if restored { // it knows only lock delays that it has seen begin
 		a.witness = nil
 	}
@@ -129,6 +131,7 @@ func (a *auditor) commitLocked(bundle []byte) {
 		if slices.ContainsFunc(effects, func(x lockfsm.Effect) bool { return x.Kind == lockfsm.Resumed }) {
 			a.witness = nil // it does not know that resumed holds get new tokens
 		}
+		a.noteRenewals(effects)
 		if a.witness != nil {
 			a.judge(func() { a.witness.Entry(&e, effects, a.fsm) })
 		}
@@ -144,6 +147,22 @@ func (a *auditor) commitLocked(bundle []byte) {
 	if a.index%snapshotEvery == 0 {
 		a.judge(func() { lockfsm.Check(objector{}, a.fsm) })
 		a.sums[a.index] = maphash.Bytes(a.hash, a.fsm.View().Bytes())
+	}
+}
+
+// A renewalAt is the last renewal of a process, and when it was committed.
+type renewalAt struct {
+	number uint64
+	at     moment
+}
+
+func (a *auditor) noteRenewals(effects []lockfsm.Effect) {
+	for _, x := range effects {
+		if process := (sessions.ID{Replica: x.Session.Replica, Epoch: x.Session.Epoch}); x.Kind == lockfsm.Renewed {
+			a.renewals[process] = renewalAt{x.N, a.w.now()}
+		} else if x.Kind == lockfsm.Granted && slices.Contains(slotNames[:], x.Name) {
+			a.slotOwners[process] = true
+		}
 	}
 }
 
@@ -270,6 +289,7 @@ func (a *auditor) ledIn(replica, term uint64) {
 }
 
 // asked checks that no leader ends a session before it has led for a whole lease: nobody could renew it while nobody led.
+// For the session of a slot's owner, that lease counts from the commit of the renewal that the expiry names.
 func (a *auditor) asked(replica uint64, entry []byte) {
 	var e wire.Entry
 	if wire.DecodeEntry(entry, &e) != nil {
@@ -279,8 +299,15 @@ func (a *auditor) asked(replica uint64, entry []byte) {
 	defer a.mu.Unlock()
 	for _, c := range e.Commands {
 		ttl, led := time.Duration(c.TTL)*time.Millisecond, a.w.now()-a.leads[replica]
-		if c.Op == wire.Expire && led < a.w.atLeast(sessions.Lease(ttl)) {
+		if c.Op != wire.Expire || led >= a.w.atLeast(sessions.Lease(ttl)) {
+			continue
+		}
+		process := sessions.ID{Replica: c.Replica, Epoch: c.Epoch}
+		switch last := a.renewals[process]; {
+		case !a.slotOwners[process] || ttl > 5*a.w.Election:
 			a.w.surprise("replica %d ends sessions with a TTL of %v after it has led for %v", replica, ttl, led)
+		case last.number == c.Renewal && a.w.now()-last.at < a.w.atLeast(sessions.Lease(ttl)):
+			a.w.surprise("replica %d ends the session of a slot's owner %v after its last renewal", replica, a.w.now()-last.at)
 		}
 	}
 }

@@ -1,0 +1,72 @@
+package fast_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+)
+
+// The owner's lease and the slot's lock delay run side by side, also if a new leader has to end them.
+func TestSlotIsFreeSoonAfterItsOwnerDies(t *testing.T) {
+	for name, die := range map[string]func(x *fastSim){
+		"a follower": func(x *fastSim) { x.Lead(3); x.Cut(1) },
+		"the leader": func(x *fastSim) { x.Lead(1); x.Cut(1); time.AfterFunc(3*electionTimeout/2, func() { x.Lead(3) }) },
+		"a late restart": func(x *fastSim) {
+			x.Lead(3)
+			x.Cut(1)
+			simtest.Elapse(2 * electionTimeout)
+			x.Heal()
+			x.Cut(4)
+			x.restart(1)
+		},
+	} {
+		for phase := time.Duration(0); phase < 3*electionTimeout/2; phase += electionTimeout / 2 {
+			t.Run(fmt.Sprint(name, "/", phase), func(t *testing.T) {
+				inFastSim(t, simtest.Unchanged, func(x *fastSim) {
+					simtest.Elapse(5*electionTimeout + phase)
+					x.Cut(4)
+					died := time.Now()
+					die(x)
+					x.taken()
+					require.Less(t, time.Since(died), 5*electionTimeout)
+				})
+			})
+		}
+	}
+}
+
+// The next owner's last renewal is much older than the handover, and the holder relies on the first owner's.
+func TestLockDelayOfASlotCountsFromItsHandover(t *testing.T) {
+	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
+		x.Lead(5)
+		s, target := x.offer(2)
+		defer s.Close()
+		x.slotAt(1).Log().Resume()
+		x.Cut(2)
+		simtest.Elapse(7 * electionTimeout / 2)
+		x.Cut(4)
+		require.NoError(t, x.hold.Err())
+		require.NoError(t, x.slotAt(1).Hold().HandOver(x.ctx, target))
+		x.taken()
+	})
+}
+
+// A leader that missed a handover must not count the lock delay from the renewals of the former owner.
+func TestLockDelayOfASlotFollowsASnapshot(t *testing.T) {
+	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
+		x.Lead(5)
+		x.Pause(3, true)
+		require.NoError(t, x.slotAt(1).HandOver(x.ctx, 2))
+		x.CatchUp(3)
+		x.Lead(3)
+		simtest.Elapse(10 * electionTimeout)
+		require.NoError(t, x.hold.Err())
+		x.Cut(4)
+		x.restart(2)
+		x.taken()
+	})
+}
