@@ -21,7 +21,7 @@ type HandlerOptions struct {
 	Authorize func(ctx context.Context, a Access) error
 	// MaxClients limits the number of clients connected to this replica. Excess clients are sent to other replicas. The
 	// first to go are those of the tenant with the most clients. A tenant is the set of clients that share a
-	// certificate name (see Access.Client) or, without certificates, a host. A client also connects directly to the
+	// certificate name (see Access.Client) or, without certificates, a host. A busy client also connects directly to the
 	// replicas that grant its locks under quorumlock.FastPrefix, and those connections do not count.
 	//
 	// The same limit applies separately to the sessions that were opened through this replica's lock service, which

@@ -219,14 +219,16 @@ func (c *Client) multiplex(l establishedLink) establishedLink {
 	return l
 }
 
-// serve implements clientHooks. It handles the frames of the main link until that link ends.
-func (c *Client) serve(stream link.Stream, done <-chan struct{}) error {
-	if c.mainConn != nil {
-		defer c.mainConn.Close()
-	}
-	defer c.slowSwitch.slow.Store(false)
+// serve implements clientHooks.
+func (c *Client) serve(stream link.Stream, done <-chan struct{}, ended func(error)) {
 	c.Manager.Goroutines.Go(func() { c.monitorLink(stream, done) })
-	return receiveLoop(stream, c.handleFrame)
+	c.Manager.Goroutines.Go(func() {
+		err := receiveLoop(stream, c.handleFrame)
+		if c.slowSwitch.slow.Store(false); c.mainConn != nil {
+			c.mainConn.Close()
+		}
+		ended(err)
+	})
 }
 
 // handleFrame handles the frames that only a replica sends, and passes the rest to Conn.handleFrame.

@@ -38,7 +38,7 @@ type Conn struct {
 	scheduling *proc.SchedulingMeter
 	log        *slog.Logger // for warnings about handshakes
 
-	// Only the goroutine that connects and reads the links writes these fields.
+	// Only the goroutine that connects, of which there is one at a time, writes these fields.
 	hello        protocol.Hello
 	sessionsLost bool // the cluster or the slot's lock table was replaced, so the next server has none of our sessions
 
@@ -55,8 +55,9 @@ type Conn struct {
 
 // clientHooks are the methods in which a Client and a SlotClient differ.
 type clientHooks interface {
-	// serve handles the frames of a link until it ends. done is closed afterwards.
-	serve(stream link.Stream, done <-chan struct{}) error
+	// serve starts to handle the frames of a link, and returns. Once the link has ended, it calls ended in a goroutine
+	// that may block, which closes done.
+	serve(stream link.Stream, done <-chan struct{}, ended func(error))
 	// onLinkClosed is called after a link has ended, and reports whether to reconnect.
 	onLinkClosed(stream link.Stream) (reconnect bool)
 	// reconnect establishes the next link. It fails only when the manager closes.
@@ -67,9 +68,10 @@ type clientHooks interface {
 	adjustLogLevel(usual slog.Level) slog.Level
 }
 
-// overridableMethods are the methods of session.RemoteManager that session.SlotManager overrides. The first two receive
-// what the server sends: snapshots of the client's state, and notices (results of applied entries).
+// overridableMethods are the methods of session.RemoteManager that session.SlotManager overrides. The Apply methods
+// receive what the server sends: snapshots of the client's state, and notices (results of applied entries).
 type overridableMethods interface {
+	Start()
 	ApplySnapshot(group int, snapshot []byte) error
 	ApplyNotices(group int, notices []wire.Notice)
 	OutageError() error
@@ -138,51 +140,50 @@ func (c *Conn) setIncarnation(w *protocol.Welcome) {
 
 // start starts the session manager on the first link.
 func (c *Conn) start(first establishedLink) {
-	c.manager.Start()
-	c.setLink(first.stream) // so that there is a link when start returns
-	c.manager.Goroutines.Go(func() { c.reconnectLoop(first) })
+	c.overridable.Start()
+	c.serveLink(first)
 }
 
-// reconnectLoop serves the link and replaces it whenever it ends, until the manager closes.
-func (c *Conn) reconnectLoop(l establishedLink) {
-	m := c.manager
-	for {
-		start := m.Uptime()
-		m.Log.Log(m.Ctx, c.hooks.adjustLogLevel(slog.LevelInfo), "linked to a replica", "replica", l.welcome.Replica)
-		if err := c.serveLink(l); m.Ctx.Err() == nil {
-			m.Log.Log(m.Ctx, c.hooks.adjustLogLevel(slog.LevelInfo), "link to a replica ended", "replica", l.welcome.Replica, "err", err)
-			m.CountBrokenLink()
-		}
-		if !c.hooks.onLinkClosed(l.stream) {
-			m.Fail(errs.ErrClosed)
-			return
-		}
-		if m.Uptime()-start < backoff.DefaultMax { // a fault that ends each link at once must not cause a busy loop
-			m.Sleep(c.jitter.Around(backoff.DefaultMax))
-		}
-		var err error
-		if l, err = c.hooks.reconnect(); err != nil {
-			return
-		}
-	}
-}
-
-// serveLink makes l the current link and serves it until it ends. It first starts a new incarnation (a new ID, without
-// the old sessions) if the server no longer knows the client by its old ID.
-func (c *Conn) serveLink(l establishedLink) error {
-	m := c.manager
-	defer l.stream.Close()
-	defer context.AfterFunc(m.Ctx, l.stream.Close)()
+// serveLink makes l the current link, and arranges for its replacement when it ends. It first starts a new incarnation
+// (a new ID, without the old sessions) if the server no longer knows the client by its old ID.
+func (c *Conn) serveLink(l establishedLink) {
+	m, stream, replica := c.manager, l.stream, l.welcome.Replica
+	m.Log.Log(m.Ctx, c.hooks.adjustLogLevel(slog.LevelInfo), "linked to a replica", "replica", replica)
 	if client := l.welcome.Client; client != m.ID() || c.sessionsLost {
 		c.sessionsLost = false
 		c.log.Warn("the cluster has forgotten this client: starting a new incarnation", "client", client.Replica)
 		m.BeginIncarnation(client, c.hello.FirstBatch)
 	}
-	c.setLink(l.stream)
-	defer c.setLink(nil)
-	done := make(chan struct{})
-	defer close(done)
-	return c.hooks.serve(l.stream, done)
+	c.setLink(stream)
+	start, done, cancelClose := m.Uptime(), make(chan struct{}), context.AfterFunc(m.Ctx, stream.Close)
+	m.Goroutines.Add(1)
+	c.hooks.serve(stream, done, func(err error) {
+		defer m.Goroutines.Done()
+		close(done)
+		c.setLink(nil)
+		cancelClose()
+		stream.Close()
+		if m.Ctx.Err() == nil {
+			m.Log.Log(m.Ctx, c.hooks.adjustLogLevel(slog.LevelInfo), "link to a replica ended", "replica", replica, "err", err)
+			m.CountBrokenLink()
+		}
+		// The link may have ended within serve, whose caller must not wait for the next.
+		m.Goroutines.Go(func() { c.replaceLink(stream, m.Uptime()-start) })
+	})
+}
+
+// replaceLink establishes the next link after one that has lasted for the given time, unless the manager closes.
+func (c *Conn) replaceLink(previous link.Stream, lasted time.Duration) {
+	if !c.hooks.onLinkClosed(previous) {
+		c.manager.Fail(errs.ErrClosed)
+		return
+	}
+	if lasted < backoff.DefaultMax { // a fault that ends each link at once must not cause a busy loop
+		c.manager.Sleep(c.jitter.Around(backoff.DefaultMax))
+	}
+	if l, err := c.hooks.reconnect(); err == nil {
+		c.serveLink(l)
+	}
 }
 
 // setLink makes stream the current link. A nil stream clears the link and fails the pending queries.

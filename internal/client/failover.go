@@ -137,6 +137,10 @@ func (c *Conn) awaitRenewalTimeout(done <-chan struct{}, timeLeft func() (left t
 	m := c.manager
 	for wait := time.Duration(0); m.Sleep(wait, done) && !proc.IsClosed(done); {
 		left, keepMonitoring := timeLeft()
+		if keepMonitoring && left <= 0 {
+			c.scheduling.Probe() // yields, so an acknowledgment that has only been waiting for a CPU is read first
+			left, keepMonitoring = timeLeft()
+		}
 		if !keepMonitoring {
 			break
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/protocol/mux"
 	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -110,21 +111,40 @@ func (c *SlotClient) prepare(l establishedLink) establishedLink {
 
 // serve implements clientHooks. Where possible it handles frames in the goroutine that delivers them, which saves a
 // goroutine switch.
-func (c *SlotClient) serve(stream link.Stream, done <-chan struct{}) error {
-	l, _ := stream.(*slotLink)
-	inline := func(frame []byte) bool {
-		// The context is canceled if the process has switched to another cluster since the link was opened.
-		sameCluster := l == nil || l.clusterBinding.ctx.Err() == nil
-		return sameCluster && c.handleFrame(frame) == nil
+func (c *SlotClient) serve(stream link.Stream, done <-chan struct{}, ended func(error)) {
+	consumer := ownerConsumer{client: c, ended: ended}
+	consumer.link, _ = stream.(*slotLink)
+	if monitor := func() { c.monitorLink(stream, done) }; !c.Manager.ParkLinkMonitor(monitor, done) {
+		c.Manager.Goroutines.Go(monitor)
 	}
 	if s := muxStreamOf(stream); s != nil {
-		s.SetInlineHandler(inline)
+		mux.Consume(s, consumer)
+		return
 	}
 	// If the link is an in-process pipe, this also lets the owner call c.ApplyNotices directly.
-	link.SetInlineHandler(stream, inline, c)
-	c.Manager.Goroutines.Go(func() { c.monitorLink(stream, done) })
-	return receiveLoop(stream, c.handleFrame)
+	link.SetInlineHandler(stream, consumer.TryHandle, c)
+	c.Manager.Goroutines.Go(func() { mux.Consume(stream, consumer) })
 }
+
+// An ownerConsumer is the mux.Consumer of the frames that a slot's owner sends.
+type ownerConsumer struct {
+	client *SlotClient
+	link   *slotLink // nil in a replica
+	ended  func(error)
+}
+
+// TryHandle declines only a frame that fails, so that Handle reports the error.
+func (c ownerConsumer) TryHandle(frame []byte) bool { return c.Handle(frame) == nil }
+
+func (c ownerConsumer) Handle(frame []byte) error {
+	// The context is canceled if the process has switched to another cluster since the link was opened.
+	if c.link != nil && c.link.clusterBinding.ctx.Err() != nil {
+		return c.link.clusterBinding.ctx.Err()
+	}
+	return c.client.handleFrame(frame)
+}
+
+func (c ownerConsumer) Ended(err error) { c.ended(err) }
 
 // monitorLink closes the link if its renewals time out. It exits while the client is dormant (idle and not renewing),
 // and is restarted when the client wakes.
@@ -132,7 +152,7 @@ func (c *SlotClient) monitorLink(stream link.Stream, done <-chan struct{}) {
 	m := c.Manager
 	timeLeft := func() (left time.Duration, keepMonitoring bool) {
 		restartOnWake := func() { c.monitorLink(stream, done) }
-		if dormant := m.ParkLinkMonitor(restartOnWake, done); dormant {
+		if parked := m.ParkLinkMonitor(restartOnWake, done); parked {
 			return 0, false
 		}
 		lease := m.Groups()[0].Lease()
@@ -147,23 +167,24 @@ func (c *SlotClient) monitorLink(stream link.Stream, done <-chan struct{}) {
 }
 
 // slack returns the extra time to add to the timeout of an operation. wakeups is the number of times that a goroutine
-// must be scheduled to complete the operation. The slack is normally Conn.cpuStarvationSlack. It is longer while the
-// cluster is overloaded and the client knows of no hold or queued request of its own. A timeout closes the link and
-// dials a new one. Under overload the new link would be no faster, and thousands of handshakes would prolong the
-// overload.
+// must be scheduled to complete the operation.
 //
-// With the longer slack, the whole timeout is four round trips. The base timeout already allows two election timeouts,
-// so the extra time is the difference. The longer wait puts no known hold at risk. At worst, the client loses a lock
-// that the owner has granted but not yet reported to it. The extra time is capped, because a long round trip may have
-// spanned an outage.
+// While the fast tier is overloaded, it allows four more round trips. A timeout closes the link and dials a new one, which
+// would be no faster and needs three round trips to renew, and thousands of handshakes would prolong the overload.
+//
+// Congestion of the strict tier alone may be due to a slow disk, so it counts only for a client that knows of no hold or
+// queued request, and only beyond the two election timeouts that the base timeout allows. At worst, that client loses a
+// lock that the owner has granted but not yet reported to it. The extra time is capped, because a long round trip may
+// have spanned an outage.
 func (c *SlotClient) slack(wakeups int) time.Duration {
 	const roundTrips = 4
 	const baseInElectionTimeouts, maxExtraInElectionTimeouts = 2, 4
 	m := c.Manager
-	if extra := roundTrips*m.CongestedRoundTrip() - baseInElectionTimeouts*m.ElectionTimeout; extra > 0 && !m.HoldsOrWaits() {
-		return c.scheduling.Slack(wakeups) + min(extra, maxExtraInElectionTimeouts*m.ElectionTimeout)
+	extra, starvation := roundTrips*m.CongestedLaneRoundTrip(), c.cpuStarvationSlack(wakeups)
+	if ofAnyTier := roundTrips*m.CongestedRoundTrip() - baseInElectionTimeouts*m.ElectionTimeout; ofAnyTier > 0 && !m.HoldsOrWaits() {
+		extra, starvation = max(extra, ofAnyTier), c.scheduling.Slack(wakeups)
 	}
-	return c.cpuStarvationSlack(wakeups)
+	return starvation + min(extra, maxExtraInElectionTimeouts*m.ElectionTimeout)
 }
 
 // onLinkClosed retires a dormant client instead of reconnecting. This keeps thousands of idle clients from redialing

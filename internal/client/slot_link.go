@@ -15,14 +15,14 @@ import (
 )
 
 // SlotDialer returns a function that dials the owner of a slot (shard) of the in-memory fast tier. Any replica can
-// relay to the owner.
+// relay to the owner. It is called for each new client of the slot.
 func (c *Client) SlotDialer(h protocol.SlotHello) link.Dial {
+	c.router.onOpen(h.Slot)
 	return func(ctx context.Context) (link.Stream, error) { return c.dialSlot(ctx, h) }
 }
 
 // dialSlot opens a link to a slot over the route that the router chooses, and sends the SlotHello.
 func (c *Client) dialSlot(ctx context.Context, hello protocol.SlotHello) (_ link.Stream, err error) {
-	c.router.waitBrieflyForDirectConn(ctx, hello.Slot)
 	l := &slotLink{router: &c.router, slot: hello.Slot, sharedConn: c.router.choose(hello.Slot)}
 	if l.sharedConn != nil {
 		const blockWhenCongested = false // Send queues the frame instead
@@ -54,8 +54,17 @@ type slotLink struct {
 	router       *slotRouter
 	slot         int
 	sharedConn   *muxConn     // the shared connection; nil if the link has its own
+	relayed      atomic.Bool  // the shared connection leads to another replica than the slot's owner
 	rerouteTimer *clock.Timer // closes the link in favor of a better route; guarded by router.mu
 	rerouting    atomic.Bool  // set when rerouteTimer fires
+}
+
+// Send implements link.Stream.
+func (l *slotLink) Send(frame []byte) error {
+	if l.relayed.Load() {
+		l.router.countRelayed(l.slot)
+	}
+	return l.Stream.Send(frame)
 }
 
 // Receive implements link.Stream. It verifies from the first frame that the replica belongs to the client's cluster.

@@ -6,12 +6,12 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
-	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/protocol/mux"
@@ -19,12 +19,14 @@ import (
 
 // This file routes a client's slot links. A slot is a partition of the in-memory fast tier, served by one replica, its
 // owner. A slot link is the stream of frames between the client and that owner, and normally shares a multiplexed
-// connection with other links. To find the owner's address, the client dials its addresses in a discovery round.
+// connection with other links. At first that is the main connection, whose replica relays the link. Once the relayed
+// traffic is worth more connections, the client dials its addresses in a discovery round to find the owners.
 
 // These durations are multiples of the election timeout.
 const (
 	discoveryIntervalFactor = 10 // minimum interval between two discovery rounds
 	dialTimeoutFactor       = 10 // timeout of a discovery dial; generous, since no caller blocks on it
+	trafficWindowFactor     = 4  // see directFrames
 	rerouteIntervalFactor   = 10 // minimum interval between two reroutes of a slot link
 )
 
@@ -32,9 +34,9 @@ const (
 	// maxDiscoveryDials limits the addresses that one discovery round dials. It reuses the client's general estimate of
 	// how many addresses a cluster has.
 	maxDiscoveryDials = assumedAddressCount
-	// maxDiscoveryRetries limits the automatic retries of discovery, because the owner may be at none of the client's
-	// addresses.
-	maxDiscoveryRetries = 3
+	// directFrames is how many frames must be relayed within the traffic window to start a discovery round. A round and
+	// its reroutes cost about as much CPU as relaying that many.
+	directFrames = 128
 )
 
 // A muxConn is a multiplexed connection to a replica that carries slot links as streams. It is either the client's main
@@ -51,20 +53,22 @@ type muxConn struct {
 type slotRouter struct {
 	client *Client // the client that has the main connection
 
-	mu               sync.Mutex // guards the fields below; acquired before client.Manager.Mu
-	conns            []*muxConn // newest first
-	routes           [shard.Slots]slotRoute
-	pendingDials     int            // number of discovery dials in flight
-	discoveryRetries int            // consecutive discovery rounds that left a link relayed
-	dialDone         proc.Broadcast // notified when a discovery dial finishes
-	lastDiscovery    time.Duration  // uptime when the last discovery dial finished; 0 if none has
+	relayedFrames atomic.Uint64 // frames that were sent over relayed links
+
+	mu            sync.Mutex // guards the fields below; acquired before client.Manager.Mu
+	conns         []*muxConn // newest first
+	routes        [shard.Slots]slotRoute
+	windowStart   time.Duration // uptime when relayedFrames was last a multiple of directFrames
+	pendingDials  int           // number of discovery dials in flight
+	lastDiscovery time.Duration // uptime when the last discovery dial finished; 0 if none has
+	nextSpareDial time.Duration // uptime before which no first link dials a connection of its own; see mayDialLocked
 }
 
 // A slotRoute is the routing state of one slot.
 type slotRoute struct {
 	owner        uint64        // last known owner; 0 if unknown
 	link         *slotLink     // latest link to complete a handshake; nil once it is closed
-	attempted    bool          // whether a link was ever attempted
+	openedAt     time.Duration // uptime when the slot's client began to open its first link; 0 once that was welcomed
 	attempts     int           // attempts since the last successful handshake
 	timedOutConn *muxConn      // connection on which the last link timed out, or nil
 	lastReroute  time.Duration // uptime of the latest scheduled reroute; 0 if none
@@ -116,14 +120,39 @@ func (sr *slotRouter) choose(slot int) *muxConn {
 		candidates = append(candidates, nil)
 	}
 	attempt := r.attempts
-	r.attempted = true
 	// MaxFaultyAttempts is the most consecutive attempts that can land on faulty replicas, if at most two replicas are
 	// faulty. Well past that number, the earlier timeout on r.timedOutConn no longer explains the failures, so stop
 	// avoiding that connection.
 	if r.attempts++; r.attempts > 2*MaxFaultyAttempts {
 		r.timedOutConn = nil
 	}
-	return candidates[attempt%len(candidates)]
+	chosen := candidates[attempt%len(candidates)]
+	if open := slices.IndexFunc(sr.conns, func(c *muxConn) bool { return !c.Closed() }); chosen == nil && open >= 0 && !sr.mayDialLocked(r) {
+		return sr.conns[open]
+	}
+	return chosen
+}
+
+// mayDialLocked reports whether a link may dial a connection of its own although another is open. A link that replaces
+// one always may, since locks may depend on it. First links share a budget of one dial per election timeout: they fail
+// mostly for lack of an owner or of CPU, and thousands of dials would make that worse. The caller must hold sr.mu.
+func (sr *slotRouter) mayDialLocked(r *slotRoute) bool {
+	m := sr.client.Manager
+	if r.openedAt == 0 {
+		return true
+	}
+	if m.Uptime() < max(sr.nextSpareDial, r.openedAt+m.ElectionTimeout/4) {
+		return false
+	}
+	sr.nextSpareDial = m.Uptime() + m.ElectionTimeout
+	return true
+}
+
+// onOpen records that a new client of the slot is about to open its first link.
+func (sr *slotRouter) onOpen(slot int) {
+	sr.mu.Lock()
+	defer sr.mu.Unlock()
+	sr.routes[slot].openedAt = sr.client.Manager.Uptime()
 }
 
 // addressCount returns the number of addresses that the client can dial, or 1 if its dialer does not report it.
@@ -151,9 +180,9 @@ func (sr *slotRouter) onWelcome(l *slotLink, owner uint64) {
 	sr.mu.Lock()
 	defer sr.mu.Unlock()
 	r := &sr.routes[l.slot]
-	r.owner, r.link, r.attempts, r.timedOutConn = owner, l, 0, nil
+	r.owner, r.link, r.attempts, r.timedOutConn, r.openedAt = owner, l, 0, nil, 0
+	l.relayed.Store(l.sharedConn != nil && l.sharedConn.replica != owner)
 	sr.maybeRerouteLocked(l.slot)
-	sr.maybeDiscoverLocked(owner)
 }
 
 // onTimeout makes the next attempts avoid the connection on which l timed out.
@@ -203,6 +232,22 @@ func (sr *slotRouter) hasConnLocked(replica uint64) bool {
 	return slices.ContainsFunc(sr.usableLocked(replica), func(c *muxConn) bool { return c.replica == replica })
 }
 
+// countRelayed counts a frame on a relayed link to a slot, and starts a discovery round if such frames are frequent. It
+// starts none during an overload, to which the dials and reroutes would add.
+func (sr *slotRouter) countRelayed(slot int) {
+	if sr.relayedFrames.Add(1)%directFrames != 0 {
+		return
+	}
+	m := sr.client.Manager
+	congested := m.CongestedRoundTrip() > 0
+	sr.mu.Lock()
+	defer sr.mu.Unlock()
+	if m.Uptime()-sr.windowStart <= trafficWindowFactor*m.ElectionTimeout && !congested {
+		sr.maybeDiscoverLocked(sr.routes[slot].owner)
+	}
+	sr.windowStart = m.Uptime()
+}
+
 // maybeDiscoverLocked starts a discovery round if there is no connection to replica. It dials all addresses (at most
 // maxDiscoveryDials), because only a handshake reveals which replica is at an address, and keeps one connection to
 // each replica found. Connections that no link uses close when they have been idle for long enough. The caller must
@@ -220,49 +265,10 @@ func (sr *slotRouter) maybeDiscoverLocked(replica uint64) {
 		sr.mu.Lock()
 		defer sr.mu.Unlock()
 		sr.pendingDials, sr.lastDiscovery = sr.pendingDials-1, m.Uptime()
-		sr.dialDone.Notify()
-		if sr.pendingDials == 0 && sr.discoveryRetries < maxDiscoveryRetries {
-			sr.discoveryRetries++
-			m.Clock.AfterFunc(discoveryIntervalFactor*m.ElectionTimeout, sr.retryDiscovery)
-		}
 	}
 	for range min(sr.addressCount(), maxDiscoveryDials) {
 		if m.Go(dialOne) {
 			sr.pendingDials++
-		}
-	}
-}
-
-// retryDiscovery repeats discovery if links are still relayed, because an overloaded replica may have responded too
-// late.
-func (sr *slotRouter) retryDiscovery() {
-	sr.mu.Lock()
-	defer sr.mu.Unlock()
-	for slot := range sr.routes {
-		if r := &sr.routes[slot]; r.link != nil {
-			sr.maybeDiscoverLocked(r.owner)
-		}
-	}
-	if sr.pendingDials == 0 {
-		sr.discoveryRetries = 0
-	}
-}
-
-// waitBrieflyForDirectConn delays the first link to a slot while discovery looks for the owner, because a relayed link
-// would have to be replaced. Later links do not wait, since the client may hold locks in the slot.
-func (sr *slotRouter) waitBrieflyForDirectConn(ctx context.Context, slot int) {
-	m, r := sr.client.Manager, &sr.routes[slot]
-	for until := m.Uptime() + m.ElectionTimeout/2; m.Uptime() < until && ctx.Err() == nil; {
-		dialDone := sr.dialDone.Wait()
-		sr.mu.Lock()
-		first := !r.attempted
-		if first {
-			sr.maybeDiscoverLocked(r.owner)
-		}
-		shouldWait := first && sr.pendingDials > 0 && !sr.hasConnLocked(r.owner)
-		sr.mu.Unlock()
-		if !shouldWait || !m.Sleep(until-m.Uptime(), dialDone, ctx.Done()) {
-			return
 		}
 	}
 }

@@ -137,6 +137,10 @@ func (rt *ReplicaTier) acceptMux(from uint64, s raft.Stream) {
 	}
 	mux.New(mux.Config{
 		Send: s.Send, Close: s.Close, Go: rt.replica.Go, MaxStreams: math.MaxInt, MaxUnread: maxStreamUnread,
-		Accept: func(s *mux.Stream) { rt.Accept(from, s) },
+		Accept: func(s *mux.Stream) {
+			if hello, err := s.Receive(); err == nil {
+				rt.acceptLink(from, hello, s)
+			}
+		},
 	}).Serve(rt.replica.Ctx, s.Receive)
 }

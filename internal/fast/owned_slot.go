@@ -145,12 +145,17 @@ func (o *ownedSlot) isIdle() (idle bool) {
 	return idle && o.server.Links() == 0
 }
 
+// sessionTTL returns the TTL of the strict session that owns the slot.
+func (o *ownedSlot) sessionTTL() time.Duration {
+	return limits.MinTTLElectionTimeouts * o.tier.replica.ElectionTimeout
+}
+
 // prepareAcquire opens the strict session that will own the slot, and returns the request for the slot's lock.
 func (o *ownedSlot) prepareAcquire(ctx context.Context) (request session.AcquireArgs, err error) {
 	opts := o.tier.replica.Manager.SessionDefaults()
 	// Remote declares that other processes depend on the session's lock, so the lock delay applies even if the session
 	// is closed normally. ClosesLast keeps the session open at shutdown until the slot has been handed over.
-	opts.TTL, opts.Remote, opts.ClosesLast = limits.MinTTLElectionTimeouts*o.tier.replica.ElectionTimeout, true, true
+	opts.TTL, opts.Remote, opts.ClosesLast = o.sessionTTL(), true, true
 	// A session opens in one Raft group at first, and in others on demand. Make the first one the group of the slot's
 	// lock. Otherwise the lock could be granted before this process has seen the session open in the lock's group.
 	// Remote takes effect only after that, so a session that ended in between would free the slot with no lock delay.
@@ -184,12 +189,24 @@ func (o *ownedSlot) acquireVacant() (err error) {
 	if held := (*locktype.HeldError)(nil); errors.As(err, &held) && len(held.Holders) == 0 {
 		// The lock has no holder, so it is in its lock delay. Wait that out: the lost owner's clients may still have
 		// leases.
+		o.tier.replica.Go(func() { o.cancelIfOwnedElsewhere(waitCtx, cancelWait) })
 		o.ownership, _, err = o.session.AcquireInGroup(waitCtx, request, true /* wait */)
 	}
 	if err != nil {
 		return err
 	}
 	return o.open(ctx, fmt.Sprintf("%s, %s, %s", o.tier.replica.Cluster, request.Name, o.ownership.Token()), snapshot)
+}
+
+// cancelIfOwnedElsewhere calls cancel once another candidate has got the slot, so that the clients that wait here move
+// on. It returns when ctx is done.
+func (o *ownedSlot) cancelIfOwnedElsewhere(ctx context.Context, cancel func()) {
+	replica := o.tier.replica
+	for replica.Sleep(replica.ElectionTimeout/20, ctx.Done()) && ctx.Err() == nil {
+		if owner := o.tier.OwnerOf(o.slot); owner != 0 && owner != replica.ReplicaID() {
+			cancel()
+		}
+	}
 }
 
 // open starts to serve the slot: it builds the lock table, its in-memory log and its servers. Clients recognize the
@@ -209,7 +226,10 @@ func (o *ownedSlot) open(ctx context.Context, tableName string, snapshot io.Read
 	})
 	tenants := tenant.NewRegistry(table, shard.Slots) // the limits of each tenant (group of clients) are divided among the slots
 	service := lockservice.NewSlot(table, tenants, o.ownership.Remaining)
-	srv := server.NewSlot(table, tenants, server.SlotConfig{Slot: o.slot, Log: o.log, Remaining: o.ownership.Remaining, ServeForwarded: service.ServeForwarded})
+	srv := server.NewSlot(table, tenants, server.SlotConfig{
+		Slot: o.slot, Log: o.log, ServeForwarded: service.ServeForwarded,
+		Remaining: o.ownership.Remaining, Renew: o.strictGroup().RenewEarly, FullLease: sessions.Trust(o.sessionTTL()),
+	})
 	id := raft.Identity{Epoch: uint64(o.ownership.Token())}
 	if err := o.openLog(ctx, table.Groups[0], snapshot, id.Epoch); err != nil {
 		table.Abort()

@@ -128,34 +128,40 @@ func (rt *ReplicaTier) Forward(ctx context.Context, slot int, call *lockservice.
 // Dial returns a function that connects to the owner of a slot, according to this replica's copy of the log. While the
 // slot has no owner, successive calls try the candidates in order of preference.
 func (rt *ReplicaTier) Dial(h protocol.SlotHello) link.Dial {
-	return func(ctx context.Context) (link.Stream, error) {
-		replica, attempts := rt.replica, &rt.dialAttempts[h.Slot]
-		to := rt.OwnerOf(h.Slot)
-		if to == 0 {
-			candidates := rt.candidates(h.Slot)
-			if len(candidates) == 0 {
-				return nil, errs.ErrNoQuorum
-			}
-			// Give each candidate three attempts. It may be waiting out the lock delay, the time for which the slot's
-			// lock stays unavailable after its owner was lost.
-			to = candidates[int(attempts.Add(1)-1)/3%len(candidates)]
-		} else {
+	return func(ctx context.Context) (s link.Stream, err error) {
+		attempts := &rt.dialAttempts[h.Slot]
+		if owner := rt.OwnerOf(h.Slot); owner != 0 {
 			attempts.Store(0)
+			return rt.dialReplica(ctx, h, owner)
 		}
-		if to == replica.ReplicaID() {
-			clientEnd, serverEnd := link.Pipe()
-			if !replica.Go(func() { rt.serve(replica.ReplicaID(), h, serverEnd) }) {
-				return nil, replica.Err()
+		// Give each candidate three attempts. It may be waiting out the lock delay, the time for which the slot's lock
+		// stays unavailable after its owner was lost.
+		candidates, first := rt.candidates(h.Slot), int(attempts.Add(1)-1)/3
+		err = errs.ErrNoQuorum
+		// Skip an unreachable candidate at once. The lost owner is usually the first.
+		for i := 0; i < len(candidates) && err != nil && ctx.Err() == nil; i++ {
+			if s, err = rt.dialReplica(ctx, h, candidates[(first+i)%len(candidates)]); err != nil {
+				attempts.Store(uint32(3 * (first + i + 1)))
 			}
-			return clientEnd, nil
 		}
-		s, err := rt.connect(ctx, h, to)
-		if err != nil {
-			attempts.Add(2) // unreachable, so skip to the next candidate
-			return nil, err
-		}
-		return s, s.Send(protocol.JSONFrame(protocol.FrameSlot, h))
+		return s, err
 	}
+}
+
+// dialReplica opens a link to a slot at the given replica, which may be this one.
+func (rt *ReplicaTier) dialReplica(ctx context.Context, h protocol.SlotHello, to uint64) (link.Stream, error) {
+	if replica := rt.replica; to == replica.ReplicaID() {
+		clientEnd, serverEnd := link.Pipe()
+		if !replica.Go(func() { rt.serve(to, h, serverEnd, func() {}) }) {
+			return nil, replica.Err()
+		}
+		return clientEnd, nil
+	}
+	s, err := rt.connect(ctx, h, to)
+	if err != nil {
+		return nil, err
+	}
+	return s, s.Send(protocol.JSONFrame(protocol.FrameSlot, h))
 }
 
 // connect opens a stream to a replica for a slot. It stops waiting for an unresponsive replica as soon as another
@@ -214,7 +220,7 @@ func CompareOwners(slot int, a, b uint64) int {
 	return cmp.Or(cmp.Compare(weight(a), weight(b)), cmp.Compare(a, b))
 }
 
-// Accept serves a stream that another replica has opened. The first frame says whether it is a link to a slot, a
+// Accept serves a connection that another replica has opened. The first frame says whether it is a link to a slot, a
 // multiplexed connection or a handover offer.
 func (rt *ReplicaTier) Accept(from uint64, s raft.Stream) {
 	replica := rt.replica
@@ -230,9 +236,7 @@ func (rt *ReplicaTier) Accept(from uint64, s raft.Stream) {
 	}
 	switch frame[0] {
 	case protocol.FrameSlot:
-		if h, err := protocol.ReadSlotHello(frame); err == nil {
-			rt.serve(from, h, s)
-		}
+		rt.acceptLink(from, frame, s)
 	case protocol.FrameMux:
 		rt.acceptMux(from, s)
 	case protocol.FrameHandover:
@@ -246,23 +250,45 @@ func (rt *ReplicaTier) Accept(from uint64, s raft.Stream) {
 	}
 }
 
-// Serve serves a link to a slot from a client that is connected to this replica.
-func (rt *ReplicaTier) Serve(h protocol.SlotHello, s link.Stream) {
-	rt.serve(rt.replica.ReplicaID(), h, s)
+// acceptLink serves a link to a slot that another replica has opened with the given frame.
+func (rt *ReplicaTier) acceptLink(from uint64, hello []byte, s link.Stream) {
+	if len(hello) == 0 || hello[0] != protocol.FrameSlot {
+		return
+	}
+	if h, err := protocol.ReadSlotHello(hello); err == nil {
+		rt.serve(from, h, s, func() {})
+	}
 }
 
-// serve serves a client of a slot, if this replica owns the slot or can acquire it.
-func (rt *ReplicaTier) serve(from uint64, h protocol.SlotHello, s link.Stream) {
-	defer s.Close()
+// Serve implements server.Slots.
+func (rt *ReplicaTier) Serve(h protocol.SlotHello, s link.Stream, done func()) {
+	rt.serve(rt.replica.ReplicaID(), h, s, done)
+}
+
+// serve serves a client of a slot, if this replica owns the slot or can acquire it. It calls done once the link has
+// ended, which for a multiplexed stream may be after serve has returned.
+func (rt *ReplicaTier) serve(from uint64, h protocol.SlotHello, s link.Stream, done func()) {
 	c := &link.Caller{Name: h.Name, Host: h.Host, MaxClients: math.MaxInt}
 	if c.Replica = c.Name == "" && c.Host == ""; c.Replica { // a remote client would have a certificate name or a host address
 		c.Host = fmt.Sprint("replica ", from)
 	}
-	o, err := rt.ensureOwned(h.Slot, (*ownedSlot).acquireVacant)
-	if err == nil {
-		err = o.server.Serve(context.Background(), c, s)
+	if !rt.replica.TrackGoroutine() {
+		s.Close()
+		done()
+		return
 	}
-	rt.replica.Log.Debug("link to a slot ended", "slot", h.Slot, "replica", from, "err", err)
+	slot := h.Slot
+	ended := func(err error) {
+		defer rt.replica.Goroutines.Done()
+		s.Close()
+		rt.replica.Log.Debug("link to a slot ended", "slot", slot, "replica", from, "err", err)
+		done()
+	}
+	if o, err := rt.ensureOwned(slot, (*ownedSlot).acquireVacant); err != nil {
+		ended(err)
+	} else {
+		o.server.Serve(c, s, ended)
+	}
 }
 
 // ensureOwned returns the slot once this replica owns it, or an error if it cannot. If the replica neither owns the

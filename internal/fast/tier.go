@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/benbjohnson/clock"
+
 	"github.com/quorumlock/quorumlock/internal/client"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
@@ -201,15 +203,15 @@ func (t *Tier) startOpen(slot int) *pendingOpen {
 		return &pendingOpen{done: proc.Closed, err: errs.ErrClosed}
 	}
 	t.pendingOpens[slot] = pending
-	if !t.strictManager.Go(func() { t.runClient(slot, pending) }) {
+	if !t.strictManager.Go(func() { t.openClient(slot, pending) }) {
 		pending.err = t.strictManager.Err()
 		close(pending.done)
 	}
 	return pending
 }
 
-// runClient opens the client of a slot and keeps it until it is idle, it fails, or the node stops.
-func (t *Tier) runClient(slot int, pending *pendingOpen) {
+// openClient opens the client of a slot.
+func (t *Tier) openClient(slot int, pending *pendingOpen) {
 	m := t.strictManager
 	c, err := client.OpenSlot(m, slot, t.dialer(protocol.SlotHello{Slot: slot}), t.replicaIncarnation)
 	if pending.err = err; err == nil {
@@ -222,21 +224,43 @@ func (t *Tier) runClient(slot int, pending *pendingOpen) {
 	t.pendingOpens[slot] = nil
 	t.mu.Unlock()
 	close(pending.done)
-	if err != nil {
-		return
+	if err == nil {
+		t.closeWhenUnused(slot, c)
 	}
-	defer t.stats.unregister(c)
+}
+
+// closeWhenUnused arranges for a slot's client to be closed when it is idle, it fails, or the node stops. No goroutine
+// waits meanwhile. The caller must be one of the node's goroutines.
+func (t *Tier) closeWhenUnused(slot int, c *client.SlotClient) {
+	m := t.strictManager
+	ctx, cancel := context.WithCancel(c.Manager.Ctx)
+	stopWatchingNode := context.AfterFunc(m.Ctx, cancel)
 	// Retire the client once its count of requests and queries has not changed for a whole idle period.
-	for lastCount, count := uint64(0), uint64(1); m.Sleep(limits.SlotIdleElectionTimeouts*m.ElectionTimeout, c.Manager.Ctx.Done()); lastCount = count {
-		if count = c.ActivityCount(); c.Manager.Err() != nil || count == lastCount && c.Retire() {
+	var timer atomic.Pointer[clock.Timer]
+	var checkLater func(lastCount uint64)
+	checkLater = func(lastCount uint64) {
+		timer.Store(m.Clock.AfterFunc(limits.SlotIdleElectionTimeouts*m.ElectionTimeout, func() {
+			if count := c.ActivityCount(); ctx.Err() != nil || count == lastCount && c.Retire() {
+				cancel()
+			} else {
+				checkLater(count)
+			}
+		}))
+	}
+	checkLater(0)
+	m.Goroutines.Add(1)
+	context.AfterFunc(ctx, func() {
+		defer m.Goroutines.Done()
+		defer t.stats.unregister(c)
+		stopWatchingNode()
+		timer.Load().Stop()
+		if err := m.Err(); err != nil {
+			c.Manager.Fail(err)
+		} else {
 			t.slotClients[slot].CompareAndSwap(c, nil)
-			break
 		}
-	}
-	if err := m.Err(); err != nil {
-		c.Manager.Fail(err)
-	}
-	_ = c.Shutdown(m.Ctx)
+		_ = c.Shutdown(m.Ctx)
+	})
 }
 
 // ExpireSessions expires every session in the fast tier. A remote client calls it when it switches to another cluster.

@@ -6,6 +6,7 @@ import (
 	"github.com/benbjohnson/clock"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
+	"github.com/quorumlock/quorumlock/internal/pkg/pipeline"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
@@ -18,7 +19,7 @@ type proposer struct {
 	renewalDeadline time.Duration           // the uptime at which renewalTimer fires
 	pending         []clientEntry           // client entries that have not been proposed yet
 	senders         int                     // the number of sendLoop goroutines
-	pacer           pacer                   // delays bundles under load, so that each has more entries
+	window          pipeline.Window         // admits further bundles on a long path
 }
 
 // A clientEntry is one encoded batch of commands from a client.
@@ -28,55 +29,40 @@ type clientEntry struct {
 }
 
 // enqueue queues a client's entry for proposal. The client entries that arrive while bundles are in flight share the
-// next bundle. The limit on bundles in flight is the same as that on one client's entries in flight,
-// limits.MaxInflightBatches. So a thousand clients cause no more log entries than one client.
+// next bundle. The limit on bundles in flight is the same as that on the replica's own batches. So a thousand clients
+// cause no more log entries than its own callers.
 func (p *proposer) enqueue(queued clientEntry) {
 	p.srv.Mu.Lock()
 	defer p.srv.Mu.Unlock()
 	p.pending = append(p.pending, queued)
-	pacer := &p.pacer
-	pacer.countEntry(p.srv.Uptime(), &queued.conn.lastIntervalNumber[p.Index]) // also counts each client once per interval
-	delayed := pacer.shouldDelay(len(p.pending)) && (p.senders > 0 || pacer.delaying)
-	if p.senders < limits.MaxInflightBatches && !delayed {
-		p.startSenderLocked()
+	if p.maySendLocked(p.senders) {
+		p.senders++
+		p.srv.Goroutines.Go(p.sendLoop)
 	}
 }
 
-func (p *proposer) startSenderLocked() {
-	p.senders++
-	p.srv.Goroutines.Go(p.sendLoop)
-}
-
-// retireSenderIfDelayed is called by a sender after each bundle. If the next bundle should wait for more entries, it
-// decrements p.senders and returns true, and the sender must exit. The last sender to exit starts the delay timer.
-func (p *proposer) retireSenderIfDelayed() bool {
-	p.srv.Mu.Lock()
-	defer p.srv.Mu.Unlock()
-	pacer := &p.pacer
-	if !pacer.shouldDelay(len(p.pending)) {
+// maySendLocked reports whether a bundle may be proposed beside the given number, and if so records that one is.
+func (p *proposer) maySendLocked(inFlight int) bool {
+	now := p.srv.Uptime()
+	if len(p.pending) == 0 || inFlight >= limits.MaxInflightBatches && !p.window.Due(now, inFlight) {
 		return false
 	}
-	if p.senders--; p.senders > 0 || pacer.delaying {
-		return true
-	}
-	if pacer.delaying = true; pacer.timer == nil {
-		pacer.timer = p.srv.Clock.AfterFunc(pacer.delay(), p.endDelay)
-	} else {
-		pacer.timer.Reset(pacer.delay())
-	}
+	p.window.Sent(now)
 	return true
 }
 
-func (p *proposer) endDelay() {
+// senderStays is called by a sender after each bundle. If it reports false, the sender must exit.
+func (p *proposer) senderStays() bool {
 	p.srv.Mu.Lock()
 	defer p.srv.Mu.Unlock()
-	p.pacer.delaying = false
-	if len(p.pending) > 0 && p.senders == 0 && p.srv.ErrLocked() == nil {
-		p.startSenderLocked()
+	stays := p.maySendLocked(p.senders - 1)
+	if !stays {
+		p.senders--
 	}
+	return stays
 }
 
-// sendLoop proposes bundles until no entry is pending or the pacer delays the next bundle.
+// sendLoop proposes bundles until no entry is pending or the window is full.
 func (p *proposer) sendLoop() {
 	for {
 		bundle := p.nextBundle()
@@ -92,13 +78,29 @@ func (p *proposer) sendLoop() {
 			proposal = wire.AppendBundle(nil, entries)
 		}
 		p.ProposeEncoded(proposal)
+		p.samplePath()
 		for _, queued := range bundle {
 			<-queued.conn.proposalSem // releases the permit that the client's connection took for this entry
 		}
-		if p.retireSenderIfDelayed() {
+		if !p.senderStays() {
 			return
 		}
 	}
+}
+
+// samplePath tells the window the round trip to the log, if a reading is due.
+func (p *proposer) samplePath() {
+	srv := p.srv
+	srv.Mu.Lock()
+	due := p.window.NeedsSample(srv.Uptime())
+	srv.Mu.Unlock()
+	if !due {
+		return
+	}
+	roundTrip := srv.local.RoundTrip(p.Index)
+	srv.Mu.Lock()
+	defer srv.Mu.Unlock()
+	p.window.Observe(srv.Uptime(), roundTrip)
 }
 
 // nextBundle removes and returns the next entries to propose, in arrival order. It always takes the first entry, whose

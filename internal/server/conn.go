@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/benbjohnson/clock"
 	"golang.org/x/sync/semaphore"
 	"golang.org/x/time/rate"
 
@@ -38,9 +37,11 @@ type clientConn struct {
 	nextFrame       chan []byte // receives the frame after the hello; nil unless watchForHangUp is in progress
 	ctx             context.Context
 	cancel          context.CancelCauseFunc
-	proposalSem     chan struct{}       // bounds in-flight proposals
+	stopWatching    []func() bool       // undo the calls of cancelWith
+	frameLimiter    *rate.Limiter       // limits the frames that are handled in a goroutine that may block; nil until the first
+	proposalSem     chan struct{}       // bounds in-flight proposals; only a main link has it
 	querySem        chan struct{}       // bounds in-flight queries
-	pendingAuthSem  chan struct{}       // bounds requests that await authorization
+	pendingAuthSem  chan struct{}       // bounds requests that await the authorizer
 	renewalQueuedAt time.Duration       // the uptime when a renewal was last queued; used only by the receive goroutine
 	listSem         *semaphore.Weighted // held while a list is read, which may wait for a quorum
 	entryReceived   proc.Broadcast      // notified of each entry that the client sends to a slot
@@ -52,60 +53,64 @@ type clientConn struct {
 	sendMu          sync.Mutex // serializes sendFrame
 
 	// srv.Mu guards the fields below.
-	outbox             []outboxItem
-	spareOutbox        []outboxItem               // reusable backing array for outbox
-	spareNotices       outboxItem                 // reusable buffers for notices
-	writing            bool                       // a goroutine is draining the outbox
-	outboxBytes        int                        // approximate size of outbox
-	snapshotSent       []bool                     // by group: the snapshot was queued, so later effects are forwarded
-	appliedBatch       []uint64                   // by group: the last batch reported to the client as applied
-	renewalProgress    []renewalProgress          // by group
-	lastIntervalNumber []int64                    // by group: the time window of the client's last entry; used to count active clients per window
-	noopBatches        int                        // consecutive batches that had no effect
-	dormancy           dormancy                   // since when the client has been dormant (idle, and not renewing its lease); only a slot allows dormancy
-	streamingQueries   map[uint64]*responseStream // watches, lists and forwarded calls in progress, by query number
-	usage              tenant.Usage               // the client's share of the quotas of its tenant (set of clients)
+	outbox           []outboxItem
+	spareOutbox      []outboxItem               // reusable backing array for outbox
+	spareNotices     outboxItem                 // reusable buffers for notices
+	writing          bool                       // a goroutine is draining the outbox
+	outboxBytes      int                        // approximate size of outbox
+	snapshotSent     []bool                     // by group: the snapshot was queued, so later effects are forwarded
+	appliedBatch     []uint64                   // by group: the last batch reported to the client as applied
+	renewalProgress  []renewalProgress          // by group
+	noopBatches      int                        // consecutive batches that had no effect
+	dormancy         dormancy                   // since when the client has been dormant (idle, and not renewing its lease); only a slot allows dormancy
+	streamingQueries map[uint64]*responseStream // watches, lists and forwarded calls in progress, by query number
+	usage            tenant.Usage               // the client's share of the quotas of its tenant (set of clients)
 
 	tenantLimitErr error // set if the current entry exceeds the tenant's overall limit; used only by the entry handler
 }
 
-// serve sets up a connection, calls run with its first frame, and cleans up afterward. run must stop handshakeTimer.
-func (s *Server) serve(
-	ctx context.Context, caller *link.Caller, stream link.Stream, run func(cc *clientConn, first []byte, handshakeTimer *clock.Timer) error,
-) error {
+// accept sets up a connection. Unless it fails, the caller must call close once.
+func (s *Server) accept(ctx context.Context, caller *link.Caller, stream link.Stream) (*clientConn, error) {
 	if !s.TrackGoroutine() {
-		return s.Err()
+		return nil, s.Err()
 	}
-	defer s.Goroutines.Done()
-
 	cc := s.newClientConn(ctx, caller, stream)
-	defer cc.wg.Wait()
-	defer cc.closeMux()
-	defer cc.unregister()
-	defer cc.cancel(nil)
-	defer context.AfterFunc(s.Ctx, func() { cc.cancel(s.Err()) })()
-	closed := make(chan struct{})
+	cc.cancelWith(s.Ctx, s.Err)
+	cc.wg.Add(1)
 	context.AfterFunc(cc.ctx, func() {
-		defer close(closed)
+		defer cc.wg.Done()
 		stream.Close()
 	})
-	defer func() {
-		cc.cancel(nil)
-		<-closed
-	}()
+	return cc, nil
+}
 
-	timer := s.Clock.AfterFunc(protocol.HandshakeTimeout(s.ElectionTimeout), func() { cc.cancel(errHandshakeTimeout) })
-	defer timer.Stop()
-	first, err := cc.stream.Receive()
-	if err == nil {
-		err = run(cc, first, timer)
-	}
+// cancelWith cancels the connection with the given cause if ctx ends first.
+func (cc *clientConn) cancelWith(ctx context.Context, cause func() error) {
+	cc.stopWatching = append(cc.stopWatching, context.AfterFunc(ctx, func() { cc.cancel(cause()) }))
+}
+
+// limitHandshake cancels the connection unless the returned function is called within the handshake's timeout.
+func (cc *clientConn) limitHandshake() (stop func() bool) {
+	return cc.srv.Clock.AfterFunc(protocol.HandshakeTimeout(cc.srv.ElectionTimeout), func() { cc.cancel(errHandshakeTimeout) }).Stop
+}
+
+// close ends the connection after its last frame was handled, and waits for its goroutines. It returns the first reason
+// for the end, which is err unless the connection was canceled before.
+func (cc *clientConn) close(err error) error {
+	s := cc.srv
+	defer s.Goroutines.Done()
 	cc.cancel(err)
 	if err = context.Cause(cc.ctx); errors.Is(err, protocol.ErrMalformed) || errors.Is(err, errSlowClient) || errors.Is(err, errHandshakeTimeout) {
 		s.warnLimiter.Do(func() {
-			s.Log.Warn("link of a client closed", "client", cc.id.Replica, "name", caller.Name, "host", caller.Host, "err", err)
+			s.Log.Warn("link of a client closed", "client", cc.id.Replica, "name", cc.caller.Name, "host", cc.caller.Host, "err", err)
 		})
 	}
+	for _, stop := range cc.stopWatching {
+		stop()
+	}
+	cc.unregister()
+	cc.closeMux()
+	cc.wg.Wait()
 	return err
 }
 
@@ -117,33 +122,25 @@ func (s *Server) newClientConn(ctx context.Context, caller *link.Caller, stream 
 	cc := &clientConn{
 		srv: s, caller: caller, stream: stream, isMuxStream: multiplexed,
 		snapshotSent: make([]bool, len(s.groups)), renewalProgress: make([]renewalProgress, len(s.groups)),
-		proposalSem: make(chan struct{}, 2*limits.MaxInflightBatches*len(s.groups)), querySem: make(chan struct{}, maxQueries),
-		pendingAuthSem: make(chan struct{}, maxPendingAuth), listSem: semaphore.NewWeighted(1), inProcess: caller.Replica && link.IsPipe(stream),
-		streamingQueries: make(map[uint64]*responseStream), appliedBatch: make([]uint64, len(s.groups)), lastIntervalNumber: make([]int64, len(s.groups)),
+		querySem: make(chan struct{}, maxQueries), listSem: semaphore.NewWeighted(1), inProcess: caller.Replica && link.IsPipe(stream),
+		streamingQueries: make(map[uint64]*responseStream), appliedBatch: make([]uint64, len(s.groups)),
 	}
 	cc.ctx, cc.cancel = context.WithCancelCause(ctx)
 	if caller.Authorize != nil {
-		cc.authorizer = link.NewGate(cc.ctx, caller)
+		cc.authorizer, cc.pendingAuthSem = link.NewGate(cc.ctx, caller), make(chan struct{}, maxPendingAuth)
 	}
 	return cc
 }
 
-// receiveLoop handles a client's frames until the connection fails. handleMuxFrame handles the frames of multiplexed
-// streams, which have their own rate limit. It is nil if the connection may not carry streams.
-func (cc *clientConn) receiveLoop(handleMuxFrame func(cc *clientConn, frame []byte) error) (err error) {
-	for limiter := rate.NewLimiter(maxFramesPerSecond, maxFramesPerSecond); err == nil; {
-		var frame []byte
-		switch frame, err = cc.receive(); {
-		case err != nil:
-		case handleMuxFrame != nil && protocol.IsStreamsFrame(frame):
-			err = handleMuxFrame(cc, frame)
-		default:
-			if err = cc.handleFrame(frame, true /* mayBlock */); err == nil && !cc.caller.Replica {
-				err = limiter.Wait(cc.ctx)
-			}
-		}
+// throttle waits until the client may send another frame.
+func (cc *clientConn) throttle() error {
+	if cc.caller.Replica {
+		return nil
 	}
-	return err
+	if cc.frameLimiter == nil {
+		cc.frameLimiter = rate.NewLimiter(maxFramesPerSecond, maxFramesPerSecond)
+	}
+	return cc.frameLimiter.Wait(cc.ctx)
 }
 
 // handleFrame handles an entry or a query from the client.

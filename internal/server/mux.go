@@ -1,6 +1,8 @@
 package server
 
 import (
+	"fmt"
+
 	"golang.org/x/time/rate"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
@@ -46,7 +48,7 @@ func (r *Replica) handleMuxFrame(cc *clientConn, frame []byte) error {
 			LinkBusy: func() bool { return proc.IsLocked(&cc.sendMu) },
 			Accept: func(stream *mux.Stream) {
 				if limiter.WaitN(cc.ctx, streamCost) == nil {
-					_ = r.Serve(cc.ctx, cc.caller, stream) // Serve logs the errors that matter
+					r.acceptStream(cc, stream)
 				}
 			},
 		})}
@@ -56,6 +58,24 @@ func (r *Replica) handleMuxFrame(cc *clientConn, frame []byte) error {
 		return err
 	}
 	return cc.mux.limiter.WaitN(cc.ctx, min(records, maxRecordsPerSecond))
+}
+
+// acceptStream serves a stream of a client's connection, which must be a link to a slot.
+func (r *Replica) acceptStream(carrier *clientConn, stream *mux.Stream) {
+	cc, err := r.accept(carrier.ctx, carrier.caller, stream)
+	if err != nil {
+		return
+	}
+	stopTimeout := cc.limitHandshake()
+	hello, err := stream.Receive()
+	if stopTimeout(); err == nil && (len(hello) == 0 || hello[0] != protocol.FrameSlot) {
+		err = fmt.Errorf("%w: the first frame is not a hello for a slot", protocol.ErrMalformed)
+	}
+	if err != nil {
+		_ = cc.close(err) // close logs the errors that matter
+		return
+	}
+	r.serveSlotLink(cc, hello, func(error) {})
 }
 
 // closeMux closes the connection's streams. It is called after the last read from the connection.
@@ -74,7 +94,11 @@ func (cc *clientConn) sendFrame(frame []byte) error {
 }
 
 // serveMux serves a connection that carries only multiplexed streams.
-func (r *Replica) serveMux(cc *clientConn) error {
+func (r *Replica) serveMux(cc *clientConn, hello []byte) error {
+	defer r.unregisterSlotLink(cc)
+	if _, err := r.admitToFastTier(cc, hello); err != nil {
+		return err
+	}
 	// Handling an empty frame creates the multiplexer now, which starts its idle timeout.
 	emptyFrame := []byte{protocol.FrameStreams}
 	if err := r.handleMuxFrame(cc, emptyFrame); err != nil {

@@ -35,7 +35,7 @@ func (r *Replica) handleEntry(cc *clientConn, g *serverGroup, entry []byte, mayB
 	if err := cc.checkLimits(g, &e); err != nil {
 		return err
 	}
-	if cc.authorizer != nil || cc.usage.HasQuotas() || cc.tenantLimitErr != nil {
+	if cc.filtersRequests() || cc.tenantLimitErr != nil {
 		entry = cc.filterEntry(g, entry, &e)
 	}
 	select {

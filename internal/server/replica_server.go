@@ -6,10 +6,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/benbjohnson/clock"
-
 	"github.com/quorumlock/quorumlock/internal/cluster/local"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/server/tenant"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
@@ -46,8 +45,9 @@ type ReplicaConfig struct {
 type Slots interface {
 	// Dial returns a dialer for the owner of a slot.
 	Dial(h protocol.SlotHello) link.Dial
-	// Serve serves a client of a slot that this replica owns, until the stream ends.
-	Serve(h protocol.SlotHello, s link.Stream)
+	// Serve serves a client of a slot that this replica owns, and calls done once the stream has ended. It returns
+	// earlier only if the stream is multiplexed.
+	Serve(h protocol.SlotHello, s link.Stream, done func())
 	// OwnerOf returns the replica that owns a slot according to the local state, or 0.
 	OwnerOf(slot int) uint64
 	// LikelyOwners returns a recent list of each slot's owner, or of the replica that would be asked to own the slot.
@@ -66,28 +66,61 @@ func NewReplica(ls *local.State, tenants *tenant.Registry, cfg ReplicaConfig) *R
 	return r
 }
 
-// Serve serves a client until its link closes or this node stops.
+// Serve serves a client's connection until it closes or this node stops.
 func (r *Replica) Serve(ctx context.Context, caller *link.Caller, stream link.Stream) error {
-	return r.serve(ctx, caller, stream, func(cc *clientConn, first []byte, handshakeTimer *clock.Timer) error {
-		if cc.isMuxStream || len(first) > 0 && (first[0] == protocol.FrameSlot || first[0] == protocol.FrameMux) {
-			handshakeTimer.Stop()
-			return r.serveFastTier(cc, first)
+	cc, err := r.accept(ctx, caller, stream)
+	if err != nil {
+		return err
+	}
+	stopTimeout := cc.limitHandshake()
+	defer stopTimeout()
+	first, err := cc.stream.Receive()
+	switch {
+	case err != nil:
+	case len(first) > 0 && first[0] == protocol.FrameSlot:
+		stopTimeout()
+		r.serveSlotLink(cc, first, func(cause error) { err = cause }) // it blocks, since the link is not multiplexed
+		return err
+	case len(first) > 0 && first[0] == protocol.FrameMux:
+		stopTimeout()
+		err = r.serveMux(cc, first)
+	default:
+		var w protocol.Welcome
+		if w, err = cc.handshake(first); err == nil {
+			stopTimeout()
+			err = r.serveMainLink(cc, w.ClusterID)
 		}
-		w, err := cc.handshake(first)
-		if handshakeTimer.Stop(); err != nil {
+	}
+	return cc.close(err)
+}
+
+// serveMainLink handles a client's frames after its welcome, which named the given cluster ID.
+func (r *Replica) serveMainLink(cc *clientConn, clusterID string) error {
+	cc.proposalSem = make(chan struct{}, 2*limits.MaxInflightBatches*len(r.groups))
+	// If the cluster got its ID during the handshake, the announcement to all clients may have missed this link.
+	if current := r.clusterRef(); current.ID != clusterID {
+		cc.enqueueFrame(protocol.JSONFrame(protocol.FrameCluster, current))
+	}
+	// Tell all replicas that the client is connected here, by proposing a lease renewal with sequence number 0.
+	// Such a renewal records the client's location but does not extend its lease.
+	const announceOnly = 0
+	r.proposers[0].enqueueRenewal(cc, announceOnly)
+	defer r.closeOnQuorumLoss(cc)()
+	for {
+		frame, err := cc.receive()
+		switch {
+		case err != nil:
+		case protocol.IsStreamsFrame(frame): // streams have their own rate limit
+			err = r.handleMuxFrame(cc, frame)
+		default:
+			if err = cc.handleFrame(frame, true /* mayBlock */); err == nil {
+				err = cc.throttle()
+			}
+		}
+		if err != nil {
 			return err
 		}
-		// If the cluster got its ID during the handshake, the announcement to all clients may have missed this link.
-		if current := r.clusterRef(); current.ID != w.ClusterID {
-			cc.enqueueFrame(protocol.JSONFrame(protocol.FrameCluster, current))
-		}
-		// Tell all replicas that the client is connected here, by proposing a lease renewal with sequence number 0.
-		// Such a renewal records the client's location but does not extend its lease.
-		const announceOnly = 0
-		r.proposers[0].enqueueRenewal(cc, announceOnly)
-		defer r.closeOnQuorumLoss(cc)()
-		return cc.receiveLoop(r.handleMuxFrame)
-	})
+	}
 }
 
 // fillWelcome advertises multiplexed streams, the likely slot owners, and the first run that may be claimed.

@@ -49,6 +49,7 @@ type tierBackend interface {
 	// effects. If mayBlock is false, handleEntry must not block the calling goroutine.
 	handleEntry(cc *clientConn, g *serverGroup, entry []byte, mayBlock bool) error
 	// maxLease returns the longest lease that a renewal may grant now, or false if only the session's TTL limits it.
+	// The caller must hold Mu.
 	maxLease() (lease time.Duration, capped bool)
 	// handleBackendQuery answers the queries that only this backend supports. It returns protocol.ErrMalformed for
 	// others.

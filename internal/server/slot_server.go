@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/benbjohnson/clock"
-
 	"github.com/quorumlock/quorumlock/internal/cluster/local"
 	"github.com/quorumlock/quorumlock/internal/engine/memlog"
 	"github.com/quorumlock/quorumlock/internal/link"
@@ -37,6 +35,9 @@ type SlotConfig struct {
 	Log  *memlog.Log
 	// Remaining returns how much longer this replica is guaranteed to own the slot.
 	Remaining func() time.Duration
+	// Renew asks for Remaining to be raised to about FullLease. It must not block.
+	Renew     func()
+	FullLease time.Duration
 	// ServeForwarded serves a call of the lock service (the HTTP and gRPC API) that another replica has forwarded. It
 	// returns false if that replica should retry at the next owner. alive is notified of each entry that the forwarding
 	// replica sends, which shows that it is still running.
@@ -51,27 +52,41 @@ func NewSlot(ls *local.State, tenants *tenant.Registry, cfg SlotConfig) *Slot {
 	return sl
 }
 
-// Serve serves a client until its link (connection) or the slot is closed.
-func (sl *Slot) Serve(ctx context.Context, caller *link.Caller, stream link.Stream) error {
-	return sl.serve(ctx, caller, stream, func(cc *clientConn, first []byte, handshakeTimer *clock.Timer) error {
-		_, err := cc.handshake(first)
-		if handshakeTimer.Stop(); err != nil {
-			return err
-		}
-		if caller.Replica {
-			link.SetInlineHandler(stream, cc.handleInline, inProcessClient{sl, cc})
-		}
-		if inner, ok := stream.(*mux.Stream); ok {
-			inner.SetInlineHandler(cc.handleInline)
-		}
-		return cc.receiveLoop(nil /* handleMuxFrame */)
-	})
+// Serve serves a client until its link (connection) or the slot is closed, and then passes the reason to done. It returns
+// earlier only if the link is multiplexed.
+func (sl *Slot) Serve(caller *link.Caller, stream link.Stream, done func(error)) {
+	cc, err := sl.accept(context.Background(), caller, stream)
+	if err != nil {
+		done(err)
+		return
+	}
+	stopTimeout := cc.limitHandshake()
+	hello, err := cc.stream.Receive()
+	if err == nil {
+		_, err = cc.handshake(hello)
+	}
+	client := slotConsumer{cc, done}
+	if stopTimeout(); err != nil {
+		client.Ended(err)
+		return
+	}
+	if caller.Replica {
+		link.SetInlineHandler(stream, client.TryHandle, inProcessClient{sl, cc})
+	}
+	mux.Consume(cc.stream, client)
 }
 
-// handleInline runs handleFrame in the goroutine that delivers the frame, which saves a goroutine switch but must not
-// block. It returns false to leave the frame to receiveLoop, as it does for an entry that would block. That happens
-// while the log is paused, or while the slot waits for a new range of fencing tokens.
-func (cc *clientConn) handleInline(frame []byte) (handled bool) {
+// A slotConsumer is the mux.Consumer of a client's frames to a slot.
+type slotConsumer struct {
+	conn *clientConn
+	done func(error)
+}
+
+// TryHandle runs handleFrame in the goroutine that delivers the frame, which saves a goroutine switch. It declines an
+// entry that would block. That happens while the log is paused, or while the slot waits for a new range of fencing
+// tokens.
+func (c slotConsumer) TryHandle(frame []byte) (handled bool) {
+	cc := c.conn
 	if len(frame) == 0 || !cc.mayHandleInline(frame[0]) {
 		return false
 	}
@@ -85,8 +100,17 @@ func (cc *clientConn) handleInline(frame []byte) (handled bool) {
 	return true
 }
 
+func (c slotConsumer) Handle(frame []byte) error {
+	if err := c.conn.handleFrame(frame, true /* mayBlock */); err != nil {
+		return err
+	}
+	return c.conn.throttle()
+}
+
+func (c slotConsumer) Ended(err error) { c.done(c.conn.close(err)) }
+
 // mayHandleInline reports whether a frame of the given kind is an entry, or a query from another replica. Queries from
-// clients must pass the rate limit in receiveLoop. Queries from this process go to receiveLoop too. Otherwise the
+// clients must pass the rate limit in Handle. Queries from this process go to Handle too. Otherwise the
 // sender's goroutine would start their handlers, possibly after the link has closed and has already waited for its
 // running handlers to finish.
 func (cc *clientConn) mayHandleInline(kind byte) bool {
@@ -172,6 +196,9 @@ func (sl *Slot) checkCommand(_ *serverGroup, c *wire.Command) error {
 // checkHello checks that the server has capacity, that the client may connect, and that the node is ready. It does not
 // check the client's cluster, because the replica that relays the link has done so.
 func (sl *Slot) checkHello(cc *clientConn, w *protocol.Welcome, capacityErr error) error {
+	if cc.hello.ResumeNonce != 0 {
+		return fmt.Errorf("%w: a client of a slot cannot be resumed", protocol.ErrMalformed)
+	}
 	_, err := cc.checkAdmission(w, capacityErr)
 	return err
 }
@@ -190,9 +217,17 @@ func (sl *Slot) fillWelcome(cc *clientConn, w *protocol.Welcome) {
 	w.DormancyAllowed = cc.hello.WantsDormancy
 }
 
+// busySlotClients is the number of clients from which a slot's owner renews its own lease as often as theirs need it.
+// That lets them outlast a longer stall, and costs at most four entries per election timeout.
+const busySlotClients = 16
+
 // maxLease caps every lease. No client may use a lock for longer than this replica owns the slot.
 func (sl *Slot) maxLease() (lease time.Duration, capped bool) {
-	return max(sl.cfg.Remaining(), 0), true
+	lease = max(sl.cfg.Remaining(), 0)
+	if len(sl.conns) >= busySlotClients && lease < sl.cfg.FullLease-sl.ElectionTimeout/4 {
+		sl.cfg.Renew()
+	}
+	return lease, true
 }
 
 // handleBackendQuery returns the slot's statistics, or serves a forwarded lock-service call.

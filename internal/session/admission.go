@@ -56,9 +56,28 @@ func (m *Manager) admissionError(r *AcquireArgs, err error) error {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	m.stats.recordRefusal(label)
-	return fmt.Errorf("acquire %s: %w", r.QuotedNames(), err)
+	return &notAdmittedError{r.Name, r.Names, err}
 }
+
+// A notAdmittedError names the locks of a call that did not pass the gate. It is formatted only on demand, so that a
+// rejection costs little.
+type notAdmittedError struct {
+	name  string
+	names []string
+	cause error
+}
+
+func (e *notAdmittedError) Error() string {
+	return fmt.Sprintf("acquire %s: %v", (&AcquireArgs{Name: e.name, Names: e.names}).QuotedNames(), e.cause)
+}
+
+func (e *notAdmittedError) Unwrap() error { return e.cause }
 
 // CongestedRoundTrip returns the round-trip time of this node's commands while the cluster is overloaded, and otherwise
 // 0. Only a client, a node without a replica, measures it.
 func (m *Manager) CongestedRoundTrip() time.Duration { return m.admissionGate.RoundTrip() }
+
+// CongestedLaneRoundTrip is like CongestedRoundTrip, but ignores an overload of the other tier.
+func (m *Manager) CongestedLaneRoundTrip() time.Duration {
+	return m.admissionGate.RoundTripOf(m.admissionLane)
+}

@@ -49,16 +49,21 @@ func (m *SlotManager) WokeAt() time.Duration {
 	return m.dormancy.wokeAt
 }
 
-// ParkLinkMonitor reports whether the link monitor may exit because the client is dormant. If so, monitor runs in a new
-// goroutine when it is needed again, unless linkDone is already closed.
+// ParkLinkMonitor reports whether the link monitor may exit because the client is dormant or has only just woken. If so,
+// monitor runs in a new goroutine when it is needed again, unless linkDone is already closed.
 func (m *SlotManager) ParkLinkMonitor(monitor func(), linkDone <-chan struct{}) bool {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
-	if m.dormancy.dormant && !proc.IsClosed(linkDone) { // a closed link must not displace the next link's monitor
-		m.dormancy.parkedMonitor = monitor
+	d := &m.dormancy
+	park := d.dormant || d.renewLoopStopped && m.LeaseClock()-d.wokeAt < m.restartDelay()
+	if park && !proc.IsClosed(linkDone) { // a closed link must not displace the next link's monitor
+		d.parkedMonitor = monitor
 	}
-	return m.dormancy.dormant
+	return park
 }
+
+// restartDelay is how long a client that has woken runs without its loops. Most calls are over by then.
+func (m *SlotManager) restartDelay() time.Duration { return m.ElectionTimeout / 4 }
 
 // pauseRenewalsLocked reports whether renewLoop should exit, because the client is or can become dormant, or because
 // its batches carry the renewals.
@@ -145,7 +150,7 @@ func (m *SlotManager) wakeLocked() {
 }
 
 func (m *SlotManager) armRestartTimerLocked() {
-	switch d, soon := &m.dormancy, m.ElectionTimeout/4; {
+	switch d, soon := &m.dormancy, m.restartDelay(); {
 	case m.ErrLocked() != nil:
 	case d.restartTimer == nil:
 		d.restartTimer = m.Clock.AfterFunc(soon, m.onRestartTimer)

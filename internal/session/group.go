@@ -3,11 +3,13 @@ package session
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
+	"github.com/quorumlock/quorumlock/internal/pkg/pipeline"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/machine"
@@ -26,6 +28,7 @@ type Group struct {
 	registered chan struct{} // closed once the Boot entry of this incarnation (run of the process) is applied
 	ready      chan struct{} // closed once this process may send requests
 	readyAt    time.Duration // the manager's uptime when ready was closed; read it only after that
+	renewEarly atomic.Bool   // see RenewEarly
 
 	// Manager.Mu guards the fields below. It is acquired after the state machine's lock.
 	leader, term           uint64
@@ -35,6 +38,8 @@ type Group struct {
 	proposer               proposer
 	sessions               map[uint64]*groupSession // this process's sessions, by sequence number
 	senders                int                      // number of sender goroutines assigned to the group
+	window                 pipeline.Window          // admits further batches on a long path
+	bundles                bool                     // batches are retransmitted in bundles; see encodeAttempt
 	inline                 inlineBatch              // the batch that was sent on a caller's goroutine instead of a sender goroutine
 	renewals               renewalTracker
 	pendingRenewal         <-chan struct{} // closed when the renewal in flight is acknowledged; nil if there is none

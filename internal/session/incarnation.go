@@ -57,7 +57,7 @@ func (m *RemoteManager) ExpireAll() {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	for _, s := range m.sessions {
-		if s.state == sessionOpen {
+		if s.state == sessionOpen || s.countRequestsLocked() > 0 { // an acquire may share the batch that opens its session
 			m.endSessionLocked(s, errClientForgotten)
 		}
 	}
@@ -80,7 +80,7 @@ func (m *RemoteManager) InitSequencesLocked(lastBatch uint64) {
 		g.proposer.lastBatch, g.calls.lastNumber = lastBatch, start
 		// Real renewals must be numbered above start+1. When a client resumes, the cluster sets its last renewal number
 		// to start or start+1, as a flag: start+1 means that the previous incarnation may still be using the locks.
-		g.renewals.last, g.renewals.acked = start+1, 0
+		g.renewals.last, g.renewals.acked, g.renewals.sent = start+1, 0, nil
 	}
 }
 

@@ -81,6 +81,10 @@ type roleConfig struct {
 	processTTL  time.Duration // the cluster forgets the process if it is not renewed for so long; 0 for never
 	maxSessions int           // 0 for any number
 	resumable   bool          // the next incarnation takes over the sessions
+
+	// pipelineDefaultOpen lets acquires use the default session while it is being opened, which saves a round trip. The
+	// caller must then retry an acquire whose session ends before it was open.
+	pipelineDefaultOpen bool
 }
 
 // New returns the session manager of a process that has a copy of the log. It sends nothing before Start is called.
@@ -88,7 +92,7 @@ func New(e *proc.Env, cfg Config, b Backend) *Manager {
 	return newManager(e, cfg, b, roleConfig{
 		leasePolicy: ttlLease{},
 		sending: sendConfig{
-			maxInFlight: limits.MaxInflightBatches, senderPoolSize: limits.MaxInflightBatches,
+			maxInFlight: limits.MaxInflightBatches, senderPoolSize: limits.MaxInflightBatches, mayBundle: true,
 			batchBackoff: backoff.Default(), nonBatchBackoff: backoff.Default(),
 		},
 		admissionGate: admission.New(e, shard.Slots),

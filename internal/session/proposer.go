@@ -160,7 +160,7 @@ func (p *proposer) next() *batch {
 		p.spareBatch = b
 		return nil
 	}
-	b.urgentThrough = p.urgentBatched
+	b.urgentThrough, b.bytes = p.urgentBatched, bytes
 	p.lastBatch = b.number
 	p.inFlight[b.number] = b
 	return b
@@ -199,6 +199,7 @@ type batch struct {
 	incarnation        sessions.ID // the incarnation (run) of this process that created the batch
 	number             uint64
 	commands           []wire.Command
+	bytes              int           // approximate size of the names and values in commands
 	numNonAcquires     int           // number of leading commands that are not acquires
 	urgentThrough      uint64        // number of urgent commands in this batch and all earlier ones
 	createdAt          time.Duration // creation time, as the node's uptime

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"slices"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
@@ -13,7 +14,7 @@ import (
 // which this process may use its locks) counts from then.
 type renewalTracker struct {
 	last              uint64        // number of the last renewal created
-	sent              [256]renewal  // ring of recent renewals; the acknowledgement of an older one is ignored
+	sent              []renewal     // unacknowledged renewals, oldest first; at most maxUnackedRenewals
 	acked             uint64        // number of the last renewal acknowledged
 	lastAckedSendTime time.Duration // send time of the last acknowledged renewal
 	nextAck           chan struct{} // closed and replaced at each acknowledgement
@@ -28,13 +29,27 @@ type renewal struct {
 	at     time.Duration // time just before sending, by Manager.LeaseClock
 }
 
+// maxUnackedRenewals bounds renewalTracker.sent. The acknowledgement of an older renewal is ignored.
+const maxUnackedRenewals = 256
+
+// add returns the number of a renewal that is about to be sent.
+func (t *renewalTracker) add(now time.Duration) uint64 {
+	if len(t.sent) == maxUnackedRenewals {
+		t.sent = slices.Delete(t.sent, 0, 1)
+	}
+	t.last++
+	t.sent = append(t.sent, renewal{t.last, now})
+	return t.last
+}
+
 // ack records that the renewal with the given number was applied. It returns false if the number is stale or unknown.
 func (t *renewalTracker) ack(number uint64) bool {
-	r := t.sent[number%uint64(len(t.sent))]
-	if r.number != number || number <= t.acked {
+	i := slices.IndexFunc(t.sent, func(r renewal) bool { return r.number == number })
+	if i < 0 {
 		return false
 	}
-	t.acked, t.lastAckedSendTime = number, r.at
+	t.acked, t.lastAckedSendTime = number, t.sent[i].at
+	t.sent = slices.Delete(t.sent, 0, i+1)
 	close(t.nextAck)
 	t.nextAck = make(chan struct{})
 	return true
@@ -79,6 +94,7 @@ func (m *Manager) nextRenewals() (wait time.Duration, due []*Group, exitLoop boo
 	wait = -1
 	for _, g := range m.groups {
 		if g.pendingRenewal != nil {
+			g.renewEarly.Store(false)
 			continue // renew signals renewWake when it finishes
 		}
 		shortest := g.shortestTTLLocked()
@@ -86,7 +102,7 @@ func (m *Manager) nextRenewals() (wait time.Duration, due []*Group, exitLoop boo
 			continue
 		}
 		left := g.renewals.lastAckedSendTime + m.renewInterval(shortest) - m.LeaseClock()
-		if m.backend.ReconnectedSince(g.renewals.lastAckedSendTime) {
+		if g.renewEarly.Swap(false) || m.backend.ReconnectedSince(g.renewals.lastAckedSendTime) {
 			left = 0
 		}
 		switch {
@@ -113,6 +129,12 @@ func (g *Group) shortestTTLLocked() (shortest time.Duration) {
 	return g.manager.leasePolicy.renewalTTLLocked(shortest)
 }
 
+// RenewEarly asks for a renewal now, unless one is in flight. It takes no lock.
+func (g *Group) RenewEarly() {
+	g.renewEarly.Store(true)
+	proc.Signal(g.manager.renewWake)
+}
+
 // renew proposes renewals until one is acknowledged.
 func (g *Group) renew() {
 	_ = g.proposeUntilApplied(g.pendingRenewal, g.manager.sending.nonBatchBackoff, func() []byte {
@@ -134,12 +156,7 @@ func (g *Group) nextRenewal() (incarnation sessions.ID, k uint64) {
 	return g.manager.self, g.nextRenewalLocked()
 }
 
-func (g *Group) nextRenewalLocked() (k uint64) {
-	g.renewals.last++
-	k = g.renewals.last
-	g.renewals.sent[k%uint64(len(g.renewals.sent))] = renewal{k, g.manager.LeaseClock()}
-	return k
-}
+func (g *Group) nextRenewalLocked() uint64 { return g.renewals.add(g.manager.LeaseClock()) }
 
 // A Lease describes the local lease of a process in a group. Its times are readings of Manager.LeaseClock.
 type Lease struct {

@@ -22,8 +22,9 @@ import (
 
 // A sendConfig holds the parameters for sending batches.
 type sendConfig struct {
-	maxInFlight    int // how many batches of one group may be in flight
-	senderPoolSize int // how many sender goroutines may wait for work instead of exiting
+	maxInFlight    int  // how many batches of one group may be in flight; see windowOpenLocked for more
+	mayBundle      bool // the backend takes several batches as one proposal
+	senderPoolSize int  // how many sender goroutines may wait for work instead of exiting
 
 	maxInlineCommands int                           // the most commands in an inline batch; 0 disables the shortcut
 	push              func(group int, e wire.Entry) // sends an inline batch; a pointer argument would escape to the heap
@@ -50,14 +51,15 @@ func (g *Group) canSendLocked() bool {
 	return !g.proposer.empty() && g.manager.ErrLocked() == nil && g.IsReady()
 }
 
-// maybeStartSenderLocked assigns another sender to the group, if it has queued commands and fewer than maxInFlight
-// batches are in flight.
+// maybeStartSenderLocked assigns another sender to the group, if it has queued commands and the window is
+// open.
 func (g *Group) maybeStartSenderLocked() {
 	m, busy := g.manager, g.senders
 	if g.inline.batch != nil {
 		busy++
 	}
-	if busy >= m.sending.maxInFlight || !g.canSendLocked() {
+	// A sender that has no batch yet will take the queued commands, so only the first two may be assigned ahead.
+	if !g.canSendLocked() || !g.windowOpenLocked(busy) || busy >= m.sending.maxInFlight && busy > len(g.proposer.inFlight) {
 		return
 	}
 	g.senders++
@@ -112,7 +114,7 @@ func (g *Group) retransmitInlineLocked() {
 		return
 	}
 	g.inline.clear()
-	b.applied, b.commands = make(chan struct{}), slices.Clone(b.commands) // the first attempt may still be reading them
+	b.applied = make(chan struct{})
 	g.senders++
 	m.Goroutines.Go(func() {
 		if g.proposeBatchUntilApplied(b) == nil {
@@ -155,7 +157,10 @@ func (m *Manager) sendLoop(g *Group) {
 				return
 			}
 		}
-		b, stay := g.nextBatch()
+		b, stay, sample := g.nextBatch()
+		if sample {
+			g.samplePath()
+		}
 		switch {
 		case b != nil:
 			if g.proposeBatchUntilApplied(b) != nil {
@@ -170,12 +175,12 @@ func (m *Manager) sendLoop(g *Group) {
 }
 
 // nextBatch returns the next batch for a sender. If there is none, the sender leaves the group, and stay says whether it
-// should wait for more work.
-func (g *Group) nextBatch() (b *batch, stay bool) {
+// should wait for more work. sample asks it to call samplePath.
+func (g *Group) nextBatch() (b *batch, stay, sample bool) {
 	m := g.manager
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
-	if m.ErrLocked() == nil && len(g.proposer.inFlight) < m.sending.maxInFlight {
+	if m.ErrLocked() == nil && g.windowOpenLocked(len(g.proposer.inFlight)) {
 		b = g.proposer.next()
 	}
 	if b == nil {
@@ -183,12 +188,13 @@ func (g *Group) nextBatch() (b *batch, stay bool) {
 		if stay = m.idleSenders < m.sending.senderPoolSize; stay {
 			m.idleSenders++
 		}
-		return nil, stay
+		return nil, stay, false
 	}
 	b.applied = make(chan struct{})
 	g.recordBatchLocked(b)
+	g.window.Sent(b.createdAt)
 	g.maybeStartSenderLocked()
-	return b, true
+	return b, true, m.sending.mayBundle && g.window.NeedsSample(b.createdAt)
 }
 
 // recordBatchLocked records which session openings and calls a new batch carries.
@@ -213,8 +219,8 @@ func (g *Group) recordBatchLocked(b *batch) {
 // opens among them, with cancels and closes. Nothing undoes the other commands, which may or may not take effect, as
 // Group.Call documents.
 func (g *Group) entryLocked(b *batch) wire.Entry {
-	if b.attempted {
-		b.commands = slices.DeleteFunc(b.commands, func(c wire.Command) bool { return g.isAbandonedLocked(&c) })
+	if b.attempted { // an earlier attempt may still be reading the commands
+		b.commands = slices.DeleteFunc(slices.Clone(b.commands), func(c wire.Command) bool { return g.isAbandonedLocked(&c) })
 	}
 	b.attempted = true
 	renewal, unixMilli := g.manager.leasePolicy.prepareBatchLocked(g, b) // a batch may also carry a session renewal
@@ -240,20 +246,17 @@ func (g *Group) isAbandonedLocked(c *wire.Command) bool {
 
 // proposeBatchUntilApplied proposes a batch until it is applied.
 func (g *Group) proposeBatchUntilApplied(b *batch) error {
-	return g.proposeUntilApplied(b.applied, g.manager.sending.batchBackoff, func() []byte {
-		g.manager.Mu.Lock()
-		e := g.entryLocked(b)
-		g.manager.Mu.Unlock()
-		return wire.AppendEntry(nil, &e)
-	})
+	return g.proposeUntilApplied(b.applied, g.manager.sending.batchBackoff, func() []byte { return g.encodeAttempt(b) })
 }
 
 // proposeUntilApplied proposes the entry that build returns until applied is closed, which happens when this process
-// sees the entry's results. It returns an error only when the node closes.
+// sees the entry's results. build may return nil to skip an attempt. It returns an error only when the node closes.
 func (g *Group) proposeUntilApplied(applied <-chan struct{}, retry backoff.Exponential, build func() []byte) error {
 	for !proc.IsClosed(applied) {
 		attempt, sent := g.attemptContext(), g.manager.Uptime()
-		g.manager.backend.Propose(attempt, g.Index, build())
+		if entry := build(); entry != nil {
+			g.manager.backend.Propose(attempt, g.Index, entry)
+		}
 		if proc.IsClosed(applied) {
 			break
 		}

@@ -1,7 +1,6 @@
 package session
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -141,6 +140,10 @@ func (m *Manager) abandonSession(s *Session) bool {
 func (m *Manager) startSession(o SessionOptions) (*Session, error) {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
+	return m.startSessionLocked(o)
+}
+
+func (m *Manager) startSessionLocked(o SessionOptions) (*Session, error) {
 	// Each attempt checks the limit, since the client may have switched to another cluster since the last one.
 	switch ttlErr := check.RemoteTTL(o.TTL, m.maxTTL); {
 	case m.ErrLocked() != nil: // the node has stopped
@@ -361,63 +364,6 @@ func (m *Manager) awaitEnded(ctx context.Context, s *Session) error {
 	case <-ctx.Done():
 		return noResponseError(ctx.Err(), s.groups())
 	}
-}
-
-// A pendingOpen is an attempt to open the default session, shared by all callers that wait for it.
-type pendingOpen struct {
-	done chan struct{}
-	s    *Session
-	err  error
-}
-
-// ensureDefaultSession returns the node's default session. It opens the session on first use, and again after it was
-// lost.
-func (m *Manager) ensureDefaultSession(ctx context.Context) (*Session, error) {
-	if s := m.defaultSession.Load(); s != nil && s.Err() == nil {
-		return s, nil
-	}
-	// Concurrent callers share the attempt, so it must not depend on any caller's ctx.
-	o := m.openDefaultSession()
-	select {
-	case <-o.done:
-		if o.err != nil {
-			return nil, cmp.Or(m.Err(), o.err)
-		}
-		return o.s, nil
-	case <-ctx.Done():
-		return nil, m.NoResponseError(ctx.Err())
-	}
-}
-
-// openDefaultSession starts to open the default session, unless an attempt is in progress or has succeeded since the
-// caller checked. A second session would be unreferenced and renewed forever.
-func (m *Manager) openDefaultSession() *pendingOpen {
-	m.Mu.Lock()
-	defer m.Mu.Unlock()
-	if s := m.defaultSession.Load(); s != nil {
-		if m.maybeExpireLocked(s); s.state == sessionOpen {
-			return &pendingOpen{done: proc.Closed, s: s}
-		}
-	}
-	switch {
-	case m.ErrLocked() != nil:
-		return &pendingOpen{done: proc.Closed, err: m.ErrLocked()}
-	case m.defaultOpening != nil:
-		return m.defaultOpening
-	}
-	o := &pendingOpen{done: make(chan struct{})}
-	m.defaultOpening = o
-	m.Goroutines.Go(func() {
-		defer close(o.done)
-		o.s, o.err = m.OpenSessionWith(m.Ctx, m.SessionDefaults())
-		m.Mu.Lock()
-		defer m.Mu.Unlock()
-		m.defaultOpening = nil
-		if o.err == nil {
-			m.defaultSession.Store(o.s)
-		}
-	})
-	return o
 }
 
 // A groupSession is the state of a session in one group. Manager.Mu guards its fields.

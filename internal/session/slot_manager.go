@@ -62,11 +62,21 @@ func NewSlot(e *proc.Env, parent *Manager, cfg SlotConfig, l SlotLink) *SlotMana
 		sending: sendConfig{maxInFlight: 1, maxInlineCommands: math.MaxInt, push: l.Push, nonBatchBackoff: linkBackoff(e)},
 		// All managers of a node share its admission control, with one lane (queue) for each slot.
 		admissionGate: parent.admissionGate, admissionLane: cfg.Slot, observeLatency: parent.observeLatency,
-		processTTL: cfg.ProcessTTL, maxSessions: limits.MaxClientSessions,
+		processTTL: cfg.ProcessTTL, maxSessions: limits.MaxClientSessions, pipelineDefaultOpen: true,
 	})
 	m.group = m.groups[0]
 	m.SetRouter(m)
 	return m
+}
+
+// Start overrides Manager.Start. The client begins as if it had just woken from dormancy, so the batch of its first call
+// carries the first renewal.
+func (m *SlotManager) Start() {
+	close(m.started)
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	m.dormancy.dormant, m.dormancy.renewLoopStopped = true, true
+	m.wakeLocked()
 }
 
 // Route implements Router. The application can get a child session from Hold.Session and acquire any name with it, so

@@ -44,9 +44,8 @@ type Config struct {
 	// disk. It may be nil.
 	OnListen func(io.Closer)
 
-	// IsPaced reports whether a log entry comes from a replica that paces its proposals: it bundles the commands of
-	// many clients into one entry, and pauses between entries under load. The leader then waits longer, to replicate
-	// the entries of several such replicas together. It may be nil.
+	// IsPaced reports whether a log entry bundles the commands of many clients. Its replica proposes the next when one
+	// has been applied, so the leader waits longer, to replicate the bundles of several replicas together. It may be nil.
 	IsPaced func(entry []byte) bool
 
 	// Certificates is nil if connections do not use TLS.

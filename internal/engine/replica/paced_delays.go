@@ -15,9 +15,9 @@ const (
 )
 
 // pacedDelays lengthens a proposalBatcher's delays so that paced proposers share a replication round. A paced proposer
-// is a replica that bundles the commands of many clients and pauses after each round. Such proposers send their next
-// proposals at about the same time, but later than callers that propose again immediately, so with the normal delays
-// each would start its own round. The batcher's mutex guards the fields.
+// is a replica that bundles the commands of many clients, and so proposes at the pace of the rounds. Such proposers send
+// their next proposals at about the same time, but later than callers that propose again immediately, so with the normal
+// delays each would start its own round. The batcher's mutex guards the fields.
 type pacedDelays struct {
 	isPaced    func(entry []byte) bool // Config.IsPaced; may be nil
 	roundsLeft int                     // remaining rounds with the longer delays

@@ -11,7 +11,7 @@ import (
 )
 
 // These are the normal limits on the batcher's waits. They can be extended after a proposal from a "paced" proposer: a
-// replica that bundles the commands of many clients, and deliberately pauses after each commit to collect more.
+// replica that bundles the commands of many clients, and proposes the next bundle when one has been applied.
 const (
 	// baseRoundWait is how long a proposal waits at most for the round in flight to commit, unless pacedRoundWait is
 	// longer.
@@ -48,6 +48,9 @@ func (b *proposalBatcher) add(e raftpb.Entry) {
 	b.pending = append(b.pending, e)
 	b.extendDelaysIfPaced(e.Cmd[encodingHeaderLen+proposalIDLen:]) // the payload shows what kind of proposer sent it
 	wait := max(baseRoundWait, b.pacedRoundWait())
+	if b.fastest >= 2*baseRoundWait { // the round in flight will not commit soon, so the wait only spaces the rounds
+		wait -= time.Since(b.roundStart)
+	}
 	if b.roundLastID == 0 {
 		if len(b.pending) < b.expected {
 			// Paced proposers arrive late but close together, so the first to arrive restarts the delay.

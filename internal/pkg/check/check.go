@@ -24,10 +24,20 @@ func Context(ctx context.Context) error {
 		return NilError("ctx")
 	}
 	if err := ctx.Err(); err != nil {
-		return fmt.Errorf("quorumlock: ctx had ended before the call: %w", err)
+		return endedError{err}
 	}
 	return nil
 }
+
+// An endedError reports a ctx that was done on arrival. It is formatted only on demand, since an overloaded program makes
+// many such calls.
+type endedError struct{ ctxErr error }
+
+func (e endedError) Error() string {
+	return "quorumlock: ctx had ended before the call: " + e.ctxErr.Error()
+}
+
+func (e endedError) Unwrap() error { return e.ctxErr }
 
 // ContextAndName validates the context and the lock name of a call.
 func ContextAndName(ctx context.Context, name string) error {

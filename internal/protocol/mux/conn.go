@@ -24,9 +24,10 @@ type Config struct {
 	// goroutine at shutdown. Go reports false if the node has stopped.
 	Go func(func()) bool
 
-	// Accept serves an incoming stream, which is closed when Accept returns. It is nil at the dialing end.
+	// Accept serves an incoming stream, which is closed when Accept returns, unless Accept has passed it to Consume. It
+	// is nil at the dialing end.
 	Accept func(*Stream)
-	// MaxStreams limits the number of concurrent Accept calls. Further streams are closed.
+	// MaxStreams limits the number of streams that are served at once. Further streams are closed.
 	MaxStreams int
 	// MaxUnread limits the bytes buffered for the receiver of one stream.
 	MaxUnread int
@@ -46,7 +47,7 @@ type Conn struct {
 	mu           sync.Mutex
 	streams      map[uint64]*Stream
 	lastID       uint64
-	serving      int         // number of running Accept calls
+	serving      int         // number of accepted streams whose Accept call or Consumer has not finished
 	ackWaitStart time.Time   // when an open or close began to await its ack; zero if none does, or if a frame has arrived since
 	idleTimer    *time.Timer // runs while there is no stream
 	closed       bool
@@ -68,8 +69,8 @@ func New(cfg Config) *Conn {
 func (c *Conn) isDialer() bool { return c.cfg.Accept == nil }
 
 // Open opens a stream. The peer learns of the stream with the first Stream.Send. With backpressure, Stream.Send blocks
-// while the link is congested. Without backpressure, Stream.Send may be called concurrently and from a handler set by
-// Stream.SetInlineHandler, and the caller must limit the data in flight.
+// while the link is congested. Without backpressure, Stream.Send may be called concurrently and from
+// Consumer.TryHandle, and the caller must limit the data in flight.
 func (c *Conn) Open(backpressure bool) (*Stream, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -190,9 +191,10 @@ func (c *Conn) acceptLocked(s *Stream) {
 	c.goLocked(func() {
 		c.cfg.Accept(s)
 		c.mu.Lock()
-		c.serving--
-		c.mu.Unlock()
-		s.Close()
+		defer c.mu.Unlock()
+		if s.consumer == nil {
+			s.finishLocked()
+		}
 	})
 }
 

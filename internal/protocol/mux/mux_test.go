@@ -112,11 +112,9 @@ func TestStreamsDeliverWholeFramesInOrder(t *testing.T) {
 				frames = append(frames, bytes.Repeat([]byte{byte(40*i + k)}, size))
 			}
 			mine, theirs := r.open(t, false)
-			theirs.SetInlineHandler(func(frame []byte) bool { return len(frame) != 100 && theirs.Send(frame) == nil })
-			r.running.Go(func() {
-				for frame, err := theirs.Receive(); err == nil; frame, err = theirs.Receive() {
-					_ = theirs.Send(frame)
-				}
+			Consume(theirs, testConsumer{
+				try:    func(frame []byte) bool { return len(frame) != 100 && theirs.Send(frame) == nil },
+				handle: theirs.Send,
 			})
 			next := 0
 			handle := func(frame []byte) bool {
@@ -131,10 +129,9 @@ func TestStreamsDeliverWholeFramesInOrder(t *testing.T) {
 			callers.Go(func() {
 				assert.NoError(t, mine.Send(frames[0]))
 				assert.NoError(t, mine.Send(frames[1]))
-				mine.SetInlineHandler(handle)
-				for frame, err := mine.Receive(); err == nil; frame, err = mine.Receive() {
-					handle(frame)
-				}
+				ended := make(chan error, 1)
+				Consume(mine, testConsumer{try: handle, handle: func(frame []byte) error { handle(frame); return nil }, ended: ended})
+				assert.ErrorIs(t, <-ended, ErrClosed)
 				assert.Equal(t, len(frames), next)
 			})
 		}
@@ -157,28 +154,6 @@ func TestCloseFollowsWhatWasSent(t *testing.T) {
 		requireEnded(t, other)
 		_, err := r.dialer.Open(false)
 		require.ErrorIs(t, err, ErrClosed)
-	})
-}
-
-// The next link of a client must not begin while a frame of the last is still acted on.
-func TestReceiveWaitsForTheInlineReceiver(t *testing.T) {
-	withRig(t, nil, func(t *testing.T, r *rig) {
-		mine, theirs := r.open(t, false)
-		heard, returned := make(chan struct{}), new(atomic.Bool)
-		mine.SetInlineHandler(func([]byte) bool { <-heard; return true })
-		r.running.Go(func() {
-			_, err := mine.Receive()
-			returned.Store(err != nil)
-		})
-		synctest.Wait()
-		require.NoError(t, theirs.Send([]byte("grant")))
-		synctest.Wait()
-		mine.Close()
-		synctest.Wait()
-		assert.False(t, returned.Load())
-		close(heard)
-		synctest.Wait()
-		require.True(t, returned.Load())
 	})
 }
 
@@ -237,8 +212,7 @@ func TestAnswersToOneFrameShareAWrite(t *testing.T) {
 		frame := []byte{protocol.FrameStreams}
 		for range 5 {
 			mine, _ := r.open(t, false)
-			mine.SetInlineHandler(func(frame []byte) bool { return mine.Send(frame) == nil })
-			r.running.Go(func() { _, _ = mine.Receive() })
+			Consume(mine, testConsumer{try: func(frame []byte) bool { return mine.Send(frame) == nil }})
 			frame = appendRecord(frame, record{kind: recordFinalFragment, id: mine.id, payload: []byte("x")})
 		}
 		synctest.Wait()
@@ -327,7 +301,7 @@ func TestCallerDoesNotWaitBehindAnotherWriter(t *testing.T) {
 	}, func(t *testing.T, r *rig) {
 		free = make(chan struct{}) // of the bubble
 		mine, theirs := r.open(t, false)
-		mine.SetInlineHandler(func([]byte) bool { return true })
+		Consume(mine, testConsumer{})
 		stuck.Store(true)
 		require.NoError(t, mine.Send([]byte("renewal")))
 		close(free)

@@ -15,31 +15,34 @@ type Stream struct {
 	backpressure bool // Send blocks while the connection is congested, and must not be called concurrently
 
 	// Guarded by conn.mu.
-	messages      [][]byte // complete messages that Receive has not returned yet
-	partial       []byte   // fragments of the next, incomplete message
-	unread        int      // buffered bytes, counted against Config.MaxUnread
-	closed        bool
-	readable      sync.Cond // wakes Receive
-	parked        bool      // Receive is blocked, so all earlier messages have been handled
-	inlineHandler func(msg []byte) bool
-	inHandler     bool // inlineHandler is running
-}
-
-// SetInlineHandler sets a handler that the Conn's reader goroutine calls for each message that arrives while Receive is
-// blocked. This saves a context switch. The handler must not block, because it delays all streams, and must not retain
-// the message. Messages that it does not handle are returned by Receive. Receive does not return while the handler
-// runs.
-func (s *Stream) SetInlineHandler(handle func(msg []byte) (handled bool)) {
-	s.conn.mu.Lock()
-	defer s.conn.mu.Unlock()
-	s.inlineHandler = handle
+	messages  [][]byte // complete messages that the receiver has not taken yet
+	partial   []byte   // fragments of the next, incomplete message
+	unread    int      // buffered bytes, counted against Config.MaxUnread
+	closed    bool
+	readable  sync.Cond // wakes Receive
+	consumer  Consumer  // nil while messages are read with Receive
+	parked    bool      // the consumer is idle, so all earlier messages have been handled
+	inHandler bool      // the consumer's TryHandle is running
 }
 
 // Send implements link.Stream.
 func (s *Stream) Send(msg []byte) error {
+	s.conn.mu.Lock()
+	defer s.conn.mu.Unlock()
+	return s.sendLocked(msg)
+}
+
+// TrySend is like Send, but reports false instead of blocking or failing. At the accepting end, whose writes may block,
+// it always reports false.
+func (s *Stream) TrySend(msg []byte) bool {
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	return c.isDialer() && len(msg) <= maxFragmentSize && !c.congestedLocked() && s.sendLocked(msg) == nil
+}
+
+func (s *Stream) sendLocked(msg []byte) error {
+	c := s.conn
 	for kind := byte(recordFragment); kind == recordFragment; {
 		for s.backpressure && c.congestedLocked() && !s.closed {
 			c.writable.Wait()
@@ -57,9 +60,9 @@ func (s *Stream) Send(msg []byte) error {
 		case !s.backpressure && kind == recordFragment:
 			// Without backpressure, Send may be called concurrently, so do not flush before the last fragment. A flush
 			// releases the mutex, and another Send could then interleave its data with the fragments.
-		case s.inlineHandler == nil, coalesce:
+		case s.consumer == nil, coalesce:
 			// More data is likely to follow, so let it share the write. coalesce indicates concurrent senders. The lack
-			// of a handler marks a stream that is still being set up, or that is relayed to another replica.
+			// of a consumer marks a stream that is still being set up.
 			c.flushAsyncLocked()
 		default:
 			c.flushLocked()
@@ -72,30 +75,43 @@ func (s *Stream) Send(msg []byte) error {
 func (s *Stream) Receive() ([]byte, error) {
 	s.conn.mu.Lock()
 	defer s.conn.mu.Unlock()
-	for s.parked = true; s.inHandler || len(s.messages) == 0 && !s.closed; {
+	for len(s.messages) == 0 && !s.closed {
 		s.readable.Wait()
 	}
-	s.parked = false
 	if len(s.messages) == 0 {
 		return nil, ErrClosed
 	}
-	msg := s.messages[0]
-	s.messages[0], s.messages, s.unread = nil, s.messages[1:], s.unread-len(msg)-messageOverhead
-	return msg, nil
+	return s.popLocked(), nil
 }
 
-// deliverLocked passes a data record to the inline handler or buffers it for Receive. It closes the stream if the
-// buffer overflows. The caller must hold conn.mu, which is released while the handler runs.
+func (s *Stream) popLocked() []byte {
+	msg := s.messages[0]
+	s.messages[0], s.messages, s.unread = nil, s.messages[1:], s.unread-len(msg)-messageOverhead
+	return msg
+}
+
+// wakeLocked tells the receiver that there is a message or that the stream has closed.
+func (s *Stream) wakeLocked() {
+	switch {
+	case s.consumer == nil:
+		s.readable.Signal()
+	case s.parked && !s.inHandler:
+		s.parked = false
+		go s.consumeBuffered() // not Config.Go, since the consumer must learn of the end even after the node has stopped
+	}
+}
+
+// deliverLocked passes a data record to an idle consumer, or buffers it. It closes the stream if the buffer overflows.
+// The caller must hold conn.mu, which is released while the consumer runs.
 func (s *Stream) deliverLocked(r record) {
 	c := s.conn
-	if r.kind == recordFinalFragment && s.partial == nil && s.inlineHandler != nil && s.parked && len(s.messages) == 0 {
-		handle := s.inlineHandler
+	if r.kind == recordFinalFragment && s.partial == nil && s.parked {
 		s.inHandler = true
 		c.mu.Unlock()
-		handled := handle(r.payload)
+		handled := s.consumer.TryHandle(r.payload)
 		c.mu.Lock()
 		if s.inHandler = false; s.closed {
-			s.readable.Signal()
+			s.wakeLocked()
 		}
 		if handled || s.closed {
 			return
@@ -108,7 +124,7 @@ func (s *Stream) deliverLocked(r record) {
 	s.partial = append(s.partial, r.payload...)
 	if r.kind == recordFinalFragment {
 		s.messages, s.partial, s.unread = append(s.messages, slices.Clip(s.partial)), nil, s.unread+messageOverhead
-		s.readable.Signal()
+		s.wakeLocked()
 	}
 }
 
@@ -116,6 +132,15 @@ func (s *Stream) deliverLocked(r record) {
 func (s *Stream) Close() {
 	s.conn.mu.Lock()
 	defer s.conn.mu.Unlock()
+	s.closeLocked()
+	s.conn.flushLocked()
+}
+
+// finishLocked closes a stream that is no longer served, and frees its place among Config.MaxStreams.
+func (s *Stream) finishLocked() {
+	if !s.conn.isDialer() {
+		s.conn.serving--
+	}
 	s.closeLocked()
 	s.conn.flushLocked()
 }
@@ -133,7 +158,7 @@ func (s *Stream) closeLocked() {
 func (s *Stream) markClosedLocked() {
 	c := s.conn
 	s.closed = true
-	s.readable.Signal()
+	s.wakeLocked()
 	c.writable.Broadcast()
 	if delete(c.streams, s.id); len(c.streams) == 0 && c.idleTimer != nil && !c.closed {
 		c.idleTimer.Reset(c.cfg.IdleTimeout)

@@ -28,7 +28,7 @@ func TestCallerWritesOnlyWhatThePeerHasRoomFor(t *testing.T) {
 	})
 	s, err := dialer.Open(false)
 	require.NoError(t, err)
-	s.SetInlineHandler(func([]byte) bool { return true })
+	Consume(s, testConsumer{})
 	for range 100 {
 		require.NoError(t, s.Send(make([]byte, 1000)))
 		_, err := dialer.Deliver([]byte{protocol.FrameStreams})

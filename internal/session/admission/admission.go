@@ -28,11 +28,12 @@ type Gate struct {
 
 	fast, strict congestion
 
-	mu           sync.Mutex    // guards the lanes and the fields below; no other lock is acquired under it
-	busySince    time.Duration // start of the current unbroken run of turns, by env.Uptime
-	current      *turn         // the active turn, or nil
-	waiting      []*turn       // FIFO queue, with at most one turn per lane
-	ticketQueues ticketQueues  // the tickets of the calls that have not passed the gate yet
+	mu            sync.Mutex    // guards the lanes and the fields below; no other lock is acquired under it
+	turnOverhead  time.Duration // moving average of the time from the start of a turn until its batch is sent
+	lastTurnStart time.Duration // when the active or the last turn began, by env.Uptime
+	current       *turn         // the active turn, or nil
+	waiting       []*turn       // FIFO queue, with at most one turn per lane
+	ticketQueues  ticketQueues  // the tickets of the calls that have not passed the gate yet
 }
 
 // A turn is the period in which one congested lane may send. It ends when a batch of that lane is applied, even if the
@@ -41,8 +42,7 @@ type turn struct {
 	lane    *lane
 	tickets int           // number of calls in this turn that have not returned yet
 	ready   chan struct{} // closed when the calls may proceed
-	start   time.Duration
-	timeout *clock.Timer // ends the turn if the replica does not respond
+	timeout *clock.Timer  // ends the turn if the replica does not respond
 }
 
 // New returns a gate with lanes 0 to slots-1 for the slots of the fast tier, followed by one lane for the strict tier.
@@ -64,7 +64,8 @@ func (g *Gate) Observe(lane int, rtt time.Duration) {
 	l.observe(now, rtt, g.env.ElectionTimeout)
 	if !l.congested() {
 		g.unblockUncongestedLocked()
-	} else if t := g.current; t != nil && t.lane == l && now-rtt >= t.start {
+	} else if t := g.current; t != nil && t.lane == l && now-rtt >= g.lastTurnStart {
+		g.turnOverhead += (now - rtt - g.lastTurnStart - g.turnOverhead) / 4
 		g.advanceLocked()
 	}
 }
@@ -80,17 +81,21 @@ func (g *Gate) RoundTrip() (longest time.Duration) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for i := range g.lanes {
-		if l := &g.lanes[i]; l.congested() && !l.congestion.stale(g.env.Uptime(), g.env.ElectionTimeout) {
-			longest = max(longest, l.averageRTT())
-		}
+		longest = max(longest, g.lanes[i].congestedRTT(g.env.Uptime(), g.env.ElectionTimeout))
 	}
 	return longest
+}
+
+// RoundTripOf is like RoundTrip, for one lane.
+func (g *Gate) RoundTripOf(lane int) time.Duration {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.lanes[lane].congestedRTT(g.env.Uptime(), g.env.ElectionTimeout)
 }
 
 // Enter issues a ticket for an acquire, without blocking. It returns an error that matches ErrBusy if the response
 // could not arrive by the deadline. A zero deadline means none.
 func (g *Gate) Enter(lane int, lockName string, deadline time.Time) (*Ticket, error) {
-	t := &Ticket{gate: g, lockName: lockName}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	l := &g.lanes[lane]
@@ -98,11 +103,16 @@ func (g *Gate) Enter(lane int, lockName string, deadline time.Time) (*Ticket, er
 		l.congestion.reset()
 		g.unblockUncongestedLocked()
 	}
+	var next *turn
 	if l.congested() {
 		if err := g.checkDeadlineLocked(l, deadline); err != nil {
 			return nil, err
 		}
-		t.turn = g.joinTurnLocked(l)
+		next = g.joinTurnLocked(l)
+	}
+	t := &Ticket{gate: g, lockName: lockName, turn: next}
+	if next != g.current {
+		t.deadline = deadline
 	}
 	g.ticketQueues.push(t)
 	return t, nil
@@ -117,27 +127,54 @@ func (g *Gate) queueIndexLocked(l *lane) int {
 	return len(g.waiting)
 }
 
-// checkDeadlineLocked returns ErrBusy if the turns ahead of l and its own round trip would outlast the deadline. It
-// rejects only while the congestion is not easing, because earlier batches may have been slowed by an election or a
-// failover that has since completed. For the same reason, the gate must have been busy for at least the congestion
-// threshold, a fixed fraction of the election timeout. The caller must hold g.mu.
+// checkDeadlineLocked returns ErrBusy if the turns ahead of l and its own would take too long for the deadline. Once per
+// round trip, a call that finds no turn active passes regardless, and so measures whether the overload has ended. The
+// caller must hold g.mu.
 func (g *Gate) checkDeadlineLocked(l *lane, deadline time.Time) error {
-	now, electionTimeout := g.env.Uptime(), g.env.ElectionTimeout
-	if g.current == nil || deadline.IsZero() || !l.congestion.notEasing(electionTimeout) || now-g.busySince < electionTimeout/congestionThresholdDivisor {
+	electionTimeout, sinceTurn := g.env.ElectionTimeout, g.env.Uptime()-g.lastTurnStart
+	var turnAge, need time.Duration
+	if g.current != nil { // predictedRTT is averageRTT, or less if the congestion of that lane is easing
+		turnAge, need = sinceTurn, max(g.turnOverhead+g.current.lane.predictedRTT(electionTimeout)-sinceTurn, 0)
+	} else if sinceTurn >= l.averageRTT() {
 		return nil
 	}
-	// The rest of the current turn, this call's own round trip, and the turns in between. predictedRTT is averageRTT,
-	// or less if the congestion of that lane is easing.
-	need := max(g.current.lane.predictedRTT(electionTimeout)-(now-g.current.start), 0) + l.averageRTT()
-	for _, t := range g.waiting[:g.queueIndexLocked(l)] {
-		need += t.lane.predictedRTT(electionTimeout)
+	if deadline.IsZero() || !l.congestion.persists(turnAge, electionTimeout) {
+		return nil
 	}
-	if left := time.Until(deadline); need > left {
-		return fmt.Errorf("%w: the cluster is overloaded: an answer would take %v, and ctx has %v left",
-			errs.ErrBusy, need.Round(time.Millisecond), max(left, 0).Round(time.Millisecond))
+	need += g.turnOverhead + l.predictedRTT(electionTimeout)
+	for _, t := range g.waiting[:g.queueIndexLocked(l)] {
+		need += g.turnOverhead + t.lane.predictedRTT(electionTimeout)
+	}
+	if left := time.Until(deadline); deadlineMargin*need > left {
+		return &overloadError{need, left}
 	}
 	return nil
 }
+
+// recheckDeadline returns ErrBusy if a call has waited so long for its turn that the response would be late.
+func (g *Gate) recheckDeadline(l *lane, deadline time.Time) error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	need, left := l.predictedRTT(g.env.ElectionTimeout), time.Until(deadline)
+	if l.congested() && l.congestion.confirmed && need > left {
+		return &overloadError{need, left}
+	}
+	return nil
+}
+
+// deadlineMargin is how many times its expected duration a call must have left. Without a margin the queue would grow
+// until most calls just miss their deadlines, each at the cost of a grant and a cancel.
+const deadlineMargin = 3
+
+// An overloadError is the ErrBusy of a rejected call. It is formatted only on demand, since most calls of an overload end so.
+type overloadError struct{ need, left time.Duration }
+
+func (e *overloadError) Error() string {
+	return fmt.Sprintf("%v: the cluster is overloaded: an answer would take about %v, and ctx has only %v left",
+		errs.ErrBusy, e.need.Round(time.Millisecond), max(e.left, 0).Round(time.Millisecond))
+}
+
+func (*overloadError) Unwrap() error { return errs.ErrBusy }
 
 // joinTurnLocked adds a ticket to the lane's next turn, queuing a new turn if necessary. The caller must hold g.mu.
 func (g *Gate) joinTurnLocked(l *lane) *turn {
@@ -147,7 +184,6 @@ func (g *Gate) joinTurnLocked(l *lane) *turn {
 	}
 	t := g.waiting[i]
 	if t.tickets++; g.current == nil {
-		g.busySince = g.env.Uptime()
 		g.advanceLocked()
 	}
 	return t
@@ -175,7 +211,7 @@ func (g *Gate) advanceLocked() {
 	g.current = nil
 	for g.current == nil && len(g.waiting) > 0 {
 		if t := g.waiting[0]; t.tickets > 0 {
-			g.current, t.start = t, g.env.Uptime()
+			g.current, g.lastTurnStart = t, g.env.Uptime()
 			t.timeout = g.env.Clock.AfterFunc(min(3*t.lane.averageRTT(), 2*g.env.ElectionTimeout), func() { g.expireTurn(t) })
 			close(t.ready)
 		}

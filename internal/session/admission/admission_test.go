@@ -165,7 +165,8 @@ func TestOnlyLastingCongestionRefuses(t *testing.T) {
 		require.ErrorIs(t, try(trip/4), context.DeadlineExceeded, "both batches may have met one election")
 		require.ErrorIs(t, try(trip), errs.ErrBusy)
 		time.AfterFunc(trip, ticket.Release)
-		require.NoError(t, try(2*trip))
+		require.ErrorIs(t, try(4*trip), errs.ErrBusy, "it would need more than a third of its time")
+		require.NoError(t, try(6*trip))
 
 		g.Observe(1, time.Millisecond)
 		require.False(t, g.IsOpen(1))
@@ -177,6 +178,42 @@ func TestOnlyLastingCongestionRefuses(t *testing.T) {
 		<-time.After(5 * time.Second)
 		require.NoError(t, try(time.Millisecond))
 		require.True(t, g.IsOpen(1), "the round trips are too old")
+	})
+}
+
+// confirm has a batch that was sent amid the congestion come back slow.
+func confirm(g *Gate) {
+	<-time.After(trip + time.Millisecond)
+	g.Observe(0, trip)
+}
+
+func TestOnlyOneProbePassesPerRoundTrip(t *testing.T) {
+	withGate(t, congested, func(t *testing.T, g *Gate) {
+		confirm(g)
+		passed := 0
+		for range 100 { // calls that give up before any answer could come
+			ticket, err := g.Enter(1, "job", time.Now().Add(trip/10))
+			if err == nil {
+				passed++
+			} else {
+				require.ErrorIs(t, err, errs.ErrBusy)
+			}
+			<-time.After(trip / 10)
+			ticket.Release()
+		}
+		require.InDelta(t, 10, passed, 1)
+	})
+}
+
+func TestLateTurnIsRefused(t *testing.T) {
+	withGate(t, congested, func(t *testing.T, g *Gate) {
+		<-enter(t.Context(), g, 0) // it gets no answer, so it lasts three round trips
+		ticket, err := g.Enter(1, "job", time.Now().Add(trip*7/2))
+		require.NoError(t, err, "the congestion is not confirmed yet")
+		defer ticket.Release()
+		<-time.After(trip + time.Millisecond)
+		g.Observe(2, trip)
+		require.ErrorIs(t, ticket.AwaitTurn(t.Context()), errs.ErrBusy)
 	})
 }
 

@@ -26,6 +26,8 @@ type lane struct {
 // because a client calls each slot too rarely to detect an overload in time.
 type congestion struct {
 	active         atomic.Bool   // whether the tier is congested
+	activeSince    time.Duration // when the congestion began, as the node's uptime
+	confirmed      bool          // a batch that was sent after that was slow too
 	lastExcess     time.Duration // the latest excess
 	smoothedExcess time.Duration // while active, a moving average; otherwise the lower of the last two excesses
 	observedAt     time.Duration // time of the latest sample, as the node's uptime
@@ -42,8 +44,10 @@ func (l *lane) observe(now, rtt, electionTimeout time.Duration) {
 	if c.active.Load() { // a single fast response does not end an overload
 		c.smoothedExcess += (min(excess, 2*c.smoothedExcess) - c.smoothedExcess) / 4
 		threshold /= 2
+		c.confirmed = c.confirmed || now-rtt > c.activeSince && excess >= threshold
 	} else {
 		c.smoothedExcess = min(excess, c.lastExcess) // require two slow samples, because a single one may be due to an election
+		c.activeSince, c.confirmed = now, false
 	}
 	c.lastExcess, c.observedAt = excess, now
 	c.active.Store(c.smoothedExcess >= threshold)
@@ -53,6 +57,14 @@ func (l *lane) congested() bool { return l.congestion.active.Load() }
 
 // averageRTT returns the lane's baseline plus the tier's smoothed excess.
 func (l *lane) averageRTT() time.Duration { return l.minRTT + l.congestion.smoothedExcess }
+
+// congestedRTT returns averageRTT if recent samples show congestion, and otherwise 0.
+func (l *lane) congestedRTT(now, electionTimeout time.Duration) time.Duration {
+	if !l.congested() || l.congestion.stale(now, electionTimeout) {
+		return 0
+	}
+	return l.averageRTT()
+}
 
 // predictedRTT predicts the duration of the next round trip. It is lower than averageRTT if the latest sample shows
 // that the congestion is easing.
@@ -75,4 +87,11 @@ func (c *congestion) reset() {
 // notEasing reports whether both the latest and the smoothed excess indicate congestion.
 func (c *congestion) notEasing(electionTimeout time.Duration) bool {
 	return min(c.lastExcess, c.smoothedExcess) >= electionTimeout/congestionThresholdDivisor
+}
+
+// persists reports whether the congestion justifies rejecting calls. The slow batches that began it may have waited for
+// an election or a failover that has since completed. So a later batch must have been slow too, or the current turn,
+// which has lasted for turnAge.
+func (c *congestion) persists(turnAge, electionTimeout time.Duration) bool {
+	return c.confirmed || c.notEasing(electionTimeout) && turnAge >= electionTimeout/congestionThresholdDivisor
 }

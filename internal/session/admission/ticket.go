@@ -3,6 +3,7 @@ package admission
 import (
 	"context"
 	"sync/atomic"
+	"time"
 )
 
 // A Ticket represents an acquire that may have to wait before it is enqueued for sending, because its session or
@@ -16,8 +17,9 @@ import (
 type Ticket struct {
 	gate     *Gate
 	lockName string
-	turn     *turn // nil if the lane was not congested
-	removed  bool  // whether the ticket has been removed from gate.ticketQueues
+	turn     *turn     // nil if the lane was not congested
+	deadline time.Time // of a call that waits for its turn; zero if it has none, or need not wait
+	removed  bool      // whether the ticket has been removed from gate.ticketQueues
 
 	// Guarded by gate.mu.
 	prev, next *Ticket
@@ -61,12 +63,16 @@ func (q *ticketQueues) remove(t *Ticket) {
 	}
 }
 
-// AwaitTurn waits until the call's lane may send or the node stops. It returns ctx.Err() if ctx is done first.
+// AwaitTurn waits until the call's lane may send or the node stops. It returns ctx.Err() if ctx is done first, and
+// ErrBusy if the turn has come too late for the call's deadline.
 func (t *Ticket) AwaitTurn(ctx context.Context) error {
 	if t == nil || t.turn == nil {
 		return nil
 	}
-	return t.await(ctx, t.turn.ready)
+	if err := t.await(ctx, t.turn.ready); err != nil || t.deadline.IsZero() {
+		return err
+	}
+	return t.gate.recheckDeadline(t.turn.lane, t.deadline)
 }
 
 // AwaitEarlier waits until all earlier calls for the same name have been enqueued or have returned, or the node stops.

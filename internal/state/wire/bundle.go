@@ -8,14 +8,15 @@ package wire
 // MaxBundle is the maximum number of entries in a bundle.
 const MaxBundle = 1 << 13
 
-const (
-	bundleVersion = 8 // the format version that introduced bundles
-	bundleArity   = 1 // array length that distinguishes a bundle from a single entry
-)
+// BundleVersion is the format version that introduced bundles.
+const BundleVersion = 8
+
+// bundleArity is the array length that distinguishes a bundle from a single entry.
+const bundleArity = 1
 
 // AppendBundle appends a bundle of already encoded entries to b.
 func AppendBundle(b []byte, entries [][]byte) []byte {
-	return encode(append(b, bundleVersion), func(w writer) {
+	return encode(append(b, BundleVersion), func(w writer) {
 		w.array(bundleArity)
 		w.array(len(entries))
 		for _, e := range entries {
@@ -27,7 +28,7 @@ func AppendBundle(b []byte, entries [][]byte) []byte {
 
 // IsBundle reports whether a log entry starts with a bundle header.
 func IsBundle(b []byte) bool {
-	return len(b) >= 2 && b[0] >= bundleVersion && b[1] == codeFixarray|bundleArity
+	return len(b) >= 2 && b[0] >= BundleVersion && b[1] == codeFixarray|bundleArity
 }
 
 // Unbundle appends the entries of bundle b to list, or b itself if it is not a bundle. The results alias b. A malformed

@@ -37,7 +37,7 @@ func TestBundle(t *testing.T) {
 	require.Empty(t, Unbundle(nil, append(bytes.Clone(whole), 0x90)), "something else follows")
 	require.Empty(t, Unbundle(nil, AppendBundle(nil, make([][]byte, MaxBundle+1))))
 	require.Len(t, Unbundle(nil, AppendBundle(nil, make([][]byte, MaxBundle))), MaxBundle)
-	require.Empty(t, Unbundle(nil, []byte{bundleVersion, 0x91, 0x91, codeBin32, math.MaxUint8, math.MaxUint8, math.MaxUint8, math.MaxUint8}))
+	require.Empty(t, Unbundle(nil, []byte{BundleVersion, 0x91, 0x91, codeBin32, math.MaxUint8, math.MaxUint8, math.MaxUint8, math.MaxUint8}))
 	whole[0]--
 	require.Equal(t, [][]byte{whole}, Unbundle(nil, whole), "version 7 has no bundles")
 }

@@ -19,6 +19,7 @@ var mayImport = map[string][]string{
 	"internal/pkg/errs":      {"sessions", "internal/engine/raft"},
 	"internal/pkg/histogram": {"locktype"},
 	"internal/pkg/limits":    {"internal/state/wire"},
+	"internal/pkg/pipeline":  {"internal/pkg/limits"},
 	"internal/pkg/proc":      {"internal/pkg/logqueue"},
 	"internal/pkg/shard":     {"internal/state/lockfsm"},
 
@@ -37,7 +38,7 @@ var mayImport = map[string][]string{
 
 	// The roles of a node.
 	"internal/protocol":          role("internal/link"),
-	"internal/protocol/mux":      {"internal/protocol"},
+	"internal/protocol/mux":      {"internal/protocol", "internal/link"},
 	"internal/session/admission": {"internal/pkg/errs", "internal/pkg/proc"},
 	"internal/session/quota":     role(),
 	"internal/session":           role("internal/session/...", "internal/protocol", "internal/holdctx"),

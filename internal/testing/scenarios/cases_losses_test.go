@@ -127,7 +127,7 @@ func (h jammedHost) Group(i int) raft.Engine { return jammed{h.Host.Group(i), h.
 
 func (j jammed) Propose(ctx context.Context, entry []byte) error {
 	var e wire.Entry
-	if err := wire.DecodeEntry(entry, &e); err != nil {
+	if err := wire.DecodeEntry(wire.Unbundle(nil, entry)[0], &e); err != nil {
 		return err
 	}
 	if j.on.Load() && e.Batch > 0 {

@@ -87,15 +87,23 @@ func releaseAll(t *testing.T, holds []*quorumlock.Hold) {
 	}
 }
 
+// makeBusy has a client send enough to the slots of some holds to earn direct connections, and waits for its links to move.
+func makeBusy(t *testing.T, holds ...*quorumlock.Hold) {
+	for i := range 256 {
+		require.NoError(t, holds[i%len(holds)].Validate(simtest.Soon(t)))
+	}
+	simtest.Elapse(quorumlock.DefaultElectionTimeout)
+}
+
 func TestConnectionsOfAFastClient(t *testing.T) {
 	for name, c := range map[string]struct {
-		addresses []uint64
-		wrap      func(link.Dial) link.Dial
-		most      int32
+		addresses   []uint64
+		wrap        func(link.Dial) link.Dial
+		quiet, busy int32
 	}{
-		"one address":      {[]uint64{2}, nil, 1},
-		"all addresses":    {[]uint64{1, 2, 3, 4, 5}, nil, 5},
-		"an older replica": {[]uint64{1, 2, 3, 4, 5}, simtest.WithoutStreams, 1 + shard.Slots},
+		"one address":      {[]uint64{2}, nil, 1, 1},
+		"all addresses":    {[]uint64{1, 2, 3, 4, 5}, nil, 1, 5},
+		"an older replica": {[]uint64{1, 2, 3, 4, 5}, simtest.WithoutStreams, 1 + shard.Slots, 1 + shard.Slots},
 	} {
 		t.Run(name, func(t *testing.T) {
 			simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
@@ -103,7 +111,10 @@ func TestConnectionsOfAFastClient(t *testing.T) {
 				defer client.Close()
 				holds := holdInEachSlot(t, client.Node)
 				require.Positive(t, leastTrust(holds, 2*quorumlock.DefaultSessionTTL))
-				require.Equal(t, c.most, client.open.Load())
+				require.Equal(t, c.quiet, client.open.Load(), "renewals alone earn no connection")
+				makeBusy(t, holds...)
+				require.Equal(t, c.busy, client.open.Load())
+				require.Positive(t, leastTrust(holds, quorumlock.DefaultSessionTTL))
 
 				releaseAll(t, holds)
 				simtest.Elapse(4 * limits.SlotIdleElectionTimeouts * quorumlock.DefaultElectionTimeout)
@@ -133,7 +144,9 @@ func TestFastLinkFollowsTheOwner(t *testing.T) {
 			require.NoError(t, h.Validate(simtest.Soon(t)))
 			require.Zero(t, time.Since(began))
 		}
+		makeBusy(t, h)
 		requireDirect(order[0])
+		simtest.Elapse(10 * quorumlock.DefaultElectionTimeout) // a link moves at most this often
 		require.NoError(t, l.Node(order[0]).Shutdown(simtest.Soon(t)))
 		simtest.Elapse(2 * quorumlock.DefaultElectionTimeout)
 		requireDirect(order[1])
@@ -148,10 +161,42 @@ func TestFastLinkIsRelayedWhenTheDirectWayFails(t *testing.T) {
 		defer client.Close()
 		h, err := client.Acquire(simtest.Soon(t), "fast/job")
 		require.NoError(t, err)
+		makeBusy(t, h)
 		l.SetPaused(order[0], true)
 		defer l.SetPaused(order[0], false)
 		require.Positive(t, leastTrust([]*quorumlock.Hold{h}, 6*quorumlock.DefaultSessionTTL))
 		require.NoError(t, h.Release(simtest.Soon(t)))
+	})
+}
+
+// The handshake takes one round trip, and the session, its renewal and the acquire share the next.
+func TestFirstFastAcquireTakesTwoRoundTrips(t *testing.T) {
+	const trip = 50 * time.Millisecond
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+		simtest.Acquired(t, l.Node(1), nameInSlot(0, 1)) // so that the slot has an owner
+		client := watchClient(t, l, nil, 1, 2, 3, 4, 5)
+		defer client.Close()
+		simtest.Acquired(t, client.Node, "strict")
+		client.way.SetFaults(simtest.Slow(trip))
+		began := time.Now()
+		simtest.Acquired(t, client.Node, nameInSlot(0, 0))
+		require.Equal(t, 2*trip, time.Since(began))
+		require.EqualValues(t, 1, client.dials.Load())
+		client.way.SetFaults(lab.Faults{})
+	})
+}
+
+// While slots have no owner, thousands of clients wait for them. Their attempts must not cost a connection each.
+func TestClientDialsRarelyForASlotWithoutAnOwner(t *testing.T) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+		order := simtest.SlotOrder(l.Node(1), 0)
+		client := watchClient(t, l, nil, order[4], order[3], order[2], order[1])
+		defer client.Close()
+		simtest.Acquired(t, l.Node(order[1]), nameInSlot(0, 1))
+		require.NoError(t, l.Node(order[0]).Close())
+		began, before := time.Now(), client.dials.Load()
+		simtest.Acquired(t, client.Node, nameInSlot(0, 0))
+		require.LessOrEqual(t, client.dials.Load()-before, int32(time.Since(began)/quorumlock.DefaultElectionTimeout)+1)
 	})
 }
 

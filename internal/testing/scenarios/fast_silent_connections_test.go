@@ -84,11 +84,13 @@ func TestFastHoldOutlivesSilentCarriers(t *testing.T) {
 			h, err := client.Acquire(simtest.Soon(t), "fast/job")
 			require.NoError(t, err)
 			requireOutlivesFlush(t, h, &nat, phase)
+			makeBusy(t, h) // now it has a connection to each replica
+			requireOutlivesFlush(t, h, &nat, phase)
 		})
 	})
 }
 
-// Only a client without a hold has time to wait for an overloaded cluster.
+// Only a client without a hold has time to wait for a slow strict tier.
 func TestFastHoldOutlivesSilentCarriersAmidCongestion(t *testing.T) {
 	atEachPhase(t, func(t *testing.T, phase time.Duration) {
 		simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {

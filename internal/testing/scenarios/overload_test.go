@@ -50,7 +50,7 @@ func TestOverloadedClientTakesTurns(t *testing.T) {
 		_, err = c.Acquire(ctx, "late")
 		require.ErrorIs(t, err, quorumlock.ErrBusy)
 		require.ErrorContains(t, err, `acquire "late": `)
-		require.ErrorContains(t, err, "overloaded: an answer would take 1.9s, and ctx has 1s left")
+		require.ErrorContains(t, err, "overloaded: an answer would take about 1.9s, and ctx has only 1s left")
 		require.True(t, quorumlock.Retryable(err))
 		require.EqualValues(t, 1, c.Stats().Refusals[quorumlock.RefusalBusy])
 		require.Equal(t, trip/4, time.Since(began))
@@ -153,44 +153,35 @@ func TestOverloadedClientWaitsLongerForASlot(t *testing.T) {
 	require.InDelta(t, quiet+4*election, slotTimeout(t, 2*election), float64(election/2), "the bound")
 }
 
-// Clients that call independently share entries, and those in a closed loop are not held back.
-func TestBundlesGrowWithTheLoad(t *testing.T) {
-	const clients, gap, calls = 40, 250 * time.Microsecond, 4000
-	simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
-		l.Way.SetReachable(2)
-		var all []*quorumlock.Node
-		for range clients {
-			all = append(all, client())
-		}
+// Abandoning a link that is only slow would cost the hold, since the next link needs three round trips to renew.
+func TestFastHoldOutlastsALongOverload(t *testing.T) {
+	const clients, trip = 16, 1200 * time.Millisecond
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+		var holds []*quorumlock.Hold
 		var callers sync.WaitGroup
-		entries := 0
-		for i := range calls {
-			if i == calls/2 {
-				entries = s.Length()
-			}
+		ctx, stop := context.WithCancel(t.Context())
+		for i := range clients {
+			c := client()
+			holds = append(holds, simtest.Acquired(t, c, nameInSlot(0, i)))
 			callers.Go(func() {
-				began := time.Now()
-				_, err := all[i%clients].Acquire(simtest.Soon(t), fmt.Sprint("job", i))
-				assert.NoError(t, err)
-				assert.LessOrEqual(t, time.Since(began), 4*time.Millisecond)
+				for name := nameInSlot(1, i); ctx.Err() == nil; simtest.Elapse(trip / 10) {
+					if h, err := c.Acquire(ctx, name); err == nil {
+						_ = h.Release(ctx) // its error only repeats that of ctx
+					}
+				}
 			})
-			simtest.Elapse(gap)
+			simtest.Elapse(quorumlock.DefaultElectionTimeout / clients)
 		}
+		for _, slowed := range []time.Duration{trip / 4, trip / 2, trip * 3 / 4, trip} {
+			l.Way.SetFaults(simtest.Slow(slowed))
+			simtest.Elapse(4 * quorumlock.DefaultElectionTimeout)
+		}
+		simtest.Elapse(2 * quorumlock.DefaultSessionTTL)
+		for _, h := range holds {
+			assert.NoError(t, h.Err())
+		}
+		stop()
 		callers.Wait()
-		require.Less(t, s.Length()-entries, calls/2/3)
-
-		for i, c := range all {
-			callers.Go(func() {
-				_, err := c.Acquire(simtest.Soon(t), fmt.Sprint("closed", i))
-				assert.NoError(t, err)
-			})
-		}
-		synctest.Wait()
-		holds := 0
-		for _, c := range all {
-			holds += c.Status().Holds
-		}
-		require.GreaterOrEqual(t, holds-calls, clients/2, "without a pause")
-		callers.Wait()
+		l.Way.SetFaults(lab.Faults{})
 	})
 }

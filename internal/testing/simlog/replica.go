@@ -101,6 +101,12 @@ func (r *Replica) Propose(ctx context.Context, entry []byte) error {
 // one that overtakes another is retried after a backoff: the Go scheduler would decide how much simulated time a call
 // takes. sim.Mu is held, and released while it waits.
 func (r *Replica) awaitTurn(ctx context.Context, entry []byte) {
+	for _, one := range wire.Unbundle(nil, entry) {
+		r.awaitTurnOf(ctx, one)
+	}
+}
+
+func (r *Replica) awaitTurnOf(ctx context.Context, entry []byte) {
 	var e wire.Entry
 	if wire.DecodeEntry(entry, &e) != nil || e.Replica != r.Id || e.Batch <= r.proposed {
 		return

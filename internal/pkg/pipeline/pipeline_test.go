@@ -1,0 +1,39 @@
+package pipeline
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestDue(t *testing.T) {
+	const ms = time.Millisecond
+	for name, c := range map[string]struct {
+		roundTrip, sinceLast time.Duration
+		inFlight             int
+		want                 bool
+	}{
+		"an unknown path":       {0, time.Second, 2, false},
+		"a short path":          {ms, time.Second, 2, false},
+		"zones, too soon":       {10 * ms, ms, 2, false},
+		"zones":                 {10 * ms, 2 * ms, 10, true},
+		"continents, too soon":  {160 * ms, 19 * ms, 2, false},
+		"continents":            {160 * ms, 20 * ms, 2, true},
+		"a log that is stalled": {10 * ms, time.Second, MaxInFlight, false},
+	} {
+		var w Window
+		w.Observe(time.Second, c.roundTrip)
+		w.Sent(time.Second)
+		require.Equal(t, c.want, w.Due(time.Second+c.sinceLast, c.inFlight), name)
+	}
+}
+
+func TestLoadDoesNotPassForDistance(t *testing.T) {
+	var w Window
+	w.Observe(time.Second, time.Millisecond)
+	w.Observe(sampleLifetime, 50*time.Millisecond)
+	require.False(t, w.Due(time.Hour, 2))
+	w.Observe(2*sampleLifetime, 50*time.Millisecond)
+	require.True(t, w.Due(time.Hour, 2), "the leader may have moved")
+}
