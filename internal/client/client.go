@@ -163,7 +163,7 @@ func (c *Client) reconnect() (establishedLink, error) {
 // verifyFirst checks the welcome on the first link.
 func (c *Client) verifyFirst(_ link.Stream, w *protocol.Welcome) error {
 	isOwn := c.cluster.matches(w)
-	c.cluster.recordAttempt(w.Cluster, isOwn)
+	c.cluster.recordAttempt(clusterOf(w), isOwn)
 	if !isOwn {
 		if !c.cluster.replacedBy(w) {
 			return c.skipForeign(w)
@@ -182,7 +182,7 @@ func (c *Client) verifyFirst(_ link.Stream, w *protocol.Welcome) error {
 // strictly than verifyFirst, since it can also check the client number that the first handshake assigned.
 func (c *Client) verifyNext(_ link.Stream, w *protocol.Welcome) error {
 	isOwn := c.isOwnCluster(w)
-	c.cluster.recordAttempt(w.Cluster, isOwn)
+	c.cluster.recordAttempt(clusterOf(w), isOwn)
 	if !isOwn {
 		if err := c.checkReplaced(w); err != nil {
 			return err

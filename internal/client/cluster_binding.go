@@ -52,8 +52,8 @@ type clusterBinding struct {
 
 // An attemptResult is the outcome of one connection attempt.
 type attemptResult struct {
-	own     bool   // the client's own cluster responded
-	foreign string // name of the foreign cluster that responded, or ""
+	own     bool                // the client's own cluster responded
+	foreign protocol.ClusterRef // the foreign cluster that responded, if any
 }
 
 func newClusterTracker(route link.Route, secret []byte) *clusterTracker {
@@ -109,9 +109,15 @@ func (t *clusterTracker) startAttempt(lastRenewal time.Duration) *protocol.Clust
 // returns its arguments.
 func (t *clusterTracker) recordDial(s link.Stream, err error) (link.Stream, error) {
 	if e := new(link.NoReplicaError); errors.As(err, &e) {
-		t.recordAttempt(e.Cluster, t.binding.Load().cluster == protocol.ClusterRef{Name: e.Cluster, ID: e.ClusterID})
+		cluster := protocol.ClusterRef{Name: e.Cluster, ID: e.ClusterID}
+		t.recordAttempt(cluster, t.binding.Load().cluster == cluster)
 	}
 	return s, err
+}
+
+// clusterOf returns the cluster that sent a welcome.
+func clusterOf(w *protocol.Welcome) protocol.ClusterRef {
+	return protocol.ClusterRef{Name: w.Cluster, ID: w.ClusterID}
 }
 
 // matches reports whether a welcome fits what is known of the client's cluster: its name, and its ID if it has one.
@@ -120,8 +126,8 @@ func (t *clusterTracker) matches(w *protocol.Welcome) bool {
 	return !w.Foreign && (own.Name == "" || w.Cluster == own.Name) && (own.ID == "" || w.ClusterID == own.ID)
 }
 
-// recordAttempt records the name of the cluster that the current attempt has reached, and whether it is the client's.
-func (t *clusterTracker) recordAttempt(cluster string, isOwnCluster bool) {
+// recordAttempt records the cluster that the current attempt has reached, and whether it is the client's.
+func (t *clusterTracker) recordAttempt(cluster protocol.ClusterRef, isOwnCluster bool) {
 	result := &t.attempts[len(t.attempts)-1]
 	if result.own = isOwnCluster; !isOwnCluster {
 		result.foreign = cluster
@@ -139,7 +145,8 @@ func (t *clusterTracker) replacedBy(w *protocol.Welcome) bool {
 	}
 	// That cluster must also have responded in the older half of the window, so that every address was tried since.
 	// Otherwise it may merely have been the first to respond when this host's network recovered.
-	if !slices.Contains(t.attempts[:len(t.attempts)/2], attemptResult{foreign: w.Cluster}) {
+	candidate := clusterOf(w) // with its ID, since most clusters have the default name
+	if !slices.Contains(t.attempts[:len(t.attempts)/2], attemptResult{foreign: candidate}) {
 		return false
 	}
 	// A cluster that was restored from a backup of the client's cluster replaces it, even if a minority of the old
@@ -152,11 +159,11 @@ func (t *clusterTracker) replacedBy(w *protocol.Welcome) bool {
 		if result.own {
 			return false
 		}
-		if result.foreign == w.Cluster {
+		if result.foreign == candidate {
 			responses++
 		}
 	}
-	return 2*responses > len(t.attempts) // require a majority of the attempts: most clusters have the default name, so a name proves little
+	return 2*responses > len(t.attempts) // require a majority of the attempts, since a stray address may lead to any cluster
 }
 
 // BoundCluster returns the cluster that the client belongs to.
@@ -210,7 +217,7 @@ func (c *Client) isOwnCluster(w *protocol.Welcome) bool {
 
 // skipForeign returns the error for a welcome from another cluster. It logs at most one warning per reconnect.
 func (c *Client) skipForeign(w *protocol.Welcome) error {
-	own, other := c.cluster.binding.Load().cluster, protocol.ClusterRef{Name: w.Cluster, ID: w.ClusterID}
+	own, other := c.cluster.binding.Load().cluster, clusterOf(w)
 	err := fmt.Errorf("%w, %s, and this client belongs to %s", errForeign, other, own)
 	if other == own {
 		err = fmt.Errorf("%w that is also named %s, or does not know this client", errForeign, own)
@@ -225,7 +232,7 @@ func (c *Client) skipForeign(w *protocol.Welcome) error {
 // rebindToNewCluster binds the client to the cluster that sent w, which has replaced its own. The next hello asks for
 // that cluster.
 func (c *Client) rebindToNewCluster(w *protocol.Welcome) {
-	other := protocol.ClusterRef{Name: w.Cluster, ID: w.ClusterID}
+	other := clusterOf(w)
 	c.log.Warn("this client's cluster was replaced: switching to the new cluster", "err", fmt.Errorf("%w: %s", errForeign, other))
 	// Ask for a new client number, higher than any that this client has had.
 	c.hello.MaxPreviousNumber, c.hello.Client = max(c.hello.MaxPreviousNumber, c.hello.Client), 0
@@ -255,7 +262,7 @@ func (c *Client) rebindAndExpireSessions(w *protocol.Welcome) error {
 func (c *Client) accept(w *protocol.Welcome) {
 	c.cluster.warned = false
 	c.claimsFrom.Store(max(c.claimsFrom.Load(), w.ClaimsFrom))
-	c.recordCluster(protocol.ClusterRef{Name: w.Cluster, ID: w.ClusterID})
+	c.recordCluster(clusterOf(w))
 }
 
 // recordCluster records the cluster that has accepted the client, or that has been assigned an ID since, and persists
