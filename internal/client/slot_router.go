@@ -71,6 +71,7 @@ type slotRoute struct {
 	openedAt     time.Duration // uptime when the slot's client began to open its first link; 0 once that was welcomed
 	attempts     int           // attempts since the last successful handshake
 	timedOutConn *muxConn      // connection on which the last link timed out, or nil
+	silentConn   *muxConn      // like timedOutConn, but kept after the next welcome, so that no reroute returns to it
 	lastReroute  time.Duration // uptime of the latest scheduled reroute; 0 if none
 }
 
@@ -189,7 +190,10 @@ func (sr *slotRouter) onWelcome(l *slotLink, owner uint64) {
 func (sr *slotRouter) onTimeout(l *slotLink) {
 	sr.mu.Lock()
 	defer sr.mu.Unlock()
-	sr.routes[l.slot].timedOutConn = l.sharedConn
+	r := &sr.routes[l.slot]
+	if r.timedOutConn = l.sharedConn; l.relayed.Load() {
+		r.silentConn = l.sharedConn
+	}
 }
 
 // onClose removes l from its route and cancels its pending reroute.
@@ -212,7 +216,9 @@ func (sr *slotRouter) maybeRerouteLocked(slot int) {
 	if l == nil || l.rerouteTimer != nil || l.sharedConn != nil && l.sharedConn.replica == r.owner {
 		return
 	}
-	if usable := sr.usableLocked(r.owner); len(usable) == 0 || l.sharedConn != nil && usable[0].replica != r.owner {
+	// A link with a connection of its own also moves to a relay, unless that one has failed to reach the owner.
+	usable := sr.usableLocked(r.owner)
+	if len(usable) == 0 || usable[0].replica != r.owner && (l.sharedConn != nil || usable[0] == r.silentConn) {
 		return
 	}
 	m := sr.client.Manager

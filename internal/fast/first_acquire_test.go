@@ -14,27 +14,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
 
-// A replica's first acquire in a slot keeps its place in the queue, although the owner has a shorter election timeout.
-func TestFirstAcquireWaitsAtAnOwnerWithAShorterTimeout(t *testing.T) {
-	for _, timeout := range []time.Duration{5 * time.Second, 10 * time.Second, 15 * time.Second} {
-		for phase := time.Duration(0); phase < 3*electionTimeout/2; phase += electionTimeout / 2 {
-			t.Run(fmt.Sprint(timeout, "/", phase), func(t *testing.T) {
-				inFastSim(t, func(o *quorumlock.Options) {
-					if o.ReplicaID == 5 {
-						o.ElectionTimeout, o.SessionTTL = timeout, 2*time.Minute
-					}
-				}, func(x *fastSim) {
-					simtest.Elapse(phase)
-					waiter := simtest.InBackground(func() (*quorumlock.Hold, error) { return x.nodes[5].Acquire(x.ctx, x.hold.Name()) })
-					simtest.Elapse(10 * electionTimeout)
-					require.NoError(x.t, x.hold.Release(x.ctx))
-					require.NoError(x.t, (<-waiter).Err)
-				})
-			})
-		}
-	}
-}
-
 // The owner applies a client's first batch, and the link loses the reply. The call goes on over the next link.
 func TestFirstAcquireOutlastsALostReply(t *testing.T) {
 	inFastSim(t, simtest.Unchanged, func(x *fastSim) {

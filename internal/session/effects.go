@@ -164,6 +164,7 @@ func (g *Group) confirmLocked(gs *groupSession) {
 	}
 	gs.openedInGroup, gs.state = true, sessionOpen
 	g.manager.extendLeaseLocked(gs)
+	g.manager.maybeExpireLocked(gs.Session) // now, so that a request of the same entry does not count as queued
 	// An inherited session already holds locks, so it must not be used until each of its groups has renewed it.
 	if !proc.IsClosed(gs.usable) &&
 		(!gs.awaitingTakeover || !slices.ContainsFunc(gs.groupSessions, func(x *groupSession) bool { return x != nil && !x.openedInGroup })) {

@@ -63,6 +63,7 @@ type Manager struct {
 // A Config holds the options of a Manager.
 type Config struct {
 	Groups     int                               // number of Raft groups
+	Replicated bool                              // the log is a Raft log, and not that of a slot, which reserves tokens for one batch per entry
 	Quotas     *quota.Set                        // nil if there are none
 	OnJeopardy func(s *Session, until time.Time) // called when a session's renewals are overdue; may be nil
 	OnReady    func(self sessions.ID)            // called with Env.Mu held once all groups are ready; may be nil
@@ -92,7 +93,7 @@ func New(e *proc.Env, cfg Config, b Backend) *Manager {
 	return newManager(e, cfg, b, roleConfig{
 		leasePolicy: ttlLease{},
 		sending: sendConfig{
-			maxInFlight: limits.MaxInflightBatches, senderPoolSize: limits.MaxInflightBatches, mayBundle: true,
+			maxInFlight: limits.MaxInflightBatches, senderPoolSize: limits.MaxInflightBatches, mayBundle: cfg.Replicated,
 			batchBackoff: backoff.Default(), nonBatchBackoff: backoff.Default(),
 		},
 		admissionGate: admission.New(e, shard.Slots),

@@ -67,6 +67,10 @@ func (m *SlotManager) onRenewalLocked(g *Group, slotLeaseLeft time.Duration) {
 	m.lease.slotLeaseLeft = DiscountDrift(slotLeaseLeft)
 	g.extendLeasesLocked()
 	m.resumeSessionExpiryLocked()
+	// A late acknowledgment may leave too little of the lease to wait for the restart timer.
+	if d := &m.dormancy; d.renewLoopStopped && !d.dormant && g.renewals.lastAckedSendTime+m.lease.slotLeaseLeft-m.LeaseClock() < m.ElectionTimeout {
+		m.startLoopsLocked()
+	}
 }
 
 // onSnapshotLocked ignores the renewal that a snapshot shows, since a snapshot does not say how much of the owner's

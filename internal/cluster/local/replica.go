@@ -27,6 +27,7 @@ type Replica struct {
 func NewReplica(e *proc.Env, cfg session.Config, hooks Hooks) *Replica {
 	r := new(Replica)
 	r.engines.set(nopHost{}, cfg.Groups)
+	cfg.Replicated = true
 	r.State = New(e, cfg, &r.engines, hooks)
 	return r
 }

@@ -8,8 +8,8 @@ import (
 )
 
 // A timerQueue tracks the deadlines of the state machine's running timers, such as the limit on how long a lock may be
-// held. A deadline counts from when this replica applied the entry that started the timer. Every replica keeps a queue,
-// but only the leader acts on it.
+// held. A deadline counts from when this replica applied the entry that started the timer, except for the lock delay
+// of a slot (see timerStartLocked). Every replica keeps a queue, but only the leader acts on it.
 type timerQueue struct {
 	byID map[lockfsm.TimerID]*timer
 	heap timerHeap

@@ -31,6 +31,7 @@ type Gate struct {
 	mu            sync.Mutex    // guards the lanes and the fields below; no other lock is acquired under it
 	turnOverhead  time.Duration // moving average of the time from the start of a turn until its batch is sent
 	lastTurnStart time.Duration // when the active or the last turn began, by env.Uptime
+	cautiousUntil time.Duration // deadlineMargin applies until this uptime
 	current       *turn         // the active turn, or nil
 	waiting       []*turn       // FIFO queue, with at most one turn per lane
 	ticketQueues  ticketQueues  // the tickets of the calls that have not passed the gate yet
@@ -39,10 +40,11 @@ type Gate struct {
 // A turn is the period in which one congested lane may send. It ends when a batch of that lane is applied, even if the
 // calls then wait in a lock's queue.
 type turn struct {
-	lane    *lane
-	tickets int           // number of calls in this turn that have not returned yet
-	ready   chan struct{} // closed when the calls may proceed
-	timeout *clock.Timer  // ends the turn if the replica does not respond
+	lane     *lane
+	tickets  int           // number of calls in this turn that have not returned yet
+	answered bool          // a batch of the turn was applied
+	ready    chan struct{} // closed when the calls may proceed
+	timeout  *clock.Timer  // ends the turn if the replica does not respond
 }
 
 // New returns a gate with lanes 0 to slots-1 for the slots of the fast tier, followed by one lane for the strict tier.
@@ -65,6 +67,7 @@ func (g *Gate) Observe(lane int, rtt time.Duration) {
 	if !l.congested() {
 		g.unblockUncongestedLocked()
 	} else if t := g.current; t != nil && t.lane == l && now-rtt >= g.lastTurnStart {
+		t.answered = true
 		g.turnOverhead += (now - rtt - g.lastTurnStart - g.turnOverhead) / 4
 		g.advanceLocked()
 	}
@@ -86,10 +89,14 @@ func (g *Gate) RoundTrip() (longest time.Duration) {
 	return longest
 }
 
-// RoundTripOf is like RoundTrip, for one lane.
+// RoundTripOf is like RoundTrip, for one lane. It is 0 until the congestion is confirmed, since the batches that waited
+// for a failover are slow too.
 func (g *Gate) RoundTripOf(lane int) time.Duration {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	if !g.lanes[lane].congestion.confirmed {
+		return 0
+	}
 	return g.lanes[lane].congestedRTT(g.env.Uptime(), g.env.ElectionTimeout)
 }
 
@@ -145,7 +152,11 @@ func (g *Gate) checkDeadlineLocked(l *lane, deadline time.Time) error {
 	for _, t := range g.waiting[:g.queueIndexLocked(l)] {
 		need += g.turnOverhead + t.lane.predictedRTT(electionTimeout)
 	}
-	if left := time.Until(deadline); deadlineMargin*need > left {
+	margin := time.Duration(1)
+	if g.env.Uptime() < g.cautiousUntil {
+		margin = deadlineMargin
+	}
+	if left := time.Until(deadline); margin*need > left {
 		return &overloadError{need, left}
 	}
 	return nil
@@ -157,14 +168,22 @@ func (g *Gate) recheckDeadline(l *lane, deadline time.Time) error {
 	defer g.mu.Unlock()
 	need, left := l.predictedRTT(g.env.ElectionTimeout), time.Until(deadline)
 	if l.congested() && l.congestion.confirmed && need > left {
+		g.recordMissLocked()
 		return &overloadError{need, left}
 	}
 	return nil
 }
 
-// deadlineMargin is how many times its expected duration a call must have left. Without a margin the queue would grow
-// until most calls just miss their deadlines, each at the cost of a grant and a cancel.
-const deadlineMargin = 3
+// Once a call has waited for its turn in vain, calls must have deadlineMargin times their expected duration left, for
+// marginElectionTimeouts. Without a margin the queue of an overload grows until most calls just miss their deadlines, each
+// at the cost of a grant and a cancel. With a permanent one, a path that has merely become slower would reject calls that
+// could all succeed.
+const deadlineMargin, marginElectionTimeouts = 3, 10
+
+// recordMissLocked records that a call was admitted and missed its deadline. The caller must hold g.mu.
+func (g *Gate) recordMissLocked() {
+	g.cautiousUntil = g.env.Uptime() + marginElectionTimeouts*g.env.ElectionTimeout
+}
 
 // An overloadError is the ErrBusy of a rejected call. It is formatted only on demand, since most calls of an overload end so.
 type overloadError struct{ need, left time.Duration }

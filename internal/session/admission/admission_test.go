@@ -165,7 +165,7 @@ func TestOnlyLastingCongestionRefuses(t *testing.T) {
 		require.ErrorIs(t, try(trip/4), context.DeadlineExceeded, "both batches may have met one election")
 		require.ErrorIs(t, try(trip), errs.ErrBusy)
 		time.AfterFunc(trip, ticket.Release)
-		require.ErrorIs(t, try(4*trip), errs.ErrBusy, "it would need more than a third of its time")
+		require.ErrorIs(t, try(4*trip), errs.ErrBusy, "a call has missed its deadline, and this one would need over a third of its time")
 		require.NoError(t, try(6*trip))
 
 		g.Observe(1, time.Millisecond)

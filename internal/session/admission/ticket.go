@@ -115,6 +115,10 @@ func (t *Ticket) Release() {
 	g := t.gate
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	// A call whose batch was applied may have waited in the lock's queue, which is no overload.
+	if !t.deadline.IsZero() && !t.turn.answered && t.turn.lane.congested() && time.Until(t.deadline) <= 0 {
+		g.recordMissLocked()
+	}
 	if t.turn.tickets--; t.turn.tickets == 0 && g.current == t.turn {
 		g.advanceLocked()
 	}

@@ -15,7 +15,7 @@ import (
 //
 // A timer never fires early, whichever replica proposes the command and however late it arrives. Its duration is a
 // minimum, measured from the event that started it, such as a grant. Every replica starts counting only after that
-// event.
+// event. The one exception is the lock delay of a fast-tier slot, which counts from its owner's last renewal or grant.
 
 // A TimerID identifies a timer. For a lock delay, Session is zero and RequestSeq is the ID of the delay.
 type TimerID struct {

@@ -185,3 +185,29 @@ func TestFastHoldOutlastsALongOverload(t *testing.T) {
 		l.Way.SetFaults(lab.Faults{})
 	})
 }
+
+// A margin is for an overload. Here every call can meet its deadline.
+func TestSlowerPathRefusesNothing(t *testing.T) {
+	for prefix, trip := range map[string]time.Duration{"": 100 * time.Millisecond, quorumlock.FastPrefix: 60 * time.Millisecond} {
+		simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+			c := client()
+			l.Way.SetFaults(simtest.Slow(2 * time.Millisecond))
+			time.AfterFunc(3*time.Second, func() { l.Way.SetFaults(simtest.Slow(trip)) })
+			var callers sync.WaitGroup
+			for i := range 4 {
+				callers.Go(func() {
+					for range 50 {
+						ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+						if h, err := c.Acquire(ctx, fmt.Sprint(prefix, "job", i)); assert.NoError(t, err) {
+							assert.NoError(t, h.Release(t.Context()))
+						}
+						cancel()
+						simtest.Elapse(time.Duration(100+7*i) * time.Millisecond)
+					}
+				})
+			}
+			callers.Wait()
+			l.Way.SetFaults(lab.Faults{})
+		})
+	}
+}
