@@ -38,12 +38,12 @@ type ReplicaTier struct {
 	*Tier
 	replica              *local.Replica // state of the strict tier
 	monitor              *members.Monitor
-	self                 sessions.ID                // this incarnation (run) of the replica; see SetIncarnation
-	dialAttempts         [shard.Slots]atomic.Uint32 // by slot; rotates Dial through the candidates while there is no owner
-	numOwned             atomic.Int32               // number of slots that this replica owns
-	rebalancing          atomic.Bool                // a rebalancing handover is in progress
-	clientBindingEnabled atomic.Bool                // the feature level allows tying this process's slot clients to its current run, so that a restart expires them
-	legacyStrictLocks    legacyLocks                // strict locks on fast names, taken before the cluster had a fast tier
+	self                 sessions.ID                    // this incarnation (run) of the replica; see SetIncarnation
+	rotations            [shard.Slots]candidateRotation // by slot
+	numOwned             atomic.Int32                   // number of slots that this replica owns
+	rebalancing          atomic.Bool                    // a rebalancing handover is in progress
+	clientBindingEnabled atomic.Bool                    // the feature level allows tying this process's slot clients to its current run, so that a restart expires them
+	legacyStrictLocks    legacyLocks                    // strict locks on fast names, taken before the cluster had a fast tier
 	muxPool              muxPool
 	likelyOwnersCache    atomic.Pointer[likelyOwners]
 
@@ -129,19 +129,17 @@ func (rt *ReplicaTier) Forward(ctx context.Context, slot int, call *lockservice.
 // slot has no owner, successive calls try the candidates in order of preference.
 func (rt *ReplicaTier) Dial(h protocol.SlotHello) link.Dial {
 	return func(ctx context.Context) (s link.Stream, err error) {
-		attempts := &rt.dialAttempts[h.Slot]
+		rotation := &rt.rotations[h.Slot]
 		if owner := rt.OwnerOf(h.Slot); owner != 0 {
-			attempts.Store(0)
+			rotation.restartAt(0)
 			return rt.dialReplica(ctx, h, owner)
 		}
-		// Give each candidate three attempts. It may be waiting out the lock delay, the time for which the slot's lock
-		// stays unavailable after its owner was lost.
-		candidates, first := rt.candidates(h.Slot), int(attempts.Add(1)-1)/3
+		candidates, first := rt.candidates(h.Slot), rotation.next(ctx, rt.replica.Uptime(), rt.replica.ElectionTimeout)
 		err = errs.ErrNoQuorum
 		// Skip an unreachable candidate at once. The lost owner is usually the first.
 		for i := 0; i < len(candidates) && err != nil && ctx.Err() == nil; i++ {
 			if s, err = rt.dialReplica(ctx, h, candidates[(first+i)%len(candidates)]); err != nil {
-				attempts.Store(uint32(3 * (first + i + 1)))
+				rotation.restartAt(first + i + 1)
 			}
 		}
 		return s, err
