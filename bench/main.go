@@ -1,7 +1,7 @@
 // Command bench runs the same jobs on quorumlock, on etcd and on Redis, on one
 // machine and in turns, and prints what it measured with the ratios.
 //
-//	go run ./bench            everything, in about twenty minutes
+//	go run ./bench            everything, in about 24 minutes
 //	go run ./bench -short     what the goals need, in at most three minutes
 //	go run ./bench -json      an object a row, and the ratios at the end
 //	go run ./bench -job mix -rates 9000,18000 -held 100000   many clients, for tuning
