@@ -10,13 +10,16 @@ import (
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
 
+// lead makes a replica the leader of the next term.
+func (x *fastSim) lead(id uint64) { x.Alter(func() { x.Lead(id) }) }
+
 // The owner's lease and the slot's lock delay run side by side, also if a new leader has to end them.
 func TestSlotIsFreeSoonAfterItsOwnerDies(t *testing.T) {
 	for name, die := range map[string]func(x *fastSim){
-		"a follower": func(x *fastSim) { x.Lead(3); x.Cut(1) },
-		"the leader": func(x *fastSim) { x.Lead(1); x.Cut(1); time.AfterFunc(3*electionTimeout/2, func() { x.Lead(3) }) },
+		"a follower": func(x *fastSim) { x.lead(3); x.Cut(1) },
+		"the leader": func(x *fastSim) { x.lead(1); x.Cut(1); time.AfterFunc(3*electionTimeout/2, func() { x.lead(3) }) },
 		"a late restart": func(x *fastSim) {
-			x.Lead(3)
+			x.lead(3)
 			x.Cut(1)
 			simtest.Elapse(2 * electionTimeout)
 			x.Heal()
@@ -42,7 +45,7 @@ func TestSlotIsFreeSoonAfterItsOwnerDies(t *testing.T) {
 // The next owner's last renewal is much older than the handover, and the holder relies on the first owner's.
 func TestLockDelayOfASlotCountsFromItsHandover(t *testing.T) {
 	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
-		x.Lead(5)
+		x.lead(5)
 		s, target := x.offer(2)
 		defer s.Close()
 		x.slotAt(1).Log().Resume()
@@ -58,11 +61,11 @@ func TestLockDelayOfASlotCountsFromItsHandover(t *testing.T) {
 // A leader that missed a handover must not count the lock delay from the renewals of the former owner.
 func TestLockDelayOfASlotFollowsASnapshot(t *testing.T) {
 	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
-		x.Lead(5)
+		x.lead(5)
 		x.Pause(3, true)
 		require.NoError(t, x.slotAt(1).HandOver(x.ctx, 2))
 		x.CatchUp(3)
-		x.Lead(3)
+		x.lead(3)
 		simtest.Elapse(10 * electionTimeout)
 		require.NoError(t, x.hold.Err())
 		x.Cut(4)
