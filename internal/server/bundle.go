@@ -78,7 +78,7 @@ func (p *proposer) sendLoop() {
 			proposal = wire.AppendBundle(nil, entries)
 		}
 		p.ProposeEncoded(proposal)
-		p.samplePath()
+		p.window.Sample(p.srv.Uptime(), func() time.Duration { return p.srv.local.RoundTrip(p.Index) })
 		for _, queued := range bundle {
 			<-queued.conn.proposalSem // releases the permit that the client's connection took for this entry
 		}
@@ -86,21 +86,6 @@ func (p *proposer) sendLoop() {
 			return
 		}
 	}
-}
-
-// samplePath tells the window the round trip to the log, if a reading is due.
-func (p *proposer) samplePath() {
-	srv := p.srv
-	srv.Mu.Lock()
-	due := p.window.NeedsSample(srv.Uptime())
-	srv.Mu.Unlock()
-	if !due {
-		return
-	}
-	roundTrip := srv.local.RoundTrip(p.Index)
-	srv.Mu.Lock()
-	defer srv.Mu.Unlock()
-	p.window.Observe(srv.Uptime(), roundTrip)
 }
 
 // nextBundle removes and returns the next entries to propose, in arrival order. It always takes the first entry, whose

@@ -157,12 +157,9 @@ func (m *Manager) sendLoop(g *Group) {
 				return
 			}
 		}
-		b, stay, sample := g.nextBatch()
-		if sample {
-			g.samplePath()
-		}
-		switch {
+		switch b, stay := g.nextBatch(); {
 		case b != nil:
+			g.samplePath(b.createdAt)
 			if g.proposeBatchUntilApplied(b) != nil {
 				return
 			}
@@ -175,8 +172,8 @@ func (m *Manager) sendLoop(g *Group) {
 }
 
 // nextBatch returns the next batch for a sender. If there is none, the sender leaves the group, and stay says whether it
-// should wait for more work. sample asks it to call samplePath.
-func (g *Group) nextBatch() (b *batch, stay, sample bool) {
+// should wait for more work.
+func (g *Group) nextBatch() (b *batch, stay bool) {
 	m := g.manager
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
@@ -188,13 +185,13 @@ func (g *Group) nextBatch() (b *batch, stay, sample bool) {
 		if stay = m.idleSenders < m.sending.senderPoolSize; stay {
 			m.idleSenders++
 		}
-		return nil, stay, false
+		return nil, stay
 	}
 	b.applied = make(chan struct{})
 	g.recordBatchLocked(b)
 	g.window.Sent(b.createdAt)
 	g.maybeStartSenderLocked()
-	return b, true, m.sending.mayBundle && g.window.NeedsSample(b.createdAt)
+	return b, true
 }
 
 // recordBatchLocked records which session openings and calls a new batch carries.

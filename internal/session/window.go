@@ -3,6 +3,7 @@ package session
 import (
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
@@ -41,15 +42,17 @@ func (g *Group) encodeAttempt(b *batch) []byte {
 	return wire.AppendBundle(nil, encoded)
 }
 
-// samplePath tells the group's window the round trip to the log, and learns whether the log takes bundles. The caller
-// must not hold Manager.Mu.
-func (g *Group) samplePath() {
+// samplePath keeps the group's window up to date, and learns at the same intervals whether the log takes bundles. The
+// caller must not hold Manager.Mu.
+func (g *Group) samplePath(now time.Duration) {
 	m := g.manager
-	roundTrip, level := m.backend.RoundTrip(g.Index), g.FeatureLevel()
+	if !m.sending.mayBundle || !g.window.Sample(now, func() time.Duration { return m.backend.RoundTrip(g.Index) }) {
+		return
+	}
+	level := g.FeatureLevel()
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
-	g.window.Observe(m.Uptime(), roundTrip)
-	g.bundles = m.sending.mayBundle && level >= wire.BundleVersion
+	g.bundles = level >= wire.BundleVersion
 }
 
 // windowOpenLocked reports whether another batch may be sent beside the given number. Batches beyond maxInFlight must be

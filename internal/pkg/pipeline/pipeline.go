@@ -5,6 +5,7 @@
 package pipeline
 
 import (
+	"sync"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
@@ -21,34 +22,45 @@ const (
 	sampleInterval, sampleLifetime = 100 * time.Millisecond, 30 * time.Second
 )
 
-// A Window is the state of one proposer. All times are uptimes. It is not safe for concurrent use.
+// A Window is the state of one proposer. All times are uptimes. It is safe for concurrent use.
 type Window struct {
+	mu         sync.Mutex
 	roundTrip  time.Duration // the lowest recent reading, which shows the distance and not the load; 0 if unknown
 	measuredAt time.Duration
 	nextSample time.Duration
 	lastSent   time.Duration
 }
 
-// NeedsSample reports whether the caller should pass a reading to Observe. It reports true once per interval.
-func (w *Window) NeedsSample(now time.Duration) bool {
+// Sample calls read at most once per interval, and reports whether it did. read returns the network's round trip to the
+// leader, or from the leader to a quorum, and 0 if that is unknown. It runs without the window's mutex.
+func (w *Window) Sample(now time.Duration, read func() time.Duration) bool {
+	w.mu.Lock()
 	if now < w.nextSample {
+		w.mu.Unlock()
 		return false
 	}
 	w.nextSample = now + sampleInterval
-	return true
-}
+	w.mu.Unlock()
 
-// Observe records the network's round trip to the leader, or from the leader to a quorum. 0 means unknown.
-func (w *Window) Observe(now, roundTrip time.Duration) {
+	roundTrip := read()
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	if roundTrip > 0 && (w.roundTrip == 0 || roundTrip <= w.roundTrip || now-w.measuredAt > sampleLifetime) {
 		w.roundTrip, w.measuredAt = roundTrip, now
 	}
+	return true
 }
 
 // Sent records that a proposal was sent.
-func (w *Window) Sent(now time.Duration) { w.lastSent = now }
+func (w *Window) Sent(now time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.lastSent = now
+}
 
 // Due reports whether the path is long enough, and the last proposal old enough, for another beside those in flight.
 func (w *Window) Due(now time.Duration, inFlight int) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	return w.roundTrip >= 2*MinInterval && inFlight < MaxInFlight && now-w.lastSent >= max(MinInterval, w.roundTrip/intervalsPerRoundTrip)
 }

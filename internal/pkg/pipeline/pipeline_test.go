@@ -7,6 +7,19 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
+func reading(roundTrip time.Duration) func() time.Duration {
+	return func() time.Duration { return roundTrip }
+}
+
+func TestSampleReadsOncePerInterval(t *testing.T) {
+	var w Window
+	require.True(t, w.Sample(0, reading(50*time.Millisecond)))
+	require.False(t, w.Sample(sampleInterval-1, reading(time.Millisecond)))
+	require.True(t, w.Due(time.Hour, 2))
+	require.True(t, w.Sample(sampleInterval, reading(time.Millisecond)))
+	require.False(t, w.Due(time.Hour, 2))
+}
+
 func TestDue(t *testing.T) {
 	const ms = time.Millisecond
 	for name, c := range map[string]struct {
@@ -23,7 +36,7 @@ func TestDue(t *testing.T) {
 		"a log that is stalled": {10 * ms, time.Second, MaxInFlight, false},
 	} {
 		var w Window
-		w.Observe(time.Second, c.roundTrip)
+		w.Sample(time.Second, reading(c.roundTrip))
 		w.Sent(time.Second)
 		require.Equal(t, c.want, w.Due(time.Second+c.sinceLast, c.inFlight), name)
 	}
@@ -31,9 +44,9 @@ func TestDue(t *testing.T) {
 
 func TestLoadDoesNotPassForDistance(t *testing.T) {
 	var w Window
-	w.Observe(time.Second, time.Millisecond)
-	w.Observe(sampleLifetime, 50*time.Millisecond)
+	w.Sample(time.Second, reading(time.Millisecond))
+	w.Sample(sampleLifetime, reading(50*time.Millisecond))
 	require.False(t, w.Due(time.Hour, 2))
-	w.Observe(2*sampleLifetime, 50*time.Millisecond)
+	w.Sample(2*sampleLifetime, reading(50*time.Millisecond))
 	require.True(t, w.Due(time.Hour, 2), "the leader may have moved")
 }
