@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/benbjohnson/clock"
 
@@ -14,16 +15,24 @@ import (
 	"github.com/quorumlock/quorumlock/internal/protocol/mux"
 )
 
-// SlotDialer returns a function that dials the owner of a slot (shard) of the in-memory fast tier. Any replica can
-// relay to the owner. It is called for each new client of the slot.
-func (c *Client) SlotDialer(h protocol.SlotHello) link.Dial {
-	c.router.onOpen(h.Slot)
-	return func(ctx context.Context) (link.Stream, error) { return c.dialSlot(ctx, h) }
+// A slotDialer opens the successive links of one client of a slot.
+type slotDialer struct {
+	client    *Client
+	hello     protocol.SlotHello
+	createdAt time.Duration // uptime
+	welcomed  bool          // one of its links has completed the handshake; guarded by client.router.mu
 }
 
-// dialSlot opens a link to a slot over the route that the router chooses, and sends the SlotHello.
-func (c *Client) dialSlot(ctx context.Context, hello protocol.SlotHello) (_ link.Stream, err error) {
-	l := &slotLink{router: &c.router, slot: hello.Slot, sharedConn: c.router.choose(hello.Slot)}
+// SlotDialer returns a function with which a new client of a slot dials the slot's owner. Any replica can relay to the
+// owner.
+func (c *Client) SlotDialer(h protocol.SlotHello) link.Dial {
+	return (&slotDialer{client: c, hello: h, createdAt: c.Manager.Uptime()}).dial
+}
+
+// dial opens a link over the route that the router chooses, and sends the SlotHello.
+func (d *slotDialer) dial(ctx context.Context) (_ link.Stream, err error) {
+	c, hello := d.client, d.hello
+	l := &slotLink{dialer: d, router: &c.router, slot: hello.Slot, sharedConn: c.router.choose(d)}
 	if l.sharedConn != nil {
 		const blockWhenCongested = false // Send queues the frame instead
 		l.Stream, err = l.sharedConn.Open(blockWhenCongested)
@@ -51,6 +60,7 @@ type slotLink struct {
 	stop           func() bool     // unregisters the callback that closes the link when the binding ends
 	checked        bool            // whether the first frame has been checked for the cluster's identity
 
+	dialer       *slotDialer
 	router       *slotRouter
 	slot         int
 	sharedConn   *muxConn     // the shared connection; nil if the link has its own

@@ -68,7 +68,6 @@ type slotRouter struct {
 type slotRoute struct {
 	owner        uint64        // last known owner; 0 if unknown
 	link         *slotLink     // latest link to complete a handshake; nil once it is closed
-	openedAt     time.Duration // uptime when the slot's client began to open its first link; 0 once that was welcomed
 	attempts     int           // attempts since the last successful handshake
 	timedOutConn *muxConn      // connection on which the last link timed out, or nil
 	silentConn   *muxConn      // like timedOutConn, but kept after the next welcome, so that no reroute returns to it
@@ -110,10 +109,10 @@ func (sr *slotRouter) usableLocked(owner uint64) (usable []*muxConn) {
 // choose returns the connection for the next attempt to link to a slot, or nil if the link should dial its own.
 // Successive attempts rotate through the connections and then dial the next address, because a relay may be unable to
 // reach the owner.
-func (sr *slotRouter) choose(slot int) *muxConn {
+func (sr *slotRouter) choose(d *slotDialer) *muxConn {
 	sr.mu.Lock()
 	defer sr.mu.Unlock()
-	r := &sr.routes[slot]
+	r := &sr.routes[d.hello.Slot]
 	candidates := slices.DeleteFunc(sr.usableLocked(r.owner), func(c *muxConn) bool { return c == r.timedOutConn })
 	if r.timedOutConn != nil { // all connections may be dead, for example after a network change
 		candidates = slices.Insert(candidates, min(1, len(candidates)), nil)
@@ -128,7 +127,7 @@ func (sr *slotRouter) choose(slot int) *muxConn {
 		r.timedOutConn = nil
 	}
 	chosen := candidates[attempt%len(candidates)]
-	if open := slices.IndexFunc(sr.conns, func(c *muxConn) bool { return !c.Closed() }); chosen == nil && open >= 0 && !sr.mayDialLocked(r) {
+	if open := slices.IndexFunc(sr.conns, func(c *muxConn) bool { return !c.Closed() }); chosen == nil && open >= 0 && !sr.mayDialLocked(d) {
 		return sr.conns[open]
 	}
 	return chosen
@@ -137,23 +136,16 @@ func (sr *slotRouter) choose(slot int) *muxConn {
 // mayDialLocked reports whether a link may dial a connection of its own although another is open. A link that replaces
 // one always may, since locks may depend on it. First links share a budget of one dial per election timeout: they fail
 // mostly for lack of an owner or of CPU, and thousands of dials would make that worse. The caller must hold sr.mu.
-func (sr *slotRouter) mayDialLocked(r *slotRoute) bool {
+func (sr *slotRouter) mayDialLocked(d *slotDialer) bool {
 	m := sr.client.Manager
-	if r.openedAt == 0 {
+	if d.welcomed {
 		return true
 	}
-	if m.Uptime() < max(sr.nextSpareDial, r.openedAt+m.ElectionTimeout/4) {
+	if m.Uptime() < max(sr.nextSpareDial, d.createdAt+m.ElectionTimeout/4) {
 		return false
 	}
 	sr.nextSpareDial = m.Uptime() + m.ElectionTimeout
 	return true
-}
-
-// onOpen records that a new client of the slot is about to open its first link.
-func (sr *slotRouter) onOpen(slot int) {
-	sr.mu.Lock()
-	defer sr.mu.Unlock()
-	sr.routes[slot].openedAt = sr.client.Manager.Uptime()
 }
 
 // addressCount returns the number of addresses that the client can dial, or 1 if its dialer does not report it.
@@ -181,7 +173,8 @@ func (sr *slotRouter) onWelcome(l *slotLink, owner uint64) {
 	sr.mu.Lock()
 	defer sr.mu.Unlock()
 	r := &sr.routes[l.slot]
-	r.owner, r.link, r.attempts, r.timedOutConn, r.openedAt = owner, l, 0, nil, 0
+	r.owner, r.link, r.attempts, r.timedOutConn = owner, l, 0, nil
+	l.dialer.welcomed = true
 	l.relayed.Store(l.sharedConn != nil && l.sharedConn.replica != owner)
 	sr.maybeRerouteLocked(l.slot)
 }
