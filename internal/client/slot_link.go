@@ -124,3 +124,11 @@ func muxStreamOf(stream link.Stream) *mux.Stream {
 	s, _ := stream.(*mux.Stream)
 	return s
 }
+
+// relayOf returns the replica at the other end of a slot link's shared connection, or 0 if there is none.
+func relayOf(stream link.Stream) uint64 {
+	if l, ok := stream.(*slotLink); ok && l.sharedConn != nil {
+		return l.sharedConn.replica
+	}
+	return 0
+}

@@ -10,6 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
+	"github.com/quorumlock/quorumlock/internal/session/admission"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
@@ -72,6 +73,9 @@ func (e *notAdmittedError) Error() string {
 }
 
 func (e *notAdmittedError) Unwrap() error { return e.cause }
+
+// SetPath tells admission control the path of this manager's new link.
+func (m *Manager) SetPath(p admission.Path) { m.admissionGate.SetPath(m.admissionLane, p) }
 
 // CongestedRoundTrip returns the round-trip time of this node's commands while the cluster is overloaded, and otherwise
 // 0. Only a client, a node without a replica, measures it.

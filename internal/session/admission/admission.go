@@ -57,6 +57,16 @@ func New(e *proc.Env, slots int) *Gate {
 	return g
 }
 
+// SetPath records the path of a lane's new link. Another path starts a new baseline, since a more distant replica
+// would otherwise pass for an overload.
+func (g *Gate) SetPath(lane int, p Path) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if l := &g.lanes[lane]; l.path != p {
+		l.path, l.hasBaseline = p, false
+	}
+}
+
 // Observe records the round-trip time of a batch that was just applied. If the batch was sent during the lane's current
 // turn, that turn ends.
 func (g *Gate) Observe(lane int, rtt time.Duration) {

@@ -249,3 +249,17 @@ func TestTicketsOfANameKeepTheirOrder(t *testing.T) {
 		require.Empty(t, g.ticketQueues.tails)
 	})
 }
+
+func TestOnlyAnotherPathStartsANewBaseline(t *testing.T) {
+	for path, wantOpen := range map[Path]bool{{1, 2}: false, {1, 3}: true, {3, 2}: true} {
+		withGate(t, nil, func(t *testing.T, g *Gate) {
+			g.SetPath(0, Path{1, 2})
+			g.Observe(0, time.Millisecond)
+			g.SetPath(0, path)
+			for range 3 {
+				g.Observe(0, trip)
+			}
+			require.Equal(t, wantOpen, g.IsOpen(0), "%+v", path)
+		})
+	}
+}

@@ -17,9 +17,16 @@ const staleElectionTimeouts = 4
 // Each lane has its own baseline RTT, because a slow disk or a distant slot owner slows one lane without any overload.
 // The Gate that owns the lanes writes their fields only under its mutex.
 type lane struct {
-	congestion  *congestion   // shared by all lanes of the tier
+	congestion  *congestion // shared by all lanes of the tier
+	path        Path
 	minRTT      time.Duration // baseline: the lowest recent RTT
 	hasBaseline bool          // whether minRTT has been set
+}
+
+// A Path names the replicas that a lane's batches go through.
+type Path struct {
+	Relay  uint64 // the replica at the other end of a shared connection, or 0
+	Server uint64 // the replica that answered the handshake
 }
 
 // congestion tracks the excess of a tier's RTTs over the baselines of its lanes. All slots share one congestion value,

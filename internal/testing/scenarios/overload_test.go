@@ -14,6 +14,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
@@ -210,4 +211,32 @@ func TestSlowerPathRefusesNothing(t *testing.T) {
 			l.Way.SetFaults(lab.Faults{})
 		})
 	}
+}
+
+// After a failover to a replica in another region, the slots still work in parallel.
+func TestMoreDistantReplicaIsNoOverload(t *testing.T) {
+	const trip = 100 * time.Millisecond
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+		c := watchClient(t, l, nil, 1)
+		defer c.Close()
+		releaseAll(t, holdInEachSlot(t, c.Node))
+		holds := holdInEachSlot(t, c.Node)
+		c.way.SetFaults(simtest.Slow(trip))
+		c.way.SetReachable(2)
+		c.way.Cut()
+		releaseAll(t, holds)
+		releaseAll(t, holdInEachSlot(t, c.Node))
+
+		var callers sync.WaitGroup
+		for slot := range shard.Slots {
+			callers.Go(func() {
+				ctx, cancel := context.WithTimeout(t.Context(), 2*trip)
+				defer cancel()
+				_, err := c.Acquire(ctx, nameInSlot(slot, 0))
+				assert.NoError(t, err)
+			})
+		}
+		callers.Wait()
+		c.way.SetFaults(lab.Faults{})
+	})
 }
