@@ -65,12 +65,15 @@ func (h *Hold) Err() error {
 
 // Remaining returns how long the hold stays valid without another renewal.
 func (h *Hold) Remaining() time.Duration {
+	// Read the lease first. Afterwards it may count from a renewal that followed the hold's revocation.
+	expiry := time.Duration(h.session.leaseExpiry.Load())
 	if h.Err() != nil {
 		return 0
 	}
-	left := h.session.leaseRemaining()
+	now := h.session.manager.LeaseClock()
+	left := expiry - now
 	if d := h.details.Load(); d != nil && d.maxHoldDeadline != 0 {
-		left = min(left, d.maxHoldDeadline-h.session.manager.LeaseClock())
+		left = min(left, d.maxHoldDeadline-now)
 	}
 	return max(left, 0)
 }
