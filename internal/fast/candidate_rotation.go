@@ -1,39 +1,38 @@
 package fast
 
 import (
-	"context"
 	"sync"
 	"time"
 )
 
-// attemptsPerCandidate is how often in a row a candidate is tried. It may be waiting out the lock delay, the time for
-// which the slot's lock stays unavailable after its owner was lost.
-const attemptsPerCandidate = 3
-
-// A candidateRotation chooses the replica to ask for a slot that has no owner. Attempts that overlap count as one.
-// Otherwise a crowd of clients would reach all candidates at once, and the quickest would get most slots.
+// A candidateRotation chooses the replica to ask for a slot that has no owner. It advances with time and not with each
+// attempt. Otherwise a crowd of clients would reach all candidates at once, and the quickest would get most slots.
 type candidateRotation struct {
-	mu       sync.Mutex
-	attempts int
-	current  context.Context // of the last attempt that was counted; nil if there is none
-	deadline time.Duration   // the uptime from which that attempt no longer covers others
+	mu        sync.Mutex
+	rank      int       // may exceed the number of candidates
+	askedAt   time.Time // when the candidate of that rank was first asked
+	lastGrant time.Time // the grant that preceded the vacancy
 }
 
-// next returns the rank of the candidate for an attempt that lasts until ctx is done. The rank may exceed the number of
-// candidates.
-func (r *candidateRotation) next(ctx context.Context, now, overlapLimit time.Duration) int {
+// next returns the rank of the candidate to ask. A candidate is passed over once it has had the given timeout, and each
+// vacancy begins with the first. lastGrant is when the slot last got an owner.
+func (r *candidateRotation) next(now, lastGrant time.Time, timeout time.Duration) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.current == nil || r.current.Err() != nil || now >= r.deadline {
-		r.attempts++
-		r.current, r.deadline = ctx, now+overlapLimit
+	switch {
+	case r.askedAt.IsZero() || !lastGrant.Equal(r.lastGrant):
+		r.rank, r.askedAt, r.lastGrant = 0, now, lastGrant
+	case now.Sub(r.askedAt) >= timeout:
+		r.rank, r.askedAt = r.rank+1, now
 	}
-	return (r.attempts - 1) / attemptsPerCandidate
+	return r.rank
 }
 
-// restartAt makes the next attempt the first for the candidate of the given rank.
-func (r *candidateRotation) restartAt(rank int) {
+// skip passes over the candidate of the given rank, unless the rotation has already moved on.
+func (r *candidateRotation) skip(rank int, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.attempts, r.current = rank*attemptsPerCandidate, nil
+	if r.rank == rank {
+		r.rank, r.askedAt = rank+1, now
+	}
 }

@@ -1,41 +1,33 @@
 package fast
 
 import (
-	"context"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 )
 
-func TestOverlappingAttemptsCountAsOne(t *testing.T) {
+var vacancyStart = time.Unix(1000, 0)
+
+func TestCandidateIsPassedOverByTimeAndNotByAttempts(t *testing.T) {
 	var r candidateRotation
-	for range 100 {
-		require.Zero(t, r.next(t.Context(), 0, time.Second))
+	for elapsed := time.Duration(0); elapsed < 3*time.Second; elapsed += 10 * time.Millisecond {
+		require.EqualValues(t, elapsed/time.Second, r.next(vacancyStart.Add(elapsed), time.Time{}, time.Second))
 	}
+	require.Equal(t, 3, r.next(vacancyStart.Add(time.Hour), time.Time{}, time.Second), "a pause skips no candidate")
 }
 
-func TestEndedAttemptsMoveOnToTheNextCandidate(t *testing.T) {
+func TestEachVacancyBeginsWithTheFirstCandidate(t *testing.T) {
 	var r candidateRotation
-	for attempt := range 3 * attemptsPerCandidate {
-		ctx, cancel := context.WithCancel(t.Context())
-		require.Equal(t, attempt/attemptsPerCandidate, r.next(ctx, 0, time.Second))
-		cancel()
-	}
+	r.skip(r.next(vacancyStart, time.Time{}, time.Second), vacancyStart)
+	require.Zero(t, r.next(vacancyStart.Add(time.Hour), vacancyStart.Add(time.Second), time.Second))
 }
 
-func TestHungAttemptDoesNotStopTheRotation(t *testing.T) {
+func TestConcurrentFailuresSkipOneCandidate(t *testing.T) {
 	var r candidateRotation
-	for attempt := range 3 * attemptsPerCandidate {
-		require.Equal(t, attempt/attemptsPerCandidate, r.next(t.Context(), time.Duration(attempt)*time.Second, time.Second))
+	first := r.next(vacancyStart, time.Time{}, time.Second)
+	for range 3 {
+		r.skip(first, vacancyStart)
 	}
-}
-
-func TestRotationRestartsDuringAnAttempt(t *testing.T) {
-	var r candidateRotation
-	r.next(t.Context(), 0, time.Second)
-	r.restartAt(2)
-	require.Equal(t, 2, r.next(t.Context(), 0, time.Second))
-	r.restartAt(0)
-	require.Zero(t, r.next(t.Context(), 0, time.Second))
+	require.Equal(t, 1, r.next(vacancyStart, time.Time{}, time.Second))
 }

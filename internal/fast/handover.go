@@ -16,6 +16,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
@@ -193,7 +194,7 @@ func (s watchdogStream) Send(frame []byte) error {
 // isWaiter reports whether a session is queued for the slot's lock.
 func (o *ownedSlot) isWaiter(target sessions.ID) (found bool) {
 	o.strictGroup().Machine.View(func(state lockfsm.View) {
-		if l := state.Queue(o.ownership.Name()); l != nil {
+		if l := state.Queue(shard.SlotName(o.slot)); l != nil {
 			for c := range l.Waiters() {
 				found = found || c.Session == target
 			}
@@ -228,6 +229,7 @@ func (o *ownedSlot) acceptHandover(s link.Stream, lockDelay time.Duration) error
 		o.ownership, _, err = o.session.AcquireInGroup(context.Background(), request, true /* wait */)
 		granted <- err
 	}()
+	replica.Go(func() { o.cancelIfOwnerIsGone(ctx, lockDelay, cancel) })
 	target, _ := json.Marshal(o.session.ID())
 	tableName, snapshot, err := receiveTable(s, target)
 	if err != nil { // leave the queue now: a grant without the table would have to be abandoned, at the cost of a lock delay
@@ -239,6 +241,19 @@ func (o *ownedSlot) acceptHandover(s link.Stream, lockDelay time.Duration) error
 		return err
 	}
 	return o.open(ctx, tableName, snapshot)
+}
+
+// cancelIfOwnerIsGone calls cancel if the target still waits for the slot when the owner's local lease has ended. That is
+// before the end of the lock delay, at which the target would be granted the slot without a confirmation. It returns
+// when ctx is done.
+func (o *ownedSlot) cancelIfOwnerIsGone(ctx context.Context, lockDelay time.Duration, cancel func()) {
+	replica := o.tier.replica
+	for replica.Sleep(replica.ElectionTimeout/20, ctx.Done()) && ctx.Err() == nil {
+		// A copy of the log that shows the target waiting also shows the owner's grant.
+		if o.isWaiter(o.session.ID()) && o.strictGroup().SlotOwnerIsGone(o.slot, session.DiscountDrift(lockDelay)) {
+			cancel()
+		}
+	}
 }
 
 // receiveTable sends the target's session ID and receives the table. It succeeds only after the previous owner has

@@ -129,17 +129,17 @@ func (rt *ReplicaTier) Forward(ctx context.Context, slot int, call *lockservice.
 // slot has no owner, successive calls try the candidates in order of preference.
 func (rt *ReplicaTier) Dial(h protocol.SlotHello) link.Dial {
 	return func(ctx context.Context) (s link.Stream, err error) {
-		rotation := &rt.rotations[h.Slot]
 		if owner := rt.OwnerOf(h.Slot); owner != 0 {
-			rotation.restartAt(0)
 			return rt.dialReplica(ctx, h, owner)
 		}
-		candidates, first := rt.candidates(h.Slot), rotation.next(ctx, rt.replica.Uptime(), rt.replica.ElectionTimeout)
+		replica, rotation := rt.replica, &rt.rotations[h.Slot]
+		lastGrant := replica.GroupOf(shard.SlotName(h.Slot)).SlotGrantedAt(h.Slot)
+		candidates, first := rt.candidates(h.Slot), rotation.next(replica.Clock.Now(), lastGrant, replica.ElectionTimeout)
 		err = errs.ErrNoQuorum
 		// Skip an unreachable candidate at once. The lost owner is usually the first.
 		for i := 0; i < len(candidates) && err != nil && ctx.Err() == nil; i++ {
 			if s, err = rt.dialReplica(ctx, h, candidates[(first+i)%len(candidates)]); err != nil {
-				rotation.restartAt(first + i + 1)
+				rotation.skip(first+i, replica.Clock.Now())
 			}
 		}
 		return s, err

@@ -134,8 +134,33 @@ func TestFastTargetRestarts(t *testing.T) {
 
 // offer offers the slot in the place of its owner, up to where the next owner waits for the lock and has the table, but for its end.
 func (x *fastSim) offer(to uint64) (s link.Stream, target sessions.ID) {
+	return x.offerWithDelay(to, sessions.Lease(limits.MinTTLElectionTimeouts*probe.Options(x.nodes[1]).ElectionTimeout))
+}
+
+// longTargetLease lets replica 2 keep its session while it lags for a whole lock delay.
+func longTargetLease(o *quorumlock.Options) {
+	if o.ReplicaID == 2 {
+		o.ElectionTimeout, o.SessionTTL = 2*electionTimeout, time.Minute
+	}
+}
+
+// offerToLaggingTarget offers the slot to replica 2, which then misses the loss of the owner and so stays in the queue.
+// It needs longTargetLease. catchUp waits until the log has granted the target the slot, and lets it see that.
+func (x *fastSim) offerToLaggingTarget() (s link.Stream, target sessions.ID, catchUp func()) {
+	x.lead(5)
+	s, target = x.offerWithDelay(2, 8*electionTimeout)
+	synctest.Wait()
+	x.Pause(2, true)
+	return s, target, func() {
+		testenv.Eventually(x.t, "the target is granted the slot after the lock delay, like any waiter",
+			func() bool { return simtest.SlotOwner(x.nodes[5], x.slot) == 2 })
+		x.CatchUp(2)
+		synctest.Wait()
+	}
+}
+
+func (x *fastSim) offerWithDelay(to uint64, delay time.Duration) (s link.Stream, target sessions.ID) {
 	o := x.slotAt(1)
-	delay := sessions.Lease(limits.MinTTLElectionTimeouts * probe.Options(x.nodes[1]).ElectionTimeout)
 	s, err := probe.Host(x.nodes[1]).Connect(x.ctx, to)
 	require.NoError(x.t, err)
 	require.NoError(x.t, s.Send(binary.AppendUvarint([]byte{protocol.FrameHandover, byte(x.slot)}, uint64(delay))))
@@ -196,7 +221,7 @@ func TestFastOwnerDiesHandingOver(t *testing.T) {
 		within time.Duration
 	}{
 		"and starts again": {func(x *fastSim, _ sessions.ID) { x.restart(1) }, delay},
-		"without a word":   {func(x *fastSim, _ sessions.ID) { x.Cut(1) }, 2 * delay},
+		"without a word":   {func(x *fastSim, _ sessions.ID) { x.Cut(1) }, delay},
 		"before it says that the slot is handed over": {func(x *fastSim, target sessions.ID) {
 			require.NoError(x.t, x.slotAt(1).Hold().HandOver(x.ctx, target))
 			synctest.Wait()
@@ -258,15 +283,13 @@ func TestFastOwnerEndsHandingOver(t *testing.T) {
 
 // Somebody else had the slot between the owner who made the table and the one who has it. The table is not to be used.
 func TestFastTableIsOutdated(t *testing.T) {
-	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
-		s, _ := x.offer(2)
+	inFastSim(t, longTargetLease, func(x *fastSim) {
+		s, _, catchUp := x.offerToLaggingTarget()
 		require.NoError(t, s.Send(nil))
 		x.Cut(4)
 		target := x.slotAt(2)
 		require.NoError(t, x.nodes[3].Admin().ForceClose(x.ctx, simtest.SlotSession(x.nodes[1], x.slot), quorumlock.Audit{By: "somebody", Reason: "test"}))
-		testenv.Eventually(t, "the target is granted the slot after the lock delay, like anybody who waits for it",
-			func() bool { return simtest.SlotOwner(x.nodes[2], x.slot) == 2 })
-		synctest.Wait() // and knows it
+		catchUp()
 		s.Close()
 		require.Error(t, target.Settled())
 		require.NotNil(t, target.Hold())
@@ -277,8 +300,8 @@ func TestFastTableIsOutdated(t *testing.T) {
 // A snapshot hides from the owner that it had lost the slot before it handed that over, so it says that all went well. The next owner has
 // the table after the lock delay, when nobody relies on it any more.
 func TestFastOwnerGetsASnapshot(t *testing.T) {
-	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
-		s, target := x.offer(2)
+	inFastSim(t, longTargetLease, func(x *fastSim) {
+		s, target, catchUp := x.offerToLaggingTarget()
 		defer s.Close()
 		require.NoError(t, s.Send(nil))
 		x.Cut(4)
@@ -291,6 +314,7 @@ func TestFastOwnerGetsASnapshot(t *testing.T) {
 		x.CatchUp(1)
 		require.NoError(t, <-handed)
 		require.NoError(t, s.Send([]byte{protocol.FrameHandover}))
+		catchUp()
 		require.NoError(t, next.Settled())
 		require.ErrorIs(t, x.hold.Err(), quorumlock.ErrLost)
 		x.taken()
@@ -452,4 +476,37 @@ func leaveFastTier(ctx context.Context, n *quorumlock.Node) {
 	} else {
 		_ = p.FastTier.Shutdown(ctx)
 	}
+}
+
+// A lagging owner applies the revocation of its slot, and a later renewal, while it computes a client's lease. A lease
+// from that renewal would outlast the slot's lock delay. The lease clock stands in for a preemption.
+func TestRevokedOwnerPromisesNothingFromALaterRenewal(t *testing.T) {
+	var preempt atomic.Pointer[func()]
+	inFastSim(t, func(o *quorumlock.Options) {
+		if read := probe.LeaseClock(*o); o.ReplicaID == 1 {
+			probe.SetLeaseClock(o, func() time.Duration {
+				if f := preempt.Swap(nil); f != nil {
+					(*f)()
+				}
+				return read()
+			})
+		}
+	}, func(x *fastSim) {
+		x.lead(5)
+		ownership := x.slotAt(1).Hold()
+		x.Pause(1, true)
+		require.NoError(t, x.nodes[2].Admin().ForceRelease(x.ctx, ownership.Name(), ownership.Token(), quorumlock.Audit{By: "somebody", Reason: "test"}))
+		simtest.Elapse(2 * electionTimeout)
+		synctest.Wait()
+		before := ownership.Remaining()
+		require.Positive(t, before)
+
+		catchUp := func() {
+			x.Pause(1, false)
+			synctest.Wait()
+		}
+		preempt.Store(&catchUp)
+		require.LessOrEqual(t, ownership.Remaining(), before)
+		require.ErrorIs(t, ownership.Err(), quorumlock.ErrLost)
+	})
 }

@@ -3,6 +3,7 @@ package fast_test
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -72,4 +73,25 @@ func TestLockDelayOfASlotFollowsASnapshot(t *testing.T) {
 		x.restart(2)
 		x.taken()
 	})
+}
+
+// The owner falls silent between its offer and the handover. The target must leave the queue before it is granted the
+// slot, which it could only lose again at the cost of a second lock delay.
+func TestSlotIsFreeSoonAfterItsOwnerDiesOffering(t *testing.T) {
+	for phase := time.Duration(0); phase < 3*electionTimeout/2; phase += electionTimeout / 2 {
+		t.Run(fmt.Sprint(phase), func(t *testing.T) {
+			inFastSim(t, simtest.Unchanged, func(x *fastSim) {
+				x.lead(3)
+				simtest.Elapse(5*electionTimeout + phase)
+				s, _ := x.offer(2)
+				defer s.Close()
+				synctest.Wait()
+				x.Cut(4)
+				x.Cut(1)
+				died := time.Now()
+				x.taken()
+				require.Less(t, time.Since(died), 5*electionTimeout)
+			})
+		})
+	}
 }

@@ -17,7 +17,7 @@ import (
 
 // A slotGrant records who was last granted the lock of a slot, and when this replica learned of it.
 type slotGrant struct {
-	owner sessions.ID
+	owner sessions.ID // zero once it has been lost
 	at    time.Time
 }
 
@@ -57,15 +57,41 @@ func (g *Group) timerStartLocked(id lockfsm.TimerID) time.Time {
 		if name != shard.SlotName(slot) {
 			continue
 		}
-		g.slotGrants[slot] = slotGrant{}
-		if renewed, known := g.leaseMonitor.RenewedAt(grant.owner.Replica, grant.owner.Epoch); known && !grant.owner.IsZero() {
-			if renewed.After(grant.at) {
-				return renewed
-			}
-			return grant.at
+		g.slotGrants[slot].owner = sessions.ID{}
+		if start, known := g.leaseStartLocked(grant); known {
+			return start
 		}
 	}
 	return g.local.Clock.Now()
+}
+
+// leaseStartLocked returns the latest moment from which a lease of a slot's owner, or of an earlier one, can count.
+func (g *Group) leaseStartLocked(grant slotGrant) (start time.Time, known bool) {
+	renewed, known := g.leaseMonitor.RenewedAt(grant.owner.Replica, grant.owner.Epoch)
+	if !known || grant.owner.IsZero() {
+		return time.Time{}, false
+	}
+	if renewed.After(grant.at) {
+		return renewed, true
+	}
+	return grant.at, true
+}
+
+// SlotGrantedAt returns when this replica last learned of a new owner of a slot, or the zero time.
+func (g *Group) SlotGrantedAt(slot int) time.Time {
+	g.local.Mu.Lock()
+	defer g.local.Mu.Unlock()
+	return g.slotGrants[slot].at
+}
+
+// SlotOwnerIsGone reports whether this replica's copy of the log shows that a slot's owner was lost, or shows no
+// renewal of it for the given time.
+func (g *Group) SlotOwnerIsGone(slot int, silence time.Duration) bool {
+	g.local.Mu.Lock()
+	defer g.local.Mu.Unlock()
+	grant := g.slotGrants[slot]
+	start, known := g.leaseStartLocked(grant)
+	return grant.owner.IsZero() || known && g.local.Clock.Since(start) >= silence
 }
 
 // appendExpiredOwnersLocked appends an expiry for each slot owner whose last renewal was applied a lease ago. Unlike

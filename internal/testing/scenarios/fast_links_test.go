@@ -8,7 +8,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
@@ -327,31 +326,5 @@ func TestFrozenHolderIsNotDormant(t *testing.T) {
 		frozen := time.Now()
 		simtest.Acquired(t, l.Node(order[0]), "fast/job")
 		require.Less(t, time.Since(frozen), quorumlock.DefaultSessionTTL+quorumlock.DefaultElectionTimeout)
-	})
-}
-
-// The attempts of a crowd overlap, and must not pass for failures of a slot's first candidate. Otherwise all replicas
-// compete for every slot, and the quickest gets most of them.
-func TestCrowdLeavesSlotsToTheirPreferredOwners(t *testing.T) {
-	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
-		var clients []*watchedClient
-		for range 16 {
-			client := watchClient(t, l, nil, 2)
-			defer client.Close()
-			clients = append(clients, client)
-		}
-		var callers sync.WaitGroup
-		for i, client := range clients {
-			for slot := range shard.Slots {
-				callers.Go(func() {
-					_, err := client.Acquire(simtest.Soon(t), nameInSlot(slot, i))
-					assert.NoError(t, err)
-				})
-			}
-		}
-		callers.Wait()
-		for slot := range shard.Slots {
-			assert.Equal(t, simtest.SlotOrder(l.Node(2), slot)[0], simtest.SlotOwner(l.Node(2), slot), "slot %d", slot)
-		}
 	})
 }
