@@ -70,7 +70,11 @@ func (rs *rows) coldFigures() (fs []figure) {
 		switch {
 		case r.System != quorumlockName:
 		case r.Where == allSlots:
-			fs = rs.plain(fs, "cold_bytes_per_client", "memory of the replicas for each of "+what, "bytes", r.key(), "bytes_per_client", most(100_000))
+			var g *goal
+			if r.Callers >= wantClients { // with fewer, the slots' own memory dominates
+				g = most(100_000)
+			}
+			fs = rs.plain(fs, "cold_bytes_per_client", "memory of the replicas for each of "+what, "bytes", r.key(), "bytes_per_client", g)
 		case isLoad && event == coldStart:
 			fs = rs.plain(fs, "cold_slowest_second_share", "share of the load done in the slowest second after the first, "+what, "",
 				r.key(), "slowest_second_share", least(sustainedShare))

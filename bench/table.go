@@ -136,6 +136,7 @@ func orDash(v float64, ok bool) string {
 // writeRows writes every row with all its values.
 func (b *bench) writeRows(w io.Writer) {
 	fmt.Fprintln(w, "\nEverything measured (p50, p99 are of an acquire; of a hand-off in contended; medians of rounds)")
+	fmt.Fprintln(w, "Under an offered load: due_per_s is what was offered, done_share is operations_per_s over that, and us is CPU time per operation in µs.")
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	for _, r := range b.rows.list {
 		var values []string
