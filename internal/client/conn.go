@@ -19,7 +19,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/session"
-	"github.com/quorumlock/quorumlock/internal/session/admission"
 	"github.com/quorumlock/quorumlock/internal/session/quota"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/locktype"
@@ -155,7 +154,7 @@ func (c *Conn) serveLink(l establishedLink) {
 		c.log.Warn("the cluster has forgotten this client: starting a new incarnation", "client", client.Replica)
 		m.BeginIncarnation(client, c.hello.FirstBatch)
 	}
-	m.SetPath(admission.Path{Relay: relayOf(stream), Server: replica})
+	m.SetPath(relayOf(stream), replica)
 	c.setLink(stream)
 	start, done, cancelClose := m.Uptime(), make(chan struct{}), context.AfterFunc(m.Ctx, stream.Close)
 	m.Goroutines.Add(1)

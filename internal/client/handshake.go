@@ -102,10 +102,7 @@ func (c *Conn) attempt(ctx context.Context, h handshake, timeout time.Duration) 
 	defer cancel()
 	c.hello.Attempt++
 	if l.stream, err = h.dial(ctx); err != nil {
-		if ctx.Err() != nil && !errors.Is(err, ctx.Err()) {
-			err = errors.Join(err, ctx.Err())
-		}
-		return l, err
+		return l, withContextError(ctx, err)
 	}
 	stop := context.AfterFunc(ctx, l.stream.Close)
 	if l.welcome, err = c.exchangeHello(l.stream); err == nil {
@@ -118,7 +115,7 @@ func (c *Conn) attempt(ctx context.Context, h handshake, timeout time.Duration) 
 		c.hello.Client, c.hello.FirstBatch = clientNumber, l.welcome.FirstBatch
 	}
 	if !stop() {
-		err = errors.Join(err, ctx.Err())
+		err = withContextError(ctx, err)
 	}
 	if err != nil {
 		l.stream.Close()
@@ -128,6 +125,18 @@ func (c *Conn) attempt(ctx context.Context, h handshake, timeout time.Duration) 
 	defer c.mu.Unlock()
 	c.replica, c.handshakeTime = l.welcome.Replica, time.Since(start)
 	return l, nil
+}
+
+// withContextError makes the result of an attempt match the error of ctx, if that has ended. err may be nil.
+func withContextError(ctx context.Context, err error) error {
+	switch ctxErr := ctx.Err(); {
+	case err == nil:
+		return ctxErr
+	case ctxErr == nil || errors.Is(err, ctxErr):
+		return err
+	default:
+		return errs.WithContext(err, ctxErr)
+	}
 }
 
 // exchangeHello sends the hello and returns the welcome. In between, the server may ask the client to confirm that it

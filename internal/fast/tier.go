@@ -120,7 +120,9 @@ func (t *Tier) acquireOnce(
 func (t *Tier) acquireWithClient(
 	ctx context.Context, slot int, s *session.Session, r session.AcquireArgs, wait bool,
 ) (h *session.Hold, queued bool, err error) {
+	var acquireErr error // names the lock, unlike the errors of withClientRetrying itself
 	err = t.withClientRetrying(ctx, slot, func(c *client.SlotClient) (err error) {
+		defer func() { acquireErr = err }()
 		var child *session.Session
 		if s != nil {
 			if child, err = c.Manager.ChildOf(ctx, s); err != nil {
@@ -130,6 +132,9 @@ func (t *Tier) acquireWithClient(
 		h, queued, err = c.Manager.Acquire(ctx, child, r, wait)
 		return err
 	})
+	if err != nil && !errors.Is(err, acquireErr) {
+		err = fmt.Errorf("acquire %s: %w", r.QuotedNames(), err)
+	}
 	return h, queued, err
 }
 

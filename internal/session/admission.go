@@ -74,8 +74,10 @@ func (e *notAdmittedError) Error() string {
 
 func (e *notAdmittedError) Unwrap() error { return e.cause }
 
-// SetPath tells admission control the path of this manager's new link.
-func (m *Manager) SetPath(p admission.Path) { m.admissionGate.SetPath(m.admissionLane, p) }
+// SetPath tells admission control which replica serves this manager's new link, and which relays it, if any.
+func (m *Manager) SetPath(relay, server uint64) {
+	m.admissionGate.SetPath(m.admissionLane, admission.Path{Relay: relay, Server: server})
+}
 
 // CongestedRoundTrip returns the round-trip time of this node's commands while the cluster is overloaded, and otherwise
 // 0. Only a client, a node without a replica, measures it.

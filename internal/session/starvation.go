@@ -13,7 +13,7 @@ const (
 	// applied.
 	cpuWaitsPerRenewal = 4
 	// A scheduling delay of at least 1/starvationDivisor of the local lease (the time for which a process may use its
-	// locks without a renewal) counts as the cause of a session's loss.
+	// locks without a renewal) may have contributed to a session's loss.
 	starvationDivisor = 20
 )
 
@@ -29,10 +29,16 @@ func (m *Manager) renewInterval(ttl time.Duration) time.Duration {
 // receives no message in time, so it cannot tell whether the quorum is reachable. In that case the note replaces the
 // text of err.
 func (m *Manager) explainCPUStarvation(err error, lease time.Duration) error {
-	if worst := m.Scheduling.MaxDelay(); worst >= max(lease/starvationDivisor, proc.StarvationThreshold) {
+	worst := m.Scheduling.MaxDelay()
+	delay := m.Scheduling.SustainedDelay() // the median delay, if it has been high for a while
+	switch {
+	case worst < max(lease/starvationDivisor, proc.StarvationThreshold):
+	case cpuWaitsPerRenewal*worst >= lease/2: // enough to explain the loss
 		return starvedError{worst, err}
+	default:
+		delay = worst
 	}
-	if delay := m.Scheduling.SustainedDelay(); delay > 0 { // the median delay, if it has been high for a while
+	if delay > 0 {
 		return fmt.Errorf("%w; this process was also starved of CPU: its goroutines waited %v to run", err, proc.RoundForDisplay(delay))
 	}
 	return err

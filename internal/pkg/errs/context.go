@@ -1,6 +1,9 @@
 package errs
 
-import "errors"
+import (
+	"errors"
+	"strings"
+)
 
 // ctxError joins an error of the library with the error of the caller's context, so that errors.Is matches both.
 type ctxError struct {
@@ -11,7 +14,10 @@ type ctxError struct {
 // WithContext returns an error that matches both err and ctxErr.
 func WithContext(err, ctxErr error) error { return &ctxError{err, ctxErr} }
 
-func (e *ctxError) Error() string { return e.err.Error() + ": " + e.ctxErr.Error() }
+func (e *ctxError) Error() string {
+	suffix := ": " + e.ctxErr.Error()
+	return strings.TrimSuffix(e.err.Error(), suffix) + suffix // err may report a timeout of its own
+}
 
 func (e *ctxError) Unwrap() []error { return []error{e.err, e.ctxErr} }
 

@@ -263,3 +263,8 @@ func TestOnlyAnotherPathStartsANewBaseline(t *testing.T) {
 		})
 	}
 }
+
+func TestRejectionExplainsTheMargin(t *testing.T) {
+	require.ErrorContains(t, &overloadError{need: 400 * time.Millisecond, left: time.Second}, "400ms, and ctx has only 1s left; since calls have missed their deadlines, it must have 3 times")
+	require.NotContains(t, (&overloadError{need: 2 * time.Second, left: time.Second}).Error(), "times")
+}

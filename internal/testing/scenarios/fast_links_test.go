@@ -328,3 +328,17 @@ func TestFrozenHolderIsNotDormant(t *testing.T) {
 		require.Less(t, time.Since(frozen), quorumlock.DefaultSessionTTL+quorumlock.DefaultElectionTimeout)
 	})
 }
+
+func TestTimeoutOfAFirstFastAcquireNamesTheLock(t *testing.T) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+		client := watchClient(t, l, nil, 1)
+		defer client.Close()
+		client.way.SetPaused(true)
+		defer client.way.SetPaused(false)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second/2)
+		defer cancel()
+		_, err := client.Acquire(ctx, "fast/job")
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.Regexp(t, `^acquire "fast/job": slot \d`, err.Error())
+	})
+}

@@ -292,9 +292,10 @@ func TestStarvedHolderRenewsEarlier(t *testing.T) {
 
 func TestLostHoldSaysThatItsProcessWasStarved(t *testing.T) {
 	for delay, want := range map[time.Duration]string{
-		0:           `not renewed in time: no quorum`,
-		busyDelay:   `not renewed in time: no quorum.*; this process was also starved of CPU: its goroutines waited 80ms to run$`,
-		time.Second: `not renewed in time: this process was starved of CPU, or stopped: its goroutines waited up to 1s to run$`,
+		0:               `not renewed in time: no quorum`,
+		busyDelay:       `not renewed in time: no quorum.*; this process was also starved of CPU: its goroutines waited 80ms to run$`,
+		time.Second / 2: `not renewed in time: no quorum.*; this process was also starved of CPU: its goroutines waited 500ms to run$`,
+		time.Second:     `not renewed in time: this process was starved of CPU, or stopped: its goroutines waited up to 1s to run$`,
 	} {
 		inStarvedSim(t, func(t *testing.T, x *starvedSim) {
 			h := simtest.Acquired(t, x.nodes[2], "job")
