@@ -271,8 +271,8 @@ func (n *Node) Detach(ctx context.Context) error {
 // be the context of one of this node's holds: the end of that hold does not interrupt Shutdown.
 //
 // Other processes may hold fast locks that this replica granted. If a quorum remains and Shutdown returns nil, those
-// processes keep their locks. If the node holds a fast lock whose slot owner has died, Shutdown waits about five
-// election timeouts for that owner's lease to expire.
+// processes keep their locks, unless they are too starved of CPU to reconnect in time. If the node holds a fast lock
+// whose slot owner has died, Shutdown waits about five election timeouts for that owner's lease to expire.
 //
 // An instance with Options.Discover then has its replica removed, if it hosts one, after another instance has caught up
 // to take its vote. All instances may shut down at once.
