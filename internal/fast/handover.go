@@ -229,9 +229,11 @@ func (o *ownedSlot) acceptHandover(s link.Stream, lockDelay time.Duration) error
 		o.ownership, _, err = o.session.AcquireInGroup(context.Background(), request, true /* wait */)
 		granted <- err
 	}()
-	replica.Go(func() { o.cancelIfOwnerIsGone(ctx, lockDelay, cancel) })
+	unconfirmed, stopWatching := context.WithCancel(ctx)
+	replica.Go(func() { o.cancelIfOwnerIsGone(unconfirmed, lockDelay, cancel) })
 	target, _ := json.Marshal(o.session.ID())
 	tableName, snapshot, err := receiveTable(s, target)
+	stopWatching()  // a confirmation is more recent than this replica's copy of the log
 	if err != nil { // leave the queue now: a grant without the table would have to be abandoned, at the cost of a lock delay
 		cancel()
 		<-granted

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
 
@@ -91,6 +92,29 @@ func TestSlotIsFreeSoonAfterItsOwnerDiesOffering(t *testing.T) {
 				died := time.Now()
 				x.taken()
 				require.Less(t, time.Since(died), 5*electionTimeout)
+			})
+		})
+	}
+}
+
+// The target's log stalls for less than its local lease, and so shows a silent owner. The confirmation counts for more.
+func TestConfirmedHandoverOutlastsALaggingTarget(t *testing.T) {
+	for phase := time.Duration(0); phase < 3*electionTimeout/2; phase += electionTimeout / 2 {
+		t.Run(fmt.Sprint(phase), func(t *testing.T) {
+			inFastSim(t, simtest.Unchanged, func(x *fastSim) {
+				x.lead(5)
+				simtest.Elapse(5*electionTimeout + phase)
+				s, target := x.offer(2)
+				defer s.Close()
+				synctest.Wait()
+				next := x.slotAt(2)
+				x.Pause(2, true)
+				require.NoError(t, s.Send(nil))
+				require.NoError(t, x.slotAt(1).TransferLock(x.ctx, target))
+				require.NoError(t, s.Send([]byte{protocol.FrameHandover}))
+				simtest.Elapse(3 * electionTimeout)
+				x.Pause(2, false)
+				require.NoError(t, next.Settled())
 			})
 		})
 	}

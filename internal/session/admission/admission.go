@@ -63,7 +63,7 @@ func (g *Gate) SetPath(lane int, p Path) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if l := &g.lanes[lane]; l.path != p {
-		l.path, l.hasBaseline = p, false
+		l.path, l.moved, l.movedAt = p, l.hasBaseline, g.env.Uptime()
 	}
 }
 

@@ -256,6 +256,7 @@ func TestOnlyAnotherPathStartsANewBaseline(t *testing.T) {
 			g.SetPath(0, Path{1, 2})
 			g.Observe(0, time.Millisecond)
 			g.SetPath(0, path)
+			time.Sleep(trip)
 			for range 3 {
 				g.Observe(0, trip)
 			}
@@ -267,4 +268,13 @@ func TestOnlyAnotherPathStartsANewBaseline(t *testing.T) {
 func TestRejectionExplainsTheMargin(t *testing.T) {
 	require.ErrorContains(t, &overloadError{need: 400 * time.Millisecond, left: time.Second}, "400ms, and ctx has only 1s left; since calls have missed their deadlines, it must have 3 times")
 	require.NotContains(t, (&overloadError{need: 2 * time.Second, left: time.Second}).Error(), "times")
+}
+
+func TestFailoverIsNoBaseline(t *testing.T) {
+	withGate(t, congested, func(t *testing.T, g *Gate) {
+		time.Sleep(3 * time.Second)
+		g.SetPath(0, Path{1, 2})
+		g.Observe(0, 3*time.Second)
+		require.Less(t, g.RoundTrip(), time.Second)
+	})
 }

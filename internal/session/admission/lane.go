@@ -17,10 +17,13 @@ const staleElectionTimeouts = 4
 // Each lane has its own baseline RTT, because a slow disk or a distant slot owner slows one lane without any overload.
 // The Gate that owns the lanes writes their fields only under its mutex.
 type lane struct {
-	congestion  *congestion // shared by all lanes of the tier
-	path        Path
+	congestion  *congestion   // shared by all lanes of the tier
 	minRTT      time.Duration // baseline: the lowest recent RTT
 	hasBaseline bool          // whether minRTT has been set
+
+	path    Path
+	moved   bool          // minRTT is that of an earlier path
+	movedAt time.Duration // uptime
 }
 
 // A Path names the replicas that a lane's batches go through.
@@ -42,8 +45,8 @@ type congestion struct {
 
 // observe records an RTT sample and updates the tier's congestion state.
 func (l *lane) observe(now, rtt, electionTimeout time.Duration) {
-	if !l.hasBaseline {
-		l.minRTT, l.hasBaseline = rtt, true
+	if !l.hasBaseline || l.moved && now-rtt >= l.movedAt { // a batch from before the move has waited for the failover
+		l.minRTT, l.hasBaseline, l.moved = rtt, true, false
 		return
 	}
 	l.minRTT = min(l.minRTT+l.minRTT/1024, rtt) // creeps up, so that an old minimum is forgotten
