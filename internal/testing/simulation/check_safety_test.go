@@ -192,6 +192,8 @@ func (k *checker) keepsPlace(c *Claim) bool {
 	switch {
 	case handed, k.slotLostBetween(c, c.Asked, c.Granted), k.forcedBy(c, c.Granted):
 		return false
+	case c.Wait == 0 && k.disturbed(c, c.Asked, c.Granted): // a try that awaited a write-back is repeated if its refusal is lost
+		return false
 	case k.kind(c) == kindUnnumbered:
 		return !k.disturbed(c, c.Asked, c.Granted, badRequests) && !k.hitByLateRelease(c) && !k.mayInherit(c) && k.attended(c)
 	case k.kind(c) == kindNumbered && c.fast(): // a slot forgets an idle session

@@ -193,6 +193,13 @@ var badHistories = []struct {
 		s.Looks = []*Look{{Name: "a", From: at(2), To: at(2), Waiters: []Seen{{Owner: a.Owner, Tag: a.tag()}, {Owner: b.Owner, Tag: b.tag()}}}}
 		return func() { slices.Reverse(s.Looks[0].Waiters) }
 	}},
+	{"arrival order", "a wait loses its place on a bad link, as only a try may", func(s sketch) func() {
+		a, b := s.hold(kindClient, "a", 2, 5, 6), s.hold(kindReplica, "a", 1, 3, 4)
+		a.Asked, a.Wait, b.Asked = at(1), at(10), at(2.5)
+		s.Looks = []*Look{{Name: "a", From: at(2), To: at(2), Waiters: []Seen{{Owner: a.Owner, Tag: a.tag()}}}}
+		s.fault(badLink, 2, 5)
+		return func() { a.Wait = 0 }
+	}},
 	{"arrival order", "overtaken before a grant that was forced out", func(s sketch) func() {
 		b, _ := s.forcedUnheard()
 		b.Token, b.LastToken, b.Granted, b.Until = 1, 1, at(2.2), at(2.4)
