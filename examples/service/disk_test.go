@@ -20,6 +20,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard"
 	"github.com/quorumlock/quorumlock/dashboard/api"
+	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
@@ -108,6 +109,15 @@ func (p *process) replaced() error {
 	return nil
 }
 
+// knowsAllDisks returns an error unless this process has learned from the log which disk each of the five has.
+func (p *process) knowsAllDisks() error {
+	store, err := peer.OpenStore(filepath.Join(p.env["QUORUMLOCK_DIR"], "peers.json"))
+	if err == nil && len(store.Bindings()) < 5 {
+		return fmt.Errorf("%s knows only the disks %v", p.env["QUORUMLOCK_ADDRESS"], store.Bindings())
+	}
+	return err
+}
+
 // await repeats try until it succeeds.
 func await(t *testing.T, try func() error) {
 	t.Helper()
@@ -161,6 +171,9 @@ func TestWipedProcessIsReplacedByHand(t *testing.T) {
 		t.Fatalf("%v: %s", err, out)
 	}
 	all := startAll(newFive(t, "QUORUMLOCK_MEMBERS"))
+	for _, p := range all { // before that, a handshake with an empty directory can succeed, and its files are then kept
+		await(t, p.knowsAllDisks)
+	}
 	wiped := all[4]
 	wiped.wipe()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
