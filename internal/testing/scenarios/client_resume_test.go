@@ -500,6 +500,35 @@ func TestResumeOfAForgottenClient(t *testing.T) {
 	})
 }
 
+// The cluster has expired a client that two live processes have used. It cannot tell which was later, so the first to
+// return keeps the identity.
+func TestFirstToReturnKeepsAnExpiredIdentity(t *testing.T) {
+	inSimWithLineage(t, 3, func(t *testing.T, _ *simtest.Sim, _ *simtest.Links, x *lineage) {
+		isolateLast := func() *lab.Route {
+			x.way.SetReachable()
+			x.way.Cut()
+			return x.way
+		}
+		earlier, _ := x.must(t)
+		earlierRoute := isolateLast()
+		later, _ := x.must(t)
+		laterHold := simtest.Acquired(t, later, "job")
+		laterRoute := isolateLast()
+		simtest.Elapse(2 * quorumlock.DefaultSessionTTL)
+		require.Error(t, laterHold.Err())
+
+		earlierRoute.SetReachable(1, 2, 3, 4, 5)
+		simtest.GoesOn(t, map[uint64]*quorumlock.Node{1: earlier})
+		hold := simtest.Acquired(t, earlier, "job")
+		require.Greater(t, hold.Token(), laterHold.Token())
+
+		laterRoute.SetReachable(1, 2, 3, 4, 5)
+		testenv.Eventually(t, "the later process has ended", func() bool { return probe.Err(later) != nil })
+		require.ErrorIs(t, probe.Err(later), quorumlock.ErrTakenOver)
+		require.NoError(t, hold.Validate(simtest.Soon(t)))
+	})
+}
+
 // ofOldVersion is a client's end of a link to a replica that knows nothing of identities.
 type ofOldVersion struct{ link.Stream }
 

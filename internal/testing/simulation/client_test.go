@@ -14,7 +14,9 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+	"github.com/quorumlock/quorumlock/sessions"
 )
 
 // A client is what the life of a Go client has beside its node.
@@ -58,7 +60,7 @@ func (w *world) startClient(p *process, d dice) {
 			w.startWorkers(l)
 			return
 		}
-		if errors.Is(err, quorumlock.ErrTakenOver) {
+		if errors.Is(err, quorumlock.ErrTakenOver) && !w.mayYieldToPredecessor(l, w.now()-l.Begun) {
 			break
 		}
 		pause(w.ctx, d.upTo(w.Election))
@@ -211,6 +213,26 @@ func (w *world) takeOver(e Event, d dice, p *process) {
 	w.endLife(former, byClose)
 	w.closeNode(former, byClose)
 	w.finish(f, 0)
+}
+
+// mayBeTakenOver reports whether another life with the identity of l may have ended it.
+func (w *world) mayBeTakenOver(l *life) bool {
+	if l.Kind != kindIdentity {
+		return false
+	}
+	manager := probe.Parts(l.node).Manager
+	return read(w, &l.client.replaced) || w.mayYieldToPredecessor(l, manager.LeaseClock()-manager.Groups()[0].Lease().Renewed)
+}
+
+// mayYieldToPredecessor reports whether the cluster may have expired l, which has not renewed for the given time, while an
+// earlier life with its identity still ran. The cluster then knows neither, and the first to return keeps the identity.
+func (w *world) mayYieldToPredecessor(l *life, unrenewed time.Duration) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return unrenewed >= sessions.Trust(w.TTL) && slices.ContainsFunc(w.history.Lives, func(earlier *Life) bool {
+		return earlier.Process == l.Process && earlier.Begun < l.Begun && earlier.Ready != 0 &&
+			(earlier.Gone == 0 || earlier.Gone > w.now()-unrenewed)
+	})
 }
 
 func (w *world) disturbLinks(e Event, d dice, p *process) {

@@ -140,7 +140,7 @@ func (k *worker) expect(err error) {
 	if read(k.world, &k.life.Ended) != 0 {
 		usual = append(usual, quorumlock.ErrClosed)
 	}
-	if c := k.life.client; c != nil && read(k.world, &c.replaced) {
+	if errors.Is(err, quorumlock.ErrTakenOver) && k.mayBeTakenOver(k.life) {
 		usual = append(usual, quorumlock.ErrTakenOver)
 	}
 	if k.has(coldStart) || k.has(recreate) || k.has(restore) { // a new cluster has no fast tier until all replicas were heard
