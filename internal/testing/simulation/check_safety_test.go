@@ -189,10 +189,11 @@ func (k *checker) keepsPlace(c *Claim) bool {
 	handed := slices.ContainsFunc(k.byName[c.Name], func(h *Claim) bool {
 		return h.Outcome == handedOut && h.Until <= c.Granted && k.calmFor(h, h.Until, k.Plan.TTL) >= c.Asked
 	})
+	behindLinger := slices.ContainsFunc(k.byName[c.Name], func(h *Claim) bool { return h != c && h.Linger != 0 && h.Asked <= c.Granted })
 	switch {
 	case handed, k.slotLostBetween(c, c.Asked, c.Granted), k.forcedBy(c, c.Granted):
 		return false
-	case c.Wait == 0 && k.disturbed(c, c.Asked, c.Granted): // a try that awaited a write-back is repeated if its refusal is lost
+	case c.Wait == 0 && behindLinger && k.disturbed(c, c.Asked, c.Granted): // it is repeated if its refusal after the write-back is lost
 		return false
 	case k.kind(c) == kindUnnumbered:
 		return !k.disturbed(c, c.Asked, c.Granted, badRequests) && !k.hitByLateRelease(c) && !k.mayInherit(c) && k.attended(c)

@@ -73,6 +73,16 @@ func (s sketch) forcedUnheard() (behind *Claim, shown *Look) {
 	return b, shown
 }
 
+// tryBehindLinger adds a try that waits behind a lingering lock, and is overtaken while its link is bad.
+func (s sketch) tryBehindLinger() (holder, try *Claim) {
+	holder, try = s.hold(kindReplica, "a", 1, .5, .8), s.hold(kindClient, "a", 3, 5, 6)
+	holder.Linger, try.Asked = time.Second, at(1)
+	s.hold(kindReplica, "a", 2, 3, 4).Asked = at(2.5)
+	s.Looks = []*Look{{Name: "a", From: at(2), To: at(2), Waiters: []Seen{{Owner: try.Owner, Tag: try.tag()}}}}
+	s.fault(badLink, 2, 5)
+	return holder, try
+}
+
 // cluster adds three real replicas that work, and say so, from 0 to 100.
 func (s sketch) cluster() (runs []*Run) {
 	s.Plan.Replicas = 3
@@ -193,12 +203,15 @@ var badHistories = []struct {
 		s.Looks = []*Look{{Name: "a", From: at(2), To: at(2), Waiters: []Seen{{Owner: a.Owner, Tag: a.tag()}, {Owner: b.Owner, Tag: b.tag()}}}}
 		return func() { slices.Reverse(s.Looks[0].Waiters) }
 	}},
-	{"arrival order", "a wait loses its place on a bad link, as only a try may", func(s sketch) func() {
-		a, b := s.hold(kindClient, "a", 2, 5, 6), s.hold(kindReplica, "a", 1, 3, 4)
-		a.Asked, a.Wait, b.Asked = at(1), at(10), at(2.5)
-		s.Looks = []*Look{{Name: "a", From: at(2), To: at(2), Waiters: []Seen{{Owner: a.Owner, Tag: a.tag()}}}}
-		s.fault(badLink, 2, 5)
-		return func() { a.Wait = 0 }
+	{"arrival order", "a wait behind a lingering lock loses its place on a bad link", func(s sketch) func() {
+		_, overtaken := s.tryBehindLinger()
+		overtaken.Wait = at(10)
+		return func() { overtaken.Wait = 0 }
+	}},
+	{"arrival order", "a try behind an ordinary lock loses its place on a bad link", func(s sketch) func() {
+		holder, _ := s.tryBehindLinger()
+		holder.Linger = 0
+		return func() { holder.Linger = time.Second }
 	}},
 	{"arrival order", "overtaken before a grant that was forced out", func(s sketch) func() {
 		b, _ := s.forcedUnheard()
