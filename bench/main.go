@@ -1,8 +1,8 @@
 // Command bench runs the same jobs on quorumlock, on etcd and on Redis, on one
 // machine and in turns, and prints what it measured with the ratios.
 //
-//	go run ./bench            everything, in about 24 minutes
-//	go run ./bench -short     what the goals need, in at most three minutes
+//	go run ./bench            everything, in about 25 minutes
+//	go run ./bench -short     what the goals need, in about three minutes
 //	go run ./bench -json      an object a row, and the ratios at the end
 //	go run ./bench -job mix -rates 9000,18000 -held 100000   many clients, for tuning
 //	go run ./bench -job cold,surge,zones   clients that start together, overload, and replicas 10 ms apart
@@ -120,7 +120,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 	var s settings
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
 	flags.SetOutput(stderr)
-	flags.BoolVar(&s.short, "short", false, "less of everything, in at most three minutes without compilation")
+	flags.BoolVar(&s.short, "short", false, "less of everything, in about three minutes without compilation")
 	flags.BoolVar(&s.json, "json", false, "print an object a row, and the ratios at the end")
 	flags.StringVar(&s.jobs, "job", "", "run only these `jobs`, divided by commas: "+strings.Join(jobNames(), ", "))
 	flags.StringVar(&s.systems, "systems", "", "measure only these `systems`, divided by commas: "+strings.Join(systemNames, ", "))

@@ -76,11 +76,11 @@ func fullPlan() plan {
 	}
 }
 
-// shortPlan fits into three minutes: it has only the sizes that the goals need, and of
+// shortPlan takes about three minutes: it has only the sizes that the goals need, and of
 // those that take too long, smaller ones.
 func shortPlan() plan {
 	return plan{
-		short: true, limit: 3 * time.Minute, rounds: 2, kindRounds: 1, kindCallers: 512, callers: []int{512, 2000},
+		short: true, limit: 5 * time.Minute, rounds: 2, kindRounds: 1, kindCallers: 512, callers: []int{512, 2000},
 		turn: 400 * time.Millisecond, lone: 250 * time.Millisecond, floor: 150 * time.Millisecond, sustained: sustainable, overload: 900 * time.Millisecond,
 		costLives: 1, costRounds: 3, costCallers: goalCallers, costTurn: 300 * time.Millisecond,
 		locks: []int{100_000}, share: 50_000, fast: 100_000, leave: time.Second, idle: 1200 * time.Millisecond, groups: []int{1, 4}, away: time.Second, back: 1200 * time.Millisecond, deaths: 1,

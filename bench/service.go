@@ -279,13 +279,17 @@ func (b *bench) idleClients(ctx context.Context, c *cluster, n int) (crowd, map[
 		return clients, before, err
 	}
 	own, err := clients.ask(ctx, order{Do: "weigh clients"})
-	b.note(row{Job: serviceJob, System: quorumlockName, Callers: n, Where: clientsAtRest, Values: map[string]float64{
-		"cpu_percent":              growth(before, after, "cpu_percent"),
+	values := map[string]float64{
+		"cpu_percent_total":        reading(after, "cpu_percent"),
 		"entries_per_s":            growth(before, after, "entries_per_s") / replicas, // all count the same
 		"bytes_per_client":         memoryGrowth(before, after) / float64(n),
 		"bytes_in_its_own_process": own.Values["bytes"] / float64(n),
 		"links":                    growth(before, after, "links"),
-	}}, err)
+	}
+	if n >= wantClients { // fewer cost less than the noise of the baseline
+		values["cpu_percent"] = growth(before, after, "cpu_percent")
+	}
+	b.note(row{Job: serviceJob, System: quorumlockName, Callers: n, Where: clientsAtRest, Values: values}, err)
 	return clients, before, err
 }
 
