@@ -69,7 +69,7 @@ func (c *SlotClient) checkOwner(stream link.Stream, w *protocol.Welcome) (table 
 	table = w.Cluster // a slot's lock table presents itself as a cluster of its own
 	if l, ok := stream.(*slotLink); ok {
 		if table = l.tableName(table); w.RejectReason == "" {
-			l.router.onWelcome(l, w.Replica)
+			l.router().onWelcome(l, w.Replica)
 		}
 	}
 	if err = c.checkWelcome(w); err == nil && w.Groups != 1 {
@@ -160,7 +160,7 @@ func (c *SlotClient) monitorLink(stream link.Stream, done <-chan struct{}) {
 	}
 	if c.awaitRenewalTimeout(done, timeLeft) {
 		if l, ok := stream.(*slotLink); ok {
-			l.router.onTimeout(l)
+			l.router().onTimeout(l)
 		}
 		stream.Close()
 	}

@@ -32,7 +32,7 @@ func (c *Client) SlotDialer(h protocol.SlotHello) link.Dial {
 // dial opens a link over the route that the router chooses, and sends the SlotHello.
 func (d *slotDialer) dial(ctx context.Context) (_ link.Stream, err error) {
 	c, hello := d.client, d.hello
-	l := &slotLink{dialer: d, router: &c.router, slot: hello.Slot, sharedConn: c.router.choose(d)}
+	l := &slotLink{dialer: d, sharedConn: c.router.choose(d)}
 	if l.sharedConn != nil {
 		const blockWhenCongested = false // Send queues the frame instead
 		l.Stream, err = l.sharedConn.Open(blockWhenCongested)
@@ -61,18 +61,20 @@ type slotLink struct {
 	checked        bool            // whether the first frame has been checked for the cluster's identity
 
 	dialer       *slotDialer
-	router       *slotRouter
-	slot         int
 	sharedConn   *muxConn     // the shared connection; nil if the link has its own
 	relayed      atomic.Bool  // the shared connection leads to another replica than the slot's owner
-	rerouteTimer *clock.Timer // closes the link in favor of a better route; guarded by router.mu
+	rerouteTimer *clock.Timer // closes the link in favor of a better route; guarded by slotRouter.mu
 	rerouting    atomic.Bool  // set when rerouteTimer fires
 }
+
+func (l *slotLink) router() *slotRouter { return &l.dialer.client.router }
+
+func (l *slotLink) slot() int { return l.dialer.hello.Slot }
 
 // Send implements link.Stream.
 func (l *slotLink) Send(frame []byte) error {
 	if l.relayed.Load() {
-		l.router.countRelayed(l.slot)
+		l.router().countRelayed(l.slot())
 	}
 	return l.Stream.Send(frame)
 }
@@ -87,7 +89,7 @@ func (l *slotLink) Receive() ([]byte, error) {
 	if len(frame) > 0 && frame[0] == protocol.FrameCluster { // the replica has verified the cluster
 		var confirmation protocol.SlotHelloResponse
 		if protocol.ReadJSON(frame, &confirmation) == nil {
-			l.router.recordOwners(confirmation.Owners)
+			l.router().recordOwners(confirmation.Owners)
 		}
 		return l.Receive()
 	}
@@ -112,7 +114,7 @@ func (l *slotLink) tableName(name string) string {
 
 func (l *slotLink) Close() {
 	l.stop()
-	l.router.onClose(l)
+	l.router().onClose(l)
 	l.Stream.Close()
 }
 

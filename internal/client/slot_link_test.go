@@ -34,7 +34,7 @@ func FuzzSlotLink(f *testing.F) {
 				_, _ = theirs.Send(first), theirs.Send(second) // the other end may have hung up
 				synctest.Wait()
 			})
-			l := &slotLink{Stream: mine, router: new(slotRouter), clusterBinding: &clusterBinding{cluster: protocol.ClusterRef{Name: "fuzz", ID: id}, ctx: t.Context()}}
+			l := &slotLink{Stream: mine, dialer: &slotDialer{client: new(Client)}, clusterBinding: &clusterBinding{cluster: protocol.ClusterRef{Name: "fuzz", ID: id}, ctx: t.Context()}}
 			frame, err := l.Receive()
 			if err != nil || len(first) > 0 && first[0] == protocol.FrameCluster {
 				return

@@ -172,18 +172,18 @@ func (sr *slotRouter) recordOwners(owners []uint64) {
 func (sr *slotRouter) onWelcome(l *slotLink, owner uint64) {
 	sr.mu.Lock()
 	defer sr.mu.Unlock()
-	r := &sr.routes[l.slot]
+	r := &sr.routes[l.slot()]
 	r.owner, r.link, r.attempts, r.timedOutConn = owner, l, 0, nil
 	l.dialer.welcomed = true
 	l.relayed.Store(l.sharedConn != nil && l.sharedConn.replica != owner)
-	sr.maybeRerouteLocked(l.slot)
+	sr.maybeRerouteLocked(l.slot())
 }
 
 // onTimeout makes the next attempts avoid the connection on which l timed out.
 func (sr *slotRouter) onTimeout(l *slotLink) {
 	sr.mu.Lock()
 	defer sr.mu.Unlock()
-	r := &sr.routes[l.slot]
+	r := &sr.routes[l.slot()]
 	if r.timedOutConn = l.sharedConn; l.relayed.Load() {
 		r.silentConn = l.sharedConn
 	}
@@ -196,7 +196,7 @@ func (sr *slotRouter) onClose(l *slotLink) {
 	if l.rerouteTimer != nil {
 		l.rerouteTimer.Stop()
 	}
-	if r := &sr.routes[l.slot]; r.link == l {
+	if r := &sr.routes[l.slot()]; r.link == l {
 		r.link = nil
 	}
 }
