@@ -230,7 +230,7 @@ func (o *ownedSlot) acceptHandover(s link.Stream, lockDelay time.Duration) error
 		granted <- err
 	}()
 	unconfirmed, stopWatching := context.WithCancel(ctx)
-	replica.Go(func() { o.cancelIfOwnerIsGone(unconfirmed, lockDelay, cancel) })
+	o.cancelWhen(unconfirmed, cancel, func() bool { return o.waitsBehindLostOwner(lockDelay) })
 	target, _ := json.Marshal(o.session.ID())
 	tableName, snapshot, err := receiveTable(s, target)
 	stopWatching()  // a confirmation is more recent than this replica's copy of the log
@@ -245,17 +245,11 @@ func (o *ownedSlot) acceptHandover(s link.Stream, lockDelay time.Duration) error
 	return o.open(ctx, tableName, snapshot)
 }
 
-// cancelIfOwnerIsGone calls cancel if the target still waits for the slot when the owner's local lease has ended. That is
-// before the end of the lock delay, at which the target would be granted the slot without a confirmation. It returns
-// when ctx is done.
-func (o *ownedSlot) cancelIfOwnerIsGone(ctx context.Context, lockDelay time.Duration, cancel func()) {
-	replica := o.tier.replica
-	for replica.Sleep(replica.ElectionTimeout/20, ctx.Done()) && ctx.Err() == nil {
-		// A copy of the log that shows the target waiting also shows the owner's grant.
-		if o.isWaiter(o.session.ID()) && o.strictGroup().SlotOwnerIsGone(o.slot, session.DiscountDrift(lockDelay)) {
-			cancel()
-		}
-	}
+// waitsBehindLostOwner reports whether the target still waits for the slot although the owner's local lease has ended.
+// That is before the end of the lock delay, at which the target would be granted the slot without a confirmation.
+func (o *ownedSlot) waitsBehindLostOwner(lockDelay time.Duration) bool {
+	// A copy of the log that shows the target waiting also shows the owner's grant.
+	return o.isWaiter(o.session.ID()) && o.strictGroup().SlotOwnerIsGone(o.slot, session.DiscountDrift(lockDelay))
 }
 
 // receiveTable sends the target's session ID and receives the table. It succeeds only after the previous owner has

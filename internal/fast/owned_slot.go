@@ -188,8 +188,8 @@ func (o *ownedSlot) acquireVacant() (err error) {
 	o.ownership, _, err = o.session.AcquireInGroup(waitCtx, request, false /* wait */)
 	if held := (*locktype.HeldError)(nil); errors.As(err, &held) && len(held.Holders) == 0 {
 		// The lock has no holder, so it is in its lock delay. Wait that out: the lost owner's clients may still have
-		// leases.
-		o.tier.replica.Go(func() { o.cancelIfOwnedElsewhere(waitCtx, cancelWait) })
+		// leases. If another candidate gets the slot, give up, so that the clients that wait here move on.
+		o.cancelWhen(waitCtx, cancelWait, o.isOwnedElsewhere)
 		o.ownership, _, err = o.session.AcquireInGroup(waitCtx, request, true /* wait */)
 	}
 	if err != nil {
@@ -198,15 +198,22 @@ func (o *ownedSlot) acquireVacant() (err error) {
 	return o.open(ctx, fmt.Sprintf("%s, %s, %s", o.tier.replica.Cluster, request.Name, o.ownership.Token()), snapshot)
 }
 
-// cancelIfOwnedElsewhere calls cancel once another candidate has got the slot, so that the clients that wait here move
-// on. It returns when ctx is done.
-func (o *ownedSlot) cancelIfOwnedElsewhere(ctx context.Context, cancel func()) {
+func (o *ownedSlot) isOwnedElsewhere() bool {
+	owner := o.tier.OwnerOf(o.slot)
+	return owner != 0 && owner != o.tier.replica.ReplicaID()
+}
+
+// cancelWhen polls condition in the background until ctx is done, and calls cancel once it holds.
+func (o *ownedSlot) cancelWhen(ctx context.Context, cancel func(), condition func() bool) {
 	replica := o.tier.replica
-	for replica.Sleep(replica.ElectionTimeout/20, ctx.Done()) && ctx.Err() == nil {
-		if owner := o.tier.OwnerOf(o.slot); owner != 0 && owner != replica.ReplicaID() {
-			cancel()
+	replica.Go(func() {
+		for replica.Sleep(replica.ElectionTimeout/20, ctx.Done()) && ctx.Err() == nil {
+			if condition() {
+				cancel()
+				return
+			}
 		}
-	}
+	})
 }
 
 // open starts to serve the slot: it builds the lock table, its in-memory log and its servers. Clients recognize the

@@ -121,21 +121,27 @@ func (t *Tier) acquireWithClient(
 	ctx context.Context, slot int, s *session.Session, r session.AcquireArgs, wait bool,
 ) (h *session.Hold, queued bool, err error) {
 	var acquireErr error // names the lock, unlike the errors of withClientRetrying itself
-	err = t.withClientRetrying(ctx, slot, func(c *client.SlotClient) (err error) {
-		defer func() { acquireErr = err }()
-		var child *session.Session
-		if s != nil {
-			if child, err = c.Manager.ChildOf(ctx, s); err != nil {
-				return fmt.Errorf("acquire %s: %w", r.QuotedNames(), err)
-			}
-		}
-		h, queued, err = c.Manager.Acquire(ctx, child, r, wait)
-		return err
+	err = t.withClientRetrying(ctx, slot, func(c *client.SlotClient) error {
+		h, queued, acquireErr = acquireInSlot(ctx, c, s, r, wait)
+		return acquireErr
 	})
 	if err != nil && !errors.Is(err, acquireErr) {
 		err = fmt.Errorf("acquire %s: %w", r.QuotedNames(), err)
 	}
 	return h, queued, err
+}
+
+// acquireInSlot acquires through a slot's client, in the child of s if s is not nil.
+func acquireInSlot(
+	ctx context.Context, c *client.SlotClient, s *session.Session, r session.AcquireArgs, wait bool,
+) (h *session.Hold, queued bool, err error) {
+	var child *session.Session
+	if s != nil {
+		if child, err = c.Manager.ChildOf(ctx, s); err != nil {
+			return nil, false, fmt.Errorf("acquire %s: %w", r.QuotedNames(), err)
+		}
+	}
+	return c.Manager.Acquire(ctx, child, r, wait)
 }
 
 // withClientRetrying calls fn with this process's client of a slot. It calls fn again with a new client if that one was

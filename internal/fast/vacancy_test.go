@@ -76,46 +76,47 @@ func TestLockDelayOfASlotFollowsASnapshot(t *testing.T) {
 	})
 }
 
-// The owner falls silent between its offer and the handover. The target must leave the queue before it is granted the
-// slot, which it could only lose again at the cost of a second lock delay.
-func TestSlotIsFreeSoonAfterItsOwnerDiesOffering(t *testing.T) {
+// inPhases runs test at several phases of the owner's renewal interval.
+func inPhases(t *testing.T, leader uint64, test func(t *testing.T, x *fastSim)) {
 	for phase := time.Duration(0); phase < 3*electionTimeout/2; phase += electionTimeout / 2 {
 		t.Run(fmt.Sprint(phase), func(t *testing.T) {
 			inFastSim(t, simtest.Unchanged, func(x *fastSim) {
-				x.lead(3)
+				x.lead(leader)
 				simtest.Elapse(5*electionTimeout + phase)
-				s, _ := x.offer(2)
-				defer s.Close()
-				synctest.Wait()
-				x.Cut(4)
-				x.Cut(1)
-				died := time.Now()
-				x.taken()
-				require.Less(t, time.Since(died), 5*electionTimeout)
+				test(t, x)
 			})
 		})
 	}
 }
 
+// The owner falls silent between its offer and the handover. The target must leave the queue before it is granted the
+// slot, which it could only lose again at the cost of a second lock delay.
+func TestSlotIsFreeSoonAfterItsOwnerDiesOffering(t *testing.T) {
+	inPhases(t, 3, func(t *testing.T, x *fastSim) {
+		s, _ := x.offer(2)
+		defer s.Close()
+		synctest.Wait()
+		x.Cut(4)
+		x.Cut(1)
+		died := time.Now()
+		x.taken()
+		require.Less(t, time.Since(died), 5*electionTimeout)
+	})
+}
+
 // The target's log stalls for less than its local lease, and so shows a silent owner. The confirmation counts for more.
 func TestConfirmedHandoverOutlastsALaggingTarget(t *testing.T) {
-	for phase := time.Duration(0); phase < 3*electionTimeout/2; phase += electionTimeout / 2 {
-		t.Run(fmt.Sprint(phase), func(t *testing.T) {
-			inFastSim(t, simtest.Unchanged, func(x *fastSim) {
-				x.lead(5)
-				simtest.Elapse(5*electionTimeout + phase)
-				s, target := x.offer(2)
-				defer s.Close()
-				synctest.Wait()
-				next := x.slotAt(2)
-				x.Pause(2, true)
-				require.NoError(t, s.Send(nil))
-				require.NoError(t, x.slotAt(1).TransferLock(x.ctx, target))
-				require.NoError(t, s.Send([]byte{protocol.FrameHandover}))
-				simtest.Elapse(3 * electionTimeout)
-				x.Pause(2, false)
-				require.NoError(t, next.Settled())
-			})
-		})
-	}
+	inPhases(t, 5, func(t *testing.T, x *fastSim) {
+		s, target := x.offer(2)
+		defer s.Close()
+		synctest.Wait()
+		next := x.slotAt(2)
+		x.Pause(2, true)
+		require.NoError(t, s.Send(nil))
+		require.NoError(t, x.slotAt(1).TransferLock(x.ctx, target))
+		require.NoError(t, s.Send([]byte{protocol.FrameHandover}))
+		simtest.Elapse(3 * electionTimeout)
+		x.Pause(2, false)
+		require.NoError(t, next.Settled())
+	})
 }

@@ -20,8 +20,16 @@ func TestVacantSlotPassesOverAFaultyCandidate(t *testing.T) {
 		"cut off":     func(s *simtest.Sim, _ *simtest.Links) { s.Cut(1) },
 		"closed":      func(_ *simtest.Sim, l *simtest.Links) { _ = l.Node(1).Close() },
 	} {
-		for _, clients := range []int{1, 16} {
-			t.Run(fmt.Sprint(name, "/", clients), func(t *testing.T) {
+		for _, c := range []struct {
+			clients          int
+			addresses        []uint64
+			electionTimeouts time.Duration
+		}{
+			{1, []uint64{2}, 3},
+			{16, []uint64{2}, 3},
+			{16, []uint64{2, 3, 4, 5}, 5}, // each relay begins with the first candidate
+		} {
+			t.Run(fmt.Sprint(name, "/", c.clients, "/", len(c.addresses)), func(t *testing.T) {
 				simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 					s.Alter(func() { s.Lead(3) })
 					slot := 0
@@ -29,8 +37,8 @@ func TestVacantSlotPassesOverAFaultyCandidate(t *testing.T) {
 						slot++
 					}
 					var crowd []*watchedClient
-					for range clients {
-						client := watchClient(t, l, nil, 2)
+					for range c.clients {
+						client := watchClient(t, l, nil, c.addresses...)
 						defer client.Close()
 						crowd = append(crowd, client)
 					}
@@ -44,7 +52,7 @@ func TestVacantSlotPassesOverAFaultyCandidate(t *testing.T) {
 						})
 					}
 					callers.Wait()
-					assert.Less(t, time.Since(start), 3*quorumlock.DefaultElectionTimeout)
+					assert.Less(t, time.Since(start), c.electionTimeouts*quorumlock.DefaultElectionTimeout)
 					s.Pause(1, false)
 					s.Heal()
 				})
