@@ -60,7 +60,8 @@ func (w *world) startClient(p *process, d dice) {
 			w.startWorkers(l)
 			return
 		}
-		if errors.Is(err, quorumlock.ErrTakenOver) && !w.mayYieldToPredecessor(l, w.now()-l.Begun) {
+		mayHaveExpired := w.now()-l.Begun >= w.TTL && w.predecessorRanAfter(l, l.Begun)
+		if errors.Is(err, quorumlock.ErrTakenOver) && !mayHaveExpired {
 			break
 		}
 		pause(w.ctx, d.upTo(w.Election))
@@ -215,23 +216,23 @@ func (w *world) takeOver(e Event, d dice, p *process) {
 	w.finish(f, 0)
 }
 
-// mayBeTakenOver reports whether another life with the identity of l may have ended it.
+// mayBeTakenOver reports whether another life with the identity of l may have ended it. An earlier one may if the cluster
+// has expired l: it then knows neither, and the first to return keeps the identity.
 func (w *world) mayBeTakenOver(l *life) bool {
 	if l.Kind != kindIdentity {
 		return false
 	}
 	manager := probe.Parts(l.node).Manager
-	return read(w, &l.client.replaced) || w.mayYieldToPredecessor(l, manager.LeaseClock()-manager.Groups()[0].Lease().Renewed)
+	unrenewed := min(manager.LeaseClock()-manager.Groups()[0].Lease().Renewed, w.now()-l.Begun)
+	return read(w, &l.client.replaced) || unrenewed >= sessions.Trust(w.TTL) && w.predecessorRanAfter(l, w.now()-unrenewed)
 }
 
-// mayYieldToPredecessor reports whether the cluster may have expired l, which has not renewed for the given time, while an
-// earlier life with its identity still ran. The cluster then knows neither, and the first to return keeps the identity.
-func (w *world) mayYieldToPredecessor(l *life, unrenewed time.Duration) bool {
+// predecessorRanAfter reports whether an earlier life with the identity of l was still running after the given moment.
+func (w *world) predecessorRanAfter(l *life, at moment) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return unrenewed >= sessions.Trust(w.TTL) && slices.ContainsFunc(w.history.Lives, func(earlier *Life) bool {
-		return earlier.Process == l.Process && earlier.Begun < l.Begun && earlier.Ready != 0 &&
-			(earlier.Gone == 0 || earlier.Gone > w.now()-unrenewed)
+	return slices.ContainsFunc(w.history.Lives, func(earlier *Life) bool {
+		return earlier.Process == l.Process && earlier.Begun < l.Begun && earlier.Ready != 0 && (earlier.Gone == 0 || earlier.Gone > at)
 	})
 }
 
