@@ -39,8 +39,9 @@ type Conn struct {
 	log        *slog.Logger // for warnings about handshakes
 
 	// Only the goroutine that connects, of which there is one at a time, writes these fields.
-	hello        protocol.Hello
-	sessionsLost bool // the cluster or the slot's lock table was replaced, so the next server has none of our sessions
+	hello            protocol.Hello
+	shortLinkBackoff backoff.Exponential // advances with each consecutive link that ends at once
+	sessionsLost     bool                // the cluster or the slot's lock table was replaced, so the next server has none of our sessions
 
 	// mu guards the fields below. It is acquired after manager.Mu.
 	mu            sync.Mutex
@@ -80,7 +81,7 @@ type overridableMethods interface {
 func newConn(cfg proc.Config, hooks clientHooks) *Conn {
 	return &Conn{
 		hooks: hooks, jitter: cfg.Jitter, scheduling: cmp.Or(cfg.Scheduling, proc.NewSchedulingMeter(nil)), log: cfg.Log,
-		pending: make(map[uint64]chan protocol.Response),
+		pending: make(map[uint64]chan protocol.Response), shortLinkBackoff: backoff.Default(),
 		hello: protocol.Hello{
 			Secret: newSecret(), TTL: min(cfg.SessionTTL.Truncate(time.Millisecond), limits.MaxClientTTL),
 			Level: cfg.MaxLevel, // the highest feature level (log format version) that this process supports
@@ -179,8 +180,12 @@ func (c *Conn) replaceLink(previous link.Stream, lasted time.Duration) {
 		c.manager.Fail(errs.ErrClosed)
 		return
 	}
-	if lasted < backoff.DefaultMax { // a fault that ends each link at once must not cause a busy loop
-		c.manager.Sleep(c.jitter.Around(backoff.DefaultMax))
+	// A fault that ends each link at once must not cause a busy loop. A single short link is no sign of one: the slot
+	// may just have moved, and a lease may be running out.
+	if lasted < backoff.DefaultMax {
+		c.manager.Sleep(c.jitter.Around(c.shortLinkBackoff.Next()))
+	} else {
+		c.shortLinkBackoff.Reset()
 	}
 	if l, err := c.hooks.reconnect(); err == nil {
 		c.serveLink(l)

@@ -16,6 +16,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/client"
 	"github.com/quorumlock/quorumlock/internal/fast"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
@@ -320,5 +321,30 @@ func TestClientKeepsWhoIsMissing(t *testing.T) {
 			}
 		}
 		require.Contains(t, c.Status().Health.Summary, "2 of 5 voters reachable")
+	})
+}
+
+// A link that ends soon after it began is replaced almost at once, but a series of them causes no busy loop.
+func TestShortLinksBackOffExponentially(t *testing.T) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+		client := watchClient(t, l, nil, 2)
+		defer client.Close()
+		cutAndReconnect := func() time.Duration {
+			start, dials := time.Now(), client.dials.Load()
+			client.way.Cut()
+			for synctest.Wait(); client.dials.Load() == dials; {
+				simtest.Elapse(time.Millisecond)
+			}
+			return time.Since(start)
+		}
+		for range 2 {
+			require.Less(t, cutAndReconnect(), 2*backoff.DefaultMin)
+			for range 5 {
+				cutAndReconnect()
+			}
+			require.GreaterOrEqual(t, cutAndReconnect(), backoff.DefaultMax/2)
+			simtest.Elapse(time.Second)
+			require.Zero(t, cutAndReconnect(), "a link that has lasted ends the series")
+		}
 	})
 }
