@@ -315,7 +315,14 @@ func TestLongOutageEndsWithOneFounding(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d, log := newDeployment(t, newNetwork()).up(5), new(testenv.Lines)
 		old, lost := d.instances[0].Status().ClusterID, d.instances[:3]
-		d.up(1).crash(lost...)
+		spare := d.up(1).instances[5]
+		await(t, 5*time.Second, func() error { // its health is the leader's last summary, which may precede the last promotion
+			if h := spare.Status().Health; h.Voters != 5 {
+				return fmt.Errorf("%s: %v", spare.address, h)
+			}
+			return nil
+		})
+		d.crash(lost...)
 		time.Sleep(5 * time.Second)
 		for _, in := range d.instances[1:] { // a voter, and an instance that hosts no replica
 			in.requireWaits("every listed address must answer")
