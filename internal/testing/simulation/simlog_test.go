@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -159,7 +160,11 @@ func (w *logPlatform) changeMembers(e Event, d dice) {
 	w.startReplica(joiner)
 	joiner.give()
 	w.administer(d, nil, func(ctx context.Context, l *life) error {
-		return l.node.Admin().AddReplica(ctx, id, simlog.Address(id))
+		err := l.node.Admin().AddReplica(ctx, id, simlog.Address(id))
+		if errors.Is(err, quorumlock.ErrUsedReplica) && !slices.Contains(w.ofKind(kindReplica), joiner) {
+			return nil // a concurrent change has already removed it
+		}
+		return err
 	})
 	pause(w.ctx, e.For)
 	w.withOne(d, func(p *process) {
