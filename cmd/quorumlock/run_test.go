@@ -206,6 +206,8 @@ const stubborn = `trap '' TERM INT; echo $QUORUMLOCK_TOKEN; sh -c 'echo $$; for 
 
 // Whatever takes the lock away, the command and what it has started are gone before
 // anyone else is granted the lock. A machine that stands still for half a lease takes it away too.
+//
+// In hashicorp/consul#9788, the command kept running for up to 90 s after its lock was lost.
 func TestRunEndsTheCommandBeforeAnybodyElseHasTheLock(t *testing.T) {
 	for what, lose := range map[string]func(*testing.T, *locktest.Cluster, *site, *road){
 		"its replica is cut off": func(_ *testing.T, c *locktest.Cluster, _ *site, _ *road) { c.Isolate(1) },
@@ -366,6 +368,8 @@ func TestReleaseReportsOneReason(t *testing.T) {
 }
 
 // A tool that is killed takes its command along, and the lock comes free.
+//
+// In hashicorp/consul#9788, the command kept running after its lock was lost.
 func TestRunKilled(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for a lease to end")
