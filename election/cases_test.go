@@ -30,7 +30,8 @@ import (
 // Whatever takes the lead away, the function is told, and Run leads again: a hundred
 // times, by a cut, a sleeping machine, a resignation and a restart in turn.
 //
-// docker-archive/classicswarm#1545; kubernetes/kubernetes#23731
+// In docker-archive/classicswarm#1545, a candidate never led again after a loss. In kubernetes/kubernetes#23731, a
+// leader lost its lease and OnStoppedLeading was never called.
 func TestElectionIsLostAndRegainedAgainAndAgain(t *testing.T) {
 	playing(t, func(t *testing.T, x *simtest.Sim, s *stage) {
 		players := make(map[uint64]*player)
@@ -74,7 +75,7 @@ func TestElectionIsLostAndRegainedAgainAndAgain(t *testing.T) {
 // A thousand candidates, of whom many lose their sessions while they wait: no two
 // terms overlap, and every one of the candidates leads once.
 //
-// kubernetes/kubernetes#67651
+// In kubernetes/kubernetes#67651, terms overlapped among 10,000 candidates.
 func TestElectionWithManyCandidates(t *testing.T) {
 	playing(t, func(t *testing.T, x *simtest.Sim, s *stage) {
 		const candidates = 1000
@@ -111,7 +112,8 @@ func TestElectionWithManyCandidates(t *testing.T) {
 // cluster has not ended yet, and does not take it for its own: it waits in the queue, and
 // leads by a new grant.
 //
-// apache/curator#1211
+// In apache/curator#1211, a client that reconnected took the node of its old session for its own, which gave two
+// leaders.
 func TestElectionOldSessionElectsNobody(t *testing.T) {
 	playing(t, func(t *testing.T, x *simtest.Sim, s *stage) {
 		p := s.run(x, 1, until)
@@ -138,7 +140,8 @@ func TestElectionOldSessionElectsNobody(t *testing.T) {
 // A candidate whose session is over is not elected when its turn comes, and those who
 // observe are told that nobody leads.
 //
-// cagriekin/charts#326 (etcd)
+// In cagriekin/charts#326, an etcd candidate reported a leadership that it did not have, and observers were not told
+// that the leader was gone.
 func TestElectionZombieCandidate(t *testing.T) {
 	playing(t, func(t *testing.T, x *simtest.Sim, s *stage) {
 		p := s.run(x, 1, until)
@@ -178,7 +181,7 @@ func TestElectionZombieCandidate(t *testing.T) {
 // A leader that is cut off, and led the Raft group besides, stops by its own clock,
 // before the others have another leader; and does so within the TTL.
 //
-// belaban/jgroups-raft#79
+// In belaban/jgroups-raft#79, a partitioned leader kept leading.
 func TestElectionPartitionedLeaderStops(t *testing.T) {
 	playing(t, func(t *testing.T, x *simtest.Sim, s *stage) {
 		id := x.RaftLeader()
@@ -213,7 +216,8 @@ func TestElectionPartitionedLeaderStops(t *testing.T) {
 // A leader that stops while its cluster cannot be reached leaves its lock to be given
 // back when it can, and with a ctx that has ended gives it back at once.
 //
-// google/trillian#3789; etcd-io/etcd#18082
+// In google/trillian#3789 and blnk#355, the release used a ctx that had ended, so the standby waited for the whole
+// TTL. In etcd-io/etcd#18082, a release blocked while the servers were down.
 func TestElectionResignsOnAnEndedContext(t *testing.T) {
 	playing(t, func(t *testing.T, x *simtest.Sim, s *stage) {
 		ended, cancel := context.WithCancel(t.Context())
@@ -242,7 +246,9 @@ func TestElectionResignsOnAnEndedContext(t *testing.T) {
 
 // However a campaign ends, it leaves no candidate.
 //
-// etcd-io/etcd#21128
+// In etcd-io/etcd#21128, a campaign that failed left its candidate behind. etcd-io/etcd#9715 and
+// redisson/redisson#5019 report the same of a lock's waiter. In vitessio/vitess#8309, a wait that timed out returned
+// no error.
 func TestElectionLeavesNoCandidate(t *testing.T) {
 	playing(t, func(t *testing.T, x *simtest.Sim, s *stage) {
 		p := s.run(x, 1, until)
@@ -271,7 +277,7 @@ func TestElectionLeavesNoCandidate(t *testing.T) {
 // while its replica lagged. Both believe in their terms for a moment; the store
 // refuses the older one.
 //
-// hashicorp/vault#23013
+// In hashicorp/vault#23013, the former active node kept writing beside the new one.
 func TestElectionForcedEndIsFenced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		x := simtest.New(t, 1, false)
