@@ -180,6 +180,10 @@ func leader(t *testing.T, x *simtest.Sim, on uint64) uint64 {
 	return l.Replica
 }
 
+// There is one term at a time under random faults.
+//
+// In apache/curator#1168 and #1169, a race during a change of leader gave two leaders. In Netflix/curator#216, three
+// of twelve nodes claimed leadership at once.
 func TestElectionUnderFaults(t *testing.T) {
 	runs, terms := 0, 0
 	for _, seed := range simtest.Seeds(t, testenv.Sized(60, 6)) {
@@ -326,6 +330,10 @@ func (s *stage) seen(observer uint64, token fencing.Token) (before fencing.Token
 }
 
 // A leader that stops is followed at once, and in the order in which the others came.
+//
+// In kubernetes/client-go#448 and kubernetes/kubernetes#77585, the next leader waited for the whole lease after a
+// clean stop. kubernetes-sigs/agent-sandbox#1249, nebius#1709, apisix#827 and fabric8#4318 are about releasing the
+// lease at a stop.
 func TestElectionCleanStopAndOrder(t *testing.T) {
 	playing(t, func(t *testing.T, x *simtest.Sim, s *stage) {
 		players := make(map[uint64]*player)
@@ -358,6 +366,8 @@ func TestElectionCleanStopAndOrder(t *testing.T) {
 
 // The lock is given up only after the function has returned, also when it was ctx
 // that ended.
+//
+// In kubernetes/kubernetes#71490 and #139504, the lease was released before the work that it guarded had finished.
 func TestElectionReleasesAfterTheFunction(t *testing.T) {
 	playing(t, func(t *testing.T, x *simtest.Sim, s *stage) {
 		for name, end := range map[string]func(*player, *election.Term){
