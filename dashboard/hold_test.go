@@ -99,6 +99,8 @@ func ctxOf(t *testing.T) context.Context {
 
 // A client that waits, is granted the lock, and releases it leaves it free at once. It is
 // never told that it holds the lock without having asked.
+//
+// In etcd's v3lock service, Unlock deletes any key, whoever holds it.
 func TestHoldForAClient(t *testing.T) {
 	for what, start := range map[string]func(*httptest.Server){
 		"HTTP/1": (*httptest.Server).Start,
@@ -163,6 +165,8 @@ func heldBy(t *testing.T, name, owner string) {
 
 // A client that is gone without a release may still believe in its lock: it stays taken
 // for a lease. One that was never told that it holds it cannot.
+//
+// In etcd-io/etcd#13330, the lock server could not delete the key of a client that had vanished.
 func TestHoldOfAClientThatIsGone(t *testing.T) {
 	server := holding(t, nodes[1])
 	for what, leave := range map[string]func(*talk){
