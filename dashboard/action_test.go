@@ -30,6 +30,9 @@ const (
 func allowAll(*http.Request, Action) error { return nil }
 
 // Whatever is wrong with a request, nothing changes and the answer says what it was.
+//
+// In etcd's v3lock service, Unlock deletes any key, whoever holds it. Here force is a separate action that must be
+// authorized.
 func TestRefusedActionsChangeNothing(t *testing.T) {
 	hold := take(t, nodes[0], "refused")
 	session := url.QueryEscape(sessionOf(t, "refused"))
