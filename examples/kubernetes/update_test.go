@@ -91,6 +91,9 @@ func free(t *testing.T, host string) string {
 
 // What a StatefulSet does: all start at once, and are ready together; then each is
 // replaced in turn, and the others stay ready; who is alone lives, and is not ready.
+//
+// In hazelcast/hazelcast-kubernetes#262 and hazelcast/hazelcast#24912, a cluster without persistence needed an
+// operator after its pods had restarted.
 func TestRollingUpdate(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("needs three addresses on loopback")
