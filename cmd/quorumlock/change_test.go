@@ -48,6 +48,9 @@ func initialMembers(t *testing.T, replicas uint64) (nodes []*quorumlock.Node, op
 
 // A replica's directory is lost. It comes back under a new id at the same address, as a
 // pod does, and an operator puts it in the place of the old one.
+//
+// In hazelcast/hazelcast-kubernetes#262 and hazelcast/hazelcast#24912, a pod that restarted without its state did not
+// rejoin the cluster.
 func TestMembersReplaced(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits until a replica counts as dead")
