@@ -350,7 +350,7 @@ func testPausedHolderLosesItsLock(t *testing.T) {
 // A leader whose disk stalls for three TTLs ends no session that others renew meanwhile,
 // neither while it stalls nor by what it still believes when it goes on.
 //
-// etcd-io/etcd#12528, #15247
+// In etcd-io/etcd#12528 and #15247, a leader that was stuck on its disk revoked leases that were still being renewed.
 func TestLeaderWithAStalledDiskExpiresNobody(t *testing.T) {
 	synctest.Test(t, testLeaderWithAStalledDiskExpiresNobody)
 }

@@ -318,6 +318,9 @@ func (p *pair) step() {
 
 // Random visitors of four lines, against the naive ones: in every mode, in several
 // lines at once, with limits that change and bars that come and go.
+//
+// grackle#1, node-redlock#218, python-redis-lock#104 and hashicorp/consul#2767 ask that waiters be served in arrival
+// order.
 func TestQueuesAgainstNaive(t *testing.T) {
 	p := &pair{t: t, rnd: testenv.Rand(t, 0), met: map[string]int{}}
 	rare := []string{"several", "limit", "downgrade", "bar", "preferred", "beside in mode shared", "beside in mode counted"}

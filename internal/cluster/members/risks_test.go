@@ -42,6 +42,9 @@ type placed struct {
 func (p placed) Addresses() map[uint64]string { return p.at }
 
 // A warning names the zone whose loss would take the majority: 2-2-1 is right.
+//
+// hazelcast/hazelcast#24912 reports that a cluster in Kubernetes is unreliable if a majority of its pods restart, as
+// they would with their zone.
 func TestZoneRisk(t *testing.T) {
 	tests := map[string]string{ // the zones of replicas 1, 2, …
 		"aabbc":   "",

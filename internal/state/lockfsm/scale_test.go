@@ -22,6 +22,9 @@ import (
 
 // An idle name costs nothing: two million that were taken and freed once each leave
 // nothing behind but the token.
+//
+// In hazelcast/hazelcast#4432, #18003, #20315, #25344, #26402 and #26526, locks that were no longer used kept taking
+// memory. In Netflix/curator#29, their empty parent nodes were left behind.
 func TestIdleNamesCostNothing(t *testing.T) {
 	names := testenv.Sized(2_000_000, 200_000)
 	f := lockfsm.New(wire.Version)

@@ -15,6 +15,9 @@ import (
 // Every replica claims every tick of a job in order, as schedulers do, while the
 // leader dies twice and the dead are opened again: each tick is won once, and those
 // that nobody won went down with a node that had asked for them.
+//
+// dkron#541, #998 and robfig/cron#417, #501 are about scheduled jobs that run more than once when there are several
+// instances.
 func TestTicksAcrossLeaderChangesAndRestarts(t *testing.T) {
 	const ticks = 180
 	c := testcluster.Open(t, simtest.Brisk)

@@ -39,6 +39,8 @@ func TestTwoOfFiveDown(t *testing.T) {
 
 // With three of five down, every kind of call fails by its deadline and says why,
 // and nothing is granted. With them back it goes on by itself.
+//
+// In hazelcast/hazelcast#20319, a cluster never recovered once fewer than two members were left.
 func TestThreeOfFiveDown(t *testing.T) {
 	c := testcluster.Open(t, simtest.Brisk)
 	leader, others := c.Roles()

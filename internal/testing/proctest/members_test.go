@@ -74,6 +74,9 @@ func (ps *processes) undisturbed(before map[uint64]int, ids ...uint64) {
 // as often as it takes. Nobody else loses anything, or has a call that fails; who was
 // restarted has its locks again at once; nobody has to see to anything. Then one dies
 // for good and is replaced by a sixth; when it comes back it says that it was removed.
+//
+// In hazelcast/hazelcast#15299, #24897 and #24912, an operator had to remove and promote each restarted member. In
+// hazelcast/hazelcast-kubernetes#262, a cluster without persistence never recovered from a rolling update.
 func TestProcessesRollingRestart(t *testing.T) {
 	if testing.Short() {
 		t.Skip("restarts fifteen processes under load")

@@ -302,6 +302,8 @@ func TestProcessesRestartedAndShutDown(t *testing.T) {
 // When a holder's process is killed, the next waiter is granted after the end of its
 // lease, also when that process led. A holder that is stopped for longer
 // than its lease finds that out at its first look, and its write is refused.
+//
+// In nforgeio/neonKUBE#80, no follower took over after the leader had exited abnormally.
 func TestProcessesHolderKilledOrStopped(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for two leases to end")
@@ -349,7 +351,7 @@ func (ps *processes) followed(who string, waits <-chan answer, killed, ttl time.
 // A leader that holds a lock, and whose processor is kept so busy that it neither renews
 // nor hears of anything in time, trusts its hold no more when the next is granted.
 //
-// openshift/origin#7845
+// In openshift/origin#7845, leaders overlapped when the CPU was saturated.
 func TestProcessesBusyHolder(t *testing.T) {
 	if testing.Short() {
 		t.Skip("keeps a processor busy until a lease ends")
@@ -366,6 +368,8 @@ func TestProcessesBusyHolder(t *testing.T) {
 
 // After all five were killed and started again, tokens go on growing, and what the
 // dead held is free at once.
+//
+// In hazelcast/hazelcast#20319, a cluster never recovered once fewer than two members were left.
 func TestProcessesAllRestarted(t *testing.T) {
 	ps := newProcesses(t, longTTL, 300*time.Millisecond)
 	token := ps.ask(1, "acquire", "kept").Token

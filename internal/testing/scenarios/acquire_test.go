@@ -55,6 +55,9 @@ func TestBadCallsProposeNothing(t *testing.T) {
 	})
 }
 
+// A call that is refused, or whose wait times out, names the holder in a HeldError.
+//
+// go-redsync/redsync#32 asks for errors that tell a busy lock from a store that is down.
 func TestHeldErrorTellsWhoHasIt(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		h, err := nodes[1].Acquire(simtest.Soon(t), "job")
@@ -105,6 +108,9 @@ func TestQueueFull(t *testing.T) {
 	})
 }
 
+// A repeated release succeeds, and does not end a later hold of the same lock.
+//
+// In zk-ruby/zk#34 and zieckey/etcdsync#9, a caller could unlock a lock that it did not hold.
 func TestReleaseIsIdempotentAndEndsOnlyItsOwn(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		first, err := nodes[1].Acquire(simtest.Soon(t), "job")
@@ -123,6 +129,11 @@ func TestReleaseIsIdempotentAndEndsOnlyItsOwn(t *testing.T) {
 	})
 }
 
+// Release works with a ctx that has ended. Without a quorum it returns after an election timeout, and continues in
+// the background.
+//
+// In google/trillian#3789 and blnk#355, the release used a ctx that had ended, so the standby waited for the whole
+// TTL.
 func TestReleaseWorksOnADeadContext(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		dead, cancel := context.WithCancel(t.Context())

@@ -26,7 +26,8 @@ import (
 // A loss says of which hold, why and when, and so does every later call: none fails
 // by what lies beneath.
 //
-// vitessio/vitess#20340
+// In vitessio/vitess#20340, a lock expired during an operation, which later failed with a confusing "lease not
+// found".
 func TestLossSaysWhichWhyAndWhen(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		h, err := nodes[1].Acquire(simtest.Soon(t), "job")
@@ -59,7 +60,7 @@ func TestLossSaysWhichWhyAndWhen(t *testing.T) {
 // That the cluster cannot be reached is one thing, and that a hold is lost another:
 // the first is no loss while the lease lasts, and a loss tells which of the two it was.
 //
-// awslabs/amazon-dynamodb-lock-client#6
+// In awslabs/amazon-dynamodb-lock-client#6, a holder could not tell an outage of the store from the loss of its lock.
 func TestOutageIsNotALoss(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		h, err := nodes[1].Acquire(simtest.Soon(t), "job")
@@ -89,7 +90,7 @@ func TestOutageIsNotALoss(t *testing.T) {
 // A release that is lost on its way is sent until it arrives, although its caller has
 // gone and asks no more; until then its holder has nothing, and others have to wait.
 //
-// apache/curator#1193
+// In apache/curator#1193, a release failed on the network and was forgotten, so the lock stayed taken.
 func TestReleaseIsSentUntilItArrives(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		h, err := nodes[1].Acquire(simtest.Soon(t), "job")
@@ -140,7 +141,8 @@ func (j jammed) Propose(ctx context.Context, entry []byte) error {
 // However many calls of a process wait to be taken, and for however long, its
 // renewals do not stand behind them.
 //
-// aws/karpenter#2100; kubernetes-sigs/kueue#15538
+// In aws/karpenter#2100 and kubernetes-sigs/kueue#15538, lease renewals shared a rate limiter with all other
+// requests.
 func TestRenewalsDoNotWaitBehindCalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var jam atomic.Bool
@@ -167,7 +169,8 @@ func TestRenewalsDoNotWaitBehindCalls(t *testing.T) {
 // What the wall clocks show, and that they are set while all runs, is nothing to
 // anyone: holders keep what they renew, and who is cut off is followed when it was said.
 //
-// lukas-krecan/ShedLock#132, #1502; occurrent#659
+// In lukas-krecan/ShedLock#132, #1502 and occurrent#659, expiry depended on clocks that disagreed.
+// delta-io/delta-rs#153 says when the holder and the contender must each start their own timer.
 func TestWallClocksDoNotMatter(t *testing.T) {
 	rng := dice(t)
 	clocks := make(map[uint64]*simlog.Clock)

@@ -29,7 +29,8 @@ import (
 // A waiter whose session can no longer be trusted at the moment of its grant is not
 // granted, in whatever mode it waits, and nobody waits for it.
 //
-// etcd-io/etcd#16221
+// In etcd-io/etcd#11456 and #11457, a waiter whose lease had expired still acquired a mutex. In etcd-io/etcd#16221,
+// it acquired a read-write mutex.
 func TestExpiredWaiterIsNotGrantedInAnyMode(t *testing.T) {
 	take := func(opts ...quorumlock.AcquireOption) func(*quorumlock.Node, context.Context) (*quorumlock.Hold, error) {
 		return func(n *quorumlock.Node, ctx context.Context) (*quorumlock.Hold, error) {
@@ -82,7 +83,8 @@ func TestExpiredWaiterIsNotGrantedInAnyMode(t *testing.T) {
 // A fail-over takes as long as was said: within the TTL without a delay, and with one
 // as much longer as it is long; never the one for the other.
 //
-// hashicorp/consul#4508
+// In hashicorp/consul#4508, a lock delay of 0 was ignored, and a TTL of 10 s gave a failover of 35 s. In
+// hashicorp/consul#1006, a retry interval added 5 s.
 func TestFailOverTakesAsLongAsWasSaid(t *testing.T) {
 	for _, delay := range []time.Duration{0, time.Second, 15 * time.Second} {
 		for _, ttl := range []time.Duration{5 * time.Second, quorumlock.DefaultSessionTTL} {
@@ -108,7 +110,8 @@ func TestFailOverTakesAsLongAsWasSaid(t *testing.T) {
 // A lock that is taken away leaves a record for all to see, a victim that knows, and
 // a token that is larger.
 //
-// granit-fx/granit#298; effect-distributed-lock#9
+// granit-fx/granit#298 and effect-distributed-lock#9 ask for a forced release, the first with an audit record. In
+// etcd's v3lock service, an ordinary Unlock deletes any key.
 func TestForcedReleaseIsAudited(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		records := []chan quorumlock.Event{simtest.Watching(t, nodes[3], "job"), simtest.Watching(t, nodes[5], "")}
@@ -145,7 +148,8 @@ func TestForcedReleaseIsAudited(t *testing.T) {
 // Who stands by is listed, in order and with how long, and a fail-over can be forced:
 // the next waiter is granted.
 //
-// kubernetes/kubernetes#16830
+// The review of kubernetes/kubernetes#16830 notes that there is no way to list the standby candidates or to force a
+// failover.
 func TestCandidatesAreListed(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		leader, err := nodes[1].Acquire(simtest.Soon(t), "leader")
@@ -179,7 +183,8 @@ func TestCandidatesAreListed(t *testing.T) {
 // Under far more calls than can be served in time, with a bounded line, as many are
 // served as can be: those that are refused cost the others nothing.
 //
-// cockroachdb/cockroach#66017, #66146
+// In cockroachdb/cockroach#66017 and #66146, a lock's queue had no bound, and throughput fell to zero once its
+// waiters timed out.
 func TestGoodputUnderOverload(t *testing.T) {
 	span := time.Duration(testenv.Sized(3, 1)) * time.Second
 	for _, opts := range [][]quorumlock.AcquireOption{nil, {quorumlock.Limit(1)}} {
@@ -227,7 +232,7 @@ func TestGoodputUnderOverload(t *testing.T) {
 // One session that asks for all and never gives up takes no more places than it may;
 // the others go on.
 //
-// palantir/atlasdb#1719
+// In palantir/atlasdb#1719, one client flooded the lock server with requests that block indefinitely.
 func TestOneSessionCannotFloodTheQueues(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		flood, err := nodes[1].OpenSession(simtest.Soon(t), quorumlock.MaxWaits(10))
@@ -262,7 +267,8 @@ func TestOneSessionCannotFloodTheQueues(t *testing.T) {
 // A try, or a wait with a time limit, leaves nothing in the queue, in whatever mode it
 // ended, and however its replica was doing meanwhile.
 //
-// redisson/redisson#5019
+// In redisson/redisson#5019, a try that timed out left an entry that blocked the queue. In etcd-io/etcd#9715 and
+// #21128, a wait that failed left its key behind. In vitessio/vitess#8309, a wait that timed out returned no error.
 func TestTimedOutTriesLeaveNothingInAnyMode(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		rng := rand.New(rand.NewPCG(3, 3))
@@ -309,7 +315,8 @@ func TestTimedOutTriesLeaveNothingInAnyMode(t *testing.T) {
 // whatever ends the holds (their MaxHold, a partition, a restart, a sleep), by clocks
 // of different rates. One that is forced out is told when its replica hears of it.
 //
-// hashicorp/consul#1843; kubernetes/kubernetes#67651
+// In hashicorp/consul#1843, a partitioned holder ran for minutes beside the new one. In kubernetes/kubernetes#67651,
+// the terms of leaders overlapped.
 func TestLiveContextsNeverOverlap(t *testing.T) {
 	for _, seed := range simlog.Seeds(t, 4) {
 		ok := t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -40,7 +40,7 @@ func inQueue(t *testing.T, n *quorumlock.Node, name string, waiters int) {
 // A waiter whose session can no longer be trusted at the moment of its grant is not
 // granted, although the cluster has not ended the session and no timer has run.
 //
-// etcd-io/etcd#11456, #11457, #16221
+// In etcd-io/etcd#11456, #11457 and #16221, a waiter whose lease had expired during the wait still acquired the lock.
 func TestExpiredWaiterIsNotGranted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := simtest.NewLog(1, 5)
@@ -80,7 +80,7 @@ func TestExpiredWaiterIsNotGranted(t *testing.T) {
 // A waiter whose session is dead learns it by its own clock, while the holder goes
 // on holding.
 //
-// etcd-io/etcd#19597, #22387
+// In etcd-io/etcd#19597 and #22387, a waiter whose session had ended kept waiting behind the holder.
 func TestDeadSessionsWaiterIsTold(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		ctx := simtest.Soon(t)
@@ -114,7 +114,8 @@ func TestDeadSessionsWaiterIsTold(t *testing.T) {
 // applied everywhere at once, but its own replica is slow to see it: if it counted
 // from then, it would still trust its hold when the next is granted.
 //
-// delta-io/delta-rs#153; occurrent#659
+// delta-io/delta-rs#153 says that a holder must start its lease timer before its request. In occurrent#659 and
+// lukas-krecan/ShedLock#132, #1502, expiry depended on clocks that disagreed.
 func TestTrustCountsFromTheSending(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		ctx := simtest.Soon(t)
@@ -155,7 +156,8 @@ func TestTrustCountsFromTheSending(t *testing.T) {
 // A holder whose link is cut and healed again and again keeps its lock, as long as
 // each cut is shorter than its trust.
 //
-// cirello-io/dynamolock#14; redisson/redisson#3194, #5698
+// In cirello-io/dynamolock#14 and redisson/redisson#3194, renewals never resumed after an error or a reconnect. In
+// redisson/redisson#5698, they paused for more than 30 s.
 func TestRenewalsResumeAfterEachCut(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		held, err := nodes[3].Acquire(simtest.Soon(t), "job")
@@ -176,7 +178,8 @@ func TestRenewalsResumeAfterEachCut(t *testing.T) {
 // Every entry that was ever applied is applied again after the lock was taken anew:
 // a release of an earlier hold ends nothing, an acquire takes nothing.
 //
-// etcd-io/etcd#22082, #22115; zk-ruby/zk#34
+// In etcd-io/etcd#22082 and #22115, a retried unlock deleted a newer lock of the same session. In zk-ruby/zk#34 and
+// zieckey/etcdsync#9, a caller could unlock a lock that it did not hold.
 func TestStaleEntriesChangeNothing(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		ctx := simtest.Soon(t)
@@ -209,8 +212,9 @@ func TestStaleEntriesChangeNothing(t *testing.T) {
 
 // However an acquire ends without a hold, it leaves no waiter and takes nothing.
 //
-// etcd-io/etcd#9715, #21128; redisson/redisson#5019; vitessio/vitess#8309; and its error
-// is of the caller's ctx only if that ended: go-redsync/redsync#83, #84, #164
+// In etcd-io/etcd#9715, #21128 and redisson/redisson#5019, a wait that failed left its entry in the queue. In
+// vitessio/vitess#8309, a wait that timed out returned no error. In bsm/redislock#79, #84 and go-redsync/redsync#83,
+// #84, #164, the error did not show whether the caller's ctx had ended.
 func TestEveryErrorExitLeavesNothing(t *testing.T) {
 	type world struct {
 		s      *simtest.Sim
@@ -289,7 +293,7 @@ func TestEveryErrorExitLeavesNothing(t *testing.T) {
 
 // After each change of leader every replica can take the lock.
 //
-// redisson/redisson#3712, #4706, #4822
+// In redisson/redisson#3712, #4706 and #4822, only one node could lock after a failover.
 func TestEveryReplicaAcquiresAfterALeaderChange(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		for range 10 {
@@ -302,7 +306,8 @@ func TestEveryReplicaAcquiresAfterALeaderChange(t *testing.T) {
 // Waiters that go or whose sessions are killed, at random and while the lock goes from
 // hand to hand, neither stop the line nor change the order of those who stay.
 //
-// redisson/redisson#1104, #2099, #2278, #2883, #3730
+// In redisson/redisson#1104, #2099, #2278, #2883 and #3730, the timeouts of dead waiters stalled a fair lock, so
+// nobody acquired it.
 func TestSurvivorsAreGrantedInOrder(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		const waiters = 200
@@ -355,7 +360,7 @@ func TestSurvivorsAreGrantedInOrder(t *testing.T) {
 
 // With a thousand waiters a release grants to one of them, in one log entry.
 //
-// hashicorp/consul#7523; Seagate/cortx-hare#10
+// In hashicorp/consul#7523 and Seagate/cortx-hare#10, each release woke all waiters.
 func TestOneReleaseIsOneGrant(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		held, err := nodes[1].Acquire(simtest.Soon(t), "job")
@@ -390,7 +395,7 @@ func TestOneReleaseIsOneGrant(t *testing.T) {
 
 // A node that was closed sends nothing any more, whatever it held.
 //
-// etcd-io/etcd#17470
+// In etcd-io/etcd#17470, a leaked goroutine kept renewing a lease after its client had exited.
 func TestClosedNodeIsSilent(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		_, err := nodes[1].Acquire(simtest.Soon(t), "job")
@@ -417,7 +422,7 @@ func TestClosedNodeIsSilent(t *testing.T) {
 // A call that was made without a majority and whose caller has gone takes nothing
 // when the majority is back, not even for a moment.
 //
-// etcd-io/etcd#18082
+// In etcd-io/etcd#18082, a call blocked in its cleanup while the servers were down.
 func TestThoseWhoHaveGoneAreGrantedNothing(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		for _, n := range nodes {

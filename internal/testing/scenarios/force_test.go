@@ -18,6 +18,8 @@ import (
 
 // Who is forced out learns by whom and why, wherever he looks, and his token is
 // smaller than that of whoever comes next.
+//
+// In etcd-io/etcd#6922, the keepalive channel stayed open after the lease was gone.
 func TestForcedOutHolderLearnsWhy(t *testing.T) {
 	for watched, prefix := range map[string]string{"watched": "", "not watched": "nothing of it"} {
 		t.Run(watched, func(t *testing.T) {

@@ -70,6 +70,10 @@ func TestTicksOnlyGrow(t *testing.T) {
 	})
 }
 
+// HandOver grants the lock to the chosen waiter, and the others keep their places.
+//
+// The review of kubernetes/kubernetes#16830 notes that there is no way to list the standby candidates or to force a
+// failover.
 func TestHandOverGoesToTheChosenOne(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		h, err := nodes[1].Acquire(simtest.Soon(t), "lead")

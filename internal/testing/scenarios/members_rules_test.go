@@ -22,6 +22,9 @@ import (
 )
 
 // What cannot be is refused, says why, and changes nothing.
+//
+// In hazelcast/hazelcast-kubernetes#262 and hazelcast/hazelcast#24912, operators had to change the members themselves
+// after pods restarted. Such a change can go wrong.
 func TestMembersChangeRefused(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		ctx := simtest.Soon(t)

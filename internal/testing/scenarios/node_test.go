@@ -39,6 +39,9 @@ func TestDo(t *testing.T) {
 	})
 }
 
+// Do releases the lock if its function panics.
+//
+// In redisson/redisson#3521, the lock of a crashed thread was renewed forever.
 func TestDoReleasesOnPanic(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		ctx := simtest.Soon(t)
@@ -101,6 +104,11 @@ func TestWaitersAreGrantedInOrder(t *testing.T) {
 	})
 }
 
+// The context of a partitioned holder ends before the next grant, and a store refuses its token afterwards.
+//
+// In etcd-io/etcd#6127, apache/curator#727, samuel/go-zookeeper#20, docker/libkv#156 and segmentio/consul-go#14, a
+// holder could not learn that it had lost its lock. In etcd-io/etcd#10811 and hashicorp/consul#18271, a holder whose
+// packets were dropped kept working after its lease had expired.
 func TestHolderStopsBeforeTheNextIsGranted(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		ctx := simtest.Soon(t)
@@ -131,6 +139,9 @@ func TestHolderStopsBeforeTheNextIsGranted(t *testing.T) {
 	})
 }
 
+// Without a quorum, calls fail with ErrNoQuorum at their deadline, and nothing is granted.
+//
+// go-redsync/redsync#32 asks for errors that tell a busy lock from a store that is down.
 func TestMinorityRefuses(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		before := nodes[1].Status().Groups[0].Token

@@ -70,7 +70,8 @@ func TestQuotaOfRate(t *testing.T) {
 
 // Who is beyond every quota keeps what it has: renewals and releases are no acquires.
 //
-// aws/karpenter#2100, kubernetes-sigs/kueue#15538
+// In aws/karpenter#2100 and kubernetes-sigs/kueue#15538, lease renewals shared a rate limiter with all other
+// requests.
 func TestQuotasDoNotTouchRenewals(t *testing.T) {
 	simtest.RunWithQuotas(t, []quorumlock.Quota{{Rate: 0.001, Burst: 1, Holds: 1}}, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		h, err := nodes[2].Acquire(simtest.Soon(t), "job")

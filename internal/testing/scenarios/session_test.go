@@ -51,6 +51,11 @@ func TestSessionEndFreesAllItsLocks(t *testing.T) {
 	})
 }
 
+// Goroutines that share a session exclude each other, and a session's try of a lock that it holds is refused.
+//
+// In etcd-io/etcd#11364 and #11391, two goroutines of one session both got the lock. In redisson/redisson#6878,
+// ownership by thread did not fit coroutines. In hashicorp/consul#855, acquiring a lock that the caller still held
+// blocked.
 func TestTwoGoroutinesOfOneSessionExcludeEachOther(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		ctx := simtest.Soon(t)
@@ -128,6 +133,9 @@ func TestNothingIsRenewedWithoutSessions(t *testing.T) {
 	})
 }
 
+// A change of the Raft leader costs no session.
+//
+// In hashicorp/consul#912, a renewal failed during an election, and the session was dropped.
 func TestLeaderChangeLosesNoSession(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		h, err := nodes[1].Acquire(simtest.Soon(t), "job")
@@ -150,6 +158,9 @@ func TestLeaderChangeLosesNoSession(t *testing.T) {
 	})
 }
 
+// A leader that has applied nothing for five TTLs expires no session that was renewed meanwhile.
+//
+// In etcd-io/etcd#12528 and #15247, a leader that was stuck on its disk revoked leases that were still being renewed.
 func TestStalledLeaderExpiresNobody(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		leader, _ := probe.Engine(nodes[1], 0).Leader()
@@ -165,6 +176,9 @@ func TestStalledLeaderExpiresNobody(t *testing.T) {
 	})
 }
 
+// A restarted replica frees the holds of its former incarnation without waiting for the TTL.
+//
+// In hazelcast/hazelcast#15405, a lock stayed taken forever after its holder had restarted within the timeout.
 func TestRestartFreesTheFormerIncarnationAtOnce(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		ctx := simtest.Soon(t)
@@ -244,6 +258,10 @@ func TestShutdownWithoutQuorumClosesAllTheSame(t *testing.T) {
 	})
 }
 
+// OnJeopardy warns once before a hold is lost, and says when. An outage that ends in time costs no hold.
+//
+// redisson/redisson#4698 asks for a callback when a renewal fails. In cirello-io/dynamolock#446, such a callback
+// never ran.
 func TestJeopardyIsToldBeforeTheLoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := simtest.NewLog(1, 5)
@@ -391,6 +409,9 @@ func TestContextOfABlockedParent(t *testing.T) {
 
 // TestAWokenHolderKnowsBeforeItsTimers moves the clock by which a holder judges
 // its lease, and no other: as in a process that was stopped, no timer has run.
+//
+// In block/ftl#2044, a process lost its lease while a debugger paused it. In tikv/tikv#964, a lease was counted in
+// timer ticks, which can run late.
 func TestAWokenHolderKnowsBeforeItsTimers(t *testing.T) {
 	simtest.RunWith(t, func(o *quorumlock.Options, asleep func() time.Duration) {
 		awake := probe.LeaseClock(*o)
@@ -461,6 +482,9 @@ func TestClockIsMovedByTheTest(t *testing.T) {
 	})
 }
 
+// A TTL below five election timeouts is refused.
+//
+// In awslabs/amazon-dynamodb-lock-client#29, a lease of one second was accepted, and then failed within minutes.
 func TestTooShortTTL(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		_, err := nodes[1].OpenSession(simtest.Soon(t), quorumlock.TTL(time.Second))

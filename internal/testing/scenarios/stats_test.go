@@ -14,6 +14,10 @@ import (
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
+// Stats counts grants, refusals and waiters, and measures waits and holds.
+//
+// In tolgee-platform#3908, a hot lock blocked all workers while the health checks passed. In OpenCTI#17341, the time
+// spent waiting for locks was invisible.
 func TestStatsCountWhatHappens(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		ctx, a, b := t.Context(), nodes[2], nodes[3]

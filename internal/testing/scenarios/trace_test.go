@@ -34,6 +34,8 @@ func (r *recorder) AcquireEnd(ctx context.Context, a quorumlock.AcquireEnd) {
 }
 
 // Every way to acquire is told to the tracer, once, with what the caller is told.
+//
+// In OpenCTI#17341, the time spent waiting for locks was invisible.
 func TestTracerIsToldOfEachAcquire(t *testing.T) {
 	r := new(recorder)
 	simtest.RunWith(t, func(o *quorumlock.Options, _ func() time.Duration) {

@@ -159,6 +159,8 @@ func TestCancelledWaitsLeaveNothingInAnyMode(t *testing.T) {
 
 // A line is as long as its callers let it be, and a session has no more places than
 // it may have; more are refused at once.
+//
+// In tolgee-platform#3908, the waiters of one hot lock occupied the whole worker pool.
 func TestQueuesAreBounded(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		holder, err := nodes[1].Acquire(simtest.Soon(t), "a", quorumlock.Shared())
