@@ -41,36 +41,37 @@ type job struct {
 	run  func(b *bench, ctx context.Context)
 	// shared says that it uses the processes that all such jobs share.
 	shared bool
+	about  string // what it measures, for -h
 }
 
 // jobs are in the order in which they run: those that share processes first.
 var jobs = []job{
-	{pairsJob, (*bench).pairs, true},
-	{latencyJob, (*bench).latency, true},
-	{contendedJob, (*bench).contended, true},
-	{lingerJob, (*bench).linger, true},
-	{fastJob, (*bench).fast, true},
-	{sharedJob, (*bench).shared, true},
-	{countedJob, (*bench).counted, true},
-	{severalJob, (*bench).several, true},
-	{overloadJob, (*bench).overload, true},
-	{costJob, (*bench).cost, false},
-	{groupsJob, (*bench).groups, false},
-	{memoryJob, (*bench).memory, false},
-	{listingJob, (*bench).listing, false},
-	{processesJob, (*bench).processes, false},
-	{slotsJob, (*bench).slots, false},
-	{thinJob, (*bench).thin, false},
-	{returnJob, (*bench).returns, false},
-	{healingJob, (*bench).healing, false},
-	{serviceJob, (*bench).service, false},
-	{mixJob, (*bench).mix, false},
-	{coldJob, (*bench).cold, false},
-	{surgeJob, (*bench).surge, false},
-	{zonesJob, (*bench).zones, false},
-	{busyJob, (*bench).busy, false},
-	{longHoldJob, (*bench).longHold, false},
-	{piecesJob, (*bench).runPieces, false},
+	{pairsJob, (*bench).pairs, true, "acquire and release pairs per second, from 1 to 8,000 callers, beside etcd and Redis"},
+	{latencyJob, (*bench).latency, true, "latency of a single caller at the leader and at a follower, beside a round trip plus fsync"},
+	{contendedJob, (*bench).contended, true, "hand-offs of one lock among 64 waiters"},
+	{lingerJob, (*bench).linger, true, "pairs per second with Linger, when no name moves between processes"},
+	{fastJob, (*bench).fast, true, "pairs per second and latency of the fast tier"},
+	{sharedJob, (*bench).shared, true, "pairs per second of shared locks"},
+	{countedJob, (*bench).counted, true, "pairs per second of counted locks"},
+	{severalJob, (*bench).several, true, "pairs per second of overlapping sets of names"},
+	{overloadJob, (*bench).overload, true, "throughput and expired sessions with 80,000 callers, beside 8,000"},
+	{costJob, (*bench).cost, false, "CPU cost of Node.Stats and of quotas"},
+	{groupsJob, (*bench).groups, false, "throughput and idle cost of 1 to 64 Raft groups"},
+	{memoryJob, (*bench).memory, false, "heap per held lock, up to two million locks"},
+	{listingJob, (*bench).listing, false, "time to read all locks page by page"},
+	{processesJob, (*bench).processes, false, "cost of an idle replica and of a lock; failover after the leader or a holder is killed"},
+	{slotsJob, (*bench).slots, false, "idle cost and memory of the fast tier; the pause when a slot's owner shuts down"},
+	{thinJob, (*bench).thin, false, "one caller in Python and one in Node, beside redis-py; needs node, redis-server and python3-redis"},
+	{returnJob, (*bench).returns, false, "the pause in grants when a replica returns far behind"},
+	{healingJob, (*bench).healing, false, "time until replicas that lost their disks vote again"},
+	{serviceJob, (*bench).service, false, "1,200 clients that hold two million locks: idle, at rising rates, overloaded, and while replicas are killed"},
+	{mixJob, (*bench).mix, false, "only the rising rates of service, in shorter offers, for tuning; left out if service runs"},
+	{coldJob, (*bench).cold, false, "clients that all begin to use the fast tier at once, as after a deploy"},
+	{surgeJob, (*bench).surge, false, "300 clients that offer two and six times the peak rate"},
+	{zonesJob, (*bench).zones, false, "acquire latency with a round trip of 10 ms between the replicas"},
+	{busyJob, (*bench).busy, false, "recovery when the leader is starved of CPU or its disk is slow; how much starvation a holder survives"},
+	{longHoldJob, (*bench).longHold, false, "starved holders keep their locks for ten minutes; runs only if -job names it"},
+	{piecesJob, (*bench).runPieces, false, "the state machine alone: applying entries, snapshots and watchers"},
 }
 
 func (b *bench) wants(name string) bool {

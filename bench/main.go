@@ -2,6 +2,7 @@
 // machine and in turns, and prints what it measured with the ratios.
 //
 //	go run ./bench            everything, in about 25 minutes
+//	go run ./bench -h         what each job measures
 //	go run ./bench -short     what the goals need, in about three minutes
 //	go run ./bench -json      an object a row, and the ratios at the end
 //	go run ./bench -job mix -rates 9000,18000 -held 100000   many clients, for tuning
@@ -120,9 +121,10 @@ func run(args []string, stdout, stderr io.Writer) int {
 	var s settings
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
 	flags.SetOutput(stderr)
+	flags.Usage = func() { writeUsage(flags) }
 	flags.BoolVar(&s.short, "short", false, "less of everything, in about three minutes without compilation")
 	flags.BoolVar(&s.json, "json", false, "print an object a row, and the ratios at the end")
-	flags.StringVar(&s.jobs, "job", "", "run only these `jobs`, divided by commas: "+strings.Join(jobNames(), ", "))
+	flags.StringVar(&s.jobs, "job", "", "run only these `jobs`, divided by commas (default: all but "+longHoldJob+")")
 	flags.StringVar(&s.systems, "systems", "", "measure only these `systems`, divided by commas: "+strings.Join(systemNames, ", "))
 	flags.StringVar(&s.dir, "dir", "", "keep the data under this `directory` while it runs (default: the system's for temporary files)")
 	flags.StringVar(&s.profiles, "cpuprofile", "", "write processor profiles of quorumlock's turns to this `directory`")
@@ -149,6 +151,23 @@ func run(args []string, stdout, stderr io.Writer) int {
 	}
 	b := &bench{plan: s.plan(), systems: wanted, jobs: todo, profiles: s.profiles, progress: stderr}
 	return b.execute(s, stdout, stderr)
+}
+
+// writeUsage describes the program, its jobs and its flags.
+func writeUsage(flags *flag.FlagSet) {
+	w := flags.Output()
+	fmt.Fprint(w, `Usage: go run ./bench [flags]
+
+Measures quorumlock, etcd and Redis in turns on this machine, over loopback. A full run takes about 25 minutes.
+It prints every measurement, and then each goal with "met" or "MISSED". A missed goal does not change the exit status.
+
+Jobs:
+`)
+	for _, j := range jobs {
+		fmt.Fprintf(w, "  %-11s %s\n", j.name, j.about)
+	}
+	fmt.Fprintln(w, "\nFlags:")
+	flags.PrintDefaults()
 }
 
 func jobNames() (names []string) {

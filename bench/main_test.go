@@ -15,3 +15,12 @@ func TestBadSizesAreUsageErrors(t *testing.T) {
 		require.Contains(t, stderr.String(), "must be a", flag)
 	}
 }
+
+func TestHelpDescribesEveryJob(t *testing.T) {
+	var help strings.Builder
+	require.Equal(t, exitOK, run([]string{"-h"}, io.Discard, &help))
+	for _, name := range jobNames() {
+		require.Regexp(t, `(?m)^  `+name+` +\S+ \S+`, help.String())
+	}
+	require.Contains(t, help.String(), "-short", "the flags follow")
+}

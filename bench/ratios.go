@@ -106,7 +106,7 @@ func (rs *rows) latencyFigures() (fs []figure) {
 		own := lone(quorumlockName, where)
 		var toFloor, toEtcd *goal
 		if where == atLeader {
-			toFloor, toEtcd = most(2.5), most(1)
+			toFloor, toEtcd = most(2.5), most(0.62)
 		}
 		rs.over(&fs, "p50_"+where+"_vs_floor", "acquire p50 at the "+where+", to the floor", own, "p50_ms", floor, "p50_ms", toFloor)
 		rs.over(&fs, "p50_"+where+"_vs_etcd", "acquire p50 at the "+where+", to etcd there", own, "p50_ms", lone(etcdName, where), "p50_ms", toEtcd)

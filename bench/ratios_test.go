@@ -1,6 +1,7 @@
 package main
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -64,4 +65,48 @@ func TestMemoryHasAGoalAtItsSizeOnly(t *testing.T) {
 	require.Len(t, fs, 2)
 	require.Nil(t, fs[0].goal)
 	require.False(t, fs[1].goal.met(fs[1].value))
+}
+
+// printedGoals returns the summary of some rows, with single spaces between its columns.
+func printedGoals(measured ...row) string {
+	var b bench
+	for _, r := range measured {
+		b.rows.add(r)
+	}
+	var out strings.Builder
+	b.writeFigures(&out)
+	return strings.Join(strings.Fields(out.String()), " ")
+}
+
+func TestLatencyAtTheLeaderHasAGoalBesideEtcd(t *testing.T) {
+	lone := func(system string, p50 float64) row {
+		return row{Job: latencyJob, System: system, Callers: 1, Where: atLeader, Values: map[string]float64{"p50_ms": p50}}
+	}
+	require.Contains(t, printedGoals(lone(quorumlockName, 0.6), lone(etcdName, 1)), "to etcd there 0.600 at most 0.620 met")
+	require.Contains(t, printedGoals(lone(quorumlockName, 0.7), lone(etcdName, 1)), "to etcd there 0.700 at most 0.620 MISSED")
+}
+
+func serviceRow(where string, values map[string]float64) row {
+	return row{Job: serviceJob, System: quorumlockName, Callers: wantClients, Where: where, Values: values}
+}
+
+func TestFastAcquiresHaveAGoalForP99UnlessAReplicaDies(t *testing.T) {
+	fast := func(event string, p99 float64) row {
+		return serviceRow(ofFast+amount{wantOperations, fastShare}.during(event), map[string]float64{"p99_ms": p99, "max_ms": 4800})
+	}
+	require.Regexp(t, `acquire p99, .* 2 ms at most 3 met$`, printedGoals(fast(undisturbed, 2)))
+	require.Regexp(t, `acquire p99, .* 4 ms at most 3 MISSED$`, printedGoals(fast(undisturbed, 4)))
+	for _, event := range deathEvents {
+		require.Regexp(t, `longest acquire, .* 4,800 ms at most 5,000 met$`, printedGoals(fast(event, 4)), event)
+	}
+}
+
+func TestDescriptorsPerClientHaveBothBounds(t *testing.T) {
+	for n, want := range map[float64]string{
+		0.5:  `at most 5 met .* at least 1 MISSED$`,
+		1.05: `at most 5 met .* at least 1 met$`,
+		6:    `at most 5 MISSED .* at least 1 met$`,
+	} {
+		require.Regexp(t, want, printedGoals(serviceRow(restAfterMix, map[string]float64{"descriptors_per_client": n})))
+	}
 }

@@ -49,6 +49,9 @@ const (
 	moreConnect     = "as many clients again connect at once"
 )
 
+// deathEvents are those in which a replica is killed, in the order in which they happen.
+var deathEvents = []string{leaderDies, ownerDies, gatewayDies}
+
 // Rows without an offered load.
 const (
 	clientsAtRest = "at rest"

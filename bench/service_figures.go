@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -24,6 +25,7 @@ func (rs *rows) serviceFigures() (fs []figure) {
 		case r.Where == restAfterMix:
 			add("service_rest_cpu_percent", "processor time of all replicas, ", "% of a core", "cpu_percent_total", most(10))
 			add("service_descriptors_per_client", "descriptors at the replicas for each of ", "", "descriptors_per_client", most(5))
+			add("", "descriptors at the replicas for each of ", "", "descriptors_per_client", least(1)) // with fewer, clients were disconnected
 		case r.Where == highestRates:
 			add("service_highest_quick_rate", "both p99 goals hold, ", "operations/s", "quick_per_s", nil)
 			add("service_highest_sustained_rate", "all is done without an error, ", "operations/s", "sustained_per_s", nil)
@@ -48,7 +50,7 @@ func (rs *rows) loadFigures(fs []figure, r *row, what string) []figure {
 		return rs.plain(fs, "", "processor time an operation, all processes, "+what, "µs", r.key(), "us_per_operation", nil)
 	}
 	where, fast := strings.CutPrefix(r.Where, ofFast)
-	a, _, _ := parseWhere(where)
+	a, event, _ := parseWhere(where)
 	rate := a.rate
 	if rate > wantOperations {
 		return fs
@@ -60,7 +62,7 @@ func (rs *rows) loadFigures(fs []figure, r *row, what string) []figure {
 		}
 		return ""
 	}
-	if fast && strings.HasSuffix(where, " dies") {
+	if fast && slices.Contains(deathEvents, event) {
 		return rs.plain(fs, "", "longest acquire, "+what, "ms", r.key(), "max_ms", most(wantVacancyMs))
 	}
 	if fast {

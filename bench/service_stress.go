@@ -67,7 +67,7 @@ func (b *bench) serviceDeaths(ctx context.Context, c *cluster) error {
 			return err
 		}
 	}
-	for _, event := range []string{leaderDies, ownerDies, gatewayDies} {
+	for _, event := range deathEvents {
 		if err := b.offerWhile(ctx, s, amount{max(slices.Min(b.plan.rates), b.plan.rate/9), fastShare}, event); err != nil {
 			return fmt.Errorf("%s: %w", event, err)
 		}
