@@ -49,11 +49,11 @@ func (in *instance) serve(ctx context.Context) error {
 	return errors.Join(append(errs, node.Shutdown(deadline))...)
 }
 
-// export is a singleton: it runs on one instance at a time.
+// export is a singleton: it runs on one instance at a time. Without Retry, its error would end one instance after the other.
 func (in *instance) export(ctx context.Context, node *quorumlock.Node) error {
 	return election.Run(ctx, node, exporter, func(ctx context.Context, term *election.Term) error {
 		return in.keepWriting(ctx, exporter, term.Token(), 50*time.Millisecond)
-	}, election.PreferNewest())
+	}, election.Retry(30*time.Second), election.Logger(in.log), election.PreferNewest())
 }
 
 // bill is a cron job: every instance comes to each planned time, and at most one runs it.
@@ -64,8 +64,8 @@ func (in *instance) bill(ctx context.Context, node *quorumlock.Node) error {
 			return ctx.Err()
 		}
 		mine, err := node.ClaimTime(ctx, "billing", planned)
-		if err != nil && !quorumlock.Retryable(err) {
-			return err
+		if err != nil && ctx.Err() == nil {
+			in.log.Warn("a run could not be claimed", "planned", planned, "error", err)
 		}
 		if mine {
 			in.tell(report{Ran: planned})
@@ -80,9 +80,10 @@ func (in *instance) keepInbox(ctx context.Context, node *quorumlock.Node) error 
 		err := node.Do(ctx, name, func(ctx context.Context, token fencing.Token) error {
 			return in.keepWriting(ctx, name, token, 250*time.Millisecond)
 		})
-		if ctx.Err() != nil || err != nil && !quorumlock.Retryable(err) {
-			return err
+		if !sleep(ctx, 100*time.Millisecond) {
+			return ctx.Err()
 		}
+		in.log.Warn("the inbox was lost or failed", "error", err)
 	}
 }
 

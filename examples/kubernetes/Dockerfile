@@ -7,6 +7,7 @@ COPY . .
 RUN CGO_ENABLED=0 go build -trimpath -o /app ./examples/kubernetes
 
 FROM scratch
+COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build /app /app
 # With a numeric user, Kubernetes can verify runAsNonRoot.
 USER 10001:10001

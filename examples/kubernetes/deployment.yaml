@@ -1,5 +1,5 @@
 # Any number of identical pods that lock through each other, with no volumes to keep. docs/KUBERNETES.md
-# explains each choice. Change the image, the resources and the name "app", also in QUORUMLOCK_DISCOVER.
+# explains each choice. Change the image, the resources and the name "app", also in the variables.
 apiVersion: v1
 kind: Service
 metadata:
@@ -11,6 +11,16 @@ spec:
   selector: {app: app} # must match these pods and no others
   ports:
     - {name: peers, port: 7000, targetPort: peers}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: app
+  labels: {app: app}
+spec:
+  selector: {app: app}
+  ports:
+    - {name: http, port: 80, targetPort: http}
 ---
 # Without TLS, whoever reaches the peers' port can take any lock.
 apiVersion: networking.k8s.io/v1
@@ -68,6 +78,7 @@ spec:
             matchLabels: {app: app}
       securityContext: # with the container's, this meets the Pod Security Standard "restricted"
         runAsNonRoot: true
+        runAsUser: 10001
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: app
@@ -81,16 +92,27 @@ spec:
             - name: QUORUMLOCK_ZONE # optional; empty before Kubernetes 1.35, where pods have no such label
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             - {name: HTTP, value: ":8080"}
+            - name: NAMESPACE
+              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            - name: DASHBOARD_HOSTS # the names of the Service "app"; the dashboard refuses other names
+              value: app app.$(NAMESPACE) app.$(NAMESPACE).svc app.$(NAMESPACE).svc.cluster.local
+          envFrom:
+            - secretRef: {name: app, optional: true} # your application's secrets, such as DATABASE_URL or OPERATOR_TOKEN
           ports:
             - {name: peers, containerPort: 7000}
             - {name: http, containerPort: 8080}
+          startupProbe: # the pod is not ready before this has passed once, so a rolling update waits for its vote
+            httpGet: {path: /ready, port: http}
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 1000000 # never restart a pod that waits for a quorum
           livenessProbe: # does not fail for lack of a quorum
             httpGet: {path: /live, port: http}
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          readinessProbe: # a rolling update waits for it
-            httpGet: {path: /ready, port: http}
+          readinessProbe: # or your own check: with /ready, an outage of locks would take every pod out of the Service
+            httpGet: {path: /live, port: http}
             periodSeconds: 2
             timeoutSeconds: 2
           resources:

@@ -1,29 +1,24 @@
-// Command kubernetes is an application with a singleton, a scheduled job, the dashboard and probes. It takes its
+// Command kubernetes is an application with a singleton, a scheduled job, the dashboard, metrics and probes. It takes its
 // configuration from the environment, so one image serves both manifests beside it. In deployment.yaml, all pods are
-// identical. In quorumlock.yaml, a StatefulSet runs the replicas, and the pods with REPLICAS are workers that lock
-// through them. docs/KUBERNETES.md explains both.
+// identical. In quorumlock.yaml, five pods of a StatefulSet are replicas, and all others are clients that lock through
+// them. docs/KUBERNETES.md explains both.
 package main
 
 import (
 	"context"
-	"crypto/subtle"
 	"errors"
-	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"net"
 	"net/http"
 	"os"
 	"os/signal"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/app"
-	"github.com/quorumlock/quorumlock/dashboard"
-	"github.com/quorumlock/quorumlock/election"
-	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/remote"
 )
 
@@ -37,114 +32,75 @@ func main() {
 	}
 }
 
-// pageOptions lets who shows the token do everything on the page, and nobody if there is
-// none. An application asks its own rights instead: who is this, and may they?
-func pageOptions(token string) dashboard.Options {
-	if token == "" {
-		return dashboard.Options{}
-	}
-	return dashboard.Options{
-		ChangeMembers: true,
-		Authorize: func(r *http.Request, a dashboard.Action) error {
-			if subtle.ConstantTimeCompare([]byte(r.Header.Get("Authorization")), []byte("Bearer "+token)) != 1 {
-				return errors.New("the operator's token is missing or wrong")
-			}
-			slog.Info("operator", "action", string(a.Kind), "replica", a.Replica, "dead", a.Dead, "address", a.Address,
-				"name", a.Name, "by", a.By, "reason", a.Reason)
-			return nil
-		},
-	}
-}
-
 func run(ctx context.Context, getenv func(string) string) error {
-	node, jobs, err := join(ctx, getenv)
+	// The server starts before the node, because a client waits in Connect for as long as no replica answers.
+	web, err := net.Listen("tcp", getenv("HTTP"))
 	if err != nil {
 		return err
 	}
-	// No deferred Close: it would wait for a hung disk. Serve ends with Shutdown, which has a deadline.
-	if clients := getenv("CLIENTS"); clients != "" {
-		// A port of its own, which only the workers reach: whoever does can take any lock.
-		l, err := net.Listen("tcp", clients)
-		if err != nil {
-			bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
-			defer cancel()
-			return errors.Join(err, node.Shutdown(bounded))
+	routes := newRouter()
+	server := &http.Server{Handler: routes, ReadHeaderTimeout: 5 * time.Second}
+	go server.Serve(web)
+	defer server.Close()
+
+	// The lock service has a port of its own, since whoever reaches it can take any lock.
+	var clients net.Listener
+	if address := getenv("CLIENTS"); address != "" && !isClient(getenv) {
+		if clients, err = net.Listen("tcp", address); err != nil {
+			return err
 		}
-		door := &http.Server{Handler: remote.NewHandler(node, remote.HandlerOptions{}), Protocols: remote.Protocols(), ReadHeaderTimeout: 5 * time.Second}
-		go door.Serve(l)
-		defer door.Close() // after the node has ended, and its clients have gone to others
+		defer clients.Close()
 	}
-	mux := http.NewServeMux()
-	mux.Handle("GET /live", app.Live(node))
-	mux.Handle("GET /ready", app.Ready(node))
-	mux.Handle("/quorumlock/", http.StripPrefix("/quorumlock", dashboard.New(node, pageOptions(getenv("OPERATOR_TOKEN")))))
-	return app.Serve(ctx, node, &http.Server{Addr: getenv("HTTP"), Handler: mux, ReadHeaderTimeout: 5 * time.Second}, jobs...)
+
+	node, err := join(ctx, getenv)
+	if ctx.Err() != nil && errors.Is(err, ctx.Err()) {
+		return drain(ctx, server) // the pod was stopped before it had connected
+	} else if err != nil {
+		return err
+	}
+	// No deferred Close: it would wait for a hung disk. Serve ends with Shutdown, which has a deadline.
+	routes.attach(node, getenv)
+	if clients != nil {
+		locks := &http.Server{Handler: remote.NewHandler(node, remote.HandlerOptions{}), Protocols: remote.Protocols(), ReadHeaderTimeout: 5 * time.Second}
+		go locks.Serve(clients)
+		defer locks.Close() // after the node has shut down, and its clients have moved to other replicas
+	}
+	return app.Serve(ctx, node, nil,
+		func(ctx context.Context) error { return drain(ctx, server) },
+		func(ctx context.Context) error { return export(ctx, node) },
+		func(ctx context.Context) error { return report(ctx, node) },
+		func(ctx context.Context) error { return pay(ctx, node) },
+	)
 }
 
-// A job runs in the background until its context ends.
-type job = func(context.Context) error
+// isClient reports whether this pod locks through the replicas that REPLICAS names. POD_INDEX is set in the StatefulSet,
+// whose first five pods are those replicas.
+func isClient(getenv func(string) string) bool {
+	index, err := strconv.Atoi(getenv("POD_INDEX"))
+	return getenv("REPLICAS") != "" && (err != nil || index >= quorumlock.MaxVoters)
+}
 
-// join opens this pod's node, or connects a worker to the replicas, and returns the pod's jobs. The name in REPLICAS has the
-// addresses of all replicas.
-func join(ctx context.Context, getenv func(string) string) (*quorumlock.Node, []job, error) {
-	if replicas := getenv("REPLICAS"); replicas != "" {
-		node, err := remote.Connect(ctx, remote.Options{Replicas: strings.Split(replicas, ","), Owner: getenv("POD_NAME"), Logger: slog.Default()})
-		return node, []job{func(ctx context.Context) error { return work(ctx, node) }}, err
+// join opens this pod's node, or connects it to the replicas.
+func join(ctx context.Context, getenv func(string) string) (*quorumlock.Node, error) {
+	if isClient(getenv) {
+		return remote.Connect(ctx, remote.Options{Replicas: strings.Split(getenv("REPLICAS"), ","), Owner: getenv("POD_NAME"), Logger: slog.Default()})
 	}
 	opts, err := app.FromEnv(getenv)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	opts.Logger = slog.Default()
-	node, err := quorumlock.Open(opts)
-	return node, []job{
-		func(ctx context.Context) error { return export(ctx, node) },
-		func(ctx context.Context) error { return report(ctx, node) },
-	}, err
+	return quorumlock.Open(opts)
 }
 
-// export is a singleton: it runs in one pod at a time. It passes to the newest pod, which a rolling update will not stop again.
-func export(ctx context.Context, node *quorumlock.Node) error {
-	return election.Run(ctx, node, "exporter", func(ctx context.Context, term *election.Term) error {
-		slog.Info("the exporter starts", "token", uint64(term.Token()))
-		defer slog.Info("the exporter stops", "token", uint64(term.Token()))
-		<-ctx.Done() // an application would export until then, and send the token with each write
-		return nil
-	}, election.PreferNewest())
-}
-
-// report is a scheduled job: every pod has the schedule, and at most one of them gets each run.
-func report(ctx context.Context, node *quorumlock.Node) error {
-	const period = time.Second
-	for {
-		planned := time.Now().Truncate(period).Add(period)
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-time.After(time.Until(planned)):
-		}
-		switch claimed, err := node.ClaimTime(ctx, "report", planned); {
-		case claimed:
-			slog.Info("the report runs", "planned", planned)
-		case err != nil && ctx.Err() == nil:
-			slog.Warn("the report could not be claimed", "planned", planned, "error", err)
-		}
-	}
-}
-
-// work is what the workers are there for: here, invoices, each of them in one worker at a time.
-func work(ctx context.Context, node *quorumlock.Node) error {
-	for ctx.Err() == nil {
-		err := node.Do(ctx, fmt.Sprintf("invoice/%d", rand.IntN(100)), func(ctx context.Context, _ fencing.Token) error {
-			select { // an application would pay it
-			case <-ctx.Done():
-			case <-time.After(time.Second):
-			}
-			return nil
-		})
-		if err != nil && !quorumlock.Retryable(err) && ctx.Err() == nil {
-			return err
-		}
+// drain waits for ctx to end, and then lets the server's requests finish. As a job of app.Serve, it returns before the
+// node releases their locks.
+func drain(ctx context.Context, server *http.Server) error {
+	<-ctx.Done()
+	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
+	defer cancel()
+	if server.Shutdown(bounded) != nil {
+		return server.Close() // a request took too long
 	}
 	return nil
 }

@@ -1,6 +1,5 @@
-# Five replicas of an application that locks through each other, and workers that lock through
-# them. docs/KUBERNETES.md explains each choice. Change: the image, the storage, and what the
-# application needs.
+# Five replicas with volumes, and workers that lock through them. It runs on one node; kustomization.yaml spreads it over
+# three zones. docs/KUBERNETES.md explains each choice. Change the image, the storage and the resources.
 apiVersion: v1
 kind: Service
 metadata:
@@ -19,7 +18,7 @@ metadata:
   name: app-locks
   labels: {app: app}
 spec:
-  clusterIP: None # the name has the addresses of all replicas that are ready: a worker goes from one to the next
+  clusterIP: None # the name resolves to all ready pods, which a client tries in turn
   selector: {app: app}
   ports:
     - {name: clients, port: 7100, targetPort: clients}
@@ -39,11 +38,13 @@ kind: PodDisruptionBudget
 metadata:
   name: app
 spec:
-  maxUnavailable: 1 # two of five may be gone: one on purpose, one by accident
+  minAvailable: 4 # one more than the quorum of QUORUMLOCK_PEERS, however the StatefulSet is scaled
   selector:
     matchLabels: {app: app}
+    matchExpressions: # further pods do not vote
+      - {key: apps.kubernetes.io/pod-index, operator: In, values: ["0", "1", "2", "3", "4"]}
 ---
-# Whoever reaches the port of the replicas can be one of them, unless Options.TLS is set.
+# Without TLS, whoever reaches the replicas' port can pose as one.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -58,12 +59,16 @@ spec:
             matchLabels: {app: app}
       ports:
         - {port: raft}
-    - from: # who reaches this port can take any lock
+    - from: # whoever reaches this port can take any lock
         - podSelector:
             matchLabels: {app: worker}
+        - podSelector:
+            matchLabels: {app: app}
       ports:
         - {port: clients}
-    - ports:
+    - from: # the pods of this namespace; add your ingress controller and Prometheus
+        - podSelector: {}
+      ports:
         - {port: http}
 ---
 apiVersion: apps/v1
@@ -71,11 +76,12 @@ kind: StatefulSet
 metadata:
   name: app
 spec:
-  replicas: 5
+  replicas: 5 # at least five; further pods are clients
   serviceName: app-replicas
   podManagementPolicy: Parallel # at the first start, all five must answer before any is ready
   updateStrategy:
     type: RollingUpdate # one pod at a time, the next when this one is ready
+    rollingUpdate: {partition: 0} # without this, a pod that you delete during an update returns with the old template
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: Retain
     whenScaled: Retain # the data survives only on a majority of the volumes
@@ -86,18 +92,19 @@ spec:
       labels: {app: app}
     spec:
       terminationGracePeriodSeconds: 30 # app.Serve takes up to 25
-      topologySpreadConstraints:
-        - topologyKey: topology.kubernetes.io/zone # 2-2-1: no zone has the majority
+      automountServiceAccountToken: false
+      topologySpreadConstraints: # preferences, so that one node is enough
+        - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
-          whenUnsatisfiable: DoNotSchedule
+          whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {app: app}
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
-          whenUnsatisfiable: DoNotSchedule
+          whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {app: app}
-      securityContext: # and the container's: allowed where Pod Security says "restricted"
+      securityContext: # with the container's, this meets the Pod Security Standard "restricted"
         runAsNonRoot: true
         runAsUser: 10001
         fsGroup: 10001
@@ -112,8 +119,8 @@ spec:
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
-            - {name: QUORUMLOCK_ADDRESS, value: "$(POD_NAME).app-replicas:7000"} # by it, each pod knows which replica it is
-            - name: QUORUMLOCK_PEERS # at most five: further pods are clients
+            - {name: QUORUMLOCK_ADDRESS, value: "$(POD_NAME).app-replicas:7000"}
+            - name: QUORUMLOCK_PEERS
               value: >-
                 app-0.app-replicas:7000, app-1.app-replicas:7000, app-2.app-replicas:7000,
                 app-3.app-replicas:7000, app-4.app-replicas:7000
@@ -122,32 +129,44 @@ spec:
             - {name: QUORUMLOCK_OWNER, value: "$(POD_NAME)"}
             - {name: QUORUMLOCK_LISTEN, value: ":7000"}
             - {name: QUORUMLOCK_DIR, value: /data/quorumlock}
-            - name: OPERATOR_TOKEN # who shows it may change things on the page; nobody without
+            - name: POD_INDEX # from 5 on, the pod is a client of REPLICAS
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
+            - {name: REPLICAS, value: "http://app-locks:7100"}
+            - name: OPERATOR_TOKEN # allows backups and the dashboard's other actions
               valueFrom: {secretKeyRef: {name: app-operator, key: token, optional: true}}
             - {name: HTTP, value: ":8080"}
             - {name: CLIENTS, value: ":7100"}
+            - name: NAMESPACE
+              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            - name: DASHBOARD_HOSTS # the names of the Service "app"; the dashboard refuses other names
+              value: app app.$(NAMESPACE) app.$(NAMESPACE).svc app.$(NAMESPACE).svc.cluster.local
           ports:
             - {name: raft, containerPort: 7000}
             - {name: clients, containerPort: 7100}
             - {name: http, containerPort: 8080}
-          startupProbe: # a replica that reads a long log is not dead
-            httpGet: {path: /live, port: http}
-            periodSeconds: 5
-            failureThreshold: 60
-          livenessProbe: # fails only if the replica can do nothing any more
+          startupProbe: # the pod is not ready before this has passed once, so a rolling update waits for its vote
+            httpGet: {path: /ready, port: http}
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 1000000 # never restart a pod that waits for a quorum
+          livenessProbe: # does not fail for lack of a quorum
             httpGet: {path: /live, port: http}
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          readinessProbe:
-            httpGet: {path: /ready, port: http}
+          readinessProbe: # or your own check: with /ready, an outage of locks would take every pod out of the Service
+            httpGet: {path: /live, port: http}
             periodSeconds: 2
             timeoutSeconds: 2
           resources:
-            requests: {cpu: 500m, memory: 256Mi}
-            limits: {memory: 1Gi} # no limit of CPU: who is throttled loses leases
+            requests: {cpu: 100m, memory: 128Mi}
+            limits: {memory: 1Gi} # no CPU limit: a throttled process renews late and loses its locks
           volumeMounts:
             - {name: data, mountPath: /data}
+            - {name: backup, mountPath: /backup, readOnly: true}
+      volumes:
+        - name: backup # exists only during a restore
+          secret: {secretName: app-backup, optional: true}
   volumeClaimTemplates:
     - metadata:
         name: data
@@ -162,7 +181,7 @@ kind: Deployment
 metadata:
   name: worker
 spec:
-  replicas: 10
+  replicas: 2
   selector:
     matchLabels: {app: worker}
   template:
@@ -170,6 +189,7 @@ spec:
       labels: {app: worker}
     spec:
       terminationGracePeriodSeconds: 30
+      automountServiceAccountToken: false
       securityContext:
         runAsNonRoot: true
         runAsUser: 10001
@@ -188,17 +208,13 @@ spec:
             - {name: HTTP, value: ":8080"}
           ports:
             - {name: http, containerPort: 8080}
-          startupProbe: # it answers once it has found a replica
-            httpGet: {path: /live, port: http}
-            periodSeconds: 5
-            failureThreshold: 60
           livenessProbe:
             httpGet: {path: /live, port: http}
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          readinessProbe:
-            httpGet: {path: /ready, port: http}
+          readinessProbe: # a client has no vote to wait for
+            httpGet: {path: /live, port: http}
             periodSeconds: 2
             timeoutSeconds: 2
           resources:

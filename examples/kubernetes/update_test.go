@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/quorumlock/quorumlock/internal/testing/ports"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
@@ -22,26 +24,30 @@ type pod struct {
 	over chan error
 }
 
-func start(ordinal int, web, port, dir string) *pod {
+func startPod(env map[string]string) *pod {
 	ctx, cancel := context.WithCancel(context.Background())
-	p := &pod{web: web, stop: cancel, over: make(chan error, 1)}
-	env := map[string]string{
-		"QUORUMLOCK_PEERS":   fmt.Sprintf("127.0.1.0:%[1]s,127.0.1.1:%[1]s,127.0.1.2:%[1]s", port),
-		"QUORUMLOCK_ADDRESS": fmt.Sprintf("127.0.1.%d:%s", ordinal, port), "QUORUMLOCK_DIR": dir,
-		"HTTP": web, "CLIENTS": fmt.Sprintf("127.0.2.%d:%s", ordinal, port),
-	}
+	p := &pod{web: env["HTTP"], stop: cancel, over: make(chan error, 1)}
 	go func() { p.over <- run(ctx, func(name string) string { return env[name] }) }()
 	return p
 }
 
+func replicas(port string) string {
+	return fmt.Sprintf("http://127.0.2.0:%[1]s,http://127.0.2.1:%[1]s,http://127.0.2.2:%[1]s", port)
+}
+
+// start starts a pod of the StatefulSet.
+func start(ordinal int, web, port, dir string) *pod {
+	return startPod(map[string]string{
+		"QUORUMLOCK_PEERS":   fmt.Sprintf("127.0.1.0:%[1]s,127.0.1.1:%[1]s,127.0.1.2:%[1]s", port),
+		"QUORUMLOCK_ADDRESS": fmt.Sprintf("127.0.1.%d:%s", ordinal, port), "QUORUMLOCK_DIR": dir,
+		"HTTP": web, "CLIENTS": fmt.Sprintf("127.0.2.%d:%s", ordinal, port),
+		"POD_INDEX": fmt.Sprint(ordinal), "REPLICAS": replicas(port), "DASHBOARD_HOSTS": "app app.default",
+	})
+}
+
 // startWorker starts a pod of the Deployment.
 func startWorker(web, port string) *pod {
-	ctx, cancel := context.WithCancel(context.Background())
-	p := &pod{web: web, stop: cancel, over: make(chan error, 1)}
-	env := map[string]string{"POD_NAME": "worker-x7k2p", "HTTP": web,
-		"REPLICAS": fmt.Sprintf("http://127.0.2.0:%[1]s,http://127.0.2.1:%[1]s,http://127.0.2.2:%[1]s", port)}
-	go func() { p.over <- run(ctx, func(name string) string { return env[name] }) }()
-	return p
+	return startPod(map[string]string{"POD_NAME": "worker-x7k2p", "HTTP": web, "REPLICAS": replicas(port)})
 }
 
 // answers waits until a path is answered with a status, which must be before the pod ends.
@@ -89,8 +95,8 @@ func free(t *testing.T, host string) string {
 	return addresses[0]
 }
 
-// What a StatefulSet does: all start at once, and are ready together; then each is
-// replaced in turn, and the others stay ready; who is alone lives, and is not ready.
+// The pods start together and are replaced in turn, as in a StatefulSet. A pod beyond the list is a client. Without a quorum,
+// a pod still serves what needs no lock.
 //
 // In hazelcast/hazelcast-kubernetes#262 and hazelcast/hazelcast#24912, a cluster without persistence needed an
 // operator after its pods had restarted.
@@ -115,6 +121,12 @@ func TestRollingUpdate(t *testing.T) {
 	}
 	worker := startWorker(free(t, "127.0.0.1"), port)
 	worker.answers(t, "/ready", http.StatusOK)
+	sixth := start(5, free(t, "127.0.0.1"), port, t.TempDir())
+	for _, p := range []*pod{pods[0], worker, sixth} {
+		p.answers(t, "/ready", http.StatusOK)
+		p.answers(t, "/metrics", http.StatusOK)
+	}
+	sixth.end(t)
 	for i := len(pods) - 1; i >= 0; i-- {
 		pods[i].end(t)
 		pods[i] = start(i, pods[i].web, port, dirs[i])
@@ -127,6 +139,32 @@ func TestRollingUpdate(t *testing.T) {
 	pods[2].end(t)
 	pods[0].answers(t, "/ready", http.StatusServiceUnavailable)
 	pods[0].answers(t, "/live", http.StatusOK)
+	pods[0].answers(t, "/", http.StatusOK)
 	pods[0].stop()
-	<-pods[0].over // that nobody answers its farewell is no surprise
+	<-pods[0].over // its releases may fail without a quorum
+}
+
+// A client that reaches no replica serves what needs no lock, and ends cleanly.
+func TestClientServesBeforeItConnects(t *testing.T) {
+	worker := startPod(map[string]string{"HTTP": free(t, "127.0.0.1"), "REPLICAS": "http://" + free(t, "127.0.0.1")})
+	worker.answers(t, "/live", http.StatusOK)
+	worker.answers(t, "/", http.StatusOK)
+	worker.answers(t, "/ready", http.StatusServiceUnavailable)
+	worker.end(t)
+}
+
+func TestDashboardAnswersUnderTheServicesName(t *testing.T) {
+	testenv.Exclusive(t)
+	p := startPod(map[string]string{"QUORUMLOCK_DEV": "1", "HTTP": free(t, "127.0.0.1"), "DASHBOARD_HOSTS": "app app.default"})
+	defer p.end(t)
+	p.answers(t, "/ready", http.StatusOK)
+	for host, want := range map[string]int{"app": http.StatusOK, "app.default:80": http.StatusOK, "other": http.StatusMisdirectedRequest} {
+		request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+p.web+"/quorumlock/", nil)
+		require.NoError(t, err)
+		request.Host = host
+		response, err := http.DefaultClient.Do(request)
+		require.NoError(t, err)
+		require.NoError(t, response.Body.Close())
+		require.Equal(t, want, response.StatusCode, host)
+	}
 }

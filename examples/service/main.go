@@ -6,11 +6,11 @@ import (
 	"cmp"
 	"context"
 	"crypto/subtle"
-	"database/sql"
 	"errors"
 	"fmt"
 	"log"
 	"log/slog"
+	"net"
 	"net/http"
 	"os"
 	"os/signal"
@@ -20,15 +20,14 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
-	_ "modernc.org/sqlite" // the driver "sqlite"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/app"
 	"github.com/quorumlock/quorumlock/dashboard"
 	"github.com/quorumlock/quorumlock/election"
 	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/fencing/sqlfence"
 	"github.com/quorumlock/quorumlock/metrics"
+	"github.com/quorumlock/quorumlock/remote"
 )
 
 func main() {
@@ -46,28 +45,49 @@ func run(ctx context.Context, getenv func(string) string) error {
 	}
 	opts.Logger = slog.Default()
 	s := new(service)
-	if err := s.openLedger(ctx, cmp.Or(getenv("LEDGER"), "ledger.db")); err != nil {
+	if s.ledger, err = openLedger(ctx, cmp.Or(getenv("LEDGER"), "ledger.db")); err != nil {
 		return err
 	}
-	defer s.ledger.Close()
+	defer s.ledger.db.Close()
+
+	// The lock service has a port of its own, since whoever reaches it can take any lock.
+	var clients net.Listener
+	if address := getenv("CLIENTS"); address != "" {
+		if clients, err = net.Listen("tcp", address); err != nil {
+			return err
+		}
+		defer clients.Close()
+	}
 	if s.node, err = quorumlock.Open(opts); err != nil {
 		return err
 	}
+	if clients != nil {
+		locks := &http.Server{Handler: remote.NewHandler(s.node, remote.HandlerOptions{}), Protocols: remote.Protocols(), ReadHeaderTimeout: 5 * time.Second}
+		go locks.Serve(clients)
+		defer locks.Close() // after the node has shut down, and its clients have moved to other replicas
+	}
+
 	watched, hung := election.Watchdog()
-	numbers := prometheus.NewRegistry()
-	numbers.MustRegister(metrics.New(s.node))
-	page := dashboard.New(s.node, dashboard.Options{Authorize: operator(strings.TrimSpace(getenv("OPERATOR_TOKEN"))), ChangeMembers: true})
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(metrics.New(s.node))
+	page := dashboard.New(s.node, dashboard.Options{
+		Authorize:     operator(strings.TrimSpace(getenv("OPERATOR_TOKEN"))),
+		ChangeMembers: true,
+		AllowedHosts:  strings.Fields(getenv("DASHBOARD_HOSTS")),
+	})
 
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /invoices/{number}/pay", s.pay)
+	mux.HandleFunc("GET /invoices/{number}", s.show)
 	mux.Handle("GET /live", app.Live(s.node, hung))
 	mux.Handle("GET /ready", app.Ready(s.node))
-	mux.Handle("GET /metrics", promhttp.HandlerFor(numbers, promhttp.HandlerOpts{}))
+	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
 	mux.Handle("/quorumlock/", http.StripPrefix("/quorumlock", page))
 	server := &http.Server{Addr: cmp.Or(getenv("HTTP"), "127.0.0.1:8080"), Handler: mux, ReadHeaderTimeout: 5 * time.Second}
 	slog.Info("serving", "address", server.Addr)
 	return app.Serve(ctx, s.node, server, s.remind, func(ctx context.Context) error {
-		return election.Run(ctx, s.node, "exporter", s.export, election.Value(server.Addr), watched)
+		// Without Retry, an error of export would end this process, then the next leader's, and soon the quorum.
+		return election.Run(ctx, s.node, "exporter", s.export, election.Retry(30*time.Second), election.Logger(slog.Default()), watched)
 	})
 }
 
@@ -88,56 +108,50 @@ func operator(token string) func(*http.Request, dashboard.Action) error {
 
 type service struct {
 	node   *quorumlock.Node
-	ledger *sql.DB
-	fence  *sqlfence.Fence // refuses whoever held a lock once, and does not know yet that another has it
-}
-
-func (s *service) openLedger(ctx context.Context, path string) (err error) {
-	if s.fence, err = sqlfence.New(sqlfence.SQLite); err != nil {
-		return err
-	}
-	s.ledger, err = sql.Open("sqlite", "file:"+path+"?_pragma=busy_timeout(10000)&_txlock=immediate")
-	if err != nil {
-		return err
-	}
-	_, err = s.ledger.ExecContext(ctx, `CREATE TABLE IF NOT EXISTS payments (invoice TEXT PRIMARY KEY, token INTEGER NOT NULL)`)
-	return errors.Join(err, s.fence.CreateTable(ctx, s.ledger))
+	ledger *ledger
 }
 
 // pay pays an invoice once, whichever processes are asked to, and however often.
 func (s *service) pay(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), 5*time.Second)
 	defer cancel()
-	invoice, paid := "invoice/"+r.PathValue("number"), fencing.Token(0)
+	invoice := "invoice/" + r.PathValue("number")
 	err := s.node.Do(ctx, invoice, func(ctx context.Context, token fencing.Token) error {
-		tx, err := s.ledger.BeginTx(ctx, nil)
-		if err != nil {
-			return err
-		}
-		defer tx.Rollback()
-		if err := s.fence.Admit(ctx, tx, invoice, token); err != nil {
-			return err
-		}
-		if _, err := tx.ExecContext(ctx, `INSERT OR IGNORE INTO payments VALUES (?, ?)`, invoice, int64(token)); err != nil {
-			return err
-		}
-		if err := tx.QueryRowContext(ctx, `SELECT token FROM payments WHERE invoice = ?`, invoice).Scan(&paid); err != nil {
-			return err
-		}
-		return tx.Commit()
+		return s.ledger.pay(ctx, invoice, token)
 	})
 	if err != nil {
 		http.Error(w, err.Error(), app.HTTPStatus(err))
 		return
 	}
-	fmt.Fprintf(w, "%s is paid, with fencing token %s\n", invoice, paid)
+	s.show(w, r)
 }
 
-// export runs on one of the processes. When that one ends, another takes over.
+// show says whether an invoice is paid. It needs no lock, so it also works without a quorum.
+func (s *service) show(w http.ResponseWriter, r *http.Request) {
+	invoice := "invoice/" + r.PathValue("number")
+	switch token, err := s.ledger.payment(r.Context(), invoice); {
+	case err != nil:
+		http.Error(w, err.Error(), http.StatusInternalServerError)
+	case token.IsZero():
+		http.Error(w, invoice+" is not paid", http.StatusNotFound)
+	default:
+		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+		fmt.Fprintf(w, "%s is paid, with fencing token %s\n", invoice, token)
+	}
+}
+
+// export runs on one of the processes. When that one ends or fails, another takes over.
 func (s *service) export(ctx context.Context, term *election.Term) error {
-	slog.Info("this process exports", "token", term.Token())
-	<-ctx.Done() // an application exports until then, and sends the token with every write
-	return nil
+	for {
+		if err := s.ledger.export(ctx, term.Name(), term.Token()); err != nil {
+			return err
+		}
+		select {
+		case <-time.After(time.Minute):
+		case <-ctx.Done():
+			return nil
+		}
+	}
 }
 
 // remind does something each minute, on one of the processes.
@@ -149,7 +163,7 @@ func (s *service) remind(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		}
-		if mine, err := s.node.ClaimTime(ctx, "reminders", planned); err != nil {
+		if mine, err := s.node.ClaimTime(ctx, "reminders", planned); err != nil && ctx.Err() == nil {
 			slog.Warn("no reminders", "planned", planned, "err", err)
 		} else if mine {
 			slog.Info("sending reminders", "planned", planned)

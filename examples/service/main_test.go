@@ -111,24 +111,6 @@ func TestFive(t *testing.T) {
 	}
 }
 
-// Five processes that start together all get the ledger. SQLite does not wait for the others when it switches a new file to WAL.
-func TestLedgerIsCreatedByFiveAtOnce(t *testing.T) {
-	for range 50 {
-		path := filepath.Join(t.TempDir(), "ledger.db")
-		var all sync.WaitGroup
-		for range 5 {
-			all.Go(func() {
-				var s service
-				if err := s.openLedger(t.Context(), path); err != nil {
-					t.Error(err)
-				}
-				_ = s.ledger.Close()
-			})
-		}
-		all.Wait()
-	}
-}
-
 // The examples for Compose and Nomad describe five replicas that agree on who they are.
 func TestDeployments(t *testing.T) {
 	var compose struct {

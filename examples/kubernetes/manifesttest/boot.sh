@@ -8,6 +8,7 @@ shift 4
 state=$dir/state logs=$dir/logs
 host=10.99.0.1 # the address of the control plane, the name server and all nodes
 zones=(eu-1a eu-1b eu-1c)
+[ "$nodes" -gt 1 ] || zones=('') # a laptop's cluster has no zone label
 export KUBECONFIG=$state/kubeconfig KUBECACHEDIR=$state/kubecache
 unset {http,https,all}_proxy {HTTP,HTTPS,ALL}_PROXY
 
@@ -78,7 +79,7 @@ configure_network() {
 	END
 }
 
-# run_node NUMBER ZONE runs a containerd and a kubelet. It needs a mount namespace of its own.
+# run_node NUMBER [ZONE] runs a containerd and a kubelet. It needs a mount namespace of its own.
 run_node() {
 	local name=node$1 home=$state/node$1 archive
 	hide_system_directories
@@ -120,7 +121,7 @@ run_node() {
 	ctr --namespace k8s.io images tag registry.example/app:{1,2} # for updates
 	await kubectl get --raw /readyz
 	exec kubelet --config "$home/kubelet.yaml" --kubeconfig "$KUBECONFIG" --root-dir "$home/kubelet" --cert-dir "$home/pki" \
-		--hostname-override "$name" --node-ip $host --node-labels "topology.kubernetes.io/zone=$2"
+		--hostname-override "$name" --node-ip $host ${2:+--node-labels "topology.kubernetes.io/zone=$2"}
 }
 
 start_nodes() {
@@ -142,7 +143,7 @@ create_volumes() {
 			provisioner: kubernetes.io/no-provisioner
 			volumeBindingMode: WaitForFirstConsumer
 		END
-		for number in 1 2 3 4 5; do
+		for number in $(seq 20); do # a volume is never used twice
 			mkdir "$state/volume$number"
 			cat <<-END
 				---

@@ -31,6 +31,8 @@ const (
 	nameServerHost = "10.99.0.1"
 )
 
+const repository = "../../.."
+
 // patience bounds each wait. It allows for several answers that a name server caches, one after the other.
 const patience = 3 * time.Minute
 
@@ -153,10 +155,12 @@ func getJSON(url string, into any) error {
 }
 
 // pods returns the pods with the label app=app by name, and how many of them are ready and not terminating.
-func (c *cluster) pods() (pods map[string]core.Pod, ready int) {
+func (c *cluster) pods() (pods map[string]core.Pod, ready int) { return c.podsOf("app") }
+
+func (c *cluster) podsOf(app string) (pods map[string]core.Pod, ready int) {
 	c.Helper()
 	var list core.PodList
-	require.NoError(c, getJSON(apiProxy+"/api/v1/namespaces/default/pods?labelSelector=app%3Dapp", &list))
+	require.NoError(c, getJSON(apiProxy+"/api/v1/namespaces/default/pods?labelSelector=app%3D"+app, &list))
 	pods = make(map[string]core.Pod)
 	for _, p := range list.Items {
 		pods[p.Name] = p
@@ -173,10 +177,50 @@ func isReady(p core.Pod) bool {
 	})
 }
 
+func podURL(p core.Pod, path string) string {
+	return "http://" + net.JoinHostPort(p.Status.PodIP, "8080") + path
+}
+
+// status returns the status with which the pod answers a path under a host name, or 0.
+func status(p core.Pod, host, path string) int {
+	request, err := http.NewRequest(http.MethodGet, podURL(p, path), nil)
+	if err != nil {
+		return 0
+	}
+	request.Host = host
+	response, err := client.Do(request)
+	if err != nil {
+		return 0
+	}
+	defer response.Body.Close()
+	return response.StatusCode
+}
+
+// codeBlock returns the first block of a language after a heading of a page.
+func (c *cluster) codeBlock(page, heading, language string) string {
+	c.Helper()
+	text, err := os.ReadFile(filepath.Join(repository, page))
+	require.NoError(c, err)
+	_, section, _ := strings.Cut(string(text), "# "+heading+"\n")
+	_, block, _ := strings.Cut(section, "```"+language+"\n")
+	block, _, found := strings.Cut(block, "```")
+	require.True(c, found, "%s has no %s block under %q", page, language, heading)
+	return block
+}
+
+// shell runs a script in a directory.
+func (c *cluster) shell(dir, script string) {
+	c.Helper()
+	cmd := exec.CommandContext(c.Context(), "bash", "-euo", "pipefail", "-c", script)
+	cmd.Dir = dir
+	out, err := cmd.CombinedOutput()
+	require.NoError(c, err, "%s\n%s", script, out)
+}
+
 // members returns the replicas as the pod's dashboard shows them, or none if it does not answer.
 func members(p core.Pod) []api.Member {
 	var page api.Cluster
-	if getJSON("http://"+net.JoinHostPort(p.Status.PodIP, "8080")+"/quorumlock/cluster.json", &page) != nil {
+	if getJSON(podURL(p, "/quorumlock/cluster.json"), &page) != nil {
 		return nil
 	}
 	return page.Members

@@ -62,16 +62,19 @@ func decode(t *testing.T, file string, into ...any) {
 // The Service lists every pod of the Deployment under the name that the pods look up, and only they reach its port.
 func TestDeploymentHoldsTogether(t *testing.T) {
 	var (
-		peers      core.Service
+		peers, web core.Service
 		wall       networking.NetworkPolicy
 		budget     policy.PodDisruptionBudget
 		deployment apps.Deployment
 	)
-	decode(t, "../deployment.yaml", &peers, &wall, &budget, &deployment)
+	decode(t, "../deployment.yaml", &peers, &web, &wall, &budget, &deployment)
 	labels, pod := deployment.Spec.Template.Labels, deployment.Spec.Template.Spec
 	app, port := pod.Containers[0], peers.Spec.Ports[0]
 	require.Equal(t, labels, deployment.Spec.Selector.MatchLabels)
 	require.Equal(t, labels, peers.Spec.Selector)
+	require.Equal(t, labels, web.Spec.Selector)
+	require.Contains(t, strings.Fields(environment(app)["DASHBOARD_HOSTS"]), web.Name)
+	requireVoteGatesOnlyTheStart(t, app)
 	require.Equal(t, labels, budget.Spec.Selector.MatchLabels)
 	require.Equal(t, core.ClusterIPNone, peers.Spec.ClusterIP)
 	require.True(t, peers.Spec.PublishNotReadyAddresses)
@@ -93,7 +96,17 @@ func TestDeploymentHoldsTogether(t *testing.T) {
 	require.Equal(t, []networking.NetworkPolicyPeer{{PodSelector: deployment.Spec.Selector}}, admitted)
 }
 
-// What belongs together says so, and what is needed for a majority is there.
+// requireVoteGatesOnlyTheStart checks that a rolling update waits for a pod's vote, and that an outage of locks neither
+// restarts the pod nor takes it out of its Service.
+func requireVoteGatesOnlyTheStart(t *testing.T, c core.Container) {
+	t.Helper()
+	require.Equal(t, "/ready", c.StartupProbe.HTTPGet.Path)
+	require.Greater(t, time.Duration(c.StartupProbe.PeriodSeconds*c.StartupProbe.FailureThreshold)*time.Second, 7*24*time.Hour)
+	require.Equal(t, "/live", c.LivenessProbe.HTTPGet.Path)
+	require.Equal(t, "/live", c.ReadinessProbe.HTTPGet.Path)
+}
+
+// The StatefulSet's objects agree on names, labels and ports, and keep a quorum.
 func TestManifestHoldsTogether(t *testing.T) {
 	m := read(t)
 	labels, pod := m.set.Spec.Template.Labels, m.set.Spec.Template.Spec
@@ -107,7 +120,8 @@ func TestManifestHoldsTogether(t *testing.T) {
 	require.Equal(t, core.ClusterIPNone, m.headless.Spec.ClusterIP)
 	require.True(t, m.headless.Spec.PublishNotReadyAddresses)
 	require.EqualValues(t, 5, *m.set.Spec.Replicas)
-	require.Equal(t, 1, m.budget.Spec.MaxUnavailable.IntValue())
+	require.Equal(t, 4, m.budget.Spec.MinAvailable.IntValue())
+	require.Equal(t, []string{"0", "1", "2", "3", "4"}, m.budget.Spec.Selector.MatchExpressions[0].Values)
 	require.Equal(t, apps.ParallelPodManagement, m.set.Spec.PodManagementPolicy)
 	require.Equal(t, apps.RollingUpdateStatefulSetStrategyType, m.set.Spec.UpdateStrategy.Type)
 	require.Equal(t, apps.RetainPersistentVolumeClaimRetentionPolicyType, m.set.Spec.PersistentVolumeClaimRetentionPolicy.WhenScaled)
@@ -117,6 +131,7 @@ func TestManifestHoldsTogether(t *testing.T) {
 		require.Equal(t, labels, c.LabelSelector.MatchLabels)
 	}
 	app := pod.Containers[0]
+	requireVoteGatesOnlyTheStart(t, app)
 	ports := make(map[string]int32)
 	for _, p := range app.Ports {
 		ports[p.Name] = p.ContainerPort
@@ -165,6 +180,8 @@ func TestWorkersFindTheReplicas(t *testing.T) {
 	replica, worker := m.set.Spec.Template.Spec.Containers[0], pod.Containers[0]
 	require.Equal(t, replica.Image, worker.Image)
 	require.Equal(t, fmt.Sprintf("http://%s:%d", m.locks.Name, port.Port), environment(worker)["REPLICAS"])
+	require.Equal(t, environment(worker)["REPLICAS"], environment(replica)["REPLICAS"], "for the pods beyond the fifth")
+	require.Equal(t, "/live", worker.ReadinessProbe.HTTPGet.Path)
 	require.Equal(t, fmt.Sprintf(":%d", port.Port), environment(replica)["CLIENTS"], "without an IP of its own a Service changes no port")
 	may := m.wall.Spec.Ingress[1]
 	require.Equal(t, labels, may.From[0].PodSelector.MatchLabels)
@@ -190,7 +207,7 @@ func freePort(t *testing.T) string {
 }
 
 // The example starts with the variables of the manifest and nothing else, and answers
-// each probe at its path: one that is alone says that it lives, and that it is not ready.
+// each probe at its path: one without a quorum fails only its startup probe.
 func TestProbesAreAnswered(t *testing.T) {
 	m := read(t)
 	app := m.set.Spec.Template.Spec.Containers[0]
@@ -212,7 +229,7 @@ func TestProbesAreAnswered(t *testing.T) {
 			raft, web := freePort(t), freePort(t)
 			env["QUORUMLOCK_ADDRESS"], env["QUORUMLOCK_LISTEN"] = "127.0.0.1:"+raft, "127.0.0.1:"+raft
 			env["QUORUMLOCK_PEERS"], env["QUORUMLOCK_DIR"] = "127.0.0.1:"+raft+c.others, filepath.Join(t.TempDir(), "data")
-			env["HTTP"], env["CLIENTS"] = "127.0.0.1:"+web, "127.0.0.1:0"
+			env["HTTP"], env["CLIENTS"], env["POD_INDEX"] = "127.0.0.1:"+web, "127.0.0.1:0", "0"
 			program := exec.Command(binary)
 			program.Stderr = io.Discard
 			for name, value := range env {
@@ -233,10 +250,12 @@ func TestProbesAreAnswered(t *testing.T) {
 				t.Helper()
 				require.Eventually(t, func() bool { return status(p) == want }, testenv.Patience, 20*time.Millisecond)
 			}
-			await(app.StartupProbe, http.StatusOK)
-			await(app.LivenessProbe, http.StatusOK)
-			await(app.ReadinessProbe, c.ready)
-			require.Equal(t, http.StatusOK, status(app.LivenessProbe), "to be without a majority is no reason to be restarted")
+			withNode := app.StartupProbe.DeepCopy() // the server answers before the node is open
+			withNode.HTTPGet.Path = "/metrics"
+			await(withNode, http.StatusOK)
+			await(app.StartupProbe, c.ready)
+			require.Equal(t, http.StatusOK, status(app.LivenessProbe))
+			require.Equal(t, http.StatusOK, status(app.ReadinessProbe))
 			require.NoError(t, program.Process.Signal(os.Interrupt))
 			_ = program.Wait()
 			if c.ready == http.StatusOK {

@@ -13,11 +13,17 @@ import (
 // A statefulSet is quorumlock.yaml in a cluster.
 type statefulSet struct{ *cluster }
 
-// The StatefulSet in a Kubernetes with six nodes in three zones: what docs/KUBERNETES.md says
-// becomes of the pods when they start, are evicted, and are updated well and badly.
-func TestStatefulSetInKubernetes(t *testing.T) {
+// The StatefulSet in a Kubernetes with six nodes in three zones: its pods start, are evicted, and are updated well and badly.
+func TestStatefulSetInZones(t *testing.T) {
 	s := statefulSet{connect(t)}
-	s.kubectl("apply", "--validate=strict", "-f", "../quorumlock.yaml")
+	s.kubectl("label", "nodes", "--selector", core.LabelTopologyZone+"=eu-1c", "zone=withheld")
+	s.kubectl("label", "nodes", "--selector", "zone=withheld", core.LabelTopologyZone+"-")
+	s.kubectl("apply", "--validate=strict", "-k", "..")
+	s.await("two zones take one pod each, and the others wait for the third", func() bool {
+		pods, _ := s.pods()
+		return len(pods) == 5 && unschedulable(pods) == 3
+	})
+	s.kubectl("label", "nodes", "--selector", "zone=withheld", core.LabelTopologyZone+"=eu-1c")
 	s.settle()
 	s.spread()
 
@@ -47,12 +53,29 @@ func TestStatefulSetInKubernetes(t *testing.T) {
 	require.Zero(t, pods["app-0"].Status.ContainerStatuses[0].RestartCount)
 }
 
-// settle waits until all is as it should be. An update must not begin before: see
-// docs/KUBERNETES.md.
+// settle waits until five pods are ready, and no update is in progress.
 func (s statefulSet) settle() {
 	s.Helper()
-	s.await("five pods are ready", func() bool { _, ready := s.pods(); return ready == 5 })
+	s.settleAt(5)
+}
+
+func (s statefulSet) settleAt(replicas int) {
+	s.Helper()
 	s.kubectl("rollout", "status", "statefulset/app", "--timeout", patience.String())
+	s.await(fmt.Sprint(replicas, " pods are ready"), func() bool {
+		pods, ready := s.pods()
+		return len(pods) == replicas && ready == replicas
+	})
+}
+
+// unschedulable counts the pods for which the scheduler has found no node.
+func unschedulable(pods map[string]core.Pod) (n int) {
+	for _, p := range pods {
+		if slices.ContainsFunc(p.Status.Conditions, func(is core.PodCondition) bool { return is.Reason == core.PodReasonUnschedulable }) {
+			n++
+		}
+	}
+	return n
 }
 
 func (s statefulSet) evict(pod string) error {
