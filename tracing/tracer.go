@@ -21,6 +21,8 @@ const (
 	keyOutcome = "quorumlock.outcome"
 	keyToken   = "quorumlock.token"
 	keySession = "quorumlock.session"
+
+	keyErrorType = "error.type" // from OpenTelemetry's semantic conventions
 )
 
 // The outcomes of a granted acquire and of a hold.
@@ -81,7 +83,7 @@ func (t *tracer) AcquireEnd(ctx context.Context, a quorumlock.AcquireEnd) {
 		reason := refusalFor(a.Err)
 		span.SetAttributes(attribute.String(keyOutcome, reason.String()))
 		if reason != quorumlock.RefusalHeld { // finding the lock held by someone else is a normal result, not a failure
-			span.SetStatus(codes.Error, a.Err.Error())
+			setError(span, reason.String(), a.Err)
 		}
 		return
 	}
@@ -89,6 +91,13 @@ func (t *tracer) AcquireEnd(ctx context.Context, a quorumlock.AcquireEnd) {
 	if t.traceHolds {
 		t.traceHold(ctx, a.Hold)
 	}
+}
+
+// setError marks a span as failed. errorType must come from a small, fixed set: the text of err names locks and owners,
+// so it goes only into the status.
+func setError(span trace.Span, errorType string, err error) {
+	span.SetAttributes(attribute.String(keyErrorType, errorType))
+	span.SetStatus(codes.Error, err.Error())
 }
 
 func holdAttributes(h *quorumlock.Hold) []attribute.KeyValue {
@@ -110,7 +119,7 @@ func (t *tracer) traceHold(ctx context.Context, h *quorumlock.Hold) {
 		// ErrNotHeld is the cause after a normal Release. Any other cause is a loss.
 		if err := context.Cause(held); !errors.Is(err, quorumlock.ErrNotHeld) {
 			result = outcomeLost
-			span.SetStatus(codes.Error, err.Error())
+			setError(span, lossFor(err).String(), err)
 		}
 		span.SetAttributes(attribute.String(keyOutcome, result))
 		span.End()
@@ -143,4 +152,20 @@ func refusalFor(err error) quorumlock.Refusal {
 		}
 	}
 	return quorumlock.RefusalSession
+}
+
+// lossFor returns the cause under which quorumlock.Stats counts a hold that was lost with err.
+func lossFor(err error) quorumlock.Loss {
+	switch {
+	case errors.Is(err, quorumlock.ErrMaxHold):
+		return quorumlock.LossMaxHold
+	case errors.Is(err, quorumlock.ErrRevoked):
+		return quorumlock.LossRevoked
+	case errors.Is(err, quorumlock.ErrSessionExpired):
+		return quorumlock.LossExpired
+	case errors.Is(err, quorumlock.ErrSessionClosed):
+		return quorumlock.LossClosed
+	default:
+		return quorumlock.LossNode
+	}
 }

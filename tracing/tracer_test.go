@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"runtime"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"go.opentelemetry.io/otel/codes"
@@ -133,12 +134,39 @@ func TestSpanOfAWaitAndALoss(t *testing.T) {
 		if span.Name() == hold {
 			require.Equal(t, "lost", attributes(stub)["quorumlock.outcome"])
 			require.Equal(t, codes.Error, stub.Status.Code)
+			require.Equal(t, "revoked", attributes(stub)["error.type"])
 			require.Contains(t, stub.Status.Description, `revoked by "someone": "a test"`)
 			continue
 		}
 		require.Equal(t, true, attributes(stub)["quorumlock.queued"])
 		require.Equal(t, "shared", attributes(stub)["quorumlock.mode"])
 		require.Equal(t, int64(second.Token()), attributes(stub)["quorumlock.token"])
+	}
+}
+
+// The error.type of a lost hold is the cause under which Stats counts it.
+func TestErrorTypesOfLosses(t *testing.T) {
+	c := open(t, sdktrace.AlwaysSample())
+	c.Stats() // starts the counting
+	for _, x := range []struct {
+		cause quorumlock.Loss
+		opts  []quorumlock.AcquireOption
+		lose  func(*quorumlock.Session) error
+	}{
+		{quorumlock.LossMaxHold, []quorumlock.AcquireOption{quorumlock.MaxHold(time.Second)}, func(*quorumlock.Session) error { return nil }},
+		{quorumlock.LossClosed, nil, func(s *quorumlock.Session) error { return s.Close(soon(t)) }},
+		{quorumlock.LossNode, nil, func(*quorumlock.Session) error { return c.Close() }},
+	} {
+		s, err := c.OpenSession(soon(t))
+		require.NoError(t, err)
+		_, err = s.Acquire(soon(t), x.cause.String(), x.opts...)
+		require.NoError(t, err)
+		c.next(t, acquire)
+		require.NoError(t, x.lose(s))
+		span := c.next(t, hold)
+		require.Equal(t, codes.Error, span.Status.Code, x.cause)
+		require.Equal(t, x.cause.String(), attributes(span)["error.type"])
+		require.EqualValues(t, 1, c.Stats().Lost[x.cause], x.cause)
 	}
 }
 
@@ -181,6 +209,9 @@ func TestSpansOfRefusals(t *testing.T) {
 		require.Equal(t, x.code, span.Status.Code, x.outcome)
 		if x.code == codes.Error {
 			require.Equal(t, err.Error(), span.Status.Description)
+			require.Equal(t, x.outcome, attributes(span)["error.type"])
+		} else {
+			require.NotContains(t, attributes(span), "error.type")
 		}
 		require.NotContains(t, attributes(span), "quorumlock.token")
 	}
