@@ -230,7 +230,7 @@ func (o *ownedSlot) acceptHandover(s link.Stream, lockDelay time.Duration) error
 		granted <- err
 	}()
 	unconfirmed, stopWatching := context.WithCancel(ctx)
-	o.cancelWhen(unconfirmed, cancel, func() bool { return o.waitsBehindLostOwner(lockDelay) })
+	o.tier.cancelWhen(unconfirmed, cancel, func() bool { return o.waitsBehindLostOwner(lockDelay) })
 	target, _ := json.Marshal(o.session.ID())
 	tableName, snapshot, err := receiveTable(s, target)
 	stopWatching()  // a confirmation is more recent than this replica's copy of the log

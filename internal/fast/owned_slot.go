@@ -189,7 +189,7 @@ func (o *ownedSlot) acquireVacant() (err error) {
 	if held := (*locktype.HeldError)(nil); errors.As(err, &held) && len(held.Holders) == 0 {
 		// The lock has no holder, so it is in its lock delay. Wait that out: the lost owner's clients may still have
 		// leases. If another candidate gets the slot, give up, so that the clients that wait here move on.
-		o.cancelWhen(waitCtx, cancelWait, o.isOwnedElsewhere)
+		o.tier.cancelWhen(waitCtx, cancelWait, o.isOwnedElsewhere)
 		o.ownership, _, err = o.session.AcquireInGroup(waitCtx, request, true /* wait */)
 	}
 	if err != nil {
@@ -201,19 +201,6 @@ func (o *ownedSlot) acquireVacant() (err error) {
 func (o *ownedSlot) isOwnedElsewhere() bool {
 	owner := o.tier.OwnerOf(o.slot)
 	return owner != 0 && owner != o.tier.replica.ReplicaID()
-}
-
-// cancelWhen polls condition in the background until ctx is done, and calls cancel once it holds.
-func (o *ownedSlot) cancelWhen(ctx context.Context, cancel func(), condition func() bool) {
-	replica := o.tier.replica
-	replica.Go(func() {
-		for replica.Sleep(replica.ElectionTimeout/20, ctx.Done()) && ctx.Err() == nil {
-			if condition() {
-				cancel()
-				return
-			}
-		}
-	})
 }
 
 // open starts to serve the slot: it builds the lock table, its in-memory log and its servers. Clients recognize the

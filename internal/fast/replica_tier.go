@@ -166,22 +166,32 @@ func (rt *ReplicaTier) dialReplica(ctx context.Context, h protocol.SlotHello, to
 // replica owns the slot, or the slot has no owner and the replica is reported unreachable.
 func (rt *ReplicaTier) connect(ctx context.Context, h protocol.SlotHello, to uint64) (link.Stream, error) {
 	// Only the hello of a remote client (a process without a replica) has a certificate name or a host address.
-	replica, slot, forRemoteClient, conn := rt.replica, h.Slot, h.Name != "" || h.Host != "", rt.muxPool.get(to)
+	slot, forRemoteClient, conn := h.Slot, h.Name != "" || h.Host != "", rt.muxPool.get(to)
 	if proc.IsClosed(conn.done) && conn.err == nil {
 		return rt.muxPool.openStream(ctx, conn, to, forRemoteClient)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	defer context.AfterFunc(rt.replica.Ctx, cancel)()
 	unreachable := func(r locktype.ReplicaHealth) bool { return r.ID == to && !r.Reachable }
+	rt.cancelWhen(ctx, cancel, func() bool {
+		owner := rt.OwnerOf(slot)
+		return owner != to && (owner != 0 || slices.ContainsFunc(rt.monitor.Voters(), unreachable))
+	})
+	return rt.muxPool.openStream(ctx, conn, to, forRemoteClient)
+}
+
+// cancelWhen polls condition in the background until ctx is done, and calls cancel once it holds.
+func (rt *ReplicaTier) cancelWhen(ctx context.Context, cancel func(), condition func() bool) {
+	replica := rt.replica
 	replica.Go(func() {
-		defer cancel()
-		for replica.Sleep(replica.ElectionTimeout/8, ctx.Done()) && ctx.Err() == nil {
-			if owner := rt.OwnerOf(slot); owner != to && (owner != 0 || slices.ContainsFunc(rt.monitor.Voters(), unreachable)) {
+		for replica.Sleep(replica.ElectionTimeout/20, ctx.Done()) && ctx.Err() == nil {
+			if condition() {
+				cancel()
 				return
 			}
 		}
 	})
-	return rt.muxPool.openStream(ctx, conn, to, forRemoteClient)
 }
 
 // OwnerOf returns the replica that owns a slot according to this replica's copy of the log, or 0.

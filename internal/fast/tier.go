@@ -122,7 +122,9 @@ func (t *Tier) acquireWithClient(
 ) (h *session.Hold, queued bool, err error) {
 	var acquireErr error // names the lock, unlike the errors of withClientRetrying itself
 	err = t.withClientRetrying(ctx, slot, func(c *client.SlotClient) error {
-		h, queued, acquireErr = acquireInSlot(ctx, c, s, r, wait)
+		var queuedNow bool
+		h, queuedNow, acquireErr = acquireInSlot(ctx, c, s, r, wait)
+		queued = queued || queuedNow // a retry may fail before it reaches the queue
 		return acquireErr
 	})
 	if err != nil && !errors.Is(err, acquireErr) {
