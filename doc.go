@@ -86,7 +86,7 @@
 //
 //	err := election.Run(ctx, node, "exporter", func(ctx context.Context, term *election.Term) error {
 //		return export(ctx, term.Token()) // ctx ends before another process leads
-//	})
+//	}, election.Retry(30*time.Second))
 //
 // # Jobs that run once
 //
@@ -115,7 +115,7 @@
 // and its tokens only grow, but its other guarantees are weaker:
 //
 //   - If the replica that granted a fast lock dies, the lock is lost, along with its LockDelay and MinHold. The name is
-//     unavailable for about eight Raft election timeouts (Options.ElectionTimeout). A strict lock survives the death of
+//     unavailable for about five Raft election timeouts (Options.ElectionTimeout). A strict lock survives the death of
 //     any replica but the holder's own, as long as a quorum remains.
 //   - Without a quorum, a fast lock lasts for 3.5 election timeouts, and a strict lock for 0.7 of the session's TTL. A
 //     fast lock is also lost sooner on a slow network or a starved CPU.

@@ -39,6 +39,9 @@ const (
 // shuts down if the server or a job fails, or if the node can never become ready, and then returns that error. A job
 // that returns nil has finished and causes no shutdown. server may be nil. Run a non-HTTP server as a job.
 //
+// So a job should retry the errors of its work, as election.Retry does. If it returns one, the same work usually fails
+// in the next process too, until too few are left for a quorum.
+//
 // A server with a TLSConfig serves TLS only, and the configuration must provide its certificate. Serve fails if it does not.
 //
 // Do not pass a server that serves remote.NewHandler. Close that server after Serve has returned, so that the processes

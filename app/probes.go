@@ -23,11 +23,13 @@ func Live(node *quorumlock.Node, checks ...func() error) http.Handler {
 	})
 }
 
-// Ready returns the handler for a readiness probe. It responds with 503 while the node cannot acquire locks: until it
-// first reaches a quorum, and while it knows no leader. With Options.Peers, a replica that started with an empty
-// directory also responds with 503 until it is a voter. Such a replica joins under a new ID and removes its former ID
-// from the cluster, and the probe makes a rolling update wait for that. With Options.Discover, it responds with 503
-// until the instance is a voter or five others are.
+// Ready returns the handler for the probe that a rolling update waits for. In Kubernetes, make it the startup probe: as
+// the readiness probe, it takes every pod out of its Service during an outage of locks.
+//
+// It responds with 503 while the node cannot acquire locks: until it first reaches a quorum, and while it knows no
+// leader. With Options.Peers, a replica that started with an empty directory also responds with 503 until it is a voter
+// and has removed its former ID. With Options.Discover, it responds with 503 until the instance is a voter or five
+// others are.
 func Ready(node *quorumlock.Node) http.Handler {
 	return probe(func() error {
 		s := node.Status()

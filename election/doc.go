@@ -2,7 +2,10 @@
 //
 //	err := election.Run(ctx, node, "exporter", func(ctx context.Context, term *election.Term) error {
 //		return export(ctx, term.Token()) // until ctx ends
-//	})
+//	}, election.Retry(30*time.Second), election.Logger(slog.Default()))
+//
+// Without Retry, Run returns the function's error. A service that exits on that error loses one leader's process after
+// the other, and soon its quorum.
 //
 // Every replica calls Run. One replica becomes the leader and runs its function. The others wait in arrival order, and
 // the first of them takes over when the leader resigns, stops or dies. With PreferNewest, a leader that stops hands over

@@ -4,7 +4,7 @@
 #
 # The first start needs all five. Then any two containers may be killed, and one that restarts with an empty volume heals.
 # On five machines, give each one service of this file, and change four things: publish port 7000, put the machines' names
-# into QUORUMLOCK_PEERS and QUORUMLOCK_ADDRESS, and use a database that all share.
+# into QUORUMLOCK_PEERS and QUORUMLOCK_ADDRESS, and set LEDGER to a PostgreSQL URL.
 name: quorumlock-service
 
 x-replica: &replica

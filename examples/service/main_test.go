@@ -144,3 +144,11 @@ func TestDeployments(t *testing.T) {
 		}
 	}
 }
+
+// By default, Nomad restarts every task whose template changes, which is all five at once.
+func TestNomadTemplatesRestartNothing(t *testing.T) {
+	job := string(must(os.ReadFile("nomad.hcl")))
+	if templates, quiet := strings.Count(job, "template {"), strings.Count(job, `change_mode = "noop"`); templates == 0 || quiet != templates {
+		t.Errorf(`%d of %d templates have change_mode = "noop"`, quiet, templates)
+	}
+}
