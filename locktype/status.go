@@ -36,6 +36,8 @@ type Status struct {
 	Unreachable map[uint64]error
 	// Certificate is the expiry time of this replica's TLS certificate; zero without TLS.
 	Certificate time.Time
+	// CertificateStart is the time from which that certificate is valid; zero without TLS.
+	CertificateStart time.Time
 	// Client reports that this process has no replica: see package remote. On a client, the fields that only a replica
 	// knows are zero, notably Voters and everything in Groups except the leader and its term.
 	//

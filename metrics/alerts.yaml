@@ -100,12 +100,18 @@ groups:
           summary: "{{ $labels.instance }} writes no snapshots"
           description: The log on its disk grows. Is the disk full?
       - alert: QuorumlockCertificateExpires
-        expr: quorumlock_certificate_expiry_timestamp_seconds - time() < 7 * 86400
+        # Fires in the last twentieth of the lifetime, and at most seven days ahead. Vault Agent renews as late as about
+        # nine tenths into the lifetime. If your issuer renews earlier, lower the divisor to be warned earlier.
+        # Releases up to 0652077 export no start time, so only the seven days apply to them.
+        expr: |
+          quorumlock_certificate_expiry_timestamp_seconds - time() < 7 * 86400
+            unless quorumlock_certificate_expiry_timestamp_seconds - time()
+              > (quorumlock_certificate_expiry_timestamp_seconds - quorumlock_certificate_start_timestamp_seconds) / 20
         labels:
           severity: warning
         annotations:
           summary: The TLS certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}
-          description: No replica connects to one whose certificate has ended. Replace the files, and no restart is needed.
+          description: Its renewal is overdue. No replica connects to one whose certificate has ended. Replace the files, and no restart is needed.
       - alert: QuorumlockUpgradeUnfinished
         expr: quorumlock_level < quorumlock_max_level
         for: 1d

@@ -60,7 +60,7 @@ func (c *Collector) Describe(out chan<- *prometheus.Desc) {
 	}
 	out <- refusals
 	out <- lost
-	for _, d := range []*prometheus.Desc{quotaUsed, quotaLimit, quotaRefusals, lastContact, memberChanges, certificate, build} {
+	for _, d := range []*prometheus.Desc{quotaUsed, quotaLimit, quotaRefusals, lastContact, memberChanges, certificateStart, certificateExpiry, build} {
 		out <- d
 	}
 	out <- c.busiestDesc()
@@ -77,7 +77,8 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	c.collectGroups(out, &current.Status)
 	out <- prometheus.MustNewConstMetric(build, prometheus.GaugeValue, 1, version())
 	if until := current.Certificate; !until.IsZero() {
-		out <- prometheus.MustNewConstMetric(certificate, prometheus.GaugeValue, float64(until.Unix()))
+		out <- prometheus.MustNewConstMetric(certificateStart, prometheus.GaugeValue, float64(current.CertificateStart.Unix()))
+		out <- prometheus.MustNewConstMetric(certificateExpiry, prometheus.GaugeValue, float64(until.Unix()))
 	}
 	for _, r := range current.Health.Replicas {
 		if !r.LastContact.IsZero() {
@@ -180,8 +181,10 @@ var (
 	lost     = desc("holds_lost_total", "Holds of this process that were lost rather than released, by cause.", "cause")
 
 	lastContact = desc("last_contact_seconds", "Time since this replica or the leader last heard from a voter.", "replica")
-	certificate = desc("certificate_expiry_timestamp_seconds", "Expiry time of this replica's TLS certificate.")
 	build       = desc("build_info", "Always 1, labeled with the version of quorumlock that this process was built with.", "version")
+
+	certificateStart  = desc("certificate_start_timestamp_seconds", "Time from which this replica's TLS certificate is valid.")
+	certificateExpiry = desc("certificate_expiry_timestamp_seconds", "Expiry time of this replica's TLS certificate.")
 
 	memberChanges = desc("member_changes_total", "Membership changes that this replica has seen, by kind: added, removed or has_vote (promoted to voter). Only counted with Options.Peers.", "step")
 

@@ -3,6 +3,7 @@ package metrics_test
 import (
 	"context"
 	"fmt"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
@@ -15,6 +16,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
+	"github.com/quorumlock/quorumlock/internal/testing/testca"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/metrics"
@@ -246,4 +248,36 @@ func TestCollectorShowsTheSchedulingDelay(t *testing.T) {
 # TYPE quorumlock_scheduling_delay_seconds gauge
 quorumlock_scheduling_delay_seconds 0.25
 `), "quorumlock_scheduling_delay_seconds"))
+}
+
+func TestCollectorShowsTheCertificatesValidity(t *testing.T) {
+	ca, err := testca.New("own")
+	require.NoError(t, err)
+	dir := t.TempDir()
+	issue := func(lifetime time.Duration) (want string) {
+		template := testca.URI(testca.Hosts(), "quorumlock://quorumlock/1")
+		template.NotBefore = time.Now().Add(-lifetime / 3)
+		template.NotAfter = template.NotBefore.Add(lifetime)
+		cert, key, err := ca.Sign(template)
+		require.NoError(t, err)
+		require.NoError(t, testca.Write(dir, cert, key, ca.PEM))
+		return fmt.Sprintf(`
+# HELP quorumlock_certificate_expiry_timestamp_seconds Expiry time of this replica's TLS certificate.
+# TYPE quorumlock_certificate_expiry_timestamp_seconds gauge
+quorumlock_certificate_expiry_timestamp_seconds %d
+# HELP quorumlock_certificate_start_timestamp_seconds Time from which this replica's TLS certificate is valid.
+# TYPE quorumlock_certificate_start_timestamp_seconds gauge
+quorumlock_certificate_start_timestamp_seconds %d
+`, template.NotAfter.Unix(), template.NotBefore.Unix())
+	}
+	want := issue(time.Hour)
+	r := gather(t, metrics.New(testcluster.Single(t, quorumlock.Options{TLS: &quorumlock.TLSFiles{
+		Cert: filepath.Join(dir, testca.Cert), Key: filepath.Join(dir, testca.Key), CA: filepath.Join(dir, testca.CA)}})))
+	compare := func() error {
+		return testutil.GatherAndCompare(r, strings.NewReader(want),
+			"quorumlock_certificate_expiry_timestamp_seconds", "quorumlock_certificate_start_timestamp_seconds")
+	}
+	require.NoError(t, compare())
+	want = issue(24 * time.Hour)
+	testenv.Eventually(t, "the renewed certificate is shown", func() bool { return compare() == nil })
 }

@@ -23,7 +23,7 @@ func (in *Instance) AddStatus(s *locktype.Status) {
 	health, groups := s.Health, []locktype.GroupStatus(nil)
 	s.Voters, s.Unreachable = in.following.cluster.voters(), make(map[uint64]error)
 	if c := in.cfg.Engine.Certificates; c != nil {
-		s.Certificate = c.NotAfter()
+		s.CertificateStart, s.Certificate = c.Validity()
 	}
 	if led := in.observed.summary; own.Err == nil && own.Voters[own.ReplicaID] != "" {
 		s.Client, s.ReplicaID, s.Epoch, s.ClusterID, s.MemberChanges = false, own.ReplicaID, own.Epoch, own.ClusterID, own.MemberChanges

@@ -258,7 +258,7 @@ func (r *Replica) addStatus(s *locktype.Status) {
 	s.Groups, s.Warnings = r.local.GroupStatus(), append(s.Warnings, r.local.JobWarnings()...)
 	s.ClusterID = protocol.FormatID(r.local.ClusterIdentity().ID)
 	if r.certificates != nil {
-		s.Certificate = r.certificates.NotAfter() // Status.Certificate holds the time at which the certificate expires
+		s.CertificateStart, s.Certificate = r.certificates.Validity()
 	}
 	if r.certificateBlocksHealing() {
 		s.Warnings = append(s.Warnings, certificateWarning)

@@ -88,6 +88,47 @@ func TestAlertsOfMissingReplicas(t *testing.T) {
 	})
 }
 
+// The certificate alert waits until a renewal is overdue, however long the certificate lives. It needs no history, so
+// it is also right for a new target.
+func TestCertificateAlertFollowsTheLifetime(t *testing.T) {
+	const day = 24 * time.Hour
+	for _, c := range []struct {
+		name           string
+		lifetime, left time.Duration
+		fires          bool
+	}{
+		{"an hour, new", time.Hour, time.Hour, false},
+		{"an hour, due after half", time.Hour, 30 * time.Minute, false},
+		{"an hour, due after nine tenths", time.Hour, 4 * time.Minute, false},
+		{"an hour, overdue", time.Hour, 2 * time.Minute, true},
+		{"an hour, expired", time.Hour, -time.Minute, true},
+		{"a day, due after two thirds", day, 8 * time.Hour, false},
+		{"a day, overdue", day, time.Hour, true},
+		{"90 days, due after two thirds", 90 * day, 30 * day, false},
+		{"90 days, overdue", 90 * day, 4 * day, true},
+		{"ten years, eight days left", 3650 * day, 8 * day, false},
+		{"ten years, six days left", 3650 * day, 6 * day, true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			s := newServer(t)
+			s.now = s.start
+			certify := func(instance string, lifetime, left time.Duration) {
+				expiry := s.now.Add(left)
+				s.sample("quorumlock_ready", job, instance, 1)
+				s.sample("quorumlock_certificate_expiry_timestamp_seconds", job, instance, float64(expiry.Unix()))
+				s.sample("quorumlock_certificate_start_timestamp_seconds", job, instance, float64(expiry.Add(-lifetime).Unix()))
+			}
+			certify("app-1:9090", c.lifetime, c.left)
+			certify("app-2:9090", time.Hour, time.Hour) // must neither raise nor silence the alert
+			if c.fires {
+				require.Equal(t, []string{"QuorumlockCertificateExpires"}, s.alerts(t, rules(t, s)))
+			} else {
+				require.Empty(t, s.alerts(t, rules(t, s)))
+			}
+		})
+	}
+}
+
 // All other alerts, by samples as they come from a replica in trouble.
 func TestAlertsOfOneReplica(t *testing.T) {
 	hour := int64(time.Hour / time.Second)

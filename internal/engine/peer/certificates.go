@@ -182,8 +182,11 @@ func (c *credentials) verify(chain []*x509.Certificate, use x509.ExtKeyUsage) er
 	return err
 }
 
-// NotAfter returns the expiry time of the current certificate.
-func (c *Certificates) NotAfter() time.Time { return c.current.Load().cert.Leaf.NotAfter }
+// Validity returns the validity period of the current certificate.
+func (c *Certificates) Validity() (notBefore, notAfter time.Time) {
+	leaf := c.current.Load().cert.Leaf
+	return leaf.NotBefore, leaf.NotAfter
+}
 
 // NamesReplica reports whether the current certificate names a replica ID. A replacement replica, which has a new ID,
 // cannot use such a certificate.

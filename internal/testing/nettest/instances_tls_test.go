@@ -34,6 +34,7 @@ func TestInstancesShareOneCertificate(t *testing.T) {
 		d.awaitHealthy(5 * time.Second)
 		requireHeld()
 		require.False(t, client.Status().Certificate.IsZero())
+		require.False(t, client.Status().CertificateStart.IsZero())
 
 		for _, stranger := range []struct {
 			configure func(*quorumlock.Options)
