@@ -150,7 +150,7 @@ type Options struct {
 	// Logging and callbacks.
 
 	// Logger receives the log records of the library and its Raft engine. Its handler runs in a separate goroutine, one
-	// record at a time, so it never blocks the node, and it may call the node. If the handler blocks, a few thousand
+	// record at a time, so it never blocks the node, and it may call the node. If the handler blocks, about a thousand
 	// records are queued and later ones are dropped. The next record reports how many. Close and Shutdown wait at most
 	// a second for queued records. Default: none.
 	Logger *slog.Logger

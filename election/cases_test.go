@@ -16,16 +16,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
 
-// The tests of this file are kinds of failures that users of other elections
-// reported; the reports that stand for a kind are named at each. Four more kinds are
-// tested in election_sim_test.go: leader switches while everything goes wrong
-// (apache/curator#1168, #1169; Netflix/curator#216) by TestElectionUnderFaults, a
-// stopping leader whose successor waits for the lease all the same
-// (kubernetes/kubernetes#77585, kubernetes/client-go#448) by
-// TestElectionCleanStopAndOrder, a release before the guarded work has finished
-// (kubernetes/kubernetes#71490, #139504) by TestElectionReleasesAfterTheFunction, and
-// candidates that nobody can see nor choose (kubernetes/kubernetes#16830) by
-// TestElectionHandOver.
+// These tests cover failures that users of other elections have reported. Each names its reports.
 
 // Whatever takes the lead away, the function is told, and Run leads again: a hundred
 // times, by a cut, a sleeping machine, a resignation and a restart in turn.

@@ -584,6 +584,9 @@ func TestElectionHealth(t *testing.T) {
 	})
 }
 
+// A leader sees the candidates, and hands over to the one that it chooses.
+//
+// In kubernetes/kubernetes#16830, candidates could be neither seen nor chosen.
 func TestElectionHandOver(t *testing.T) {
 	playing(t, func(t *testing.T, x *simtest.Sim, s *stage) {
 		terms := make(chan *election.Term, 10)

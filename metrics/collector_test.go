@@ -40,6 +40,9 @@ func gather(t *testing.T, c prometheus.Collector) *prometheus.Registry {
 	return r
 }
 
+// The collector exports a node's grants, refusals, waits and holds.
+//
+// In OpenCTI#17341, the time spent waiting for locks was invisible.
 func TestCollectorShowsWhatHappened(t *testing.T) {
 	n := open(t)
 	r := gather(t, metrics.New(n, metrics.Busiest(2), metrics.ByName()))

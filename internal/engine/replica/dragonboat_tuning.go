@@ -18,7 +18,7 @@ var receiveQueueLen uint64
 
 // entrySliceSize is the capacity of the slice that holds unapplied entries, and minEntrySliceSize is the free capacity
 // below which dragonboat reallocates it. With the defaults, it allocates room for 512 entries (46 KB) almost every time
-// that the slice is emptied.
+// that the slice is emptied. In the benchmark, 64 callers make about a tenth more pairs with the smaller slice.
 
 //go:linkname entrySliceSize github.com/lni/dragonboat/v4/internal/raft.entrySliceSize
 var entrySliceSize uint64

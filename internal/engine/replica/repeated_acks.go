@@ -14,7 +14,7 @@ const repeatWindow = 20 * time.Millisecond
 // An ackFilter saves a quarter of the messages of a replication round. After entries commit, the leader sends an empty
 // Replicate message with the new commit index (a commit notice), and the follower responds by repeating its last
 // acknowledgment. The filter drops that duplicate on the follower, which Raft treats as message loss. It drops only one
-// duplicate, so a leader that retries gets a response.
+// duplicate, so a leader that retries gets a response. In the benchmark, 64 callers make about a tenth more pairs.
 type ackFilter struct{ last map[uint64]sentAck } // by shard (Raft group)
 
 type sentAck struct {

@@ -62,7 +62,7 @@ func (r *reader) client(p *sessions.Process, version byte) {
 		// epoch equaled ServiceClientEpoch, so release cee3eef mistook it for a lock-service client and dropped its
 		// commands. The locks from those commands may be missing from the snapshots of all later epochs too.
 		r.fail("release cee3eef wrote this snapshot and may have left out the locks of replica %d, whose id is 2^32 or more: "+
-			"see Upgrade in docs/OPERATIONS.md", p.Replica)
+			"see cee3eef in CHANGELOG.md", p.Replica)
 	case p.TTL == 0:
 		if high, low := r.uint(), r.uint(); high != 0 || low != 0 {
 			r.fail("process %d.%d has a client key but no TTL", p.Replica, p.Epoch)

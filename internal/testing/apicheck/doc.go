@@ -8,5 +8,5 @@
 // directory, where its build stays cached. To add a release, add its commit to releases.
 //
 // Additions pass. Any other difference fails unless testdata/COMMIT-api.txt, COMMIT-python.txt, COMMIT-node.txt or
-// COMMIT-runtime.txt lists it; docs/OPERATIONS.md#upgrade then gives users the replacement.
+// COMMIT-runtime.txt lists it; CHANGELOG.md then gives users the replacement.
 package apicheck
