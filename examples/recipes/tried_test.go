@@ -52,7 +52,7 @@ func TestRecipes(t *testing.T) {
 	t.Cleanup(cancel)
 	for name, try := range map[string]func(context.Context, *testing.T, *locktest.Cluster){
 		"http": tryHTTP, "leader": tryLeader, "river": tryRiver, "pgx": tryPgx, "cache": tryCache, "ten": tryTen,
-		"skipped": trySkipped, "snowflake": trySnowflake, "command": tryCommand,
+		"skipped": trySkipped, "snowflake": trySnowflake, "command": tryCommand, "fencing": tryFencing,
 	} {
 		t.Run(name, func(t *testing.T) {
 			try(ctx, t, cluster)

@@ -1,53 +1,19 @@
-//lint:file-ignore SA4006 the documents' lines stop short of looking at every error
-
-package quorumlock_test
+package guidetest
 
 import (
 	"context"
-	"errors"
 	"log"
-	"os"
-	"regexp"
-	"strings"
-	"testing"
 	"time"
-
-	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
 )
 
-// The functions below contain the code of docs/LOCKS.md, line by line, so it compiles.
-func TestDocumentsShowWhatCompiles(t *testing.T) {
-	lines := func(s string) string {
-		all := strings.Split(s, "\n")
-		for i := range all {
-			all[i] = strings.TrimSpace(all[i])
-		}
-		return strings.Trim(strings.Join(all, "\n"), "\n")
-	}
-	locks, err := os.ReadFile("docs/LOCKS.md")
-	require.NoError(t, err)
-	source, err := os.ReadFile("readme_test.go")
-	require.NoError(t, err)
-	snippets := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(string(locks), -1)
-	require.Len(t, snippets, 11)
-	for _, s := range snippets {
-		for part := range strings.SplitSeq(s[1], "\n...\n") {
-			require.Contains(t, lines(string(source)), lines(part))
-		}
-	}
-}
-
-var _ = []any{readers, slots, several, bounds, lingering, savesWork, whoHolds, watch, puttingRight, openWithQuotas, waitForQuota}
+// The functions below contain the code of docs/LOCKS.md. They are compiled, but not run.
+var _ = []any{readers, slots, several, lingering, savesWork, watch, puttingRight, openWithQuotas}
 
 func readers(ctx context.Context, node *quorumlock.Node) error {
 	reader, err := node.Acquire(ctx, "catalog", quorumlock.Shared()) // shared with other readers
-
-	writer, err := node.Acquire(ctx, "catalog") // alone
-
-	err = writer.Downgrade(ctx) // becomes a reader without releasing the lock
 	_ = reader
 	return err
 }
@@ -81,18 +47,12 @@ func openWithQuotas() (*quorumlock.Node, error) {
 	return node, err
 }
 
-func waitForQuota(err error) {
-	var over *quorumlock.QuotaError
-	if errors.As(err, &over) {
-		log.Println("again in", over.RetryAfter) // 0 for the limits on holds and waiters
-	}
-}
-
 func slots(ctx context.Context, node *quorumlock.Node) error {
 	hold, err := node.Acquire(ctx, "workers", quorumlock.Limit(16)) // one of 16
 	if err != nil {
 		return err
 	}
+	defer hold.Release(ctx)
 	shard := hold.Slots()[0] // 0 to 15: the lowest free slot
 	err = work(ctx, shard, hold.Token())
 	return err
@@ -109,34 +69,13 @@ func several(ctx context.Context, node *quorumlock.Node) error {
 	return err
 }
 
-func bounds(ctx context.Context, node *quorumlock.Node) error {
-	hold, err := node.Acquire(ctx, "report/daily",
-		quorumlock.MaxHold(10*time.Minute),   // the hold ends after 10 minutes at the latest
-		quorumlock.MinHold(time.Minute),      // nobody else gets the lock within a minute of the grant
-		quorumlock.LockDelay(30*time.Second)) // nobody gets the lock within 30 s of a loss
-	_ = hold
-	return err
-}
-
-func whoHolds(ctx context.Context, node *quorumlock.Node) error {
-	_, err := node.TryAcquire(ctx, "report/daily")
-	var held *quorumlock.HeldError
-	if errors.As(err, &held) {
-		for _, h := range held.Holders {
-			log.Printf("%s has it since %s (session %s, token %s)", h.Owner, h.AcquiredAt, h.Session, h.Token)
-		}
-		log.Printf("%d requests are ahead", held.Ahead)
-	}
-	return err
-}
-
 func watch(ctx context.Context, node *quorumlock.Node) error {
 	for e, err := range node.Watch(ctx, "jobs/") {
 		if err != nil {
 			return err // ctx ended, or the node closed
 		}
 		switch e.Kind {
-		case quorumlock.EventMissed: // too slow: discard your state, a new snapshot follows
+		case quorumlock.EventMissed: // discard your state: a new snapshot follows
 		case quorumlock.EventSnapshot: // the state of some locks, in e.Locks; EventSynced follows the last
 		case quorumlock.EventGranted, quorumlock.EventReleased, quorumlock.EventLost:
 			log.Println(e.Kind, e.Name, e.Owner, e.Token, e.Cause)

@@ -1,0 +1,138 @@
+package guidetest
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/app"
+	"github.com/quorumlock/quorumlock/election"
+	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
+	"github.com/quorumlock/quorumlock/locktest"
+)
+
+// This file contains the code of docs/ELECTIONS.md, and tests what the page says about it.
+
+func singleton(ctx context.Context, node *quorumlock.Node, mux *http.ServeMux, export func(context.Context, fencing.Token) error) error {
+	watchdog, check := election.Watchdog()
+	mux.Handle("GET /live", app.Live(node, check))
+
+	err := election.Run(ctx, node, "exporter", func(ctx context.Context, term *election.Term) error {
+		return export(ctx, term.Token()) // until ctx ends, which is before anyone else leads
+	}, election.Retry(30*time.Second), election.Logger(slog.Default()), watchdog)
+	return err
+}
+
+func every(ctx context.Context, node *quorumlock.Node, interval time.Duration, report func(context.Context) error) error {
+	for {
+		planned := time.Now().Truncate(interval).Add(interval) // for 24 hours, the next midnight in UTC
+		select {
+		case <-time.After(time.Until(planned)):
+		case <-ctx.Done():
+			return nil
+		}
+		mine, err := node.ClaimTime(ctx, "report", planned)
+		if mine {
+			err = report(ctx)
+		}
+		if err != nil {
+			slog.Error("report failed", "planned", planned, "err", err) // returning it would end the service
+		}
+	}
+}
+
+// serveOnAll runs a job under app.Serve on each of three replicas, in the caller's bubble. stop ends the processes, and
+// checks that none had ended before.
+func serveOnAll(t *testing.T, job func(context.Context, *quorumlock.Node) error) (stop func()) {
+	t.Cleanup(probe.UseBubbleClock())
+	c := locktest.New(t, locktest.Config{Replicas: 3, Seed: testenv.Seed(t)})
+	ctx, cancel := context.WithCancel(t.Context())
+	var processes sync.WaitGroup
+	for _, id := range c.Replicas() {
+		processes.Go(func() {
+			err := app.Serve(ctx, c.Node(id), nil, func(ctx context.Context) error { return job(ctx, c.Node(id)) })
+			if ctx.Err() == nil {
+				t.Errorf("process %d ended early: %v", id, err)
+			}
+		})
+	}
+	return func() {
+		cancel()
+		processes.Wait()
+	}
+}
+
+// The function fails more often than there are processes.
+func TestFailingSingletonEndsNoProcess(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var terms atomic.Int32
+		defer serveOnAll(t, func(ctx context.Context, node *quorumlock.Node) error {
+			return singleton(ctx, node, http.NewServeMux(), func(ctx context.Context, _ fencing.Token) error {
+				if terms.Add(1) < 5 {
+					return errors.New("the database is down")
+				}
+				<-ctx.Done()
+				return ctx.Err()
+			})
+		})()
+		testenv.Eventually(t, "the fifth term", func() bool { return terms.Load() == 5 })
+	})
+}
+
+func TestWatchdogCatchesOnlyAFunctionThatOutlivesItsTerm(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		t.Cleanup(probe.UseBubbleClock())
+		node := locktest.New(t, locktest.Config{Replicas: 1, Seed: testenv.Seed(t)}).Node(1)
+		ctx, endTerm := context.WithCancel(t.Context())
+		mux, began, hang := http.NewServeMux(), make(chan struct{}), make(chan struct{})
+		var run sync.WaitGroup
+		defer run.Wait()
+		defer close(hang)
+		defer endTerm()
+		run.Go(func() {
+			_ = singleton(ctx, node, mux, func(context.Context, fencing.Token) error {
+				close(began)
+				<-hang
+				return nil
+			})
+		})
+		probeAfter := func(d time.Duration) int {
+			<-time.After(d)
+			w := httptest.NewRecorder()
+			mux.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/live", nil))
+			return w.Code
+		}
+		<-began
+		require.Equal(t, http.StatusOK, probeAfter(30*time.Second), "it hangs within its term")
+		endTerm()
+		require.Equal(t, http.StatusOK, probeAfter(9*time.Second))
+		require.Equal(t, http.StatusServiceUnavailable, probeAfter(2*time.Second))
+	})
+}
+
+func TestFailingCronJobRunsOncePerPlannedTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const interval = 2 * time.Second
+		var runs atomic.Int32
+		defer serveOnAll(t, func(ctx context.Context, node *quorumlock.Node) error {
+			return every(ctx, node, interval, func(context.Context) error {
+				runs.Add(1)
+				return errors.New("the database is down")
+			})
+		})()
+		<-time.After(time.Until(time.Now().Truncate(interval).Add(4*interval + interval/2)))
+		require.EqualValues(t, 4, runs.Load())
+	})
+}
