@@ -42,7 +42,9 @@ func oneAtATime(node *quorumlock.Node, resource func(*http.Request) string, next
 
 func toLeader(node *quorumlock.Node, self string, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		leader, err := election.LeaderOf(r.Context(), node, "exporter")
+		patience, stop := context.WithTimeout(r.Context(), 5*time.Second) // without a quorum, LeaderOf waits
+		defer stop()
+		leader, err := election.LeaderOf(patience, node, "exporter")
 		if err != nil {
 			http.Error(w, "no leader at the moment", http.StatusServiceUnavailable)
 			return
