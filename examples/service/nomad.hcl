@@ -1,9 +1,19 @@
-# Five replicas of the service on five clients of Nomad, which find each other by Consul's DNS. Change: the image, the
-# volumes and LEDGER. The containers must be able to resolve *.service.consul: if they cannot, add a dns block to
-# the network.
+# Five replicas of the service on five Nomad clients, which find each other by Consul's DNS. Change the image and the volumes.
+# The containers must be able to resolve *.service.consul: if they cannot, add a dns block to the network. Set the secrets first:
+#
+#   nomad var put nomad/jobs/app ledger=postgres://... operator_token=...
+#
+# Replicas keep their secrets, even after `nomad alloc restart`. To change one, put both again and run a new revision:
+#
+#   nomad var put -force nomad/jobs/app ledger=postgres://... operator_token=...
+#   nomad job run -var secrets_revision=2 nomad.hcl
+variable "secrets_revision" {
+  default = "1"
+}
+
 job "app" {
   update {
-    max_parallel = 1 # the next replica is replaced when this one is ready
+    max_parallel = 1 # the next replica is replaced when this one passes all checks
     health_check = "checks"
   }
 
@@ -21,23 +31,39 @@ job "app" {
       port "http" {
         to = 8080
       }
+      port "clients" {
+        static = 7100 # the lock service: whoever reaches it can take any lock
+      }
     }
 
-    # The log is the replica. Create the volumes quorumlock[0] to quorumlock[4].
+    # Create the volumes quorumlock[0] to quorumlock[4].
     volume "data" {
       type      = "host"
       source    = "quorumlock"
       per_alloc = true
     }
 
-    # It has no check: the replicas need each other to become ready, and Consul's DNS leaves out who fails one.
+    # It has no check: the replicas need each other to become ready, and Consul's DNS omits an instance that fails a check.
     service {
       name = "app-${NOMAD_ALLOC_INDEX}"
       port = "raft"
     }
 
+    # Route requests to this one. It stays up during an outage of locks.
     service {
       name = "app"
+      port = "http"
+      check {
+        type     = "http"
+        path     = "/live"
+        interval = "5s"
+        timeout  = "2s"
+      }
+    }
+
+    # Its check makes an update wait until the new replica votes.
+    service {
+      name = "app-voter"
       port = "http"
       check {
         type     = "http"
@@ -53,7 +79,7 @@ job "app" {
 
       config {
         image = "registry.example/app:1"
-        ports = ["raft", "http"]
+        ports = ["raft", "http", "clients"]
       }
 
       volume_mount {
@@ -68,17 +94,22 @@ job "app" {
         QUORUMLOCK_DIR     = "/data/quorumlock"
         QUORUMLOCK_HOST    = "app-${NOMAD_ALLOC_INDEX}" # the directory is bound to it, and each container has another hostname
         HTTP               = ":8080"
-        LEDGER             = "/data/ledger.db" # on several machines: a database that all share
+        CLIENTS            = ":7100"
+        DASHBOARD_HOSTS    = "app.service.consul"
+        SECRETS_REVISION   = var.secrets_revision
       }
 
-      # The token allows backups and membership changes: nomad var put nomad/jobs/app operator_token=...
+      # Without a PostgreSQL URL, each replica would open a SQLite file of its own and pay every invoice again.
       template {
-        destination = "secrets/operator.env"
+        destination = "secrets/app.env"
         env         = true
+        change_mode = "noop" # by default, a change of the variable would restart all five at once
         data        = <<-END
-          {{ if nomadVarExists "nomad/jobs/app" }}{{ with nomadVar "nomad/jobs/app" }}
-          OPERATOR_TOKEN={{ .operator_token }}
-          {{ end }}{{ end }}
+          {{ with nomadVar "nomad/jobs/app" }}
+          {{ if not (.ledger.Value | regexMatch "^postgres(ql)?://") }}{{ sprig_fail "nomad/jobs/app needs ledger=postgres://..." }}{{ end }}
+          LEDGER={{ .ledger.Value | toJSON }}
+          OPERATOR_TOKEN={{ .operator_token.Value | toJSON }}
+          {{ end }}
         END
       }
 
