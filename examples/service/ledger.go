@@ -26,6 +26,9 @@ CREATE TABLE IF NOT EXISTS exports (token BIGINT NOT NULL, payments BIGINT NOT N
 func openLedger(ctx context.Context, source string) (_ *ledger, err error) {
 	driver, dialect := "pgx", sqlfence.PostgreSQL
 	if !strings.HasPrefix(source, "postgres://") && !strings.HasPrefix(source, "postgresql://") {
+		if strings.Contains(source, "://") || strings.ContainsAny(source, "=@") { // as a file, each machine would have its own
+			return nil, errors.New("LEDGER looks like a database server's address: it must begin with postgres://, or be the path of a SQLite file")
+		}
 		driver, dialect, source = "sqlite", sqlfence.SQLite, "file:"+source+"?_pragma=busy_timeout(10000)&_txlock=immediate"
 	}
 	l := new(ledger)

@@ -73,3 +73,11 @@ func TestLedgerPaysOnceAndRefusesFormerHolders(t *testing.T) {
 		require.Equal(t, []int{1, 1}, []int{exports, payments})
 	})
 }
+
+func TestLedgerTakesNoServerForAFile(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for _, source := range []string{"host=db user=app", "mysql://db/app", "app:secret@tcp(db)"} {
+		_, err := openLedger(t.Context(), source)
+		require.ErrorContains(t, err, "must begin with postgres://", source)
+	}
+}
