@@ -61,4 +61,7 @@
 // The replicas share the test's process, so a fault cannot stop your own goroutines. Pause stops a replica's messages
 // and writes, while its timers and your code keep running. Crash closes a replica's Node, whereas in production your
 // code would die with it. A failed disk stops the replica, not the process: see FailDisk.
+//
+// Do not start a cluster inside a testing/synctest bubble. On Linux a holder times its lease by the kernel's clock, which
+// a bubble does not advance, so the holder would not notice that its lease has expired.
 package locktest
