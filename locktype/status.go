@@ -29,7 +29,8 @@ type Status struct {
 	MaxLevel int   // the highest feature level that this version supports
 	Err      error // why this node has failed or stopped, or nil
 	// Unreachable lists the replicas to which a connection failed within the last minute, with the error, such as a
-	// host that is down or a wrong certificate. It omits replicas that were not dialed in that time.
+	// host that is down or a wrong certificate. It omits replicas that were not dialed in that time, and those that have
+	// recovered since.
 	//
 	// It also reports a misconfiguration: a replica ID that two processes use at once. That ID is listed until a
 	// committed log entry records which of the two data directories owns it.

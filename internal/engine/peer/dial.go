@@ -13,6 +13,7 @@ import (
 type DialError struct {
 	replica uint64
 	addr    string
+	at      time.Time
 	Err     error
 }
 
@@ -20,6 +21,9 @@ func (e *DialError) Error() string {
 	return fmt.Sprintf("peer: replica %d at %s: %v", e.replica, e.addr, e.Err)
 }
 func (e *DialError) Unwrap() error { return e.Err }
+
+// FailedAt returns when the dial failed. A failure is remembered for a while, so a report must say how old it is.
+func (e *DialError) FailedAt() time.Time { return e.at }
 
 // Dial connects to replica at addr and performs the handshake. The error wraps a *Rejection if either side rejects the
 // other.
@@ -61,7 +65,7 @@ func (t *Transport) dial(ctx context.Context, replica uint64, addr string) (c *C
 		return c, nil
 	}}.run(ctx, t, addr)
 	if err != nil {
-		return nil, &DialError{replica, addr, err}
+		return nil, &DialError{replica, addr, time.Now(), err}
 	}
 	t.mu.Lock()
 	t.acceptedBy[replica], c.outboundEstablished = true, true

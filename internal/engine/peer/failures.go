@@ -166,6 +166,18 @@ func (t *Transport) Undialable(replica uint64) (time.Duration, error) {
 	return failed.lastAt.Sub(failed.firstAt), failed.err
 }
 
+// Outdated reports whether a failure from Unreachable describes an outage that has ended, given that its replica was heard
+// from at the time heard, perhaps only by a third replica. That proves nothing while dials keep failing, since a network can
+// fail between two hosts only. Nor does it disprove a rejection or a TLS error, which would recur at the next dial.
+func (t *Transport) Outdated(failure error, heard time.Time) bool {
+	dial, ok := errors.AsType[*DialError](failure)
+	if !ok || !heard.After(dial.at) || IsRejected(failure) {
+		return false
+	}
+	_, stillFailing := t.Undialable(dial.replica)
+	return stillFailing == nil
+}
+
 // OutboundOnly reports whether there is an outbound connection to replica but no inbound one. Nothing is then received
 // from the replica, since its messages arrive only on inbound connections.
 func (t *Transport) OutboundOnly(replica uint64) bool {

@@ -6,7 +6,9 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"maps"
 	"net"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -173,6 +175,21 @@ func (r *Replica) LastContacts(replicas []uint64) map[uint64]raft.Contact {
 			c.RoundTrip = r.roundTripIfAtLeast(id, r.electionTimeout/2)
 		}
 		all[id] = c
+	}
+	return all
+}
+
+// Unreachable implements raft.Host. Followers dial each other in an election and rarely afterwards, so no successful dial
+// clears their failures. The leader's liveness report shows that such a replica has recovered.
+func (r *Replica) Unreachable() map[uint64]error {
+	all := r.peers.Unreachable()
+	if len(all) == 0 {
+		return all
+	}
+	for id, c := range r.LastContacts(slices.Collect(maps.Keys(all))) {
+		if c.Err == nil && c.Ago >= 0 && r.peers.Outdated(all[id], time.Now().Add(-c.Ago)) {
+			delete(all, id)
+		}
 	}
 	return all
 }

@@ -213,8 +213,6 @@ func (r *Replica) onLogSync(took time.Duration) {
 	}
 }
 
-func (r *Replica) Unreachable() map[uint64]error { return r.peers.Unreachable() }
-
 // Warnings implements raft.Host. It lists peers from other clusters, and snapshot transfers, which mean that a replica
 // is behind.
 func (r *Replica) Warnings() []string {

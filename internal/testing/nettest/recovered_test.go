@@ -1,0 +1,58 @@
+package nettest
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// In an outage every replica dials every other. Afterwards two followers have no reason to dial each other again, so the
+// failures between them would stay for a minute.
+func TestRecoveredReplicasAreNotUnreachable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, newNetwork(), "production", 5).up()
+		leader, followers := c.roles()
+		cutOff, survivor := []*replica{leader, followers[0], followers[1]}, followers[2]
+		heals := make(map[*replica][]func())
+		for _, r := range cutOff {
+			for _, other := range c.replicas {
+				if other != r {
+					heals[r] = append(heals[r], c.net.Partition(r.host, other.host))
+				}
+			}
+		}
+		await(t, time.Minute, func() error {
+			if all := survivor.Status().Unreachable; len(all) != len(cutOff) {
+				return fmt.Errorf("unreachable: %v", all)
+			}
+			return nil
+		})
+		for _, err := range survivor.Status().Unreachable {
+			var dated interface{ FailedAt() time.Time }
+			require.ErrorAs(t, err, &dated)
+			require.WithinDuration(t, time.Now(), dated.FailedAt(), 20*election)
+		}
+
+		// The last one returns when the others have a leader already.
+		for _, r := range cutOff {
+			for _, heal := range heals[r] {
+				heal()
+			}
+			if r == followers[0] {
+				survivor.requireLocks(time.Minute)
+			}
+		}
+		c.awaitHealthy(time.Minute)
+		await(t, 20*election, func() error {
+			for _, r := range c.replicas {
+				if all := r.Status().Unreachable; len(all) > 0 {
+					return fmt.Errorf("%s: %v", r.name, all)
+				}
+			}
+			return nil
+		})
+	})
+}
