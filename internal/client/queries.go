@@ -208,7 +208,7 @@ func (c *Conn) Watch(ctx context.Context, prefix string, yield func(locktype.Eve
 			return nil
 		}
 		started = false
-		return &protocol.Query{Kind: protocol.QueryWatch, Prefix: prefix}
+		return &protocol.Query{Kind: protocol.QueryWatch, Prefix: prefix, Notable: protocol.NotablePreferred(ctx)}
 	}, func(events []protocol.SentEvent) bool {
 		for _, e := range events {
 			if e.Cause != 0 { // an error travels as a numeric code and a note, so rebuild it

@@ -25,3 +25,15 @@ func AllowStale(ctx context.Context) context.Context { return context.WithValue(
 
 // StaleAllowed reports whether ctx comes from AllowStale.
 func StaleAllowed(ctx context.Context) bool { return ctx != nil && ctx.Value(staleKey{}) != nil }
+
+type notableKey struct{}
+
+// PreferNotable returns a context that lets Watch limit its snapshot to the notable locks: those with a waiter, or with a
+// holder that publishes a value. They are usually few, however many locks are held. It is only a hint, because a replica
+// of an earlier release ignores it, and because the events that follow still cover all locks.
+func PreferNotable(ctx context.Context) context.Context {
+	return context.WithValue(ctx, notableKey{}, true)
+}
+
+// NotablePreferred reports whether ctx comes from PreferNotable.
+func NotablePreferred(ctx context.Context) bool { return ctx != nil && ctx.Value(notableKey{}) != nil }

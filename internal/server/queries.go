@@ -269,7 +269,11 @@ func (rs *responseStream) streamEvents() {
 		defer func() { events, count, bytes = events[:0], 0, 0 }()
 		return rs.send(events)
 	}
-	rs.conn.srv.local.WatchBuffered(rs.ctx, rs.query.Prefix, func(e locktype.Event, err error) bool {
+	ctx := rs.ctx
+	if rs.query.Notable {
+		ctx = protocol.PreferNotable(ctx)
+	}
+	rs.conn.srv.local.WatchBuffered(ctx, rs.query.Prefix, func(e locktype.Event, err error) bool {
 		if err != nil {
 			return false
 		}

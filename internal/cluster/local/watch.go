@@ -25,7 +25,7 @@ func (ls *State) WatchBuffered(ctx context.Context, prefix string, yield func(lo
 		yield(locktype.Event{}, err)
 		return
 	}
-	w := watcher{local: ls, prefix: prefix, yield: yield}
+	w := watcher{local: ls, prefix: prefix, notable: protocol.NotablePreferred(ctx), yield: yield}
 	for _, g := range ls.Groups {
 		g.addWatchers(+1)
 		defer g.addWatchers(-1)
@@ -56,6 +56,7 @@ const (
 type watcher struct {
 	local      *State
 	prefix     string
+	notable    bool // the snapshot has only the notable locks: see protocol.PreferNotable
 	yield      func(locktype.Event, error) bool
 	cursors    []groupCursor // one for each group
 	synced     int           // number of groups whose snapshot is complete
@@ -168,7 +169,11 @@ func (w *watcher) sendSnapshotPage(r *groupCursor) bool {
 	var end uint64
 	r.g.Machine.View(func(state lockfsm.View) { // View holds the state machine's lock
 		end = r.g.changes.end() // no entry is applied meanwhile
-		for _, name := range state.Names(r.page) {
+		names := state.Names
+		if w.notable {
+			names = state.NotableNames
+		}
+		for _, name := range names(r.page) {
 			if strings.HasPrefix(name, w.prefix) {
 				locks = append(locks, r.g.describeLock(state, state.Queue(name)))
 			}

@@ -61,6 +61,25 @@ func (v View) InUse(name string) bool {
 // less than Pages.
 func (v View) Names(page int) []string { return v.f.table.names(page) }
 
+// NotableNames is like Names, but returns only the locks that have a waiter, or a holder that publishes a value. Such a
+// lock is never a compact record, so the cost does not depend on the number of records.
+func (v View) NotableNames(page int) (names []string) {
+	p := v.f.table.pages[page]
+	if p == nil {
+		return nil
+	}
+	for name, q := range p.queues {
+		notable := q.Waiting() > 0
+		for c := range q.Holders() {
+			notable = notable || c.Value != ""
+		}
+		if notable {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
 // Claim returns a session's claim (lock request) with number seq on a name, or nil.
 func (v View) Claim(id sessions.ID, name string, seq uint64) *queue.Claim {
 	return v.f.table.claim(id, name, seq)
