@@ -56,8 +56,8 @@ func (k Kind) changesMembers() bool {
 var successMessages = map[string]string{
 	string(ForceRelease): "The hold was force-released.",
 	string(ForceClose):   "The session was closed.",
-	string(RequestYield): "The holders were asked to release the lock.",
-	string(Transfer):     "Leadership was transferred.",
+	string(RequestYield): "The holders were asked to release the lock, and may ignore that. This page shows who holds it now.",
+	string(Transfer):     "Raft leadership was transferred.",
 	string(ForgetJob):    "The record of the job was deleted.",
 }
 

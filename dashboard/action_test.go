@@ -159,7 +159,8 @@ func TestForcedByForm(t *testing.T) {
 	lockPage := server.URL + "/lock?name=" + url.QueryEscape(name)
 
 	target, token := formOf(t, read(browser.Get(lockPage)), "request-yield")
-	require.Contains(t, read(browser.PostForm(server.URL+"/"+target, url.Values{"form-token": {token}, "reason": {"please"}, "by": {"a liar"}})), "were asked")
+	require.Contains(t, read(browser.PostForm(server.URL+"/"+target, url.Values{"form-token": {token}, "reason": {"please"}, "by": {"a liar"}})),
+		"<strong>Requested</strong> <span>The holders were asked")
 	select {
 	case r := <-hold.YieldRequests():
 		require.Equal(t, quorumlock.YieldRequest{Audit: quorumlock.Audit{By: "ann@example", Reason: "please"}}, r)
@@ -197,7 +198,7 @@ func TestTransferByForm(t *testing.T) {
 		require.Len(t, choices, 2, "all but the leader")
 		target, token := formOf(t, page, "transfer")
 		after := read(browser.PostForm(server.URL+"/"+target, url.Values{"form-token": {token}, "replica": {choices[0][1]}, "by": {"ann"}, "reason": {"maintenance"}}))
-		require.Contains(t, after, "Leadership was transferred")
+		require.Contains(t, after, "Raft leadership was transferred")
 		require.Equal(t, choices[0][1], strconv.FormatUint(all[1].Status().Groups[0].Leader, 10))
 	})
 }

@@ -50,7 +50,7 @@ func (h *history) charts() (all []chart, latency latencyChart, start time.Time) 
 	add("Contention", func(s sample) float64 {
 		return 100 * float64(s.queuedAcquires) / float64(max(s.grants, s.queuedAcquires, 1))
 	}).Unit = "%"
-	leaderChart := add("Leader changes", func(s sample) float64 { return float64(s.leaderChanges) })
+	leaderChart := add("Raft leader changes", func(s sample) float64 { return float64(s.leaderChanges) })
 	totalChanges := 0
 	for _, s := range samples {
 		totalChanges += s.leaderChanges

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/node"
 )
 
 // Options configure the dashboard. The zero value shows everything and allows no changes.
@@ -47,7 +48,7 @@ type Options struct {
 
 const (
 	pageLoadTimeout      = 10 * time.Second // bounds the reads for one page
-	overviewQueryTimeout = 2 * time.Second  // bounds each of the overview page's two queries: the cluster's state and the lock scan
+	overviewQueryTimeout = 2 * time.Second  // bounds each of the overview page's two waits: for the cluster's state and for the lock scan
 	maxScans             = 2                // concurrent scans of all locks
 	defaultMaxWatchers   = 64               // default of Options.MaxWatchers
 )
@@ -62,7 +63,7 @@ type handler struct {
 	crossOrigin   *http.CrossOriginProtection
 	scanSem       chan struct{} // semaphore for scans of all locks
 	history       *history
-	contention    contentionCache
+	surveys       surveyCache
 	cursors       cursorCache
 	streamLimiter requestLimiter // open event streams
 	servers       sync.Map       // maps each *http.Server to a context that is canceled at its shutdown
@@ -167,8 +168,14 @@ func (h *handler) servePage(resp *responder, p page) {
 	s := h.node.Status()
 	ctx, cancel := context.WithTimeout(resp.r.Context(), pageLoadTimeout)
 	defer cancel()
-	if resp.stale = s.Health.Level == quorumlock.HealthNoMajority && !lacksID(s); resp.stale {
-		ctx = context.WithValue(quorumlock.AllowStale(ctx), staleKey{}, true)
+	switch {
+	case s.Health.Level != quorumlock.HealthNoMajority || lacksID(s):
+	case !s.Client:
+		resp.stale, ctx = true, context.WithValue(quorumlock.AllowStale(ctx), staleKey{}, true)
+	case !pagesServedBeforeID[resp.pageName] && resp.pageName != "live": // the read would only wait for its timeout
+		resp.writeError(&httpError{http.StatusServiceUnavailable, "No quorum, and this process has no replica whose last known state " +
+			"it could show. Ask a replica: " + s.Health.Summary + "."})
+		return
 	}
 	data, err := p.load(h, ctx, resp.r)
 	if err != nil {
@@ -177,6 +184,9 @@ func (h *handler) servePage(resp *responder, p page) {
 	}
 	resp.writePage(http.StatusOK, p, data)
 }
+
+// deployment returns how the node takes part in its cluster, which the public API does not say.
+func (h *handler) deployment() node.Deployment { return (*node.Node)(h.node).Deployment() }
 
 type staleKey struct{}
 

@@ -3,11 +3,12 @@
 //
 //	mux.Handle("/quorumlock/", http.StripPrefix("/quorumlock", dashboard.New(node, dashboard.Options{})))
 //
-// The first page is an overview for the operator on call: health, members, charts of the last hour, the longest waits,
-// the blocking sessions and recent events. The other pages show locks, searchable by name, owner or session and sorted
-// by name, wait, age or queue length; one lock with its holders, tokens, wait queue and history; sessions; the
-// processes that lock without running a replica; the application's leader elections, which are built on locks; jobs;
-// the busiest locks; and, on the Live page, lock events as they happen. To try it:
+// The first page is an overview for the operator on call: health with the next step, where each singleton (election)
+// runs, members, charts of the last hour, the longest waits, the blocking sessions and recent events. The other pages
+// show locks, searchable by name, owner or session and sorted by name, wait, age or queue length; one lock with its
+// holders, tokens, wait queue and history; sessions; the processes that lock without running a replica; the
+// application's leader elections, which are built on locks; jobs; the busiest locks; and, on the Live page, lock events
+// as they happen. To try it:
 //
 //	go run ./examples/dashboard # then open http://127.0.0.1:7680/quorumlock/
 //
@@ -51,9 +52,12 @@
 // # Cost
 //
 // Every replica can serve the dashboard. The page of one lock costs one linearizable read. The pages of locks,
-// elections and a session scan all locks, and so does the first page while any lock has waiters. At most two such scans
-// run at once, and none delays the application of Raft entries. A slow page is refreshed less often. Each open Live
-// page is one reader of Node.Watch.
+// elections and a session scan all locks. At most two such scans run at once, and none delays the application of Raft
+// entries. A slow page is refreshed less often. Each open Live page is one reader of Node.Watch.
+//
+// The first page reads only the strict locks that have waiters or a value. It reads the whole fast tier if that has
+// waiters or at most 10,000 locks. The page waits two seconds for this scan, which then continues in the background.
+// All readers share its result for twenty times its duration, but at least a second and at most a minute.
 //
 // From New until the node is closed, the handler records the history of the last hour: it polls Node.Status every 5 s,
 // and reads Node.Watch while there are at most 100,000 locks and 2,000 changes a second. The history needs about 10 MB.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
+	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
@@ -69,6 +70,8 @@ func TestHealingIsShown(t *testing.T) {
 		require.Equal(t, want, changes[i])
 	}
 	require.Regexp(t, `(?s)Membership changes.*>has vote<.*>removed<.*>added<`, get(h, "/cluster").Body.String())
+
+	require.Equal(t, node.WithPeers, newHandler(c.Nodes[0], Options{}).deployment())
 
 	c.Wipe(2, 3, 4)
 	c.Open(2, 3, 4)

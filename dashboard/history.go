@@ -33,6 +33,7 @@ type history struct {
 	lastStatus    quorumlock.Status    // status at the last poll
 	lastLatencies quorumlock.Histogram // histogram of acquire latencies at the last poll
 	lastPoll      time.Time
+	wasReady      bool           // the node has been ready, so a change of its health is no longer part of its start
 	terms         map[int]uint64 // term of the last known leader of each group
 	samples       []sample
 	sampleSpan    time.Duration // time that each sample should cover
@@ -79,10 +80,11 @@ func (h *history) poll() (ok bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	rate := 0.0
+	if prev, cur := healthOf(h.lastStatus), healthOf(s); h.wasReady && prev.Level != cur.Level {
+		h.recordNotableLocked(api.Change{Kind: cur.Level, At: now, Cause: cur.Text})
+	}
+	h.wasReady = h.wasReady || s.Ready
 	if h.lastStatus.Ready { // a replica that is not ready may be replaying old changes from the log
-		if prev, cur := healthOf(h.lastStatus), healthOf(s); prev.Level != cur.Level {
-			h.recordNotableLocked(api.Change{Kind: cur.Level, At: now, Cause: cur.Text})
-		}
 		d := h.sampleLocked(s, now)
 		d.latency = buckets(latencies.Counts).minus(h.lastLatencies.Counts)
 		rate = float64(d.grants+d.queuedAcquires) / d.duration.Seconds()
@@ -113,7 +115,7 @@ func (h *history) sampleLocked(s quorumlock.Status, now time.Time) sample {
 		}
 		if h.terms[i] != 0 {
 			d.leaderChanges++
-			c := api.Change{Kind: "leader", At: now, Cause: fmt.Sprintf("replica %d became leader", g.Leader)}
+			c := api.Change{Kind: "leader", At: now, Cause: fmt.Sprintf("replica %d became Raft leader", g.Leader)}
 			if len(s.Groups) > 1 {
 				c.Cause += fmt.Sprintf(" of group %d", i)
 			}

@@ -63,14 +63,14 @@ func TestMembersZonesGroupsAndWarnings(t *testing.T) {
 			require.Contains(t, page, shown)
 		}
 		require.Equal(t, 3, strings.Count(page, `<span class="badge good">available</span>`))
-		require.NotContains(t, page, "<dt>Leader</dt>", "there are three")
+		require.NotContains(t, page, "<dt>Raft leader</dt>", "there are three")
 		require.NotContains(t, get(New(all[0], Options{Authorize: allowAll}), "/cluster").Body.String(), `<option value="4">`, "it has no vote")
 		_, oneGroup := simulate(t, 1)
 		page = get(New(oneGroup[0], Options{Authorize: allowAll}), "/cluster").Body.String()
 		for _, several := range []string{"<caption>Groups</caption>", ">Quorum<", "<dt>Groups</dt>", `name="group"`} {
 			require.NotContains(t, page, several, "it has one")
 		}
-		require.Contains(t, page, "<dt>Leader</dt>")
+		require.Contains(t, page, "<dt>Raft leader</dt>")
 
 		require.NoError(t, all[1].Close())
 		require.NoError(t, all[2].Close())
@@ -131,10 +131,10 @@ func TestTransferOfOneGroup(t *testing.T) {
 		page := read(browser.Get(server.URL + "/cluster"))
 		require.Equal(t, 1, strings.Count(page, `action="transfer"`))
 		require.Equal(t, 3, strings.Count(page, `<option value="`)-1, "nobody leads both")
-		require.Contains(t, page, `<span class="badge good">leader</span> <span class="quiet">of group 1</span>`)
+		require.Contains(t, page, `<span class="badge good">Raft leader</span> <span class="quiet">of group 1</span>`)
 		_, token := formOf(t, page, "transfer")
 		fields := url.Values{"form-token": {token}, "by": {"ann"}, "reason": {"maintenance"}, "group": {""}, "replica": {"3"}}
-		require.Contains(t, read(browser.PostForm(server.URL+"/transfer", fields)), "Leadership was transferred")
+		require.Contains(t, read(browser.PostForm(server.URL+"/transfer", fields)), "Raft leadership was transferred")
 		require.Equal(t, [2]uint64{3, 3}, leaders())
 		require.Nil(t, asked.Groups)
 	})

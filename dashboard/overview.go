@@ -1,11 +1,8 @@
 package dashboard
 
 import (
-	"cmp"
 	"context"
 	"net/http"
-	"slices"
-	"sync"
 	"time"
 
 	"github.com/quorumlock/quorumlock"
@@ -13,9 +10,9 @@ import (
 )
 
 const (
-	overviewRows    = 6  // rows in each contention table of the overview page
-	maxEventsShown  = 8  // rows in its table of recent events
-	scanCacheFactor = 20 // a scan's result is cached for this many times the scan's duration
+	maxEventsShown = 8 // rows in the table of recent events
+	// recentScan is the age up to which a scan passes for current. The page dates an older one.
+	recentScan = 5 * time.Second
 )
 
 // A healthView is the cluster's health as the pages show it. Level is a value of api.Cluster.Health.
@@ -42,14 +39,20 @@ func (v healthView) Heading() string { return healthStyles[v.Level][1] }
 type overviewPage struct {
 	clusterPage
 	api.Overview
-	HealthBanner healthView   `json:"-"` // the health, for display at the top of the page
-	Charts       []chart      `json:"-"`
-	Latency      latencyChart `json:"-"`
-	Since        time.Time    `json:"-"` // start of the charts
-	CanListLocks bool         `json:"-"` // false if the replica cannot list locks, so contention is unknown
+	HealthBanner  healthView   `json:"-"` // the health, for display at the top of the page
+	Charts        []chart      `json:"-"`
+	Latency       latencyChart `json:"-"`
+	Since         time.Time    `json:"-"` // start of the charts
+	CanListLocks  bool         `json:"-"` // false if the replica cannot list locks, so elections and contention are unknown
+	SkipsFastTier bool         `json:"-"` // the fast tier is too large to be searched for elections
 }
 
-// loadOverview loads the start page: the state of the cluster, lock contention, recent events and charts.
+// ScanIsOld reports whether the elections and the contention come from a slow scan that is being reused.
+func (p overviewPage) ScanIsOld() bool {
+	return !p.ScannedAt.IsZero() && time.Since(p.ScannedAt) > recentScan
+}
+
+// loadOverview loads the start page: the state of the cluster, elections, lock contention, recent events and charts.
 func (h *handler) loadOverview(ctx context.Context, r *http.Request) (any, error) {
 	data, err := h.loadCluster(ctx, r)
 	if err != nil {
@@ -67,102 +70,12 @@ func (h *handler) loadOverview(ctx context.Context, r *http.Request) (any, error
 	default: // no quorum is confirmed, so show that result instead of the locally known health
 		v.HealthBanner.Level, v.HealthBanner.Text = v.Health, v.Detail
 	}
-	if v.CanListLocks && mayHaveWaiters(s, v.Slots) {
-		v.Overview = h.contention.get(ctx, h)
+	if v.CanListLocks {
+		slots := v.Slots // the survey may outlive this call
+		v.Overview = h.surveys.get(ctx, func(ctx context.Context) api.Overview { return h.survey(ctx, slots) })
+		v.SkipsFastTier = skipsFastTier(countFast(slots))
 	}
 	v.News = h.history.recentEvents(maxEventsShown) // News is the API's name for the recent events
 	v.Charts, v.Latency, v.Since = h.history.charts()
 	return v, nil
-}
-
-// mayHaveWaiters reports whether any lock may have waiters, so that a contention scan is worthwhile. slots are the
-// partitions of the fast tier, whose waiters the Raft groups do not count.
-func mayHaveWaiters(s quorumlock.Status, slots []api.Slot) bool {
-	return s.Client || // a client has no waiter counts, or none that are current
-		slices.ContainsFunc(s.Groups, func(g quorumlock.GroupStatus) bool { return g.Waiting > 0 }) ||
-		slices.ContainsFunc(slots, func(s api.Slot) bool { return s.Waits > 0 })
-}
-
-// A contentionCache holds the result of the latest scan for contended locks and blocking sessions. All open pages share
-// it, because the scan visits every lock.
-type contentionCache struct {
-	mu      sync.Mutex
-	result  api.Overview
-	expires time.Time
-}
-
-// get returns the cached result, after scanning again if it has expired.
-func (c *contentionCache) get(ctx context.Context, h *handler) api.Overview {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if time.Now().Before(c.expires) {
-		return c.result
-	}
-	start := time.Now()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), overviewQueryTimeout)
-	defer cancel()
-	c.result = api.Overview{Contended: []api.Lock{}, Blockers: []api.Blocker{}}
-	waits, blockers := make(map[string]int), make(map[string]*api.Blocker)
-	longest := ranking{limit: overviewRows, key: sortKeys["wait"]}
-	err := h.scanLocks(ctx, "" /* prefix */, func(info *quorumlock.LockInfo) {
-		if len(info.Waiters) == 0 || isElection(info) {
-			return
-		}
-		longest.add(info)
-		for _, w := range info.Waiters {
-			waits[w.Session.String()]++
-		}
-		addBlockers(blockers, info)
-	})
-	if err != nil {
-		c.result.Partial = err.Error() // the reason why the result is incomplete
-	}
-	c.result.Contended = longest.toAPILocks(1 /* maxWaiters */)
-	for _, b := range blockers {
-		b.SessionWaits = waits[b.Session]
-		c.result.Blockers = append(c.result.Blockers, *b)
-	}
-	slices.SortFunc(c.result.Blockers, func(a, b api.Blocker) int {
-		return cmp.Or(cmp.Compare(b.Waiters, a.Waiters), a.Since.Compare(b.Since), cmp.Compare(a.Session, b.Session))
-	})
-	c.result.Blockers = c.result.Blockers[:min(len(c.result.Blockers), overviewRows)]
-	c.expires = time.Now().Add(max(time.Second, scanCacheFactor*time.Since(start)))
-	return c.result
-}
-
-// addBlockers adds the waiters of a lock to the totals of each session that holds it.
-func addBlockers(blockers map[string]*api.Blocker, info *quorumlock.LockInfo) {
-	since := waitingSince(info)
-	for i, h := range info.Holders {
-		if slices.ContainsFunc(info.Holders[:i], func(other quorumlock.Holder) bool { return other.Session == h.Session }) {
-			continue
-		}
-		id := h.Session.String()
-		b := blockers[id]
-		if b == nil {
-			b = &api.Blocker{Session: id, Owner: h.Owner, Since: since}
-			blockers[id] = b
-		}
-		b.Locks, b.Waiters = b.Locks+1, b.Waiters+len(info.Waiters)
-		if since.Before(b.Since) {
-			b.Since = since
-		}
-	}
-}
-
-// isElection reports whether a holder or a waiter of the lock publishes a value, as the leader and the candidates of an
-// election do. Long waits are normal for such a lock.
-func isElection(info *quorumlock.LockInfo) bool {
-	return slices.ContainsFunc(info.Holders, func(h quorumlock.Holder) bool { return h.Value != "" }) ||
-		slices.ContainsFunc(info.Waiters, func(w quorumlock.Waiter) bool { return w.Value != "" })
-}
-
-// waitingSince returns the time at which the lock's oldest waiter started to wait.
-func waitingSince(info *quorumlock.LockInfo) (since time.Time) {
-	for _, w := range info.Waiters {
-		if since.IsZero() || w.Since.Before(since) {
-			since = w.Since
-		}
-	}
-	return since
 }

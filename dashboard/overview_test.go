@@ -181,7 +181,7 @@ func TestCharts(t *testing.T) {
 	}
 	require.Equal(t, []string{"10", "3", "25", "1"}, now)
 	require.Len(t, p.clusterEvents, 1)
-	require.Equal(t, "replica 2 became leader", p.clusterEvents[0].Cause)
+	require.Equal(t, "replica 2 became Raft leader", p.clusterEvents[0].Cause)
 	for i := range 2 * maxEventsShown {
 		p.recordNotableLocked(api.Change{Kind: "lost", Session: formatUint(uint64(i)), At: begun.Add(time.Duration(1000+i) * pollInterval)})
 	}

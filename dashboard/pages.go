@@ -16,6 +16,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
+	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -143,11 +144,9 @@ func (h *handler) loadCluster(ctx context.Context, r *http.Request) (any, error)
 	case s.Health.Level == quorumlock.HealthOK:
 		v.Detail = "" // a healthy cluster needs no detail
 	}
-	if err != nil { // fall back to the locally known voters
-		members = nil
-		for _, id := range slices.Sorted(maps.Keys(s.Voters)) {
-			v.Members = append(v.Members, toAPIMember(s, quorumlock.Member{ID: id, Address: s.Voters[id], Voting: true}))
-		}
+	v.NextStep, v.Instance = nextStep(h.deployment(), quorumlock.HealthLevel(v.Health), s), h.deployment() == node.WithDiscover
+	if err != nil {
+		members, v.Members = nil, knownVoters(s)
 	}
 	for _, member := range members {
 		v.Members = append(v.Members, withMemberCounts(toAPIMember(s, member), openSessions, clients))
@@ -159,6 +158,15 @@ func (h *handler) loadCluster(ctx context.Context, r *http.Request) (any, error)
 		p.HighestLevel = max(p.HighestLevel, m.MaxLevel)
 	}
 	return p, nil
+}
+
+// knownVoters returns the voters that this node knows without asking a quorum.
+func knownVoters(s quorumlock.Status) []api.Member {
+	all := []api.Member{}
+	for _, id := range slices.Sorted(maps.Keys(s.Voters)) {
+		all = append(all, toAPIMember(s, quorumlock.Member{ID: id, Address: s.Voters[id], Voting: true}))
+	}
+	return all
 }
 
 // errNoID is each group's result of the quorum check while a replica with an empty data directory waits for its ID.
@@ -250,7 +258,7 @@ func (h *handler) loadLock(ctx context.Context, r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	v := lockPage{Lock: toAPILock(info, from, maxWaitersShown), SuccessMessage: successMessages[q.Get("done")]}
+	v := lockPage{Lock: toAPILock(info, from, maxWaitersShown), SuccessMessage: successMessages[q.Get("done")], YieldRequested: q.Get("done") == string(RequestYield)}
 	v.Stale = usesStaleReads(ctx)
 	v.Changes, v.ChangesSince = h.history.lockChanges(info.Name, maxChangesShown)
 	if len(v.Holders) == 0 {

@@ -23,14 +23,16 @@ import (
 //go:embed templates
 var templateFS embed.FS
 
-// templates maps each page name to its template, combined with the layout.
-var templates = parseTemplates()
+// templates maps each page name to its template, combined with the layout. staleTemplates render a replica's last known
+// state: they differ in the function "stale", so that every part of a page can ask it, whatever its data.
+var templates, staleTemplates = parseTemplates(false /* stale */), parseTemplates(true /* stale */)
 
 // staticETag is the ETag of all static files: a hash of their contents.
 var staticETag = hashStaticFiles()
 
-func parseTemplates() map[string]*template.Template {
-	layout := template.Must(template.New("layout.html").Funcs(templateFuncs).ParseFS(templateFS, "templates/layout.html", "templates/parts.html"))
+func parseTemplates(stale bool) map[string]*template.Template {
+	layout := template.New("layout.html").Funcs(templateFuncs).Funcs(template.FuncMap{"stale": func() bool { return stale }})
+	layout = template.Must(layout.ParseFS(templateFS, "templates/layout.html", "templates/parts.html"))
 	names := append(slices.Collect(maps.Keys(pages)), "error")
 	all := make(map[string]*template.Template, len(names))
 	for _, name := range names {
@@ -135,7 +137,6 @@ type layoutData struct {
 	Data     any    // input of the page's own template
 	Now      time.Time
 	Cluster  healthView
-	Stale    bool // Data may be out of date
 
 	CanAct  bool   // actions are enabled, so pages show their forms
 	AskUser bool   // forms ask for the user's name
@@ -146,7 +147,7 @@ func (rs *responder) render(w io.Writer, pg page, data any) error {
 	status := rs.h.node.Status()
 	layout := layoutData{
 		Site: rs.h.opts.Title, Title: pg.title, PageName: rs.pageName, Data: data, Replica: status.ReplicaID, Now: time.Now(), Cluster: healthOf(status),
-		Stale: rs.stale, CanAct: rs.h.opts.Authorize != nil, AskUser: rs.h.opts.User == nil,
+		CanAct: rs.h.opts.Authorize != nil, AskUser: rs.h.opts.User == nil,
 	}
 	if pg.template != "error" && pg.template != "live" {
 		layout.JSON = pg.template + ".json"
@@ -156,6 +157,9 @@ func (rs *responder) render(w io.Writer, pg page, data any) error {
 	}
 	if layout.CanAct && slices.Contains([]string{"cluster", "lock", "session", "jobs"}, pg.template) {
 		layout.Token = rs.h.csrfToken(rs.w, rs.r)
+	}
+	if rs.stale {
+		return staleTemplates[pg.template].Execute(w, layout)
 	}
 	return templates[pg.template].Execute(w, layout)
 }

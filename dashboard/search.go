@@ -183,28 +183,39 @@ func previousCursor(preceding []string, limit int) string {
 	return preceding[len(preceding)-limit-1]
 }
 
-// scanLocks calls visit once for every lock with the prefix, in no particular order. It reads the initial snapshot of a
-// watch, which unlike List needs only one pass over the lock table and no copy of the whole table.
+// scanLocks calls visit once for every lock with the prefix, in no particular order.
 func (h *handler) scanLocks(ctx context.Context, prefix string, visit func(*quorumlock.LockInfo)) error {
 	release, err := h.acquireScanPermit(ctx)
 	if err != nil {
 		return err
 	}
 	defer release()
-	if fast := quorumlock.FastPrefix; strings.HasPrefix(fast, prefix) || strings.HasPrefix(prefix, fast) {
-		// The prefix overlaps the fast tier: the unreplicated locks under FastPrefix. Read those locks with List, which
-		// skips idle slots (shards of that tier). A watch would force the replicas to take ownership of every slot. max
-		// picks the longer prefix.
-		for info, err := range h.node.List(ctx, max(prefix, fast)) {
-			if err != nil {
-				return err
-			}
-			visit(&info)
-		}
-		if strings.HasPrefix(prefix, fast) {
-			return nil
+	switch fast := quorumlock.FastPrefix; {
+	case strings.HasPrefix(prefix, fast):
+		return h.scanFastLocks(ctx, prefix, visit)
+	case strings.HasPrefix(fast, prefix):
+		if err := h.scanFastLocks(ctx, fast, visit); err != nil {
+			return err
 		}
 	}
+	return h.scanStrictLocks(ctx, prefix, visit)
+}
+
+// scanFastLocks is scanLocks for a prefix within the fast tier. It uses List, which skips idle slots (shards of that
+// tier). A watch would force the replicas to take ownership of every slot.
+func (h *handler) scanFastLocks(ctx context.Context, prefix string, visit func(*quorumlock.LockInfo)) error {
+	for info, err := range h.node.List(ctx, prefix) {
+		if err != nil {
+			return err
+		}
+		visit(&info)
+	}
+	return nil
+}
+
+// scanStrictLocks is scanLocks for the strict tier. It reads the initial snapshot of a watch, which unlike List needs only
+// one pass over the lock table and no copy of the whole table.
+func (h *handler) scanStrictLocks(ctx context.Context, prefix string, visit func(*quorumlock.LockInfo)) error {
 	for e, err := range h.node.Watch(ctx, prefix) {
 		switch {
 		case errors.Is(err, context.DeadlineExceeded):

@@ -2,6 +2,7 @@ package dashboard
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -29,6 +30,7 @@ func (p clusterPage) MultiGroup() bool { return len(p.Groups) > 1 }
 type lockPage struct {
 	api.Lock
 	SuccessMessage string `json:"-"`
+	YieldRequested bool   `json:"-"` // the action was only a request, so the page must not call it done
 }
 
 type sessionPage struct {
@@ -87,17 +89,26 @@ func toAPIMember(s quorumlock.Status, member quorumlock.Member) api.Member {
 		}
 	}
 	if connErr := s.Unreachable[member.ID]; connErr != nil {
-		m.Trouble = connErr.Error()
+		m.Trouble, m.TroubleAt = connErr.Error(), failedAt(connErr)
 	}
 	for _, r := range s.Health.Replicas {
 		if r.ID == member.ID {
 			m.Reachable, m.LastContact = &r.Reachable, r.LastContact
 			if r.Err != nil {
-				m.Trouble = r.Err.Error()
+				m.Trouble, m.TroubleAt = r.Err.Error(), time.Time{}
 			}
 		}
 	}
 	return m
+}
+
+// failedAt returns when a connection failed with err, or the zero time if err describes a present condition.
+func failedAt(err error) time.Time {
+	var dated interface{ FailedAt() time.Time }
+	if errors.As(err, &dated) {
+		return dated.FailedAt()
+	}
+	return time.Time{}
 }
 
 // toAPIMemberChanges returns the membership changes, newest first.

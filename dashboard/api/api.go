@@ -13,6 +13,7 @@ const BackupType = "application/vnd.quorumlock.backup"
 type Cluster struct {
 	Health    string    `json:"health"`               // ok, starting, degraded, critical, no majority, failed
 	Detail    string    `json:"detail,omitempty"`     // the reason in one sentence
+	NextStep  string    `json:"nextStep,omitempty"`   // what the operator should do; absent if the health is ok or starting
 	Since     time.Time `json:"healthSince,omitzero"` // since when the health has been at this level or worse; absent if unknown
 	Voters    int       `json:"voters"`               // number of voting replicas
 	Reachable int       `json:"reachable"`            // number of reachable voters
@@ -31,6 +32,7 @@ type Cluster struct {
 	Members   []Member  `json:"members"`              // without a quorum, only the voters that this replica knows
 	Clients   int       `json:"clients"`              // number of clients: processes without a replica
 	Client    bool      `json:"client,omitempty"`     // whether this process hosts no voter; unless it is an instance, it knows only the leader and the term of each group
+	Instance  bool      `json:"instance,omitempty"`   // whether this process uses Options.Discover; the locks of instances belong to clients, not to members
 	Link      uint64    `json:"link,omitempty"`       // on a client, the ID of the replica that it is connected to
 
 	// The last 32 membership changes that this replica has seen since it started, newest first. Only a replica with
@@ -88,6 +90,7 @@ type Member struct {
 	Reachable   *bool     `json:"reachable,omitempty"`  // absent for a replica without a vote, whose state is unknown
 	LastContact time.Time `json:"lastContact,omitzero"` // when the serving replica or the leader last heard from this member
 	Trouble     string    `json:"trouble,omitempty"`    // why a connection to the replica failed within the last minute
+	TroubleAt   time.Time `json:"troubleAt,omitzero"`   // when that connection failed; absent if the trouble is a present condition
 	Sessions    *int      `json:"sessions,omitempty"`   // absent without a quorum
 	Holds       *int      `json:"holds,omitempty"`
 	Waits       *int      `json:"waits,omitempty"`
@@ -112,6 +115,10 @@ type MemberChange struct {
 type Done struct {
 	Done    string `json:"done,omitempty"`    // the name of the action, such as "force-release", if it has completed
 	Waiting string `json:"waiting,omitempty"` // with status 202, what the action waits for; repeat the request to continue
+
+	// Set only by "quorumlock yield", which waits for the holders that it has asked: "released" if none of them holds
+	// the lock any more, "held" if one still does, and "unknown" if the lock could not be read.
+	Outcome string `json:"outcome,omitempty"`
 }
 
 // Locks are locks.json: a page of the locks in use, by name.
@@ -202,6 +209,7 @@ type Sessions struct {
 
 // A Session is a live session: the lease under which a process holds and waits for locks.
 type Session struct {
+	Stale      bool          `json:"stale,omitempty"` // there is no quorum, so the session may have ended
 	ID         string        `json:"id"`
 	Owner      string        `json:"owner"`
 	Replica    uint64        `json:"replica"`          // the ID of the replica, or of the client if Client is set
@@ -228,6 +236,7 @@ type Clients struct {
 
 // A Client is a process without a replica. It locks through a connection to a replica.
 type Client struct {
+	Stale     bool          `json:"stale,omitempty"`   // there is no quorum, so the client may be gone
 	Client    uint64        `json:"client"`            // the client ID
 	Owner     string        `json:"owner"`             // owner of the client's first session; empty if it has none
 	Replica   uint64        `json:"replica,omitempty"` // the replica that the client is connected to; absent if unknown

@@ -234,11 +234,12 @@ func TestPages(t *testing.T) {
 	}
 }
 
-// The members stand directly under the health, and the latency chart has both lines, with each label on its grid line.
+// The singletons and then the members stand directly under the health, and the latency chart has both lines, with each label on its grid line.
 func testClusterPage(t *testing.T, b *browser) {
 	b.look("cluster", "light", 1280, 800)
 	b.await("#latency .key")
-	require.Equal(t, "Members", eval[string](b, `document.querySelector("#health ~ :not(.health)").caption.textContent`))
+	require.Equal(t, "singletons", eval[string](b, `document.querySelector("#health ~ :not(.health)").id`))
+	require.Equal(t, "Members", eval[string](b, `document.querySelector("#singletons ~ :not(.health)").caption.textContent`))
 	chart := eval[struct {
 		Lines      []float64
 		Misaligned float64
@@ -296,7 +297,7 @@ func TestGroups(t *testing.T) {
 	}
 	_, err := chromedp.Call(b.ctx, emulation.SetScriptExecutionDisabled, emulation.SetScriptExecutionDisabledParams{Value: true})
 	require.NoError(t, err)
-	for late, text := time.Now().Add(patience), ""; !strings.Contains(text, "Leadership was transferred"); {
+	for late, text := time.Now().Add(patience), ""; !strings.Contains(text, "Raft leadership was transferred"); {
 		require.True(t, time.Now().Before(late), "a busy replica may decline, but not forever: %s", text)
 		b.look("cluster", "light", 1200, 900)
 		form := "#actions details"
@@ -313,6 +314,30 @@ func TestGroups(t *testing.T) {
 		text, err = chromedp.Run(b.ctx, chromedp.TextContent("main"))
 		require.NoError(t, err)
 	}
+}
+
+// Without a quorum, the next step can be read without scrolling, on a phone too.
+func TestOutage(t *testing.T) {
+	if *running != "" {
+		t.Skip("that example has a quorum")
+	}
+	b := openBrowser(t, "-down", "2")
+	b.look("cluster", "light", 1280, 800)
+	b.await("#singletons .badge.warn")
+	for _, page := range []string{"elections", "locks?limit=8", "lock?name=invoice/4712", "sessions", "cluster"} {
+		b.look(page, "light", 1280, 800)
+		for _, width := range []int64{1280, 360} {
+			for _, scheme := range []string{"light", "dark"} {
+				b.resize(scheme, width, 800)
+				where := fmt.Sprintf("%s, %s, %d wide", page, scheme, width)
+				b.fits(where)
+				require.Empty(t, eval[[]string](b, torn), where)
+				b.reads(where)
+			}
+		}
+	}
+	require.Less(t, eval[float64](b, `document.querySelector(".health.bad #next-step").getBoundingClientRect().bottom`), 800.0)
+	require.Empty(t, b.complaints())
 }
 
 func (b *browser) reads(page string) {
@@ -441,7 +466,7 @@ func TestScreenshots(t *testing.T) {
 		width, height      int64
 		isLive             bool
 	}{
-		{"dashboard-cluster", "cluster", "light", 1120, 1080, false},
+		{"dashboard-cluster", "cluster", "light", 1120, 1300, false},
 		{"dashboard-locks", "locks?limit=14", "light", 1120, 800, false},
 		{"dashboard-lock", "lock?name=invoice/4712", "dark", 1120, 830, false},
 		{"dashboard-live", "live?prefix=task/", "light", 1120, 640, true},

@@ -36,8 +36,11 @@ func (d *DelayMonitor) logStall(before, current time.Duration) {
 	}
 }
 
+// DiskStalledText begins the health summary of a replica whose disk hangs.
+const DiskStalledText = "the disk of this replica is stalled"
+
 func (m *Monitor) stallMessage(pending time.Duration) string {
-	return fmt.Sprintf("the disk of this replica is stalled: a write to %s has not completed for %v", m.dir, roundStall(pending))
+	return fmt.Sprintf("%s: a write to %s has not completed for %v", DiskStalledText, m.dir, roundStall(pending))
 }
 
 func roundStall(d time.Duration) time.Duration { return d.Round(100 * time.Millisecond) }

@@ -1,0 +1,155 @@
+package dashboard
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/dashboard/api"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+)
+
+// This file finds the locks that the overview page shows: elections, and those that have waiters.
+
+const (
+	overviewRows = 6 // rows in each contention table of the overview page
+	electionRows = 8 // rows in its table of singletons
+	// maxIdleFastLocks is the size up to which the fast tier is scanned although nothing waits there. Unlike the scan of
+	// the strict tier, that one reads every lock.
+	maxIdleFastLocks = 10_000
+)
+
+// survey scans the locks once. slots are the partitions of the fast tier.
+func (h *handler) survey(ctx context.Context, slots []api.Slot) api.Overview {
+	s, start := newSurvey(), time.Now()
+	err := h.scanNotableLocks(ctx, slots, s.add)
+	v := s.overview()
+	v.ScannedAt = start
+	if err != nil {
+		v.Partial = err.Error() // the reason why the result is incomplete
+	}
+	for _, locks := range [][]api.Lock{v.Elections, v.Contended} {
+		for i := range locks {
+			locks[i].Stale = usesStaleReads(ctx)
+		}
+	}
+	return v
+}
+
+// scanNotableLocks visits the locks that have waiters or a value, and perhaps others. The strict tier comes first, so that
+// a dead owner of a slot cannot hide it.
+func (h *handler) scanNotableLocks(ctx context.Context, slots []api.Slot, visit func(*quorumlock.LockInfo)) error {
+	release, err := h.acquireScanPermit(ctx)
+	if err != nil {
+		return err
+	}
+	defer release()
+	if err := h.scanStrictLocks(protocol.PreferNotable(ctx), "" /* prefix */, visit); err != nil {
+		return err
+	}
+	if locks, waits := countFast(slots); locks == 0 || skipsFastTier(locks, waits) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, overviewQueryTimeout) // a dead owner would delay the whole result
+	defer cancel()
+	return h.scanFastLocks(ctx, quorumlock.FastPrefix, visit)
+}
+
+// countFast returns the numbers of locks and waiters in the fast tier.
+func countFast(slots []api.Slot) (locks, waits int) {
+	for _, s := range slots {
+		locks, waits = locks+s.Names, waits+s.Waits
+	}
+	return locks, waits
+}
+
+// skipsFastTier reports whether a fast tier of this size is not worth a scan. Without waiters, that could only find
+// elections that have no candidate.
+func skipsFastTier(locks, waits int) bool { return waits == 0 && locks > maxIdleFastLocks }
+
+// A survey summarizes the locks of one scan.
+type survey struct {
+	elections     ranking
+	electionCount int
+	longest       ranking
+	waits         map[string]int // by session
+	blockers      map[string]*api.Blocker
+}
+
+func newSurvey() *survey {
+	leaderlessFirst := func(l *quorumlock.LockInfo) int64 { return int64(min(len(l.Holders), 1)) }
+	return &survey{
+		elections: ranking{limit: electionRows, key: leaderlessFirst},
+		longest:   ranking{limit: overviewRows, key: sortKeys["wait"]},
+		waits:     make(map[string]int), blockers: make(map[string]*api.Blocker),
+	}
+}
+
+func (s *survey) add(info *quorumlock.LockInfo) {
+	switch {
+	case isElection(info):
+		s.elections.add(info)
+		s.electionCount++
+	case len(info.Waiters) > 0:
+		s.longest.add(info)
+		for _, w := range info.Waiters {
+			s.waits[w.Session.String()]++
+		}
+		addBlockers(s.blockers, info)
+	}
+}
+
+func (s *survey) overview() api.Overview {
+	v := api.Overview{
+		Elections: s.elections.toAPILocks(1 /* maxWaiters */), ElectionCount: s.electionCount,
+		Contended: s.longest.toAPILocks(1 /* maxWaiters */), Blockers: []api.Blocker{},
+	}
+	for _, b := range s.blockers {
+		b.SessionWaits = s.waits[b.Session]
+		v.Blockers = append(v.Blockers, *b)
+	}
+	slices.SortFunc(v.Blockers, func(a, b api.Blocker) int {
+		return cmp.Or(cmp.Compare(b.Waiters, a.Waiters), a.Since.Compare(b.Since), cmp.Compare(a.Session, b.Session))
+	})
+	v.Blockers = v.Blockers[:min(len(v.Blockers), overviewRows)]
+	return v
+}
+
+// addBlockers adds the waiters of a lock to the totals of each session that holds it.
+func addBlockers(blockers map[string]*api.Blocker, info *quorumlock.LockInfo) {
+	since := waitingSince(info)
+	for i, h := range info.Holders {
+		if slices.ContainsFunc(info.Holders[:i], func(other quorumlock.Holder) bool { return other.Session == h.Session }) {
+			continue
+		}
+		id := h.Session.String()
+		b := blockers[id]
+		if b == nil {
+			b = &api.Blocker{Session: id, Owner: h.Owner, Since: since}
+			blockers[id] = b
+		}
+		b.Locks, b.Waiters = b.Locks+1, b.Waiters+len(info.Waiters)
+		if since.Before(b.Since) {
+			b.Since = since
+		}
+	}
+}
+
+// isElection reports whether a holder or a waiter of the lock publishes a value, as the leader and the candidates of an
+// election do. Long waits are normal for such a lock.
+func isElection(info *quorumlock.LockInfo) bool {
+	return slices.ContainsFunc(info.Holders, func(h quorumlock.Holder) bool { return h.Value != "" }) ||
+		slices.ContainsFunc(info.Waiters, func(w quorumlock.Waiter) bool { return w.Value != "" })
+}
+
+// waitingSince returns the time at which the lock's oldest waiter started to wait.
+func waitingSince(info *quorumlock.LockInfo) (since time.Time) {
+	for _, w := range info.Waiters {
+		if since.IsZero() || w.Since.Before(since) {
+			since = w.Since
+		}
+	}
+	return since
+}

@@ -1,0 +1,85 @@
+package dashboard
+
+import (
+	"fmt"
+	"net/http/httptest"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/dashboard/api"
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
+	"github.com/quorumlock/quorumlock/locktest"
+)
+
+// A singleton is shown although nothing waits, in either tier, and its leader is never confused with Raft's.
+func TestFirstPageShowsSingletons(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, all := simulate(t, 1)
+		require.NotContains(t, get(New(all[0], Options{}), "/").Body.String(), `id="singletons"`)
+		take(t, all[1], "<b>mailer", quorumlock.Value("<i>10.0.0.2"))
+		take(t, all[2], "fast/cache", quorumlock.Value("10.0.0.3"))
+		take(t, all[2], "invoice")
+		h := New(all[0], Options{})
+		require.Equal(t, []string{"<b>mailer", "fast/cache"}, namesOf(decoded[api.Overview](t, well(t, h)).Elections))
+		page := get(h, "/").Body.String()
+		require.Regexp(t, `(?s)is the Raft leader.*<caption>Singletons.*&lt;b&gt;mailer.*owner-2.*&lt;i&gt;10.0.0.2.*<caption>Members.*>Raft leader<`, page)
+		require.NotRegexp(t, `<b>mailer|<i>|>[lL]eader<`, page)
+	})
+}
+
+// However many elections there are, the page has a few rows, and one without a leader is among them.
+func TestLeaderlessSingletonsComeFirst(t *testing.T) {
+	s := newSurvey()
+	for i := range 1000 {
+		s.add(&quorumlock.LockInfo{Name: fmt.Sprintf("shard/%03d", i), Holders: []quorumlock.Holder{{Value: "a"}}})
+	}
+	s.add(&quorumlock.LockInfo{Name: "vacant", Waiters: []quorumlock.Waiter{{Value: "a"}}})
+	v := s.overview()
+	require.Equal(t, 1001, v.ElectionCount)
+	require.Len(t, v.Elections, electionRows)
+	require.Equal(t, []string{"vacant", "shard/000"}, namesOf(v.Elections[:2]))
+	require.Empty(t, v.Contended)
+}
+
+// The cost of the first page must not grow with the number of locks that are merely held, on a replica or over a link.
+func TestSurveyReadsOnlyNotableLocks(t *testing.T) {
+	c := testcluster.New(t, locktest.Config{Replicas: 1})
+	n := c.Node(1)
+	client, err := c.Client(ctxOf(t), quorumlock.Options{SessionTTL: testcluster.SessionTTL})
+	require.NoError(t, err)
+	take(t, n, "plain")
+	take(t, n, "shared", quorumlock.Shared())
+	take(t, n, "election", quorumlock.Value("a"))
+	take(t, n, "contended")
+	queue(t, n, "contended")
+	for _, reader := range []*quorumlock.Node{n, client.Node} {
+		h := newHandler(reader, Options{})
+		var names []string
+		visit := func(l *quorumlock.LockInfo) { names = append(names, l.Name) }
+		require.NoError(t, h.scanNotableLocks(ctxOf(t), nil /* slots */, visit))
+		require.ElementsMatch(t, []string{"election", "contended"}, names)
+		names = nil
+		require.NoError(t, h.scanLocks(ctxOf(t), "" /* prefix */, visit))
+		require.Len(t, names, 4, "the other pages read all")
+	}
+}
+
+func TestLargeFastTierIsSkippedWithANote(t *testing.T) {
+	slots := []api.Slot{{Names: maxIdleFastLocks}, {Names: 1}}
+	require.True(t, skipsFastTier(countFast(slots)))
+	require.False(t, skipsFastTier(countFast(slots[:1])))
+	require.False(t, skipsFastTier(countFast(append(slots, api.Slot{Waits: 1}))))
+	require.Contains(t, renderOverview(overviewPage{SkipsFastTier: true}), "elections?prefix=fast/")
+}
+
+// renderOverview returns the first page for data that a test has made up.
+func renderOverview(p overviewPage) string {
+	p.Groups = []api.Group{{}}
+	w := httptest.NewRecorder()
+	(&responder{h: newHandler(nodes[0], Options{}), w: w, r: httptest.NewRequest("GET", "/cluster", nil), pageName: "cluster"}).
+		writePage(200, pages["cluster"], p)
+	return w.Body.String()
+}
