@@ -23,7 +23,7 @@ import (
 type adminAction struct {
 	name, path  string   // the subcommand, and the dashboard path to POST to
 	params      []string // request fields, in the order of the positional arguments
-	doneMessage string   // printed on success
+	doneMessage string   // printed on success; "yield" has its own report
 }
 
 var (
@@ -35,7 +35,7 @@ var (
 	}
 	forgetJobAction    = adminAction{"forget", "forget-job", []string{"name"}, "the record of the job's runs was deleted, so any scheduled run can be claimed again"}
 	forceReleaseAction = adminAction{"force-release", "force-release", []string{"name", "token"}, "the hold was force-released"}
-	yieldAction        = adminAction{"yield", "request-yield", []string{"name"}, "the holders were asked to release the lock"}
+	yieldAction        = adminAction{"yield", "request-yield", []string{"name"}, ""}
 	closeSessionAction = adminAction{"close-session", "force-close", []string{"session"}, "the session was closed and its locks were released"}
 )
 
@@ -49,11 +49,6 @@ func (t *tool) forceRelease() func(context.Context, []string) error {
 	}
 }
 
-func (t *tool) yield() func(context.Context, []string) error {
-	runAction := t.addAdminFlags()
-	return func(ctx context.Context, args []string) error { return runAction(ctx, yieldAction, args) }
-}
-
 func (t *tool) closeSession() func(context.Context, []string) error {
 	runAction := t.addAdminFlags()
 	return func(ctx context.Context, args []string) error { return runAction(ctx, closeSessionAction, args) }
@@ -62,21 +57,39 @@ func (t *tool) closeSession() func(context.Context, []string) error {
 // addAdminFlags registers the flags shared by the commands that modify the cluster, and returns a function that
 // performs an action with the given positional arguments.
 func (t *tool) addAdminFlags() func(context.Context, adminAction, []string) error {
+	prepare := t.addRequestFlags()
+	return func(ctx context.Context, a adminAction, args []string) error {
+		fields, err := prepare(a, args)
+		if err != nil {
+			return err
+		}
+		result, err := t.performAction(ctx, a, fields)
+		switch {
+		case err != nil:
+			return err
+		case t.json:
+			return t.printJSON(result)
+		}
+		_, err = fmt.Fprintf(t.out, "done: %s: %s\n", api.Printable(truncate(result.Done)), a.doneMessage)
+		return err
+	}
+}
+
+// addRequestFlags registers the same flags as addAdminFlags. The function that it returns only prepares an action: it
+// checks the arguments, sets up the client, and returns the fields of the request.
+func (t *tool) addRequestFlags() func(adminAction, []string) (map[string]string, error) {
 	t.addDashboardFlags()
 	by := t.flags.String("by", defaultActor(), "your `name`, shown to the affected holder and to the application that serves the dashboard")
 	reason := t.flags.String("reason", "by quorumlock "+t.flags.Name(), "the reason, shown to the affected holder and to the application that serves the dashboard")
-	return func(ctx context.Context, a adminAction, args []string) error {
+	return func(a adminAction, args []string) (map[string]string, error) {
 		if len(args) != len(a.params) {
-			return fmt.Errorf("%w: %s requires %s", errUsage, a.name, strings.ToUpper(strings.Join(a.params, " ")))
+			return nil, fmt.Errorf("%w: %s requires %s", errUsage, a.name, strings.ToUpper(strings.Join(a.params, " ")))
 		}
 		fields := map[string]string{"by": *by, "reason": *reason}
 		for i, key := range a.params {
 			fields[key] = args[i]
 		}
-		if err := t.dashboardAPI.init(); err != nil {
-			return err
-		}
-		return t.performAction(ctx, a, fields)
+		return fields, t.dashboardAPI.init()
 	}
 }
 
@@ -138,10 +151,10 @@ func (t *tool) confirmRemoveLive(ctx context.Context, id string) error {
 
 // performAction repeats the request for an action until the action is complete, and prints its progress. The dashboard
 // responds within a few seconds, and repeating the request continues the same action.
-func (t *tool) performAction(ctx context.Context, a adminAction, fields map[string]string) error {
+func (t *tool) performAction(ctx context.Context, a adminAction, fields map[string]string) (api.Done, error) {
 	body, err := json.Marshal(fields)
 	if err != nil {
-		return err
+		return api.Done{}, err
 	}
 	for lastProgress := ""; ; {
 		// The dashboard sets either result.Done, to the name of the completed action, or result.Waiting, to its progress.
@@ -150,14 +163,11 @@ func (t *tool) performAction(ctx context.Context, a adminAction, fields map[stri
 			if lastProgress != "" {
 				err = fmt.Errorf("%w (%s)", err, lastProgress)
 			}
-			return err
+			return api.Done{}, err
 		}
 		switch {
-		case result.Waiting == "" && t.json:
-			return t.printJSON(result)
 		case result.Waiting == "":
-			_, err := fmt.Fprintf(t.out, "done: %s: %s\n", api.Printable(truncate(result.Done)), a.doneMessage)
-			return err
+			return result, nil
 		case progressMessage(result.Waiting) != lastProgress:
 			lastProgress = progressMessage(result.Waiting)
 			fmt.Fprintln(t.errOut, api.Printable(truncate(lastProgress)))
@@ -211,16 +221,35 @@ func (t *tool) showMembers(ctx context.Context) error {
 	}
 	var rows []string
 	for _, m := range c.Members {
-		connError := m.Trouble
-		rows = append(rows, formatCells(m.Replica, m.Address, m.Zone, formatRole(c, m), formatLevel(m), formatCount(m.Sessions), formatCount(m.Holds), formatCount(m.Waits), formatCount(m.Clients), connError))
+		if c.Instance { // the counts of a replica are always 0, which would suggest that its process holds nothing
+			rows = append(rows, formatCells(m.Replica, m.Address, m.Zone, formatRole(c, m), formatLevel(m), "", "", "", formatCount(m.Clients), formatTrouble(m)))
+			continue
+		}
+		rows = append(rows, formatCells(m.Replica, m.Address, m.Zone, formatRole(c, m), formatLevel(m), formatCount(m.Sessions), formatCount(m.Holds), formatCount(m.Waits), formatCount(m.Clients), formatTrouble(m)))
 	}
 	if err := t.printTable("REPLICA\tADDRESS\tZONE\tROLE\tLEVEL\tSESSIONS\tHOLDS\tWAITS\tCLIENTS\tERROR", rows...); err != nil {
 		return err
 	}
+	if c.Instance {
+		fmt.Fprintln(t.errOut, "Instances hold their locks as clients: quorumlock clients shows their sessions, holds and waits.")
+	}
 	return t.warn("" /* prefix */, c.Warnings)
 }
 
-// formatRole returns a member's role in the same words as the dashboard's cluster page.
+// formatTrouble returns a member's error with its age, since a failed connection is remembered for a while.
+func formatTrouble(m api.Member) string {
+	switch {
+	case m.Trouble == "":
+		return ""
+	case m.Reachable != nil && !*m.Reachable && !m.LastContact.IsZero():
+		return fmt.Sprintf("last contact %s ago: %s", formatAge(m.LastContact), m.Trouble)
+	case !m.TroubleAt.IsZero():
+		return fmt.Sprintf("%s ago: %s", formatAge(m.TroubleAt), m.Trouble)
+	}
+	return m.Trouble
+}
+
+// formatRole returns a member's role in Raft.
 func formatRole(c api.Cluster, m api.Member) string {
 	switch {
 	case m.Reachable != nil && !*m.Reachable:

@@ -107,21 +107,25 @@ func (dc *dashboardClient) send(ctx context.Context, method string, base *url.UR
 	}
 	resp, err := dc.client.Do(r)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%w%s", err, hangUpHint(base, err))
 	}
 	if resp.StatusCode == http.StatusOK || resp.StatusCode == http.StatusAccepted {
 		return resp, nil
 	}
 	defer func() { _ = resp.Body.Close() }()
 	var errBody struct{ Error string }
-	_ = json.NewDecoder(io.LimitReader(resp.Body, 64<<10)).Decode(&errBody) // the body may come from a proxy, and need not be JSON
+	text, _ := io.ReadAll(io.LimitReader(resp.Body, 64<<10)) // the status is worth reporting without it
+	_ = json.Unmarshal(text, &errBody)                       // the body may come from a proxy, and need not be JSON
 	reason := resp.Status
 	if errBody.Error != "" {
 		reason += ": " + errBody.Error
-	} else if resp.StatusCode == http.StatusNotFound {
-		reason += ": there is no dashboard at " + base.Redacted()
 	}
-	err = fmt.Errorf("%s: %s", target.Redacted(), truncate(reason))
+	hint := ""
+	if errBody.Error == "" || resp.StatusCode == http.StatusNotFound { // a dashboard finds all that the tool asks for
+		hint = statusHint(base, resp.StatusCode, text)
+		reason = strings.TrimSuffix(reason, ".")
+	}
+	err = fmt.Errorf("%s: %s%s", target.Redacted(), truncate(reason), hint)
 	if resp.StatusCode < 500 {
 		err = permanentError{err}
 	}
@@ -151,11 +155,11 @@ func (dc *dashboardClient) getFrom(ctx context.Context, base *url.URL, path stri
 func (dc *dashboardClient) decode(base *url.URL, resp *http.Response, into any) error {
 	defer func() { _ = resp.Body.Close() }()
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseSize))
-	if err == nil {
-		err = json.Unmarshal(typed.Text(body), into) // tolerates a byte-order mark and UTF-16
-	}
 	if err != nil {
-		return fmt.Errorf("%s: not a quorumlock dashboard: %w", base.Redacted(), err)
+		return fmt.Errorf("%s: %w", base.Redacted(), err)
+	}
+	if err := json.Unmarshal(typed.Text(body), into); err != nil { // tolerates a byte-order mark and UTF-16
+		return fmt.Errorf("%s: not a quorumlock dashboard: %w%s", base.Redacted(), err, pathHint(base))
 	}
 	return nil
 }

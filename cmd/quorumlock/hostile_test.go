@@ -112,7 +112,7 @@ func TestNothingOfOthersReachesTheTerminalRaw(t *testing.T) {
 			for _, status := range statuses[:testenv.Sized(len(statuses), 1)] {
 				for _, args := range [][]string{
 					{"status"}, {"members"}, {"locks"}, {"lock", "x"}, {"lock", s}, {"sessions"}, {"sessions", s}, {"jobs"}, {"watch"}, {"watch", s},
-					{"clients"}, {"elections"}, {"busiest"}, {"force-release", s}, {"force-release", s, "1"}, {"yield", s}, {"close-session", s}, {"members", "remove", "1"},
+					{"clients"}, {"elections"}, {"busiest"}, {"force-release", s}, {"force-release", s, "1"}, {"yield", "-wait", "0s", s}, {"close-session", s}, {"members", "remove", "1"},
 					{"members", "add", "4", "host:1"}, {"members", "add", s, s}, {"jobs", "forget", s}, {"members", s}, {"status", s}, {s},
 					{"backup", t.TempDir() + "/b"}, {"inspect", t.TempDir() + "/" + s}, {"restore", t.TempDir() + "/" + s},
 					{"run", "-verbose", "-try", "x", "--", "true"},

@@ -42,12 +42,15 @@ func TestEveryInstanceServesTheDashboard(t *testing.T) {
 			require.Zero(t, code, "%v: %s", c.command, errs)
 			require.Contains(t, out, c.says, c.command)
 		}
+		_, members, note := tried(t, "members", "-url", url)
+		require.NotRegexp(t, `\d+ +0 +0 +0 `, members, "a replica holds nothing, but its instance may")
+		require.Contains(t, note, "quorumlock clients shows")
 		<-hold.Done()
 		require.ErrorIs(t, hold.Err(), quorumlock.ErrRevoked)
 		code, _, errs := tried(t, "backup", "-url", url, filepath.Join(t.TempDir(), "backup"))
 		require.Zero(t, code, errs)
 
-		for page, says := range map[string]string{"": "Last token", "sessions": "the holder", "locks": "Locks"} {
+		for page, says := range map[string]string{"": "Last token", "cluster": "instances hold their locks as", "sessions": "the holder", "locks": "Locks"} {
 			response, err := http.Get(url + page)
 			require.NoError(t, err)
 			body, err := io.ReadAll(response.Body)

@@ -180,7 +180,7 @@ func runCommand(ctx context.Context, c command, args []string, out, errs io.Writ
 		err = do(ctx, args)
 	}
 	if t.dashboardAPI.stale.Load() {
-		fmt.Fprintln(errs, "warning: no quorum. Showing the replica's last known state, which may be stale. Unreplicated locks (fast/...) are not shown.")
+		fmt.Fprintln(errs, staleWarning)
 	}
 	if err == nil {
 		return 0

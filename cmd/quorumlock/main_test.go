@@ -359,7 +359,7 @@ func TestNamesCanBePassedBack(t *testing.T) {
 		t.Skip(err)
 	}
 	require.Equal(t, "invoice/4711", shellQuote("invoice/4711"))
-	for _, name := range []string{"a b", " a", "a'b", `a\x1bb`, "a\x1b[31mb", "$HOME", "~", "*", "a\u202eb", "\u00e9\u0301", "a\nb\t", "`id`", "a\x7f1", "\"", "!"} {
+	for _, name := range []string{"a b", " a", "a'b", `a\x1bb`, "a\x1b[31mb", "$HOME", "~", "*", "a\u202eb", "\u00e9\u0301", "a\nb\t", "`id`", "a\x7f1", "a\xff\ufffd", "\"", "!"} {
 		is, err := exec.Command("bash", "-c", "printf %s "+shellQuote(name)).Output()
 		require.NoError(t, err, name)
 		require.Equal(t, name, string(is), shellQuote(name))

@@ -194,7 +194,7 @@ func TestJSONOnlyGrowsBites(t *testing.T) {
 func TestJSONIsAsDescribed(t *testing.T) {
 	url := pagesOf(t, "text", 200)
 	for command, v := range printed {
-		args := map[string][]string{"lock": {"x"}, "yield": {"x"}, "close-session": {"x"}, "force-release": {"x", "1"}}[command]
+		args := map[string][]string{"lock": {"x"}, "yield": {"-wait", "0s", "x"}, "close-session": {"x"}, "force-release": {"x", "1"}}[command]
 		switch command {
 		case "inspect", "backup", "restore", "watch": // see their own tests
 			continue

@@ -52,6 +52,12 @@ func listCommand[P, T any](t *tool, path, searchParam, head string, split func(P
 			}
 			items, next := split(page)
 			more = next != ""
+			if t.dashboardAPI.stale.Load() {
+				markStale(items)
+				if out.count == 0 {
+					out.rows[0] = staleHeadings.Replace(head)
+				}
+			}
 			if left := *limit - out.count; *limit > 0 && len(items) > left {
 				items, more = items[:left], true
 			}
@@ -73,7 +79,7 @@ func (t *tool) locks() func(context.Context, []string) error {
 		func(p api.Locks) ([]api.Lock, string) { return p.Locks, p.Next },
 		func(l api.Lock) string {
 			h := firstHolder(l)
-			return formatCells(shellQuote(l.Name), lockState(l), l.Mode, h.Owner, h.Token, heldFor(h), l.WaiterCount)
+			return formatCells(shellQuote(l.Name), lockState(l), l.Mode, h.Owner, h.Token, heldFor(h, l.Stale), l.WaiterCount)
 		})
 }
 
@@ -82,7 +88,7 @@ func (t *tool) elections() func(context.Context, []string) error {
 		func(p api.Elections) ([]api.Lock, string) { return p.Elections, p.Next },
 		func(l api.Lock) string {
 			h := firstHolder(l)
-			return formatCells(shellQuote(l.Name), h.Owner, h.Value, h.Token, heldFor(h), l.WaiterCount)
+			return formatCells(shellQuote(l.Name), h.Owner, h.Value, h.Token, heldFor(h, l.Stale), l.WaiterCount)
 		})
 }
 
@@ -90,7 +96,7 @@ func (t *tool) sessions() func(context.Context, []string) error {
 	return listCommand(t, "sessions.json", "owner", "OWNER\tSESSION\tPROCESS\tOPEN FOR\tTTL\tHOLDS\tWAITS",
 		func(p api.Sessions) ([]api.Session, string) { return p.Sessions, p.Next },
 		func(s api.Session) string {
-			return formatCells(s.Owner, s.ID, processName(s.Replica, s.Client), formatAge(s.OpenedAt), s.TTL, s.Holds, s.Waits)
+			return formatCells(s.Owner, s.ID, processName(s.Replica, s.Client), ongoingAge(s.OpenedAt, s.Stale), s.TTL, s.Holds, s.Waits)
 		})
 }
 
@@ -102,7 +108,7 @@ func (t *tool) clients() func(context.Context, []string) error {
 			if c.Replica != 0 {
 				replica = fmt.Sprint(c.Replica)
 			}
-			connectedFor := formatAge(c.LinkedAt)
+			connectedFor := ongoingAge(c.LinkedAt, c.Stale)
 			return formatCells(c.Owner, clientID, replica, connectedFor, formatAge(c.RenewedAt), c.Sessions, c.Holds, c.Waits)
 		})
 }
@@ -110,6 +116,9 @@ func (t *tool) clients() func(context.Context, []string) error {
 // lockState returns the state of a lock in the same words as the dashboard's locks page.
 func lockState(l api.Lock) string {
 	switch {
+	case l.Stale:
+		l.Stale, l.WaiterCount = false, 0
+		return "was " + lockState(l)
 	case !l.DelayedUntil.IsZero():
 		return "delayed" // a holder lost the lock, and its lock delay blocks new grants
 	case len(l.Holders) == 0:
@@ -131,11 +140,11 @@ func firstHolder(l api.Lock) (h api.Holder) {
 	return h
 }
 
-func heldFor(h api.Holder) string {
+func heldFor(h api.Holder, stale bool) string {
 	if h.Token == "" {
 		return ""
 	}
-	return formatAge(h.AcquiredAt)
+	return ongoingAge(h.AcquiredAt, stale)
 }
 
 func (t *tool) lock() func(context.Context, []string) error {
@@ -152,18 +161,22 @@ func (t *tool) lock() func(context.Context, []string) error {
 		if t.json {
 			return t.printJSON(l)
 		}
+		state, holds, waits := "is "+lockState(l), "holds", "waits"
+		if l.Stale {
+			state, holds, waits = lockState(l), "held", "waited"
+		}
 		var rows []string
 		for _, h := range l.Holders {
-			rows = append(rows, formatCells("holds", h.Owner, h.Session, processName(h.Replica, h.Client), h.Mode, h.Token, formatAge(h.AcquiredAt)))
+			rows = append(rows, formatCells(holds, h.Owner, h.Session, processName(h.Replica, h.Client), h.Mode, h.Token, ongoingAge(h.AcquiredAt, l.Stale)))
 		}
 		for _, w := range l.Waiters {
-			rows = append(rows, formatCells(fmt.Sprintf("waits %d", w.Ahead+1), w.Owner, w.Session, processName(w.Replica, w.Client), w.Mode, "", formatAge(w.Since)))
+			rows = append(rows, formatCells(fmt.Sprintf("%s %d", waits, w.Ahead+1), w.Owner, w.Session, processName(w.Replica, w.Client), w.Mode, "", ongoingAge(w.Since, l.Stale)))
 		}
 		tier := ""
 		if l.Tier == "fast" {
 			tier = ", in the fast tier (not replicated)"
 		}
-		fmt.Fprintf(t.out, "%s is %s, %d waiting%s\n", shellQuote(l.Name), lockState(l), l.WaiterCount, tier)
+		fmt.Fprintf(t.out, "%s %s, %d waiting%s\n", shellQuote(l.Name), state, l.WaiterCount, tier)
 		if len(rows) == 0 {
 			return nil
 		}

@@ -96,6 +96,9 @@ func (t *tool) showStatus(all []replicaStatus) error {
 	if err == nil {
 		err = firstError(t.warn("different clusters: ", otherClusterWarnings(all)), func() error { return t.printWarnings(all) })
 	}
+	if err == nil {
+		err = t.printNextSteps(all)
+	}
 	if err == nil && len(groups) > 0 {
 		err = t.printTable("\nURL\tGROUP\tQUORUM\tLEADER\tTERM\tAPPLIED\tLOCKS\tTOKEN", groups...)
 	}
@@ -161,6 +164,31 @@ func (t *tool) printWarnings(all []replicaStatus) error {
 			label = "replicas"
 		}
 		if err := t.warn(label+reportedBy[key]+": ", []string{text[key]}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// printNextSteps prints each distinct next step once, with a replica that advises it unless all do.
+func (t *tool) printNextSteps(all []replicaStatus) error {
+	var steps []string
+	advisers := make(map[string][]string) // their URLs, by step
+	for _, s := range all {
+		if s.Cluster == nil || s.NextStep == "" {
+			continue
+		}
+		if advisers[s.NextStep] == nil {
+			steps = append(steps, s.NextStep)
+		}
+		advisers[s.NextStep] = append(advisers[s.NextStep], s.URL)
+	}
+	for _, step := range steps {
+		where := ""
+		if len(steps) > 1 || len(advisers[step]) < len(all) { // a step may speak of "this replica"
+			where = ", says " + advisers[step][0]
+		}
+		if _, err := fmt.Fprintf(t.out, "next step%s: %s\n", api.Printable(where), api.Printable(truncate(step))); err != nil {
 			return err
 		}
 	}

@@ -85,7 +85,7 @@ func formatCells(cells ...any) string {
 // shellQuote quotes a name so that it can be pasted into a shell. Where single quotes are not enough it uses $'...',
 // which bash, zsh and ksh support.
 func shellQuote(name string) string {
-	plain, printable := true, true
+	plain, printable := true, utf8.ValidString(name)
 	for _, r := range name {
 		plain = plain && (unicode.IsLetter(r) || unicode.IsDigit(r) || strings.ContainsRune("_@%+:,./-", r))
 		printable = printable && unicode.IsPrint(r) && r != '\''
@@ -97,8 +97,10 @@ func shellQuote(name string) string {
 		return "'" + name + "'"
 	}
 	var b strings.Builder
-	for _, r := range name {
+	for i, r := range name {
 		switch {
+		case r == utf8.RuneError && !strings.HasPrefix(name[i:], string(r)): // a byte that is not UTF-8
+			fmt.Fprintf(&b, `\x%02x`, name[i])
 		case r == '\'' || r == '\\':
 			b.WriteString(`\` + string(r))
 		case unicode.IsPrint(r):

@@ -1,0 +1,121 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/quorumlock/quorumlock/dashboard/api"
+)
+
+// yieldPollInterval is how often "yield" reads the lock while it waits for the holders.
+const yieldPollInterval = 100 * time.Millisecond
+
+// A yieldReport says what became of a request to yield.
+type yieldReport struct {
+	outcome string // a value of api.Done.Outcome
+	text    string
+}
+
+// yield implements "quorumlock yield". The holders decide whether they comply, so it watches them before it reports. The
+// exit code says only whether the request was made, as scripts expect.
+func (t *tool) yield() func(context.Context, []string) error {
+	prepare := t.addRequestFlags()
+	wait := t.flags.Duration("wait", 5*time.Second, "wait at most this long for the holders to release the lock")
+	return func(ctx context.Context, args []string) error {
+		if *wait < 0 {
+			return fmt.Errorf("%w: -wait is %v: must not be negative", errUsage, *wait)
+		}
+		fields, err := prepare(yieldAction, args)
+		if err != nil {
+			return err
+		}
+		name := args[0]
+		before, readErr := t.readCurrentLock(ctx, name) // a proxy may allow the request although it refuses this read
+		result, err := t.performAction(ctx, yieldAction, fields)
+		if err != nil {
+			return err
+		}
+		report := unknownYield(name, readErr)
+		if readErr == nil {
+			report = t.awaitYield(ctx, name, before.Holders, *wait)
+		}
+		if result.Outcome = report.outcome; t.json {
+			return t.printJSON(result)
+		}
+		_, err = fmt.Fprintln(t.out, report.text)
+		return err
+	}
+}
+
+// readCurrentLock reads a lock, and fails rather than return a stale state.
+func (t *tool) readCurrentLock(ctx context.Context, name string) (l api.Lock, err error) {
+	err = t.dashboardAPI.get(ctx, "lock.json", url.Values{"name": {name}}, &l)
+	if t.dashboardAPI.stale.Swap(false) { // no stale data is printed, so suppress the warning
+		return l, errors.New("there is no quorum")
+	}
+	return l, err
+}
+
+// awaitYield reads the lock until none of the asked holders has it, or wait has passed.
+func (t *tool) awaitYield(ctx context.Context, name string, asked []api.Holder, wait time.Duration) yieldReport {
+	for deadline := time.Now().Add(wait); ; {
+		l, err := t.readCurrentLock(ctx, name)
+		if err != nil {
+			return unknownYield(name, err)
+		}
+		// A hold can get a new token, so it is identified by its request.
+		l.Holders = slices.DeleteFunc(l.Holders, func(h api.Holder) bool { return h.Released })
+		remaining := slices.DeleteFunc(slices.Clone(l.Holders), func(h api.Holder) bool {
+			return !slices.ContainsFunc(asked, func(a api.Holder) bool { return a.Session == h.Session && a.Hold == h.Hold })
+		})
+		switch {
+		case len(remaining) == 0:
+			return releasedYield(name, l)
+		case !time.Now().Before(deadline):
+			return ignoredYield(name, remaining, wait)
+		}
+		select {
+		case <-time.After(min(yieldPollInterval, time.Until(deadline))):
+		case <-ctx.Done():
+			return unknownYield(name, ctx.Err())
+		}
+	}
+}
+
+func releasedYield(name string, l api.Lock) yieldReport {
+	now := "nobody holds it now"
+	if h := firstHolder(l); len(l.Holders) > 0 {
+		now = fmt.Sprintf("it is now held by %s, with token %s", h.Owner, h.Token)
+	}
+	return yieldReport{"released", fmt.Sprintf("done: %s: %s was given up; %s", yieldAction.path, shellQuote(name), api.Printable(now))}
+}
+
+func ignoredYield(name string, remaining []api.Holder, waited time.Duration) yieldReport {
+	owners := firstHolder(api.Lock{Holders: remaining}).Owner
+	return yieldReport{"held", fmt.Sprintf(`not released: %s is still held by %s, %v after the request.
+The holder may still be finishing, or may ignore requests, as election.Run does without the option election.Yield.
+Next step: check again with
+    quorumlock lock %s
+If it is still held, shut down the holder's process. As a last resort, end the hold, although the holder may keep working:
+    quorumlock force-release %[4]s %s`,
+		shellQuote(name), api.Printable(owners), waited, asArgument(name), shellQuote(remaining[0].Token))}
+}
+
+func unknownYield(name string, cause error) yieldReport {
+	return yieldReport{"unknown", fmt.Sprintf(`requested: the holders were asked to release the lock, but the result is unknown: %s
+Next step: check with
+    quorumlock lock %s`, api.Printable(fmt.Sprint(cause)), asArgument(name))}
+}
+
+// asArgument returns name as the first argument of a command that the operator can paste.
+func asArgument(name string) string {
+	if strings.HasPrefix(name, "-") {
+		return "-- " + shellQuote(name)
+	}
+	return shellQuote(name)
+}
