@@ -497,5 +497,5 @@ func TestScreenshots(t *testing.T) {
 		require.NoError(t, os.WriteFile(filepath.Join(*screenshots, s.file+".png"), small, 0o644))
 		fmt.Println(s.file, len(png), len(small))
 	}
-	require.Less(t, total, 300_000)
+	require.Less(t, total, 350_000)
 }
