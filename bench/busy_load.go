@@ -160,6 +160,9 @@ func summarize(calls []timedCall, onset time.Time, quiet, lasts time.Duration) m
 				recovered = at
 			}
 		}
+		if good < steadyWindows { // the run ended before the recovery had proved steady
+			recovered = lasts
+		}
 		values[s.name+"_quiet_p50_ms"], values[s.name+"_late_p50_ms"], values[s.name+"_recovered_s"] = ms(before), ms(late), recovered.Seconds()
 	}
 	return values

@@ -28,6 +28,20 @@ func TestSummarizeFindsTheRecovery(t *testing.T) {
 	require.NotContains(t, values, "its_slots_recovered_s")
 }
 
+func TestSummarizeTakesNoLastGoodWindowForARecovery(t *testing.T) {
+	const lasts = 8 * time.Second
+	onset := time.Now()
+	var calls []timedCall
+	for at := -time.Second; at < lasts; at += 10 * time.Millisecond {
+		c := timedCall{due: onset.Add(at), took: time.Millisecond}
+		if at >= 0 && at < lasts-busyWindow {
+			c.took = time.Second
+		}
+		calls = append(calls, c)
+	}
+	require.Equal(t, lasts.Seconds(), summarize(calls, onset, time.Second, lasts)["strict_recovered_s"])
+}
+
 func TestLongHoldRunsOnlyIfNamed(t *testing.T) {
 	all, err := chosenJobs("")
 	require.NoError(t, err)
