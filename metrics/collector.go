@@ -186,7 +186,7 @@ var (
 	certificateStart  = desc("certificate_start_timestamp_seconds", "Time from which this replica's TLS certificate is valid.")
 	certificateExpiry = desc("certificate_expiry_timestamp_seconds", "Expiry time of this replica's TLS certificate.")
 
-	memberChanges = desc("member_changes_total", "Membership changes that this replica has seen, by kind: added, removed or has_vote (promoted to voter). Only counted with Options.Peers.", "step")
+	memberChanges = desc("member_changes_total", "Membership changes that this replica has seen, by kind: added, removed or has_vote (promoted to voter). Only counted with Options.Peers or Options.Discover.", "step")
 
 	// quota_most is the configured limit, not a peak of usage.
 	quotaUsed     = desc("quota_used", "Usage of a quota; for a per-session quota, the highest usage of any session.", "prefix", "per_session", "bound")

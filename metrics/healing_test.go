@@ -15,7 +15,7 @@ import (
 
 func memberChanges(each int) *strings.Reader {
 	return strings.NewReader(fmt.Sprintf(`
-# HELP quorumlock_member_changes_total Membership changes that this replica has seen, by kind: added, removed or has_vote (promoted to voter). Only counted with Options.Peers.
+# HELP quorumlock_member_changes_total Membership changes that this replica has seen, by kind: added, removed or has_vote (promoted to voter). Only counted with Options.Peers or Options.Discover.
 # TYPE quorumlock_member_changes_total counter
 quorumlock_member_changes_total{step="added"} %[1]d
 quorumlock_member_changes_total{step="has_vote"} %[1]d

@@ -9,7 +9,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
-// This file has the exceptions that the README and docs/CLIENTS.md make to the guarantees.
+// This file has the exceptions to the guarantees, which docs/REFERENCE.md lists for users.
 
 // hits reports whether a force can have ended a hold. Any token of a lingering lock's block stands for all of them.
 func (f *Force) hits(c *Claim) bool {
