@@ -70,9 +70,9 @@ func MaxHold(d time.Duration) AcquireOption { return func(o *session.AcquireOpti
 func MinHold(d time.Duration) AcquireOption { return func(o *session.AcquireOptions) { o.MinHold = d } }
 
 // LockDelay prevents the lock from being granted for d after this hold is lost: because its session expired or was
-// forced to close, its process restarted, or it exceeded MaxHold. Use it for stores that cannot check fencing tokens.
-// Hold.Release causes no delay. Nor does Session.Close, unless the session has the option [RemoteClient]. The idea
-// comes from Chubby (Burrows, OSDI 2006).
+// forced to close, its process restarted, it exceeded MaxHold, or an operator forced its release. Use it for stores that
+// cannot check fencing tokens. Hold.Release causes no delay. Nor does Session.Close, unless the session has the option
+// [RemoteClient]. The idea comes from Chubby (Burrows, OSDI 2006).
 func LockDelay(d time.Duration) AcquireOption { return func(o *session.AcquireOptions) { o.Delay = d } }
 
 // Linger lets this process cache the lock for up to d after a release. If the same session acquires the lock again with

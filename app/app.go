@@ -35,7 +35,7 @@ const (
 //  2. The node shuts down: it releases its locks and transfers leadership, within 15 s. If its disk hangs, Serve
 //     returns an error at that point, and a later Node.Close waits for the disk.
 //
-// So the program needs at most 25 s between SIGTERM and SIGKILL. Serve returns nil after a clean shutdown. It also
+// So the program needs up to 26 s between SIGTERM and SIGKILL. Serve returns nil after a clean shutdown. It also
 // shuts down if the server or a job fails, or if the node can never become ready, and then returns that error. A job
 // that returns nil has finished and causes no shutdown. server may be nil. Run a non-HTTP server as a job.
 //

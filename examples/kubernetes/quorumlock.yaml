@@ -91,7 +91,7 @@ spec:
     metadata:
       labels: {app: app}
     spec:
-      terminationGracePeriodSeconds: 30 # app.Serve takes up to 25
+      terminationGracePeriodSeconds: 30 # app.Serve may take about 25
       automountServiceAccountToken: false
       topologySpreadConstraints: # preferences, so that one node is enough
         - topologyKey: topology.kubernetes.io/zone

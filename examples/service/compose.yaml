@@ -10,7 +10,7 @@ name: quorumlock-service
 x-replica: &replica
   image: quorumlock-service # which app-1 builds for all
   restart: unless-stopped
-  stop_grace_period: 30s # app.Serve takes up to 25
+  stop_grace_period: 30s # app.Serve may take about 25
 
 x-environment: &environment
   QUORUMLOCK_PEERS: app-1:7000,app-2:7000,app-3:7000,app-4:7000,app-5:7000

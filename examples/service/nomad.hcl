@@ -75,7 +75,7 @@ job "app" {
 
     task "service" {
       driver       = "docker"
-      kill_timeout = "30s" # app.Serve takes up to 25; the client's max_kill_timeout must allow it
+      kill_timeout = "30s" # app.Serve may take about 25; the client's max_kill_timeout must allow it
 
       config {
         image = "registry.example/app:1"

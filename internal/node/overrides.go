@@ -9,8 +9,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
-// Overrides replace the dependencies of a node: clocks, randomness, the engine, the network and the disk. They are the
-// library's only test seam. A field that is zero keeps its production default.
+// Overrides replace the dependencies of a node: clocks, randomness, the engine, the network and the disk. Tests set
+// them. A field that is zero keeps its production default.
 type Overrides struct {
 	Clock           clock.Clock          // drives the node's timers
 	LeaseClock      proc.LeaseClock      // measures how long the node may use its locks without a renewal
