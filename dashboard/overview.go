@@ -72,7 +72,7 @@ func (h *handler) loadOverview(ctx context.Context, r *http.Request) (any, error
 	}
 	if v.CanListLocks {
 		slots := v.Slots // the survey may outlive this call
-		v.Overview = h.surveys.get(ctx, func(ctx context.Context) api.Overview { return h.survey(ctx, slots) })
+		v.Overview = h.surveys.get(ctx, func(ctx context.Context) (api.Overview, time.Duration) { return h.survey(ctx, slots) })
 		v.SkipsFastTier = skipsFastTier(countFast(slots))
 	}
 	v.News = h.history.recentEvents(maxEventsShown) // News is the API's name for the recent events

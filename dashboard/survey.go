@@ -21,10 +21,22 @@ const (
 	maxIdleFastLocks = 10_000
 )
 
-// survey scans the locks once. slots are the partitions of the fast tier.
-func (h *handler) survey(ctx context.Context, slots []api.Slot) api.Overview {
+// survey scans the locks once. slots are the partitions of the fast tier. The cost omits a final wait for a slot's dead
+// owner: that is no load, and the singletons are about to move.
+func (h *handler) survey(ctx context.Context, slots []api.Slot) (_ api.Overview, cost time.Duration) {
 	s, start := newSurvey(), time.Now()
-	err := h.scanNotableLocks(ctx, slots, s.add)
+	release, err := h.acquireScanPermit(ctx)
+	if err == nil {
+		defer release()
+		err = h.surveyStrictTier(ctx, s.add) // first, so that a dead owner cannot hide it
+	}
+	cost = time.Since(start)
+	if err == nil {
+		err = h.surveyFastTier(ctx, slots, func(info *quorumlock.LockInfo) {
+			s.add(info)
+			cost = time.Since(start)
+		})
+	}
 	v := s.overview()
 	v.ScannedAt = start
 	if err != nil {
@@ -35,20 +47,16 @@ func (h *handler) survey(ctx context.Context, slots []api.Slot) api.Overview {
 			locks[i].Stale = usesStaleReads(ctx)
 		}
 	}
-	return v
+	return v, cost
 }
 
-// scanNotableLocks visits the locks that have waiters or a value, and perhaps others. The strict tier comes first, so that
-// a dead owner of a slot cannot hide it.
-func (h *handler) scanNotableLocks(ctx context.Context, slots []api.Slot, visit func(*quorumlock.LockInfo)) error {
-	release, err := h.acquireScanPermit(ctx)
-	if err != nil {
-		return err
-	}
-	defer release()
-	if err := h.scanStrictLocks(protocol.PreferNotable(ctx), "" /* prefix */, visit); err != nil {
-		return err
-	}
+// surveyStrictTier visits the strict locks that have waiters or a value, and perhaps others.
+func (h *handler) surveyStrictTier(ctx context.Context, visit func(*quorumlock.LockInfo)) error {
+	return h.scanStrictLocks(protocol.PreferNotable(ctx), "" /* prefix */, visit)
+}
+
+// surveyFastTier visits the fast locks, unless they are not worth a scan.
+func (h *handler) surveyFastTier(ctx context.Context, slots []api.Slot, visit func(*quorumlock.LockInfo)) error {
 	if locks, waits := countFast(slots); locks == 0 || skipsFastTier(locks, waits) {
 		return nil
 	}

@@ -8,11 +8,14 @@ import (
 	"github.com/quorumlock/quorumlock/dashboard/api"
 )
 
-// A survey's result is reused for scanCacheFactor times its duration, but at least for a second and at most for maxScanReuse.
+// A survey's result is reused for scanCacheFactor times its cost, but at least for a second and at most for maxScanReuse.
 const (
 	scanCacheFactor = 20
 	maxScanReuse    = time.Minute
 )
+
+// A surveyFunc runs a survey, and also returns how long it kept the node busy.
+type surveyFunc func(context.Context) (result api.Overview, cost time.Duration)
 
 // A surveyCache shares one survey among all open pages, so their number adds no load. A survey outlives the request that
 // started it. Otherwise a table that takes longer to scan than a page may wait would never be shown completely.
@@ -33,7 +36,7 @@ type surveyRun struct {
 }
 
 // get returns a recent result of survey. If that takes too long, it returns an older result, or one that says so.
-func (c *surveyCache) get(ctx context.Context, survey func(context.Context) api.Overview) api.Overview {
+func (c *surveyCache) get(ctx context.Context, survey surveyFunc) api.Overview {
 	latest, previous := c.refresh(ctx, survey)
 	ctx, cancel := context.WithTimeout(ctx, overviewQueryTimeout)
 	defer cancel()
@@ -49,7 +52,7 @@ func (c *surveyCache) get(ctx context.Context, survey func(context.Context) api.
 }
 
 // refresh starts a survey if the latest has expired, or if the quorum was lost or regained since.
-func (c *surveyCache) refresh(ctx context.Context, survey func(context.Context) api.Overview) (latest, previous *surveyRun) {
+func (c *surveyCache) refresh(ctx context.Context, survey surveyFunc) (latest, previous *surveyRun) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
@@ -59,6 +62,9 @@ func (c *surveyCache) refresh(ctx context.Context, survey func(context.Context) 
 		c.previous = nil
 	case c.latest.expired():
 		c.previous = c.latest
+		if time.Since(c.latest.expires) > maxScanReuse { // no page was open, so the result may be of any age
+			c.previous = nil
+		}
 	default:
 		return c.latest, c.previous
 	}
@@ -67,9 +73,8 @@ func (c *surveyCache) refresh(ctx context.Context, survey func(context.Context) 
 	go func() {
 		defer close(run.done)
 		defer cancel()
-		start := time.Now()
-		run.result = survey(ctx)
-		run.expires = time.Now().Add(min(max(time.Second, scanCacheFactor*time.Since(start)), maxScanReuse))
+		result, cost := survey(ctx)
+		run.result, run.expires = result, time.Now().Add(min(max(time.Second, scanCacheFactor*cost), maxScanReuse))
 	}()
 	c.latest = run
 	return run, c.previous

@@ -2,6 +2,7 @@ package dashboard
 
 import (
 	"context"
+	"fmt"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -9,7 +10,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
+	"github.com/quorumlock/quorumlock/locktest"
 )
 
 // A scan that takes longer than a page may wait is finished, shared, and not repeated soon.
@@ -17,13 +21,14 @@ func TestSlowSurveyOutlivesItsPage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var c surveyCache
 		var runs atomic.Int64
-		slow := func(ctx context.Context) api.Overview {
+		const cost = overviewQueryTimeout * 3 / 2
+		slow := func(ctx context.Context) (api.Overview, time.Duration) {
 			n := int(runs.Add(1))
 			select {
-			case <-time.After(overviewQueryTimeout * 3 / 2):
-				return api.Overview{ElectionCount: n}
+			case <-time.After(cost):
+				return api.Overview{ElectionCount: n}, cost
 			case <-ctx.Done():
-				return api.Overview{Partial: "canceled"}
+				return api.Overview{Partial: "canceled"}, 0
 			}
 		}
 		start := time.Now()
@@ -39,6 +44,43 @@ func TestSlowSurveyOutlivesItsPage(t *testing.T) {
 		stale := context.WithValue(t.Context(), staleKey{}, true)
 		require.Contains(t, c.get(stale, slow).Partial, "still running", "nothing from before the outage is reused")
 		require.Equal(t, 3, c.get(stale, slow).ElectionCount)
+
+		<-time.After(time.Hour)
+		require.Contains(t, c.get(stale, slow).Partial, "still running", "a result of long ago is not shown")
+		require.Equal(t, 4, c.get(stale, slow).ElectionCount)
+	})
+}
+
+// The scan of the fast tier times out on the dead replica's slots. That must not make the page reuse its result for long.
+func TestFirstPageFollowsASingletonWhoseReplicaDies(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		t.Cleanup(probe.UseBubbleClock())
+		c := locktest.New(t, locktest.Config{Replicas: 3, Seed: 1, Options: func(o *quorumlock.Options) {
+			o.ElectionTimeout, o.SessionTTL = time.Second, 10*time.Second
+		}})
+		take(t, c.Node(2), "mailer", quorumlock.Value("old"))
+		for i := range 30 {
+			take(t, c.Node(1), fmt.Sprint("fast/", i))
+		}
+		h := newHandler(c.Node(1), Options{})
+		elected := make(chan error, 1)
+		go func() {
+			_, err := c.Node(1).Acquire(t.Context(), "mailer", quorumlock.Value("new"))
+			elected <- err
+		}()
+		require.NoError(t, c.Crash(2))
+
+		timedOut := false
+		for len(elected) == 0 {
+			timedOut = timedOut || decoded[api.Overview](t, get(h, "/cluster.json")).Partial != ""
+			<-time.After(time.Second)
+		}
+		require.NoError(t, <-elected)
+		require.True(t, timedOut, "the dead replica must have owned a slot")
+		<-time.After(2 * overviewQueryTimeout)
+		shown := decoded[api.Overview](t, get(h, "/cluster.json")).Elections
+		require.Len(t, shown, 1)
+		require.Equal(t, "new", shown[0].Holders[0].Value)
 	})
 }
 
@@ -46,4 +88,6 @@ func TestOldSurveyIsDated(t *testing.T) {
 	var p overviewPage
 	p.Elections, p.ScannedAt = []api.Lock{{Name: "mailer"}}, time.Now().Add(-time.Hour)
 	require.Regexp(t, `Singletons <span class="quiet">as of <time[^>]*>6\d min`, renderOverview(p))
+	p.Elections, p.CanListLocks = nil, true
+	require.Regexp(t, `No requests were waiting <time[^>]*>6\d min`, renderOverview(p))
 }

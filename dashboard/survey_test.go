@@ -59,7 +59,7 @@ func TestSurveyReadsOnlyNotableLocks(t *testing.T) {
 		h := newHandler(reader, Options{})
 		var names []string
 		visit := func(l *quorumlock.LockInfo) { names = append(names, l.Name) }
-		require.NoError(t, h.scanNotableLocks(ctxOf(t), nil /* slots */, visit))
+		require.NoError(t, h.surveyStrictTier(ctxOf(t), visit))
 		require.ElementsMatch(t, []string{"election", "contended"}, names)
 		names = nil
 		require.NoError(t, h.scanLocks(ctxOf(t), "" /* prefix */, visit))

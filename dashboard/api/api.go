@@ -116,8 +116,9 @@ type Done struct {
 	Done    string `json:"done,omitempty"`    // the name of the action, such as "force-release", if it has completed
 	Waiting string `json:"waiting,omitempty"` // with status 202, what the action waits for; repeat the request to continue
 
-	// Set only by "quorumlock yield", which waits for the holders that it has asked: "released" if none of them holds
-	// the lock any more, "held" if one still does, and "unknown" if the lock could not be read.
+	// Set only by "quorumlock yield", which waits for the holders that it saw before the request: "held" if one of them
+	// still has the lock, "lost" if they are gone and the lock is in its lock delay, and otherwise "released". It is
+	// "unknown" if the holders could not be read.
 	Outcome string `json:"outcome,omitempty"`
 }
 
