@@ -40,6 +40,9 @@ func (t *tool) yield() func(context.Context, []string) error {
 		if err != nil {
 			return err
 		}
+		if readErr == nil && len(before.Holders) == 0 {
+			readErr = errors.New("the lock was granted just before the request")
+		}
 		report := unknownYield(name, readErr)
 		if readErr == nil {
 			report = t.awaitYield(ctx, name, before.Holders, *wait)
@@ -75,7 +78,7 @@ func (t *tool) awaitYield(ctx context.Context, name string, asked []api.Holder, 
 		})
 		switch {
 		case len(remaining) == 0:
-			return releasedYield(name, l)
+			return endedYield(name, asked, l)
 		case !time.Now().Before(deadline):
 			return ignoredYield(name, remaining, wait)
 		}
@@ -87,12 +90,17 @@ func (t *tool) awaitYield(ctx context.Context, name string, asked []api.Holder, 
 	}
 }
 
-func releasedYield(name string, l api.Lock) yieldReport {
+// endedYield reports that the former holders are gone. Only a lock delay shows that they lost the lock instead of releasing it.
+func endedYield(name string, former []api.Holder, l api.Lock) yieldReport {
+	owners := api.Printable(firstHolder(api.Lock{Holders: former}).Owner)
+	if !l.DelayedUntil.IsZero() {
+		return yieldReport{"lost", fmt.Sprintf("not released: %s has lost %s, and may still be working. The lock is in its lock delay.", owners, shellQuote(name))}
+	}
 	now := "nobody holds it now"
 	if h := firstHolder(l); len(l.Holders) > 0 {
 		now = fmt.Sprintf("it is now held by %s, with token %s", h.Owner, h.Token)
 	}
-	return yieldReport{"released", fmt.Sprintf("done: %s: %s was given up; %s", yieldAction.path, shellQuote(name), api.Printable(now))}
+	return yieldReport{"released", fmt.Sprintf("done: %s: the hold of %s on %s has ended; %s", yieldAction.path, owners, shellQuote(name), api.Printable(now))}
 }
 
 func ignoredYield(name string, remaining []api.Holder, waited time.Duration) yieldReport {
@@ -101,7 +109,8 @@ func ignoredYield(name string, remaining []api.Holder, waited time.Duration) yie
 The holder may still be finishing, or may ignore requests, as election.Run does without the option election.Yield.
 Next step: check again with
     quorumlock lock %s
-If it is still held, shut down the holder's process. As a last resort, end the hold, although the holder may keep working:
+If it is still held and quorumlock status says ok, shut down the holder's process.
+As a last resort, end the hold, although the holder may keep working:
     quorumlock force-release %[4]s %s`,
 		shellQuote(name), api.Printable(owners), waited, asArgument(name), shellQuote(remaining[0].Token))}
 }

@@ -6,9 +6,11 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/locktest"
@@ -46,7 +48,7 @@ func TestYieldSaysWhatHappened(t *testing.T) {
 	}()
 	code, out, errs = tried(t, "yield", "-url", url, "-wait", "1h", "polite")
 	require.Zero(t, code, errs)
-	require.Contains(t, out, "done: request-yield: polite was given up; it is now held by")
+	require.Regexp(t, "done: request-yield: the hold of .* on polite has ended; it is now held by", out)
 	require.NoError(t, <-released)
 	require.NoError(t, <-again)
 
@@ -54,6 +56,22 @@ func TestYieldSaysWhatHappened(t *testing.T) {
 	require.Equal(t, exitFailed, code)
 	code, _, _ = tried(t, "yield", "-url", url, "-wait", "-1s", "polite")
 	require.Equal(t, exitUsage, code)
+}
+
+// A holder that loses the lock meanwhile has not complied.
+func TestYieldTellsALossFromARelease(t *testing.T) {
+	n := testcluster.New(t, locktest.Config{Replicas: 1}).Node(1)
+	hold, err := n.Acquire(soon(t), "a", quorumlock.LockDelay(time.Hour))
+	require.NoError(t, err)
+	requests, forced := hold.YieldRequests(), make(chan error, 1)
+	go func() {
+		<-requests
+		forced <- n.Admin().ForceRelease(soon(t), "a", hold.Token(), quorumlock.Audit{By: "another operator", Reason: "stuck"})
+	}()
+	code, out, errs := tried(t, "yield", "-url", serve(t, n).URL, "-wait", "1h", "a")
+	require.Zero(t, code, errs)
+	require.Regexp(t, "^not released: .* has lost a, and may still be working", out)
+	require.NoError(t, <-forced)
 }
 
 // A stale answer that lacks the holder is no proof of a release.
