@@ -15,9 +15,13 @@ patches:
             whenUnsatisfiable: DoNotSchedule
             labelSelector:
               matchLabels: {app: app}
+              matchExpressions: # further pods do not vote
+                - {key: apps.kubernetes.io/pod-index, operator: In, values: ["0", "1", "2", "3", "4"]}
           - topologyKey: kubernetes.io/hostname
             maxSkew: 1
             minDomains: 5
             whenUnsatisfiable: DoNotSchedule
             labelSelector:
               matchLabels: {app: app}
+              matchExpressions: # further pods do not vote
+                - {key: apps.kubernetes.io/pod-index, operator: In, values: ["0", "1", "2", "3", "4"]}

@@ -42,11 +42,9 @@ func TestLedgerIsCreatedByFiveAtOnce(t *testing.T) {
 			var all errgroup.Group
 			for range 5 {
 				all.Go(func() error {
-					l, err := openLedger(t.Context(), source)
-					if err != nil {
-						return err
-					}
-					return l.db.Close()
+					l := must(openLedger(source))
+					defer l.db.Close()
+					return l.createTables(t.Context())
 				})
 			}
 			require.NoError(t, all.Wait())
@@ -58,7 +56,7 @@ func TestLedgerPaysOnceAndRefusesFormerHolders(t *testing.T) {
 	eachDatabase(t, func(t *testing.T, empty func() string) {
 		const first fencing.Token = 1766329200000001
 		ctx := t.Context()
-		l := must(openLedger(ctx, empty()))
+		l := must(openLedger(empty()))
 		defer l.db.Close()
 		require.Zero(t, must(l.payment(ctx, "invoice/1")))
 		require.NoError(t, l.pay(ctx, "invoice/1", first))
@@ -77,7 +75,7 @@ func TestLedgerPaysOnceAndRefusesFormerHolders(t *testing.T) {
 func TestLedgerTakesNoServerForAFile(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for _, source := range []string{"host=db user=app", "mysql://db/app", "app:secret@tcp(db)"} {
-		_, err := openLedger(t.Context(), source)
+		_, err := openLedger(source)
 		require.ErrorContains(t, err, "must begin with postgres://", source)
 	}
 }

@@ -45,7 +45,7 @@ func run(ctx context.Context, getenv func(string) string) error {
 	}
 	opts.Logger = slog.Default()
 	s := new(service)
-	if s.ledger, err = openLedger(ctx, cmp.Or(getenv("LEDGER"), "ledger.db")); err != nil {
+	if s.ledger, err = openLedger(cmp.Or(getenv("LEDGER"), "ledger.db")); err != nil {
 		return err
 	}
 	defer s.ledger.db.Close()

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -16,8 +18,9 @@ import (
 // The exporter fails on every process, and none ends. It works again once the database is repaired.
 func TestFailingSingletonEndsNoProcess(t *testing.T) {
 	all := newFive(t, "QUORUMLOCK_MEMBERS")
-	l := must(openLedger(t.Context(), all[0].env["LEDGER"]))
+	l := must(openLedger(all[0].env["LEDGER"]))
 	defer l.db.Close()
+	require.NoError(t, l.createTables(t.Context()))
 	must(l.db.Exec(`CREATE TRIGGER broken BEFORE INSERT ON exports BEGIN SELECT RAISE(ABORT, 'broken'); END`))
 	all[0].env["CLIENTS"] = testenv.FreeAddresses(t, 1)[0]
 	startAll(all) // a process that ends fails the test
@@ -41,6 +44,18 @@ func TestFailingSingletonEndsNoProcess(t *testing.T) {
 	for _, p := range all {
 		ask(t, http.MethodGet, p.url("/ready"))
 	}
+}
+
+// The processes form their cluster while the database is unavailable, and use it once it is back.
+func TestProcessesVoteWithoutTheirDatabase(t *testing.T) {
+	all := newFive(t, "QUORUMLOCK_MEMBERS")
+	missing := filepath.Join(t.TempDir(), "missing")
+	for _, p := range all {
+		p.env["LEDGER"] = filepath.Join(missing, "ledger.db")
+	}
+	startAll(all)
+	require.NoError(t, os.Mkdir(missing, 0o700))
+	require.Contains(t, ask(t, http.MethodPost, all[0].url("/invoices/4711/pay")), "is paid")
 }
 
 // Without a quorum, a process still answers what needs no lock.

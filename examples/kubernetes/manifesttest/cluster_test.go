@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -196,16 +197,18 @@ func status(p core.Pod, host, path string) int {
 	return response.StatusCode
 }
 
-// codeBlock returns the first block of a language after a heading of a page.
-func (c *cluster) codeBlock(page, heading, language string) string {
+// commands returns the shell blocks of a section of a page.
+func (c *cluster) commands(page, heading string) (blocks []string) {
 	c.Helper()
 	text, err := os.ReadFile(filepath.Join(repository, page))
 	require.NoError(c, err)
 	_, section, _ := strings.Cut(string(text), "# "+heading+"\n")
-	_, block, _ := strings.Cut(section, "```"+language+"\n")
-	block, _, found := strings.Cut(block, "```")
-	require.True(c, found, "%s has no %s block under %q", page, language, heading)
-	return block
+	section, _, _ = strings.Cut(section, "\n##")
+	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(section, -1) {
+		blocks = append(blocks, block[1])
+	}
+	require.NotEmpty(c, blocks, "%s has no commands under %q", page, heading)
+	return blocks
 }
 
 // shell runs a script in a directory.

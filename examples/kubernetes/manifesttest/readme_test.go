@@ -22,7 +22,7 @@ func TestReadmeInKubernetes(t *testing.T) {
 	manifest, err := os.ReadFile("../deployment.yaml")
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "deployment.yaml"), manifest, 0o600))
-	c.shell(dir, fmt.Sprintf("IMAGE=registry.example/readme:1 DATABASE_URL=%s\ndocker() { :; }\n%s", db.url, c.codeBlock("README.md", "Deploy it", "sh")))
+	c.shell(dir, fmt.Sprintf("IMAGE=registry.example/readme:1 DATABASE_URL=%s\ndocker() { :; }\n%s", db.url, c.commands("README.md", "Deploy it")[0]))
 	c.await("the singleton writes", func() bool { return db.count("SELECT count(*) FROM exports") > 0 })
 	c.await("the cron job runs", func() bool { return c.logged("reporting") > 0 })
 

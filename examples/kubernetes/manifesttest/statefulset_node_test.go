@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -33,9 +32,9 @@ func TestStatefulSetOnOneNode(t *testing.T) {
 	}
 }
 
-func (s statefulSet) recipe(dir, heading string) {
+func (s statefulSet) recipe(heading string) []string {
 	s.Helper()
-	s.shell(dir, s.codeBlock("docs/KUBERNETES.md", heading, "sh"))
+	return s.commands("docs/KUBERNETES.md", heading)
 }
 
 // correctFirstStart begins with pods that fit no node. The workers serve meanwhile, although they have never seen a replica.
@@ -57,7 +56,7 @@ func (s statefulSet) correctFirstStart() {
 		pods, _ := s.pods()
 		return status(pods["app-4"], "app", "/live") == http.StatusOK && unschedulable(pods) == 4
 	})
-	s.recipe(".", "The first start")
+	s.shell(".", s.recipe("The first start")[0])
 	s.settle()
 	for _, p := range workers {
 		s.await("the worker has connected", func() bool { return status(p, "worker", "/ready") == http.StatusOK })
@@ -111,7 +110,7 @@ func (s statefulSet) loseQuorum() {
 
 // loseVolume checks that the pod is ready only once it votes under a new id.
 func (s statefulSet) loseVolume() {
-	s.recipe(".", "A lost volume")
+	s.shell(".", s.recipe("A lost volume")[0])
 	s.settle()
 	pods, _ := s.pods()
 	require.True(s, slices.ContainsFunc(members(pods["app-3"]), func(m api.Member) bool {
@@ -119,13 +118,18 @@ func (s statefulSet) loseVolume() {
 	}))
 }
 
-// restore takes a backup, and replaces the cluster with one that is restored from it.
+// restore loses three volumes, and starts a new cluster from a copy of a surviving one.
 func (s statefulSet) restore() {
-	dir := s.TempDir()
+	dir, recipe := s.TempDir(), s.recipe("Restore")
 	pods, _ := s.pods()
-	s.shell(repository, fmt.Sprintf(`QUORUMLOCK_URL=%s QUORUMLOCK_HEADER="Authorization: Bearer secret" go run ./cmd/quorumlock backup %s`,
-		podURL(pods["app-0"], "/quorumlock/"), filepath.Join(dir, "quorumlock.backup")))
-	s.recipe(dir, "Restore")
+	s.shell(repository, fmt.Sprintf(`QUORUMLOCK_URL=%s QUORUMLOCK_HEADER="Authorization: Bearer secret" go run ./cmd/quorumlock backup %s/routine.backup`,
+		podURL(pods["app-0"], "/quorumlock/"), dir))
+	s.shell(dir, recipe[0])
+	s.kubectl("delete", "pvc", "data-app-0", "data-app-1", "data-app-2")
+	// The volumes are directories of this machine, so cp stands in for kubectl cp.
+	s.shell(repository, fmt.Sprintf(`cp -r %[1]s/state/$(kubectl get pvc data-app-4 -o jsonpath={.spec.volumeName})/quorumlock %[2]s/copy
+		go run ./cmd/quorumlock backup -dir %[2]s/copy %[2]s/quorumlock.backup`, s.dir, dir))
+	s.shell(dir, recipe[1])
 	s.settle()
 	s.shell(s.podLogs(), `grep -q "backup will be restored" app-*.log`)
 	workers, _ := s.podsOf("worker")
