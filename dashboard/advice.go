@@ -51,9 +51,9 @@ func stepWithoutQuorum(d node.Deployment, h quorumlock.Health) string {
 	case h.Level != quorumlock.HealthNoMajority, d != node.WithDiscover && h.Reachable > h.Voters/2:
 		return "A Raft election may be under way, which takes a few seconds. If this lasts, check the network, CPU and disks of the voters."
 	case d == node.WithDiscover:
-		return "Restart instances that have crashed, and check the network to those that run. The instances recover by themselves once a " +
-			"majority of the voters answers, or once Discover lists all running instances and no others. " +
-			"Never take an address off that list while its process may be running."
+		return "Restart instances that have crashed or hang, and check the network to the others. The instances recover by themselves once a " +
+			"majority of the voters answers, or once Discover lists all running instances and no others, which a DNS cache can delay by 30 s. " +
+			"Never take an address off that list while its process may be running: in Kubernetes, delete a pod without --force."
 	}
 	return "Start the unreachable replicas again, and keep their directories. If they are running, check the network: they may have a " +
 		"quorum without this replica. Restore a backup only if so many disks are permanently lost that no majority remains: " +

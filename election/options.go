@@ -126,7 +126,7 @@ func PreferNewest() Option { return func(c *config) { c.preferNewest = true } }
 
 // Retry makes Run campaign again when the lead function returns an error, instead of returning the error. The delay
 // before the next campaign doubles with each error, up to maxBackoff, and is reset by a term that lasts longer than
-// maxBackoff. Services should set it: see the package comment.
+// maxBackoff. Meanwhile Node.Status has a warning. Services should set this option: see the package comment.
 func Retry(maxBackoff time.Duration) Option {
 	return func(c *config) { c.retry, c.maxBackoff = true, max(maxBackoff, minBackoff) }
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/logqueue"
 )
@@ -63,7 +64,7 @@ func Run(ctx context.Context, node *quorumlock.Node, name string, lead func(ctx 
 		if next == actionStop {
 			return err
 		}
-		if err := r.waitBackoff(ctx, next == actionBackOff, time.Since(start)); err != nil {
+		if err := r.waitBackoff(ctx, next, time.Since(start)); err != nil {
 			return err
 		}
 	}
@@ -85,6 +86,7 @@ const (
 	actionStop     action = iota // return from Run
 	actionCampaign               // campaign again
 	actionBackOff                // the campaign failed: campaign again with a growing delay
+	actionRetry                  // the lead function failed: the same, with a warning meanwhile
 )
 
 // campaign waits for the lock once, and runs one term if the lock is granted.
@@ -173,7 +175,7 @@ func (r *runner) nextAction(ctx context.Context, t *Term, err error) (action, er
 		return actionBackOff, nil
 	case r.retry:
 		r.log.Error("function failed", "err", err)
-		return actionBackOff, nil
+		return actionRetry, nil
 	}
 	return actionStop, err
 }
@@ -224,7 +226,11 @@ func (r *runner) reportIfStuck(t *Term, returned <-chan struct{}) {
 
 // waitBackoff waits before the next campaign. The delay is jittered and grows with the number of consecutive failures.
 // It returns an error when ctx ends.
-func (r *runner) waitBackoff(ctx context.Context, failed bool, elapsed time.Duration) error {
+func (r *runner) waitBackoff(ctx context.Context, next action, elapsed time.Duration) error {
+	if next == actionRetry {
+		defer r.warn("its function has failed in this process, which waits before it campaigns again")()
+	}
+	failed := next != actionCampaign
 	if !failed || elapsed > r.maxBackoff {
 		r.backoff.Reset()
 	}
@@ -236,6 +242,12 @@ func (r *runner) waitBackoff(ctx context.Context, failed bool, elapsed time.Dura
 		return withCtxError(ctx, err)
 	}
 	return nil
+}
+
+// warn adds a warning to the node's Status until remove is called. An election that all candidates have left has no lock, so
+// the dashboard would not show it at all. The error stays in the log, since readers of the dashboard are not authenticated.
+func (r *runner) warn(cause string) (remove func()) {
+	return (*node.Node)(r.node).AddWarning(fmt.Sprintf("election %q: %s. The error goes to election.Logger", r.name, cause))
 }
 
 // checkHealth calls the health check once. A late result counts as a failure, even if it is nil.
@@ -265,6 +277,7 @@ func (r *runner) awaitHealth(ctx context.Context) error {
 		}
 		if !logged {
 			r.log.Warn("unhealthy, not campaigning", "err", err)
+			defer r.warn("its health check fails in this process, which does not campaign meanwhile")()
 		}
 		if sleep(ctx, r.healthInterval) != nil {
 			return withCtxError(ctx, ctx.Err())

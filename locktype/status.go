@@ -22,8 +22,8 @@ type Status struct {
 	Waits     int               // pending acquires of this process, counted the same way
 	// Warnings describes conditions that need attention: missing voters, a zone whose loss would lose the quorum,
 	// ElectionTimeout differing between replicas, a scheduled job that cannot run because a wrong clock put its last
-	// run in the future, CPU starvation, a slow disk, a rejected process of another cluster, or a slow snapshot
-	// transfer.
+	// run in the future, CPU starvation, a slow disk, a rejected process of another cluster, a slow snapshot
+	// transfer, or an election that this process has left because its function or health check failed.
 	Warnings []string
 	Level    int   // feature level: the version of the log format in force, as seen by this replica; a replica that does not support it stops
 	MaxLevel int   // the highest feature level that this version supports

@@ -25,6 +25,7 @@ type Node struct {
 	reader   protocol.Reader
 	tracer   Tracer // may be nil
 	role     Role
+	warnings addedWarnings
 }
 
 // A Role is the behavior that a Replica, a Client and an Instance implement differently.
@@ -122,6 +123,7 @@ func (n *Node) Status() locktype.Status {
 	if delay := n.manager.Scheduling.SustainedDelay(); delay > 0 {
 		s.Warnings = append(s.Warnings, fmt.Sprintf("this process is starved of CPU: its goroutines wait %v to run", proc.RoundForDisplay(delay)))
 	}
+	s.Warnings = append(s.Warnings, n.warnings.list()...)
 	n.fastTier.AddStatus(&s)
 	fillDeprecated(&s)
 	return s

@@ -57,7 +57,7 @@ var mayImport = map[string][]string{
 
 	// Packages built on the public API.
 	"app":                {".", "fencing", "internal/pkg/hostport", "internal/typed"},
-	"election":           {"internal/pkg/backoff", ".", "sessions", "fencing", "internal/holdctx", "internal/link", "internal/pkg/logqueue"},
+	"election":           {"internal/pkg/backoff", ".", "sessions", "fencing", "internal/holdctx", "internal/link", "internal/node", "internal/pkg/logqueue"},
 	"dashboard":          {".", "dashboard/api", "sessions", "fencing", "internal/typed", "internal/node", "internal/protocol"},
 	"dashboard/...":      {}, // programs that read the JSON link no Raft
 	"cmd/...":            {"internal/boottime", ".", "dashboard/api", "internal/pkg/hostport", "internal/typed"},
