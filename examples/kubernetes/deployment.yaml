@@ -63,7 +63,7 @@ spec:
     metadata:
       labels: {app: app}
     spec:
-      terminationGracePeriodSeconds: 30 # app.Serve may take about 25
+      terminationGracePeriodSeconds: 35 # preStop takes 5, and app.Serve may take about 25
       automountServiceAccountToken: false # discovery needs only DNS
       topologySpreadConstraints: # preferences, so that one node is enough
         - topologyKey: topology.kubernetes.io/zone
@@ -91,16 +91,19 @@ spec:
             - {name: QUORUMLOCK_DISCOVER, value: "app-peers:7000"}
             - name: QUORUMLOCK_ZONE # optional; empty before Kubernetes 1.35, where pods have no such label
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+            # The library does not read the next three. They are for the program in examples/kubernetes.
             - {name: HTTP, value: ":8080"}
             - name: NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - name: DASHBOARD_HOSTS # the names of the Service "app"; the dashboard refuses other names
               value: app app.$(NAMESPACE) app.$(NAMESPACE).svc app.$(NAMESPACE).svc.cluster.local
           envFrom:
-            - secretRef: {name: app, optional: true} # your application's secrets, such as DATABASE_URL or OPERATOR_TOKEN
+            - secretRef: {name: app, optional: true} # your application's secrets, such as DATABASE_URL
           ports:
             - {name: peers, containerPort: 7000}
             - {name: http, containerPort: 8080}
+          lifecycle:
+            preStop: {sleep: {seconds: 5}} # requests still arrive until every node has seen that the pod is stopping
           startupProbe: # the pod is not ready before this has passed once, so a rolling update waits for its vote
             httpGet: {path: /ready, port: http}
             periodSeconds: 2

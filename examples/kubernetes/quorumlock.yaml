@@ -91,7 +91,7 @@ spec:
     metadata:
       labels: {app: app}
     spec:
-      terminationGracePeriodSeconds: 30 # app.Serve may take about 25
+      terminationGracePeriodSeconds: 35 # preStop takes 5, and app.Serve may take about 25
       automountServiceAccountToken: false
       topologySpreadConstraints: # preferences, so that one node is enough
         - topologyKey: topology.kubernetes.io/zone
@@ -144,6 +144,8 @@ spec:
             - {name: raft, containerPort: 7000}
             - {name: clients, containerPort: 7100}
             - {name: http, containerPort: 8080}
+          lifecycle:
+            preStop: {sleep: {seconds: 5}} # requests still arrive until every node has seen that the pod is stopping
           startupProbe: # the pod is not ready before this has passed once, so a rolling update waits for its vote
             httpGet: {path: /ready, port: http}
             periodSeconds: 2

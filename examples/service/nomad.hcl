@@ -74,8 +74,9 @@ job "app" {
     }
 
     task "service" {
-      driver       = "docker"
-      kill_timeout = "30s" # app.Serve may take about 25; the client's max_kill_timeout must allow it
+      driver         = "docker"
+      shutdown_delay = "5s"  # requests still arrive until every caller has seen that the task is stopping
+      kill_timeout   = "30s" # app.Serve may take about 25; the client's max_kill_timeout must allow it
 
       config {
         image = "registry.example/app:1"

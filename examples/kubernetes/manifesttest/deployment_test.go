@@ -3,9 +3,11 @@
 package manifesttest
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"net"
+	"net/http"
 	"os"
 	"slices"
 	"syscall"
@@ -13,6 +15,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
 	core "k8s.io/api/core/v1"
 )
 
@@ -179,12 +182,37 @@ func (d *deployment) update() {
 }
 
 func (d *deployment) rollingUpdate() {
-	began := time.Now()
+	began, stop := time.Now(), d.sendRequests()
 	d.update()
+	require.NoError(d, stop(), "an update must fail no request")
 	pauses := d.history().pauses(began)
 	require.NotEmpty(d, pauses, "the singleton must have left its old pod")
 	require.LessOrEqual(d, len(pauses), 2, "the singleton moves at most twice")
 	require.Less(d, slices.Max(pauses), time.Second, "the singleton pauses for under a second")
+}
+
+// sendRequests keeps sending requests to the ready pods until stop is called, which returns the first failure. Like a node's
+// proxy, it learns of a change only after a moment.
+func (d *deployment) sendRequests() (stop func() error) {
+	ctx, cancel := context.WithCancel(d.Context())
+	var requests errgroup.Group
+	requests.Go(func() error {
+		for tick := time.Tick(100 * time.Millisecond); ctx.Err() == nil; {
+			var list core.PodList
+			if err := getJSON(apiProxy+"/api/v1/namespaces/default/pods?labelSelector=app%3Dapp", &list); err != nil {
+				return err
+			}
+			for refresh := time.Now().Add(time.Second); time.Now().Before(refresh); <-tick {
+				for _, p := range list.Items {
+					if isReady(p) && status(p, "app", "/") != http.StatusOK {
+						return fmt.Errorf("a request to %s failed", p.Name)
+					}
+				}
+			}
+		}
+		return nil
+	})
+	return func() error { cancel(); return requests.Wait() }
 }
 
 func (d *deployment) recreate() {

@@ -80,7 +80,7 @@ func TestDeploymentHoldsTogether(t *testing.T) {
 	require.True(t, peers.Spec.PublishNotReadyAddresses)
 	require.Equal(t, fmt.Sprintf("%s:%d", peers.Name, port.Port), environment(app)["QUORUMLOCK_DISCOVER"])
 	require.Contains(t, app.Ports, core.ContainerPort{Name: port.TargetPort.StrVal, ContainerPort: port.Port})
-	require.Greater(t, *pod.TerminationGracePeriodSeconds, int64(25), "app.Serve")
+	require.Greater(t, *pod.TerminationGracePeriodSeconds, app.Lifecycle.PreStop.Sleep.Seconds+26, "app.Serve")
 	for _, c := range pod.TopologySpreadConstraints {
 		require.Equal(t, labels, c.LabelSelector.MatchLabels)
 	}
@@ -125,7 +125,7 @@ func TestManifestHoldsTogether(t *testing.T) {
 	require.Equal(t, apps.ParallelPodManagement, m.set.Spec.PodManagementPolicy)
 	require.Equal(t, apps.RollingUpdateStatefulSetStrategyType, m.set.Spec.UpdateStrategy.Type)
 	require.Equal(t, apps.RetainPersistentVolumeClaimRetentionPolicyType, m.set.Spec.PersistentVolumeClaimRetentionPolicy.WhenScaled)
-	require.Greater(t, *pod.TerminationGracePeriodSeconds, int64(25), "app.Serve")
+	require.Greater(t, *pod.TerminationGracePeriodSeconds, pod.Containers[0].Lifecycle.PreStop.Sleep.Seconds+26, "app.Serve")
 	require.Equal(t, core.LabelTopologyZone, pod.TopologySpreadConstraints[0].TopologyKey)
 	for _, c := range pod.TopologySpreadConstraints {
 		require.Equal(t, labels, c.LabelSelector.MatchLabels)

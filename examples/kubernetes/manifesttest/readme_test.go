@@ -2,15 +2,20 @@ package manifesttest
 
 import (
 	"fmt"
+	"maps"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	core "k8s.io/api/core/v1"
+
+	"github.com/quorumlock/quorumlock/dashboard/api"
 )
 
 // The README's service, which images.sh has built with the README's Dockerfile, runs by the README's commands. It keeps its pods
@@ -28,6 +33,13 @@ func TestReadmeInKubernetes(t *testing.T) {
 
 	db.count("ALTER TABLE exports ADD CONSTRAINT broken CHECK (false) NOT VALID")
 	c.await("the singleton has failed more often than there are pods", func() bool { return c.logged("function failed") > 5 })
+	c.await("a dashboard warns of it", func() bool {
+		pods, _ := c.pods()
+		return slices.ContainsFunc(slices.Collect(maps.Values(pods)), func(p core.Pod) bool {
+			var page api.Cluster
+			return getJSON(podURL(p, "/quorumlock/cluster.json"), &page) == nil && strings.Contains(fmt.Sprint(page.Warnings), "its function has failed")
+		})
+	})
 	written := db.count("SELECT count(*) FROM exports")
 	db.count("ALTER TABLE exports DROP CONSTRAINT broken")
 	c.await("the singleton writes again", func() bool { return db.count("SELECT count(*) FROM exports") > written })
