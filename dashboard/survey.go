@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/quorumlock/quorumlock"
@@ -21,8 +22,8 @@ const (
 	maxIdleFastLocks = 10_000
 )
 
-// survey scans the locks once. slots are the partitions of the fast tier. The cost omits a final wait for a slot's dead
-// owner: that is no load, and the singletons are about to move.
+// survey scans the locks once. slots are the partitions of the fast tier. The cost omits the wait for the first fast lock,
+// which lasts seconds if a slot's owner is dead: that is no load, and the singletons are about to move.
 func (h *handler) survey(ctx context.Context, slots []api.Slot) (_ api.Overview, cost time.Duration) {
 	s, start := newSurvey(), time.Now()
 	release, err := h.acquireScanPermit(ctx)
@@ -32,9 +33,10 @@ func (h *handler) survey(ctx context.Context, slots []api.Slot) (_ api.Overview,
 	}
 	cost = time.Since(start)
 	if err == nil {
+		strictCost, firstLock := cost, sync.OnceValue(time.Now)
 		err = h.surveyFastTier(ctx, slots, func(info *quorumlock.LockInfo) {
+			cost = strictCost + time.Since(firstLock())
 			s.add(info)
-			cost = time.Since(start)
 		})
 	}
 	v := s.overview()

@@ -51,37 +51,40 @@ func TestSlowSurveyOutlivesItsPage(t *testing.T) {
 	})
 }
 
-// The scan of the fast tier times out on the dead replica's slots. That must not make the page reuse its result for long.
+// The scan of the fast tier waits for the dead replica's slots, until it times out or they have moved. Neither must make the
+// page reuse its result for long, so the first look at the page comes at various times after the crash.
 func TestFirstPageFollowsASingletonWhoseReplicaDies(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		t.Cleanup(probe.UseBubbleClock())
-		c := locktest.New(t, locktest.Config{Replicas: 3, Seed: 1, Options: func(o *quorumlock.Options) {
-			o.ElectionTimeout, o.SessionTTL = time.Second, 10*time.Second
-		}})
-		take(t, c.Node(2), "mailer", quorumlock.Value("old"))
-		for i := range 30 {
-			take(t, c.Node(1), fmt.Sprint("fast/", i))
-		}
-		h := newHandler(c.Node(1), Options{})
-		elected := make(chan error, 1)
-		go func() {
-			_, err := c.Node(1).Acquire(t.Context(), "mailer", quorumlock.Value("new"))
-			elected <- err
-		}()
-		require.NoError(t, c.Crash(2))
+	waited := false
+	for firstLook := time.Duration(0); firstLook < 6*time.Second; firstLook += time.Second {
+		synctest.Test(t, func(t *testing.T) {
+			t.Cleanup(probe.UseBubbleClock())
+			c := locktest.New(t, locktest.Config{Replicas: 3, Seed: 1, Options: func(o *quorumlock.Options) {
+				o.ElectionTimeout, o.SessionTTL = time.Second, 10*time.Second
+			}})
+			take(t, c.Node(2), "mailer", quorumlock.Value("old"))
+			for i := range 30 {
+				take(t, c.Node(1), fmt.Sprint("fast/", i))
+			}
+			h := newHandler(c.Node(1), Options{})
+			elected := make(chan error, 1)
+			go func() {
+				_, err := c.Node(1).Acquire(t.Context(), "mailer", quorumlock.Value("new"))
+				elected <- err
+			}()
+			require.NoError(t, c.Crash(2))
 
-		timedOut := false
-		for len(elected) == 0 {
-			timedOut = timedOut || decoded[api.Overview](t, get(h, "/cluster.json")).Partial != ""
-			<-time.After(time.Second)
-		}
-		require.NoError(t, <-elected)
-		require.True(t, timedOut, "the dead replica must have owned a slot")
-		<-time.After(2 * overviewQueryTimeout)
-		shown := decoded[api.Overview](t, get(h, "/cluster.json")).Elections
-		require.Len(t, shown, 1)
-		require.Equal(t, "new", shown[0].Holders[0].Value)
-	})
+			for <-time.After(firstLook); len(elected) == 0; <-time.After(time.Second) {
+				page := decoded[api.Overview](t, get(h, "/cluster.json"))
+				waited = waited || page.Partial != ""
+			}
+			require.NoError(t, <-elected)
+			<-time.After(2 * overviewQueryTimeout)
+			shown := decoded[api.Overview](t, get(h, "/cluster.json")).Elections
+			require.Len(t, shown, 1)
+			require.Equal(t, "new", shown[0].Holders[0].Value, "first look after %v", firstLook)
+		})
+	}
+	require.True(t, waited, "the dead replica must have owned a slot")
 }
 
 func TestOldSurveyIsDated(t *testing.T) {
