@@ -45,7 +45,7 @@ func (t *tool) yield() func(context.Context, []string) error {
 		}
 		report := unknownYield(name, readErr)
 		if readErr == nil {
-			report = t.awaitYield(ctx, name, before.Holders, *wait)
+			report = t.awaitYield(ctx, name, before, *wait)
 		}
 		if result.Outcome = report.outcome; t.json {
 			return t.printJSON(result)
@@ -64,8 +64,8 @@ func (t *tool) readCurrentLock(ctx context.Context, name string) (l api.Lock, er
 	return l, err
 }
 
-// awaitYield reads the lock until none of the asked holders has it, or wait has passed.
-func (t *tool) awaitYield(ctx context.Context, name string, asked []api.Holder, wait time.Duration) yieldReport {
+// awaitYield reads the lock until none of its holders before the request has it, or wait has passed.
+func (t *tool) awaitYield(ctx context.Context, name string, before api.Lock, wait time.Duration) yieldReport {
 	for deadline := time.Now().Add(wait); ; {
 		l, err := t.readCurrentLock(ctx, name)
 		if err != nil {
@@ -74,11 +74,11 @@ func (t *tool) awaitYield(ctx context.Context, name string, asked []api.Holder, 
 		// A hold can get a new token, so it is identified by its request.
 		l.Holders = slices.DeleteFunc(l.Holders, func(h api.Holder) bool { return h.Released })
 		remaining := slices.DeleteFunc(slices.Clone(l.Holders), func(h api.Holder) bool {
-			return !slices.ContainsFunc(asked, func(a api.Holder) bool { return a.Session == h.Session && a.Hold == h.Hold })
+			return !slices.ContainsFunc(before.Holders, func(a api.Holder) bool { return a.Session == h.Session && a.Hold == h.Hold })
 		})
 		switch {
 		case len(remaining) == 0:
-			return endedYield(name, asked, l)
+			return endedYield(name, before, l)
 		case !time.Now().Before(deadline):
 			return ignoredYield(name, remaining, wait)
 		}
@@ -91,9 +91,13 @@ func (t *tool) awaitYield(ctx context.Context, name string, asked []api.Holder, 
 }
 
 // endedYield reports that the former holders are gone. Only a lock delay shows that they lost the lock instead of releasing it.
-func endedYield(name string, former []api.Holder, l api.Lock) yieldReport {
-	owners := api.Printable(firstHolder(api.Lock{Holders: former}).Owner)
-	if !l.DelayedUntil.IsZero() {
+func endedYield(name string, before, l api.Lock) yieldReport {
+	owners := api.Printable(firstHolder(before).Owner)
+	switch {
+	case l.DelayedUntil.IsZero():
+	case !before.DelayedUntil.IsZero(): // a shared or counted lock can have holders during another's delay
+		return unknownYield(name, errors.New("the holds have ended, but an earlier lock delay hides whether they were released or lost"))
+	default:
 		return yieldReport{"lost", fmt.Sprintf("not released: %s has lost %s, and may still be working. The lock is in its lock delay.", owners, shellQuote(name))}
 	}
 	now := "nobody holds it now"

@@ -26,7 +26,7 @@ type Cluster struct {
 	Waits     int       `json:"waits"`                // waiting requests of this process
 	Level     int       `json:"level"`                // the cluster's active feature level, which determines the features that replicas may use
 	MaxLevel  int       `json:"maxLevel"`             // the highest feature level that this replica supports
-	Warnings  []string  `json:"warnings,omitempty"`   // problems that do not affect service yet
+	Warnings  []string  `json:"warnings,omitempty"`   // conditions that need attention, such as a singleton that fails in this process
 	Groups    []Group   `json:"groups"`               // the Raft groups, indexed from 0
 	Slots     []Slot    `json:"slots,omitempty"`      // the partitions of the fast tier (unreplicated locks) that have an owner
 	Members   []Member  `json:"members"`              // without a quorum, only the voters that this replica knows
@@ -36,7 +36,7 @@ type Cluster struct {
 	Link      uint64    `json:"link,omitempty"`       // on a client, the ID of the replica that it is connected to
 
 	// The last 32 membership changes that this replica has seen since it started, newest first. Only a replica with
-	// Options.Peers records them.
+	// Options.Peers or Options.Discover records them.
 	MemberChanges []MemberChange `json:"memberChanges,omitempty"`
 
 	// Unique to the cluster, even among clusters of the same name. Absent on a client, and until the replica has
@@ -118,7 +118,7 @@ type Done struct {
 
 	// Set only by "quorumlock yield", which waits for the holders that it saw before the request: "held" if one of them
 	// still has the lock, "lost" if they are gone and the lock is in its lock delay, and otherwise "released". It is
-	// "unknown" if the holders could not be read.
+	// "unknown" if the tool could not tell.
 	Outcome string `json:"outcome,omitempty"`
 }
 
