@@ -36,7 +36,7 @@ var foreignNames = map[string]bool{
 	"process.nextTick": true, "process.uptime": true, "toFake": true,
 	// Kubernetes'
 	"ClusterIP": true, "ConfigMap": true, "NetworkPolicy": true, "PodDisruptionBudget": true, "PodTopologyLabelsAdmission": true,
-	"ReadWriteOncePod": true, "StatefulSet": true, "dnsNames": true, "podManagementPolicy": true,
+	"ReadWriteOncePod": true, "StatefulSet": true, "dnsNames": true, "podManagementPolicy": true, "preStop": true,
 	"securityContext": true, "topologySpreadConstraints": true, "volumeClaimTemplates": true,
 	// the lock service's
 	"quorumlock.v1.LockService": true,
