@@ -3,7 +3,7 @@
 //	prometheus.MustRegister(metrics.New(node))
 //
 // It is a separate module, so that only programs that import it link Prometheus. The values come from quorumlock.Stats.
-// docs/MONITORING.md explains each metric, and grafana.json in this directory is a Grafana dashboard.
+// docs/MONITORING.md explains the main metrics, and grafana.json in this directory is a Grafana dashboard.
 //
 // # Labels
 //
