@@ -25,7 +25,7 @@ type Node struct {
 	reader   protocol.Reader
 	tracer   Tracer // may be nil
 	role     Role
-	warnings addedWarnings
+	warnings *addedWarnings
 }
 
 // A Role is the behavior that a Replica, a Client and an Instance implement differently.
@@ -47,7 +47,7 @@ type Role interface {
 }
 
 func newNode(m *session.Manager, fastTier *fast.Tier, reader protocol.Reader, tracer Tracer, r Role) *Node {
-	n := &Node{manager: m, fastTier: fastTier, reader: reader, tracer: tracer, role: r}
+	n := &Node{manager: m, fastTier: fastTier, reader: reader, tracer: tracer, role: r, warnings: new(addedWarnings)}
 	m.SetRouter(n)
 	return n
 }
