@@ -114,4 +114,7 @@ func MaxWaits(waits int) SessionOption {
 // learns of a lost lock later than this process does. Whenever the session ends, its holds count as lost rather than
 // released, so their [LockDelay] also applies after Session.Close and Node.Shutdown. The delay does not apply after
 // Hold.Release. See docs/design/clients.md.
+//
+// In a cluster with Options.Discover, the LockDelay of such a session is at most 10 s or five election timeouts,
+// whichever is longer, because a newly founded cluster may wait no longer. A longer one fails with ErrInvalid.
 func RemoteClient() SessionOption { return func(o *session.SessionOptions) { o.Remote = true } }

@@ -62,6 +62,33 @@ func TestEveryInstanceServesTheDashboard(t *testing.T) {
 	}
 }
 
+func TestRunKeepsItsLeaseWithinTheGracePeriodOfInstances(t *testing.T) {
+	testenv.SkipSlow(t)
+	addresses := testenv.FreeAddresses(t, 1)
+	n, err := quorumlock.Open(quorumlock.Options{Address: addresses[0], Dir: t.TempDir(),
+		Discover: func(context.Context) ([]string, error) { return addresses, nil }})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, n.Close()) }()
+	require.NoError(t, n.Ready(soon(t)))
+	url := serve(t, n).URL
+	for flag, want := range map[string]struct {
+		code int
+		says string
+	}{
+		"-try":          {0, "the cluster limits -lease to 10s"},
+		"-grace=2.5s":   {0, "the cluster limits -lease to 10s"},
+		"-lease=10s":    {0, `got "job"`},
+		"-lease=10.01s": {exitNotStarted, "the lease is 10.01s: must be at most 10s"},
+		"-lease=20s":    {exitNotStarted, "the lease is 20s: must be at most 10s"},
+		"-grace=5s":     {exitNotStarted, "limits -lease to 10s, and -grace is 5s: at most a quarter of -lease, 2.5s"},
+	} {
+		code, _, errs := tried(t, "run", "-url", url, "-verbose", flag, "job", "--", "true")
+		require.Equal(t, want.code, code, "%s: %s", flag, errs)
+		require.Contains(t, errs, want.says, flag)
+		require.NotContains(t, errs, "retrying", flag)
+	}
+}
+
 func TestStatusSaysWhatAnInstanceWaitsFor(t *testing.T) {
 	n, err := quorumlock.Open(quorumlock.Options{Dir: t.TempDir(), Discover: func(context.Context) ([]string, error) { return nil, nil }})
 	require.NoError(t, err)

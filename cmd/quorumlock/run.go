@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -41,6 +42,7 @@ type runner struct {
 	req          api.HoldRequest
 	wait         time.Duration // value of -wait; 0 means no limit
 	waitDeadline time.Duration // when to stop waiting for the lock, as a reading of boottime.Now()
+	grace        time.Duration // value of -grace; 0 means a quarter of the lease
 	lease        lease         // how long this process may assume that it holds the lock
 	conn         *holdConn     // the request through which the dashboard holds the lock
 	token        string        // fencing token of the hold
@@ -55,8 +57,8 @@ func (t *tool) prepareRun() func(context.Context, []string) error {
 	r := &runner{t: t, signals: make(chan os.Signal, 8)}
 	t.flags.DurationVar(&r.wait, "wait", 0, "give up if the lock is not granted in this time; 0 waits indefinitely")
 	t.flags.BoolVar(&r.req.Try, "try", false, "do not wait for the lock")
-	t.flags.DurationVar(&r.lease.length, "lease", 20*time.Second, "after contact is lost, nobody else gets the lock for this `time`,\nand the command gets SIGKILL after three quarters of it")
-	t.flags.DurationVar(&r.lease.grace, "grace", 0, "from SIGTERM to SIGKILL; at most a quarter of the lease, which is the default")
+	t.flags.DurationVar(&r.lease.length, "lease", 20*time.Second, "after contact is lost, nobody else gets the lock for this `time`,\nand the command gets SIGKILL after three quarters of it;\nwith Options.Discover, the limit and default is usually 10s")
+	t.flags.DurationVar(&r.grace, "grace", 0, "from SIGTERM to SIGKILL; at most a quarter of the lease, which is the default")
 	t.flags.BoolVar(&r.req.Shared, "shared", false, "share the lock with other shared holders")
 	t.flags.IntVar(&r.req.Permits, "permits", 0, "take this `number` of permits of a counted lock (default: 1)")
 	t.flags.IntVar(&r.req.Limit, "limit", 0, "the `number` of permits that a counted lock has")
@@ -80,17 +82,13 @@ func (r *runner) parseArgs(args []string) (command []string, err error) {
 	if len(args) > 0 && args[0] == "--" {
 		args = args[1:]
 	}
-	if r.lease.grace == 0 {
-		r.lease.grace = r.lease.length / 4
-	}
-	switch {
-	case r.req.Name == "" || len(args) == 0:
+	if r.req.Name == "" || len(args) == 0 {
 		return nil, fmt.Errorf("%w: expected NAME -- COMMAND", errUsage)
-	case r.lease.length < time.Second:
-		return nil, fmt.Errorf("%w: -lease is %v: at least 1s", errUsage, r.lease.length)
-	case r.lease.grace < 0 || r.lease.grace > r.lease.length/4:
-		return nil, fmt.Errorf("%w: -grace is %v: at most a quarter of -lease, %v", errUsage, r.lease.grace, r.lease.length/4)
-	case r.wait < 0 || r.wait > 0 && r.req.Try:
+	}
+	if err := r.setLease(r.lease.length); err != nil {
+		return nil, fmt.Errorf("%w: %w", errUsage, err)
+	}
+	if r.wait < 0 || r.wait > 0 && r.req.Try {
 		return nil, fmt.Errorf("%w: -wait must be positive and cannot be combined with -try", errUsage)
 	}
 	if err := r.checkPermitFlags(); err != nil {
@@ -99,25 +97,41 @@ func (r *runner) parseArgs(args []string) (command []string, err error) {
 	if r.req.By == "" {
 		r.req.By = fmt.Sprintf("%s %s (pid %d)", defaultActor(), filepath.Base(args[0]), os.Getpid())
 	}
-	r.req.Lease = r.lease.length.Milliseconds()
 	return args, nil
+}
+
+// setLease sets the lease of the next request, and the grace period that goes with it.
+func (r *runner) setLease(length time.Duration) error {
+	switch {
+	case length < time.Second:
+		return fmt.Errorf("-lease is %v: at least 1s", length)
+	case r.grace < 0 || r.grace > length/4:
+		return fmt.Errorf("-grace is %v: at most a quarter of -lease, %v", r.grace, length/4)
+	}
+	r.lease.length, r.lease.grace, r.req.Lease = length, cmp.Or(r.grace, length/4), length.Milliseconds()
+	return nil
+}
+
+// isSet reports whether a flag is on the command line.
+func (r *runner) isSet(name string) (set bool) {
+	r.t.flags.Visit(func(f *flag.Flag) { set = set || f.Name == name })
+	return set
 }
 
 // checkPermitFlags validates the flags for counted locks (semaphores). If only -limit is given, -permits defaults to 1.
 func (r *runner) checkPermitFlags() error {
-	given := make(map[string]bool)
-	r.t.flags.Visit(func(f *flag.Flag) { given[f.Name] = true })
-	if given["limit"] && !given["permits"] {
+	hasPermits, hasLimit := r.isSet("permits"), r.isSet("limit")
+	if hasLimit && !hasPermits {
 		r.req.Permits = 1
 	}
 	switch permits, limit := r.req.Permits, r.req.Limit; {
-	case given["permits"] && !given["limit"]:
+	case hasPermits && !hasLimit:
 		return fmt.Errorf("%w: -permits is %d without -limit: both are needed", errUsage, permits)
-	case given["limit"] && r.req.Shared:
+	case hasLimit && r.req.Shared:
 		return fmt.Errorf("%w: -shared with -limit: a lock is shared or counted, not both", errUsage)
-	case given["limit"] && (limit < 1 || limit > quorumlock.MaxPermits):
+	case hasLimit && (limit < 1 || limit > quorumlock.MaxPermits):
 		return fmt.Errorf("%w: -limit is %d: must be 1 to %d", errUsage, limit, quorumlock.MaxPermits)
-	case given["permits"] && (permits < 1 || permits > limit):
+	case hasPermits && (permits < 1 || permits > limit):
 		return fmt.Errorf("%w: -permits is %d: must be 1 to -limit, %d", errUsage, permits, limit)
 	}
 	return nil
@@ -178,7 +192,7 @@ func (r *runner) logf(format string, args ...any) {
 func (r *runner) acquire(ctx context.Context) error {
 	for {
 		connected := false
-		err := r.t.dashboardAPI.tryEach(ctx, func(u *url.URL) error {
+		request := func(u *url.URL) error {
 			if r.waitDeadline != math.MaxInt64 {
 				r.req.Wait = max((r.waitDeadline - boottime.Now()).Milliseconds(), 1)
 			}
@@ -194,6 +208,12 @@ func (r *runner) acquire(ctx context.Context) error {
 				conn.close()
 			}
 			return err
+		}
+		err := r.t.dashboardAPI.tryEach(ctx, func(u *url.URL) error {
+			if err := request(u); !errors.Is(err, errLeaseShortened) {
+				return err
+			}
+			return request(u)
 		})
 		if err == nil || !connected || boottime.Now() >= r.waitDeadline || errors.As(err, new(permanentError)) {
 			return err
@@ -233,6 +253,8 @@ func (r *runner) waitForGrant() error {
 				if boottime.Now() < r.lease.sigtermDeadline() {
 					return nil
 				}
+			case resp.State == api.HoldRefused && resp.MaxLease > 0 && resp.MaxLease < r.req.Lease && !r.isSet("lease"):
+				return r.shortenLease(time.Duration(resp.MaxLease) * time.Millisecond)
 			case resp.State == api.HoldRefused && heldByOthers:
 				return permanentError{&exitError{exitNotAcquired, errors.New(truncate(resp.Error))}}
 			case resp.State == api.HoldRefused && !retryable:
@@ -252,6 +274,18 @@ func (r *runner) waitForGrant() error {
 			return permanentError{&exitError{128 + signalNumber(s), nil}}
 		}
 	}
+}
+
+var errLeaseShortened = errors.New("the cluster has refused the default lease")
+
+// shortenLease replaces the default lease by the cluster's limit. It returns errLeaseShortened if the request may be
+// repeated.
+func (r *runner) shortenLease(limit time.Duration) error {
+	if err := r.setLease(limit); err != nil {
+		return permanentError{fmt.Errorf("the cluster limits -lease to %v, and %w", limit, err)}
+	}
+	r.logf("the cluster limits -lease to %v", limit)
+	return errLeaseShortened
 }
 
 // release releases the lock or leaves the queue, and waits briefly for confirmation.

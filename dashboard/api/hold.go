@@ -37,6 +37,9 @@ type HoldAnswer struct {
 	Held  bool   `json:"held,omitempty"`  // in the state refused, whether the reason is that someone else holds the lock
 	Again bool   `json:"again,omitempty"` // in the state refused, whether a retry may succeed, later or on another replica
 	Error string `json:"error,omitempty"` // the cause, in the states refused and lost
+	// MaxLease is set in the state refused if the cluster allows no Lease as long as the requested one. It is the longest
+	// that the cluster allows, in milliseconds.
+	MaxLease int64 `json:"maxLeaseMs,omitempty"`
 }
 
 // The states of a hold. The last three are final.

@@ -54,6 +54,8 @@ type Config struct {
 	Process    proc.Config
 	Quotas     []locktype.Quota
 	OnJeopardy func(s *session.Session, until time.Time) // called when a session is at risk of expiring
+
+	maxRemoteLease time.Duration // see session.Config
 }
 
 // Connect returns a client once a replica has accepted its handshake, in which the client sends a hello and the replica
@@ -104,7 +106,7 @@ func (c *Client) firstHandshake(cfg Config) handshake {
 func (c *Client) newManager(env *proc.Env, cfg Config, groups int) {
 	// The cluster assigns each client a number, which a sessions.ID keeps in its Replica field.
 	c.Manager = session.NewRemote(env, session.Config{
-		Groups: groups, Quotas: quota.New(env.Now, cfg.Quotas), OnJeopardy: cfg.OnJeopardy,
+		Groups: groups, Quotas: quota.New(env.Now, cfg.Quotas), OnJeopardy: cfg.OnJeopardy, MaxRemoteLease: cfg.maxRemoteLease,
 		OnReady: func(self sessions.ID) { env.Log.Info("ready", "client", self.Replica, "epoch", self.Epoch) },
 	}, c.hello.TTL, c.Resumable(), c)
 	// The second argument receives the server's snapshots and notices. For a Client, that is the session manager

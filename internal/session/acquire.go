@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/quorumlock/quorumlock/internal/pkg/check"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/session/quota"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
@@ -41,6 +42,10 @@ func (s *Session) routeAcquire(ctx context.Context, names []string, wait bool, o
 	r, err := s.manager.CheckAcquire(ctx, names, opts)
 	if err != nil {
 		return nil, err
+	}
+	if delay := r.Options.Delay; s.maxLockDelay > 0 && delay > s.maxLockDelay {
+		return nil, check.Invalid("LockDelay", delay.String(), fmt.Sprintf(
+			"must be at most %v in a RemoteClient session with Options.Discover, since a newly founded cluster may wait no longer", s.maxLockDelay))
 	}
 	return s.manager.router.Route(ctx, s, r, wait)
 }

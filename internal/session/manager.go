@@ -67,6 +67,10 @@ type Config struct {
 	Quotas     *quota.Set                        // nil if there are none
 	OnJeopardy func(s *Session, until time.Time) // called when a session's renewals are overdue; may be nil
 	OnReady    func(self sessions.ID)            // called with Env.Mu held once all groups are ready; may be nil
+
+	// MaxRemoteLease is set for an instance. Its own TTLs have no limit, since it takes part in a founding, but a holder
+	// outside the process does not.
+	MaxRemoteLease time.Duration
 }
 
 // A roleConfig holds the parameters in which the three kinds of manager differ: that of a replica, that of a client,

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,6 +37,8 @@ type Session struct {
 	holderIsRemote bool     // the code that uses its locks runs in another process
 	closesLast     bool     // closed last at shutdown, since it holds the lock that makes this replica a slot's owner
 	parent         *Session // in a SlotManager, the application's session that this one represents; else nil
+
+	maxLockDelay time.Duration // Manager.MaxRemoteLease if the holder is remote, since it relies on the delay; 0 for no limit
 
 	done           chan struct{} // closed when the session ends in this process
 	usable         chan struct{} // closed once the cluster has opened the session and it may be used
@@ -94,6 +97,16 @@ func (m *Manager) LimitTTL(limit time.Duration) {
 	defer m.Mu.Unlock()
 	m.maxTTL = limit
 }
+
+// MaxRemoteLease returns how long a holder outside this process may rely on a confirmation of its lock, or 0 for no
+// limit. A cluster of instances has a limit, because its successor may know neither the holder nor its lock delay.
+func (m *Manager) MaxRemoteLease() time.Duration {
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	return m.maxRemoteLeaseLocked()
+}
+
+func (m *Manager) maxRemoteLeaseLocked() time.Duration { return cmp.Or(m.maxTTL, m.cfg.MaxRemoteLease) }
 
 // OpenSessionWith opens a session with options that are already validated.
 func (m *Manager) OpenSessionWith(ctx context.Context, o SessionOptions) (s *Session, err error) {
@@ -165,6 +178,9 @@ func (m *Manager) startSessionLocked(o SessionOptions) (*Session, error) {
 	}
 	m.lastSession++
 	s := m.newSessionLocked(m.lastSession, o)
+	if o.Remote {
+		s.maxLockDelay = m.maxRemoteLeaseLocked()
+	}
 	s.ensureGroupSessionLocked(first)
 	// processTTL is set if this process is a client, which has no replica. A group in which the client has no session
 	// forgets the client after processTTL without a renewal. All groups then reject the client. So a session whose TTL

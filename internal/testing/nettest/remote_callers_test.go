@@ -85,6 +85,59 @@ func TestRemoteLeasesEndBeforeTheNextClusterGrants(t *testing.T) {
 	}
 }
 
+// The holder behind a RemoteClient session, such as quorumlock run, relies on its lock for the lock delay after each
+// Validate. No survivor carries that delay into the next cluster, so it must end within the grace period.
+func TestLockDelayOfARemoteClientEndsBeforeTheNextClusterGrants(t *testing.T) {
+	for name, c := range map[string]struct {
+		ttl, election, limit time.Duration
+		atGoClient           bool
+	}{
+		"defaults":              {0, 0, 10 * time.Second, false},
+		"long TTL":              {30 * time.Second, 0, 10 * time.Second, false},
+		"long election timeout": {30 * time.Second, 3 * time.Second, 15 * time.Second, false},
+		"at a Go client":        {30 * time.Second, 0, 10 * time.Second, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				d, ctx := newDeployment(t, newNetwork()), within(t, time.Hour)
+				d.configure = func(o *quorumlock.Options) { o.SessionTTL, o.ElectionTimeout = c.ttl, c.election }
+				node := d.up(3).instances[0].Node
+				if c.atGoClient {
+					var err error
+					node, err = d.instances[0].connect(quorumlock.Options{})
+					require.NoError(t, err)
+				}
+				_, err := node.Acquire(ctx, "local", quorumlock.LockDelay(time.Hour))
+				require.NoError(t, err, "the limit is for remote holders only")
+				session, err := node.OpenSession(ctx, quorumlock.RemoteClient())
+				require.NoError(t, err)
+
+				reliedUntil := make(map[string]time.Time)
+				for _, delay := range []time.Duration{c.limit, c.limit + time.Millisecond, 2 * c.limit} {
+					name, pinged := delay.String(), time.Now()
+					hold, err := session.Acquire(ctx, name, quorumlock.LockDelay(delay))
+					if err != nil {
+						require.ErrorIs(t, err, quorumlock.ErrInvalid)
+						require.ErrorContains(t, err, name+": must be at most "+c.limit.String())
+						continue
+					}
+					require.NoError(t, hold.Validate(ctx))
+					reliedUntil[name] = pinged.Add(delay)
+				}
+				d.kill(d.instances...)
+				d.configure = func(o *quorumlock.Options) { o.SessionTTL, o.ElectionTimeout = c.limit, c.election }
+				next := d.add(3)[0]
+				for name, end := range reliedUntil {
+					next.hold(name)
+					require.Negative(t, time.Until(end), "two holders with a lock delay of %s", name)
+				}
+				require.Len(t, reliedUntil, 1)
+				require.Contains(t, reliedUntil, c.limit.String())
+			})
+		})
+	}
+}
+
 func TestInstancesRejectAClientOfAnEarlierRelease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var o quorumlock.Options
