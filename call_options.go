@@ -71,8 +71,8 @@ func MinHold(d time.Duration) AcquireOption { return func(o *session.AcquireOpti
 
 // LockDelay prevents the lock from being granted for d after this hold is lost: because its session expired or was
 // forced to close, its process restarted, it exceeded MaxHold, or an operator forced its release. Use it for stores that
-// cannot check fencing tokens. Hold.Release causes no delay. Nor does Session.Close, unless the session has the option
-// [RemoteClient]. The idea comes from Chubby (Burrows, OSDI 2006).
+// cannot check fencing tokens. Hold.Release causes no delay. Nor does Session.Close, unless the session is resumed or has
+// the option [RemoteClient]. The idea comes from Chubby (Burrows, OSDI 2006).
 func LockDelay(d time.Duration) AcquireOption { return func(o *session.AcquireOptions) { o.Delay = d } }
 
 // Linger lets this process cache the lock for up to d after a release. If the same session acquires the lock again with
@@ -111,8 +111,8 @@ func MaxWaits(waits int) SessionOption {
 }
 
 // RemoteClient is an option for a session that holds locks on behalf of a client outside this process. That client
-// learns of a lost lock later than this process does. Whenever the session ends, its holds count as lost rather than
-// released, so their [LockDelay] also applies after Session.Close and Node.Shutdown. The delay does not apply after
+// learns of a lost lock later than this process does. However the session ends, its holds with a [LockDelay] count as
+// lost rather than released, so the delay also applies after Session.Close and Node.Shutdown. It does not apply after
 // Hold.Release. See docs/design/clients.md.
 //
 // In a cluster with Options.Discover, the LockDelay of such a session is at most 10 s or five election timeouts,

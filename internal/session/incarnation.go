@@ -96,8 +96,8 @@ func (g *remoteGroup) inheritSessionsLocked(state lockfsm.View, p *sessions.Proc
 		s := m.sessions[stored.ID.Seq]
 		if s == nil {
 			// The Remote option means that the session holds its locks on behalf of yet another process. The log does
-			// not record it, so assume that it was set. That is the safe choice: the LockDelay and MinHold of the locks
-			// then apply even if the session is closed.
+			// not record it, so assume that it was set. That is the safe choice: the LockDelay of the locks then
+			// applies even if the session is closed.
 			s = m.newSessionLocked(stored.ID.Seq, SessionOptions{TTL: stored.TTL, Owner: stored.Owner, MaxWaits: unlimitedWaitsOption, Remote: true})
 			s.awaitingTakeover = true
 		}

@@ -345,7 +345,11 @@ func (m *Manager) proposeEndLocked(s *Session) {
 			m.removeGroupSessionLocked(gs, s.cause)
 			return
 		}
-		gs.group.proposer.enqueueUrgent(gs.endCommand(s.cause))
+		end := gs.endCommand(s.cause)
+		if end.Op == wire.Evict && isCleanEnd(s.cause) {
+			gs.releaseMinHoldsLocked()
+		}
+		gs.group.proposer.enqueueUrgent(end)
 	})
 }
 
@@ -393,13 +397,27 @@ type groupSession struct {
 	requests      requestTable  // every lock request that is not done
 }
 
+// isCleanEnd reports whether a session that has ended with cause was closed by its own process.
+func isCleanEnd(cause error) bool {
+	return !errors.Is(cause, errs.ErrSessionExpired) && !errors.As(cause, new(*locktype.RevokedError))
+}
+
+// releaseMinHoldsLocked releases the ended holds that have a MinHold and no lock delay. A release keeps such a lock
+// taken, whereas the eviction that follows would free it at once.
+func (gs *groupSession) releaseMinHoldsLocked() {
+	for req := range gs.requests.all() {
+		if d := req.details.Load(); req.state() == requestLost && d != nil && d.MinHold > 0 && d.Delay == 0 {
+			req.enqueueOpLocked(wire.Release)
+		}
+	}
+}
+
 // endCommand returns the command that ends the session in the group. That is normally Close, and Evict for a session
 // that an operator has revoked.
 //
 // The holders of a session that was lost, in this group or another, had no chance to finish. Holders that run in
-// another process (holderIsRemote) may also still be working, however the session ends. So the Delay and MinHold
-// options of their locks, which keep a lock unavailable for a while, must apply. Only Evict applies them, so it is used
-// if any request has one.
+// another process (holderIsRemote) may also still be working, however the session ends. So their lock delays must
+// apply, and a loss must end MinHold. Only Evict does either, so it is used if any request has one of these options.
 //
 // If the group has not confirmed the session, the command is always Close. A retransmission omits an abandoned Open, so
 // the group may not know the session. An Evict would then produce no result, and the wait for the end would hang. Close

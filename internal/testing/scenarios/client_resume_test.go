@@ -271,6 +271,35 @@ func TestTakenOverClient(t *testing.T) {
 	})
 }
 
+// A resumed session may have served a remote holder, so its lock delays apply after Shutdown. That must not cost
+// another hold its MinHold.
+func TestShutdownOfAResumedClientKeepsMinHold(t *testing.T) {
+	minHold, delay := quorumlock.MinHold(time.Hour), quorumlock.LockDelay(time.Hour)
+	for name, holds := range map[string]map[string][]quorumlock.AcquireOption{
+		"alone":          {"min": {minHold}},
+		"beside a delay": {"min": {minHold}, "delay": {delay}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inSimWithLineage(t, 1, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, x *lineage) {
+				ctx := simtest.Soon(t)
+				n, _ := x.must(t)
+				for name, opts := range holds {
+					_, err := n.Acquire(ctx, name, opts...)
+					require.NoError(t, err)
+				}
+				require.NoError(t, n.Detach(ctx))
+				n, _ = x.must(t)
+				require.Len(t, n.Resumed(), len(holds))
+				require.NoError(t, n.Shutdown(ctx))
+				for name := range holds {
+					_, err := l.Nodes[1].TryAcquire(ctx, name)
+					require.ErrorIs(t, err, quorumlock.ErrHeld, name)
+				}
+			})
+		})
+	}
+}
+
 // A hold is handed to another process at once.
 func TestDetach(t *testing.T) {
 	for _, groups := range []int{1, 3} {
