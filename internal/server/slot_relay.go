@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"sync"
 
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
@@ -26,6 +27,9 @@ type relay struct {
 	filtered, hasQuotas bool
 	client              sessions.ID   // the client's ID in the slot; known only with quotas
 	snapshotCounted     chan struct{} // with quotas, closed once the client's usage in the slot has been counted
+
+	mu          sync.Mutex                    // serializes the blocking sends to owner, and guards authorizing
+	authorizing map[uint64]context.CancelFunc // the queries that await Authorize, by number
 }
 
 // startRelay connects cc to the owner that dial reaches, and calls ended once either side has closed. It returns
@@ -37,6 +41,9 @@ func startRelay(cc *clientConn, dial link.Dial, ended func(error)) {
 		return
 	}
 	r := &relay{conn: cc, owner: owner, ended: ended, filtered: cc.filtersRequests(), hasQuotas: cc.usage.HasQuotas()}
+	if cc.authorizer != nil {
+		r.authorizing = make(map[uint64]context.CancelFunc)
+	}
 	if r.hasQuotas {
 		r.snapshotCounted = make(chan struct{})
 	}
@@ -65,13 +72,65 @@ func (r fromClient) Handle(frame []byte) (err error) {
 			return context.Cause(cc.ctx)
 		}
 	}
-	if frame, err = cc.filterFrame(frame); err == nil && frame != nil {
+	if cc.authorizer != nil && len(frame) > 0 && frame[0] == protocol.FrameQuery {
+		err = r.relayQuery(frame)
+	} else if frame, err = cc.filterFrame(frame); err == nil {
+		r.mu.Lock()
 		err = r.owner.Send(frame)
+		r.mu.Unlock()
 	}
 	if err != nil {
 		return err
 	}
 	return cc.throttle()
+}
+
+// relayQuery authorizes a query in another goroutine, so that later frames, especially lease renewals, never wait for
+// the application.
+func (r *relay) relayQuery(frame []byte) error {
+	var q protocol.Query
+	if err := protocol.ReadJSON(frame, &q); err != nil {
+		return err
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch cancel := r.authorizing[q.Number]; {
+	case q.Kind == protocol.QueryCancel && cancel != nil: // the owner would ignore a cancellation that precedes its query
+		cancel()
+		delete(r.authorizing, q.Number)
+	case q.Kind == protocol.QueryCancel, q.Kind == protocol.QueryAck:
+		return r.owner.Send(frame)
+	case cancel != nil:
+		return fmt.Errorf("%w: duplicate query number", protocol.ErrMalformed)
+	case q.Service != nil:
+		return fmt.Errorf("%w: lock-service query not from a replica", protocol.ErrMalformed)
+	case len(r.authorizing) >= maxQueries+maxResponseStreams:
+		r.conn.reply(protocol.Response{Number: q.Number, ServerFailed: true})
+	default:
+		ctx, cancel := context.WithCancel(r.conn.ctx)
+		r.authorizing[q.Number], q = cancel, q.TruncateStrings()
+		r.conn.wg.Go(func() {
+			defer cancel()
+			r.sendIfAuthorized(ctx, q)
+		})
+	}
+	return nil
+}
+
+// sendIfAuthorized waits for the application's decision, and then sends q to the owner or rejects it.
+func (r *relay) sendIfAuthorized(ctx context.Context, q protocol.Query) {
+	denial := r.conn.authorizeQuery(ctx, q, shard.FastPrefix)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if ctx.Err() != nil {
+		return
+	}
+	delete(r.authorizing, q.Number)
+	if denial != nil {
+		r.conn.reply(protocol.Response{Number: q.Number, Rejection: protocol.RejectionFor(denial)})
+	} else if err := r.owner.Send(protocol.JSONFrame(protocol.FrameQuery, q)); err != nil {
+		r.conn.cancel(err)
+	}
 }
 
 func (r fromClient) Ended(err error) { r.ended(err) }
@@ -105,7 +164,7 @@ func (r fromOwner) Ended(err error) {
 	r.conn.wg.Done()
 }
 
-// filterFrame returns the part of a client's frame that may be relayed to the owner, or nil to drop the frame.
+// filterFrame returns the part of a client's frame that may be relayed to the owner.
 func (cc *clientConn) filterFrame(frame []byte) ([]byte, error) {
 	switch {
 	case len(frame) < 2:
@@ -124,18 +183,6 @@ func (cc *clientConn) filterFrame(frame []byte) ([]byte, error) {
 		err := protocol.ReadJSON(frame, &h)
 		delete(h, "Known") // the JSON key of Hello.Digests
 		return protocol.JSONFrame(protocol.FrameHello, h), err
-	case frame[0] == protocol.FrameQuery && cc.authorizer != nil:
-		var q protocol.Query
-		if err := protocol.ReadJSON(frame, &q); err != nil {
-			return nil, err
-		}
-		if q.Kind == protocol.QueryAck || q.Kind == protocol.QueryCancel {
-			break
-		}
-		if err := cc.authorizeQuery(cc.ctx, q.TruncateStrings(), shard.FastPrefix); err != nil {
-			cc.reply(protocol.Response{Number: q.Number, Rejection: protocol.RejectionFor(err)})
-			return nil, nil
-		}
 	}
 	return frame, nil
 }

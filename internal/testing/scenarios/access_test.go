@@ -12,7 +12,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
@@ -161,6 +163,83 @@ func TestSlowAuthorizeHoldsUpNothingElse(t *testing.T) {
 		require.NoError(t, err)
 		require.Empty(t, info.Holders)
 	})
+}
+
+// firstEvent waits until a watch has started.
+func firstEvent(ctx context.Context, n *quorumlock.Node, prefix string) error {
+	for _, err := range n.Watch(ctx, prefix) {
+		return err
+	}
+	return errors.New("no event")
+}
+
+// A read of either tier waits for its decision alone.
+func TestSlowAuthorizeOfAReadDelaysNothingElse(t *testing.T) {
+	for _, name := range []string{"job", quorumlock.FastPrefix + "job"} {
+		t.Run(name, func(t *testing.T) {
+			simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+				decide := make(chan struct{})
+				l.Caller.Authorize = func(ctx context.Context, verb, asked string) error {
+					if (verb == link.VerbDescribe || verb == link.VerbList) && asked == name {
+						select {
+						case <-decide:
+						case <-ctx.Done():
+						}
+					}
+					return ctx.Err()
+				}
+				ctx, c := simtest.Soon(t), client()
+				h, err := c.Acquire(ctx, name)
+				require.NoError(t, err)
+				var reads errgroup.Group
+				reads.Go(func() error {
+					info, err := c.Describe(ctx, name)
+					assert.Len(t, info.Holders, 1)
+					return err
+				})
+				reads.Go(func() error { return firstEvent(ctx, c, name) })
+				for range 2 * quorumlock.DefaultSessionTTL / time.Second {
+					simtest.Elapse(time.Second)
+					start := time.Now()
+					require.NoError(t, h.Release(ctx))
+					h, err = c.Acquire(ctx, name)
+					require.NoError(t, err)
+					require.Less(t, time.Since(start), 100*time.Millisecond)
+				}
+				close(decide)
+				require.NoError(t, reads.Wait())
+				require.NoError(t, h.Err())
+			})
+		})
+	}
+}
+
+// A server limits the watches of a client, so one that outlived its caller would show as ErrBusy.
+func TestWatchCanceledBeforeItsDecisionLeavesNothing(t *testing.T) {
+	for _, name := range []string{"job", quorumlock.FastPrefix + "job"} {
+		t.Run(name, func(t *testing.T) {
+			simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+				l.Caller.Authorize = func(_ context.Context, verb, asked string) error {
+					if verb == link.VerbList && asked == name {
+						time.Sleep(2 * time.Second)
+					}
+					return nil
+				}
+				c := client()
+				for range 11 {
+					short, cancel := context.WithTimeout(t.Context(), time.Second)
+					var watches sync.WaitGroup
+					for range 100 {
+						watches.Go(func() { assert.ErrorIs(t, firstEvent(short, c, name), context.DeadlineExceeded) })
+					}
+					watches.Wait()
+					cancel()
+					simtest.Elapse(3 * time.Second)
+				}
+				require.NoError(t, firstEvent(simtest.Soon(t), c, name))
+			})
+		})
+	}
 }
 
 // The link ends while a request waits for a decision, without which its batch was applied. The next replica has not applied the batch yet, so
