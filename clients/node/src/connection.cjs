@@ -88,7 +88,9 @@ function connectTCP(options) {
   const { host } = options;
   const family = net.isIP(host);
   if (!family) return net.connect(options);
-  return net.connect({ ...options, host: `[${host}]`, autoSelectFamily: false, lookup: (_, __, done) => done(null, host, family) });
+  // Node must not take the name for an IP address, and interceptors such as nock put it into a URL.
+  const name = family === 4 ? `${host}.` : `[${host}]`;
+  return net.connect({ ...options, host: name, autoSelectFamily: false, lookup: (_, __, done) => done(null, host, family) });
 }
 
 module.exports = { Connection };

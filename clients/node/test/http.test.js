@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
+import net from "node:net";
 import { createInterface } from "node:readline";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
@@ -18,6 +19,15 @@ const SIZED = `content-LENGTH: ${SIZE}\r\n\r\n${BODY}`;
 const CHUNKED = `Transfer-Encoding: chunked\r\n\r\nA;note\r\n${BODY.slice(0, 10)}\r\n${(SIZE - 10).toString(16)}\r\n${BODY.slice(10)}\r\n0\r\n`;
 
 const holderOf = async (client) => (await client.describe("a")).holders[0].client;
+
+// nock 15 builds this URL for each connection, and crashes the process if it is invalid.
+test("the host of a connection is valid in a URL", async (t) => {
+  const { url, use } = await serve(t);
+  const connect = t.mock.method(net, "connect");
+  await use();
+  const { host, port } = connect.mock.calls[0].arguments[0];
+  assert.equal(new URL(`http://${host}:${port}`).origin, url);
+});
 
 test("a request names its protocol", async (t) => {
   const { url, calls, use } = await serve(t);
