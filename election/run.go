@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -209,8 +208,7 @@ func (r *runner) reportIfStuck(t *Term, returned <-chan struct{}) {
 	select {
 	case <-returned:
 	case <-grace.C:
-		r.log.LogAttrs(context.Background(), slog.LevelError, "function ignores that its term has ended",
-			slog.Any("token", t.Token()), slog.Any("cause", t.Err()), slog.Duration("for", r.grace))
+		r.log.Error("function ignores that its term has ended", "token", t.Token(), "cause", t.Err(), "for", r.grace)
 		if r.stuckTerms != nil {
 			r.stuckTerms.Store(t, t.Name())
 			defer func() {

@@ -26,6 +26,9 @@ func logged(f *file) map[string][]string {
 		if !ok || !isLogger(s.X) {
 			return true
 		}
+		if s.Sel.Name == "LogAttrs" { // its keys are not arguments, so none of them would be checked
+			keys[""] = append(keys[""], f.at(call))
+		}
 		first := map[string]int{"With": 0, "Debug": 1, "Info": 1, "Warn": 1, "Error": 1}
 		from, ok := first[s.Sel.Name]
 		if !ok || call.Ellipsis.IsValid() {
@@ -88,11 +91,13 @@ func f() {
 	n.log.Info("a", "one", 1, "two", 2)
 	r.logger.With("three", 3)
 	cfg.Logger.Debug("b", key, 4)
+	r.log.LogAttrs(ctx, level, "c", slog.Int("hidden", 6))
 	t.Error("no", "key", 5)
 }`))
 	require.NoError(t, err)
 	keys := logged(f)
 	require.Len(t, keys, 4)
+	require.Len(t, keys[""], 2)
 	for _, key := range []string{"one", "two", "three", ""} {
 		require.Contains(t, keys, key)
 	}
