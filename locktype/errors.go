@@ -139,7 +139,10 @@ func (e *HeldError) Error() string {
 		b.WriteString(" shared")
 	}
 	if e.Limit > 0 {
-		fmt.Fprintf(&b, ", %d of %d permits,", e.Taken, e.Limit)
+		fmt.Fprintf(&b, ", %d of %d permits", e.Taken, e.Limit)
+		if len(e.Holders) > 0 {
+			b.WriteString(",")
+		}
 	}
 	for i, h := range e.Holders {
 		if i == 3 { // a thousand readers would fill the log

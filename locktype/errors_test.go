@@ -14,3 +14,8 @@ func TestHeldErrorNamesAFewOfManyHolders(t *testing.T) {
 	require.Equal(t, 3, strings.Count(err.Error(), " by "))
 	require.True(t, strings.HasSuffix(err.Error(), " and others"), err)
 }
+
+func TestHeldErrorOfADelayedCountedLock(t *testing.T) {
+	err := &HeldError{Name: "pool", Delayed: true, Limit: 4, Ahead: 1}
+	require.EqualError(t, err, `quorumlock: "pool" is delayed by a lock delay, 0 of 4 permits, 1 ahead in the queue`)
+}
