@@ -42,7 +42,7 @@ type Query struct {
 // TruncateStrings returns a copy of q with overlong strings cut to a length that yields the same response. This bounds
 // memory, since a query may be retained for a long time.
 func (q Query) TruncateStrings() Query {
-	for _, text := range []*string{&q.Name, &q.Prefix, &q.After} {
+	for _, text := range []*string{&q.Kind, &q.Name, &q.Prefix, &q.After} {
 		*text = strings.Clone((*text)[:min(len(*text), wire.MaxName+1)])
 	}
 	return q

@@ -19,15 +19,14 @@ const allNames = ""
 // handleQuery answers a client's query in another goroutine, so that later frames, especially lease renewals, never
 // wait for it.
 func (cc *clientConn) handleQuery(q protocol.Query) error {
-	switch q.Kind {
-	case protocol.QueryWatch, protocol.QueryLocks, protocol.QueryService, protocol.QueryAck, protocol.QueryCancel:
+	if isStreamQuery(q) {
 		return cc.handleStreamQuery(q)
 	}
 	select {
 	case cc.querySem <- struct{}{}:
 		cc.wg.Go(func() {
 			defer func() { <-cc.querySem }()
-			ctx, cancel := cc.srv.Clock.WithTimeout(cc.ctx, 4*cc.srv.ElectionTimeout)
+			ctx, cancel := cc.withQueryTimeout()
 			defer cancel()
 			cc.reply(cc.runQuery(ctx, q))
 		})
@@ -36,6 +35,21 @@ func (cc *clientConn) handleQuery(q protocol.Query) error {
 		cc.reply(protocol.Response{Number: q.Number, ServerFailed: true})
 	}
 	return nil
+}
+
+// isStreamQuery reports whether q starts, acknowledges or cancels a response stream.
+func isStreamQuery(q protocol.Query) bool {
+	switch q.Kind {
+	case protocol.QueryWatch, protocol.QueryLocks, protocol.QueryService, protocol.QueryAck, protocol.QueryCancel:
+		return true
+	}
+	return false
+}
+
+// withQueryTimeout returns the context of a query with a single response. A client abandons such a query without
+// canceling it.
+func (cc *clientConn) withQueryTimeout() (context.Context, context.CancelFunc) {
+	return cc.srv.Clock.WithTimeout(cc.ctx, 4*cc.srv.ElectionTimeout)
 }
 
 func (cc *clientConn) reply(resp protocol.Response) {

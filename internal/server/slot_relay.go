@@ -28,8 +28,8 @@ type relay struct {
 	client              sessions.ID   // the client's ID in the slot; known only with quotas
 	snapshotCounted     chan struct{} // with quotas, closed once the client's usage in the slot has been counted
 
-	mu          sync.Mutex                    // serializes the blocking sends to owner, and guards authorizing
-	authorizing map[uint64]context.CancelFunc // the queries that await Authorize, by number
+	mu          sync.Mutex               // serializes the blocking sends to owner, and guards authorizing
+	authorizing map[uint64]*pendingQuery // the queries that await Authorize, by number
 }
 
 // startRelay connects cc to the owner that dial reaches, and calls ended once either side has closed. It returns
@@ -42,7 +42,7 @@ func startRelay(cc *clientConn, dial link.Dial, ended func(error)) {
 	}
 	r := &relay{conn: cc, owner: owner, ended: ended, filtered: cc.filtersRequests(), hasQuotas: cc.usage.HasQuotas()}
 	if cc.authorizer != nil {
-		r.authorizing = make(map[uint64]context.CancelFunc)
+		r.authorizing = make(map[uint64]*pendingQuery)
 	}
 	if r.hasQuotas {
 		r.snapshotCounted = make(chan struct{})
@@ -94,42 +94,57 @@ func (r *relay) relayQuery(frame []byte) error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	switch cancel := r.authorizing[q.Number]; {
-	case q.Kind == protocol.QueryCancel && cancel != nil: // the owner would ignore a cancellation that precedes its query
-		cancel()
+	switch pending := r.authorizing[q.Number]; {
+	case q.Kind == protocol.QueryCancel && pending != nil: // the owner would ignore a cancellation that precedes its query
+		pending.cancel()
 		delete(r.authorizing, q.Number)
 	case q.Kind == protocol.QueryCancel, q.Kind == protocol.QueryAck:
 		return r.owner.Send(frame)
-	case cancel != nil:
+	case pending != nil:
 		return fmt.Errorf("%w: duplicate query number", protocol.ErrMalformed)
 	case q.Service != nil:
 		return fmt.Errorf("%w: lock-service query not from a replica", protocol.ErrMalformed)
 	case len(r.authorizing) >= maxQueries+maxResponseStreams:
 		r.conn.reply(protocol.Response{Number: q.Number, ServerFailed: true})
 	default:
-		ctx, cancel := context.WithCancel(r.conn.ctx)
-		r.authorizing[q.Number], q = cancel, q.TruncateStrings()
-		r.conn.wg.Go(func() {
-			defer cancel()
-			r.sendIfAuthorized(ctx, q)
-		})
+		pending = &pendingQuery{Query: q.TruncateStrings()}
+		if isStreamQuery(q) {
+			pending.ctx, pending.cancel = context.WithCancel(r.conn.ctx)
+		} else {
+			pending.ctx, pending.cancel = r.conn.withQueryTimeout()
+		}
+		r.authorizing[q.Number] = pending
+		r.conn.wg.Go(func() { r.sendIfAuthorized(pending) })
 	}
 	return nil
 }
 
+// A pendingQuery is a query that a relay holds back until the application has authorized it.
+type pendingQuery struct {
+	protocol.Query
+	ctx    context.Context
+	cancel context.CancelFunc
+}
+
 // sendIfAuthorized waits for the application's decision, and then sends q to the owner or rejects it.
-func (r *relay) sendIfAuthorized(ctx context.Context, q protocol.Query) {
-	denial := r.conn.authorizeQuery(ctx, q, shard.FastPrefix)
+func (r *relay) sendIfAuthorized(q *pendingQuery) {
+	defer q.cancel()
+	denial := r.conn.authorizeQuery(q.ctx, q.Query, shard.FastPrefix)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if ctx.Err() != nil {
+	if r.authorizing[q.Number] != q { // the client has canceled it
 		return
 	}
 	delete(r.authorizing, q.Number)
-	if denial != nil {
+	switch {
+	case q.ctx.Err() != nil:
+		r.conn.reply(protocol.Response{Number: q.Number, ServerFailed: true})
+	case denial != nil:
 		r.conn.reply(protocol.Response{Number: q.Number, Rejection: protocol.RejectionFor(denial)})
-	} else if err := r.owner.Send(protocol.JSONFrame(protocol.FrameQuery, q)); err != nil {
-		r.conn.cancel(err)
+	default:
+		if err := r.owner.Send(protocol.JSONFrame(protocol.FrameQuery, q.Query)); err != nil {
+			r.conn.cancel(err)
+		}
 	}
 }
 

@@ -242,6 +242,32 @@ func TestWatchCanceledBeforeItsDecisionLeavesNothing(t *testing.T) {
 	}
 }
 
+// A client does not cancel a Describe that it gives up, so the server must drop it if the decision never comes.
+func TestAbandonedReadsLeaveRoomForOthers(t *testing.T) {
+	for _, name := range []string{"job", quorumlock.FastPrefix + "job"} {
+		t.Run(name, func(t *testing.T) {
+			simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+				l.Caller.Authorize = func(ctx context.Context, verb, asked string) error {
+					if verb == link.VerbDescribe && asked == name {
+						<-ctx.Done()
+					}
+					return ctx.Err()
+				}
+				c := client()
+				_, err := c.Acquire(simtest.Soon(t), name)
+				require.NoError(t, err)
+				for range 1100 {
+					short, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
+					_, err := c.Describe(short, name)
+					cancel()
+					require.ErrorIs(t, err, context.DeadlineExceeded)
+				}
+				require.NoError(t, firstEvent(simtest.Soon(t), c, name))
+			})
+		})
+	}
+}
+
 // The link ends while a request waits for a decision, without which its batch was applied. The next replica has not applied the batch yet, so
 // what it shows says nothing of the request.
 func TestLateDecisionAndALaggingReplica(t *testing.T) {
