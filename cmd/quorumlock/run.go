@@ -57,7 +57,7 @@ func (t *tool) prepareRun() func(context.Context, []string) error {
 	r := &runner{t: t, signals: make(chan os.Signal, 8)}
 	t.flags.DurationVar(&r.wait, "wait", 0, "give up if the lock is not granted in this time; 0 waits indefinitely")
 	t.flags.BoolVar(&r.req.Try, "try", false, "do not wait for the lock")
-	t.flags.DurationVar(&r.lease.length, "lease", 20*time.Second, "after contact is lost, nobody else gets the lock for this `time`,\nand the command gets SIGKILL after three quarters of it;\nwith Options.Discover, the limit and default is usually 10s")
+	t.flags.DurationVar(&r.lease.length, "lease", 20*time.Second, "after contact is lost, nobody else gets the lock for this `time`,\nand the command gets SIGKILL after three quarters of it;\nwith Options.Discover, the default is lowered to the cluster's limit, usually 10s")
 	t.flags.DurationVar(&r.grace, "grace", 0, "from SIGTERM to SIGKILL; at most a quarter of the lease, which is the default")
 	t.flags.BoolVar(&r.req.Shared, "shared", false, "share the lock with other shared holders")
 	t.flags.IntVar(&r.req.Permits, "permits", 0, "take this `number` of permits of a counted lock (default: 1)")

@@ -20,10 +20,9 @@ func (m *Manager) ClaimTick(ctx context.Context, job string, tick int64) (won bo
 	}
 	last = m.backend.LastTick(ctx, job)
 	if last.Tick == tick && last.Replica == self.Replica && m.ID() != self {
-		// This process holds the tick, but its ID has changed during the call. That happens when the cluster forgets a
-		// client, which then registers again and keeps only its client number (stored in the Replica field). The client
-		// won the tick under its old ID, through this call or a concurrent one. Reporting a win could run the tick
-		// twice.
+		// The tick was claimed under this process's former ID: during the call the cluster forgot the client, which
+		// then registered under a new client number (the Replica field). Either this call or a concurrent one won the
+		// tick, so reporting a win could run it twice.
 		return false, last, fmt.Errorf("%s %q: %w", wire.ClaimTick, job, errOutcomeUnknown)
 	}
 	m.warnIfTickAhead(last)

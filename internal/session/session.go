@@ -178,9 +178,6 @@ func (m *Manager) startSessionLocked(o SessionOptions) (*Session, error) {
 	}
 	m.lastSession++
 	s := m.newSessionLocked(m.lastSession, o)
-	if o.Remote {
-		s.maxLockDelay = m.maxRemoteLeaseLocked()
-	}
 	s.ensureGroupSessionLocked(first)
 	// processTTL is set if this process is a client, which has no replica. A group in which the client has no session
 	// forgets the client after processTTL without a renewal. All groups then reject the client. So a session whose TTL
@@ -204,6 +201,9 @@ func (m *Manager) newSessionLocked(number uint64, o SessionOptions) *Session {
 
 		maxWaits: unlimitedWaits, holderIsRemote: o.Remote, closesLast: o.ClosesLast,
 		quota: m.quotas.NewAccount(),
+	}
+	if o.Remote {
+		s.maxLockDelay = m.maxRemoteLeaseLocked()
 	}
 	if o.MaxWaits >= 0 {
 		s.maxWaits = uint64(o.MaxWaits)
@@ -405,10 +405,23 @@ func isCleanEnd(cause error) bool {
 // releaseMinHoldsLocked releases the ended holds that have a MinHold and no lock delay. A release keeps such a lock
 // taken, whereas the eviction that follows would free it at once.
 func (gs *groupSession) releaseMinHoldsLocked() {
+	var holds, waits []*lockRequest
 	for req := range gs.requests.all() {
-		if d := req.details.Load(); req.state() == requestLost && d != nil && d.MinHold > 0 && d.Delay == 0 {
-			req.enqueueOpLocked(wire.Release)
+		switch d := req.details.Load(); {
+		case req.state() == requestAbandoned:
+			waits = append(waits, req)
+		case req.state() == requestLost && d != nil && d.MinHold > 0 && d.Delay == 0:
+			holds = append(holds, req)
 		}
+	}
+	if len(holds) == 0 {
+		return
+	}
+	for _, req := range waits { // a release could grant it the lock, and the eviction would then begin its delay
+		req.enqueueOpLocked(wire.Cancel)
+	}
+	for _, req := range holds {
+		req.enqueueOpLocked(wire.Release)
 	}
 }
 

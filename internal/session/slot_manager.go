@@ -158,7 +158,7 @@ func (m *SlotManager) ChildOf(ctx context.Context, s *Session) (*Session, error)
 	if err != nil {
 		return nil, err
 	}
-	child.quota, child.parent = s.quota, s
+	child.quota, child.parent, child.maxLockDelay = s.quota, s, s.maxLockDelay
 	discard := func() { m.Go(func() { _ = child.Close(m.Ctx) }) }
 	s.manager.Mu.Lock()
 	defer s.manager.Mu.Unlock()

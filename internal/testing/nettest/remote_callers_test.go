@@ -2,6 +2,7 @@ package nettest
 
 import (
 	"context"
+	"crypto/sha256"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -136,6 +137,32 @@ func TestLockDelayOfARemoteClientEndsBeforeTheNextClusterGrants(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestLimitOnLockDelayAppliesThroughTheSessionOfAHold(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		in, ctx := newDeployment(t, newNetwork()).up(1).instances[0], within(t, time.Hour)
+		route := link.Route{Dial: in.dialLink, Identity: &link.Identity{Secret: make([]byte, sha256.Size)}}
+		first, err := connectRemote(t, quorumlock.Options{}, route)
+		require.NoError(t, err)
+		session, err := first.OpenSession(ctx, quorumlock.RemoteClient())
+		require.NoError(t, err)
+		requireLimited := func(hold *quorumlock.Hold) {
+			t.Helper()
+			_, err := hold.Session().Acquire(ctx, "long", quorumlock.LockDelay(time.Minute))
+			require.ErrorContains(t, err, "must be at most 10s", hold.Name())
+		}
+		for _, name := range []string{"strict", quorumlock.FastPrefix + "name"} {
+			hold, err := session.Acquire(ctx, name)
+			require.NoError(t, err)
+			requireLimited(hold)
+		}
+		require.NoError(t, first.Detach(ctx))
+		second, err := connectRemote(t, quorumlock.Options{}, route)
+		require.NoError(t, err)
+		require.Len(t, second.Resumed(), 1)
+		requireLimited(second.Resumed()[0])
+	})
 }
 
 func TestInstancesRejectAClientOfAnEarlierRelease(t *testing.T) {

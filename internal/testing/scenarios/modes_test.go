@@ -204,3 +204,24 @@ func TestYieldRequestReachesTheHolder(t *testing.T) {
 		require.ErrorIs(t, nodes[2].Admin().RequestYield(simtest.Soon(t), "nothing", quorumlock.Audit{By: "deploy", Reason: "maintenance"}), quorumlock.ErrNotHeld)
 	})
 }
+
+// Closing a remote session releases its hold with a MinHold. Its own waiter must not get the lock and then lose it.
+func TestClosingARemoteSessionBeginsNoDelayForAWaiter(t *testing.T) {
+	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+		ctx := simtest.Soon(t)
+		s, err := nodes[1].OpenSession(ctx, quorumlock.RemoteClient())
+		require.NoError(t, err)
+		_, err = s.Acquire(ctx, "job", quorumlock.MinHold(2*time.Second))
+		require.NoError(t, err)
+		waited := make(chan error, 1)
+		go func() {
+			_, err := s.Acquire(ctx, "job", quorumlock.LockDelay(time.Hour))
+			waited <- err
+		}()
+		simtest.Elapse(5 * time.Second)
+		require.NoError(t, s.Close(ctx))
+		require.ErrorIs(t, <-waited, quorumlock.ErrSessionClosed)
+		_, err = nodes[2].TryAcquire(ctx, "job")
+		require.NoError(t, err)
+	})
+}
