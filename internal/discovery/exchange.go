@@ -114,7 +114,7 @@ func (in *Instance) foundingTargetsLocked() (targets []string) {
 	position, _ := slices.BinarySearch(listed, founder)
 	targets = slices.Clone(listed[:min(2*position+1, len(listed))])
 	r := in.reportFromLocked(founder)
-	if r == nil || r.CannotHost {
+	if r == nil || r.CannotFound {
 		targets = append(targets, in.searchLocked())
 	}
 	if r != nil && !r.follows(in.following.cluster) {
@@ -164,7 +164,7 @@ func (in *Instance) reportLocked() *report {
 	r := &report{
 		Instance: in.id, Seq: in.seq, Revision: in.revision,
 		Address: in.address, Zone: in.cfg.Engine.Zone, Uptime: in.Uptime(), Groups: in.cfg.Engine.Groups, Level: in.MaxLevel,
-		Leaving: in.leaving || in.moving, Available: in.isAvailableLocked(), CannotHost: in.cfg.Engine.Join || in.Uptime() < in.hostAfter,
+		Leaving: in.leaving || in.moving, Available: in.isAvailableLocked(), CannotFound: in.cfg.Engine.Join || in.Uptime() < in.hostAfter,
 		Cluster: in.following.cluster, Replica: in.replicaStateLocked(),
 		List: in.list.digest, ListSize: len(in.list.addresses), Quiet: in.following.quiet(in.Uptime()),
 		Obstacle: in.obstacleLocked(), Waiting: in.waiting,

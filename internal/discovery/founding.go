@@ -23,7 +23,7 @@ const founderID = 1
 // to be unable to. Instances may disagree on it, which only delays a founding. The list must not be empty.
 func (in *Instance) founderLocked() string {
 	for _, address := range in.list.addresses {
-		if r := in.reportFromLocked(address); r == nil || !r.CannotHost {
+		if r := in.reportFromLocked(address); r == nil || !r.CannotFound {
 			return address
 		}
 	}
@@ -77,7 +77,7 @@ func (in *Instance) maybeFoundLocked() {
 	switch {
 	case len(silent) > 0 && (own.Obstacle == "" || in.list.changes <= sampleChanges):
 		in.waiting = fmt.Sprintf("every listed address must answer or leave the list, but %d of %d do not: %s", len(silent), len(in.list.addresses), silent[0])
-	case own.CannotHost:
+	case own.CannotFound:
 		in.waiting = fmt.Sprintf("%s cannot host a replica: %v", in.address, in.hostErr)
 	default:
 		in.waiting = judge(reports, stuckFactor*in.unit())

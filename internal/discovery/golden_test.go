@@ -31,7 +31,7 @@ func TestGoldenMessage(t *testing.T) {
 	testenv.RequireReleasedJSON(t, "testdata/message-6691710f.json", message{
 		Report: &report{
 			Instance: "sender", Seq: 17, Revision: 18, Address: "c:1", Zone: "zone", Uptime: time.Hour, Groups: 19, Level: 20,
-			Leaving: true, Available: true, CannotHost: true, Cluster: c,
+			Leaving: true, Available: true, CannotFound: true, Cluster: c,
 			Replica: &replicaState{
 				ID: 21, Retiring: true, Drained: true, Summary: sum,
 				RaftState: RaftState{Ready: true, Quorum: true, Leader: 22, Voters: map[uint64]string{23: "d:1"}},

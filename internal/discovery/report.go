@@ -43,9 +43,9 @@ type report struct {
 	Groups  int           `json:"groups"`
 	Level   byte          `json:"level"` // the highest supported feature level
 
-	Leaving    bool `json:"leaving,omitempty"`     // the instance is shutting down
-	Available  bool `json:"available,omitempty"`   // it would accept an invitation
-	CannotHost bool `json:"cannot_host,omitempty"` // it founds no cluster: it has Join, or backs off after a failed replica
+	Leaving     bool `json:"leaving,omitempty"`     // the instance is shutting down
+	Available   bool `json:"available,omitempty"`   // it would accept an invitation
+	CannotFound bool `json:"cannot_host,omitempty"` // it founds no cluster: it has Join, or backs off after a failed replica
 
 	Cluster   *cluster                  `json:"cluster,omitempty"`   // the cluster that it follows
 	Replica   *replicaState             `json:"replica,omitempty"`   // its replica in that cluster
