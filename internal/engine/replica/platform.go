@@ -19,6 +19,8 @@ type Platform struct {
 	InterfaceAddrs func() ([]net.Addr, error)                                   // lists the addresses of this machine
 	Faults         peer.FaultInjector                                           // injects network faults in tests
 
+	BootID string // identifies the running kernel, which the containers of a machine share
+
 	Disk        vfs.FS              // holds the log
 	SegmentSize int64               // size of a log segment in bytes
 	WrapFiles   func(vfs.FS) vfs.FS // wraps the file system of dragonboat's snapshots
