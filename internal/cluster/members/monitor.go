@@ -24,7 +24,8 @@ import (
 // quorum.
 type Monitor struct {
 	*proc.Env
-	Delays *DelayMonitor
+	Delays    *DelayMonitor
+	Newcomers Newcomers
 
 	local         *local.Replica
 	address, dir  string // this replica's address and data directory

@@ -1,0 +1,24 @@
+package members
+
+import (
+	"slices"
+	"sync/atomic"
+)
+
+// Newcomers is the set of replicas whose instances have not run for long, and so are the likeliest to crash. It is
+// empty without discovery. Replicas may disagree about it, so it only orders the candidates for a duty.
+type Newcomers struct {
+	ids atomic.Pointer[[]uint64]
+}
+
+// Set replaces the set. It does not block.
+func (n *Newcomers) Set(ids []uint64) {
+	ids = slices.Clone(ids)
+	n.ids.Store(&ids)
+}
+
+// Contains reports whether a replica, which may be this one, is a newcomer.
+func (n *Newcomers) Contains(id uint64) bool {
+	ids := n.ids.Load()
+	return ids != nil && slices.Contains(*ids, id)
+}
