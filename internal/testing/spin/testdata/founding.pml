@@ -57,7 +57,7 @@ bool accepting_stops;       /* it stops its replica before it accepts */
 bool earlier_is_reported;   /* it reports each cluster until it has seen a quorum of a later one */
 bool later_is_reported;     /* even if it goes back to an earlier one */
 bool founder_still_follows; /* a founder that has followed another cluster since starts no replica */
-bool never_runs_twice;      /* a directory that comes back does not serve */
+bool never_runs_twice;      /* a directory that comes back does not serve, except with a proof: see resumption.pml */
 
 /* Assumptions. */
 bool list_keeps_voters; /* the list drops no running voter */
