@@ -11,13 +11,19 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 )
 
-// A Client has the hooks by which a founding reaches the program's locks. They must not call the Instance.
+// A Client has the hooks by which a founding or a restart reaches the program's locks. They must not call the Instance.
 type Client struct {
 	// OnClusterAbandoned ends the program's sessions.
 	OnClusterAbandoned func()
 	// Holds returns the IDs that this process has had, and by how long the guarantees of its former holds outlast a grace
 	// period that begins now. It may be nil.
 	Holds func(grace time.Duration) (processes []string, holds backup.Holds)
+	// Keys returns the keys by which the cluster knows this process's client, and those of its predecessors whose holds
+	// have not ended yet. They are no secret. It may be nil.
+	Keys func() []string
+	// OnRestart ends the holds of the clients with these keys, whose processes are proven gone. It does not block, and
+	// may be nil.
+	OnRestart func(keys []string)
 }
 
 // restorationLocked merges the carryovers of all instances that have accepted a founding.
