@@ -1,6 +1,8 @@
 package boottime
 
 import (
+	"os"
+	"strings"
 	"sync/atomic"
 	"time"
 	"unsafe"
@@ -58,4 +60,10 @@ func readBootTime() (time.Duration, bool) {
 	// The call does not block, so use RawSyscall: notifying the scheduler would double the cost.
 	_, _, errno := unix.RawSyscall(unix.SYS_CLOCK_GETTIME, unix.CLOCK_BOOTTIME, uintptr(unsafe.Pointer(&ts)), 0)
 	return time.Duration(ts.Nano()), errno == 0
+}
+
+// ID identifies the boot from which Now counts, and so the machine. It is "" if that is unknown.
+func ID() string {
+	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // a sandbox may hide it
+	return strings.TrimSpace(string(id))
 }

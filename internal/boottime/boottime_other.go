@@ -8,3 +8,6 @@ import "time"
 // suspension, a lock holder that resumes may believe for too long that it holds its lock. A resource that checks
 // fencing tokens still rejects its stale token.
 func Now() time.Duration { return sinceStart() }
+
+// ID returns "", since Now does not count from the boot.
+func ID() string { return "" }

@@ -2,6 +2,9 @@
 // the list of instances, exchanges reports with them, founds a cluster when there is none, and decides which instances
 // host a replica. The program's locks go through a client, for which this package supplies the route.
 //
+// An instance's age is the longest time that a process has run on its directory. It is proven if that is a minute, or
+// two thirds of the oldest instance's age. Otherwise it is a newcomer, and may be a version that is about to crash.
+//
 // A rival is a running cluster other than the one that an instance follows. It may be of another deployment.
 //
 // docs/design/discovery.md has the rules, and explains why they give only one cluster.

@@ -164,6 +164,7 @@ func (in *Instance) reportLocked() *report {
 	r := &report{
 		Instance: in.id, Seq: in.seq, Revision: in.revision,
 		Address: in.address, Zone: in.cfg.Engine.Zone, Uptime: in.Uptime(), Groups: in.cfg.Engine.Groups, Level: in.MaxLevel,
+		Age: in.ageLocked(), Machine: in.cfg.Engine.BootID,
 		Leaving: in.leaving || in.moving, Available: in.isAvailableLocked(), CannotFound: in.cfg.Engine.Join || in.Uptime() < in.hostAfter,
 		Cluster: in.following.cluster, Replica: in.replicaStateLocked(),
 		List: in.list.digest, ListSize: len(in.list.addresses), Quiet: in.following.quiet(in.Uptime()),

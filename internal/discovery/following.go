@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"context"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
-	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
@@ -70,11 +70,23 @@ func (in *Instance) learnLocked(r *report, listsUs bool) {
 		in.Go(in.dir.removeUnusedReplica)
 		in.signalLocked()
 	}
+	in.learnRoleLocked(r, listsUs)
+}
+
+// learnRoleLocked takes in what a report from the instance's cluster says about the votes.
+func (in *Instance) learnRoleLocked(r *report, listsUs bool) {
+	f, h, announced := &in.following, in.hosted, new(roles)
+	isFromLeader := r.Address == f.leader && r.hasQuorum()
+	if isFromLeader && r.Replica.Roles != nil {
+		if announced = r.Replica.Roles; h != nil {
+			h.setNewcomersLocked(announced.Newcomers)
+		}
+	}
 	voters := f.cluster.voters()
-	isVoter := in.hosted != nil && voters[in.hosted.id] == in.address
-	isSubstitute := len(voters) >= limits.MaxVoters && r.Address == f.leader && listsUs
+	isMember := h != nil && (voters[h.id] == in.address || slices.Contains(announced.NonVoters, h.id))
+	isSubstitute := isFromLeader && listsUs && len(voters)+len(announced.NonVoters) >= maxReplicas
 	cannotVote := in.observed.level() > in.MaxLevel // waiting for a vote would block the rollback of a release
-	if f.ran && (isVoter || isSubstitute || cannotVote) && !proc.IsClosed(in.joined) {
+	if f.ran && (isMember || isSubstitute || cannotVote) && !proc.IsClosed(in.joined) {
 		close(in.joined)
 	}
 }
@@ -97,15 +109,13 @@ func (in *Instance) maybeAdoptLocked(r *report, listsUs bool) bool {
 		return false
 	}
 	isMerge := f.ran && f.quiet(in.Uptime()) < stuckFactor*in.unit()
-	switch {
-	case isMerge && !(r.Cluster.newerThan(f.cluster) && in.mayMergeLocked(r)), !isMerge && !mayFollow(r, &in.list, listsUs):
+	if !in.listsAllowLocked(r, listsUs, isMerge) {
 		return false
-	case f.ran && mostVoters(f.cluster, in.list.has) && !in.contacts[r.Address].listsOurCluster: // the own may only be cut off
+	}
+	switch isLower, isKnown := in.hasLowerTokensLocked(r); {
+	case !isKnown:
 		return false
-	case in.cfg.Engine.Join || !r.checksRivals() || in.observed.token.IsZero() || in.observed.tokenOf.is(r.Cluster):
-	case r.Replica.Summary.lowestToken().IsZero(): // only its leader tells
-		return false
-	case r.Replica.Summary.lowestToken() < in.observed.token: // stores would refuse its holders, so it must end
+	case isLower: // stores would refuse its holders, so it must end
 		if isMerge || r.List == in.list.digest { // otherwise it may be another deployment's
 			in.replaced = r.Cluster.ID
 		}
@@ -117,6 +127,28 @@ func (in *Instance) maybeAdoptLocked(r *report, listsUs bool) bool {
 	in.predecessor = ""
 	in.followLocked(r.Cluster)
 	return true
+}
+
+// listsAllowLocked reports whether the lists show that the cluster in r is of this deployment. isMerge tells whether the
+// instance's own cluster may still be running.
+func (in *Instance) listsAllowLocked(r *report, listsUs, isMerge bool) bool {
+	switch f := &in.following; {
+	case f.ran && mostVoters(f.cluster, in.list.has) && !in.contacts[r.Address].listsOurCluster: // the own may only be cut off
+		return false
+	case isMerge:
+		return r.Cluster.newerThan(f.cluster) && in.mayMergeLocked(r)
+	}
+	return mayFollow(r, &in.list, listsUs)
+}
+
+// hasLowerTokensLocked reports whether the cluster in r grants tokens below one that the instance has seen in another.
+// Only a leader's report tells.
+func (in *Instance) hasLowerTokensLocked(r *report) (isLower, isKnown bool) {
+	if in.cfg.Engine.Join || !r.checksRivals() || in.observed.token.IsZero() || in.observed.tokenOf.is(r.Cluster) {
+		return false, true
+	}
+	lowest := r.Replica.Summary.lowestToken()
+	return lowest < in.observed.token, !lowest.IsZero()
 }
 
 // abandonLocked gives up the present cluster, if any. The program's sessions have ended when it returns, but the hosted

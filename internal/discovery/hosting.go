@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"maps"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -37,6 +38,8 @@ type Replica interface {
 	// Voters returns the health of each voter.
 	Voters() []locktype.ReplicaHealth
 	Roster() *members.Roster
+	// SetNewcomers names the members that should get no duties. It must not block.
+	SetNewcomers(ids []uint64)
 
 	// Serve serves a client's link until it ends.
 	Serve(ctx context.Context, caller *link.Caller, s link.Stream) error
@@ -72,11 +75,19 @@ type hosted struct {
 	muted     atomic.Bool   // its end is expected, so its log would only alarm
 
 	// Instance.mu guards the fields below.
-	replica  Replica // nil while it starts, and then constant
-	state    replicaState
-	stateAt  time.Duration // uptime
-	drainErr error
-	isLast   bool // the instance is shutting down, and no other can take the only vote
+	replica   Replica // nil while it starts, and then constant
+	state     replicaState
+	stateAt   time.Duration // uptime
+	newcomers []uint64      // as last passed to the replica
+	drainErr  error
+	isLast    bool // the instance is shutting down, and no other can take the only vote
+}
+
+func (h *hosted) setNewcomersLocked(ids []uint64) {
+	if h.replica != nil && !slices.Equal(h.newcomers, ids) {
+		h.newcomers = ids
+		h.replica.SetNewcomers(ids)
+	}
 }
 
 // Hosted returns the replica that this instance hosts, or nil.
@@ -229,6 +240,9 @@ func (in *Instance) updateState(h *hosted, state RaftState, led *summary) {
 	defer in.mu.Unlock()
 	before := h.state.RaftState
 	h.state.RaftState, h.state.Summary, h.stateAt = state, led, in.Uptime()
+	if led == nil {
+		h.state.Roles = nil
+	}
 	if state.Ready {
 		in.hostErr = nil
 		in.hostBackoff.Reset()

@@ -1,6 +1,7 @@
 package discovery
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -8,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/boottime"
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
@@ -54,7 +56,7 @@ type Instance struct {
 	numVoters atomic.Int32                   // of the cluster that it follows; lets the client count them without mu
 	wake      chan struct{}                  // makes the instance exchange reports now
 	replan    chan struct{}                  // makes a leader plan the members now
-	joined    chan struct{}                  // closed once the instance votes, or enough others do
+	joined    chan struct{}                  // see Joined
 
 	lookupInstances lookupFunc // doubts the hosts file; nil on a simulated network
 	checkedList     []string   // the answer by which the own name was last checked; only listLoop uses it
@@ -90,6 +92,7 @@ type Instance struct {
 
 // New checks the directory and, if the address is known, listens. The caller must then call Start or Close.
 func New(cfg Config) (*Instance, error) {
+	cfg.Engine.BootID = cmp.Or(cfg.Engine.BootID, boottime.ID())
 	in := &Instance{
 		Env: proc.New(cfg.Process), cfg: cfg, id: rand.Text(), contacts: make(map[string]*contact), sightings: make(sightings),
 		wake: make(chan struct{}, 1), replan: make(chan struct{}, 1), joined: make(chan struct{}),
@@ -123,8 +126,11 @@ func (in *Instance) Start() {
 // unit returns the duration from which the instance derives its intervals and timeouts.
 func (in *Instance) unit() time.Duration { return peer.BaseTimeout(in.ElectionTimeout) }
 
-// Joined returns a channel that is closed once this instance votes, or the cluster has all its voters and could invite
-// this instance. A rolling update that waits for that always leaves a substitute for the next voter.
+// ageLocked returns the instance's age, which is never 0.
+func (in *Instance) ageLocked() time.Duration { return max(in.Uptime(), 1) }
+
+// Joined returns a channel that is closed once this instance votes or could take over a vote. A rolling update that waits
+// for that always leaves a substitute for the next voter.
 func (in *Instance) Joined() <-chan struct{} { return in.joined }
 
 // Close stops the instance and its replica at once. It is idempotent, and waits until both have stopped.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
@@ -20,6 +21,7 @@ type leadership struct {
 	replica      Replica
 	since        time.Duration
 	leavingSince map[uint64]time.Duration // by member
+	settledAt    time.Duration            // when the situation was last settled
 	timeout      raft.Timeout             // of one round
 }
 
@@ -33,7 +35,7 @@ func (in *Instance) planLoop() {
 		case state == nil || !state.Ready || !state.Quorum || state.Leader != state.ID:
 			l = nil
 		case l == nil || l.hosted != h:
-			l = &leadership{in: in, hosted: h, replica: h.replica, since: in.Uptime()}
+			l = &leadership{in: in, hosted: h, replica: h.replica, since: in.Uptime(), settledAt: in.Uptime()}
 		}
 		in.mu.Unlock()
 		if interval = in.unit(); l != nil {
@@ -56,7 +58,8 @@ func (l *leadership) round() time.Duration {
 	if !ok {
 		return in.unit()
 	}
-	for _, step := range plan(s) {
+	l.announceRoles(s.roles())
+	for _, step := range s.plan() {
 		err = l.take(ctx, step)
 		if attempt.End(in.Uptime()-start, err == nil); err == nil {
 			l.replica.Roster().ForgetRemoved(memberships)
@@ -67,12 +70,24 @@ func (l *leadership) round() time.Duration {
 	switch {
 	case err != nil:
 		return in.unit() / 4
-	case slices.ContainsFunc(s.members, func(m memberInfo) bool { return !m.voting || m.leaving || m.retiring }):
+	case s.members.has(func(m instanceInfo) bool { return !m.caughtUp || m.leaving || m.retiring }):
 		return in.unit() / 20
-	case slices.ContainsFunc(s.members, func(m memberInfo) bool { return m.silent }):
+	case s.isUnsettled() || len(s.staying()) < len(s.members):
 		return in.unit() / 4
 	}
 	return in.unit()
+}
+
+// announceRoles puts r into this instance's reports, and sends one to the members if r is news.
+func (l *leadership) announceRoles(r *roles) {
+	in := l.in
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if before := l.hosted.state.Roles; before == nil || !slices.Equal(before.NonVoters, r.NonVoters) || !slices.Equal(before.Newcomers, r.Newcomers) {
+		l.hosted.state.Roles = r
+		l.hosted.setNewcomersLocked(r.Newcomers)
+		proc.Signal(in.wake)
+	}
 }
 
 // announceMembers reads the members of all groups, and puts them into this instance's reports.
@@ -142,10 +157,28 @@ func (l *leadership) situation(memberships []raft.Membership, health []locktype.
 		case r == nil:
 			s.unasked = s.unasked || contact == nil || contact.err == nil
 		case r.Available && r.Level >= level && r.Groups == in.cfg.Engine.Groups && (r.follows(c) || r.Cluster == nil && r.List == own.List && isFollowable):
-			s.candidates = append(s.candidates, candidate{address, r.Zone, in.uptimeOfLocked(r)})
+			s.candidates = append(s.candidates, in.describeInstanceLocked(address))
+		case r.follows(c) && r.Replica != nil && !r.Leaving: // its removed replica is stopping
+			s.unasked = true
 		}
 	}
+	if s.classify(); !s.isUnsettled() {
+		l.settledAt = in.Uptime()
+	}
+	s.overdue = in.Uptime()-l.settledAt > 2*in.UnreachableTimeout()
 	return s, true
+}
+
+// describeInstanceLocked describes the instance at address by its latest report, however old that is.
+func (in *Instance) describeInstanceLocked(address string) instanceInfo {
+	info, r := instanceInfo{address: address}, in.reportFromLocked(address)
+	if c := in.contacts[address]; c != nil && c.report != nil {
+		r, info.reportAge = c.report, in.Uptime()-c.heardAt
+	}
+	if r != nil {
+		info.zone, info.machine, info.age, info.needsVote = r.Zone, r.Machine, max(r.Age, r.Uptime), r.needsVote()
+	}
+	return info
 }
 
 // uptimeOfLocked returns the present uptime of the instance that sent r, its latest report.
@@ -158,14 +191,15 @@ func (in *Instance) uptimeOfLocked(r *report) time.Duration {
 
 // describeLocked assesses a member from its instance's report and, for a voter, from its Raft messages. A new leader
 // may not have heard from a healthy member yet, so silence counts only from the start of the leadership.
-func (l *leadership) describeLocked(m member, health []locktype.ReplicaHealth) memberInfo {
+func (l *leadership) describeLocked(m member, health []locktype.ReplicaHealth) instanceInfo {
 	in := l.in
-	info := memberInfo{id: m.ID, candidate: candidate{address: m.Address}, voting: m.Voting, caughtUp: m.Voting}
+	info := in.describeInstanceLocked(m.Address)
+	info.id, info.voting, info.caughtUp = m.ID, m.Voting, m.Voting
 	r := in.reportFromLocked(m.Address)
 	isHosted := r != nil && r.hosts(in.following.cluster, m.ID)
 	if isHosted {
-		info.zone, info.uptime, info.leaving = r.Zone, in.uptimeOfLocked(r), r.Leaving
-		info.caughtUp, info.retiring, info.drained = info.caughtUp || r.Replica.Ready, r.Replica.Retiring, r.Replica.Drained
+		info.leaving = r.Leaving
+		info.caughtUp, info.retiring, info.drained = info.caughtUp || r.running(), r.Replica.Retiring, r.Replica.Drained
 	}
 	silence := in.Uptime() - l.since
 	switch i := slices.IndexFunc(health, func(h locktype.ReplicaHealth) bool { return h.ID == m.ID }); {
@@ -179,6 +213,7 @@ func (l *leadership) describeLocked(m member, health []locktype.ReplicaHealth) m
 		if last := health[i].LastContact; !last.IsZero() {
 			silence = min(silence, in.Clock.Since(last))
 		}
+		info.suspect = silence >= in.ElectionTimeout || !isHosted
 		info.ended = silence >= in.ElectionTimeout && !isHosted && (r != nil || !in.list.has(m.Address))
 	}
 	info.silent = silence >= in.silenceLimit()

@@ -11,38 +11,12 @@ import (
 
 // This file has the rules by which the leader chooses the voters. See docs/design/discovery.md, "Choosing the voters".
 
-// retirementAge is the number of later replica IDs at which a voter retires. It is well below members.RememberedIDs, so
+// retirementAge is the number of later replica IDs at which a member retires. It is well below members.RememberedIDs, so
 // that its removal is still remembered by the replicas that knew it.
 const retirementAge = members.RememberedIDs / 2
 
-// A situation is what the leader knows when it plans.
-type situation struct {
-	self       uint64
-	highestID  uint64       // of any member, present or removed
-	members    []memberInfo // sorted by ID
-	candidates []candidate  // the instances that could host a replica
-	unasked    bool         // a listed address has neither answered nor failed yet, and may be another candidate
-}
-
-type candidate struct {
-	address, zone string
-	uptime        time.Duration
-}
-
-type memberInfo struct {
-	id uint64
-	candidate
-	voting   bool // it votes in every group
-	caughtUp bool
-	silent   bool // it does not respond
-	ended    bool // it will never respond: its address is unlisted or answers without it, or some group has removed it
-	leaving  bool // its instance is shutting down
-	overdue  bool // and has waited long enough for a substitute
-	retiring bool
-	drained  bool
-}
-
-func (m memberInfo) stays() bool { return !m.silent && !m.ended && !m.leaving && !m.retiring }
+// maxReplicas is the number of instances that host a replica, with or without a vote.
+const maxReplicas = limits.MaxVoters
 
 type stepKind int
 
@@ -62,108 +36,124 @@ type step struct {
 	reason  string
 }
 
+// A situation is what the leader knows when it plans.
+type situation struct {
+	self       uint64
+	highestID  uint64        // of any member, present or removed
+	members    instanceInfos // sorted by ID
+	candidates instanceInfos
+	unasked    bool // a listed address may be about to become a candidate
+	overdue    bool // the situation has been unsettled for too long to wait any further
+}
+
+// classify marks the newcomers, and the member that must retire for its low ID. It precedes the other methods.
+func (s situation) classify() {
+	var oldest time.Duration
+	for _, m := range slices.Concat(s.staying(), s.candidates) {
+		oldest = max(oldest, m.age+m.reportAge)
+	}
+	s.members.markNewcomers(oldest)
+	s.candidates.markNewcomers(oldest)
+	if first := &s.members[0]; first.id+retirementAge < s.highestID && len(s.staying()) == len(s.members) {
+		first.leaving = s.members[1:].has(instanceInfo.isProven)
+	}
+}
+
+func (s situation) staying() instanceInfos { return s.members.filter(instanceInfo.stays) }
+
+// isUnsettled reports whether the choice of voters may change in a moment.
+func (s situation) isUnsettled() bool {
+	return s.unasked || len(s.invitations()) > 0 || s.staying().has(func(m instanceInfo) bool { return !m.caughtUp || m.suspect })
+}
+
 // plan returns the steps that are due, the most urgent first. The caller takes the first that succeeds, and plans again.
-func plan(s situation) (steps []step) {
-	s.markOldestVoter()
+func (s situation) plan() (steps []step) {
+	needed := s.staying().best(maxReplicas)
 	for _, m := range s.members {
 		switch {
 		case m.drained:
 			steps = append(steps, step{stepRemove, m.id, m.address, "it has retired"})
-		case m.ended, !m.voting && (m.silent || m.leaving):
+		case m.ended, !m.voting && !m.stays():
 			steps = append(steps, step{stepRemove, m.id, m.address, "it has stopped"})
+		case !m.voting && !slices.Contains(needed, m):
+			steps = append(steps, step{stepRemove, m.id, m.address, "it is not needed"})
 		}
 	}
-	hasVacancy := len(s.filter(func(m memberInfo) bool { return m.voting })) < limits.MaxVoters
-	for _, m := range s.filter(func(m memberInfo) bool { return hasVacancy && !m.voting && m.caughtUp && m.stays() }) {
-		steps = append(steps, step{kind: stepPromote, id: m.id, address: m.address})
-	}
-	if c, ok := s.bestCandidate(); ok {
-		steps = append(steps, step{kind: stepInvite, address: c.address})
-	}
-	return slices.Concat(steps, s.replaceVoters(), s.removeSurplus())
+	return slices.Concat(steps, s.voteChanges(), s.invitations())
 }
 
-func (s situation) filter(match func(memberInfo) bool) []memberInfo {
-	return slices.DeleteFunc(slices.Clone(s.members), func(m memberInfo) bool { return !match(m) })
-}
-
-// markOldestVoter treats the voter with the lowest ID as leaving if it has reached retirementAge, and all is well.
-func (s *situation) markOldestVoter() {
-	oldest := s.members[0]
-	if oldest.voting && oldest.id+retirementAge < s.highestID && len(s.members) > 1 && len(s.filter(memberInfo.stays)) == len(s.members) {
-		s.members = slices.Clone(s.members)
-		s.members[0].leaving = true
+// invitations returns the step that adds a candidate, if one is needed or is better than a member.
+func (s situation) invitations() []step {
+	staying := s.staying()
+	for _, m := range slices.Concat(staying, s.candidates).best(maxReplicas) {
+		if m.id == 0 && len(staying) <= maxReplicas {
+			return []step{{kind: stepInvite, address: m.address}}
+		}
 	}
+	return nil
 }
 
-// zoneSizes returns the number of members that stay in each zone, and the largest of those numbers.
-func (s situation) zoneSizes() (sizes map[string]int, largest int) {
-	sizes = make(map[string]int)
-	for _, m := range s.filter(memberInfo.stays) {
-		sizes[m.zone]++
-		largest = max(largest, sizes[m.zone])
-	}
-	return sizes, largest
-}
-
-// bestCandidate returns the instance to invite, if one is needed or would spread the voters better.
-func (s situation) bestCandidate() (best candidate, ok bool) {
-	if len(s.candidates) == 0 {
-		return best, false
-	}
-	sizes, largest := s.zoneSizes()
-	best = slices.MinFunc(s.candidates, func(a, b candidate) int {
-		return cmp.Or(cmp.Compare(sizes[a.zone], sizes[b.zone]), cmp.Compare(a.uptime, b.uptime))
-	})
-	staying := len(s.filter(memberInfo.stays))
-	spreadsBetter := staying == limits.MaxVoters && staying == len(s.members) && sizes[best.zone]+1 < largest
-	return best, staying < limits.MaxVoters || spreadsBetter
-}
-
-// replaceVoters returns the step that gives the vote of a silent or leaving member to its substitute, or that drops the
-// vote if a member is leaving and there is no substitute.
-func (s situation) replaceVoters() []step {
-	voters := s.filter(func(m memberInfo) bool { return m.voting })
-	silent := s.filter(func(m memberInfo) bool { return m.voting && m.silent && !m.ended })
-	leaving := s.filter(func(m memberInfo) bool { return m.voting && !m.silent && !m.ended && (m.leaving || m.retiring) })
-	substitutes := s.filter(func(m memberInfo) bool { return !m.voting && m.stays() })
-	// With a vacancy, a substitute is promoted first. Without one, it waits for a voter to go.
-	substituteWaits := len(voters) >= limits.MaxVoters && slices.ContainsFunc(substitutes, func(m memberInfo) bool { return m.caughtUp })
-	noSubstitute := len(substitutes) == 0 && len(s.candidates) == 0 && !s.unasked
-	isDue := substituteWaits || len(leaving) > 0 && (noSubstitute || slices.ContainsFunc(leaving, func(m memberInfo) bool { return m.overdue }))
+// wantedVoters returns the members that should vote: an odd number, of which the proven ones are a quorum.
+func (s situation) wantedVoters() instanceInfos {
+	able := s.staying().filter(func(m instanceInfo) bool { return m.caughtUp }).best(limits.MaxVoters)
+	voters, proven := s.members.filter(instanceInfo.isVoter), len(able.filter(instanceInfo.isProven))
+	absent := voters.filter(func(m instanceInfo) bool { return m.silent && !m.ended && m.isProven() })
 	switch {
-	case !isDue:
-		return nil
-	case len(silent) > 0: // first, since the leaving voters may be needed for the quorum until then
-		return []step{{stepRemove, silent[0].id, silent[0].address, "it is silent"}}
-	case len(leaving) == 0 || slices.ContainsFunc(s.members, func(m memberInfo) bool { return m.retiring }):
-		return nil
-	case len(voters) == 1 && len(s.members) == 1 && noSubstitute:
-		return []step{{kind: stepStop, id: s.self}}
-	case len(voters) == 1:
-		return nil
+	case len(absent) == 1 && len(voters)%2 == 1 && 2*proven > len(voters) && len(able) == len(voters)-1 && len(able.filter(instanceInfo.isVoter)) == len(able):
+		return voters // dropping the silent one alone would not lower the quorum, and it may return
+	case len(able) == 0, slices.Concat(s.staying(), s.candidates).has(func(m instanceInfo) bool { return m.needsVote }):
+		return able
 	}
-	next := leaving[0]
-	if next.id == s.self { // the leader goes last, so that leadership moves once
-		next = leaving[len(leaving)-1]
-	}
-	return []step{{stepRetire, next.id, next.address, "it is leaving"}}
+	quorum := max(min((len(able)+1)/2, proven), 1)
+	return able[:2*quorum-1]
 }
 
-// removeSurplus returns the step that drops a member of the largest zone, if more would stay than can vote.
-func (s situation) removeSurplus() []step {
-	staying := s.filter(memberInfo.stays)
-	if len(staying) <= limits.MaxVoters || slices.ContainsFunc(s.members, func(m memberInfo) bool { return m.retiring }) {
+// voteChanges returns the next steps toward the wanted voters. Their order keeps the proven voters a quorum throughout.
+func (s situation) voteChanges() (steps []step) {
+	voters, wanted := s.members.filter(instanceInfo.isVoter), s.wantedVoters()
+	unwanted := voters.filter(func(m instanceInfo) bool { return !m.ended && !slices.Contains(wanted, m) })
+	silent := unwanted.filter(func(m instanceInfo) bool { return m.silent })
+	missing := wanted.filter(func(m instanceInfo) bool { return !m.voting && len(voters) < limits.MaxVoters })
+	isOverdue := unwanted.has(func(m instanceInfo) bool { return m.overdue })
+	// Only a loss of votes, or of the proven quorum, is worth waiting for a better choice.
+	waits := s.isUnsettled() && !s.overdue && !isOverdue && (len(wanted) < len(voters) || !wanted.has(instanceInfo.isProven))
+	switch {
+	case len(silent) > 0 && (!waits || len(voters)%2 == 0): // first, since the others may be needed for the quorum until then
+		return []step{{stepRemove, silent[0].id, silent[0].address, "it is silent"}}
+	case waits:
+		return nil
+	case len(s.members) == 1 && len(wanted) == 0 && !s.isUnsettled():
+		return []step{{kind: stepStop, id: s.self}}
+	case len(missing) > 0 && (missing[0].isProven() || len(voters) == 1 || !unwanted.has(instanceInfo.isNewcomer)):
+		if steps = []step{{kind: stepPromote, id: missing[0].id, address: missing[0].address}}; !isOverdue {
+			return steps
+		}
+	}
+	if len(unwanted) == 0 || len(voters) == 1 || voters.has(func(m instanceInfo) bool { return m.retiring || m.ended }) {
+		return steps
+	}
+	return append(steps, s.retirement(unwanted)...)
+}
+
+// retirement returns the step that retires one of the unwanted voters. The leader goes late, so that leadership moves once.
+func (s situation) retirement(unwanted instanceInfos) []step {
+	next := slices.MinFunc(unwanted, func(a, b instanceInfo) int {
+		return cmp.Or(prefer(a.overdue, b.overdue), prefer(a.newcomer, b.newcomer), prefer(a.leaving, b.leaving), prefer(a.id != s.self, b.id != s.self))
+	})
+	switch {
+	case next.leaving:
+		return []step{{stepRetire, next.id, next.address, "it is leaving"}}
+	case !s.overdue && s.staying().has(func(m instanceInfo) bool { return m.voting && m.suspect }): // the quorum may need it
 		return nil
 	}
-	sizes, largest := s.zoneSizes()
-	crowded := slices.DeleteFunc(slices.Clone(staying), func(m memberInfo) bool { return sizes[m.zone] < largest })
-	if i := slices.IndexFunc(crowded, func(m memberInfo) bool { return !m.voting }); i >= 0 {
-		return []step{{stepRemove, crowded[i].id, crowded[i].address, "it is not needed"}}
+	return []step{{stepRetire, next.id, next.address, "its vote is not needed"}}
+}
+
+// roles returns what the leader announces of its plan.
+func (s situation) roles() *roles {
+	r := &roles{Newcomers: s.members.filter(instanceInfo.isNewcomer).ids()}
+	if (s.overdue || !s.isUnsettled()) && !s.wantedVoters().has(func(m instanceInfo) bool { return !m.voting }) {
+		r.NonVoters = s.staying().filter(func(m instanceInfo) bool { return m.caughtUp && !m.voting }).ids()
 	}
-	if slices.ContainsFunc(staying, func(m memberInfo) bool { return !m.caughtUp }) {
-		return nil
-	}
-	oldest := slices.MaxFunc(crowded, func(a, b memberInfo) int { return cmp.Compare(a.uptime, b.uptime) })
-	return []step{{stepRetire, oldest.id, oldest.address, "its zone has too many votes"}}
+	return r
 }

@@ -43,6 +43,10 @@ type report struct {
 	Groups  int           `json:"groups"`
 	Level   byte          `json:"level"` // the highest supported feature level
 
+	// Release 6691710f omits these two.
+	Age     time.Duration `json:"age,omitempty"`
+	Machine string        `json:"machine,omitempty"` // its boot ID
+
 	Leaving     bool `json:"leaving,omitempty"`     // the instance is shutting down
 	Available   bool `json:"available,omitempty"`   // it would accept an invitation
 	CannotFound bool `json:"cannot_host,omitempty"` // it founds no cluster: it has Join, or backs off after a failed replica
@@ -78,6 +82,9 @@ func (r *report) hosts(c *cluster, replica uint64) bool {
 
 // checksRivals reports whether the sender is newer than release 6691710f, which lacks the fields about wrong lists.
 func (r *report) checksRivals() bool { return r.Clock != 0 }
+
+// needsVote reports whether the sender is of release 6691710f, which is ready only once it votes or five others do.
+func (r *report) needsVote() bool { return r.Age == 0 }
 
 func (r *report) hasQuorum() bool { return r.Cluster != nil && r.Replica != nil && r.Replica.Quorum }
 
@@ -131,6 +138,13 @@ type replicaState struct {
 	Retiring bool     `json:"retiring,omitempty"` // it is handing over its duties, or has done so
 	Drained  bool     `json:"drained,omitempty"`  // it has handed them over, and waits for its removal
 	Summary  *summary `json:"summary,omitempty"`  // set by the leader
+	Roles    *roles   `json:"roles,omitempty"`    // set by the leader, unless it is of release 6691710f
+}
+
+// roles is what the leader has decided about its members. It is immutable.
+type roles struct {
+	NonVoters []uint64 `json:"non_voters,omitempty"` // those that have caught up, and are not about to be promoted
+	Newcomers []uint64 `json:"newcomers,omitempty"`
 }
 
 // A RaftState is a replica's own view of its cluster.

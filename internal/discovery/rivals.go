@@ -35,7 +35,8 @@ func isListed(r *report, l *list) bool {
 // mayFollow reports whether the cluster in r is of the deployment that l describes. A single address proves nothing
 // while a cache may explain that the lists differ.
 func mayFollow(r *report, l *list, listsUs bool) bool {
-	return listsUs && l.has(r.Address) && isListed(r, l) && (r.List == l.digest || len(r.Cluster.voters()) > 1 || l.settled(maxAnswerAge))
+	hasSecond := slices.ContainsFunc(r.Cluster.Members, func(m member) bool { return m.Address != r.Address && l.has(m.Address) })
+	return listsUs && l.has(r.Address) && isListed(r, l) && (r.List == l.digest || hasSecond || l.settled(maxAnswerAge))
 }
 
 // mayMergeLocked reports whether the cluster in r and this instance's list each other.

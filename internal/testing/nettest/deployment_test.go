@@ -31,6 +31,7 @@ type deployment struct {
 	net       *simnet.Network
 	instances []*instance // those that run, oldest first
 	configure func(*quorumlock.Options)
+	created   time.Time
 	started   int
 	dir       string // has the directories of the instances
 
@@ -51,11 +52,12 @@ type instance struct {
 	name    string
 	address string
 	host    *simnet.Host
+	bootID  string
 	dir     string
 }
 
 func newDeployment(t *testing.T, net *simnet.Network) *deployment {
-	d := &deployment{t: t, net: net, dir: t.TempDir(), history: []listing{{at: time.Now()}}}
+	d := &deployment{t: t, net: net, created: time.Now(), dir: t.TempDir(), history: []listing{{at: time.Now()}}}
 	t.Cleanup(func() { d.kill(slices.Clone(d.instances)...) })
 	return d
 }
@@ -101,19 +103,20 @@ func (d *deployment) schedule() *instance { return d.scheduleOn(d.net.NewHost(""
 func (d *deployment) scheduleOn(host *simnet.Host) *instance {
 	d.started++
 	in := &instance{d: d, name: fmt.Sprint("app-", d.started), host: host}
-	in.dir = filepath.Join(d.dir, in.name)
+	in.bootID, in.dir = in.name, filepath.Join(d.dir, in.name)
 	in.address = netip.AddrPortFrom(in.host.IP(), 7000).String()
 	d.changeList(func(list []string) []string { return append(list, in.address) })
 	return in
 }
 
 func (in *instance) options() quorumlock.Options {
-	o, started := quorumlock.Options{Discover: in.discover, Dir: in.dir, Owner: in.name}, time.Now()
+	o := quorumlock.Options{Discover: in.discover, Dir: in.dir, Owner: in.name}
 	if os.Getenv("QUORUMLOCK_TEST_LOG") != "" {
 		o.Logger = slog.New(slog.NewTextHandler(os.Stderr, nil)).With("at", in.address)
 	}
 	probe.Install(&o, &lab.Hardware{Listen: in.host.Listen, Dial: in.host.Dial, Lookup: in.host.Lookup, Disk: lab.MachineDisk,
-		Clock: func(time.Duration) time.Duration { return time.Hour + time.Since(started) }})
+		Clock: func(time.Duration) time.Duration { return time.Hour + time.Since(in.d.created) }})
+	probe.Overrides(&o).Platform.BootID = in.bootID
 	probe.Overrides(&o).Platform.InterfaceAddrs = func() ([]net.Addr, error) {
 		return []net.Addr{&net.IPNet{IP: in.host.IP().AsSlice(), Mask: net.CIDRMask(16, 32)}}, nil
 	}
@@ -191,7 +194,7 @@ func (d *deployment) stop(instances ...*instance) time.Duration {
 	return time.Since(start)
 }
 
-// awaitHealthy waits until all instances are ready in one cluster, whose voters are as many of them as may vote.
+// awaitHealthy waits until all instances are ready in one cluster, with the largest odd number of voters.
 func (d *deployment) awaitHealthy(limit time.Duration) {
 	d.t.Helper()
 	await(d.t, limit, d.checkHealthy)
@@ -206,7 +209,7 @@ func (d *deployment) checkHealthy() error {
 			return fmt.Errorf("%s: %v", in.address, s.Health)
 		case s.ClusterID == "" || s.ClusterID != first.ClusterID || !maps.Equal(s.Voters, first.Voters):
 			return fmt.Errorf("%s follows %q with %v, and %s follows %q with %v", in.address, s.ClusterID, s.Voters, d.instances[0].address, first.ClusterID, first.Voters)
-		case len(s.Voters) != min(len(d.instances), quorumlock.MaxVoters) || voters != len(s.Voters):
+		case len(s.Voters) != min((len(d.instances)-1)|1, quorumlock.MaxVoters) || voters != len(s.Voters):
 			return fmt.Errorf("%d instances have the voters %v, of which %d run", len(d.instances), s.Voters, voters)
 		}
 	}
