@@ -86,6 +86,7 @@ type Instance struct {
 	waiting   string           // see report
 	carryover backup.Carryover // kept until a cluster runs
 	observed  observed
+	rollout   rollout
 	clocks    clocks
 	pause     pauseGuard
 }

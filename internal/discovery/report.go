@@ -17,6 +17,7 @@ type message struct {
 	Report           *report `json:"report,omitempty"`             // describes the sender; absent from a request with Link or Call
 	ListsYou         bool    `json:"lists_you,omitempty"`          // the sender's list names the receiver
 	ListsYourCluster bool    `json:"lists_your_cluster,omitempty"` // and most voters in the receiver's latest report
+	Stalled          bool    `json:"stalled,omitempty"`            // the sender's probe passes, since only silent addresses block a founding
 
 	// The fields of a request.
 	Proposal   *proposal       `json:"proposal,omitempty"`

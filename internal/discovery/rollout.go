@@ -1,0 +1,166 @@
+package discovery
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+)
+
+// A rollout waits for the probe of a new instance, and a founding waits for silent addresses that only the rollout can
+// remove. This file lets the probe pass then. No founding or grant depends on it.
+
+const (
+	// noticeFactor is how long instances take to read a new list and reach each other, as a multiple of peer.BaseTimeout.
+	noticeFactor = 5
+	// maxFirstTries bounds the addresses that one round tries for the first time.
+	maxFirstTries = 16
+)
+
+// An outcome is what an exchange has shown of an address.
+type outcome int
+
+const (
+	outcomeUnknown outcome = iota
+	outcomeSilent          // no instance there takes part in a founding
+	outcomeAnswers
+	outcomeMismatch // the process there is configured differently, and may have a quorum
+)
+
+// rollout is what an instance learns between its first failed probe and the first that finds it ready. Its times are
+// uptimes.
+type rollout struct {
+	outcomes  map[string]outcome // the latest, by listed address; nil outside that period
+	turn      int                // counts the rounds
+	passAt    time.Duration      // the end of the wait; 0 until the list names this instance
+	holdUntil time.Duration      // the end of the wait since the last sign of a quorum or a mismatch
+	stalled   bool               // see message
+}
+
+// rolloutWait returns how long only silent addresses must block a founding. By then the list has dropped those that had
+// ended, and the leader of a running cluster has found this instance in its own list and called it.
+func (in *Instance) rolloutWait() time.Duration { return maxAnswerAge + noticeFactor*in.unit() }
+
+// ProbeRollout takes in whether a probe has found the instance ready. It says why the probe should pass although the
+// instance is not, or returns "".
+func (in *Instance) ProbeRollout(isReady bool) string {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	switch {
+	case isReady:
+		in.rollout = rollout{}
+	case in.rollout.outcomes == nil && !proc.IsClosed(in.joined) && !in.cfg.Engine.Join:
+		in.rollout.outcomes = make(map[string]outcome)
+		in.Go(in.rolloutLoop)
+	}
+	silent := in.checkRolloutLocked()
+	if len(silent) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("no locks yet, but a rollout may go on: there is no sign of a quorum, and a new cluster waits for %s to answer or leave the list",
+		peer.Printable(abbreviate(silent)))
+}
+
+// rolloutLoop tries the listed addresses until a probe finds the instance ready. It cannot leave that to the founder,
+// which may be silent or of an earlier release.
+func (in *Instance) rolloutLoop() {
+	for isWaiting := true; isWaiting && in.Sleep(in.unit()); {
+		in.mu.Lock()
+		if isWaiting = in.rollout.outcomes != nil; isWaiting && !in.hasLeaderLocked() && in.listProblemLocked() == "" {
+			in.tryListedLocked()
+		}
+		in.checkRolloutLocked()
+		in.mu.Unlock()
+	}
+}
+
+// tryListedLocked tries the addresses that are new, and one other in turn, so that a long wait causes little traffic.
+func (in *Instance) tryListedLocked() {
+	ro, listed := &in.rollout, in.list.addresses
+	ro.passAt = cmp.Or(ro.passAt, in.Uptime()+in.rolloutWait())
+	maps.DeleteFunc(ro.outcomes, func(address string, _ outcome) bool { return !in.list.has(address) })
+	own, _ := slices.BinarySearch(listed, in.address) // so that the instances try different addresses
+	ro.turn++
+	for i, tries := 0, 0; i < len(listed) && tries <= maxFirstTries; i++ {
+		if address := listed[(own+ro.turn+i)%len(listed)]; i == 0 || ro.outcomes[address] == outcomeUnknown {
+			in.startExchangeLocked(address)
+			tries++
+		}
+	}
+}
+
+// checkRolloutLocked updates rollout.stalled. It returns the silent addresses if the probe should pass.
+func (in *Instance) checkRolloutLocked() (silent []string) {
+	ro, f, now := &in.rollout, &in.following, in.Uptime()
+	wasStalled := ro.stalled
+	ro.stalled = false
+	switch {
+	case ro.passAt == 0, now < max(ro.passAt, ro.holdUntil), f.cluster != nil && f.quiet(now) < in.rolloutWait():
+		return nil
+	case in.leaving, in.hostErr != nil, in.listProblemLocked() != "":
+		return nil
+	}
+	for _, address := range in.list.addresses {
+		switch o := ro.outcomes[address]; {
+		case address == in.address:
+		case o == outcomeMismatch, o == outcomeUnknown && !wasStalled: // the rollout itself adds addresses
+			return nil
+		case o == outcomeSilent:
+			silent = append(silent, address)
+		}
+	}
+	ro.stalled = len(silent) > 0
+	return silent
+}
+
+// noteDialError takes in why no stream to address could be opened.
+func (in *Instance) noteDialError(address string, err error) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if peer.IsSilence(err) {
+		in.noteOutcomeLocked(address, outcomeSilent)
+	} else {
+		in.noteOutcomeLocked(address, outcomeMismatch)
+	}
+}
+
+// noteMessage takes in a request or response from address.
+func (in *Instance) noteMessage(address string, m *message) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	ro, r, now := &in.rollout, m.Report, in.Uptime()
+	switch {
+	case r == nil || r.Groups != in.cfg.Engine.Groups || r.Address != "" && r.Address != address:
+		in.noteOutcomeLocked(address, outcomeMismatch)
+		return
+	case r.Address == "" || r.Unlisted: // the rollout may be correcting its list
+		in.noteOutcomeLocked(address, outcomeSilent)
+	default:
+		in.noteOutcomeLocked(address, outcomeAnswers)
+	}
+	switch {
+	case r.hasQuorum():
+		ro.holdUntil = now + in.rolloutWait()
+	case m.Stalled || r.Cluster != nil && r.Quiet >= in.rolloutWait():
+		if ro.outcomes != nil && in.list.has(address) { // the sender has waited already
+			ro.passAt = now
+		}
+	case r.Cluster != nil && r.Uptime-r.Quiet > noticeFactor*in.unit(): // Quiet also begins anew at each start of a crash loop
+		ro.holdUntil = max(ro.holdUntil, now-r.Quiet+in.rolloutWait())
+	}
+}
+
+func (in *Instance) noteOutcomeLocked(address string, o outcome) {
+	ro := &in.rollout
+	if ro.outcomes == nil || !in.list.has(address) {
+		return
+	}
+	if o == outcomeMismatch || ro.outcomes[address] == outcomeMismatch { // that process may only be restarting
+		ro.holdUntil = in.Uptime() + in.rolloutWait()
+	}
+	ro.outcomes[address] = o
+}
