@@ -7,19 +7,20 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
+	internalnode "github.com/quorumlock/quorumlock/internal/node"
 )
 
 // Live returns the handler for a liveness probe. It responds with 503 when a restart would help: once the node has
 // failed permanently, or if a check such as that of election.Watchdog returns an error. A restart does not restore a
 // lost quorum, so the probe still succeeds without one.
 func Live(node *quorumlock.Node, checks ...func() error) http.Handler {
-	return probe(func() error {
+	return probe(func() (string, error) {
 		for _, check := range checks {
 			if err := check(); err != nil {
-				return err
+				return "", err
 			}
 		}
-		return node.Status().Err
+		return "ok", node.Status().Err
 	})
 }
 
@@ -28,37 +29,51 @@ func Live(node *quorumlock.Node, checks ...func() error) http.Handler {
 //
 // It responds with 503 while the node cannot acquire locks: until it first reaches a quorum, and while it knows no
 // leader. With Options.Peers, a replica that started with an empty directory also responds with 503 until it is a voter
-// and has removed its former ID. With Options.Discover, it responds with 503 until the instance is a voter or five
-// others are.
+// and has removed its former ID. With Options.Discover, it responds with 503 until the instance votes, has caught up as
+// a non-voter whose vote is not needed, or five others host a replica.
+//
+// With Options.Discover there is one exception, since a new cluster may wait for addresses that only the update can
+// remove. If listed addresses have been silent for 35 s, with no sign of a quorum or of a wrong configuration, it
+// responds with 200 and says so in the body. That does not apply with Options.Join, or once it has found the node ready.
 func Ready(node *quorumlock.Node) http.Handler {
-	return probe(func() error {
+	return probe(func() (string, error) {
 		s := node.Status()
-		switch {
-		case s.Err != nil:
-			return s.Err
-		case !s.Ready:
-			return errors.New(s.Health.String())
-		case slices.ContainsFunc(s.Groups, func(g quorumlock.GroupStatus) bool { return g.Leader == 0 }):
-			return errors.New("no majority: no replica leads")
+		if s.Err != nil {
+			return "", s.Err
 		}
-		return nil
+		err := checkReady(&s)
+		if reason := (*internalnode.Node)(node).ProbeRollout(err == nil); reason != "" {
+			return "ok: " + reason, nil
+		}
+		return "ok", err
 	})
+}
+
+func checkReady(s *quorumlock.Status) error {
+	switch {
+	case !s.Ready:
+		return errors.New(s.Health.String())
+	case slices.ContainsFunc(s.Groups, func(g quorumlock.GroupStatus) bool { return g.Leader == 0 }):
+		return errors.New("no majority: no replica leads")
+	}
+	return nil
 }
 
 // bodyReadTimeout bounds the wait for the body of a probe request.
 const bodyReadTimeout = time.Second
 
-// probe returns a handler that responds with 503 and the error if check fails, and otherwise with 200.
-func probe(check func() error) http.Handler {
+// probe returns a handler that responds with 503 and the error if check fails, and otherwise with 200 and the body.
+func probe(check func() (body string, err error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.ContentLength != 0 {
 			// Probes ignore the body, but net/http reads up to 256 KiB of it before it responds.
 			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(bodyReadTimeout))
 		}
-		if err := check(); err != nil {
+		body, err := check()
+		if err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			return
 		}
-		_, _ = w.Write([]byte("ok\n"))
+		_, _ = w.Write([]byte(body + "\n"))
 	})
 }

@@ -105,7 +105,9 @@ func (in *Instance) call(ctx context.Context, address string, request message) (
 func (in *Instance) exchange(ctx context.Context, address string, s *peer.Stream, request message) (response message, _ *peer.Stream, err error) {
 	startedAt, isNew := in.Uptime(), s == nil
 	if isNew {
-		s, err = in.dial(ctx, address)
+		if s, err = in.dial(ctx, address); err != nil && ctx.Err() == nil {
+			in.noteDialError(address, err)
+		}
 	}
 	askedAt := in.LeaseClock()
 	if err == nil {
@@ -113,6 +115,9 @@ func (in *Instance) exchange(ctx context.Context, address string, s *peer.Stream
 		if err = send(s, in.withReport(request, address)); err == nil {
 			response, err = receiveResponse(s, request)
 		}
+	}
+	if err == nil {
+		in.noteMessage(address, &response)
 	}
 	switch {
 	case err != nil:
@@ -147,7 +152,7 @@ func (in *Instance) exchange(ctx context.Context, address string, s *peer.Stream
 func (in *Instance) withReport(m message, address string) message {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	m.Report, m.ListsYou = in.reportLocked(), in.list.has(address)
+	m.Report, m.ListsYou, m.Stalled = in.reportLocked(), in.list.has(address), in.rollout.stalled
 	if c := in.contacts[address]; c != nil && c.report != nil {
 		m.ListsYourCluster = mostVoters(c.report.Cluster, in.list.has)
 	}
@@ -170,6 +175,7 @@ func (in *Instance) serve(s *peer.Stream) {
 		case request.Report == nil:
 			return
 		}
+		in.noteMessage(request.Report.Address, &request)
 		in.observe(&request)
 		var response message
 		switch {

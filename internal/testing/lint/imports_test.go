@@ -56,7 +56,7 @@ var mayImport = map[string][]string{
 	".":                          role("internal/node", "internal/cluster/backup", "internal/cluster/members", "internal/holdctx", "internal/session", "internal/session/quota", "internal/protocol", "internal/engine/...", "internal/boottime", "internal/link"),
 
 	// Packages built on the public API.
-	"app":                {".", "fencing", "internal/pkg/hostport", "internal/typed"},
+	"app":                {".", "fencing", "internal/node", "internal/pkg/hostport", "internal/typed"},
 	"election":           {"internal/pkg/backoff", ".", "sessions", "fencing", "internal/holdctx", "internal/link", "internal/node", "internal/pkg/logqueue"},
 	"dashboard":          {".", "dashboard/api", "sessions", "fencing", "internal/typed", "internal/node", "internal/protocol"},
 	"dashboard/...":      {}, // programs that read the JSON link no Raft
