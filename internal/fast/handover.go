@@ -53,11 +53,11 @@ func (o *ownedSlot) maybeRebalance() {
 	}
 }
 
-// preferredTarget returns the current incarnation of the slot's most preferred replica that is alive and not slow. It
-// returns the zero ID if no such replica ranks higher than this one.
+// preferredTarget returns the current incarnation of the slot's most preferred replica that is alive, proven and not
+// slow. It returns the zero ID if no such replica ranks higher than this one.
 func (o *ownedSlot) preferredTarget(ctx context.Context) (currentIncarnation sessions.ID) {
 	replica := o.tier.replica
-	preferred := slices.DeleteFunc(o.tier.candidates(o.slot), func(id uint64) bool {
+	preferred := slices.DeleteFunc(o.provenCandidates(), func(id uint64) bool {
 		ranksHigher := CompareOwners(o.slot, id, replica.ReplicaID()) < 0
 		return !ranksHigher || o.tier.monitor.Delays.ShouldAvoid(id)
 	})

@@ -45,8 +45,8 @@ type ownedSlot struct {
 
 	pauseSem         chan struct{} // semaphore, held while the slot is paused
 	rebalanceTarget  sessions.ID   // transfer target that the last call of maybeRebalance found
-	handoverFailures int           // failed attempts of maybeHandOverToFaster
-	handoverRetryAt  time.Duration // uptime before which maybeHandOverToFaster does not retry
+	handoverFailures int           // failed attempts of tryHandOver
+	handoverRetryAt  time.Duration // uptime before which tryHandOver is not called again
 
 	tokens tokenReservation // the fencing tokens that this replica has reserved for the slot in the strict tier
 }
@@ -96,6 +96,9 @@ func (o *ownedSlot) maintain() {
 		case <-replica.Ctx.Done():
 		case <-o.tier.monitor.Delays.SlowSignal.Wait(): // this replica is much slower than another
 			o.maybeHandOverToFaster()
+			continue
+		case <-o.tier.monitor.Newcomers.SelfSignal.Wait():
+			o.maybeHandOverToProven()
 			continue
 		case <-idleTicker.C:
 			if !o.isIdle() {

@@ -218,6 +218,7 @@ func (rt *ReplicaTier) candidates(slot int) []uint64 {
 	}
 	slices.SortFunc(ids, func(a, b uint64) int { return CompareOwners(slot, a, b) })
 	rt.monitor.Delays.SortAvoidedLast(ids) // slow replicas go last
+	rt.monitor.Newcomers.SortLast(ids)     // except for newcomers, whose crash would lose the slot's locks
 	return ids
 }
 

@@ -21,22 +21,30 @@ func (o *ownedSlot) maybeHandOverToFaster() {
 	}
 	// A slow replica can shed two duties, slot ownership and Raft leadership. Ask which replicas should take over slot
 	// ownership.
-	targets := delayTracker.FasterCandidates(raft.DutySlots, o.tier.candidates(o.slot))
+	targets := delayTracker.FasterCandidates(raft.DutySlots, o.provenCandidates())
 	if len(targets) == 0 {
 		return
 	}
 	to := targets[o.handoverFailures%len(targets)]
 	replica.Log.Warn("this replica is much slower than another: handing over a slot of the fast tier", "slot", o.slot, "to", to,
 		"delay", proc.RoundForDisplay(delayTracker.Local().Scheduling))
+	if o.tryHandOver(to) {
+		delayTracker.RecordHandover(raft.DutySlots)
+	}
+}
+
+// tryHandOver makes one attempt to hand the slot over, and reports whether it succeeded. A failure sets handoverRetryAt.
+func (o *ownedSlot) tryHandOver(to uint64) bool {
+	replica := o.tier.replica
 	ctx, cancel := replica.Clock.WithTimeout(replica.Ctx, replica.ElectionTimeout+replica.Scheduling.Slack(handoverWakeups))
 	defer cancel()
 	if err := o.handOver(ctx, to); err != nil {
 		replica.Log.Info("slot not handed over", "slot", o.slot, "to", to, "err", err)
 		o.handoverRetryAt = replica.Uptime() + replica.ElectionTimeout/2<<min(o.handoverFailures, 6) // back off, since an attempt may pause the slot
 		o.handoverFailures++
-		return
+		return false
 	}
-	delayTracker.RecordHandover(raft.DutySlots)
+	return true
 }
 
 // checkQuorum is a step of a handover. It returns an error if a read barrier in the strict (Raft-replicated) tier

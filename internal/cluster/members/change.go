@@ -392,6 +392,7 @@ func (op *memberOperation) prepareVoterRemoval(ctx context.Context, g *memberGro
 		return err
 	}
 	_, up := otherVoters(m, id, alive)
+	op.roster.monitor.Newcomers.SortLast(up)
 	for _, to := range up[:min(len(up), 2)] { // each attempt blocks proposals, so make at most two
 		if leader, _ := g.engine().Leader(); leader != id {
 			return nil

@@ -93,6 +93,9 @@ func (m *Monitor) OnNoQuorum(advice string) { m.advice.Store(advice) }
 func (m *Monitor) Poll() locktype.Health {
 	m.updateOutage()
 	m.probe.maybeStart()
+	if m.Newcomers.Contains(m.ReplicaID()) {
+		m.Newcomers.SelfSignal.Notify()
+	}
 	return m.health()
 }
 

@@ -37,7 +37,7 @@ func (ro *Roster) transferIfSlowLoop() {
 // as the transfer itself.
 func (g *memberGroup) transferToFaster() error {
 	ro, delays := g.roster, g.roster.monitor.Delays
-	candidates := g.engine().TransferTargets()
+	candidates := ro.monitor.Newcomers.Exclude(g.engine().TransferTargets())
 	targets := delays.FasterCandidates(raft.DutyLeader, candidates) // those that would be much faster in the leader role
 	if len(targets) == 0 {
 		return nil

@@ -36,7 +36,7 @@ func (ro *Roster) TransferAllLeadership(ctx context.Context) {
 }
 
 // stepDown gives up the leadership of the group. It tries each transfer target in turn, starting with those whose logs
-// are most up to date.
+// are most up to date. Newcomers come last.
 func (g *memberGroup) stepDown(ctx context.Context) {
 	tried := make(map[uint64]bool)
 	if !g.isLeader() || g.nextTarget(tried) == 0 {
@@ -69,7 +69,9 @@ func (g *memberGroup) isLeader() bool {
 // nextTarget returns the best transfer target that has not been tried and is not shutting down, or 0.
 func (g *memberGroup) nextTarget(tried map[uint64]bool) uint64 {
 	announcedShutdown := g.roster.local.Host().LeftGracefully()
-	for _, id := range g.engine().TransferTargets() {
+	targets := g.engine().TransferTargets()
+	g.roster.monitor.Newcomers.SortLast(targets)
+	for _, id := range targets {
 		if !tried[id] && !announcedShutdown[id] {
 			return id
 		}
