@@ -16,10 +16,11 @@ func (in *Instance) listenAsConfigured() error {
 	if in.cfg.Engine.Listen == "" {
 		return nil
 	}
-	if in.cfg.Engine.Address != "" {
-		in.address = hostport.Canonical(in.cfg.Engine.Address)
+	err := in.listen(in.cfg.Engine.Listen)
+	if err == nil && in.cfg.Engine.Address != "" {
+		in.setAddress(hostport.Canonical(in.cfg.Engine.Address))
 	}
-	return in.listen(in.cfg.Engine.Listen)
+	return err
 }
 
 // listen binds an address, and starts to serve the other instances there in place of any earlier one.
@@ -83,6 +84,13 @@ func (in *Instance) takeAddress(candidates []string) error {
 }
 
 func (in *Instance) setAddress(address string) {
+	in.mu.Lock()
+	isFirst := in.address == ""
+	in.resuming = nil // the replica is known by the former address
+	in.mu.Unlock()
+	if isFirst {
+		in.loadRecord(address)
+	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if in.address, in.moving = address, false; in.hosted != nil || in.founding { // begun since changeFamily looked

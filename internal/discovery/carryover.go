@@ -35,6 +35,9 @@ func (in *Instance) restorationLocked(carryovers []*backup.Carryover) *backup.Re
 // collectCarryover waits until the hosted replica has stopped, and returns what this instance has of earlier clusters.
 // grace is that of the new cluster.
 func (in *Instance) collectCarryover(ctx context.Context, grace time.Duration) (*backup.Carryover, error) {
+	if err := in.eraseRecord(); err != nil {
+		return nil, err
+	}
 	c := new(backup.Carryover)
 	err := in.dir.use(ctx, func(path string) error {
 		if replica.StoredID(path) == 0 {

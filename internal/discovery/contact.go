@@ -13,9 +13,11 @@ import (
 
 // A contact is what this instance knows of another address. Instance.mu guards it, and its times are uptimes.
 type contact struct {
-	report          *report // the latest one; nil before the first
-	listsUs         bool    // message.ListsYou of that report
-	listsOurCluster bool    // and its ListsYourCluster
+	report          *report  // the latest one; nil before the first
+	listsUs         bool     // message.ListsYou of that report
+	listsOurCluster bool     // and its ListsYourCluster
+	promise         *promise // and its Promise, if that is to this process
+	promisedTo      string   // the latest process at the address to which this instance has made one
 	heardAt         time.Duration
 	err             error // why the latest exchange has failed, unless a report has arrived since
 	failedAt        time.Duration
@@ -154,7 +156,7 @@ func (in *Instance) withReport(m message, address string) message {
 	defer in.mu.Unlock()
 	m.Report, m.ListsYou, m.Stalled = in.reportLocked(), in.list.has(address), in.rollout.stalled
 	if c := in.contacts[address]; c != nil && c.report != nil {
-		m.ListsYourCluster = mostVoters(c.report.Cluster, in.list.has)
+		m.ListsYourCluster, m.Promise = mostVoters(c.report.Cluster, in.list.has), in.promiseLocked(c)
 	}
 	return m
 }

@@ -7,8 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
-	"time"
+	"sync/atomic"
 
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
@@ -27,6 +26,13 @@ type directory struct {
 	sem  chan struct{} // held while a replica runs in the subdirectory, and while that is read or removed; guards the fields below
 	path string
 	lock *replica.DirLock // nil if it was lost
+
+	locked atomic.Pointer[lockedDir] // for those who cannot wait for sem
+}
+
+type lockedDir struct {
+	path string
+	lock *replica.DirLock
 }
 
 // openDirectory locks the directory at path, or a new temporary one if path is "".
@@ -100,13 +106,24 @@ func (d *directory) ensureLocked() (err error) {
 	}
 	if d.lock == nil || !d.lock.Held() {
 		d.unlock()
-		d.lock, err = replica.Lock(d.path)
+		if d.lock, err = replica.Lock(d.path); err == nil {
+			d.locked.Store(&lockedDir{d.path, d.lock})
+		}
 	}
 	return err
 }
 
+// lockedPath returns the path of the directory, or "" if it was lost.
+func (d *directory) lockedPath() string {
+	if l := d.locked.Load(); l != nil && l.lock.Held() {
+		return l.path
+	}
+	return ""
+}
+
 func (d *directory) unlock() {
 	if d.lock != nil {
+		d.locked.Store(nil)
 		d.lock.Unlock()
 		d.lock = nil
 	}
@@ -114,25 +131,6 @@ func (d *directory) unlock() {
 
 func removedError(path string) error {
 	return fmt.Errorf("%w: %s was removed while it was in use", errs.ErrDirectory, path)
-}
-
-// removeOrphans removes the temporary directories of instances that were killed. It spares new directories, which their
-// instances may not have locked yet.
-func removeOrphans(parent string) {
-	entries, _ := os.ReadDir(parent) // orphans only waste space
-	for _, entry := range entries {
-		if !entry.IsDir() || !strings.HasPrefix(entry.Name(), tempPrefix) {
-			continue
-		}
-		path := filepath.Join(parent, entry.Name())
-		if info, err := entry.Info(); err != nil || time.Since(info.ModTime()) < time.Minute || !isOwn(info) {
-			continue
-		}
-		if lock, err := replica.Lock(path); err == nil {
-			lock.Unlock()
-			_ = os.RemoveAll(path)
-		}
-	}
 }
 
 func (d *directory) replicaPath() string { return filepath.Join(d.path, replicaDirName) }
@@ -145,6 +143,19 @@ func (d *directory) use(ctx context.Context, f func(path string) error) error {
 			err = f(d.replicaPath())
 		}
 		return err
+	})
+}
+
+// A useFunc is useEmpty or useExisting.
+type useFunc func(ctx context.Context, f func(path string) error) error
+
+// useExisting is like use, but fails if the directory was lost.
+func (d *directory) useExisting(ctx context.Context, f func(path string) error) error {
+	return d.exclusively(ctx, func() error {
+		if err := d.checkReplica(); err != nil {
+			return err
+		}
+		return f(d.replicaPath())
 	})
 }
 

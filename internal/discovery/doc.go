@@ -5,6 +5,9 @@
 // An instance's age is the longest time that a process has run on its directory. It is proven if that is a minute, or
 // two thirds of the oldest instance's age. Otherwise it is a newcomer, and may be a version that is about to crash.
 //
+// A restarted process resumes the replica in its directory. The gap is the time since that replica last ran, and a witness
+// is an instance that has followed its cluster throughout.
+//
 // A rival is a running cluster other than the one that an instance follows. It may be of another deployment.
 //
 // docs/design/discovery.md has the rules, and explains why they give only one cluster.

@@ -18,6 +18,7 @@ func (in *Instance) exchangeLoop() {
 	for interval := in.unit() / 4; in.Sleep(in.unit()/minPauseDivisor) && in.Sleep(interval, in.wake); {
 		in.mu.Lock()
 		in.checkPauseLocked()
+		in.maybeResumeLocked()
 		for _, address := range in.targetsLocked() {
 			in.startExchangeLocked(address)
 		}
@@ -81,7 +82,7 @@ func (in *Instance) targetsLocked() (targets []string) {
 	case in.pause.resumedAt != 0:
 		return slices.Concat(targets, in.sightings.addresses(), listed)
 	case !hasLeader:
-		return append(targets, in.foundingTargetsLocked()...)
+		return slices.Concat(targets, in.foundingTargetsLocked(), in.resumeTargetsLocked())
 	case f.leader != in.address && mostVoters(f.cluster, in.list.has):
 		return append(targets, f.leader)
 	case f.leader != in.address:
@@ -164,7 +165,7 @@ func (in *Instance) reportLocked() *report {
 	r := &report{
 		Instance: in.id, Seq: in.seq, Revision: in.revision,
 		Address: in.address, Zone: in.cfg.Engine.Zone, Uptime: in.Uptime(), Groups: in.cfg.Engine.Groups, Level: in.MaxLevel,
-		Age: in.ageLocked(), Machine: in.cfg.Engine.BootID,
+		Age: in.ageLocked(), Machine: in.cfg.Engine.BootID, Resuming: in.resuming != nil,
 		Leaving: in.leaving || in.moving, Available: in.isAvailableLocked(), CannotFound: in.cfg.Engine.Join || in.Uptime() < in.hostAfter,
 		Cluster: in.following.cluster, Replica: in.replicaStateLocked(),
 		List: in.list.digest, ListSize: len(in.list.addresses), Quiet: in.following.quiet(in.Uptime()),
@@ -186,7 +187,7 @@ func (in *Instance) observe(m *message) {
 	r := m.Report
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if r.Address == "" || r.Address == in.address || r.Cluster != nil && len(r.Cluster.Members) == 0 {
+	if in.address == "" || r.Address == "" || r.Address == in.address || r.Cluster != nil && len(r.Cluster.Members) == 0 {
 		return
 	}
 	c := in.contactLocked(r.Address)
@@ -203,7 +204,9 @@ func (in *Instance) observe(m *message) {
 		proc.Signal(in.replan)
 	}
 	in.yieldLocked(r)
-	in.learnLocked(r, m.ListsYou)
+	if in.exchangePromisesLocked(c, m); !in.awaitsProofLocked(r) {
+		in.learnLocked(r, m.ListsYou)
+	}
 }
 
 // affectsPlan reports whether the leader might act differently on one of two reports from an address.

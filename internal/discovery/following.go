@@ -160,7 +160,7 @@ func (in *Instance) abandonLocked() {
 		in.cfg.Client.OnClusterAbandoned()
 	}
 	*f = following{quorumAt: f.quorumAt, since: in.Uptime()}
-	in.founding, in.waiting, in.observed.summary = false, "", nil
+	in.founding, in.waiting, in.observed.summary, in.resuming = false, "", nil, nil
 	in.revision++
 	in.signalLocked()
 }

@@ -1,6 +1,7 @@
 package discovery
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -52,11 +53,17 @@ func (in *Instance) obstacleLocked() string {
 	case !l.settled(settle):
 		return fmt.Sprintf("the list of Discover must stay the same for %v", settle)
 	}
+	return in.omissionLocked()
+}
+
+// omissionLocked names an instance that the list lacks although it may be running, or returns "".
+func (in *Instance) omissionLocked() string {
+	l := &in.list
 	if r := in.findReportLocked(func(r *report) bool { return !l.has(r.Address) && in.mayBelongLocked(r) }); r != nil {
 		return fmt.Sprintf("the list of Discover lacks the instance at %s, which is running. A cached answer should expire soon. "+
 			"Otherwise the list must name all instances until they have ended, not a sample. If that is another deployment, give each its own Options.Cluster", peer.Printable(r.Address))
 	}
-	return in.sightings.obstacle(l)
+	return cmp.Or(in.promises.obstacle(l), in.sightings.obstacle(l))
 }
 
 // maybeFoundLocked starts to found a cluster if that falls to this instance and nothing forbids it.
@@ -136,7 +143,7 @@ func (in *Instance) found(ctx context.Context, c *cluster, others []*report, clo
 		in.Log.Info("not all instances have agreed to the new cluster: trying again", "err", err)
 		return
 	}
-	in.hostLocked(founderID, func(cfg *ReplicaConfig) {
+	in.hostLocked(founderID, in.dir.useEmpty, func(cfg *ReplicaConfig) {
 		cfg.Engine.Members = map[uint64]string{founderID: in.address}
 		cfg.Restore = in.restorationLocked(carryovers)
 		cfg.Restore.ClockOffset = clockOffset

@@ -78,6 +78,8 @@ type hosted struct {
 	replica   Replica // nil while it starts, and then constant
 	state     replicaState
 	stateAt   time.Duration // uptime
+	manifest  string        // see replicaRecord; "" unless the replica runs
+	attempts  int           // see replicaRecord
 	newcomers []uint64      // as last passed to the replica
 	drainErr  error
 	isLast    bool // the instance is shutting down, and no other can take the only vote
@@ -130,7 +132,7 @@ func (in *Instance) acceptInvitation(inv *invitation, from *report) error {
 	case !in.isAvailableLocked():
 		return errors.New("it cannot host a replica now")
 	}
-	in.hostLocked(inv.Replica, func(cfg *ReplicaConfig) {
+	in.hostLocked(inv.Replica, in.dir.useEmpty, func(cfg *ReplicaConfig) {
 		cfg.Engine.Join, cfg.Engine.PromoteOnRequest = true, true
 		cfg.Engine.DiskID, cfg.Engine.Contacts = inv.DiskID, map[uint64]string{from.Replica.ID: from.Address}
 	})
@@ -138,7 +140,7 @@ func (in *Instance) acceptInvitation(inv *invitation, from *report) error {
 }
 
 // hostLocked starts a replica of the cluster that the instance follows. configure says how it enters that cluster.
-func (in *Instance) hostLocked(id uint64, configure func(*ReplicaConfig)) {
+func (in *Instance) hostLocked(id uint64, useDir useFunc, configure func(*ReplicaConfig)) {
 	c := in.following.cluster
 	h := &hosted{id: id, cluster: c, retire: make(chan struct{}, 1), done: make(chan struct{}), state: replicaState{ID: id}}
 	h.ctx, h.stop = context.WithCancelCause(in.following.ctx)
@@ -152,25 +154,31 @@ func (in *Instance) hostLocked(id uint64, configure func(*ReplicaConfig)) {
 	configure(&cfg)
 	in.hosted = h
 	in.revision++
-	if !in.Go(func() { in.host(h, cfg) }) {
+	if !in.Go(func() { in.host(h, useDir, cfg) }) {
 		close(h.done)
 	}
 }
 
 // host runs a replica until it stops.
-func (in *Instance) host(h *hosted, cfg ReplicaConfig) {
+func (in *Instance) host(h *hosted, useDir useFunc, cfg ReplicaConfig) {
 	defer close(h.done)
-	err := in.dir.useEmpty(h.ctx, func(path string) error {
-		cfg.Engine.Dir, cfg.Engine.Disposable = path, true // a replica never runs twice
+	err := useDir(h.ctx, func(path string) error {
+		cfg.Engine.Dir, cfg.Engine.Disposable = path, true
 		r, err := in.cfg.OpenReplica(cfg)
 		if err != nil {
 			return err
 		}
 		in.Log.Info("hosting a replica", "replica", h.id)
+		manifest := manifestVersion(path)
 		in.mu.Lock()
-		h.replica = r
+		h.replica, h.manifest = r, manifest
+		in.signalLocked()
 		in.mu.Unlock()
 		err = in.watch(h, r)
+		in.mu.Lock()
+		h.manifest = ""
+		in.mu.Unlock()
+		_ = in.writeRecord() // before Close, which lets a failed disk drop writes; an error also invalidates the record
 		h.muted.Store(true)
 		if closeErr := r.Close(); closeErr != nil {
 			in.Log.Warn("the hosted replica has not stopped cleanly", "err", closeErr)
@@ -220,7 +228,7 @@ func (in *Instance) watch(h *hosted, r Replica) error {
 		}
 		in.updateState(h, state, led)
 		interval := in.unit() / 8
-		if !state.Ready && h.id != founderID { // the leader waits for it
+		if !state.Ready && h.cluster.Version > 0 { // the leader waits for it
 			interval /= 4
 		}
 		if in.Sleep(interval, h.ctx.Done(), r.Stopped()); h.ctx.Err() != nil {

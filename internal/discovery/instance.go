@@ -52,6 +52,7 @@ type Instance struct {
 	cfg       Config
 	id        string
 	dir       *directory
+	recorder  recorder
 	transport atomic.Pointer[peer.Transport] // nil until the instance has an address
 	numVoters atomic.Int32                   // of the cluster that it follows; lets the client count them without mu
 	wake      chan struct{}                  // makes the instance exchange reports now
@@ -72,6 +73,11 @@ type Instance struct {
 	seq         uint64              // see report
 	revision    uint64              // see report
 	leaving     bool                // Shutdown was called
+
+	formerAge  time.Duration // the age that the former process has recorded
+	formerKeys []string      // and its keys, until the client has them
+	resuming   *resumption
+	promises   promises
 
 	following   following
 	predecessor string // ID of the cluster that it gave up for a founding, until it follows one that runs
@@ -95,7 +101,7 @@ type Instance struct {
 func New(cfg Config) (*Instance, error) {
 	cfg.Engine.BootID = cmp.Or(cfg.Engine.BootID, boottime.ID())
 	in := &Instance{
-		Env: proc.New(cfg.Process), cfg: cfg, id: rand.Text(), contacts: make(map[string]*contact), sightings: make(sightings),
+		Env: proc.New(cfg.Process), cfg: cfg, id: rand.Text(), contacts: make(map[string]*contact), sightings: make(sightings), promises: make(promises),
 		wake: make(chan struct{}, 1), replan: make(chan struct{}, 1), joined: make(chan struct{}),
 	}
 	in.list.rooted, in.clocks.compared = make(map[string]bool), make(chan struct{})
@@ -122,13 +128,14 @@ func (in *Instance) Start() {
 	in.Goroutines.Go(in.listLoop)
 	in.Goroutines.Go(in.exchangeLoop)
 	in.Goroutines.Go(in.planLoop)
+	in.Goroutines.Go(in.recordLoop)
 }
 
 // unit returns the duration from which the instance derives its intervals and timeouts.
 func (in *Instance) unit() time.Duration { return peer.BaseTimeout(in.ElectionTimeout) }
 
 // ageLocked returns the instance's age, which is never 0.
-func (in *Instance) ageLocked() time.Duration { return max(in.Uptime(), 1) }
+func (in *Instance) ageLocked() time.Duration { return max(in.Uptime(), in.formerAge, 1) }
 
 // Joined returns a channel that is closed once this instance votes or could take over a vote. A rolling update that waits
 // for that always leaves a substitute for the next voter.
@@ -142,6 +149,7 @@ func (in *Instance) Close() error {
 	in.closeTransport() // first, since the replica may be blocked on its disk
 	return in.Finish(func() error {
 		in.closeTransport() // the instance may have found its address meanwhile
+		in.recorder.close()
 		return in.dir.close()
 	})
 }

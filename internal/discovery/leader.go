@@ -197,6 +197,7 @@ func (l *leadership) describeLocked(m member, health []locktype.ReplicaHealth) i
 	info.id, info.voting, info.caughtUp = m.ID, m.Voting, m.Voting
 	r := in.reportFromLocked(m.Address)
 	isHosted := r != nil && r.hosts(in.following.cluster, m.ID)
+	hasLost := r != nil && !isHosted && !r.Resuming
 	if isHosted {
 		info.leaving = r.Leaving
 		info.caughtUp, info.retiring, info.drained = info.caughtUp || r.running(), r.Replica.Retiring, r.Replica.Drained
@@ -207,14 +208,14 @@ func (l *leadership) describeLocked(m member, health []locktype.ReplicaHealth) i
 		return info
 	case i < 0: // a non-voter
 		if c := in.contacts[m.Address]; c != nil && c.heardAt >= l.since { // an earlier report may predate the invitation
-			silence, info.ended = in.Uptime()-c.heardAt, r != nil && !isHosted
+			silence, info.ended = in.Uptime()-c.heardAt, hasLost
 		}
 	default:
 		if last := health[i].LastContact; !last.IsZero() {
 			silence = min(silence, in.Clock.Since(last))
 		}
 		info.suspect = silence >= in.ElectionTimeout || !isHosted
-		info.ended = silence >= in.ElectionTimeout && !isHosted && (r != nil || !in.list.has(m.Address))
+		info.ended = silence >= in.ElectionTimeout && (hasLost || r == nil && !in.list.has(m.Address))
 	}
 	info.silent = silence >= in.silenceLimit()
 	return info

@@ -14,10 +14,11 @@ import (
 
 // A message is a request or its response. At most one of the fields of a request is set.
 type message struct {
-	Report           *report `json:"report,omitempty"`             // describes the sender; absent from a request with Link or Call
-	ListsYou         bool    `json:"lists_you,omitempty"`          // the sender's list names the receiver
-	ListsYourCluster bool    `json:"lists_your_cluster,omitempty"` // and most voters in the receiver's latest report
-	Stalled          bool    `json:"stalled,omitempty"`            // the sender's probe passes, since only silent addresses block a founding
+	Report           *report  `json:"report,omitempty"`             // describes the sender; absent from a request with Link or Call
+	ListsYou         bool     `json:"lists_you,omitempty"`          // the sender's list names the receiver
+	ListsYourCluster bool     `json:"lists_your_cluster,omitempty"` // and most voters in the receiver's latest report
+	Stalled          bool     `json:"stalled,omitempty"`            // the sender's probe passes, since only silent addresses block a founding
+	Promise          *promise `json:"promise,omitempty"`            // set if the receiver is resuming
 
 	// The fields of a request.
 	Proposal   *proposal       `json:"proposal,omitempty"`
@@ -44,9 +45,10 @@ type report struct {
 	Groups  int           `json:"groups"`
 	Level   byte          `json:"level"` // the highest supported feature level
 
-	// Release 6691710f omits these two.
-	Age     time.Duration `json:"age,omitempty"`
-	Machine string        `json:"machine,omitempty"` // its boot ID
+	// Release 6691710f omits these three.
+	Age      time.Duration `json:"age,omitempty"`
+	Machine  string        `json:"machine,omitempty"`  // its boot ID
+	Resuming bool          `json:"resuming,omitempty"` // it has the replica of a former process, and waits for promises
 
 	Leaving     bool `json:"leaving,omitempty"`     // the instance is shutting down
 	Available   bool `json:"available,omitempty"`   // it would accept an invitation
@@ -162,6 +164,14 @@ type proposal struct {
 	Instance string        `json:"instance"` // Instance and Revision identify the report that the founder has judged
 	Revision uint64        `json:"revision"`
 	Grace    time.Duration `json:"grace"` // the founder's
+}
+
+// A promise tells a resuming process that the sender agrees to no founding by an answer from before the restart that
+// lacks its address.
+type promise struct {
+	Instance       string        `json:"instance"`                   // the process to which it is made
+	Following      time.Duration `json:"following"`                  // for how long the sender has followed the cluster in its report without a break
+	ListIsComplete bool          `json:"list_is_complete,omitempty"` // as far as the sender can tell
 }
 
 // An invitation asks an instance to host a replica that was just added to the cluster in the sender's report.

@@ -50,6 +50,9 @@ type manifestFile struct {
 	Sum              string            `json:"sum"`              // see checksummedFile
 }
 
+// ManifestPath returns the path of the file that identifies the replica in dir. Each start rewrites it.
+func ManifestPath(dir string) string { return filepath.Join(dir, manifestName) }
+
 // Exists reports whether dir may hold a replica. It does not read the manifest; Open validates it.
 func Exists(dir string) bool {
 	_, err := os.Stat(filepath.Join(dir, manifestName))

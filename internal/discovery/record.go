@@ -1,0 +1,122 @@
+package discovery
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/engine/replica"
+)
+
+const (
+	recordFormat = 1
+	recordName   = "instance.json"
+	stampName    = "instance.stamp" // written before each record, so that no copy has the same change time
+)
+
+// A record is what an instance leaves in its directory for the next process at its address. It counts only within one
+// boot of the machine, and so is never synced.
+type record struct {
+	Format int    `json:"format"`
+	Owner  owner  `json:"owner"`
+	Stamp  string `json:"stamp"` // see fileVersion
+
+	Age     time.Duration  `json:"age"`
+	Keys    []string       `json:"keys,omitempty"` // see Client.Keys
+	Replica *replicaRecord `json:"replica,omitempty"`
+}
+
+// An owner has what two processes must share for one to be a restart of the other.
+type owner struct {
+	Boot    string `json:"boot"`
+	Cluster string `json:"cluster"` // Options.Cluster
+	Groups  int    `json:"groups"`
+	Address string `json:"address"`
+}
+
+// A replicaRecord describes a hosted replica at a moment when it ran. It is immutable.
+type replicaRecord struct {
+	ID       uint64   `json:"id"`
+	Cluster  *cluster `json:"cluster"`
+	Manifest string   `json:"manifest"`           // see fileVersion
+	List     string   `json:"list"`               // digest of the instance's list
+	Attempts int      `json:"attempts,omitempty"` // resumptions since the replica last worked
+
+	LeaseClock time.Duration `json:"lease_clock"`
+	Clock      int64         `json:"clock"` // in Unix milliseconds
+}
+
+// readRecord returns the record that o has left in dir, or nil if there is none or dir is a copy.
+func readRecord(dir string, o owner) *record {
+	text, err := os.ReadFile(filepath.Join(dir, recordName))
+	r := new(record)
+	if err != nil || json.NewDecoder(bytes.NewReader(text)).Decode(r) != nil || r.Format != recordFormat {
+		return nil
+	}
+	if o.Boot == "" || r.Owner != o || r.Stamp == "" || r.Stamp != fileVersion(filepath.Join(dir, stampName)) {
+		return nil
+	}
+	if h := r.Replica; h != nil && (h.Cluster == nil || h.Manifest == "" || h.Manifest != manifestVersion(filepath.Join(dir, replicaDirName))) {
+		r.Replica = nil
+	}
+	return r
+}
+
+// manifestVersion changes when the replica in dir starts, or is replaced by a copy.
+func manifestVersion(dir string) string { return fileVersion(replica.ManifestPath(dir)) }
+
+// A recordFile stays open, so that its record can be erased even after the directory was moved.
+type recordFile struct{ file *os.File }
+
+// open opens the file in dir, after erasing any other that was open.
+func (f *recordFile) open(dir string) (err error) {
+	name := filepath.Join(dir, recordName)
+	if f.file != nil {
+		opened, _ := f.file.Stat() // SameFile is false after an error
+		if named, _ := os.Stat(name); os.SameFile(opened, named) {
+			return nil
+		}
+		if err := f.erase(); err != nil {
+			return err
+		}
+		f.close()
+	}
+	f.file, err = os.OpenFile(name, os.O_WRONLY|os.O_CREATE, 0o600)
+	return err
+}
+
+// write replaces the record. A crash between its two writes leaves none that is valid.
+func (f *recordFile) write(dir string, r record) error {
+	if err := f.open(dir); err != nil {
+		return err
+	}
+	stamp := filepath.Join(dir, stampName)
+	err := os.WriteFile(stamp, nil, 0o600)
+	r.Format, r.Stamp = recordFormat, fileVersion(stamp)
+	text, _ := json.Marshal(r) // cannot fail for this type
+	if err == nil {
+		_, err = f.file.WriteAt(text, 0)
+	}
+	if err != nil {
+		return errors.Join(err, f.erase())
+	}
+	return f.file.Truncate(int64(len(text)))
+}
+
+// erase needs no free space.
+func (f *recordFile) erase() error {
+	if f.file == nil {
+		return nil
+	}
+	return f.file.Truncate(0)
+}
+
+func (f *recordFile) close() {
+	if f.file != nil {
+		_ = f.file.Close() // nothing is buffered
+		f.file = nil
+	}
+}
