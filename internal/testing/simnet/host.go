@@ -3,6 +3,7 @@ package simnet
 import (
 	"net/netip"
 	"slices"
+	"syscall"
 	"time"
 )
 
@@ -74,6 +75,18 @@ func (h *Host) Crash() {
 			c.forget()
 		}
 	})
+}
+
+// Kill is Crash for a killed process, whose kernel resets its connections.
+func (h *Host) Kill() {
+	h.change(func() {
+		for _, c := range h.conns {
+			if !c.forgotten && !c.closed && c.path.proxy == nil && !h.net.isCut(h, c.peer.host) {
+				c.peer.fail(syscall.ECONNRESET)
+			}
+		}
+	})
+	h.Crash()
 }
 
 // Boot ends Crash. The host resets connections of its former life when bytes arrive on them.

@@ -121,6 +121,11 @@ func TestFaults(t *testing.T) {
 		p.read(busy, userTimeout, syscall.ETIMEDOUT)
 		p.read(idle, keepAlive-userTimeout, syscall.ETIMEDOUT)
 	})
+	inBubble(t, "kill", func(p pair) {
+		near, _ := p.connect()
+		p.b.Kill()
+		p.read(near, 0, syscall.ECONNRESET)
+	})
 	inBubble(t, "reboot", func(p pair) {
 		near, _ := p.connect()
 		p.b.Crash()
