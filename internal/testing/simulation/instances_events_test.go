@@ -41,6 +41,8 @@ func (w *fleet) happen(e Event) {
 		w.strandHolder(e, d)
 	case crashAll:
 		w.crash(e, d, w.take(pods, len(pods)))
+	case sameDirectory, unlistedGap, otherDirectory, olderCopy, reboot:
+		w.restartPods(e, d, pods)
 	case growThenCut:
 		w.growThenCut(d)
 	case wrongList:
@@ -160,6 +162,7 @@ func (w *fleet) strandHolder(e Event, d dice) {
 	w.scaleTo(d, quorumlock.MaxVoters+2)
 	pods := w.running(d)
 	w.awaitReady(pods)
+	w.await(provenAge, func() bool { return len(w.voters(pods)) == quorumlock.MaxVoters }) // so the others host no replica
 	voters := w.voters(pods)
 	others := w.take(without(pods, voters...), 2)
 	for _, p := range others {
@@ -239,11 +242,13 @@ func (w *fleet) failDisks(e Event, d dice, pods []*pod) {
 
 // growThenCut gives one or two instances a list that names only themselves, while newer ones have a quorum without them.
 func (w *fleet) growThenCut(d dice) {
-	w.scaleTo(d, 1+d.IntN(2))
-	old := w.running(d)
+	former, old := w.running(d), w.add(d, 1+d.IntN(2)) // only beside young instances do newer ones get a quorum soon
 	w.awaitReady(old)
+	w.retire(d, w.take(former, len(former)))
+	pause(w.ctx, time.Millisecond)
 	before := w.now() - 1
-	w.awaitReady(w.add(d, 3+d.IntN(2)))
+	newer := w.add(d, 3+d.IntN(2))
+	w.await(maxAnswerAge, func() bool { return len(w.voters(newer)) > len(old) })
 	pause(w.ctx, d.upTo(3*time.Second))
 	defer w.spoilList(&listTrouble{pods: old, how: listPinned, at: before})()
 	w.cutOff(d, old, maxAnswerAge+d.upTo(w.TTL))

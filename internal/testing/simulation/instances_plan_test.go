@@ -37,13 +37,24 @@ const (
 	failingDisk      feature = "failing disk"
 )
 
+// Restarts of processes at their addresses.
+const (
+	sameDirectory  feature = "same directory"
+	unlistedGap    feature = "unlisted gap"    // a cluster may be founded without them meanwhile
+	otherDirectory feature = "other directory" // a process without their directory runs in between
+	olderCopy      feature = "older copy"      // of the directory is put back
+	reboot         feature = "reboot"
+)
+
+var restartFaults = []feature{sameDirectory, unlistedGap, otherDirectory, olderCopy, reboot}
+
 // lastShutdown records that the last ready instance shuts down. The cluster ends with it, and so do the remote clients' locks.
 const lastShutdown feature = "last shutdown"
 
 // misledFounding records a founding from a list that lacks a running instance.
 const misledFounding feature = "misled founding"
 
-var instanceFaults = []feature{crashSome, crashVoters, crashAll, strandHolder, growThenCut, cut, freeze, wrongList, forcedDelete, secondDeployment, skewedClock, failingDisk}
+var instanceFaults = append([]feature{crashSome, crashVoters, crashAll, strandHolder, growThenCut, cut, freeze, wrongList, forcedDelete, secondDeployment, skewedClock, failingDisk}, restartFaults...)
 
 var instanceOdds = []featureOdds{
 	{discovery, 1, 0}, {strictTier, .9, 0}, {fastTier, .7, 0}, {longHolds, .8, 0}, {ownSessions, .7, 0}, {groups, .15, 0}, {clockRates, .3, 0},
@@ -57,6 +68,8 @@ var instanceOdds = []featureOdds{
 
 	{minHolds, .4, 0}, {lockDelays, .4, 0}, {join, .3, 0}, {longTTLs, .4, 0},
 	{wrongList, .5, 2}, {secondDeployment, .2, 1}, {skewedClock, .25, 1}, {failingDisk, .25, 2}, {forcedDelete, .25, 1},
+
+	{sameDirectory, .2, 2}, {unlistedGap, .25, 2}, {otherDirectory, .15, 1}, {olderCopy, .15, 1}, {reboot, .15, 1},
 }
 
 const (
@@ -72,7 +85,17 @@ func newInstancesPlan(seed uint64) *Plan {
 	p := &Plan{Seed: seed, Replicas: pick(d, 1, 2, 3, 5, 6, 7, 8), Groups: 1, Election: time.Second, TTL: 10 * time.Second}
 	graceful := d.chance(.25) // a fault would excuse the loss of a lock
 	var kinds []feature
+	// A directory that is out of date does harm only in a running cluster, and mostly in a small one.
+	onlyRestarts := !graceful && newDice(seed, "only restarts").chance(.4)
+	if onlyRestarts {
+		p.Replicas = pick(d, 1, 2, 2, 3, 5)
+	}
 	for _, o := range instanceOdds {
+		if onlyRestarts && slices.Contains(restartFaults, o.feature) {
+			o.chance *= 4
+		} else if onlyRestarts && o.most > 0 {
+			continue
+		}
 		if !d.chance(o.chance) || graceful && slices.Contains(instanceFaults, o.feature) {
 			continue
 		}
@@ -90,10 +113,13 @@ func newInstancesPlan(seed uint64) *Plan {
 	p.Span = next
 	for _, kind := range kinds {
 		e := Event{Kind: kind, At: next, For: d.upTo(pick(d, 5*time.Second, 45*time.Second, 45*time.Second)), Seed: d.Uint64()}
-		if kind == wrongList || kind == forcedDelete || kind == skewedClock { // callers meet the founding that it leads to
+		if kind == wrongList || kind == forcedDelete || kind == skewedClock || kind == unlistedGap { // callers meet the founding that it leads to
 			p.Span = max(p.Span, e.At+e.For+maxAnswerAge)
 		}
 		p.Events, p.Span = append(p.Events, e), max(p.Span, e.At+e.For)
+		if onlyRestarts && d.chance(.7) {
+			next += 4 * p.TTL
+		}
 		next += pick(d, d.upTo(time.Second), d.upTo(15*time.Second), e.For+d.upTo(30*time.Second))
 	}
 	p.Span += 35 * time.Second // callers meet the cluster that follows the last fault

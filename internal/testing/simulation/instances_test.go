@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -48,6 +49,9 @@ type pod struct {
 	taken   bool   // an event has it to itself
 	disk    *lab.FailingDisk
 
+	bootID   string
+	bootedAt time.Duration // by its clock, which runs on across restarts
+
 	mayFound    bool     // it runs without Join
 	isOperators bool     // an operator has started it, and seen to its list
 	misledAt    moment   // of its latest wrong answer
@@ -68,23 +72,7 @@ func playInstances(t *testing.T, p *Plan) *History {
 			operator.Go(func() { w.operate(operating) })
 		}
 		w.background.Go(w.pollHealth)
-		w.busy.Go(func() {
-			f := w.begin(scale, "", "the first instances")
-			w.add(newDice(p.Seed, "first instances"), p.Replicas)
-			w.finish(f, 0)
-		})
-		if p.has(clients) {
-			for id := range uint64(numRemoteClients) {
-				client := w.addProcess(kindClient, id+1)
-				w.busy.Go(func() { w.runRemoteClient(client) })
-			}
-		}
-		for _, e := range p.Events {
-			w.busy.Go(func() {
-				pause(w.ctx, e.At-w.now())
-				w.happen(e)
-			})
-		}
+		w.startEvents()
 		w.busy.Wait()
 		pause(w.ctx, detectionTime*p.Election)
 		for end := w.now() + p.instancesRecoveryTime() + 2*p.Election; w.healthProblem() != "" && w.now() < end; {
@@ -96,6 +84,27 @@ func playInstances(t *testing.T, p *Plan) *History {
 		w.closeAll(cancel)
 	})
 	return h
+}
+
+// startEvents starts the first instances, the remote clients and the events, which may overlap.
+func (w *fleet) startEvents() {
+	w.busy.Go(func() {
+		f := w.begin(scale, "", "the first instances")
+		w.add(newDice(w.Seed, "first instances"), w.Replicas)
+		w.finish(f, 0)
+	})
+	if w.has(clients) {
+		for id := range uint64(numRemoteClients) {
+			client := w.addProcess(kindClient, id+1)
+			w.busy.Go(func() { w.runRemoteClient(client) })
+		}
+	}
+	for _, e := range w.Events {
+		w.busy.Go(func() {
+			pause(w.ctx, e.At-w.now())
+			w.happen(e)
+		})
+	}
 }
 
 func newFleet(ctx context.Context, h *History, dir string, network *simnet.Network) *fleet {
@@ -136,6 +145,7 @@ func (w *fleet) scheduleOn(d dice, host *simnet.Host) *pod {
 	})
 	p.process = w.addProcess(kindInstance, uint64(id))
 	p.address, p.dir = netip.AddrPortFrom(p.host.IP(), 7000).String(), filepath.Join(w.dir, p.name)
+	p.bootID = pick(newDice(w.Seed, "machine of "+p.name), "a", "b", p.name)
 	if p.host.SetRoundTrip(d.upTo(pick(d, time.Millisecond, 20*time.Millisecond))); w.has(zones) {
 		p.zone = pick(d, "a", "b", "c")
 	}
@@ -177,7 +187,9 @@ func (w *fleet) startInstance(p *pod) {
 		}
 		return engine.Open(c, machines, events)
 	})
-	probe.InstallClock(&o, p.clock, p.clock.Trust)
+	bootedAt := p.bootedAt
+	probe.InstallClock(&o, p.clock, func() time.Duration { return p.clock.Trust() - bootedAt })
+	probe.Overrides(&o).Platform.BootID = p.bootID
 	probe.Seed(&o, l.dice.Uint64())
 	probe.Overrides(&o).Platform.InterfaceAddrs = func() ([]net.Addr, error) {
 		return []net.Addr{&net.IPNet{IP: p.host.IP().AsSlice(), Mask: net.CIDRMask(16, 32)}}, nil
@@ -186,6 +198,7 @@ func (w *fleet) startInstance(p *pod) {
 	w.note(func() {
 		p.started, p.witness = w.now(), &witness{namedAt: make(map[string]moment), unawareAt: w.now(), listedAt: w.now()}
 	})
+	w.logf("%s starts", l.Name)
 	node, err := quorumlock.Open(o)
 	if err != nil {
 		w.surprise("%s does not open: %v", l.Name, err)
@@ -197,11 +210,22 @@ func (w *fleet) startInstance(p *pod) {
 
 // stopInstance ends the process of a pod, which stays listed. Its host then either refuses connections or is silent.
 func (w *fleet) stopInstance(d dice, p *pod, how exit) {
+	if how == byCrash && d.chance(.3) {
+		p.host.Kill()
+	}
+	if w.endProcess(p, how); d.chance(.5) {
+		p.host.Boot()
+	}
+}
+
+// endProcess ends the process of a pod, if it has one, and leaves its host silent.
+func (w *fleet) endProcess(p *pod, how exit) {
 	l := read(w.world, &p.life)
 	if l == nil {
 		return
 	}
 	w.endLife(l, how)
+	w.logf("%s ends by %s", l.Name, how)
 	var err error
 	if how == byShutdown {
 		if !slices.ContainsFunc(w.living(kindInstance), func(other *life) bool { return other.node.Status().Ready }) {
@@ -215,10 +239,8 @@ func (w *fleet) stopInstance(d dice, p *pod, how exit) {
 	}
 	p.host.Crash()
 	l.stop()
+	defer time.AfterFunc(1, p.clock.Thaw).Reset(0) // Close waits for the goroutines of a frozen process
 	_ = l.node.Close()
-	if d.chance(.5) {
-		p.host.Boot()
-	}
 	w.note(func() {
 		if l.Gone, l.Clean = w.now(), how == byShutdown && err == nil; err != nil {
 			l.Err = err.Error()
@@ -248,6 +270,17 @@ func without(pods []*pod, these ...*pod) []*pod {
 	return slices.DeleteFunc(slices.Clone(pods), func(p *pod) bool { return slices.Contains(these, p) })
 }
 
+func split[T any](all []T, match func(T) bool) (matching, others []T) {
+	for _, v := range all {
+		if match(v) {
+			matching = append(matching, v)
+		} else {
+			others = append(others, v)
+		}
+	}
+	return matching, others
+}
+
 // running returns the pods that have a process, in random order.
 func (w *fleet) running(d dice) (pods []*pod) {
 	w.note(func() { pods = slices.DeleteFunc(slices.Clone(w.pods), func(p *pod) bool { return p.life == nil }) })
@@ -268,6 +301,21 @@ func (w *fleet) take(pods []*pod, n int) (taken []*pod) {
 }
 
 func (w *fleet) giveBack(p *pod) { w.note(func() { p.taken = false }) }
+
+// logf adds a line to the log of the instances.
+func (w *fleet) logf(format string, args ...any) {
+	fmt.Fprintf(logWriter{w.world, "platform"}, format, args...)
+}
+
+// await polls a condition for up to limit, and reports whether it was met.
+func (w *fleet) await(limit time.Duration, isMet func() bool) bool {
+	for end := w.now() + limit; !isMet(); {
+		if w.now() >= end || !pause(w.ctx, w.Election/2) {
+			return false
+		}
+	}
+	return true
+}
 
 func (w *fleet) pollHealth() {
 	for pause(w.ctx, w.Election) {
@@ -304,8 +352,29 @@ func (w *fleet) healthProblem() string {
 			voting++
 		}
 	}
-	if voting != len(first.Voters) || voting != min(len(lives), quorumlock.MaxVoters) {
+	// Newcomers are a minority of the voters.
+	if voting != len(first.Voters) || voting != votersFor(voting) || voting < min(votersFor(len(lives)), 2*w.countProven(lives)-1) {
 		return fmt.Sprintf("%d instances have the voters %v, of which %d run", len(lives), first.Voters, voting)
 	}
 	return ""
+}
+
+// votersFor returns how many of n proven instances vote: 1, 3 or 5.
+func votersFor(n int) int { return (min(n, quorumlock.MaxVoters) - 1) | 1 }
+
+// provenAge is the age from which no instance is a newcomer.
+const provenAge = time.Minute
+
+// countProven returns how many of the lives are certainly no newcomers. Others may have inherited an age from their directory.
+func (w *fleet) countProven(lives []*life) int {
+	var oldest time.Duration
+	w.note(func() {
+		for _, run := range w.history.Lives {
+			if slices.ContainsFunc(lives, func(l *life) bool { return l.Disk == run.Disk }) {
+				oldest = max(oldest, cmp.Or(run.Gone, w.now())-run.Begun)
+			}
+		}
+	})
+	proven, _ := split(lives, func(l *life) bool { return w.now()-l.Begun >= w.atMost(min(provenAge, w.atMost(oldest)*2/3)) })
+	return len(proven)
 }
