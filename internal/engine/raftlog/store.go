@@ -1,6 +1,7 @@
 package raftlog
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"path"
@@ -95,9 +96,10 @@ type Store struct {
 
 	// mu guards the fields below for readers. It is not held during a write.
 	mu       sync.RWMutex
-	nodes    nodeTable  // in-memory state of each Raft group
-	segments []*segment // ordered by number; the last is the active segment
-	failed   error      // why the store is unusable, or nil
+	nodes    nodeTable     // in-memory state of each Raft group
+	segments []*segment    // ordered by number; the last is the active segment
+	failed   error         // why the store is unusable, or nil
+	appended chan struct{} // closed when the next record is durable; nil if nobody waits
 }
 
 var _ raftio.ILogDB = (*Store)(nil)
@@ -223,7 +225,39 @@ func (s *Store) append(changes []change) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.nodes.apply(kind, decoded, seg.number, payloadOffset, s) // calls s.addLiveEntries
+	if s.appended != nil {
+		close(s.appended)
+		s.appended = nil
+	}
 	return nil
+}
+
+// AwaitSaved waits until a replica has durably reached the given term, and the given index unless its term is higher. It
+// reports false if ctx ends first.
+func (s *Store) AwaitSaved(ctx context.Context, shard, replica, index, term uint64) bool {
+	saved := func() bool {
+		last, current := s.Last(shard, replica)
+		return current > term || current == term && last >= index
+	}
+	for !saved() {
+		if appended := s.nextAppend(); !saved() {
+			select {
+			case <-appended:
+			case <-ctx.Done():
+				return false
+			}
+		}
+	}
+	return true
+}
+
+func (s *Store) nextAppend() <-chan struct{} {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.appended == nil {
+		s.appended = make(chan struct{})
+	}
+	return s.appended
 }
 
 func (s *Store) activeSegment() *segment { return s.segments[len(s.segments)-1] }

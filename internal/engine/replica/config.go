@@ -35,8 +35,8 @@ type Config struct {
 	// RememberedIDs, if not 0, limits what is passed on about removed replicas to that many of the latest IDs: their
 	// removals in a snapshot, and their bindings in gossip. It may be set only if something else prevents the reuse of an ID.
 	RememberedIDs int
-	// Disposable promises that Dir is empty, and that the replica never starts again. A disk failure then goes to
-	// raft.Events.OnFailure instead of stopping the process.
+	// Disposable sends a disk failure to raft.Events.OnFailure instead of stopping the process. The caller must then
+	// close the replica. Dir is left as after a crash at the failed operation.
 	Disposable bool
 
 	// SchedulingSlack returns the time to add to the timeout of an operation, to allow for CPU starvation. wakeups is

@@ -62,8 +62,8 @@ func (l guardedLog) GetSnapshot(shard, replica uint64) (raftpb.Snapshot, error) 
 	return newest, err
 }
 
-// IterateEntries reports after a failure that no entry fits, as it does for flow control. Dragonboat tolerates that for
-// applied entries, and a replica that has never restarted has all others in memory.
+// IterateEntries reports after a failure that no entry fits, as it does for flow control. Dragonboat then sends and
+// applies none.
 func (l guardedLog) IterateEntries(entries []raftpb.Entry, size, shard, replica, low, high, maxSize uint64) ([]raftpb.Entry, uint64, error) {
 	read, size, err := l.ILogDB.IterateEntries(entries, size, shard, replica, low, high, maxSize)
 	if !l.guard.try(func() error { return err }) {

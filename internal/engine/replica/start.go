@@ -94,6 +94,9 @@ func (r *Replica) start(cfg Config) error {
 	}
 	r.peers.Announce(slices.Concat(sortedIDs(r.dir.identity.InitialMembers), sortedIDs(cfg.Contacts)), r.registry)
 	r.startLoops(&cfg, awaitsInitialMembers)
+	if !bootstrapping {
+		r.goUnlessClosed(r.campaignIfSoleVoter)
+	}
 	return nil
 }
 

@@ -298,7 +298,7 @@ func (c *messageConn) Close() { c.link.Close() }
 // SendMessageBatch filters, encodes and sends a batch. It silently drops a batch that cannot be sent, since Raft
 // tolerates message loss.
 func (c *messageConn) SendMessageBatch(batch raftpb.MessageBatch) error {
-	if c.transport.raftDisabled.Load() {
+	if !c.transport.awaitDurable(c.ctx, batch) || c.transport.raftDisabled.Load() {
 		return nil
 	}
 	if slices.ContainsFunc(batch.Requests, isRedundant) {
