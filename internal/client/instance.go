@@ -1,7 +1,6 @@
 package client
 
 import (
-	"crypto/sha256"
 	"errors"
 	"time"
 
@@ -58,8 +57,7 @@ func (c *InstanceClient) ExpireSessions() {
 
 // Key returns the key by which the client's present cluster knows it: see sessions.Process.
 func (c *InstanceClient) Key() [16]byte {
-	sum := sha256.Sum256(c.cluster.binding.Load().secret) // as the server computes it for a caller without a name
-	return [16]byte(sum[:16])
+	return protocol.ClientKey("" /* an instance's link has no name */, c.cluster.binding.Load().secret)
 }
 
 // ClaimsFrom returns the planned time before which no run may be claimed, because an earlier cluster may have granted

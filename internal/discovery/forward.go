@@ -48,6 +48,7 @@ var errCallInterrupted = fmt.Errorf("%w: the replica that was asked has stopped 
 // leader, but sends the call only once.
 func (in *Instance) Forward(ctx context.Context, call json.RawMessage, out io.Writer) error {
 	for {
+		changed := in.Changed.Wait()
 		in.mu.Lock()
 		leader, own, reason := in.following.leader, in.address, in.waitReasonLocked()
 		found := in.hasLeaderLocked() && in.following.ran
@@ -60,9 +61,9 @@ func (in *Instance) Forward(ctx context.Context, call json.RawMessage, out io.Wr
 			if err == nil {
 				return forward(ctx, s, call, out)
 			}
-			reason = err.Error()
+			reason, changed = err.Error(), nil // a failed dial waits in any case
 		}
-		if !in.Sleep(in.unit()/4, ctx.Done()) {
+		if !in.Sleep(in.unit()/4, ctx.Done(), changed) {
 			return in.Err()
 		}
 		if ctx.Err() != nil {

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"io"
 	"slices"
 	"sync"
@@ -12,6 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/session"
 )
@@ -24,7 +26,7 @@ const (
 )
 
 // formerHolds reports the holds that an instance had in earlier clusters to a founding, and ends their lock delays in
-// the new cluster.
+// the new cluster. It also ends the holds of earlier processes.
 type formerHolds struct {
 	client     *client.InstanceClient
 	operator   forwardingOperator
@@ -34,6 +36,8 @@ type formerHolds struct {
 	mu    sync.Mutex
 	keys  []string          // by which those clusters knew the client, oldest first
 	ended map[string]string // the holds whose lock delays are still to be ended: see backup.EndDelays
+
+	predecessors []string // the client keys of earlier processes whose sessions are still to be ended, oldest first
 }
 
 func newFormerHolds(cl *client.InstanceClient, operator forwardingOperator, grace time.Duration) *formerHolds {
@@ -74,13 +78,27 @@ func (f *formerHolds) run() {
 		case <-m.Ctx.Done():
 			return
 		}
-		// A leader of an earlier release refuses the call, so the attempts may last until it is upgraded.
-		retry := backoff.Exponential{Min: backoff.DefaultMin, Max: limits.MinTTLElectionTimeouts * m.ElectionTimeout}
-		timeout := f.timeouts()
-		for f.endDelays(m.Ctx, timeout.Next()) != nil {
-			if !m.Sleep(retry.Next()) {
-				return
-			}
+		if !f.retry(f.endDelays) {
+			return
+		}
+	}
+}
+
+// retry repeats a call to the leader until it succeeds. It returns false if the node stops first.
+func (f *formerHolds) retry(call func(ctx context.Context, timeout time.Duration) error) bool {
+	m := f.client.Manager
+	delays := backoff.Exponential{Min: backoff.DefaultMin, Max: m.ElectionTimeout / 2}
+	for timeouts := f.timeouts(); ; {
+		err := call(m.Ctx, timeouts.Next())
+		if err == nil {
+			return true
+		}
+		delay := delays.Next()
+		if errors.Is(err, errs.ErrFormat) { // a leader of an earlier release refuses until it is upgraded
+			delay = limits.MinTTLElectionTimeouts * m.ElectionTimeout
+		}
+		if !m.Sleep(delay) {
+			return false
 		}
 	}
 }
@@ -99,16 +117,18 @@ func (f *formerHolds) timeouts() backoff.Exponential {
 
 // endDelays tells the leader of all guarantees that have ended.
 func (f *formerHolds) endDelays(ctx context.Context, timeout time.Duration) error {
-	m := f.client.Manager
 	for holds := f.nextEnded(nil); len(holds) > 0; holds = f.nextEnded(holds) {
-		attempt, cancel := m.Clock.WithTimeout(ctx, timeout)
-		err := f.operator.forward(attempt, forwardedCall{Method: methodEndDelays, Holds: holds}, io.Discard)
-		cancel()
-		if err != nil {
+		if err := f.callLeader(ctx, timeout, forwardedCall{Method: methodEndDelays, Holds: holds}); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (f *formerHolds) callLeader(ctx context.Context, timeout time.Duration, c forwardedCall) error {
+	ctx, cancel := f.client.Manager.Clock.WithTimeout(ctx, timeout)
+	defer cancel()
+	return f.operator.forward(ctx, c, io.Discard)
 }
 
 // nextEnded forgets the holds that are done, and returns those for the next call.

@@ -32,6 +32,7 @@ type forwardedCall struct {
 	Reason  string        `json:"reason,omitempty"`
 
 	Holds map[string]string `json:"holds,omitempty"`
+	Keys  []string          `json:"keys,omitempty"`
 }
 
 const (
@@ -41,7 +42,8 @@ const (
 	methodClose    = "close"
 	methodBackup   = "backup"
 
-	methodEndDelays = "end_delays"
+	methodEndDelays     = "end_delays"
+	methodExpireClients = "expire_clients"
 )
 
 var errMembersAutomatic = fmt.Errorf("%w: with Options.Discover, the instances choose their replicas: start another instance instead", errs.ErrMember)
@@ -107,6 +109,8 @@ func (h *hostedReplica) Call(ctx context.Context, call json.RawMessage, out io.W
 		return o.ForceClose(ctx, sessions.ID{Replica: c.Session[0], Epoch: c.Session[1], Seq: c.Session[2]}, audit)
 	case methodEndDelays:
 		return backup.EndDelays(ctx, h.local, c.Holds)
+	case methodExpireClients:
+		return h.expireClients(ctx, c.Keys)
 	case methodBackup:
 		return o.Backup(ctx, out)
 	}

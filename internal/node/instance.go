@@ -36,6 +36,8 @@ func OpenInstance(c Config, discover func(context.Context) ([]string, error), en
 		Client: discovery.Client{
 			OnClusterAbandoned: func() { former.abandonCluster() },
 			Holds:              func(grace time.Duration) ([]string, backup.Holds) { return former.report(grace) },
+			Keys:               func() []string { return former.clientKeys() },
+			OnRestart:          func(keys []string) { former.endPredecessors(keys) },
 		},
 		OnFailure: func(err error) { cl.Manager.Fail(err) },
 		OnOutage:  func(reason string) { cl.Manager.ExplainOutage(reason) },

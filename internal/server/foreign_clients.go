@@ -97,7 +97,7 @@ func (r *Replica) isForeign(cc *clientConn, cluster *protocol.ClusterRef, secret
 	case !returning:
 		return false
 	}
-	key := clientKey(cc.caller.Name, secret)
+	key := protocol.ClientKey(cc.caller.Name, secret)
 	if !r.groups[0].Client(key).IsZero() {
 		return false
 	}
@@ -130,7 +130,7 @@ func (r *Replica) checkHello(cc *clientConn, w *protocol.Welcome, capacityErr er
 		return cmp.Or(err, errForeignClient)
 	}
 	r.Mu.Lock()
-	waitedEnough := authorized && r.history.recordForeignHello(clientKey(cc.caller.Name, h.Secret), min(h.TTL, limits.MaxClientTTL), r.Uptime())
+	waitedEnough := authorized && r.history.recordForeignHello(protocol.ClientKey(cc.caller.Name, h.Secret), min(h.TTL, limits.MaxClientTTL), r.Uptime())
 	r.Mu.Unlock()
 	if waitedEnough && err == nil {
 		return nil

@@ -128,7 +128,7 @@ func (cc *clientConn) enroll() (id sessions.ID, err error) {
 // ID that the first group assigned, or under a new ID if assigned is zero.
 func (cc *clientConn) enrollInGroup(g *serverGroup, assigned sessions.ID, deadline time.Duration) (id sessions.ID, err error) {
 	srv, ctx, h := cc.srv, cc.ctx, &cc.hello
-	key := clientKey(cc.caller.Name, h.Secret)
+	key := protocol.ClientKey(cc.caller.Name, h.Secret)
 	for id = g.Client(key); id.IsZero(); id = g.Client(key) {
 		switch {
 		case ctx.Err() != nil:
@@ -156,15 +156,4 @@ func (cc *clientConn) enrollInGroup(g *serverGroup, assigned sessions.ID, deadli
 		}
 	}
 	return id, nil
-}
-
-// clientKey returns the key by which the cluster recognizes a client. If the client has a certificate, the key binds
-// the secret to the certificate's name. The two kinds of key cannot collide, since a secret has the length of a SHA-256
-// sum, and the hashed input with a name is longer.
-func clientKey(name string, secret []byte) [16]byte {
-	sum := sha256.Sum256(secret)
-	if name != "" {
-		sum = sha256.Sum256(append([]byte(name+"\x00"), sum[:]...))
-	}
-	return [16]byte(sum[:16])
 }
