@@ -45,7 +45,7 @@ func (in *Instance) AddStatus(s *locktype.Status) {
 		s.Groups[i] = g
 	}
 	s.Health = in.combineHealthLocked(s.Health, health)
-	for _, warning := range []string{in.listWarningLocked(), in.rivalWarningLocked(), in.clockWarningLocked()} {
+	for _, warning := range []string{in.listWarningLocked(), in.rivalWarningLocked(), in.clockWarningLocked(), in.tlsWarningLocked()} {
 		if warning != "" {
 			s.Warnings = append(s.Warnings, warning)
 		}
@@ -106,6 +106,31 @@ func (in *Instance) listWarningLocked() string {
 	return ""
 }
 
+// tlsWarningLocked names a listed instance that uses TLS while this one does not, or the reverse, or returns "".
+func (in *Instance) tlsWarningLocked() string {
+	const advice = ". The two cannot share a cluster, so a rolling update cannot turn TLS on or off: " +
+		"undo it, or stop all instances and then start them with the same setting"
+	t, suspicion := in.transport.Load(), ""
+	for _, address := range in.list.addresses {
+		if t == nil || address == in.address || in.reportFromLocked(address) != nil {
+			continue
+		}
+		var err error
+		if c := in.contacts[address]; c != nil {
+			err = c.err
+		}
+		switch differs := peer.IsTLSMismatch(err) || t.RefusedForTLS(address); {
+		case differs && in.cfg.Engine.Certificates != nil:
+			return "Options.TLS is set here, but not at " + peer.Printable(address) + advice
+		case differs:
+			return "Options.TLS is set at " + peer.Printable(address) + ", but not here" + advice
+		case peer.MayLackTLS(err) && suspicion == "" && !in.following.ran: // a proxy for a dead instance does the same
+			suspicion = "Options.TLS is set here, and " + peer.Printable(address) + " closes the connection, as an instance without TLS may" + advice
+		}
+	}
+	return suspicion
+}
+
 const aloneWarning = "cluster of one: the list of Discover names only this instance, so any others do not share its locks. " +
 	"If there are others, discover a name that has a record for each"
 
@@ -163,6 +188,9 @@ func (in *Instance) foundingReasonLocked() string {
 			return fmt.Sprintf("a cluster is running at %s, whose list lacks this instance. A cached answer should expire soon. "+
 				"Otherwise the list must name all instances, not a sample", address)
 		}
+	}
+	if warning := in.tlsWarningLocked(); warning != "" && !in.following.ran { // it does not explain a lost quorum
+		return warning
 	}
 	if in.cfg.Engine.Join {
 		return in.joinReasonLocked()

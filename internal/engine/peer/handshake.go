@@ -26,13 +26,10 @@ func (t *Transport) readFirstFrame(raw net.Conn) (first firstFrame, err error) {
 	defer cancel()
 	_ = raw.SetDeadline(time.Now().Add(timeout))
 	setSocketOptions(raw)
-	if first.conn, err = t.maybeTLS(ctx, raw, 0 /* dialedID: none on the accepting side */); err != nil {
-		if errors.Is(err, errPeerLacksTLS) {
-			t.sendRejection(raw, &hello{}, &Rejection{Code: CodeBadCertificate, By: t.cfg.Self.Replica, Text: "this replica uses TLS, and the other one does not"})
-		}
-		return first, err
+	if first.conn, err = t.maybeTLS(ctx, raw, 0 /* dialedID: none on the accepting side */); err == nil {
+		first.kind, first.payload, err = readFrame(first.conn, maxHandshakeFrame, new([]byte))
 	}
-	first.kind, first.payload, err = readFrame(first.conn, maxHandshakeFrame, new([]byte))
+	t.refuseTLSMismatch(raw, err)
 	return first, err
 }
 

@@ -26,6 +26,7 @@ var (
 	errTLSAuth         = errors.New("peer: TLS authentication failed")
 	errPeerRequiresTLS = fmt.Errorf("%w: the other side uses TLS, and this replica does not", errTLSAuth)
 	errPeerLacksTLS    = fmt.Errorf("%w: the other side does not use TLS, and this replica does", errTLSAuth)
+	errPeerMayLackTLS  = errors.New("TLS handshake failed, and the other side may not use TLS")
 )
 
 // maybeTLS performs the TLS handshake on a new connection, if TLS is configured. A dialer passes the expected replica
@@ -214,7 +215,7 @@ func classifyTLSError(err error) error {
 	case errors.Is(wrapRemoteAlert(err), errTLSAuth):
 		return wrapRemoteAlert(err)
 	case errors.As(err, &other), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, context.Canceled):
-		return fmt.Errorf("TLS handshake failed, and the other side may not use TLS: %w", err)
+		return fmt.Errorf("%w: %w", errPeerMayLackTLS, err)
 	}
 	return fmt.Errorf("%w: %w", errTLSAuth, err)
 }

@@ -101,6 +101,7 @@ type Transport struct {
 	handshakeSem chan struct{} // one permit per inbound handshake, including those that were closed but have not returned
 	failures     *failureTracker
 	shared       atomic.Pointer[sharedListener] // receives the connections of replicas; see Share
+	tlsMismatch  atomic.Pointer[tlsMismatch]    // the latest, or nil
 
 	mu                  sync.Mutex
 	raftMessagesAllowed bool // set by Open
