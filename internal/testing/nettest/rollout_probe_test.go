@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"path/filepath"
 	"testing"
 	"testing/synctest"
@@ -163,5 +164,17 @@ func TestProbeProtectsAQuorumThatItCannotJoin(t *testing.T) {
 			d.net.Partition(in.host, voter.host)
 		}
 		in.start().requireProbeFails(probeWait)
+	})
+}
+
+func TestProbeFailsWithAnUnusableDirectory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newDeployment(t, newNetwork())
+		in := d.add(1)[0]
+		require.NoError(t, os.RemoveAll(in.dir))
+		require.NoError(t, os.WriteFile(in.dir, nil, 0o600))
+		require.Contains(t, in.requireProbeFails(6*time.Second), "cannot host a replica")
+		d.schedule()
+		in.requireProbeFails(time.Minute)
 	})
 }
