@@ -21,6 +21,10 @@ func (g guardedFS) do(op func() error) error {
 	if !g.guard.started.Load() {
 		return op()
 	}
+	return g.doGuarded(op)
+}
+
+func (g guardedFS) doGuarded(op func() error) error {
 	if g.guard.hasFailed() {
 		return nil
 	}
@@ -36,8 +40,12 @@ func (g guardedFS) open(mode fs.FileMode, open func() (vfs.File, error)) (vfs.Fi
 	if !g.guard.started.Load() {
 		return open()
 	}
+	return g.openGuarded(mode, open)
+}
+
+func (g guardedFS) openGuarded(mode fs.FileMode, open func() (vfs.File, error)) (vfs.File, error) {
 	guarded := &guardedFile{guard: g.guard, mode: mode}
-	err := g.do(func() error {
+	err := g.doGuarded(func() error {
 		f, err := open()
 		if err == nil {
 			guarded.file = f
@@ -55,7 +63,11 @@ func (g guardedFS) Create(name string) (vfs.File, error) {
 }
 
 func (g guardedFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
-	return g.open(0 /* mode */, func() (vfs.File, error) { return g.FS.Open(name, opts...) })
+	open := func() (vfs.File, error) { return g.FS.Open(name, opts...) }
+	if name == snapshotFile(filepath.Dir(name)) { // a restarted shard loads it in the background, while others still start
+		return g.openGuarded(0 /* mode */, open)
+	}
+	return g.open(0 /* mode */, open)
 }
 
 func (g guardedFS) OpenForAppend(name string) (vfs.File, error) {
