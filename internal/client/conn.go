@@ -36,7 +36,8 @@ type Conn struct {
 
 	jitter     *proc.Jitter
 	scheduling *proc.SchedulingMeter
-	log        *slog.Logger // for warnings about handshakes
+	log        *slog.Logger  // for warnings about handshakes
+	retryNow   chan struct{} // ends the wait between two attempts to connect; may be nil
 
 	// Only the goroutine that connects, of which there is one at a time, writes these fields.
 	hello            protocol.Hello

@@ -76,6 +76,8 @@ func (c *Conn) connect(ctx context.Context, h handshake) (establishedLink, error
 		timer := time.NewTimer(c.jitter.Around(h.policy.delay(delay, attempts, noQuorum)))
 		select {
 		case <-timer.C:
+		case <-c.retryNow:
+			timer.Stop()
 		case <-ctx.Done():
 			timer.Stop()
 			return establishedLink{}, errs.WithContext(fmt.Errorf("%w: %w", errs.ErrNoQuorum, cause), ctx.Err())

@@ -21,6 +21,7 @@ type InstanceClient struct {
 // link. The caller must then call Start.
 func NewInstanceClient(cfg Config, groups int, route link.Route) *InstanceClient {
 	c := newClient(cfg, route)
+	c.retryNow = make(chan struct{}, 1)
 	c.checkReplaced = func(w *protocol.Welcome) error {
 		if !w.WouldAccept {
 			return errors.New(w.RejectReason)
@@ -53,6 +54,14 @@ func (c *InstanceClient) Start(onClusterChange func()) {
 func (c *InstanceClient) ExpireSessions() {
 	c.onClusterChange()
 	c.Manager.ExpireAll()
+}
+
+// SetOutage records why the instance has no running cluster. An empty reason means that it has one, so a client without
+// a link does not wait out its backoff.
+func (c *InstanceClient) SetOutage(reason string) {
+	if c.Manager.ExplainOutage(reason); reason == "" && !c.Linked() {
+		proc.Signal(c.retryNow)
+	}
 }
 
 // Key returns the key by which the client's present cluster knows it: see sessions.Process.

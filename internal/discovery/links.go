@@ -34,8 +34,12 @@ func newLinkDialer(in *Instance) *linkDialer {
 }
 
 // nextLocked returns the voter that was dialed longest ago. Among those never dialed, the instance's own comes first.
+// Silent voters are skipped while there is another, since a dial to a dead machine takes the attempt's whole timeout.
 func (d *linkDialer) nextLocked(voters []string) string {
 	maps.DeleteFunc(d.lastDial, func(address string, _ uint64) bool { return !slices.Contains(voters, address) })
+	if answering := slices.DeleteFunc(slices.Clone(voters), d.isSilentLocked); len(answering) > 0 {
+		voters = answering
+	}
 	rank := func(address string) uint64 {
 		if address == d.in.address {
 			return 0
@@ -48,6 +52,15 @@ func (d *linkDialer) nextLocked(voters []string) string {
 	d.dials++
 	d.lastDial[next] = d.dials
 	return next
+}
+
+// isSilentLocked reports whether a recent exchange with a voter has failed, or has brought no report yet.
+func (d *linkDialer) isSilentLocked(address string) bool {
+	if address == d.in.address {
+		return d.in.hosted == nil
+	}
+	c := d.in.contacts[address]
+	return c != nil && (c.err != nil || c.busy && d.in.reportFromLocked(address) == nil)
 }
 
 // dial implements link.Dial. It waits until the instance follows a cluster that has run.

@@ -40,7 +40,7 @@ func OpenInstance(c Config, discover func(context.Context) ([]string, error), en
 			OnRestart:          func(keys []string) { former.endPredecessors(keys) },
 		},
 		OnFailure: func(err error) { cl.Manager.Fail(err) },
-		OnOutage:  func(reason string) { cl.Manager.ExplainOutage(reason) },
+		OnOutage:  func(reason string) { cl.SetOutage(reason) },
 	})
 	if err != nil {
 		return nil, err
