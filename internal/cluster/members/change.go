@@ -224,7 +224,7 @@ func (op *memberOperation) checkRemove(ctx context.Context, id uint64) error {
 	if !slices.ContainsFunc(all, func(m raft.Membership) bool { return m.IsVoter(id) }) {
 		return nil
 	}
-	alive := op.probeMembers(ctx, all)
+	alive := op.roster.local.Host().Alive(ctx, voterIDs(all)) // a dead non-voter would only cost a timeout
 	for _, m := range all {
 		if err := checkRemoveFromGroup(m, id, alive); err != nil {
 			return err
@@ -267,6 +267,13 @@ func memberIDs(all []raft.Membership) (ids []uint64) {
 	}
 	slices.Sort(ids)
 	return slices.Compact(ids)
+}
+
+// voterIDs returns the sorted IDs of the replicas that vote in any group.
+func voterIDs(all []raft.Membership) []uint64 {
+	return slices.DeleteFunc(memberIDs(all), func(id uint64) bool {
+		return !slices.ContainsFunc(all, func(m raft.Membership) bool { return m.IsVoter(id) })
+	})
 }
 
 // run reads the group's membership and applies the change that the planner returns, repeatedly, until the planner is
@@ -386,7 +393,7 @@ func (op *memberOperation) remove(ctx context.Context, id uint64) error {
 // tries to transfer leadership to another voter.
 func (op *memberOperation) prepareVoterRemoval(ctx context.Context, g *memberGroup, m raft.Membership, id uint64) error {
 	// Do not probe the voter that is being removed. It is often dead, and would cost a timeout in each group.
-	others := slices.DeleteFunc(m.IDs(), func(other uint64) bool { return other == id })
+	others := slices.DeleteFunc(m.Voters(), func(other uint64) bool { return other == id })
 	alive := op.roster.local.Host().Alive(ctx, others)
 	if err := checkRemoveFromGroup(m, id, alive); err != nil {
 		return err
