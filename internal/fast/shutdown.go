@@ -22,6 +22,14 @@ func (t *Tier) Shutdown(ctx context.Context) error {
 
 // Shutdown releases this process's fast locks like Tier.Shutdown, and also hands its slots over to other replicas.
 func (rt *ReplicaTier) Shutdown(ctx context.Context) error {
+	return rt.leave(ctx, 0 /* removedVoters */)
+}
+
+// Drain is Shutdown for a replica that votes until it is removed. The others then need a quorum only among themselves.
+func (rt *ReplicaTier) Drain(ctx context.Context) error { return rt.leave(ctx, 1 /* removedVoters */) }
+
+// leave implements Shutdown and Drain. removedVoters is the number by which the voters shrink when this replica stops.
+func (rt *ReplicaTier) leave(ctx context.Context, removedVoters int) error {
 	rt.startShutdown() // from here on, ensureOwned acquires no more slots
 	rt.mu.Lock()
 	owned := rt.owned
@@ -29,7 +37,7 @@ func (rt *ReplicaTier) Shutdown(ctx context.Context) error {
 	return forEachSlot(func(slot int) error {
 		err := rt.closeClient(ctx, slot)
 		if o := owned[slot]; o != nil {
-			err = errors.Join(err, o.handOverAtShutdown(ctx))
+			err = errors.Join(err, o.handOverAtShutdown(ctx, removedVoters))
 		}
 		return err
 	})
@@ -94,7 +102,7 @@ func (t *Tier) isVacant(ctx context.Context, slot int) bool {
 
 // handOverAtShutdown tries to pass the slot to another replica. It returns an error only if the handover fails and
 // other processes lose locks that they would otherwise have kept.
-func (o *ownedSlot) handOverAtShutdown(ctx context.Context) error {
+func (o *ownedSlot) handOverAtShutdown(ctx context.Context, removedVoters int) error {
 	select {
 	case <-o.acquireDone: // this replica may still be acquiring the slot
 	case <-ctx.Done():
@@ -105,7 +113,7 @@ func (o *ownedSlot) handOverAtShutdown(ctx context.Context) error {
 	if o.acquireErr != nil { // this replica never owned the slot
 		return nil
 	}
-	err := o.handOverToAny(ctx)
+	err := o.handOverToAny(ctx, removedVoters)
 	if o.ownership.Err() != nil {
 		// This replica no longer holds the lock that confers ownership. A concurrent handover may have passed it on,
 		// but not yet sent the confirmation to the new owner. Call o.pause only to wait for that handover: the call
@@ -124,7 +132,7 @@ func (o *ownedSlot) handOverAtShutdown(ctx context.Context) error {
 // handOverToAny offers the slot to each other replica in turn. It repeats the round, since a replica may be starting or
 // Raft may have no leader. It also returns nil without a handover if the slot was lost to a fault, or will be lost
 // anyway because no quorum remains.
-func (o *ownedSlot) handOverToAny(ctx context.Context) (err error) {
+func (o *ownedSlot) handOverToAny(ctx context.Context, removedVoters int) (err error) {
 	replica := o.tier.replica
 	for start := replica.Uptime(); ; replica.Sleep(replica.ElectionTimeout/8, ctx.Done(), o.ownership.Done()) {
 		staying, reached := 0, false // how many replicas are not known to be shutting down, and whether any of them responded
@@ -146,7 +154,7 @@ func (o *ownedSlot) handOverToAny(ctx context.Context) (err error) {
 				return errs.WithContext(err, ctx.Err())
 			}
 		}
-		hasQuorum := 2*staying > len(replica.Engine(shard.FirstGroup).Members())
+		hasQuorum := 2*staying > len(replica.Engine(shard.FirstGroup).Members())-removedVoters
 		minSessionTTL := limits.MinTTLElectionTimeouts * replica.ElectionTimeout
 		timedOut := replica.Uptime()-start >= 2*minSessionTTL
 		switch {

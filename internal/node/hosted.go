@@ -39,7 +39,7 @@ func (h *hostedReplica) Status() locktype.Status          { return h.node.roleSt
 func (h *hostedReplica) Voters() []locktype.ReplicaHealth { return h.Monitor.Voters() }
 func (h *hostedReplica) Roster() *members.Roster          { return h.Replica.Roster }
 func (h *hostedReplica) SetNewcomers(ids []uint64)        { h.Monitor.Newcomers.Set(ids) }
-func (h *hostedReplica) Drain(ctx context.Context) error  { return h.leave(ctx) }
+func (h *hostedReplica) Drain(ctx context.Context) error  { return h.leave(ctx, h.fast.Drain) }
 func (h *hostedReplica) Stopped() <-chan struct{}         { return h.local.Ctx.Done() }
 func (h *hostedReplica) Err() error                       { return h.local.Err() }
 

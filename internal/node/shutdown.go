@@ -26,7 +26,7 @@ func (r *Replica) Shutdown(ctx context.Context) error {
 	localReplica := r.local
 	leaveResult, closeResult := make(chan error, 1), make(chan error, 1)
 	go func() {
-		leaveResult <- r.leave(ctx)
+		leaveResult <- r.leave(ctx, r.fast.Shutdown)
 		closeResult <- localReplica.Manager.Close()
 	}()
 	var err error
@@ -66,11 +66,11 @@ func tryReceive(c <-chan error) error {
 
 // leave gives up the replica's locks, its fast-tier slots and its leadership, in that order. Releasing a lock needs the
 // slots and a leader, and handing a slot over needs a leader.
-func (r *Replica) leave(ctx context.Context) error {
+func (r *Replica) leave(ctx context.Context, leaveFastTier func(context.Context) error) error {
 	localReplica := r.local
 	// CloseSessions stops waiting for the cluster once the quorum is lost or this replica's sessions have expired. It
-	// calls r.fast.Shutdown to give up the slots after the application's sessions are closed.
-	quorumLost, err := localReplica.Manager.CloseSessions(ctx, r.Roster.AwaitQuorumLossOrSessionExpiry, r.fast.Shutdown)
+	// calls leaveFastTier to give up the slots after the application's sessions are closed.
+	quorumLost, err := localReplica.Manager.CloseSessions(ctx, r.Roster.AwaitQuorumLossOrSessionExpiry, leaveFastTier)
 	if quorumLost {
 		localReplica.Manager.WarnQuorumLost()
 	}

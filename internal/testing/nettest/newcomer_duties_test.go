@@ -1,0 +1,184 @@
+package nettest
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
+)
+
+// withNewcomers founds a cluster and adds instances, which are newcomers for twice as long as the founding took.
+func withNewcomers(t *testing.T, numOld, numNew int) (d *deployment, old, newcomers []*instance) {
+	d = newDeployment(t, newNetwork()).up(numOld)
+	old, newcomers = slices.Clone(d.instances), d.add(numNew)
+	for _, in := range newcomers {
+		require.NoError(t, in.Ready(within(t, 5*time.Second)))
+	}
+	return d, old, newcomers
+}
+
+// holdInEverySlot gives each instance a fast lock in every slot and as many strict ones. It returns a check that all are
+// still held.
+func holdInEverySlot(t *testing.T, instances ...*instance) (requireHeld func()) {
+	var holds []*quorumlock.Hold
+	for _, in := range instances {
+		for i, slot := 0, 0; slot < shard.Slots; i++ {
+			if name := fmt.Sprint(in.name, "-", i); shard.SlotOf(quorumlock.FastPrefix+name) == slot {
+				holds = append(holds, in.hold(name), in.hold(quorumlock.FastPrefix+name))
+				slot++
+			}
+		}
+	}
+	return func() {
+		t.Helper()
+		for _, hold := range holds {
+			require.NoError(t, hold.Err(), hold.Name())
+			require.NoError(t, hold.Validate(within(t, time.Minute)), hold.Name())
+		}
+	}
+}
+
+func slotsOwnedBy(instances ...*instance) (n int) {
+	synctest.Wait()
+	for _, in := range instances {
+		n += in.Stats().SlotsOwned
+	}
+	return n
+}
+
+func (d *deployment) votingAmong(instances []*instance) *instance {
+	voters := d.voters()
+	i := slices.IndexFunc(voters, func(in *instance) bool { return slices.Contains(instances, in) })
+	require.GreaterOrEqual(d.t, i, 0, "none of them votes")
+	return voters[i]
+}
+
+func TestFailingNewcomersCostNoLockOfEitherTier(t *testing.T) {
+	for _, tt := range []struct {
+		old, new   int
+		hang, lead bool
+	}{
+		{old: 1, new: 4, hang: true}, {old: 2, new: 1}, {old: 2, new: 3, hang: true, lead: true}, {old: 3, new: 2},
+	} {
+		t.Run(fmt.Sprintf("%+v", tt), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				d, old, newcomers := withNewcomers(t, tt.old, tt.new)
+				holdInEverySlot(t, newcomers[0]) // its requests choose the owners
+				requireHeld := holdInEverySlot(t, old...)
+				if tt.lead {
+					require.NoError(t, old[0].Admin().TransferLeadership(within(t, time.Minute), d.votingAmong(newcomers).Status().ReplicaID))
+				}
+				for _, in := range newcomers {
+					in.host.Freeze(tt.hang)
+				}
+				if !tt.hang {
+					d.crash(newcomers...)
+				}
+				time.Sleep(12 * time.Second) // longer than any lease
+				requireHeld()
+				d.kill(newcomers...)
+				d.awaitHealthy(15 * time.Second)
+				requireHeld()
+			})
+		})
+	}
+}
+
+func TestNewcomerOwnsSlotsOnlyOnceProven(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newDeployment(t, newNetwork()).up(2)
+		owner := d.voters()[0]
+		requireHeld := holdInEverySlot(t, owner)
+		time.Sleep(20 * time.Second) // so that the owner tries to rebalance while the next instance is a newcomer
+		newcomer := d.add(1)[0]
+		for range 110 {
+			time.Sleep(500 * time.Millisecond)
+			require.Zero(t, slotsOwnedBy(newcomer))
+		}
+		await(t, 5*time.Minute, func() error {
+			if slotsOwnedBy(newcomer) == 0 {
+				return fmt.Errorf("%s owns no slot", newcomer.name)
+			}
+			return nil
+		})
+		requireHeld()
+	})
+}
+
+func TestNewcomerPassesItsSlotsOn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, old, newcomers := withNewcomers(t, 2, 1)
+		requireHeld := holdInEverySlot(t, old...)
+		for _, in := range old {
+			probe.MoveSlots(within(t, time.Second), in.Node, newcomers[0].Status().ReplicaID)
+		}
+		require.NotZero(t, slotsOwnedBy(newcomers...))
+		time.Sleep(2 * time.Second)
+		require.Equal(t, shard.Slots, slotsOwnedBy(old...))
+		requireHeld()
+	})
+}
+
+// The votes shrink to one, which moves to the newcomer only when no other instance is left.
+func TestLeavingVotersPreferProvenSuccessors(t *testing.T) {
+	for _, numOld := range []int{2, 4} {
+		t.Run(fmt.Sprint(numOld), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				d, _, newcomers := withNewcomers(t, numOld, 1)
+				requireHeld := holdInEverySlot(t, newcomers...)
+				for range numOld {
+					leader := d.voters()[0]
+					require.NotEqual(t, newcomers[0].name, leader.name)
+					require.Zero(t, slotsOwnedBy(newcomers...))
+					d.stop(leader)
+					requireHeld()
+				}
+			})
+		})
+	}
+}
+
+// A retiring voter still votes, so its one successor is worth another attempt.
+func TestRetiringVoterRetriesItsOnlySuccessor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newDeployment(t, newNetwork())
+		var refusing atomic.Bool
+		d.configure = func(o *quorumlock.Options) {
+			platform := &probe.Overrides(o).Platform
+			dial := platform.Dial
+			platform.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+				if refusing.Load() {
+					return nil, syscall.ECONNREFUSED
+				}
+				return dial(ctx, address)
+			}
+		}
+		voter := d.up(2).voters()[0]
+		requireHeld := holdInEverySlot(t, d.except(voter)...)
+		engine, ctx := probe.Engine(voter.Node, 0), within(t, time.Minute)
+		var fault sync.WaitGroup
+		defer fault.Wait()
+		fault.Go(func() {
+			for len(engine.Members()) < 2 && ctx.Err() == nil {
+				time.Sleep(time.Millisecond)
+			}
+			refusing.Store(true)
+			time.Sleep(500 * time.Millisecond)
+			refusing.Store(false)
+		})
+		d.stop(voter)
+		requireHeld()
+	})
+}
