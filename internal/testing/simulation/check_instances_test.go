@@ -10,6 +10,9 @@ var instanceChecks = []namedCheck{
 	{"promises to survivors", (*checker).promisesToSurvivors},
 	{"graceful changes cost no lock", (*checker).gracefulChangesCostNoLock},
 	{"instances recover", (*checker).instancesRecover},
+	{"pauses are short", (*checker).pausesAreShort},
+	{"runs are not skipped", (*checker).runsAreNotSkipped},
+	{"good pods keep their locks", (*checker).goodPodsKeepTheirLocks},
 	{"progress", (*checker).progress},
 	{"surprise", (*checker).noSurprises},
 }
@@ -32,7 +35,8 @@ func (k *checker) healthyAfter(from moment) moment {
 func (k *checker) gracefulChangesCostNoLock() {
 	for _, c := range k.Claims {
 		if c.Outcome == lost && !slices.ContainsFunc(k.Faults, func(f *Fault) bool {
-			isExcuse := slices.Contains(instanceFaults, f.Kind) || f.Kind == lastShutdown && k.kind(c) == kindClient
+			isExcuse := slices.Contains(instanceFaults, f.Kind) || slices.Contains(deploymentFaults, f.Kind) ||
+				f.Kind == lastShutdown && k.kind(c) == kindClient
 			return isExcuse && f.From <= c.Until+k.Plan.Election/4 && // a term is polled
 				c.Until <= k.healthyAfter(f.To+detectionTime*k.Plan.Election)+k.Plan.atMost(k.Plan.TTL)
 		}) {

@@ -338,6 +338,33 @@ var badHistories = []struct {
 		s.fault(crashVoters, 2, 3)
 		return func() { a.Promised = at(20) }
 	}},
+	{"pauses are short", "the next term is late", func(s sketch) func() {
+		s.Plan.Features, s.Goals = []feature{discovery}, []*Goal{{What: singletonRuns, From: at(2), To: at(6), Limit: at(3)}}
+		_, b := s.hold(kindClient, singletonName, 1, 1, 5), s.hold(kindClient, singletonName, 2, 8, 30)
+		b.Granted = at(8.1)
+		return func() { b.Granted = at(8) }
+	}},
+	{"pauses are short", "no term follows", func(s sketch) func() {
+		s.Plan.Features, s.Goals = []feature{discovery}, []*Goal{{What: singletonRuns, From: at(2), To: at(6), Limit: at(3)}}
+		a := s.hold(kindClient, singletonName, 1, 1, 5)
+		return func() { a.Until = at(6) }
+	}},
+	{"runs are not skipped", "nobody wins", func(s sketch) func() {
+		s.Plan.Features, s.Goals = []feature{discovery}, []*Goal{{What: runsAreClaimed, From: at(1.5), To: at(5), Limit: at(3)}}
+		s.RunCalls = []RunCall{{Life: string(kindClient), Planned: at(2), From: at(2), To: at(3), Err: "closed"}}
+		return func() { s.life(kindClient).Ended = at(3) }
+	}},
+	{"runs are not skipped", "too late", func(s sketch) func() {
+		s.Plan.Features, s.Goals = []feature{discovery}, []*Goal{{What: runsAreClaimed, From: at(1.5), To: at(5), Limit: at(3)}}
+		s.RunCalls = []RunCall{{Life: string(kindClient), Planned: at(2), From: at(2), To: at(5.1)}}
+		return func() { s.RunCalls[0].To = at(5) }
+	}},
+	{"good pods keep their locks", "a bad version costs a fast lock", func(s sketch) func() {
+		s.Plan.Features, s.Goals = []feature{discovery}, []*Goal{{What: fastLocksAreKept, From: at(2), To: at(6), Processes: []string{string(kindClient)}}}
+		s.hold(kindClient, "fast/a", 1, 1, 5).Outcome = lost
+		s.fault(crashes, 2, 6)
+		return func() { s.Goals[0].What = strictLocksAreKept }
+	}},
 	{"instances recover", "no cluster after a crash", func(s sketch) func() {
 		s.Plan.Features, s.Polls = []feature{discovery}, []*Poll{{From: at(2), To: at(70), Problem: "no leader"}}
 		s.fault(crashAll, 2, 3)

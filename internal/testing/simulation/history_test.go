@@ -30,10 +30,12 @@ type History struct {
 	Looks     []*Look
 	LogHolds  []*LogHold
 	Ticks     []Tick
-	Runs      []*Run   `json:",omitempty"`
-	Polls     []*Poll  `json:",omitempty"`
-	Log       []string `json:",omitempty"` // of the real replicas, for whoever reads a saved history
-	Surprises []string // errors that no fault explains, and what the auditor of a log objects to
+	Runs      []*Run    `json:",omitempty"`
+	Polls     []*Poll   `json:",omitempty"`
+	Goals     []*Goal   `json:",omitempty"`
+	RunCalls  []RunCall `json:",omitempty"`
+	Log       []string  `json:",omitempty"` // of the real replicas, for whoever reads a saved history
+	Surprises []string  // errors that no fault explains, and what the auditor of a log objects to
 }
 
 // A kind is the way in which a process reaches the cluster.
@@ -238,6 +240,30 @@ type Report struct {
 type Poll struct {
 	From, To moment
 	Problem  string `json:",omitempty"` // at To
+}
+
+// A Goal is what a Deployment has to achieve during an event.
+type Goal struct {
+	From, To  moment
+	What      goalKind
+	Limit     time.Duration // of a pause, or of the delay of a run
+	Processes []string      `json:",omitempty"` // that keep their locks
+}
+
+type goalKind string
+
+const (
+	singletonRuns      goalKind = "the singleton runs"
+	runsAreClaimed     goalKind = "runs are claimed"
+	strictLocksAreKept goalKind = "strict locks are kept"
+	fastLocksAreKept   goalKind = "fast locks are kept"
+)
+
+// A RunCall is a ClaimTime in a Deployment that has won its run, or failed.
+type RunCall struct {
+	Life              string
+	Planned, From, To moment
+	Err               string `json:",omitempty"`
 }
 
 // save writes the history to a file that outlasts the test, one record on a line, and returns its path.

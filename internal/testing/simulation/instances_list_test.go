@@ -27,7 +27,8 @@ const (
 	listFails  listFault = "fails"
 	listEmpty  listFault = "is empty"
 	listHangs  listFault = "hangs"
-	listJumps  listFault = "jumps" // each answer has another age, as from several caches
+	listJumps  listFault = "jumps"     // each answer has another age, as from several caches
+	listCached listFault = "is cached" // by two name servers, whose entries expire in turn
 	listPinned listFault = "is pinned"
 )
 
@@ -94,6 +95,9 @@ func (w *fleet) discoverFor(p *pod, d dice) func(context.Context) ([]string, err
 			return nil, ctx.Err()
 		case listJumps:
 			at = w.now() - pick(d, 0, d.upTo(maxAnswerAge), maxAnswerAge)
+		case listCached:
+			phase := pick(d, 0, maxAnswerAge/2)
+			at = (w.now() + phase).Truncate(maxAnswerAge) - phase
 		case listPinned:
 			at = trouble.at
 		}

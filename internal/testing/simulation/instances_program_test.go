@@ -14,6 +14,10 @@ import (
 
 // startProgram starts what every instance and remote client runs: workers, a candidate of an election, and two scheduled jobs.
 func (w *fleet) startProgram(l *life) {
+	if w.has(kubernetes) {
+		w.startService(l)
+		return
+	}
 	w.busy.Go(w.newWorker(l, l.dice.fork()).run)
 	if w.has(ownSessions) && l.dice.chance(.7) {
 		w.busy.Go(w.newLongWorker(l, l.dice.fork()).run)
@@ -60,16 +64,28 @@ func (k *worker) holdForAnHour() {
 	}
 }
 
-// campaign records each term of an election as a claim.
 func (k *worker) campaign() {
+	k.campaignFor("leader", func(ctx context.Context, term *election.Term) moment {
+		return k.lead(ctx, term, k.dice.upTo(6*k.TTL), k.Election/4)
+	})
+}
+
+// lead polls a term for up to span, and returns when it was last valid.
+func (k *worker) lead(ctx context.Context, term *election.Term, span, period time.Duration) moment {
+	until := k.now()
+	// The context of a frozen process does not end, but Err reads the clock.
+	for end := until + span; term.Err() == nil && ctx.Err() == nil && until < end; pause(ctx, period) {
+		until = k.now()
+	}
+	return until
+}
+
+// campaignFor records each term of an election as a claim.
+func (k *worker) campaignFor(name string, lead func(context.Context, *election.Term) moment, opts ...election.Option) {
 	asked := k.now()
-	err := election.Run(k.life.ctx, k.life.node, "leader", func(ctx context.Context, term *election.Term) error {
+	err := election.Run(k.life.ctx, k.life.node, name, func(ctx context.Context, term *election.Term) error {
 		c := k.ask(k.life, k.owner, k.ttl, term.Name(), Terms{Mode: quorumlock.ModeExclusive})
-		granted, until := k.now(), k.now()
-		// The context of a frozen process does not end, but Err reads the clock.
-		for end := granted + k.dice.upTo(6*k.TTL); term.Err() == nil && ctx.Err() == nil && until < end; pause(ctx, k.Election/4) {
-			until = k.now()
-		}
+		granted, until := k.now(), lead(ctx, term)
 		err := term.Err()
 		k.note(func() {
 			c.Asked, c.Granted, c.Until, c.Token, c.LastToken, c.Outcome = asked, granted, until, term.Token(), term.Token(), released
@@ -81,7 +97,7 @@ func (k *worker) campaign() {
 		})
 		asked = k.now()
 		return nil
-	})
+	}, opts...)
 	if k.life.ctx.Err() == nil && read(k.world, &k.life.Ended) == 0 {
 		k.surprise("%s: election.Run has returned %v", k.life.Name, err)
 	}

@@ -21,7 +21,8 @@ func (w *fleet) restartPods(e Event, d dice, pods []*pod) {
 		pause(w.ctx, gap)
 	case unlistedGap:
 		each(crash)
-		defer w.unlistFor(d, lost, gap)()
+		duringGrace := 4*w.Election + d.upTo(3*w.Election) // of a cluster that the others found at once
+		defer w.unlistFor(d, lost, pick(d, gap, duringGrace))()
 	case otherDirectory:
 		each(func(d dice, p *pod) {
 			crash(d, p)

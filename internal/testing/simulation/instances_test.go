@@ -72,7 +72,11 @@ func playInstances(t *testing.T, p *Plan) *History {
 			operator.Go(func() { w.operate(operating) })
 		}
 		w.background.Go(w.pollHealth)
-		w.startEvents()
+		if p.has(kubernetes) {
+			w.playDeployment()
+		} else {
+			w.startEvents()
+		}
 		w.busy.Wait()
 		pause(w.ctx, detectionTime*p.Election)
 		for end := w.now() + p.instancesRecoveryTime() + 2*p.Election; w.healthProblem() != "" && w.now() < end; {
@@ -232,6 +236,7 @@ func (w *fleet) endProcess(p *pod, how exit) {
 			defer w.finish(w.begin(lastShutdown, "", p.name), 0)
 		}
 		l.stop()
+		l.jobs.Wait()
 		ctx, cancel := context.WithTimeout(w.ctx, 4*w.TTL)
 		defer cancel()
 		err = l.node.Shutdown(ctx)

@@ -120,6 +120,7 @@ type Plan struct {
 	Prelude       time.Duration // before the run, for what earlier deployments leave behind
 	Reconnect     time.Duration // how long replicas may take to connect once a fault has ended
 	Span          time.Duration // callers and faults begin nothing after it
+	MinReady      time.Duration // minReadySeconds of a Deployment
 	Names         []string
 	Events        []Event
 }

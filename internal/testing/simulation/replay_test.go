@@ -22,7 +22,7 @@ func TestSeedRepeatsItsPlan(t *testing.T) {
 	for _, plans := range []struct {
 		draw func(seed uint64) *Plan
 		odds []featureOdds
-	}{{newPlan, odds}, {newRealPlan, realOdds}, {newInstancesPlan, instanceOdds}} {
+	}{{newPlan, odds}, {newRealPlan, realOdds}, {newInstancesPlan, instanceOdds}, {newDeploymentPlan, deploymentOdds}} {
 		seen := make(map[feature]bool)
 		for seed := range uint64(500) {
 			p := plans.draw(seed)

@@ -1,11 +1,14 @@
 package simulation
 
 import (
+	"cmp"
 	"os"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/testing/simlog"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
@@ -25,8 +28,63 @@ func TestRealReplicas(t *testing.T) {
 	simulate(t, testenv.Sized(12, 3), func(t *testing.T, p *Plan) *History { return playOn(t, newRealPlatform, p) }, newRealPlan)
 }
 
+// coveringSeeds take the place of the first seeds of TestInstances, which are the ones that always run.
+var coveringSeeds = map[uint64]uint64{1: 963, 2: 2915, 3: 5367}
+
+func TestCoveringSeedsHaveAllFeatures(t *testing.T) {
+	covered := []feature{groups} // left to the soak
+	for _, seed := range coveringSeeds {
+		covered = append(covered, newInstancesPlan(seed).Features...)
+	}
+	for _, o := range instanceOdds {
+		require.Contains(t, covered, o.feature)
+	}
+}
+
+// Even seeds play a Deployment.
 func TestInstances(t *testing.T) {
-	simulate(t, testenv.Sized(5, 2), playInstances, newInstancesPlan)
+	simulate(t, testenv.Sized(len(coveringSeeds), 1), playInstances, func(seed uint64) *Plan {
+		seed = cmp.Or(coveringSeeds[seed], seed)
+		if seed%2 == 0 {
+			return newDeploymentPlan(seed)
+		}
+		return newInstancesPlan(seed)
+	})
+}
+
+// TestDeployments plays each goal of a Deployment once.
+func TestDeployments(t *testing.T) {
+	for i, c := range []struct {
+		name     string
+		pods     int
+		features []feature
+		events   []feature
+	}{
+		{"one pod", 1, []feature{wrongImage}, []feature{crashes, singletonRestarts, rollingUpdate}},
+		{"two pods", 2, []feature{lacksLibrary}, []feature{standbyRestarts, singletonRestarts, standbyNodeDies}},
+		{"restart in a crash loop", 2, []feature{secondFault}, []feature{crashes}},
+		{"restart beside a dead node", 3, []feature{secondFault}, []feature{singletonNodeDies}},
+		{"hang", 2, []feature{fastTier}, []feature{hangs}},
+		{"surge", 4, []feature{fastTier}, []feature{crashesTogether}},
+		{"nine pods on three nodes", 9, []feature{threeNodes}, []feature{standbyNodeDies}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			if testing.Short() && c.pods > 2 {
+				t.Skip("too slow for -short")
+			}
+			p := deploymentOf(testenv.Seed(t)*1000+uint64(i), c.pods, slices.Concat(c.features, c.events)...)
+			p.MinReady = 10 * time.Second
+			d := newDice(p.Seed, "events")
+			for _, kind := range c.events {
+				e := Event{Kind: kind, For: 20 * time.Second, Seed: d.Uint64()}
+				if kind == standbyRestarts || kind == singletonRestarts {
+					e.For = d.upTo(quickRestart)
+				}
+				p.Events = append(p.Events, e)
+			}
+			reportViolations(t, playInstances(t, p))
+		})
+	}
 }
 
 func simulate(t *testing.T, seeds int, play func(*testing.T, *Plan) *History, newPlan func(seed uint64) *Plan) {
@@ -42,21 +100,25 @@ func simulate(t *testing.T, seeds int, play func(*testing.T, *Plan) *History, ne
 	}
 	var off []feature
 	for name := range strings.FieldsFuncSeq(os.Getenv(withoutVar), func(r rune) bool { return r == ',' }) {
-		if !slices.ContainsFunc(slices.Concat(odds, realOdds, instanceOdds), func(o featureOdds) bool { return o.feature == feature(name) }) {
-			t.Fatalf("%s has %q: must be a feature of plan_test.go, real_plan_test.go or instances_plan_test.go", withoutVar, name)
+		if !slices.ContainsFunc(slices.Concat(odds, realOdds, instanceOdds, deploymentOdds), func(o featureOdds) bool { return o.feature == feature(name) }) {
+			t.Fatalf("%s has %q: must be a feature of a file *plan_test.go", withoutVar, name)
 		}
 		off = append(off, feature(name))
 	}
 	simlog.PlaySeeds(t, seeds, 12*time.Second, func(t *testing.T, seed uint64) (steps int) {
 		h := play(t, newPlan(seed).without(off...))
-		found := check(h)
-		for _, v := range found {
-			t.Error(v)
-		}
-		if len(found) > 0 {
-			path, err := h.save(os.TempDir())
-			t.Logf("features: %q\nhistory: %s %v", h.Plan.Features, path, err)
-		}
+		reportViolations(t, h)
 		return len(h.Claims)
 	})
+}
+
+func reportViolations(t *testing.T, h *History) {
+	found := check(h)
+	for _, v := range found {
+		t.Error(v)
+	}
+	if len(found) > 0 {
+		path, err := h.save(os.TempDir())
+		t.Logf("features: %q\nhistory: %s %v", h.Plan.Features, path, err)
+	}
 }

@@ -35,7 +35,9 @@ type world struct {
 	processes []*process
 	addresses map[uint64]*life // each life of a replica has an address of its own, so a dead one's links can stay silent
 	outage    *Fault
-	isolated  int // replicas that run, but are frozen or cut off by an illness
+	isolated  int    // replicas that run, but are frozen or cut off by an illness
+	leading   *life  // runs the singleton of a Deployment
+	lastRun   moment // the latest run of its job for which a claim was answered
 
 	counting sync.Mutex // held by countReplicas, so that an outage begins once
 }
@@ -85,6 +87,7 @@ type life struct {
 	ctx     context.Context
 	stop    context.CancelFunc
 	node    *quorumlock.Node // nil for a caller of the lock service
+	jobs    sync.WaitGroup   // an instance waits for them before it shuts down, as app.Serve does
 
 	replica *replica
 	client  *client

@@ -1,0 +1,288 @@
+package simulation
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// The goals of a Deployment, which docs/KUBERNETES.md gives for users.
+const (
+	quickRestart = 2 * time.Second   // a standby that restarts within it causes no pause
+	shortGap     = 7 * time.Second   // an only pod that restarts within it keeps its cluster
+	resumeTime   = 3 * time.Second   // from the restart of a pod until the locks that needed it are back
+	handoverTime = time.Second       // of the singleton, when its pod shuts down
+	failoverTime = 10 * time.Second  // of the singleton, when its node dies
+	electionTime = 5 * time.Second   // for which the loss of a minority of the voters may delay a call
+	foundingTime = 150 * time.Second // after a lost majority, while the list keeps changing
+)
+
+// playDeployment plays the events one after the other. Each begins and ends with a complete rollout.
+func (w *fleet) playDeployment() {
+	c, nodes := &controller{fleet: w, replicas: w.Replicas}, maxPods+1
+	if w.has(threeNodes) {
+		nodes = 3
+	}
+	for i := range nodes {
+		c.nodes = append(c.nodes, &kubeNode{name: fmt.Sprint("node", i+1)})
+	}
+	if w.has(twoCaches) {
+		w.spoilList(&listTrouble{how: listCached})
+	}
+	defer c.note(func() { c.isOver = true })
+	c.install()
+	for _, e := range w.Events {
+		if !read(w.world, &c.isOver) {
+			c.happen(e)
+		}
+	}
+}
+
+// install rolls out the first good version.
+func (c *controller) install() {
+	defer c.finish(c.begin(scale, "", "the first pods"), 0)
+	d := newDice(c.Seed, "controller")
+	first := &version{behavior: works}
+	if c.has(lacksLibrary) {
+		first.behavior = lacksLibrary
+	} else if c.has(wrongImage) {
+		first.behavior = neverStarts
+	}
+	c.apply(first)
+	c.busy.Go(func() {
+		for pause(c.ctx, syncPeriod) && !read(c.world, &c.isOver) {
+			c.step(d)
+		}
+	})
+	if first.behavior != works {
+		pause(c.ctx, time.Minute)
+		c.apply(&version{behavior: works})
+	}
+	c.awaitRollout()
+}
+
+func (c *controller) happen(e Event) {
+	d := newDice(e.Seed, "event")
+	if !c.await(progressDeadline, c.isSettled) {
+		c.surprise("the Deployment does not settle before %q: %s", e.Kind, c.healthProblem())
+		return
+	}
+	pause(c.ctx, electionTime+d.upTo(runPeriod)) // votes and slots may still be moving
+	c.logf("event: %s for %v", e.Kind, e.For)
+	defer c.finish(c.begin(e.Kind, "", ""), 0)
+	switch e.Kind {
+	case scale, rollingUpdate:
+		defer c.expect(singletonRuns, handoverTime)()
+		defer c.expect(runsAreClaimed, electionTime)()
+		if e.Kind == scale {
+			c.note(func() { c.replicas = 1 + d.IntN(maxPods) })
+		} else {
+			c.apply(&version{behavior: works})
+		}
+	case crashes, crashesTogether, hangs, neverStarts:
+		c.deployBadVersion(e, d)
+	case standbyRestarts:
+		c.restart(c.standby(d), e.For)
+	case singletonRestarts:
+		c.restart(c.singleton(), e.For)
+	case standbyNodeDies:
+		c.loseNode(e, d, cmp.Or(c.crowdedStandby(), c.standby(d)))
+	case singletonNodeDies:
+		c.loseNode(e, d, c.singleton())
+	case changingList:
+		c.loseMajority(d)
+	}
+	c.awaitRollout()
+}
+
+// isSettled reports whether the singleton runs, and no pod is a newcomer.
+func (c *controller) isSettled() bool {
+	lives := c.living(kindInstance)
+	return c.singleton() != nil && c.countProven(lives) == len(lives) && c.healthProblem() == ""
+}
+
+// expect records a goal that applies until end is called.
+func (c *controller) expect(what goalKind, limit time.Duration, pods ...*kubePod) (end func()) {
+	g := &Goal{What: what, From: c.now(), To: never, Limit: limit}
+	c.note(func() {
+		for _, p := range pods {
+			g.Processes = append(g.Processes, p.name)
+		}
+		c.history.Goals = append(c.history.Goals, g)
+	})
+	return func() { c.note(func() { g.To = min(g.To, c.now()) }) }
+}
+
+// expectWhile is expect for a goal that also ends once all the pods are told to stop.
+func (c *controller) expectWhile(pods []*kubePod, what goalKind, limit time.Duration) (end func()) {
+	end = c.expect(what, limit)
+	c.background.Go(func() {
+		defer end()
+		c.await(never, func() bool {
+			return !slices.ContainsFunc(pods, func(p *kubePod) bool {
+				deletedAt := read(c.world, &p.deletedAt)
+				return deletedAt == 0 || c.now() < deletedAt+preStopSleep-c.Election
+			})
+		})
+	})
+	return end
+}
+
+func isGood(p *kubePod) bool { return p.life != nil && p.deletedAt == 0 && p.version.behavior == works }
+
+// singleton returns the pod that runs the singleton, or nil.
+func (c *controller) singleton() *kubePod {
+	return cmp.Or(c.podsThat(func(p *kubePod) bool { return p.life != nil && p.life == c.leading })...)
+}
+
+// standby returns a good pod that does not run the singleton, mostly a voter, or nil.
+func (c *controller) standby(d dice) *kubePod {
+	pods := c.podsThat(func(p *kubePod) bool { return isGood(p) && p.life != c.leading })
+	d.fork().Shuffle(len(pods), func(i, j int) { pods[i], pods[j] = pods[j], pods[i] })
+	if voters, others := split(pods, c.votes); d.chance(.7) {
+		pods = append(voters, others...)
+	}
+	return cmp.Or(pods...)
+}
+
+// crowdedStandby returns a standby on the node with the most voters, or nil if no node has several.
+func (c *controller) crowdedStandby() (found *kubePod) {
+	voters, _ := split(c.podsThat(isGood), c.votes)
+	most := 1
+	for _, p := range voters {
+		if beside, _ := split(voters, func(other *kubePod) bool { return other.node == p.node }); len(beside) > most && p != c.singleton() {
+			found, most = p, len(beside)
+		}
+	}
+	return found
+}
+
+func (c *controller) votes(p *kubePod) bool { return len(c.voters([]*pod{p.pod})) > 0 }
+
+// needs reports whether most voters are down without these running pods. Half of an even number is no excuse.
+func (c *controller) needs(pods ...*kubePod) bool {
+	s := read(c.world, &pods[0].life).node.Status()
+	others := c.podsThat(func(p *kubePod) bool { return p.life != nil && !slices.Contains(pods, p) })
+	return 2*countVoters(s, func(address string) bool {
+		return slices.ContainsFunc(others, func(p *kubePod) bool { return p.address == address })
+	}) < len(s.Voters)
+}
+
+// deployBadVersion rolls out a version that fails, and undoes that. If its pods become available in between, the
+// controller deletes good ones, which no lock service can prevent.
+func (c *controller) deployBadVersion(e Event, d dice) {
+	good, old := read(c.world, &c.template), c.podsThat(isGood)
+	age := c.now() - read(c.world, &old[0].started)
+	lifetime := time.Second + d.upTo(min(age/2, pick(d, 3*time.Second, 8*time.Second, 45*time.Second))) // it is never proven
+	defer c.expect(strictLocksAreKept, 0, old...)()
+	defer c.expectWhile([]*kubePod{c.singleton()}, singletonRuns, 0)()
+	defer c.expectWhile(old, runsAreClaimed, max(electionTime, quickRestart+resumeTime))()
+	endFast := c.expect(fastLocksAreKept, 0, old...)
+	defer endFast()
+	c.apply(&version{behavior: e.Kind, lifetime: lifetime})
+	before := d.upTo(e.For)
+	pause(c.ctx, before)
+	if p := c.standby(d); p != nil && c.has(secondFault) {
+		endFast() // its slots end with it
+		defer c.finish(c.begin(standbyRestarts, "", p.name), 0)
+		c.note(func() { p.killFor = d.upTo(quickRestart) })
+	}
+	pause(c.ctx, e.For-before)
+	c.logf("undo")
+	c.apply(good)
+	c.awaitRollout()
+}
+
+// restart kills the process of a pod, which restarts after gap.
+func (c *controller) restart(p *kubePod, gap time.Duration) {
+	if p == nil {
+		return
+	}
+	gap = gap.Truncate(syncPeriod) + syncPeriod
+	pods, isNeeded := c.podsThat(isGood), c.needs(p)
+	limit, delay := gap+resumeTime, electionTime
+	if isNeeded {
+		delay = limit
+	}
+	if !isNeeded || gap <= quickRestart {
+		defer c.expect(strictLocksAreKept, 0, pods...)()
+		if p != c.singleton() {
+			limit = 0
+		}
+	}
+	if len(pods) == 1 && gap >= shortGap { // nothing proves that no cluster was founded meanwhile
+		limit += c.TTL + 2*c.Election
+	} else {
+		defer c.expect(runsAreClaimed, delay)()
+	}
+	defer c.expect(singletonRuns, limit)()
+	c.note(func() { p.killFor = gap })
+	pause(c.ctx, max(gap+resumeTime, c.TTL+c.Election))
+}
+
+// loseNode stops the node of a pod. In the end it reboots, or its pods are deleted by force.
+func (c *controller) loseNode(e Event, d dice, p *kubePod) {
+	if p == nil {
+		return
+	}
+	all := c.podsThat(isGood)
+	lost, others := split(all, func(other *kubePod) bool { return other.node == p.node })
+	isOutage, limit := c.needs(lost...) && !canSpread(all), time.Duration(0)
+	if slices.Contains(lost, c.singleton()) {
+		limit = failoverTime
+	}
+	expectService := func(limit time.Duration, during func()) {
+		if !isOutage {
+			defer c.expect(singletonRuns, limit)()
+			defer c.expect(runsAreClaimed, electionTime)()
+			defer c.expect(strictLocksAreKept, 0, others...)()
+		}
+		during()
+	}
+	expectService(limit, func() {
+		c.note(func() { p.node.diedAt = c.now() })
+		pause(c.ctx, e.For)
+	})
+	if !isOutage && c.has(secondFault) {
+		c.restart(pick(d, others...), d.upTo(pick(d, quickRestart, quickRestart, 2*c.TTL)))
+	}
+	expectService(0, func() {
+		isForced := d.chance(.5)
+		c.note(func() {
+			for _, p := range lost {
+				p.isForced, p.readyAt = isForced, 0
+			}
+			p.node.diedAt, p.node.boots = 0, p.node.boots+1
+		})
+		c.awaitRollout()
+	})
+}
+
+// canSpread reports whether the pods can host their voters with no majority on any node.
+func canSpread(pods []*kubePod) bool {
+	voters, placed, onNode := votersFor(len(pods)), 0, make(map[*kubeNode]int)
+	for _, p := range pods {
+		if onNode[p.node]++; onNode[p.node] <= voters/2 {
+			placed++
+		}
+	}
+	return placed >= voters
+}
+
+// loseMajority removes most voters, and then adds a pod every 10 s behind two caches until locks are back.
+func (c *controller) loseMajority(d dice) {
+	defer c.spoilList(&listTrouble{how: listCached})()
+	defer c.expect(singletonRuns, foundingTime)()
+	voters, _ := split(c.podsThat(isGood), c.votes)
+	c.note(func() {
+		for _, p := range voters[:len(voters)/2+1] {
+			p.isForced = true
+		}
+	})
+	size := read(c.world, &c.replicas)
+	for end := c.now() + foundingTime; pause(c.ctx, 10*time.Second) && c.now() < end && c.singleton() == nil; {
+		c.note(func() { c.replicas++ })
+	}
+	c.note(func() { c.replicas = size })
+}
