@@ -29,7 +29,7 @@ func TestRealReplicas(t *testing.T) {
 }
 
 // coveringSeeds take the place of the first seeds of TestInstances, which are the ones that always run.
-var coveringSeeds = map[uint64]uint64{1: 963, 2: 2915, 3: 5367}
+var coveringSeeds = map[uint64]uint64{1: 963, 2: 2915, 3: 163, 4: 4655}
 
 func TestCoveringSeedsHaveAllFeatures(t *testing.T) {
 	covered := []feature{groups} // left to the soak
