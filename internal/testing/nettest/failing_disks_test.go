@@ -53,7 +53,7 @@ func TestInstanceVotesAgainAfterADiskFailure(t *testing.T) {
 				}
 				leader := d.voters()[0]
 				survive(leader, syscall.ENOSPC.Error(), func() { disks[leader.name].Fail(syscall.ENOSPC) })
-				last := d.voters()[n-1]
+				last := d.voters()[(n-1)&^1]
 				survive(last, "was removed", func() { require.NoError(t, os.Rename(last.dir, last.dir+".gone")) })
 			})
 		})

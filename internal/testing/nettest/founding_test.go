@@ -50,11 +50,11 @@ func TestLostMajorityIsFoundedAnew(t *testing.T) {
 			d.kill(d.voters()...)
 			d.add(5)
 		},
-		"three restart": func(d *deployment) {
+		"three reboot": func(d *deployment) {
 			lost := d.voters()[:3]
 			d.crash(lost...)
 			for _, in := range lost {
-				in.start()
+				in.reboot().start()
 			}
 		},
 	} {
@@ -265,7 +265,7 @@ func TestStaleListGivesNoSecondCluster(t *testing.T) {
 				return d.listAt(time.Now()), nil
 			})
 			d.crash(restarted)
-			restarted.start().requireWaits("lacks the instance at")
+			restarted.reboot().start().requireWaits("lacks the instance at")
 		})
 	})
 }
@@ -332,7 +332,7 @@ func TestLongOutageEndsWithOneFounding(t *testing.T) {
 		}
 
 		d.configure = func(o *quorumlock.Options) { o.Logger = slog.New(slog.NewTextHandler(log, nil)) }
-		lost[0].start() // it has the lowest address, and so founds
+		lost[0].reboot().start() // it has the lowest address, and so founds
 		d.delete(lost[1:]...)
 		d.awaitNewCluster(old, foundingTime)
 		require.Equal(t, 1, log.Count("founding a cluster"))

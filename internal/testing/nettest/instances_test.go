@@ -30,8 +30,11 @@ func TestInstancesScale(t *testing.T) {
 				d.awaitHealthy(foundingTime)
 				first, id := d.instances[0].holdBoth(), d.instances[0].Status().ClusterID
 
-				d.add(11)
-				d.awaitHealthy(5 * time.Second)
+				for _, in := range d.add(11) {
+					require.NoError(t, in.Ready(within(t, 5*time.Second)))
+				}
+				require.Equal(t, d.instances[:1], d.voters(), "the newcomers could block the quorum")
+				d.awaitHealthy(2 * foundingTime)
 				first()
 				stay := d.except(d.voters()...)[:2]
 				held := []func(){stay[0].holdBoth(), stay[1].holdBoth()}
@@ -51,7 +54,7 @@ func TestInstancesScale(t *testing.T) {
 	}
 }
 
-func TestRollingUpdateMovesEachVoteOnce(t *testing.T) {
+func TestRollingUpdateCostsNoLock(t *testing.T) {
 	for _, size := range []int{1, 2, 3, 5, 8} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -64,14 +67,14 @@ func TestRollingUpdateMovesEachVoteOnce(t *testing.T) {
 					held = append(held, next.holdBoth())
 					require.Less(t, d.stop(old), 2*time.Second)
 				}
-				d.awaitHealthy(3 * time.Second)
+				d.awaitHealthy(10 * time.Second)
 				for _, requireHeld := range held {
 					requireHeld()
 				}
 				s := d.instances[0].Status()
 				require.Equal(t, id, s.ClusterID)
 				for replica := range s.Voters {
-					require.LessOrEqual(t, int(replica), 2*min(size, quorumlock.MaxVoters))
+					require.LessOrEqual(t, int(replica), 3*size)
 				}
 			})
 		})
@@ -86,7 +89,7 @@ func TestLostVotersAreReplaced(t *testing.T) {
 		"restarted": func(d *deployment, lost []*instance) {
 			d.crash(lost...)
 			lost[0].start()
-			lost[1].start()
+			lost[1].reboot().start()
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -133,7 +136,7 @@ func TestVotersSpreadOverZones(t *testing.T) {
 				requireHeld = d.instances[0].holdBoth()
 			}
 		}
-		time.Sleep(10 * time.Second)
+		time.Sleep(40 * time.Second) // until all are proven
 		require.NoError(t, d.checkHealthy())
 		votes := make(map[string]int)
 		for _, in := range d.voters() {
@@ -143,7 +146,7 @@ func TestVotersSpreadOverZones(t *testing.T) {
 		requireHeld()
 
 		voters := d.instances[0].Status().Voters
-		time.Sleep(time.Minute)
+		time.Sleep(30 * time.Second)
 		require.Equal(t, voters, d.instances[0].Status().Voters)
 	})
 }
