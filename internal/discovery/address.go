@@ -31,6 +31,13 @@ func (in *Instance) listen(address string) error {
 	if err != nil {
 		return err
 	}
+	in.serveAt(listener)
+	return nil
+}
+
+// serveAt replaces the transport with one that accepts from listener.
+func (in *Instance) serveAt(listener net.Listener) {
+	engine := in.cfg.Engine
 	t := peer.New(peer.Config{
 		Self:     peer.Identity{Cluster: in.Cluster, ElectionTimeout: in.ElectionTimeout},
 		Listener: listener, Network: engine.Network(), TLS: engine.Certificates, InstanceStream: in.serve,
@@ -39,7 +46,6 @@ func (in *Instance) listen(address string) error {
 	in.closeTransport()
 	in.transport.Store(t)
 	t.Open()
-	return nil
 }
 
 // findAddress chooses this instance's address from an answer of Discover, or checks the one that it has.

@@ -168,7 +168,7 @@ func (in *Instance) reportLocked() *report {
 		Age: in.ageLocked(), Machine: in.cfg.Engine.BootID, Resuming: in.resuming != nil,
 		Leaving: in.leaving || in.moving, Available: in.isAvailableLocked(), CannotFound: in.cfg.Engine.Join || in.Uptime() < in.hostAfter,
 		Cluster: in.following.cluster, Replica: in.replicaStateLocked(),
-		List: in.list.digest, ListSize: len(in.list.addresses), Quiet: in.following.quiet(in.Uptime()),
+		List: in.list.digest, ListSize: len(in.list.addresses), Answer: in.list.shared, Quiet: in.following.quiet(in.Uptime()),
 		Obstacle: in.obstacleLocked(), Waiting: in.waiting,
 		Unlisted: in.list.err != nil || !in.list.has(in.address), Rival: in.rivalLocked(), Replaced: in.replaced,
 		Clock: in.Clock.Now().UnixMilli(), AgreedTime: in.agreedTimeLocked(),
@@ -187,7 +187,7 @@ func (in *Instance) observe(m *message) {
 	r := m.Report
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if in.address == "" || r.Address == "" || r.Address == in.address || r.Cluster != nil && len(r.Cluster.Members) == 0 {
+	if r.Address == "" || r.Address == in.address || r.Cluster != nil && len(r.Cluster.Members) == 0 {
 		return
 	}
 	c := in.contactLocked(r.Address)
@@ -197,6 +197,9 @@ func (in *Instance) observe(m *message) {
 	}
 	c.report, c.listsUs, c.heardAt, c.err = r, m.ListsYou, in.Uptime(), nil
 	c.listsOurCluster = m.ListsYourCluster || !r.checksRivals()
+	if in.address == "" {
+		return // it only looks for a shared answer
+	}
 	if m.ListsYou && !in.list.has(r.Address) {
 		in.list.mayBeBehind = true
 	}

@@ -23,6 +23,11 @@ const founderID = 1
 // founderLocked returns the address of the instance that should found a cluster: the lowest listed one that is not known
 // to be unable to. Instances may disagree on it, which only delays a founding. The list must not be empty.
 func (in *Instance) founderLocked() string {
+	// While instances come and go, one that shares its answer is old, and so likelier to outlast the grace period. The
+	// lowest address first tells them of each other.
+	if l := &in.list; l.has(l.sharedBy) && l.settled(in.unit()) {
+		return l.sharedBy
+	}
 	for _, address := range in.list.addresses {
 		if r := in.reportFromLocked(address); r == nil || !r.CannotFound {
 			return address

@@ -37,6 +37,10 @@ type list struct {
 	changes        int                      // since the list was last settled
 	lastNamed      map[string]time.Duration // by address
 	rooted         map[string]bool          // the hosts of those addresses that were written with a trailing dot
+
+	history  answerHistory
+	shared   *sharedAnswer // has the same addresses, or is nil
+	sharedBy string        // the lowest address that is known to share such an answer, or ""
 }
 
 func (l *list) has(address string) bool {
@@ -48,15 +52,10 @@ func (l *list) has(address string) bool {
 // error, the addresses stay, so that a running cluster outlives its name server.
 func (l *list) record(addresses []string, err error, askedAt, settle time.Duration) (changed bool) {
 	if l.err, l.mayBeBehind = err, false; err != nil {
-		l.since = 0
+		l.since, l.shared, l.sharedBy = 0, nil, ""
 		return false
 	}
-	if l.lastNamed == nil {
-		l.lastNamed = make(map[string]time.Duration)
-	}
-	for _, address := range addresses {
-		l.lastNamed[address] = askedAt
-	}
+	l.recordNamed(addresses, askedAt)
 	if changed = !slices.Equal(addresses, l.addresses); changed {
 		l.addresses, l.digest = addresses, fmt.Sprintf("%.12x", sha256.Sum256([]byte(strings.Join(addresses, " "))))
 		l.changes++
@@ -68,6 +67,15 @@ func (l *list) record(addresses []string, err error, askedAt, settle time.Durati
 		l.changes = 0
 	}
 	return changed
+}
+
+func (l *list) recordNamed(addresses []string, askedAt time.Duration) {
+	if l.lastNamed == nil {
+		l.lastNamed = make(map[string]time.Duration)
+	}
+	for _, address := range addresses {
+		l.lastNamed[address] = askedAt
+	}
 }
 
 func (l *list) settled(settle time.Duration) bool { return l.since != 0 && l.askedAt-l.since >= settle }
@@ -142,9 +150,11 @@ func (in *Instance) listLoop() {
 		askedAt := in.Uptime()
 		addresses, err := in.discover(&timeout)
 		if err == nil {
+			addresses = in.latestAnswer(addresses, askedAt)
 			in.findAddress(addresses)
 		}
 		in.recordAnswer(addresses, err, askedAt)
+		in.askForLaterAnswer()
 		if hasAnswered = hasAnswered || err == nil; !hasAnswered && errors.Is(err, errs.ErrOptions) {
 			in.Log.Error("this instance has failed", "err", err)
 			in.cfg.OnFailure(err)

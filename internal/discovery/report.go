@@ -65,6 +65,8 @@ type report struct {
 	Obstacle string        `json:"obstacle,omitempty"` // why it would refuse a proposal
 	Waiting  string        `json:"waiting,omitempty"`  // why it has not founded a cluster, if that falls to it
 
+	Answer *sharedAnswer `json:"answer,omitempty"` // its list, if that may replace earlier answers
+
 	// These fields show that a list is wrong. Release 6691710f omits them, and the clocks.
 	Unlisted bool   `json:"unlisted,omitempty"` // its list fails or lacks it
 	Rival    string `json:"rival,omitempty"`    // where a rival runs, if its own cluster has not run yet

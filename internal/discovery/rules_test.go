@@ -51,6 +51,12 @@ func TestRulesOfTheList(t *testing.T) {
 		a.ask(2)
 		a.requireFounds()
 	})
+	runInBubble(t, "shared_is_later", func(t *testing.T, f *fixture) {
+		a := f.open(1)
+		a.hear(sharing(2, addrs(1, 2, 4), addrs(4), addrs(3)))
+		require.Equal(t, addrs(1, 2, 3, 4), a.query(1, 2, 3, 4), "host 3 may be newer than the shared answer")
+		require.Equal(t, addrs(1, 2, 4), a.query(1, 2, 3))
+	})
 	runInBubble(t, "answerer_is_listed", func(t *testing.T, f *fixture) {
 		a, b := f.open(1), f.open(2)
 		a.settle(1)

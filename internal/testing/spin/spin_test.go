@@ -63,6 +63,7 @@ var models = map[string]map[string]string{
 	"founding": {
 		"all_answer":            "one_cluster",
 		"lists_agree":           "one_cluster",
+		"shared_is_later":       "one_cluster",
 		"answerer_is_listed":    "one_cluster",
 		"reports_are_judged":    "one_cluster",
 		"every_voter_counts":    "one_cluster",

@@ -43,6 +43,7 @@
 /* Rules. */
 bool all_answer;            /* each listed address answers */
 bool lists_agree;           /* and has the list of the founder */
+bool shared_is_later;       /* its own, or a shared one that names a running instance which its own lacks */
 bool answerer_is_listed;    /* no instance that answers is missing from that list */
 bool reports_are_judged;    /* the clusters that others report count, and not only the founder's */
 bool every_voter_counts;    /* each known voter answers or is gone, even if the rest is no quorum */
@@ -93,6 +94,12 @@ hidden byte c, d, i, listed, asked, gone, latest, members, allowed;
 /* An answer before that of time t named the address of p, for its predecessor. */
 #define SEEN_BEFORE(p, t) (p >= t && previous[p] != NONE && LEFT_BY(previous[p], t))
 
+/*
+ * Instance p takes the listed answer in place of its own, which is from its start and so lacks those after it. Any
+ * instance may share, and the conditions that guard against wrong lists are left out.
+ */
+#define TAKES(p) (COUNT(listed) > 1 && (((listed & running) >> (p + 1)) != 0 || !shared_is_later))
+
 /* The report of p no longer holds, so it refuses the proposals that were made on it. */
 inline refuse(p) {
 	for (d : 0 .. CLUSTERS - 1) {
@@ -140,7 +147,7 @@ inline judge(p, t) {
 	for (i : 0 .. t - 1) { listed = (LEFT_BY(i, t) -> listed : listed | BIT(i)) };
 	for (i : t .. N - 1) { /* the answer names the address, and another instance has it now */
 		if
-		:: IN(i, running) && previous[i] < t && ended[previous[i]] >= t && (!answer_is_younger || (!lists_agree && i != p)) ->
+		:: IN(i, running) && previous[i] < t && ended[previous[i]] >= t && (!answer_is_younger || (!lists_agree && i != p) || TAKES(i)) ->
 			listed = listed & ~BIT(previous[i]) | BIT(i)
 		:: else
 		fi
@@ -286,7 +293,8 @@ end:	do
 
 init {
 	atomic {
-		RULE(all_answer); RULE(lists_agree); RULE(answerer_is_listed); RULE(reports_are_judged); RULE(every_voter_counts);
+		RULE(all_answer); RULE(lists_agree); RULE(shared_is_later); RULE(answerer_is_listed);
+		RULE(reports_are_judged); RULE(every_voter_counts);
 		RULE(answer_is_later); RULE(age_is_of_voter); RULE(order_is_of_voter); RULE(refusal_is_no_proof); RULE(needs_no_sighting);
 		RULE(all_accept); RULE(report_is_compared); RULE(accepting_stops);
 		RULE(earlier_is_reported); RULE(later_is_reported); RULE(founder_still_follows); RULE(never_runs_twice);

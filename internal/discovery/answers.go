@@ -1,0 +1,168 @@
+package discovery
+
+import (
+	"maps"
+	"slices"
+	"time"
+)
+
+// Behind several caches, a list that keeps changing is never the same at all instances. This file lets them agree on the
+// latest answer. See docs/design/discovery.md, "When the list keeps changing".
+
+// sampleTime is how long it takes to tell samples from cached answers: an address must be missing 30 s after it was
+// named, and be named again after another 30 s. The rest is a margin.
+const sampleTime = 3 * maxAnswerAge
+
+// A sharedAnswer is an answer of Discover that may take the place of earlier ones. It is immutable.
+type sharedAnswer struct {
+	From      string   `json:"from"` // the instance that got it
+	Addresses []string `json:"addresses"`
+	Added     []string `json:"added"`             // those of them that a cached answer may still lack
+	Removed   []string `json:"removed,omitempty"` // the other addresses in that instance's recent answers
+}
+
+// replaces reports whether a is later than answer, provided that all its addresses have a running
+// instance. A founding checks that. members are the addresses that only an instance's own answer may show to be gone.
+func (a *sharedAnswer) replaces(answer, members []string) bool {
+	if !slices.Contains(answer, a.From) {
+		return false
+	}
+	added, removed := without(a.Addresses, answer), without(answer, a.Addresses)
+	return len(added) > 0 && len(without(added, a.Added)) == 0 && len(without(removed, without(a.Removed, members))) == 0
+}
+
+// without returns the addresses that are not among the others, which must be sorted.
+func without(addresses, others []string) []string {
+	return slices.DeleteFunc(slices.Clone(addresses), func(address string) bool {
+		_, found := slices.BinarySearch(others, address)
+		return found
+	})
+}
+
+// An answerHistory is what an instance's own answers have shown. Its times are the uptimes of their requests.
+type answerHistory struct {
+	named           map[string]*listedTimes // by address
+	askedAt         time.Duration
+	consistentSince time.Duration // caches explain all answers since
+	mixedUntil      time.Duration // answers have gone back in time, and are expected to until then
+
+	latest   []string      // the answer that seems to be the latest
+	latestAt time.Duration // when it was last returned
+}
+
+type listedTimes struct {
+	first, last time.Duration // when an answer named the address
+	ended       time.Duration // when one lacked it that was too late to be from before its start, or 0
+}
+
+// record takes in an answer. An earlier one stays the latest for at most patience after it was last returned.
+func (h *answerHistory) record(answer []string, askedAt, patience time.Duration) {
+	if h.named == nil || askedAt-h.askedAt > maxAnswerAge {
+		*h = answerHistory{named: make(map[string]*listedTimes), consistentSince: askedAt}
+	}
+	hasNew := false
+	for _, address := range answer {
+		times := h.named[address]
+		if times != nil && times.ended != 0 && askedAt-times.ended > maxAnswerAge { // a sample, or a reused address
+			h.consistentSince, times = askedAt, nil
+		}
+		if times == nil {
+			times, hasNew = &listedTimes{first: askedAt}, true
+			h.named[address] = times
+		} else if times.last < h.askedAt {
+			h.mixedUntil = askedAt + maxAnswerAge
+		}
+		times.last = askedAt
+	}
+	for address, times := range h.named {
+		if askedAt-times.last > sampleTime {
+			delete(h.named, address)
+		} else if times.ended == 0 && times.last < askedAt && askedAt-times.first >= maxAnswerAge {
+			times.ended = askedAt
+		}
+	}
+	h.askedAt = askedAt
+	if hasNew || askedAt >= h.mixedUntil || askedAt-h.latestAt > patience || !h.mayPrecedeLatest(answer) {
+		h.latest, h.latestAt = answer, askedAt
+	}
+}
+
+func (h *answerHistory) mayPrecedeLatest(answer []string) bool {
+	missing := without(h.latest, answer)
+	return len(missing) > 0 && !slices.ContainsFunc(missing, h.isOld)
+}
+
+// isOld reports whether every cache must have learned of address.
+func (h *answerHistory) isOld(address string) bool {
+	times := h.named[address]
+	return times == nil || h.askedAt-times.first >= maxAnswerAge
+}
+
+// share returns the latest answer of the instance at from, or nil if it may be a sample or can replace no other.
+func (h *answerHistory) share(from string) *sharedAnswer {
+	added := slices.DeleteFunc(slices.Clone(h.latest), h.isOld)
+	if h.askedAt-h.consistentSince < sampleTime || len(added) == 0 || !slices.Contains(h.latest, from) {
+		return nil
+	}
+	return &sharedAnswer{From: from, Addresses: h.latest, Added: added, Removed: without(slices.Sorted(maps.Keys(h.named)), h.latest)}
+}
+
+// latestAnswer returns the answer that was requested at askedAt or, during a long outage, a later one in its place.
+func (in *Instance) latestAnswer(answer []string, askedAt time.Duration) []string {
+	const patienceFactor = 5
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	l := &in.list
+	l.history.record(answer, askedAt, patienceFactor*in.unit())
+	l.recordNamed(answer, askedAt) // whoever answers at a replaced address must still prevent a founding
+	if l.shared, l.sharedBy = nil, ""; in.hasLeaderLocked() {
+		return answer
+	}
+	direct, relayed := in.sharedAnswersLocked()
+	all, latest, members := slices.Concat(direct, relayed), answer, in.sightings.addresses()
+	for _, a := range all {
+		if a.replaces(answer, members) && a.replaces(latest, members) {
+			latest = a.Addresses
+		}
+	}
+	// An answer is relayed only once, so it vanishes when the instance that got it stops sharing it.
+	l.shared = lowestWith(direct, latest)
+	if a := lowestWith(all, latest); a != nil {
+		l.sharedBy = a.From
+	}
+	return latest
+}
+
+// lowestWith returns the answer with these addresses that is from the lowest address, or nil.
+func lowestWith(answers []*sharedAnswer, addresses []string) (lowest *sharedAnswer) {
+	for _, a := range answers {
+		if slices.Equal(a.Addresses, addresses) && (lowest == nil || a.From < lowest.From) {
+			lowest = a
+		}
+	}
+	return lowest
+}
+
+// sharedAnswersLocked returns the answers that this instance and those in contact with it share, and those that they relay.
+func (in *Instance) sharedAnswersLocked() (direct, relayed []*sharedAnswer) {
+	// Whoever shares an answer may have to found by it. With Join, its list need not even be right.
+	if !in.cfg.Engine.Join && in.Uptime() >= in.hostAfter && in.Uptime()-in.following.quorumAt >= maxAnswerAge {
+		if own := in.list.history.share(in.address); own != nil {
+			direct = append(direct, own)
+		}
+	}
+	for _, address := range without(slices.Sorted(maps.Keys(in.contacts)), []string{in.address}) {
+		r := in.reportFromLocked(address)
+		if r == nil || r.Answer == nil {
+			continue
+		}
+		switch canonical, err := normalize(r.Answer.Addresses); {
+		case err != nil || !slices.Equal(canonical, r.Answer.Addresses):
+		case r.Answer.From == address:
+			direct = append(direct, r.Answer)
+		default:
+			relayed = append(relayed, r.Answer)
+		}
+	}
+	return direct, relayed
+}

@@ -1,0 +1,48 @@
+package discovery
+
+import (
+	"context"
+	"net"
+)
+
+// askForLaterAnswer lets a new instance hear of a shared answer while a cached one lacks it. Nobody can call it yet, since
+// it takes the address to listen at from its list.
+func (in *Instance) askForLaterAnswer() {
+	const maxAsked = 8 // keeps the traffic linear when many instances start at once
+	in.mu.Lock()
+	isDue := in.address == "" && in.list.err == nil && in.list.askedAt < maxAnswerAge
+	in.mu.Unlock()
+	if !isDue {
+		return
+	}
+	if in.transport.Load() == nil {
+		ctx, cancel := context.WithCancel(context.Background())
+		in.serveAt(idleListener{ctx.Done(), cancel})
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.startExchangeLocked(in.searchLocked())
+	if in.findReportLocked(func(r *report) bool { return r.Quiet >= settleFactor*in.unit() }) != nil {
+		for _, address := range in.list.addresses[:min(maxAsked, len(in.list.addresses))] { // the founder is among the first
+			in.startExchangeLocked(address)
+		}
+	}
+}
+
+// An idleListener gets no connections. It serves a transport that only dials.
+type idleListener struct {
+	closed <-chan struct{}
+	close  func()
+}
+
+func (l idleListener) Accept() (net.Conn, error) {
+	<-l.closed
+	return nil, net.ErrClosed
+}
+
+func (l idleListener) Close() error {
+	l.close()
+	return nil
+}
+
+func (idleListener) Addr() net.Addr { return new(net.TCPAddr) }
