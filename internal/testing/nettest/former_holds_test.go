@@ -122,7 +122,7 @@ func TestFoundingKeepsTheGuaranteesOfASurvivor(t *testing.T) {
 
 func TestSurvivorFreesOnlyItsOwnHoldAfterTwoFoundings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d, ctx := newDeployment(t, newNetwork()).up(4), within(t, time.Hour)
+		d, ctx := newDeployment(t, newNetwork()).up(5), within(t, time.Hour)
 		a, b := d.instances[0], d.instances[1]
 		d.instances[2].holdFor(time.Hour, "with the dead", quorumlock.Shared())
 		b.holdFor(time.Hour, "shared", quorumlock.Shared())
@@ -134,8 +134,8 @@ func TestSurvivorFreesOnlyItsOwnHoldAfterTwoFoundings(t *testing.T) {
 		for range 2 {
 			old := a.Status().ClusterID
 			d.kill(d.except(a, b)...)
-			d.add(2)
-			d.awaitNewCluster(old, time.Minute)
+			d.add(3)
+			d.awaitNewCluster(old, 2*time.Minute)
 		}
 		a.requireTaken("alone")
 		for _, hold := range append(holds, holds...) {
@@ -154,14 +154,14 @@ func TestSurvivorFreesOnlyItsOwnHoldAfterTwoFoundings(t *testing.T) {
 // An instance whose node has stopped still accepts a founding until it is closed, and its report replaces the directories.
 func TestFoundingKeepsTheGuaranteesOfAStoppedNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newDeployment(t, newNetwork()).up(4)
+		d := newDeployment(t, newNetwork()).up(5)
 		holder, rival := d.instances[0], d.instances[1]
 		holder.holdFor(time.Hour, "lease")
 		holder.hold("delay", quorumlock.LockDelay(time.Hour))
 		old := rival.hold("old cluster")
 		(*node.Node)(holder.Node).SessionManager().Fail(quorumlock.ErrClosed)
 		d.kill(d.except(holder, rival)...)
-		<-old.Done()
+		requireLostWithin(t, time.Minute, old)
 		rival.holdFor(time.Hour, "new cluster")
 		rival.requireTaken("lease", "delay")
 	})

@@ -74,7 +74,7 @@ func TestCachedAnswerWithAReusedAddressStopsNothing(t *testing.T) {
 		d, other := newDeployment(t, net).up(1), newDeployment(t, net)
 		old, before := d.instances[0], time.Now()
 		time.Sleep(time.Millisecond)
-		hold := d.up(3).instances[1].hold("name")
+		hold := d.add(3)[0].hold("name")
 		d.stop(old)
 		old.host.Boot()
 		other.scheduleOn(old.host).start()

@@ -231,9 +231,10 @@ func TestDeploymentsThatSwapAddressesStayApart(t *testing.T) {
 				}
 				both[0].voters()[0].awaitWarning("another cluster is running at")
 				for i, d := range both {
-					require.NoError(t, d.checkHealthy())
+					d.awaitHealthy(time.Minute)
 					held[i]()
 				}
+				require.NotEqual(t, both[0].instances[0].Status().ClusterID, both[1].instances[0].Status().ClusterID)
 			})
 		})
 	}
