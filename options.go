@@ -411,6 +411,9 @@ func (o *Options) fillDependencies() {
 	if overrides.LeaseClock == nil {
 		overrides.LeaseClock = boottime.Now
 	}
+	if overrides.Platform.BootID == "" && o.Discover != nil {
+		overrides.Platform.BootID = boottime.ID()
+	}
 	if overrides.OpenEngine == nil {
 		overrides.OpenEngine = replica.Open
 	}

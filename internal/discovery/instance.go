@@ -1,7 +1,6 @@
 package discovery
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -9,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/boottime"
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
@@ -99,7 +97,6 @@ type Instance struct {
 
 // New checks the directory and, if the address is known, listens. The caller must then call Start or Close.
 func New(cfg Config) (*Instance, error) {
-	cfg.Engine.BootID = cmp.Or(cfg.Engine.BootID, boottime.ID())
 	in := &Instance{
 		Env: proc.New(cfg.Process), cfg: cfg, id: rand.Text(), contacts: make(map[string]*contact), sightings: make(sightings), promises: make(promises),
 		wake: make(chan struct{}, 1), replan: make(chan struct{}, 1), joined: make(chan struct{}),
