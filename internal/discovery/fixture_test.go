@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"net/netip"
 	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -222,7 +221,7 @@ func (in *testInstance) openReplica(cfg ReplicaConfig) (Replica, error) {
 		return nil, err
 	}
 	in.opened <- r
-	return r, os.WriteFile(filepath.Join(cfg.Engine.Dir, "vote"), nil, 0o600)
+	return r, os.WriteFile(replica.ManifestPath(cfg.Engine.Dir), nil, 0o600)
 }
 
 // stallClose blocks Close until resume is called, as a slow disk does.

@@ -13,16 +13,18 @@ import (
 // The subtests in this file are named after the rules of the founding model. Each fails if the code lacks its rule.
 
 func TestEachRuleOfTheModelHasATest(t *testing.T) {
-	model, err := os.ReadFile("../testing/spin/testdata/founding.pml")
-	require.NoError(t, err)
-	tests, err := os.ReadFile("rules_test.go")
-	require.NoError(t, err)
-	section := regexp.MustCompile(`(?s)/\* Rules\. \*/.*/\* Assumptions\. \*/`).FindString(string(model))
-	rules := regexp.MustCompile(`bool (\w+);`).FindAllStringSubmatch(section, -1)
-	require.NotEmpty(t, rules)
-	for _, rule := range rules {
-		if !regexp.MustCompile(`runInBubble\(t, "` + rule[1] + `["/]`).Match(tests) {
-			t.Errorf("rules_test.go has no subtest %s", rule[1])
+	for name, file := range map[string]string{"founding": "rules_test.go", "resumption": "resume_test.go"} {
+		model, err := os.ReadFile("../testing/spin/testdata/" + name + ".pml")
+		require.NoError(t, err)
+		tests, err := os.ReadFile(file)
+		require.NoError(t, err)
+		section := regexp.MustCompile(`(?s)/\* Rules.*/\* Assumptions`).FindString(string(model))
+		rules := regexp.MustCompile(`bool (\w+);`).FindAllStringSubmatch(section, -1)
+		require.NotEmpty(t, rules)
+		for _, rule := range rules {
+			if !regexp.MustCompile(`runInBubble\(t, "` + rule[1] + `["/]`).Match(tests) {
+				t.Errorf("%s has no subtest %s", file, rule[1])
+			}
 		}
 	}
 }

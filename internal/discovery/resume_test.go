@@ -1,0 +1,253 @@
+//go:build unix
+
+package discovery
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
+)
+
+// A restartable is an instance on host 1 whose replica has run. Host 2 has followed its cluster for ten minutes.
+type restartable struct {
+	*testInstance
+	f         *fixture
+	dir, boot string
+	leader    *report
+	replica   *fakeReplica
+	witness   *testInstance
+}
+
+func newRestartable(f *fixture) *restartable {
+	a := &restartable{f: f, dir: f.t.TempDir(), boot: "boot", leader: leaderReport(clusterOf(1, 1, 1, 3), 3), witness: f.open(2)}
+	a.witness.follow(a.leader)
+	time.Sleep(10 * time.Minute)
+	a.start().follow(a.leader)
+	a.replica = a.invite(1, a.leader)
+	time.Sleep(maxAnswerAge) // so that host 3 counts as gone
+	a.witness.answer(1, 2)
+	a.settle(1, 2)
+	return a.record()
+}
+
+func (a *restartable) start() *restartable {
+	a.testInstance = a.f.open(1, func(cfg *Config) {
+		cfg.Engine.Dir, cfg.Engine.BootID, cfg.Process.LeaseClock = a.dir, a.boot, a.witness.LeaseClock
+	})
+	return a
+}
+
+func (a *restartable) record() *restartable {
+	a.pause.servesUntil.Store(int64(a.LeaseClock() + time.Second))
+	require.NoError(a.t, a.writeRecord())
+	return a
+}
+
+func (a *restartable) restart(gap time.Duration) *restartable {
+	require.NoError(a.t, a.Close())
+	time.Sleep(gap)
+	return a.start()
+}
+
+// resumes reports whether the instance reopens its replica after it has asked the hosts of a list.
+func (a *restartable) resumes(hosts ...int) bool {
+	a.settle(hosts...)
+	a.ask(hosts[1:]...)
+	a.mu.Lock()
+	a.maybeResumeLocked()
+	a.mu.Unlock()
+	synctest.Wait()
+	return len(a.opened) == 1 && len((<-a.opened).inherited) > 0
+}
+
+func TestRulesOfTheRecord(t *testing.T) {
+	runInBubble(t, "accepting_erases", func(t *testing.T, f *fixture) {
+		a := newRestartable(f)
+		require.NoError(t, a.offer(proposedBy(2, 2), a.report()))
+		require.False(t, a.restart(0).resumes(1, 2))
+	})
+	runInBubble(t, "accepting_erases/or waits", func(t *testing.T, f *fixture) {
+		a := newRestartable(f)
+		require.NoError(t, a.recorder.file.file.Close())
+		require.ErrorContains(t, a.offer(proposedBy(2, 2), a.report()), "could still be resumed")
+		time.Sleep(time.Minute)
+		a.settle(1, 2)
+		require.NoError(t, a.offer(proposedBy(3, 2), a.report()))
+	})
+	runInBubble(t, "accepting_gives_up", func(t *testing.T, f *fixture) {
+		a := newRestartable(f).restart(time.Second)
+		a.settle(1, 2)
+		require.NoError(t, a.offer(proposedBy(2, 2), a.report()))
+		require.False(t, a.resumes(1, 2))
+	})
+	runInBubble(t, "cluster_has_run", func(t *testing.T, f *fixture) {
+		a := newRestartable(f).restart(time.Minute)
+		a.settle(1)
+		a.requireFounds()
+		require.False(t, a.record().restart(0).resumes(1))
+	})
+	runInBubble(t, "time_is_of_replica", func(t *testing.T, f *fixture) {
+		a := newRestartable(f).restart(time.Minute).record().restart(0)
+		require.False(t, a.resumes(1))
+		require.True(t, a.resumes(1, 2))
+	})
+	runInBubble(t, "copy_is_refused", func(t *testing.T, f *fixture) {
+		a, copied := newRestartable(f), t.TempDir()
+		require.NoError(t, os.CopyFS(copied, os.DirFS(a.dir)))
+		require.NotNil(t, readRecord(a.dir, a.owner(addr(1))))
+		require.Nil(t, readRecord(copied, a.owner(addr(1))))
+	})
+	runInBubble(t, "boot_is_same", func(t *testing.T, f *fixture) {
+		a := newRestartable(f)
+		a.boot = "another"
+		require.False(t, a.restart(0).resumes(1, 2))
+	})
+	runInBubble(t, "a failed replica is not resumed", func(t *testing.T, f *fixture) {
+		a := newRestartable(f)
+		close(a.replica.failed)
+		synctest.Wait()
+		require.False(t, a.restart(0).resumes(1, 2))
+	})
+	runInBubble(t, "a crash loop ends", func(t *testing.T, f *fixture) {
+		a := newRestartable(f)
+		for attempt := range maxResumeAttempts + 1 {
+			require.Equal(t, attempt < maxResumeAttempts, a.record().restart(0).resumes(1, 2))
+		}
+	})
+}
+
+func TestRulesOfPromises(t *testing.T) {
+	runInBubble(t, "promise_refuses", func(t *testing.T, f *fixture) {
+		a := newRestartable(f).restart(time.Minute)
+		a.witness.settle(1, 2)
+		judged := a.witness.report()
+		require.True(t, a.resumes(1, 2))
+		require.ErrorContains(t, a.witness.offer(proposedBy(2, 4), judged), "has changed")
+	})
+	runInBubble(t, "promise_binds", func(t *testing.T, f *fixture) {
+		a := newRestartable(f).restart(time.Minute)
+		require.True(t, a.resumes(1, 2))
+		a.witness.settle(2)
+		a.witness.requireWaits("may have restarted")
+		time.Sleep(maxAnswerAge)
+		a.witness.answer(2)
+		a.witness.requireFounds()
+	})
+	runInBubble(t, "promise_outlasts", func(t *testing.T, f *fixture) {
+		a := newRestartable(f).restart(time.Minute)
+		require.True(t, a.resumes(1, 2))
+		a.witness.settle(1, 2)
+		require.NoError(t, a.witness.offer(proposedBy(2, 2), a.witness.report()))
+		a.witness.settle(2)
+		a.witness.requireWaits("may have restarted")
+	})
+	runInBubble(t, "promise_is_to_process", func(t *testing.T, f *fixture) {
+		a := newRestartable(f).restart(time.Minute)
+		a.ask(2)
+		late := a.witness.withReport(message{}, addr(1))
+		require.NotNil(t, late.Promise)
+		a.restart(0).answer(1, 2)
+		a.observe(&late)
+		require.True(t, a.report().Resuming)
+	})
+}
+
+func TestRulesOfAWitness(t *testing.T) {
+	runInBubble(t, "witness_is_older", func(t *testing.T, f *fixture) {
+		a := newRestartable(f).restart(time.Minute)
+		f.open(4).follow(a.leader)
+		require.False(t, a.resumes(1, 4))
+		require.True(t, a.resumes(1, 2, 4, 5))
+	})
+	runInBubble(t, "it follows the same cluster", func(t *testing.T, f *fixture) {
+		f.open(4).answer(1, 4)
+		require.False(t, newRestartable(f).restart(time.Minute).resumes(1, 4))
+	})
+	runInBubble(t, "witness_is_unbroken", func(t *testing.T, f *fixture) {
+		a := newRestartable(f).restart(time.Minute)
+		a.witness.settle(2)
+		a.witness.requireFounds()
+		a.witness.follow(a.leader) // a late report
+		require.False(t, a.resumes(1, 2))
+	})
+	runInBubble(t, "quorum_is_no_proof", func(t *testing.T, f *fixture) {
+		a := newRestartable(f).restart(time.Minute)
+		a.answer(1, 3)
+		for _, isResuming := range []bool{true, false} { // it then joins anew
+			a.observe(&message{Report: a.leader, ListsYou: true, Promise: &promise{Instance: a.id, Following: time.Second}})
+			time.Sleep(settleFactor * time.Second)
+			require.Equal(t, isResuming, a.report().Resuming)
+			require.Empty(t, a.opened)
+		}
+	})
+}
+
+func TestRulesOfAShortGap(t *testing.T) {
+	runInBubble(t, "record_is_young", func(t *testing.T, f *fixture) {
+		a := newRestartable(f)
+		require.True(t, a.restart(4*time.Second).resumes(1)) // which takes another three
+		require.False(t, a.record().restart(5*time.Second).resumes(1))
+	})
+	runInBubble(t, "all_promise", func(t *testing.T, f *fixture) {
+		a := newRestartable(f).restart(0)
+		require.False(t, a.resumes(1, 4))
+		f.open(4).answer(1, 4)
+		require.True(t, a.resumes(1, 4))
+	})
+	runInBubble(t, "no_other_cluster", func(t *testing.T, f *fixture) {
+		a, b := newRestartable(f), f.open(4)
+		b.settle(4)
+		b.requireFounds()
+		b.answer(1, 4)
+		require.False(t, a.record().restart(0).resumes(1, 4))
+	})
+	runInBubble(t, "lists_agree", func(t *testing.T, f *fixture) {
+		a := newRestartable(f).restart(0)
+		f.open(4).answer(1, 4, 5)
+		require.False(t, a.resumes(1, 4))
+	})
+	runInBubble(t, "members_are_gone", func(t *testing.T, f *fixture) {
+		a, b := newRestartable(f).restart(0), f.open(4)
+		b.follow(a.leader)
+		b.answer(1, 4)
+		require.False(t, a.resumes(1, 4))
+	})
+}
+
+func TestRestartFindsItsTemporaryDirectory(t *testing.T) {
+	killed, own := openSharedTemp(t), owner{Boot: "boot", Address: addr(1)}
+	var file recordFile
+	require.NoError(t, file.write(killed.path, record{Owner: own, Keys: []string{"key"}}))
+	file.close()
+	restart := func() *directory {
+		d, err := openDirectory("")
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, d.close()) })
+		return d
+	}
+	require.Nil(t, restart().inherit(own), "its process still runs")
+
+	killed.unlock()
+	for _, path := range []string{killed.path, filepath.Join(killed.path, recordName)} {
+		require.NoError(t, os.Chtimes(path, time.Time{}, time.Now().Add(-5*time.Minute)))
+	}
+	d := restart()
+	unused := d.path
+	require.Nil(t, d.inherit(owner{Boot: "boot", Address: addr(2)}))
+	require.Equal(t, []string{"key"}, d.inherit(own).Keys)
+	require.Equal(t, killed.path, d.lockedPath())
+	require.NoDirExists(t, unused)
+}
+
+func TestGoldenRecord(t *testing.T) {
+	testenv.RequireReleasedJSON(t, "testdata/record-1.json", record{
+		Format: recordFormat, Owner: owner{Boot: "boot", Cluster: "name", Groups: 2, Address: "a:1"}, Stamp: "stamp", Age: 3, Keys: []string{"key"},
+		Replica: &replicaRecord{ID: 4, Cluster: clusterOf(5, 6, 4), Manifest: "manifest", List: "digest", Attempts: 7, LeaseClock: 8, Clock: 9},
+	})
+}
