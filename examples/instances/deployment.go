@@ -18,8 +18,8 @@ import (
 
 const (
 	maxVoters = 5
-	// waitLimit bounds each wait for the instances. It is twice what the founding of a new cluster should take.
-	waitLimit = time.Minute
+	// waitLimit bounds each wait for the instances. New ones may wait a minute for their votes.
+	waitLimit = 2 * time.Minute
 )
 
 // errStuck means that the instances did not get to the expected state within waitLimit.
@@ -182,20 +182,20 @@ func (d *deployment) await(ctx context.Context, what string, done func() bool) e
 	return nil
 }
 
-// voters returns the instances that host a replica.
+// voters returns the instances that host a voter.
 func (d *deployment) voters() []*pod {
 	return slices.DeleteFunc(slices.Clone(d.pods), func(p *pod) bool { return !d.statusOf(p).Hosts })
 }
 
-// settledSince reports whether every instance has reached a quorum after t, and all know the same cluster with a full
-// set of running voters.
+// settledSince reports whether every instance has reached a quorum after t, and all know the same cluster with the
+// largest odd number of running voters.
 func (d *deployment) settledSince(t time.Time) bool {
 	var voters []string
 	for _, p := range d.voters() {
 		voters = append(voters, p.address)
 	}
 	slices.Sort(voters)
-	return len(voters) == min(len(d.pods), maxVoters) && !slices.ContainsFunc(d.pods, func(p *pod) bool {
+	return len(voters) == min((len(d.pods)-1)|1, maxVoters) && !slices.ContainsFunc(d.pods, func(p *pod) bool {
 		s := d.statusOf(p)
 		return !s.Reached.After(t) || !slices.Equal(s.Voters, voters) || s.Cluster != d.statusOf(d.pods[0]).Cluster
 	})

@@ -128,8 +128,8 @@ func (d *director) shutDown(ctx context.Context, ids ...uint64) error {
 // running returns the workers that have an address, in order.
 func (d *director) running() []uint64 { return slices.Sorted(maps.Keys(d.members)) }
 
-// settled reports whether all running instances know the same cluster, and whether its voters are a full set and are
-// exactly the instances that host a replica. It keeps those in settledHosts.
+// settled reports whether all running instances know the same cluster, and whether its voters are the largest odd
+// number and all run. It keeps those in settledHosts.
 func (d *director) settled() bool {
 	var hosts []string
 	d.settledHosts = slices.DeleteFunc(d.running(), func(id uint64) bool { return !d.standingOf(id).Hosts })
@@ -137,7 +137,7 @@ func (d *director) settled() bool {
 		hosts = append(hosts, d.members[id])
 	}
 	slices.Sort(hosts)
-	return len(hosts) == min(len(d.members), replicas) && !slices.ContainsFunc(d.running(), func(id uint64) bool {
+	return len(hosts) == min((len(d.members)-1)|1, replicas) && !slices.ContainsFunc(d.running(), func(id uint64) bool {
 		s := d.standingOf(id)
 		return s.Cluster == "" || s.Cluster != d.cluster() || !slices.Equal(slices.Sorted(maps.Values(s.Voters)), hosts)
 	})
@@ -147,10 +147,11 @@ func (d *director) settled() bool {
 func (d *director) cluster() string { return d.standingOf(d.running()[0]).Cluster }
 
 func (d *director) awaitSettled(ctx context.Context) error {
-	if d.until(ctx, recoverLimit, d.settled) {
+	const limit = recoverLimit + time.Minute // new instances may wait that long for their votes
+	if d.until(ctx, limit, d.settled) {
 		return nil
 	}
-	return d.stuck(ctx, fmt.Sprintf("the instances did not agree on a full set of voters within %v", recoverLimit))
+	return d.stuck(ctx, fmt.Sprintf("the instances did not agree on a full set of voters within %v", limit))
 }
 
 // awaitGrants waits until each of the workers is granted a lock anew.
