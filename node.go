@@ -51,7 +51,7 @@ func Open(opts Options) (*Node, error) {
 
 // Ready waits until the node can take locks: a quorum responds, the locks that the process held before its restart are
 // free, and the backup in Options.Restore, if any, is restored. A replica with Options.Peers also waits until it is a
-// voter, and an instance with Options.Discover until it is one or five others are.
+// voter, and an instance with Options.Discover until it is one or could take over a vote.
 //
 // If ctx ends first, the error matches ctx's error (see [ErrNoQuorum]). If the node will never be ready, the error
 // gives the reason: ErrWiped, ErrMembers, ErrGroups, ErrRemoved, ErrFormat, ErrBackup, ErrOptions or ErrClosed.

@@ -3,7 +3,7 @@ package locktype
 import "time"
 
 // A Member is a replica of the cluster, as the log records it. A member that is neither Voting nor NonVoting awaits
-// promotion to voter.
+// promotion to voter. With Options.Discover, that lasts until its vote is needed.
 type Member struct {
 	ID        uint64
 	Address   string // address that the other replicas dial; empty if this replica does not know it
