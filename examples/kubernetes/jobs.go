@@ -16,20 +16,25 @@ import (
 // the same work, and soon the quorum.
 
 // export is a singleton: it runs in one pod at a time. It passes to the newest pod, which a rolling update will not stop again.
+// An operator can move it with "quorumlock yield".
 func export(ctx context.Context, node *quorumlock.Node) error {
 	return election.Run(ctx, node, "exporter", func(ctx context.Context, term *election.Term) error {
 		slog.Info("the exporter starts", "token", uint64(term.Token()))
 		defer slog.Info("the exporter stops", "token", uint64(term.Token()))
 		<-ctx.Done() // an application would export until then, and send the token with each write
 		return nil
-	}, election.Retry(30*time.Second), election.Logger(slog.Default()), election.PreferNewest())
+	}, election.Retry(30*time.Second), election.Logger(slog.Default()), election.PreferNewest(), election.Yield(nil))
 }
 
 // report is a scheduled job: every pod has the schedule, and at most one of them gets each run.
+//
+// A claim rules out all earlier runs. So each pod claims them in order, and begins with those that a restart may have missed.
 func report(ctx context.Context, node *quorumlock.Node) error {
-	const period = time.Second
-	for {
-		planned := time.Now().Truncate(period).Add(period)
+	const period, maxDelay = time.Second, 20 * time.Second
+	for planned := (time.Time{}); ; planned = planned.Add(period) {
+		if time.Since(planned) > maxDelay {
+			planned = time.Now().Add(-maxDelay).Truncate(period)
+		}
 		if !sleep(ctx, time.Until(planned)) {
 			return nil
 		}

@@ -26,6 +26,7 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	slog.SetDefault(slog.New(slog.NewJSONHandler(os.Stderr, nil)))
+	slog.Info("the application starts")
 	if err := run(ctx, os.Getenv); err != nil {
 		slog.Error("the application failed", "error", err)
 		os.Exit(1)
