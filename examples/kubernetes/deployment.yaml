@@ -8,7 +8,9 @@ metadata:
 spec:
   clusterIP: None # headless: the name resolves to the addresses of all pods
   publishNotReadyAddresses: true # also to those that start or stop; safety depends on this
-  selector: {app: app} # must match these pods and no others
+  # It must match every pod that runs the library, also those of an earlier manifest. Add "quorumlock: peer" if all of
+  # them have that label, as before the first start. Pods without the library are then not listed.
+  selector: {app: app}
   ports:
     - {name: peers, port: 7000, targetPort: peers}
 ---
@@ -48,6 +50,7 @@ metadata:
   name: app
 spec:
   maxUnavailable: 1 # a drain takes one pod at a time
+  unhealthyPodEvictionPolicy: AlwaysAllow # and any pod that still waits for a cluster
   selector:
     matchLabels: {app: app}
 ---
@@ -57,11 +60,14 @@ metadata:
   name: app
 spec:
   replicas: 5 # any number; five tolerate two crashes at once
+  minReadySeconds: 15 # a version that crashes within this time replaces no pod
+  strategy:
+    rollingUpdate: {maxUnavailable: 0}
   selector:
     matchLabels: {app: app}
   template:
     metadata:
-      labels: {app: app}
+      labels: {app: app, quorumlock: peer}
     spec:
       terminationGracePeriodSeconds: 35 # preStop takes 5, and app.Serve may take about 25
       automountServiceAccountToken: false # discovery needs only DNS
@@ -89,12 +95,14 @@ spec:
             capabilities: {drop: [ALL]}
           env:
             - {name: QUORUMLOCK_DISCOVER, value: "app-peers:7000"}
-            - name: QUORUMLOCK_ZONE # optional; empty before Kubernetes 1.35, where pods have no such label
-              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
-            # The library does not read the next three. They are for the program in examples/kubernetes.
-            - {name: HTTP, value: ":8080"}
             - name: NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            # A rolling update cannot change the name. If your pods already run without this variable, leave it out.
+            - {name: QUORUMLOCK_CLUSTER, value: app.$(NAMESPACE)}
+            - name: QUORUMLOCK_ZONE # optional; empty before Kubernetes 1.35, where pods have no such label
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+            # The library does not read the next two. They are for the program in examples/kubernetes.
+            - {name: HTTP, value: ":8080"}
             - name: DASHBOARD_HOSTS # the names of the Service "app"; the dashboard refuses other names
               value: app app.$(NAMESPACE) app.$(NAMESPACE).svc app.$(NAMESPACE).svc.cluster.local
           envFrom:
@@ -104,7 +112,7 @@ spec:
             - {name: http, containerPort: 8080}
           lifecycle:
             preStop: {sleep: {seconds: 5}} # requests still arrive until every node has seen that the pod is stopping
-          startupProbe: # the pod is not ready before this has passed once, so a rolling update waits for its vote
+          startupProbe: # the pod is not ready before this has passed once, so a rolling update waits until it can take over
             httpGet: {path: /ready, port: http}
             periodSeconds: 2
             timeoutSeconds: 2
@@ -122,6 +130,6 @@ spec:
             requests: {cpu: 100m, memory: 128Mi}
             limits: {memory: 1Gi} # no CPU limit: a throttled process renews late and loses its locks
           volumeMounts:
-            - {name: tmp, mountPath: /tmp} # a voter keeps its log here
+            - {name: tmp, mountPath: /tmp} # a replica keeps its log here, also through a restart
       volumes:
         - {name: tmp, emptyDir: {}}

@@ -68,9 +68,11 @@ func TestDeploymentHoldsTogether(t *testing.T) {
 		deployment apps.Deployment
 	)
 	decode(t, "../deployment.yaml", &peers, &web, &wall, &budget, &deployment)
-	labels, pod := deployment.Spec.Template.Labels, deployment.Spec.Template.Spec
+	labels, pod := deployment.Spec.Selector.MatchLabels, deployment.Spec.Template.Spec
 	app, port := pod.Containers[0], peers.Spec.Ports[0]
-	require.Equal(t, labels, deployment.Spec.Selector.MatchLabels)
+	require.Subset(t, deployment.Spec.Template.Labels, labels)
+	require.Equal(t, map[string]string{"app": "app"}, peers.Spec.Selector, "another selector would drop the running pods of a released manifest from the list")
+	require.Equal(t, "app-peers", peers.Name, "under another name, the new pods could get a list of their own")
 	require.Equal(t, labels, peers.Spec.Selector)
 	require.Equal(t, labels, web.Spec.Selector)
 	require.Contains(t, strings.Fields(environment(app)["DASHBOARD_HOSTS"]), web.Name)
