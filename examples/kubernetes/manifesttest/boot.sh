@@ -10,6 +10,7 @@ host=10.99.0.1 # the address of the control plane, the name server and all nodes
 zones=(eu-1a eu-1b eu-1c)
 [ "$nodes" -gt 1 ] || zones=('') # a laptop's cluster has no zone label
 export KUBECONFIG=$state/kubeconfig KUBECACHEDIR=$state/kubecache
+export GOGC=400 # there is more memory than processor time
 unset {http,https,all}_proxy {HTTP,HTTPS,ALL}_PROXY
 
 daemon() { "${@:2}" >"$logs/$1.log" 2>&1 </dev/null & }
@@ -28,7 +29,7 @@ hide_system_directories() {
 }
 
 isolate() {
-	local setting
+	local setting controller
 	ip link set lo up
 	ip link add pods address 02:00:00:00:00:01 type bridge # without a fixed MAC address, it would change with the pods
 	ip address add $host/16 dev pods
@@ -42,7 +43,9 @@ isolate() {
 		mount --bind "$state/${setting##*/}" "/proc/sys/$setting"
 	done
 	# A kubelet collects statistics of its own cgroup and all below it, which must not be the whole machine's.
-	[ ! -d "/sys/fs/cgroup/cpuacct/$cgroup" ] || echo 0 >"/sys/fs/cgroup/cpuacct/$cgroup/daemons/cgroup.procs"
+	for controller in cpu cpuacct; do
+		[ ! -d "/sys/fs/cgroup/$controller/$cgroup" ] || echo 0 >"/sys/fs/cgroup/$controller/$cgroup/daemons/cgroup.procs"
+	done
 }
 
 start_control_plane() {
@@ -62,12 +65,12 @@ start_control_plane() {
 	daemon apiserver kube-apiserver --etcd-servers http://127.0.0.1:2379 --bind-address $host --advertise-address $host \
 		--cert-dir "$state/pki" --token-auth-file "$state/tokens" --authorization-mode RBAC --service-cluster-ip-range 10.96.0.0/16 \
 		--service-account-issuer https://kubernetes.default.svc --service-account-key-file "$key" --service-account-signing-key-file "$key" \
-		--kubelet-preferred-address-types InternalIP --feature-gates PodTopologyLabelsAdmission=true
+		--kubelet-preferred-address-types InternalIP --enable-priority-and-fairness=false --feature-gates PodTopologyLabelsAdmission=true
 	await kubectl get --raw /readyz
 	daemon controllers kube-controller-manager --kubeconfig "$KUBECONFIG" --leader-elect=false --secure-port 0 \
 		--service-account-private-key-file "$key" --root-ca-file "$state/pki/apiserver.crt" --flex-volume-plugin-dir "$state/plugins"
 	daemon scheduler kube-scheduler --kubeconfig "$KUBECONFIG" --leader-elect=false --secure-port 0
-	daemon proxy kubectl proxy --port 8001 # the tests poll through it, which is cheaper than a kubectl each time
+	daemon proxy kubectl proxy --port 8001 # a request through it is cheaper than a kubectl
 }
 
 # All nodes put their pods on one bridge, with addresses from one pool.
@@ -86,7 +89,7 @@ run_node() {
 	mkdir "$home"
 	cat >"$home/containerd.toml" <<-END
 		version = 2
-		root = "$home/containerd"
+		root = "/var/lib/containerd" # in memory, since the end of each container syncs this file system
 		disabled_plugins = ["io.containerd.internal.v1.opt", "io.containerd.snapshotter.v1.aufs"]
 		[plugins."io.containerd.grpc.v1.cri"]
 		sandbox_image = "registry.example/pause:1"
@@ -110,6 +113,9 @@ run_node() {
 		containerLogMaxSize: 1Gi # the audit does not follow a rotated log
 		volumePluginDir: $home/plugins
 		makeIPTablesUtilChains: false
+		localStorageCapacityIsolation: false
+		eventRecordQPS: 1
+		eventBurst: 10
 		oomScoreAdj: 0
 		failSwapOn: false
 		imageGCHighThresholdPercent: 100 # no image can be pulled again
@@ -117,11 +123,13 @@ run_node() {
 	END
 	daemon "$name-containerd" containerd --config "$home/containerd.toml"
 	await ctr version
-	for archive in "$images"/*.tar; do ctr --namespace k8s.io images import "$archive"; done
-	ctr --namespace k8s.io images tag registry.example/app:{1,2} # for updates
+	for archive in "$images"/*.tar; do
+		ctr --namespace k8s.io images import "$archive"
+		ctr --namespace k8s.io images tag "registry.example/$(basename "$archive" .tar)":{1,2} # for updates
+	done
 	await kubectl get --raw /readyz
-	exec kubelet --config "$home/kubelet.yaml" --kubeconfig "$KUBECONFIG" --root-dir "$home/kubelet" --cert-dir "$home/pki" \
-		--hostname-override "$name" --node-ip $host ${2:+--node-labels "topology.kubernetes.io/zone=$2"}
+	exec kubelet --config "$home/kubelet.yaml" --kubeconfig "$KUBECONFIG" --root-dir /var/lib/kubelet --cert-dir "$home/pki" \
+		--housekeeping-interval 1m --hostname-override "$name" --node-ip $host ${2:+--node-labels "topology.kubernetes.io/zone=$2"}
 }
 
 start_nodes() {
@@ -172,6 +180,6 @@ echo "Kubernetes is up after $SECONDS s, with $nodes node(s)"
 
 # Not by exec: this shell reaps the orphans of the namespace.
 QUORUMLOCK_TEST_KUBERNETES=$dir "$@" || {
-	kubectl get pods,endpointslices,events --output wide >"$logs/objects.log" 2>&1
+	kubectl get pods,endpointslices,events --all-namespaces --output wide >"$logs/objects.log" 2>&1
 	exit 1
 }

@@ -2,10 +2,12 @@ package manifesttest
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"os"
@@ -15,7 +17,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -23,7 +24,6 @@ import (
 	core "k8s.io/api/core/v1"
 
 	"github.com/quorumlock/quorumlock/dashboard/api"
-	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // boot.sh sets these addresses up, in its own network namespace.
@@ -35,28 +35,45 @@ const (
 const repository = "../../.."
 
 // patience bounds each wait. It allows for several answers that a name server caches, one after the other.
-const patience = 3 * time.Minute
+const patience = 5 * time.Minute
 
 // A cluster is the Kubernetes in which sandbox.sh runs the test.
 type cluster struct {
 	*testing.T
 	dir        string // has the directories "state" and "logs"
+	namespace  string
+	watch      *podWatch
 	nameServer *exec.Cmd
 }
 
 // connect starts a name server that caches nothing, and begins to keep the pods' logs.
 func connect(t *testing.T) *cluster {
-	c := &cluster{T: t, dir: os.Getenv("QUORUMLOCK_TEST_KUBERNETES")}
+	c := &cluster{T: t, dir: os.Getenv("QUORUMLOCK_TEST_KUBERNETES"), namespace: "default"}
 	if c.dir == "" {
 		t.Skip("needs the Kubernetes that `.ci/run kubernetes` starts")
 	}
 	// Anywhere else, kubectl would change the cluster of whoever runs the test.
 	require.Equal(t, filepath.Join(c.dir, "state", "kubeconfig"), os.Getenv("KUBECONFIG"), "only sandbox.sh may set QUORUMLOCK_TEST_KUBERNETES")
-	testenv.Exclusive(t)
 	t.Cleanup(c.stopNameServer)
 	c.startNameServer(0)
 	c.keepLogs()
+	c.watch = watchPods(t)
 	return c
+}
+
+// inNamespace returns the cluster as a subtest sees it, in a new namespace. Its pods end with the subtest.
+func (c *cluster) inNamespace(t *testing.T, namespace string) *cluster {
+	own := &cluster{T: t, dir: c.dir, namespace: namespace, watch: c.watch}
+	t.Log("in the namespace", namespace)
+	require.NoError(t, send(http.MethodPost, apiProxy+"/api/v1/namespaces", fmt.Sprintf(`{"metadata": {"name": %q}}`, namespace), ""))
+	t.Cleanup(func() {
+		if t.Failed() {
+			pods, _ := exec.Command("kubectl", "--namespace", namespace, "get", "pods", "--output", "wide").CombinedOutput()
+			t.Logf("at %s:\n%s", time.Now().Format(time.TimeOnly), pods)
+		}
+		require.NoError(t, send(http.MethodDelete, apiProxy+"/apis/apps/v1/namespaces/"+namespace+"/deployments", "", ""))
+	})
+	return own
 }
 
 // startNameServer replaces the name server with one that caches each answer for the given time. Its cache begins empty.
@@ -89,25 +106,30 @@ func (c *cluster) stopNameServer() {
 
 // lookUp returns the addresses of a Service as the pods get them, or none if the lookup fails.
 func (c *cluster) lookUp(service string) []string {
-	addresses, _ := net.DefaultResolver.LookupHost(c.Context(), service+".default.svc.cluster.local.")
+	addresses, _ := net.DefaultResolver.LookupHost(c.Context(), service+"."+c.namespace+".svc.cluster.local.")
 	return addresses
 }
 
-// keepLogs links the log of each container into logs/pods, since the kubelet deletes it with the pod.
+// keepLogs links the log of each container into logs/pods/NAMESPACE, since the kubelet deletes it with the pod.
 func (c *cluster) keepLogs() {
-	require.NoError(c, os.MkdirAll(c.podLogs(), 0o700))
 	t := c.T // subtests replace c.T
 	ctx, stop := context.WithCancel(context.Background())
 	stopped := make(chan struct{})
 	t.Cleanup(func() { stop(); <-stopped })
 	go func() {
 		defer close(stopped)
-		for tick := time.Tick(50 * time.Millisecond); ctx.Err() == nil; <-tick {
+		linked := make(map[string]bool)
+		for tick := time.Tick(500 * time.Millisecond); ctx.Err() == nil; <-tick {
 			// The path ends in NODE/NAMESPACE_POD_UID/CONTAINER/RESTARTS.log.
 			files, _ := filepath.Glob(filepath.Join(c.dir, "state", "podlogs", "*", "*", "*", "*.log"))
 			for _, file := range files {
-				pod := strings.TrimPrefix(filepath.Base(filepath.Dir(filepath.Dir(file))), "default_")
-				if err := os.Link(file, filepath.Join(c.podLogs(), pod+"_"+filepath.Base(file))); err != nil && !os.IsExist(err) && !os.IsNotExist(err) {
+				if linked[file] {
+					continue
+				}
+				linked[file] = true
+				namespace, pod, _ := strings.Cut(filepath.Base(filepath.Dir(filepath.Dir(file))), "_")
+				kept := filepath.Join(c.dir, "logs", "pods", namespace)
+				if err := cmp.Or(os.MkdirAll(kept, 0o700), os.Link(file, filepath.Join(kept, pod+"_"+filepath.Base(file)))); err != nil && !os.IsExist(err) && !os.IsNotExist(err) {
 					t.Error(err)
 					return
 				}
@@ -116,7 +138,7 @@ func (c *cluster) keepLogs() {
 	}()
 }
 
-func (c *cluster) podLogs() string { return filepath.Join(c.dir, "logs", "pods") }
+func (c *cluster) podLogs() string { return filepath.Join(c.dir, "logs", "pods", c.namespace) }
 
 // processName names a process of the pod as keepLogs names its log.
 func processName(p core.Pod, restarts int32) string {
@@ -128,7 +150,7 @@ func currentProcessName(p core.Pod) string {
 }
 
 func (c *cluster) try(stdin string, args ...string) error {
-	cmd := exec.CommandContext(c.Context(), "kubectl", args...)
+	cmd := exec.CommandContext(c.Context(), "kubectl", append([]string{"--namespace", c.namespace}, args...)...)
 	cmd.Stdin = strings.NewReader(stdin)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("kubectl %s: %w: %s", strings.Join(args, " "), err, out)
@@ -142,6 +164,28 @@ func (c *cluster) kubectl(args ...string) {
 }
 
 var client = &http.Client{Timeout: 15 * time.Second}
+
+// send sends a request with a JSON body, and with a bearer token unless that is empty.
+func send(method, url, body, token string) error {
+	request, err := http.NewRequest(method, url, strings.NewReader(body))
+	if err != nil {
+		return err
+	}
+	request.Header.Set("Content-Type", "application/json")
+	if token != "" {
+		request.Header.Set("Authorization", "Bearer "+token)
+	}
+	r, err := client.Do(request)
+	if err != nil {
+		return err
+	}
+	defer r.Body.Close()
+	text, err := io.ReadAll(r.Body)
+	if r.StatusCode >= http.StatusMultipleChoices {
+		return fmt.Errorf("%s: %s: %s", url, r.Status, text)
+	}
+	return err
+}
 
 func getJSON(url string, into any) error {
 	r, err := client.Get(url)
@@ -159,17 +203,32 @@ func getJSON(url string, into any) error {
 func (c *cluster) pods() (pods map[string]core.Pod, ready int) { return c.podsOf("app") }
 
 func (c *cluster) podsOf(app string) (pods map[string]core.Pod, ready int) {
-	c.Helper()
-	var list core.PodList
-	require.NoError(c, getJSON(apiProxy+"/api/v1/namespaces/default/pods?labelSelector=app%3D"+app, &list))
 	pods = make(map[string]core.Pod)
-	for _, p := range list.Items {
+	for _, p := range c.watch.list(c.namespace, app) {
 		pods[p.Name] = p
 		if isReady(p) {
 			ready++
 		}
 	}
 	return pods, ready
+}
+
+func (c *cluster) evict(pod string) error {
+	return c.try(fmt.Sprintf(`{"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": %q}}`, pod),
+		"create", "--raw", "/api/v1/namespaces/"+c.namespace+"/pods/"+pod+"/eviction", "-f", "-")
+}
+
+// logged counts a text in the logs of all pods.
+func (c *cluster) logged(text string) (n int) {
+	c.Helper()
+	files, err := filepath.Glob(filepath.Join(c.podLogs(), "*.log"))
+	require.NoError(c, err)
+	for _, file := range files {
+		log, err := os.ReadFile(file)
+		require.NoError(c, err)
+		n += strings.Count(string(log), text)
+	}
+	return n
 }
 
 func isReady(p core.Pod) bool {
@@ -214,7 +273,7 @@ func (c *cluster) commands(page, heading string) (blocks []string) {
 // shell runs a script in a directory.
 func (c *cluster) shell(dir, script string) {
 	c.Helper()
-	cmd := exec.CommandContext(c.Context(), "bash", "-euo", "pipefail", "-c", script)
+	cmd := exec.CommandContext(c.Context(), "bash", "-euo", "pipefail", "-c", `kubectl() { command kubectl --namespace "$0" "$@"; }; `+script, c.namespace)
 	cmd.Dir = dir
 	out, err := cmd.CombinedOutput()
 	require.NoError(c, err, "%s\n%s", script, out)
@@ -229,39 +288,42 @@ func members(p core.Pod) []api.Member {
 	return page.Members
 }
 
-// process finds the process of the pod's container. Only those of the sandbox's PID namespace are in /proc.
-func (c *cluster) process(p core.Pod) *os.Process {
-	c.Helper()
-	_, container, _ := strings.Cut(p.Status.ContainerStatuses[0].ContainerID, "://")
-	require.NotEmpty(c, container)
-	files, err := filepath.Glob("/proc/[0-9]*/cgroup")
-	require.NoError(c, err)
-	for _, file := range files {
-		if cgroups, _ := os.ReadFile(file); bytes.Contains(cgroups, []byte(container)) {
-			pid, err := strconv.Atoi(filepath.Base(filepath.Dir(file)))
-			require.NoError(c, err)
-			process, err := os.FindProcess(pid)
-			require.NoError(c, err)
+// findProcess returns the process of the pod's application, or nil. Only those of the sandbox's PID namespace are in /proc.
+func findProcess(p core.Pod) *os.Process {
+	entries, _ := os.ReadDir("/proc")
+	for _, entry := range entries {
+		dir := filepath.Join("/proc", entry.Name())
+		pid, err := strconv.Atoi(entry.Name())
+		if program, _ := os.Readlink(filepath.Join(dir, "exe")); err != nil || program != "/app" {
+			continue
+		}
+		if cgroups, _ := os.ReadFile(filepath.Join(dir, "cgroup")); bytes.Contains(cgroups, []byte(p.UID)) {
+			process, _ := os.FindProcess(pid)
 			return process
 		}
 	}
-	c.Fatal("no process runs in ", p.Name)
 	return nil
 }
 
-// kill sends SIGKILL, and returns a time at which the process had ended.
+func (c *cluster) process(p core.Pod) *os.Process {
+	c.Helper()
+	process := findProcess(p)
+	require.NotNil(c, process, "no process runs in %s", p.Name)
+	return process
+}
+
+// kill sends SIGKILL, and returns a time after which the process does nothing.
 func (c *cluster) kill(process *os.Process) time.Time {
 	c.Helper()
 	if err := process.Kill(); !errors.Is(err, os.ErrProcessDone) { // the kubelet kills a deleted pod too
 		require.NoError(c, err)
 	}
-	c.await("the process has ended", func() bool { return process.Signal(syscall.Signal(0)) != nil })
 	return time.Now()
 }
 
 func (c *cluster) await(what string, is func() bool) {
 	c.Helper()
-	tick := time.NewTicker(200 * time.Millisecond)
+	tick := time.NewTicker(500 * time.Millisecond)
 	defer tick.Stop()
 	for limit := time.After(patience); !is(); {
 		select {

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -24,6 +25,14 @@ const (
 	cacheTime = 30 * time.Second
 )
 
+// images.sh and boot.sh provide these. The first two also have the tag 2, for updates.
+const (
+	appImage      = "registry.example/app:1"
+	leaseImage    = "registry.example/lease:1"    // the singleton under client-go's leader election
+	releasedImage = "registry.example/released:1" // the example of the release
+	release       = "6691710f"
+)
+
 // A deployment is deployment.yaml in a cluster.
 type deployment struct {
 	*cluster
@@ -32,10 +41,17 @@ type deployment struct {
 	killed   map[string]time.Time // when each process that the test killed had ended
 }
 
+func newDeployment(c *cluster, replicas int, image string) *deployment {
+	return &deployment{cluster: c, replicas: replicas, image: image, killed: make(map[string]time.Time)}
+}
+
+// usesLibrary reports whether the pods have voters, tokens and the scheduled job.
+func (d *deployment) usesLibrary() bool { return !strings.Contains(d.image, "/lease:") }
+
 // The Deployment in a Kubernetes with one node. Through all scenarios, the singleton never runs twice, its tokens grow and no
 // planned run repeats. After each, the singleton and the scheduled job run again.
 func TestDeploymentInKubernetes(t *testing.T) {
-	d := &deployment{cluster: connect(t), replicas: 5, image: "registry.example/app:1", killed: make(map[string]time.Time)}
+	d := newDeployment(connect(t), 5, appImage)
 	d.scenario("start", func() { d.kubectl("apply", "--validate=strict", "-f", "../deployment.yaml") })
 	for _, replicas := range []int{1, 12, 2, 0, 5} {
 		d.scenario(fmt.Sprint("scale to ", replicas), func() {
@@ -43,9 +59,7 @@ func TestDeploymentInKubernetes(t *testing.T) {
 			d.kubectl("scale", "deployment/app", fmt.Sprint("--replicas=", replicas))
 		})
 	}
-	d.scenario("rolling update", d.rollingUpdate)
 	d.scenario("recreate", d.recreate)
-	d.scenario("kill -9", d.crash)
 	d.scenario("three voters deleted", func() {
 		_, others := d.holder()
 		d.loseMajority(others[:3]) // the singleton survives, and must stop by itself
@@ -109,12 +123,19 @@ func (d *deployment) settle() {
 		d.await("the singleton has stopped", func() bool { _, running := d.history().running(); return !running })
 		return
 	}
-	d.await("all pods show the same voters, as many as possible", func() bool { return agreeOnVoters(pods) })
+	if d.usesLibrary() {
+		d.await("all pods show the same voters, as many as they should have", func() bool { return agreeOnVoters(pods) })
+	}
+	d.awaitJobs()
+}
+
+func (d *deployment) awaitJobs() {
+	d.Helper()
 	settled := time.Now()
 	d.await("the singleton and the scheduled job run", func() bool {
 		h := d.history()
 		_, running := h.running()
-		return running && len(h.runs) > 0 && h.runs[len(h.runs)-1].planned.After(settled)
+		return running && (!d.usesLibrary() || len(h.runs) > 0 && h.runs[len(h.runs)-1].planned.After(settled))
 	})
 	d.holder()
 }
@@ -129,7 +150,7 @@ func (d *deployment) requireNoCrash(p core.Pod) {
 	}
 }
 
-// agreeOnVoters reports whether each pod's dashboard shows the same voters: all pods, or five of them.
+// agreeOnVoters reports whether each pod's dashboard shows the same voters: one, three or five, as the pods allow.
 func agreeOnVoters(pods map[string]core.Pod) bool {
 	exists := make(map[string]bool)
 	for _, p := range pods {
@@ -139,12 +160,14 @@ func agreeOnVoters(pods map[string]core.Pod) bool {
 	for _, p := range pods {
 		voters := make(map[uint64]string)
 		for _, m := range members(p) {
-			if !m.Voting || !exists[m.Address] || m.Reachable != nil && !*m.Reachable {
+			if !exists[m.Address] || m.Reachable != nil && !*m.Reachable {
 				return false // the membership is still changing
 			}
-			voters[m.Replica] = m.Address
+			if m.Voting {
+				voters[m.Replica] = m.Address
+			}
 		}
-		if len(voters) != min(len(pods), maxVoters) || agreed != nil && !maps.Equal(agreed, voters) {
+		if len(voters) != min(len(pods)-1+len(pods)%2, maxVoters) || agreed != nil && !maps.Equal(agreed, voters) {
 			return false
 		}
 		agreed = voters
@@ -172,14 +195,12 @@ func (d *deployment) holder() (holder core.Pod, others []core.Pod) {
 // update gives the pods the other of the two images, and waits until they have settled.
 func (d *deployment) update() {
 	d.Helper()
-	if d.image == "registry.example/app:1" {
-		d.image = "registry.example/app:2"
-	} else {
-		d.image = "registry.example/app:1"
-	}
+	d.image = otherTag(d.image)
 	d.kubectl("set", "image", "deployment/app", "app="+d.image)
 	d.settle()
 }
+
+func otherTag(image string) string { return strings.NewReplacer(":1", ":2", ":2", ":1").Replace(image) }
 
 func (d *deployment) rollingUpdate() {
 	began, stop := time.Now(), d.sendRequests()
@@ -187,8 +208,10 @@ func (d *deployment) rollingUpdate() {
 	require.NoError(d, stop(), "an update must fail no request")
 	pauses := d.history().pauses(began)
 	require.NotEmpty(d, pauses, "the singleton must have left its old pod")
-	require.LessOrEqual(d, len(pauses), 2, "the singleton moves at most twice")
-	require.Less(d, slices.Max(pauses), time.Second, "the singleton pauses for under a second")
+	if d.usesLibrary() {
+		require.LessOrEqual(d, len(pauses), 2, "the singleton moves at most twice")
+		require.Less(d, slices.Max(pauses), time.Second, "the singleton pauses for under a second")
+	}
 }
 
 // sendRequests keeps sending requests to the ready pods until stop is called, which returns the first failure. Like a node's
@@ -198,12 +221,9 @@ func (d *deployment) sendRequests() (stop func() error) {
 	var requests errgroup.Group
 	requests.Go(func() error {
 		for tick := time.Tick(100 * time.Millisecond); ctx.Err() == nil; {
-			var list core.PodList
-			if err := getJSON(apiProxy+"/api/v1/namespaces/default/pods?labelSelector=app%3Dapp", &list); err != nil {
-				return err
-			}
+			pods, _ := d.pods()
 			for refresh := time.Now().Add(time.Second); time.Now().Before(refresh); <-tick {
-				for _, p := range list.Items {
+				for _, p := range pods {
 					if isReady(p) && status(p, "app", "/") != http.StatusOK {
 						return fmt.Errorf("a request to %s failed", p.Name)
 					}
@@ -218,17 +238,7 @@ func (d *deployment) sendRequests() (stop func() error) {
 func (d *deployment) recreate() {
 	d.kubectl("patch", "deployment/app", "--patch", `{"spec": {"strategy": {"type": "Recreate", "rollingUpdate": null}}}`)
 	d.update()
-	d.kubectl("patch", "deployment/app", "--patch", `{"spec": {"strategy": {"type": "RollingUpdate"}}}`)
-}
-
-// crash kills the singleton's process. Its container comes back with the same address and the same /tmp.
-func (d *deployment) crash() {
-	victim, _ := d.holder()
-	d.killed[currentProcessName(victim)] = d.kill(d.process(victim))
-	d.await("the container has restarted", func() bool {
-		pods, _ := d.pods()
-		return currentProcessName(pods[victim.Name]) != currentProcessName(victim)
-	})
+	d.kubectl("patch", "deployment/app", "--patch", `{"spec": {"strategy": {"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 0}}}}`)
 }
 
 // loseMajority deletes three of the five pods, which all vote, and waits for the singleton's next term. It returns for how

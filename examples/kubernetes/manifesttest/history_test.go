@@ -29,14 +29,15 @@ type run struct {
 
 // A history is what all processes have logged, in the order of time.
 type history struct {
-	terms []term
-	runs  []run
+	terms  []term
+	runs   []run
+	starts map[string]time.Time // of each process
 }
 
 // readHistory reads one PROCESS.log for each process, in the format of the container runtime. A process that was killed
 // could not log the end of its term, so killed says when it had ended.
 func readHistory(logs fs.FS, killed map[string]time.Time) (history, error) {
-	var h history
+	h := history{starts: make(map[string]time.Time)}
 	files, err := fs.Glob(logs, "*.log")
 	if err != nil {
 		return h, err
@@ -63,7 +64,7 @@ func readHistory(logs fs.FS, killed map[string]time.Time) (history, error) {
 	return h, nil
 }
 
-// add records a line of the form "TIME STREAM FLAG TEXT", if it is about the singleton or the job. It returns an error if the line
+// add records a line of the form "TIME STREAM FLAG TEXT", if it is about the start, the singleton or the job. It returns an error if the line
 // shows that the process failed, which no scenario excuses.
 func (h *history) add(process, line string) error {
 	fields := strings.SplitN(line, " ", 4)
@@ -73,7 +74,7 @@ func (h *history) add(process, line string) error {
 	if strings.HasPrefix(fields[3], "panic: ") || strings.HasPrefix(fields[3], "fatal error: ") || strings.Contains(line, `"msg":"the application failed"`) {
 		return errors.New("the process failed")
 	}
-	if !strings.Contains(line, `"msg":"the exporter `) && !strings.Contains(line, `"msg":"the report runs"`) {
+	if !strings.Contains(line, `"msg":"the exporter `) && !strings.Contains(line, `"msg":"the report runs"`) && !strings.Contains(line, `"msg":"the application starts"`) {
 		return nil
 	}
 	var entry struct {
@@ -85,6 +86,8 @@ func (h *history) add(process, line string) error {
 		return err
 	}
 	switch entry.Msg {
+	case "the application starts":
+		h.starts[process] = entry.Time
 	case "the exporter starts":
 		h.terms = append(h.terms, term{process: process, token: entry.Token, start: entry.Time})
 	case "the exporter stops":
@@ -138,6 +141,26 @@ func (h history) pauses(after time.Time) (pauses []time.Duration) {
 		}
 	}
 	return pauses
+}
+
+// skipped returns the runs that were planned after a time and did not happen, although a later one did.
+func (h history) skipped(after time.Time) (skipped []time.Time) {
+	next := after.Truncate(time.Second).Add(time.Second).UTC()
+	for _, r := range slices.SortedFunc(slices.Values(h.runs), func(a, b run) int { return a.planned.Compare(b.planned) }) {
+		for ; !next.After(r.planned); next = next.Add(time.Second) {
+			if next.Before(r.planned) {
+				skipped = append(skipped, next)
+			}
+		}
+	}
+	return skipped
+}
+
+func TestSkippedRunsAreFound(t *testing.T) {
+	at := func(second int64) time.Time { return time.Unix(second, 0).UTC() }
+	h := history{runs: []run{{planned: at(1)}, {planned: at(5)}, {planned: at(4)}, {planned: at(7)}}}
+	require.Equal(t, []time.Time{at(3), at(6)}, h.skipped(at(2)))
+	require.Empty(t, h.skipped(at(6)))
 }
 
 // The audit passes a correct history, and names the violation in each wrong one.

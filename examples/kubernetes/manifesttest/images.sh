@@ -16,7 +16,7 @@ trap 'rm -rf --one-file-system "$work"' EXIT
 offline_buildah() { unshare --net --mount buildah --root "$work/storage" --runroot "$work/state" --storage-driver vfs "$@"; }
 build() { offline_buildah build --quiet --pull-never --isolation chroot --network host "$@" >/dev/null; }
 
-mkdir -p "$work"/go/root/{tmp,etc/ssl/certs} "$work"/{pause,readme}
+mkdir -p "$work"/go/root/{tmp,etc/ssl/certs} "$work"/{pause,readme,lease,released,source}
 cp /etc/ssl/certs/ca-certificates.crt "$work/go/root/etc/ssl/certs"
 ln -s usr/bin usr/lib usr/lib64 "$work/go/root"
 cat >"$work/go/Dockerfile" <<-END
@@ -44,12 +44,22 @@ go -C "$work/readme" mod edit -require "$driver" -replace "github.com/quorumlock
 go -C "$work/readme" mod tidy 2>/dev/null
 build_go --tag readme "$work/readme"
 
+export CGO_ENABLED=0
+# Without optimization, client-go compiles sooner.
+go build -trimpath -tags lease -gcflags='k8s.io/...=-N -l -dwarf=false' -ldflags='-s -w' -o "$work/lease/app" ./examples/kubernetes/manifesttest/lease
+git archive 6691710f | tar -x -C "$work/source"
+go -C "$work/source" build -trimpath -ldflags='-s -w' -o "$work/released/app" ./examples/kubernetes
+for image in lease released; do
+	printf 'FROM scratch\nCOPY app /\nENTRYPOINT ["/app"]\n' >"$work/$image/Dockerfile"
+	build --tag $image "$work/$image"
+done
+
 # The first process of each pod only holds its namespaces.
 cp "$(command -v catatonit)" "$work/pause"
 printf 'FROM scratch\nCOPY catatonit /\nUSER 65535\nENTRYPOINT ["/catatonit", "-P"]\n' >"$work/pause/Dockerfile"
 build --tag pause "$work/pause"
 
-for image in app readme pause; do
+for image in app readme lease released pause; do
 	rm -f "$out/$image.tar"
 	offline_buildah push --quiet $image "docker-archive:$out/$image.tar:registry.example/$image:1"
 done

@@ -52,19 +52,6 @@ func TestReadmeInKubernetes(t *testing.T) {
 	require.Equal(t, 1, db.count("SELECT count(*) FROM quorumlock_fencing WHERE token >= (SELECT max(token) FROM exports)"))
 }
 
-// logged counts a text in the logs of all pods.
-func (c *cluster) logged(text string) (n int) {
-	c.Helper()
-	files, err := filepath.Glob(filepath.Join(c.podLogs(), "*.log"))
-	require.NoError(c, err)
-	for _, file := range files {
-		log, err := os.ReadFile(file)
-		require.NoError(c, err)
-		n += strings.Count(string(log), text)
-	}
-	return n
-}
-
 type database struct{ url string }
 
 // startPostgres starts a PostgreSQL that the pods reach. It ends with the sandbox, whose /var/lib is in memory.

@@ -4,7 +4,7 @@
 #
 #   sandbox.sh IMAGES NODES COMMAND...
 #
-# IMAGES is the directory that images.sh has filled. If the command fails, the logs of Kubernetes and of all pods are kept.
+# IMAGES is a directory with archives from images.sh. If the command fails, the logs of Kubernetes and of all pods are kept.
 set -euo pipefail
 limit=20m
 images=$(realpath "$1") nodes=$2
@@ -44,6 +44,8 @@ for hierarchy in "${hierarchies[@]}"; do
 		[ ! -f "$hierarchy/cpuset.mems" ] || for file in cpuset.cpus cpuset.mems; do cat "$hierarchy/$file" >"$path/$file"; done
 	done
 	[ ! -f "$hierarchy/memory.limit_in_bytes" ] || echo 6G >"$hierarchy/$cgroup/memory.limit_in_bytes"
+	# On a busy machine, a whole Kubernetes needs more than the share of one process.
+	[ ! -f "$hierarchy/cpu.shares" ] || echo 4096 >"$hierarchy/$cgroup/cpu.shares"
 done
 
 # In the background, since bash runs a trap only between commands or during wait.

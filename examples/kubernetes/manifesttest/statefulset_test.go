@@ -78,11 +78,6 @@ func unschedulable(pods map[string]core.Pod) (n int) {
 	return n
 }
 
-func (s statefulSet) evict(pod string) error {
-	return s.try(fmt.Sprintf(`{"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": %q}}`, pod),
-		"create", "--raw", "/api/v1/namespaces/default/pods/"+pod+"/eviction", "-f", "-")
-}
-
 // spread wants two, two and one pod in the zones, no two on one node, and each replica to
 // know where it is.
 func (s statefulSet) spread() {
