@@ -296,7 +296,7 @@ func (n *Node) Shutdown(ctx context.Context) error {
 
 // Close stops the node immediately. Its holds are lost, its calls return ErrClosed, and all its goroutines have exited
 // when Close returns. Close does not notify the cluster, so the locks are freed within the TTL, or when this replica
-// restarts. Use [Node.Shutdown] to free them at once.
+// or instance is opened again on its Dir. Use [Node.Shutdown] to free them at once.
 //
 // Close is idempotent, and every call waits until the node has stopped. The node's callbacks may call Close. It does
 // not wait for callbacks, except up to a second for the Logger's handler. It does wait for a disk write in progress,

@@ -95,7 +95,7 @@ func (in *Instance) leadClocksLocked() {
 		}
 	}
 	slices.Sort(followers)
-	in.compareClocksLocked(followers, len(f.cluster.voters())/2+1)
+	in.compareClocksLocked(followers, len(f.cluster.Members)/2+1)
 }
 
 // readClockLocked takes in the clocks in r, which answers a request that was sent at askedAt on the lease clock.

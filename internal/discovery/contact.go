@@ -19,7 +19,8 @@ type contact struct {
 	promise         *promise // and its Promise, if that is to this process
 	promisedTo      string   // the latest process at the address to which this instance has made one
 	heardAt         time.Duration
-	err             error // why the latest exchange has failed, unless a report has arrived since
+	runningAt       time.Duration // of the latest report of a running replica
+	err             error         // why the latest exchange has failed, unless a report has arrived since
 	failedAt        time.Duration
 	triedAt         time.Duration // the start of the latest exchange that got a response, or failed on a new stream
 	clock           reading       // from the latest response
@@ -156,7 +157,7 @@ func (in *Instance) withReport(m message, address string) message {
 	defer in.mu.Unlock()
 	m.Report, m.ListsYou, m.Stalled = in.reportLocked(), in.list.has(address), in.rollout.stalled
 	if c := in.contacts[address]; c != nil && c.report != nil {
-		m.ListsYourCluster, m.Promise = mostVoters(c.report.Cluster, in.list.has), in.promiseLocked(c)
+		m.ListsYourCluster, m.Promise = mostMembers(c.report.Cluster, in.list.has), in.promiseLocked(c)
 	}
 	return m
 }

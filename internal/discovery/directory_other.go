@@ -2,10 +2,13 @@
 
 package discovery
 
-import "io/fs"
+import (
+	"io/fs"
+	"time"
+)
 
 // isOwn reports true, since each user has a separate temporary directory.
 func isOwn(fs.FileInfo) bool { return true }
 
-// fileVersion returns "", since a copy cannot be told from its original.
-func fileVersion(string) string { return "" }
+// lstat returns zeros, since a copy cannot be told from its original.
+func lstat(string) (inode uint64, changed time.Time) { return 0, time.Time{} }

@@ -3,10 +3,10 @@
 package discovery
 
 import (
-	"fmt"
 	"io/fs"
 	"os"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -17,11 +17,11 @@ func isOwn(info fs.FileInfo) bool {
 	return ok && int(stat.Uid) == os.Getuid()
 }
 
-// fileVersion returns a file's inode and change time, which no copy can preserve, or "" after an error.
-func fileVersion(path string) string {
+// lstat returns a file's inode and change time, or zeros after an error.
+func lstat(path string) (inode uint64, changed time.Time) {
 	var stat unix.Stat_t
 	if unix.Lstat(path, &stat) != nil {
-		return ""
+		return 0, time.Time{}
 	}
-	return fmt.Sprintf("%d/%d.%09d", stat.Ino, stat.Ctim.Sec, stat.Ctim.Nsec)
+	return stat.Ino, time.Unix(int64(stat.Ctim.Sec), int64(stat.Ctim.Nsec))
 }

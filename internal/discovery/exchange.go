@@ -27,7 +27,7 @@ func (in *Instance) exchangeLoop() {
 		in.maybeFoundLocked()
 		interval = in.exchangeIntervalLocked()
 		reason, outage := in.waitReasonLocked(), ""
-		if !in.hasLeaderLocked() || !in.following.ran || in.pause.resumedAt != 0 {
+		if !in.hasLeaderLocked() || !in.following.ran || in.pause.blocks() {
 			outage = reason
 		}
 		listWarning, rivalWarning, clockWarning := in.listWarningLocked(), in.rivalWarningLocked(), in.clockWarningLocked()
@@ -64,7 +64,7 @@ func (in *Instance) signalLocked() {
 
 // isSteadyLocked reports whether the instance has its place in a running cluster, and so needs to do little.
 func (in *Instance) isSteadyLocked() bool {
-	return in.hasLeaderLocked() && in.following.ran && proc.IsClosed(in.joined) && !in.leaving && in.pause.resumedAt == 0
+	return in.hasLeaderLocked() && in.following.ran && proc.IsClosed(in.joined) && !in.leaving && !in.pause.blocks()
 }
 
 // targetsLocked returns the addresses with which to exchange reports in this round. The table in
@@ -83,7 +83,7 @@ func (in *Instance) targetsLocked() (targets []string) {
 		return slices.Concat(targets, in.sightings.addresses(), listed)
 	case !hasLeader:
 		return slices.Concat(targets, in.foundingTargetsLocked(), in.resumeTargetsLocked())
-	case f.leader != in.address && mostVoters(f.cluster, in.list.has):
+	case f.leader != in.address && mostMembers(f.cluster, in.list.has):
 		return append(targets, f.leader)
 	case f.leader != in.address:
 		return append(targets, f.leader, in.searchLocked())
@@ -196,6 +196,9 @@ func (in *Instance) observe(m *message) {
 		return // it was overtaken on another stream
 	}
 	c.report, c.listsUs, c.heardAt, c.err = r, m.ListsYou, in.Uptime(), nil
+	if r.running() {
+		c.runningAt = c.heardAt
+	}
 	c.listsOurCluster = m.ListsYourCluster || !r.checksRivals()
 	if in.address == "" {
 		return // it only looks for a shared answer

@@ -3,6 +3,7 @@ package discovery
 import (
 	"fmt"
 	"log/slog"
+	"math"
 	"net/netip"
 	"os"
 	"slices"
@@ -112,6 +113,7 @@ func (f *fixture) open(n int, options ...func(*Config)) *testInstance {
 	var err error
 	in.Instance, err = New(cfg)
 	require.NoError(f.t, err)
+	in.pause.servesUntil.Store(math.MaxInt64) // no loop extends it
 	f.t.Cleanup(func() { require.NoError(f.t, in.Close()) })
 	return in
 }
@@ -221,7 +223,8 @@ func (in *testInstance) openReplica(cfg ReplicaConfig) (Replica, error) {
 		return nil, err
 	}
 	in.opened <- r
-	return r, os.WriteFile(replica.ManifestPath(cfg.Engine.Dir), nil, 0o600)
+	manifest, _ := replica.Paths(cfg.Engine.Dir)
+	return r, os.WriteFile(manifest, nil, 0o600)
 }
 
 // stallClose blocks Close until resume is called, as a slow disk does.

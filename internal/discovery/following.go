@@ -77,8 +77,8 @@ func (in *Instance) learnLocked(r *report, listsUs bool) {
 func (in *Instance) learnRoleLocked(r *report, listsUs bool) {
 	f, h, announced := &in.following, in.hosted, new(roles)
 	isFromLeader := r.Address == f.leader && r.hasQuorum()
-	if isFromLeader && r.Replica.Roles != nil {
-		if announced = r.Replica.Roles; h != nil {
+	if isFromLeader && (r.Replica.Roles != nil || r.Address != in.address && r.needsVote()) { // such a leader knows no newcomers
+		if announced = cmp.Or(r.Replica.Roles, announced); h != nil {
 			h.setNewcomersLocked(announced.Newcomers)
 		}
 	}
@@ -133,7 +133,7 @@ func (in *Instance) maybeAdoptLocked(r *report, listsUs bool) bool {
 // instance's own cluster may still be running.
 func (in *Instance) listsAllowLocked(r *report, listsUs, isMerge bool) bool {
 	switch f := &in.following; {
-	case f.ran && mostVoters(f.cluster, in.list.has) && !in.contacts[r.Address].listsOurCluster: // the own may only be cut off
+	case f.ran && mostMembers(f.cluster, in.list.has) && !in.contacts[r.Address].listsOurCluster: // the own may only be cut off
 		return false
 	case isMerge:
 		return r.Cluster.newerThan(f.cluster) && in.mayMergeLocked(r)
@@ -160,7 +160,8 @@ func (in *Instance) abandonLocked() {
 		in.cfg.Client.OnClusterAbandoned()
 	}
 	*f = following{quorumAt: f.quorumAt, since: in.Uptime()}
-	in.founding, in.waiting, in.observed.summary, in.resuming = false, "", nil, nil
+	in.founding, in.waiting, in.observed.summary = false, "", nil
+	in.giveUpResumingLocked("no instance has run throughout the restart, and not all have answered soon after it")
 	in.revision++
 	in.signalLocked()
 }

@@ -76,6 +76,7 @@ type Instance struct {
 	formerKeys []string      // and its keys, until the client has them
 	resuming   *resumption
 	promises   promises
+	absentAt   time.Duration // the latest uptime at which it was unlisted or paused, and so may have missed a founding
 
 	following   following
 	predecessor string // ID of the cluster that it gave up for a founding, until it follows one that runs

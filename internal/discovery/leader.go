@@ -21,6 +21,7 @@ type leadership struct {
 	replica      Replica
 	since        time.Duration
 	leavingSince map[uint64]time.Duration // by member
+	promotedAt   map[uint64]time.Duration // by non-voter, when its promotion was first tried or found incomplete
 	settledAt    time.Duration            // when the situation was last settled
 	timeout      raft.Timeout             // of one round
 }
@@ -135,7 +136,7 @@ func (l *leadership) situation(memberships []raft.Membership, health []locktype.
 	if !c.is(l.hosted.cluster) {
 		return s, false
 	}
-	leavingSince := make(map[uint64]time.Duration)
+	leavingSince, promotedAt := make(map[uint64]time.Duration), make(map[uint64]time.Duration)
 	for _, m := range c.Members {
 		info := l.describeLocked(m, health)
 		info.ended = info.ended || slices.ContainsFunc(memberships, func(group raft.Membership) bool { return group.Removed[m.ID] })
@@ -143,9 +144,13 @@ func (l *leadership) situation(memberships []raft.Membership, health []locktype.
 			leavingSince[m.ID] = cmp.Or(l.leavingSince[m.ID], in.Uptime())
 			info.overdue = in.Uptime()-leavingSince[m.ID] > 2*in.UnreachableTimeout()
 		}
+		if !m.Voting && (l.promotedAt[m.ID] != 0 || slices.ContainsFunc(memberships, func(group raft.Membership) bool { return group.IsVoter(m.ID) })) {
+			promotedAt[m.ID] = cmp.Or(l.promotedAt[m.ID], in.Uptime())
+			info.silent = info.silent || in.Uptime()-promotedAt[m.ID] > 2*in.silenceLimit() // it would block all later promotions
+		}
 		s.members = append(s.members, info)
 	}
-	l.leavingSince, s.highestID = leavingSince, c.Members[len(c.Members)-1].ID
+	l.leavingSince, l.promotedAt, s.highestID = leavingSince, promotedAt, c.Members[len(c.Members)-1].ID
 	for id := range memberships[0].Removed {
 		s.highestID = max(s.highestID, id)
 	}
@@ -209,6 +214,9 @@ func (l *leadership) describeLocked(m member, health []locktype.ReplicaHealth) i
 	case i < 0: // a non-voter
 		if c := in.contacts[m.Address]; c != nil && c.heardAt >= l.since { // an earlier report may predate the invitation
 			silence, info.ended = in.Uptime()-c.heardAt, hasLost
+			if isHosted && r.Replica.Ready { // its instance may answer while its disk is stalled
+				silence = in.Uptime() - max(c.runningAt, l.since)
+			}
 		}
 	default:
 		if last := health[i].LastContact; !last.IsZero() {
@@ -232,6 +240,7 @@ func (l *leadership) take(ctx context.Context, s step) error {
 		return l.invite(ctx, s.address)
 	case stepPromote:
 		_, err := in.call(ctx, s.address, message{Promote: s.id})
+		l.promotedAt[s.id] = cmp.Or(l.promotedAt[s.id], in.Uptime())
 		return err
 	case stepRetire:
 		in.Log.Info("retiring a voter", "replica", s.id, "address", s.address, "why", s.reason)

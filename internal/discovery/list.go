@@ -178,6 +178,9 @@ func (in *Instance) recordAnswer(addresses []string, err error, askedAt time.Dur
 		in.revision++
 		in.signalLocked()
 	}
+	if !in.list.has(in.address) {
+		in.absentAt = in.Uptime()
+	}
 	in.forgetDelistedLocked()
 }
 

@@ -10,16 +10,24 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 )
 
-var errResuming = errors.New("this process was paused, and serves no locks until its list shows that no other cluster has replaced its own")
+var (
+	errIsolated = errors.New("this instance has the only vote, and serves no locks until it reaches another instance or finds itself in the list")
+	errPaused   = errors.New("this process was paused, and serves no locks until its list shows that no other cluster has replaced its own")
+)
 
-// A pauseGuard keeps a hosted replica from serving after a pause of the process that was long enough for a founding.
+// A pauseGuard keeps a hosted replica from serving after a pause of the process that was long enough for a founding. It
+// also stops an only voter that is isolated.
 type pauseGuard struct {
 	servesUntil atomic.Int64 // on the lease clock, which also counts while the machine is suspended
 
 	// Instance.mu guards the fields below.
 	checkedAt time.Duration // on the lease clock
 	resumedAt time.Duration // the uptime at which a pause was noticed; 0 once the cluster is confirmed
+	isolated  bool
 }
+
+// blocks reports whether the guard has found a reason not to serve.
+func (p *pauseGuard) blocks() bool { return p.resumedAt != 0 || p.isolated }
 
 // mayServe reports whether the hosted replica may serve clients. It is false from the first moment after a long pause.
 func (in *Instance) mayServe() bool { return int64(in.LeaseClock()) < in.pause.servesUntil.Load() }
@@ -29,12 +37,29 @@ func (in *Instance) mayServe() bool { return int64(in.LeaseClock()) < in.pause.s
 func (in *Instance) checkPauseLocked() {
 	p, now, limit := &in.pause, in.LeaseClock(), limits.MaxRemoteTTL(in.ElectionTimeout)-in.unit()
 	if now-p.checkedAt >= limit {
-		p.resumedAt, in.list.mayBeBehind = in.Uptime(), true
+		p.resumedAt, in.absentAt, in.list.mayBeBehind = in.Uptime(), in.Uptime(), true
 	}
-	if p.checkedAt = now; p.resumedAt == 0 || in.hosted == nil || in.hasNoSuccessorLocked(p.resumedAt) {
+	if p.checkedAt, p.isolated = now, in.isIsolatedLocked(); p.isolated {
+		p.servesUntil.Store(0)
+	} else if p.resumedAt == 0 || in.hosted == nil || in.hasNoSuccessorLocked(p.resumedAt) {
 		p.resumedAt = 0
 		p.servesUntil.Store(int64(now + limit))
 	}
+}
+
+// isIsolatedLocked reports whether this instance has the only vote, reaches no other, and may have been dropped from the
+// list. It keeps its quorum then, while the others may found a cluster.
+func (in *Instance) isIsolatedLocked() bool {
+	l, f := &in.list, &in.following
+	if in.cfg.Engine.Join || in.hosted == nil || f.leader != in.address || in.numVoters.Load() != 1 {
+		return false
+	}
+	isDropped := !l.has(in.address) && l.askedAt >= maxAnswerAge // an earlier answer may be from before its start
+	isUnknown := l.err != nil && in.Uptime()-l.askedAt >= maxAnswerAge && len(l.addresses) > 1
+	return (isDropped || isUnknown) && !slices.ContainsFunc(slices.Concat(l.addresses, in.sightings.addresses()), func(address string) bool {
+		c := in.contacts[address]
+		return address != in.address && (c == nil || c.err == nil)
+	})
 }
 
 // hasNoSuccessorLocked reports whether the list was read and each of its addresses tried after the given uptime, without
@@ -56,7 +81,7 @@ type guardedLink struct {
 func (l guardedLink) Send(frame []byte) error {
 	if !l.in.mayServe() {
 		l.Close()
-		return errResuming
+		return errPaused
 	}
 	return l.Stream.Send(frame)
 }

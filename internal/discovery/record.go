@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"time"
@@ -15,6 +17,9 @@ const (
 	recordFormat = 1
 	recordName   = "instance.json"
 	stampName    = "instance.stamp" // written before each record, so that no copy has the same change time
+
+	// maxRecordLag is how long a replica may have run after its last record. A later change has put a file back.
+	maxRecordLag = 3 * time.Second
 )
 
 // A record is what an instance leaves in its directory for the next process at its address. It counts only within one
@@ -59,14 +64,38 @@ func readRecord(dir string, o owner) *record {
 	if o.Boot == "" || r.Owner != o || r.Stamp == "" || r.Stamp != fileVersion(filepath.Join(dir, stampName)) {
 		return nil
 	}
-	if h := r.Replica; h != nil && (h.Cluster == nil || h.Manifest == "" || h.Manifest != manifestVersion(filepath.Join(dir, replicaDirName))) {
+	_, written := lstat(filepath.Join(dir, stampName))
+	h, path := r.Replica, filepath.Join(dir, replicaDirName)
+	if h != nil && (h.Cluster == nil || h.Manifest != manifestVersion(path) || hasChangedSince(path, written.Add(maxRecordLag))) {
 		r.Replica = nil
 	}
 	return r
 }
 
 // manifestVersion changes when the replica in dir starts, or is replaced by a copy.
-func manifestVersion(dir string) string { return fileVersion(replica.ManifestPath(dir)) }
+func manifestVersion(dir string) string {
+	manifest, engine := replica.Paths(dir)
+	return fileVersion(manifest) + fileVersion(engine)
+}
+
+// fileVersion returns a file's inode and change time, which no copy can preserve, or "" after an error.
+func fileVersion(path string) string {
+	inode, changed := lstat(path)
+	if changed.IsZero() {
+		return ""
+	}
+	return fmt.Sprintf("%d/%d;", inode, changed.UnixNano())
+}
+
+// hasChangedSince reports whether anything in dir has changed after t, or cannot be read.
+func hasChangedSince(dir string, t time.Time) (hasChanged bool) {
+	err := filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
+		_, changed := lstat(path)
+		hasChanged = hasChanged || changed.After(t)
+		return err
+	})
+	return hasChanged || err != nil
+}
 
 // A recordFile stays open, so that its record can be erased even after the directory was moved.
 type recordFile struct{ file *os.File }

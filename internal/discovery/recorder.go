@@ -2,8 +2,11 @@ package discovery
 
 import (
 	"fmt"
+	"path/filepath"
 	"sync"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/engine/replica"
 )
 
 // A recorder keeps the record of an instance up to date.
@@ -30,6 +33,9 @@ func (in *Instance) loadRecord(address string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	r := in.dir.inherit(in.owner(address))
+	if dir := in.dir.lockedPath(); (r == nil || r.Replica == nil) && dir != "" && replica.Exists(filepath.Join(dir, replicaDirName)) {
+		in.Log.Info(notResuming, "why", "it had stopped or was copied, or the machine's boot, Address, Cluster or Groups has changed")
+	}
 	if r == nil {
 		return
 	}
@@ -40,8 +46,11 @@ func (in *Instance) loadRecord(address string) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.formerAge, in.formerKeys, w.replica = r.Age, r.Keys, r.Replica
-	if r.Replica != nil && r.Replica.Attempts < maxResumeAttempts {
-		in.resuming = &resumption{replicaRecord: r.Replica}
+	if r.Replica == nil {
+		return
+	}
+	if in.resuming = (&resumption{replicaRecord: r.Replica}); r.Replica.Attempts >= maxResumeAttempts {
+		in.giveUpResumingLocked("the last processes have ended before it was ready")
 	}
 }
 

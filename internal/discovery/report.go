@@ -16,7 +16,7 @@ import (
 type message struct {
 	Report           *report  `json:"report,omitempty"`             // describes the sender; absent from a request with Link or Call
 	ListsYou         bool     `json:"lists_you,omitempty"`          // the sender's list names the receiver
-	ListsYourCluster bool     `json:"lists_your_cluster,omitempty"` // and most voters in the receiver's latest report
+	ListsYourCluster bool     `json:"lists_your_cluster,omitempty"` // and most members in the receiver's latest report
 	Stalled          bool     `json:"stalled,omitempty"`            // the sender's probe passes, since only silent addresses block a founding
 	Promise          *promise `json:"promise,omitempty"`            // set if the receiver is resuming
 

@@ -19,6 +19,8 @@ const (
 	shortGap = limits.DefaultSessionTTL * 4 / 5
 	// maxResumeAttempts keeps a directory that crashes its process from doing so for good.
 	maxResumeAttempts = 3
+
+	notResuming = "not resuming the replica of the former process"
 )
 
 // A resumption is a recorded replica that waits for proof that its cluster was not replaced. It ends when the instance
@@ -56,7 +58,7 @@ func (in *Instance) awaitsProofLocked(r *report) bool {
 		return false
 	}
 	if r.Replaced == p.Cluster.ID || r.follows(p.Cluster) && r.Cluster.Version > p.Cluster.Version && !r.Cluster.hasMember(p.ID) {
-		in.resuming = nil
+		in.giveUpResumingLocked("it was removed, or its cluster replaced")
 	}
 	if in.maybeResumeLocked(); in.resuming == nil || !r.follows(p.Cluster) || !r.hasQuorum() {
 		return false
@@ -77,6 +79,7 @@ func (in *Instance) maybeResumeLocked() {
 		return // a wrong list has led to a founding without the witness
 	}
 	in.Log.Info("resuming the replica of the former process", "replica", p.ID, "gap", in.gap(p.replicaRecord).Round(time.Millisecond))
+	in.resuming = nil
 	in.followLocked(p.Cluster)
 	in.following.ran, in.carryover = true, backup.Carryover{}
 	in.hostLocked(p.ID, in.dir.useExisting, func(cfg *ReplicaConfig) { // without Members and Join, an empty directory is an error
@@ -85,13 +88,21 @@ func (in *Instance) maybeResumeLocked() {
 	in.hosted.attempts = p.Attempts + 1
 }
 
+// giveUpResumingLocked ends the resumption, if there is one.
+func (in *Instance) giveUpResumingLocked(why string) {
+	if in.resuming != nil {
+		in.Log.Info(notResuming, "why", why)
+		in.resuming = nil
+	}
+}
+
 // hasWitnessLocked reports whether an instance has followed the cluster throughout the gap. Any founding would have
 // needed its acceptance.
 func (in *Instance) hasWitnessLocked(p *resumption) bool {
 	gap := in.gap(p.replicaRecord)
 	return in.findReportLocked(func(r *report) bool {
 		given := in.contacts[r.Address].promise
-		return given != nil && r.follows(p.Cluster) && given.Following-given.Following/8 > gap // an eighth for drift
+		return given != nil && in.list.has(r.Address) && r.follows(p.Cluster) && given.Following-given.Following/8 > gap // an eighth for drift
 	}) != nil
 }
 
@@ -145,11 +156,12 @@ func (in *Instance) exchangePromisesLocked(c *contact, m *message) {
 
 // promiseLocked returns the promise for a message to c, or nil if that is not resuming.
 func (in *Instance) promiseLocked(c *contact) *promise {
-	if !c.report.Resuming {
+	if !c.report.Resuming || !in.mayServe() && in.following.cluster != nil { // a pause may not be noticed yet
 		return nil
 	}
+	wantsRestore := in.cfg.Engine.Restore != "" && !in.following.ran
 	return &promise{
-		Instance: c.promisedTo, Following: in.Uptime() - in.following.since,
-		ListIsComplete: in.listProblemLocked() == "" && in.omissionLocked() == "",
+		Instance: c.promisedTo, Following: in.Uptime() - max(in.following.since, in.absentAt),
+		ListIsComplete: in.listProblemLocked() == "" && in.omissionLocked() == "" && !wantsRestore,
 	}
 }

@@ -44,7 +44,6 @@ func (a *restartable) start() *restartable {
 }
 
 func (a *restartable) record() *restartable {
-	a.pause.servesUntil.Store(int64(a.LeaseClock() + time.Second))
 	require.NoError(a.t, a.writeRecord())
 	return a
 }
@@ -176,6 +175,23 @@ func TestRulesOfAWitness(t *testing.T) {
 		a.witness.follow(a.leader) // a late report
 		require.False(t, a.resumes(1, 2))
 	})
+	for name, miss := range map[string]func(w *testInstance){
+		"it was unlisted":        func(w *testInstance) { w.answer(4); w.answer(1, 2) },
+		"it was paused":          func(w *testInstance) { w.mu.Lock(); defer w.mu.Unlock(); w.checkPauseLocked() },
+		"it has just been woken": func(w *testInstance) { w.pause.servesUntil.Store(0) },
+	} {
+		runInBubble(t, name, func(t *testing.T, f *fixture) {
+			a := newRestartable(f).restart(time.Minute)
+			miss(a.witness)
+			require.False(t, a.resumes(1, 2))
+		})
+	}
+	runInBubble(t, "it is unlisted", func(t *testing.T, f *fixture) {
+		a := newRestartable(f).restart(time.Minute)
+		a.answer(1)
+		a.ask(2)
+		require.True(t, a.report().Resuming)
+	})
 	runInBubble(t, "quorum_is_no_proof", func(t *testing.T, f *fixture) {
 		a := newRestartable(f).restart(time.Minute)
 		a.answer(1, 3)
@@ -206,6 +222,12 @@ func TestRulesOfAShortGap(t *testing.T) {
 		b.requireFounds()
 		b.answer(1, 4)
 		require.False(t, a.record().restart(0).resumes(1, 4))
+	})
+	runInBubble(t, "nobody has a backup to restore", func(t *testing.T, f *fixture) {
+		a, b := newRestartable(f).restart(0), f.open(4)
+		b.cfg.Engine.Restore = "backup"
+		b.answer(1, 4)
+		require.False(t, a.resumes(1, 4))
 	})
 	runInBubble(t, "lists_agree", func(t *testing.T, f *fixture) {
 		a := newRestartable(f).restart(0)
@@ -243,6 +265,16 @@ func TestRestartFindsItsTemporaryDirectory(t *testing.T) {
 	require.Equal(t, []string{"key"}, d.inherit(own).Keys)
 	require.Equal(t, killed.path, d.lockedPath())
 	require.NoDirExists(t, unused)
+}
+
+func TestFileThatIsPutBackHasChanged(t *testing.T) {
+	dir, hourAgo := t.TempDir(), time.Now().Add(-time.Hour)
+	file := filepath.Join(dir, "segment")
+	require.NoError(t, os.WriteFile(file, nil, 0o600))
+	_, written := lstat(file)
+	written = written.Add(20 * time.Millisecond) // the directory's may be a tick later
+	require.False(t, hasChangedSince(dir, written.Add(time.Hour)))
+	testenv.Eventually(t, "the change is seen", func() bool { return os.Chtimes(file, hourAgo, hourAgo) == nil && hasChangedSince(dir, written) })
 }
 
 func TestGoldenRecord(t *testing.T) {

@@ -10,38 +10,41 @@ import (
 
 // This file weighs the evidence that the list is wrong. See docs/design/discovery.md, "When the list is wrong".
 
-// countVoters returns how many of the voters of c match, and how many there are. c may be nil.
-func countVoters(c *cluster, match func(address string) bool) (matching, all int) {
-	for _, address := range c.voters() {
-		if all++; match(address) {
+// countMembers returns how many of the members of c match, and how many there are. c may be nil. Non-voters count, since
+// the address of an only voter proves little.
+func countMembers(c *cluster, match func(address string) bool) (matching, all int) {
+	if c == nil {
+		return 0, 0
+	}
+	for _, m := range c.Members {
+		if match(m.Address) {
 			matching++
 		}
 	}
-	return matching, all
+	return matching, len(c.Members)
 }
 
-func mostVoters(c *cluster, match func(address string) bool) bool {
-	matching, all := countVoters(c, match)
+func mostMembers(c *cluster, match func(address string) bool) bool {
+	matching, all := countMembers(c, match)
 	return 2*matching > all
 }
 
-// isListed reports whether l names the cluster in r: all its voters or, if the sender has the same list, most of them.
+// isListed reports whether l names the cluster in r: all its members or, if the sender has the same list, most of them.
 // Fewer may be addresses that have passed to another deployment.
 func isListed(r *report, l *list) bool {
-	named, all := countVoters(r.Cluster, l.has)
+	named, all := countMembers(r.Cluster, l.has)
 	return 2*named > all && (named == all || r.List == l.digest)
 }
 
 // mayFollow reports whether the cluster in r is of the deployment that l describes. A single address proves nothing
 // while a cache may explain that the lists differ.
 func mayFollow(r *report, l *list, listsUs bool) bool {
-	hasSecond := slices.ContainsFunc(r.Cluster.Members, func(m member) bool { return m.Address != r.Address && l.has(m.Address) })
-	return listsUs && l.has(r.Address) && isListed(r, l) && (r.List == l.digest || hasSecond || l.settled(maxAnswerAge))
+	return listsUs && l.has(r.Address) && isListed(r, l) && (r.List == l.digest || len(r.Cluster.Members) > 1 || l.settled(maxAnswerAge))
 }
 
 // mayMergeLocked reports whether the cluster in r and this instance's list each other.
 func (in *Instance) mayMergeLocked(r *report) bool {
-	c, isSingle := in.contacts[r.Address], len(in.following.cluster.voters()) == 1
+	c, isSingle := in.contacts[r.Address], len(in.following.cluster.Members) == 1
 	return c.listsUs && c.listsOurCluster && isListed(r, &in.list) && (!isSingle || mayFollow(r, &in.list, c.listsUs))
 }
 
@@ -52,7 +55,7 @@ func (in *Instance) mayBelongLocked(r *report) bool {
 	switch {
 	case in.contacts[r.Address].listsUs, in.sightings.knows(r.Cluster), wasNamed && l.askedAt-namedAt <= listMemory:
 		return true
-	case !wasNamed || !mostVoters(r.Cluster, l.wasNamed):
+	case !wasNamed || !mostMembers(r.Cluster, l.wasNamed):
 		return false
 	}
 	// The addresses may have passed to another deployment. Then the process is newer than the answers that named it,
@@ -111,7 +114,7 @@ func (in *Instance) yieldLocked(r *report) {
 			in.Log.Warn("another cluster is running: giving up the new one", "address", r.Address)
 			in.stopFoundingLocked()
 		}
-	case in.showsRivalLocked(r) && isListed(r, &in.list) && !mostVoters(f.cluster, in.mayBeListedLocked):
+	case in.showsRivalLocked(r) && isListed(r, &in.list) && !mostMembers(f.cluster, in.mayBeListedLocked):
 		in.Log.Warn("the list names another cluster in place of this instance's: giving up its locks", "address", r.Address)
 		in.abandonLocked()
 	}

@@ -83,7 +83,7 @@ func (in *Instance) combineHealthLocked(client, cluster locktype.Health) locktyp
 		h.Level, h.Summary, h.Spare = client.Level, client.Summary, 0
 	case client.Level == locktype.HealthStarting || !proc.IsClosed(in.joined):
 		h.Level, h.Summary, h.Since = locktype.HealthStarting, cmp.Or(reason, "connecting to a voter"), time.Time{}
-	case isDown || !in.following.ran || in.pause.resumedAt != 0:
+	case isDown || !in.following.ran || in.pause.blocks():
 		h.Level, h.Summary, h.Spare = locktype.HealthNoMajority, cmp.Or(reason, client.Summary), 0
 		h.Since = in.Clock.Now().Round(0).Add(in.following.quorumAt - in.Uptime())
 	}
@@ -151,8 +151,10 @@ func (in *Instance) WaitReason() string {
 func (in *Instance) waitReasonLocked() string {
 	f := &in.following
 	switch {
+	case in.pause.isolated:
+		return errIsolated.Error() + ": " + in.listProblemLocked()
 	case in.pause.resumedAt != 0:
-		return errResuming.Error() + ": " + cmp.Or(in.listProblemLocked(), "it is asking the listed addresses")
+		return errPaused.Error() + ": " + cmp.Or(in.listProblemLocked(), "it is asking the listed addresses")
 	case !in.hasLeaderLocked() && f.cluster != nil && !f.ran && f.quiet(in.Uptime()) < settleFactor*in.unit():
 		return "a new cluster is starting"
 	case !in.hasLeaderLocked() && f.ran:

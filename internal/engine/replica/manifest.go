@@ -50,8 +50,10 @@ type manifestFile struct {
 	Sum              string            `json:"sum"`              // see checksummedFile
 }
 
-// ManifestPath returns the path of the file that identifies the replica in dir. Each start rewrites it.
-func ManifestPath(dir string) string { return filepath.Join(dir, manifestName) }
+// Paths returns the file that identifies the replica in dir, which each start rewrites, and the directory of its log.
+func Paths(dir string) (manifest, engine string) {
+	return filepath.Join(dir, manifestName), filepath.Join(dir, dragonboatDirName)
+}
 
 // Exists reports whether dir may hold a replica. It does not read the manifest; Open validates it.
 func Exists(dir string) bool {

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -15,6 +16,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 func (in *instance) awaitReplicaFailure(cause string) {
@@ -73,5 +75,29 @@ func TestInstanceSurvivesAFailedWriteOfItsPeers(t *testing.T) {
 		victim.awaitReplicaFailure("peers.json")
 		d.awaitHealthy(time.Minute)
 		requireHeld()
+	})
+}
+
+func TestStalledNonVoterIsReplaced(t *testing.T) {
+	testenv.SkipSlow(t)
+	synctest.Test(t, func(t *testing.T) {
+		d := newDeployment(t, newNetwork()).up(3)
+		var isStalled atomic.Bool
+		resume := make(chan struct{})
+		defer close(resume)
+		d.configure = func(o *quorumlock.Options) {
+			probe.Overrides(o).Platform.Disk = lab.InjectErrors(lab.MachineDisk, func() error {
+				if isStalled.Load() {
+					<-resume
+				}
+				return nil
+			})
+		}
+		d.up(1).configure = nil
+		isStalled.Store(true)
+		time.Sleep(10 * time.Second)
+		for _, in := range d.add(2) {
+			require.NoError(t, in.Ready(within(t, time.Minute)))
+		}
 	})
 }

@@ -76,6 +76,7 @@ func TestDoubtfulDirectoryIsNotResumed(t *testing.T) {
 		"a reboot":              func(_ *testing.T, in *instance, _ string) { in.reboot() },
 		"a copy":                putBack("."),
 		"a copy of the replica": putBack("hosted-replica"),
+		"a copy of the log":     putBack("hosted-replica/engine"),
 		"a lost log": func(t *testing.T, in *instance, _ string) {
 			require.NoError(t, os.RemoveAll(filepath.Join(in.dir, "hosted-replica", "engine")))
 		},

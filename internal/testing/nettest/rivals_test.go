@@ -261,3 +261,19 @@ func TestMergeKeepsTheHigherTokens(t *testing.T) {
 		require.Greater(t, rival.hold("third").Token(), token)
 	})
 }
+
+func TestPairsThatListOneForeignAddressStayApart(t *testing.T) {
+	testenv.SkipSlow(t)
+	synctest.Test(t, func(t *testing.T) {
+		net := newNetwork()
+		a, b := newDeployment(t, net).upWithJoin(2), newDeployment(t, net).upWithJoin(2)
+		x, y := a.voters()[0], b.voters()[0]
+		hold := x.hold("name")
+		a.listOnly(append(a.except(), y)...)
+		b.listOnly(append(b.except(), x)...)
+		time.Sleep(45 * time.Second)
+		require.NotEqual(t, x.Status().ClusterID, y.Status().ClusterID)
+		require.NoError(t, hold.Err())
+		require.NoError(t, a.checkHealthy())
+	})
+}

@@ -282,3 +282,30 @@ func TestInstanceWithJoinNeverFounds(t *testing.T) {
 		require.Greater(t, cut.hold("name").Token(), hold.Token())
 	})
 }
+
+// The platform gives up on a machine that is only cut off.
+func TestIsolatedOnlyVoterStops(t *testing.T) {
+	testenv.SkipSlow(t)
+	for _, listErr := range []error{nil, errors.New("no name server")} {
+		t.Run(fmt.Sprint(listErr), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				d := newDeployment(t, newNetwork()).up(2)
+				cut := d.voters()[0]
+				all, rest, hold := addressesOf(d.instances...), d.except(cut), cut.hold("name")
+				heal := d.partition(cut)
+				d.answerWith(func(*instance) ([]string, error) { return all, listErr })
+				time.Sleep(26 * time.Second)
+				require.NoError(t, hold.Validate(within(t, time.Second)), "the other may be the one that has died")
+
+				d.splitList(rest, addressesOf(rest...), listErr)
+				next := rest[0].hold("name")
+				require.ErrorIs(t, hold.Err(), quorumlock.ErrLost)
+				require.Contains(t, cut.Status().Health.Summary, "has the only vote")
+				heal()
+				d.answerWith(nil)
+				d.awaitHealthy(15 * time.Second)
+				cut.requireExcludedBy(next)
+			})
+		})
+	}
+}
