@@ -34,10 +34,10 @@ func pullEvents(ctx context.Context, t *testing.T, in *instance, prefix string) 
 func TestStaleWatchOutlivesAFounding(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDeployment(t, newNetwork()).up(2)
-		in, stale := d.instances[0], quorumlock.AllowStale(within(t, 5*time.Minute))
+		in, stale := d.except(d.voters()...)[0], quorumlock.AllowStale(within(t, 5*time.Minute))
 		skipTo := pullEvents(stale, t, in, "a")
 		require.NoError(t, skipTo(quorumlock.EventSynced))
-		d.kill(d.instances[1])
+		d.kill(d.voters()...)
 		d.add(1)
 		require.NoError(t, skipTo(quorumlock.EventMissed))
 		require.NoError(t, skipTo(quorumlock.EventSynced))

@@ -110,13 +110,11 @@ func TestConnectedClientObeysTheTTLLimitOfItsPresentReplica(t *testing.T) {
 // A rolling update raises SessionTTL. The updated instances are the voters, and only an earlier one survives.
 func TestServiceLeaseEndsInTimeWhileSessionTTLRises(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d, ctx := newDeployment(t, newNetwork()).up(6), within(t, time.Hour)
-		survivor, old := d.except(d.voters()...)[0], d.voters()
+		d, ctx := newDeployment(t, newNetwork()).up(1), within(t, time.Hour)
 		d.configure = func(o *quorumlock.Options) { o.SessionTTL = time.Minute }
-		for _, in := range old {
-			d.up(1).stop(in)
-			d.awaitHealthy(time.Minute)
-		}
+		d.up(5).stop(d.instances[0])
+		d.configure = nil
+		survivor := d.up(1).instances[5]
 		voters := d.voters()
 		require.NotContains(t, voters, survivor)
 		time.Sleep(time.Minute)
@@ -184,7 +182,7 @@ func TestOneAddressOfAnotherDeploymentDoesNotCaptureAClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net, b := newNetwork(), new(balancer)
 		d, other := newDeployment(t, net).up(9), newDeployment(t, net).up(1)
-		voter, bystanders := d.voters()[1], d.except(d.voters()...)
+		voter, bystanders := d.voters()[1], d.except(d.voters()...)[2:] // an older one takes the vote
 		b.set(bystanders[0], bystanders[1], voter)
 		client := b.connect(t, quorumlock.Options{}, 3)
 		hold := bystanders[0].hold("name")

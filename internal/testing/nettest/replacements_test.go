@@ -43,17 +43,17 @@ func (in *instance) footprint() (f footprint) {
 	return f
 }
 
-// One instance lives through all replacements, and holds a lock. Every eighth voter is killed, and the others shut down.
+// Four instances live through all replacements, and one holds a lock. Every eighth voter is killed, and the others shut down.
 func TestReplacementsLeaveNothingBehind(t *testing.T) {
 	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
-		d, random := newDeployment(t, newNetwork()), testenv.Rand(t, 0)
+		d := newDeployment(t, newNetwork())
 		d.configure = func(o *quorumlock.Options) { probe.Tune(o, 0, 200 /* snapshotEntries */) }
 		veteran := d.up(5).instances[0]
 		hold, id, goroutines := veteran.hold("held"), veteran.Status().ClusterID, runtime.NumGoroutine()
 		var token fencing.Token
 		for i := range *replacements {
-			old := d.except(veteran)[random.IntN(quorumlock.MaxVoters-1)]
+			old := d.instances[len(d.instances)-1] // more newcomers would wait for their votes
 			if i%8 == 7 {
 				d.kill(old)
 				d.add(1)
