@@ -2,8 +2,8 @@
 // the list of instances, exchanges reports with them, founds a cluster when there is none, and decides which instances
 // host a replica. The program's locks go through a client, for which this package supplies the route.
 //
-// An instance's age is the longest time that a process has run on its directory. It is proven if that is a minute, or
-// two thirds of the oldest instance's age. Otherwise it is a newcomer, and may be a version that is about to crash.
+// An instance's age is the longest time that a process has run on its directory since the last Shutdown. It is proven if
+// that is a minute, or two thirds of the oldest instance's age. Otherwise it is a newcomer, which may be about to crash.
 //
 // A restarted process resumes the replica in its directory. The gap is the time since that replica last ran, and a witness
 // is an instance that has followed its cluster throughout.

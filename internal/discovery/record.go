@@ -16,7 +16,6 @@ import (
 const (
 	recordFormat = 1
 	recordName   = "instance.json"
-	stampName    = "instance.stamp" // written before each record, so that no copy has the same change time
 
 	// maxRecordLag is how long a replica may have run after its last record. A later change has put a file back.
 	maxRecordLag = 3 * time.Second
@@ -27,7 +26,7 @@ const (
 type record struct {
 	Format int    `json:"format"`
 	Owner  owner  `json:"owner"`
-	Stamp  string `json:"stamp"` // see fileVersion
+	Stamp  string `json:"stamp"` // see stampPaths
 
 	Age     time.Duration  `json:"age"`
 	Keys    []string       `json:"keys,omitempty"` // see Client.Keys
@@ -61,15 +60,26 @@ func readRecord(dir string, o owner) *record {
 	if err != nil || json.NewDecoder(bytes.NewReader(text)).Decode(r) != nil || r.Format != recordFormat {
 		return nil
 	}
-	if o.Boot == "" || r.Owner != o || r.Stamp == "" || r.Stamp != fileVersion(filepath.Join(dir, stampName)) {
+	stamp, _ := stampPaths(dir, r.Stamp)
+	if o.Boot == "" || r.Owner != o || r.Stamp == "" || r.Stamp != fileVersion(stamp) {
 		return nil
 	}
-	_, written := lstat(filepath.Join(dir, stampName))
+	_, written := lstat(stamp)
 	h, path := r.Replica, filepath.Join(dir, replicaDirName)
 	if h != nil && (h.Cluster == nil || h.Manifest != manifestVersion(path) || hasChangedSince(path, written.Add(maxRecordLag))) {
 		r.Replica = nil
 	}
 	return r
+}
+
+// stampPaths returns the paths of the two stamps in dir, beginning with one that has the given version. A stamp is an
+// empty file that is created for one record, which names its version. They alternate, so that a crash leaves a valid pair.
+func stampPaths(dir, version string) (present, next string) {
+	present, next = filepath.Join(dir, "stamp-0"), filepath.Join(dir, "stamp-1")
+	if fileVersion(present) != version {
+		return next, present
+	}
+	return present, next
 }
 
 // manifestVersion changes when the replica in dir starts, or is replaced by a copy.
@@ -98,7 +108,10 @@ func hasChangedSince(dir string, t time.Time) (hasChanged bool) {
 }
 
 // A recordFile stays open, so that its record can be erased even after the directory was moved.
-type recordFile struct{ file *os.File }
+type recordFile struct {
+	file  *os.File
+	stamp string // of its record
+}
 
 // open opens the file in dir, after erasing any other that was open.
 func (f *recordFile) open(dir string) (err error) {
@@ -117,12 +130,12 @@ func (f *recordFile) open(dir string) (err error) {
 	return err
 }
 
-// write replaces the record. A crash between its two writes leaves none that is valid.
+// write replaces the record.
 func (f *recordFile) write(dir string, r record) error {
 	if err := f.open(dir); err != nil {
 		return err
 	}
-	stamp := filepath.Join(dir, stampName)
+	former, stamp := stampPaths(dir, f.stamp)
 	err := os.WriteFile(stamp, nil, 0o600)
 	r.Format, r.Stamp = recordFormat, fileVersion(stamp)
 	text, _ := json.Marshal(r) // cannot fail for this type
@@ -132,7 +145,8 @@ func (f *recordFile) write(dir string, r record) error {
 	if err != nil {
 		return errors.Join(err, f.erase())
 	}
-	return f.file.Truncate(int64(len(text)))
+	f.stamp = r.Stamp
+	return errors.Join(os.RemoveAll(former), f.file.Truncate(int64(len(text)))) // readRecord ignores the rest of a longer record
 }
 
 // erase needs no free space.

@@ -45,7 +45,7 @@ func (in *Instance) loadRecord(address string) {
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.formerAge, in.formerKeys, w.replica = r.Age, r.Keys, r.Replica
+	in.formerAge, in.formerKeys, w.replica, w.file.stamp = r.Age, r.Keys, r.Replica, r.Stamp
 	if r.Replica == nil {
 		return
 	}
@@ -58,7 +58,7 @@ func (in *Instance) loadRecord(address string) {
 func (in *Instance) recordLoop() {
 	const minPause = 20 * time.Millisecond
 	var failure waitLog
-	for in.cfg.Engine.BootID != "" {
+	for {
 		changed, problem := in.Changed.Wait(), ""
 		if err := in.writeRecord(); err != nil {
 			problem = err.Error()
@@ -76,8 +76,11 @@ func (in *Instance) writeRecord() error {
 	defer w.mu.Unlock()
 	in.mu.Lock()
 	r := record{Owner: in.owner(in.address), Age: in.ageLocked(), Keys: in.keysLocked(), Replica: in.replicaRecordLocked()}
+	if in.leaving { // the next process may be a new version
+		r.Age = 0
+	}
 	in.mu.Unlock()
-	if r.Owner.Address == "" || in.Ctx.Err() != nil { // Close stops the replica as a crash would
+	if r.Owner.Boot == "" || r.Owner.Address == "" || in.Ctx.Err() != nil { // Close stops the replica as a crash would
 		return nil
 	}
 	dir := in.dir.lockedPath()

@@ -113,6 +113,20 @@ func TestRulesOfTheRecord(t *testing.T) {
 		synctest.Wait()
 		require.False(t, a.restart(0).resumes(1, 2))
 	})
+	runInBubble(t, "a crash between the stamp and the record loses nothing", func(t *testing.T, f *fixture) {
+		a := newRestartable(f)
+		for range 2 {
+			_, next := stampPaths(a.dir, a.recorder.file.stamp)
+			require.NoError(t, os.WriteFile(next, nil, 0o600))
+			require.True(t, a.restart(0).report().Resuming)
+		}
+	})
+	runInBubble(t, "the age outlasts a crash, but not Shutdown", func(t *testing.T, f *fixture) {
+		a := newRestartable(f).restart(0)
+		require.Greater(t, a.report().Age, maxAnswerAge)
+		require.NoError(t, a.Shutdown(t.Context()))
+		require.Less(t, a.start().report().Age, time.Second)
+	})
 	runInBubble(t, "a crash loop ends", func(t *testing.T, f *fixture) {
 		a := newRestartable(f)
 		for attempt := range maxResumeAttempts + 1 {

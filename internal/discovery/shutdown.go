@@ -17,6 +17,12 @@ const closeGrace = time.Second
 // instance.
 func (in *Instance) Shutdown(ctx context.Context) error {
 	err := in.handOverVote(ctx)
+	recorded := make(chan struct{})
+	in.Go(func() { // recordLoop may not have seen that the instance leaves
+		defer close(recorded)
+		_ = in.writeRecord()
+	})
+	in.Sleep(closeGrace, recorded, ctx.Done())
 	closed := make(chan error, 1)
 	go func() { closed <- in.Close() }()
 	select {
