@@ -53,6 +53,8 @@ func (h *Hold) Err() error { return h.impl().Err() }
 //
 // With Options.Discover, a founding may end the hold sooner. The new cluster still grants the lock to nobody for that
 // long, unless the hold is released or its session closed. So release a lost hold too, once its work has stopped.
+//
+// A node that is closed and opened again on its Dir frees its former locks at once, so stop their work first.
 func (h *Hold) Remaining() time.Duration { return h.impl().Remaining() }
 
 // Context returns a copy of parent that is canceled when the hold ends. [context.Cause] then returns a [*LostError], or

@@ -39,6 +39,9 @@ func (in *Instance) checkPauseLocked() {
 	if now-p.checkedAt >= limit {
 		p.resumedAt, in.absentAt, in.list.mayBeBehind = in.Uptime(), in.Uptime(), true
 	}
+	if p.isolated && in.list.err == nil { // a failing list must not block a voter that reaches its members again
+		p.resumedAt = in.Uptime()
+	}
 	if p.checkedAt, p.isolated = now, in.isIsolatedLocked(); p.isolated {
 		p.servesUntil.Store(0)
 	} else if p.resumedAt == 0 || in.hosted == nil || in.hasNoSuccessorLocked(p.resumedAt) {
@@ -57,8 +60,8 @@ func (in *Instance) isIsolatedLocked() bool {
 	isDropped := !l.has(in.address) && l.askedAt >= maxAnswerAge // an earlier answer may be from before its start
 	isUnknown := l.err != nil && in.Uptime()-l.askedAt >= maxAnswerAge && len(l.addresses) > 1
 	return (isDropped || isUnknown) && !slices.ContainsFunc(slices.Concat(l.addresses, in.sightings.addresses()), func(address string) bool {
-		c := in.contacts[address]
-		return address != in.address && (c == nil || c.err == nil)
+		r := in.reportFromLocked(address)
+		return address != in.address && r != nil && (r.Cluster == nil || r.follows(f.cluster))
 	})
 }
 

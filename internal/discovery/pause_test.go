@@ -10,29 +10,50 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
+// checkPause reports whether the instance may serve after a check.
+func (in *testInstance) checkPause() bool {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.checkPauseLocked()
+	return in.mayServe()
+}
+
 func TestPausedVoterWhoseListFails(t *testing.T) {
 	for _, join := range []bool{false, true} {
 		runInBubble(t, fmt.Sprint("Join=", join), func(t *testing.T, f *fixture) {
 			in, leader := f.open(1, func(cfg *Config) { cfg.Engine.Join = join }), leaderReport(clusterOf(1, 1, 1, 2), 2)
-			mayServe := func() bool {
-				in.mu.Lock()
-				defer in.mu.Unlock()
-				in.checkPauseLocked()
-				return in.mayServe()
-			}
 			in.follow(leader)
 			in.invite(1, leader)
-			require.True(t, mayServe())
+			require.True(t, in.checkPause())
 
 			time.Sleep(10 * time.Second)
 			synctest.Wait()
 			require.False(t, in.mayServe(), "before it has noticed the pause")
 			in.recordAnswer(nil, errors.New("no name server"), in.Uptime())
-			require.False(t, mayServe(), "before it has tried the other address")
+			require.False(t, in.checkPause(), "before it has tried the other address")
 			in.ask(2)
-			require.Equal(t, join, mayServe())
+			require.Equal(t, join, in.checkPause())
 			in.answer(1, 2)
-			require.True(t, mayServe())
+			require.True(t, in.checkPause())
 		})
 	}
+}
+
+func TestIsolatedVoter(t *testing.T) {
+	runInBubble(t, "looks for a successor before it serves again", func(t *testing.T, f *fixture) {
+		in := f.open(1)
+		time.Sleep(maxAnswerAge)
+		in.settle(1)
+		require.True(t, in.checkPause())
+		in.requireFounds()
+		in.mu.Lock()
+		in.following.leader = addr(1) // a fakeReplica never leads
+		in.mu.Unlock()
+		in.answer(2)
+		require.False(t, in.checkPause(), "an address that was not tried does not answer")
+		in.answer(1, 2)
+		require.False(t, in.checkPause())
+		in.ask(2)
+		require.True(t, in.checkPause())
+	})
 }

@@ -191,7 +191,7 @@ func TestRulesOfAWitness(t *testing.T) {
 	})
 	for name, miss := range map[string]func(w *testInstance){
 		"it was unlisted":        func(w *testInstance) { w.answer(4); w.answer(1, 2) },
-		"it was paused":          func(w *testInstance) { w.mu.Lock(); defer w.mu.Unlock(); w.checkPauseLocked() },
+		"it was paused":          func(w *testInstance) { w.checkPause() },
 		"it has just been woken": func(w *testInstance) { w.pause.servesUntil.Store(0) },
 	} {
 		runInBubble(t, name, func(t *testing.T, f *fixture) {
