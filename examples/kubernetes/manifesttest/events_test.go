@@ -160,6 +160,7 @@ func (d *deployment) withBadVersion(meanwhile func()) {
 	d.kubectl("rollout", "undo", "deployment/app")
 	d.await("the bad pods are gone", func() bool { pods, _ := d.pods(); return len(pods) == d.replicas })
 	stop()
+	d.awaitAftermath() // until their sessions expire, the next event could pass the lock to a crashed process
 	d.settle()
 	d.requireKept(good)
 }
