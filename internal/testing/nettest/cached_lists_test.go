@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // A cacheChoice says which of two caches answers a query of an instance.
@@ -32,6 +34,7 @@ func (d *deployment) answerByQuery(answer func(in *instance, query int) []string
 
 // The caches keep an answer for 30 s and expire 15 s apart, so they never agree.
 func TestListThatKeepsChangingBehindTwoCachesFounds(t *testing.T) {
+	testenv.SkipSlow(t)
 	const ttl, period = 30 * time.Second, 10 * time.Second
 	for name, tt := range map[string]struct {
 		choose cacheChoice

@@ -17,6 +17,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // withNewcomers founds a cluster and adds instances, which are newcomers for twice as long as the founding took.
@@ -66,6 +67,7 @@ func (d *deployment) votingAmong(instances []*instance) *instance {
 }
 
 func TestFailingNewcomersCostNoLockOfEitherTier(t *testing.T) {
+	testenv.SkipSlow(t)
 	for _, tt := range []struct {
 		old, new   int
 		hang, lead bool
@@ -97,6 +99,7 @@ func TestFailingNewcomersCostNoLockOfEitherTier(t *testing.T) {
 }
 
 func TestNewcomerOwnsSlotsOnlyOnceProven(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		d := newDeployment(t, newNetwork()).up(2)
 		owner := d.voters()[0]

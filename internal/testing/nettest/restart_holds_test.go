@@ -16,6 +16,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	singleton "github.com/quorumlock/quorumlock/election"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // afterRestart is the time within which locks return once a process has started again.
@@ -77,6 +78,7 @@ func (d *deployment) startSingleton(first *instance, others []*instance) *electe
 }
 
 func TestSingletonReturnsAfterItsRestart(t *testing.T) {
+	testenv.SkipSlow(t)
 	for _, tt := range []struct {
 		size  int
 		leads bool
@@ -108,6 +110,7 @@ func TestSingletonReturnsAfterItsRestart(t *testing.T) {
 
 // The singleton and a claim are at an instance that keeps running, while the quorum needs one that restarts.
 func TestLocksReturnWithTheQuorum(t *testing.T) {
+	testenv.SkipSlow(t)
 	for _, tt := range []struct {
 		size        int
 		leaderStays bool

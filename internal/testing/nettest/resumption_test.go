@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // restart crashes instances, and starts them on their directories after the gap.
@@ -31,6 +32,7 @@ func (in *instance) reboot() *instance {
 }
 
 func TestRestartKeepsTheCluster(t *testing.T) {
+	testenv.SkipSlow(t)
 	for _, tt := range []struct {
 		size, dead, restarted int
 		gap                   time.Duration
@@ -66,6 +68,7 @@ func TestRestartKeepsTheCluster(t *testing.T) {
 
 // The other instance is a witness, but the only voter's log may lack what it has granted.
 func TestDoubtfulDirectoryIsNotResumed(t *testing.T) {
+	testenv.SkipSlow(t)
 	putBack := func(part string) func(*testing.T, *instance, string) {
 		return func(t *testing.T, in *instance, saved string) {
 			require.NoError(t, os.RemoveAll(filepath.Join(in.dir, part)))

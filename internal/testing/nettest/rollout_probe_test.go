@@ -15,6 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/app"
 	"github.com/quorumlock/quorumlock/internal/testing/testca"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // probeWait is a little longer than silent addresses keep app.Ready from passing.
@@ -58,6 +59,7 @@ func withNewAuthority(t *testing.T) func(*quorumlock.Options) {
 }
 
 func TestProbeLetsARolloutReplaceSilentPods(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		d := newDeployment(t, newNetwork())
 		var old []*instance
@@ -81,6 +83,7 @@ func TestProbeLetsARolloutReplaceSilentPods(t *testing.T) {
 }
 
 func TestProbeLetsAnUndoReplaceALostQuorum(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		d := newDeployment(t, newNetwork())
 		for _, in := range d.add(5) {
@@ -106,6 +109,7 @@ func TestProbeLetsAnUndoReplaceALostQuorum(t *testing.T) {
 
 // The lowest address is silent in each case, so that only the mistake keeps the probe from passing.
 func TestProbeStopsAMisconfiguredRollout(t *testing.T) {
+	testenv.SkipSlow(t)
 	beside := func(d *deployment, configure func(*quorumlock.Options)) *instance {
 		d.add(1)
 		d.configure = configure
@@ -151,6 +155,7 @@ func TestProbeStopsAMisconfiguredRollout(t *testing.T) {
 }
 
 func TestProbeProtectsAQuorumThatItCannotJoin(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		d := newDeployment(t, newNetwork()).up(6)
 		voters, before, in := d.voters(), d.listAt(time.Now()), d.schedule()

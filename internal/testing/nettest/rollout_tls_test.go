@@ -8,10 +8,13 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // The test follows both procedures of docs/OPERATIONS.md, each after a rolling update that has stalled.
 func TestTurnTLSOnAndOff(t *testing.T) {
+	testenv.SkipSlow(t)
 	const usesTLS, lacksTLS = "Options.TLS is set here, but not at ", "Options.TLS is set at "
 	synctest.Test(t, func(t *testing.T) {
 		d := newDeployment(t, newNetwork()).up(2)
