@@ -30,7 +30,11 @@ func (k *checker) pausesAreShort() {
 			if i+1 < len(terms) {
 				next = terms[i+1].Granted
 			}
-			if term.Until < g.To && next > g.From && next-term.Until > g.Limit {
+			began := term.Until
+			if ended := k.lives[term.Life].Ended; ended > began && ended-began <= k.Plan.Election/singletonPolls {
+				began = ended // the last poll before a crash may fall into the previous goal
+			}
+			if began < g.To && next > g.From && next-term.Until > g.Limit {
 				k.report("%s: a pause of %v, not %v, after %v", k.describe(g), next-term.Until, g.Limit, term)
 			}
 		}

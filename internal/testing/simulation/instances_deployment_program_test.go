@@ -11,6 +11,8 @@ import (
 
 const (
 	singletonName = "singleton"
+	// singletonPolls is how often the singleton checks its term in each election timeout.
+	singletonPolls = 20
 	// runPeriod is that of the job whose runs show when locks are available.
 	runPeriod = time.Second
 )
@@ -42,7 +44,7 @@ func (k *worker) runSingleton() {
 				k.leading = nil
 			}
 		})
-		return k.lead(ctx, term, k.Span, k.Election/20)
+		return k.lead(ctx, term, k.Span, k.Election/singletonPolls)
 	}, election.PreferNewest())
 }
 
