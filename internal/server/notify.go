@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/machine"
@@ -87,6 +88,10 @@ func (g *serverGroup) sendSnapshotLocked(cc *clientConn) {
 	upToDate := !cc.snapshotSent[g.Index] && g.Index < len(cc.hello.Digests) && cc.hello.Digests[g.Index] == digest
 	if !upToDate {
 		snapshot, recalls = state.ClientSnapshot(cc.id, cc.hello.Level)
+		// These precede the snapshot, from which the client would infer that the calls have lost.
+		for _, e := range state.RecentWins(p, limits.MaxInflightBatches) {
+			cc.enqueueNoticeLocked(new(protocol.NoticeOf(g.Index, &e)))
+		}
 	}
 	cc.snapshotSent[g.Index] = true
 	// Repeat the notice of the last renewal in two cases. An empty snapshot lacks the renewal's number. And if the

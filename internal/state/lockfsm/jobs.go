@@ -26,6 +26,9 @@ func (f *FSM) claimTick(id sessions.ID, at int64, c *wire.Command) Cause {
 	case j.Tick >= c.Extras.Tick:
 		return CauseTickTaken
 	}
+	if sessions.IsClient(by.Replica) {
+		f.wins.add(win{client: by, batch: f.entry.Batch, call: c.Extras.CallID})
+	}
 	j.Tick, j.By, j.Call, j.At = c.Extras.Tick, by, c.Extras.CallID, at
 	f.emit(Effect{Kind: tickClaimed, Session: by, Name: j.Name, N: uint64(j.Tick)})
 	return NoCause

@@ -50,6 +50,7 @@ type FSM struct {
 	replicaOfClient map[uint64]sessions.ID
 
 	hasWatchers bool       // also emit the effects that only watchers need; does not affect the state
+	wins        recentWins // does not affect the state
 	inFastTier  bool       // this FSM runs in memory for one slot of the fast tier, not for a Raft group: see InitSlot
 	maxLevel    byte       // highest version that this build supports
 	haltLevel   byte       // the unsupported version that stopped this FSM permanently, or 0

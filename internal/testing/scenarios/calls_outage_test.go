@@ -117,6 +117,35 @@ func TestClaimOfAForgottenClientWinsAtMostOnce(t *testing.T) {
 	})
 }
 
+func TestWinnerReconnectsAfterALaterClaim(t *testing.T) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+		winner, loser, planned := client(), client(), time.Now()
+		require.NoError(t, winner.Ready(simtest.Soon(t)))
+		require.NoError(t, loser.Ready(simtest.Soon(t)))
+		l.Way.SetFaults(lab.Faults{Drop: [2]bool{false, true}})
+		unanswered := func(n *quorumlock.Node, run time.Duration) func() (bool, error) {
+			defer simtest.Elapse(quorumlock.DefaultElectionTimeout / 10)
+			return startedClaim(t, n, "job", planned.Add(run*time.Millisecond))
+		}
+		// The two clients use the same call numbers.
+		calls := []func() (bool, error){unanswered(winner, 0), unanswered(loser, 0), unanswered(winner, 1), unanswered(loser, 1)}
+		won, err := l.Node(1).ClaimTime(simtest.Soon(t), "job", planned.Add(time.Second))
+		require.NoError(t, err)
+		require.True(t, won)
+		l.Cut()
+		l.Way.SetFaults(lab.Faults{})
+		l.Cut(1, 2, 3, 4, 5)
+
+		var results []bool
+		for _, wait := range calls {
+			won, err := wait()
+			require.NoError(t, err)
+			results = append(results, won)
+		}
+		require.Equal(t, []bool{true, false, true, false}, results)
+	})
+}
+
 // A new cluster knows nothing of the ticks that were run under the former one.
 func TestClaimIsNotRepeatedInAnotherCluster(t *testing.T) {
 	withAddressBook(t, "that takes its place", func(t *testing.T, b *addressBook) {
