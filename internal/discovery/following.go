@@ -20,7 +20,8 @@ type following struct {
 	cluster *cluster        // nil while it follows none
 	ctx     context.Context // ends when the instance gives the cluster up
 	cancel  context.CancelFunc
-	ran     bool // the instance has learned that the cluster grants locks
+	ran     bool     // the instance has learned that the cluster grants locks
+	killed  []string // see roles.Killed; kept for when the instance leads
 
 	leader   string        // its address, or ""
 	quorumAt time.Duration // when a replica last reported a quorum
@@ -80,6 +81,9 @@ func (in *Instance) learnRoleLocked(r *report, listsUs bool) {
 	if isFromLeader && (r.Replica.Roles != nil || r.Address != in.address && r.needsVote()) { // such a leader knows no newcomers
 		if announced = cmp.Or(r.Replica.Roles, announced); h != nil {
 			h.setNewcomersLocked(announced.Newcomers)
+		}
+		if r.Address != in.address { // its own may be from an earlier leadership
+			f.killed = announced.Killed
 		}
 	}
 	voters := f.cluster.voters()

@@ -84,7 +84,7 @@ func (l *leadership) announceRoles(r *roles) {
 	in := l.in
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if before := l.hosted.state.Roles; before == nil || !slices.Equal(before.NonVoters, r.NonVoters) || !slices.Equal(before.Newcomers, r.Newcomers) {
+	if r.Killed = in.following.killed; !r.equal(l.hosted.state.Roles) {
 		l.hosted.state.Roles = r
 		l.hosted.setNewcomersLocked(r.Newcomers)
 		proc.Signal(in.wake)
@@ -170,6 +170,7 @@ func (l *leadership) situation(memberships []raft.Membership, health []locktype.
 	if s.classify(); !s.isUnsettled() {
 		l.settledAt = in.Uptime()
 	}
+	s.killed = in.updateKilledLocked(s)
 	s.overdue = in.Uptime()-l.settledAt > 2*in.UnreachableTimeout()
 	return s, true
 }

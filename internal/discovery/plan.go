@@ -42,6 +42,7 @@ type situation struct {
 	highestID  uint64        // of any member, present or removed
 	members    instanceInfos // sorted by ID
 	candidates instanceInfos
+	killed     int  // see updateKilledLocked
 	unasked    bool // a listed address may be about to become a candidate
 	overdue    bool // the situation has been unsettled for too long to wait any further
 }
@@ -93,7 +94,8 @@ func (s situation) invitations() []step {
 	return nil
 }
 
-// wantedVoters returns the members that should vote: an odd number, of which the proven ones are a quorum.
+// wantedVoters returns the members that should vote: an odd number, of which the proven ones are a quorum. But if
+// proven ones were killed, the voters must tolerate as many failures again.
 func (s situation) wantedVoters() instanceInfos {
 	able := s.staying().filter(func(m instanceInfo) bool { return m.caughtUp }).best(limits.MaxVoters)
 	voters, proven := s.members.filter(instanceInfo.isVoter), len(able.filter(instanceInfo.isProven))
@@ -104,7 +106,7 @@ func (s situation) wantedVoters() instanceInfos {
 	case len(able) == 0, slices.Concat(s.staying(), s.candidates).has(func(m instanceInfo) bool { return m.needsVote }):
 		return able
 	}
-	quorum := max(min((len(able)+1)/2, proven), 1)
+	quorum := min((len(able)+1)/2, max(proven, s.killed+1))
 	return able[:2*quorum-1]
 }
 

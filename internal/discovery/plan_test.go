@@ -42,6 +42,8 @@ func TestPlan(t *testing.T) {
 		{"nor does the fourth", situation{members: all{voter, voter, voter, ready}}, nil},
 		{"unless its release needs one", situation{members: all{voter, {caughtUp: true, needsVote: true}}}, on(stepPromote, 2)},
 		{"newcomers get no majority", situation{members: all{voter, young(ready), young(ready)}}, nil},
+		{"unless a proven one was killed", situation{members: all{voter, young(ready), young(ready)}, killed: 1}, on(stepPromote, 2)},
+		{"which gives them only two votes", situation{members: all{voter, young(voter), young(voter), young(ready), young(ready)}, killed: 1}, nil},
 		{"equals are no newcomers", situation{members: all{young(voter), young(ready), young(ready)}}, on(stepPromote, 2)},
 		{"the proven votes first", situation{members: all{voter, young(ready), ready}}, on(stepPromote, 3)},
 		{"a newcomer retires before it could block", situation{members: all{voter, leaving, young(voter), young(ready)}}, on(stepRetire, 3)},

@@ -150,6 +150,11 @@ type replicaState struct {
 type roles struct {
 	NonVoters []uint64 `json:"non_voters,omitempty"` // those that have caught up, and are not about to be promoted
 	Newcomers []uint64 `json:"newcomers,omitempty"`
+	Killed    []string `json:"killed,omitempty"` // addresses of proven members that have stopped without Shutdown
+}
+
+func (r *roles) equal(other *roles) bool {
+	return other != nil && slices.Equal(r.NonVoters, other.NonVoters) && slices.Equal(r.Newcomers, other.Newcomers) && slices.Equal(r.Killed, other.Killed)
 }
 
 // A RaftState is a replica's own view of its cluster.

@@ -80,6 +80,8 @@ func (c *controller) happen(e Event) {
 		} else {
 			c.apply(&version{behavior: works})
 		}
+	case withoutShutdown:
+		c.updateWithoutShutdown()
 	case crashes, crashesTogether, hangs, neverStarts:
 		c.deployBadVersion(e, d)
 	case standbyRestarts:
@@ -167,6 +169,18 @@ func (c *controller) needs(pods ...*kubePod) bool {
 	return 2*countVoters(s, func(address string) bool {
 		return slices.ContainsFunc(others, func(p *kubePod) bool { return p.address == address })
 	}) < len(s.Voters)
+}
+
+// updateWithoutShutdown replaces pods that hand nothing over. The cluster must outlast that if they end one at a time.
+func (c *controller) updateWithoutShutdown() {
+	pods := read(c.world, &c.replicas)
+	if (pods == 2 || pods == 3) && c.MinReady > 0 && !c.has(fullSurge) && !c.has(twoCaches) && !c.has(laggingLists) {
+		defer c.expect(runsAreClaimed, electionTime)()
+	}
+	c.note(func() { c.template.lacksShutdown = true })
+	c.apply(&version{behavior: works})
+	c.awaitRollout()
+	pause(c.ctx, c.TTL) // the sessions of the killed pods must not count against the next event
 }
 
 // deployBadVersion rolls out a version that fails, and undoes that. If its pods become available in between, the

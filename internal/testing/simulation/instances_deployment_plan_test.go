@@ -32,9 +32,10 @@ const (
 	standbyNodeDies   feature = "standby's node dies"
 	singletonNodeDies feature = "singleton's node dies"
 	changingList      feature = "changing list" // after a lost majority
+	withoutShutdown   feature = "update without Shutdown"
 )
 
-var deploymentFaults = []feature{crashes, crashesTogether, hangs, standbyRestarts, singletonRestarts, standbyNodeDies, singletonNodeDies, changingList}
+var deploymentFaults = []feature{crashes, crashesTogether, hangs, standbyRestarts, singletonRestarts, standbyNodeDies, singletonNodeDies, changingList, withoutShutdown}
 
 var deploymentOdds = []featureOdds{
 	{discovery, 1, 0}, {kubernetes, 1, 0}, {strictTier, 1, 0}, {fastTier, .7, 0},
@@ -43,6 +44,7 @@ var deploymentOdds = []featureOdds{
 
 	{scale, .15, 1}, {rollingUpdate, .25, 1}, {crashes, .3, 1}, {crashesTogether, .25, 1}, {hangs, .2, 1}, {neverStarts, .1, 1},
 	{standbyRestarts, .4, 2}, {singletonRestarts, .4, 2}, {standbyNodeDies, .3, 1}, {singletonNodeDies, .25, 1}, {changingList, .1, 1},
+	{withoutShutdown, .15, 1},
 }
 
 const maxPods = 12

@@ -11,8 +11,9 @@ import (
 
 // A version is a template of pods. Its behavior is works, or one of the events that deploy a bad version.
 type version struct {
-	behavior feature
-	lifetime time.Duration // the longest time after which a process crashes or hangs
+	behavior      feature
+	lifetime      time.Duration // the longest time after which a process crashes or hangs
+	lacksShutdown bool          // SIGTERM kills it
 }
 
 const works feature = "works"
@@ -123,6 +124,10 @@ func (k *kubelet) start(node kubeNode) {
 
 // terminate sends SIGTERM. A bad version may fail during its shutdown.
 func (k *kubelet) terminate() {
+	if read(k.world, &k.pod.version.lacksShutdown) {
+		k.kill()
+		return
+	}
 	defer time.AfterFunc(min(k.failAt-k.now(), terminationGrace-preStopSleep), k.pod.host.Kill).Stop()
 	k.endProcess(k.pod.pod, byShutdown)
 }

@@ -63,6 +63,7 @@ func TestDeployments(t *testing.T) {
 		{"one pod", 1, []feature{wrongImage}, []feature{crashes, singletonRestarts, rollingUpdate}},
 		{"two pods", 2, []feature{lacksLibrary}, []feature{standbyRestarts, singletonRestarts, standbyNodeDies}},
 		{"restart in a crash loop", 2, []feature{secondFault}, []feature{crashes}},
+		{"no Shutdown", 2, nil, []feature{withoutShutdown}},
 		{"restart beside a dead node", 3, []feature{secondFault}, []feature{singletonNodeDies}},
 		{"hang", 2, []feature{fastTier}, []feature{hangs}},
 		{"surge", 4, []feature{fastTier}, []feature{crashesTogether}},
