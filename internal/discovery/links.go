@@ -63,10 +63,10 @@ func (d *linkDialer) isSilentLocked(address string) bool {
 	return c != nil && (c.err != nil || c.busy && d.in.reportFromLocked(address) == nil)
 }
 
-// refreshLocked asks the members for the present voters before a redial. The leader tells only members of a change, and an
+// refreshLocked asks the members for the present voters at a redial. The leader tells only members of a change, and an
 // only voter can hand over and end between two reports of another instance.
 func (d *linkDialer) refreshLocked() {
-	if in := d.in; d.dials > 0 && in.hosted == nil {
+	if in := d.in; d.dials > 1 && in.hosted == nil {
 		for _, m := range in.following.cluster.Members {
 			in.startExchangeLocked(m.Address)
 		}
@@ -81,8 +81,8 @@ func (d *linkDialer) dial(ctx context.Context) (link.Stream, error) {
 		in.mu.Lock()
 		f, request, target := in.following, linkRequest{Address: in.address}, ""
 		if voters := f.cluster.voters(); f.ran && len(voters) > 0 {
-			d.refreshLocked()
 			request.Cluster, target = f.cluster.ID, d.nextLocked(slices.Collect(maps.Values(voters)))
+			d.refreshLocked() // after the choice, since a voter that was just asked counts as silent
 		}
 		reason := in.waitReasonLocked()
 		in.mu.Unlock()

@@ -3,6 +3,7 @@ package discovery
 import (
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -20,5 +21,21 @@ func TestLinkDialer(t *testing.T) {
 		}
 		synctest.Wait()
 		require.EqualValues(t, 2, in.report().Cluster.Version)
+	})
+	runInBubble(t, "redials reach the voters that do not lead", func(t *testing.T, f *fixture) {
+		in, leader := f.open(1), leaderReport(clusterOf(1, 1, 2, 3, 4), 2)
+		in.follow(leader)
+		for n := 2; n <= 4; n++ {
+			f.open(n)
+		}
+		d := newLinkDialer(in.Instance)
+		for range 3 {
+			time.Sleep(time.Minute)
+			in.ask(2)
+			s, err := d.dial(t.Context())
+			require.NoError(t, err)
+			s.Close()
+		}
+		require.Len(t, d.lastDial, 3)
 	})
 }
