@@ -110,6 +110,7 @@ func hasChangedSince(dir string, t time.Time) (hasChanged bool) {
 // A recordFile stays open, so that its record can be erased even after the directory was moved.
 type recordFile struct {
 	file  *os.File
+	dir   string // in which it was opened
 	stamp string // of its record
 }
 
@@ -126,6 +127,7 @@ func (f *recordFile) open(dir string) (err error) {
 		}
 		f.close()
 	}
+	f.dir = dir
 	f.file, err = os.OpenFile(name, os.O_WRONLY|os.O_CREATE, 0o600)
 	return err
 }
@@ -153,6 +155,9 @@ func (f *recordFile) write(dir string, r record) error {
 func (f *recordFile) erase() error {
 	if f.file == nil {
 		return nil
+	}
+	if stamp, _ := stampPaths(f.dir, f.stamp); f.stamp != "" && fileVersion(stamp) == f.stamp {
+		_ = os.Remove(stamp) // only a copy of the record could still use it
 	}
 	return f.file.Truncate(0)
 }
