@@ -59,6 +59,9 @@ type ReplicaConfig struct {
 	Engine     replica.Config
 	Restore    *backup.Restoration // set for the founder
 	ClaimsFrom int64               // see protocol.Welcome
+
+	// GuardLink wraps the replica's end of a link, so that it fails while the replica may not serve.
+	GuardLink func(link.Stream) link.Stream
 }
 
 // A hosted is the replica that an instance hosts, from its invitation until its directory is free again.
@@ -145,7 +148,7 @@ func (in *Instance) hostLocked(id uint64, useDir useFunc, configure func(*Replic
 	h := &hosted{id: id, cluster: c, retire: make(chan struct{}, 1), done: make(chan struct{}), state: replicaState{ID: id}}
 	h.ctx, h.stop = context.WithCancelCause(in.following.ctx)
 	h.links, h.stopLinks = context.WithCancel(h.ctx)
-	cfg := ReplicaConfig{Engine: in.cfg.Engine, ClaimsFrom: c.Start}
+	cfg := ReplicaConfig{Engine: in.cfg.Engine, ClaimsFrom: c.Start, GuardLink: func(s link.Stream) link.Stream { return guardedLink{s, in} }}
 	e := &cfg.Engine
 	e.Cluster += "/" + c.ID // replicas of different foundings reject each other
 	e.ReplicaID, e.Address, e.Restore, e.RememberedIDs = id, in.address, "", members.RememberedIDs

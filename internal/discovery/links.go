@@ -138,6 +138,6 @@ func (in *Instance) serveLink(request *linkRequest, s link.Stream) {
 	}
 	in.mu.Unlock()
 	if r != nil { // each instance is a tenant of its own, even if several share a machine
-		_ = r.Serve(h.links, &link.Caller{Host: cmp.Or(request.Address, "unknown"), Instance: true, MaxClients: maxClients}, guardedLink{s, in}) // Serve logs the errors that matter
+		_ = r.Serve(h.links, &link.Caller{Host: cmp.Or(request.Address, "unknown"), Instance: true, MaxClients: maxClients}, s) // Serve logs the errors that matter
 	}
 }

@@ -26,6 +26,7 @@ func openHosted(c Config, cfg discovery.ReplicaConfig, open Opener) (discovery.R
 	if err != nil {
 		return nil, err
 	}
+	r.Server.GuardLinks(cfg.GuardLink)
 	r.Roster.RecordHistory()
 	return &hostedReplica{r, n}, nil
 }

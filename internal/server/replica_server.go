@@ -21,7 +21,8 @@ import (
 type Replica struct {
 	*Server
 	cfg       ReplicaConfig
-	proposers []*proposer // by group
+	proposers []*proposer                   // by group
+	guard     func(link.Stream) link.Stream // see GuardLinks; may be nil
 
 	// Mu, from the embedded Server, guards the fields below.
 	numSlotLinks int                       // the number of links (connections) to slots that pass through this replica
@@ -66,8 +67,14 @@ func NewReplica(ls *local.State, tenants *tenant.Registry, cfg ReplicaConfig) *R
 	return r
 }
 
+// GuardLinks makes Serve wrap each connection with guard. It must be called before Serve.
+func (r *Replica) GuardLinks(guard func(link.Stream) link.Stream) { r.guard = guard }
+
 // Serve serves a client's connection until it closes or this node stops.
 func (r *Replica) Serve(ctx context.Context, caller *link.Caller, stream link.Stream) error {
+	if r.guard != nil {
+		stream = r.guard(stream)
+	}
 	cc, err := r.accept(ctx, caller, stream)
 	if err != nil {
 		return err
