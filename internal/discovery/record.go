@@ -2,6 +2,7 @@ package discovery
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -70,6 +71,18 @@ func readRecord(dir string, o owner) *record {
 		r.Replica = nil
 	}
 	return r
+}
+
+// useRecorded is like useExisting, but also fails if the replica was replaced after its record was read.
+func (d *directory) useRecorded(r *replicaRecord) useFunc {
+	return func(ctx context.Context, f func(path string) error) error {
+		return d.useExisting(ctx, func(path string) error {
+			if manifestVersion(path) != r.Manifest {
+				return removedError(path)
+			}
+			return f(path)
+		})
+	}
 }
 
 // stampPaths returns the paths of the two stamps in dir, beginning with one that has the given version. A stamp is an

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -19,5 +20,14 @@ func TestWhatIsPutBackIsNotResumed(t *testing.T) {
 		require.NoError(t, a.eraseRecord())
 		require.NoError(t, os.WriteFile(path, text, 0o600))
 		require.False(t, a.restart(0).resumes(1, 2))
+	})
+	runInBubble(t, "a replica, while the process waits for proof", func(t *testing.T, f *fixture) {
+		a, copied := newRestartable(f), filepath.Join(t.TempDir(), "copy")
+		path := filepath.Join(a.dir, replicaDirName)
+		require.NoError(t, os.CopyFS(copied, os.DirFS(path)))
+		require.True(t, a.restart(time.Minute).report().Resuming)
+		require.NoError(t, os.RemoveAll(path))
+		require.NoError(t, os.Rename(copied, path))
+		require.False(t, a.resumes(1, 2))
 	})
 }
