@@ -99,7 +99,7 @@ func (h *hosted) setNewcomersLocked(ids []uint64) {
 func (in *Instance) Hosted() Replica {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if h := in.hosted; h != nil && h.links.Err() == nil && in.mayServe() {
+	if h := in.hosted; h != nil && h.links.Err() == nil && in.MayServe() {
 		return h.replica
 	}
 	return nil

@@ -133,7 +133,7 @@ func (in *Instance) serveLink(request *linkRequest, s link.Stream) {
 	defer s.Close()
 	in.mu.Lock()
 	h, r := in.hosted, Replica(nil)
-	if h != nil && h.cluster.ID == request.Cluster && h.links.Err() == nil && in.mayServe() {
+	if h != nil && h.cluster.ID == request.Cluster && h.links.Err() == nil && in.MayServe() {
 		r = h.replica
 	}
 	in.mu.Unlock()

@@ -29,8 +29,8 @@ type pauseGuard struct {
 // blocks reports whether the guard has found a reason not to serve.
 func (p *pauseGuard) blocks() bool { return p.resumedAt != 0 || p.isolated }
 
-// mayServe reports whether the hosted replica may serve clients. It is false from the first moment after a long pause.
-func (in *Instance) mayServe() bool { return int64(in.LeaseClock()) < in.pause.servesUntil.Load() }
+// MayServe reports whether the hosted replica may serve clients. It is false from the first moment after a long pause.
+func (in *Instance) MayServe() bool { return int64(in.LeaseClock()) < in.pause.servesUntil.Load() }
 
 // checkPauseLocked lets the hosted replica serve for a little less than the shortest grace period, unless the process
 // was paused for that long and has not ruled out a successor yet.
@@ -82,7 +82,7 @@ type guardedLink struct {
 }
 
 func (l guardedLink) Send(frame []byte) error {
-	if !l.in.mayServe() {
+	if !l.in.MayServe() {
 		l.Close()
 		return errPaused
 	}

@@ -15,7 +15,7 @@ func (in *testInstance) checkPause() bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.checkPauseLocked()
-	return in.mayServe()
+	return in.MayServe()
 }
 
 func TestPausedVoterWhoseListFails(t *testing.T) {
@@ -28,7 +28,7 @@ func TestPausedVoterWhoseListFails(t *testing.T) {
 
 			time.Sleep(10 * time.Second)
 			synctest.Wait()
-			require.False(t, in.mayServe(), "before it has noticed the pause")
+			require.False(t, in.MayServe(), "before it has noticed the pause")
 			in.recordAnswer(nil, errors.New("no name server"), in.Uptime())
 			require.False(t, in.checkPause(), "before it has tried the other address")
 			in.ask(2)

@@ -113,7 +113,7 @@ func (in *Instance) replicaRecordLocked() *replicaRecord {
 	switch {
 	case in.resuming != nil: // its time must stay, since a founding may have taken place since
 		return in.resuming.replicaRecord
-	case h == nil || h.manifest == "" || h.ctx.Err() != nil || !f.ran || !in.mayServe():
+	case h == nil || h.manifest == "" || h.ctx.Err() != nil || !f.ran || !in.MayServe():
 		return nil
 	case h.state.Ready || in.Uptime()-f.since > stuckFactor*in.unit():
 		h.attempts = 0

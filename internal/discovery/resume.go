@@ -156,7 +156,7 @@ func (in *Instance) exchangePromisesLocked(c *contact, m *message) {
 
 // promiseLocked returns the promise for a message to c, or nil if that is not resuming.
 func (in *Instance) promiseLocked(c *contact) *promise {
-	if !c.report.Resuming || !in.mayServe() && in.following.cluster != nil { // a pause may not be noticed yet
+	if !c.report.Resuming || !in.MayServe() && in.following.cluster != nil { // a pause may not be noticed yet
 		return nil
 	}
 	wantsRestore := in.cfg.Engine.Restore != "" && !in.following.ran

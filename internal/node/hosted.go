@@ -20,13 +20,12 @@ type hostedReplica struct {
 
 // openHosted starts a replica for an instance with the configuration c.
 func openHosted(c Config, cfg discovery.ReplicaConfig, open Opener) (discovery.Replica, error) {
-	own := Config{Process: c.Process, Grace: c.Grace, claimsFrom: cfg.ClaimsFrom, maxRemoteTTL: limits.MaxRemoteTTL(c.Process.ElectionTimeout)}
+	own := Config{Process: c.Process, Grace: c.Grace, claimsFrom: cfg.ClaimsFrom, guardLink: cfg.GuardLink, maxRemoteTTL: limits.MaxRemoteTTL(c.Process.ElectionTimeout)}
 	own.Process.ReplicaID, own.Process.Log, own.Process.Scheduling = cfg.Engine.ReplicaID, cfg.Engine.Logger, c.Process.Scheduling.Fresh()
 	n, r, err := startReplica(own, cfg.Engine, open, cfg.Restore)
 	if err != nil {
 		return nil, err
 	}
-	r.Server.GuardLinks(cfg.GuardLink)
 	r.Roster.RecordHistory()
 	return &hostedReplica{r, n}, nil
 }

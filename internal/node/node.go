@@ -170,6 +170,9 @@ func (n *Node) LockService(caller *link.Caller) link.NumberedHosting {
 	case err != nil:
 		return noLockService{err}
 	}
+	if in, ok := n.role.(*Instance); ok {
+		return guardedService{r.Service.Hosting(caller), in.discovery.MayServe}
+	}
 	return r.Service.Hosting(caller)
 }
 
@@ -186,5 +189,6 @@ type Config struct {
 
 	// These fields are set for a hosted replica. See protocol.Welcome.
 	claimsFrom   int64
+	guardLink    func(link.Stream) link.Stream // see discovery.ReplicaConfig
 	maxRemoteTTL time.Duration
 }

@@ -206,7 +206,7 @@ func newReplica(c Config, engineCfg *replica.Config) *Replica {
 	// QuorumContext returns a context that is canceled when this replica loses the quorum.
 	r.Server = server.NewReplica(r.local.State, tenants, server.ReplicaConfig{
 		Reader: r.fast, Members: r.Roster.List, Quorum: r.Monitor.QuorumContext, Slots: r.fast,
-		ClaimsFrom: c.claimsFrom, MaxTTL: c.maxRemoteTTL,
+		ClaimsFrom: c.claimsFrom, GuardLink: c.guardLink, MaxTTL: c.maxRemoteTTL,
 	})
 	r.Service = lockservice.NewReplica(r.local.State, tenants, r.fast /* reader */, r.fast /* forwards calls to slot owners */, c.maxRemoteTTL)
 	return r

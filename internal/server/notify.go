@@ -88,7 +88,8 @@ func (g *serverGroup) sendSnapshotLocked(cc *clientConn) {
 	upToDate := !cc.snapshotSent[g.Index] && g.Index < len(cc.hello.Digests) && cc.hello.Digests[g.Index] == digest
 	if !upToDate {
 		snapshot, recalls = state.ClientSnapshot(cc.id, cc.hello.Level)
-		// These precede the snapshot, from which the client would infer that the calls have lost.
+		// These precede the snapshot, from which the client would infer that the calls have lost. A client sends no
+		// bundles, so it has the results of all earlier batches.
 		for _, e := range state.RecentWins(p, limits.MaxInflightBatches) {
 			cc.enqueueNoticeLocked(new(protocol.NoticeOf(g.Index, &e)))
 		}

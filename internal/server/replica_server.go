@@ -21,8 +21,7 @@ import (
 type Replica struct {
 	*Server
 	cfg       ReplicaConfig
-	proposers []*proposer                   // by group
-	guard     func(link.Stream) link.Stream // see GuardLinks; may be nil
+	proposers []*proposer // by group
 
 	// Mu, from the embedded Server, guards the fields below.
 	numSlotLinks int                       // the number of links (connections) to slots that pass through this replica
@@ -40,6 +39,8 @@ type ReplicaConfig struct {
 	// These fields are set in a cluster of instances. See protocol.Welcome.
 	ClaimsFrom int64
 	MaxTTL     time.Duration
+
+	GuardLink func(link.Stream) link.Stream // wraps each link; may be nil
 }
 
 // Slots connects a replica to the owners of the slots (shards) of the fast tier.
@@ -67,13 +68,10 @@ func NewReplica(ls *local.State, tenants *tenant.Registry, cfg ReplicaConfig) *R
 	return r
 }
 
-// GuardLinks makes Serve wrap each connection with guard. It must be called before Serve.
-func (r *Replica) GuardLinks(guard func(link.Stream) link.Stream) { r.guard = guard }
-
 // Serve serves a client's connection until it closes or this node stops.
 func (r *Replica) Serve(ctx context.Context, caller *link.Caller, stream link.Stream) error {
-	if r.guard != nil {
-		stream = r.guard(stream)
+	if r.cfg.GuardLink != nil {
+		stream = r.cfg.GuardLink(stream)
 	}
 	cc, err := r.accept(ctx, caller, stream)
 	if err != nil {
