@@ -39,7 +39,7 @@ func (in *Instance) checkPauseLocked() {
 	if now-p.checkedAt >= limit {
 		p.resumedAt, in.absentAt, in.list.mayBeBehind = in.Uptime(), in.Uptime(), true
 	}
-	if p.isolated && in.list.err == nil { // a failing list must not block a voter that reaches its members again
+	if p.isolated && in.list.err == nil { // a list that has only failed must not block it once it reaches its members
 		p.resumedAt = in.Uptime()
 	}
 	if p.checkedAt, p.isolated = now, in.isIsolatedLocked(); p.isolated {
@@ -59,7 +59,9 @@ func (in *Instance) isIsolatedLocked() bool {
 	}
 	isDropped := !l.has(in.address) && l.askedAt >= maxAnswerAge // an earlier answer may be from before its start
 	isUnknown := l.err != nil && in.Uptime()-l.askedAt >= maxAnswerAge && len(l.addresses) > 1
-	return (isDropped || isUnknown) && !slices.ContainsFunc(slices.Concat(l.addresses, in.sightings.addresses()), func(address string) bool {
+	// Two caches may disagree, so an answer that names it again can be the older one.
+	mayBeStale := in.pause.isolated && l.askedAt-in.absentAt < maxAnswerAge && len(l.addresses) > 1
+	return (isDropped || isUnknown || mayBeStale) && !slices.ContainsFunc(slices.Concat(l.addresses, in.sightings.addresses()), func(address string) bool {
 		r := in.reportFromLocked(address)
 		return address != in.address && r != nil && (r.Cluster == nil || r.follows(f.cluster))
 	})

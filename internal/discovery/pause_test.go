@@ -46,12 +46,23 @@ func TestIsolatedVoter(t *testing.T) {
 		in.settle(1)
 		require.True(t, in.checkPause())
 		in.requireFounds()
-		in.mu.Lock()
-		in.following.leader = addr(1) // a fakeReplica never leads
-		in.mu.Unlock()
+		lead := func() { // a fakeReplica never does
+			synctest.Wait()
+			in.mu.Lock()
+			defer in.mu.Unlock()
+			in.following.leader = addr(1)
+		}
+		lead()
 		in.answer(2)
 		require.False(t, in.checkPause(), "an address that was not tried does not answer")
 		in.answer(1, 2)
+		for range maxAnswerAge / time.Second {
+			in.ask(2)
+			require.False(t, in.checkPause(), "the answer may be an older one from another cache")
+			time.Sleep(time.Second)
+			in.answer(1, 2)
+			lead()
+		}
 		require.False(t, in.checkPause())
 		in.ask(2)
 		require.True(t, in.checkPause())
