@@ -15,7 +15,8 @@ type controller struct {
 	managed  []*kubePod // until they are removed
 	replicas int
 	template *version
-	isOver   bool // the controller and the kubelets stop
+	killedAt moment // when a kubelet last killed or removed a process
+	isOver   bool   // the controller and the kubelets stop
 }
 
 // A kubeNode is a machine that runs pods.

@@ -98,10 +98,10 @@ func (c *controller) happen(e Event) {
 	c.awaitRollout()
 }
 
-// isSettled reports whether the singleton runs, and no pod is a newcomer.
+// isSettled reports whether the singleton runs, no pod is a newcomer, and no dead process may still wait for a lock.
 func (c *controller) isSettled() bool {
 	lives := c.living(kindInstance)
-	return c.singleton() != nil && c.countProven(lives) == len(lives) && c.healthProblem() == ""
+	return c.now() > read(c.world, &c.killedAt)+c.TTL && c.singleton() != nil && c.countProven(lives) == len(lives) && c.healthProblem() == ""
 }
 
 // expect records a goal that applies until end is called.
@@ -180,7 +180,6 @@ func (c *controller) updateWithoutShutdown() {
 	c.note(func() { c.template.lacksShutdown = true })
 	c.apply(&version{behavior: works})
 	c.awaitRollout()
-	pause(c.ctx, c.TTL) // the sessions of the killed pods must not count against the next event
 }
 
 // deployBadVersion rolls out a version that fails, and undoes that. If its pods become available in between, the

@@ -139,7 +139,7 @@ func (k *kubelet) kill() {
 	k.endProcess(p.pod, byCrash)
 	p.host.Boot()
 	k.isHung = false
-	k.note(func() { p.readyAt, p.killFor = 0, 0 })
+	k.note(func() { p.readyAt, p.killFor, k.killedAt = 0, 0, k.now() })
 }
 
 // probe runs the startup probe until it has passed, and then the one for readiness and liveness.
