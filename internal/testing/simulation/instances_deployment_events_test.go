@@ -258,7 +258,14 @@ func (c *controller) loseNode(e Event, d dice, p *kubePod) {
 		pause(c.ctx, e.For)
 	})
 	if !isOutage && c.has(secondFault) {
-		c.restart(pick(d, others...), d.upTo(pick(d, quickRestart, quickRestart, 2*c.TTL)))
+		victim, gap := pick(d, others...), d.upTo(pick(d, quickRestart, quickRestart, 2*c.TTL))
+		// Without a witness, nothing proves that the silent pod has founded no cluster in the gap.
+		if isOutage = len(c.podsThat(func(p *kubePod) bool { return isGood(p) && p.readyAt != 0 && p != victim })) == 0; isOutage {
+			c.note(func() { victim.killFor = gap + syncPeriod })
+			pause(c.ctx, gap+c.TTL)
+		} else {
+			c.restart(victim, gap)
+		}
 	}
 	expectService(0, func() {
 		isForced := d.chance(.5)
