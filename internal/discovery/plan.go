@@ -140,7 +140,8 @@ func (s situation) voteChanges() (steps []step) {
 // retirement returns the step that retires one of the unwanted voters. The leader goes late, so that leadership moves once.
 func (s situation) retirement(unwanted instanceInfos) []step {
 	next := slices.MinFunc(unwanted, func(a, b instanceInfo) int {
-		return cmp.Or(prefer(a.overdue, b.overdue), prefer(a.newcomer, b.newcomer), prefer(a.leaving, b.leaving), prefer(a.id != s.self, b.id != s.self))
+		return cmp.Or(prefer(a.overdue, b.overdue), prefer(a.newcomer, b.newcomer), prefer(a.leaving, b.leaving), prefer(a.id != s.self, b.id != s.self),
+			cmp.Compare(a.age, b.age))
 	})
 	switch {
 	case next.leaving:

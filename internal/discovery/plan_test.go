@@ -47,6 +47,7 @@ func TestPlan(t *testing.T) {
 		{"equals are no newcomers", situation{members: all{young(voter), young(ready), young(ready)}}, on(stepPromote, 2)},
 		{"the proven votes first", situation{members: all{voter, young(ready), ready}}, on(stepPromote, 3)},
 		{"a newcomer retires before it could block", situation{members: all{voter, leaving, young(voter), young(ready)}}, on(stepRetire, 3)},
+		{"the younger newcomer retires first", situation{members: all{voter, {age: 30 * time.Second, voting: true, caughtUp: true}, young(voter)}}, on(stepRetire, 3)},
 		{"a newcomer succeeds the last", situation{members: all{leaving, young(ready)}}, on(stepPromote, 2)},
 		{"but not while a proven one catches up", situation{members: all{leaving, young(ready), behind}}, nil},
 		{"promotion needs the log", situation{members: all{voter, voter, behind, ready}}, on(stepPromote, 4)},
