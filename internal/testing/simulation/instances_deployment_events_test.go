@@ -260,7 +260,7 @@ func (c *controller) loseNode(e Event, d dice, p *kubePod) {
 	if !isOutage && c.has(secondFault) {
 		victim, gap := pick(d, others...), d.upTo(pick(d, quickRestart, quickRestart, 2*c.TTL))
 		// Without a witness, nothing proves that the silent pod has founded no cluster in the gap.
-		if isOutage = len(c.podsThat(func(p *kubePod) bool { return isGood(p) && p.readyAt != 0 && p != victim })) == 0; isOutage {
+		if isOutage = len(c.witnessesOf(victim, gap)) == 0; isOutage {
 			c.note(func() { victim.killFor = gap + syncPeriod })
 			pause(c.ctx, gap+c.TTL)
 		} else {
@@ -276,6 +276,13 @@ func (c *controller) loseNode(e Event, d dice, p *kubePod) {
 			p.node.diedAt, p.node.boots = 0, p.node.boots+1
 		})
 		c.awaitRollout()
+	})
+}
+
+// witnessesOf returns the other pods that every answer has named for long enough before a gap that begins now.
+func (c *controller) witnessesOf(victim *kubePod, gap time.Duration) []*kubePod {
+	return c.podsThat(func(p *kubePod) bool {
+		return isGood(p) && p != victim && c.now()-p.started > maxAnswerAge+resumeTime+gap/7
 	})
 }
 
