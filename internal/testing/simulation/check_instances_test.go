@@ -55,6 +55,8 @@ func (k *checker) promisesToSurvivors() {
 		due := a.Asked + k.Plan.atLeast(a.MinHold)
 		if a.Outcome == lost {
 			due = max(a.Promised, a.Until+k.Plan.atLeast(a.LockDelay))
+		} else if a.Freed == 0 && !slices.ContainsFunc(k.Foundings, func(at moment) bool { return a.Granted <= at && at <= b.Granted }) {
+			due = min(due, a.Until+k.Plan.atLeast(a.LockDelay)) // the session may have expired before the release arrived
 		}
 		if b.Granted < due && !k.maybeSplitAt(a.Until) && !k.maybeSplitAt(b.Granted) {
 			k.report("%v keeps the lock until %v, and then %v", a, due, b)

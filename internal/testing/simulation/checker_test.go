@@ -338,6 +338,13 @@ var badHistories = []struct {
 		s.fault(crashVoters, 2, 3)
 		return func() { a.Promised = at(20) }
 	}},
+	{"promises to survivors", "a founding ends the MinHold of an unconfirmed release", func(s sketch) func() {
+		s.Plan.Features, s.Lives = []feature{discovery}, append(s.Lives, &Life{Name: string(kindInstance), Kind: kindInstance})
+		a, _ := s.hold(kindInstance, "a", 1, 1, 5), s.hold(kindClient, "a", 2, 20, 30)
+		a.MinHold, a.Freed, s.Foundings = at(50), 0, []moment{at(10)}
+		s.fault(crashVoters, 2, 3)
+		return func() { s.Foundings = nil }
+	}},
 	{"pauses are short", "the next term is late", func(s sketch) func() {
 		s.Plan.Features, s.Goals = []feature{discovery}, []*Goal{{What: singletonRuns, From: at(2), To: at(6), Limit: at(3)}}
 		_, b := s.hold(kindClient, singletonName, 1, 1, 5), s.hold(kindClient, singletonName, 2, 8, 30)

@@ -32,6 +32,7 @@ type History struct {
 	Ticks     []Tick
 	Runs      []*Run    `json:",omitempty"`
 	Polls     []*Poll   `json:",omitempty"`
+	Foundings []moment  `json:",omitempty"`
 	Goals     []*Goal   `json:",omitempty"`
 	RunCalls  []RunCall `json:",omitempty"`
 	Log       []string  `json:",omitempty"` // of the real replicas, for whoever reads a saved history

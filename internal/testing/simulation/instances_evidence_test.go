@@ -115,6 +115,7 @@ func (w *fleet) auditEvidence() {
 
 // onFounding records that p starts the first replica of a cluster.
 func (w *fleet) onFounding(p *pod) {
+	w.note(func() { w.history.Foundings = append(w.history.Foundings, w.now()) })
 	if !p.mayFound {
 		w.surprise("%s has Join, and founds a cluster", p.name)
 	} else if at := read(w.world, &p.misledAt); at != 0 && w.now()-at < w.TTL {
