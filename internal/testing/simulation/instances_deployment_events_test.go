@@ -190,14 +190,18 @@ func (c *controller) deployBadVersion(e Event, d dice) {
 	lifetime := time.Second + d.upTo(min(age/2, pick(d, 3*time.Second, 8*time.Second, 45*time.Second))) // it is never proven
 	defer c.expect(strictLocksAreKept, 0, old...)()
 	defer c.expectWhile([]*kubePod{c.singleton()}, singletonRuns, 0)()
-	defer c.expectWhile(old, runsAreClaimed, max(electionTime, quickRestart+resumeTime))()
+	endRuns := c.expectWhile(old, runsAreClaimed, max(electionTime, quickRestart+resumeTime))
+	defer endRuns()
 	endFast := c.expect(fastLocksAreKept, 0, old...)
 	defer endFast()
 	c.apply(&version{behavior: e.Kind, lifetime: lifetime})
 	before := d.upTo(e.For)
 	pause(c.ctx, before)
 	if p := c.standby(d); p != nil && c.has(secondFault) {
-		endFast() // its slots end with it
+		endFast()                         // its slots end with it
+		if len(c.podsThat(isGood)) == 1 { // the controller has deleted its witnesses, and the bad pods may be silent
+			endRuns()
+		}
 		defer c.finish(c.begin(standbyRestarts, "", p.name), 0)
 		c.note(func() { p.killFor = d.upTo(quickRestart) })
 	}
