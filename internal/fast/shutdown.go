@@ -78,7 +78,9 @@ func (t *Tier) closeClient(ctx context.Context, slot int) error {
 	// The callback returns true to stop waiting for the owner's confirmation: nothing is left to release, or the locks
 	// are lost anyway.
 	_, err := c.Manager.CloseSessions(ctx, func(ctx context.Context, sessionsExpired func() bool) bool {
-		for t.strictManager.Sleep(t.strictManager.ElectionTimeout, ctx.Done()) && ctx.Err() == nil {
+		// Later polls are more frequent, since the client's next redial ends a vacancy.
+		m := t.strictManager
+		for wait := m.ElectionTimeout; m.Sleep(wait, ctx.Done()) && ctx.Err() == nil; wait = m.ElectionTimeout / 4 {
 			if released() || sessionsExpired() || t.isVacant(ctx, slot) {
 				return true
 			}
