@@ -29,7 +29,7 @@ func TestClusterOfOneWarnsAtEachStart(t *testing.T) {
 
 func TestLargerClusterDoesNotWarnOfOne(t *testing.T) {
 	var log testenv.Lines
-	c := testcluster.New(t, locktest.Config{Replicas: 3, Options: func(o *quorumlock.Options) {
+	c := testcluster.Locktest(t, locktest.Config{Replicas: 3, Options: func(o *quorumlock.Options) {
 		o.Logger = slog.New(slog.NewTextHandler(&log, nil))
 	}})
 	for id := uint64(1); id <= 3; id++ {

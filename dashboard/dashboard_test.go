@@ -409,7 +409,7 @@ func TestNoMajority(t *testing.T) {
 
 // The page of every replica says that one is missing, and how many more may be lost.
 func TestDegraded(t *testing.T) {
-	c := testcluster.New(t, locktest.Config{Replicas: 5})
+	c := testcluster.Locktest(t, locktest.Config{Replicas: 5})
 	down := uint64(5)
 	for id := range down - 1 { // a replica that was never heard has no last contact
 		require.Eventually(t, func() bool {
@@ -445,7 +445,7 @@ func TestDegraded(t *testing.T) {
 
 // The busiest names are shown with how often they were asked for.
 func TestBusiest(t *testing.T) {
-	node := testcluster.New(t, locktest.Config{Replicas: 1}).Node(1) // the shared nodes keep the counts of other tests
+	node := testcluster.Locktest(t, locktest.Config{Replicas: 1}).Node(1) // the shared nodes keep the counts of other tests
 	h := New(node, Options{})
 	since := decoded[api.Busiest](t, get(h, "/busiest.json")).Since // it counts from now on
 	for range 20 {

@@ -15,7 +15,6 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
-	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
 )
@@ -27,7 +26,6 @@ func awaitHealth(t *testing.T, n *quorumlock.Node, level quorumlock.HealthLevel)
 
 // bubbleCluster opens three replicas of the real engine in a bubble of testing/synctest.
 func bubbleCluster(t *testing.T) *locktest.Cluster {
-	t.Cleanup(probe.UseBubbleClock())
 	return locktest.New(t, locktest.Config{Replicas: 3, Seed: testenv.Seed(t)})
 }
 

@@ -12,7 +12,6 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
-	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/locktest"
 )
 
@@ -57,7 +56,6 @@ func TestFirstPageFollowsASingletonWhoseReplicaDies(t *testing.T) {
 	waited := false
 	for firstLook := time.Duration(0); firstLook < 6*time.Second; firstLook += time.Second {
 		synctest.Test(t, func(t *testing.T) {
-			t.Cleanup(probe.UseBubbleClock())
 			c := locktest.New(t, locktest.Config{Replicas: 3, Seed: 1, Options: func(o *quorumlock.Options) {
 				o.ElectionTimeout, o.SessionTTL = time.Second, 10*time.Second
 			}})

@@ -46,7 +46,7 @@ func TestLeaderlessSingletonsComeFirst(t *testing.T) {
 
 // The cost of the first page must not grow with the number of locks that are merely held, on a replica or over a link.
 func TestSurveyReadsOnlyNotableLocks(t *testing.T) {
-	c := testcluster.New(t, locktest.Config{Replicas: 1})
+	c := testcluster.Locktest(t, locktest.Config{Replicas: 1})
 	n := c.Node(1)
 	client, err := c.Client(ctxOf(t), quorumlock.Options{SessionTTL: testcluster.SessionTTL})
 	require.NoError(t, err)

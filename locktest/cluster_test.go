@@ -5,7 +5,6 @@ import (
 	"testing/synctest"
 
 	"github.com/quorumlock/quorumlock/internal/state/wire"
-	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
 )
@@ -22,7 +21,6 @@ func newCluster(t *testing.T, cfg locktest.Config) *locktest.Cluster {
 // Time passes only while every replica is idle, so a busy machine ends no session and causes no election.
 func newSimulatedCluster(t *testing.T, cfg locktest.Config) *locktest.Cluster {
 	t.Helper()
-	t.Cleanup(probe.UseBubbleClock())
 	cfg.Seed = testenv.Seed(t)
 	c := awaitLevel(t, locktest.New(t, cfg))
 	synctest.Wait()

@@ -56,7 +56,7 @@ func (h *host) start() error {
 		Dial:    h.net.Dial,
 		Faults:  h.net.PeerFaults,
 		Disk:    h.disk,
-		Clock:   h.clock.Convert, // maps real time to the simulated clock
+		Clock:   h.clock.Now,
 		OnClose: h.onClose,
 	})
 	n, err := quorumlock.Open(o)

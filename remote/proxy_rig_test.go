@@ -21,7 +21,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/locktest"
 	"github.com/quorumlock/quorumlock/remote/quorumlockv1"
 	"github.com/quorumlock/quorumlock/remote/quorumlockv1/quorumlockv1connect"
@@ -125,7 +124,6 @@ type seenCall struct {
 // newProxyRig has the proxy speak TLS to the replicas if it gets a server with a certificate.
 func newProxyRig(t *testing.T, secure *httptest.Server, replicas ...string) *proxyRig {
 	g := &proxyRig{t: t, ports: map[uint64]*memoryPort{}, servers: map[uint64]*http.Server{}}
-	t.Cleanup(probe.UseBubbleClock())
 	g.Cluster = locktest.New(t, locktest.Config{Seed: 1, Options: func(o *quorumlock.Options) {
 		o.ElectionTimeout, o.SessionTTL, o.Logger = time.Second, 10*time.Second, nil
 	}})

@@ -34,7 +34,7 @@ const site = "app.example.com"
 
 // openNodes opens five replicas. A slow machine costs none of them its locks.
 func openNodes(t *testing.T) *locktest.Cluster {
-	return testcluster.New(t, locktest.Config{})
+	return testcluster.Locktest(t, locktest.Config{})
 }
 
 // An authority is an ACME server that believes everyone, and counts what it issues.

@@ -25,7 +25,7 @@ const lock = "migrations/billing"
 
 // openNodes opens five replicas. A slow machine costs none of them its locks.
 func openNodes(t *testing.T) *locktest.Cluster {
-	return testcluster.New(t, locktest.Config{})
+	return testcluster.Locktest(t, locktest.Config{})
 }
 
 // provider returns one with a connection of its own to a database, as each process has one.

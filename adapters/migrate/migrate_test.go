@@ -26,7 +26,7 @@ const lock = "migrations/billing"
 
 // openNodes opens five replicas. A slow machine costs none of them its locks.
 func openNodes(t *testing.T) *locktest.Cluster {
-	return testcluster.New(t, locktest.Config{})
+	return testcluster.Locktest(t, locktest.Config{})
 }
 
 // open returns a driver of its own for a database, as each process has one.

@@ -55,7 +55,7 @@ func up(table string) func(database.Driver) error {
 
 // The subtests share the servers, and run in order.
 func TestBehindPgBouncer(t *testing.T) {
-	nodes, p := testcluster.New(t, locktest.Config{Replicas: replicas}), startPooler(t)
+	nodes, p := testcluster.Locktest(t, locktest.Config{Replicas: replicas}), startPooler(t)
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	// migrateAll starts all replicas at once.

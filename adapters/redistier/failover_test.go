@@ -72,7 +72,7 @@ func TestRedisHasTwoHoldersAfterAFailover(t *testing.T) {
 
 // open returns a cluster that has a fast tier.
 func open(t *testing.T) *locktest.Cluster {
-	return testcluster.New(t, locktest.Config{Options: lasting})
+	return testcluster.Locktest(t, locktest.Config{Options: lasting})
 }
 
 // The same fault in quorumlock's fast tier: the process dies that granted the lock from its memory. The lock is lost, and its holder

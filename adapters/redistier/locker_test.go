@@ -94,7 +94,7 @@ func waiters(t *testing.T, c rueidis.Client, name string, n int64) {
 // The same program runs on Redis and on quorumlock.
 func TestSameVerbs(t *testing.T) {
 	redis := start(t)
-	cluster := testcluster.New(t, locktest.Config{Replicas: 3, Options: lasting})
+	cluster := testcluster.Locktest(t, locktest.Config{Replicas: 3, Options: lasting})
 	for name, locks := range map[string][2]Locks{
 		"redis":      {redis.locker(t, Options{Owner: "one", TTL: time.Hour}), redis.locker(t, Options{Owner: "two", TTL: time.Hour})},
 		"quorumlock": {FromNode(cluster.Node(1)), FromNode(cluster.Node(2))},

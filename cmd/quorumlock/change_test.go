@@ -263,7 +263,7 @@ func TestMembersUnfinished(t *testing.T) {
 
 // Who may not change the members does not.
 func TestMembersNotAllowed(t *testing.T) {
-	c := testcluster.New(t, locktest.Config{Replicas: 1})
+	c := testcluster.Locktest(t, locktest.Config{Replicas: 1})
 	s := serve(t, c.Node(1))
 	for says, o := range map[string]dashboard.Options{
 		"not enabled": {Authorize: func(*http.Request, dashboard.Action) error { return nil }},

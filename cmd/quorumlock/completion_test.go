@@ -61,7 +61,7 @@ func TestCompletion(t *testing.T) {
 		require.Equal(t, want, strings.Join(offered, " "), words)
 	}
 
-	c := testcluster.New(t, locktest.Config{Replicas: 1})
+	c := testcluster.Locktest(t, locktest.Config{Replicas: 1})
 	s := serve(t, c.Node(1))
 	h, err := c.Node(1).Acquire(soon(t), "invoice/1 a")
 	require.NoError(t, err)

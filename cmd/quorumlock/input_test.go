@@ -59,7 +59,7 @@ func TestAddressesAsTyped(t *testing.T) {
 }
 
 func TestRepeatedFlags(t *testing.T) {
-	s := serve(t, testcluster.New(t, locktest.Config{Replicas: 1}).Node(1))
+	s := serve(t, testcluster.Locktest(t, locktest.Config{Replicas: 1}).Node(1))
 	code, out, errs := tried(t, "-url", s.URL+"nothing/", "status", "-json", "-url", s.URL)
 	require.NotZero(t, code, "the first is no dashboard")
 	require.Empty(t, errs)
@@ -84,7 +84,7 @@ func TestCertificatesAsWindowsSavesThem(t *testing.T) {
 	require.NoError(t, err)
 	pair, err := tls.X509KeyPair(cert, key)
 	require.NoError(t, err)
-	server := httptest.NewUnstartedServer(dashboard.New(testcluster.New(t, locktest.Config{Replicas: 1}).Node(1), dashboard.Options{}))
+	server := httptest.NewUnstartedServer(dashboard.New(testcluster.Locktest(t, locktest.Config{Replicas: 1}).Node(1), dashboard.Options{}))
 	server.TLS = &tls.Config{Certificates: []tls.Certificate{pair}, ClientCAs: x509.NewCertPool(), ClientAuth: tls.RequireAndVerifyClientCert}
 	server.TLS.ClientCAs.AppendCertsFromPEM(ca.PEM)
 	server.StartTLS()

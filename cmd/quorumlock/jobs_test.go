@@ -14,7 +14,7 @@ import (
 
 // A clock that was ahead has claimed a run. An operator sees it, and has the job forgotten.
 func TestAStuckJobIsForgotten(t *testing.T) {
-	c := testcluster.New(t, locktest.Config{Replicas: 1})
+	c := testcluster.Locktest(t, locktest.Config{Replicas: 1})
 	n, s := c.Node(1), serve(t, c.Node(1))
 	for job, at := range map[string]time.Time{"weekly": time.Now(), "nightly": time.Now().Add(1000 * time.Hour)} {
 		won, err := n.ClaimTick(soon(t), job, at.UnixMilli())

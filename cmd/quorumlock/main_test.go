@@ -154,7 +154,7 @@ func awaitOutput(t *testing.T, want string, args ...string) (out string) {
 
 // What is shown is what the cluster says, for people and as JSON.
 func TestLooking(t *testing.T) {
-	c := testcluster.New(t, locktest.Config{Replicas: 3, Options: func(o *quorumlock.Options) {
+	c := testcluster.Locktest(t, locktest.Config{Replicas: 3, Options: func(o *quorumlock.Options) {
 		o.ElectionTimeout = time.Second // five of them are the lease of a slot's owner, with which fast locks end
 	}})
 	s := serve(t, c.Node(1))
@@ -222,7 +222,7 @@ func TestLooking(t *testing.T) {
 
 // More locks than a page holds are read page by page.
 func TestLocksAreReadPageByPage(t *testing.T) {
-	c := testcluster.New(t, locktest.Config{Replicas: 1})
+	c := testcluster.Locktest(t, locktest.Config{Replicas: 1})
 	s := serve(t, c.Node(1))
 	for _, names := range [][]string{many("a", 60), many("b", 60)} {
 		_, err := c.Node(1).AcquireAll(soon(t), names)
@@ -246,7 +246,7 @@ func many(prefix string, n int) (names []string) {
 }
 
 func TestWatchTellsChanges(t *testing.T) {
-	c := testcluster.New(t, locktest.Config{Replicas: 1})
+	c := testcluster.Locktest(t, locktest.Config{Replicas: 1})
 	s := serve(t, c.Node(1))
 	ctx, cancel := context.WithCancel(soon(t))
 	defer cancel()
@@ -268,7 +268,7 @@ func TestWatchTellsChanges(t *testing.T) {
 
 // The replica that tells the changes dies, and the next one goes on.
 func TestWatchGoesOnAtTheNextReplica(t *testing.T) {
-	c := testcluster.New(t, locktest.Config{Replicas: 3})
+	c := testcluster.Locktest(t, locktest.Config{Replicas: 3})
 	first, second := serve(t, c.Node(1)), serve(t, c.Node(2))
 	ctx, cancel := context.WithCancel(soon(t))
 	defer cancel()

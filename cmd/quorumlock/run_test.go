@@ -107,7 +107,7 @@ const reads = `echo $QUORUMLOCK_NAME $QUORUMLOCK_TOKEN; read code; exit $code`
 // The command has the lock, knows its token, and its exit status is passed on. Afterwards
 // the lock is free at once.
 func TestRunHoldsTheLockForACommand(t *testing.T) {
-	c := testcluster.New(t, locktest.Config{Replicas: 3})
+	c := testcluster.Locktest(t, locktest.Config{Replicas: 3})
 	s := serve(t, c.Node(1))
 	p := launch(t, "run", "-url", s.URL, "-owner", "anna", "job", "--", "sh", "-c", reads)
 	said := strings.Fields(p.line(t))
@@ -173,7 +173,7 @@ func queued(t *testing.T, n *quorumlock.Node, name string) {
 
 // Signals are meant for the command, and how it ends is told.
 func TestRunPassesSignalsOn(t *testing.T) {
-	c := testcluster.New(t, locktest.Config{Replicas: 1})
+	c := testcluster.Locktest(t, locktest.Config{Replicas: 1})
 	s := serve(t, c.Node(1))
 	p := launch(t, "run", "-url", s.URL, "job", "--", "sh", "-c", `trap 'exit 9' USR1; echo ready; for i in $(seq 600); do sleep 0.05; done`)
 	p.line(t)
@@ -235,7 +235,7 @@ func TestRunEndsTheCommandBeforeAnybodyElseHasTheLock(t *testing.T) {
 			if testing.Short() && what != "the network goes dead" {
 				t.Skip("each case waits for a lease to end")
 			}
-			c := testcluster.New(t, locktest.Config{Replicas: 3, Options: func(o *quorumlock.Options) {
+			c := testcluster.Locktest(t, locktest.Config{Replicas: 3, Options: func(o *quorumlock.Options) {
 				if o.ReplicaID == 1 { // the holder, whose session has to expire when it is cut off
 					o.SessionTTL = locktest.DefaultSessionTTL
 				}
@@ -374,7 +374,7 @@ func TestRunKilled(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for a lease to end")
 	}
-	c := testcluster.New(t, locktest.Config{Replicas: 3})
+	c := testcluster.Locktest(t, locktest.Config{Replicas: 3})
 	s := serve(t, c.Node(1))
 	p := launch(t, "run", "-url", s.URL, "-lease", "3s", "job", "--", "sh", "-c", `echo $$; exec sleep 60`)
 	pid, err := strconv.Atoi(p.line(t))
@@ -387,7 +387,7 @@ func TestRunKilled(t *testing.T) {
 
 // A replica that goes away while one waits in its queue costs the place, not the wait.
 func TestRunWaitsAtAnotherPage(t *testing.T) {
-	c := testcluster.New(t, locktest.Config{Replicas: 3})
+	c := testcluster.Locktest(t, locktest.Config{Replicas: 3})
 	first, second := serve(t, c.Node(1)), serve(t, c.Node(2))
 	h, err := c.Node(3).Acquire(soon(t), "job")
 	require.NoError(t, err)
@@ -404,7 +404,7 @@ func TestRunWaitsAtAnotherPage(t *testing.T) {
 
 // It goes over TLS and HTTP/2 as well, with what the application wants to see.
 func TestRunOverTLS(t *testing.T) {
-	page := serve(t, testcluster.New(t, locktest.Config{Replicas: 1}).Node(1)).Config.Handler
+	page := serve(t, testcluster.Locktest(t, locktest.Config{Replicas: 1}).Node(1)).Config.Handler
 	var protocol atomic.Int64
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Authorization") != "Bearer secret" {
@@ -436,7 +436,7 @@ func TestRunOverTLS(t *testing.T) {
 // What the page does not allow is not tried at the next one.
 func TestRunNotAllowed(t *testing.T) {
 	asked := 0
-	s := serve(t, testcluster.New(t, locktest.Config{Replicas: 1}).Node(1))
+	s := serve(t, testcluster.Locktest(t, locktest.Config{Replicas: 1}).Node(1))
 	var page http.Handler = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		asked++
 		http.Error(w, `{"error":"not you"}`, http.StatusForbidden)

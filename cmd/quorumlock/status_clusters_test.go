@@ -24,10 +24,10 @@ func identified(t *testing.T, n *quorumlock.Node) string {
 }
 
 func TestStatusTellsClustersApart(t *testing.T) {
-	three := testcluster.New(t, locktest.Config{Replicas: 3})
+	three := testcluster.Locktest(t, locktest.Config{Replicas: 3})
 	a1, a2 := identified(t, three.Node(1)), identified(t, three.Node(2))
-	b := identified(t, testcluster.New(t, locktest.Config{Replicas: 1}).Node(1))
-	c := identified(t, testcluster.New(t, locktest.Config{Replicas: 1}).Node(1))
+	b := identified(t, testcluster.Locktest(t, locktest.Config{Replicas: 1}).Node(1))
+	c := identified(t, testcluster.Locktest(t, locktest.Config{Replicas: 1}).Node(1))
 	require.NotContains(t, awaitOutput(t, "ok", "status", "-url", a1+","+a2+","+a1), "different")
 
 	urls := strings.Join([]string{a1, b, a2, c, b}, ",")

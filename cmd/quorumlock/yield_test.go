@@ -17,7 +17,7 @@ import (
 )
 
 func TestYieldSaysWhatHappened(t *testing.T) {
-	n := testcluster.New(t, locktest.Config{Replicas: 1}).Node(1)
+	n := testcluster.Locktest(t, locktest.Config{Replicas: 1}).Node(1)
 	url := serve(t, n).URL
 	stubborn, err := n.Acquire(soon(t), "-a b")
 	require.NoError(t, err)
@@ -60,7 +60,7 @@ func TestYieldSaysWhatHappened(t *testing.T) {
 
 // A holder that loses the lock meanwhile has not complied.
 func TestYieldTellsALossFromARelease(t *testing.T) {
-	n := testcluster.New(t, locktest.Config{Replicas: 1}).Node(1)
+	n := testcluster.Locktest(t, locktest.Config{Replicas: 1}).Node(1)
 	hold, err := n.Acquire(soon(t), "a", quorumlock.LockDelay(time.Hour))
 	require.NoError(t, err)
 	requests, forced := hold.YieldRequests(), make(chan error, 1)

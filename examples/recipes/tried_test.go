@@ -45,7 +45,7 @@ func TestThePageShowsWhatIsTried(t *testing.T) {
 }
 
 func TestRecipes(t *testing.T) {
-	cluster := testcluster.New(t, locktest.Config{Replicas: 3, Options: func(o *quorumlock.Options) {
+	cluster := testcluster.Locktest(t, locktest.Config{Replicas: 3, Options: func(o *quorumlock.Options) {
 		o.ElectionTimeout = time.Second // who owns a slot of the fast tier is to keep it on a busy machine
 	}})
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)

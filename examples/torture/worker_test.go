@@ -12,7 +12,7 @@ import (
 // would count as recovered that a group grants nothing.
 func TestProbesAreOfAllGroups(t *testing.T) {
 	for groups := 2; groups <= maxGroups; groups++ {
-		n := testcluster.New(t, locktest.Config{Replicas: 1, Options: func(o *quorumlock.Options) { o.Groups = groups }}).Node(1)
+		n := testcluster.Locktest(t, locktest.Config{Replicas: 1, Options: func(o *quorumlock.Options) { o.Groups = groups }}).Node(1)
 		for worker := uint64(1); worker <= workers; worker++ {
 			hold, err := n.AcquireAll(t.Context(), probeNames(worker, groups))
 			if err != nil {

@@ -23,7 +23,7 @@ func alone(t *testing.T) (*quorumlock.Options, *lab.Network, *lab.Disk) {
 	o := &quorumlock.Options{Address: address, Peers: []string{address}, Dir: t.TempDir()}
 	network, disk, boot := lab.NewNetwork(1), lab.NewDisk(), time.Now().Add(-time.Hour)
 	probe.Install(o, &lab.Hardware{Listen: network.Listen, Dial: network.Dial, Disk: disk,
-		Clock: func(time.Duration) time.Duration { return time.Since(boot) }})
+		Clock: func() time.Duration { return time.Since(boot) }})
 	return o, network, disk
 }
 

@@ -166,7 +166,7 @@ func TestASessionTakesWithItWhatWasNotSent(t *testing.T) {
 			synctest.Wait()
 		}
 		for range many {
-			_, err := n.OpenSession(testenv.Canceled(t, time.Nanosecond))
+			_, err := n.OpenSession(testenv.Within(t, time.Nanosecond))
 			require.ErrorIs(t, err, context.DeadlineExceeded)
 		}
 		require.NoError(t, leftovers(n, 2*limits.MaxInflightBatches))
@@ -179,7 +179,7 @@ func TestASessionTakesWithItWhatWasNotSent(t *testing.T) {
 		}
 		synctest.Wait()
 		require.Equal(t, many, n.Stats().Unsent)
-		require.ErrorIs(t, own.Close(testenv.Canceled(t, time.Nanosecond)), quorumlock.ErrNoQuorum)
+		require.ErrorIs(t, own.Close(testenv.Within(t, time.Nanosecond)), quorumlock.ErrNoQuorum)
 		synctest.Wait()
 		require.Zero(t, n.Stats().Unsent)
 		require.NoError(t, leftovers(n, 2*limits.MaxInflightBatches))
@@ -328,7 +328,7 @@ func TestHandOverGoesOnWithoutItsCaller(t *testing.T) {
 				if c.busy {
 					session.ProbeFillCalls(probe.Parts(nodes[1]).Manager)
 				}
-				err = h.HandOver(testenv.Canceled(t, time.Millisecond), heir.ID())
+				err = h.HandOver(testenv.Within(t, time.Millisecond), heir.ID())
 				require.ErrorIs(t, err, context.DeadlineExceeded)
 				require.NotErrorIs(t, err, quorumlock.ErrNoQuorum)
 				s.Alter(func() { s.Faults.Late = 0; s.Limbo = nil }) // what was sent until now is lost
@@ -349,7 +349,7 @@ func TestForcedCallsEndWithTheirContext(t *testing.T) {
 		s.Cut(1)
 		for name, call := range calls {
 			started := time.Now()
-			err := call(testenv.Canceled(t, 300*time.Millisecond))
+			err := call(testenv.Within(t, 300*time.Millisecond))
 			require.ErrorIs(t, err, quorumlock.ErrNoQuorum, name)
 			require.ErrorIs(t, err, context.DeadlineExceeded, name)
 			require.Equal(t, 300*time.Millisecond, time.Since(started), name)
@@ -367,7 +367,7 @@ func TestForcedCallsEndWithTheirContext(t *testing.T) {
 				return nil
 			},
 		} {
-			err := call(testenv.Canceled(t, 300*time.Millisecond))
+			err := call(testenv.Within(t, 300*time.Millisecond))
 			require.ErrorIs(t, err, quorumlock.ErrNoQuorum)
 			require.ErrorIs(t, err, context.DeadlineExceeded)
 		}

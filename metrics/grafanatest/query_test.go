@@ -36,7 +36,7 @@ type scene struct {
 func newScene(t *testing.T, options func(*quorumlock.Options), opts ...metrics.Option) *scene {
 	t.Helper()
 	s := &scene{server: newServer(t), targets: map[string]client.Gatherer{}}
-	s.cluster = testcluster.New(t, locktest.Config{Replicas: 3, Options: func(o *quorumlock.Options) {
+	s.cluster = testcluster.Locktest(t, locktest.Config{Replicas: 3, Options: func(o *quorumlock.Options) {
 		o.ElectionTimeout = time.Second // none is to be late on a slow machine
 		options(o)
 	}})

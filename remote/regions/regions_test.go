@@ -92,7 +92,7 @@ func serve(t *testing.T, c *locktest.Cluster, d *distance) (urls []string) {
 // when it ends.
 func TestRegions(t *testing.T) {
 	conf := locktest.Config{Replicas: 3}
-	us, eu := testcluster.New(t, conf), testcluster.New(t, conf)
+	us, eu := testcluster.Locktest(t, conf), testcluster.New(t, conf)
 	soon, cancel := context.WithTimeout(t.Context(), 2*testenv.Patience)
 	defer cancel()
 	var sea distance

@@ -21,12 +21,11 @@ import (
 func TestResumeAfterACrash(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const ttl = 30 * time.Second
-		t.Cleanup(probe.UseBubbleClock())
 		replica := locktest.New(t, locktest.Config{Replicas: 1, Seed: 1}).Node(1)
 		secret := sha256.Sum256([]byte("an identity"))
 		connect := func(ctx context.Context) (*quorumlock.Node, error) { // remote.Connect without sockets
 			o := quorumlock.Options{SessionTTL: ttl}
-			probe.Install(&o, &lab.Hardware{Clock: lab.NewClock().Convert})
+			probe.Install(&o, &lab.Hardware{Clock: lab.NewClock().Now})
 			n, err := link.Open(ctx, &o, &link.Identity{Secret: secret[:]}, func(context.Context) (link.Stream, error) {
 				client, server := link.Pipe()
 				go link.Serve(t.Context(), replica, &link.Caller{MaxClients: 10}, server)

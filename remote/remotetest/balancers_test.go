@@ -109,7 +109,7 @@ func TestBehindBalancer(t *testing.T) {
 	for _, program := range []string{"haproxy", "nginx"} {
 		t.Run(program, func(t *testing.T) {
 			testenv.Program(t, program)
-			cluster := testcluster.New(t, locktest.Config{})
+			cluster := testcluster.Locktest(t, locktest.Config{})
 			freezers, servers := make(map[uint64]*freezer), make(map[uint64]*httptest.Server)
 			var urls []string
 			for _, id := range cluster.Replicas() {

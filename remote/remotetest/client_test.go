@@ -47,7 +47,7 @@ type service struct {
 }
 
 func newService(t *testing.T) *service {
-	s := &service{Cluster: testcluster.New(t, locktest.Config{Replicas: 3})}
+	s := &service{Cluster: testcluster.Locktest(t, locktest.Config{Replicas: 3})}
 	for _, id := range s.Replicas() {
 		server := httptest.NewUnstartedServer(remote.NewHandler(s.Node(id), remote.HandlerOptions{}))
 		server.Config.Protocols = remote.Protocols()

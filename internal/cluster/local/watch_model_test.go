@@ -354,7 +354,7 @@ func TestSessions(t *testing.T) {
 		b, err := nodes[4].OpenSession(simtest.Soon(t), quorumlock.Owner("b"))
 		require.NoError(t, err)
 		waiting := simtest.InBackground(func() (*quorumlock.Hold, error) {
-			return b.AcquireAll(testenv.Canceled(t, time.Hour), []string{"x", "z"})
+			return b.AcquireAll(testenv.Within(t, time.Hour), []string{"x", "z"})
 		})
 		simtest.Elapse(5 * time.Minute)
 		check := func(want ...string) {

@@ -62,7 +62,7 @@ func TestSlowReplicaHeals(t *testing.T) {
 				open := func(address string) *quorumlock.Node {
 					o := quorumlock.Options{Address: address, Peers: peers, Dir: t.TempDir()}
 					probe.Install(&o, &lab.Hardware{Listen: network.Listen, Dial: network.Dial, Disk: lab.NewDisk(),
-						Clock: func(time.Duration) time.Duration { return time.Since(boot) }})
+						Clock: func() time.Duration { return time.Since(boot) }})
 					if slowed {
 						probe.Overrides(&o).OpenEngine = func(c replica.Config, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {
 							host, id, err := replica.Open(c, m, ev)

@@ -28,10 +28,10 @@ const lostTTL = 5 * time.Second
 
 // anew prepares a cluster with empty directories and another name, to be bootstrapped from a
 // backup.
-func anew(t *testing.T, backup []byte) *testcluster.Cluster {
+func anew(t *testing.T, backup []byte) *testcluster.Fixed {
 	t.Helper()
 	testenv.Exclusive(t)
-	c := &testcluster.Cluster{T: t, Options: make(map[uint64]quorumlock.Options), Nodes: make(map[uint64]*quorumlock.Node)}
+	c := &testcluster.Fixed{T: t, Options: make(map[uint64]quorumlock.Options), Nodes: make(map[uint64]*quorumlock.Node)}
 	members := make(map[uint64]string)
 	for i, addr := range testenv.FreeAddresses(t, 5) {
 		members[uint64(i+1)] = addr

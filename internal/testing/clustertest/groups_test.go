@@ -24,7 +24,7 @@ import (
 func fourGroups(o *quorumlock.Options) { o.Groups = 4 }
 
 // takeAll takes so many names, from all nodes in turn.
-func takeAll(c *testcluster.Cluster, ctx context.Context, prefix string, names int) map[string]*quorumlock.Hold {
+func takeAll(c *testcluster.Fixed, ctx context.Context, prefix string, names int) map[string]*quorumlock.Hold {
 	c.T.Helper()
 	ids := c.IDs()
 	var mu sync.Mutex

@@ -518,7 +518,7 @@ func TestLinearizableReal(t *testing.T) {
 }
 
 // trouble does one thing to the network or the leader.
-func trouble(c *testcluster.Cluster, ctx context.Context, rng *rand.Rand) {
+func trouble(c *testcluster.Fixed, ctx context.Context, rng *rand.Rand) {
 	id := uint64(1 + rng.IntN(5))
 	other := 1 + id%5
 	switch rng.IntN(9) {

@@ -15,7 +15,7 @@ import (
 )
 
 // newClusterWithNonVoter opens voters 1 to 3 and non-voter 4, which have all greeted each other.
-func newClusterWithNonVoter(t *testing.T) (*testcluster.Cluster, context.Context) {
+func newClusterWithNonVoter(t *testing.T) (*testcluster.Fixed, context.Context) {
 	t.Helper()
 	c := testcluster.OpenAt(t, testenv.FreeAddresses(t, 3), simtest.Brisk)
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)

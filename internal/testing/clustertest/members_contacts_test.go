@@ -17,7 +17,7 @@ import (
 
 // movedAll prepares all replicas of a cluster that is down for a start at other addresses,
 // and returns these.
-func movedAll(c *testcluster.Cluster) map[uint64]string {
+func movedAll(c *testcluster.Fixed) map[uint64]string {
 	places := make(map[uint64]string)
 	addrs := testenv.FreeAddresses(c.T, len(c.Options))
 	for i, id := range slices.Sorted(maps.Keys(c.Options)) {
@@ -31,7 +31,7 @@ func movedAll(c *testcluster.Cluster) map[uint64]string {
 
 // startAll opens replicas one after the other, each of which must open though no majority is
 // there, and waits until all are ready.
-func startAll(c *testcluster.Cluster, order []uint64) {
+func startAll(c *testcluster.Fixed, order []uint64) {
 	c.T.Helper()
 	for _, id := range order {
 		n, err := quorumlock.Open(c.Options[id])

@@ -31,7 +31,7 @@ func storageOf(n *quorumlock.Node) [16]byte {
 }
 
 // awaitPairs waits until the log names the storages of replicas, as a node sees it.
-func awaitPairs(c *testcluster.Cluster, n *quorumlock.Node, replicas ...uint64) {
+func awaitPairs(c *testcluster.Fixed, n *quorumlock.Node, replicas ...uint64) {
 	c.T.Helper()
 	testenv.Eventually(c.T, fmt.Sprintf("pairs of %v", replicas), func() bool {
 		paired := simtest.PairedIn(n)
@@ -46,7 +46,7 @@ func awaitPairs(c *testcluster.Cluster, n *quorumlock.Node, replicas ...uint64) 
 
 // knows has the cluster told where replica 5 is, by tell, until a replica knows it: on a busy machine some
 // miss a greeting, or do not answer it in time.
-func knows(c *testcluster.Cluster, id uint64, addr string, tell func() error) {
+func knows(c *testcluster.Fixed, id uint64, addr string, tell func() error) {
 	c.T.Helper()
 	testenv.Eventually(c.T, fmt.Sprintf("%d knows of 5", id), func() bool {
 		if err := tell(); !errors.Is(err, quorumlock.ErrMajority) {
@@ -57,7 +57,7 @@ func knows(c *testcluster.Cluster, id uint64, addr string, tell func() error) {
 }
 
 // twin is a process under the id 5: it joins, at an address, and reaches all but some.
-func twin(c *testcluster.Cluster, dir, addr string, without ...uint64) quorumlock.Options {
+func twin(c *testcluster.Fixed, dir, addr string, without ...uint64) quorumlock.Options {
 	o := c.Options[1]
 	o.ReplicaID, o.Address, o.Members, o.Join, o.Dir = 5, addr, nil, true, dir
 	probe.SetFaults(&o, twinFaults(without...))
@@ -73,7 +73,7 @@ func twinFaults(without ...uint64) *lab.PeerFaults {
 	return faults
 }
 
-func start(c *testcluster.Cluster, o quorumlock.Options) *quorumlock.Node {
+func start(c *testcluster.Fixed, o quorumlock.Options) *quorumlock.Node {
 	c.T.Helper()
 	n, err := quorumlock.Open(o)
 	require.NoError(c.T, err)
@@ -82,14 +82,14 @@ func start(c *testcluster.Cluster, o quorumlock.Options) *quorumlock.Node {
 }
 
 // refused waits until a node has failed since another storage has its id.
-func refused(c *testcluster.Cluster, n *quorumlock.Node) {
+func refused(c *testcluster.Fixed, n *quorumlock.Node) {
 	c.T.Helper()
 	testenv.Eventually(c.T, "the second storage is refused", func() bool { return n.Status().Err != nil })
 	require.ErrorIs(c.T, n.Status().Err, quorumlock.ErrWiped)
 	require.ErrorContains(c.T, n.Status().Err, "start it with Join, an empty directory and an id of its own")
 }
 
-func votes(c *testcluster.Cluster, n *quorumlock.Node, id uint64) {
+func votes(c *testcluster.Fixed, n *quorumlock.Node, id uint64) {
 	c.T.Helper()
 	testenv.Eventually(c.T, fmt.Sprintf("%d votes", id), func() bool {
 		ctx, cancel := context.WithTimeout(c.T.Context(), time.Second)
@@ -105,7 +105,7 @@ func votes(c *testcluster.Cluster, n *quorumlock.Node, id uint64) {
 }
 
 // leadAll has a replica to lead every group.
-func leadAll(c *testcluster.Cluster, ctx context.Context, to uint64) { c.Lead(ctx, 3, to) }
+func leadAll(c *testcluster.Fixed, ctx context.Context, to uint64) { c.Lead(ctx, 3, to) }
 
 // Two processes are started under one new id, kept apart by a partition: one reaches 1 alone,
 // and the other 2, 3 and 4, who give it the vote. The log has one of them, so the other is

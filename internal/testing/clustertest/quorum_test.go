@@ -80,7 +80,7 @@ func TestThreeOfFiveDown(t *testing.T) {
 	simtest.Settled(t, c.Nodes)
 }
 
-func failsInTime(c *testcluster.Cluster, name string, call func(ctx context.Context) error) {
+func failsInTime(c *testcluster.Fixed, name string, call func(ctx context.Context) error) {
 	err := call(testenv.Shortly(c.T, time.Second)) // TestEveryCallEndsAtItsDeadline checks the moment
 	for _, want := range []error{quorumlock.ErrNoQuorum, context.DeadlineExceeded} {
 		if err == nil || !errors.Is(err, want) {

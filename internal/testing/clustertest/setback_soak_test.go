@@ -38,7 +38,7 @@ func TestSetBackAtRandom(t *testing.T) {
 
 // A setBackRun is a cluster of three, and what is known of it from outside.
 type setBackRun struct {
-	*testcluster.Cluster
+	*testcluster.Fixed
 	rng     *rand.Rand
 	said    []string
 	backups []backedUp

@@ -67,7 +67,7 @@ func shutDownHolders(t *testing.T, nodes map[uint64]*quorumlock.Node, down int, 
 	var ending sync.WaitGroup
 	for _, id := range all[down:] {
 		ending.Go(func() {
-			if err := nodes[id].Shutdown(testenv.Canceled(t, testenv.Patience)); err != nil {
+			if err := nodes[id].Shutdown(testenv.Within(t, testenv.Patience)); err != nil {
 				t.Errorf("replica %d: %v", id, err)
 			}
 		})

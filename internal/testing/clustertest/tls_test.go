@@ -46,7 +46,7 @@ func putTLS(t testing.TB, dir string, hosts []string, ca *testca.Authority, trus
 }
 
 // newTLSCluster has five nodes, each at a host of its own with a certificate for it.
-func newTLSCluster(t testing.TB, ca *testca.Authority, change ...func(*quorumlock.Options)) *testcluster.Cluster {
+func newTLSCluster(t testing.TB, ca *testca.Authority, change ...func(*quorumlock.Options)) *testcluster.Fixed {
 	t.Helper()
 	var addrs []string
 	for i := range 5 {

@@ -18,7 +18,6 @@ import (
 	"github.com/quorumlock/quorumlock/app"
 	"github.com/quorumlock/quorumlock/election"
 	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
 )
@@ -56,7 +55,6 @@ func every(ctx context.Context, node *quorumlock.Node, interval time.Duration, r
 // serveOnAll runs a job under app.Serve on each of three replicas, in the caller's bubble. stop ends the processes, and
 // checks that none had ended before.
 func serveOnAll(t *testing.T, job func(context.Context, *quorumlock.Node) error) (stop func()) {
-	t.Cleanup(probe.UseBubbleClock())
 	c := locktest.New(t, locktest.Config{Replicas: 3, Seed: testenv.Seed(t)})
 	ctx, cancel := context.WithCancel(t.Context())
 	var processes sync.WaitGroup
@@ -93,7 +91,6 @@ func TestFailingSingletonEndsNoProcess(t *testing.T) {
 
 func TestWatchdogCatchesOnlyAFunctionThatOutlivesItsTerm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		t.Cleanup(probe.UseBubbleClock())
 		node := locktest.New(t, locktest.Config{Replicas: 1, Seed: testenv.Seed(t)}).Node(1)
 		ctx, endTerm := context.WithCancel(t.Context())
 		mux, began, hang := http.NewServeMux(), make(chan struct{}), make(chan struct{})

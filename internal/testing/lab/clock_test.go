@@ -8,13 +8,13 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A clock goes at its rates, each for as long as it was set, and never back.
+// A clock goes at its rates, each for as long as it was set.
 func TestClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, start := NewClock(), time.Now()
+		c := NewClock()
 		shows := func(want time.Duration) {
 			t.Helper()
-			require.Equal(t, want, c.Convert(time.Hour+time.Since(start))-time.Hour)
+			require.Equal(t, want, c.Now()-time.Hour)
 		}
 		lapse := func() { <-time.After(time.Second) }
 		shows(0)
@@ -32,6 +32,5 @@ func TestClock(t *testing.T) {
 		c.SetRate(1)
 		lapse()
 		shows(66500 * time.Millisecond)
-		require.Equal(t, c.Convert(0), c.Convert(time.Second), "it does not go back")
 	})
 }

@@ -19,8 +19,8 @@ type Hardware struct {
 	Faults *PeerFaults
 
 	Disk vfs.FS // holds the log
-	// Clock converts a reading of the machine's clock to one of the replica's lease clock.
-	Clock func(machine time.Duration) time.Duration
+	// Clock measures leases. A synctest bubble needs one, since it does not advance the kernel's clock.
+	Clock func() time.Duration
 
 	// OnClose is installed as replica.Platform.OnClose. It may cut the disk's power.
 	OnClose func()

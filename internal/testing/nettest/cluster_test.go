@@ -111,7 +111,7 @@ func (r *replica) electionTimeout() time.Duration { return max(r.options.Electio
 func (r *replica) open() (err error) {
 	o, started := r.options, time.Now()
 	probe.Install(&o, &lab.Hardware{Listen: r.host.Listen, Dial: r.host.Dial, Lookup: r.host.Lookup, Disk: lab.MachineDisk,
-		Clock: func(time.Duration) time.Duration { return time.Hour + time.Since(started) }}) // leases follow simulated time too
+		Clock: func() time.Duration { return time.Hour + time.Since(started) }}) // leases follow simulated time too
 	if !r.grace {
 		probe.SkipGrace(&o)
 	}

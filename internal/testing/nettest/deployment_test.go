@@ -115,7 +115,7 @@ func (in *instance) options() quorumlock.Options {
 		o.Logger = slog.New(slog.NewTextHandler(os.Stderr, nil)).With("at", in.address)
 	}
 	probe.Install(&o, &lab.Hardware{Listen: in.host.Listen, Dial: in.host.Dial, Lookup: in.host.Lookup, Disk: lab.MachineDisk,
-		Clock: func(time.Duration) time.Duration { return time.Hour + time.Since(in.d.created) }})
+		Clock: func() time.Duration { return time.Hour + time.Since(in.d.created) }})
 	probe.Overrides(&o).Platform.BootID = in.bootID
 	probe.Overrides(&o).Platform.InterfaceAddrs = func() ([]net.Addr, error) {
 		return []net.Addr{&net.IPNet{IP: in.host.IP().AsSlice(), Mask: net.CIDRMask(16, 32)}}, nil

@@ -7,7 +7,6 @@ import (
 	"github.com/benbjohnson/clock"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/boottime"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
@@ -18,17 +17,6 @@ import (
 
 // Overrides returns the dependencies that a node opened with o uses in place of the production ones.
 func Overrides(o *quorumlock.Options) *node.Overrides { return node.OverridesOf(o) }
-
-// machineClock is the clock that Install passes to lab.Hardware.Clock.
-var machineClock = boottime.Now
-
-// UseBubbleClock makes later calls of Install base lease clocks on the time of the caller's testing/synctest bubble,
-// which does not advance the kernel's clock.
-func UseBubbleClock() (restore func()) {
-	boot := time.Now().Add(-time.Hour)
-	machineClock = func() time.Duration { return time.Since(boot) }
-	return func() { machineClock = boottime.Now }
-}
 
 // Install runs the node on h.
 func Install(o *quorumlock.Options, h *lab.Hardware) {
@@ -48,8 +36,9 @@ func Install(o *quorumlock.Options, h *lab.Hardware) {
 			h.OnClose()
 		}
 	}
-	now := machineClock
-	ov.LeaseClock = func() time.Duration { return h.Clock(now()) }
+	if h.Clock != nil {
+		ov.LeaseClock = h.Clock
+	}
 	if ov.SchedulingDelay == nil { // a loaded test machine must cause no warning or handover
 		ov.SchedulingDelay = func() time.Duration { return 0 }
 	}
@@ -61,7 +50,6 @@ func InstallSlowDisk(o *quorumlock.Options) *lab.SlowDisk {
 	Install(o, &lab.Hardware{
 		Listen: func(address string) (net.Listener, error) { return net.Listen("tcp", address) },
 		Disk:   d,
-		Clock:  func(machine time.Duration) time.Duration { return machine },
 	})
 	return d
 }

@@ -327,7 +327,7 @@ func TestRetryableAfterTheContextEnded(t *testing.T) {
 		require.False(t, quorumlock.Retryable(err), "its caller wants no more")
 
 		s.Cut(2)
-		_, err = nodes[2].Acquire(testenv.Canceled(t, time.Second), "other")
+		_, err = nodes[2].Acquire(testenv.Within(t, time.Second), "other")
 		require.ErrorIs(t, err, quorumlock.ErrNoQuorum)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		require.True(t, quorumlock.Retryable(err))

@@ -92,13 +92,13 @@ func TestNobodyIsShownWhoHasGoneHere(t *testing.T) {
 		require.NoError(t, err)
 		s.AlterAll(func(s *simlog.Sim) { s.Faults.Delay = 50 * time.Millisecond })
 		for range 20 {
-			_, err := n.Acquire(testenv.Canceled(t, time.Second), "job")
+			_, err := n.Acquire(testenv.Within(t, time.Second), "job")
 			require.ErrorIs(t, err, context.DeadlineExceeded)
 			info, err := n.Describe(simtest.Soon(t), "job")
 			require.NoError(t, err)
 			require.Empty(t, info.Waiters)
 
-			_, err = n.AcquireAll(testenv.Canceled(t, time.Second), []string{"job", "x", "y", "z"})
+			_, err = n.AcquireAll(testenv.Within(t, time.Second), []string{"job", "x", "y", "z"})
 			require.ErrorIs(t, err, context.DeadlineExceeded)
 			infos, err := simtest.ListOf(n, simtest.Soon(t), "")
 			require.NoError(t, err)
@@ -109,13 +109,13 @@ func TestNobodyIsShownWhoHasGoneHere(t *testing.T) {
 			require.NoError(t, err)
 			h, err := own.Acquire(simtest.Soon(t), "mine")
 			require.NoError(t, err)
-			if err := h.Release(testenv.Canceled(t, time.Nanosecond)); err != nil {
+			if err := h.Release(testenv.Within(t, time.Nanosecond)); err != nil {
 				require.ErrorIs(t, err, context.DeadlineExceeded)
 			}
 			info, err = n.Describe(simtest.Soon(t), "mine")
 			require.NoError(t, err)
 			require.Empty(t, info.Holders)
-			if err := own.Close(testenv.Canceled(t, time.Nanosecond)); err != nil {
+			if err := own.Close(testenv.Within(t, time.Nanosecond)); err != nil {
 				require.ErrorIs(t, err, context.DeadlineExceeded)
 			}
 			roll, err := n.Sessions(simtest.Soon(t))

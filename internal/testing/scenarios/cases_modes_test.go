@@ -279,7 +279,7 @@ func TestTimedOutTriesLeaveNothingInAnyMode(t *testing.T) {
 		s.Alter(func() { s.Faults = simlog.Faults{Drop: 0.1, Duplicate: 0.3, Late: 0.2, Delay: 20 * time.Millisecond} })
 		var calls sync.WaitGroup
 		for range 300 {
-			ctx := testenv.Canceled(t, time.Duration(1+rng.IntN(300))*time.Millisecond)
+			ctx := testenv.Within(t, time.Duration(1+rng.IntN(300))*time.Millisecond)
 			n, kind := nodes[uint64(2+rng.IntN(4))], rng.IntN(5)
 			calls.Go(func() {
 				var err error
@@ -356,12 +356,12 @@ func contexts(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, s
 				}
 				x := span{token: h.Token(), from: time.Now()}
 				held, end := h.Context(context.Background())
-				timer := time.AfterFunc(time.Duration(rng.IntN(1500))*time.Millisecond, func() { _ = h.Release(testenv.Canceled(t, time.Second)) })
+				timer := time.AfterFunc(time.Duration(rng.IntN(1500))*time.Millisecond, func() { _ = h.Release(testenv.Within(t, time.Second)) })
 				<-held.Done()
 				x.to, x.cause = time.Now(), context.Cause(held)
 				end()
 				if timer.Stop() && rng.IntN(2) == 0 {
-					_ = h.Release(testenv.Canceled(t, time.Second))
+					_ = h.Release(testenv.Within(t, time.Second))
 				}
 				mu.Lock()
 				spans = append(spans, x)
@@ -384,10 +384,10 @@ func contexts(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, s
 		case 3:
 			s.Mute(id, true)
 		case 4:
-			info, err := nodes[id].Describe(testenv.Canceled(t, 200*time.Millisecond), "job")
+			info, err := nodes[id].Describe(testenv.Within(t, 200*time.Millisecond), "job")
 			if err == nil && len(info.Holders) > 0 {
 				forced[info.Holders[0].Token] = true
-				_ = nodes[id].Admin().ForceRelease(testenv.Canceled(t, time.Second), "job", info.Holders[0].Token, quorumlock.Audit{By: "ops", Reason: "test"})
+				_ = nodes[id].Admin().ForceRelease(testenv.Within(t, time.Second), "job", info.Holders[0].Token, quorumlock.Audit{By: "ops", Reason: "test"})
 			}
 		default:
 			s.Heal()

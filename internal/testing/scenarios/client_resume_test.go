@@ -161,7 +161,7 @@ func TestResumedClient(t *testing.T) {
 				require.NoError(t, err)
 				return !slices.ContainsFunc(all, func(s quorumlock.SessionInfo) bool { return s.ID == empty.ID() })
 			})
-			limited, err := l.Nodes[2].Acquire(testenv.Canceled(t, 2*time.Second), "limited") // its release may be under way
+			limited, err := l.Nodes[2].Acquire(testenv.Within(t, 2*time.Second), "limited") // its release may be under way
 			require.NoError(t, err, "nobody knew how much of its MaxHold was left")
 			require.NoError(t, limited.Release(ctx))
 

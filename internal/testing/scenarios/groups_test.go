@@ -219,7 +219,7 @@ func TestForceCloseOverGroups(t *testing.T) {
 		id := holds[0].Session().ID()
 		require.ErrorIs(t, nodes[2].Admin().ForceClose(simtest.Soon(t), sessions.ID{Replica: 1, Epoch: 1, Seq: 99}, quorumlock.Audit{By: "ops", Reason: "test"}), quorumlock.ErrNotHeld)
 		s.Others[0].Alter(func() { s.Others[0].Replicas[2].Cut = true })
-		require.ErrorIs(t, nodes[2].Admin().ForceClose(testenv.Canceled(t, 100*time.Millisecond), id, quorumlock.Audit{By: "ops", Reason: "test"}), quorumlock.ErrNoQuorum)
+		require.ErrorIs(t, nodes[2].Admin().ForceClose(testenv.Within(t, 100*time.Millisecond), id, quorumlock.Audit{By: "ops", Reason: "test"}), quorumlock.ErrNoQuorum)
 		start := time.Now()
 		for _, h := range holds {
 			<-h.Done()
@@ -530,7 +530,7 @@ func TestAcquireAllTakesOptions(t *testing.T) {
 			require.ErrorIs(t, err, quorumlock.ErrMode)
 			_, err = nodes[2].TryAcquireAll(simtest.Soon(t), names, quorumlock.MaxHold(-1))
 			require.ErrorIs(t, err, invalid("MaxHold"))
-			next, err := nodes[3].AcquireAll(testenv.Canceled(t, time.Minute), names)
+			next, err := nodes[3].AcquireAll(testenv.Within(t, time.Minute), names)
 			require.NoError(t, err)
 			require.ErrorIs(t, h.Err(), quorumlock.ErrMaxHold)
 			require.NoError(t, next.Release(simtest.Soon(t)))

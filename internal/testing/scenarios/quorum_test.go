@@ -21,7 +21,7 @@ func TestEveryCallEndsAtItsDeadline(t *testing.T) {
 			if name == "Validate and Release" { // Release gets an election timeout if its ctx has ended
 				want += quorumlock.DefaultElectionTimeout
 			}
-			require.ErrorIs(t, call(testenv.Canceled(t, limit)), quorumlock.ErrNoQuorum, name)
+			require.ErrorIs(t, call(testenv.Within(t, limit)), quorumlock.ErrNoQuorum, name)
 			require.Equal(t, want, time.Since(start), name)
 		}
 	})

@@ -134,7 +134,7 @@ func TestMaxHoldBeginsWhenTheHolderKnows(t *testing.T) {
 		simtest.Elapse(30 * time.Second)
 		s.Pause(5, true)
 		require.NoError(t, before.Release(simtest.Soon(t)))
-		next := simtest.InBackground(func() (*quorumlock.Hold, error) { return nodes[3].Acquire(testenv.Canceled(t, time.Hour), "job") })
+		next := simtest.InBackground(func() (*quorumlock.Hold, error) { return nodes[3].Acquire(testenv.Within(t, time.Hour), "job") })
 		simtest.Elapse(d)
 		require.Empty(t, next, "the holder does not know yet")
 		info, err := nodes[3].Describe(simtest.Soon(t), "job")
@@ -182,7 +182,7 @@ func TestLeaderChangeShortensNoTime(t *testing.T) {
 			simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 				h := begin(t, nodes)
 				began := time.Now()
-				next := simtest.InBackground(func() (*quorumlock.Hold, error) { return nodes[4].Acquire(testenv.Canceled(t, time.Hour), "job") })
+				next := simtest.InBackground(func() (*quorumlock.Hold, error) { return nodes[4].Acquire(testenv.Within(t, time.Hour), "job") })
 				for time.Since(began) < d-time.Second {
 					s.MoveLeader()
 					simtest.Elapse(700 * time.Millisecond)
@@ -216,7 +216,7 @@ func TestRestartsAndSnapshotsShortenNoTime(t *testing.T) {
 		began := time.Now()
 		var next []<-chan simtest.Outcome
 		for _, name := range []string{"max", "min", "delay"} {
-			next = append(next, simtest.InBackground(func() (*quorumlock.Hold, error) { return nodes[5].Acquire(testenv.Canceled(t, time.Hour), name) }))
+			next = append(next, simtest.InBackground(func() (*quorumlock.Hold, error) { return nodes[5].Acquire(testenv.Within(t, time.Hour), name) }))
 		}
 		simtest.Elapse(d / 3)
 		for id := uint64(1); id <= 3; id++ {
@@ -249,7 +249,7 @@ func TestReleaseAfterMaxHoldFreesAtOnce(t *testing.T) {
 		began := time.Now()
 		h, err := nodes[5].Acquire(simtest.Soon(t), "job", quorumlock.MaxHold(16*time.Second), quorumlock.LockDelay(time.Hour))
 		require.NoError(t, err)
-		next := simtest.InBackground(func() (*quorumlock.Hold, error) { return nodes[3].Acquire(testenv.Canceled(t, time.Hour), "job") })
+		next := simtest.InBackground(func() (*quorumlock.Hold, error) { return nodes[3].Acquire(testenv.Within(t, time.Hour), "job") })
 		<-h.Done()
 		require.Equal(t, 14*time.Second, time.Since(began))
 		require.Zero(t, h.Remaining())
@@ -507,9 +507,9 @@ func TestNothingEndsALockDelayEarly(t *testing.T) {
 		var waits []<-chan simtest.Outcome
 		for _, opts := range [][]quorumlock.AcquireOption{nil, {quorumlock.Shared()}, nil, {quorumlock.Shared()}} {
 			waits = append(waits, simtest.InBackground(func() (*quorumlock.Hold, error) {
-				ctx := testenv.Canceled(t, time.Hour)
+				ctx := testenv.Within(t, time.Hour)
 				if len(waits) == 0 {
-					ctx = testenv.Canceled(t, time.Second)
+					ctx = testenv.Within(t, time.Second)
 				}
 				return nodes[4].Acquire(ctx, "doc", opts...)
 			}))

@@ -199,7 +199,7 @@ func TestQueuesAreBounded(t *testing.T) {
 		require.Equal(t, []int{3, 2}, []int{info[len(info)-1].Holds, info[len(info)-1].Waits})
 		_, err = s.TryAcquire(simtest.Soon(t), "a")
 		require.ErrorIs(t, err, quorumlock.ErrHeld, "a try does not wait")
-		_, err = nodes[4].AcquireAll(testenv.Canceled(t, time.Second), []string{"a", "b", "c"})
+		_, err = nodes[4].AcquireAll(testenv.Within(t, time.Second), []string{"a", "b", "c"})
 		require.ErrorIs(t, err, quorumlock.ErrHeld, "the node's own session has no limit")
 		require.NoError(t, pool.Release(simtest.Soon(t)))
 		require.NoError(t, (<-one).Err)
@@ -255,7 +255,7 @@ func TestHeldErrorSaysAll(t *testing.T) {
 		var waits []<-chan simtest.Outcome
 		for i := range 3 {
 			waits = append(waits, simtest.InBackground(func() (*quorumlock.Hold, error) {
-				return nodes[3].Acquire(testenv.Canceled(t, time.Duration(20-i)*time.Second), "pool", quorumlock.Limit(4), quorumlock.Permits(2))
+				return nodes[3].Acquire(testenv.Within(t, time.Duration(20-i)*time.Second), "pool", quorumlock.Limit(4), quorumlock.Permits(2))
 			}))
 		}
 		_, err = nodes[3].TryAcquire(simtest.Soon(t), "pool", quorumlock.Limit(4))
@@ -278,9 +278,9 @@ func TestHeldErrorOfSeveralNames(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		h, err := nodes[1].Acquire(simtest.Soon(t), "b")
 		require.NoError(t, err)
-		before := simtest.InBackground(func() (*quorumlock.Hold, error) { return nodes[2].Acquire(testenv.Canceled(t, time.Minute), "b") })
+		before := simtest.InBackground(func() (*quorumlock.Hold, error) { return nodes[2].Acquire(testenv.Within(t, time.Minute), "b") })
 		third := simtest.InBackground(func() (*quorumlock.Hold, error) {
-			return nodes[2].Acquire(testenv.Canceled(t, time.Minute), "b", quorumlock.Shared())
+			return nodes[2].Acquire(testenv.Within(t, time.Minute), "b", quorumlock.Shared())
 		})
 		_, err = nodes[3].TryAcquireAll(simtest.Soon(t), []string{"c", "b", "a"})
 		var held *quorumlock.HeldError
@@ -291,14 +291,14 @@ func TestHeldErrorOfSeveralNames(t *testing.T) {
 		require.ErrorContains(t, err, `acquire ["a" "b" "c"]`)
 		require.NotErrorIs(t, err, context.DeadlineExceeded, "a try does not wait")
 
-		_, err = nodes[3].AcquireAll(testenv.Canceled(t, 10*time.Second), []string{"c", "b", "a"})
+		_, err = nodes[3].AcquireAll(testenv.Within(t, 10*time.Second), []string{"c", "b", "a"})
 		require.ErrorAs(t, err, &held)
 		require.Equal(t, "b", held.Name)
 		require.Equal(t, 2, held.Ahead, "in the line of b")
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 
 		all := simtest.InBackground(func() (*quorumlock.Hold, error) {
-			return nodes[3].AcquireAll(testenv.Canceled(t, 10*time.Second), []string{"c", "a", "b"})
+			return nodes[3].AcquireAll(testenv.Within(t, 10*time.Second), []string{"c", "a", "b"})
 		})
 		inQueue(t, nodes[3], "a", 1)
 		_, err = nodes[4].TryAcquire(simtest.Soon(t), "a")

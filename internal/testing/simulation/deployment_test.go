@@ -128,7 +128,7 @@ func (m *machine) place(o *quorumlock.Options, on *disk) {
 	on.PowerOn()
 	started := time.Now()
 	probe.Install(o, &lab.Hardware{Listen: m.host.Listen, Dial: m.host.Dial, Lookup: m.host.Lookup, Disk: on.Disk,
-		Clock: func(time.Duration) time.Duration { return time.Hour + time.Since(started) },
+		Clock: func() time.Duration { return time.Hour + time.Since(started) },
 		OnClose: func() {
 			if m.crashed.Load() {
 				on.PowerOff()

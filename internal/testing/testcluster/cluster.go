@@ -1,202 +1,290 @@
+// Package testcluster runs nodes with the real engine, transport and log store in the process of a test.
+//
+//	synctest.Test(t, func(t *testing.T) {
+//		c := testcluster.New(t, testcluster.Discover(3)).Up()
+//		leader, followers := c.Roles()
+//		c.Crash(leader)
+//		followers[0].Hold("name")
+//	})
+//
+// A cluster has a Deployment and a Network. By default it runs on package simnet in a synctest bubble, where timeouts are exact
+// and keep their production values. Loopback is for tests of sockets, file descriptors and processes.
 package testcluster
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"maps"
+	"path/filepath"
 	"slices"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
-	"github.com/quorumlock/quorumlock/internal/testing/probe"
-	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+	"github.com/quorumlock/quorumlock/internal/testing/simnet"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
-// A Cluster is replicas in this process, with the real engine, on loopback and the real disk.
+// A Cluster is a set of nodes, which are closed when the test ends. Only the test's goroutine may add, start or stop nodes.
 type Cluster struct {
-	T       testing.TB
-	Options map[uint64]quorumlock.Options
-	Faults  *lab.PeerFaults
+	T      testing.TB
+	Net    *simnet.Network // nil on Loopback
+	Faults *lab.PeerFaults // applies to the messages between replicas
+	Nodes  []*Node         // in the order of their creation, whether they run or not
+	List   *List           // what Options.Discover returns
 
-	Mu    sync.Mutex
-	Nodes map[uint64]*quorumlock.Node
+	// Configure, if set, changes a copy of a node's options each time it starts.
+	Configure func(*quorumlock.Options)
+
+	deployment Deployment
+	network    Network
+	changes    []func(*quorumlock.Options)
+	clock      *lab.Clock
+	dir        string
+	created    int // nodes, including deleted ones
+
+	mu      sync.Mutex
+	running []*Node
 }
 
-// SnapshotEvery has a snapshot made after so many entries.
-func SnapshotEvery(entries uint64) func(*quorumlock.Options) {
-	return func(o *quorumlock.Options) { probe.Tune(o, probe.Level(*o), entries) }
-}
-
-// Open opens five nodes and waits until all are ready and at their final feature level.
-// They are closed after the test.
-func Open(t testing.TB, change ...func(*quorumlock.Options)) *Cluster {
+// New creates the nodes of a deployment on a simulated network of their own, and starts none. The changes apply once to the
+// Options of each node, including later ones.
+func New(t testing.TB, d Deployment, changes ...func(*quorumlock.Options)) *Cluster {
 	t.Helper()
-	return OpenAt(t, testenv.FreeAddresses(t, 5), change...)
+	return NewOn(t, Simnet{Net: simnet.New(simnet.Config{})}, d, changes...)
 }
 
-// OpenAt is Open with one node at each address.
-func OpenAt(t testing.TB, addrs []string, change ...func(*quorumlock.Options)) *Cluster {
+// NewOn is New on the given network.
+func NewOn(t testing.TB, network Network, d Deployment, changes ...func(*quorumlock.Options)) *Cluster {
 	t.Helper()
-	testenv.Exclusive(t)
-	c := &Cluster{
-		T: t, Options: make(map[uint64]quorumlock.Options), Nodes: make(map[uint64]*quorumlock.Node), Faults: lab.NewPeerFaults(1),
+	c := &Cluster{T: t, Faults: lab.NewPeerFaults(1), List: newList(), deployment: d, network: network, changes: changes, clock: lab.NewClock()}
+	network.attach(c)
+	t.Cleanup(func() { c.Stop(c.Running()...) })
+	for range d.size() {
+		c.network.place(c.newNode())
 	}
-	members := make(map[uint64]string)
-	for i, addr := range addrs {
-		members[uint64(i+1)] = addr
-	}
-	for id, addr := range members {
-		o := quorumlock.Options{
-			ReplicaID: id, Address: addr, Members: members, Dir: t.TempDir(),
-			Logger: testenv.Logger(t),
-		}
-		probe.SetFaults(&o, c.Faults)
-		ignoreLoad(&o)
-		for _, f := range change {
-			f(&o)
-		}
-		c.Options[id] = o
-	}
-	t.Cleanup(func() { c.CloseNodes(c.IDs()...) })
-	c.OpenNodes(slices.Sorted(maps.Keys(members))...)
-	if len(c.Options[1].Members) == len(members) { // a missing member holds the level back
-		level := byte(wire.Version)
-		for _, n := range c.Nodes {
-			level = min(level, probe.Options(n).Level)
-		}
-		simtest.AwaitFeatureLevel(t, c.Nodes, level)
+	for _, n := range c.Nodes {
+		c.deploy(n)
 	}
 	return c
 }
 
-// IDs are those of the nodes that are open.
-func (c *Cluster) IDs() []uint64 {
-	c.Mu.Lock()
-	defer c.Mu.Unlock()
-	return slices.Sorted(maps.Keys(c.Nodes))
+func (c *Cluster) newNode() *Node {
+	c.created++
+	n := &Node{Cluster: c, Name: fmt.Sprint("app-", c.created), ordinal: c.created}
+	n.BootID, n.Options.Dir = n.Name, filepath.Join(c.dir, n.Name)
+	c.Nodes = append(c.Nodes, n)
+	return n
 }
 
-// Node is the open node of a replica, or nil.
-func (c *Cluster) Node(id uint64) *quorumlock.Node {
-	c.Mu.Lock()
-	defer c.Mu.Unlock()
-	return c.Nodes[id]
-}
-
-// OpenNodes opens nodes at the same time and waits until they are ready.
-func (c *Cluster) OpenNodes(ids ...uint64) {
-	c.T.Helper()
-	var wg sync.WaitGroup
-	for _, id := range ids {
-		wg.Go(func() {
-			n, err := quorumlock.Open(c.Options[id])
-			if err != nil {
-				c.T.Errorf("open %d: %v", id, err)
-				return
-			}
-			c.Mu.Lock()
-			c.Nodes[id] = n
-			c.Mu.Unlock()
-		})
+func (c *Cluster) deploy(n *Node) *Node {
+	n.Options.Logger = testenv.Logger(c.T).With("node", n.Name)
+	c.deployment.configure(n)
+	for _, change := range c.changes {
+		change(&n.Options)
 	}
-	wg.Wait()
-	ctx, cancel := context.WithTimeout(context.Background(), testenv.Patience)
-	defer cancel()
-	for _, id := range ids {
-		n := c.Node(id)
-		require.NotNil(c.T, n)
-		require.NoError(c.T, n.Ready(ctx), "replica %d", id)
-	}
+	return n
 }
 
-// CloseNodes closes nodes at the same time, as a crash would: the others are not
-// told.
-func (c *Cluster) CloseNodes(ids ...uint64) {
-	c.T.Helper()
-	var wg sync.WaitGroup
-	for _, id := range ids {
-		c.Mu.Lock()
-		n := c.Nodes[id]
-		delete(c.Nodes, id)
-		c.Mu.Unlock()
-		wg.Go(func() {
-			if err := n.Close(); err != nil {
-				c.T.Errorf("close %d: %v", id, err)
-			}
-		})
-	}
-	wg.Wait()
+// Schedule creates one more node, and does not start it.
+func (c *Cluster) Schedule() *Node {
+	n := c.newNode()
+	c.network.place(n)
+	return c.deploy(n)
 }
 
-// Leader waits until every open node believes in the same open leader.
-func (c *Cluster) Leader() uint64 {
+// ScheduleOn is Schedule on an existing host.
+func (c *Cluster) ScheduleOn(host *simnet.Host) *Node {
+	n := c.newNode()
+	n.Host, n.Address = host, ipAddress(host)
+	return c.deploy(n)
+}
+
+// Add starts more nodes, and does not wait for them.
+func (c *Cluster) Add(nodes int) (added []*Node) {
 	c.T.Helper()
-	var leader uint64
-	testenv.Eventually(c.T, "one leader for all", func() bool {
-		seen := make(map[uint64]bool)
-		for _, id := range c.IDs() {
-			leader, _ = probe.Engine(c.Node(id), 0).Leader()
-			seen[leader] = true
+	for range nodes {
+		added = append(added, c.Schedule().Start())
+	}
+	return added
+}
+
+// Grow starts more nodes, and waits until the cluster is healthy.
+func (c *Cluster) Grow(nodes int) *Cluster {
+	c.T.Helper()
+	c.Add(nodes)
+	c.AwaitHealthy(time.Minute)
+	return c
+}
+
+// Up starts the nodes that do not run, and waits until the cluster is healthy.
+func (c *Cluster) Up() *Cluster {
+	c.T.Helper()
+	for _, n := range c.Nodes {
+		if !n.IsRunning() {
+			n.Start()
 		}
-		return len(seen) == 1 && c.Node(leader) != nil
-	})
-	return leader
-}
-
-// Roles are the leader and the others at one moment. Between two questions another may come to lead.
-func (c *Cluster) Roles() (leader uint64, others []uint64) {
-	leader = c.Leader()
-	return leader, slices.DeleteFunc(c.IDs(), func(id uint64) bool { return id == leader })
-}
-
-// Followers are the open nodes but for the leader.
-func (c *Cluster) Followers() []uint64 {
-	_, others := c.Roles()
-	return others
-}
-
-// Lead makes replica to the leader, of all groups if none is given. The call goes to node asked. A
-// replica that lags on a busy machine declines.
-func (c *Cluster) Lead(ctx context.Context, asked, to uint64, groups ...int) {
-	c.T.Helper()
-	err := c.Node(asked).Admin().TransferLeadership(ctx, to, groups...)
-	for errors.Is(err, quorumlock.ErrTransfer) && ctx.Err() == nil {
-		err = c.Node(asked).Admin().TransferLeadership(ctx, to, groups...)
 	}
+	c.AwaitHealthy(time.Minute)
+	return c
+}
+
+// Settle waits for ten election timeouts, in which all replicas connect to each other and measure their round trips.
+func (c *Cluster) Settle() *Cluster {
+	time.Sleep(10 * max(c.Nodes[0].Options.ElectionTimeout, time.Second))
+	return c
+}
+
+// Start starts nodes, and does not wait for them.
+func (c *Cluster) Start(nodes ...*Node) {
+	c.T.Helper()
+	for _, n := range nodes {
+		n.Start()
+	}
+}
+
+// Stop closes nodes without Shutdown. Their peers see the connections close.
+func (c *Cluster) Stop(nodes ...*Node) {
+	c.T.Helper()
+	require.NoError(c.T, concurrently(nodes, (*Node).close))
+}
+
+// Crash stops nodes without closing their connections. They stay listed, and their hosts refuse new connections.
+func (c *Cluster) Crash(nodes ...*Node) {
+	c.T.Helper()
+	for _, n := range nodes {
+		n.Host.Crash()
+	}
+	for _, n := range nodes {
+		n.Stop()
+		n.Host.Boot()
+	}
+}
+
+// Delete unlists nodes that have stopped. Nothing answers at their addresses any more.
+func (c *Cluster) Delete(nodes ...*Node) {
+	c.Nodes = without(c.Nodes, nodes...)
+	for _, n := range nodes {
+		n.Host.Crash()
+		c.List.Change(func(list []string) []string { return without(list, n.Address) })
+	}
+}
+
+// Kill crashes and deletes nodes.
+func (c *Cluster) Kill(nodes ...*Node) {
+	c.T.Helper()
+	c.Crash(nodes...)
+	c.Delete(nodes...)
+}
+
+// Terminate shuts nodes down at the same time and deletes them. It returns how long the slowest took.
+func (c *Cluster) Terminate(nodes ...*Node) time.Duration {
+	c.T.Helper()
+	start := time.Now()
+	err := concurrently(nodes, func(n *Node) error { return n.Shutdown(testenv.Within(c.T, 15*time.Second)) })
+	c.Kill(nodes...)
 	require.NoError(c.T, err)
+	return time.Since(start)
 }
 
-// AwaitNoQuorum waits until replicas have noticed that they lack a quorum, and none of them leads.
-func (c *Cluster) AwaitNoQuorum(ids ...uint64) {
-	c.T.Helper()
-	for _, id := range ids {
-		for group := range probe.Options(c.Node(id)).Groups {
-			engine := probe.Engine(c.Node(id), group)
-			testenv.Eventually(c.T, fmt.Sprintf("replica %d misses its quorum", id), func() bool {
-				leader, _ := engine.Leader()
-				return !engine.InContact() && !slices.Contains(ids, leader)
-			})
+// Partition cuts the given nodes off from all others that run.
+func (c *Cluster) Partition(side ...*Node) (heal func()) {
+	var heals []func()
+	for _, other := range c.Except(side...) {
+		for _, n := range side {
+			heals = append(heals, c.Net.Partition(n.Host, other.Host))
+		}
+	}
+	return func() {
+		for _, heal := range heals {
+			heal()
 		}
 	}
 }
 
-// LockOnAll is simtest.GoesOn for a cluster whose SessionTTL is too short for calls that must succeed.
-func (c *Cluster) LockOnAll() {
-	c.T.Helper()
-	ctx, cancel := context.WithTimeout(c.T.Context(), testenv.Patience)
-	defer cancel()
-	for _, id := range c.IDs() {
-		s, err := c.Node(id).OpenSession(ctx, quorumlock.TTL(testenv.Patience))
-		require.NoError(c.T, err, "replica %d", id)
-		h, err := s.Acquire(ctx, "goes on")
-		require.NoError(c.T, err, "replica %d", id)
-		require.NoError(c.T, errors.Join(h.Release(ctx), s.Close(ctx)), "replica %d", id)
+// Each calls do for every node.
+func (c *Cluster) Each(do func(*Node)) {
+	for _, n := range c.Nodes {
+		do(n)
 	}
+}
+
+// Running returns the nodes that run, in the order of their latest start.
+func (c *Cluster) Running() []*Node { return c.Except() }
+
+// Except is Running without the given nodes.
+func (c *Cluster) Except(nodes ...*Node) []*Node {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return without(c.running, nodes...)
+}
+
+// Voters returns the running nodes that host a voter, the leader of the first group first.
+func (c *Cluster) Voters() (voters []*Node) {
+	for _, n := range c.Running() {
+		if s := n.Status(); !s.Client && s.Groups[0].Leader == s.ReplicaID {
+			voters = slices.Insert(voters, 0, n)
+		} else if !s.Client {
+			voters = append(voters, n)
+		}
+	}
+	return voters
+}
+
+// Roles returns the leader of the first group, which must have one, and the other running nodes.
+func (c *Cluster) Roles() (leader *Node, followers []*Node) {
+	c.T.Helper()
+	for _, n := range c.Running() {
+		if s := n.Status(); !s.Client && s.Groups[0].Leader == s.ReplicaID {
+			leader = n
+		} else {
+			followers = append(followers, n)
+		}
+	}
+	require.NotNil(c.T, leader, "no replica leads")
+	return leader, followers
+}
+
+// CheckHealthy returns an error unless the running nodes are ready and healthy, with the voters that the deployment calls for.
+func (c *Cluster) CheckHealthy() error {
+	var statuses []quorumlock.Status
+	for _, n := range c.Running() {
+		s := n.Status()
+		if !s.Ready || s.Health.Level != quorumlock.HealthOK {
+			return fmt.Errorf("%s: %v", n.Address, s.Health)
+		}
+		statuses = append(statuses, s)
+	}
+	return c.deployment.checkVoters(statuses)
+}
+
+// AwaitHealthy waits for CheckHealthy.
+func (c *Cluster) AwaitHealthy(limit time.Duration) {
+	c.T.Helper()
+	testenv.Await(c.T, limit, c.CheckHealthy)
+}
+
+// Addresses returns the addresses of nodes.
+func Addresses(nodes ...*Node) (addresses []string) {
+	for _, n := range nodes {
+		addresses = append(addresses, n.Address)
+	}
+	return addresses
+}
+
+func without[T comparable](all []T, these ...T) []T {
+	return slices.DeleteFunc(slices.Clone(all), func(v T) bool { return slices.Contains(these, v) })
+}
+
+func concurrently(nodes []*Node, do func(*Node) error) error {
+	errs := make([]error, len(nodes))
+	var wg sync.WaitGroup
+	for i, n := range nodes {
+		wg.Go(func() { errs[i] = do(n) })
+	}
+	wg.Wait()
+	return errors.Join(errs...)
 }

@@ -1,6 +1,3 @@
-// Package testcluster opens real replicas for tests: New on the simulated hardware of locktest, Open and Single on
-// loopback and the real disk. The test has the machine to itself (see testenv.Exclusive), and gets a cluster whose
-// features are all in force.
 package testcluster
 
 import (
@@ -21,11 +18,10 @@ import (
 // not come free while a test waits for it.
 const SessionTTL = time.Hour
 
-// New is locktest.New with the test's seed, followed by AwaitReady. Sessions last for SessionTTL, unless
+// Locktest is locktest.New with the test's seed, followed by AwaitReady. Sessions last for SessionTTL, unless
 // conf.Options changes that.
-func New(t testing.TB, conf locktest.Config) *locktest.Cluster {
+func Locktest(t testing.TB, conf locktest.Config) *locktest.Cluster {
 	t.Helper()
-	testenv.Exclusive(t)
 	change := conf.Options
 	conf.Seed = testenv.Seed(t)
 	conf.Options = func(o *quorumlock.Options) {
@@ -50,7 +46,6 @@ func ignoreLoad(o *quorumlock.Options) {
 // addresses and the timeouts of o, and the directory if o has none.
 func Single(t testing.TB, o quorumlock.Options) *quorumlock.Node {
 	t.Helper()
-	testenv.Exclusive(t)
 	o.ReplicaID, o.Address = 1, testenv.FreeAddresses(t, 1)[0]
 	o.Members = map[uint64]string{1: o.Address}
 	o.ElectionTimeout, o.SessionTTL = locktest.DefaultElectionTimeout, SessionTTL

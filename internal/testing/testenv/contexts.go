@@ -34,8 +34,8 @@ func (w *waitLimit) Err() error {
 	return nil
 }
 
-// Canceled is a ctx that ends after d.
-func Canceled(t *testing.T, d time.Duration) context.Context {
+// Within returns a context that ends after d, or with the test.
+func Within(t testing.TB, d time.Duration) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), d)
 	t.Cleanup(cancel)
 	return ctx

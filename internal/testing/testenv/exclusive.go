@@ -8,8 +8,8 @@ import (
 // exclusiveVar is set while a test holds the lock, for its subtests and for the test binaries that it starts.
 const exclusiveVar = "QUORUMLOCK_TEST_EXCLUSIVE"
 
-// Exclusive blocks until no other test of this checkout, in any package, runs real replicas, and keeps it so until t
-// ends. Clusters that compete for processors miss heartbeats and lose their leaders.
+// Exclusive is for tests whose load saturates the processors in real time. It blocks until no other such test of this checkout
+// runs, in any package, and keeps it so until t ends. Together they would make replicas miss heartbeats.
 //
 // Call it before any deadline starts. The test and its subtests may call it again. Like t.Setenv, it panics in a
 // parallel test.

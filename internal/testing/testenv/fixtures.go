@@ -24,6 +24,14 @@ func SkipSlow(t *testing.T) {
 	}
 }
 
+// SkipRealTime is SkipSlow for a test that mostly waits. The race detector adds little to that, so it still runs the test.
+func SkipRealTime(t *testing.T) {
+	t.Helper()
+	if !Race {
+		SkipSlow(t)
+	}
+}
+
 // A BrokenWriter fails every write with Err.
 type BrokenWriter struct{ Err error }
 

@@ -55,6 +55,16 @@ func Eventually(t testing.TB, what string, ok func() bool) {
 	}
 }
 
+// Await polls until check succeeds, and fails the test with its error after the limit.
+func Await(t testing.TB, limit time.Duration, check func() error) {
+	t.Helper()
+	err := check()
+	for deadline := time.Now().Add(limit); err != nil && time.Now().Before(deadline); err = check() {
+		time.Sleep(100 * time.Millisecond)
+	}
+	require.NoError(t, err, "after %v", limit)
+}
+
 // ProposeAgain proposes cmd until it is in the log for sure.
 func ProposeAgain(ctx context.Context, e raft.Engine, cmd string) error {
 	for {

@@ -15,7 +15,7 @@ import (
 )
 
 // Joiner prepares the options of a replica that is added to the cluster.
-func (c *Cluster) Joiner(id uint64) (address string) {
+func (c *Fixed) Joiner(id uint64) (address string) {
 	c.T.Helper()
 	o := c.Options[1]
 	o.ReplicaID, o.Address, o.Members, o.Join, o.Dir = id, testenv.FreeAddresses(c.T, 1)[0], nil, true, c.T.TempDir()
@@ -24,13 +24,13 @@ func (c *Cluster) Joiner(id uint64) (address string) {
 }
 
 // AwaitFailure waits until a replica has given up, as one does that was removed.
-func (c *Cluster) AwaitFailure(id uint64) {
+func (c *Fixed) AwaitFailure(id uint64) {
 	c.T.Helper()
 	testenv.Eventually(c.T, "the replica gives up", func() bool { return probe.Err(c.Node(id)) != nil })
 }
 
 // AwaitMember waits until node asked shows a member as want says.
-func (c *Cluster) AwaitMember(asked, id uint64, what string, want func(m *raft.Member) bool) {
+func (c *Fixed) AwaitMember(asked, id uint64, what string, want func(m *raft.Member) bool) {
 	c.T.Helper()
 	testenv.Eventually(c.T, what, func() bool {
 		ctx, cancel := context.WithTimeout(context.Background(), testenv.Patience)
@@ -41,7 +41,7 @@ func (c *Cluster) AwaitMember(asked, id uint64, what string, want func(m *raft.M
 }
 
 // AwaitDead waits until no member that node asked can ask has heard another of late.
-func (c *Cluster) AwaitDead(asked, id uint64) {
+func (c *Fixed) AwaitDead(asked, id uint64) {
 	c.T.Helper()
 	testenv.Eventually(c.T, "it is taken for dead", func() bool {
 		ctx, cancel := context.WithTimeout(context.Background(), testenv.Patience)
@@ -53,7 +53,7 @@ func (c *Cluster) AwaitDead(asked, id uint64) {
 
 // Remove removes a replica by the word of another. Where the others do not answer in time, the call refuses and has
 // changed nothing.
-func (c *Cluster) Remove(ctx context.Context, asked, id uint64) {
+func (c *Fixed) Remove(ctx context.Context, asked, id uint64) {
 	c.T.Helper()
 	err := c.Node(asked).Admin().RemoveReplica(ctx, id)
 	for errors.Is(err, quorumlock.ErrMajority) {
@@ -63,7 +63,7 @@ func (c *Cluster) Remove(ctx context.Context, asked, id uint64) {
 }
 
 // Replace replaces a replica in the same way.
-func (c *Cluster) Replace(ctx context.Context, asked uint64, r quorumlock.Replacement) error {
+func (c *Fixed) Replace(ctx context.Context, asked uint64, r quorumlock.Replacement) error {
 	err := c.Node(asked).Admin().ReplaceReplica(ctx, r)
 	for errors.Is(err, quorumlock.ErrMajority) {
 		err = c.Node(asked).Admin().ReplaceReplica(ctx, r)
@@ -72,7 +72,7 @@ func (c *Cluster) Replace(ctx context.Context, asked uint64, r quorumlock.Replac
 }
 
 // RemovedOfAll returns who is out of all groups, as a replica has it.
-func (c *Cluster) RemovedOfAll(asked uint64) (removed map[uint64]bool) {
+func (c *Fixed) RemovedOfAll(asked uint64) (removed map[uint64]bool) {
 	c.T.Helper()
 	testenv.Eventually(c.T, "a majority answers", func() bool {
 		var err error
