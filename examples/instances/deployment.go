@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quorumlock/quorumlock/examples/internal/crew"
+	"github.com/quorumlock/quorumlock/internal/testing/crew"
 	"github.com/quorumlock/quorumlock/internal/testing/ports"
 )
 

@@ -24,7 +24,7 @@ import (
 	"runtime"
 	"syscall"
 
-	"github.com/quorumlock/quorumlock/examples/internal/crew"
+	"github.com/quorumlock/quorumlock/internal/testing/crew"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorumlock/quorumlock/examples/internal/crew"
+	"github.com/quorumlock/quorumlock/internal/testing/crew"
 	"github.com/quorumlock/quorumlock/internal/testing/ports"
 )
 

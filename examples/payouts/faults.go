@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/quorumlock/quorumlock/examples/internal/crew"
+	"github.com/quorumlock/quorumlock/internal/testing/crew"
 )
 
 // fewInvoices is below what number the holder to be frozen is caught before the

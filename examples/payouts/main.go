@@ -31,7 +31,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/quorumlock/quorumlock/examples/internal/crew"
+	"github.com/quorumlock/quorumlock/internal/testing/crew"
 )
 
 const (

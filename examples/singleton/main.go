@@ -27,7 +27,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/quorumlock/quorumlock/examples/internal/crew"
+	"github.com/quorumlock/quorumlock/internal/testing/crew"
 )
 
 const (

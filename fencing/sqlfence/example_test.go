@@ -9,7 +9,7 @@ import (
 )
 
 // Check and write in one transaction. The same with a real driver, run and its
-// output checked, is the example of the dbtest module.
+// output checked, is the example of tests/dbtest.
 func ExampleFence_Admit() {
 	fence, err := sqlfence.New(sqlfence.PostgreSQL) // once, beside sql.Open
 	if err != nil {

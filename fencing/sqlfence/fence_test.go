@@ -13,7 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 )
 
-// The databases themselves are tested in dbtest, a module of its own. Here a
+// The databases themselves are tested in tests/dbtest. Here a
 // scripted one shows what Admit makes of answers that a real one seldom gives.
 
 func TestNewRefuses(t *testing.T) {

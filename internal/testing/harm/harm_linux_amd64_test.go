@@ -79,7 +79,7 @@ func bootTime() time.Duration {
 }
 
 // Both clocks go at the rate that was set, in every thread, and never back. The wall
-// clock, and the clock that examples/torture judges by, go on as they were.
+// clock, and the clock that tests/torture judges by, go on as they were.
 func TestSetClockRate(t *testing.T) {
 	inChild(t, func() {
 		const window, slack = 100 * time.Millisecond, 20 * time.Millisecond

@@ -70,17 +70,17 @@ var mayImport = map[string][]string{
 	"remote/...":         {"remote/..."},
 	"remote/regions":     {".", "remote", "fencing"},
 	"locktest":           {".", "sessions", "fencing", "internal/link", "internal/testing/lab", "internal/testing/probe"},
-	"examples/...":       {".", "app", "metrics", "election", "locktest", "dashboard", "remote", "sessions", "fencing", "fencing/...", "examples/internal/...", "internal/testing/ports"},
-	"examples/torture":   {".", "remote", "fencing", "fencing/...", "examples/internal/...", "internal/testing/harm", "internal/testing/ports"},
+	"examples/...":       {".", "app", "metrics", "election", "locktest", "dashboard", "remote", "sessions", "fencing", "fencing/...", "internal/testing/crew", "internal/testing/ports"},
+	"examples/torture":   {"tests/torture"},
 	"bench":              {".", "remote", "fencing", "internal/pkg/shard", "internal/testing/lab", "internal/testing/probe", "internal/testing/ports", "internal/testing/subprocess"},
 
 	// Examples that supervise child processes. Those that users copy must not import the supervisor.
-	"examples/cron":          {".", "internal/testing/ports", "internal/testing/subprocess"},
-	"examples/gateway":       {".", "remote", "fencing", "internal/testing/ports", "internal/testing/subprocess"},
-	"examples/internal/crew": {"internal/testing/subprocess"},
+	"examples/cron":    {".", "internal/testing/ports", "internal/testing/subprocess"},
+	"examples/gateway": {".", "remote", "fencing", "internal/testing/ports", "internal/testing/subprocess"},
 
 	// Test support. A package that is not named has only tests, or imports nothing of this module.
 	"internal/testing/...":         {},
+	"internal/testing/crew":        {"internal/testing/subprocess"},
 	"internal/testing/lab":         {"internal/link"},
 	"internal/testing/lockfsmtest": {"queue", "sessions", "fencing", "internal/state/lockfsm", "internal/state/wire"},
 	"internal/testing/testenv":     {"internal/engine/raft", "internal/testing/ports", "internal/testing/subprocess"},
@@ -88,6 +88,11 @@ var mayImport = map[string][]string{
 	"internal/testing/probe":       {".", "sessions", "internal/..."},
 	"internal/testing/simtest":     {".", "sessions", "fencing", "internal/..."},
 	"internal/testing/testcluster": {".", "locktest", "internal/..."},
+
+	// The module of the outer tests.
+	"tests":         {},
+	"tests/...":     {},
+	"tests/torture": {".", "remote", "fencing", "fencing/...", "internal/testing/crew", "internal/testing/harm", "internal/testing/ports"},
 
 	// Empty packages at paths that the tests of released modules import.
 	"internal/lab": {}, "internal/ports": {}, "internal/redistest": {}, "internal/simtest": {},

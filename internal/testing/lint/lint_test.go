@@ -91,7 +91,8 @@ type file struct {
 
 // program reports whether a file is of a program and not of the library.
 func (f *file) program() bool {
-	return strings.HasPrefix(f.dir, "examples") || strings.HasPrefix(f.dir, "cmd/") || f.dir == "bench" || f.dir == "internal/testing/soak"
+	return strings.HasPrefix(f.dir, "examples") || strings.HasPrefix(f.dir, "cmd/") ||
+		coveredBy([]string{"bench", "internal/testing/soak", "tests/torture", "tests/manifesttest", "tests/manifesttest/..."}, f.dir)
 }
 
 func parse(name string, src []byte) (*file, error) {
@@ -341,7 +342,7 @@ func noSleep(f *file) (wrong []string) {
 
 // historyJudge is the program whose very job is to judge histories: what checks them is
 // not a test's tool there. No library may link it.
-const historyJudge = "examples/torture"
+const historyJudge = "tests/torture"
 
 // forTests are the packages that only tests, benchmarks and examples import.
 var forTests = []string{"locktest", "internal/testing/...", "adapters/internal/five"}
@@ -353,7 +354,7 @@ func noTestLibraries(f *file) (wrong []string) {
 	}
 	own, other := f.imports()
 	for _, p := range own {
-		if coveredBy(forTests, p) && !strings.HasPrefix(f.dir, "examples/") && f.dir != "bench" {
+		if coveredBy(forTests, p) && !strings.HasPrefix(f.dir, "examples/") && f.dir != "bench" && f.dir != historyJudge {
 			wrong = append(wrong, fmt.Sprintf("%s: imports %s", f.path, p))
 		}
 	}
@@ -517,8 +518,8 @@ func TestRulesBite(t *testing.T) {
 		{"wait for the event", "examples/x/x.go", `package p; import "time"; func f() { time.Sleep(1) }`, false},
 		{"test code is for tests", "x.go", `package p; import _ "github.com/stretchr/testify/require"`, true},
 		{"test code is for tests", "examples/x/x.go", `package p; import _ "github.com/anishathalye/porcupine"`, true},
-		{"test code is for tests", "examples/torture/x.go", `package p; import _ "github.com/anishathalye/porcupine"`, false},
-		{"test code is for tests", "examples/torture/x.go", `package p; import _ "github.com/stretchr/testify/require"`, true},
+		{"test code is for tests", "tests/torture/x.go", `package p; import _ "github.com/anishathalye/porcupine"`, false},
+		{"test code is for tests", "tests/torture/x.go", `package p; import _ "github.com/stretchr/testify/require"`, true},
 		{"test code is for tests", "x.go", `package p; import _ "` + module + `/internal/testing/lab"`, true},
 		{"test code is for tests", "locktest/x.go", `package p; import _ "` + module + `/internal/testing/lab"`, false},
 		{"test code is for tests", "x_test.go", `package p; import _ "github.com/stretchr/testify/require"`, false},

@@ -42,7 +42,7 @@ type product []*file
 
 func productOf(files []*file) product {
 	return slices.DeleteFunc(slices.Clone(files), func(f *file) bool {
-		return f.test || strings.HasPrefix(f.dir, "internal/testing") || f.program() && !strings.HasPrefix(f.dir, "cmd/")
+		return f.test || strings.HasPrefix(f.dir, "internal/testing") || strings.HasPrefix(f.dir, "tests") || f.program() && !strings.HasPrefix(f.dir, "cmd/")
 	})
 }
 

@@ -1,4 +1,4 @@
-// Command soak plays internal/testing/simulation from fresh seeds, one process for each core, for as
+// Command soak plays tests/simulation from fresh seeds, one process for each core, for as
 // long as it is told to: over the simulated log, with real replicas, or with identical instances. It can also set back
 // the directories of a cluster in real time. It stops at the first violation, and shows the
 // seed and where its history was saved.
@@ -79,7 +79,7 @@ func soak(ctx context.Context, test string, span time.Duration, seed uint64, job
 	binary := filepath.Join(dir, "quorumlock.test")
 	pkg := "github.com/quorumlock/quorumlock/internal/testing/clustertest"
 	if test == "TestSimulation" || test == "TestRealReplicas" || test == "TestInstances" {
-		pkg = "github.com/quorumlock/quorumlock/internal/testing/simulation"
+		pkg = "github.com/quorumlock/quorumlock/tests/simulation"
 	}
 	build := exec.CommandContext(ctx, "go", "test", "-c", "-o", binary, pkg)
 	build.Stderr = os.Stderr

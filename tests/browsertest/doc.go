@@ -1,0 +1,2 @@
+// Package browsertest tests the dashboard in a real browser.
+package browsertest

@@ -1,0 +1,177 @@
+//go:build unix
+
+package manifesttest
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	core "k8s.io/api/core/v1"
+
+	"github.com/quorumlock/quorumlock/dashboard/api"
+)
+
+// manifestChanges have no counterpart with client-go.
+var manifestChanges = []struct {
+	name string
+	pods int
+	play func(*deployment)
+}{
+	{"the manifest is applied over the release", 3, (*deployment).applyOverRelease},
+	{"the cluster is renamed", 1, (*deployment).rename},
+	{"the released manifest is applied over a Deployment without the library", 3, func(d *deployment) { d.Log(d.applyOverExisting(d.releasedManifest())) }},
+	{"the released manifest is applied after a wrong image", 2, func(d *deployment) { d.Log(d.applyAfterWrongImage(d.releasedManifest())) }},
+	{"the peers are selected by their own label", 2, (*deployment).startBesideOtherPods},
+}
+
+// testSecret has the variables that only these tests need. Without kube-proxy, client-go must dial the API server directly.
+const testSecret = `apiVersion: v1
+kind: Secret
+metadata: {name: app}
+stringData: {OPERATOR_TOKEN: secret, KUBERNETES_SERVICE_HOST: ` + nameServerHost + `, KUBERNETES_SERVICE_PORT: "6443"}
+---
+`
+
+func (d *deployment) manifest() string {
+	text, err := os.ReadFile(exampleDir + "/deployment.yaml")
+	require.NoError(d, err)
+	return string(text)
+}
+
+func (d *deployment) releasedManifest() string {
+	text, err := exec.Command("git", "show", release+":examples/kubernetes/deployment.yaml").Output()
+	require.NoError(d, err)
+	return string(text)
+}
+
+// edit replaces the first match of a pattern, which must have one.
+func (d *deployment) edit(manifest, pattern, replacement string) string {
+	d.Helper()
+	match := regexp.MustCompile(pattern).FindString(manifest)
+	require.NotEmpty(d, match, "the manifest has no %q", pattern)
+	return strings.Replace(manifest, match, replacement, 1)
+}
+
+// apply applies a manifest with the deployment's size and image, and with requests that let all tests share a node.
+func (d *deployment) apply(manifest string) {
+	d.Helper()
+	manifest = d.edit(manifest, "replicas: 5", fmt.Sprint("replicas: ", d.replicas))
+	manifest = d.edit(manifest, appImage, d.image)
+	manifest = d.edit(manifest, "cpu: 100m, memory: 128Mi", "cpu: 15m, memory: 32Mi")
+	if !d.usesLibrary() {
+		manifest = d.edit(manifest, "automountServiceAccountToken: false", "automountServiceAccountToken: true")
+	}
+	require.NoError(d, d.try(testSecret+manifest, "apply", "--validate=false", "--openapi-patch=false", "-f", "-")) // the schema takes long to load
+}
+
+func (d *deployment) start() {
+	d.Helper()
+	d.apply(d.manifest())
+	d.settle()
+}
+
+// rollOut applies a manifest, and says when the rollout was complete and the singleton ran.
+func (d *deployment) rollOut(manifest string) string {
+	began := time.Now()
+	d.apply(manifest)
+	d.settle()
+	return fmt.Sprintf("completes in %.0f s", time.Since(began).Seconds())
+}
+
+func (d *deployment) applyOverExisting(manifest string) string {
+	d.kubectl("create", "deployment", "app", "--image=registry.example/pause:1", fmt.Sprint("--replicas=", d.replicas), "--save-config")
+	d.await("the pods without the library are ready", func() bool { _, ready := d.pods(); return ready == d.replicas })
+	return d.rollOut(manifest)
+}
+
+func (d *deployment) applyAfterWrongImage(manifest string) string {
+	d.apply(d.edit(manifest, appImage, appImage+"-typo\n          imagePullPolicy: Never"))
+	d.await("the pods that cannot start are listed", func() bool { return len(d.lookUp("app-peers")) == d.replicas })
+	return d.rollOut(manifest)
+}
+
+// startBesideOtherPods founds a cluster while a pod without the library has the application's label.
+func (d *deployment) startBesideOtherPods() {
+	d.kubectl("wait", "--for=create", "serviceaccount/default", "--timeout", patience.String())
+	d.kubectl("run", "other", "--image=registry.example/pause:1", "--labels=app=app")
+	d.await("the other pod is ready", func() bool { _, ready := d.pods(); return ready == 1 })
+	d.apply(d.edit(d.manifest(), "selector: {app: app}", "selector: {app: app, quorumlock: peer}"))
+	d.await("all pods are ready", func() bool { _, ready := d.pods(); return ready == d.replicas+1 })
+	d.awaitJobs()
+	require.Len(d, d.lookUp("app-peers"), d.replicas)
+}
+
+// stallOverRelease starts the released manifest with an image, and applies the present one as it is. The new pods have another
+// cluster name, so they must wait and say why. It returns the old pods.
+func (d *deployment) stallOverRelease(image string) map[string]core.Pod {
+	d.image = image
+	d.apply(d.releasedManifest())
+	d.settle()
+	old, _ := d.pods()
+	<-time.After(minReadyTime + 2*time.Second) // by the new manifest, younger pods are not available, and Kubernetes need not spare them
+	d.image = appImage
+	d.apply(d.manifest())
+	d.await("each new pod says that the names differ", func() bool {
+		pods, _ := d.pods()
+		for name, p := range pods {
+			var page api.Cluster
+			if _, isOld := old[name]; !isOld && (p.Status.PodIP == "" || getJSON(podURL(p, "/quorumlock/cluster.json"), &page) != nil || !strings.Contains(page.Detail, "Options.Cluster is")) {
+				return false
+			}
+		}
+		return len(pods) > d.replicas
+	})
+	return old
+}
+
+// applyOverRelease stalls at no cost, and then follows the manual: it keeps the cluster's name, and narrows the selector.
+func (d *deployment) applyOverRelease() {
+	old := d.stallOverRelease(releasedImage)
+	stalled := time.Now()
+	d.await("the new pods have had the time to found a cluster, or to take the old ones for silent", func() bool {
+		_, ready := d.pods()
+		require.Equal(d, d.replicas, ready)
+		return time.Since(stalled) > 45*time.Second
+	})
+	d.requireKept(old)
+	d.awaitJobs()
+	require.Len(d, d.history().terms, 1)
+
+	d.apply(d.edit(d.manifest(), `.*name: QUORUMLOCK_CLUSTER.*\n`, ""))
+	d.settle()
+	d.shell(".", d.commands("docs/KUBERNETES.md", "Pods without the library")[0])
+	d.awaitJobs()
+	require.Len(d, d.lookUp("app-peers"), d.replicas)
+	require.Less(d, slices.Max(d.history().pauses(stalled)), time.Second)
+}
+
+// rename evicts the pods that wait, and then follows the manual to take the new name.
+func (d *deployment) rename() {
+	old := d.stallOverRelease(appImage)
+	// Kubernetes evicts an unready pod anyway while the budget is met.
+	d.kubectl("patch", "poddisruptionbudget/app", "--patch", `{"spec": {"maxUnavailable": null, "minAvailable": 5}}`)
+	d.kubectl("wait", "poddisruptionbudget/app", "--for=jsonpath={.status.desiredHealthy}=5", "--timeout", patience.String())
+	pods, _ := d.pods()
+	for name := range pods {
+		if _, isOld := old[name]; !isOld {
+			require.NoError(d, d.evict(name))
+		}
+	}
+	d.shell(".", d.commands("docs/KUBERNETES.md", "The cluster's name")[0])
+	d.kubectl("scale", "deployment/app", fmt.Sprint("--replicas=", d.replicas))
+	d.settle()
+}
+
+func (d *deployment) requireKept(old map[string]core.Pod) {
+	d.Helper()
+	pods, _ := d.pods()
+	for name := range old {
+		require.True(d, isReady(pods[name]), "%s must not be replaced", name)
+	}
+}

@@ -1,0 +1,73 @@
+package manifesttest
+
+import (
+	"fmt"
+	"maps"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	core "k8s.io/api/core/v1"
+
+	"github.com/quorumlock/quorumlock/dashboard/api"
+)
+
+// The README's service, which images.sh has built with the README's Dockerfile, runs by the README's commands. It keeps its pods
+// through an outage of its database, which fails the singleton in one pod after the other.
+func TestReadmeInKubernetes(t *testing.T) {
+	c := connect(t)
+	db := c.startPostgres()
+	dir := t.TempDir()
+	manifest, err := os.ReadFile(exampleDir + "/deployment.yaml")
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "deployment.yaml"), manifest, 0o600))
+	c.shell(dir, fmt.Sprintf("IMAGE=registry.example/readme:1 DATABASE_URL=%s\ndocker() { :; }\n%s", db.url, c.commands("README.md", "Deploy it")[0]))
+	c.await("the singleton writes", func() bool { return db.count("SELECT count(*) FROM exports") > 0 })
+	c.await("the cron job runs", func() bool { return c.logged("reporting") > 0 })
+
+	db.count("ALTER TABLE exports ADD CONSTRAINT broken CHECK (false) NOT VALID")
+	c.await("the singleton has failed more often than there are pods", func() bool { return c.logged("function failed") > 5 })
+	c.await("a dashboard warns of it", func() bool {
+		pods, _ := c.pods()
+		return slices.ContainsFunc(slices.Collect(maps.Values(pods)), func(p core.Pod) bool {
+			var page api.Cluster
+			return getJSON(podURL(p, "/quorumlock/cluster.json"), &page) == nil && strings.Contains(fmt.Sprint(page.Warnings), "its function has failed")
+		})
+	})
+	written := db.count("SELECT count(*) FROM exports")
+	db.count("ALTER TABLE exports DROP CONSTRAINT broken")
+	c.await("the singleton writes again", func() bool { return db.count("SELECT count(*) FROM exports") > written })
+
+	pods, ready := c.pods()
+	require.Equal(t, 5, ready)
+	for _, p := range pods {
+		require.Zero(t, p.Status.ContainerStatuses[0].RestartCount)
+	}
+	require.Equal(t, 1, db.count("SELECT count(*) FROM quorumlock_fencing WHERE token >= (SELECT max(token) FROM exports)"))
+}
+
+type database struct{ url string }
+
+// startPostgres starts a PostgreSQL that the pods reach. It ends with the sandbox, whose /var/lib is in memory.
+func (c *cluster) startPostgres() database {
+	c.Helper()
+	c.shell("/", `bin=$(dirname "$(ls /usr/lib/postgresql/*/bin/initdb | tail -n 1)") data=/var/lib/postgres
+		install -d -o postgres "$data"
+		runuser -u postgres -- "$bin/initdb" --no-sync --auth trust "$data"
+		echo "host all all samenet trust" >>"$data/pg_hba.conf"
+		runuser -u postgres -- "$bin/pg_ctl" start --wait -D "$data" -l "$data/log" -o "-k $data -h `+nameServerHost+`"`)
+	return database{"postgres://postgres@" + net.JoinHostPort(nameServerHost, "5432") + "/postgres"}
+}
+
+// count runs a statement, and returns the number that it selects, or 0.
+func (db database) count(statement string) int {
+	out, _ := exec.Command("psql", "-qtAX", db.url, "-c", statement).Output()
+	n, _ := strconv.Atoi(strings.TrimSpace(string(out)))
+	return n
+}

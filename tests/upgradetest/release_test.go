@@ -1,0 +1,153 @@
+//go:build unix
+
+package upgradetest
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+)
+
+// A release is a version of the library, with the driver that was built against it.
+type release struct {
+	name    string            // its commit, except for current
+	env     []string          // for go build
+	overlay map[string]string // further files for its tree, and their sources here
+	binary  string
+}
+
+const (
+	packageDir = "tests/upgradetest/"
+	repository = "../.."
+)
+
+var (
+	a7f6501 = &release{name: "a7f6501", env: []string{"GOWORK=off"}, overlay: map[string]string{
+		packageDir + "testdata/driver/api.go": "testdata/a7f6501/api.go",
+		"tuning.go":                           "testdata/a7f6501/tuning.go",
+	}}
+	// Its workspace supplies package remote.
+	cee3eef = &release{name: "cee3eef", env: []string{"GOWORK=auto"}, overlay: map[string]string{
+		packageDir + "testdata/driver/tuning.go": "testdata/cee3eef/tuning.go",
+	}}
+	r0652077 = &release{name: "0652077", env: []string{"GOWORK=auto"}, overlay: map[string]string{
+		packageDir + "testdata/driver/peers.go":  "testdata/driver/peers.go",
+		packageDir + "testdata/driver/tuning.go": "testdata/cee3eef/tuning.go",
+	}}
+	r6691710f = &release{name: "6691710f", env: []string{"GOWORK=auto"}, overlay: map[string]string{
+		packageDir + "testdata/driver/discover.go": "testdata/driver/discover.go",
+		packageDir + "testdata/driver/peers.go":    "testdata/driver/peers.go",
+		packageDir + "testdata/driver/tuning.go":   "testdata/driver/tuning.go",
+	}}
+	current = &release{name: "current"}
+
+	releases = []*release{a7f6501, cee3eef, r0652077, r6691710f}
+	// clientReleases are those that have package remote.
+	clientReleases = releases[1:]
+)
+
+func TestMain(m *testing.M) {
+	if err := buildAndRun(m); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+}
+
+func buildAndRun(m *testing.M) error {
+	dir, err := os.MkdirTemp("", "upgradetest")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	for _, r := range append([]*release{current}, releases...) {
+		if err := r.build(dir); err != nil {
+			return fmt.Errorf("build %s: %w", r.name, err)
+		}
+	}
+	m.Run()
+	return nil
+}
+
+// build compiles the driver into dir.
+func (r *release) build(dir string) error {
+	r.binary = filepath.Join(dir, r.name)
+	args := []string{"build", "-buildvcs=false", "-ldflags=-w", "-o", r.binary}
+	if r == current {
+		return run(".", nil, "go", append(args, "./testdata/driver")...)
+	}
+	tree, err := r.extract()
+	if err != nil {
+		return err
+	}
+	overlay := r.binary + ".json"
+	if err := r.writeOverlay(overlay, tree); err != nil {
+		return err
+	}
+	return run(tree, r.env, "go", append(args, "-overlay", overlay, "./"+packageDir+"testdata/driver")...)
+}
+
+// extract returns the release's source tree. The path is the same at each run, since Go's build cache depends on it.
+func (r *release) extract() (tree string, err error) {
+	cache, err := os.UserCacheDir()
+	if err != nil {
+		return "", err
+	}
+	tree = filepath.Join(cache, "quorumlock", "releases", r.name)
+	if _, err := os.Stat(tree); err == nil {
+		return tree, nil
+	}
+	if err := os.MkdirAll(filepath.Dir(tree), 0o755); err != nil {
+		return "", err
+	}
+	staging, err := os.MkdirTemp(filepath.Dir(tree), "staging")
+	if err != nil {
+		return "", err
+	}
+	defer os.RemoveAll(staging)
+	archive := filepath.Join(staging, "tree.tar")
+	if err := run(repository, nil, "git", "archive", "--prefix=tree/", "-o", archive, r.name); err != nil {
+		return "", fmt.Errorf("the git history must have the release (git fetch --unshallow): %w", err)
+	}
+	if err := run(staging, nil, "tar", "-xf", archive); err != nil {
+		return "", err
+	}
+	if err := os.Rename(filepath.Join(staging, "tree"), tree); err != nil && !errors.Is(err, fs.ErrExist) { // another run may have been first
+		return "", err
+	}
+	return tree, nil
+}
+
+// writeOverlay writes the file by which go build sees the driver in the release's tree.
+func (r *release) writeOverlay(path, tree string) error {
+	here, err := os.Getwd()
+	if err != nil {
+		return err
+	}
+	replace := make(map[string]string)
+	for _, file := range []string{"protocol/protocol.go", "testdata/driver/main.go", "testdata/driver/api.go"} {
+		replace[filepath.Join(tree, packageDir, file)] = filepath.Join(here, file)
+	}
+	for to, from := range r.overlay {
+		replace[filepath.Join(tree, to)] = filepath.Join(here, from)
+	}
+	text, err := json.Marshal(map[string]any{"Replace": replace})
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(path, text, 0o644)
+}
+
+func run(dir string, env []string, name string, args ...string) error {
+	cmd := exec.Command(name, args...)
+	cmd.Dir = dir
+	cmd.Env = append(cmd.Environ(), env...)
+	if output, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("%s: %w\n%s", cmd, err, output)
+	}
+	return nil
+}
