@@ -115,20 +115,19 @@ func TestBlockedCallbacks(t *testing.T) {
 		})
 	}
 	t.Run("real engine", func(t *testing.T) {
-		if testing.Short() {
-			t.Skip("waits for leases to end")
-		}
-		testenv.Exclusive(t)
-		stuck := callbacks[:3] // those that the node calls by itself; the engine logs too
-		hooks, install := hooksFor(stuck)
-		c := locktest.New(t, locktest.Config{Replicas: 7, Options: func(o *quorumlock.Options) {
-			o.SessionTTL = time.Minute
-			if int(o.ReplicaID) <= len(stuck) {
-				o.SessionTTL = 5 * time.Second
-			}
-			install(o)
-		}})
-		blockCallbacks(t, stuck, hooks, c.Node, c.Isolate)
+		testenv.SkipSlow(t)
+		synctest.Test(t, func(t *testing.T) {
+			stuck := callbacks[:3] // those that the node calls by itself; the engine logs too
+			hooks, install := hooksFor(stuck)
+			c := locktest.New(t, locktest.Config{Replicas: 7, Options: func(o *quorumlock.Options) {
+				o.SessionTTL = time.Minute
+				if int(o.ReplicaID) <= len(stuck) {
+					o.SessionTTL = 5 * time.Second
+				}
+				install(o)
+			}})
+			blockCallbacks(t, stuck, hooks, c.Node, c.Isolate)
+		})
 	})
 }
 
@@ -173,7 +172,7 @@ func blockCallbacks(t *testing.T, stuck []callback, hooks []*testenv.Hook, node 
 			inTime(t, cb.name+": the call", func() { <-hooks[i].Called })
 		}
 		inTime(t, cb.name+": renewals", func() {
-			look := time.NewTicker(time.Millisecond)
+			look := time.NewTicker(20 * time.Millisecond)
 			defer look.Stop()
 			for before := holds[i].Remaining(); holds[i].Remaining() <= before; before = min(before, holds[i].Remaining()) {
 				<-look.C
@@ -204,30 +203,30 @@ func blockCallbacks(t *testing.T, stuck []callback, hooks []*testenv.Hook, node 
 
 // A function of the program may call the node, and even close it.
 func TestCallbacksThatCallTheNode(t *testing.T) {
-	testenv.Exclusive(t)
 	for _, cb := range callbacks {
 		t.Run(cb.name, func(t *testing.T) {
-			h, isLost := testenv.NewHook(), cb.provoke == nil || cb.name == parentContext // the session is lost, which is told
-			if isLost && testing.Short() {
-				t.Skip("waits for a lease to end")
-			}
-			c := locktest.New(t, locktest.Config{Replicas: 1, Options: func(o *quorumlock.Options) {
-				if !isLost {
-					o.SessionTTL = time.Minute
-				}
-				if cb.options != nil {
-					cb.options(o, h)
-				}
-			}})
-			ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-			defer cancel()
-			n := c.Node(1)
-			hold, err := n.Acquire(ctx, "job")
-			require.NoError(t, err)
-			var once sync.Once
-			ended := make(chan struct{})
-			h.Set(func() {
-				once.Do(func() {
+			synctest.Test(t, func(t *testing.T) {
+				h, isLost := testenv.NewHook(), cb.provoke == nil || cb.name == parentContext // the session is lost, which is told
+				c := locktest.New(t, locktest.Config{Replicas: 1, Options: func(o *quorumlock.Options) {
+					if !isLost {
+						o.SessionTTL = time.Minute
+					}
+					if cb.options != nil {
+						cb.options(o, h)
+					}
+				}})
+				ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+				defer cancel()
+				n := c.Node(1)
+				hold, err := n.Acquire(ctx, "job")
+				require.NoError(t, err)
+				var called atomic.Bool
+				ended := make(chan struct{})
+				h.Set(func() {
+					if called.Swap(true) { // a wait in a sync.Once would stop simulated time
+						<-ended
+						return
+					}
 					n.Status()
 					short, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
 					defer cancel()
@@ -237,81 +236,82 @@ func TestCallbacksThatCallTheNode(t *testing.T) {
 					_ = n.Close()
 					close(ended)
 				})
-			})
-			if cb.name == parentContext {
-				cb.provoke(ctx, n, h)
-			} else if cb.provoke != nil {
-				provoked := make(chan struct{})
-				go func() {
-					defer close(provoked)
+				if cb.name == parentContext {
 					cb.provoke(ctx, n, h)
-				}()
-				defer func() { <-provoked }()
-				defer cancel()
-			}
-			if isLost {
-				c.Pause(1)
-			}
-			inTime(t, cb.name, func() { <-ended })
-			require.ErrorIs(t, n.Ready(ctx), quorumlock.ErrClosed)
+				} else if cb.provoke != nil {
+					provoked := make(chan struct{})
+					go func() {
+						defer close(provoked)
+						cb.provoke(ctx, n, h)
+					}()
+					defer func() { <-provoked }()
+					defer cancel()
+				}
+				if isLost {
+					c.Pause(1)
+				}
+				inTime(t, cb.name, func() { <-ended })
+				require.ErrorIs(t, n.Ready(ctx), quorumlock.ErrClosed)
+			})
 		})
 	}
 }
 
 // Without a context or a function that is to be called, nothing is asked for.
 func TestNilArguments(t *testing.T) {
-	testenv.Exclusive(t)
-	c := locktest.New(t, locktest.Config{Replicas: 1, Options: func(o *quorumlock.Options) { o.SessionTTL = time.Minute }})
-	n := c.Node(1)
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	defer cancel()
-	var none context.Context // nil on purpose
-	held, err := n.Acquire(ctx, "held", nil)
-	require.NoError(t, err)
-	s, err := n.OpenSession(ctx, nil)
-	require.NoError(t, err)
-	_, err = simtest.ListOf(n, ctx, "")
-	require.NoError(t, err)
-	job := func(context.Context, fencing.Token) error { return nil }
-	calls := map[string]error{
-		"Do": n.Do(none, "a", job), "Ready": n.Ready(none), "Shutdown": n.Shutdown(none), "Backup": n.Admin().Backup(none, io.Discard),
-		"AddReplica": n.Admin().AddReplica(none, 2, "b:1"), "RemoveReplica": n.Admin().RemoveReplica(none, 2), "ReplaceReplica": n.Admin().ReplaceReplica(none, quorumlock.Replacement{Dead: 2, ID: 3, Address: "b:1"}),
-		"Release": held.Release(none), "Validate": held.Validate(none), "Downgrade": held.Downgrade(none), "SetValue": held.SetValue(none, "x"),
-		"HandOver": held.HandOver(none, s.ID()), "Session.Close": s.Close(none),
-	}
-	_, calls["Acquire"] = n.Acquire(none, "a")
-	_, calls["TryAcquire"] = n.TryAcquire(none, "a")
-	_, calls["OpenSession"] = n.OpenSession(none)
-	_, calls["Describe"] = n.Describe(none, "a")
-	_, calls["List"] = simtest.ListOf(n, none, "")
-	_, calls["Members"] = n.Admin().Members(none)
-	_, calls["ClaimTick"] = n.ClaimTick(none, "a", 1)
-	_, calls["Jobs"] = n.Jobs(none, "")
-	_, calls["Session.Acquire"] = s.Acquire(none, "a")
-	_, calls["locktest.Open"] = locktest.Open(none, locktest.Config{})
-	_, calls["locktest.Leader"] = c.Leader(none)
-	_, calls["locktest.Leaders"] = c.Leaders(none)
-	_, calls["locktest.Followers"] = c.Followers(none)
-	_, calls["locktest.KillLeader"] = c.KillLeader(none)
-	for range n.Watch(none, "") {
-		break
-	}
-	for _, err := range n.Watch(none, "") {
-		calls["Watch"] = err
-	}
-	for name, err := range calls {
-		require.ErrorIs(t, err, &quorumlock.InvalidError{What: "ctx"}, name)
-	}
-	require.ErrorIs(t, n.Do(ctx, "a", nil), &quorumlock.InvalidError{What: "fn"})
-	require.ErrorIs(t, n.Admin().Backup(ctx, nil), quorumlock.ErrBackup)
-	_, err = quorumlock.InspectBackup(nil)
-	require.ErrorIs(t, err, quorumlock.ErrBackup)
-	ended, done := held.Context(none)
-	defer done()
-	require.Error(t, ended.Err())
-	require.ErrorIs(t, context.Cause(ended), &quorumlock.InvalidError{What: "ctx"})
-	require.NoError(t, held.Err())
-	all, err := simtest.ListOf(n, ctx, "")
-	require.NoError(t, err)
-	require.Len(t, all, 1, "nothing but what is held")
+	synctest.Test(t, func(t *testing.T) {
+		c := locktest.New(t, locktest.Config{Replicas: 1, Options: func(o *quorumlock.Options) { o.SessionTTL = time.Minute }})
+		n := c.Node(1)
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+		defer cancel()
+		var none context.Context // nil on purpose
+		held, err := n.Acquire(ctx, "held", nil)
+		require.NoError(t, err)
+		s, err := n.OpenSession(ctx, nil)
+		require.NoError(t, err)
+		_, err = simtest.ListOf(n, ctx, "")
+		require.NoError(t, err)
+		job := func(context.Context, fencing.Token) error { return nil }
+		calls := map[string]error{
+			"Do": n.Do(none, "a", job), "Ready": n.Ready(none), "Shutdown": n.Shutdown(none), "Backup": n.Admin().Backup(none, io.Discard),
+			"AddReplica": n.Admin().AddReplica(none, 2, "b:1"), "RemoveReplica": n.Admin().RemoveReplica(none, 2), "ReplaceReplica": n.Admin().ReplaceReplica(none, quorumlock.Replacement{Dead: 2, ID: 3, Address: "b:1"}),
+			"Release": held.Release(none), "Validate": held.Validate(none), "Downgrade": held.Downgrade(none), "SetValue": held.SetValue(none, "x"),
+			"HandOver": held.HandOver(none, s.ID()), "Session.Close": s.Close(none),
+		}
+		_, calls["Acquire"] = n.Acquire(none, "a")
+		_, calls["TryAcquire"] = n.TryAcquire(none, "a")
+		_, calls["OpenSession"] = n.OpenSession(none)
+		_, calls["Describe"] = n.Describe(none, "a")
+		_, calls["List"] = simtest.ListOf(n, none, "")
+		_, calls["Members"] = n.Admin().Members(none)
+		_, calls["ClaimTick"] = n.ClaimTick(none, "a", 1)
+		_, calls["Jobs"] = n.Jobs(none, "")
+		_, calls["Session.Acquire"] = s.Acquire(none, "a")
+		_, calls["locktest.Open"] = locktest.Open(none, locktest.Config{})
+		_, calls["locktest.Leader"] = c.Leader(none)
+		_, calls["locktest.Leaders"] = c.Leaders(none)
+		_, calls["locktest.Followers"] = c.Followers(none)
+		_, calls["locktest.KillLeader"] = c.KillLeader(none)
+		for range n.Watch(none, "") {
+			break
+		}
+		for _, err := range n.Watch(none, "") {
+			calls["Watch"] = err
+		}
+		for name, err := range calls {
+			require.ErrorIs(t, err, &quorumlock.InvalidError{What: "ctx"}, name)
+		}
+		require.ErrorIs(t, n.Do(ctx, "a", nil), &quorumlock.InvalidError{What: "fn"})
+		require.ErrorIs(t, n.Admin().Backup(ctx, nil), quorumlock.ErrBackup)
+		_, err = quorumlock.InspectBackup(nil)
+		require.ErrorIs(t, err, quorumlock.ErrBackup)
+		ended, done := held.Context(none)
+		defer done()
+		require.Error(t, ended.Err())
+		require.ErrorIs(t, context.Cause(ended), &quorumlock.InvalidError{What: "ctx"})
+		require.NoError(t, held.Err())
+		all, err := simtest.ListOf(n, ctx, "")
+		require.NoError(t, err)
+		require.Len(t, all, 1, "nothing but what is held")
+	})
 }

@@ -41,7 +41,6 @@ func descriptors(t *testing.T) int {
 // back. With QUORUMLOCK_TEST_LONG set there are a hundred losses.
 func TestLossesLeaveNoDescriptors(t *testing.T) {
 	testenv.SkipSlow(t)
-	testenv.Exclusive(t)
 	if os.Getenv("QUORUMLOCK_TEST_ALONE") == "" { // other tests open files too
 		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v")
 		cmd.Env = append(os.Environ(), "QUORUMLOCK_TEST_ALONE=1")
@@ -51,18 +50,18 @@ func TestLossesLeaveNoDescriptors(t *testing.T) {
 		require.Contains(t, string(out), "--- PASS: "+t.Name(), "the child process ran no test")
 		return
 	}
-	addrs := testenv.FreeAddresses(t, 5) // each of which takes a descriptor until the test ends
-	files, goroutines := descriptors(t), runtime.NumGoroutine()
 	var skipped atomic.Int64 // by the holders' clocks: leases end when the test says so
 	opening := time.Now()
-	c := testcluster.OpenAt(t, addrs, simtest.Brisk, func(o *quorumlock.Options) {
+	c := testcluster.NewOn(t, testcluster.Loopback, testcluster.Members(5), simtest.Brisk, func(o *quorumlock.Options) {
 		probe.SetLeaseClock(o, func() time.Duration { return time.Hour + time.Since(opening) + time.Duration(skipped.Load()) })
 	})
+	files, goroutines := descriptors(t), runtime.NumGoroutine() // each address takes a descriptor until the test ends
+	c.Up()
 	losses := func(rounds int) {
 		for i := range rounds {
 			var held []*quorumlock.Hold
 			for _, id := range c.IDs() {
-				h, err := c.Node(id).Acquire(simtest.Soon(t), fmt.Sprint("of ", id))
+				h, err := c.Replica(id).Acquire(simtest.Soon(t), fmt.Sprint("of ", id))
 				require.NoError(t, err)
 				held = append(held, h)
 			}
@@ -70,17 +69,17 @@ func TestLossesLeaveNoDescriptors(t *testing.T) {
 				c.Faults.Isolate(id)
 			}
 			c.AwaitNoQuorum(c.IDs()...)
-			skipped.Add(int64(c.Options[1].SessionTTL))
+			skipped.Add(int64(c.Replica(1).Options.SessionTTL))
 			for _, h := range held {
 				require.ErrorIs(t, h.Err(), quorumlock.ErrLost)
 				<-h.Done()
 			}
 			c.Faults.Heal()
 			again := uint64(i%5) + 1
-			c.CloseNodes(again)
-			c.OpenNodes(again)
+			c.StopReplicas(again)
+			c.StartReplicas(again)
 		}
-		simtest.GoesOn(t, c.Nodes)
+		simtest.GoesOn(t, c.ByID())
 	}
 	losses(1)
 	opened, running := descriptors(t), runtime.NumGoroutine()
@@ -97,7 +96,7 @@ func TestLossesLeaveNoDescriptors(t *testing.T) {
 	testenv.Eventually(t, "no more than connections explain", func() bool {
 		return descriptors(t) <= opened+60 && runtime.NumGoroutine() <= running+80
 	})
-	c.CloseNodes(c.IDs()...)
+	c.StopReplicas(c.IDs()...)
 	testenv.Eventually(t, "nothing left", func() bool {
 		return descriptors(t) <= files && runtime.NumGoroutine() <= goroutines
 	})

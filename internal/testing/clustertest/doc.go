@@ -1,3 +1,3 @@
-// Package clustertest has the tests that open replicas with the real engine, on loopback and the real disk, in one
-// process. Their harness is internal/testing/testcluster.
+// Package clustertest tests whole clusters with the real engine in one process, mostly on simulated time. Its harness is
+// internal/testing/testcluster. Tests of one part, such as membership or backups, are beside that part.
 package clustertest

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
@@ -24,7 +25,7 @@ import (
 func fourGroups(o *quorumlock.Options) { o.Groups = 4 }
 
 // takeAll takes so many names, from all nodes in turn.
-func takeAll(c *testcluster.Fixed, ctx context.Context, prefix string, names int) map[string]*quorumlock.Hold {
+func takeAll(c *testcluster.Cluster, ctx context.Context, prefix string, names int) map[string]*quorumlock.Hold {
 	c.T.Helper()
 	ids := c.IDs()
 	var mu sync.Mutex
@@ -33,7 +34,7 @@ func takeAll(c *testcluster.Fixed, ctx context.Context, prefix string, names int
 	for i := range names {
 		wg.Go(func() {
 			name := fmt.Sprintf("%s%03d", prefix, i)
-			h, err := c.Node(ids[i%len(ids)]).Acquire(ctx, name)
+			h, err := c.Replica(ids[i%len(ids)]).Acquire(ctx, name)
 			if err != nil {
 				c.T.Errorf("%s: %v", name, err)
 				return
@@ -51,82 +52,83 @@ func takeAll(c *testcluster.Fixed, ctx context.Context, prefix string, names int
 // back, those who were down are brought up by a snapshot of each group, and after a
 // restart of all everything goes on, with tokens that grow.
 func TestGroupsReal(t *testing.T) {
-	c := testcluster.Open(t, simtest.Brisk, fourGroups, testcluster.SnapshotEvery(60))
-	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
-	defer cancel()
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, testcluster.Members(5), simtest.Brisk, fourGroups, testcluster.SnapshotEvery(60)).Up()
+		ctx := testenv.Within(t, testenv.Patience)
 
-	held := takeAll(c, ctx, "job/", 40)
-	names := slices.Sorted(maps.Keys(held))
-	infos, err := simtest.ListOf(c.Node(2), ctx, "job/")
-	require.NoError(t, err)
-	require.Len(t, infos, 40)
-	for i, info := range infos {
-		require.Equal(t, names[i], info.Name)
-		require.Equal(t, held[info.Name].Token(), info.Holders[0].Token)
-	}
+		held := takeAll(c, ctx, "job/", 40)
+		names := slices.Sorted(maps.Keys(held))
+		infos, err := simtest.ListOf(c.Replica(2).Node, ctx, "job/")
+		require.NoError(t, err)
+		require.Len(t, infos, 40)
+		for i, info := range infos {
+			require.Equal(t, names[i], info.Name)
+			require.Equal(t, held[info.Name].Token(), info.Holders[0].Token)
+		}
 
-	// A leader of some group dies. Its holds are freed when it comes back.
-	var dead uint64
-	testenv.Eventually(t, "the last group has a leader", func() bool {
-		dead = c.Node(1).Status().Groups[3].Leader
-		return dead != 0
-	})
-	c.CloseNodes(dead)
-	var others errgroup.Group
-	for _, id := range c.IDs() {
-		others.Go(func() error {
-			for i := range 100 { // enough for snapshots of each group
-				if err := c.Node(id).Do(ctx, fmt.Sprintf("other/%d/%d", id, i), func(context.Context, fencing.Token) error { return nil }); err != nil {
-					return err
-				}
-			}
-			return nil
+		// A leader of some group dies. Its holds are freed when it comes back.
+		var dead uint64
+		testenv.Eventually(t, "the last group has a leader", func() bool {
+			dead = c.Replica(1).Status().Groups[3].Leader
+			return dead != 0
 		})
-	}
-	require.NoError(t, others.Wait())
-	c.OpenNodes(dead)
-	for name, h := range held {
-		if h.Session().ID().Replica != dead {
-			require.NoError(t, h.Validate(ctx))
-			continue
+		c.StopReplicas(dead)
+		var others errgroup.Group
+		for _, id := range c.IDs() {
+			others.Go(func() error {
+				for i := range 100 { // enough for snapshots of each group
+					if err := c.Replica(id).Do(ctx, fmt.Sprintf("other/%d/%d", id, i), func(context.Context, fencing.Token) error { return nil }); err != nil {
+						return err
+					}
+				}
+				return nil
+			})
 		}
-		require.ErrorIs(t, h.Err(), quorumlock.ErrClosed)
-		next, err := c.Node(dead).TryAcquire(ctx, name)
-		require.NoError(t, err)
-		require.Greater(t, next.Token(), h.Token())
-		held[name] = next
-	}
-	testenv.Eventually(t, "a snapshot of each group", func() bool { // one that the replica makes itself is written later
-		files, err := filepath.Glob(filepath.Join(c.Options[dead].Dir, "engine", "*", "*", "*", "*", "*", "*.gbsnap"))
-		require.NoError(t, err)
-		snapshots := make(map[string]bool) // by the directory of the group
-		for _, f := range files {
-			snapshots[filepath.Dir(filepath.Dir(f))] = true
+		require.NoError(t, others.Wait())
+		c.StartReplicas(dead)
+		for name, h := range held {
+			if h.Session().ID().Replica != dead {
+				require.NoError(t, h.Validate(ctx))
+				continue
+			}
+			require.ErrorIs(t, h.Err(), quorumlock.ErrClosed)
+			next, err := c.Replica(dead).TryAcquire(ctx, name)
+			require.NoError(t, err)
+			require.Greater(t, next.Token(), h.Token())
+			held[name] = next
 		}
-		return len(snapshots) == 4
-	})
+		testenv.Eventually(t, "a snapshot of each group", func() bool { // one that the replica makes itself is written later
+			files, err := filepath.Glob(filepath.Join(c.Replica(dead).Options.Dir, "engine", "*", "*", "*", "*", "*", "*.gbsnap"))
+			require.NoError(t, err)
+			snapshots := make(map[string]bool) // by the directory of the group
+			for _, f := range files {
+				snapshots[filepath.Dir(filepath.Dir(f))] = true
+			}
+			return len(snapshots) == 4
+		})
 
-	all, err := c.Node(3).AcquireAll(ctx, []string{"set/1", "set/2", "set/3", "set/4", "set/5", "set/6"})
-	require.NoError(t, err)
-	_, err = c.Node(4).TryAcquireAll(ctx, []string{"set/6", "set/7"})
-	require.ErrorIs(t, err, quorumlock.ErrHeld)
-	require.NoError(t, all.Release(ctx))
-	testenv.Eventually(t, "5 leads all", func() bool {
-		c.Lead(ctx, 2, 5) // again, if an election has taken a group from it
-		return !slices.ContainsFunc(c.Node(1).Status().Groups, func(g quorumlock.GroupStatus) bool { return g.Leader != 5 })
-	})
-
-	ids := c.IDs()
-	c.CloseNodes(ids...)
-	c.OpenNodes(ids...)
-	for name, h := range held {
-		next, err := c.Node(1).Acquire(ctx, name)
+		all, err := c.Replica(3).AcquireAll(ctx, []string{"set/1", "set/2", "set/3", "set/4", "set/5", "set/6"})
 		require.NoError(t, err)
-		require.Greater(t, next.Token(), h.Token())
-		require.NoError(t, next.Release(ctx))
-	}
-	simtest.GoesOn(t, c.Nodes)
-	simtest.Settled(t, c.Nodes)
+		_, err = c.Replica(4).TryAcquireAll(ctx, []string{"set/6", "set/7"})
+		require.ErrorIs(t, err, quorumlock.ErrHeld)
+		require.NoError(t, all.Release(ctx))
+		testenv.Eventually(t, "5 leads all", func() bool {
+			c.Replica(2).Transfer(ctx, 5) // again, if an election has taken a group from it
+			return !slices.ContainsFunc(c.Replica(1).Status().Groups, func(g quorumlock.GroupStatus) bool { return g.Leader != 5 })
+		})
+
+		ids := c.IDs()
+		c.StopReplicas(ids...)
+		c.StartReplicas(ids...)
+		for name, h := range held {
+			next, err := c.Replica(1).Acquire(ctx, name)
+			require.NoError(t, err)
+			require.Greater(t, next.Token(), h.Token())
+			require.NoError(t, next.Release(ctx))
+		}
+		simtest.GoesOn(t, c.ByID())
+		simtest.Settled(t, c.ByID())
+	})
 }
 
 // What an idle group costs: no goroutine, and little memory.
@@ -137,22 +139,23 @@ func TestIdleGroupsCostLittle(t *testing.T) {
 	}
 	type cost struct{ heap, goroutines int }
 	measure := func(groups, goroutineLimit int) (got cost) {
-		c := testcluster.Open(t, simtest.Lasting, func(o *quorumlock.Options) { o.Groups = groups })
-		for i, id := range c.IDs() { // so that the connections are the same: a leader talks to all others
-			if i < groups {
-				c.Lead(t.Context(), id, id, i)
+		synctest.Test(t, func(t *testing.T) {
+			c := testcluster.New(t, testcluster.Members(5), simtest.Lasting, func(o *quorumlock.Options) { o.Groups = groups }).Up()
+			for i, id := range c.IDs() { // so that the connections are the same: a leader talks to all others
+				if i < groups {
+					c.Replica(id).Transfer(t.Context(), id, i)
+				}
+				require.NoError(t, c.Replica(id).Do(t.Context(), "job", func(context.Context, fencing.Token) error { return nil }))
 			}
-			require.NoError(t, c.Node(id).Do(t.Context(), "job", func(context.Context, fencing.Token) error { return nil }))
-		}
-		simtest.Settled(t, c.Nodes)
-		got.goroutines = runtime.NumGoroutine()
-		testenv.Eventually(t, "the goroutines of the start have ended, and no group keeps one", func() bool {
-			before := got.goroutines
+			simtest.Settled(t, c.ByID())
 			got.goroutines = runtime.NumGoroutine()
-			return got.goroutines == before && got.goroutines < goroutineLimit
+			testenv.Eventually(t, "the goroutines of the start have ended, and no group keeps one", func() bool {
+				before := got.goroutines
+				got.goroutines = runtime.NumGoroutine()
+				return got.goroutines == before && got.goroutines < goroutineLimit
+			})
+			got.heap = testenv.HeapInUse()
 		})
-		got.heap = testenv.HeapInUse()
-		c.CloseNodes(c.IDs()...)
 		return got
 	}
 	measure(1, math.MaxInt) // what is made once

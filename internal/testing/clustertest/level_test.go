@@ -1,8 +1,8 @@
 package clustertest
 
 import (
-	"context"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -17,22 +17,23 @@ import (
 // it does not know. It stops as one that meets an entry does, its process lives, and as a
 // new version it goes on from there.
 func TestOldReplicaIsSentANewerSnapshot(t *testing.T) {
-	c := testcluster.Open(t, simtest.Brisk, testcluster.SnapshotEvery(30))
-	c.CloseNodes(5)
-	for range 40 {
-		simtest.GoesOn(t, c.Nodes)
-	}
-	o := c.Options[5]
-	probe.Tune(&o, 3, 30)
-	old, err := quorumlock.Open(o)
-	require.NoError(t, err)
-	ctx, cancel := context.WithTimeout(context.Background(), testenv.Patience)
-	defer cancel()
-	require.ErrorIs(t, old.Ready(ctx), quorumlock.ErrFormat)
-	require.ErrorContains(t, old.Ready(ctx), ", and this version supports at most 3")
-	simtest.GoesOn(t, c.Nodes)
-	require.NoError(t, old.Close())
-	c.OpenNodes(5)
-	simtest.GoesOn(t, c.Nodes)
-	simtest.Settled(t, c.Nodes)
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, testcluster.Members(5), simtest.Brisk, testcluster.SnapshotEvery(30)).Up()
+		c.StopReplicas(5)
+		for range 40 {
+			simtest.GoesOn(t, c.ByID())
+		}
+		o := c.Replica(5).Options
+		probe.Tune(&o, 3, 30)
+		old, err := c.Open(o)
+		require.NoError(t, err)
+		ctx := testenv.Within(t, testenv.Patience)
+		require.ErrorIs(t, old.Ready(ctx), quorumlock.ErrFormat)
+		require.ErrorContains(t, old.Ready(ctx), ", and this version supports at most 3")
+		simtest.GoesOn(t, c.ByID())
+		require.NoError(t, old.Close())
+		c.StartReplicas(5)
+		simtest.GoesOn(t, c.ByID())
+		simtest.Settled(t, c.ByID())
+	})
 }

@@ -462,9 +462,9 @@ func (c *caller) close(s *quorumlock.Session) {
 // Histories are those of a fenced mutex on the real engine, whose messages are dropped, repeated, delayed and
 // cut off, whose leader changes, and who brings up by snapshots those who lag.
 func TestLinearizableReal(t *testing.T) {
-	testenv.SkipSlow(t)
+	testenv.SkipRealTime(t)
 	seed := testenv.Seed(t)
-	c := testcluster.Open(t, simtest.Fleeting, testcluster.SnapshotEvery(200), func(o *quorumlock.Options) { o.Owner = fmt.Sprintf("owner-%d", o.ReplicaID) })
+	c := testcluster.NewOn(t, testcluster.Loopback, testcluster.Members(5), simtest.Fleeting, testcluster.SnapshotEvery(200), func(o *quorumlock.Options) { o.Owner = fmt.Sprintf("owner-%d", o.ReplicaID) }).Up()
 	rng := rand.New(rand.NewPCG(seed, 0))
 	ops, kinds := 0, make(mix)
 	rounds, span := uint64(2), time.Duration(0)
@@ -484,7 +484,7 @@ func TestLinearizableReal(t *testing.T) {
 			for k := range uint64(8) {
 				caller := &caller{
 					h: h, t: t, rng: rand.New(rand.NewPCG(seed, 1000*round+10*id+k)), replica: id,
-					node: func() *quorumlock.Node { return c.Node(id) }, scale: 5 * time.Millisecond,
+					node: func() *quorumlock.Node { return c.Replica(id).Node }, scale: 5 * time.Millisecond,
 				}
 				calls.Go(func() { caller.run(ctx, 8, names) })
 			}
@@ -507,7 +507,7 @@ func TestLinearizableReal(t *testing.T) {
 		nemesis.Wait()
 		c.Faults.Heal()
 		c.LockOnAll()
-		simtest.Settled(t, c.Nodes)
+		simtest.Settled(t, c.ByID())
 		if err := h.check(); err != nil {
 			t.Fatalf("%v: seed %d (%s replays it, but not the engine's own timing)", err, seed, testenv.SeedVar)
 		}
@@ -518,20 +518,20 @@ func TestLinearizableReal(t *testing.T) {
 }
 
 // trouble does one thing to the network or the leader.
-func trouble(c *testcluster.Fixed, ctx context.Context, rng *rand.Rand) {
+func trouble(c *testcluster.Cluster, ctx context.Context, rng *rand.Rand) {
 	id := uint64(1 + rng.IntN(5))
 	other := 1 + id%5
 	switch rng.IntN(9) {
 	case 0, 1, 2:
-		if leader, _ := probe.Engine(c.Node(id), 0).Leader(); leader != 0 {
+		if leader, _ := probe.Engine(c.Replica(id).Node, 0).Leader(); leader != 0 {
 			ctx, cancel := context.WithTimeout(ctx, 300*time.Millisecond)
 			defer cancel()
-			_ = probe.Engine(c.Node(leader), 0).Transfer(ctx, 1+leader%5) // it may well fail
+			_ = probe.Engine(c.Replica(leader).Node, 0).Transfer(ctx, 1+leader%5) // it may well fail
 		}
 	case 3:
 		c.Faults.Isolate(id)
 	case 4:
-		if leader, _ := probe.Engine(c.Node(id), 0).Leader(); leader != 0 {
+		if leader, _ := probe.Engine(c.Replica(id).Node, 0).Leader(); leader != 0 {
 			c.Faults.Isolate(leader)
 		}
 	case 5:

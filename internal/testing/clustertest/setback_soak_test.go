@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -33,12 +34,15 @@ func TestSetBackAtRandom(t *testing.T) {
 	if testing.Short() && os.Getenv(testenv.SeedVar) == "" {
 		t.Skip("starts real replicas again and again")
 	}
-	simlog.PlaySeeds(t, 1, 0, setBackRound)
+	simlog.PlaySeeds(t, 1, 0, func(t *testing.T, seed uint64) (steps int) {
+		synctest.Test(t, func(t *testing.T) { steps = setBackRound(t, seed) })
+		return steps
+	})
 }
 
 // A setBackRun is a cluster of three, and what is known of it from outside.
 type setBackRun struct {
-	*testcluster.Fixed
+	*testcluster.Cluster
 	rng     *rand.Rand
 	said    []string
 	backups []backedUp
@@ -57,10 +61,12 @@ func setBackRound(t *testing.T, seed uint64) (steps int) {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	groups := 1 + rng.IntN(2)
 	r := &setBackRun{rng: rng, last: make(map[string]fencing.Token),
-		Cluster: testcluster.OpenAt(t, testenv.FreeAddresses(t, 3), simtest.Brisk, func(o *quorumlock.Options) {
+		Cluster: testcluster.New(t, testcluster.Members(3), simtest.Brisk, func(o *quorumlock.Options) {
 			o.Groups = groups
 			o.ElectionTimeout, o.SessionTTL = time.Second, 5*time.Second // half of it is the time in which an original has to answer
-		})}
+		}).Up()}
+	paths := rand.New(rand.NewPCG(seed, 1)) // they vary the order of handshakes
+	r.Each(func(n *testcluster.Node) { n.Host.SetRoundTrip(time.Duration(paths.IntN(4)) * time.Millisecond) })
 	defer func() {
 		if t.Failed() {
 			t.Log("steps: ", strings.Join(r.said, "; "))
@@ -121,7 +127,7 @@ func (r *setBackRun) use() {
 func (r *setBackRun) acquire(id uint64, name string) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	hold, err := r.Node(id).TryAcquire(ctx, name)
+	hold, err := r.Replica(id).TryAcquire(ctx, name)
 	if err != nil {
 		r.say("%s on %d: %v", name, id, err)
 		return
@@ -144,13 +150,13 @@ func (r *setBackRun) claim(id uint64) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	r.ticked++
-	switch ok, err := r.Node(id).ClaimTick(ctx, "job", r.ticked); {
+	switch ok, err := r.Replica(id).ClaimTick(ctx, "job", r.ticked); {
 	case err != nil:
 		return
 	case !ok:
 		r.T.Errorf("tick %d was refused on %d, and nobody has tried it before", r.ticked, id)
 	}
-	if again, err := r.Node(r.any()).ClaimTick(ctx, "job", 1+r.rng.Int64N(r.ticked)); err == nil && again {
+	if again, err := r.Replica(r.any()).ClaimTick(ctx, "job", 1+r.rng.Int64N(r.ticked)); err == nil && again {
 		r.T.Errorf("a tick of up to %d was claimed again", r.ticked)
 	}
 }
@@ -159,18 +165,18 @@ func (r *setBackRun) claim(id uint64) {
 func (r *setBackRun) restart() {
 	id := r.any()
 	r.say("restart %d", id)
-	r.CloseNodes(id)
-	r.OpenNodes(id)
+	r.StopReplicas(id)
+	r.StartReplicas(id)
 	r.allHaveSeen(id)
 }
 
 // allHaveSeen waits until all others have the present start of a replica on record.
 func (r *setBackRun) allHaveSeen(id uint64) {
-	epoch := probe.Self(r.Node(id)).Epoch
+	epoch := probe.Self(r.Replica(id).Node).Epoch
 	for _, other := range r.IDs() {
 		if other != id {
 			testenv.Eventually(r.T, fmt.Sprintf("replica %d knows of start %d of replica %d", other, epoch, id), func() bool {
-				return seenStart(r.T, r.Options[other].Dir, id) >= epoch
+				return r.Replica(other).SeenEpoch(id) >= epoch
 			})
 		}
 	}
@@ -179,13 +185,13 @@ func (r *setBackRun) allHaveSeen(id uint64) {
 // backUp copies the directory of a replica at rest, and starts it again.
 func (r *setBackRun) backUp() {
 	id := r.any()
-	epoch := probe.Self(r.Node(id)).Epoch
+	epoch := probe.Self(r.Replica(id).Node).Epoch
 	r.say("copy %d at start %d", id, epoch)
-	r.CloseNodes(id)
-	dir := r.T.TempDir()
-	require.NoError(r.T, os.CopyFS(dir, os.DirFS(r.Options[id].Dir)))
+	r.StopReplicas(id)
+	dir := r.NewDir()
+	require.NoError(r.T, os.CopyFS(dir, os.DirFS(r.Replica(id).Options.Dir)))
 	r.backups = append(r.backups, backedUp{id, epoch, dir})
-	r.OpenNodes(id)
+	r.StartReplicas(id)
 	r.allHaveSeen(id)
 }
 
@@ -197,8 +203,8 @@ func (r *setBackRun) setBack() {
 	if r.rng.IntN(2) == 0 {
 		r.use() // so that what is acknowledged with it is newer than the copy
 	}
-	r.CloseNodes(b.replica)
-	o := r.Options[b.replica]
+	r.StopReplicas(b.replica)
+	o := r.Replica(b.replica).Options
 	o.Dir = b.dir
 	for range 2 + r.rng.IntN(3) {
 		testenv.Pardon(r.T, b.dir)
@@ -211,7 +217,7 @@ func (r *setBackRun) setBack() {
 		case 1: // one of the others, and that one nobody else
 			r.Faults.Isolate(others[r.rng.IntN(len(others))])
 		}
-		n, err := quorumlock.Open(o)
+		n, err := r.Open(o)
 		require.NoError(r.T, err)
 		patience := 700 * time.Millisecond
 		if reached > 0 {
@@ -232,7 +238,7 @@ func (r *setBackRun) setBack() {
 		require.NoError(r.T, n.Close())
 	}
 	r.Faults.Reconnect()
-	r.OpenNodes(b.replica)
+	r.StartReplicas(b.replica)
 	r.allHaveSeen(b.replica)
 }
 
@@ -246,17 +252,17 @@ func (r *setBackRun) beside() {
 	away, knows := others[0], others[1]
 	r.say("copy of %d beside it, as %d comes back", id, away)
 	r.Faults.Isolate(away)
-	r.CloseNodes(id)
-	o := r.Options[id]
-	o.Dir, o.Address, o.Members = testenv.CopyOf(r.T, o.Dir), testenv.FreeAddresses(r.T, 1)[0], nil
+	r.StopReplicas(id)
+	o := r.Replica(id).Options
+	o.Dir, o.Address, o.Members = testenv.CopyOf(r.T, o.Dir), r.NewAddress(), nil
 	faults := lab.NewPeerFaults(1)
 	faults.Cut(id, knows)
 	probe.SetFaults(&o, faults)
-	r.OpenNodes(id)
+	r.StartReplicas(id)
 	r.Faults.Reconnect() // whoever greets it first
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	n, err := quorumlock.Open(o)
+	n, err := r.Open(o)
 	if err == nil {
 		err = n.Ready(ctx)
 		require.NoError(r.T, n.Close())
@@ -265,6 +271,6 @@ func (r *setBackRun) beside() {
 		r.T.Errorf("the copy of replica %d was not refused beside it: %v", id, err)
 	}
 	r.allHaveSeen(id)
-	require.NoError(r.T, r.Node(id).Status().Err)
+	require.NoError(r.T, r.Replica(id).Status().Err)
 	r.use()
 }

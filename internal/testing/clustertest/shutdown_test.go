@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -27,30 +28,26 @@ func TestShutdownOfAll(t *testing.T) {
 		down     int
 		together bool
 	}{"together": {0, true}, "one after the other": {0, false}, "two are down": {2, true}, "two are down, one after the other": {2, false}} {
-		t.Run(name+", simulated", func(t *testing.T) {
-			simtest.RunWith(t, func(o *quorumlock.Options, _ func() time.Duration) { simtest.Brisk(o) },
-				func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
-					start := time.Now()
-					shutDownHolders(t, nodes, c.down, c.together)
-					require.Less(t, time.Since(start), 15*time.Second)
-				})
-		})
 		t.Run(name, func(t *testing.T) {
 			if c.down > 0 {
 				testenv.SkipSlow(t)
 			}
-			// With a TTL of an hour no end of a lease explains that they end in time.
-			c, down, together := testcluster.Open(t, simtest.Brisk, func(o *quorumlock.Options) { o.SessionTTL = time.Hour }), c.down, c.together
-			shutDownHolders(t, c.Nodes, down, together)
-			all := c.IDs()
-			c.OpenNodes(all...)
-			for _, id := range all {
-				require.NoError(t, c.Node(id).Ready(simtest.Soon(t)))
-			}
-			for _, id := range all {
-				_, err := c.Node(all[0]).TryAcquire(simtest.Soon(t), fmt.Sprint("held by ", id))
-				require.NoError(t, err)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				// With a TTL of an hour no end of a lease explains that they end in time.
+				c, down, together := testcluster.New(t, testcluster.Members(5), simtest.Brisk, func(o *quorumlock.Options) { o.SessionTTL = time.Hour }).Up(), c.down, c.together
+				start := time.Now()
+				shutDownHolders(t, c.ByID(), down, together)
+				require.Less(t, time.Since(start), 15*time.Second)
+				all := c.IDs()
+				c.StartReplicas(all...)
+				for _, id := range all {
+					require.NoError(t, c.Replica(id).Ready(simtest.Soon(t)))
+				}
+				for _, id := range all {
+					_, err := c.Replica(all[0]).TryAcquire(simtest.Soon(t), fmt.Sprint("held by ", id))
+					require.NoError(t, err)
+				}
+			})
 		})
 	}
 }
@@ -80,22 +77,24 @@ func shutDownHolders(t *testing.T, nodes map[uint64]*quorumlock.Node, down int, 
 
 // The engine knows which followers are there, and which of them are behind.
 func TestSuccessors(t *testing.T) {
-	c := testcluster.Open(t, simtest.Brisk)
-	followers := c.Followers()
-	behind, dead, well := followers[0], followers[1], followers[2]
-	for id := range c.Nodes {
-		if id != behind {
-			c.Faults.CutOneWay(id, behind) // so it is heard, and hears nothing
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, testcluster.Members(5), simtest.Brisk).Up()
+		followers := c.FollowerIDs()
+		behind, dead, well := followers[0], followers[1], followers[2]
+		for id := range c.ByID() {
+			if id != behind {
+				c.Faults.CutOneWay(id, behind) // so it is heard, and hears nothing
+			}
 		}
-	}
-	c.CloseNodes(dead)
-	testenv.Eventually(t, "they are told apart", func() bool {
-		leader, _ := probe.Engine(c.Node(well), 0).Leader()
-		n := c.Node(leader)
-		if n == nil || n.Do(simtest.Soon(t), "job", func(context.Context, fencing.Token) error { return nil }) != nil {
-			return false
-		}
-		next := probe.Engine(n, 0).TransferTargets()
-		return len(next) == 3 && next[2] == behind
+		c.StopReplicas(dead)
+		testenv.Eventually(t, "they are told apart", func() bool {
+			leader, _ := probe.Engine(c.Replica(well).Node, 0).Leader()
+			n := c.ByID()[leader]
+			if n == nil || n.Do(simtest.Soon(t), "job", func(context.Context, fencing.Token) error { return nil }) != nil {
+				return false
+			}
+			next := probe.Engine(n, 0).TransferTargets()
+			return len(next) == 3 && next[2] == behind
+		})
 	})
 }

@@ -1,7 +1,6 @@
 package clustertest
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -11,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -24,42 +24,10 @@ import (
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
-func newCA(t testing.TB, name string) *testca.Authority {
-	t.Helper()
-	ca, err := testca.New(name)
-	require.NoError(t, err)
-	return ca
-}
-
-// putTLS has ca sign a certificate for hosts, and writes it into dir beside the
-// authorities that are trusted.
-func putTLS(t testing.TB, dir string, hosts []string, ca *testca.Authority, trusted ...*testca.Authority) *quorumlock.TLSFiles {
-	t.Helper()
-	cert, key, err := ca.Sign(testca.Hosts(hosts...))
-	require.NoError(t, err)
-	var roots []byte
-	for _, a := range trusted {
-		roots = append(roots, a.PEM...)
-	}
-	require.NoError(t, testca.Write(dir, cert, key, roots))
-	return &quorumlock.TLSFiles{Cert: filepath.Join(dir, testca.Cert), Key: filepath.Join(dir, testca.Key), CA: filepath.Join(dir, testca.CA)}
-}
-
 // newTLSCluster has five nodes, each at a host of its own with a certificate for it.
-func newTLSCluster(t testing.TB, ca *testca.Authority, change ...func(*quorumlock.Options)) *testcluster.Fixed {
+func newTLSCluster(t testing.TB, ca *testca.Authority, change ...func(*quorumlock.Options)) *testcluster.Cluster {
 	t.Helper()
-	var addrs []string
-	for i := range 5 {
-		at := fmt.Sprintf("127.0.0.%d", i+1)
-		if l, err := net.Listen("tcp", at+":0"); err != nil {
-			t.Skipf("needs several loopback addresses: %v", err)
-		} else {
-			_ = l.Close()
-		}
-		addrs = append(addrs, testenv.FreeAddressesOn(t, at, 1)...)
-	}
-	secure := func(o *quorumlock.Options) { o.TLS = putTLS(t, t.TempDir(), []string{hostOf(o.Address)}, ca, ca) }
-	return testcluster.OpenAt(t, addrs, append([]func(*quorumlock.Options){simtest.Brisk, secure}, change...)...)
+	return testcluster.New(t, testcluster.Members(5), append(change, simtest.Lasting, testcluster.TLSByHost(t, ca))...).Up()
 }
 
 func hostOf(address string) string {
@@ -78,38 +46,35 @@ func (r restoring) Restore(index uint64, in io.Reader, stop <-chan struct{}) err
 	return r.StateMachine.Restore(index, in, stop)
 }
 
-// Over TLS, five replicas elect, lock, lose their leader, and bring up one that
+// Over TLS on real sockets, five replicas elect, lock, lose their leader, and bring up one that
 // missed so much that it gets a snapshot.
 func TestTLSCluster(t *testing.T) {
-	c := newTLSCluster(t, newCA(t, "ca"), testcluster.SnapshotEvery(100))
-	simtest.GoesOn(t, c.Nodes)
-	behind := c.Followers()[0]
-	c.CloseNodes(behind)
-	ctx, cancel := context.WithTimeout(t.Context(), 2*testenv.Patience)
-	defer cancel()
-	leader := c.Node(c.Leader())
+	testenv.SkipRealTime(t)
+	c := testcluster.NewOn(t, testcluster.Loopback, testcluster.Members(5), simtest.Brisk, testcluster.TLSByHost(t, testcluster.NewCA(t, "ca")), testcluster.SnapshotEvery(100)).Up()
+	simtest.GoesOn(t, c.ByID())
+	behind := c.FollowerIDs()[0]
+	c.StopReplicas(behind)
+	ctx := testenv.Within(t, 2*testenv.Patience)
+	leader := c.Replica(c.LeaderID())
 	for i := range 150 { // two entries each
 		hold, err := leader.Acquire(ctx, fmt.Sprint(i))
 		require.NoError(t, err)
 		require.NoError(t, hold.Release(ctx))
 	}
 	for _, id := range c.IDs() { // with the second snapshot, what came before the first one is gone for sure
-		testenv.Eventually(t, "it has made two snapshots", func() bool { return c.Node(id).Status().Groups[0].Snapshot > 200 })
+		testenv.Eventually(t, "it has made two snapshots", func() bool { return c.Replica(id).Status().Groups[0].Snapshot > 200 })
 	}
-	o, restored := c.Options[behind], make(chan struct{}, 10)
-	probe.SetOpener(&o, func(cfg replica.Config, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {
+	restored := make(chan struct{}, 10)
+	probe.SetOpener(&c.Replica(behind).Options, func(cfg replica.Config, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {
 		m[0] = restoring{m[0], restored}
 		return replica.Open(cfg, m, ev)
 	})
-	var err error
-	c.Nodes[behind], err = quorumlock.Open(o)
-	require.NoError(t, err)
-	require.NoError(t, c.Nodes[behind].Ready(ctx))
+	c.StartReplicas(behind)
 	require.NotEmpty(t, restored, "no snapshot travelled")
-	c.CloseNodes(c.Leader())
-	simtest.GoesOn(t, c.Nodes)
-	simtest.Settled(t, c.Nodes)
-	for id, n := range c.Nodes {
+	c.StopReplicas(c.LeaderID())
+	simtest.GoesOn(t, c.ByID())
+	simtest.Settled(t, c.ByID())
+	for id, n := range c.ByID() {
 		testenv.Eventually(t, fmt.Sprintf("replica %d does not blame TLS", id), func() bool { // the leader may have died in a handshake
 			return !strings.Contains(fmt.Sprint(n.Status().Unreachable), "TLS")
 		})
@@ -121,172 +86,180 @@ func TestTLSCluster(t *testing.T) {
 // certificate it is back.
 func TestTLSKeepsOut(t *testing.T) {
 	testenv.SkipSlow(t)
-	ca, other := newCA(t, "ca"), newCA(t, "other ca")
-	logs := make(map[uint64]*testenv.Lines)
-	c := newTLSCluster(t, ca, func(o *quorumlock.Options) {
-		logs[o.ReplicaID] = &testenv.Lines{}
-		o.Logger = logs[o.ReplicaID].Logger()
-	})
-	out := c.Followers()[0]
-	right := c.Options[out]
-	for _, tt := range []struct {
-		name                  string
-		tls                   *quorumlock.TLSFiles
-		othersSay, statusSays string
-	}{
-		{"of another authority", putTLS(t, t.TempDir(), []string{hostOf(right.Address)}, other, other),
-			"does not accept this replica's certificate", "unknown authority"},
-		{"of another authority, but it trusts ours", putTLS(t, t.TempDir(), []string{hostOf(right.Address)}, other, other, ca),
-			"unknown authority", "does not accept this replica's certificate"},
-		{"without TLS", nil, "does not use TLS, and this replica does", "this replica uses TLS, and the other one does not"},
-	} {
-		c.CloseNodes(out)
-		o := right
-		o.TLS = tt.tls
-		kept, err := quorumlock.Open(o)
-		require.NoError(t, err, tt.name)
-		// The leader dials it, and it dials all of them.
-		testenv.Eventually(t, tt.name+": its own status says why", func() bool {
-			said := 0
-			for _, err := range kept.Status().Unreachable {
-				if strings.Contains(err.Error(), tt.statusSays) {
-					said++
-				}
-			}
-			return said == 4
+	synctest.Test(t, func(t *testing.T) {
+		ca, other := testcluster.NewCA(t, "ca"), testcluster.NewCA(t, "other ca")
+		logs := make(map[uint64]*testenv.Lines)
+		c := newTLSCluster(t, ca, func(o *quorumlock.Options) {
+			logs[o.ReplicaID] = &testenv.Lines{}
+			o.Logger = logs[o.ReplicaID].Logger()
 		})
-		for _, id := range c.IDs() {
-			testenv.Eventually(t, tt.name+": a log line of the others says why", func() bool {
-				return logs[id].Has("level=WARN", "remote=127.0.0.1", tt.othersSay)
+		out := c.FollowerIDs()[0]
+		right := c.Replica(out).Options
+		for _, tt := range []struct {
+			name                  string
+			tls                   *quorumlock.TLSFiles
+			othersSay, statusSays string
+		}{
+			{"of another authority", testcluster.WriteTLS(t, t.TempDir(), testca.Hosts(hostOf(right.Address)), other, other),
+				"does not accept this replica's certificate", "unknown authority"},
+			{"of another authority, but it trusts ours", testcluster.WriteTLS(t, t.TempDir(), testca.Hosts(hostOf(right.Address)), other, other, ca),
+				"unknown authority", "does not accept this replica's certificate"},
+			{"without TLS", nil, "does not use TLS, and this replica does", "this replica uses TLS, and the other one does not"},
+		} {
+			c.StopReplicas(out)
+			o := right
+			o.TLS = tt.tls
+			kept, err := c.Open(o)
+			require.NoError(t, err, tt.name)
+			// The leader dials it, and it dials all of them.
+			testenv.Eventually(t, tt.name+": its own status says why", func() bool {
+				said := 0
+				for _, err := range kept.Status().Unreachable {
+					if strings.Contains(err.Error(), tt.statusSays) {
+						said++
+					}
+				}
+				return said == 4
 			})
+			for _, id := range c.IDs() {
+				testenv.Eventually(t, tt.name+": a log line of the others says why", func() bool {
+					return logs[id].Has("level=WARN", "remote="+c.Replica(out).Host.IP().String(), tt.othersSay)
+				})
+			}
+			simtest.GoesOn(t, c.ByID())
+			require.NoError(t, kept.Status().Err, tt.name)
+			require.Zero(t, kept.Status().Groups[0].Leader, tt.name)
+			require.NoError(t, kept.Close())
+			c.StartReplicas(out)
+			simtest.GoesOn(t, c.ByID())
 		}
-		simtest.GoesOn(t, c.Nodes)
-		require.NoError(t, kept.Status().Err, tt.name)
-		require.Zero(t, kept.Status().Groups[0].Leader, tt.name)
-		require.NoError(t, kept.Close())
-		c.OpenNodes(out)
-		simtest.GoesOn(t, c.Nodes)
-	}
+	})
 }
 
 // A certificate of the right authority that is another replica's does not make its
 // owner another one, although that is not there.
 func TestTLSImpostor(t *testing.T) {
 	testenv.SkipSlow(t)
-	ca := newCA(t, "ca")
-	logs := make(map[uint64]*testenv.Lines)
-	c := newTLSCluster(t, ca, func(o *quorumlock.Options) {
-		logs[o.ReplicaID] = &testenv.Lines{}
-		o.Logger = logs[o.ReplicaID].Logger()
-	})
-	others := c.Followers()
-	victim, thief := others[0], others[1] // whose certificate was stolen
-	c.CloseNodes(victim)
-	stolen := c.Options[thief]
+	synctest.Test(t, func(t *testing.T) {
+		ca := testcluster.NewCA(t, "ca")
+		logs := make(map[uint64]*testenv.Lines)
+		c := newTLSCluster(t, ca, func(o *quorumlock.Options) {
+			logs[o.ReplicaID] = &testenv.Lines{}
+			o.Logger = logs[o.ReplicaID].Logger()
+		})
+		others := c.FollowerIDs()
+		victim, thief := others[0], others[1] // whose certificate was stolen
+		c.StopReplicas(victim)
+		stolen := c.Replica(thief).Options
 
-	impostor := c.Options[victim]
-	impostor.Members = maps.Clone(impostor.Members)
-	impostor.Address = testenv.FreeAddressesOn(t, hostOf(stolen.Address), 1)[0]
-	impostor.Members[victim] = impostor.Address // the others were told otherwise
-	impostor.TLS, impostor.Dir = stolen.TLS, t.TempDir()
-	node, err := quorumlock.Open(impostor)
-	require.NoError(t, err)
-	needs := fmt.Sprintf("replica %d needs one for %s", victim, hostOf(c.Options[victim].Address))
-	for _, id := range c.IDs() {
-		testenv.Eventually(t, "the others say why", func() bool { return logs[id].Has("level=WARN", needs) })
-	}
-	require.NoError(t, node.Status().Err)
-	require.Zero(t, node.Status().Groups[0].Leader)
-	require.NoError(t, node.Close())
-	simtest.GoesOn(t, c.Nodes)
-	// Nothing of it was noted: the real one is not refused for its sake.
-	c.OpenNodes(victim)
-	simtest.GoesOn(t, c.Nodes)
-	require.Equal(t, c.Options[victim].Address, c.Node(c.Leader()).Status().Voters[victim])
+		impostor := c.Replica(victim).Options
+		impostor.Members = maps.Clone(impostor.Members)
+		impostor.Address = net.JoinHostPort(hostOf(stolen.Address), "7001")
+		impostor.Members[victim] = impostor.Address // the others were told otherwise
+		impostor.TLS, impostor.Dir = stolen.TLS, c.NewDir()
+		beside := *c.Replica(thief) // on its host
+		beside.Options = impostor
+		node, err := quorumlock.Open(beside.StartOptions())
+		require.NoError(t, err)
+		needs := fmt.Sprintf("replica %d needs one for %s", victim, hostOf(c.Replica(victim).Address))
+		for _, id := range c.IDs() {
+			testenv.Eventually(t, "the others say why", func() bool { return logs[id].Has("level=WARN", needs) })
+		}
+		require.NoError(t, node.Status().Err)
+		require.Zero(t, node.Status().Groups[0].Leader)
+		require.NoError(t, node.Close())
+		simtest.GoesOn(t, c.ByID())
+		// Nothing of it was noted: the real one is not refused for its sake.
+		c.StartReplicas(victim)
+		simtest.GoesOn(t, c.ByID())
+		require.Equal(t, c.Replica(victim).Address, c.Replica(c.LeaderID()).Status().Voters[victim])
+	})
 }
 
 // A replica that moves keeps the name that the others were told. That it said itself
 // where it is now makes nobody with a certificate for that place its like.
 func TestTLSMoved(t *testing.T) {
 	testenv.SkipSlow(t)
-	ca := newCA(t, "ca")
-	logs := make(map[uint64]*testenv.Lines)
-	c := newTLSCluster(t, ca, func(o *quorumlock.Options) {
-		logs[o.ReplicaID] = &testenv.Lines{}
-		o.Logger = logs[o.ReplicaID].Logger()
-	})
-	mover := c.Followers()[0]
-	was := c.Options[mover]
-	c.CloseNodes(mover)
-	moved := was
-	moved.Members = maps.Clone(was.Members) // the others keep theirs
-	moved.Address = testenv.FreeAddressesOn(t, "127.0.0.6", 1)[0]
-	moved.Members[mover] = moved.Address
-	moved.TLS = putTLS(t, t.TempDir(), []string{"127.0.0.6", hostOf(was.Address)}, ca, ca)
-	c.Options[mover] = moved
-	c.OpenNodes(mover)
-	simtest.GoesOn(t, c.Nodes)
-	for _, id := range c.IDs() {
-		if id != mover {
-			testenv.Eventually(t, "its new address is known", func() bool { return c.Node(id).Status().Voters[mover] == moved.Address })
+	synctest.Test(t, func(t *testing.T) {
+		ca := testcluster.NewCA(t, "ca")
+		logs := make(map[uint64]*testenv.Lines)
+		c := newTLSCluster(t, ca, func(o *quorumlock.Options) {
+			logs[o.ReplicaID] = &testenv.Lines{}
+			o.Logger = logs[o.ReplicaID].Logger()
+		})
+		mover := c.FollowerIDs()[0]
+		was := c.Replica(mover).Options
+		c.StopReplicas(mover)
+		c.Replica(mover).MoveTo(c.NewAddress())
+		moved := &c.Replica(mover).Options
+		moved.Members = maps.Clone(was.Members) // the others keep theirs
+		moved.Members[mover] = moved.Address
+		moved.TLS = testcluster.WriteTLS(t, t.TempDir(), testca.Hosts(hostOf(moved.Address), hostOf(was.Address)), ca, ca)
+		c.StartReplicas(mover)
+		simtest.GoesOn(t, c.ByID())
+		for _, id := range c.IDs() {
+			if id != mover {
+				testenv.Eventually(t, "its new address is known", func() bool { return c.Replica(id).Status().Voters[mover] == moved.Address })
+			}
 		}
-	}
-	c.CloseNodes(mover)
-	squatter := moved
-	squatter.TLS, squatter.Dir = putTLS(t, t.TempDir(), []string{"127.0.0.6"}, ca, ca), t.TempDir()
-	node, err := quorumlock.Open(squatter)
-	require.NoError(t, err)
-	needs := fmt.Sprintf("replica %d needs one for %s or", mover, hostOf(was.Address))
-	for _, id := range c.IDs() {
-		testenv.Eventually(t, "the others say why", func() bool { return logs[id].Has("level=WARN", needs) })
-	}
-	require.NoError(t, node.Status().Err)
-	require.NoError(t, node.Close())
-	c.OpenNodes(mover)
-	simtest.GoesOn(t, c.Nodes)
+		c.StopReplicas(mover)
+		squatter := *moved
+		squatter.TLS, squatter.Dir = testcluster.WriteTLS(t, t.TempDir(), testca.Hosts(hostOf(moved.Address)), ca, ca), c.NewDir()
+		node, err := c.Open(squatter)
+		require.NoError(t, err)
+		needs := fmt.Sprintf("replica %d needs one for %s or", mover, hostOf(was.Address))
+		for _, id := range c.IDs() {
+			testenv.Eventually(t, "the others say why", func() bool { return logs[id].Has("level=WARN", needs) })
+		}
+		require.NoError(t, node.Status().Err)
+		require.NoError(t, node.Close())
+		c.StartReplicas(mover)
+		simtest.GoesOn(t, c.ByID())
+	})
 }
 
 // The authority is changed while the cluster works, and no session ends.
 func TestTLSRotation(t *testing.T) {
-	old, young := newCA(t, "old"), newCA(t, "young")
-	c := newTLSCluster(t, old)
-	ctx, cancel := context.WithTimeout(t.Context(), 2*testenv.Patience)
-	defer cancel()
-	restarted := c.Followers()[0]
-	var holds []*quorumlock.Hold
-	for _, id := range c.IDs() {
-		if id == restarted {
-			continue
-		}
-		hold, err := c.Node(id).Acquire(ctx, fmt.Sprint("held by ", id))
-		require.NoError(t, err)
-		holds = append(holds, hold)
-	}
-	for _, step := range []struct {
-		signer  *testca.Authority
-		trusted []*testca.Authority
-	}{
-		{old, []*testca.Authority{old, young}},
-		{young, []*testca.Authority{old, young}},
-		{young, []*testca.Authority{young}},
-	} {
-		for _, o := range c.Options {
-			putTLS(t, filepath.Dir(o.TLS.Cert), []string{hostOf(o.Address)}, step.signer, step.trusted...)
-		}
+	synctest.Test(t, func(t *testing.T) {
+		old, young := testcluster.NewCA(t, "old"), testcluster.NewCA(t, "young")
+		c := newTLSCluster(t, old)
+		ctx := testenv.Within(t, 2*testenv.Patience)
+		restarted := c.FollowerIDs()[0]
+		var holds []*quorumlock.Hold
 		for _, id := range c.IDs() {
-			n := c.Node(id)
-			want, err := os.ReadFile(c.Options[probe.Self(n).Replica].TLS.Cert)
+			if id == restarted {
+				continue
+			}
+			hold, err := c.Replica(id).Acquire(ctx, fmt.Sprint("held by ", id))
 			require.NoError(t, err)
-			testenv.Eventually(t, "the new files are in use", func() bool { return probe.Parts(n).Certificates.UsesCert(want) })
+			holds = append(holds, hold)
 		}
-		c.CloseNodes(restarted) // so that connections are made
-		c.OpenNodes(restarted)
-		simtest.GoesOn(t, c.Nodes)
-	}
-	for _, hold := range holds {
-		require.NoError(t, hold.Validate(ctx), hold.Name())
-		require.NoError(t, hold.Release(ctx))
-	}
+		for _, step := range []struct {
+			signer  *testca.Authority
+			trusted []*testca.Authority
+		}{
+			{old, []*testca.Authority{old, young}},
+			{young, []*testca.Authority{old, young}},
+			{young, []*testca.Authority{young}},
+		} {
+			for _, n := range c.Nodes {
+				testcluster.WriteTLS(t, filepath.Dir(n.Options.TLS.Cert), testca.Hosts(n.Hostname), step.signer, step.trusted...)
+			}
+			for _, id := range c.IDs() {
+				n := c.Replica(id)
+				want, err := os.ReadFile(n.Options.TLS.Cert)
+				require.NoError(t, err)
+				testenv.Eventually(t, "the new files are in use", func() bool { return probe.Parts(n.Node).Certificates.UsesCert(want) })
+			}
+			c.StopReplicas(restarted) // so that connections are made
+			c.StartReplicas(restarted)
+			simtest.GoesOn(t, c.ByID())
+		}
+		for _, hold := range holds {
+			require.NoError(t, hold.Validate(ctx), hold.Name())
+			require.NoError(t, hold.Release(ctx))
+		}
+	})
 }
 
 func TestTLSIPv6(t *testing.T) {
@@ -295,15 +268,13 @@ func TestTLSIPv6(t *testing.T) {
 	} else {
 		_ = l.Close()
 	}
-	ca := newCA(t, "ca")
-	c := testcluster.OpenAt(t, testenv.FreeAddressesOn(t, "::1", 3), simtest.Brisk, func(o *quorumlock.Options) {
-		o.TLS = putTLS(t, t.TempDir(), []string{"::1"}, ca, ca)
-	})
-	simtest.GoesOn(t, c.Nodes)
+	testenv.SkipRealTime(t)
+	c := testcluster.NewOn(t, testcluster.LoopbackAt("::1"), testcluster.Members(3), simtest.Brisk, testcluster.TLSByHost(t, testcluster.NewCA(t, "ca"))).Up()
+	simtest.GoesOn(t, c.ByID())
 }
 
 func TestTLSOptions(t *testing.T) {
-	ca, other := newCA(t, "ca"), newCA(t, "other")
+	ca, other := testcluster.NewCA(t, "ca"), testcluster.NewCA(t, "other")
 	_, strange, err := ca.Sign(testca.Hosts("b"))
 	require.NoError(t, err)
 	dir := t.TempDir()
@@ -320,7 +291,7 @@ func TestTLSOptions(t *testing.T) {
 		"no authority":      {func(f *quorumlock.TLSFiles) error { return os.WriteFile(f.CA, nil, 0o600) }, "it holds no certificate in PEM"},
 		"another authority": {func(f *quorumlock.TLSFiles) error { return os.WriteFile(f.CA, other.PEM, 0o600) }, "signed by an authority in TLS.CA"},
 		"another host": {func(f *quorumlock.TLSFiles) error {
-			putTLS(t, filepath.Dir(f.CA), []string{"c"}, ca, ca)
+			testcluster.WriteTLS(t, filepath.Dir(f.CA), testca.Hosts("c"), ca, ca)
 			return nil
 		}, "the certificate is for c, but replica 2 needs one for b or quorumlock://quorumlock/2"},
 		"joins": {nil, "the certificate is for b, but replica 2 needs one for quorumlock://quorumlock/2"},
@@ -328,7 +299,7 @@ func TestTLSOptions(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			o := valid()
 			o.Dir = filepath.Join(dir, "untouched")
-			o.TLS = putTLS(t, t.TempDir(), []string{"b"}, ca, ca)
+			o.TLS = testcluster.WriteTLS(t, t.TempDir(), testca.Hosts("b"), ca, ca)
 			unspoiled, accepted := o, errors.New("the options are accepted")
 			probe.SetOpener(&unspoiled, func(replica.Config, []raft.StateMachine, raft.Events) (raft.Host, raft.Identity, error) {
 				return nil, raft.Identity{}, accepted
@@ -355,33 +326,20 @@ func TestTLSOptions(t *testing.T) {
 	require.ErrorContains(t, err, "Dir is empty")
 }
 
-// namedBy gives a replica a certificate that names it.
-func namedBy(t testing.TB, ca *testca.Authority) func(*quorumlock.Options) {
-	return func(o *quorumlock.Options) {
-		dir := t.TempDir()
-		cert, key, err := ca.Sign(testca.URI(testca.Hosts("any"), fmt.Sprintf("quorumlock://quorumlock/%d", o.ReplicaID)))
-		require.NoError(t, err)
-		require.NoError(t, testca.Write(dir, cert, key, ca.PEM))
-		o.TLS = &quorumlock.TLSFiles{Cert: filepath.Join(dir, testca.Cert), Key: filepath.Join(dir, testca.Key), CA: filepath.Join(dir, testca.CA)}
-	}
-}
-
 // Over TLS, replicas come and go if their certificates name them.
 func TestTLSMembers(t *testing.T) {
-	named := namedBy(t, newCA(t, "ca"))
-	c := testcluster.Open(t, simtest.Brisk, named)
-	ctx, cancel := context.WithTimeout(t.Context(), 2*testenv.Patience)
-	defer cancel()
-	addr := c.Joiner(6)
-	o := c.Options[6]
-	named(&o)
-	c.Options[6] = o
-	require.NoError(t, c.Node(1).Admin().AddReplica(ctx, 6, addr))
-	c.OpenNodes(6)
-	c.Remove(ctx, 6, 1)
-	testenv.Eventually(t, "it ends", func() bool { return probe.Err(c.Node(1)) != nil })
-	require.ErrorIs(t, probe.Err(c.Node(1)), quorumlock.ErrRemoved)
-	c.CloseNodes(1)
-	c.AwaitMember(6, 6, "it takes the vote", func(m *raft.Member) bool { return m.Voting })
-	simtest.GoesOn(t, c.Nodes)
+	synctest.Test(t, func(t *testing.T) {
+		named := testcluster.TLSByID(t, testcluster.NewCA(t, "ca"))
+		c := testcluster.New(t, testcluster.Members(5), simtest.Brisk, named).Up()
+		ctx := testenv.Within(t, 2*testenv.Patience)
+		addr := c.Schedule().Address
+		require.NoError(t, c.Replica(1).Admin().AddReplica(ctx, 6, addr))
+		c.StartReplicas(6)
+		c.Replica(6).Remove(ctx, 1)
+		testenv.Eventually(t, "it ends", func() bool { return probe.Err(c.Replica(1).Node) != nil })
+		require.ErrorIs(t, probe.Err(c.Replica(1).Node), quorumlock.ErrRemoved)
+		c.StopReplicas(1)
+		c.Replica(6).AwaitMember(6, "it takes the vote", func(m *raft.Member) bool { return m.Voting })
+		simtest.GoesOn(t, c.ByID())
+	})
 }

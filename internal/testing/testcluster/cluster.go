@@ -32,7 +32,7 @@ import (
 type Cluster struct {
 	T      testing.TB
 	Net    *simnet.Network // nil on Loopback
-	Faults *lab.PeerFaults // applies to the messages between replicas
+	Faults *lab.PeerFaults // applies to the messages between replicas, unless probe.SetFaults gave one its own
 	Nodes  []*Node         // in the order of their creation, whether they run or not
 	List   *List           // what Options.Discover returns
 
@@ -44,7 +44,8 @@ type Cluster struct {
 	changes    []func(*quorumlock.Options)
 	clock      *lab.Clock
 	dir        string
-	created    int // nodes, including deleted ones
+	created    int             // nodes, including deleted ones
+	machines   map[string]Node // by address, each node as it was placed
 
 	mu      sync.Mutex
 	running []*Node
@@ -61,10 +62,12 @@ func New(t testing.TB, d Deployment, changes ...func(*quorumlock.Options)) *Clus
 func NewOn(t testing.TB, network Network, d Deployment, changes ...func(*quorumlock.Options)) *Cluster {
 	t.Helper()
 	c := &Cluster{T: t, Faults: lab.NewPeerFaults(1), List: newList(), deployment: d, network: network, changes: changes, clock: lab.NewClock()}
+	c.machines = make(map[string]Node)
 	network.attach(c)
+	t.TempDir() // the first call registers the removal of all later ones, which must not precede the stop
 	t.Cleanup(func() { c.Stop(c.Running()...) })
 	for range d.size() {
-		c.network.place(c.newNode())
+		c.place(c.newNode())
 	}
 	for _, n := range c.Nodes {
 		c.deploy(n)
@@ -90,11 +93,7 @@ func (c *Cluster) deploy(n *Node) *Node {
 }
 
 // Schedule creates one more node, and does not start it.
-func (c *Cluster) Schedule() *Node {
-	n := c.newNode()
-	c.network.place(n)
-	return c.deploy(n)
-}
+func (c *Cluster) Schedule() *Node { return c.deploy(c.place(c.newNode())) }
 
 // ScheduleOn is Schedule on an existing host.
 func (c *Cluster) ScheduleOn(host *simnet.Host) *Node {

@@ -29,11 +29,6 @@ type Fixed struct {
 	Nodes map[uint64]*quorumlock.Node
 }
 
-// SnapshotEvery has a snapshot made after so many entries.
-func SnapshotEvery(entries uint64) func(*quorumlock.Options) {
-	return func(o *quorumlock.Options) { probe.Tune(o, probe.Level(*o), entries) }
-}
-
 // Open opens five nodes and waits until all are ready and at their final feature level.
 // They are closed after the test.
 func Open(t testing.TB, change ...func(*quorumlock.Options)) *Fixed {

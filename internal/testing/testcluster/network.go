@@ -42,7 +42,7 @@ func (s Simnet) place(n *Node) {
 func (Simnet) install(n *Node, o *quorumlock.Options) {
 	c, host, platform := n.Cluster, n.Host, &probe.Overrides(o).Platform
 	probe.Install(o, &lab.Hardware{
-		Listen: host.Listen, Dial: host.Dial, Lookup: host.Lookup, Faults: c.Faults,
+		Listen: host.Listen, Dial: host.Dial, Lookup: host.Lookup,
 		Disk: cmp.Or(platform.Disk, lab.MachineDisk), Clock: c.clock.Now,
 	})
 	platform.BootID = n.BootID
@@ -52,16 +52,18 @@ func (Simnet) install(n *Node, o *quorumlock.Options) {
 }
 
 // Loopback runs the nodes in real time, with the operating system's sockets, disk and clock.
-var Loopback Network = loopback{}
+var Loopback Network = LoopbackAt("127.0.0.1")
 
-type loopback struct{}
+// LoopbackAt is Loopback at another IP address, such as "::1".
+type LoopbackAt string
 
-func (loopback) attach(c *Cluster) { c.dir = c.T.TempDir() }
+func (LoopbackAt) attach(c *Cluster) { c.dir = c.T.TempDir() }
 
-func (loopback) place(n *Node) { n.Address = testenv.FreeAddresses(n.Cluster.T, 1)[0] }
+func (ip LoopbackAt) place(n *Node) {
+	n.Address = testenv.FreeAddressesOn(n.Cluster.T, string(ip), 1)[0]
+}
 
-func (loopback) install(n *Node, o *quorumlock.Options) {
-	probe.SetFaults(o, n.Cluster.Faults)
+func (LoopbackAt) install(_ *Node, o *quorumlock.Options) {
 	if probe.Overrides(o).SchedulingDelay == nil {
 		ignoreLoad(o)
 	}

@@ -1,14 +1,19 @@
 package testcluster
 
 import (
-	"os"
+	"cmp"
+	"context"
+	"fmt"
 	"slices"
 	"strings"
+	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simnet"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
@@ -31,7 +36,9 @@ type Node struct {
 // StartOptions returns the options with which the node would start now, including its hardware.
 func (n *Node) StartOptions() quorumlock.Options {
 	o := n.Options
+	faults := cmp.Or[peer.FaultInjector](probe.Overrides(&o).Platform.Faults, n.Cluster.Faults)
 	n.Cluster.network.install(n, &o)
+	probe.SetFaults(&o, faults)
 	if n.Cluster.Configure != nil {
 		n.Cluster.Configure(&o)
 	}
@@ -84,9 +91,14 @@ func (n *Node) close() error {
 func (n *Node) Wipe() {
 	n.Cluster.T.Helper()
 	n.Stop()
-	var err error
-	n.Options.Dir, err = os.MkdirTemp(n.Cluster.dir, n.Name+"-")
-	require.NoError(n.Cluster.T, err)
+	n.Options.Dir = n.Cluster.NewDir()
+}
+
+// MoveTo gives a stopped replica another address of the cluster, with its host.
+func (n *Node) MoveTo(address string) {
+	n.Cluster.T.Helper()
+	m := n.Cluster.machineAt(address)
+	n.Host, n.Hostname, n.Address, n.Options.Address = m.Host, m.Hostname, address, address
 }
 
 // Hold acquires a lock within a minute.
@@ -110,3 +122,35 @@ func (n *Node) RequireLocks(limit time.Duration) {
 
 // Warnings returns the warnings of the node's status, one on each line.
 func (n *Node) Warnings() string { return strings.Join(n.Status().Warnings, "\n") }
+
+// AwaitSummary waits until the node's health has a level and contains a text, and returns its summary.
+func (n *Node) AwaitSummary(level quorumlock.HealthLevel, text string) (summary string) {
+	n.Cluster.T.Helper()
+	testenv.Eventually(n.Cluster.T, fmt.Sprintf("%s is %q and says %q", n.Name, level, text), func() bool {
+		h := n.Status().Health
+		summary = h.Summary
+		return h.Level == level && strings.Contains(summary, text)
+	})
+	return summary
+}
+
+// AwaitFailure waits until the node has given up, as a removed replica does.
+func (n *Node) AwaitFailure() {
+	n.Cluster.T.Helper()
+	testenv.Eventually(n.Cluster.T, n.Name+" gives up", func() bool { return probe.Err(n.Node) != nil })
+}
+
+// AwaitReady waits until each node is ready and has applied its highest feature level, which Node.Ready does not
+// promise.
+func AwaitReady(t testing.TB, nodes ...*quorumlock.Node) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), testenv.Patience)
+	defer cancel()
+	for _, n := range nodes {
+		require.NoError(t, n.Ready(ctx))
+		testenv.Eventually(t, "the highest feature level is in force", func() bool {
+			s := n.Status()
+			return s.Level == s.MaxLevel
+		})
+	}
+}
