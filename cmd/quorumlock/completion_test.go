@@ -48,30 +48,32 @@ func TestCompletionInShells(t *testing.T) {
 
 // What is offered are commands, flags, and what the cluster has.
 func TestCompletion(t *testing.T) {
-	for words, want := range map[string]string{
-		"re": "restore", "help re": "restore", "-url x re": "restore", "completion ": "bash fish zsh", "members --ti": "--timeout",
-		"run -ti": "-timeout", "run job ls -ti": "", "backup -dir ": "",
-	} {
-		_, out, _ := tried(t, append([]string{completionHelperCommand}, strings.Split(words, " ")...)...)
-		var offered []string
-		for line := range strings.Lines(out) {
-			word, _, _ := strings.Cut(line, "\t")
-			offered = append(offered, word)
+	inBubble(t, func(t *testing.T) {
+		for words, want := range map[string]string{
+			"re": "restore", "help re": "restore", "-url x re": "restore", "completion ": "bash fish zsh", "members --ti": "--timeout",
+			"run -ti": "-timeout", "run job ls -ti": "", "backup -dir ": "",
+		} {
+			_, out, _ := tried(t, append([]string{completionHelperCommand}, strings.Split(words, " ")...)...)
+			var offered []string
+			for line := range strings.Lines(out) {
+				word, _, _ := strings.Cut(line, "\t")
+				offered = append(offered, word)
+			}
+			require.Equal(t, want, strings.Join(offered, " "), words)
 		}
-		require.Equal(t, want, strings.Join(offered, " "), words)
-	}
 
-	c := testcluster.Locktest(t, locktest.Config{Replicas: 1})
-	s := serve(t, c.Node(1))
-	h, err := c.Node(1).Acquire(soon(t), "invoice/1 a")
-	require.NoError(t, err)
-	own, _ := newTool(commands[findCommand("lock")], io.Discard, io.Discard)
-	own.dashboardAPI.urls = stringList{s.URL}
-	for before, want := range map[string]string{
-		"lock": h.Name(), "run": h.Name(), "force-release " + h.Name(): h.Token().String(), "members remove": "1", "jobs": "forget", "sessions": "",
-	} {
-		var offered []string
-		own.completeArgs(soon(t), before, "", func(what, _ string) { offered = append(offered, what) })
-		require.Equal(t, want, strings.Join(offered, ","), before)
-	}
+		c := testcluster.Locktest(t, locktest.Config{Replicas: 1})
+		s := serve(t, c.Node(1))
+		h, err := c.Node(1).Acquire(soon(t), "invoice/1 a")
+		require.NoError(t, err)
+		own, _ := newTool(commands[findCommand("lock")], io.Discard, io.Discard)
+		own.dashboardAPI.urls = stringList{s.URL}
+		for before, want := range map[string]string{
+			"lock": h.Name(), "run": h.Name(), "force-release " + h.Name(): h.Token().String(), "members remove": "1", "jobs": "forget", "sessions": "",
+		} {
+			var offered []string
+			own.completeArgs(soon(t), before, "", func(what, _ string) { offered = append(offered, what) })
+			require.Equal(t, want, strings.Join(offered, ","), before)
+		}
+	})
 }

@@ -25,6 +25,9 @@ const (
 	maxResponseSize = 256 << 20 // bytes
 )
 
+// dial connects to a dashboard. Tests replace it with a simulated network.
+var dial = (&net.Dialer{Timeout: 5 * time.Second, KeepAlive: 15 * time.Second}).DialContext
+
 // A dashboardClient is an HTTP client for the dashboards of one or more replicas, with failover between them.
 type dashboardClient struct {
 	// These fields are set by flags.
@@ -73,7 +76,7 @@ func (dc *dashboardClient) init() (err error) {
 		dc.header.Add(strings.TrimSpace(key), strings.TrimSpace(value))
 	}
 	transport := http.DefaultTransport.(*http.Transport).Clone()
-	transport.DialContext = (&net.Dialer{Timeout: 5 * time.Second, KeepAlive: 15 * time.Second}).DialContext
+	transport.DialContext = dial
 	conf, err := dc.tlsConfig()
 	if err != nil {
 		return err

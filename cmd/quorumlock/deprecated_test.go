@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
@@ -27,8 +27,7 @@ func TestDeprecatedKeysOfEarlierDashboards(t *testing.T) {
 			"members":[{"replica":1,"nonVoting":true},{"replica":2,"voting":true,"leads":[0]}]}`,
 	} {
 		t.Run(release, func(t *testing.T) {
-			s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, page) }))
-			defer s.Close()
+			s := newServer(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, page) }))
 			require.Regexp(t, `ok +2 +3 +4 +5 +60\n`, outputOf(t, "status", "-url", s.URL))
 			require.Regexp(t, `\n1 .* never promoted .*\n2 .* leader `, outputOf(t, "members", "-url", s.URL))
 			var got []api.Cluster
@@ -43,58 +42,52 @@ func TestDeprecatedKeysOfEarlierDashboards(t *testing.T) {
 }
 
 func TestDeprecatedKeysOfARealCluster(t *testing.T) {
-	testenv.Exclusive(t)
-	addresses, dir := testenv.FreeAddresses(t, 2), t.TempDir()
-	open := func(o quorumlock.Options) *quorumlock.Node {
-		lasting(&o)
-		n, err := quorumlock.Open(o)
+	inBubble(t, func(t *testing.T) {
+		cluster := testcluster.New(t, testcluster.Members(1), lasting).Up()
+		n, dir, joins := cluster.Nodes[0].Node, cluster.Nodes[0].Options.Dir, cluster.Schedule()
+		require.NoError(t, n.AddReplica(soon(t), 2, joins.Address))
+		joins.Options.NonVoting = true
+		require.NoError(t, joins.Start().Ready(soon(t)))
+		hold, err := n.Acquire(soon(t), "a")
 		require.NoError(t, err)
-		t.Cleanup(func() { require.NoError(t, n.Close()) })
-		require.NoError(t, n.Ready(soon(t)))
-		return n
-	}
-	n := open(quorumlock.Options{ReplicaID: 1, Address: addresses[0], Dir: dir, Members: map[uint64]string{1: addresses[0]}})
-	require.NoError(t, n.AddReplica(soon(t), 2, addresses[1]))
-	open(quorumlock.Options{ReplicaID: 2, Address: addresses[1], Dir: t.TempDir(), Join: true, NonVoting: true})
-	hold, err := n.Acquire(soon(t), "a")
-	require.NoError(t, err)
 
-	s := serve(t, n)
-	var c api.Cluster
-	testenv.Eventually(t, "the dashboard shows both replicas", func() bool {
-		answer, err := s.Client().Get(s.URL + "cluster.json") // not through the tool, which would fill in the keys
+		s := serve(t, n)
+		var c api.Cluster
+		testenv.Eventually(t, "the dashboard shows both replicas", func() bool {
+			answer, err := s.Client().Get(s.URL + "cluster.json") // not through the tool, which would fill in the keys
+			require.NoError(t, err)
+			defer answer.Body.Close()
+			require.NoError(t, json.NewDecoder(answer.Body).Decode(&c))
+			return len(c.Members) == 2 && c.Members[1].NonVoting
+		})
+		require.Equal(t, []any{uint64(1), c.Groups[0].Term, c.Groups[0].Applied, 1, hold.Token().String()}, []any{c.Leader, c.Term, c.Applied, c.Locks, c.Token})
+		members, err := n.Members(soon(t))
 		require.NoError(t, err)
-		defer answer.Body.Close()
-		require.NoError(t, json.NewDecoder(answer.Body).Decode(&c))
-		return len(c.Members) == 2 && c.Members[1].NonVoting
+		for i, votes := range []bool{true, false} { // the only voter leads
+			require.Equal(t, []bool{votes, !votes}, []bool{c.Members[i].Leader, c.Members[i].NoVote})
+			require.Equal(t, []bool{votes, !votes}, []bool{members[i].Leader, members[i].NoVote})
+		}
+
+		file := filepath.Join(t.TempDir(), "backup")
+		backup := outputOf(t, "backup", "-json", "-url", s.URL, file)
+		require.NoError(t, n.Close())
+		directory := outputOf(t, "inspect", "-json", dir)
+		for _, out := range []string{backup, outputOf(t, "restore", "-json", file), directory} {
+			var keys map[string]any
+			require.NoError(t, json.Unmarshal([]byte(out), &keys))
+			require.Contains(t, keys, "groups")
+			requireUpperCamelCopy(t, keys, keys)
+		}
+
+		// encoding/json ignores case, and so reads each field twice.
+		want, err := quorumlock.InspectDirectory(dir)
+		require.NoError(t, err)
+		var got quorumlock.DirectoryInfo
+		decoder := json.NewDecoder(strings.NewReader(directory))
+		decoder.DisallowUnknownFields()
+		require.NoError(t, decoder.Decode(&got))
+		require.Equal(t, want, got)
 	})
-	require.Equal(t, []any{uint64(1), c.Groups[0].Term, c.Groups[0].Applied, 1, hold.Token().String()}, []any{c.Leader, c.Term, c.Applied, c.Locks, c.Token})
-	members, err := n.Members(soon(t))
-	require.NoError(t, err)
-	for i, votes := range []bool{true, false} { // the only voter leads
-		require.Equal(t, []bool{votes, !votes}, []bool{c.Members[i].Leader, c.Members[i].NoVote})
-		require.Equal(t, []bool{votes, !votes}, []bool{members[i].Leader, members[i].NoVote})
-	}
-
-	file := filepath.Join(t.TempDir(), "backup")
-	backup := outputOf(t, "backup", "-json", "-url", s.URL, file)
-	require.NoError(t, n.Close())
-	directory := outputOf(t, "inspect", "-json", dir)
-	for _, out := range []string{backup, outputOf(t, "restore", "-json", file), directory} {
-		var keys map[string]any
-		require.NoError(t, json.Unmarshal([]byte(out), &keys))
-		require.Contains(t, keys, "groups")
-		requireUpperCamelCopy(t, keys, keys)
-	}
-
-	// encoding/json ignores case, and so reads each field twice.
-	want, err := quorumlock.InspectDirectory(dir)
-	require.NoError(t, err)
-	var got quorumlock.DirectoryInfo
-	decoder := json.NewDecoder(strings.NewReader(directory))
-	decoder.DisallowUnknownFields()
-	require.NoError(t, decoder.Decode(&got))
-	require.Equal(t, want, got)
 }
 
 // requireUpperCamelCopy requires that former has each value of current under its former key.

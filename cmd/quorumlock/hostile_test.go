@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"reflect"
 	"strings"
 	"testing"
@@ -98,8 +97,7 @@ func pagesOf(t *testing.T, s string, status int) string {
 			say(w, api.Done{Done: s})
 		}
 	})
-	server := httptest.NewServer(mux)
-	t.Cleanup(server.Close)
+	server := newServer(t, mux)
 	return server.URL
 }
 
@@ -108,35 +106,40 @@ func pagesOf(t *testing.T, s string, status int) string {
 func TestNothingOfOthersReachesTheTerminalRaw(t *testing.T) {
 	for what, s := range hostile {
 		t.Run(what, func(t *testing.T) {
-			statuses := []int{http.StatusOK, http.StatusAccepted, http.StatusBadRequest, http.StatusServiceUnavailable}
-			for _, status := range statuses[:testenv.Sized(len(statuses), 1)] {
-				for _, args := range [][]string{
-					{"status"}, {"members"}, {"locks"}, {"lock", "x"}, {"lock", s}, {"sessions"}, {"sessions", s}, {"jobs"}, {"watch"}, {"watch", s},
-					{"clients"}, {"elections"}, {"busiest"}, {"force-release", s}, {"force-release", s, "1"}, {"yield", "-wait", "0s", s}, {"close-session", s}, {"members", "remove", "1"},
-					{"members", "add", "4", "host:1"}, {"members", "add", s, s}, {"jobs", "forget", s}, {"members", s}, {"status", s}, {s},
-					{"backup", t.TempDir() + "/b"}, {"inspect", t.TempDir() + "/" + s}, {"restore", t.TempDir() + "/" + s},
-					{"run", "-verbose", "-try", "x", "--", "true"},
-				} {
-					var out, errs bytes.Buffer
-					ctx, cancel := context.WithCancel(t.Context())
-					if args[0] != s && args[0] != "inspect" && args[0] != "restore" {
-						args = append([]string{args[0], "-url", pagesOf(t, s, status) + "," + pagesOf(t, s, status)}, args[1:]...)
-					}
-					dispatch(ctx, args, writer(func(p []byte) (int, error) {
-						if args[0] == "watch" { // which would go on
-							cancel()
-						}
-						return out.Write(p)
-					}), &errs)
-					cancel()
-					said := out.String() + errs.String()
-					require.NotEmpty(t, said, args)
-					require.True(t, utf8.ValidString(said), "%.99q: %.999q", args, said)
-					bad := strings.IndexFunc(said, func(r rune) bool { return r != '\n' && !unicode.IsPrint(r) })
-					require.Negative(t, bad, "%.99q: %.999q", args, said)
-					require.NotContains(t, said, "\nquorumlock: all is well", "%.99q", args)
-				}
+			if what != "controls" && what != "new line" {
+				testenv.SkipSlow(t)
 			}
+			inBubble(t, func(t *testing.T) {
+				statuses := []int{http.StatusOK, http.StatusAccepted, http.StatusBadRequest, http.StatusServiceUnavailable}
+				for _, status := range statuses[:testenv.Sized(len(statuses), 1)] {
+					for _, args := range [][]string{
+						{"status"}, {"members"}, {"locks"}, {"lock", "x"}, {"lock", s}, {"sessions"}, {"sessions", s}, {"jobs"}, {"watch"}, {"watch", s},
+						{"clients"}, {"elections"}, {"busiest"}, {"force-release", s}, {"force-release", s, "1"}, {"yield", "-wait", "0s", s}, {"close-session", s}, {"members", "remove", "1"},
+						{"members", "add", "4", "host:1"}, {"members", "add", s, s}, {"jobs", "forget", s}, {"members", s}, {"status", s}, {s},
+						{"backup", t.TempDir() + "/b"}, {"inspect", t.TempDir() + "/" + s}, {"restore", t.TempDir() + "/" + s},
+						{"run", "-verbose", "-try", "x", "--", "true"},
+					} {
+						var out, errs bytes.Buffer
+						ctx, cancel := context.WithCancel(t.Context())
+						if args[0] != s && args[0] != "inspect" && args[0] != "restore" {
+							args = append([]string{args[0], "-url", pagesOf(t, s, status) + "," + pagesOf(t, s, status)}, args[1:]...)
+						}
+						dispatch(ctx, args, writer(func(p []byte) (int, error) {
+							if args[0] == "watch" { // which would go on
+								cancel()
+							}
+							return out.Write(p)
+						}), &errs)
+						cancel()
+						said := out.String() + errs.String()
+						require.NotEmpty(t, said, args)
+						require.True(t, utf8.ValidString(said), "%.99q: %.999q", args, said)
+						bad := strings.IndexFunc(said, func(r rune) bool { return r != '\n' && !unicode.IsPrint(r) })
+						require.Negative(t, bad, "%.99q: %.999q", args, said)
+						require.NotContains(t, said, "\nquorumlock: all is well", "%.99q", args)
+					}
+				}
+			})
 		})
 	}
 }

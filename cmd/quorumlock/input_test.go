@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -59,45 +58,48 @@ func TestAddressesAsTyped(t *testing.T) {
 }
 
 func TestRepeatedFlags(t *testing.T) {
-	s := serve(t, testcluster.Locktest(t, locktest.Config{Replicas: 1}).Node(1))
-	code, out, errs := tried(t, "-url", s.URL+"nothing/", "status", "-json", "-url", s.URL)
-	require.NotZero(t, code, "the first is no dashboard")
-	require.Empty(t, errs)
-	var all []replicaStatus
-	require.NoError(t, json.Unmarshal([]byte(out), &all))
-	require.Len(t, all, 2)
-	require.Contains(t, all[0].Error, "404")
-	require.Equal(t, uint64(1), all[1].Replica)
+	inBubble(t, func(t *testing.T) {
+		s := serve(t, testcluster.Locktest(t, locktest.Config{Replicas: 1}).Node(1))
+		code, out, errs := tried(t, "-url", s.URL+"nothing/", "status", "-json", "-url", s.URL)
+		require.NotZero(t, code, "the first is no dashboard")
+		require.Empty(t, errs)
+		var all []replicaStatus
+		require.NoError(t, json.Unmarshal([]byte(out), &all))
+		require.Len(t, all, 2)
+		require.Contains(t, all[0].Error, "404")
+		require.Equal(t, uint64(1), all[1].Replica)
 
-	code, _, errs = tried(t, "locks", "-limit", "1", "-url", s.URL, "-json", "prefix", "-json", "-limit", "2")
-	require.Zero(t, code)
-	require.Equal(t, `warning: -limit takes one value: "2" replaces "1"`+"\n", errs)
+		code, _, errs = tried(t, "locks", "-limit", "1", "-url", s.URL, "-json", "prefix", "-json", "-limit", "2")
+		require.Zero(t, code)
+		require.Equal(t, `warning: -limit takes one value: "2" replaces "1"`+"\n", errs)
+	})
 }
 
 // The files have byte-order marks, the address has no scheme, and the authority that counts is in the first -cacert.
 func TestCertificatesAsWindowsSavesThem(t *testing.T) {
-	ca, err := testca.New("authority")
-	require.NoError(t, err)
-	other, err := testca.New("other")
-	require.NoError(t, err)
-	cert, key, err := ca.Sign(testca.Hosts("127.0.0.1"))
-	require.NoError(t, err)
-	pair, err := tls.X509KeyPair(cert, key)
-	require.NoError(t, err)
-	server := httptest.NewUnstartedServer(dashboard.New(testcluster.Locktest(t, locktest.Config{Replicas: 1}).Node(1), dashboard.Options{}))
-	server.TLS = &tls.Config{Certificates: []tls.Certificate{pair}, ClientCAs: x509.NewCertPool(), ClientAuth: tls.RequireAndVerifyClientCert}
-	server.TLS.ClientCAs.AppendCertsFromPEM(ca.PEM)
-	server.StartTLS()
-	defer server.Close()
-	file := func(parts ...[]byte) string {
-		name, text := filepath.Join(t.TempDir(), "file.pem"), ""
-		for _, pem := range parts {
-			text += "\uFEFF" + strings.ReplaceAll(string(pem), "\n", "\r\n")
+	inBubble(t, func(t *testing.T) {
+		ca, err := testca.New("authority")
+		require.NoError(t, err)
+		other, err := testca.New("other")
+		require.NoError(t, err)
+		cert, key, err := ca.Sign(testca.Hosts("127.0.0.1"))
+		require.NoError(t, err)
+		pair, err := tls.X509KeyPair(cert, key)
+		require.NoError(t, err)
+		server := newUnstartedServer(t, dashboard.New(testcluster.Locktest(t, locktest.Config{Replicas: 1}).Node(1), dashboard.Options{}))
+		server.TLS = &tls.Config{Certificates: []tls.Certificate{pair}, ClientCAs: x509.NewCertPool(), ClientAuth: tls.RequireAndVerifyClientCert}
+		server.TLS.ClientCAs.AppendCertsFromPEM(ca.PEM)
+		server.StartTLS()
+		file := func(parts ...[]byte) string {
+			name, text := filepath.Join(t.TempDir(), "file.pem"), ""
+			for _, pem := range parts {
+				text += "\uFEFF" + strings.ReplaceAll(string(pem), "\n", "\r\n")
+			}
+			require.NoError(t, os.WriteFile(name, []byte(text), 0o600))
+			return name
 		}
-		require.NoError(t, os.WriteFile(name, []byte(text), 0o600))
-		return name
-	}
-	code, _, errs := tried(t, "locks", "-url", server.Listener.Addr().String(),
-		"-cacert", file(other.PEM, ca.PEM), "-cacert", file(other.PEM), "-cert", file(cert), "-key", file(key))
-	require.Zero(t, code, errs)
+		code, _, errs := tried(t, "locks", "-url", server.Listener.Addr().String(),
+			"-cacert", file(other.PEM, ca.PEM), "-cacert", file(other.PEM), "-cert", file(cert), "-key", file(key))
+		require.Zero(t, code, errs)
+	})
 }

@@ -45,6 +45,7 @@ func TestMain(m *testing.M) {
 	if signal.Ignored(os.Interrupt) {
 		signal.Notify(make(chan os.Signal, 1), os.Interrupt)
 	}
+	testenv.WaitInParallel()
 	goleak.VerifyTestMain(m)
 }
 
@@ -103,7 +104,7 @@ type writer func([]byte) (int, error)
 
 func (w writer) Write(p []byte) (int, error) { return w(p) }
 
-// A site is the page of one replica, behind a real server.
+// A site is the page of one replica, behind an HTTP server.
 type site struct {
 	*httptest.Server
 	page atomic.Pointer[http.Handler]
@@ -117,8 +118,7 @@ func serve(t *testing.T, n *quorumlock.Node) *site {
 	mux.Handle("/locks/", http.StripPrefix("/locks", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		(*s.page.Load()).ServeHTTP(w, r)
 	})))
-	s.Server = httptest.NewServer(mux)
-	t.Cleanup(s.Close)
+	s.Server = newServer(t, mux)
 	s.URL += "/locks/"
 	return s
 }
@@ -130,7 +130,7 @@ func (s *site) show(n *quorumlock.Node) {
 	s.page.Store(&page)
 }
 
-// lasting has no session end with its lease, however busy the machine is: only its owner or the test ends it.
+// lasting has no session end with its lease: only its owner or the test ends it.
 func lasting(o *quorumlock.Options) { o.SessionTTL = testcluster.SessionTTL }
 
 // tried runs the tool within this process.
@@ -154,88 +154,92 @@ func awaitOutput(t *testing.T, want string, args ...string) (out string) {
 
 // What is shown is what the cluster says, for people and as JSON.
 func TestLooking(t *testing.T) {
-	c := testcluster.Locktest(t, locktest.Config{Replicas: 3, Options: func(o *quorumlock.Options) {
-		o.ElectionTimeout = time.Second // five of them are the lease of a slot's owner, with which fast locks end
-	}})
-	s := serve(t, c.Node(1))
-	h, err := c.Node(2).Acquire(soon(t), "evil\x1b[31m/name")
-	require.NoError(t, err)
-	_, err = c.Node(2).Acquire(soon(t), "other")
-	require.NoError(t, err)
-	_, err = c.Node(2).Acquire(soon(t), "fast/cached")
-	require.NoError(t, err)
-	ok := func(args ...string) string {
-		t.Helper()
-		code, out, errs := tried(t, append([]string{args[0], "-url", s.URL}, args[1:]...)...)
-		require.Zero(t, code, "%q: %s", args, errs)
-		require.Empty(t, errs)
-		return out
-	}
-	// status waits until it ends with a code: a page gives the majority two seconds, which a busy machine may need.
-	status := func(code int, args ...string) (out string) {
-		t.Helper()
-		testenv.Eventually(t, fmt.Sprint("the status is ", code), func() bool {
-			var is int
-			is, out, _ = tried(t, append([]string{"status"}, args...)...)
-			return is == code
+	inBubble(t, func(t *testing.T) {
+		c := testcluster.Locktest(t, locktest.Config{Replicas: 3, Options: func(o *quorumlock.Options) {
+			o.ElectionTimeout = time.Second // five of them are the lease of a slot's owner, with which fast locks end
+		}})
+		s := serve(t, c.Node(1))
+		h, err := c.Node(2).Acquire(soon(t), "evil\x1b[31m/name")
+		require.NoError(t, err)
+		_, err = c.Node(2).Acquire(soon(t), "other")
+		require.NoError(t, err)
+		_, err = c.Node(2).Acquire(soon(t), "fast/cached")
+		require.NoError(t, err)
+		ok := func(args ...string) string {
+			t.Helper()
+			code, out, errs := tried(t, append([]string{args[0], "-url", s.URL}, args[1:]...)...)
+			require.Zero(t, code, "%q: %s", args, errs)
+			require.Empty(t, errs)
+			return out
+		}
+		// status waits until it ends with a code.
+		status := func(code int, args ...string) (out string) {
+			t.Helper()
+			testenv.Eventually(t, fmt.Sprint("the status is ", code), func() bool {
+				var is int
+				is, out, _ = tried(t, append([]string{"status"}, args...)...)
+				return is == code
+			})
+			return out
+		}
+		well := status(0, "-url", s.URL)
+		require.Contains(t, well, "ok")
+		require.Contains(t, well, "FAST-TIER SLOT")
+		require.Contains(t, ok("locks"), "fast/cached")
+		require.Contains(t, ok("lock", "fast/cached"), "fast/cached is held, 0 waiting, in the fast tier")
+		require.Equal(t, 4, strings.Count(awaitOutput(t, "leader", "members", "-url", s.URL), "\n"))
+		locks := ok("locks", "evil")
+		require.Contains(t, locks, `evil\x1b[31m/name`, "a terminal would obey it")
+		require.Contains(t, locks, h.Token().String())
+		require.NotContains(t, locks, "other")
+		require.Contains(t, ok("lock", h.Name()), `$'evil\x1b[31m/name' is held, 0 waiting`)
+		var l api.Lock
+		require.NoError(t, json.Unmarshal([]byte(ok("lock", "-json", h.Name())), &l))
+		require.Equal(t, h.Name(), l.Name)
+		require.Equal(t, h.Token().String(), l.Holders[0].Token)
+		require.Contains(t, ok("sessions", l.Holders[0].Owner), l.Holders[0].Session)
+
+		var all []replicaStatus
+		testenv.Eventually(t, "the replica that answers is healthy", func() bool {
+			half := status(exitDegraded, "-json", "-url", s.URL+",http://127.0.0.1:1/") // one says nothing
+			require.NoError(t, json.Unmarshal([]byte(half), &all))
+			return all[0].Health == "ok"
 		})
-		return out
-	}
-	well := status(0, "-url", s.URL)
-	require.Contains(t, well, "ok")
-	require.Contains(t, well, "FAST-TIER SLOT")
-	require.Contains(t, ok("locks"), "fast/cached")
-	require.Contains(t, ok("lock", "fast/cached"), "fast/cached is held, 0 waiting, in the fast tier")
-	require.Equal(t, 4, strings.Count(awaitOutput(t, "leader", "members", "-url", s.URL), "\n"))
-	locks := ok("locks", "evil")
-	require.Contains(t, locks, `evil\x1b[31m/name`, "a terminal would obey it")
-	require.Contains(t, locks, h.Token().String())
-	require.NotContains(t, locks, "other")
-	require.Contains(t, ok("lock", h.Name()), `$'evil\x1b[31m/name' is held, 0 waiting`)
-	var l api.Lock
-	require.NoError(t, json.Unmarshal([]byte(ok("lock", "-json", h.Name())), &l))
-	require.Equal(t, h.Name(), l.Name)
-	require.Equal(t, h.Token().String(), l.Holders[0].Token)
-	require.Contains(t, ok("sessions", l.Holders[0].Owner), l.Holders[0].Session)
+		require.Contains(t, all[1].Error, "refused")
+		awaitOutput(t, "leader", "members", "-url", "http://127.0.0.1:1/,"+s.URL) // the other one answers
 
-	var all []replicaStatus
-	testenv.Eventually(t, "the replica that answers is healthy", func() bool {
-		half := status(exitDegraded, "-json", "-url", s.URL+",http://127.0.0.1:1/") // one says nothing
-		require.NoError(t, json.Unmarshal([]byte(half), &all))
-		return all[0].Health == "ok"
+		c.Isolate(1)
+		code, out, _ := tried(t, "status", "-url", s.URL)
+		require.Equal(t, exitFailed, code)
+		require.Contains(t, out, "no majority")
+		testenv.Eventually(t, "the replica knows that it is alone", func() bool {
+			return c.Node(1).Status().Health.Level == quorumlock.HealthNoMajority
+		})
+		code, out, errs := tried(t, "locks", "evil", "-url", s.URL)
+		require.Zero(t, code, errs)
+		require.Contains(t, out, h.Token().String(), "what it knew before")
+		require.Contains(t, errs, "warning: no quorum")
 	})
-	require.Contains(t, all[1].Error, "refused")
-	awaitOutput(t, "leader", "members", "-url", "http://127.0.0.1:1/,"+s.URL) // the other one answers
-
-	c.Isolate(1)
-	code, out, _ := tried(t, "status", "-url", s.URL)
-	require.Equal(t, exitFailed, code)
-	require.Contains(t, out, "no majority")
-	testenv.Eventually(t, "the replica knows that it is alone", func() bool {
-		return c.Node(1).Status().Health.Level == quorumlock.HealthNoMajority
-	})
-	code, out, errs := tried(t, "locks", "evil", "-url", s.URL)
-	require.Zero(t, code, errs)
-	require.Contains(t, out, h.Token().String(), "what it knew before")
-	require.Contains(t, errs, "warning: no quorum")
 }
 
 // More locks than a page holds are read page by page.
 func TestLocksAreReadPageByPage(t *testing.T) {
-	c := testcluster.Locktest(t, locktest.Config{Replicas: 1})
-	s := serve(t, c.Node(1))
-	for _, names := range [][]string{many("a", 60), many("b", 60)} {
-		_, err := c.Node(1).AcquireAll(soon(t), names)
-		require.NoError(t, err)
-	}
-	code, out, errs := tried(t, "locks", "-limit", "100", "-url", s.URL)
-	require.Zero(t, code, errs)
-	require.Equal(t, 101, strings.Count(out, "\n"))
-	require.Contains(t, errs, "more than 100")
-	_, out, errs = tried(t, "locks", "-limit", "0", "-json", "-url", s.URL)
-	var all []api.Lock
-	require.NoError(t, json.Unmarshal([]byte(out), &all), errs)
-	require.Len(t, all, 120)
+	inBubble(t, func(t *testing.T) {
+		c := testcluster.Locktest(t, locktest.Config{Replicas: 1})
+		s := serve(t, c.Node(1))
+		for _, names := range [][]string{many("a", 60), many("b", 60)} {
+			_, err := c.Node(1).AcquireAll(soon(t), names)
+			require.NoError(t, err)
+		}
+		code, out, errs := tried(t, "locks", "-limit", "100", "-url", s.URL)
+		require.Zero(t, code, errs)
+		require.Equal(t, 101, strings.Count(out, "\n"))
+		require.Contains(t, errs, "more than 100")
+		_, out, errs = tried(t, "locks", "-limit", "0", "-json", "-url", s.URL)
+		var all []api.Lock
+		require.NoError(t, json.Unmarshal([]byte(out), &all), errs)
+		require.Len(t, all, 120)
+	})
 }
 
 func many(prefix string, n int) (names []string) {
@@ -246,52 +250,56 @@ func many(prefix string, n int) (names []string) {
 }
 
 func TestWatchTellsChanges(t *testing.T) {
-	c := testcluster.Locktest(t, locktest.Config{Replicas: 1})
-	s := serve(t, c.Node(1))
-	ctx, cancel := context.WithCancel(soon(t))
-	defer cancel()
-	var out lines
-	over := make(chan int, 1)
-	go func() { over <- dispatch(ctx, []string{"watch", "-url", s.URL, "jobs/"}, &out, os.Stderr) }()
-	out.await(t, "synced")
-	_, err := c.Node(1).Acquire(soon(t), "not this one")
-	require.NoError(t, err)
-	h, err := c.Node(1).Acquire(soon(t), "jobs/1")
-	require.NoError(t, err)
-	out.await(t, "granted  jobs/1")
-	require.NoError(t, c.Node(1).Admin().ForceRelease(soon(t), h.Name(), h.Token(), quorumlock.Audit{By: "anna", Reason: "stuck"}))
-	out.await(t, `revoked by "anna": "stuck"`)
-	cancel()
-	require.Zero(t, <-over)
-	require.NotContains(t, out.String(), "not this one")
+	inBubble(t, func(t *testing.T) {
+		c := testcluster.Locktest(t, locktest.Config{Replicas: 1})
+		s := serve(t, c.Node(1))
+		ctx, cancel := context.WithCancel(soon(t))
+		defer cancel()
+		var out lines
+		over := make(chan int, 1)
+		go func() { over <- dispatch(ctx, []string{"watch", "-url", s.URL, "jobs/"}, &out, os.Stderr) }()
+		out.await(t, "synced")
+		_, err := c.Node(1).Acquire(soon(t), "not this one")
+		require.NoError(t, err)
+		h, err := c.Node(1).Acquire(soon(t), "jobs/1")
+		require.NoError(t, err)
+		out.await(t, "granted  jobs/1")
+		require.NoError(t, c.Node(1).Admin().ForceRelease(soon(t), h.Name(), h.Token(), quorumlock.Audit{By: "anna", Reason: "stuck"}))
+		out.await(t, `revoked by "anna": "stuck"`)
+		cancel()
+		require.Zero(t, <-over)
+		require.NotContains(t, out.String(), "not this one")
+	})
 }
 
 // The replica that tells the changes dies, and the next one goes on.
 func TestWatchGoesOnAtTheNextReplica(t *testing.T) {
-	c := testcluster.Locktest(t, locktest.Config{Replicas: 3})
-	first, second := serve(t, c.Node(1)), serve(t, c.Node(2))
-	ctx, cancel := context.WithCancel(soon(t))
-	defer cancel()
-	var out, errs lines
-	over := make(chan int, 1)
-	go func() { over <- dispatch(ctx, []string{"watch", "-url", first.URL + "," + second.URL}, &out, &errs) }()
-	out.await(t, "synced")
-	require.NoError(t, c.Crash(1))
-	first.CloseClientConnections()
-	require.Eventually(t, func() bool { return strings.Count(out.String(), "synced") == 2 }, patience, time.Millisecond)
-	_, err := c.Node(3).Acquire(soon(t), "a b")
-	require.NoError(t, err)
-	out.await(t, "granted  'a b'")
-	require.Contains(t, errs.String(), first.URL)
-	cancel()
-	require.Zero(t, <-over)
+	inBubble(t, func(t *testing.T) {
+		c := testcluster.Locktest(t, locktest.Config{Replicas: 3})
+		first, second := serve(t, c.Node(1)), serve(t, c.Node(2))
+		ctx, cancel := context.WithCancel(soon(t))
+		defer cancel()
+		var out, errs lines
+		over := make(chan int, 1)
+		go func() { over <- dispatch(ctx, []string{"watch", "-url", first.URL + "," + second.URL}, &out, &errs) }()
+		out.await(t, "synced")
+		require.NoError(t, c.Crash(1))
+		first.CloseClientConnections()
+		testenv.Eventually(t, "the next replica has synced", func() bool { return strings.Count(out.String(), "synced") == 2 })
+		_, err := c.Node(3).Acquire(soon(t), "a b")
+		require.NoError(t, err)
+		out.await(t, "granted  'a b'")
+		require.Contains(t, errs.String(), first.URL)
+		cancel()
+		require.Zero(t, <-over)
+	})
 }
 
 // The exit status tells a degraded cluster from one that cannot lock, and what all replicas
 // say of it is said once.
 func TestStatusTellsHowBadItIs(t *testing.T) {
 	t.Parallel()
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	s := newServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		parts := strings.Split(r.URL.Path, "/")
 		c := api.Cluster{Health: parts[2]}
 		c.Replica, _ = strconv.ParseUint(parts[1], 10, 64)
@@ -300,7 +308,6 @@ func TestStatusTellsHowBadItIs(t *testing.T) {
 		}
 		_ = json.NewEncoder(w).Encode(c)
 	}))
-	t.Cleanup(s.Close)
 	for _, c := range []struct {
 		health []string
 		code   int
@@ -325,31 +332,29 @@ func TestStatusTellsHowBadItIs(t *testing.T) {
 
 // Without a majority, a replica says what it knew, and the tool says that it may be out of date.
 func TestStaleAnswers(t *testing.T) {
-	t.Parallel()
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		_, _ = io.WriteString(w, `{"stale":true,"locks":[{"name":"a"}]}`)
-	}))
-	t.Cleanup(s.Close)
-	code, out, errs := tried(t, "locks", "-url", s.URL)
-	require.Zero(t, code, errs)
-	require.Contains(t, out, "a")
-	require.Contains(t, errs, "warning: no quorum")
+	inBubble(t, func(t *testing.T) {
+		s := newServer(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			_, _ = io.WriteString(w, `{"stale":true,"locks":[{"name":"a"}]}`)
+		}))
+		code, out, errs := tried(t, "locks", "-url", s.URL)
+		require.Zero(t, code, errs)
+		require.Contains(t, out, "a")
+		require.Contains(t, errs, "warning: no quorum")
 
-	// One that has a majority knows better, and the page of a process that is stopped keeps nobody waiting.
-	stopped := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }))
-	t.Cleanup(stopped.Close)
-	well := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		_, _ = io.WriteString(w, `{"locks":[{"name":"b"}]}`)
-	}))
-	t.Cleanup(well.Close)
-	code, out, errs = tried(t, "locks", "-timeout", "1h", "-url", stopped.URL+","+s.URL+","+well.URL)
-	require.Zero(t, code, errs)
-	require.Contains(t, out, "b")
-	require.NotContains(t, out, "a ")
-	require.Empty(t, errs)
-	code, _, errs = tried(t, "locks", "-timeout", "100ms", "-url", stopped.URL)
-	require.Equal(t, exitFailed, code, "nobody else can be asked")
-	require.Contains(t, errs, context.DeadlineExceeded.Error())
+		// One that has a majority knows better, and the page of a process that is stopped keeps nobody waiting.
+		stopped := newServer(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }))
+		well := newServer(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			_, _ = io.WriteString(w, `{"locks":[{"name":"b"}]}`)
+		}))
+		code, out, errs = tried(t, "locks", "-timeout", "1h", "-url", stopped.URL+","+s.URL+","+well.URL)
+		require.Zero(t, code, errs)
+		require.Contains(t, out, "b")
+		require.NotContains(t, out, "a ")
+		require.Empty(t, errs)
+		code, _, errs = tried(t, "locks", "-timeout", "100ms", "-url", stopped.URL)
+		require.Equal(t, exitFailed, code, "nobody else can be asked")
+		require.Contains(t, errs, context.DeadlineExceeded.Error())
+	})
 }
 
 // What is shown of a name is what a shell reads as that name.
@@ -378,90 +383,93 @@ func TestLongCellsMoveNoColumn(t *testing.T) {
 
 // Each command has an example that it accepts, and a place in the manual.
 func TestHelp(t *testing.T) {
-	t.Setenv(urlVar, "http://127.0.0.1:1/")
-	manual, err := os.ReadFile("../../docs/CLI.md")
-	require.NoError(t, err)
-	ended, cancel := context.WithCancel(t.Context())
-	cancel()
-	for _, c := range commands {
-		code, out, _ := tried(t, "help", c.name)
-		require.Zero(t, code)
-		require.Contains(t, out, "quorumlock "+c.example+"\n")
-		require.Regexp(t, "(`|quorumlock )"+c.name, string(manual), "docs/CLI.md says nothing of it")
-		line, _, _ := strings.Cut(c.example, " |")
-		words := csv.NewReader(strings.NewReader(line))
-		words.Comma = ' '
-		args, err := words.Read()
+	inBubble(t, func(t *testing.T) {
+		t.Setenv(urlVar, "http://127.0.0.1:1/")
+		manual, err := os.ReadFile("../../docs/CLI.md")
 		require.NoError(t, err)
-		var errs bytes.Buffer
-		dispatch(ended, args, io.Discard, &errs)
-		require.NotContains(t, errs.String(), "quorumlock help", c.example)
-	}
+		ended, cancel := context.WithCancel(t.Context())
+		cancel()
+		for _, c := range commands {
+			code, out, _ := tried(t, "help", c.name)
+			require.Zero(t, code)
+			require.Contains(t, out, "quorumlock "+c.example+"\n")
+			require.Regexp(t, "(`|quorumlock )"+c.name, string(manual), "docs/CLI.md says nothing of it")
+			line, _, _ := strings.Cut(c.example, " |")
+			words := csv.NewReader(strings.NewReader(line))
+			words.Comma = ' '
+			args, err := words.Read()
+			require.NoError(t, err)
+			var errs bytes.Buffer
+			dispatch(ended, args, io.Discard, &errs)
+			require.NotContains(t, errs.String(), "quorumlock help", c.example)
+		}
+	})
 }
 
 // What cannot be is refused with a word on it, and nothing is asked.
 func TestBadArguments(t *testing.T) {
-	t.Setenv(urlVar, "")
-	for _, c := range []struct {
-		args string
-		code int
-		says string
-	}{
-		{"", exitUsage, "status"},
-		{"help", 0, ""},
-		{"help run", 0, ""},
-		{"nothing", exitUsage, `unknown command "nothing"`},
-		{"status", exitUsage, urlVar},
-		{"status x", exitUsage, `unexpected argument "x"`},
-		{"status -url ftp://x", exitUsage, "a URL with http or https"},
-		{"status -url x:port -header y", exitUsage, "must be host:port"},
-		{"status -url ,", exitUsage, urlVar},
-		{"status -timeout 5", exitUsage, `-timeout is "5": the unit is missing: write 5s for seconds`},
-		{"-timeout 5 status", exitUsage, "write 5s"},
-		{"members -wait 1.5", exitUsage, "write 1.5s"},
-		{"members -wait 2d", exitUsage, "must be a duration such as"},
-		{"run -wait 5 a true", exitNotStarted, "write 5s"},
-		{"run -lease 30 a true", exitNotStarted, "write 30s"},
-		{"run a -grace 2 true", exitNotStarted, "write 2s"},
-		{"locks -limit all", exitUsage, `-limit is "all": must be a whole number`},
-		{"locks -json=maybe", exitUsage, "must be true or false"},
-		{"status -url x -cert tls.crt", exitFailed, "both -cert and -key"},
-		{"status -url http://x -header y", exitUsage, "Name: value"},
-		{"status -nothing", exitUsage, "not defined"},
-		{"-url http://x status x", exitUsage, `unexpected argument "x"`},
-		{"-limit 3 locks", exitUsage, `must come before "-limit"`},
-		{"--version", 0, ""},
-		{"version x", exitUsage, `"x"`},
-		{"completion csh", exitUsage, `unsupported shell "csh"`},
-		{"force-release -url http://x a", exitUsage, "which hold? quorumlock lock a shows the tokens"},
-		{"yield -url http://x", exitUsage, "yield requires NAME"},
-		{"close-session -url http://x", exitUsage, "close-session requires SESSION"},
-		{"lock -url http://x", exitUsage, "which lock"},
-		{"locks -url http://x a b", exitUsage, `"b"`},
-		{"run", exitNotStarted, "NAME -- COMMAND"},
-		{"run a --", exitNotStarted, "NAME -- COMMAND"},
-		{"run -nothing a true", exitNotStarted, "not defined"},
-		{"run a -nothing true", exitNotStarted, "not defined"},
-		{"run a -wait -1s -- true", exitNotStarted, "-wait"},
-		{"run -lease 1ms a true", exitNotStarted, "-lease"},
-		{"run -grace 1h a true", exitNotStarted, "-grace"},
-		{"run -wait -1s a true", exitNotStarted, "-wait"},
-		{"run -try -wait 1s a true", exitNotStarted, "-wait"},
-		{"run -limit 0 a true", exitNotStarted, "-limit is 0: must be 1 to"},
-		{"run -limit -1 a true", exitNotStarted, "-limit is -1"},
-		{"run -limit 65537 a true", exitNotStarted, "-limit is 65537: must be 1 to 65536"},
-		{"run -limit 4 -permits 0 a true", exitNotStarted, "-permits is 0: must be 1 to -limit, 4"},
-		{"run -limit 4 -permits 5 a true", exitNotStarted, "-permits is 5: must be 1 to -limit, 4"},
-		{"run -permits 1 a true", exitNotStarted, "-permits is 1 without -limit"},
-		{"run -shared -limit 4 a true", exitNotStarted, "-shared with -limit"},
-		{"locks -url http://x -limit -1", exitUsage, "-limit is -1"},
-		{"run -url http://127.0.0.1:1 a no-such-command-here", exitNotFound, "not found"},
-		{"run -url http://127.0.0.1:1 a ./main.go", exitCannotExecute, "main.go"},
-		{"run -url http://127.0.0.1:1 a true", exitNotStarted, "refused"},
-		{"status -cacert /nonexistent -url https://x", exitFailed, "/nonexistent"},
-	} {
-		code, _, errs := tried(t, strings.Fields(c.args)...)
-		require.Equal(t, c.code, code, "%s: %s", c.args, errs)
-		require.Contains(t, errs, c.says, c.args)
-	}
+	inBubble(t, func(t *testing.T) {
+		for _, c := range []struct {
+			args string
+			code int
+			says string
+		}{
+			{"", exitUsage, "status"},
+			{"help", 0, ""},
+			{"help run", 0, ""},
+			{"nothing", exitUsage, `unknown command "nothing"`},
+			{"status", exitUsage, urlVar},
+			{"status x", exitUsage, `unexpected argument "x"`},
+			{"status -url ftp://x", exitUsage, "a URL with http or https"},
+			{"status -url x:port -header y", exitUsage, "must be host:port"},
+			{"status -url ,", exitUsage, urlVar},
+			{"status -timeout 5", exitUsage, `-timeout is "5": the unit is missing: write 5s for seconds`},
+			{"-timeout 5 status", exitUsage, "write 5s"},
+			{"members -wait 1.5", exitUsage, "write 1.5s"},
+			{"members -wait 2d", exitUsage, "must be a duration such as"},
+			{"run -wait 5 a true", exitNotStarted, "write 5s"},
+			{"run -lease 30 a true", exitNotStarted, "write 30s"},
+			{"run a -grace 2 true", exitNotStarted, "write 2s"},
+			{"locks -limit all", exitUsage, `-limit is "all": must be a whole number`},
+			{"locks -json=maybe", exitUsage, "must be true or false"},
+			{"status -url x -cert tls.crt", exitFailed, "both -cert and -key"},
+			{"status -url http://x -header y", exitUsage, "Name: value"},
+			{"status -nothing", exitUsage, "not defined"},
+			{"-url http://x status x", exitUsage, `unexpected argument "x"`},
+			{"-limit 3 locks", exitUsage, `must come before "-limit"`},
+			{"--version", 0, ""},
+			{"version x", exitUsage, `"x"`},
+			{"completion csh", exitUsage, `unsupported shell "csh"`},
+			{"force-release -url http://x a", exitUsage, "which hold? quorumlock lock a shows the tokens"},
+			{"yield -url http://x", exitUsage, "yield requires NAME"},
+			{"close-session -url http://x", exitUsage, "close-session requires SESSION"},
+			{"lock -url http://x", exitUsage, "which lock"},
+			{"locks -url http://x a b", exitUsage, `"b"`},
+			{"run", exitNotStarted, "NAME -- COMMAND"},
+			{"run a --", exitNotStarted, "NAME -- COMMAND"},
+			{"run -nothing a true", exitNotStarted, "not defined"},
+			{"run a -nothing true", exitNotStarted, "not defined"},
+			{"run a -wait -1s -- true", exitNotStarted, "-wait"},
+			{"run -lease 1ms a true", exitNotStarted, "-lease"},
+			{"run -grace 1h a true", exitNotStarted, "-grace"},
+			{"run -wait -1s a true", exitNotStarted, "-wait"},
+			{"run -try -wait 1s a true", exitNotStarted, "-wait"},
+			{"run -limit 0 a true", exitNotStarted, "-limit is 0: must be 1 to"},
+			{"run -limit -1 a true", exitNotStarted, "-limit is -1"},
+			{"run -limit 65537 a true", exitNotStarted, "-limit is 65537: must be 1 to 65536"},
+			{"run -limit 4 -permits 0 a true", exitNotStarted, "-permits is 0: must be 1 to -limit, 4"},
+			{"run -limit 4 -permits 5 a true", exitNotStarted, "-permits is 5: must be 1 to -limit, 4"},
+			{"run -permits 1 a true", exitNotStarted, "-permits is 1 without -limit"},
+			{"run -shared -limit 4 a true", exitNotStarted, "-shared with -limit"},
+			{"locks -url http://x -limit -1", exitUsage, "-limit is -1"},
+			{"run -url http://127.0.0.1:1 a no-such-command-here", exitNotFound, "not found"},
+			{"run -url http://127.0.0.1:1 a ./main.go", exitCannotExecute, "main.go"},
+			{"run -url http://127.0.0.1:1 a true", exitNotStarted, "refused"},
+			{"status -cacert /nonexistent -url https://x", exitFailed, "/nonexistent"},
+		} {
+			code, _, errs := tried(t, strings.Fields(c.args)...)
+			require.Equal(t, c.code, code, "%s: %s", c.args, errs)
+			require.Contains(t, errs, c.says, c.args)
+		}
+	})
 }

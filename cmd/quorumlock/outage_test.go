@@ -3,7 +3,6 @@ package main
 import (
 	"encoding/json"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -15,10 +14,9 @@ import (
 
 // serveJSON serves a dashboard that has only these pages.
 func serveJSON(t *testing.T, pages map[string]any) string {
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	s := newServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_ = json.NewEncoder(w).Encode(pages[strings.TrimPrefix(r.URL.Path, "/")])
 	}))
-	t.Cleanup(s.Close)
 	return s.URL
 }
 

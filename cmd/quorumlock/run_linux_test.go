@@ -34,6 +34,7 @@ func terminals(t *testing.T) (ours, theirs *os.File) {
 // On a terminal the command may read what is typed, and gets Ctrl-C; then whoever called
 // the tool has the terminal again.
 func TestRunOnATerminal(t *testing.T) {
+	t.Parallel()
 	c := testcluster.Locktest(t, locktest.Config{Replicas: 1})
 	s := serve(t, c.Node(1))
 	self, err := os.Executable()

@@ -12,7 +12,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -32,6 +31,7 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/boottime"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
 )
 
@@ -107,6 +107,7 @@ const reads = `echo $QUORUMLOCK_NAME $QUORUMLOCK_TOKEN; read code; exit $code`
 // The command has the lock, knows its token, and its exit status is passed on. Afterwards
 // the lock is free at once.
 func TestRunHoldsTheLockForACommand(t *testing.T) {
+	t.Parallel()
 	c := testcluster.Locktest(t, locktest.Config{Replicas: 3})
 	s := serve(t, c.Node(1))
 	p := launch(t, "run", "-url", s.URL, "-owner", "anna", "job", "--", "sh", "-c", reads)
@@ -138,7 +139,7 @@ func TestRunHoldsTheLockForACommand(t *testing.T) {
 // what is left of it, and reports the refusal.
 func TestRunPassesItsWaitOn(t *testing.T) {
 	asked := make(chan api.HoldRequest, 1)
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	s := newServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		control := http.NewResponseController(w)
 		var ask api.HoldRequest
 		if err := errors.Join(control.EnableFullDuplex(), json.NewDecoder(r.Body).Decode(&ask)); err != nil {
@@ -149,7 +150,6 @@ func TestRunPassesItsWaitOn(t *testing.T) {
 		_ = control.Flush()
 		_, _ = io.Copy(io.Discard, r.Body) // until the tool hangs up
 	}))
-	t.Cleanup(s.Close)
 	begun := boottime.Now()
 	code, _, errs := tried(t, "run", "-url", s.URL, "-wait", "1h", "job", "--", "true")
 	require.Equal(t, exitNotAcquired, code, errs)
@@ -173,6 +173,7 @@ func queued(t *testing.T, n *quorumlock.Node, name string) {
 
 // Signals are meant for the command, and how it ends is told.
 func TestRunPassesSignalsOn(t *testing.T) {
+	t.Parallel()
 	c := testcluster.Locktest(t, locktest.Config{Replicas: 1})
 	s := serve(t, c.Node(1))
 	p := launch(t, "run", "-url", s.URL, "job", "--", "sh", "-c", `trap 'exit 9' USR1; echo ready; for i in $(seq 600); do sleep 0.05; done`)
@@ -202,13 +203,14 @@ func TestRunPassesSignalsOn(t *testing.T) {
 
 // stubborn is a command that tells its token, does not end when it is told to, and has a child like it.
 // After half a minute it ends by itself.
-const stubborn = `trap '' TERM INT; echo $QUORUMLOCK_TOKEN; sh -c 'echo $$; for i in $(seq 600); do sleep 0.05; done' & echo $$; wait`
+const stubborn = `trap '' TERM INT; echo $QUORUMLOCK_TOKEN; sh -c 'echo $$; exec sleep 30' & echo $$; wait`
 
 // Whatever takes the lock away, the command and what it has started are gone before
 // anyone else is granted the lock. A machine that stands still for half a lease takes it away too.
 //
 // In hashicorp/consul#9788, the command kept running for up to 90 s after its lock was lost.
 func TestRunEndsTheCommandBeforeAnybodyElseHasTheLock(t *testing.T) {
+	t.Parallel()
 	for what, lose := range map[string]func(*testing.T, *locktest.Cluster, *site, *road){
 		"its replica is cut off": func(_ *testing.T, c *locktest.Cluster, _ *site, _ *road) { c.Isolate(1) },
 		"its replica is started anew": func(t *testing.T, c *locktest.Cluster, _ *site, _ *road) {
@@ -232,8 +234,10 @@ func TestRunEndsTheCommandBeforeAnybodyElseHasTheLock(t *testing.T) {
 		},
 	} {
 		t.Run(what, func(t *testing.T) {
-			if testing.Short() && what != "the network goes dead" {
-				t.Skip("each case waits for a lease to end")
+			t.Parallel()
+			testenv.SkipRealTime(t) // each case waits for a lease to end
+			if what != "the network goes dead" {
+				testenv.SkipSlow(t)
 			}
 			c := testcluster.Locktest(t, locktest.Config{Replicas: 3, Options: func(o *quorumlock.Options) {
 				if o.ReplicaID == 1 { // the holder, whose session has to expire when it is cut off
@@ -250,7 +254,11 @@ func TestRunEndsTheCommandBeforeAnybodyElseHasTheLock(t *testing.T) {
 				pid, err := strconv.Atoi(p.line(t))
 				require.NoError(t, err)
 				pids = append(pids, pid)
-				t.Cleanup(func() { _ = unix.Kill(pid, unix.SIGKILL) })
+				t.Cleanup(func() {
+					if t.Failed() { // else it is dead, and another process may have its id
+						_ = unix.Kill(pid, unix.SIGKILL)
+					}
+				})
 			}
 			lose(t, c, s, r)
 			h, err := c.Node(2).Acquire(soon(t), "job")
@@ -281,6 +289,7 @@ func TestAnswersCountFromTheirPing(t *testing.T) {
 		<-time.After(time.Millisecond) // so that no two have the same time
 	}
 	runtime.LockOSThread() // the command ends with its thread
+	defer runtime.UnlockOSThread()
 	c, err := startChild(exec.Command("sleep", "30"))
 	require.NoError(t, err)
 	for _, ping := range []uint64{2, 1, 1000} { // all are there at its first look, or a busy machine might be too late for them
@@ -371,9 +380,8 @@ func TestReleaseReportsOneReason(t *testing.T) {
 //
 // In hashicorp/consul#9788, the command kept running after its lock was lost.
 func TestRunKilled(t *testing.T) {
-	if testing.Short() {
-		t.Skip("waits for a lease to end")
-	}
+	t.Parallel()
+	testenv.SkipSlow(t) // it waits for a lease to end
 	c := testcluster.Locktest(t, locktest.Config{Replicas: 3})
 	s := serve(t, c.Node(1))
 	p := launch(t, "run", "-url", s.URL, "-lease", "3s", "job", "--", "sh", "-c", `echo $$; exec sleep 60`)
@@ -387,6 +395,7 @@ func TestRunKilled(t *testing.T) {
 
 // A replica that goes away while one waits in its queue costs the place, not the wait.
 func TestRunWaitsAtAnotherPage(t *testing.T) {
+	t.Parallel()
 	c := testcluster.Locktest(t, locktest.Config{Replicas: 3})
 	first, second := serve(t, c.Node(1)), serve(t, c.Node(2))
 	h, err := c.Node(3).Acquire(soon(t), "job")
@@ -406,7 +415,7 @@ func TestRunWaitsAtAnotherPage(t *testing.T) {
 func TestRunOverTLS(t *testing.T) {
 	page := serve(t, testcluster.Locktest(t, locktest.Config{Replicas: 1}).Node(1)).Config.Handler
 	var protocol atomic.Int64
-	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	s := newUnstartedServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Authorization") != "Bearer secret" {
 			http.Error(w, "who are you?", http.StatusUnauthorized)
 			return
@@ -416,7 +425,6 @@ func TestRunOverTLS(t *testing.T) {
 	}))
 	s.EnableHTTP2 = true
 	s.StartTLS()
-	t.Cleanup(s.Close)
 	ca := filepath.Join(t.TempDir(), "ca.pem")
 	require.NoError(t, os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.Certificate().Raw}), 0o600))
 	args := []string{"run", "-url", s.URL + "/locks/", "-cacert", ca}
@@ -436,12 +444,10 @@ func TestRunOverTLS(t *testing.T) {
 // What the page does not allow is not tried at the next one.
 func TestRunNotAllowed(t *testing.T) {
 	asked := 0
-	s := serve(t, testcluster.Locktest(t, locktest.Config{Replicas: 1}).Node(1))
-	var page http.Handler = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	s := newServer(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		asked++
 		http.Error(w, `{"error":"not you"}`, http.StatusForbidden)
-	})
-	s.page.Store(&page)
+	}))
 	code, _, errs := tried(t, "run", "-url", s.URL+","+s.URL, "job", "--", "true")
 	require.Equal(t, exitNotStarted, code)
 	require.Contains(t, errs, "not you")
@@ -450,8 +456,9 @@ func TestRunNotAllowed(t *testing.T) {
 
 // A backup that is ended from outside, as by timeout(1), leaves no part of a file.
 func TestBackupTerminated(t *testing.T) {
+	t.Parallel()
 	asked := make(chan struct{})
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	s := newServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body) // or nobody would see that the client is gone
 		w.Header().Set("Content-Type", api.BackupType)
 		_, _ = w.Write([]byte("quorumlock backup"))
@@ -459,7 +466,6 @@ func TestBackupTerminated(t *testing.T) {
 		close(asked)
 		<-r.Context().Done()
 	}))
-	t.Cleanup(s.Close)
 	dir := t.TempDir()
 	p := launch(t, "backup", "-url", s.URL, filepath.Join(dir, "backup"))
 	<-asked

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -24,26 +23,28 @@ func identified(t *testing.T, n *quorumlock.Node) string {
 }
 
 func TestStatusTellsClustersApart(t *testing.T) {
-	three := testcluster.Locktest(t, locktest.Config{Replicas: 3})
-	a1, a2 := identified(t, three.Node(1)), identified(t, three.Node(2))
-	b := identified(t, testcluster.Locktest(t, locktest.Config{Replicas: 1}).Node(1))
-	c := identified(t, testcluster.Locktest(t, locktest.Config{Replicas: 1}).Node(1))
-	require.NotContains(t, awaitOutput(t, "ok", "status", "-url", a1+","+a2+","+a1), "different")
+	inBubble(t, func(t *testing.T) {
+		three := testcluster.Locktest(t, locktest.Config{Replicas: 3})
+		a1, a2 := identified(t, three.Node(1)), identified(t, three.Node(2))
+		b := identified(t, testcluster.Locktest(t, locktest.Config{Replicas: 1}).Node(1))
+		c := identified(t, testcluster.Locktest(t, locktest.Config{Replicas: 1}).Node(1))
+		require.NotContains(t, awaitOutput(t, "ok", "status", "-url", a1+","+a2+","+a1), "different")
 
-	urls := strings.Join([]string{a1, b, a2, c, b}, ",")
-	code, out, errs := tried(t, "status", "-url", urls)
-	require.Equal(t, exitFailed, code)
-	require.Contains(t, errs, "the addresses lead to different clusters")
-	require.Contains(t, out, fmt.Sprintf("warning: different clusters: locks at %s, %s are not shared with %s, %s\n", a1, a2, b, c))
-	require.Contains(t, out, fmt.Sprintf("locks at %s are not shared with %s, %s, %s\n", b, a1, a2, c))
-	require.Equal(t, 3, strings.Count(out, "different clusters"), out)
+		urls := strings.Join([]string{a1, b, a2, c, b}, ",")
+		code, out, errs := tried(t, "status", "-url", urls)
+		require.Equal(t, exitFailed, code)
+		require.Contains(t, errs, "the addresses lead to different clusters")
+		require.Contains(t, out, fmt.Sprintf("warning: different clusters: locks at %s, %s are not shared with %s, %s\n", a1, a2, b, c))
+		require.Contains(t, out, fmt.Sprintf("locks at %s are not shared with %s, %s, %s\n", b, a1, a2, c))
+		require.Equal(t, 3, strings.Count(out, "different clusters"), out)
 
-	code, out, _ = tried(t, "status", "-json", "-url", urls)
-	require.Equal(t, exitFailed, code)
-	var all []replicaStatus
-	require.NoError(t, json.Unmarshal([]byte(out), &all))
-	require.Equal(t, []string{b, c}, all[0].OtherClusters)
-	require.Equal(t, three.Node(3).Status().ClusterID, all[0].ClusterID)
+		code, out, _ = tried(t, "status", "-json", "-url", urls)
+		require.Equal(t, exitFailed, code)
+		var all []replicaStatus
+		require.NoError(t, json.Unmarshal([]byte(out), &all))
+		require.Equal(t, []string{b, c}, all[0].OtherClusters)
+		require.Equal(t, three.Node(3).Status().ClusterID, all[0].ClusterID)
+	})
 }
 
 func TestStatusNeedsProofOfDifferentClusters(t *testing.T) {
@@ -75,8 +76,7 @@ func TestStatusNeedsProofOfDifferentClusters(t *testing.T) {
 			mux := http.NewServeMux()
 			mux.HandleFunc("/one/", func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, c.one) })
 			mux.HandleFunc("/other/", func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, c.other) })
-			s := httptest.NewServer(mux)
-			defer s.Close()
+			s := newServer(t, mux)
 			code, out, _ := tried(t, "status", "-url", s.URL+"/one/,"+s.URL+"/other/")
 			require.Equal(t, c.different, code == exitFailed, out)
 			require.Equal(t, c.different, strings.Contains(out, "different clusters"), out)

@@ -14,10 +14,9 @@ import (
 func TestWrongURLGetsASuggestion(t *testing.T) {
 	t.Parallel()
 	address := func(h http.HandlerFunc, start func(*httptest.Server)) string {
-		s := httptest.NewUnstartedServer(h)
+		s := newUnstartedServer(t, h)
 		s.Config.ErrorLog = log.New(io.Discard, "", 0)
 		start(s)
-		t.Cleanup(s.Close)
 		return s.Listener.Addr().String()
 	}
 	answering := func(status int, body string) string {
