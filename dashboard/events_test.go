@@ -16,16 +16,15 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
-	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
 // follow opens a stream and returns the next change of it.
-func follow(t *testing.T, ctx context.Context, target string) func() (api.Change, bool) {
+func follow(t *testing.T, ctx context.Context, server *httptest.Server, target string) func() (api.Change, bool) {
 	t.Helper()
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, target, nil)
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, server.URL+target, nil)
 	require.NoError(t, err)
-	answer, err := http.DefaultClient.Do(r)
+	answer, err := server.Client().Do(r)
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = answer.Body.Close() })
 	require.Equal(t, "text/event-stream", answer.Header.Get("Content-Type"))
@@ -55,70 +54,73 @@ func current() []goleak.Option {
 // A change of a name that matches is told, others are not, and nothing is left when
 // the browser goes.
 func TestLiveChanges(t *testing.T) {
-	h := newHandler(nodes[0], Options{MaxWatchers: 1})
-	before := current()
-	h.flushInterval = 5 * time.Millisecond
-	server := httptest.NewServer(h)
-	ctx, leave := context.WithTimeout(t.Context(), patience)
-	next := follow(t, ctx, server.URL+"/events?prefix=live/")
-	c, ok := next()
-	require.True(t, ok)
-	require.Equal(t, "synced", c.Kind)
+	withReplicas(t, 3, func(t *testing.T, nodes []*quorumlock.Node) {
+		h := newHandler(nodes[0], Options{MaxWatchers: 1})
+		before := current()
+		h.flushInterval = 5 * time.Millisecond
+		server := serveInMemory(t, h)
+		ctx, leave := context.WithTimeout(t.Context(), patience)
+		next := follow(t, ctx, server, "/events?prefix=live/")
+		c, ok := next()
+		require.True(t, ok)
+		require.Equal(t, "synced", c.Kind)
 
-	w := get(h, "/events")
-	require.Equal(t, http.StatusServiceUnavailable, w.Code, "more than are allowed")
+		w := get(h, "/events")
+		require.Equal(t, http.StatusServiceUnavailable, w.Code, "more than are allowed")
 
-	take(t, nodes[2], "not live")
-	hold := take(t, nodes[1], "live/<b>\n\ndata: x")
-	c, _ = next()
-	require.Equal(t, "granted", c.Kind)
-	require.Equal(t, "live/<b>\n\ndata: x", c.Name)
-	require.Equal(t, "owner-2", c.Owner)
-	require.Equal(t, hold.Token().String(), c.Token)
-	require.NoError(t, nodes[0].Admin().ForceRelease(ctx, hold.Name(), hold.Token(), quorumlock.Audit{By: "ann", Reason: "test"}))
-	c, _ = next()
-	require.Equal(t, "lost", c.Kind)
-	require.Contains(t, c.Cause, "ann")
+		take(t, nodes[2], "not live")
+		hold := take(t, nodes[1], "live/<b>\n\ndata: x")
+		c, _ = next()
+		require.Equal(t, "granted", c.Kind)
+		require.Equal(t, "live/<b>\n\ndata: x", c.Name)
+		require.Equal(t, "owner-2", c.Owner)
+		require.Equal(t, hold.Token().String(), c.Token)
+		require.NoError(t, nodes[0].Admin().ForceRelease(ctx, hold.Name(), hold.Token(), quorumlock.Audit{By: "ann", Reason: "test"}))
+		c, _ = next()
+		require.Equal(t, "lost", c.Kind)
+		require.Contains(t, c.Cause, "ann")
 
-	leave()
-	_, ok = next()
-	require.False(t, ok)
-	server.Close() // waits until the handler has returned
-	http.DefaultClient.CloseIdleConnections()
-	require.Zero(t, h.streamLimiter.active)
-	require.NoError(t, leaked(before...))
+		leave()
+		_, ok = next()
+		require.False(t, ok)
+		server.Close() // waits until the handler has returned
+		require.Zero(t, h.streamLimiter.active)
+		require.NoError(t, goleak.Find(before...))
+	})
 }
 
 // A server that shuts down does not wait for the pages of live changes.
 func TestLiveEndsWithTheServer(t *testing.T) {
-	h := newHandler(nodes[0], Options{})
-	server := httptest.NewServer(h)
-	defer server.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
-	for range 2 { // both end
-		next := follow(t, ctx, server.URL+"/events")
-		_, ok := next()
-		require.True(t, ok)
-	}
-	require.NoError(t, server.Config.Shutdown(ctx))
+	withReplicas(t, 1, func(t *testing.T, nodes []*quorumlock.Node) {
+		h := newHandler(nodes[0], Options{})
+		server := serveInMemory(t, h)
+		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		defer cancel()
+		for range 2 { // both end
+			next := follow(t, ctx, server, "/events")
+			_, ok := next()
+			require.True(t, ok)
+		}
+		require.NoError(t, server.Config.Shutdown(ctx))
+	})
 }
 
 // When the node closes, the stream says so and ends.
 func TestLiveEndsWithTheNode(t *testing.T) {
-	lone := testcluster.Single(t, quorumlock.Options{})
-	server := httptest.NewServer(New(lone, Options{}))
-	defer server.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
-	next := follow(t, ctx, server.URL+"/events")
-	c, _ := next()
-	require.Equal(t, "synced", c.Kind)
-	require.NoError(t, lone.Close())
-	c, _ = next()
-	require.Equal(t, "ended", c.Kind)
-	_, ok := next()
-	require.False(t, ok)
+	withReplicas(t, 1, func(t *testing.T, nodes []*quorumlock.Node) {
+		lone := nodes[0]
+		server := serveInMemory(t, New(lone, Options{}))
+		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		defer cancel()
+		next := follow(t, ctx, server, "/events")
+		c, _ := next()
+		require.Equal(t, "synced", c.Kind)
+		require.NoError(t, lone.Close())
+		c, _ = next()
+		require.Equal(t, "ended", c.Kind)
+		_, ok := next()
+		require.False(t, ok)
+	})
 }
 
 // More than a browser can show is counted and not sent; a loss is sent sooner than others.
@@ -147,35 +149,36 @@ func TestFeedLeavesOutTheRest(t *testing.T) {
 
 // A page of live changes can be limited to a kind and an owner, also of a session that is gone.
 func TestLiveChangesOfAKindAndAnOwner(t *testing.T) {
-	h := newHandler(nodes[0], Options{})
-	h.flushInterval = 5 * time.Millisecond
-	server := httptest.NewServer(h)
-	defer server.Close()
-	ctx, leave := context.WithTimeout(t.Context(), patience)
-	defer leave()
-	next := follow(t, ctx, server.URL+"/events?prefix=kind/&kind=lost&owner=filtered")
-	c, _ := next()
-	require.Equal(t, "synced", c.Kind)
-	seen, over := iter.Pull2(nodes[0].Watch(ctx, "kind/"))
-	defer over()
-	begun, _, _ := seen()
-	require.Equal(t, quorumlock.EventSynced, begun.Kind)
-	for i, owner := range []string{"another", "filtered"} {
-		s, err := nodes[1].OpenSession(ctx, quorumlock.Owner(owner))
-		require.NoError(t, err)
-		_, err = s.Acquire(ctx, []string{"kind/1", "kind/2"}[i])
-		require.NoError(t, err)
-		for e := (quorumlock.Event{}); e.Owner != owner; { // once one watch has named the owner of a change, each does
-			var ok bool
-			e, err, ok = seen()
-			require.True(t, ok)
+	withReplicas(t, 3, func(t *testing.T, nodes []*quorumlock.Node) {
+		h := newHandler(nodes[0], Options{})
+		h.flushInterval = 5 * time.Millisecond
+		server := serveInMemory(t, h)
+		ctx, leave := context.WithTimeout(t.Context(), patience)
+		defer leave()
+		next := follow(t, ctx, server, "/events?prefix=kind/&kind=lost&owner=filtered")
+		c, _ := next()
+		require.Equal(t, "synced", c.Kind)
+		seen, over := iter.Pull2(nodes[0].Watch(ctx, "kind/"))
+		defer over()
+		begun, _, _ := seen()
+		require.Equal(t, quorumlock.EventSynced, begun.Kind)
+		for i, owner := range []string{"another", "filtered"} {
+			s, err := nodes[1].OpenSession(ctx, quorumlock.Owner(owner))
 			require.NoError(t, err)
+			_, err = s.Acquire(ctx, []string{"kind/1", "kind/2"}[i])
+			require.NoError(t, err)
+			for e := (quorumlock.Event{}); e.Owner != owner; { // once one watch has named the owner of a change, each does
+				var ok bool
+				e, err, ok = seen()
+				require.True(t, ok)
+				require.NoError(t, err)
+			}
+			require.NoError(t, nodes[2].Admin().ForceClose(ctx, s.ID(), quorumlock.Audit{By: "ann", Reason: "stuck"}))
 		}
-		require.NoError(t, nodes[2].Admin().ForceClose(ctx, s.ID(), quorumlock.Audit{By: "ann", Reason: "stuck"}))
-	}
-	c, ok := next()
-	require.True(t, ok)
-	require.Equal(t, []string{"lost", "kind/2", "filtered"}, []string{c.Kind, c.Name, c.Owner})
-	page := get(h, "/live?kind=lost").Body.String()
-	require.Contains(t, page, "<option selected>lost</option>")
+		c, ok := next()
+		require.True(t, ok)
+		require.Equal(t, []string{"lost", "kind/2", "filtered"}, []string{c.Kind, c.Name, c.Owner})
+		page := get(h, "/live?kind=lost").Body.String()
+		require.Contains(t, page, "<option selected>lost</option>")
+	})
 }

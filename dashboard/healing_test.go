@@ -5,6 +5,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -44,47 +45,52 @@ func requireNoID(t *testing.T, h http.Handler, level quorumlock.HealthLevel, tex
 
 // One handler follows its node from the empty directory through a healing to the loss of the quorum.
 func TestHealingIsShown(t *testing.T) {
-	c := testcluster.NewListed(t, func(o *quorumlock.Options) { o.Groups = 2 })
-	c.Open(0)
-	h := New(c.Nodes[0], Options{})
-	requireNoID(t, h, quorumlock.HealthStarting, c.Options[4].Address)
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, testcluster.Peers(5), func(o *quorumlock.Options) { o.Groups = 2 })
+		c.Nodes[0].Start()
+		h := New(c.Nodes[0].Node, Options{})
+		requireNoID(t, h, quorumlock.HealthStarting, c.Nodes[4].Address)
 
-	c.Open(1, 2, 3, 4)
-	c.AwaitHealed()
-	require.NotContains(t, well(t, h).Body.String(), "memberChanges")
-	page := get(h, "/cluster").Body.String()
-	require.Contains(t, page, "Served by replica 1")
-	require.NotContains(t, page, "Membership changes")
+		c.Up()
+		require.NotContains(t, well(t, h).Body.String(), "memberChanges")
+		page := get(h, "/cluster").Body.String()
+		require.Contains(t, page, "Served by replica 1")
+		require.NotContains(t, page, "Membership changes")
 
-	c.Wipe(4)
-	c.Open(4)
-	id, address := c.AwaitHealed()[4], c.Options[4].Address
-	var changes []api.MemberChange
-	testenv.Eventually(t, "three changes are shown", func() bool {
-		changes = decoded[api.Cluster](t, get(h, "/cluster.json")).MemberChanges
-		return len(changes) == 3
+		c.Nodes[4].Wipe()
+		c.Up()
+		id, address := c.Nodes[4].Status().ReplicaID, c.Nodes[4].Address
+		var changes []api.MemberChange
+		testenv.Eventually(t, "three changes are shown", func() bool {
+			changes = decoded[api.Cluster](t, get(h, "/cluster.json")).MemberChanges
+			return len(changes) == 3
+		})
+		for i, want := range []api.MemberChange{{Replica: id, Step: "has vote"}, {Replica: 5, Step: "removed"}, {Replica: id, Step: "added"}} {
+			require.NotZero(t, changes[i].At)
+			want.At, want.Address = changes[i].At, address
+			require.Equal(t, want, changes[i])
+		}
+		require.Regexp(t, `(?s)Membership changes.*>has vote<.*>removed<.*>added<`, get(h, "/cluster").Body.String())
+
+		require.Equal(t, node.WithPeers, newHandler(c.Nodes[0].Node, Options{}).deployment())
+
+		for _, n := range c.Nodes[2:] {
+			n.Wipe()
+		}
+		c.Start(c.Nodes[2:]...)
+		const command = "quorumlock backup -dir "
+		requireNoID(t, New(c.Nodes[4].Node, Options{}), quorumlock.HealthNoMajority, command)
+		testenv.Eventually(t, "a survivor shows the command too", func() bool { return strings.Contains(get(h, "/cluster").Body.String(), command) })
 	})
-	for i, want := range []api.MemberChange{{Replica: id, Step: "has vote"}, {Replica: 5, Step: "removed"}, {Replica: id, Step: "added"}} {
-		require.NotZero(t, changes[i].At)
-		want.At, want.Address = changes[i].At, address
-		require.Equal(t, want, changes[i])
-	}
-	require.Regexp(t, `(?s)Membership changes.*>has vote<.*>removed<.*>added<`, get(h, "/cluster").Body.String())
-
-	require.Equal(t, node.WithPeers, newHandler(c.Nodes[0], Options{}).deployment())
-
-	c.Wipe(2, 3, 4)
-	c.Open(2, 3, 4)
-	const command = "quorumlock backup -dir "
-	requireNoID(t, New(c.Nodes[4], Options{}), quorumlock.HealthNoMajority, command)
-	testenv.Eventually(t, "a survivor shows the command too", func() bool { return strings.Contains(get(h, "/cluster").Body.String(), command) })
 }
 
 func TestMemberChangesAreEscaped(t *testing.T) {
-	var p clusterPage
-	p.Groups, p.MemberChanges = []api.Group{{}}, []api.MemberChange{{Replica: 6, Address: "<b>:1", Step: "added"}}
-	w := httptest.NewRecorder()
-	(&responder{h: newHandler(nodes[0], Options{}), w: w, r: httptest.NewRequest(http.MethodGet, "/cluster", nil), pageName: "cluster"}).
-		writePage(http.StatusOK, pages["cluster"], overviewPage{clusterPage: p})
-	require.Contains(t, w.Body.String(), "<bdi>&lt;b&gt;:1</bdi>")
+	withReplicas(t, 1, func(t *testing.T, nodes []*quorumlock.Node) {
+		var p clusterPage
+		p.Groups, p.MemberChanges = []api.Group{{}}, []api.MemberChange{{Replica: 6, Address: "<b>:1", Step: "added"}}
+		w := httptest.NewRecorder()
+		(&responder{h: newHandler(nodes[0], Options{}), w: w, r: httptest.NewRequest(http.MethodGet, "/cluster", nil), pageName: "cluster"}).
+			writePage(http.StatusOK, pages["cluster"], overviewPage{clusterPage: p})
+		require.Contains(t, w.Body.String(), "<bdi>&lt;b&gt;:1</bdi>")
+	})
 }

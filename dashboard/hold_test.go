@@ -5,12 +5,10 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -22,14 +20,9 @@ import (
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
-// lasting is a lease, in milliseconds, for clients that are not to be lost however busy the machine is: one that is silent for
+// lasting is a lease, in milliseconds, for clients that are not to be lost: one that is silent for
 // half of it is gone.
 const lasting = 600_000
-
-// unused makes a name that no other run of the test has left delayed for such a lease.
-func unused(name string) string { return fmt.Sprint(name, "/", namesUsed.Add(1)) }
-
-var namesUsed atomic.Int64
 
 // A talk is a request to hold a lock, as its client sees it.
 type talk struct {
@@ -86,9 +79,7 @@ func (w *talk) until(state string) api.HoldAnswer {
 }
 
 func holding(t *testing.T, n *quorumlock.Node) *httptest.Server {
-	server := httptest.NewServer(New(n, Options{Authorize: allowAll, MaxHolds: 4}))
-	t.Cleanup(server.Close)
-	return server
+	return serveInMemory(t, New(n, Options{Authorize: allowAll, MaxHolds: 4}))
 }
 
 func ctxOf(t *testing.T) context.Context {
@@ -107,30 +98,30 @@ func TestHoldForAClient(t *testing.T) {
 		"HTTP/2": func(s *httptest.Server) { s.EnableHTTP2 = true; s.StartTLS() },
 	} {
 		t.Run(what, func(t *testing.T) {
-			server := httptest.NewUnstartedServer(New(nodes[1], Options{Authorize: allowAll, MaxHolds: 1}))
-			start(server)
-			t.Cleanup(server.Close)
-			name := "held for a client/" + what
-			other := take(t, nodes[0], name)
-			w := begin(t, server, api.HoldRequest{Name: name, By: "anna", Lease: lasting})
-			w.tell(api.HoldMessage{Ping: 7})
-			for w.until(api.HoldWaiting).Ping != 7 {
-			}
-			require.NoError(t, other.Release(ctxOf(t)))
-			a := w.until(api.HoldHeld)
-			require.EqualValues(t, 7, a.Ping)
-			info, err := nodes[0].Describe(ctxOf(t), name)
-			require.NoError(t, err)
-			require.Equal(t, "anna", info.Holders[0].Owner)
-			require.Equal(t, info.Holders[0].Token.String(), a.Token)
-			w.tell(api.HoldMessage{Ping: 8})
-			require.EqualValues(t, 8, w.until(api.HoldHeld).Ping)
-			w.tell(api.HoldMessage{Release: true})
-			w.until(api.HoldReleased)
-			require.Empty(t, w.hear().State)
-			h, err := nodes[0].TryAcquire(ctxOf(t), name)
-			require.NoError(t, err)
-			require.NoError(t, h.Release(ctxOf(t)))
+			withReplicas(t, 3, func(t *testing.T, nodes []*quorumlock.Node) {
+				server := startInMemory(t, New(nodes[1], Options{Authorize: allowAll, MaxHolds: 1}), start)
+				name := "held for a client/" + what
+				other := take(t, nodes[0], name)
+				w := begin(t, server, api.HoldRequest{Name: name, By: "anna", Lease: lasting})
+				w.tell(api.HoldMessage{Ping: 7})
+				for w.until(api.HoldWaiting).Ping != 7 {
+				}
+				require.NoError(t, other.Release(ctxOf(t)))
+				a := w.until(api.HoldHeld)
+				require.EqualValues(t, 7, a.Ping)
+				info, err := nodes[0].Describe(ctxOf(t), name)
+				require.NoError(t, err)
+				require.Equal(t, "anna", info.Holders[0].Owner)
+				require.Equal(t, info.Holders[0].Token.String(), a.Token)
+				w.tell(api.HoldMessage{Ping: 8})
+				require.EqualValues(t, 8, w.until(api.HoldHeld).Ping)
+				w.tell(api.HoldMessage{Release: true})
+				w.until(api.HoldReleased)
+				require.Empty(t, w.hear().State)
+				h, err := nodes[0].TryAcquire(ctxOf(t), name)
+				require.NoError(t, err)
+				require.NoError(t, h.Release(ctxOf(t)))
+			})
 		})
 	}
 }
@@ -153,9 +144,9 @@ func delayed(t *testing.T, n *quorumlock.Node, name string) bool {
 }
 
 // heldBy waits until someone has a lock.
-func heldBy(t *testing.T, name, owner string) {
+func heldBy(t *testing.T, n *quorumlock.Node, name, owner string) {
 	t.Helper()
-	for e, err := range nodes[0].Watch(ctxOf(t), name) {
+	for e, err := range n.Watch(ctxOf(t), name) {
 		require.NoError(t, err)
 		if e.Kind == quorumlock.EventGranted && e.Owner == owner || len(e.Locks) > 0 && e.Locks[0].Holders[0].Owner == owner {
 			return
@@ -168,42 +159,42 @@ func heldBy(t *testing.T, name, owner string) {
 //
 // In etcd-io/etcd#13330, the lock server could not delete the key of a client that had vanished.
 func TestHoldOfAClientThatIsGone(t *testing.T) {
-	server := holding(t, nodes[1])
-	for what, leave := range map[string]func(*talk){
-		"cut off":       func(w *talk) { w.cancel() },
-		"end of body":   func(w *talk) { _ = w.say.Close() },
-		"talks rubbish": func(w *talk) { _, _ = w.say.Write([]byte("what?\n")) },
-	} {
-		t.Run(what, func(t *testing.T) {
-			name := unused("gone/" + what)
+	withReplicas(t, 3, func(t *testing.T, nodes []*quorumlock.Node) {
+		server := holding(t, nodes[1])
+		for what, leave := range map[string]func(*talk){
+			"cut off":       func(w *talk) { w.cancel() },
+			"end of body":   func(w *talk) { _ = w.say.Close() },
+			"talks rubbish": func(w *talk) { _, _ = w.say.Write([]byte("what?\n")) },
+		} {
+			name := "gone/" + what
 			w := begin(t, server, api.HoldRequest{Name: name, By: "anna", Lease: lasting})
 			w.tell(api.HoldMessage{Ping: 1})
 			w.until(api.HoldHeld)
 			leave(w)
-			require.True(t, delayed(t, nodes[0], name))
-		})
-	}
-	w := begin(t, server, api.HoldRequest{Name: "gone unheard", By: "anna", Lease: lasting})
-	heldBy(t, "gone unheard", "anna") // though it was not told
-	queue(t, nodes[0], "gone unheard")
-	w.cancel()
-	heldBy(t, "gone unheard", "owner-1") // and not only after a lease: nobody could believe in it
-	other := take(t, nodes[0], "gone from line")
-	w = begin(t, server, api.HoldRequest{Name: "gone from line", By: "anna", Lease: lasting})
-	w.tell(api.HoldMessage{Ping: 1})
-	w.until(api.HoldWaiting)
-	inLine := func(waiters int) func() bool {
-		return func() bool {
-			info, err := nodes[0].Describe(ctxOf(t), "gone from line")
-			require.NoError(t, err)
-			return len(info.Waiters) == waiters
+			require.True(t, delayed(t, nodes[0], name), what)
 		}
-	}
-	testenv.Eventually(t, "it waits", inLine(1))
-	w.cancel()
-	testenv.Eventually(t, "it waits no more", inLine(0)) // granted the lock before its end is noticed, it may believe in it
-	require.NoError(t, other.Release(ctxOf(t)))
-	take(t, nodes[2], "gone from line")
+		w := begin(t, server, api.HoldRequest{Name: "gone unheard", By: "anna", Lease: lasting})
+		heldBy(t, nodes[0], "gone unheard", "anna") // though it was not told
+		queue(t, nodes[0], "gone unheard")
+		w.cancel()
+		heldBy(t, nodes[0], "gone unheard", "owner-1") // and not only after a lease: nobody could believe in it
+		other := take(t, nodes[0], "gone from line")
+		w = begin(t, server, api.HoldRequest{Name: "gone from line", By: "anna", Lease: lasting})
+		w.tell(api.HoldMessage{Ping: 1})
+		w.until(api.HoldWaiting)
+		inLine := func(waiters int) func() bool {
+			return func() bool {
+				info, err := nodes[0].Describe(ctxOf(t), "gone from line")
+				require.NoError(t, err)
+				return len(info.Waiters) == waiters
+			}
+		}
+		testenv.Eventually(t, "it waits", inLine(1))
+		w.cancel()
+		testenv.Eventually(t, "it waits no more", inLine(0)) // granted the lock before its end is noticed, it may believe in it
+		require.NoError(t, other.Release(ctxOf(t)))
+		take(t, nodes[2], "gone from line")
+	})
 }
 
 // A client that is silent for half of its lease is gone, too.
@@ -241,18 +232,20 @@ func TestHoldIsNotConfirmedWithoutAMajority(t *testing.T) {
 // A lock that is taken from its client by force is not granted while the client may not
 // have heard.
 func TestHoldForcedFromAClient(t *testing.T) {
-	name := unused("forced from client")
-	w := begin(t, holding(t, nodes[1]), api.HoldRequest{Name: name, By: "anna", Lease: lasting})
-	w.tell(api.HoldMessage{Ping: 1})
-	w.until(api.HoldHeld)
-	info, err := nodes[0].Describe(ctxOf(t), name)
-	require.NoError(t, err)
-	require.NoError(t, nodes[0].Admin().ForceRelease(ctxOf(t), name, info.Holders[0].Token, quorumlock.Audit{By: "ben", Reason: "stuck"}))
-	require.Contains(t, w.until(api.HoldLost).Error, `revoked by "ben": "stuck"`)
-	_, err = nodes[0].TryAcquire(ctxOf(t), name)
-	var held *quorumlock.HeldError
-	require.ErrorAs(t, err, &held)
-	require.True(t, held.Delayed)
+	withReplicas(t, 3, func(t *testing.T, nodes []*quorumlock.Node) {
+		name := "forced from client"
+		w := begin(t, holding(t, nodes[1]), api.HoldRequest{Name: name, By: "anna", Lease: lasting})
+		w.tell(api.HoldMessage{Ping: 1})
+		w.until(api.HoldHeld)
+		info, err := nodes[0].Describe(ctxOf(t), name)
+		require.NoError(t, err)
+		require.NoError(t, nodes[0].Admin().ForceRelease(ctxOf(t), name, info.Holders[0].Token, quorumlock.Audit{By: "ben", Reason: "stuck"}))
+		require.Contains(t, w.until(api.HoldLost).Error, `revoked by "ben": "stuck"`)
+		_, err = nodes[0].TryAcquire(ctxOf(t), name)
+		var held *quorumlock.HeldError
+		require.ErrorAs(t, err, &held)
+		require.True(t, held.Delayed)
+	})
 }
 
 func TestHoldRefused(t *testing.T) {
@@ -275,78 +268,81 @@ func TestHoldRefused(t *testing.T) {
 
 // Whatever is wrong with a request, no lock is asked for.
 func TestHoldNeedsLeave(t *testing.T) {
-	deny := func(_ *http.Request, a Action) error {
-		return errors.New("no " + string(a.Kind) + " of " + a.Name + " by " + a.By)
-	}
-	good := `{"name":"n","by":"anna","leaseMs":1000}` + "\n"
-	for _, c := range []struct {
-		what   string
-		opts   Options
-		body   string
-		header []string
-		status int
-		says   string
-	}{
-		{"not enabled", Options{}, good, nil, 403, "not enabled"},
-		{"actions only", Options{Authorize: allowAll}, good, nil, 403, "not enabled"},
-		{"nobody to ask", Options{MaxHolds: 1}, good, nil, 403, "not enabled"},
-		{"denied", Options{MaxHolds: 1, Authorize: deny}, good, nil, 403, "no take-lock of n by anna"},
-		{"another site", Options{MaxHolds: 1, Authorize: allowAll}, good, []string{"Sec-Fetch-Site", "cross-site"}, 403, "Cross-origin"},
-		{"a form", Options{MaxHolds: 1, Authorize: allowAll}, good, []string{"Content-Type", form}, 415, api.HoldType},
-		{"no JSON", Options{MaxHolds: 1, Authorize: allowAll}, "x\n", nil, 400, "not a valid request"},
-		{"empty", Options{MaxHolds: 1, Authorize: allowAll}, "", nil, 400, "first line"},
-		{"too long", Options{MaxHolds: 1, Authorize: allowAll}, strings.Repeat("x", maxBody+1), nil, 400, "too long"}, // more would still be written when the server hangs up
-		{"no name", Options{MaxHolds: 1, Authorize: allowAll}, `{"by":"anna","leaseMs":1000}` + "\n", nil, 400, "name"},
-		{"nobody", Options{MaxHolds: 1, Authorize: allowAll}, `{"name":"n","leaseMs":1000}` + "\n", nil, 400, "by is required"},
-		{"no lease", Options{MaxHolds: 1, Authorize: allowAll}, `{"name":"n","by":"anna"}` + "\n", nil, 400, "leaseMs"},
-		{"long lease", Options{MaxHolds: 1, Authorize: allowAll}, `{"name":"n","by":"anna","leaseMs":9999999999}` + "\n", nil, 400, "leaseMs"},
-		{"two modes", Options{MaxHolds: 1, Authorize: allowAll}, `{"name":"n","by":"anna","leaseMs":1000,"shared":true,"limit":2,"permits":1}` + "\n", nil, 400, "limit is 2: a lock is shared or counted"},
-		{"no limit", Options{MaxHolds: 1, Authorize: allowAll}, `{"name":"n","by":"anna","leaseMs":1000,"permits":1}` + "\n", nil, 400, "permits is 1 and limit is 0"},
-		{"no time", Options{MaxHolds: 1, Authorize: allowAll}, `{"name":"n","by":"anna","leaseMs":1000,"waitMs":-5}` + "\n", nil, 400, "waitMs is -5"},
-		{"a lease that wraps to 1 s", Options{MaxHolds: 1, Authorize: deny}, `{"name":"n","by":"anna","leaseMs":4611686018427388904}` + "\n", nil, 400, "leaseMs must be"},
-		{"a negative one that does", Options{MaxHolds: 1, Authorize: deny}, `{"name":"n","by":"anna","leaseMs":-9223372036854774808}` + "\n", nil, 400, "leaseMs must be"},
-		{"a wait that wraps", Options{MaxHolds: 1, Authorize: deny}, `{"name":"n","by":"anna","leaseMs":1000,"waitMs":9223372036855}` + "\n", nil, 400, "must be at most 9223372036854"},
-		{"a byte-order mark", Options{MaxHolds: 1, Authorize: deny}, "\uFEFF" + good, nil, 403, "no take-lock of n by anna"},
-	} {
-		server := httptest.NewServer(New(nodes[0], c.opts))
-		r, err := http.NewRequest(http.MethodPost, server.URL+"/hold", strings.NewReader(c.body))
-		require.NoError(t, err)
-		r.Header.Set("Content-Type", api.HoldType)
-		for i := 0; i < len(c.header); i += 2 {
-			r.Header.Set(c.header[i], c.header[i+1])
+	withReplicas(t, 1, func(t *testing.T, nodes []*quorumlock.Node) {
+		deny := func(_ *http.Request, a Action) error {
+			return errors.New("no " + string(a.Kind) + " of " + a.Name + " by " + a.By)
 		}
-		answer, err := server.Client().Do(r)
-		require.NoError(t, err, c.what)
-		body, err := io.ReadAll(answer.Body)
-		require.NoError(t, err, c.what)
-		require.Equal(t, c.status, answer.StatusCode, "%s: %s", c.what, body)
-		require.Contains(t, string(body), c.says, c.what)
-		require.NoError(t, answer.Body.Close())
-		server.Close()
-	}
-	require.Equal(t, http.StatusNotImplemented, ask(New(nodes[0], Options{MaxHolds: 1, Authorize: allowAll}), http.MethodPost, "/hold", good).Code)
-	require.Equal(t, http.StatusMethodNotAllowed, get(New(nodes[0], Options{MaxHolds: 1, Authorize: allowAll}), "/hold").Code)
-	info, err := nodes[0].Describe(ctxOf(t), "n")
-	require.NoError(t, err)
-	require.Empty(t, info.Holders)
+		good := `{"name":"n","by":"anna","leaseMs":1000}` + "\n"
+		for _, c := range []struct {
+			what   string
+			opts   Options
+			body   string
+			header []string
+			status int
+			says   string
+		}{
+			{"not enabled", Options{}, good, nil, 403, "not enabled"},
+			{"actions only", Options{Authorize: allowAll}, good, nil, 403, "not enabled"},
+			{"nobody to ask", Options{MaxHolds: 1}, good, nil, 403, "not enabled"},
+			{"denied", Options{MaxHolds: 1, Authorize: deny}, good, nil, 403, "no take-lock of n by anna"},
+			{"another site", Options{MaxHolds: 1, Authorize: allowAll}, good, []string{"Sec-Fetch-Site", "cross-site"}, 403, "Cross-origin"},
+			{"a form", Options{MaxHolds: 1, Authorize: allowAll}, good, []string{"Content-Type", form}, 415, api.HoldType},
+			{"no JSON", Options{MaxHolds: 1, Authorize: allowAll}, "x\n", nil, 400, "not a valid request"},
+			{"empty", Options{MaxHolds: 1, Authorize: allowAll}, "", nil, 400, "first line"},
+			{"too long", Options{MaxHolds: 1, Authorize: allowAll}, strings.Repeat("x", maxBody+1), nil, 400, "too long"}, // more would still be written when the server hangs up
+			{"no name", Options{MaxHolds: 1, Authorize: allowAll}, `{"by":"anna","leaseMs":1000}` + "\n", nil, 400, "name"},
+			{"nobody", Options{MaxHolds: 1, Authorize: allowAll}, `{"name":"n","leaseMs":1000}` + "\n", nil, 400, "by is required"},
+			{"no lease", Options{MaxHolds: 1, Authorize: allowAll}, `{"name":"n","by":"anna"}` + "\n", nil, 400, "leaseMs"},
+			{"long lease", Options{MaxHolds: 1, Authorize: allowAll}, `{"name":"n","by":"anna","leaseMs":9999999999}` + "\n", nil, 400, "leaseMs"},
+			{"two modes", Options{MaxHolds: 1, Authorize: allowAll}, `{"name":"n","by":"anna","leaseMs":1000,"shared":true,"limit":2,"permits":1}` + "\n", nil, 400, "limit is 2: a lock is shared or counted"},
+			{"no limit", Options{MaxHolds: 1, Authorize: allowAll}, `{"name":"n","by":"anna","leaseMs":1000,"permits":1}` + "\n", nil, 400, "permits is 1 and limit is 0"},
+			{"no time", Options{MaxHolds: 1, Authorize: allowAll}, `{"name":"n","by":"anna","leaseMs":1000,"waitMs":-5}` + "\n", nil, 400, "waitMs is -5"},
+			{"a lease that wraps to 1 s", Options{MaxHolds: 1, Authorize: deny}, `{"name":"n","by":"anna","leaseMs":4611686018427388904}` + "\n", nil, 400, "leaseMs must be"},
+			{"a negative one that does", Options{MaxHolds: 1, Authorize: deny}, `{"name":"n","by":"anna","leaseMs":-9223372036854774808}` + "\n", nil, 400, "leaseMs must be"},
+			{"a wait that wraps", Options{MaxHolds: 1, Authorize: deny}, `{"name":"n","by":"anna","leaseMs":1000,"waitMs":9223372036855}` + "\n", nil, 400, "must be at most 9223372036854"},
+			{"a byte-order mark", Options{MaxHolds: 1, Authorize: deny}, "\uFEFF" + good, nil, 403, "no take-lock of n by anna"},
+		} {
+			server := serveInMemory(t, New(nodes[0], c.opts))
+			r, err := http.NewRequest(http.MethodPost, server.URL+"/hold", strings.NewReader(c.body))
+			require.NoError(t, err)
+			r.Header.Set("Content-Type", api.HoldType)
+			for i := 0; i < len(c.header); i += 2 {
+				r.Header.Set(c.header[i], c.header[i+1])
+			}
+			answer, err := server.Client().Do(r)
+			require.NoError(t, err, c.what)
+			body, err := io.ReadAll(answer.Body)
+			require.NoError(t, err, c.what)
+			require.Equal(t, c.status, answer.StatusCode, "%s: %s", c.what, body)
+			require.Contains(t, string(body), c.says, c.what)
+			require.NoError(t, answer.Body.Close())
+			server.Close()
+		}
+		require.Equal(t, http.StatusNotImplemented, ask(New(nodes[0], Options{MaxHolds: 1, Authorize: allowAll}), http.MethodPost, "/hold", good).Code)
+		require.Equal(t, http.StatusMethodNotAllowed, get(New(nodes[0], Options{MaxHolds: 1, Authorize: allowAll}), "/hold").Code)
+		info, err := nodes[0].Describe(ctxOf(t), "n")
+		require.NoError(t, err)
+		require.Empty(t, info.Holders)
+	})
 }
 
 // No more clients than the application allows, and those that are gone are not counted.
 func TestMaxHolds(t *testing.T) {
-	server := httptest.NewServer(New(nodes[0], Options{Authorize: allowAll, MaxHolds: 1, User: func(*http.Request) string { return "user" }}))
-	t.Cleanup(server.Close)
-	w := begin(t, server, api.HoldRequest{Name: "max holds", By: "anna", Lease: lasting})
-	w.tell(api.HoldMessage{Ping: 1})
-	w.until(api.HoldHeld)
-	info, err := nodes[0].Describe(ctxOf(t), "max holds")
-	require.NoError(t, err)
-	require.Equal(t, "user (anna)", info.Holders[0].Owner)
-	r, err := server.Client().Post(server.URL+"/hold", api.HoldType, strings.NewReader(`{"name":"n","by":"anna","leaseMs":1000}`+"\n"))
-	require.NoError(t, err)
-	require.NoError(t, r.Body.Close())
-	require.Equal(t, http.StatusServiceUnavailable, r.StatusCode)
-	w.tell(api.HoldMessage{Release: true})
-	w.until(api.HoldReleased)
-	require.Empty(t, w.hear().State, "the request is over")
-	begin(t, server, api.HoldRequest{Name: "max holds", By: "anna", Lease: lasting}).cancel()
+	withReplicas(t, 1, func(t *testing.T, nodes []*quorumlock.Node) {
+		server := serveInMemory(t, New(nodes[0], Options{Authorize: allowAll, MaxHolds: 1, User: func(*http.Request) string { return "user" }}))
+		w := begin(t, server, api.HoldRequest{Name: "max holds", By: "anna", Lease: lasting})
+		w.tell(api.HoldMessage{Ping: 1})
+		w.until(api.HoldHeld)
+		info, err := nodes[0].Describe(ctxOf(t), "max holds")
+		require.NoError(t, err)
+		require.Equal(t, "user (anna)", info.Holders[0].Owner)
+		r, err := server.Client().Post(server.URL+"/hold", api.HoldType, strings.NewReader(`{"name":"n","by":"anna","leaseMs":1000}`+"\n"))
+		require.NoError(t, err)
+		require.NoError(t, r.Body.Close())
+		require.Equal(t, http.StatusServiceUnavailable, r.StatusCode)
+		w.tell(api.HoldMessage{Release: true})
+		w.until(api.HoldReleased)
+		require.Empty(t, w.hear().State, "the request is over")
+		begin(t, server, api.HoldRequest{Name: "max holds", By: "anna", Lease: lasting}).cancel()
+	})
 }

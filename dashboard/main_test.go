@@ -6,162 +6,77 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"os"
-	"slices"
 	"testing"
-	"time"
+	"testing/synctest"
 
 	"go.uber.org/goleak"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
-	"github.com/quorumlock/quorumlock/internal/testing/ports"
 	"github.com/quorumlock/quorumlock/internal/testing/simlog"
+	"github.com/quorumlock/quorumlock/internal/testing/simnet"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
+	"github.com/quorumlock/quorumlock/locktest"
 )
 
 // patience bounds what a test waits for.
 const patience = testenv.Patience
 
-// nodes are one real cluster of three, for all tests of this package: each uses names
-// of its own.
-var nodes []*quorumlock.Node
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func TestMain(m *testing.M) {
-	os.Exit(runAll(m))
-}
-
-// wholeRun stands in for a test that lasts until the process exits, as the shared cluster does. It has the methods
-// that testenv.Exclusive calls.
-type wholeRun struct {
-	testing.TB
-	cleanups []func()
-}
-
-func (*wholeRun) Helper()                           {}
-func (*wholeRun) Name() string                      { return "TestMain" }
-func (*wholeRun) Errorf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }
-func (*wholeRun) Setenv(key, value string)          { _ = os.Setenv(key, value) }
-func (r *wholeRun) Cleanup(f func())                { r.cleanups = append(r.cleanups, f) }
-
-func (r *wholeRun) end() {
-	for _, f := range slices.Backward(r.cleanups) {
-		f()
-	}
-}
-
-func runAll(m *testing.M) (code int) {
-	var run wholeRun
-	defer run.end()
-	testenv.Exclusive(&run)
-	dir, err := os.MkdirTemp("", "dashboard-test-")
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
-	defer os.RemoveAll(dir)
-	if nodes, err = open(dir, 3); err == nil {
-		code = m.Run()
-	}
-	for _, n := range nodes {
-		if e := n.Close(); e != nil && err == nil {
-			err = e
+// withReplicas runs a test in a bubble, with a cluster of the real engine.
+func withReplicas(t *testing.T, replicas int, test func(*testing.T, []*quorumlock.Node)) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.Locktest(t, locktest.Config{Replicas: replicas, Options: nameOwner})
+		var nodes []*quorumlock.Node
+		for _, id := range c.Replicas() {
+			nodes = append(nodes, c.Node(id))
 		}
-	}
-	if err == nil && code == 0 {
-		err = leaked()
-	}
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
-	return code
+		test(t, nodes)
+	})
 }
 
-// leaked returns which goroutines are left. Those that are about to end may need longer than goleak waits.
-func leaked(but ...goleak.Option) (err error) {
-	for late := time.Now().Add(patience); ; {
-		if err = goleak.Find(but...); err == nil || time.Now().After(late) {
-			return err
-		}
-	}
-}
-
-// open opens a cluster of so many replicas.
-func open(dir string, replicas uint64) ([]*quorumlock.Node, error) {
-	return openWith(dir, replicas, func(*quorumlock.Options) {})
-}
-
-func openWith(dir string, replicas uint64, change func(*quorumlock.Options)) (nodes []*quorumlock.Node, err error) {
-	members, err := ports.Members(int(replicas))
-	if err != nil {
-		return nil, err
-	}
-	for id := uint64(1); id <= replicas; id++ {
-		o := quorumlock.Options{
-			ReplicaID: id, Address: members[id], Members: members, Dir: fmt.Sprintf("%s/%d", dir, id),
-			Owner: fmt.Sprintf("owner-%d", id), SessionTTL: testcluster.SessionTTL,
-		}
-		change(&o)
-		n, err := quorumlock.Open(o)
-		if err != nil {
-			return nodes, err
-		}
-		nodes = append(nodes, n)
-	}
-	return nodes, ready(nodes)
-}
-
-func ready(nodes []*quorumlock.Node) error {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
-	for _, n := range nodes {
-		if err := n.Ready(ctx); err != nil {
-			return err
-		}
-		for s := n.Status(); s.Level < s.MaxLevel; s = n.Status() {
-			if ctx.Err() != nil {
-				return fmt.Errorf("replica %d has feature level %d of %d: %w", s.ReplicaID, s.Level, s.MaxLevel, ctx.Err())
-			}
-			testenv.Breathe()
-		}
-	}
-	return nil
-}
+func nameOwner(o *quorumlock.Options) { o.Owner = fmt.Sprint("owner-", o.ReplicaID) }
 
 // simulate opens three nodes over a simulated log, in a bubble of testing/synctest.
-func simulate(t *testing.T, groups int) (*simlog.Sim, []*quorumlock.Node) {
+func simulate(t *testing.T, groups int, changes ...func(*quorumlock.Options)) (sim *simlog.Sim, nodes []*quorumlock.Node) {
 	t.Helper()
 	sim, install := testcluster.Simulated(t, 3)
-	all, err := openWith(t.TempDir(), 3, func(o *quorumlock.Options) {
-		o.Groups = groups
-		install(o)
-	})
-	for _, n := range all {
+	for id := range uint64(3) {
+		o := quorumlock.Options{ReplicaID: id + 1, Dir: t.TempDir(), Groups: groups, SessionTTL: testcluster.SessionTTL}
+		for _, change := range append(changes, nameOwner, install) {
+			change(&o)
+		}
+		n, err := quorumlock.Open(o)
+		require.NoError(t, err)
 		t.Cleanup(func() { _ = n.Close() })
+		nodes = append(nodes, n)
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	return sim, all
+	testcluster.AwaitReady(t, nodes...)
+	return sim, nodes
 }
 
 // serveInMemory is httptest.NewServer for a bubble, whose clock stands still while a goroutine reads from a socket.
 // Only the server's own Client reaches it.
 func serveInMemory(t *testing.T, h http.Handler) *httptest.Server {
 	t.Helper()
-	const address = "localhost:80"
-	network := lab.NewNetwork(testenv.Seed(t))
-	l, err := network.Listen(address)
-	if err != nil {
-		t.Fatal(err)
-	}
+	return startInMemory(t, h, (*httptest.Server).Start)
+}
+
+func startInMemory(t *testing.T, h http.Handler, start func(*httptest.Server)) *httptest.Server {
+	t.Helper()
+	host := simnet.New(simnet.Config{}).NewHost("")
+	l, err := host.Listen(":80")
+	require.NoError(t, err)
 	server := &httptest.Server{Listener: l, Config: &http.Server{Handler: h}}
-	server.Start()
+	start(server)
 	t.Cleanup(server.Close)
-	server.Client().Transport.(*http.Transport).DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return network.Dial(ctx, address)
+	transport := server.Client().Transport.(*http.Transport)
+	transport.DialContext = func(ctx context.Context, _, address string) (net.Conn, error) { return host.Dial(ctx, address) }
+	if server.TLS != nil {
+		transport.TLSClientConfig.ServerName = server.Certificate().DNSNames[0]
 	}
 	return server
 }

@@ -17,22 +17,14 @@ import (
 	"github.com/quorumlock/quorumlock/dashboard/api"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
+	"github.com/quorumlock/quorumlock/locktest"
 )
 
 // Members without a vote are shown too, with zones, what there is to warn of, and each
 // group; without a majority it is what the replica knows by itself.
 func TestMembersZonesGroupsAndWarnings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, install := testcluster.Simulated(t, 3)
-		all, err := openWith(t.TempDir(), 3, func(o *quorumlock.Options) {
-			install(o)
-			o.Groups = 3
-			o.Zone = []string{"", "zone <a>", "zone <a>", "zone b"}[o.ReplicaID]
-		})
-		for _, n := range all {
-			defer n.Close()
-		}
-		require.NoError(t, err)
+		_, all := simulate(t, 3, func(o *quorumlock.Options) { o.Zone = []string{"", "zone <a>", "zone <a>", "zone b"}[o.ReplicaID] })
 		h := New(all[0], Options{})
 		require.NoError(t, all[0].Admin().AddReplica(ctxOf(t), 4, "127.0.0.1:1"))
 		testenv.Eventually(t, "all zones are known", func() bool {
@@ -86,19 +78,21 @@ func TestMembersZonesGroupsAndWarnings(t *testing.T) {
 
 // The page shows who still runs an older version, and of whom it is not known.
 func TestOlderVersionIsShown(t *testing.T) {
-	s := quorumlock.Status{ReplicaID: 1, Groups: []quorumlock.GroupStatus{{Leader: 1}}}
-	p := clusterPage{HighestLevel: 4}
-	p.Groups = []api.Group{{Leader: 1}}
-	for id, level := range []int{4, 3, 0} {
-		p.Members = append(p.Members, toAPIMember(s, quorumlock.Member{ID: uint64(id + 1), Voting: true, MaxLevel: level}))
-	}
-	w := httptest.NewRecorder()
-	(&responder{h: newHandler(nodes[0], Options{}), w: w, r: httptest.NewRequest(http.MethodGet, "/cluster", nil), pageName: "cluster"}).
-		writePage(http.StatusOK, pages["cluster"], overviewPage{clusterPage: p})
-	page := w.Body.String()
-	require.Contains(t, page, `data-label="Max level">4</td>`)
-	require.Contains(t, page, `data-label="Max level">3 <span class="badge warn">older version</span></td>`)
-	require.Contains(t, page, `data-label="Max level"><span class="quiet">unknown</span></td>`)
+	withReplicas(t, 1, func(t *testing.T, nodes []*quorumlock.Node) {
+		s := quorumlock.Status{ReplicaID: 1, Groups: []quorumlock.GroupStatus{{Leader: 1}}}
+		p := clusterPage{HighestLevel: 4}
+		p.Groups = []api.Group{{Leader: 1}}
+		for id, level := range []int{4, 3, 0} {
+			p.Members = append(p.Members, toAPIMember(s, quorumlock.Member{ID: uint64(id + 1), Voting: true, MaxLevel: level}))
+		}
+		w := httptest.NewRecorder()
+		(&responder{h: newHandler(nodes[0], Options{}), w: w, r: httptest.NewRequest(http.MethodGet, "/cluster", nil), pageName: "cluster"}).
+			writePage(http.StatusOK, pages["cluster"], overviewPage{clusterPage: p})
+		page := w.Body.String()
+		require.Contains(t, page, `data-label="Max level">4</td>`)
+		require.Contains(t, page, `data-label="Max level">3 <span class="badge warn">older version</span></td>`)
+		require.Contains(t, page, `data-label="Max level"><span class="quiet">unknown</span></td>`)
+	})
 }
 
 // Leadership of one group is handed over by JSON or by the form, and that of the others
@@ -126,8 +120,7 @@ func TestTransferOfOneGroup(t *testing.T) {
 		require.Equal(t, [2]uint64{1, 2}, leaders())
 
 		server := serveInMemory(t, h)
-		browser, read := visitor(t)
-		browser.Transport = server.Client().Transport
+		browser, read := visitor(t, server)
 		page := read(browser.Get(server.URL + "/cluster"))
 		require.Equal(t, 1, strings.Count(page, `action="transfer"`))
 		require.Equal(t, 3, strings.Count(page, `<option value="`)-1, "nobody leads both")
@@ -151,43 +144,45 @@ func (r reader) Write(line []byte) (int, error) {
 // A change that takes longer than a request may says what it waits for, and that it is
 // not done; what cannot be is refused.
 func TestMembersActions(t *testing.T) {
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	lone := testcluster.Single(t, quorumlock.Options{
-		Logger: slog.New(slog.NewTextHandler(reader(func(line string) {
-			if strings.Contains(line, "replica=3 step=added") {
-				cancel()
-			}
-		}), nil)),
-	})
-	var asked Action
-	h := New(lone, Options{ChangeMembers: true, Authorize: func(_ *http.Request, a Action) error { asked = a; return nil }})
-	do := func(kind Kind, body string) (int, string) {
-		w := ask(h, http.MethodPost, "/"+string(kind), body, "Content-Type", asJSON)
-		return w.Code, w.Body.String()
-	}
-	code, body := do(AddReplica, `{"replica":"2","address":"127.0.0.1:1","by":"anna","reason":"growing"}`)
-	require.Equal(t, 200, code, body)
-	require.Equal(t, Action{Kind: AddReplica, Replica: 2, Address: "127.0.0.1:1", Audit: quorumlock.Audit{By: "anna", Reason: "growing"}}, asked)
-	code, body = do(RemoveReplica, `{"replica":"1","by":"a","reason":"b"}`)
-	require.Equal(t, 409, code, body)
-	require.Contains(t, body, "last voting")
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		lone := testcluster.Locktest(t, locktest.Config{Replicas: 1, Options: func(o *quorumlock.Options) {
+			o.Logger = slog.New(slog.NewTextHandler(reader(func(line string) {
+				if strings.Contains(line, "replica=3 step=added") {
+					cancel()
+				}
+			}), nil))
+		}}).Node(1)
+		var asked Action
+		h := New(lone, Options{ChangeMembers: true, Authorize: func(_ *http.Request, a Action) error { asked = a; return nil }})
+		do := func(kind Kind, body string) (int, string) {
+			w := ask(h, http.MethodPost, "/"+string(kind), body, "Content-Type", asJSON)
+			return w.Code, w.Body.String()
+		}
+		code, body := do(AddReplica, `{"replica":"2","address":"127.0.0.1:1","by":"anna","reason":"growing"}`)
+		require.Equal(t, 200, code, body)
+		require.Equal(t, Action{Kind: AddReplica, Replica: 2, Address: "127.0.0.1:1", Audit: quorumlock.Audit{By: "anna", Reason: "growing"}}, asked)
+		code, body = do(RemoveReplica, `{"replica":"1","by":"a","reason":"b"}`)
+		require.Equal(t, 409, code, body)
+		require.Contains(t, body, "last voting")
 
-	// Replica 3 is added and not started: the page answers when the request is over, at the
-	// latest after its own ten seconds.
-	r := httptest.NewRequestWithContext(ctx, http.MethodPost, "/replace-replica",
-		strings.NewReader(`{"dead":"2","replica":"3","address":"127.0.0.1:2","by":"a","reason":"b"}`))
-	r.Host = "localhost"
-	r.Header.Set("Content-Type", asJSON)
-	w := httptest.NewRecorder()
-	h.ServeHTTP(w, r)
-	require.Equal(t, http.StatusAccepted, w.Code, w.Body)
-	require.Contains(t, w.Body.String(), "replica 3 to be started")
-	code, body = do(ReplaceReplica, `{"dead":"2","replica":"2","address":"127.0.0.1:2","by":"a","reason":"b"}`)
-	require.Equal(t, 400, code, body)
-	code, body = do(RemoveReplica, `{"replica":"3","by":"a","reason":"b"}`)
-	require.Equal(t, 200, code, body)
-	code, body = do(AddReplica, `{"replica":"3","address":"127.0.0.1:2","by":"a","reason":"b"}`)
-	require.Equal(t, 400, code, body)
-	require.Contains(t, body, "used before")
+		// Replica 3 is added and not started: the page answers when the request is over, at the
+		// latest after its own ten seconds.
+		r := httptest.NewRequestWithContext(ctx, http.MethodPost, "/replace-replica",
+			strings.NewReader(`{"dead":"2","replica":"3","address":"127.0.0.1:2","by":"a","reason":"b"}`))
+		r.Host = "localhost"
+		r.Header.Set("Content-Type", asJSON)
+		w := httptest.NewRecorder()
+		h.ServeHTTP(w, r)
+		require.Equal(t, http.StatusAccepted, w.Code, w.Body)
+		require.Contains(t, w.Body.String(), "replica 3 to be started")
+		code, body = do(ReplaceReplica, `{"dead":"2","replica":"2","address":"127.0.0.1:2","by":"a","reason":"b"}`)
+		require.Equal(t, 400, code, body)
+		code, body = do(RemoveReplica, `{"replica":"3","by":"a","reason":"b"}`)
+		require.Equal(t, 200, code, body)
+		code, body = do(AddReplica, `{"replica":"3","address":"127.0.0.1:2","by":"a","reason":"b"}`)
+		require.Equal(t, 400, code, body)
+		require.Contains(t, body, "used before")
+	})
 }

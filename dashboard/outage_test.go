@@ -112,11 +112,13 @@ type datedError struct {
 func (e datedError) FailedAt() time.Time { return e.at }
 
 func TestFailedConnectionsAreDated(t *testing.T) {
-	failure := datedError{errors.New("refused"), time.Now().Add(-time.Hour / 2)}
-	s := quorumlock.Status{Unreachable: map[uint64]error{2: fmt.Errorf("peer: %w", failure)}}
-	var p overviewPage
-	p.Members = []api.Member{toAPIMember(s, quorumlock.Member{ID: 2})}
-	require.Equal(t, failure.at, p.Members[0].TroubleAt)
-	_, text, _ := strings.Cut(renderOverview(p), "connection failed ")
-	require.Regexp(t, `^<time[^>]*>3\d min</time> ago: <bdi>peer: refused`, text)
+	withReplicas(t, 1, func(t *testing.T, nodes []*quorumlock.Node) {
+		failure := datedError{errors.New("refused"), time.Now().Add(-time.Hour / 2)}
+		s := quorumlock.Status{Unreachable: map[uint64]error{2: fmt.Errorf("peer: %w", failure)}}
+		var p overviewPage
+		p.Members = []api.Member{toAPIMember(s, quorumlock.Member{ID: 2})}
+		require.Equal(t, failure.at, p.Members[0].TroubleAt)
+		_, text, _ := strings.Cut(renderOverview(nodes[0], p), "connection failed ")
+		require.Regexp(t, `^<time[^>]*>3\d min</time> ago: <bdi>peer: refused`, text)
+	})
 }

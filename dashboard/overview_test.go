@@ -52,111 +52,116 @@ func TestWhoWaitsForWhom(t *testing.T) {
 
 // An election is shown while nobody leads, and one without values among all locks.
 func TestElections(t *testing.T) {
-	led := take(t, nodes[0], "vote/led", quorumlock.Value("10.0.0.1:80"), quorumlock.LockDelay(time.Minute))
-	queue(t, nodes[1], "vote/led", quorumlock.Value("10.0.0.2:80"))
-	take(t, nodes[0], "vote/silent")
-	h := New(nodes[0], Options{})
-	elections := func(more string) []string {
-		require.Equal(t, http.StatusOK, get(h, "/elections?prefix=vote/"+more).Code)
-		return namesOf(decoded[api.Elections](t, get(h, "/elections.json?prefix=vote/"+more)).Elections)
-	}
-	require.Equal(t, []string{"vote/led"}, elections(""))
-	require.Equal(t, []string{"vote/led", "vote/silent"}, elections("&all=1"))
-	require.NoError(t, nodes[0].Admin().ForceRelease(ctxOf(t), led.Name(), led.Token(), quorumlock.Audit{By: "ann", Reason: "stuck"}))
-	require.Equal(t, []string{"vote/led"}, elections(""))
-	require.Contains(t, get(h, "/elections?prefix=vote/").Body.String(), `<span class="badge bad">none</span>`)
+	withReplicas(t, 3, func(t *testing.T, nodes []*quorumlock.Node) {
+		led := take(t, nodes[0], "vote/led", quorumlock.Value("10.0.0.1:80"), quorumlock.LockDelay(time.Minute))
+		queue(t, nodes[1], "vote/led", quorumlock.Value("10.0.0.2:80"))
+		take(t, nodes[0], "vote/silent")
+		h := New(nodes[0], Options{})
+		elections := func(more string) []string {
+			require.Equal(t, http.StatusOK, get(h, "/elections?prefix=vote/"+more).Code)
+			return namesOf(decoded[api.Elections](t, get(h, "/elections.json?prefix=vote/"+more)).Elections)
+		}
+		require.Equal(t, []string{"vote/led"}, elections(""))
+		require.Equal(t, []string{"vote/led", "vote/silent"}, elections("&all=1"))
+		require.NoError(t, nodes[0].Admin().ForceRelease(ctxOf(t), led.Name(), led.Token(), quorumlock.Audit{By: "ann", Reason: "stuck"}))
+		require.Equal(t, []string{"vote/led"}, elections(""))
+		require.Contains(t, get(h, "/elections?prefix=vote/").Body.String(), `<span class="badge bad">none</span>`)
+	})
 }
 
 // tick lets the clock go on by a millisecond, which is how finely the times of holds and waits are noted.
-func tick() {
-	for now := time.Now().UnixMilli(); time.Now().UnixMilli() == now; {
-	}
-}
+func tick() { time.Sleep(time.Millisecond) }
 
 // Locks are found by any part of their name, an owner or a session, and shown in the order
 // that is asked for.
 func TestLocksAreFoundAndOrdered(t *testing.T) {
-	s, err := nodes[1].OpenSession(t.Context(), quorumlock.Owner("a finder"))
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, s.Close(context.Background())) })
-	take(t, nodes[0], "order/c")
-	tick()
-	_, err = s.Acquire(ctxOf(t), "order/b")
-	require.NoError(t, err)
-	tick()
-	take(t, nodes[0], "order/a")
-	queue(t, nodes[2], "order/b")
-	tick()
-	for range 2 {
-		queue(t, nodes[2], "order/a")
-	}
-	h := New(nodes[0], Options{})
-	for query, want := range map[string][]string{
-		"find=rder/b":                   {"order/b"},
-		"find=finder":                   {"order/b"},
-		"find=" + s.ID().String():       {"order/b"},
-		"prefix=order/&find=nothing":    nil,
-		"prefix=order/":                 {"order/a", "order/b", "order/c"},
-		"prefix=order/&order=age":       {"order/c", "order/b", "order/a"},
-		"prefix=order/&order=wait":      {"order/b", "order/a", "order/c"},
-		"prefix=order/&order=queue":     {"order/a", "order/b", "order/c"},
-		"find=order/&order=age&limit=1": {"order/c"},
-	} {
-		v := decoded[api.Locks](t, get(h, "/locks.json?"+query))
-		require.Equal(t, want, namesOf(v.Locks), query)
-		require.Equal(t, strings.Contains(query, "limit"), v.More, query)
-		require.Equal(t, http.StatusOK, get(h, "/locks?"+query).Code, query)
-	}
-	require.Equal(t, http.StatusBadRequest, get(h, "/locks?order=colour").Code)
-	session := get(h, "/session?id="+s.ID().String()).Body.String()
-	require.Contains(t, session, `data-label="token"`)
-	require.Contains(t, session, `data-label="for"`)
+	withReplicas(t, 3, func(t *testing.T, nodes []*quorumlock.Node) {
+		s, err := nodes[1].OpenSession(t.Context(), quorumlock.Owner("a finder"))
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, s.Close(context.Background())) })
+		take(t, nodes[0], "order/c")
+		tick()
+		_, err = s.Acquire(ctxOf(t), "order/b")
+		require.NoError(t, err)
+		tick()
+		take(t, nodes[0], "order/a")
+		queue(t, nodes[2], "order/b")
+		tick()
+		for range 2 {
+			queue(t, nodes[2], "order/a")
+		}
+		h := New(nodes[0], Options{})
+		for query, want := range map[string][]string{
+			"find=rder/b":                   {"order/b"},
+			"find=finder":                   {"order/b"},
+			"find=" + s.ID().String():       {"order/b"},
+			"prefix=order/&find=nothing":    nil,
+			"prefix=order/":                 {"order/a", "order/b", "order/c"},
+			"prefix=order/&order=age":       {"order/c", "order/b", "order/a"},
+			"prefix=order/&order=wait":      {"order/b", "order/a", "order/c"},
+			"prefix=order/&order=queue":     {"order/a", "order/b", "order/c"},
+			"find=order/&order=age&limit=1": {"order/c"},
+		} {
+			v := decoded[api.Locks](t, get(h, "/locks.json?"+query))
+			require.Equal(t, want, namesOf(v.Locks), query)
+			require.Equal(t, strings.Contains(query, "limit"), v.More, query)
+			require.Equal(t, http.StatusOK, get(h, "/locks?"+query).Code, query)
+		}
+		require.Equal(t, http.StatusBadRequest, get(h, "/locks?order=colour").Code)
+		session := get(h, "/session?id="+s.ID().String()).Body.String()
+		require.Contains(t, session, `data-label="token"`)
+		require.Contains(t, session, `data-label="for"`)
+	})
 }
 
 // From each page of a list one comes back to the page before it.
 func TestPreviousPage(t *testing.T) {
-	for _, name := range []string{"back/1", "back/2", "back/3", "back/4", "back/5"} {
-		take(t, nodes[0], name)
-	}
-	h := New(nodes[0], Options{})
-	page := func(after string) api.Locks {
-		return decoded[api.Locks](t, get(h, "/locks.json?prefix=back/&limit=2&after="+after))
-	}
-	third := page(page(page("").Next).Next)
-	require.Equal(t, []string{"back/5"}, namesOf(third.Locks))
-	second := page(third.Previous)
-	require.Equal(t, []string{"back/3", "back/4"}, namesOf(second.Locks))
-	require.Equal(t, []string{"back/1", "back/2"}, namesOf(page(second.Previous).Locks))
-	html := get(h, "/locks?prefix=back/&limit=2&after=back/2").Body.String()
-	require.Contains(t, html, `rel="prev"`)
-	require.Contains(t, html, `rel="next"`)
-	require.NotContains(t, get(h, "/locks?prefix=back/&limit=2").Body.String(), `rel="prev"`)
+	withReplicas(t, 1, func(t *testing.T, nodes []*quorumlock.Node) {
+		for _, name := range []string{"back/1", "back/2", "back/3", "back/4", "back/5"} {
+			take(t, nodes[0], name)
+		}
+		h := New(nodes[0], Options{})
+		page := func(after string) api.Locks {
+			return decoded[api.Locks](t, get(h, "/locks.json?prefix=back/&limit=2&after="+after))
+		}
+		third := page(page(page("").Next).Next)
+		require.Equal(t, []string{"back/5"}, namesOf(third.Locks))
+		second := page(third.Previous)
+		require.Equal(t, []string{"back/3", "back/4"}, namesOf(second.Locks))
+		require.Equal(t, []string{"back/1", "back/2"}, namesOf(page(second.Previous).Locks))
+		html := get(h, "/locks?prefix=back/&limit=2&after=back/2").Body.String()
+		require.Contains(t, html, `rel="prev"`)
+		require.Contains(t, html, `rel="next"`)
+		require.NotContains(t, get(h, "/locks?prefix=back/&limit=2").Body.String(), `rel="prev"`)
+	})
 }
 
 // The replica remembers what happened to a lock, and whose a session was that is gone. All
 // that a session loses with its end is one line on the first page.
 func TestLostLocksAreRemembered(t *testing.T) {
-	h := New(nodes[0], Options{})
-	lock := func(name string) api.Lock { return decoded[api.Lock](t, get(h, "/lock.json?name="+name)) }
-	testenv.Eventually(t, "changes are followed", func() bool { return !lock("past/a").ChangesSince.IsZero() })
-	s, err := nodes[1].OpenSession(t.Context(), quorumlock.Owner("of the past"))
-	require.NoError(t, err)
-	for _, name := range []string{"past/a", "past/b", "past/c"} {
-		_, err := s.Acquire(ctxOf(t), name)
+	withReplicas(t, 3, func(t *testing.T, nodes []*quorumlock.Node) {
+		h := New(nodes[0], Options{})
+		lock := func(name string) api.Lock { return decoded[api.Lock](t, get(h, "/lock.json?name="+name)) }
+		testenv.Eventually(t, "changes are followed", func() bool { return !lock("past/a").ChangesSince.IsZero() })
+		s, err := nodes[1].OpenSession(t.Context(), quorumlock.Owner("of the past"))
 		require.NoError(t, err)
-	}
-	testenv.Eventually(t, "the last grant was seen", func() bool { return len(lock("past/c").Changes) > 0 }) // while it was known whose the session is
-	require.NoError(t, nodes[2].Admin().ForceClose(ctxOf(t), s.ID(), quorumlock.Audit{By: "ann", Reason: "stuck"}))
-	lost := func(c api.Change) bool { return c.Kind == "lost" && c.Owner == "of the past" && c.Count == 3 }
-	require.Eventually(t, func() bool {
-		return slices.ContainsFunc(decoded[api.Overview](t, get(h, "/cluster.json")).News, lost)
-	}, patience, time.Millisecond)
-	changes := lock("past/a").Changes
-	require.Len(t, changes, 2)
-	require.Equal(t, []string{"lost", "granted"}, []string{changes[0].Kind, changes[1].Kind})
-	require.Equal(t, "of the past", changes[0].Owner)
-	require.Contains(t, get(h, "/lock?name=past/a").Body.String(), "<caption>History</caption>")
-	require.Contains(t, get(h, "/").Body.String(), "and 2 more")
+		for _, name := range []string{"past/a", "past/b", "past/c"} {
+			_, err := s.Acquire(ctxOf(t), name)
+			require.NoError(t, err)
+		}
+		testenv.Eventually(t, "the last grant was seen", func() bool { return len(lock("past/c").Changes) > 0 }) // while it was known whose the session is
+		require.NoError(t, nodes[2].Admin().ForceClose(ctxOf(t), s.ID(), quorumlock.Audit{By: "ann", Reason: "stuck"}))
+		lost := func(c api.Change) bool { return c.Kind == "lost" && c.Owner == "of the past" && c.Count == 3 }
+		require.Eventually(t, func() bool {
+			return slices.ContainsFunc(decoded[api.Overview](t, get(h, "/cluster.json")).News, lost)
+		}, patience, time.Millisecond)
+		changes := lock("past/a").Changes
+		require.Len(t, changes, 2)
+		require.Equal(t, []string{"lost", "granted"}, []string{changes[0].Kind, changes[1].Kind})
+		require.Equal(t, "of the past", changes[0].Owner)
+		require.Contains(t, get(h, "/lock?name=past/a").Body.String(), "<caption>History</caption>")
+		require.Contains(t, get(h, "/").Body.String(), "and 2 more")
+	})
 }
 
 // The last hour is drawn from its beginning on, however short it is yet, with every new leader.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
 )
 
@@ -54,7 +55,7 @@ func TestSlowSurveyOutlivesItsPage(t *testing.T) {
 // page reuse its result for long, so the first look at the page comes at various times after the crash.
 func TestFirstPageFollowsASingletonWhoseReplicaDies(t *testing.T) {
 	waited := false
-	for firstLook := time.Duration(0); firstLook < 6*time.Second; firstLook += time.Second {
+	for firstLook := time.Duration(0); firstLook < time.Duration(testenv.Sized(6, 1))*time.Second; firstLook += time.Second {
 		synctest.Test(t, func(t *testing.T) {
 			c := locktest.New(t, locktest.Config{Replicas: 3, Seed: 1, Options: func(o *quorumlock.Options) {
 				o.ElectionTimeout, o.SessionTTL = time.Second, 10*time.Second
@@ -86,9 +87,11 @@ func TestFirstPageFollowsASingletonWhoseReplicaDies(t *testing.T) {
 }
 
 func TestOldSurveyIsDated(t *testing.T) {
-	var p overviewPage
-	p.Elections, p.ScannedAt = []api.Lock{{Name: "mailer"}}, time.Now().Add(-time.Hour)
-	require.Regexp(t, `Singletons <span class="quiet">as of <time[^>]*>6\d min`, renderOverview(p))
-	p.Elections, p.CanListLocks = nil, true
-	require.Regexp(t, `No requests were waiting <time[^>]*>6\d min`, renderOverview(p))
+	withReplicas(t, 1, func(t *testing.T, nodes []*quorumlock.Node) {
+		var p overviewPage
+		p.Elections, p.ScannedAt = []api.Lock{{Name: "mailer"}}, time.Now().Add(-time.Hour)
+		require.Regexp(t, `Singletons <span class="quiet">as of <time[^>]*>6\d min`, renderOverview(nodes[0], p))
+		p.Elections, p.CanListLocks = nil, true
+		require.Regexp(t, `No requests were waiting <time[^>]*>6\d min`, renderOverview(nodes[0], p))
+	})
 }

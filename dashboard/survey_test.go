@@ -46,40 +46,44 @@ func TestLeaderlessSingletonsComeFirst(t *testing.T) {
 
 // The cost of the first page must not grow with the number of locks that are merely held, on a replica or over a link.
 func TestSurveyReadsOnlyNotableLocks(t *testing.T) {
-	c := testcluster.Locktest(t, locktest.Config{Replicas: 1})
-	n := c.Node(1)
-	client, err := c.Client(ctxOf(t), quorumlock.Options{SessionTTL: testcluster.SessionTTL})
-	require.NoError(t, err)
-	take(t, n, "plain")
-	take(t, n, "shared", quorumlock.Shared())
-	take(t, n, "election", quorumlock.Value("a"))
-	take(t, n, "contended")
-	queue(t, n, "contended")
-	for _, reader := range []*quorumlock.Node{n, client.Node} {
-		h := newHandler(reader, Options{})
-		var names []string
-		visit := func(l *quorumlock.LockInfo) { names = append(names, l.Name) }
-		require.NoError(t, h.surveyStrictTier(ctxOf(t), visit))
-		require.ElementsMatch(t, []string{"election", "contended"}, names)
-		names = nil
-		require.NoError(t, h.scanLocks(ctxOf(t), "" /* prefix */, visit))
-		require.Len(t, names, 4, "the other pages read all")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.Locktest(t, locktest.Config{Replicas: 1})
+		n := c.Node(1)
+		client, err := c.Client(ctxOf(t), quorumlock.Options{SessionTTL: testcluster.SessionTTL})
+		require.NoError(t, err)
+		take(t, n, "plain")
+		take(t, n, "shared", quorumlock.Shared())
+		take(t, n, "election", quorumlock.Value("a"))
+		take(t, n, "contended")
+		queue(t, n, "contended")
+		for _, reader := range []*quorumlock.Node{n, client.Node} {
+			h := newHandler(reader, Options{})
+			var names []string
+			visit := func(l *quorumlock.LockInfo) { names = append(names, l.Name) }
+			require.NoError(t, h.surveyStrictTier(ctxOf(t), visit))
+			require.ElementsMatch(t, []string{"election", "contended"}, names)
+			names = nil
+			require.NoError(t, h.scanLocks(ctxOf(t), "" /* prefix */, visit))
+			require.Len(t, names, 4, "the other pages read all")
+		}
+	})
 }
 
 func TestLargeFastTierIsSkippedWithANote(t *testing.T) {
-	slots := []api.Slot{{Names: maxIdleFastLocks}, {Names: 1}}
-	require.True(t, skipsFastTier(countFast(slots)))
-	require.False(t, skipsFastTier(countFast(slots[:1])))
-	require.False(t, skipsFastTier(countFast(append(slots, api.Slot{Waits: 1}))))
-	require.Contains(t, renderOverview(overviewPage{SkipsFastTier: true}), "elections?prefix=fast/")
+	withReplicas(t, 1, func(t *testing.T, nodes []*quorumlock.Node) {
+		slots := []api.Slot{{Names: maxIdleFastLocks}, {Names: 1}}
+		require.True(t, skipsFastTier(countFast(slots)))
+		require.False(t, skipsFastTier(countFast(slots[:1])))
+		require.False(t, skipsFastTier(countFast(append(slots, api.Slot{Waits: 1}))))
+		require.Contains(t, renderOverview(nodes[0], overviewPage{SkipsFastTier: true}), "elections?prefix=fast/")
+	})
 }
 
 // renderOverview returns the first page for data that a test has made up.
-func renderOverview(p overviewPage) string {
+func renderOverview(n *quorumlock.Node, p overviewPage) string {
 	p.Groups = []api.Group{{}}
 	w := httptest.NewRecorder()
-	(&responder{h: newHandler(nodes[0], Options{}), w: w, r: httptest.NewRequest("GET", "/cluster", nil), pageName: "cluster"}).
+	(&responder{h: newHandler(n, Options{}), w: w, r: httptest.NewRequest("GET", "/cluster", nil), pageName: "cluster"}).
 		writePage(200, pages["cluster"], p)
 	return w.Body.String()
 }
