@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -18,7 +19,9 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/app"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/ports"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
@@ -35,9 +38,23 @@ func open(t *testing.T, opts quorumlock.Options) *quorumlock.Node {
 	return n
 }
 
+// dev is quorumlock.Dev at an address that no other test can take before the replica listens.
+func dev(t *testing.T) quorumlock.Options {
+	o := quorumlock.Dev()
+	o.Address = testenv.FreeAddresses(t, 1)[0]
+	o.Members[o.ReplicaID] = o.Address
+	return o
+}
+
+// openInBubble is open on simulated time, on a network without other replicas. The directory is real.
+func openInBubble(t *testing.T, o quorumlock.Options) *quorumlock.Node {
+	network := lab.NewNetwork(1)
+	probe.Install(&o, &lab.Hardware{Listen: network.Listen, Dial: network.Dial, Faults: network.PeerFaults, Disk: lab.MachineDisk, Clock: lab.NewClock().Now})
+	return open(t, o)
+}
+
 // All processes have the same variables but for the address, which says who each is.
 func TestFromEnv(t *testing.T) {
-	testenv.Exclusive(t)
 	members := map[uint64]string{1: "app-1:7000", 2: "app-2:7000", 3: "app-3:7000"}
 	with := func(changes map[string]string) (quorumlock.Options, error) {
 		env := map[string]string{
@@ -88,11 +105,10 @@ func TestFromEnv(t *testing.T) {
 
 // A request that is under way when the program is told to end finishes under its lock. A job ends at once, the node last.
 func TestServeEndsInOrder(t *testing.T) {
-	testenv.Exclusive(t)
 	addresses, release, err := ports.Claim("127.0.0.1", 1)
 	require.NoError(t, err)
 	defer release()
-	node := open(t, quorumlock.Dev())
+	node := open(t, dev(t))
 	working, finish := make(chan struct{}), make(chan struct{})
 	mux := http.NewServeMux()
 	mux.HandleFunc("/pay", func(w http.ResponseWriter, r *http.Request) {
@@ -146,62 +162,63 @@ func TestServeEndsInOrder(t *testing.T) {
 
 // What fails ends the rest, and is what Serve returns.
 func TestServeReturnsWhatFailed(t *testing.T) {
-	testenv.Exclusive(t)
 	until := func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }
 	failed := errors.New("failed")
-	err := app.Serve(t.Context(), open(t, quorumlock.Dev()), nil, until, func(context.Context) error { return failed })
+	err := app.Serve(t.Context(), open(t, dev(t)), nil, until, func(context.Context) error { return failed })
 	require.ErrorIs(t, err, failed)
 
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer l.Close()
-	err = app.Serve(t.Context(), open(t, quorumlock.Dev()), &http.Server{Addr: l.Addr().String()}, until)
+	err = app.Serve(t.Context(), open(t, dev(t)), &http.Server{Addr: l.Addr().String()}, until)
 	require.ErrorContains(t, err, "in use")
 }
 
 // A replica without a server stays in its cluster when its jobs are done.
 func TestServeLastsUntilTheEnd(t *testing.T) {
-	testenv.Exclusive(t)
-	node := open(t, quorumlock.Dev())
-	require.NoError(t, node.Ready(t.Context()))
-	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
-	defer cancel()
-	require.NoError(t, app.Serve(ctx, node, nil, func(context.Context) error { return nil }))
-	require.Error(t, ctx.Err())
+	synctest.Test(t, func(t *testing.T) {
+		node := openInBubble(t, quorumlock.Dev())
+		require.NoError(t, node.Ready(t.Context()))
+		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+		defer cancel()
+		require.NoError(t, app.Serve(ctx, node, nil, func(context.Context) error { return nil }))
+		require.Error(t, ctx.Err())
+	})
 }
 
 func TestProbes(t *testing.T) {
-	testenv.Exclusive(t)
-	ask := func(h http.Handler) (int, string) {
-		w := httptest.NewRecorder()
-		h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/", nil))
-		text, err := io.ReadAll(w.Body)
-		require.NoError(t, err)
-		return w.Code, string(text)
-	}
-	node := open(t, quorumlock.Dev())
-	require.NoError(t, node.Ready(t.Context()))
-	for _, h := range []http.Handler{app.Live(node), app.Ready(node)} {
-		code, _ := ask(h)
-		require.Equal(t, http.StatusOK, code)
-	}
-	code, text := ask(app.Live(node, func() error { return nil }, func() error { return errors.New("it hangs") }))
-	require.Equal(t, http.StatusServiceUnavailable, code)
-	require.Equal(t, "it hangs\n", text)
-
-	lonely := quorumlock.Dev()
-	lonely.Members[2] = "127.0.0.1:1" // where nobody is
-	minority := open(t, lonely)
-	code, _ = ask(app.Live(minority))
-	require.Equal(t, http.StatusOK, code, "a restart would not help")
-	code, _ = ask(app.Ready(minority))
-	require.Equal(t, http.StatusServiceUnavailable, code)
-
-	require.NoError(t, node.Close())
-	for _, h := range []http.Handler{app.Live(node), app.Ready(node)} {
-		code, _ := ask(h)
+	synctest.Test(t, func(t *testing.T) {
+		ask := func(h http.Handler) (int, string) {
+			w := httptest.NewRecorder()
+			h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/", nil))
+			text, err := io.ReadAll(w.Body)
+			require.NoError(t, err)
+			return w.Code, string(text)
+		}
+		node := openInBubble(t, quorumlock.Dev())
+		require.NoError(t, node.Ready(t.Context()))
+		for _, h := range []http.Handler{app.Live(node), app.Ready(node)} {
+			code, _ := ask(h)
+			require.Equal(t, http.StatusOK, code)
+		}
+		code, text := ask(app.Live(node, func() error { return nil }, func() error { return errors.New("it hangs") }))
 		require.Equal(t, http.StatusServiceUnavailable, code)
-	}
+		require.Equal(t, "it hangs\n", text)
+
+		lonely := quorumlock.Dev()
+		lonely.Members[2] = "127.0.0.1:1" // where nobody is
+		minority := openInBubble(t, lonely)
+		code, _ = ask(app.Live(minority))
+		require.Equal(t, http.StatusOK, code, "a restart would not help")
+		code, _ = ask(app.Ready(minority))
+		require.Equal(t, http.StatusServiceUnavailable, code)
+
+		require.NoError(t, node.Close())
+		for _, h := range []http.Handler{app.Live(node), app.Ready(node)} {
+			code, _ := ask(h)
+			require.Equal(t, http.StatusServiceUnavailable, code)
+		}
+	})
 }
 
 func TestCodes(t *testing.T) {

@@ -4,11 +4,11 @@ import (
 	"maps"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 func TestFromEnvMatchesAddressesAsOpenDoes(t *testing.T) {
@@ -71,14 +71,15 @@ func TestFromEnvNamesTheMalformedAddress(t *testing.T) {
 
 // Release 0652077 matched another case, but no other spelling, so it started this replica as an initial member.
 func TestFromEnvKeepsTheIDOfAnotherSpelling(t *testing.T) {
-	testenv.Exclusive(t)
-	address, dir := testenv.FreeAddresses(t, 1)[0], t.TempDir()
-	port := strings.TrimPrefix(address, "127.0.0.1")
-	lockOnce(t, alone("localhost"+port, dir))
-	o, err := fromEnv(vars{"MEMBERS": "1=localhost" + port, "JOIN": "2=" + address, "ADDRESS": "LOCALHOST" + port, "DIR": dir})
-	require.NoError(t, err)
-	require.Equal(t, uint64(1), o.ReplicaID)
-	require.False(t, o.Join)
+	synctest.Test(t, func(t *testing.T) {
+		address, dir := "127.0.0.1:7000", t.TempDir()
+		port := strings.TrimPrefix(address, "127.0.0.1")
+		lockOnce(t, alone("localhost"+port, dir))
+		o, err := fromEnv(vars{"MEMBERS": "1=localhost" + port, "JOIN": "2=" + address, "ADDRESS": "LOCALHOST" + port, "DIR": dir})
+		require.NoError(t, err)
+		require.Equal(t, uint64(1), o.ReplicaID)
+		require.False(t, o.Join)
+	})
 }
 
 func TestFromEnvWarnsOfAClusterOfOne(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -17,7 +18,6 @@ import (
 	"github.com/quorumlock/quorumlock/app"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/testing/testca"
-	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/internal/typed"
 )
 
@@ -57,7 +57,7 @@ func alone(address, dir string) quorumlock.Options {
 // lockOnce runs a replica for one lock, and returns its token and how often the replica has started.
 func lockOnce(t *testing.T, o quorumlock.Options) (fencing.Token, uint64) {
 	o.ElectionTimeout = quorumlock.Dev().ElectionTimeout
-	node := open(t, o)
+	node := openInBubble(t, o)
 	require.NoError(t, node.Ready(t.Context()))
 	h, err := node.Acquire(t.Context(), "invoice")
 	require.NoError(t, err)
@@ -210,69 +210,72 @@ func TestFromEnvExpandsHome(t *testing.T) {
 
 // Release cee3eef passed these values to Open as they are. The replica that it made continues.
 func TestFromEnvKeepsAnExistingReplica(t *testing.T) {
-	testenv.Exclusive(t)
-	dirs := []string{"~/ql", "$HOME/ql", "'ql'"}
-	if runtime.GOOS != "windows" {
-		dirs = append(dirs, `"/ql"`)
-	}
-	for _, dir := range dirs {
-		newHome(t)
-		log := captureLog(t)
-		port := strings.TrimPrefix(testenv.FreeAddresses(t, 1)[0], "127.0.0.1")
-		released := alone("LocalHost"+port, dir)
-		released.Cluster, released.Host = `"prod"`, `'machine'`
-		before, _ := lockOnce(t, released)
-
-		o, err := fromEnv(vars{
-			"MEMBERS": "1=LocalHost" + port, "ADDRESS": "LocalHost" + port, "JOIN": "2=localhost" + port, "LISTEN": "", "ZONE": "",
-			"DIR": dir, "CLUSTER": released.Cluster, "HOST": released.Host,
-		})
-		require.NoError(t, err)
-		require.Equal(t, released, o)
-		after, starts := lockOnce(t, o)
-		require.Greater(t, after, before)
-		require.Equal(t, uint64(2), starts)
-		for _, warning := range []string{"QUORUMLOCK_DIR is taken literally", "quotes in QUORUMLOCK_CLUSTER", "quotes in QUORUMLOCK_HOST"} {
-			require.Contains(t, log.String(), warning)
+	synctest.Test(t, func(t *testing.T) {
+		dirs := []string{"~/ql", "$HOME/ql", "'ql'"}
+		if runtime.GOOS != "windows" {
+			dirs = append(dirs, `"/ql"`)
 		}
-	}
+		for _, dir := range dirs {
+			newHome(t)
+			log := captureLog(t)
+			port := ":7000"
+			released := alone("LocalHost"+port, dir)
+			released.Cluster, released.Host = `"prod"`, `'machine'`
+			before, _ := lockOnce(t, released)
+
+			o, err := fromEnv(vars{
+				"MEMBERS": "1=LocalHost" + port, "ADDRESS": "LocalHost" + port, "JOIN": "2=localhost" + port, "LISTEN": "", "ZONE": "",
+				"DIR": dir, "CLUSTER": released.Cluster, "HOST": released.Host,
+			})
+			require.NoError(t, err)
+			require.Equal(t, released, o)
+			after, starts := lockOnce(t, o)
+			require.Greater(t, after, before)
+			require.Equal(t, uint64(2), starts)
+			for _, warning := range []string{"QUORUMLOCK_DIR is taken literally", "quotes in QUORUMLOCK_CLUSTER", "quotes in QUORUMLOCK_HOST"} {
+				require.Contains(t, log.String(), warning)
+			}
+		}
+	})
 }
 
 func TestFromEnvDoesNotChooseBetweenTwoReplicas(t *testing.T) {
-	testenv.Exclusive(t)
-	home, address := newHome(t), testenv.FreeAddresses(t, 1)[0]
-	lockOnce(t, alone(address, "~/ql"))
-	require.NoError(t, os.MkdirAll(filepath.Join(home, "ql", "lost+found"), 0o700))
-	o, err := fromEnv(vars{"DIR": "~/ql"})
-	require.NoError(t, err)
-	require.Equal(t, "~/ql", o.Dir, "an unused volume is no replica")
+	synctest.Test(t, func(t *testing.T) {
+		home, address := newHome(t), "127.0.0.1:7000"
+		lockOnce(t, alone(address, "~/ql"))
+		require.NoError(t, os.MkdirAll(filepath.Join(home, "ql", "lost+found"), 0o700))
+		o, err := fromEnv(vars{"DIR": "~/ql"})
+		require.NoError(t, err)
+		require.Equal(t, "~/ql", o.Dir, "an unused volume is no replica")
 
-	lockOnce(t, alone(address, filepath.Join(home, "ql")))
-	_, err = fromEnv(vars{"DIR": "~/ql"})
-	require.ErrorContains(t, err, "QUORUMLOCK_DIR is ambiguous")
+		lockOnce(t, alone(address, filepath.Join(home, "ql")))
+		_, err = fromEnv(vars{"DIR": "~/ql"})
+		require.ErrorContains(t, err, "QUORUMLOCK_DIR is ambiguous")
+	})
 }
 
 // The files are as Windows saves them, and the authority that counts is the second of a concatenated bundle.
 func TestFromEnvSetsTLS(t *testing.T) {
-	testenv.Exclusive(t)
-	home, address := newHome(t), testenv.FreeAddresses(t, 1)[0]
-	former, err := testca.New("former")
-	require.NoError(t, err)
-	ca, err := testca.New("authority")
-	require.NoError(t, err)
-	cert, key, err := ca.Sign(testca.Hosts("127.0.0.1"))
-	require.NoError(t, err)
-	saved := func(pem []byte) []byte { return []byte("\uFEFF" + strings.ReplaceAll(string(pem), "\n", "\r\n")) }
-	require.NoError(t, testca.Write(home, saved(cert), saved(key), append(saved(former.PEM), saved(ca.PEM)...)))
-	files := quorumlock.TLSFiles{Cert: filepath.Join(home, testca.Cert), Key: filepath.Join(home, testca.Key), CA: filepath.Join(home, testca.CA)}
+	synctest.Test(t, func(t *testing.T) {
+		home, address := newHome(t), "127.0.0.1:7000"
+		former, err := testca.New("former")
+		require.NoError(t, err)
+		ca, err := testca.New("authority")
+		require.NoError(t, err)
+		cert, key, err := ca.Sign(testca.Hosts("127.0.0.1"))
+		require.NoError(t, err)
+		saved := func(pem []byte) []byte { return []byte("\uFEFF" + strings.ReplaceAll(string(pem), "\n", "\r\n")) }
+		require.NoError(t, testca.Write(home, saved(cert), saved(key), append(saved(former.PEM), saved(ca.PEM)...)))
+		files := quorumlock.TLSFiles{Cert: filepath.Join(home, testca.Cert), Key: filepath.Join(home, testca.Key), CA: filepath.Join(home, testca.CA)}
 
-	o, err := fromEnv(vars{
-		"MEMBERS": "1=" + address, "ADDRESS": address, "LISTEN": "", "DIR": "ql",
-		"TLS_CERT": files.Cert + "\r", "TLS_KEY": `"` + files.Key + `"`, "TLS_CA": "~/" + testca.CA,
+		o, err := fromEnv(vars{
+			"MEMBERS": "1=" + address, "ADDRESS": address, "LISTEN": "", "DIR": "ql",
+			"TLS_CERT": files.Cert + "\r", "TLS_KEY": `"` + files.Key + `"`, "TLS_CA": "~/" + testca.CA,
+		})
+		require.NoError(t, err)
+		require.Equal(t, &files, o.TLS)
+		lockOnce(t, o)
 	})
-	require.NoError(t, err)
-	require.Equal(t, &files, o.TLS)
-	lockOnce(t, o)
 }
 
 func TestFromEnvWarnsOfUnknownNames(t *testing.T) {

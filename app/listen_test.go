@@ -10,19 +10,21 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/app"
+	"github.com/quorumlock/quorumlock/internal/testing/simnet"
 	"github.com/quorumlock/quorumlock/internal/testing/testca"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // serving runs Serve until the test ends, and returns the address once it listens.
 func serving(t *testing.T, server *http.Server) string {
-	node := open(t, quorumlock.Dev())
+	node := open(t, dev(t))
 	server.Addr, server.Handler = testenv.FreeAddresses(t, 1)[0], app.Live(node)
 	served := make(chan error, 1)
 	go func() { served <- app.Serve(t.Context(), node, server) }()
@@ -46,7 +48,6 @@ func statusOf(url string, conf *tls.Config) int {
 }
 
 func TestServeHonoursTLSConfig(t *testing.T) {
-	testenv.Exclusive(t)
 	ca, err := testca.New("authority")
 	require.NoError(t, err)
 	cert, key, err := ca.Sign(testca.Hosts("127.0.0.1"))
@@ -86,7 +87,6 @@ func forHTTP2(t *testing.T, conf *tls.Config) *http.Server {
 }
 
 func TestServeRefusesTLSWithoutCertificate(t *testing.T) {
-	testenv.Exclusive(t)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	for _, server := range []*http.Server{
@@ -95,13 +95,12 @@ func TestServeRefusesTLSWithoutCertificate(t *testing.T) {
 		forHTTP2(t, &tls.Config{ClientAuth: tls.RequireAndVerifyClientCert, NextProtos: []string{"h2"}}),
 	} {
 		server.Addr = "127.0.0.1:0"
-		require.ErrorContains(t, app.Serve(ctx, open(t, quorumlock.Dev()), server), "TLSConfig has no certificate")
+		require.ErrorContains(t, app.Serve(ctx, open(t, dev(t)), server), "TLSConfig has no certificate")
 	}
 }
 
 // A server of unencrypted HTTP/2 has a TLSConfig that its program never asked for.
 func TestServeKeepsUnencryptedHTTP2(t *testing.T) {
-	testenv.Exclusive(t)
 	log := captureLog(t)
 	require.Equal(t, http.StatusOK, statusOf("http://"+serving(t, forHTTP2(t, nil)), nil))
 	require.Contains(t, log.String(), "plain text")
@@ -109,18 +108,23 @@ func TestServeKeepsUnencryptedHTTP2(t *testing.T) {
 
 // A probe answers, and then hangs up on a client that never sends the body that it announced.
 func TestProbeDoesNotWaitForABody(t *testing.T) {
-	testenv.Exclusive(t)
-	server := httptest.NewServer(app.Live(open(t, quorumlock.Dev())))
-	defer server.Close()
-	conn, err := net.Dial("tcp", server.Listener.Addr().String())
-	require.NoError(t, err)
-	defer conn.Close()
-	require.NoError(t, conn.SetDeadline(time.Now().Add(patience)))
-	_, err = fmt.Fprint(conn, "GET / HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n")
-	require.NoError(t, err)
-	answer, err := http.ReadResponse(bufio.NewReader(conn), nil)
-	require.NoError(t, err)
-	defer answer.Body.Close()
-	require.Equal(t, http.StatusOK, answer.StatusCode)
-	require.True(t, answer.Close)
+	synctest.Test(t, func(t *testing.T) {
+		host := simnet.New(simnet.Config{}).NewHost("")
+		l, err := host.Listen(":80")
+		require.NoError(t, err)
+		server := &httptest.Server{Listener: l, Config: &http.Server{Handler: app.Live(openInBubble(t, quorumlock.Dev()))}}
+		server.Start()
+		defer server.Close()
+		conn, err := host.Dial(t.Context(), l.Addr().String())
+		require.NoError(t, err)
+		defer conn.Close()
+		require.NoError(t, conn.SetDeadline(time.Now().Add(patience)))
+		_, err = fmt.Fprint(conn, "GET / HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n")
+		require.NoError(t, err)
+		answer, err := http.ReadResponse(bufio.NewReader(conn), nil)
+		require.NoError(t, err)
+		defer answer.Body.Close()
+		require.Equal(t, http.StatusOK, answer.StatusCode)
+		require.True(t, answer.Close)
+	})
 }
