@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
@@ -15,16 +16,16 @@ import (
 )
 
 func TestDeprecatedMetrics(t *testing.T) {
-	testenv.Exclusive(t)
-	n := open(t)
-	r := gather(t, metrics.New(n, metrics.WithNames()))
-	_, err := n.Acquire(t.Context(), "a")
-	require.NoError(t, err)
-	var waiter sync.WaitGroup
-	t.Cleanup(waiter.Wait)
-	waiter.Go(func() { _, _ = n.Acquire(t.Context(), "a") }) // waits until the test ends
-	testenv.Eventually(t, "the second acquire waits", func() bool { return n.Status().Groups[0].Waiting == 1 })
-	require.NoError(t, testutil.GatherAndCompare(r, strings.NewReader(`
+	synctest.Test(t, func(t *testing.T) {
+		n := open(t)
+		r := gather(t, metrics.New(n, metrics.WithNames()))
+		_, err := n.Acquire(t.Context(), "a")
+		require.NoError(t, err)
+		var waiter sync.WaitGroup
+		t.Cleanup(waiter.Wait)
+		waiter.Go(func() { _, _ = n.Acquire(t.Context(), "a") }) // waits until the test ends
+		testenv.Eventually(t, "the second acquire waits", func() bool { return n.Status().Groups[0].Waiting == 1 })
+		require.NoError(t, testutil.GatherAndCompare(r, strings.NewReader(`
 # HELP quorumlock_busiest_calls Acquires of the most requested lock names in this process; older calls count for less.
 # TYPE quorumlock_busiest_calls gauge
 quorumlock_busiest_calls{name="a"} 2
@@ -35,4 +36,5 @@ quorumlock_claims 2
 # TYPE quorumlock_members gauge
 quorumlock_members 1
 `), "quorumlock_busiest_calls", "quorumlock_claims", "quorumlock_members"))
+	})
 }

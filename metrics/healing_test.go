@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
@@ -25,23 +26,23 @@ quorumlock_member_changes_total{step="removed"} %[1]d
 
 // A collector that was made before the node had an id counts a healing.
 func TestHealingIsCounted(t *testing.T) {
-	c := testcluster.NewListed(t)
-	c.Open(0)
-	r := gather(t, metrics.New(c.Nodes[0]))
-	require.Zero(t, c.Nodes[0].Status().ReplicaID)
-	require.NoError(t, testutil.GatherAndCompare(r, memberChanges(0), "quorumlock_member_changes_total"))
-	require.NoError(t, testutil.GatherAndCompare(r, strings.NewReader(`
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, testcluster.Peers(5))
+		c.Nodes[0].Start()
+		r := gather(t, metrics.New(c.Nodes[0].Node))
+		require.Zero(t, c.Nodes[0].Status().ReplicaID)
+		require.NoError(t, testutil.GatherAndCompare(r, memberChanges(0), "quorumlock_member_changes_total"))
+		require.NoError(t, testutil.GatherAndCompare(r, strings.NewReader(`
 # HELP quorumlock_is_leader 1 if this replica considers itself the leader.
 # TYPE quorumlock_is_leader gauge
 quorumlock_is_leader 0
 `), "quorumlock_is_leader"), "its id and the leader's are both 0")
 
-	c.Open(1, 2, 3, 4)
-	c.AwaitHealed()
-	c.Wipe(4)
-	c.Open(4)
-	c.AwaitHealed()
-	testenv.Eventually(t, "each step is counted once", func() bool {
-		return testutil.GatherAndCompare(r, memberChanges(1), "quorumlock_member_changes_total") == nil
+		c.Up()
+		c.Nodes[4].Wipe()
+		c.Up()
+		testenv.Eventually(t, "each step is counted once", func() bool {
+			return testutil.GatherAndCompare(r, memberChanges(1), "quorumlock_member_changes_total") == nil
+		})
 	})
 }

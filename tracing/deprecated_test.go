@@ -4,22 +4,23 @@ package tracing_test
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 
-	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/tracing"
 )
 
 func TestDeprecatedWithoutHolds(t *testing.T) {
-	testenv.Exclusive(t)
-	c := open(t, sdktrace.AlwaysSample(), tracing.WithoutHolds())
-	spans := tracetest.NewSpanRecorder()
-	c.provider.RegisterSpanProcessor(spans)
-	_, err := c.Acquire(soon(t), "a")
-	require.NoError(t, err)
-	require.Len(t, spans.Started(), 1)
-	require.Equal(t, acquire, spans.Started()[0].Name())
+	synctest.Test(t, func(t *testing.T) {
+		c := open(t, sdktrace.AlwaysSample(), tracing.WithoutHolds())
+		spans := tracetest.NewSpanRecorder()
+		c.provider.RegisterSpanProcessor(spans)
+		_, err := c.Acquire(soon(t), "a")
+		require.NoError(t, err)
+		require.Len(t, spans.Started(), 1)
+		require.Equal(t, acquire, spans.Started()[0].Name())
+	})
 }
