@@ -52,6 +52,7 @@ func (c sessionCache) Get(string) (*tls.ClientSessionState, bool) { c.get(); ret
 func (c sessionCache) Put(string, *tls.ClientSessionState)        { c.put() }
 
 func TestCallbacksMayCloseTheirClient(t *testing.T) {
+	t.Parallel()
 	node := testcluster.Single(t, quorumlock.Options{})
 	for name, install := range map[string]func(o *Options, call func()){
 		"Token": func(o *Options, call func()) {
@@ -93,6 +94,7 @@ func TestCallbacksMayCloseTheirClient(t *testing.T) {
 }
 
 func TestAuthorizeMayCloseItsReplica(t *testing.T) {
+	t.Parallel()
 	for _, verb := range []Verb{VerbConnect, VerbAcquire} {
 		t.Run(string(verb), func(t *testing.T) {
 			node, c := testcluster.Single(t, quorumlock.Options{}), newCloser()

@@ -15,7 +15,6 @@ import (
 
 // A client finds its cluster among others by Options.Cluster, and its next process by the file beside its identity.
 func TestClientFindsItsCluster(t *testing.T) {
-	testenv.Exclusive(t)
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	serve := func(name string) string {

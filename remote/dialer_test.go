@@ -82,6 +82,7 @@ func (l logLines) Write(line []byte) (int, error) {
 }
 
 func TestCredentials(t *testing.T) {
+	t.Parallel()
 	node := testcluster.Single(t, quorumlock.Options{})
 	nobody := func(string) bool { return false }
 	t.Run("password, and other addresses refuse it", func(t *testing.T) {
@@ -162,6 +163,7 @@ func TestCredentials(t *testing.T) {
 
 // A tls.Config may be shared with other HTTP clients, which add h2 to it.
 func TestSharedTLSConfig(t *testing.T) {
+	t.Parallel()
 	server := httptest.NewUnstartedServer(NewHandler(testcluster.Single(t, quorumlock.Options{}), HandlerOptions{}))
 	server.EnableHTTP2, server.TLS = true, &tls.Config{NextProtos: []string{"h2", "http/1.1"}}
 	server.StartTLS()

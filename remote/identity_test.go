@@ -13,6 +13,8 @@ import (
 )
 
 // A client is resumed over real connections: after a crash, after a clean hand-over, and while its former process lives.
+//
+// Tests of identity files are not parallel: the child process of another test would share the lock on the file until its exec.
 func TestIdentityFile(t *testing.T) {
 	c := newCluster(t)
 	o := Options{SessionTTL: 5 * time.Second, IdentityFile: filepath.Join(t.TempDir(), "client.id")}

@@ -16,12 +16,16 @@ import (
 )
 
 func TestClientOfInstances(t *testing.T) {
+	t.Parallel()
+	testenv.SkipRealTime(t) // the founding takes a grace period
 	beforeFounding := time.Now()
-	voters, other := testcluster.OpenInstances(t)
+	c := testcluster.NewOn(t, testcluster.Loopback, testcluster.Discover(quorumlock.MaxVoters+1)).Up()
+	voters := c.Voters()
+	voter, other := voters[0].Node, c.Except(voters...)[0].Node
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	var urls []string
-	for _, n := range []*quorumlock.Node{other, other, other, voters[0]} {
+	for _, n := range []*quorumlock.Node{other, other, other, voter} {
 		server := httptest.NewServer(NewHandler(n, HandlerOptions{}))
 		defer server.Close()
 		urls = append(urls, server.URL)
@@ -33,7 +37,7 @@ func TestClientOfInstances(t *testing.T) {
 		return errors.As(refusal, &noReplica)
 	})
 	require.ErrorContains(t, refusal, "this instance hosts no replica")
-	require.Equal(t, link.NoReplicaError{Cluster: link.Cluster(voters[0]), ClusterID: voters[0].Status().ClusterID}, *noReplica)
+	require.Equal(t, link.NoReplicaError{Cluster: link.Cluster(voter), ClusterID: voter.Status().ClusterID}, *noReplica)
 	client, err := Connect(ctx, Options{Replicas: urls})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, client.Close()) }()

@@ -173,9 +173,9 @@ func serveInMemory(t *testing.T, h http.Handler, secure *httptest.Server) (*memo
 	}
 	if secure != nil {
 		server.TLSConfig = &tls.Config{Certificates: secure.TLS.Certificates}
-		go server.ServeTLS(port, "", "")
+		go func() { _ = server.ServeTLS(port, "", "") }()
 	} else {
-		go server.Serve(port)
+		go func() { _ = server.Serve(port) }()
 	}
 	t.Cleanup(func() {
 		_ = server.Close()

@@ -2,7 +2,6 @@ package remote
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -23,35 +22,29 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
+func TestMain(m *testing.M) {
+	testenv.WaitInParallel()
+	m.Run()
+}
+
 // A cluster is five replicas that serve clients on loopback.
 type cluster struct {
 	t       *testing.T
-	options map[uint64]quorumlock.Options
 	web     map[uint64]string
-	nodes   map[uint64]*quorumlock.Node
+	nodes   map[uint64]*testcluster.Node
 	servers map[uint64]*http.Server
 }
 
 func newCluster(t *testing.T) *cluster {
-	testenv.Exclusive(t)
-	c := &cluster{t: t, options: map[uint64]quorumlock.Options{}, web: map[uint64]string{}, nodes: map[uint64]*quorumlock.Node{}, servers: map[uint64]*http.Server{}}
-	addrs := testenv.FreeAddresses(t, 10)
-	members := map[uint64]string{}
-	for id := uint64(1); id <= 5; id++ {
-		members[id], c.web[id] = addrs[id-1], addrs[id+4]
-	}
-	for id, address := range members {
-		c.options[id] = quorumlock.Options{ReplicaID: id, Address: address, Members: members, Dir: t.TempDir(), SessionTTL: testcluster.SessionTTL}
+	c := &cluster{t: t, web: map[uint64]string{}, nodes: map[uint64]*testcluster.Node{}, servers: map[uint64]*http.Server{}}
+	replicas := testcluster.NewOn(t, testcluster.Loopback, testcluster.Members(5), func(o *quorumlock.Options) { o.SessionTTL = testcluster.SessionTTL })
+	for _, n := range replicas.Nodes {
+		id := n.Options.ReplicaID
+		c.nodes[id], c.web[id] = n, testenv.FreeAddresses(t, 1)[0]
 		c.open(id)
+		t.Cleanup(func() { require.NoError(t, c.servers[id].Close()) })
 	}
-	t.Cleanup(func() {
-		for id, n := range c.nodes {
-			require.NoError(t, errors.Join(n.Close(), c.servers[id].Close()))
-		}
-	})
-	for _, n := range c.nodes {
-		testcluster.AwaitReady(t, n)
-	}
+	replicas.AwaitHealthy(testenv.Patience)
 	return c
 }
 
@@ -62,12 +55,12 @@ func (c *cluster) soon() context.Context {
 }
 
 func (c *cluster) open(id uint64) {
-	n, err := quorumlock.Open(c.options[id])
-	require.NoError(c.t, err)
+	n := c.nodes[id].Start().Node
 	l, err := net.Listen("tcp", c.web[id])
 	require.NoError(c.t, err)
-	c.nodes[id], c.servers[id] = n, &http.Server{Handler: NewHandler(n, HandlerOptions{}), Protocols: Protocols()}
-	go c.servers[id].Serve(l)
+	server := &http.Server{Handler: NewHandler(n, HandlerOptions{}), Protocols: Protocols()}
+	c.servers[id] = server
+	go func() { _ = server.Serve(l) }()
 }
 
 func (c *cluster) close(id uint64) {
@@ -93,6 +86,7 @@ func (c *cluster) connect() *quorumlock.Node {
 // All replicas are restarted in turn while clients hold locks and work. No client loses a hold, and no two are
 // in one lock. With QUORUMLOCK_TEST_LONG=1 there are 200 clients.
 func TestRollingRestart(t *testing.T) {
+	t.Parallel()
 	c, clients := newCluster(t), 10
 	if os.Getenv(testenv.LongVar) != "" {
 		clients = 200
@@ -152,13 +146,14 @@ func TestRollingRestart(t *testing.T) {
 }
 
 func TestConnectWithoutReplicas(t *testing.T) {
+	t.Parallel()
 	_, err := Connect(t.Context(), Options{})
 	require.ErrorIs(t, err, quorumlock.ErrOptions)
 	_, err = Connect(t.Context(), Options{Replicas: []string{"ftp://127.0.0.1:1"}})
 	require.ErrorIs(t, err, quorumlock.ErrOptions)
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
-	_, err = Connect(ctx, Options{Replicas: []string{"http://127.0.0.1:1"}})
+	_, err = Connect(ctx, Options{Replicas: []string{"http://" + testenv.FreeAddresses(t, 1)[0]}})
 	require.ErrorIs(t, err, quorumlock.ErrNoQuorum)
 	require.ErrorIs(t, err, context.DeadlineExceeded)
 }
@@ -177,7 +172,7 @@ func TestEachAddressOfAName(t *testing.T) {
 			w.Header().Set("Upgrade", linkProtocol)
 			w.WriteHeader(http.StatusSwitchingProtocols)
 		})}
-		go s.Serve(l)
+		go func() { _ = s.Serve(l) }()
 		t.Cleanup(func() { _ = s.Close() })
 		_, port, err := net.SplitHostPort(l.Addr().String())
 		require.NoError(t, err)

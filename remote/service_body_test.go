@@ -108,7 +108,7 @@ func TestServersReadTimeoutBoundsABody(t *testing.T) {
 		proxy, err := NewProxy([]string{"127.0.0.1:7100"}, nil) // it is never dialled
 		require.NoError(t, err)
 		port, server := newMemoryPort(), &http.Server{Handler: proxy, ReadTimeout: time.Minute}
-		go server.Serve(port)
+		go func() { _ = server.Serve(port) }()
 		defer server.Close()
 		conn, err := port.dial(t.Context(), "", "")
 		require.NoError(t, err)

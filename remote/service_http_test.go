@@ -33,6 +33,7 @@ type rawCaller struct {
 }
 
 func TestServiceOverHTTP(t *testing.T) {
+	t.Parallel()
 	c := rawCaller{node: testcluster.Single(t, quorumlock.Options{})}
 	c.server = httptest.NewUnstartedServer(NewHandler(c.node, HandlerOptions{Authorize: func(_ context.Context, a Access) error {
 		if a.Name == "secret" {

@@ -27,6 +27,7 @@ func numberedSession(t *testing.T) (*quorumlock.Node, quorumlockv1connect.LockSe
 }
 
 func TestOnlyCountedLocksHavePermits(t *testing.T) {
+	t.Parallel()
 	_, client, session := numberedSession(t)
 	for _, mode := range []quorumlockv1.Mode{quorumlockv1.Mode_MODE_UNSPECIFIED, quorumlockv1.Mode_MODE_EXCLUSIVE, quorumlockv1.Mode_MODE_SHARED} {
 		for field, r := range map[string]*quorumlockv1.AcquireRequest{"limit": {Limit: 3}, "permits": {Permits: 3}} {
@@ -51,6 +52,7 @@ func TestOnlyCountedLocksHavePermits(t *testing.T) {
 }
 
 func TestServiceNamesLostHolds(t *testing.T) {
+	t.Parallel()
 	node, client, session := numberedSession(t)
 	acquire := &quorumlockv1.AcquireRequest{SessionId: session, Name: "leader", Number: 7}
 	g, err := client.Acquire(t.Context(), acquire)

@@ -52,7 +52,7 @@ func (c *cluster) door() string {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(c.t, err)
 	server := &http.Server{Handler: proxy, Protocols: Protocols()}
-	go server.Serve(l)
+	go func() { _ = server.Serve(l) }()
 	c.t.Cleanup(func() { require.NoError(c.t, server.Close()) })
 	return l.Addr().String()
 }
@@ -66,6 +66,7 @@ func (c *cluster) urls() (urls []string) {
 
 // Each curl command of docs/CLIENTS.md does what it says.
 func TestServiceDocument(t *testing.T) {
+	t.Parallel()
 	needs(t, "curl", "--version")
 	page, err := os.ReadFile("../docs/CLIENTS.md")
 	require.NoError(t, err)
@@ -145,6 +146,7 @@ func shape(name string, v any) any {
 
 // A client that Debian's grpcio and protoc make of the contract, over gRPC.
 func TestPython(t *testing.T) {
+	t.Parallel()
 	python := "/usr/bin/python3" // for which Debian has packages
 	needs(t, python, "-c", "import grpc, grpc_tools")
 	dir := t.TempDir()
@@ -157,6 +159,7 @@ func TestPython(t *testing.T) {
 
 // A client of @connectrpc/connect-node, over gRPC-Web and gRPC.
 func TestNode(t *testing.T) {
+	t.Parallel()
 	needs(t, "npm", "--version")
 	dir := filepath.Join(t.TempDir(), "node")
 	require.NoError(t, os.CopyFS(dir, os.DirFS("testdata/node")))
@@ -184,6 +187,7 @@ func run(t *testing.T, env []string, program string, args ...string) {
 
 // A waiting call outlives the replica that serves it: the proxy repeats it elsewhere, and it keeps its place.
 func TestProxyRepeatsAWait(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t)
 	transport := newHTTP2Transport(nil)
 	client := quorumlockv1connect.NewLockServiceClient(&http.Client{Transport: transport}, "http://"+c.door(), connect.WithGRPC())
@@ -228,6 +232,7 @@ func TestProxyRepeatsAWait(t *testing.T) {
 
 // The application decides on each call, and a session belongs to whoever has opened it.
 func TestServiceAsksWhoMay(t *testing.T) {
+	t.Parallel()
 	node := testcluster.Single(t, quorumlock.Options{})
 	server := httptest.NewUnstartedServer(NewHandler(node, HandlerOptions{MaxClients: 2, Authorize: func(_ context.Context, a Access) error {
 		if strings.HasPrefix(a.Name, "secret") {
@@ -286,6 +291,7 @@ func TestServiceAsksWhoMay(t *testing.T) {
 
 // A call without a deadline gets one, which leaves room for its wait. A caller's own deadline stays.
 func TestServiceBoundsCalls(t *testing.T) {
+	t.Parallel()
 	node := testcluster.Single(t, quorumlock.Options{})
 	deadlines := make(chan time.Time, 1)
 	server := httptest.NewServer(NewHandler(node, HandlerOptions{Authorize: func(ctx context.Context, a Access) error {

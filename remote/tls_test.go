@@ -22,6 +22,7 @@ import (
 
 // Clients are known by their certificates, and may do what the application allows each.
 func TestClientCertificates(t *testing.T) {
+	t.Parallel()
 	servers, clients, strangers := authority(t, "servers"), authority(t, "clients"), authority(t, "strangers")
 	node := testcluster.Single(t, quorumlock.Options{})
 	address := testenv.FreeAddresses(t, 1)[0]
@@ -39,7 +40,7 @@ func TestClientCertificates(t *testing.T) {
 	}}
 	l, err := net.Listen("tcp", address)
 	require.NoError(t, err)
-	go server.ServeTLS(l, "", "")
+	go func() { _ = server.ServeTLS(l, "", "") }()
 	t.Cleanup(func() { require.NoError(t, server.Close()) })
 
 	soon, cancel := context.WithTimeout(t.Context(), testenv.Patience)
@@ -129,7 +130,7 @@ func TestWrongURL(t *testing.T) {
 		t.Cleanup(func() { _ = l.Close() })
 		callers := &door{Listener: l}
 		ctx := callers.untilTheNextButOne(t.Context())
-		go serve(callers)
+		go func() { _ = serve(callers) }()
 		url := "http://" + l.Addr().String()
 		_, err = Connect(ctx, Options{Replicas: []string{url}})
 		require.ErrorIs(t, err, context.Canceled)

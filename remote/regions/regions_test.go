@@ -81,7 +81,7 @@ func serve(t *testing.T, c *locktest.Cluster, d *distance) (urls []string) {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		require.NoError(t, err)
 		server := &http.Server{Handler: remote.NewHandler(c.Node(id), remote.HandlerOptions{}), Protocols: remote.Protocols()}
-		go server.Serve(l)
+		go func() { _ = server.Serve(l) }()
 		t.Cleanup(func() { _ = server.Close() })
 		urls = append(urls, "http://"+d.to(t, l.Addr().String()))
 	}
@@ -92,7 +92,7 @@ func serve(t *testing.T, c *locktest.Cluster, d *distance) (urls []string) {
 // when it ends.
 func TestRegions(t *testing.T) {
 	conf := locktest.Config{Replicas: 3}
-	us, eu := testcluster.Locktest(t, conf), testcluster.New(t, conf)
+	us, eu := testcluster.Locktest(t, conf), testcluster.Locktest(t, conf)
 	soon, cancel := context.WithTimeout(t.Context(), 2*testenv.Patience)
 	defer cancel()
 	var sea distance

@@ -28,7 +28,7 @@ func TestResumeAfterACrash(t *testing.T) {
 			probe.Install(&o, &lab.Hardware{Clock: lab.NewClock().Now})
 			n, err := link.Open(ctx, &o, &link.Identity{Secret: secret[:]}, func(context.Context) (link.Stream, error) {
 				client, server := link.Pipe()
-				go link.Serve(t.Context(), replica, &link.Caller{MaxClients: 10}, server)
+				go func() { _ = link.Serve(t.Context(), replica, &link.Caller{MaxClients: 10}, server) }()
 				return client, nil
 			})
 			node, _ := n.(*quorumlock.Node)
