@@ -421,7 +421,7 @@ func (o *Options) fillDependencies() {
 	overrides.MaxLevel = cmp.Or(overrides.MaxLevel, wire.Version)
 	// Grace is how long a cluster bootstrapped from Peers waits for the leases of a previous cluster to expire. Clients
 	// default to DefaultSessionTTL, even if the replicas use a shorter TTL.
-	overrides.Grace = cmp.Or(overrides.Grace, max(o.SessionTTL, DefaultSessionTTL))
+	overrides.Grace = cmp.Or(overrides.Grace, max(o.SessionTTL, overrides.Discovery.MinGrace()))
 }
 
 // replicaConfig returns the configuration of the Raft engine.
@@ -458,7 +458,7 @@ func (o *Options) nodeConfig() node.Config {
 	c := node.Config{Quotas: o.Quotas, Grace: o.overrides.Grace, Process: proc.Config{
 		ReplicaID: o.ReplicaID, Cluster: o.Cluster, Owner: o.Owner, SessionTTL: o.SessionTTL, ElectionTimeout: o.ElectionTimeout,
 		MaxLevel: o.overrides.MaxLevel, Log: o.Logger, Clock: o.overrides.Clock, LeaseClock: o.overrides.LeaseClock, Jitter: o.overrides.Jitter,
-		Scheduling: o.scheduling,
+		Scheduling: o.scheduling, Discovery: o.overrides.Discovery,
 	}}
 	if f := o.OnJeopardy; f != nil {
 		c.OnJeopardy = func(s *session.Session, until time.Time) { f((*Session)(s), until) }

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 )
@@ -28,7 +27,7 @@ func NewInstanceClient(cfg Config, groups int, route link.Route) *InstanceClient
 		}
 		return nil
 	}
-	cfg.maxRemoteLease = limits.MaxRemoteTTL(cfg.Process.ElectionTimeout)
+	cfg.maxRemoteLease = cfg.Process.MaxRemoteTTL()
 	c.newManager(proc.New(cfg.Process), cfg, groups)
 	return &InstanceClient{c, c.firstHandshake(cfg)}
 }

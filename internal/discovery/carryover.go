@@ -8,7 +8,6 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
-	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 )
 
 // A Client has the hooks by which a founding or a restart reaches the program's locks. They must not call the Instance.
@@ -72,7 +71,7 @@ func (in *Instance) readBackup() error {
 		return fmt.Errorf("quorumlock: backup cannot be read: %w", err)
 	}
 	defer func() { _ = f.Close() }()
-	if err := in.carryover.AddBackup(f, min(in.cfg.Grace, limits.DefaultSessionTTL)); err != nil {
+	if err := in.carryover.AddBackup(f, min(in.cfg.Grace, in.Discovery.MinGrace())); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	return nil

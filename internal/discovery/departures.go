@@ -43,7 +43,7 @@ type sightingReport struct {
 // then ended, and l names whatever has succeeded it.
 func (s *sighting) hasDeparted(l *list) bool {
 	isNewer := func(listed string) bool { return !slices.Contains(s.answer, listed) }
-	return s.endedIn == l.digest || l.askedAt-s.since >= maxAnswerAge || s.answer != nil && slices.ContainsFunc(l.addresses, isNewer)
+	return s.endedIn == l.digest || l.askedAt-s.since >= l.answerAge() || s.answer != nil && slices.ContainsFunc(l.addresses, isNewer)
 }
 
 // sightings has the members of each cluster that an instance has followed, until it sees a later cluster run. Forgetting
@@ -145,5 +145,5 @@ func (all sightings) obstacle(l *list) string {
 	}
 	slices.Sort(unaccounted)
 	return fmt.Sprintf("the replicas at %s are not listed, but may be newer than a cached answer of Discover. That is ruled out %v after their start",
-		abbreviate(slices.Compact(unaccounted)), maxAnswerAge)
+		abbreviate(slices.Compact(unaccounted)), l.answerAge())
 }

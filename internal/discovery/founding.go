@@ -98,7 +98,11 @@ func (in *Instance) maybeFoundLocked() {
 		return
 	}
 	clockOffset := in.compareClocksLocked(in.list.addresses, 1 /* quorum */)
-	c := &cluster{ID: rand.Text(), Start: in.Clock.Now().Add(clockOffset + in.cfg.Grace).UnixMilli(), Members: []member{{founderID, in.address, true}}}
+	start := in.Clock.Now().Add(clockOffset)
+	if in.Discovery.NeedsGrace() {
+		start = start.Add(in.cfg.Grace)
+	}
+	c := &cluster{ID: rand.Text(), Start: start.UnixMilli(), Members: []member{{founderID, in.address, true}}}
 	in.Log.Info("founding a cluster", "instances", len(reports))
 	in.followProposedLocked(c)
 	in.founding = true

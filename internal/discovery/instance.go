@@ -1,6 +1,7 @@
 package discovery
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -103,6 +104,7 @@ func New(cfg Config) (*Instance, error) {
 		wake: make(chan struct{}, 1), replan: make(chan struct{}, 1), joined: make(chan struct{}),
 	}
 	in.list.rooted, in.clocks.compared = make(map[string]bool), make(chan struct{})
+	in.list.maxAge = in.Discovery.AnswerAge
 	in.lookUpAsListed()
 	in.hostBackoff = backoff.Exponential{Min: minHostBackoffFactor * in.unit(), Max: maxHostBackoffFactor * in.unit()}
 	err := in.readBackup()
@@ -130,7 +132,9 @@ func (in *Instance) Start() {
 }
 
 // unit returns the duration from which the instance derives its intervals and timeouts.
-func (in *Instance) unit() time.Duration { return peer.BaseTimeout(in.ElectionTimeout) }
+func (in *Instance) unit() time.Duration {
+	return max(in.ElectionTimeout, cmp.Or(in.Discovery.Unit, peer.BaseTimeout(0)))
+}
 
 // ageLocked returns the instance's age, which is never 0.
 func (in *Instance) ageLocked() time.Duration { return max(in.Uptime(), in.formerAge, 1) }

@@ -38,10 +38,14 @@ type list struct {
 	lastNamed      map[string]time.Duration // by address
 	rooted         map[string]bool          // the hosts of those addresses that were written with a trailing dot
 
+	maxAge   time.Duration // see answerAge
 	history  answerHistory
 	shared   *sharedAnswer // has the same addresses, or is nil
 	sharedBy string        // the lowest address that is known to share such an answer, or ""
 }
+
+// answerAge returns how long a founding must suspect an answer of being out of date.
+func (l *list) answerAge() time.Duration { return cmp.Or(l.maxAge, maxAnswerAge) }
 
 func (l *list) has(address string) bool {
 	_, found := slices.BinarySearch(l.addresses, address)

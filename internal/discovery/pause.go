@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 )
 
 var (
@@ -35,7 +34,7 @@ func (in *Instance) MayServe() bool { return int64(in.LeaseClock()) < in.pause.s
 // checkPauseLocked lets the hosted replica serve for a little less than the shortest grace period, unless the process
 // was paused for that long and has not ruled out a successor yet.
 func (in *Instance) checkPauseLocked() {
-	p, now, limit := &in.pause, in.LeaseClock(), limits.MaxRemoteTTL(in.ElectionTimeout)-in.unit()
+	p, now, limit := &in.pause, in.LeaseClock(), in.MaxRemoteTTL()-in.unit()
 	if now-p.checkedAt >= limit {
 		p.resumedAt, in.absentAt, in.list.mayBeBehind = in.Uptime(), in.Uptime(), true
 	}

@@ -8,15 +8,12 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
-	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 )
 
 // This file resumes the replica of a former process. Its safety rests on each condition here: see
 // docs/design/discovery.md, "Resuming a replica", and the model in internal/testing/spin.
 
 const (
-	// shortGap is a time in which no founding grants anything. It is the shortest grace period, less a margin for drift.
-	shortGap = limits.DefaultSessionTTL * 4 / 5
 	// maxResumeAttempts keeps a directory that crashes its process from doing so for good.
 	maxResumeAttempts = 3
 
@@ -30,6 +27,9 @@ type resumption struct {
 	adoptAfter time.Duration // the uptime from which it gives way to its cluster, which runs without it
 }
 
+// shortGap returns a time in which no founding grants anything. It is the shortest grace period, less a margin for drift.
+func (in *Instance) shortGap() time.Duration { return in.Discovery.MinGrace() * 4 / 5 }
+
 // gap returns the time since the replica last ran. The wall clock also counts while a virtual machine is frozen.
 func (in *Instance) gap(r *replicaRecord) time.Duration {
 	return max((in.LeaseClock() - r.LeaseClock).Abs(), in.Clock.Since(time.UnixMilli(r.Clock)))
@@ -41,7 +41,7 @@ func (in *Instance) resumeTargetsLocked() (targets []string) {
 	switch {
 	case p == nil:
 		return nil
-	case in.gap(p.replicaRecord) < shortGap:
+	case in.gap(p.replicaRecord) < in.shortGap():
 		return in.list.addresses
 	}
 	for _, m := range p.Cluster.Members {
@@ -111,7 +111,7 @@ func (in *Instance) hasWitnessLocked(p *resumption) bool {
 func (in *Instance) isGapShortLocked(p *resumption) bool {
 	l := &in.list
 	switch {
-	case in.gap(p.replicaRecord) >= shortGap, in.omissionLocked() != "":
+	case in.gap(p.replicaRecord) >= in.shortGap(), in.omissionLocked() != "":
 		return false
 	case l.digest != p.List && !l.settled(settleFactor*in.unit()/2): // one answer may be a sample
 		return false
@@ -133,11 +133,11 @@ type promises map[string]time.Duration
 
 // obstacle names a promise that forbids a founding by l, or returns "".
 func (all promises) obstacle(l *list) string {
-	maps.DeleteFunc(all, func(_ string, at time.Duration) bool { return l.askedAt-at >= maxAnswerAge })
+	maps.DeleteFunc(all, func(_ string, at time.Duration) bool { return l.askedAt-at >= l.answerAge() })
 	for _, address := range slices.Sorted(maps.Keys(all)) {
 		if !l.has(address) {
 			return fmt.Sprintf("the instance at %s is not listed, but may have restarted since a cached answer of Discover. That is ruled out %v after its restart",
-				peer.Printable(address), maxAnswerAge)
+				peer.Printable(address), l.answerAge())
 		}
 	}
 	return ""

@@ -43,7 +43,7 @@ type formerHolds struct {
 func newFormerHolds(cl *client.InstanceClient, operator forwardingOperator, grace time.Duration) *formerHolds {
 	return &formerHolds{
 		client: cl, operator: operator, process: rand.Text(), ended: make(map[string]string),
-		guarantees: cl.Manager.TrackGuarantees(min(grace, limits.DefaultSessionTTL)), // the founder's SessionTTL may be shorter
+		guarantees: cl.Manager.TrackGuarantees(min(grace, cl.Manager.Discovery.MinGrace())), // the founder's SessionTTL may be shorter
 	}
 }
 

@@ -7,7 +7,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cluster/members"
 	"github.com/quorumlock/quorumlock/internal/discovery"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/locktype"
 )
@@ -20,7 +19,7 @@ type hostedReplica struct {
 
 // openHosted starts a replica for an instance with the configuration c.
 func openHosted(c Config, cfg discovery.ReplicaConfig, open Opener) (discovery.Replica, error) {
-	own := Config{Process: c.Process, Grace: c.Grace, claimsFrom: cfg.ClaimsFrom, guardLink: cfg.GuardLink, maxRemoteTTL: limits.MaxRemoteTTL(c.Process.ElectionTimeout)}
+	own := Config{Process: c.Process, Grace: c.Grace, claimsFrom: cfg.ClaimsFrom, guardLink: cfg.GuardLink, maxRemoteTTL: c.Process.MaxRemoteTTL()}
 	own.Process.ReplicaID, own.Process.Log, own.Process.Scheduling = cfg.Engine.ReplicaID, cfg.Engine.Logger, c.Process.Scheduling.Fresh()
 	n, r, err := startReplica(own, cfg.Engine, open, cfg.Restore)
 	if err != nil {

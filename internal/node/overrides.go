@@ -22,6 +22,8 @@ type Overrides struct {
 	Grace           time.Duration // how long a new cluster grants no locks, in case it replaces one whose leases still run
 	StoredID        uint64        // replaces the automatically assigned replica ID that the data directory stores
 
+	Discovery proc.DiscoveryTimes
+
 	OpenEngine Opener           // starts the Raft engine
 	Platform   replica.Platform // the engine's network and disk
 }

@@ -191,6 +191,9 @@ func slicePart[T any](all []T, i uint64) []T {
 // started. minWait is the shortest grace period.
 func (r *Restoration) Run(lr *local.Replica, minWait time.Duration) {
 	grace := max(r.longestTTL, lr.SessionTTL, minWait)
+	if !lr.Discovery.NeedsGrace() {
+		grace = session.MaxTokenAhead
+	}
 	lr.RecordGracePeriod(grace)
 	if r.info.Sum == carryoverChecksum {
 		lr.Log.Info("new cluster: locks are granted after a grace period", "ttl", grace)

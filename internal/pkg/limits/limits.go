@@ -71,13 +71,6 @@ const (
 	MinTTLElectionTimeouts = 5
 )
 
-// MaxRemoteTTL returns the longest TTL of a process that locks through a cluster of instances without being one. The
-// grace period of every founder with the same election timeout covers it. It must not depend on SessionTTL, which a
-// rolling update may change.
-func MaxRemoteTTL(electionTimeout time.Duration) time.Duration {
-	return max(DefaultSessionTTL, MinTTLElectionTimeouts*electionTimeout)
-}
-
 // QuotaBurst returns the effective burst of a rate quota: burst if it is set, and otherwise the rate rounded up.
 func QuotaBurst(rate float64, burst int) int {
 	if burst > 0 {

@@ -19,6 +19,8 @@ type Config struct {
 	ElectionTimeout time.Duration
 	MaxLevel        byte // the highest feature level (version of the log format) that this process supports
 
+	Discovery DiscoveryTimes
+
 	Log        *slog.Logger
 	Clock      clock.Clock
 	LeaseClock LeaseClock

@@ -20,7 +20,7 @@ var mayImport = map[string][]string{
 	"internal/pkg/histogram": {"locktype"},
 	"internal/pkg/limits":    {"internal/state/wire"},
 	"internal/pkg/pipeline":  {"internal/pkg/limits"},
-	"internal/pkg/proc":      {"internal/pkg/logqueue"},
+	"internal/pkg/proc":      {"internal/pkg/limits", "internal/pkg/logqueue"},
 	"internal/pkg/shard":     {"internal/state/lockfsm"},
 
 	// Packages that other modules import.
@@ -69,7 +69,7 @@ var mayImport = map[string][]string{
 	"remote":             {".", "fencing", "remote/quorumlockv1", "remote/quorumlockv1/...", "internal/link", "internal/typed"},
 	"remote/...":         {"remote/..."},
 	"remote/regions":     {".", "remote", "fencing"},
-	"locktest":           {".", "sessions", "fencing", "internal/link", "internal/testing/lab", "internal/testing/probe"},
+	"locktest":           {".", "sessions", "fencing", "internal/link", "internal/testing/lab", "internal/testing/probe", "internal/testing/simnet"},
 	"examples/...":       {".", "app", "metrics", "election", "locktest", "dashboard", "remote", "sessions", "fencing", "fencing/...", "internal/testing/crew", "internal/testing/ports"},
 	"examples/torture":   {"tests/torture"},
 	"bench":              {".", "remote", "fencing", "internal/pkg/shard", "internal/testing/lab", "internal/testing/probe", "internal/testing/ports", "internal/testing/subprocess"},
