@@ -3,7 +3,9 @@ package locktest
 import (
 	"context"
 	"errors"
+	"slices"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/quorumlock/quorumlock"
@@ -17,20 +19,26 @@ import (
 type Client struct {
 	*quorumlock.Node
 
-	replicas []uint64
-	route    *lab.Route // the simulated network path to the replicas
-	clock    *lab.Clock // measures the client's leases
+	cluster *Cluster
+	route   *lab.Route // the simulated network path to the replicas
+	clock   *lab.Clock // measures the client's leases
+
+	mu       sync.Mutex
+	replicas []uint64 // those that it dials unless it is cut
+	isCut    bool
 }
 
 // Client connects a new client. Only the options that also exist in remote.Options apply, and none is required. The
 // client is closed with the cluster, or earlier by its Shutdown or Close. If ctx ends before a replica responds, the
 // error matches ctx's error.
+//
+// Instances limit a client's TTL to their shortest grace period, and refuse a longer one with ErrOptions. That is 3 s by
+// default, and 10 s as in production if their ElectionTimeout is a second.
 func (c *Cluster) Client(ctx context.Context, o quorumlock.Options) (*Client, error) {
 	if ctx == nil {
 		return nil, errNilContext()
 	}
-	client := &Client{replicas: c.Replicas(), clock: lab.NewClock()}
-	client.route = c.clientLinks.NewRoute(client.replicas...)
+	client := &Client{cluster: c, route: c.clientLinks.NewRoute(), clock: lab.NewClock()}
 	// Inject simulated hardware into the options, through a hook for tests. A client has only a lease clock, given as a
 	// function that maps real time to simulated time.
 	probe.Install(&o, &lab.Hardware{Clock: client.clock.Now})
@@ -40,32 +48,39 @@ func (c *Cluster) Client(ctx context.Context, o quorumlock.Options) (*Client, er
 	if o.Owner == "" {
 		o.Owner = "client-" + strconv.FormatUint(c.clientCount.Add(1), 10)
 	}
-	node, err := link.Open(ctx, &o, nil /* no resumable identity */, client.route.Dial) // opens a node without a replica
+	node, err := link.Open(ctx, &o, nil /* no resumable identity */, client.dial) // opens a node without a replica
 	if err != nil {
 		return nil, err
 	}
 	client.Node = node.(*quorumlock.Node)
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.clientsClosed {
+	closing := c.closing
+	if !closing {
+		c.clients = append(c.clients, client)
+	}
+	c.mu.Unlock()
+	if closing {
 		return nil, errors.Join(quorumlock.ErrClosed, client.Close())
 	}
-	c.clients = append(c.clients, client)
 	return client, nil
 }
 
-func (c *Cluster) closeClients() (err error) {
+// dial opens a link. It first follows a change of the instances, as a client does that resolves their name.
+func (c *Client) dial(ctx context.Context) (link.Stream, error) {
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.clientsClosed = true
-	for _, client := range c.clients {
-		err = errors.Join(err, client.Close())
+	if replicas := c.cluster.Replicas(); !c.isCut && !slices.Equal(replicas, c.replicas) {
+		c.replicas = replicas
+		c.route.SetReachable(replicas...)
 	}
-	return err
+	c.mu.Unlock()
+	return c.route.Dial(ctx)
 }
 
 // Cut breaks the client's link. From then on the client can reach only the given replicas, or none if none is given.
 func (c *Client) Cut(reachable ...uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.isCut = true
 	c.route.SetReachable(reachable...)
 	c.route.Cut()
 }
@@ -83,6 +98,9 @@ func (c *Client) Pause() { c.route.SetPaused(true) }
 
 // Heal undoes Cut, Swallow, Delay and Pause. Traffic that Pause held back is delivered.
 func (c *Client) Heal() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.isCut = false
 	c.route.SetFaults(lab.Faults{})
 	c.route.SetReachable(c.replicas...)
 	c.route.SetPaused(false)

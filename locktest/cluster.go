@@ -1,10 +1,10 @@
 package locktest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -30,32 +30,39 @@ const (
 
 // Config configures a cluster. The zero value is five replicas.
 type Config struct {
-	// Replicas is the number of replicas. Default: 5.
+	// Replicas is the number of replicas, whose membership is fixed. Default: 5, unless Instances is set.
 	Replicas int
-	// Options, if set, is called before each start of a replica and may change its options. It must not change IDs,
-	// addresses or directories.
+	// Options, if set, is called before each start of a replica or an instance, and may change its options. It must not
+	// change IDs, addresses or directories, or set Discover or Peers. For an instance, o.ReplicaID is its number during
+	// the call.
 	Options func(o *quorumlock.Options)
 	// Seed is the random seed for Drop, Duplicate and Delay. The order of messages still varies between runs. Default:
 	// a random seed, which New logs.
 	Seed uint64
+	// Instances, if set in place of Replicas, starts this many identical instances with quorumlock.Options.Discover. They
+	// choose their voters themselves, and found a new cluster when most of those are lost.
+	Instances int
 }
 
-// A Cluster is a cluster of replicas in this process, numbered from 1. It is safe for
-// concurrent use.
+// A Cluster is a cluster of replicas or instances in this process, numbered from 1. It is safe for concurrent use.
+//
+// With Config.Instances, each method takes and returns the numbers of instances in place of replica IDs. An instance keeps
+// its number, whereas the replica IDs in its Status change.
 type Cluster struct {
-	peerNetwork *lab.Network     // simulated network between the replicas
-	hosts       map[uint64]*host // the simulated hardware of each replica, by replica ID
-	dir         string
+	deployment deployment
+	configure  func(*quorumlock.Options) // Config.Options; may be nil
+	peerFaults *lab.PeerFaults           // applies to the messages between replicas
+	hosts      hosts
+	dir        string
 
 	clientLinks *lab.Links    // simulated connections between clients (nodes without a replica) and replicas
 	clientCount atomic.Uint64 // number of clients ever created, for their default owner names
 
 	mu              sync.Mutex
 	clients         []*Client
-	clientsClosed   bool          // set by Close; new clients are rejected
+	closing         bool          // set by Close; new clients and instances are rejected
 	drop, duplicate float64       // probabilities set by Drop and Duplicate
 	delay           time.Duration // maximum set by Delay
-	closeOnce       sync.Once
 	closed          chan struct{}
 	closeErr        error
 }
@@ -88,11 +95,13 @@ func Open(ctx context.Context, conf Config) (*Cluster, error) {
 	if ctx == nil {
 		return nil, errNilContext()
 	}
-	if conf.Replicas == 0 {
-		conf.Replicas = 5
-	}
-	if conf.Replicas < 1 {
+	switch {
+	case conf.Replicas < 0:
 		return nil, fmt.Errorf("locktest: %d replicas", conf.Replicas)
+	case conf.Instances < 0:
+		return nil, fmt.Errorf("locktest: Config.Instances is %d: must not be negative", conf.Instances)
+	case conf.Replicas > 0 && conf.Instances > 0:
+		return nil, fmt.Errorf("locktest: Config.Replicas is %d and Config.Instances is %d: set only one, since instances choose their replicas themselves", conf.Replicas, conf.Instances)
 	}
 	if conf.Seed == 0 {
 		conf.Seed = rand.Uint64()
@@ -101,31 +110,18 @@ func Open(ctx context.Context, conf Config) (*Cluster, error) {
 	if err != nil {
 		return nil, fmt.Errorf("locktest: %w", err)
 	}
-	c := &Cluster{
-		peerNetwork: lab.NewNetwork(conf.Seed),
-		hosts:       make(map[uint64]*host),
-		dir:         dir,
-		closed:      make(chan struct{}),
-	}
+	c := &Cluster{configure: conf.Options, dir: dir, closed: make(chan struct{})}
 	c.clientLinks = lab.NewLinks(c.runningNode, nil /* onClose */)
-	members := make(map[uint64]string)
-	for id := range uint64(conf.Replicas) {
-		members[id+1] = "replica-" + strconv.FormatUint(id+1, 10) + ":7000"
+	size := cmp.Or(conf.Instances, conf.Replicas, 5)
+	if conf.Instances > 0 {
+		c.peerFaults = lab.NewPeerFaults(conf.Seed)
+		c.deployment = newInstances(c.peerFaults, c.Replicas)
+	} else {
+		network := lab.NewNetwork(conf.Seed)
+		c.peerFaults, c.deployment = network.PeerFaults, newReplicas(network, size)
 	}
-	for id, address := range members {
-		c.hosts[id] = &host{
-			options: quorumlock.Options{
-				ReplicaID: id, Address: address, Members: members,
-				Dir:             filepath.Join(dir, strconv.FormatUint(id, 10)),
-				ElectionTimeout: DefaultElectionTimeout,
-				SessionTTL:      DefaultSessionTTL,
-			},
-			configure: conf.Options,
-			net:       c.peerNetwork,
-			links:     c.clientLinks,
-			disk:      lab.NewDisk(),
-			clock:     lab.NewClock(),
-		}
+	for range size {
+		c.newHost()
 	}
 	if err := c.start(ctx); err != nil {
 		return nil, errors.Join(err, c.Close())
@@ -133,30 +129,52 @@ func Open(ctx context.Context, conf Config) (*Cluster, error) {
 	return c, nil
 }
 
+// newHost adds a host, and does not start it.
+func (c *Cluster) newHost() *host {
+	return c.hosts.add(func(id uint64) *host {
+		h := &host{
+			id: id, dir: filepath.Join(c.dir, strconv.FormatUint(id, 10)), configure: c.configure,
+			links: c.clientLinks, clock: lab.NewClock(), lifecycle: make(chan struct{}, 1),
+		}
+		c.deployment.equip(h)
+		return h
+	})
+}
+
 func (c *Cluster) start(ctx context.Context) error {
-	err := forEachReplica(c.Replicas(), func(id uint64) error { return c.hosts[id].start() })
-	if err != nil {
+	if err := c.Restart(c.Replicas()...); err != nil {
 		return err
 	}
-	return forEachReplica(c.Replicas(), func(id uint64) error { return c.Node(id).Ready(ctx) })
+	if err := forEachReplica(c.Replicas(), func(id uint64) error { return c.Node(id).Ready(ctx) }); err != nil {
+		return err
+	}
+	return c.deployment.finishStart(ctx, c)
 }
 
 // Close closes all clients and replicas and removes their files. It is idempotent.
 func (c *Cluster) Close() error {
-	c.closeOnce.Do(func() {
-		defer close(c.closed)
+	c.mu.Lock()
+	isFirst, clients := !c.closing, c.clients
+	c.closing = true
+	c.mu.Unlock()
+	if isFirst {
 		c.Heal() // a replica cannot close while its disk is stalled
-		err := c.closeClients()
-		err = errors.Join(err, forEachReplica(c.Replicas(), func(id uint64) error { return c.hosts[id].stop(cleanStop) }))
+		var err error
+		for _, client := range clients {
+			err = errors.Join(err, client.Close())
+		}
+		err = errors.Join(err, forEachReplica(c.Replicas(), func(id uint64) error { return c.mustHost(id).end(cleanStop, quorumlock.ErrClosed) }))
 		c.clientLinks.Serving.Wait()
 		c.closeErr = errors.Join(err, os.RemoveAll(c.dir))
-	})
+		close(c.closed)
+	}
 	<-c.closed
 	return c.closeErr
 }
 
-// Replicas returns the IDs of all replicas in ascending order, including those that are down.
-func (c *Cluster) Replicas() []uint64 { return slices.Sorted(maps.Keys(c.hosts)) }
+// Replicas returns the IDs of all replicas in ascending order, including those that are down. With Config.Instances, it
+// returns the instances that were not removed, whether they host a replica or not. These are the list of Discover.
+func (c *Cluster) Replicas() []uint64 { return c.hosts.list() }
 
 // Node returns a replica's current Node. Restart creates a new one. The Node of a replica that is down is closed. Like
 // all methods that take a replica ID, Node panics if there is no such replica.
@@ -177,75 +195,16 @@ func (c *Cluster) runningNode(replica uint64) any {
 
 // mustHost returns a replica's host, and panics if there is no such replica.
 func (c *Cluster) mustHost(replica uint64) *host {
-	h := c.hosts[replica]
+	h := c.hosts.get(replica)
 	if h == nil {
 		panic(fmt.Sprintf("locktest: no replica %d among %v", replica, c.Replicas()))
 	}
 	return h
 }
 
-// Leader waits until a quorum of replicas agrees on a leader, and returns its ID. With several Raft groups
-// (quorumlock.Options.Groups), it returns the leader of the first group. It returns an error matching ctx's error if
-// ctx ends first.
-func (c *Cluster) Leader(ctx context.Context) (uint64, error) {
-	leaders, err := c.awaitLeaders(ctx, 1)
-	if err != nil {
-		return 0, err
-	}
-	return leaders[0], nil
-}
-
-// Leaders is like Leader, but returns the leader of each group, in group order.
-func (c *Cluster) Leaders(ctx context.Context) ([]uint64, error) {
-	return c.awaitLeaders(ctx, quorumlock.MaxGroups)
-}
-
-// awaitLeaders waits until a quorum agrees on a running leader for each of the first numGroups groups.
-func (c *Cluster) awaitLeaders(ctx context.Context, numGroups int) ([]uint64, error) {
-	if ctx == nil {
-		return nil, errNilContext()
-	}
-	ticker := time.NewTicker(5 * time.Millisecond)
-	defer ticker.Stop()
-	for {
-		if leaders := c.agreedLeaders(numGroups); leaders != nil && !slices.Contains(leaders, 0) {
-			return leaders, nil
-		}
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-			return nil, fmt.Errorf("locktest: no leader: %w", ctx.Err())
-		}
-	}
-}
-
-// agreedLeaders returns, for each of the first numGroups groups, the running leader that a quorum agrees on, or 0.
-func (c *Cluster) agreedLeaders(numGroups int) (leaders []uint64) {
-	votes := make(map[int]map[uint64]int) // by group, then by reported leader
-	for _, id := range c.runningReplicas() {
-		all := c.Node(id).Status().Groups
-		for i, g := range all[:min(numGroups, len(all))] {
-			if votes[i] == nil {
-				votes[i] = make(map[uint64]int)
-			}
-			votes[i][g.Leader]++
-		}
-	}
-	for i := range len(votes) {
-		elected := uint64(0)
-		for id, n := range votes[i] {
-			if id != 0 && n > len(c.hosts)/2 && c.mustHost(id).isRunning() {
-				elected = id
-			}
-		}
-		leaders = append(leaders, elected)
-	}
-	return leaders
-}
-
 // runningReplicas returns the IDs of the replicas that are running.
 func (c *Cluster) runningReplicas() []uint64 {
-	return slices.DeleteFunc(c.Replicas(), func(id uint64) bool { return !c.hosts[id].isRunning() })
+	return slices.DeleteFunc(c.Replicas(), func(id uint64) bool { return !c.mustHost(id).isRunning() })
 }
 
 // forEachReplica calls fn concurrently for each replica, and joins the errors.

@@ -1,9 +1,13 @@
 package locktest_test
 
 import (
+	"slices"
 	"testing"
 	"testing/synctest"
 
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
@@ -12,7 +16,7 @@ import (
 // newCluster starts a cluster in real time, as users do. Its leader may change at any moment.
 func newCluster(t *testing.T, cfg locktest.Config) *locktest.Cluster {
 	t.Helper()
-	testenv.Exclusive(t)
+	t.Parallel()
 	cfg.Seed = testenv.Seed(t)
 	return awaitLevel(t, locktest.New(t, cfg))
 }
@@ -34,4 +38,26 @@ func awaitLevel(t *testing.T, c *locktest.Cluster) *locktest.Cluster {
 		testenv.Eventually(t, "the newest feature level", func() bool { return c.Node(id).Status().Level == int(wire.Version) })
 	}
 	return c
+}
+
+// awaitVoters waits until there are this many voters, and all of them are healthy.
+func awaitVoters(t *testing.T, c *locktest.Cluster, want int) (voters []uint64) {
+	t.Helper()
+	testenv.Eventually(t, "healthy voters", func() bool {
+		var err error
+		voters, err = c.Voters(soon(t))
+		require.NoError(t, err)
+		return len(voters) == want && !slices.ContainsFunc(voters, func(id uint64) bool {
+			s := c.Node(id).Status()
+			return s.Client || s.Health.Level != quorumlock.HealthOK
+		})
+	})
+	return voters
+}
+
+func acquire(t *testing.T, n *quorumlock.Node, name string) *quorumlock.Hold {
+	t.Helper()
+	h, err := n.Acquire(soon(t), name)
+	require.NoError(t, err)
+	return h
 }

@@ -30,6 +30,31 @@
 //	...
 //	client.Heal()
 //
+// # Instances
+//
+// Config.Instances runs the recommended deployment, identical instances with quorumlock.Options.Discover. Add and Remove
+// change their number, Voters says which of them vote, and all faults apply. A lost majority:
+//
+//	c, ctx := locktest.New(t, locktest.Config{Instances: 3}), t.Context()
+//	hold, err := c.Node(1).Acquire(ctx, "import")
+//	...
+//	require.NoError(t, c.Crash(2, 3))
+//	require.NoError(t, c.Remove(ctx, 2, 3)) // no cluster is founded while they are listed
+//	<-hold.Done()
+//
+// Discovery is the production code. Its intervals follow the election timeout, so a cluster starts in about a second, and one
+// that replaces another grants nothing for SessionTTL, and at least 3 s. With an ElectionTimeout of a second, these times
+// are those of production. Only the first cluster skips its grace period, since no lease can exist yet.
+//
+// The list of Discover is always current. An instance keeps its log in a temporary directory, which Crash removes.
+// Partition, Isolate, CutOneWay and Pause stall all its connections, as with TCP. Drop, Duplicate and Delay affect only the
+// messages between hosted replicas.
+//
+// # Simulated time
+//
+// A cluster also runs in a testing/synctest bubble, where timeouts and leases take no real time, and a busy machine expires
+// no session. Create and use it within one bubble.
+//
 // # Faults
 //
 //   - The network: Partition, Isolate, CutOneWay, Drop, Duplicate, Delay and Heal.
@@ -38,13 +63,14 @@
 //   - The clock: MoveClock and ClockRate.
 //   - A client and its link (its connection to a replica): see Client. The network faults apply only between replicas.
 //
-// A cluster starts in about 0.2 s.
+// A cluster of replicas starts in about 0.2 s.
 //
 // # What is real
 //
 // Everything except the hardware is real. Node returns the production *quorumlock.Node, with the same engine, protocol
-// and log format. Time is real too. The default timeouts are shorter than in production, so a lease expires after three
-// seconds. Detection of CPU starvation is disabled, so a loaded test machine does not trigger a leadership transfer.
+// and log format. Outside a bubble, time is real too. The default timeouts are shorter than in production, so a lease
+// expires after three seconds. Detection of CPU starvation is disabled, so a loaded test machine does not trigger a
+// leadership transfer.
 //
 // # What is simulated
 //
@@ -61,7 +87,4 @@
 // The replicas share the test's process, so a fault cannot stop your own goroutines. Pause stops a replica's messages
 // and writes, while its timers and your code keep running. Crash closes a replica's Node, whereas in production your
 // code would die with it. A failed disk stops the replica, not the process: see FailDisk.
-//
-// Do not start a cluster inside a testing/synctest bubble. On Linux a holder times its lease by the kernel's clock, which
-// a bubble does not advance, so the holder would not notice that its lease has expired.
 package locktest

@@ -11,6 +11,9 @@ import (
 
 // Partition lets replicas communicate only within their own set of IDs. Replicas that are not listed form one more set.
 // Partition replaces every earlier Partition, CutOneWay and Isolate.
+//
+// An instance that is cut off stays in the list of Discover, so the others found no cluster without it. Instances that are
+// added later belong to the additional set.
 func (c *Cluster) Partition(groups ...[]uint64) {
 	group := make(map[uint64]int)
 	for i, g := range groups {
@@ -19,22 +22,14 @@ func (c *Cluster) Partition(groups ...[]uint64) {
 			group[id] = i + 1
 		}
 	}
-	c.peerNetwork.Reconnect()
-	all := c.Replicas()
-	for i, a := range all {
-		for _, b := range all[i+1:] {
-			if group[a] != group[b] {
-				c.peerNetwork.Cut(a, b)
-			}
-		}
-	}
+	c.deployment.partition(group)
 }
 
 // Isolate drops all messages from and to these replicas.
 func (c *Cluster) Isolate(replicas ...uint64) {
 	for _, id := range replicas {
 		c.mustHost(id)
-		c.peerNetwork.Isolate(id)
+		c.deployment.isolate(id)
 	}
 }
 
@@ -42,7 +37,7 @@ func (c *Cluster) Isolate(replicas ...uint64) {
 func (c *Cluster) CutOneWay(from, to uint64) {
 	c.mustHost(from) // panics on an unknown ID
 	c.mustHost(to)
-	c.peerNetwork.CutOneWay(from, to)
+	c.deployment.cutOneWay(from, to)
 }
 
 // Drop drops each message with this probability, from 0 to 1.
@@ -59,7 +54,7 @@ func (c *Cluster) updateChaos(set func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	set()
-	c.peerNetwork.Chaos(c.drop, c.duplicate, c.delay)
+	c.peerFaults.Chaos(c.drop, c.duplicate, c.delay)
 }
 
 // Heal undoes all network faults, Pause, SlowDisk and ClockRate. Delayed messages still arrive, and slow syncs complete
@@ -68,7 +63,8 @@ func (c *Cluster) updateChaos(set func()) {
 func (c *Cluster) Heal() {
 	c.mu.Lock()
 	c.drop, c.duplicate, c.delay = 0, 0, 0
-	c.peerNetwork.Heal()
+	c.peerFaults.Heal()
+	c.deployment.partition(nil)
 	for _, client := range c.clients {
 		client.Heal()
 		client.ClockRate(1)
@@ -88,7 +84,7 @@ func (c *Cluster) Heal() {
 func (c *Cluster) Pause(replica uint64) {
 	h := c.mustHost(replica)
 	c.clientLinks.SetPaused(replica, true)
-	c.peerNetwork.Pause(replica)
+	h.machine.setPaused(true)
 	h.disk.Stall()
 }
 
@@ -97,11 +93,14 @@ func (c *Cluster) Resume(replica uint64) {
 	h := c.mustHost(replica)
 	h.disk.Resume()
 	c.clientLinks.SetPaused(replica, false)
-	c.peerNetwork.Resume(replica)
+	h.machine.setPaused(false)
 }
 
 // Crash simulates a power loss: the given replicas stop at the same time, and lose the log data that was not synced.
 // Their holds are lost and their calls return ErrClosed. Crash ignores replicas that are down.
+//
+// An instance has no volume, and loses all its data. It stays in the list of Discover, and so prevents the founding of a new
+// cluster, until Remove or Restart.
 func (c *Cluster) Crash(replicas ...uint64) error {
 	return forEachReplica(replicas, func(id uint64) error { return c.mustHost(id).stop(powerLoss) })
 }
@@ -109,6 +108,8 @@ func (c *Cluster) Crash(replicas ...uint64) error {
 // Restart starts replicas from the data on their disks. It first closes those that are running, without a crash. It
 // does not wait until they are ready, which requires a quorum: see quorumlock.Node.Ready. It repairs a failed disk,
 // which keeps its synced data.
+//
+// A running instance restarts as a container does, and resumes its replica. One that has crashed starts empty.
 func (c *Cluster) Restart(replicas ...uint64) error {
 	return forEachReplica(replicas, func(id uint64) error { return c.mustHost(id).start() })
 }
@@ -123,8 +124,8 @@ func (c *Cluster) KillLeader(ctx context.Context) (uint64, error) {
 	return id, c.Crash(id)
 }
 
-// Followers waits for a leader and returns all other running replicas. It returns an error matching ctx's error if ctx
-// ends first.
+// Followers waits for a leader and returns all other running replicas or instances, whether they vote or not. It returns
+// an error matching ctx's error if ctx ends first.
 func (c *Cluster) Followers(ctx context.Context) ([]uint64, error) {
 	leader, err := c.Leader(ctx)
 	if err != nil {
@@ -135,7 +136,7 @@ func (c *Cluster) Followers(ctx context.Context) ([]uint64, error) {
 
 // SlowDisk adds a delay to each sync of a replica's log, including syncs in progress. A delay of 0 removes it. As in
 // production, heartbeats wait behind syncs. So if a leader's delay exceeds a third of the election timeout, its
-// followers may elect another leader.
+// followers may elect another leader. At an instance, the delay applies once its replica has started.
 func (c *Cluster) SlowDisk(replica uint64, delay time.Duration) {
 	c.mustHost(replica).disk.SetSyncDelay(delay)
 }
@@ -147,8 +148,10 @@ func (c *Cluster) SlowDisk(replica uint64, delay time.Duration) {
 // In production the whole process exits: the disk's content is unknown after a failed write or fsync, so the engine
 // terminates the process, and Go's recover() cannot prevent that. A test must keep running, so here the failing write
 // blocks, and the replica is disconnected and closed. The other replicas see no difference. Restart repairs the disk.
+//
+// An instance loses only its replica and keeps its locks, as in production. If it hosts none, the channel is closed already.
 func (c *Cluster) FailDisk(replica uint64) (dead <-chan struct{}) {
-	return c.mustHost(replica).failDisk()
+	return c.mustHost(replica).machine.failDisk()
 }
 
 // MoveClock advances the clock that a replica uses for its own leases, as if its machine had been suspended for d. If d

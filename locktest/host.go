@@ -1,29 +1,32 @@
 package locktest
 
 import (
+	"slices"
 	"sync"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
-	"github.com/quorumlock/quorumlock/internal/testing/probe"
 )
 
-// A host is the simulated hardware of one replica. It persists across the replica's restarts.
+// A host runs one replica or instance. It persists across restarts.
 type host struct {
-	options   quorumlock.Options
+	id        uint64
+	dir       string
 	configure func(*quorumlock.Options) // Config.Options; may be nil
-	net       *lab.Network              // simulated network between the replicas
 	links     *lab.Links                // simulated connections of clients
+	machine   machine
 	disk      *lab.Disk
 	clock     *lab.Clock // measures the replica's leases
 
-	lifecycleMu sync.Mutex // serializes start and stop
+	// lifecycle is a lock that serializes start and stop. These may wait for a timer, and a goroutine that waits for a
+	// sync.Mutex meanwhile would stop the clock of a synctest bubble.
+	lifecycle chan struct{}
+	ended     error // why the host never starts again; guarded by lifecycle
 
-	mu       sync.Mutex
-	node     *quorumlock.Node
-	running  bool
-	crashing bool          // the current stop simulates a power loss
-	stopped  chan struct{} // closed when the current node has stopped
+	mu      sync.Mutex
+	node    *quorumlock.Node
+	running bool
+	stopped chan struct{} // closed when the current node has stopped
 }
 
 // The values of the crash argument of stop.
@@ -32,103 +35,112 @@ const (
 	powerLoss = true
 )
 
-func (h *host) isRunning() bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.running
+func (h *host) lock() (unlock func()) {
+	h.lifecycle <- struct{}{}
+	return func() { <-h.lifecycle }
 }
 
-// start opens the replica from the data on its disk. If the replica is running, start closes it first.
+func (h *host) current() (node *quorumlock.Node, running bool, stopped chan struct{}) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.node, h.running, h.stopped
+}
+
+func (h *host) isRunning() bool {
+	_, running, _ := h.current()
+	return running
+}
+
+// start opens the node from the data on its disk. If the node is running, start closes it first.
 func (h *host) start() error {
-	h.lifecycleMu.Lock()
-	defer h.lifecycleMu.Unlock()
+	defer h.lock()()
+	if h.ended != nil {
+		return h.ended
+	}
 	if err := h.stopLocked(cleanStop); err != nil {
 		return err
 	}
 	h.disk.PowerOn()
-	o := h.options
-	if h.configure != nil {
-		h.configure(&o)
-	}
-	// Inject the simulated hardware into the options, through a hook for tests.
-	probe.Install(&o, &lab.Hardware{
-		Listen:  h.net.Listen,
-		Dial:    h.net.Dial,
-		Faults:  h.net.PeerFaults,
-		Disk:    h.disk,
-		Clock:   h.clock.Now,
-		OnClose: h.onClose,
-	})
-	n, err := quorumlock.Open(o)
+	n, err := h.machine.open(quorumlock.Options{ReplicaID: h.id, Dir: h.dir, ElectionTimeout: DefaultElectionTimeout, SessionTTL: DefaultSessionTTL})
 	if err != nil {
 		return err
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.node, h.running, h.crashing, h.stopped = n, true, false, make(chan struct{})
-	h.links.SetPaused(o.ReplicaID, false)
+	h.node, h.running, h.stopped = n, true, make(chan struct{})
+	h.links.SetPaused(h.id, false)
 	return nil
 }
 
-// stop closes the replica, simulating a power loss if crash is set.
+// applyOptions calls Config.Options.
+func (h *host) applyOptions(o *quorumlock.Options) {
+	if h.configure != nil {
+		h.configure(o)
+	}
+}
+
+// stop closes the node, simulating a power loss if crash is set.
 func (h *host) stop(crash bool) error {
-	h.lifecycleMu.Lock()
-	defer h.lifecycleMu.Unlock()
+	defer h.lock()()
 	return h.stopLocked(crash)
 }
 
-// stopLocked implements stop. The caller must hold h.lifecycleMu.
+// end is like stop, and makes each later start fail with why.
+func (h *host) end(crash bool, why error) error {
+	defer h.lock()()
+	h.ended = why
+	return h.stopLocked(crash)
+}
+
+// stopLocked implements stop. The caller must hold h.lifecycle.
 func (h *host) stopLocked(crash bool) error {
 	h.mu.Lock()
 	n, running, stopped := h.node, h.running, h.stopped
-	h.running, h.crashing = false, crash
+	h.running = false
 	h.mu.Unlock()
 	if !running {
 		return nil
 	}
 	defer close(stopped)
-	h.links.SetPaused(h.options.ReplicaID, crash) // a crashed replica does not notify its clients
-	err := n.Close()
-	// Undo any Cluster.Pause. The messages that it held back are lost, since the node is closed.
-	h.net.Resume(h.options.ReplicaID)
+	h.links.SetPaused(h.id, crash) // a crashed replica does not notify its clients
+	err := h.machine.close(n, crash)
+	h.machine.setPaused(false)
 	return err
 }
 
-// failDisk makes the next write crash the current node. It returns a channel that is closed when that node has stopped.
-func (h *host) failDisk() <-chan struct{} {
-	h.lifecycleMu.Lock()
-	defer h.lifecycleMu.Unlock()
-	h.mu.Lock()
-	n, running, stopped := h.node, h.running, h.stopped
-	h.mu.Unlock()
-	if running {
-		h.disk.Break(func() { h.handleDiskFailure(n) })
-	}
-	return stopped
+// hosts has all hosts that a cluster has had.
+type hosts struct {
+	mu     sync.Mutex
+	all    []*host  // by ID, from 1
+	listed []uint64 // those that were not removed
 }
 
-// handleDiskFailure crashes the node whose disk failed, unless a restart has already replaced it.
-func (h *host) handleDiskFailure(node *quorumlock.Node) {
-	h.lifecycleMu.Lock()
-	defer h.lifecycleMu.Unlock()
-	h.mu.Lock()
-	isCurrent := h.node == node
-	h.mu.Unlock()
-	if isCurrent {
-		_ = h.stopLocked(powerLoss) // the engine's exit error is irrelevant after a crash
-	}
+func (hs *hosts) add(create func(id uint64) *host) *host {
+	hs.mu.Lock()
+	defer hs.mu.Unlock()
+	h := create(uint64(len(hs.all) + 1))
+	hs.all, hs.listed = append(hs.all, h), append(hs.listed, h.id)
+	return h
 }
 
-// onClose is called while the node closes, once it has stopped sending. It cuts the disk's power after a crash or a
-// disk failure, and otherwise unblocks the writes that Cluster.Pause may have stalled, so that Close can finish. It
-// also runs if the test closes the Node directly.
-func (h *host) onClose() {
-	h.mu.Lock()
-	crashing := h.crashing
-	h.mu.Unlock()
-	if crashing || h.disk.Broken() {
-		h.disk.PowerOff()
-		return
+// get returns nil for an unknown ID.
+func (hs *hosts) get(id uint64) *host {
+	hs.mu.Lock()
+	defer hs.mu.Unlock()
+	if id == 0 || id > uint64(len(hs.all)) {
+		return nil
 	}
-	h.disk.Resume()
+	return hs.all[id-1]
+}
+
+func (hs *hosts) list() []uint64 {
+	hs.mu.Lock()
+	defer hs.mu.Unlock()
+	return slices.Clone(hs.listed)
+}
+
+func (hs *hosts) unlist(id uint64) {
+	hs.mu.Lock()
+	defer hs.mu.Unlock()
+	hs.listed = slices.DeleteFunc(hs.listed, func(listed uint64) bool { return listed == id })
 }

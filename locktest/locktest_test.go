@@ -159,10 +159,11 @@ var faults = []struct {
 }
 
 // Under each fault and after it, nobody is granted what another still has, and tokens grow.
-func TestNoLockIsGrantedTwice(t *testing.T) { synctest.Test(t, testNoLockIsGrantedTwice) }
+func TestNoLockIsGrantedTwice(t *testing.T) { inBothDeployments(t, 5, testNoLockIsGrantedTwice) }
 
-func testNoLockIsGrantedTwice(t *testing.T) {
-	c := newSimulatedCluster(t, locktest.Config{Options: func(o *quorumlock.Options) { o.SessionTTL = 1500 * time.Millisecond }})
+func testNoLockIsGrantedTwice(t *testing.T, conf locktest.Config) {
+	conf.Options = func(o *quorumlock.Options) { o.SessionTTL = 1500 * time.Millisecond }
+	c := newSimulatedCluster(t, conf)
 	w := &witness{live: make(map[*quorumlock.Hold]bool)}
 	ctx, cancel := context.WithCancel(t.Context())
 	var workers sync.WaitGroup
@@ -177,7 +178,8 @@ func testNoLockIsGrantedTwice(t *testing.T) {
 		others, err := c.Followers(soon(t))
 		require.NoError(t, err)
 		var kept *quorumlock.Hold
-		if !fault.mild {
+		losesOnlyItsVote := conf.Instances > 0 && fault.name == "failed disk"
+		if !fault.mild && !losesOnlyItsVote {
 			kept = w.keep(t, c.Node(leader))
 		}
 		fault.do(t, c, leader, others)
@@ -190,7 +192,7 @@ func testNoLockIsGrantedTwice(t *testing.T) {
 		}
 		c.Heal()
 		for _, id := range c.Replicas() {
-			if c.Node(id).Ready(soon(t)) != nil {
+			if c.Node(id).Status().Err != nil || losesOnlyItsVote && id == leader {
 				require.NoError(t, c.Restart(id))
 			}
 		}
@@ -198,6 +200,7 @@ func testNoLockIsGrantedTwice(t *testing.T) {
 			require.NoError(t, c.Node(id).Ready(soon(t)), "%s: replica %d", fault.name, id)
 		}
 		w.goesOn(t, "after "+fault.name)
+		awaitVoters(t, c, 5)
 		t.Logf("%s: %d grants", fault.name, w.count())
 		w.mu.Lock()
 		require.Empty(t, w.wrong, fault.name)

@@ -10,11 +10,10 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
 )
 
-// This file contains the code of docs/LOCKTEST.md. Its clusters run in real time, as those of users do.
+// This file contains the code of docs/LOCKTEST.md.
 
 func importRows(ctx context.Context, node *quorumlock.Node, rows []string, write func(row string)) error {
 	return node.Do(ctx, "import", func(ctx context.Context, _ fencing.Token) error {
@@ -29,7 +28,6 @@ func importRows(ctx context.Context, node *quorumlock.Node, rows []string, write
 }
 
 func TestImport(t *testing.T) {
-	testenv.Exclusive(t)
 	node, err := quorumlock.Open(quorumlock.Dev())
 	require.NoError(t, err)
 	defer node.Close()
@@ -40,7 +38,6 @@ func TestImport(t *testing.T) {
 }
 
 func newCluster(t *testing.T) *locktest.Cluster {
-	testenv.Exclusive(t)
 	return locktest.New(t, locktest.Config{Options: func(o *quorumlock.Options) {
 		if o.ReplicaID != 1 { // the tests wait for replica 1's lease to expire
 			o.SessionTTL = time.Minute
@@ -60,36 +57,38 @@ func TestImportStopsAfterALoss(t *testing.T) {
 }
 
 func TestStoreRejectsAStaleHolder(t *testing.T) {
-	c, ctx := newCluster(t), t.Context()
-	stale, err := c.Node(1).Acquire(ctx, "import")
-	require.NoError(t, err)
-
-	c.ClockRate(1, 0)
-	c.Partition([]uint64{1, 2}, []uint64{3, 4, 5})
-	next, err := c.Node(3).Acquire(ctx, "import") // waits for the lease to expire
-	require.NoError(t, err)
-	require.NoError(t, stale.Err()) // ErrLost, if its clock were running
-
-	var store fencing.MemGuard // use your own store here
-	require.NoError(t, store.Admit(ctx, "import", next.Token()))
-	require.ErrorIs(t, store.Admit(ctx, "import", stale.Token()), fencing.ErrStale)
-}
-
-func TestExportStopsWithItsTerm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ctx, cancel := context.WithTimeout(t.Context(), time.Hour) // passes at once
-		defer cancel()
-		require.ErrorIs(t, export(ctx, fencing.Token(1)), context.DeadlineExceeded)
+		c, ctx := newCluster(t), t.Context()
+		stale, err := c.Node(1).Acquire(ctx, "import")
+		require.NoError(t, err)
+
+		c.ClockRate(1, 0)
+		c.Partition([]uint64{1, 2}, []uint64{3, 4, 5})
+		next, err := c.Node(3).Acquire(ctx, "import") // waits for the lease to expire
+		require.NoError(t, err)
+		require.NoError(t, stale.Err()) // ErrLost, if its clock were running
+
+		var store fencing.MemGuard // use your own store here
+		require.NoError(t, store.Admit(ctx, "import", next.Token()))
+		require.ErrorIs(t, store.Admit(ctx, "import", stale.Token()), fencing.ErrStale)
 	})
 }
 
-// export stands for a singleton's function, which does some work every minute.
-func export(ctx context.Context, _ fencing.Token) error {
-	for {
-		select {
-		case <-time.After(time.Minute):
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
+func TestImportAfterALostMajority(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, ctx := locktest.New(t, locktest.Config{Instances: 3}), t.Context()
+		hold, err := c.Node(1).Acquire(ctx, "import")
+		require.NoError(t, err)
+
+		require.NoError(t, c.Crash(2, 3))
+		require.NoError(t, c.Remove(ctx, 2, 3)) // no cluster is founded while they are listed
+		<-hold.Done()
+		require.ErrorIs(t, hold.Err(), quorumlock.ErrLost)
+
+		id, err := c.Add()
+		require.NoError(t, err)
+		next, err := c.Node(id).Acquire(ctx, "import") // waits for the new cluster's grace period
+		require.NoError(t, err)
+		require.Greater(t, next.Token(), hold.Token())
+	})
 }

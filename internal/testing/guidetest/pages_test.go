@@ -48,11 +48,19 @@ func TestPagesShowWhatCompiles(t *testing.T) {
 	}
 }
 
-// normalize drops indentation, blank lines, and the call of testenv.Exclusive, which only this repository's tests need.
+func TestPackageCommentOfLocktestShowsWhatRuns(t *testing.T) {
+	snippet := regexp.MustCompile(`A lost majority:\n//\n((?://\t.*\n)+)`).FindStringSubmatch(read(t, "locktest/doc.go"))
+	require.NotNil(t, snippet)
+	for part := range strings.SplitSeq(strings.ReplaceAll(snippet[1], "//\t", ""), "\n...\n") {
+		require.Contains(t, normalize(read(t, sources["docs/LOCKTEST.md"])), normalize(part))
+	}
+}
+
+// normalize drops indentation and blank lines.
 func normalize(code string) string {
 	var kept []string
 	for line := range strings.Lines(code) {
-		if line = strings.TrimSpace(line); line != "" && line != "testenv.Exclusive(t)" {
+		if line = strings.TrimSpace(line); line != "" {
 			kept = append(kept, line)
 		}
 	}

@@ -16,11 +16,13 @@ import (
 // production but useless in a test. Instead, the failing operation blocks until the disk's owner cuts the power, so its
 // data is never acknowledged as durable.
 type Disk struct {
-	*vfs.MemFS
+	vfs.FS
+	memory *vfs.MemFS // nil for a volatile disk
 
 	mu           sync.Mutex
 	changed      *sync.Cond
 	stalled      bool
+	undelayed    bool          // see Undelayed
 	onFailure    func()        // set by Break; the first failing operation calls it in a new goroutine
 	failed       bool          // whether onFailure has been called
 	off          chan struct{} // closed by PowerOff
@@ -33,7 +35,16 @@ var _ vfs.FS = (*Disk)(nil)
 
 // NewDisk returns an empty disk.
 func NewDisk() *Disk {
-	d := &Disk{MemFS: vfs.NewStrictMem(), off: make(chan struct{}), delayChanged: make(chan struct{})}
+	memory := vfs.NewStrictMem()
+	return newDisk(memory, memory)
+}
+
+// NewVolatileDisk returns a disk that keeps its files in fs, and never syncs them. Its owner must remove them after
+// PowerOff.
+func NewVolatileDisk(fs vfs.FS) *Disk { return newDisk(fs, nil) }
+
+func newDisk(fs vfs.FS, memory *vfs.MemFS) *Disk {
+	d := &Disk{FS: fs, memory: memory, off: make(chan struct{}), delayChanged: make(chan struct{})}
 	d.changed = sync.NewCond(&d.mu)
 	return d
 }
@@ -53,6 +64,13 @@ func (d *Disk) SetSyncDelay(delay time.Duration) {
 	})
 }
 
+// Undelayed calls f. Stall and SetSyncDelay do not affect the operations that begin meanwhile.
+func (d *Disk) Undelayed(f func()) {
+	d.update(func() { d.undelayed = true })
+	defer d.update(func() { d.undelayed = false })
+	f()
+}
+
 // Break makes all later modifying operations fail. The first one to fail calls onFailure.
 func (d *Disk) Break(onFailure func()) { d.update(func() { d.onFailure = onFailure }) }
 
@@ -68,7 +86,9 @@ func (d *Disk) Broken() bool {
 func (d *Disk) PowerOff() {
 	d.update(func() {
 		if !d.isOff {
-			d.SetIgnoreSyncs(true)
+			if d.memory != nil {
+				d.memory.SetIgnoreSyncs(true)
+			}
 			d.isOff = true
 			close(d.off)
 		}
@@ -80,8 +100,10 @@ func (d *Disk) PowerOff() {
 func (d *Disk) PowerOn() {
 	d.update(func() {
 		if d.isOff {
-			d.ResetToSyncedState()
-			d.SetIgnoreSyncs(false)
+			if d.memory != nil {
+				d.memory.ResetToSyncedState()
+				d.memory.SetIgnoreSyncs(false)
+			}
 			d.isOff, d.off = false, make(chan struct{})
 		}
 		d.stalled, d.onFailure, d.failed = false, nil, false
@@ -99,7 +121,7 @@ func (d *Disk) update(f func()) {
 func (d *Disk) waitWritable() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for !d.isOff && (d.stalled || d.onFailure != nil) {
+	for !d.isOff && (d.stalled && !d.undelayed || d.onFailure != nil) {
 		if !d.stalled && !d.failed {
 			d.failed = true
 			go d.onFailure()
@@ -114,8 +136,9 @@ func (d *Disk) waitSyncDelay() {
 	for {
 		d.mu.Lock()
 		left, delayChanged, off := d.syncDelay-time.Since(start), d.delayChanged, d.off
+		undelayed := d.undelayed
 		d.mu.Unlock()
-		if left <= 0 {
+		if left <= 0 || undelayed {
 			return
 		}
 		t := time.NewTimer(left)
@@ -139,51 +162,54 @@ func (d *Disk) wrap(f vfs.File, err error) (vfs.File, error) {
 // Create implements vfs.FS.
 func (d *Disk) Create(name string) (vfs.File, error) {
 	d.waitWritable()
-	return d.wrap(d.MemFS.Create(name))
+	return d.wrap(d.FS.Create(name))
 }
 
 // Open implements vfs.FS.
 func (d *Disk) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
-	return d.wrap(d.MemFS.Open(name, opts...))
+	return d.wrap(d.FS.Open(name, opts...))
 }
 
 // OpenDir implements vfs.FS.
-func (d *Disk) OpenDir(name string) (vfs.File, error) { return d.wrap(d.MemFS.OpenDir(name)) }
+func (d *Disk) OpenDir(name string) (vfs.File, error) { return d.wrap(d.FS.OpenDir(name)) }
 
 // OpenForAppend implements vfs.FS.
 func (d *Disk) OpenForAppend(name string) (vfs.File, error) {
-	return d.wrap(d.MemFS.OpenForAppend(name))
+	return d.wrap(d.FS.OpenForAppend(name))
 }
 
 // ReuseForWrite implements vfs.FS.
 func (d *Disk) ReuseForWrite(from, to string) (vfs.File, error) {
 	d.waitWritable()
-	return d.wrap(d.MemFS.ReuseForWrite(from, to))
+	return d.wrap(d.FS.ReuseForWrite(from, to))
 }
 
 // Rename implements vfs.FS.
 func (d *Disk) Rename(from, to string) error {
 	d.waitWritable()
-	return d.MemFS.Rename(from, to)
+	return d.FS.Rename(from, to)
 }
 
 // Remove implements vfs.FS.
 func (d *Disk) Remove(name string) error {
 	d.waitWritable()
-	return d.MemFS.Remove(name)
+	return d.FS.Remove(name)
 }
 
 // MkdirAll implements vfs.FS. It makes the ancestors of the new directory durable, as they would be on a real machine
 // before any replica ran there. The new directory's own entry is not synced.
 func (d *Disk) MkdirAll(name string, perm os.FileMode) error {
 	d.waitWritable()
+	if d.memory == nil {
+		return d.FS.MkdirAll(name, perm)
+	}
 	parent := d.PathDir(name)
-	if err := d.MemFS.MkdirAll(parent, perm); err != nil {
+	if err := d.FS.MkdirAll(parent, perm); err != nil {
 		return err
 	}
 	for ancestor := parent; ancestor != d.PathDir(ancestor); {
 		ancestor = d.PathDir(ancestor)
-		dir, err := d.MemFS.OpenDir(ancestor)
+		dir, err := d.FS.OpenDir(ancestor)
 		if err != nil {
 			return err
 		}
@@ -191,7 +217,7 @@ func (d *Disk) MkdirAll(name string, perm os.FileMode) error {
 			return err
 		}
 	}
-	return d.MemFS.MkdirAll(name, perm)
+	return d.FS.MkdirAll(name, perm)
 }
 
 type diskFile struct {
@@ -212,5 +238,8 @@ func (f *diskFile) WriteAt(b []byte, at int64) (int, error) {
 func (f *diskFile) Sync() error {
 	f.disk.waitSyncDelay()
 	f.disk.waitWritable()
+	if f.disk.memory == nil {
+		return nil
+	}
 	return f.File.Sync()
 }

@@ -102,6 +102,9 @@ func (r *Route) Dial(context.Context) (link.Stream, error) {
 	if node == nil {
 		return nil, errors.New("lab: connection refused")
 	}
+	if err := link.CheckServing(node); err != nil {
+		return nil, err
+	}
 	up, down := newPipe(r, replica, 0), newPipe(r, replica, 1)
 	clientEnd, replicaEnd := newEndpoint(down, up), newEndpoint(up, down)
 	l.mu.Lock()
@@ -113,6 +116,7 @@ func (r *Route) Dial(context.Context) (link.Stream, error) {
 	}
 	l.Serving.Go(func() {
 		err := link.Serve(context.Background(), node, &caller, replicaEnd)
+		replicaEnd.Close() // an instance without a replica leaves it open
 		if l.onClose != nil {
 			l.onClose(err)
 		}

@@ -70,6 +70,15 @@ func InstallEngine(o *quorumlock.Options, start StartEngine, leaseClock func() t
 // SetOpener makes Open start the replica's engine with open.
 func SetOpener(o *quorumlock.Options, open node.Opener) { Overrides(o).OpenEngine = open }
 
+// StartUndelayed keeps d from delaying the start of an engine. Dragonboat syncs a new replica's first record while it holds
+// a mutex, whose waiters would stop the clock of a synctest bubble.
+func StartUndelayed(o *quorumlock.Options, d *lab.Disk) {
+	SetOpener(o, func(c replica.Config, m []raft.StateMachine, ev raft.Events) (host raft.Host, id raft.Identity, err error) {
+		d.Undelayed(func() { host, id, err = replica.Open(c, m, ev) })
+		return host, id, err
+	})
+}
+
 // InstallClock sets the clock of the node's timers, and its lease clock.
 func InstallClock(o *quorumlock.Options, timers clock.Clock, leaseClock func() time.Duration) {
 	Overrides(o).Clock, Overrides(o).LeaseClock = timers, leaseClock
