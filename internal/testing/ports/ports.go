@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"runtime"
 	"slices"
 	"strconv"
 	"sync"
+	"syscall"
 )
 
 // Claim returns n addresses of a host at which nothing listens. No other caller gets them, in this process or
@@ -33,16 +35,24 @@ func Claim(host string, n int) (addresses []string, release func(), err error) {
 		if err != nil {
 			continue
 		}
-		l, err := net.Listen("tcp", address)
-		if err != nil {
+		if !canListen(address) {
 			_ = claim.Close()
 			continue
 		}
-		_ = l.Close()
 		addresses, claims = append(addresses, address), append(claims, claim)
 	}
 	release()
 	return nil, nil, fmt.Errorf("no %d free ports on %s", n, host)
+}
+
+func canListen(address string) bool {
+	// A child that is forked meanwhile would keep the listener open until its exec. On some other systems, Listen takes this lock itself.
+	if runtime.GOOS == "linux" {
+		syscall.ForkLock.RLock()
+		defer syscall.ForkLock.RUnlock()
+	}
+	l, err := net.Listen("tcp", address)
+	return err == nil && l.Close() == nil
 }
 
 var lifelong struct {
