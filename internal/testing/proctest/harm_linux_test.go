@@ -147,6 +147,7 @@ func TestProcessesOutOfDescriptors(t *testing.T) {
 	tries := 0
 	for ; boottime.Now()-began < time.Second; tries++ {
 		ps.ask(leader, "acquire", fmt.Sprint("without ", tries))
+		testenv.Breathe()
 	}
 	t.Logf("%d locks without descriptors, %v of processor time in %v", tries, ps.busy(leader)-before, boottime.Now()-began)
 	before, began = ps.busy(leader), boottime.Now()

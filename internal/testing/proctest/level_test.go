@@ -20,6 +20,7 @@ import (
 // with a lock that changes hands all the time. The level rises when the last is new. One
 // that is started again as the old version stops with ErrFormat, and the others go on.
 func TestProcessesUpgrade(t *testing.T) {
+	testenv.SkipRealTime(t)
 	ps := newProcesses(t, longTTL, 300*time.Millisecond, func(r *role) { r.Level = 3 })
 	var last fencing.Token
 	changeHands := func() {

@@ -65,13 +65,13 @@ type listed struct {
 
 var allPlaces = []uint64{1, 2, 3, 4, 5}
 
-// newListed starts nothing yet.
+// newListed makes the test parallel, and starts nothing yet.
 func newListed(t *testing.T) *listed {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("kills processes, and waits until they are taken for lost")
 	}
-	testenv.Exclusive(t)
+	t.Parallel()
 	c := &listed{
 		processes: &processes{t: t, roles: make(map[uint64]role), running: make(map[uint64]*replicaProcess)},
 		trap:      filepath.Join(t.TempDir(), "trap"),

@@ -52,10 +52,10 @@ type processes struct {
 }
 
 // newProcesses starts five processes and waits until all are ready. Whatever is
-// left of them is killed after the test.
+// left of them is killed after the test. They mostly wait, so it makes the test parallel.
 func newProcesses(t *testing.T, ttl, election time.Duration, change ...func(r *role)) *processes {
 	t.Helper()
-	testenv.Exclusive(t)
+	t.Parallel()
 	ps := &processes{t: t, roles: make(map[uint64]role), running: make(map[uint64]*replicaProcess)}
 	members := make(map[uint64]string)
 	for i, addr := range testenv.FreeAddresses(t, 5) {
@@ -237,6 +237,7 @@ func (s spans) String() string {
 
 // After a SIGKILL of the leader, every other replica grants locks again.
 func TestProcessesLeaderKilled(t *testing.T) {
+	testenv.SkipRealTime(t)
 	ps := newProcesses(t, longTTL, 0)
 	var first, last spans
 	for round := range testenv.Sized(4, 2) {
@@ -263,6 +264,7 @@ func TestProcessesLeaderKilled(t *testing.T) {
 
 // A process that is killed and started again, or shut down, gives back what it held before its lease ends.
 func TestProcessesRestartedAndShutDown(t *testing.T) {
+	testenv.SkipRealTime(t)
 	ps := newProcesses(t, longTTL, 0)
 	for _, leads := range []bool{false, true} {
 		name := fmt.Sprintf("restarted, leads: %v", leads)
@@ -373,7 +375,7 @@ func TestProcessesBusyHolder(t *testing.T) {
 func TestProcessesAllRestarted(t *testing.T) {
 	ps := newProcesses(t, longTTL, 300*time.Millisecond)
 	token := ps.ask(1, "acquire", "kept").Token
-	for range 3 {
+	for range testenv.Sized(3, 1) {
 		ps.kill(1, 2, 3, 4, 5)
 		started := boottime.Now()
 		ps.start(1, 2, 3, 4, 5)

@@ -42,6 +42,7 @@ func TestProcessesWallClockJumps(t *testing.T) {
 				ps.ask(id, "set wall clock", (time.Duration(id-2) * ahead).String())
 				jumps++
 				ps.ask(id, "acquire", fmt.Sprint("jump ", jumps)) // renews its session
+				<-time.After(50 * time.Millisecond)               // its timers fire at this setting
 				for _, other := range ps.ids() {
 					ps.ask(other, "validate", fmt.Sprint("of ", other))
 				}
