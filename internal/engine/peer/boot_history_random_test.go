@@ -90,7 +90,7 @@ func lineagesAtRandom(t *testing.T, seed uint64) (accepted, rejections int) {
 	says := func() string { return fmt.Sprintf("seed %d: %v", seed, log) }
 	peers := make([]*treePeer, 4)
 	for i := range peers {
-		p := &treePeer{id: uint64(i + 2), path: filepath.Join(t.TempDir(), "peers.json")}
+		p := &treePeer{id: uint64(i + 2), path: filepath.Join(testenv.MemoryDir(t), "peers.json")}
 		var err error
 		p.book, err = CreateStore(p.path)
 		require.NoError(t, err)

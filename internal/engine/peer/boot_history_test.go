@@ -46,7 +46,7 @@ func copyRefused(t *testing.T, by, back *node) {
 // An old copy of a directory has forgotten as much as a wiped one. It is refused at each
 // of its starts, however many there are, and what it copied is not.
 func TestRolledBack(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "peers.json")
+	path := filepath.Join(testenv.MemoryDir(t), "peers.json")
 	store, err := CreateStore(path)
 	require.NoError(t, err)
 	peer := setup{id: Identity{Replica: 2}, book: store}.start(t)
@@ -123,7 +123,7 @@ func TestRolledBackFormerVersion(t *testing.T) {
 // Who never met a start knows of it from one that did, at once: a copy is cut off with
 // which it was talking.
 func TestRolledBackHearsay(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "peers.json")
+	path := filepath.Join(testenv.MemoryDir(t), "peers.json")
 	store, err := CreateStore(path)
 	require.NoError(t, err)
 	saw := setup{id: Identity{Replica: 2}}.start(t)
@@ -294,7 +294,7 @@ func TestLongestGreeting(t *testing.T) {
 		h.Incarnation = i
 		h.History = h.History.Next(h.boot())
 	}
-	store, err := CreateStore(filepath.Join(t.TempDir(), "peers.json"))
+	store, err := CreateStore(filepath.Join(testenv.MemoryDir(t), "peers.json"))
 	require.NoError(t, err)
 	for id := range uint64(maxPeers) {
 		store.records[id+10] = peerState{diskID: DiskID{1}, epoch: 1 << 40, advertisement: advertisement{epoch: 1 << 40, address: h.Address}}

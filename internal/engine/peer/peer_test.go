@@ -21,6 +21,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/simnet"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
@@ -38,6 +39,7 @@ type node struct {
 }
 
 type setup struct {
+	host   *simnet.Host // nil for loopback
 	listen string
 	faults FaultInjector
 	id     Identity
@@ -52,13 +54,17 @@ type setup struct {
 
 func (s setup) start(t testing.TB) *node {
 	t.Helper()
+	listen := func(address string) (net.Listener, error) { return net.Listen("tcp", address) }
+	if s.host != nil {
+		s.listen, listen, s.dial = ":7000", s.host.Listen, s.host.Dial
+	}
 	if s.listen == "" {
 		s.listen = testenv.FreeAddresses(t, 1)[0] // stays reserved after Close: tests dial it, or listen there again
 	}
-	l, err := net.Listen("tcp", s.listen)
+	l, err := listen(s.listen)
 	require.NoError(t, err)
 	if s.book == nil {
-		s.book, err = CreateStore(filepath.Join(t.TempDir(), "peers.json"))
+		s.book, err = CreateStore(filepath.Join(testenv.MemoryDir(t), "peers.json"))
 		require.NoError(t, err)
 	}
 	if s.id.Cluster == "" {
@@ -241,7 +247,7 @@ func TestJoinedReplicaHasNoInitialMembers(t *testing.T) {
 // dials, and across restarts of those who saw it.
 func TestWiped(t *testing.T) {
 	seen := setup{id: Identity{Replica: 1, DiskID: DiskID{1}}}.start(t)
-	path := filepath.Join(t.TempDir(), "peers.json")
+	path := filepath.Join(testenv.MemoryDir(t), "peers.json")
 	store, err := CreateStore(path)
 	require.NoError(t, err)
 	peer := setup{id: Identity{Replica: 2}, book: store}.start(t)
@@ -304,7 +310,7 @@ func TestRecordBeforeMessage(t *testing.T) {
 }
 
 func TestBookDamaged(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "peers.json")
+	path := filepath.Join(testenv.MemoryDir(t), "peers.json")
 	_, err := OpenStore(path)
 	require.ErrorIs(t, err, ErrStoreDamaged)
 	for _, content := range []string{"", "{", `{"format":2}`, `{"format":1,"peers":[{"replica":1,"storage":"zz"}]}`,
@@ -454,7 +460,7 @@ func (f *failing) Accept() (net.Conn, error) {
 func TestAcceptGoesOn(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	store, err := CreateStore(filepath.Join(t.TempDir(), "peers.json"))
+	store, err := CreateStore(filepath.Join(testenv.MemoryDir(t), "peers.json"))
 	require.NoError(t, err)
 	b := New(Config{
 		Self:       Identity{Cluster: "test", Replica: 2, DiskID: DiskID{2}},

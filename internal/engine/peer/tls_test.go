@@ -14,10 +14,12 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/testing/simnet"
 	"github.com/quorumlock/quorumlock/internal/testing/testca"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
@@ -387,6 +389,11 @@ func TestComplaintsAreBounded(t *testing.T) {
 }
 
 func TestTLSLinkComesBackWithAnotherCertificate(t *testing.T) {
+	synctest.Test(t, testTLSLinkComesBackWithAnotherCertificate)
+}
+
+func testTLSLinkComesBackWithAnotherCertificate(t *testing.T) {
+	network := simnet.New(simnet.Config{})
 	old, young := newCA(t, "old"), newCA(t, "young")
 	log, logger := newWarnings()
 	dirs := map[uint64]string{1: t.TempDir(), 2: t.TempDir()}
@@ -401,7 +408,7 @@ func TestTLSLinkComesBackWithAnotherCertificate(t *testing.T) {
 		who := Identity{Cluster: "test", Replica: id, Address: hosts[id]}
 		certs, err := LoadCertificates(filesIn(dirs[id]), who)
 		require.NoError(t, err)
-		nodes[id] = setup{id: Identity{Replica: id}, told: hosts, tls: certs, logger: logger}.start(t)
+		nodes[id] = setup{host: network.NewHost(""), id: Identity{Replica: id}, told: hosts, tls: certs, logger: logger}.start(t)
 	}
 	// using waits until both have what is in the files.
 	using := func() {
@@ -438,7 +445,7 @@ func TestTLSLinkComesBackWithAnotherCertificate(t *testing.T) {
 		require.Equal(t, "1:old", receive(t, nodes[2].got))
 	}
 	// Who has only a certificate of the old authority comes no more.
-	late := setup{id: Identity{Replica: 1}, told: hosts, tls: holding(t, old, testca.Hosts("one.test"), old, young)}.start(t)
+	late := setup{host: network.NewHost(""), id: Identity{Replica: 1}, told: hosts, tls: holding(t, old, testca.Hosts("one.test"), old, young)}.start(t)
 	_, err = late.dial(t, 2, nodes[2])
 	require.ErrorContains(t, err, "bad certificate")
 	log.await(t, "unknown authority")

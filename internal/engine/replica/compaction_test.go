@@ -257,6 +257,7 @@ func testFollowerCatchesUpUnderLoad(t *testing.T) {
 
 // The same with small entries, whose number makes a snapshot due.
 func TestFollowerCatchesUpUnderManyEntries(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := newLaggingReplicas(t, func() { time.Sleep(1500 * time.Millisecond) })
 		c.leaveBehind()

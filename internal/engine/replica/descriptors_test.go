@@ -74,7 +74,7 @@ func childFewDescriptors(args []string) error {
 // A process that runs out of descriptors keeps its replica and its port.
 func TestReplicaOutOfDescriptors(t *testing.T) {
 	addr := testenv.FreeAddresses(t, 1)[0]
-	next, _ := childProcess(t, "few-descriptors", t.TempDir(), addr)
+	next, _ := childProcess(t, "few-descriptors", testenv.MemoryDir(t), addr)
 	require.Equal(t, "exhausted", next())
 	for range 3 {
 		conn, err := net.Dial("tcp", addr)
@@ -112,7 +112,8 @@ func childFewToOpen(args []string) error {
 // With too few descriptors Open says so, whichever it is that it lacks, and leaves a
 // directory that can be opened when there are enough.
 func TestReplicaOpensWithFewDescriptors(t *testing.T) {
-	next, _ := childProcess(t, "few-to-open", t.TempDir(), testenv.FreeAddresses(t, 1)[0])
+	testenv.SkipRealTime(t)
+	next, _ := childProcess(t, "few-to-open", testenv.MemoryDir(t), testenv.FreeAddresses(t, 1)[0])
 	var refused, opened int
 	for line := next(); line != "ended"; line = next() {
 		switch {
@@ -165,7 +166,8 @@ func childFewForSnapshot(args []string) error {
 // A snapshot that is due while there is no descriptor is written later. The engine alone
 // would stop the process.
 func TestReplicaSnapshotWaitsForADescriptor(t *testing.T) {
-	next, _ := childProcess(t, "few-for-snapshot", t.TempDir(), testenv.FreeAddresses(t, 1)[0])
+	testenv.SkipRealTime(t)
+	next, _ := childProcess(t, "few-for-snapshot", testenv.MemoryDir(t), testenv.FreeAddresses(t, 1)[0])
 	require.Equal(t, "waits, snapshots: 0", next())
 	require.Equal(t, "written", next())
 }
@@ -243,12 +245,13 @@ func childFewToReceive(args []string) error {
 // it lacks, takes it over once it has them, and goes on from there. Connections and the
 // engine compete for each descriptor, so it takes some rounds until the engine has lacked two.
 func TestReplicaReceivesSnapshotWithFewDescriptors(t *testing.T) {
+	testenv.SkipRealTime(t)
 	c, network := newReplicas(t, 3, snapshotEvery(50)), lab.NewPeerFaults(1)
 	for id := range c.options {
 		c.change(id, func(o *Config) { o.Faults = network })
 	}
 	c.open(1, 2)
-	next, _ := childProcess(t, "few-to-receive", t.TempDir(), c.options[1].Address, c.options[2].Address, c.options[3].Address)
+	next, _ := childProcess(t, "few-to-receive", testenv.MemoryDir(t), c.options[1].Address, c.options[2].Address, c.options[3].Address)
 	const byEngine = "the Raft engine waits for a file descriptor"
 	missed := make(map[string]int)
 	for round := 0; round < 3 || missed[byEngine] < 2 && round < 30; round++ {

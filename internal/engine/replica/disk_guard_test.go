@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 var faultStride = flag.Int("fault-stride", 113, "TestDisposableReplicaSurvivesDiskFaults fails every n-th file operation; 1 tries all")
@@ -114,7 +115,7 @@ func TestDisposableReplicaSurvivesDiskFaults(t *testing.T) {
 			offset += 23
 			t.Run(role+"/"+tt.name, func(t *testing.T) {
 				n := offset % *faultStride
-				for reached := true; reached && !t.Failed(); n += *faultStride {
+				for reached := true; reached && !t.Failed(); n += *faultStride * testenv.Sized(1, 3) {
 					synctest.Test(t, func(t *testing.T) { reached = playDiskFault(t, role, int64(n), tt.fault) })
 				}
 				t.Log("stopped before operation", n)

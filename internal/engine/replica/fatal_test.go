@@ -96,8 +96,9 @@ func childRemoved(args []string) error {
 // next snapshot is due. OnFatal hears that it is gone, which the engine alone would have
 // told nobody.
 func TestReplicaDirectoryRemoved(t *testing.T) {
+	testenv.SkipRealTime(t)
 	for part, gone := range map[string]string{"": dragonboatDirName, dragonboatDirName: dragonboatDirName, dragonboatDirName + "/*/*/snapshot-part-1": "snapshot-1-1"} {
-		dir := t.TempDir()
+		dir := testenv.MemoryDir(t)
 		next, _ := childProcess(t, "removed", dir, testenv.FreeAddresses(t, 1)[0], filepath.Join(dir, part))
 		require.Equal(t, "goes on", next())
 		line := next()
@@ -130,7 +131,7 @@ func childFullDisk(args []string) error {
 // A disk that fails stops the process: nothing is acknowledged that is not on
 // the disk. OnFatal hears which file it was and why, and then nothing else happens.
 func TestReplicaFullDisk(t *testing.T) {
-	dir := t.TempDir()
+	dir := testenv.MemoryDir(t)
 	next, _ := childProcess(t, "full-disk", dir, testenv.FreeAddresses(t, 1)[0])
 	require.Equal(t, "full", next())
 	line := next()
@@ -143,8 +144,10 @@ func TestReplicaFullDisk(t *testing.T) {
 
 // A snapshot that cannot be read, or not be found where it was, is noticed
 // before the engine stops the process over it.
-func TestReplicaDamagedSnapshot(t *testing.T) {
-	c := newReplicas(t, 1, snapshotEvery(20))
+func TestReplicaDamagedSnapshot(t *testing.T) { synctest.Test(t, testReplicaDamagedSnapshot) }
+
+func testReplicaDamagedSnapshot(t *testing.T) {
+	c := newSimulatedReplicas(t, 1, snapshotEvery(20))
 	c.openAll()
 	// While one is written none is begun, so the second may take any number of entries.
 	for i := 0; i < 60 || c.running[1].saves() < 2 && i < 100_000; i++ {
@@ -161,20 +164,18 @@ func TestReplicaDamagedSnapshot(t *testing.T) {
 		"truncated a lot": func(raw []byte) []byte { return raw[:100] },
 		"empty":           func([]byte) []byte { return nil },
 	} {
-		t.Run(name, func(t *testing.T) {
-			restore := damageSnapshots(t, c.options[1].Dir, damage)
-			_, err := c.tryOpen(1)
-			require.ErrorIs(t, err, ErrDirectory)
-			require.ErrorContains(t, err, ".gbsnap")
-			restore()
-		})
+		restore := damageSnapshots(t, c.options[1].Dir, damage)
+		_, err := c.tryOpen(1)
+		require.ErrorIs(t, err, ErrDirectory, name)
+		require.ErrorContains(t, err, ".gbsnap", name)
+		restore()
 	}
 	c.open(1)
 	c.running[1].awaitLen(t, 60)
 	c.close(1)
 
 	before1 := c.options[1].Dir
-	moved := filepath.Join(t.TempDir(), "moved")
+	moved := filepath.Join(testenv.MemoryDir(t), "moved")
 	require.NoError(t, os.Rename(before1, moved))
 	c.change(1, func(o *Config) { o.Dir = moved })
 	_, err := c.tryOpen(1)
@@ -226,6 +227,7 @@ func childDamage(args []string) error {
 // Whatever is wrong with the engine's files, Open says so and lets go of all
 // that it had opened.
 func TestReplicaDamagedEngine(t *testing.T) {
+	testenv.SkipSlow(t)
 	c := newReplicas(t, 1, snapshotEvery(20))
 	c.openAll()
 	c.leader()
@@ -237,7 +239,7 @@ func TestReplicaDamagedEngine(t *testing.T) {
 	testenv.Eventually(t, "the snapshot is on disk", func() bool { return c.running[1].SnapshotIndex() > 0 })
 	c.close(1)
 	o := c.options[1]
-	whole := filepath.Join(t.TempDir(), "whole")
+	whole := filepath.Join(testenv.MemoryDir(t), "whole")
 	require.NoError(t, os.CopyFS(whole, os.DirFS(o.Dir)))
 	next, _ := childProcess(t, "damage", whole, o.Dir, o.Address)
 	outcome := make(map[string]int)
@@ -283,6 +285,7 @@ func childCount(args []string) error {
 // not written to its end, or never belonged to it, is cut off. Rot in front of that is
 // refused: a promise may be in it.
 func TestReplicaDamagedLog(t *testing.T) {
+	testenv.SkipRealTime(t)
 	c := newReplicas(t, 1)
 	c.openAll()
 	c.leader()
@@ -292,7 +295,7 @@ func TestReplicaDamagedLog(t *testing.T) {
 		require.NoError(t, c.running[1].Propose(ctx, []byte(fmt.Sprint(i))))
 	}
 	o := c.options[1]
-	crashed := filepath.Join(t.TempDir(), "crashed")
+	crashed := filepath.Join(testenv.MemoryDir(t), "crashed")
 	require.NoError(t, os.CopyFS(crashed, os.DirFS(o.Dir)))
 	c.close(1)
 	logs, err := filepath.Glob(filepath.Join(crashed, dragonboatDirName, "*", "*", "raftlog", "*.log"))
@@ -314,7 +317,7 @@ func TestReplicaDamagedLog(t *testing.T) {
 		"a bit before the tail": {flip(raw, end-100), "refused: "},
 	} {
 		require.NoError(t, os.WriteFile(logs[0], damage.log, 0o600))
-		dir := filepath.Join(t.TempDir(), "opened")
+		dir := filepath.Join(testenv.MemoryDir(t), "opened")
 		require.NoError(t, os.CopyFS(dir, os.DirFS(crashed)))
 		wanted[what] = damage.want
 		outcome[what], _ = childProcess(t, "count", dir, testenv.FreeAddresses(t, 1)[0])
@@ -334,8 +337,10 @@ func flip(b []byte, at int) []byte {
 }
 
 // A directory whose log was written by the engine's own store is refused.
-func TestReplicaLogOfAnotherStore(t *testing.T) {
-	c := newReplicas(t, 1)
+func TestReplicaLogOfAnotherStore(t *testing.T) { synctest.Test(t, testReplicaLogOfAnotherStore) }
+
+func testReplicaLogOfAnotherStore(t *testing.T) {
+	c := newSimulatedReplicas(t, 1)
 	c.openAll()
 	c.propose(1, "x")
 	c.close(1)
@@ -398,7 +403,7 @@ func childPanicInApply(args []string) error {
 
 // A machine that meets what it must not guess at stops the replica.
 func TestReplicaMachinePanics(t *testing.T) {
-	next, _ := childProcess(t, "panic-in-apply", t.TempDir(), testenv.FreeAddresses(t, 1)[0])
+	next, _ := childProcess(t, "panic-in-apply", testenv.MemoryDir(t), testenv.FreeAddresses(t, 1)[0])
 	line := next()
 	require.Contains(t, line, "fatal: ")
 	require.Contains(t, line, "command version 99")
@@ -437,7 +442,7 @@ func TestReplicaFatalPastABlockedLog(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for the log handler to time out")
 	}
-	next, _ := childProcess(t, "panic-past-the-log", t.TempDir(), testenv.FreeAddresses(t, 1)[0])
+	next, _ := childProcess(t, "panic-past-the-log", testenv.MemoryDir(t), testenv.FreeAddresses(t, 1)[0])
 	line := next()
 	require.Contains(t, line, "fatal: ")
 	require.Contains(t, line, "command version 99")
@@ -461,7 +466,7 @@ func childFailSave(args []string) error {
 // A snapshot that cannot be written stops the process: the log would grow for
 // ever. OnFatal hears why.
 func TestReplicaSnapshotCannotBeWritten(t *testing.T) {
-	next, _ := childProcess(t, "fail-save", t.TempDir(), testenv.FreeAddresses(t, 1)[0])
+	next, _ := childProcess(t, "fail-save", testenv.MemoryDir(t), testenv.FreeAddresses(t, 1)[0])
 	line := next()
 	require.Contains(t, line, "fatal:")
 	require.Contains(t, line, "no space left on device")
@@ -471,6 +476,7 @@ func TestReplicaSnapshotCannotBeWritten(t *testing.T) {
 // The engine keeps something of the first replica of a process forever. That
 // must not be the state.
 func TestReplicaIsForgotten(t *testing.T) {
+	testenv.SkipRealTime(t)
 	var machines []weak.Pointer[listMachine]
 	for range 2 {
 		c := newReplicas(t, 1)

@@ -90,8 +90,10 @@ func testReplicaGoodbyeAfterTrouble(t *testing.T) {
 // Frames of kinds that a replica does not know, as a newer version may send, are ignored: what
 // comes behind them on the same connection arrives. So a version without goodbyes talks
 // to one that has them. A goodbye that is cut short ends its connection.
-func TestReplicaIgnoresUnknownFrames(t *testing.T) {
-	c := newReplicas(t, 2)
+func TestReplicaIgnoresUnknownFrames(t *testing.T) { synctest.Test(t, testReplicaIgnoresUnknownFrames) }
+
+func testReplicaIgnoresUnknownFrames(t *testing.T) {
+	c := newSimulatedReplicas(t, 2)
 	c.openAll()
 	c.propose(1, "met")
 	conn := c.frames(2, 1)

@@ -15,8 +15,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // markerOptions are those of replica 1 of three.
@@ -261,7 +259,6 @@ func childProcess(t *testing.T, role string, args ...string) (next func() string
 // childProcessIn is childProcess with what the system is to do for the child.
 func childProcessIn(t *testing.T, attr *syscall.SysProcAttr, role string, args ...string) (next func() string, stop func()) {
 	t.Helper()
-	testenv.Exclusive(t)
 	cmd := exec.Command(os.Args[0], "-test.run=^TestChildProcess$")
 	cmd.Env = append(os.Environ(), "QUORUMLOCK_TEST_CHILD="+role, "QUORUMLOCK_TEST_ARGS="+strings.Join(args, "\n"))
 	cmd.SysProcAttr = attr

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/binary"
@@ -63,8 +64,9 @@ func (m *listMachine) Apply(entries []raft.Entry) {
 			m.apply1(e.Cmd)
 		}
 		m.index = e.Index
-		m.list = append(m.list, strings.TrimRight(string(e.Cmd), padding))
-		m.pairIn(string(e.Cmd))
+		cmd, _, _ := bytes.Cut(e.Cmd, []byte(padding))
+		m.list = append(m.list, string(cmd))
+		m.pairIn(string(cmd))
 	}
 	m.tell()
 }
@@ -83,6 +85,9 @@ func (m *listMachine) pairIn(cmd string) {
 		replica uint64
 		raw     []byte
 	)
+	if !strings.HasPrefix(cmd, "pair ") {
+		return
+	}
 	if n, _ := fmt.Sscanf(cmd, "pair %d %x", &replica, &raw); n < 2 {
 		return
 	}
@@ -232,12 +237,6 @@ type replicas struct {
 // the test all are closed. They run on loopback in real time, where the leader may change at any moment.
 func newReplicas(t testing.TB, n int, change ...func(*Config)) *replicas {
 	t.Helper()
-	testenv.Exclusive(t)
-	return prepareReplicas(t, n, change...)
-}
-
-func prepareReplicas(t testing.TB, n int, change ...func(*Config)) *replicas {
-	t.Helper()
 	c := &replicas{t: t, options: make(map[uint64]Config), running: make(map[uint64]*testReplica), machine: newListMachine}
 	members := make(map[uint64]string)
 	for i, addr := range testenv.FreeAddresses(t, n) {
@@ -248,7 +247,7 @@ func prepareReplicas(t testing.TB, n int, change ...func(*Config)) *replicas {
 			ReplicaID:       id,
 			Address:         addr,
 			Members:         members,
-			Dir:             t.TempDir(),
+			Dir:             testenv.MemoryDir(t),
 			ElectionTimeout: electionTimeout,
 			Logger:          testenv.Logger(t),
 		}
@@ -256,6 +255,7 @@ func prepareReplicas(t testing.TB, n int, change ...func(*Config)) *replicas {
 			c.change(id, f)
 		}
 	}
+	t.TempDir() // the first call registers the removal of all later ones, which must not precede the close
 	t.Cleanup(func() {
 		for id := range maps.Clone(c.running) {
 			c.close(id)
@@ -385,8 +385,10 @@ func (c *replicas) converge(n int) []string {
 	return first
 }
 
-func TestReplicaFive(t *testing.T) {
-	c := newReplicas(t, 5)
+func TestReplicaFive(t *testing.T) { synctest.Test(t, testReplicaFive) }
+
+func testReplicaFive(t *testing.T) {
+	c := newSimulatedReplicas(t, 5)
 	c.openAll()
 	c.leader()
 	for id := range c.running {
@@ -466,8 +468,10 @@ func testReplicaSnapshot(t *testing.T) {
 
 // Close with a thousand proposals under way: they fail or are in the log, and
 // the machine is not called afterwards.
-func TestReplicaCloseUnderLoad(t *testing.T) {
-	c := newReplicas(t, 3)
+func TestReplicaCloseUnderLoad(t *testing.T) { synctest.Test(t, testReplicaCloseUnderLoad) }
+
+func testReplicaCloseUnderLoad(t *testing.T) {
+	c := newSimulatedReplicas(t, 3)
 	c.openAll()
 	leader := c.leader()
 	for _, id := range []uint64{leader, leader%3 + 1} {
@@ -511,8 +515,10 @@ func TestReplicaCloseUnderLoad(t *testing.T) {
 	}
 }
 
-func TestReplicaBarrier(t *testing.T) {
-	c := newReplicas(t, 3)
+func TestReplicaBarrier(t *testing.T) { synctest.Test(t, testReplicaBarrier) }
+
+func testReplicaBarrier(t *testing.T) {
+	c := newSimulatedReplicas(t, 3)
 	c.openAll()
 	c.leader()
 	for i := range 20 {
@@ -524,8 +530,10 @@ func TestReplicaBarrier(t *testing.T) {
 	}
 }
 
-func TestReplicaProposeRefuses(t *testing.T) {
-	c := newReplicas(t, 1)
+func TestReplicaProposeRefuses(t *testing.T) { synctest.Test(t, testReplicaProposeRefuses) }
+
+func testReplicaProposeRefuses(t *testing.T) {
+	c := newSimulatedReplicas(t, 1)
 	c.openAll()
 	c.leader()
 	r := c.running[1]
@@ -717,6 +725,7 @@ func testReplicaMoves(t *testing.T) {
 }
 
 func TestReplicaIPv6(t *testing.T) {
+	testenv.SkipRealTime(t)
 	if l, err := net.Listen("tcp", "[::1]:0"); err != nil {
 		t.Skip("no IPv6 loopback here")
 	} else {

@@ -17,7 +17,7 @@ import (
 func newSimulatedReplicas(t *testing.T, n int, change ...func(*Config)) *replicas {
 	t.Helper()
 	network := lab.NewNetwork(testenv.Seed(t))
-	c := prepareReplicas(t, n, append(change, func(o *Config) {
+	c := newReplicas(t, n, append(change, func(o *Config) {
 		o.NetListen, o.Dial, o.Disk, o.SegmentSize = network.Listen, network.Dial, vfs.Default, 256<<10
 	})...)
 	c.network = network

@@ -221,12 +221,12 @@ func (c *crashFS) OpenDir(name string) (f vfs.File, err error) {
 	return c.FS.OpenDir(name)
 }
 
-// take returns the images since the last call.
+// take returns the images since the last call, without immediate repeats.
 func (c *crashFS) take(t *testing.T) []image {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	require.NoError(t, c.err)
-	images := c.images
+	images := slices.CompactFunc(c.images, maps.Equal)
 	c.images = nil
 	return images
 }
@@ -241,6 +241,7 @@ func TestCrashDuringASnapshot(t *testing.T) { synctest.Test(t, testCrashDuringAS
 
 func testCrashDuringASnapshot(t *testing.T) {
 	c := newSimulatedReplicas(t, 3)
+	c.change(3, func(o *Config) { o.SegmentSize = 16 << 10 }) // each image holds the segments
 	dir, err := resolvePath(c.options[3].Dir)
 	require.NoError(t, err)
 	files := &crashFS{FS: vfs.Default, dir: dir}
