@@ -1,4 +1,4 @@
-package clustertest
+package members_test
 
 import (
 	"testing"

@@ -1,4 +1,4 @@
-package clustertest
+package replica_test
 
 import (
 	"fmt"

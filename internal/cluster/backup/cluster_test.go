@@ -1,4 +1,4 @@
-package clustertest
+package backup_test
 
 import (
 	"bytes"
