@@ -27,13 +27,13 @@ func TestBadCallsProposeNothing(t *testing.T) {
 		var none context.Context // nil on purpose
 		for _, name := range []string{"", strings.Repeat("x", 513), "\xff\xfe"} {
 			_, err := n.Acquire(t.Context(), name)
-			require.ErrorIs(t, err, invalid("name"))
+			require.ErrorIs(t, err, simtest.Invalid("name"))
 			_, err = n.TryAcquire(t.Context(), name)
-			require.ErrorIs(t, err, invalid("name"))
+			require.ErrorIs(t, err, simtest.Invalid("name"))
 			_, err = n.Describe(t.Context(), name)
-			require.ErrorIs(t, err, invalid("name"))
+			require.ErrorIs(t, err, simtest.Invalid("name"))
 		}
-		for ctx, want := range map[context.Context]error{none: invalid("ctx"), over: context.Canceled} {
+		for ctx, want := range map[context.Context]error{none: simtest.Invalid("ctx"), over: context.Canceled} {
 			_, err := n.Acquire(ctx, "job")
 			require.ErrorIs(t, err, want)
 			_, err = n.TryAcquire(ctx, "job")

@@ -185,7 +185,7 @@ func TestBackupThatIsGivenUp(t *testing.T) {
 			require.ErrorIs(t, backup(simtest.Soon(t), testenv.BrokenWriter{Err: full}), full)
 		}
 		//lint:ignore SA1012 that is what is tested
-		require.ErrorIs(t, nodes[1].Admin().Backup(nil, &w), invalid("ctx"))
+		require.ErrorIs(t, nodes[1].Admin().Backup(nil, &w), simtest.Invalid("ctx"))
 		probe.View(nodes[1], 0, func(state lockfsm.View) { require.Zero(t, state.SnapshotsInProgress()) })
 		require.NoError(t, nodes[2].Close())
 		require.ErrorIs(t, nodes[2].Admin().Backup(simtest.Soon(t), &w), quorumlock.ErrClosed)
@@ -242,27 +242,6 @@ func TestBackupThatIsDamaged(t *testing.T) {
 	})
 }
 
-// bootstrapped opens five nodes over a new log, bootstrapped from a backup.
-func bootstrapped(t *testing.T, seed uint64, backup []byte, groups int, faults simlog.Faults) (*simtest.Sim, map[uint64]*quorumlock.Node) {
-	t.Helper()
-	s, nodes := simtest.NewLog(seed, 5), make(map[uint64]*quorumlock.Node)
-	s.Faults = faults
-	path := testenv.InFile(t, backup)
-	for _, id := range s.IDs() {
-		o := s.Options(id)
-		o.Restore, o.Groups, o.Cluster = path, groups, "second"
-		nodes[id] = s.Open(t, o)
-	}
-	return s, nodes
-}
-
-func closeAll(t *testing.T, nodes map[uint64]*quorumlock.Node) {
-	t.Helper()
-	for _, n := range nodes {
-		require.NoError(t, n.Close())
-	}
-}
-
 // A cluster bootstrapped from a backup: the store takes only its tokens and not those of
 // grants that the backup does not know of, a tick is not claimed twice, what a LockDelay
 // kept free is kept free, and nobody holds what the dead held. All that only after a full
@@ -283,7 +262,7 @@ func TestRestore(t *testing.T) {
 				o.Groups = groups[0]
 				nodes[id] = old.Open(t, o)
 			}
-			defer closeAll(t, nodes)
+			defer simtest.CloseAll(t, nodes)
 			s, err := nodes[1].OpenSession(simtest.Soon(t), quorumlock.TTL(40*time.Second))
 			require.NoError(t, err)
 			_, err = s.Acquire(simtest.Soon(t), "account", quorumlock.LockDelay(30*time.Second))
@@ -315,12 +294,12 @@ func TestRestore(t *testing.T) {
 				}))
 			}
 			require.Greater(t, last, known)
-			closeAll(t, nodes)
+			simtest.CloseAll(t, nodes)
 
 			begun := time.Now()
-			sim, nodes := bootstrapped(t, seed, file, groups[1],
+			sim, nodes := simtest.OpenRestored(t, seed, file, groups[1],
 				simlog.Faults{Drop: 0.1, Duplicate: 0.1, Late: 0.1, Delay: 20 * time.Millisecond, Snapshot: 0.2})
-			defer closeAll(t, nodes)
+			defer simtest.CloseAll(t, nodes)
 			for range 4 {
 				simtest.Elapse(12 * time.Second)
 				sim.MoveLeader()
@@ -355,8 +334,8 @@ func TestRestore(t *testing.T) {
 				require.GreaterOrEqual(t, time.Since(begun), 40*time.Second+d, "%s is to be kept free for %v", name, d)
 				require.NoError(t, h.Release(simtest.Soon(t)))
 			}
-			require.Equal(t, []int{wire.Version}, levelsInForce(nodes))
-			closeAll(t, nodes)
+			require.Equal(t, []int{wire.Version}, simtest.LevelsInForce(nodes))
+			simtest.CloseAll(t, nodes)
 			sim.Strays.Wait()
 		})
 	}
@@ -368,7 +347,7 @@ func TestClientsWaitForTheRestore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		old := simtest.NewLog(1, 5)
 		nodes := old.OpenAll(t)
-		defer closeAll(t, nodes)
+		defer simtest.CloseAll(t, nodes)
 		l := simtest.NewLinks(nodes)
 		defer l.Serving.Wait()
 		defer l.Cut()
@@ -383,11 +362,11 @@ func TestClientsWaitForTheRestore(t *testing.T) {
 		held, err := clients[0].Acquire(simtest.Soon(t), "job")
 		require.NoError(t, err)
 		l.Cut()
-		closeAll(t, nodes)
+		simtest.CloseAll(t, nodes)
 
 		begun := time.Now()
-		_, restored := bootstrapped(t, 2, backup, 1, simlog.Faults{})
-		defer closeAll(t, restored)
+		_, restored := simtest.OpenRestored(t, 2, backup, 1, simlog.Faults{})
+		defer simtest.CloseAll(t, restored)
 		l.Mu.Lock()
 		l.Nodes = restored
 		l.Mu.Unlock()
@@ -412,16 +391,16 @@ func TestRestoreGoesOnAfterRestarts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		old := simtest.NewLog(1, 5)
 		nodes := old.OpenAll(t)
-		defer closeAll(t, nodes)
+		defer simtest.CloseAll(t, nodes)
 		for i := range int64(backup.ItemsPerPart + 1) {
 			_, err := nodes[1].ClaimTick(simtest.Soon(t), fmt.Sprint("job ", i), 5)
 			require.NoError(t, err)
 		}
 		backup, _ := simtest.BackupOf(t, nodes[1])
-		closeAll(t, nodes)
+		simtest.CloseAll(t, nodes)
 
-		s, nodes := bootstrapped(t, 1, backup, 1, simlog.Faults{})
-		defer closeAll(t, nodes)
+		s, nodes := simtest.OpenRestored(t, 1, backup, 1, simlog.Faults{})
+		defer simtest.CloseAll(t, nodes)
 		s.Cut(5)
 		first := make(chan struct{}) // closed with the first of two parts
 		s.Alter(func() {
@@ -468,14 +447,14 @@ func TestNobodyJoinsBeforeAllIsRestored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		old := simtest.NewLog(1, 5)
 		nodes := old.OpenAll(t)
-		defer closeAll(t, nodes)
+		defer simtest.CloseAll(t, nodes)
 		_, err := nodes[1].Acquire(simtest.Soon(t), "account", quorumlock.LockDelay(time.Minute))
 		require.NoError(t, err)
 		backup, info := simtest.BackupOf(t, nodes[1])
-		closeAll(t, nodes)
+		simtest.CloseAll(t, nodes)
 
-		s, nodes := bootstrapped(t, 1, backup, 1, simlog.Faults{})
-		defer closeAll(t, nodes)
+		s, nodes := simtest.OpenRestored(t, 1, backup, 1, simlog.Faults{})
+		defer simtest.CloseAll(t, nodes)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		require.ErrorIs(t, nodes[1].Admin().AddReplica(ctx, 6, simlog.Address(6)), context.DeadlineExceeded)

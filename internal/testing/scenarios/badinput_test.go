@@ -23,9 +23,6 @@ func manyNames(n int) (names []string) {
 	return names
 }
 
-// invalid is an error about one argument or option.
-func invalid(what string) error { return &quorumlock.InvalidError{What: what} }
-
 // What can be seen to be wrong without asking anyone is refused without asking
 // anyone, each with its own error, whichever replica is asked.
 func TestBadInputProposesNothing(t *testing.T) {
@@ -66,53 +63,53 @@ func TestBadInputProposesNothing(t *testing.T) {
 		want error
 		text string
 	}{
-		{"no permits", acquire(quorumlock.Limit(3), quorumlock.Permits(0)), invalid("Permits"), "0 permits of 3"},
-		{"negative permits", acquire(quorumlock.Limit(3), quorumlock.Permits(-1)), invalid("Permits"), "-1 permits of 3"},
-		{"permits above the limit", acquire(quorumlock.Limit(3), quorumlock.Permits(4)), invalid("Permits"), "4 permits of 3"},
-		{"no limit", acquire(quorumlock.Limit(0)), invalid("Limit"), "0"},
-		{"permits without a limit", acquire(quorumlock.Permits(2)), invalid("Limit"), "0: must be 1 to 65536; Permits needs a Limit"},
-		{"negative limit", acquire(quorumlock.Limit(-5)), invalid("Limit"), "-5"},
-		{"limit above MaxPermits", acquire(quorumlock.Limit(quorumlock.MaxPermits + 1)), invalid("Limit"), "65537: must be 1 to 65536"},
+		{"no permits", acquire(quorumlock.Limit(3), quorumlock.Permits(0)), simtest.Invalid("Permits"), "0 permits of 3"},
+		{"negative permits", acquire(quorumlock.Limit(3), quorumlock.Permits(-1)), simtest.Invalid("Permits"), "-1 permits of 3"},
+		{"permits above the limit", acquire(quorumlock.Limit(3), quorumlock.Permits(4)), simtest.Invalid("Permits"), "4 permits of 3"},
+		{"no limit", acquire(quorumlock.Limit(0)), simtest.Invalid("Limit"), "0"},
+		{"permits without a limit", acquire(quorumlock.Permits(2)), simtest.Invalid("Limit"), "0: must be 1 to 65536; Permits needs a Limit"},
+		{"negative limit", acquire(quorumlock.Limit(-5)), simtest.Invalid("Limit"), "-5"},
+		{"limit above MaxPermits", acquire(quorumlock.Limit(quorumlock.MaxPermits + 1)), simtest.Invalid("Limit"), "65537: must be 1 to 65536"},
 		{"shared and counted", acquire(quorumlock.Shared(), quorumlock.Limit(3)), quorumlock.ErrMode, "cannot be combined"},
 		{"counted and shared", acquire(quorumlock.Limit(3), quorumlock.Shared()), quorumlock.ErrMode, "cannot be combined"},
-		{"negative MaxHold", acquire(quorumlock.MaxHold(-time.Second)), invalid("MaxHold"), "-1s: must be 0 to"},
-		{"negative MinHold", acquire(quorumlock.MinHold(-1)), invalid("MinHold"), "-1ns: must be 0 to"},
-		{"negative LockDelay", acquire(quorumlock.LockDelay(-time.Hour)), invalid("LockDelay"), "-1h0m0s: must be 0 to"},
-		{"short MaxHold", acquire(quorumlock.MaxHold(999 * time.Millisecond)), invalid("MaxHold"), "must be at least the election timeout, 1s"},
-		{"short MinHold", acquire(quorumlock.MinHold(1)), invalid("MinHold"), "must be at least the election timeout, 1s"},
-		{"short LockDelay", acquire(quorumlock.LockDelay(time.Millisecond)), invalid("LockDelay"), "must be at least the election timeout, 1s"},
-		{"long MaxHold", acquire(quorumlock.MaxHold(367 * 24 * time.Hour)), invalid("MaxHold"), "must be 0 to 8784h0m0s"},
-		{"long MinHold", acquire(quorumlock.MinHold(367 * 24 * time.Hour)), invalid("MinHold"), "must be 0 to 8784h0m0s"},
-		{"long LockDelay", acquire(quorumlock.LockDelay(1 << 62)), invalid("LockDelay"), "must be 0 to 8784h0m0s"},
-		{"MinHold against MaxHold", acquire(quorumlock.MaxHold(8*time.Second), quorumlock.MinHold(7*time.Second+1)), invalid("MinHold"), "7.000000001s: must be at most seven eighths of MaxHold, 8s"},
-		{"no name", all(), invalid("names"), "no name given"},
-		{"a name twice", all("a", "b", "a"), invalid("names"), `"a" twice`},
-		{"too many names", all(manyNames(quorumlock.MaxNames + 1)...), invalid("names"), "65 names: must be 1 to 64"},
-		{"an empty name", all("a", ""), invalid("name"), `"": must be 1 to 512 bytes of UTF-8`},
-		{"the name of a slot", all("fast tier/3"), invalid("name"), `"fast tier/3": must not begin with "fast tier/"`},
-		{"the name of a slot among others", all("a", "fast tier/3"), invalid("name"), `"fast tier/3": must not begin with "fast tier/"`},
-		{"a long name", all("a", long), invalid("name"), "of 513 bytes: must be 1 to 512 bytes"},
-		{`"\xff": must be`, all("\xff", "a"), invalid("name"), `"\xff": must be`},
-		{"a bad name alone", all("\xff"), invalid("name"), `"\xff": must be`},
-		{"forced by nobody", force("job", "", "why"), invalid("Audit.By"), "Audit.By"},
-		{"forced for nothing", force("job", "ops", ""), invalid("Audit.Reason"), "Audit.Reason"},
-		{"forced by a long name", force("job", strings.Repeat("x", quorumlock.MaxReasonLen+1), "why"), invalid("Audit.By"), "1 to 256 bytes"},
-		{"forced with a zero", force("job", "ops", "a\x00b"), invalid("Audit.Reason"), "none of them zero"},
-		{"forced, not UTF-8", force("job", "ops", "\xff"), invalid("Audit.Reason"), "UTF-8"},
-		{"forced without a name", force("", "ops", "why"), invalid("name"), `"": must be 1 to 512 bytes of UTF-8`},
+		{"negative MaxHold", acquire(quorumlock.MaxHold(-time.Second)), simtest.Invalid("MaxHold"), "-1s: must be 0 to"},
+		{"negative MinHold", acquire(quorumlock.MinHold(-1)), simtest.Invalid("MinHold"), "-1ns: must be 0 to"},
+		{"negative LockDelay", acquire(quorumlock.LockDelay(-time.Hour)), simtest.Invalid("LockDelay"), "-1h0m0s: must be 0 to"},
+		{"short MaxHold", acquire(quorumlock.MaxHold(999 * time.Millisecond)), simtest.Invalid("MaxHold"), "must be at least the election timeout, 1s"},
+		{"short MinHold", acquire(quorumlock.MinHold(1)), simtest.Invalid("MinHold"), "must be at least the election timeout, 1s"},
+		{"short LockDelay", acquire(quorumlock.LockDelay(time.Millisecond)), simtest.Invalid("LockDelay"), "must be at least the election timeout, 1s"},
+		{"long MaxHold", acquire(quorumlock.MaxHold(367 * 24 * time.Hour)), simtest.Invalid("MaxHold"), "must be 0 to 8784h0m0s"},
+		{"long MinHold", acquire(quorumlock.MinHold(367 * 24 * time.Hour)), simtest.Invalid("MinHold"), "must be 0 to 8784h0m0s"},
+		{"long LockDelay", acquire(quorumlock.LockDelay(1 << 62)), simtest.Invalid("LockDelay"), "must be 0 to 8784h0m0s"},
+		{"MinHold against MaxHold", acquire(quorumlock.MaxHold(8*time.Second), quorumlock.MinHold(7*time.Second+1)), simtest.Invalid("MinHold"), "7.000000001s: must be at most seven eighths of MaxHold, 8s"},
+		{"no name", all(), simtest.Invalid("names"), "no name given"},
+		{"a name twice", all("a", "b", "a"), simtest.Invalid("names"), `"a" twice`},
+		{"too many names", all(manyNames(quorumlock.MaxNames + 1)...), simtest.Invalid("names"), "65 names: must be 1 to 64"},
+		{"an empty name", all("a", ""), simtest.Invalid("name"), `"": must be 1 to 512 bytes of UTF-8`},
+		{"the name of a slot", all("fast tier/3"), simtest.Invalid("name"), `"fast tier/3": must not begin with "fast tier/"`},
+		{"the name of a slot among others", all("a", "fast tier/3"), simtest.Invalid("name"), `"fast tier/3": must not begin with "fast tier/"`},
+		{"a long name", all("a", long), simtest.Invalid("name"), "of 513 bytes: must be 1 to 512 bytes"},
+		{`"\xff": must be`, all("\xff", "a"), simtest.Invalid("name"), `"\xff": must be`},
+		{"a bad name alone", all("\xff"), simtest.Invalid("name"), `"\xff": must be`},
+		{"forced by nobody", force("job", "", "why"), simtest.Invalid("Audit.By"), "Audit.By"},
+		{"forced for nothing", force("job", "ops", ""), simtest.Invalid("Audit.Reason"), "Audit.Reason"},
+		{"forced by a long name", force("job", strings.Repeat("x", quorumlock.MaxReasonLen+1), "why"), simtest.Invalid("Audit.By"), "1 to 256 bytes"},
+		{"forced with a zero", force("job", "ops", "a\x00b"), simtest.Invalid("Audit.Reason"), "none of them zero"},
+		{"forced, not UTF-8", force("job", "ops", "\xff"), simtest.Invalid("Audit.Reason"), "UTF-8"},
+		{"forced without a name", force("", "ops", "why"), simtest.Invalid("name"), `"": must be 1 to 512 bytes of UTF-8`},
 		{"closed by nobody", func(n *quorumlock.Node, ctx context.Context) error {
 			return n.Admin().ForceClose(ctx, sessions.ID{Replica: 1, Epoch: 1, Seq: 1}, quorumlock.Audit{Reason: "why"})
-		}, invalid("Audit.By"), "Audit.By"},
+		}, simtest.Invalid("Audit.By"), "Audit.By"},
 		{"a run planned for no time", func(n *quorumlock.Node, ctx context.Context) error {
 			won, err := n.ClaimTime(ctx, "job", time.Time{})
 			require.False(t, won)
 			return err
-		}, invalid("planned"), "the zero time"},
-		{"resized to nothing", func(n *quorumlock.Node, ctx context.Context) error { return n.Admin().Resize(ctx, "job", 0) }, invalid("Limit"), "0"},
+		}, simtest.Invalid("planned"), "the zero time"},
+		{"resized to nothing", func(n *quorumlock.Node, ctx context.Context) error { return n.Admin().Resize(ctx, "job", 0) }, simtest.Invalid("Limit"), "0"},
 		{"resized too far", func(n *quorumlock.Node, ctx context.Context) error {
 			return n.Admin().Resize(ctx, "job", quorumlock.MaxPermits+1)
-		}, invalid("Limit"), "65537"},
-		{"resized without a name", func(n *quorumlock.Node, ctx context.Context) error { return n.Admin().Resize(ctx, "", 1) }, invalid("name"), `"": must be 1 to 512 bytes of UTF-8`},
+		}, simtest.Invalid("Limit"), "65537"},
+		{"resized without a name", func(n *quorumlock.Node, ctx context.Context) error { return n.Admin().Resize(ctx, "", 1) }, simtest.Invalid("name"), `"": must be 1 to 512 bytes of UTF-8`},
 	}
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		synctest.Wait()
@@ -296,7 +293,7 @@ func TestEveryCallLooksAtItsContext(t *testing.T) {
 		synctest.Wait()
 		before := s.Length()
 		for name, call := range calls {
-			require.ErrorIs(t, call(nodes[1], h, none), invalid("ctx"), name)
+			require.ErrorIs(t, call(nodes[1], h, none), simtest.Invalid("ctx"), name)
 			require.ErrorIs(t, call(nodes[1], h, over), context.Canceled, name)
 		}
 		synctest.Wait()

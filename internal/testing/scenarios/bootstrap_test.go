@@ -56,7 +56,7 @@ func TestAClusterBootstrappedAnewGoesOnWithItsStores(t *testing.T) {
 							}
 						}
 						simtest.Settled(t, nodes)
-						closeAll(t, nodes)
+						simtest.CloseAll(t, nodes)
 						simtest.Elapse(time.Millisecond)
 					}
 				})
@@ -73,7 +73,7 @@ func TestTheFirstTokenIsSaidOnce(t *testing.T) {
 		s.Faults = simlog.Faults{Drop: 0.3, Duplicate: 0.3, Late: 0.3, Delay: 200 * time.Millisecond}
 		began := time.Now()
 		nodes := s.OpenAll(t)
-		defer closeAll(t, nodes)
+		defer simtest.CloseAll(t, nodes)
 		for _, n := range nodes {
 			require.NoError(t, n.Ready(simtest.Soon(t)))
 		}
@@ -99,7 +99,7 @@ func TestTheFirstTokenIsSaidOnce(t *testing.T) {
 // nothing.
 func TestAnUpgradedClusterKeepsItsTokens(t *testing.T) {
 	for _, granted := range []bool{false, true} {
-		inOldSim(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, open func(uint64, byte) *quorumlock.Node) {
+		simtest.RunAtFirstLevel(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, open func(uint64, byte) *quorumlock.Node) {
 			want := nodes[1].Status().Groups[0].Token + 1
 			if granted {
 				h, err := nodes[1].Acquire(simtest.Soon(t), "job")
@@ -121,7 +121,7 @@ func TestAnUpgradedClusterKeepsItsTokens(t *testing.T) {
 // A replica that has not read the log again yet when it comes back does not take the cluster for
 // a new one.
 func TestAReplicaThatLagsBootstrapsNothing(t *testing.T) {
-	inOldSim(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, open func(uint64, byte) *quorumlock.Node) {
+	simtest.RunAtFirstLevel(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, open func(uint64, byte) *quorumlock.Node) {
 		var bootstraps atomic.Int32
 		s.Alter(func() {
 			s.Committed = func(entry []byte) {
@@ -142,7 +142,7 @@ func TestAReplicaThatLagsBootstrapsNothing(t *testing.T) {
 			require.NoError(t, nodes[id].Ready(simtest.Soon(t)))
 		}
 		require.Zero(t, bootstraps.Load())
-		require.Equal(t, []int{3}, levelsInForce(nodes))
+		require.Equal(t, []int{3}, simtest.LevelsInForce(nodes))
 		s.Heal()
 		require.NoError(t, nodes[5].Ready(simtest.Soon(t)))
 		require.NoError(t, nodes[5].Status().Err)
@@ -154,7 +154,7 @@ func TestAnOlderInitialMemberIsNotStopped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := simtest.NewLog(3, 3)
 		nodes := make(map[uint64]*quorumlock.Node)
-		defer closeAll(t, nodes)
+		defer simtest.CloseAll(t, nodes)
 		for id := uint64(1); id <= 3; id++ {
 			o := s.Options(id)
 			if id == 1 {

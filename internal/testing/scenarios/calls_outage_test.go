@@ -148,20 +148,20 @@ func TestWinnerReconnectsAfterALaterClaim(t *testing.T) {
 
 // A new cluster knows nothing of the ticks that were run under the former one.
 func TestClaimIsNotRepeatedInAnotherCluster(t *testing.T) {
-	withAddressBook(t, "that takes its place", func(t *testing.T, b *addressBook) {
-		former, next := b.cluster(nil), b.cluster(nil)
-		b.lead(replicasOf(former)...)
-		c, err := simtest.OpenClient(simtest.Soon(t), quorumlock.Options{}, b.way.Dial)
+	simtest.RunWithAddressBook(t, "that takes its place", func(t *testing.T, b *simtest.AddressBook) {
+		former, next := b.Cluster(nil), b.Cluster(nil)
+		b.Lead(replicasOf(former)...)
+		c, err := simtest.OpenClient(simtest.Soon(t), quorumlock.Options{}, b.Way.Dial)
 		require.NoError(t, err)
 		defer func() { require.NoError(t, c.Close()) }()
 		require.NoError(t, c.Ready(simtest.Soon(t)))
-		b.lead()
+		b.Lead()
 		planned := time.Now()
 		pending := startedClaim(t, c, "job", planned)
 		won, err := former[1].ClaimTime(simtest.Soon(t), "job", planned)
 		require.NoError(t, err)
 		require.True(t, won)
-		b.lead(replicasOf(next)...)
+		b.Lead(replicasOf(next)...)
 		won, err = pending()
 		require.False(t, won, "the tick runs twice")
 		require.ErrorIs(t, err, quorumlock.ErrNoQuorum)

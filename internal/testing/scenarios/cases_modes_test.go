@@ -58,7 +58,7 @@ func TestExpiredWaiterIsNotGrantedInAnyMode(t *testing.T) {
 				held, err := nodes[1].Acquire(simtest.Soon(t), "job", c.held...)
 				require.NoError(t, err)
 				waiting := simtest.InBackground(func() (*quorumlock.Hold, error) { return c.wait(nodes[2], t.Context()) })
-				inQueue(t, nodes[3], "job", 1)
+				simtest.AwaitWaiters(t, nodes[3], "job", 1)
 				sleep(quorumlock.DefaultSessionTTL)
 				started := time.Now()
 				require.NoError(t, held.Release(simtest.Soon(t)))

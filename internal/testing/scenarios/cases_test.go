@@ -19,23 +19,11 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
-	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
 // The tests of this file are kinds of failures that users of other lock systems
 // reported; the reports that stand for a kind are named at each.
-
-// inQueue waits until so many wait in the queue for a name.
-func inQueue(t *testing.T, n *quorumlock.Node, name string, waiters int) {
-	t.Helper()
-	testenv.Eventually(t, fmt.Sprintf("%d wait for %q", waiters, name), func() bool {
-		synctest.Wait()
-		info, err := n.Describe(simtest.Soon(t), name)
-		require.NoError(t, err)
-		return len(info.Waiters) == waiters
-	})
-}
 
 // A waiter whose session can no longer be trusted at the moment of its grant is not
 // granted, although the cluster has not ended the session and no timer has run.
@@ -63,7 +51,7 @@ func TestExpiredWaiterIsNotGranted(t *testing.T) {
 			_, err := nodes[2].Acquire(ctx, "job")
 			result <- err
 		}()
-		inQueue(t, nodes[3], "job", 1)
+		simtest.AwaitWaiters(t, nodes[3], "job", 1)
 
 		slept.Store(int64(quorumlock.DefaultSessionTTL))
 		start := time.Now()
@@ -91,7 +79,7 @@ func TestDeadSessionsWaiterIsTold(t *testing.T) {
 			_, err := nodes[2].Acquire(ctx, "job")
 			result <- err
 		}()
-		inQueue(t, nodes[3], "job", 1)
+		simtest.AwaitWaiters(t, nodes[3], "job", 1)
 		start := time.Now()
 		s.Cut(2)
 		err = <-result
@@ -102,7 +90,7 @@ func TestDeadSessionsWaiterIsTold(t *testing.T) {
 		_, err = nodes[3].TryAcquire(ctx, "job")
 		require.ErrorIs(t, err, quorumlock.ErrHeld)
 		simtest.Elapse(quorumlock.DefaultSessionTTL)
-		inQueue(t, nodes[3], "job", 0)
+		simtest.AwaitWaiters(t, nodes[3], "job", 0)
 		require.NoError(t, held.Err())
 		s.Heal()
 		require.NoError(t, held.Release(ctx))
@@ -126,7 +114,7 @@ func TestTrustCountsFromTheSending(t *testing.T) {
 			_, err := nodes[2].Acquire(ctx, "job")
 			granted <- errors.Join(err, held.Err())
 		}()
-		inQueue(t, nodes[3], "job", 1)
+		simtest.AwaitWaiters(t, nodes[3], "job", 1)
 		renewals := func() (n int) {
 			s.Mu.Lock()
 			defer s.Mu.Unlock()
@@ -278,7 +266,7 @@ func TestEveryErrorExitLeavesNothing(t *testing.T) {
 					require.NotErrorIs(t, err, context.DeadlineExceeded)
 				}
 				simtest.Elapse(time.Second)
-				inQueue(t, nodes[3], "job", 0)
+				simtest.AwaitWaiters(t, nodes[3], "job", 0)
 				require.NoError(t, held.Release(simtest.Soon(t)))
 				token := nodes[1].Status().Groups[0].Token
 				simtest.Elapse(quorumlock.DefaultSessionTTL)
@@ -376,7 +364,7 @@ func TestOneReleaseIsOneGrant(t *testing.T) {
 			})
 		}
 		synctest.Wait()
-		inQueue(t, nodes[1], "job", 1000)
+		simtest.AwaitWaiters(t, nodes[1], "job", 1000)
 		s.Mu.Lock()
 		before := len(s.Log)
 		s.Mu.Unlock()

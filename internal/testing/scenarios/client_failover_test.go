@@ -79,17 +79,6 @@ func worstOrder(first, a, b uint64) []uint64 {
 	return append([]uint64{first, b, a, b}, well...)
 }
 
-// leastTrust lets time pass, and returns the least that was left of any of the holds meanwhile.
-func leastTrust(holds []*quorumlock.Hold, d time.Duration) time.Duration {
-	least := time.Hour
-	for end := time.Now().Add(d); time.Now().Before(end); simtest.Elapse(50 * time.Millisecond) {
-		for _, h := range holds {
-			least = min(least, h.Remaining())
-		}
-	}
-	return least
-}
-
 func TestClientsOutliveAnyTwoIllReplicas(t *testing.T) {
 	kinds := slices.Sorted(maps.Keys(illnesses))
 	for a := uint64(1); a <= 5; a++ {
@@ -108,7 +97,7 @@ func TestClientsOutliveAnyTwoIllReplicas(t *testing.T) {
 						}
 						illnesses[first](s, l, a)
 						illnesses[second](s, l, b)
-						require.Greater(t, leastTrust(holds, quorumlock.DefaultSessionTTL), 800*time.Millisecond)
+						require.Greater(t, simtest.LeastRemaining(holds, quorumlock.DefaultSessionTTL), 800*time.Millisecond)
 					})
 				})
 			}
@@ -124,7 +113,7 @@ func TestClientLeavesALinkThatNeverRenews(t *testing.T) {
 		require.NoError(t, err)
 		illnesses["frozen"](s, l, 4)
 		s.Mute(5, true)
-		require.Positive(t, leastTrust([]*quorumlock.Hold{h}, quorumlock.DefaultSessionTTL))
+		require.Positive(t, simtest.LeastRemaining([]*quorumlock.Hold{h}, quorumlock.DefaultSessionTTL))
 	})
 }
 
@@ -156,7 +145,7 @@ func TestClientAllowsForSlowDials(t *testing.T) {
 				require.NoError(t, err)
 				illnesses["frozen"](s, l, 4)
 				illnesses["frozen"](s, l, 5)
-				require.Greater(t, leastTrust([]*quorumlock.Hold{h}, quorumlock.DefaultSessionTTL), c.least)
+				require.Greater(t, simtest.LeastRemaining([]*quorumlock.Hold{h}, quorumlock.DefaultSessionTTL), c.least)
 			})
 		})
 	}
@@ -208,7 +197,7 @@ func TestFastLockOutlivesIllReplicasInBetween(t *testing.T) {
 				}
 				ill(s, l, a)
 				ill(s, l, b)
-				require.Positive(t, leastTrust(holds, quorumlock.DefaultSessionTTL))
+				require.Positive(t, simtest.LeastRemaining(holds, quorumlock.DefaultSessionTTL))
 			})
 		})
 	}
@@ -241,7 +230,7 @@ func TestClientsArePatientWithoutAQuorum(t *testing.T) {
 		s.Cut(3, 4, 5)
 		simtest.Elapse(4 * time.Second)
 		s.Heal()
-		require.Positive(t, leastTrust([]*quorumlock.Hold{h}, quorumlock.DefaultSessionTTL), "a short outage costs no lock")
+		require.Positive(t, simtest.LeastRemaining([]*quorumlock.Hold{h}, quorumlock.DefaultSessionTTL), "a short outage costs no lock")
 
 		for id := uint64(3); id <= 5; id++ {
 			illnesses["dead"](s, l, id)
@@ -327,12 +316,12 @@ func TestClientKeepsWhoIsMissing(t *testing.T) {
 // A link that ends soon after it began is replaced almost at once, but a series of them causes no busy loop.
 func TestShortLinksBackOffExponentially(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
-		client := watchClient(t, l, nil, 2)
+		client := simtest.WatchClient(t, l, nil, 2)
 		defer client.Close()
 		cutAndReconnect := func() time.Duration {
-			start, dials := time.Now(), client.dials.Load()
-			client.way.Cut()
-			for synctest.Wait(); client.dials.Load() == dials; {
+			start, dials := time.Now(), client.Dials.Load()
+			client.Way.Cut()
+			for synctest.Wait(); client.Dials.Load() == dials; {
 				simtest.Elapse(time.Millisecond)
 			}
 			return time.Since(start)

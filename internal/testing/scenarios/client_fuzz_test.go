@@ -40,22 +40,6 @@ func noticesFrame(effects ...lockfsm.Effect) []byte {
 	return frame
 }
 
-// hangUpAfter sends frames, each once everything else is at rest, and ignores what comes back.
-func hangUpAfter(s link.Stream, frames ...[]byte) {
-	var reading sync.WaitGroup
-	reading.Go(func() {
-		for err := error(nil); err == nil; {
-			_, err = s.Receive()
-		}
-	})
-	for _, frame := range frames {
-		_ = s.Send(frame) // the other end may have hung up
-		simtest.Elapse(10 * time.Millisecond)
-	}
-	s.Close()
-	reading.Wait()
-}
-
 // withScriptedReplica opens a client of a replica that says these frames and is gone then. If the client opens, it
 // is used meanwhile, and must close without leaving a goroutine.
 func withScriptedReplica(t *testing.T, frames [][]byte, use func(ctx context.Context, c *quorumlock.Node)) {
@@ -65,7 +49,7 @@ func withScriptedReplica(t *testing.T, frames [][]byte, use func(ctx context.Con
 		mine, theirs := link.Pipe()
 		var replica sync.WaitGroup
 		defer replica.Wait()
-		replica.Go(func() { hangUpAfter(theirs, frames...) })
+		replica.Go(func() { simtest.HangUpAfter(theirs, frames...) })
 		streams := make(chan link.Stream, 1)
 		streams <- mine
 		o := quorumlock.Options{Logger: slog.New(slog.DiscardHandler)}

@@ -2,8 +2,6 @@ package scenarios
 
 import (
 	"context"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,67 +12,13 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
-	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
 
-// A watchedClient counts its connections, and what it sends to slots over them.
-type watchedClient struct {
-	*quorumlock.Node
-	way                  *lab.Route
-	open, dials, toSlots atomic.Int32
-}
-
-type watchedStream struct {
-	link.Stream
-	of     *watchedClient
-	closed func()
-}
-
-func (s watchedStream) Send(frame []byte) error {
-	if protocol.IsStreamsFrame(frame) {
-		s.of.toSlots.Add(1)
-	}
-	return s.Stream.Send(frame)
-}
-
-func (s watchedStream) Close() {
-	s.closed()
-	s.Stream.Close()
-}
-
-func (c *watchedClient) dial(ctx context.Context) (link.Stream, error) {
-	s, err := c.way.Dial(ctx)
-	if c.dials.Add(1); err != nil {
-		return nil, err
-	}
-	c.open.Add(1)
-	return watchedStream{s, c, sync.OnceFunc(func() { c.open.Add(-1) })}, nil
-}
-
-// Close also ends the links at the replicas, which a fault may keep from hearing of it.
-func (c *watchedClient) Close() {
-	_ = c.Node.Close()
-	c.way.Cut()
-}
-
-// watchClient connects a client that has the addresses of some replicas, and begins at the first. The caller closes it.
-func watchClient(t *testing.T, l *simtest.Links, wrap func(link.Dial) link.Dial, addresses ...uint64) *watchedClient {
-	c := &watchedClient{way: l.NewRoute(addresses...)}
-	route := link.Route{Dial: c.dial, Addresses: func() int { return len(addresses) }}
-	if wrap != nil {
-		route.Dial = wrap(c.dial)
-	}
-	var err error
-	c.Node, err = simtest.ConnectClient(simtest.Soon(t), quorumlock.Options{}, route)
-	require.NoError(t, err)
-	return c
-}
-
 func holdInEachSlot(t *testing.T, n *quorumlock.Node) (holds []*quorumlock.Hold) {
 	for slot := range shard.Slots {
-		h, err := n.Acquire(simtest.Soon(t), nameInSlot(slot, 0))
+		h, err := n.Acquire(simtest.Soon(t), simtest.NameInSlot(slot, 0))
 		require.NoError(t, err)
 		holds = append(holds, h)
 	}
@@ -107,18 +51,18 @@ func TestConnectionsOfAFastClient(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
-				client := watchClient(t, l, c.wrap, c.addresses...)
+				client := simtest.WatchClient(t, l, c.wrap, c.addresses...)
 				defer client.Close()
 				holds := holdInEachSlot(t, client.Node)
-				require.Positive(t, leastTrust(holds, 2*quorumlock.DefaultSessionTTL))
-				require.Equal(t, c.quiet, client.open.Load(), "renewals alone earn no connection")
+				require.Positive(t, simtest.LeastRemaining(holds, 2*quorumlock.DefaultSessionTTL))
+				require.Equal(t, c.quiet, client.Open.Load(), "renewals alone earn no connection")
 				makeBusy(t, holds...)
-				require.Equal(t, c.busy, client.open.Load())
-				require.Positive(t, leastTrust(holds, quorumlock.DefaultSessionTTL))
+				require.Equal(t, c.busy, client.Open.Load())
+				require.Positive(t, simtest.LeastRemaining(holds, quorumlock.DefaultSessionTTL))
 
 				releaseAll(t, holds)
 				simtest.Elapse(4 * limits.SlotIdleElectionTimeouts * quorumlock.DefaultElectionTimeout)
-				require.EqualValues(t, 1, client.open.Load(), "once the tier is not used")
+				require.EqualValues(t, 1, client.Open.Load(), "once the tier is not used")
 			})
 		})
 	}
@@ -129,7 +73,7 @@ func TestFastLinkFollowsTheOwner(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		slot := shard.SlotOf("fast/job")
 		order := simtest.SlotOrder(l.Node(1), slot)
-		client := watchClient(t, l, nil, order[4], order[3], order[2], order[1], order[0])
+		client := simtest.WatchClient(t, l, nil, order[4], order[3], order[2], order[1], order[0])
 		defer client.Close()
 		h, err := client.Acquire(simtest.Soon(t), "fast/job")
 		require.NoError(t, err)
@@ -157,14 +101,14 @@ func TestFastLinkFollowsTheOwner(t *testing.T) {
 func TestFastLinkIsRelayedWhenTheDirectWayFails(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		order := simtest.SlotOrder(l.Node(1), shard.SlotOf("fast/job"))
-		client := watchClient(t, l, nil, order[4], order[3], order[2], order[1], order[0])
+		client := simtest.WatchClient(t, l, nil, order[4], order[3], order[2], order[1], order[0])
 		defer client.Close()
 		h, err := client.Acquire(simtest.Soon(t), "fast/job")
 		require.NoError(t, err)
 		makeBusy(t, h)
 		l.SetPaused(order[0], true)
 		defer l.SetPaused(order[0], false)
-		require.Positive(t, leastTrust([]*quorumlock.Hold{h}, 6*quorumlock.DefaultSessionTTL))
+		require.Positive(t, simtest.LeastRemaining([]*quorumlock.Hold{h}, 6*quorumlock.DefaultSessionTTL))
 		require.NoError(t, h.Release(simtest.Soon(t)))
 	})
 }
@@ -173,16 +117,16 @@ func TestFastLinkIsRelayedWhenTheDirectWayFails(t *testing.T) {
 func TestFirstFastAcquireTakesTwoRoundTrips(t *testing.T) {
 	const trip = 50 * time.Millisecond
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
-		simtest.Acquired(t, l.Node(1), nameInSlot(0, 1)) // so that the slot has an owner
-		client := watchClient(t, l, nil, 1, 2, 3, 4, 5)
+		simtest.Acquired(t, l.Node(1), simtest.NameInSlot(0, 1)) // so that the slot has an owner
+		client := simtest.WatchClient(t, l, nil, 1, 2, 3, 4, 5)
 		defer client.Close()
 		simtest.Acquired(t, client.Node, "strict")
-		client.way.SetFaults(simtest.Slow(trip))
+		client.Way.SetFaults(simtest.Slow(trip))
 		began := time.Now()
-		simtest.Acquired(t, client.Node, nameInSlot(0, 0))
+		simtest.Acquired(t, client.Node, simtest.NameInSlot(0, 0))
 		require.Equal(t, 2*trip, time.Since(began))
-		require.EqualValues(t, 1, client.dials.Load())
-		client.way.SetFaults(lab.Faults{})
+		require.EqualValues(t, 1, client.Dials.Load())
+		client.Way.SetFaults(lab.Faults{})
 	})
 }
 
@@ -190,41 +134,41 @@ func TestFirstFastAcquireTakesTwoRoundTrips(t *testing.T) {
 func TestClientDialsRarelyForASlotWithoutAnOwner(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		order := simtest.SlotOrder(l.Node(1), 0)
-		client := watchClient(t, l, nil, order[4], order[3], order[2], order[1])
+		client := simtest.WatchClient(t, l, nil, order[4], order[3], order[2], order[1])
 		defer client.Close()
-		simtest.Acquired(t, l.Node(order[1]), nameInSlot(0, 1))
+		simtest.Acquired(t, l.Node(order[1]), simtest.NameInSlot(0, 1))
 		require.NoError(t, l.Node(order[0]).Close())
-		began, before := time.Now(), client.dials.Load()
-		simtest.Acquired(t, client.Node, nameInSlot(0, 0))
-		require.LessOrEqual(t, client.dials.Load()-before, int32(time.Since(began)/quorumlock.DefaultElectionTimeout)+1)
+		began, before := time.Now(), client.Dials.Load()
+		simtest.Acquired(t, client.Node, simtest.NameInSlot(0, 0))
+		require.LessOrEqual(t, client.Dials.Load()-before, int32(time.Since(began)/quorumlock.DefaultElectionTimeout)+1)
 	})
 }
 
 func TestDormantClientSendsNothing(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
-		client := watchClient(t, l, nil, 1, 2, 3, 4, 5)
+		client := simtest.WatchClient(t, l, nil, 1, 2, 3, 4, 5)
 		defer client.Close()
 		before := holdInEachSlot(t, client.Node)
 		releaseAll(t, before)
 		simtest.Elapse(quorumlock.DefaultElectionTimeout)
-		sent, dials := client.toSlots.Load(), client.dials.Load()
+		sent, dials := client.ToSlots.Load(), client.Dials.Load()
 		simtest.Elapse(5 * quorumlock.DefaultSessionTTL)
-		require.Equal(t, sent, client.toSlots.Load())
+		require.Equal(t, sent, client.ToSlots.Load())
 
 		holds := holdInEachSlot(t, client.Node)
-		require.Equal(t, sent+shard.Slots, client.toSlots.Load(), "one round trip for each")
+		require.Equal(t, sent+shard.Slots, client.ToSlots.Load(), "one round trip for each")
 		for i, h := range holds {
 			require.Same(t, before[i].Session(), h.Session(), "it has not expired")
 		}
-		require.Greater(t, leastTrust(holds, 3*quorumlock.DefaultSessionTTL), time.Second)
-		require.Equal(t, dials, client.dials.Load())
+		require.Greater(t, simtest.LeastRemaining(holds, 3*quorumlock.DefaultSessionTTL), time.Second)
+		require.Equal(t, dials, client.Dials.Load())
 	})
 }
 
 // dormantClient returns a client whose session in the slot of "fast/job" has outlived its trust, and the owner.
-func dormantClient(t *testing.T, l *simtest.Links) (client *watchedClient, owner uint64) {
+func dormantClient(t *testing.T, l *simtest.Links) (client *simtest.WatchedClient, owner uint64) {
 	order := simtest.SlotOrder(l.Node(1), shard.SlotOf("fast/job"))
-	client = watchClient(t, l, nil, order[4])
+	client = simtest.WatchClient(t, l, nil, order[4])
 	h, err := client.Acquire(simtest.Soon(t), "fast/job")
 	require.NoError(t, err)
 	require.NoError(t, h.Release(simtest.Soon(t)))
@@ -240,7 +184,7 @@ func TestHoldAfterDormancyIsLostFirst(t *testing.T) {
 		h, err := client.Acquire(simtest.Soon(t), "fast/job")
 		require.NoError(t, err)
 		done := h.Done()
-		client.way.SetFaults(lab.Faults{Drop: [2]bool{true, true}})
+		client.Way.SetFaults(lab.Faults{Drop: [2]bool{true, true}})
 		_, err = l.Node(owner).Acquire(simtest.Soon(t), "fast/job")
 		require.NoError(t, err, "a dormant client that holds something expires")
 		select {
@@ -256,18 +200,18 @@ func TestLateGrantToADormantClient(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		client, owner := dormantClient(t, l)
 		defer client.Close()
-		client.way.SetFaults(lab.Faults{Hold: [2]bool{false, true}})
+		client.Way.SetFaults(lab.Faults{Hold: [2]bool{false, true}})
 		granted := make(chan *quorumlock.Hold, 1)
 		go func() {
 			h, _ := client.Acquire(t.Context(), "fast/job")
 			granted <- h
 		}()
 		synctest.Wait()
-		client.way.SetPaused(true)
+		client.Way.SetPaused(true)
 		rival, err := l.Node(owner).Acquire(simtest.Soon(t), "fast/job")
 		require.NoError(t, err)
-		client.way.SetFaults(lab.Faults{})
-		client.way.SetPaused(false)
+		client.Way.SetFaults(lab.Faults{})
+		client.Way.SetPaused(false)
 		simtest.Elapse(3 * quorumlock.DefaultElectionTimeout)
 		require.Empty(t, granted)
 		require.NoError(t, rival.Release(simtest.Soon(t)))
@@ -286,13 +230,13 @@ func TestDormantClientOutlivesTheOwner(t *testing.T) {
 			simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 				client, owner := dormantClient(t, l)
 				defer client.Close()
-				sent := client.toSlots.Load()
+				sent := client.ToSlots.Load()
 				end(s, l, owner)
 				simtest.Elapse(quorumlock.DefaultSessionTTL)
-				require.Equal(t, sent, client.toSlots.Load(), "it does not look for the next owner")
+				require.Equal(t, sent, client.ToSlots.Load(), "it does not look for the next owner")
 				h, err := client.TryAcquire(simtest.Soon(t), "fast/job")
 				require.NoError(t, err)
-				require.Positive(t, leastTrust([]*quorumlock.Hold{h}, quorumlock.DefaultSessionTTL))
+				require.Positive(t, simtest.LeastRemaining([]*quorumlock.Hold{h}, quorumlock.DefaultSessionTTL))
 			})
 		})
 	}
@@ -302,13 +246,13 @@ func TestDormantClientOutlivesTheOwner(t *testing.T) {
 func TestFrozenDormantClientIsForgotten(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		order := simtest.SlotOrder(l.Node(1), shard.SlotOf("fast/job"))
-		client := watchClient(t, l, nil, order[4], order[0])
+		client := simtest.WatchClient(t, l, nil, order[4], order[0])
 		defer client.Close()
 		h, err := client.Acquire(simtest.Soon(t), "fast/job")
 		require.NoError(t, err)
 		require.NoError(t, h.Release(simtest.Soon(t)))
 		simtest.Elapse(quorumlock.DefaultElectionTimeout)
-		client.way.SetPaused(true)
+		client.Way.SetPaused(true)
 		simtest.Elapse(6 * limits.SlotIdleElectionTimeouts * quorumlock.DefaultElectionTimeout)
 		require.Zero(t, simtest.SlotOwner(l.Node(1), shard.SlotOf("fast/job")))
 	})
@@ -318,11 +262,11 @@ func TestFrozenDormantClientIsForgotten(t *testing.T) {
 func TestFrozenHolderIsNotDormant(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		order := simtest.SlotOrder(l.Node(1), shard.SlotOf("fast/job"))
-		client := watchClient(t, l, nil, order[4], order[0])
+		client := simtest.WatchClient(t, l, nil, order[4], order[0])
 		defer client.Close()
 		simtest.Acquired(t, client.Node, "fast/job")
 		simtest.Elapse(quorumlock.DefaultElectionTimeout)
-		client.way.SetPaused(true)
+		client.Way.SetPaused(true)
 		frozen := time.Now()
 		simtest.Acquired(t, l.Node(order[0]), "fast/job")
 		require.Less(t, time.Since(frozen), quorumlock.DefaultSessionTTL+quorumlock.DefaultElectionTimeout)
@@ -331,10 +275,10 @@ func TestFrozenHolderIsNotDormant(t *testing.T) {
 
 func TestTimeoutOfAFirstFastAcquireNamesTheLock(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
-		client := watchClient(t, l, nil, 1)
+		client := simtest.WatchClient(t, l, nil, 1)
 		defer client.Close()
-		client.way.SetPaused(true)
-		defer client.way.SetPaused(false)
+		client.Way.SetPaused(true)
+		defer client.Way.SetPaused(false)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second/2)
 		defer cancel()
 		_, err := client.Acquire(ctx, "fast/job")

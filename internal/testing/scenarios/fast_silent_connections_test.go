@@ -96,7 +96,7 @@ func TestFastHoldOutlivesSilentCarriersAmidCongestion(t *testing.T) {
 		simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 			var nat natTable
 			order := simtest.SlotOrder(l.Node(1), shard.SlotOf("fast/job"))
-			client := watchClient(t, l, func(dial link.Dial) link.Dial {
+			client := simtest.WatchClient(t, l, func(dial link.Dial) link.Dial {
 				return func(ctx context.Context) (link.Stream, error) { return nat.track(dial(ctx)) }
 			}, order[4], order[3], order[2], order[1], order[0])
 			defer client.Close()
@@ -137,7 +137,7 @@ func TestUnheardGrantOutlivesASilentLink(t *testing.T) {
 		simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 			var nat natTable
 			order := simtest.SlotOrder(l.Node(1), shard.SlotOf("fast/job"))
-			client := watchClient(t, l, func(dial link.Dial) link.Dial {
+			client := simtest.WatchClient(t, l, func(dial link.Dial) link.Dial {
 				return func(ctx context.Context) (link.Stream, error) {
 					s, err := dial(ctx)
 					return deafStream{s, &nat, nat.flushes.Load()}, err
@@ -148,8 +148,8 @@ func TestUnheardGrantOutlivesASilentLink(t *testing.T) {
 			require.NoError(t, err)
 			simtest.Elapse(3 * time.Second)
 			require.NoError(t, h.Release(simtest.Soon(t)))
-			congest(t, client.Node, client.way, trip)
-			client.way.SetFaults(lab.Faults{})
+			congest(t, client.Node, client.Way, trip)
+			client.Way.SetFaults(lab.Faults{})
 			nat.flushes.Add(1)
 			began := time.Now()
 			_, err = client.Acquire(t.Context(), "fast/job", quorumlock.LockDelay(30*time.Second))

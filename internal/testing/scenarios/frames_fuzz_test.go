@@ -62,7 +62,7 @@ func FuzzFrames(f *testing.F) {
 			require.Equal(t, self, sessions.ID{Replica: client.Entry.Replica, Epoch: client.Entry.Epoch})
 			synctest.Wait()
 			before := len(s.Entries())
-			hangUpAfter(mine, entry(0, 1, simtest.ForgedOpen), frame)
+			simtest.HangUpAfter(mine, entry(0, 1, simtest.ForgedOpen), frame)
 			simtest.Elapse(quorumlock.DefaultElectionTimeout) // renewals are passed on in rounds
 			synctest.Wait()
 			for _, bundle := range s.Entries()[before:] {

@@ -529,7 +529,7 @@ func TestAcquireAllTakesOptions(t *testing.T) {
 			_, err = nodes[2].AcquireAll(simtest.Soon(t), names, quorumlock.MaxQueue(0), quorumlock.Shared())
 			require.ErrorIs(t, err, quorumlock.ErrMode)
 			_, err = nodes[2].TryAcquireAll(simtest.Soon(t), names, quorumlock.MaxHold(-1))
-			require.ErrorIs(t, err, invalid("MaxHold"))
+			require.ErrorIs(t, err, simtest.Invalid("MaxHold"))
 			next, err := nodes[3].AcquireAll(testenv.Within(t, time.Minute), names)
 			require.NoError(t, err)
 			require.ErrorIs(t, h.Err(), quorumlock.ErrMaxHold)

@@ -20,7 +20,7 @@ import (
 
 // A rawSlotClient writes its own batches to slot 0, and does not wait for their effects.
 type rawSlotClient struct {
-	b      *addressBook
+	b      *simtest.AddressBook
 	secret []byte
 	id     sessions.ID
 	stream link.Stream
@@ -29,9 +29,9 @@ type rawSlotClient struct {
 
 // link makes a new link. Only the first waits for its welcome.
 func (c *rawSlotClient) link() {
-	t := c.b.t
+	t := c.b.T
 	var err error
-	c.stream, err = c.b.way.Dial(t.Context())
+	c.stream, err = c.b.Way.Dial(t.Context())
 	require.NoError(t, err)
 	require.NoError(t, c.stream.Send(protocol.JSONFrame(protocol.FrameSlot, protocol.SlotHello{})))
 	require.NoError(t, c.stream.Send(protocol.JSONFrame(protocol.FrameHello, protocol.Hello{Secret: c.secret, TTL: time.Minute, Level: wire.Version})))
@@ -49,7 +49,7 @@ func (c *rawSlotClient) link() {
 func (c *rawSlotClient) send(commands ...wire.Command) {
 	c.batch++
 	e := wire.Entry{Replica: c.id.Replica, Epoch: c.id.Epoch, Batch: c.batch, Commands: commands}
-	require.NoError(c.b.t, c.stream.Send(protocol.GroupFrame(protocol.FrameEntry, 0, wire.AppendEntry(nil, &e))))
+	require.NoError(c.b.T, c.stream.Send(protocol.GroupFrame(protocol.FrameEntry, 0, wire.AppendEntry(nil, &e))))
 }
 
 // inSlotZero returns names of slot 0 with a prefix.
@@ -79,33 +79,33 @@ func TestQuotaOfFastNamesIsNotEvaded(t *testing.T) {
 			c.send(acquireIn(number+1, number, name), open(number+1), acquireIn(number+1, number, name))
 		},
 		"number of a refused request, in the next batch": func(c *rawSlotClient, number uint64, name string) {
-			c.b.way.SetFaults(lab.Faults{Hold: [2]bool{true, false}})
+			c.b.Way.SetFaults(lab.Faults{Hold: [2]bool{true, false}})
 			c.send(acquireIn(number+1, number, name))
 			c.send(open(number+1), acquireIn(number+1, number, name))
-			c.b.way.SetFaults(lab.Faults{})
+			c.b.Way.SetFaults(lab.Faults{})
 		},
 		"request behind a batch that is not applied": func(c *rawSlotClient, number uint64, name string) {
-			c.b.way.SetFaults(lab.Faults{Hold: [2]bool{true, false}})
+			c.b.Way.SetFaults(lab.Faults{Hold: [2]bool{true, false}})
 			c.batch += 100
 			c.send()
 			c.batch -= 101
 			c.send(acquire(number, name))
-			c.b.way.SetFaults(lab.Faults{})
+			c.b.Way.SetFaults(lab.Faults{})
 		},
 		"request before the excerpt": func(c *rawSlotClient, number uint64, name string) {
 			c.stream.Close()
 			simtest.Elapse(time.Millisecond)
-			c.b.way.SetFaults(lab.Faults{Hold: [2]bool{true, false}})
+			c.b.Way.SetFaults(lab.Faults{Hold: [2]bool{true, false}})
 			c.link()
 			c.send(acquire(number, name))
-			c.b.way.SetFaults(lab.Faults{})
+			c.b.Way.SetFaults(lab.Faults{})
 		},
 	} {
-		withAddressBook(t, name, func(t *testing.T, b *addressBook) {
-			n := b.cluster(nil)[1]
-			b.links.Caller = link.Caller{Quotas: []quorumlock.Quota{{Prefix: "fast/few/", Holds: most}}}
-			b.lead(n)
-			b.way.SetReachable(1)
+		simtest.RunWithAddressBook(t, name, func(t *testing.T, b *simtest.AddressBook) {
+			n := b.Cluster(nil)[1]
+			b.Links.Caller = link.Caller{Quotas: []quorumlock.Quota{{Prefix: "fast/few/", Holds: most}}}
+			b.Lead(n)
+			b.Way.SetReachable(1)
 			c := &rawSlotClient{b: b, secret: simtest.RandomSecret()}
 			c.link()
 			for i, name := range few {
@@ -128,10 +128,10 @@ func TestQuotaOfFastNamesIsNotEvaded(t *testing.T) {
 
 // A batch that comes again before it was applied keeps its requests, which count once.
 func TestRepeatedBatchPassesItsQuota(t *testing.T) {
-	withAddressBook(t, "behind a gap", func(t *testing.T, b *addressBook) {
-		n, name := b.cluster(nil)[1], inSlotZero("fast/few/", 1)[0]
-		b.links.Caller = link.Caller{Quotas: []quorumlock.Quota{{Prefix: "fast/few/", Holds: 1}}}
-		b.lead(n)
+	simtest.RunWithAddressBook(t, "behind a gap", func(t *testing.T, b *simtest.AddressBook) {
+		n, name := b.Cluster(nil)[1], inSlotZero("fast/few/", 1)[0]
+		b.Links.Caller = link.Caller{Quotas: []quorumlock.Quota{{Prefix: "fast/few/", Holds: 1}}}
+		b.Lead(n)
 		c := &rawSlotClient{b: b, secret: simtest.RandomSecret()}
 		c.link()
 		acquire := wire.Command{Op: wire.Acquire, Session: 1, RequestSeq: 1, Name: name, Mode: uint8(queue.Exclusive)}

@@ -46,7 +46,7 @@ func inClocks(t *testing.T, test func(t *testing.T, s *simtest.Sim, nodes map[ui
 			probe.InstallClock(&o, aheadClock{clock.New(), ahead}, probe.LeaseClock(o))
 			nodes[id] = s.Open(t, o)
 		}
-		defer closeAll(t, nodes)
+		defer simtest.CloseAll(t, nodes)
 		for _, n := range nodes {
 			require.NoError(t, n.Ready(simtest.Soon(t)))
 		}

@@ -66,7 +66,7 @@ func TestTicksOnlyGrow(t *testing.T) {
 		require.ErrorIs(t, nodes[3].Admin().ForgetJob(simtest.Soon(t), "job"), quorumlock.ErrNotHeld)
 		require.True(t, claim(1, 10))
 		_, err := nodes[1].ClaimTick(simtest.Soon(t), "", 1)
-		require.ErrorIs(t, err, invalid("name"))
+		require.ErrorIs(t, err, simtest.Invalid("name"))
 	})
 }
 
@@ -116,9 +116,9 @@ func TestValues(t *testing.T) {
 		require.Equal(t, "10.0.0.1:81", value())
 		require.NoError(t, h.SetValue(simtest.Soon(t), ""))
 		require.Equal(t, "", value())
-		require.ErrorIs(t, h.SetValue(simtest.Soon(t), strings.Repeat("v", quorumlock.MaxValueLen+1)), invalid("Value"))
+		require.ErrorIs(t, h.SetValue(simtest.Soon(t), strings.Repeat("v", quorumlock.MaxValueLen+1)), simtest.Invalid("Value"))
 		_, err = nodes[1].TryAcquire(simtest.Soon(t), "x", quorumlock.Value("\xff"))
-		require.ErrorIs(t, err, invalid("Value"))
+		require.ErrorIs(t, err, simtest.Invalid("Value"))
 		require.NoError(t, h.Release(simtest.Soon(t)))
 		require.ErrorIs(t, h.SetValue(simtest.Soon(t), "late"), quorumlock.ErrNotHeld)
 

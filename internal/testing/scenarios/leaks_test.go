@@ -80,11 +80,11 @@ func TestCancelledWaitersCostNothing(t *testing.T) {
 					})
 				}
 				synctest.Wait()
-				inQueue(t, nodes[2], "job", 1000)
+				simtest.AwaitWaiters(t, nodes[2], "job", 1000)
 				cancel()
 				calls.Wait()
 				simtest.Elapse(time.Second)
-				inQueue(t, nodes[2], "job", 0)
+				simtest.AwaitWaiters(t, nodes[2], "job", 0)
 			}
 		}
 		waiters(2000)

@@ -16,48 +16,10 @@ import (
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
 
-// inOldSim runs five nodes that have the feature level of the first release over a simulated log. open
-// starts a replica anew, as one that speaks a level.
-func inOldSim(t *testing.T, test func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, open func(id uint64, level byte) *quorumlock.Node)) {
-	synctest.Test(t, func(t *testing.T) {
-		s := simtest.NewLog(1, 5)
-		nodes := make(map[uint64]*quorumlock.Node)
-		open := func(id uint64, level byte) *quorumlock.Node {
-			if n := nodes[id]; n != nil {
-				require.NoError(t, n.Close())
-			}
-			o := s.Options(id)
-			probe.Tune(&o, level, 0)
-			nodes[id] = s.Open(t, o)
-			return nodes[id]
-		}
-		for _, id := range s.IDs() {
-			open(id, 3)
-		}
-		defer func() {
-			for _, n := range nodes {
-				require.NoError(t, n.Close())
-			}
-		}()
-		for _, n := range nodes {
-			require.NoError(t, n.Ready(simtest.Soon(t)))
-		}
-		test(t, s, nodes, open)
-	})
-}
-
-func levelsInForce(nodes map[uint64]*quorumlock.Node) (levels []int) {
-	for _, n := range nodes {
-		levels = append(levels, n.Status().Level)
-	}
-	slices.Sort(levels)
-	return slices.Compact(levels)
-}
-
 // Five replicas are upgraded one by one under load. The level rises with the last of
 // them and not before, and until then nobody writes what an older one does not know.
 func TestLevelRisesWithTheLastReplica(t *testing.T) {
-	inOldSim(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, open func(uint64, byte) *quorumlock.Node) {
+	simtest.RunAtFirstLevel(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, open func(uint64, byte) *quorumlock.Node) {
 		var mu sync.Mutex
 		versions := make(map[byte]int) // how many entries the log got of each, since the last look
 		s.Alter(func() {
@@ -87,9 +49,9 @@ func TestLevelRisesWithTheLastReplica(t *testing.T) {
 		for id := uint64(1); id <= 5; id++ {
 			load()
 			simtest.Elapse(10 * quorumlock.DefaultElectionTimeout)
-			require.Equal(t, []int{3}, levelsInForce(nodes), "replica %d is of the old version", id)
+			require.Equal(t, []int{3}, simtest.LevelsInForce(nodes), "replica %d is of the old version", id)
 			require.Zero(t, look()[8])
-			require.EqualValues(t, 3, snapshotOf(t, nodes[id])[0], "an old one could be sent it")
+			require.EqualValues(t, 3, simtest.SnapshotOf(t, nodes[id])[0], "an old one could be sent it")
 			require.NoError(t, open(id, 8).Ready(simtest.Soon(t)))
 			require.Equal(t, 8, nodes[id].Status().MaxLevel)
 			all, err := nodes[1].Admin().Members(simtest.Soon(t))
@@ -100,9 +62,9 @@ func TestLevelRisesWithTheLastReplica(t *testing.T) {
 		}
 		simtest.Elapse(3 * quorumlock.DefaultElectionTimeout)
 		synctest.Wait()
-		require.Equal(t, []int{8}, levelsInForce(nodes))
+		require.Equal(t, []int{8}, simtest.LevelsInForce(nodes))
 		require.Equal(t, 1, look()[8], "one entry says so")
-		require.EqualValues(t, 8, snapshotOf(t, nodes[1])[0])
+		require.EqualValues(t, 8, simtest.SnapshotOf(t, nodes[1])[0])
 		load()
 		simtest.Settled(t, nodes)
 
@@ -126,7 +88,7 @@ func TestLevelRisesWithTheLastReplica(t *testing.T) {
 // A replica that is down, or cut off, may come back as what it was: it holds the level
 // back, whatever it spoke before.
 func TestAReplicaThatIsDownHoldsTheLevelBack(t *testing.T) {
-	inOldSim(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, open func(uint64, byte) *quorumlock.Node) {
+	simtest.RunAtFirstLevel(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, open func(uint64, byte) *quorumlock.Node) {
 		s.Cut(5)
 		for id := uint64(1); id <= 5; id++ {
 			n := open(id, 8)
@@ -135,23 +97,23 @@ func TestAReplicaThatIsDownHoldsTheLevelBack(t *testing.T) {
 			}
 		}
 		simtest.Elapse(10 * quorumlock.DefaultElectionTimeout)
-		require.Equal(t, 3, slices.Max(levelsInForce(nodes))) // replica 5 has applied nothing since its restart
+		require.Equal(t, 3, slices.Max(simtest.LevelsInForce(nodes))) // replica 5 has applied nothing since its restart
 		s.Heal()
 		require.NoError(t, nodes[5].Ready(simtest.Soon(t)))
 		simtest.Elapse(3 * quorumlock.DefaultElectionTimeout)
 		synctest.Wait()
-		require.Equal(t, []int{8}, levelsInForce(nodes))
+		require.Equal(t, []int{8}, simtest.LevelsInForce(nodes))
 	})
 }
 
 // The level is raised to what all speak, though some speak more.
 func TestLevelIsThatOfTheLeast(t *testing.T) {
-	inOldSim(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, open func(uint64, byte) *quorumlock.Node) {
+	simtest.RunAtFirstLevel(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, open func(uint64, byte) *quorumlock.Node) {
 		for id := uint64(1); id <= 5; id++ {
 			require.NoError(t, open(id, 8+2*byte(id%2)).Ready(simtest.Soon(t)))
 		}
 		simtest.Elapse(5 * quorumlock.DefaultElectionTimeout)
-		require.Equal(t, []int{8}, levelsInForce(nodes))
+		require.Equal(t, []int{8}, simtest.LevelsInForce(nodes))
 		for _, n := range nodes {
 			require.NoError(t, n.Status().Err)
 		}
@@ -161,12 +123,12 @@ func TestLevelIsThatOfTheLeast(t *testing.T) {
 // One that has stopped at a level that it does not know does not keep the lead, in which it
 // would end nobody's session.
 func TestStoppedReplicaDoesNotLead(t *testing.T) {
-	inOldSim(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, open func(uint64, byte) *quorumlock.Node) {
+	simtest.RunAtFirstLevel(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, open func(uint64, byte) *quorumlock.Node) {
 		for id := uint64(1); id <= 5; id++ {
 			require.NoError(t, open(id, 8).Ready(simtest.Soon(t)))
 		}
 		simtest.Elapse(3 * quorumlock.DefaultElectionTimeout)
-		require.Equal(t, []int{8}, levelsInForce(nodes))
+		require.Equal(t, []int{8}, simtest.LevelsInForce(nodes))
 		require.ErrorIs(t, open(4, 3).Ready(simtest.Soon(t)), quorumlock.ErrFormat)
 		_, err := nodes[5].Acquire(simtest.Soon(t), "job")
 		require.NoError(t, err)

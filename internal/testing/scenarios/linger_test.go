@@ -80,9 +80,9 @@ func TestLingerServesWaitersFirst(t *testing.T) {
 		require.NoError(t, simtest.Acquired(t, nodes[1], "job", linger).Release(simtest.Soon(t)))
 		h := simtest.Acquired(t, nodes[1], "job", linger)
 		waiting := simtest.InBackground(func() (*quorumlock.Hold, error) { return nodes[2].Acquire(simtest.Soon(t), "job", linger) })
-		inQueue(t, nodes[1], "job", 1)
+		simtest.AwaitWaiters(t, nodes[1], "job", 1)
 		later := simtest.InBackground(func() (*quorumlock.Hold, error) { return nodes[1].Acquire(simtest.Soon(t), "job", linger) })
-		inQueue(t, nodes[1], "job", 2)
+		simtest.AwaitWaiters(t, nodes[1], "job", 2)
 		require.NoError(t, h.Release(simtest.Soon(t)))
 		first := <-waiting
 		require.NoError(t, first.Err)
@@ -308,7 +308,7 @@ func TestLingerChanged(t *testing.T) {
 		s, err := nodes[2].OpenSession(simtest.Soon(t))
 		require.NoError(t, err)
 		waiting := simtest.InBackground(func() (*quorumlock.Hold, error) { return s.Acquire(simtest.Soon(t), "job") })
-		inQueue(t, nodes[1], "job", 1)
+		simtest.AwaitWaiters(t, nodes[1], "job", 1)
 		require.NoError(t, h.HandOver(simtest.Soon(t), s.ID()))
 		got := <-waiting
 		require.NoError(t, got.Err)

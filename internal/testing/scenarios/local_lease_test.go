@@ -68,7 +68,7 @@ func TestGrantToADormantSessionNeedsARenewal(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		var armed, cut atomic.Bool
 		slot := shard.SlotOf("fast/job")
-		simtest.Acquired(t, l.Node(1), nameInSlot(slot, 0)) // so that the slot keeps its owner
+		simtest.Acquired(t, l.Node(1), simtest.NameInSlot(slot, 0)) // so that the slot keeps its owner
 		synctest.Wait()
 		owner := simtest.SlotOwner(l.Node(1), slot)
 		parent, err := simtest.OpenClient(simtest.Soon(t), quorumlock.Options{SessionTTL: 20 * time.Minute}, l.Dial)

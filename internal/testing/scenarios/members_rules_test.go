@@ -57,7 +57,7 @@ func TestMembersChangeRefused(t *testing.T) {
 			refused(context.Canceled, err)
 		}
 		//lint:ignore SA1012 that is what is tested
-		refused(invalid("ctx"), n.Admin().RemoveReplica(nil, 2)) //nolint
+		refused(simtest.Invalid("ctx"), n.Admin().RemoveReplica(nil, 2)) //nolint
 
 		// With two of five cut off, three are left, and all are needed.
 		s.Cut(4, 5)

@@ -28,7 +28,7 @@ func TestMembersBadCalls(t *testing.T) {
 		require.ErrorIs(t, nodes[1].Admin().TransferLeadership(gone, 2), context.Canceled)
 		//lint:ignore SA1012 that is what is tested
 		_, err = nodes[1].Admin().Members(nil) //nolint
-		require.ErrorIs(t, err, invalid("ctx"))
+		require.ErrorIs(t, err, simtest.Invalid("ctx"))
 		now, nowTerm := probe.Engine(nodes[2], 0).Leader()
 		require.Equal(t, []uint64{leader, term}, []uint64{now, nowTerm})
 

@@ -1,7 +1,6 @@
 package scenarios
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"sync"
@@ -16,7 +15,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
-	"github.com/quorumlock/quorumlock/internal/testing/simlog"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -182,20 +180,9 @@ func TestNewerEntryStopsTheReplica(t *testing.T) {
 			require.ErrorIs(t, err, quorumlock.ErrFormat)
 			require.ErrorIs(t, n.Ready(simtest.Soon(t)), quorumlock.ErrFormat)
 			require.ErrorIs(t, n.Status().Err, quorumlock.ErrFormat)
-			require.ErrorIs(t, machineOf(n).Snapshot()(nil, nil), raft.ErrSnapshotCanceled, "what it has is not kept")
+			require.ErrorIs(t, simtest.MachineOf(n).Snapshot()(nil, nil), raft.ErrSnapshotCanceled, "what it has is not kept")
 		}
 	})
-}
-
-// machineOf is the state machine of the first group, as the simulated log drives it.
-func machineOf(n *quorumlock.Node) raft.StateMachine {
-	return probe.Engine(n, 0).(*simlog.Replica).M
-}
-
-func snapshotOf(t *testing.T, n *quorumlock.Node) []byte {
-	var b bytes.Buffer
-	require.NoError(t, machineOf(n).Snapshot()(&b, nil))
-	return b.Bytes()
 }
 
 func TestMalformedEntryHasNoEffect(t *testing.T) {
@@ -203,12 +190,12 @@ func TestMalformedEntryHasNoEffect(t *testing.T) {
 		h, err := nodes[1].Acquire(simtest.Soon(t), "job")
 		require.NoError(t, err)
 		synctest.Wait()
-		before := snapshotOf(t, nodes[2])
+		before := simtest.SnapshotOf(t, nodes[2])
 		s.Alter(func() {
 			s.Log = append(s.Log, []byte{}, []byte{0}, []byte{wire.Version}, []byte{wire.Version, 0xff, 0xff})
 		})
 		synctest.Wait()
-		require.Equal(t, before, snapshotOf(t, nodes[2]))
+		require.Equal(t, before, simtest.SnapshotOf(t, nodes[2]))
 		require.NoError(t, h.Validate(simtest.Soon(t)))
 	})
 }

@@ -29,7 +29,7 @@ func TestOverloadedClientTakesTurns(t *testing.T) {
 		l.Way.SetFaults(simtest.Slow(trip))
 		kept, err := c.Acquire(simtest.Soon(t), "kept")
 		require.NoError(t, err)
-		for _, name := range []string{"second", nameInSlot(0, 0), nameInSlot(1, 0), nameInSlot(2, 0)} {
+		for _, name := range []string{"second", simtest.NameInSlot(0, 0), simtest.NameInSlot(1, 0), simtest.NameInSlot(2, 0)} {
 			require.NoError(t, simtest.Acquired(t, c, name).Release(simtest.Soon(t))) // two round trips in its lane
 		}
 
@@ -38,7 +38,7 @@ func TestOverloadedClientTakesTurns(t *testing.T) {
 		for slot := range 3 {
 			for i := range 4 {
 				callers.Go(func() {
-					_, err := c.Acquire(t.Context(), nameInSlot(slot, i))
+					_, err := c.Acquire(t.Context(), simtest.NameInSlot(slot, i))
 					assert.NoError(t, err)
 					assert.Greater(t, time.Since(began), time.Duration(slot)*trip)
 				})
@@ -67,13 +67,13 @@ func TestCoastingClientSendsNoRenewals(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		client, _ := dormantClient(t, l)
 		defer client.Close()
-		client.way.SetFaults(simtest.Slow(quorumlock.DefaultElectionTimeout * 11 / 10))
-		sent := client.toSlots.Load()
+		client.Way.SetFaults(simtest.Slow(quorumlock.DefaultElectionTimeout * 11 / 10))
+		sent := client.ToSlots.Load()
 		h, err := client.Acquire(simtest.Soon(t), "fast/job")
 		require.NoError(t, err)
-		require.Equal(t, sent+1, client.toSlots.Load())
-		client.way.SetFaults(lab.Faults{})
-		require.Positive(t, leastTrust([]*quorumlock.Hold{h}, quorumlock.DefaultSessionTTL))
+		require.Equal(t, sent+1, client.ToSlots.Load())
+		client.Way.SetFaults(lab.Faults{})
+		require.Positive(t, simtest.LeastRemaining([]*quorumlock.Hold{h}, quorumlock.DefaultSessionTTL))
 	})
 }
 
@@ -163,9 +163,9 @@ func TestFastHoldOutlastsALongOverload(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		for i := range clients {
 			c := client()
-			holds = append(holds, simtest.Acquired(t, c, nameInSlot(0, i)))
+			holds = append(holds, simtest.Acquired(t, c, simtest.NameInSlot(0, i)))
 			callers.Go(func() {
-				for name := nameInSlot(1, i); ctx.Err() == nil; simtest.Elapse(trip / 10) {
+				for name := simtest.NameInSlot(1, i); ctx.Err() == nil; simtest.Elapse(trip / 10) {
 					if h, err := c.Acquire(ctx, name); err == nil {
 						_ = h.Release(ctx) // its error only repeats that of ctx
 					}
@@ -217,13 +217,13 @@ func TestSlowerPathRefusesNothing(t *testing.T) {
 func TestMoreDistantReplicaIsNoOverload(t *testing.T) {
 	const trip = 100 * time.Millisecond
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
-		c := watchClient(t, l, nil, 1)
+		c := simtest.WatchClient(t, l, nil, 1)
 		defer c.Close()
 		releaseAll(t, holdInEachSlot(t, c.Node))
 		holds := holdInEachSlot(t, c.Node)
-		c.way.SetFaults(simtest.Slow(trip))
-		c.way.SetReachable(2)
-		c.way.Cut()
+		c.Way.SetFaults(simtest.Slow(trip))
+		c.Way.SetReachable(2)
+		c.Way.Cut()
 		releaseAll(t, holds)
 		releaseAll(t, holdInEachSlot(t, c.Node))
 
@@ -232,11 +232,11 @@ func TestMoreDistantReplicaIsNoOverload(t *testing.T) {
 			callers.Go(func() {
 				ctx, cancel := context.WithTimeout(t.Context(), 2*trip)
 				defer cancel()
-				_, err := c.Acquire(ctx, nameInSlot(slot, 0))
+				_, err := c.Acquire(ctx, simtest.NameInSlot(slot, 0))
 				assert.NoError(t, err)
 			})
 		}
 		callers.Wait()
-		c.way.SetFaults(lab.Faults{})
+		c.Way.SetFaults(lab.Faults{})
 	})
 }

@@ -56,7 +56,7 @@ func TestCallsQuoteWhatOthersSay(t *testing.T) {
 		_, err = n.Acquire(simtest.Soon(t), hostile, quorumlock.Value("\xff"+hostile))
 		call(err)
 		_, err = n.Acquire(simtest.Soon(t), "\xff"+hostile)
-		require.ErrorIs(t, err, invalid("name"))
+		require.ErrorIs(t, err, simtest.Invalid("name"))
 		call(err)
 		_, err = n.OpenSession(simtest.Soon(t), quorumlock.Owner("\xff"+hostile))
 		call(err)

@@ -27,14 +27,14 @@ func TestQuietClientOutlivesItsRelay(t *testing.T) {
 			for phase := range 4 {
 				t.Run(fmt.Sprintf("%s/%d calls/%d", fault, calls, phase), func(t *testing.T) {
 					simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
-						client := watchClient(t, l, nil, 5, 4, 3, 2, 1)
+						client := simtest.WatchClient(t, l, nil, 5, 4, 3, 2, 1)
 						defer client.Close()
-						client.way.SetFaults(simtest.Slow(2 * time.Millisecond))
+						client.Way.SetFaults(simtest.Slow(2 * time.Millisecond))
 						var holds []*quorumlock.Hold
 						var slots []int
 						for slot := range shard.Slots {
 							if owner := simtest.SlotOrder(l.Node(1), slot)[0]; owner != 5 && (owner != 4 || fault != "frozen with the next") {
-								slots, holds = append(slots, slot), append(holds, simtest.Acquired(t, client.Node, nameInSlot(slot, 0)))
+								slots, holds = append(slots, slot), append(holds, simtest.Acquired(t, client.Node, simtest.NameInSlot(slot, 0)))
 								simtest.Elapse(170 * time.Millisecond)
 							}
 						}
@@ -56,9 +56,9 @@ func TestQuietClientOutlivesItsRelay(t *testing.T) {
 						}
 						var callers sync.WaitGroup
 						for i := range calls {
-							callers.Go(func() { _, _ = client.Acquire(simtest.Soon(t), nameInSlot(slots[i%len(slots)], 1+i)) })
+							callers.Go(func() { _, _ = client.Acquire(simtest.Soon(t), simtest.NameInSlot(slots[i%len(slots)], 1+i)) })
 						}
-						assert.Positive(t, leastTrust(holds, quorumlock.DefaultSessionTTL))
+						assert.Positive(t, simtest.LeastRemaining(holds, quorumlock.DefaultSessionTTL))
 						callers.Wait()
 						s.Heal()
 					})
@@ -112,9 +112,9 @@ func TestQuietClientOutlivesARelayThatCannotReachTheOwner(t *testing.T) {
 				}()
 				simtest.AwaitFeatureLevel(t, nodes, wire.Version)
 				order := simtest.SlotOrder(l.Node(1), shard.SlotOf("fast/job"))
-				client := watchClient(t, l, nil, order[4], order[3], order[2], order[1], order[0])
+				client := simtest.WatchClient(t, l, nil, order[4], order[3], order[2], order[1], order[0])
 				defer client.Close()
-				client.way.SetFaults(simtest.Slow(trip))
+				client.Way.SetFaults(simtest.Slow(trip))
 				h := simtest.Acquired(t, client.Node, "fast/job")
 				simtest.Elapse(3*time.Second + time.Duration(phase)*210*time.Millisecond)
 				severed[order[4]].Store(order[0])

@@ -67,7 +67,7 @@ func FuzzHellos(f *testing.F) {
 			mine, theirs := link.Pipe()
 			var serving sync.WaitGroup
 			serving.Go(func() { _ = link.Serve(t.Context(), n, caller, theirs) })
-			hangUpAfter(mine, first, second, third)
+			simtest.HangUpAfter(mine, first, second, third)
 			serving.Wait()
 			for _, h := range holds {
 				require.NoError(t, h.Validate(simtest.Soon(t)))

@@ -38,19 +38,19 @@ func (l *muteLink) Receive() ([]byte, error) {
 func (l *muteLink) Close() { l.once.Do(func() { close(l.closed) }) }
 
 // heldBack returns a way on which the first hello arrives only when deliver is called, and the end of its link never does.
-func (b *addressBook) heldBack() (dial link.Dial, deliver func()) {
-	b.way.SetReachable(1)
+func heldBack(b *simtest.AddressBook) (dial link.Dial, deliver func()) {
+	b.Way.SetReachable(1)
 	first := &muteLink{closed: make(chan struct{})}
 	dial = func(ctx context.Context) (link.Stream, error) {
 		if first.hello == nil {
 			return first, nil
 		}
-		return b.way.Dial(ctx)
+		return b.Way.Dial(ctx)
 	}
 	return dial, func() {
-		s, err := b.way.Dial(b.t.Context())
-		require.NoError(b.t, err)
-		require.NoError(b.t, s.Send(first.hello))
+		s, err := b.Way.Dial(b.T.Context())
+		require.NoError(b.T, err)
+		require.NoError(b.T, s.Send(first.hello))
 		simtest.Elapse(2 * protocol.HandshakeTimeout(0))
 	}
 }
@@ -58,24 +58,24 @@ func (b *addressBook) heldBack() (dial link.Dial, deliver func()) {
 // A hello that arrives after its attempt was given up ends neither the client nor its link.
 func TestAbandonedHelloHasNoEffect(t *testing.T) {
 	for _, c := range []struct{ resumable, again bool }{{true, true}, {true, false}, {false, false}} {
-		withAddressBook(t, fmt.Sprintf("%+v", c), func(t *testing.T, b *addressBook) {
-			b.lead(b.cluster(func(o *quorumlock.Options) { o.Groups = 3 })[1])
+		simtest.RunWithAddressBook(t, fmt.Sprintf("%+v", c), func(t *testing.T, b *simtest.AddressBook) {
+			b.Lead(b.Cluster(func(o *quorumlock.Options) { o.Groups = 3 })[1])
 			var route link.Route
 			if c.resumable {
 				route.Identity = &link.Identity{Secret: simtest.RandomSecret()}
 			}
-			dial, deliver := b.heldBack()
+			dial, deliver := heldBack(b)
 			var dials atomic.Int32
 			route.Dial = func(ctx context.Context) (link.Stream, error) {
 				dials.Add(1)
 				return dial(ctx)
 			}
 			if c.again { // else the same call makes another attempt
-				_, err := b.connect(testenv.Shortly(t, time.Second), route)
+				_, err := b.Connect(testenv.Shortly(t, time.Second), route)
 				require.ErrorIs(t, err, context.DeadlineExceeded)
 			}
-			client := b.client(route)
-			h, before := b.hold(client, "job"), dials.Load()
+			client := b.Client(route)
+			h, before := b.Hold(client, "job"), dials.Load()
 			deliver()
 			require.NoError(t, h.Validate(simtest.Soon(t)))
 			require.Equal(t, before, dials.Load(), "it has needed another link")
@@ -85,12 +85,12 @@ func TestAbandonedHelloHasNoEffect(t *testing.T) {
 
 // A client of an older version confirms nothing, so the replica looks whether it has hung up.
 func TestAbandonedHelloOfAnOlderVersion(t *testing.T) {
-	withAddressBook(t, "hung up", func(t *testing.T, b *addressBook) {
-		b.lead(b.cluster(nil)[1])
-		b.way.SetReachable(1)
+	simtest.RunWithAddressBook(t, "hung up", func(t *testing.T, b *simtest.AddressBook) {
+		b.Lead(b.Cluster(nil)[1])
+		b.Way.SetReachable(1)
 		id := &link.Identity{Secret: simtest.RandomSecret()}
-		h := b.hold(b.client(link.Route{Identity: id}), "job")
-		s, err := b.way.Dial(t.Context())
+		h := b.Hold(b.Client(link.Route{Identity: id}), "job")
+		s, err := b.Way.Dial(t.Context())
 		require.NoError(t, err)
 		require.NoError(t, s.Send(protocol.JSONFrame(protocol.FrameHello, protocol.Hello{Secret: id.Secret, TTL: quorumlock.DefaultSessionTTL, Level: server.LevelForClusterID - 1, ResumeNonce: 7})))
 		s.Close()

@@ -36,9 +36,9 @@ func TestVacantSlotPassesOverAFaultyCandidate(t *testing.T) {
 					for simtest.SlotOrder(l.Node(2), slot)[0] != 1 {
 						slot++
 					}
-					var crowd []*watchedClient
+					var crowd []*simtest.WatchedClient
 					for range c.clients {
-						client := watchClient(t, l, nil, c.addresses...)
+						client := simtest.WatchClient(t, l, nil, c.addresses...)
 						defer client.Close()
 						crowd = append(crowd, client)
 					}
@@ -47,7 +47,7 @@ func TestVacantSlotPassesOverAFaultyCandidate(t *testing.T) {
 					var callers sync.WaitGroup
 					for i, client := range crowd {
 						callers.Go(func() {
-							_, err := client.Acquire(simtest.Soon(t), nameInSlot(slot, i))
+							_, err := client.Acquire(simtest.Soon(t), simtest.NameInSlot(slot, i))
 							assert.NoError(t, err)
 						})
 					}
@@ -81,9 +81,9 @@ func TestIdleSlotReturnsToItsPreferredOwner(t *testing.T) {
 // compete for every slot, and the quickest gets most of them.
 func TestCrowdLeavesSlotsToTheirPreferredOwners(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
-		var clients []*watchedClient
+		var clients []*simtest.WatchedClient
 		for range 16 {
-			client := watchClient(t, l, nil, 2)
+			client := simtest.WatchClient(t, l, nil, 2)
 			defer client.Close()
 			clients = append(clients, client)
 		}
@@ -91,7 +91,7 @@ func TestCrowdLeavesSlotsToTheirPreferredOwners(t *testing.T) {
 		for i, client := range clients {
 			for slot := range shard.Slots {
 				callers.Go(func() {
-					_, err := client.Acquire(simtest.Soon(t), nameInSlot(slot, i))
+					_, err := client.Acquire(simtest.Soon(t), simtest.NameInSlot(slot, i))
 					assert.NoError(t, err)
 				})
 			}

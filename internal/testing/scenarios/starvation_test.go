@@ -331,12 +331,12 @@ func TestStarvedReplicaPassesRenewalsOnSooner(t *testing.T) {
 	inStarvedSim(t, func(t *testing.T, x *starvedSim) {
 		l := simtest.NewLinks(x.nodes)
 		defer l.Serving.Wait()
-		client := watchClient(t, l, nil, 2)
+		client := simtest.WatchClient(t, l, nil, 2)
 		defer client.Close()
 		holds := []*quorumlock.Hold{simtest.Acquired(t, client.Node, "job")}
-		quiet := leastTrust(holds, 2*quorumlock.DefaultSessionTTL)
+		quiet := simtest.LeastRemaining(holds, 2*quorumlock.DefaultSessionTTL)
 		x.starve(busyDelay, 2)
 		simtest.Elapse(quorumlock.DefaultSessionTTL)
-		require.Greater(t, leastTrust(holds, 2*quorumlock.DefaultSessionTTL), quiet+6*busyDelay)
+		require.Greater(t, simtest.LeastRemaining(holds, 2*quorumlock.DefaultSessionTTL), quiet+6*busyDelay)
 	})
 }

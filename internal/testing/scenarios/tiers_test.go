@@ -209,7 +209,7 @@ func TestSlots(t *testing.T) {
 			_, err := nodes[2].Acquire(waiting, "fast/job")
 			require.ErrorIs(t, err, context.Canceled)
 		}()
-		inQueue(t, nodes[3], "fast/job", 1)
+		simtest.AwaitWaiters(t, nodes[3], "fast/job", 1)
 		slots, err = nodes[3].Slots(ctx)
 		require.NoError(t, err)
 		s := slots[shard.SlotOf("fast/job")]

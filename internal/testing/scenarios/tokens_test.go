@@ -2,7 +2,6 @@ package scenarios
 
 import (
 	"context"
-	"fmt"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -35,15 +34,6 @@ func openAlone(t *testing.T, set func(*quorumlock.Options)) *quorumlock.Node {
 	t.Cleanup(func() { _ = n.Close() })
 	require.NoError(t, n.Ready(simtest.Soon(t)))
 	return n
-}
-
-// nameInSlot returns the i-th name of a slot.
-func nameInSlot(slot, i int) string {
-	for k := 0; ; k++ {
-		if name := fmt.Sprint("fast/", i, "/", k); shard.SlotOf(name) == slot {
-			return name
-		}
-	}
 }
 
 // leadOf returns how far the counter is ahead of the clock.
@@ -87,14 +77,14 @@ func cycle(t *testing.T, n *quorumlock.Node, name string, opts ...quorumlock.Acq
 var tokenUsers = map[string]func(t *testing.T, n *quorumlock.Node, check func()){
 	"first blocks of all slots": func(t *testing.T, n *quorumlock.Node, check func()) {
 		for slot := range shard.Slots {
-			cycle(t, n, nameInSlot(slot, 0))
+			cycle(t, n, simtest.NameInSlot(slot, 0))
 			check()
 		}
 	},
 	"lingering names in both tiers": func(t *testing.T, n *quorumlock.Node, check func()) {
 		names := []string{"strict"}
 		for slot := range shard.Slots {
-			names = append(names, nameInSlot(slot, 0))
+			names = append(names, simtest.NameInSlot(slot, 0))
 		}
 		var all sync.WaitGroup
 		for _, name := range names {
@@ -128,7 +118,7 @@ var tokenUsers = map[string]func(t *testing.T, n *quorumlock.Node, check func())
 	"plain fast grants": func(t *testing.T, n *quorumlock.Node, check func()) {
 		cycle(t, n, "fast/job")
 		advanceCounter(t, n, session.TokenAt(time.Now().Add(session.TokenSlack))) // it saves the grants that lead there
-		name := nameInSlot((shard.SlotOf("fast/job")+1)%shard.Slots, 0)
+		name := simtest.NameInSlot((shard.SlotOf("fast/job")+1)%shard.Slots, 0)
 		for range 8 {
 			for range wire.TokensPerCachedLock {
 				cycle(t, n, name)
@@ -184,7 +174,7 @@ func TestFastTokensAreContiguous(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			n := openAlone(t, func(o *quorumlock.Options) { probe.Tune(o, level, 0) })
 			simtest.Elapse(time.Minute)
-			names := []string{nameInSlot(0, 0), nameInSlot(1, 0)}
+			names := []string{simtest.NameInSlot(0, 0), simtest.NameInSlot(1, 0)}
 			last := []fencing.Token{cycle(t, n, names[0]), cycle(t, n, names[1])}
 			for range 3 * fast.MinTokenBlock {
 				for i, name := range names {
@@ -209,7 +199,7 @@ func TestTokensAheadOfTheClockCostNoHold(t *testing.T) {
 				n := openAlone(t, func(o *quorumlock.Options) { o.ElectionTimeout = limits.MinElectionTimeout })
 				testenv.Eventually(t, "the level rises", func() bool { return n.Status().Level >= wire.Version })
 				advanceCounter(t, n, session.TokenAt(time.Now().Add(ahead)))
-				beside, busy := simtest.Acquired(t, n, nameInSlot(0, 0)), nameInSlot(0, 1)
+				beside, busy := simtest.Acquired(t, n, simtest.NameInSlot(0, 0)), simtest.NameInSlot(0, 1)
 				begun, last := time.Now(), fencing.Token(0)
 				const grants = 2 * limits.MaxTokenBlock
 				for range grants {

@@ -61,7 +61,7 @@ func TestTracerIsToldOfEachAcquire(t *testing.T) {
 		got(s.AcquireAll(simtest.Soon(t), []string{"c", "b"}))
 		got(n.TryAcquireAll(simtest.Soon(t), []string{"d", "a"}))
 		_, err = n.Acquire(simtest.Soon(t), "")
-		require.ErrorIs(t, err, invalid("name"))
+		require.ErrorIs(t, err, simtest.Invalid("name"))
 		r.drop = true
 		require.NoError(t, n.Do(simtest.Soon(t), "e", nothing))
 

@@ -58,7 +58,7 @@ func TestMixedQueueIsServedInOrder(t *testing.T) {
 			}()
 			synctest.Wait()
 		}
-		inQueue(t, nodes[3], "doc", waiters)
+		simtest.AwaitWaiters(t, nodes[3], "doc", waiters)
 		require.NoError(t, held.Release(simtest.Soon(t)))
 		for range waiters {
 			require.NoError(t, <-done)
@@ -300,7 +300,7 @@ func TestHeldErrorOfSeveralNames(t *testing.T) {
 		all := simtest.InBackground(func() (*quorumlock.Hold, error) {
 			return nodes[3].AcquireAll(testenv.Within(t, 10*time.Second), []string{"c", "a", "b"})
 		})
-		inQueue(t, nodes[3], "a", 1)
+		simtest.AwaitWaiters(t, nodes[3], "a", 1)
 		_, err = nodes[4].TryAcquire(simtest.Soon(t), "a")
 		require.ErrorAs(t, err, &held, "nobody overtakes who waits for several")
 		require.Empty(t, held.Holders)
@@ -352,13 +352,13 @@ func TestAThousandDeadWaitersCostNothing(t *testing.T) {
 					}()
 				}
 				simtest.Elapse(time.Second)
-				inQueue(t, nodes[1], "job", 1000)
+				simtest.AwaitWaiters(t, nodes[1], "job", 1000)
 				live := simtest.InBackground(func() (*quorumlock.Hold, error) { return nodes[3].Acquire(t.Context(), "job", opts...) })
 				require.NoError(t, nodes[4].Admin().ForceClose(simtest.Soon(t), dead.ID(), quorumlock.Audit{By: "ops", Reason: "test"}))
 				for range 1000 {
 					require.ErrorIs(t, <-failed, quorumlock.ErrRevoked)
 				}
-				inQueue(t, nodes[1], "job", 1)
+				simtest.AwaitWaiters(t, nodes[1], "job", 1)
 				before := s.Length()
 				require.NoError(t, held.Release(simtest.Soon(t)))
 				got := <-live
@@ -396,7 +396,7 @@ func TestRefusalCostsNoMoreInALongQueue(t *testing.T) {
 		}
 		few := allocs(1)
 		many := allocs(999)
-		inQueue(t, nodes[2], "job", 1000)
+		simtest.AwaitWaiters(t, nodes[2], "job", 1000)
 		require.NotZero(t, few)
 		require.Equal(t, few, many)
 		cancel()

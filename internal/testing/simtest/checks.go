@@ -1,17 +1,23 @@
 package simtest
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
+	"github.com/quorumlock/quorumlock/internal/testing/simlog"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
@@ -106,4 +112,51 @@ func AwaitFeatureLevel(t testing.TB, nodes map[uint64]*quorumlock.Node, level by
 func CounterOf(n *quorumlock.Node) (counter fencing.Token) {
 	probe.View(n, 0, func(state lockfsm.View) { counter = state.Token() })
 	return counter
+}
+
+// Invalid is an error about one argument or option.
+func Invalid(what string) error { return &quorumlock.InvalidError{What: what} }
+
+// AwaitWaiters waits until so many wait in the queue for a name.
+func AwaitWaiters(t *testing.T, n *quorumlock.Node, name string, waiters int) {
+	t.Helper()
+	testenv.Eventually(t, fmt.Sprintf("%d wait for %q", waiters, name), func() bool {
+		synctest.Wait()
+		info, err := n.Describe(Soon(t), name)
+		require.NoError(t, err)
+		return len(info.Waiters) == waiters
+	})
+}
+
+// LeastRemaining lets time pass, and returns the least that was left of any of the holds meanwhile.
+func LeastRemaining(holds []*quorumlock.Hold, d time.Duration) time.Duration {
+	least := time.Hour
+	for end := time.Now().Add(d); time.Now().Before(end); Elapse(50 * time.Millisecond) {
+		for _, h := range holds {
+			least = min(least, h.Remaining())
+		}
+	}
+	return least
+}
+
+// LevelsInForce returns the distinct feature levels of nodes, in ascending order.
+func LevelsInForce(nodes map[uint64]*quorumlock.Node) (levels []int) {
+	for _, n := range nodes {
+		levels = append(levels, n.Status().Level)
+	}
+	slices.Sort(levels)
+	return slices.Compact(levels)
+}
+
+// MachineOf returns the state machine of a replica's first group.
+// MachineOf is the state machine of the first group, as the simulated log drives it.
+func MachineOf(n *quorumlock.Node) raft.StateMachine {
+	return probe.Engine(n, 0).(*simlog.Replica).M
+}
+
+// SnapshotOf returns a snapshot of MachineOf.
+func SnapshotOf(t *testing.T, n *quorumlock.Node) []byte {
+	var b bytes.Buffer
+	require.NoError(t, MachineOf(n).Snapshot()(&b, nil))
+	return b.Bytes()
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -106,4 +107,20 @@ func (f *Forger) Open(first, last uint64) {
 		require.NoError(f.T, f.Send(protocol.GroupFrame(protocol.FrameEntry, 0, wire.AppendEntry(nil, &f.Entry))))
 		synctest.Wait()
 	}
+}
+
+// HangUpAfter sends frames, each once everything else is at rest, and ignores what comes back.
+func HangUpAfter(s link.Stream, frames ...[]byte) {
+	var reading sync.WaitGroup
+	reading.Go(func() {
+		for err := error(nil); err == nil; {
+			_, err = s.Receive()
+		}
+	})
+	for _, frame := range frames {
+		_ = s.Send(frame) // the other end may have hung up
+		Elapse(10 * time.Millisecond)
+	}
+	s.Close()
+	reading.Wait()
 }

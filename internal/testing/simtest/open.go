@@ -16,6 +16,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simlog"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // NewLog returns a simulation in which no node is open yet. The test opens and closes them itself.
@@ -143,4 +144,56 @@ func RunWithQuotas(t *testing.T, quotas []quorumlock.Quota, test func(t *testing
 		func(t *testing.T, s *Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
 			test(t, s, nodes)
 		})
+}
+
+// RunAtFirstLevel runs five nodes that have the feature level of the first release over a simulated log. open
+// starts a replica anew, as one that speaks a level.
+func RunAtFirstLevel(t *testing.T, test func(t *testing.T, s *Sim, nodes map[uint64]*quorumlock.Node, open func(id uint64, level byte) *quorumlock.Node)) {
+	synctest.Test(t, func(t *testing.T) {
+		s := NewLog(1, 5)
+		nodes := make(map[uint64]*quorumlock.Node)
+		open := func(id uint64, level byte) *quorumlock.Node {
+			if n := nodes[id]; n != nil {
+				require.NoError(t, n.Close())
+			}
+			o := s.Options(id)
+			probe.Tune(&o, level, 0)
+			nodes[id] = s.Open(t, o)
+			return nodes[id]
+		}
+		for _, id := range s.IDs() {
+			open(id, 3)
+		}
+		defer func() {
+			for _, n := range nodes {
+				require.NoError(t, n.Close())
+			}
+		}()
+		for _, n := range nodes {
+			require.NoError(t, n.Ready(Soon(t)))
+		}
+		test(t, s, nodes, open)
+	})
+}
+
+// OpenRestored opens five nodes over a new log, bootstrapped from a backup.
+func OpenRestored(t *testing.T, seed uint64, backup []byte, groups int, faults simlog.Faults) (*Sim, map[uint64]*quorumlock.Node) {
+	t.Helper()
+	s, nodes := NewLog(seed, 5), make(map[uint64]*quorumlock.Node)
+	s.Faults = faults
+	path := testenv.InFile(t, backup)
+	for _, id := range s.IDs() {
+		o := s.Options(id)
+		o.Restore, o.Groups, o.Cluster = path, groups, "second"
+		nodes[id] = s.Open(t, o)
+	}
+	return s, nodes
+}
+
+// CloseAll closes nodes.
+func CloseAll(t *testing.T, nodes map[uint64]*quorumlock.Node) {
+	t.Helper()
+	for _, n := range nodes {
+		require.NoError(t, n.Close())
+	}
 }

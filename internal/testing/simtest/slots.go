@@ -1,6 +1,7 @@
 package simtest
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 
@@ -32,4 +33,13 @@ func SlotOrder(n *quorumlock.Node, slot int) []uint64 {
 	departed := probe.Host(n).LeftGracefully()
 	ids := slices.SortedFunc(maps.Keys(probe.Engine(n, 0).Members()), func(a, b uint64) int { return fast.CompareOwners(slot, a, b) })
 	return slices.DeleteFunc(ids, func(id uint64) bool { return departed[id] })
+}
+
+// NameInSlot returns the i-th name of a slot.
+func NameInSlot(slot, i int) string {
+	for k := 0; ; k++ {
+		if name := fmt.Sprint("fast/", i, "/", k); shard.SlotOf(name) == slot {
+			return name
+		}
+	}
 }
