@@ -10,7 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
 
-// TestClientReads in internal/testing/scenarios has the other calls of Admin that a client refuses.
+// TestClientReads in internal/client has the other calls of Admin that a client refuses.
 func TestClientRefusesWhatOnlyAReplicaCanDo(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		c, ctx := client(), simtest.Soon(t)

@@ -1,0 +1,427 @@
+package client_test
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/server"
+	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/state/wire"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
+	"github.com/quorumlock/quorumlock/internal/testing/simlog"
+	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+func replicasOf(nodes map[uint64]*quorumlock.Node) []*quorumlock.Node {
+	return []*quorumlock.Node{nodes[1], nodes[2], nodes[3], nodes[4], nodes[5]}
+}
+
+func named(name string) func(*quorumlock.Options) {
+	return func(o *quorumlock.Options) { o.Cluster = name }
+}
+
+func withoutID(o *quorumlock.Options) { probe.Tune(o, 8, 0) }
+
+// lastWithoutID has replica 5 hold the feature level back.
+func lastWithoutID(o *quorumlock.Options) {
+	if o.ReplicaID == 5 {
+		withoutID(o)
+	}
+}
+
+// identityIn is the identity of the cluster as a replica has applied it.
+func identityIn(n *quorumlock.Node) (id wire.ClusterIdentity) {
+	probe.View(n, 0, func(state lockfsm.View) { id = state.Identity() })
+	return id
+}
+
+func clusterRefIn(n *quorumlock.Node) protocol.ClusterRef {
+	return protocol.ClusterRef{Name: link.Cluster(n), ID: fmt.Sprintf("%x", identityIn(n).ID)}
+}
+
+// tapped is a client's end of a link that tells of what it says.
+type tapped struct {
+	link.Stream
+	tell func(frame []byte)
+}
+
+func (s tapped) Send(frame []byte) error {
+	s.tell(frame)
+	return s.Stream.Send(frame)
+}
+
+// clientAsking opens a client. asks ends its link, and returns the cluster that it asks the next replica for.
+func clientAsking(b *simtest.AddressBook) (asks func() protocol.ClusterRef) {
+	var last atomic.Pointer[protocol.Hello]
+	b.Client(link.Route{Dial: func(ctx context.Context) (link.Stream, error) {
+		s, err := b.Way.Dial(ctx)
+		return tapped{s, func(frame []byte) {
+			if h := new(protocol.Hello); frame[0] == protocol.FrameHello && protocol.ReadJSON(frame, h) == nil {
+				last.Store(h)
+			}
+		}}, err
+	}})
+	return func() protocol.ClusterRef {
+		synctest.Wait()
+		before := last.Load()
+		b.Way.SetReachable(1)
+		b.Way.Cut()
+		testenv.Eventually(b.T, "it says hello again", func() bool { return last.Load() != before })
+		synctest.Wait()
+		return *last.Load().Cluster
+	}
+}
+
+func TestClusterHasOneID(t *testing.T) {
+	simtest.RunWithAddressBook(t, "restored", func(t *testing.T, b *simtest.AddressBook) {
+		first, second := b.Cluster(nil), b.Cluster(nil)
+		id := identityIn(first[1])
+		require.NotZero(t, id.ID)
+		require.Zero(t, id.Parent)
+		require.NotEqual(t, id.ID, identityIn(second[1]).ID)
+		backup, _ := simtest.BackupOf(t, first[1])
+		_, restored := simtest.OpenRestored(t, 2, backup, 3, simlog.Faults{Drop: 0.1, Duplicate: 0.1})
+		defer simtest.CloseAll(t, restored)
+		for i := range restored {
+			require.NoError(t, restored[i].Ready(simtest.Soon(t)))
+		}
+		for i := range restored {
+			require.Equal(t, id, identityIn(first[i]))
+			require.Equal(t, wire.ClusterIdentity{ID: identityIn(restored[1]).ID, Parent: id.ID}, identityIn(restored[i]))
+		}
+		require.NotEqual(t, id.ID, identityIn(restored[1]).ID)
+	})
+	simtest.RunWithAddressBook(t, "told to a linked client", func(t *testing.T, b *simtest.AddressBook) {
+		s, nodes := b.Young(lastWithoutID)
+		b.Lead(nodes[2])
+		asks := clientAsking(b)
+		require.Empty(t, asks().ID)
+		require.NoError(t, nodes[5].Close())
+		b.Nodes = append(b.Nodes, s.Open(t, s.Options(5)))
+		simtest.Elapse(3 * quorumlock.DefaultElectionTimeout)
+		require.NotZero(t, identityIn(nodes[1]).ID)
+		require.Equal(t, clusterRefIn(nodes[1]), asks())
+	})
+	simtest.RunWithAddressBook(t, "before the first welcome of its level", func(t *testing.T, b *simtest.AddressBook) {
+		_, nodes := b.Young(lastWithoutID)
+		simtest.Elapse(quorumlock.DefaultElectionTimeout / 8) // between two looks of the leader
+		n := nodes[2]
+		raise := wire.Entry{Replica: probe.Self(n).Replica, Epoch: probe.Self(n).Epoch, At: time.Now().UnixMilli()}
+		require.NoError(t, probe.Engine(n, 0).Propose(t.Context(), wire.AppendEntryWithMinVersion(server.LevelForClusterID, nil, &raise)))
+		require.Equal(t, server.LevelForClusterID, n.Status().Level)
+		require.Zero(t, identityIn(n).ID)
+		b.Lead(n)
+		require.NotEmpty(t, clientAsking(b)().ID)
+	})
+}
+
+// A cluster that is created again renews nothing that it has not granted, and the client goes on in it.
+func TestClientOfARecreatedCluster(t *testing.T) {
+	for name, change := range map[string][2]func(*quorumlock.Options){
+		"same name":         {nil, nil},
+		"another name":      {nil, named("second")},
+		"neither has an id": {withoutID, withoutID},
+		"only the new one":  {withoutID, nil},
+		"only the old one":  {nil, withoutID},
+	} {
+		simtest.RunWithAddressBook(t, name, func(t *testing.T, b *simtest.AddressBook) {
+			old, fresh := b.Cluster(change[0]), b.Cluster(change[1])
+			b.Lead(replicasOf(old)...)
+			c := b.Client(link.Route{})
+			number, holds := c.Status().ReplicaID, []*quorumlock.Hold{b.Hold(c, "job"), b.Hold(c, "fast/job")}
+			simtest.CloseAll(t, old)
+			b.Lead(replicasOf(fresh)...)
+			simtest.Elapse(quorumlock.DefaultSessionTTL / 2)
+			require.False(t, c.Status().Ready)
+			require.Contains(t, c.Status().Health.Summary, "another cluster")
+			simtest.Elapse(quorumlock.DefaultSessionTTL / 2)
+			for _, h := range holds {
+				require.ErrorIs(t, h.Err(), quorumlock.ErrSessionExpired)
+			}
+			b.RequireIn(c, fresh[1])
+			require.True(t, c.Status().Ready)
+			require.Greater(t, c.Status().ReplicaID, number)
+		})
+	}
+}
+
+// Addresses of another cluster are skipped like dead ones, for slots too.
+func TestClientSkipsAnotherCluster(t *testing.T) {
+	for name, change := range map[string][2]func(*quorumlock.Options){
+		"same name":         {nil, nil},
+		"another name":      {nil, named("staging")},
+		"other groups":      {nil, func(o *quorumlock.Options) { o.Groups = 3 }},
+		"neither has an id": {withoutID, withoutID},
+	} {
+		simtest.RunWithAddressBook(t, name, func(t *testing.T, b *simtest.AddressBook) {
+			own, other := b.Cluster(change[0]), b.Cluster(change[1])
+			b.Lead(own[1])
+			c := b.Client(link.Route{})
+			holds := []*quorumlock.Hold{b.Hold(c, "job"), b.Hold(c, "fast/job")}
+			for range 5 {
+				b.Lead(other[1], other[2], other[3], own[4], own[5])
+				simtest.Elapse(quorumlock.DefaultSessionTTL)
+			}
+			for _, h := range holds {
+				require.NoError(t, h.Validate(simtest.Soon(t)))
+			}
+			b.Lead(other[1], other[2], other[3], own[4], own[5])
+			b.RequireIn(c, own[1])
+			clients, err := other[1].Clients(simtest.Soon(t))
+			require.NoError(t, err)
+			require.Empty(t, clients)
+			require.Zero(t, other[1].Stats().SlotsOwned+other[2].Stats().SlotsOwned+other[3].Stats().SlotsOwned)
+		})
+	}
+}
+
+// A client stays with its cluster through outages that outlast its trust.
+func TestClientWaitsForItsCluster(t *testing.T) {
+	for name, c := range map[string]struct {
+		other  func(*quorumlock.Options)
+		pinned string
+		outage func(own, other map[uint64]*quorumlock.Node) []*quorumlock.Node
+	}{
+		"no address answers": {outage: func(_, _ map[uint64]*quorumlock.Node) []*quorumlock.Node { return nil }},
+		"a replica without a majority answers": {outage: func(own, other map[uint64]*quorumlock.Node) []*quorumlock.Node {
+			return []*quorumlock.Node{other[1], other[2], other[3], other[4], own[5]}
+		}},
+		"few addresses show the same name": {outage: func(_, other map[uint64]*quorumlock.Node) []*quorumlock.Node { return replicasOf(other)[:2] }},
+		"few addresses show another name": {other: named("staging"), outage: func(_, other map[uint64]*quorumlock.Node) []*quorumlock.Node {
+			return replicasOf(other)[:2]
+		}},
+		"few addresses show other groups": {other: func(o *quorumlock.Options) { o.Groups = 3 }, outage: func(_, other map[uint64]*quorumlock.Node) []*quorumlock.Node {
+			return replicasOf(other)[:2]
+		}},
+		"the name is pinned": {other: named("staging"), pinned: "quorumlock", outage: func(_, other map[uint64]*quorumlock.Node) []*quorumlock.Node {
+			return replicasOf(other)
+		}},
+	} {
+		simtest.RunWithAddressBook(t, name, func(t *testing.T, b *simtest.AddressBook) {
+			s, own := b.Young(nil)
+			other := b.Cluster(c.other)
+			b.Lead(own[1])
+			client := b.Client(link.Route{Cluster: c.pinned})
+			s.Cut(5)
+			b.Lead(c.outage(own, other)...)
+			simtest.Elapse(6 * quorumlock.DefaultSessionTTL)
+			require.NoError(t, client.Status().Err)
+			b.Point(other[1], other[2], own[3], own[4])
+			b.RequireIn(client, own[1])
+		})
+	}
+}
+
+// A restored cluster is followed although a survivor of the lost one answers. With other groups the client ends.
+func TestClientFollowsARestoredCluster(t *testing.T) {
+	for _, groups := range []int{1, 3} {
+		simtest.RunWithAddressBook(t, fmt.Sprint(groups, " groups"), func(t *testing.T, b *simtest.AddressBook) {
+			s, old := b.Young(nil)
+			simtest.Elapse(3 * quorumlock.DefaultElectionTimeout)
+			b.Lead(old[5])
+			c := b.Client(link.Route{})
+			h := b.Hold(c, "job")
+			backup, _ := simtest.BackupOf(t, old[1])
+			s.Cut(5)
+			_, restored := simtest.OpenRestored(t, 2, backup, groups, simlog.Faults{})
+			defer simtest.CloseAll(t, restored)
+			b.Lead(restored[1], old[5])
+			simtest.Elapse(6 * quorumlock.DefaultSessionTTL)
+			require.ErrorIs(t, h.Err(), quorumlock.ErrSessionExpired)
+			if groups == 1 {
+				b.RequireIn(c, restored[1])
+			} else {
+				require.ErrorIs(t, c.Status().Err, quorumlock.ErrGroups)
+			}
+		})
+	}
+}
+
+// A client that follows another cluster keeps no fast lock, even if its link to the slot is well.
+func TestClientThatFollowsLosesFastHolds(t *testing.T) {
+	simtest.RunWithAddressBook(t, "slots reached apart", func(t *testing.T, b *simtest.AddressBook) {
+		old, fresh := b.Cluster(nil), b.Cluster(nil)
+		slots := b.Links.NewRoute(1, 2, 3, 4, 5)
+		b.Lead(old[1])
+		c := b.Client(link.Route{DialSlot: slots.Dial, Dial: simtest.WithoutStreams(b.Way.Dial)})
+		h := b.Hold(c, "fast/job")
+		b.Lead(replicasOf(fresh)...)
+		simtest.Elapse(quorumlock.DefaultSessionTTL / 2)
+		require.NoError(t, h.Err())
+		b.Hold(c, "job")
+		require.ErrorIs(t, h.Err(), quorumlock.ErrSessionExpired)
+		b.RequireIn(c, fresh[1])
+	})
+}
+
+func TestFirstLinkOfAClient(t *testing.T) {
+	simtest.RunWithAddressBook(t, "pinned name", func(t *testing.T, b *simtest.AddressBook) {
+		own, other := b.Cluster(named("production")), b.Cluster(nil)
+		b.Lead(replicasOf(other)...)
+		_, err := b.Connect(simtest.Soon(t), link.Route{Cluster: "production"})
+		require.ErrorIs(t, err, quorumlock.ErrNoQuorum)
+		require.ErrorContains(t, err, "this client belongs to production")
+		b.Lead(other[1], other[2], own[3])
+		b.RequireIn(b.Client(link.Route{Cluster: "production"}), own[1])
+	})
+	simtest.RunWithAddressBook(t, "stored cluster", func(t *testing.T, b *simtest.AddressBook) {
+		own, other := b.Cluster(nil), b.Cluster(nil)
+		id := &link.Identity{Secret: simtest.RandomSecret()}
+		id.Remember = func(cluster []byte) error {
+			id.Cluster = cluster
+			return nil
+		}
+		b.Lead(own[1])
+		first := b.Client(link.Route{Identity: id})
+		b.Hold(first, "job")
+		require.NoError(t, first.Close())
+
+		b.Lead(other[1], other[2], other[3], other[4], own[5])
+		second := b.Client(link.Route{Identity: id})
+		require.Len(t, second.Resumed(), 1)
+		require.NoError(t, second.Close())
+
+		b.Lead(replicasOf(other)...)
+		third := b.Client(link.Route{Identity: id})
+		require.Empty(t, third.Resumed())
+		b.RequireIn(third, other[1])
+		require.Contains(t, string(id.Cluster), clusterRefIn(other[1]).ID)
+	})
+}
+
+// olderHello sends a hello as versions without cluster ids do, and returns the welcome.
+func olderHello(b *simtest.AddressBook, secret []byte, former uint64) (w protocol.Welcome) {
+	s, err := b.Way.Dial(b.T.Context())
+	require.NoError(b.T, err)
+	defer s.Close()
+	require.NoError(b.T, s.Send(protocol.JSONFrame(protocol.FrameHello, protocol.Hello{Secret: secret, TTL: quorumlock.DefaultSessionTTL, Level: server.LevelForClusterID - 1, Client: former})))
+	frame, err := s.Receive()
+	require.NoError(b.T, err)
+	require.NoError(b.T, protocol.ReadJSON(frame, &w))
+	return w
+}
+
+func TestStrangerOfAnOlderVersion(t *testing.T) {
+	// persist says hello once a second until it is not turned away, and returns after what time that was.
+	persist := func(b *simtest.AddressBook, secret []byte, former uint64) (protocol.Welcome, time.Duration) {
+		for begun := time.Now(); ; simtest.Elapse(time.Second) {
+			if w := olderHello(b, secret, former); (*protocol.Welcome).Err(&w) == nil || time.Since(begun) > time.Minute {
+				return w, time.Since(begun)
+			}
+		}
+	}
+	only := func(b *simtest.AddressBook) {
+		b.Lead(b.Cluster(nil)[1])
+		b.Way.SetReachable(1)
+	}
+	simtest.RunWithAddressBook(t, "waits a TTL and gets a higher number", func(t *testing.T, b *simtest.AddressBook) {
+		only(b)
+		w, took := persist(b, simtest.RandomSecret(), sessions.FirstClient+7)
+		require.Equal(t, quorumlock.DefaultSessionTTL, took.Truncate(time.Second))
+		require.Equal(t, uint64(sessions.FirstClient+8), w.Client.Replica)
+	})
+	simtest.RunWithAddressBook(t, "is never let in if it comes seldom", func(t *testing.T, b *simtest.AddressBook) {
+		only(b)
+		secret := simtest.RandomSecret()
+		for range 2 * server.WaitingPeriodHellos {
+			w := olderHello(b, secret, sessions.FirstClient)
+			require.ErrorIs(t, (*protocol.Welcome).Err(&w), quorumlock.ErrBusy)
+			simtest.Elapse(2 * server.WaitingPeriodGap)
+		}
+	})
+	simtest.RunWithAddressBook(t, "cannot use the numbers up", func(t *testing.T, b *simtest.AddressBook) {
+		only(b)
+		w, _ := persist(b, simtest.RandomSecret(), sessions.LastClient-1)
+		require.Contains(t, w.RejectReason, fmt.Sprint("former client number ", uint64(sessions.LastClient-1)))
+	})
+	simtest.RunWithAddressBook(t, "is none if it was only forgotten", func(t *testing.T, b *simtest.AddressBook) {
+		nodes, secret := b.Cluster(nil), simtest.RandomSecret()
+		b.Lead(nodes[1], nodes[2])
+		first := olderHello(b, secret, 0).Client.Replica
+		simtest.Elapse(3 * quorumlock.DefaultSessionTTL)
+		require.Equal(t, first+1, olderHello(b, secret, first).Client.Replica)
+	})
+}
+
+// The number that a client claims to have had does not move those of a slot, and its tokens with them.
+func TestSlotIgnoresTheFormerNumber(t *testing.T) {
+	simtest.RunWithAddressBook(t, "far above", func(t *testing.T, b *simtest.AddressBook) {
+		b.Lead(b.Cluster(nil)[1])
+		s, err := b.Way.Dial(t.Context())
+		require.NoError(t, err)
+		require.NoError(t, s.Send(protocol.JSONFrame(protocol.FrameSlot, protocol.SlotHello{})))
+		const former = 1 << 51
+		require.NoError(t, s.Send(protocol.JSONFrame(protocol.FrameHello, protocol.Hello{Secret: simtest.RandomSecret(), TTL: time.Minute, Level: wire.Version, Client: former})))
+		frame, err := s.Receive()
+		require.NoError(t, err)
+		var w protocol.Welcome
+		require.NoError(t, protocol.ReadJSON(frame, &w))
+		require.Empty(t, w.RejectReason)
+		require.Less(t, w.Client.Replica, uint64(former))
+	})
+}
+
+// An olderReplica is a link to a replica that reads nothing of the client's cluster, and says nothing of its id.
+type olderReplica struct{ link.Stream }
+
+func (o olderReplica) Send(frame []byte) error {
+	if frame[0] == protocol.FrameHello || frame[0] == protocol.FrameSlot {
+		var fields map[string]json.RawMessage
+		err := protocol.ReadJSON(frame, &fields)
+		for _, unknown := range []string{"Home", "Link", "Former", "Client"} {
+			delete(fields, unknown)
+		}
+		return errors.Join(err, o.Stream.Send(protocol.JSONFrame(frame[0], fields)))
+	}
+	return o.Stream.Send(frame)
+}
+
+// The client tells clusters apart by itself if their replicas do not.
+func TestClientSkipsAnotherClusterOfAnOlderVersion(t *testing.T) {
+	for name, change := range map[string][2]func(*quorumlock.Options){
+		"by its id":   {nil, withoutID},
+		"by its name": {withoutID, func(o *quorumlock.Options) { withoutID(o); o.Cluster = "staging" }},
+	} {
+		simtest.RunWithAddressBook(t, name, func(t *testing.T, b *simtest.AddressBook) {
+			own, other := b.Cluster(change[0]), b.Cluster(change[1])
+			dial := func(addresses ...uint64) link.Dial {
+				var turn atomic.Int32
+				return func(ctx context.Context) (link.Stream, error) {
+					address := addresses[int(turn.Add(1)-1)%len(addresses)]
+					s, err := b.Links.NewRoute(address).Dial(ctx)
+					if address == 1 {
+						s = olderReplica{s}
+					}
+					return s, err
+				}
+			}
+			b.Lead(other[1], own[2], own[3])
+			inTurn, linked := dial(3, 1, 2), make(chan link.Stream, 1)
+			c := b.Client(link.Route{DialSlot: dial(1, 2), Dial: func(ctx context.Context) (link.Stream, error) {
+				s, err := inTurn(ctx)
+				select {
+				case linked <- s:
+				default:
+				}
+				return s, err
+			}})
+			h := b.Hold(c, "job")
+			(<-linked).Close()
+			b.RequireIn(c, own[1])
+			require.NoError(t, h.Validate(simtest.Soon(t)))
+		})
+	}
+}

@@ -1,0 +1,91 @@
+package lockservice_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
+	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+)
+
+// atLevel8 runs a test while replica 5 keeps the cluster at the level of release cee3eef, which has no numbered sessions.
+func atLevel8(t *testing.T, test func(s *simtest.Service, upgrade func())) {
+	simtest.RunWith(t, func(o *quorumlock.Options, _ func() time.Duration) {
+		if o.ReplicaID == 5 {
+			probe.Tune(o, 8, 0)
+		}
+	}, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
+		simtest.AwaitFeatureLevel(t, nodes, 8)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		test(&simtest.Service{Sim: s, T: t, Ctx: ctx, Nodes: nodes}, func() {
+			require.NoError(t, nodes[5].Shutdown(ctx))
+			nodes[5] = s.Open(t, s.Options(5))
+			simtest.AwaitFeatureLevel(t, nodes, 10)
+		})
+	})
+}
+
+func TestFastLocksFromBeforeAnUpgradeAreFreeAfterARestart(t *testing.T) {
+	atLevel8(t, func(s *simtest.Service, upgrade func()) {
+		holder, _ := s.HoldFast("fast/job")
+		upgrade()
+		simtest.Elapse(time.Minute)
+		require.NotEqual(s.T, holder, simtest.SlotOwner(s.Nodes[1], shard.SlotOf("fast/job")))
+		require.NoError(s.T, s.Nodes[holder].Close())
+		s.Nodes[holder] = s.Open(s.T, s.Options(holder))
+		require.NoError(s.T, s.Nodes[holder].Ready(s.Ctx))
+		simtest.Elapse(time.Minute)
+		require.Empty(s.T, s.Claims("fast/job"))
+	})
+}
+
+func TestHostedWaitOutlastsALateCancelBeforeAnUpgrade(t *testing.T) {
+	atLevel8(t, func(s *simtest.Service, _ func()) {
+		id := s.Session("worker", false)
+		s.Hold("job")
+		_, hangUp := s.Aside(2, id, "job", 0, time.Minute)
+		repeat, _ := s.Aside(3, id, "job", 0, time.Minute)
+		hangUp()
+		simtest.Elapse(time.Second)
+		require.Empty(s.T, repeat, "it was to wait for a minute")
+	})
+}
+
+func TestHostedWaitsOutlastAnUpgrade(t *testing.T) {
+	for _, name := range []string{"job", "fast/job"} {
+		atLevel8(t, func(s *simtest.Service, upgrade func()) {
+			h, id := s.Hold(name), s.Session("worker", false)
+			answer, _ := s.Aside(2, id, name, 0, time.Minute)
+			upgrade()
+			s.Pause(4, true)
+			for range 10 {
+				simtest.Elapse(2 * time.Second)
+				_, err := s.At(1).KeepAlive(s.Ctx, id)
+				require.NoError(s.T, err)
+				s.CatchUp(4)
+			}
+			require.NoError(s.T, h.Release(s.Ctx))
+			require.NoError(s.T, (<-answer).Err)
+			require.Equal(s.T, []string{"worker"}, s.Claims(name))
+		})
+	}
+}
+
+func TestNumberedSessionsNeedTheUpgrade(t *testing.T) {
+	atLevel8(t, func(s *simtest.Service, upgrade func()) {
+		s.Hold("fast/other") // its slot begins at the former level
+		_, _, err := s.At(1).OpenNumbered(s.Ctx, "worker", simtest.ServiceTTL)
+		require.ErrorIs(s.T, err, quorumlock.ErrFormat)
+		require.ErrorContains(s.T, err, "numbered sessions need 10")
+		upgrade()
+		_, err = s.At(2).AcquireClaim(s.Ctx, s.Session("worker", true), link.Claim{Name: "fast/other", Number: 1}, 0, simtest.Plain)
+		require.ErrorIs(s.T, err, quorumlock.ErrHeld)
+	})
+}

@@ -1,0 +1,100 @@
+package server_test
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/server"
+	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
+)
+
+// A muteLink keeps the hello that is sent over it, and answers nothing.
+type muteLink struct {
+	hello  []byte
+	closed chan struct{}
+	once   sync.Once
+}
+
+func (l *muteLink) Send(frame []byte) error {
+	l.hello = frame
+	return nil
+}
+
+func (l *muteLink) Receive() ([]byte, error) {
+	<-l.closed
+	return nil, context.Canceled
+}
+
+func (l *muteLink) Close() { l.once.Do(func() { close(l.closed) }) }
+
+// heldBack returns a way on which the first hello arrives only when deliver is called, and the end of its link never does.
+func heldBack(b *simtest.AddressBook) (dial link.Dial, deliver func()) {
+	b.Way.SetReachable(1)
+	first := &muteLink{closed: make(chan struct{})}
+	dial = func(ctx context.Context) (link.Stream, error) {
+		if first.hello == nil {
+			return first, nil
+		}
+		return b.Way.Dial(ctx)
+	}
+	return dial, func() {
+		s, err := b.Way.Dial(b.T.Context())
+		require.NoError(b.T, err)
+		require.NoError(b.T, s.Send(first.hello))
+		simtest.Elapse(2 * protocol.HandshakeTimeout(0))
+	}
+}
+
+// A hello that arrives after its attempt was given up ends neither the client nor its link.
+func TestAbandonedHelloHasNoEffect(t *testing.T) {
+	for _, c := range []struct{ resumable, again bool }{{true, true}, {true, false}, {false, false}} {
+		simtest.RunWithAddressBook(t, fmt.Sprintf("%+v", c), func(t *testing.T, b *simtest.AddressBook) {
+			b.Lead(b.Cluster(func(o *quorumlock.Options) { o.Groups = 3 })[1])
+			var route link.Route
+			if c.resumable {
+				route.Identity = &link.Identity{Secret: simtest.RandomSecret()}
+			}
+			dial, deliver := heldBack(b)
+			var dials atomic.Int32
+			route.Dial = func(ctx context.Context) (link.Stream, error) {
+				dials.Add(1)
+				return dial(ctx)
+			}
+			if c.again { // else the same call makes another attempt
+				_, err := b.Connect(testenv.Shortly(t, time.Second), route)
+				require.ErrorIs(t, err, context.DeadlineExceeded)
+			}
+			client := b.Client(route)
+			h, before := b.Hold(client, "job"), dials.Load()
+			deliver()
+			require.NoError(t, h.Validate(simtest.Soon(t)))
+			require.Equal(t, before, dials.Load(), "it has needed another link")
+		})
+	}
+}
+
+// A client of an older version confirms nothing, so the replica looks whether it has hung up.
+func TestAbandonedHelloOfAnOlderVersion(t *testing.T) {
+	simtest.RunWithAddressBook(t, "hung up", func(t *testing.T, b *simtest.AddressBook) {
+		b.Lead(b.Cluster(nil)[1])
+		b.Way.SetReachable(1)
+		id := &link.Identity{Secret: simtest.RandomSecret()}
+		h := b.Hold(b.Client(link.Route{Identity: id}), "job")
+		s, err := b.Way.Dial(t.Context())
+		require.NoError(t, err)
+		require.NoError(t, s.Send(protocol.JSONFrame(protocol.FrameHello, protocol.Hello{Secret: id.Secret, TTL: quorumlock.DefaultSessionTTL, Level: server.LevelForClusterID - 1, ResumeNonce: 7})))
+		s.Close()
+		simtest.Elapse(time.Second)
+		require.NoError(t, h.Validate(simtest.Soon(t)))
+	})
+}
