@@ -29,6 +29,7 @@ type Replica struct {
 	term     uint64            // the last one that it was told it leads
 	heardBye map[uint64]uint64 // who said goodbye to it, and in which incarnation
 	delays   map[uint64]heardDelays
+	replay   replay
 
 	Unreporting bool // reports no delays, as an older version
 
@@ -92,7 +93,7 @@ func (r *Replica) Propose(ctx context.Context, entry []byte) error {
 			s.commit(entry)
 		}
 	}
-	s.change()
+	s.changed.broadcast()
 	s.Mu.Unlock()
 	return r.reach(ctx, at)
 }
@@ -113,7 +114,7 @@ func (r *Replica) awaitTurnOf(ctx context.Context, entry []byte) {
 	}
 	s := r.sim
 	for s.Faults.Delay == 0 && e.Batch > r.proposed+1 && ctx.Err() == nil && !r.down {
-		changed := s.changed
+		changed := s.changed.next()
 		s.Mu.Unlock()
 		select {
 		case <-changed:
@@ -122,7 +123,7 @@ func (r *Replica) awaitTurnOf(ctx context.Context, entry []byte) {
 		s.Mu.Lock()
 	}
 	r.proposed = max(r.proposed, e.Batch)
-	s.change()
+	s.changed.broadcast()
 }
 
 func (r *Replica) pass(ctx context.Context, d time.Duration) {
@@ -150,7 +151,7 @@ func (r *Replica) giveUp(ctx context.Context) error {
 func (r *Replica) reach(ctx context.Context, n int) error {
 	for {
 		r.sim.Mu.Lock()
-		done, changed := r.applied >= n, r.sim.changed
+		done, changed := r.applied >= n, r.sim.changed.next()
 		r.sim.Mu.Unlock()
 		if done {
 			return nil
@@ -204,7 +205,7 @@ func (r *Replica) Transfer(_ context.Context, to uint64) error {
 	r.sim.Leader = to
 	r.sim.term++
 	r.sim.tell()
-	r.sim.change()
+	r.sim.changed.broadcast()
 	return nil
 }
 
@@ -225,9 +226,13 @@ func (r *Replica) Members() map[uint64]string {
 	r.sim.Mu.Lock()
 	defer r.sim.Mu.Unlock()
 	members := make(map[uint64]string)
-	for _, id := range r.sim.Voters() {
-		r.sim.Peers.note(func(p *peers) { members[id] = p.where[id] })
-	}
+	r.sim.Peers.note(func(p *peers) {
+		for id, votes := range r.sim.Votes {
+			if votes {
+				members[id] = p.where[id]
+			}
+		}
+	})
 	return members
 }
 
@@ -291,32 +296,30 @@ func (r *Replica) applyLoop(closed chan struct{}) {
 	s := r.sim
 	for {
 		s.Mu.Lock()
-		changed := s.changed
-		rng := s.Dice(fateApply, r.Id, r.epoch, uint64(r.applied))
-		var entries []raft.Entry
-		_, member := s.Votes[r.Id]
-		if !r.Paused && !r.Cut && member {
-			end := min(len(s.Log), r.applied+1+rng.IntN(4))
-			for i := r.applied; i < end; i++ {
-				entries = append(entries, raft.Entry{Index: uint64(i + 1), Cmd: s.Log[i]})
+		if _, member := s.Votes[r.Id]; r.applied >= len(s.Log) || r.Paused || r.Cut || !member {
+			changed := s.changed.next()
+			s.Mu.Unlock()
+			select {
+			case <-changed:
+				continue
+			case <-closed:
+				return
 			}
 		}
-		install := len(s.Log)-r.applied > 4 && chance(rng, s.Faults.Snapshot) && !r.Paused && !r.Cut && member
 		log, applied := s.Log, r.applied
+		rng := s.Dice(fateApply, r.Id, r.epoch, uint64(applied))
+		entries := make([]raft.Entry, min(len(log)-applied, 1+rng.IntN(4)))
+		for i := range entries {
+			entries[i] = raft.Entry{Index: uint64(applied + i + 1), Cmd: log[applied+i]}
+		}
+		install := len(log)-applied > 4 && chance(rng, s.Faults.Snapshot)
 		s.Mu.Unlock()
 		switch {
 		case install && s.Donor == nil:
 			r.Install(log)
 		case install && r.accept(applied):
-		case len(entries) > 0:
-			r.apply(entries)
 		default:
-			select {
-			case <-changed:
-			case <-closed:
-				return
-			}
-			continue
+			r.apply(entries)
 		}
 		if d := s.nap(rng); d > 0 {
 			r.pass(context.Background(), d)
@@ -344,16 +347,33 @@ func (r *Replica) advance(n int) {
 	r.sim.Mu.Lock()
 	defer r.sim.Mu.Unlock()
 	r.applied += n
-	r.sim.change()
+	r.sim.changed.broadcast()
 }
 
 // Install brings the replica up to the end of log by a snapshot.
 func (r *Replica) Install(log [][]byte) {
-	f := lockfsm.New(wire.Version)
-	for _, e := range log {
-		f.ApplyAll(e, func([]lockfsm.Effect) {})
+	r.restore(r.replay.snapshot(log), len(log))
+}
+
+// A replay keeps its state between snapshots, so that each costs only the entries since the previous one.
+type replay struct {
+	mu      sync.Mutex
+	state   *lockfsm.FSM
+	applied int
+}
+
+// snapshot returns the state at the end of log, which is a prefix of the group's log.
+func (p *replay) snapshot(log [][]byte) []byte {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.state == nil || len(log) < p.applied {
+		p.state, p.applied = lockfsm.New(wire.Version), 0
 	}
-	r.restore(f.View().Bytes(), len(log))
+	for _, e := range log[p.applied:] {
+		p.state.ApplyAll(e, func([]lockfsm.Effect) {})
+	}
+	p.applied = len(log)
+	return p.state.View().Bytes()
 }
 
 // accept installs the donor's snapshot, if that is newer than what was applied.
@@ -374,5 +394,5 @@ func (r *Replica) restore(snapshot []byte, n int) {
 	r.sim.Mu.Lock()
 	defer r.sim.Mu.Unlock()
 	r.applied = n
-	r.sim.change()
+	r.sim.changed.broadcast()
 }

@@ -23,7 +23,8 @@ import (
 // up; replicas lag, are cut off, and are brought up by a snapshot.
 type Sim struct {
 	Mu       sync.Mutex
-	changed  chan struct{} // closed, and made anew, at every change
+	changed  event // anything but a stream has changed
+	rewired  event // replicas may have been connected or disconnected
 	seed     uint64
 	tries    map[fateOf]uint64 // how often something was proposed
 	Log      [][]byte
@@ -101,7 +102,6 @@ func (s *Sim) fate(r *Replica, entry []byte) *rand.Rand {
 
 func New(seed uint64, replicas int) *Sim {
 	s := &Sim{
-		changed:  make(chan struct{}),
 		seed:     seed,
 		tries:    make(map[fateOf]uint64),
 		Replicas: make(map[uint64]*Replica),
@@ -190,12 +190,6 @@ func (s *Sim) openIn(id uint64, level byte, m raft.StateMachine, ev raft.Events,
 	return r
 }
 
-// change announces a change. s.mu is held.
-func (s *Sim) change() {
-	close(s.changed)
-	s.changed = make(chan struct{})
-}
-
 func (s *Sim) quorum() bool {
 	up, voters := 0, s.Voters()
 	for _, id := range voters {
@@ -207,7 +201,7 @@ func (s *Sim) quorum() bool {
 }
 
 func (s *Sim) Voters() []uint64 {
-	var voters []uint64
+	voters := make([]uint64, 0, len(s.Votes))
 	for id, votes := range s.Votes {
 		if votes {
 			voters = append(voters, id)
@@ -220,7 +214,8 @@ func (s *Sim) Voters() []uint64 {
 // elect makes sure that a connected replica leads if there is a quorum, and tells
 // everyone. s.mu is held.
 func (s *Sim) elect() {
-	defer s.change()
+	defer s.changed.broadcast()
+	defer s.rewired.broadcast()
 	for _, id := range slices.Sorted(maps.Keys(s.Gone)) { // who can be told is
 		if r := s.Replicas[id]; r != nil && !r.down && !r.Cut && !r.Mute && !r.Paused && s.Peers.Removed(id) {
 			r.ev.OnFailure(raft.ErrRemoved)

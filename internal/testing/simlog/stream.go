@@ -45,6 +45,7 @@ type pipe struct {
 	from, to *Replica
 	frames   [][]byte
 	closed   bool
+	changed  event
 }
 
 type stream struct{ in, out *pipe }
@@ -57,7 +58,7 @@ func (s *stream) Send(frame []byte) error {
 		return errNoWay
 	}
 	s.out.frames = append(s.out.frames, slices.Clone(frame))
-	sim.change()
+	s.out.changed.broadcast()
 	return nil
 }
 
@@ -65,7 +66,6 @@ func (s *stream) Receive() ([]byte, error) {
 	p, sim := s.in, s.in.to.sim
 	for {
 		sim.Mu.Lock()
-		changed := sim.changed
 		switch {
 		case p.closed || p.to.down || p.from.down:
 			sim.Mu.Unlock()
@@ -76,8 +76,12 @@ func (s *stream) Receive() ([]byte, error) {
 			sim.Mu.Unlock()
 			return frame, nil
 		}
+		changed, rewired := p.changed.next(), sim.rewired.next()
 		sim.Mu.Unlock()
-		<-changed
+		select {
+		case <-changed:
+		case <-rewired:
+		}
 	}
 }
 
@@ -86,5 +90,6 @@ func (s *stream) Close() {
 	sim.Mu.Lock()
 	defer sim.Mu.Unlock()
 	s.in.closed, s.out.closed = true, true
-	sim.change()
+	s.in.changed.broadcast()
+	s.out.changed.broadcast()
 }

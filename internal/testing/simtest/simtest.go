@@ -128,6 +128,6 @@ func Elapse(d time.Duration) { time.Sleep(d) }
 // Soon is a ctx for what must not take long.
 func Soon(t *testing.T) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	t.Cleanup(cancel)
+	_ = cancel // it ends with the test, and t.Cleanup would record a stack for each call
 	return ctx
 }
