@@ -1,9 +1,9 @@
 package session_test
 
 import (
-	"errors"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -21,57 +21,55 @@ import (
 func TestMinorityHolderLosesFirst(t *testing.T) {
 	for _, leads := range []bool{false, true} {
 		t.Run(fmt.Sprintf("leads %v", leads), func(t *testing.T) {
-			if !leads {
-				testenv.SkipSlow(t)
-			}
-			c := testcluster.Open(t, simtest.Brisk)
-			ctx := simtest.Soon(t)
-			leader, others := c.Roles()
-			minority, majority := others[:2], others[3]
-			if leads {
-				minority = []uint64{leader, others[0]}
-			}
-			var hold *quorumlock.Hold
-			err := quorumlock.ErrSessionExpired
-			for errors.Is(err, quorumlock.ErrSessionExpired) { // so short a session may end while the machine stands still
-				var s *quorumlock.Session
-				if s, err = c.Node(minority[0]).OpenSession(ctx, quorumlock.TTL(1500*time.Millisecond)); err == nil {
-					hold, err = s.Acquire(ctx, "job")
-				}
-			}
-			require.NoError(t, err)
-
-			clock := probe.Options(c.Node(majority)).LeaseClock // one for all processes of a machine
-			cut := clock()
-			for _, in := range minority {
-				for _, out := range c.IDs() {
-					if out != minority[0] && out != minority[1] {
-						c.Faults.Cut(in, out)
-					}
-				}
-			}
-			next, err := c.Node(majority).Acquire(ctx, "job")
-			granted := clock()
-			require.Error(t, hold.Err())
-			require.NoError(t, err)
-			<-hold.Done()
-			lost := session.ProbeLeaseExpiry((*session.Session)(hold.Session())) // a timer may tell it late, and who asks knows
-			t.Logf("lost after %v, granted to the next after %v", lost-cut, granted-cut)
-			require.Less(t, lost, granted)
-			require.Greater(t, next.Token(), hold.Token())
-			require.ErrorIs(t, hold.Err(), quorumlock.ErrLost)
-			require.ErrorIs(t, hold.Err(), quorumlock.ErrNoQuorum)
-
-			c.AwaitNoQuorum(minority...)
-			_, err = c.Node(minority[1]).TryAcquire(testenv.Shortly(t, 100*time.Millisecond), "other")
-			require.ErrorIs(t, err, quorumlock.ErrNoQuorum)
-
-			c.Faults.Heal()
-			require.ErrorIs(t, hold.Release(ctx), quorumlock.ErrLost)
-			require.NoError(t, next.Validate(ctx))
-			require.NoError(t, next.Release(ctx))
-			simtest.GoesOn(t, c.Nodes)
-			simtest.Settled(t, c.Nodes)
+			synctest.Test(t, func(t *testing.T) { minorityHolderLosesFirst(t, leads) })
 		})
 	}
+}
+
+func minorityHolderLosesFirst(t *testing.T, leads bool) {
+	c := testcluster.New(t, testcluster.Members(5), simtest.Brisk).Up()
+	ctx := simtest.Soon(t)
+	leader, others := c.Roles()
+	minority, majority := others[:2], others[3]
+	if leads {
+		minority = []*testcluster.Node{leader, others[0]}
+	}
+	s, err := minority[0].OpenSession(ctx, quorumlock.TTL(1500*time.Millisecond))
+	require.NoError(t, err)
+	hold, err := s.Acquire(ctx, "job")
+	require.NoError(t, err)
+
+	clock := probe.Options(majority.Node).LeaseClock // one for all nodes
+	cut := clock()
+	heal := c.Partition(minority...)
+	next, err := majority.Acquire(ctx, "job")
+	granted := clock()
+	require.Error(t, hold.Err())
+	require.NoError(t, err)
+	<-hold.Done()
+	lost := session.ProbeLeaseExpiry((*session.Session)(hold.Session())) // a timer may tell it late, and who asks knows
+	t.Logf("lost after %v, granted to the next after %v", lost-cut, granted-cut)
+	require.Less(t, lost, granted)
+	require.Greater(t, next.Token(), hold.Token())
+	require.ErrorIs(t, hold.Err(), quorumlock.ErrLost)
+	require.ErrorIs(t, hold.Err(), quorumlock.ErrNoQuorum)
+
+	for _, n := range minority {
+		engine := probe.Engine(n.Node, 0)
+		testenv.Eventually(t, n.Name+" misses its quorum", func() bool {
+			id, _ := engine.Leader()
+			return !engine.InContact() && id != minority[0].Options.ReplicaID && id != minority[1].Options.ReplicaID
+		})
+	}
+	_, err = minority[1].TryAcquire(testenv.Within(t, 100*time.Millisecond), "other")
+	require.ErrorIs(t, err, quorumlock.ErrNoQuorum)
+
+	heal()
+	require.ErrorIs(t, hold.Release(ctx), quorumlock.ErrLost)
+	require.NoError(t, next.Validate(ctx))
+	require.NoError(t, next.Release(ctx))
+	nodes := make(map[uint64]*quorumlock.Node)
+	c.Each(func(n *testcluster.Node) { nodes[n.Options.ReplicaID] = n.Node })
+	simtest.GoesOn(t, nodes)
+	simtest.Settled(t, nodes)
 }
