@@ -22,6 +22,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // illnesses are the ways in which a replica fails while its address still accepts connections, or refuses them.
@@ -81,8 +82,9 @@ func worstOrder(first, a, b uint64) []uint64 {
 
 func TestClientsOutliveAnyTwoIllReplicas(t *testing.T) {
 	kinds := slices.Sorted(maps.Keys(illnesses))
-	for a := uint64(1); a <= 5; a++ {
-		for b := a + 1; b <= 5; b++ {
+	last := uint64(testenv.Sized(5, 2))
+	for a := uint64(1); a <= last; a++ {
+		for b := a + 1; b <= last; b++ {
 			for i, first := range kinds {
 				second, groups := kinds[(i+int(a+b))%len(kinds)], 1+2*int(b%2)
 				t.Run(fmt.Sprintf("%d %s, %d %s, %d groups", a, first, b, second, groups), func(t *testing.T) {
@@ -250,7 +252,7 @@ func TestClientsArePatientWithoutAQuorum(t *testing.T) {
 func TestClientPausesShrinkWithItsTrust(t *testing.T) {
 	for name, reached := range map[string][]uint64{"refused": {1}, "unreachable": nil} {
 		t.Run(name, func(t *testing.T) {
-			for seed := range uint64(20) {
+			for seed := range uint64(testenv.Sized(20, 2)) {
 				simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 					o := quorumlock.Options{}
 					probe.Seed(&o, seed)

@@ -16,6 +16,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // A natTable drops what is sent over the connections that it has forgotten. New ones work.
@@ -62,7 +63,8 @@ func (h natHost) Connect(ctx context.Context, replica uint64) (raft.Stream, erro
 
 // atEachPhase runs a test at several moments between two renewals.
 func atEachPhase(t *testing.T, test func(t *testing.T, phase time.Duration)) {
-	for phase := 3 * time.Second; phase < 7*time.Second; phase += 500 * time.Millisecond {
+	step := time.Duration(testenv.Sized(500, 2000)) * time.Millisecond
+	for phase := 3 * time.Second; phase < 7*time.Second; phase += step {
 		t.Run(fmt.Sprint(phase), func(t *testing.T) { test(t, phase) })
 	}
 }

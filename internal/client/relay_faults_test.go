@@ -17,6 +17,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // The client's first replica fails. It owns none of the slots in which the client has holds. Calls that wait for the
@@ -24,7 +25,7 @@ import (
 func TestQuietClientOutlivesItsRelay(t *testing.T) {
 	for _, fault := range []string{"closed", "shutdown", "frozen", "isolated", "frozen with the next"} {
 		for _, calls := range []int{0, 3} {
-			for phase := range 4 {
+			for phase := range testenv.Sized(4, 1) {
 				t.Run(fmt.Sprintf("%s/%d calls/%d", fault, calls, phase), func(t *testing.T) {
 					simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 						client := simtest.WatchClient(t, l, nil, 5, 4, 3, 2, 1)

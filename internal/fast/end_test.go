@@ -14,6 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // Calls about other names of the slot renew the session there, and not the lock.
@@ -88,7 +89,7 @@ func TestFastLocksAreFreeAfterARestart(t *testing.T) {
 
 // Close raced with the end of the sessions in slots, so there are several rounds.
 func TestFastLockDelayOutlastsCloseAndRestart(t *testing.T) {
-	for range 10 {
+	for range testenv.Sized(10, 2) {
 		simtest.RunService(t, 1, func(s *simtest.Service) {
 			holder, _ := s.HoldFast("fast/job", quorumlock.LockDelay(time.Minute))
 			require.NoError(s.T, s.Nodes[holder].Close())

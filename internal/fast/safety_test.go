@@ -324,6 +324,7 @@ func TestFastOwnerGetsASnapshot(t *testing.T) {
 // However many tokens one batch needs, its owner has reserved them before. Else the owner would have to stop, and all locks of the slot
 // would be lost.
 func TestFastTokensOutlastABatch(t *testing.T) {
+	testenv.SkipSlow(t)
 	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
 		o := x.slotAt(1)
 		log := o.Log()

@@ -11,6 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
@@ -37,6 +38,8 @@ func (h stalledContacts) LastContacts(ids []uint64) map[uint64]raft.Contact {
 // It runs in real time, since a wait for a mutex stops the clock of a bubble.
 func TestWithQuorumWhileTheRecordOfPeersHangs(t *testing.T) {
 	o, _, _ := alone(t)
+	o.ElectionTimeout = limits.MinElectionTimeout // the interval of the checks
+	probe.SkipGrace(o)
 	host := &stalledHost{resumed: make(chan struct{})}
 	var checks atomic.Int32
 	probe.Overrides(o).OpenEngine = func(c replica.Config, m []raft.StateMachine, ev raft.Events) (_ raft.Host, id raft.Identity, err error) {

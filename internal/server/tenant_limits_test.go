@@ -114,7 +114,7 @@ func TestClientWithoutTTL(t *testing.T) {
 		require.NoError(t, stream.Send(protocol.JSONFrame(protocol.FrameHello, protocol.Hello{Secret: make([]byte, 32), TTL: time.Microsecond, Level: protocol.LevelForClients})))
 		_, _ = stream.Receive()
 		stream.Close()
-		simtest.Elapse(time.Hour)
+		simtest.Elapse(2 * time.Minute)
 		probe.View(l.Nodes[1], 0, func(state lockfsm.View) {
 			for p := range state.Registry().Processes() {
 				require.False(t, sessions.IsClient(p.Replica))
@@ -317,6 +317,7 @@ func TestClientsWithoutQuotasAreBounded(t *testing.T) {
 }
 
 func TestSessionsOfAClientAreBounded(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		ctx, s := simtest.Soon(t), simtest.NewLog(1, 1) // one replica, since each would keep all the sessions
 		nodes := s.OpenAll(t)

@@ -17,6 +17,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // appliedBy returns how many entries a replica has applied, once it has all that there are.
@@ -124,6 +125,7 @@ func TestLingerRecallGivenUp(t *testing.T) {
 // When its tokens are used up, the lock goes through the log, and tokens go on growing. They grow no
 // faster than the microseconds do.
 func TestLingerUsesUpItsTokens(t *testing.T) {
+	testenv.SkipSlow(t)
 	simtest.RunAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		linger := quorumlock.Linger(time.Minute)
 		before, began := appliedBy(nodes[1]), time.Now()
@@ -396,6 +398,7 @@ func TestLingerRefusesWhatItCannotPromise(t *testing.T) {
 
 // A process keeps no more locks than it may: those that have been idle for longest go.
 func TestLingerIsBounded(t *testing.T) {
+	testenv.SkipSlow(t)
 	simtest.RunAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		const over = 10
 		linger := quorumlock.Linger(time.Hour)

@@ -16,6 +16,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -101,12 +102,13 @@ func TestSessionIsRenewedForAsLongAsItTakes(t *testing.T) {
 		h, err := nodes[1].Acquire(simtest.Soon(t), "job")
 		require.NoError(t, err)
 		before := s.Length()
-		simtest.Elapse(time.Hour)
+		seconds := testenv.Sized(3600, 120)
+		simtest.Elapse(time.Duration(seconds) * time.Second)
 		require.NoError(t, h.Err())
 		require.NoError(t, h.Validate(simtest.Soon(t)))
 		require.Greater(t, h.Remaining(), quorumlock.DefaultSessionTTL/3)
 		renewals := s.Length() - before
-		require.Less(t, renewals, 3600/2, "one renewal in a quarter of the TTL")
+		require.Less(t, renewals, seconds/2, "one renewal in a quarter of the TTL")
 		require.NoError(t, h.Release(simtest.Soon(t)))
 	})
 }
@@ -128,7 +130,7 @@ func TestNothingIsRenewedWithoutSessions(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, _ map[uint64]*quorumlock.Node) {
 		simtest.Elapse(2 * quorumlock.DefaultElectionTimeout) // the feature level is raised
 		before := s.Length()
-		simtest.Elapse(time.Hour)
+		simtest.Elapse(time.Duration(testenv.Sized(60, 2)) * time.Minute)
 		require.Equal(t, before, s.Length(), "an idle cluster writes nothing")
 	})
 }

@@ -83,6 +83,7 @@ func TestRestoreOfTooManyJobs(t *testing.T) {
 
 // So may names that are kept from others be too many for one page.
 func TestRestoreOfTooManyBars(t *testing.T) {
+	testenv.SkipSlow(t)
 	r := &Restoration{delays: make([]wire.NamedDelay, lockfsm.MaxSlots+1)}
 	one, other := "a", "b"
 	for i := 0; lockfsm.PageOf(lockfsm.Hash(other)) != lockfsm.PageOf(lockfsm.Hash(one)) || shard.GroupOf(other, 2) == shard.GroupOf(one, 2); i++ {

@@ -27,6 +27,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simlog"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // namesAfter returns the names of one page. It may be called on any goroutine.
@@ -59,7 +60,7 @@ func TestPagesAgainstModel(t *testing.T) {
 			listers := []*quorumlock.Node{n, l.Nodes[2], client()}
 			model := make(map[string]*quorumlock.Hold)
 			draw := func() string { return fmt.Sprint([]string{"a/", "b/", "fast/"}[rng.IntN(3)], rng.IntN(150)) }
-			for step := range 150 {
+			for step := range testenv.Sized(150, 60) {
 				for range rng.IntN(16) {
 					name, err := draw(), error(nil)
 					if h := model[name]; h != nil {
@@ -113,6 +114,7 @@ func TestConcurrentPagers(t *testing.T) {
 
 // A page allocates as much with ten times the locks, also if locks change between the pages.
 func TestPagingCostIsLinear(t *testing.T) {
+	testenv.SkipSlow(t)
 	for _, prefix := range []string{"strict/", quorumlock.FastPrefix} {
 		simtest.RunWithClientsOf(t, 2, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 			n, held := l.Nodes[1], 0

@@ -7,10 +7,11 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorumlock/internal/testing/simlog"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 func TestNameSetAgainstModel(t *testing.T) {
-	for _, seed := range simlog.Seeds(t, 2) {
+	for _, seed := range simlog.Seeds(t, testenv.Sized(2, 1)) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		var set nameSet
 		var model []string

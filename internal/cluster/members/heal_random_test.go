@@ -16,6 +16,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simlog"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // Two machines lose their disks at once, and crash or lose them again at any step, over a lossy log whose leaders change.
@@ -23,7 +24,7 @@ import (
 func TestHealingAtRandom(t *testing.T) {
 	for _, groups := range []int{1, 3} {
 		t.Run(fmt.Sprint(groups, "groups"), func(t *testing.T) {
-			simlog.PlaySeeds(t, 25, 5*time.Second, func(t *testing.T, seed uint64) (changes int) {
+			simlog.PlaySeeds(t, testenv.Sized(25, 3), 5*time.Second, func(t *testing.T, seed uint64) (changes int) {
 				runListed(t, seed, groups, func(t *testing.T, c *listed) {
 					playHealing(t, c)
 					changes = int(c.MovesMade())

@@ -18,6 +18,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simlog"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // A cluster is bootstrapped, writes to a store, is lost with all its directories, and is bootstrapped again
@@ -81,7 +82,7 @@ func TestTheFirstTokenIsSaidOnce(t *testing.T) {
 		require.NoError(t, err)
 		require.Greater(t, first.Token(), session.TokenAt(began))
 		require.LessOrEqual(t, first.Token(), session.TokenAt(time.Now()))
-		simtest.Elapse(time.Hour)
+		simtest.Elapse(time.Duration(testenv.Sized(60, 1)) * time.Minute)
 		for id := range nodes {
 			require.NoError(t, nodes[id].Close())
 			nodes[id] = s.Open(t, s.Options(id))

@@ -186,6 +186,7 @@ func TestCandidatesAreListed(t *testing.T) {
 // In cockroachdb/cockroach#66017 and #66146, a lock's queue had no bound, and throughput fell to zero once its
 // waiters timed out.
 func TestGoodputUnderOverload(t *testing.T) {
+	testenv.SkipSlow(t)
 	span := time.Duration(testenv.Sized(3, 1)) * time.Second
 	for _, opts := range [][]quorumlock.AcquireOption{nil, {quorumlock.Limit(1)}} {
 		simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {

@@ -89,7 +89,7 @@ func TestCancelledWaitersCostNothing(t *testing.T) {
 		}
 		waiters(2000)
 		before := levelsOf(s, nodes)
-		n := testenv.Sized(100_000, 5000)
+		n := testenv.Sized(100_000, 1000)
 		waiters(n)
 		require.EqualValues(t, 2000+n, cancelled.Load())
 		requireFlat(t, before, levelsOf(s, nodes))
@@ -127,9 +127,9 @@ func TestLossesCostNothing(t *testing.T) {
 			}
 			simtest.Settled(t, nodes)
 		}
-		losses(15)
+		losses(testenv.Sized(15, 3))
 		before := levelsOf(s, nodes)
-		losses(testenv.Sized(100, 30))
+		losses(testenv.Sized(100, 3))
 		requireFlat(t, before, levelsOf(s, nodes))
 	})
 }

@@ -89,7 +89,7 @@ var tokenUsers = map[string]func(t *testing.T, n *quorumlock.Node, check func())
 		var all sync.WaitGroup
 		for _, name := range names {
 			all.Go(func() {
-				for range 12 {
+				for range testenv.Sized(12, 1) {
 					for range wire.TokensPerCachedLock {
 						cycle(t, n, name, quorumlock.Linger(time.Minute))
 					}
@@ -119,7 +119,7 @@ var tokenUsers = map[string]func(t *testing.T, n *quorumlock.Node, check func())
 		cycle(t, n, "fast/job")
 		advanceCounter(t, n, session.TokenAt(time.Now().Add(session.TokenSlack))) // it saves the grants that lead there
 		name := simtest.NameInSlot((shard.SlotOf("fast/job")+1)%shard.Slots, 0)
-		for range 8 {
+		for range testenv.Sized(8, 2) {
 			for range wire.TokensPerCachedLock {
 				cycle(t, n, name)
 			}
@@ -193,6 +193,7 @@ func TestFastTokensAreContiguous(t *testing.T) {
 
 // However far the counter is ahead, a busy name costs no other its hold, and no grant takes long.
 func TestTokensAheadOfTheClockCostNoHold(t *testing.T) {
+	testenv.SkipSlow(t)
 	for _, ahead := range []time.Duration{0, session.MaxPlausibleTokenAhead / 2, session.MaxPlausibleTokenAhead + session.TokenSlack, time.Hour, backup.TokenJump * time.Microsecond} {
 		t.Run(ahead.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
