@@ -14,26 +14,27 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
-// withGrace has a bootstrap wait for former leases, as it does in production.
-func (c *cluster) withGrace() *cluster {
-	c.each(func(r *replica) { r.grace = true })
+func withGrace(c *testcluster.Cluster) *testcluster.Cluster {
+	c.Each(func(r *testcluster.Node) { testcluster.WithGrace(&r.Options) })
 	return c
 }
 
-func (r *replica) token(name string) fencing.Token {
-	r.t.Helper()
-	hold := r.hold(name)
-	require.NoError(r.t, hold.Release(r.within(time.Minute)))
+func nextToken(r *testcluster.Node, name string) fencing.Token {
+	r.Cluster.T.Helper()
+	hold := r.Hold(name)
+	require.NoError(r.Cluster.T, hold.Release(testenv.Within(r.Cluster.T, time.Minute)))
 	return hold.Token()
 }
 
-func (r *replica) awaitSummary(text string) {
-	r.t.Helper()
-	await(r.t, 15*election, func() error {
+func awaitSummary(r *testcluster.Node, text string) {
+	r.Cluster.T.Helper()
+	testenv.Await(r.Cluster.T, 15*election, func() error {
 		if s := r.Status(); !strings.Contains(s.Health.Summary, text) || s.Ready || s.Health.Level != quorumlock.HealthStarting {
-			return fmt.Errorf("%s says %q, and not %q", r.name, s.Health, text)
+			return fmt.Errorf("%s says %q, and not %q", r.Hostname, s.Health, text)
 		}
 		return nil
 	})
@@ -47,13 +48,13 @@ func TestBootstrapWaitsForFormerLeases(t *testing.T) {
 	}{{3, 5 * time.Second, 10 * time.Second}, {3, 20 * time.Second, 20 * time.Second}, {1, 0, 10 * time.Second}} {
 		t.Run(fmt.Sprintf("%d replicas, TTL %v", tc.size, tc.ttl), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c, started := newCluster(t, newNetwork(), "production", tc.size).withGrace(), time.Now()
-				c.each(func(r *replica) { r.options.SessionTTL = tc.ttl })
-				c.each((*replica).start)
-				r := c.replicas[0]
-				r.awaitSummary("in case an earlier cluster's leases are still running")
-				require.ErrorContains(t, r.Ready(r.within(election)), "in case an earlier cluster's leases are still running")
-				r.hold("job")
+				c, started := testcluster.New(t, testcluster.Peers(tc.size), testcluster.WithGrace), time.Now()
+				c.Each(func(r *testcluster.Node) { r.Options.SessionTTL = tc.ttl })
+				c.Start(c.Nodes...)
+				r := c.Nodes[0]
+				awaitSummary(r, "in case an earlier cluster's leases are still running")
+				require.ErrorContains(t, r.Ready(testenv.Within(t, election)), "in case an earlier cluster's leases are still running")
+				r.Hold("job")
 				require.GreaterOrEqual(t, time.Since(started), tc.grace)
 				require.Less(t, time.Since(started), tc.grace+election/2, "discovery and the election count towards the wait")
 			})
@@ -64,56 +65,58 @@ func TestBootstrapWaitsForFormerLeases(t *testing.T) {
 // Two of three former voters go on behind a partition while a majority of the longer list is empty.
 func TestBootstrapCountsFromTheLastEmptyDirectory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, newNetwork(), "production", 5)
-		former, empty := c.replicas[:2], c.replicas[2:]
-		c.list(c.replicas[:3]...)
-		c.part(3).up()
-		c.withGrace().list(c.replicas...)
+		c := testcluster.New(t, testcluster.Peers(5))
+		former, empty := c.Nodes[:2], c.Nodes[2:]
+		setPeers(c, c.Nodes[:3]...)
+		upOnly(c, 3)
+		setPeers(withGrace(c), c.Nodes...)
 		var heals []func()
 		for _, r := range empty {
-			heals = append(heals, c.net.Partition(r.host, former[0].host), c.net.Partition(r.host, former[1].host))
-			r.wipe()
-			r.start()
+			heals = append(heals, c.Net.Partition(r.Host, former[0].Host), c.Net.Partition(r.Host, former[1].Host))
+			r.Wipe()
+			r.Start()
 		}
 		time.Sleep(quorumlock.DefaultSessionTTL)
-		former[0].requireLocks(10 * election)
+		former[0].RequireLocks(10 * election)
 		renewed := time.Now()
-		c.part(2).each((*replica).wipe)
-		c.part(2).each((*replica).start)
+		each(c.Nodes[:2], (*testcluster.Node).Wipe)
+		c.Start(former...)
 		for _, heal := range heals {
 			heal()
 		}
-		empty[0].hold("job")
+		empty[0].Hold("job")
 		require.GreaterOrEqual(t, time.Since(renewed), quorumlock.DefaultSessionTTL)
 	})
 }
 
 func TestRestartDoesNotEndTheGracePeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, started := newCluster(t, newNetwork(), "production", 3).withGrace(), time.Now()
-		c.each((*replica).start)
-		c.each(func(r *replica) { r.awaitSummary("in case an earlier cluster's leases are still running") })
-		late := c.replicas[0]
-		late.stop()
-		late.start()
-		late.hold("job")
+		c, started := testcluster.New(t, testcluster.Peers(3), testcluster.WithGrace), time.Now()
+		c.Start(c.Nodes...)
+		c.Each(func(r *testcluster.Node) { awaitSummary(r, "in case an earlier cluster's leases are still running") })
+		late := c.Nodes[0]
+		late.Stop()
+		late.Start()
+		late.Hold("job")
 		require.GreaterOrEqual(t, time.Since(started), quorumlock.DefaultSessionTTL)
 		require.Less(t, time.Since(started), quorumlock.DefaultSessionTTL+2*election, "another replica's wait counts for it")
 	})
 }
 
 // deployWrongDir founds another cluster at these addresses. Its result restarts a replica with its former directory.
-func (c *cluster) deployWrongDir() (rollBack func(*replica)) {
-	right := make(map[*replica]string)
-	c.each(func(r *replica) {
-		right[r] = r.options.Dir
-		r.wipe()
+func deployWrongDir(c *testcluster.Cluster, replicas []*testcluster.Node) (rollBack func(*testcluster.Node)) {
+	right := make(map[*testcluster.Node]string)
+	each(replicas, func(r *testcluster.Node) {
+		right[r] = r.Options.Dir
+		r.Wipe()
 	})
-	c.up()
-	return func(r *replica) {
-		r.stop()
-		r.options.Dir = right[r]
-		r.start()
+	c.Start(replicas...)
+	c.AwaitHealthy(time.Minute, replicas...)
+	c.Settle()
+	return func(r *testcluster.Node) {
+		r.Stop()
+		r.Options.Dir = right[r]
+		r.Start()
 	}
 }
 
@@ -121,26 +124,26 @@ func TestTokensGrowAcrossAWrongDir(t *testing.T) {
 	for _, first := range []string{"Peers", "Members"} {
 		t.Run("bootstrapped from "+first, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newCluster(t, newNetwork(), "production", 3)
-				c.each(func(r *replica) { r.options.Groups = 2 })
+				c := testcluster.New(t, testcluster.Peers(3))
+				c.Each(func(r *testcluster.Node) { r.Options.Groups = 2 })
 				if first == "Members" {
-					c.byMembers()
+					byMembers(c)
 				}
-				c.up().each((*replica).stop)
-				c.list(c.replicas...)
-				c.each(func(r *replica) { r.options.ReplicaID, r.options.Members = 0, nil })
-				rollBack := c.deployWrongDir()
+				c.Up().Settle().Each((*testcluster.Node).Stop)
+				setPeers(c, c.Nodes...)
+				c.Each(func(r *testcluster.Node) { r.Options.ReplicaID, r.Options.Members = 0, nil })
+				rollBack := deployWrongDir(c, c.Nodes)
 
 				// The rollback is rolling, so the wrong cluster grants until the right one has a quorum.
-				rollBack(c.replicas[0])
+				rollBack(c.Nodes[0])
 				time.Sleep(2 * election)
 				names, between := []string{"a", "b", "c", "d", "fast/a"}, make(map[string]fencing.Token)
 				for _, name := range names {
-					between[name] = c.replicas[2].token(name)
+					between[name] = nextToken(c.Nodes[2], name)
 				}
-				rollBack(c.replicas[1])
+				rollBack(c.Nodes[1])
 				for i, name := range names {
-					require.Greater(t, c.replicas[i%2].token(name), between[name], name)
+					require.Greater(t, nextToken(c.Nodes[i%2], name), between[name], name)
 				}
 			})
 		})
@@ -150,30 +153,30 @@ func TestTokensGrowAcrossAWrongDir(t *testing.T) {
 // The unlisted replicas run all the time, but keep no address from the bootstrap.
 func TestTokensGrowAcrossAWrongDirAndAShorterList(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, newNetwork(), "production", 5).up()
-		three := c.part(3).withGrace()
-		three.list(three.replicas...)
-		rollBack := three.deployWrongDir()
-		between := c.replicas[0].token("job")
+		c := testcluster.New(t, testcluster.Peers(5)).Up().Settle()
+		three := withGrace(c).Nodes[:3]
+		each(three, func(r *testcluster.Node) { r.Options.Peers = testcluster.Addresses(three...) })
+		rollBack := deployWrongDir(c, three)
+		between := nextToken(c.Nodes[0], "job")
 
-		three.each((*replica).stop)
-		c.list(c.replicas...)
-		three.each(rollBack)
-		c.awaitHealthy(time.Minute)
-		require.Greater(t, c.replicas[0].token("job"), between)
+		each(three, (*testcluster.Node).Stop)
+		setPeers(c, c.Nodes...)
+		each(three, rollBack)
+		c.AwaitHealthy(time.Minute)
+		require.Greater(t, nextToken(c.Nodes[0], "job"), between)
 	})
 }
 
 func TestRollbackWaitsForTheOtherClustersHolders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, newNetwork(), "production", 5).up().withGrace()
-		rollBack, first := c.deployWrongDir(), c.replicas[0]
-		former := c.replicas[4].hold("job")
+		c := withGrace(testcluster.New(t, testcluster.Peers(5)).Up().Settle())
+		rollBack, first := deployWrongDir(c, c.Nodes), c.Nodes[0]
+		former := c.Nodes[4].Hold("job")
 		held, cancel := former.Context(t.Context())
 		defer cancel()
-		c.part(3).each(rollBack)
-		first.awaitSummary("in case an earlier cluster's leases are still running")
-		hold := first.hold("job")
+		each(c.Nodes[:3], rollBack)
+		awaitSummary(first, "in case an earlier cluster's leases are still running")
+		hold := first.Hold("job")
 		require.Error(t, held.Err(), "both clusters hold the lock")
 		require.Greater(t, hold.Token(), former.Token())
 	})
@@ -182,64 +185,64 @@ func TestRollbackWaitsForTheOtherClustersHolders(t *testing.T) {
 // The clock of one replica, which may be wrong, does not move the counter of a cluster that has kept running.
 func TestRollingRestartKeepsTheCounter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, newNetwork(), "production", 3).up()
-		before := c.replicas[0].token("job")
-		c.each((*replica).restart)
-		require.Equal(t, before+1, c.replicas[0].token("job"))
+		c := testcluster.New(t, testcluster.Peers(3)).Up().Settle()
+		before := nextToken(c.Nodes[0], "job")
+		c.Each(restart)
+		require.Equal(t, before+1, nextToken(c.Nodes[0], "job"))
 	})
 }
 
 func TestJoinForbidsABootstrap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, newNetwork(), "production", 3)
-		careful := c.replicas[0]
-		careful.options.Join = true
-		c.each((*replica).start)
+		c := testcluster.New(t, testcluster.Peers(3))
+		careful := c.Nodes[0]
+		careful.Options.Join = true
+		c.Start(c.Nodes...)
 		time.Sleep(10 * election)
-		careful.awaitSummary(careful.options.Dir + " is empty, no cluster answers at the listed addresses, and Join forbids a bootstrap")
-		c.replicas[1].awaitSummary(careful.options.Address + ": it has Join")
+		awaitSummary(careful, careful.Options.Dir+" is empty, no cluster answers at the listed addresses, and Join forbids a bootstrap")
+		awaitSummary(c.Nodes[1], careful.Options.Address+": it has Join")
 
-		careful.options.Join = false
-		careful.restart()
-		c.awaitHealthy(time.Minute)
-		c.each(func(r *replica) { r.options.Join = true })
-		c.each((*replica).restart)
-		careful.wipe()
-		careful.restart()
-		c.awaitHealthy(time.Minute)
+		careful.Options.Join = false
+		restart(careful)
+		c.AwaitHealthy(time.Minute)
+		c.Each(func(r *testcluster.Node) { r.Options.Join = true })
+		c.Each(restart)
+		careful.Wipe()
+		restart(careful)
+		c.AwaitHealthy(time.Minute)
 	})
 }
 
 // Clients have the default TTL, whatever the backup has seen.
 func TestRestoreFromPeersWaitsForTheDefaultTTL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, newNetwork(), "production", 3)
-		c.each(func(r *replica) { r.options.SessionTTL = 5 * time.Second })
-		first, name := c.up().replicas[0], filepath.Join(t.TempDir(), "backup")
+		c := testcluster.New(t, testcluster.Peers(3))
+		c.Each(func(r *testcluster.Node) { r.Options.SessionTTL = 5 * time.Second })
+		first, name := c.Up().Settle().Nodes[0], filepath.Join(t.TempDir(), "backup")
 		f, err := os.Create(name)
 		require.NoError(t, err)
-		require.NoError(t, first.Admin().Backup(first.within(time.Minute), f))
+		require.NoError(t, first.Admin().Backup(testenv.Within(t, time.Minute), f))
 		require.NoError(t, f.Close())
-		c.withGrace().each(func(r *replica) {
-			r.wipe()
-			r.options.Restore = name
+		withGrace(c).Each(func(r *testcluster.Node) {
+			r.Wipe()
+			r.Options.Restore = name
 		})
 		started := time.Now()
-		c.each((*replica).start)
-		first.awaitSummary("in case an earlier cluster's leases are still running")
-		first.hold("job")
+		c.Start(c.Nodes...)
+		awaitSummary(first, "in case an earlier cluster's leases are still running")
+		first.Hold("job")
 		require.GreaterOrEqual(t, time.Since(started), quorumlock.DefaultSessionTTL)
 	})
 }
 
 func TestHostedSessionWaitsForTheGracePeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, started := newCluster(t, newNetwork(), "production", 3).withGrace(), time.Now()
-		c.each(func(r *replica) { r.options.Groups = 2 })
-		c.each((*replica).start)
-		r := c.replicas[0]
+		c, started := testcluster.New(t, testcluster.Peers(3), testcluster.WithGrace), time.Now()
+		c.Each(func(r *testcluster.Node) { r.Options.Groups = 2 })
+		c.Start(c.Nodes...)
+		r := c.Nodes[0]
 		time.Sleep(3 * election)
-		_, _, err := link.HostSessions(r.Node, &link.Caller{MaxClients: 1}).Open(r.within(time.Minute), "worker", 10*time.Second)
+		_, _, err := link.HostSessions(r.Node, &link.Caller{MaxClients: 1}).Open(testenv.Within(t, time.Minute), "worker", 10*time.Second)
 		require.NoError(t, err)
 		require.GreaterOrEqual(t, time.Since(started), quorumlock.DefaultSessionTTL)
 	})

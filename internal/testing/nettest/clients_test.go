@@ -13,19 +13,21 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // A client and a hosted session each need an entry in every group, which must not take a round trip apiece.
 func TestCallersOfManyGroupsOnLongPaths(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, newNetwork(), "production", 3)
-		c.each(func(r *replica) { r.options.Groups = 24 })
-		_, followers := c.up().roles()
-		c.each(func(r *replica) { r.host.SetRoundTrip(election / 5) })
+		c := testcluster.New(t, testcluster.Peers(3))
+		c.Each(func(r *testcluster.Node) { r.Options.Groups = 24 })
+		_, followers := c.Up().Settle().Roles()
+		c.Each(func(r *testcluster.Node) { r.Host.SetRoundTrip(election / 5) })
 		r := followers[0]
 
 		hosting := link.HostSessions(r.Node, &link.Caller{MaxClients: 1})
-		_, _, err := hosting.Open(r.within(2*election), "worker", 10*time.Second)
+		_, _, err := hosting.Open(testenv.Within(t, 2*election), "worker", 10*time.Second)
 		require.NoError(t, err)
 
 		links := simtest.NewLinks(map[uint64]*quorumlock.Node{1: r.Node})
@@ -33,7 +35,7 @@ func TestCallersOfManyGroupsOnLongPaths(t *testing.T) {
 		defer links.Serving.Wait()
 		secret := sha256.Sum256([]byte("worker"))
 		identity := &link.Identity{Secret: secret[:], Remember: func([]byte) error { return nil }}
-		client, err := simtest.ConnectClient(r.within(4*election), quorumlock.Options{}, link.Route{Dial: links.Dial, Identity: identity})
+		client, err := simtest.ConnectClient(testenv.Within(t, 4*election), quorumlock.Options{}, link.Route{Dial: links.Dial, Identity: identity})
 		require.NoError(t, err)
 		require.NoError(t, client.Close())
 	})
@@ -44,27 +46,27 @@ func TestCallersOfManyGroupsOnLongPaths(t *testing.T) {
 func TestRelayedWaitLapsesWhenTheRelayCrashes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const name, timeout = "fast/job", 300 * time.Millisecond
-		c := newCluster(t, newNetwork(), "production", 3)
-		c.each(func(r *replica) { r.options.ElectionTimeout = timeout })
-		leader, followers := c.up().roles()
-		leader.hold(name)
+		c := testcluster.New(t, testcluster.Peers(3))
+		c.Each(func(r *testcluster.Node) { r.Options.ElectionTimeout = timeout })
+		leader, followers := c.Up().Settle().Roles()
+		leader.Hold(name)
 		owner := simtest.SlotOwner(leader.Node, shard.SlotOf(name))
-		relay := followers[slices.IndexFunc(followers, func(r *replica) bool { return r.Status().ReplicaID != owner })]
+		relay := followers[slices.IndexFunc(followers, func(r *testcluster.Node) bool { return r.Status().ReplicaID != owner })]
 		waiters := func() int {
-			info, err := leader.Describe(leader.within(election), name)
+			info, err := leader.Describe(testenv.Within(t, election), name)
 			require.NoError(t, err)
 			return len(info.Waiters)
 		}
 
 		hosting := link.HostSessions(relay.Node, &link.Caller{MaxClients: 1})
-		ctx := relay.within(time.Hour)
+		ctx := testenv.Within(t, time.Hour)
 		session, _, err := hosting.Open(ctx, "worker", time.Minute)
 		require.NoError(t, err)
 		go func() { _, _ = hosting.Acquire(ctx, session, name, time.Hour, []quorumlock.AcquireOption(nil)) }()
 		time.Sleep(20 * timeout)
 		require.Equal(t, 1, waiters(), "the wait outlasts its lapse while the relay is alive")
 
-		relay.host.Crash()
+		relay.Host.Crash()
 		time.Sleep(4*timeout + timeout/2)
 		require.Zero(t, waiters())
 	})

@@ -14,6 +14,8 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/testing/simnet"
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 const (
@@ -23,16 +25,16 @@ const (
 
 // newNarrowCluster starts five replicas with many groups, behind proxies that buffer what their paths cannot carry. Each holds
 // a lock in every group, so it has to renew there.
-func newNarrowCluster(t *testing.T) (c *cluster, holds []*quorumlock.Hold) {
-	c = newCluster(t, newNetwork(), "production", 5).byMembers()
-	c.each(func(r *replica) {
-		r.options.Groups = narrowGroups
-		r.host.SetProxy(&simnet.Proxy{Buffer: 16 << 20})
-		r.host.SetBandwidth(narrowPath)
+func newNarrowCluster(t *testing.T) (c *testcluster.Cluster, holds []*quorumlock.Hold) {
+	c = testcluster.New(t, testcluster.Members(5))
+	c.Each(func(r *testcluster.Node) {
+		r.Options.Groups = narrowGroups
+		r.Host.SetProxy(&simnet.Proxy{Buffer: 16 << 20})
+		r.Host.SetBandwidth(narrowPath)
 	})
-	c.up().each(func(r *replica) {
+	c.Up().Settle().Each(func(r *testcluster.Node) {
 		for group := range narrowGroups {
-			holds = append(holds, r.hold(nameIn(r.name, group)))
+			holds = append(holds, r.Hold(nameIn(r.Hostname, group)))
 		}
 	})
 	return c, holds
@@ -54,7 +56,7 @@ func TestFloodOfReadsDoesNotCongestThePath(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		for range 400 { // 40 a second, on each replica and in each group
-			c.each(func(r *replica) {
+			c.Each(func(r *testcluster.Node) {
 				reads.Go(func() {
 					if _, err := r.Sessions(ctx); err != nil {
 						t.Error(err)
@@ -63,7 +65,7 @@ func TestFloodOfReadsDoesNotCongestThePath(t *testing.T) {
 			})
 			time.Sleep(election / 40)
 		}
-		c.replicas[0].requireLocks(2 * election)
+		c.Nodes[0].RequireLocks(2 * election)
 		reads.Wait()
 		for _, hold := range holds {
 			require.NoError(t, hold.Err())
@@ -79,10 +81,10 @@ func TestCongestionEndsWithItsCause(t *testing.T) {
 		defer callers.Wait()
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		c.each(func(r *replica) {
+		c.Each(func(r *testcluster.Node) {
 			for group := range narrowGroups {
 				callers.Go(func() {
-					for name := nameIn("job of "+r.name, group); ctx.Err() == nil; time.Sleep(3 * election) {
+					for name := nameIn("job of "+r.Hostname, group); ctx.Err() == nil; time.Sleep(3 * election) {
 						if hold, err := r.Acquire(ctx, name); err == nil {
 							_ = hold.Release(ctx) // it may be lost
 						}
@@ -91,24 +93,24 @@ func TestCongestionEndsWithItsCause(t *testing.T) {
 				time.Sleep(election / 16)
 			}
 		})
-		c.each(func(r *replica) { r.host.SetBandwidth(narrowPath / 3) })
+		c.Each(func(r *testcluster.Node) { r.Host.SetBandwidth(narrowPath / 3) })
 		time.Sleep(30 * election)
-		c.each(func(r *replica) { r.host.SetBandwidth(narrowPath) })
-		c.awaitHealthy(15 * election)
-		c.each(func(r *replica) { r.requireLocks(5 * election) })
+		c.Each(func(r *testcluster.Node) { r.Host.SetBandwidth(narrowPath) })
+		c.AwaitHealthy(15 * election)
+		c.Each(func(r *testcluster.Node) { r.RequireLocks(5 * election) })
 	})
 }
 
 func TestProposalInFlightIsNotRepeated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		leader, followers := newProxiedCluster(t).up().roles()
+		leader, followers := newProxiedCluster(t).Up().Settle().Roles()
 		far := followers[0]
-		far.requireLocks(election)
-		far.host.SetRoundTrip(2 * election)
+		far.RequireLocks(election)
+		far.Host.SetRoundTrip(2 * election)
 		time.Sleep(10 * election)
 		before := leader.Status().Groups[0].Applied
 		for range 5 {
-			far.requireLocks(5 * election)
+			far.RequireLocks(5 * election)
 		}
 		require.LessOrEqual(t, leader.Status().Groups[0].Applied-before, uint64(45), "ten requests, and the renewals of three replicas in 20 s")
 	})
@@ -116,13 +118,13 @@ func TestProposalInFlightIsNotRepeated(t *testing.T) {
 
 func TestIdleGroupsNeedLittleBandwidth(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, newNetwork(), "production", 5).byMembers()
-		c.each(func(r *replica) { r.options.Groups = narrowGroups })
+		c := testcluster.New(t, testcluster.Members(5))
+		c.Each(func(r *testcluster.Node) { r.Options.Groups = narrowGroups })
 		received := func() (bytes int) {
-			c.each(func(r *replica) { bytes += r.host.Stats().Received })
+			c.Each(func(r *testcluster.Node) { bytes += r.Host.Stats().Received })
 			return bytes
 		}
-		c.up()
+		c.Up().Settle()
 		before := received()
 		time.Sleep(10 * time.Second)
 		require.Less(t, (received()-before)/10, 20_000, "bytes a second, of all replicas")
@@ -130,26 +132,26 @@ func TestIdleGroupsNeedLittleBandwidth(t *testing.T) {
 }
 
 // newSingleReadCluster has so many groups that each may have only one read in flight.
-func newSingleReadCluster(t *testing.T, size int, roundTrip time.Duration) *cluster {
-	c := newCluster(t, newNetwork(), "production", size).byMembers()
-	c.each(func(r *replica) {
-		r.options.Groups = narrowGroups
-		r.host.SetRoundTrip(roundTrip)
+func newSingleReadCluster(t *testing.T, size int, roundTrip time.Duration) *testcluster.Cluster {
+	c := testcluster.New(t, testcluster.Members(size))
+	c.Each(func(r *testcluster.Node) {
+		r.Options.Groups = narrowGroups
+		r.Host.SetRoundTrip(roundTrip)
 	})
-	return c.up()
+	return c.Up().Settle()
 }
 
 // The read that probes a new leader is lost with it. Its timeout follows the round trip to the most distant replica.
 func TestLostReadDoesNotBlockItsGroup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		leader, followers := newSingleReadCluster(t, 5, election/50).roles()
+		leader, followers := newSingleReadCluster(t, 5, election/50).Roles()
 		reader, heir, distant := followers[0], followers[1], followers[3]
-		distant.slowDown(3 * election)
+		slowDown(distant, 3*election)
 		time.Sleep(5 * election)
-		require.NoError(t, leader.Admin().TransferLeadership(leader.within(5*election), heir.Status().ReplicaID, 0))
-		heir.host.Crash()
+		require.NoError(t, leader.Admin().TransferLeadership(testenv.Within(t, 5*election), heir.Status().ReplicaID, 0))
+		heir.Host.Crash()
 		time.Sleep(4 * election)
-		_, err := reader.Describe(reader.within(election), nameIn("name", 0))
+		_, err := reader.Describe(testenv.Within(t, election), nameIn("name", 0))
 		require.NoError(t, err)
 	})
 }
@@ -158,9 +160,9 @@ func TestLostReadDoesNotBlockItsGroup(t *testing.T) {
 func TestQueuedReadIsNotTakenForLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const roundTrip = election / 10
-		_, followers := newSingleReadCluster(t, 3, roundTrip).roles()
+		_, followers := newSingleReadCluster(t, 3, roundTrip).Roles()
 		reader, took := followers[0], make([]time.Duration, 100)
-		ctx := reader.within(time.Minute)
+		ctx := testenv.Within(t, time.Minute)
 		var reads sync.WaitGroup
 		for i := range took {
 			reads.Go(func() {
@@ -180,14 +182,14 @@ func TestQueuedReadIsNotTakenForLost(t *testing.T) {
 // A follower that is down has no round trip, and is no part of a quorum.
 func TestLeaderDoesNotRepeatProposalsWhileAFollowerIsDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		leader, followers := newProxiedCluster(t).up().roles()
-		leader.requireLocks(election)
-		followers[0].stop()
-		leader.slowDown(3 * election / 2)
+		leader, followers := newProxiedCluster(t).Up().Settle().Roles()
+		leader.RequireLocks(election)
+		followers[0].Stop()
+		slowDown(leader, 3*election/2)
 		time.Sleep(10 * election)
 		before := leader.Status().Groups[0].Applied
 		for range 5 {
-			leader.requireLocks(10 * election)
+			leader.RequireLocks(10 * election)
 		}
 		require.LessOrEqual(t, leader.Status().Groups[0].Applied-before, uint64(24), "it takes 19 entries with both followers")
 	})

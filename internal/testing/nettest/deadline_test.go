@@ -23,6 +23,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -90,12 +91,12 @@ const (
 	longSession  = time.Minute // so that no link times out meanwhile
 )
 
-func frozenClient(t *testing.T, c *cluster, wrap func(link.Dial) link.Dial) frozenPeer {
-	r := c.replicas[0]
+func frozenClient(t *testing.T, c *testcluster.Cluster, wrap func(link.Dial) link.Dial) frozenPeer {
+	r := c.Nodes[0]
 	links, buffers := simtest.NewLinks(map[uint64]*quorumlock.Node{1: r.Node}), new(simtest.Backpressure)
 	links.Way.SetReachable(1)
 	secret := sha256.Sum256([]byte("worker"))
-	client, err := simtest.ConnectClient(r.within(election), quorumlock.Options{SessionTTL: longSession},
+	client, err := simtest.ConnectClient(testenv.Within(t, election), quorumlock.Options{SessionTTL: longSession},
 		link.Route{Dial: buffers.Wrap(wrap(links.Dial)), Identity: &link.Identity{Secret: secret[:]}})
 	require.NoError(t, err)
 	t.Cleanup(func() {
@@ -108,32 +109,32 @@ func frozenClient(t *testing.T, c *cluster, wrap func(link.Dial) link.Dial) froz
 	}}
 }
 
-func frozenReplicas(r *replica, peers ...*replica) frozenPeer {
+func frozenReplicas(r *testcluster.Node, peers ...*testcluster.Node) frozenPeer {
 	return frozenPeer{Node: r.Node, peer: peers[0].Status().ReplicaID, quorum: len(peers) == 1, freeze: func(frozen bool) {
 		for _, p := range peers {
-			p.host.Freeze(frozen)
+			p.Host.Freeze(frozen)
 		}
 	}}
 }
 
 func TestEveryCallReturnsByItsContext(t *testing.T) {
-	for what, setUp := range map[string]func(*testing.T, *cluster) frozenPeer{
-		"a client": func(t *testing.T, c *cluster) frozenPeer {
+	for what, setUp := range map[string]func(*testing.T, *testcluster.Cluster) frozenPeer{
+		"a client": func(t *testing.T, c *testcluster.Cluster) frozenPeer {
 			return frozenClient(t, c, func(d link.Dial) link.Dial { return d })
 		},
-		"a client with a connection for each slot": func(t *testing.T, c *cluster) frozenPeer {
+		"a client with a connection for each slot": func(t *testing.T, c *testcluster.Cluster) frozenPeer {
 			return frozenClient(t, c, simtest.WithoutStreams)
 		},
-		"a leader": func(_ *testing.T, c *cluster) frozenPeer {
-			leader, followers := c.roles()
+		"a leader": func(_ *testing.T, c *testcluster.Cluster) frozenPeer {
+			leader, followers := c.Roles()
 			return frozenReplicas(leader, followers...)
 		},
-		"a follower": func(_ *testing.T, c *cluster) frozenPeer {
-			leader, followers := c.roles()
+		"a follower": func(_ *testing.T, c *testcluster.Cluster) frozenPeer {
+			leader, followers := c.Roles()
 			return frozenReplicas(followers[0], leader, followers[1])
 		},
-		"a replica whose slot owner is frozen": func(_ *testing.T, c *cluster) frozenPeer {
-			owner, others := c.ownerOf(frozenSlot)
+		"a replica whose slot owner is frozen": func(_ *testing.T, c *testcluster.Cluster) frozenPeer {
+			owner, others := ownerOf(c, frozenSlot)
 			return frozenReplicas(others[0], owner)
 		},
 	} {
@@ -143,9 +144,9 @@ func TestEveryCallReturnsByItsContext(t *testing.T) {
 			}
 			t.Run(what+", then "+final, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					c := newCluster(t, newNetwork(), "production", 3).byMembers()
-					c.each(func(r *replica) { r.options.SessionTTL = longSession })
-					callFrozenPeer(t, setUp(t, c.up()), final)
+					c := testcluster.New(t, testcluster.Members(3))
+					c.Each(func(r *testcluster.Node) { r.Options.SessionTTL = longSession })
+					callFrozenPeer(t, setUp(t, c.Up().Settle()), final)
 				})
 			})
 		}

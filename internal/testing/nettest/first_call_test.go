@@ -8,23 +8,25 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // A new cluster raises its feature level up to an election timeout after its replicas become ready. A replica that has
 // waited long for the others must allow for that too.
 func TestFirstFastCallOfAReplicaThatWaitedForItsPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, newNetwork(), "members", 3).byMembers()
-		first := c.replicas[0]
-		first.start()
-		ctx, acquired := first.within(2*time.Minute), make(chan error, 1)
+		c := testcluster.New(t, testcluster.Members(3))
+		first := c.Nodes[0]
+		first.Start()
+		ctx, acquired := testenv.Within(t, 2*time.Minute), make(chan error, 1)
 		go func() {
 			_, err := first.Acquire(ctx, quorumlock.FastPrefix+"name")
 			acquired <- err
 		}()
 		time.Sleep(15 * election)
-		c.replicas[1].start()
-		c.replicas[2].start()
+		c.Nodes[1].Start()
+		c.Nodes[2].Start()
 		require.NoError(t, <-acquired)
 	})
 }

@@ -11,14 +11,16 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // The engine sends a non-voter no heartbeat while a read is pending, and only the response to one makes up for a lost message.
 func TestHealingUnderSteadyReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, newNetwork(), "production", 3)
-		c.each(func(r *replica) { r.host.SetRoundTrip(election / 10) })
-		leader, followers := c.up().roles()
+		c := testcluster.New(t, testcluster.Peers(3))
+		c.Each(func(r *testcluster.Node) { r.Host.SetRoundTrip(election / 10) })
+		leader, followers := c.Up().Settle().Roles()
 
 		ctx, stop := context.WithCancel(t.Context())
 		var readers sync.WaitGroup
@@ -31,35 +33,35 @@ func TestHealingUnderSteadyReads(t *testing.T) {
 		})
 
 		newcomer := followers[0]
-		newcomer.wipe()
-		newcomer.start()
+		newcomer.Wipe()
+		newcomer.Start()
 		require.Eventually(t, func() bool { return newcomer.Status().ReplicaID != 0 }, 30*election, election/100)
-		heal := c.net.Partition(leader.host, newcomer.host)
+		heal := c.Net.Partition(leader.Host, newcomer.Host)
 		time.Sleep(5 * election)
 		heal()
-		c.awaitHealthy(15 * election)
+		c.AwaitHealthy(15 * election)
 	})
 }
 
 // The newcomer refuses the removed replica, and must not take that for a refusal of itself.
 func TestHealingBesideARemovedDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, newNetwork(), "production", 5).up()
-		odd, newcomer := c.replicas[3], c.replicas[4]
-		removed := odd.options.Dir
-		odd.wipe()
-		odd.start()
-		c.awaitHealthy(30 * election)
+		c := testcluster.New(t, testcluster.Peers(5)).Up().Settle()
+		odd, newcomer := c.Nodes[3], c.Nodes[4]
+		removed := odd.Options.Dir
+		odd.Wipe()
+		odd.Start()
+		c.AwaitHealthy(30 * election)
 
-		odd.stop()
-		newcomer.wipe()
-		for _, r := range c.replicas[:3] { // so that nobody tells it
-			c.net.Partition(odd.host, r.host)
+		odd.Stop()
+		newcomer.Wipe()
+		for _, r := range c.Nodes[:3] { // so that nobody tells it
+			c.Net.Partition(odd.Host, r.Host)
 		}
-		odd.options.Dir = removed
-		odd.start()
-		newcomer.start()
-		require.NoError(t, newcomer.Ready(newcomer.within(30*election)))
+		odd.Options.Dir = removed
+		odd.Start()
+		newcomer.Start()
+		require.NoError(t, newcomer.Ready(testenv.Within(t, 30*election)))
 	})
 }
 
@@ -67,37 +69,37 @@ func TestHealingBesideARemovedDisk(t *testing.T) {
 func TestDeadNonVotersDelayNoSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const groups, dead = 16, 5
-		c := newCluster(t, newNetwork(), "production", 3).byMembers()
-		c.each(func(r *replica) {
-			r.options.Groups = groups
-			probe.Tune(&r.options, 0, 20)
+		c := testcluster.New(t, testcluster.Members(3))
+		c.Each(func(r *testcluster.Node) {
+			r.Options.Groups = groups
+			probe.Tune(&r.Options, 0, 20)
 		})
-		leader, followers := c.up().roles()
-		ctx, laggard := leader.within(time.Minute), followers[0]
+		leader, followers := c.Up().Settle().Roles()
+		ctx, laggard := testenv.Within(t, time.Minute), followers[0]
 		for i := range uint64(dead) {
-			require.NoError(t, leader.Admin().AddReplica(ctx, 4+i, fmt.Sprint(c.net.BlackHole(), ":7000")))
+			require.NoError(t, leader.Admin().AddReplica(ctx, 4+i, fmt.Sprint(c.Net.BlackHole(), ":7000")))
 		}
 		for g := range groups {
 			require.NoError(t, leader.Admin().TransferLeadership(ctx, leader.Status().ReplicaID, g))
 		}
-		laggard.stop()
+		laggard.Stop()
 		for i := range 40 * groups {
-			require.NoError(t, leader.hold(fmt.Sprint(i)).Release(ctx))
+			require.NoError(t, leader.Hold(fmt.Sprint(i)).Release(ctx))
 		}
 		time.Sleep(2 * election)
-		laggard.start()
-		laggard.requireLocks(election / 2)
+		laggard.Start()
+		laggard.RequireLocks(election / 2)
 	})
 }
 
 // Replicas gossip how long ago they heard each other. The delay of that gossip must not make a stopped replica seem alive.
 func TestGossipDoesNotKeepAStoppedReplicaAlive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, newNetwork(), "production", 5).byMembers()
-		c.each(func(r *replica) { r.host.SetRoundTrip(election / 5) })
-		leader, followers := c.up().roles()
-		stopped, all := followers[0].options.ReplicaID, []uint64{1, 2, 3, 4, 5}
-		followers[0].stop()
+		c := testcluster.New(t, testcluster.Members(5))
+		c.Each(func(r *testcluster.Node) { r.Host.SetRoundTrip(election / 5) })
+		leader, followers := c.Up().Settle().Roles()
+		stopped, all := followers[0].Options.ReplicaID, []uint64{1, 2, 3, 4, 5}
+		followers[0].Stop()
 
 		ctx, stop := context.WithCancel(t.Context())
 		var greeters sync.WaitGroup

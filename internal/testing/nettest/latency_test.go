@@ -13,13 +13,15 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // slowDown lengthens the round trip in steps too small to be taken for silence, so the connections stay open.
-func (r *replica) slowDown(roundTrip time.Duration) {
+func slowDown(r *testcluster.Node, roundTrip time.Duration) {
 	for d := time.Duration(0); d < roundTrip; time.Sleep(election) {
 		d = min(d+election/2, roundTrip)
-		r.host.SetRoundTrip(d)
+		r.Host.SetRoundTrip(d)
 	}
 }
 
@@ -27,27 +29,27 @@ func TestDistantFollowerIsNotReachable(t *testing.T) {
 	for _, roundTrip := range []time.Duration{3 * election / 2, 7 * election} {
 		t.Run(roundTrip.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newCluster(t, newNetwork(), "production", 3).up()
-				leader, followers := c.roles()
+				c := testcluster.New(t, testcluster.Peers(3)).Up().Settle()
+				leader, followers := c.Roles()
 				distant := followers[0]
-				distant.slowDown(roundTrip)
+				slowDown(distant, roundTrip)
 				time.Sleep(15 * election)
 				for range 30 {
-					c.each(func(r *replica) {
+					c.Each(func(r *testcluster.Node) {
 						h := r.Status().Health
-						require.Equal(t, 2, h.Reachable, "%s: %v", r.name, h)
+						require.Equal(t, 2, h.Reachable, "%s: %v", r.Hostname, h)
 						require.NotEqual(t, quorumlock.HealthOK, h.Level)
-						require.Contains(t, h.Summary, distant.options.Address)
+						require.Contains(t, h.Summary, distant.Options.Address)
 						require.Contains(t, h.Summary, fmt.Sprintf("its round trip of %v", roundTrip))
 					})
 					time.Sleep(election / 3)
 				}
 				require.Equal(t, roundTrip < 3*election, distant.Status().Ready, "locks outlast reads")
-				leader.requireLocks(election)
+				leader.RequireLocks(election)
 
-				distant.host.SetRoundTrip(0)
-				c.awaitHealthy(roundTrip + 5*election)
-				distant.requireLocks(5 * election)
+				distant.Host.SetRoundTrip(0)
+				c.AwaitHealthy(roundTrip + 5*election)
+				distant.RequireLocks(5 * election)
 			})
 		})
 	}
@@ -56,31 +58,31 @@ func TestDistantFollowerIsNotReachable(t *testing.T) {
 // What waits to be read during a pause looks like a long round trip afterwards.
 func TestPausesAreNoLatency(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, newNetwork(), "production", 3)
-		c.each(func(r *replica) { r.host.SetRoundTrip(election / 5) })
-		_, followers := c.up().roles()
+		c := testcluster.New(t, testcluster.Peers(3))
+		c.Each(func(r *testcluster.Node) { r.Host.SetRoundTrip(election / 5) })
+		_, followers := c.Up().Settle().Roles()
 		for range 5 {
-			followers[0].host.Freeze(true)
+			followers[0].Host.Freeze(true)
 			time.Sleep(3 * election / 2)
-			followers[0].host.Freeze(false)
+			followers[0].Host.Freeze(false)
 			for range 30 {
 				time.Sleep(election / 10)
-				c.each(func(r *replica) { require.NotContains(t, r.Status().Health.Summary, "round trip") })
+				c.Each(func(r *testcluster.Node) { require.NotContains(t, r.Status().Health.Summary, "round trip") })
 			}
 		}
-		c.awaitHealthy(5 * election)
+		c.AwaitHealthy(5 * election)
 	})
 }
 
 // A follower's read takes its round trip to the leader, and the leader's to a quorum.
 func TestReadsWorkWhileStatusIsOK(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		leader, followers := newCluster(t, newNetwork(), "production", 3).up().roles()
-		leader.slowDown(9 * election / 10)
+		leader, followers := testcluster.New(t, testcluster.Peers(3)).Up().Settle().Roles()
+		slowDown(leader, 9*election/10)
 		time.Sleep(10 * election)
 		for _, r := range followers {
 			require.Equal(t, quorumlock.HealthOK, r.Status().Health.Level)
-			_, err := r.Describe(r.within(15*election), "name")
+			_, err := r.Describe(testenv.Within(t, 15*election), "name")
 			require.NoError(t, err)
 		}
 	})
@@ -90,12 +92,12 @@ func TestReadsWorkWhileStatusIsOK(t *testing.T) {
 func TestFastGroupDoesNotCutReadsOfDistantOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const groups = 2
-		c := newCluster(t, newNetwork(), "production", 3)
-		c.each(func(r *replica) { r.options.Groups = groups })
-		distant, followers := c.up().roles()
+		c := testcluster.New(t, testcluster.Peers(3))
+		c.Each(func(r *testcluster.Node) { r.Options.Groups = groups })
+		distant, followers := c.Up().Settle().Roles()
 		near := followers[0]
-		require.NoError(t, near.Admin().TransferLeadership(near.within(10*election), near.Status().ReplicaID, 1))
-		distant.slowDown(8 * election / 10)
+		require.NoError(t, near.Admin().TransferLeadership(testenv.Within(t, 10*election), near.Status().ReplicaID, 1))
+		slowDown(distant, 8*election/10)
 		nameIn := func(group int) (name string) {
 			for name = "a"; shard.GroupOf(name, groups) != group; {
 				name += "a"
@@ -120,15 +122,15 @@ func TestFastGroupDoesNotCutReadsOfDistantOne(t *testing.T) {
 // An election takes two round trips, so it may fail on a path that a leader can work with.
 func TestLongPathIsNamedWithoutALeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, newNetwork(), "production", 5).up()
-		_, followers := c.roles()
+		c := testcluster.New(t, testcluster.Peers(5)).Up().Settle()
+		_, followers := c.Roles()
 		near, distant := followers[0], followers[1]
-		distant.slowDown(8 * election / 10)
+		slowDown(distant, 8*election/10)
 		time.Sleep(10 * election)
 		require.Equal(t, quorumlock.HealthOK, near.Status().Health.Level)
-		c.each(func(r *replica) {
+		c.Each(func(r *testcluster.Node) {
 			if r != near && r != distant {
-				r.stop()
+				r.Stop()
 			}
 		})
 		time.Sleep(10 * election)
@@ -139,26 +141,26 @@ func TestLongPathIsNamedWithoutALeader(t *testing.T) {
 // A readiness probe would otherwise take every replica of a cluster that works out of service.
 func TestDistantLeaderLeavesAllReady(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, newNetwork(), "production", 3).up()
-		leader, _ := c.roles()
-		leader.slowDown(12 * election / 10)
+		c := testcluster.New(t, testcluster.Peers(3)).Up().Settle()
+		leader, _ := c.Roles()
+		slowDown(leader, 12*election/10)
 		time.Sleep(10 * election)
-		c.each(func(r *replica) {
+		c.Each(func(r *testcluster.Node) {
 			s := r.Status()
 			require.True(t, s.Ready)
 			require.Equal(t, quorumlock.HealthCritical, s.Health.Level)
 			require.Contains(t, s.Health.Summary, "its round trip of 1.2s is too long")
-			r.requireLocks(10 * election)
+			r.RequireLocks(10 * election)
 		})
 	})
 }
 
 func TestLostReadsDoNotDelayTheNext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, newNetwork(), "production", 3).up()
-		leader, followers := c.roles()
-		time.AfterFunc(4*election, c.net.Cut(followers[0].host, leader.host))
-		_, err := followers[0].Describe(followers[0].within(7*election), "name")
+		c := testcluster.New(t, testcluster.Peers(3)).Up().Settle()
+		leader, followers := c.Roles()
+		time.AfterFunc(4*election, c.Net.Cut(followers[0].Host, leader.Host))
+		_, err := followers[0].Describe(testenv.Within(t, 7*election), "name")
 		require.NoError(t, err)
 	})
 }
@@ -168,16 +170,16 @@ func TestLeadersThatDoNotLastAreNoQuorum(t *testing.T) {
 	for _, delay := range []time.Duration{0, election / 8} {
 		t.Run(delay.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newCluster(t, newNetwork(), "production", 3)
-				r, other := c.replicas[0], c.replicas[1]
-				probe.InstallSchedulingDelay(&r.options, func() time.Duration { return delay })
-				c.up()
-				c.replicas[2].stop()
-				other.host.SetRoundTrip(election / 10)
+				c := testcluster.New(t, testcluster.Peers(3))
+				r, other := c.Nodes[0], c.Nodes[1]
+				probe.InstallSchedulingDelay(&r.Options, func() time.Duration { return delay })
+				c.Up().Settle()
+				c.Nodes[2].Stop()
+				other.Host.SetRoundTrip(election / 10)
 
 				for round := range 7 {
 					term := r.Status().Groups[0].Term
-					heal := c.net.Partition(r.host, other.host)
+					heal := c.Net.Partition(r.Host, other.Host)
 					time.Sleep(5 * election / 2) // a leader steps down within two election timeouts
 					heal()
 					require.Eventually(t, func() bool {
@@ -189,7 +191,7 @@ func TestLeadersThatDoNotLastAreNoQuorum(t *testing.T) {
 					}
 				}
 				require.Eventually(t, func() bool { return r.Status().Ready }, 10*election, election/10)
-				r.requireLocks(5 * election)
+				r.RequireLocks(5 * election)
 			})
 		})
 	}

@@ -8,15 +8,16 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 func TestReadyIsLoggedOnceForAllGroups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, log := newCluster(t, newNetwork(), "production", 3), &testenv.Lines{}
-		c.each(func(r *replica) { r.options.Groups = 4 })
-		c.replicas[0].options.Logger = slog.New(slog.NewTextHandler(log, nil))
-		c.up()
+		c, log := testcluster.New(t, testcluster.Peers(3)), &testenv.Lines{}
+		c.Each(func(r *testcluster.Node) { r.Options.Groups = 4 })
+		c.Nodes[0].Options.Logger = slog.New(slog.NewTextHandler(log, nil))
+		c.Up().Settle()
 		synctest.Wait()
 		require.Equal(t, 1, log.Count("msg=ready"), log)
 	})
@@ -26,13 +27,13 @@ func TestReadyIsLoggedOnceForAllGroups(t *testing.T) {
 func TestExpiryIsLoggedOnceWhileCommitsAreSlow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, log := newProxiedCluster(t), &testenv.Lines{}
-		c.each(func(r *replica) { r.options.Logger = slog.New(slog.NewTextHandler(log, nil)) })
-		leader, followers := c.up().roles()
-		followers[0].hold("name")
-		leader.slowDown(3 * election / 2)
+		c.Each(func(r *testcluster.Node) { r.Options.Logger = slog.New(slog.NewTextHandler(log, nil)) })
+		leader, followers := c.Up().Settle().Roles()
+		followers[0].Hold("name")
+		slowDown(leader, 3*election/2)
 		time.Sleep(10 * election)
-		followers[0].host.Crash()
-		leader.hold("name")
+		followers[0].Host.Crash()
+		leader.Hold("name")
 		synctest.Wait()
 		require.Equal(t, 1, log.Count("session lease expired"), log)
 	})

@@ -16,12 +16,13 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simnet"
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
-func newProxiedCluster(t *testing.T) *cluster {
-	c := newCluster(t, newNetwork(), "production", 3)
-	c.each(func(r *replica) { r.host.SetProxy(&simnet.Proxy{Buffer: 16 << 20}) })
+func newProxiedCluster(t *testing.T) *testcluster.Cluster {
+	c := testcluster.New(t, testcluster.Peers(3))
+	c.Each(func(r *testcluster.Node) { r.Host.SetProxy(&simnet.Proxy{Buffer: 16 << 20}) })
 	return c
 }
 
@@ -29,13 +30,13 @@ func TestProxySwallowsOpenConnections(t *testing.T) {
 	for _, role := range []string{"leader", "follower"} {
 		t.Run(role, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newProxiedCluster(t).up()
+				c := newProxiedCluster(t).Up().Settle()
 				for range 3 { // the timeout that has grown must shrink again
-					leader, followers := c.roles()
-					victim := map[string]*replica{"leader": leader, "follower": followers[0]}[role]
-					require.Positive(t, victim.host.Swallow(nil))
-					followers[0].requireLocks(6 * election)
-					c.awaitHealthy(3 * election)
+					leader, followers := c.Roles()
+					victim := map[string]*testcluster.Node{"leader": leader, "follower": followers[0]}[role]
+					require.Positive(t, victim.Host.Swallow(nil))
+					followers[0].RequireLocks(6 * election)
+					c.AwaitHealthy(3 * election)
 					time.Sleep(20 * election)
 				}
 			})
@@ -46,12 +47,12 @@ func TestProxySwallowsOpenConnections(t *testing.T) {
 // The proxy accepts while the replica is down, so the timeouts of the others grow.
 func TestReturnBehindAProxy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, followers := newProxiedCluster(t).up().roles()
+		_, followers := newProxiedCluster(t).Up().Settle().Roles()
 		for i := range time.Duration(3) {
-			followers[0].stop()
+			followers[0].Stop()
 			time.Sleep((30 + 3*i) * election)
-			followers[0].start()
-			followers[0].requireLocks(2 * election)
+			followers[0].Start()
+			followers[0].RequireLocks(2 * election)
 		}
 	})
 }
@@ -62,33 +63,33 @@ func TestSnapshotsOverASlowPath(t *testing.T) {
 		t.Run(fmt.Sprint(groups, " groups"), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newProxiedCluster(t)
-				c.each(func(r *replica) {
-					r.options.Groups = groups
-					probe.Tune(&r.options, 0, 20)
+				c.Each(func(r *testcluster.Node) {
+					r.Options.Groups = groups
+					probe.Tune(&r.Options, 0, 20)
 				})
-				leader, followers := c.up().roles()
+				leader, followers := c.Up().Settle().Roles()
 				laggard := followers[0]
-				laggard.stop()
-				leader.fill(state)
+				laggard.Stop()
+				fill(leader, state)
 				// A restart drops the log behind the snapshots. With the default interval no newer one replaces them.
-				c.each((*replica).stop)
-				c.each(func(r *replica) { probe.Tune(&r.options, 0, 0) })
-				leader.start()
-				followers[1].start()
-				leader.requireLocks(10 * election)
+				c.Each((*testcluster.Node).Stop)
+				c.Each(func(r *testcluster.Node) { probe.Tune(&r.Options, 0, 0) })
+				leader.Start()
+				followers[1].Start()
+				leader.RequireLocks(10 * election)
 
-				laggard.host.SetBandwidth(bandwidth)
-				before := laggard.host.Stats().Received
-				laggard.start()
+				laggard.Host.SetBandwidth(bandwidth)
+				before := laggard.Host.Stats().Received
+				laggard.Start()
 				time.Sleep(5 * election)
-				require.True(t, slices.ContainsFunc(c.replicas, func(r *replica) bool {
+				require.True(t, slices.ContainsFunc(c.Nodes, func(r *testcluster.Node) bool {
 					return r.Status().Health.Level != quorumlock.HealthOK && r != laggard
 				}))
-				require.Contains(t, leader.warnings()+followers[1].warnings(), fmt.Sprintf("replica %d is receiving", laggard.Status().ReplicaID))
+				require.Contains(t, leader.Warnings()+followers[1].Warnings(), fmt.Sprintf("replica %d is receiving", laggard.Status().ReplicaID))
 
-				c.awaitHealthy(2 * state / bandwidth * time.Second)
-				require.Less(t, laggard.host.Stats().Received-before, state*3/2, "a snapshot was sent twice")
-				laggard.requireLocks(5 * election)
+				c.AwaitHealthy(2 * state / bandwidth * time.Second)
+				require.Less(t, laggard.Host.Stats().Received-before, state*3/2, "a snapshot was sent twice")
+				laggard.RequireLocks(5 * election)
 			})
 		})
 	}
@@ -98,22 +99,22 @@ func TestSnapshotsOverASlowPath(t *testing.T) {
 func TestReplicaThatWaitsForASnapshotSendsCallersAway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newProxiedCluster(t)
-		c.each(func(r *replica) { probe.Tune(&r.options, 0, 20) })
-		leader, followers := c.up().roles()
+		c.Each(func(r *testcluster.Node) { probe.Tune(&r.Options, 0, 20) })
+		leader, followers := c.Up().Settle().Roles()
 		laggard := followers[0]
-		heals := []func(){c.net.Partition(laggard.host, leader.host), c.net.Partition(laggard.host, followers[1].host)}
+		heals := []func(){c.Net.Partition(laggard.Host, leader.Host), c.Net.Partition(laggard.Host, followers[1].Host)}
 		time.Sleep(10 * election) // its connections end, and what they had buffered
-		leader.fill(2 << 20)
+		fill(leader, 2<<20)
 		for range 300 { // the leader drops its log behind the snapshots
-			leader.requireLocks(election)
+			leader.RequireLocks(election)
 			time.Sleep(election / 10)
 		}
-		laggard.host.SetBandwidth(100 << 10)
+		laggard.Host.SetBandwidth(100 << 10)
 		for _, heal := range heals {
 			heal()
 		}
 
-		await(t, 15*election, func() error {
+		testenv.Await(t, 15*election, func() error {
 			if s := laggard.Status(); s.Ready || s.Health.Level != quorumlock.HealthStarting || !strings.Contains(s.Health.Summary, "receiving a snapshot") {
 				return errors.New(s.Health.String())
 			}
@@ -124,8 +125,8 @@ func TestReplicaThatWaitsForASnapshotSendsCallersAway(t *testing.T) {
 		require.ErrorIs(t, context.Cause(ctx), quorumlock.ErrNoQuorum)
 		require.ErrorContains(t, context.Cause(ctx), "receiving a snapshot")
 
-		c.awaitHealthy(2 * time.Minute)
-		laggard.requireLocks(5 * election)
+		c.AwaitHealthy(2 * time.Minute)
+		laggard.RequireLocks(5 * election)
 	})
 }
 
@@ -133,12 +134,12 @@ func TestReplicaThatWaitsForASnapshotSendsCallersAway(t *testing.T) {
 func TestHealthyConnectionsStayOpen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newProxiedCluster(t)
-		c.replicas[0].options.ElectionTimeout, c.replicas[0].options.SessionTTL = 5*election, 50*election
+		c.Nodes[0].Options.ElectionTimeout, c.Nodes[0].Options.SessionTTL = 5*election, 50*election
 		dials := func() (n int) {
-			c.each(func(r *replica) { n += r.host.Stats().Dialled })
+			c.Each(func(r *testcluster.Node) { n += r.Host.Stats().Dialled })
 			return n
 		}
-		c.up()
+		c.Up().Settle()
 		before := dials()
 		time.Sleep(time.Minute)
 		require.Equal(t, before, dials())
@@ -149,20 +150,20 @@ func TestHealthyConnectionsStayOpen(t *testing.T) {
 func TestReplicaBehindASwallowingProxy(t *testing.T) {
 	for outage := 50 * election; outage < 54*election; outage += 9 * election / 10 {
 		synctest.Test(t, func(t *testing.T) {
-			c, logs := newProxiedCluster(t), make(map[*replica]*testenv.Lines)
-			c.each(func(r *replica) {
+			c, logs := newProxiedCluster(t), make(map[*testcluster.Node]*testenv.Lines)
+			c.Each(func(r *testcluster.Node) {
 				logs[r] = new(testenv.Lines)
-				r.options.Logger = logs[r].Logger()
-				r.host.SetRoundTrip(election / 50)
+				r.Options.Logger = logs[r].Logger()
+				r.Host.SetRoundTrip(election / 50)
 			})
-			_, followers := c.up().roles()
+			_, followers := c.Up().Settle().Roles()
 			victim := followers[0]
 			for end := time.Now().Add(outage); time.Now().Before(end); time.Sleep(election / 200) { // sooner than a handshake ends
-				victim.host.Swallow(nil)
+				victim.Host.Swallow(nil)
 			}
 			require.Contains(t, logs[victim].String(), "it can be dialled, but its own connections do not arrive")
 			lost := logs[victim].Count("replica lost")
-			c.awaitHealthy(20 * election)
+			c.AwaitHealthy(20 * election)
 			time.Sleep(5 * election)
 			require.Equal(t, lost, logs[victim].Count("replica lost"))
 		})

@@ -7,24 +7,27 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // In an outage every replica dials every other. Afterwards two followers have no reason to dial each other again, so the
 // failures between them would stay for a minute.
 func TestRecoveredReplicasAreNotUnreachable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, newNetwork(), "production", 5).up()
-		leader, followers := c.roles()
-		cutOff, survivor := []*replica{leader, followers[0], followers[1]}, followers[2]
-		heals := make(map[*replica][]func())
+		c := testcluster.New(t, testcluster.Peers(5)).Up().Settle()
+		leader, followers := c.Roles()
+		cutOff, survivor := []*testcluster.Node{leader, followers[0], followers[1]}, followers[2]
+		heals := make(map[*testcluster.Node][]func())
 		for _, r := range cutOff {
-			for _, other := range c.replicas {
+			for _, other := range c.Nodes {
 				if other != r {
-					heals[r] = append(heals[r], c.net.Partition(r.host, other.host))
+					heals[r] = append(heals[r], c.Net.Partition(r.Host, other.Host))
 				}
 			}
 		}
-		await(t, time.Minute, func() error {
+		testenv.Await(t, time.Minute, func() error {
 			if all := survivor.Status().Unreachable; len(all) != len(cutOff) {
 				return fmt.Errorf("unreachable: %v", all)
 			}
@@ -42,14 +45,14 @@ func TestRecoveredReplicasAreNotUnreachable(t *testing.T) {
 				heal()
 			}
 			if r == followers[0] {
-				survivor.requireLocks(time.Minute)
+				survivor.RequireLocks(time.Minute)
 			}
 		}
-		c.awaitHealthy(time.Minute)
-		await(t, 20*election, func() error {
-			for _, r := range c.replicas {
+		c.AwaitHealthy(time.Minute)
+		testenv.Await(t, 20*election, func() error {
+			for _, r := range c.Nodes {
 				if all := r.Status().Unreachable; len(all) > 0 {
-					return fmt.Errorf("%s: %v", r.name, all)
+					return fmt.Errorf("%s: %v", r.Hostname, all)
 				}
 			}
 			return nil

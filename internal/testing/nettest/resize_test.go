@@ -12,40 +12,46 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
-// list gives all replicas the addresses of these as Peers, from their next start.
-func (c *cluster) list(listed ...*replica) {
-	c.each(func(r *replica) { r.options.Peers = addresses(listed) })
+// setPeers gives all replicas the addresses of these as Peers, from their next start.
+func setPeers(c *testcluster.Cluster, listed ...*testcluster.Node) {
+	c.Each(func(r *testcluster.Node) { r.Options.Peers = testcluster.Addresses(listed...) })
 }
 
-// part returns the cluster of the first replicas.
-func (c *cluster) part(size int) *cluster {
-	return &cluster{t: c.t, net: c.net, replicas: c.replicas[:size]}
+// upOnly starts the first replicas, and waits until they are healthy.
+func upOnly(c *testcluster.Cluster, size int) *testcluster.Cluster {
+	c.T.Helper()
+	c.Start(c.Nodes[:size]...)
+	c.AwaitHealthy(time.Minute)
+	return c.Settle()
 }
 
-func addresses(replicas []*replica) (all []string) {
+func each(replicas []*testcluster.Node, do func(*testcluster.Node)) {
 	for _, r := range replicas {
-		all = append(all, r.options.Address)
+		do(r)
 	}
-	return all
 }
 
 // restart waits for readiness, as a rolling update does.
-func (r *replica) restart() {
-	r.t.Helper()
-	r.stop()
-	r.start()
-	require.NoError(r.t, r.Ready(r.within(30*election)))
+func restart(r *testcluster.Node) {
+	r.Cluster.T.Helper()
+	r.Stop()
+	r.Start()
+	require.NoError(r.Cluster.T, r.Ready(testenv.Within(r.Cluster.T, 30*election)))
 }
 
-func (r *replica) voters() []string { return slices.Sorted(maps.Values(r.Status().Voters)) }
+func voterAddresses(r *testcluster.Node) []string {
+	return slices.Sorted(maps.Values(r.Status().Voters))
+}
 
-func (r *replica) awaitWarning(text string) {
-	r.t.Helper()
-	await(r.t, 15*election, func() error {
-		if !strings.Contains(r.warnings(), text) {
-			return fmt.Errorf("%s warns of %q, and not of %q", r.name, r.warnings(), text)
+func awaitWarning(r *testcluster.Node, text string) {
+	r.Cluster.T.Helper()
+	testenv.Await(r.Cluster.T, 15*election, func() error {
+		if !strings.Contains(r.Warnings(), text) {
+			return fmt.Errorf("%s warns of %q, and not of %q", r.Hostname, r.Warnings(), text)
 		}
 		return nil
 	})
@@ -54,117 +60,117 @@ func (r *replica) awaitWarning(text string) {
 // A rolling update without persistent disks changes the list. It keeps the voters that it began with.
 func TestResizingWithoutDisks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, newNetwork(), "production", 5)
-		three, extra := c.part(3), c.replicas[3:]
-		roll := func(voters []*replica) {
-			three.each(func(r *replica) {
-				r.wipe()
-				r.restart()
-				require.Equal(t, addresses(voters), r.voters())
+		c := testcluster.New(t, testcluster.Peers(5))
+		three, extra := c.Nodes[:3], c.Nodes[3:]
+		roll := func(voters []*testcluster.Node) {
+			each(three, func(r *testcluster.Node) {
+				r.Wipe()
+				restart(r)
+				require.Equal(t, testcluster.Addresses(voters...), voterAddresses(r))
 			})
 		}
-		c.list(three.replicas...)
-		first := three.up().replicas[0]
+		setPeers(c, three...)
+		first := upOnly(c, 3).Nodes[0]
 
-		c.list(c.replicas...)
-		roll(three.replicas)
-		first.awaitWarning("start a replica there")
+		setPeers(c, c.Nodes...)
+		roll(three)
+		awaitWarning(first, "start a replica there")
 		for _, r := range extra {
-			r.start()
+			r.Start()
 		}
-		c.awaitHealthy(30 * election)
+		c.AwaitHealthy(30 * election)
 
-		three.list(three.replicas...)
-		roll(c.replicas)
-		first.awaitWarning("stop it")
+		each(three, func(r *testcluster.Node) { r.Options.Peers = testcluster.Addresses(three...) })
+		roll(c.Nodes)
+		awaitWarning(first, "stop it")
 		for _, r := range extra {
-			r.stop()
+			r.Stop()
 		}
-		three.awaitHealthy(15 * election)
+		c.AwaitHealthy(15 * election)
 		time.Sleep(4 * election)
-		require.Empty(t, first.warnings())
+		require.Empty(t, first.Warnings())
 	})
 }
 
 // A fourth voter raises the quorum to three, which the loss of the newcomer would take away for good.
 func TestNewcomerDoesNotRaiseTheQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, newNetwork(), "production", 5)
-		c.list(c.replicas[:3]...)
-		c.each(func(r *replica) { r.host.SetRoundTrip(election / 20) })
-		leader, followers := c.part(3).up().roles()
-		c.list(c.replicas...)
+		c := testcluster.New(t, testcluster.Peers(5))
+		setPeers(c, c.Nodes[:3]...)
+		c.Each(func(r *testcluster.Node) { r.Host.SetRoundTrip(election / 20) })
+		leader, followers := upOnly(c, 3).Roles()
+		setPeers(c, c.Nodes...)
 		newcomer := followers[0]
-		newcomer.wipe()
-		newcomer.start()
+		newcomer.Wipe()
+		newcomer.Start()
 		require.Eventually(t, func() bool {
 			return leader.Status().Voters[newcomer.Status().ReplicaID] != ""
 		}, 30*election, election/100)
-		newcomer.wipe()
-		leader.requireLocks(10 * election)
+		newcomer.Wipe()
+		leader.RequireLocks(10 * election)
 	})
 }
 
 func TestGrowingWaitsForALostVoter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, newNetwork(), "production", 5)
-		c.list(c.replicas[:3]...)
-		c.part(3).up()
-		c.list(c.replicas...)
-		c.part(3).each((*replica).restart)
-		lost, newcomer := c.replicas[2], c.replicas[3]
-		lost.wipe()
+		c := testcluster.New(t, testcluster.Peers(5))
+		setPeers(c, c.Nodes[:3]...)
+		upOnly(c, 3)
+		setPeers(c, c.Nodes...)
+		each(c.Nodes[:3], restart)
+		lost, newcomer := c.Nodes[2], c.Nodes[3]
+		lost.Wipe()
 		time.Sleep(10 * election)
-		newcomer.start()
-		newcomer.awaitSummary("another voter would raise the quorum while replica 3 is unreachable")
-		newcomer.wipe()
-		c.replicas[0].requireLocks(10 * election)
+		newcomer.Start()
+		awaitSummary(newcomer, "another voter would raise the quorum while replica 3 is unreachable")
+		newcomer.Wipe()
+		c.Nodes[0].RequireLocks(10 * election)
 
-		for _, r := range c.replicas[2:] {
-			r.start()
+		for _, r := range c.Nodes[2:] {
+			r.Start()
 		}
-		c.awaitHealthy(time.Minute)
+		c.AwaitHealthy(time.Minute)
 	})
 }
 
 // A fourth vote beside the voter that leaves would make the successor ready, and the next lost disk fatal.
 func TestSuccessorWaitsForTheVoterThatItReplaces(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, newNetwork(), "production", 4)
-		next, from, to := c.replicas[1], c.replicas[2], c.replicas[3]
-		c.list(c.replicas[:3]...)
-		c.part(3).up()
-		c.list(c.replicas[0], next, to)
-		c.part(2).each((*replica).restart)
-		to.start()
-		to.awaitSummary("still runs at " + from.options.Address + ": stop it")
-		from.stop()
-		require.NoError(t, to.Ready(to.within(30*election)))
-		require.Len(t, to.voters(), 3)
-		next.wipe()
-		next.restart()
+		c := testcluster.New(t, testcluster.Peers(4))
+		next, from, to := c.Nodes[1], c.Nodes[2], c.Nodes[3]
+		setPeers(c, c.Nodes[:3]...)
+		upOnly(c, 3)
+		setPeers(c, c.Nodes[0], next, to)
+		each(c.Nodes[:2], restart)
+		to.Start()
+		awaitSummary(to, "still runs at "+from.Options.Address+": stop it")
+		from.Stop()
+		require.NoError(t, to.Ready(testenv.Within(t, 30*election)))
+		require.Len(t, voterAddresses(to), 3)
+		next.Wipe()
+		restart(next)
 	})
 }
 
 func TestShrinkingWaitsForEveryList(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, newNetwork(), "production", 5)
-		c.each(func(r *replica) { r.options.Groups = 2 })
-		three, first, last := c.up().part(3), c.replicas[0], c.replicas[2]
-		c.list(three.replicas...)
-		first.restart()
-		c.replicas[1].restart()
-		c.replicas[3].stop()
-		c.replicas[4].stop()
-		first.awaitWarning("restart the replica at " + last.options.Address)
+		c := testcluster.New(t, testcluster.Peers(5))
+		c.Each(func(r *testcluster.Node) { r.Options.Groups = 2 })
+		three, first, last := c.Up().Settle().Nodes[:3], c.Nodes[0], c.Nodes[2]
+		setPeers(c, three...)
+		restart(first)
+		restart(c.Nodes[1])
+		c.Nodes[3].Stop()
+		c.Nodes[4].Stop()
+		awaitWarning(first, "restart the replica at "+last.Options.Address)
 		time.Sleep(10 * election)
-		require.Len(t, first.voters(), 5)
+		require.Len(t, voterAddresses(first), 5)
 
-		last.restart()
-		three.awaitHealthy(20 * election)
-		last.stop()
+		restart(last)
+		c.AwaitHealthy(20 * election)
+		last.Stop()
 		for i := range 8 {
-			first.hold(fmt.Sprint(i))
+			first.Hold(fmt.Sprint(i))
 		}
 	})
 }
@@ -172,31 +178,31 @@ func TestShrinkingWaitsForEveryList(t *testing.T) {
 // Status shows the first group, so its three voters must mean that no other group counts a stopped one.
 func TestShrinkingIsDoneWhenStatusSaysSo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, newNetwork(), "production", 5)
-		c.each(func(r *replica) {
-			r.options.Groups = 4
-			r.host.SetRoundTrip(election / 10)
+		c := testcluster.New(t, testcluster.Peers(5))
+		c.Each(func(r *testcluster.Node) {
+			r.Options.Groups = 4
+			r.Host.SetRoundTrip(election / 10)
 		})
-		three, first := c.up().part(3), c.replicas[0]
-		c.list(three.replicas...)
-		three.each((*replica).restart)
-		c.replicas[3].stop()
-		c.replicas[4].stop()
-		require.Eventually(t, func() bool { return len(first.voters()) == 3 }, 60*election, election/100)
-		first.wipe()
-		first.restart()
+		three, first := c.Up().Settle().Nodes[:3], c.Nodes[0]
+		setPeers(c, three...)
+		each(three, restart)
+		c.Nodes[3].Stop()
+		c.Nodes[4].Stop()
+		require.Eventually(t, func() bool { return len(voterAddresses(first)) == 3 }, 60*election, election/100)
+		first.Wipe()
+		restart(first)
 	})
 }
 
 // Nobody could remove the unlisted voters once they are stopped, so Status must not advise that.
 func TestShrinkingBelowAQuorumNamesTheCommand(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, newNetwork(), "production", 3).up()
-		first := c.replicas[0]
-		c.list(first)
-		first.restart()
-		first.awaitWarning("quorumlock members remove")
-		require.NotContains(t, first.warnings(), "stop it")
+		c := testcluster.New(t, testcluster.Peers(3)).Up().Settle()
+		first := c.Nodes[0]
+		setPeers(c, first)
+		restart(first)
+		awaitWarning(first, "quorumlock members remove")
+		require.NotContains(t, first.Warnings(), "stop it")
 	})
 }
 
@@ -205,21 +211,21 @@ func TestChangingAnAddress(t *testing.T) {
 	for _, keepsDisk := range []bool{true, false} {
 		t.Run(fmt.Sprint("keeps its disk: ", keepsDisk), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newCluster(t, newNetwork(), "production", 4)
-				from, to := c.replicas[2], c.replicas[3]
-				c.list(c.replicas[:3]...)
-				c.part(3).up()
+				c := testcluster.New(t, testcluster.Peers(4))
+				from, to := c.Nodes[2], c.Nodes[3]
+				setPeers(c, c.Nodes[:3]...)
+				upOnly(c, 3)
 				id := from.Status().ReplicaID
-				after := &cluster{t: t, net: c.net, replicas: []*replica{c.replicas[0], c.replicas[1], to}}
-				c.list(after.replicas...)
-				c.part(2).each((*replica).restart)
-				from.stop()
+				after := []*testcluster.Node{c.Nodes[0], c.Nodes[1], to}
+				setPeers(c, after...)
+				each(c.Nodes[:2], restart)
+				from.Stop()
 				time.Sleep(15 * election)
 				if keepsDisk {
-					to.options.Dir = from.options.Dir
+					to.Options.Dir = from.Options.Dir
 				}
-				to.restart()
-				require.Equal(t, addresses(after.replicas), to.voters())
+				restart(to)
+				require.Equal(t, testcluster.Addresses(after...), voterAddresses(to))
 				require.Equal(t, keepsDisk, to.Status().ReplicaID == id)
 			})
 		})
@@ -228,47 +234,47 @@ func TestChangingAnAddress(t *testing.T) {
 
 func TestHealingInSwappedZones(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, newNetwork(), "production", 5)
+		c := testcluster.New(t, testcluster.Peers(5))
 		for i, zone := range []string{"a", "a", "b", "b", "c"} {
-			c.replicas[i].options.Zone = zone
+			c.Nodes[i].Options.Zone = zone
 		}
-		x, y := c.up().replicas[0], c.replicas[2]
-		x.wipe()
-		y.wipe()
-		x.options.Zone, y.options.Zone = "b", "a"
-		x.start()
-		y.start()
-		c.awaitHealthy(30 * election)
+		x, y := c.Up().Settle().Nodes[0], c.Nodes[2]
+		x.Wipe()
+		y.Wipe()
+		x.Options.Zone, y.Options.Zone = "b", "a"
+		x.Start()
+		y.Start()
+		c.AwaitHealthy(30 * election)
 	})
 }
 
 func TestOldDiskReturnsDuringItsRemoval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, newNetwork(), "production", 3)
-		c.each(func(r *replica) {
-			r.options.Groups = 4
-			r.host.SetRoundTrip(election / 20)
+		c := testcluster.New(t, testcluster.Peers(3))
+		c.Each(func(r *testcluster.Node) {
+			r.Options.Groups = 4
+			r.Host.SetRoundTrip(election / 20)
 		})
-		leader, followers := c.up().roles()
+		leader, followers := c.Up().Settle().Roles()
 		r := followers[0]
-		volume, id := r.options.Dir, r.Status().ReplicaID
-		r.wipe()
-		r.start()
+		volume, id := r.Options.Dir, r.Status().ReplicaID
+		r.Wipe()
+		r.Start()
 		require.Eventually(t, func() bool { return leader.Status().Voters[id] == "" }, 30*election, election/100)
-		r.stop()
-		r.options.Dir = volume
-		r.start()
-		require.ErrorIs(t, r.Ready(r.within(30*election)), quorumlock.ErrRemoved)
-		r.wipe()
-		r.restart()
+		r.Stop()
+		r.Options.Dir = volume
+		r.Start()
+		require.ErrorIs(t, r.Ready(testenv.Within(t, 30*election)), quorumlock.ErrRemoved)
+		r.Wipe()
+		restart(r)
 	})
 }
 
 func TestRemovedReplicaIsNotReady(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		leader, followers := newCluster(t, newNetwork(), "production", 3).up().roles()
+		leader, followers := testcluster.New(t, testcluster.Peers(3)).Up().Settle().Roles()
 		removed := followers[0]
-		require.NoError(t, leader.Admin().RemoveReplica(leader.within(10*election), removed.Status().ReplicaID))
+		require.NoError(t, leader.Admin().RemoveReplica(testenv.Within(t, 10*election), removed.Status().ReplicaID))
 		require.Eventually(t, func() bool { return removed.Status().Err != nil }, 10*election, election/10)
 		require.False(t, removed.Status().Ready)
 	})
@@ -277,22 +283,22 @@ func TestRemovedReplicaIsNotReady(t *testing.T) {
 // Most addresses answer as replicas, but one of those has neither a vote nor a log.
 func TestEveryReplicaSaysThatTheMajorityIsLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, newNetwork(), "production", 5)
-		c.each(func(r *replica) { r.host.SetRoundTrip(election / 20) })
-		leader, followers := c.up().roles()
+		c := testcluster.New(t, testcluster.Peers(5))
+		c.Each(func(r *testcluster.Node) { r.Host.SetRoundTrip(election / 20) })
+		leader, followers := c.Up().Settle().Roles()
 		admitted := followers[0]
-		admitted.wipe()
-		followers[1].wipe()
-		admitted.start()
+		admitted.Wipe()
+		followers[1].Wipe()
+		admitted.Start()
 		require.Eventually(t, func() bool { return admitted.Status().ReplicaID != 0 }, 30*election, election/100)
-		leader.wipe()
-		leader.start()
-		followers[1].start()
+		leader.Wipe()
+		leader.Start()
+		followers[1].Start()
 		time.Sleep(10 * election)
-		c.each(func(r *replica) {
+		c.Each(func(r *testcluster.Node) {
 			health := r.Status().Health
-			require.Equal(t, quorumlock.HealthNoMajority, health.Level, "%s: %v", r.name, health)
-			require.Contains(t, health.Summary, "quorumlock backup", r.name)
+			require.Equal(t, quorumlock.HealthNoMajority, health.Level, "%s: %v", r.Hostname, health)
+			require.Contains(t, health.Summary, "quorumlock backup", r.Hostname)
 		})
 	})
 }

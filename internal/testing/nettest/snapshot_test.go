@@ -12,26 +12,28 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // The snapshot comes from a replica that does not lead the first group, and so sends no account.
 func TestSnapshotOfAnotherGroupSendsCallersAway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newProxiedCluster(t)
-		c.each(func(r *replica) {
-			r.options.Groups = 2
-			probe.Tune(&r.options, 0, 20)
+		c.Each(func(r *testcluster.Node) {
+			r.Options.Groups = 2
+			probe.Tune(&r.Options, 0, 20)
 		})
-		leader, followers := c.up().roles()
+		leader, followers := c.Up().Settle().Roles()
 		laggard, sender := followers[0], followers[1]
-		heals := []func(){c.net.Partition(laggard.host, leader.host), c.net.Partition(laggard.host, sender.host)}
+		heals := []func(){c.Net.Partition(laggard.Host, leader.Host), c.Net.Partition(laggard.Host, sender.Host)}
 		time.Sleep(10 * election)
 		if id := sender.Status().ReplicaID; sender.Status().Groups[1].Leader != id {
-			require.NoError(t, probe.Engine(leader.Node, 1).Transfer(leader.within(5*election), id))
+			require.NoError(t, probe.Engine(leader.Node, 1).Transfer(testenv.Within(t, 5*election), id))
 		}
 		for i, held := 0, 0; held < 300; i++ {
 			if name := fmt.Sprintf("%0500d", i); shard.GroupOf(name, 2) == 1 {
-				_, err := sender.Acquire(sender.within(5*election), name)
+				_, err := sender.Acquire(testenv.Within(t, 5*election), name)
 				require.NoError(t, err)
 				held++
 				time.Sleep(election / 10)
@@ -39,12 +41,12 @@ func TestSnapshotOfAnotherGroupSendsCallersAway(t *testing.T) {
 		}
 		for i := 1000; i < 6000; i++ {
 			if name := fmt.Sprintf("%0500d", i); shard.GroupOf(name, 2) == 1 {
-				_, err := sender.Acquire(sender.within(5*election), name)
+				_, err := sender.Acquire(testenv.Within(t, 5*election), name)
 				require.NoError(t, err)
 			}
 		}
 		time.Sleep(10 * election)
-		laggard.host.SetBandwidth(50 << 10)
+		laggard.Host.SetBandwidth(50 << 10)
 		for _, heal := range heals {
 			heal()
 		}
@@ -53,10 +55,10 @@ func TestSnapshotOfAnotherGroupSendsCallersAway(t *testing.T) {
 		s := laggard.Status()
 		require.Equal(t, sender.Status().ReplicaID, s.Groups[1].Leader)
 		require.Equal(t, leader.Status().ReplicaID, s.Groups[0].Leader)
-		require.Contains(t, sender.warnings(), "receiving a snapshot")
+		require.Contains(t, sender.Warnings(), "receiving a snapshot")
 		ctx, cancel := link.WithQuorum(t.Context(), laggard.Node)
 		defer cancel()
-		require.Error(t, ctx.Err(), "ready: %v, health: %v, sender: %s", s.Ready, s.Health, sender.warnings())
+		require.Error(t, ctx.Err(), "ready: %v, health: %v, sender: %s", s.Ready, s.Health, sender.Warnings())
 	})
 }
 
@@ -64,23 +66,23 @@ func TestSnapshotOfAnotherGroupSendsCallersAway(t *testing.T) {
 func TestFollowerCatchesUpIfItsAnswersToASnapshotAreLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newProxiedCluster(t)
-		c.each(func(r *replica) { probe.Tune(&r.options, 0, 200) })
-		leader, followers := c.up().roles()
+		c.Each(func(r *testcluster.Node) { probe.Tune(&r.Options, 0, 200) })
+		leader, followers := c.Up().Settle().Roles()
 		laggard := followers[0]
-		laggard.stop()
+		laggard.Stop()
 		for i := range 650 {
-			leader.hold(fmt.Sprintf("%0500d", i))
+			leader.Hold(fmt.Sprintf("%0500d", i))
 			time.Sleep(election / 100)
 		}
 		time.Sleep(10 * election)
-		laggard.host.SetBandwidth(200 << 10)
-		laggard.start()
-		require.Eventually(t, func() bool { return strings.Contains(leader.warnings(), "receiving a snapshot") }, 10*election, election/100)
+		laggard.Host.SetBandwidth(200 << 10)
+		laggard.Start()
+		require.Eventually(t, func() bool { return strings.Contains(leader.Warnings(), "receiving a snapshot") }, 10*election, election/100)
 		applied := laggard.Status().Groups[0].Applied
-		heal := c.net.Cut(laggard.host, leader.host)
+		heal := c.Net.Cut(laggard.Host, leader.Host)
 		time.Sleep(5 * election)
 		require.Greater(t, laggard.Status().Groups[0].Applied, applied+500, "it has installed the snapshot")
 		heal()
-		laggard.requireLocks(10 * election)
+		laggard.RequireLocks(10 * election)
 	})
 }

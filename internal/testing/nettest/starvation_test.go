@@ -9,20 +9,21 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 )
 
 // The followers are starved a little, so that the leader finds no heir and they wait for its heartbeats.
 func TestFollowerReadsThroughAStarvedLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, delays := newCluster(t, newNetwork(), "production", 3), make(map[*replica]*atomic.Int64)
-		c.each(func(r *replica) {
+		c, delays := testcluster.New(t, testcluster.Peers(3)), make(map[*testcluster.Node]*atomic.Int64)
+		c.Each(func(r *testcluster.Node) {
 			delay := new(atomic.Int64)
 			delays[r] = delay
-			r.host.SetRoundTrip(election / 20)
-			probe.InstallSchedulingDelay(&r.options, func() time.Duration { return time.Duration(delay.Load()) })
+			r.Host.SetRoundTrip(election / 20)
+			probe.InstallSchedulingDelay(&r.Options, func() time.Duration { return time.Duration(delay.Load()) })
 		})
-		leader, followers := c.up().roles()
-		c.each(func(r *replica) { delays[r].Store(int64(30 * time.Millisecond)) })
+		leader, followers := c.Up().Settle().Roles()
+		c.Each(func(r *testcluster.Node) { delays[r].Store(int64(30 * time.Millisecond)) })
 		time.Sleep(5 * election)
 		delays[leader].Store(int64(election / 3))
 		time.Sleep(3 * election)
@@ -31,9 +32,9 @@ func TestFollowerReadsThroughAStarvedLeader(t *testing.T) {
 		go func() {
 			defer close(thawed)
 			for range 40 {
-				leader.host.Freeze(true)
+				leader.Host.Freeze(true)
 				time.Sleep(election / 3)
-				leader.host.Freeze(false)
+				leader.Host.Freeze(false)
 				time.Sleep(time.Millisecond)
 			}
 		}()

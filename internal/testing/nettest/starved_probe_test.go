@@ -8,12 +8,14 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
-func starvedCluster(t *testing.T) *cluster {
-	c := newCluster(t, newNetwork(), "production", 3).byMembers()
-	c.each(func(r *replica) {
-		probe.InstallSchedulingDelay(&r.options, func() time.Duration { return 300 * time.Millisecond })
+func starvedCluster(t *testing.T) *testcluster.Cluster {
+	c := testcluster.New(t, testcluster.Members(3))
+	c.Each(func(r *testcluster.Node) {
+		probe.InstallSchedulingDelay(&r.Options, func() time.Duration { return 300 * time.Millisecond })
 	})
 	return c
 }
@@ -22,18 +24,18 @@ func starvedCluster(t *testing.T) *cluster {
 func TestStarvedReplicaIsReadyOnceItCanLock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := starvedCluster(t)
-		first := c.replicas[0]
-		first.start()
+		first := c.Nodes[0]
+		first.Start()
 		time.Sleep(30 * election)
 		assert.NotContains(t, first.Status().Health.Summary, "has served no read")
-		c.replicas[1].start()
-		assert.NoError(t, first.Ready(first.within(time.Minute)))
-		first.requireLocks(10 * election)
-		c.replicas[1].requireLocks(10 * election)
+		c.Nodes[1].Start()
+		assert.NoError(t, first.Ready(testenv.Within(t, time.Minute)))
+		first.RequireLocks(10 * election)
+		c.Nodes[1].RequireLocks(10 * election)
 		for i := range 30 {
-			for _, r := range c.replicas[:2] {
+			for _, r := range c.Nodes[:2] {
 				s := r.Status()
-				assert.True(t, s.Ready, "%s after %d ms: %v", r.name, 100*i, s.Health)
+				assert.True(t, s.Ready, "%s after %d ms: %v", r.Hostname, 100*i, s.Health)
 			}
 			time.Sleep(100 * time.Millisecond)
 		}
@@ -42,15 +44,15 @@ func TestStarvedReplicaIsReadyOnceItCanLock(t *testing.T) {
 
 func TestStarvedReplicasStayReadyDuringAFailover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := starvedCluster(t).up()
-		leader, followers := c.roles()
+		c := starvedCluster(t).Up().Settle()
+		leader, followers := c.Roles()
 		for _, r := range followers {
-			c.net.Partition(leader.host, r.host)
+			c.Net.Partition(leader.Host, r.Host)
 		}
 		for range 150 {
 			for _, r := range followers {
 				if s := r.Status(); !s.Ready {
-					t.Fatalf("%s: %v", r.name, s.Health)
+					t.Fatalf("%s: %v", r.Hostname, s.Health)
 				}
 			}
 			time.Sleep(100 * time.Millisecond)

@@ -248,9 +248,11 @@ func (c *Cluster) Roles() (leader *Node, followers []*Node) {
 }
 
 // CheckHealthy returns an error unless the running nodes are ready and healthy, with the voters that the deployment calls for.
-func (c *Cluster) CheckHealthy() error {
+func (c *Cluster) CheckHealthy() error { return c.checkHealthy(c.Running()) }
+
+func (c *Cluster) checkHealthy(nodes []*Node) error {
 	var statuses []quorumlock.Status
-	for _, n := range c.Running() {
+	for _, n := range nodes {
 		s := n.Status()
 		if !s.Ready || s.Health.Level != quorumlock.HealthOK {
 			return fmt.Errorf("%s: %v", n.Address, s.Health)
@@ -260,10 +262,13 @@ func (c *Cluster) CheckHealthy() error {
 	return c.deployment.checkVoters(statuses)
 }
 
-// AwaitHealthy waits for CheckHealthy.
-func (c *Cluster) AwaitHealthy(limit time.Duration) {
+// AwaitHealthy waits for CheckHealthy. If nodes are given, it ignores the others.
+func (c *Cluster) AwaitHealthy(limit time.Duration, nodes ...*Node) {
 	c.T.Helper()
-	testenv.Await(c.T, limit, c.CheckHealthy)
+	if len(nodes) == 0 {
+		nodes = c.Running()
+	}
+	testenv.Await(c.T, limit, func() error { return c.checkHealthy(nodes) })
 }
 
 // Addresses returns the addresses of nodes.

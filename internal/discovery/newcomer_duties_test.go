@@ -1,4 +1,4 @@
-package nettest
+package discovery_test
 
 import (
 	"context"
@@ -17,27 +17,28 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // withNewcomers founds a cluster and adds instances, which are newcomers for twice as long as the founding took.
-func withNewcomers(t *testing.T, numOld, numNew int) (d *deployment, old, newcomers []*instance) {
-	d = newDeployment(t, newNetwork()).up(numOld)
-	old, newcomers = slices.Clone(d.instances), d.add(numNew)
+func withNewcomers(t *testing.T, numOld, numNew int) (d *testcluster.Cluster, old, newcomers []*testcluster.Node) {
+	d = testcluster.New(t, testcluster.Discover(numOld)).Up()
+	old, newcomers = d.Running(), d.Add(numNew)
 	for _, in := range newcomers {
-		require.NoError(t, in.Ready(within(t, 5*time.Second)))
+		require.NoError(t, in.Ready(testenv.Within(t, 5*time.Second)))
 	}
 	return d, old, newcomers
 }
 
 // holdInEverySlot gives each instance a fast lock in every slot and as many strict ones. It returns a check that all are
 // still held.
-func holdInEverySlot(t *testing.T, instances ...*instance) (requireHeld func()) {
+func holdInEverySlot(t *testing.T, instances ...*testcluster.Node) (requireHeld func()) {
 	var holds []*quorumlock.Hold
 	for _, in := range instances {
 		for i, slot := 0, 0; slot < shard.Slots; i++ {
-			if name := fmt.Sprint(in.name, "-", i); shard.SlotOf(quorumlock.FastPrefix+name) == slot {
-				holds = append(holds, in.hold(name), in.hold(quorumlock.FastPrefix+name))
+			if name := fmt.Sprint(in.Name, "-", i); shard.SlotOf(quorumlock.FastPrefix+name) == slot {
+				holds = append(holds, in.Hold(name), in.Hold(quorumlock.FastPrefix+name))
 				slot++
 			}
 		}
@@ -46,12 +47,12 @@ func holdInEverySlot(t *testing.T, instances ...*instance) (requireHeld func()) 
 		t.Helper()
 		for _, hold := range holds {
 			require.NoError(t, hold.Err(), hold.Name())
-			require.NoError(t, hold.Validate(within(t, time.Minute)), hold.Name())
+			require.NoError(t, hold.Validate(testenv.Within(t, time.Minute)), hold.Name())
 		}
 	}
 }
 
-func slotsOwnedBy(instances ...*instance) (n int) {
+func slotsOwnedBy(instances ...*testcluster.Node) (n int) {
 	synctest.Wait()
 	for _, in := range instances {
 		n += in.Stats().SlotsOwned
@@ -59,10 +60,10 @@ func slotsOwnedBy(instances ...*instance) (n int) {
 	return n
 }
 
-func (d *deployment) votingAmong(instances []*instance) *instance {
-	voters := d.voters()
-	i := slices.IndexFunc(voters, func(in *instance) bool { return slices.Contains(instances, in) })
-	require.GreaterOrEqual(d.t, i, 0, "none of them votes")
+func votingAmong(d *testcluster.Cluster, instances []*testcluster.Node) *testcluster.Node {
+	voters := d.Voters()
+	i := slices.IndexFunc(voters, func(in *testcluster.Node) bool { return slices.Contains(instances, in) })
+	require.GreaterOrEqual(d.T, i, 0, "none of them votes")
 	return voters[i]
 }
 
@@ -80,18 +81,18 @@ func TestFailingNewcomersCostNoLockOfEitherTier(t *testing.T) {
 				holdInEverySlot(t, newcomers[0]) // its requests choose the owners
 				requireHeld := holdInEverySlot(t, old...)
 				if tt.lead {
-					require.NoError(t, old[0].Admin().TransferLeadership(within(t, time.Minute), d.votingAmong(newcomers).Status().ReplicaID))
+					require.NoError(t, old[0].Admin().TransferLeadership(testenv.Within(t, time.Minute), votingAmong(d, newcomers).Status().ReplicaID))
 				}
 				for _, in := range newcomers {
-					in.host.Freeze(tt.hang)
+					in.Host.Freeze(tt.hang)
 				}
 				if !tt.hang {
-					d.crash(newcomers...)
+					d.Crash(newcomers...)
 				}
 				time.Sleep(12 * time.Second) // longer than any lease
 				requireHeld()
-				d.kill(newcomers...)
-				d.awaitHealthy(15 * time.Second)
+				d.Kill(newcomers...)
+				d.AwaitHealthy(15 * time.Second)
 				requireHeld()
 			})
 		})
@@ -101,18 +102,18 @@ func TestFailingNewcomersCostNoLockOfEitherTier(t *testing.T) {
 func TestNewcomerOwnsSlotsOnlyOnceProven(t *testing.T) {
 	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
-		d := newDeployment(t, newNetwork()).up(2)
-		owner := d.voters()[0]
+		d := testcluster.New(t, testcluster.Discover(2)).Up()
+		owner := d.Voters()[0]
 		requireHeld := holdInEverySlot(t, owner)
 		time.Sleep(20 * time.Second) // so that the owner tries to rebalance while the next instance is a newcomer
-		newcomer := d.add(1)[0]
+		newcomer := d.Add(1)[0]
 		for range 110 {
 			time.Sleep(500 * time.Millisecond)
 			require.Zero(t, slotsOwnedBy(newcomer))
 		}
-		await(t, 5*time.Minute, func() error {
+		testenv.Await(t, 5*time.Minute, func() error {
 			if slotsOwnedBy(newcomer) == 0 {
-				return fmt.Errorf("%s owns no slot", newcomer.name)
+				return fmt.Errorf("%s owns no slot", newcomer.Name)
 			}
 			return nil
 		})
@@ -125,7 +126,7 @@ func TestNewcomerPassesItsSlotsOn(t *testing.T) {
 		_, old, newcomers := withNewcomers(t, 2, 1)
 		requireHeld := holdInEverySlot(t, old...)
 		for _, in := range old {
-			probe.MoveSlots(within(t, time.Second), in.Node, newcomers[0].Status().ReplicaID)
+			probe.MoveSlots(testenv.Within(t, time.Second), in.Node, newcomers[0].Status().ReplicaID)
 		}
 		require.NotZero(t, slotsOwnedBy(newcomers...))
 		time.Sleep(2 * time.Second)
@@ -142,10 +143,10 @@ func TestLeavingVotersPreferProvenSuccessors(t *testing.T) {
 				d, _, newcomers := withNewcomers(t, numOld, 1)
 				requireHeld := holdInEverySlot(t, newcomers...)
 				for range numOld {
-					leader := d.voters()[0]
-					require.NotEqual(t, newcomers[0].name, leader.name)
+					leader := d.Voters()[0]
+					require.NotEqual(t, newcomers[0].Name, leader.Name)
 					require.Zero(t, slotsOwnedBy(newcomers...))
-					d.stop(leader)
+					d.Terminate(leader)
 					requireHeld()
 				}
 			})
@@ -156,9 +157,9 @@ func TestLeavingVotersPreferProvenSuccessors(t *testing.T) {
 // A retiring voter still votes, so its one successor is worth another attempt.
 func TestRetiringVoterRetriesItsOnlySuccessor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newDeployment(t, newNetwork())
+		d := testcluster.New(t, testcluster.Discover(0))
 		var refusing atomic.Bool
-		d.configure = func(o *quorumlock.Options) {
+		d.Configure = func(o *quorumlock.Options) {
 			platform := &probe.Overrides(o).Platform
 			dial := platform.Dial
 			platform.Dial = func(ctx context.Context, address string) (net.Conn, error) {
@@ -168,9 +169,9 @@ func TestRetiringVoterRetriesItsOnlySuccessor(t *testing.T) {
 				return dial(ctx, address)
 			}
 		}
-		voter := d.up(2).voters()[0]
-		requireHeld := holdInEverySlot(t, d.except(voter)...)
-		engine, ctx := probe.Engine(voter.Node, 0), within(t, time.Minute)
+		voter := d.Grow(2).Voters()[0]
+		requireHeld := holdInEverySlot(t, d.Except(voter)...)
+		engine, ctx := probe.Engine(voter.Node, 0), testenv.Within(t, time.Minute)
 		var fault sync.WaitGroup
 		defer fault.Wait()
 		fault.Go(func() {
@@ -181,7 +182,7 @@ func TestRetiringVoterRetriesItsOnlySuccessor(t *testing.T) {
 			time.Sleep(500 * time.Millisecond)
 			refusing.Store(false)
 		})
-		d.stop(voter)
+		d.Terminate(voter)
 		requireHeld()
 	})
 }

@@ -1,4 +1,4 @@
-package nettest
+package discovery_test
 
 import (
 	"context"
@@ -10,14 +10,17 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
 	"golang.org/x/sync/errgroup"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/cluster/local"
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // pullEvents starts a watch, and returns a function that reads on to the next event of a kind.
-func pullEvents(ctx context.Context, t *testing.T, in *instance, prefix string) (skipTo func(quorumlock.EventKind) error) {
+func pullEvents(ctx context.Context, t *testing.T, in *testcluster.Node, prefix string) (skipTo func(quorumlock.EventKind) error) {
 	next, stop := iter.Pull2(in.Watch(ctx, prefix))
 	t.Cleanup(stop)
 	return func(kind quorumlock.EventKind) error {
@@ -33,21 +36,21 @@ func pullEvents(ctx context.Context, t *testing.T, in *instance, prefix string) 
 
 func TestStaleWatchOutlivesAFounding(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newDeployment(t, newNetwork()).up(2)
-		in, stale := d.except(d.voters()...)[0], quorumlock.AllowStale(within(t, 5*time.Minute))
+		d := testcluster.New(t, testcluster.Discover(2)).Up()
+		in, stale := d.Except(d.Voters()...)[0], quorumlock.AllowStale(testenv.Within(t, 5*time.Minute))
 		skipTo := pullEvents(stale, t, in, "a")
 		require.NoError(t, skipTo(quorumlock.EventSynced))
-		d.kill(d.voters()...)
-		d.add(1)
+		d.Kill(d.Voters()...)
+		d.Add(1)
 		require.NoError(t, skipTo(quorumlock.EventMissed))
 		require.NoError(t, skipTo(quorumlock.EventSynced))
-		d.awaitHealthy(time.Minute)
-		in.hold("a")
+		d.AwaitHealthy(time.Minute)
+		in.Hold("a")
 		require.NoError(t, skipTo(quorumlock.EventGranted))
 
 		skipTo = pullEvents(stale, t, in, "a")
 		require.NoError(t, skipTo(quorumlock.EventSynced))
-		d.kill(in)
+		d.Kill(in)
 		require.ErrorIs(t, skipTo(quorumlock.EventMissed), quorumlock.ErrClosed)
 	})
 }
@@ -55,12 +58,12 @@ func TestStaleWatchOutlivesAFounding(t *testing.T) {
 // The hosted replica is removed, and the instance starts another on an empty directory.
 func TestStaleReadsOutliveTheHostedReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newDeployment(t, newNetwork()).up(3)
-		in, ctx := d.voters()[1], within(t, time.Minute)
+		d := testcluster.New(t, testcluster.Discover(3)).Up()
+		in, ctx := d.Voters()[1], testenv.Within(t, time.Minute)
 		stale, removed := quorumlock.AllowStale(ctx), in.Status().ReplicaID
 		var held, listed []string
 		for i := range local.ListChunk + 1 {
-			held = append(held, in.hold(fmt.Sprintf("a/%03d", i)).Name())
+			held = append(held, in.Hold(fmt.Sprintf("a/%03d", i)).Name())
 		}
 		_, err := in.ClaimTick(ctx, "job", 1)
 		require.NoError(t, err)
@@ -77,7 +80,7 @@ func TestStaleReadsOutliveTheHostedReplica(t *testing.T) {
 				require.NotEmpty(t, v, "%T", v)
 			}
 		}
-		await(t, time.Minute, func() error {
+		testenv.Await(t, time.Minute, func() error {
 			if jobs, _ := in.Jobs(stale, ""); len(jobs) == 0 {
 				return fmt.Errorf("replica %d is behind", removed)
 			}
@@ -99,16 +102,16 @@ func TestStaleReadsOutliveTheHostedReplica(t *testing.T) {
 		}
 		require.Equal(t, held, listed)
 
-		d.awaitHealthy(time.Minute)
-		d.partition(in)
+		d.AwaitHealthy(time.Minute)
+		d.Partition(in)
 		requireState(stale)
 	})
 }
 
 func TestOverlongPrefixKeepsTheLinkOfAnInstance(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		in := newDeployment(t, newNetwork()).up(1).instances[0]
-		jobs, err := in.Jobs(within(t, time.Second), strings.Repeat("x", 33<<20))
+		in := testcluster.New(t, testcluster.Discover(1)).Up().Running()[0]
+		jobs, err := in.Jobs(testenv.Within(t, time.Second), strings.Repeat("x", 33<<20))
 		require.NoError(t, err)
 		require.Empty(t, jobs)
 	})

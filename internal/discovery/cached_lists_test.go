@@ -1,4 +1,4 @@
-package nettest
+package discovery_test
 
 import (
 	"math/rand/v2"
@@ -11,22 +11,23 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // A cacheChoice says which of two caches answers a query of an instance.
-type cacheChoice func(in *instance, query int) int
+type cacheChoice func(in *testcluster.Node, query int) int
 
-func cacheByInstance(in *instance, _ int) int { return int(in.host.IP().As4()[3] % 2) }
+func cacheByInstance(in *testcluster.Node, _ int) int { return int(in.Host.IP().As4()[3] % 2) }
 
-func cacheByQuery(in *instance, query int) int {
-	return rand.New(rand.NewPCG(uint64(in.host.IP().As4()[3]), uint64(query))).IntN(2)
+func cacheByQuery(in *testcluster.Node, query int) int {
+	return rand.New(rand.NewPCG(uint64(in.Host.IP().As4()[3]), uint64(query))).IntN(2)
 }
 
 // answerByQuery numbers the queries of each instance.
-func (d *deployment) answerByQuery(answer func(in *instance, query int) []string) {
+func answerByQuery(d *testcluster.Cluster, answer func(in *testcluster.Node, query int) []string) {
 	var queries sync.Map
-	d.answerWith(func(in *instance) ([]string, error) {
+	d.List.AnswerWith(func(in *testcluster.Node) ([]string, error) {
 		count, _ := queries.LoadOrStore(in, new(atomic.Int64))
 		return answer(in, int(count.(*atomic.Int64).Add(1))), nil
 	})
@@ -45,20 +46,20 @@ func TestListThatKeepsChangingBehindTwoCachesFounds(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				d := newDeployment(t, newNetwork()).up(5)
+				d := testcluster.New(t, testcluster.Discover(5)).Up()
 				time.Sleep(time.Minute)
-				lost := d.instances[:3]
-				survivor, lostAt := d.except(lost...)[0], time.Now()
-				old, before := survivor.Status().ClusterID, survivor.hold("name")
-				d.answerByQuery(func(in *instance, query int) []string {
+				lost := d.Running()[:3]
+				survivor, lostAt := d.Except(lost...)[0], time.Now()
+				old, before := survivor.Status().ClusterID, survivor.Hold("name")
+				answerByQuery(d, func(in *testcluster.Node, query int) []string {
 					offset := ttl - time.Second - time.Duration(tt.choose(in, query))*ttl/2
-					return d.listAt(time.Now().Add(-(time.Since(lostAt) + offset) % ttl))
+					return d.List.At(time.Now().Add(-(time.Since(lostAt) + offset) % ttl))
 				})
-				d.kill(lost...)
-				var passing []*instance
+				d.Kill(lost...)
+				var passing []*testcluster.Node
 				for i := 1; ; i++ {
-					if passing = append(passing, d.add(1)...); len(passing) > tt.stay {
-						d.kill(passing[0])
+					if passing = append(passing, d.Add(1)...); len(passing) > tt.stay {
+						d.Kill(passing[0])
 						passing = passing[1:]
 					}
 					time.Sleep(time.Until(lostAt.Add(time.Duration(i) * period)))
@@ -69,7 +70,7 @@ func TestListThatKeepsChangingBehindTwoCachesFounds(t *testing.T) {
 					require.Less(t, time.Since(lostAt), 80*time.Second, s.Health.Summary)
 				}
 				t.Log("ready after", time.Since(lostAt))
-				require.Greater(t, survivor.hold("name").Token(), before.Token())
+				require.Greater(t, survivor.Hold("name").Token(), before.Token())
 			})
 		})
 	}
@@ -78,17 +79,17 @@ func TestListThatKeepsChangingBehindTwoCachesFounds(t *testing.T) {
 // The answers that lack the new instance look older than the one that names it, but they name one that is cut off.
 func TestSamplesAreNotTakenForCaches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newDeployment(t, newNetwork())
-		first := d.schedule()
-		d.schedule()
-		d.schedule()
-		d.answerByQuery(func(in *instance, query int) []string {
-			others := slices.DeleteFunc(d.listAt(time.Now()), func(a string) bool { return a == first.address })
-			return []string{first.address, others[query%len(others)]}
+		d := testcluster.New(t, testcluster.Discover(0))
+		first := d.Schedule()
+		d.Schedule()
+		d.Schedule()
+		answerByQuery(d, func(in *testcluster.Node, query int) []string {
+			others := slices.DeleteFunc(d.List.At(time.Now()), func(a string) bool { return a == first.Address })
+			return []string{first.Address, others[query%len(others)]}
 		})
-		first.start()
+		first.Start()
 		time.Sleep(2 * time.Minute)
-		d.add(1)
-		first.requireWaits("not a sample")
+		d.Add(1)
+		requireWaits(first, "not a sample")
 	})
 }

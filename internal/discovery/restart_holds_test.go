@@ -1,4 +1,4 @@
-package nettest
+package discovery_test
 
 import (
 	"context"
@@ -15,7 +15,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
-	singleton "github.com/quorumlock/quorumlock/election"
+	"github.com/quorumlock/quorumlock/election"
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
@@ -24,24 +25,24 @@ const afterRestart = 3 * time.Second
 
 // An electedJob is a function that instances run under an election. It fails the test if two terms overlap.
 type electedJob struct {
-	t    *testing.T
+	t    testing.TB
 	mu   sync.Mutex
-	term *singleton.Term // the latest
-	at   time.Time       // when that began
+	term *election.Term // the latest
+	at   time.Time      // when that began
 }
 
 // runAt campaigns until the instance's process ends.
-func (s *electedJob) runAt(instances ...*instance) {
+func (s *electedJob) runAt(instances ...*testcluster.Node) {
 	for _, in := range instances {
 		ctx, cancel := context.WithCancel(context.Background())
 		var running sync.WaitGroup
 		s.t.Cleanup(func() { cancel(); running.Wait() })
 		node := in.Node
-		running.Go(func() { _ = singleton.Run(ctx, node, "singleton", s.lead) })
+		running.Go(func() { _ = election.Run(ctx, node, "singleton", s.lead) })
 	}
 }
 
-func (s *electedJob) lead(ctx context.Context, term *singleton.Term) error {
+func (s *electedJob) lead(ctx context.Context, term *election.Term) error {
 	s.mu.Lock()
 	if s.term != nil {
 		assert.Error(s.t, s.term.Err())
@@ -56,7 +57,7 @@ func (s *electedJob) lead(ctx context.Context, term *singleton.Term) error {
 // awaitTerm waits until the singleton runs, and returns since when it does.
 func (s *electedJob) awaitTerm(limit time.Duration) (began time.Time) {
 	s.t.Helper()
-	await(s.t, limit, func() error {
+	testenv.Await(s.t, limit, func() error {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if began = s.at; s.term == nil {
@@ -68,8 +69,8 @@ func (s *electedJob) awaitTerm(limit time.Duration) (began time.Time) {
 }
 
 // startSingleton runs the singleton at first, while the others wait.
-func (d *deployment) startSingleton(first *instance, others []*instance) *electedJob {
-	s := &electedJob{t: d.t}
+func startSingleton(d *testcluster.Cluster, first *testcluster.Node, others []*testcluster.Node) *electedJob {
+	s := &electedJob{t: d.T}
 	s.runAt(first)
 	s.awaitTerm(time.Second)
 	s.runAt(others...)
@@ -85,18 +86,18 @@ func TestSingletonReturnsAfterItsRestart(t *testing.T) {
 	}{{1, true}, {2, true}, {2, false}, {3, false}, {5, true}, {7, false}} {
 		t.Run(fmt.Sprint(tt), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				d := newDeployment(t, newNetwork()).up(tt.size)
-				voters := d.voters()
+				d := testcluster.New(t, testcluster.Discover(tt.size)).Up()
+				voters := d.Voters()
 				victim := voters[0]
 				if !tt.leads { // of seven, one without a replica
-					victim = slices.Concat(d.except(voters...), voters[1:])[0]
+					victim = slices.Concat(d.Except(voters...), voters[1:])[0]
 				}
-				s := d.startSingleton(victim, d.except(victim))
+				s := startSingleton(d, victim, d.Except(victim))
 				var others []*quorumlock.Hold
-				for _, in := range d.except(victim) {
-					others = append(others, in.hold(in.name))
+				for _, in := range d.Except(victim) {
+					others = append(others, in.Hold(in.Name))
 				}
-				d.restart(time.Second/2, victim)
+				restart(d, time.Second/2, victim)
 				s.runAt(victim)
 				s.awaitTerm(afterRestart)
 				time.Sleep(quorumlock.DefaultSessionTTL)
@@ -124,31 +125,31 @@ func TestLocksReturnWithTheQuorum(t *testing.T) {
 	} {
 		t.Run(fmt.Sprint(tt), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				d := newDeployment(t, newNetwork()).up(tt.size)
-				voters := d.voters()
+				d := testcluster.New(t, testcluster.Discover(tt.size)).Up()
+				voters := d.Voters()
 				if tt.leaderStays {
 					slices.Reverse(voters)
 				}
 				victim, dead := voters[0], voters[1:][:len(voters)/2]
-				survivor := slices.Concat(d.except(voters...), voters[1+len(dead):])[0]
-				s := d.startSingleton(survivor, d.except(append(slices.Clone(dead), survivor)...)) // a dead candidate would get a lease
+				survivor := slices.Concat(d.Except(voters...), voters[1+len(dead):])[0]
+				s := startSingleton(d, survivor, d.Except(append(slices.Clone(dead), survivor)...)) // a dead candidate would get a lease
 				began := s.awaitTerm(time.Second)
-				d.crash(dead...)
+				d.Crash(dead...)
 				for _, in := range dead {
-					in.host.Crash()
+					in.Host.Crash()
 				}
-				d.crash(victim)
+				d.Crash(victim)
 				claimed := make(chan struct{})
 				go func() {
-					won, err := survivor.ClaimTime(within(t, tt.gap+4*afterRestart), "job", time.Now())
+					won, err := survivor.ClaimTime(testenv.Within(t, tt.gap+4*afterRestart), "job", time.Now())
 					assert.NoError(t, err)
 					assert.True(t, won)
 					close(claimed)
 				}()
 				time.Sleep(tt.gap)
 				restarted := time.Now()
-				s.runAt(victim.start())
-				victim.hold("own")
+				s.runAt(victim.Start())
+				victim.Hold("own")
 				<-claimed
 				s.awaitTerm(afterRestart)
 				t.Log("locks return after", time.Since(restarted))
@@ -165,10 +166,10 @@ func TestLocksReturnWithTheQuorum(t *testing.T) {
 func TestRestartEndsFormerHoldsAsAnExpiryDoes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const delay = 5 * time.Second
-		d := newDeployment(t, newNetwork())
-		d.configure = func(o *quorumlock.Options) { o.Groups = 3 }
-		other := d.up(2).voters()[0]
-		victim := d.except(other)[0]
+		d := testcluster.New(t, testcluster.Discover(0))
+		d.Configure = func(o *quorumlock.Options) { o.Groups = 3 }
+		other := d.Grow(2).Voters()[0]
+		victim := d.Except(other)[0]
 		long, err := victim.OpenSession(t.Context(), quorumlock.TTL(time.Hour))
 		require.NoError(t, err)
 		names := []string{"a", "b", "c", "d", "e", "f", "g", "h"}
@@ -176,36 +177,36 @@ func TestRestartEndsFormerHoldsAsAnExpiryDoes(t *testing.T) {
 			_, err := long.Acquire(t.Context(), name)
 			require.NoError(t, err)
 		}
-		awaited := other.hold("awaited")
+		awaited := other.Hold("awaited")
 		go func() { _, _ = long.Acquire(t.Context(), "awaited") }()
 		remote, err := victim.OpenSession(t.Context(), quorumlock.RemoteClient())
 		require.NoError(t, err)
 		_, err = remote.Acquire(t.Context(), "delayed", quorumlock.LockDelay(delay))
 		require.NoError(t, err)
-		require.NoError(t, victim.hold("released early", quorumlock.MinHold(time.Hour)).Release(t.Context()))
+		require.NoError(t, victim.Hold("released early", quorumlock.MinHold(time.Hour)).Release(t.Context()))
 		time.Sleep(2 * time.Second)
 		var cached *quorumlock.Hold
 		for range 100 {
-			cached = victim.hold("cached", quorumlock.Linger(time.Minute))
+			cached = victim.Hold("cached", quorumlock.Linger(time.Minute))
 			require.NoError(t, cached.Release(t.Context()))
 			time.Sleep(time.Millisecond)
 		}
 
 		// The first successor reaches no leader, so it must pass the key on.
-		crashed, heal := time.Now(), d.partition(victim)
-		d.restart(0, victim)
+		crashed, heal := time.Now(), d.Partition(victim)
+		restart(d, 0, victim)
 		time.Sleep(time.Second)
-		d.crash(victim)
+		d.Crash(victim)
 		heal()
-		victim.start()
+		victim.Start()
 
-		require.Greater(t, other.hold("cached").Token(), cached.Token())
+		require.Greater(t, other.Hold("cached").Token(), cached.Token())
 		require.NoError(t, awaited.Release(t.Context()))
 		for _, name := range append(names, "awaited") {
-			other.hold(name)
+			other.Hold(name)
 		}
 		require.Less(t, time.Since(crashed), time.Second+afterRestart)
-		other.hold("delayed")
+		other.Hold("delayed")
 		require.Greater(t, time.Since(crashed), time.Second+delay)
 		_, err = other.TryAcquire(t.Context(), "released early")
 		require.ErrorIs(t, err, quorumlock.ErrHeld)
@@ -214,15 +215,15 @@ func TestRestartEndsFormerHoldsAsAnExpiryDoes(t *testing.T) {
 
 func TestCopiedDirectoryEndsNoHold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newDeployment(t, newNetwork()).up(1)
-		original, clone := d.instances[0], d.schedule()
-		hold := original.hold("name")
+		d := testcluster.New(t, testcluster.Discover(1)).Up()
+		original, clone := d.Running()[0], d.Schedule()
+		hold := original.Hold("name")
 		time.Sleep(2 * time.Second)
 		synctest.Wait()
-		require.NoError(t, os.CopyFS(clone.dir, os.DirFS(original.dir)))
-		clone.bootID = original.bootID
-		clone.start().hold("other")
+		require.NoError(t, os.CopyFS(clone.Options.Dir, os.DirFS(original.Options.Dir)))
+		clone.BootID = original.BootID
+		clone.Start().Hold("other")
 		time.Sleep(afterRestart)
-		require.NoError(t, hold.Validate(within(t, time.Second)))
+		require.NoError(t, hold.Validate(testenv.Within(t, time.Second)))
 	})
 }

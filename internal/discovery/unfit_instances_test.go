@@ -1,4 +1,4 @@
-package nettest
+package discovery_test
 
 import (
 	"encoding/json"
@@ -18,27 +18,29 @@ import (
 	engine "github.com/quorumlock/quorumlock/internal/engine/replica"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // addWithFullDisk starts an instance whose replicas fail, and returns the count of its attempts.
-func (d *deployment) addWithFullDisk() (in *instance, attempts *atomic.Int32) {
+func addWithFullDisk(d *testcluster.Cluster) (in *testcluster.Node, attempts *atomic.Int32) {
 	attempts = new(atomic.Int32)
-	d.configure = func(o *quorumlock.Options) {
+	d.Configure = func(o *quorumlock.Options) {
 		probe.SetOpener(o, func(engine.Config, []raft.StateMachine, raft.Events) (raft.Host, raft.Identity, error) {
 			attempts.Add(1)
 			return nil, raft.Identity{}, errors.New("no space left on device")
 		})
 	}
-	defer func() { d.configure = nil }()
-	return d.add(1)[0], attempts
+	defer func() { d.Configure = nil }()
+	return d.Add(1)[0], attempts
 }
 
 func TestAnotherFoundsIfTheLowestAddressCannotHost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newDeployment(t, newNetwork())
-		broken, _ := d.addWithFullDisk()
-		require.NoError(t, d.add(3)[0].Ready(within(t, 2*foundingTime)))
-		broken.hold("name")
+		d := testcluster.New(t, testcluster.Discover(0))
+		broken, _ := addWithFullDisk(d)
+		require.NoError(t, d.Add(3)[0].Ready(testenv.Within(t, 2*foundingTime)))
+		broken.Hold("name")
 		require.Contains(t, strings.Join(broken.Status().Warnings, "\n"), "no space left on device")
 	})
 }
@@ -46,9 +48,9 @@ func TestAnotherFoundsIfTheLowestAddressCannotHost(t *testing.T) {
 // Each invitation uses up a replica ID.
 func TestInstanceThatCannotHostIsInvitedRarely(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newDeployment(t, newNetwork()).up(2)
-		requireHeld := d.instances[0].holdBoth()
-		_, attempts := d.addWithFullDisk()
+		d := testcluster.New(t, testcluster.Discover(2)).Up()
+		requireHeld := holdBoth(d.Running()[0])
+		_, attempts := addWithFullDisk(d)
 		time.Sleep(2 * time.Minute)
 		requireHeld()
 		require.EqualValues(t, 5, attempts.Load())
@@ -57,18 +59,18 @@ func TestInstanceThatCannotHostIsInvitedRarely(t *testing.T) {
 
 func TestRollbackToALowerFeatureLevel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newDeployment(t, newNetwork()).up(2)
-		newer, old := d.except(), d.instances[0].Status().ClusterID
-		token := newer[0].hold("name").Token()
-		d.configure = func(o *quorumlock.Options) { probe.Tune(o, wire.Version-1, 0) }
+		d := testcluster.New(t, testcluster.Discover(2)).Up()
+		newer, old := d.Except(), d.Running()[0].Status().ClusterID
+		token := newer[0].Hold("name").Token()
+		d.Configure = func(o *quorumlock.Options) { probe.Tune(o, wire.Version-1, 0) }
 		for _, in := range newer {
-			older := d.add(1)[0]
-			require.NoError(t, older.Ready(within(t, 5*time.Second)))
+			older := d.Add(1)[0]
+			require.NoError(t, older.Ready(testenv.Within(t, 5*time.Second)))
 			require.Contains(t, strings.Join(older.Status().Warnings, "\n"), "cannot host a replica: its release supports feature level")
-			d.stop(in)
+			d.Terminate(in)
 		}
-		d.awaitNewCluster(old, 30*time.Second)
-		require.Greater(t, d.instances[0].hold("name").Token(), token)
+		awaitNewCluster(d, old, 30*time.Second)
+		require.Greater(t, d.Running()[0].Hold("name").Token(), token)
 	})
 }
 
@@ -85,16 +87,16 @@ func TestMalformedMessagesHarmNoInstance(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				d := newDeployment(t, newNetwork()).up(3)
-				host := d.net.NewHost("")
+				d := testcluster.New(t, testcluster.Discover(3)).Up()
+				host := d.Net.NewHost("")
 				listener, err := host.Listen(":7000")
 				require.NoError(t, err)
 				transport := peer.New(peer.Config{Self: peer.Identity{Cluster: "quorumlock", ElectionTimeout: -1}, Listener: listener,
 					Network: peer.Network{Dial: host.Dial, Lookup: host.Lookup}, Logger: slog.New(slog.DiscardHandler)})
 				defer transport.Close()
 				transport.Open()
-				for _, in := range d.instances {
-					s, err := transport.DialInstance(within(t, time.Minute), in.address)
+				for _, in := range d.Running() {
+					s, err := transport.DialInstance(testenv.Within(t, time.Minute), in.Address)
 					require.NoError(t, err)
 					require.NoError(t, s.Send([]byte(`{"report":{}}`)))
 					frame, err := s.Receive()
@@ -109,7 +111,7 @@ func TestMalformedMessagesHarmNoInstance(t *testing.T) {
 					in.Status()
 				}
 				time.Sleep(5 * time.Second)
-				d.awaitHealthy(2 * time.Minute)
+				d.AwaitHealthy(2 * time.Minute)
 			})
 		})
 	}

@@ -1,4 +1,4 @@
-package nettest
+package discovery_test
 
 import (
 	"bytes"
@@ -15,23 +15,26 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/testing/simnet"
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // A balancer dials its present targets in turn.
 type balancer struct {
-	targets  atomic.Pointer[[]*instance]
+	targets  atomic.Pointer[[]*testcluster.Node]
 	dials    atomic.Int64
 	identity *link.Identity // of the clients that connect, or nil
 }
 
-func (b *balancer) set(targets ...*instance) { b.targets.Store(&targets) }
+func (b *balancer) set(targets ...*testcluster.Node) { b.targets.Store(&targets) }
 
 func (b *balancer) dial(ctx context.Context) (link.Stream, error) {
 	all := *b.targets.Load()
 	if len(all) == 0 {
 		return nil, errors.New("connection refused")
 	}
-	return all[int(b.dials.Add(1))%len(all)].dialLink(ctx)
+	return dialerOf(all[int(b.dials.Add(1))%len(all)])(ctx)
 }
 
 // connect opens a Go client whose dialer knows of the given number of addresses.
@@ -54,23 +57,23 @@ func TestWaitingAcquireObeysTheTTLLimitOfTheNextCluster(t *testing.T) {
 	for _, name := range []string{"name", quorumlock.FastPrefix + "name"} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				net, b := newNetwork(), new(balancer)
-				peers := newCluster(t, net, "peers", 3).up()
-				leader, _ := peers.roles()
-				b.set(&instance{Node: leader.Node})
+				net, b := simnet.New(simnet.Config{}), new(balancer)
+				peers := testcluster.NewOn(t, testcluster.Simnet{Net: net, Domain: "peers"}, testcluster.Peers(3)).Up().Settle()
+				leader, _ := peers.Roles()
+				b.set(&testcluster.Node{Node: leader.Node})
 				client := b.connect(t, quorumlock.Options{SessionTTL: time.Minute}, 3)
 				b.set()
-				peers.each((*replica).stop)
+				peers.Each((*testcluster.Node).Stop)
 
 				var hold *quorumlock.Hold
 				acquired := make(chan error)
 				go func() {
 					var err error
-					hold, err = client.Acquire(within(t, 5*time.Minute), name)
+					hold, err = client.Acquire(testenv.Within(t, 5*time.Minute), name)
 					acquired <- err
 				}()
-				d := newDeployment(t, net).up(3)
-				b.set(d.instances...)
+				d := testcluster.NewOn(t, testcluster.Simnet{Net: net}, testcluster.Discover(3)).Up()
+				b.set(d.Running()...)
 				err := <-acquired
 				if name == "name" {
 					require.ErrorIs(t, err, quorumlock.ErrOptions)
@@ -78,8 +81,8 @@ func TestWaitingAcquireObeysTheTTLLimitOfTheNextCluster(t *testing.T) {
 				}
 				require.NoError(t, err) // the slot's lease limits that of a fast lock
 				b.set()
-				d.stop(d.instances...)
-				requireLost(t, hold, d.add(3)[0].hold(name))
+				d.Terminate(d.Running()...)
+				requireLost(t, hold, d.Add(3)[0].Hold(name))
 			})
 		})
 	}
@@ -87,22 +90,22 @@ func TestWaitingAcquireObeysTheTTLLimitOfTheNextCluster(t *testing.T) {
 
 func TestConnectedClientObeysTheTTLLimitOfItsPresentReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d, b := newDeployment(t, newNetwork()), new(balancer)
-		d.configure = func(o *quorumlock.Options) { o.SessionTTL, o.ElectionTimeout = 20*time.Second, 3*time.Second }
-		old := d.up(1).instances[0]
+		d, b := testcluster.New(t, testcluster.Discover(0)), new(balancer)
+		d.Configure = func(o *quorumlock.Options) { o.SessionTTL, o.ElectionTimeout = 20*time.Second, 3*time.Second }
+		old := d.Grow(1).Running()[0]
 		b.set(old)
 		client := b.connect(t, quorumlock.Options{SessionTTL: 15 * time.Second}, 1)
-		s, err := client.OpenSession(within(t, time.Minute))
+		s, err := client.OpenSession(testenv.Within(t, time.Minute))
 		require.NoError(t, err)
-		require.NoError(t, s.Close(within(t, time.Minute)))
+		require.NoError(t, s.Close(testenv.Within(t, time.Minute)))
 
-		d.configure = func(o *quorumlock.Options) { o.ElectionTimeout = 2 * time.Second }
-		b.set(d.add(3)...)
-		d.awaitHealthy(time.Minute)
-		d.stop(old)
-		_, err = client.Admin().Members(within(t, time.Minute))
+		d.Configure = func(o *quorumlock.Options) { o.ElectionTimeout = 2 * time.Second }
+		b.set(d.Add(3)...)
+		d.AwaitHealthy(time.Minute)
+		d.Terminate(old)
+		_, err = client.Admin().Members(testenv.Within(t, time.Minute))
 		require.NoError(t, err)
-		_, err = client.OpenSession(within(t, time.Minute))
+		_, err = client.OpenSession(testenv.Within(t, time.Minute))
 		require.ErrorIs(t, err, quorumlock.ErrOptions)
 	})
 }
@@ -110,12 +113,12 @@ func TestConnectedClientObeysTheTTLLimitOfItsPresentReplica(t *testing.T) {
 // A rolling update raises SessionTTL. The updated instances are the voters, and only an earlier one survives.
 func TestServiceLeaseEndsInTimeWhileSessionTTLRises(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d, ctx := newDeployment(t, newNetwork()).up(1), within(t, time.Hour)
-		d.configure = func(o *quorumlock.Options) { o.SessionTTL = time.Minute }
-		d.up(5).stop(d.instances[0])
-		d.configure = nil
-		survivor := d.up(1).instances[5]
-		voters := d.voters()
+		d, ctx := testcluster.New(t, testcluster.Discover(1)).Up(), testenv.Within(t, time.Hour)
+		d.Configure = func(o *quorumlock.Options) { o.SessionTTL = time.Minute }
+		d.Grow(5).Terminate(d.Running()[0])
+		d.Configure = nil
+		survivor := d.Grow(1).Running()[5]
+		voters := d.Voters()
 		require.NotContains(t, voters, survivor)
 		time.Sleep(time.Minute)
 		service := link.HostSessions(voters[0].Node, remoteCaller())
@@ -125,7 +128,7 @@ func TestServiceLeaseEndsInTimeWhileSessionTTLRises(t *testing.T) {
 		grant, err := service.Acquire(ctx, id, "name", time.Second, []quorumlock.AcquireOption(nil))
 		require.NoError(t, err)
 
-		d.kill(voters...)
+		d.Kill(voters...)
 		_, err = survivor.Acquire(ctx, "name")
 		require.NoError(t, err)
 		require.Negative(t, time.Until(sent.Add(grant.Lease)), "two holders")
@@ -135,12 +138,12 @@ func TestServiceLeaseEndsInTimeWhileSessionTTLRises(t *testing.T) {
 // The shortest and the longest TTL are both five election timeouts here, which is no whole number of milliseconds.
 func TestServiceSessionOpensWithAFractionalElectionTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d, ctx := newDeployment(t, newNetwork()), within(t, time.Hour)
-		d.configure = func(o *quorumlock.Options) {
+		d, ctx := testcluster.New(t, testcluster.Discover(0)), testenv.Within(t, time.Hour)
+		d.Configure = func(o *quorumlock.Options) {
 			o.ElectionTimeout = 7 * time.Second / 3
 			o.SessionTTL = 5 * o.ElectionTimeout
 		}
-		service := link.HostSessions(d.up(1).instances[0].Node, remoteCaller())
+		service := link.HostSessions(d.Grow(1).Running()[0].Node, remoteCaller())
 		for _, ttl := range []time.Duration{0, 11666 * time.Millisecond} {
 			_, _, err := service.Open(ctx, "python", ttl)
 			require.NoError(t, err, ttl)
@@ -157,20 +160,20 @@ func TestRemoteClientFollowsAFoundingThroughARoundRobinBalancer(t *testing.T) {
 	for _, size := range []int{5, 20} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				d, b := newDeployment(t, newNetwork()).up(size), new(balancer)
-				b.set(d.instances...)
+				d, b := testcluster.New(t, testcluster.Discover(size)).Up(), new(balancer)
+				b.set(d.Running()...)
 				client := b.connect(t, quorumlock.Options{}, 1)
-				old := d.instances[0].Status().ClusterID
+				old := d.Running()[0].Status().ClusterID
 				b.set()
-				d.kill(d.voters()[:3]...)
-				d.add(3)
-				d.awaitNewCluster(old, 2*time.Minute)
+				d.Kill(d.Voters()[:3]...)
+				d.Add(3)
+				awaitNewCluster(d, old, 2*time.Minute)
 				// In this order no voter is 4 to 7 places after another, so the older half of the client's last 8 attempts has
 				// only instances without a replica.
-				voters := d.voters()
-				others := d.except(voters...)
+				voters := d.Voters()
+				others := d.Except(voters...)
 				b.set(slices.Concat(voters[:4], others[:len(others)/2], voters[4:], others[len(others)/2:])...)
-				_, err := client.Acquire(within(t, 5*time.Minute), "name")
+				_, err := client.Acquire(testenv.Within(t, 5*time.Minute), "name")
 				require.NoError(t, err)
 			})
 		})
@@ -180,23 +183,23 @@ func TestRemoteClientFollowsAFoundingThroughARoundRobinBalancer(t *testing.T) {
 // An instance without a replica shows that its cluster is running, and that cluster may be the client's.
 func TestOneAddressOfAnotherDeploymentDoesNotCaptureAClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net, b := newNetwork(), new(balancer)
-		d, other := newDeployment(t, net).up(9), newDeployment(t, net).up(1)
-		voter, bystanders := d.voters()[1], d.except(d.voters()...)[2:] // an older one takes the vote
+		net, b := simnet.New(simnet.Config{}), new(balancer)
+		d, other := testcluster.NewOn(t, testcluster.Simnet{Net: net}, testcluster.Discover(9)).Up(), testcluster.NewOn(t, testcluster.Simnet{Net: net}, testcluster.Discover(1)).Up()
+		voter, bystanders := d.Voters()[1], d.Except(d.Voters()...)[2:] // an older one takes the vote
 		b.set(bystanders[0], bystanders[1], voter)
 		client := b.connect(t, quorumlock.Options{}, 3)
-		hold := bystanders[0].hold("name")
+		hold := bystanders[0].Hold("name")
 
-		b.set(bystanders[0], bystanders[1], other.instances[0]) // the voter's address is reused
-		d.stop(voter)
-		require.NotContains(t, d.voters(), bystanders[0])
-		require.NotContains(t, d.voters(), bystanders[1])
-		_, err := client.Acquire(within(t, 2*time.Minute), "name")
+		b.set(bystanders[0], bystanders[1], other.Running()[0]) // the voter's address is reused
+		d.Terminate(voter)
+		require.NotContains(t, d.Voters(), bystanders[0])
+		require.NotContains(t, d.Voters(), bystanders[1])
+		_, err := client.Acquire(testenv.Within(t, 2*time.Minute), "name")
 		require.ErrorIs(t, err, quorumlock.ErrNoQuorum)
 		require.NoError(t, hold.Err())
 
-		b.set(d.instances...)
-		_, err = client.TryAcquire(within(t, time.Minute), "name")
+		b.set(d.Running()...)
+		_, err = client.TryAcquire(testenv.Within(t, time.Minute), "name")
 		require.ErrorIs(t, err, quorumlock.ErrHeld)
 	})
 }
@@ -205,31 +208,31 @@ func TestResumableClientFollowsAFoundingThroughABalancer(t *testing.T) {
 	for _, mode := range []string{"running", "restarted"} {
 		t.Run(mode, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				d, b := newDeployment(t, newNetwork()).up(12), new(balancer)
+				d, b := testcluster.New(t, testcluster.Discover(12)).Up(), new(balancer)
 				id := &link.Identity{Secret: bytes.Repeat([]byte{7}, 32)}
 				id.Remember = func(cluster []byte) error { id.Cluster = cluster; return nil }
 				b.identity = id
-				b.set(d.instances...)
+				b.set(d.Running()...)
 				client := b.connect(t, quorumlock.Options{}, 1)
-				hold, err := client.Acquire(within(t, time.Minute), "name")
+				hold, err := client.Acquire(testenv.Within(t, time.Minute), "name")
 				require.NoError(t, err)
 				if mode == "restarted" {
-					require.NoError(t, client.Detach(within(t, time.Minute)))
+					require.NoError(t, client.Detach(testenv.Within(t, time.Minute)))
 				}
-				old := d.instances[0].Status().ClusterID
+				old := d.Running()[0].Status().ClusterID
 				b.set()
-				d.kill(d.voters()[:3]...)
-				d.awaitNewCluster(old, 2*time.Minute)
-				b.set(d.instances...)
+				d.Kill(d.Voters()[:3]...)
+				awaitNewCluster(d, old, 2*time.Minute)
+				b.set(d.Running()...)
 				if mode == "restarted" {
 					client = b.connect(t, quorumlock.Options{}, 1)
 					require.Empty(t, client.Resumed())
 				}
-				next, err := client.Acquire(within(t, time.Minute), "name")
+				next, err := client.Acquire(testenv.Within(t, time.Minute), "name")
 				require.NoError(t, err)
 				requireLost(t, hold, next)
 				require.Greater(t, next.Token(), hold.Token())
-				require.Contains(t, string(id.Cluster), d.instances[0].Status().ClusterID)
+				require.Contains(t, string(id.Cluster), d.Running()[0].Status().ClusterID)
 			})
 		})
 	}

@@ -1,4 +1,4 @@
-package nettest
+package discovery_test
 
 import (
 	"encoding/json"
@@ -19,6 +19,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cluster/members"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
@@ -27,12 +28,12 @@ var replacements = flag.Int("replacements", members.RememberedIDs+40, "how many 
 // A footprint counts what a replica remembers of other processes.
 type footprint struct{ disks, processes, removed, peerStoreBytes, oldestBinding int }
 
-func (in *instance) footprint() (f footprint) {
-	t, parts := in.d.t, probe.Parts(in.Node)
+func footprintOf(in *testcluster.Node) (f footprint) {
+	t, parts := in.Cluster.T, probe.Parts(in.Node)
 	parts.Local.Manager.Groups()[0].Machine.View(func(state lockfsm.View) {
 		f.disks, f.processes = len(state.DiskIDs()), len(slices.Collect(state.Registry().Processes()))
 	})
-	memberships, err := parts.Roster.Memberships(within(t, time.Minute))
+	memberships, err := parts.Roster.Memberships(testenv.Within(t, time.Minute))
 	require.NoError(t, err)
 	f.removed = len(memberships[0].Removed)
 	data, err := os.ReadFile(filepath.Join(parts.Dir, "peers.json"))
@@ -47,39 +48,39 @@ func (in *instance) footprint() (f footprint) {
 func TestReplacementsLeaveNothingBehind(t *testing.T) {
 	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
-		d := newDeployment(t, newNetwork())
-		d.configure = func(o *quorumlock.Options) { probe.Tune(o, 0, 200 /* snapshotEntries */) }
-		veteran := d.up(5).instances[0]
-		hold, id, goroutines := veteran.hold("held"), veteran.Status().ClusterID, runtime.NumGoroutine()
+		d := testcluster.New(t, testcluster.Discover(0))
+		d.Configure = func(o *quorumlock.Options) { probe.Tune(o, 0, 200 /* snapshotEntries */) }
+		veteran := d.Grow(5).Running()[0]
+		hold, id, goroutines := veteran.Hold("held"), veteran.Status().ClusterID, runtime.NumGoroutine()
 		var token fencing.Token
 		for i := range *replacements {
-			old := d.instances[len(d.instances)-1] // more newcomers would wait for their votes
+			old := d.Running()[len(d.Running())-1] // more newcomers would wait for their votes
 			if i%8 == 7 {
-				d.kill(old)
-				d.add(1)
+				d.Kill(old)
+				d.Add(1)
 			} else {
-				require.NoError(t, d.add(1)[0].Ready(within(t, time.Minute)))
-				d.stop(old)
+				require.NoError(t, d.Add(1)[0].Ready(testenv.Within(t, time.Minute)))
+				d.Terminate(old)
 			}
-			require.NoError(t, os.RemoveAll(old.dir))
-			d.awaitHealthy(time.Minute)
+			require.NoError(t, os.RemoveAll(old.Options.Dir))
+			d.AwaitHealthy(time.Minute)
 
-			turn := d.instances[len(d.instances)-1].hold("turn")
+			turn := d.Running()[len(d.Running())-1].Hold("turn")
 			require.Greater(t, turn.Token(), token)
 			token = turn.Token()
-			require.NoError(t, turn.Release(within(t, time.Minute)))
+			require.NoError(t, turn.Release(testenv.Within(t, time.Minute)))
 			require.NoError(t, hold.Err(), "replacement %d", i)
 		}
 		time.Sleep(90 * time.Second) // the engine keeps a goroutine for a minute after its last message to a peer
-		d.awaitHealthy(time.Minute)
+		d.AwaitHealthy(time.Minute)
 
 		s := veteran.Status()
 		require.Equal(t, id, s.ClusterID)
 		require.Less(t, int(slices.Max(slices.Collect(maps.Keys(s.Voters)))), *replacements*11/10+quorumlock.MaxVoters)
 		require.Less(t, runtime.NumGoroutine(), goroutines*11/10)
-		for _, in := range d.instances {
-			f := in.footprint()
-			t.Logf("%s: %+v", in.name, f)
+		for _, in := range d.Running() {
+			f := footprintOf(in)
+			t.Logf("%s: %+v", in.Name, f)
 			require.LessOrEqual(t, f.disks, members.RememberedIDs+quorumlock.MaxVoters)
 			require.LessOrEqual(t, f.processes, members.RememberedIDs+2*quorumlock.MaxVoters)
 			require.LessOrEqual(t, f.removed, 2*members.RememberedIDs)

@@ -1,4 +1,4 @@
-package nettest
+package discovery_test
 
 import (
 	"path/filepath"
@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/testing/testca"
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 )
 
 func TestInstancesShareOneCertificate(t *testing.T) {
@@ -26,12 +27,12 @@ func TestInstancesShareOneCertificate(t *testing.T) {
 			files := quorumlock.TLSFiles{Cert: filepath.Join(dir, testca.Cert), Key: filepath.Join(dir, testca.Key), CA: filepath.Join(dir, testca.CA)}
 			return func(o *quorumlock.Options) { o.TLS = &files }
 		}
-		d := newDeployment(t, newNetwork())
-		d.configure = certify(ca, "app-peers", "localhost")
-		client := d.up(6).except(d.voters()...)[0]
-		requireHeld := client.holdBoth()
-		d.stop(d.voters()[0])
-		d.awaitHealthy(5 * time.Second)
+		d := testcluster.New(t, testcluster.Discover(0))
+		d.Configure = certify(ca, "app-peers", "localhost")
+		client := d.Grow(6).Except(d.Voters()...)[0]
+		requireHeld := holdBoth(client)
+		d.Terminate(d.Voters()[0])
+		d.AwaitHealthy(5 * time.Second)
 		requireHeld()
 		require.False(t, client.Status().Certificate.IsZero())
 		require.False(t, client.Status().CertificateStart.IsZero())
@@ -44,10 +45,10 @@ func TestInstancesShareOneCertificate(t *testing.T) {
 			{certify(otherCA, "app-peers"), "unknown authority"},
 			{nil, "TLS"},
 		} {
-			d.configure = stranger.configure
-			in := d.add(1)[0]
-			in.requireWaits(stranger.says)
-			d.kill(in)
+			d.Configure = stranger.configure
+			in := d.Add(1)[0]
+			requireWaits(in, stranger.says)
+			d.Kill(in)
 		}
 		requireHeld()
 	})

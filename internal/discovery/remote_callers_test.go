@@ -1,4 +1,4 @@
-package nettest
+package discovery_test
 
 import (
 	"context"
@@ -16,22 +16,25 @@ import (
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 func remoteCaller() *link.Caller { return &link.Caller{Host: "remote", MaxClients: 10} }
 
-// dialLink is a link.Dial to in.
-func (in *instance) dialLink(context.Context) (link.Stream, error) {
-	return simtest.DialRemote(context.Background(), in.Node, remoteCaller(), new(sync.WaitGroup))
+func dialerOf(in *testcluster.Node) link.Dial {
+	return func(context.Context) (link.Stream, error) {
+		return simtest.DialRemote(context.Background(), in.Node, remoteCaller(), new(sync.WaitGroup))
+	}
 }
 
 // connect opens a Go client that is no instance, with a link to in.
-func (in *instance) connect(o quorumlock.Options) (*quorumlock.Node, error) {
-	return connectRemote(in.d.t, o, link.Route{Dial: in.dialLink})
+func connect(in *testcluster.Node, o quorumlock.Options) (*quorumlock.Node, error) {
+	return connectRemote(in.Cluster.T, o, link.Route{Dial: dialerOf(in)})
 }
 
-func connectRemote(t *testing.T, o quorumlock.Options, route link.Route) (*quorumlock.Node, error) {
-	n, err := simtest.ConnectClient(within(t, time.Minute), o, route)
+func connectRemote(t testing.TB, o quorumlock.Options, route link.Route) (*quorumlock.Node, error) {
+	n, err := simtest.ConnectClient(testenv.Within(t, time.Minute), o, route)
 	if err == nil {
 		t.Cleanup(func() { require.NoError(t, n.Close()) })
 	}
@@ -47,14 +50,14 @@ func TestRemoteLeasesEndBeforeTheNextClusterGrants(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				d, ctx, limit := newDeployment(t, newNetwork()), within(t, time.Hour), c.limit
-				d.configure = func(o *quorumlock.Options) { o.SessionTTL, o.ElectionTimeout = c.ttl, c.election }
-				in, rule := d.up(3).instances[0], "must be at most "+limit.String()
+				d, ctx, limit := testcluster.New(t, testcluster.Discover(0)), testenv.Within(t, time.Hour), c.limit
+				d.Configure = func(o *quorumlock.Options) { o.SessionTTL, o.ElectionTimeout = c.ttl, c.election }
+				in, rule := d.Grow(3).Running()[0], "must be at most "+limit.String()
 				service := link.HostSessions(in.Node, remoteCaller())
-				client, err := in.connect(quorumlock.Options{SessionTTL: limit})
+				client, err := connect(in, quorumlock.Options{SessionTTL: limit})
 				require.NoError(t, err)
 
-				_, err = in.connect(quorumlock.Options{SessionTTL: limit + time.Second})
+				_, err = connect(in, quorumlock.Options{SessionTTL: limit + time.Second})
 				require.ErrorIs(t, err, quorumlock.ErrOptions)
 				require.ErrorContains(t, err, rule)
 				_, err = client.OpenSession(ctx, quorumlock.TTL(limit+time.Second))
@@ -74,9 +77,9 @@ func TestRemoteLeasesEndBeforeTheNextClusterGrants(t *testing.T) {
 					require.NoError(t, err)
 					leaseEnds = append(leaseEnds, sent.Add(grant.Lease))
 				}
-				d.stop(d.instances...)
-				d.configure = func(o *quorumlock.Options) { o.SessionTTL, o.ElectionTimeout = limit, c.election }
-				d.add(3)[0].hold("go")
+				d.Terminate(d.Running()...)
+				d.Configure = func(o *quorumlock.Options) { o.SessionTTL, o.ElectionTimeout = limit, c.election }
+				d.Add(3)[0].Hold("go")
 				require.ErrorIs(t, hold.Err(), quorumlock.ErrLost)
 				for _, end := range leaseEnds {
 					require.Negative(t, time.Until(end))
@@ -100,12 +103,12 @@ func TestLockDelayOfARemoteClientEndsBeforeTheNextClusterGrants(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				d, ctx := newDeployment(t, newNetwork()), within(t, time.Hour)
-				d.configure = func(o *quorumlock.Options) { o.SessionTTL, o.ElectionTimeout = c.ttl, c.election }
-				node := d.up(3).instances[0].Node
+				d, ctx := testcluster.New(t, testcluster.Discover(0)), testenv.Within(t, time.Hour)
+				d.Configure = func(o *quorumlock.Options) { o.SessionTTL, o.ElectionTimeout = c.ttl, c.election }
+				node := d.Grow(3).Running()[0].Node
 				if c.atGoClient {
 					var err error
-					node, err = d.instances[0].connect(quorumlock.Options{})
+					node, err = connect(d.Running()[0], quorumlock.Options{})
 					require.NoError(t, err)
 				}
 				_, err := node.Acquire(ctx, "local", quorumlock.LockDelay(time.Hour))
@@ -125,11 +128,11 @@ func TestLockDelayOfARemoteClientEndsBeforeTheNextClusterGrants(t *testing.T) {
 					require.NoError(t, hold.Validate(ctx))
 					reliedUntil[name] = pinged.Add(delay)
 				}
-				d.kill(d.instances...)
-				d.configure = func(o *quorumlock.Options) { o.SessionTTL, o.ElectionTimeout = c.limit, c.election }
-				next := d.add(3)[0]
+				d.Kill(d.Running()...)
+				d.Configure = func(o *quorumlock.Options) { o.SessionTTL, o.ElectionTimeout = c.limit, c.election }
+				next := d.Add(3)[0]
 				for name, end := range reliedUntil {
-					next.hold(name)
+					next.Hold(name)
 					require.Negative(t, time.Until(end), "two holders with a lock delay of %s", name)
 				}
 				require.Len(t, reliedUntil, 1)
@@ -141,8 +144,8 @@ func TestLockDelayOfARemoteClientEndsBeforeTheNextClusterGrants(t *testing.T) {
 
 func TestLimitOnLockDelayAppliesThroughTheSessionOfAHold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		in, ctx := newDeployment(t, newNetwork()).up(1).instances[0], within(t, time.Hour)
-		route := link.Route{Dial: in.dialLink, Identity: &link.Identity{Secret: make([]byte, sha256.Size)}}
+		in, ctx := testcluster.New(t, testcluster.Discover(1)).Up().Running()[0], testenv.Within(t, time.Hour)
+		route := link.Route{Dial: dialerOf(in), Identity: &link.Identity{Secret: make([]byte, sha256.Size)}}
 		first, err := connectRemote(t, quorumlock.Options{}, route)
 		require.NoError(t, err)
 		session, err := first.OpenSession(ctx, quorumlock.RemoteClient())
@@ -169,7 +172,7 @@ func TestInstancesRejectAClientOfAnEarlierRelease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var o quorumlock.Options
 		probe.Tune(&o, protocol.LevelForInstances-1, 0)
-		_, err := newDeployment(t, newNetwork()).up(1).instances[0].connect(o)
+		_, err := connect(testcluster.New(t, testcluster.Discover(1)).Up().Running()[0], o)
 		require.ErrorIs(t, err, quorumlock.ErrDenied)
 		require.ErrorContains(t, err, "upgrade the client")
 	})
@@ -177,19 +180,19 @@ func TestInstancesRejectAClientOfAnEarlierRelease(t *testing.T) {
 
 func TestSurvivorCoversALeaseThatOutlastsTheFoundersGrace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newDeployment(t, newNetwork()).up(1)
-		d.configure = func(o *quorumlock.Options) { o.SessionTTL = time.Minute }
-		founder := d.instances[0]
-		others := d.up(4).except(founder)
-		heal := d.partition(founder) // so that only the other survivor knows the lock
+		d := testcluster.New(t, testcluster.Discover(1)).Up()
+		d.Configure = func(o *quorumlock.Options) { o.SessionTTL = time.Minute }
+		founder := d.Running()[0]
+		others := d.Grow(4).Except(founder)
+		heal := d.Partition(founder) // so that only the other survivor knows the lock
 		time.Sleep(4 * time.Second)
-		hold := others[0].hold("name")
+		hold := others[0].Hold("name")
 		time.Sleep(time.Second)
 		leaseEnd := time.Now().Add(hold.Remaining())
-		d.kill(others[:3]...)
+		d.Kill(others[:3]...)
 		time.Sleep(5 * time.Second)
 		heal()
-		_, err := founder.Acquire(within(t, time.Hour), "name")
+		_, err := founder.Acquire(testenv.Within(t, time.Hour), "name")
 		require.NoError(t, err)
 		require.Negative(t, time.Until(leaseEnd))
 	})
@@ -198,31 +201,31 @@ func TestSurvivorCoversALeaseThatOutlastsTheFoundersGrace(t *testing.T) {
 // A remote client has the default TTL, whatever that of the instances is.
 func TestShortTTLDoesNotShortenTheGracePeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d, start := newDeployment(t, newNetwork()), time.Now()
-		d.configure = func(o *quorumlock.Options) { o.SessionTTL = 5 * time.Second }
-		d.add(1)[0].hold("name")
+		d, start := testcluster.New(t, testcluster.Discover(0)), time.Now()
+		d.Configure = func(o *quorumlock.Options) { o.SessionTTL = 5 * time.Second }
+		d.Add(1)[0].Hold("name")
 		require.Greater(t, time.Since(start), quorumlock.DefaultSessionTTL+2*time.Second)
 	})
 }
 
 func TestRemoteClientFindsTheVotersAmongManyInstances(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newDeployment(t, newNetwork()).up(16)
-		var listed atomic.Pointer[[]*instance]
+		d := testcluster.New(t, testcluster.Discover(16)).Up()
+		var listed atomic.Pointer[[]*testcluster.Node]
 		var dials atomic.Int64
-		listed.Store(new(d.except()))
+		listed.Store(new(d.Except()))
 		client, err := connectRemote(t, quorumlock.Options{}, link.Route{Dial: func(ctx context.Context) (link.Stream, error) {
 			all := *listed.Load()
-			return all[int(dials.Add(1))*3%len(all)].dialLink(ctx)
+			return dialerOf(all[int(dials.Add(1))*3%len(all)])(ctx)
 		}})
 		require.NoError(t, err)
-		before, err := client.Acquire(within(t, time.Second), "name")
+		before, err := client.Acquire(testenv.Within(t, time.Second), "name")
 		require.NoError(t, err)
 
-		d.kill(d.voters()[:3]...)
-		listed.Store(new(d.except()))
+		d.Kill(d.Voters()[:3]...)
+		listed.Store(new(d.Except()))
 		<-before.Done()
-		after, err := client.Acquire(within(t, 40*time.Second), "name")
+		after, err := client.Acquire(testenv.Within(t, 40*time.Second), "name")
 		require.NoError(t, err)
 		require.Greater(t, after.Token(), before.Token())
 	})
@@ -231,11 +234,11 @@ func TestRemoteClientFindsTheVotersAmongManyInstances(t *testing.T) {
 // The lock service relies on this to send its callers elsewhere.
 func TestCallAtACutOffVoterIsCanceled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newDeployment(t, newNetwork()).up(3)
-		ctx, cancel := link.WithQuorum(within(t, 10*time.Second), d.instances[1].Node)
+		d := testcluster.New(t, testcluster.Discover(3)).Up()
+		ctx, cancel := link.WithQuorum(testenv.Within(t, 10*time.Second), d.Running()[1].Node)
 		defer cancel()
 		require.NoError(t, ctx.Err())
-		d.partition(d.instances[1])
+		d.Partition(d.Running()[1])
 		<-ctx.Done()
 		require.ErrorIs(t, context.Cause(ctx), quorumlock.ErrNoQuorum)
 	})
