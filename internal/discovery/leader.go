@@ -164,7 +164,8 @@ func (l *leadership) situation(memberships []raft.Membership, health []locktype.
 		case r.Available && r.Level >= level && r.Groups == in.cfg.Engine.Groups && (r.follows(c) || r.Cluster == nil && r.List == own.List && isFollowable):
 			s.candidates = append(s.candidates, in.describeInstanceLocked(address))
 		case r.follows(c) && r.Replica != nil && !r.Leaving: // its removed replica is stopping, which a stalled disk can prevent
-			s.unasked = s.unasked || contact != nil && in.Uptime()-contact.runningAt < 2*in.silenceLimit()
+			// A new leader may never have heard that it ran.
+			s.unasked = s.unasked || contact != nil && in.Uptime()-max(contact.runningAt, l.since) < 2*in.silenceLimit()
 		}
 	}
 	if s.classify(); !s.isUnsettled() {

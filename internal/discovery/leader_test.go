@@ -1,0 +1,30 @@
+package discovery
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
+)
+
+// The instance of a removed replica can take the last vote in a moment. If the leader stopped first, all locks would be lost.
+func TestLastVoterWaitsForARemovedReplicaToStop(t *testing.T) {
+	runInBubble(t, "never seen running", func(t *testing.T, f *fixture) {
+		in, c := f.open(1), clusterOf(1, 5, 1)
+		in.settle(1, 2)
+		time.Sleep(time.Minute)
+		l := &leadership{in: in.Instance, hosted: &hosted{id: 1, cluster: c}, since: in.Uptime()}
+		in.following.cluster = c
+		waits := func() bool {
+			in.hear(voterReport(c, 2))
+			s, ok := l.situation([]raft.Membership{{Removed: map[uint64]bool{2: true}}}, nil)
+			require.True(t, ok)
+			return s.isUnsettled()
+		}
+		require.True(t, waits())
+		time.Sleep(2 * in.silenceLimit())
+		require.False(t, waits(), "its disk may be stalled")
+	})
+}
