@@ -3,10 +3,13 @@ package remotetest
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"connectrpc.com/connect"
 	"github.com/stretchr/testify/require"
@@ -14,6 +17,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/app"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/remote"
@@ -136,24 +140,52 @@ func (u *tenants) requireIntact(p *pod, replica *quorumlock.Node) {
 	}
 }
 
+// openPeers starts five replicas. They run in real time, since package remote dials real sockets.
+func openPeers(t *testing.T, groups int) *testcluster.Cluster {
+	c := testcluster.NewOn(t, testcluster.Loopback, testcluster.Peers(5), func(o *quorumlock.Options) {
+		o.Groups, o.ElectionTimeout, o.SessionTTL = groups, 300*time.Millisecond, testcluster.SessionTTL
+	})
+	c.Start(c.Nodes...)
+	awaitHealed(t, c)
+	return c
+}
+
+// awaitHealed waits until the replicas are ready, and are the only members and voters of every group. It returns their IDs.
+func awaitHealed(t *testing.T, c *testcluster.Cluster) (ids []uint64) {
+	for _, n := range c.Nodes {
+		testcluster.AwaitReady(t, n.Node)
+		ids = append(ids, n.Status().ReplicaID)
+	}
+	slices.Sort(ids)
+	for group := range c.Nodes[0].Status().Groups {
+		testenv.Eventually(t, fmt.Sprintf("group %d has the voters %v alone", group, ids), func() bool {
+			m, err := probe.Engine(c.Nodes[0].Node, group).Membership(t.Context())
+			return err == nil && slices.Equal(m.IDs(), ids) && slices.Equal(m.Voters(), ids)
+		})
+	}
+	for _, n := range c.Nodes {
+		testenv.Eventually(t, "all know the voters", func() bool { return slices.Equal(slices.Sorted(maps.Keys(n.Status().Voters)), ids) })
+	}
+	return ids
+}
+
 // A rolling update of pods without persistent disks: it goes on as soon as the readiness probe passes.
 func TestRollingUpdateWipesAllDisks(t *testing.T) {
 	if testing.Short() {
 		t.Skip("heals five replicas, one after the other")
 	}
-	c := testcluster.OpenListed(t, func(o *quorumlock.Options) { o.Groups = 2 })
+	c := openPeers(t, 2)
 	var pods []*pod
 	for _, n := range c.Nodes {
-		pods = append(pods, newPod(t, n))
+		pods = append(pods, newPod(t, n.Node))
 	}
 	u := newTenants(t, pods)
 	for i, p := range pods {
 		if i%2 == 1 { // the others crash
 			require.NoError(t, c.Nodes[i].Shutdown(soon(t)))
 		}
-		c.Wipe(i)
-		c.Open(i)
-		p.serve(c.Nodes[i])
+		c.Nodes[i].Wipe()
+		p.serve(c.Nodes[i].Start().Node)
 		u.requireTokenGrows(u.client)
 		testenv.Eventually(t, fmt.Sprint("the probe of pod ", i), func() bool {
 			u.keepAlive(p)
@@ -162,27 +194,26 @@ func TestRollingUpdateWipesAllDisks(t *testing.T) {
 		})
 		require.NoError(t, u.hold.Err())
 	}
-	for _, id := range c.AwaitHealed() {
+	for _, id := range awaitHealed(t, c) {
 		require.Greater(t, id, uint64(len(pods)))
 	}
 	for i, p := range pods {
 		testenv.Eventually(t, "a renewal", func() bool { return u.keepAlive(p) })
-		u.requireIntact(p, c.Nodes[i])
+		u.requireIntact(p, c.Nodes[i].Node)
 	}
 }
 
 // An empty directory knows no session. A caller that took NOT_FOUND from it would give up locks that it still holds.
 func TestReplicaWithoutIDIsUnavailable(t *testing.T) {
-	c := testcluster.OpenListed(t)
-	pods := []*pod{newPod(t, c.Nodes[0]), newPod(t, c.Nodes[1])}
+	c := openPeers(t, 1)
+	pods := []*pod{newPod(t, c.Nodes[0].Node), newPod(t, c.Nodes[1].Node)}
 	u, p := newTenants(t, pods), pods[0]
-	c.Wipe(0)
-	c.Options[0].Listen = testenv.FreeAddresses(t, 1)[0] // nobody can call it back, so it gets no id
-	c.Open(0)
-	p.serve(c.Nodes[0])
+	c.Nodes[0].Wipe()
+	c.Nodes[0].Options.Listen = testenv.FreeAddresses(t, 1)[0] // nobody can call it back, so it gets no id
+	p.serve(c.Nodes[0].Start().Node)
 	require.False(t, u.keepAlive(p))
 	_, err := p.locks.Release(soon(t), &v1.ReleaseRequest{SessionId: u.session, Name: "hosted", Number: 1})
 	require.False(t, u.answered(err))
 	require.False(t, p.ready())
-	u.requireIntact(pods[1], c.Nodes[1])
+	u.requireIntact(pods[1], c.Nodes[1].Node)
 }
