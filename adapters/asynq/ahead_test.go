@@ -10,10 +10,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/adapters/internal/five"
 	"github.com/quorumlock/quorumlock/internal/testing/redistest"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
+	"github.com/quorumlock/quorumlock/locktest"
 )
 
 const year = 365 * 24 * time.Hour
@@ -22,21 +22,18 @@ const year = 365 * 24 * time.Hour
 // on is told to PostEnqueueFunc, and once the job is forgotten its task is enqueued. A scheduler
 // whose clock is a year ahead of its node's claims nothing.
 func TestAClockThatWasAYearAhead(t *testing.T) {
-	testenv.Exclusive(t)
+	t.Parallel()
 	redis := asynq.RedisClientOpt{Addr: redistest.Start(t).Address}
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
-	nodes, err := five.Open(ctx, t.TempDir())
-	require.NoError(t, err)
-	defer func() { require.NoError(t, nodes.Close()) }()
-	testcluster.AwaitReady(t, nodes.Node(0), nodes.Node(1))
-	won, err := nodes.Node(0).ClaimTick(ctx, "nightly", time.Now().Add(year).UnixMilli())
+	nodes := testcluster.Locktest(t, locktest.Config{})
+	won, err := nodes.Node(1).ClaimTick(ctx, "nightly", time.Now().Add(year).UnixMilli())
 	require.NoError(t, err)
 	require.True(t, won)
 
 	told, enqueued := make(chan error, 100), make(chan string, 100)
 	start := func(job, leader string, clock func() time.Time) {
-		s := NewScheduler(nodes.Node(1), redis, Options{Clock: clock, Leader: leader, Scheduler: asynq.SchedulerOpts{LogLevel: asynq.FatalLevel,
+		s := NewScheduler(nodes.Node(2), redis, Options{Clock: clock, Leader: leader, Scheduler: asynq.SchedulerOpts{LogLevel: asynq.FatalLevel,
 			PostEnqueueFunc: func(info *asynq.TaskInfo, err error) {
 				if err != nil {
 					told <- err
@@ -52,7 +49,7 @@ func TestAClockThatWasAYearAhead(t *testing.T) {
 	start("nightly", "one", nil)
 	require.ErrorIs(t, receive(ctx, t, told), quorumlock.ErrTickAhead)
 	require.Empty(t, enqueued)
-	require.NoError(t, nodes.Node(1).Admin().ForgetJob(ctx, "nightly"))
+	require.NoError(t, nodes.Node(2).Admin().ForgetJob(ctx, "nightly"))
 	require.Equal(t, "nightly", receive(ctx, t, enqueued))
 
 	start("ahead", "another", func() time.Time { return time.Now().Add(year) })
@@ -61,7 +58,7 @@ func TestAClockThatWasAYearAhead(t *testing.T) {
 		err := receive(ctx, t, told)
 		require.True(t, errors.As(err, &tick), "%v", err)
 	}
-	jobs, err := nodes.Node(1).Jobs(ctx, "ahead")
+	jobs, err := nodes.Node(2).Jobs(ctx, "ahead")
 	require.NoError(t, err)
 	require.Empty(t, jobs)
 }

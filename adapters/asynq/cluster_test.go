@@ -15,7 +15,9 @@ import (
 	"github.com/quorumlock/quorumlock/adapters/internal/five"
 	"github.com/quorumlock/quorumlock/adapters/internal/once"
 	"github.com/quorumlock/quorumlock/internal/testing/redistest"
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
+	"github.com/quorumlock/quorumlock/locktest"
 )
 
 // speed is how fast the replicas' clocks run, so that a test sees more ticks.
@@ -43,14 +45,12 @@ func startServer(t *testing.T, redis asynq.RedisClientOpt, ledger *five.Ledger) 
 // leader of the log dies while a tick is being claimed, and later the one that leads
 // the schedulers, while it claims.
 func TestOneTaskPerPlannedTime(t *testing.T) {
-	testenv.Exclusive(t)
+	t.Parallel()
 	const ticks = 16
 	redis := asynq.RedisClientOpt{Addr: redistest.Start(t).Address}
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
-	nodes, err := five.Open(ctx, t.TempDir(), func(o *quorumlock.Options) { o.SessionTTL = 1500 * time.Millisecond }) // or the next would lead late
-	require.NoError(t, err)
-	defer func() { require.NoError(t, nodes.Close()) }()
+	nodes := testcluster.Locktest(t, locktest.Config{Options: func(o *quorumlock.Options) { o.SessionTTL = 1500 * time.Millisecond }}) // or the next would lead late
 	killer, ledger := five.NewKiller(nodes, 5, time.Second/speed), five.NewLedger()
 	startServer(t, redis, ledger)
 	jobs := map[string]time.Duration{"one": time.Second, "two": 2 * time.Second}
@@ -68,7 +68,7 @@ func TestOneTaskPerPlannedTime(t *testing.T) {
 			return clock.Now()
 		}
 		lead := func(onElected func()) *once.Leader {
-			return once.Lead(nodes.Node(i), "scheduler", func() { led[i].Store(true); onElected() })
+			return once.Lead(nodes.Node(uint64(i+1)), "scheduler", func() { led[i].Store(true); onElected() })
 		}
 		o := Options{Clock: now, Scheduler: asynq.SchedulerOpts{LogLevel: asynq.FatalLevel}}
 		s := newScheduler(killer.Register(i), redis, o, lead)

@@ -63,6 +63,7 @@ func (c *lossyConn) Read(b []byte) (int, error) {
 
 // The task is gone, as if it had been processed, when the second try reaches Redis.
 func TestOneTaskAfterALoss(t *testing.T) {
+	t.Parallel()
 	direct := asynq.RedisClientOpt{Addr: redistest.Start(t).Address}
 	inspector := asynq.NewInspector(direct)
 	defer inspector.Close()

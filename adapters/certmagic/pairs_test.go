@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/caddyserver/certmagic"
 	"github.com/stretchr/testify/require"
@@ -153,12 +154,14 @@ func (s forgetful) Store(ctx context.Context, key string, value []byte) error {
 }
 
 func TestRewritesAreBounded(t *testing.T) {
-	s, ctx := NewStorage(openNodes(t).Node(1), forgetful{&certmagic.FileStorage{Path: t.TempDir()}}), t.Context()
-	save := func() error {
-		require.NoError(t, s.Store(ctx, "acme/ca/users/ops/ops.json", []byte("account")))
-		return s.Store(ctx, "acme/ca/users/ops/ops.key", []byte("key"))
-	}
-	require.NoError(t, save(), "outside a lock, files are no pair")
-	require.NoError(t, s.Lock(ctx, "register"))
-	require.ErrorContains(t, save(), "ops.json does not read back")
+	synctest.Test(t, func(t *testing.T) {
+		s, ctx := NewStorage(openNodes(t).Node(1), forgetful{&certmagic.FileStorage{Path: t.TempDir()}}), t.Context()
+		save := func() error {
+			require.NoError(t, s.Store(ctx, "acme/ca/users/ops/ops.json", []byte("account")))
+			return s.Store(ctx, "acme/ca/users/ops/ops.key", []byte("key"))
+		}
+		require.NoError(t, save(), "outside a lock, files are no pair")
+		require.NoError(t, s.Lock(ctx, "register"))
+		require.ErrorContains(t, save(), "ops.json does not read back")
+	})
 }

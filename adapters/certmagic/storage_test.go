@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/caddyserver/certmagic"
@@ -117,29 +118,31 @@ func try(t *testing.T, s *Storage) bool {
 }
 
 func TestLock(t *testing.T) {
-	nodes, ctx := openNodes(t), t.Context()
-	first, second := NewStorage(nodes.Node(1), nil), NewStorage(nodes.Node(2), nil)
-	require.NoError(t, first.Lock(ctx, "issue"))
-	require.False(t, try(t, second))
-	soon, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
-	defer cancel()
-	require.ErrorIs(t, second.Lock(soon, "issue"), context.DeadlineExceeded)
+	synctest.Test(t, func(t *testing.T) {
+		nodes, ctx := openNodes(t), t.Context()
+		first, second := NewStorage(nodes.Node(1), nil), NewStorage(nodes.Node(2), nil)
+		require.NoError(t, first.Lock(ctx, "issue"))
+		require.False(t, try(t, second))
+		soon, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+		defer cancel()
+		require.ErrorIs(t, second.Lock(soon, "issue"), context.DeadlineExceeded)
 
-	// The holder loses the lock, and another caller in its process gets it before the first one's Unlock.
-	info, err := nodes.Node(1).Describe(ctx, prefix+"issue")
-	require.NoError(t, err)
-	require.NoError(t, nodes.Node(1).Admin().ForceRelease(ctx, info.Name, info.Holders[0].Token, quorumlock.Audit{By: "test", Reason: "test"}))
-	require.NoError(t, first.Lock(ctx, "issue"))
-	require.NoError(t, first.Unlock(ctx, "issue"))
-	require.False(t, try(t, second))
-	require.NoError(t, first.Unlock(ctx, "issue"))
-	require.True(t, try(t, second))
+		// The holder loses the lock, and another caller in its process gets it before the first one's Unlock.
+		info, err := nodes.Node(1).Describe(ctx, prefix+"issue")
+		require.NoError(t, err)
+		require.NoError(t, nodes.Node(1).Admin().ForceRelease(ctx, info.Name, info.Holders[0].Token, quorumlock.Audit{By: "test", Reason: "test"}))
+		require.NoError(t, first.Lock(ctx, "issue"))
+		require.NoError(t, first.Unlock(ctx, "issue"))
+		require.False(t, try(t, second))
+		require.NoError(t, first.Unlock(ctx, "issue"))
+		require.True(t, try(t, second))
 
-	require.NoError(t, nodes.Crash(2))
-	require.NoError(t, nodes.Restart(2)) // so that nobody has to wait until its lease ends
-	require.NoError(t, first.Lock(ctx, "issue"))
-	require.NoError(t, second.Unlock(ctx, "issue"))
-	require.False(t, try(t, first))
-	require.NoError(t, first.Unlock(ctx, "issue"))
-	require.NoError(t, first.Unlock(ctx, "issue"), "certmagic.CleanUpOwnLocks unlocks what is unlocked later, too")
+		require.NoError(t, nodes.Crash(2))
+		require.NoError(t, nodes.Restart(2)) // so that nobody has to wait until its lease ends
+		require.NoError(t, first.Lock(ctx, "issue"))
+		require.NoError(t, second.Unlock(ctx, "issue"))
+		require.False(t, try(t, first))
+		require.NoError(t, first.Unlock(ctx, "issue"))
+		require.NoError(t, first.Unlock(ctx, "issue"), "certmagic.CleanUpOwnLocks unlocks what is unlocked later, too")
+	})
 }

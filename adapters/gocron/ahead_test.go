@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/go-co-op/gocron/v2"
@@ -11,7 +12,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
+	"github.com/quorumlock/quorumlock/locktest"
 )
 
 const year = 365 * 24 * time.Hour
@@ -20,40 +23,42 @@ const year = 365 * 24 * time.Hour
 // on is told to OnError, and once the job is forgotten it runs. A scheduler whose clock is a year
 // ahead of its node's claims nothing.
 func TestAClockThatWasAYearAhead(t *testing.T) {
-	nodes := openNodes(t)
-	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
-	defer cancel()
-	node := nodes.Node(1)
-	won, err := nodes.Node(0).ClaimTick(ctx, "nightly", time.Now().Add(year).UnixMilli())
-	require.NoError(t, err)
-	require.True(t, won)
-
-	told, ran := make(chan error, 100), make(chan struct{}, 100)
-	start := func(job string, c clockwork.Clock) {
-		s, err := NewScheduler(node, Options{Clock: c, OnError: func(_ string, err error) { told <- err }})
+	synctest.Test(t, func(t *testing.T) {
+		nodes := testcluster.Locktest(t, locktest.Config{})
+		ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
+		defer cancel()
+		node := nodes.Node(2)
+		won, err := nodes.Node(1).ClaimTick(ctx, "nightly", time.Now().Add(year).UnixMilli())
 		require.NoError(t, err)
-		_, err = s.NewJob(gocron.CronJob("* * * * * *", true), gocron.NewTask(func() { ran <- struct{}{} }), gocron.WithName(job))
-		require.NoError(t, err)
-		s.Start()
-		t.Cleanup(func() { require.NoError(t, s.Shutdown()) })
-	}
-	start("nightly", nil)
-	require.ErrorIs(t, receive(ctx, t, told), quorumlock.ErrTickAhead)
-	require.Empty(t, ran)
-	require.NoError(t, node.Admin().ForgetJob(ctx, "nightly"))
-	receive(ctx, t, ran)
+		require.True(t, won)
 
-	start("ahead", yearAhead{clockwork.NewRealClock()})
-	for {
-		if err := receive(ctx, t, told); err != nil && !taken(err) {
-			require.ErrorIs(t, err, quorumlock.ErrTickAhead)
-			require.ErrorContains(t, err, `job "ahead"`)
-			break
+		told, ran := make(chan error, 100), make(chan struct{}, 100)
+		start := func(job string, c clockwork.Clock) {
+			s, err := NewScheduler(node, Options{Clock: c, OnError: func(_ string, err error) { told <- err }})
+			require.NoError(t, err)
+			_, err = s.NewJob(gocron.CronJob("* * * * * *", true), gocron.NewTask(func() { ran <- struct{}{} }), gocron.WithName(job))
+			require.NoError(t, err)
+			s.Start()
+			t.Cleanup(func() { require.NoError(t, s.Shutdown()) })
 		}
-	}
-	jobs, err := node.Jobs(ctx, "ahead")
-	require.NoError(t, err)
-	require.Empty(t, jobs)
+		start("nightly", nil)
+		require.ErrorIs(t, receive(ctx, t, told), quorumlock.ErrTickAhead)
+		require.Empty(t, ran)
+		require.NoError(t, node.Admin().ForgetJob(ctx, "nightly"))
+		receive(ctx, t, ran)
+
+		start("ahead", yearAhead{clockwork.NewRealClock()})
+		for {
+			if err := receive(ctx, t, told); err != nil && !taken(err) {
+				require.ErrorIs(t, err, quorumlock.ErrTickAhead)
+				require.ErrorContains(t, err, `job "ahead"`)
+				break
+			}
+		}
+		jobs, err := node.Jobs(ctx, "ahead")
+		require.NoError(t, err)
+		require.Empty(t, jobs)
+	})
 }
 
 // taken reports an error of the first job, from before it was forgotten.

@@ -14,6 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/adapters/internal/five"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
+	"github.com/quorumlock/quorumlock/locktest"
 )
 
 // speed is how fast the replicas' clocks run, so that a test sees more ticks.
@@ -56,20 +57,6 @@ func (monitor) JobCompleted(gocron.Job)                    {}
 func (monitor) JobExecutionTime(gocron.Job, time.Duration) {}
 func (monitor) ConcurrencyLimitReached(string, gocron.Job) {}
 
-func openNodes(t *testing.T) *five.Nodes {
-	t.Helper()
-	testenv.Exclusive(t)
-	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
-	defer cancel()
-	nodes, err := five.Open(ctx, t.TempDir())
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, nodes.Close()) })
-	for i := range five.Replicas {
-		testcluster.AwaitReady(t, nodes.Node(i))
-	}
-	return nodes
-}
-
 // schedulers starts the same jobs on every replica, with clocks that are up to 4 s
 // apart. The one whose clock is ahead starts first: see the package's comment.
 func schedulers(t *testing.T, killer *five.Killer, ledger *five.Ledger, clocks [five.Replicas]five.Clock, o func(replica int) Options) {
@@ -105,9 +92,7 @@ func TestOneRunPerPlannedTime(t *testing.T) {
 		const ticks = 16
 		sim, install := testcluster.Simulated(t, five.Replicas)
 		sim.Faults.Delay = 20 * time.Millisecond // so that claims are under way when a node dies
-		nodes, err := five.Open(t.Context(), t.TempDir(), install)
-		require.NoError(t, err)
-		t.Cleanup(func() { require.NoError(t, nodes.Close()) })
+		nodes := testcluster.Locktest(t, locktest.Config{Options: install})
 		killer, ledger := five.NewKiller(nodes, 5, time.Second/speed), five.NewLedger()
 		clocks := five.Clocks(speed)
 		schedulers(t, killer, ledger, clocks, func(int) Options { return Options{} })

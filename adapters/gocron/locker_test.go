@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/go-co-op/gocron/v2"
@@ -12,7 +13,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/adapters/internal/five"
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
+	"github.com/quorumlock/quorumlock/locktest"
 )
 
 // A register only grows, as a cluster's does.
@@ -142,39 +145,41 @@ func TestRunNowIsNoPlannedRun(t *testing.T) {
 // Of five replicas one leads; when its node dies, another does. The one that died
 // knows at once. With the elector as Options.Elector, only the leader claims.
 func TestElector(t *testing.T) {
-	nodes := openNodes(t)
-	electors := make([]*Elector, five.Replicas)
-	for i := range electors {
-		electors[i] = NewElector(nodes.Node(i), "scheduler")
-		defer electors[i].Stop()
-	}
-	leads := func() (who []int) {
-		for i, e := range electors {
-			if e.IsLeader(t.Context()) == nil {
-				who = append(who, i)
-			}
+	synctest.Test(t, func(t *testing.T) {
+		nodes := testcluster.Locktest(t, locktest.Config{})
+		electors := make([]*Elector, five.Replicas)
+		for i := range electors {
+			electors[i] = NewElector(nodes.Node(uint64(i+1)), "scheduler")
+			defer electors[i].Stop()
 		}
-		return who
-	}
-	one := func() int {
-		var who []int
-		require.Eventually(t, func() bool { who = leads(); return len(who) > 0 }, testenv.Patience, time.Millisecond)
-		require.Len(t, who, 1)
-		return who[0]
-	}
-	first := one()
-	for i := range electors {
-		l := &locker{claimStore: register{}, clock: clockwork.NewRealClock(), elector: electors[i], jobs: map[string]*jobState{}}
-		_, err := l.Lock(t.Context(), "no such job")
-		require.Equal(t, i == first, errors.Is(err, ErrNotPlanned), "only the leader gets so far")
-	}
-	require.NoError(t, nodes.Node(first).Close())
-	require.Error(t, electors[first].IsLeader(t.Context()), "it knows at once")
-	require.NoError(t, nodes.Reopen(t.Context(), first)) // which frees the lock before its lease ends
-	second := one()
-	require.NotEqual(t, first, second)
-	electors[second].Stop()
-	require.Error(t, electors[second].IsLeader(t.Context()))
-	third := one()
-	require.NotContains(t, []int{first, second}, third)
+		leads := func() (who []int) {
+			for i, e := range electors {
+				if e.IsLeader(t.Context()) == nil {
+					who = append(who, i)
+				}
+			}
+			return who
+		}
+		one := func() int {
+			var who []int
+			require.Eventually(t, func() bool { who = leads(); return len(who) > 0 }, testenv.Patience, time.Millisecond)
+			require.Len(t, who, 1)
+			return who[0]
+		}
+		first := one()
+		for i := range electors {
+			l := &locker{claimStore: register{}, clock: clockwork.NewRealClock(), elector: electors[i], jobs: map[string]*jobState{}}
+			_, err := l.Lock(t.Context(), "no such job")
+			require.Equal(t, i == first, errors.Is(err, ErrNotPlanned), "only the leader gets so far")
+		}
+		require.NoError(t, nodes.Crash(uint64(first+1)))
+		require.Error(t, electors[first].IsLeader(t.Context()), "it knows at once")
+		require.NoError(t, nodes.Restart(uint64(first+1))) // which frees the lock before its lease ends
+		second := one()
+		require.NotEqual(t, first, second)
+		electors[second].Stop()
+		require.Error(t, electors[second].IsLeader(t.Context()))
+		third := one()
+		require.NotContains(t, []int{first, second}, third)
+	})
 }

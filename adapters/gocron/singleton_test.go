@@ -13,6 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/adapters/internal/five"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
+	"github.com/quorumlock/quorumlock/locktest"
 )
 
 // One replica runs a job from 10 s to 25 s. Another plans it for 20 s and 30 s.
@@ -34,17 +35,14 @@ func TestSingletonModeHoldsAcrossReplicas(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				_, install := testcluster.Simulated(t, five.Replicas)
-				nodes, err := five.Open(t.Context(), t.TempDir(), install)
-				require.NoError(t, err)
-				t.Cleanup(func() { require.NoError(t, nodes.Close()) })
-				testcluster.AwaitReady(t, nodes.Node(0), nodes.Node(1))
+				nodes := testcluster.Locktest(t, locktest.Config{Options: install})
 				zero := time.Now().Truncate(time.Minute)
 				until := func(second int) { time.Sleep(time.Until(zero.Add(time.Duration(second) * time.Second))) }
 
 				var mu sync.Mutex
 				var began []int
 				start := func(replica int) {
-					s, err := NewScheduler(nodes.Node(replica), Options{OnError: func(_ string, err error) { t.Error(err) }},
+					s, err := NewScheduler(nodes.Node(uint64(replica+1)), Options{OnError: func(_ string, err error) { t.Error(err) }},
 						gocron.WithGlobalJobOptions(c.global...))
 					require.NoError(t, err)
 					t.Cleanup(func() { require.NoError(t, s.Shutdown()) })

@@ -12,6 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/adapters/internal/five"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
+	"github.com/quorumlock/quorumlock/locktest"
 )
 
 // The job runs from 10 s to 30 s, and OnError must have been called by 25 s.
@@ -19,13 +20,11 @@ func TestSingletonWithoutItsLock(t *testing.T) {
 	for _, want := range []error{quorumlock.ErrQuota, quorumlock.ErrLost} {
 		synctest.Test(t, func(t *testing.T) {
 			_, install := testcluster.Simulated(t, five.Replicas)
-			nodes, err := five.Open(t.Context(), t.TempDir(), install, func(o *quorumlock.Options) {
+			nodes := testcluster.Locktest(t, locktest.Config{Options: func(o *quorumlock.Options) {
+				install(o)
 				o.Quotas = []quorumlock.Quota{{Prefix: "billing/", Holds: 1}}
-			})
-			require.NoError(t, err)
-			t.Cleanup(func() { require.NoError(t, nodes.Close()) })
-			node := nodes.Node(0)
-			testcluster.AwaitReady(t, node)
+			}})
+			node := nodes.Node(1)
 			zero := time.Now().Truncate(time.Minute)
 			until := func(second int) { time.Sleep(time.Until(zero.Add(time.Duration(second) * time.Second))) }
 			if want == quorumlock.ErrQuota {

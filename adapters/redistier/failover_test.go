@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -78,36 +79,40 @@ func open(t *testing.T) *locktest.Cluster {
 // The same fault in quorumlock's fast tier: the process dies that granted the lock from its memory. The lock is lost, and its holder
 // knows that before anybody else has it.
 func TestFastTierHasOneHolderAfterItsOwnersDeath(t *testing.T) {
-	cluster := open(t)
-	ctx := soon(t)
-	require.NoError(t, cluster.Node(1).Do(ctx, "fast/report", func(context.Context, fencing.Token) error { return nil }))
-	var owner uint64
-	for slot, err := range cluster.Node(1).List(ctx, "fast tier/") {
-		require.NoError(t, err)
-		owner = slot.Holders[0].Replica
-	}
-	others := slices.DeleteFunc(cluster.Replicas(), func(id uint64) bool { return id == owner })
-	n, first, second := holders(t, "fast/report", FromNode(cluster.Node(others[0])), FromNode(cluster.Node(others[1])), func() {
-		require.NoError(t, cluster.Crash(owner))
+	synctest.Test(t, func(t *testing.T) {
+		cluster := open(t)
+		ctx := soon(t)
+		require.NoError(t, cluster.Node(1).Do(ctx, "fast/report", func(context.Context, fencing.Token) error { return nil }))
+		var owner uint64
+		for slot, err := range cluster.Node(1).List(ctx, "fast tier/") {
+			require.NoError(t, err)
+			owner = slot.Holders[0].Replica
+		}
+		others := slices.DeleteFunc(cluster.Replicas(), func(id uint64) bool { return id == owner })
+		n, first, second := holders(t, "fast/report", FromNode(cluster.Node(others[0])), FromNode(cluster.Node(others[1])), func() {
+			require.NoError(t, cluster.Crash(owner))
+		})
+		require.Equal(t, 1, n)
+		require.ErrorIs(t, first.Err(), quorumlock.ErrLost)
+		require.NoError(t, second.Err())
+		require.Greater(t, second.Token(), first.Token())
 	})
-	require.Equal(t, 1, n)
-	require.ErrorIs(t, first.Err(), quorumlock.ErrLost)
-	require.NoError(t, second.Err())
-	require.Greater(t, second.Token(), first.Token())
 }
 
 // The same fault does nothing to quorumlock.
 func TestQuorumlockHasOneHolderAfterAFailover(t *testing.T) {
 	for _, name := range []string{"report", "fast/report"} {
 		t.Run(name, func(t *testing.T) {
-			cluster := open(t)
-			leader, err := cluster.Leader(soon(t))
-			require.NoError(t, err)
-			others := slices.DeleteFunc(cluster.Replicas(), func(id uint64) bool { return id == leader })
-			n, _, _ := holders(t, name, FromNode(cluster.Node(others[0])), FromNode(cluster.Node(others[1])), func() {
-				require.NoError(t, cluster.Crash(leader)) // not KillLeader: by now, one of the callers may lead
+			synctest.Test(t, func(t *testing.T) {
+				cluster := open(t)
+				leader, err := cluster.Leader(soon(t))
+				require.NoError(t, err)
+				others := slices.DeleteFunc(cluster.Replicas(), func(id uint64) bool { return id == leader })
+				n, _, _ := holders(t, name, FromNode(cluster.Node(others[0])), FromNode(cluster.Node(others[1])), func() {
+					require.NoError(t, cluster.Crash(leader)) // not KillLeader: by now, one of the callers may lead
+				})
+				require.Equal(t, 1, n)
 			})
-			require.Equal(t, 1, n)
 		})
 	}
 }

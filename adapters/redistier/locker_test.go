@@ -35,7 +35,6 @@ type primary struct {
 }
 
 func start(t *testing.T) *primary {
-	testenv.Exclusive(t)
 	p := new(primary)
 	p.server.Store(redistest.Start(t))
 	return p

@@ -13,6 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock/adapters/internal/five"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
+	"github.com/quorumlock/quorumlock/locktest"
 )
 
 // speed is how fast the replicas' clocks run, so that a test sees more ticks.
@@ -54,9 +55,7 @@ func TestOneRunPerPlannedTime(t *testing.T) {
 		defer cancel()
 		sim, install := testcluster.Simulated(t, five.Replicas)
 		sim.Faults.Delay = 20 * time.Millisecond // so that claims are under way when a node dies
-		nodes, err := five.Open(t.Context(), t.TempDir(), install)
-		require.NoError(t, err)
-		defer func() { require.NoError(t, nodes.Close()) }()
+		nodes := testcluster.Locktest(t, locktest.Config{Options: install})
 		killer, ledger := five.NewKiller(nodes, 5, time.Second/speed), five.NewLedger()
 		seconds, err := cron.NewParser(cron.Second | cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow).Parse("* * * * * *")
 		require.NoError(t, err)

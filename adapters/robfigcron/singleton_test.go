@@ -13,18 +13,16 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/adapters/internal/five"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
+	"github.com/quorumlock/quorumlock/locktest"
 )
 
 // inBubble runs the test with two replicas of a simulated cluster, at a full 12 s.
 func inBubble(t *testing.T, test func(*testing.T, []*quorumlock.Node)) {
 	synctest.Test(t, func(t *testing.T) {
 		_, install := testcluster.Simulated(t, five.Replicas)
-		nodes, err := five.Open(t.Context(), t.TempDir(), install)
-		require.NoError(t, err)
-		t.Cleanup(func() { require.NoError(t, nodes.Close()) })
-		testcluster.AwaitReady(t, nodes.Node(0), nodes.Node(1))
+		nodes := testcluster.Locktest(t, locktest.Config{Options: install})
 		time.Sleep(time.Until(time.Now().Truncate(12 * time.Second).Add(12 * time.Second)))
-		test(t, []*quorumlock.Node{nodes.Node(0), nodes.Node(1)})
+		test(t, []*quorumlock.Node{nodes.Node(1), nodes.Node(2)})
 	})
 }
 

@@ -5,13 +5,15 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/quorumlock/quorumlock/locktest"
 )
 
 // A Killer passes claims on, and closes two nodes in the middle of it: first that of
 // the log's leader, while the claims of a tick are under way, and later that of the
 // one who claims.
 type Killer struct {
-	nodes *Nodes
+	nodes *locktest.Cluster
 	every int           // so many ticks pass before each
 	step  time.Duration // how long it really takes from one tick to the next
 
@@ -26,7 +28,7 @@ type Killer struct {
 
 // NewKiller makes a kill after every ticks, twice. Ticks are a second apart by the
 // clocks of the test, which really takes step.
-func NewKiller(n *Nodes, every int, step time.Duration) *Killer {
+func NewKiller(n *locktest.Cluster, every int, step time.Duration) *Killer {
 	return &Killer{nodes: n, every: every, step: step, ticks: make(map[int64]bool)}
 }
 
@@ -59,10 +61,11 @@ type Register struct {
 // ClaimTime is the node's.
 func (r Register) ClaimTime(ctx context.Context, job string, planned time.Time) (bool, error) {
 	tick := planned.UnixMilli()
-	alive := r.k.nodes.Node(r.i).Status().Err == nil // a victim still sends claims until its Close has begun
+	node := r.k.nodes.Node(uint64(r.i + 1))
+	alive := node.Status().Err == nil // a victim still sends claims until its Close has begun
 	r.k.strike(r.i, tick)
 	began := time.Now()
-	won, err := r.k.nodes.Node(r.i).ClaimTime(ctx, job, planned)
+	won, err := node.ClaimTime(ctx, job, planned)
 	took := time.Since(began)
 	r.k.mu.Lock()
 	defer r.k.mu.Unlock()
@@ -73,6 +76,17 @@ func (r Register) ClaimTime(ctx context.Context, job string, planned time.Time) 
 		r.k.slow = append(r.k.slow, tick+1000*int64(i+1))
 	}
 	return won, err
+}
+
+// leader returns the present leader of the log, or -1.
+func (k *Killer) leader() int {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel() // a claim must not wait for an election here
+	id, err := k.nodes.Leader(ctx)
+	if err != nil {
+		return -1
+	}
+	return int(id) - 1
 }
 
 // strike closes a node if it is time to.
@@ -94,10 +108,10 @@ func (k *Killer) strike(claimer int, tick int64) {
 	}
 	victim := claimer
 	if len(k.killed) == 0 {
-		victim = k.nodes.Leader()
+		victim = k.leader()
 	}
 	if victim >= 0 {
 		k.killed = append(k.killed, victim)
-		k.wg.Go(func() { _ = k.nodes.Node(victim).Close() })
+		k.wg.Go(func() { _ = k.nodes.Crash(uint64(victim + 1)) })
 	}
 }

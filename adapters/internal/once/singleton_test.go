@@ -11,15 +11,13 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/adapters/internal/five"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
+	"github.com/quorumlock/quorumlock/locktest"
 )
 
 func TestSingletonLockNames(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, install := testcluster.Simulated(t, five.Replicas)
-		nodes, err := five.Open(t.Context(), t.TempDir(), install)
-		require.NoError(t, err)
-		t.Cleanup(func() { require.NoError(t, nodes.Close()) })
-		testcluster.AwaitReady(t, nodes.Node(0))
+		nodes := testcluster.Locktest(t, locktest.Config{Options: install})
 		long := strings.Repeat("ä", (quorumlock.MaxNameLen-10)/2)
 		for job, prefix := range map[string]string{
 			"billing/report":        "billing/report",
@@ -32,7 +30,7 @@ func TestSingletonLockNames(t *testing.T) {
 			"fast tier/1":           "singleton-job/",
 			"fast/" + long:          "singleton-job/",
 		} {
-			s := NewSingleton(nodes.Node(0), job, time.Minute, func(err error) { t.Error(err) })
+			s := NewSingleton(nodes.Node(1), job, time.Minute, func(err error) { t.Error(err) })
 			require.True(t, strings.HasPrefix(s.lock, prefix), s.lock)
 			end, err := s.TryBegin(t.Context()) // all are held at once, so none has the name of another
 			require.NoError(t, err)

@@ -61,7 +61,7 @@ var mayImport = map[string][]string{
 	"dashboard":          {".", "dashboard/api", "sessions", "fencing", "internal/typed", "internal/node", "internal/protocol"},
 	"dashboard/...":      {}, // programs that read the JSON link no Raft
 	"cmd/...":            {"internal/boottime", ".", "dashboard/api", "internal/pkg/hostport", "internal/typed"},
-	"adapters/...":       {".", "fencing", "adapters/internal/...", "internal/testing/ports"},
+	"adapters/...":       {".", "fencing", "adapters/internal/...", "locktest"},
 	"adapters/redistier": {".", "fencing", "internal/boottime", "internal/holdctx"},
 	"metrics":            {"."},
 	"metrics/...":        {".", "metrics", "locktest", "fencing"},
