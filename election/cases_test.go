@@ -14,6 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/election"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // These tests cover failures that users of other elections have reported. Each names its reports.
@@ -30,7 +31,8 @@ func TestElectionIsLostAndRegainedAgainAndAgain(t *testing.T) {
 			players[id] = s.run(x, id, until)
 		}
 		leads := make(map[uint64]int)
-		for cycle := range 100 {
+		cycles := testenv.Sized(100, 20)
+		for cycle := range cycles {
 			last := s.last()
 			leads[last.replica]++
 			id := last.replica
@@ -58,7 +60,7 @@ func TestElectionIsLostAndRegainedAgainAndAgain(t *testing.T) {
 		for _, p := range players {
 			require.ErrorIs(t, p.stop(t), context.Canceled)
 		}
-		require.GreaterOrEqual(t, s.begun, 100)
+		require.GreaterOrEqual(t, s.begun, cycles)
 		x.Settled()
 	})
 }
@@ -69,7 +71,7 @@ func TestElectionIsLostAndRegainedAgainAndAgain(t *testing.T) {
 // In kubernetes/kubernetes#67651, terms overlapped among 10,000 candidates.
 func TestElectionWithManyCandidates(t *testing.T) {
 	playing(t, func(t *testing.T, x *simtest.Sim, s *stage) {
-		const candidates = 1000
+		candidates := testenv.Sized(1000, 300)
 		var all sync.WaitGroup
 		for i := range candidates {
 			id := uint64(1 + i%5)

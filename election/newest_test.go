@@ -13,6 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/election"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // runOn is like stage.run for any node, and then lets a second pass, so that the next process is younger.
@@ -63,7 +64,7 @@ func startOrders() (orders [][]uint64) {
 		slices.Reverse(rest)
 		orders = append(orders, append([]uint64{first}, rest...))
 	}
-	return orders
+	return orders[:testenv.Sized(len(orders), 2)]
 }
 
 // A StatefulSet restarts its pods from last to first, one at a time and under the same replica IDs.

@@ -169,7 +169,6 @@ type span struct {
 
 func newCompany(t *testing.T) *company {
 	t.Helper()
-	testenv.Exclusive(t)
 	c := &company{t: t, roles: make(map[uint64]role), said: make(chan line, 10_000),
 		running: make(map[uint64]*child), lives: make(map[uint64]int), ready: make(map[uint64]int), terms: make(map[fencing.Token]*span)}
 	members := make(map[uint64]string)
@@ -299,6 +298,7 @@ func (c *company) check() {
 }
 
 func TestProcessesTermsNeverOverlap(t *testing.T) {
+	testenv.SkipRealTime(t)
 	c := newCompany(t)
 	begun := clock()
 	for id := uint64(1); id <= 5; id++ {

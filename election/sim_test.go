@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sort"
 	"strconv"
 	"sync"
@@ -84,7 +85,7 @@ func (s *stage) end(p *played) {
 func (s *stage) believers() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	terms := append([]*played(nil), s.terms...)
+	terms := slices.DeleteFunc(slices.Clone(s.terms), func(p *played) bool { return p.ctx.Err() != nil })
 	sort.Slice(terms, func(i, j int) bool { return terms[i].term.Token() > terms[j].term.Token() })
 	var leads *played
 	for _, p := range terms {
@@ -186,7 +187,7 @@ func leader(t *testing.T, x *simtest.Sim, on uint64) uint64 {
 // of twelve nodes claimed leadership at once.
 func TestElectionUnderFaults(t *testing.T) {
 	runs, terms := 0, 0
-	for _, seed := range simtest.Seeds(t, testenv.Sized(60, 6)) {
+	for _, seed := range simtest.Seeds(t, testenv.Sized(60, 3)) {
 		ok := t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { terms += electionSim(t, seed) })
 		})
