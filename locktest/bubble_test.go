@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
 )
 
@@ -26,12 +27,13 @@ func inBubble(t *testing.T, name string, test func(*testing.T)) {
 
 // Holders and the leader must count leases by the same clock, which is the bubble's.
 func TestLeasesFollowSimulatedTime(t *testing.T) {
+	t.Parallel()
 	inBothDeployments(t, 3, func(t *testing.T, conf locktest.Config) {
 		c := locktest.New(t, conf)
 		client, err := c.Client(soon(t), quorumlock.Options{})
 		require.NoError(t, err)
 		holds := []*quorumlock.Hold{acquire(t, c.Node(1), "node"), acquire(t, client.Node, "client")}
-		time.Sleep(10 * locktest.DefaultSessionTTL)
+		time.Sleep(time.Duration(testenv.Sized(10, 2)) * locktest.DefaultSessionTTL)
 		for _, h := range holds {
 			require.NoError(t, h.Validate(soon(t)), h.Name())
 		}
@@ -45,6 +47,7 @@ func TestLeasesFollowSimulatedTime(t *testing.T) {
 }
 
 func TestClientFaults(t *testing.T) {
+	t.Parallel()
 	inBothDeployments(t, 1, func(t *testing.T, conf locktest.Config) {
 		c := locktest.New(t, conf)
 		for name, fault := range map[string]func(*locktest.Client){
@@ -69,8 +72,9 @@ func TestClientFaults(t *testing.T) {
 
 // A call that waited for a mutex, while another waits for a slow disk, would stop the bubble's clock for good.
 func TestConcurrentCallsLetTimePass(t *testing.T) {
+	t.Parallel()
 	inBothDeployments(t, 3, func(t *testing.T, conf locktest.Config) {
-		conf.Options = func(o *quorumlock.Options) { o.Groups = 2 }
+		conf.Options = func(o *quorumlock.Options) { o.Groups = testenv.Sized(2, 1) }
 		c := locktest.New(t, conf)
 		acquire(t, c.Node(1), "x")
 		c.SlowDisk(1, 200*time.Millisecond)

@@ -16,7 +16,6 @@ import (
 // newCluster starts a cluster in real time, as users do. Its leader may change at any moment.
 func newCluster(t *testing.T, cfg locktest.Config) *locktest.Cluster {
 	t.Helper()
-	t.Parallel()
 	cfg.Seed = testenv.Seed(t)
 	return awaitLevel(t, locktest.New(t, cfg))
 }

@@ -21,6 +21,7 @@ import (
 // Replicas lose power while large entries have them compact their logs by bytes. No lock is lost,
 // and no token comes again.
 func TestCrashesAmidCompactionByBytes(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, testCrashesAmidCompactionByBytes)
 }
 
@@ -35,7 +36,7 @@ func testCrashesAmidCompactionByBytes(t *testing.T) {
 	var kept []*quorumlock.Hold
 	var newest fencing.Token
 	snapshots := make(map[uint64]bool)
-	for round := 0; len(snapshots) < 7; round++ {
+	for round := 0; len(snapshots) < testenv.Sized(7, 2); round++ {
 		var load sync.WaitGroup
 		for caller := range 4 {
 			load.Go(func() { churn(t, node, caller, value) })

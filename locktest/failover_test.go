@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
 )
 
@@ -21,6 +22,7 @@ func productionTimeouts(o *quorumlock.Options) {
 }
 
 func TestFailoverTimes(t *testing.T) {
+	t.Parallel()
 	crash := func(t *testing.T, c *locktest.Cluster, id uint64) { require.NoError(t, c.Crash(id)) }
 	restart := func(t *testing.T, c *locktest.Cluster, id uint64) {
 		crash(t, c, id)
@@ -40,6 +42,9 @@ func TestFailoverTimes(t *testing.T) {
 	} {
 		for role, offset := range map[string]uint64{"the leader": 0, "a follower": 1} {
 			t.Run(tt.name+" of "+role, func(t *testing.T) {
+				if offset > 0 {
+					testenv.SkipSlow(t)
+				}
 				synctest.Test(t, func(t *testing.T) {
 					c := newSimulatedCluster(t, locktest.Config{Options: productionTimeouts})
 					leader, err := c.Leader(soon(t))

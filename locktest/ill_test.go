@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
 )
 
@@ -29,12 +30,16 @@ func holders(t *testing.T, c *locktest.Cluster, replicas ...uint64) (clients []*
 }
 
 func TestClientsOutliveTheLeaderAndAnother(t *testing.T) {
+	t.Parallel()
 	for name, ill := range map[string]func(c *locktest.Cluster, leader, other uint64){
 		"frozen":             func(c *locktest.Cluster, leader, other uint64) { c.Pause(leader); c.Pause(other) },
 		"cut off":            func(c *locktest.Cluster, leader, other uint64) { c.Isolate(leader); c.Isolate(other) },
 		"frozen and cut off": func(c *locktest.Cluster, leader, other uint64) { c.Pause(leader); c.Isolate(other) },
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name != "frozen and cut off" {
+				testenv.SkipSlow(t)
+			}
 			synctest.Test(t, func(t *testing.T) {
 				c := newSimulatedCluster(t, locktest.Config{Options: productionTimeouts})
 				leader, err := c.Leader(soon(t))
@@ -58,6 +63,8 @@ func TestClientsOutliveTheLeaderAndAnother(t *testing.T) {
 }
 
 func TestElectionMovesNoClient(t *testing.T) {
+	t.Parallel()
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := newSimulatedCluster(t, locktest.Config{Options: productionTimeouts})
 		leader, err := c.Leader(soon(t))

@@ -32,8 +32,12 @@ func lose(t *testing.T, c *locktest.Cluster, ids ...uint64) {
 
 // The first cluster has no lease to wait for, however long the TTL is.
 func TestInstancesChooseTheirVoters(t *testing.T) {
+	t.Parallel()
 	for size, want := range map[int]int{1: 1, 2: 1, 4: 3, 7: 5} {
 		inBubble(t, fmt.Sprint(size), func(t *testing.T) {
+			if size > 4 {
+				testenv.SkipSlow(t)
+			}
 			start := time.Now()
 			c := locktest.New(t, locktest.Config{Instances: size, Options: lasting})
 			require.Less(t, time.Since(start), 3*time.Second)
@@ -56,6 +60,7 @@ func TestInstancesChooseTheirVoters(t *testing.T) {
 }
 
 func TestRollingUpdateKeepsTheCluster(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newSimulatedCluster(t, locktest.Config{Instances: 3})
 		client, err := c.Client(soon(t), quorumlock.Options{})
@@ -76,6 +81,7 @@ func TestRollingUpdateKeepsTheCluster(t *testing.T) {
 }
 
 func TestInstancesReplaceAVoter(t *testing.T) {
+	t.Parallel()
 	for name, end := range map[string]func(*testing.T, *locktest.Cluster, uint64){
 		"crash": func(t *testing.T, c *locktest.Cluster, leader uint64) { lose(t, c, leader) },
 		"failed disk": func(t *testing.T, c *locktest.Cluster, leader uint64) {
@@ -104,6 +110,7 @@ func TestInstancesReplaceAVoter(t *testing.T) {
 }
 
 func TestRestartedMajorityResumesUnlessItCrashed(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newSimulatedCluster(t, locktest.Config{Instances: 3})
 		held := acquire(t, c.Node(1), "x")
@@ -121,6 +128,7 @@ func TestRestartedMajorityResumesUnlessItCrashed(t *testing.T) {
 }
 
 func TestLostMajorityInRealTime(t *testing.T) {
+	t.Parallel()
 	testenv.SkipRealTime(t)
 	c := newCluster(t, locktest.Config{Instances: 3})
 	held := acquireAnew(t, c.Node(1), "x")
@@ -130,6 +138,7 @@ func TestLostMajorityInRealTime(t *testing.T) {
 }
 
 func TestFoundingWaitsForTheGracePeriod(t *testing.T) {
+	t.Parallel()
 	for name, tt := range map[string]struct {
 		options     func(*quorumlock.Options)
 		least, most time.Duration
@@ -140,6 +149,9 @@ func TestFoundingWaitsForTheGracePeriod(t *testing.T) {
 		"production": {productionTimeouts, 30 * time.Second, 45 * time.Second}, // the lost voters are younger than a cached answer
 	} {
 		inBubble(t, name, func(t *testing.T) {
+			if tt.options != nil {
+				testenv.SkipSlow(t)
+			}
 			c := newSimulatedCluster(t, locktest.Config{Instances: 3, Options: tt.options})
 			held, lost := acquire(t, c.Node(2), "x"), time.Now()
 			lose(t, c, 2, 3)
@@ -166,9 +178,14 @@ func acquireAnew(t *testing.T, n *quorumlock.Node, name string) *quorumlock.Hold
 
 // The founder's grace period is shorter than the time that Remaining has promised to the holder.
 func TestFoundingKeepsALongerLease(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newSimulatedCluster(t, locktest.Config{Instances: 2})
-		held := brief(t, c.Node(2), 10*time.Second, "x")
+		c := newSimulatedCluster(t, locktest.Config{Instances: 2, Options: func(o *quorumlock.Options) {
+			if o.ReplicaID == 2 {
+				o.SessionTTL = 10 * time.Second
+			}
+		}})
+		held := acquire(t, c.Node(2), "x")
 		promised := time.Now().Add(held.Remaining())
 		require.Equal(t, []uint64{1}, awaitVoters(t, c, 1))
 		require.NoError(t, c.Crash(1))
@@ -181,6 +198,7 @@ func TestFoundingKeepsALongerLease(t *testing.T) {
 
 // No instance survives to tell of the client, so only the grace period protects its locks.
 func TestFoundingOutlastsAClient(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newSimulatedCluster(t, locktest.Config{Instances: 1, Options: func(o *quorumlock.Options) {
 			if o.SessionTTL = 1500 * time.Millisecond; o.ReplicaID == 1 {
@@ -209,15 +227,19 @@ func TestFoundingOutlastsAClient(t *testing.T) {
 }
 
 func TestListedMajorityPreventsAFounding(t *testing.T) {
+	t.Parallel()
 	for name, silence := range map[string]func(*testing.T, *locktest.Cluster){
 		"crash":     func(t *testing.T, c *locktest.Cluster) { require.NoError(t, c.Crash(2, 3)) },
 		"partition": func(_ *testing.T, c *locktest.Cluster) { c.Partition([]uint64{2, 3}) },
 	} {
 		inBubble(t, name, func(t *testing.T) {
+			if name == "crash" {
+				testenv.SkipSlow(t)
+			}
 			c := newSimulatedCluster(t, locktest.Config{Instances: 3})
 			silence(t, c)
 			added := c.Node(add(t, c))
-			_, err := added.Acquire(testenv.Within(t, 15*time.Second), "x")
+			_, err := added.Acquire(testenv.Within(t, time.Duration(testenv.Sized(15, 7))*time.Second), "x")
 			require.ErrorIs(t, err, quorumlock.ErrNoQuorum)
 			require.ErrorContains(t, err, "every listed address must answer or leave the list")
 			lose(t, c, 2, 3)
@@ -227,6 +249,7 @@ func TestListedMajorityPreventsAFounding(t *testing.T) {
 }
 
 func TestBadConfig(t *testing.T) {
+	t.Parallel()
 	discover := func(o *quorumlock.Options) { o.Discover = func(context.Context) ([]string, error) { return nil, nil } }
 	peers := func(o *quorumlock.Options) { o.Peers = []string{o.Address} }
 	for want, confs := range map[string][]locktest.Config{
@@ -244,6 +267,7 @@ func TestBadConfig(t *testing.T) {
 }
 
 func TestErrorsOfAddAndRemove(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		fixed := newSimulatedCluster(t, locktest.Config{Replicas: 1})
 		_, err := fixed.Add()

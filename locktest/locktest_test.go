@@ -84,7 +84,7 @@ func (w *witness) count() int {
 func (w *witness) goesOn(t *testing.T, when string) {
 	t.Helper()
 	before := w.count()
-	require.Eventually(t, func() bool { return w.count() >= before+10 }, testenv.Patience, time.Millisecond, "no grants: %s", when)
+	require.Eventually(t, func() bool { return w.count() >= before+10 }, testenv.Patience, 20*time.Millisecond, "no grants: %s", when)
 }
 
 // keep takes the lock and does not give it back.
@@ -105,6 +105,7 @@ func work(ctx context.Context, c *locktest.Cluster, replica uint64, w *witness) 
 		if err == nil {
 			wait = least / 2
 			w.granted(h)
+			time.Sleep(20 * time.Millisecond) // so that a second grant would meet this one
 			w.ending(h)
 			_ = h.Release(try) // when it cannot be confirmed, it goes on in the background
 		} else if errors.Is(err, quorumlock.ErrClosed) {
@@ -159,9 +160,15 @@ var faults = []struct {
 }
 
 // Under each fault and after it, nobody is granted what another still has, and tokens grow.
-func TestNoLockIsGrantedTwice(t *testing.T) { inBothDeployments(t, 5, testNoLockIsGrantedTwice) }
+func TestNoLockIsGrantedTwice(t *testing.T) {
+	t.Parallel()
+	inBothDeployments(t, 5, testNoLockIsGrantedTwice)
+}
 
 func testNoLockIsGrantedTwice(t *testing.T, conf locktest.Config) {
+	if conf.Instances > 0 {
+		testenv.SkipSlow(t)
+	}
 	conf.Options = func(o *quorumlock.Options) { o.SessionTTL = 1500 * time.Millisecond }
 	c := newSimulatedCluster(t, conf)
 	w := &witness{live: make(map[*quorumlock.Hold]bool)}
@@ -209,10 +216,15 @@ func testNoLockIsGrantedTwice(t *testing.T, conf locktest.Config) {
 }
 
 func TestPowerLossOfAMajorityLosesNoGrant(t *testing.T) {
-	c := newCluster(t, locktest.Config{Options: lasting})
+	t.Parallel()
+	synctest.Test(t, testPowerLossOfAMajorityLosesNoGrant)
+}
+
+func testPowerLossOfAMajorityLosesNoGrant(t *testing.T) {
+	c := newSimulatedCluster(t, locktest.Config{Options: lasting})
 	holds := make(map[string]*quorumlock.Hold)
 	var newest fencing.Token
-	for i := range 40 {
+	for i := range testenv.Sized(40, 8) {
 		name := fmt.Sprintf("account/%d", i)
 		h, err := c.Node(uint64(4+i%2)).Acquire(soon(t), name)
 		require.NoError(t, err)
@@ -237,7 +249,10 @@ func TestPowerLossOfAMajorityLosesNoGrant(t *testing.T) {
 	}
 }
 
-func TestMinorityRefuses(t *testing.T) { synctest.Test(t, testMinorityRefuses) }
+func TestMinorityRefuses(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, testMinorityRefuses)
+}
 
 func testMinorityRefuses(t *testing.T) {
 	c := newSimulatedCluster(t, locktest.Config{Replicas: 3})
@@ -256,6 +271,7 @@ func testMinorityRefuses(t *testing.T) {
 }
 
 func TestMovedClockEndsTrustAndNothingElse(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, locktest.Config{Replicas: 3, Options: lasting})
 	h, err := c.Node(1).Acquire(soon(t), "x")
 	require.NoError(t, err)
@@ -273,7 +289,10 @@ func TestMovedClockEndsTrustAndNothingElse(t *testing.T) {
 // A holder whose clock stands still believes in its lock after another was granted it, as one
 // that a hypervisor stopped: what is left is the token. One whose clock is fast gives its
 // lock up long before.
-func TestWrongClocks(t *testing.T) { synctest.Test(t, testWrongClocks) }
+func TestWrongClocks(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, testWrongClocks)
+}
 
 func testWrongClocks(t *testing.T) {
 	c := newSimulatedCluster(t, locktest.Config{Options: lasting})
@@ -304,7 +323,10 @@ func testWrongClocks(t *testing.T) {
 }
 
 // Each group has a leader of its own.
-func TestLeadersOfGroups(t *testing.T) { synctest.Test(t, testLeadersOfGroups) }
+func TestLeadersOfGroups(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, testLeadersOfGroups)
+}
 
 func testLeadersOfGroups(t *testing.T) {
 	c := newSimulatedCluster(t, locktest.Config{Replicas: 3, Options: func(o *quorumlock.Options) {
@@ -330,7 +352,10 @@ func testLeadersOfGroups(t *testing.T) {
 }
 
 // What a paused leader still had to say comes late, and does no harm.
-func TestPausedHolderLosesItsLock(t *testing.T) { synctest.Test(t, testPausedHolderLosesItsLock) }
+func TestPausedHolderLosesItsLock(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, testPausedHolderLosesItsLock)
+}
 
 func testPausedHolderLosesItsLock(t *testing.T) {
 	c := newSimulatedCluster(t, locktest.Config{Replicas: 3, Options: lasting})
@@ -355,6 +380,8 @@ func testPausedHolderLosesItsLock(t *testing.T) {
 //
 // In etcd-io/etcd#12528 and #15247, a leader that was stuck on its disk revoked leases that were still being renewed.
 func TestLeaderWithAStalledDiskExpiresNobody(t *testing.T) {
+	t.Parallel()
+	testenv.SkipSlow(t)
 	synctest.Test(t, testLeaderWithAStalledDiskExpiresNobody)
 }
 
@@ -391,7 +418,10 @@ func testLeaderWithAStalledDiskExpiresNobody(t *testing.T) {
 }
 
 // A test that fails amid a fault ends all the same.
-func TestCloseWithAStalledDisk(t *testing.T) { synctest.Test(t, testCloseWithAStalledDisk) }
+func TestCloseWithAStalledDisk(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, testCloseWithAStalledDisk)
+}
 
 func testCloseWithAStalledDisk(t *testing.T) {
 	c := newSimulatedCluster(t, locktest.Config{Replicas: 3})
@@ -406,6 +436,7 @@ func testCloseWithAStalledDisk(t *testing.T) {
 }
 
 func TestFailedDiskEndsTheReplicaAndNotTheProcess(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, testFailedDiskEndsTheReplicaAndNotTheProcess)
 }
 
@@ -437,6 +468,7 @@ func testFailedDiskEndsTheReplicaAndNotTheProcess(t *testing.T) {
 }
 
 func TestCloseIsIdempotentAlsoAmidFaults(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, locktest.Config{Replicas: 3})
 	c.Pause(1)
 	c.FailDisk(2)
@@ -449,7 +481,10 @@ func TestCloseIsIdempotentAlsoAmidFaults(t *testing.T) {
 }
 
 // As the package's comment shows it.
-func TestPartitionLeavesOneHolder(t *testing.T) { synctest.Test(t, testPartitionLeavesOneHolder) }
+func TestPartitionLeavesOneHolder(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, testPartitionLeavesOneHolder)
+}
 
 func testPartitionLeavesOneHolder(t *testing.T) {
 	c := newSimulatedCluster(t, locktest.Config{})
@@ -468,7 +503,10 @@ func testPartitionLeavesOneHolder(t *testing.T) {
 }
 
 // A client's lock of the fast tier outlives every replica but the one that owns its slot, and is lost with that in time.
-func TestFastTier(t *testing.T) { synctest.Test(t, testFastTier) }
+func TestFastTier(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, testFastTier)
+}
 
 func testFastTier(t *testing.T) {
 	c := newSimulatedCluster(t, locktest.Config{Options: lasting})

@@ -83,6 +83,7 @@ func (m *replicaMachine) open(o quorumlock.Options) (*quorumlock.Node, error) {
 		return nil, err
 	}
 	probe.Install(&o, &lab.Hardware{Listen: net.Listen, Dial: net.Dial, Faults: net.PeerFaults, Disk: m.disk, Clock: m.clock.Now, OnClose: m.onClose})
+	probe.Overrides(&o).Platform.SegmentSize = 32 << 10 // each sync copies the segment
 	return quorumlock.Open(o)
 }
 

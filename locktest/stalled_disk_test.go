@@ -17,6 +17,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
 )
 
@@ -52,6 +53,9 @@ func (b *logBuffer) String() string {
 func runStalled(t *testing.T, test func(t *testing.T, r *stalledReplica)) {
 	for role, offset := range map[string]uint64{"leader": 0, "follower": 1} {
 		t.Run(role, func(t *testing.T) {
+			if offset > 0 {
+				testenv.SkipSlow(t)
+			}
 			synctest.Test(t, func(t *testing.T) {
 				var (
 					logs    [6]logBuffer
@@ -78,6 +82,7 @@ func runStalled(t *testing.T, test func(t *testing.T, r *stalledReplica)) {
 }
 
 func TestShutdownKeepsItsDeadlineOnAStalledDisk(t *testing.T) {
+	t.Parallel()
 	runStalled(t, func(t *testing.T, r *stalledReplica) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
@@ -104,6 +109,7 @@ func TestShutdownKeepsItsDeadlineOnAStalledDisk(t *testing.T) {
 }
 
 func TestShutdownAfterItsDeadlineStopsAHealthyReplica(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newSimulatedCluster(t, locktest.Config{Options: productionTimeouts})
 		c.SlowDisk(1, 20*time.Millisecond)
@@ -117,6 +123,7 @@ func TestShutdownAfterItsDeadlineStopsAHealthyReplica(t *testing.T) {
 }
 
 func TestStatusNamesAStalledDisk(t *testing.T) {
+	t.Parallel()
 	runStalled(t, func(t *testing.T, r *stalledReplica) {
 		for waited := time.Duration(0); waited < 10*time.Second; waited += 100 * time.Millisecond {
 			if s := r.node.Status(); s.Health.Level != quorumlock.HealthOK || waited > 2*time.Second {

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
 )
 
@@ -34,9 +35,11 @@ func settledCluster(t *testing.T, leaders ...uint64) *locktest.Cluster {
 
 // The offsets put the target's shutdown before, into and after the transfer, which slow syncs stretch over some milliseconds.
 func TestLeaderAndTargetShutDownTogether(t *testing.T) {
+	t.Parallel()
 	const ms = time.Millisecond
+	offsets := []time.Duration{2 * ms, -ms, 0, 4 * ms, 6 * ms, 8 * ms, 12 * ms, 30 * ms}
 	for _, leaders := range [][]uint64{{1}, {1, 2, 1}} {
-		for _, offset := range []time.Duration{-ms, 0, 2 * ms, 4 * ms, 6 * ms, 8 * ms, 12 * ms, 30 * ms} {
+		for _, offset := range offsets[:testenv.Sized(len(offsets), 1)] {
 			t.Run(fmt.Sprintf("leaders %v, target after %v", leaders, offset), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					c := settledCluster(t, leaders...)
@@ -62,6 +65,7 @@ func TestLeaderAndTargetShutDownTogether(t *testing.T) {
 
 // A target that stops without a goodbye is passed over before the leader leaves.
 func TestShutdownPassesOverACrashedTarget(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := settledCluster(t, 1)
 		require.NoError(t, c.Crash(2))
