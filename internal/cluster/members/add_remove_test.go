@@ -386,6 +386,9 @@ func TestMembersLateInitialMember(t *testing.T) {
 		c.Schedule().MoveTo(addrs[1])
 		require.NoError(t, c.Replica(1).Admin().AddReplica(ctx, 5, addrs[1]))
 		c.StartReplicas(5)
+		for _, n := range c.Running() { // a replica reads removals some time after it has applied them
+			testenv.Eventually(t, "it can tell of the removal", func() bool { return n.PeerStore().Removed(2) })
+		}
 		c.Replica(4).Start()
 		require.NoError(t, c.Replica(4).Ready(ctx))
 		simtest.GoesOn(t, c.ByID())
