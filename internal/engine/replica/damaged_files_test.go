@@ -10,10 +10,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/engine/raftlog"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // Each file but the log's, when missing, cut or older than the rest, gives a whole replica or a refusal that names it and a repair.
-func TestEachFileDamaged(t *testing.T) { synctest.Test(t, testEachFileDamaged) }
+func TestEachFileDamaged(t *testing.T) {
+	testenv.SkipSlow(t)
+	synctest.Test(t, testEachFileDamaged)
+}
 
 func testEachFileDamaged(t *testing.T) {
 	type refused struct{ missing, cut, older bool }

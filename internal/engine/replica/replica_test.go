@@ -468,10 +468,10 @@ func testReplicaSnapshot(t *testing.T) {
 
 // Close with a thousand proposals under way: they fail or are in the log, and
 // the machine is not called afterwards.
-func TestReplicaCloseUnderLoad(t *testing.T) { synctest.Test(t, testReplicaCloseUnderLoad) }
-
-func testReplicaCloseUnderLoad(t *testing.T) {
-	c := newSimulatedReplicas(t, 3)
+// It runs in real time, since the load would keep simulated time from passing.
+func TestReplicaCloseUnderLoad(t *testing.T) {
+	testenv.SkipRealTime(t)
+	c := newReplicas(t, 3)
 	c.openAll()
 	leader := c.leader()
 	for _, id := range []uint64{leader, leader%3 + 1} {

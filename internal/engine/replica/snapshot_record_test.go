@@ -237,7 +237,10 @@ func useEngineFS(t *testing.T, files vfs.FS) {
 }
 
 // A crash while a snapshot is saved, received or removed, and another while the next start cleans up, leave a directory that opens.
-func TestCrashDuringASnapshot(t *testing.T) { synctest.Test(t, testCrashDuringASnapshot) }
+func TestCrashDuringASnapshot(t *testing.T) {
+	testenv.SkipSlow(t)
+	synctest.Test(t, testCrashDuringASnapshot)
+}
 
 func testCrashDuringASnapshot(t *testing.T) {
 	c := newSimulatedReplicas(t, 3)
