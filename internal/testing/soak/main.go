@@ -1,6 +1,6 @@
 // Command soak plays tests/simulation from fresh seeds, one process for each core, for as
 // long as it is told to: over the simulated log, with real replicas, or with identical instances. It can also set back
-// the directories of a cluster in real time. It stops at the first violation, and shows the
+// the directories of a cluster. It stops at the first violation, and shows the
 // seed and where its history was saved.
 //
 //	go run ./internal/testing/soak -for 1h
