@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"time"
 
 	"github.com/quorumlock/quorumlock"
@@ -70,6 +71,11 @@ type Options struct {
 // run out, which takes up to their TTL. It does not wait if that process called Detach. If ctx is done earlier, the
 // next attempt starts the wait over, and the locks are not granted to anyone else in the meantime.
 func Connect(ctx context.Context, o Options) (*quorumlock.Node, error) {
+	return connectOver(ctx, o, new(net.Dialer).DialContext, quorumlock.Options{})
+}
+
+// connectOver is Connect over the network of dial. The client's options start from base, in which tests set a clock.
+func connectOver(ctx context.Context, o Options, dial dialFunc, base quorumlock.Options) (*quorumlock.Node, error) {
 	urls, err := parseReplicas(o.Replicas, o.TLS)
 	if err != nil {
 		return nil, err
@@ -86,13 +92,15 @@ func Connect(ctx context.Context, o Options) (*quorumlock.Node, error) {
 	// Locks whose names begin with "fast/" are partitioned into slots, each served by one replica. slotDialer opens the
 	// extra links to those replicas.
 	linkDialer, slotDialer := newDialer(urls, o.TLS, o.Token), newDialer(urls, o.TLS, o.Token)
+	linkDialer.dialTCP, slotDialer.dialTCP = dial, dial
+	base.Owner, base.SessionTTL, base.Logger = o.Owner, o.SessionTTL, o.Logger
+	base.OnJeopardy, base.Quotas, base.Tracer = o.OnJeopardy, o.Quotas, o.Tracer
 	// openClient may call the function twice. Earlier versions treated a trailing newline as part of the identity, so
 	// the first call keeps the newline, to resume their locks. If there are none to resume, a second call connects
 	// without the newline, starting at the address that has just worked.
 	node, err := id.openClient(ctx, func(clientIdentity *link.Identity) (*quorumlock.Node, error) {
 		linkDialer.repeatLastAddress()
-		node, err := link.Connect(ctx, &quorumlock.Options{Owner: o.Owner, SessionTTL: o.SessionTTL, Logger: o.Logger,
-			OnJeopardy: o.OnJeopardy, Quotas: o.Quotas, Tracer: o.Tracer},
+		node, err := link.Connect(ctx, new(base),
 			link.Route{Dial: linkDialer.dial, DialSlot: slotDialer.dial, Addresses: linkDialer.addressCount, Cluster: o.Cluster, Identity: clientIdentity})
 		if err != nil {
 			return nil, err

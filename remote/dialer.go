@@ -31,6 +31,7 @@ type dialer struct {
 	tls         *tls.Config
 	token       func(ctx context.Context) (string, error) // may be nil
 	lookup      func(ctx context.Context, host string) (addresses []string, err error)
+	dialTCP     dialFunc
 
 	mu           sync.Mutex
 	nextIndex    uint64 // position of the next dial in the round-robin order
@@ -39,8 +40,10 @@ type dialer struct {
 	lastDenial   error  // most recent of those failures that was a 401 or 403
 }
 
+type dialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
+
 func newDialer(urls []*url.URL, conf *tls.Config, token func(context.Context) (string, error)) *dialer {
-	d := &dialer{addressSeed: maphash.MakeSeed(), tls: conf, token: token, lookup: net.DefaultResolver.LookupHost, maxHostAddrs: 1}
+	d := &dialer{addressSeed: maphash.MakeSeed(), tls: conf, token: token, lookup: net.DefaultResolver.LookupHost, dialTCP: new(net.Dialer).DialContext, maxHostAddrs: 1}
 	for _, i := range rand.Perm(len(urls)) {
 		d.urls = append(d.urls, urls[i].JoinPath(linkPath))
 	}
@@ -88,7 +91,7 @@ func (d *dialer) newTransport(address string) *http.Transport {
 		TLSClientConfig: cloneTLS(d.tls),
 		Protocols:       new(http.Protocols),
 		DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, network, address)
+			return d.dialTCP(ctx, network, address)
 		},
 	}
 	t.Protocols.SetHTTP1(true) // a link hijacks its connection, which requires HTTP/1.1

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -27,20 +28,33 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// A cluster is five replicas that serve clients on loopback.
+// A cluster is five replicas that serve clients.
 type cluster struct {
 	t       *testing.T
 	web     map[uint64]string
 	nodes   map[uint64]*testcluster.Node
 	servers map[uint64]*http.Server
+	machine // of the servers and their clients
 }
 
+// newCluster runs on loopback in real time. Its test must not be parallel: on a busy machine, the replicas of several
+// clusters in one process starve each other.
 func newCluster(t *testing.T) *cluster {
-	c := &cluster{t: t, web: map[uint64]string{}, nodes: map[uint64]*testcluster.Node{}, servers: map[uint64]*http.Server{}}
-	replicas := testcluster.NewOn(t, testcluster.Loopback, testcluster.Members(5), func(o *quorumlock.Options) { o.SessionTTL = testcluster.SessionTTL })
+	return serveCluster(t, testcluster.NewOn(t, testcluster.Loopback, testcluster.Members(5)), realMachine(t))
+}
+
+// newSimulatedCluster is newCluster for a bubble.
+func newSimulatedCluster(t *testing.T) *cluster {
+	replicas := testcluster.New(t, testcluster.Members(5))
+	return serveCluster(t, replicas, simulatedMachine(replicas))
+}
+
+func serveCluster(t *testing.T, replicas *testcluster.Cluster, m machine) *cluster {
+	c := &cluster{t: t, machine: m, web: map[uint64]string{}, nodes: map[uint64]*testcluster.Node{}, servers: map[uint64]*http.Server{}}
 	for _, n := range replicas.Nodes {
 		id := n.Options.ReplicaID
-		c.nodes[id], c.web[id] = n, testenv.FreeAddresses(t, 1)[0]
+		n.Options.SessionTTL = testcluster.SessionTTL
+		c.nodes[id], c.web[id] = n, m.newAddress()
 		c.open(id)
 		t.Cleanup(func() { require.NoError(t, c.servers[id].Close()) })
 	}
@@ -55,12 +69,7 @@ func (c *cluster) soon() context.Context {
 }
 
 func (c *cluster) open(id uint64) {
-	n := c.nodes[id].Start().Node
-	l, err := net.Listen("tcp", c.web[id])
-	require.NoError(c.t, err)
-	server := &http.Server{Handler: NewHandler(n, HandlerOptions{}), Protocols: Protocols()}
-	c.servers[id] = server
-	go func() { _ = server.Serve(l) }()
+	c.servers[id] = c.serve(c.t, c.web[id], NewHandler(c.nodes[id].Start().Node, HandlerOptions{}))
 }
 
 func (c *cluster) close(id uint64) {
@@ -73,7 +82,7 @@ func (c *cluster) connect() *quorumlock.Node {
 	for _, address := range c.web {
 		o.Replicas = append(o.Replicas, "http://"+address)
 	}
-	n, err := Connect(c.soon(), o)
+	n, err := connectOver(c.soon(), o, c.dial, c.base)
 	require.NoError(c.t, err)
 	c.t.Cleanup(func() {
 		begun := time.Now()
@@ -86,63 +95,64 @@ func (c *cluster) connect() *quorumlock.Node {
 // All replicas are restarted in turn while clients hold locks and work. No client loses a hold, and no two are
 // in one lock. With QUORUMLOCK_TEST_LONG=1 there are 200 clients.
 func TestRollingRestart(t *testing.T) {
-	t.Parallel()
-	c, clients := newCluster(t), 10
-	if os.Getenv(testenv.LongVar) != "" {
-		clients = 200
-	}
-	var holds []*quorumlock.Hold
-	var work sync.WaitGroup
-	stop := make(chan struct{})
-	var mu sync.Mutex
-	var last fencing.Token
-	var done atomic.Int64
-	for i := range clients {
-		client := c.connect()
-		for _, prefix := range []string{"", quorumlock.FastPrefix} {
-			h, err := client.Acquire(c.soon(), fmt.Sprintf("%sown %d", prefix, i))
-			require.NoError(t, err)
-			holds = append(holds, h)
+	synctest.Test(t, func(t *testing.T) {
+		c, clients := newSimulatedCluster(t), 10
+		if os.Getenv(testenv.LongVar) != "" {
+			clients = 200
 		}
-		work.Go(func() {
-			for ; ; testenv.Breathe() {
-				select {
-				case <-stop:
-					return
-				default:
-				}
-				err := client.Do(c.soon(), "shared work", func(_ context.Context, token fencing.Token) error {
-					if !mu.TryLock() {
-						return fmt.Errorf("two at once")
-					}
-					defer mu.Unlock()
-					if token <= last {
-						return fmt.Errorf("token %d after %d", token, last)
-					}
-					last = token
-					done.Add(1)
-					return nil
-				})
-				if err != nil {
-					t.Error(err)
-					return
-				}
+		var holds []*quorumlock.Hold
+		var work sync.WaitGroup
+		stop := make(chan struct{})
+		var mu sync.Mutex
+		var last fencing.Token
+		var done atomic.Int64
+		for i := range clients {
+			client := c.connect()
+			for _, prefix := range []string{"", quorumlock.FastPrefix} {
+				h, err := client.Acquire(c.soon(), fmt.Sprintf("%sown %d", prefix, i))
+				require.NoError(t, err)
+				holds = append(holds, h)
 			}
-		})
-	}
-	for id := uint64(1); id <= 5; id++ {
-		c.close(id)
-		c.open(id)
-		require.NoError(t, c.nodes[id].Ready(c.soon()))
-		before := done.Load()
-		testenv.Eventually(t, "the work goes on", func() bool { return done.Load() > before+2 || t.Failed() })
-	}
-	close(stop)
-	work.Wait()
-	for _, h := range holds {
-		require.NoError(t, h.Err())
-		require.NoError(t, h.Validate(c.soon()))
-	}
+			work.Go(func() {
+				for ; ; testenv.Breathe() {
+					select {
+					case <-stop:
+						return
+					default:
+					}
+					err := client.Do(c.soon(), "shared work", func(_ context.Context, token fencing.Token) error {
+						if !mu.TryLock() {
+							return fmt.Errorf("two at once")
+						}
+						defer mu.Unlock()
+						if token <= last {
+							return fmt.Errorf("token %d after %d", token, last)
+						}
+						last = token
+						done.Add(1)
+						return nil
+					})
+					if err != nil {
+						t.Error(err)
+						return
+					}
+				}
+			})
+		}
+		for id := uint64(1); id <= 5; id++ {
+			c.close(id)
+			c.open(id)
+			require.NoError(t, c.nodes[id].Ready(c.soon()))
+			before := done.Load()
+			testenv.Eventually(t, "the work goes on", func() bool { return done.Load() > before+2 || t.Failed() })
+		}
+		close(stop)
+		work.Wait()
+		for _, h := range holds {
+			require.NoError(t, h.Err())
+			require.NoError(t, h.Validate(c.soon()))
+		}
+	})
 }
 
 func TestConnectWithoutReplicas(t *testing.T) {

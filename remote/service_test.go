@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -17,6 +16,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"connectrpc.com/connect"
@@ -47,14 +47,13 @@ func needs(t *testing.T, program string, args ...string) {
 
 // door serves a proxy to all replicas of a cluster, and returns its address.
 func (c *cluster) door() string {
-	proxy, err := NewProxy(c.urls(), nil)
+	handler, err := NewProxy(c.urls(), nil)
 	require.NoError(c.t, err)
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(c.t, err)
-	server := &http.Server{Handler: proxy, Protocols: Protocols()}
-	go func() { _ = server.Serve(l) }()
+	handler.(*longLivedLimiter).next.(*proxy).pool.dial = c.dial
+	address := c.newAddress()
+	server := c.serve(c.t, address, handler)
 	c.t.Cleanup(func() { require.NoError(c.t, server.Close()) })
-	return l.Addr().String()
+	return address
 }
 
 func (c *cluster) urls() (urls []string) {
@@ -66,7 +65,6 @@ func (c *cluster) urls() (urls []string) {
 
 // Each curl command of docs/CLIENTS.md does what it says.
 func TestServiceDocument(t *testing.T) {
-	t.Parallel()
 	needs(t, "curl", "--version")
 	page, err := os.ReadFile("../docs/CLIENTS.md")
 	require.NoError(t, err)
@@ -146,7 +144,6 @@ func shape(name string, v any) any {
 
 // A client that Debian's grpcio and protoc make of the contract, over gRPC.
 func TestPython(t *testing.T) {
-	t.Parallel()
 	python := "/usr/bin/python3" // for which Debian has packages
 	needs(t, python, "-c", "import grpc, grpc_tools")
 	dir := t.TempDir()
@@ -159,7 +156,6 @@ func TestPython(t *testing.T) {
 
 // A client of @connectrpc/connect-node, over gRPC-Web and gRPC.
 func TestNode(t *testing.T) {
-	t.Parallel()
 	needs(t, "npm", "--version")
 	dir := filepath.Join(t.TempDir(), "node")
 	require.NoError(t, os.CopyFS(dir, os.DirFS("testdata/node")))
@@ -187,47 +183,49 @@ func run(t *testing.T, env []string, program string, args ...string) {
 
 // A waiting call outlives the replica that serves it: the proxy repeats it elsewhere, and it keeps its place.
 func TestProxyRepeatsAWait(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t)
-	transport := newHTTP2Transport(nil)
-	client := quorumlockv1connect.NewLockServiceClient(&http.Client{Transport: transport}, "http://"+c.door(), connect.WithGRPC())
-	open := func(name string) string {
-		s, err := client.OpenSession(c.soon(), &quorumlockv1.OpenSessionRequest{Client: name, TtlMs: 300_000})
-		require.NoError(t, err)
-		return s.SessionId
-	}
-	acquire := func(session string, wait time.Duration) (*quorumlockv1.AcquireResponse, error) {
-		return client.Acquire(t.Context(), &quorumlockv1.AcquireRequest{SessionId: session, Name: "a", WaitMs: uint32(wait.Milliseconds())})
-	}
-	holder, waiter := open("holder"), open("waiter")
-	h, err := acquire(holder, 0)
-	require.NoError(t, err)
-	require.True(t, h.Granted)
-	got := make(chan *quorumlockv1.AcquireResponse, 1)
-	go func() {
-		g, err := acquire(waiter, 5*time.Minute) // in which all replicas are restarted
-		if err != nil {
-			t.Error(err)
+	synctest.Test(t, func(t *testing.T) {
+		c := newSimulatedCluster(t)
+		transport := newHTTP2Transport(nil)
+		transport.DialContext = c.dial
+		client := quorumlockv1connect.NewLockServiceClient(&http.Client{Transport: transport}, "http://"+c.door(), connect.WithGRPC())
+		open := func(name string) string {
+			s, err := client.OpenSession(c.soon(), &quorumlockv1.OpenSessionRequest{Client: name, TtlMs: 300_000})
+			require.NoError(t, err)
+			return s.SessionId
 		}
-		got <- g
-	}()
-	waits := func() bool {
-		d, err := client.Describe(c.soon(), &quorumlockv1.DescribeRequest{Name: "a"})
-		return err == nil && len(d.Lock.Waiters) == 1 && d.Lock.Waiters[0].Client == "waiter"
-	}
-	testenv.Eventually(t, "it waits", waits)
-	for id := uint64(1); id <= 5; id++ {
-		c.close(id)
-		c.open(id)
-		require.NoError(t, c.nodes[id].Ready(c.soon()))
-	}
-	testenv.Eventually(t, "it waits again", waits)
-	_, err = client.Release(c.soon(), &quorumlockv1.ReleaseRequest{SessionId: holder, Name: "a", Token: h.Token})
-	require.NoError(t, err)
-	next := <-got
-	require.NotNil(t, next)
-	require.True(t, next.Granted)
-	require.Greater(t, next.Token, h.Token)
+		acquire := func(session string, wait time.Duration) (*quorumlockv1.AcquireResponse, error) {
+			return client.Acquire(t.Context(), &quorumlockv1.AcquireRequest{SessionId: session, Name: "a", WaitMs: uint32(wait.Milliseconds())})
+		}
+		holder, waiter := open("holder"), open("waiter")
+		h, err := acquire(holder, 0)
+		require.NoError(t, err)
+		require.True(t, h.Granted)
+		got := make(chan *quorumlockv1.AcquireResponse, 1)
+		go func() {
+			g, err := acquire(waiter, 5*time.Minute) // in which all replicas are restarted
+			if err != nil {
+				t.Error(err)
+			}
+			got <- g
+		}()
+		waits := func() bool {
+			d, err := client.Describe(c.soon(), &quorumlockv1.DescribeRequest{Name: "a"})
+			return err == nil && len(d.Lock.Waiters) == 1 && d.Lock.Waiters[0].Client == "waiter"
+		}
+		testenv.Eventually(t, "it waits", waits)
+		for id := uint64(1); id <= 5; id++ {
+			c.close(id)
+			c.open(id)
+			require.NoError(t, c.nodes[id].Ready(c.soon()))
+		}
+		testenv.Eventually(t, "it waits again", waits)
+		_, err = client.Release(c.soon(), &quorumlockv1.ReleaseRequest{SessionId: holder, Name: "a", Token: h.Token})
+		require.NoError(t, err)
+		next := <-got
+		require.NotNil(t, next)
+		require.True(t, next.Granted)
+		require.Greater(t, next.Token, h.Token)
+	})
 }
 
 // The application decides on each call, and a session belongs to whoever has opened it.

@@ -22,7 +22,6 @@ const installedVar = "QUORUMLOCK_TEST_INSTALLED"
 
 // The programs under "Python and Node" in docs/CLIENTS.md are short, and do what they say.
 func TestThinClientsInTheManual(t *testing.T) {
-	t.Parallel()
 	if os.Getenv(foreignVar) == "" && os.Getenv(installedVar) == "" {
 		t.Skipf("set %s=1 to run Python and Node", foreignVar)
 	}
