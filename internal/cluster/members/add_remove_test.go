@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
@@ -239,6 +240,7 @@ func TestMembersAllReplaced(t *testing.T) {
 		leave := make(map[uint64]func())
 		fight := func(id uint64) {
 			n := c.Replica(id)
+			n.Host.SetRoundTrip(10 * time.Millisecond) // so that grants are in flight during each change
 			ctx, cancel := context.WithCancel(t.Context())
 			left := make(chan struct{})
 			leave[id] = func() { cancel(); <-left }
