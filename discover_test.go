@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
@@ -130,7 +131,7 @@ func TestDiscoverIsChecked(t *testing.T) {
 
 func TestDiscoverLeavesTheDirectoryOfAReplicaAlone(t *testing.T) {
 	address, dir := testenv.FreeAddresses(t, 1)[0], t.TempDir()
-	replica := Options{Peers: []string{address}, Address: address, Dir: dir}
+	replica := Options{Peers: []string{address}, Address: address, Dir: dir, ElectionTimeout: limits.MinElectionTimeout}
 	replica.overrides.Grace = time.Nanosecond
 	run := func() string {
 		n, err := Open(replica)

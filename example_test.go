@@ -13,19 +13,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/testing/ports"
 )
 
-// openOne opens a cluster of one replica, which is what an example needs. A real
-// one has five, each in a process of its own.
-func openOne() (*quorumlock.Node, func()) {
-	opts := quorumlock.Dev()
-	opts.Owner = "worker-1"
-	opts.SessionTTL = time.Minute
-	node, err := quorumlock.Open(opts)
-	if err != nil {
-		log.Fatal(err)
-	}
-	return node, func() { node.Close() }
-}
-
 // freeAddress returns an address of this machine that nobody else gets until free is called.
 func freeAddress() (addr string, free func()) {
 	addrs, free, err := ports.Claim("127.0.0.1", 1)
@@ -83,7 +70,7 @@ func ExampleNode_Acquire() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	short, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
+	short, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
 	defer cancel()
 	_, err = node.Acquire(short, "report")
 	fmt.Println(errors.Is(err, context.DeadlineExceeded)) // and ErrHeld, if the request reached the queue
