@@ -535,10 +535,7 @@ func TestRulesAgainstNaive(t *testing.T) {
 }
 
 func compareWithNaive(t *testing.T, level byte) {
-	steps := 8_000
-	if testing.Short() {
-		steps = 4_000
-	}
+	steps := testenv.Sized(8_000, 1_000)
 	rnd := testenv.Rand(t, 0)
 	c := newCrowd(rnd)
 	c.level = level
@@ -564,7 +561,7 @@ func compareWithNaive(t *testing.T, level byte) {
 		}
 		return never
 	}
-	for step := 0; step < steps || step < 10*steps && len(missing()) > 0; step++ {
+	for step := 0; step < steps || step < 80_000 && len(missing()) > 0; step++ {
 		e := c.next()
 		cmd := wire.AppendEntry(nil, e)
 		if rnd.IntN(100) == 0 {

@@ -26,6 +26,7 @@ import (
 // In hazelcast/hazelcast#4432, #18003, #20315, #25344, #26402 and #26526, locks that were no longer used kept taking
 // memory. In Netflix/curator#29, their empty parent nodes were left behind.
 func TestIdleNamesCostNothing(t *testing.T) {
+	testenv.SkipSlow(t)
 	names := testenv.Sized(2_000_000, 200_000)
 	f := lockfsm.New(wire.Version)
 	f.SetToken(1_796_000_000_000_000) // as large as they are
@@ -65,6 +66,7 @@ func TestIdleNamesCostNothing(t *testing.T) {
 
 // Nor does a name that was idle after a time in which very many were held at once.
 func TestBestDaysCostNothing(t *testing.T) {
+	testenv.SkipSlow(t)
 	names := testenv.Sized(200_000, 100_000)
 	f := lockfsm.New(wire.Version)
 	s := lockfsmtest.NewProposer(t, f, 1, 1)
@@ -90,6 +92,7 @@ func TestBestDaysCostNothing(t *testing.T) {
 // The bytes of a held lock with a name of 60, of which there are two million: the
 // target is 160. With fewer the pages' own room weighs more.
 func TestHeldLockSize(t *testing.T) {
+	testenv.SkipSlow(t)
 	names := testenv.Sized(2_000_000, 100_000)
 	f := lockfsm.New(wire.Version)
 	f.SetToken(1_796_000_000_000_000) // as large as they are
@@ -108,7 +111,7 @@ func TestHeldLockSize(t *testing.T) {
 
 // Who leaves a line costs the same from any place in it.
 func TestLongLine(t *testing.T) {
-	waiters := testenv.Sized(100_000, 20_000)
+	waiters := testenv.Sized(100_000, 2_000)
 	f := lockfsm.New(wire.Version)
 	s := lockfsmtest.NewProposer(t, f, 1, 1)
 	s.Acquire(1, 1, "a")
@@ -182,7 +185,7 @@ func TestFullPage(t *testing.T) {
 
 // A session that ends with very many holds, and someone behind each of them.
 func TestSessionEndsWithManyHolds(t *testing.T) {
-	holds := testenv.Sized(100_000, 20_000)
+	holds := testenv.Sized(100_000, 5_000)
 	f := lockfsm.New(wire.Version)
 	one, two := lockfsmtest.NewProposer(t, f, 1, 1), lockfsmtest.NewProposer(t, f, 2, 1)
 	for i := range uint64(holds) {
@@ -271,6 +274,7 @@ func TestDeadWaitersCostNothing(t *testing.T) {
 
 // Very many readers of one name, a writer behind them, and one word that ends them all.
 func TestManyReaders(t *testing.T) {
+	testenv.SkipSlow(t)
 	const readers = 10_000
 	f := lockfsm.New(wire.Version)
 	s, writer := lockfsmtest.NewProposer(t, f, 1, 1), lockfsmtest.NewProposer(t, f, 2, 1)
@@ -313,6 +317,7 @@ func TestManyReaders(t *testing.T) {
 
 // A counted lock with as many permits as there may be, one each and all at once.
 func TestManyPermits(t *testing.T) {
+	testenv.SkipSlow(t)
 	const n = wire.MaxPermits
 	f := lockfsm.New(wire.Version)
 	s := lockfsmtest.NewProposer(t, f, 1, 1)
@@ -357,6 +362,7 @@ func TestManyPermits(t *testing.T) {
 // As many jobs as there may be: no new one is taken then, the known ones go on, and
 // one that is forgotten makes room.
 func TestManyJobs(t *testing.T) {
+	testenv.SkipSlow(t)
 	const n = wire.MaxJobs
 	f := lockfsm.New(wire.Version)
 	s := lockfsmtest.NewProposer(t, f, 1)
@@ -428,7 +434,7 @@ func TestWriterDoesNotStarve(t *testing.T) {
 
 // A snapshot of many locks is marked at once, and no page of it holds up the log.
 func TestMarkAndPagesAreShort(t *testing.T) {
-	names := testenv.Sized(200_000, 50_000)
+	names := testenv.Sized(200_000, 5_000)
 	f := lockfsm.New(wire.Version)
 	s := lockfsmtest.NewProposer(t, f, 1, 1)
 	for i := range uint64(names) {

@@ -170,8 +170,9 @@ func (s *story) apply(cmd, other []byte) {
 	s.bytes = s.fsm.View().Bytes()
 	require.Equal(s.t, s.bytes, restored.View().Bytes())
 	require.Equal(s.t, s.bytes, s.watched.View().Bytes(), "somebody watches, and the state is another")
-	require.Equal(s.t, describeFSM(s.fsm), describeFSM(s.strange))
-	require.Equal(s.t, describeFSM(s.fsm), describeFSM(restored))
+	state := describeFSM(s.fsm)
+	require.Equal(s.t, state, describeFSM(s.strange))
+	require.Equal(s.t, state, describeFSM(restored))
 	require.Equal(s.t, timesOf(s.fsm), timesOf(restored))
 	Check(s.t, s.fsm)
 	Check(s.t, restored)
@@ -473,7 +474,9 @@ func describeFSM(f *FSM) string {
 		b.WriteByte('\n')
 	}
 	for i := range Pages {
-		for _, name := range slices.Sorted(slices.Values(f.table.names(i))) {
+		names := f.table.names(i)
+		slices.Sort(names) // slices.Sorted would allocate for each empty page
+		for _, name := range names {
 			b.WriteString(describeLine(f.table.queue(name)) + "\n")
 		}
 	}

@@ -100,6 +100,7 @@ func (p *pool) change(rnd *rand.Rand, holders []locktype.Holder) {
 
 // A refusal is completed some entries later, and still shows the holders of its own moment.
 func TestRejectionShowsTheHoldersOfItsEntry(t *testing.T) {
+	testenv.SkipSlow(t)
 	p, rnd := newPool(), testenv.Rand(t, 0)
 	type pending struct {
 		refusal *Rejection

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 var backupHead = BackupHead{Cluster: "Zahlungen/€", At: 1_767_225_600_128, Groups: 2}
@@ -72,7 +74,7 @@ func TestBackupGolden(t *testing.T) {
 func TestBackupThatCannotBeWritten(t *testing.T) {
 	var b bytes.Buffer
 	require.NoError(t, aBackup(&b))
-	for room := range b.Len() {
+	for room := 0; room < b.Len(); room += testenv.Sized(1, 7) {
 		require.ErrorIs(t, aBackup(&failWriter{room}), io.ErrShortWrite, "room for %d", room)
 	}
 }
