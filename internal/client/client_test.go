@@ -22,6 +22,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simlog"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -133,7 +134,7 @@ func TestClientsMoveWithBatchesUnderWay(t *testing.T) {
 			c := client()
 			for i := range 8 {
 				work.Go(func() {
-					for k := range 20 {
+					for k := range testenv.Sized(20, 5) {
 						name := fmt.Sprintf("job %d", (i+k)%5)
 						h, err := c.Acquire(ctx, name)
 						require.NoError(t, err)
@@ -463,7 +464,7 @@ func TestLongSessionOfAClientOfSeveralGroups(t *testing.T) {
 		require.NoError(t, err)
 		simtest.Elapse(time.Second) // OpenSession waits for one group only
 		l.Cut()
-		simtest.Elapse(5 * time.Minute)
+		simtest.Elapse(time.Duration(testenv.Sized(5, 1)) * time.Minute)
 		l.Cut(1, 2, 3)
 		require.NoError(t, h.Validate(simtest.Soon(t)))
 		require.NoError(t, h.Release(simtest.Soon(t)))

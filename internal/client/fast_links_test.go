@@ -14,6 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 func holdInEachSlot(t *testing.T, n *quorumlock.Node) (holds []*quorumlock.Hold) {
@@ -50,6 +51,9 @@ func TestConnectionsOfAFastClient(t *testing.T) {
 		"an older replica": {[]uint64{1, 2, 3, 4, 5}, simtest.WithoutStreams, 1 + shard.Slots, 1 + shard.Slots},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name == "one address" {
+				testenv.SkipSlow(t)
+			}
 			simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 				client := simtest.WatchClient(t, l, c.wrap, c.addresses...)
 				defer client.Close()

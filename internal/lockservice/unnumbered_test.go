@@ -11,6 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -149,7 +150,8 @@ func TestUnnumberedHolderIsToldOfAForcedRelease(t *testing.T) {
 // The lease is not over on arrival, unless a dead caller would keep its locks for more than two TTLs. It always ends before the
 // next grant on a clock that is slower by an eighth.
 func TestUnnumberedLeaseAfterALongWait(t *testing.T) {
-	for _, wait := range []time.Duration{time.Second, 2 * simtest.ServiceTTL, 8 * simtest.ServiceTTL, 10 * simtest.ServiceTTL, 60 * simtest.ServiceTTL} {
+	waits := []time.Duration{time.Second, 2 * simtest.ServiceTTL, 8 * simtest.ServiceTTL, 10 * simtest.ServiceTTL, 60 * simtest.ServiceTTL}
+	for _, wait := range waits[:testenv.Sized(len(waits), 2)] {
 		simtest.RunService(t, 2, func(s *simtest.Service) {
 			other := simtest.NameIn(s.Nodes[1], 1-shard.GroupOf("job", 2), "other")
 			h, id := s.Hold("job"), s.Session("worker", false)

@@ -21,6 +21,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -226,7 +227,7 @@ func TestWatchCanceledBeforeItsDecisionLeavesNothing(t *testing.T) {
 					return nil
 				}
 				c := client()
-				for range 11 {
+				for range testenv.Sized(11, 1) {
 					short, cancel := context.WithTimeout(t.Context(), time.Second)
 					var watches sync.WaitGroup
 					for range 100 {

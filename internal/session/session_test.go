@@ -84,7 +84,7 @@ func TestTwoGoroutinesOfOneSessionExcludeEachOther(t *testing.T) {
 func TestOwnSessionIsOpenedAgainAfterItWasLost(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		ctx := simtest.Soon(t)
-		for range 100 {
+		for range testenv.Sized(100, 5) {
 			h, err := nodes[1].Acquire(ctx, "job")
 			require.NoError(t, err)
 			s.Cut(1)
@@ -120,7 +120,7 @@ func TestShortestTTLSetsThePace(t *testing.T) {
 		simtest.Elapse(time.Minute)
 		short, err := nodes[1].OpenSession(simtest.Soon(t), quorumlock.TTL(5*time.Second))
 		require.NoError(t, err)
-		simtest.Elapse(10 * time.Minute)
+		simtest.Elapse(time.Duration(testenv.Sized(10, 1)) * time.Minute)
 		require.NoError(t, short.Err())
 		require.NoError(t, long.Err())
 	})

@@ -54,7 +54,7 @@ func indexed(n *quorumlock.Node) map[string]int {
 // Each page shows what a naive model has, whatever was taken or released since the page before.
 func TestPagesAgainstModel(t *testing.T) {
 	prefixes := []string{"", "a", "a/", "a/1", "b/", "fast/", "fast/1", "none"}
-	for _, seed := range simlog.Seeds(t, 2) {
+	for _, seed := range simlog.Seeds(t, testenv.Sized(2, 1)) {
 		simtest.RunWithClientsOf(t, 1+int(seed%2)*2, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 			rng, n := rand.New(rand.NewPCG(seed, 0)), l.Nodes[1]
 			listers := []*quorumlock.Node{n, l.Nodes[2], client()}
@@ -182,7 +182,7 @@ func TestIndexForgetsFreeNames(t *testing.T) {
 			}
 			callers.Wait()
 		}
-		for round := range 6 {
+		for round := range testenv.Sized(6, 2) {
 			churn(round)
 			require.LessOrEqual(t, indexed(n)["a/"], 2*(1500+2*local.ListChunk)+local.IndexSlack, "those that no list passes")
 		}
@@ -232,6 +232,7 @@ func (m measured) Receive() ([]byte, error) {
 
 // Large locks come in small parts, even if all are on one page of the table.
 func TestLargeLocksComeInParts(t *testing.T) {
+	testenv.SkipSlow(t)
 	simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		const locks, readers = 40, 40
 		var callers sync.WaitGroup

@@ -11,7 +11,8 @@ import (
 )
 
 func TestNameSetAgainstModel(t *testing.T) {
-	for _, seed := range simlog.Seeds(t, testenv.Sized(2, 1)) {
+	testenv.SkipSlow(t)
+	for _, seed := range simlog.Seeds(t, 2) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		var set nameSet
 		var model []string

@@ -57,7 +57,7 @@ func watchAll(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, s
 		watchers.Go(func() { r.Run(ctx, nodes[id]) })
 	}
 	watch()
-	for range 12 {
+	for range testenv.Sized(12, 4) {
 		stop, end := context.WithCancel(ctx)
 		for id := range nodes {
 			for k := range uint64(3) {
@@ -394,7 +394,7 @@ func TestClientWatchTellsAll(t *testing.T) {
 			readers = append(readers, r)
 			watchers.Go(func() { r.Run(ctx, c) })
 		}
-		for range 4 {
+		for range testenv.Sized(4, 2) {
 			stop, end := context.WithCancel(ctx)
 			for id := range l.Nodes {
 				own := rand.New(rand.NewPCG(seed, rng.Uint64()))

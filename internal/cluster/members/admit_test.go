@@ -15,6 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simlog"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -113,6 +114,7 @@ func TestAdmittedIDCannotBeAddedByHand(t *testing.T) {
 
 // Nobody is added once the log has no room for a pair.
 func TestAdmissionAtMaxBindings(t *testing.T) {
+	testenv.SkipSlow(t)
 	runListed(t, 1, 1, func(t *testing.T, c *listed) {
 		var bindings []wire.Command
 		for id := uint64(1); id < wire.MaxDiskBindings; id++ {

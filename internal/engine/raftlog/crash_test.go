@@ -429,7 +429,7 @@ func TestPowerGoesOffAtEachOperation(t *testing.T) {
 	for how := range outages {
 		stride := 1
 		if testing.Short() {
-			stride = 7
+			stride = 23
 		}
 		for at := r.IntN(stride); ; at += stride {
 			fs := newFS(t)

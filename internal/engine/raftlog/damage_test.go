@@ -11,6 +11,8 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 	"github.com/lni/vfs"
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // The segments of these tests grow in several steps, like those of the default size.
@@ -131,6 +133,7 @@ func lengths(size int) (all []int) {
 }
 
 func TestEachFileDamaged(t *testing.T) {
+	testenv.SkipSlow(t)
 	h := record(t, 38, 18)
 	want, crashed := h.models[len(h.models)-1], h.images[len(h.images)-1]
 	require.GreaterOrEqual(t, len(h.closed.segments()), 3, "an oldest, a middle and a newest one")

@@ -12,6 +12,8 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 	"github.com/lni/vfs"
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 func names(t testing.TB, s *Store) []string {
@@ -68,6 +70,7 @@ func TestIdleGroupsHoldNoSegments(t *testing.T) {
 
 // A process that is started over and over leaves no more than one that runs.
 func TestManyStarts(t *testing.T) {
+	testenv.SkipSlow(t)
 	for most, f := range map[int]Factory{12: small, 20: {}} {
 		s := open(t, newFS(t), f)
 		save(t, s, update(1, state(1, 1, 1), entries(1, 3, 1, 100)...))

@@ -319,7 +319,7 @@ func TestTimedOutTriesLeaveNothingInAnyMode(t *testing.T) {
 // In hashicorp/consul#1843, a partitioned holder ran for minutes beside the new one. In kubernetes/kubernetes#67651,
 // the terms of leaders overlapped.
 func TestLiveContextsNeverOverlap(t *testing.T) {
-	for _, seed := range simlog.Seeds(t, 4) {
+	for _, seed := range simlog.Seeds(t, testenv.Sized(4, 1)) {
 		ok := t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 5))
 			simtest.RunWith(t, func(o *quorumlock.Options, _ func() time.Duration) {

@@ -222,6 +222,9 @@ func TestStarvedOwnerHandsOverItsSlots(t *testing.T) {
 		x.starve(busyDelay, owner)
 		simtest.Elapse(reaction)
 		require.NotContains(t, x.owners(), owner)
+		if testing.Short() {
+			return // the rest simulates many minutes
+		}
 		handed := strings.Count(x.logs[owner].String(), "owns a slot")
 		simtest.Elapse(rebalancing)
 		require.Equal(t, handed, strings.Count(x.logs[owner].String(), "owns a slot"), "none is given back while it is slow")

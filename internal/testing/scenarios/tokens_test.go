@@ -170,6 +170,7 @@ func TestTokensSurviveQuickRecreations(t *testing.T) {
 
 // Slots leave out no token, and the counter is the maximum of their ceilings. Below wire.LevelForAdvanceTokens they reserve by another command.
 func TestFastTokensAreContiguous(t *testing.T) {
+	testenv.SkipSlow(t)
 	for _, level := range []byte{fast.LevelForFastTier, wire.Version} {
 		synctest.Test(t, func(t *testing.T) {
 			n := openAlone(t, func(o *quorumlock.Options) { probe.Tune(o, level, 0) })
