@@ -5,20 +5,18 @@ import (
 	"os"
 	"regexp"
 	"testing"
-
-	"github.com/quorumlock/quorumlock/internal/testing/testenv"
+	"testing/synctest"
 )
 
 // Without the lock, many callers rebuild the entry. With it, one does.
 func TestRun(t *testing.T) {
-	testenv.Exclusive(t)
 	r, w, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
 	}
 	stdout := os.Stdout
 	os.Stdout = w
-	err = run()
+	synctest.Test(t, func(*testing.T) { err = run() }) // in real time, a late caller would find the entry rebuilt
 	os.Stdout = stdout
 	w.Close()
 	if err != nil {

@@ -9,12 +9,10 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorumlock/internal/testing/ports"
-	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // Each client has the lock once, with a token of its own.
 func TestRun(t *testing.T) {
-	testenv.Exclusive(t)
 	addresses, release, err := ports.Claim("127.0.0.1", 1)
 	if err != nil {
 		t.Fatal(err)

@@ -5,8 +5,6 @@ import (
 	"os"
 	"strings"
 	"testing"
-
-	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // TestMain has the test binary act as a worker, so that a run can start itself.
@@ -21,7 +19,6 @@ func TestOneRunEach(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts five processes, which work for seconds")
 	}
-	testenv.Exclusive(t)
 	for name, c := range map[string]struct {
 		args   []string
 		status int
@@ -33,6 +30,7 @@ func TestOneRunEach(t *testing.T) {
 		"few ticks": {[]string{"-ticks", "1"}, exitUsage, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			var stdout, stderr bytes.Buffer
 			if status := run(c.args, &stdout, &stderr); status != c.status || !strings.Contains(stdout.String(), c.want) {
 				t.Errorf("status %d\n%s%s", status, &stdout, &stderr)

@@ -12,7 +12,6 @@ import (
 
 // What a newcomer sees: the page answers, and there is something on it.
 func TestRun(t *testing.T) {
-	testenv.Exclusive(t)
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	seen := false

@@ -14,7 +14,6 @@ import (
 )
 
 func TestServesNumberedSessions(t *testing.T) {
-	testenv.Exclusive(t)
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	printed, out := io.Pipe()

@@ -36,7 +36,6 @@ func needsInterpreters(t *testing.T) {
 
 func TestGateway(t *testing.T) {
 	needsInterpreters(t)
-	testenv.Exclusive(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*testenv.Patience)
 	defer cancel()
 	var out strings.Builder
@@ -57,7 +56,6 @@ func TestGateway(t *testing.T) {
 
 func TestNothingOutlivesAKilledDirector(t *testing.T) {
 	needsInterpreters(t)
-	testenv.Exclusive(t)
 	// Every process inherits the pipe as its standard error, so it ends with the last of them.
 	output, w, err := os.Pipe()
 	if err != nil {

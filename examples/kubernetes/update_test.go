@@ -53,7 +53,7 @@ func startWorker(web, port string) *pod {
 // answers waits until a path is answered with a status, which must be before the pod ends.
 func (p *pod) answers(t *testing.T, path string, want int) {
 	t.Helper()
-	tick := time.NewTicker(10 * time.Millisecond)
+	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()
 	for limit := time.After(patience); ; {
 		if r, err := http.Get("http://" + p.web + path); err == nil {
@@ -104,7 +104,6 @@ func TestRollingUpdate(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("needs three addresses on loopback")
 	}
-	testenv.Exclusive(t)
 	_, port, err := net.SplitHostPort(free(t, "127.0.1.0"))
 	if err != nil {
 		t.Fatal(err)
@@ -154,7 +153,6 @@ func TestClientServesBeforeItConnects(t *testing.T) {
 }
 
 func TestDashboardAnswersUnderTheServicesName(t *testing.T) {
-	testenv.Exclusive(t)
 	p := startPod(map[string]string{"QUORUMLOCK_DEV": "1", "HTTP": free(t, "127.0.0.1"), "DASHBOARD_HOSTS": "app app.default"})
 	defer p.end(t)
 	p.answers(t, "/ready", http.StatusOK)

@@ -40,12 +40,13 @@ type program struct {
 	stderr bytes.Buffer
 }
 
+// start runs the program, which mostly waits, and so makes the test parallel.
 func start(t *testing.T, args ...string) *program {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("starts five processes and freezes one for seconds")
 	}
-	testenv.Exclusive(t)
+	t.Parallel()
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)

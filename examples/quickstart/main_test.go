@@ -5,13 +5,10 @@ import (
 	"os"
 	"regexp"
 	"testing"
-
-	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // It pays under the lock, and says with which token.
 func TestRun(t *testing.T) {
-	testenv.Exclusive(t)
 	r, w, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
