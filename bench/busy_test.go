@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 func TestSummarizeFindsTheRecovery(t *testing.T) {
@@ -53,6 +55,7 @@ func TestLongHoldRunsOnlyIfNamed(t *testing.T) {
 }
 
 func TestBusySmoke(t *testing.T) {
+	testenv.Exclusive(t)
 	b := tiny(t, []string{quorumlockName}, busyJob)
 	b.plan.busy.leader, b.plan.busy.holder, b.plan.busy.hold = []int{1}, []int{1}, 100*time.Millisecond
 	var err error

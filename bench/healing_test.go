@@ -9,6 +9,7 @@ import (
 
 // One case has all that the cases differ in. How long it takes, and whether a call runs out of time, depends on the machine.
 func TestHealingSmoke(t *testing.T) {
+	t.Parallel()
 	b := tiny(t, []string{quorumlockName}, healingJob)
 	b.plan.healing = healingPlan{losses: []loss{{name: "all at once", leader: true, followers: 1, groups: 2, tls: true}}, locks: 300}
 	var err error

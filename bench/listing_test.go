@@ -7,6 +7,7 @@ import (
 )
 
 func TestListingSmoke(t *testing.T) {
+	t.Parallel()
 	b := tiny(t, []string{quorumlockName}, listingJob)
 	b.plan.listed = []int{250, 2500}
 	b.run(t.Context())

@@ -10,7 +10,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // A scriptedSystem answers acquires with a function, to test the load generators in virtual time.
@@ -60,7 +59,6 @@ func TestEachCallerUses64NamesOfItsOwn(t *testing.T) {
 }
 
 func TestACallersFastNamesSpreadOverAllSlots(t *testing.T) {
-	testenv.Exclusive(t)
 	members, err := initialMembers(1)
 	require.NoError(t, err)
 	node, err := quorumlock.Open(nodeOptions(t.TempDir(), withNothing, 1, members, 1))

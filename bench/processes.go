@@ -175,7 +175,11 @@ func (c *cluster) settle(ctx context.Context) error {
 		if applied != last {
 			last, since = applied, time.Now()
 		}
-		return time.Since(since) >= quiet
+		if time.Since(since) >= quiet {
+			return true
+		}
+		wait(ctx, quiet/20) // the index only grows, so no entry is missed
+		return false
 	})
 	return err
 }

@@ -23,9 +23,8 @@ func TestMain(m *testing.M) {
 // weighedLocks take megabytes, far more than the buffers that come and go between two readings of the heap.
 const weighedLocks = 30_000
 
-// tiny is a bench that takes a moment. Its test does not run beside other tests of real clusters.
+// tiny is a bench that takes a moment.
 func tiny(t *testing.T, systems []string, jobs ...string) *bench {
-	testenv.Exclusive(t)
 	p := shortPlan()
 	p.limit, p.rounds, p.callers = 5*time.Minute, 1, []int{10} // a busy machine takes longer
 	p.turn, p.lone, p.floor = 300*time.Millisecond, 300*time.Millisecond, 20*time.Millisecond
@@ -35,6 +34,7 @@ func tiny(t *testing.T, systems []string, jobs ...string) *bench {
 }
 
 func TestSmoke(t *testing.T) {
+	testenv.Exclusive(t)
 	b := tiny(t, []string{quorumlockName}, pairsJob, latencyJob, contendedJob, lingerJob, fastJob, sharedJob, countedJob, severalJob, groupsJob, memoryJob)
 	b.run(t.Context())
 	require.Empty(t, b.missing)
@@ -58,6 +58,7 @@ func TestSmoke(t *testing.T) {
 }
 
 func TestReturnSmoke(t *testing.T) {
+	testenv.Exclusive(t)
 	b := tiny(t, []string{quorumlockName}, returnJob)
 	b.plan.away, b.plan.back = 300*time.Millisecond, 300*time.Millisecond
 	var err error
@@ -76,6 +77,7 @@ func TestReturnSmoke(t *testing.T) {
 }
 
 func TestServiceSmoke(t *testing.T) {
+	t.Parallel()
 	b := tiny(t, []string{quorumlockName}, serviceJob)
 	b.plan.idle, b.plan.clients, b.plan.moreClients, b.plan.kept = 100*time.Millisecond, 10, 4, 40
 	b.plan.rate, b.plan.rates, b.plan.offer, b.plan.death = 200, []float64{200}, 600*time.Millisecond, time.Second
@@ -137,6 +139,7 @@ func diskDir(t *testing.T) string {
 
 // The program runs on a disk as a rule, with replicas that it compiles.
 func TestProgram(t *testing.T) {
+	t.Parallel()
 	disk := diskDir(t)
 	b := tiny(t, []string{quorumlockName}, overloadJob, processesJob)
 	b.plan.sustained, b.plan.overload = 10, 200*time.Millisecond
@@ -151,6 +154,7 @@ func TestProgram(t *testing.T) {
 }
 
 func TestCostSmoke(t *testing.T) {
+	testenv.Exclusive(t)
 	if _, ok := userTime(); !ok {
 		t.Skip("no processor time is told here")
 	}
@@ -170,6 +174,7 @@ func TestCostSmoke(t *testing.T) {
 }
 
 func TestPeersSmoke(t *testing.T) {
+	testenv.Exclusive(t)
 	for _, name := range systemNames[1:] {
 		t.Run(name, func(t *testing.T) {
 			if _, err := exec.LookPath("redis-server"); err != nil && name != etcdName {
@@ -208,6 +213,7 @@ func TestAChildThatDiesIsReported(t *testing.T) {
 }
 
 func TestRedisConnectionsSmoke(t *testing.T) {
+	t.Parallel()
 	if _, err := exec.LookPath("redis-server"); err != nil {
 		t.Skip("redis-server is not installed: Debian's package redis-server has it")
 	}
@@ -222,6 +228,7 @@ func TestRedisConnectionsSmoke(t *testing.T) {
 }
 
 func TestScaleSmoke(t *testing.T) {
+	t.Parallel()
 	b := tiny(t, []string{quorumlockName}, coldJob, surgeJob, zonesJob)
 	b.plan.clients, b.plan.surgeClients, b.plan.offer, b.plan.mixOffer, b.plan.recovery = 10, 4, 500*time.Millisecond, 500*time.Millisecond, 200*time.Millisecond
 	b.plan.coldRate, b.plan.surgeRates, b.plan.zoneRate = 200, []float64{200}, 100

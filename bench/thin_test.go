@@ -10,6 +10,7 @@ import (
 )
 
 func TestThinSmoke(t *testing.T) {
+	t.Parallel()
 	if os.Getenv("QUORUMLOCK_TEST_FOREIGN") == "" {
 		t.Skip("QUORUMLOCK_TEST_FOREIGN is not set: the test needs Python and Node")
 	}
