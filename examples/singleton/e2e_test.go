@@ -8,8 +8,6 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
-
-	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // mainEnv has the test binary act as the program: a test can then run it, and it can
@@ -29,7 +27,6 @@ func TestRuns(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts five processes and freezes one for seconds")
 	}
-	testenv.Exclusive(t)
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -43,6 +40,7 @@ func TestRuns(t *testing.T) {
 		{[]string{"-unfenced"}, exitFailed, []string{"TOOK record", "what -unfenced is there to show"}},
 	} {
 		t.Run(strings.Join(c.args, " "), func(t *testing.T) {
+			t.Parallel()
 			tmp := t.TempDir()
 			cmd := exec.Command(self, c.args...)
 			cmd.Env = append(os.Environ(), mainEnv+"=1", "TMPDIR="+tmp)
