@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -25,7 +26,7 @@ type entry struct {
 // A file cannot refuse an old token, so a worker that is paused for a whole lease between its check and its write would
 // fail the audit. Package fencing closes that gap for a real store.
 func add(ctx context.Context, ledger string, token fencing.Token, name string, number int) error {
-	entries, err := read(ledger)
+	last, err := readLast(ledger)
 	if err != nil {
 		return err
 	}
@@ -37,8 +38,22 @@ func add(ctx context.Context, ledger string, token fencing.Token, name string, n
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	_, err = fmt.Fprintln(file, entries[len(entries)-1].balance+1, token, name, number)
+	_, err = fmt.Fprintln(file, last.balance+1, token, name, number)
 	return err
+}
+
+func parse(line string) (e entry, err error) {
+	_, err = fmt.Sscan(line, &e.balance, (*uint64)(&e.token), &e.name, &e.number)
+	return e, err
+}
+
+func readLast(ledger string) (entry, error) {
+	text, err := os.ReadFile(ledger)
+	if err != nil {
+		return entry{}, err
+	}
+	text = bytes.TrimSuffix(text, []byte("\n"))
+	return parse(string(text[bytes.LastIndexByte(text, '\n')+1:]))
 }
 
 func read(ledger string) (entries []entry, err error) {
@@ -49,8 +64,8 @@ func read(ledger string) (entries []entry, err error) {
 	defer file.Close()
 	lines := bufio.NewScanner(file)
 	for lines.Scan() {
-		var e entry
-		if _, err := fmt.Sscan(lines.Text(), &e.balance, (*uint64)(&e.token), &e.name, &e.number); err != nil {
+		e, err := parse(lines.Text())
+		if err != nil {
 			return nil, err
 		}
 		entries = append(entries, e)
