@@ -32,8 +32,9 @@ type process struct {
 }
 
 // newFive returns five services that have not started. list is QUORUMLOCK_PEERS or QUORUMLOCK_MEMBERS.
+// They mostly wait, so it makes the test parallel.
 func newFive(t *testing.T, list string) (all []*process) {
-	testenv.Exclusive(t)
+	t.Parallel()
 	slog.SetDefault(slog.New(slog.DiscardHandler))
 	addresses, dir := testenv.FreeAddresses(t, 10), t.TempDir()
 	entries := slices.Clone(addresses[:5])

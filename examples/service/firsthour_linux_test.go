@@ -11,8 +11,6 @@ import (
 	"syscall"
 	"testing"
 	"time"
-
-	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // surroundings stand for what is not there: the network, from which git and go would get this repository.
@@ -34,7 +32,7 @@ func TestFirstHour(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it builds four programs")
 	}
-	testenv.Exclusive(t)
+	t.Parallel()
 	page, err := os.ReadFile("../../docs/FIRST-HOUR.md")
 	if err != nil {
 		t.Fatal(err)

@@ -26,7 +26,7 @@ const patience = testenv.Patience
 // ask sends a request until it is answered with 200, and returns the answer.
 func ask(t *testing.T, method, url string) string {
 	t.Helper()
-	tick := time.NewTicker(10 * time.Millisecond)
+	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
 	for limit := time.After(patience); ; {
 		last := ""
@@ -54,7 +54,7 @@ func must[T any](v T, err error) T {
 
 // Five processes that are asked at once to pay the same invoice pay it once. One that is told to end ends cleanly.
 func TestFive(t *testing.T) {
-	testenv.Exclusive(t)
+	t.Parallel()
 	slog.SetDefault(slog.New(slog.DiscardHandler))
 	addresses, release, err := ports.Claim("127.0.0.1", 10)
 	if err != nil {
