@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/encoding/protojson"
@@ -106,10 +107,14 @@ func (s *freezer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func TestBehindBalancer(t *testing.T) {
+	t.Parallel()
 	for _, program := range []string{"haproxy", "nginx"} {
 		t.Run(program, func(t *testing.T) {
+			t.Parallel()
 			testenv.Program(t, program)
-			cluster := testcluster.Locktest(t, locktest.Config{})
+			cluster := testcluster.Locktest(t, locktest.Config{Options: func(o *quorumlock.Options) {
+				o.ElectionTimeout = 2 * time.Second // a replica ends all waits if a busy machine delays its leader for longer
+			}})
 			freezers, servers := make(map[uint64]*freezer), make(map[uint64]*httptest.Server)
 			var urls []string
 			for _, id := range cluster.Replicas() {
@@ -128,11 +133,12 @@ func TestBehindBalancer(t *testing.T) {
 				ctx, hangUp := context.WithCancel(t.Context())
 				defer hangUp()
 				for _, call := range []caller{json, grpc} {
-					go call(ctx, "Acquire", &v1.AcquireRequest{SessionId: call.open(t, false), Name: "job", WaitMs: longMs}, new(v1.AcquireResponse))
+					request := &v1.AcquireRequest{SessionId: call.open(t, false), Name: "job", WaitMs: longMs}
+					go func() { _ = call(ctx, "Acquire", request, new(v1.AcquireResponse)) }() // fails at the hang-up
 				}
-				awaitWaiters(t, cluster.Node(1), "job", 2)
+				awaitWaiters(soon(t), t, cluster.Node(1), "job", 2)
 				hangUp()
-				awaitWaiters(t, cluster.Node(1), "job", 0)
+				awaitWaiters(soon(t), t, cluster.Node(1), "job", 0)
 			})
 			t.Run("two of five fail", func(t *testing.T) {
 				session := json.open(t, true)
@@ -155,6 +161,7 @@ func requireRoundOfRenewals(t *testing.T, call caller, session string) {
 		if err := call(ctx, "KeepAlive", &v1.KeepAliveRequest{SessionId: session}, new(v1.KeepAliveResponse)); err != nil {
 			require.NoError(t, ctx.Err(), "%v", err)
 			renewed = -1
+			testenv.Breathe()
 		}
 	}
 }
@@ -178,6 +185,7 @@ func requireWatchSeesClient(t *testing.T, clientURLs []string, watchURL string) 
 }
 
 func TestWatchBehindPlainNginx(t *testing.T) {
+	t.Parallel()
 	testenv.Program(t, "nginx")
 	replica := serveStreams(t, remote.NewHandler(testcluster.Single(t, quorumlock.Options{}), remote.HandlerOptions{}), 0).URL
 	front := testenv.FreeAddresses(t, 1)[0]

@@ -34,6 +34,7 @@ import (
 	"github.com/quorumlock/quorumlock/metrics"
 	"github.com/quorumlock/quorumlock/remote"
 	"github.com/quorumlock/quorumlock/sessions"
+	"github.com/quorumlock/quorumlock/tests/internal/gobuild"
 	"github.com/quorumlock/quorumlock/tracing"
 )
 
@@ -82,6 +83,7 @@ func receive[T any](t *testing.T, c <-chan T) (v T) {
 }
 
 func TestOnAClient(t *testing.T) {
+	t.Parallel()
 	s := newService(t)
 	for name, test := range map[string]func(*testing.T, *service){
 		"election": testElection, "gocron": testGocron, "robfigcron": testRobfigcron, "asynq": testAsynq,
@@ -235,10 +237,7 @@ func testTracing(t *testing.T, s *service) {
 // The tool takes a lock through a dashboard that a client serves, and shows the clients.
 func testRun(t *testing.T, s *service) {
 	tool := filepath.Join(t.TempDir(), "quorumlock")
-	build := exec.Command("go", "build", "-o", tool, "./cmd/quorumlock")
-	build.Dir = "../.."
-	out, err := build.CombinedOutput()
-	require.NoError(t, err, "%s", out)
+	require.NoError(t, gobuild.Program{Dir: "../..", Args: []string{"./cmd/quorumlock"}}.Build(tool))
 	client := s.connect(t, "front door", nil)
 	page := httptest.NewServer(dashboard.New(client, dashboard.Options{MaxHolds: 1,
 		Authorize: func(_ *http.Request, a dashboard.Action) error {
@@ -260,7 +259,7 @@ func testRun(t *testing.T, s *service) {
 		return out
 	}
 	require.Regexp(t, `^[1-9]\d*\n$`, quorumlock("run", "nightly", "--", "/bin/sh", "-c", "echo $QUORUMLOCK_TOKEN"))
-	_, err = client.Acquire(soon(t), "held by a client")
+	_, err := client.Acquire(soon(t), "held by a client")
 	require.NoError(t, err)
 	require.Regexp(t, `holds +front door +\S+ +client \d+ `, quorumlock("lock", "held by a client"))
 	require.Regexp(t, fmt.Sprintf(`front door +%d +%d `, client.Status().ReplicaID, client.Status().Link), quorumlock("clients", "front"))

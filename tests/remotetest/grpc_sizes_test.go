@@ -20,6 +20,7 @@ import (
 
 // grpc-go refuses a message of more than 4 MiB. One lock here is larger than that.
 func TestAnswersFitGRPC(t *testing.T) {
+	t.Parallel()
 	node, ctx := testcluster.Single(t, quorumlock.Options{}), soon(t)
 	holders := map[string]int{"a": 2, "crowded": 4200}
 	for i := range 900 {

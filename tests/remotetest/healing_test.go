@@ -171,6 +171,7 @@ func awaitHealed(t *testing.T, c *testcluster.Cluster) (ids []uint64) {
 
 // A rolling update of pods without persistent disks: it goes on as soon as the readiness probe passes.
 func TestRollingUpdateWipesAllDisks(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("heals five replicas, one after the other")
 	}
@@ -205,6 +206,7 @@ func TestRollingUpdateWipesAllDisks(t *testing.T) {
 
 // An empty directory knows no session. A caller that took NOT_FOUND from it would give up locks that it still holds.
 func TestReplicaWithoutIDIsUnavailable(t *testing.T) {
+	t.Parallel()
 	c := openPeers(t, 1)
 	pods := []*pod{newPod(t, c.Nodes[0].Node), newPod(t, c.Nodes[1].Node)}
 	u, p := newTenants(t, pods), pods[0]

@@ -54,10 +54,11 @@ func (call caller) open(t *testing.T, numbered bool) string {
 	return session.SessionId
 }
 
-func awaitWaiters(t *testing.T, node *quorumlock.Node, name string, n int) {
+func awaitWaiters(ctx context.Context, t *testing.T, node *quorumlock.Node, name string, n int) {
 	t.Helper()
 	testenv.Eventually(t, "the waiters", func() bool {
-		info, err := node.Describe(soon(t), name)
+		require.NoError(t, context.Cause(ctx), "before %d calls waited", n)
+		info, err := node.Describe(ctx, name)
 		return err == nil && len(info.Waiters) == n
 	})
 }
@@ -66,13 +67,16 @@ func awaitWaiters(t *testing.T, node *quorumlock.Node, name string, n int) {
 func requireRenewalBesideWaits(t *testing.T, node *quorumlock.Node, call caller, waits int) {
 	ctx, name, holder, waiter := soon(t), t.Name(), call.open(t, false), call.open(t, true)
 	require.NoError(t, call(ctx, "Acquire", &v1.AcquireRequest{SessionId: holder, Name: name}, new(v1.AcquireResponse)))
-	var waiters errgroup.Group
+	waiters, waiting := errgroup.WithContext(ctx)
 	grants := make([]v1.AcquireResponse, waits)
 	for i := range waits {
 		request := &v1.AcquireRequest{SessionId: waiter, Name: name, Number: uint64(i + 1), Mode: v1.Mode_MODE_SHARED, WaitMs: longMs}
 		waiters.Go(func() error { return call(ctx, "Acquire", request, &grants[i]) })
+		// grpc-go resends a call that crosses a GOAWAY only on its first attempt. In batches, no call meets two drained connections.
+		if started := i + 1; started%100 == 0 || started == waits {
+			awaitWaiters(waiting, t, node, name, started)
+		}
 	}
-	awaitWaiters(t, node, name, waits)
 
 	require.NoError(t, call(ctx, "KeepAlive", &v1.KeepAliveRequest{SessionId: holder}, new(v1.KeepAliveResponse)))
 	require.NoError(t, call(ctx, "Release", &v1.ReleaseRequest{SessionId: holder, Name: name}, new(v1.ReleaseResponse)))
@@ -83,6 +87,7 @@ func requireRenewalBesideWaits(t *testing.T, node *quorumlock.Node, call caller,
 }
 
 func TestWaitsDoNotStarveRenewals(t *testing.T) {
+	t.Parallel()
 	node := testcluster.Single(t, quorumlock.Options{})
 	handler := remote.NewHandler(node, remote.HandlerOptions{})
 	t.Run("default limit", func(t *testing.T) {
@@ -100,6 +105,7 @@ func TestWaitsDoNotStarveRenewals(t *testing.T) {
 
 // With a limit of one stream, each Acquire drains its connection, and so sends its header before it knows its outcome.
 func TestCallThatDrainsItsConnection(t *testing.T) {
+	t.Parallel()
 	handler := remote.NewHandler(testcluster.Single(t, quorumlock.Options{}), remote.HandlerOptions{})
 	direct := serveStreams(t, handler, 0).URL
 	proxy, err := remote.NewProxy([]string{direct}, nil)
