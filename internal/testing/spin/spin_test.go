@@ -3,7 +3,6 @@
 package spin
 
 import (
-	"context"
 	"maps"
 	"os"
 	"os/exec"
@@ -11,16 +10,12 @@ import (
 	"regexp"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 )
 
 // spinVar demands the models, which are otherwise skipped where Spin or a C compiler is missing.
 const spinVar = "QUORUMLOCK_TEST_SPIN"
-
-// commandLimit bounds a search that a change to a model has made too large.
-const commandLimit = 5 * time.Minute
 
 // models gives, for each rule of each model, the promise that is broken without it.
 var models = map[string]map[string]string{
@@ -136,9 +131,10 @@ func TestModels(t *testing.T) {
 	needs(t, "gcc", "--version")
 	for _, name := range slices.Sorted(maps.Keys(models)) {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			v := compile(t, name)
 			t.Run("all rules", func(t *testing.T) {
-				out := v.search(t)
+				out := v.search(t, largeTable)
 				require.Contains(t, out, "errors: 0\n")
 				require.Contains(t, out, "Full statespace search")
 				// The verifier reports no errors either when it ran out of depth or memory.
@@ -148,7 +144,7 @@ func TestModels(t *testing.T) {
 			for _, rule := range slices.Sorted(maps.Keys(models[name])) {
 				t.Run("without "+rule, func(t *testing.T) {
 					promise := models[name][rule]
-					out := v.search(t, "WITHOUT="+rule, "ONLY="+promise)
+					out := v.search(t, smallTable, "WITHOUT="+rule, "ONLY="+promise)
 					require.Regexp(t, `assertion violated \(\s*!\(`+promise+`\)`, out)
 				})
 			}
@@ -183,31 +179,4 @@ func needs(t *testing.T, program string, args ...string) {
 		}
 		t.Skipf("%s: %v", program, err)
 	}
-}
-
-// A verifier is the program that Spin generates from a model.
-type verifier struct{ dir string }
-
-func compile(t *testing.T, model string) verifier {
-	v := verifier{t.TempDir()}
-	require.NoError(t, os.CopyFS(v.dir, os.DirFS("testdata")))
-	v.run(t, nil, "spin", "-a", model+".pml")
-	// All variables are global, so partial order reduction would save nothing. MEMLIM is in megabytes.
-	v.run(t, nil, "gcc", "-w", "-O1", "-DSAFETY", "-DNOREDUCE", "-DMEMLIM=1024", "-o", "pan", "pan.c")
-	return v
-}
-
-// search returns the verifier's report. For the switches, see testdata/switches.h.
-func (v verifier) search(t *testing.T, switches ...string) string {
-	return v.run(t, append([]string{"WITHOUT=", "ONLY="}, switches...), filepath.Join(v.dir, "pan"), "-n", "-m200000", "-w21")
-}
-
-func (v verifier) run(t *testing.T, env []string, program string, args ...string) string {
-	ctx, cancel := context.WithTimeout(t.Context(), commandLimit)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, program, args...)
-	cmd.Dir, cmd.Env = v.dir, append(os.Environ(), env...)
-	out, err := cmd.CombinedOutput()
-	require.NoError(t, err, "%s", out)
-	return string(out)
 }
