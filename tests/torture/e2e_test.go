@@ -100,7 +100,6 @@ func TestOutputGone(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts five processes")
 	}
-	testenv.Exclusive(t)
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)

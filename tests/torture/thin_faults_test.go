@@ -46,6 +46,7 @@ func TestThinClientsContendAndRenew(t *testing.T) {
 // Two replicas fail at once: the one that all thin clients use, and the one that they turn to. Strict holds outlast a
 // TTL of that, and waiters keep their places.
 func TestThinClientsFailOver(t *testing.T) {
+	t.Parallel()
 	for _, fault := range []struct {
 		name string
 		hit  func(r *rig, a, b uint64)

@@ -83,7 +83,7 @@ func runScenario(t *testing.T, s setting, scenario func(*rig)) {
 	if runtime.GOOS != "linux" {
 		t.Skip("the drivers read CLOCK_MONOTONIC, which machineTime is only on Linux")
 	}
-	testenv.Exclusive(t)
+	t.Parallel()           // the load is paced, and a scenario mostly waits for leases
 	runtime.LockOSThread() // for crew.Start
 	t.Cleanup(runtime.UnlockOSThread)
 	r := &rig{setting: s, t: t, dir: t.TempDir(), begin: machineTime(), history: newHistory()}
