@@ -22,7 +22,7 @@ const (
 	workers   = 8
 	rounds    = 40 // per worker
 	resources = 3
-	seed      = 1 // not from testenv: fencing imports no internal package
+	seed      = 1
 )
 
 // attempt is a transaction that was admitted and committed, with two readings of
@@ -52,6 +52,7 @@ func TestCommittedTokensNeverGoBackwards(t *testing.T) {
 		c := &crowd{database: d, level: level}
 		before := len(d.entries(t))
 		d.SetMaxOpenConns(workers)
+		d.SetMaxIdleConns(workers) // or the pool closes connections between transactions
 		var all sync.WaitGroup
 		for w := range workers {
 			all.Go(func() { c.work(t, w) })
