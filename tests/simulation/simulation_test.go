@@ -21,10 +21,12 @@ const historyVar = "QUORUMLOCK_HISTORY"
 const withoutVar = "QUORUMLOCK_WITHOUT"
 
 func TestSimulation(t *testing.T) {
+	t.Parallel()
 	simulate(t, testenv.Sized(40, 10), play, newPlan)
 }
 
 func TestRealReplicas(t *testing.T) {
+	besideSimulatedLogs(t)
 	simulate(t, testenv.Sized(12, 3), func(t *testing.T, p *Plan) *History { return playOn(t, newRealPlatform, p) }, newRealPlan)
 }
 
@@ -43,6 +45,7 @@ func TestCoveringSeedsHaveAllFeatures(t *testing.T) {
 
 // Even seeds play a Deployment.
 func TestInstances(t *testing.T) {
+	besideSimulatedLogs(t)
 	simulate(t, testenv.Sized(len(coveringSeeds), 1), playInstances, func(seed uint64) *Plan {
 		seed = cmp.Or(coveringSeeds[seed], seed)
 		if seed%2 == 0 {
@@ -54,6 +57,7 @@ func TestInstances(t *testing.T) {
 
 // TestDeployments plays each goal of a Deployment once.
 func TestDeployments(t *testing.T) {
+	besideSimulatedLogs(t)
 	for i, c := range []struct {
 		name     string
 		pods     int

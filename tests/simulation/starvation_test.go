@@ -98,6 +98,7 @@ func (w *world) stall(l *life, yes bool) {
 
 // With no other fault, whoever gives up a duty does so because it is starved.
 func TestStarvationCausesHandOvers(t *testing.T) {
+	t.Parallel()
 	var others []feature
 	for _, o := range odds {
 		if o.most > 0 {

@@ -7,6 +7,7 @@ import (
 
 // Upgrades are rare, so the fixed seeds of TestSimulation do not begin from every release.
 func TestUpgradeFromEachRelease(t *testing.T) {
+	t.Parallel()
 	for _, level := range releasedLevels {
 		seed := uint64(100) // above those of TestSimulation
 		for newPlan(seed).FirstLevel != level {
