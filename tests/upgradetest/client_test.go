@@ -9,7 +9,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/tests/upgradetest/protocol"
 )
 
@@ -21,9 +20,12 @@ func connect(t *testing.T, version *release, c cluster, identityFile string) (p 
 
 // forClientReleases runs a subtest for each release that has a client.
 func forClientReleases(t *testing.T, test func(t *testing.T, old *release)) {
-	testenv.Exclusive(t)
+	t.Parallel()
 	for _, old := range clientReleases {
-		t.Run(old.name, func(t *testing.T) { test(t, old) })
+		t.Run(old.name, func(t *testing.T) {
+			t.Parallel()
+			test(t, old)
+		})
 	}
 }
 

@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -140,15 +139,6 @@ func (c cluster) urls() (urls []string) {
 		urls = append(urls, "http://"+r.ClientAddress)
 	}
 	return urls
-}
-
-// runTogether runs subtests at the same time, for those that mostly wait for a grace period. testenv.Exclusive rules out t.Parallel.
-func runTogether(t *testing.T, subtests map[string]func(*testing.T)) {
-	var all sync.WaitGroup
-	for name, test := range subtests {
-		all.Go(func() { t.Run(name, test) })
-	}
-	all.Wait()
 }
 
 // names returns enough names to spread over four groups.

@@ -9,14 +9,13 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/tests/upgradetest/protocol"
 )
 
 // In a7f6501, names under fast/ were strict locks like any other.
 
 func TestStoredFastNames(t *testing.T) {
-	testenv.Exclusive(t)
+	t.Parallel()
 	c := newCluster(t, protocol.Replica{Groups: 4, TTL: backupTTL}, 1)
 	c.start(t, a7f6501)
 	old := c[0]
@@ -38,7 +37,7 @@ func TestStoredFastNames(t *testing.T) {
 }
 
 func TestStoredFastNamesBecomeFree(t *testing.T) {
-	testenv.Exclusive(t)
+	t.Parallel()
 	const blocked = 4 * time.Second
 	for _, request := range []protocol.Request{{Name: "fast/delayed", LockDelay: blocked}, {Name: "fast/kept", MinHold: blocked}} {
 		c := newCluster(t, protocol.Replica{Groups: 4}, 1)
@@ -59,7 +58,7 @@ func TestStoredFastNamesBecomeFree(t *testing.T) {
 
 // Removing the last old replica raises the feature level, while its process may still rely on its locks.
 func TestFrozenHolderOfAFastName(t *testing.T) {
-	testenv.Exclusive(t)
+	t.Parallel()
 	c := newCluster(t, protocol.Replica{Groups: 4}, 1, 2, 3)
 	holder := c[2]
 	holder.TTL = 15 * time.Second

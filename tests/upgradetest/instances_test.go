@@ -17,12 +17,10 @@ import (
 )
 
 func TestInstances(t *testing.T) {
-	testenv.Exclusive(t)
-	runTogether(t, map[string]func(*testing.T){
-		"rolling update from 6691710f": func(t *testing.T) { testRollingUpdate(t, r6691710f) },
-		"founded by 6691710f":          func(t *testing.T) { testMixedFounding(t, r6691710f, current) },
-		"founded by current":           func(t *testing.T) { testMixedFounding(t, current, r6691710f) },
-	})
+	t.Parallel()
+	t.Run("rolling update from 6691710f", func(t *testing.T) { testRollingUpdate(t, r6691710f) })
+	t.Run("founded by 6691710f", func(t *testing.T) { testMixedFounding(t, r6691710f, current) })
+	t.Run("founded by current", func(t *testing.T) { testMixedFounding(t, current, r6691710f) })
 }
 
 // newInstances returns three listed instances that are not started yet. The first has the lowest address, so it is the founder.
@@ -79,6 +77,7 @@ func (c cluster) awaitVoters(t *testing.T) (id string) {
 // testRollingUpdate replaces instances as a Deployment does, while all of them lock: a successor starts at a new
 // address, and once it is ready, its predecessor shuts down and leaves the list. The first one is rolled back once.
 func testRollingUpdate(t *testing.T, old *release) {
+	t.Parallel()
 	c := newInstances(t, protocol.Replica{Groups: 2, SnapshotEntries: snapshotEntries})
 	c.start(t, old)
 	id := c.awaitVoters(t)
@@ -121,6 +120,7 @@ func testRollingUpdate(t *testing.T, old *release) {
 
 // testMixedFounding founds two clusters. The second takes its state from the only survivor, which runs the other release.
 func testMixedFounding(t *testing.T, founder, other *release) {
+	t.Parallel()
 	c := newInstances(t, protocol.Replica{Groups: 1})
 	majority, survivor := c[:2], c[2]
 	require.NoError(t, survivor.open(t, other))

@@ -25,7 +25,7 @@ import (
 const largeID = 5_000_000_000
 
 func TestLargeIDAlone(t *testing.T) {
-	testenv.Exclusive(t)
+	t.Parallel()
 	c := newCluster(t, protocol.Replica{Groups: 1, SnapshotEntries: snapshotEntries}, largeID)
 	r := c[0]
 	require.ErrorContains(t, r.open(t, current), "ReplicaID is 5000000000: must be below 2^32", "a new replica")
@@ -43,7 +43,7 @@ func TestLargeIDAlone(t *testing.T) {
 }
 
 func TestLargeIDsRollingUpgrade(t *testing.T) {
-	testenv.Exclusive(t)
+	t.Parallel()
 	c := newCluster(t, protocol.Replica{Groups: 4, SnapshotEntries: snapshotEntries}, sessions.FirstClient, largeID, math.MaxUint64)
 	c.start(t, a7f6501)
 	upgradeUnderLoad(t, c, a7f6501)
@@ -51,7 +51,7 @@ func TestLargeIDsRollingUpgrade(t *testing.T) {
 
 // The ids are the very numbers that the first clients would get.
 func TestClientsSkipLargeIDs(t *testing.T) {
-	testenv.Exclusive(t)
+	t.Parallel()
 	c := newCluster(t, protocol.Replica{Groups: 4}, sessions.FirstClient, sessions.FirstClient+2, sessions.FirstClient+4)
 	c.start(t, a7f6501)
 	c.kill()
@@ -94,7 +94,7 @@ func openHostedSession(url string) error {
 
 // Release cee3eef ran the peers of a replica with a large id, and wrote snapshots that it could not read itself.
 func TestPeersOfALargeID(t *testing.T) {
-	testenv.Exclusive(t)
+	t.Parallel()
 	c := newCluster(t, protocol.Replica{Groups: 1}, 1, 2, largeID)
 	c.start(t, a7f6501)
 	state := store(t, c[2].process)

@@ -10,7 +10,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/tests/upgradetest/protocol"
 )
 
@@ -46,7 +45,7 @@ func (c cluster) loseDisk(t *testing.T, r *replica, version *release) {
 
 // The directories are those of two initial members and of a replacement, whose discovery.json has other fields.
 func TestDirectoriesFromPeers(t *testing.T) {
-	testenv.Exclusive(t)
+	t.Parallel()
 	c := bootstrapFromPeers(t, r0652077, protocol.Replica{Groups: 1})
 	c.loseDisk(t, c[2], r0652077)
 	state := store(t, c[0].process)
@@ -61,7 +60,7 @@ func TestDirectoriesFromPeers(t *testing.T) {
 
 // A disk is lost as the upgrade begins, so the old replicas have to admit a new one.
 func TestRollingUpgradeFromPeers(t *testing.T) {
-	testenv.Exclusive(t)
+	t.Parallel()
 	c := bootstrapFromPeers(t, r0652077, protocol.Replica{Groups: 4, SnapshotEntries: snapshotEntries})
 	c.loseDisk(t, c[1], current)
 	upgradeUnderLoad(t, c, r0652077)

@@ -14,7 +14,7 @@ import (
 
 // A cluster is created again under its name and at its addresses. The client compares names only, and yet its hold ends and it goes on.
 func TestOldClientOfARecreatedCluster(t *testing.T) {
-	testenv.Exclusive(t)
+	t.Parallel()
 	c := newCluster(t, protocol.Replica{Groups: 1}, 1)
 	c.start(t, current)
 	c.awaitMaxLevel()
@@ -32,7 +32,7 @@ func TestOldClientOfARecreatedCluster(t *testing.T) {
 
 // One of the client's two addresses comes to lead to another cluster, which has the same name and other groups.
 func TestOldClientSkipsAnotherCluster(t *testing.T) {
-	testenv.Exclusive(t)
+	t.Parallel()
 	own, other := newCluster(t, protocol.Replica{Groups: 1}, 1), newCluster(t, protocol.Replica{Groups: 2}, 1)
 	own.start(t, current)
 	own.awaitMaxLevel()

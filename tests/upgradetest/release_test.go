@@ -11,6 +11,9 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
+	"github.com/quorumlock/quorumlock/tests/internal/gobuild"
 )
 
 // A release is a version of the library, with the driver that was built against it.
@@ -52,6 +55,7 @@ var (
 )
 
 func TestMain(m *testing.M) {
+	testenv.WaitInParallel()
 	if err := buildAndRun(m); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
@@ -76,9 +80,8 @@ func buildAndRun(m *testing.M) error {
 // build compiles the driver into dir.
 func (r *release) build(dir string) error {
 	r.binary = filepath.Join(dir, r.name)
-	args := []string{"build", "-buildvcs=false", "-ldflags=-w", "-o", r.binary}
 	if r == current {
-		return run(".", nil, "go", append(args, "./testdata/driver")...)
+		return gobuild.Program{Dir: ".", Args: []string{"./testdata/driver"}}.Build(r.binary)
 	}
 	tree, err := r.extract()
 	if err != nil {
@@ -88,7 +91,7 @@ func (r *release) build(dir string) error {
 	if err := r.writeOverlay(overlay, tree); err != nil {
 		return err
 	}
-	return run(tree, r.env, "go", append(args, "-overlay", overlay, "./"+packageDir+"testdata/driver")...)
+	return gobuild.Program{Dir: tree, Env: r.env, Args: []string{"-overlay", overlay, "./" + packageDir + "testdata/driver"}}.Build(r.binary)
 }
 
 // extract returns the release's source tree. The path is the same at each run, since Go's build cache depends on it.
@@ -110,10 +113,10 @@ func (r *release) extract() (tree string, err error) {
 	}
 	defer os.RemoveAll(staging)
 	archive := filepath.Join(staging, "tree.tar")
-	if err := run(repository, nil, "git", "archive", "--prefix=tree/", "-o", archive, r.name); err != nil {
+	if err := run(repository, "git", "archive", "--prefix=tree/", "-o", archive, r.name); err != nil {
 		return "", fmt.Errorf("the git history must have the release (git fetch --unshallow): %w", err)
 	}
-	if err := run(staging, nil, "tar", "-xf", archive); err != nil {
+	if err := run(staging, "tar", "-xf", archive); err != nil {
 		return "", err
 	}
 	if err := os.Rename(filepath.Join(staging, "tree"), tree); err != nil && !errors.Is(err, fs.ErrExist) { // another run may have been first
@@ -142,10 +145,9 @@ func (r *release) writeOverlay(path, tree string) error {
 	return os.WriteFile(path, text, 0o644)
 }
 
-func run(dir string, env []string, name string, args ...string) error {
+func run(dir string, name string, args ...string) error {
 	cmd := exec.Command(name, args...)
 	cmd.Dir = dir
-	cmd.Env = append(cmd.Environ(), env...)
 	if output, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("%s: %w\n%s", cmd, err, output)
 	}

@@ -14,10 +14,11 @@ import (
 )
 
 func TestRollingUpgrade(t *testing.T) {
-	testenv.Exclusive(t)
+	t.Parallel()
 	for _, old := range releases {
 		for _, groups := range []int{1, 4} {
 			t.Run(fmt.Sprintf("%s/groups=%d", old.name, groups), func(t *testing.T) {
+				t.Parallel()
 				c := newCluster(t, protocol.Replica{Groups: groups, SnapshotEntries: snapshotEntries}, 1, 2, 3)
 				c.start(t, old)
 				upgradeUnderLoad(t, c, old)

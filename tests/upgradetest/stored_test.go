@@ -15,7 +15,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/tests/upgradetest/protocol"
 )
 
@@ -50,11 +49,12 @@ func (s stored) check(t *testing.T, p *process) {
 }
 
 func TestDirectories(t *testing.T) {
-	testenv.Exclusive(t)
+	t.Parallel()
 	for _, old := range releases {
 		for _, groups := range []int{1, 4} {
 			for _, entries := range []uint64{0, snapshotEntries} {
 				t.Run(fmt.Sprintf("%s/groups=%d/snapshots=%t", old.name, groups, entries > 0), func(t *testing.T) {
+					t.Parallel()
 					testDirectories(t, old, protocol.Replica{Groups: groups, SnapshotEntries: entries})
 				})
 			}
@@ -119,8 +119,7 @@ func restore(t *testing.T, source *replica, version *release) (restored cluster)
 
 // A backup is restored by later releases, and by each earlier one that supports its level.
 func TestBackups(t *testing.T) {
-	testenv.Exclusive(t)
-	subtests := make(map[string]func(*testing.T))
+	t.Parallel()
 	for _, test := range []struct {
 		from, to *release
 		groups   int
@@ -129,7 +128,8 @@ func TestBackups(t *testing.T) {
 		{a7f6501, current, 1, 1}, {a7f6501, current, 4, largeID}, {cee3eef, current, 1, 1}, {cee3eef, current, 4, 1},
 		{r0652077, current, 4, 1}, {r6691710f, current, 4, 1}, {current, r0652077, 4, 1}, {current, r6691710f, 1, 1},
 	} {
-		subtests[fmt.Sprintf("%s to %s/groups=%d/id=%d", test.from.name, test.to.name, test.groups, test.id)] = func(t *testing.T) {
+		t.Run(fmt.Sprintf("%s to %s/groups=%d/id=%d", test.from.name, test.to.name, test.groups, test.id), func(t *testing.T) {
+			t.Parallel()
 			c := newCluster(t, protocol.Replica{Groups: test.groups, TTL: backupTTL}, test.id)
 			c.start(t, test.from)
 			c.awaitMaxLevel()
@@ -138,14 +138,13 @@ func TestBackups(t *testing.T) {
 				state.check(t, r.process)
 				require.Greater(t, r.nextToken(hold.Name), hold.Token)
 			}
-		}
+		})
 	}
-	runTogether(t, subtests)
 }
 
 // Release a7f6501 accepted addresses that are refused now. They stand in the directories, and only the options have to change.
 func TestAddressesThatAreRefusedNow(t *testing.T) {
-	testenv.Exclusive(t)
+	t.Parallel()
 	c := newCluster(t, protocol.Replica{Groups: 1}, 1, 2, 3)
 	proper := maps.Clone(c[0].Members)
 	for i, spelling := range []string{"0.0.0.0:", "127.0.0.1:0", "127.0.0.1:+"} {
@@ -168,7 +167,7 @@ func TestAddressesThatAreRefusedNow(t *testing.T) {
 
 // Release a7f6501 let callers lock the names that are now the locks of the fast tier's slots.
 func TestNamesThatAreReservedNow(t *testing.T) {
-	testenv.Exclusive(t)
+	t.Parallel()
 	c := newCluster(t, protocol.Replica{Groups: 1, TTL: backupTTL, SnapshotEntries: snapshotEntries}, 1)
 	c.start(t, a7f6501)
 	for _, name := range names("fast tier/") {
