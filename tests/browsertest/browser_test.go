@@ -22,6 +22,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
+	"github.com/quorumlock/quorumlock/tests/internal/gobuild"
 )
 
 var screenshots = flag.String("screenshots", "", "write the pictures of the README into this directory")
@@ -60,12 +61,7 @@ func TestMain(m *testing.M) {
 
 var build = sync.OnceValues(func() (binary string, err error) {
 	binary = filepath.Join(built, "dashboard")
-	command := exec.Command("go", "build", "-o", binary, "./dashboard")
-	command.Dir = "../../examples"
-	if out, err := command.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("%w: %s", err, out)
-	}
-	return binary, nil
+	return binary, gobuild.Program{Dir: "../../examples", Args: []string{"./dashboard"}}.Build(binary)
 })
 
 // serve runs the example, which is what a newcomer opens, and returns its address.
@@ -75,7 +71,6 @@ func serve(t *testing.T, args ...string) string {
 	}
 	binary, err := build()
 	require.NoError(t, err)
-	testenv.Exclusive(t)
 	example := exec.Command(binary, append(args, "-http", "127.0.0.1:0", "-for", "15m")...)
 	example.Stderr = os.Stderr
 	lines, err := example.StdoutPipe()

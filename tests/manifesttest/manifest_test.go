@@ -23,6 +23,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
+	"github.com/quorumlock/quorumlock/tests/internal/gobuild"
 )
 
 // A manifest is the file, decoded.
@@ -214,11 +215,7 @@ func TestProbesAreAnswered(t *testing.T) {
 	m := read(t)
 	app := m.set.Spec.Template.Spec.Containers[0]
 	binary := filepath.Join(t.TempDir(), "app")
-	build := exec.Command("go", "build", "-o", binary, ".")
-	build.Dir = exampleDir
-	out, err := build.CombinedOutput()
-	require.NoError(t, err, "%s", out)
-	testenv.Exclusive(t)
+	require.NoError(t, gobuild.Program{Dir: exampleDir, Args: []string{"."}}.Build(binary))
 	for what, c := range map[string]struct {
 		others string
 		ready  int
