@@ -78,6 +78,7 @@ func TestListThatKeepsChangingBehindTwoCachesFounds(t *testing.T) {
 
 // The answers that lack the new instance look older than the one that names it, but they name one that is cut off.
 func TestSamplesAreNotTakenForCaches(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		d := testcluster.New(t, testcluster.Discover(0))
 		first := d.Schedule()

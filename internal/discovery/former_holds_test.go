@@ -123,6 +123,7 @@ func TestFoundingKeepsTheGuaranteesOfASurvivor(t *testing.T) {
 }
 
 func TestSurvivorFreesOnlyItsOwnHoldAfterTwoFoundings(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		d, ctx := testcluster.New(t, testcluster.Discover(5)).Up(), testenv.Within(t, time.Hour)
 		a, b := d.Running()[0], d.Running()[1]
@@ -155,6 +156,7 @@ func TestSurvivorFreesOnlyItsOwnHoldAfterTwoFoundings(t *testing.T) {
 
 // An instance whose node has stopped still accepts a founding until it is closed, and its report replaces the directories.
 func TestFoundingKeepsTheGuaranteesOfAStoppedNode(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		d := testcluster.New(t, testcluster.Discover(5)).Up()
 		holder, rival := d.Running()[0], d.Running()[1]

@@ -42,6 +42,7 @@ func awaitNewCluster(d *testcluster.Cluster, old string, limit time.Duration) {
 
 // The voters are as young as they can be, which is the slowest case.
 func TestLostMajorityIsFoundedAnew(t *testing.T) {
+	testenv.SkipSlow(t)
 	for name, lose := range map[string]func(d *testcluster.Cluster){
 		"three are deleted": func(d *testcluster.Cluster) { d.Kill(d.Voters()[:3]...) },
 		"three are replaced": func(d *testcluster.Cluster) {
@@ -83,6 +84,7 @@ func TestLostMajorityIsFoundedAnew(t *testing.T) {
 
 // A run that was claimed ahead of its time would be planned after the next cluster's start, and be claimed there again.
 func TestRunIsNotClaimedAheadOfItsTime(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		d := testcluster.New(t, testcluster.Discover(1)).Up()
 		planned := time.Now().Add(time.Minute)
@@ -96,6 +98,7 @@ func TestRunIsNotClaimedAheadOfItsTime(t *testing.T) {
 }
 
 func TestLongSessionEndsBeforeTheNextClusterGrants(t *testing.T) {
+	testenv.SkipSlow(t)
 	for _, name := range []string{"name", quorumlock.FastPrefix + "name"} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -169,6 +172,7 @@ func TestSurvivorsCarryStateOver(t *testing.T) {
 }
 
 func TestDirectoryThatComesBackDoesNotServe(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		d := testcluster.New(t, testcluster.Discover(1)).Up()
 		former := d.Running()[0]
@@ -188,6 +192,7 @@ func TestDirectoryThatComesBackDoesNotServe(t *testing.T) {
 }
 
 func TestBadListFoundsNothing(t *testing.T) {
+	testenv.SkipSlow(t)
 	type answer = func(d *testcluster.Cluster, in *testcluster.Node, call int) ([]string, error)
 	for text, bad := range map[string]answer{
 		"is empty": func(*testcluster.Cluster, *testcluster.Node, int) ([]string, error) { return nil, nil },
@@ -226,6 +231,7 @@ func TestBadListFoundsNothing(t *testing.T) {
 
 // In each case the running cluster keeps its quorum, and the instance that is cut off must not found another.
 func TestStaleListGivesNoSecondCluster(t *testing.T) {
+	testenv.SkipSlow(t)
 	t.Run("a minority is cut off", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			d := testcluster.New(t, testcluster.Discover(5)).Up()
@@ -277,6 +283,7 @@ func TestStaleListGivesNoSecondCluster(t *testing.T) {
 }
 
 func TestAddressOfAnotherDeploymentMergesNothing(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		net := simnet.New(simnet.Config{})
 		older := testcluster.NewOn(t, testcluster.Simnet{Net: net}, testcluster.Discover(3)).Up()
@@ -296,6 +303,7 @@ func TestAddressOfAnotherDeploymentMergesNothing(t *testing.T) {
 
 // This is what happens without the assumption: the list drops running voters that the others cannot reach.
 func TestSecondClusterHasHigherTokensAndPrevails(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		d := testcluster.New(t, testcluster.Discover(3)).Up()
 		cut, running := d.Running()[0], d.Running()[1]
@@ -319,6 +327,7 @@ func TestSecondClusterHasHigherTokensAndPrevails(t *testing.T) {
 }
 
 func TestLongOutageEndsWithOneFounding(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		d, log := testcluster.New(t, testcluster.Discover(5)).Up(), new(testenv.Lines)
 		old, lost := d.Running()[0].Status().ClusterID, d.Running()[:3]
@@ -375,6 +384,7 @@ func TestElectionGoesOnInTheNextCluster(t *testing.T) {
 }
 
 func TestLingerEndsAtAFounding(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		d, ctx := testcluster.New(t, testcluster.Discover(0)), testenv.Within(t, time.Hour)
 		d.Configure = func(o *quorumlock.Options) { o.SessionTTL = 2 * time.Minute }
@@ -396,6 +406,7 @@ func TestLingerEndsAtAFounding(t *testing.T) {
 }
 
 func TestShutdownDuringAFounding(t *testing.T) {
+	testenv.SkipSlow(t)
 	for _, after := range []time.Duration{0, time.Second, 2300 * time.Millisecond, 3 * time.Second, 8 * time.Second, 12600 * time.Millisecond, 13 * time.Second} {
 		t.Run(after.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -109,6 +109,7 @@ func TestStaleReadsOutliveTheHostedReplica(t *testing.T) {
 }
 
 func TestOverlongPrefixKeepsTheLinkOfAnInstance(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		in := testcluster.New(t, testcluster.Discover(1)).Up().Running()[0]
 		jobs, err := in.Jobs(testenv.Within(t, time.Second), strings.Repeat("x", 33<<20))

@@ -22,6 +22,7 @@ import (
 const foundingTime = 16 * time.Second
 
 func TestInstancesScale(t *testing.T) {
+	testenv.SkipSlow(t)
 	for _, groups := range []int{1, 3} {
 		t.Run(fmt.Sprint(groups, " groups"), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -56,6 +57,7 @@ func TestInstancesScale(t *testing.T) {
 }
 
 func TestRollingUpdateCostsNoLock(t *testing.T) {
+	testenv.SkipSlow(t)
 	for _, size := range []int{1, 2, 3, 5, 8} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -84,6 +86,7 @@ func TestRollingUpdateCostsNoLock(t *testing.T) {
 
 // The two that die include the leader. Their fast-tier slots are lost with them, so only strict locks are checked.
 func TestLostVotersAreReplaced(t *testing.T) {
+	testenv.SkipSlow(t)
 	for name, lose := range map[string]func(d *testcluster.Cluster, lost []*testcluster.Node){
 		"deleted":      func(d *testcluster.Cluster, lost []*testcluster.Node) { d.Kill(lost...) },
 		"still listed": func(d *testcluster.Cluster, lost []*testcluster.Node) { d.Crash(lost...) },
@@ -113,6 +116,7 @@ func TestLostVotersAreReplaced(t *testing.T) {
 }
 
 func TestSilentVoterStaysWithoutASubstitute(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		d := testcluster.New(t, testcluster.Discover(5)).Up()
 		voters, cut := d.Running()[0].Status().Voters, d.Voters()[1]
@@ -125,6 +129,7 @@ func TestSilentVoterStaysWithoutASubstitute(t *testing.T) {
 }
 
 func TestVotersSpreadOverZones(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		d, zones := testcluster.New(t, testcluster.Discover(0)), make(map[*testcluster.Node]string)
 		var requireHeld func()
@@ -153,6 +158,7 @@ func TestVotersSpreadOverZones(t *testing.T) {
 }
 
 func TestClusterOutlivesItsNameServer(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		d := testcluster.New(t, testcluster.Discover(7)).Up()
 		client := d.Except(d.Voters()...)[0]
@@ -168,6 +174,7 @@ func TestClusterOutlivesItsNameServer(t *testing.T) {
 
 // Traffic that grew with the square of their number would end at a few hundred instances.
 func TestIdleInstancesTalkOnlyToVoters(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		received := func(size int) int {
 			d := testcluster.New(t, testcluster.Discover(size)).Up()
@@ -226,6 +233,7 @@ func TestAdminWorksAtAnyInstance(t *testing.T) {
 }
 
 func TestOutageOpensNoFullMesh(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		received := func(size int) int {
 			d := testcluster.New(t, testcluster.Discover(size)).Up()
@@ -243,6 +251,7 @@ func TestOutageOpensNoFullMesh(t *testing.T) {
 }
 
 func TestLockCostsTheSameAmongManyInstances(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		const pairs = 200
 		bytesPerPair := func(size int) (bytes int) {
@@ -262,6 +271,6 @@ func TestLockCostsTheSameAmongManyInstances(t *testing.T) {
 			t.Logf("%d instances: %d bytes", size, bytes/pairs)
 			return bytes / pairs
 		}
-		require.InEpsilon(t, bytesPerPair(5), bytesPerPair(testenv.Sized(100, 15)), 0.25)
+		require.InEpsilon(t, bytesPerPair(5), bytesPerPair(100), 0.25)
 	})
 }

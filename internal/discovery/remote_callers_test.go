@@ -43,6 +43,7 @@ func connectRemote(t testing.TB, o quorumlock.Options, route link.Route) (*quoru
 
 // Nothing tells a remote holder that all instances were replaced, so its lease must end within the grace period.
 func TestRemoteLeasesEndBeforeTheNextClusterGrants(t *testing.T) {
+	testenv.SkipSlow(t)
 	for name, c := range map[string]struct{ ttl, election, limit time.Duration }{
 		"defaults":              {0, 0, 10 * time.Second},
 		"long TTL":              {30 * time.Second, 0, 10 * time.Second},
@@ -92,6 +93,7 @@ func TestRemoteLeasesEndBeforeTheNextClusterGrants(t *testing.T) {
 // The holder behind a RemoteClient session, such as quorumlock run, relies on its lock for the lock delay after each
 // Validate. No survivor carries that delay into the next cluster, so it must end within the grace period.
 func TestLockDelayOfARemoteClientEndsBeforeTheNextClusterGrants(t *testing.T) {
+	testenv.SkipSlow(t)
 	for name, c := range map[string]struct {
 		ttl, election, limit time.Duration
 		atGoClient           bool
@@ -179,6 +181,7 @@ func TestInstancesRejectAClientOfAnEarlierRelease(t *testing.T) {
 }
 
 func TestSurvivorCoversALeaseThatOutlastsTheFoundersGrace(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		d := testcluster.New(t, testcluster.Discover(1)).Up()
 		d.Configure = func(o *quorumlock.Options) { o.SessionTTL = time.Minute }
@@ -209,6 +212,7 @@ func TestShortTTLDoesNotShortenTheGracePeriod(t *testing.T) {
 }
 
 func TestRemoteClientFindsTheVotersAmongManyInstances(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		d := testcluster.New(t, testcluster.Discover(16)).Up()
 		var listed atomic.Pointer[[]*testcluster.Node]

@@ -89,6 +89,7 @@ func TestWaitingAcquireObeysTheTTLLimitOfTheNextCluster(t *testing.T) {
 }
 
 func TestConnectedClientObeysTheTTLLimitOfItsPresentReplica(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		d, b := testcluster.New(t, testcluster.Discover(0)), new(balancer)
 		d.Configure = func(o *quorumlock.Options) { o.SessionTTL, o.ElectionTimeout = 20*time.Second, 3*time.Second }
@@ -112,6 +113,7 @@ func TestConnectedClientObeysTheTTLLimitOfItsPresentReplica(t *testing.T) {
 
 // A rolling update raises SessionTTL. The updated instances are the voters, and only an earlier one survives.
 func TestServiceLeaseEndsInTimeWhileSessionTTLRises(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		d, ctx := testcluster.New(t, testcluster.Discover(1)).Up(), testenv.Within(t, time.Hour)
 		d.Configure = func(o *quorumlock.Options) { o.SessionTTL = time.Minute }
@@ -157,6 +159,7 @@ func TestServiceSessionOpensWithAFractionalElectionTimeout(t *testing.T) {
 
 // The client has one address, that of a load balancer.
 func TestRemoteClientFollowsAFoundingThroughARoundRobinBalancer(t *testing.T) {
+	testenv.SkipSlow(t)
 	for _, size := range []int{5, 20} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -182,6 +185,7 @@ func TestRemoteClientFollowsAFoundingThroughARoundRobinBalancer(t *testing.T) {
 
 // An instance without a replica shows that its cluster is running, and that cluster may be the client's.
 func TestOneAddressOfAnotherDeploymentDoesNotCaptureAClient(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		net, b := simnet.New(simnet.Config{}), new(balancer)
 		d, other := testcluster.NewOn(t, testcluster.Simnet{Net: net}, testcluster.Discover(9)).Up(), testcluster.NewOn(t, testcluster.Simnet{Net: net}, testcluster.Discover(1)).Up()
@@ -205,6 +209,7 @@ func TestOneAddressOfAnotherDeploymentDoesNotCaptureAClient(t *testing.T) {
 }
 
 func TestResumableClientFollowsAFoundingThroughABalancer(t *testing.T) {
+	testenv.SkipSlow(t)
 	for _, mode := range []string{"running", "restarted"} {
 		t.Run(mode, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

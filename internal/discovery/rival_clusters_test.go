@@ -39,6 +39,7 @@ func foundRival(d *testcluster.Cluster) (rival *testcluster.Node, hold *quorumlo
 }
 
 func TestRivalsThatListEachOtherMerge(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		d := testcluster.New(t, testcluster.Discover(3)).Up()
 		rival, hold, heal := foundRival(d)
@@ -142,6 +143,7 @@ func TestJoinsOneVoterThatListsTheDead(t *testing.T) {
 }
 
 func TestFailedFoundingKeepsRemaining(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		d, ctx := testcluster.New(t, testcluster.Discover(3)).Up(), testenv.Within(t, time.Hour)
 		holder, other, id := d.Voters()[2], d.Voters()[0], d.Running()[0].Status().ClusterID

@@ -47,6 +47,7 @@ func TestAnotherFoundsIfTheLowestAddressCannotHost(t *testing.T) {
 
 // Each invitation uses up a replica ID.
 func TestInstanceThatCannotHostIsInvitedRarely(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		d := testcluster.New(t, testcluster.Discover(2)).Up()
 		requireHeld := holdBoth(d.Running()[0])
@@ -75,6 +76,7 @@ func TestRollbackToALowerFeatureLevel(t *testing.T) {
 }
 
 func TestMalformedMessagesHarmNoInstance(t *testing.T) {
+	testenv.SkipSlow(t)
 	const head = `"instance":"x","address":"198.18.9.9:7000"`
 	for name, text := range map[string]string{
 		"no cluster":    `{"report":{` + head + `,"replica":{"id":1,"quorum":true,"ready":true},"sightings":{"1":{}}},"lists_you":true}`,

@@ -64,6 +64,7 @@ func TestBootstrapWaitsForFormerLeases(t *testing.T) {
 
 // Two of three former voters go on behind a partition while a majority of the longer list is empty.
 func TestBootstrapCountsFromTheLastEmptyDirectory(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.New(t, testcluster.Peers(5))
 		former, empty := c.Nodes[:2], c.Nodes[2:]
@@ -90,6 +91,7 @@ func TestBootstrapCountsFromTheLastEmptyDirectory(t *testing.T) {
 }
 
 func TestRestartDoesNotEndTheGracePeriod(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c, started := testcluster.New(t, testcluster.Peers(3), testcluster.WithGrace), time.Now()
 		c.Start(c.Nodes...)
@@ -121,6 +123,7 @@ func deployWrongDir(c *testcluster.Cluster, replicas []*testcluster.Node) (rollB
 }
 
 func TestTokensGrowAcrossAWrongDir(t *testing.T) {
+	testenv.SkipSlow(t)
 	for _, first := range []string{"Peers", "Members"} {
 		t.Run("bootstrapped from "+first, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -152,6 +155,7 @@ func TestTokensGrowAcrossAWrongDir(t *testing.T) {
 
 // The unlisted replicas run all the time, but keep no address from the bootstrap.
 func TestTokensGrowAcrossAWrongDirAndAShorterList(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.New(t, testcluster.Peers(5)).Up().Settle()
 		three := withGrace(c).Nodes[:3]
@@ -168,6 +172,7 @@ func TestTokensGrowAcrossAWrongDirAndAShorterList(t *testing.T) {
 }
 
 func TestRollbackWaitsForTheOtherClustersHolders(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := withGrace(testcluster.New(t, testcluster.Peers(5)).Up().Settle())
 		rollBack, first := deployWrongDir(c, c.Nodes), c.Nodes[0]
@@ -184,6 +189,7 @@ func TestRollbackWaitsForTheOtherClustersHolders(t *testing.T) {
 
 // The clock of one replica, which may be wrong, does not move the counter of a cluster that has kept running.
 func TestRollingRestartKeepsTheCounter(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.New(t, testcluster.Peers(3)).Up().Settle()
 		before := nextToken(c.Nodes[0], "job")
@@ -236,6 +242,7 @@ func TestRestoreFromPeersWaitsForTheDefaultTTL(t *testing.T) {
 }
 
 func TestHostedSessionWaitsForTheGracePeriod(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c, started := testcluster.New(t, testcluster.Peers(3), testcluster.WithGrace), time.Now()
 		c.Each(func(r *testcluster.Node) { r.Options.Groups = 2 })

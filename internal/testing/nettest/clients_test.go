@@ -19,6 +19,7 @@ import (
 
 // A client and a hosted session each need an entry in every group, which must not take a round trip apiece.
 func TestCallersOfManyGroupsOnLongPaths(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.New(t, testcluster.Peers(3))
 		c.Each(func(r *testcluster.Node) { r.Options.Groups = 24 })

@@ -49,6 +49,7 @@ func nameIn(prefix string, group int) string {
 }
 
 func TestFloodOfReadsDoesNotCongestThePath(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c, holds := newNarrowCluster(t)
 		var reads sync.WaitGroup
@@ -75,6 +76,7 @@ func TestFloodOfReadsDoesNotCongestThePath(t *testing.T) {
 
 // Retries must not keep a path full that has room for the callers' load again.
 func TestCongestionEndsWithItsCause(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := newNarrowCluster(t)
 		var callers sync.WaitGroup
@@ -102,6 +104,7 @@ func TestCongestionEndsWithItsCause(t *testing.T) {
 }
 
 func TestProposalInFlightIsNotRepeated(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		leader, followers := newProxiedCluster(t).Up().Settle().Roles()
 		far := followers[0]
@@ -117,6 +120,7 @@ func TestProposalInFlightIsNotRepeated(t *testing.T) {
 }
 
 func TestIdleGroupsNeedLittleBandwidth(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.New(t, testcluster.Members(5))
 		c.Each(func(r *testcluster.Node) { r.Options.Groups = narrowGroups })
@@ -143,6 +147,7 @@ func newSingleReadCluster(t *testing.T, size int, roundTrip time.Duration) *test
 
 // The read that probes a new leader is lost with it. Its timeout follows the round trip to the most distant replica.
 func TestLostReadDoesNotBlockItsGroup(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		leader, followers := newSingleReadCluster(t, 5, election/50).Roles()
 		reader, heir, distant := followers[0], followers[1], followers[3]
@@ -158,6 +163,7 @@ func TestLostReadDoesNotBlockItsGroup(t *testing.T) {
 
 // A read takes two round trips, and may wait as long for the one before it. That wait must not count as a lost try.
 func TestQueuedReadIsNotTakenForLost(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		const roundTrip = election / 10
 		_, followers := newSingleReadCluster(t, 3, roundTrip).Roles()

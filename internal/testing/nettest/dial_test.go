@@ -19,6 +19,7 @@ import (
 
 // Each condition lasts for the whole life of a cluster, which must bootstrap, fail over, take a replica back, and heal.
 func TestLastingConditions(t *testing.T) {
+	testenv.SkipSlow(t)
 	deadFirst := func(dead func(*testcluster.Cluster) netip.Addr) func(*testcluster.Cluster, *testcluster.Node) {
 		return func(c *testcluster.Cluster, r *testcluster.Node) {
 			c.Net.SetName(r.Hostname, dead(c), dead(c), r.Host.IP())
@@ -66,6 +67,7 @@ func TestLastingConditions(t *testing.T) {
 }
 
 func TestLeaderDiesWhileLookupsFail(t *testing.T) {
+	testenv.SkipSlow(t)
 	for name, resolver := range map[string]simnet.Resolver{"error": {Failing: true}, "no answer": {Delay: time.Hour}} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -104,6 +106,7 @@ func TestUndialableReplicaIsNotReachable(t *testing.T) {
 
 // A pending lookup is no error, but no contact either.
 func TestReplicaThatWasNeverContactedIsNotReachable(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.New(t, testcluster.Members(3)).Up().Settle()
 		r := c.Nodes[0]
@@ -120,6 +123,7 @@ func TestReplicaThatWasNeverContactedIsNotReachable(t *testing.T) {
 
 // A link to a slot and a hand-over each take several round trips between replicas.
 func TestFastLocksOnLongPaths(t *testing.T) {
+	testenv.SkipSlow(t)
 	for _, path := range []struct {
 		timeout, roundTrip time.Duration
 		keepsHolds         bool
@@ -153,6 +157,7 @@ func TestFastLocksOnLongPaths(t *testing.T) {
 
 // Another program has the port of a replica that has died.
 func TestReasonsArePlain(t *testing.T) {
+	testenv.SkipSlow(t)
 	for reason, answer := range map[string]string{"it closed the connection": "", "not our protocol": "HTTP/1.1 400 Bad Request\r\n\r\n"} {
 		t.Run(reason, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

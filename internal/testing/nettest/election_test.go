@@ -14,6 +14,7 @@ import (
 
 // With a bare majority, any two candidates split the vote. Each split costs most of an election timeout, and three outlast a lease.
 func TestBareMajorityOnLongPathsElectsInOneTerm(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.New(t, testcluster.Peers(5))
 		c.Each(func(r *testcluster.Node) { r.Host.SetRoundTrip(election / 10) })
@@ -43,6 +44,7 @@ func TestBareMajorityOnLongPathsElectsInOneTerm(t *testing.T) {
 // Only one replica reaches a majority, and it has the highest id of the survivors. Its rivals keep asking for pre-votes and cannot
 // win, so they may delay it by only a round trip.
 func TestRivalsWithoutMajorityDoNotDelayElection(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		const roundTrip = election / 10
 		c := testcluster.New(t, testcluster.Members(5))

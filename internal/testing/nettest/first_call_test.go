@@ -15,6 +15,7 @@ import (
 // A new cluster raises its feature level up to an election timeout after its replicas become ready. A replica that has
 // waited long for the others must allow for that too.
 func TestFirstFastCallOfAReplicaThatWaitedForItsPeers(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.New(t, testcluster.Members(3))
 		first := c.Nodes[0]

@@ -42,6 +42,7 @@ func requireUnharmed(t *testing.T, replicas ...*testcluster.Node) {
 }
 
 func TestNameLeadsToAnotherCluster(t *testing.T) {
+	testenv.SkipSlow(t)
 	for ours, bootstrapOurs := range origins {
 		for theirs, bootstrapTheirs := range origins {
 			t.Run(ours+"/"+theirs, func(t *testing.T) {
@@ -72,6 +73,7 @@ func TestNameLeadsToAnotherCluster(t *testing.T) {
 }
 
 func TestDiskOfAFormerCluster(t *testing.T) {
+	testenv.SkipSlow(t)
 	for former, bootstrapFormer := range origins {
 		t.Run(former, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -104,6 +106,7 @@ func TestDiskOfAFormerCluster(t *testing.T) {
 
 // A replica that waits for its first cluster has no history by which to know a stranger. The address that was dialled tells.
 func TestFirstStartBesideAnotherCluster(t *testing.T) {
+	testenv.SkipSlow(t)
 	for _, direction := range []string{"dialled", "dialling"} {
 		t.Run(direction, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -17,6 +17,7 @@ import (
 
 // The engine sends a non-voter no heartbeat while a read is pending, and only the response to one makes up for a lost message.
 func TestHealingUnderSteadyReads(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.New(t, testcluster.Peers(3))
 		c.Each(func(r *testcluster.Node) { r.Host.SetRoundTrip(election / 10) })
@@ -45,6 +46,7 @@ func TestHealingUnderSteadyReads(t *testing.T) {
 
 // The newcomer refuses the removed replica, and must not take that for a refusal of itself.
 func TestHealingBesideARemovedDisk(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.New(t, testcluster.Peers(5)).Up().Settle()
 		odd, newcomer := c.Nodes[3], c.Nodes[4]
@@ -67,6 +69,7 @@ func TestHealingBesideARemovedDisk(t *testing.T) {
 
 // The engine runs 64 snapshot transfers at most, and counts those that wait for a dial.
 func TestDeadNonVotersDelayNoSnapshot(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		const groups, dead = 16, 5
 		c := testcluster.New(t, testcluster.Members(3))
@@ -94,6 +97,7 @@ func TestDeadNonVotersDelayNoSnapshot(t *testing.T) {
 
 // Replicas gossip how long ago they heard each other. The delay of that gossip must not make a stopped replica seem alive.
 func TestGossipDoesNotKeepAStoppedReplicaAlive(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.New(t, testcluster.Members(5))
 		c.Each(func(r *testcluster.Node) { r.Host.SetRoundTrip(election / 5) })

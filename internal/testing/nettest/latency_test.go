@@ -26,6 +26,7 @@ func slowDown(r *testcluster.Node, roundTrip time.Duration) {
 }
 
 func TestDistantFollowerIsNotReachable(t *testing.T) {
+	testenv.SkipSlow(t)
 	for _, roundTrip := range []time.Duration{3 * election / 2, 7 * election} {
 		t.Run(roundTrip.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -57,6 +58,7 @@ func TestDistantFollowerIsNotReachable(t *testing.T) {
 
 // What waits to be read during a pause looks like a long round trip afterwards.
 func TestPausesAreNoLatency(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.New(t, testcluster.Peers(3))
 		c.Each(func(r *testcluster.Node) { r.Host.SetRoundTrip(election / 5) })
@@ -76,6 +78,7 @@ func TestPausesAreNoLatency(t *testing.T) {
 
 // A follower's read takes its round trip to the leader, and the leader's to a quorum.
 func TestReadsWorkWhileStatusIsOK(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		leader, followers := testcluster.New(t, testcluster.Peers(3)).Up().Settle().Roles()
 		slowDown(leader, 9*election/10)
@@ -90,6 +93,7 @@ func TestReadsWorkWhileStatusIsOK(t *testing.T) {
 
 // Groups have different leaders, so fast reads in one say nothing about the timeout that another needs.
 func TestFastGroupDoesNotCutReadsOfDistantOne(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		const groups = 2
 		c := testcluster.New(t, testcluster.Peers(3))
@@ -121,6 +125,7 @@ func TestFastGroupDoesNotCutReadsOfDistantOne(t *testing.T) {
 
 // An election takes two round trips, so it may fail on a path that a leader can work with.
 func TestLongPathIsNamedWithoutALeader(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.New(t, testcluster.Peers(5)).Up().Settle()
 		_, followers := c.Roles()
@@ -140,6 +145,7 @@ func TestLongPathIsNamedWithoutALeader(t *testing.T) {
 
 // A readiness probe would otherwise take every replica of a cluster that works out of service.
 func TestDistantLeaderLeavesAllReady(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.New(t, testcluster.Peers(3)).Up().Settle()
 		leader, _ := c.Roles()
@@ -156,6 +162,7 @@ func TestDistantLeaderLeavesAllReady(t *testing.T) {
 }
 
 func TestLostReadsDoNotDelayTheNext(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.New(t, testcluster.Peers(3)).Up().Settle()
 		leader, followers := c.Roles()

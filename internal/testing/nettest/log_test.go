@@ -13,6 +13,7 @@ import (
 )
 
 func TestReadyIsLoggedOnceForAllGroups(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c, log := testcluster.New(t, testcluster.Peers(3)), &testenv.Lines{}
 		c.Each(func(r *testcluster.Node) { r.Options.Groups = 4 })
@@ -25,6 +26,7 @@ func TestReadyIsLoggedOnceForAllGroups(t *testing.T) {
 
 // The leader finds a session overdue at each check until its expiry is committed.
 func TestExpiryIsLoggedOnceWhileCommitsAreSlow(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c, log := newProxiedCluster(t), &testenv.Lines{}
 		c.Each(func(r *testcluster.Node) { r.Options.Logger = slog.New(slog.NewTextHandler(log, nil)) })

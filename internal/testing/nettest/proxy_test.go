@@ -27,6 +27,7 @@ func newProxiedCluster(t *testing.T) *testcluster.Cluster {
 }
 
 func TestProxySwallowsOpenConnections(t *testing.T) {
+	testenv.SkipSlow(t)
 	for _, role := range []string{"leader", "follower"} {
 		t.Run(role, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -58,6 +59,7 @@ func TestReturnBehindAProxy(t *testing.T) {
 }
 
 func TestSnapshotsOverASlowPath(t *testing.T) {
+	testenv.SkipSlow(t)
 	const state, bandwidth = 4 << 20, 400 << 10
 	for _, groups := range []int{1, 32} {
 		t.Run(fmt.Sprint(groups, " groups"), func(t *testing.T) {
@@ -148,6 +150,7 @@ func TestHealthyConnectionsStayOpen(t *testing.T) {
 
 // The lengths of the outage vary the moment of the recovery between two accounts of the leader.
 func TestReplicaBehindASwallowingProxy(t *testing.T) {
+	testenv.SkipSlow(t)
 	for outage := 50 * election; outage < 54*election; outage += 9 * election / 10 {
 		synctest.Test(t, func(t *testing.T) {
 			c, logs := newProxiedCluster(t), make(map[*testcluster.Node]*testenv.Lines)

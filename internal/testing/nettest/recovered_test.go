@@ -15,6 +15,7 @@ import (
 // In an outage every replica dials every other. Afterwards two followers have no reason to dial each other again, so the
 // failures between them would stay for a minute.
 func TestRecoveredReplicasAreNotUnreachable(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.New(t, testcluster.Peers(5)).Up().Settle()
 		leader, followers := c.Roles()

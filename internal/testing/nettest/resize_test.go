@@ -59,6 +59,7 @@ func awaitWarning(r *testcluster.Node, text string) {
 
 // A rolling update without persistent disks changes the list. It keeps the voters that it began with.
 func TestResizingWithoutDisks(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.New(t, testcluster.Peers(5))
 		three, extra := c.Nodes[:3], c.Nodes[3:]
@@ -94,6 +95,7 @@ func TestResizingWithoutDisks(t *testing.T) {
 
 // A fourth voter raises the quorum to three, which the loss of the newcomer would take away for good.
 func TestNewcomerDoesNotRaiseTheQuorum(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.New(t, testcluster.Peers(5))
 		setPeers(c, c.Nodes[:3]...)
@@ -153,6 +155,7 @@ func TestSuccessorWaitsForTheVoterThatItReplaces(t *testing.T) {
 }
 
 func TestShrinkingWaitsForEveryList(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.New(t, testcluster.Peers(5))
 		c.Each(func(r *testcluster.Node) { r.Options.Groups = 2 })
@@ -177,6 +180,7 @@ func TestShrinkingWaitsForEveryList(t *testing.T) {
 
 // Status shows the first group, so its three voters must mean that no other group counts a stopped one.
 func TestShrinkingIsDoneWhenStatusSaysSo(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.New(t, testcluster.Peers(5))
 		c.Each(func(r *testcluster.Node) {
@@ -208,6 +212,7 @@ func TestShrinkingBelowAQuorumNamesTheCommand(t *testing.T) {
 
 // An unlisted voter may be on its way to the new address. It is replaced only if an empty directory comes there instead.
 func TestChangingAnAddress(t *testing.T) {
+	testenv.SkipSlow(t)
 	for _, keepsDisk := range []bool{true, false} {
 		t.Run(fmt.Sprint("keeps its disk: ", keepsDisk), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -18,6 +18,7 @@ import (
 
 // The snapshot comes from a replica that does not lead the first group, and so sends no account.
 func TestSnapshotOfAnotherGroupSendsCallersAway(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := newProxiedCluster(t)
 		c.Each(func(r *testcluster.Node) {

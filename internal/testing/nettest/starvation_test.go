@@ -10,10 +10,12 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // The followers are starved a little, so that the leader finds no heir and they wait for its heartbeats.
 func TestFollowerReadsThroughAStarvedLeader(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c, delays := testcluster.New(t, testcluster.Peers(3)), make(map[*testcluster.Node]*atomic.Int64)
 		c.Each(func(r *testcluster.Node) {

@@ -43,6 +43,7 @@ func TestStarvedReplicaIsReadyOnceItCanLock(t *testing.T) {
 }
 
 func TestStarvedReplicasStayReadyDuringAFailover(t *testing.T) {
+	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := starvedCluster(t).Up().Settle()
 		leader, followers := c.Roles()
