@@ -51,14 +51,14 @@ func TestHealingIsShown(t *testing.T) {
 		h := New(c.Nodes[0].Node, Options{})
 		requireNoID(t, h, quorumlock.HealthStarting, c.Nodes[4].Address)
 
-		c.Up()
+		c.Up().AwaitHealed()
 		require.NotContains(t, well(t, h).Body.String(), "memberChanges")
 		page := get(h, "/cluster").Body.String()
 		require.Contains(t, page, "Served by replica 1")
 		require.NotContains(t, page, "Membership changes")
 
 		c.Nodes[4].Wipe()
-		c.Up()
+		c.Up().AwaitHealed()
 		id, address := c.Nodes[4].Status().ReplicaID, c.Nodes[4].Address
 		var changes []api.MemberChange
 		testenv.Eventually(t, "three changes are shown", func() bool {

@@ -38,9 +38,9 @@ func TestHealingIsCounted(t *testing.T) {
 quorumlock_is_leader 0
 `), "quorumlock_is_leader"), "its id and the leader's are both 0")
 
-		c.Up()
+		c.Up().AwaitHealed()
 		c.Nodes[4].Wipe()
-		c.Up()
+		c.Up().AwaitHealed()
 		testenv.Eventually(t, "each step is counted once", func() bool {
 			return testutil.GatherAndCompare(r, memberChanges(1), "quorumlock_member_changes_total") == nil
 		})
