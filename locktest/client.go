@@ -38,6 +38,7 @@ func (c *Cluster) Client(ctx context.Context, o quorumlock.Options) (*Client, er
 	if ctx == nil {
 		return nil, errNilContext()
 	}
+	c.checkBubble()
 	client := &Client{cluster: c, route: c.clientLinks.NewRoute(), clock: lab.NewClock()}
 	// Inject simulated hardware into the options, through a hook for tests. A client has only a lease clock, given as a
 	// function that maps real time to simulated time.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 )
 
 const (
@@ -55,6 +57,10 @@ type Cluster struct {
 	hosts      hosts
 	dir        string
 
+	stderr         io.Writer // for diagnostics, since the log of a test that times out or crashes is lost without -v
+	bubbled        bool      // opened in a synctest bubble
+	warnedOfBubble atomic.Bool
+
 	clientLinks *lab.Links    // simulated connections between clients (nodes without a replica) and replicas
 	clientCount atomic.Uint64 // number of clients ever created, for their default owner names
 
@@ -69,6 +75,8 @@ type Cluster struct {
 
 // New opens a cluster, waits until all its replicas are ready, and closes it when the test
 // ends. It fails the test if it cannot.
+//
+// If nodes cannot lock for about 20 s, the cluster prints why to standard error, to explain a test that hangs.
 func New(t testing.TB, conf Config) *Cluster {
 	t.Helper()
 	if conf.Seed == 0 {
@@ -81,7 +89,13 @@ func New(t testing.TB, conf Config) *Cluster {
 		t.Fatal(err)
 	}
 	t.Logf("locktest: Config.Seed is %d", conf.Seed)
+	var reporter sync.WaitGroup
+	stop, stderr := make(chan struct{}), c.stderr
+	reporter.Go(func() { c.reportOutages(stderr, t.Name(), stop) })
 	t.Cleanup(func() {
+		c.checkBubble()
+		close(stop)
+		reporter.Wait()
 		if err := c.Close(); err != nil {
 			t.Error(err)
 		}
@@ -97,7 +111,7 @@ func Open(ctx context.Context, conf Config) (*Cluster, error) {
 	}
 	switch {
 	case conf.Replicas < 0:
-		return nil, fmt.Errorf("locktest: %d replicas", conf.Replicas)
+		return nil, fmt.Errorf("locktest: Config.Replicas is %d: must not be negative", conf.Replicas)
 	case conf.Instances < 0:
 		return nil, fmt.Errorf("locktest: Config.Instances is %d: must not be negative", conf.Instances)
 	case conf.Replicas > 0 && conf.Instances > 0:
@@ -110,7 +124,7 @@ func Open(ctx context.Context, conf Config) (*Cluster, error) {
 	if err != nil {
 		return nil, fmt.Errorf("locktest: %w", err)
 	}
-	c := &Cluster{configure: conf.Options, dir: dir, closed: make(chan struct{})}
+	c := &Cluster{configure: conf.Options, dir: dir, stderr: os.Stderr, bubbled: inBubble(), closed: make(chan struct{})}
 	c.clientLinks = lab.NewLinks(c.runningNode, nil /* onClose */)
 	size := cmp.Or(conf.Instances, conf.Replicas, 5)
 	if conf.Instances > 0 {
@@ -153,6 +167,7 @@ func (c *Cluster) start(ctx context.Context) error {
 
 // Close closes all clients and replicas and removes their files. It is idempotent.
 func (c *Cluster) Close() error {
+	c.checkBubble()
 	c.mu.Lock()
 	isFirst, clients := !c.closing, c.clients
 	c.closing = true
@@ -195,6 +210,7 @@ func (c *Cluster) runningNode(replica uint64) any {
 
 // mustHost returns a replica's host, and panics if there is no such replica.
 func (c *Cluster) mustHost(replica uint64) *host {
+	c.checkBubble()
 	h := c.hosts.get(replica)
 	if h == nil {
 		panic(fmt.Sprintf("locktest: no replica %d among %v", replica, c.Replicas()))
@@ -202,9 +218,27 @@ func (c *Cluster) mustHost(replica uint64) *host {
 	return h
 }
 
-// runningReplicas returns the IDs of the replicas that are running.
+// checkIDs panics on an unknown ID. In a goroutine of forEachReplica, the panic would not show the caller.
+func (c *Cluster) checkIDs(replicas []uint64) {
+	for _, id := range replicas {
+		c.mustHost(id)
+	}
+}
+
+// faultHost is like mustHost, and also panics for a removed instance, at which a fault would test nothing.
+func (c *Cluster) faultHost(replica uint64) *host {
+	h := c.mustHost(replica)
+	if listed := c.Replicas(); !slices.Contains(listed, replica) {
+		panic(fmt.Sprintf("locktest: instance %d was removed: a fault needs one of %v", replica, listed))
+	}
+	return h
+}
+
+// runningReplicas returns the IDs of the replicas that are running. The test may have closed a Node directly.
 func (c *Cluster) runningReplicas() []uint64 {
-	return slices.DeleteFunc(c.Replicas(), func(id uint64) bool { return !c.mustHost(id).isRunning() })
+	return slices.DeleteFunc(c.Replicas(), func(id uint64) bool {
+		return !c.mustHost(id).isRunning() || errors.Is(probe.Err(c.Node(id)), quorumlock.ErrClosed)
+	})
 }
 
 // forEachReplica calls fn concurrently for each replica, and joins the errors.

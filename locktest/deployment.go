@@ -15,6 +15,8 @@ type deployment interface {
 	finishStart(context.Context, *Cluster) error
 	// checkResize returns an error if no host can be added or removed.
 	checkResize() error
+	// describeDown says what a test can do about hosts that are down.
+	describeDown(ids []uint64) string
 
 	// voters maps the replica ID of each voter in s to its host.
 	voters(s quorumlock.Status) map[uint64]uint64

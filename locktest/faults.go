@@ -18,7 +18,7 @@ func (c *Cluster) Partition(groups ...[]uint64) {
 	group := make(map[uint64]int)
 	for i, g := range groups {
 		for _, id := range g {
-			c.mustHost(id) // panics on an unknown ID
+			c.faultHost(id) // panics on an unknown ID
 			group[id] = i + 1
 		}
 	}
@@ -28,15 +28,15 @@ func (c *Cluster) Partition(groups ...[]uint64) {
 // Isolate drops all messages from and to these replicas.
 func (c *Cluster) Isolate(replicas ...uint64) {
 	for _, id := range replicas {
-		c.mustHost(id)
+		c.faultHost(id)
 		c.deployment.isolate(id)
 	}
 }
 
 // CutOneWay drops the messages from one replica to another. The opposite direction still works.
 func (c *Cluster) CutOneWay(from, to uint64) {
-	c.mustHost(from) // panics on an unknown ID
-	c.mustHost(to)
+	c.faultHost(from) // panics on an unknown ID
+	c.faultHost(to)
 	c.deployment.cutOneWay(from, to)
 }
 
@@ -82,7 +82,7 @@ func (c *Cluster) Heal() {
 // replica's timers and the test's goroutines keep running, so a holder learns of the loss in time. The replica's
 // clients receive nothing from it, and fail over to another replica.
 func (c *Cluster) Pause(replica uint64) {
-	h := c.mustHost(replica)
+	h := c.faultHost(replica)
 	c.clientLinks.SetPaused(replica, true)
 	h.machine.setPaused(true)
 	h.disk.Stall()
@@ -102,7 +102,13 @@ func (c *Cluster) Resume(replica uint64) {
 // An instance has no volume, and loses all its data. It stays in the list of Discover, and so prevents the founding of a new
 // cluster, until Remove or Restart.
 func (c *Cluster) Crash(replicas ...uint64) error {
-	return forEachReplica(replicas, func(id uint64) error { return c.mustHost(id).stop(powerLoss) })
+	c.checkIDs(replicas)
+	return forEachReplica(replicas, func(id uint64) error {
+		if !slices.Contains(c.Replicas(), id) {
+			return errRemoved
+		}
+		return c.mustHost(id).stop(powerLoss)
+	})
 }
 
 // Restart starts replicas from the data on their disks. It first closes those that are running, without a crash. It
@@ -111,11 +117,12 @@ func (c *Cluster) Crash(replicas ...uint64) error {
 //
 // A running instance restarts as a container does, and resumes its replica. One that has crashed starts empty.
 func (c *Cluster) Restart(replicas ...uint64) error {
+	c.checkIDs(replicas)
 	return forEachReplica(replicas, func(id uint64) error { return c.mustHost(id).start() })
 }
 
 // KillLeader waits for a leader (see Leader), crashes it and returns its ID. It returns an error matching ctx's error
-// if ctx ends first.
+// if ctx ends first. This is the Raft leader, which need not lead an election of package election.
 func (c *Cluster) KillLeader(ctx context.Context) (uint64, error) {
 	id, err := c.Leader(ctx)
 	if err != nil {
@@ -138,7 +145,7 @@ func (c *Cluster) Followers(ctx context.Context) ([]uint64, error) {
 // production, heartbeats wait behind syncs. So if a leader's delay exceeds a third of the election timeout, its
 // followers may elect another leader. At an instance, the delay applies once its replica has started.
 func (c *Cluster) SlowDisk(replica uint64, delay time.Duration) {
-	c.mustHost(replica).disk.SetSyncDelay(delay)
+	c.faultHost(replica).disk.SetSyncDelay(delay)
 }
 
 // FailDisk breaks the disk that holds a replica's log. At its next write the replica dies, as in Crash. The returned
@@ -151,7 +158,7 @@ func (c *Cluster) SlowDisk(replica uint64, delay time.Duration) {
 //
 // An instance loses only its replica and keeps its locks, as in production. If it hosts none, the channel is closed already.
 func (c *Cluster) FailDisk(replica uint64) (dead <-chan struct{}) {
-	return c.mustHost(replica).machine.failDisk()
+	return c.faultHost(replica).machine.failDisk()
 }
 
 // MoveClock advances the clock that a replica uses for its own leases, as if its machine had been suspended for d. If d
@@ -159,11 +166,13 @@ func (c *Cluster) FailDisk(replica uint64) (dead <-chan struct{}) {
 // contexts end no later than when the next renewal is due. Other replicas are unaffected: the leader expires the
 // replica's sessions, and frees their locks, at the normal time. MoveClock panics if d is negative, since this clock is
 // monotonic.
-func (c *Cluster) MoveClock(replica uint64, d time.Duration) { moveClock(c.mustHost(replica).clock, d) }
+func (c *Cluster) MoveClock(replica uint64, d time.Duration) {
+	moveClock(c.faultHost(replica).clock, d)
+}
 
 func moveClock(clock *lab.Clock, d time.Duration) {
 	if d < 0 {
-		panic(fmt.Sprintf("locktest: MoveClock by %v", d))
+		panic(fmt.Sprintf("locktest: MoveClock by %v: must not be negative", d))
 	}
 	clock.Advance(d)
 }
@@ -175,11 +184,11 @@ func moveClock(clock *lab.Clock, d time.Duration) {
 // breaks the lease guarantee: the replica still believes that it holds a lock that was granted to another, as on a
 // virtual machine whose clocks were stopped. Use that to test whether your store rejects the older token. At rate 0 the
 // clock stops, and no lease is renewed. ClockRate panics if the rate is negative.
-func (c *Cluster) ClockRate(replica uint64, rate float64) { setRate(c.mustHost(replica).clock, rate) }
+func (c *Cluster) ClockRate(replica uint64, rate float64) { setRate(c.faultHost(replica).clock, rate) }
 
 func setRate(clock *lab.Clock, rate float64) {
 	if !(rate >= 0) {
-		panic(fmt.Sprintf("locktest: ClockRate %v", rate))
+		panic(fmt.Sprintf("locktest: ClockRate %v: must be 0 or more", rate))
 	}
 	clock.SetRate(rate)
 }

@@ -43,7 +43,7 @@ func (d *instances) finishStart(ctx context.Context, c *Cluster) error {
 	defer d.mayHaveLeases.Store(true)
 	all := c.Replicas()
 	want := min((len(all)-1)|1, quorumlock.MaxVoters)
-	return await(ctx, fmt.Sprintf("the instances have not chosen %d voters", want), func() bool {
+	return c.await(ctx, fmt.Sprintf("the instances have not chosen %d voters", want), func() bool {
 		voting := 0
 		for _, id := range all {
 			s := c.Node(id).Status()
@@ -59,6 +59,10 @@ func (d *instances) finishStart(ctx context.Context, c *Cluster) error {
 }
 
 func (*instances) checkResize() error { return nil }
+
+func (*instances) describeDown(ids []uint64) string {
+	return fmt.Sprintf("instances %v are down but still listed, which prevents a new cluster: call Remove or Restart", ids)
+}
 
 func (d *instances) voters(s quorumlock.Status) map[uint64]uint64 {
 	voters := make(map[uint64]uint64)

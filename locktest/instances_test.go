@@ -257,6 +257,7 @@ func TestBadConfig(t *testing.T) {
 		"leave it empty and set Config.Replicas": {{Options: peers}, {Instances: 1, Options: peers}},
 		"must change neither":                    {{Instances: 1, Options: func(o *quorumlock.Options) { o.Dir = "" }}},
 		"Config.Instances is -1":                 {{Instances: -1}},
+		"Config.Replicas is -1":                  {{Replicas: -1}},
 		"set only one":                           {{Instances: 3, Replicas: 3}},
 	} {
 		for _, conf := range confs {

@@ -3,6 +3,7 @@ package locktest
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strconv"
 	"sync/atomic"
 
@@ -33,6 +34,10 @@ func (*replicas) finishStart(context.Context, *Cluster) error { return nil }
 
 func (*replicas) checkResize() error {
 	return errors.New("locktest: the replicas of Config.Replicas are fixed: use Crash and Restart, or set Config.Instances for Add and Remove")
+}
+
+func (*replicas) describeDown(ids []uint64) string {
+	return fmt.Sprintf("replicas %v are down until Restart", ids)
 }
 
 func (*replicas) voters(s quorumlock.Status) map[uint64]uint64 {

@@ -32,7 +32,8 @@ func (c *Cluster) Add() (uint64, error) {
 
 // Remove ends instances for good and at the same time, as a rolling update does. It calls Shutdown on those that run, which
 // frees their locks and hands over their votes, and then takes each off the list of Discover. To end one without Shutdown,
-// call Crash first. The Node of a removed instance stays available, and is closed.
+// call Crash first. The Node of a removed instance stays available, and is closed. Removing the instance again does nothing.
+// Crash and Restart return an error for it, and the other faults panic.
 //
 // If ctx ends first, the instances are removed anyway, and the error matches ctx's error. Remove returns an error unless
 // Config.Instances is set.
@@ -43,9 +44,7 @@ func (c *Cluster) Remove(ctx context.Context, instances ...uint64) error {
 	if err := c.deployment.checkResize(); err != nil {
 		return err
 	}
-	for _, id := range instances {
-		c.mustHost(id) // panics on an unknown ID
-	}
+	c.checkIDs(instances)
 	return forEachReplica(slices.Compact(slices.Sorted(slices.Values(instances))), func(id uint64) (err error) {
 		h := c.mustHost(id)
 		if n, running, _ := h.current(); running {

@@ -2,6 +2,7 @@ package locktest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -30,7 +31,7 @@ func (c *Cluster) Leaders(ctx context.Context) ([]uint64, error) {
 // counts until it is replaced. Instances move votes for up to a minute after one was added or has stopped. Voters returns an
 // error matching ctx's error if ctx ends first.
 func (c *Cluster) Voters(ctx context.Context) (voters []uint64, err error) {
-	err = await(ctx, "no leader", func() bool {
+	err = c.await(ctx, "no leader", func() bool {
 		if leaders := c.agreedLeaders(1); leaders != nil && leaders[0] != 0 {
 			voters = slices.Compact(slices.Sorted(maps.Values(c.deployment.voters(c.Node(leaders[0]).Status()))))
 		}
@@ -41,7 +42,7 @@ func (c *Cluster) Voters(ctx context.Context) (voters []uint64, err error) {
 
 // awaitLeaders waits until a quorum agrees on a running leader for each of the first numGroups groups.
 func (c *Cluster) awaitLeaders(ctx context.Context, numGroups int) (leaders []uint64, err error) {
-	if err := await(ctx, "no leader", func() bool {
+	if err := c.await(ctx, "no leader", func() bool {
 		leaders = c.agreedLeaders(numGroups)
 		return leaders != nil && !slices.Contains(leaders, 0)
 	}); err != nil {
@@ -73,8 +74,8 @@ func follows(s quorumlock.Status, group int, leader uint64) bool {
 	return group < len(s.Groups) && s.Groups[group].Leader == leader
 }
 
-// await polls until done returns true. If ctx ends first, the error names the problem.
-func await(ctx context.Context, problem string, done func() bool) error {
+// await polls until done returns true. If ctx ends or the cluster closes first, the error names the problem.
+func (c *Cluster) await(ctx context.Context, problem string, done func() bool) error {
 	if ctx == nil {
 		return errNilContext()
 	}
@@ -84,7 +85,9 @@ func await(ctx context.Context, problem string, done func() bool) error {
 		select {
 		case <-ticker.C:
 		case <-ctx.Done():
-			return fmt.Errorf("locktest: %s: %w", problem, ctx.Err())
+			return fmt.Errorf("locktest: %s: %w%s", problem, ctx.Err(), c.outage())
+		case <-c.closed:
+			return fmt.Errorf("locktest: %s: %w", problem, errors.Join(quorumlock.ErrClosed, ctx.Err()))
 		}
 	}
 	return nil
