@@ -94,17 +94,24 @@ func (d *instances) discover(context.Context) (addresses []string, _ error) {
 }
 
 // shortenTimes scales discovery to the election timeout. docs/design/discovery.md says why that is safe.
-func (d *instances) shortenTimes(o *quorumlock.Options) {
+func (d *instances) shortenTimes(o *quorumlock.Options) error {
 	if o.Restore != "" {
 		d.mayHaveLeases.Store(true)
 	}
 	times := &probe.Overrides(o).Discovery
 	times.NothingGranted = func() bool { return !d.mayHaveLeases.Load() }
 	// A client's default TTL needs ten of the default election timeouts.
-	d.unit.CompareAndSwap(0, int64(max(cmp.Or(o.ElectionTimeout, quorumlock.DefaultElectionTimeout), DefaultElectionTimeout)))
-	if unit := time.Duration(d.unit.Load()); unit < quorumlock.DefaultElectionTimeout {
+	timeout := cmp.Or(o.ElectionTimeout, quorumlock.DefaultElectionTimeout)
+	unit := min(max(timeout, DefaultElectionTimeout), quorumlock.DefaultElectionTimeout)
+	d.unit.CompareAndSwap(0, int64(unit))
+	if unit != time.Duration(d.unit.Load()) { // one instance's grace period would not cover the clients of another
+		return fmt.Errorf("%w: Config.Options sets ElectionTimeout to %v: must be the same at all instances, or at least %v at each",
+			quorumlock.ErrOptions, timeout, quorumlock.DefaultElectionTimeout)
+	}
+	if unit < quorumlock.DefaultElectionTimeout {
 		times.Unit, times.AnswerAge = unit, unit
 	}
+	return nil
 }
 
 // An instanceMachine keeps its files through a restart of the process, but not through a crash.
@@ -131,7 +138,9 @@ func (m *instanceMachine) open(o quorumlock.Options) (*quorumlock.Node, error) {
 	platform := &probe.Overrides(&o).Platform
 	platform.BootID, platform.OnClose = m.bootID, m.disk.Resume // the test may close a paused Node directly
 	probe.StartUndelayed(&o, m.disk)
-	d.shortenTimes(&o)
+	if err := d.shortenTimes(&o); err != nil {
+		return nil, err
+	}
 	m.files.Repair()
 	m.net.Boot()
 	return quorumlock.Open(o)

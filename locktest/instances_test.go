@@ -252,12 +252,14 @@ func TestBadConfig(t *testing.T) {
 	t.Parallel()
 	discover := func(o *quorumlock.Options) { o.Discover = func(context.Context) ([]string, error) { return nil, nil } }
 	peers := func(o *quorumlock.Options) { o.Peers = []string{o.Address} }
+	mixedTimeouts := func(o *quorumlock.Options) { o.ElectionTimeout += time.Duration(o.ReplicaID) * time.Millisecond }
 	for want, confs := range map[string][]locktest.Config{
 		"leave it nil and set Config.Instances":  {{Options: discover}, {Instances: 1, Options: discover}},
 		"leave it empty and set Config.Replicas": {{Options: peers}, {Instances: 1, Options: peers}},
 		"must change neither":                    {{Instances: 1, Options: func(o *quorumlock.Options) { o.Dir = "" }}},
 		"Config.Instances is -1":                 {{Instances: -1}},
 		"Config.Replicas is -1":                  {{Replicas: -1}},
+		"must be the same at all instances":      {{Instances: 2, Options: mixedTimeouts}},
 		"set only one":                           {{Instances: 3, Replicas: 3}},
 	} {
 		for _, conf := range confs {
